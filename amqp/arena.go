@@ -45,7 +45,7 @@ func (b *Budget) Full() bool { return b != nil && b.used.Load() >= b.Limit }
 // fills less than half of them.
 func (a *Arena) Adopt(m *Message, budget *Budget) *Message {
 	n := m.Footprint()
-	if n > adoptMax && (m.Fills() || !budget.Full()) {
+	if n > adoptMax && (m.Dense() || !budget.Full()) {
 		m.Retain(1)
 		m.Charge(budget)
 		return m

@@ -30,9 +30,10 @@ func hotPaths(t testing.TB) []hotPath {
 	}
 	for i, p := range []Properties{plain, everyProperty} {
 		header := AppendHeader(nil, &p, 1024)
-		paths = append(paths, hotPath{"ParsePublish+ParseFacts/" + []string{"plain", "every property"}[i], 0, func() {
+		name := "ParsePublish+ParseRawProperties/" + []string{"plain", "every property"}[i]
+		paths = append(paths, hotPath{name, 0, func() {
 			x, _ := ParsePublish(publish)
-			f, err := ParseFacts(header)
+			f, err := ParseRawProperties(header)
 			if err != nil {
 				t.Fatal(err)
 			}

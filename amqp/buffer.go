@@ -12,8 +12,8 @@ var bufferSizes = [...]int{4 << 10, 8 << 10, 16 << 10, 32 << 10, 64 << 10, 128 <
 
 var bufferPools [len(bufferSizes)]sync.Pool
 
-// A Buffer is a reference-counted block of memory, together with the Messages that are slices of it. Its maker fills it
-// once; while anybody else holds a reference its bytes do not change. At zero references it returns to a pool. A
+// A Buffer is a reference-counted block of memory, together with the Messages that are slices of it. Its creator fills
+// it once; while anybody else holds a reference its bytes do not change. At zero references it returns to a pool. A
 // negative count is a bug in one of its holders, and panics.
 type Buffer struct {
 	data  []byte
@@ -22,11 +22,11 @@ type Buffer struct {
 
 	budget atomic.Pointer[Budget] // charged for this buffer; nil: none
 
-	// Owned by the maker.
-	first Message // allocated with the buffer, since many buffers have only one
-	pages [][]Message
-	used  int  // number of Messages handed out
-	far   bool // some Messages refer to other buffers
+	// Owned by the creator.
+	first          Message // allocated with the buffer, since many buffers have only one
+	pages          [][]Message
+	used           int  // number of Messages handed out
+	refersToOthers bool // some Messages refer to other buffers
 }
 
 // messagePage is the number of Messages allocated at a time, after the first.
@@ -86,21 +86,21 @@ func (b *Buffer) Release(n int32) {
 	}
 	b.shrink()
 	if checked {
-		b.spoil()
+		b.poison()
 	}
 	if b.class >= 0 {
 		bufferPools[b.class].Put(b)
 	}
 }
 
-// spoil overwrites released memory, so that a late reader fails visibly: the bytes become a pattern, and the methods of
-// the Messages panic.
-func (b *Buffer) spoil() {
+// poison overwrites released memory, so that a late reader fails visibly: the bytes become a pattern, and the methods
+// of the Messages panic.
+func (b *Buffer) poison() {
 	b.data[0] = 0xDD
 	for n := 1; n < len(b.data); n *= 2 { // doubling, since a loop over bytes is slow under the race detector
 		copy(b.data[n:], b.data[:n])
 	}
-	b.first = Message{Size: spoilt}
+	b.first = Message{Size: poisonedSize}
 	for _, page := range b.pages {
 		for i := range page {
 			page[i] = b.first
@@ -108,8 +108,8 @@ func (b *Buffer) spoil() {
 	}
 }
 
-// sole reports whether the caller's reference is the only one.
-func (b *Buffer) sole() bool { return b.refs.Load() == 1 }
+// unshared reports whether the caller's reference is the only one.
+func (b *Buffer) unshared() bool { return b.refs.Load() == 1 }
 
 // reset empties b, so that its only holder can fill it again.
 func (b *Buffer) reset() {
@@ -120,9 +120,9 @@ func (b *Buffer) reset() {
 // shrink drops everything but the memory itself. The caller must hold the last reference, and no Message of b may be in
 // use.
 func (b *Buffer) shrink() {
-	b.discharge()
-	if b.far {
-		b.far, b.first = false, Message{}
+	b.uncharge()
+	if b.refersToOthers {
+		b.refersToOthers, b.first = false, Message{}
 		for _, page := range b.pages {
 			clear(page)
 		}
@@ -137,15 +137,15 @@ func (b *Buffer) charge(to *Budget) {
 	}
 }
 
-// discharge undoes charge.
-func (b *Buffer) discharge() {
+// uncharge undoes charge.
+func (b *Buffer) uncharge() {
 	if from := b.budget.Load(); from != nil {
 		b.budget.Store(nil)
 		from.Add(-int64(len(b.data)))
 	}
 }
 
-// newMessage returns a Message that is valid as long as b. Only b's maker may call it.
+// newMessage returns a Message that is valid as long as b. Only b's creator may call it.
 func (b *Buffer) newMessage() *Message {
 	m := &b.first
 	if b.used > 0 {

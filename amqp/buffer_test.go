@@ -33,12 +33,12 @@ func TestBufferSizes(t *testing.T) {
 func TestBufferCount(t *testing.T) {
 	for _, size := range []int{10, 1 << 20} {
 		b := NewBuffer(size)
-		if !b.sole() {
+		if !b.unshared() {
 			t.Error("a new buffer has other holders")
 		}
 		b.Retain(3)
 		b.Release(2)
-		if b.sole() || b.refs.Load() != 2 {
+		if b.unshared() || b.refs.Load() != 2 {
 			t.Errorf("%d references, want 2", b.refs.Load())
 		}
 		b.Release(2)
@@ -85,13 +85,13 @@ func TestBufferMessages(t *testing.T) {
 			t.Fatalf("message %d is one that was handed out before", i)
 		}
 		seen[m] = true
-		if m.buf != b || m.Expiration != -1 || m.Body != nil || m.Size != 0 || m.spread != nil {
+		if m.buf != b || m.Expiration != -1 || m.Body != nil || m.Size != 0 || m.fragments != nil {
 			t.Fatalf("message %d is not empty: %+v", i, m)
 		}
-		*m = Message{buf: b, Size: i, Flags: 1, Body: b.data, spread: new(spread)}
+		*m = Message{buf: b, Size: i, Flags: 1, Body: b.data, fragments: new(fragments)}
 	}
 	b.reset()
-	if m := NewMessage(b); m.Size != 0 || m.Flags != 0 || m.spread != nil || m.Expiration != -1 {
+	if m := NewMessage(b); m.Size != 0 || m.Flags != 0 || m.fragments != nil || m.Expiration != -1 {
 		t.Errorf("after reset a message is not empty: %+v", m)
 	}
 	b.Release(1)
@@ -102,9 +102,9 @@ func TestBufferMessages(t *testing.T) {
 	b.Release(1)
 }
 
-// TestBufferLetsGo checks that a reused buffer does not keep references to the buffers that its former messages
-// extended into.
-func TestBufferLetsGo(t *testing.T) {
+// TestReleasedBufferDropsReferences checks that a reused buffer does not keep references to the buffers that its former
+// messages extended into.
+func TestReleasedBufferDropsReferences(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		make func(b, large *Buffer) *Message

@@ -27,7 +27,7 @@ const (
 	Deduplicated  Features = 1 << iota // DeduplicationHeader
 	Sequenced                          // SequenceHeader
 	Transactional                      // TransactionHeader
-	Died                               // x-death, if the message is Deduplicated or Sequenced
+	DeadLettered                       // x-death, if the message is Deduplicated or Sequenced
 )
 
 // features validates t like Check, and returns the features that its fields ask for.
@@ -43,7 +43,7 @@ func (t RawTable) features() (f Features, err error) {
 		case TransactionHeader:
 			f |= Transactional
 		case "x-death":
-			f |= Died
+			f |= DeadLettered
 		case SkipHeader:
 			skipped = Deduplicated | Sequenced
 		}
@@ -51,7 +51,7 @@ func (t RawTable) features() (f Features, err error) {
 	}
 	f &^= skipped
 	if f&(Deduplicated|Sequenced) == 0 {
-		f &^= Died
+		f &^= DeadLettered
 	}
 	return f, r.err
 }
@@ -86,21 +86,23 @@ func (t RawTable) Text(name string, scratch []byte) []byte {
 
 // appendFloat appends a whole number like an integer, because some clients send large integers as doubles.
 func appendFloat(b []byte, f float64, bits int) []byte {
-	if n, ok := whole(f); ok {
+	if n, ok := exactInt(f); ok {
 		return strconv.AppendInt(b, n, 10)
 	}
 	return strconv.AppendFloat(b, f, 'g', -1, bits)
 }
 
-// whole returns f as an integer, if it is one that a double represents exactly.
-func whole(f float64) (n int64, ok bool) { return int64(f), f == math.Trunc(f) && math.Abs(f) <= 1<<53 }
+// exactInt returns f as an integer, if it is one that a double represents exactly.
+func exactInt(f float64) (n int64, ok bool) {
+	return int64(f), f == math.Trunc(f) && math.Abs(f) <= 1<<53
+}
 
 // Count returns the first field called name as a whole number of at least 0. It accepts integers of any width, doubles
 // without a fraction, and strings of decimal digits. ok is false for any other value, and for a missing field.
 func (t RawTable) Count(name string) (n int64, ok bool) {
 	switch kind, v, _ := t.Lookup(name); kind {
 	case 'd':
-		n, ok = whole(math.Float64frombits(binary.BigEndian.Uint64(v)))
+		n, ok = exactInt(math.Float64frombits(binary.BigEndian.Uint64(v)))
 	case 'S':
 		for _, c := range v {
 			digit := int64(c) - '0'

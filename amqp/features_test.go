@@ -47,7 +47,7 @@ func TestFeatures(t *testing.T) {
 			{Name: SequenceHeader}, {Name: SkipHeader}, {Name: TransactionHeader}, {Name: DeduplicationHeader},
 			{Name: "x-death"},
 		},
-		Sequenced | Died: {{Name: "x-death"}, {Name: SequenceHeader}},
+		Sequenced | DeadLettered: {{Name: "x-death"}, {Name: SequenceHeader}},
 
 		Sequenced | Transactional: {{Name: TransactionHeader, Value: "t"}, {Name: SequenceHeader, Value: int32(1)}},
 	} {

@@ -191,16 +191,16 @@ func FuzzTable(f *testing.F) {
 	})
 }
 
-// FuzzProperties checks that ParseFacts and ParseProperties accept the same headers with the same values, and that
-// properties whose encoding is parsed again are encoded as the same bytes.
+// FuzzProperties checks that ParseRawProperties and ParseProperties accept the same headers with the same values, and
+// that properties whose encoding is parsed again are encoded as the same bytes.
 func FuzzProperties(f *testing.F) {
 	seedFrames(f, FrameHeader)
 	f.Add(AppendHeader(nil, &everyProperty, math.MaxUint64))
 	f.Fuzz(func(t *testing.T, in []byte) {
-		facts, factsErr := ParseFacts(in)
+		facts, factsErr := ParseRawProperties(in)
 		p, err := ParseProperties(in)
 		if (factsErr == nil) != (err == nil) {
-			t.Fatalf("ParseFacts: %v, ParseProperties: %v", factsErr, err)
+			t.Fatalf("ParseRawProperties: %v, ParseProperties: %v", factsErr, err)
 		}
 		if err != nil {
 			refusal(t, err, SyntaxError)

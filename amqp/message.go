@@ -19,14 +19,15 @@ type Message struct {
 	Priority   uint8  // 0 if absent
 	Features   Features
 
-	buf    *Buffer // contains Address, Header and, unless spread is set, Body
-	spread *spread // nil for all but large bodies
+	buf       *Buffer    // contains Address, Header and, unless spread is set, Body
+	fragments *fragments // nil for all but large bodies
 
 	annotations Annotations
 }
 
-// A spread holds the rest of a body that arrived in several frames, or lies in other buffers than the message itself.
-type spread struct {
+// A fragments holds the rest of a body that arrived in several frames, or lies in other buffers than the message
+// itself.
+type fragments struct {
 	more [][]byte  // parts after Body
 	bufs []*Buffer // buffers of Body and more, other than the message's own
 }
@@ -35,8 +36,8 @@ type spread struct {
 func (m *Message) Retain(n int32) {
 	m.check()
 	m.buf.Retain(n)
-	if m.spread != nil {
-		for _, b := range m.spread.bufs {
+	if m.fragments != nil {
+		for _, b := range m.fragments.bufs {
 			b.Retain(n)
 		}
 	}
@@ -45,7 +46,7 @@ func (m *Message) Retain(n int32) {
 // Release drops n references. m must not be used after the caller's last one.
 func (m *Message) Release(n int32) {
 	m.check()
-	s := m.spread // read first: m itself lies in its buffer
+	s := m.fragments // read first: m itself lies in its buffer
 	m.buf.Release(n)
 	if s != nil {
 		for _, b := range s.bufs {
@@ -57,8 +58,8 @@ func (m *Message) Release(n int32) {
 // AppendBuffers appends all buffers of m to list. It is for callers that keep slices of m longer than m.
 func (m *Message) AppendBuffers(list []*Buffer) []*Buffer {
 	list = append(list, m.buf)
-	if m.spread != nil {
-		list = append(list, m.spread.bufs...)
+	if m.fragments != nil {
+		list = append(list, m.fragments.bufs...)
 	}
 	return list
 }
@@ -69,12 +70,12 @@ func (m *Message) Footprint() int {
 	return len(m.Address) + len(m.Header) + m.Size
 }
 
-// spoilt is the Size of a released Message, in builds with the tag "checked".
-const spoilt = math.MinInt
+// poisonedSize is the Size of a released Message, in builds with the tag "checked".
+const poisonedSize = math.MinInt
 
 // check panics if m has been released. It does nothing in builds without the tag "checked".
 func (m *Message) check() {
-	if checked && m.Size == spoilt {
+	if checked && m.Size == poisonedSize {
 		panic("amqp: a message was used after its release")
 	}
 }
@@ -83,15 +84,15 @@ func (m *Message) check() {
 // against a budget are not counted again.
 func (m *Message) Charge(to *Budget) {
 	m.buf.charge(to)
-	if m.spread != nil {
-		for _, b := range m.spread.bufs {
+	if m.fragments != nil {
+		for _, b := range m.fragments.bufs {
 			b.charge(to)
 		}
 	}
 }
 
-// Fills reports whether m fills at least half of the buffers that hold it.
-func (m *Message) Fills() bool { return m.Pinned(0) <= 2*m.Footprint() }
+// Dense reports whether m fills at least half of the buffers that hold it.
+func (m *Message) Dense() bool { return m.Pinned(0) <= 2*m.Footprint() }
 
 // Slack returns the bytes by which the buffers of a large message exceed its Footprint, but at most the Footprint. A
 // small message shares its buffer with others, and has no slack.
@@ -102,26 +103,26 @@ func (m *Message) Slack() int {
 	return max(0, min(m.Pinned(0)-m.Footprint(), m.Footprint()))
 }
 
-// NewMessage starts a message in b. Only b's maker may call it; the caller fills in Address, Header and Body.
+// NewMessage starts a message in b. Only b's creator may call it; the caller fills in Address, Header and Body.
 func NewMessage(b *Buffer) *Message { return b.newMessage() }
 
 // SetHeader sets the content header, a slice of b.
 func (m *Message) SetHeader(payload []byte, b *Buffer) {
 	m.Header = payload
-	m.reaches(b)
+	m.addBuffer(b)
 }
 
-// reaches records that a part of m lies in b.
-func (m *Message) reaches(b *Buffer) {
+// addBuffer records that a part of m lies in b.
+func (m *Message) addBuffer(b *Buffer) {
 	if b == m.buf {
 		return
 	}
-	m.buf.far = true
-	if m.spread == nil {
-		m.spread = new(spread)
+	m.buf.refersToOthers = true
+	if m.fragments == nil {
+		m.fragments = new(fragments)
 	}
-	if n := len(m.spread.bufs); n == 0 || m.spread.bufs[n-1] != b {
-		m.spread.bufs = append(m.spread.bufs, b)
+	if n := len(m.fragments.bufs); n == 0 || m.fragments.bufs[n-1] != b {
+		m.fragments.bufs = append(m.fragments.bufs, b)
 	}
 }
 
@@ -133,9 +134,9 @@ func (m *Message) Pin(held int) int {
 		m.buf.Retain(1)
 		held = 1
 	}
-	if m.spread != nil {
-		for ; held-1 < len(m.spread.bufs); held++ {
-			m.spread.bufs[held-1].Retain(1)
+	if m.fragments != nil {
+		for ; held-1 < len(m.fragments.bufs); held++ {
+			m.fragments.bufs[held-1].Retain(1)
 		}
 	}
 	return held
@@ -147,8 +148,8 @@ func (m *Message) Pinned(from int) (bytes int) {
 	if from == 0 {
 		bytes, from = len(m.buf.data), 1
 	}
-	if m.spread != nil {
-		for _, b := range m.spread.bufs[from-1:] {
+	if m.fragments != nil {
+		for _, b := range m.fragments.bufs[from-1:] {
 			bytes += len(b.data)
 		}
 	}
@@ -160,7 +161,7 @@ func (m *Message) Unpin(held int) {
 	if held == 0 {
 		return
 	}
-	if s := m.spread; s != nil {
+	if s := m.fragments; s != nil {
 		for _, b := range s.bufs[:held-1] {
 			b.Release(1)
 		}
@@ -168,16 +169,16 @@ func (m *Message) Unpin(held int) {
 	m.buf.Release(1)
 }
 
-// Restore returns a message read back from disk, whose parts are slices of b. The caller must be b's maker, and its
+// Restore returns a message read back from disk, whose parts are slices of b. The caller must be b's creator, and its
 // reference to b becomes the message's. It fails if header is not a valid content header.
 func Restore(b *Buffer, address, header, body []byte) (*Message, error) {
-	f, err := ParseFacts(header)
+	f, err := ParseRawProperties(header)
 	if err != nil {
 		return nil, err
 	}
 	m := b.newMessage()
 	m.Address, m.Header, m.Body, m.Size = address, header, body, len(body)
-	m.SetFacts(&f)
+	m.CacheProperties(&f)
 	return m, nil
 }
 
@@ -191,16 +192,16 @@ func (m *Message) View(b *Buffer, address, header, body []byte) {
 func (m *Message) Clone() *Message {
 	b := TightBuffer(m.Footprint())
 	c := m.CopyTo(b, b.data)
-	if f, err := ParseFacts(c.Header); err == nil {
-		c.SetFacts(&f)
+	if f, err := ParseRawProperties(c.Header); err == nil {
+		c.CacheProperties(&f)
 	}
 	return c
 }
 
-// Hold keeps the bytes of m's body until the result is released. Unlike Retain it works for a view.
-func (m *Message) Hold() interface{ Release(n int32) } {
+// RetainBody keeps the bytes of m's body until the result is released. Unlike Retain it works for a view.
+func (m *Message) RetainBody() interface{ Release(n int32) } {
 	m.Retain(1)
-	if m.spread == nil {
+	if m.fragments == nil {
 		return m.buf
 	}
 	return m
@@ -211,12 +212,12 @@ func Compose(exchange, key string, p *Properties, body []byte) *Message {
 	data := AppendAddress(make([]byte, 0, 256), exchange, key)
 	at := len(data)
 	data = AppendHeader(data, p, uint64(len(body)))
-	f, err := ParseFacts(data[at:])
+	f, err := ParseRawProperties(data[at:])
 	if err != nil {
 		panic("amqp: properties that were just encoded do not parse: " + err.Error())
 	}
 	src := Message{Address: data[:at], Header: data[at:], Body: body, Size: len(body)}
-	src.SetFacts(&f)
+	src.CacheProperties(&f)
 	b := NewBuffer(src.Footprint())
 	return src.CopyTo(b, b.data)
 }
@@ -226,20 +227,20 @@ func (m *Message) AddBody(part []byte, b *Buffer) {
 	if len(part) == 0 {
 		return
 	}
-	m.reaches(b)
+	m.addBuffer(b)
 	switch {
 	case m.Body == nil:
 		m.Body = part
 	default:
-		if m.spread == nil {
-			m.spread = new(spread)
+		if m.fragments == nil {
+			m.fragments = new(fragments)
 		}
-		m.spread.more = append(m.spread.more, part)
+		m.fragments.more = append(m.fragments.more, part)
 	}
 }
 
-// Whole reports whether Body is the whole body.
-func (m *Message) Whole() bool {
+// Contiguous reports whether Body is the whole body.
+func (m *Message) Contiguous() bool {
 	m.check()
 	return len(m.Body) == m.Size
 }
@@ -247,14 +248,14 @@ func (m *Message) Whole() bool {
 // More returns the parts of the body after Body, nil if there are none.
 func (m *Message) More() [][]byte {
 	m.check()
-	if m.spread == nil {
+	if m.fragments == nil {
 		return nil
 	}
-	return m.spread.more
+	return m.fragments.more
 }
 
 // CopyTo copies m into dst, a slice of b with Footprint bytes, and returns the copy, which is valid as long as b. Only
-// b's maker may call it.
+// b's creator may call it.
 func (m *Message) CopyTo(b *Buffer, dst []byte) *Message {
 	c := b.newMessage()
 	n := copy(dst, m.Address)
@@ -277,14 +278,14 @@ func (m *Message) CopyTo(b *Buffer, dst []byte) *Message {
 // buffers until its own last Release. The new message has no annotations.
 func (m *Message) Derive(address, header []byte) (*Message, error) {
 	const shareFrom = 16 << 10
-	f, err := ParseFacts(header)
+	f, err := ParseRawProperties(header)
 	if err != nil {
 		return nil, err
 	}
 	src := Message{Address: address, Header: header, Size: m.Size}
-	src.SetFacts(&f)
+	src.CacheProperties(&f)
 	if m.Size < shareFrom {
-		src.Body, src.spread = m.Body, m.spread
+		src.Body, src.fragments = m.Body, m.fragments
 		b := NewBuffer(src.Footprint())
 		return src.CopyTo(b, b.data), nil
 	}
@@ -296,20 +297,20 @@ func (m *Message) Derive(address, header []byte) (*Message, error) {
 	c.Address = b.data[:n:n]
 	c.Header = b.data[n : n+copy(b.data[n:], header)]
 	c.Body = m.Body
-	c.spread = &spread{more: m.More(), bufs: []*Buffer{m.buf}}
-	b.far = true
-	if m.spread != nil {
-		c.spread.bufs = append(c.spread.bufs, m.spread.bufs...)
+	c.fragments = &fragments{more: m.More(), bufs: []*Buffer{m.buf}}
+	b.refersToOthers = true
+	if m.fragments != nil {
+		c.fragments.bufs = append(c.fragments.bufs, m.fragments.bufs...)
 	}
-	for _, held := range c.spread.bufs {
+	for _, held := range c.fragments.bufs {
 		held.Retain(1)
 	}
 	return c, nil
 }
 
-// SetFacts copies the properties in f that travel with the message. An expiration that is not a number counts as
+// CacheProperties copies the properties in f that travel with the message. An expiration that is not a number counts as
 // absent.
-func (m *Message) SetFacts(f *Facts) {
+func (m *Message) CacheProperties(f *RawProperties) {
 	m.Flags, m.Persistent, m.Priority, m.Features = f.Flags, f.Mode == 2, f.Priority, f.Features
 	m.Expiration = -1
 	if f.Expiration != nil {

@@ -30,11 +30,11 @@ func build(t testing.TB, p Properties, own bool, parts ...[]byte) *Message {
 	}
 	m := NewMessage(b)
 	m.Address, m.Header, m.Size = put(address), put(header), size
-	f, err := ParseFacts(m.Header)
+	f, err := ParseRawProperties(m.Header)
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.SetFacts(&f)
+	m.CacheProperties(&f)
 	for i, part := range parts {
 		if i == 0 && own {
 			m.AddBody(put(part), b)
@@ -53,8 +53,8 @@ func build(t testing.TB, p Properties, own bool, parts ...[]byte) *Message {
 // references returns the reference counts of the buffers that contain m.
 func references(m *Message) string {
 	counts := []int32{m.buf.refs.Load()}
-	if m.spread != nil {
-		for _, b := range m.spread.bufs {
+	if m.fragments != nil {
+		for _, b := range m.fragments.bufs {
 			counts = append(counts, b.refs.Load())
 		}
 	}
@@ -71,12 +71,12 @@ func same(t *testing.T, what string, m *Message, address, header, body []byte) {
 	if got := m.AppendBody([]byte("before")); !bytes.Equal(got, append([]byte("before"), body...)) {
 		t.Errorf("%s: the body differs", what)
 	}
-	f, err := ParseFacts(m.Header)
+	f, err := ParseRawProperties(m.Header)
 	if err != nil {
 		t.Fatalf("%s: %v", what, err)
 	}
 	var facts Message
-	facts.SetFacts(&f)
+	facts.CacheProperties(&f)
 	if m.Flags != facts.Flags || m.Expiration != facts.Expiration ||
 		m.Persistent != facts.Persistent || m.Priority != facts.Priority {
 		t.Errorf("%s: %+v does not say what its header says: %+v", what, m, f)
@@ -101,7 +101,7 @@ func TestMessageReferences(t *testing.T) {
 		want string
 	}{{true, "[6 6 6]"}, {false, "[6 6 6 6]"}} {
 		m := build(t, Properties{}, tt.own, parts...)
-		if m.Whole() {
+		if m.Contiguous() {
 			t.Error("a message of three parts calls itself whole")
 		}
 		m.Retain(5)
@@ -110,7 +110,7 @@ func TestMessageReferences(t *testing.T) {
 		}
 		m.Release(5)
 		same(t, "held once", m, m.Address, m.Header, bytes.Join(parts, nil))
-		bufs := append([]*Buffer{m.buf}, m.spread.bufs...)
+		bufs := append([]*Buffer{m.buf}, m.fragments.bufs...)
 		m.Release(1)
 		for i, b := range bufs {
 			if n := b.refs.Load(); n != 0 && b.class < 0 {
@@ -127,7 +127,7 @@ func TestMessageAddBody(t *testing.T) {
 	m := NewMessage(a)
 	m.Size = 6
 	m.AddBody(nil, b)
-	if m.spread != nil || m.Body != nil {
+	if m.fragments != nil || m.Body != nil {
 		t.Errorf("an empty part was kept: %+v", m)
 	}
 	for i, part := range [][]byte{a.data[:2], b.data[:1], b.data[1:2], a.data[2:3], b.data[2:3]} {
@@ -210,7 +210,7 @@ func TestMessageCopyTo(t *testing.T) {
 		overwrite(m)
 		m.Release(1)
 		same(t, "a copy", c, address, header, body)
-		if !c.Whole() || c.spread != nil {
+		if !c.Contiguous() || c.fragments != nil {
 			t.Errorf("a copy of %d parts is not whole: %+v", len(parts), c)
 		}
 		c.Release(1)
@@ -286,7 +286,7 @@ func TestMessageDeriveDamaged(t *testing.T) {
 	m.Release(1)
 }
 
-func TestMessageSetFacts(t *testing.T) {
+func TestMessageCacheProperties(t *testing.T) {
 	for _, tt := range []struct {
 		p    Properties
 		want Message
@@ -298,12 +298,12 @@ func TestMessageSetFacts(t *testing.T) {
 			Message{Flags: FlagDeliveryMode | FlagPriority, Expiration: -1, Persistent: true, Priority: 255}},
 		{Properties{Flags: FlagDeliveryMode, DeliveryMode: 1}, Message{Flags: FlagDeliveryMode, Expiration: -1}},
 	} {
-		f, err := ParseFacts(AppendHeader(nil, &tt.p, 0))
+		f, err := ParseRawProperties(AppendHeader(nil, &tt.p, 0))
 		if err != nil {
 			t.Fatal(err)
 		}
 		got := Message{Expiration: 5, Persistent: true, Priority: 9}
-		got.SetFacts(&f)
+		got.CacheProperties(&f)
 		if !reflect.DeepEqual(got, tt.want) {
 			t.Errorf("%+v: %+v, want %+v", tt.p, got, tt.want)
 		}
@@ -414,7 +414,7 @@ func TestAppendFrames(t *testing.T) {
 
 // TestErrorsAreErrors checks that a nil *Error is not returned as an error that is not nil.
 func TestErrorsAreErrors(t *testing.T) {
-	_, err := ParseFacts(AppendHeader(nil, &everyProperty, 0))
+	_, err := ParseRawProperties(AppendHeader(nil, &everyProperty, 0))
 	if err != nil || errors.Is(err, errShort) || RawTable(nil).Check() != nil {
 		t.Errorf("success is reported as %v", err)
 	}

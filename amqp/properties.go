@@ -39,8 +39,8 @@ type Properties struct {
 	ClusterID       string
 }
 
-// Facts are the properties that a broker acts on, as slices of the content header.
-type Facts struct {
+// RawProperties are the properties that a broker acts on, as slices of the content header.
+type RawProperties struct {
 	Flags       uint16 // the property flags: which properties are present
 	Mode        uint8  // delivery-mode, 0 if absent: 1 transient, 2 persistent
 	Priority    uint8  // 0 if absent
@@ -56,21 +56,23 @@ type Facts struct {
 
 // Plain reports whether the message has no properties that need a closer look: nothing but a content type, a delivery
 // mode and a priority.
-func (f *Facts) Plain() bool { return f.Flags&^(FlagContentType|FlagDeliveryMode|FlagPriority) == 0 }
+func (f *RawProperties) Plain() bool {
+	return f.Flags&^(FlagContentType|FlagDeliveryMode|FlagPriority) == 0
+}
 
 // headFixed is the size of a content header before its property flags: class, weight, body size.
 const headFixed = 12
 
-// ParseFacts validates the payload of a content header and returns the properties that a broker acts on. It does not
-// allocate; the results are slices of header.
-func ParseFacts(header []byte) (f Facts, err error) {
+// ParseRawProperties validates the payload of a content header and returns the properties that a broker acts on. It
+// does not allocate; the results are slices of header.
+func ParseRawProperties(header []byte) (f RawProperties, err error) {
 	err = f.Parse(header)
 	return f, err
 }
 
-// Parse is ParseFacts for the path of every message, where copying the result would take as long as parsing. f must be
-// zero.
-func (f *Facts) Parse(header []byte) error {
+// Parse is ParseRawProperties for the path of every message, where copying the result would take as long as parsing. f
+// must be zero.
+func (f *RawProperties) Parse(header []byte) error {
 	if len(header) < headFixed+2 {
 		return Errorf(SyntaxError, "content header of %d bytes", len(header))
 	}
@@ -104,7 +106,7 @@ func (f *Facts) Parse(header []byte) error {
 	return r.err
 }
 
-func (f *Facts) parseRest(r *reader) {
+func (f *RawProperties) parseRest(r *reader) {
 	if f.Flags&FlagPriority != 0 {
 		f.Priority = r.octet()
 	}
@@ -142,7 +144,7 @@ func (m *Message) Timestamp() Timestamp {
 	if m.Flags&FlagTimestamp == 0 {
 		return 0
 	}
-	f, r := Facts{Flags: m.Flags}, reader{rest: m.Header[headFixed+2:]}
+	f, r := RawProperties{Flags: m.Flags}, reader{rest: m.Header[headFixed+2:]}
 	if f.Flags&FlagContentType != 0 {
 		r.shortBytes()
 	}

@@ -30,7 +30,7 @@ func withFlags(p Properties, flags uint16) Properties {
 }
 
 // compareFacts fails the test unless f has the values that p has for the same header.
-func compareFacts(t *testing.T, f Facts, p Properties) {
+func compareFacts(t *testing.T, f RawProperties, p Properties) {
 	t.Helper()
 	if f.Flags != p.Flags || (f.Mode == 2) != (p.DeliveryMode == 2) ||
 		f.Priority != p.Priority || f.Timestamp != uint64(p.Timestamp) {
@@ -73,7 +73,7 @@ func TestPropertiesFlags(t *testing.T) {
 			t.Fatalf("flags %#x: written again\n got %x\nwant %x", flags, again, header)
 		}
 		if flags%252 == 0 { // comparing is slow; 252 walks through all mixtures of bits
-			f, err := ParseFacts(header)
+			f, err := ParseRawProperties(header)
 			if err != nil {
 				t.Fatalf("flags %#x: %v", flags, err)
 			}
@@ -98,12 +98,12 @@ func randomProperties(rnd *rand.Rand) Properties {
 	return withFlags(p, uint16(rnd.Uint32())&^3)
 }
 
-func TestFactsAgree(t *testing.T) {
+func TestRawPropertiesAgree(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
 		p := randomProperties(rnd)
 		header := AppendHeader(nil, &p, rnd.Uint64())
-		f, err := ParseFacts(header[:len(header):len(header)])
+		f, err := ParseRawProperties(header[:len(header):len(header)])
 		if err != nil {
 			t.Fatalf("%x: %v", header, err)
 		}
@@ -118,10 +118,10 @@ func TestFactsAgree(t *testing.T) {
 		case 2:
 			bad[rnd.IntN(len(bad))] ^= 1 << rnd.IntN(8)
 		}
-		_, factsErr := ParseFacts(bad)
+		_, factsErr := ParseRawProperties(bad)
 		_, propertiesErr := ParseProperties(bad)
 		if (factsErr == nil) != (propertiesErr == nil) {
-			t.Fatalf("%x: ParseFacts: %v, ParseProperties: %v", bad, factsErr, propertiesErr)
+			t.Fatalf("%x: ParseRawProperties: %v, ParseProperties: %v", bad, factsErr, propertiesErr)
 		}
 	}
 }
@@ -129,8 +129,8 @@ func TestFactsAgree(t *testing.T) {
 func TestPropertiesDamage(t *testing.T) {
 	whole := AppendHeader(nil, &everyProperty, 5)
 	for cut := range whole {
-		if _, err := ParseFacts(whole[:cut]); err == nil {
-			t.Errorf("ParseFacts takes %d of %d bytes", cut, len(whole))
+		if _, err := ParseRawProperties(whole[:cut]); err == nil {
+			t.Errorf("ParseRawProperties takes %d of %d bytes", cut, len(whole))
 		}
 		if _, err := ParseProperties(whole[:cut]); err == nil {
 			t.Errorf("ParseProperties takes %d of %d bytes", cut, len(whole))
@@ -145,7 +145,7 @@ func TestPropertiesDamage(t *testing.T) {
 		{"a headers table beyond the end", head + "\x20\x00\xff\xff\xff\xff", "payload ends early"},
 	} {
 		for _, parse := range []func([]byte) error{
-			func(b []byte) error { _, err := ParseFacts(b); return err },
+			func(b []byte) error { _, err := ParseRawProperties(b); return err },
 			func(b []byte) error { _, err := ParseProperties(b); return err },
 		} {
 			e, _ := parse([]byte(tt.header)).(*Error)

@@ -23,7 +23,7 @@ func (r *ReadBuffer) Space() []byte {
 	}
 	data := r.buf.Bytes()
 	switch {
-	case r.r == r.w && r.buf.sole():
+	case r.r == r.w && r.buf.unshared():
 		r.r, r.w = 0, 0
 		r.buf.reset()
 	case len(data)-r.w < minSpace || r.r > 0 && r.want > len(data)-r.r:
@@ -111,8 +111,8 @@ func (r *ReadBuffer) NextSize() int {
 	return max(r.size, bufferSizes[0])
 }
 
-// Economize makes the next buffer as small as the frames allow, whatever the load.
-func (r *ReadBuffer) Economize() {
+// UseSmallBuffers makes the next buffer as small as the frames allow, whatever the load.
+func (r *ReadBuffer) UseSmallBuffers() {
 	r.size = bufferSizes[0]
 	r.Shrink()
 }

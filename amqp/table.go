@@ -446,27 +446,27 @@ func (r *reader) checkValue(depth int) {
 	}
 }
 
-// OneLong replaces the type letter L by l, in nested tables and arrays too. Both mean a 64-bit integer, but not all
-// clients accept L.
-func (t RawTable) OneLong() {
+// NormalizeLongs replaces the type letter L by l, in nested tables and arrays too. Both mean a 64-bit integer, but not
+// all clients accept L.
+func (t RawTable) NormalizeLongs() {
 	r := reader{rest: t}
 	for r.err == nil && len(r.rest) > 0 {
 		r.shortBytes()
-		r.oneLong()
+		r.normalizeLongs()
 	}
 }
 
-func (r *reader) oneLong() {
+func (r *reader) normalizeLongs() {
 	if r.err == nil && len(r.rest) > 0 && r.rest[0] == 'L' {
 		r.rest[0] = 'l'
 	}
 	switch kind, value := r.rawValue(); kind {
 	case 'F':
-		RawTable(value).OneLong()
+		RawTable(value).NormalizeLongs()
 	case 'A':
 		sub := reader{rest: value}
 		for sub.err == nil && len(sub.rest) > 0 {
-			sub.oneLong()
+			sub.normalizeLongs()
 		}
 	}
 }
@@ -478,7 +478,7 @@ func CutValue(b []byte) (kind byte, value, rest []byte) {
 		return 0, nil, nil
 	}
 	from, to := uint64(1), uint64(valueSizes[b[0]])
-	if to == counted && len(b) >= 5 {
+	if to == lengthPrefixed && len(b) >= 5 {
 		from, to = 5, 5+uint64(binary.BigEndian.Uint32(b[1:]))
 	}
 	if to == 0 || to > uint64(len(b)) {
@@ -490,11 +490,11 @@ func CutValue(b []byte) (kind byte, value, rest []byte) {
 // valueSizes has the size of a value with its type letter, by that letter; 0 for an unknown one.
 var valueSizes = [256]uint8{
 	'V': 1, 't': 2, 'b': 2, 'B': 2, 's': 3, 'u': 3, 'I': 5, 'i': 5, 'f': 5, 'D': 6, 'l': 9, 'L': 9, 'd': 9, 'T': 9,
-	'S': counted, 'x': counted, 'A': counted, 'F': counted,
+	'S': lengthPrefixed, 'x': lengthPrefixed, 'A': lengthPrefixed, 'F': lengthPrefixed,
 }
 
-// counted stands for the size of a value that begins with its length.
-const counted = 255
+// lengthPrefixed stands for the size of a value that begins with its length.
+const lengthPrefixed = 255
 
 // rawValue skips one value and returns its type letter and bytes.
 func (r *reader) rawValue() (kind byte, value []byte) {

@@ -79,8 +79,8 @@ func TestTableLetterL(t *testing.T) {
 	}
 }
 
-// TestOneLong checks that L is replaced by l wherever it is a type letter, and that nothing else changes.
-func TestOneLong(t *testing.T) {
+// TestNormalizeLongs checks that L is replaced by l wherever it is a type letter, and that nothing else changes.
+func TestNormalizeLongs(t *testing.T) {
 	const eight = "LLLLLLLL"
 	table := func(l string) string {
 		array := l + eight + "S\x00\x00\x00\x01L" + l + eight
@@ -91,12 +91,12 @@ func TestOneLong(t *testing.T) {
 			"\x01z" + l + eight
 	}
 	got := []byte(table("L"))
-	RawTable(got).OneLong()
+	RawTable(got).NormalizeLongs()
 	if string(got) != table("l") {
 		t.Errorf("it becomes %q, want %q", got, table("l"))
 	}
 	for n := range got { // damaged tables do no harm
-		RawTable([]byte(table("L"))[:n]).OneLong()
+		RawTable([]byte(table("L"))[:n]).NormalizeLongs()
 	}
 }
 

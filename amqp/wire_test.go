@@ -131,9 +131,9 @@ func rewrite(t *testing.T, s said, f Frame) (title string, frame []byte) {
 		if !ok || class != 60 {
 			t.Errorf("%s: BodySize: class %d, %v", s.at, class, ok)
 		}
-		facts, err := ParseFacts(f.Payload)
+		facts, err := ParseRawProperties(f.Payload)
 		if err != nil {
-			t.Errorf("%s: ParseFacts: %v", s.at, err)
+			t.Errorf("%s: ParseRawProperties: %v", s.at, err)
 		}
 		compareFacts(t, facts, p)
 		return "header", AppendFrame(nil, FrameHeader, f.Channel, AppendHeader(nil, &p, size))

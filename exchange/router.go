@@ -25,7 +25,7 @@ type Msg struct {
 }
 
 // NewMsg returns the input for routing m, which has the properties f, by key and the keys in extra.
-func NewMsg(m *amqp.Message, f amqp.Facts, key string, extra []string) *Msg {
+func NewMsg(m *amqp.Message, f amqp.RawProperties, key string, extra []string) *Msg {
 	return &Msg{
 		Key: key, ExtraKeys: extra, Headers: f.Headers, Message: m,
 		CorrelationID: string(f.Correlation), MessageID: string(f.MessageID),

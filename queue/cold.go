@@ -106,9 +106,9 @@ func (s *state) record(m *amqp.Message, it *item, flags uint8) {
 	rec := &s.rec
 	*rec = recordOf(m, it.seq, it.expires)
 	rec.Flags |= flags
-	rec.Stays = s.entersLater()
-	rec.MayWait = s.mayWait && !rec.Stays // or the consumers wait for the log too
-	rec.Stays = rec.Stays || sh.archive != nil
+	rec.NoLinger = s.entersLater()
+	rec.MayWait = s.mayWait && !rec.NoLinger // or the consumers wait for the log too
+	rec.NoLinger = rec.NoLinger || sh.archive != nil
 	if it.redeliver {
 		rec.Flags |= flagOut // another node may have delivered it
 	}

@@ -74,7 +74,7 @@ func (d *Decisions) Of(seq uint64, m *amqp.Message) TransactionRecord {
 	return UndecidedMessage
 }
 
-// Abandon marks a GivenUpMessage, so that its queues dead-letter it. Only m's maker may call it.
+// Abandon marks a GivenUpMessage, so that its queues dead-letter it. Only m's creator may call it.
 func Abandon(m *amqp.Message) { stamp{kind: abandoned}.put(m, nil) }
 
 // PublishRecord returns the event that passes a record of a queue of transactions on to a queue. Unlike with

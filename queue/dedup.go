@@ -103,7 +103,7 @@ func (s *state) identify(now int64, m *amqp.Message, id *identity) {
 	}
 	// A dead letter has the ids of its original, and may well return to the queue that knows them: by an exchange, a
 	// shovel or a client. It is no publisher's repeat.
-	if m.Features&amqp.Died != 0 {
+	if m.Features&amqp.DeadLettered != 0 {
 		id.has &^= byWindow | bySequence
 	}
 }

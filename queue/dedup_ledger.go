@@ -166,7 +166,7 @@ func (s *state) appendLedger() {
 	buf, body := s.arena.Take(len(l.draft), s.depot.cache)
 	copy(body, l.draft)
 	s.seq++
-	s.rec = store.Message{Seq: s.seq, Kind: store.KindDedup, Stays: true, Body: body, Memory: buf}
+	s.rec = store.Message{Seq: s.seq, Kind: store.KindDedup, NoLinger: true, Body: body, Memory: buf}
 	sh.log.Message(&s.rec)
 	s.rec, sh.appended = store.Message{}, true
 	l.add(s.seq, len(body))

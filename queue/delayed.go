@@ -211,7 +211,7 @@ func (h *delayed) take(now int64, ev *Event, out *Effects) {
 	s := &h.q.state
 	s.seq++
 	it := item{seq: s.seq, expires: now + 1} // round up: the current millisecond is not over
-	if f, err := amqp.ParseFacts(ev.msg.Header); err == nil {
+	if f, err := amqp.ParseRawProperties(ev.msg.Header); err == nil {
 		ms, _ := f.Headers.Delay()
 		it.expires += ms
 	}

@@ -58,7 +58,7 @@ func (g *gate) recover() {
 func (g *gate) take(now int64, ev *Event, out *Effects) {
 	s := &g.q.state
 	headers := amqp.Headers(ev.msg.Header)
-	hasID := ev.msg.Features&(amqp.Deduplicated|amqp.Died) == amqp.Deduplicated && s.id.readHeader(headers)
+	hasID := ev.msg.Features&(amqp.Deduplicated|amqp.DeadLettered) == amqp.Deduplicated && s.id.readHeader(headers)
 	id := s.id.header.id
 	s.id.header.id = (digest{})
 	if !hasID {

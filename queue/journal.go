@@ -105,7 +105,7 @@ func (s *state) writeJournal(now int64, all bool) {
 		j.whole, j.since = len(body), 0
 	}
 	buf := amqp.TightBuffer(len(body))
-	rec := store.Message{Seq: j.subject.number(), Kind: store.KindProgress, Stays: true,
+	rec := store.Message{Seq: j.subject.number(), Kind: store.KindProgress, NoLinger: true,
 		MayWait: !urgent, Body: append(buf.Bytes()[:0], body...), Memory: buf}
 	j.records = append(j.records, liveRecord{rec.Seq, len(body)})
 	j.flying = append(j.flying, flyingRecord{rec.Seq, snapshot, waiters})

@@ -72,7 +72,7 @@ type Source interface {
 }
 
 // Lending returns a Source that leaves large chunks in Format Stream in their files, if log is on disk: see
-// store.Queue.Lend.
+// store.Queue.ReadRegions.
 func Lending(log Source) Source {
 	if q, ok := log.(*store.Queue); ok {
 		return lending{q}
@@ -83,7 +83,7 @@ func Lending(log Source) Source {
 type lending struct{ log *store.Queue }
 
 func (l lending) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
-	l.log.Lend(from, to, maxBytes, lendable, done)
+	l.log.ReadRegions(from, to, maxBytes, lendable, done)
 }
 
 // Copies gives a stream access to the copies of its log in a cluster. Any goroutine may call its methods.

@@ -357,7 +357,7 @@ func (st *stream) append(now int64) {
 	w.producers.prune(now)
 	var flags uint8
 	if st.consumers() > st.followers() && st.readers.slowest() > s.seq-min(s.seq, nearEnd) {
-		flags = store.FlagFleeting // consumers here are about to read them; those elsewhere are assumed to
+		flags = store.FlagNoCache // consumers here are about to read them; those elsewhere are assumed to
 	}
 	for i, d := range w.waiting {
 		d.shrink() // the cache, or a log in memory, may keep it

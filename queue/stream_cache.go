@@ -28,9 +28,9 @@ type block struct {
 type cached struct {
 	label
 	trailer chunk.Trailer
-	buf     *amqp.Buffer // holds data, with a reference
-	data    []byte       // entries
-	loan    *store.Loan  // with a reference, in place of buf and data
+	buf     *amqp.Buffer      // holds data, with a reference
+	data    []byte            // entries
+	loan    *store.FileRegion // with a reference, in place of buf and data
 
 	otherBuf *amqp.Buffer // holds other, with a reference; nil until a reader needs it
 	other    []byte       // entries in the other format
@@ -109,7 +109,7 @@ func blockOf(from, to uint64, list []store.Message) *block {
 			b.producers = rest
 		}
 		c := cached{label: label{rec.Seq, head}, trailer: trailer, data: rec.Body}
-		c.loan, _ = rec.Memory.(*store.Loan)
+		c.loan, _ = rec.Memory.(*store.FileRegion)
 		if c.loan == nil {
 			c.buf = rec.Memory.(*amqp.Buffer)
 		}

@@ -25,7 +25,7 @@ func TestStreamCeasesInLittleMemory(t *testing.T) {
 		n.paused.Store(true)
 		n.submit(n.nodes[0], 100, 20)
 		n.nodes[0].Follow(nil)
-		if sent := &n.nodes[0].proxy.sent; !sent.at(sent.last()).msg.Fills() {
+		if sent := &n.nodes[0].proxy.sent; !sent.at(sent.last()).msg.Dense() {
 			t.Error("a message keeps a buffer of more than twice its size")
 		}
 	})

@@ -41,7 +41,7 @@ type Chunk struct {
 
 	Data   []byte
 	Buffer *amqp.Buffer // holds Data
-	Loans  []*store.Loan
+	Loans  []*store.FileRegion
 }
 
 // Len returns the size of the entries in bytes.

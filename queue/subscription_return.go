@@ -22,7 +22,7 @@ type homecoming struct {
 }
 
 func bodyHash(m *amqp.Message) uint64 {
-	if m.Whole() {
+	if m.Contiguous() {
 		return xxh3.Hash(m.Body)
 	}
 	return xxh3.Hash(m.AppendBody(nil))

@@ -344,7 +344,7 @@ func (h *transactions) addHalf(now int64, t *transaction, it *item) {
 		}
 	}
 	if t.replyTo == "" && it.msg.Flags&amqp.FlagReplyTo != 0 {
-		f, _ := amqp.ParseFacts(it.msg.Header)
+		f, _ := amqp.ParseRawProperties(it.msg.Header)
 		t.replyTo = string(f.ReplyTo)
 		h.chargeFor(t, int64(len(t.replyTo)))
 		h.schedule(now, t, t.due)

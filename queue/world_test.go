@@ -352,11 +352,11 @@ func (l letter) message() *amqp.Message {
 	m.SetHeader(all[len(address):len(address)+len(header)], buf)
 	m.Size = len(body)
 	m.AddBody(all[len(address)+len(header):], buf)
-	f, err := amqp.ParseFacts(m.Header)
+	f, err := amqp.ParseRawProperties(m.Header)
 	if err != nil {
 		panic(err)
 	}
-	m.SetFacts(&f)
+	m.CacheProperties(&f)
 	m.SetAnnotations(amqp.Annotations{}.WithBCC(l.bcc))
 	return m
 }

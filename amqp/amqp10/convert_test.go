@@ -101,7 +101,7 @@ func TestDepthIsBounded(t *testing.T) {
 		for depth := 1; depth < 2*amqp.MaxTableDepth; depth++ {
 			v = wrap(v)
 			_, h, _ := convert(encoded(application(str("a"), v) + data))
-			_, err := amqp.ParseFacts(h)
+			_, err := amqp.ParseRawProperties(h)
 			if whole := bytes.HasSuffix(h, []byte("t\x01")); err != nil || whole != (depth <= amqp.MaxTableDepth) {
 				t.Fatalf("depth %d: whole: %t, %v", depth, whole, err)
 			}
@@ -169,7 +169,7 @@ func FuzzMessage(f *testing.F) {
 		address, header, body := convert(slices.Clip(entry))
 		exchange, key := amqp.SplitAddress(address)
 		_, size, _ := amqp.BodySize(header)
-		if _, err := amqp.ParseFacts(header); err != nil || size != uint64(len(body)) ||
+		if _, err := amqp.ParseRawProperties(header); err != nil || size != uint64(len(body)) ||
 			len(address) != 2+len(exchange)+len(key) || len(header)+len(body) > (maxGrowth+3)*len(entry)+32 {
 			t.Fatalf("%q %q %q: %v", address, header, body, err)
 		}

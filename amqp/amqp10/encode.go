@@ -44,7 +44,7 @@ func (p *basic) appendHeader(b []byte) []byte {
 		b = append(b, codeNull)
 	}
 	var m amqp.Message
-	m.SetFacts(&amqp.Facts{Expiration: p[expiration]})
+	m.CacheProperties(&amqp.RawProperties{Expiration: p[expiration]})
 	if m.Expiration >= 0 {
 		b = appendUint(b, uint32(min(m.Expiration, math.MaxUint32)))
 	} else {

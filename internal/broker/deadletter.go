@@ -80,7 +80,7 @@ func (v *VHost) post(
 		w.fail(queue.NoExchange, nil)
 		return false
 	}
-	f, err := amqp.ParseFacts(m.Header)
+	f, err := amqp.ParseRawProperties(m.Header)
 	if err == nil {
 		err = CheckHeader(m)
 	}

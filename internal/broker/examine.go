@@ -26,7 +26,9 @@ func CheckHeader(m *amqp.Message) error {
 
 // accept examines m and returns it, or a replacement with one reference, the caller's: without the BCC header, and with
 // replyTo in place of ReplyQueue. replyTo is "" if the client takes no direct replies.
-func (a Access) accept(m *amqp.Message, f *amqp.Facts, msg *exchange.Msg, replyTo string) (*amqp.Message, error) {
+func (a Access) accept(
+	m *amqp.Message, f *amqp.RawProperties, msg *exchange.Msg, replyTo string,
+) (*amqp.Message, error) {
 	bcc, err := a.examine(m, f, msg)
 	if err != nil {
 		return nil, err
@@ -69,9 +71,9 @@ func routedLater(v *VHost, m *amqp.Message) bool {
 }
 
 // examine validates the properties of m that the broker acts on, and copies those that routing needs to msg, whose Key,
-// Headers and timestamp are already set. If m has a BCC header, bcc contains its keys. Messages whose Facts are Plain
+// Headers and timestamp are already set. If m has a BCC header, bcc contains its keys. Messages with Plain properties
 // need not be examined.
-func (a Access) examine(m *amqp.Message, f *amqp.Facts, msg *exchange.Msg) (bcc []string, err error) {
+func (a Access) examine(m *amqp.Message, f *amqp.RawProperties, msg *exchange.Msg) (bcc []string, err error) {
 	if f.UserID != nil && string(f.UserID) != a.User.UserName && !a.User.HasTag("impersonator") {
 		return nil, amqp.Errorf(amqp.PreconditionFailed,
 			"user_id property set to '%s' but authenticated user was '%s'", f.UserID, a.User.UserName)

@@ -117,7 +117,7 @@ type heldOwner struct {
 
 // relayed returns the input for routing a message that an unlisted queue passes on. It is valid as long as m.
 func relayed(m *amqp.Message) exchange.Msg {
-	f, _ := amqp.ParseFacts(m.Header) // it was valid when it was published
+	f, _ := amqp.ParseRawProperties(m.Header) // it was valid when it was published
 	msg := exchange.Msg{
 		Key: view(m.RoutingKey()), ExtraKeys: m.Annotations().BCC(), Headers: f.Headers, Message: m,
 		CorrelationID: view(f.Correlation), MessageID: view(f.MessageID),

@@ -57,11 +57,11 @@ func (s *Sender) Route(p *Publishing) error {
 		}
 	}
 	m := p.Message
-	var f amqp.Facts
+	var f amqp.RawProperties
 	if err := f.Parse(m.Header); err != nil {
 		return err
 	}
-	m.SetFacts(&f)
+	m.CacheProperties(&f)
 	x, key := amqp.SplitAddress(m.Address)
 	r, err := s.route(m.Address, x)
 	if err != nil {
@@ -88,7 +88,7 @@ func (s *Sender) Route(p *Publishing) error {
 		if err := checkRelayedKeys(m, r.exchange, s.msg.ExtraKeys); err != nil {
 			return err
 		}
-		if m.Features&(amqp.Sequenced|amqp.Died) == amqp.Sequenced {
+		if m.Features&(amqp.Sequenced|amqp.DeadLettered) == amqp.Sequenced {
 			s.identifyProducer(m)
 		}
 		if m.Features&amqp.Transactional != 0 {

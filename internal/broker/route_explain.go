@@ -45,7 +45,7 @@ func (a Access) ExplainRoute(x, key string, p *amqp.Properties) (*RouteExplanati
 	defer m.Release(1)
 	// A copy, because the Way refers to it after m is released.
 	kept := &amqp.Message{Address: slices.Clone(m.Address), Header: slices.Clone(m.Header)}
-	f, err := amqp.ParseFacts(kept.Header)
+	f, err := amqp.ParseRawProperties(kept.Header)
 	if err != nil {
 		return nil, err
 	}

@@ -13,7 +13,7 @@ import (
 func (a Access) Compose(x, key string, p *amqp.Properties, body []byte) (*amqp.Message, *exchange.Msg, error) {
 	given := amqp.Compose(x, key, p, body)
 	defer given.Release(1)
-	f, err := amqp.ParseFacts(given.Header)
+	f, err := amqp.ParseRawProperties(given.Header)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -26,7 +26,7 @@ func (a Access) Compose(x, key string, p *amqp.Properties, body []byte) (*amqp.M
 		m.Retain(1)
 		return m, msg, nil
 	}
-	f, err = amqp.ParseFacts(m.Header) // msg refers to the header of given
+	f, err = amqp.ParseRawProperties(m.Header) // msg refers to the header of given
 	return m, exchange.NewMsg(m, f, key, msg.ExtraKeys), err
 }
 

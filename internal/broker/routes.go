@@ -115,7 +115,7 @@ func (s *Sender) Overdue(m *amqp.Message) bool {
 	}
 	t := s.vhost.Table()
 	x, ok := t.Exchange(view(m.Exchange()))
-	if _, err := amqp.ParseFacts(m.Header); err != nil || !ok {
+	if _, err := amqp.ParseRawProperties(m.Header); err != nil || !ok {
 		return true
 	}
 	msg := relayed(m)

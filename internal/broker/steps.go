@@ -49,7 +49,7 @@ func tracesAt(t *exchange.Table, exchange string) []*trace.Trace {
 }
 
 // sample marks m as traced by the first of the traces that selects it, if any, and records the publish. The caller must
-// be the maker of m. found are its destinations.
+// be the creator of m. found are its destinations.
 func (v *VHost) sample(traces []*trace.Trace, who Tapped, m *amqp.Message, found []*exchange.Queue) {
 	for _, t := range traces {
 		wanted := func(q *exchange.Queue) bool { return t.Wants(q.Name) }

@@ -149,8 +149,8 @@ func (r *frameReader) header(channel amqp.ChannelID, size int) error {
 		return nil
 	}
 	if bytes.IndexByte(header, 'L') >= 0 {
-		facts, _ := amqp.ParseFacts(header) // errors are left to the library
-		facts.Headers.OneLong()
+		facts, _ := amqp.ParseRawProperties(header) // errors are left to the library
+		facts.Headers.NormalizeLongs()
 	}
 	if filter != nil {
 		filter.add(header)

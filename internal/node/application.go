@@ -207,7 +207,7 @@ func (n *Node) release(stopped bool) {
 			n.broker.Stop() // first, because it may still propose changes
 		}
 		if stopped {
-			n.store.Sign(m.self().Number())
+			n.store.SetClosedBy(m.self().Number())
 		}
 		m.close()
 		defer m.markClean(stopped)

@@ -13,7 +13,7 @@ import (
 // This file checks the files of a running store. The process has them open, and has their metadata in memory. So it can
 // still heal a deleted file or a damaged head, which would cost messages after the next start.
 //
-// A segment or an extent is healed in one way, whatever its fault: the janitor copies its live messages to a new
+// A segment or an extent is healed in one way, whatever its fault: the cleaner copies its live messages to a new
 // extent, and removes it. That also gives up the blocks of the disk that have failed once.
 
 // A Fault is a file that a restart would not find as the store has written it.
@@ -52,11 +52,11 @@ func (s *Store) CheckFiles(ctx context.Context, pace func(read func()) error) ([
 		}
 	}
 	s.checkSpares()
-	// Only checkManifest replaces the manifest's files, so they can be looked at without waiting for the janitor.
+	// Only checkManifest replaces the manifest's files, so they can be looked at without waiting for the cleaner.
 	var err error
 	misplaced := func(f File) bool { return inPlace(f, manifestRoom) != nil }
 	if pace != nil || slices.ContainsFunc(s.manifest.files[:], misplaced) {
-		err = s.onJanitor(ctx, func() { s.checkManifest(pace != nil) })
+		err = s.onCleaner(ctx, func() { s.checkManifest(pace != nil) })
 	}
 	if err == nil && len(s.faults) > 0 {
 		err = s.heal(ctx, pace != nil)
@@ -74,19 +74,19 @@ type fault struct {
 	reopened bool  // of a manifest: the next write heals it
 }
 
-// holds reports whether f is a part of the store that the manifest on disk may refer to. s.mu is held.
-func (s *Store) holds(f *file) bool {
+// refersTo reports whether f is a part of the store that the manifest on disk may refer to. s.mu is held.
+func (s *Store) refersTo(f *file) bool {
 	return s.activeAt.Load() == f || slices.Contains(s.log, f) || slices.Contains(s.extents, f) ||
-		slices.Contains(s.owed, f)
+		slices.Contains(s.awaitingManifest, f)
 }
 
-// checkFile checks a segment or an extent, unless the janitor has freed it meanwhile.
+// checkFile checks a segment or an extent, unless the cleaner has freed it meanwhile.
 func (s *Store) checkFile(f *file, pace func(func()) error) (err error) {
 	var found error
 	check := func() {
 		s.mu.Lock()
 		// Only a file without live messages can be free, which saves searching the lists.
-		held, active := f.count.Load() > 0 || s.holds(f), f.active.Load()
+		held, active := f.count.Load() > 0 || s.refersTo(f), f.active.Load()
 		if held {
 			f.pins.Add(1)
 		}
@@ -178,18 +178,18 @@ func (s *Store) checkSpares() {
 		s.mu.Lock()
 		if i := slices.Index(s.spares, f); i >= 0 { // otherwise the next check finds it in the log
 			f.faulty.Store(true)
-			s.spares, s.gone = slices.Delete(s.spares, i, i+1), append(s.gone, f)
+			s.spares, s.obsolete = slices.Delete(s.spares, i, i+1), append(s.obsolete, f)
 		}
 		s.mu.Unlock()
-		s.wakeJanitor()
+		s.wakeCleaner()
 	}
 }
 
-// checkManifest checks both files of the manifest, and has a faulty one written again. The janitor calls it.
+// checkManifest checks both files of the manifest, and has a faulty one written again. The cleaner calls it.
 func (s *Store) checkManifest(contents bool) {
 	mf := &s.manifest
 	s.mu.Lock()
-	contents = contents && !s.stale && mf.gen > 0 // otherwise the files need not have the newest manifest
+	contents = contents && !s.manifestStale && mf.gen > 0 // otherwise the files need not have the newest manifest
 	s.mu.Unlock()
 	for i, name := range manifestNames {
 		name = s.dir + "/" + name
@@ -241,17 +241,17 @@ func (s *Store) reopenManifest(i int, name string) error {
 	mf.files[i].Close()
 	mf.files[i], mf.first = f, i // the intact file is overwritten last
 	s.mu.Lock()
-	s.stale = true
+	s.manifestStale = true
 	s.mu.Unlock()
 	return nil
 }
 
-// heal has the committer leave a faulty segment, and waits for the janitor to remove the faulty files. With again the
-// janitor also tries those that it could not copy before.
+// heal has the committer leave a faulty segment, and waits for the cleaner to remove the faulty files. With again the
+// cleaner also tries those that it could not copy before.
 func (s *Store) heal(ctx context.Context, again bool) error {
 	if f := s.activeAt.Load(); f != nil && f.faulty.Load() {
 		left := make(chan struct{})
-		s.leaving.Store(&left)
+		s.sealRequest.Store(&left)
 		s.wakeCommitter()
 		select {
 		case <-left:
@@ -259,7 +259,7 @@ func (s *Store) heal(ctx context.Context, again bool) error {
 			return ctx.Err()
 		}
 	}
-	err := s.onJanitor(ctx, func() {
+	err := s.onCleaner(ctx, func() {
 		for _, f := range s.faults {
 			if f.file != nil && (again || f.Fresh) {
 				f.file.stuck = false
@@ -270,15 +270,15 @@ func (s *Store) heal(ctx context.Context, again bool) error {
 	if err != nil {
 		return err
 	}
-	return s.onJanitor(ctx, func() {}) // the janitor does its work between two calls
+	return s.onCleaner(ctx, func() {}) // the cleaner does its work between two calls
 }
 
-// leaveFaulty seals the active segment if heal asks for it. The next commit starts a new segment.
-func (s *Store) leaveFaulty() {
-	if s.leaving.Load() == nil {
+// sealFaulty seals the active segment if heal asks for it. The next commit starts a new segment.
+func (s *Store) sealFaulty() {
+	if s.sealRequest.Load() == nil {
 		return
 	}
-	defer close(*s.leaving.Swap(nil))
+	defer close(*s.sealRequest.Swap(nil))
 	switch f := s.active; {
 	case f == nil || !f.faulty.Load():
 	case f.seal() != nil:
@@ -289,8 +289,8 @@ func (s *Store) leaveFaulty() {
 	}
 }
 
-// onJanitor has the janitor call f between two rounds of its work, and waits for that.
-func (s *Store) onJanitor(ctx context.Context, f func()) error {
+// onCleaner has the cleaner call f between two rounds of its work, and waits for that.
+func (s *Store) onCleaner(ctx context.Context, f func()) error {
 	done := make(chan struct{})
 	select {
 	case s.checks <- func() { f(); close(done) }:
@@ -306,7 +306,7 @@ func (s *Store) reportFaults() (out []Fault) {
 	kept := s.faults[:0]
 	for _, f := range s.faults {
 		s.mu.Lock()
-		f.Healed = f.reopened && !s.stale || f.file != nil && !s.holds(f.file)
+		f.Healed = f.reopened && !s.manifestStale || f.file != nil && !s.refersTo(f.file)
 		s.mu.Unlock()
 		out = append(out, f.Fault)
 		if !f.Healed {
@@ -323,22 +323,23 @@ func anyFaulty(files []*file) bool {
 	return slices.ContainsFunc(files, func(f *file) bool { return f.faulty.Load() })
 }
 
-// evacuate copies the live messages of a faulty extent to a new one. The next round takes the next faulty extent.
-func (s *Store) evacuate(p *plan, hurry bool) error {
+// copyFaultyExtent copies the live messages of a faulty extent to a new one. The next round takes the next faulty
+// extent.
+func (s *Store) copyFaultyExtent(p *plan, unthrottled bool) error {
 	i := slices.IndexFunc(p.extents, func(f *file) bool { return f.faulty.Load() && !f.stuck })
 	if i < 0 {
 		return nil
 	}
 	f := p.extents[i]
-	made, err := s.copyLive([]*file{f}, hurry)
+	created, err := s.copyLive([]*file{f}, unthrottled)
 	if err != nil && !errors.Is(err, errUnreadable) {
 		return err
 	}
 	if !f.stuck {
-		p.extents, p.gone = slices.Delete(p.extents, i, i+1), append(p.gone, f)
+		p.extents, p.obsolete = slices.Delete(p.extents, i, i+1), append(p.obsolete, f)
 	}
-	if made != nil {
-		p.made, p.extents = append(p.made, made), append(p.extents, made)
+	if created != nil {
+		p.created, p.extents = append(p.created, created), append(p.extents, created)
 	}
 	p.changed = true
 	return nil

@@ -116,7 +116,7 @@ func TestCheckFiles(t *testing.T) {
 				r, dir := onDisk(t)
 				q := r.queue(1)
 				r.fill(q, 1, last)
-				if faults := r.checkFiles(); len(faults) > 0 { // the janitor is at rest afterwards
+				if faults := r.checkFiles(); len(faults) > 0 { // the cleaner is at rest afterwards
 					t.Fatalf("before the damage: %+v", faults)
 				}
 				name, at := dir+"/manifest-a", int64(10)

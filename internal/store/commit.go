@@ -18,46 +18,46 @@ import (
 // Settlements and delivery counts go back to their queues for a retry: settlements are needed to free a full disk, and
 // neither was promised to be durable.
 type commit struct {
-	batches []batch
-	drops   []uint64
-	bytes   int   // upper bound of the records' size
-	records int   // messages to be written
-	before  int   // the part of records from before the current call of fill
-	full    bool  // the current call of fill has no room for more messages
-	sync    bool  // a message waits for the sync
-	soon    bool  // a sync is due within FlushInterval
-	awaited bool  // Queue.Sync was called
-	lost    error // error that kept the settlements from being written
+	batches   []batch
+	drops     []uint64
+	bytes     int   // upper bound of the records' size
+	records   int   // messages to be written
+	before    int   // the part of records from before the current call of fill
+	full      bool  // the current call of fill has no room for more messages
+	sync      bool  // a message waits for the sync
+	syncSoon  bool  // a sync is due within FlushInterval
+	awaited   bool  // Queue.Sync was called
+	settleErr error // error that kept the settlements from being written
 
 	// caughtUp is set if a short commit has all messages of the heavy tenants. Their backpressure then ends, even if
 	// the light tenants keep Store.pending high.
 	caughtUp bool
 
-	lookAt time.Time // when the queues need the next look; zero: not before they ask for it
+	pollAt time.Time // when the queues need the next look; zero: not before they ask for it
 
 	buf []byte // the encoder's buffer, kept for the next commit
 }
 
 // A batch is one queue's part of a commit.
 type batch struct {
-	q        *Queue
-	ops      []op // same as q.inFlight
-	settles  []Range
-	recounts []Range
-	syncs    []func(error)
-	last     uint64 // number of the last message, 0 if there is none
-	handler  Handler
-	err      error // error that keeps the messages from being written
+	q            *Queue
+	ops          []op // same as q.inFlight
+	settles      []Range
+	countUpdates []Range
+	syncs        []func(error)
+	last         uint64 // number of the last message, 0 if there is none
+	handler      Handler
+	err          error // error that keeps the messages from being written
 }
 
-// run is the committer. It ends when the store closes, after writing everything that was submitted.
-func (s *Store) run() {
+// runCommitter is the committer. It ends when the store closes, after writing everything that was submitted.
+func (s *Store) runCommitter() {
 	defer close(s.done)
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	var settleAt time.Time
 	for {
-		s.leaveFaulty()
+		s.sealFaulty()
 		now := time.Now()
 		plan := s.schedule()
 		if plan.work && settleAt.IsZero() {
@@ -75,8 +75,8 @@ func (s *Store) run() {
 			}
 		case taskSync:
 			s.lateSync()
-		case taskCool:
-			s.cool(now)
+		case taskReleaseIdle:
+			s.releaseIdle(now)
 		case taskProbe:
 			s.probe(now)
 		case taskFinish:
@@ -95,14 +95,14 @@ func (s *Store) run() {
 // schedule returns the committer's pending work, except for the deadline that run keeps itself.
 func (s *Store) schedule() (plan schedule) {
 	s.mu.Lock()
-	plan.work, plan.urgent, plan.closing = len(s.list) > 0 || len(s.drops) > 0, s.urgent, s.closing
-	plan.lookAt = s.lookAt
+	plan.work, plan.urgent, plan.closing = len(s.dirty) > 0 || len(s.drops) > 0, s.urgent, s.closing
+	plan.pollAt = s.pollAt
 	s.mu.Unlock()
 	if s.unsynced {
 		plan.syncAt = s.syncAt
 	}
-	if len(s.warm) > 0 {
-		plan.coolAt = s.coolAt
+	if len(s.writing) > 0 {
+		plan.releaseAt = s.releaseAt
 	}
 	if s.failure != nil {
 		plan.probeAt = s.probeAt
@@ -115,26 +115,26 @@ func (s *Store) schedule() (plan schedule) {
 func (s *Store) gather(now time.Time, end bool) {
 	c := &s.commit
 	s.mu.Lock()
-	list := s.list
-	s.list = nil
+	list := s.dirty
+	s.dirty = nil
 	c.drops = append(c.drops[:0], s.drops...)
 	s.drops = s.drops[:0]
-	s.urgent, s.lookAt = false, time.Time{}
+	s.urgent, s.pollAt = false, time.Time{}
 	if s.light != nil {
-		s.shortFor, s.shortUntil, s.light = s.light, now.Add(recently), nil
+		s.shortFor, s.shortUntil, s.light = s.light, now.Add(tenantWindow), nil
 	}
 	s.mu.Unlock()
 	limit := s.opt.CommitMax
 	if f := s.active; f != nil {
 		// Fill the segment, unless that would make a tiny commit.
-		if room := int(f.room()) - s.reserve(); room > limit/8 {
+		if room := int(f.room()) - s.settlementReserve(); room > limit/8 {
 			limit = min(limit, room)
 		}
 	}
 	c.batches = c.batches[:0]
 	c.bytes, c.records = recordHeader*len(c.drops), 0
-	c.sync, c.soon = false, len(c.drops) > 0
-	c.awaited, c.lost, c.lookAt = false, nil, time.Time{}
+	c.sync, c.syncSoon = false, len(c.drops) > 0
+	c.awaited, c.settleErr, c.pollAt = false, nil, time.Time{}
 	kept, rest := list[:0], list
 	pendingMax, lightLeft := s.opt.PendingMax, false
 	short := now.Before(s.shortUntil) && s.isLight(s.shortFor, now)
@@ -148,17 +148,17 @@ func (s *Store) gather(now time.Time, end bool) {
 	kept, left := c.fill(kept, rest, limit, now, end)
 	c.caughtUp = short && !left
 	if c.records > 0 && s.opt.CommitDelay > 0 && !end {
-		c.lookAt = earlier(c.lookAt, now.Add(s.opt.CommitDelay))
+		c.pollAt = earlier(c.pollAt, now.Add(s.opt.CommitDelay))
 	}
 	s.mu.Lock()
 	// Queues with leftover work go behind those that were added meanwhile, so that no queue starves the others.
-	if len(s.list) > 0 {
-		s.list = append(s.list, kept...)
+	if len(s.dirty) > 0 {
+		s.dirty = append(s.dirty, kept...)
 	} else {
 		clear(list[len(kept):])
-		s.list = kept
+		s.dirty = kept
 	}
-	s.urgent, s.lookAt = s.urgent || lightLeft || left, earlier(s.lookAt, c.lookAt)
+	s.urgent, s.pollAt = s.urgent || lightLeft || left, earlier(s.pollAt, c.pollAt)
 	s.mu.Unlock()
 }
 
@@ -203,16 +203,16 @@ func (f *file) room() int64 { return f.size - f.off - int64(len(f.footer.b)) - f
 
 const footerSlack = 4 << 10
 
-// warm marks q as active, and registers it with Store.cool. The caller is the committer; q.mu is held.
-func (q *Queue) warm(now time.Time) {
-	q.stir()
-	if s := q.s; !q.listed {
-		if len(s.warm) == 0 {
-			s.coolAt = now.Add(coolEvery)
+// markWriting marks q as active, and registers it with Store.releaseIdle. The caller is the committer; q.mu is held.
+func (q *Queue) markWriting(now time.Time) {
+	q.allocWriteState()
+	if s := q.s; !q.registered {
+		if len(s.writing) == 0 {
+			s.releaseAt = now.Add(releaseEvery)
 		}
-		s.warm = append(s.warm, q)
+		s.writing = append(s.writing, q)
 	}
-	q.listed, q.used = true, true
+	q.registered, q.used = true, true
 }
 
 // take moves the messages and settlements of q into c. held reports that messages were held back, see patience; more
@@ -223,15 +223,15 @@ func (c *commit) take(q *Queue, limit int, now time.Time, last bool) (held, more
 	if q.dropped {
 		return false, false
 	}
-	q.warm(now)
-	held = !last && q.holds(now)
+	q.markWriting(now)
+	held = !last && q.lingers(now)
 	if held {
-		c.lookAt = earlier(c.lookAt, q.patience.since.Add(q.s.opt.Patience))
+		c.pollAt = earlier(c.pollAt, q.linger.since.Add(q.s.opt.Linger))
 	} else if q.elided > 0 && !q.chained {
 		// More messages will probably be held back. If a look is planned already, they need not wake the committer.
-		c.lookAt = earlier(c.lookAt, now.Add(q.s.opt.Patience))
+		c.pollAt = earlier(c.pollAt, now.Add(q.s.opt.Linger))
 	}
-	if held && q.elided == 0 && len(q.settles) == 0 && len(q.recounts) == 0 && len(q.syncs) == 0 {
+	if held && q.elided == 0 && len(q.settles) == 0 && len(q.countUpdates) == 0 && len(q.syncs) == 0 {
 		return true, false
 	}
 	n := len(c.batches)
@@ -241,7 +241,7 @@ func (c *commit) take(q *Queue, limit int, now time.Time, last bool) (held, more
 		c.batches = append(c.batches, batch{})
 	}
 	t := &c.batches[n]
-	*t = batch{q: q, settles: t.settles[:0], recounts: t.recounts[:0], handler: q.handler}
+	*t = batch{q: q, settles: t.settles[:0], countUpdates: t.countUpdates[:0], handler: q.handler}
 	t.last, q.elided = q.elided, 0
 	if len(q.syncs) > 0 {
 		t.syncs, q.syncs = q.syncs, nil
@@ -251,7 +251,7 @@ func (c *commit) take(q *Queue, limit int, now time.Time, last bool) (held, more
 		c.takeMessages(t, limit)
 	}
 	c.takeSettles(t)
-	q.dirty = len(q.line.waiting()) > 0
+	q.dirty = len(q.queued.waiting()) > 0
 	if !q.dirty {
 		q.light.Store(false)
 	}
@@ -261,26 +261,26 @@ func (c *commit) take(q *Queue, limit int, now time.Time, last bool) (held, more
 // takeMessages moves as many of the queue's messages into t as fit. t.q.mu is held.
 func (c *commit) takeMessages(t *batch, limit int) {
 	q, n := t.q, 0
-	waiting := q.line.waiting()
-	if len(waiting) > 0 && waiting[0].m.Seq <= q.doomed {
+	waiting := q.queued.waiting()
+	if len(waiting) > 0 && waiting[0].m.Seq <= q.failUpTo {
 		t.err = errChained
-		for ; n < len(waiting) && waiting[n].m.Seq <= q.doomed; n++ {
+		for ; n < len(waiting) && waiting[n].m.Seq <= q.failUpTo; n++ {
 			waiting[n].skip = true
 		}
 	} else {
-		for n < len(waiting) && c.takes(&waiting[n], q.flush, limit) {
+		for n < len(waiting) && c.tryAdd(&waiting[n], q.flush, limit) {
 			n++
 		}
 	}
 	if n > 0 {
 		t.last = waiting[n-1].m.Seq
 	}
-	t.ops = q.line.take(n, &q.s.ops)
+	t.ops = q.queued.take(n, &q.s.ops)
 	q.inFlight = t.ops
 }
 
-// takes reports whether o fits into the commit, and counts it if it has to be written.
-func (c *commit) takes(o *op, f Flush, limit int) bool {
+// tryAdd reports whether o fits into the commit, and counts it if it has to be written.
+func (c *commit) tryAdd(o *op, f Flush, limit int) bool {
 	o.skip = o.state != opWaiting
 	if o.skip {
 		return true
@@ -293,7 +293,7 @@ func (c *commit) takes(o *op, f Flush, limit int) bool {
 	c.bytes += size
 	c.records++
 	c.sync = c.sync || f == FlushSync
-	c.soon = c.soon || f == FlushInterval
+	c.syncSoon = c.syncSoon || f == FlushInterval
 	return true
 }
 
@@ -301,25 +301,26 @@ func (c *commit) takes(o *op, f Flush, limit int) bool {
 // an earlier one: changes to waiting messages are made in their ops. t.q.mu is held.
 func (c *commit) takeSettles(t *batch) {
 	q := t.q
-	if q.out > 0 && !q.outSaid && len(q.line.waiting()) == 0 { // must come after the messages that it covers
+	// The delivery position must be written after the messages that it covers.
+	if q.delivered > 0 && !q.deliveredWritten && len(q.queued.waiting()) == 0 {
 		if q.index.count > 0 || len(t.ops) > 0 || len(q.settles) > 0 {
-			q.settles = append(q.settles, Range{0, q.out})
+			q.settles = append(q.settles, Range{0, q.delivered})
 		}
-		q.outSaid = true
+		q.deliveredWritten = true
 	}
-	if len(q.settles) == 0 && len(q.recounts) == 0 {
+	if len(q.settles) == 0 && len(q.countUpdates) == 0 {
 		return
 	}
 	t.settles, q.settles = q.settles, t.settles
-	t.recounts, q.recounts = q.recounts, t.recounts
+	t.countUpdates, q.countUpdates = q.countUpdates, t.countUpdates
 	if cap(q.settles) > 64 {
 		q.settles = nil
 	}
-	if cap(q.recounts) > 64 {
-		q.recounts = nil
+	if cap(q.countUpdates) > 64 {
+		q.countUpdates = nil
 	}
-	c.bytes += pairsBytes(len(t.settles)) + pairsBytes(len(t.recounts))
-	c.soon = c.soon || q.flush != FlushNone
+	c.bytes += pairsBytes(len(t.settles)) + pairsBytes(len(t.countUpdates))
+	c.syncSoon = c.syncSoon || q.flush != FlushNone
 }
 
 // pairsBytes returns the size of the records for n pairs.
@@ -347,19 +348,19 @@ func (s *Store) complete() {
 				continue
 			}
 			if c.sync {
-				q.tip = tip{o.m.Seq, f.id}
+				q.lastSynced = syncedRecord{o.m.Seq, f.id}
 			}
 			if o.state != opWaiting {
 				continue
 			}
 			q.index.insert(o.m.Seq, f, o.off, o.size, o.head)
-			if o.m.Flags&FlagFleeting != 0 {
-				f.fleeting += int64(o.size)
+			if o.m.Flags&FlagNoCache != 0 {
+				f.noCacheBytes += int64(o.size)
 			}
 			if n, noted := q.counts[o.m.Seq]; noted {
-				q.count(o.m.Seq, n)
-			} else if o.m.cameBack() {
-				q.count(o.m.Seq, o.m.Deliveries)
+				q.setCount(o.m.Seq, n)
+			} else if o.m.hasDeliveryCount() {
+				q.setCount(o.m.Seq, o.m.Deliveries)
 			}
 			if q.inFile != f.id {
 				q.inFile = f.id
@@ -367,18 +368,18 @@ func (s *Store) complete() {
 			}
 		}
 		q.inFlight = nil
-		q.load().pending.Add(before - bytes)
+		q.currentTenant().pending.Add(before - bytes)
 		if t.err != nil && t.last != 0 {
-			q.broke(t.err)
+			q.startFailing(t.err)
 		}
 		parked = append(parked, q.parked...)
 		q.parked = nil
 		q.account()
-		if q.toSpill() {
+		if q.needsSpill() {
 			q.spilling = true
 			parked = append(parked, &readRequest{q: q})
 		}
-		track := !q.tracked && f != nil && q.tip.file == f.id && q.flush == FlushSync
+		track := !q.tracked && f != nil && q.lastSynced.file == f.id && q.flush == FlushSync
 		q.tracked = q.tracked || track
 		q.mu.Unlock()
 		if track {
@@ -395,23 +396,23 @@ func (s *Store) complete() {
 		s.counters.elided.Add(elided)
 	}
 	if bytes > 0 {
-		s.unpend(bytes)
+		s.subtractPending(bytes)
 	}
 	if c.caughtUp {
 		s.endPressure()
 	}
 	for i := range c.batches {
 		for _, done := range c.batches[i].syncs {
-			go done(c.lost)
+			go done(c.settleErr)
 		}
 		switch t := &c.batches[i]; {
 		case t.handler == nil || t.last == 0:
 		case t.err != nil:
 			t.handler.Failed(t.last, t.err)
 		default:
-			s.durable(t)
+			s.reportDurable(t)
 		}
-		c.batches[i] = batch{settles: c.batches[i].settles, recounts: c.batches[i].recounts}
+		c.batches[i] = batch{settles: c.batches[i].settles, countUpdates: c.batches[i].countUpdates}
 	}
 	s.requeue(parked)
 }
@@ -422,8 +423,8 @@ const (
 	eagerBytes = 64 << 10 // a record of a stream holds many messages
 )
 
-// durable reports that the messages of t are durable.
-func (s *Store) durable(t *batch) {
+// reportDurable reports that the messages of t are durable.
+func (s *Store) reportDurable(t *batch) {
 	h, eager := t.handler.(EagerHandler)
 	c := &s.commit
 	if eager && len(c.batches) == 1 && c.records <= eagerMax && c.bytes <= eagerBytes && !s.schedule().urgent {

@@ -10,7 +10,7 @@
 //
 // Ownership: a queue's runner appends (Message, Settle, SetDeliveries, Submit) and never waits for the disk. One
 // goroutine, the committer, collects the submissions of all queues, writes them together, syncs once, and
-// notifies the queues. The janitor frees, moves and merges files, and keeps a spare file ready. Readers fetch messages
+// notifies the queues. The cleaner frees, moves and merges files, and keeps a spare file ready. Readers fetch messages
 // that are no longer in memory. No other goroutine touches a file. All file access goes through an FS, so that tests
 // can simulate power cuts.
 //

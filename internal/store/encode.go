@@ -32,7 +32,7 @@ func (c *commit) encode(f *file) error {
 	for _, id := range c.drops {
 		w.buf = appendPairs(w.buf, f.salt, id, typeDrop, nil)
 		w.flagFirst()
-		w.note(&entry{typ: typeDrop, queue: id}, recordHeader)
+		w.endRecord(&entry{typ: typeDrop, queue: id}, recordHeader)
 	}
 	for i := range c.batches {
 		t := &c.batches[i]
@@ -41,7 +41,7 @@ func (c *commit) encode(f *file) error {
 				w.message(t.q.id, o)
 			}
 		}
-		w.pairs(t.q.id, typeCounts, t.recounts)
+		w.pairs(t.q.id, typeCounts, t.countUpdates)
 		w.pairs(t.q.id, typeSettle, t.settles)
 	}
 	w.flush(len(w.buf))
@@ -91,10 +91,10 @@ func (w *encoder) message(queue uint64, o *op) {
 	e.typ, e.queue, e.seq, e.head = typeMessage, queue, m.Seq, o.head
 	e.priority, e.deliveries = m.Priority, m.Deliveries
 	e.expires, e.flags = m.storedExpiry()
-	w.note(&e, h.size())
+	w.endRecord(&e, h.size())
 	if m.Origin != (Origin{}) {
 		moved := m.Origin.settlement()
-		w.note(&moved, 0)
+		w.endRecord(&moved, 0)
 	}
 }
 
@@ -106,7 +106,7 @@ func (w *encoder) pairs(queue uint64, typ uint8, all []Range) {
 		n := min(len(all), pairsMax)
 		w.buf = appendPairs(w.buf, w.f.salt, queue, typ, all[:n])
 		w.flagFirst()
-		w.note(&entry{typ: typ, queue: queue, pairs: all[:n]}, recordHeader+16*n)
+		w.endRecord(&entry{typ: typ, queue: queue, pairs: all[:n]}, recordHeader+16*n)
 		all = all[n:]
 	}
 }
@@ -116,12 +116,13 @@ func (w *encoder) flagFirst() {
 	if w.synced {
 		w.synced = false
 		w.buf[32] |= afterSync
-		stamp(w.buf, w.f.salt)
+		setSalt(w.buf, w.f.salt)
 	}
 }
 
-// note ends a record of size bytes: it adds e to the footer, and writes the buffer up to the last multiple of writeMax.
-func (w *encoder) note(e *entry, size int) {
+// endRecord ends a record of size bytes: it adds e to the footer, and writes the buffer up to the last multiple of
+// writeMax.
+func (w *encoder) endRecord(e *entry, size int) {
 	f := w.f
 	e.off, e.size = uint32(f.off), uint32(size)
 	f.footer.add(e)

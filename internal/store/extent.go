@@ -6,22 +6,22 @@ import "slices"
 // the segments that recorded these have been freed. Messages are identified by the offset of their record, in units of
 // recordAlign. A run may span records that are not messages.
 type extentState struct {
-	id     uint64
-	live   numbers
-	out    numbers // messages that have been delivered
-	counts []Range // pairs of offset and delivery count
-	all    bool    // the state is unknown: every readable message counts as live
+	id        uint64
+	live      rangeSet
+	delivered rangeSet // messages that have been delivered
+	counts    []Range  // pairs of offset and delivery count
+	all       bool     // the state is unknown: every readable message counts as live
 }
 
 // describe returns the state of extent f. It is recomputed only if a message in f has changed, so that a million old
-// messages cost nothing while others come and go. It is called by the janitor and by recovery.
+// messages cost nothing while others come and go. It is called by the cleaner and by recovery.
 func (s *Store) describe(f *file) extentState {
 	count := f.count.Load()
 	known := f.state.id == f.id
 	if changed := f.touched.Swap(false); known && !changed && f.described == count {
 		return f.state
 	}
-	st, err := s.look(f)
+	st, err := s.computeExtentState(f)
 	switch {
 	case err == nil:
 		f.state, f.described = st, count
@@ -31,8 +31,8 @@ func (s *Store) describe(f *file) extentState {
 	return f.state // the previous state if f cannot be read
 }
 
-// look computes the state of an extent from its entries and the queues' indexes.
-func (s *Store) look(f *file) (extentState, error) {
+// computeExtentState computes the state of an extent from its entries and the queues' indexes.
+func (s *Store) computeExtentState(f *file) (extentState, error) {
 	st := extentState{id: f.id}
 	var live, out runBuilder
 	var q *Queue
@@ -60,8 +60,9 @@ func (s *Store) look(f *file) (extentState, error) {
 			st.counts = append(st.counts, Range{at, uint64(count)})
 		}
 	})
-	st.live, st.out = live.end(), out.end()
-	// The count alone does not show damage: it includes the messages of a dropped queue until the next call of bury.
+	st.live, st.delivered = live.end(), out.end()
+	// The count alone does not show damage: it includes the messages of a dropped queue until the next call of
+	// releaseDropped.
 	if err == nil && damaged && found < f.count.Load() {
 		err = errUnreadable
 	}
@@ -79,15 +80,15 @@ func (q *Queue) status(seq uint64, f *file) (lives, out bool, deliveries uint32)
 	if q.index.fileOf(seq) != f {
 		return false, false, 0
 	}
-	return true, seq <= q.out, q.counts[seq]
+	return true, seq <= q.delivered, q.counts[seq]
 }
 
 // A runBuilder builds a numbers set from single numbers.
 type runBuilder struct {
-	numbers numbers
-	last    uint64 // end of the last run in numbers
-	run     Range
-	open    bool
+	set  rangeSet
+	last uint64 // end of the last run in numbers
+	run  Range
+	open bool
 }
 
 // next includes at in the set if in is true, and excludes it otherwise. at must be higher than in earlier calls. Runs
@@ -103,12 +104,12 @@ func (r *runBuilder) next(at uint64, in bool) {
 	}
 }
 
-func (r *runBuilder) end() numbers {
+func (r *runBuilder) end() rangeSet {
 	if r.open {
-		r.numbers = r.numbers.appendRun(r.last, r.run)
+		r.set = r.set.appendRun(r.last, r.run)
 		r.last, r.open = r.run.To, false
 	}
-	return r.numbers
+	return r.set
 }
 
 // touch marks the files with messages in [from, to] as changed, so that their manifest entries are recomputed.
@@ -129,9 +130,9 @@ func (x *index) touch(from, to uint64) {
 // A cursor tests ascending numbers for membership in a set, in a single pass over the set.
 type cursor struct{ runs []Range }
 
-func newCursor(ns numbers) cursor { return cursor{slices.Collect(ns.runs())} }
+func newCursor(ns rangeSet) cursor { return cursor{slices.Collect(ns.runs())} }
 
-func (c *cursor) holds(n uint64) bool {
+func (c *cursor) contains(n uint64) bool {
 	for len(c.runs) > 0 && c.runs[0].To < n {
 		c.runs = c.runs[1:]
 	}

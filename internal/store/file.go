@@ -22,22 +22,22 @@ type file struct {
 	kind uint8
 	size int64 // allocated bytes
 	// bounds and prev are copies of those in fileHead.
-	bounds []bound
-	prev   bound
+	bounds []fileEnd
+	prev   fileEnd
 	holes  []hole // found by this or an earlier recovery
 
-	// owned by the committer, or by the janitor for an extent; not changed once the file is sealed
+	// owned by the committer, or by the cleaner for an extent; not changed once the file is sealed
 	off    int64 // offset of the next record
 	end    int64 // end of the records that are written and, if required, synced
 	footer footer
 	sealed bool // the footer is on disk
 	broken bool // a write or sync failed: nothing is written to it again
-	stuck  bool // the janitor could not read it, and leaves it in place
+	stuck  bool // the cleaner could not read it, and leaves it in place
 	queues int  // approximate number of queues with messages in it
 
-	fleeting int64 // bytes of records with FlagFleeting; the committer's while it is active, then the janitor's
+	noCacheBytes int64 // bytes of records with FlagNoCache; the committer's while it is active, then the cleaner's
 
-	// for extents only; owned by the janitor
+	// for extents only; owned by the cleaner
 	state     extentState
 	described int64 // value of count when state was computed
 
@@ -48,8 +48,8 @@ type file struct {
 	live    atomic.Int64 // bytes of live messages' records
 	count   atomic.Int64 // live messages; never rises in an extent, see describe
 	pins    atomic.Int64 // readers and loans that are using the file
-	faulty  atomic.Bool  // see CheckFiles: the janitor is to remove it
-	lent    atomic.Bool  // sockets may refer to its pages for any time, so it must not be overwritten
+	faulty  atomic.Bool  // see CheckFiles: the cleaner is to remove it
+	exposed atomic.Bool  // sockets may refer to its pages for any time, so it must not be overwritten
 }
 
 const (
@@ -70,15 +70,15 @@ type fileHead struct {
 	footerCRC  uint32
 	// bounds lists earlier segments that were abandoned, each with the end of its valid records. Data beyond that end
 	// was either written again elsewhere, or reported as failed.
-	bounds []bound
+	bounds []fileEnd
 	// prev is the previous segment of the log, with the end of its synced records; zero if there is none. So a missing
 	// or shortened segment is noticed even before a manifest lists it.
-	prev bound
+	prev fileEnd
 	// linked is false for a file of an earlier build, whose head has no prev.
 	linked bool
 }
 
-type bound struct{ id, end uint64 }
+type fileEnd struct{ id, end uint64 }
 
 // boundsMax limits the bounds in a head; older ones are omitted.
 const boundsMax = 64
@@ -123,12 +123,12 @@ func (h *fileHead) parse(b []byte) (ok bool) {
 	}
 	h.footerCRC = uint32(crc)
 	for i := range min(n, boundsMax) {
-		h.bounds = append(h.bounds, bound{le.Uint64(b[headFixed+16*i:]), le.Uint64(b[headFixed+16*i+8:])})
+		h.bounds = append(h.bounds, fileEnd{le.Uint64(b[headFixed+16*i:]), le.Uint64(b[headFixed+16*i+8:])})
 	}
 	link := b[headSize:][:linkSize]
 	h.linked = le.Uint32(link) == crc32.Update(uint32(h.salt), castagnoli, link[4:])
 	if h.linked {
-		h.prev = bound{le.Uint64(link[4:]), le.Uint64(link[12:])}
+		h.prev = fileEnd{le.Uint64(link[4:]), le.Uint64(link[12:])}
 	} else if !allZero(link) {
 		return false
 	}
@@ -150,9 +150,9 @@ func readHead(f File) (h fileHead, ok bool, err error) {
 	return h, ok, nil
 }
 
-// claim assigns f the next id. If active is set, it also publishes f as the active segment, links it to the
+// assignID assigns f the next id. If active is set, it also publishes f as the active segment, links it to the
 // previous segment, and returns the bounds for its head.
-func (s *Store) claim(f *file, active bool) (bounds []bound) {
+func (s *Store) assignID(f *file, active bool) (bounds []fileEnd) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lastID++
@@ -162,15 +162,16 @@ func (s *Store) claim(f *file, active bool) (bounds []bound) {
 	}
 	s.activeAt.Store(f)
 	f.active.Store(true)
-	log := slices.Concat(s.owed, s.log) // recovery may find an older manifest, in which owed files are in the log
+	// Recovery may find an older manifest, in which the obsolete files are still in the log.
+	log := slices.Concat(s.awaitingManifest, s.log)
 	for _, f := range log[max(0, len(log)-boundsMax):] {
 		if !f.sealed {
-			bounds = append(bounds, bound{f.id, uint64(f.end)})
+			bounds = append(bounds, fileEnd{f.id, uint64(f.end)})
 		}
 	}
 	for _, prev := range slices.Backward(s.log) {
 		if end := prev.synced.Load(); end > 0 {
-			f.prev = bound{prev.id, uint64(end)}
+			f.prev = fileEnd{prev.id, uint64(end)}
 			break
 		}
 	}
@@ -178,7 +179,7 @@ func (s *Store) claim(f *file, active bool) (bounds []bound) {
 }
 
 // begin starts the use of f, after claim. The head blocks become durable with the first sync.
-func (f *file) begin(kind uint8, bounds []bound) error {
+func (f *file) begin(kind uint8, bounds []fileEnd) error {
 	f.kind, f.salt, f.bounds = kind, rand.Uint64(), bounds
 	f.off, f.end = dataStart, dataStart
 	h := fileHead{kind: kind, id: f.id, salt: f.salt, bounds: bounds, prev: f.prev}

@@ -37,14 +37,14 @@ func TestFooter(t *testing.T) {
 }
 
 func TestManifest(t *testing.T) {
-	runs := numbers{}.appendRun(0, Range{1024, 1024}).appendRun(1024, Range{1 << 20, 1<<20 + 900})
+	runs := rangeSet{}.appendRun(0, Range{1024, 1024}).appendRun(1024, Range{1 << 20, 1<<20 + 900})
 	want := manifest{gen: 4, lastID: 9, logStart: 8, extents: []extentState{
-		{id: 3, live: runs, out: runs[:3], counts: []Range{{1024, 2}}},
+		{id: 3, live: runs, delivered: runs[:3], counts: []Range{{1024, 2}}},
 		{id: 1 << 40, all: true},
-		{id: 5, live: runs, out: numbers{}},
+		{id: 5, live: runs, delivered: rangeSet{}},
 	}, holes: []hole{{3, 8200, 64}}, checked: 7, closedBy: 1 << 33,
-		files: []bound{{3, 9000}, {8, 8192}}, queues: []queueState{
-			{id: 1, tip: tip{40, 8}, numbered: true, missing: numbers{}},
+		files: []fileEnd{{3, 9000}, {8, 8192}}, queues: []queueState{
+			{id: 1, lastSynced: syncedRecord{40, 8}, keepsLast: true, missing: rangeSet{}},
 			{id: 2, missing: runs},
 		}}
 	var got manifest
@@ -64,7 +64,7 @@ func TestManifest(t *testing.T) {
 
 // No input makes the decoders panic or run away.
 func FuzzDecode(f *testing.F) {
-	m := manifest{extents: []extentState{{id: 1, live: numbers{1, 2}}}}
+	m := manifest{extents: []extentState{{id: 1, live: rangeSet{1, 2}}}}
 	f.Add(m.encode(nil))
 	f.Add([]byte{typeSettle, 1, 2, 1, 1, 40})
 	f.Fuzz(func(t *testing.T, b []byte) {

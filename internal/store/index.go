@@ -74,41 +74,42 @@ func bitsBelow(n int) uint64 {
 
 // An index holds the locations of a queue's live messages. Its chunks are in order of seq and do not overlap.
 type index struct {
-	chunks []*chunk
-	head   int // position of the first chunk in use
-	holes  int // nil chunks after head
-	count  int
-	bytes  int64 // total size of the records
-	body   int64 // total size of the messages' content
-	deep   int   // chunks of chunkMax slots
-	fresh  int   // chunks that insert has created since the last spill
-	loads  int   // pages loaded since the last full spill
+	chunks      []*chunk
+	head        int // position of the first chunk in use
+	holes       int // nil chunks after head
+	count       int
+	bytes       int64 // total size of the records
+	body        int64 // total size of the messages' content
+	largeChunks int   // chunks of chunkMax slots
+	fresh       int   // chunks that insert has created since the last spill
+	loads       int   // pages loaded since the last full spill
 
-	paged uint64  // highest seq that was spilled to a page
-	freed []*page // obsolete pages, to be passed to Store.freed
-	cut   bool    // the next message starts a new chunk
-	mixed bool    // chunks are out of order, while recovery reads the extents
+	paged         uint64  // highest seq that was spilled to a page
+	freed         []*page // obsolete pages, to be passed to Store.freed
+	forceNewChunk bool    // the next message starts a new chunk
+	unordered     bool    // chunks are out of order, while recovery reads the extents
 }
 
 // insert appends a message. The caller ensures that seq is higher than all others in the index.
 func (x *index) insert(seq uint64, f *file, off, size, head uint32) {
-	x.place(seq, f, off, size, head)
+	x.addSlot(seq, f, off, size, head)
 	f.count.Add(1)
 }
 
-// place is insert for a message that is in the count of f already.
-func (x *index) place(seq uint64, f *file, off, size, head uint32) {
+// addSlot is insert for a message that is in the count of f already.
+func (x *index) addSlot(seq uint64, f *file, off, size, head uint32) {
 	var c *chunk
 	if n := len(x.chunks); n > x.head {
 		c = x.chunks[n-1]
 	}
-	if c == nil || x.cut || c.file != f || len(c.slots) == cap(c.slots) || seq-c.base > 1<<32-1 { // a page has no slots
+	// The placeholder of a page has no slots, and so counts as full.
+	if c == nil || x.forceNewChunk || c.file != f || len(c.slots) == cap(c.slots) || seq-c.base > 1<<32-1 {
 		if x.head > 64 && x.head > len(x.chunks)/2 {
 			n := copy(x.chunks, x.chunks[x.head:])
 			clear(x.chunks[n:])
 			x.chunks, x.head = x.chunks[:n], 0
 		}
-		x.cut = false
+		x.forceNewChunk = false
 		switch {
 		case x.count >= chunkMax:
 			c = x.newChunk(chunkMax)
@@ -133,7 +134,7 @@ func (x *index) place(seq uint64, f *file, off, size, head uint32) {
 // newChunk returns an empty chunk with capacity size, which is one of chunkSizes.
 func (x *index) newChunk(size int) *chunk {
 	if size == chunkMax {
-		x.deep++
+		x.largeChunks++
 	}
 	if c, _ := chunkPools[slices.Index(chunkSizes[:], size)].Get().(*chunk); c != nil {
 		return c
@@ -145,7 +146,7 @@ func (x *index) newChunk(size int) *chunk {
 func (x *index) free(c *chunk) {
 	size := cap(c.slots)
 	if size == chunkMax {
-		x.deep--
+		x.largeChunks--
 	}
 	*c = chunk{slots: c.slots[:0]}
 	chunkPools[slices.Index(chunkSizes[:], size)].Put(c)
@@ -195,19 +196,19 @@ func (x *index) settle(from, to uint64) (n int, emptied bool) {
 			k, e := x.settlePage(i, from, to)
 			n, emptied = n+k, emptied || e
 		} else if kill := c.mask(from, to) & c.live; kill != 0 {
-			emptied = x.kill(i, kill) || emptied
+			emptied = x.removeSlots(i, kill) || emptied
 			n += bits.OnesCount64(kill)
 		}
 	}
-	x.tidy()
+	x.compact()
 	return n, emptied
 }
 
-// kill removes the slots in mask from chunk i, and reports whether the chunk's file may be freed. The caller must call
-// tidy.
-func (x *index) kill(i int, mask uint64) (emptied bool) {
+// removeSlots removes the slots in mask from chunk i, and reports whether the chunk's file may be freed. The caller
+// must call tidy.
+func (x *index) removeSlots(i int, mask uint64) (emptied bool) {
 	c := x.chunks[i]
-	c.unpage()
+	c.invalidateSpill()
 	var size, body int64
 	for m := mask; m != 0; m &= m - 1 {
 		s := &c.slots[bits.TrailingZeros64(m)]
@@ -216,7 +217,7 @@ func (x *index) kill(i int, mask uint64) (emptied bool) {
 	}
 	n := bits.OnesCount64(mask)
 	c.live &^= mask
-	emptied = c.file.lose(n, size)
+	emptied = c.file.subtractLive(n, size)
 	x.count -= n
 	x.bytes -= size
 	x.body -= body
@@ -231,15 +232,15 @@ func (x *index) kill(i int, mask uint64) (emptied bool) {
 	return emptied
 }
 
-// lose subtracts n live messages with the given record bytes from f's counts, and reports whether the janitor may be
-// able to free f now.
-func (f *file) lose(n int, bytes int64) (emptied bool) {
+// subtractLive subtracts n live messages with the given record bytes from f's counts, and reports whether the cleaner
+// may be able to free f now.
+func (f *file) subtractLive(n int, bytes int64) (emptied bool) {
 	f.live.Add(-bytes)
 	return (f.count.Add(int64(-n)) == 0 || f.onlyMarks()) && !f.active.Load()
 }
 
-// tidy removes nil chunks from both ends, and from the middle if they are the majority.
-func (x *index) tidy() {
+// compact removes nil chunks from both ends, and from the middle if they are the majority.
+func (x *index) compact() {
 	for n := len(x.chunks); n > x.head && x.chunks[n-1] == nil; n-- {
 		x.chunks = x.chunks[:n-1]
 		x.holes--
@@ -290,7 +291,7 @@ func (x *index) find(seq uint64) (i int, ok bool) {
 	}
 	c := x.chunks[i]
 	if c.slots == nil {
-		return i, c.page.live.holds(seq)
+		return i, c.page.live.contains(seq)
 	}
 	return i, c.live&c.mask(seq, seq) != 0
 }

@@ -67,9 +67,9 @@ func TestIndex(t *testing.T) {
 	}
 }
 
-// Loading a page does not change a file's count, not even for a moment. The janitor reads the count without a lock, and
+// Loading a page does not change a file's count, not even for a moment. The cleaner reads the count without a lock, and
 // takes an earlier value as proof that no message was settled since.
-func TestUnfoldKeepsCount(t *testing.T) {
+func TestExpandPageKeepsCount(t *testing.T) {
 	var f file
 	var x index
 	const n = 4 * chunkMax
@@ -81,10 +81,10 @@ func TestUnfoldKeepsCount(t *testing.T) {
 		defer close(done)
 		for range 2000 {
 			p, buf := pageOf(x.chunks, nil)
-			var found []placed
-			p.entries(buf, func(e placed) { found = append(found, e) })
+			var found []pageEntry
+			p.entries(buf, func(e pageEntry) { found = append(found, e) })
 			x.chunks = []*chunk{{base: 1, page: p}}
-			x.unfold(0, found)
+			x.expandPage(0, found)
 		}
 	}()
 	for count := int64(n); count == n; count = f.count.Load() {

@@ -67,7 +67,8 @@ func TestKindIsNotExpiry(t *testing.T) {
 		if !reflect.DeepEqual(got, want) || listed != (Timed{9, want.Expires, want.Kind}) {
 			t.Errorf("%+v is read as %+v, and listed as %+v", want, got, listed)
 		}
-		at := place{seq: 9, file: &file{salt: testSalt}, size: uint32(recordSize(&want)), deliveries: want.Deliveries}
+		at := location{seq: 9, file: &file{salt: testSalt}, size: uint32(recordSize(&want))}
+		at.deliveries = want.Deliveries
 		if again, err := recordAt(7, &got, at); err != nil || string(again) != string(record[:at.size]) {
 			t.Errorf("%+v is rewritten as %x, %v, want %x", want, again, err, record)
 		}

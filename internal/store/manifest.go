@@ -24,10 +24,10 @@ type manifest struct {
 	extents  []extentState
 
 	// These fields follow the others on disk. The manifests of earlier builds lack them.
-	files    []bound      // segments and extents, each with the end of its synced records
+	files    []fileEnd    // segments and extents, each with the end of its synced records
 	queues   []queueState // see Store.tracked
 	checked  uint64       // queues accounts for the absent predecessors of all segments up to this id
-	closedBy uint64       // see Store.Sign
+	closedBy uint64       // see Store.SetClosedBy
 	holes    []hole       // the faults in files for which queues accounts
 }
 
@@ -58,7 +58,7 @@ func (m *manifest) encode(b []byte) []byte {
 			continue
 		}
 		u(0)
-		for _, ns := range []numbers{x.live, x.out} {
+		for _, ns := range []rangeSet{x.live, x.delivered} {
 			u(uint64(len(ns)))
 			b = append(b, ns...)
 		}
@@ -115,7 +115,7 @@ func (m *manifest) decode(b []byte) error {
 	if len(c.Rest) > 0 {
 		m.checked, m.closedBy = c.Uvarint(), c.Uvarint()
 		for n := c.Uvarint(); n > 0 && !c.Bad; n-- {
-			m.files = append(m.files, bound{c.Uvarint(), c.Uvarint()})
+			m.files = append(m.files, fileEnd{c.Uvarint(), c.Uvarint()})
 		}
 		for n := c.Uvarint(); n > 0 && !c.Bad; n-- {
 			m.queues = append(m.queues, decodeQueue(&c))
@@ -136,8 +136,8 @@ func decodeExtent(c *amqp.Cursor) extentState {
 		return x
 	}
 	x.live = c.Take(c.Uvarint())
-	x.out = c.Take(c.Uvarint())
-	c.Bad = c.Bad || !x.live.sound() || !x.out.sound()
+	x.delivered = c.Take(c.Uvarint())
+	c.Bad = c.Bad || !x.live.valid() || !x.delivered.valid()
 	for n := c.Uvarint(); n > 0 && !c.Bad; n-- {
 		x.counts = append(x.counts, Range{c.Uvarint(), c.Uvarint()})
 	}

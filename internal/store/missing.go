@@ -23,10 +23,10 @@ import (
 func (q *Queue) Missing() []Range {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.found == nil {
+	if q.recovered == nil {
 		return nil
 	}
-	return slices.Collect(q.found.missing.runs())
+	return slices.Collect(q.recovered.missing.runs())
 }
 
 // Unreadable returns the numbers of the live messages whose records recovery has found damaged, in order, and forgets
@@ -34,57 +34,57 @@ func (q *Queue) Missing() []Range {
 func (q *Queue) Unreadable() (seqs []uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if f := q.found; f != nil {
+	if f := q.recovered; f != nil {
 		seqs, f.unreadable = f.unreadable, nil
 	}
 	slices.Sort(seqs)
 	return slices.DeleteFunc(slices.Compact(seqs), func(seq uint64) bool { return q.index.fileOf(seq) == nil })
 }
 
-// miss adds to the missing numbers. Only recovery calls it.
-func (q *Queue) miss(r Range) {
-	at := q.atStart()
+// addMissing adds to the missing numbers. Only recovery calls it.
+func (q *Queue) addMissing(r Range) {
+	at := q.ensureRecovered()
 	at.missing = at.missing.with(r)
 }
 
 // settleMissing removes [from, to] from the missing numbers, and reports whether there was any. q.found is not nil.
 func (q *Queue) settleMissing(from, to uint64) (some bool) {
-	if f := q.found; len(f.missing) > 0 {
+	if f := q.recovered; len(f.missing) > 0 {
 		f.missing = f.missing.without(from, to, func(Range) { some = true })
 	}
 	return some
 }
 
-// A tip is the latest message record of a queue that is known to be synced.
-type tip struct {
+// A syncedRecord is the latest message record of a queue that is known to be synced.
+type syncedRecord struct {
 	seq  uint64
 	file uint64 // id of its segment; 0 if that has left the log
 }
 
 // A queueState is the manifest's entry for a queue.
 type queueState struct {
-	id       uint64
-	tip      tip
-	numbered bool
-	missing  numbers
+	id         uint64
+	lastSynced syncedRecord
+	keepsLast  bool
+	missing    rangeSet
 }
 
 func (st *queueState) append(b []byte) []byte {
 	length := uint64(len(st.missing)) << 1
-	if st.numbered {
+	if st.keepsLast {
 		length |= 1
 	}
-	for _, n := range [...]uint64{st.id, st.tip.seq, st.tip.file, length} {
+	for _, n := range [...]uint64{st.id, st.lastSynced.seq, st.lastSynced.file, length} {
 		b = binary.AppendUvarint(b, n)
 	}
 	return append(b, st.missing...)
 }
 
 func decodeQueue(c *amqp.Cursor) queueState {
-	st := queueState{id: c.Uvarint(), tip: tip{c.Uvarint(), c.Uvarint()}}
+	st := queueState{id: c.Uvarint(), lastSynced: syncedRecord{c.Uvarint(), c.Uvarint()}}
 	length := c.Uvarint()
-	st.numbered, st.missing = length&1 != 0, c.Take(length>>1)
-	c.Bad = c.Bad || !st.missing.sound()
+	st.keepsLast, st.missing = length&1 != 0, c.Take(length>>1)
+	c.Bad = c.Bad || !st.missing.valid()
 	return st
 }
 
@@ -105,15 +105,15 @@ func (s *Store) describeQueues(logStart uint64) (states []queueState) {
 	tracked = slices.DeleteFunc(tracked, func(q *Queue) bool {
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		st := queueState{id: q.id, tip: q.tip, numbered: q.numbered}
-		if q.found != nil {
-			st.missing = q.found.missing // never changed in place
+		st := queueState{id: q.id, lastSynced: q.lastSynced, keepsLast: q.keepsLast}
+		if q.recovered != nil {
+			st.missing = q.recovered.missing // never changed in place
 		}
-		if st.tip.file < logStart {
-			st.tip.file = 0
+		if st.lastSynced.file < logStart {
+			st.lastSynced.file = 0
 		}
-		q.tracked = !q.dropped && (st.numbered || st.tip.file != 0 || len(st.missing) > 0)
-		if q.tracked && (st.tip.seq > 0 || len(st.missing) > 0) {
+		q.tracked = !q.dropped && (st.keepsLast || st.lastSynced.file != 0 || len(st.missing) > 0)
+		if q.tracked && (st.lastSynced.seq > 0 || len(st.missing) > 0) {
 			states = append(states, st)
 		}
 		return !q.tracked
@@ -127,37 +127,37 @@ func (s *Store) describeQueues(logStart uint64) (states []queueState) {
 // checkpointEvery is the longest time for which the manifest lags behind the synced end of a busy log.
 const checkpointEvery = 10 * time.Second
 
-// checkpoint has the janitor write the manifest if the log has a new segment, has come to rest, or has grown for a
+// checkpoint has the cleaner write the manifest if the log has a new segment, has come to rest, or has grown for a
 // while. Without that, nothing would prove that the last commit was synced, or that the last segment existed. The
-// committer calls it once in coolEvery while it has work.
+// committer calls it once in releaseEvery while it has work.
 func (s *Store) checkpoint(now time.Time) {
 	f := s.active
 	if f == nil {
 		return
 	}
-	at := bound{f.id, uint64(f.synced.Load())}
-	due := at.id != s.listed.id || len(s.warm) == 0 || now.Sub(s.listedAt) >= checkpointEvery
-	if due && at.end > 0 && at != s.listed {
-		s.listed, s.listedAt = at, now
+	at := fileEnd{f.id, uint64(f.synced.Load())}
+	due := at.id != s.checkpointed.id || len(s.writing) == 0 || now.Sub(s.checkpointedAt) >= checkpointEvery
+	if due && at.end > 0 && at != s.checkpointed {
+		s.checkpointed, s.checkpointedAt = at, now
 		s.checkpointDue.Store(true)
-		s.wakeJanitor()
+		s.wakeCleaner()
 	}
 }
 
-// Sign makes a successful Close record value, which the next Open reports as ClosedBy if it finds every file as Close
-// has left it. With a value that identifies the process, the caller can tell the latest state of the store from an
-// earlier state.
-func (s *Store) Sign(value uint64) {
+// SetClosedBy makes a successful Close record value, which the next Open reports as ClosedBy if it finds every file as
+// Close has left it. With a value that identifies the process, the caller can tell the latest state of the store from
+// an earlier state.
+func (s *Store) SetClosedBy(value uint64) {
 	s.mu.Lock()
-	s.signer = value
+	s.nextClosedBy = value
 	s.mu.Unlock()
 }
 
 // lastCheckpoint writes the manifest when all goroutines have ended. It returns the error of the last write.
 func (s *Store) lastCheckpoint() error {
 	s.mu.Lock()
-	if s.failure == nil && s.signer != 0 {
-		s.closedBy = s.signer
+	if s.failure == nil && s.nextClosedBy != 0 {
+		s.closedBy = s.nextClosedBy
 	}
 	last := plan{log: s.log, extents: s.extents}
 	s.mu.Unlock()
@@ -220,12 +220,12 @@ func holeOf(f *file, e *entry) hole { return hole{f.id, uint64(e.off), uint64(e.
 func (r *recovery) restoreQueues() {
 	for _, st := range r.manifest.queues {
 		q := r.s.queueLocked(st.id)
-		q.numbered = st.numbered
-		if st.tip.file == 0 {
-			q.last, q.tip = max(q.last, st.tip.seq), st.tip
+		q.keepsLast = st.keepsLast
+		if st.lastSynced.file == 0 {
+			q.last, q.lastSynced = max(q.last, st.lastSynced.seq), st.lastSynced
 		}
 		if len(st.missing) > 0 {
-			q.atStart().missing = slices.Clone(st.missing)
+			q.ensureRecovered().missing = slices.Clone(st.missing)
 		}
 	}
 	isExtent := func(id uint64) bool {
@@ -240,7 +240,7 @@ func (r *recovery) restoreQueues() {
 	}
 	for _, q := range r.s.queues {
 		if q.last > 0 {
-			q.miss(Range{1, q.last})
+			q.addMissing(Range{1, q.last})
 		}
 	}
 }
@@ -253,20 +253,20 @@ func (r *recovery) passAbsent(id uint64) {
 	}
 }
 
-// checkTips finds the messages that are missing behind the last record of each queue.
-func (r *recovery) checkTips() {
+// checkLastSynced finds the messages that are missing behind the last record of each queue.
+func (r *recovery) checkLastSynced() {
 	for _, st := range r.manifest.queues {
-		if q := r.s.queues[st.id]; q != nil && st.tip.seq > q.last {
-			q.miss(Range{q.last + 1, st.tip.seq})
-			q.last = st.tip.seq
+		if q := r.s.queues[st.id]; q != nil && st.lastSynced.seq > q.last {
+			q.addMissing(Range{q.last + 1, st.lastSynced.seq})
+			q.last = st.lastSynced.seq
 		}
 	}
 }
 
-// conclude ends the recovery of q: it reports the missing messages, and tracks q if necessary.
-func (r *recovery) conclude(q *Queue) {
+// finishQueue ends the recovery of q: it reports the missing messages, and tracks q if necessary.
+func (r *recovery) finishQueue(q *Queue) {
 	missing := 0
-	if at := q.found; at != nil && len(at.missing) > 0 {
+	if at := q.recovered; at != nil && len(at.missing) > 0 {
 		at.missing = q.notLive(at.missing)
 		for m := range at.missing.runs() {
 			missing += int(m.To - m.From + 1)
@@ -277,17 +277,17 @@ func (r *recovery) conclude(q *Queue) {
 		d := Damage{Queue: q.id, Known: true, Messages: missing, Inexact: true, File: r.s.dir, Err: ErrMissing}
 		r.report.Damaged = append(r.report.Damaged, d)
 	}
-	if q.tip.seq < q.last && q.tip.file == 0 {
-		q.tip.seq = q.last
+	if q.lastSynced.seq < q.last && q.lastSynced.file == 0 {
+		q.lastSynced.seq = q.last
 	}
-	q.tracked = q.numbered || q.tip.file != 0 || missing > 0
+	q.tracked = q.keepsLast || q.lastSynced.file != 0 || missing > 0
 	if q.tracked {
 		r.s.tracked = append(r.s.tracked, q)
 	}
 }
 
 // notLive returns the numbers in ns that are not live.
-func (q *Queue) notLive(ns numbers) numbers {
+func (q *Queue) notLive(ns rangeSet) rangeSet {
 	var out runBuilder
 	for r := range ns.runs() {
 		next := r.From
@@ -321,7 +321,7 @@ func (r *recovery) reportDamage(f *file, d *damage) {
 	x := Damage{Queue: d.header.queue, Known: d.isRecord(), Bytes: d.size, File: f.name, Err: ErrDamaged}
 	if d.indexable() && !r.dropped[x.Queue] { // conclude reports the other messages
 		x.Messages = 1
-		at := r.s.queueLocked(x.Queue).atStart()
+		at := r.s.queueLocked(x.Queue).ensureRecovered()
 		at.unreadable = append(at.unreadable, d.header.seq)
 	}
 	ds := r.report.Damaged

@@ -43,8 +43,8 @@ func within(ranges []store.Range, seq uint64) bool {
 }
 
 // Whatever happens to the files of a stopped store, no stored message passes for a settled one: it is live, or
-// missing, or behind Whole. That still holds when the files with the damage are long gone. A store that reports who has
-// closed it has everything.
+// missing, or behind IntactUpTo. That still holds when the files with the damage are long gone. A store that reports
+// who has closed it has everything.
 func TestFaultsOfTheDisk(t *testing.T) {
 	each(t, func(t *testing.T, seed uint64) {
 		synctest.Test(t, func(t *testing.T) { damageStore(t, seed) })
@@ -85,7 +85,7 @@ func damageStore(t *testing.T, seed uint64) {
 		}
 	}
 	after := r.disk.Crash(seed)
-	r.st.Sign(7)
+	r.st.SetClosedBy(7)
 	r.close()
 	if rng.IntN(2) == 0 {
 		after = r.disk.Crash(seed)
@@ -101,7 +101,7 @@ func damageStore(t *testing.T, seed uint64) {
 		for id, seqs := range live {
 			q := r.st.Queue(id)
 			if start == 0 {
-				whole[id] = q.Whole() // a replicated queue truncates its log there
+				whole[id] = q.IntactUpTo() // a replicated queue truncates its log there
 			}
 			there, missing := fates(t, q), q.Missing()
 			for _, seq := range seqs {
@@ -181,8 +181,8 @@ func TestDamageStaysWithItsQueue(t *testing.T) {
 					t.Errorf("report: %+v", report)
 				}
 				for id := uint64(2); id <= 3; id++ {
-					if q := r.st.Queue(id); q.Len() != 3 || q.Whole() != 3 || q.Missing() != nil {
-						t.Errorf("queue %d: live %v, whole %d, missing %v", id, q.Live(), q.Whole(), q.Missing())
+					if q := r.st.Queue(id); q.Len() != 3 || q.IntactUpTo() != 3 || q.Missing() != nil {
+						t.Errorf("queue %d: live %v, whole %d, missing %v", id, q.Live(), q.IntactUpTo(), q.Missing())
 					}
 				}
 				q := r.st.Queue(1)
@@ -259,7 +259,7 @@ func TestCloseAndOpenKeepTheState(t *testing.T) {
 		r.write(q, 10, true)
 		r.events = newRecorder()
 		r.write(r.queue(2), 500, true)
-		r.st.Sign(7)
+		r.st.SetClosedBy(7)
 		r.close()
 		for range 2 {
 			if report := r.open(); report.ClosedBy != 7 || r.st.Queue(1).Last() != 10 {

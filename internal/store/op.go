@@ -26,9 +26,9 @@ func pendingBytes(size uint32) int64 { return int64(size) + opOverhead }
 type opState uint8
 
 const (
-	opWaiting opState = iota
-	opSettled         // settled while waiting: need not be written
-	opDead            // settled during its commit: may be on disk
+	opWaiting         opState = iota
+	opSettled                 // settled while waiting: need not be written
+	opSettledInFlight         // settled during its commit: may be on disk
 )
 
 // opFrom returns the position of the first op with a seq of at least seq.
@@ -48,15 +48,15 @@ func opFrom(ops []op, seq uint64) int {
 	return lo
 }
 
-// A line holds the messages of a queue that wait for the committer, in order.
-type line struct {
+// A opQueue holds the messages of a queue that wait for the committer, in order.
+type opQueue struct {
 	ops  []op
 	head int // first waiting op; the space before it is reused
 }
 
-func (l *line) waiting() []op { return l.ops[l.head:] }
+func (l *opQueue) waiting() []op { return l.ops[l.head:] }
 
-func (l *line) add(m *Message, size int, pool *opPool) {
+func (l *opQueue) add(m *Message, size int, pool *opPool) {
 	switch {
 	case len(l.ops) < cap(l.ops):
 	case l.ops == nil:
@@ -72,10 +72,10 @@ func (l *line) add(m *Message, size int, pool *opPool) {
 }
 
 // take removes and returns the first n ops. If no others wait it hands over the array, so that an idle queue has none.
-func (l *line) take(n int, pool *opPool) (ops []op) {
+func (l *opQueue) take(n int, pool *opPool) (ops []op) {
 	ops = l.waiting()
 	if n == len(ops) {
-		*l = line{}
+		*l = opQueue{}
 		return ops
 	}
 	ops = nil
@@ -87,7 +87,7 @@ func (l *line) take(n int, pool *opPool) (ops []op) {
 }
 
 // drop discards the first n ops.
-func (l *line) drop(n int) {
+func (l *opQueue) drop(n int) {
 	clear(l.waiting()[:n])
 	l.head += n
 	if l.head == len(l.ops) {
@@ -95,10 +95,10 @@ func (l *line) drop(n int) {
 	}
 }
 
-// coming yields the unsettled messages in [from, to] that are waiting or in flight, in order. q.mu is held.
-func (q *Queue) coming(from, to uint64) iter.Seq[*op] {
+// unwritten yields the unsettled messages in [from, to] that are waiting or in flight, in order. q.mu is held.
+func (q *Queue) unwritten(from, to uint64) iter.Seq[*op] {
 	return func(yield func(*op) bool) {
-		for _, ops := range [][]op{q.inFlight, q.line.waiting()} {
+		for _, ops := range [][]op{q.inFlight, q.queued.waiting()} {
 			for i := opFrom(ops, from); i < len(ops) && ops[i].m.Seq <= to; i++ {
 				if ops[i].state == opWaiting && !yield(&ops[i]) {
 					return

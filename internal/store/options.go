@@ -12,14 +12,14 @@ type Options struct {
 	IndexMax    int64 // bytes of memory for all indexes, above which parts spill to disk; default 32 MiB
 
 	SettleDelay   time.Duration // longest wait of settlements for messages to share a write with; default 20 ms
-	Patience      time.Duration // longest delay of a write in case its messages are settled first; default 5 ms
+	Linger        time.Duration // longest delay of a write in case its messages are settled first; default 5 ms
 	CommitDelay   time.Duration // least time between commits for messages with MayWait, up to SettleDelay; default 0
 	FlushInterval time.Duration // longest time from a write to its sync with FlushInterval; default 1 s
 	ProbeInterval time.Duration // time between attempts to write while the disk fails; default 1 s
 	SlowSync      time.Duration // a sync that takes longer raises AlarmSlow; default 2 s
 
 	MergeBelow float64 // fraction of live bytes below which an extent is merged with others; default 0.3
-	MoveRate   int64   // janitor's limit in bytes a second, lifted above twice LogMax; default 64 MiB
+	MoveRate   int64   // cleaner's limit in bytes a second, lifted above twice LogMax; default 64 MiB
 	Readers    int     // goroutines that read messages back; default 2
 
 	// NewBuffer allocates the buffers for Read. A buffer has at least size bytes, and one reference. The default is
@@ -82,7 +82,7 @@ func (o Options) withDefaults() Options {
 	def(&o.MoveRate, 64<<20)
 	def(&o.IndexMax, 32<<20)
 	dur(&o.SettleDelay, 20*time.Millisecond)
-	dur(&o.Patience, 5*time.Millisecond)
+	dur(&o.Linger, 5*time.Millisecond)
 	dur(&o.FlushInterval, time.Second)
 	dur(&o.ProbeInterval, time.Second)
 	dur(&o.SlowSync, 2*time.Second)

@@ -14,7 +14,7 @@ import (
 //
 // The copy on disk is only an optimisation: an unreadable page is rebuilt from the footers of the files.
 type page struct {
-	live  numbers
+	live  rangeSet
 	last  uint64 // upper bound of the numbers in live
 	parts []part // in order of seq
 	body  int64  // bytes of the messages' content; an estimate once some are settled
@@ -56,7 +56,7 @@ func (x *index) settlePage(i int, from, to uint64) (n int, emptied bool) {
 			t.n -= k
 			t.bytes -= bytes
 			p.body -= body
-			emptied = t.file.lose(k, bytes) || emptied
+			emptied = t.file.subtractLive(k, bytes) || emptied
 			x.count -= k
 			x.bytes -= bytes
 			x.body -= body
@@ -120,14 +120,14 @@ func pageOf(chunks []*chunk, buf []byte) (*page, []byte) {
 }
 
 // entries calls yield for each message that was live when the page was built. b must have passed its checksum.
-func (p *page) entries(b []byte, yield func(placed)) {
+func (p *page) entries(b []byte, yield func(pageEntry)) {
 	seq, end := uint64(0), uint32(0)
 	c := amqp.Cursor{Rest: b}
 	for len(c.Rest) > 0 && !c.Bad {
 		seq += c.Uvarint()
 		off := uint32(int64(end) + c.Varint())
 		size, head := uint32(c.Uvarint()), uint32(c.Uvarint())
-		yield(placed{seq, off, size, head})
+		yield(pageEntry{seq, off, size, head})
 		end = off + uint32(padded(int(size)))
 	}
 }

@@ -14,12 +14,12 @@ type Message struct {
 	Deliveries uint32 // how often it was returned to the queue
 	Priority   uint8
 	Kind       Kind
-	Flags      uint8 // FlagTransient, FlagTimed, FlagFleeting; the other bits are the queue's own
+	Flags      uint8 // FlagTransient, FlagTimed, FlagNoCache; the other bits are the queue's own
 	// MayWait means that no publisher is known to wait for the outcome: see Options.CommitDelay. It is not stored.
 	MayWait bool
-	// Stays means that the message is not settled before it is written, so that holding it back would be in vain: see
-	// Options.Patience. It is not stored.
-	Stays bool
+	// NoLinger means that the message is not settled before it is written, so that holding it back would be in vain:
+	// see Options.Linger. It is not stored.
+	NoLinger bool
 
 	// Origin is the message that this one replaces, if it was moved from another queue. The origin must be on disk.
 	// Recovery finds only the new message, even after a crash before the origin was settled.
@@ -45,7 +45,7 @@ const AddressMax = 1<<16 - 1
 const (
 	FlagTransient = 1 << 7 // recovery discards the message
 	FlagTimed     = 1 << 6 // recovery reports the message's expiry time, see Found
-	FlagFleeting  = 1 << 4 // the message stays, but will probably not be read soon: see uncache
+	FlagNoCache   = 1 << 4 // the message stays, but will probably not be read soon: see uncache
 )
 
 // An Origin identifies a message of a queue. The zero value means no origin.
@@ -102,84 +102,84 @@ type Queue struct {
 	// guarded by mu, which is held at most for the time it takes to copy a few messages
 	mu      sync.Mutex
 	handler Handler
-	*traffic
-	index   index
-	last    uint64            // highest sequence number ever seen
-	out     uint64            // highest sequence number delivered, see Delivered
-	doomed  uint64            // unwritten messages up to this number fail, see Chain
-	inFile  uint64            // id of the last segment with messages of this queue
-	counted int               // index.deep as last added to Store.indexBytes
-	counts  map[uint64]uint32 // delivery counts of live messages; an unwritten one has its own in its op
-	found   *found            // results of recovery; nil when all have been collected
-	tip     tip
+	*writeState
+	index         index
+	last          uint64            // highest sequence number ever seen
+	delivered     uint64            // highest sequence number delivered, see Delivered
+	failUpTo      uint64            // unwritten messages up to this number fail, see Chain
+	inFile        uint64            // id of the last segment with messages of this queue
+	countedChunks int               // index.deep as last added to Store.indexBytes
+	counts        map[uint64]uint32 // delivery counts of live messages; an unwritten one has its own in its op
+	recovered     *recovered        // results of recovery; nil when all have been collected
+	lastSynced    syncedRecord
 
-	flush    Flush
-	outSaid  bool // out is on disk, or in a commit
-	dirty    bool // the queue is in the committer's list
-	dropped  bool
-	spilling bool // a spill of the index is requested or running
-	expires  bool // some recovered messages have an expiry time
-	chained  bool // see Chain
-	numbered bool // the queue has been chained, in any process: the manifest keeps its highest number
-	tracked  bool // the queue is in Store.tracked
+	flush            Flush
+	deliveredWritten bool // out is on disk, or in a commit
+	dirty            bool // the queue is in the committer's list
+	dropped          bool
+	spilling         bool // a spill of the index is requested or running
+	expires          bool // some recovered messages have an expiry time
+	chained          bool // see Chain
+	keepsLast        bool // the queue has been chained, in any process: the manifest keeps its highest number
+	tracked          bool // the queue is in Store.tracked
 }
 
-// traffic is the state that a queue needs only while it has data to write, and for a moment afterwards. Store.cool
-// frees it.
-type traffic struct {
-	line     line   // messages that wait for the committer
-	inFlight []op   // messages in the current commit
-	elided   uint64 // highest number settled before its write and not yet reported; 0: none
-	awaited  uint64 // highest number of a message without MayWait
-	staying  uint64 // highest number of a message with Stays
-	settles  []Range
-	recounts []Range        // changed delivery counts, as pairs of seq and count
-	syncs    []func(error)  // see Sync
-	parked   []*readRequest // reads that wait for the current commit
-	patience patience
-	alone    Tenant // counts the queue's messages before SetTenant
-	listed   bool   // the queue is in Store.warm
-	used     bool   // active since the last call of cool
+// writeState is the state that a queue needs only while it has data to write, and for a moment afterwards.
+// Store.releaseIdle frees it.
+type writeState struct {
+	queued       opQueue // messages that wait for the committer
+	inFlight     []op    // messages in the current commit
+	elided       uint64  // highest number settled before its write and not yet reported; 0: none
+	awaited      uint64  // highest number of a message without MayWait
+	noLingerUpTo uint64  // highest number of a message with NoLinger
+	settles      []Range
+	countUpdates []Range        // changed delivery counts, as pairs of seq and count
+	syncs        []func(error)  // see Sync
+	parked       []*readRequest // reads that wait for the current commit
+	linger       linger
+	ownTenant    Tenant // counts the queue's messages before SetTenant
+	registered   bool   // the queue is in Store.writing
+	used         bool   // active since the last call of releaseIdle
 }
 
-// still is the empty traffic that all idle queues share. It must never be modified.
-var still traffic
+// idleWriteState is the empty writeState that all idle queues share. It must never be modified.
+var idleWriteState writeState
 
-// stir gives q its own traffic struct, which it needs before it can queue anything for writing. q.mu is held.
-func (q *Queue) stir() {
-	if q.traffic == &still {
-		q.traffic = new(traffic)
+// allocWriteState gives q its own writeState, which it needs before it can queue anything for writing. q.mu is held.
+func (q *Queue) allocWriteState() {
+	if q.writeState == &idleWriteState {
+		q.writeState = new(writeState)
 	}
 }
 
-// found holds the results of recovery for a queue, other than its messages.
-type found struct {
+// recovered holds the results of recovery for a queue, other than its messages.
+type recovered struct {
 	timed []Timed  // kept until Recovered is called
 	torn  []uint64 // likewise
 	marks []Mark   // of a replicated queue; kept until Marks is called
-	gap   gap      // of a replicated queue, see Whole
+	gap   gap      // of a replicated queue, see IntactUpTo
 
 	recent uint64 // kept until Recovered is called
 
-	missing    numbers  // see Missing; kept until they are settled
-	unreadable []uint64 // kept until Unreadable is called
-	unlisted   []uint64 // see Unlisted; found after recovery
+	missing         rangeSet // see Missing; kept until they are settled
+	unreadable      []uint64 // kept until Unreadable is called
+	withoutMetadata []uint64 // see WithoutMetadata; found after recovery
 }
 
-// atStart returns q.found for writing, and allocates it if necessary.
-func (q *Queue) atStart() *found {
-	if q.found == nil {
-		q.found = new(found)
+// ensureRecovered returns q.found for writing, and allocates it if necessary.
+func (q *Queue) ensureRecovered() *recovered {
+	if q.recovered == nil {
+		q.recovered = new(recovered)
 	}
-	return q.found
+	return q.recovered
 }
 
-// asked frees q.found if nothing in it is needed any more. q.mu is held.
-func (q *Queue) asked() {
-	f := q.found
+// trimRecovered frees q.found if nothing in it is needed any more. q.mu is held.
+func (q *Queue) trimRecovered() {
+	f := q.recovered
 	if f != nil && f.timed == nil && f.marks == nil && !f.gap.known && f.recent == 0 &&
-		len(f.missing)+len(f.unreadable)+len(f.unlisted) == 0 {
-		q.found = nil
+		len(f.missing)+len(f.unreadable)+len(f.withoutMetadata) == 0 {
+		q.recovered = nil
 	}
 }
 
@@ -217,15 +217,15 @@ func (q *Queue) Message(m *Message) {
 		panic("store: the message's number is not higher than those before")
 	}
 	q.last = m.Seq
-	q.stir()
+	q.allocWriteState()
 	if !m.MayWait {
 		q.awaited = m.Seq
 	}
-	if m.Stays {
-		q.staying = m.Seq
+	if m.NoLinger {
+		q.noLingerUpTo = m.Seq
 	}
-	q.line.add(m, size, &q.s.ops)
-	q.load().pending.Add(pendingBytes(uint32(size)))
+	q.queued.add(m, size, &q.s.ops)
+	q.currentTenant().pending.Add(pendingBytes(uint32(size)))
 	q.mu.Unlock()
 	q.s.pending.Add(pendingBytes(uint32(size)))
 }
@@ -253,23 +253,23 @@ func (q *Queue) Settle(from, to uint64) {
 		freed, q.index.freed = q.index.freed, nil
 		q.account()
 	}
-	if q.found != nil && q.settleMissing(from, to) {
+	if q.recovered != nil && q.settleMissing(from, to) {
 		n++
 	}
 	for i := opFrom(q.inFlight, from); i < len(q.inFlight) && q.inFlight[i].m.Seq <= to; i++ {
 		if o := &q.inFlight[i]; o.state == opWaiting {
-			o.state = opDead
+			o.state = opSettledInFlight
 			n++
 		}
 	}
 	if n > 0 {
 		if len(q.counts) > 0 {
-			q.uncount(from, to)
+			q.deleteCounts(from, to)
 		}
-		q.stir()
+		q.allocWriteState()
 		q.addSettle(from, to)
 	}
-	waiting := q.line.waiting()
+	waiting := q.queued.waiting()
 	for i := opFrom(waiting, from); i < len(waiting) && waiting[i].m.Seq <= to; i++ {
 		if o := &waiting[i]; o.state == opWaiting {
 			o.state = opSettled
@@ -277,17 +277,17 @@ func (q *Queue) Settle(from, to uint64) {
 		}
 	}
 	if n > 0 {
-		q.patience.settled += n
+		q.linger.settled += n
 	}
-	shed := q.shed()
+	shed := q.dropSettled()
 	q.mu.Unlock()
 	if shed > 0 {
-		q.s.unpend(shed)
+		q.s.subtractPending(shed)
 	}
 	if freed != nil {
-		q.s.freed(freed...)
+		q.s.releasePages(freed...)
 	} else if emptied {
-		q.s.wakeJanitor()
+		q.s.wakeCleaner()
 	}
 }
 
@@ -296,9 +296,9 @@ func (q *Queue) Settle(from, to uint64) {
 func (q *Queue) Delivered(upTo uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if upTo > q.out && !q.dropped {
-		q.index.touch(q.out+1, upTo)
-		q.out, q.outSaid = upTo, false
+	if upTo > q.delivered && !q.dropped {
+		q.index.touch(q.delivered+1, upTo)
+		q.delivered, q.deliveredWritten = upTo, false
 	}
 }
 
@@ -315,7 +315,7 @@ func (q *Queue) addSettle(from, to uint64) {
 	q.settles = append(q.settles, Range{from, to})
 }
 
-func (q *Queue) uncount(from, to uint64) {
+func (q *Queue) deleteCounts(from, to uint64) {
 	if to-from < uint64(len(q.counts)) {
 		for s := from; s <= to; s++ {
 			delete(q.counts, s)
@@ -336,7 +336,7 @@ func (q *Queue) SetDeliveries(seq uint64, deliveries uint32) {
 	if q.dropped {
 		return
 	}
-	waiting := q.line.waiting()
+	waiting := q.queued.waiting()
 	if i := opFrom(waiting, seq); i < len(waiting) && waiting[i].m.Seq == seq {
 		if o := &waiting[i]; o.state == opWaiting {
 			o.m.Deliveries = deliveries
@@ -344,7 +344,7 @@ func (q *Queue) SetDeliveries(seq uint64, deliveries uint32) {
 			growth := int64(size) - int64(o.size)
 			o.size = size
 			q.s.pending.Add(growth)
-			q.load().pending.Add(growth)
+			q.currentTenant().pending.Add(growth)
 		}
 		return
 	}
@@ -356,25 +356,25 @@ func (q *Queue) SetDeliveries(seq uint64, deliveries uint32) {
 		}
 		q.index.touch(seq, seq)
 	}
-	q.stir()
-	q.recounts = append(q.recounts, Range{seq, uint64(deliveries)})
-	q.count(seq, deliveries)
+	q.allocWriteState()
+	q.countUpdates = append(q.countUpdates, Range{seq, uint64(deliveries)})
+	q.setCount(seq, deliveries)
 	if taken {
-		q.note(seq, deliveries) // even 0, or the commit would note the count that the record has
+		q.storeCount(seq, deliveries) // even 0, or the commit would note the count that the record has
 	}
 }
 
-// count sets the delivery count of a written message. A count of 0 takes no memory: a queue may keep millions of
+// setCount sets the delivery count of a written message. A count of 0 takes no memory: a queue may keep millions of
 // acknowledged messages.
-func (q *Queue) count(seq uint64, deliveries uint32) {
+func (q *Queue) setCount(seq uint64, deliveries uint32) {
 	if deliveries == 0 {
 		delete(q.counts, seq)
 	} else {
-		q.note(seq, deliveries)
+		q.storeCount(seq, deliveries)
 	}
 }
 
-func (q *Queue) note(seq uint64, deliveries uint32) {
+func (q *Queue) storeCount(seq uint64, deliveries uint32) {
 	if q.counts == nil {
 		q.counts = make(map[uint64]uint32)
 	}
@@ -388,32 +388,33 @@ func (q *Queue) Deliveries(yield func(seq uint64, deliveries uint32)) {
 	for seq, n := range q.counts {
 		yield(seq, n)
 	}
-	for o := range q.coming(0, math.MaxUint64) {
-		if _, noted := q.counts[o.m.Seq]; !noted && o.m.cameBack() {
+	for o := range q.unwritten(0, math.MaxUint64) {
+		if _, noted := q.counts[o.m.Seq]; !noted && o.m.hasDeliveryCount() {
 			yield(o.m.Seq, o.m.Deliveries)
 		}
 	}
 }
 
-// cameBack reports whether m was appended with a delivery count. Marks use the field for something else.
-func (m *Message) cameBack() bool { return m.Deliveries != 0 && m.Flags&FlagMark == 0 }
+// hasDeliveryCount reports whether m was appended with a delivery count. Marks use the field for something else.
+func (m *Message) hasDeliveryCount() bool { return m.Deliveries != 0 && m.Flags&FlagMark == 0 }
 
 // Submit hands the appended data to the committer. Normally it returns nil. If the disk has fallen behind, it returns a
 // channel that is closed when the disk has caught up. Publishers should wait for that, but not in the queue's runner.
 func (q *Queue) Submit() (slow <-chan struct{}) {
 	q.mu.Lock()
 	var r request
-	if waiting := q.line.waiting(); len(waiting) > 0 || q.elided > 0 {
+	if waiting := q.queued.waiting(); len(waiting) > 0 || q.elided > 0 {
 		now := time.Now()
 		r = q.request(now)
-		light := q.s.weigh(q.load(), now) && len(waiting) > 0 && waiting[0].m.Seq <= q.awaited
+		light := q.s.classify(q.currentTenant(), now) && len(waiting) > 0 && waiting[0].m.Seq <= q.awaited
 		q.light.Store(light)
 		if light {
-			r.light = q.load()
+			r.light = q.currentTenant()
 		}
 	}
 	messages := r != request{}
-	add := !q.dirty && !q.dropped && (messages || len(q.settles) > 0 || len(q.recounts) > 0 || q.out > 0 && !q.outSaid)
+	updates := len(q.settles) > 0 || len(q.countUpdates) > 0 || q.delivered > 0 && !q.deliveredWritten
+	add := !q.dirty && !q.dropped && (messages || updates)
 	q.dirty = q.dirty || add
 	q.mu.Unlock()
 	if add || messages {
@@ -431,7 +432,7 @@ func (q *Queue) Sync(done func(error)) {
 		go done(nil) // ends at once, as all of these do
 		return
 	}
-	q.stir()
+	q.allocWriteState()
 	q.syncs = append(q.syncs, done)
 	add := !q.dirty
 	q.dirty = true
@@ -482,8 +483,8 @@ type Found struct {
 func (q *Queue) Recovered() Found {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	all := Found{Messages: q.index.count, Bytes: q.index.body, Expires: q.expires, Delivered: q.out}
-	if f := q.found; f != nil {
+	all := Found{Messages: q.index.count, Bytes: q.index.body, Expires: q.expires, Delivered: q.delivered}
+	if f := q.recovered; f != nil {
 		for _, t := range f.timed {
 			if _, ok := q.index.find(t.Seq); ok {
 				all.Timed = append(all.Timed, t)
@@ -491,7 +492,7 @@ func (q *Queue) Recovered() Found {
 		}
 		all.Torn, f.timed, f.torn = f.torn, nil, nil
 		all.Recent, f.recent = f.recent, 0
-		q.asked()
+		q.trimRecovered()
 	}
 	return all
 }
@@ -502,7 +503,7 @@ func (q *Queue) Count(from, to uint64) (n int, bytes int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n, bytes = q.index.sum(from, to)
-	for o := range q.coming(from, to) {
+	for o := range q.unwritten(from, to) {
 		n++
 		bytes += int64(o.m.payload() - len(o.m.Address) - len(o.m.Props))
 	}
@@ -519,24 +520,24 @@ func (q *Queue) Drop() {
 		return
 	}
 	q.dropped = true
-	q.stir()
-	waiting, chunks := q.line.waiting(), q.index.chunks[q.index.head:]
-	q.line, q.settles, q.recounts, q.counts, q.elided = line{}, nil, nil, nil, 0
+	q.allocWriteState()
+	waiting, chunks := q.queued.waiting(), q.index.chunks[q.index.head:]
+	q.queued, q.settles, q.countUpdates, q.counts, q.elided = opQueue{}, nil, nil, nil, 0
 	q.index = index{}
 	q.account()
 	var bytes int64
 	for i := range waiting {
 		bytes += pendingBytes(waiting[i].size)
 	}
-	q.load().pending.Add(-bytes)
+	q.currentTenant().pending.Add(-bytes)
 	parked, syncs := q.parked, q.syncs
 	q.parked, q.syncs = nil, nil
 	q.mu.Unlock()
 	for _, done := range syncs {
 		go done(nil)
 	}
-	q.s.forget(q, chunks)
-	q.s.unpend(bytes)
+	q.s.removeQueue(q, chunks)
+	q.s.subtractPending(bytes)
 	for i := range waiting {
 		waiting[i].m.release()
 	}

@@ -21,9 +21,9 @@ type readRequest struct {
 	max    int
 	done   func([]Message, error)
 
-	// for Lend
-	may     func(*Message) bool
-	copyMax int // bytes of the messages that are not lent
+	// for ReadRegions
+	acceptRegion func(*Message) bool
+	copyMax      int // bytes of the messages that are not lent
 
 	rewrite func() // for Rewrite, in place of all the above
 }
@@ -130,8 +130,8 @@ func (s *Store) requeue(reqs []*readRequest) {
 	}
 }
 
-// A place is the location of a message to be read.
-type place struct {
+// A location is the location of a message to be read.
+type location struct {
 	seq        uint64
 	file       *file
 	off        uint32
@@ -140,10 +140,10 @@ type place struct {
 	deliveries uint32
 }
 
-// reader serves read requests. It ends when the store closes.
-func (s *Store) reader() {
-	defer s.others.Done()
-	var places []place
+// runReader serves read requests. It ends when the store closes.
+func (s *Store) runReader() {
+	defer s.workers.Done()
+	var locations []location
 	for {
 		req := s.reads.next()
 		if req == nil {
@@ -160,42 +160,42 @@ func (s *Store) reader() {
 		var out []Message
 		var paged *chunk
 		var parked bool
-		places, out, paged, parked = req.find(places[:0])
+		locations, out, paged, parked = req.find(locations[:0])
 		for paged != nil {
-			s.load(req.q, paged)
-			places, out, paged, parked = req.find(places[:0])
+			s.loadPage(req.q, paged)
+			locations, out, paged, parked = req.find(locations[:0])
 		}
 		if parked {
 			continue
 		}
-		if len(places) > 0 {
-			out = req.fetchAll(places)
+		if len(locations) > 0 {
+			out = req.fetchAll(locations)
 		}
-		for _, p := range places {
+		for _, p := range locations {
 			s.unpin(p.file)
 		}
 		req.done(out, nil)
 	}
 }
 
-// fetchAll returns the messages at places. For Lend it may leave out the last ones.
-func (r *readRequest) fetchAll(places []place) []Message {
-	out := NewList(len(places))
-	for copied := 0; len(places) > 0 && (r.may == nil || copied < r.copyMax); {
+// fetchAll returns the messages at places. For ReadRegions it may leave out the last ones.
+func (r *readRequest) fetchAll(locations []location) []Message {
+	out := NewList(len(locations))
+	for copied := 0; len(locations) > 0 && (r.acceptRegion == nil || copied < r.copyMax); {
 		n, lent := 1, false
-		out, lent = r.lend(places[0], out)
+		out, lent = r.appendRegion(locations[0], out)
 		if !lent {
-			n = together(places)
-			copied += int(places[n-1].off + places[n-1].size - places[0].off)
-			out = r.q.s.fetch(r.q.id, places[:n], out)
+			n = coalesce(locations)
+			copied += int(locations[n-1].off + locations[n-1].size - locations[0].off)
+			out = r.q.s.fetch(r.q.id, locations[:n], out)
 		}
-		places = places[n:]
+		locations = locations[n:]
 	}
 	return out
 }
 
 // isAt decodes the header of rec, and reports whether it is that of the queue's message at p.
-func (h *header) isAt(rec []byte, queue uint64, p place) bool {
+func (h *header) isAt(rec []byte, queue uint64, p location) bool {
 	return h.parse(rec, p.file.salt) && h.typ&typeMask == typeMessage && h.queue == queue && h.seq == p.seq &&
 		h.size() == int(p.size)
 }
@@ -203,7 +203,7 @@ func (h *header) isAt(rec []byte, queue uint64, p place) bool {
 // unpin releases a reader's pin on f.
 func (s *Store) unpin(f *file) {
 	if f.pins.Add(-1) == 0 && f.count.Load() == 0 {
-		s.wakeJanitor() // it may be waiting to recycle the file
+		s.wakeCleaner() // it may be waiting to recycle the file
 	}
 }
 
@@ -211,31 +211,31 @@ func (s *Store) unpin(f *file) {
 // none, messages that wait for the committer are returned as copies in out; if they are in the current commit, the
 // request is parked until that completes. If the next locations are paged out, paged is their placeholder: the caller
 // must load it and call find again.
-func (r *readRequest) find(places []place) (_ []place, out []Message, paged *chunk, parked bool) {
+func (r *readRequest) find(locations []location) (_ []location, out []Message, paged *chunk, parked bool) {
 	q := r.q
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	room := r.max
 	for _, w := range r.wanted {
-		places, paged = q.index.places(w, &room, places, q.counts)
-		if paged != nil && len(places) == 0 {
-			return places, nil, paged, false
+		locations, paged = q.index.locations(w, &room, locations, q.counts)
+		if paged != nil && len(locations) == 0 {
+			return locations, nil, paged, false
 		}
-		if paged != nil || room <= 0 && len(places) > 0 {
+		if paged != nil || room <= 0 && len(locations) > 0 {
 			break
 		}
 	}
-	if len(places) > 0 {
-		return places, nil, nil, false
+	if len(locations) > 0 {
+		return locations, nil, nil, false
 	}
 	for _, w := range r.wanted {
 		if i := opFrom(q.inFlight, w.From); i < len(q.inFlight) && q.inFlight[i].m.Seq <= w.To {
 			q.parked = append(q.parked, r)
-			return places, nil, nil, true
+			return locations, nil, nil, true
 		}
 	}
 	for _, w := range r.wanted {
-		for o := range q.coming(w.From, w.To) {
+		for o := range q.unwritten(w.From, w.To) {
 			if room <= 0 && len(out) > 0 {
 				break
 			}
@@ -244,12 +244,14 @@ func (r *readRequest) find(places []place) (_ []place, out []Message, paged *chu
 		}
 	}
 	q.s.copyParts(out)
-	return places, out, nil, false
+	return locations, out, nil, false
 }
 
-// places appends the locations of the live messages in w, each with a pin on its file, while they fit into *room bytes.
-// The first always fits. It stops at a page, and returns its placeholder.
-func (x *index) places(w Range, room *int, places []place, counts map[uint64]uint32) (_ []place, paged *chunk) {
+// locations appends the locations of the live messages in w, each with a pin on its file, while they fit into *room
+// bytes. The first always fits. It stops at a page, and returns its placeholder.
+func (x *index) locations(
+	w Range, room *int, locations []location, counts map[uint64]uint32,
+) (_ []location, paged *chunk) {
 	for i := x.at(w.From); i < len(x.chunks); i++ {
 		c := x.chunks[i]
 		if c == nil {
@@ -259,20 +261,20 @@ func (x *index) places(w Range, room *int, places []place, counts map[uint64]uin
 			break
 		}
 		if c.slots == nil {
-			return places, c
+			return locations, c
 		}
 		for m := c.live & c.mask(w.From, w.To); m != 0; m &= m - 1 {
 			s := c.slots[bits.TrailingZeros64(m)]
 			*room -= int(s.size)
-			if *room < 0 && len(places) > 0 {
-				return places, nil
+			if *room < 0 && len(locations) > 0 {
+				return locations, nil
 			}
 			c.file.pins.Add(1)
 			seq := c.base + uint64(s.delta)
-			places = append(places, place{seq, c.file, s.off, s.size, s.head, counts[seq]})
+			locations = append(locations, location{seq, c.file, s.off, s.size, s.head, counts[seq]})
 		}
 	}
-	return places, nil
+	return locations, nil
 }
 
 // copyParts gives the messages copies of their parts, with a reference each. Neighbours share a buffer, as in fetch: a
@@ -309,39 +311,39 @@ const (
 	spanMax = 64 << 10 // limit on one read, except for a larger record: one message may retain the whole buffer
 )
 
-// together returns how many of the first places to fetch with one read. They are in one file, in order and close
+// coalesce returns how many of the first places to fetch with one read. They are in one file, in order and close
 // together. Reading a small gap costs less than another system call, and the messages of one priority have many.
-func together(places []place) int {
-	first := places[0]
+func coalesce(locations []location) int {
+	first := locations[0]
 	end := int64(first.off) + int64(first.size)
-	for i, p := range places[1:] {
+	for i, p := range locations[1:] {
 		off := int64(p.off)
 		if p.file != first.file || off < end || off-end > gapMax || off+int64(p.size)-int64(first.off) > spanMax {
 			return i + 1
 		}
 		end = off + int64(p.size)
 	}
-	return len(places)
+	return len(locations)
 }
 
 // fetch reads neighbouring records into one buffer, and appends their messages to out.
-func (s *Store) fetch(queue uint64, places []place, out []Message) []Message {
-	first, last := places[0], places[len(places)-1]
+func (s *Store) fetch(queue uint64, locations []location, out []Message) []Message {
+	first, last := locations[0], locations[len(locations)-1]
 	start := first.off
 	buf := s.opt.NewBuffer(int(last.off - start + last.size))
 	span := buf.Bytes()[:last.off-start+last.size]
 	n, err := first.file.f.ReadAt(span, int64(start))
-	if n < len(span) && len(places) > 1 {
+	if n < len(span) && len(locations) > 1 {
 		// Read them one by one, so that a bad block does not lose its neighbours.
 		buf.Release(1)
-		for i := range places {
-			out = s.fetch(queue, places[i:i+1], out)
+		for i := range locations {
+			out = s.fetch(queue, locations[i:i+1], out)
 		}
 		return out
 	}
-	buf = s.packed(buf, places)
-	buf.Retain(int32(len(places)))
-	for _, p := range places {
+	buf = s.compactBuffer(buf, locations)
+	buf.Retain(int32(len(locations)))
+	for _, p := range locations {
 		out = append(out, Message{Seq: p.seq})
 		m := &out[len(out)-1]
 		var h header
@@ -360,12 +362,12 @@ func (s *Store) fetch(queue uint64, places []place, out []Message) []Message {
 	return out
 }
 
-// packed returns buf, which holds the records of places and the gaps between them. If it is mostly gaps, the messages
-// should not retain it: packed then replaces it by a buffer with only the records, and adjusts their offsets.
-func (s *Store) packed(buf Buffer, places []place) Buffer {
-	start, last := places[0].off, places[len(places)-1]
+// compactBuffer returns buf, which holds the records of places and the gaps between them. If it is mostly gaps, the
+// messages should not retain it: packed then replaces it by a buffer with only the records, and adjusts their offsets.
+func (s *Store) compactBuffer(buf Buffer, locations []location) Buffer {
+	start, last := locations[0].off, locations[len(locations)-1]
 	var size uint32
-	for _, p := range places {
+	for _, p := range locations {
 		size += p.size
 	}
 	if last.off+last.size-start <= 2*size {
@@ -374,8 +376,8 @@ func (s *Store) packed(buf Buffer, places []place) Buffer {
 	defer buf.Release(1)
 	small := s.opt.NewBuffer(int(size))
 	from, to := buf.Bytes(), small.Bytes()[:0]
-	for i := range places {
-		p := &places[i]
+	for i := range locations {
+		p := &locations[i]
 		rec := from[p.off-start:][:p.size]
 		p.off = start + uint32(len(to))
 		to = append(to, rec...)

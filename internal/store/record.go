@@ -84,11 +84,11 @@ func (h *header) put(b []byte, salt uint64) {
 	b[32], b[33] = h.typ, h.priority
 	le.PutUint16(b[34:], h.address)
 	le.PutUint32(b[36:], h.props|uint32(h.flags)<<24)
-	stamp(b, salt)
+	setSalt(b, salt)
 }
 
-// stamp sets the mark and checksum of an encoded header for the file with the given salt.
-func stamp(b []byte, salt uint64) {
+// setSalt sets the mark and checksum of an encoded header for the file with the given salt.
+func setSalt(b []byte, salt uint64) {
 	le := binary.LittleEndian
 	le.PutUint32(b, uint32(salt))
 	le.PutUint32(b[4:], crc32.Update(uint32(salt>>32), castagnoli, b[8:recordHeader]))

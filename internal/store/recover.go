@@ -23,8 +23,8 @@ type Report struct {
 	ManifestLost bool
 	Damaged      []Damage
 	New          bool // there was no store in dir
-	// ClosedBy is the value of the last Sign that a successful Close followed, or 0 if anything was found missing or
-	// damaged since.
+	// ClosedBy is the value of the last SetClosedBy that a successful Close followed, or 0 if anything was found
+	// missing or damaged since.
 	ClosedBy uint64
 	Took     time.Duration
 }
@@ -49,7 +49,7 @@ func Open(fs FS, dir string, opt Options) (*Store, *Report, error) {
 	begin := time.Now()
 	s := &Store{
 		fs: fs, dir: dir, opt: opt.withDefaults(), opened: time.Now(), queues: map[uint64]*Queue{},
-		wake: make(chan struct{}, 1), janitor: make(chan struct{}, 1),
+		wake: make(chan struct{}, 1), cleanerWake: make(chan struct{}, 1),
 		done: make(chan struct{}), stop: make(chan struct{}), checks: make(chan func()),
 	}
 	s.pendingMax.Store(s.opt.PendingMax)
@@ -65,11 +65,11 @@ func Open(fs FS, dir string, opt Options) (*Store, *Report, error) {
 	}
 	s.dropped = r.dropped
 	r.report.Took = time.Since(begin)
-	s.others.Add(1 + s.opt.Readers)
-	go s.run()  // ends when the store closes
-	go s.tidy() // likewise
+	s.workers.Add(1 + s.opt.Readers)
+	go s.runCommitter() // ends when the store closes
+	go s.runCleaner()   // likewise
 	for range s.opt.Readers {
-		go s.reader() // likewise
+		go s.runReader() // likewise
 	}
 	return s, r.report, nil
 }
@@ -123,7 +123,7 @@ func (r *recovery) run() error {
 	r.report.New = !found && !damaged && len(r.all) == 0
 	r.findAbsent()
 	r.report.ManifestLost = !found && (damaged || r.anyLinked()) || r.outdated()
-	if err := r.sortFiles(); err != nil {
+	if err := r.classifyFiles(); err != nil {
 		return err
 	}
 	if err := r.index(); err != nil {
@@ -133,7 +133,7 @@ func (r *recovery) run() error {
 		s.spill(q, true)
 		r.report.Messages += q.index.count
 		r.report.Bytes += q.index.bytes
-		r.conclude(q)
+		r.finishQueue(q)
 	}
 	r.report.Queues = len(s.queues)
 	s.checked = s.lastID
@@ -147,7 +147,7 @@ func (r *recovery) run() error {
 			return err
 		}
 	} else {
-		s.stale = damaged || len(r.scans) > 0 || len(m.files) < len(s.log)+len(s.extents)
+		s.manifestStale = damaged || len(r.scans) > 0 || len(m.files) < len(s.log)+len(s.extents)
 	}
 	for f := range r.scans {
 		f.broken = f.seal() != nil || f.broken
@@ -198,13 +198,13 @@ func (r *recovery) openFiles() error {
 	return nil
 }
 
-// sortFiles classifies each file as an extent, a segment of the log, or obsolete.
-func (r *recovery) sortFiles() error {
+// classifyFiles classifies each file as an extent, a segment of the log, or obsolete.
+func (r *recovery) classifyFiles() error {
 	s := r.s
 	for _, f := range r.all {
 		h := r.heads[f]
 		if h == nil {
-			if err := r.headless(f); err != nil {
+			if err := r.classifyHeaderless(f); err != nil {
 				return err
 			}
 			continue
@@ -220,7 +220,7 @@ func (r *recovery) sortFiles() error {
 		case h.kind == kindSegment && h.id >= r.manifest.logStart:
 			s.log = append(s.log, f)
 		default:
-			s.gone = append(s.gone, f)
+			s.obsolete = append(s.obsolete, f)
 			continue
 		}
 		for _, b := range h.bounds {
@@ -230,8 +230,9 @@ func (r *recovery) sortFiles() error {
 	return nil
 }
 
-// headless classifies a file without a valid head. If it may hold messages, it is reported and left untouched.
-func (r *recovery) headless(f *file) error {
+// classifyHeaderless classifies a file without a valid head. If it may hold messages, it is reported and left
+// untouched.
+func (r *recovery) classifyHeaderless(f *file) error {
 	size := int64(dataStart)
 	if len(r.absent) > 0 {
 		size += blockSize // it may be an absent file whose head is zeroed, rather than one whose first write was torn
@@ -241,7 +242,7 @@ func (r *recovery) headless(f *file) error {
 		return fmt.Errorf("read %s: %w", f.name, err)
 	}
 	if allZero(b) {
-		r.s.gone = append(r.s.gone, f)
+		r.s.obsolete = append(r.s.obsolete, f)
 		return nil
 	}
 	r.reportFile(f.name, f.size, errors.New("no valid file header"))
@@ -257,7 +258,7 @@ func (r *recovery) index() error {
 		}
 	}
 	for _, q := range s.queues {
-		r.arrange(q)
+		r.sortIndex(q)
 	}
 	r.restoreQueues()
 	replayed := s.log
@@ -271,7 +272,7 @@ func (r *recovery) index() error {
 		}
 	}
 	r.passAbsent(math.MaxUint64)
-	r.checkTips()
+	r.checkLastSynced()
 	return nil
 }
 
@@ -337,7 +338,7 @@ func (r *recovery) scan(f *file) []byte {
 	sc.run(f.footer.add)
 	if len(sc.damaged) > 0 { // only now is it known how far the file was synced
 		if !h.linked {
-			sc.synced = max(sc.synced, sc.end-r.s.doubtful())
+			sc.synced = max(sc.synced, sc.end-r.s.tornWindow())
 		}
 		f.footer = footer{}
 		sc.run(f.footer.add)
@@ -361,14 +362,14 @@ func (r *recovery) scan(f *file) []byte {
 // extent indexes the messages of an extent that the manifest lists as live.
 func (r *recovery) extent(f *file) error {
 	all := r.report.ManifestLost || f.state.all
-	live, out := newCursor(f.state.live), newCursor(f.state.out)
+	live, out := newCursor(f.state.live), newCursor(f.state.delivered)
 	counts := f.state.counts
 	err := r.read(f, func(e *entry, d *damage) {
 		if r.isNewFault(f, e, d) {
 			r.faults++
 		}
 		at := uint64(e.off) / recordAlign
-		if e.typ != typeMessage || !all && !live.holds(at) {
+		if e.typ != typeMessage || !all && !live.contains(at) {
 			return
 		}
 		for len(counts) > 0 && counts[0].From < at {
@@ -379,8 +380,8 @@ func (r *recovery) extent(f *file) error {
 		}
 		q := r.s.queueLocked(e.queue)
 		q.last = max(q.last, e.seq)
-		if out.holds(at) {
-			q.out = max(q.out, e.seq)
+		if out.contains(at) {
+			q.delivered = max(q.delivered, e.seq)
 		}
 		r.insert(q, f, e)
 	})
@@ -395,7 +396,7 @@ func (r *recovery) insert(q *Queue, f *file, e *entry) {
 	}
 	x := &q.index
 	if n := len(x.chunks); n > x.head && e.seq <= x.chunks[n-1].last() {
-		x.cut, x.mixed = true, true // arrange restores the order
+		x.forceNewChunk, x.unordered = true, true // arrange restores the order
 	}
 	x.insert(e.seq, f, e.off, e.size, e.head)
 	if q.inFile != f.id {
@@ -403,20 +404,20 @@ func (r *recovery) insert(q *Queue, f *file, e *entry) {
 		f.queues++
 	}
 	if e.flags&FlagMark != 0 {
-		at := q.atStart()
+		at := q.ensureRecovered()
 		at.marks = append(at.marks, Mark{e.seq, e.expires, e.deliveries})
 	} else {
 		if e.deliveries != 0 {
-			q.count(e.seq, e.deliveries)
+			q.setCount(e.seq, e.deliveries)
 		}
 		q.expires = q.expires || e.timed().Expires != 0
 	}
 	if e.flags&FlagTimed != 0 {
-		at := q.atStart()
+		at := q.ensureRecovered()
 		at.timed = append(at.timed, e.timed())
 	}
 	q.account()
-	if q.toSpill() {
+	if q.needsSpill() {
 		r.s.spill(q, false)
 	}
 }
@@ -427,28 +428,29 @@ func (r *recovery) settle(q *Queue, p Range) {
 	for _, end := range [...]uint64{p.From, p.To} {
 		if i := x.seek(end); i < len(x.chunks) {
 			if c := x.chunks[i]; c.slots == nil && c.base <= p.To && (p.From > c.base || p.To < c.page.last) {
-				r.s.load(q, c)
+				r.s.loadPage(q, c)
 			}
 		}
 	}
 	x.settle(p.From, p.To)
 	q.account()
-	if q.found != nil {
+	if q.recovered != nil {
 		q.settleMissing(p.From, p.To)
 	}
 }
 
-// arrange sorts the chunks that were inserted file by file. If they overlap, because extents were merged, all messages
-// are inserted again. A message can be in two files if the source of a copy could not be freed; then the first is used.
-func (r *recovery) arrange(q *Queue) {
+// sortIndex sorts the chunks that were inserted file by file. If they overlap, because extents were merged, all
+// messages are inserted again. A message can be in two files if the source of a copy could not be freed; then the first
+// is used.
+func (r *recovery) sortIndex(q *Queue) {
 	x := &q.index
-	if at := q.found; at != nil {
+	if at := q.recovered; at != nil {
 		slices.SortFunc(at.timed, func(a, b Timed) int { return cmp.Compare(a.Seq, b.Seq) })
 		at.timed = slices.Compact(at.timed)
 	}
 	x.chunks, x.head, x.holes = slices.DeleteFunc(x.chunks[x.head:], func(c *chunk) bool { return c == nil }), 0, 0
 	slices.SortFunc(x.chunks, func(a, b *chunk) int { return cmp.Compare(a.base, b.base) })
-	x.mixed = false
+	x.unordered = false
 	overlap := false
 	for i := 1; i < len(x.chunks); i++ {
 		overlap = overlap || x.chunks[i].base <= x.chunks[i-1].last()
@@ -458,19 +460,19 @@ func (r *recovery) arrange(q *Queue) {
 		return
 	}
 	type found struct {
-		placed
+		pageEntry
 		f *file
 	}
 	var all []found
 	old := x.chunks
 	for _, c := range old {
 		if c.slots == nil {
-			for _, e := range r.s.places(q, c) {
+			for _, e := range r.s.pageEntries(q, c) {
 				all = append(all, found{e, c.page.part(e.seq).file})
 			}
 		}
 		for _, s := range c.slots {
-			all = append(all, found{placed{c.base + uint64(s.delta), s.off, s.size, s.head}, c.file})
+			all = append(all, found{pageEntry{c.base + uint64(s.delta), s.off, s.size, s.head}, c.file})
 		}
 	}
 	slices.SortStableFunc(all, func(a, b found) int { return cmp.Compare(a.seq, b.seq) })
@@ -482,7 +484,7 @@ func (r *recovery) arrange(q *Queue) {
 	}
 	gone := index{chunks: old}
 	gone.settle(0, math.MaxUint64)
-	r.s.freed(gone.freed...)
+	r.s.releasePages(gone.freed...)
 	q.account()
 	r.s.spill(q, true)
 }
@@ -490,18 +492,18 @@ func (r *recovery) arrange(q *Queue) {
 // segment replays a segment of the log.
 func (r *recovery) segment(f *file) error {
 	p := replay{recovery: r, f: f}
-	if i := slices.IndexFunc(r.manifest.files, func(b bound) bool { return b.id == f.id }); i >= 0 {
-		p.listed = int64(r.manifest.files[i].end)
+	if i := slices.IndexFunc(r.manifest.files, func(b fileEnd) bool { return b.id == f.id }); i >= 0 {
+		p.checkpointedEnd = int64(r.manifest.files[i].end)
 	}
 	err := r.read(f, p.entry)
-	for _, m := range p.suspects {
-		if f.end-m.torn <= r.s.doubtful() {
-			at := m.q.atStart()
+	for _, m := range p.tornCandidates {
+		if f.end-m.torn <= r.s.tornWindow() {
+			at := m.q.ensureRecovered()
 			at.torn = append(at.torn, m.seq)
 		}
 	}
 	for _, q := range p.gaps {
-		if at := q.found; !r.heads[f].linked && f.end-at.gap.off > r.s.doubtful() {
+		if at := q.recovered; !r.heads[f].linked && f.end-at.gap.off > r.s.tornWindow() {
 			at.gap = gap{}
 		}
 	}
@@ -516,16 +518,16 @@ func (r *recovery) segment(f *file) error {
 // A replay applies the entries of one segment.
 type replay struct {
 	*recovery
-	f        *file
-	listed   int64    // end of f at the last checkpoint
-	q        *Queue   // of the latest entry
-	torn     int64    // offset of the latest torn write; 0: none
-	gaps     []*Queue // queues that have a gap in f
-	suspects []suspect
+	f               *file
+	checkpointedEnd int64    // end of f at the last checkpoint
+	q               *Queue   // of the latest entry
+	torn            int64    // offset of the latest torn write; 0: none
+	gaps            []*Queue // queues that have a gap in f
+	tornCandidates  []tornCandidate
 }
 
-// A suspect is a message behind a torn write: see Found.Torn.
-type suspect struct {
+// A tornCandidate is a message behind a torn write: see Found.Torn.
+type tornCandidate struct {
 	q    *Queue
 	seq  uint64
 	torn int64
@@ -549,36 +551,36 @@ func (p *replay) entry(e *entry, d *damage) {
 		if e.flags&FlagMark != 0 {
 			q.closeGap(p.f)
 		}
-		p.reach(q, e.seq)
+		p.advance(q, e.seq)
 		p.insert(q, p.f, e)
-		if int64(e.off) >= p.listed && q.atStart().recent == 0 {
-			q.found.recent = e.seq
+		if int64(e.off) >= p.checkpointedEnd && q.ensureRecovered().recent == 0 {
+			q.recovered.recent = e.seq
 		}
 		if p.torn > 0 && e.flags&FlagTimed != 0 {
-			p.suspects = append(p.suspects, suspect{q, e.seq, p.torn})
+			p.tornCandidates = append(p.tornCandidates, tornCandidate{q, e.seq, p.torn})
 		}
 	case typeSettle:
 		for _, r := range e.pairs {
 			p.skip(q, r.To)
 			if r.From == 0 {
-				q.out = max(q.out, r.To)
+				q.delivered = max(q.delivered, r.To)
 				continue
 			}
 			p.settle(q, r)
 			if len(q.counts) > 0 && r.From <= r.To {
-				q.uncount(r.From, r.To)
+				q.deleteCounts(r.From, r.To)
 			}
 		}
 	case typeCounts:
 		for _, r := range e.pairs {
 			if _, ok := q.index.find(r.From); ok {
-				q.count(r.From, uint32(r.To))
+				q.setCount(r.From, uint32(r.To))
 			}
 		}
 	case typeDrop:
 		p.dropped[q.id] = true
 		delete(p.s.queues, q.id)
-		p.s.dead = append(p.s.dead, q.index.chunks[q.index.head:])
+		p.s.droppedChunks = append(p.s.droppedChunks, q.index.chunks[q.index.head:])
 		p.q = nil
 	}
 }
@@ -612,8 +614,8 @@ func (p *replay) hole(e *entry, d *damage) {
 	case q == nil || !d.isMessage() || h.seq <= q.last:
 	case e.fault:
 		p.skip(q, h.seq-1)
-		q.miss(Range{h.seq, h.seq})
-		p.reach(q, h.seq)
+		q.addMissing(Range{h.seq, h.seq})
+		p.advance(q, h.seq)
 	case h.flags&FlagMark == 0:
 		p.skip(q, h.seq)
 	}
@@ -626,18 +628,18 @@ func (p *replay) skip(q *Queue, last uint64) {
 		return
 	}
 	if p.faults > 0 && p.passed[q] < p.faults {
-		q.miss(Range{q.last + 1, last})
+		q.addMissing(Range{q.last + 1, last})
 	}
-	if p.torn > 0 && !q.atStart().gap.known {
-		q.found.gap = gap{true, q.last, p.f.id, p.torn}
+	if p.torn > 0 && !q.ensureRecovered().gap.known {
+		q.recovered.gap = gap{true, q.last, p.f.id, p.torn}
 		p.gaps = append(p.gaps, q)
 	}
 	q.last = last
 }
 
-// reach notes the record of q's next message. Earlier faults cannot have hit its later messages.
-func (p *replay) reach(q *Queue, seq uint64) {
-	q.last, q.tip = seq, tip{seq, p.f.id}
+// advance notes the record of q's next message. Earlier faults cannot have hit its later messages.
+func (p *replay) advance(q *Queue, seq uint64) {
+	q.last, q.lastSynced = seq, syncedRecord{seq, p.f.id}
 	if p.faults > 0 {
 		p.passed[q] = p.faults
 	}

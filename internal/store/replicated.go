@@ -37,7 +37,7 @@ func (f *file) onlyMarks() bool {
 func (q *Queue) Marks() (out []Mark) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	f := q.found
+	f := q.recovered
 	if f == nil {
 		return nil
 	}
@@ -49,17 +49,17 @@ func (q *Queue) Marks() (out []Mark) {
 		}
 	}
 	f.marks = nil
-	q.asked()
+	q.trimRecovered()
 	return out
 }
 
-// Whole returns the sequence number up to which recovery found every unsettled message. It can be lower than Last,
-// because a crash may keep a later part of the last commit and lose an earlier one. Whole is about torn writes only;
-// for faults of the disk see Missing.
-func (q *Queue) Whole() uint64 {
+// IntactUpTo returns the sequence number up to which recovery found every unsettled message. It can be lower than Last,
+// because a crash may keep a later part of the last commit and lose an earlier one. IntactUpTo is about torn writes
+// only; for faults of the disk see Missing.
+func (q *Queue) IntactUpTo() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if f := q.found; f != nil && f.gap.known {
+	if f := q.recovered; f != nil && f.gap.known {
 		return f.gap.before
 	}
 	return q.last
@@ -73,14 +73,14 @@ type gap struct {
 	off    int64
 }
 
-// doubtful returns the distance in bytes from the end of a file within which a write can be torn: two commits. It
+// tornWindow returns the distance in bytes from the end of a file within which a write can be torn: two commits. It
 // matters for the files of earlier builds, which do not say how far they were synced.
-func (s *Store) doubtful() int64 { return 2 * int64(s.opt.CommitMax) }
+func (s *Store) tornWindow() int64 { return 2 * int64(s.opt.CommitMax) }
 
 // closeGap is called for a mark in f. A mark that was written after the recovery that saw the gap has truncated the
 // queue's log.
 func (q *Queue) closeGap(f *file) {
-	if at := q.found; at != nil && at.gap.known && at.gap.file != f.id {
+	if at := q.recovered; at != nil && at.gap.known && at.gap.file != f.id {
 		at.gap = gap{}
 	}
 }
@@ -91,7 +91,7 @@ func (q *Queue) closeGap(f *file) {
 func (q *Queue) Chain() {
 	q.mu.Lock()
 	track := !q.tracked
-	q.chained, q.numbered, q.tracked = true, true, true
+	q.chained, q.keepsLast, q.tracked = true, true, true
 	q.mu.Unlock()
 	if track {
 		q.s.track(q)
@@ -102,22 +102,22 @@ func (q *Queue) Chain() {
 // still fail.
 func (q *Queue) Mend() {
 	q.mu.Lock()
-	q.doomed = q.last
+	q.failUpTo = q.last
 	q.mu.Unlock()
 }
 
 // errChained is the error of messages that fail because an earlier one did.
 var errChained = errors.New("store: a message before this one could not be written")
 
-// broke starts a chain of failures, if q is chained, after messages have failed with err. q.mu is held.
-func (q *Queue) broke(err error) {
+// startFailing starts a chain of failures, if q is chained, after messages have failed with err. q.mu is held.
+func (q *Queue) startFailing(err error) {
 	if q.chained && err != errChained {
-		q.doomed = math.MaxUint64
+		q.failUpTo = math.MaxUint64
 	}
 }
 
-// Fails reports whether AlarmFailed is on: the disk cannot be written at the moment.
-func (s *Store) Fails() bool {
+// WritesFail reports whether AlarmFailed is on: the disk cannot be written at the moment.
+func (s *Store) WritesFail() bool {
 	s.alarms.mu.Lock()
 	defer s.alarms.mu.Unlock()
 	return s.alarms.on[AlarmFailed]
@@ -154,7 +154,7 @@ func (q *Queue) each(from uint64, yield func(Range) bool) {
 			return
 		}
 	}
-	for o := range q.coming(from, math.MaxUint64) {
+	for o := range q.unwritten(from, math.MaxUint64) {
 		if !yield(Range{o.m.Seq, o.m.Seq}) {
 			return
 		}

@@ -50,9 +50,9 @@ func reopen(t *testing.T, disk *storetest.Disk) *store.Store {
 	return s
 }
 
-// After a power cut between a write and its sync, no message up to Whole is missing, and Whole covers all messages that
-// were reported as durable.
-func TestWhole(t *testing.T) {
+// After a power cut between a write and its sync, no message up to IntactUpTo is missing, and IntactUpTo covers all
+// messages that were reported as durable.
+func TestIntactUpTo(t *testing.T) {
 	gaps := 0
 	each(t, func(t *testing.T, seed uint64) {
 		disk := storetest.New(seed)
@@ -95,7 +95,7 @@ func TestWhole(t *testing.T) {
 		for range 2 { // the second start reads footers
 			s = reopen(t, after)
 			q = s.Queue(1)
-			whole := q.Whole()
+			whole := q.IntactUpTo()
 			var want []store.Range
 			if whole > 0 {
 				want = []store.Range{{From: 1, To: whole}}
@@ -146,7 +146,7 @@ func TestChain(t *testing.T) {
 	})
 	add(3)
 	disk.Hook(nil)
-	for s.Fails() {
+	for s.WritesFail() {
 		runtime.Gosched()
 	}
 	add(4)

@@ -14,7 +14,7 @@ var errOtherSize = errors.New("store: the message does not have the size of its 
 // messages that are no longer live are skipped. The list and its memory are borrowed until done is called, on another
 // goroutine, with the number of records written and the first error.
 //
-// A record in the active segment becomes durable with the next commit. If a crash comes first, or the janitor is just
+// A record in the active segment becomes durable with the next commit. If a crash comes first, or the cleaner is just
 // moving the record, the message is damaged as before.
 func (q *Queue) Rewrite(list []Message, done func(n int, err error)) {
 	if !q.s.reads.add(&readRequest{rewrite: func() { done(q.rewrite(list)) }}) {
@@ -57,25 +57,25 @@ func (q *Queue) rewrite(list []Message) (n int, err error) {
 }
 
 // locate returns the place of a message that is live and on disk, with a pin on its file.
-func (q *Queue) locate(seq uint64) (_ place, ok bool) {
+func (q *Queue) locate(seq uint64) (_ location, ok bool) {
 	for {
 		room := 0
 		q.mu.Lock()
-		places, paged := q.index.places(Range{seq, seq}, &room, nil, q.counts)
+		locations, paged := q.index.locations(Range{seq, seq}, &room, nil, q.counts)
 		q.mu.Unlock()
 		switch {
-		case len(places) > 0:
-			return places[0], true
+		case len(locations) > 0:
+			return locations[0], true
 		case paged == nil:
-			return place{}, false
+			return location{}, false
 		}
-		q.s.load(q, paged)
+		q.s.loadPage(q, paged)
 	}
 }
 
 // recordAt returns a record of m that fills the place p. The copies of a message differ in whether their records have a
 // delivery count and an origin, so the size of the place decides on these.
-func recordAt(queue uint64, m *Message, p place) ([]byte, error) {
+func recordAt(queue uint64, m *Message, p location) ([]byte, error) {
 	plain := *m
 	plain.Deliveries, plain.Origin = 0, Origin{}
 	var h header

@@ -9,11 +9,11 @@ type schedule struct {
 	urgent  bool // a publisher or a Sync call waits for it
 	closing bool // the store is closing: nothing is deferred any more
 
-	settleAt time.Time // write the settlements that wait for messages to share a commit with
-	lookAt   time.Time // look at the messages that are held back or may wait
-	syncAt   time.Time // sync the data that was written without a sync
-	coolAt   time.Time // release memory, see Store.cool
-	probeAt  time.Time // retry a failed disk; until then only messages and syncs are handled, by failing them
+	settleAt  time.Time // write the settlements that wait for messages to share a commit with
+	pollAt    time.Time // look at the messages that are held back or may wait
+	syncAt    time.Time // sync the data that was written without a sync
+	releaseAt time.Time // release memory, see Store.releaseIdle
+	probeAt   time.Time // retry a failed disk; until then only messages and syncs are handled, by failing them
 }
 
 // A task is a step of the committer.
@@ -23,7 +23,7 @@ const (
 	taskWait task = iota // sleep until there is urgent work, or until a deadline
 	taskWrite
 	taskSync
-	taskCool
+	taskReleaseIdle
 	taskProbe
 	taskFinish
 )
@@ -33,9 +33,9 @@ func (s *schedule) next(now time.Time) (what task, until time.Time) {
 	due := func(at time.Time) bool { return !at.IsZero() && !now.Before(at) }
 	broken := !s.probeAt.IsZero() && now.Before(s.probeAt)
 	switch {
-	case due(s.coolAt):
-		return taskCool, now
-	case s.urgent, s.work && !broken && (s.closing || due(s.settleAt)), due(s.lookAt):
+	case due(s.releaseAt):
+		return taskReleaseIdle, now
+	case s.urgent, s.work && !broken && (s.closing || due(s.settleAt)), due(s.pollAt):
 		return taskWrite, now
 	case s.closing:
 		return taskFinish, now
@@ -45,13 +45,13 @@ func (s *schedule) next(now time.Time) (what task, until time.Time) {
 		return taskProbe, now
 	}
 	until = now.Add(time.Hour)
-	for _, at := range [...]time.Time{s.settleAt, s.lookAt, s.syncAt, s.coolAt} {
+	for _, at := range [...]time.Time{s.settleAt, s.pollAt, s.syncAt, s.releaseAt} {
 		if !at.IsZero() && at.Before(until) {
 			until = at
 		}
 	}
 	if broken {
-		until = earlier(s.probeAt, s.lookAt) // an earlier attempt would fail again, but publishers need their answers
+		until = earlier(s.probeAt, s.pollAt) // an earlier attempt would fail again, but publishers need their answers
 	}
 	return taskWait, until
 }

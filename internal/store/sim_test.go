@@ -43,7 +43,7 @@ func small() store.Options {
 	store.SmallPages()
 	return store.Options{
 		SegmentSize: 64 << 10, LogMax: 256 << 10, CommitMax: 16 << 10, PendingMax: 256 << 10,
-		SettleDelay: 200 * time.Microsecond, Patience: time.Millisecond, CommitDelay: 100 * time.Microsecond,
+		SettleDelay: 200 * time.Microsecond, Linger: time.Millisecond, CommitDelay: 100 * time.Microsecond,
 		FlushInterval: time.Millisecond, ProbeInterval: time.Millisecond,
 		MoveRate: 1 << 40, IndexMax: 1, SlowSync: time.Hour, // the machine may be slow; the disk is not
 	}

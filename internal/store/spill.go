@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// deepBytes is the memory used by a large chunk.
-const deepBytes = 64 + 16*chunkMax
+// largeChunkBytes is the memory used by a large chunk.
+const largeChunkBytes = 64 + 16*chunkMax
 
 // loadsMax is the number of page loads after which a queue's whole index is checked for parts to spill again.
 const loadsMax = 64
@@ -29,25 +29,25 @@ func (q *Queue) spillRule() (rule spillRule, ok bool) {
 	if used > limit+limit/4 {
 		rule = spillRule{kept: 1, least: max(pageChunks/4, 1)}
 	}
-	return rule, used > limit && q.index.deep >= rule.kept+rule.least
+	return rule, used > limit && q.index.largeChunks >= rule.kept+rule.least
 }
 
-// toSpill reports whether q has grown enough since its last spill to need another one. q.mu is held.
-func (q *Queue) toSpill() bool {
+// needsSpill reports whether q has grown enough since its last spill to need another one. q.mu is held.
+func (q *Queue) needsSpill() bool {
 	rule, ok := q.spillRule()
 	return ok && q.index.fresh >= 2*rule.kept && !q.spilling
 }
 
 // account updates Store.indexBytes with the memory used by q's index. q.mu is held.
 func (q *Queue) account() {
-	if d := q.index.deep - q.counted; d != 0 {
-		q.s.indexBytes.Add(int64(d) * deepBytes)
-		q.counted = q.index.deep
+	if d := q.index.largeChunks - q.countedChunks; d != 0 {
+		q.s.indexBytes.Add(int64(d) * largeChunkBytes)
+		q.countedChunks = q.index.largeChunks
 	}
 }
 
 // spill writes pages of q's index to disk for as long as spillRule asks for that. It considers only the chunks after
-// the last page, unless all is set. Chunks that cannot be written stay in memory. It is called by readers, the janitor
+// the last page, unless all is set. Chunks that cannot be written stay in memory. It is called by readers, the cleaner
 // and recovery.
 func (s *Store) spill(q *Queue, all bool) {
 	var buf []byte
@@ -78,14 +78,14 @@ func (s *Store) spill(q *Queue, all bool) {
 		q.mu.Lock()
 		used := err == nil && !q.dropped && q.index.replace(p, len(chunks))
 		if !used && !q.dropped {
-			q.index.keep(p)
+			q.index.cancelSpill(p)
 		}
 		q.account()
 		more = err == nil
 		q.spilling = more
 		q.mu.Unlock()
 		if err == nil && !used {
-			s.freed(p)
+			s.releasePages(p)
 		}
 	}
 }
@@ -93,7 +93,7 @@ func (s *Store) spill(q *Queue, all bool) {
 // spillable returns the first run of consecutive chunks that can form a page, or nil. The search starts after the last
 // page, or at the head if all is set.
 func (x *index) spillable(rule spillRule, all bool) []*chunk {
-	if x.mixed {
+	if x.unordered {
 		return nil
 	}
 	i := x.head + rule.kept
@@ -135,12 +135,12 @@ func (x *index) replace(p *page, n int) bool {
 	x.holes += n - 1
 	x.fresh -= n
 	x.paged = max(x.paged, p.last)
-	x.tidy()
+	x.compact()
 	return true
 }
 
-// keep cancels the spill of p; its chunks stay in memory.
-func (x *index) keep(p *page) {
+// cancelSpill cancels the spill of p; its chunks stay in memory.
+func (x *index) cancelSpill(p *page) {
 	for _, c := range x.chunks[x.head:] {
 		if c != nil && c.page == p {
 			c.page = nil
@@ -148,54 +148,54 @@ func (x *index) keep(p *page) {
 	}
 }
 
-// unpage invalidates a running spill of c, which is about to change.
-func (c *chunk) unpage() {
+// invalidateSpill invalidates a running spill of c, which is about to change.
+func (c *chunk) invalidateSpill() {
 	if c.page != nil {
 		c.page.stale = true
 		c.page = nil
 	}
 }
 
-// A placed is the location of a message's record within its file.
-type placed struct {
+// A pageEntry is the location of a message's record within its file.
+type pageEntry struct {
 	seq             uint64
 	off, size, head uint32
 }
 
-// load reads the locations of a page back into memory; c is its placeholder in q's index. It is called by readers, the
-// janitor and recovery.
-func (s *Store) load(q *Queue, c *chunk) {
-	found := s.places(q, c)
+// loadPage reads the locations of a page back into memory; c is its placeholder in q's index. It is called by readers,
+// the cleaner and recovery.
+func (s *Store) loadPage(q *Queue, c *chunk) {
+	found := s.pageEntries(q, c)
 	q.mu.Lock()
 	i := q.index.seek(c.base)
 	if i == len(q.index.chunks) || q.index.chunks[i] != c {
 		q.mu.Unlock()
 		return // another goroutine has loaded the page, or all of it is settled
 	}
-	q.index.unfold(i, found)
+	q.index.expandPage(i, found)
 	q.account()
 	again := q.index.loads >= loadsMax
 	q.mu.Unlock()
-	s.freed(c.page)
+	s.releasePages(c.page)
 	if again {
 		s.spill(q, true)
 	}
 }
 
-// places reads the locations of a page's messages. Some of them may have been settled since.
-func (s *Store) places(q *Queue, c *chunk) (found []placed) {
+// pageEntries reads the locations of a page's messages. Some of them may have been settled since.
+func (s *Store) pageEntries(q *Queue, c *chunk) (found []pageEntry) {
 	b, err := s.scratch.get(c.page)
 	if err != nil || crc32.Checksum(b, castagnoli) != c.page.crc {
-		return s.search(q, c)
+		return s.rebuildPage(q, c)
 	}
-	c.page.entries(b, func(e placed) { found = append(found, e) })
+	c.page.entries(b, func(e pageEntry) { found = append(found, e) })
 	return found
 }
 
-// search rebuilds the locations of an unreadable page from the files that hold its messages.
-func (s *Store) search(q *Queue, c *chunk) (found []placed) {
+// rebuildPage rebuilds the locations of an unreadable page from the files that hold its messages.
+func (s *Store) rebuildPage(q *Queue, c *chunk) (found []pageEntry) {
 	q.mu.Lock()
-	if q.dropped { // the janitor owns the page now, see bury
+	if q.dropped { // the cleaner owns the page now, see releaseDropped
 		q.mu.Unlock()
 		return nil
 	}
@@ -209,22 +209,22 @@ func (s *Store) search(q *Queue, c *chunk) (found []placed) {
 	for _, t := range files {
 		// Messages that are missed because of a read error become unreadable, like any others that are not found.
 		_ = t.file.entries(func(e *entry) {
-			if e.typ == typeMessage && e.queue == q.id && p.live.holds(e.seq) && p.part(e.seq).file == t.file {
-				found = append(found, placed{e.seq, e.off, e.size, e.head})
+			if e.typ == typeMessage && e.queue == q.id && p.live.contains(e.seq) && p.part(e.seq).file == t.file {
+				found = append(found, pageEntry{e.seq, e.off, e.size, e.head})
 			}
 		})
 		s.unpin(t.file)
 	}
-	slices.SortFunc(found, func(a, b placed) int { return cmp.Compare(a.seq, b.seq) })
-	return slices.CompactFunc(found, func(a, b placed) bool { return a.seq == b.seq })
+	slices.SortFunc(found, func(a, b pageEntry) int { return cmp.Compare(a.seq, b.seq) })
+	return slices.CompactFunc(found, func(a, b pageEntry) bool { return a.seq == b.seq })
 }
 
-// unfold replaces the page at position i with chunks for the locations in found. It also corrects the sizes that
+// expandPage replaces the page at position i with chunks for the locations in found. It also corrects the sizes that
 // settlePage has estimated.
 //
 // A live message that is not in found stays as unreadable, or it would pass for a settled one. Its place is smaller
 // than a header, so that no read succeeds and no Rewrite fits.
-func (x *index) unfold(i int, found []placed) {
+func (x *index) expandPage(i int, found []pageEntry) {
 	p := x.chunks[i].page
 	y := index{count: chunkMax} // makes place use large chunks
 	for r := range p.live.runs() {
@@ -232,11 +232,11 @@ func (x *index) unfold(i int, found []placed) {
 			for len(found) > 0 && found[0].seq < seq {
 				found = found[1:]
 			}
-			e := placed{seq: seq, size: recordHeader - 1}
+			e := pageEntry{seq: seq, size: recordHeader - 1}
 			if len(found) > 0 && found[0].seq == seq {
 				e = found[0]
 			}
-			y.place(seq, p.part(seq).file, e.off, e.size, e.head)
+			y.addSlot(seq, p.part(seq).file, e.off, e.size, e.head)
 		}
 	}
 	n, bytes := 0, int64(0)
@@ -250,20 +250,20 @@ func (x *index) unfold(i int, found []placed) {
 	x.count += y.count - n
 	x.bytes += y.bytes - bytes
 	x.body += y.body - p.body
-	x.deep += y.deep
+	x.largeChunks += y.largeChunks
 	if len(y.chunks) == 0 {
 		x.chunks[i] = nil
 		x.holes++
-		x.tidy()
+		x.compact()
 	} else {
 		x.chunks = slices.Replace(x.chunks, i, i+1, y.chunks...)
 	}
 }
 
-// freed hands obsolete pages to the janitor.
-func (s *Store) freed(pages ...*page) {
+// releasePages hands obsolete pages to the cleaner.
+func (s *Store) releasePages(pages ...*page) {
 	s.mu.Lock()
 	s.pages = append(s.pages, pages...)
 	s.mu.Unlock()
-	s.wakeJanitor()
+	s.wakeCleaner()
 }

@@ -30,7 +30,7 @@ func TestDeepIndex(t *testing.T) {
 		}
 	}
 	live := numbers(1, count)
-	until := func(ok func(st store.Stats) bool) { // readers and the janitor work in the background
+	until := func(ok func(st store.Stats) bool) { // readers and the cleaner work in the background
 		for late := time.Now().Add(5 * time.Minute); !ok(r.st.Stats()); runtime.Gosched() {
 			if time.Now().After(late) {
 				t.Fatalf("%+v live %d", r.st.Stats(), len(live))
@@ -82,7 +82,7 @@ func TestDeepIndex(t *testing.T) {
 }
 
 // A message whose place is lost together with its page and its footer stays live, and is unreadable.
-func TestLostPlace(t *testing.T) {
+func TestLostLocation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.opt.LogMax = 4 << 20

@@ -20,48 +20,48 @@ type Store struct {
 
 	dropped map[uint64]bool // see Dropped; constant after Open
 
-	ops        opPool
-	pending    atomic.Int64 // bytes of memory for the messages whose commit is not complete
-	pendingMax atomic.Int64 // Options.PendingMax, or less while commits are short
-	wake       chan struct{}
-	janitor    chan struct{} // wakes the janitor
-	checks     chan func()   // calls for the janitor, see onJanitor
-	done       chan struct{} // closed when the committer has ended
-	stop       chan struct{} // closed to end the janitor
-	others     sync.WaitGroup
-	alarms     alarms
-	counters   counters
-	closeOnce  sync.Once
-	closeErr   error
-	checked    uint64 // see manifest.checked; immutable after Open
+	ops         opPool
+	pending     atomic.Int64 // bytes of memory for the messages whose commit is not complete
+	pendingMax  atomic.Int64 // Options.PendingMax, or less while commits are short
+	wake        chan struct{}
+	cleanerWake chan struct{} // wakes the cleaner
+	checks      chan func()   // calls for the cleaner, see onCleaner
+	done        chan struct{} // closed when the committer has ended
+	stop        chan struct{} // closed to end the cleaner
+	workers     sync.WaitGroup
+	alarms      alarms
+	counters    counters
+	closeOnce   sync.Once
+	closeErr    error
+	checked     uint64 // see manifest.checked; immutable after Open
 
-	faults  []fault                       // owned by the caller of CheckFiles
-	leaving atomic.Pointer[chan struct{}] // see leaveFaulty
+	faults      []fault                       // owned by the caller of CheckFiles
+	sealRequest atomic.Pointer[chan struct{}] // see sealFaulty
 
-	checkpointDue atomic.Bool // the janitor is to write the manifest, see checkpoint
+	checkpointDue atomic.Bool // the cleaner is to write the manifest, see checkpoint
 
 	// guarded by mu, which is held for a few instructions
-	mu       sync.Mutex
-	queues   map[uint64]*Queue
-	list     []*Queue  // queues with work for the committer
-	urgent   bool      // a queue in list has messages that are due, or waits for a sync
-	lookAt   time.Time // next planned look at the queues in list; zero: none
-	light    *Tenant   // the last light tenant that has submitted messages since the last look; else nil
-	drops    []uint64  // dropped queues whose drop record is not written yet
-	dead     [][]*chunk
-	pages    []*page // obsolete pages, for the janitor to release
-	closing  bool
-	slow     chan struct{} // created when pending exceeds its limit, see Pressure
-	log      []*file       // sealed or broken segments, oldest first
-	extents  []*file
-	spares   []*file
-	gone     []*file // obsolete files, to be reused as spares or removed
-	owed     []*file // obsolete files that the manifest on disk still refers to
-	stale    bool    // the manifest on disk is out of date
-	lastName int     // highest number in a file name
-	lastID   uint64  // highest file id; each reuse of a file gets a new one
-	closedBy uint64  // for the manifest, see Sign
-	signer   uint64  // becomes closedBy if Close succeeds
+	mu               sync.Mutex
+	queues           map[uint64]*Queue
+	dirty            []*Queue  // queues with work for the committer
+	urgent           bool      // a queue in list has messages that are due, or waits for a sync
+	pollAt           time.Time // next planned look at the queues in list; zero: none
+	light            *Tenant   // the last light tenant that has submitted messages since the last look; else nil
+	drops            []uint64  // dropped queues whose drop record is not written yet
+	droppedChunks    [][]*chunk
+	pages            []*page // obsolete pages, for the cleaner to release
+	closing          bool
+	slow             chan struct{} // created when pending exceeds its limit, see Pressure
+	log              []*file       // sealed or broken segments, oldest first
+	extents          []*file
+	spares           []*file
+	obsolete         []*file // obsolete files, to be reused as spares or removed
+	awaitingManifest []*file // obsolete files that the manifest on disk still refers to
+	manifestStale    bool    // the manifest on disk is out of date
+	lastName         int     // highest number in a file name
+	lastID           uint64  // highest file id; each reuse of a file gets a new one
+	closedBy         uint64  // for the manifest, see SetClosedBy
+	nextClosedBy     uint64  // becomes closedBy if Close succeeds
 	// tracked has the queues that the manifest describes: replicated queues, queues with missing messages, and queues
 	// with messages in the log's segments. A million idle queues are not among them, and cost a manifest nothing.
 	tracked []*Queue
@@ -71,27 +71,27 @@ type Store struct {
 	indexBytes atomic.Int64 // memory of the large chunks of all indexes
 
 	// owned by the committer
-	active   *file
-	commit   commit
-	failure  error     // error of the last attempt to write; nil if it succeeded
-	probeAt  time.Time // time of the next attempt after a failure
-	unsynced bool      // the active file has data that must be synced by syncAt
-	syncAt   time.Time
-	slowSync watchdog
-	activeAt atomic.Pointer[file] // copy of active for other goroutines
-	warm     []*Queue             // queues that have their own traffic struct
-	coolAt   time.Time            // time of the next call of cool
-	listed   bound                // the active segment and its synced end at the last checkpoint
-	listedAt time.Time
+	active         *file
+	commit         commit
+	failure        error     // error of the last attempt to write; nil if it succeeded
+	probeAt        time.Time // time of the next attempt after a failure
+	unsynced       bool      // the active file has data that must be synced by syncAt
+	syncAt         time.Time
+	slowSync       watchdog
+	activeAt       atomic.Pointer[file] // copy of active for other goroutines
+	writing        []*Queue             // queues that have their own writeState
+	releaseAt      time.Time            // time of the next call of releaseIdle
+	checkpointed   fileEnd              // the active segment and its synced end at the last checkpoint
+	checkpointedAt time.Time
 
 	short      shortLimit
 	shortFor   *Tenant // the light tenant for which commits are short
 	shortUntil time.Time
 	heavy      []*Queue // scratch of lightFirst
 
-	// owned by the janitor
+	// owned by the cleaner
 	manifest manifestFiles
-	budget   budget
+	copyRate rateLimiter
 }
 
 // Stats is a snapshot of the store's counters and sizes.
@@ -100,7 +100,7 @@ type Stats struct {
 	Syncs        uint64
 	Messages     uint64 // messages written, which excludes Elided
 	WrittenBytes uint64 // written by the committer
-	MovedBytes   uint64 // written by the janitor
+	MovedBytes   uint64 // written by the cleaner
 	FooterBytes  uint64
 	Elided       uint64 // messages that were settled before they were written
 	DiskBytes    int64  // size of all files
@@ -129,7 +129,7 @@ func (s *Store) Queue(id uint64) *Queue {
 func (s *Store) queueLocked(id uint64) *Queue {
 	q := s.queues[id]
 	if q == nil {
-		q = &Queue{s: s, id: id, traffic: &still}
+		q = &Queue{s: s, id: id, writeState: &idleWriteState}
 		s.queues[id] = q
 	}
 	return q
@@ -164,8 +164,9 @@ func (s *Store) pressure() <-chan struct{} {
 	return s.slow
 }
 
-// unpend subtracts n from the pending bytes, and ends the backpressure once they are down to half of the limit.
-func (s *Store) unpend(n int64) {
+// subtractPending subtracts n from the pending bytes, and ends the backpressure once they are down to half of the
+// limit.
+func (s *Store) subtractPending(n int64) {
 	left := s.pending.Add(-n)
 	if left <= s.pendingMax.Load()/2 {
 		s.endPressure()
@@ -185,19 +186,19 @@ func (s *Store) endPressure() {
 // enqueue adds q to the committer's list if add is set, and wakes the committer if necessary.
 func (s *Store) enqueue(q *Queue, add bool, r request) {
 	s.mu.Lock()
-	wake := len(s.list) == 0 && s.lookAt.IsZero() // for it to plan the settlements
+	wake := len(s.dirty) == 0 && s.pollAt.IsZero() // for it to plan the settlements
 	if add {
-		s.list = append(s.list, q)
+		s.dirty = append(s.dirty, q)
 	}
 	if r.light != nil {
 		s.light = r.light
 	}
 	switch {
-	case !s.lookAt.IsZero() && !s.lookAt.After(r.by): // the planned look is early enough
+	case !s.pollAt.IsZero() && !s.pollAt.After(r.by): // the planned look is early enough
 	case r.urgent:
 		wake, s.urgent = !s.urgent, true
 	case !r.by.IsZero():
-		wake, s.lookAt = true, r.by
+		wake, s.pollAt = true, r.by
 	}
 	s.mu.Unlock()
 	if wake {
@@ -212,24 +213,24 @@ func (s *Store) wakeCommitter() {
 	}
 }
 
-func (s *Store) wakeJanitor() {
+func (s *Store) wakeCleaner() {
 	select {
-	case s.janitor <- struct{}{}:
+	case s.cleanerWake <- struct{}{}:
 	default:
 	}
 }
 
-// forget removes a dropped queue, and hands its chunks to the janitor.
-func (s *Store) forget(q *Queue, chunks []*chunk) {
+// removeQueue removes a dropped queue, and hands its chunks to the cleaner.
+func (s *Store) removeQueue(q *Queue, chunks []*chunk) {
 	s.mu.Lock()
 	delete(s.queues, q.id)
 	s.drops = append(s.drops, q.id)
 	if len(chunks) > 0 {
-		s.dead = append(s.dead, chunks)
+		s.droppedChunks = append(s.droppedChunks, chunks)
 	}
 	s.mu.Unlock()
 	s.wakeCommitter()
-	s.wakeJanitor()
+	s.wakeCleaner()
 }
 
 // Stats returns the current statistics.
@@ -270,38 +271,38 @@ func (s *Store) Close() error {
 		<-s.done
 		close(s.stop)
 		s.reads.close()
-		s.others.Wait()
+		s.workers.Wait()
 		s.closeErr = s.closeFiles(s.lastCheckpoint())
 	})
 	return s.closeErr
 }
 
-// coolEvery is how often the committer checks for idle queues.
-const coolEvery = time.Second
+// releaseEvery is how often the committer checks for idle queues.
+const releaseEvery = time.Second
 
-// cool frees the traffic struct of each queue that has been idle since the last call, so that the memory used by a
+// releaseIdle frees the writeState of each queue that has been idle since the last call, so that the memory used by a
 // burst is released after it. The committer calls it between two commits.
-func (s *Store) cool(now time.Time) {
-	all := len(s.warm)
-	s.warm = slices.DeleteFunc(s.warm, func(q *Queue) bool {
+func (s *Store) releaseIdle(now time.Time) {
+	all := len(s.writing)
+	s.writing = slices.DeleteFunc(s.writing, func(q *Queue) bool {
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		unwritten := len(q.line.waiting()) > 0 || len(q.settles) > 0 || len(q.recounts) > 0 || q.elided > 0
+		unwritten := len(q.queued.waiting()) > 0 || len(q.settles) > 0 || len(q.countUpdates) > 0 || q.elided > 0
 		if (q.used || q.dirty || unwritten) && !q.dropped {
 			q.used = false
 			return false
 		}
-		q.traffic = &still
+		q.writeState = &idleWriteState
 		return true
 	})
-	s.coolAt = now.Add(coolEvery)
+	s.releaseAt = now.Add(releaseEvery)
 	s.checkpoint(now)
-	if len(s.warm) <= all/2 {
+	if len(s.writing) <= all/2 {
 		s.commit = commit{}
 		s.ops.drop()
 	}
-	if len(s.warm) == 0 {
-		s.warm = nil
+	if len(s.writing) == 0 {
+		s.writing = nil
 	}
 }
 
@@ -326,7 +327,7 @@ func (s *Store) closeFiles(err error) error {
 	errs := []error{err, s.manifest.close()}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, fs := range [][]*file{s.log, s.extents, s.spares, s.gone, s.owed} {
+	for _, fs := range [][]*file{s.log, s.extents, s.spares, s.obsolete, s.awaitingManifest} {
 		for _, f := range fs {
 			errs = append(errs, f.f.Close())
 		}

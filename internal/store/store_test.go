@@ -328,7 +328,7 @@ func TestLogIsBounded(t *testing.T) {
 				}
 				most := int(r.opt.LogMax/r.opt.SegmentSize) + 2
 				for st := r.st.Stats(); st.Extents == 0 && tt.every > 1 || st.Segments > most; st = r.st.Stats() {
-					runtime.Gosched() // the janitor is still working
+					runtime.Gosched() // the cleaner is still working
 				}
 				r.close()
 				report := r.open()
@@ -567,7 +567,7 @@ func TestOrigin(t *testing.T) {
 	}
 }
 
-// A queue with priorities has only the messages that Priorities reports, so these must include those that the janitor
+// A queue with priorities has only the messages that Priorities reports, so these must include those that the cleaner
 // moves during the scan.
 func TestPrioritiesWhileMoved(t *testing.T) {
 	r := newRig(t)

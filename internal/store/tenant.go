@@ -21,8 +21,8 @@ type Tenant struct {
 }
 
 const (
-	lightMax = 128 << 10   // pending bytes up to which a tenant is light
-	recently = time.Second // how long a tenant stays heavy, and commits stay short
+	lightMax     = 128 << 10   // pending bytes up to which a tenant is light
+	tenantWindow = time.Second // how long a tenant stays heavy, and commits stay short
 )
 
 // isLight reports whether t has had little to write recently.
@@ -30,10 +30,10 @@ func (s *Store) isLight(t *Tenant, now time.Time) bool {
 	return int64(now.Sub(s.opened)) >= t.heavyUntil.Load()
 }
 
-// weigh compares the pending bytes of t with lightMax, and reports whether t is light.
-func (s *Store) weigh(t *Tenant, now time.Time) (light bool) {
+// classify compares the pending bytes of t with lightMax, and reports whether t is light.
+func (s *Store) classify(t *Tenant, now time.Time) (light bool) {
 	if t.pending.Load() > lightMax {
-		t.heavyUntil.Store(int64(now.Add(recently).Sub(s.opened)))
+		t.heavyUntil.Store(int64(now.Add(tenantWindow).Sub(s.opened)))
 	}
 	return s.isLight(t, now)
 }
@@ -43,17 +43,18 @@ func (s *Store) weigh(t *Tenant, now time.Time) (light bool) {
 func (q *Queue) SetTenant(t *Tenant) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.tenant.CompareAndSwap(nil, t) && q.traffic != &still {
-		t.pending.Add(q.alone.pending.Swap(0))
+	if q.tenant.CompareAndSwap(nil, t) && q.writeState != &idleWriteState {
+		t.pending.Add(q.ownTenant.pending.Swap(0))
 	}
 }
 
-// load returns the Tenant that counts q's messages. q.mu is held, and q has its own traffic if the result is changed.
-func (q *Queue) load() *Tenant {
+// currentTenant returns the Tenant that counts q's messages. q.mu is held, and q has its own writeState if the result
+// is changed.
+func (q *Queue) currentTenant() *Tenant {
 	if t := q.tenant.Load(); t != nil {
 		return t
 	}
-	return &q.alone
+	return &q.ownTenant
 }
 
 // Pressure returns nil, or, if the disk has fallen behind, a channel that is closed when it has caught up.

@@ -138,7 +138,7 @@ func TestLightTenantsDoNotProlongBackpressure(t *testing.T) {
 		heavy.Message(&store.Message{Seq: 1, Body: make([]byte, 600_000)})
 		slow := heavy.Submit()
 		stalled := r.st.Stats().Commits // the stalled commit takes no round, so it must add none
-		var mu sync.Mutex               // the janitor syncs too
+		var mu sync.Mutex               // the cleaner syncs too
 		r.disk.Hook(func(op storetest.Op) error {
 			mu.Lock()
 			defer mu.Unlock()

@@ -19,7 +19,7 @@ func (q *Queue) Timed() []Timed {
 
 // times lists the wanted ones among the live records that have an expiry field, in order.
 func (q *Queue) times(wanted func(*entry) bool) (out []Timed) {
-	q.look(func(e *entry) {
+	q.eachLiveEntry(func(e *entry) {
 		if e.expires != 0 && wanted(e) {
 			out = append(out, e.timed())
 		}
@@ -31,28 +31,30 @@ func (q *Queue) times(wanted func(*entry) bool) (out []Timed) {
 // Priorities calls yield for each live message, with the bytes of its content. The order is unspecified, and a message
 // may be reported twice. It is as slow as Times.
 func (q *Queue) Priorities(yield func(seq uint64, priority uint8, bytes int64)) {
-	q.look(func(e *entry) {
+	q.eachLiveEntry(func(e *entry) {
 		if e.flags&FlagMark == 0 {
 			yield(e.seq, e.priority, int64(e.size)-recordHeader-int64(e.head))
 		}
 	})
 }
 
-// Unlisted returns the numbers of the live messages that a call of Times, Timed or Priorities has left out because a
-// file was damaged, in order. A file without a valid footer has a message's time and priority only in the record.
-func (q *Queue) Unlisted() []uint64 {
+// WithoutMetadata returns the numbers of the live messages that a call of Times, Timed or Priorities has left out
+// because a file was damaged, in order. A file without a valid footer has a message's time and priority only in the
+// record.
+func (q *Queue) WithoutMetadata() []uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	f := q.found
+	f := q.recovered
 	if f == nil {
 		return nil
 	}
-	f.unlisted = slices.DeleteFunc(f.unlisted, func(seq uint64) bool { return q.index.fileOf(seq) == nil })
-	return slices.Clone(f.unlisted)
+	settled := func(seq uint64) bool { return q.index.fileOf(seq) == nil }
+	f.withoutMetadata = slices.DeleteFunc(f.withoutMetadata, settled)
+	return slices.Clone(f.withoutMetadata)
 }
 
-// noteUnlisted records the live messages that are not in listed.
-func (q *Queue) noteUnlisted(listed []uint64) {
+// addWithoutMetadata records the live messages that are not in listed.
+func (q *Queue) addWithoutMetadata(listed []uint64) {
 	slices.Sort(listed)
 	var unlisted []uint64
 	for _, r := range q.Live() {
@@ -67,18 +69,18 @@ func (q *Queue) noteUnlisted(listed []uint64) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	f := q.atStart()
-	f.unlisted = append(f.unlisted, unlisted...)
-	slices.Sort(f.unlisted)
-	f.unlisted = slices.Compact(f.unlisted)
+	f := q.ensureRecovered()
+	f.withoutMetadata = append(f.withoutMetadata, unlisted...)
+	slices.Sort(f.withoutMetadata)
+	f.withoutMetadata = slices.Compact(f.withoutMetadata)
 }
 
-// look calls yield with the entry of each live message, written or not, except for those of Unlisted.
-func (q *Queue) look(yield func(e *entry)) {
+// eachLiveEntry calls yield with the entry of each live message, written or not, except for those of WithoutMetadata.
+func (q *Queue) eachLiveEntry(yield func(e *entry)) {
 	files := map[*file]bool{}
 	var waiting []entry
 	q.mu.Lock()
-	for o := range q.coming(0, math.MaxUint64) {
+	for o := range q.unwritten(0, math.MaxUint64) {
 		m := &o.m
 		var h header
 		h.describe(q.id, m)
@@ -112,7 +114,7 @@ func (q *Queue) look(yield func(e *entry)) {
 		yield(&waiting[i])
 	}
 	for f := range files {
-		// The janitor may have moved a message meanwhile: its record here is as good as the copy.
+		// The cleaner may have moved a message meanwhile: its record here is as good as the copy.
 		err := f.entries(func(e *entry) {
 			damaged = damaged || e.typ == typeHole
 			if e.typ == typeMessage && e.queue == q.id && q.has(e.seq) {
@@ -124,7 +126,7 @@ func (q *Queue) look(yield func(e *entry)) {
 		q.s.unpin(f)
 	}
 	if damaged {
-		q.noteUnlisted(listed)
+		q.addWithoutMetadata(listed)
 	}
 }
 

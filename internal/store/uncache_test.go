@@ -17,7 +17,7 @@ func TestUncache(t *testing.T) {
 	}{{0, 0}, {500, 0}, {950, 1}, {1000, 1}, {1000, 0}}
 	var log []*file
 	for _, tt := range cases {
-		log = append(log, &file{f: new(countedFile), end: 1000, fleeting: tt.fleeting})
+		log = append(log, &file{f: new(countedFile), end: 1000, noCacheBytes: tt.fleeting})
 	}
 	uncache(log)
 	uncache(log)

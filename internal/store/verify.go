@@ -41,26 +41,26 @@ type Verified struct {
 // after about maxBytes. A message that is unreadable has Err. Messages that are not written yet are left out. Unlike
 // Read, Verify waits for the disk. It must not be called during or after Store.Close.
 func (q *Queue) Verify(from, to uint64, maxBytes int, yield func(*Message)) (v Verified) {
-	var places []place
-	for len(places) == 0 {
+	var locations []location
+	for len(locations) == 0 {
 		var paged *chunk
 		room := maxBytes
 		q.mu.Lock()
-		places, paged = q.index.places(Range{from, to}, &room, nil, q.counts)
+		locations, paged = q.index.locations(Range{from, to}, &room, nil, q.counts)
 		q.mu.Unlock()
-		if len(places) == 0 && paged == nil {
+		if len(locations) == 0 && paged == nil {
 			return v
-		} else if len(places) == 0 {
-			q.s.load(q, paged)
+		} else if len(locations) == 0 {
+			q.s.loadPage(q, paged)
 		}
 	}
-	if last := places[len(places)-1].seq; last < to {
+	if last := locations[len(locations)-1].seq; last < to {
 		v.Next = last + 1
 	}
 	var span []byte
 	var m Message
-	for rest := places; len(rest) > 0; {
-		near := rest[:together(rest)]
+	for rest := locations; len(rest) > 0; {
+		near := rest[:coalesce(rest)]
 		rest = rest[len(near):]
 		first, last := near[0], near[len(near)-1]
 		size := int(last.off - first.off + last.size)
@@ -83,7 +83,7 @@ func (q *Queue) Verify(from, to uint64, maxBytes int, yield func(*Message)) (v V
 }
 
 // decodeAt decodes rec into m, if it is the undamaged record of the queue's message at p.
-func decodeAt(rec []byte, queue uint64, p place, m *Message) (ok bool) {
+func decodeAt(rec []byte, queue uint64, p location, m *Message) (ok bool) {
 	var h header
 	if !h.isAt(rec, queue, p) || crc32.Checksum(rec[recordHeader:], castagnoli) != h.bodyCRC {
 		return false
@@ -94,7 +94,7 @@ func decodeAt(rec []byte, queue uint64, p place, m *Message) (ok bool) {
 
 // reread reads a single record into rec and m, after it has failed among others. If only the system's cache has the
 // good bytes, reread writes them to the disk again, and returns true.
-func reread(rec []byte, queue uint64, p place, m *Message) (restored bool) {
+func reread(rec []byte, queue uint64, p location, m *Message) (restored bool) {
 	read := func(f File) error {
 		if n, err := f.ReadAt(rec, int64(p.off)); n < len(rec) {
 			return err

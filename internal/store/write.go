@@ -16,25 +16,25 @@ func (s *Store) write(now time.Time) {
 		if try {
 			err = s.tryWrite()
 			if err != nil && !errors.Is(err, errNoRoom) {
-				err = s.again(err)
+				err = s.retryInNewSegment(err)
 			}
 		}
 		if err != nil {
-			c.refuse(err)
+			c.failMessages(err)
 			if c.bytes > 0 && !s.writeRest() {
 				s.putBack()
-				c.lost = err
+				c.settleErr = err
 			}
 		}
 		if try {
-			s.fail(err, now)
+			s.recordResult(err, now)
 		}
 	}
 	s.complete()
 }
 
-// again abandons the active file after a failed write or sync, and writes the commit to a new one.
-func (s *Store) again(first error) error {
+// retryInNewSegment abandons the active file after a failed write or sync, and writes the commit to a new one.
+func (s *Store) retryInNewSegment(first error) error {
 	s.abandon()
 	err := s.tryWrite()
 	if err == nil {
@@ -58,8 +58,8 @@ func (s *Store) writeRest() bool {
 	return err == nil
 }
 
-// refuse marks the commit's messages as failed with err, so that they are not written.
-func (c *commit) refuse(err error) {
+// failMessages marks the commit's messages as failed with err, so that they are not written.
+func (c *commit) failMessages(err error) {
 	c.bytes = recordHeader * len(c.drops)
 	c.records, c.sync = 0, c.awaited
 	for i := range c.batches {
@@ -70,7 +70,7 @@ func (c *commit) refuse(err error) {
 		for k := range t.ops {
 			t.ops[k].skip = true
 		}
-		c.bytes += pairsBytes(len(t.settles)) + pairsBytes(len(t.recounts))
+		c.bytes += pairsBytes(len(t.settles)) + pairsBytes(len(t.countUpdates))
 	}
 }
 
@@ -80,12 +80,12 @@ func (s *Store) putBack() {
 	var list []*Queue
 	for i := range c.batches {
 		t := &c.batches[i]
-		if len(t.settles) == 0 && len(t.recounts) == 0 {
+		if len(t.settles) == 0 && len(t.countUpdates) == 0 {
 			continue
 		}
 		t.q.mu.Lock()
 		t.q.settles = append(append([]Range(nil), t.settles...), t.q.settles...)
-		t.q.recounts = append(append([]Range(nil), t.recounts...), t.q.recounts...)
+		t.q.countUpdates = append(append([]Range(nil), t.countUpdates...), t.q.countUpdates...)
 		if !t.q.dirty && !t.q.dropped {
 			t.q.dirty = true
 			list = append(list, t.q)
@@ -93,7 +93,7 @@ func (s *Store) putBack() {
 		t.q.mu.Unlock()
 	}
 	s.mu.Lock()
-	s.list = append(s.list, list...)
+	s.dirty = append(s.dirty, list...)
 	s.drops = append(s.drops, c.drops...)
 	s.mu.Unlock()
 }
@@ -119,11 +119,11 @@ func (s *Store) retire() {
 	f.active.Store(false)
 	s.log = append(s.log, f)
 	s.mu.Unlock()
-	s.wakeJanitor()
+	s.wakeCleaner()
 }
 
-// fail records the result of an attempt to write, and raises or clears the alarm.
-func (s *Store) fail(err error, now time.Time) {
+// recordResult records the result of an attempt to write, and raises or clears the alarm.
+func (s *Store) recordResult(err error, now time.Time) {
 	s.failure = err
 	if err != nil {
 		s.probeAt = now.Add(s.opt.ProbeInterval)
@@ -133,24 +133,25 @@ func (s *Store) fail(err error, now time.Time) {
 
 // probe tests whether a failed disk can take a commit again. It runs when there is nothing to write.
 func (s *Store) probe(now time.Time) {
-	err := s.ready(min(s.opt.CommitMax, int(s.opt.SegmentSize/4)), s.reserve())
+	err := s.ensureRoom(min(s.opt.CommitMax, int(s.opt.SegmentSize/4)), s.settlementReserve())
 	if err == nil {
 		err = s.sync()
 	}
 	if err != nil && !errors.Is(err, errNoRoom) {
 		s.abandon()
 	}
-	s.fail(err, now)
+	s.recordResult(err, now)
 }
 
 // errNoRoom is wrapped by the errors that occur when no new segment can be allocated.
 var errNoRoom = errors.New("store: no segment to write to")
 
-// reserve returns the bytes of a segment that only settlements may use, because they are needed to free a full disk.
-func (s *Store) reserve() int { return int(min(256<<10, s.opt.SegmentSize/16)) }
+// settlementReserve returns the bytes of a segment that only settlements may use, because they are needed to free a
+// full disk.
+func (s *Store) settlementReserve() int { return int(min(256<<10, s.opt.SegmentSize/16)) }
 
-// ready ensures that the active segment has room for n plus reserve bytes, and starts a new segment if necessary.
-func (s *Store) ready(n, reserve int) error {
+// ensureRoom ensures that the active segment has room for n plus reserve bytes, and starts a new segment if necessary.
+func (s *Store) ensureRoom(n, reserve int) error {
 	old := s.active
 	if old != nil && old.room() >= int64(n+reserve) {
 		return nil
@@ -167,12 +168,12 @@ func (s *Store) ready(n, reserve int) error {
 		s.retire()
 		f.footer.b, old.footer.b = old.footer.b[:0], nil
 	}
-	bounds := s.claim(f, true)
+	bounds := s.assignID(f, true)
 	s.active = f
 	if err := f.begin(kindSegment, bounds); err != nil {
 		return err
 	}
-	s.wakeJanitor() // to replace the spare file
+	s.wakeCleaner() // to replace the spare file
 	return nil
 }
 
@@ -206,9 +207,9 @@ func (s *Store) tryWrite() error {
 	c := &s.commit
 	reserve := 0
 	if c.records > 0 {
-		reserve = s.reserve()
+		reserve = s.settlementReserve()
 	}
-	if err := s.ready(c.bytes, reserve); err != nil {
+	if err := s.ensureRoom(c.bytes, reserve); err != nil {
 		return err
 	}
 	f := s.active
@@ -219,7 +220,7 @@ func (s *Store) tryWrite() error {
 		if err := s.sync(); err != nil {
 			return err
 		}
-	} else if c.soon && !s.unsynced {
+	} else if c.syncSoon && !s.unsynced {
 		s.unsynced, s.syncAt = true, time.Now().Add(s.opt.FlushInterval)
 	}
 	s.counters.written.Add(uint64(f.off - f.end))

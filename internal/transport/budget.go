@@ -93,7 +93,7 @@ func (c *Conn) awaitInputBudget() bool {
 	in := &c.input
 	in.resize(c.inputFootprint())
 	for c.InputOverBudget() {
-		c.In.Economize()
+		c.In.UseSmallBuffers()
 		in.resize(c.inputFootprint())
 		if in.hasTurn.Load() || in.memory.Bytes() <= inputMin || c.Closing() {
 			return true

@@ -55,7 +55,7 @@ type Outbox struct {
 type splice struct {
 	at    int
 	data  []byte
-	file  *store.Loan                   // in place of data
+	file  *store.FileRegion             // in place of data
 	owner interface{ Release(n int32) } // released when data is written; nil if another part of the body follows
 }
 
@@ -185,7 +185,7 @@ func (o *Outbox) Splices(m *amqp.Message) bool {
 	if o.held && len(o.Buf)+m.Size < flushMax {
 		return false // the copy costs less than a writer goroutine
 	}
-	return m.Size >= spliceMin && (m.Size >= spliceLarge || o.Size() < RoomStep || m.Fills())
+	return m.Size >= spliceMin && (m.Size >= spliceLarge || o.Size() < RoomStep || m.Dense())
 }
 
 // Splice adds a part of a body after the current contents of Buf, without copying it.
@@ -196,7 +196,7 @@ func (o *Outbox) Splice(part []byte) {
 
 // Keep holds the body of m until it is written. Call it after all parts of the body have been spliced.
 func (o *Outbox) Keep(m *amqp.Message) {
-	o.splices[len(o.splices)-1].owner = m.Hold()
+	o.splices[len(o.splices)-1].owner = m.RetainBody()
 }
 
 // AppendShared adds data, which lies in buf, after the current contents of Buf. Unless data is small, the outbox takes
@@ -213,7 +213,7 @@ func (o *Outbox) AppendShared(data []byte, buf *amqp.Buffer) {
 
 // AppendFile adds a region of a file after the current contents of Buf, and takes a reference to the region. Call it
 // only if Conn.SendsFiles.
-func (o *Outbox) AppendFile(region *store.Loan) {
+func (o *Outbox) AppendFile(region *store.FileRegion) {
 	region.Retain(1)
 	o.splices = append(o.splices, splice{at: len(o.Buf), file: region, owner: region})
 	o.spliced += region.Size

@@ -66,8 +66,9 @@ func (p *replica) open(w *work) {
 		d := r.decisions[p.id]
 		r.mu.RUnlock()
 		alone = d != nil && !d.Shared
-		if whole := q.Whole(); whole < last && !alone { // without mirrors there is no better copy
-			// The mark is written at once, because the janitor may soon remove the segment that shows the torn write.
+		if whole := q.IntactUpTo(); whole < last && !alone { // without mirrors there is no better copy
+			// The mark is written at once, because the store's cleaner may soon remove the segment that shows the torn
+			// write.
 			lo.indexMap.Truncate(lo.indexMap.Index(whole))
 			runs := lo.indexMap.LogInfo(lo.indexMap.Last()).Runs
 			lo.begin(runs[len(runs)-1].Epoch)

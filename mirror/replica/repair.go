@@ -104,7 +104,7 @@ func (p *replica) complete(list []store.Message, wanted func() bool, done func([
 }
 
 // eachUnlisted lends f the entries that are missing from the store's lists of times and priorities, see
-// store.Queue.Unlisted. It waits as complete does, and leaves out the entries that no node can read.
+// store.Queue.WithoutMetadata. It waits as complete does, and leaves out the entries that no node can read.
 func (l *log) eachUnlisted(f func(*store.Message)) {
 	p := l.p
 	var rest []uint64
@@ -112,7 +112,7 @@ func (l *log) eachUnlisted(f func(*store.Message)) {
 		if p.local.disk == nil || l.direct != nil {
 			return
 		}
-		for _, number := range p.local.disk.Unlisted() {
+		for _, number := range p.local.disk.WithoutMetadata() {
 			if i, ok := p.local.indexMap.Entry(number); ok {
 				rest = append(rest, uint64(i))
 			}

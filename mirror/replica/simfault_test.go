@@ -150,7 +150,7 @@ func (c *crowd) harm() {
 func (c *crowd) fine(n *node) bool {
 	c.world.mu.Lock()
 	defer c.world.mu.Unlock()
-	return n.run != nil && n.run.store != nil && !n.run.store.Fails()
+	return n.run != nil && n.run.store != nil && !n.run.store.WritesFail()
 }
 
 // startAgain starts a node if it is down, when the process before has ended.

@@ -61,7 +61,7 @@ func (c *watchdog) forget(p *replica) {
 
 func (c *watchdog) check() {
 	valid := c.r.opt.Valid()
-	writes := c.r.opt.Store == nil || !c.r.opt.Store.Fails()
+	writes := c.r.opt.Store == nil || !c.r.opt.Store.WritesFail()
 	var wake, mend map[*replica]bool
 	c.mu.Lock()
 	if valid {

@@ -447,7 +447,7 @@ func (n *node) stop(clean bool) {
 		h.stop()
 	}
 	if p.store != nil {
-		p.store.Sign(p.self.Number())
+		p.store.SetClosedBy(p.self.Number())
 		if err := p.store.Close(); err != nil && clean { // the disk fails just now
 			clean = false
 			after = p.disk.Crash(1)

@@ -90,7 +90,7 @@ func CountDeaths(
 	known := map[kind]int{}
 	end, err = c.search(ctx, q, f, searchCount, time.Now().Add(searchTime), func(m *hit) bool {
 		var d queue.Death
-		facts, err := amqp.ParseFacts(m.Message.Header)
+		facts, err := amqp.ParseRawProperties(m.Message.Header)
 		ok := err == nil
 		if ok {
 			d, ok = lastDeath(&facts)

@@ -126,7 +126,7 @@ func (c *Cursor) search(
 			if result == selector.Rejected || !filter.picks(q, &list[i]) {
 				continue
 			}
-			if !filter.all() && !m.Fills() {
+			if !filter.all() && !m.Dense() {
 				// Otherwise each of a few scattered matches would retain a whole read from the disk.
 				list[i].Message = m.Clone()
 				m.Release(1)

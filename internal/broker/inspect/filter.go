@@ -45,7 +45,7 @@ func (f *Filter) picks(q *broker.Queue, found *queue.Found) bool {
 	if len(f.Headers) == 0 && f.Queue == "" && f.Reason == "" {
 		return true
 	}
-	facts, err := amqp.ParseFacts(m.Header)
+	facts, err := amqp.ParseRawProperties(m.Header)
 	if err != nil {
 		return false
 	}
@@ -69,7 +69,7 @@ func (f *Filter) matchesKey(key []byte) bool {
 	return f.pattern.Matches(string(key))
 }
 
-func lastDeath(facts *amqp.Facts) (queue.Death, bool) {
+func lastDeath(facts *amqp.RawProperties) (queue.Death, bool) {
 	v, ok := facts.Headers.Value("x-death")
 	if !ok {
 		return queue.Death{}, false

@@ -103,7 +103,7 @@ func (s *shipment) relabel(old *amqp.Message, props *amqp.Properties, l label) (
 	}
 	// The message is published anew, so no queue must take it for a repeat.
 	m.SetAnnotations(old.Annotations().Without(amqp.AnnotationUser, amqp.AnnotationIdempotencyKey).WithBCC(l.bcc))
-	f, err := amqp.ParseFacts(m.Header)
+	f, err := amqp.ParseRawProperties(m.Header)
 	return m, exchange.NewMsg(m, f, l.key, append(queue.Keys(props.Headers, "CC"), l.bcc...)), err
 }
 

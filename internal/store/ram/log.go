@@ -15,20 +15,20 @@ type Log struct {
 	s  *Store
 	id uint64
 
-	mu       sync.Mutex // guards the fields below
-	handler  store.Handler
-	last     uint64  // highest sequence number ever seen
-	reported uint64  // highest number reported to the handler
-	out      uint64  // highest number delivered
-	list     []entry // messages in memory, in order
-	head     int     // entries before this position are settled
-	n        int     // live entries in list
-	dropped  bool
+	mu        sync.Mutex // guards the fields below
+	handler   store.Handler
+	last      uint64  // highest sequence number ever seen
+	reported  uint64  // highest number reported to the handler
+	delivered uint64  // highest number delivered
+	list      []entry // messages in memory, in order
+	head      int     // entries before this position are settled
+	n         int     // live entries in list
+	dropped   bool
 
-	files    *store.Queue // nil until it is needed
-	inFiles  uint64       // last message appended to files
-	answered uint64       // highest number whose outcome files has reported
-	before   uint64       // last message before those that wait for files; a disk failure cannot lose it
+	files         *store.Queue // nil until it is needed
+	inFiles       uint64       // last message appended to files
+	filesReported uint64       // highest number whose outcome files has reported
+	beforeFiles   uint64       // last message before those that wait for files; a disk failure cannot lose it
 }
 
 type entry struct {
@@ -85,13 +85,13 @@ func (l *Log) Message(m *store.Message) {
 	}
 	former := l.last
 	l.last = m.Seq
-	if full := l.s.used.Load() >= l.s.limit; full || l.spilt() {
+	if full := l.s.used.Load() >= l.s.limit; full || l.spilled() {
 		if l.files == nil {
 			l.files = l.s.files.Queue(l.id)
-			l.files.Handle(filer{l}, store.FlushNone)
+			l.files.Handle(fileHandler{l}, store.FlushNone)
 		}
-		if l.answered >= l.inFiles {
-			l.before = former
+		if l.filesReported >= l.inFiles {
+			l.beforeFiles = former
 		}
 		l.files.Message(m)
 		l.inFiles = m.Seq
@@ -107,9 +107,9 @@ func (l *Log) Message(m *store.Message) {
 	l.s.used.Add(l.list[len(l.list)-1].size())
 }
 
-// spilt reports whether messages are in files, or on their way there. l.mu is held.
-func (l *Log) spilt() bool {
-	return l.files != nil && (l.answered < l.inFiles || l.files.Len() > 0)
+// spilled reports whether messages are in files, or on their way there. l.mu is held.
+func (l *Log) spilled() bool {
+	return l.files != nil && (l.filesReported < l.inFiles || l.files.Len() > 0)
 }
 
 // drop zeroes entries without releasing their memory.
@@ -168,7 +168,7 @@ func (l *Log) SetDeliveries(seq uint64, deliveries uint32) {
 func (l *Log) Delivered(upTo uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.out = max(l.out, upTo)
+	l.delivered = max(l.delivered, upTo)
 }
 
 // Sync calls done at once, on another goroutine: nothing in this log has to survive a crash.
@@ -179,7 +179,7 @@ func (l *Log) Sync(done func(error)) { go done(nil) }
 func (l *Log) Submit() (slow <-chan struct{}) {
 	l.mu.Lock()
 	files := l.files
-	h, upTo := l.news()
+	h, upTo := l.nextReport()
 	l.mu.Unlock()
 	if h != nil {
 		h.Durable(upTo)
@@ -190,12 +190,12 @@ func (l *Log) Submit() (slow <-chan struct{}) {
 	return slow
 }
 
-// news returns the handler and the number to report to it as durable, and records that as reported. The handler is nil
-// if there is nothing new. l.mu is held.
-func (l *Log) news() (store.Handler, uint64) {
+// nextReport returns the handler and the number to report to it as durable, and records that as reported. The handler
+// is nil if there is nothing new. l.mu is held.
+func (l *Log) nextReport() (store.Handler, uint64) {
 	upTo := l.last
-	if l.answered < l.inFiles {
-		upTo = max(l.answered, l.before)
+	if l.filesReported < l.inFiles {
+		upTo = max(l.filesReported, l.beforeFiles)
 	}
 	if upTo <= l.reported {
 		return nil, 0
@@ -204,14 +204,14 @@ func (l *Log) news() (store.Handler, uint64) {
 	return l.handler, upTo
 }
 
-// A filer is the handler of Log.files. It forwards outcomes to the log's handler.
-type filer struct{ l *Log }
+// A fileHandler is the handler of Log.files. It forwards outcomes to the log's handler.
+type fileHandler struct{ l *Log }
 
 // Durable implements store.Handler.
-func (f filer) Durable(upTo uint64) {
+func (f fileHandler) Durable(upTo uint64) {
 	f.l.mu.Lock()
-	f.l.answered = upTo
-	h, upTo := f.l.news()
+	f.l.filesReported = upTo
+	h, upTo := f.l.nextReport()
 	f.l.mu.Unlock()
 	if h != nil {
 		h.Durable(upTo)
@@ -219,10 +219,10 @@ func (f filer) Durable(upTo uint64) {
 }
 
 // Failed implements store.Handler.
-func (f filer) Failed(upTo uint64, err error) {
+func (f fileHandler) Failed(upTo uint64, err error) {
 	f.l.mu.Lock()
-	kept, before := f.l.news()
-	f.l.answered, f.l.reported = upTo, max(f.l.reported, upTo)
+	kept, before := f.l.nextReport()
+	f.l.filesReported, f.l.reported = upTo, max(f.l.reported, upTo)
 	h := f.l.handler
 	f.l.mu.Unlock()
 	if kept != nil {

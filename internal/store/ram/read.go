@@ -188,7 +188,7 @@ func (l *Log) Recovered() store.Found {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	found.Delivered = l.out
+	found.Delivered = l.delivered
 	return found
 }
 

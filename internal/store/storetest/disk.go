@@ -44,15 +44,15 @@ type Disk struct {
 }
 
 type file struct {
-	disk   *Disk
-	name   string
-	synced []byte         // content that survives a power cut
-	dirty  map[int][]byte // unsynced blocks
-	doubt  map[int][]byte // blocks whose sync failed: visible to reads, but may be lost
-	size   int64
-	alloc  int64
-	named  bool // its directory entry is durable
-	gone   bool
+	disk    *Disk
+	name    string
+	synced  []byte         // content that survives a power cut
+	dirty   map[int][]byte // unsynced blocks
+	doubt   map[int][]byte // blocks whose sync failed: visible to reads, but may be lost
+	size    int64
+	alloc   int64
+	named   bool // its directory entry is durable
+	removed bool
 }
 
 // New returns an empty disk.
@@ -98,7 +98,7 @@ func (d *Disk) Crash(seed uint64) *Disk {
 		for _, blocks := range []map[int][]byte{f.doubt, f.dirty} {
 			for i := range int((f.size + block - 1) / block) {
 				if b, ok := blocks[i]; ok && c.rng.IntN(2) == 0 {
-					g.settle(i, b)
+					g.persist(i, b)
 				}
 			}
 		}
@@ -130,7 +130,7 @@ func (d *Disk) Flip(name string, bit int64) {
 	i := int(bit / 8 / block)
 	delete(f.dirty, i)
 	delete(f.doubt, i)
-	f.settle(i, b)
+	f.persist(i, b)
 }
 
 func (d *Disk) before(kind, name string) error {
@@ -186,7 +186,7 @@ func (d *Disk) Remove(name string) error {
 	defer d.mu.Unlock()
 	if f := d.files[name]; f != nil {
 		d.used -= f.alloc
-		f.alloc, f.gone = 0, true
+		f.alloc, f.removed = 0, true
 		delete(d.files, name)
 	}
 	return nil
@@ -222,8 +222,8 @@ func (f *file) block(i int) []byte {
 	return b
 }
 
-// settle makes b the durable content of block i.
-func (f *file) settle(i int, b []byte) {
+// persist makes b the durable content of block i.
+func (f *file) persist(i int, b []byte) {
 	if end := (i + 1) * block; len(f.synced) < end {
 		if cap(f.synced) < end { // doubling: append grows by a quarter, and copies are slow under the race detector
 			f.synced = append(make([]byte, 0, 2*end), f.synced...)
@@ -303,7 +303,7 @@ func (f *file) Sync() error {
 	for i, b := range f.dirty {
 		if err == nil {
 			delete(f.doubt, i)
-			f.settle(i, b)
+			f.persist(i, b)
 			continue
 		}
 		if f.doubt == nil {
@@ -351,7 +351,7 @@ func (f *file) Size() (int64, error) {
 func (f *file) Close() error {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
-	if f.gone { // data written after Remove has used space until now
+	if f.removed { // data written after Remove has used space until now
 		f.disk.used -= f.alloc
 		f.alloc = 0
 	}

@@ -227,7 +227,7 @@ func FuzzConvert(f *testing.F) {
 		list := parseAll(t, converted)
 		for _, e := range list {
 			_, size, _ := amqp.BodySize(e.Header)
-			if _, err := amqp.ParseFacts(e.Header); err != nil && !e.Absent() || size != uint64(len(e.Body)) {
+			if _, err := amqp.ParseRawProperties(e.Header); err != nil && !e.Absent() || size != uint64(len(e.Body)) {
 				t.Fatalf("%q: %v", e, err)
 			}
 		}

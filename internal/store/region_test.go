@@ -40,11 +40,11 @@ func (l *lender) add(address string, size int) {
 func (l *lender) lend(maxBytes int) []store.Message {
 	got := make(chan []store.Message)
 	may := func(m *store.Message) bool { return string(m.Address) == "yes" }
-	l.Lend(1, math.MaxUint64, maxBytes, may, func(list []store.Message, _ error) { got <- list })
+	l.ReadRegions(1, math.MaxUint64, maxBytes, may, func(list []store.Message, _ error) { got <- list })
 	return <-got
 }
 
-func TestLendLeavesLargeContentInTheFile(t *testing.T) {
+func TestReadRegionsLeavesLargeContentInTheFile(t *testing.T) {
 	l := newLender(t)
 	cases := []struct {
 		address string
@@ -61,7 +61,7 @@ func TestLendLeavesLargeContentInTheFile(t *testing.T) {
 	}
 	for i, tt := range cases {
 		m := &list[i]
-		loan, lent := m.Memory.(*store.Loan)
+		loan, lent := m.Memory.(*store.FileRegion)
 		if lent {
 			m.Body = make([]byte, loan.Size)
 			loan.File.(io.ReaderAt).ReadAt(m.Body, loan.Offset)
@@ -75,7 +75,7 @@ func TestLendLeavesLargeContentInTheFile(t *testing.T) {
 
 // After sendfile the socket refers to the file's pages. If the file were used again, a slow client would read the
 // messages of other queues.
-func TestLentFileIsNeverOverwritten(t *testing.T) {
+func TestFileWithRegionIsNeverOverwritten(t *testing.T) {
 	if !socket.CanSendFile {
 		t.Skip("no sendfile on this system")
 	}
@@ -98,7 +98,7 @@ func TestLentFileIsNeverOverwritten(t *testing.T) {
 	const size = 20_000 // fits into the socket
 	l := newLender(t)
 	l.add("yes", size)
-	loan := l.lend(1)[0].Memory.(*store.Loan)
+	loan := l.lend(1)[0].Memory.(*store.FileRegion)
 	name := loan.File.(interface{ Name() string }).Name()
 	if err := socket.New(server).SendFile([]byte("head"), loan.File, loan.Offset, loan.Size); err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/store/storetest"
 )
 
-// write appends n messages of 1 KiB, settles them if asked to, and waits for the janitor. It needs a synctest bubble.
+// write appends n messages of 1 KiB, settles them if asked to, and waits for the cleaner. It needs a synctest bubble.
 func (r *rig) write(q *store.Queue, n int, settle bool) {
 	for range n {
 		seq := q.Last() + 1
@@ -27,7 +27,7 @@ func (r *rig) write(q *store.Queue, n int, settle bool) {
 	time.Sleep(time.Second)
 }
 
-// A file that the janitor could not read is merged like any other once it has been freed and reused.
+// A file that the cleaner could not read is merged like any other once it has been freed and reused.
 func TestReusedFileIsMerged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -47,7 +47,7 @@ func TestReusedFileIsMerged(t *testing.T) {
 		r.write(q, 1, false)
 		r.write(q, 500, true)
 		if unreadable.Load() == nil {
-			t.Fatal("the janitor did not try to move the first message")
+			t.Fatal("the cleaner did not try to move the first message")
 		}
 		r.disk.Hook(nil)
 		q.Settle(1, 1)
@@ -93,7 +93,7 @@ func (r *rig) hide(text string) (repair func()) {
 
 // A damaged file that lists none of its live messages is not freed: they can be read if the fault passes, and a restart
 // reports the loss if it does not.
-func TestUnlistedMessageKeepsItsFile(t *testing.T) {
+func TestMessageWithoutFooterEntryKeepsItsFile(t *testing.T) {
 	const text = "the only live message"
 	for _, c := range []struct {
 		name           string
@@ -188,8 +188,8 @@ func TestFreedFileIsUsedFirst(t *testing.T) {
 	})
 }
 
-// A janitor that is far behind copies several segments to one extent, and frees files before it has caught up.
-func TestJanitorCatchesUp(t *testing.T) {
+// A cleaner that is far behind copies several segments to one extent, and frees files before it has caught up.
+func TestCleanerCatchesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const segments = 40
 		r := newRig(t)
@@ -229,7 +229,7 @@ func TestJanitorCatchesUp(t *testing.T) {
 	})
 }
 
-// A queue is dropped while the janitor moves a segment out of the log. The file's count still includes the queue's
+// A queue is dropped while the cleaner moves a segment out of the log. The file's count still includes the queue's
 // messages. That must not pass for damage, or the manifest would list the settled messages of other queues as live.
 func TestDropDuringMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -244,7 +244,7 @@ func TestDropDuringMove(t *testing.T) {
 		cuts := make(chan *storetest.Disk, 100) // the disk after a power cut at each write of the manifest
 		r.disk.Hook(func(op storetest.Op) error {
 			switch {
-			case op.Kind == "read": // the janitor has begun to move the first segment
+			case op.Kind == "read": // the cleaner has begun to move the first segment
 				dropped.Drop()
 			case op.Kind == "write" && strings.Contains(op.Name, "manifest"):
 				cuts <- r.disk.Crash(1)
@@ -255,7 +255,7 @@ func TestDropDuringMove(t *testing.T) {
 		r.close()
 		close(cuts)
 		if dropped.Len() > 0 {
-			t.Fatal("the janitor did not move the first segment")
+			t.Fatal("the cleaner did not move the first segment")
 		}
 		for r.disk = range cuts {
 			r.open()

@@ -2,25 +2,25 @@ package store
 
 import "time"
 
-// A patience tracks how quickly a queue's messages are settled. If that takes only a few milliseconds, the committer
+// A linger tracks how quickly a queue's messages are settled. If that takes only a few milliseconds, the committer
 // holds new messages back for that long. Most of them then never have to be written, and are confirmed without a sync.
 // docs/storage.md has the measured saving. The fields are guarded by the queue's mu.
-type patience struct {
-	held  bool      // the queue's messages are held back, at most until since plus Options.Patience
-	upTo  uint64    // last message at the start of the current hold
-	since time.Time // start of the current hold
+type linger struct {
+	active bool      // the queue's messages are held back, at most until since plus Options.Linger
+	upTo   uint64    // last message at the start of the current hold
+	since  time.Time // start of the current hold
 
 	backoff time.Duration // time without holds after a hold has timed out; 0: the last one succeeded
 	until   time.Time     // end of the backoff
 
 	settled int     // messages settled since looked
 	rate    float64 // recent settlements per second
-	looked  time.Time
+	rateAt  time.Time
 }
 
 // Limits on patience.backoff.
 const (
-	backoffMin = 4 // times Options.Patience
+	backoffMin = 4 // times Options.Linger
 	backoffMax = time.Second
 )
 
@@ -33,51 +33,52 @@ type request struct {
 
 // request returns the request for q, which has waiting or elided messages. q.mu is held.
 func (q *Queue) request(now time.Time) request {
-	waiting, opt := q.line.waiting(), &q.s.opt
+	waiting, opt := q.queued.waiting(), &q.s.opt
 	switch {
 	case q.chained:
-	case q.holds(now):
-		return request{by: q.patience.since.Add(opt.Patience)}
+	case q.lingers(now):
+		return request{by: q.linger.since.Add(opt.Linger)}
 	case len(waiting) == 0: // they were confirmed when they were settled
-		return request{by: now.Add(opt.Patience)}
+		return request{by: now.Add(opt.Linger)}
 	case waiting[0].m.Seq > q.awaited && opt.CommitDelay > 0:
 		return request{urgent: true, by: now.Add(opt.CommitDelay)}
 	}
 	return request{urgent: true}
 }
 
-// holds decides whether q's messages are held back. q.mu is held.
-func (q *Queue) holds(now time.Time) bool {
-	p := &q.patience
-	limit := q.s.opt.Patience
-	if past := now.Sub(p.looked); past > 0 {
+// lingers decides whether q's messages are held back. q.mu is held.
+func (q *Queue) lingers(now time.Time) bool {
+	p := &q.linger
+	limit := q.s.opt.Linger
+	if past := now.Sub(p.rateAt); past > 0 {
 		recent := limit.Seconds() / 2
 		p.rate = (p.rate*recent + float64(p.settled)) / (recent + past.Seconds())
-		p.settled, p.looked = 0, now
+		p.settled, p.rateAt = 0, now
 	}
-	waiting := q.line.waiting()
-	if p.held && (len(waiting) == 0 || waiting[0].m.Seq > p.upTo) {
-		p.held, p.backoff = false, 0
+	waiting := q.queued.waiting()
+	if p.active && (len(waiting) == 0 || waiting[0].m.Seq > p.upTo) {
+		p.active, p.backoff = false, 0
 	}
 	// Hold only if all present messages would be settled within the limit at the current rate.
 	here := float64(q.index.count + len(q.inFlight) + len(waiting))
 	soon := here <= p.rate*limit.Seconds() && q.s.pending.Load() < q.s.opt.PendingMax/4
 	switch {
-	case len(waiting) == 0 || waiting[0].m.Seq <= q.staying || !soon || q.chained || now.Before(p.until):
-		p.held = false
-	case !p.held:
-		p.held, p.upTo, p.since = true, q.last, now
+	case len(waiting) == 0 || waiting[0].m.Seq <= q.noLingerUpTo || !soon || q.chained || now.Before(p.until):
+		p.active = false
+	case !p.active:
+		p.active, p.upTo, p.since = true, q.last, now
 	case now.Sub(p.since) >= limit:
-		p.held = false
+		p.active = false
 		p.backoff = min(max(2*p.backoff, backoffMin*limit), backoffMax)
 		p.until = now.Add(p.backoff)
 	}
-	return p.held
+	return p.active
 }
 
-// shed drops the settled messages at the front of the line, and returns the sum of their pendingBytes. q.mu is held.
-func (q *Queue) shed() (bytes int64) {
-	n, waiting := 0, q.line.waiting()
+// dropSettled drops the settled messages at the front of the line, and returns the sum of their pendingBytes. q.mu is
+// held.
+func (q *Queue) dropSettled() (bytes int64) {
+	n, waiting := 0, q.queued.waiting()
 	for ; n < len(waiting) && waiting[n].state == opSettled; n++ {
 		o := &waiting[n]
 		bytes += pendingBytes(o.size)
@@ -86,8 +87,8 @@ func (q *Queue) shed() (bytes int64) {
 	}
 	if n > 0 {
 		q.s.counters.elided.Add(uint64(n))
-		q.line.drop(n)
-		q.load().pending.Add(-bytes)
+		q.queued.drop(n)
+		q.currentTenant().pending.Add(-bytes)
 	}
 	return bytes
 }

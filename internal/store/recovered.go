@@ -22,8 +22,8 @@ func (s *Store) WasUsed() bool {
 func (q *Queue) FoundTimed() []Timed {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.found == nil {
+	if q.recovered == nil {
 		return nil
 	}
-	return slices.Clone(q.found.timed)
+	return slices.Clone(q.recovered.timed)
 }

@@ -10,10 +10,10 @@ import (
 )
 
 // Messages that are settled quickly are never written. One that stays unsettled is written a moment later.
-func TestPatience(t *testing.T) {
+func TestLinger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		r.opt.Patience = 8 * time.Millisecond
+		r.opt.Linger = 8 * time.Millisecond
 		r.open()
 		q := r.queue(1)
 		seq := uint64(0)
@@ -40,7 +40,7 @@ func TestPatience(t *testing.T) {
 		if n := written() - before; n != 1 {
 			t.Errorf("%d messages were written, want the one that is not settled", n)
 		}
-		if took := time.Since(begin); took > 2*r.opt.Patience {
+		if took := time.Since(begin); took > 2*r.opt.Linger {
 			t.Errorf("it was left alone for %v", took)
 		}
 		for range 100 { // nothing is settled any more
@@ -58,10 +58,10 @@ func TestPatience(t *testing.T) {
 
 // A consumer that acknowledges in rare, large batches looks fast for a moment. Only a few messages are held back in
 // vain.
-func TestPatienceInVain(t *testing.T) {
+func TestLingerInVain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		r.opt.Patience = 8 * time.Millisecond
+		r.opt.Linger = 8 * time.Millisecond
 		r.open()
 		q := r.queue(1)
 		late, seq := 0, uint64(0)
@@ -89,18 +89,18 @@ func TestPatienceInVain(t *testing.T) {
 }
 
 // A message that stays is not held back, however fast the others are settled.
-func TestPatienceWithMessagesThatStay(t *testing.T) {
+func TestNoLinger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		r.opt.Patience = 8 * time.Millisecond
+		r.opt.Linger = 8 * time.Millisecond
 		r.open()
 		q := r.queue(1)
 		for seq := uint64(1); seq <= 1000; seq++ {
 			m := message(1, seq)
-			m.Stays = seq%100 == 0
+			m.NoLinger = seq%100 == 0
 			q.Message(&m)
 			q.Submit()
-			if begin := time.Now(); m.Stays {
+			if begin := time.Now(); m.NoLinger {
 				r.events.durable(seq)
 				if time.Since(begin) > 0 {
 					t.Fatalf("message %d was held back", seq)
@@ -124,10 +124,10 @@ func (c *tally) Durable(upTo uint64)     { c.set(func() { c.upTo, c.busy = upTo,
 func (c *tally) DurableIdle(upTo uint64) { c.set(func() { c.upTo, c.idle = upTo, c.idle+1 }) }
 
 // While a consumer keeps up, the committer looks once in Patience, not once for each message.
-func TestPatienceLetsTheCommitterSleep(t *testing.T) {
+func TestLingerLetsTheCommitterSleep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		r.opt.Patience, r.opt.SettleDelay = 10*time.Millisecond, time.Hour
+		r.opt.Linger, r.opt.SettleDelay = 10*time.Millisecond, time.Hour
 		r.open()
 		q, h := r.st.Queue(1), &tally{recorder: r.events}
 		q.Handle(h, store.FlushSync)
@@ -148,7 +148,7 @@ func TestPatienceLetsTheCommitterSleep(t *testing.T) {
 		q.Message(&m)
 		q.Submit()
 		h.durable(m.Seq)
-		if took := time.Since(begin); took != r.opt.Patience {
+		if took := time.Since(begin); took != r.opt.Linger {
 			t.Errorf("a message that is not settled was written after %v", took)
 		}
 		r.close()

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// tidy is the janitor. It frees files without live messages, keeps the log within its limit, and keeps a spare file
-// ready. It ends when the store closes.
-func (s *Store) tidy() {
-	defer s.others.Done()
+// runCleaner is the cleaner. It frees files without live messages, keeps the log within its limit, and keeps a spare
+// file ready. It ends when the store closes.
+func (s *Store) runCleaner() {
+	defer s.workers.Done()
 	retry := time.NewTimer(time.Hour)
 	defer retry.Stop()
 	for {
@@ -21,7 +21,7 @@ func (s *Store) tidy() {
 		select {
 		case <-s.stop:
 			return
-		case <-s.janitor:
+		case <-s.cleanerWake:
 		case check := <-s.checks:
 			check()
 		case <-retry.C:
@@ -29,32 +29,32 @@ func (s *Store) tidy() {
 	}
 }
 
-// maintain does all pending work of the janitor. After an error it must be called again.
+// maintain does all pending work of the cleaner. After an error it must be called again.
 func (s *Store) maintain() error {
 	for {
 		s.mu.Lock()
-		next := plan{log: slices.Clone(s.log), extents: slices.Clone(s.extents), changed: s.stale}
+		next := plan{log: slices.Clone(s.log), extents: slices.Clone(s.extents), changed: s.manifestStale}
 		s.mu.Unlock()
 		next.changed = s.checkpointDue.Swap(false) || next.changed
 		// Bury after copying the lists: a segment with a drop record may be freed only when the extents' counts reflect
 		// the drop.
-		if err := s.bury(); err != nil {
+		if err := s.releaseDropped(); err != nil {
 			return err
 		}
 		next.free()
 		uncache(next.log)
-		hurry := s.logBytes(&next) > 2*s.opt.LogMax
-		err := s.moveOut(&next, hurry)
+		unthrottled := s.logBytes(&next) > 2*s.opt.LogMax
+		err := s.shrinkLog(&next, unthrottled)
 		if err == nil {
-			err = s.evacuate(&next, hurry)
+			err = s.copyFaultyExtent(&next, unthrottled)
 		}
 		if err == nil {
-			err = s.merge(&next, hurry)
+			err = s.merge(&next, unthrottled)
 		}
 		if !next.changed {
 			return errors.Join(err, s.recycle(), s.keepSpare())
 		}
-		if perr := s.put(&next); perr != nil {
+		if perr := s.applyPlan(&next); perr != nil {
 			return errors.Join(err, perr, s.keepSpare())
 		}
 		// Recycle in each round: while the disk is busy there is always another one.
@@ -73,18 +73,18 @@ type uncacher interface{ Uncache() }
 // machine whose host takes free memory back, that doubles the CPU time of a stream.
 func uncache(log []*file) {
 	for _, f := range log[:max(0, len(log)-1)] {
-		if u, ok := f.f.(uncacher); ok && f.fleeting > f.end/10*9 {
-			f.fleeting = 0
+		if u, ok := f.f.(uncacher); ok && f.noCacheBytes > f.end/10*9 {
+			f.noCacheBytes = 0
 			u.Uncache()
 		}
 	}
 }
 
-// bury subtracts the messages of dropped queues from their files' counts, and releases obsolete pages.
-func (s *Store) bury() error {
+// releaseDropped subtracts the messages of dropped queues from their files' counts, and releases obsolete pages.
+func (s *Store) releaseDropped() error {
 	s.mu.Lock()
-	dead, pages := s.dead, s.pages
-	s.dead, s.pages = nil, nil
+	dead, pages := s.droppedChunks, s.pages
+	s.droppedChunks, s.pages = nil, nil
 	s.mu.Unlock()
 	for _, chunks := range dead {
 		x := index{chunks: chunks}
@@ -100,8 +100,8 @@ func (s *Store) bury() error {
 // A plan is the set of files that the next manifest will describe.
 type plan struct {
 	log, extents []*file
-	gone         []*file // no longer needed
-	made         []*file // new extents
+	obsolete     []*file // no longer needed
+	created      []*file // new extents
 	changed      bool
 }
 
@@ -112,18 +112,18 @@ func (p *plan) free() {
 	for n < len(p.log) && p.log[n].count.Load() == 0 {
 		n++
 	}
-	p.gone = append(p.gone, p.log[:n]...)
+	p.obsolete = append(p.obsolete, p.log[:n]...)
 	p.log = p.log[n:]
 	kept := p.extents[:0]
 	for _, f := range p.extents {
 		if f.count.Load() == 0 {
-			p.gone = append(p.gone, f)
+			p.obsolete = append(p.obsolete, f)
 		} else {
 			kept = append(kept, f)
 		}
 	}
 	p.extents = kept
-	p.changed = p.changed || len(p.gone) > 0
+	p.changed = p.changed || len(p.obsolete) > 0
 }
 
 // logBytes returns the size of the log on disk, including the active segment.
@@ -148,13 +148,13 @@ func (f *file) adoptable() bool {
 	return f.sealed && !f.faulty.Load() && 2*live >= f.end-dataStart && live >= adoptRun*int64(f.queues)
 }
 
-// moveOut removes the oldest segments while the log exceeds its limit or has a faulty file, or while only marks keep
+// shrinkLog removes the oldest segments while the log exceeds its limit or has a faulty file, or while only marks keep
 // them. A segment that is mostly live becomes an extent as it is. From any other, the live messages are copied to a new
 // extent.
 //
 // No file is freed before the next manifest, and the log grows meanwhile. So a call ends when it has removed as much as
 // the limit.
-func (s *Store) moveOut(p *plan, hurry bool) error {
+func (s *Store) shrinkLog(p *plan, unthrottled bool) error {
 	floor := s.logBytes(p) - s.opt.LogMax
 	due := func() bool { return s.logBytes(p) > s.opt.LogMax || p.log[0].onlyMarks() || anyFaulty(p.log) }
 	for len(p.log) > 0 && s.logBytes(p) > floor && due() {
@@ -163,20 +163,20 @@ func (s *Store) moveOut(p *plan, hurry bool) error {
 			p.extents = append(p.extents, from[0])
 		} else {
 			from = s.sparseRun(p)
-			made, err := s.copyLive(from, hurry)
+			created, err := s.copyLive(from, unthrottled)
 			switch unreadable := errors.Is(err, errUnreadable); {
 			case unreadable && len(from) > 1:
 				continue // the next run ends before the file that is stuck now
 			case err != nil && !unreadable:
 				return err
-			case made != nil:
-				p.made, p.extents = append(p.made, made), append(p.extents, made)
+			case created != nil:
+				p.created, p.extents = append(p.created, created), append(p.extents, created)
 			}
 			for _, f := range from {
 				if f.stuck { // keep the file, so that its readable records stay available
 					p.extents = append(p.extents, f)
 				} else {
-					p.gone = append(p.gone, f)
+					p.obsolete = append(p.obsolete, f)
 				}
 			}
 		}
@@ -186,7 +186,7 @@ func (s *Store) moveOut(p *plan, hurry bool) error {
 }
 
 // sparseRun returns the oldest segment, and the next ones that are beyond the log's limit and can be copied to the same
-// extent. A new file costs several syncs, so with one for each segment the janitor could not keep up with a busy disk.
+// extent. A new file costs several syncs, so with one for each segment the cleaner could not keep up with a busy disk.
 func (s *Store) sparseRun(p *plan) []*file {
 	excess := min(s.logBytes(p)-s.opt.LogMax, s.opt.LogMax)
 	var live int64
@@ -201,11 +201,11 @@ func (s *Store) sparseRun(p *plan) []*file {
 }
 
 // merge copies the live messages of sparse or small extents to one new extent.
-func (s *Store) merge(p *plan, hurry bool) error {
+func (s *Store) merge(p *plan, unthrottled bool) error {
 	var sparse, small []*file
 	for _, f := range p.extents {
 		switch live := f.live.Load(); {
-		case f.stuck || slices.Contains(p.made, f):
+		case f.stuck || slices.Contains(p.created, f):
 		case float64(live) < s.opt.MergeBelow*float64(f.size):
 			sparse = append(sparse, f)
 		case f.size < s.opt.SegmentSize/smallExtents:
@@ -225,7 +225,7 @@ func (s *Store) merge(p *plan, hurry bool) error {
 	if 2*extentSize(total) > size && len(from) < smallExtents {
 		return nil // it would not save much
 	}
-	made, err := s.copyLive(from, hurry)
+	created, err := s.copyLive(from, unthrottled)
 	if errors.Is(err, errUnreadable) {
 		return nil
 	}
@@ -234,10 +234,10 @@ func (s *Store) merge(p *plan, hurry bool) error {
 	}
 	from = slices.DeleteFunc(from, func(f *file) bool { return f.stuck })
 	p.extents = slices.DeleteFunc(p.extents, func(f *file) bool { return slices.Contains(from, f) })
-	p.gone = append(p.gone, from...)
-	if made != nil {
-		p.made = append(p.made, made)
-		p.extents = append(p.extents, made)
+	p.obsolete = append(p.obsolete, from...)
+	if created != nil {
+		p.created = append(p.created, created)
+		p.extents = append(p.extents, created)
 	}
 	p.changed = true
 	return nil
@@ -247,28 +247,28 @@ func (s *Store) merge(p *plan, hurry bool) error {
 // 1/smallExtents of the segment size.
 const smallExtents = 8
 
-// put writes the manifest for p, and applies p in memory. If the write fails, p is applied anyway, and its obsolete
-// files are kept until a later write succeeds. A rollback would leave segments in the log that are older than some that
-// were copied, but recovery assumes that all extents are older than the log.
-func (s *Store) put(p *plan) error {
+// applyPlan writes the manifest for p, and applies p in memory. If the write fails, p is applied anyway, and its
+// obsolete files are kept until a later write succeeds. A rollback would leave segments in the log that are older than
+// some that were copied, but recovery assumes that all extents are older than the log.
+func (s *Store) applyPlan(p *plan) error {
 	err := s.manifest.write(s.snapshot(p))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// The committer may have appended segments since the plan was made. Only the janitor changes anything else.
+	// The committer may have appended segments since the plan was made. Only the cleaner changes anything else.
 	for len(s.log) > 0 && p.moved(s.log[0]) {
 		s.log = s.log[1:]
 	}
-	s.extents, s.stale = p.extents, err != nil
-	s.owed = append(s.owed, p.gone...)
+	s.extents, s.manifestStale = p.extents, err != nil
+	s.awaitingManifest = append(s.awaitingManifest, p.obsolete...)
 	if err == nil {
-		s.gone, s.owed = append(s.gone, s.owed...), nil
+		s.obsolete, s.awaitingManifest = append(s.obsolete, s.awaitingManifest...), nil
 	}
 	return err
 }
 
 // moved reports whether p removes f from the log.
 func (p *plan) moved(f *file) bool {
-	return slices.Contains(p.gone, f) || slices.Contains(p.extents, f)
+	return slices.Contains(p.obsolete, f) || slices.Contains(p.extents, f)
 }
 
 // snapshot returns the manifest of p.
@@ -286,7 +286,7 @@ func (s *Store) snapshot(p *plan) *manifest {
 	m.queues = s.describeQueues(m.logStart)
 	for _, f := range slices.Concat(p.extents, log) {
 		if end := f.synced.Load(); end > 0 {
-			m.files = append(m.files, bound{f.id, uint64(end)})
+			m.files = append(m.files, fileEnd{f.id, uint64(end)})
 		}
 		m.holes = append(m.holes, f.holes...)
 	}
@@ -301,8 +301,8 @@ func (s *Store) snapshot(p *plan) *manifest {
 func (s *Store) recycle() error {
 	s.mu.Lock()
 	var remove []*file
-	kept := s.gone[:0]
-	for _, f := range s.gone {
+	kept := s.obsolete[:0]
+	for _, f := range s.obsolete {
 		switch {
 		case f.pins.Load() > 0:
 			kept = append(kept, f)
@@ -312,8 +312,8 @@ func (s *Store) recycle() error {
 			remove = append(remove, f)
 		}
 	}
-	clear(s.gone[len(kept):])
-	s.gone = kept
+	clear(s.obsolete[len(kept):])
+	s.obsolete = kept
 	s.mu.Unlock()
 	var errs []error
 	for _, f := range remove {
@@ -325,7 +325,7 @@ func (s *Store) recycle() error {
 	return errors.Join(errs...)
 }
 
-func (f *file) reusable() bool { return !f.broken && !f.lent.Load() && !f.faulty.Load() }
+func (f *file) reusable() bool { return !f.broken && !f.exposed.Load() && !f.faulty.Load() }
 
 // keepSpare creates a spare file if there is none, so that the committer need not wait for one, and a full disk is
 // detected before the space is needed.

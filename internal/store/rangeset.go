@@ -7,16 +7,16 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// numbers is a run-length encoded set of ascending numbers. Each run has two varints: the distance from the end of the
+// rangeSet is a run-length encoded set of ascending numbers. Each run has two varints: the distance from the end of the
 // previous run to its start, and its length minus one. A million consecutive numbers take a few bytes.
-type numbers []byte
+type rangeSet []byte
 
 // appendRun appends r. last is the end of the previous run, or 0 if there is none.
-func (ns numbers) appendRun(last uint64, r Range) numbers {
+func (ns rangeSet) appendRun(last uint64, r Range) rangeSet {
 	return binary.AppendUvarint(binary.AppendUvarint(ns, r.From-last), r.To-r.From)
 }
 
-func (ns numbers) runs() iter.Seq[Range] {
+func (ns rangeSet) runs() iter.Seq[Range] {
 	return func(yield func(Range) bool) {
 		var r Range
 		c := amqp.Cursor{Rest: ns}
@@ -30,8 +30,8 @@ func (ns numbers) runs() iter.Seq[Range] {
 	}
 }
 
-// sound reports whether ns is well formed. It is for data read from disk.
-func (ns numbers) sound() bool {
+// valid reports whether ns is well formed. It is for data read from disk.
+func (ns rangeSet) valid() bool {
 	c := amqp.Cursor{Rest: ns}
 	for len(c.Rest) > 0 && !c.Bad {
 		c.Uvarint()
@@ -40,7 +40,7 @@ func (ns numbers) sound() bool {
 	return !c.Bad
 }
 
-func (ns numbers) holds(seq uint64) bool {
+func (ns rangeSet) contains(seq uint64) bool {
 	for r := range ns.runs() {
 		if seq <= r.To {
 			return seq >= r.From
@@ -50,8 +50,8 @@ func (ns numbers) holds(seq uint64) bool {
 }
 
 // without returns ns minus the numbers in [from, to], and calls gone for each removed run.
-func (ns numbers) without(from, to uint64, gone func(Range)) numbers {
-	var left numbers
+func (ns rangeSet) without(from, to uint64, gone func(Range)) rangeSet {
+	var left rangeSet
 	last := uint64(0)
 	keep := func(r Range) {
 		left = left.appendRun(last, r)
@@ -75,8 +75,8 @@ func (ns numbers) without(from, to uint64, gone func(Range)) numbers {
 }
 
 // with returns ns plus the numbers in r.
-func (ns numbers) with(r Range) numbers {
-	var all numbers
+func (ns rangeSet) with(r Range) rangeSet {
+	var all rangeSet
 	last, placed := uint64(0), false
 	add := func(r Range) {
 		all = all.appendRun(last, r)

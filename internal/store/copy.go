@@ -27,7 +27,7 @@ var errStopped = errors.New("store: closing")
 // returns nil if it finds none. A file that is unreadable, or does not list all its live messages, keeps them and is
 // marked as stuck. A damaged record is copied as it is, because another node may have the message. The copy is
 // rate-limited unless hurry is set.
-func (s *Store) copyLive(files []*file, hurry bool) (*file, error) {
+func (s *Store) copyLive(files []*file, unthrottled bool) (*file, error) {
 	var moves []move
 	total := int64(0)
 	for _, f := range files {
@@ -41,7 +41,7 @@ func (s *Store) copyLive(files []*file, hurry bool) (*file, error) {
 				q = s.queues[e.queue]
 				s.mu.Unlock()
 			}
-			if q == nil || !q.lives(e.seq, f) {
+			if q == nil || !q.isLiveIn(e.seq, f) {
 				return
 			}
 			moves = append(moves, move{q: q, from: f, entry: *e})
@@ -63,10 +63,10 @@ func (s *Store) copyLive(files []*file, hurry bool) (*file, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.claim(to, false)
+	s.assignID(to, false)
 	err = to.begin(kindExtent, nil)
 	if err == nil {
-		err = s.copyMoves(to, moves, hurry)
+		err = s.copyMoves(to, moves, unthrottled)
 		if err == nil {
 			err = to.seal()
 		}
@@ -77,7 +77,7 @@ func (s *Store) copyLive(files []*file, hurry bool) (*file, error) {
 	to.footer = footer{}
 	to.written.Store(to.end)
 	s.counters.moved.Add(uint64(to.end))
-	s.point(to, moves)
+	s.relocate(to, moves)
 	markStuck(files)
 	return to, nil
 }
@@ -94,8 +94,8 @@ func extentSize(n int64) int64 {
 	return (dataStart + n + n/16 + footerSlack + blockSize - 1) &^ (blockSize - 1)
 }
 
-// lives reports whether message seq is live and in f.
-func (q *Queue) lives(seq uint64, f *file) bool {
+// isLiveIn reports whether message seq is live and in f.
+func (q *Queue) isLiveIn(seq uint64, f *file) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.index.fileOf(seq) == f
@@ -104,7 +104,7 @@ func (q *Queue) lives(seq uint64, f *file) bool {
 // moveBlock is the size of a read or write in bytes, unless a record is larger.
 const moveBlock = 1 << 20
 
-func (s *Store) copyMoves(to *file, moves []move, hurry bool) error {
+func (s *Store) copyMoves(to *file, moves []move, unthrottled bool) error {
 	var in, out []byte
 	unsynced := 0
 	flush := func() error {
@@ -121,7 +121,7 @@ func (s *Store) copyMoves(to *file, moves []move, hurry bool) error {
 				return fmt.Errorf("sync %s: %w", to.name, err)
 			}
 		}
-		return s.budget.spend(n, s.opt.MoveRate, hurry, s.stop)
+		return s.copyRate.wait(n, s.opt.MoveRate, unthrottled, s.stop)
 	}
 	to.off = to.end
 	var last *Queue
@@ -149,7 +149,7 @@ func (s *Store) copyMoves(to *file, moves []move, hurry bool) error {
 			if !h.parse(rec, m.from.salt) || h.queue != m.q.id || h.seq != m.seq || h.size() != int(m.size) {
 				m.restoreHeader(rec)
 			}
-			stamp(rec, to.salt)
+			setSalt(rec, to.salt)
 			m.to = uint32(to.off)
 			e := m.entry
 			e.off = m.to
@@ -181,20 +181,20 @@ func (m *move) restoreHeader(rec []byte) {
 	h.put(rec, 0)
 }
 
-// point updates the indexes with the messages' locations in the extent to.
-func (s *Store) point(to *file, moves []move) {
+// relocate updates the indexes with the messages' locations in the extent to.
+func (s *Store) relocate(to *file, moves []move) {
 	for i := 0; i < len(moves); {
-		n, paged := moves[i].q.point(to, moves[i:])
+		n, paged := moves[i].q.relocate(to, moves[i:])
 		if paged != nil {
-			s.load(moves[i].q, paged)
+			s.loadPage(moves[i].q, paged)
 		}
 		i += n
 	}
 }
 
-// point updates the chunk of the first move with the new locations, and returns the number of moves handled. If the
+// relocate updates the chunk of the first move with the new locations, and returns the number of moves handled. If the
 // locations are paged out, it returns 0 and the placeholder to load.
-func (q *Queue) point(to *file, moves []move) (n int, paged *chunk) {
+func (q *Queue) relocate(to *file, moves []move) (n int, paged *chunk) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	first := &moves[0]
@@ -223,7 +223,7 @@ func (q *Queue) point(to *file, moves []move) (n int, paged *chunk) {
 	if c.live != covered {
 		return n, nil // the damaged file does not list all its messages: leave the chunk unchanged
 	}
-	c.unpage()
+	c.invalidateSpill()
 	for k := range c.slots {
 		c.slots[k].off = slots[k]
 	}
@@ -236,18 +236,18 @@ func (q *Queue) point(to *file, moves []move) (n int, paged *chunk) {
 	return n, nil
 }
 
-// A budget limits the janitor's write rate.
-type budget struct{ until time.Time }
+// A rateLimiter limits the cleaner's write rate.
+type rateLimiter struct{ until time.Time }
 
-// spend waits for the time that n bytes take at rate bytes a second, unless hurry is set. It returns errStopped if stop
+// wait waits for the time that n bytes take at rate bytes a second, unless hurry is set. It returns errStopped if stop
 // is closed.
-func (b *budget) spend(n int, rate int64, hurry bool, stop <-chan struct{}) error {
+func (b *rateLimiter) wait(n int, rate int64, unthrottled bool, stop <-chan struct{}) error {
 	now := time.Now()
 	if b.until.Before(now) {
 		b.until = now
 	}
 	b.until = b.until.Add(time.Duration(float64(n) / float64(rate) * float64(time.Second)))
-	if hurry {
+	if unthrottled {
 		b.until = now
 	}
 	t := time.NewTimer(max(time.Until(b.until), 1)) // not 0: see CONTRIBUTING.md

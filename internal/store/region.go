@@ -1,0 +1,75 @@
+package store
+
+import (
+	"sync/atomic"
+	"syscall"
+)
+
+// A FileRegion is the content of a message as a part of a file, for sendfile(2). It is the Memory of a message from
+// ReadRegions. The file stays open and unchanged until the last reference is released, or the store is closed.
+type FileRegion struct {
+	File   syscall.Conn
+	Offset int64 // of the content in File
+	Size   int   // bytes
+
+	s    *Store
+	file *file
+	refs atomic.Int32
+}
+
+// Retain adds n references.
+func (l *FileRegion) Retain(n int32) { l.refs.Add(n) }
+
+// Release drops n references.
+func (l *FileRegion) Release(n int32) {
+	if l.refs.Add(-n) == 0 {
+		l.s.unpin(l.file)
+	}
+}
+
+const (
+	regionMin  = 16 << 10 // smallest content that is lent, in bytes: reading several smaller ones at once costs less
+	regionsMax = 4 << 20  // most bytes that one call of ReadRegions covers, unless its first message has more
+)
+
+// ReadRegions is like Read, but does not read the content of large messages that may accepts. Their Body is nil and
+// their Memory is a *FileRegion. maxBytes limits only the other messages.
+//
+// The checksum of a record covers its content, so the parts of a lent message are unchecked, also when may sees them.
+// may is called by a reader goroutine.
+func (q *Queue) ReadRegions(from, to uint64, maxBytes int, may func(*Message) bool, done func([]Message, error)) {
+	q.read(&readRequest{
+		wanted: []Range{{from, to}}, max: max(maxBytes, regionsMax), copyMax: maxBytes, acceptRegion: may, done: done,
+	})
+}
+
+// appendRegion appends the message at p to out as a FileRegion, and reports whether it did.
+func (r *readRequest) appendRegion(p location, out []Message) (_ []Message, ok bool) {
+	start := recordHeader + p.head
+	if r.acceptRegion == nil || p.size-start < regionMin {
+		return out, false
+	}
+	conn, ok := p.file.f.(syscall.Conn)
+	if !ok {
+		return out, false
+	}
+	var h header
+	rec := make([]byte, start)
+	if n, _ := p.file.f.ReadAt(rec, int64(p.off)); n < len(rec) || !h.isAt(rec, r.q.id, p) {
+		return out, false // fetch reports the fault
+	}
+	out = append(out, Message{})
+	m := &out[len(out)-1]
+	h.message(rec[recordHeader:], m)
+	m.Body = nil
+	if !r.acceptRegion(m) {
+		*m = Message{}
+		return out[:len(out)-1], false
+	}
+	l := &FileRegion{File: conn, Offset: int64(p.off + start), Size: int(p.size - start), s: r.q.s, file: p.file}
+	l.refs.Store(1)
+	p.file.pins.Add(1)
+	p.file.exposed.Store(true)
+	m.Memory = l
+	return out, true
+}
