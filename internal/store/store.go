@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/warrenmq/warren/internal/backpressure"
 )
 
 // A Store is the message log of one node. Its methods may be called by any goroutine.
@@ -51,8 +53,8 @@ type Store struct {
 	droppedChunks    [][]*chunk
 	pages            []*page // obsolete pages, for the cleaner to release
 	closing          bool
-	slow             chan struct{} // created when pending exceeds its limit, see Pressure
-	log              []*file       // sealed or broken segments, oldest first
+	slow             backpressure.Signal // on while pending is too high, see Queue.Pressure
+	log              []*file             // sealed or broken segments, oldest first
 	extents          []*file
 	spares           []*file
 	obsolete         []*file // obsolete files, to be reused as spares or removed
@@ -155,20 +157,15 @@ func (s *Store) pressure() <-chan struct{} {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.slow == nil {
-		if s.pending.Load() <= s.pendingMax.Load() {
-			return nil
-		}
-		s.slow = make(chan struct{})
-	}
-	return s.slow
+	// The count is read again under the lock. Otherwise the signal could turn on after the last call of endPressure.
+	return s.slow.Check(s.pending.Load(), s.pendingMax.Load())
 }
 
 // subtractPending subtracts n from the pending bytes, and ends the backpressure once they are down to half of the
 // limit.
 func (s *Store) subtractPending(n int64) {
 	left := s.pending.Add(-n)
-	if left <= s.pendingMax.Load()/2 {
+	if backpressure.Drained(left, s.pendingMax.Load()) {
 		s.endPressure()
 	}
 }
@@ -176,10 +173,7 @@ func (s *Store) subtractPending(n int64) {
 // endPressure wakes the publishers that wait for the disk.
 func (s *Store) endPressure() {
 	s.mu.Lock()
-	if s.slow != nil {
-		close(s.slow)
-		s.slow = nil
-	}
+	s.slow.Clear()
 	s.mu.Unlock()
 }
 

@@ -21,7 +21,7 @@ const picture = `
 $leaves: amqp selector queue/rpc internal/store internal/config internal/stats internal/stats/process internal/term
     internal/definitions/pattern internal/definitions/parameter internal/definitions internal/link internal/trace
     internal/config/rabbitmq internal/pulse internal/socket internal/clock internal/integrity internal/budget
-    internal/definitions/ignored internal/preauth internal/lograte
+    internal/backpressure internal/definitions/ignored internal/preauth internal/lograte
 $parts: exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/logging
     internal/scrub
 $edges: internal/protocol/amqp091 internal/protocol/rabbitstream internal/metrics internal/metrics/health
@@ -82,7 +82,7 @@ internal/config/query: internal/config/erlang internal/definitions/pattern
 amqp:
 selector: amqp
 amqp/amqp10: amqp
-internal/store: amqp
+internal/store: amqp internal/backpressure
 internal/store/storetest: internal/store
 internal/store/ram: internal/store
 mirror/replica: amqp internal/store internal/store/ram mirror queue queue/stream/chunk
@@ -104,6 +104,7 @@ internal/term: amqp
 internal/stats: amqp
 internal/socket:
 internal/stats/process:
+internal/backpressure:
 internal/clock:
 internal/budget: internal/lograte
 internal/lograte:
