@@ -1,14 +1,28 @@
-// Package mgmt is the management API: HTTP with JSON under /api, compatible with RabbitMQ's management plugin, so that
-// existing clients, scripts and dashboards work unchanged. Functions for which RabbitMQ has no HTTP API are under
-// /api/warren.
+// Package mgmt assembles the management API: HTTP with JSON under /api, compatible with RabbitMQ's management plugin,
+// so that existing clients, scripts and dashboards work unchanged. Calls for which RabbitMQ has no HTTP API are under
+// /api/warren. internal/node calls New, and passes its listeners to the server.
 //
-// internal/node creates a Server and its listeners: TCP ports for authenticated users, and a Unix socket in the data
-// folder for everybody who can open it. The package has no data of its own. It reads and changes those of
-// internal/broker and internal/auth, with the permissions of the request's user. The web pages in ui are a client of
-// the API like others; session.go handles their logins.
+// The API has no data of its own. It reads and changes the data of internal/broker and internal/auth, with the
+// permissions of the request's user. The packages below this one have one subject each:
 //
-// routes.go is the table of contents. Each route consists of a method, a path, the required rights, and a function. The
-// function reads its parameters, does one thing, and writes the answer. Or it returns an error, which fault.go converts
-// to a status. view writes the JSON. In a cluster others.go sends requests to the other nodes, and wide.go combines
-// their answers.
+//	rest        the server: routing, access checks, limits, errors, the audit log, requests to other nodes
+//	login       authentication: passwords, tokens, session cookies, single sign-on
+//	control     the control socket, which also works while the broker is stopped
+//
+//	admin       users, permissions, vhosts, limits, policies, parameters, shovels, federation, definitions
+//	clients     connections, channels, consumers, publishers of streams
+//	messages    publish, get, browse, purge, move, rewind; traces, transactions, stored offsets
+//	operations  maintenance of a node or a cluster: drain, limits, logs, leaders, verification, quarantine
+//	queues      queues, streams and subscriptions
+//	routing     exchanges, bindings, super streams, route explanations, the topology
+//	status      overview, nodes, health checks, security checks, features
+//
+//	view        writes JSON: columns, filters, sorting, pages
+//	statistics  writes counters with their rates and samples
+//	graph       lays out the topology
+//	ui          the web pages, which are a client of the API like any other
+//	socket      opens the Unix socket
+//	client      the client that mqctl uses
+//
+// Each package of the second group lists its calls in routes.go.
 package mgmt

@@ -1,10 +1,13 @@
 package mgmt
 
 import (
+	"log/slog"
 	"os"
-	"slices"
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/mgmt/login"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
 )
 
 // TestDocsNameEveryPath checks that the documentation names every path, except for those that only mqctl uses.
@@ -13,50 +16,15 @@ func TestDocsNameEveryPath(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, rt := range routes {
-		path := strings.TrimPrefix(rt.path, "health/checks/")
-		if !strings.Contains(string(text), "`"+path+"`") {
-			t.Errorf("docs/management-api.md does not name %s", rt.path)
+	for _, rt := range allRoutes() {
+		path := strings.TrimPrefix(rt.Path, "health/checks/")
+		if !strings.HasPrefix(path, "warren/") && !strings.Contains(string(text), "`"+path+"`") {
+			t.Errorf("docs/management-api.md does not name %s", rt.Path)
 		}
 	}
 }
 
-func TestRouter(t *testing.T) {
-	r := newRouter([]route{
-		{method: "GET", path: "a"}, {method: "GET", path: "a/special"},
-		{method: "PUT", path: "a/{x}"}, {method: "DELETE", path: "a/{x}"},
-		{method: "GET", path: "a/{x}/b/{y}"}, {method: "GET", path: "e/{exchange}/b"},
-	})
-	for _, tt := range []struct {
-		path, found string
-		args        []string
-	}{
-		{"/a", "a", nil},
-		{"/a/", "a", nil},
-		{"/a/special", "a/special", nil},
-		{"/a/%73pecial", "a/{x}", []string{"special"}},
-		{"/a/%2F", "a/{x}", []string{"/"}},
-		{"/a/%2e%2e", "a/{x}", []string{".."}},
-		{"/a/x/b/%00", "a/{x}/b/{y}", []string{"x", "\x00"}},
-		{"/e//b", "e/{exchange}/b", []string{""}},
-		{"/a//b/y", "", nil},
-		{"/a/x/c/y", "", nil},
-		{"/b", "", nil},
-		{"/", "", nil},
-		{"/a/%zz", "", nil},
-		{"/a/a+b", "a/{x}", []string{"a+b"}},
-	} {
-		p, args := r.find(tt.path)
-		found := ""
-		if p != nil {
-			found = strings.Join(p.segments, "/")
-		}
-		if found != tt.found || !slices.Equal(args, tt.args) {
-			t.Errorf("%s leads to %q %q, want %q %q", tt.path, found, args, tt.found, tt.args)
-		}
-	}
-	p, _ := r.find("/a/x")
-	if p.route("HEAD") != nil || p.route("PUT") == nil || p.allow() != "PUT, DELETE, OPTIONS" {
-		t.Errorf("allows %s", p.allow())
-	}
+func allRoutes() []rest.Route {
+	logins := login.New(login.Options{Log: slog.New(slog.DiscardHandler)})
+	return append(logins.Routes(), routes(Options{})...)
 }

@@ -65,6 +65,7 @@ func (l pipeListener) begin(t *testing.T, request string, bodyBytes int) net.Con
 }
 
 func TestWaitingRequestIsRefused(t *testing.T) {
+	const largeRequestsMax = 8
 	synctest.Test(t, func(t *testing.T) {
 		l := servePipes(t)
 		for range largeRequestsMax {

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/warrenmq/warren/internal/mgmt"
+	"github.com/warrenmq/warren/internal/mgmt/control"
 	"github.com/warrenmq/warren/internal/mgmt/socket"
 )
 
@@ -232,6 +232,6 @@ func (n *Node) openControlSocket() error {
 	if err != nil {
 		return fmt.Errorf("open the operator's socket in the data directory: %w", err)
 	}
-	n.control = mgmt.OpenDoor(l, n, n.log)
+	n.control = control.Serve(l, n, n.log)
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/mgmt"
+	"github.com/warrenmq/warren/internal/mgmt/status"
 	"github.com/warrenmq/warren/internal/scrub"
 )
 
@@ -22,7 +23,7 @@ func (n *Node) openManagement(
 	}
 	n.mgmt = mgmt.New(mgmt.Options{
 		Broker: n.broker, Users: users, Log: n.log, Host: n, API: n.cfg.API, Node: name, Version: CompatibleVersion,
-		SignOn: signOnClients(n.cfg, users), Scrubber: scrubber,
+		SSO: signOnClients(n.cfg, users), Scrubber: scrubber,
 	})
 	return ports, nil
 }
@@ -91,16 +92,16 @@ func (n *Node) ManagementAddr() net.Addr {
 }
 
 // Listeners implements mgmt.Host.
-func (n *Node) Listeners() (out []mgmt.Listener) {
+func (n *Node) Listeners() (out []status.Listener) {
 	for _, p := range n.ports() {
-		l := mgmt.Listener{Protocol: p.name, Addr: p.Addr()}
+		l := status.Listener{Protocol: p.name, Addr: p.Addr()}
 		if p.overTLS {
 			l.Protocol, l.Certificates = p.name+"/ssl", n.certificates.clients.chain()
 		}
 		out = append(out, l)
 	}
 	for _, s := range n.services {
-		l := mgmt.Listener{Protocol: s.protocol, Addr: s.addr}
+		l := status.Listener{Protocol: s.protocol, Addr: s.addr}
 		switch s.protocol {
 		case "https":
 			l.Certificates = n.certificates.management.chain()

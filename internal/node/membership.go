@@ -74,7 +74,7 @@ func (noHandler) Called(context.Context, cluster.ID, []byte) ([]byte, error) { r
 
 var errNoSecret = errors.New("this node has no warren.cluster_secret: set that of the cluster, and restart the process")
 
-// Join implements mgmt.Application.
+// Join implements control.Application.
 func (n *Node) Join(ctx context.Context, node, kind string) error {
 	n.change.Lock()
 	defer n.change.Unlock()
@@ -136,7 +136,7 @@ func (n *Node) mayJoin(ctx context.Context, cfg *config.Config, node, address st
 	return errors.New("this node is a member of that cluster already")
 }
 
-// Become implements mgmt.Application.
+// Become implements control.Application.
 func (n *Node) Become(kind string) error {
 	n.change.Lock()
 	defer n.change.Unlock()

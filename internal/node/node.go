@@ -27,7 +27,8 @@ import (
 	"github.com/warrenmq/warren/internal/config/rabbitmq"
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/logging"
-	"github.com/warrenmq/warren/internal/mgmt"
+	"github.com/warrenmq/warren/internal/mgmt/control"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/preauth"
 	"github.com/warrenmq/warren/internal/protocol/amqp091"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream"
@@ -60,7 +61,7 @@ type Node struct {
 	log        *slog.Logger
 	lock       *os.File
 	pidFile    string // "" if there is none
-	control    *mgmt.Door
+	control    *control.Server
 	incidents  *integrity.Recorder
 	preauth    *preauth.Pool                           // the sockets of all ports that have not logged in
 	change     sync.Mutex                              // held by Reload, StopApp and StartApp
@@ -72,7 +73,7 @@ type Node struct {
 	ended      chan struct{}                           // closed by end
 	end        func()
 	failure    atomic.Pointer[error]       // see Failure
-	api        atomic.Pointer[mgmt.Server] // nil while the application is stopped
+	api        atomic.Pointer[rest.Server] // nil while the application is stopped
 	health     *http.Server                // nil if it has no port
 	healthAddr net.Addr
 	alarms     atomic.Pointer[alarm.Monitor] // nil while the application is stopped
@@ -104,7 +105,7 @@ type Node struct {
 	server    *amqp091.Server
 	streams   *rabbitstream.Server
 	directory *directory
-	mgmt      *mgmt.Server // nil until the node is about to accept clients
+	mgmt      *rest.Server // nil until the node is about to accept clients
 	services  []service    // HTTP listeners
 	metrics   *http.Server
 	links     atomic.Pointer[links] // nil while the application does not run

@@ -19,16 +19,16 @@ func (n *Node) Failure() error {
 	return nil
 }
 
-// Name implements mgmt.Application.
+// Name implements control.Application.
 func (n *Node) Name() string { return nodeName(n.Settings()) }
 
-// Shutdown implements mgmt.Operations.
+// Shutdown implements operations.Host.
 func (n *Node) Shutdown() { n.end() }
 
-// Logs implements mgmt.Operations.
+// Logs implements operations.Host.
 func (n *Node) Logs() *logging.Log { return n.logs }
 
-// Suspend implements mgmt.Operations.
+// Suspend implements operations.Host.
 func (n *Node) Suspend() {
 	n.listenMu.Lock()
 	defer n.listenMu.Unlock()
@@ -39,7 +39,7 @@ func (n *Node) Suspend() {
 	}
 }
 
-// Resume implements mgmt.Operations.
+// Resume implements operations.Host.
 func (n *Node) Resume() error {
 	n.listenMu.Lock()
 	defer n.listenMu.Unlock()
@@ -65,7 +65,7 @@ func (n *Node) reopen() error {
 	return err
 }
 
-// Drain implements mgmt.Operations.
+// Drain implements operations.Host.
 func (n *Node) Drain(ctx context.Context) (staying []string, err error) {
 	n.draining.Store(true)
 	m := n.member.Load()
@@ -90,7 +90,7 @@ func (n *Node) Drain(ctx context.Context) (staying []string, err error) {
 	return staying, err
 }
 
-// Revive implements mgmt.Operations.
+// Revive implements operations.Host.
 func (n *Node) Revive() error {
 	if err := n.Resume(); err != nil {
 		return err
@@ -106,13 +106,13 @@ func (n *Node) Revive() error {
 	return nil
 }
 
-// Draining implements mgmt.Operations.
+// Draining implements status.Host.
 func (n *Node) Draining() bool { return n.draining.Load() }
 
-// ChannelMax implements mgmt.Operations.
+// ChannelMax implements operations.Host.
 func (n *Node) ChannelMax() uint16 { return n.server.Limits().ChannelMax }
 
-// SetChannelMax implements mgmt.Operations.
+// SetChannelMax implements operations.Host.
 func (n *Node) SetChannelMax(most uint16) {
 	n.change.Lock()
 	defer n.change.Unlock()

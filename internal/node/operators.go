@@ -12,27 +12,27 @@ import (
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/mgmt"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/mirror"
 )
 
-// Operators' commands for a running cluster: member implements mgmt.Cluster.
+// Operators' commands for a running cluster: member implements rest.Cluster.
 
 // Cluster implements mgmt.Host.
-func (n *Node) Cluster() mgmt.Cluster {
+func (n *Node) Cluster() rest.Cluster {
 	if m := n.member.Load(); m != nil && m.running() != nil {
 		return m
 	}
 	return nil
 }
 
-// Nodes implements mgmt.Cluster.
-func (m *member) Nodes() (out []mgmt.ClusterNode) {
+// Nodes implements rest.Cluster.
+func (m *member) Nodes() (out []rest.ClusterNode) {
 	valid := m.valid() // without a lease, this node's view of the others may be outdated
 	slow, skews := m.lag.Slow(), m.skews.all()
 	for _, n := range m.group.Nodes() {
 		running := n.Mirrors.Up && (valid || n.Number == m.Self() || m.nodes.isLinked(n.Who.Node))
-		out = append(out, mgmt.ClusterNode{
+		out = append(out, rest.ClusterNode{
 			Name: n.Name, Type: kindOf(n.Role), Running: running, Draining: n.Mirrors.Up && n.Mirrors.Draining,
 			Lease: valid && n.Mirrors.Up, Leads: n.Mirrors.Leads, Copies: n.Mirrors.Copies,
 			Plain: m.net.IsPlain(n.Who.Node), Slow: running && slices.Contains(slow, n.Number),
@@ -60,7 +60,7 @@ func (m *member) named(name string) (consensus.Node, error) {
 	return all[i], nil
 }
 
-// Forget implements mgmt.Cluster.
+// Forget implements rest.Cluster.
 func (m *member) Forget(ctx context.Context, name string, force bool) error {
 	n, err := m.named(name)
 	if err != nil {
@@ -88,7 +88,7 @@ func (m *member) Forget(ctx context.Context, name string, force bool) error {
 	return err
 }
 
-// Leader implements mgmt.Cluster.
+// Leader implements rest.Cluster.
 func (m *member) Leader(q uint64) string {
 	if d := m.group.Decision(mirror.GroupID(q)); d != nil {
 		return m.nodes.name(d.Leader.Node)
@@ -96,7 +96,7 @@ func (m *member) Leader(q uint64) string {
 	return ""
 }
 
-// Request implements mgmt.Cluster.
+// Request implements rest.Cluster.
 func (m *member) Request(node string, r *http.Request) (*http.Response, error) {
 	n, err := m.named(node)
 	if err != nil {
@@ -105,8 +105,8 @@ func (m *member) Request(node string, r *http.Request) (*http.Response, error) {
 	return m.net.Request(n.Who.Node, r)
 }
 
-// Copies implements mgmt.Cluster.
-func (m *member) Copies(q uint64) (c mgmt.Copies) {
+// Copies implements rest.Cluster.
+func (m *member) Copies(q uint64) (c rest.Copies) {
 	d := m.group.Decision(mirror.GroupID(q))
 	if d == nil {
 		return c
@@ -141,15 +141,15 @@ func (m *member) Copies(q uint64) (c mgmt.Copies) {
 	return c
 }
 
-// Behind implements mgmt.Cluster.
+// Behind implements rest.Cluster.
 func (m *member) Behind() map[string]int { return byName(m, m.group.Behind()) }
 
-// Lacking implements mgmt.Cluster.
+// Lacking implements rest.Cluster.
 func (m *member) Lacking(q uint64) map[string]int {
 	return byName(m, m.replicas.Lacking(mirror.GroupID(q)))
 }
 
-// Reached implements mgmt.Cluster.
+// Reached implements rest.Cluster.
 func (m *member) Reached(q uint64) map[string]uint64 {
 	return byName(m, m.replicas.Reached(mirror.GroupID(q)))
 }
@@ -165,7 +165,7 @@ func byName[T any](m *member, of map[mirror.NodeID]T) map[string]T {
 	return out
 }
 
-// Lead implements mgmt.Cluster.
+// Lead implements rest.Cluster.
 func (m *member) Lead(ctx context.Context, q uint64, name string) error {
 	n, err := m.named(name)
 	if err != nil {
@@ -183,7 +183,7 @@ func (m *member) Lead(ctx context.Context, q uint64, name string) error {
 	return m.group.HandOver(ctx, mirror.GroupID(q), n.Number)
 }
 
-// Rebalance implements mgmt.Cluster.
+// Rebalance implements rest.Cluster.
 func (m *member) Rebalance(ctx context.Context) { m.group.Rebalance(ctx) }
 
 // Requests between members other than those of the consensus group, identified by the first byte of a call.
@@ -197,7 +197,7 @@ const (
 	callTime           = 't' // return a reading of the clocks
 )
 
-// Synchronise implements mgmt.Cluster.
+// Synchronise implements rest.Cluster.
 func (m *member) Synchronise(ctx context.Context, q uint64, on bool) error {
 	d := m.group.Decision(mirror.GroupID(q))
 	if d == nil || d.Leader.Node == 0 {

@@ -65,7 +65,7 @@ func (n *Node) quarantineFolder() error {
 // formerPrefix begins the names of the folders with data that was set aside.
 const formerPrefix = "former-"
 
-// Former implements mgmt.Application.
+// Former implements control.Application.
 func (n *Node) Former() (folders []string) {
 	dir := n.Settings().DataDir
 	entries, _ := os.ReadDir(dir) // a folder that cannot be read has nothing to show

@@ -17,7 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/mgmt"
+	"github.com/warrenmq/warren/internal/mgmt/control"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -27,8 +27,8 @@ const (
 	maxNamed     = 100             // limit on the queues that are logged individually
 )
 
-// Remains implements mgmt.Application.
-func (n *Node) Remains(ctx context.Context) (*mgmt.Remains, error) {
+// Remains implements control.Application.
+func (n *Node) Remains(ctx context.Context) (*control.RecoveryPreview, error) {
 	if m := n.lockRAMNode(); m != nil {
 		defer n.change.Unlock()
 		left, err := m.remains(ctx)
@@ -49,8 +49,8 @@ func (n *Node) Remains(ctx context.Context) (*mgmt.Remains, error) {
 	return left, err
 }
 
-// Recover implements mgmt.Application.
-func (n *Node) Recover(ctx context.Context, lost string) (*mgmt.Recovery, error) {
+// Recover implements control.Application.
+func (n *Node) Recover(ctx context.Context, lost string) (*control.Recovery, error) {
 	if m := n.lockRAMNode(); m != nil {
 		defer n.change.Unlock()
 		return m.recoverFromMemory(ctx, lost)
@@ -64,7 +64,7 @@ func (n *Node) Recover(ctx context.Context, lost string) (*mgmt.Recovery, error)
 	if err != nil {
 		return nil, err
 	}
-	out := &mgmt.Recovery{Left: left, Starts: ran}
+	out := &control.Recovery{Left: left, Starts: ran}
 	out.Needed, err = n.mayRecover(left, lost)
 	if err != nil || len(out.Needed) > 0 {
 		return out, err
@@ -74,7 +74,7 @@ func (n *Node) Recover(ctx context.Context, lost string) (*mgmt.Recovery, error)
 }
 
 // mayRecover returns neither an error nor needed nodes if the recovery is to happen now. lost is as for Recover.
-func (n *Node) mayRecover(left *mgmt.Remains, lost string) (needed []string, err error) {
+func (n *Node) mayRecover(left *control.RecoveryPreview, lost string) (needed []string, err error) {
 	if lost != "" {
 		needed, err = n.markLost(left, lost)
 		if err != nil || len(needed) > 0 {
@@ -86,13 +86,13 @@ func (n *Node) mayRecover(left *mgmt.Remains, lost string) (needed []string, err
 
 // markLost records that another node is gone for good, and returns the other nodes that are not marked as lost. The
 // lost node is removed from the cluster when this one has rejoined it.
-func (n *Node) markLost(left *mgmt.Remains, name string) (needed []string, err error) {
+func (n *Node) markLost(left *control.RecoveryPreview, name string) (needed []string, err error) {
 	dir := n.Settings().DataDir
 	said, err := readMembership(dir)
 	if err != nil {
 		return nil, err
 	}
-	switch i := slices.IndexFunc(left.Others, func(o mgmt.LostNode) bool { return o.Name == name }); {
+	switch i := slices.IndexFunc(left.Others, func(o control.LostNode) bool { return o.Name == name }); {
 	case i < 0:
 		return nil, fmt.Errorf("the cluster has no other node %s", name)
 	case left.Others[i].Answers:
@@ -143,7 +143,7 @@ func (m *member) forgetLost() error {
 }
 
 // warnOfLoss logs the nodes and messages that a recovery loses.
-func (n *Node) warnOfLoss(left *mgmt.Remains) {
+func (n *Node) warnOfLoss(left *control.RecoveryPreview) {
 	var gone []string
 	for _, o := range left.Others {
 		gone = append(gone, o.Name)
@@ -151,7 +151,7 @@ func (n *Node) warnOfLoss(left *mgmt.Remains) {
 	n.log.Warn("cluster recovered with this node only: the others can join as new ones", "without", gone)
 	named := 0
 	for _, q := range left.Queues {
-		if q.Copy == mgmt.WholeCopy {
+		if q.Copy == control.InSync {
 			continue
 		}
 		named++
@@ -242,7 +242,7 @@ func (n *Node) offlineBroker() *broker.Broker {
 }
 
 // remains reads the nodes and queues recorded in the data folder. The application's files must be closed.
-func (n *Node) remains(ctx context.Context) (*mgmt.Remains, error) {
+func (n *Node) remains(ctx context.Context) (*control.RecoveryPreview, error) {
 	cfg := n.Settings()
 	said, err := readMembership(cfg.DataDir)
 	if err != nil {
@@ -270,13 +270,13 @@ func (n *Node) remains(ctx context.Context) (*mgmt.Remains, error) {
 	defer s.Close()
 	return n.describeRemains(ctx, b, past.Nodes, self, func(id mirror.GroupID) (string, int) {
 		log, state := s.Queue(uint64(id)), copyOf(past.Table.Decision(id), self.Number)
-		if state != mgmt.NoCopy && self.Role != mirror.Disk { // the log is old, or from an interrupted recovery
-			state = mgmt.PartialCopy
+		if state != control.NoReplica && self.Role != mirror.Disk { // the log is old, or from an interrupted recovery
+			state = control.OutOfSync
 			if log.Len() == 0 {
-				state = mgmt.NoCopy
+				state = control.NoReplica
 			}
 		}
-		if state == mgmt.NoCopy {
+		if state == control.NoReplica {
 			return state, 0
 		}
 		return state, broker.CountMessages(log)
@@ -287,23 +287,23 @@ func (n *Node) remains(ctx context.Context) (*mgmt.Remains, error) {
 func copyOf(d *mirror.Decision, node mirror.NodeID) string {
 	switch {
 	case d == nil || !d.Has(node):
-		return mgmt.NoCopy
+		return control.NoReplica
 	case d.IsComplete(node):
-		return mgmt.WholeCopy
+		return control.InSync
 	}
-	return mgmt.PartialCopy
+	return control.OutOfSync
 }
 
 // describeRemains lists the other nodes, and the queues in b. inspect returns the state of this node's copy of a queue,
 // and its number of messages.
 func (n *Node) describeRemains(ctx context.Context, b *broker.Broker, nodes []consensus.Node, self consensus.Node,
 	inspect func(mirror.GroupID) (state string, messages int),
-) (*mgmt.Remains, error) {
+) (*control.RecoveryPreview, error) {
 	lock, err := n.lock.Stat()
 	if err != nil {
 		return nil, err
 	}
-	out := &mgmt.Remains{Node: self.Name, Seen: lock.ModTime()}
+	out := &control.RecoveryPreview{Node: self.Name, Seen: lock.ModTime()}
 	out.Others, err = n.others(ctx, nodes, self)
 	if err != nil {
 		return nil, err
@@ -311,13 +311,13 @@ func (n *Node) describeRemains(ctx context.Context, b *broker.Broker, nodes []co
 	for _, v := range b.VHosts() {
 		for _, q := range durableQueues(v) {
 			if !q.IsSystem() || q.Delays() {
-				one := mgmt.RemainingQueue{VHost: v.Name, Name: q.Config().Name}
+				one := control.LocalReplica{VHost: v.Name, Name: q.Config().Name}
 				one.Copy, one.Messages = inspect(mirror.GroupID(q.Number()))
 				out.Queues = append(out.Queues, one)
 			}
 		}
 	}
-	slices.SortFunc(out.Queues, func(a, b mgmt.RemainingQueue) int {
+	slices.SortFunc(out.Queues, func(a, b control.LocalReplica) int {
 		return slices.Compare([]string{a.VHost, a.Name}, []string{b.VHost, b.Name})
 	})
 	return out, nil
@@ -333,7 +333,7 @@ func durableQueues(v *broker.VHost) []*broker.Queue {
 }
 
 // others returns the other nodes of the cluster, and checks which of them are alive.
-func (n *Node) others(ctx context.Context, nodes []consensus.Node, self consensus.Node) ([]mgmt.LostNode, error) {
+func (n *Node) others(ctx context.Context, nodes []consensus.Node, self consensus.Node) ([]control.LostNode, error) {
 	lives, err := n.newProber(self.Who.Cluster)
 	if err != nil {
 		return nil, err
@@ -341,11 +341,11 @@ func (n *Node) others(ctx context.Context, nodes []consensus.Node, self consensu
 	defer lives.close()
 	ctx, stop := context.WithTimeout(ctx, aliveTimeout)
 	defer stop()
-	var out []mgmt.LostNode
+	var out []control.LostNode
 	var asked sync.WaitGroup
 	for _, o := range nodes {
 		if o.Number != self.Number {
-			out = append(out, mgmt.LostNode{Name: o.Name, Address: o.Address})
+			out = append(out, control.LostNode{Name: o.Name, Address: o.Address})
 		}
 	}
 	for i := range out {
@@ -356,7 +356,7 @@ func (n *Node) others(ctx context.Context, nodes []consensus.Node, self consensu
 }
 
 // checkNoMajority fails if this node and those that answer form a majority: then it only has to reach them.
-func (n *Node) checkNoMajority(left *mgmt.Remains) error {
+func (n *Node) checkNoMajority(left *control.RecoveryPreview) error {
 	var there []string
 	for _, o := range left.Others {
 		if o.Answers {

@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/mgmt"
+	"github.com/warrenmq/warren/internal/mgmt/control"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/mirror/replica"
 )
@@ -42,7 +42,7 @@ func (n *Node) lockRAMNode() *member {
 }
 
 // remains is Node.remains for a running RAM node.
-func (m *member) remains(ctx context.Context) (*mgmt.Remains, error) {
+func (m *member) remains(ctx context.Context) (*control.RecoveryPreview, error) {
 	if m.keepsLease(ctx) {
 		return nil, errHasMajority
 	}
@@ -64,13 +64,13 @@ func (m *member) remains(ctx context.Context) (*mgmt.Remains, error) {
 }
 
 // recoverFromMemory is Node.Recover for a running RAM node. Node.change is held.
-func (m *member) recoverFromMemory(ctx context.Context, lost string) (*mgmt.Recovery, error) {
+func (m *member) recoverFromMemory(ctx context.Context, lost string) (*control.Recovery, error) {
 	n := m.node
 	left, err := m.remains(ctx)
 	if err != nil {
 		return nil, err
 	}
-	out := &mgmt.Recovery{Left: left, Starts: true}
+	out := &control.Recovery{Left: left, Starts: true}
 	out.Needed, err = n.mayRecover(left, lost)
 	if err != nil || len(out.Needed) > 0 {
 		return out, err

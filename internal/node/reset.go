@@ -31,7 +31,7 @@ const leaveTimeout = 20 * time.Second // for the other nodes to admit this one, 
 // copyTimeout is how long a reset waits for other nodes to copy the queues that depend on this one. Tests change it.
 var copyTimeout = 40 * time.Second
 
-// Reset implements mgmt.Application.
+// Reset implements control.Application.
 func (n *Node) Reset(ctx context.Context, force bool) error {
 	n.change.Lock()
 	defer n.change.Unlock()

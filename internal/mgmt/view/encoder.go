@@ -353,3 +353,21 @@ func appendEscaped(b []byte, s string) []byte {
 	}
 	return append(b, s[start:]...)
 }
+
+// StringOrNull writes a string, or null if the string is empty.
+func (e *Encoder) StringOrNull(name, v string) {
+	if v == "" {
+		e.Null(name)
+	} else {
+		e.String(name, v)
+	}
+}
+
+// EmptyArrays writes an empty array for each name.
+func (e *Encoder) EmptyArrays(names ...string) {
+	for _, name := range names {
+		if e.Array(name) {
+			e.End()
+		}
+	}
+}

@@ -34,6 +34,7 @@ cmd/mqctl: amqp selector internal/definitions internal/perf internal/migrate int
 internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/replica internal/store/ram
     internal/cluster/remote internal/transport internal/mgmt/socket $edges internal/auth/ldap internal/auth/oauth
     internal/auth/httpauth internal/broker/alarm
+    internal/mgmt/control internal/mgmt/rest internal/mgmt/status
 
 internal/protocol/amqp091: $leaves $parts internal/broker internal/transport
 internal/protocol/rabbitstream: $leaves $parts internal/broker internal/transport
@@ -41,8 +42,24 @@ internal/protocol/rabbitstream: $leaves $parts internal/broker internal/transpor
 internal/protocol/rabbitstream/wire: amqp queue/stream/chunk
 internal/metrics/health:
 internal/metrics: $leaves $parts internal/broker internal/broker/alarm
-internal/mgmt: $leaves $parts internal/broker queue/stream/chunk internal/mgmt/view internal/mgmt/graph
-    internal/mgmt/ui internal/auth/oauth internal/broker/alarm internal/broker/inspect
+
+internal/mgmt: internal/auth internal/auth/oauth internal/broker internal/config internal/mgmt/admin
+    internal/mgmt/clients internal/mgmt/control internal/mgmt/login internal/mgmt/messages internal/mgmt/operations
+    internal/mgmt/queues internal/mgmt/rest internal/mgmt/routing internal/mgmt/status internal/mgmt/ui internal/scrub
+$handlers: $leaves $parts internal/broker internal/mgmt/rest internal/mgmt/statistics internal/mgmt/view
+internal/mgmt/admin: $handlers internal/mgmt/clients
+internal/mgmt/clients: $handlers
+internal/mgmt/messages: $handlers internal/broker/inspect queue/stream/chunk
+internal/mgmt/operations: $handlers internal/broker/alarm
+internal/mgmt/queues: $handlers internal/mgmt/clients
+internal/mgmt/routing: $handlers internal/mgmt/graph
+internal/mgmt/status: $handlers internal/broker/inspect internal/mgmt/clients
+internal/mgmt/login: internal/auth internal/auth/oauth internal/broker internal/clock internal/config internal/logging
+    internal/mgmt/rest internal/mgmt/view internal/preauth internal/stats
+internal/mgmt/control: internal/mgmt/rest internal/mgmt/view
+internal/mgmt/rest: amqp internal/auth internal/broker internal/config internal/definitions/parameter internal/logging
+    internal/mgmt/statistics internal/mgmt/view internal/preauth internal/term
+internal/mgmt/statistics: internal/clock internal/config internal/mgmt/view internal/stats
 
 federation: $leaves $parts internal/broker
 shovel: $leaves $parts internal/broker

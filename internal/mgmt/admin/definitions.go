@@ -1,0 +1,152 @@
+package admin
+
+import (
+	"encoding/json"
+	"errors"
+	"mime"
+	"strconv"
+
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
+	"github.com/warrenmq/warren/internal/mgmt/view"
+)
+
+// exportDefinitions returns a definitions file, for the path's vhost or for the whole broker. With download=NAME
+// browsers save it under that name.
+func exportDefinitions(r *rest.Request) error {
+	var doc *definitions.Document
+	switch {
+	case !r.HasParam("vhost"):
+		doc = r.Broker().Export()
+	case r.VHost == nil:
+		return rest.ErrNotFound
+	default:
+		doc = r.VHost.Export()
+	}
+	b, err := json.Marshal(doc)
+	if err != nil {
+		return err
+	}
+	if name := r.URL.Query().Get("download"); name != "" {
+		disposition := mime.FormatMediaType("attachment", map[string]string{"filename": name})
+		r.SetHeader("Content-Disposition", disposition)
+	}
+	return r.WriteJSON(b)
+}
+
+// leftOutHeader is the header for the number of entries that an import has left out. The status must be 204 without a
+// body, because RabbitMQ's clients expect it.
+const leftOutHeader = "Warren-Left-Out"
+
+// importDefinitions imports a definitions file. It leaves out invalid entries, or with strict refuses the whole file.
+// With report the answer lists the errors. With dry_run nothing is imported: see tryDefinitions.
+func importDefinitions(r *rest.Request) error {
+	file, err := r.ReadUpload()
+	if err != nil {
+		return err
+	}
+	doc, err := definitions.Parse(file)
+	if err != nil {
+		return rest.BadRequest("%v", err)
+	}
+	query := r.URL.Query()
+	all, strict := !r.HasParam("vhost"), query.Get("strict") == "true"
+	var wrong []error
+	switch dry := query.Get("dry_run"); {
+	case !all && r.VHost == nil:
+		return rest.ErrNotFound
+	case dry != "" && dry != "false" && dry != "true" && dry != "diff":
+		return rest.BadRequest("dry_run is none of true, diff and false")
+	case dry == "true" || dry == "diff":
+		return dryRunImport(r, doc, all, strict, dry == "diff")
+	case all:
+		wrong, err = r.Broker().Import(doc, r.User.UserName, strict)
+	default:
+		wrong, err = r.VHost.Import(doc, r.User.UserName, strict)
+	}
+	if refused := new(definitions.Error); errors.As(err, &refused) {
+		return rest.BadRequest("%v", err)
+	}
+	if err != nil {
+		return err
+	}
+	return writeImportResult(r, wrong)
+}
+
+// writeImportResult answers an import that has left out invalid entries.
+func writeImportResult(r *rest.Request, wrong []error) error {
+	if r.URL.Query().Get("report") == "true" {
+		return r.WriteObject(func(e *view.Encoder) { writeRefused(e, wrong) })
+	}
+	if len(wrong) > 0 {
+		r.SetHeader(leftOutHeader, strconv.Itoa(len(wrong)))
+	}
+	return r.NoContent()
+}
+
+// writeRefused writes the number of invalid entries, and their errors.
+func writeRefused(e *view.Encoder, wrong []error) {
+	e.Int("refused", int64(len(wrong)))
+	if e.Array("reasons") {
+		for _, err := range wrong[:min(len(wrong), diffMax)] {
+			e.String("", err.Error())
+		}
+		e.End()
+	}
+}
+
+// dryRunImport returns the answer that an import of doc would get. With diff it returns the changes.
+func dryRunImport(r *rest.Request, doc *definitions.Document, all, strict, diff bool) error {
+	try := r.Broker().Review
+	if !all {
+		try = r.VHost.Review
+	}
+	found, err := try(doc, r.User.UserName)
+	switch {
+	case err != nil:
+		return err
+	case diff:
+		return r.WriteObject(func(e *view.Encoder) { writeDiff(e, found) })
+	case strict && len(found.Refused) > 0:
+		return rest.BadRequest("%v", found.Refused[0])
+	}
+	return writeImportResult(r, found.Refused)
+}
+
+const diffMax = 500 // maximum number of entries of each kind to list; all are counted
+
+func writeDiff(e *view.Encoder, found *broker.Review) {
+	writeRefused(e, found.Refused)
+	lists := []struct {
+		name string
+		all  []broker.Difference
+	}{{"changed", found.Changed}, {"kept", found.Kept}, {"new", found.New}}
+	for _, l := range lists {
+		e.Int(l.name, int64(len(l.all)))
+	}
+	if !e.Array("items") {
+		return
+	}
+	for _, l := range lists {
+		for _, d := range l.all[:min(len(l.all), diffMax)] {
+			e.Object("")
+			e.String("change", l.name)
+			e.String("kind", d.Kind)
+			e.StringOrNull("vhost", d.VHost)
+			e.String("name", d.Name)
+			if e.Array("members") {
+				for _, m := range d.Members {
+					e.Object("")
+					e.String("name", m.Name)
+					e.Value("from", m.From)
+					e.Value("to", m.To)
+					e.End()
+				}
+				e.End()
+			}
+			e.End()
+		}
+	}
+	e.End()
+}

@@ -1,0 +1,60 @@
+package admin
+
+import (
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
+	"github.com/warrenmq/warren/internal/mgmt/view"
+)
+
+func explainQueue(r *rest.Request) error {
+	q, err := r.Queue()
+	if err != nil {
+		return err
+	}
+	return writeExplanation(r, r.VHost.ExplainQueue(q))
+}
+
+func explainExchange(r *rest.Request) error {
+	x, ok := r.VHost.Table().Exchange(r.ExchangeParam("exchange"))
+	if !ok {
+		return rest.ErrNotFound
+	}
+	return writeExplanation(r, r.VHost.ExplainExchange(x.Name, x.Args))
+}
+
+func writeExplanation(r *rest.Request, x broker.SettingsExplanation) error {
+	return r.WriteObject(func(e *view.Encoder) {
+		for _, list := range []struct {
+			name string
+			of   []policy.Evaluation
+		}{{"policies", x.Policies}, {"operator_policies", x.Operator}} {
+			if !e.Array(list.name) {
+				continue
+			}
+			for _, v := range list.of {
+				e.Object("")
+				e.String("name", v.Policy.Name)
+				e.String("pattern", v.Policy.Pattern)
+				e.Int("priority", v.Policy.Priority)
+				e.Bool("holds", v.Applies)
+				e.String("why", v.Reason)
+				e.End()
+			}
+			e.End()
+		}
+		if e.Array("settings") {
+			for _, k := range x.Keys {
+				e.Object("")
+				e.String("key", k.Key)
+				e.Value("value", k.Value)
+				e.Value("argument", k.Argument)
+				e.Value("policy", k.Policy)
+				e.Value("operator_policy", k.Operator)
+				e.String("why", k.Reason)
+				e.End()
+			}
+			e.End()
+		}
+	})
+}

@@ -1,0 +1,112 @@
+package clients
+
+import (
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
+	"github.com/warrenmq/warren/internal/mgmt/view"
+)
+
+func listConsumers(r *rest.Request) error {
+	all := []broker.ConsumerInfo{}
+	for _, c := range Accessible(r) {
+		all = append(all, broker.ConsumersOf(c)...)
+	}
+	return rest.WriteMergedList(r, view.Source[broker.ConsumerInfo]{
+		Items: all,
+		Put:   rest.WithRequest(r, writeConsumer),
+	})
+}
+
+// ConsumersOf returns the consumers of a queue.
+func ConsumersOf(r *rest.Request, q *broker.Queue) (out []broker.ConsumerInfo) {
+	cfg := q.Config()
+	if q.Look().Consumers == 0 && !q.IsStream() { // a stream counts those that wait only on the serving node
+		return nil
+	}
+	for _, c := range r.Broker().Clients() {
+		if c.VHost() != cfg.VHost {
+			continue
+		}
+		for _, cons := range broker.ConsumersOf(c) {
+			if cons.Queue == cfg.Name {
+				out = append(out, cons)
+			}
+		}
+	}
+	return out
+}
+
+// WriteConsumers writes this node's consumers, and those already written by other nodes.
+func WriteConsumers(r *rest.Request, e *view.Encoder, all []broker.ConsumerInfo, remote ...any) {
+	if !e.Array("consumer_details") {
+		return
+	}
+	for _, c := range all {
+		e.Object("")
+		writeConsumer(r, e, c)
+		e.End()
+	}
+	for _, c := range remote {
+		e.Value("", c)
+	}
+	e.End()
+}
+
+func writeConsumer(r *rest.Request, e *view.Encoder, c broker.ConsumerInfo) {
+	e.Table("arguments", c.Arguments)
+	e.Bool("ack_required", c.AckRequired)
+	// A quirk of RabbitMQ's: an AMQP consumer of a stream is never active, though its activity_status is "up".
+	e.Bool("active", c.Active && (!c.Stream || c.Channel == 0))
+	e.String("activity_status", activityStatus(&c))
+	if e.Object("channel_details") {
+		e.String("connection_name", c.Connection)
+		if c.Channel == 0 {
+			e.String("name", "")
+		} else {
+			e.String("name", c.ChannelName())
+		}
+		e.String("node", r.Node())
+		e.Int("number", int64(c.Channel))
+		e.String("peer_host", c.PeerHost)
+		e.Int("peer_port", int64(c.PeerPort))
+		e.String("user", c.User)
+		e.End()
+	}
+	e.String("consumer_tag", c.Tag)
+	if c.Timeout > 0 {
+		e.Int("consumer_timeout", c.Timeout.Milliseconds())
+	} else {
+		e.Null("consumer_timeout")
+	}
+	e.Bool("exclusive", c.Exclusive)
+	if c.Stream { // Warren's own
+		if c.Single && e.Object("group") {
+			e.Int("joined_at", c.Group.Joined.UnixMicro())
+			e.String("name", c.Group.Name)
+			e.Int("partition_index", int64(c.Group.Partition))
+			e.End()
+		}
+		e.Int("offset", int64(c.Position.Offset))
+		e.Int("offset_lag", int64(c.Position.Lag))
+	}
+	e.Int("prefetch_count", int64(c.Prefetch))
+	writeQueueName(e, c.VHost, c.Queue)
+}
+
+func activityStatus(c *broker.ConsumerInfo) string {
+	switch {
+	case !c.Active:
+		return "waiting"
+	case c.Single:
+		return "single_active"
+	}
+	return "up"
+}
+
+func writeQueueName(e *view.Encoder, vhost, name string) {
+	if e.Object("queue") {
+		e.String("name", name)
+		e.String("vhost", vhost)
+		e.End()
+	}
+}

@@ -1,0 +1,184 @@
+// Package control serves the node's operator on the control socket, a Unix socket in the data folder. internal/node
+// starts it. The socket exists as long as the process, so that the broker can be stopped and started through it. The
+// package handles the calls that must work while the broker is stopped, and passes all others to the management API.
+// It asks for no login: the listener of package socket accepts only the folder's owner and root.
+package control
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"slices"
+
+	"github.com/warrenmq/warren/internal/mgmt/rest"
+	"github.com/warrenmq/warren/internal/mgmt/view"
+)
+
+// An Application is the broker in a node's process, which can be stopped and started again.
+type Application interface {
+	StopApp() error
+	StartApp() error
+	Name() string
+	Shutdown() // ends the process, soon after returning
+	// Former returns the folders with data that the node has set aside.
+	Former() []string
+	// Reset makes the node a new one, and removes it from its cluster. It refuses if queues depend on the node's
+	// copies. With force it does not contact the other nodes. It deletes the node's data only if there are no messages,
+	// or if the cluster has them; otherwise it sets the data aside. Like the following methods it requires that the
+	// application is stopped.
+	Reset(ctx context.Context, force bool) error
+	// Join makes the node, after a Reset, join the cluster of another node at the next start. kind is the same as for
+	// Become.
+	Join(ctx context.Context, node, kind string) error
+	// Become changes the node's type to disc or ram.
+	Become(kind string) error
+	// Remains returns the data that the node would have if it continued without the other nodes of its cluster. Like
+	// Recover it is for a node without a majority, and works whether the application is running or not.
+	Remains(context.Context) (*RecoveryPreview, error)
+	// Recover makes the node continue without the node called lost, or without all others if lost is "".
+	Recover(ctx context.Context, lost string) (*Recovery, error)
+	API() http.Handler // nil while the application is stopped
+}
+
+// A Server serves the node's operator on the Unix socket in the data folder. It exists as long as the process, so that
+// the application can be stopped and started through it. It passes all other requests on to the application's API.
+type Server struct {
+	app   Application
+	http  *rest.HTTPServer
+	audit rest.AuditLog
+}
+
+// Serve starts serving requests on l.
+func Serve(l net.Listener, app Application, log *slog.Logger) *Server {
+	d := &Server{app: app, audit: rest.NewAuditLog(log)}
+	d.http = rest.NewHTTPServer(d, log)
+	d.http.Serve(l, func(err error) { log.Error("operator's socket failed", "error", err) })
+	return d
+}
+
+// Close stops serving. Running requests are aborted when ctx ends.
+func (d *Server) Close(ctx context.Context) { d.http.Close(ctx) }
+
+var errRunning = rest.NewError(http.StatusConflict, "running",
+	"the broker has to be stopped first; 'mqctl stop_app' does that")
+
+// ServeHTTP implements http.Handler.
+func (d *Server) ServeHTTP(w http.ResponseWriter, h *http.Request) {
+	var err error
+	switch h.Method + " " + h.URL.Path {
+	case "POST /api/warren/stop-app":
+		err = d.app.StopApp()
+	case "POST /api/warren/start-app":
+		err = d.app.StartApp()
+	case "POST /api/warren/reset", "POST /api/warren/force-reset",
+		"POST /api/warren/join-cluster", "POST /api/warren/node-type":
+		if d.app.API() != nil {
+			err = errRunning
+			break
+		}
+		before := d.app.Former()
+		err = d.changeMembership(h)
+		kept := slices.DeleteFunc(d.app.Former(), func(f string) bool { return slices.Contains(before, f) })
+		if err == nil && len(kept) > 0 {
+			d.writeAudit(h, nil)
+			writeJSON(w, map[string][]string{"kept": kept})
+			return
+		}
+	case "GET /api/warren/remains":
+		var left *RecoveryPreview
+		left, err = d.app.Remains(h.Context())
+		if err == nil {
+			writeJSON(w, left)
+			return
+		}
+		err = rest.Conflict(err)
+	case "POST /api/warren/recover":
+		var done *Recovery
+		done, err = d.app.Recover(h.Context(), h.URL.Query().Get("lost"))
+		if err == nil {
+			d.writeAudit(h, nil)
+			writeJSON(w, done)
+			return
+		}
+		err = rest.Conflict(err)
+	case "GET /api/warren/node":
+		w.Header().Set("Content-Type", "application/json")
+		w.Write(nodeInfo(d.app.Name()))
+		return
+	case "POST /api/warren/shutdown":
+		defer d.app.Shutdown() // after the line in the audit log
+	default:
+		if api := d.app.API(); api != nil {
+			api.ServeHTTP(w, h)
+			return
+		}
+		err = rest.ErrStopped
+	}
+	if h.Method == http.MethodPost {
+		d.writeAudit(h, err)
+	}
+	if err != nil {
+		rest.WriteError(w, h, err)
+		return
+	}
+	w.WriteHeader(http.StatusNoContent)
+}
+
+// writeAudit writes a request to the audit log.
+func (d *Server) writeAudit(h *http.Request, err error) {
+	d.audit.Write(h.Method+" "+h.URL.EscapedPath(), err, "user", rest.OperatorName, "peer", "socket")
+}
+
+// changeMembership executes the operations that require a stopped application.
+func (d *Server) changeMembership(h *http.Request) error {
+	var about struct{ Node, Type string }
+	if data, err := io.ReadAll(io.LimitReader(h.Body, rest.MaxBody)); err != nil {
+		return err
+	} else if len(data) > 0 && json.Unmarshal(data, &about) != nil {
+		return rest.ErrNotJSON
+	}
+	var err error
+	switch h.URL.Path {
+	case "/api/warren/join-cluster":
+		err = d.app.Join(h.Context(), about.Node, about.Type)
+	case "/api/warren/node-type":
+		err = d.app.Become(about.Type)
+	case "/api/warren/force-reset":
+		err = d.app.Reset(h.Context(), true)
+	default:
+		err = d.app.Reset(h.Context(), false)
+	}
+	if err != nil {
+		return rest.Conflict(err)
+	}
+	return nil
+}
+
+func writeJSON(w http.ResponseWriter, v any) {
+	w.Header().Set("Content-Type", "application/json")
+	json.NewEncoder(w).Encode(v) // fails only if the client is gone
+}
+
+// nodeInfo returns the information that mqctl needs about a node whose application may be stopped.
+func nodeInfo(name string) []byte {
+	e := view.NewEncoder()
+	e.Object("")
+	e.String("node", name)
+	e.Int("pid", int64(os.Getpid()))
+	e.End()
+	return e.Bytes()
+}
+
+// Routes returns the call of the control socket that the API's ports have too.
+func Routes() []rest.Route {
+	return []rest.Route{rest.Get("warren/node", rest.Management, getNodeInfo)}
+}
+
+func getNodeInfo(r *rest.Request) error {
+	r.RawBody("application/json").Write(nodeInfo(r.Node())) // fails only if the client is gone
+	return nil
+}

@@ -1,0 +1,106 @@
+// Package login authenticates the requests of the management API: by name and password, by a token, by the session
+// cookie of the web pages, or by the credentials that another node has forwarded. It also serves single sign-on. The
+// server of package rest calls it, as its rest.Authenticator. internal/auth checks passwords and tokens, and package
+// rest decides what a user may do.
+//
+// Keys, cookies and credentials never leave this package in a readable form. The Authenticator removes them from each
+// request before any handler runs, and keeps them under a context key that other packages cannot name.
+package login
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"net/http"
+	"sync"
+
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/auth/oauth"
+	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
+)
+
+// A Host is the node, as far as the keys depend on it.
+type Host interface {
+	rest.Host
+	Settings() *config.Config // the present settings
+}
+
+// Options are the parameters of New.
+type Options struct {
+	Users *auth.Store
+	Log   *slog.Logger
+	Host  Host
+	API   config.API
+	SSO   []*oauth.Client // nil: there is no single sign-on
+}
+
+// An Authenticator implements rest.Authenticator. It keeps no sessions: their state is in the cookies.
+type Authenticator struct {
+	opt    Options
+	audit  rest.AuditLog
+	ownKey func() []byte // loaded on first use, so that a node without logins writes no key
+}
+
+// New returns an Authenticator. It reads and writes no file yet.
+func New(opt Options) *Authenticator {
+	a := &Authenticator{opt: opt, audit: rest.NewAuditLog(opt.Log)}
+	a.ownKey = sync.OnceValue(a.loadKey)
+	return a
+}
+
+// Routes returns the calls that begin, describe and end a login.
+func (a *Authenticator) Routes() []rest.Route {
+	handler := func(h func(*request) error) rest.Handler {
+		return func(r *rest.Request) error { return h(a.request(r)) }
+	}
+	return []rest.Route{
+		rest.Get("whoami", rest.Management, whoami),
+		rest.Get("auth", rest.Public, handler((*request).describeSSO)),
+		rest.Post("login", rest.Management, handler((*request).openSessionByForm), rest.FormLogin),
+		rest.Post("session", rest.Management, handler((*request).openSession)),
+		rest.Delete("session", rest.Public, handler((*request).closeSession)),
+	}
+}
+
+// secrets are the parts of a request that handlers must not see.
+type secrets struct {
+	original *http.Request       // with all headers
+	out      http.ResponseWriter // for the headers of the response, and for redirects
+
+	credentials auth.Credentials // with which the user has logged in, if any
+	session     *session         // nil unless the user has logged in by a cookie
+}
+
+// secretsKey is the key of the *secrets in a request's context.
+type secretsKey struct{}
+
+// secretHeaders are the headers of a request that carry credentials.
+var secretHeaders = []string{"Authorization", "Cookie", credentialsHeader}
+
+// HideCredentials implements rest.Authenticator.
+func (a *Authenticator) HideCredentials(w http.ResponseWriter, r *http.Request) *http.Request {
+	hidden := r.WithContext(context.WithValue(r.Context(), secretsKey{}, &secrets{original: r, out: w}))
+	hidden.Header = maps.Clone(r.Header)
+	for _, name := range secretHeaders {
+		hidden.Header.Del(name)
+	}
+	return hidden
+}
+
+// A request is a request together with its secrets.
+type request struct {
+	*rest.Request
+	*secrets
+	auth *Authenticator
+}
+
+func (a *Authenticator) request(r *rest.Request) *request {
+	return &request{Request: r, secrets: r.Context().Value(secretsKey{}).(*secrets), auth: a}
+}
+
+// Login implements rest.Authenticator.
+func (a *Authenticator) Login(r *rest.Request) error { return a.request(r).login() }
+
+// ServeSSO implements rest.Authenticator.
+func (a *Authenticator) ServeSSO(r *rest.Request) bool { return a.request(r).serveSSO() }

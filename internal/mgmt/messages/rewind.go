@@ -1,0 +1,57 @@
+package messages
+
+import (
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/inspect"
+	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
+	"github.com/warrenmq/warren/internal/mgmt/view"
+	"github.com/warrenmq/warren/queue"
+)
+
+// rewind makes settled messages of a queue ready again, or with dry_run only counts them.
+func rewind(r *rest.Request, q *broker.Queue) error {
+	if r.URL.RawQuery != "" { // the import has ?dry_run=true, and ignoring it here would rewind for real
+		return rest.BadRequest("to and dry_run belong in the body, not in the query")
+	}
+	b, err := r.ReadJSON()
+	if err != nil {
+		return err
+	}
+	b.Only("to", "dry_run")
+	to, dry := targetMember(b, "to"), b.Bool("dry_run", false)
+	if b.Err != nil {
+		return b.Err
+	}
+	ctx, done := r.UntilStopped()
+	defer done()
+	did, err := r.Access().Rewind(ctx, q.Config().Name, to, dry)
+	if err != nil {
+		return err
+	}
+	return r.WriteObject(func(e *view.Encoder) {
+		e.Int("messages", int64(did.Messages))
+		e.Bool("dry_run", dry)
+		if q.Config().Subscribed != nil {
+			e.Int("offset", int64(did.From))
+			e.Int("gone", int64(did.Gone))
+		}
+	})
+}
+
+// targetMember parses the place to which a queue is rewound. It has no default.
+func targetMember(b *rest.Body, name string) (to queue.Target) {
+	switch v := b.Members[name].(type) {
+	case int64:
+		to.Offset = v
+	case string:
+		var err error
+		to, err = inspect.ParseTarget(v, clock.Now())
+		if err != nil {
+			b.Fail("%s: %v", name, err)
+		}
+	default:
+		b.Fail("%s must be a whole number, or a string with first, an offset, a time or an age", name)
+	}
+	return to
+}

@@ -1,0 +1,45 @@
+// Package messages has the calls of the management API that handle single messages: publish, get, browse, purge, move,
+// copy and rewind, and traces, transactions and the tracking records of streams. internal/mgmt serves its Routes. The
+// package parses requests, and brings them to the queue's leader. The broker does the work, and checks the permissions.
+package messages
+
+import (
+	"github.com/warrenmq/warren/internal/mgmt/rest"
+)
+
+// Routes returns the calls of this package.
+func Routes() []rest.Route {
+	return []rest.Route{
+		rest.Get("traces", rest.VHostMonitor, listTraces),
+		rest.Get("traces/{vhost}", rest.VHostMonitor, listTraces),
+		rest.Get("traces/{vhost}/{name}", rest.VHostMonitor, getTrace),
+		rest.Put("traces/{vhost}/{name}", rest.Admin, putTrace),
+		rest.Delete("traces/{vhost}/{name}", rest.Admin, deleteTrace),
+		rest.Get("traced-messages/{vhost}", rest.VHostMonitor, listTracedMessages, rest.Large),
+		rest.Get("traced-messages/{vhost}/{id}", rest.VHostMonitor, getTracedMessage, rest.Large),
+
+		rest.Post("exchanges/{vhost}/{exchange}/publish", rest.VHostUser, publish, rest.Unaudited),
+
+		rest.Delete("queues/{vhost}/{queue}/contents", rest.VHostUser, strictQuery(purgeQueue)),
+		rest.Post("queues/{vhost}/{queue}/get", rest.VHostUser, getMessages, rest.Large),
+		rest.Get("queues/{vhost}/{queue}/peek/{position}", rest.VHostUser, onLeader(peek), rest.Large),
+		rest.Get("queues/{vhost}/{queue}/messages", rest.VHostUser, strictQuery(onLeader(browse)), rest.Large),
+		rest.Delete("queues/{vhost}/{queue}/messages", rest.VHostUser, strictQuery(purgeSome), rest.Large),
+		rest.Get("queues/{vhost}/{queue}/dead-letters", rest.VHostUser,
+			strictQuery(onLeader(listDeadLetters)), rest.Large),
+		rest.Get("queues/{vhost}/{queue}/keys", rest.VHostUser, onLeader(listHeldKeys)),
+		rest.Get("queues/{vhost}/{queue}/selectors", rest.VHostReader, onLeader(listSelectors)),
+		rest.Delete("queues/{vhost}/{queue}/tracking", rest.VHostUser, onLeader(deleteTracking)),
+		rest.Post("queues/{vhost}/{queue}/rewind", rest.VHostUser, onLeader(rewind)),
+		rest.Post("queues/{vhost}/{queue}/move", rest.VHostUser, onLeader(transferMessages(false)), rest.Large),
+		rest.Post("queues/{vhost}/{queue}/copy", rest.VHostUser, onLeader(transferMessages(true)), rest.Large),
+
+		rest.Get("transactions", rest.Management, listTransactions),
+		rest.Get("transactions/{vhost}", rest.VHostReader, onTransactionLeader(listTransactions)),
+		rest.Post("transactions/{vhost}", rest.VHostUser, onTransactionLeader(decideAll)),
+		rest.Get("transactions/{vhost}/{id}", rest.VHostReader, onTransactionLeader(getTransaction)),
+		rest.Post("transactions/{vhost}/{id}", rest.VHostUser, onTransactionLeader(decide)),
+
+		rest.Get("stream/{vhost}/{queue}/tracking", rest.VHostViewer, getTracking),
+	}
+}

@@ -1,0 +1,94 @@
+package mgmt
+
+import (
+	"log/slog"
+	"slices"
+
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/auth/oauth"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/mgmt/admin"
+	"github.com/warrenmq/warren/internal/mgmt/clients"
+	"github.com/warrenmq/warren/internal/mgmt/control"
+	"github.com/warrenmq/warren/internal/mgmt/login"
+	"github.com/warrenmq/warren/internal/mgmt/messages"
+	"github.com/warrenmq/warren/internal/mgmt/operations"
+	"github.com/warrenmq/warren/internal/mgmt/queues"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
+	"github.com/warrenmq/warren/internal/mgmt/routing"
+	"github.com/warrenmq/warren/internal/mgmt/status"
+	"github.com/warrenmq/warren/internal/scrub"
+)
+
+// A Host is the node that serves the API. Each package of the API gets only its own part of the Host.
+type Host interface {
+	Settings() *config.Config // the present settings
+	rest.Host
+	admin.Links
+	operations.Host
+	status.Host
+}
+
+// Options are the parameters of New.
+type Options struct {
+	Broker   *broker.Broker
+	Users    *auth.Store
+	Log      *slog.Logger
+	Host     Host
+	API      config.API
+	Scrubber *scrub.Scrubber
+	SSO      []*oauth.Client // nil: there is no single sign-on
+	Routes   []rest.Route    // further calls, such as those of a protocol
+
+	Node    string // this node's name
+	Version string // of the compatible RabbitMQ
+}
+
+// New returns a server with all calls of the API, and without listeners.
+func New(opt Options) *rest.Server {
+	logins := login.New(login.Options{Users: opt.Users, Log: opt.Log, Host: opt.Host, API: opt.API, SSO: opt.SSO})
+	static := &staticFiles{prefix: opt.API.PathPrefix}
+	return rest.New(rest.Options{
+		Broker:        opt.Broker,
+		Log:           opt.Log,
+		Host:          opt.Host,
+		API:           opt.API,
+		Node:          opt.Node,
+		Authenticator: logins,
+		Routes:        slices.Concat(logins.Routes(), routes(opt), opt.Routes),
+		Static:        static.serve,
+	})
+}
+
+// routes returns the calls of all packages but login.
+func routes(opt Options) []rest.Route {
+	adminAPI := &admin.API{
+		Users:                 opt.Users,
+		Links:                 opt.Host,
+		LinkSettings:          func() config.Links { return opt.Host.Settings().Links },
+		FixedOperatorPolicies: opt.API.FixedOperatorPolicies,
+	}
+	operationsAPI := &operations.API{Host: opt.Host, Users: opt.Users, Scrubber: opt.Scrubber}
+	routingAPI := &routing.API{Links: opt.Host}
+	statusAPI := &status.API{
+		Host:                  opt.Host,
+		Users:                 opt.Users,
+		Settings:              func() *config.Config { return withoutClusterSecrets(*opt.Host.Settings()) },
+		Version:               opt.Version,
+		FixedOperatorPolicies: opt.API.FixedOperatorPolicies,
+	}
+	return slices.Concat(adminAPI.Routes(), clients.Routes(), control.Routes(), messages.Routes(),
+		operationsAPI.Routes(), queues.Routes(), routingAPI.Routes(), statusAPI.Routes())
+}
+
+// withoutClusterSecrets masks the secrets from which package login derives its keys. A secret that is not set stays
+// empty.
+func withoutClusterSecrets(cfg config.Config) *config.Config {
+	for _, secret := range []*string{&cfg.Cluster.Secret, &cfg.Cluster.OtherSecret} {
+		if *secret != "" {
+			*secret = "********"
+		}
+	}
+	return &cfg
+}

@@ -1,0 +1,47 @@
+package operations
+
+import (
+	"github.com/warrenmq/warren/internal/mgmt/rest"
+)
+
+func forgetNode(r *rest.Request) error {
+	c, err := r.RequireCluster()
+	if err == nil {
+		err = c.Forget(r.Context(), r.Param("node"), r.QueryBool("force"))
+	}
+	if err != nil {
+		return rest.Conflict(err)
+	}
+	return r.NoContent()
+}
+
+func moveLeader(r *rest.Request) error {
+	b, err := r.ReadJSON()
+	if err != nil {
+		return err
+	}
+	b.Require("node")
+	if b.Err != nil {
+		return b.Err
+	}
+	q, err := r.Queue()
+	if err != nil {
+		return err
+	}
+	c, err := r.RequireCluster()
+	if err == nil {
+		err = c.Lead(r.Context(), q.Number(), b.String("node", ""))
+	}
+	if err != nil {
+		return rest.Conflict(err)
+	}
+	return r.NoContent()
+}
+
+// rebalance has nothing to do on a single node.
+func rebalance(r *rest.Request) error {
+	if c := r.Cluster(); c != nil {
+		c.Rebalance(r.Context())
+	}
+	return r.NoContent()
+}

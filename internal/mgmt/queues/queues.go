@@ -1,0 +1,187 @@
+package queues
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/mgmt/clients"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
+	"github.com/warrenmq/warren/internal/mgmt/view"
+	"github.com/warrenmq/warren/mirror"
+)
+
+func listQueues(r *rest.Request) error {
+	vhosts, n := r.ReadableVHosts(), 0
+	for _, v := range vhosts {
+		n += v.Table().QueueCount()
+	}
+	all := make([]*broker.Queue, 0, n)
+	for _, v := range vhosts {
+		for q := range v.Table().Queues() {
+			all = append(all, broker.QueueOf(q))
+		}
+	}
+	return writeQueues(r, all)
+}
+
+// writeQueues answers with a list of queues, and may reorder all.
+func writeQueues(r *rest.Request, all []*broker.Queue) error {
+	var rows map[uint64][]byte // columns from other nodes, by the queue's number
+	return rest.WriteList(r, view.Source[*broker.Queue]{
+		Items: all,
+		Order: func(a, b *broker.Queue) int {
+			x, y := a.Config(), b.Config()
+			return cmp.Or(strings.Compare(x.VHost, y.VHost), strings.Compare(x.Name, y.Name))
+		},
+		Name: func(q *broker.Queue) string { return q.Config().Name },
+		Put: func(e *view.Encoder, q *broker.Queue) {
+			if row := rows[q.Number()]; row != nil {
+				rest.WritePeerObject(e, row)
+			} else {
+				writeQueue(r, e, q)
+			}
+		},
+		Fetch: func(some []*broker.Queue, columns string) { rows = fetchQueues(r, some, columns) },
+	})
+}
+
+// definitionColumns are the columns of a queue that every node knows.
+var definitionColumns = []string{
+	"arguments", "auto_delete", "durable", "exclusive", "name", "node", "type", "vhost",
+	"policy", "operator_policy", "effective_policy_definition", "leader", "members", "online",
+	"recoverable_slaves", "slave_nodes", "synchronised_slave_nodes", "mirrors_behind", "waits_for", "subscriptions",
+}
+
+// fetchQueues requests the columns of queues from the nodes that lead them. It returns JSON objects by the
+// queues' numbers.
+func fetchQueues(r *rest.Request, all []*broker.Queue, columns string) map[uint64][]byte {
+	c := r.Cluster()
+	if c == nil || r.Forwarded() || onlyColumns(columns, definitionColumns) || !r.Stats.Enabled &&
+		!r.Stats.QueueTotals {
+		return nil
+	}
+	at := map[string][]uint64{}
+	for _, q := range all {
+		if leader := c.Leader(q.Number()); leader != "" && leader != r.Node() {
+			at[leader] = append(at[leader], q.Number())
+		}
+	}
+	fetched := map[uint64][]byte{}
+	for _, a := range r.AskEach(slices.Collect(maps.Keys(at)), func(node string) rest.PeerRequest {
+		q := r.AsPeerRequest().Unfiltered(columns)
+		q.Method, q.Path = http.MethodPost, "/api/warren/queues"
+		q.Body, _ = json.Marshal(at[node]) // cannot fail
+		return q
+	}) {
+		rows, _, _, err := a.List()
+		if err != nil || len(rows) != len(at[a.Node]) {
+			continue
+		}
+		for i, n := range at[a.Node] {
+			if columns != "" || len(rows[i]) > len("{}") { // otherwise the queue was deleted meanwhile
+				fetched[n] = rows[i]
+			}
+		}
+	}
+	return fetched
+}
+
+// listQueuesByNumber returns the queues with the given numbers to another node, in the same order.
+func listQueuesByNumber(r *rest.Request) error {
+	if !r.Forwarded() {
+		return rest.ErrNotFound
+	}
+	raw, err := r.ReadBody(rest.MaxPeerBody)
+	if err != nil {
+		return err
+	}
+	var numbers []mirror.GroupID
+	if err := json.Unmarshal(raw, &numbers); err != nil {
+		return rest.ErrNotJSON
+	}
+	return rest.WriteList(r, view.Source[mirror.GroupID]{Items: numbers, Put: func(e *view.Encoder, n mirror.GroupID) {
+		if q := r.Broker().QueueNumbered(n); q != nil {
+			writeQueue(r, e, q)
+		}
+	}})
+}
+
+func getQueue(r *rest.Request) error {
+	q, err := r.Queue()
+	if err != nil {
+		return err
+	}
+	var consumers []any // from other nodes
+	var served map[string]any
+	leader := r.Copies(q).Leader
+	for _, a := range r.AskPeers(r.AsPeerRequest()) {
+		for _, m := range a.Objects() {
+			list, _ := m["consumer_details"].([]any)
+			consumers = append(consumers, list...)
+			if a.Node == leader {
+				served = m
+			}
+		}
+	}
+	return r.WriteObject(func(e *view.Encoder) {
+		if served == nil {
+			writeQueue(r, e, q)
+		}
+		writeMirrorLag(r, e, q)
+		for _, name := range slices.Sorted(maps.Keys(served)) {
+			if name != "consumer_details" && name != "deliveries" && name != "incoming" {
+				e.Value(name, served[name])
+			}
+		}
+		clients.WriteConsumers(r, e, clients.ConsumersOf(r, q), consumers...)
+		e.EmptyArrays("deliveries", "incoming")
+	})
+}
+
+func putQueue(r *rest.Request) error {
+	b, err := r.ReadJSON()
+	if err != nil {
+		return err
+	}
+	spec := broker.QueueSpec{
+		Name:       b.ShortString("name", broker.StripName(r.Param("queue"))),
+		Durable:    b.Bool("durable", false),
+		AutoDelete: b.Bool("auto_delete", false),
+		Args:       b.Table("arguments"),
+	}
+	if b.Err != nil {
+		return b.Err
+	}
+	_, exists := r.VHost.Table().Queue(spec.Name)
+	if _, _, err := r.Access().DeclareQueue(spec); err != nil {
+		return err
+	}
+	return r.Stored(!exists)
+}
+
+func deleteQueue(r *rest.Request) error {
+	q, _, err := r.Access().DeleteQueue(r.Param("queue"), r.QueryBool("if-unused"), r.QueryBool("if-empty"))
+	if e, ok := err.(*amqp.Error); ok && e.Code == amqp.NotFound && q == nil {
+		return rest.ErrNotFound
+	} else if ok && e.Code == amqp.AccessRefused {
+		return rest.NotAuthorised("Access refused.")
+	}
+	return r.NoContentUnless(err)
+}
+
+// onlyColumns reports whether all columns are among names.
+func onlyColumns(columns string, names []string) bool {
+	for c := range strings.SplitSeq(columns, ",") {
+		c, _, _ = strings.Cut(c, ".")
+		if !slices.Contains(names, c) {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,29 @@
+// Package queues has the calls of the management API that list, declare and delete queues, streams and subscriptions.
+// internal/mgmt serves its Routes. Every node knows a queue's definition, but only the queue's leader knows its
+// statistics, so the handlers fetch those from other nodes. Calls about a queue's messages are in package messages.
+package queues
+
+import (
+	"github.com/warrenmq/warren/internal/mgmt/rest"
+)
+
+// Routes returns the calls of this package.
+func Routes() []rest.Route {
+	return []rest.Route{
+		rest.Get("queues", rest.Management, listQueues),
+		rest.Get("queues/detailed", rest.Management, listQueues),
+		rest.Get("queues/{vhost}", rest.VHostReader, listQueues),
+		rest.Get("queues/{vhost}/{queue}", rest.VHostReader, getQueue),
+		rest.Put("queues/{vhost}/{queue}", rest.VHostUser, putQueue),
+		rest.Delete("queues/{vhost}/{queue}", rest.VHostUser, deleteQueue),
+		rest.Post("queues/{vhost}/{queue}/actions", rest.Admin, queueAction),
+		rest.Get("queues/{vhost}/{queue}/subscriptions", rest.VHostReader, listSubscriptions),
+		rest.Get("queues/quorum/{vhost}/{queue}/status", rest.VHostReader, getQuorumStatus),
+		rest.Post("queues/quorum/{vhost}/{queue}/replicas/add", rest.Admin, refuseManualPlacement),
+		rest.Delete("queues/quorum/{vhost}/{queue}/replicas/delete", rest.Admin, refuseManualPlacement),
+		rest.Post("queues/quorum/replicas/on/{node}/grow", rest.Admin, refuseManualPlacement),
+		rest.Delete("queues/quorum/replicas/on/{node}/shrink", rest.Admin, refuseManualPlacement),
+
+		rest.Post("warren/queues", rest.Management, listQueuesByNumber, rest.Unaudited),
+	}
+}

@@ -1,0 +1,48 @@
+package queues
+
+import (
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
+	"github.com/warrenmq/warren/internal/mgmt/view"
+	"github.com/warrenmq/warren/queue"
+)
+
+// Subscriptions, selectors of consumers, and rewinding. All of their paths and columns are Warren's own.
+
+// writeSubscription writes the column subscription of a subscription, and the column subscriptions of a stream that has
+// any. Every node knows them, except for the progress.
+func writeSubscription(e *view.Encoder, q *broker.Queue) {
+	if n := len(q.Subscriptions()); n > 0 {
+		e.Int("subscriptions", int64(n))
+	}
+	of := q.Config().Subscribed
+	if of == nil || !e.Object("subscription") {
+		return
+	}
+	e.String("stream", of.Stream)
+	e.StringOrNull("selector", q.SelectorText())
+	e.Int("start_offset", int64(of.Start))
+	if s := q.Look().Subscription; s.Known {
+		e.Int("offset", int64(s.Offset))
+		e.Int("lag", int64(s.Lag()))
+		e.Int("skipped", int64(s.Skipped))
+	}
+	e.End()
+}
+
+// writeRetained writes the columns about acknowledged messages, for a queue that keeps them.
+func writeRetained(e *view.Encoder, q *broker.Queue, st *queue.Stats) {
+	if q.KeepsAcked() {
+		e.Int("messages_kept", int64(st.Kept))
+		e.Int("message_bytes_kept", st.KeptBytes)
+	}
+}
+
+// listSubscriptions lists the subscriptions of a stream, with the columns of queues.
+func listSubscriptions(r *rest.Request) error {
+	q, err := r.Queue()
+	if err != nil {
+		return err
+	}
+	return writeQueues(r, append([]*broker.Queue(nil), q.Subscriptions()...)) // a copy, because the list is sorted
+}

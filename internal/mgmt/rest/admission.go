@@ -1,0 +1,195 @@
+package rest
+
+import (
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/warrenmq/warren/internal/preauth"
+)
+
+// The memory of a request is hard to know in advance, so the requests of a user are limited by their number instead of
+// a budget. Small and large requests have separate limits, so that a slow upload does not hold up the user's web pages.
+// A request is admitted before it reads its body or takes a message. A refused request has therefore changed nothing.
+const (
+	smallRequestsMax = 16        // for each user
+	largeRequestsMax = 8         // likewise; fewer under a small watermark
+	watermarkPerSlot = 512 << 20 // bytes of the watermark for each large request of a user
+	smallInputMax    = 16 << 10  // bytes of the query and the body of a small request
+
+	admissionTimeout = 30 * time.Second
+)
+
+// Limits that keep a dead client from holding its user's slot.
+const (
+	stallTimeout = 30 * time.Second // for writing writeMax bytes, and for a body in addition to its time at bodyRateMin
+	writeMax     = 64 << 10         // bytes
+	bodyRateMin  = 64 << 10         // bytes in a second
+)
+
+var errTooManyRequests = &Error{http.StatusTooManyRequests, "too_many_requests",
+	"the user has too many unfinished requests: nothing was done, try again later"}
+
+// A requestClass is the small or the large requests of one user.
+type requestClass struct {
+	user  string
+	large bool
+}
+
+// A semaphore has a value in slots for each running request of a class.
+type semaphore struct {
+	slots    chan struct{}
+	requests int // running and waiting; guarded by admission.mu
+}
+
+// An admission has a semaphore for each class with requests. The zero value is ready for use.
+type admission struct {
+	mu      sync.Mutex
+	classes map[requestClass]*semaphore
+}
+
+// join returns the slots of a class, which has the given size if it is new. The caller must call leave.
+func (a *admission) join(class requestClass, size int) chan struct{} {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	s := a.classes[class]
+	if s == nil {
+		if a.classes == nil {
+			a.classes = map[requestClass]*semaphore{}
+		}
+		s = &semaphore{slots: make(chan struct{}, size)}
+		a.classes[class] = s
+	}
+	s.requests++
+	return s.slots
+}
+
+func (a *admission) leave(class requestClass) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	s := a.classes[class]
+	s.requests--
+	if s.requests == 0 {
+		delete(a.classes, class)
+	}
+}
+
+// admit waits until the user may run another request, and ends the limits for requests without a login. Unless there is
+// an error, the caller must call done after the request. The operator's requests are not limited. Neither are those
+// from other nodes, which have admitted them.
+func (r *Request) admit() (done func(), err error) {
+	if r.Local() || r.Forwarded() {
+		r.endPreauthLimits()
+		return func() {}, nil
+	}
+	class, size := requestClass{user: r.User.UserName}, smallRequestsMax
+	input := r.ContentLength + int64(len(r.URL.RawQuery))
+	if r.ContentLength < 0 || input > smallInputMax || r.RouteHas(Large) {
+		class.large, size = true, largeRequestsMax
+		if watermark := r.Broker().Watermark(); watermark > 0 {
+			size = int(min(max(watermark/watermarkPerSlot, 1), largeRequestsMax))
+		}
+	}
+	slots := r.srv.admission.join(class, size)
+	if !r.acquire(slots) {
+		r.srv.admission.leave(class)
+		r.SetHeader("Retry-After", "1")
+		r.SetHeader("Connection", "close")
+		preauth.FromRequest(r.Request).Warn("HTTP request refused: its user has too many unfinished requests")
+		return nil, errTooManyRequests
+	}
+	r.endPreauthLimits()
+	out := &timedWriter{r.out, http.NewResponseController(r.out)}
+	r.out = out
+	if r.ContentLength != 0 { // package http removes the deadline at the end of the body
+		bytes := r.srv.opt.API.MaxBody
+		if r.ContentLength > 0 {
+			bytes = min(bytes, r.ContentLength)
+		}
+		out.control.SetReadDeadline(time.Now().Add(stallTimeout + time.Duration(bytes/bodyRateMin)*time.Second))
+	}
+	return func() {
+		// Package http has yet to write the end of the answer, and to skip an unread body. The client can delay both.
+		out.extend()
+		preauth.FromRequest(r.Request).Restart()
+		<-slots
+		r.srv.admission.leave(class)
+	}, nil
+}
+
+// acquire waits for a slot, and reports whether it has got one. A waiting socket stays in the preauth.Pool, which
+// bounds the number and the memory of such sockets.
+func (r *Request) acquire(slots chan<- struct{}) bool {
+	select {
+	case slots <- struct{}{}:
+		return true
+	default:
+	}
+	socket := preauth.FromRequest(r.Request)
+	end := socket.Delay(preauth.Admission)
+	defer end()
+	select {
+	case slots <- struct{}{}:
+		return true
+	case <-time.After(admissionTimeout):
+	case <-socket.Closed():
+	case <-r.Context().Done():
+	case <-r.Stopping():
+	}
+	return false
+}
+
+// A timedWriter fails when the client stops reading. A whole answer may take any time.
+type timedWriter struct {
+	http.ResponseWriter
+	control *http.ResponseController
+}
+
+func (w *timedWriter) extend() { w.control.SetWriteDeadline(time.Now().Add(stallTimeout)) }
+
+// Write implements io.Writer.
+func (w *timedWriter) Write(b []byte) (written int, err error) {
+	for part := range slices.Chunk(b, writeMax) {
+		w.extend()
+		n, err := w.ResponseWriter.Write(part)
+		written += n
+		if err != nil {
+			return written, err
+		}
+	}
+	return written, nil
+}
+
+// FlushError is for http.ResponseController.
+func (w *timedWriter) FlushError() error {
+	w.extend()
+	return w.control.Flush()
+}
+
+// Unwrap is for http.ResponseController.
+func (w *timedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// Time limits of a request without a login.
+const (
+	preauthBodyTimeout     = 5 * time.Second
+	preauthResponseTimeout = 5 * time.Minute // the response may be mqctl's program
+)
+
+// setPreauthDeadlines limits the time for the body and the response, until endPreauthLimits. Package http reads the
+// rest of a refused body.
+func (r *Request) setPreauthDeadlines() {
+	control := http.NewResponseController(r.out)
+	control.SetWriteDeadline(time.Now().Add(preauthResponseTimeout))
+	if r.ContentLength != 0 {
+		control.SetReadDeadline(time.Now().Add(preauthBodyTimeout))
+	}
+}
+
+// endPreauthLimits ends the limits for requests without a login.
+func (r *Request) endPreauthLimits() {
+	control := http.NewResponseController(r.out)
+	control.SetReadDeadline(time.Time{})
+	control.SetWriteDeadline(time.Time{})
+	preauth.FromRequest(r.Request).Release()
+}

@@ -1,0 +1,142 @@
+package rest
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/warrenmq/warren/internal/broker"
+)
+
+// A Host is the node that serves the API.
+type Host interface {
+	Cluster() Cluster // nil for a standalone node
+}
+
+// A Cluster provides information about the other nodes, and operations on them.
+type Cluster interface {
+	Nodes() []ClusterNode // including this one
+	// Forget removes a node that has stopped for good. Without force it refuses if queues depend on the node's copies.
+	Forget(ctx context.Context, name string, force bool) error
+	// Leader returns the node that leads the queue with the given Number, "" if there is none.
+	Leader(queue uint64) string
+	// Copies returns the nodes that have the queue with the given Number.
+	Copies(queue uint64) Copies
+	// Behind returns, for each node, the number of queues of which it lacks some messages. Nodes that lack nothing are
+	// omitted.
+	Behind() map[string]int
+	// Lacking returns the number of messages that each mirror of a queue still lacks. Only the node that leads the
+	// queue knows it.
+	Lacking(queue uint64) map[string]int
+	// Reached is like Lacking for a stream. It returns the number of the last chunk that each mirror has.
+	Reached(queue uint64) map[string]uint64
+	// Lead makes another node the leader of a queue.
+	Lead(ctx context.Context, queue uint64, node string) error
+	// Rebalance distributes the leaders of queues evenly over the nodes.
+	Rebalance(ctx context.Context)
+	// Synchronise starts copying existing messages to a queue's new mirrors, or stops it.
+	Synchronise(ctx context.Context, queue uint64, on bool) error
+	// Request sends a request to the API of another node, where Server.ServeNodes receives it. The host in the URL is
+	// ignored.
+	Request(node string, r *http.Request) (*http.Response, error)
+}
+
+// A ClusterNode describes a node.
+type ClusterNode struct {
+	Name     string
+	Type     string // disc, ram or witness
+	Running  bool
+	Draining bool
+	Plain    bool // the link to it has no TLS
+	Slow     bool // the queues that this node leads find it far slower than the other nodes
+
+	Skew time.Duration // how far its time is ahead of this node's, as last measured
+
+	Lease  bool // the node may deliver and confirm messages
+	Leads  int  // number of queues that it leads
+	Copies int  // number of queues assigned to it, including those it leads
+}
+
+// Copies are the names of the nodes to which a queue is assigned.
+type Copies struct {
+	Leader  string // "" if no node leads the queue
+	Epoch   uint64 // rises with each new leader
+	Mirrors []string
+	InSync  []string // those of Mirrors that have all messages
+	Down    []string // may include the leader
+	Awaited []string // nodes that a queue without a leader waits for, see mirror.Table.Awaited
+	Few     bool     // no messages are accepted: too few nodes are in sync, or this node is cut off
+
+	Copying bool // a new mirror is getting existing messages; known to the leader only
+	Copied  int  // number of messages copied so far; of a stream: chunks
+}
+
+// errStandalone is the error for requests about other nodes if there are none.
+var errStandalone = &Error{http.StatusConflict, "alone",
+	"this node is not part of a cluster: see warren.cluster_secret"}
+
+// Cluster returns the node's cluster, nil for a standalone node.
+func (r *Request) Cluster() Cluster { return r.srv.opt.Host.Cluster() }
+
+// RequireCluster is like Cluster, but returns an error with status 409 for a standalone node.
+func (r *Request) RequireCluster() (Cluster, error) {
+	if c := r.Cluster(); c != nil {
+		return c, nil
+	}
+	return nil, errStandalone
+}
+
+// OtherNodes returns the other nodes. It returns nil for a request from one of them.
+func (r *Request) OtherNodes() []ClusterNode {
+	c := r.Cluster()
+	if c == nil || r.Forwarded() {
+		return nil
+	}
+	return slices.DeleteFunc(c.Nodes(), func(n ClusterNode) bool { return n.Name == r.Node() })
+}
+
+// Copies returns the nodes that have q.
+func (r *Request) Copies(q *broker.Queue) Copies {
+	if c := r.Cluster(); c != nil {
+		return c.Copies(q.Number())
+	}
+	return Copies{Leader: r.Node(), Epoch: 1}
+}
+
+// Members returns all nodes that have the queue.
+func (c *Copies) Members() []string {
+	if c.Leader == "" {
+		return c.Mirrors
+	}
+	return append([]string{c.Leader}, c.Mirrors...)
+}
+
+// Home returns the node that leads the queue. If there is none but only one node has the queue, it returns that one: it
+// must be started to make the queue available.
+func (c *Copies) Home() string {
+	if c.Leader == "" && len(c.Mirrors) == 1 {
+		return c.Mirrors[0]
+	}
+	return c.Leader
+}
+
+func (c *Copies) Online() []string { return c.Running(c.Members()) }
+
+// Running returns the nodes that are running.
+func (c *Copies) Running(nodes []string) []string {
+	return slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return slices.Contains(c.Down, n) })
+}
+
+// State returns RabbitMQ's word for the queue's state. The queue accepts messages only if it is running or syncing.
+func (c *Copies) State() string {
+	switch {
+	case c.Leader == "" || slices.Contains(c.Down, c.Leader):
+		return "down"
+	case c.Few:
+		return "minority"
+	case c.Copying:
+		return "syncing"
+	}
+	return "running"
+}

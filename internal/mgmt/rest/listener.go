@@ -1,0 +1,90 @@
+package rest
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+)
+
+// Time limits that prevent slow clients from occupying connections.
+const (
+	headerTimeout = 10 * time.Second
+	idleTimeout   = 60 * time.Second
+)
+
+// An HTTPServer serves listeners in the background. It marks each request with the kind of its listener, which
+// Request.Local and Request.Forwarded report.
+type HTTPServer struct {
+	server    http.Server
+	listeners sync.WaitGroup
+}
+
+// NewHTTPServer returns an HTTPServer without listeners.
+func NewHTTPServer(h http.Handler, log *slog.Logger) *HTTPServer {
+	return &HTTPServer{server: http.Server{
+		Handler:           h,
+		ReadHeaderTimeout: headerTimeout,
+		IdleTimeout:       idleTimeout,
+		ConnContext:       markSource,
+		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelDebug),
+	}}
+}
+
+// Serve returns at once. It calls failed if l fails before Close.
+func (h *HTTPServer) Serve(l net.Listener, failed func(error)) {
+	h.listeners.Go(func() { // ends when l is closed
+		if err := h.server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+			failed(err)
+		}
+	})
+}
+
+// Close closes the listeners and waits for the running requests, which are aborted when ctx ends.
+func (h *HTTPServer) Close(ctx context.Context) {
+	if h.server.Shutdown(ctx) != nil {
+		h.server.Close()
+	}
+	h.listeners.Wait()
+}
+
+// A source is the kind of connection on which a request has arrived. The source follows from the listener alone, so a
+// client cannot choose it.
+type source uint8
+
+const (
+	fromNetwork source = iota
+	fromControlSocket
+	fromNode
+)
+
+// sourceKey is the key of the source in a connection's context.
+type sourceKey struct{}
+
+func markSource(ctx context.Context, c net.Conn) context.Context {
+	switch c.(type) {
+	case *net.UnixConn:
+		return context.WithValue(ctx, sourceKey{}, fromControlSocket)
+	case nodeConn:
+		return context.WithValue(ctx, sourceKey{}, fromNode)
+	}
+	return ctx
+}
+
+func sourceOf(r *http.Request) source {
+	s, _ := r.Context().Value(sourceKey{}).(source)
+	return s
+}
+
+// A nodeListener accepts the connections of other nodes.
+type nodeListener struct{ net.Listener }
+
+type nodeConn struct{ net.Conn }
+
+func (l nodeListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	return nodeConn{c}, err
+}

@@ -1,0 +1,66 @@
+package rest
+
+import "net/http"
+
+// A Handler reads the parameters of a request, does one thing, and writes the response. If it returns an error it must
+// not have written a response: the server converts the error with AsError.
+type Handler func(*Request) error
+
+// A Route is one call of the API.
+type Route struct {
+	Method string // a route for GET also serves HEAD
+	// Path is relative to /api/. A segment {name} is a parameter, which matches any segment. If several paths match a
+	// request, the leftmost segment in which they differ decides: a literal wins over a parameter.
+	Path    string
+	Access  Access
+	Handler Handler
+	Flags   Flags
+}
+
+// Flags are the exceptions from the usual treatment of a route's requests.
+type Flags uint8
+
+// The flags of routes.
+const (
+	// Large marks requests that hold messages, or a whole vhost's definitions. A user may run only few at a time.
+	Large Flags = 1 << iota
+	// Audited puts a GET into the audit log, which otherwise has all other methods.
+	Audited
+	// Unaudited keeps a POST out of the audit log: it changes no definition, or comes as often as clients publish.
+	Unaudited
+	// OptionalVHost calls the handler with a nil Request.VHost if the path's vhost does not exist. The handler creates
+	// the vhost, or returns an error of its own. The flag is for routes with the Access Admin only.
+	OptionalVHost
+	// FormLogin takes the user's name and password from a form in the body.
+	FormLogin
+	// QueryLogin also accepts the user's name and password in the query parameter auth.
+	QueryLogin
+)
+
+// Get returns a route for the methods GET and HEAD.
+func Get(path string, access Access, h Handler, flags ...Flags) Route {
+	return newRoute(http.MethodGet, path, access, h, flags)
+}
+
+// Put returns a route for the method PUT.
+func Put(path string, access Access, h Handler, flags ...Flags) Route {
+	return newRoute(http.MethodPut, path, access, h, flags)
+}
+
+// Post returns a route for the method POST.
+func Post(path string, access Access, h Handler, flags ...Flags) Route {
+	return newRoute(http.MethodPost, path, access, h, flags)
+}
+
+// Delete returns a route for the method DELETE.
+func Delete(path string, access Access, h Handler, flags ...Flags) Route {
+	return newRoute(http.MethodDelete, path, access, h, flags)
+}
+
+func newRoute(method, path string, access Access, h Handler, flags []Flags) Route {
+	route := Route{Method: method, Path: path, Access: access, Handler: h}
+	for _, f := range flags {
+		route.Flags |= f
+	}
+	return route
+}

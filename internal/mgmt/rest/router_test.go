@@ -1,0 +1,47 @@
+package rest
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestRouter(t *testing.T) {
+	r := newRouter([]Route{
+		{Method: "GET", Path: "a"}, {Method: "GET", Path: "a/special"},
+		{Method: "PUT", Path: "a/{x}"}, {Method: "DELETE", Path: "a/{x}"},
+		{Method: "GET", Path: "a/{x}/b/{y}"}, {Method: "GET", Path: "e/{exchange}/b"},
+	})
+	for _, tt := range []struct {
+		path, found string
+		args        []string
+	}{
+		{"/a", "a", nil},
+		{"/a/", "a", nil},
+		{"/a/special", "a/special", nil},
+		{"/a/%73pecial", "a/{x}", []string{"special"}},
+		{"/a/%2F", "a/{x}", []string{"/"}},
+		{"/a/%2e%2e", "a/{x}", []string{".."}},
+		{"/a/x/b/%00", "a/{x}/b/{y}", []string{"x", "\x00"}},
+		{"/e//b", "e/{exchange}/b", []string{""}},
+		{"/a//b/y", "", nil},
+		{"/a/x/c/y", "", nil},
+		{"/b", "", nil},
+		{"/", "", nil},
+		{"/a/%zz", "", nil},
+		{"/a/a+b", "a/{x}", []string{"a+b"}},
+	} {
+		p, args := r.find(tt.path)
+		found := ""
+		if p != nil {
+			found = strings.Join(p.segments, "/")
+		}
+		if found != tt.found || !slices.Equal(args, tt.args) {
+			t.Errorf("%s leads to %q %q, want %q %q", tt.path, found, args, tt.found, tt.args)
+		}
+	}
+	p, _ := r.find("/a/x")
+	if p.route("HEAD") != nil || p.route("PUT") == nil || p.allow() != "PUT, DELETE, OPTIONS" {
+		t.Errorf("allows %s", p.allow())
+	}
+}
