@@ -1,13 +1,13 @@
 package broker
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
@@ -21,14 +21,14 @@ type Messages struct {
 	spill atomic.Uint64 // last number given to a log of a transient queue
 
 	mu         sync.Mutex      // guards the fields below
-	known      map[uint64]bool // logs from before the start that no queue has claimed yet; nil after sortUnclaimed
+	known      map[uint64]bool // unclaimed logs from before the start; nil after sortUnclaimed
 	startup    *startup        // likewise nil
-	catalog    catalog
-	highest    uint64                         // highest queue number in the store or the catalog
-	next       uint64                         // shared.next after the last change
-	quarantine map[uint64]*quarantinedLog     // by the log's id
-	byOwner    map[logOwner][]*quarantinedLog // those that may return by themselves, oldest first
-	returned   map[uint64]uint64              // ids of logs that were quarantined, by the numbers of their new queues
+	catalog    catalog.File
+	highest    uint64                              // highest queue number in the store or the catalog
+	next       uint64                              // shared.next after the last change
+	quarantine map[uint64]*quarantinedLog          // by the log's id
+	byOwner    map[catalog.Owner][]*quarantinedLog // those that may return by themselves, oldest first
+	returned   map[uint64]uint64                   // oldest first; without those that are in doubt
 }
 
 // NewMessages returns a Messages that uses s. cacheBytes is the memory for waiting messages in all queues together.
@@ -38,7 +38,7 @@ func NewMessages(s *store.Store, cacheBytes int64) *Messages {
 		startup: &startup{
 			dropped: map[uint64]bool{}, defined: map[uint64]bool{}, inspected: map[uint64]*quarantinedLog{},
 		},
-		quarantine: map[uint64]*quarantinedLog{}, byOwner: map[logOwner][]*quarantinedLog{},
+		quarantine: map[uint64]*quarantinedLog{}, byOwner: map[catalog.Owner][]*quarantinedLog{},
 		returned: map[uint64]uint64{},
 	}
 	for id := range s.Queues() {
@@ -85,36 +85,6 @@ func spilled(log uint64) bool { return log>>63 != 0 }
 // numberMask selects the queue's number from the id of a log. Early builds kept a priority in the higher bits, and the
 // store may still list such logs as dropped.
 const numberMask = 1<<48 - 1
-
-// written is a store.Handler to wait for.
-type written struct {
-	changed *sync.Cond // its lock guards the fields below
-	upTo    uint64
-	err     error
-}
-
-func newWritten() *written { return &written{changed: sync.NewCond(new(sync.Mutex))} }
-
-// Durable implements store.Handler.
-func (w *written) Durable(upTo uint64) { w.Failed(upTo, nil) }
-
-// Failed implements store.Handler.
-func (w *written) Failed(upTo uint64, err error) {
-	w.changed.L.Lock()
-	defer w.changed.L.Unlock()
-	w.upTo, w.err = upTo, cmp.Or(w.err, err)
-	w.changed.Broadcast()
-}
-
-// wait waits for the outcome of all messages up to upTo, and returns an error if one of them has failed.
-func (w *written) wait(upTo uint64) error {
-	w.changed.L.Lock()
-	defer w.changed.L.Unlock()
-	for w.upTo < upTo {
-		w.changed.Wait()
-	}
-	return w.err
-}
 
 // OwnerOf returns the queue or exchange that owns the log with the given id. If no definition has that log, the
 // subject's File names it.

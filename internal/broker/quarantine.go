@@ -5,14 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/dispatch"
+	"github.com/warrenmq/warren/internal/broker/rawlog"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -33,8 +33,8 @@ type Quarantined struct {
 
 type quarantinedLog struct {
 	log      *store.Queue
-	owner    logOwner
-	mirrors  []store.Range // see layoutOf
+	owner    catalog.Owner
+	mirrors  []store.Range // see rawlog.Layout
 	contents *queue.Contents
 	reusable bool // a queue of a single node may open it
 	inDoubt  bool // as in Quarantined
@@ -45,9 +45,9 @@ type quarantinedLog struct {
 }
 
 // newQuarantinedLog inspects a log that no queue has opened. It returns nil if the log has nothing to keep.
-func newQuarantinedLog(log *store.Queue, layout queue.Layout, e catalogEntry) *quarantinedLog {
-	l := &quarantinedLog{log: log, owner: e.owner, mirrors: layout.Skip, inDoubt: e.state == stateInDoubt}
-	if !slices.ContainsFunc(log.Live(), func(r store.Range) bool { return !covered(r, l.mirrors) }) {
+func newQuarantinedLog(log *store.Queue, layout queue.Layout, e catalog.Entry) *quarantinedLog {
+	l := &quarantinedLog{log: log, owner: e.Owner, mirrors: layout.Skip, inDoubt: e.State == catalog.InDoubt}
+	if rawlog.IsEmpty(log, layout) {
 		return nil
 	}
 	l.contents = queue.Inspect(log, layout)
@@ -55,13 +55,13 @@ func newQuarantinedLog(log *store.Queue, layout queue.Layout, e catalogEntry) *q
 	// Without its mirrors a queue takes the numbers in the log for its own, and would mistake one message for another.
 	// Missing records may have been all the marks that the log had.
 	l.reusable = len(l.mirrors) == 0 && len(log.Missing()) == 0 || !l.contents.ListsMessages()
-	if e.owner.kind == kindStream {
+	if e.Owner.Kind == catalog.KindStream {
 		// Without a mark, truncated chunks would hide the confirmed ones that have the same offsets. A stream would
 		// also take a mirror's last record for a lost chunk, and skip 65,535 offsets.
 		endsLog := func(r store.Range) bool { return r.To == log.Last() }
 		l.reusable = len(log.Missing()) == 0 && !slices.ContainsFunc(l.mirrors, endsLog)
 	}
-	if e.owner.kind == kindTransactions {
+	if e.Owner.Kind == catalog.KindTransactions {
 		d, err := l.contents.Decisions()
 		l.reusable = err == nil && d.Decided == 0
 		if err == nil { // see transactionsRestore
@@ -71,93 +71,12 @@ func newQuarantinedLog(log *store.Queue, layout queue.Layout, e catalogEntry) *q
 	return l
 }
 
-func (l *quarantinedLog) catalogEntry() catalogEntry {
+func (l *quarantinedLog) catalogEntry() catalog.Entry {
 	if l.inDoubt {
-		return catalogEntry{l.owner, stateInDoubt}
+		return catalog.Entry{Owner: l.owner, State: catalog.InDoubt}
 	}
-	return catalogEntry{l.owner, stateQuarantined}
+	return catalog.Entry{Owner: l.owner, State: catalog.Quarantined}
 }
-
-// covered reports whether all numbers of r are in the ranges of by, which are sorted by their beginnings.
-func covered(r store.Range, by []store.Range) bool {
-	for _, o := range by {
-		if o.From <= r.From {
-			r.From = max(r.From, o.To+1)
-		}
-	}
-	return r.From > r.To
-}
-
-// layoutOf returns the layout of a log from before the start. It skips the records that only a mirrored queue can
-// interpret, sorted: its marks, and the entries that it has truncated. Call it once, for a log that no queue has
-// opened.
-func layoutOf(log *store.Queue) queue.Layout { return layoutWith(log, log.Marks(), log.FoundTimed()) }
-
-// layoutWith is layoutOf for a log whose marks and timed records are given.
-func layoutWith(log *store.Queue, found []store.Mark, timed []store.Timed) queue.Layout {
-	var list []store.Range
-	var marks []mirror.Mark
-	for _, m := range found {
-		run := mirror.Run{Epoch: mirror.Epoch(m.Count), First: mirror.Index(m.Value)}
-		marks = append(marks, mirror.Mark{Number: m.Seq, Run: run})
-		list = append(list, store.Range{From: m.Seq, To: m.Seq})
-	}
-	j := mirror.OpenIndexMap(marks, 1, log.Last())
-	doubtful := doubtfulIn(log, found)
-	for _, v := range j.Stored(math.MaxUint64, 0) {
-		outside(doubtful, v.From, v.To, func(from, to uint64) { list = append(list, store.Range{From: from, To: to}) })
-	}
-	slices.SortFunc(list, func(a, b store.Range) int { return cmp.Compare(a.From, b.From) })
-	numbers := func(from, to uint64, yield func(from, to uint64)) {
-		entries := mirror.Range{From: mirror.Index(from), To: mirror.Index(to)}
-		j.Numbers(entries, func(from, to uint64) { outside(doubtful, from, to, yield) })
-	}
-	return queue.Layout{Timed: timed, Skip: list, Numbers: numbers}
-}
-
-// doubtfulIn returns the numbers of the records whose indexes are unknown, in order. Any missing record may have been a
-// mark, so these are all from there up to the next mark. None of them may be taken for truncated or acknowledged: a
-// duplicate is better than a loss.
-func doubtfulIn(log *store.Queue, marks []store.Mark) (list []store.Range) {
-	for _, r := range log.Missing() {
-		if len(list) > 0 && r.To <= list[len(list)-1].To {
-			continue
-		}
-		end := log.Last()
-		if i := slices.IndexFunc(marks, func(m store.Mark) bool { return m.Seq > r.To }); i >= 0 {
-			end = marks[i].Seq - 1
-		}
-		list = append(list, store.Range{From: r.From, To: end})
-	}
-	return list
-}
-
-// outside calls yield for the parts of [from, to] that are in none of the ranges, which are sorted and disjoint.
-func outside(ranges []store.Range, from, to uint64, yield func(from, to uint64)) {
-	for _, r := range ranges {
-		if from < r.From && r.From <= to {
-			yield(from, r.From-1)
-		}
-		if r.From <= to {
-			from = max(from, r.To+1)
-		}
-	}
-	if from <= to {
-		yield(from, to)
-	}
-}
-
-// unshare settles the records that layoutOf skips, so that a queue of a single node can open the log.
-func unshare(log *store.Queue, records []store.Range) {
-	for _, r := range records {
-		log.Settle(r.From, r.To)
-	}
-	log.Submit()
-}
-
-// CountMessages returns the number of messages in a log that no queue has opened, and that none will open before the
-// store is closed. It waits for the disk.
-func CountMessages(log *store.Queue) int { return queue.Inspect(log, layoutOf(log)).Len() }
 
 // Quarantined returns the quarantined logs of this node, sorted by ID.
 func (b *Broker) Quarantined() (list []Quarantined) {
@@ -169,7 +88,7 @@ func (b *Broker) Quarantined() (list []Quarantined) {
 	defer m.mu.Unlock()
 	for id, l := range m.quarantine {
 		o := l.owner
-		list = append(list, Quarantined{id, o.kind, o.vhost, o.name, l.messages, l.log.Bytes(), l.inDoubt})
+		list = append(list, Quarantined{id, o.Kind, o.VHost, o.Name, l.messages, l.log.Bytes(), l.inDoubt})
 	}
 	slices.SortFunc(list, func(a, b Quarantined) int { return cmp.Compare(a.ID, b.ID) })
 	return list
@@ -255,10 +174,10 @@ func (m *Messages) reclaim(q, stream *Queue) bool {
 		return false
 	}
 	m.release(l)
-	unshare(l.log, l.mirrors)
+	rawlog.Unmirror(l.log, l.mirrors)
 	m.returned[q.number] = l.log.ID()
 	q.vhost.broker.opt.Log.Info("quarantined messages returned to their queue",
-		"id", l.log.ID(), "kind", l.owner.kind, "vhost", l.owner.vhost, "name", l.owner.name, "messages", l.messages)
+		"id", l.log.ID(), "kind", l.owner.Kind, "vhost", l.owner.VHost, "name", l.owner.Name, "messages", l.messages)
 	return true
 }
 
@@ -294,17 +213,17 @@ func (b *Broker) publishQuarantined(q *Queue) {
 	if len(list) == 0 {
 		return
 	}
-	if advice := o.withoutMessages(); advice != "" {
+	if advice := withoutMessages(o); advice != "" {
 		b.opt.Log.Warn("quarantined log not returned: "+advice,
-			"id", list[0].log.ID(), "vhost", o.vhost, "name", o.name)
+			"id", list[0].log.ID(), "vhost", o.VHost, "name", o.Name)
 		return
 	}
 	// Only the operator knows when a delayed exchange has its bindings, and which node has the best copy of
 	// transactions.
-	if o.kind == kindDelayed || o.kind == kindTransactions && !b.serving {
+	if o.Kind == catalog.KindDelayed || o.Kind == catalog.KindTransactions && !b.serving {
 		for _, l := range list {
 			b.opt.Log.Warn("quarantined messages wait for 'mqctl quarantine restore'",
-				"id", l.log.ID(), "kind", o.kind, "vhost", o.vhost, "name", o.name)
+				"id", l.log.ID(), "kind", o.Kind, "vhost", o.VHost, "name", o.Name)
 		}
 		return
 	}
@@ -363,7 +282,7 @@ func (b *Broker) DiscardQuarantined(id uint64) error {
 	m.release(l)
 	l.log.Drop()
 	b.opt.Log.Warn("quarantined messages discarded",
-		"id", id, "kind", l.owner.kind, "vhost", l.owner.vhost, "name", l.owner.name, "messages", l.messages)
+		"id", id, "kind", l.owner.Kind, "vhost", l.owner.VHost, "name", l.owner.Name, "messages", l.messages)
 	return nil
 }
 
@@ -385,7 +304,7 @@ func (b *Broker) RestoreQuarantined(ctx context.Context, id uint64, vhost, name 
 		return 0, err
 	}
 	to := "their queues"
-	if l.owner.kind == kindTransactions {
+	if l.owner.Kind == catalog.KindTransactions {
 		restored, err = b.restoreTransactions(ctx, l, vhost, name)
 	} else if q, refusal := b.destination(l.owner, vhost, name); refusal != nil {
 		err = refusal
@@ -407,36 +326,36 @@ func (b *Broker) RestoreQuarantined(ctx context.Context, id uint64, vhost, name 
 
 // withoutMessages returns the advice for a log that has no messages and that its owner has not opened. It is ""
 // for other logs.
-func (o logOwner) withoutMessages() string {
-	switch o.kind {
-	case kindIDs:
+func withoutMessages(o catalog.Owner) string {
+	switch o.Kind {
+	case catalog.KindIDs:
 		return "it has only deduplication ids, so messages with these ids pass once more. " +
 			"'mqctl quarantine discard' deletes it"
-	case kindSubscription:
+	case catalog.KindSubscription:
 		return fmt.Sprintf("it has only the progress of a subscription. "+
 			"In vhost '%s', 'mqctl rewind_queue %s --to first' delivers all messages of its stream again. "+
-			"Then 'mqctl quarantine discard' deletes the log", o.vhost, o.name)
+			"Then 'mqctl quarantine discard' deletes the log", o.VHost, o.Name)
 	}
 	return ""
 }
 
 // destination returns the queue for the messages of o: the one that vhost and name specify, or else o itself.
-func (b *Broker) destination(o logOwner, vhost, name string) (*Queue, error) {
+func (b *Broker) destination(o catalog.Owner, vhost, name string) (*Queue, error) {
 	switch {
-	case o.withoutMessages() != "":
-		return nil, errors.New("this log cannot be published: " + o.withoutMessages())
+	case withoutMessages(o) != "":
+		return nil, errors.New("this log cannot be published: " + withoutMessages(o))
 	case name != "":
 		return b.durable(vhost, name, false)
-	case o == logOwner{}:
+	case o == catalog.Owner{}:
 		return nil, errors.New("the queue of these messages is unknown: name a queue for them")
 	}
-	return b.durable(o.vhost, o.name, o.kind == kindDelayed)
+	return b.durable(o.VHost, o.Name, o.Kind == catalog.KindDelayed)
 }
 
 // durable returns a durable queue that takes messages or, with held, the queue of a delayed exchange.
 func (b *Broker) durable(vhost, name string, held bool) (*Queue, error) {
 	q := b.owner(vhost, name, held)
-	if q == nil || !q.target.Durable || q.target.Subscription || held && q.logOwner().kind != kindDelayed {
+	if q == nil || !q.target.Durable || q.target.Subscription || held && q.logOwner().Kind != catalog.KindDelayed {
 		what := map[bool]string{false: "queue", true: "delayed exchange"}[held]
 		return nil, fmt.Errorf("there is no durable %s '%s' in vhost '%s': declare it first", what, name, vhost)
 	}
@@ -451,7 +370,7 @@ func (l *quarantinedLog) publish(b *Broker, batch func([]queue.DecodedRecord) (i
 		if reason, _ := b.Alarms.Reason(); reason != "" {
 			return moved, fmt.Errorf("publishers are blocked: the broker is %s", reason)
 		}
-		records, err := l.contents.Read(from, l.owner.name)
+		records, err := l.contents.Read(from, l.owner.Name)
 		if err != nil {
 			return moved, err
 		}

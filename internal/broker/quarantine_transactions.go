@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/dispatch"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/queue"
@@ -25,7 +26,7 @@ func (b *Broker) reclaimTransactions(doc *definitions.Document) {
 	}
 	waiting := map[string]bool{}
 	for _, l := range b.Quarantined() {
-		waiting[l.VHost] = waiting[l.VHost] || l.Kind == kindTransactions
+		waiting[l.VHost] = waiting[l.VHost] || l.Kind == catalog.KindTransactions
 	}
 	for _, imported := range doc.Queues {
 		if !waiting[imported.VHost] {
@@ -56,9 +57,9 @@ type transactionsRestore struct {
 
 // restoreTransactions implements RestoreQuarantined for a log of transactions.
 func (b *Broker) restoreTransactions(ctx context.Context, l *quarantinedLog, vhost, name string) (int, error) {
-	v := b.find(l.owner.vhost)
+	v := b.find(l.owner.VHost)
 	if v == nil {
-		return 0, fmt.Errorf("there is no vhost '%s': create it first", l.owner.vhost)
+		return 0, fmt.Errorf("there is no vhost '%s': create it first", l.owner.VHost)
 	}
 	t := &transactionsRestore{log: l, owner: transactionOwner{heldOwner{v, Transactions}}}
 	var err error

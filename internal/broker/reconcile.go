@@ -3,9 +3,11 @@ package broker
 import (
 	"cmp"
 	"maps"
-	"os"
 	"slices"
 
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/catalog"
+	"github.com/warrenmq/warren/internal/broker/rawlog"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -20,7 +22,7 @@ import (
 
 // A startup is what Messages knows from its creation until the definitions are loaded.
 type startup struct {
-	entries map[uint64]catalogEntry
+	entries map[uint64]catalog.Entry
 	dropped map[uint64]bool
 	defined map[uint64]bool // logs whose queues were in the definitions that this start has applied, if only for a time
 
@@ -28,26 +30,52 @@ type startup struct {
 }
 
 // fits reports whether the catalog allows that o owns a log.
-func (s *startup) fits(log uint64, o logOwner) bool {
-	named := s.entries[log].owner
-	return named == o || named == logOwner{}
+func (s *startup) fits(log uint64, o catalog.Owner) bool {
+	named := s.entries[log].Owner
+	return named == o || named == catalog.Owner{}
 }
 
 // inspect is newQuarantinedLog for a log from before the start. It may be called twice for a log.
 func (s *startup) inspect(log *store.Queue) *quarantinedLog {
 	l, ok := s.inspected[log.ID()]
 	if !ok {
-		l = newQuarantinedLog(log, layoutOf(log), s.entries[log.ID()])
+		l = newQuarantinedLog(log, rawlog.Layout(log), s.entries[log.ID()])
 		s.inspected[log.ID()] = l
 	}
 	return l
 }
 
+// logOwner returns the identity of q in the catalog. It may be called before q is opened.
+func (q *Queue) logOwner() catalog.Owner {
+	o := catalog.Owner{Kind: catalog.KindQueue, VHost: q.vhost.Name, Name: q.target.Name}
+	switch {
+	case q.target.Stream:
+		o.Kind = catalog.KindStream
+	case q.target.Subscription:
+		o.Kind = catalog.KindSubscription
+	case q.held == nil:
+	case q.held.spec.Type == exchange.DeduplicationType:
+		o.Kind, o.Name = catalog.KindIDs, q.held.spec.Name
+	case q.held.spec.Type == exchange.TransactionsType:
+		o.Kind, o.Name = catalog.KindTransactions, q.held.spec.Name
+	default:
+		o.Kind, o.Name = catalog.KindDelayed, q.held.spec.Name
+	}
+	return o
+}
+
+// catalogEntry returns the entry for the log of q.
+func (q *Queue) catalogEntry() catalog.Entry {
+	if q.target.Durable || q.held != nil {
+		return catalog.Entry{Owner: q.logOwner(), State: catalog.Defined}
+	}
+	return catalog.Entry{Owner: q.logOwner(), State: catalog.Transient}
+}
+
 // UseCatalog makes m record the owners of logs in the file at path, and reads what earlier starts have recorded. Call
 // it before New. Without a catalog, messages return from quarantine only with the number of their queue.
 func (m *Messages) UseCatalog(path string) (err error) {
-	m.catalog.path = path
-	m.startup.entries, err = m.catalog.read()
+	m.startup.entries, err = m.catalog.Open(path)
 	for log := range m.startup.entries {
 		m.use(log)
 	}
@@ -90,7 +118,7 @@ func (m *Messages) define(q *Queue) {
 	switch s := m.startup; {
 	case s == nil:
 		m.use(q.number)
-		m.catalog.add(m.logOf(q.number), q.catalogEntry())
+		m.catalog.Add(m.logOf(q.number), q.catalogEntry())
 	case m.known[q.number] && s.fits(q.number, q.logOwner()):
 		s.defined[q.number] = true
 	}
@@ -104,17 +132,12 @@ func (b *Broker) applied() {
 	}
 	m.mu.Lock()
 	m.next = b.shared.next.Load()
-	c := &m.catalog
-	var err error
-	due := len(c.pending) > 0 && (c.outdated || c.lines > c.limit)
-	if len(c.pending) > 0 {
-		err = c.flush()
-	}
+	due, err := m.catalog.Flush()
 	m.mu.Unlock()
 	if due {
 		queues := b.withLogs()
 		m.mu.Lock()
-		err = c.rewrite(m.entries(queues))
+		err = m.catalog.Rewrite(m.entries(queues))
 		m.mu.Unlock()
 	}
 	if err != nil {
@@ -140,8 +163,8 @@ func (b *Broker) withLogs() (list []*Queue) {
 }
 
 // entries returns what the catalog should contain. m.mu is held.
-func (m *Messages) entries(queues []*Queue) map[uint64]catalogEntry {
-	entries := make(map[uint64]catalogEntry, len(queues))
+func (m *Messages) entries(queues []*Queue) map[uint64]catalog.Entry {
+	entries := make(map[uint64]catalog.Entry, len(queues))
 	for _, q := range queues {
 		m.use(q.number)
 		entries[m.logOf(q.number)] = q.catalogEntry()
@@ -150,7 +173,7 @@ func (m *Messages) entries(queues []*Queue) map[uint64]catalogEntry {
 		entries[log] = l.catalogEntry()
 	}
 	if _, ok := entries[m.highest]; !ok && m.highest > 0 {
-		entries[m.highest] = catalogEntry{state: stateHighest}
+		entries[m.highest] = catalog.Entry{State: catalog.Highest}
 	}
 	return entries
 }
@@ -163,10 +186,10 @@ func (b *Broker) matchLogs() {
 	}
 	s, queues := m.startup, b.withLogs()
 	o := &renumber{next: m.firstFree(b.shared.next.Load())}
-	free := map[logOwner]uint64{} // the newest log of each owner that is not deleted, and not in use
+	free := map[catalog.Owner]uint64{} // the newest log of each owner that is not deleted, and not in use
 	for log := range m.known {
-		if e := s.entries[log]; !s.defined[log] && e.state != stateInDoubt && m.store.Queue(log).Len() > 0 {
-			free[e.owner] = max(free[e.owner], log)
+		if e := s.entries[log]; !s.defined[log] && e.State != catalog.InDoubt && m.store.Queue(log).Len() > 0 {
+			free[e.Owner] = max(free[e.Owner], log)
 		}
 	}
 	opened := map[*Queue]uint64{} // the logs from before this start that queues open
@@ -187,7 +210,7 @@ func (b *Broker) matchLogs() {
 		switch {
 		case other != nil && other.reusable:
 			number, opened[q] = log, log
-			unshare(other.log, other.mirrors)
+			rawlog.Unmirror(other.log, other.mirrors)
 			b.opt.Log.Info("messages returned to their queue", "queue", q.ReadableName())
 		case usable:
 			continue
@@ -195,7 +218,7 @@ func (b *Broker) matchLogs() {
 			number = o.next
 			o.next++
 		}
-		o.queues = append(o.queues, renumbered{q.vhost.Name, owner.name, q.held != nil, number})
+		o.queues = append(o.queues, renumbered{q.vhost.Name, owner.Name, q.held != nil, number})
 	}
 	if o.next == b.shared.next.Load() && len(o.queues) == 0 {
 		return
@@ -288,9 +311,9 @@ func (b *Broker) sortUnclaimed() {
 		// A node of a cluster may get a snapshot in place of the deletion. But the log of a cluster only advances: a
 		// queue that this node has had, with a number that the definitions have assigned, can only be deleted.
 		log, e := m.store.Queue(id), s.entries[id]
-		deleted := defined[id] || b.solo == nil && e.state == stateDefined && id < next
-		salvaged := id&salvageBit != 0 || e.state == stateQuarantined // earlier builds did not set the bit
-		if deleted || spilled(id) && !salvaged || e.state == stateTransient {
+		deleted := defined[id] || b.solo == nil && e.State == catalog.Defined && id < next
+		salvaged := id&salvageBit != 0 || e.State == catalog.Quarantined // earlier builds did not set the bit
+		if deleted || spilled(id) && !salvaged || e.State == catalog.Transient {
 			log.Drop()
 		} else if l := s.inspect(log); l != nil {
 			found = append(found, l)
@@ -328,23 +351,18 @@ func (m *Messages) firstFreeNow() uint64 {
 }
 
 // saveCatalog rewrites the catalog at the end of a start, unless it has the right entries, which are in had.
-func (b *Broker) saveCatalog(had map[uint64]catalogEntry) {
+func (b *Broker) saveCatalog(had map[uint64]catalog.Entry) {
 	m, queues := b.opt.Messages, b.withLogs()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	entries := m.entries(queues)
-	m.catalog.allow(len(entries))
-	if !m.catalog.outdated && maps.Equal(entries, had) {
-		return
-	}
-	err := m.catalog.rewrite(entries)
+	err := m.catalog.Update(had, m.entries(queues))
 	if err == nil {
 		return
 	}
 	b.opt.Log.Warn("names of queues not recorded beside their messages", "error", err)
 	for log := range m.quarantine {
-		if b.solo == nil && had[log].state == stateDefined {
-			os.Remove(m.catalog.path) // or a later start could take the log for that of a deleted queue
+		if b.solo == nil && had[log].State == catalog.Defined {
+			m.catalog.Remove() // or a later start could take the log for that of a deleted queue
 			return
 		}
 	}

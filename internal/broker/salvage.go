@@ -3,6 +3,8 @@ package broker
 import (
 	"errors"
 
+	"github.com/warrenmq/warren/internal/broker/catalog"
+	"github.com/warrenmq/warren/internal/broker/rawlog"
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
@@ -19,14 +21,14 @@ const salvageBit = 1 << 62
 // next returns the records in order, and none at the end; Salvage takes over their references. It returns nil when the
 // records are durable, or if the queue is gone. After an error nothing has changed. Unreadable records are left out,
 // and reported.
-func (b *Broker) Salvage(number mirror.GroupID, inDoubt bool, next func() ([]store.Message, error)) error {
+func (b *Broker) Salvage(number mirror.GroupID, inDoubt bool, next rawlog.Source) error {
 	q := b.QueueNumbered(number)
 	if q == nil {
 		return nil
 	}
-	state := stateQuarantined
+	state := catalog.Quarantined
 	if inDoubt {
-		state = stateInDoubt
+		state = catalog.InDoubt
 	}
 	unreadable := 0
 	if _, err := q.quarantine(state, countUnreadable(next, &unreadable)); err != nil {
@@ -34,7 +36,7 @@ func (b *Broker) Salvage(number mirror.GroupID, inDoubt bool, next func() ([]sto
 	}
 	if unreadable > 0 { // another mirror may salvage them
 		b.opt.Incidents.Record(integrity.Incident{
-			Kind: integrity.Lost, Subject: q.logOwner().subject(), Messages: int64(unreadable), Inexact: true,
+			Kind: integrity.Lost, Subject: q.logOwner().Subject(), Messages: int64(unreadable), Inexact: true,
 			Cause: "unreadable on disk",
 		})
 	}
@@ -45,7 +47,7 @@ func (b *Broker) Salvage(number mirror.GroupID, inDoubt bool, next func() ([]sto
 }
 
 // countUnreadable returns the records from next, and adds the number of unreadable ones to n.
-func countUnreadable(next func() ([]store.Message, error), n *int) func() ([]store.Message, error) {
+func countUnreadable(next rawlog.Source, n *int) rawlog.Source {
 	return func() ([]store.Message, error) {
 		list, err := next()
 		for i := range list {
@@ -59,14 +61,14 @@ func countUnreadable(next func() ([]store.Message, error), n *int) func() ([]sto
 
 // quarantine copies the records from next to a new quarantined log of q. It returns the log's id, or 0 if there was
 // nothing to keep.
-func (q *Queue) quarantine(state string, next func() ([]store.Message, error)) (id uint64, err error) {
+func (q *Queue) quarantine(state string, next rawlog.Source) (id uint64, err error) {
 	b := q.vhost.broker
 	m := b.opt.Messages
 	log := m.store.Queue(m.spill.Add(1) | salvageBit)
 	var l *quarantinedLog
-	marks, err := copyRecords(log, next)
+	layout, err := rawlog.Copy(log, next)
 	if err == nil {
-		l = newQuarantinedLog(log, layoutWith(log, marks, log.Timed()), catalogEntry{q.logOwner(), state})
+		l = newQuarantinedLog(log, layout, catalog.Entry{Owner: q.logOwner(), State: state})
 	}
 	if l != nil {
 		err = b.addToQuarantine(l)
@@ -78,59 +80,6 @@ func (q *Queue) quarantine(state string, next func() ([]store.Message, error)) (
 	return log.ID(), nil
 }
 
-// replaceRecords replaces the contents of a log that no queue has opened with the records from next, whose numbers are
-// above the log's. next is as for Salvage, and returns a mark first. After an error the log has either its former
-// records or a beginning of the new ones.
-func replaceRecords(log *store.Queue, next func() ([]store.Message, error)) error {
-	log.Chain() // a restart would take the messages in a gap for acknowledged ones
-	log.Mend()
-	former := log.Last()
-	_, err := copyRecords(log, func() ([]store.Message, error) {
-		if log.Last() > former { // the mark is durable and has superseded them, and the disk may need their room
-			log.Settle(1, former)
-		}
-		return next()
-	})
-	if err != nil {
-		return err
-	}
-	synced := make(chan error, 1)
-	log.Sync(func(err error) { synced <- err })
-	return <-synced
-}
-
-// copyRecords appends the readable records from next to a log, and waits until they are durable. It calls next only
-// when all earlier records are. It returns the marks among them. The caller must report the unreadable records.
-func copyRecords(log *store.Queue, next func() ([]store.Message, error)) (marks []store.Mark, err error) {
-	written := newWritten()
-	log.Handle(written, store.FlushSync)
-	for {
-		list, err := next()
-		if len(list) == 0 {
-			return marks, err
-		}
-		before := log.Last()
-		for i := range list {
-			if rec := &list[i]; rec.Err == nil {
-				rec.Origin, rec.Flags = store.Origin{}, rec.Flags&^store.FlagTransient
-				if rec.Flags&store.FlagMark != 0 {
-					marks = append(marks, store.Mark{Seq: rec.Seq, Value: rec.Expires, Count: rec.Deliveries})
-				}
-				log.Message(rec)
-			} else if rec.Memory != nil {
-				rec.Memory.Release(1)
-			}
-		}
-		log.Submit()
-		if log.Last() == before {
-			continue
-		}
-		if err := written.wait(log.Last()); err != nil {
-			return nil, err
-		}
-	}
-}
-
 // addToQuarantine quarantines a log while the node runs, and returns when the catalog says so.
 func (b *Broker) addToQuarantine(l *quarantinedLog) error {
 	m, queues := b.opt.Messages, b.withLogs()
@@ -140,7 +89,7 @@ func (b *Broker) addToQuarantine(l *quarantinedLog) error {
 		return errors.New("the node is starting")
 	}
 	m.hold(l)
-	err := m.catalog.rewrite(m.entries(queues))
+	err := m.catalog.Rewrite(m.entries(queues))
 	if err != nil {
 		m.release(l)
 	}

@@ -1,6 +1,9 @@
 package broker
 
-import "github.com/warrenmq/warren/internal/store"
+import (
+	"github.com/warrenmq/warren/internal/broker/catalog"
+	"github.com/warrenmq/warren/internal/broker/rawlog"
+)
 
 // A Save writes a RAM node's copy of one queue to the node's disk. It remembers what earlier attempts have left there.
 // The zero value is ready for the first attempt.
@@ -21,10 +24,10 @@ func (s *Save) Complete(q *Queue) bool {
 // Unmirrored quarantines the copy of a queue that has no marks, in place of that of an earlier attempt. The next start
 // returns the messages. The queue's log cannot take them: it would need the queue's own numbers, which a failed attempt
 // uses up. next is as for Salvage.
-func (s *Save) Unmirrored(q *Queue, next func() ([]store.Message, error)) error {
+func (s *Save) Unmirrored(q *Queue, next rawlog.Source) error {
 	s.complete = false
 	unreadable := 0
-	id, err := q.quarantine(stateQuarantined, countUnreadable(next, &unreadable))
+	id, err := q.quarantine(catalog.Quarantined, countUnreadable(next, &unreadable))
 	if err == nil {
 		s.finish(q, id, unreadable)
 	}
@@ -33,20 +36,20 @@ func (s *Save) Unmirrored(q *Queue, next func() ([]store.Message, error)) error 
 
 // Mirrored replaces the log of a queue with a copy that has marks. records returns a function like the argument of
 // Salvage, whose records are numbered from behind after on.
-func (s *Save) Mirrored(q *Queue, records func(after uint64) func() ([]store.Message, error)) (err error) {
+func (s *Save) Mirrored(q *Queue, records func(after uint64) rawlog.Source) (err error) {
 	s.complete = false
 	log := q.vhost.broker.opt.Messages.store.Queue(q.number)
 	// The first mark supersedes the messages that the log has. So that a failure cannot lose them, a complete copy
 	// waits in quarantine meanwhile. It is in doubt, because the log may get the same messages.
-	if s.quarantined == 0 && !s.replacing && CountMessages(log) > 0 {
-		s.quarantined, err = q.quarantine(stateInDoubt, records(0))
+	if s.quarantined == 0 && !s.replacing && rawlog.CountMessages(log) > 0 {
+		s.quarantined, err = q.quarantine(catalog.InDoubt, records(0))
 		if err != nil {
 			return err
 		}
 	}
 	s.replacing = true
 	unreadable := 0
-	err = replaceRecords(log, countUnreadable(records(log.Last()), &unreadable))
+	err = rawlog.Replace(log, countUnreadable(records(log.Last()), &unreadable))
 	if err == nil {
 		s.finish(q, 0, unreadable)
 	}
@@ -57,7 +60,7 @@ func (s *Save) Mirrored(q *Queue, records func(after uint64) func() ([]store.Mes
 // the log with the new copy, if that is quarantined. unreadable is the number of records that the copy lacks.
 func (s *Save) finish(q *Queue, id uint64, unreadable int) {
 	if unreadable > 0 {
-		q.vhost.broker.unreadable(q.logOwner().subject(), unreadable)
+		q.vhost.broker.unreadable(q.logOwner().Subject(), unreadable)
 	}
 	m := q.vhost.broker.opt.Messages
 	m.mu.Lock()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/rawlog"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
@@ -279,7 +280,7 @@ func (n *Node) remains(ctx context.Context) (*control.RecoveryPreview, error) {
 		if state == control.NoReplica {
 			return state, 0
 		}
-		return state, broker.CountMessages(log)
+		return state, rawlog.CountMessages(log)
 	})
 }
 

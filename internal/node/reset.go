@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/rawlog"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
@@ -80,7 +80,7 @@ func mayHaveMessages(dir string, except map[mirror.GroupID]bool) bool {
 	}
 	defer s.Close()
 	for id := range s.Queues() {
-		if !except[mirror.GroupID(id)] && broker.CountMessages(s.Queue(id)) > 0 {
+		if !except[mirror.GroupID(id)] && rawlog.CountMessages(s.Queue(id)) > 0 {
 			return true
 		}
 	}

@@ -33,7 +33,7 @@ cmd/mqctl: amqp selector internal/definitions internal/perf internal/migrate int
 
 internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/replica internal/store/ram
     internal/cluster/remote internal/transport internal/mgmt/socket $edges internal/auth/ldap internal/auth/oauth
-    internal/auth/httpauth internal/broker/alarm
+    internal/auth/httpauth internal/broker/alarm internal/broker/rawlog
     internal/mgmt/control internal/mgmt/rest internal/mgmt/status
 
 internal/protocol/amqp091: $leaves $parts internal/broker internal/transport
@@ -73,6 +73,9 @@ internal/mgmt/client: internal/mgmt/socket
 internal/broker/inspect: amqp selector exchange queue internal/store internal/term internal/trace internal/broker
     internal/broker/dispatch
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
+    internal/broker/catalog internal/broker/rawlog
+internal/broker/catalog: internal/integrity
+internal/broker/rawlog: queue mirror internal/store
 internal/broker/alarm: amqp
 internal/broker/args: amqp selector queue mirror internal/store internal/term internal/definitions/policy
 internal/broker/dispatch: amqp queue internal/store

@@ -1,4 +1,4 @@
-package broker
+package rawlog
 
 import (
 	"slices"
@@ -10,7 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/store/storetest"
 )
 
-// inBatches returns a function like the argument of Salvage.
+// inBatches returns a Source.
 func inBatches(batches ...[]store.Message) func() ([]store.Message, error) {
 	return func() (list []store.Message, _ error) {
 		if len(batches) > 0 {
@@ -50,7 +50,7 @@ func TestFailedReplacement(t *testing.T) {
 		first := log.Last() + 1
 		next := copyBehind(log.Last())
 		// Each message has a commit of its own. The disk is full for the second one only.
-		err := replaceRecords(log, func() ([]store.Message, error) {
+		err := Replace(log, func() ([]store.Message, error) {
 			list, err := next()
 			if len(list) > 1 {
 				list[0].Memory = onRelease(func() { full.Store(true) })
@@ -64,7 +64,7 @@ func TestFailedReplacement(t *testing.T) {
 		}
 	}
 	first := log.Last() + 1
-	err = replaceRecords(log, copyBehind(log.Last()))
+	err = Replace(log, copyBehind(log.Last()))
 	if got, want := log.Live(), []store.Range{{From: first, To: first + 4}}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("the last attempt leaves %v with the error %v, want %v", got, err, want)
 	}

@@ -1,0 +1,184 @@
+// Package catalog is the file beside the message log that names the owner of each log. internal/broker keeps it up to
+// date, and reads it at a start.
+//
+// The definitions have the same facts, but they can be lost or replaced by older ones while the messages stay. Then
+// only the catalog tells whose messages a log has. The package records these facts; it does not decide what becomes of
+// a log.
+//
+// The file is text. A line has a checksum, a log's number, its state, and its owner's kind, vhost and name. A later
+// line replaces an earlier one for the same log. A damaged line costs only that log's name.
+package catalog
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/warrenmq/warren/internal/integrity"
+)
+
+// An Owner identifies a queue by what stays the same when the queue is declared again. The zero value is unknown.
+type Owner struct{ Kind, VHost, Name string }
+
+// The kinds of owners. A log can be used only by a queue of the kind that has written it.
+const (
+	KindQueue        = "queue" // classic or quorum
+	KindStream       = "stream"
+	KindSubscription = "subscription"
+	KindDelayed      = "delayed"
+	KindIDs          = "deduplication"
+	KindTransactions = "transactions"
+)
+
+// Subject returns the name of o in incidents.
+func (o Owner) Subject() integrity.Subject {
+	switch o.Kind {
+	case KindDelayed, KindIDs, KindTransactions:
+		return integrity.Subject{VHost: o.VHost, Exchange: o.Name}
+	}
+	return integrity.Subject{VHost: o.VHost, Queue: o.Name}
+}
+
+// An Entry is what the catalog says about a log.
+type Entry struct {
+	Owner Owner
+	State string
+}
+
+// The states of logs.
+const (
+	Defined     = "defined"     // the definitions had the owner when the line was written
+	Quarantined = "quarantined" // they did not
+	InDoubt     = "in-doubt"    // like Quarantined, but only the operator returns the messages
+	Transient   = "transient"   // the owner is a queue of a cluster that is not durable
+	Highest     = "highest"     // the log is gone, and the line only records that its number was used
+)
+
+// A File is the catalog on disk. Only its rewrites are synced: an appended line that a power cut takes is written again
+// at the next start, from the definitions. The caller serialises all calls. The zero File stores nothing.
+type File struct {
+	path     string
+	pending  []byte // lines that are not written yet
+	lines    int    // in the file and in pending
+	limit    int    // lines at which the file is rewritten without the obsolete ones
+	outdated bool   // the file has a damaged line, or lacks one
+}
+
+// Open makes c use the file at path, which need not exist. It returns the file's entries, by log.
+func (c *File) Open(path string) (map[uint64]Entry, error) {
+	c.path = path
+	entries := map[uint64]Entry{}
+	data, err := os.ReadFile(c.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return entries, nil
+	}
+	for line := range strings.Lines(string(data)) {
+		c.lines++
+		if log, e, ok := parseLine(line); ok {
+			entries[log] = e
+		} else {
+			c.outdated = true
+		}
+	}
+	return entries, err
+}
+
+func appendLine(b []byte, log uint64, e Entry) []byte {
+	text := fmt.Appendf(nil, "%d %s %s %q %q\n", log, e.State, e.Owner.Kind, e.Owner.VHost, e.Owner.Name)
+	return fmt.Appendf(b, "%08x %s", crc32.ChecksumIEEE(text), text)
+}
+
+func parseLine(line string) (log uint64, e Entry, ok bool) {
+	sum, text, _ := strings.Cut(line, " ")
+	fields := strings.SplitN(text, " ", 4)
+	want, err := strconv.ParseUint(sum, 16, 32)
+	if err != nil || uint32(want) != crc32.ChecksumIEEE([]byte(text)) || len(fields) < 4 {
+		return 0, e, false
+	}
+	vhost, _ := strconv.QuotedPrefix(fields[3]) // Unquote reports an error
+	var errs [3]error
+	e.State, e.Owner.Kind = fields[1], fields[2]
+	log, errs[0] = strconv.ParseUint(fields[0], 10, 64)
+	e.Owner.VHost, errs[1] = strconv.Unquote(vhost)
+	e.Owner.Name, errs[2] = strconv.Unquote(strings.TrimSpace(fields[3][len(vhost):]))
+	return log, e, errors.Join(errs[:]...) == nil
+}
+
+// Add adds a line, which Flush writes.
+func (c *File) Add(log uint64, e Entry) {
+	if c.path != "" {
+		c.pending = appendLine(c.pending, log, e)
+		c.lines++
+	}
+}
+
+// Flush appends the added lines to the file, if there are any. rewriteDue reports that the caller should then Rewrite
+// the file, because it is incomplete or has many obsolete lines.
+func (c *File) Flush() (rewriteDue bool, err error) {
+	if len(c.pending) == 0 {
+		return false, nil
+	}
+	rewriteDue = c.outdated || c.lines > c.limit
+	err = writeFile(c.path, os.O_APPEND, c.pending)
+	c.pending, c.outdated = nil, c.outdated || err != nil
+	return rewriteDue, err
+}
+
+// Update makes the file have exactly entries. It writes nothing if the file is intact and found, the result of Open,
+// equals entries.
+func (c *File) Update(found, entries map[uint64]Entry) error {
+	c.allow(len(entries))
+	if !c.outdated && maps.Equal(entries, found) {
+		return nil
+	}
+	return c.Rewrite(entries)
+}
+
+// Remove deletes the file.
+func (c *File) Remove() error { return os.Remove(c.path) }
+
+// obsoleteLines is the number of lines that a catalog may have beyond twice those that it needs.
+const obsoleteLines = 4096
+
+// allow sets the limit for a file that needs n lines.
+func (c *File) allow(n int) { c.limit = 2*n + obsoleteLines }
+
+// Rewrite replaces the file atomically.
+func (c *File) Rewrite(entries map[uint64]Entry) error {
+	if c.path == "" {
+		return nil
+	}
+	var data []byte
+	for log, e := range entries {
+		data = appendLine(data, log, e)
+	}
+	c.outdated = true
+	if err := writeFile(c.path+".new", os.O_TRUNC|os.O_SYNC, data); err != nil {
+		return err
+	}
+	if err := os.Rename(c.path+".new", c.path); err != nil {
+		return err
+	}
+	c.pending, c.lines, c.outdated = nil, len(entries), false
+	c.allow(len(entries))
+	dir, err := os.Open(filepath.Dir(c.path))
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
+
+func writeFile(name string, flag int, data []byte) error {
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|flag, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	return errors.Join(err, f.Close())
+}

@@ -1,0 +1,105 @@
+package rawlog
+
+import (
+	"cmp"
+	"sync"
+
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A Source returns the next records of a copy, in order, and none at the end. The caller takes over their references.
+type Source = func() ([]store.Message, error)
+
+// Copy appends the readable records from next to a new log, waits until they are durable, and returns the log's layout.
+// The caller must report the unreadable records.
+func Copy(log *store.Queue, next Source) (queue.Layout, error) {
+	marks, err := copyRecords(log, next)
+	if err != nil {
+		return queue.Layout{}, err
+	}
+	return layoutWith(log, marks, log.Timed()), nil
+}
+
+// Replace replaces the contents of a log that no queue has opened with the records from next, whose numbers are
+// above the log's. next returns a mark first. After an error the log has either its former
+// records or a beginning of the new ones.
+func Replace(log *store.Queue, next Source) error {
+	log.Chain() // a restart would take the messages in a gap for acknowledged ones
+	log.Mend()
+	former := log.Last()
+	_, err := copyRecords(log, func() ([]store.Message, error) {
+		if log.Last() > former { // the mark is durable and has superseded them, and the disk may need their room
+			log.Settle(1, former)
+		}
+		return next()
+	})
+	if err != nil {
+		return err
+	}
+	synced := make(chan error, 1)
+	log.Sync(func(err error) { synced <- err })
+	return <-synced
+}
+
+// copyRecords appends the readable records from next to a log, and waits until they are durable. It calls next only
+// when all earlier records are. It returns the marks among them.
+func copyRecords(log *store.Queue, next Source) (marks []store.Mark, err error) {
+	waiter := newSyncWaiter()
+	log.Handle(waiter, store.FlushSync)
+	for {
+		list, err := next()
+		if len(list) == 0 {
+			return marks, err
+		}
+		before := log.Last()
+		for i := range list {
+			if rec := &list[i]; rec.Err == nil {
+				rec.Origin, rec.Flags = store.Origin{}, rec.Flags&^store.FlagTransient
+				if rec.Flags&store.FlagMark != 0 {
+					marks = append(marks, store.Mark{Seq: rec.Seq, Value: rec.Expires, Count: rec.Deliveries})
+				}
+				log.Message(rec)
+			} else if rec.Memory != nil {
+				rec.Memory.Release(1)
+			}
+		}
+		log.Submit()
+		if log.Last() == before {
+			continue
+		}
+		if err := waiter.wait(log.Last()); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// syncWaiter is a store.Handler to wait for.
+type syncWaiter struct {
+	changed *sync.Cond // its lock guards the fields below
+	upTo    uint64
+	err     error
+}
+
+func newSyncWaiter() *syncWaiter { return &syncWaiter{changed: sync.NewCond(new(sync.Mutex))} }
+
+// Durable implements store.Handler.
+func (w *syncWaiter) Durable(upTo uint64) { w.Failed(upTo, nil) }
+
+// Failed implements store.Handler.
+func (w *syncWaiter) Failed(upTo uint64, err error) {
+	w.changed.L.Lock()
+	defer w.changed.L.Unlock()
+	w.upTo, w.err = upTo, cmp.Or(w.err, err)
+	w.changed.Broadcast()
+}
+
+// wait waits for the outcome of all messages up to upTo, and returns an error if one of them has failed.
+func (w *syncWaiter) wait(upTo uint64) error {
+	w.changed.L.Lock()
+	defer w.changed.L.Unlock()
+	for w.upTo < upTo {
+		w.changed.Wait()
+	}
+	return w.err
+}

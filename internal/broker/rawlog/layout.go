@@ -1,0 +1,103 @@
+// Package rawlog reads and writes the log of a queue that no queue has opened. internal/broker uses it for quarantined
+// logs and for the copies that it salvages or saves, and internal/node to count the messages of a stopped node.
+//
+// The log of a mirrored queue has records that only its replica can interpret: marks, and entries that were truncated.
+// This package tells them from messages. If damage leaves a record in doubt, the record counts as a message, because a
+// duplicate is better than a loss. The package does not decode messages, and does not know who owns a log.
+package rawlog
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue"
+)
+
+// Layout returns the layout of a log from before the start. It skips the records that only a mirrored queue can
+// interpret, sorted: its marks, and the entries that it has truncated. Call it once, for a log that no queue has
+// opened.
+func Layout(log *store.Queue) queue.Layout { return layoutWith(log, log.Marks(), log.FoundTimed()) }
+
+// layoutWith is Layout for a log whose marks and timed records are given.
+func layoutWith(log *store.Queue, found []store.Mark, timed []store.Timed) queue.Layout {
+	var list []store.Range
+	var marks []mirror.Mark
+	for _, m := range found {
+		run := mirror.Run{Epoch: mirror.Epoch(m.Count), First: mirror.Index(m.Value)}
+		marks = append(marks, mirror.Mark{Number: m.Seq, Run: run})
+		list = append(list, store.Range{From: m.Seq, To: m.Seq})
+	}
+	j := mirror.OpenIndexMap(marks, 1, log.Last())
+	doubtful := doubtfulIn(log, found)
+	for _, v := range j.Stored(math.MaxUint64, 0) {
+		outside(doubtful, v.From, v.To, func(from, to uint64) { list = append(list, store.Range{From: from, To: to}) })
+	}
+	slices.SortFunc(list, func(a, b store.Range) int { return cmp.Compare(a.From, b.From) })
+	numbers := func(from, to uint64, yield func(from, to uint64)) {
+		entries := mirror.Range{From: mirror.Index(from), To: mirror.Index(to)}
+		j.Numbers(entries, func(from, to uint64) { outside(doubtful, from, to, yield) })
+	}
+	return queue.Layout{Timed: timed, Skip: list, Numbers: numbers}
+}
+
+// doubtfulIn returns the numbers of the records whose indexes are unknown, in order. Any missing record may have been a
+// mark, so these are all from there up to the next mark. None of them may be taken for truncated or acknowledged: a
+// duplicate is better than a loss.
+func doubtfulIn(log *store.Queue, marks []store.Mark) (list []store.Range) {
+	for _, r := range log.Missing() {
+		if len(list) > 0 && r.To <= list[len(list)-1].To {
+			continue
+		}
+		end := log.Last()
+		if i := slices.IndexFunc(marks, func(m store.Mark) bool { return m.Seq > r.To }); i >= 0 {
+			end = marks[i].Seq - 1
+		}
+		list = append(list, store.Range{From: r.From, To: end})
+	}
+	return list
+}
+
+// outside calls yield for the parts of [from, to] that are in none of the ranges, which are sorted and disjoint.
+func outside(ranges []store.Range, from, to uint64, yield func(from, to uint64)) {
+	for _, r := range ranges {
+		if from < r.From && r.From <= to {
+			yield(from, r.From-1)
+		}
+		if r.From <= to {
+			from = max(from, r.To+1)
+		}
+	}
+	if from <= to {
+		yield(from, to)
+	}
+}
+
+// CountMessages returns the number of messages in a log that no queue has opened, and that none will open before the
+// store is closed. It waits for the disk.
+func CountMessages(log *store.Queue) int { return queue.Inspect(log, Layout(log)).Len() }
+
+// covered reports whether all numbers of r are in the ranges of by, which are sorted by their beginnings.
+func covered(r store.Range, by []store.Range) bool {
+	for _, o := range by {
+		if o.From <= r.From {
+			r.From = max(r.From, o.To+1)
+		}
+	}
+	return r.From > r.To
+}
+
+// Unmirror settles the records that Layout skips, so that a queue of a single node can open the log.
+func Unmirror(log *store.Queue, records []store.Range) {
+	for _, r := range records {
+		log.Settle(r.From, r.To)
+	}
+	log.Submit()
+}
+
+// IsEmpty reports whether the log has no live record but those that its layout skips.
+func IsEmpty(log *store.Queue, layout queue.Layout) bool {
+	return !slices.ContainsFunc(log.Live(), func(r store.Range) bool { return !covered(r, layout.Skip) })
+}
