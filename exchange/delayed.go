@@ -36,7 +36,7 @@ func (d delayedMatcher) with(list links, n int64) matcher {
 
 func (d delayedMatcher) match(r *Router, x *Exchange, m *Msg) bool {
 	if d.holds(x, m) {
-		r.find(x.ownQueue)
+		r.find(x.systemQueue)
 		return true
 	}
 	return d.inner.match(r, x, m)
@@ -45,7 +45,7 @@ func (d delayedMatcher) match(r *Router, x *Exchange, m *Msg) bool {
 // holds reports whether m is to be delayed.
 func (delayedMatcher) holds(x *Exchange, m *Msg) bool {
 	ms, _ := m.Headers.Delay()
-	return ms > 0 && x.ownQueue != nil
+	return ms > 0 && x.systemQueue != nil
 }
 
 // Delays reports whether s declares an x-delayed-message exchange.

@@ -22,14 +22,14 @@ type Spec struct {
 type Exchange struct {
 	Spec
 
-	vhost     string
-	kind      *kind
-	id        uint32         // small, unique in a Table, kept across changes: the index of Router.exchanges
-	alternate string         // from the argument; "" if there is none
-	policy    Policy         // see SetPolicy
-	from, to  hamt[*Binding] // by Binding.identity
-	matcher   matcher        // index of the bindings from x, specific to the type
-	ownQueue  *Queue         // see SetOwnQueue
+	vhost       string
+	kind        *kind
+	id          uint32         // small, unique in a Table, kept across changes: the index of Router.exchanges
+	alternate   string         // from the argument; "" if there is none
+	policy      Policy         // see SetPolicy
+	from, to    hamt[*Binding] // by Binding.identity
+	matcher     matcher        // index of the bindings from x, specific to the type
+	systemQueue *Queue         // see SetSystemQueue
 }
 
 // Alternate returns the name of the alternate exchange, which gets the messages that match no binding, or "". The
@@ -70,7 +70,7 @@ type matcher interface {
 
 // A kind is an exchange type.
 type kind struct {
-	about        string                    // description for users: where messages go
+	description  string                    // description for users: where messages go
 	keyOnly      bool                      // the routing keys alone decide, apart from selectors
 	selects      bool                      // bindings may have SelectorArg
 	patterns     bool                      // binding keys are patterns with # and *
@@ -82,34 +82,35 @@ type kind struct {
 
 // kinds are all exchange types. A new type needs a row here and a matcher.
 var kinds = map[string]*kind{
-	"direct": {about: "to the queues bound with the routing key", keyOnly: true, selects: true,
+	"direct": {description: "to the queues bound with the routing key", keyOnly: true, selects: true,
 		check: checkSuperArgs, empty: newDirectMatcher},
-	"fanout": {about: "to all queues bound", keyOnly: true, selects: true, empty: newFanoutMatcher},
-	"topic": {about: "to the queues whose pattern the routing key matches", keyOnly: true, selects: true,
+	"fanout": {description: "to all queues bound", keyOnly: true, selects: true, empty: newFanoutMatcher},
+	"topic": {description: "to the queues whose pattern the routing key matches", keyOnly: true, selects: true,
 		patterns: true, empty: func(*Spec) matcher { return topicMatcher{&topicNode{}} }},
-	"headers": {about: "to the queues whose arguments the headers match", selects: true,
+	"headers": {description: "to the queues whose arguments the headers match", selects: true,
 		checkBinding: checkHeadersBinding, empty: func(*Spec) matcher { return headersMatcher{} }},
-	jmsType: {about: "to the queues whose JMS selector the message meets", keyOnly: true, selects: true,
+	jmsType: {description: "to the queues whose JMS selector the message meets", keyOnly: true, selects: true,
 		readsTerms: true, empty: newFanoutMatcher},
-	DelayedType: {about: "later, as another type would"}, // see delayedKind
-	DeduplicationType: {about: "to all queues bound, but each id only once", check: checkCacheArgs,
+	DelayedType: {description: "later, as another type would"}, // see delayedKind
+	DeduplicationType: {description: "to all queues bound, but each id only once", check: checkCacheArgs,
 		empty: func(*Spec) matcher { return dedupMatcher{} }},
-	TransactionsType: {about: "nowhere: it holds the messages of transactions", check: checkOwnName,
+	TransactionsType: {description: "nowhere: it holds the messages of transactions", check: checkReservedName,
 		empty: func(*Spec) matcher { return noMatcher{} }},
-	"x-consistent-hash": {about: "to one queue, chosen by a hash, in proportion to weights", check: checkHashArgs,
+	"x-consistent-hash": {description: "to one queue, chosen by a hash, in proportion to weights", check: checkHashArgs,
 		checkBinding: checkWeight, empty: newConsistentMatcher},
-	"x-modulus-hash": {about: "to one queue, chosen by a hash", empty: func(*Spec) matcher { return modulusMatcher{} }},
-	"x-random":       {about: "to one queue by chance", empty: func(*Spec) matcher { return randomMatcher{} }},
-	"x-local-random": {about: "to one queue of this node by chance",
+	"x-modulus-hash": {description: "to one queue, chosen by a hash",
+		empty: func(*Spec) matcher { return modulusMatcher{} }},
+	"x-random": {description: "to one queue by chance", empty: func(*Spec) matcher { return randomMatcher{} }},
+	"x-local-random": {description: "to one queue of this node by chance",
 		empty: func(*Spec) matcher { return randomMatcher{} }},
-	"x-recent-history": {about: "to all queues bound, and the last messages to those bound later",
+	"x-recent-history": {description: "to all queues bound, and the last messages to those bound later",
 		check: checkHistoryArgs, empty: newHistoryMatcher},
-	"x-federation-upstream": {about: "to all queues bound, but for messages that have been where these lead",
+	"x-federation-upstream": {description: "to all queues bound, but for messages that have been where these lead",
 		selects: true, check: checkFederationArgs, empty: newFederationMatcher},
 }
 
 // Describe describes in a few words where exchanges of a type send messages.
-func Describe(typ string) string { return kinds[typ].about }
+func Describe(typ string) string { return kinds[typ].description }
 
 // Types returns the names of all exchange types that clients can declare, sorted.
 func Types() []string {

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// A Explanation is the result of Explain: the exchanges that a message would pass, and the queues it would reach. For
+// An Explanation is the result of Explain: the exchanges that a message would pass, and the queues it would reach. For
 // an x-random exchange it lists every destination that may be picked.
 type Explanation struct {
 	Steps  []*Step        // one for each exchange, in the order in which the message may reach them
@@ -59,52 +59,52 @@ const (
 	PicksRandom Pick = "random"
 )
 
-// Explain works out the way of m through t, beginning at x. It uses the matchers that Route uses, so both agree. It
-// allocates, and is meant for questions of operators, not for messages in transit. One goroutine uses the Way, and m
-// must not change as long as it does.
+// Explain works out the route of m through t, beginning at x. It uses the matchers that Route uses, so both agree. It
+// allocates, and is meant for questions of operators, not for messages in transit. One goroutine uses the explanation,
+// and m must not change as long as it does.
 func Explain(t *Table, x *Exchange, m *Msg) *Explanation {
 	w := &Explanation{}
 	found := map[*Queue]bool{} // true: certain to be reached
 	seen := map[*Exchange]bool{}
 	r := &Router{}
-	sure, perhaps := []*Exchange{x}, []*Exchange(nil)
-	for len(sure)+len(perhaps) > 0 { // certain steps first, as they may lead to the others too
-		from := &sure
-		if len(sure) == 0 {
-			from = &perhaps
+	certain, uncertain := []*Exchange{x}, []*Exchange(nil)
+	for len(certain)+len(uncertain) > 0 { // certain steps first, as they may lead to the others too
+		from := &certain
+		if len(certain) == 0 {
+			from = &uncertain
 		}
-		x, isSure := (*from)[0], from == &sure
+		x, isCertain := (*from)[0], from == &certain
 		*from = (*from)[1:]
 		if seen[x] {
 			continue
 		}
 		seen[x] = true
-		s := &Step{Exchange: x, Certain: isSure, table: t, msg: m, router: r}
+		s := &Step{Exchange: x, Certain: isCertain, table: t, msg: m, router: r}
 		if d, ok := x.matcher.(delayedMatcher); ok && d.holds(x, m) {
 			w.Delayed = append(w.Delayed, s)
 			continue
 		}
-		s.ask()
+		s.evaluate()
 		w.Steps = append(w.Steps, s)
-		goesOn := isSure && (s.Picks != PicksRandom || s.Candidates <= 1)
+		goesOn := isCertain && (s.Picks != PicksRandom || s.Candidates <= 1)
 		for _, q := range s.Queues {
 			found[q] = found[q] || goesOn
 		}
 		if goesOn {
-			sure = append(sure, s.Exchanges...)
+			certain = append(certain, s.Exchanges...)
 		} else {
-			perhaps = append(perhaps, s.Exchanges...)
+			uncertain = append(uncertain, s.Exchanges...)
 		}
 	}
-	for q, isSure := range found {
-		w.Queues = append(w.Queues, ReachedQueue{q, isSure})
+	for q, isCertain := range found {
+		w.Queues = append(w.Queues, ReachedQueue{q, isCertain})
 	}
 	slices.SortFunc(w.Queues, func(a, b ReachedQueue) int { return cmp.Compare(a.Name, b.Name) })
 	return w
 }
 
-// ask fills in the exchange's decision.
-func (s *Step) ask() {
+// evaluate fills in the exchange's decision.
+func (s *Step) evaluate() {
 	x, r := s.Exchange, s.router
 	r.begin(s.table, s.msg, nil)
 	own := x.matcher

@@ -9,8 +9,9 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// checkWay compares a Way with the model: the queues, and the bindings by which the message reaches them.
-func (md *model) checkWay(t *testing.T, w *Explanation, m *Msg, want map[string]bool) {
+// checkExplanation compares an Explanation with the model: the queues, and the bindings by which the message reaches
+// them.
+func (md *model) checkExplanation(t *testing.T, w *Explanation, m *Msg, want map[string]bool) {
 	t.Helper()
 	for _, g := range w.Queues {
 		if !g.Certain || !want[g.Name] {
@@ -119,8 +120,8 @@ func TestExplain(t *testing.T) {
 
 func describe(w *Explanation) string {
 	var words []string
-	mark := func(name string, sure bool) string {
-		if sure {
+	mark := func(name string, certain bool) string {
+		if certain {
 			return name
 		}
 		return name + "?"

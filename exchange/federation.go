@@ -1,8 +1,6 @@
 package exchange
 
-import (
-	"github.com/warrenmq/warren/amqp"
-)
+import "github.com/warrenmq/warren/amqp"
 
 // Arguments of an x-federation-upstream exchange. A broker that federates from this one declares it here.
 const (
@@ -56,11 +54,11 @@ func (f federationMatcher) match(r *Router, x *Exchange, m *Msg) bool {
 	return f.fanoutMatcher.match(r, x, m)
 }
 
-// Visited reports whether a message or binding has passed the given vhost of the cluster called name. way is the list
+// Visited reports whether a message or binding has passed the given vhost of the cluster called name. path is the list
 // from the headers of a federated message or the arguments of a federated binding.
-func Visited(way amqp.Array, name, vhost string) bool {
-	for _, stop := range way {
-		t, ok := stop.(amqp.Table)
+func Visited(path amqp.Array, name, vhost string) bool {
+	for _, hop := range path {
+		t, ok := hop.(amqp.Table)
 		if ok && name != "" && word(t, "cluster-name") == name && word(t, "vhost") == vhost {
 			return true
 		}

@@ -8,11 +8,11 @@ import (
 
 // Approximate bytes of memory. TestFootprint in internal/broker compares them with the heap.
 const (
-	exchangeOverhead = 1 << 10 // with its statistics
-	ownQueueOverhead = 4 << 10 // see Spec.HasQueue
-	bindingOverhead  = 384     // in the tries of both ends and in the matcher
-	topicWordCost    = 208     // a node of a topicMatcher
-	selectorFactor   = 64      // bytes of a parsed selector for each byte of its text
+	exchangeOverhead    = 1 << 10 // with its statistics
+	systemQueueOverhead = 4 << 10 // see Spec.HasSystemQueue
+	bindingOverhead     = 384     // in the tries of both ends and in the matcher
+	topicWordCost       = 208     // a node of a topicMatcher
+	selectorFactor      = 64      // bytes of a parsed selector for each byte of its text
 )
 
 // Footprint returns the approximate memory of the table's exchanges, bindings and empty queues, in bytes.
@@ -22,7 +22,7 @@ func (t *Table) Footprint() int { return t.footprint }
 func (s *Spec) Footprint() int {
 	bytes := exchangeOverhead + len(s.Name) + s.Args.Footprint()
 	if s.HasSystemQueue() {
-		bytes += ownQueueOverhead
+		bytes += systemQueueOverhead
 	}
 	return bytes
 }

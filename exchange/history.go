@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	historyLengthArg  = "x-recent-history-length"
-	historyNoStore    = "x-recent-history-no-store"
-	historyLengthElse = 20 // default of RabbitMQ's plugin
+	historyLengthArg     = "x-recent-history-length"
+	historyNoStore       = "x-recent-history-no-store"
+	defaultHistoryLength = 20 // default of RabbitMQ's plugin
 )
 
 // A historyMatcher implements x-recent-history: a fanout whose last messages also go to destinations that are bound
@@ -28,7 +28,7 @@ func checkHistoryArgs(_ *Table, s *Spec) error {
 }
 
 func newHistoryMatcher(s *Spec) matcher {
-	length := int64(historyLengthElse)
+	length := int64(defaultHistoryLength)
 	if v, ok := s.Args.Lookup(historyLengthArg); ok {
 		length, _ = amqp.Int(v)
 	}

@@ -48,7 +48,7 @@ func (g *merging[V, E]) node(n *hamtNode[V], shift uint, list, spare []keyed[E])
 		n = &hamtNode[V]{}
 	}
 	if shift >= hamtEnd {
-		return g.alike(n, list)
+		return g.collisions(n, list)
 	}
 	var ends [1 << hamtBits]int // end of each slot's part of the list
 	for i := range list {
@@ -138,8 +138,8 @@ func (g *merging[V, E]) entry(e *hamtEntry[V], there bool, list []keyed[E]) bool
 	return ok
 }
 
-// alike is node for lists, below the last bits of the hash.
-func (g *merging[V, E]) alike(n *hamtNode[V], list []keyed[E]) *hamtNode[V] {
+// collisions is node for lists, below the last bits of the hash.
+func (g *merging[V, E]) collisions(n *hamtNode[V], list []keyed[E]) *hamtNode[V] {
 	slices.SortStableFunc(list, func(a, b keyed[E]) int { return cmp.Compare(a.key, b.key) })
 	entries := slices.Clone(n.entries)
 	for len(list) > 0 {

@@ -351,7 +351,7 @@ func FuzzChanges(f *testing.F) {
 					t.Fatalf("step %d: Route(%s, %+v) = %v, want %v\nbindings %+v",
 						step, src, *m, got, slices.Sorted(maps.Keys(want)), md.bindings)
 				}
-				md.checkWay(t, Explain(tab, x, m), m, want)
+				md.checkExplanation(t, Explain(tab, x, m), m, want)
 			}
 		}
 		for x := range tab.Exchanges() { // additions can be removed again without a trace

@@ -88,9 +88,9 @@ func (a Access) mayTopic(op auth.Operation, x *exchange.Exchange, key []byte) er
 	return a.User.CheckKey(op, a.VHost.Name, x.Name, view(key))
 }
 
-// mayLead checks a new queue or exchange with an argument that names another exchange to forward messages to. It
+// mayForward checks a new queue or exchange with an argument that names another exchange to forward messages to. It
 // returns an error if the user may not write to that exchange.
-func (a Access) mayLead(kind auth.Kind, name string, args amqp.Table, argument string) error {
+func (a Access) mayForward(kind auth.Kind, name string, args amqp.Table, argument string) error {
 	v, _ := args.Lookup(argument)
 	to, ok := v.(string)
 	if !ok {
@@ -102,12 +102,12 @@ func (a Access) mayLead(kind auth.Kind, name string, args amqp.Table, argument s
 	return a.MayWrite(auth.Exchange, to)
 }
 
-// DeclareQueue declares a queue, and returns it with its numbers.
+// DeclareQueue declares a queue, and returns it with its statistics.
 func (a Access) DeclareQueue(s QueueSpec) (*Queue, queue.Stats, error) {
 	if err := a.mayDeclareQueue(s); err != nil {
 		return nil, queue.Stats{}, err
 	}
-	return a.VHost.DeclareQueue(s, a.actor(), a.mayMakeQueue(s))
+	return a.VHost.DeclareQueue(s, a.actor(), a.mayCreateQueue(s))
 }
 
 func (a Access) mayDeclareQueue(s QueueSpec) error {
@@ -119,9 +119,9 @@ func (a Access) mayDeclareQueue(s QueueSpec) error {
 	return a.MayConfigure(auth.Queue, s.Name)
 }
 
-func (a Access) mayMakeQueue(s QueueSpec) func() error {
+func (a Access) mayCreateQueue(s QueueSpec) func() error {
 	return func() error {
-		return cmp.Or(a.mayLead(auth.Queue, s.Name, s.Args, "x-dead-letter-exchange"), a.maySubscribe(s.Args))
+		return cmp.Or(a.mayForward(auth.Queue, s.Name, s.Args, "x-dead-letter-exchange"), a.maySubscribe(s.Args))
 	}
 }
 
@@ -154,7 +154,7 @@ func (a Access) DeclareExchange(s exchange.Spec) error {
 	if err := a.mayDeclareExchange(s); err != nil {
 		return err
 	}
-	return a.VHost.DeclareExchange(s, a.actor(), a.mayMakeExchange(s))
+	return a.VHost.DeclareExchange(s, a.actor(), a.mayCreateExchange(s))
 }
 
 func (a Access) mayDeclareExchange(s exchange.Spec) error {
@@ -167,8 +167,8 @@ func (a Access) mayDeclareExchange(s exchange.Spec) error {
 	return a.MayConfigure(auth.Exchange, s.Name)
 }
 
-func (a Access) mayMakeExchange(s exchange.Spec) func() error {
-	return func() error { return a.mayLead(auth.Exchange, s.Name, s.Args, "alternate-exchange") }
+func (a Access) mayCreateExchange(s exchange.Spec) func() error {
+	return func() error { return a.mayForward(auth.Exchange, s.Name, s.Args, "alternate-exchange") }
 }
 
 // DeleteExchange deletes the exchange called name. It is not an error if it does not exist.

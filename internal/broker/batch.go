@@ -46,9 +46,9 @@ func (x *Batch) DeclareQueue(a Access, s QueueSpec) bool {
 	if _, there := v.Table().Queue(s.Name); there {
 		return false
 	}
-	may := a.mayMakeQueue(s)
-	s.Args = v.typed(&s)
-	o, err := v.wantQueue(s, may, len(x.list))
+	may := a.mayCreateQueue(s)
+	s.Args = v.withDefaultType(&s)
+	o, err := v.prepareQueue(s, may, len(x.list))
 	return err == nil && x.add(a, o, queueFootprint(&o.cfg))
 }
 
@@ -60,7 +60,7 @@ func (x *Batch) DeclareExchange(a Access, s exchange.Spec) bool {
 	if _, there := a.VHost.Table().Exchange(s.Name); there {
 		return false
 	}
-	o, err := a.VHost.wantExchange(s, a.mayMakeExchange(s), len(x.list))
+	o, err := a.VHost.prepareExchange(s, a.mayCreateExchange(s), len(x.list))
 	return err == nil && x.add(a, o, s.Footprint())
 }
 
@@ -74,7 +74,7 @@ func (x *Batch) DeleteQueue(a Access, name string, ifUnused, ifEmpty bool) (read
 	}
 	v := a.VHost
 	q, err := v.Queue(name, a.Owner)
-	if err != nil || !q.target.Durable || v.broker.solo == nil || v.broker.ready() != nil ||
+	if err != nil || !q.target.Durable || v.broker.standalone == nil || v.broker.ready() != nil ||
 		a.MayConfigure(auth.Queue, name) != nil {
 		return 0, false
 	}
@@ -96,7 +96,7 @@ func (x *Batch) Unbind(a Access, b exchange.Binding) bool {
 
 func (x *Batch) mayBind(a Access, b exchange.Binding) bool {
 	_, there := a.VHost.Table().Exchange(b.Source) // its type decides whether the key is checked
-	return there && a.mayBind(b) == nil && a.VHost.access(b, a.actor()) == nil
+	return there && a.mayBind(b) == nil && a.VHost.checkExclusive(b, a.actor()) == nil
 }
 
 // Propose proposes the changes, waits for them, and empties the batch. done is the number of changes before the first
@@ -106,13 +106,13 @@ func (x *Batch) Propose() (done int, err error) {
 	*x = Batch{}
 	defer memory.Resize(0)
 	b := by.VHost.broker
-	results, err := b.ask(by.actor(), list...)
+	results, err := b.proposeAll(by.actor(), list...)
 	for _, o := range list[len(results):] {
 		if r, ok := o.(*removeQueue); ok {
 			b.removeLater(r.queue)
 		}
 	}
-	if err == errTaken {
+	if err == errExists {
 		err = nil
 	}
 	return len(results), err

@@ -45,24 +45,24 @@ type Options struct {
 
 // A Broker contains the vhosts.
 type Broker struct {
-	opt     Options
-	audit   *slog.Logger
-	Alarms  alarm.Monitor
-	replies replies
-	clients clients
-	reviews remoteReviews
-	budgets budgets
-	numbers numbers
-	maxima  atomic.Pointer[NodeLimits]
-	letters sync.WaitGroup // dead letters that have not reached their destinations yet
-	events  atomic.Pointer[VHost]
-	outage  outage
+	opt         Options
+	audit       *slog.Logger
+	Alarms      alarm.Monitor
+	replies     replies
+	clients     clients
+	reviews     remoteReviews
+	budgets     budgets
+	stats       statistics
+	nodeLimits  atomic.Pointer[NodeLimits]
+	deadLetters sync.WaitGroup // dead letters that have not reached their destinations yet
+	events      atomic.Pointer[VHost]
+	outage      outage
 
 	transactionLimits queue.TransactionLimits
 
-	shared  *shared
-	solo    Standalone // opt.Cluster on a single node, otherwise nil
-	serving bool       // a single node has applied its log, and serves new queues at once; constant after Begin
+	logState   *logState
+	standalone Standalone // opt.Cluster on a single node, otherwise nil
+	serving    bool       // a single node has applied its log, and serves new queues at once; constant after Begin
 
 	mu     sync.RWMutex // guards vhosts
 	vhosts map[string]*VHost
@@ -91,20 +91,20 @@ func New(opt Options) *Broker {
 	if opt.Changed == nil {
 		opt.Changed = func() {}
 	}
-	b := &Broker{opt: opt, vhosts: make(map[string]*VHost), shared: newShared(),
+	b := &Broker{opt: opt, vhosts: make(map[string]*VHost), logState: newLogState(),
 		audit: opt.Log.With("category", "audit")}
 	if opt.Cluster == nil {
-		b.opt.Cluster, b.serving = &forgetful{b: b}, true
+		b.opt.Cluster, b.serving = &memoryLog{b: b}, true
 	}
-	b.solo, _ = b.opt.Cluster.(Standalone)
-	b.opt.Users.SetProposer(b.shareUsers)
-	b.global.tell = opt.Changed
+	b.standalone, _ = b.opt.Cluster.(Standalone)
+	b.opt.Users.SetProposer(b.proposeUsers)
+	b.global.notify = opt.Changed
 	b.global.Store(&map[string]any{})
 	b.SetNodeLimits(NodeLimits{Connections: config.Unlimited})
 	b.budgets.init(b)
 	b.limitTransactions()
 	b.Alarms.Options = alarm.Options{Log: opt.Log, Node: opt.Node, Event: b.Event, Changed: b.budgets.follow}
-	b.numbers.init(opt.SyncTimes)
+	b.stats.init(opt.SyncTimes)
 	return b
 }
 
@@ -120,7 +120,7 @@ func (b *Broker) Node() string { return b.opt.Node }
 // StoreProgress waits until the acknowledgements of subscriptions and of queues with keep-acked are stored, at most for
 // limit. A member of a cluster calls it before it returns its lease: what Stop writes no longer reaches the mirrors.
 func (b *Broker) StoreProgress(limit time.Duration) {
-	queues := b.numbered(func(q *Queue) bool { return q.Config().Durable && q.Config().Type != queue.Stream })
+	queues := b.queuesWhere(func(q *Queue) bool { return q.Config().Durable && q.Config().Type != queue.Stream })
 	stored, late := make(chan struct{}, len(queues)), time.After(limit)
 	for _, q := range queues {
 		q.StoreProgress(func() { stored <- struct{}{} })
@@ -137,23 +137,23 @@ func (b *Broker) StoreProgress(limit time.Duration) {
 // Stop stops all queues, after which nothing is written to the message log. It waits for dead letters to arrive first,
 // so that none is in two queues after a restart.
 func (b *Broker) Stop() {
-	b.shared.stop()
-	// Unlisted queues wait for the messages that they have released. A stream without a leader answers only when it
+	b.logState.stop()
+	// System queues wait for the messages that they have released. A stream without a leader answers only when it
 	// halts.
 	late := time.AfterFunc(time.Second, func() {
-		for _, q := range b.numbered(func(q *Queue) bool { return q.Config().Type == queue.Stream }) {
+		for _, q := range b.queuesWhere(func(q *Queue) bool { return q.Config().Type == queue.Stream }) {
 			q.Halt()
 		}
 	})
-	b.eachHeld(func(q *Queue) { q.Halt() })
+	b.eachSystemQueue(func(q *Queue) { q.Halt() })
 	late.Stop()
-	b.each(func(q *Queue) { q.Halt() })
-	b.letters.Wait()
-	b.each(func(q *Queue) { q.Stop() })
-	b.eachHeld(func(q *Queue) { q.Stop() })
+	b.eachQueue(func(q *Queue) { q.Halt() })
+	b.deadLetters.Wait()
+	b.eachQueue(func(q *Queue) { q.Stop() })
+	b.eachSystemQueue(func(q *Queue) { q.Stop() })
 }
 
-func (b *Broker) each(f func(*Queue)) {
+func (b *Broker) eachQueue(f func(*Queue)) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	for _, v := range b.vhosts {

@@ -187,13 +187,14 @@ func Reserve(r *budget.Reservation, bytes int64, code amqp.Code, object string) 
 }
 
 // chargeDefinitions brings the charge for the definitions of v up to date. Once a second, and if v is nil, it does so
-// for all vhosts. Tables and rules know their own size, so the many changes that replace them need not charge anything.
+// for all vhosts. Tables and configurations know their own size, so the many changes that replace them need not charge
+// anything.
 func (b *Broker) chargeDefinitions(v *VHost) {
 	p := &b.budgets
 	p.charging.Lock()
 	defer p.charging.Unlock()
 	charge := func(v *VHost) {
-		bytes := int64(v.Table().Footprint() + v.rules.Load().bytes)
+		bytes := int64(v.Table().Footprint() + v.config.Load().bytes)
 		v.definitions.Add(bytes - p.charged[v])
 		p.charged[v] = bytes
 	}

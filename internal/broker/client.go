@@ -142,7 +142,7 @@ type clients struct {
 // OpenClient registers c, which is about to open its vhost. c uses the returned member to report its statistics. An
 // error means that c is refused, and is for the client.
 func (b *Broker) OpenClient(c Client) (*stats.Member, error) {
-	m := stats.NewMember(pastOfObject, c)
+	m := stats.NewMember(objectHistory, c)
 	if err := b.admit(c, m); err != nil {
 		return nil, err
 	}
@@ -155,7 +155,7 @@ func (b *Broker) admit(c Client, m *stats.Member) error {
 	n := &b.clients
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if most := b.maxima.Load().Connections; len(n.open) >= most {
+	if most := b.nodeLimits.Load().Connections; len(n.open) >= most {
 		return amqp.Errorf(amqp.NotAllowed, "connection refused: node connection limit (%d) is reached", most)
 	}
 	if n.open == nil {
@@ -188,14 +188,14 @@ func (b *Broker) CloseClient(c Client) {
 	m := n.open[c]
 	if m != nil {
 		delete(n.open, c)
-		less(n.in, c.VHost(), 1)
-		less(n.of, c.User(), 1)
+		decrement(n.in, c.VHost(), 1)
+		decrement(n.of, c.User(), 1)
 	}
 	n.mu.Unlock()
 	if m != nil {
 		b.Gone(m)
 		b.Count(stats.ConnectionsClosed, 1)
-		b.tellClosed(c)
+		b.emitConnectionClosed(c)
 	}
 }
 
@@ -216,10 +216,10 @@ func (b *Broker) OpenChannel(user string) error {
 func (b *Broker) CloseChannels(user string, closed int) {
 	b.clients.mu.Lock()
 	defer b.clients.mu.Unlock()
-	less(b.clients.channels, user, closed)
+	decrement(b.clients.channels, user, closed)
 }
 
-func less(m map[string]int, key string, n int) {
+func decrement(m map[string]int, key string, n int) {
 	m[key] -= n
 	if m[key] == 0 {
 		delete(m, key)

@@ -22,7 +22,7 @@ type codec struct {
 
 	vhosts func(name string) *VHost // for reading
 	lost   error                    // the change refers to a vhost that does not exist
-	former string                   // latest string decoded by again
+	last   string                   // latest string decoded by again
 }
 
 var errDamaged = fmt.Errorf("malformed change, or one of a newer version: %w", errors.ErrUnsupported)
@@ -56,18 +56,18 @@ func (c *codec) string(s *string) {
 	}
 }
 
-// again codes a string that most items of a list share. Repetitions share their memory.
-func (c *codec) again(s *string) {
+// repeated codes a string that most items of a list share. Repetitions share their memory.
+func (c *codec) repeated(s *string) {
 	if !c.reading {
 		c.string(s)
 		return
 	}
 	var n uint64
 	c.number(&n)
-	if b := c.Take(n); string(b) != c.former {
-		c.former = string(b)
+	if b := c.Take(n); string(b) != c.last {
+		c.last = string(b)
 	}
-	*s = c.former
+	*s = c.last
 }
 
 func (c *codec) strings(list ...*string) {

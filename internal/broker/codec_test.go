@@ -42,7 +42,7 @@ func samples(v *VHost) []change {
 			}},
 			queues: []queueItem{{
 				vhost: "/", spec: QueueSpec{Name: "q", Exclusive: true, Args: args},
-				number: 8, owner: elsewhere{2, "c"},
+				number: 8, owner: remoteOwner{2, "c"},
 			}},
 			bindings: []bindingItem{{"/", exchange.Binding{Source: "x", Destination: "q", Key: "k", Args: args}}},
 		}},
@@ -188,7 +188,7 @@ func numbersAfter(ops [][]byte) (list string) {
 	for _, op := range append([][]byte{vhost}, ops...) {
 		m.apply(&entryOf{by: 2, ops: [][]byte{op}})
 	}
-	for _, q := range m.b.numbered(func(*Queue) bool { return true }) {
+	for _, q := range m.b.queuesWhere(func(*Queue) bool { return true }) {
 		list += fmt.Sprintf("%s=%d ", q.Config().Name, q.number)
 	}
 	return list
@@ -239,7 +239,7 @@ func TestUnsupportedChange(t *testing.T) {
 		&newExchange{v: v, spec: exchange.Spec{Name: "x", Type: "direct", Args: deep}},
 	} {
 		entries := len(m.w.log)
-		if _, err := m.b.ask(nil, o); code(err) == 0 || len(m.w.log) > entries {
+		if _, err := m.b.proposeAll(nil, o); code(err) == 0 || len(m.w.log) > entries {
 			t.Errorf("%T is proposed: %v", o, err)
 		}
 		unsupported := func(op []byte) bool {

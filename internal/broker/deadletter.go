@@ -19,14 +19,14 @@ var routers = sync.Pool{New: func() any { return new(exchange.Router) }}
 // DeadLetter implements queue.Owner. It publishes the message to the dead-letter exchange, if there is one. It leaves
 // out queues where that would cause an endless cycle.
 //
-// A queue may drop messages while it pauses or ceases, when this node does not know the routes. The queue then sends
-// the letter again, or if the queue cannot, the broker keeps the letter until the routes are known.
+// A queue may drop messages while it pauses or steps down, when this node does not know the routes. The queue then
+// sends the letter again, or if the queue cannot, the broker keeps the letter until the routes are known.
 func (v *VHost) DeadLetter(q *queue.Queue, d *queue.Dropped) {
 	switch {
 	case v.broker.KnowsRoutes():
 		v.deadLetter(q, d)
 	case d.Arrived != nil:
-		provenance{v, q, d.Settings.DLX}.reportWaiting(queue.Unavailable, nil)
+		forwardSource{v, q, d.Settings.DLX}.reportWaiting(queue.Unavailable, nil)
 		d.Arrived(false)
 	default:
 		settings := *d.Settings
@@ -39,13 +39,13 @@ func (v *VHost) DeadLetter(q *queue.Queue, d *queue.Dropped) {
 }
 
 func (v *VHost) deadLetter(q *queue.Queue, d *queue.Dropped) {
-	w := &arrival{left: 1, from: d.From, attempt: d.Attempt, source: provenance{v, q, d.Settings.DLX}}
+	w := &forwarding{left: 1, from: d.From, attempt: d.Attempt, source: forwardSource{v, q, d.Settings.DLX}}
 	w.atLeastOnce = d.Settings.AtLeastOnce && d.Attempt != nil
 	if arrived := d.Arrived; arrived != nil {
-		v.broker.letters.Add(1)
+		v.broker.deadLetters.Add(1)
 		w.done = func(ok bool) {
 			arrived(ok)
-			v.broker.letters.Done()
+			v.broker.deadLetters.Done()
 		}
 	}
 	defer w.answered()
@@ -68,7 +68,7 @@ func (v *VHost) deadLetter(q *queue.Queue, d *queue.Dropped) {
 // post routes m and adds it to the inboxes of the resulting queues, except those for which skip returns true. It does
 // not block. A message that some queues have already is not routed again: it goes to the queues that lack it.
 func (v *VHost) post(
-	name string, m *amqp.Message, key string, extra []string, skip func(*Queue) bool, w *arrival,
+	name string, m *amqp.Message, key string, extra []string, skip func(*Queue) bool, w *forwarding,
 ) (routed bool) {
 	t := v.Table()
 	if owed := w.owed(); owed != "" {
@@ -104,7 +104,7 @@ func (v *VHost) post(
 		found = slices.DeleteFunc(found, func(q *exchange.Queue) bool { return skip(QueueOf(q)) })
 	}
 	if w == nil || w.attempt == nil || !w.attempt.Again {
-		v.passedOn(r, x, m, found)
+		v.recordForwarded(r, x, m, found)
 	}
 	if len(found) == 0 {
 		w.fail(cause, nil)
@@ -113,8 +113,8 @@ func (v *VHost) post(
 	return len(found) > 0
 }
 
-// passedOn updates histories and traces after r has routed a message that no client is publishing.
-func (v *VHost) passedOn(r *exchange.Router, x *exchange.Exchange, m *amqp.Message, found []*exchange.Queue) {
+// recordForwarded updates histories and traces after r has routed a message that no client is publishing.
+func (v *VHost) recordForwarded(r *exchange.Router, x *exchange.Exchange, m *amqp.Message, found []*exchange.Queue) {
 	v.warnOfRoute(r)
 	if len(r.History) > 0 {
 		v.history.store(r.History, m)
@@ -144,5 +144,5 @@ func (v *VHost) Skipped(q *queue.Queue, from, to uint64) {
 
 // Lost implements queue.Owner.
 func (v *VHost) Lost(q *queue.Queue, n int) {
-	v.broker.unreadable(integrity.Subject{VHost: v.Name, Queue: q.Config().Name}, n)
+	v.broker.reportUnreadable(integrity.Subject{VHost: v.Name, Queue: q.Config().Name}, n)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// identifyProducer tells the queues whose sequence number m has. A link has one login for the messages of many users.
+// identifyProducer lets queues know whose sequence number m has. A link has one login for the messages of many users.
 // Their numbers must not count, because even two equal messages may come from two users.
 func (s *Sender) identifyProducer(m *amqp.Message) {
 	if s.Forwards {
@@ -34,20 +34,20 @@ func (v *VHost) warnOfCacheArgs(cfg *queue.Config, rule queue.Deduplication) {
 	}
 }
 
-// gateOwner is the owner of the queue of an x-message-deduplication exchange.
-type gateOwner struct{ heldOwner }
+// dedupOwner is the owner of the queue of an x-message-deduplication exchange.
+type dedupOwner struct{ systemOwner }
 
 // task returns the task of that queue. number is the queue's; 0 if it exists on this node only, and not for long.
-func (o gateOwner) task(s *exchange.Spec, number uint64) queue.Task {
-	var obeyed *rules // owned by the queue's runner, like rule
+func (o dedupOwner) task(s *exchange.Spec, number uint64) queue.Task {
+	var applied *vhostConfig // owned by the queue's runner, like rule
 	var rule queue.Deduplication
 	current := func() queue.Deduplication {
-		if r := o.vhost.rules.Load(); r != obeyed {
+		if r := o.vhost.config.Load(); r != applied {
 			keys := o.vhost.EffectiveExchange(o.exchange).Definition
 			size, _ := keys["x-cache-size"].(int64)
 			ttl, _ := keys["x-cache-ttl"].(int64)
 			ownSize, ownTTL := exchange.CacheArgs(s.Args)
-			obeyed, rule = r, args.Window(cmp.Or(size, ownSize), cmp.Or(ttl, ownTTL))
+			applied, rule = r, args.Window(cmp.Or(size, ownSize), cmp.Or(ttl, ownTTL))
 		}
 		return rule
 	}
@@ -56,18 +56,18 @@ func (o gateOwner) task(s *exchange.Spec, number uint64) queue.Task {
 
 // Route implements queue.RelayOwner. Further such exchanges on the message's way do not check it again: in a cycle it
 // would wait for itself.
-func (o gateOwner) Route(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
-	msg := relayed(m)
+func (o dedupOwner) Route(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
+	msg := storedMsg(m)
 	return o.route(o.exchange, m, &msg, list)
 }
 
 // Deduplicated returns how many ids an x-message-deduplication exchange remembers on this node, and how many duplicates
-// it has dropped there. The numbers of all nodes add up. ok is false for exchanges of other types.
+// it has dropped there. The counts of all nodes add up. ok is false for exchanges of other types.
 func (v *VHost) Deduplicated(name string) (ids int, duplicates uint64, ok bool) {
 	x, _ := v.Table().Exchange(name)
 	if x == nil || x.Type != exchange.DeduplicationType {
 		return 0, 0, false
 	}
-	st := heldBy(x).Look()
+	st := systemQueueOf(x).Look()
 	return st.IDs, st.Counters.Duplicates, true
 }

@@ -39,16 +39,16 @@ func fitsBytes(n int) error {
 	return nil
 }
 
-// refusal converts an error about a change that could not be stored to one for the client.
-func refusal(err error) error {
+// clientError converts an error about a change that could not be stored to one for the client.
+func clientError(err error) error {
 	if err == nil || errors.As(err, new(*amqp.Error)) {
 		return err
 	}
 	return amqp.Errorf(amqp.InternalError, "%v", err)
 }
 
-// lasting reports whether a binding survives a restart. It does if both ends, in t, are durable.
-func lasting(t *exchange.Table, b *exchange.Binding) bool {
+// isDurable reports whether a binding survives a restart. It does if both ends, in t, are durable.
+func isDurable(t *exchange.Table, b *exchange.Binding) bool {
 	x, ok := t.Exchange(b.Source)
 	if !ok || !x.Durable {
 		return false
@@ -59,4 +59,12 @@ func lasting(t *exchange.Table, b *exchange.Binding) bool {
 	}
 	q, ok := t.Queue(b.Destination)
 	return ok && q.Durable
+}
+
+// code returns the reply code of an error for a client, 0 for any other error.
+func code(err error) amqp.Code {
+	if e, ok := err.(*amqp.Error); ok {
+		return e.Code
+	}
+	return 0
 }

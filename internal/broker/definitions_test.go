@@ -50,14 +50,14 @@ func restartedWith(t testing.TB, d *disk, opt Options) *Broker {
 	t.Helper()
 	opt.Cluster = d
 	b := New(opt)
-	solo, err := consensus.OpenStandalone(d.dir, b.StateMachine(), b.opt.Log)
+	standalone, err := consensus.OpenStandalone(d.dir, b.StateMachine(), b.opt.Log)
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.Standalone = solo
+	d.Standalone = standalone
 	t.Cleanup(func() {
 		b.Stop()
-		solo.Close()
+		standalone.Close()
 	})
 	b.Begin()
 	return b
@@ -80,7 +80,7 @@ func durable(v *VHost) string {
 		}
 	}
 	for b := range t.Bindings() {
-		if lasting(t, &b) {
+		if isDurable(t, &b) {
 			out = append(out, fmt.Sprintf("binding %+v", b))
 		}
 	}
@@ -193,7 +193,7 @@ func TestRestoreRefuses(t *testing.T) {
 	}
 }
 
-// A full is a Solo whose disk can run out of space.
+// A full is a Standalone whose disk can run out of space.
 type full struct {
 	Standalone
 	err error
@@ -212,8 +212,8 @@ func (f *full) Propose(ops ...[]byte) ([]any, error) {
 // error text for the client.
 func TestChangesThatCannotBeKept(t *testing.T) {
 	b := New(Options{})
-	store := &full{Standalone: b.solo}
-	b.solo, b.opt.Cluster = store, store
+	store := &full{Standalone: b.standalone}
+	b.standalone, b.opt.Cluster = store, store
 	v, err := b.AddVHost("v")
 	if err != nil {
 		t.Fatal(err)

@@ -15,7 +15,7 @@ func (v *VHost) Delayed(name string) (n int, ok bool) {
 	if x == nil || !x.Delays() {
 		return 0, false
 	}
-	return heldBy(x).Look().Waiting, true
+	return systemQueueOf(x).Look().Waiting, true
 }
 
 // PurgeDelayed deletes the messages that an x-delayed-message exchange is delaying, and returns their number.
@@ -28,11 +28,11 @@ func (v *VHost) PurgeDelayed(name string) (n int, err error) {
 		return 0, amqp.Errorf(amqp.PreconditionFailed, "exchange '%s' in vhost '%s' holds no messages back",
 			name, v.Name)
 	}
-	return heldBy(x).Purge()
+	return systemQueueOf(x).Purge()
 }
 
 // delayOwner is the owner of a queue of delayed messages. It routes those that are due.
-type delayOwner struct{ heldOwner }
+type delayOwner struct{ systemOwner }
 
 // Due implements queue.DelayedOwner. The exchange routes m as if it were published now.
 func (o delayOwner) Due(m *amqp.Message, from *store.Origin, a *queue.Attempt, done func(ok bool)) {
@@ -41,15 +41,15 @@ func (o delayOwner) Due(m *amqp.Message, from *store.Origin, a *queue.Attempt, d
 		return
 	}
 	_, _, died := amqp.Headers(m.Header).Lookup("x-death")
-	w := &arrival{left: 1, done: done, from: from, attempt: a, published: !died,
-		source: provenance{vhost: o.vhost, exchange: o.exchange}}
+	w := &forwarding{left: 1, done: done, from: from, attempt: a, published: !died,
+		source: forwardSource{vhost: o.vhost, exchange: o.exchange}}
 	defer w.answered()
 	p, err := amqp.ParseProperties(m.Header)
 	if err != nil {
 		w.fail(queue.Invalid, nil) // cannot happen: it was valid when it was published
 		return
 	}
-	p.Headers = passed(p.Headers)
+	p.Headers = withElapsedDelay(p.Headers)
 	due, err := m.Derive(m.Address, amqp.AppendHeader(nil, &p, uint64(m.Size)))
 	if err != nil {
 		w.fail(queue.Invalid, nil)
@@ -61,8 +61,9 @@ func (o delayOwner) Due(m *amqp.Message, from *store.Origin, a *queue.Attempt, d
 	due.Release(1)
 }
 
-// passed returns headers with a negated delay. So the message is not delayed again, and its consumer sees that it was.
-func passed(headers amqp.Table) amqp.Table {
+// withElapsedDelay returns headers with a negated delay. So the message is not delayed again, and its consumer sees
+// that it was.
+func withElapsedDelay(headers amqp.Table) amqp.Table {
 	ms, _ := amqp.RawTable(amqp.AppendTable(nil, headers)[4:]).Delay()
 	if ms > math.MaxInt32 {
 		return headers.With(amqp.DelayHeader, -ms)

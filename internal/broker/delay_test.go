@@ -26,7 +26,7 @@ func (m *member) decided(name string) *mirror.Decision {
 	if err != nil {
 		return nil
 	}
-	return m.table.Decision(mirror.GroupID(heldBy(x).number))
+	return m.table.Decision(mirror.GroupID(systemQueueOf(x).number))
 }
 
 // TestDelayedIsMirrored checks that delayed messages are mirrored like a quorum queue, unless a policy for queues
@@ -73,13 +73,13 @@ func TestDelayedIsMirrored(t *testing.T) {
 	if err := v.DeleteExchange("all", false, nil); err != nil {
 		t.Fatal(err)
 	}
-	if n := len(m.b.numbered(func(*Queue) bool { return true })); n != 2 {
+	if n := len(m.b.queuesWhere(func(*Queue) bool { return true })); n != 2 {
 		t.Errorf("%d queues are left, want those of two exchanges", n)
 	}
 	if _, err := m.b.DeleteVHost("/"); err != nil {
 		t.Fatal(err)
 	}
-	if n := len(m.b.numbered(func(*Queue) bool { return true })) + len(m.table.Decisions()); n != 0 {
+	if n := len(m.b.queuesWhere(func(*Queue) bool { return true })) + len(m.table.Decisions()); n != 0 {
 		t.Errorf("%d queues are left of a vhost that is deleted", n)
 	}
 }
@@ -93,13 +93,13 @@ func TestLogWithUnmirroredDelayedExchange(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	next := m.b.shared.next.Load()
+	next := m.b.logState.next.Load()
 	// The change as the early build encoded it.
 	op := "\x01\x03\x00\x01/\x05later\x11x-delayed-message\x01\x00\x00\x00\x1a\x0ex-delayed-typeS\x00\x00\x00\x06fanout"
 	if _, err := m.Propose([]byte(op)); err != nil {
 		t.Fatal(err)
 	}
-	if x, _ := v.Exchange("later"); m.decided("later") != nil || !heldBy(x).Look().Away {
+	if x, _ := v.Exchange("later"); m.decided("later") != nil || !systemQueueOf(x).Look().Away {
 		t.Error("the exchange takes messages that it cannot store")
 	}
 	if _, err := m.Propose(asUnnumbered(encode(&mirrorDelayed{v: v, exchange: "later"}, 0))); err != nil {
@@ -120,8 +120,8 @@ func TestLogWithUnmirroredDelayedExchange(t *testing.T) {
 	if now, at := again.everything(t); string(now) != string(first) || string(at) != string(places) {
 		t.Errorf("after a restart there is\n%q\n%s\nwant\n%q\n%s", now, at, first, places)
 	}
-	if x, _ := again.b.find("/").Exchange("later"); heldBy(x).number != next+1 {
-		t.Errorf("its queue has the number %d, want %d", heldBy(x).number, next+1)
+	if x, _ := again.b.find("/").Exchange("later"); systemQueueOf(x).number != next+1 {
+		t.Errorf("its queue has the number %d, want %d", systemQueueOf(x).number, next+1)
 	}
 }
 
@@ -139,10 +139,10 @@ func TestStopWithDelayedMessageForStream(t *testing.T) {
 		}
 		stream.Follow(nil)
 		x, _ := v.Exchange("x")
-		heldBy(x).Serve(queue.Storage{})
+		systemQueueOf(x).Serve(queue.Storage{})
 		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: amqp.DelayHeader, Value: int32(5)}}}
 		m := amqp.Compose("x", "", &p, nil)
-		heldBy(x).Submit([]queue.Event{queue.Publish(m, nil, 0)})
+		systemQueueOf(x).Submit([]queue.Event{queue.Publish(m, nil, 0)})
 		m.Release(1)
 		time.Sleep(time.Minute)
 		b.Stop() // or the bubble reports a deadlock

@@ -39,7 +39,7 @@ func rangeOf(op []byte) numberRange {
 	return numberRange{binary.BigEndian.Uint64(op[firstAt:]), uint64(binary.BigEndian.Uint32(op[countAt:]))}
 }
 
-// numbersFor returns an upper bound for the number of queues that o creates, including unlisted ones.
+// numbersFor returns an upper bound for the number of queues that o creates, including system ones.
 func numbersFor(o change) int {
 	switch o := o.(type) {
 	case *newQueue, *mirrorDelayed:
@@ -101,7 +101,7 @@ func checkTypes(o change) error {
 }
 
 // checkProposal returns the client's error if o, encoded as op, must not be proposed. It rules out every error of
-// decodeAgreed, because such a change would stop all nodes.
+// decodeCommitted, because such a change would stop all nodes.
 func (b *Broker) checkProposal(o change, op []byte) error {
 	switch o.(type) {
 	case *newQueue, *newExchange, *bind, *setParameter, *setGlobal: // imports and users are checked entry by entry
@@ -116,9 +116,9 @@ func (b *Broker) checkProposal(o change, op []byte) error {
 	return cmp.Or(checkTypes(decoded), checkChange(o, 1))
 }
 
-// decodeAgreed is decode for a change from the log. The error wraps errors.ErrUnsupported if other nodes may have
+// decodeCommitted is decode for a change from the log. The error wraps errors.ErrUnsupported if other nodes may have
 // applied the change, so that this node must not continue. clustered is false for the changes of a single node.
-func (b *Broker) decodeAgreed(op []byte, clustered bool) (o change, token uint64, lost, err error) {
+func (b *Broker) decodeCommitted(op []byte, clustered bool) (o change, token uint64, lost, err error) {
 	o, token, lost, err = decode(op, b.find)
 	switch checked := len(op) == 0 || op[0] != unnumbered; { // by checkProposal
 	case err != nil && !checked && clustered:
@@ -134,7 +134,7 @@ func (b *Broker) decodeAgreed(op []byte, clustered bool) (o change, token uint64
 // Assign writes the numbers for new queues into encoded changes. The node that appends the changes to the log calls it
 // just before, when it has applied all earlier ones. Any goroutine may call it.
 func (a StateMachine) Assign(ops [][]byte) {
-	next := a.b.shared.next.Load()
+	next := a.b.logState.next.Load()
 	for _, op := range ops {
 		if r := rangeOf(op); r.count > 0 {
 			binary.BigEndian.PutUint64(op[firstAt:], next)
@@ -146,9 +146,9 @@ func (a StateMachine) Assign(ops [][]byte) {
 // errRenumbered refuses a change whose numbers are taken: its node lost and regained the leadership after Assign.
 var errRenumbered = errors.New("the cluster has changed its leader: try again")
 
-// withNumbers calls do, during which Broker.number returns the numbers of r. They are all used up afterwards, whatever
-// do has done. So the outcome of one change has no influence on the numbers of another.
-func (s *shared) withNumbers(r numberRange, do func() any) any {
+// withNumbers calls do, during which Broker.nextNumber returns the numbers of r. They are all used up afterwards,
+// whatever do has done. So the outcome of one change has no influence on the numbers of another.
+func (s *logState) withNumbers(r numberRange, do func() any) any {
 	switch {
 	case r.first == 0:
 		return do()

@@ -26,19 +26,19 @@ func (v *VHost) DeclareExchange(s exchange.Spec, o Owner, may func() error) erro
 	if x, ok := v.Table().Exchange(s.Name); ok {
 		return x.Equivalent(s)
 	}
-	wanted, err := v.wantExchange(s, may, 0)
+	wanted, err := v.prepareExchange(s, may, 0)
 	if err == nil {
-		_, err = agree(v.broker, wanted, o)
+		_, err = propose(v.broker, wanted, o)
 	}
-	if err == errTaken { // another client was faster
+	if err == errExists { // another client was faster
 		return v.DeclareExchange(s, o, may)
 	}
 	return err
 }
 
-// wantExchange checks whether an exchange may be created, and returns the change for it. more is the number of other
+// prepareExchange checks whether an exchange may be created, and returns the change for it. more is the number of other
 // exchanges about to be created.
-func (v *VHost) wantExchange(s exchange.Spec, may func() error, more int) (*newExchange, error) {
+func (v *VHost) prepareExchange(s exchange.Spec, may func() error, more int) (*newExchange, error) {
 	err := reserved("exchange", s.Name)
 	if err == nil {
 		err = may()
@@ -74,17 +74,17 @@ func (o *newExchange) do(b *Broker, env changeEnv) error {
 		return err
 	}
 	if next == v.Table() {
-		return errTaken
+		return errExists
 	}
 	made, _ := next.Exchange(s.Name)
 	if s.Type == exchange.TransactionsType { // it has no bindings to wait for
-		v.reclaimHeld(made)
+		v.reclaimSystemQueue(made)
 	}
 	v.table.Store(v.withPolicy(next, s.Name))
-	if q := heldBy(made); q != nil {
-		env.placed(q)
+	if q := systemQueueOf(made); q != nil {
+		env.placeNew(q)
 	}
-	v.tellExchange(made, env.by)
+	v.emitExchangeCreated(made, env.by)
 	return nil
 }
 
@@ -93,7 +93,7 @@ func (v *VHost) DeleteExchange(name string, ifUnused bool, o Owner) error {
 	if _, ok := v.Table().Exchange(name); !ok {
 		return nil
 	}
-	_, err := agree(v.broker, &deleteExchange{v: v, name: name, ifUnused: ifUnused}, o)
+	_, err := propose(v.broker, &deleteExchange{v: v, name: name, ifUnused: ifUnused}, o)
 	return err
 }
 
@@ -122,8 +122,8 @@ func (o *deleteExchange) do(_ *Broker, env changeEnv) error {
 	next, removed, gone := v.Table().DeleteExchange(o.name)
 	gone = append([]string{o.name}, gone...)
 	v.replace(env, next, gone)
-	v.tellExchangesGone(gone, env.by)
-	v.tellBindings("binding.deleted", removed, env.by)
+	v.emitExchangesDeleted(gone, env.by)
+	v.emitBindings("binding.deleted", removed, env.by)
 	return nil
 }
 
@@ -132,7 +132,7 @@ func IsReservedName(name string) bool { return strings.HasPrefix(name, "amq.") }
 
 // Bind adds a binding. The error is RESOURCE_LOCKED if the queue is exclusive to another connection than o.
 func (v *VHost) Bind(b exchange.Binding, o Owner) error {
-	if err := v.access(b, o); err != nil {
+	if err := v.checkExclusive(b, o); err != nil {
 		return err
 	}
 	if err := v.Table().CheckBinding(&b); err != nil {
@@ -141,7 +141,7 @@ func (v *VHost) Bind(b exchange.Binding, o Owner) error {
 	if err := v.roomForBinding(&b); err != nil {
 		return err
 	}
-	_, err := agree(v.broker, &bind{v, b}, o)
+	_, err := propose(v.broker, &bind{v, b}, o)
 	return err
 }
 
@@ -166,10 +166,10 @@ func (o *bind) do(_ *Broker, env changeEnv) error {
 	if !added {
 		return nil
 	}
-	if lasting(next, &b) {
-		env.durable()
+	if isDurable(next, &b) {
+		env.markDurable()
 	}
-	v.tellBindings("binding.created", []exchange.Binding{b}, env.by)
+	v.emitBindings("binding.created", []exchange.Binding{b}, env.by)
 	if x, ok := next.Exchange(b.Source); ok && x.HistoryLength() > 0 {
 		v.replay(x, b) // in a cluster each node sends the messages that were published to it
 	}
@@ -178,13 +178,13 @@ func (o *bind) do(_ *Broker, env changeEnv) error {
 
 // Unbind removes a binding. It is not an error if it does not exist.
 func (v *VHost) Unbind(b exchange.Binding, o Owner) error {
-	if err := v.access(b, o); err != nil {
+	if err := v.checkExclusive(b, o); err != nil {
 		if _, removed, _ := v.Table().Unbind(b); removed == nil {
 			return nil // without a binding there is nothing to protect
 		}
 		return err
 	}
-	_, err := agree(v.broker, &unbind{v, b}, o)
+	_, err := propose(v.broker, &unbind{v, b}, o)
 	return err
 }
 
@@ -196,18 +196,18 @@ func (o *unbind) code(c *codec) { (*bind)(o).code(c) }
 func (o *unbind) do(_ *Broker, env changeEnv) error {
 	v := o.v
 	next, removed, gone := v.Table().Unbind(o.binding)
-	if lasting(v.Table(), &o.binding) {
-		env.durable()
+	if isDurable(v.Table(), &o.binding) {
+		env.markDurable()
 	}
 	v.replace(env, next, gone)
-	v.tellBindings("binding.deleted", removed, env.by)
-	v.tellExchangesGone(gone, consequence(env.by))
+	v.emitBindings("binding.deleted", removed, env.by)
+	v.emitExchangesDeleted(gone, sideEffectOwner(env.by))
 	return nil
 }
 
-// access returns an error if the queue in b is exclusive to another connection. If the source does not exist it returns
-// nil, because that error takes precedence.
-func (v *VHost) access(b exchange.Binding, o Owner) error {
+// checkExclusive returns an error if the queue in b is exclusive to another connection. If the source does not exist it
+// returns nil, because that error takes precedence.
+func (v *VHost) checkExclusive(b exchange.Binding, o Owner) error {
 	if _, ok := v.Table().Exchange(b.Source); !ok || b.ToExchange {
 		return nil
 	}

@@ -67,7 +67,7 @@ func object(limits map[string]int64) definitions.Object {
 
 // entry returns the entry for v. As in RabbitMQ it contains the metadata twice.
 func (v *VHost) entry() definitions.VHost {
-	r := v.rules.Load().about
+	r := v.config.Load().metadata
 	tags := append(definitions.Words{}, r.Tags...)
 	out := definitions.VHost{
 		Name: v.Name, Description: &r.Description, Tags: tags, DefaultQueueType: r.DefaultQueueType,
@@ -84,7 +84,13 @@ func (v *VHost) entry() definitions.VHost {
 
 // export adds the contents of v to doc, for a vhost called name.
 func (v *VHost) export(doc *definitions.Document, name string) {
-	r, t := v.rules.Load(), v.Table()
+	r, t := v.config.Load(), v.Table()
+	v.exportParameters(doc, name, r)
+	v.exportQueuesAndExchanges(doc, name, r, t)
+	exportBindings(doc, name, t)
+}
+
+func (v *VHost) exportParameters(doc *definitions.Document, name string, r *vhostConfig) {
 	if r.limits != nil {
 		value := any(map[string]any(object(r.limits)))
 		if len(r.limits) == 0 {
@@ -109,6 +115,9 @@ func (v *VHost) export(doc *definitions.Document, name string) {
 			Priority: definitions.Value{Any: p.Priority},
 		})
 	}
+}
+
+func (v *VHost) exportQueuesAndExchanges(doc *definitions.Document, name string, r *vhostConfig, t *exchange.Table) {
 	queuesByName := func(a, b *exchange.Queue) int { return cmp.Compare(a.Name, b.Name) }
 	for _, q := range slices.SortedFunc(t.Queues(), queuesByName) {
 		if QueueOf(q).owner == nil {
@@ -133,6 +142,9 @@ func (v *VHost) export(doc *definitions.Document, name string) {
 			})
 		}
 	}
+}
+
+func exportBindings(doc *definitions.Document, name string, t *exchange.Table) {
 	var bindings []definitions.Binding
 	for b := range t.Bindings() {
 		kind := "exchange"

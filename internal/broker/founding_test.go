@@ -20,11 +20,11 @@ import (
 func (w *world) found(t *testing.T, d *disk) {
 	t.Helper()
 	for _, m := range w.nodes {
-		solo, err := consensus.OpenStandalone(d.killed(t).dir, m.b.StateMachine(), m.b.opt.Log)
+		standalone, err := consensus.OpenStandalone(d.killed(t).dir, m.b.StateMachine(), m.b.opt.Log)
 		if err != nil {
 			t.Fatal(err)
 		}
-		solo.Close()
+		standalone.Close()
 	}
 	w.append(entryOf{happens: func(a StateMachine, _ *mirror.Table, p Placement) {
 		a.Founded(1, p)
@@ -74,14 +74,14 @@ func TestFounding(t *testing.T) {
 		}
 	}
 	want := durable(v)
-	next := alone.shared.next.Load()
+	next := alone.logState.next.Load()
 	w := newWorld(t)
 	w.found(t, s)
 	v = w.nodes[0].b.find("/")
 	if got := durable(v); got != want {
 		t.Errorf("the cluster has\n%s\nthe node had\n%s", got, want)
 	}
-	if v.hasTransient() || len(v.broker.numbered(func(q *Queue) bool { return !q.target.Durable })) > 0 {
+	if v.hasTransient() || len(v.broker.queuesWhere(func(q *Queue) bool { return !q.target.Durable })) > 0 {
 		t.Error("a transient queue has come along")
 	}
 	if a, _ := v.Queue("a", nil); len(w.nodes[0].table.Decision(mirror.GroupID(a.Number())).Targets) != worldNodes {
@@ -90,7 +90,7 @@ func TestFounding(t *testing.T) {
 	a, _ := v.Queue("a", nil)
 	b, _ := v.Queue("b", nil)
 	x, _ := v.Exchange("later")
-	for _, q := range []*Queue{a, b, heldBy(x)} { // only the first node has their messages
+	for _, q := range []*Queue{a, b, systemQueueOf(x)} { // only the first node has their messages
 		d := w.nodes[0].table.Decision(mirror.GroupID(q.Number()))
 		if d.Leader.Node != 1 || len(d.InSync) != 1 || d.InSync[0].Node != 1 {
 			t.Errorf("%s: node %d leads, and %v are said to have the messages", q.Config(), d.Leader.Node, d.InSync)
@@ -119,7 +119,7 @@ func TestFounding(t *testing.T) {
 	}
 }
 
-// An unsteady Cluster can be down, so that it agrees on nothing, and cut off, so that it is not ready.
+// An unsteady Cluster can be down, so that it commits nothing, and cut off, so that it is not ready.
 type unsteady struct {
 	*member
 	down, off atomic.Bool
@@ -140,7 +140,7 @@ func (u *unsteady) Propose(ops ...[]byte) ([]any, error) {
 }
 
 // TestAbandonedLater checks that exclusive queues are deleted with their connection, or as soon as the cluster can
-// agree on changes again. Declarations that cannot be agreed on are refused.
+// commit changes again. Declarations that cannot be committed are refused.
 func TestAbandonedLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -170,15 +170,15 @@ func TestAbandonedLater(t *testing.T) {
 		u.off.Store(true)
 		began := time.Now()
 		_, _, err = v.DeclareQueue(QueueSpec{Name: "other"}, o, nil)
-		if !errors.As(err, &told) || told.Text != "the node is cut off" || time.Since(began) > 2*askPatience {
+		if !errors.As(err, &told) || told.Text != "the node is cut off" || time.Since(began) > 2*quorumTimeout {
 			t.Errorf("declared on a node that is cut off: %v", err)
 		}
 		u.down.Store(false)
-		time.AfterFunc(askPatience/2, func() { u.off.Store(false) })
+		time.AfterFunc(quorumTimeout/2, func() { u.off.Store(false) })
 		if _, _, err := v.DeclareQueue(QueueSpec{Name: "other"}, o, nil); err != nil {
 			t.Errorf("a moment without a majority is not waited for: %v", err)
 		}
-		time.Sleep(2 * askAgain)
+		time.Sleep(2 * proposeRetryDelay)
 		synctest.Wait()
 		if _, there := v.Table().Queue("own"); there {
 			t.Error("an exclusive queue is left behind")
@@ -186,9 +186,9 @@ func TestAbandonedLater(t *testing.T) {
 	})
 }
 
-// TestDeletedElsewhere checks that a queue deleted by a client of another node is removed even if that node fails
+// TestDeletedByAnotherNode checks that a queue deleted by a client of another node is removed even if that node fails
 // before it has removed the definition.
-func TestDeletedElsewhere(t *testing.T) {
+func TestDeletedByAnotherNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		b := w.nodes[0].b
@@ -202,7 +202,7 @@ func TestDeletedElsewhere(t *testing.T) {
 		}
 		q.Remove()
 		v.Deleted(q.Queue)
-		time.Sleep(2 * forgetTime)
+		time.Sleep(2 * definitionRemovalTime)
 		synctest.Wait()
 		if _, there := v.Table().Queue("q"); there {
 			t.Error("there is still a definition of a deleted queue")
@@ -210,9 +210,9 @@ func TestDeletedElsewhere(t *testing.T) {
 	})
 }
 
-// TestOwnExchangesStay checks that the bindings of exchanges to which only the broker publishes are kept when the
+// TestBuiltinExchangesStay checks that the bindings of exchanges to which only the broker publishes are kept when the
 // settings disable these exchanges, and that they are brought into a cluster.
-func TestOwnExchangesStay(t *testing.T) {
+func TestBuiltinExchangesStay(t *testing.T) {
 	dir := t.TempDir()
 	s := &disk{dir: dir}
 	b := restartedWith(t, s, Options{EventVHost: "/", LogExchange: true})
@@ -245,7 +245,7 @@ func TestOwnExchangesStay(t *testing.T) {
 }
 
 // Without bindings these exchanges come and go with the settings.
-func TestOwnExchangesFollowSettings(t *testing.T) {
+func TestBuiltinExchangesFollowSettings(t *testing.T) {
 	s := &disk{dir: t.TempDir()}
 	for _, on := range []bool{false, true, false} {
 		v, err := restartedWith(t, s, Options{EventVHost: "/", LogExchange: on}).AddVHost("/")
@@ -260,7 +260,7 @@ func TestOwnExchangesFollowSettings(t *testing.T) {
 }
 
 // Single nodes of earlier versions stored the bindings of these exchanges, but not the exchanges.
-func TestOwnExchangesRestoredFromBindings(t *testing.T) {
+func TestBuiltinExchangesRestoredFromBindings(t *testing.T) {
 	b := New(Options{})
 	err := b.load(&snapshot{vhosts: []vhostRecord{{Name: "/"}}, bindings: []bindingItem{
 		{"/", exchange.Binding{Source: LogExchange, Destination: EventExchange, ToExchange: true}},

@@ -52,7 +52,7 @@ func (b *Broker) warnOfImport(x *snapshot) {
 
 // warnOfStored warns of v's definitions at a start. It leaves out bindings, of which there may be millions.
 func (v *VHost) warnOfStored() {
-	for _, r := range v.rules.Load().records() {
+	for _, r := range v.config.Load().records() {
 		v.warnOfParameter(r)
 	}
 	for x := range v.Table().Exchanges() {
@@ -81,7 +81,7 @@ func (v *VHost) warnOfParameter(r parameterRecord) {
 	switch r.Component {
 	case componentLimits, componentTrace:
 	case componentPolicy, componentOperator:
-		if p := (*v.rules.Load().set(r.Component)).Named(r.Name); p != nil {
+		if p := (*v.config.Load().set(r.Component)).Named(r.Name); p != nil {
 			v.warnOfKeys(ignored.Warnings(keysOf(p)), r.Component, r.Name)
 		}
 	default:
@@ -97,6 +97,6 @@ func keysOf(p *policy.Policy) ignored.Object {
 
 func (v *VHost) warnOfKeys(warnings []ignored.Warning, kind, name string) {
 	for _, w := range warnings {
-		v.warnSeldom(w.What(), kind, name, "reason", w.Why)
+		v.warnLimited(w.What(), kind, name, "reason", w.Why)
 	}
 }

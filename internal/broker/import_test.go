@@ -347,9 +347,9 @@ func TestImportLeavesOut(t *testing.T) {
 	want := exported(t, clean.Export())
 	take := func(b *Broker) {
 		t.Helper()
-		leftOut, err := b.Import(parse(t, faulty), "", false)
-		if err != nil || len(leftOut) != wrong {
-			t.Errorf("%d entries are left out, want %d: %v\n%v", len(leftOut), wrong, err, errors.Join(leftOut...))
+		skipped, err := b.Import(parse(t, faulty), "", false)
+		if err != nil || len(skipped) != wrong {
+			t.Errorf("%d entries are left out, want %d: %v\n%v", len(skipped), wrong, err, errors.Join(skipped...))
 		}
 	}
 	dir := t.TempDir()
@@ -390,11 +390,11 @@ func TestImportLeavesOutTheLarge(t *testing.T) {
 	doc := strings.ReplaceAll(text, "?", strings.Repeat("a", maxDefinition))
 	take := func(b *Broker) {
 		t.Helper()
-		leftOut, err := b.Import(parse(t, doc), "", false)
-		if err != nil || len(leftOut) != strings.Count(text, "?") {
-			t.Errorf("%d entries are left out, not %d, %v", len(leftOut), strings.Count(text, "?"), err)
+		skipped, err := b.Import(parse(t, doc), "", false)
+		if err != nil || len(skipped) != strings.Count(text, "?") {
+			t.Errorf("%d entries are left out, not %d, %v", len(skipped), strings.Count(text, "?"), err)
 		}
-		for _, err := range leftOut {
+		for _, err := range skipped {
 			if text := err.Error(); !strings.Contains(text, "is too large; the limit is 262144") {
 				t.Errorf("%.200s", text)
 			}
@@ -433,10 +433,10 @@ func TestImportedQueues(t *testing.T) {
 	slices.Sort(want)
 	take := func(b *Broker, text string) {
 		t.Helper()
-		leftOut, err := b.Import(parse(t, text), "", false)
+		skipped, err := b.Import(parse(t, text), "", false)
 		const odd = "default queue type of vhost 'odd': there is no queue type 'odd'"
-		if err != nil || len(leftOut) > 1 || len(leftOut) == 1 && leftOut[0].Error() != odd {
-			t.Errorf("left out: %v, %v", leftOut, err)
+		if err != nil || len(skipped) > 1 || len(skipped) == 1 && skipped[0].Error() != odd {
+			t.Errorf("left out: %v, %v", skipped, err)
 		}
 		var got []string
 		for _, q := range b.Export().Queues {

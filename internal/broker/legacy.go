@@ -19,12 +19,12 @@ func (o *mirrorDelayed) code(c *codec) {
 func (o *mirrorDelayed) do(b *Broker, env changeEnv) error {
 	v, old := o.v, o.v.Table()
 	x, _ := old.Exchange(o.exchange)
-	if x == nil || x.SystemQueue() == nil || heldBy(x).number != 0 {
+	if x == nil || x.SystemQueue() == nil || systemQueueOf(x).number != 0 {
 		return nil
 	}
-	q := v.hold(&x.Spec, b.number())
+	q := v.newSystemQueue(&x.Spec, b.nextNumber())
 	v.table.Store(old.SetSystemQueue(x.Name, &q.target))
-	v.letGo(old, []string{x.Name})
-	env.placed(q)
+	v.removeSystemQueues(old, []string{x.Name})
+	env.placeNew(q)
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // Limits returns the vhost's limits by name. A negative limit means no limit. The caller must not change the map.
-func (v *VHost) Limits() map[string]int64 { return v.rules.Load().limits }
+func (v *VHost) Limits() map[string]int64 { return v.config.Load().limits }
 
 // reached reports whether n objects already exhaust a limit. A negative limit means no limit.
 func reached(limits map[string]int64, name string, n int) (most int64, ok bool) {
@@ -23,8 +23,8 @@ func (b *Broker) limitsOf(user string) map[string]int64 {
 	return u.Limits
 }
 
-// room returns an error if another queue in t would exceed the limit in r.
-func (r *rules) room(t *exchange.Table, name string) error {
+// checkQueueLimit returns an error if another queue in t would exceed the limit in r.
+func (r *vhostConfig) checkQueueLimit(t *exchange.Table, name string) error {
 	if most, ok := reached(r.limits, parameter.MaxQueues, t.QueueCount()); ok {
 		return amqp.Errorf(amqp.PreconditionFailed,
 			"cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", name, t.VHost(), most)
@@ -38,13 +38,13 @@ func (v *VHost) SetLimit(name string, value any) error {
 	if err := parameter.CheckVHostLimits(map[string]any{name: value}); err != nil {
 		return err
 	}
-	_, err := agree(v.broker, &setLimit{v, name, value.(int64), false}, nil)
+	_, err := propose(v.broker, &setLimit{v, name, value.(int64), false}, nil)
 	return err
 }
 
 // ClearLimit removes one of the vhost's limits.
 func (v *VHost) ClearLimit(name string) error {
-	_, err := agree(v.broker, &setLimit{v: v, name: name, clear: true}, nil)
+	_, err := propose(v.broker, &setLimit{v: v, name: name, clear: true}, nil)
 	return err
 }
 
@@ -64,7 +64,7 @@ func (o *setLimit) code(c *codec) {
 }
 
 func (o *setLimit) do(_ *Broker, env changeEnv) error {
-	return o.v.changeRules(env, func(now *rules) (*rules, error) {
+	return o.v.changeConfig(env, func(now *vhostConfig) (*vhostConfig, error) {
 		limits := maps.Clone(now.limits)
 		if limits == nil {
 			limits = make(map[string]int64)

@@ -12,7 +12,7 @@ import (
 // expires.
 //
 // A log-out must take effect on all nodes, even on those that are down at the moment, and survive restarts. Therefore
-// it is agreed on like definitions: as a global parameter that contains the expiry of the login, after which it is
+// it is replicated like definitions: as a global parameter that contains the expiry of the login, after which it is
 // deleted. These parameters are neither listed nor exported.
 type WebLogin struct {
 	User, ID string // as in the cookie, without dots
@@ -59,12 +59,12 @@ func (b *Broker) Logout(l WebLogin, newest int64) error {
 	if kept >= logoutsMax {
 		end = setGlobal{name: l.userKey(), value: fmt.Sprint(newest)}
 	}
-	if _, err := agree(b, &end, nil); err != nil {
+	if _, err := propose(b, &end, nil); err != nil {
 		return err
 	}
 	slices.Sort(expired)
 	for _, name := range expired[:min(len(expired), logoutsSwept)] {
-		if _, err := agree(b, &setGlobal{name: name, gone: true}, nil); err != nil {
+		if _, err := propose(b, &setGlobal{name: name, gone: true}, nil); err != nil {
 			return err
 		}
 	}

@@ -21,14 +21,14 @@ type Messages struct {
 	spill atomic.Uint64 // last number given to a log of a transient queue
 
 	mu         sync.Mutex      // guards the fields below
-	known      map[uint64]bool // unclaimed logs from before the start; nil after sortUnclaimed
+	known      map[uint64]bool // unclaimed logs from before the start; nil after resolveUnclaimed
 	startup    *startup        // likewise nil
 	catalog    catalog.File
 	highest    uint64                              // highest queue number in the store or the catalog
-	next       uint64                              // shared.next after the last change
+	next       uint64                              // logState.next after the last change
 	quarantine map[uint64]*quarantinedLog          // by the log's id
 	byOwner    map[catalog.Owner][]*quarantinedLog // those that may return by themselves, oldest first
-	returned   map[uint64]uint64                   // oldest first; without those that are in doubt
+	returned   map[uint64]uint64                   // by queue number: the quarantined log that it took over
 }
 
 // NewMessages returns a Messages that uses s. cacheBytes is the memory for waiting messages in all queues together.
@@ -97,11 +97,11 @@ func (b *Broker) OwnerOf(log uint64) integrity.Subject {
 				q = one
 			}
 		}
-		b.each(find)
-		b.eachHeld(find)
+		b.eachQueue(find)
+		b.eachSystemQueue(find)
 	}
 	switch {
-	case q != nil && q.held != nil:
+	case q != nil && q.system != nil:
 		return integrity.Subject{VHost: q.vhost.Name, Exchange: q.Config().Name}
 	case q != nil:
 		return integrity.Subject{VHost: q.vhost.Name, Queue: q.Config().Name}
@@ -121,8 +121,8 @@ func (v *VHost) LogsOf(name string) (logs []uint64) {
 	if q, ok := t.Queue(name); ok {
 		logs = append(logs, QueueOf(q).Log())
 	}
-	if x, ok := t.Exchange(name); ok && heldBy(x) != nil {
-		logs = append(logs, heldBy(x).Log())
+	if x, ok := t.Exchange(name); ok && systemQueueOf(x) != nil {
+		logs = append(logs, systemQueueOf(x).Log())
 	}
 	logs = slices.DeleteFunc(logs, func(n uint64) bool { return n == 0 })
 	if len(logs) == 0 {
@@ -131,8 +131,8 @@ func (v *VHost) LogsOf(name string) (logs []uint64) {
 	return logs
 }
 
-// unreadable reports n messages that a queue has given up.
-func (b *Broker) unreadable(of integrity.Subject, n int) {
+// reportUnreadable reports n messages that a queue has given up.
+func (b *Broker) reportUnreadable(of integrity.Subject, n int) {
 	b.opt.Incidents.Record(integrity.Incident{
 		Kind: integrity.Lost, Subject: of, Messages: int64(n), Cause: "unreadable on disk",
 	})

@@ -7,39 +7,39 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// mirrors returns the policy for the placement of the mirrors of q.
-func (q *Queue) mirrors(named func(string) mirror.NodeID) *mirror.Policy {
+// mirrorPolicy returns the policy for the placement of the mirrors of q.
+func (q *Queue) mirrorPolicy(named func(string) mirror.NodeID) *mirror.Policy {
 	like := *q.Config()
 	like.Type = q.MirroredAs()
-	return args.Resolve(&like, q.rules()).MirrorPolicy(named)
+	return args.Resolve(&like, q.policyDefinition()).MirrorPolicy(named)
 }
 
-// warnOfMinimum logs a warning if q has a min-in-sync that cannot apply, because q is not a mirrored queue. It does so
-// for one queue of each policy, and not while the start applies old changes again.
-func (q *Queue) warnOfMinimum() {
+// warnOfMinInSync logs a warning if q has a min-in-sync that cannot apply, because q is not a mirrored queue. It does
+// so for one queue of each policy, and not while the start applies old changes again.
+func (q *Queue) warnOfMinInSync() {
 	b, by, cfg := q.vhost.broker, q.currentPolicies(), q.Config()
 	least, _ := by.Definition["min-in-sync"].(int64)
 	if least < 2 || cfg.Exclusive || by.warned.Load() {
 		return
 	}
 	reason := "this node is not part of a cluster"
-	if b.solo == nil {
-		if q.mirrors(func(string) mirror.NodeID { return 0 }).Min > 0 {
+	if b.standalone == nil {
+		if q.mirrorPolicy(func(string) mirror.NodeID { return 0 }).Min > 0 {
 			return
 		}
 		reason = "the queue's policy has no ha-mode"
 	}
-	b.shared.mu.Lock()
-	begun := b.shared.begun
-	b.shared.mu.Unlock()
+	b.logState.mu.Lock()
+	begun := b.logState.begun
+	b.logState.mu.Unlock()
 	if begun && !by.warned.Swap(true) {
 		b.opt.Log.Warn("min-in-sync has no effect: messages are confirmed with one replica",
 			"vhost", q.vhost.Name, "queue", cfg.Name, "reason", reason)
 	}
 }
 
-// rules returns the policy definition that applies to q.
-func (q *Queue) rules() map[string]any { return q.currentPolicies().Definition }
+// policyDefinition returns the policy definition that applies to q.
+func (q *Queue) policyDefinition() map[string]any { return q.currentPolicies().Definition }
 
 // currentPolicies is like Effective, also for the queue of an exchange: that has the policies of a classic queue with
 // the exchange's name.
@@ -48,20 +48,20 @@ func (q *Queue) currentPolicies() *Effective {
 	if q.IsSystem() {
 		was = q.vhost.exchangeMatch(cfg.Name).queue
 	}
-	return q.vhost.rules.Load().matcher(nil).match(was, cfg.Name, kind(cfg))
+	return q.vhost.config.Load().matcher(nil).match(was, cfg.Name, kind(cfg))
 }
 
 func samePolicy(a, b *mirror.Policy) bool {
 	return bytes.Equal(mirror.AppendPolicy(nil, a), mirror.AppendPolicy(nil, b))
 }
 
-// relocate applies the policies for mirrors to the queues of a vhost, or of all vhosts if in is nil.
-func (b *Broker) relocate(p Placement, in *VHost) {
+// applyMirrorPolicies applies the policies for mirrors to the queues of a vhost, or of all vhosts if in is nil.
+func (b *Broker) applyMirrorPolicies(p Placement, in *VHost) {
 	if p == nil {
 		return
 	}
-	for _, q := range b.numbered(func(q *Queue) bool { return in == nil || q.vhost == in }) {
-		want := q.mirrors(p.Named)
+	for _, q := range b.queuesWhere(func(q *Queue) bool { return in == nil || q.vhost == in }) {
+		want := q.mirrorPolicy(p.Named)
 		if d := p.Decision(mirror.GroupID(q.number)); d != nil && !samePolicy(d.Policy, want) {
 			p.SetPolicy(mirror.GroupID(q.number), want)
 		}

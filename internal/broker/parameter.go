@@ -34,7 +34,7 @@ func compareParameters(a, b Parameter) int {
 // are returned. Policies and limits are not included.
 func (v *VHost) Parameters(component string) []Parameter {
 	var out []Parameter
-	for id, value := range v.rules.Load().parameters {
+	for id, value := range v.config.Load().parameters {
 		if component == "" || id.component == component {
 			out = append(out, v.parameterOf(id, value))
 		}
@@ -46,7 +46,7 @@ func (v *VHost) Parameters(component string) []Parameter {
 // Parameter returns one parameter.
 func (v *VHost) Parameter(component, name string) (Parameter, bool) {
 	id := parameterID{component, name}
-	value, ok := v.rules.Load().parameters[id]
+	value, ok := v.config.Load().parameters[id]
 	return v.parameterOf(id, value), ok
 }
 
@@ -117,7 +117,7 @@ func (b *Broker) SetGlobalParameter(name string, value any) error {
 		return amqp.Errorf(amqp.PreconditionFailed, "names of global parameters that begin with '%s' are reserved",
 			logoutPrefix)
 	}
-	_, err := agree(b, &setGlobal{name: name, value: term.JSON(value)}, nil)
+	_, err := propose(b, &setGlobal{name: name, value: term.JSON(value)}, nil)
 	return err
 }
 
@@ -127,7 +127,7 @@ func (b *Broker) DeleteGlobalParameter(name string) (found bool, err error) {
 	if !found {
 		return false, nil
 	}
-	_, err = agree(b, &setGlobal{name: name, gone: true}, nil)
+	_, err = propose(b, &setGlobal{name: name, gone: true}, nil)
 	return true, err
 }
 

@@ -10,51 +10,52 @@ import (
 
 // This file assigns queues to nodes while changes are applied, and repeats changes that found no quorum.
 
-// number returns the number for a new queue: the next of those that the change carries, see withNumbers. For a change
-// without numbers it continues the count, as the version that wrote the change did.
-func (b *Broker) number() uint64 { return b.shared.next.Add(1) - 1 }
+// nextNumber returns the number for a new queue: the next of those that the change carries, see withNumbers. For a
+// change without numbers it continues the count, as the version that wrote the change did.
+func (b *Broker) nextNumber() uint64 { return b.logState.next.Add(1) - 1 }
 
 // count adds to a counter of this node, if the change comes from one of its clients.
 func (env changeEnv) count(b *Broker, f stats.Field, n int64) {
-	if !quiet(env.by) {
+	if !isRemote(env.by) {
 		b.Count(f, n)
 	}
 }
 
-// placed chooses the nodes of a new queue.
-func (env changeEnv) placed(q *Queue) {
+// placeNew chooses the nodes of a new queue.
+func (env changeEnv) placeNew(q *Queue) {
 	q.vhost.broker.register(q)
-	if env.place != nil && q.number != 0 {
-		policy := q.mirrors(env.place.Named)
-		env.place.Create(mirror.GroupID(q.number), policy, args.Resolve(q.Config(), q.rules()).Leader(env.node))
+	if env.placement != nil && q.number != 0 {
+		policy := q.mirrorPolicy(env.placement.Named)
+		leader := args.Resolve(q.Config(), q.policyDefinition()).Leader(env.node)
+		env.placement.Create(mirror.GroupID(q.number), policy, leader)
 	}
-	q.warnOfMinimum()
+	q.warnOfMinInSync()
 	q.vhost.broker.returnMessages(q)
 }
 
-// adopted places a queue of the founding node on that node alone, which has its messages.
-func (env changeEnv) adopted(q *Queue) {
+// adopt places a queue of the founding node on that node alone, which has its messages.
+func (env changeEnv) adopt(q *Queue) {
 	if q.number != 0 {
 		q.vhost.broker.register(q)
-		env.place.Create(mirror.GroupID(q.number), &mirror.Policy{}, env.node)
+		env.placement.Create(mirror.GroupID(q.number), &mirror.Policy{}, env.node)
 	}
 }
 
-// forget removes a queue from the placement.
-func (env changeEnv) forget(q *Queue) {
-	q.vhost.broker.shared.unregister(q)
+// unplace removes a queue from the placement.
+func (env changeEnv) unplace(q *Queue) {
+	q.vhost.broker.logState.unregister(q)
 	q.leaveStream()
-	if env.place != nil && q.number != 0 {
-		env.place.Delete(mirror.GroupID(q.number))
+	if env.placement != nil && q.number != 0 {
+		env.placement.Delete(mirror.GroupID(q.number))
 	}
 }
 
-// removed ends a queue on all nodes. Its leader has checked the conditions of the deletion before, and has ended it.
-func (env changeEnv) removed(q *Queue) {
-	env.forget(q)
-	q.unlisted()
-	if env.place != nil {
-		q.vhost.broker.shared.background(q.Remove) // ends with the queue's current batch
+// remove ends a queue on all nodes. Its leader has checked the conditions of the deletion before, and has ended it.
+func (env changeEnv) remove(q *Queue) {
+	env.unplace(q)
+	q.leftTable()
+	if env.placement != nil {
+		q.vhost.broker.logState.background(q.Remove) // ends with the queue's current batch
 	}
 }
 
@@ -63,23 +64,23 @@ func (q *Queue) node() mirror.NodeID {
 	switch o := q.owner.(type) {
 	case nil:
 		return 0
-	case elsewhere:
+	case remoteOwner:
 		return o.node
 	}
 	return q.vhost.broker.opt.Cluster.Self()
 }
 
-// askAgain is the delay before the broker repeats a proposal that has failed.
-const askAgain = time.Second
+// proposeRetryDelay is the delay before the broker repeats a proposal that has failed.
+const proposeRetryDelay = time.Second
 
-// later calls f in the background, whenever the cluster has a quorum, until it returns nil.
-func (b *Broker) later(f func() error) {
-	b.shared.background(func() { // ends when it is done, or with Stop
+// retryLater calls f in the background, whenever the cluster has a quorum, until it returns nil.
+func (b *Broker) retryLater(f func() error) {
+	b.logState.background(func() { // ends when it is done, or with Stop
 		for {
 			select {
-			case <-b.shared.stopped:
+			case <-b.logState.stopped:
 				return
-			case <-time.After(askAgain):
+			case <-time.After(proposeRetryDelay):
 			}
 			if b.opt.Cluster.Ready() == nil && f() == nil {
 				return
@@ -94,7 +95,7 @@ func (b *Broker) Abandon(queues []*Queue) {
 	for _, q := range queues {
 		q.Remove()
 	}
-	if b.solo == nil && b.opt.Cluster.Ready() != nil || b.removeAll(queues) != nil {
+	if b.standalone == nil && b.opt.Cluster.Ready() != nil || b.removeAll(queues) != nil {
 		b.removeLater(queues...)
 	}
 }
@@ -105,11 +106,11 @@ func (b *Broker) removeAll(queues []*Queue) error {
 	for i, q := range queues {
 		list[i] = &removeQueue{v: q.vhost, queue: q}
 	}
-	_, err := b.ask(nil, list...)
+	_, err := b.proposeAll(nil, list...)
 	return err
 }
 
 // removeLater removes the definitions of deleted queues as soon as the cluster has a quorum.
 func (b *Broker) removeLater(queues ...*Queue) {
-	b.later(func() error { return b.removeAll(queues) })
+	b.retryLater(func() error { return b.removeAll(queues) })
 }

@@ -9,12 +9,12 @@ import (
 
 // Policies returns the vhost's policies, or its operator policies, sorted by name.
 func (v *VHost) Policies(operator bool) []policy.Policy {
-	return (*v.rules.Load().set(component(operator))).All()
+	return (*v.config.Load().set(component(operator))).All()
 }
 
 // Policy returns the policy, or the operator policy, called name.
 func (v *VHost) Policy(name string, operator bool) (policy.Policy, bool) {
-	if p := (*v.rules.Load().set(component(operator))).Named(name); p != nil {
+	if p := (*v.config.Load().set(component(operator))).Named(name); p != nil {
 		return *p, true
 	}
 	return policy.Policy{}, false
@@ -59,7 +59,7 @@ func (q *Queue) Effective() *Effective { return q.policy.Load() }
 
 // EffectiveExchange returns the policies that apply to the exchange called name.
 func (v *VHost) EffectiveExchange(name string) *Effective {
-	return v.rules.Load().matcher(nil).match(v.exchangeMatch(name).own, name, policy.Exchange)
+	return v.config.Load().matcher(nil).match(v.exchangeMatch(name).own, name, policy.Exchange)
 }
 
 // exchangeMatch returns the policies that were last found for an exchange. It is zero if there is no such exchange.
@@ -70,11 +70,11 @@ func (v *VHost) exchangeMatch(name string) (found exchangeMatch) {
 	return found
 }
 
-// applyPolicies applies the current rules, changed by by, to queues. In a cluster it does not wait for the queues,
-// since one may have to wait for other nodes.
+// applyPolicies applies the current configuration, changed by by, to queues. In a cluster it does not wait for the
+// queues, since one may have to wait for other nodes.
 func (v *VHost) applyPolicies(queues []queueMatch, by Owner) {
-	v.obeyed = v.rules.Load()
-	v.recorder.Keep(v.obeyed.traces)
+	v.appliedConfig = v.config.Load()
+	v.recorder.Keep(v.appliedConfig.traces)
 	defer v.broker.opt.Changed()
 	for _, m := range queues {
 		q, now := m.queue, m.now
@@ -82,21 +82,21 @@ func (v *VHost) applyPolicies(queues []queueMatch, by Owner) {
 			switch set := args.Resolve(q.Config(), now.Definition).Settings(); {
 			case v.broker.serving:
 				q.Set(set)
-			case v.broker.solo == nil: // otherwise Begin opens the queue again
+			case v.broker.standalone == nil: // otherwise Begin opens the queue again
 				q.SetSoon(set)
 			}
-			v.patience.learn(q)
-			q.warnOfMinimum()
-			if !quiet(by) {
-				v.tellPolicy(q, now)
+			v.consumerTimeouts.add(q)
+			q.warnOfMinInSync()
+			if !isRemote(by) {
+				v.emitPolicy(q, now)
 			}
 		}
 	}
 }
 
 // traced returns t with r's tracing and traces.
-func (r *rules) traced(t *exchange.Table) *exchange.Table {
-	t = t.SetTraced(r.about.Tracing)
+func (r *vhostConfig) traced(t *exchange.Table) *exchange.Table {
+	t = t.SetTraced(r.metadata.Tracing)
 	if r.traces == nil {
 		return t.SetValue(nil)
 	}
@@ -106,27 +106,27 @@ func (r *rules) traced(t *exchange.Table) *exchange.Table {
 // withPolicy returns t with the policy for its exchange called name.
 func (v *VHost) withPolicy(t *exchange.Table, name string) *exchange.Table {
 	x, _ := t.Exchange(name)
-	return t.SetPolicy(name, v.rules.Load().matcher(nil).exchange(x))
+	return t.SetPolicy(name, v.config.Load().matcher(nil).exchange(x))
 }
 
 // setParameter stores and applies a valid parameter, and waits until the change is safe.
 func (v *VHost) setParameter(r parameterRecord) error {
-	if growth := v.rules.Load().growth(&r); growth > 0 {
+	if growth := v.config.Load().growth(&r); growth > 0 {
 		if err := v.roomFor(growth, r.Component); err != nil {
 			return err
 		}
 	}
 	o := &setParameter{v, r}
-	return v.proposeRules(r.Component, o.edit, func() error {
-		_, err := agree(v.broker, o, nil)
+	return v.proposeConfig(r.Component, o.edit, func() error {
+		_, err := propose(v.broker, o, nil)
 		return err
 	})
 }
 
 func (v *VHost) deleteParameter(id parameterID) (found bool, err error) {
 	o := &dropParameter{v: v, id: id}
-	err = v.proposeRules(id.component, o.edit, func() error {
-		done, err := agree(v.broker, o, nil)
+	err = v.proposeConfig(id.component, o.edit, func() error {
+		done, err := propose(v.broker, o, nil)
 		found = err == nil && done.found
 		return err
 	})
@@ -147,8 +147,8 @@ func (o *setParameter) code(c *codec) {
 	}
 }
 
-func (o *setParameter) do(_ *Broker, env changeEnv) error { return o.v.changeRules(env, o.edit) }
-func (o *setParameter) edit(now *rules) (*rules, error)   { return now.put(o.r) }
+func (o *setParameter) do(_ *Broker, env changeEnv) error           { return o.v.changeConfig(env, o.edit) }
+func (o *setParameter) edit(now *vhostConfig) (*vhostConfig, error) { return now.put(o.r) }
 
 // dropParameter is the change that deletes a parameter, if it exists.
 type dropParameter struct {
@@ -162,9 +162,9 @@ func (o *dropParameter) code(c *codec) {
 	c.strings(&o.id.component, &o.id.name)
 }
 
-func (o *dropParameter) do(_ *Broker, env changeEnv) error { return o.v.changeRules(env, o.edit) }
+func (o *dropParameter) do(_ *Broker, env changeEnv) error { return o.v.changeConfig(env, o.edit) }
 
-func (o *dropParameter) edit(now *rules) (*rules, error) {
+func (o *dropParameter) edit(now *vhostConfig) (*vhostConfig, error) {
 	o.found = now.has(o.id)
 	if !o.found {
 		return nil, nil
@@ -172,7 +172,7 @@ func (o *dropParameter) edit(now *rules) (*rules, error) {
 	return now.drop(o.id), nil
 }
 
-func (r *rules) has(id parameterID) bool {
+func (r *vhostConfig) has(id parameterID) bool {
 	switch id.component {
 	case componentPolicy, componentOperator:
 		return (*r.set(id.component)).Named(id.name) != nil

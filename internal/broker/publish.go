@@ -85,14 +85,14 @@ func (s *Sender) Route(p *Publishing) error {
 		if err := s.access.mayUseExtraKeys(r.exchange, &s.msg); err != nil {
 			return err
 		}
-		if err := checkRelayedKeys(m, r.exchange, s.msg.ExtraKeys); err != nil {
+		if err := checkForwardedKeys(m, r.exchange, s.msg.ExtraKeys); err != nil {
 			return err
 		}
 		if m.Features&(amqp.Sequenced|amqp.DeadLettered) == amqp.Sequenced {
 			s.identifyProducer(m)
 		}
 		if m.Features&amqp.Transactional != 0 {
-			if held, err := s.routeTransactional(p, r); held || err != nil {
+			if routed, err := s.routeTransactional(p, r); routed || err != nil {
 				return err
 			}
 		}
@@ -106,12 +106,12 @@ func (s *Sender) Route(p *Publishing) error {
 	return nil
 }
 
-// relayedWordsMax limits the words in the keys of CC and BCC, for a message that an unlisted queue will route. Each
+// forwardedWordsMax limits the words in the keys of CC and BCC, for a message that a system queue will route. Each
 // word costs a step through the patterns of topic exchanges, and the messages of other users wait for that.
-const relayedWordsMax = 1024
+const forwardedWordsMax = 1024
 
-// checkRelayedKeys returns the client's error if m, published to x, has too many words in keys.
-func checkRelayedKeys(m *amqp.Message, x *exchange.Exchange, keys []string) error {
+// checkForwardedKeys returns the client's error if m, published to x, has too many words in keys.
+func checkForwardedKeys(m *amqp.Message, x *exchange.Exchange, keys []string) error {
 	if len(keys) == 0 || m.Features&amqp.Transactional == 0 && x.SystemQueue() == nil {
 		return nil
 	}
@@ -119,12 +119,12 @@ func checkRelayedKeys(m *amqp.Message, x *exchange.Exchange, keys []string) erro
 	for _, key := range keys {
 		words += 1 + strings.Count(key, ".")
 	}
-	if words <= relayedWordsMax {
+	if words <= forwardedWordsMax {
 		return nil
 	}
 	return amqp.Errorf(amqp.PreconditionFailed,
 		"the keys in CC and BCC have %d words; in a transaction, and at a delayed or deduplicating exchange, "+
-			"the limit is %d", words, relayedWordsMax)
+			"the limit is %d", words, forwardedWordsMax)
 }
 
 // Send collects p for the queues that Route has found, and delivers it to clients as a direct reply.

@@ -50,7 +50,7 @@ type transactionsRestore struct {
 	log       *quarantinedLog
 	decisions *queue.Decisions
 	owner     transactionOwner
-	held      *Queue // the vhost's queue of transactions
+	queue     *Queue // the vhost's queue of transactions
 	named     *Queue // gets the messages of decided transactions in place of their own queues; may be nil
 	unrouted  int
 }
@@ -61,15 +61,15 @@ func (b *Broker) restoreTransactions(ctx context.Context, l *quarantinedLog, vho
 	if v == nil {
 		return 0, fmt.Errorf("there is no vhost '%s': create it first", l.owner.VHost)
 	}
-	t := &transactionsRestore{log: l, owner: transactionOwner{heldOwner{v, Transactions}}}
+	t := &transactionsRestore{log: l, owner: transactionOwner{systemOwner{v, Transactions}}}
 	var err error
 	if name != "" {
-		t.named, err = b.durable(vhost, name, false)
+		t.named, err = b.durableQueue(vhost, name, false)
 		if err != nil {
 			return 0, err
 		}
 	}
-	t.held, err = v.openTransactions()
+	t.queue, err = v.openTransactions()
 	if err != nil {
 		return 0, err
 	}
@@ -137,7 +137,7 @@ func (t *transactionsRestore) toTransactions(
 	batch := dispatch.New(len(messages))
 	for i, meaning := range meanings {
 		if meaning == queue.UndecidedMessage || meaning == queue.DecisionRecord {
-			batch.Add(t.held.Queue, i, queue.PublishRecord(messages[i], t.held.Queue, batch.WithReasons(), uint64(i)))
+			batch.Add(t.queue.Queue, i, queue.PublishRecord(messages[i], t.queue.Queue, batch.WithReasons(), uint64(i)))
 		}
 	}
 	results := batch.Run(ctx)

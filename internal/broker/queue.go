@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
@@ -49,7 +48,7 @@ func (v *VHost) configure(s QueueSpec) (queue.Config, error) {
 	return cfg, args.Check(&cfg)
 }
 
-// DeclareQueue declares a queue, and returns it with its numbers. If the queue exists, the declaration must be
+// DeclareQueue declares a queue, and returns it with its statistics. If the queue exists, the declaration must be
 // equivalent. may, if not nil, is called before a new queue is created, to check permissions.
 func (v *VHost) DeclareQueue(s QueueSpec, o Owner, may func() error) (*Queue, queue.Stats, error) {
 	var owner Owner
@@ -58,7 +57,7 @@ func (v *VHost) DeclareQueue(s QueueSpec, o Owner, may func() error) (*Queue, qu
 		s.Durable = false // it is deleted with its connection
 	}
 	given := s
-	s.Args = v.typed(&s)
+	s.Args = v.withDefaultType(&s)
 	for {
 		if t, ok := v.Table().Queue(s.Name); ok {
 			q := QueueOf(t)
@@ -70,7 +69,7 @@ func (v *VHost) DeclareQueue(s QueueSpec, o Owner, may func() error) (*Queue, qu
 			if err := q.equivalent(like, owner); err != nil {
 				return nil, queue.Stats{}, err
 			}
-			if err := q.reselect(s.Args, o, may); err != nil {
+			if err := q.updateSelector(s.Args, o, may); err != nil {
 				return nil, queue.Stats{}, err
 			}
 			st, ok, err := q.Touch()
@@ -89,7 +88,7 @@ func (v *VHost) DeclareQueue(s QueueSpec, o Owner, may func() error) (*Queue, qu
 			}
 			continue
 		}
-		wanted, err := v.wantQueue(s, may, 0)
+		wanted, err := v.prepareQueue(s, may, 0)
 		if err != nil {
 			return nil, queue.Stats{}, err
 		}
@@ -103,9 +102,9 @@ func (v *VHost) DeclareQueue(s QueueSpec, o Owner, may func() error) (*Queue, qu
 	}
 }
 
-// wantQueue checks whether a queue may be created, and returns the change for it. more is the number of other queues
+// prepareQueue checks whether a queue may be created, and returns the change for it. more is the number of other queues
 // about to be created.
-func (v *VHost) wantQueue(s QueueSpec, may func() error, more int) (*newQueue, error) {
+func (v *VHost) prepareQueue(s QueueSpec, may func() error, more int) (*newQueue, error) {
 	if may != nil {
 		if err := may(); err != nil {
 			return nil, err
@@ -137,9 +136,9 @@ func (v *VHost) add(o *newQueue, by Owner) (*Queue, error) {
 		o.client = c.Name()
 	}
 	name, exclusive := o.cfg.Name, o.cfg.Exclusive
-	o, err := agree(v.broker, o, by)
+	o, err := propose(v.broker, o, by)
 	switch {
-	case err == errTaken:
+	case err == errExists:
 		return nil, nil
 	case err != nil && exclusive:
 		if q, _ := v.Queue(name, by); q != nil {
@@ -151,8 +150,8 @@ func (v *VHost) add(o *newQueue, by Owner) (*Queue, error) {
 	return o.made, err
 }
 
-// errTaken means that a queue or exchange with the name already exists.
-var errTaken = errors.New("the name is taken")
+// errExists means that a queue or exchange with the name already exists.
+var errExists = errors.New("the name is taken")
 
 // newQueue is the change that creates a queue.
 type newQueue struct {
@@ -175,11 +174,11 @@ func (o *newQueue) code(c *codec) {
 
 func (o *newQueue) do(b *Broker, env changeEnv) error {
 	v, cfg := o.v, &o.cfg
-	number := b.number()
+	number := b.nextNumber()
 	if _, ok := v.Table().Queue(cfg.Name); ok {
-		return errTaken
+		return errExists
 	}
-	if err := v.rules.Load().room(v.Table(), cfg.Name); err != nil {
+	if err := v.config.Load().checkQueueLimit(v.Table(), cfg.Name); err != nil {
 		return err
 	}
 	if cfg.Subscribed != nil {
@@ -190,32 +189,34 @@ func (o *newQueue) do(b *Broker, env changeEnv) error {
 	var owner Owner
 	if cfg.Exclusive {
 		owner = env.by
-		if quiet(owner) {
-			owner = elsewhere{env.node, o.client}
+		if isRemote(owner) {
+			owner = remoteOwner{env.node, o.client}
 		}
 	}
-	q := v.place(cfg, owner, number)
+	q := v.allocateQueue(cfg, owner, number)
 	q.open(cfg, v.Table())
 	v.table.Store(v.Table().AddQueue(&q.target))
 	q.joinStream()
-	env.placed(q)
+	env.placeNew(q)
 	env.count(b, stats.QueuesDeclared, 1)
 	env.count(b, stats.QueuesCreated, 1)
-	v.tellQueue(cfg, env.by)
+	v.emitQueueCreated(cfg, env.by)
 	o.made = q
 	return nil
 }
 
-// typed adds the vhost's default type to the arguments of s if they do not specify one. Queues that only classic queues
-// can be get that type.
-func (v *VHost) typed(s *QueueSpec) amqp.Table { return typed(s, v.defaultType(v.rules.Load())) }
-
-// defaultType returns the default queue type of v under r, or "".
-func (v *VHost) defaultType(r *rules) string {
-	return cmp.Or(r.about.DefaultQueueType, v.broker.opt.DefaultQueueType)
+// withDefaultType adds the vhost's default type to the arguments of s if they do not specify one. Queues that only
+// classic queues can be get that type.
+func (v *VHost) withDefaultType(s *QueueSpec) amqp.Table {
+	return withQueueType(s, v.defaultType(v.config.Load()))
 }
 
-func typed(s *QueueSpec, typ string) amqp.Table {
+// defaultType returns the default queue type of v under r, or "".
+func (v *VHost) defaultType(r *vhostConfig) string {
+	return cmp.Or(r.metadata.DefaultQueueType, v.broker.opt.DefaultQueueType)
+}
+
+func withQueueType(s *QueueSpec, typ string) amqp.Table {
 	if _, has := s.Args.Lookup("x-queue-type"); typ == "" || has {
 		return s.Args
 	}
@@ -233,8 +234,8 @@ func (q *Queue) sameType(table amqp.Table) amqp.Table {
 	return table
 }
 
-// place creates a queue that is not in the table yet. It must not be used before open.
-func (v *VHost) place(cfg *queue.Config, owner Owner, number uint64) *Queue {
+// allocateQueue creates a queue that is not in the table yet. It must not be used before open.
+func (v *VHost) allocateQueue(cfg *queue.Config, owner Owner, number uint64) *Queue {
 	q := &Queue{owner: owner, vhost: v, number: number}
 	q.target = exchange.Queue{
 		Name: cfg.Name, ID: v.newID(), Durable: cfg.Durable, Stream: cfg.Type == queue.Stream,
@@ -257,7 +258,7 @@ func subscribedStream(cfg *queue.Config, table *exchange.Table) *Queue {
 // open starts q, with the current policies. table has the stream of a subscription.
 func (q *Queue) open(cfg *queue.Config, table *exchange.Table) {
 	v := q.vhost
-	by := v.rules.Load().matcher(nil).match(q.policy.Load(), cfg.Name, kind(cfg))
+	by := v.config.Load().matcher(nil).match(q.policy.Load(), cfg.Name, kind(cfg))
 	q.policy.Store(by)
 	set, most := args.Resolve(cfg, by.Definition).Settings(), v.broker.opt.InboxMax
 	v.warnOfCacheArgs(cfg, set.Dedup)
@@ -273,10 +274,10 @@ func (q *Queue) open(cfg *queue.Config, table *exchange.Table) {
 			log = q.number
 		}
 		q.Queue = queue.New(*cfg, set, v, most, v.broker.opt.Messages.storage(log))
-	} else { // its leader is chosen later, see changeEnv.placed and beginAlone
+	} else { // its leader is chosen later, see changeEnv.placeNew and beginStandalone
 		q.Queue = queue.NewProxy(*cfg, set, v, most)
 	}
-	v.patience.learn(q)
+	v.consumerTimeouts.add(q)
 }
 
 func (v *VHost) newID() uint32 {
@@ -289,71 +290,11 @@ func (v *VHost) newID() uint32 {
 	return v.maxID
 }
 
-// remove removes q and its bindings from the table, and auto-delete exchanges that lose their last binding.
-func (v *VHost) remove(q *Queue, o Owner) error {
-	_, err := agree(v.broker, &removeQueue{v: v, queue: q}, o)
-	return err
-}
-
-// removeQueue is the change that removes a queue from the table, if it is still there.
-type removeQueue struct {
-	v     *VHost
-	queue *Queue
-}
-
-func (o *removeQueue) code(c *codec) { c.existing(&o.v, &o.queue) }
-
-func (o *removeQueue) do(b *Broker, env changeEnv) error {
-	v, q := o.v, o.queue
-	if q == nil {
-		return nil
-	}
-	if now, ok := v.Table().Queue(q.target.Name); !ok || now != &q.target {
-		return nil
-	}
-	if err := q.removeSubscriptions(b, env); err != nil {
-		return err
-	}
-	next, removed, gone := v.Table().RemoveQueue(q.target.Name)
-	v.replace(env, next, gone)
-	v.ids = append(v.ids, q.target.ID)
-	q.gone()
-	env.removed(q)
-	env.count(b, stats.QueuesDeleted, 1)
-	v.tellBindings("binding.deleted", removed, consequence(env.by))
-	v.tellExchangesGone(gone, consequence(env.by))
-	v.tellQueueGone(q.Config(), env.by)
-	return nil
-}
-
-// DeleteQueue deletes q, and returns the number of messages that were ready. If a condition is not met it returns an
-// error, and nothing has changed. It is not an error if q is already deleted.
-func (v *VHost) DeleteQueue(q *Queue, ifUnused, ifEmpty bool, o Owner) (int, error) {
-	if q.target.Durable || v.broker.solo == nil { // it must be deleted on disk, or by other nodes too
-		if err := v.broker.ready(); err != nil {
-			return 0, err
-		}
-	}
-	n, err := q.Delete(ifUnused, ifEmpty)
-	if code(err) == amqp.NotFound {
-		if _, there, _ := q.Touch(); !there { // if it still exists, the node that leads it is down
-			n, err = 0, nil
-		}
-	}
-	if err == nil {
-		err = v.remove(q, o)
-		if err != nil {
-			v.broker.removeLater(q)
-		}
-	}
-	return n, err
-}
-
 // Consume does the same as queue.Queue.Consume. In a cluster it first records on all nodes that an auto-delete queue
 // has had a consumer. Otherwise the queue might never be deleted if its leader fails together with the last consumer.
 func (q *Queue) Consume(c *queue.Consumer, started func()) error {
-	if b := q.vhost.broker; b.solo == nil && q.Config().AutoDelete && q.owner == nil && !q.used.Load() {
-		if _, err := agree(b, &useQueue{v: q.vhost, queue: q}, nil); err != nil {
+	if b := q.vhost.broker; b.standalone == nil && q.Config().AutoDelete && q.owner == nil && !q.used.Load() {
+		if _, err := propose(b, &useQueue{v: q.vhost, queue: q}, nil); err != nil {
 			return err
 		}
 	}
@@ -374,51 +315,6 @@ func (o *useQueue) do(*Broker, changeEnv) error {
 		o.queue.used.Store(true)
 	}
 	return nil
-}
-
-// Unused reports that a queue has lost its last consumer. An auto-delete queue is then deleted.
-func (v *VHost) Unused(q *Queue) {
-	if q.Config().AutoDelete {
-		v.deleteUnused(q)
-	}
-}
-
-// deleteUnused deletes q if it has no consumers. If the cluster cannot agree on that now, it is done later.
-func (v *VHost) deleteUnused(q *Queue) {
-	try := func() error {
-		_, err := v.DeleteQueue(q, true, false, nil)
-		if code(err) == amqp.InternalError {
-			return err
-		}
-		return nil
-	}
-	if try() != nil {
-		v.broker.later(try)
-	}
-}
-
-// code returns the reply code of an error for a client, 0 for any other error.
-func code(err error) amqp.Code {
-	if e, ok := err.(*amqp.Error); ok {
-		return e.Code
-	}
-	return 0
-}
-
-// Expired implements queue.Owner.
-func (v *VHost) Expired(q *queue.Queue) {
-	if listed := v.listed(q); listed != nil {
-		go v.deleteUnused(listed) // ends when the queue is deleted; stays if it has consumers again
-	}
-}
-
-// forgetTime is the time within which the node whose client has deleted a queue should remove the definition.
-const forgetTime = 5 * time.Second
-
-// Deleted implements queue.Owner. If the other node fails before it removes the definition, this node does. Otherwise
-// messages would be routed to a queue that no longer exists.
-func (v *VHost) Deleted(q *queue.Queue) {
-	time.AfterFunc(forgetTime, func() { v.Expired(q) })
 }
 
 // equivalent returns an error unless s is equivalent to the declaration of q.

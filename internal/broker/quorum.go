@@ -11,33 +11,33 @@ import (
 // This file limits the time for which clients wait for a cluster without a quorum. They may have luck at another node.
 
 const (
-	askPatience    = 10 * time.Second      // as long as for a queue without a leader
-	streamPatience = 8 * time.Second       // so that an answer about a stream arrives within 10 seconds
-	lookAgain      = 50 * time.Millisecond // interval at which the quorum is checked meanwhile
+	quorumTimeout      = 10 * time.Second      // as long as for a queue without a leader
+	streamTimeout      = 8 * time.Second       // so that an answer about a stream arrives within 10 seconds
+	quorumPollInterval = 50 * time.Millisecond // interval at which the quorum is checked meanwhile
 )
 
-// ready returns nil if durable changes can be expected to work. It waits up to askPatience for a quorum.
-func (b *Broker) ready() error { return b.readyBy(time.Now().Add(askPatience)) }
+// ready returns nil if durable changes can be expected to work. It waits up to quorumTimeout for a quorum.
+func (b *Broker) ready() error { return b.readyBy(time.Now().Add(quorumTimeout)) }
 
 func (b *Broker) readyBy(end time.Time) error {
 	for {
 		err := b.opt.Cluster.Ready()
-		if err == nil || b.solo != nil || code(err) != 0 || !time.Now().Before(end) {
-			return refusal(err)
+		if err == nil || b.standalone != nil || code(err) != 0 || !time.Now().Before(end) {
+			return clientError(err)
 		}
 		select {
-		case <-b.shared.stopped:
-			return refusal(err)
-		case <-time.After(lookAgain):
+		case <-b.logState.stopped:
+			return clientError(err)
+		case <-time.After(quorumPollInterval):
 		}
 	}
 }
 
-// agreeInCluster waits for a quorum, and calls Cluster.Propose. first is the change in ops[0], which gets the error if
-// there is no quorum.
-func (b *Broker) agreeInCluster(first change, ops [][]byte) ([]any, error) {
+// proposeInCluster waits for a quorum, and calls Cluster.Propose. first is the change in ops[0], which gets the error
+// if there is no quorum.
+func (b *Broker) proposeInCluster(first change, ops [][]byte) ([]any, error) {
 	if o, ok := first.(*newQueue); ok && o.cfg.Type == queue.Stream {
-		return b.agreeOnStream(&o.cfg, ops)
+		return b.proposeStream(&o.cfg, ops)
 	}
 	if err := b.ready(); err != nil {
 		return nil, err
@@ -45,10 +45,10 @@ func (b *Broker) agreeInCluster(first change, ops [][]byte) ([]any, error) {
 	return b.opt.Cluster.Propose(ops...)
 }
 
-// agreeOnStream is agreeInCluster for the declaration of a stream. Its refusal closes only the channel, because the
+// proposeStream is proposeInCluster for the declaration of a stream. Its refusal closes only the channel, because the
 // connection's consumers of other streams are served without a quorum.
-func (b *Broker) agreeOnStream(cfg *queue.Config, ops [][]byte) ([]any, error) {
-	end := time.Now().Add(streamPatience)
+func (b *Broker) proposeStream(cfg *queue.Config, ops [][]byte) ([]any, error) {
+	end := time.Now().Add(streamTimeout)
 	if err := b.readyBy(end); code(err) == amqp.InternalError {
 		return nil, errNoQuorum("cannot declare %s: this node cannot reach a majority of its cluster", cfg)
 	} else if err != nil {
@@ -66,7 +66,7 @@ func (b *Broker) agreeOnStream(cfg *queue.Config, ops [][]byte) ([]any, error) {
 		select {
 		case err := <-done:
 			return results, err
-		case <-time.After(lookAgain):
+		case <-time.After(quorumPollInterval):
 		}
 	}
 	return nil, errNoQuorum("%s may or may not be declared: this node has lost the majority of its cluster", cfg)
@@ -74,32 +74,32 @@ func (b *Broker) agreeOnStream(cfg *queue.Config, ops [][]byte) ([]any, error) {
 
 // FailPending fails the requests that wait for queues, because this node has no quorum and closes its clients.
 func (b *Broker) FailPending() {
-	s := b.shared
+	s := b.logState
 	s.mu.Lock()
-	end := s.endWaits
-	s.waits, s.endWaits = nil, nil
+	end := s.endStreamWaits
+	s.streamWaits, s.endStreamWaits = nil, nil
 	s.mu.Unlock()
 	if end != nil {
 		end()
 	}
-	b.each(func(q *Queue) { q.GiveUp() })
+	b.eachQueue(func(q *Queue) { q.GiveUp() })
 }
 
 // MayNeverConfirm reports whether a publish to q may go unanswered: in a cluster, a publish to a stream waits for a
 // leader without a time limit.
-func (q *Queue) MayNeverConfirm() bool { return q.vhost.broker.solo == nil && q.IsStream() }
+func (q *Queue) MayNeverConfirm() bool { return q.vhost.broker.standalone == nil && q.IsStream() }
 
-// StreamContext returns the context for a request that waits for the confirms of streams. It ends after streamPatience,
+// StreamContext returns the context for a request that waits for the confirms of streams. It ends after streamTimeout,
 // or with GiveUp.
 func (b *Broker) StreamContext() (context.Context, context.CancelFunc) {
-	s := b.shared
+	s := b.logState
 	s.mu.Lock()
-	if s.waits == nil {
-		s.waits, s.endWaits = context.WithCancel(context.Background())
+	if s.streamWaits == nil {
+		s.streamWaits, s.endStreamWaits = context.WithCancel(context.Background())
 	}
-	parent := s.waits
+	parent := s.streamWaits
 	s.mu.Unlock()
-	return context.WithTimeout(parent, streamPatience)
+	return context.WithTimeout(parent, streamTimeout)
 }
 
 func errNoQuorum(format string, cfg *queue.Config) error {

@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A late Cluster is not ready from some time on, and takes a while to agree.
+// A late Cluster is not ready from some time on, and takes a while to commit.
 type late struct {
 	*member
 	lostAt time.Time
@@ -89,7 +89,7 @@ func TestPublishToStreamWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := leaderless(t)
 		time.AfterFunc(time.Second, a.VHost.broker.FailPending)
-		for _, want := range []time.Duration{time.Second, streamPatience} {
+		for _, want := range []time.Duration{time.Second, streamTimeout} {
 			began := time.Now()
 			_, err := a.Publish("", "s", new(amqp.Properties), nil, "test")
 			if took := time.Since(began); code(err) != amqp.ResourceError || took != want {

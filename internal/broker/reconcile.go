@@ -53,20 +53,20 @@ func (q *Queue) logOwner() catalog.Owner {
 		o.Kind = catalog.KindStream
 	case q.target.Subscription:
 		o.Kind = catalog.KindSubscription
-	case q.held == nil:
-	case q.held.spec.Type == exchange.DeduplicationType:
-		o.Kind, o.Name = catalog.KindIDs, q.held.spec.Name
-	case q.held.spec.Type == exchange.TransactionsType:
-		o.Kind, o.Name = catalog.KindTransactions, q.held.spec.Name
+	case q.system == nil:
+	case q.system.spec.Type == exchange.DeduplicationType:
+		o.Kind, o.Name = catalog.KindIDs, q.system.spec.Name
+	case q.system.spec.Type == exchange.TransactionsType:
+		o.Kind, o.Name = catalog.KindTransactions, q.system.spec.Name
 	default:
-		o.Kind, o.Name = catalog.KindDelayed, q.held.spec.Name
+		o.Kind, o.Name = catalog.KindDelayed, q.system.spec.Name
 	}
 	return o
 }
 
 // catalogEntry returns the entry for the log of q.
 func (q *Queue) catalogEntry() catalog.Entry {
-	if q.target.Durable || q.held != nil {
+	if q.target.Durable || q.system != nil {
 		return catalog.Entry{Owner: q.logOwner(), State: catalog.Defined}
 	}
 	return catalog.Entry{Owner: q.logOwner(), State: catalog.Transient}
@@ -131,7 +131,7 @@ func (b *Broker) applied() {
 		return
 	}
 	m.mu.Lock()
-	m.next = b.shared.next.Load()
+	m.next = b.logState.next.Load()
 	due, err := m.catalog.Flush()
 	m.mu.Unlock()
 	if due {
@@ -147,18 +147,18 @@ func (b *Broker) applied() {
 
 // hasNumberedLog reports whether q stores messages under its number. In a cluster transient queues do that too.
 func (q *Queue) hasNumberedLog() bool {
-	return q.number != 0 && (q.target.Durable || q.vhost.broker.solo == nil)
+	return q.number != 0 && (q.target.Durable || q.vhost.broker.standalone == nil)
 }
 
-// withLogs returns the queues with numbered logs, including the unlisted ones.
+// withLogs returns the queues with numbered logs, including the system ones.
 func (b *Broker) withLogs() (list []*Queue) {
 	add := func(q *Queue) {
 		if q.hasNumberedLog() {
 			list = append(list, q)
 		}
 	}
-	b.each(add)
-	b.eachHeld(add)
+	b.eachQueue(add)
+	b.eachSystemQueue(add)
 	return list
 }
 
@@ -185,7 +185,7 @@ func (b *Broker) matchLogs() {
 		return
 	}
 	s, queues := m.startup, b.withLogs()
-	o := &renumber{next: m.firstFree(b.shared.next.Load())}
+	o := &renumber{next: m.firstFree(b.logState.next.Load())}
 	free := map[catalog.Owner]uint64{} // the newest log of each owner that is not deleted, and not in use
 	for log := range m.known {
 		if e := s.entries[log]; !s.defined[log] && e.State != catalog.InDoubt && m.store.Queue(log).Len() > 0 {
@@ -218,14 +218,14 @@ func (b *Broker) matchLogs() {
 			number = o.next
 			o.next++
 		}
-		o.queues = append(o.queues, renumbered{q.vhost.Name, owner.Name, q.held != nil, number})
+		o.queues = append(o.queues, renumbered{q.vhost.Name, owner.Name, q.system != nil, number})
 	}
-	if o.next == b.shared.next.Load() && len(o.queues) == 0 {
+	if o.next == b.logState.next.Load() && len(o.queues) == 0 {
 		return
 	}
-	if _, err := agree(b, o, elsewhere{}); err != nil { // the disk is full; the next start comes to the same result
+	if _, err := propose(b, o, remoteOwner{}); err != nil { // the disk is full; the next start comes to the same result
 		o.lazy = true
-		agree(b, o, elsewhere{}) // never fails
+		propose(b, o, remoteOwner{}) // never fails
 	}
 }
 
@@ -235,7 +235,7 @@ func (m *Messages) firstFree(next uint64) uint64 {
 	if m.highest < next {
 		return next
 	}
-	return m.highest + unheard
+	return m.highest + recoveryGap
 }
 
 // renumber is the change that makes the definitions fit the store. In a cluster it has no queues.
@@ -247,7 +247,7 @@ type renumber struct {
 
 type renumbered struct {
 	vhost, name string
-	held        bool // name is that of an exchange
+	system      bool // name is that of an exchange
 	number      uint64
 }
 
@@ -255,18 +255,18 @@ func (o *renumber) code(c *codec) {
 	c.number(&o.next)
 	items(c, &o.queues, func(c *codec, r *renumbered) {
 		c.strings(&r.vhost, &r.name)
-		c.flags(&r.held)
+		c.flags(&r.system)
 		c.number(&r.number)
 	})
 }
 
 // do changes queues that have no storage yet: a single node proposes the change before it opens its queues.
 func (o *renumber) do(b *Broker, _ changeEnv) error {
-	b.shared.next.Store(max(b.shared.next.Load(), o.next))
+	b.logState.next.Store(max(b.logState.next.Load(), o.next))
 	var changed []*Queue
 	for _, r := range o.queues {
-		if q := b.owner(r.vhost, r.name, r.held); q != nil {
-			b.shared.unregister(q)
+		if q := b.findQueue(r.vhost, r.name, r.system); q != nil {
+			b.logState.unregister(q)
 			q.number, changed = r.number, append(changed, q)
 		}
 	}
@@ -277,24 +277,24 @@ func (o *renumber) do(b *Broker, _ changeEnv) error {
 	return nil
 }
 
-// owner returns a queue or, with held, the queue of an exchange; nil if there is none.
-func (b *Broker) owner(vhost, name string, held bool) *Queue {
+// findQueue returns a queue or, with system, the queue of an exchange; nil if there is none.
+func (b *Broker) findQueue(vhost, name string, system bool) *Queue {
 	v := b.find(vhost)
 	if v == nil {
 		return nil
 	}
-	if x, ok := v.Table().Exchange(name); held && ok {
-		return heldBy(x)
+	if x, ok := v.Table().Exchange(name); system && ok {
+		return systemQueueOf(x)
 	}
-	if t, ok := v.Table().Queue(name); !held && ok {
+	if t, ok := v.Table().Queue(name); !system && ok {
 		return QueueOf(t)
 	}
 	return nil
 }
 
-// sortUnclaimed drops the logs of deleted queues, and quarantines all others that no queue has. Call it when all
+// resolveUnclaimed drops the logs of deleted queues, and quarantines all others that no queue has. Call it when all
 // definitions are loaded. In a cluster queues do not claim their logs, but are recognised by their numbers.
-func (b *Broker) sortUnclaimed() {
+func (b *Broker) resolveUnclaimed() {
 	m := b.opt.Messages
 	if m == nil || m.startup == nil {
 		return
@@ -311,7 +311,7 @@ func (b *Broker) sortUnclaimed() {
 		// A node of a cluster may get a snapshot in place of the deletion. But the log of a cluster only advances: a
 		// queue that this node has had, with a number that the definitions have assigned, can only be deleted.
 		log, e := m.store.Queue(id), s.entries[id]
-		deleted := defined[id] || b.solo == nil && e.State == catalog.Defined && id < next
+		deleted := defined[id] || b.standalone == nil && e.State == catalog.Defined && id < next
 		salvaged := id&salvageBit != 0 || e.State == catalog.Quarantined // earlier builds did not set the bit
 		if deleted || spilled(id) && !salvaged || e.State == catalog.Transient {
 			log.Drop()
@@ -324,18 +324,18 @@ func (b *Broker) sortUnclaimed() {
 	m.mu.Lock()
 	m.known, m.startup = nil, nil
 	for _, l := range found {
-		m.hold(l)
+		m.addQuarantined(l)
 	}
 	m.mu.Unlock()
 	b.saveCatalog(s.entries)
 	b.reportQuarantine()
-	if free := m.firstFreeNow(); b.solo == nil && free != 0 {
+	if free := m.firstFreeNow(); b.standalone == nil && free != 0 {
 		skip := func() error {
-			_, err := agree(b, &renumber{next: free}, nil)
+			_, err := propose(b, &renumber{next: free}, nil)
 			return err
 		}
 		if skip() != nil {
-			b.later(skip)
+			b.retryLater(skip)
 		}
 	}
 }
@@ -361,7 +361,7 @@ func (b *Broker) saveCatalog(had map[uint64]catalog.Entry) {
 	}
 	b.opt.Log.Warn("names of queues not recorded beside their messages", "error", err)
 	for log := range m.quarantine {
-		if b.solo == nil && had[log].State == catalog.Defined {
+		if b.standalone == nil && had[log].State == catalog.Defined {
 			m.catalog.Remove() // or a later start could take the log for that of a deleted queue
 			return
 		}

@@ -4,51 +4,52 @@ import "context"
 
 // A removal is the time from the end of a queue until its definition is gone on all nodes.
 type removal struct {
-	unlisted context.CancelFunc // called when this node has removed the definition
-	done     context.Context
+	removedHere context.CancelFunc // called when this node has removed the definition
+	done        context.Context
 }
 
-// removalPatience is how long clients wait for a removal. It covers forgetTime; without a quorum they are told anyway.
-const removalPatience = 2 * forgetTime
+// removalTimeout is how long clients wait for a removal. It covers definitionRemovalTime; without a quorum they are
+// told anyway.
+const removalTimeout = 2 * definitionRemovalTime
 
 // AfterRemoval calls f, on another goroutine, when no node that clients can reach has the definition of q any more. q
 // must be deleted. A client that is told only then finds no trace of the queue, whichever node it asks.
 func (q *Queue) AfterRemoval(f func()) {
-	unlisted, unlist := context.WithCancel(context.Background())
-	done, finish := context.WithTimeout(context.Background(), removalPatience)
-	if q.removal.CompareAndSwap(nil, &removal{unlist, done}) {
-		q.vhost.broker.shared.background(func() { // ends with the removal, its patience, or Stop
+	removed, markRemoved := context.WithCancel(context.Background())
+	done, finish := context.WithTimeout(context.Background(), removalTimeout)
+	if q.removal.CompareAndSwap(nil, &removal{markRemoved, done}) {
+		q.vhost.broker.logState.background(func() { // ends with the removal, its timeout, or Stop
 			defer finish()
-			q.awaitRemoval(unlisted.Done(), done.Done())
+			q.awaitRemoval(removed.Done(), done.Done())
 		})
 	} else {
-		unlist()
+		markRemoved()
 		finish()
 	}
 	context.AfterFunc(q.removal.Load().done, f)
 }
 
 // awaitRemoval waits until the definition of q is gone on all nodes, or late is closed.
-func (q *Queue) awaitRemoval(unlisted, late <-chan struct{}) {
+func (q *Queue) awaitRemoval(removed, late <-chan struct{}) {
 	b := q.vhost.broker
 	if listed, _ := q.vhost.Table().Queue(q.target.Name); listed == &q.target && b.find(q.vhost.Name) == q.vhost {
 		select {
-		case <-unlisted:
+		case <-removed:
 		case <-late:
 			return
-		case <-b.shared.stopped:
+		case <-b.logState.stopped:
 			return
 		}
 	}
-	if b.solo == nil && b.opt.Cluster.Ready() == nil {
+	if b.standalone == nil && b.opt.Cluster.Ready() == nil {
 		// All nodes apply the removal before this change. If it fails, waiting longer would not help the clients.
-		agree(b, &barrier{}, nil)
+		propose(b, &barrier{}, nil)
 	}
 }
 
-// unlisted is called when q has left the table of its vhost.
-func (q *Queue) unlisted() {
+// leftTable is called when q has left the table of its vhost.
+func (q *Queue) leftTable() {
 	if r := q.removal.Load(); r != nil {
-		r.unlisted()
+		r.removedHere()
 	}
 }

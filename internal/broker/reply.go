@@ -63,7 +63,7 @@ func (b *Broker) Reply(name string, m *amqp.Message) bool {
 		r.Reply(m)
 		return true
 	}
-	node := b.replierElsewhere(name)
+	node := b.replierNode(name)
 	return node != 0 && b.opt.Repliers.PassReply(node, m)
 }
 
@@ -82,12 +82,12 @@ func (b *Broker) HasReplier(name string) bool {
 	if _, ok := b.Replier(name); ok {
 		return true
 	}
-	node := b.replierElsewhere(name)
+	node := b.replierNode(name)
 	return node != 0 && b.opt.Repliers.HasReplier(node, name)
 }
 
-// replierElsewhere returns the node on which name was created, 0 if it is this one or unknown.
-func (b *Broker) replierElsewhere(name string) mirror.NodeID {
+// replierNode returns the node on which name was created, 0 if it is this one or unknown.
+func (b *Broker) replierNode(name string) mirror.NodeID {
 	if b.opt.Repliers == nil {
 		return 0
 	}

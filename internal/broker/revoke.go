@@ -118,7 +118,7 @@ func (b *Broker) rightsChanged(entries []auth.Entry) {
 	if len(users) == 0 {
 		return
 	}
-	b.shared.background(func() { // ends when it is done; it waits for no back end
+	b.logState.background(func() { // ends when it is done; it waits for no back end
 		for _, c := range b.unsortedClients() {
 			if users[c.User()] && !c.Connection().Login.HasRemoteRights() {
 				b.reviewRights(c, new(auth.Review))

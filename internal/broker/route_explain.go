@@ -13,7 +13,7 @@ import (
 type RouteExplanation struct {
 	*exchange.Explanation
 	Delay time.Duration
-	Later []*exchange.Explanation // routing after Delay, one for each of Way.Held
+	Later []*exchange.Explanation // routing after Delay, one for each of Explanation.Delayed
 }
 
 // Steps iterates over all steps, each with the delay of the message before it.
@@ -32,7 +32,7 @@ func (w *RouteExplanation) Steps(yield func(*exchange.Step, time.Duration) bool)
 	}
 }
 
-// ExplainRoute returns the way that a message with this routing key and these properties would take if it were
+// ExplainRoute returns the route that a message with this routing key and these properties would take if it were
 // published to x now. It publishes nothing. Invalid messages are refused as they would be when published, except that
 // user-id may be that of any user.
 func (a Access) ExplainRoute(x, key string, p *amqp.Properties) (*RouteExplanation, error) {
@@ -43,7 +43,7 @@ func (a Access) ExplainRoute(x, key string, p *amqp.Properties) (*RouteExplanati
 	}
 	m := amqp.Compose(x, key, p, nil)
 	defer m.Release(1)
-	// A copy, because the Way refers to it after m is released.
+	// A copy, because the explanation refers to it after m is released.
 	kept := &amqp.Message{Address: slices.Clone(m.Address), Header: slices.Clone(m.Header)}
 	f, err := amqp.ParseRawProperties(kept.Header)
 	if err != nil {
@@ -51,7 +51,7 @@ func (a Access) ExplainRoute(x, key string, p *amqp.Properties) (*RouteExplanati
 	}
 	f.UserID = nil // examine would compare it with the user who asks
 	msg := exchange.NewMsg(kept, f, key, nil)
-	if _, err := a.examine(m, &f, msg); err != nil {
+	if _, err := a.checkProperties(m, &f, msg); err != nil {
 		return nil, err
 	}
 	w := &RouteExplanation{Explanation: exchange.Explain(t, from, msg)}
@@ -61,7 +61,7 @@ func (a Access) ExplainRoute(x, key string, p *amqp.Properties) (*RouteExplanati
 	ms, _ := f.Headers.Delay()
 	w.Delay = time.Duration(ms) * time.Millisecond
 	due, then := *msg, *p
-	then.Headers = passed(p.Headers)
+	then.Headers = withElapsedDelay(p.Headers)
 	due.Message = &amqp.Message{Address: kept.Address, Header: amqp.AppendHeader(nil, &then, 0)}
 	due.Headers = amqp.Headers(due.Message.Header)
 	for _, held := range w.Delayed {

@@ -88,10 +88,10 @@ func (b *Broker) addToQuarantine(l *quarantinedLog) error {
 	if m.startup != nil {
 		return errors.New("the node is starting")
 	}
-	m.hold(l)
+	m.addQuarantined(l)
 	err := m.catalog.Rewrite(m.entries(queues))
 	if err != nil {
-		m.release(l)
+		m.removeQuarantined(l)
 	}
 	return err
 }

@@ -39,8 +39,8 @@ func (s *Save) Unmirrored(q *Queue, next rawlog.Source) error {
 func (s *Save) Mirrored(q *Queue, records func(after uint64) rawlog.Source) (err error) {
 	s.complete = false
 	log := q.vhost.broker.opt.Messages.store.Queue(q.number)
-	// The first mark supersedes the messages that the log has. So that a failure cannot lose them, a complete copy
-	// waits in quarantine meanwhile. It is in doubt, because the log may get the same messages.
+	// The first mark supersedes the messages in the log. A failure after that mark must not lose them, so a complete
+	// copy waits in quarantine meanwhile. The copy is in doubt, because the log may get the same messages.
 	if s.quarantined == 0 && !s.replacing && rawlog.CountMessages(log) > 0 {
 		s.quarantined, err = q.quarantine(catalog.InDoubt, records(0))
 		if err != nil {
@@ -60,13 +60,13 @@ func (s *Save) Mirrored(q *Queue, records func(after uint64) rawlog.Source) (err
 // the log with the new copy, if that is quarantined. unreadable is the number of records that the copy lacks.
 func (s *Save) finish(q *Queue, id uint64, unreadable int) {
 	if unreadable > 0 {
-		q.vhost.broker.unreadable(q.logOwner().Subject(), unreadable)
+		q.vhost.broker.reportUnreadable(q.logOwner().Subject(), unreadable)
 	}
 	m := q.vhost.broker.opt.Messages
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if l, err := m.quarantined(s.quarantined); err == nil {
-		m.release(l)
+		m.removeQuarantined(l)
 		l.log.Drop()
 	}
 	*s = Save{quarantined: id, complete: true}

@@ -37,9 +37,9 @@ type Sender struct {
 	table   *exchange.Table // the last one that was published by
 	version uint64          // counts up with each table
 
-	tallies [4]tally // of exchanges published to; the first ones are used
-	tally   int      // the one used last
-	sizes   stats.Batch
+	counts     [4]exchangeCounts // of exchanges published to; the first ones are used
+	lastCounts int               // the one used last
+	sizes      stats.Batch
 
 	slots   []slot
 	used    int                  // slots with events
@@ -112,7 +112,7 @@ func (s *Sender) route(address, x []byte) (*route, error) {
 // counted counts a message that goes to the given queues, and offers it to the traces.
 func (s *Sender) counted(r *route, m *amqp.Message, to []*exchange.Queue) {
 	s.count(r.traffic, len(to))
-	s.sizes.Add(s.vhost.broker.numbers.messageSizes, int64(m.Size))
+	s.sizes.Add(s.vhost.broker.stats.messageSizes, int64(m.Size))
 	if r.traces != nil {
 		s.vhost.sample(r.traces, s.tapped, m, to)
 	}
@@ -208,13 +208,13 @@ func (s *Sender) Flush() {
 }
 
 func (s *Sender) submit() {
-	for i := range s.tallies {
-		if s.tallies[i].of == nil {
+	for i := range s.counts {
+		if s.counts[i].of == nil {
 			break
 		}
-		s.tallies[i].flush()
+		s.counts[i].flush()
 	}
-	s.sizes.Flush(s.vhost.broker.numbers.messageSizes)
+	s.sizes.Flush(s.vhost.broker.stats.messageSizes)
 	if s.waiting == 0 {
 		return
 	}

@@ -31,7 +31,7 @@ type queueItem struct {
 	vhost  string
 	spec   QueueSpec
 	number uint64 // 0: assigned if necessary
-	owner  elsewhere
+	owner  remoteOwner
 }
 
 type bindingItem struct {
@@ -51,9 +51,9 @@ func (x *snapshot) empty() bool {
 		len(x.exchanges)+len(x.queues)+len(x.bindings) == 0
 }
 
-// contents adds the definitions that belong to vhosts to their drafts, which in returns.
-func (x *snapshot) contents(in func(vhost string) (*draft, error)) error {
-	into := func(vhost, what, name string, f func(*draft) error) error {
+// contents adds the definitions that belong to vhosts to their staged versions, which in returns.
+func (x *snapshot) contents(in func(vhost string) (*stagedVHost, error)) error {
+	into := func(vhost, what, name string, f func(*stagedVHost) error) error {
 		d, err := in(vhost)
 		if err != nil {
 			return fmt.Errorf("%s '%s': %w", what, name, err)
@@ -64,13 +64,13 @@ func (x *snapshot) contents(in func(vhost string) (*draft, error)) error {
 		return nil
 	}
 	for _, r := range x.parameters {
-		if err := into(r.VHost, r.Component, r.Name, func(d *draft) error { return d.parameter(r) }); err != nil {
+		if err := into(r.VHost, r.Component, r.Name, func(d *stagedVHost) error { return d.parameter(r) }); err != nil {
 			return err
 		}
 	}
 	for i := range x.exchanges {
 		r := &x.exchanges[i]
-		err := into(r.vhost, "exchange", r.spec.Name, func(d *draft) error {
+		err := into(r.vhost, "exchange", r.spec.Name, func(d *stagedVHost) error {
 			number := r.number
 			if number == 0 && !d.restored {
 				number = d.v.numberFor(&r.spec, d.env, r.unmirrored)
@@ -83,10 +83,10 @@ func (x *snapshot) contents(in func(vhost string) (*draft, error)) error {
 	}
 	for i := range x.queues {
 		r := &x.queues[i]
-		err := into(r.vhost, "queue", r.spec.Name, func(d *draft) error {
+		err := into(r.vhost, "queue", r.spec.Name, func(d *stagedVHost) error {
 			number := r.number
 			if number == 0 && !d.restored {
-				number = d.v.broker.number()
+				number = d.v.broker.nextNumber()
 			}
 			var owner Owner
 			if r.spec.Exclusive {
@@ -98,6 +98,11 @@ func (x *snapshot) contents(in func(vhost string) (*draft, error)) error {
 			return err
 		}
 	}
+	return x.bind(in)
+}
+
+// bind is contents for the bindings.
+func (x *snapshot) bind(in func(vhost string) (*stagedVHost, error)) error {
 	for rest := x.bindings; len(rest) > 0; {
 		vhost := rest[0].vhost
 		var list []exchange.Binding
@@ -112,7 +117,7 @@ func (x *snapshot) contents(in func(vhost string) (*draft, error)) error {
 			// An exchange of the broker's own stays while it has bindings, even if the settings disable it.
 			// Single nodes of earlier versions had no record of it, even if it was a destination.
 			for j, name := range [...]string{list[i].Source, list[i].Destination} {
-				if s, ok := ownExchange(name); ok && d.restored && (j == 0 || list[i].ToExchange) {
+				if s, ok := builtinExchange(name); ok && d.restored && (j == 0 || list[i].ToExchange) {
 					if err := d.exchange(s, 0); err != nil {
 						return err
 					}
@@ -147,7 +152,7 @@ func (x *snapshot) code(c *codec) {
 		}
 	})
 	items(c, &x.queues, func(c *codec, r *queueItem) {
-		c.again(&r.vhost)
+		c.repeated(&r.vhost)
 		c.queueSpec(&r.spec)
 		c.number(&r.number)
 		if r.spec.Exclusive {
@@ -158,7 +163,7 @@ func (x *snapshot) code(c *codec) {
 		}
 	})
 	items(c, &x.bindings, func(c *codec, r *bindingItem) {
-		c.again(&r.vhost)
+		c.repeated(&r.vhost)
 		c.binding(&r.binding)
 	})
 }
@@ -168,17 +173,17 @@ func (x *snapshot) code(c *codec) {
 type importSnapshot struct{ snapshot }
 
 func (o *importSnapshot) do(b *Broker, env changeEnv) error {
-	m := &merger{b: b, env: env}
-	b.shared.next.Store(max(b.shared.next.Load(), o.next))
-	return m.run(func(m *merger) error {
+	m := &importer{b: b, env: env}
+	b.logState.next.Store(max(b.logState.next.Load(), o.next))
+	return m.apply(func(m *importer) error {
 		for _, r := range o.vhosts {
 			d, err := m.vhost(r.Name)
 			if err != nil {
-				d = m.draft(newVHost(b, r))
-				d.fresh = true
+				d = m.stage(newVHost(b, r))
+				d.isNew = true
 			}
 			d.restored = o.next > 0 // in the logs of earlier versions: the definitions that the founder had before
-			d.about(r)
+			d.setMetadata(r)
 		}
 		for _, e := range o.users {
 			if p, ok := e.(auth.PermissionEntry); ok {

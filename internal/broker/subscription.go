@@ -125,7 +125,7 @@ func (q *Queue) leaveStream() {
 
 // removeSubscriptions deletes the subscriptions of a stream that is about to be removed.
 func (q *Queue) removeSubscriptions(b *Broker, env changeEnv) error {
-	env.by = consequence(env.by)
+	env.by = sideEffectOwner(env.by)
 	for _, sub := range q.Subscriptions() {
 		if err := (&removeQueue{v: q.vhost, queue: sub}).do(b, env); err != nil {
 			return err
@@ -137,9 +137,9 @@ func (q *Queue) removeSubscriptions(b *Broker, env changeEnv) error {
 	return nil
 }
 
-// reselect gives an existing subscription the selector in declared, if that means something else than its own. may is
-// called before, and may be nil.
-func (q *Queue) reselect(declared amqp.Table, o Owner, may func() error) error {
+// updateSelector gives an existing subscription the selector in declared, if that means something else than its own.
+// may is called before, and may be nil.
+func (q *Queue) updateSelector(declared amqp.Table, o Owner, may func() error) error {
 	cfg := q.Config()
 	if cfg.Subscribed == nil {
 		return nil
@@ -157,7 +157,7 @@ func (q *Queue) reselect(declared amqp.Table, o Owner, may func() error) error {
 	if text, _ := declared.Lookup(args.Selector); wanted != nil {
 		change.text = text.(string)
 	}
-	_, err = agree(q.vhost.broker, change, o)
+	_, err = propose(q.vhost.broker, change, o)
 	return err
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 // MaxPartitions is the most partitions that a super stream can be created with. They are one change, which must not
-// outlast a lease: see parts.go.
+// outlast a lease: see import_parts.go.
 const MaxPartitions = partQueues
 
 // A SuperStreamSpec describes a new super stream: a direct exchange, and the streams that are bound to it.
@@ -62,7 +62,7 @@ func (a Access) CreateSuperStream(s SuperStreamSpec) error {
 	if err := o.check(); err != nil {
 		return err
 	}
-	_, err := agree(a.VHost.broker, o, a.actor())
+	_, err := propose(a.VHost.broker, o, a.actor())
 	return err
 }
 
@@ -139,7 +139,7 @@ func (o *newSuperStream) check() error {
 		return err
 	}
 	last := o.stream(s.Partitions[len(s.Partitions)-1])
-	wanted, err := v.wantQueue(last, nil, len(s.Partitions)-1)
+	wanted, err := v.prepareQueue(last, nil, len(s.Partitions)-1)
 	if err != nil {
 		return err
 	}
@@ -181,14 +181,14 @@ func (o *newSuperStream) do(b *Broker, env changeEnv) error {
 	if s.Routing != "" {
 		x.Args = append(x.Args, amqp.Field{Name: exchange.SuperRoutingArg, Value: s.Routing})
 	}
-	return (&merger{b: b, env: env}).run(func(m *merger) error {
-		d := m.draft(o.v)
+	return (&importer{b: b, env: env}).apply(func(m *importer) error {
+		d := m.stage(o.v)
 		if err := d.exchange(x, 0); err != nil {
 			return err
 		}
 		bindings := make([]exchange.Binding, len(s.Partitions))
 		for i, p := range s.Partitions {
-			if err := d.queue(o.stream(p), b.number(), nil); err != nil {
+			if err := d.queue(o.stream(p), b.nextNumber(), nil); err != nil {
 				return err
 			}
 			order := amqp.Table{{Name: exchange.PartitionOrderArg, Value: int64(i)}}
@@ -210,7 +210,7 @@ func (a Access) DeleteSuperStream(name string) error {
 		if err := cmp.Or(a.mayManageSuperStream(name, streams), missing); err != nil {
 			return err
 		}
-		_, err := agree(a.VHost.broker, &deleteSuperStream{a.VHost, name, streams}, a.actor())
+		_, err := propose(a.VHost.broker, &deleteSuperStream{a.VHost, name, streams}, a.actor())
 		if err != errRebound {
 			return err
 		}

@@ -140,7 +140,7 @@ func TestDeleteSuperStream(t *testing.T) {
 	declare(t, v, "audit")
 	must(t, v.Bind(exchange.Binding{Source: "s", Destination: "audit"}, nil))
 	must(t, v.Bind(exchange.Binding{Source: "s", Destination: "s-0", Key: "again"}, nil))
-	if _, err := agree(v.broker, &deleteSuperStream{v, "s", []string{"s-0", "s-1"}}, nil); err != errRebound {
+	if _, err := propose(v.broker, &deleteSuperStream{v, "s", []string{"s-0", "s-1"}}, nil); err != errRebound {
 		t.Errorf("with outdated partitions: %v", err)
 	}
 	must(t, root(v).DeleteSuperStream("s"))

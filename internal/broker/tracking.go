@@ -10,7 +10,7 @@ import (
 // Tracking is what queues remember for their clients: stored offsets, publishing ids, and ids for deduplication.
 
 // Tracker returns on whose behalf the stream q keeps the offsets and publishing ids of the user. A user who may
-// configure the stream could delete it with all its marks, and so is trusted with the shared ones.
+// configure the stream could delete it with all its tracking records, and so is trusted with the shared ones.
 func (a Access) Tracker(q *Queue) queue.Tracker {
 	shares := args.SharesTracking(q.Effective().Definition) || a.MayConfigure(auth.Queue, q.Config().Name) == nil
 	return queue.Tracker{User: queue.TrackingOwner(a.User.UserName), Shares: shares}
@@ -26,7 +26,7 @@ func (r nodeResources) LowOnDisk() bool { return r.Blocked() && r.b.Alarms.Resou
 func (v *VHost) Account() *queue.Account { return v.account }
 
 // Account implements queue.AccountOwner.
-func (o heldOwner) Account() *queue.Account { return o.vhost.account }
+func (o systemOwner) Account() *queue.Account { return o.vhost.account }
 
 // A shortageKey tells which shortages of a vhost are alike, and share a log line.
 type shortageKey struct{ queue, effect, user string }

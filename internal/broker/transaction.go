@@ -16,7 +16,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// Transactional messages wait for their decisions in one unlisted queue per vhost. It belongs to an internal exchange,
+// Transactional messages wait for their decisions in one system queue per vhost. It belongs to an internal exchange,
 // which is created for the first of them, so it is defined, placed and mirrored like the queues of delayed messages.
 
 // Transactions is the routing key for decisions in the default exchange, and the name of that internal exchange.
@@ -31,7 +31,7 @@ func (b *Broker) limitTransactions() {
 // transactions returns the vhost's queue of transactions; nil if it has never had any.
 func (v *VHost) transactions() *Queue {
 	if x, ok := v.Table().Exchange(Transactions); ok {
-		return heldBy(x)
+		return systemQueueOf(x)
 	}
 	return nil
 }
@@ -45,7 +45,7 @@ func (v *VHost) openTransactions() (*Queue, error) {
 		return nil, amqp.Errorf(amqp.PreconditionFailed, "transactional messages need a message log")
 	}
 	spec := exchange.Spec{Name: Transactions, Type: exchange.TransactionsType, Durable: true, Internal: true}
-	if _, err := agree(v.broker, &newExchange{v: v, spec: spec}, nil); err != nil && err != errTaken {
+	if _, err := propose(v.broker, &newExchange{v: v, spec: spec}, nil); err != nil && err != errExists {
 		return nil, err
 	}
 	if q := v.transactions(); q != nil {
@@ -58,8 +58,8 @@ func (v *VHost) openTransactions() (*Queue, error) {
 type txPart uint8
 
 const (
-	noPart txPart = iota
-	half          // a message that waits for the decision
+	noPart   txPart = iota
+	prepared        // a message that waits for the decision
 	decision
 )
 
@@ -83,7 +83,7 @@ func ErrLargeDecision(bytes int) *amqp.Error {
 // one.
 func (s *Sender) routeTransactional(p *Publishing, r *route) (bool, error) {
 	m := p.Message
-	headers, part := amqp.Headers(m.Header), half
+	headers, part := amqp.Headers(m.Header), prepared
 	if IsDecision(m.Address) {
 		part = decision
 		if bytes := len(m.Header) + m.Size; bytes > DecisionMax {
@@ -135,8 +135,8 @@ func (s *Sender) toSubscription(r *route) bool {
 // sendTransactional implements Send for a publish that has a part in a transaction.
 func (s *Sender) sendTransactional(p *Publishing) {
 	var m *amqp.Message
-	a := &appeal{back: p.Back, from: p.From}
-	if p.part == half {
+	a := &returnablePublish{back: p.Back, from: p.From}
+	if p.part == prepared {
 		m, a.m = queue.NewHalf(p.Message, s.access.OwnerName()), p.Message
 		p.Message.Retain(1)
 	} else {
@@ -175,11 +175,11 @@ func returnable(m *amqp.Message, d queue.Decision) *amqp.Message {
 
 // propertiesOf returns the properties with which a client publishes d.
 func propertiesOf(d queue.Decision) *amqp.Properties {
-	verdict := "rollback"
+	phase := "rollback"
 	if d.Commit {
-		verdict = "commit"
+		phase = "commit"
 	}
-	headers := amqp.Table{{Name: amqp.TransactionHeader, Value: d.ID}, {Name: queue.PhaseHeader, Value: verdict}}
+	headers := amqp.Table{{Name: amqp.TransactionHeader, Value: d.ID}, {Name: queue.PhaseHeader, Value: phase}}
 	if d.Owner != "" {
 		headers = append(headers, amqp.Field{Name: queue.OwnerHeader, Value: queue.OwnerName(d.Owner)})
 	}
@@ -192,16 +192,16 @@ type Returner interface {
 	Return(m *amqp.Message, why *amqp.Error)
 }
 
-// An appeal keeps a publish to the queue of transactions until it is answered, in order to return it with the reason
-// for a refusal.
-type appeal struct {
+// A returnablePublish keeps a publish to the queue of transactions until it is answered, in order to return it with
+// the reason for a refusal.
+type returnablePublish struct {
 	m    *amqp.Message
 	back Returner        // may be nil
 	from queue.Publisher // may be nil
 }
 
 // Confirmed implements queue.Publisher.
-func (a *appeal) Confirmed(seqs []uint64, ok bool) {
+func (a *returnablePublish) Confirmed(seqs []uint64, ok bool) {
 	a.m.Release(1)
 	if a.from != nil {
 		a.from.Confirmed(seqs, ok)
@@ -209,7 +209,7 @@ func (a *appeal) Confirmed(seqs []uint64, ok bool) {
 }
 
 // Refused implements queue.Appellant.
-func (a *appeal) Refused(seq uint64, why queue.Refusal) {
+func (a *returnablePublish) Refused(seq uint64, why queue.Refusal) {
 	if a.back != nil {
 		a.back.Return(a.m, why.Err(string(amqp.Headers(a.m.Header).Text(amqp.TransactionHeader, nil))))
 	}
@@ -306,11 +306,11 @@ func (v *VHost) Checked(receipt *amqp.Message) {
 }
 
 // transactionOwner is the owner of a queue of transactions.
-type transactionOwner struct{ heldOwner }
+type transactionOwner struct{ systemOwner }
 
 // Route implements queue.RelayOwner. A committed message is routed as if it were published now.
 func (o transactionOwner) Route(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
-	msg := relayed(m)
+	msg := storedMsg(m)
 	msg.Deduplicate = true
 	if len(m.Exchange()) == 0 {
 		o.vhost.broker.replyTo(m, msg.Key, msg.ExtraKeys)
@@ -320,9 +320,9 @@ func (o transactionOwner) Route(m *amqp.Message, list []*queue.Queue) []*queue.Q
 
 // RouteAbandoned implements queue.TransactionOwner.
 func (o transactionOwner) RouteAbandoned(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
-	msg, t := relayed(m), o.vhost.Table()
+	msg, t := storedMsg(m), o.vhost.Table()
 	if ms, _ := msg.Headers.Delay(); ms > 0 {
-		msg.Headers = amqp.AppendTable(nil, passed(msg.Headers.Table()))[4:]
+		msg.Headers = amqp.AppendTable(nil, withElapsedDelay(msg.Headers.Table()))[4:]
 	}
 	x, ok := t.Exchange(view(m.Exchange()))
 	if !ok {

@@ -16,20 +16,20 @@ type undelivered struct {
 	warnings lograte.Limiter[string] // by text and cause
 }
 
-// A provenance is where a dead letter or a delayed message comes from.
-type provenance struct {
+// A forwardSource is where a dead letter or a delayed message comes from.
+type forwardSource struct {
 	vhost    *VHost
 	queue    *queue.Queue // nil for a delayed message
 	exchange string       // that routes the message
 }
 
 // undelivered returns the record of the source, and creates the record if necessary.
-func (s provenance) undelivered() *undelivered {
+func (s forwardSource) undelivered() *undelivered {
 	var q *Queue
 	t := s.vhost.Table()
 	if s.queue == nil {
 		if x, ok := t.Exchange(s.exchange); ok {
-			q = heldBy(x)
+			q = systemQueueOf(x)
 		}
 	} else if listed, ok := t.Queue(s.queue.Config().Name); ok {
 		q = QueueOf(listed)
@@ -44,7 +44,7 @@ func (s provenance) undelivered() *undelivered {
 }
 
 // reportDropped counts and logs a message that is lost for the queue to, or that has no destination if to is nil.
-func (s provenance) reportDropped(cause queue.Cause, to *Queue) {
+func (s forwardSource) reportDropped(cause queue.Cause, to *Queue) {
 	field, text := stats.DeadLettersDropped, "dead letters dropped"
 	if s.queue == nil {
 		field, text = stats.DelayedDropped, "delayed messages dropped"
@@ -55,7 +55,7 @@ func (s provenance) reportDropped(cause queue.Cause, to *Queue) {
 }
 
 // reportWaiting is like reportDropped, for a message that its source keeps and sends again.
-func (s provenance) reportWaiting(cause queue.Cause, to *Queue) {
+func (s forwardSource) reportWaiting(cause queue.Cause, to *Queue) {
 	text := "dead letters wait in their queue"
 	if s.queue == nil {
 		text = "delayed messages wait in their exchange"
@@ -64,7 +64,7 @@ func (s provenance) reportWaiting(cause queue.Cause, to *Queue) {
 }
 
 // warn logs a warning, unless the source has had one with the same text and cause within lograte.Interval.
-func (s provenance) warn(u *undelivered, text string, cause queue.Cause, to *Queue, more ...any) {
+func (s forwardSource) warn(u *undelivered, text string, cause queue.Cause, to *Queue, more ...any) {
 	skipped, ok := u.warnings.Allow(text + cause.String())
 	if !ok {
 		return
@@ -98,7 +98,7 @@ func (v *VHost) DelayedDropped(name string) (n int64, ok bool) {
 	if x == nil || !x.Delays() {
 		return 0, false
 	}
-	return heldBy(x).undelivered.Load().droppedSoFar(), true
+	return systemQueueOf(x).undelivered.Load().droppedSoFar(), true
 }
 
 // droppedSoFar returns the count. u may be nil.

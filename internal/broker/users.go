@@ -12,14 +12,14 @@ func (b *Broker) closeUser(name string) {
 	b.CloseClients(fmt.Sprintf("user '%s' is deleted", name), func(c Client) bool { return c.User() == name })
 }
 
-// shareUsers implements auth.Agree.
-func (b *Broker) shareUsers(was, put, gone []auth.Entry) error {
+// proposeUsers proposes a change of users: see auth.Store.SetProposer.
+func (b *Broker) proposeUsers(was, put, gone []auth.Entry) error {
 	for _, e := range put {
 		if err := entryFits(e); err != nil {
 			return err
 		}
 	}
-	_, err := agree(b, &setUsers{was, put, gone}, nil)
+	_, err := propose(b, &setUsers{was, put, gone}, nil)
 	return err
 }
 

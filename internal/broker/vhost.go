@@ -18,21 +18,21 @@ import (
 )
 
 // A VHost is a namespace for exchanges and queues. Only the goroutine that applies changes replaces its table and its
-// rules.
+// configuration.
 type VHost struct {
 	Name   string
 	broker *Broker
 
-	table    observed[exchange.Table]
-	rules    observed[rules]
-	history  history
-	traffics traffics
-	patience patience
-	warnings lograte.Limiter[string] // by text
-	recorder trace.Recorder
-	numbers  *stats.Member
+	table            observed[exchange.Table]
+	config           observed[vhostConfig]
+	history          history
+	traffics         traffics
+	consumerTimeouts consumerTimeouts
+	warnings         lograte.Limiter[string] // by text
+	recorder         trace.Recorder
+	stats            *stats.Member
 
-	proposing   chan struct{} // full while a change of policies is checked and agreed; only such changes wait for it
+	proposing   chan struct{} // full while a change of policies is checked and proposed; only such changes wait for it
 	account     *queue.Account
 	shortages   lograte.Limiter[shortageKey]
 	definitions *budget.Account // see Broker.chargeDefinitions
@@ -41,31 +41,31 @@ type VHost struct {
 	undelivered undelivered // of queues and exchanges that are deleted
 
 	// Owned by the goroutine that applies changes:
-	obeyed *rules   // rules that the queues use
-	ids    []uint32 // numbers of deleted queues, for reuse
-	maxID  uint32
+	appliedConfig *vhostConfig // the version that the queues use
+	ids           []uint32     // numbers of deleted queues, for reuse
+	maxID         uint32
 }
 
 func newVHost(b *Broker, about vhostRecord) *VHost {
-	v := &VHost{Name: about.Name, broker: b, numbers: stats.NewMember(pastOfNode, nil)}
+	v := &VHost{Name: about.Name, broker: b, stats: stats.NewMember(nodeHistory, nil)}
 	v.proposing = make(chan struct{}, 1)
 	v.openAccounts()
-	v.table.tell, v.rules.tell = b.opt.Changed, b.opt.Changed
+	v.table.notify, v.config.notify = b.opt.Changed, b.opt.Changed
 	v.table.Store(exchange.NewTable(v.Name))
-	v.rules.Store(newRules(about))
+	v.config.Store(newVHostConfig(about))
 	return v
 }
 
-// An observed pointer calls tell after each Store.
+// An observed pointer calls notify after each Store.
 type observed[T any] struct {
 	atomic.Pointer[T]
-	tell func()
+	notify func()
 }
 
-// Store stores the pointer, and calls tell.
+// Store stores the pointer, and calls notify.
 func (p *observed[T]) Store(to *T) {
 	p.Pointer.Store(to)
-	p.tell()
+	p.notify()
 }
 
 // Broker returns the broker that has v.
@@ -81,14 +81,14 @@ type Owner any
 // A Queue is a queue of a vhost.
 type Queue struct {
 	*queue.Queue
-	held    *held // set for the unlisted queue of an exchange
-	owner   Owner // set for an exclusive queue
-	target  exchange.Queue
-	vhost   *VHost
-	number  uint64
-	used    atomic.Bool // see QueueSpec
-	policy  atomic.Pointer[Effective]
-	numbers atomic.Pointer[stats.Member] // nil until there is something to count
+	system *systemInfo // set for the system queue of an exchange
+	owner  Owner       // set for an exclusive queue
+	target exchange.Queue
+	vhost  *VHost
+	number uint64
+	used   atomic.Bool // see QueueSpec
+	policy atomic.Pointer[Effective]
+	stats  atomic.Pointer[stats.Member] // nil until there is something to count
 
 	redeclared    atomic.Pointer[queue.Config] // set once a subscription has got another selector
 	subscriptions atomic.Pointer[[]*Queue]     // of a stream
@@ -123,7 +123,7 @@ func (q *Queue) Connection() (name, host string, port int) {
 	case Client:
 		about := o.Connection()
 		return about.Name, about.PeerHost, about.PeerPort
-	case elsewhere:
+	case remoteOwner:
 		peer, _, _ := strings.Cut(o.name, " -> ")
 		host, digits, _ := net.SplitHostPort(peer)
 		port, _ = strconv.Atoi(digits)
@@ -143,14 +143,14 @@ func (v *VHost) replace(env changeEnv, next *exchange.Table, gone []string) {
 	v.table.Store(next)
 	v.history.forget(gone)
 	v.traffics.forget(gone)
-	v.letGo(old, gone)
+	v.removeSystemQueues(old, gone)
 	for _, name := range gone {
 		x, ok := old.Exchange(name)
 		if ok && x.Durable {
-			env.durable()
+			env.markDurable()
 		}
 		if ok && x.SystemQueue() != nil {
-			env.forget(heldBy(x))
+			env.unplace(systemQueueOf(x))
 		}
 	}
 }

@@ -27,7 +27,7 @@ func (m *Metadata) record(name string) vhostRecord {
 
 // Metadata returns the metadata of v. The caller must not change it.
 func (v *VHost) Metadata() Metadata {
-	r := v.rules.Load().about
+	r := v.config.Load().metadata
 	return Metadata{r.Description, r.Tags, r.DefaultQueueType, r.Tracing, r.Protected}
 }
 
@@ -47,21 +47,21 @@ func (b *Broker) AddVHost(name string) (*VHost, error) {
 // not "", gets all permissions in a new vhost. If m is nil, a new vhost has empty metadata, and an existing one is not
 // changed.
 func (b *Broker) PutVHost(name string, m *Metadata, user string) (created bool, err error) {
-	_, err = b.merge(user, true, func(g *merger) error {
-		var d *draft
+	_, err = b.importDefinitions(user, true, func(g *importer) error {
+		var d *stagedVHost
 		d, created, err = g.open(name)
 		if err != nil || m == nil {
 			return err
 		}
 		r := m.record(name)
-		d.about(r)
+		d.setMetadata(r)
 		return fits(r.code)
 	})
 	return created, err
 }
 
-// enter publishes v. The caller holds b.mu, unless b is not in use yet.
-func (b *Broker) enter(v *VHost) {
+// addVHost publishes v. The caller holds b.mu, unless b is not in use yet.
+func (b *Broker) addVHost(v *VHost) {
 	b.vhosts[v.Name] = v
 	if v.Name == b.opt.EventVHost {
 		b.events.Store(v)
@@ -103,7 +103,7 @@ func (b *Broker) DeleteVHost(name string) (found bool, err error) {
 	if _, err := b.VHost(name); err != nil {
 		return false, nil
 	}
-	o, err := agree(b, &deleteVHost{name: name}, nil)
+	o, err := propose(b, &deleteVHost{name: name}, nil)
 	return o.found, err
 }
 
@@ -138,13 +138,13 @@ func (o *deleteVHost) do(b *Broker, env changeEnv) error {
 	o.found = true
 	b.CloseClients(fmt.Sprintf("vhost '%s' is deleted", o.name), func(c Client) bool { return c.VHost() == o.name })
 	b.opt.Changed()
-	for _, q := range b.numbered(func(q *Queue) bool { return q.vhost == v }) {
-		env.forget(q)
+	for _, q := range b.queuesWhere(func(q *Queue) bool { return q.vhost == v }) {
+		env.unplace(q)
 	}
 	if b.serving {
 		v.end(env)
 	} else { // a queue may have to wait for other nodes
-		b.shared.background(func() { v.end(env) })
+		b.logState.background(func() { v.end(env) })
 	}
 	return nil
 }
@@ -154,11 +154,11 @@ func (v *VHost) end(env changeEnv) {
 	for q := range v.Table().Queues() {
 		q := QueueOf(q)
 		q.Remove()
-		v.tellQueueGone(q.Config(), consequence(env.by))
+		v.emitQueueDeleted(q.Config(), sideEffectOwner(env.by))
 	}
-	v.eachHeld(func(q *Queue) { q.Remove() })
+	v.eachSystemQueue(func(q *Queue) { q.Remove() })
 	for x := range v.Table().Exchanges() {
 		v.history.forget([]string{x.Name})
-		v.tellExchangesGone([]string{x.Name}, consequence(env.by))
+		v.emitExchangesDeleted([]string{x.Name}, sideEffectOwner(env.by))
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// warnSeldom logs a warning, unless v has logged the same text within lograte.Interval. text must not depend on a
+// warnLimited logs a warning, unless v has logged the same text within lograte.Interval. text must not depend on a
 // client's input.
-func (v *VHost) warnSeldom(text string, attrs ...any) {
+func (v *VHost) warnLimited(text string, attrs ...any) {
 	if skipped, ok := v.warnings.Allow(text); ok {
 		v.broker.opt.Log.Warn(text, slices.Concat([]any{"vhost", v.Name}, attrs, skipped)...)
 	}
@@ -18,7 +18,7 @@ func (v *VHost) warnSeldom(text string, attrs ...any) {
 // warnOfRoute reports a selector that r has given up in its last Route, if any.
 func (v *VHost) warnOfRoute(r *exchange.Router) {
 	if r.StepLimitAt != nil {
-		v.warnSeldom("selector of a binding takes too many steps: the message passes", "exchange", r.StepLimitAt.Name)
+		v.warnLimited("selector of a binding takes too many steps: the message passes", "exchange", r.StepLimitAt.Name)
 	}
 }
 
@@ -28,5 +28,5 @@ func (v *VHost) SelectorGivenUp(q *queue.Queue, passes bool) {
 	if passes {
 		text = "selector takes too many steps: the message passes"
 	}
-	v.warnSeldom(text, "queue", q.Config().Name)
+	v.warnLimited(text, "queue", q.Config().Name)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A Browsed is a message returned by Browse.
+// Browsed is a message returned by Browse.
 type Browsed struct {
 	Fetched
 	ID       ID
@@ -26,13 +26,13 @@ func Browse(
 	if err := a.MayBrowse(q); err != nil {
 		return nil, false, err
 	}
-	together := searchCount
+	batchSize := searchCount
 	if f.all() && q.Selector() == nil {
-		together = min(n, together)
+		batchSize = min(n, batchSize)
 	}
-	end, err = c.search(ctx, q, f, together, time.Now().Add(searchTime), func(m *hit) bool {
+	end, err = c.search(ctx, q, f, batchSize, time.Now().Add(searchTime), func(m *hit) bool {
 		shown := Fetched{Message: q.Shown(&m.Found), Redelivered: m.Redelivered}
-		list = append(list, Browsed{shown, idOf(m), c.Position - 1, m.mark()})
+		list = append(list, Browsed{shown, idOf(m), c.Position - 1, m.streamPosition()})
 		most -= int64(m.Message.Footprint())
 		return len(list) < n && most > 0
 	})

@@ -106,15 +106,15 @@ type hit struct {
 // after a batch if the time late has passed or ctx has ended. f must retain the messages that it keeps. end reports
 // that there are no more messages.
 func (c *Cursor) search(
-	ctx context.Context, q *broker.Queue, filter *Filter, together int, late time.Time, f func(*hit) bool,
+	ctx context.Context, q *broker.Queue, filter *Filter, batchSize int, deadline time.Time, f func(*hit) bool,
 ) (end bool, err error) {
 	if q.IsStream() {
-		return c.scan(ctx, q, filter, late, f)
+		return c.scan(ctx, q, filter, deadline, f)
 	}
 	var h hit
 	only := q.Selector() // a subscription has the other messages too, until its consumers get that far
 	for ctx.Err() == nil {
-		list, err := q.Browse(c.At, c.Last, together, searchBytes)
+		list, err := q.Browse(c.At, c.Last, batchSize, searchBytes)
 		if err != nil || len(list) == 0 {
 			return true, err
 		}
@@ -123,7 +123,7 @@ func (c *Cursor) search(
 			c.Position++
 			m := list[i].Message
 			result, _ := only.Evaluate(&selector.Message{Address: m.Address, Header: m.Header}, selector.MaxSteps)
-			if result == selector.Rejected || !filter.picks(q, &list[i]) {
+			if result == selector.Rejected || !filter.selects(q, &list[i]) {
 				continue
 			}
 			if !filter.all() && !m.Dense() {
@@ -138,7 +138,7 @@ func (c *Cursor) search(
 			}
 		}
 		queue.Forget(list)
-		if time.Now().After(late) {
+		if time.Now().After(deadline) {
 			break
 		}
 	}

@@ -26,9 +26,9 @@ func (f *Filter) all() bool {
 	return f.Selector == nil && f.Key == "" && len(f.Headers) == 0 && f.Queue == "" && f.Reason == ""
 }
 
-// picks reports whether f selects a message of q. A selector that is given up does not, because the caller may delete
+// selects reports whether f selects a message of q. A selector that is given up does not, because the caller may delete
 // the message.
-func (f *Filter) picks(q *broker.Queue, found *queue.Found) bool {
+func (f *Filter) selects(q *broker.Queue, found *queue.Found) bool {
 	m := found.Message
 	result, _ := f.Selector.Evaluate(&selector.Message{
 		Address: m.Address, Header: m.Header, Redelivered: found.Redelivered, Deliveries: found.Deliveries,

@@ -15,27 +15,27 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A shipment is a batch of messages on the way to their destinations.
-type shipment struct {
+// A moveBatch is a batch of messages on the way to their destinations.
+type moveBatch struct {
 	broker.Access
 	t     *Transfer
 	q     *broker.Queue
 	o     *Outcome
-	items []parcel
+	items []moveItem
 	bytes int
 }
 
-type parcel struct {
-	found hit // retained
-	m     *amqp.Message
-	to    []*broker.Queue
-	loan  queue.Loan
+type moveItem struct {
+	found       hit // retained
+	m           *amqp.Message
+	to          []*broker.Queue
+	reservation queue.Loan
 
 	refused     bool // a queue could not store it
 	unconfirmed bool // a stream has not answered in time, and may still store it
 }
 
-func (s *shipment) release() {
+func (s *moveBatch) release() {
 	for _, p := range s.items {
 		p.found.Message.Release(1)
 		if p.m != nil {
@@ -44,15 +44,15 @@ func (s *shipment) release() {
 	}
 }
 
-func (s *shipment) add(f *hit) (room bool) {
+func (s *moveBatch) add(f *hit) (room bool) {
 	f.Message.Retain(1)
-	s.items = append(s.items, parcel{found: *f})
+	s.items = append(s.items, moveItem{found: *f})
 	s.bytes += f.Message.Footprint()
-	return len(s.items) < shipCount && s.bytes < shipBytes
+	return len(s.items) < batchCount && s.bytes < batchBytes
 }
 
-// ship moves a batch. If some messages are refused, it sets c back to the first of them.
-func (s *shipment) ship(c *Cursor) error {
+// move moves a batch. If some messages are refused, it sets c back to the first of them.
+func (s *moveBatch) move(c *Cursor) error {
 	if len(s.items) == 0 {
 		return nil
 	}
@@ -74,7 +74,7 @@ func (s *shipment) ship(c *Cursor) error {
 
 // prepare determines the destinations of all messages, and lends the messages from the queue. After an error the queue
 // is unchanged.
-func (s *shipment) prepare() error {
+func (s *moveBatch) prepare() error {
 	if err := s.VHost.Broker().AwaitRoutes(); err != nil {
 		return err
 	}
@@ -94,16 +94,16 @@ func (s *shipment) prepare() error {
 	if reason, _ := s.VHost.Broker().Alarms.Reason(); reason != "" {
 		return amqp.Errorf(amqp.InternalError, "publishers are blocked: the broker is %s", reason)
 	}
-	return s.lend()
+	return s.reserve()
 }
 
 // arrived counts a message that has reached its destinations, or in a dry run would reach them.
-func (s *shipment) arrived(p *parcel) {
+func (s *moveBatch) arrived(p *moveItem) {
 	if len(p.to) == 0 {
 		s.o.Unroutable++
 		return
 	}
-	s.o.Last = p.found.mark()
+	s.o.Last = p.found.streamPosition()
 	if s.o.Moved == 0 {
 		s.o.First = s.o.Last
 	}
@@ -118,8 +118,8 @@ func (s *shipment) arrived(p *parcel) {
 	}
 }
 
-// lend takes the messages that have destinations out of the queue, unless they are copied.
-func (s *shipment) lend() error {
+// reserve takes the messages that have destinations out of the queue, unless they are copied.
+func (s *moveBatch) reserve() error {
 	if s.t.Copy {
 		return nil
 	}
@@ -129,10 +129,10 @@ func (s *shipment) lend() error {
 			found = append(found, p.found.Found)
 		}
 	}
-	loans, err := s.q.Lend(found)
+	reservations, err := s.q.Lend(found)
 	for i := range s.items {
 		if p := &s.items[i]; err == nil && len(p.to) > 0 {
-			p.loan, loans = loans[0], loans[1:]
+			p.reservation, reservations = reservations[0], reservations[1:]
 		}
 	}
 	return err
@@ -140,17 +140,17 @@ func (s *shipment) lend() error {
 
 // send publishes the messages and waits for their confirms. Only the wait for streams in a cluster is limited: another
 // queue may replace a message's record on disk, so the message cannot return to its place before that queue's answer.
-func (s *shipment) send() {
+func (s *moveBatch) send() {
 	queues, streams := dispatch.New(len(s.items)), dispatch.New(len(s.items))
 	for i := range s.items {
 		p := &s.items[i]
 		if s.missing(p) {
 			continue // it has been consumed meanwhile
 		}
-		s.tell(p, trace.Moved)
+		s.trace(p, trace.Moved)
 		var origin *store.Origin
 		if len(p.to) == 1 {
-			origin = p.loan.Origin
+			origin = p.reservation.Origin
 		}
 		for _, to := range p.to {
 			if to.MayNeverConfirm() {
@@ -170,20 +170,20 @@ func (s *shipment) send() {
 	}
 }
 
-// tell records an event in the source queue if the message is traced.
-func (s *shipment) tell(p *parcel, what trace.What) {
+// trace records an event in the source queue if the message is traced.
+func (s *moveBatch) trace(p *moveItem, what trace.What) {
 	if id := p.found.Message.Trace(); id != "" && !s.t.Copy && len(p.to) > 0 {
 		s.VHost.RecordStep(id, p.found.Message, trace.Step{What: what, Queue: s.q.Config().Name})
 	}
 }
 
-// missing reports whether a message could not be lent, because it was consumed before.
-func (s *shipment) missing(p *parcel) bool {
-	return !s.t.Copy && len(p.to) > 0 && p.loan.Handle == (queue.Handle{})
+// missing reports whether a message could not be reserved, because it was consumed before.
+func (s *moveBatch) missing(p *moveItem) bool {
+	return !s.t.Copy && len(p.to) > 0 && p.reservation.Handle == (queue.Handle{})
 }
 
 // settle deletes the messages that were moved from their queue, and returns the others to their places.
-func (s *shipment) settle(c *Cursor) error {
+func (s *moveBatch) settle(c *Cursor) error {
 	var events []queue.Event
 	refused, unconfirmed, ahead := 0, 0, 0
 	for i := range s.items {
@@ -202,14 +202,14 @@ func (s *shipment) settle(c *Cursor) error {
 				refused++
 			}
 			c.Left++
-			s.tell(p, trace.Requeued)
-			events = append(events, queue.Kept(p.loan.Handle))
+			s.trace(p, trace.Requeued)
+			events = append(events, queue.Kept(p.reservation.Handle))
 		default:
 			if refused+unconfirmed > 0 && s.t.Copy && len(p.to) > 0 {
 				ahead++
 			}
 			s.arrived(p)
-			events = append(events, queue.Moved(p.loan.Handle)) // has no effect for messages that were not lent
+			events = append(events, queue.Moved(p.reservation.Handle)) // no effect without a reservation
 		}
 	}
 	if !s.t.Copy {
@@ -228,7 +228,7 @@ func (s *shipment) settle(c *Cursor) error {
 		}
 	}
 	note(refused, "refused by their destination: a queue is full, or cannot store messages now")
-	if slices.ContainsFunc(s.items, func(p parcel) bool { return p.refused && p.to[0].Config().Subscribed != nil }) {
+	if slices.ContainsFunc(s.items, func(p moveItem) bool { return p.refused && p.to[0].Config().Subscribed != nil }) {
 		why = append(why, "a subscription takes back only its own messages, as long as its stream has them")
 	}
 	note(unconfirmed, "not confirmed by a stream in time, which may still store them")

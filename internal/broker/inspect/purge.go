@@ -40,7 +40,7 @@ func Purge(
 		h.Message.Retain(1)
 		batch = append(batch, h.Found)
 		bytes += h.Message.Footprint()
-		return len(batch) < shipCount && bytes < shipBytes || flush()
+		return len(batch) < batchCount && bytes < batchBytes || flush()
 	})
 	if len(batch) > 0 {
 		flush()

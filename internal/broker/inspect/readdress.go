@@ -9,18 +9,18 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A label is the address of a message that is moved.
-type label struct {
+// An address says where a moved message goes.
+type address struct {
 	queue    string // the only destination; "": the exchange routes the message
 	exchange string
 	key      string
 	bcc      []string
 }
 
-// label returns the new address of m, and brings the CC header in props, its properties, into line with it. ok is false
-// if m is to go back but is no dead letter.
-func (d *Destination) label(m *amqp.Message, props *amqp.Properties) (l label, ok bool) {
-	l = label{queue: d.Queue, exchange: string(m.Exchange()), key: string(m.RoutingKey()), bcc: m.Annotations().BCC()}
+// newAddress returns the new address of m, and brings the CC header in props, its properties, into line with it. ok is
+// false if m is to go back but is no dead letter.
+func (d *Destination) newAddress(m *amqp.Message, props *amqp.Properties) (l address, ok bool) {
+	l = address{queue: d.Queue, exchange: string(m.Exchange()), key: string(m.RoutingKey()), bcc: m.Annotations().BCC()}
 	if d.Back != 0 {
 		death, ok := queue.LastDeath(props.Headers)
 		if !ok {
@@ -43,18 +43,18 @@ func (d *Destination) label(m *amqp.Message, props *amqp.Properties) (l label, o
 }
 
 // address determines the destinations of a message, and creates the message to publish.
-func (s *shipment) address(p *parcel) error {
+func (s *moveBatch) address(p *moveItem) error {
 	t, old := s.t, p.found.Message
 	if t.To.Queue != "" && t.To.Key == nil && !t.ResetDeaths && t.Edit == nil { // the message stays as it is
 		old.Retain(1)
-		p.m, p.to = old, s.straight(t.To.Queue)
+		p.m, p.to = old, s.direct(t.To.Queue)
 		return nil
 	}
 	props, err := amqp.ParseProperties(old.Header)
 	if err != nil {
 		return err
 	}
-	l, ok := t.To.label(old, &props)
+	l, ok := t.To.newAddress(old, &props)
 	if !ok {
 		return nil
 	}
@@ -62,7 +62,7 @@ func (s *shipment) address(p *parcel) error {
 	if t.Edit != nil {
 		p.m, msg, err = s.rewrite(l.exchange, l.key)
 	} else {
-		p.m, msg, err = s.relabel(old, &props, l)
+		p.m, msg, err = s.readdress(old, &props, l)
 	}
 	if err == nil {
 		err = broker.CheckHeader(p.m)
@@ -72,16 +72,16 @@ func (s *shipment) address(p *parcel) error {
 	}
 	p.m.SetTrace(old.Trace())
 	if l.queue != "" {
-		p.to = s.straight(l.queue)
+		p.to = s.direct(l.queue)
 		return nil
 	}
 	p.to, err = s.Route(l.exchange, msg, cmp.Or(t.Client, "HTTP"), t.DryRun)
 	return err
 }
 
-// straight returns the queue called name as the only destination; none if it does not exist, or is exclusive to another
+// direct returns the queue called name as the only destination; none if it does not exist, or is exclusive to another
 // connection.
-func (s *shipment) straight(name string) []*broker.Queue {
+func (s *moveBatch) direct(name string) []*broker.Queue {
 	q, err := s.VHost.Queue(name, s.Owner)
 	if err != nil {
 		return nil
@@ -89,8 +89,10 @@ func (s *shipment) straight(name string) []*broker.Queue {
 	return []*broker.Queue{q}
 }
 
-// relabel creates a message with the body of old, and with a new address and properties.
-func (s *shipment) relabel(old *amqp.Message, props *amqp.Properties, l label) (*amqp.Message, *exchange.Msg, error) {
+// readdress creates a message with the body of old, and with a new address and properties.
+func (s *moveBatch) readdress(
+	old *amqp.Message, props *amqp.Properties, l address,
+) (*amqp.Message, *exchange.Msg, error) {
 	if s.t.ResetDeaths {
 		props.Headers = queue.WithoutDeaths(props.Headers)
 	}
@@ -108,7 +110,7 @@ func (s *shipment) relabel(old *amqp.Message, props *amqp.Properties, l label) (
 }
 
 // rewrite creates the message that replaces an edited one, as published by the user.
-func (s *shipment) rewrite(x, key string) (*amqp.Message, *exchange.Msg, error) {
+func (s *moveBatch) rewrite(x, key string) (*amqp.Message, *exchange.Msg, error) {
 	props := *s.t.Edit.Properties
 	if s.t.ResetDeaths {
 		props.Headers = queue.WithoutDeaths(props.Headers)

@@ -101,7 +101,7 @@ func (c *Cursor) Offsets() (from, until uint64, ok bool) {
 
 // scan is search for a stream.
 func (c *Cursor) scan(
-	ctx context.Context, q *broker.Queue, filter *Filter, late time.Time, f func(*hit) bool,
+	ctx context.Context, q *broker.Queue, filter *Filter, deadline time.Time, f func(*hit) bool,
 ) (end bool, err error) {
 	from, until, ok := c.Offsets()
 	if !ok {
@@ -117,12 +117,12 @@ func (c *Cursor) scan(
 		c.missed += int(place.Seq - c.At.Seq)
 		c.At = place.Next()
 		c.Position++
-		if filter.picks(q, &queue.Found{Message: &r.Message}) {
+		if filter.selects(q, &queue.Found{Message: &r.Message}) {
 			m := r.Copy()
 			more = f(&hit{queue.Found{Message: m, Place: place}, r.Time})
 			m.Release(1)
 		}
-		more = more && time.Now().Before(late)
+		more = more && time.Now().Before(deadline)
 		return more && r.Offset < until
 	})
 	switch {
@@ -157,7 +157,7 @@ type StreamPosition struct {
 	Time   int64 // when it was stored, Unix milliseconds
 }
 
-func (h *hit) mark() StreamPosition { return StreamPosition{Offset(h.Place), h.stored} }
+func (h *hit) streamPosition() StreamPosition { return StreamPosition{Offset(h.Place), h.stored} }
 
 // ParseTarget parses the place to which a queue is rewound: "first", or anything that ParseBound takes but "".
 func ParseTarget(s string, now time.Time) (to queue.Target, err error) {

@@ -6,7 +6,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A AckMode determines what happens to messages returned by Take.
+// An AckMode determines what happens to messages returned by Take.
 type AckMode uint8
 
 // The values of Fate.
@@ -55,13 +55,13 @@ func Take(a broker.Access, q *broker.Queue, n int, most int64, name string) (*Ta
 }
 
 // Settle gives all messages the same fate. It may be called once.
-func (t *Taken) Settle(fate AckMode) {
+func (t *Taken) Settle(mode AckMode) {
 	events := make([]queue.Event, len(t.taker.handles))
 	for i, h := range t.taker.handles {
-		if fate == Acked {
+		if mode == Acked {
 			events[i] = queue.Ack(h)
 		} else {
-			events[i] = queue.Reject(h, fate == Requeued)
+			events[i] = queue.Reject(h, mode == Requeued)
 		}
 	}
 	t.queue.Submit(events)

@@ -57,8 +57,8 @@ type Outcome struct {
 }
 
 const (
-	shipCount = 1000 // messages per batch
-	shipBytes = 8 << 20
+	batchCount = 1000 // messages per batch
+	batchBytes = 8 << 20
 )
 
 // Run moves or copies messages of q, beginning at c, in batches. It advances c. It returns when all is done, when
@@ -84,12 +84,12 @@ func (t *Transfer) Run(
 		return o, false, err
 	}
 	o.Queues = map[string]int{}
-	s := &shipment{Access: a, t: t, q: q, o: &o}
+	s := &moveBatch{Access: a, t: t, q: q, o: &o}
 	var failure error
 	flush := func() bool {
-		failure = s.ship(c)
+		failure = s.move(c)
 		s.release()
-		s = &shipment{Access: a, t: t, q: q, o: &o}
+		s = &moveBatch{Access: a, t: t, q: q, o: &o}
 		return failure == nil
 	}
 	end, err = t.each(ctx, q, c, func(h *hit) bool { return s.add(h) || flush() })
@@ -107,9 +107,9 @@ func (t *Transfer) Run(
 
 // each calls f for the selected messages from c on, as Cursor.search does.
 func (t *Transfer) each(ctx context.Context, q *broker.Queue, c *Cursor, f func(*hit) bool) (end bool, err error) {
-	late := time.Now().Add(searchTime)
+	deadline := time.Now().Add(searchTime)
 	if t.IDs == nil {
-		end, err = c.search(ctx, q, &t.Filter, searchCount, late, func(h *hit) bool {
+		end, err = c.search(ctx, q, &t.Filter, searchCount, deadline, func(h *hit) bool {
 			c.Left--
 			return f(h) && c.Left > 0
 		})
@@ -120,12 +120,12 @@ func (t *Transfer) each(ctx context.Context, q *broker.Queue, c *Cursor, f func(
 		if id.Place.Compare(c.At) < 0 {
 			continue // already processed
 		}
-		if !more || ctx.Err() != nil || time.Now().After(late) {
+		if !more || ctx.Err() != nil || time.Now().After(deadline) {
 			return false, nil
 		}
 		c.At = id.Place.Next()
 		c.missed++
-		_, err := id.Cursor().search(ctx, q, &Filter{}, 1, late, func(h *hit) bool {
+		_, err := id.Cursor().search(ctx, q, &Filter{}, 1, deadline, func(h *hit) bool {
 			if idOf(h) == id {
 				c.missed--
 				more = f(h)

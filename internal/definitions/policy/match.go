@@ -50,7 +50,7 @@ func first(list []*compiled, fits role, name string, k Kind, b *Budget) *Policy 
 		if b.Spent() {
 			break
 		}
-		if k.holds(c.ApplyTo) && fits(c, k) && b.matches(c, name) {
+		if k.matches(c.ApplyTo) && fits(c, k) && b.matches(c, name) {
 			return &c.Policy
 		}
 	}

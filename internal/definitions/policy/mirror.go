@@ -24,6 +24,25 @@ func checkMirrors(d map[string]any) string {
 		}
 		return ""
 	}
+	if fault := checkMode(mode, d); fault != "" {
+		return fault
+	}
+	if v, ok := d["ha-sync-mode"]; ok && !word("manual", "automatic")(v) {
+		return `ha-sync-mode must be "manual" or "automatic", got ` + term.JSONErlang(v)
+	}
+	if v, ok := d["ha-sync-batch-size"]; ok && !atLeast(1)(v) {
+		return fmt.Sprintf("ha-sync-batch-size takes an integer greater than 0, %s given", term.JSONErlang(v))
+	}
+	for _, name := range mirrorKeys[4:] {
+		if v, ok := d[name]; ok && !word("always", "when-synced")(v) {
+			return fmt.Sprintf(`%s must be "always" or "when-synced", got %s`, name, term.JSONErlang(v))
+		}
+	}
+	return ""
+}
+
+// checkMode returns the fault of ha-mode and the ha-params in d.
+func checkMode(mode any, d map[string]any) string {
 	params, has := d["ha-params"]
 	given := "none"
 	if has {
@@ -57,17 +76,6 @@ func checkMirrors(d map[string]any) string {
 		}
 	default:
 		return term.JSONErlang(mode) + " is not a valid ha-mode value"
-	}
-	if v, ok := d["ha-sync-mode"]; ok && !word("manual", "automatic")(v) {
-		return `ha-sync-mode must be "manual" or "automatic", got ` + term.JSONErlang(v)
-	}
-	if v, ok := d["ha-sync-batch-size"]; ok && !atLeast(1)(v) {
-		return fmt.Sprintf("ha-sync-batch-size takes an integer greater than 0, %s given", term.JSONErlang(v))
-	}
-	for _, name := range mirrorKeys[4:] {
-		if v, ok := d[name]; ok && !word("always", "when-synced")(v) {
-			return fmt.Sprintf(`%s must be "always" or "when-synced", got %s`, name, term.JSONErlang(v))
-		}
 	}
 	return ""
 }

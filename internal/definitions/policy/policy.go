@@ -30,8 +30,8 @@ const (
 	Exchange Kind = "exchange"
 )
 
-// holds reports whether a policy with the given apply-to applies to objects of kind k.
-func (k Kind) holds(applyTo string) bool {
+// matches reports whether a policy with the given apply-to applies to objects of kind k.
+func (k Kind) matches(applyTo string) bool {
 	switch applyTo {
 	case "all":
 		return true

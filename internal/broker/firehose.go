@@ -1,0 +1,120 @@
+package broker
+
+import (
+	"math"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/queue"
+)
+
+// TraceExchange is the exchange for the firehose. While a vhost is traced it gets a copy of every message.
+const TraceExchange = "amq.rabbitmq.trace"
+
+// Tracing reports whether the firehose is on.
+//
+// This is a property of the vhost's table too. So cached routes become invalid when it changes, and publishers in other
+// vhosts need no additional check.
+func (v *VHost) Tracing() bool { return v.Table().Traced() }
+
+// A Tap identifies a channel in the firehose and in traces.
+type Tap struct {
+	Connection string
+	Client     string // connection name set by the client; not in the firehose
+	Channel    amqp.ChannelID
+	User       string
+}
+
+// Tap implements Tapped.
+func (t Tap) Tap() Tap { return t }
+
+// A Tapped provides the Tap for a channel.
+type Tapped interface{ Tap() Tap }
+
+// TraceIn sends a copy of a published message to the firehose. found are its destinations.
+func (v *VHost) TraceIn(who Tap, m *amqp.Message, msg *exchange.Msg, found []*exchange.Queue) {
+	queues := amqp.Array{}
+	for _, q := range found {
+		if QueueOf(q).system == nil {
+			queues = append(queues, q.Name)
+		}
+	}
+	keys := append([]string{msg.Key}, msg.ExtraKeys...)
+	v.trace("publish."+string(m.Exchange()), who, m, keys, amqp.Field{Name: "routed_queues", Value: queues})
+}
+
+// TraceOut sends a copy of a message delivered from the queue called name to the firehose. Messages from the firehose
+// itself are not copied again.
+func (v *VHost) TraceOut(who Tap, name string, m *amqp.Message, redelivered bool) {
+	if string(m.Exchange()) == TraceExchange {
+		return
+	}
+	flag := int32(0)
+	if redelivered {
+		flag = 1
+	}
+	v.trace("deliver."+name, who, m, nil, amqp.Field{Name: "redelivered", Value: flag})
+}
+
+// trace publishes a copy of m, with its properties in the headers. If keys is nil, the routing keys are taken from m.
+func (v *VHost) trace(key string, who Tap, m *amqp.Message, keys []string, more amqp.Field) {
+	p, err := amqp.ParseProperties(m.Header)
+	if err != nil {
+		return // cannot happen: it was valid when it was published
+	}
+	if keys == nil {
+		keys = append([]string{string(m.RoutingKey())}, queue.Keys(p.Headers, "CC")...)
+		keys = append(keys, m.Annotations().BCC()...)
+	}
+	routing := make(amqp.Array, len(keys))
+	for i, k := range keys {
+		routing[i] = k
+	}
+	copied := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{
+		{Name: "exchange_name", Value: string(m.Exchange())},
+		{Name: "routing_keys", Value: routing},
+		{Name: "properties", Value: propertyTable(&p)},
+		{Name: "node", Value: v.broker.opt.Node},
+		{Name: "vhost", Value: v.Name},
+		{Name: "connection", Value: who.Connection},
+		{Name: "channel", Value: int32(who.Channel)},
+		{Name: "user", Value: who.User},
+		more,
+	}}
+	c, err := m.Derive(amqp.AppendAddress(nil, TraceExchange, key), amqp.AppendHeader(nil, &copied, uint64(m.Size)))
+	if err != nil {
+		v.broker.opt.Log.Error("message not traced", "vhost", v.Name, "error", err)
+		return
+	}
+	v.post(TraceExchange, c, key, nil, nil, nil)
+	c.Release(1)
+}
+
+// propertyTable returns the properties that are present, with RabbitMQ's names and types.
+func propertyTable(p *amqp.Properties) amqp.Table {
+	t := amqp.Table{}
+	add := func(flag uint16, name string, v any) {
+		if p.Flags&flag != 0 {
+			t = append(t, amqp.Field{Name: name, Value: v})
+		}
+	}
+	add(amqp.FlagContentType, "content_type", p.ContentType)
+	add(amqp.FlagContentEncoding, "content_encoding", p.ContentEncoding)
+	add(amqp.FlagHeaders, "headers", p.Headers)
+	add(amqp.FlagDeliveryMode, "delivery_mode", int32(p.DeliveryMode))
+	add(amqp.FlagPriority, "priority", int32(p.Priority))
+	add(amqp.FlagCorrelationID, "correlation_id", p.CorrelationID)
+	add(amqp.FlagReplyTo, "reply_to", p.ReplyTo)
+	add(amqp.FlagExpiration, "expiration", p.Expiration)
+	add(amqp.FlagMessageID, "message_id", p.MessageID)
+	if p.Timestamp <= math.MaxInt32 {
+		add(amqp.FlagTimestamp, "timestamp", int32(p.Timestamp))
+	} else {
+		add(amqp.FlagTimestamp, "timestamp", int64(p.Timestamp)) // RabbitMQ truncates it to 32 bits
+	}
+	add(amqp.FlagType, "type", p.Type)
+	add(amqp.FlagUserID, "user_id", p.UserID)
+	add(amqp.FlagAppID, "app_id", p.AppID)
+	add(amqp.FlagClusterID, "cluster_id", p.ClusterID)
+	return t
+}

@@ -1,0 +1,228 @@
+package broker
+
+import (
+	"encoding/binary"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A forwarding waits until a dead letter or a delayed message is safe in all of its destinations.
+type forwarding struct {
+	done    func(ok bool)  // ok is false if the message is to be sent again; nil if its source cannot do that
+	from    *store.Origin  // see queue.Mover
+	attempt *queue.Attempt // may be nil
+	source  forwardSource
+
+	published   bool // a delayed message, not a dead letter, see exchange.Msg.Deduplicate
+	atLeastOnce bool // see queue.Settings; done and attempt are set
+
+	mu      sync.Mutex  // guards the fields below
+	left    int         // answers to wait for, including the sender's own
+	taken   bool        // a queue has the message, or has refused it for good
+	failed  bool        // the message is to be sent again
+	cause   queue.Cause // of failed
+	lacking []string    // queues that have caused failed, as by owedName
+	dropped bool        // the message is lost for a destination, or has none
+}
+
+// resends returns after which refusals the message is sent again.
+func (a *forwarding) resends() queue.Resends {
+	switch {
+	case a.atLeastOnce:
+		return queue.ResendsAlways
+	case a.done != nil:
+		return queue.ResendsUnlessFull
+	}
+	return queue.ResendsNever
+}
+
+// owed returns the queues that lack a message which other queues have; "" if there are none. a may be nil.
+func (a *forwarding) owed() string {
+	if a == nil || a.attempt == nil {
+		return ""
+	}
+	return a.attempt.Owed
+}
+
+// send adds m, which is borrowed, to the inboxes of queues. a may be nil.
+func (a *forwarding) send(m *amqp.Message, queues []*exchange.Queue) {
+	if a != nil && len(queues) > 1 {
+		a.from = nil // with several queues, the original must stay until all of them have a copy
+		if a.attempt == nil && a.done != nil && a.sendFailingFirst(m, queues) {
+			return
+		}
+	}
+	a.post(m, queues)
+}
+
+// sendFailingFirst is send for a dead letter whose source cannot remember which queues have received it. Such a source
+// has refused the dead letter of another queue, and dead-letters it anew at each retry. So the queues whose last dead
+// letter failed get m first, and the other queues get m only after these have confirmed it. If no queue has failed,
+// sendFailingFirst sends nothing and reports false.
+func (a *forwarding) sendFailingFirst(m *amqp.Message, queues []*exchange.Queue) bool {
+	var failing, others []*exchange.Queue
+	for _, q := range queues {
+		if QueueOf(q).letterFailed.Load() {
+			failing = append(failing, q)
+		} else {
+			others = append(others, q)
+		}
+	}
+	if failing == nil {
+		return false
+	}
+	m.Retain(1)
+	a.expect()
+	first := &forwarding{left: 1, source: a.source, done: func(ok bool) {
+		if ok {
+			a.post(m, others)
+		}
+		m.Release(1)
+		a.mu.Lock()
+		a.failed = a.failed || !ok
+		a.mu.Unlock()
+		a.answered()
+	}}
+	first.post(m, failing)
+	first.answered()
+	return true
+}
+
+func (a *forwarding) post(m *amqp.Message, queues []*exchange.Queue) {
+	for _, q := range queues {
+		to := QueueOf(q)
+		if a == nil {
+			to.Post(queue.Publish(m, nil, 0))
+			continue
+		}
+		a.expect()
+		to.Post(queue.PublishLetter(m, &destination{a, to}))
+	}
+}
+
+func (a *forwarding) expect() {
+	a.mu.Lock()
+	a.left++
+	a.mu.Unlock()
+}
+
+// fail records that the message has not reached the queue to. to is nil if the message has no destination. The message
+// is sent again if its source does so for this cause, and is dropped otherwise. a may be nil.
+func (a *forwarding) fail(cause queue.Cause, to *Queue) {
+	if a == nil {
+		return
+	}
+	again := a.atLeastOnce || a.done != nil && cause == queue.Unavailable
+	a.mu.Lock()
+	firstDrop := !again && !a.dropped
+	if again {
+		if to != nil {
+			a.lacking = append(a.lacking, owedName(to))
+		}
+		if !a.failed || cause < a.cause { // the same cause in whatever order the queues answer
+			a.cause = cause
+		}
+		a.failed = true
+	} else {
+		a.dropped, a.taken = true, true
+	}
+	a.mu.Unlock()
+	if again {
+		a.source.reportWaiting(cause, to)
+	} else if firstDrop {
+		a.source.reportDropped(cause, to)
+	}
+}
+
+// answered records the answer of a queue, or that the message has been sent to all.
+func (a *forwarding) answered() {
+	a.mu.Lock()
+	a.left--
+	last := a.left == 0
+	a.mu.Unlock()
+	if !last || a.done == nil {
+		return
+	}
+	if a.attempt != nil {
+		slices.Sort(a.lacking)
+		a.attempt.Cause, a.attempt.Failed = a.cause, strings.Join(a.lacking, "")
+		if a.taken {
+			a.attempt.Owed = a.attempt.Failed
+		}
+	}
+	a.done(!a.failed)
+}
+
+// A destination receives the answer of one queue for a forwarding.
+type destination struct {
+	of    *forwarding
+	queue *Queue
+}
+
+// Origin implements queue.Mover.
+func (d *destination) Origin() *store.Origin { return d.of.from }
+
+// Confirmed implements queue.Publisher.
+func (d *destination) Confirmed(_ []uint64, ok bool) {
+	d.queue.letterFailed.Store(!ok)
+	if ok {
+		d.of.mu.Lock()
+		d.of.taken = true
+		d.of.mu.Unlock()
+	} else {
+		d.of.fail(queue.Unavailable, d.queue)
+	}
+	d.of.answered()
+}
+
+// Refused implements queue.Appellant.
+func (d *destination) Refused(_ uint64, why queue.Refusal) {
+	cause := queue.Unavailable
+	switch why {
+	case queue.Full:
+		cause = queue.TargetFull
+	case queue.Unroutable:
+		cause = queue.NoRoute
+	}
+	d.queue.letterFailed.Store(cause == queue.Unavailable)
+	d.of.fail(cause, d.queue)
+	d.of.answered()
+}
+
+// Resends implements queue.LetterSource.
+func (d *destination) Resends() queue.Resends { return d.of.resends() }
+
+// Kinds of names in queue.Attempt.Owed. The values are stored.
+const (
+	ownedByExchange = 'x' // the name is that of the exchange which the queue belongs to
+	listedQueue     = 'q'
+)
+
+// owedName returns q's part of queue.Attempt.Owed: the kind of its name, the name's length, and the name.
+func owedName(q *Queue) string {
+	kind, name := byte(listedQueue), q.Config().Name
+	if q.system != nil {
+		kind = ownedByExchange
+	}
+	return string(binary.AppendUvarint([]byte{kind}, uint64(len(name)))) + name
+}
+
+// namedQueues returns the queues in owed, except those that have been deleted.
+func namedQueues(t *exchange.Table, owed string) (queues []*exchange.Queue) {
+	for r := (amqp.Cursor{Rest: []byte(owed)}); len(r.Rest) > 0 && !r.Bad; {
+		kind, name := r.Octet(), string(r.Take(r.Uvarint()))
+		if q, ok := t.Queue(name); ok && kind == listedQueue {
+			queues = append(queues, q)
+		}
+		if x, ok := t.Exchange(name); ok && kind == ownedByExchange && x.SystemQueue() != nil {
+			queues = append(queues, x.SystemQueue())
+		}
+	}
+	return queues
+}

@@ -1,0 +1,145 @@
+package broker
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A change of definitions is answered only when every node has applied it or has lost its lease, and a node gets a
+// lease only when it has applied all earlier changes. So a node with a lease has every queue and binding that a client
+// may count on. A node without a lease must not route, even to the queues that it knows: there may be further ones.
+
+// ErrRoutesUnknown is the error for a publish on a node without a lease. It closes only the channel.
+var ErrRoutesUnknown error = &amqp.Error{
+	Code: amqp.ResourceError, Soft: true,
+	Text: "message not accepted: this node is cut off from its cluster, and does not know the current routes",
+}
+
+// An outage is a time in which the node does not know the routes, from the first message that needed them.
+type outage struct {
+	overdue atomic.Bool // it has lasted for quorumTimeout, or the node closes its clients
+
+	mu          sync.Mutex // guards the fields below
+	watched     bool       // watchOutage runs
+	deadLetters []func()   // each posts a dead letter that has no record on disk
+}
+
+// KnowsRoutes reports whether this node has all definitions that were confirmed to any client before the call. In a
+// cluster it costs one reading of the clock.
+func (b *Broker) KnowsRoutes() bool { return b.standalone != nil || b.opt.Cluster.Ready() == nil }
+
+// noticeOutage is called after KnowsRoutes has returned false. It makes sure that the watchers of the Alarms are called
+// when the outage is overdue, and when it has ended. letter is called at the end; it may be nil.
+func (b *Broker) noticeOutage(letter func()) {
+	o := &b.outage
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if letter != nil {
+		o.deadLetters = append(o.deadLetters, letter)
+	}
+	if !o.watched {
+		o.watched = true
+		b.logState.background(b.watchOutage) // ends with the outage, or with Stop
+	}
+}
+
+func (b *Broker) watchOutage() {
+	o := &b.outage
+	for began := time.Now(); !b.KnowsRoutes(); {
+		unavailable := time.Since(began) >= quorumTimeout || code(b.opt.Cluster.Ready()) != 0
+		if unavailable && !o.overdue.Swap(true) {
+			b.Alarms.Notify()
+		}
+		select {
+		case <-b.logState.stopped:
+			return
+		case <-time.After(quorumPollInterval):
+		}
+	}
+	o.mu.Lock()
+	letters := o.deadLetters
+	o.deadLetters, o.watched = nil, false
+	o.overdue.Store(false)
+	o.mu.Unlock()
+	for _, post := range letters {
+		post()
+	}
+	b.Alarms.Notify()
+}
+
+// AwaitRoutes waits until KnowsRoutes is true. It returns ErrRoutesUnknown after some seconds, at once if the outage is
+// overdue, and with GiveUp.
+func (b *Broker) AwaitRoutes() error {
+	if b.KnowsRoutes() {
+		return nil
+	}
+	b.noticeOutage(nil)
+	ctx, stop := b.StreamContext()
+	defer stop()
+	for !b.outage.overdue.Load() && ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+		case <-time.After(quorumPollInterval):
+		}
+		if b.KnowsRoutes() {
+			return nil
+		}
+	}
+	return ErrRoutesUnknown
+}
+
+// checkRoutes is called for the first message after a Flush. That covers all messages until the next Flush, because
+// they have arrived by now.
+func (s *Sender) checkRoutes() error {
+	b := s.vhost.broker
+	s.current = b.KnowsRoutes()
+	if s.current {
+		return nil
+	}
+	b.noticeOutage(nil)
+	return ErrRoutesUnknown
+}
+
+// Overdue reports whether a message that Route has refused with ErrRoutesUnknown should not wait any longer. A message
+// that the known routes lead to a stream waits without a limit, as it does for the stream's leader.
+func (s *Sender) Overdue(m *amqp.Message) bool {
+	if !s.vhost.broker.outage.overdue.Load() {
+		return false
+	}
+	t := s.vhost.Table()
+	x, ok := t.Exchange(view(m.Exchange()))
+	if _, err := amqp.ParseRawProperties(m.Header); err != nil || !ok {
+		return true
+	}
+	msg := storedMsg(m)
+	s.found = s.router.Route(t, x, &msg, s.found[:0])
+	return !slices.ContainsFunc(s.found, func(q *exchange.Queue) bool { return q.Stream })
+}
+
+// Touch does the same as queue.Queue.Touch. Its caller tells a client that q exists, so it first makes sure that no
+// node routes without q: the client that has created q may still be waiting for that.
+func (q *Queue) Touch() (st queue.Stats, ok bool, err error) {
+	b := q.vhost.broker
+	b.logState.mu.Lock()
+	recent := q.number >= b.logState.knownBelow && time.Since(b.logState.newest) < mirror.LeaseGiven
+	b.logState.mu.Unlock()
+	if recent && q.owner == nil && b.KnowsRoutes() {
+		if _, err := propose(b, &barrier{}, nil); err != nil {
+			return st, true, err
+		}
+	}
+	return q.Queue.Touch()
+}
+
+// A barrier is the change without any effect. When it is committed, all nodes with a lease have the changes before it.
+type barrier struct{}
+
+func (*barrier) code(*codec)                 {}
+func (*barrier) do(*Broker, changeEnv) error { return nil }

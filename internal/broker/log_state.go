@@ -1,0 +1,127 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/warrenmq/warren/mirror"
+)
+
+// logState is this node's state around the log of changes: the next queue number, the queues by number, the proposals
+// that wait for their results, and the goroutines that continue after a change.
+type logState struct {
+	next atomic.Uint64 // lower queue numbers are taken; changed only by the goroutine that applies changes
+
+	stopped chan struct{} // closed by Stop
+	tasks   sync.WaitGroup
+
+	mu         sync.Mutex                // guards the fields below
+	begun      bool                      // see Begin
+	token      uint64                    // latest token; a token identifies a proposal of this process
+	waiting    map[uint64]*proposal      // by token
+	queues     map[mirror.GroupID]*Queue // all queues, by number; empty on a single node
+	newest     time.Time                 // when the latest of them was created, after Begin
+	knownBelow uint64                    // all nodes with a lease have the queues with lower numbers
+	stopping   bool                      // no task may begin
+
+	streamWaits    context.Context // parent of the waits for streams since the last GiveUp; nil before the first
+	endStreamWaits context.CancelFunc
+}
+
+func newLogState() *logState {
+	// Tokens begin at the time, so that they differ from those of former processes.
+	s := &logState{stopped: make(chan struct{}), token: uint64(time.Now().UnixNano()),
+		waiting: make(map[uint64]*proposal), queues: make(map[mirror.GroupID]*Queue)}
+	s.next.Store(1)
+	return s
+}
+
+// background runs f on a goroutine that Stop waits for.
+func (s *logState) background(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.stopping {
+		s.tasks.Go(f)
+	}
+}
+
+func (s *logState) stop() {
+	s.mu.Lock()
+	if !s.stopping {
+		s.stopping = true
+		close(s.stopped)
+	}
+	s.mu.Unlock()
+	s.tasks.Wait()
+}
+
+// pending returns a proposal of this process, nil if nobody waits for it.
+func (s *logState) pending(token uint64) *proposal {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.waiting[token]
+}
+
+// abandoned reports whether the source of a proposal of this process has given up waiting for it.
+func (s *logState) abandoned(token uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, waits := s.waiting[token]
+	return s.begun && !waits
+}
+
+// register makes q known by its number, by which the nodes of a cluster refer to it.
+func (b *Broker) register(q *Queue) {
+	if b.standalone != nil || q.number == 0 {
+		return
+	}
+	b.logState.mu.Lock()
+	defer b.logState.mu.Unlock()
+	b.logState.queues[mirror.GroupID(q.number)] = q
+	if b.logState.begun {
+		b.logState.newest = time.Now()
+	}
+}
+
+func (s *logState) unregister(q *Queue) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.queues, mirror.GroupID(q.number))
+}
+
+// QueueNumbered returns the queue with that Number, of any vhost, on a node of a cluster; nil if there is none.
+func (b *Broker) QueueNumbered(n mirror.GroupID) *Queue {
+	b.logState.mu.Lock()
+	defer b.logState.mu.Unlock()
+	return b.logState.queues[n]
+}
+
+// queuesWhere returns the queues for which which is true, sorted by number, so in the same order on all nodes.
+func (b *Broker) queuesWhere(which func(*Queue) bool) (out []*Queue) {
+	b.logState.mu.Lock()
+	for _, q := range b.logState.queues {
+		if which(q) {
+			out = append(out, q)
+		}
+	}
+	b.logState.mu.Unlock()
+	slices.SortFunc(out, func(a, b *Queue) int { return cmp.Compare(a.number, b.number) })
+	return out
+}
+
+// untilStop returns a context that ends with Stop.
+func (s *logState) untilStop() (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() { // ends with ctx
+		select {
+		case <-s.stopped:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, cancel
+}

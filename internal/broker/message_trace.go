@@ -1,0 +1,134 @@
+package broker
+
+import (
+	"slices"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/queue"
+)
+
+// This file records the events of traced messages, see internal/trace. Traces are parameters, so all nodes of a cluster
+// have them. They are in the vhost's table too, for the same reason as the firehose: see Tracing.
+
+// Traces returns the vhost's traces, sorted by name.
+func (v *VHost) Traces() []*trace.Trace { return v.config.Load().traces.All() }
+
+// Trace returns the trace called name, nil if there is none.
+func (v *VHost) Trace(name string) *trace.Trace { return v.config.Load().traces.Named(name) }
+
+// SetTrace adds a trace, or replaces the one of the same name. The error for an invalid value is a *parameter.Error.
+func (v *VHost) SetTrace(name string, value any) error {
+	d, err := trace.FromParameter(v.Name, name, value)
+	if err != nil {
+		return err
+	}
+	return v.setParameter(traceRecord(&d))
+}
+
+// DeleteTrace deletes a trace, with its records on all nodes. It reports whether it existed.
+func (v *VHost) DeleteTrace(name string) (found bool, err error) {
+	return v.deleteParameter(parameterID{componentTrace, name})
+}
+
+// Recorder returns this node's records of traced messages.
+func (v *VHost) Recorder() *trace.Recorder { return &v.recorder }
+
+func traceRecord(d *trace.Definition) parameterRecord {
+	return parameterRecord{VHost: d.VHost, Component: componentTrace, Name: d.Name, Value: term.JSON(d.Parameter())}
+}
+
+// tracesAt returns the traces that may select messages published to an exchange of t.
+func tracesAt(t *exchange.Table, exchange string) []*trace.Trace {
+	if v := t.Value(); v != nil {
+		return v.(*trace.Set).At(exchange)
+	}
+	return nil
+}
+
+// sample marks m as traced by the first of the traces that selects it, if any, and records the publish. The caller must
+// be the creator of m. found are its destinations.
+func (v *VHost) sample(traces []*trace.Trace, who Tapped, m *amqp.Message, found []*exchange.Queue) {
+	for _, t := range traces {
+		wanted := func(q *exchange.Queue) bool { return t.Wants(q.Name) }
+		if !t.Samples() || !t.AnyQueue() && !slices.ContainsFunc(found, wanted) {
+			continue
+		}
+		id := t.NewID()
+		m.SetTrace(id)
+		s := routedTo(trace.Published, string(m.Exchange()), string(m.RoutingKey()), found)
+		who.Tap().sign(&s)
+		v.RecordStep(id, m, s)
+		return
+	}
+}
+
+// routedTo returns a step for a message with the given destinations.
+func routedTo(what trace.What, x, key string, found []*exchange.Queue) trace.Step {
+	s := trace.Step{What: what, Exchange: x, Key: key}
+	for _, q := range found {
+		switch h := QueueOf(q).system; {
+		case h == nil:
+			s.Queues = append(s.Queues, q.Name)
+		case h.spec.Delays():
+			s.Held = true
+		case h.spec.Type == exchange.TransactionsType:
+			s.Awaits = trace.Decision
+		default:
+			s.Awaits = trace.Deduplication
+		}
+	}
+	return s
+}
+
+func (t Tap) sign(s *trace.Step) {
+	s.Connection, s.Client, s.Channel, s.User = t.Connection, t.Client, int(t.Channel), t.User
+}
+
+// RecordStep records a step of the message called id, unless its trace has been deleted.
+func (v *VHost) RecordStep(id string, m *amqp.Message, s trace.Step) {
+	if t := v.config.Load().traces.Of(id); t != nil {
+		s.Node = v.broker.opt.Node
+		v.recorder.Record(t, id, m, s)
+	}
+}
+
+// TraceStep implements queue.Owner.
+func (v *VHost) TraceStep(q *queue.Queue, m *amqp.Message, what trace.What) {
+	name := q.Config().Name
+	if m != nil {
+		v.RecordStep(m.Trace(), m, trace.Step{What: what, Queue: name})
+	} else if v.Table().Value() != nil {
+		v.recorder.Emptied(name, v.broker.opt.Node, what)
+	}
+}
+
+// TraceStep implements queue.Owner. Of the steps in an exchange's queue only the end of a duplicate is recorded.
+func (o dedupOwner) TraceStep(_ *queue.Queue, m *amqp.Message, what trace.What) {
+	if what == trace.Duplicate {
+		o.vhost.RecordStep(m.Trace(), m, trace.Step{What: what, Exchange: o.exchange, Key: string(m.RoutingKey())})
+	}
+}
+
+// Watched reports whether deliveries must be reported to Seen.
+func (v *VHost) Watched() bool {
+	t := v.Table()
+	return t.Traced() || t.Value() != nil
+}
+
+// Seen records that a message is delivered to a client. consumer is the consumer tag, "" for basic.get.
+func (v *VHost) Seen(who Tapped, d *queue.Delivery, consumer string, noAck bool) {
+	name := d.Queue.Config().Name
+	if v.Tracing() {
+		v.TraceOut(who.Tap(), name, d.Message, d.Redelivered)
+	}
+	if id := d.Message.Trace(); id != "" {
+		s := trace.Step{
+			What: trace.Delivered, Queue: name, Consumer: consumer, NoAck: noAck, Redelivered: d.Redelivered,
+		}
+		who.Tap().sign(&s)
+		v.RecordStep(id, d.Message, s)
+	}
+}

@@ -1,0 +1,52 @@
+package broker
+
+import "github.com/warrenmq/warren/amqp"
+
+// NodeLimits limit the number of objects in all vhosts together; 0 means no limit, except for Connections. An
+// import may exceed those for queues and exchanges, and so may clients that declare at the same moment.
+type NodeLimits struct {
+	VHosts, Queues, Exchanges int
+	Connections               int // of clients, on this node; 0 allows none
+}
+
+// SetNodeLimits changes the limits. Existing objects are not affected.
+func (b *Broker) SetNodeLimits(m NodeLimits) { b.nodeLimits.Store(&m) }
+
+// roomForVHost returns an error with RabbitMQ's text if another vhost would exceed the limit. more is the number of
+// other vhosts about to be created.
+func (b *Broker) roomForVHost(name string, more int) error {
+	if most := b.nodeLimits.Load().VHosts; most > 0 && len(b.VHosts())+more >= most {
+		return amqp.Errorf(amqp.PreconditionFailed, "cannot create vhost '%s': vhost limit of %d is reached",
+			name, most)
+	}
+	return nil
+}
+
+// roomForQueue returns an error with RabbitMQ's text if another queue would exceed the limit. more is the number of
+// other queues about to be created.
+func (b *Broker) roomForQueue(name string, more int) error {
+	most := b.nodeLimits.Load().Queues
+	if most > 0 && b.total(func(v *VHost) int { return v.Table().QueueCount() })+more >= most {
+		return amqp.Errorf(amqp.PreconditionFailed, "cannot declare queue '%s': queue limit in cluster (%d) is reached",
+			name, most)
+	}
+	return nil
+}
+
+func (b *Broker) roomForExchange(name, vhost string, more int) error {
+	most := b.nodeLimits.Load().Exchanges
+	if most > 0 && b.total(func(v *VHost) int { return v.Table().ExchangeCount() })+more >= most {
+		return amqp.Errorf(amqp.PreconditionFailed,
+			"cannot declare exchange '%s' in vhost '%s': exchange limit of %d is reached", name, vhost, most)
+	}
+	return nil
+}
+
+func (b *Broker) total(count func(*VHost) int) (n int) {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	for _, v := range b.vhosts {
+		n += count(v)
+	}
+	return n
+}

@@ -1,0 +1,63 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/warrenmq/warren/internal/definitions/policy"
+)
+
+// A PolicyMatch is a queue or an exchange that a policy matches.
+type PolicyMatch struct {
+	Name     string
+	Exchange bool
+	Applies  bool   // no other policy takes precedence
+	Current  string // name of the policy that applies at present, "" if none does
+}
+
+// previewFactor multiplies the budget of a change for its preview, which matches all policies, on its own goroutine.
+const previewFactor = 10
+
+// Preview returns the objects that p would match, sorted by name. The definition of p matters only for streams. It
+// returns an error if the pattern is invalid or takes too many steps, or if ctx ends.
+func (v *VHost) Preview(ctx context.Context, p policy.Policy, operator bool) (out []PolicyMatch, err error) {
+	p.ApplyTo = cmp.Or(p.ApplyTo, "all")
+	now := *v.config.Load().set(component(operator))
+	alone, err := new(policy.Set).With(p)
+	if err != nil {
+		return nil, err
+	}
+	next, err := now.With(p)
+	if err != nil {
+		return nil, err
+	}
+	budget := policy.NewBudget(previewFactor * v.changeSteps())
+	look := func(name string, k policy.Kind) {
+		if ctx.Err() != nil || alone.Match(name, k, budget).Applying == nil {
+			return
+		}
+		r := PolicyMatch{Name: name, Exchange: k == policy.Exchange}
+		if won := next.Match(name, k, budget).Applying; won != nil {
+			r.Applies = won.Name == p.Name
+		}
+		if was := now.Match(name, k, budget).Applying; was != nil {
+			r.Current = was.Name
+		}
+		out = append(out, r)
+	}
+	for q := range v.Table().Queues() {
+		cfg := QueueOf(q).Config()
+		look(cfg.Name, kind(cfg))
+	}
+	for x := range v.Table().Exchanges() {
+		if x.Name != "" { // policies do not apply to the default exchange
+			look(x.Name, policy.Exchange)
+		}
+	}
+	if budget.Spent() {
+		return nil, errCostlyPolicies(budget)
+	}
+	slices.SortFunc(out, func(a, b PolicyMatch) int { return cmp.Compare(a.Name, b.Name) })
+	return out, ctx.Err()
+}

@@ -1,0 +1,146 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/queue"
+)
+
+// headerMax is the maximum length of a content header in bytes. It is the limit of the message log, see store.Message,
+// minus space for headers that the broker may add. Only messages from HTTP, or without a limit on frames, can reach it.
+const headerMax = 1<<24 - 1<<10
+
+// CheckHeader returns an error if the header of m is too long to be stored.
+func CheckHeader(m *amqp.Message) error {
+	if n := len(m.Header); n > headerMax {
+		return amqp.Errorf(amqp.PreconditionFailed, "message properties of %d bytes are larger than the maximum of %d",
+			n, headerMax)
+	}
+	return nil
+}
+
+// accept examines m and returns it, or a replacement with one reference, the caller's: without the BCC header, and with
+// replyTo in place of ReplyQueue. replyTo is "" if the client takes no direct replies.
+func (a Access) accept(
+	m *amqp.Message, f *amqp.RawProperties, msg *exchange.Msg, replyTo string,
+) (*amqp.Message, error) {
+	bcc, err := a.checkProperties(m, f, msg)
+	if err != nil {
+		return nil, err
+	}
+	asks := string(f.ReplyTo) == ReplyQueue
+	if asks && replyTo == "" {
+		return nil, amqp.Errorf(amqp.PreconditionFailed, "fast reply consumer does not exist")
+	}
+	if !queue.KeysFit(bcc) && routedLater(a.VHost, m) {
+		return nil, amqp.Errorf(amqp.PreconditionFailed,
+			"invalid header 'BCC': a message that is routed later may have %d bytes of keys", queue.KeysMax)
+	}
+	if !asks && bcc == nil {
+		return m, nil
+	}
+	p, err := amqp.ParseProperties(m.Header)
+	if err != nil {
+		return nil, err
+	}
+	if asks {
+		p.ReplyTo = replyTo
+	}
+	if bcc != nil {
+		p.Headers = p.Headers.Without("BCC")
+	}
+	out, err := m.Derive(m.Address, amqp.AppendHeader(nil, &p, uint64(m.Size)))
+	if err != nil {
+		return nil, err
+	}
+	out.SetAnnotations(m.Annotations().WithBCC(bcc))
+	return out, nil
+}
+
+// routedLater reports whether m is routed from the log, because it waits for a decision or for its delay.
+func routedLater(v *VHost, m *amqp.Message) bool {
+	headers := amqp.Headers(m.Header)
+	waits, _ := queue.IsHalf(headers)
+	ms, _ := headers.Delay()
+	return waits || ms > 0 && delays(v, m)
+}
+
+// checkProperties validates the properties of m that the broker acts on, and copies those that routing needs to msg,
+// whose Key, Headers and timestamp are already set. If m has a BCC header, bcc contains its keys. Messages with Plain
+// properties need not be examined.
+func (a Access) checkProperties(m *amqp.Message, f *amqp.RawProperties, msg *exchange.Msg) (bcc []string, err error) {
+	if f.UserID != nil && string(f.UserID) != a.User.UserName && !a.User.HasTag("impersonator") {
+		return nil, amqp.Errorf(amqp.PreconditionFailed,
+			"user_id property set to '%s' but authenticated user was '%s'", f.UserID, a.User.UserName)
+	}
+	if f.Expiration != nil && m.Expiration < 0 {
+		return nil, amqp.Errorf(amqp.PreconditionFailed, "invalid expiration '%s': %s",
+			f.Expiration, expirationFault(string(f.Expiration)))
+	}
+	msg.CorrelationID, msg.MessageID = view(f.Correlation), view(f.MessageID)
+	if f.Headers == nil {
+		return nil, nil
+	}
+	if err := CheckHeader(m); err != nil {
+		return nil, err
+	}
+	if _, ok := f.Headers.Delay(); !ok && delays(a.VHost, m) {
+		v, _ := f.Headers.Value(amqp.DelayHeader)
+		return nil, amqp.Errorf(amqp.PreconditionFailed,
+			"invalid header '%s': '%v' of type '%s' is no number of milliseconds up to %d",
+			amqp.DelayHeader, v, amqp.TypeName(v), int64(amqp.MaxExpiration))
+	}
+	for _, name := range [2]string{"CC", "BCC"} {
+		v, ok := f.Headers.Value(name)
+		if !ok {
+			continue
+		}
+		keys, bad := longstrs(v)
+		if bad != "" {
+			return nil, amqp.Errorf(amqp.PreconditionFailed,
+				"invalid message: {unacceptable_type_in_header,%q,%s}", name, bad)
+		}
+		msg.ExtraKeys = append(msg.ExtraKeys, keys...)
+		if name == "BCC" {
+			bcc = append([]string{}, keys...) // not nil, also without keys
+		}
+	}
+	return bcc, nil
+}
+
+// expirationFault returns the reason why an expiration is invalid, in RabbitMQ's wording.
+func expirationFault(s string) string {
+	n, err := strconv.ParseInt(s, 10, 64)
+	switch {
+	case errors.Is(err, strconv.ErrRange) || err == nil && n > amqp.MaxExpiration:
+		return fmt.Sprintf("{value_too_large,%s}", s)
+	case err == nil && n < 0:
+		return fmt.Sprintf("{value_negative,%d}", n)
+	case err == nil:
+		return "{leftover_string,[]}"
+	}
+	digits := len(s) - len(strings.TrimLeft(s, "0123456789"))
+	if digits == 0 {
+		return "no_integer"
+	}
+	return fmt.Sprintf("{leftover_string,%q}", s[digits:])
+}
+
+// longstrs returns the strings in an array, ignoring other elements. If v is not an array, bad is the name of its type.
+func longstrs(v any) (keys []string, bad string) {
+	a, ok := v.(amqp.Array)
+	if !ok {
+		return nil, amqp.TypeName(v)
+	}
+	for _, e := range a {
+		if s, ok := e.(string); ok {
+			keys = append(keys, s)
+		}
+	}
+	return keys, ""
+}

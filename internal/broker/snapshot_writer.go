@@ -1,0 +1,209 @@
+package broker
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/mirror"
+)
+
+// A snapshotWriter writes the definitions of a cluster as they were at one moment. It refers to immutable values only,
+// so it is cheap to create and can run beside later changes. Its output is a sequence of snapshots, each prefixed with
+// its length, and ends with a length of 0.
+type snapshotWriter struct {
+	self   mirror.NodeID
+	first  snapshot // the vhosts, and definitions that belong to none
+	vhosts []vhostState
+}
+
+type vhostState struct {
+	table  *exchange.Table
+	config *vhostConfig
+}
+
+// chunkItems is the maximum number of definitions of each kind in one snapshot of the sequence.
+const chunkItems = 1 << 12
+
+func (b *Broker) snapshotWriter() *snapshotWriter {
+	p := &snapshotWriter{self: b.opt.Cluster.Self(), first: snapshot{next: b.logState.next.Load(), users: b.entries()}}
+	globals := *b.global.Load()
+	for _, name := range slices.Sorted(maps.Keys(globals)) {
+		p.first.globals = append(p.first.globals, globalRecord{Name: name, Value: term.JSON(globals[name])})
+	}
+	for _, v := range b.VHosts() {
+		r := v.config.Load()
+		p.first.vhosts = append(p.first.vhosts, r.metadata)
+		p.vhosts = append(p.vhosts, vhostState{v.Table(), r})
+	}
+	return p
+}
+
+// entries returns all users, then all permissions.
+func (b *Broker) entries() (out []auth.Entry) {
+	for _, u := range b.Users().Users() {
+		out = append(out, u)
+	}
+	for _, p := range b.Users().Permissions() {
+		out = append(out, p)
+	}
+	for _, p := range b.Users().TopicPermissions() {
+		out = append(out, p)
+	}
+	return out
+}
+
+// writeTo writes x with its length.
+func (x *snapshot) writeTo(w io.Writer) error {
+	var c codec
+	x.code(&c)
+	if _, err := w.Write(binary.AppendUvarint(nil, uint64(len(c.b)))); err != nil {
+		return err
+	}
+	_, err := w.Write(c.b)
+	return err
+}
+
+func (p *snapshotWriter) write(w io.Writer) error {
+	if err := p.first.writeTo(w); err != nil {
+		return err
+	}
+	for _, v := range p.vhosts {
+		x := p.contents(v)
+		for !x.empty() {
+			part := snapshot{parameters: cut(&x.parameters, chunkItems), exchanges: cut(&x.exchanges, chunkItems)}
+			if len(x.exchanges) == 0 {
+				part.queues = cut(&x.queues, chunkItems)
+			}
+			if len(x.exchanges)+len(x.queues) == 0 {
+				part.bindings = cut(&x.bindings, chunkItems)
+			}
+			if err := part.writeTo(w); err != nil {
+				return err
+			}
+		}
+	}
+	_, err := w.Write([]byte{0})
+	return err
+}
+
+// cut removes up to most items from the start of list, and returns them.
+func cut[T any](list *[]T, most int) []T {
+	n := min(len(*list), most)
+	part := (*list)[:n]
+	*list = (*list)[n:]
+	return part
+}
+
+// contents returns the definitions of a vhost, in the same order on all nodes.
+func (p *snapshotWriter) contents(v vhostState) (x snapshot) {
+	t, name := v.table, v.table.VHost()
+	x.parameters = v.config.records()
+	always := exchange.NewTable(name)
+	for e := range t.Exchanges() {
+		if _, ok := always.Exchange(e.Name); !ok {
+			item := exchangeItem{vhost: name, spec: e.Spec}
+			if q := systemQueueOf(e); q != nil {
+				item.number = q.number
+			}
+			x.exchanges = append(x.exchanges, item)
+		}
+	}
+	for target := range t.Queues() {
+		q := QueueOf(target)
+		item := queueItem{vhost: name, number: q.number, spec: specOf(q.Config())}
+		item.spec.Used = q.used.Load()
+		switch o := q.owner.(type) {
+		case remoteOwner:
+			item.owner = o
+		case Client:
+			item.owner = remoteOwner{p.self, o.Name()}
+		default:
+			item.owner.node = p.self
+		}
+		x.queues = append(x.queues, item)
+	}
+	for b := range t.Bindings() {
+		x.bindings = append(x.bindings, bindingItem{name, b})
+	}
+	slices.SortFunc(x.exchanges, func(a, b exchangeItem) int { return cmp.Compare(a.spec.Name, b.spec.Name) })
+	slices.SortFunc(x.queues, func(a, b queueItem) int { return cmp.Compare(a.number, b.number) })
+	slices.SortFunc(x.bindings, func(a, b bindingItem) int { return compareBindings(&a.binding, &b.binding) })
+	return x
+}
+
+func compareBindings(a, b *exchange.Binding) int {
+	n := cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.Destination, b.Destination), cmp.Compare(a.Key, b.Key))
+	if n == 0 && a.ToExchange != b.ToExchange {
+		n = 1
+		if a.ToExchange {
+			n = -1
+		}
+	}
+	if n == 0 {
+		n = bytes.Compare(amqp.AppendTable(nil, a.Args), amqp.AppendTable(nil, b.Args))
+	}
+	return n
+}
+
+// ErrNotEmpty is returned by StateMachine.Restore if the broker has definitions already: the application must restart.
+var ErrNotEmpty = errors.New("the node has definitions already")
+
+// Snapshot returns a function that writes the current definitions. It may run while changes are applied.
+func (a StateMachine) Snapshot() (write func(io.Writer) error, err error) {
+	return a.b.snapshotWriter().write, nil
+}
+
+// Restore loads the output of Snapshot into a new broker.
+func (a StateMachine) Restore(_ uint64, from io.Reader) error {
+	b := a.b
+	if len(b.VHosts())+len(b.Users().Users())+len(b.GlobalParameters()) > 0 {
+		return ErrNotEmpty
+	}
+	data, err := io.ReadAll(from)
+	if err != nil {
+		return fmt.Errorf("read the definitions: %w", err)
+	}
+	var all snapshot
+	in := amqp.Cursor{Rest: data}
+	for n := in.Uvarint(); n > 0; n = in.Uvarint() {
+		var x snapshot
+		c := decoder(in.Take(n))
+		x.code(c)
+		if !c.complete() {
+			return errDamaged
+		}
+		all.append(&x)
+	}
+	if in.Bad {
+		return errDamaged
+	}
+	if err := b.load(&all); err != nil {
+		return err
+	}
+	b.logState.next.Store(max(b.logState.next.Load(), all.next))
+	b.eachQueue(b.register)
+	b.eachSystemQueue(b.register)
+	b.applied()
+	return nil
+}
+
+func (x *snapshot) append(y *snapshot) {
+	x.next = max(x.next, y.next)
+	x.users = append(x.users, y.users...)
+	x.vhosts = append(x.vhosts, y.vhosts...)
+	x.globals = append(x.globals, y.globals...)
+	x.parameters = append(x.parameters, y.parameters...)
+	x.exchanges = append(x.exchanges, y.exchanges...)
+	x.queues = append(x.queues, y.queues...)
+	x.bindings = append(x.bindings, y.bindings...)
+}

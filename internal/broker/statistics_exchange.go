@@ -1,0 +1,121 @@
+package broker
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/warrenmq/warren/internal/stats"
+)
+
+// A traffic counts the messages that an exchange received and routed.
+type traffic struct {
+	vhost    *VHost
+	in       atomic.Int64 // messages published to the exchange
+	out      atomic.Int64 // number of queues that they were routed to, in total
+	reported atomic.Bool  // the collector has been notified of changes
+	member   *stats.Member
+}
+
+// traffics contains the counters for those of a vhost's exchanges that have received messages.
+type traffics struct {
+	mu     sync.Mutex // guards byName
+	byName map[string]*traffic
+}
+
+// traffic returns the counters for the exchange called name, and creates them if necessary.
+func (v *VHost) traffic(name string) *traffic {
+	v.traffics.mu.Lock()
+	defer v.traffics.mu.Unlock()
+	t := v.traffics.byName[name]
+	if t == nil {
+		t = &traffic{vhost: v}
+		t.member = stats.NewMember(objectHistory, source(t.collect))
+		if v.traffics.byName == nil {
+			v.traffics.byName = make(map[string]*traffic)
+		}
+		v.traffics.byName[name] = t
+	}
+	return t
+}
+
+// forget deletes the counters of deleted exchanges.
+func (t *traffics) forget(exchanges []string) {
+	for _, name := range exchanges {
+		t.mu.Lock()
+		old := t.byName[name]
+		delete(t.byName, name)
+		t.mu.Unlock()
+		if old != nil {
+			old.vhost.broker.stats.Gone(old.member)
+		}
+	}
+}
+
+func (t *traffic) add(in, out int64) {
+	t.in.Add(in)
+	t.out.Add(out)
+	if !t.reported.Load() && t.reported.CompareAndSwap(false, true) {
+		t.vhost.broker.stats.Active(t.member)
+	}
+}
+
+func (t *traffic) values() stats.Values {
+	return stats.Values{stats.PublishIn: t.in.Load(), stats.PublishOut: t.out.Load()}
+}
+
+func (t *traffic) collect() {
+	t.reported.Store(false)
+	v := t.values()
+	change := t.vhost.broker.stats.Set(t.member, &v)
+	t.vhost.Sum(&change)
+}
+
+// ExchangeStatistics returns the statistics of the exchange called name.
+func (v *VHost) ExchangeStatistics(name string) stats.Snapshot {
+	v.traffics.mu.Lock()
+	t := v.traffics.byName[name]
+	v.traffics.mu.Unlock()
+	now := v.broker.stats.Now()
+	if t == nil {
+		return stats.Snapshot{Now: now}
+	}
+	l := t.member.Snapshot(now)
+	l.Values = t.values()
+	return l
+}
+
+// exchangeCounts counts the messages that one Sender has published to an exchange since its last flush.
+type exchangeCounts struct {
+	of      *traffic
+	in, out int64
+}
+
+// count counts a message that an exchange has routed to n queues.
+func (s *Sender) count(of *traffic, n int) {
+	t := &s.counts[s.lastCounts]
+	if t.of != of {
+		t = s.selectCounts(of)
+	}
+	t.in++
+	t.out += int64(n)
+}
+
+// selectCounts selects the counts for an exchange as the current ones.
+func (s *Sender) selectCounts(of *traffic) *exchangeCounts {
+	for i := range s.counts {
+		if t := &s.counts[i]; t.of == of || t.of == nil {
+			t.of, s.lastCounts = of, i
+			return t
+		}
+	}
+	s.lastCounts = (s.lastCounts + 1) % len(s.counts)
+	t := &s.counts[s.lastCounts]
+	t.flush()
+	t.of = of
+	return t
+}
+
+func (t *exchangeCounts) flush() {
+	t.of.add(t.in, t.out)
+	*t = exchangeCounts{}
+}

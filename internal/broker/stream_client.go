@@ -1,0 +1,52 @@
+package broker
+
+import "sync/atomic"
+
+// A StreamClient is a Client of the stream protocol. It has publishers and subscriptions in place of channels.
+type StreamClient interface {
+	Client
+	Publishers() []PublisherInfo       // sorted by ID
+	Subscriptions() []SubscriptionInfo // sorted by ID
+}
+
+// PublisherInfo describes a publisher of the stream protocol at one moment.
+type PublisherInfo struct {
+	Peer
+	ID        int
+	Stream    string
+	Reference string // "": no deduplication
+
+	Published, Confirmed, Errored int64 // messages; a sub-entry batch counts with all that it has
+}
+
+// SubscriptionInfo describes a subscription of the stream protocol at one moment. As a consumer it has channel 0, and
+// its properties are the Arguments.
+type SubscriptionInfo struct {
+	ConsumerInfo
+	ID        int
+	Credit    int64 // chunks
+	Delivered int64 // messages
+}
+
+// ConsumersOf returns the consumers of a client of any protocol.
+func ConsumersOf(c Client) (all []ConsumerInfo) {
+	for _, ch := range c.Channels() {
+		all = append(all, ch.Consumers...)
+	}
+	if s, ok := c.(StreamClient); ok {
+		for _, sub := range s.Subscriptions() {
+			all = append(all, sub.ConsumerInfo)
+		}
+	}
+	return all
+}
+
+// StreamCounts are the node's counters of the stream protocol that have no history. Any goroutine may change them.
+type StreamCounts struct {
+	Subscriptions   atomic.Int64 // level, with those that wait for their turn
+	Logins, Refused atomic.Int64
+	Codes           [32]atomic.Int64 // frames that were sent with a response code other than OK, by that code
+}
+
+// StreamCounts returns the counters of the stream protocol.
+func (b *Broker) StreamCounts() *StreamCounts { return &b.stats.streamCounts }

@@ -1,0 +1,163 @@
+package broker
+
+import (
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/integrity"
+	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/queue"
+)
+
+// Some exchanges hold messages or ids in a system queue, which cannot be found by name: see queue.Task. In a cluster
+// that queue is mirrored like others: one node leads it, and messages published on the others are sent there.
+
+// systemInfo is the additional data of a system Queue.
+type systemInfo struct {
+	spec exchange.Spec // of its exchange
+}
+
+// numberFor returns the Queue.Number for the queue of a new exchange. It is 0 if the exchange has no queue, or if
+// nothing needs to be stored. For unmirrored see codec.exchange.
+func (v *VHost) numberFor(s *exchange.Spec, env changeEnv, unmirrored bool) uint64 {
+	switch {
+	case !s.HasSystemQueue() || !s.Durable && (env.placement == nil || unmirrored):
+		return 0
+	case unmirrored:
+		v.broker.nextNumber() // the build that wrote the change used one, and later queues must keep their numbers
+		return 0
+	}
+	return v.broker.nextNumber()
+}
+
+// declare does the same as exchange.Table.Declare, and creates the exchange's queue, if it needs one.
+func (v *VHost) declare(t *exchange.Table, s exchange.Spec, number uint64) (*exchange.Table, error) {
+	next, err := t.Declare(s)
+	if err != nil || next == t || !s.HasSystemQueue() {
+		return next, err
+	}
+	return next.SetSystemQueue(s.Name, &v.newSystemQueue(&s, number).target), nil
+}
+
+// newSystemQueue creates an exchange's queue.
+func (v *VHost) newSystemQueue(s *exchange.Spec, number uint64) *Queue {
+	q := &Queue{system: &systemInfo{spec: *s}, vhost: v, number: number}
+	cfg := queue.Config{VHost: v.Name, Name: s.Name, Durable: s.Durable || number != 0}
+	q.openSystem(cfg)
+	q.target = exchange.Queue{ID: v.newID(), Durable: cfg.Durable, Value: q}
+	return q
+}
+
+// task returns the task of a system queue.
+func (q *Queue) task() queue.Task {
+	s := &q.system.spec
+	switch o := (systemOwner{q.vhost, s.Name}); s.Type {
+	case exchange.DeduplicationType:
+		return dedupOwner{o}.task(s, q.number)
+	case exchange.TransactionsType:
+		return queue.Transact(transactionOwner{o}, &q.vhost.broker.transactionLimits)
+	default:
+		return queue.Delay(delayOwner{o})
+	}
+}
+
+// openSystem is like open, for a system queue.
+func (q *Queue) openSystem(cfg queue.Config) {
+	b := q.vhost.broker
+	b.opt.Messages.define(q)
+	if b.serving || q.number == 0 && b.standalone != nil {
+		q.Queue = queue.NewUnlisted(cfg, q.task(), b.opt.InboxMax, b.opt.Messages.storage(q.number))
+	} else {
+		q.Queue = queue.NewUnlistedProxy(cfg, q.task(), b.opt.InboxMax)
+	}
+}
+
+// systemQueueOf returns the queue of x, nil if it has none.
+func systemQueueOf(x *exchange.Exchange) *Queue {
+	if q := x.SystemQueue(); q != nil {
+		return QueueOf(q)
+	}
+	return nil
+}
+
+// eachSystemQueue calls f for each system queue.
+func (b *Broker) eachSystemQueue(f func(*Queue)) {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	for _, v := range b.vhosts {
+		v.eachSystemQueue(f)
+	}
+}
+
+func (v *VHost) eachSystemQueue(f func(*Queue)) {
+	for x := range v.Table().Exchanges() {
+		if q := systemQueueOf(x); q != nil {
+			f(q)
+		}
+	}
+}
+
+// removeSystemQueues deletes the queues of exchanges that were in t and are deleted.
+func (v *VHost) removeSystemQueues(t *exchange.Table, exchanges []string) {
+	for _, name := range exchanges {
+		x, _ := t.Exchange(name)
+		if x == nil || x.SystemQueue() == nil {
+			continue
+		}
+		q := systemQueueOf(x)
+		v.ids = append(v.ids, q.target.ID)
+		v.broker.logState.background(q.Remove) // ends when the queue is idle
+	}
+}
+
+// systemOwner has the methods that the owners of all system queues share.
+type systemOwner struct {
+	vhost    *VHost
+	exchange string
+}
+
+// storedMsg returns the input for routing a message that a system queue passes on. It is valid as long as m.
+func storedMsg(m *amqp.Message) exchange.Msg {
+	f, _ := amqp.ParseRawProperties(m.Header) // it was valid when it was published
+	msg := exchange.Msg{
+		Key: view(m.RoutingKey()), ExtraKeys: m.Annotations().BCC(), Headers: f.Headers, Message: m,
+		CorrelationID: view(f.Correlation), MessageID: view(f.MessageID),
+		Timestamp: f.Timestamp, HasTimestamp: f.Flags&amqp.FlagTimestamp != 0,
+	}
+	if cc, ok := f.Headers.Value("CC"); ok {
+		keys, _ := longstrs(cc)
+		msg.ExtraKeys = append(keys, msg.ExtraKeys...)
+	}
+	return msg
+}
+
+// route appends the queues that an exchange has for m to list.
+func (o systemOwner) route(name string, m *amqp.Message, msg *exchange.Msg, list []*queue.Queue) []*queue.Queue {
+	v, t := o.vhost, o.vhost.Table()
+	x, ok := t.Exchange(name)
+	if !ok {
+		return list
+	}
+	r := routers.Get().(*exchange.Router)
+	defer routers.Put(r)
+	found := r.Route(t, x, msg, nil)
+	v.recordForwarded(r, x, m, found)
+	for _, to := range found {
+		if !to.Subscription { // it would refuse the message, which would then be sent again for ever
+			list = append(list, QueueOf(to).Queue)
+		}
+	}
+	return list
+}
+
+// Lost implements queue.Owner.
+func (o systemOwner) Lost(_ *queue.Queue, n int) {
+	o.vhost.broker.reportUnreadable(integrity.Subject{VHost: o.vhost.Name, Exchange: o.exchange}, n)
+}
+
+// The other methods of queue.Owner are not called for this kind of queue.
+
+func (systemOwner) DeadLetter(*queue.Queue, *queue.Dropped)           {}
+func (systemOwner) Expired(*queue.Queue)                              {}
+func (systemOwner) Deleted(*queue.Queue)                              {}
+func (systemOwner) Active(*queue.Queue)                               {}
+func (systemOwner) TraceStep(*queue.Queue, *amqp.Message, trace.What) {}
