@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// A Decision is the cluster's present decision about one queue. It never changes: a new one takes its place, on each
-// node as soon as that has applied the entry of the consensus group's log.
+// A Decision is the cluster's current decision about one queue: its leader, its in-sync set and its placement. A
+// Decision is immutable. Each node replaces its Decision when it applies the next entry of the consensus log.
 //
-// A member in InSync or Eligible is unproven if its node has restarted since: the node should have all confirmed
+// A member in InSync or Eligible is unproven if its node has restarted since. The node should have all confirmed
 // messages, but its disk may have lost some. An unproven member acknowledges nothing, and leads only by Table.Promote.
 type Decision struct {
 	Version uint64 // rises by one with each decision about the queue
@@ -18,30 +18,31 @@ type Decision struct {
 	Policy  *Policy
 
 	Targets  []NodeID // nodes that should have the queue
-	InSync   []Member // members with all confirmed messages, now and in future; the longest in it first
-	Eligible []Member // former members with all confirmed messages, since none was confirmed after they left
-	Partial  []Copy   // other copies on disk, which count if all complete ones are lost
-	Served   uint64   // Version of the last decision with a leader: none was confirmed under later ones
-	Lossy    Epoch    // the latest epoch that began with an unclean election: entries of earlier ones may be given up
+	InSync   []Member // members with all confirmed messages, now and in future; the oldest member first
+	Eligible []Member // former members that are still complete: nothing was confirmed after they left
+	Partial  []Copy   // incomplete copies on disk, which count if all complete copies are lost
+	Served   uint64   // Version of the last decision with a leader: later decisions confirmed nothing
+	Lossy    Epoch    // the latest epoch that began with an unclean election: earlier entries may be lost
 	Skipped  Epochs   // no committed log ends in these epochs: skipped.go
 	Merged   Epoch    // the latest epoch that began with the election of a damaged log: doubt.go
-	Doubts   []Doubt  // copies that were not in sync since an election by proofs: doubt.go
+	Doubts   []Doubt  // copies that were not in sync since an election by comparison: doubt.go
 
 	Refused []Refusal // the latest entries that were refused to their publishers
 
 	CanConfirm bool // enough members are in sync: entries may be confirmed
 	OnDisk     bool // a disk node is in sync
 	Manual     bool // new mirrors are filled only on request (ha-sync-mode)
-	// Shared means that the leader's queue confirms only committed entries, from now on. Either another node has had a
-	// part in the queue, or the queue has had a leader and was not Open. Other queues write to their log directly.
+	// Shared means that the leader's queue confirms only committed entries, from now on. Shared is set when a second
+	// node gets a replica, or when the queue has a leader but may not confirm. Queues that are not shared write to
+	// their log directly.
 	Shared bool
 }
 
-// A Copy is an incomplete copy on a node's disk: with all messages that were confirmed up to one decision, and perhaps
-// some that were confirmed up to a later one.
+// A Copy is an incomplete copy on a node's disk. The copy has all messages that were confirmed up to the decision All.
+// The copy may have some messages that were confirmed up to the decision Some.
 type Copy struct {
 	Node      NodeID
-	All, Some uint64 // versions
+	All, Some uint64 // versions of decisions
 }
 
 // A Policy is the configured placement of a queue.
@@ -56,8 +57,8 @@ type Policy struct {
 	Volatile     bool // disk nodes do not sync, and may lose the last messages in an unclean stop
 	Transient    bool // the queue need not outlive its nodes, so none has to be a disk node
 	PromoteStale bool // ha-promote-on-failure: always. Messages are lost rather than waited for
-	// Stream is for a log that is read on all its nodes. Mirrors are told of each commit. Entries wait for enough
-	// mirrors without a limit, because a refused one would leave a gap in the offsets.
+	// Stream is for a log that is read on all its nodes. Mirrors are notified of each commit. Entries wait for enough
+	// mirrors without a time limit, because a refused entry would leave a gap in the offsets.
 	Stream bool
 }
 
@@ -76,12 +77,12 @@ const (
 	Nodes               // ha-mode: nodes
 )
 
-// Has reports whether a node has a part in the queue.
+// Has reports whether a node has a replica of the queue, or should have one.
 func (d *Decision) Has(n NodeID) bool {
 	return d.Leader.Node == n && n != 0 || d.isMember(n) || d.partial(n) != Copy{}
 }
 
-// IsComplete reports whether a node has all confirmed messages.
+// IsComplete reports whether a node's copy has all confirmed messages.
 func (d *Decision) IsComplete(n NodeID) bool {
 	return find(d.InSync, n) >= 0 || find(d.Eligible, n) >= 0
 }
@@ -89,7 +90,7 @@ func (d *Decision) IsComplete(n NodeID) bool {
 // minInSync returns the number of in-sync members that a confirm needs.
 func (d *Decision) minInSync() int { return cmp.Or(d.Policy.Min, max((len(d.Targets)+1)/2, 1)) }
 
-// partial returns the incomplete copy on a node's disk, if there is one.
+// partial returns the incomplete copy on a node's disk, or the zero Copy.
 func (d *Decision) partial(n NodeID) Copy {
 	if i := slices.IndexFunc(d.Partial, func(c Copy) bool { return c.Node == n }); i >= 0 {
 		return d.Partial[i]
@@ -97,8 +98,8 @@ func (d *Decision) partial(n NodeID) Copy {
 	return Copy{}
 }
 
-// addPartial records the incomplete copy on a node's disk. all is the last decision up to which it has all confirmed
-// messages, 0 if there is none. A queue that was never served, or need not outlive its nodes, has none.
+// addPartial records the incomplete copy on a node's disk. all is the last decision up to which the copy has all
+// confirmed messages, or 0. A queue that is transient, or was never served, has no partial copies.
 func (d *Decision) addPartial(n NodeID, all uint64) {
 	d.dropPartial(func(c Copy) bool { return c.Node == n })
 	if d.Served > 0 && !d.Policy.Transient {
@@ -109,7 +110,7 @@ func (d *Decision) addPartial(n NodeID, all uint64) {
 // dropPartial forgets partial copies.
 func (d *Decision) dropPartial(which func(Copy) bool) {
 	if slices.ContainsFunc(d.Partial, which) {
-		d.Partial = slices.DeleteFunc(slices.Clone(d.Partial), which) // former decisions share the list
+		d.Partial = slices.DeleteFunc(slices.Clone(d.Partial), which) // earlier decisions share the list
 	}
 }
 
@@ -167,7 +168,8 @@ func without(list []Member, n NodeID) []Member {
 	return slices.DeleteFunc(slices.Clone(list), func(m Member) bool { return m.Node == n })
 }
 
-// A Request is a change that a leader asks for. It is granted only if Version is the newest decision about the queue.
+// A Request is a change of the decision that a leader asks for. The request is granted only if Version is that of the
+// newest decision about the queue.
 type Request struct {
 	From     Member
 	Epoch    Epoch
@@ -176,8 +178,8 @@ type Request struct {
 	HandOver bool     // or: another node should lead, To if it can. The leader pauses until the answer
 	To       NodeID   // without HandOver: a mirror whose copy is wrong, and must not stay eligible
 	Torn     bool     // with HandOver: the leader needs a new epoch even if it stays, because its log has lost entries
-	// Yield, with HandOver: the only member of InSync has all that the leader has, and entries that the leader lacks.
-	// It should lead, and no other copy is complete.
+	// Yield, with HandOver: the only member of InSync has all entries of the leader, and more. This member should lead,
+	// and no other copy is complete.
 	Yield bool
 
 	Compared NodeID    // without HandOver: a former mirror whose copy is no longer in doubt

@@ -1,35 +1,91 @@
-// Package mirror keeps a queue's messages on several nodes, so that confirmed messages survive all but the last of
-// them.
+// Package mirror is the protocol that keeps a queue's messages on several nodes, so that a confirmed message survives
+// the loss of all but one of its copies.
 //
-// The model: each queue has a group. Its leader runs the queue, appends entries (messages) to its own log and ships
-// them to the mirrors, which append them to their logs and acknowledge what they have stored. An entry is committed
-// when the whole in-sync set has it; then its publisher gets the confirm and a consumer may get the message. Leader,
-// in-sync set and epoch are decisions of the cluster's one consensus group, never of the members themselves. A mirror
-// obeys the newest epoch that it knows and refuses older ones: that makes a deposed leader harmless.
+// The design is Kafka's: a leader ships its log to an in-sync set, and the cluster's one consensus group decides who
+// leads and who is in sync. The replicas of a queue hold no elections among themselves. The code has the form of
+// etcd/raft: a Group takes events and returns Effects, and has no clock, no I/O and no goroutine. mirror/replica
+// applies the effects. internal/cluster/consensus holds the Table. This package knows nothing of consumers, or of the
+// contents of messages.
 //
-//	group.go    Group: one node's part in one queue. Its methods take events and return effects
-//	message.go  messages between groups, and effects
-//	lead.go     events of a leader; ship.go: how it feeds its mirrors
-//	insync.go   changes of the in-sync set, and deadlines
-//	handover.go the transfer of the leadership to another node
-//	lag.go      members that are far slower than the others
-//	refuse.go   entries that are refused to their publishers
-//	follow.go   the mirror's side
-//	repair.go   logs that have lost entries: a damaged leader or mirror, and a mirror that is ahead of its leader
-//	claims.go   how far entries may have been delivered, for the next leader
-//	history.go  epochs of a log's entries, and the common part of two logs
-//	journal.go  places of the entries in a node's message log
-//	table.go    Table: the decisions, as a state machine that every node applies
-//	election.go the election of a leader among copies that have to be compared
-//	skipped.go  epochs whose entries an election ignores
-//	placement.go which nodes have and lead each queue
-//	lease.go    until when a node may deliver
-//	wire.go     bytes between nodes and in the consensus group's log; tablewire.go: Table in snapshots
+// # The path of a message
 //
-// All of it is pure: no clock, no I/O, no goroutine. The same inputs have the same effects, so tests run whole clusters
-// with broken networks, disks and clocks from a seed (sim_test.go), and docs/spec has the protocol as a TLA+
-// specification. mirror/replica keeps the groups of a node and carries out their effects; internal/cluster/consensus
-// has the Table.
+//	queue         leader's Group             mirror's Group         Table (consensus)
+//	  |                 |                          |                        |
+//	  |                 |<------- Decided ---------|<------- Decision ------|
+//	  |                 |------- Handshake ------->| truncates conflicts    |
+//	  |                 |<-------- Match ----------|                        |
+//	  |--- Appended --->|--------- Ship ---------->| Append                 |
+//	  |                 | Stored                   | Stored                 |
+//	  |                 |<--------- Ack -----------|                        |
+//	  |<---- Commit ----| all in sync have it      |                        |
+//	  | confirms        |                          |                        |
+//	  | delivers        |                          |                        |
+//	  |--- Settled ---->|-------- Settle --------->| SettleRanges           |
+//	  |                 |------------- Request: another in-sync set ------->|
 //
-// It does not know queues' rules, consumers, or the contents of messages.
+// Group.commit releases the confirm of a mirrored queue. It runs whenever the leader or a mirror has stored entries,
+// and emits the effect Commit. The documentation of mirror/replica follows that effect to the queue.
+//
+// An entry is one message in a queue's log. Unlike a Raft log, the log has gaps: an entry is removed when its message
+// is settled, which means acknowledged, expired or dropped. The remaining entries are live.
+//
+//	index   1  2  3  4  5  6  7  8  9
+//	        .  .  x  .  x  x  x  x  x       . settled   x live
+//	epoch   1  1  1  1  2  2  2  2  2       two runs: see history
+//	                    ^     ^     ^
+//	                    |     |     last: appended on the leader
+//	                    |     committed: stored by the whole in-sync set, and confirmed
+//	                    committed watermark: clients may have received the entries up to here
+//
+// # Invariants
+//
+//  1. An epoch has one leader. Table.elect raises the epoch with each new leader. A mirror ignores the leaders of older
+//     epochs (Group.handleHandshake, Group.follows), so a deposed leader commits nothing without the mirror.
+//  2. Two logs that share an index and its epoch are equal up to that index, apart from settled entries. A mirror
+//     truncates what contradicts its leader (Group.handleHandshake), and appends only at its end (Group.applyToLog).
+//  3. An entry is committed only when the leader and every possible next leader have stored it: the in-sync set, and
+//     any set that the leader has proposed. Nothing is committed while the in-sync set is too small (Group.replicated).
+//  4. A mirror joins the in-sync set only with every entry that any leader has confirmed, and with all settlements
+//     (Group.mayJoin). A request to change the set counts only on the newest decision (Table.HandleRequest).
+//  5. A new leader has every committed entry. Table.elect chooses a member with a complete copy that is proven: the
+//     node has not restarted since, has provably closed its log, or has the only copy (Table.Boot). Without such a
+//     member the copies are compared (Table.Choose). The exception is an unclean election, when the complete copies are
+//     lost or Policy.PromoteStale does not wait for them. Table.Promote records that election in Decision.Lossy.
+//  6. A mirror never discards a committed entry on its leader's word, except after an unclean election. The mirror
+//     keeps the entry, or salvages it first (Group.protects).
+//  7. A refused entry does not enter the queue under a later leader. The refusal is decided before the publisher learns
+//     of it (Group.tickRefusal), and each new leader reads it (Group.refused). refuse.go has the exceptions for failed
+//     and damaged disks.
+//  8. An entry is delivered only when every possible next leader knows that it may have been (Group.commitWatermark).
+//     So the next leader marks the entry as redelivered.
+//  9. Two nodes never deliver from one queue at the same time. A node delivers only while its Lease is valid, and a
+//     silent node's queues move only after LeaseTable.Expired.
+//
+// # Damaged logs
+//
+// An absent entry means a settled message, so a log that has lost entries must not be copied. The caller reports such
+// a loss with Group.Damaged. A damaged mirror is discarded and rebuilt, after another node has verified its own copy
+// (Group.verify). A damaged leader commits nothing until it has yielded to a better copy, or has searched all copies
+// and accepted the loss (Group.repair). A record that is present but unreadable never reaches this package:
+// mirror/replica replaces the record with that of another node.
+//
+// # Files
+//
+//	group.go      Group, and the events of every replica; message.go: messages and effects
+//	lead.go       the leader's events and its commit rule; ship.go: shipping and backfill
+//	follow.go     the mirror's side
+//	insync.go     changes of the in-sync set, and deadlines; lag.go: slow nodes
+//	watermark.go  the delivery watermark
+//	refuse.go     entries that are refused to their publishers
+//	handover.go   the planned transfer of the leadership
+//	repair.go     damaged logs, and mirrors that are ahead of their leader; doubt.go: entries in doubt
+//	history.go    the epochs of a log; indexmap.go: the numbers of entries in a node's message log
+//	table.go      Table; decision.go: Decision; placement.go, leaving.go: which nodes have and lead a queue
+//	election.go   elections by comparing copies; skipped.go: epochs that an election ignores
+//	lease.go      leases
+//	wire.go       bytes between nodes and in the consensus log; tablewire.go: the Table in snapshots
+//
+// The same inputs always have the same effects. So sim_test.go runs whole clusters with failing networks, disks and
+// clocks from a seed, and testdata/rules.txt breaks each rule to show that the simulation notices. docs/spec has the
+// protocol in TLA+.
 package mirror

@@ -2,28 +2,30 @@ package mirror
 
 import "slices"
 
-// An election by proofs can choose a snapshot: the snapshot was the only complete copy, or all others are faulty too.
-// Another copy shows that by its committed entries, see repair.go. But a copy does not know of its last commit, and a
-// damaged copy may have lost all records of commits. The entries that only such a copy has are in doubt. They may be
-// confirmed messages, or messages that were refused, acknowledged or never committed. They are neither deleted nor
-// delivered, but quarantined for the operator.
+// An election by comparison can choose a disk that was restored from a snapshot: if that disk had the only complete
+// copy, or if all other copies are faulty too. Another copy reveals the mistake by its committed entries; see
+// repair.go. But a copy does not know of its last commit, and a damaged copy may have lost all records of commits. The
+// entries that only such a copy has are in doubt. They may be confirmed messages, or messages that were refused,
+// acknowledged or never committed. Entries in doubt are neither deleted nor delivered, but quarantined for the
+// operator.
 //
-// There is one exception: the leader was compared with a second complete copy, and the node wrote the entries in the
-// seconds before it crashed. Every power cut leaves such entries on the node that returns last. They are deleted.
+// There is one exception, because every power cut leaves such entries on the node that returns last. Entries are
+// deleted if the node wrote them in the seconds before it crashed, and the leader was compared with a second complete
+// copy.
 //
 // A damaged leader leaves gaps in the log, for entries that are lost or published again, and may renumber entries.
-// Another copy may then have different entries with the same indexes and epochs. Only the damaged leader can tell, see
-// provenWith, so a later leader fills all copies anew that have not been in sync since. A snapshot from before the
-// damage has no gaps. If the snapshot is elected, the other copies are filled anew too, because their gaps would count
-// as settled entries.
+// Another copy may then have different entries with the same indexes and epochs. Only the damaged leader can detect the
+// difference; see provenWith. So a later leader rebuilds all copies that have not been in sync since. A snapshot from
+// before the damage has no gaps. If the snapshot is elected, the other copies are rebuilt too, because their gaps would
+// count as settled entries.
 
-// A Doubt is what a decision remembers of an election by proofs, until a node's copy is in sync again.
+// A Doubt is what a decision remembers of an election by comparison, until a node's copy is in sync again.
 type Doubt struct {
 	Node NodeID
 	Run  Run   // the last run of the elected log
 	Last Index // of the elected log
-	// Epoch is the epoch that began with the election: the leader has no entry of an earlier epoch behind Last. It is 0
-	// if another log has taken the place of the elected log.
+	// Epoch is the epoch that began with the election: the leader has no entry of an earlier epoch after Last. Epoch is
+	// 0 if another log has replaced the elected log.
 	Epoch   Epoch
 	Sole    bool // the elected log was the only complete copy
 	Rebuild bool // the elected log was damaged, or older than Decision.Merged
@@ -38,8 +40,8 @@ func (d *Decision) doubt(n NodeID) *Doubt {
 	return nil
 }
 
-// mayBeAhead reports whether a node's copy may have confirmed entries that the elected log lacked. Such a copy keeps
-// its part in the queue until a leader has compared it, even if another node has taken its place.
+// mayBeAhead reports whether a node's copy may have confirmed entries that the elected log lacked. Such a copy stays
+// until a leader has compared it, even if the queue has moved to another node.
 func (d *Decision) mayBeAhead(n NodeID) bool {
 	x := d.doubt(n)
 	return x != nil && (x.Kept || x.Sole || x.Rebuild)
@@ -64,8 +66,8 @@ func (d *Decision) endDoubt(n NodeID) {
 	}
 }
 
-// addDoubts records an election that is about to make a log the leader's. The doubt of an earlier election stays if its
-// log was shorter, or of the same length.
+// addDoubts records an election that is about to make a log the leader's. The doubt of an earlier election stays unless
+// the log elected then was longer.
 func (d *Decision) addDoubts(leader NodeID, end LogEnd) {
 	var list []Doubt
 	nodes := slices.Concat(d.PossibleCopies(), d.KnownCopies())
@@ -89,7 +91,7 @@ func (d *Decision) addDoubts(leader NodeID, end LogEnd) {
 	d.Doubts = list
 }
 
-// endDoubts forgets the doubts about copies that are in sync, or that have no part in the queue any more.
+// endDoubts forgets the doubts about copies that are in sync, or that the queue no longer has.
 func (t *Table) endDoubts(d *Decision) {
 	var list []Doubt // former decisions share the old list
 	for _, x := range d.Doubts {
@@ -103,8 +105,8 @@ func (t *Table) endDoubts(d *Decision) {
 	d.Doubts = list
 }
 
-// commonWith returns the last entry up to which the log is the same as that of the leader who greets it. A leader
-// forgets the runs that it has settled. So entries from before its first run are compared with the elected log.
+// commonWith returns the last entry up to which this log equals the log of the leader that sent the handshake. A leader
+// forgets the runs that it has settled. So entries before the leader's first run are compared with the elected log.
 func (g *Group) commonWith(hs *Message) Index {
 	same := common(g.history, g.last, hs.Runs, hs.Last)
 	if x := hs.Doubt; x != nil && same < hs.Runs[0].First && g.history.at(same) < x.Epoch {
@@ -113,8 +115,9 @@ func (g *Group) commonWith(hs *Message) Index {
 	return same
 }
 
-// doubts reports whether the entries behind same of an intact log are in doubt. They are not if the elected log had
-// entries of a later epoch in their place, and ended in no earlier epoch: an earlier leader has given them up.
+// doubts reports whether the entries of an intact log after same are in doubt. They are not in doubt if an earlier
+// leader has truncated them: then the elected log had entries of a later epoch in their place, and ended in no earlier
+// epoch than this log.
 func (g *Group) doubts(same Index, hs *Message, log Log) bool {
 	x := hs.Doubt
 	if x == nil || same == g.last || !log.Live(same+1, g.last) {
@@ -124,7 +127,7 @@ func (g *Group) doubts(same Index, hs *Message, log Log) bool {
 		g.history.at(same+1) > history(hs.Runs).at(same+1)
 }
 
-// interrupted reports whether the entries behind same are the exception: a crash has probably prevented their commit.
+// interrupted reports whether the entries after same are the exception: a crash has probably prevented their commit.
 func (g *Group) interrupted(same Index, x *Doubt) bool {
 	return !x.Sole && !x.Rebuild && g.recent != 0 && g.recent <= same+1
 }

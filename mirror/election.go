@@ -6,25 +6,26 @@ import (
 )
 
 // A running member that is in sync leads at once, by Table.elect. This file is about the queues that have no such
-// member. Their copies are on nodes that have restarted, or are incomplete, and none is believed by itself: a disk that
-// comes back from a snapshot looks intact.
+// member. Their copies are incomplete, or on nodes that have restarted. No such copy is trusted by itself, because a
+// disk that was restored from a snapshot looks intact. The leader is elected by comparing the copies.
 //
-// Each confirmed entry is in every complete copy whose disk has not failed. So if fewer than half of the complete
-// copies have lost entries unnoticed, any majority of them has an intact copy, and the longest log of that majority has
-// all confirmed entries. A copy that knows of its damage does not count towards the majority. If most copies are
-// damaged, one that is longer than the intact ones leads, and takes its missing entries from the others.
+// Each confirmed entry is in every complete copy whose disk has not failed. Assume that fewer than half of the complete
+// copies have lost entries unnoticed. Then any majority of the complete copies includes an intact copy, and the longest
+// log of that majority has all confirmed entries. A copy that knows of its damage does not count towards the majority.
+// If most copies are damaged, a damaged copy that is longer than the intact copies leads, and takes its missing entries
+// from the others.
 
-// A LogInfo is what a node can show of its copy of a queue.
+// A LogInfo describes a node's copy of a queue, for an election.
 type LogInfo struct {
 	Member  Member
-	Runs    []Run // never empty; see Journal.Proof
+	Runs    []Run // never empty; see IndexMap.LogInfo
 	Last    Index
 	Live    int  // entries that are not settled
 	Damaged bool // the disk has lost entries up to Last
 }
 
-// compare returns 1 if p's log is longer than q's, -1 if it is shorter. A log that ends in a newer epoch counts as
-// longer, then one with more entries.
+// compare returns 1 if p's log is longer than q's, -1 if it is shorter. The epoch of the last run decides first, then
+// the number of entries, as in Raft.
 func (p *LogInfo) compare(q *LogInfo) int {
 	return cmp.Or(cmp.Compare(p.epoch(), q.epoch()), cmp.Compare(p.Last, q.Last))
 }
@@ -38,7 +39,7 @@ func (p *LogInfo) extends(q *LogInfo) bool {
 }
 
 // Leaderless calls yield for each queue without a leader, with the nodes that the queue waits for. If a queue waits for
-// none, ask its Candidates for their proofs, and Promote the member that Choose returns.
+// no node, the caller collects the LogInfo of its Candidates, and calls Promote with the result of Choose.
 func (t *Table) Leaderless(yield func(id GroupID, d *Decision, awaited []NodeID) bool) {
 	for _, e := range t.groups {
 		if e.d.Leader.Node == 0 && !yield(e.id, e.d, t.Awaited(e.d)) {
@@ -47,9 +48,9 @@ func (t *Table) Leaderless(yield func(id GroupID, d *Decision, awaited []NodeID)
 	}
 }
 
-// Awaited returns the nodes that a queue without a leader waits for; none if its policy prefers losing messages. These
-// are the absent nodes with complete copies, until most of the complete copies are there. If all complete copies are
-// lost, they are disk nodes whose partial copies may be better than those of the nodes that run.
+// Awaited returns the nodes that a queue without a leader waits for. Until most complete copies are there, the queue
+// waits for the absent nodes with complete copies. If all complete copies are lost, the queue waits for the disk nodes
+// whose partial copies may be better than those of the running nodes. A queue with Policy.PromoteStale never waits.
 func (t *Table) Awaited(d *Decision) (nodes []NodeID) {
 	if d.Leader.Node != 0 || d.Policy.PromoteStale {
 		return nil
@@ -97,8 +98,7 @@ func (t *Table) isMajority(d *Decision, n int) bool {
 	return 2*n > disks
 }
 
-// Candidates returns the members that may lead a queue without a leader. The best is known only when each has shown
-// its proof.
+// Candidates returns the members that may lead a queue without a leader. Choose needs the LogInfo of all of them.
 func (t *Table) Candidates(d *Decision) (list []Member) {
 	for _, n := range t.nodes {
 		if n.Up && d.Has(n.Node) {
@@ -108,8 +108,8 @@ func (t *Table) Candidates(d *Decision) (list []Member) {
 	return list
 }
 
-// Choose returns the proof of the member that should lead queue id, among the proofs of all its Candidates. If too many
-// of them are damaged, it returns nil and the nodes to wait for.
+// Choose returns the LogInfo of the member that should lead queue id. infos must describe all Candidates. If too many
+// copies are damaged, Choose returns nil and the nodes to wait for.
 func (t *Table) Choose(id GroupID, infos []LogInfo) (best *LogInfo, awaited []NodeID) {
 	d := t.Decision(id)
 	if d == nil || len(infos) == 0 {
@@ -146,13 +146,13 @@ func (t *Table) Choose(id GroupID, infos []LogInfo) (best *LogInfo, awaited []No
 		}
 		return p, nil
 	case len(damaged) > 0:
-		return longest(damaged, d.Skipped), nil // it looks for its missing entries before it serves
+		return longest(damaged, d.Skipped), nil // the leader looks for its missing entries first
 	}
 	return longest(partial, Epochs{}), nil // the lost copy that skipped epochs may have been a snapshot
 }
 
-// longest returns the proof with the longest log, in which skipped epochs do not count. Of equal logs it prefers an
-// intact one, then the one that knows most settlements.
+// longest returns the longest log, not counting skipped epochs. Among equal logs an intact log wins, then the log with
+// the fewest live entries.
 func longest(infos []*LogInfo, skipped Epochs) *LogInfo {
 	return slices.MaxFunc(infos, func(p, q *LogInfo) int {
 		if c := p.ignoring(skipped).compare(q.ignoring(skipped)); c != 0 || p.Damaged == q.Damaged {
@@ -165,8 +165,8 @@ func longest(infos []*LogInfo, skipped Epochs) *LogInfo {
 	})
 }
 
-// surpassing returns the longest of the damaged logs that have more entries than an intact one; nil if none has. A log
-// that has lost the marks of epochs ends in too old an epoch, and each lost mark adds one to its indexes.
+// surpassing returns the longest of the damaged logs that have more entries than the intact log, or nil. A log that has
+// lost epoch marks ends in too old an epoch, and each lost mark adds one to its indexes.
 func surpassing(intact *LogInfo, damaged []*LogInfo, skipped Epochs) *LogInfo {
 	p := intact.ignoring(skipped)
 	longer := slices.DeleteFunc(slices.Clone(damaged), func(other *LogInfo) bool {
@@ -185,9 +185,9 @@ func (t *Table) Unclean(d *Decision) bool {
 	return there == 0 || !t.isMajority(d, there)
 }
 
-// A LogEnd is the part of a Proof that Promote records. The entries of earlier builds have the zero value.
+// A LogEnd is the part of a LogInfo that Promote records. Consensus entries of earlier builds have the zero value.
 type LogEnd struct {
-	Run     Run // the last one
+	Run     Run // the last run
 	Last    Index
 	Damaged bool
 	// Legacy is for the entries of the versions 4 and 5, which must lead to the same decisions as in their snapshots.
@@ -199,8 +199,8 @@ func (p *LogInfo) End() LogEnd {
 	return LogEnd{Run: p.Runs[len(p.Runs)-1], Last: p.Last, Damaged: p.Damaged}
 }
 
-// Promote elects the member of the proof that Choose has returned for a queue without a leader. version is that of the
-// decision for which the proofs were collected, or 0 in the entries of earlier builds.
+// Promote elects m, the member that Choose has selected for a queue without a leader. version is that of the decision
+// under which the copies were compared, or 0 in the consensus entries of earlier builds.
 func (t *Table) Promote(id GroupID, m Member, end LogEnd, version uint64) []Change {
 	i, ok := t.find(id)
 	if !ok {

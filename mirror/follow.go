@@ -2,15 +2,18 @@ package mirror
 
 import "slices"
 
-// handleHandshake begins to follow a leader, or goes on with a new round. Entries that contradict the leader's log are
-// forgotten, unless they are committed or in doubt.
+// handleHandshake begins to follow a leader, or begins a new round with the same leader. Entries that contradict the
+// leader's log are truncated, unless they are committed or in doubt.
+//
+// Each early return below keeps the log as it is, because the log may have messages that the leader lacks. The leader
+// repeats the handshake once these messages are safe.
 func (g *Group) handleHandshake(from NodeID, m *Message, log Log, out *Effects) {
 	if m.Epoch < g.epoch {
 		g.fence(from, out)
 		return
 	}
 	if m.Epoch == g.epoch && (g.lead != nil || m.Round <= g.round) {
-		return // it comes late
+		return // a stale handshake
 	}
 	if g.lead != nil {
 		g.stepDown(out)
@@ -21,14 +24,14 @@ func (g *Group) handleHandshake(from NodeID, m *Message, log Log, out *Effects) 
 	inDoubt := g.damage == nil && !g.quarantined && g.doubts(same, m, log)
 	switch {
 	case g.broken:
-		return // until the log is mended
+		return // until the log is writable again
 	case g.damage != nil && m.Damage != nil:
 		g.respond(Message{Kind: Match}, out) // this log cannot be the donor, and stays for the leader's merge
 		return
 	case (g.damage != nil || m.Rebuild) && !g.verified && log.Live(1, g.last):
 		g.verify(same, m, log, out)
 		return
-	case g.damage != nil: // its indexes prove nothing
+	case g.damage != nil: // the indexes of a damaged log prove nothing
 	case g.protects(same, m.Lossy, log) && m.Rebuild:
 		out.add(Effect{Do: Salvage, Of: g.epoch, Prev: same, Last: g.last})
 		return
@@ -51,8 +54,8 @@ func (g *Group) handleHandshake(from NodeID, m *Message, log Log, out *Effects) 
 		g.truncate(same, out)
 	}
 	g.verified, g.quarantined, g.recent = false, false, 0
-	// From now on the leader decides which entries are the same. All before its history begins is settled, also entries
-	// that only this log has.
+	// From now on the leader decides which entries are the same. All entries before the leader's history are settled,
+	// even those that only this log has.
 	if first := m.Runs[0].First; g.history[0].First < first && g.last > 0 {
 		out.add(Effect{Do: SettleRanges, Ranges: []Range{{1, min(first-1, g.last)}}})
 	}
@@ -66,29 +69,30 @@ func (g *Group) handleHandshake(from NodeID, m *Message, log Log, out *Effects) 
 	g.match(out)
 }
 
-// match tells the leader that this log is the same as its own, up to the last entry here.
+// match tells the leader that this log is a prefix of the leader's log.
 func (g *Group) match(out *Effects) {
 	g.respond(Message{Kind: Match, Last: g.last, Stored: g.stored, Watermark: g.watermark}, out)
 }
 
-// stayAhead tells the leader that this log keeps entries behind same, which the leader may lack.
+// stayAhead tells the leader that this log keeps entries after same, which the leader may lack.
 func (g *Group) stayAhead(same Index, out *Effects) {
 	g.watermark = g.last
 	g.respond(Message{Kind: Ahead, Last: min(same, g.stored)}, out)
 }
 
-// respond sends m to the leader as a part of its round.
+// respond sends m to the leader, in the current round.
 func (g *Group) respond(m Message, out *Effects) {
 	m.Epoch, m.Round = g.epoch, g.round
 	out.add(Effect{Do: Send, To: g.leader, Message: m})
 }
 
-// fence tells a deposed leader that it is one.
+// fence tells a leader of an older epoch that it is deposed.
 func (g *Group) fence(leader NodeID, out *Effects) {
 	out.add(Effect{Do: Send, To: leader, Message: Message{Kind: Fenced, Epoch: g.epoch}})
 }
 
-// follows reports whether m belongs to the round of this mirror's leader.
+// follows reports whether m belongs to the current round of this mirror's leader. If so, the mirror adopts the commit
+// index and the watermark of m.
 func (g *Group) follows(from NodeID, m *Message, out *Effects) bool {
 	if m.Epoch < g.epoch {
 		g.fence(from, out)
@@ -102,7 +106,7 @@ func (g *Group) follows(from NodeID, m *Message, out *Effects) bool {
 	return true
 }
 
-// applyToLog brings the log in line with the leader's.
+// applyToLog applies a Keep, Settle or Ship of the leader.
 func (g *Group) applyToLog(m *Message, out *Effects) {
 	switch m.Kind {
 	case Keep:

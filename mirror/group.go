@@ -5,45 +5,45 @@ import (
 	"time"
 )
 
-// A Group is one node's part in the mirroring of one queue. Its methods are called by one goroutine at a time. Those
-// that take Effects are the events of the node: now is the time by its monotonic clock, and the tasks that follow are
+// A Group is the state machine of one replica: one node's view of one queue. One goroutine at a time calls its methods.
+// The methods that take Effects are events: now is the time by the node's monotonic clock, and the resulting tasks are
 // appended to out.
 //
-// An idle group needs no time and no message: it asks for a Tick by Deadline, and only while something waits. It takes
-// 144 bytes, and a leader's 224 more and 96 for each mirror.
+// An idle group needs no timer and no message. Deadline asks for a Tick only while something waits. A Group takes 144
+// bytes; a leader needs 224 more, and 96 for each mirror.
 type Group struct {
 	// immutable
 	self Member
 	opt  *Options
 
 	decision *Decision // the newest that the node has applied; nil before the first
-	version  uint64    // of the newest decision heard of, which the node may not have applied yet
-	epoch    Epoch     // the newest heard of: leaders of older ones are refused
+	version  uint64    // of the newest known decision, which the node may not have applied yet
+	epoch    Epoch     // the newest known; leaders of older epochs are fenced
 
 	history   history
 	last      Index  // last entry of the log
 	stored    Index  // last entry that the log has stored
 	committed Index  // last entry known to be committed. More may be
-	watermark Index  // last entry that may have been delivered: claims.go
+	watermark Index  // last entry that may have been delivered: watermark.go
 	inherited Index  // last entry that the log, when it was opened, recorded as committed
 	recent    Index  // as in Inherit, until the log has led or followed; then 0
 	damage    *Range // first and last entry that the disk may have lost; nil if the log is intact: repair.go
 
 	broken       bool         // the log stores nothing at present
-	deduplicated bool         // see Firm
-	verified     bool         // the next greeting may discard the log: see Verified
+	deduplicated bool         // see SetDeduplicated
+	verified     bool         // the next handshake may discard the log: see Verified
 	quarantined  bool         // the entries that are in doubt in this epoch are safe outside the log
-	leader       NodeID       // leader of epoch, once it has greeted
-	round        uint32       // its newest one
+	leader       NodeID       // leader of epoch, once its handshake has arrived
+	round        uint32       // of that leader's newest handshake
 	lead         *leaderState // nil unless this node leads
 }
 
-// unshared is the history of an empty log, and of a log whose queue is not Decision.Shared. Sharing it saves
-// each such queue 16 bytes, and is safe because the runs of a history are never changed.
+// unshared is the history of an empty log, and of a log whose queue is not Decision.Shared. One common value saves each
+// such queue 16 bytes. That is safe because the runs of a history are immutable.
 var unshared = history{{Epoch: 1, First: 1}}
 
-// NewGroup returns the part of node self, whose log ends with entry last. runs are the epochs of the entries, from its
-// Journal.
+// NewGroup returns the group of node self, whose log ends with entry last. runs are the epochs of the entries, from the
+// log's IndexMap.
 func NewGroup(self Member, opt *Options, runs []Run, last Index) *Group {
 	return &Group{self: self, opt: opt, epoch: runs[len(runs)-1].Epoch, history: runs,
 		last: last, stored: last, watermark: last}
@@ -55,7 +55,7 @@ func (g *Group) Leads() bool { return g.lead != nil }
 // Last returns the last entry of the node's log.
 func (g *Group) Last() Index { return g.last }
 
-// LastStored returns the last entry that the node's log cannot lose any more.
+// LastStored returns the last entry that the node's log has stored, and so cannot lose by a crash.
 func (g *Group) LastStored() Index { return g.stored }
 
 // Committed returns the last entry that is known to be committed. More may be.
@@ -77,7 +77,8 @@ type Log interface {
 	Live(from, to Index) bool
 }
 
-// Received takes a message of another member. m is borrowed, but its slices may be kept and must not change.
+// Received handles a message of another member. m is borrowed, but the group may keep its slices, so they must not
+// change.
 func (g *Group) Received(now time.Duration, from Member, m *Message, log Log, out *Effects) {
 	switch m.Kind {
 	case Handshake:
@@ -101,8 +102,8 @@ func (g *Group) Received(now time.Duration, from Member, m *Message, log Log, ou
 	}
 }
 
-// Stored reports that the log keeps its entries up to last as the node's role demands: on a synced disk, or in memory.
-// oldest is the first entry that is not settled.
+// Stored reports that the log has stored its entries up to last: synced to disk, or in memory on a RAM node. oldest is
+// the first entry that is not settled.
 func (g *Group) Stored(now time.Duration, last, oldest Index, out *Effects) {
 	g.history.trim(oldest)
 	last = min(last, g.last)
@@ -119,8 +120,8 @@ func (g *Group) Stored(now time.Duration, last, oldest Index, out *Effects) {
 	}
 }
 
-// WriteFailed reports that the log could not store its entries up to last, and has forgotten those that were not
-// Stored. No other node was told that this one has them.
+// WriteFailed reports that the log could not store its entries up to last, and has forgotten all that were not Stored.
+// This node has acknowledged none of the forgotten entries.
 func (g *Group) WriteFailed(now time.Duration, last Index, out *Effects) {
 	again := g.broken
 	g.broken = true
@@ -133,9 +134,9 @@ func (g *Group) WriteFailed(now time.Duration, last Index, out *Effects) {
 		return
 	}
 	if g.decision.Policy.Stream || g.deduplicated && (g.othersInSync() || g.lead.proposed != nil) {
-		// The next leader may commit the entries after all. If they were settled here, they would be a gap in a
-		// stream's offsets, or a message that is confirmed and not mirrored: see Firm. So this log commits nothing
-		// more, and is truncated when the epoch ends.
+		// The next leader may still commit the entries. Settling them here would leave a gap in a stream's offsets, or
+		// a confirmed message without mirrors: see SetDeduplicated. So this log commits nothing more, and is truncated
+		// when the epoch ends.
 		g.lead.torn = true
 		g.pause(0, out)
 		if !again { // else after Options.Retry, or nodes with full disks would hand over as fast as they can
@@ -143,8 +144,8 @@ func (g *Group) WriteFailed(now time.Duration, last Index, out *Effects) {
 		}
 		return
 	}
-	// A leader cannot take back entries that it has shipped. It refuses and settles them, and another node should lead.
-	// Entries from before the epoch were not confirmed either, for that takes this log too.
+	// A leader cannot take back entries that it has shipped. So the leader refuses and settles them, and hands over.
+	// Entries from before the epoch are refused too: they were not confirmed, because a commit needs this log.
 	if old := min(last, g.lead.epochStart); old > g.stored {
 		g.lead.failed = slices.Insert(g.lead.failed, 0, Range{g.stored + 1, old})
 		out.add(Effect{Do: Fail, Last: old}) // the queue began with them
@@ -155,13 +156,13 @@ func (g *Group) WriteFailed(now time.Duration, last Index, out *Effects) {
 	g.HandOver(0, out)
 }
 
-// Torn reports whether the leader's log has lost entries that the next leader may commit. Until the epoch ends, nothing
-// may be written to the log: a restart would take the entries in the gap for settled ones.
+// Torn reports whether the leader's log has lost entries that the next leader may commit. Nothing may be written to a
+// torn log until the epoch ends: a restart would mistake the gap for settled entries.
 func (g *Group) Torn() bool { return g.lead != nil && g.lead.torn }
 
-// SetDeduplicated reports that the next leader may confirm any entry that it finds in its log, because it recognises
-// the message when its publisher repeats it. A leader whose log breaks then leaves its entries to that one instead of
-// refusing them.
+// SetDeduplicated reports that the queue deduplicates its messages. The next leader may then confirm any entry in its
+// log, because it recognises the message when the publisher repeats it. So after a failed write a leader leaves its
+// entries to the next leader, instead of refusing them.
 func (g *Group) SetDeduplicated() { g.deduplicated = true }
 
 // Writable reports that the log can store again.
@@ -172,7 +173,7 @@ func (g *Group) Writable(out *Effects) {
 	}
 }
 
-// truncate forgets the entries behind last.
+// truncate forgets the entries after last.
 func (g *Group) truncate(last Index, out *Effects) {
 	g.last, g.stored, g.committed = last, min(g.stored, last), min(g.committed, last)
 	g.inherited = min(g.inherited, last)
@@ -192,8 +193,8 @@ func (g *Group) Decided(now time.Duration, d *Decision, out *Effects) {
 			g.lead.nextRequest = now + g.opt.Retry // refused: the cluster takes a mirror for dead
 		}
 		if d.Version != old.Version+1 {
-			// A snapshot has skipped decisions. A mirror may have been dismissed, have deleted its log, and be one
-			// again.
+			// A snapshot has skipped decisions. Meanwhile a mirror may have been removed, have deleted its log, and
+			// have been added again. So what the leader knows of its mirrors may be wrong.
 			g.lead.peers = nil
 		}
 		g.reconcile(now, out)
@@ -204,7 +205,7 @@ func (g *Group) Decided(now time.Duration, d *Decision, out *Effects) {
 	}
 	g.observeEpoch(d.Epoch)
 	leads := d.Leader == g.self && d.Epoch == g.epoch && g.round == 0
-	// Without a leader no greeting will make up for missed claims, and this node may lead next.
+	// Without a leader no handshake brings the missed watermark, and this node may lead next.
 	if mayLead := leads || d.Leader.Node == 0 && d.Epoch == g.epoch; mayLead && !g.knewWatermark(old, d) {
 		g.watermark = g.last
 	}
@@ -220,20 +221,20 @@ func (g *Group) Decided(now time.Duration, d *Decision, out *Effects) {
 	}
 }
 
-// removed reports whether this node has no part in the queue any more, by the newest decision that it has heard of.
+// removed reports whether the newest known decision has no replica on this node.
 func (g *Group) removed() bool {
 	return g.decision != nil && !g.decision.Has(g.self.Node) && g.decision.Version >= g.version
 }
 
-// deleteLog deletes the log of a dismissed node.
+// deleteLog deletes the log of a removed replica.
 func (g *Group) deleteLog(out *Effects) {
 	*g = Group{self: g.self, opt: g.opt, decision: g.decision, version: g.version, epoch: g.epoch, broken: g.broken,
 		history: unshared}
 	out.add(Effect{Do: DeleteLog})
 }
 
-// observeEpoch notes a newer epoch: from now on, leaders of older ones are refused. It may come from the decision or
-// from the new leader, whichever is first, since no decision of a leader depends on when a mirror learns of it.
+// observeEpoch adopts a newer epoch. From then on leaders of older epochs are fenced. The epoch may come from the
+// decision or from the new leader, whichever is first: safety does not depend on when a mirror learns of an epoch.
 func (g *Group) observeEpoch(e Epoch) {
 	if e > g.epoch {
 		g.epoch, g.leader, g.round, g.quarantined = e, 0, 0, false

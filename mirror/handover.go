@@ -49,13 +49,14 @@ func (g *Group) Paused(now time.Duration, out *Effects) {
 	}
 }
 
-// drain takes a hand-over to its next stage, if the present stage is complete.
+// drain takes a hand-over to its next stage, if the current stage is complete.
 func (g *Group) drain(now time.Duration, out *Effects) {
 	h := &g.lead.handOver
 	if h.stage == committing && g.committed == g.last {
 		h.stage = flushing
-		// A mirror does not answer a Settle. Its answer to a Claim proves that it has received all earlier messages.
-		// A Claim can overtake only messages that wait behind a Ship, and the in-sync mirrors have acknowledged all.
+		// A mirror does not answer a Settle, but its WatermarkAck proves that it has received all earlier messages. A
+		// Watermark can overtake only messages that wait behind a Ship, and the in-sync mirrors have acknowledged every
+		// Ship.
 		g.broadcast(Message{Kind: Watermark}, out)
 	}
 	if h.stage == flushing && g.CaughtUp() && !g.awaitsWatermarkAck() {
@@ -63,7 +64,7 @@ func (g *Group) drain(now time.Duration, out *Effects) {
 	}
 }
 
-// awaitsWatermarkAck reports whether an in-sync mirror has yet to answer a Claim.
+// awaitsWatermarkAck reports whether an in-sync mirror has yet to answer a Watermark.
 func (g *Group) awaitsWatermarkAck() bool {
 	for _, m := range g.decision.InSync {
 		if p := g.peer(m.Node); p != nil && p.watermarksInFlight != 0 {

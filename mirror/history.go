@@ -11,24 +11,25 @@ type Run struct {
 	First Index
 }
 
-// A history is the list of runs of a log. It is never empty. Entries before the first run were made in its epoch or an
-// earlier one, and are settled, so that their epoch does not matter. Messages share the runs: new ones are appended and
-// old ones cut off, but none is changed.
+// A history is the list of runs of a log, like Kafka's leader epoch cache. A history is never empty. Entries before the
+// first run are settled, so their epoch does not matter. Messages share the runs: runs are appended and cut off, but
+// never changed.
 //
-// Two logs with an entry of the same index and epoch are the same up to there: an epoch has one leader, which never
-// changes its entries, and a mirror takes an entry only behind all that the leader has before it.
+// Two logs that have an entry with the same index and epoch are equal up to that entry. The reasons: an epoch has one
+// leader, a leader never changes its entries, and a mirror appends an entry only after all the leader's earlier
+// entries.
 type history []Run
 
-// run returns the position of the run that i is in, -1 if it lies before all.
+// run returns the position of the run that contains i, or -1 if i precedes all runs.
 func (h history) run(i Index) int {
 	return sort.Search(len(h), func(k int) bool { return h[k].First > i }) - 1
 }
 
-// at returns the epoch of entry i. For an entry before the first run that is the latest possible one.
+// at returns the epoch of entry i. For an entry before the first run, at returns the latest possible epoch.
 func (h history) at(i Index) Epoch { return h[max(h.run(i), 0)].Epoch }
 
 // of is like at, but returns 0 for an entry before the first run. A mirror adds such entries to its own last run. So
-// only runs that are wholly settled can have a wrong epoch, and every other run begins where it does on its leader.
+// only fully settled runs can have a wrong epoch, and every other run begins at the same index as on the leader.
 func (h history) of(i Index) Epoch {
 	if i < h[0].First {
 		return 0
@@ -54,14 +55,14 @@ func (h history) mayLackEpoch(i Index, present Epoch) bool {
 	return next > h.at(i)+1
 }
 
-// add notes that the entries from first on, behind all others, are of epoch e. See of for 0.
+// add records that the entries from first on are of epoch e. They follow all other entries. For e = 0, see of.
 func (h *history) add(e Epoch, first Index) {
 	if e != 0 && (*h)[len(*h)-1].Epoch != e {
 		*h = append(*h, Run{e, first})
 	}
 }
 
-// cut forgets the entries behind last.
+// cut forgets the entries after last.
 func (h *history) cut(last Index) {
 	n := max(h.run(last), 0) + 1
 	*h = slices.Clip((*h)[:n]) // new runs must not overwrite those that messages share

@@ -6,13 +6,13 @@ import (
 	"sort"
 )
 
-// A IndexMap maps the entries of a queue to their places in the node's message log. The log's numbers rise and are
-// never used again, while a mirror may have to forget its last entries and take others with the same indexes. So
-// entries lie in the log in runs; within a run, number and index differ by a constant.
+// An IndexMap maps the indexes of a queue's entries to their numbers in the node's message log. The two differ because
+// the log never reuses a number, while a mirror may have to truncate its last entries and append others with the same
+// indexes. So entries lie in the log in runs. Within a run, number and index differ by a constant.
 //
-// Each run begins with a mark in the log, which has a number of its own and contains the epoch and index of the next
-// entry. A restart restores the runs from the marks. A queue that is not shared (see Decision.Shared) needs no marks:
-// there the number of an entry is its index, and its epoch is 1.
+// Each run begins with an epoch mark: a record with a number of its own, which holds the epoch and the index of the
+// next entry. A restart restores the runs from the marks. A queue that is not Decision.Shared needs no marks: there the
+// number of an entry is its index, and its epoch is 1.
 type IndexMap struct {
 	runs []mappedRun
 	last Index  // last entry
@@ -21,7 +21,7 @@ type IndexMap struct {
 	dead []DeadRange
 }
 
-// A mappedRun is the beginning of a run in the log.
+// A mappedRun is a run with its position in the log.
 type mappedRun struct {
 	Run
 	number uint64 // of the entry First
@@ -33,15 +33,14 @@ type Mark struct {
 	Run
 }
 
-// A DeadRange is a range of numbers without live entries: the entries were forgotten, or it is the mark of an empty
-// run.
+// A DeadRange is a range of numbers without live entries: truncated entries, or the mark of an empty run.
 type DeadRange struct {
 	From, To uint64
-	after    uint64 // number to be stored before they are settled: until then a restart needs them
+	after    uint64 // the range is settled once this number is stored: until then a restart needs the range
 }
 
-// OpenIndexMap returns the journal of a log with these marks, in order. first is the lowest number that is not settled,
-// and last the highest number ever used.
+// OpenIndexMap returns the IndexMap of a log with these marks, which are in order. first is the lowest number that is
+// not settled, and last is the highest number ever used.
 func OpenIndexMap(marks []Mark, first, last uint64) *IndexMap {
 	j := &IndexMap{next: last + 1}
 	if len(marks) == 0 || first < marks[0].Number { // else the epochs before the first mark are unknown
@@ -58,7 +57,7 @@ func OpenIndexMap(marks []Mark, first, last uint64) *IndexMap {
 // Last returns the last entry.
 func (j *IndexMap) Last() Index { return j.last }
 
-// Epoch returns the epoch of the last run, to which new entries of the queue's own belong.
+// Epoch returns the epoch of the last run. A leader appends its new entries to that run.
 func (j *IndexMap) Epoch() Epoch { return j.runs[len(j.runs)-1].Epoch }
 
 // Runs returns the epochs of the entries.
@@ -83,18 +82,18 @@ func (j *IndexMap) Marks() (marks []Mark) {
 	return marks
 }
 
-// LogInfo returns the length and the epochs of the log's stored part, which ends with the entry stored. The last run is
-// empty if the log is level with the start of a later epoch than that of its last entry.
+// LogInfo returns the length and the epochs of the log up to the entry stored. The last run is empty if the log has
+// caught up with a leader that has appended nothing in its epoch.
 func (j *IndexMap) LogInfo(stored Index) LogInfo {
 	runs := history(j.Runs())
 	runs.cut(stored + 1)
 	return LogInfo{Runs: runs, Last: stored}
 }
 
-// CaughtUp records that the log has all that the leader of epoch e has. top is the highest number in the log. If Level
-// returns a mark, the mark must be appended to the log.
+// CaughtUp records that the log has all entries of the leader of epoch e. top is the highest number in the log. If
+// CaughtUp returns a mark, the caller must append the mark to the log.
 //
-// A restart then finds the epoch, and the log's length even if the last entries have no records.
+// A restart then finds the epoch and the log's length, even if the last entries have no records.
 func (j *IndexMap) CaughtUp(e Epoch, top uint64) (mark Mark, needed bool) {
 	j.cut = j.cut || top < j.Number(j.last)
 	return j.Begin(e)
@@ -107,8 +106,8 @@ func (j *IndexMap) Reset() Mark {
 	return mark
 }
 
-// Extend makes room for the entries behind the last one up to last, made in epoch e (0: as in Message.Of). If it
-// returns a mark, the mark must be appended to the log first. Settled entries among them leave their numbers unused.
+// Extend adds the entries up to last, made in epoch e (0: as in Message.Of). If Extend returns a mark, the caller must
+// append the mark to the log first. Entries that are already settled leave their numbers unused.
 func (j *IndexMap) Extend(e Epoch, last Index) (mark Mark, needed bool) {
 	mark, needed = j.Begin(cmp.Or(e, j.Epoch()))
 	if needed {
@@ -121,8 +120,8 @@ func (j *IndexMap) Extend(e Epoch, last Index) (mark Mark, needed bool) {
 	return Mark{}, false
 }
 
-// Begin begins a run of epoch e behind the last entry, unless the log is in one. The mark must be appended to the log.
-// The leader of a shared queue calls it before it appends anything.
+// Begin begins a run of epoch e after the last entry, unless the log is already in such a run. The caller must append
+// the mark to the log. The leader of a shared queue calls Begin before it appends anything.
 func (j *IndexMap) Begin(e Epoch) (mark Mark, needed bool) {
 	if !j.cut && j.Epoch() == e {
 		return Mark{}, false
@@ -133,7 +132,7 @@ func (j *IndexMap) Begin(e Epoch) (mark Mark, needed bool) {
 }
 
 func (j *IndexMap) begin(m Mark) {
-	// The end of the last run, from the new run's first index on, is void. If nothing is left of it, so is its mark.
+	// The last run is dead from the new run's first index on. If no entry of a run is left, its mark is dead too.
 	for n := len(j.runs); n > 0; n = len(j.runs) {
 		r := &j.runs[n-1]
 		if r.First < m.First {
@@ -153,18 +152,18 @@ func (j *IndexMap) begin(m Mark) {
 	j.next, j.cut = max(j.next, m.Number+1), false
 }
 
-// Truncate forgets the entries behind last.
+// Truncate forgets the entries after last.
 func (j *IndexMap) Truncate(last Index) {
 	if last < j.last {
 		j.last, j.cut = last, true
 	}
 }
 
-// WriteFailed notes that the log has forgotten all that it had not stored, perhaps with a mark. The entries keep their
-// places.
+// WriteFailed records that the log has forgotten all that it had not stored, perhaps including a mark. The entries keep
+// their numbers.
 func (j *IndexMap) WriteFailed() { j.cut = true }
 
-// Number returns the place of entry i.
+// Number returns the number of entry i in the log.
 func (j *IndexMap) Number(i Index) uint64 {
 	k := sort.Search(len(j.runs), func(k int) bool { return j.runs[k].First > i }) - 1
 	if k < 0 {
@@ -195,8 +194,8 @@ func (j *IndexMap) Entry(number uint64) (i Index, ok bool) {
 	return i, n > 0
 }
 
-// Span returns the entry at number, and how many consecutive entries lie from there up to the number to: 0 if there
-// is no entry at number, or none any more.
+// Span returns the entry at number, and the count of consecutive entries from there up to the number to. The count is 0
+// if there is no entry at number, or no longer.
 func (j *IndexMap) Span(number, to uint64) (i Index, n uint64) {
 	k := sort.Search(len(j.runs), func(k int) bool { return j.runs[k].number > number }) - 1
 	if k < 0 || number > j.end(k) {
@@ -213,8 +212,8 @@ func (j *IndexMap) Span(number, to uint64) (i Index, n uint64) {
 	return i, min(uint64(last-i), min(to, j.end(k))-number) + 1
 }
 
-// end returns the last number of run k. Its entries may end before the next run's first index, if those between are
-// settled.
+// end returns the last number of run k. The run's entries may end before the next run's first index, if the entries in
+// between are settled.
 func (j *IndexMap) end(k int) uint64 {
 	if k+1 < len(j.runs) {
 		return j.runs[k+1].number - 2 // before its mark
@@ -222,7 +221,7 @@ func (j *IndexMap) end(k int) uint64 {
 	return j.next - 1
 }
 
-// Numbers calls yield for the places of the entries in r, which may be several ranges.
+// Numbers calls yield for each range of numbers that holds entries in r.
 func (j *IndexMap) Numbers(r Range, yield func(from, to uint64)) {
 	r.To = min(r.To, j.last)
 	for k, p := range j.runs {
@@ -243,16 +242,16 @@ func (j *IndexMap) Numbers(r Range, yield func(from, to uint64)) {
 // Plain reports whether Stored has nothing to do for any argument: the log is one run.
 func (j *IndexMap) Plain() bool { return len(j.runs) == 1 && len(j.dead) == 0 }
 
-// Stored returns the numbers that may be settled now that the log has stored all up to number. Marks before the run of
-// the oldest live entry are not needed any more.
+// Stored returns the numbers that may be settled now that the log has stored all records up to number. That includes
+// the marks before the run of the oldest live entry.
 func (j *IndexMap) Stored(number uint64, oldest Index) []DeadRange {
 	k := sort.Search(len(j.runs), func(k int) bool { return j.runs[k].First > oldest }) - 1
 	for k = min(k, len(j.runs)-1); k > 0 && j.runs[k].number-1 > number; k-- {
 	}
 	var out []DeadRange
 	if k > 0 {
-		// One settlement for all: a crash may keep a later one and lose an earlier one, and without the marks a restart
-		// would restore truncated entries.
+		// One settlement covers all earlier runs. A crash may keep a later settlement and lose an earlier one, and
+		// without the marks a restart would restore truncated entries.
 		out = append(out, DeadRange{From: 1, To: j.runs[k].number - 2})
 		j.runs = slices.Delete(j.runs, 0, k)
 	}

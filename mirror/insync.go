@@ -53,7 +53,7 @@ func (g *Group) Tick(now time.Duration, out *Effects) {
 		g.request(Request{InSync: l.proposed}, out)
 	}
 	if g.stored < g.last && now-l.since >= 2*g.opt.LagTimeout {
-		g.HandOver(0, out) // the disk hangs; others have a better one
+		g.HandOver(0, out) // the disk hangs
 	}
 	if t, due := g.handOverDue(); due && now >= t {
 		g.askToHandOver(now, out)
@@ -67,8 +67,8 @@ func (g *Group) othersInSync() bool {
 	return slices.ContainsFunc(g.decision.InSync, func(m Member) bool { return m != g.self })
 }
 
-// propose requests another in-sync set if the present one should change: mirrors that keep the others waiting leave,
-// and those that have caught up join. A slow mirror is in the set only if the queue needs it, or is idle.
+// propose requests a new in-sync set if the current set should change. Mirrors that keep the others waiting leave, and
+// mirrors that have caught up join. A slow mirror is in the set only if the queue needs it, or is idle.
 func (g *Group) propose(now time.Duration, out *Effects) {
 	l, d := g.lead, g.decision
 	leaves := func(m Member) bool {
@@ -82,7 +82,7 @@ func (g *Group) propose(now time.Duration, out *Effects) {
 		switch {
 		case g.obsolete(m):
 		case g.overdue(now, m):
-			g.peer(m.Node).goal = g.last // so that it does not come back before it has caught up with this
+			g.peer(m.Node).goal = g.last // the mirror must reach this entry before it rejoins
 		default:
 			set = append(set, m)
 		}
@@ -128,15 +128,15 @@ func (g *Group) changes() bool {
 	return slices.ContainsFunc(g.decision.InSync, g.obsolete)
 }
 
-// obsolete reports whether a member of the in-sync set is to be rebuilt, or has restarted. If the new incarnation is
-// about to be level, a single request can exchange the two.
+// obsolete reports whether a member of the in-sync set is to be rebuilt, or has restarted. A restarted member that has
+// nearly caught up stays, so that a single request can exchange the two incarnations.
 func (g *Group) obsolete(m Member) bool {
 	p := g.peer(m.Node)
 	return p != nil && (p.rebuild == wanted || p.Boot > m.Boot && p.mode != settling)
 }
 
-// mayJoin reports whether p should join the in-sync set. It needs all entries that were ever confirmed, not only by
-// this leader: its predecessor may have confirmed any that the epoch began with, which is where goal starts.
+// mayJoin reports whether p should join the in-sync set. p needs every entry that any leader has confirmed. A former
+// leader may have confirmed any entry up to epochStart, so p.goal starts there.
 func (g *Group) mayJoin(p *peer) bool {
 	d := g.decision
 	return p.mode == caughtUp && p.acked >= max(p.goal, g.committed) && p.watermark >= g.lead.committedWatermark &&

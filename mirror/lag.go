@@ -23,9 +23,9 @@ const (
 	relapseTime  = 10 * time.Minute // a node that is slow again within this time has its probation doubled
 )
 
-// A Lag is one node's record of the nodes, itself included, that store entries far more slowly than the others. All
-// groups of the node share it, because the queues of a slow node share its disk and its link. Its methods may be called
-// by any goroutine. A nil Lag knows of no slow node.
+// A Lag records which nodes, this node included, store entries far more slowly than the others. All groups of a node
+// share one Lag, because the queues of a slow node share its disk and its link. Any goroutine may call the methods. A
+// nil Lag knows of no slow node.
 type Lag struct {
 	// OnDisk reports whether a node keeps its messages on disk. Changed is called when a node has become slow, or is
 	// slow no longer. Both are set before the first use, and must not block.
@@ -47,8 +47,8 @@ type lagRecord struct {
 	clearedAt time.Duration
 }
 
-// Observe records that node n has finished a write that took half of the nodes the time usual. now is the time of the
-// groups.
+// Observe records that node n has finished a write in the time took. Half of the nodes needed at most the time usual.
+// now is by the clock of the groups.
 func (l *Lag) Observe(now time.Duration, n NodeID, took, usual time.Duration) {
 	late := isLate(took, usual)
 	if !late && l.lagging.Load() == 0 {
@@ -130,13 +130,13 @@ func (l *Lag) isSlow(n NodeID) bool {
 
 // A stopwatch measures how long one member takes to store one entry.
 type stopwatch struct {
-	entry Index // 0: it does not run
+	entry Index // 0: the stopwatch is free
 	began time.Duration
-	usual time.Duration // until half of the members had the entry; 0: they do not have it yet
+	usual time.Duration // time until half of the members had the entry; 0: they do not have it yet
 }
 
-// startStopwatches times the last entry on the members whose stopwatches are free. Mirrors that are catching up are
-// late for a good reason.
+// startStopwatches times the last entry on the members whose stopwatches are free. Mirrors that are catching up are not
+// timed, because they are always late.
 func (g *Group) startStopwatches(now time.Duration) {
 	l := g.lead
 	if g.opt.Lag == nil {
@@ -190,8 +190,8 @@ func (g *Group) halfHave(i Index) bool {
 	return 2*have >= all
 }
 
-// canExclude reports whether n is slow, and the queue confirms messages with the other members of set. The last disk
-// node is never spared.
+// canExclude reports whether n is slow, and the other members of set suffice to confirm messages. The last disk node is
+// never excluded.
 func (g *Group) canExclude(set []Member, n NodeID) bool {
 	lag, d := g.opt.Lag, g.decision
 	if !lag.isSlow(n) {
@@ -206,8 +206,8 @@ func (g *Group) canExclude(set []Member, n NodeID) bool {
 	return others >= d.minInSync() && onDisk
 }
 
-// avoidSlow is called when entries are appended. It asks for a faster leader if this node is slow, and otherwise for an
-// in-sync set without slow mirrors.
+// avoidSlow is called when entries are appended. If this node is slow, avoidSlow asks for a faster leader. Otherwise it
+// asks for an in-sync set without slow mirrors.
 func (g *Group) avoidSlow(now time.Duration, out *Effects) {
 	lag, set := g.opt.Lag, g.decision.InSync
 	if !lag.any() {

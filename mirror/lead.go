@@ -8,32 +8,32 @@ import (
 // leaderState is the state that a group has only while its node leads.
 type leaderState struct {
 	epoch      Epoch
-	epochStart Index // last entry when the epoch began: a former leader may have confirmed any up to it
+	epochStart Index // last entry when the epoch began: a former leader may have confirmed up to here
 	peers      []peer
 	rounds     uint32
 
-	committedWatermark Index // last entry that may be delivered
+	committedWatermark Index // last entry that may be delivered: watermark.go
 
-	proposed    []Member // requested in-sync set, which may be decided any moment; nil if there is no request
+	proposed    []Member // requested in-sync set, which may be decided any moment; nil: no request
 	proposedAt  time.Duration
 	nextRequest time.Duration // earliest time of the next request
 
-	since  time.Duration // time of the own log's last progress, or when it last had stored everything
+	since  time.Duration // when the leader's log last made progress, or had stored everything
 	oldest time.Duration // when the first entry without an answer was appended, or the last progress
 	failed []Range       // entries refused to their publishers, and not committed yet
-	recent []Range       // the last refusalsMax ranges that this leader has refused, also those that are committed
+	recent []Range       // the last refusalsMax ranges that this leader has refused, committed or not
 
-	refusalAsked   bool // the beginning or the end of an open refusal is requested, and may be decided any moment
-	renumbered     bool // the log was damaged, so the refusals of earlier epochs may not fit its entries
+	refusalAsked   bool // the start or end of an open refusal is requested, and may be decided
+	renumbered     bool // the log was damaged, so refusals of earlier epochs may not fit its entries
 	refusalAskedAt time.Duration
 
-	watch stopwatch // of the own log
+	watch stopwatch // of the leader's log
 
 	live      int    // messages left in the queue; -1 if not known
-	merged    Index  // the log is damaged, and a Merge has covered the entries from this one on; 0: none
+	merged    Index  // a Merge of the damaged log has covered the entries from here on; 0: none
 	merging   bool   // a Merge is running
 	syncing   bool   // sync_queue was requested
-	torn      bool   // the log has lost the entries behind stored, and they wait for the next epoch
+	torn      bool   // the log has lost the entries after stored, which wait for the next epoch
 	successor Member // the mirror that the leader yields to; nothing is committed meanwhile
 
 	handOver handOver
@@ -49,17 +49,17 @@ func (g *Group) becomeLeader(now time.Duration, out *Effects) {
 	g.reconcile(now, out)
 }
 
-// reconcile brings the leader in line with a decision that leaves it in its place.
+// reconcile adapts the leader's state to a decision in which this node still leads.
 func (g *Group) reconcile(now time.Duration, out *Effects) {
 	l, d := g.lead, g.decision
-	// A request names the version of the decision that it is based on, so it cannot be granted any more.
+	// A pending request names the version of an earlier decision, so the request can no longer be granted.
 	l.proposed, l.refusalAsked = nil, false
 	if l.handOver.stage == requested && !l.torn {
 		l.handOver = handOver{}
 		out.add(Effect{Do: Resume})
 	}
 	if p := g.peer(l.successor.Node); p != nil {
-		g.beginRound(p, out) // the cluster has refused it: it is down or has restarted
+		g.beginRound(p, out) // the successor was refused: it is down or has restarted
 	}
 	l.successor = Member{}
 	members := d.members()
@@ -90,10 +90,10 @@ func (g *Group) reconcile(now time.Duration, out *Effects) {
 
 // A Batch is a number of entries that the leader's queue has appended at once.
 type Batch struct {
-	Last      Index // last of them; the first follows the log's last entry
-	Of        Epoch // epoch of the Journal
+	Last      Index // the last entry; the first follows the log's last entry
+	Of        Epoch // epoch of the IndexMap
 	Bytes     int   // size of the entries, about; 0: they have to be read from the log
-	Watermark Index // as in Claim
+	Watermark Index // as in RaiseWatermark
 }
 
 // Appended reports that the queue has appended entries.
@@ -123,7 +123,7 @@ func (g *Group) Appended(now time.Duration, b Batch, out *Effects) {
 	g.avoidSlow(now, out)
 }
 
-// RaiseWatermark reports that clients may be given entries up to upTo soon, or have been.
+// RaiseWatermark reports that clients may soon receive the entries up to upTo, or have received them.
 func (g *Group) RaiseWatermark(now time.Duration, upTo Index, out *Effects) {
 	if g.lead != nil {
 		g.announceWatermark(now, min(upTo, g.last), g.last, out)
@@ -131,8 +131,8 @@ func (g *Group) RaiseWatermark(now time.Duration, upTo Index, out *Effects) {
 	}
 }
 
-// Settled reports that the queue has settled committed entries, and has live messages left. tries belong to other
-// entries.
+// Settled reports that the queue has settled committed entries, and has live messages left. counts belong to entries
+// that stay live.
 func (g *Group) Settled(ranges []Range, counts []DeliveryCount, live int, out *Effects) {
 	if g.lead != nil {
 		g.lead.live = live
@@ -159,7 +159,7 @@ func (g *Group) Unlinked(now time.Duration, n NodeID) {
 	}
 }
 
-// Synchronise feeds mirrors that policy holds back (sync_queue), or stops doing so.
+// Synchronise starts or stops the backfill of mirrors that the policy holds back (sync_queue).
 func (g *Group) Synchronise(on bool, out *Effects) {
 	if g.lead != nil {
 		g.lead.syncing = on
@@ -167,7 +167,7 @@ func (g *Group) Synchronise(on bool, out *Effects) {
 	}
 }
 
-// commit commits the entries that are replicated.
+// commit advances the commit index over the entries that are replicated. The effect Commit releases their confirms.
 func (g *Group) commit(now time.Duration, out *Effects) {
 	l := g.lead
 	g.readStopwatches(now)
@@ -184,14 +184,14 @@ func (g *Group) commit(now time.Duration, out *Effects) {
 	out.add(Effect{Do: Commit, Last: n})
 	g.settleRefused(out)
 	if g.decision.Policy.Stream {
-		g.broadcast(Message{Kind: Settle}, out) // every message carries the commit, and this one needs no answer
+		g.broadcast(Message{Kind: Settle}, out) // each message carries the commit index; a Settle needs no answer
 	}
 	g.drain(now, out)
 }
 
-// replicated returns the last entry that the whole in-sync set has; 0 while the leader may not commit. A member of a
-// requested set counts already, because the decision may be made any moment. A member that is to leave counts until
-// the leader has learned of the decision.
+// replicated returns the last entry that the whole in-sync set has stored, or 0 while the leader may not commit. A
+// member of a proposed set counts already, because the decision may be made any moment. A member that is to leave
+// counts until the leader has learned of the decision. Kafka calls this union the maximal ISR.
 func (g *Group) replicated() Index {
 	l := g.lead
 	if !g.decision.CanConfirm || g.damage != nil || l.successor.Node != 0 {
@@ -207,7 +207,8 @@ func (g *Group) replicated() Index {
 	return n
 }
 
-// storedBy returns the last entry of the leader's log that m, in this incarnation, has stored.
+// storedBy returns the last entry of the leader's log that this incarnation of m has stored. For the leader itself it
+// returns the last entry: callers check g.stored.
 func (g *Group) storedBy(m Member) Index {
 	if m.Node == g.self.Node {
 		return g.last
@@ -218,10 +219,11 @@ func (g *Group) storedBy(m Member) Index {
 	return 0
 }
 
-// settle settles committed entries, here and on the mirrors. An uncommitted entry could still be forgotten; if it was
-// the reason to settle another one, that would be gone too. So a queue takes a message in only when it is committed.
+// settle settles committed entries, here and on the mirrors. An uncommitted entry must not cause a settlement: the
+// entry may still be truncated, and then both messages would be gone. So a queue accepts a message only when the
+// message is committed.
 //
-// The tries of other entries go the same way. A mirror that is behind gets both with Keep.
+// Delivery counts travel with the settlements. A mirror that is behind gets both later, in a Keep.
 func (g *Group) settle(ranges []Range, counts []DeliveryCount, out *Effects) {
 	if len(ranges)+len(counts) == 0 {
 		return
@@ -230,7 +232,7 @@ func (g *Group) settle(ranges []Range, counts []DeliveryCount, out *Effects) {
 	g.broadcast(Message{Kind: Settle, Ranges: ranges, Counts: counts}, out)
 }
 
-// broadcast sends m to the mirrors that get everything as it happens.
+// broadcast sends m to the mirrors that receive each change as it happens.
 func (g *Group) broadcast(m Message, out *Effects) {
 	for i := range g.lead.peers {
 		if p := &g.lead.peers[i]; p.mode >= settling {

@@ -2,21 +2,21 @@ package mirror
 
 import "time"
 
-// Durations of a lease. The holder's is shorter than the granter's, by more than the clocks may differ in that time.
-// The holder counts from its request, the granter from its answer.
+// Durations of a lease. The holder counts from its request, and the granter from its answer. The holder's duration is
+// the shorter one, by more than the two clocks can drift apart in that time.
 const (
 	LeaseRenew = 250 * time.Millisecond  // between the holder's requests
 	LeaseHeld  = 1500 * time.Millisecond // by the holder's clock
 	LeaseGiven = 2500 * time.Millisecond // by the granter's clock
 )
 
-// A Lease is a node's right to deliver and confirm messages. Confirms would be safe without it, since mirrors of a
-// newer epoch refuse a deposed leader. Deliveries need no other node, so a node that was cut off or suspended must know
-// by itself that others may serve its queues by now. It checks before each batch. Times are of a clock that goes on
-// while the machine is suspended.
+// A Lease is a node's right to deliver and confirm messages. Confirms would be safe without a lease, since mirrors of a
+// newer epoch fence a deposed leader. But a delivery needs no other node. So a node that was cut off or suspended must
+// find out by itself that other nodes may serve its queues by now. A queue checks the lease before each batch. Times
+// are by a clock that keeps running while the machine is suspended.
 //
 // After a suspension the node gets the latest decisions and a new lease in any order. So a lease counts only when the
-// node has applied all decisions from before it was granted.
+// node has applied all decisions that precede the grant.
 type Lease struct {
 	until   time.Duration
 	offered time.Duration // value for until once the node has applied the decisions up to after
@@ -24,8 +24,8 @@ type Lease struct {
 	applied uint64
 }
 
-// Renewed reports that the request made at asked was granted, when the last entry of the consensus group's log was
-// index.
+// Renewed reports that the request made at the time asked was granted. index was the last entry of the consensus log at
+// that moment.
 func (l *Lease) Renewed(asked time.Duration, index uint64) {
 	l.offered, l.after = max(l.offered, asked+LeaseHeld), index
 	l.Applied(l.applied)
@@ -45,19 +45,20 @@ func (l *Lease) Valid(now time.Duration) bool { return now < l.until }
 // Until returns the end of the lease, for use by several goroutines.
 func (l *Lease) Until() time.Duration { return l.until }
 
-// LeaseTable are the nodes' leases as the leader of the consensus group knows them.
+// A LeaseTable has the leases of all nodes, as the leader of the consensus group knows them.
 type LeaseTable struct {
 	since time.Duration
 	last  map[NodeID]time.Duration
 }
 
-// NewLeaseTable begins to grant leases at now. A former leader may have renewed any of them just before.
+// NewLeaseTable begins to grant leases at now. Every lease counts as renewed at now, because a former leader may just
+// have renewed it.
 func NewLeaseTable(now time.Duration) *LeaseTable {
 	return &LeaseTable{since: now, last: map[NodeID]time.Duration{}}
 }
 
-// Renew grants a node's request. It must be called after a majority has confirmed that this node still leads the
-// consensus group: a deposed leader would renew leases that its successor takes for ended.
+// Renew grants a node's request. A majority must first have confirmed that this node still leads the consensus group.
+// Otherwise a deposed leader would renew leases that its successor regards as expired.
 func (g *LeaseTable) Renew(n NodeID, now time.Duration) { g.last[n] = now }
 
 // Expired reports whether a node's lease has ended, so that others may serve its queues.

@@ -10,8 +10,8 @@ type LastCopy struct {
 	Copying bool // a running disk node is getting a copy
 }
 
-// LastCopies returns the durable queues that depend on a node's copy, by ID. Another copy counts only if it is complete
-// and proven, and its node runs: a node that is down may never return. A RAM node cannot replace a disk node.
+// LastCopies returns the durable queues that depend on a node's copy, ordered by ID. Another copy counts only if it is
+// complete and proven, and its node runs: a node that is down may never return. A RAM node cannot replace a disk node.
 func (t *Table) LastCopies(id NodeID) (list []LastCopy) {
 	self := t.node(id)
 	if self == nil {
@@ -24,7 +24,7 @@ func (t *Table) LastCopies(id NodeID) (list []LastCopy) {
 	complete := func(m Member) bool { return replaces(m.Node) && t.runs(m) }
 	for _, e := range t.groups {
 		d := e.d
-		// Without any complete copy, a partial one may be the best.
+		// Without any complete copy, a partial copy may be the best.
 		needed := d.IsComplete(id) || len(d.InSync)+len(d.Eligible) == 0 && d.partial(id) != Copy{}
 		if needed && !d.Policy.Transient &&
 			!slices.ContainsFunc(d.InSync, complete) && !slices.ContainsFunc(d.Eligible, complete) {
@@ -34,7 +34,8 @@ func (t *Table) LastCopies(id NodeID) (list []LastCopy) {
 	return list
 }
 
-// Led returns the queues that a draining node leads: the moves for those that another node can lead, and the others.
+// Led returns the queues that a draining node leads. moves has the queues that another node can lead, and staying has
+// the rest.
 func (t *Table) Led(id NodeID) (moves []Move, staying []GroupID) {
 	moves = slices.DeleteFunc(t.Moves(len(t.groups), 0), func(m Move) bool { return m.From != id })
 	rest := moves // in the order of t.groups

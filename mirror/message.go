@@ -2,16 +2,15 @@ package mirror
 
 import "time"
 
-// A group has three vocabularies. Its methods are the events of its own node (group.go, lead.go). A Message goes to the
-// group of another node. An Effect is a task for the engine of its own node.
+// A group has three kinds of input and output. Its methods are the events of its own node. A Message goes to the group
+// of another node. An Effect is a task for the caller, which is mirror/replica or a simulation.
 
-// A Message is sent from one node's group to another's. A connection delivers messages in order until it breaks; those
-// of an earlier connection may still arrive and do no harm. The fields of each kind are listed in Message.code, in
-// wire.go.
+// A Message is sent from one node's group to another's. A connection delivers messages in order until it breaks.
+// Messages of an earlier connection may still arrive, and do no harm. Message.code lists the fields of each kind.
 type Message struct {
 	Kind  Kind
 	Epoch Epoch
-	Round uint32 // counts the greetings of the leader; later messages belong to the last one
+	Round uint32 // counts the leader's handshakes; other messages belong to the latest handshake
 
 	Damage  *Range // the entries among which the leader's log has lost some; nil if the log is intact
 	Rebuild bool   // the mirror is to discard its whole log
@@ -35,27 +34,27 @@ type Kind uint8
 // Kinds of messages.
 const (
 	Handshake    Kind = iota + 32 // leader: a new round begins; Last and Runs describe the leader's log
-	Match                         // mirror: answer to Greet and Keep. The logs are the same up to Last
-	Ship                          // leader: entries behind Prev up to Last, without settled ones. The engine adds them
-	Keep                          // leader: only Ranges are live up to Last. The engine adds Ranges and Tries
-	Settle                        // leader: Ranges are settled; Tries of other entries
-	Watermark                     // leader: a higher Claimed. A hand-over repeats the last Claimed, to get an answer
-	WatermarkAck                  // mirror: answer to Claim
+	Match                         // mirror: answer to Handshake and Keep. The logs are the same up to Last
+	Ship                          // leader: the live entries after Prev up to Last. The caller adds the entries
+	Keep                          // leader: only Ranges are live up to Last. The caller adds Ranges and Counts
+	Settle                        // leader: Ranges are settled; Counts of other entries
+	Watermark                     // leader: a higher watermark. A hand-over repeats it, to get an answer
+	WatermarkAck                  // mirror: answer to Watermark
 	Ack                           // mirror: a higher Stored
-	Resync                        // mirror: something is missing; the leader has to greet again
-	Fenced                        // mirror: the leader is deposed, for Epoch is newer
-	Ahead                         // mirror: answer to Greet. It has committed entries behind Last that the leader lacks
+	Resync                        // mirror: entries are missing; the leader must repeat the handshake
+	Fenced                        // mirror: the leader is deposed, because Epoch is newer
+	Ahead                         // mirror: answer to Handshake. The leader lacks committed entries after Last
 )
 
-// An Effect is a task for the engine. It may keep the slices, which nobody changes.
+// An Effect is a task for the group's caller. The caller may keep the slices, which are immutable.
 type Effect struct {
 	Do         Action
-	Fresh      bool  // of a Ship to send: the entries are those just appended. Otherwise they have to be read
+	Fresh      bool  // of a Ship to send: the entries were just appended. Otherwise the caller reads them
 	Prefix     bool  // of Verify: the leader's log ends with Prev
 	Of         Epoch // epoch in which the entries were made
 	Prev, Last Index
 	Watermark  Index
-	InDoubt    Index // of Verify: entries from this one on are quarantined if the other copy lacks them; 0: none
+	InDoubt    Index // of Verify: entries from here on are quarantined if the other copy lacks them; 0: none
 	Ranges     []Range
 	Counts     []DeliveryCount
 
@@ -68,30 +67,29 @@ type Action uint8
 
 // Actions, with the fields that each has.
 const (
-	Send            Action = iota // Message to To. All messages behind a Ship that has to be read wait for it
-	Lead                          // Last, Claimed: serve from the log. Entries up to Claimed may have been delivered
+	Send            Action = iota // Message to To. A Ship that has to be read delays the later messages
+	Lead                          // Last, Watermark: serve from the log. Clients may have had up to Watermark
 	Pause                         // append and deliver nothing until Resume. Call Paused
 	Resume                        // serve again
 	StepDown                      // stop serving: another node leads
 	Commit                        // Last: confirm and deliver the entries up to it
-	CommitWatermark               // Claimed: committed entries up to it may go to clients
+	CommitWatermark               // Watermark: committed entries up to it may go to clients
 	Fail                          // Last: refuse the entries up to it to their publishers
 	Append                        // Prev, Last, Of: append the entries of the Ship at hand
-	Truncate                      // Last: forget the entries behind it
-	SettleRanges                  // Ranges, Tries: settle Ranges in the log, and note Tries
+	Truncate                      // Last: forget the entries after it
+	SettleRanges                  // Ranges, Counts: settle Ranges in the log, and record Counts
 	KeepOnly                      // Last, Ranges, Counts: settle all up to Last except Ranges; replace all Counts
-	DeleteLog                     // delete the log: this node has no part in the queue any more, or is filled anew
-	CaughtUp                      // Of: the log has all that the leader of that epoch has. See Journal.Level
+	DeleteLog                     // delete the log: the replica is removed, or is being rebuilt
+	CaughtUp                      // Of: the log has all entries of that epoch's leader. See IndexMap.CaughtUp
 	AcceptLoss                    // settle the missing entries: no other log has them
 	Salvage                       // Of, Prev, Last: copy the entries after Prev out of the log. Call Salvaged
 	Verify                        // Prev, Last, Prefix, InDoubt: repair another copy from this log. Call Verified
 	Merge                         // Of, Prev: salvage or give up what this log lacks after Prev. Call Merged
-	Quarantine                    // Of, Prev, Last: like Salvage, for entries in doubt. Call Quarantined with Of
+	Quarantine                    // Of, Prev, Last: like Salvage, for entries in doubt. Call Quarantined
 	Abandon                       // Prev, Last: report that the entries after Prev are dropped as unconfirmed
 )
 
-// Effects are the results of one event. The engine carries out List in order and brings Requests to the consensus
-// group.
+// Effects are the results of one event. The caller applies List in order, and proposes Requests to the consensus group.
 type Effects struct {
 	List     []Effect
 	Requests []Request
@@ -108,11 +106,11 @@ func (e *Effects) add(f Effect) { e.List = append(e.List, f) }
 
 // Options are the settings of all groups of a node. Zero values stand for the defaults.
 type Options struct {
-	LagTimeout  time.Duration // time without progress after which a mirror leaves the in-sync set; default 1 s
+	LagTimeout  time.Duration // without progress, after which a mirror leaves the in-sync set; default 1 s
 	Retry       time.Duration // time after which an unanswered request is repeated; default 1 s
-	RefuseAfter time.Duration // longest wait of a publish for enough mirrors before it is refused; default 10 s
-	Batch       int           // entries read and shipped at once to a mirror that has fallen behind; default 4,096
-	MaxInFlight int           // bytes on the way to one mirror of one queue before it is left behind; default 16 MiB
+	RefuseAfter time.Duration // longest wait of a publish for enough mirrors; default 10 s
+	Batch       int           // entries read and shipped at once to a mirror that is behind; default 4,096
+	MaxInFlight int           // bytes in flight to a queue's mirror before it is left behind; default 16 MiB
 
 	Lag *Lag // nil: no member counts as slow
 }

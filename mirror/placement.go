@@ -6,9 +6,10 @@ import (
 )
 
 // place returns the nodes that should have a queue with policy p. The nodes in now, in order of preference, stay if
-// they can: every change means copying a queue. Unless the queue is transient, one node is a disk node, if there is
-// any: in place of another one, or in addition to those that the policy names. RAM nodes alone would lose confirmed
-// messages.
+// they can, because every change means copying a queue.
+//
+// RAM nodes alone would lose confirmed messages. So a durable queue gets a disk node, if the cluster has any. The disk
+// node replaces a RAM node, or is added to the nodes that the policy names.
 func (t *Table) place(p *Policy, now []NodeID) []NodeID {
 	var able, data []*Node
 	for i := range t.nodes {
@@ -70,11 +71,11 @@ func (t *Table) onlyInRAM(d *Decision) bool {
 	return !d.Policy.Transient && !slices.ContainsFunc(d.Targets, func(id NodeID) bool { return t.node(id).isDisk() })
 }
 
-// pruneInSync removes members from the in-sync set of a queue with a leader if they are down or should not have the
-// queue any more. As many members stay as there should be copies.
+// pruneInSync removes members that are down or no longer targets from the in-sync set of a queue with a leader. A
+// running member stays while the set has no more members than there are targets.
 //
-// An unproven member stays until the leader asks otherwise. The leader may be dead as well, after a power cut, and then
-// the member's copy is needed for the election.
+// An unproven member stays until the leader asks otherwise. After a power cut the leader may be dead as well, and then
+// the election needs the member's copy.
 func (t *Table) pruneInSync(d *Decision) {
 	if d.Leader.Node == 0 {
 		return
@@ -98,7 +99,7 @@ func (t *Table) pruneInSync(d *Decision) {
 	}
 }
 
-// A Move is a leadership that should go to another node. The leader has to be told to hand it over.
+// A Move is a leadership that should go to another node. The caller asks the leader to hand over.
 type Move struct {
 	Group    GroupID
 	From, To NodeID

@@ -6,19 +6,20 @@ import (
 	"time"
 )
 
-// A leader cannot take back an entry that it has appended: a mirror that it does not reach may have the entry, and may
-// lead next. So refusals are part of the decision, where every later leader finds them.
+// A leader cannot take back an entry that it has appended: an unreachable mirror may have the entry, and may lead next.
+// So refusals are part of the decision, where every later leader finds them.
 //
-// When entries cannot be committed, the leader requests an open refusal, which has no end: it covers all entries of the
-// epoch that have no answer, and all future ones. While that is requested or decided the leader commits none of them.
-// While it is decided the leader may refuse them to their publishers. If the leader fails, none of them enters the
-// queue, whether or not its publisher has an answer yet. When the queue can commit again, the leader requests the end
-// of the refusal, behind the last entry that it has refused.
+// When entries cannot be committed, the leader requests an open refusal. An open refusal has no end: it covers all
+// unanswered entries of the epoch, and all future entries. While the refusal is requested or decided, the leader
+// commits none of these entries. Once the refusal is decided, the leader may refuse the entries to their publishers. If
+// the leader fails, none of the entries enters the queue, whether or not its publisher has an answer. When the queue
+// can commit again, the leader requests that the refusal end after the last refused entry.
 //
-// A leader whose own log fails refuses at once, because the consensus group may be unable to write too. Its next
-// request records that refusal.
+// A leader whose own log fails refuses at once, because the consensus group may be unable to write too. The leader's
+// next request records that refusal.
 
-// A Refusal is a range of entries that no later leader takes into the queue, as far as they were made in Epoch.
+// A Refusal is a range of entries that no later leader accepts into the queue. The refusal applies only to entries that
+// were made in Epoch.
 type Refusal struct {
 	Epoch Epoch
 	Range
@@ -34,8 +35,8 @@ const refusalsMax = 8
 // Refusing reports whether the leader has requested an open refusal, and waits for the decision.
 func (g *Group) Refusing() bool { return g.lead != nil && g.lead.refusalAsked && !g.refusalOpen() }
 
-// Adopted reports that the queue has taken in all entries so far by itself, while it had no mirrors. It may have
-// confirmed them, so they are never refused.
+// Adopted reports that the queue has accepted all entries so far by itself, while it had no mirrors. The queue may have
+// confirmed these entries, so they are never refused.
 func (g *Group) Adopted() {
 	if g.lead != nil {
 		g.lead.epochStart = g.last
@@ -47,8 +48,8 @@ func withoutOpen(list []Refusal) []Refusal {
 	return slices.DeleteFunc(slices.Clone(list), func(r Refusal) bool { return r.To == openEnd })
 }
 
-// dropRefusals is called when a damaged log becomes the model for all others. Earlier refusals could hit its confirmed
-// entries, so this request and all later ones leave them out.
+// dropRefusals is called when all other logs are to be rebuilt from a damaged log. The indexes of that log may have
+// shifted, so earlier refusals could hit confirmed entries. This request and all later requests leave them out.
 func (g *Group) dropRefusals(out *Effects) {
 	g.lead.renumbered = true
 	if len(g.decision.Refused) > 0 {
@@ -65,13 +66,13 @@ func (g *Group) refusalOpen() bool {
 // unanswered reports whether there are entries that the leader may have to refuse.
 func (g *Group) unanswered() bool { return g.answeredFor() < g.last && !g.decision.Policy.Stream }
 
-// refusalDue returns when tendRefusal has something to do.
+// refusalDue returns when tickRefusal has something to do.
 func (g *Group) refusalDue() (at time.Duration, ok bool) {
 	switch l, open := g.lead, g.refusalOpen(); {
 	case l.refusalAsked:
 		return l.refusalAskedAt + g.opt.Retry, true
 	case l.proposed == nil && (open && g.decision.CanConfirm || !open && !g.decision.CanConfirm && g.unanswered()):
-		return 0, true // with l.asked the two requests would compete, and one would be lost
+		return 0, true // wait for l.proposed: of two requests on one decision, one is lost
 	}
 	return g.lead.oldest + g.opt.RefuseAfter, g.unanswered()
 }
@@ -91,7 +92,7 @@ func (g *Group) tickRefusal(now time.Duration, out *Effects) {
 	}
 }
 
-// refusals returns the refusals for the next decision: those of the present decision, and the leader's own.
+// refusals returns the refusals for the next decision: those of the current decision, and the leader's own.
 func (g *Group) refusals() []Refusal {
 	l, open, list := g.lead, g.refusalOpen(), slices.Clone(g.decision.Refused)
 	if open {
@@ -100,7 +101,7 @@ func (g *Group) refusals() []Refusal {
 	if l.renumbered {
 		list = slices.DeleteFunc(list, func(r Refusal) bool { return r.Epoch != l.epoch })
 	}
-	for _, r := range l.recent { // a mirror may have missed the settlement of those that are committed
+	for _, r := range l.recent { // a mirror may have missed the settlement of committed ranges
 		switch n := len(list) - 1; {
 		case r.To <= l.epochStart:
 		case n >= 0 && list[n].Epoch == l.epoch && r.From <= list[n].To+1:
@@ -163,8 +164,8 @@ func (g *Group) fail(now time.Duration, last Index, out *Effects) {
 	}
 }
 
-// answeredFor returns the last entry whose publisher has an answer, or will have one without waiting. Entries from
-// before the epoch are not this leader's to refuse: a former one may have confirmed them.
+// answeredFor returns the last entry whose publisher has an answer, or gets one without waiting. This leader must not
+// refuse entries from before its epoch, because a former leader may have confirmed them.
 func (g *Group) answeredFor() Index {
 	n := max(g.committed, g.lead.epochStart)
 	if k := len(g.lead.failed); k > 0 {

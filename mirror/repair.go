@@ -5,21 +5,22 @@ import (
 	"time"
 )
 
-// This file is about logs that have lost entries to a fault of the disk. In a log an absent entry means a settled
-// message, so such a log must never be the model for another one.
+// This file is about logs that have lost entries to a disk fault. An absent entry normally means a settled message. So
+// no log may be copied from a log that has lost entries.
 //
-// A damaged log, which knows of its loss, is discarded and filled anew when a leader greets it. The loss may include a
-// Mark, and then even the indexes of the remaining entries are wrong. A damaged log leads only if no intact log
-// is sure to be complete. It then commits nothing. It ships its later entries to the mirror that has most of the
-// missing ones, the donor, and yields to that mirror. If no mirror has any, it serves. In both cases it first
-// salvages what only damaged logs have, and accepts the loss of the rest.
+// A damaged log knows of its loss. The loss may include a Mark, and then even the indexes of the remaining entries are
+// wrong. A damaged mirror is discarded and rebuilt at the next handshake. A damaged log leads only if no intact log is
+// sure to be complete, and then commits nothing. The damaged leader looks for a donor: the mirror that has most of the
+// missing entries. The leader ships its later entries to the donor, and yields to the donor. Without a donor the leader
+// serves. In both cases the leader first salvages what only damaged logs have, and accepts the loss of the rest.
 //
-// No log is deleted before another node has verified its complete copy: that copy may have unreadable entries, which
-// nobody has met yet, and which only the log has. This also holds for a node that has no part in the queue any more.
+// No log is deleted before another node has verified its own complete copy. That copy may have unreadable entries which
+// nobody has read yet, and which only this log can supply. The rule also holds for a removed replica.
 //
-// A log that has lost its end may not know that. The election compares it with others, see election.go. If there was
-// no other, a mirror that returns later finds out: it has committed entries that the leader lacks, and keeps them. It
-// becomes the leader if it has everything. Otherwise its entries are published to the queue again.
+// A log that has lost its end may not know of the loss. The election compares the log with others; see election.go. If
+// no other log was there, a mirror that returns later detects the loss: the mirror has committed entries that the
+// leader lacks, and keeps them. If the mirror has all the leader's entries, it becomes the leader. Otherwise its
+// entries are published to the queue again.
 
 // Damaged reports that the disk may have lost entries within r. Call it before any event.
 func (g *Group) Damaged(r Range) { g.damage = &r }
@@ -32,9 +33,9 @@ func (g *Group) Damage() (r Range, damaged bool) {
 	return *g.damage, true
 }
 
-// Inherit reports what the former process has recorded: the entries before oldest are settled, and those up to
-// committed are committed. It wrote the entries from recent on in its last seconds (0: none). Call Inherit before any
-// event, and after Damaged.
+// Inherit reports what the previous process has recorded: the entries before oldest are settled, and the entries up to
+// committed are committed. That process wrote the entries from recent on in its last seconds (0: none). Call Inherit
+// before any event, and after Damaged.
 func (g *Group) Inherit(oldest, committed, recent Index) {
 	g.recent = recent
 	g.inherited = min(committed, g.last)
@@ -43,10 +44,10 @@ func (g *Group) Inherit(oldest, committed, recent Index) {
 	}
 }
 
-// Inherited returns the last entry that the former process has recorded as committed.
+// Inherited returns the last entry that the previous process has recorded as committed.
 func (g *Group) Inherited() Index { return g.inherited }
 
-// protects reports whether the log has live entries behind same that are committed, and that no unclean election has
+// protects reports whether the log has live entries after same that are committed, and that no unclean election has
 // given up. lossy is as in Decision.
 func (g *Group) protects(same Index, lossy Epoch, log Log) bool {
 	k := slices.IndexFunc(g.history, func(r Run) bool { return r.Epoch >= lossy })
@@ -57,15 +58,15 @@ func (g *Group) protects(same Index, lossy Epoch, log Log) bool {
 	return from <= to && log.Live(from, to)
 }
 
-// isNewer reports whether the log has live entries behind same, and of a later epoch than a damaged leader's. The
-// leader may have lost the mark of that epoch, and the entries may be committed without this node knowing it.
+// isNewer reports whether the log has live entries after same whose epoch is later than the damaged leader's. The
+// leader may have lost the mark of that epoch. The entries may be committed without this node's knowledge.
 func (g *Group) isNewer(same Index, leader history, log Log) bool {
 	return same < g.last && g.history.at(same+1) > leader.at(same+1) && log.Live(same+1, g.last)
 }
 
-// provenWith returns the last entry up to which the log is certainly the same as that of a damaged leader. By their
-// epochs the logs are the same up to the entry same. But the leader may have lost the mark of a later epoch, and then
-// takes the entries of that epoch for those of the epoch before. This log may have uncommitted entries in their place.
+// provenWith returns the last entry up to which the log certainly equals that of a damaged leader. By their epochs the
+// logs are equal up to the entry same. But the leader may have lost the mark of a later epoch, and then attributes that
+// epoch's entries to the epoch before. This log may have uncommitted entries in their place.
 func (g *Group) provenWith(same Index, hs *Message) Index {
 	leader := history(hs.Runs)
 	k := leader.run(same)
@@ -86,9 +87,9 @@ func (g *Group) discard(out *Effects) {
 	out.add(Effect{Do: DeleteLog})
 }
 
-// verify has a mirror's log verified. A damaged log cannot tell whether the leader really lacks its committed entries
-// behind same, because its indexes may be wrong. The effect then has these entries as Prev and Last, and the other node
-// compares the contents.
+// verify asks for the effect Verify, before a mirror's log is discarded. The indexes of a damaged log may be wrong, so
+// the log cannot tell whether the leader really lacks its committed entries after same. The effect then names these
+// entries by Prev and Last, and the other node compares the contents.
 func (g *Group) verify(same Index, hs *Message, log Log, out *Effects) {
 	e := Effect{Do: Verify}
 	if g.damage == nil {
@@ -105,8 +106,8 @@ func (g *Group) verify(same Index, hs *Message, log Log, out *Effects) {
 	out.add(e)
 }
 
-// Verified reports that a complete copy on another node has taken what it needs from this log, which may now be
-// deleted. The next greeting decides on the log of a member.
+// Verified reports that a complete copy on another node has taken what it needs from this log. A removed replica
+// deletes its log now. For a member, the next handshake decides.
 func (g *Group) Verified(out *Effects) {
 	switch {
 	case g.removed():
@@ -117,9 +118,9 @@ func (g *Group) Verified(out *Effects) {
 	}
 }
 
-// handleAhead handles a mirror that has committed entries which the leader lacks. Both logs are the same up to the
-// entry same. If nothing behind that can have been confirmed by this log, the mirror has everything. Otherwise each log
-// has confirmed messages that the other lacks. The mirror is then rebuilt, and first salvages its entries.
+// handleAhead handles a mirror that has committed entries which the leader lacks. Both logs are equal up to the entry
+// same. If this log cannot have confirmed any later entry, the mirror has everything, and should lead. Otherwise each
+// log has confirmed messages that the other lacks. The mirror then salvages its entries, and is rebuilt.
 func (g *Group) handleAhead(now time.Duration, p *peer, boot uint32, same Index, out *Effects) {
 	if p.mode != handshaking {
 		return
@@ -149,8 +150,8 @@ func (g *Group) yield(now time.Duration, p *peer, out *Effects) {
 	}
 }
 
-// donor returns the mirror of a damaged leader that has most of the missing entries; nil if none has any, or while a
-// mirror that may have more has not answered.
+// donor returns the mirror of a damaged leader that has most of the missing entries. The result is nil if no mirror has
+// any, or while a mirror that may have more has not answered.
 func (g *Group) donor() (best *peer) {
 	for i := range g.lead.peers {
 		p := &g.lead.peers[i]
@@ -165,8 +166,8 @@ func (g *Group) donor() (best *peer) {
 }
 
 // awaitsHandshakes reports whether a damaged leader waits for the answer of a node that may have a copy. That includes
-// a new mirror: the decision does not say how far it was filled. The leader waits even if the policy prefers losing
-// messages, because its indexes may be wrong, and that node would later take them for its own.
+// a new mirror, because the decision does not record the progress of a backfill. The leader waits even with
+// Policy.PromoteStale: the leader's indexes may be wrong, and the absent node would later mistake them for its own.
 func (g *Group) awaitsHandshakes() bool {
 	return slices.ContainsFunc(g.lead.peers, func(p peer) bool { return p.mode <= handshaking })
 }
@@ -190,8 +191,9 @@ func (g *Group) repair(now time.Duration, out *Effects) {
 	}
 }
 
-// acceptLoss makes a damaged leader's log the model for all others. Mirrors that seem to be ahead are filled anew: the
-// epochs may not show where their logs differ. The logs of the other mirrors are damaged, or are proven to be the same.
+// acceptLoss makes a damaged leader's log the source of all other logs. Mirrors that seem to be ahead are rebuilt,
+// because the epochs may not show where their logs differ. The logs of the other mirrors are damaged, or are proven to
+// be equal.
 func (g *Group) acceptLoss(out *Effects) {
 	g.damage = nil
 	out.add(Effect{Do: AcceptLoss})
@@ -206,8 +208,8 @@ func (g *Group) acceptLoss(out *Effects) {
 	g.rebuildAll(out)
 }
 
-// merge reports whether the damaged logs are merged behind the donor's entries, and otherwise starts that. donor may be
-// nil. The merge is not limited to the damaged range: a missing mark may have truncated any earlier entries.
+// merge reports whether the damaged logs are merged after the donor's last entry, and otherwise starts the merge. donor
+// may be nil. The merge is not limited to the damaged range: a missing mark may have truncated any earlier entries.
 func (g *Group) merge(donor *peer, out *Effects) (done bool) {
 	l, prev := g.lead, Index(0)
 	if donor != nil {
@@ -225,8 +227,8 @@ func (g *Group) merge(donor *peer, out *Effects) (done bool) {
 	return done
 }
 
-// Merges reports whether a Merge has to read a node's log although the log is intact. Such a mirror seems to be ahead,
-// as it does if the leader has lost the mark of an epoch. So it cannot be the donor, but may have the missing entries.
+// Merges reports whether a Merge has to read a node's log although the log is intact. A mirror seems to be ahead if the
+// leader has lost an epoch mark. Such a mirror cannot be the donor, but may have the missing entries.
 func (g *Group) Merges(n NodeID) bool {
 	p := g.peer(n)
 	return p != nil && p.merged
@@ -244,16 +246,16 @@ func (g *Group) Merged(now time.Duration, e Epoch, prev Index, out *Effects) {
 	}
 }
 
-// A rebuild is the state of a request to fill a mirror anew.
+// A rebuild is the state of a request to discard a mirror's log and backfill it.
 type rebuild uint8
 
 const (
 	kept    rebuild = iota // there is no request
 	wanted                 // the mirror must first cease to count as complete
-	ordered                // the leader's greeting tells the mirror to discard its log
+	ordered                // the leader's handshake tells the mirror to discard its log
 )
 
-// Rebuild makes a mirror discard its log, and fills it anew.
+// Rebuild makes a mirror discard its log, and backfills the mirror.
 func (g *Group) Rebuild(now time.Duration, n NodeID, out *Effects) {
 	if p := g.peer(n); p != nil && p.rebuild == kept && g.damage == nil && g.lead.successor.Node == 0 {
 		p.rebuild = wanted

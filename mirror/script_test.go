@@ -19,7 +19,7 @@ import (
 //	restart 2 [clean] [last=3] [missing=2-3]    starts a node again: after a clean stop, or with less than it had
 //	snapshot 2; restart 2 snapshot    keeps the state of its disk; starts it again with that state
 //	elect                       the cluster compares the copies of a queue without a leader
-//	rebuild 2; salvaged 2       the leader fills a mirror anew; the mirror has copied the entries that only it has
+//	rebuild 2; salvaged 2       the leader rebuilds a mirror; the mirror has copied the entries that only it has
 //	unverified 2; verified 2    another node delays the verification of its own copy; completes it
 //	queue all|single|exactly=2|nodes=1,2 [min=2] [disk] [manual] [stale] [stream]    makes the queue, or sets its policy
 //	publish 3 [at=1] [watermark]    the leader appends as many entries, which clients wait for
@@ -331,8 +331,8 @@ func (w *scriptWorld) command(verb string, args []string) {
 		w.decide(w.table.Down(nodes...))
 	case "promote":
 		m := w.members[node]
-		proof := LogInfo{Runs: m.g.history, Last: m.g.stored}
-		w.decide(w.table.Promote(1, m.self, proof.End(), 0))
+		info := LogInfo{Runs: m.g.history, Last: m.g.stored}
+		w.decide(w.table.Promote(1, m.self, info.End(), 0))
 	case "hand-over":
 		w.step(leader, func(g *Group, out *Effects) { g.HandOver(node, out) })
 	case "sync", "cancel-sync":
@@ -423,13 +423,13 @@ func (w *scriptWorld) boot(id NodeID, r Role, options []string) {
 			runs, last, committed = old.g.history, old.g.stored, max(old.g.committed, old.g.inherited)
 		}
 	}
-	var past BootInfo
+	var info BootInfo
 	var missing Range
 	for _, o := range options {
 		fmt.Sscanf(o, "last=%d", &last)
 		fmt.Sscanf(o, "missing=%d-%d", &missing.From, &missing.To)
 		if o == "clean" {
-			past = BootInfo{Clean: true, ClosedBy: Member{id, x.self.Boot - 1}}
+			info = BootInfo{Clean: true, ClosedBy: Member{id, x.self.Boot - 1}}
 		}
 	}
 	runs.cut(last)
@@ -447,7 +447,7 @@ func (w *scriptWorld) boot(id NodeID, r Role, options []string) {
 	for _, other := range w.ids() {
 		w.linked(other, id, false)
 	}
-	changes := w.table.Boot(x.self, r, past)
+	changes := w.table.Boot(x.self, r, info)
 	w.members[id] = x
 	if d := w.table.Decision(1); d != nil && len(changes) == 0 {
 		w.decided(id, d)

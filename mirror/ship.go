@@ -4,19 +4,19 @@ import "time"
 
 // A peer is another member as the leader sees it.
 type peer struct {
-	Member             // Boot is 0 until it has answered
+	Member             // Boot is 0 until the mirror has answered
 	mode               mode
 	rebuild            rebuild
 	merged             bool  // see Merges
-	watermarksInFlight uint8 // messages of the kind Claim in this round that it has not answered, modulo 256
+	watermarksInFlight uint8 // unanswered Watermark messages of this round, modulo 256
 	round              uint32
 	next               Index         // next entry to ship
-	acked              Index         // last entry of the leader's log that it has stored
-	matched            Index         // end of its log when it answered the greeting
-	watermark          Index         // last claim that it knows of
-	goal               Index         // entry that it needs before it may join the in-sync set
-	inFlight           int           // bytes on the way, about
-	since              time.Duration // time of its last progress, or when it last had everything
+	acked              Index         // last entry of the leader's log that the mirror has stored
+	matched            Index         // end of the mirror's log when it answered the handshake
+	watermark          Index         // highest watermark that the mirror has acknowledged
+	goal               Index         // entry that the mirror needs before it may join the in-sync set
+	inFlight           int           // bytes, approximately
+	since              time.Duration // when the mirror last made progress, or had everything
 	watch              stopwatch
 }
 
@@ -27,14 +27,14 @@ type mode uint8
 
 const (
 	disconnected mode = iota // not connected
-	handshaking              // has not said yet where its log ends
+	handshaking              // has not reported yet where its log ends
 	ahead                    // keeps committed entries that the leader lacks, and gets nothing
-	behind                   // fed from the log, a batch at a time, and not told of settlements
-	settling                 // gets everything as it happens, but has yet to catch up with earlier settlements
-	caughtUp                 // has done so
+	behind                   // is backfilled from the log, a batch at a time, and gets no settlements
+	settling                 // gets each change as it happens, but lacks earlier settlements
+	caughtUp                 // has the earlier settlements too
 )
 
-// beginRound begins a new round.
+// beginRound sends a Handshake to p. Answers from earlier rounds are ignored from then on.
 func (g *Group) beginRound(p *peer, out *Effects) {
 	l := g.lead
 	l.rounds++
@@ -48,7 +48,7 @@ func (g *Group) beginRound(p *peer, out *Effects) {
 		Damage: g.damage, Rebuild: p.rebuild == ordered, Doubt: doubt}, out)
 }
 
-// send sends m as a part of p's round. fresh is for a Ship: see Effect.
+// send sends m in p's current round. fresh is for a Ship: see Effect.
 func (g *Group) send(p *peer, fresh bool, m Message, out *Effects) {
 	m.Epoch, m.Round, m.Committed, m.Watermark = g.lead.epoch, p.round, g.committed, g.watermark
 	if m.Kind == Watermark {
@@ -57,8 +57,8 @@ func (g *Group) send(p *peer, fresh bool, m Message, out *Effects) {
 	out.add(Effect{Do: Send, Fresh: fresh, To: p.Node, Message: m})
 }
 
-// ship sends the entries just appended to a mirror that has all before them. If too much is on the way already, the
-// mirror is left behind: the messages are not kept in memory for it.
+// ship sends the entries just appended to a mirror that has all earlier entries. If too many bytes are in flight, the
+// mirror is left behind and later backfilled from the log. So a slow mirror does not keep messages in memory.
 func (g *Group) ship(p *peer, prev Index, b *Batch, out *Effects) {
 	switch {
 	case p.mode == behind:
@@ -73,7 +73,7 @@ func (g *Group) ship(p *peer, prev Index, b *Batch, out *Effects) {
 	}
 }
 
-// handleResponse takes a message of a mirror's round. boot is the mirror's incarnation.
+// handleResponse handles a message of a mirror's current round. boot is the mirror's incarnation.
 func (g *Group) handleResponse(now time.Duration, p *peer, boot uint32, m *Message, out *Effects) {
 	switch m.Kind {
 	case Resync:
@@ -90,7 +90,7 @@ func (g *Group) handleResponse(now time.Duration, p *peer, boot uint32, m *Messa
 			}
 			p.mode, p.next, p.acked, p.watermark = behind, m.Last+1, m.Stored, min(m.Watermark, g.watermark)
 			p.matched = m.Last
-		case settling: // answer to the last Keep: all behind the one before was stored before the mirror was fed again
+		case settling: // the answer to the last Keep: an earlier Keep was answered before the backfill resumed
 			p.mode = caughtUp
 		default:
 			return
@@ -106,7 +106,7 @@ func (g *Group) handleResponse(now time.Duration, p *peer, boot uint32, m *Messa
 		if m.Stored <= p.acked || p.mode == ahead {
 			return
 		}
-		way := p.next - 1 - p.acked // entries that the bytes on the way belong to
+		way := p.next - 1 - p.acked // entries in flight
 		p.inFlight -= int(uint64(p.inFlight) / uint64(max(way, 1)) * uint64(min(way, m.Stored-p.acked)))
 		p.acked, p.since = m.Stored, now
 		if p.acked+1 == p.next {
@@ -125,17 +125,16 @@ func (g *Group) backfillAll(out *Effects) {
 	}
 }
 
-// backfill ships the next batch from the log to a mirror that is behind, once it has stored the one before. After the
-// last batch the mirror gets everything as it happens, and a Keep, since it was told of no settlements meanwhile. It is
-// level when it has answered that: as a leader it would otherwise bring back the messages that were settled while it
-// was away.
+// backfill ships the next batch from the log to a mirror that is behind, once the mirror has stored the previous batch.
+// After the last batch the mirror gets each change as it happens, and a Keep for the settlements that it has missed.
+// The mirror has caught up only when it has answered the Keep. If it led before that, settled messages would return.
 func (g *Group) backfill(p *peer, out *Effects) {
 	if p.mode != behind || p.acked+1 < p.next || !g.mayBackfill(p) {
 		return
 	}
 	end := g.last
 	if g.decision.Policy.Stream {
-		end = g.stored // the log may yet lose the others, and the mirror would take them for settled
+		end = g.stored // the log may still lose later entries, and the mirror would treat them as settled
 	}
 	for budget := Index(g.opt.Batch); p.next <= end && budget > 0; {
 		last := min(g.history.end(p.next, g.last), p.next+budget-1, end)
@@ -155,7 +154,8 @@ func (g *Group) backfill(p *peer, out *Effects) {
 }
 
 // mayBackfill reports whether p should get the entries that it lacks. With ha-sync-mode manual a new mirror waits until
-// an operator requests it, until there is next to nothing to copy, or until the queue needs it to confirm anything.
+// an operator requests the backfill, until there is little to copy, or until the queue cannot confirm without the
+// mirror.
 func (g *Group) mayBackfill(p *peer) bool {
 	l, d := g.lead, g.decision
 	if g.damage != nil {
@@ -168,8 +168,8 @@ func (g *Group) mayBackfill(p *peer) bool {
 		d.IsComplete(p.Node) || p.acked >= g.last
 }
 
-// Copying returns the last entry of the shortest log among the mirrors that are being fed. ok is false if there is
-// none.
+// Copying returns the last entry of the shortest log among the mirrors that are being backfilled. ok is false if there
+// is none.
 func (g *Group) Copying() (has Index, ok bool) {
 	if g.lead == nil {
 		return 0, false
@@ -182,7 +182,8 @@ func (g *Group) Copying() (has Index, ok bool) {
 	return has, ok
 }
 
-// CaughtUp reports whether every possible next leader knows all settlements. A mirror that is being fed does not.
+// CaughtUp reports whether every possible next leader knows all settlements. A mirror that is being backfilled does
+// not.
 func (g *Group) CaughtUp() bool {
 	if g.lead == nil {
 		return false

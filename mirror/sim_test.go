@@ -374,9 +374,9 @@ func (w *simWorld) promote(q *simQueueState, d *Decision) {
 			return
 		}
 		p := n.part(q)
-		proof := p.j.LogInfo(p.g.stored)
-		proof.Member, proof.Live, proof.Damaged = m, len(q.holds(n)), p.g.damage != nil
-		infos = append(infos, proof)
+		info := p.j.LogInfo(p.g.stored)
+		info.Member, info.Live, info.Damaged = m, len(q.holds(n)), p.g.damage != nil
+		infos = append(infos, info)
 	}
 	chosen, _ := w.table.Choose(q.id, infos)
 	if chosen == nil {

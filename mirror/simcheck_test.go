@@ -272,7 +272,7 @@ func (q *simQueueState) readable(p *simPart, from Index) {
 	}
 }
 
-// discards checks the truncation of a log behind last: the node knows none of the live entries there to be committed,
+// discards checks the truncation of a log after last: the node knows none of the live entries there to be committed,
 // unless an election has given them up, or its own disk has failed to store them.
 func (q *simQueueState) discards(p *simPart, last Index) {
 	if d := q.w.table.Decision(q.id); d.Lossy == 0 && !p.g.broken && last < p.vouched && p.Live(last+1, p.vouched) {

@@ -161,10 +161,10 @@ func (n *simNode) damage() {
 	}
 	w.counts.Damaged++
 	n.closedBy, n.clean = Member{}, false
-	past := pick(w.rng, n.past)
+	info := pick(w.rng, n.past)
 	for i, q := range w.queues {
 		if kind&1 != 0 {
-			n.logs[i] = past[i].crash(w.rng)
+			n.logs[i] = info[i].crash(w.rng)
 		}
 		if kind&2 != 0 {
 			n.logs[i].lose(w.rng)

@@ -71,7 +71,7 @@ func (n *simNode) linked(other int, up bool) {
 	}
 }
 
-// A simPart is the engine of one queue on one node: it keeps the group and carries out its effects.
+// A simPart is the caller of one queue on one node: it keeps the group and applies its effects.
 type simPart struct {
 	n     *simNode
 	q     *simQueueState
@@ -90,7 +90,7 @@ type simPart struct {
 	informed bool      // a leader has said how far the claims go
 	sure     bool      // this member knows all claims from before the last decision
 
-	vouched  Index  // last entry that the group knew to be committed before the present event
+	vouched  Index  // last entry that the group knew to be committed before the current event
 	askedFor uint64 // version of the decision that its last request was based on
 
 	greeted int   // how many messages there were when the leader's newest round began
@@ -448,7 +448,7 @@ func (p *simPart) oldest() Index {
 func (p *simPart) stored(number uint64) {
 	last := p.j.Index(number)
 	if number == p.log.top {
-		last = p.j.Last() // the entries behind it were settled before they came
+		last = p.j.Last() // the entries after it were settled before they came
 	}
 	oldest := p.oldest()
 	if p.g.damage != nil {

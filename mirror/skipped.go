@@ -1,13 +1,13 @@
 package mirror
 
-// An election prefers the log that ends in the latest epoch. That is wrong for entries which a leader has inherited
-// from an epoch before the previous one (figure 8 of the Raft paper). A leader in between may have had uncommitted
-// entries at the same indexes. They are truncated when the inherited entries are committed, but a snapshot of that
-// leader's disk brings them back.
+// An election prefers the log that ends in the latest epoch. That rule is wrong for entries which a leader has
+// inherited from an epoch before the previous epoch (figure 8 of the Raft paper). A leader in between may have had
+// uncommitted entries at the same indexes. Those entries are truncated when the inherited entries are committed, but a
+// snapshot of that leader's disk brings them back.
 //
-// So a leader commits such entries only after the decision has recorded the epochs that its log skips. An election
-// ignores the entries of these epochs. Raft commits an empty entry of the new epoch instead. That would need room on
-// every disk before a queue could be drained.
+// So a leader commits inherited entries only after the decision has recorded the epochs that its log skips. An election
+// ignores the entries of skipped epochs. Raft commits an empty entry of the new epoch instead. But an empty entry would
+// need room on every disk before a queue could be drained.
 
 // Epochs is the epochs from From to To, both included. The zero value is empty, because epochs begin at 1.
 type Epochs struct{ From, To Epoch }
@@ -21,7 +21,7 @@ func (g *Group) skips(i Index) bool {
 	return g.history.at(i) < previous && g.decision.Shared && g.decision.Skipped.To != previous
 }
 
-// skipped returns the epochs that the leader needs the decision to record. They replace the recorded epochs, so ok is
+// skipped returns the epochs that the decision must record for this leader. They replace the recorded epochs, so ok is
 // false until all complete copies have the inherited entries.
 func (g *Group) skipped() (s Epochs, ok bool) {
 	l := g.lead
@@ -31,7 +31,7 @@ func (g *Group) skipped() (s Epochs, ok bool) {
 	return Epochs{g.history.at(l.epochStart) + 1, l.epoch - 1}, true
 }
 
-// ignoring returns the proof of p's log without the entries of skipped epochs at its end.
+// ignoring returns p without the entries of skipped epochs at the end of its log.
 func (p *LogInfo) ignoring(skipped Epochs) *LogInfo {
 	q := *p
 	for n := len(q.Runs) - 1; skipped.has(q.Runs[n].Epoch); n-- {

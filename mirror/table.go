@@ -5,11 +5,11 @@ import (
 	"slices"
 )
 
-// A Table is the state machine of the consensus group, as far as queues are concerned: all decisions about mirrors.
-// Every node applies the same commands in the same order and gets the same decisions. One command decides for all
-// queues that it touches: a dead node costs one entry, however many queues it led.
+// A Table holds the decisions about all queues. The Table is part of the consensus group's state machine: every node
+// applies the same commands in the same order, and gets the same decisions. One command decides for all queues that it
+// touches, so a dead node costs one consensus entry, however many queues it led.
 //
-// A Table is not safe for concurrent use. Decisions that it has returned never change.
+// A Table is not safe for concurrent use. The decisions that it returns are immutable.
 type Table struct {
 	nodes  []Node   // by ID
 	groups []*entry // by ID
@@ -26,7 +26,7 @@ type Node struct {
 	Up       bool // its lease is valid
 	Draining bool // it should lead no queue (maintenance)
 	Gone     bool // it has been away so long that its mirrors move elsewhere
-	Strict   bool // its start was not Past.Believed, so the queues that only it has obey Decision.Open too
+	Strict   bool // its start was not BootInfo.Unchecked, so its unmirrored queues obey CanConfirm too
 	Leads    int  // number of queues that it leads
 	Copies   int  // number of queues that it should have
 }
@@ -67,8 +67,8 @@ func (t *Table) node(id NodeID) *Node {
 	return &t.nodes[i]
 }
 
-// Behind returns for each node the number of queues that it should have but has not, or not completely. Nodes without
-// any are left out.
+// Behind returns for each node the number of queues of which the node should have a complete copy, but has none. Nodes
+// with a count of 0 are left out.
 func (t *Table) Behind() map[NodeID]int {
 	out := map[NodeID]int{}
 	for _, e := range t.groups {
@@ -81,8 +81,8 @@ func (t *Table) Behind() map[NodeID]int {
 	return out
 }
 
-// SoleDiskCopies returns the number of durable queues whose confirmed messages are complete on no other disk node than
-// this one. RAM nodes do not count: they may restart before a disk node has a copy.
+// SoleDiskCopies returns the number of durable queues on a node of which no other disk node has a complete copy. RAM
+// nodes do not count: they may restart before a disk node has a copy.
 func (t *Table) SoleDiskCopies(id NodeID) int {
 	others := func(m Member) bool { return m.Node != id && t.node(m.Node).isDisk() }
 	lost := 0
@@ -95,8 +95,8 @@ func (t *Table) SoleDiskCopies(id NodeID) int {
 	return lost
 }
 
-// SoleCopies returns the number of queues that only one node has completely, while others that run should have them too
-// and are being filled. With away, others that do not run count as well.
+// SoleCopies returns the number of queues whose only complete copy is on a node, and is being copied to another running
+// node. With away, target nodes that are down count as well.
 func (t *Table) SoleCopies(id NodeID, away bool) int {
 	others := func(to NodeID) bool { return to != id && (away || t.node(to).Up) }
 	n := 0
@@ -121,8 +121,8 @@ func (t *Table) find(id GroupID) (int, bool) {
 	return slices.BinarySearchFunc(t.groups, id, func(e *entry, id GroupID) int { return cmp.Compare(e.id, id) })
 }
 
-// Create places a new queue. Its leader is near, if that node should have the queue (0: the node that leads the
-// fewest).
+// Create places a new queue. The node near leads if it is among the targets. With near = 0, the node that leads the
+// fewest queues does.
 func (t *Table) Create(id GroupID, p *Policy, near NodeID) []Change {
 	i, ok := t.find(id)
 	if ok {
@@ -163,7 +163,7 @@ func (t *Table) Delete(id GroupID) []Change {
 	return []Change{{Group: id}}
 }
 
-// SetPolicy places a queue anew. Nodes that have it now leave only when enough others are in sync.
+// SetPolicy places a queue by a new policy. Nodes that have the queue leave only when enough other nodes are in sync.
 func (t *Table) SetPolicy(id GroupID, p *Policy) []Change {
 	i, ok := t.find(id)
 	if !ok {
@@ -177,28 +177,28 @@ func (t *Table) SetPolicy(id GroupID, p *Policy) []Change {
 	return t.publish(nil, e, d)
 }
 
-// A BootInfo is what a node that starts can say about its former process.
+// A BootInfo is what a starting node knows about its previous process.
 type BootInfo struct {
 	Clean bool // the process has stopped in order
-	// ClosedBy is the process that has closed the node's message log, if the log is provably as that process has left
-	// it. A folder from a snapshot names an earlier process than the last, or none.
+	// ClosedBy is the process that has closed the node's message log, if the log is provably unchanged since. A folder
+	// from a snapshot names an earlier process than the last, or no process.
 	ClosedBy Member
-	// Unchecked is for the starts that earlier builds have recorded. These took a node's word for its copies, and the
-	// later entries of the consensus group's log depend on that.
+	// Unchecked is set for the starts that earlier builds have recorded. These builds trusted a restarted node's
+	// copies, and the later entries of the consensus log depend on that.
 	Unchecked bool
 }
 
-// Boot registers a node, or a new start of its process. Messages that the former process had only in memory do not
-// count any more. Its copies on disk are unproven, see Decision, unless the former process has closed them.
-func (t *Table) Boot(m Member, r Role, past BootInfo) []Change {
+// Boot registers a node, or a new start of its process. Messages that the previous process had only in memory no longer
+// count. The node's copies on disk are unproven (see Decision), unless the previous process has closed them.
+func (t *Table) Boot(m Member, r Role, info BootInfo) []Change {
 	i, known := slices.BinarySearchFunc(t.nodes, m.Node, func(n Node, id NodeID) int { return cmp.Compare(n.Node, id) })
 	if !known {
 		t.nodes = slices.Insert(t.nodes, i, Node{})
 	}
 	kept := t.nodes[i].Role == Disk && r == Disk // it may have been a RAM node until now
 	former := t.nodes[i].Member
-	closed := past.Unchecked || past.ClosedBy == former
-	t.nodes[i] = Node{Member: m, Role: r, Up: true, Strict: !past.Unchecked,
+	closed := info.Unchecked || info.ClosedBy == former
+	t.nodes[i] = Node{Member: m, Role: r, Up: true, Strict: !info.Unchecked,
 		Leads: t.nodes[i].Leads, Copies: t.nodes[i].Copies}
 	var out []Change
 	for _, e := range t.groups {
@@ -206,7 +206,7 @@ func (t *Table) Boot(m Member, r Role, past BootInfo) []Change {
 		if !known || t.onlyInRAM(&d) {
 			d.Targets = t.place(d.Policy, d.Targets)
 		}
-		keeps := kept && (past.Clean || !d.Policy.Volatile) || !d.Shared // without other copies, this is all there is
+		keeps := kept && (info.Clean || !d.Policy.Volatile) || !d.Shared // without other copies, this is all there is
 		switch {
 		case !kept:
 			d.dropPartial(func(c Copy) bool { return c.Node == m.Node })
@@ -230,7 +230,7 @@ func (t *Table) Boot(m Member, r Role, past BootInfo) []Change {
 	return out
 }
 
-// withIncarnation returns list with the new incarnation of a node in place of the old one.
+// withIncarnation returns list with m in place of an earlier incarnation of its node.
 func withIncarnation(list []Member, m Member) []Member {
 	i := find(list, m.Node)
 	if i < 0 || list[i] == m {
@@ -249,7 +249,7 @@ func withoutFormer(list []Member, m Member) []Member {
 	return without(list, m.Node)
 }
 
-// Down reports that the leases of nodes have ended. Their queues get new leaders and go on without them.
+// Down reports that the leases of nodes have expired. Their queues get new leaders and continue without them.
 func (t *Table) Down(nodes ...NodeID) []Change {
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(id NodeID) bool { n := t.node(id); return n == nil || !n.Up })
 	for _, id := range nodes {
@@ -258,7 +258,7 @@ func (t *Table) Down(nodes ...NodeID) []Change {
 	var out []Change
 	for _, e := range t.groups {
 		d := *e.d
-		for _, id := range nodes { // it may have been fed until now
+		for _, id := range nodes { // the node may have been backfilled until now
 			if d.Leader.Node != 0 && slices.Contains(d.Targets, id) && !d.IsComplete(id) && t.node(id).isDisk() {
 				d.addPartial(id, d.partial(id).All)
 			}
@@ -272,8 +272,8 @@ func (t *Table) Down(nodes ...NodeID) []Change {
 	return out
 }
 
-// MarkGone reports that a node has been away for so long that its mirrors should move elsewhere (ha-mode: exactly).
-// Queues stop waiting for the copies of a RAM node, but wait for those on a disk until the node is removed.
+// MarkGone reports that a node has been down for so long that its mirrors should move (ha-mode: exactly). Queues stop
+// waiting for the copies of a RAM node. They wait for copies on a disk until the node is removed.
 func (t *Table) MarkGone(id NodeID) []Change {
 	n := t.node(id)
 	if n == nil || n.Up || n.Gone {
@@ -306,11 +306,12 @@ func (t *Table) Remove(id NodeID) []Change {
 	return out
 }
 
-// recoveryEpochGap is the distance between the last epoch known to the survivor of a cluster and the next one. A queue
-// can have had some leaders in between of which the survivor does not know.
+// recoveryEpochGap is the distance between the last epoch that a cluster's survivor knows and the next epoch. A queue
+// may have had further leaders of which the survivor does not know.
 const recoveryEpochGap = 1 << 16
 
-// Recover makes one node go on alone, because the others are gone for good. Each queue is reduced to this node's copy.
+// Recover makes one node continue alone, because the others are gone for good. Each queue is reduced to this node's
+// copy.
 func (t *Table) Recover(id NodeID) []Change {
 	for i := range t.nodes {
 		n := &t.nodes[i]
@@ -336,7 +337,7 @@ func (t *Table) Recover(id NodeID) []Change {
 	return out
 }
 
-// placeAll places all queues anew. Copies on the node lost do not count.
+// placeAll places all queues again. The copies on the node lost no longer count.
 func (t *Table) placeAll(lost NodeID) []Change {
 	var out []Change
 	for _, e := range t.groups {
@@ -364,8 +365,8 @@ func (t *Table) Drain(id NodeID, on bool) {
 	}
 }
 
-// HandleRequest grants a leader's request if that is based on the newest decision. A refusal makes a new decision too,
-// so that the leader knows that the request cannot be granted later.
+// HandleRequest grants a leader's request if the request is based on the newest decision. A denied request makes a new
+// decision too, so the leader knows that the request cannot be granted later.
 func (t *Table) HandleRequest(id GroupID, r *Request) []Change {
 	i, ok := t.find(id)
 	if !ok {
@@ -406,13 +407,13 @@ func (t *Table) HandleRequest(id GroupID, r *Request) []Change {
 	return t.decide(nil, e, d)
 }
 
-// runs reports whether m is the present incarnation of a node with a lease.
+// runs reports whether m is the current incarnation of a node with a lease.
 func (t *Table) runs(m Member) bool {
 	n := t.node(m.Node)
 	return n != nil && n.Up && n.Member == m
 }
 
-// restrict makes m's copy the only complete one. That copy may have committed entries of skipped epochs.
+// restrict makes m's copy the only complete copy. That copy may have committed entries of skipped epochs.
 func (t *Table) restrict(d *Decision, m Member) {
 	d.Skipped = Epochs{}
 	t.setInSync(d, []Member{m})
@@ -420,8 +421,8 @@ func (t *Table) restrict(d *Decision, m Member) {
 	d.Eligible = nil
 }
 
-// setInSync changes the in-sync set. While it is too small nothing is confirmed, so members that leave it meanwhile
-// still have all confirmed messages and may lead.
+// setInSync changes the in-sync set. Nothing is confirmed while the set is too small. So members that leave it
+// meanwhile still have all confirmed messages, and stay eligible to lead.
 func (t *Table) setInSync(d *Decision, set []Member) {
 	var left []Member
 	for _, list := range [][]Member{d.InSync, d.Eligible} {
@@ -431,7 +432,7 @@ func (t *Table) setInSync(d *Decision, set []Member) {
 			}
 		}
 	}
-	// An open queue stays open while more copies are made, unless its policy names a number.
+	// A queue keeps confirming while it gets more copies, unless its policy names a minimum.
 	leaves := func(m Member) bool { return find(set, m.Node) < 0 }
 	grows := d.CanConfirm && d.Policy.Min == 0 && !d.Policy.RequireDisk && !slices.ContainsFunc(d.InSync, leaves)
 	d.InSync = set
@@ -448,7 +449,7 @@ func (t *Table) setInSync(d *Decision, set []Member) {
 	})
 }
 
-// keepAsPartial notes the copies on disk of members that will not have all confirmed messages any more.
+// keepAsPartial records the copies on disk of members that will no longer have all confirmed messages.
 func (t *Table) keepAsPartial(d *Decision, list []Member) {
 	for _, m := range list {
 		if t.node(m.Node).isDisk() {
@@ -457,7 +458,7 @@ func (t *Table) keepAsPartial(d *Decision, list []Member) {
 	}
 }
 
-// enough reports whether entries may be confirmed that all of set have.
+// enough reports whether the members of set suffice to confirm entries.
 func (t *Table) enough(d *Decision, set []Member) bool {
 	return len(set) >= d.minInSync() &&
 		(!d.Policy.RequireDisk || slices.ContainsFunc(set, func(m Member) bool { return t.node(m.Node).Role == Disk }))
@@ -521,8 +522,8 @@ func (t *Table) decide(out []Change, e *entry, d Decision) []Change {
 	if d.Leader.Node != 0 {
 		d.Served = d.Version
 	}
-	// A queue that writes to its log directly cannot hold or refuse a message. Earlier builds let it confirm anyway,
-	// and their entries must lead to the same decisions as in their snapshots.
+	// A queue that writes to its log directly cannot hold or refuse a message, so the queue must become shared. Earlier
+	// builds let it confirm anyway, and their entries must lead to the same decisions as in their snapshots.
 	holds := !d.CanConfirm && d.Leader.Node != 0 && t.node(d.Leader.Node).Strict
 	d.Shared = d.Shared || holds || len(d.members()) > 1
 	e.d = t.share(d)
@@ -532,8 +533,9 @@ func (t *Table) decide(out []Change, e *entry, d Decision) []Change {
 // commonMax is the size of Table.common at which it is emptied.
 const commonMax = 256
 
-// share returns a permanent copy of d, or an earlier decision with the same contents: very many queues are on the same
-// nodes and have the same history. A new copy shares the lists that are like those of the decision before it.
+// share returns a permanent copy of d, or an earlier decision with the same contents. That saves memory, because very
+// many queues are on the same nodes and have the same history. A new copy reuses the lists of the previous decision if
+// they are equal.
 func (t *Table) share(d Decision) *Decision {
 	t.key = d.append(t.key[:0])
 	if same := t.common[string(t.key)]; same != nil {

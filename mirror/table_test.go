@@ -204,7 +204,7 @@ func TestNoRAMNodeAnyMore(t *testing.T) {
 	}
 }
 
-// A queue that gets more copies goes on with those that it has until the new ones are ready. Lost copies count.
+// A queue that gets more copies continues with those that it has until the new ones are ready. Lost copies count.
 func TestMoreCopies(t *testing.T) {
 	c := cluster(3, 2, &Policy{})
 	c.SetPolicy(1, &Policy{Mode: All})
@@ -490,7 +490,7 @@ func newTrio() *trio {
 	return x
 }
 
-// settle carries out the effects of an event of g, and all that follows.
+// settle applies the effects of an event of g, and all that follows.
 func (x *trio) settle(g *Group) {
 	x.carryOut(g)
 	for n := len(x.flying); n > 0; n = len(x.flying) {
@@ -638,17 +638,17 @@ func TestSharedByPolicyAfterUpgrade(t *testing.T) {
 	c := &Table{}
 	c.Boot(Member{1, 1}, Disk, BootInfo{Unchecked: true})
 	c.Create(1, &Policy{Mode: All, Min: 2, Volatile: true}, 1)
-	for boot, past := range []BootInfo{{Unchecked: true}, {}} {
+	for boot, info := range []BootInfo{{Unchecked: true}, {}} {
 		self := Member{1, uint32(boot + 2)}
-		c.Boot(self, Disk, past)
+		c.Boot(self, Disk, info)
 		again, _, err := ParseTable(AppendTable(nil, c))
 		if err != nil {
 			t.Fatal(err)
 		}
 		again.Create(2, &Policy{Mode: All, Min: 2}, 1)
 		for _, d := range []*Decision{c.Decision(1), again.Decision(2)} {
-			if d.Leader != self || d.Shared == past.Unchecked {
-				t.Errorf("after a start with %+v the decision is %+v", past, d)
+			if d.Leader != self || d.Shared == info.Unchecked {
+				t.Errorf("after a start with %+v the decision is %+v", info, d)
 			}
 		}
 	}

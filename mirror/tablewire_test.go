@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A table that was read back is the same, and goes on to decide the same.
+// A table that was read back is the same, and continues to decide the same.
 func TestTableWire(t *testing.T) {
 	a := cluster(4, 20, &Policy{Mode: Exactly, Count: 2})
 	a.Boot(Member{5, 3}, Witness, BootInfo{Clean: true})

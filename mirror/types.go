@@ -5,8 +5,8 @@ import "fmt"
 // A NodeID is the number of a node. The cluster never gives it to another node.
 type NodeID uint32
 
-// A Member is a node and its incarnation. Boot rises with each start of the node's process: a new process has lost its
-// memory, so it is another member and inherits no trust.
+// A Member is a node and its incarnation. Boot rises with each start of the node's process. A new process has lost its
+// memory, so it is another member, and what the previous process has acknowledged does not count for it.
 type Member struct {
 	Node NodeID
 	Boot uint32
@@ -20,7 +20,8 @@ func (m Member) Number() uint64 { return uint64(m.Node)<<32 | uint64(m.Boot) }
 // MemberOf returns the member with a Number.
 func MemberOf(number uint64) Member { return Member{NodeID(number >> 32), uint32(number)} }
 
-// An Epoch is the term of one leader. It rises with each new one. An entry carries the epoch in which it was made.
+// An Epoch is the term of one leader, like Kafka's leader epoch. Each new leader has a higher epoch. An entry carries
+// the epoch in which it was made.
 type Epoch uint32
 
 // An Index is the position of an entry in a queue's log: 1 and up, without gaps.
@@ -29,7 +30,7 @@ type Index uint64
 // A Range is the entries from From to To, both included.
 type Range struct{ From, To Index }
 
-// DeliveryCount is the number of failed deliveries of an entry, as counted by the leader's queue.
+// A DeliveryCount is the number of failed deliveries of an entry, as counted by the leader's queue.
 type DeliveryCount struct {
 	Entry Index
 	Count uint32

@@ -5,19 +5,19 @@ import (
 	"time"
 )
 
-// A claim is the leader's announcement that entries up to an index may be delivered. A new leader marks as redelivered
-// the entries that its predecessor may have delivered, and only those, so it must know how far the deliveries went.
-// Therefore each message of a leader carries its claim, and an entry is delivered only when the whole in-sync set knows
-// the claim to it. The rule is the same as for committing, except that a mirror keeps the claim in memory: it waits for
-// no disk.
+// The delivery watermark is the last entry that clients may have received. A new leader marks the entries up to the
+// watermark as redelivered, and no others. So every message of a leader carries the watermark, and an entry is
+// delivered only when the whole in-sync set has acknowledged a watermark that covers the entry. Such a watermark is
+// committed. The rule is the same as for entries, except that a mirror keeps the watermark in memory and waits for no
+// disk.
 //
-// New entries are claimed as they are shipped, if clients wait for them; the acknowledgements that commit them grant
-// the claim too. In a backlog the queue claims some thousand entries ahead of its deliveries. A member that may have
-// missed a claim, because it was out of sync or has restarted, takes all of its entries for delivered when it begins to
-// lead.
+// If clients wait for new entries, the leader raises the watermark as it ships them. One acknowledgement then commits
+// both the entries and the watermark. In a backlog the queue keeps the watermark some thousand entries ahead of its
+// deliveries. A member that was out of sync or has restarted may have missed a watermark. When such a member begins to
+// lead, it treats all its entries as delivered.
 
-// announceWatermark claims the entries up to upTo. Mirrors are told at once only if some entries up to known were not
-// claimed: the others have to wait for an acknowledgement anyway, which answers for the claim too.
+// announceWatermark raises the watermark to upTo. Mirrors get a message of their own only if the old watermark was
+// below known. Later entries must wait for an Ack anyway, and the Ack carries the watermark too.
 func (g *Group) announceWatermark(now time.Duration, upTo, known Index, out *Effects) {
 	old := g.watermark
 	if upTo <= old {
@@ -39,7 +39,7 @@ func (g *Group) announceWatermark(now time.Duration, upTo, known Index, out *Eff
 	}
 }
 
-// handleWatermark answers a leader's claim, even while the log stores nothing.
+// handleWatermark acknowledges a leader's watermark, even while the log stores nothing.
 func (g *Group) handleWatermark(from NodeID, m *Message, out *Effects) {
 	switch {
 	case m.Epoch < g.epoch:
@@ -50,15 +50,15 @@ func (g *Group) handleWatermark(from NodeID, m *Message, out *Effects) {
 	}
 }
 
-// recordWatermark notes which claim a mirror knows. Until it is greeted again, that may be a higher one than the
-// leader's.
+// recordWatermark records the watermark that a mirror has acknowledged. Until its next handshake a mirror may report a
+// higher watermark than the leader's.
 func (g *Group) recordWatermark(now time.Duration, p *peer, boot uint32, m *Message) {
 	if n := min(m.Watermark, g.watermark); n > p.watermark && p.Boot == boot {
 		p.watermark, p.since = n, now
 	}
 }
 
-// commitWatermark finds the last claim that every possible next leader knows.
+// commitWatermark commits the highest watermark that every possible next leader knows.
 func (g *Group) commitWatermark(out *Effects) {
 	l := g.lead
 	if l.committedWatermark == g.watermark {
@@ -77,7 +77,7 @@ func (g *Group) commitWatermark(out *Effects) {
 	}
 }
 
-// watermarkOf returns the last claim that m, in this incarnation, knows.
+// watermarkOf returns the watermark that this incarnation of m has acknowledged.
 func (g *Group) watermarkOf(m Member) Index {
 	if m.Node == g.self.Node {
 		return g.watermark
@@ -88,7 +88,7 @@ func (g *Group) watermarkOf(m Member) Index {
 	return 0
 }
 
-// knewWatermark reports whether the node would have heard each claim under the decision old, which d follows.
+// knewWatermark reports whether the node has received every watermark under the decision old, which precedes d.
 func (g *Group) knewWatermark(old, d *Decision) bool {
 	if !d.Shared && (old == nil || !old.Shared) {
 		return true
@@ -96,5 +96,5 @@ func (g *Group) knewWatermark(old, d *Decision) bool {
 	return old != nil && d.Version == old.Version+1 && slices.Contains(old.InSync, g.self)
 }
 
-// Undelivered says that no entry behind last was delivered. A new group takes all for delivered.
+// Undelivered reports that no entry after last was delivered. A new group treats all entries as delivered.
 func (g *Group) Undelivered(last Index) { g.watermark = min(g.watermark, last) }

@@ -13,7 +13,7 @@ import (
 
 var errDamaged = errors.New("mirror: damaged data")
 
-// AppendMessage appends a message for another node's part in queue id. The engine appends the entries of a Ship.
+// AppendMessage appends a message for another node's replica of queue id. The caller appends the entries of a Ship.
 func AppendMessage(b []byte, id GroupID, m *Message) []byte {
 	c := coder{out: b}
 	m.code(&c, &id)
@@ -136,14 +136,14 @@ func (r *Request) code(c *coder) {
 	c.check(!r.Yield || len(r.InSync) == 1)
 }
 
-// AppendLogInfo appends a node's proof of its copy of queue id, without the Member.
+// AppendLogInfo appends the description of a node's copy of queue id, without the Member.
 func AppendLogInfo(b []byte, id GroupID, p *LogInfo) []byte {
 	c := coder{out: b}
 	p.code(&c, &id)
 	return c.out
 }
 
-// ParseLogInfo takes a proof from the beginning of b, and returns the bytes that follow it.
+// ParseLogInfo takes a LogInfo from the beginning of b, and returns the bytes that follow it.
 func ParseLogInfo(b []byte) (id GroupID, p LogInfo, rest []byte, err error) {
 	c := reader(b)
 	p.code(&c, &id)
@@ -285,8 +285,8 @@ func (c *coder) flags(list ...*bool) {
 	c.check(x>>len(list) == 0)
 }
 
-// items writes the length of a list, or reads it and makes the list, whose items take at least size bytes each. The
-// caller goes on with the items.
+// items writes the length of a list, or reads the length and makes the list. Each item takes at least size bytes. The
+// caller then codes the items.
 func items[T any](c *coder, list *[]T, size int) []T {
 	n := uint64(len(*list))
 	uvarints(c, &n)

@@ -3,13 +3,14 @@
 // services are packages below it.
 //
 // A Store publishes an immutable snapshot of its users and permissions through an atomic pointer. Each change produces
-// a new snapshot. Login returns a Session for the connection, which remembers the answers to its checks: the Store's
-// until the snapshot changes, those of other back ends for some seconds. So a publish never takes a lock.
+// a new snapshot. Login returns a Session for the connection. The Session caches the results of its checks: results
+// from the Store until the snapshot changes, and results from other back ends for some seconds. So a publish never
+// takes a lock.
 //
-// internal/node creates the Store and opens its back ends, the protocols authenticate connections and check permissions
-// with their Sessions, and callers that manage users use the Store's Put, Set and Delete methods. Changes take effect
-// through the log of definitions (see Share). The package itself stores nothing on disk, and does not know which
-// vhosts, queues or exchanges exist. Refusals and their texts are as in RabbitMQ; its quirks are marked as such.
+// internal/node creates the Store and opens its back ends. The protocols authenticate connections, and check
+// permissions with their Sessions. Callers that manage users use the Store's Put, Set and Delete methods. Changes take
+// effect through the log of definitions (see SetProposer). The package stores nothing on disk, and does not know which
+// vhosts, queues or exchanges exist. Refusals and their texts are as in RabbitMQ, whose quirks are marked as such.
 package auth
 
 import (
@@ -25,13 +26,13 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 )
 
-// A Store holds all users and permissions. Its methods may be called from any goroutine, but Apply and
-// Together from only one at a time. The log of definitions sees to that (see Share).
+// A Store holds all users and permissions. Any goroutine may call its methods, but calls of Apply and Update must not
+// overlap. The log of definitions ensures that (see SetProposer).
 type Store struct {
 	// Immutable:
 	mechanisms []string
 	certLogin  config.CertLogin
-	propose    Proposer // see Share
+	propose    Proposer // see SetProposer
 	backends   backends
 	throttle   *throttle
 
@@ -104,8 +105,8 @@ func (s *Store) PutUser(u User) error {
 	})
 }
 
-// ChangeUser applies edit to a copy of a user. edit must replace Tags and Limits, not modify them; a change of Name is
-// ignored. The error is a *NoUserError, an error about the password hash, or that of Agree.
+// ChangeUser applies edit to a copy of a user. edit must replace Tags and Limits, not modify them. A change of Name is
+// ignored. The error is a *NoUserError, an error about the password hash, or that of the Proposer.
 func (s *Store) ChangeUser(name string, edit func(*User)) error {
 	return s.change(func(n *snapshot) (put, gone []Entry, err error) {
 		old := n.users[name]
@@ -122,7 +123,7 @@ func (s *Store) ChangeUser(name string, edit func(*User)) error {
 	})
 }
 
-// inherit returns u, with the parts that it takes over from old, the user that it replaces; old may be nil.
+// inherit returns u with the fields that it takes over from old, the user that u replaces. old may be nil.
 func (u User) inherit(old *User) User {
 	if old != nil && u.Limits == nil {
 		u.Limits = old.Limits
@@ -212,7 +213,7 @@ func (s *Store) edit(user, vhost string, edit func(*grant)) error {
 }
 
 // SetPermission gives a user access to a vhost, with the permissions in p. The error is an *InvalidPatternError, a
-// *NoUserError, or that of Agree.
+// *NoUserError, or that of the Proposer.
 func (s *Store) SetPermission(user, vhost string, p Permission) error {
 	if _, err := p.compile(); err != nil {
 		return err
@@ -220,14 +221,14 @@ func (s *Store) SetPermission(user, vhost string, p Permission) error {
 	return s.edit(user, vhost, func(g *grant) { g.open, g.as = true, p })
 }
 
-// ClearPermission removes a user's access to a vhost. The error is a *NoUserError or that of Agree.
+// ClearPermission removes a user's access to a vhost. The error is a *NoUserError or that of the Proposer.
 func (s *Store) ClearPermission(user, vhost string) error {
 	return s.edit(user, vhost, func(g *grant) { g.open = false })
 }
 
 // SetTopicPermission restricts the routing keys with which a user may publish to an exchange, and the binding keys with
 // which it may bind. Without such a permission there are no restrictions. The error is an *InvalidPatternError, a
-// *NoUserError, or that of Agree.
+// *NoUserError, or that of the Proposer.
 func (s *Store) SetTopicPermission(user, vhost, exchange string, p TopicPermission) error {
 	if _, err := p.compile(); err != nil {
 		return err
@@ -241,7 +242,7 @@ func (s *Store) SetTopicPermission(user, vhost, exchange string, p TopicPermissi
 }
 
 // ClearTopicPermission removes the restrictions for one exchange, or for all of the vhost if exchange is nil. The error
-// is a *NoUserError or that of Agree.
+// is a *NoUserError or that of the Proposer.
 func (s *Store) ClearTopicPermission(user, vhost string, exchange *string) error {
 	return s.edit(user, vhost, func(g *grant) {
 		if exchange == nil {

@@ -14,11 +14,11 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 )
 
-// answersMax is the number of logins, and that of permissions, that a cache remembers. Beyond it arbitrary ones are
-// forgotten.
+// answersMax is the number of logins that a cache remembers, and also the number of permissions. Beyond answersMax,
+// arbitrary answers are evicted.
 const answersMax = 100_000
 
-// A cache is the back end that remembers the answers of another one.
+// A cache is a back end that remembers the answers of another back end.
 type cache struct {
 	Backend
 	ttl      time.Duration
@@ -32,7 +32,7 @@ type cache struct {
 
 type cacheCounts struct{ hits, misses atomic.Int64 }
 
-// A loginKey is a hash of credentials, so that a wrong password never profits from a right one.
+// A loginKey is a hash of name and password, so that a wrong password never hits the answer for the right password.
 type loginKey [sha256.Size]byte
 
 type checkKey struct {
@@ -40,8 +40,8 @@ type checkKey struct {
 	Question
 }
 
-// newCaches returns a function that puts a source behind a cache, the same one each time. The Store's own users need
-// none, and so their changes take effect at once.
+// newCaches returns a function that puts a source behind a cache. Each source always gets the same cache. The Store's
+// own users get no cache, so their changes take effect at once.
 func newCaches(ttl time.Duration, refusals bool, counts *cacheCounts) func(source) source {
 	made := map[source]*cache{}
 	return func(s source) source {
@@ -89,8 +89,8 @@ func (q Question) clone() Question {
 	return q
 }
 
-// A answerCache holds answers by their questions. An answer that is still awaited is shared too: so a thousand
-// connections of one user that log in together cause one question.
+// An answerCache holds answers by their questions. A pending answer is shared too, so a thousand connections of one
+// user that log in together cause one request to the back end.
 type answerCache[K comparable] struct {
 	mu      sync.Mutex // guards answers
 	answers map[K]*answer
@@ -101,7 +101,7 @@ type answer struct {
 	account *Account
 	verdict Verdict
 	until   time.Time
-	timer   *time.Timer // forgets the answer; guarded by the memo's mutex
+	timer   *time.Timer // evicts the answer; guarded by the answerCache's mutex
 }
 
 // get returns the answer for key, and calls ask if there is none.
@@ -140,7 +140,7 @@ func (m *answerCache[K]) get(ctx context.Context, c *cache, key K, ask func() (*
 	return a.account, a.verdict
 }
 
-// find returns the answer for key. If it is new, the caller must complete it.
+// find returns the answer for key. The caller must complete a new answer.
 func (m *answerCache[K]) find(key K) (a *answer, isNew bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -21,7 +21,7 @@ type source struct {
 	*counters
 }
 
-// A counters counts the answers of one back end.
+// counters count the answers of one back end.
 type counters struct {
 	name           string
 	logins, checks [outcomes]atomic.Int64
@@ -166,7 +166,7 @@ func (b *backends) check(id *identity, q Question) Verdict {
 		defer stop()
 	}
 	v := id.account.Rights.Check(ctx, q)
-	if v.Outcome != Allowed || !id.account.Fixed { // the rest is on the path of each message
+	if v.Outcome != Allowed || !id.account.Fixed { // a fixed yes is on the path of each message, and is not counted
 		id.link.authz.checks[v.Outcome].Add(1)
 	}
 	return v
@@ -199,7 +199,7 @@ type Stats struct {
 	CacheHits, CacheMisses int64
 }
 
-// Stats returns the present figures.
+// Stats returns the current figures.
 func (s *Store) Stats() (out Stats) {
 	b := &s.backends
 	for _, l := range b.chain {

@@ -193,8 +193,8 @@ func TestCacheOfRefusalsAndTokens(t *testing.T) {
 	})
 }
 
-// TestPermitsAge follows a publisher while the back end is slow, fails, and withdraws the permission.
-func TestPermitsAge(t *testing.T) {
+// TestCachedGrantsAge follows a publisher while the back end is slow, fails, and withdraws the permission.
+func TestCachedGrantsAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := withChain(t, "http", false)
 		s := p.session(t, "http")
@@ -250,7 +250,7 @@ func TestPermitsAge(t *testing.T) {
 	})
 }
 
-func TestPermitAfterOutage(t *testing.T) {
+func TestCachedGrantAfterOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := withChain(t, "http", false)
 		s := p.session(t, "http")
@@ -279,8 +279,8 @@ func TestKeyIsWithdrawn(t *testing.T) {
 	})
 }
 
-// TestPermitsAreDistinct checks that a permit answers only its own question.
-func TestPermitsAreDistinct(t *testing.T) {
+// TestCachedGrantsAreDistinct checks that a cached grant answers only its own question.
+func TestCachedGrantsAreDistinct(t *testing.T) {
 	p := withChain(t, "http", false)
 	s := p.session(t, "http")
 	must(t, s.Check(Write, Exchange, "/", "x"))
@@ -366,7 +366,7 @@ func TestSilentProvider(t *testing.T) {
 	})
 }
 
-func TestPermitsAllocateNothing(t *testing.T) {
+func TestCachedGrantsAllocateNothing(t *testing.T) {
 	for _, backend := range []string{"ldap", "oauth2"} {
 		s := withChain(t, backend, false).session(t, backend)
 		if n := testing.AllocsPerRun(100, func() {
@@ -379,7 +379,7 @@ func TestPermitsAllocateNothing(t *testing.T) {
 	}
 }
 
-func BenchmarkPermit(b *testing.B) {
+func BenchmarkCachedGrant(b *testing.B) {
 	s := withChain(b, "cache", false).session(b, "ldap")
 	for b.Loop() {
 		s.mayWrite("/", "xchange")

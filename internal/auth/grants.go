@@ -8,32 +8,33 @@ import (
 )
 
 const (
-	// renewAfter is the age from which the use of a permit makes the back end be asked again, in the background.
+	// renewAfter is the age from which the use of a cached grant asks the back end again, in the background.
 	renewAfter = 5 * time.Second
-	// maxAge is the age from which a permit is not used without asking.
+	// maxAge is the age from which a cached grant is not used before the back end has been asked again.
 	maxAge = 10 * time.Second
 )
 
-// A cachedGrant is a back end's yes to one question of a session. While the back end fails, its last yes counts: so an
-// outage does not stop clients that are at work.
+// A cachedGrant is a back end's positive answer to one question of a session. While the back end fails, its last
+// positive answer stays valid. So an outage does not stop clients that are at work.
 type cachedGrant struct {
 	question Question
-	due      atomic.Bool // the next use must call permits.review; the only field on the path of a message
+	due      atomic.Bool // the next use must call grantCache.renew; the only field on a message's path
 
 	mu      sync.Mutex // guards the fields below
 	since   time.Time
 	revoked bool
 }
 
-// grantCache holds the answers for a session whose permissions another back end than internal decides. It belongs to
-// the session's goroutine.
+// A grantCache holds the grants of a session whose permissions come from a back end other than internal. The session's
+// goroutine owns the grantCache.
 type grantCache struct {
 	backends *backends
 	id       *identity
 	tags     string
 
 	all map[Question]*cachedGrant
-	// The last ones for a queue or exchange, and for a topic's key: a publisher asks the same again and again.
+	// The last grants for a queue or exchange, and for a topic's key: a publisher asks the same question again and
+	// again.
 	last, lastKey *cachedGrant
 }
 
@@ -50,7 +51,7 @@ func (p *cachedGrant) covers(op Operation, kind Kind, vhost, name, key string) b
 	return q.Key == key && q.Op == op && q.Name == name && q.Kind == kind && q.Vhost == vhost && !p.due.Load()
 }
 
-// check answers q, and asks the back end if necessary. The reason is empty if a permit has answered.
+// check answers q, and asks the back end if necessary. The reason is empty if the answer comes from the cache.
 func (gc *grantCache) check(q Question) Verdict {
 	if q.Kind == Topic && gc.id.account.Fixed { // there may be a new key in each message
 		return gc.backends.check(gc.id, q)
@@ -90,7 +91,7 @@ func (gc *grantCache) add(q Question, v Verdict) *cachedGrant {
 	return p
 }
 
-// renew reports whether a permit that is due may be used. If so, the back end is asked in the background.
+// renew reports whether a grant that is due may still be used. If so, renew asks the back end in the background.
 func (gc *grantCache) renew(p *cachedGrant) bool {
 	p.mu.Lock()
 	usable := !p.revoked && time.Since(p.since) < maxAge
@@ -102,7 +103,7 @@ func (gc *grantCache) renew(p *cachedGrant) bool {
 	return usable
 }
 
-// record notes the latest answer to the permit's question.
+// record notes the latest answer to the cached grant's question.
 func (p *cachedGrant) record(v Verdict) {
 	p.mu.Lock()
 	p.since, p.revoked = time.Now(), v.Outcome == Denied

@@ -41,7 +41,7 @@ func (p Peer) cert() *x509.Certificate {
 type LoginError struct {
 	Reply     *amqp.Error
 	Mechanism string
-	User      string // as sent by the client, see Shown; "" if the login failed before
+	User      string // as sent by the client, see SafeName; "" if the login failed before
 	Reason    string
 	Outage    bool // a back end has failed, which might have accepted the credentials
 	Undecided bool // all back ends have failed, so the refusal says nothing about the credentials
@@ -125,7 +125,7 @@ func (s *Store) AdmitPeer(c Credentials, p Peer) (*Session, error) {
 	return s.admit(s.backends.chain, plain, c, p)
 }
 
-// AdmitToken is like Admit, but asks only the back ends for tokens, so that no other one gets to see it.
+// AdmitToken is like Admit, but asks only the back ends for tokens, so that no other back end sees the token.
 func (s *Store) AdmitToken(token string, addr netip.Addr) (*Session, error) {
 	return s.admit(forTokens(s.backends.chain), plain, Credentials{Password: token}, Peer{Addr: addr})
 }
@@ -181,8 +181,8 @@ func undecided(steps []Step) bool {
 	return !slices.ContainsFunc(steps, func(s Step) bool { return s.Outcome == Denied })
 }
 
-// SafeName returns a name that a client has sent, as it may appear in the log. Some clients send their token as the
-// name too. A long name is cut, because the cache keeps the reasons of refusals that anybody can cause.
+// SafeName returns a name that a client has sent, in a form that may appear in the log. Some clients send their token
+// as the name too. A long name is cut, because the cache keeps the reasons of refusals, which anybody can cause.
 func SafeName(name string) string {
 	const most = 256 // bytes
 	if IsToken(name) {

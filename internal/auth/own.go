@@ -67,7 +67,7 @@ type ownCache struct {
 	store *Store // nil for Root, whose grant is constant
 	user  string
 
-	// For vhost and snap; see look:
+	// For vhost and snap; see grantIn:
 	snap    *snapshot
 	vhost   string
 	grant   *grant

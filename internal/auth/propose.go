@@ -6,15 +6,15 @@ import (
 	"slices"
 )
 
-// Proposer records a change of users and permissions, and calls Store.Apply for it on every node. was contains the
-// entries that the change replaces or deletes; of those in gone only the names matter.
+// A Proposer records a change of users and permissions, and calls Store.Apply for the change on every node. was
+// contains the entries that the change replaces or deletes. Of the entries in gone only the names matter.
 type Proposer func(was, put, gone []Entry) error
 
-// ErrChanged means that the change must be recomputed from the present entries.
+// ErrChanged means that the change must be recomputed from the current entries.
 var ErrChanged = errors.New("users or permissions were changed at the same time")
 
-// SetProposer sends all changes except those of Together to f instead of applying them at once. Call it before the
-// first. Without it, changes must not be concurrent.
+// SetProposer sends all changes, except those of Update, to f instead of applying them at once. Call SetProposer before
+// the first change. Without a Proposer, changes must not be concurrent.
 func (s *Store) SetProposer(f Proposer) { s.propose = f }
 
 // Apply applies a change. If the entries that it replaces are not those in was, it does nothing and returns ErrChanged.

@@ -39,8 +39,8 @@ func (gc *Providers) New(name string) *Provider {
 }
 
 // A Provider is the circuit breaker and the statistics for a directory, an HTTP service or an issuer of tokens. A
-// provider that refuses connections costs no time. A silent one would cost each login the whole timeout, also for users
-// whom the next back end knows. So it gets one request at a time, until it answers again.
+// provider that refuses connections costs no time. A silent provider would cost each login the whole timeout, even for
+// users whom the next back end knows. So a silent provider gets one request at a time, until it answers again.
 type Provider struct {
 	name string
 	log  *slog.Logger

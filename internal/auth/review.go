@@ -7,8 +7,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A Review asks again for permissions that sessions have been granted and are still using. It asks a directory or a
-// service each question only once. The zero value is ready for use, by one goroutine.
+// A Review checks again the permissions that sessions have been granted and are still using. A Review asks a directory
+// or a service each question only once. The zero value is ready for use, by one goroutine.
 type Review struct{ outcomes map[reviewed]Outcome }
 
 type reviewed struct {

@@ -25,7 +25,7 @@ type Session struct {
 
 	id atomic.Pointer[identity] // nil for Root
 
-	// One of these answers the checks: permits, unless it is nil.
+	// grants answers the checks unless it is nil. Then own does.
 	grants *grantCache
 	own    ownCache
 
@@ -174,7 +174,7 @@ func (s *Session) decide(q Question) error {
 	return s.refusal(q, s.grants.check(q))
 }
 
-// silence has the end of a refusal for each back end that may fail.
+// silence has, for each back end that may fail, the suffix of a refusal's text.
 var silence = map[string]string{
 	config.BackendLDAP: ", the directory did not answer",
 	config.BackendHTTP: ", the HTTP service did not answer",
@@ -192,7 +192,7 @@ func (s *Session) refusal(q Question, v Verdict) error {
 	if v.Outcome == Failed {
 		end = silence[backend]
 	}
-	if v.Reason != "" && (s.logged == nil || *s.logged != q) { // a stream's publisher may go on after a refusal
+	if v.Reason != "" && (s.logged == nil || *s.logged != q) { // a stream's publisher may continue after a refusal
 		s.logged = new(q.clone())
 		s.store.backends.log.Warn("access refused", "user", s.UserName, "request", q.String(),
 			"backend", backend, "outcome", v.Outcome.String(), "reason", v.Reason)
@@ -200,7 +200,7 @@ func (s *Session) refusal(q Question, v Verdict) error {
 	return amqp.Errorf(code, "%s refused for user '%s'%s", q.String(), s.UserName, end)
 }
 
-// OpenDelayMax bounds LoginError.Delay on an open connection, whose consumers go on while its reader waits.
+// OpenDelayMax bounds LoginError.Delay on an open connection, whose consumers continue while its reader waits.
 const OpenDelayMax = 3 * time.Second
 
 // Renew takes the secret of a connection.update-secret, on a connection to vhost. A token's scopes, tags and expiry
@@ -240,8 +240,8 @@ func (s *Session) replace(id *identity, vhost string) error {
 	if id.name != s.UserName {
 		return s.notRenewed("the new secret is for user '" + id.name + "'")
 	}
-	// A token must open the vhost, as at the login. And another link has never been asked about the vhost, which may be
-	// all that it guards.
+	// A token must open the vhost, as at the login. A different link of the chain must open the vhost too: that link
+	// has never been asked about the vhost, and the vhost may be all that it checks.
 	if id.account.Fixed || id.link != s.id.Load().link {
 		q := Question{Kind: Vhost, Vhost: vhost, Tags: strings.Join(id.tags, " ")}
 		if id.account.ByAddress {

@@ -350,8 +350,9 @@ func (s *Store) throttled(
 	return id, err
 }
 
-// provesPassword reports whether a login shows that the client knows the password that goes with name. A token is
-// accepted under any name, and another back end may have a namesake of one of the broker's own users.
+// provesPassword reports whether a login shows that the client knows the password of name. Not every login does: a
+// token is accepted under any name, and another back end may have a user with the name of one of the broker's own
+// users.
 func (s *Store) provesPassword(id *identity, name string) bool {
 	_, own := s.User(name)
 	by := id.link.authn.name

@@ -110,7 +110,7 @@ func (u *User) parseHash() error {
 	return nil
 }
 
-// nobody takes the place of an unknown user, so that refusing it takes as long as refusing a wrong password.
+// nobody takes the place of an unknown user, so that the refusal takes as long as that of a wrong password.
 var nobody = User{sum: make([]byte, saltBytes+sha256.Size)}
 
 // HasPassword checks the password of a user from a Store. It compares in constant time, so that the duration does not

@@ -64,7 +64,7 @@ type Usage struct {
 	Reached     int64 // how often an account had no room
 }
 
-// Usage returns the pool's present numbers.
+// Usage returns the pool's current numbers.
 func (p *Pool) Usage() Usage {
 	return Usage{p.name, p.used.Load(), p.limit.Load() % Unlimited, p.reached.Load()}
 }

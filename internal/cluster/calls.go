@@ -10,18 +10,17 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// The body of a call's frame consists of its type, a number chosen by the asking end, and the question, answer or
-// error.
+// The body of a call's frame consists of its type, a number chosen by the caller, and the request, response or error.
 const (
 	callRequest = iota
 	callResponse
 	callFailure // error returned by the other end's handler, as text
-	callCancel  // the asking end no longer waits
+	callCancel  // the caller no longer waits
 )
 
 const callHeader = 1 + 8
 
-// maxPending is the maximum number of unanswered questions to a peer.
+// maxPending is the maximum number of unanswered requests to a peer.
 const maxPending = 4096
 
 // A callError is the error returned by the other node's handler.
@@ -29,13 +28,13 @@ type callError string
 
 func (e callError) Error() string { return string(e) }
 
-// calls are the pending questions on a link, in both directions.
+// calls are the pending requests on a link, in both directions.
 type calls struct {
 	served sync.WaitGroup // goroutines that run handlers
 
 	mu      sync.Mutex // guards the fields below
 	last    uint64
-	asked   map[uint64]chan result // unanswered questions, even if nobody waits any more; nil after the end of the link
+	asked   map[uint64]chan result // unanswered requests, even if nobody waits any more; nil after the end of the link
 	answers map[uint64]context.CancelFunc
 }
 
@@ -52,8 +51,8 @@ func appendCall(b []byte, what byte, number uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, what), number)
 }
 
-// ask sends a question and waits for the answer, for ctx, or for the end of the link. After ErrNoLink it is unknown
-// whether the other node has processed the question.
+// ask sends a request and waits for the answer, for ctx, or for the end of the link. After ErrNoLink it is unknown
+// whether the other node has processed the request.
 func (l *link) ask(ctx context.Context, body []byte) ([]byte, error) {
 	c := &l.calls
 	got := make(chan result, 1)
@@ -161,15 +160,15 @@ func (l *link) serve(ctx context.Context, number uint64, body []byte, b *amqp.Bu
 
 	l.calls.mu.Lock()
 	stop := l.calls.answers[number]
-	// Before the answer is sent, so that there are never more entries than unanswered questions of the peer.
+	// Before the answer is sent, so that there are never more entries than unanswered requests of the peer.
 	delete(l.calls.answers, number)
 	l.calls.mu.Unlock()
 	stop()
-	// This waits for space in the buffer. If the link ends, the peer's question fails anyway.
+	// This waits for space in the buffer. If the link ends, the peer's request fails anyway.
 	l.sendCall(context.Background(), frame)
 }
 
-// end fails all pending questions, and cancels the handlers' contexts.
+// end fails all pending requests, and cancels the handlers' contexts.
 func (c *calls) end() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -16,11 +16,12 @@ import (
 // consensusTimeout is the limit for a request of the consensus group, including its answer.
 const consensusTimeout = 10 * time.Second
 
-// Consensus returns the transport for the consensus group. It uses its own connections, so that heartbeats do not wait
-// behind messages. Addresses in the group's configuration are the same as server IDs: node IDs in the form of
-// ID.String. So a node can change its network address, and a request never reaches another node that has taken over the
-// address. The network addresses are those passed to Link. A Net has only one transport: after it is closed there
-// cannot be another.
+// Consensus returns the transport for the consensus group. The transport has its own connections, so that heartbeats do
+// not wait behind messages. A Net has only one such transport, even after the transport is closed.
+//
+// Addresses in the group's configuration are the same as server IDs: node IDs in the form of ID.String. So a node can
+// change its network address, and a request never reaches another node that has taken over the address. The network
+// addresses are those passed to Link.
 func (n *Net) Consensus() *raft.NetworkTransport {
 	streams := &consensusStreams{n: n, open: map[*consensusConn]struct{}{}}
 	streams.ctx, streams.stop = context.WithCancel(context.Background())
@@ -106,7 +107,8 @@ func (s *consensusStreams) Dial(address raft.ServerAddress, timeout time.Duratio
 	return s.add(conn, err)
 }
 
-// An connQueue is a net.Listener for greeted connections, for libraries that accept connections themselves.
+// A connQueue is a net.Listener for connections that have passed the handshake. It is for libraries that accept
+// connections themselves.
 type connQueue struct {
 	conns chan net.Conn
 	done  chan struct{}
@@ -117,8 +119,8 @@ func newConnQueue() connQueue {
 	return connQueue{make(chan net.Conn), make(chan struct{}), new(sync.Once)}
 }
 
-// put waits until the connection is accepted. It closes the connection after a time limit, because then the component
-// for it is not running.
+// put waits until the connection is accepted. After a time limit put closes the connection, because then no component
+// is running that would accept it.
 func (i connQueue) put(c net.Conn) {
 	late := time.NewTimer(handshakeTimeout)
 	defer late.Stop()

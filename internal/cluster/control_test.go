@@ -59,11 +59,11 @@ func TestCallsPassMessages(t *testing.T) {
 		ends[0].end(errors.New("enough"))
 		<-ends[0].done
 		<-ends[1].done
-		<-control.done // the lane ends with the link
+		<-control.done // the control connection ends with the link
 	})
 }
 
-// laneOf returns the lane to a node as soon as there is one other than former.
+// laneOf returns the control connection to a node as soon as there is one other than former.
 func laneOf(t *testing.T, from, to node, former *link) *link {
 	t.Helper()
 	for {
@@ -77,8 +77,9 @@ func laneOf(t *testing.T, from, to node, former *link) *link {
 	}
 }
 
-// TestLane checks that each link gets a lane, and a new one if that breaks, without an event for the handler.
-func TestLane(t *testing.T) {
+// TestControlConnection checks that each link gets a control connection, and a new one if that breaks, without an event
+// for the handler.
+func TestControlConnection(t *testing.T) {
 	a, b := pair(t, nil)
 	there, back := laneOf(t, a, b, nil), laneOf(t, b, a, nil)
 	there.conn.Close()

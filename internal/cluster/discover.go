@@ -75,9 +75,10 @@ func lookup(ctx context.Context, r Resolver, host, port string) ([]string, error
 	return hosts, nil
 }
 
-// FirstOf selects, from the sorted addresses of a host name, the node that may form a cluster. A Kubernetes service
-// gets its addresses one by one, so there it is the pod that Founder selects, or "" if that pod has no address yet.
-// Otherwise it is the first address. The error means that the name of an address could not be determined now.
+// FirstOf selects, from the sorted addresses of a host name, the node that may form a cluster. Normally that is the
+// first address. But a Kubernetes service gets its addresses one by one. There FirstOf returns the pod that Founder
+// selects, or "" if that pod has no address yet. An error means that the name of an address could not be determined
+// now.
 func FirstOf(ctx context.Context, r Resolver, addresses []string, first int) (string, error) {
 	var pods []Pod
 	for _, a := range addresses {

@@ -14,7 +14,7 @@ import (
 // maxPacket is the maximum size of a gossip packet, in bytes.
 const maxPacket = 64 << 10
 
-// A gossipTransport connects memberlist to the Net: streams begin with the same greeting as all connections, and
+// A gossipTransport connects memberlist to the Net: streams begin with the same handshake as all connections, and
 // packets use the same port. memberlist encrypts the packets itself.
 type gossipTransport struct {
 	n         *Net

@@ -16,10 +16,10 @@ import (
 	"time"
 )
 
-// The greeting. D is the dialing end, A the accepting one. If TLS is configured, it comes first.
+// The handshake. D is the dialing end, A the accepting one. If TLS is configured, it comes first.
 //
-//	D → A  hail: magic, version, oldest supported version, purpose, nonce
-//	A → D  hail
+//	D → A  hello: magic, version, oldest supported version, purpose, nonce
+//	A → D  hello
 //	D → A  introduction: D's identity, and an HMAC of the conversation so far and the TLS session
 //	A → D  zero and A's introduction, or the length of a refusal and its text
 //
@@ -36,13 +36,13 @@ const (
 	forLink purpose = iota + 1
 	forConsensus
 	forGossip
-	forIdentity // get the node's identity; the connection ends after the greeting
+	forIdentity // get the node's identity; the connection ends after the handshake
 	forRequests
-	forControl // a link's lane
+	forControl // a link's control connection
 	forRepair  // see repair.go
 )
 
-// The format of the hail never changes, so that nodes of any two versions can report that they are incompatible.
+// The format of the hello never changes, so that nodes of any two versions can report that they are incompatible.
 const (
 	helloMagic = "WARREN/N"
 	helloSize  = len(helloMagic) + 2 + 2 + 1 + nonceSize
@@ -56,13 +56,13 @@ const (
 	handshakeTimeout = 5 * time.Second
 )
 
-// A handshaker performs the greeting for a node. It is immutable.
+// A handshaker performs the handshake for a node. It is immutable.
 type handshaker struct {
 	key     []byte
 	other   []byte          // a second key that dialing ends may use; nil: none
 	tls     *tls.Config     // nil: no TLS
 	orPlain bool            // see Keys.OrPlain
-	self    func() Identity // the node's present identity
+	self    func() Identity // the node's current identity
 
 	version, oldest uint16
 }
@@ -93,7 +93,7 @@ func (h *hello) hasTLS() bool { return strings.HasPrefix(string(h[helloSize-nonc
 // handshake may succeed.
 var errDowngrade = errors.New("both nodes have TLS, but the connection does not: something in between prevents it")
 
-// checkHellos returns an error if the two ends must not go on. session is nil without TLS.
+// checkHellos returns an error if the two ends must not continue. session is nil without TLS.
 func checkHellos(own, other *hello, session []byte) error {
 	if session == nil && own.hasTLS() && other.hasTLS() {
 		return errDowngrade
@@ -117,9 +117,9 @@ func parseIntroduction(b []byte) (i Identity) {
 }
 
 // prove returns an HMAC of the arguments, which proves knowledge of the secret.
-func prove(key []byte, said ...[]byte) []byte {
+func prove(key []byte, parts ...[]byte) []byte {
 	m := hmac.New(sha256.New, key)
-	for _, s := range said {
+	for _, s := range parts {
 		m.Write(binary.BigEndian.AppendUint32(nil, uint32(len(s))))
 		m.Write(s)
 	}
@@ -147,7 +147,7 @@ func (g *handshaker) secure(ctx context.Context, conn *rawConn, dialed bool) (ne
 	return s, session, err
 }
 
-// readHello starts TLS on an accepted connection if that is required or offered, and reads the other end's hail.
+// readHello starts TLS on an accepted connection if that is required or offered, and reads the other end's hello.
 func (g *handshaker) readHello(
 	ctx context.Context, conn net.Conn,
 ) (c net.Conn, session []byte, other hello, err error) {
@@ -169,10 +169,10 @@ func (g *handshaker) readHello(
 	return c, session, other, nil
 }
 
-// connect dials a node and calls greet, which closes the connection after an error; all within greetingTimeout.
+// connect dials a node and calls handshake, which closes the connection after an error; all within handshakeTimeout.
 //
 // A failed TLS handshake does not show whether the other node has no TLS or the connection was lost. So an end that may
-// do without TLS asks without it, and returns to TLS if the other node's hail has the mark.
+// do without TLS asks without it, and returns to TLS if the other node's hello has the mark.
 func (g *handshaker) connect(
 	ctx context.Context, address string, handshake func(ctx context.Context, conn net.Conn, plain bool) error,
 ) error {
@@ -195,7 +195,8 @@ func (g *handshaker) connect(
 	return err
 }
 
-// exchangeHellos is the dialing end's counterpart of hear: it starts TLS unless plain is set, and exchanges the hails.
+// exchangeHellos is the dialing end's counterpart of readHello: it starts TLS unless plain is set, and exchanges the
+// hellos.
 func (g *handshaker) exchangeHellos(
 	ctx context.Context, conn net.Conn, plain bool, own *hello,
 ) (c net.Conn, session []byte, other hello, err error) {
@@ -215,7 +216,7 @@ func (g *handshaker) exchangeHellos(
 	return c, session, other, checkHellos(own, &other, session)
 }
 
-// dial performs the greeting as the dialing end; with plain it omits TLS. fits may refuse the other node. After an
+// dial performs the handshake as the dialing end; with plain it omits TLS. fits may refuse the other node. After an
 // error conn is closed.
 func (g *handshaker) dial(
 	ctx context.Context, conn net.Conn, plain bool, what purpose, fits func(Identity) error,
@@ -263,7 +264,7 @@ func (g *handshaker) dial(
 	return c, peer, nil
 }
 
-// accept performs the greeting as the accepting end. admit may refuse the other node. After an error conn is closed.
+// accept performs the handshake as the accepting end. admit may refuse the other node. After an error conn is closed.
 func (g *handshaker) accept(
 	ctx context.Context, conn net.Conn, admit func(purpose, Identity) error,
 ) (_ net.Conn, what purpose, peer Identity, err error) {
@@ -278,13 +279,13 @@ func (g *handshaker) accept(
 		return nil, what, peer, err
 	}
 	if err := checkHellos(&own, &other, session); err != nil {
-		return nil, what, peer, err // the other end finds the same fault in the hails, and reports it
+		return nil, what, peer, err // the other end finds the same fault in the hellos, and reports it
 	}
-	said := make([]byte, introductionSize+sha256.Size)
-	if _, err := io.ReadFull(c, said); err != nil {
+	received := make([]byte, introductionSize+sha256.Size)
+	if _, err := io.ReadFull(c, received); err != nil {
 		return nil, what, peer, notANode(conn, err)
 	}
-	who, proof := said[:introductionSize], said[introductionSize:]
+	who, proof := received[:introductionSize], received[introductionSize:]
 	proves := func(key []byte) bool {
 		return key != nil && hmac.Equal(proof, prove(key, []byte("dialed"), session, other[:], own[:], who))
 	}
@@ -312,14 +313,14 @@ func (g *handshaker) accept(
 		return nil, what, peer, err
 	}
 	intro := g.self().introduction()
-	proof = prove(key, []byte("accepted"), session, other[:], own[:], said, intro)
+	proof = prove(key, []byte("accepted"), session, other[:], own[:], received, intro)
 	if _, err := c.Write(append(append([]byte{0, 0}, intro...), proof...)); err != nil {
 		return nil, what, peer, err
 	}
 	return c, what, peer, nil
 }
 
-// limit sets a time limit for the greeting. The function that it returns removes the limit, and closes conn after an
+// limit sets a time limit for the handshake. The function that it returns removes the limit, and closes conn after an
 // error.
 func (g *handshaker) limit(ctx context.Context, conn net.Conn, err *error) func() {
 	conn.SetDeadline(time.Now().Add(handshakeTimeout))
@@ -338,9 +339,9 @@ func (g *handshaker) limit(ctx context.Context, conn net.Conn, err *error) func(
 
 func notANode(conn net.Conn, err error) error {
 	if err == nil {
-		err = errors.New("it says something else")
+		err = errors.New("it speaks another protocol")
 	}
-	return fmt.Errorf("%s does not greet as a node with the same TLS settings does: %w", conn.RemoteAddr(), cause(err))
+	return fmt.Errorf("no handshake: %s is not a node with the same TLS settings: %w", conn.RemoteAddr(), cause(err))
 }
 
 // cause removes this end's port from an error, so that the text of a repeated fault stays the same and is logged once.

@@ -32,7 +32,7 @@ var ErrBehind = errors.New("other node too far behind: the send buffer is full")
 // ErrNoLink means that a frame was not accepted, because there is no link to the node at the moment.
 var ErrNoLink = errors.New("no link with the other node")
 
-// A link is a connection to another node, from the end of the greeting until it breaks. Its reader makes all calls of
+// A link is a connection to another node, from the end of the handshake until it breaks. Its reader makes all calls of
 // the handler. So they come in order: Linked, received frames, Unlinked.
 type link struct {
 	peer    Identity
@@ -46,7 +46,7 @@ type link struct {
 	wake    chan struct{} // capacity 1: wakes the writer
 	done    chan struct{} // closed after Unlinked
 	calls   calls
-	control atomic.Pointer[link] // nil if there is none at the moment; a lane itself has none
+	control atomic.Pointer[link] // nil if there is none at the moment, and in a control connection
 
 	mu      sync.Mutex    // guards the fields below; held for an append or a swap
 	why     error         // reason for the break; nil: not broken
@@ -77,8 +77,8 @@ func newLink(peer Identity, conn net.Conn, h Handler, limit int) *link {
 	return l
 }
 
-// send adds a frame to the buffer for the writer. It never blocks. Long parts must not change any more. If they are
-// slices of buffers, held must contain these: they are retained until the frame is written or the link breaks.
+// send adds a frame to the buffer for the writer, and never blocks. Long parts must not change any more. If they are
+// slices of buffers, held must contain these buffers, which are retained until the frame is written or the link breaks.
 func (l *link) send(k Kind, parts [][]byte, held []*amqp.Buffer) error {
 	size := 0
 	for _, p := range parts {
@@ -249,7 +249,7 @@ func (l *link) end(why error) {
 	}
 }
 
-// run is the link's reader, and ends with the link. unlist is called when the link makes no more calls of the handler.
+// run is the link's reader, and ends with the link. unregister is called after the link's last call of the handler.
 func (l *link) run(unregister func()) {
 	written := make(chan struct{})
 	go func() { // ends when the link breaks
@@ -293,9 +293,8 @@ func (l *link) read() error {
 	}
 }
 
-// A deadlineReader reads from a peer that must send something, at least a part of a frame, at regular intervals. It
-// divides the time limit into two reads: if this process was suspended, the first one may time out although data are
-// there.
+// A deadlineReader reads from a peer that must send some bytes at regular intervals. The time limit is split over two
+// reads: if this process was suspended, the first read may time out although data has arrived.
 type deadlineReader struct{ conn net.Conn }
 
 func (p deadlineReader) Read(b []byte) (n int, err error) {

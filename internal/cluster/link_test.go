@@ -93,7 +93,7 @@ func TestEnded(t *testing.T) {
 	}
 }
 
-// connect performs the greeting as a node that the test simulates.
+// connect performs the handshake as a node that the test simulates.
 func connect(t *testing.T, to node, self Identity) (net.Conn, error) {
 	t.Helper()
 	proof, err := key(secret, "greeting")

@@ -29,8 +29,8 @@ type peer struct {
 	closed  bool               // the peer closed its last link; the link did not time out
 }
 
-// Link sets a node's address and keeps a link to the node from now on. Of two nodes the one with the lower ID dials,
-// repeatedly, and so needs the address; the other waits. Call Link again when the address changes.
+// Link sets a node's address and keeps a link to the node from now on. Of two nodes, the node with the lower ID dials,
+// and so needs the address. The other node waits. Call Link again when the address changes.
 func (n *Net) Link(id ID, address string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -118,9 +118,8 @@ func (n *Net) Room(to ID, k Kind) <-chan struct{} {
 	return l.awaitRoom(k)
 }
 
-// Call sends a question to a node and waits for the answer. An error of the node's handler arrives as its text.
-// After any other error it is unknown whether the node has processed the question. Any number of goroutines may use it
-// at the same time.
+// Call sends a request to a node and waits for the response. An error of the node's handler arrives as its text. After
+// any other error it is unknown whether the node has processed the request. Call is safe for concurrent use.
 func (n *Net) Call(ctx context.Context, to ID, body []byte) ([]byte, error) {
 	l := n.linked(to)
 	if l == nil {
@@ -137,8 +136,8 @@ func (n *Net) Reaches(id ID) bool { return n.linked(id) != nil }
 func (n *Net) Broken() <-chan struct{} { return n.broken }
 
 // Ended reports whether an incarnation of a node is known to have ended, so that there is no need to wait for a
-// time-out. That is the case if it closed its connection, and nothing listens at its address any more, or a later
-// incarnation does.
+// timeout. The incarnation must have closed its connection. And its address must refuse connections, or answer with a
+// later incarnation.
 func (n *Net) Ended(ctx context.Context, who Identity) bool {
 	n.mu.Lock()
 	p := n.peers[who.Node]
@@ -176,17 +175,17 @@ func (n *Net) keepLinked(ctx context.Context, id ID, p *peer) {
 	if n.awaitRelease(ctx) != nil {
 		return
 	}
-	pause, said := firstPause, ""
+	pause, logged := firstPause, ""
 	for {
 		l, err := n.dial(ctx, id)
 		if err == nil {
-			pause, said = firstPause, ""
+			pause, logged = firstPause, ""
 			linked, stop := context.WithCancel(ctx)
 			n.tasks.Go(func() { n.keepControl(linked, l) }) // ends with the link
 			l.run(func() { n.unregister(l) })
 			stop()
-		} else if ctx.Err() == nil && err.Error() != said {
-			said = err.Error()
+		} else if ctx.Err() == nil && err.Error() != logged {
+			logged = err.Error()
 			n.options.Log.Warn("no cluster link", "node", id.String(), "error", err)
 		}
 		select {
@@ -222,9 +221,9 @@ func (n *Net) dialNode(ctx context.Context, id ID, what purpose) (net.Conn, Iden
 	})
 }
 
-// register makes a connection the link to a node. If there is a link already, the other node has abandoned it and this
-// one has not noticed yet; take ends it first, so that its last calls of the handler precede those of the new link. ctx
-// ends when no link to the node is wanted any more.
+// register makes a connection the link to a node. An existing link is stale: the other node has abandoned it, and this
+// node has not noticed yet. register ends the stale link first, so that its last calls of the handler precede those of
+// the new link. ctx ends when no link to the node is wanted any more.
 func (n *Net) register(ctx context.Context, who Identity, conn net.Conn) (*link, error) {
 	l := newLink(who, conn, n.options.Handler, n.options.Waiting)
 	for {
@@ -233,7 +232,7 @@ func (n *Net) register(ctx context.Context, who Identity, conn net.Conn) (*link,
 		old := p.link
 		err := p.last.checkSuccessor(who, old != nil)
 		if err == nil {
-			err = n.self.checkPeer(who) // SetCluster may have been called since the greeting
+			err = n.self.checkPeer(who) // SetCluster may have been called since the handshake
 		}
 		if err == nil {
 			err = ctx.Err()

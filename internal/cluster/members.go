@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Metadata are information that a node publishes about itself. They may be seconds old, so no decisions depend on them.
+// Metadata is what a node publishes about itself by gossip. It may be seconds old, so no decision depends on it.
 type Metadata struct {
 	Name    string  `json:"n,omitempty"` // display name: rabbit@host
 	Role    string  `json:"r,omitempty"` // disk, ram or witness
@@ -40,11 +40,11 @@ type Members struct {
 	changed chan struct{} // capacity 1
 
 	mu       sync.Mutex    // guards the fields below
-	metadata []byte        // encoded Facts of this node
+	metadata []byte        // encoded Metadata of this node
 	alive    map[ID]Member // copied from memberlist's notifications, because its own list may change while it is read
 }
 
-// updateTimeout is the maximum time that SetFacts waits until another node has received the update.
+// updateTimeout is the maximum time that SetMetadata waits until another node has received the update.
 const updateTimeout = 5 * time.Second
 
 // OpenMembers starts with this node only; see Join. advertise is the address for other nodes. If it is nil, the address
@@ -80,7 +80,7 @@ func (m *Members) Join(ctx context.Context, addresses []string) error {
 	var faults []error
 	joined := false
 	for _, a := range addresses {
-		// Ask first, since only Ask returns the reason for a refusal.
+		// Identify first, since only Identify returns the reason for a refusal.
 		if _, err := m.n.Identify(ctx, a); err != nil {
 			if err != ErrSelf {
 				faults = append(faults, fmt.Errorf("%s: %w", a, err))
@@ -112,7 +112,7 @@ func (m *Members) All() []Member {
 	return slices.SortedFunc(maps.Values(m.alive), func(a, b Member) int { return slices.Compare(a.ID[:], b.ID[:]) })
 }
 
-// SetMetadata publishes new facts. Call it after Net.SetCluster too.
+// SetMetadata publishes new metadata. Call it after Net.SetCluster too.
 func (m *Members) SetMetadata(meta Metadata) error {
 	if err := m.encode(meta); err != nil {
 		return err
@@ -135,7 +135,7 @@ func (m *Members) encode(meta Metadata) error {
 	return nil
 }
 
-// Leave tells the other nodes that this one leaves, so that it does not count as failed, and closes.
+// Leave tells the other nodes that this node leaves, so that it does not count as failed. Then Leave closes m.
 func (m *Members) Leave() error {
 	err := m.list.Leave(updateTimeout)
 	return errors.Join(err, m.Close())
@@ -191,7 +191,7 @@ func (g *gossip) setAlive(m Member, alive bool) {
 	}
 }
 
-// NotifyAlive refuses nodes of other clusters. This node may hear of them from one that has not refused them.
+// NotifyAlive refuses nodes of other clusters. This node may hear of them from a node that has not refused them.
 func (g *gossip) NotifyAlive(n *memberlist.Node) error {
 	m, err := member(n)
 	if err != nil {

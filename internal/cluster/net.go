@@ -20,9 +20,9 @@ import (
 	"github.com/warrenmq/warren/internal/preauth"
 )
 
-// A Handler receives everything that arrives over the links. Calls for one node come one at a time and in order, from
-// the link's reader: until a call returns nothing more is read from that node. The exception is Called, which has a
-// goroutine for each question.
+// A Handler receives everything that arrives over the links. The link's reader makes the calls for its node, one at a
+// time and in order. Nothing more is read from the node until a call returns. The exception is Called, which has a
+// goroutine for each request.
 type Handler interface {
 	Linked(peer Identity)
 	Unlinked(peer Identity, why error)
@@ -30,7 +30,7 @@ type Handler interface {
 	// Received processes a frame. body is a slice of b, valid until the call returns, or while b is retained.
 	Received(from ID, k Kind, body []byte, b *amqp.Buffer)
 
-	// Called answers a question. body is valid until it returns. ctx ends when the other node no longer waits.
+	// Called answers a request. body is valid until it returns. ctx ends when the other node no longer waits.
 	Called(ctx context.Context, from ID, body []byte) ([]byte, error)
 }
 
@@ -41,7 +41,7 @@ type Options struct {
 	Listen  string // host:port, TCP and UDP
 	Handler Handler
 	Log     *slog.Logger
-	Preauth *preauth.Pool // limits connections until their greeting ends; nil: a Pool of the Net's own
+	Preauth *preauth.Pool // limits connections until their handshake ends; nil: a Pool of the Net's own
 
 	// Admit may refuse nodes that know the secret, because they were removed from the cluster; nil accepts all.
 	Admit func(Identity) error
@@ -63,8 +63,8 @@ type Options struct {
 
 const (
 	defaultWaiting    = 32 << 20
-	maxHandshakeBytes = 64 << 10 // bytes that the dialing end may send for it, with TLS and certificates
-	maxRefusals       = 100      // different refusals logged as warnings within sayAgain
+	maxHandshakeBytes = 64 << 10 // that the dialing end may send, with TLS and certificates
+	maxRefusals       = 100      // different refusals logged as warnings within warnEvery
 	warnEvery         = time.Minute
 )
 
@@ -149,7 +149,7 @@ func listen(address string) (net.Listener, net.PacketConn, error) {
 // Addr returns the address on which the Net listens.
 func (n *Net) Addr() net.Addr { return n.listener.Addr() }
 
-// Self returns the node's present identity.
+// Self returns the node's current identity.
 func (n *Net) Self() Identity {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -189,16 +189,16 @@ func (n *Net) accept() {
 		if pending == nil {
 			return
 		}
-		n.tasks.Go(func() { n.answer(pending) }) // ends after the greeting, or with the link
+		n.tasks.Go(func() { n.answer(pending) }) // ends after the handshake, or with the link
 	}
 }
 
-// answer performs the greeting on an accepted connection, and passes it on according to its purpose.
+// answer performs the handshake on an accepted connection, and passes it on according to its purpose.
 func (n *Net) answer(conn *preauth.Conn) {
 	c, what, from, err := n.handshaker.Load().accept(n.ctx, conn, n.admit)
 	conn.Release()
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		n.handshakes.Warn("closed before the login: the greeting has not come in time", conn.RemoteAddr())
+		n.handshakes.Warn("closed before the login: the handshake has not come in time", conn.RemoteAddr())
 	}
 	if err != nil {
 		level := slog.LevelDebug
@@ -242,17 +242,17 @@ func (n *Net) answer(conn *preauth.Conn) {
 	}
 }
 
-// shouldWarn reports whether a refusal should be logged as a warning. Refused nodes try again every second, so a
-// repeated refusal is not news for a while.
+// shouldWarn reports whether a refusal should be logged as a warning. Refused nodes retry every second, so the same
+// refusal is a warning only once in warnEvery.
 func (n *Net) shouldWarn(refusal string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	now := time.Now()
-	if said, ok := n.refusals[refusal]; ok && now.Sub(said) < warnEvery {
+	if logged, ok := n.refusals[refusal]; ok && now.Sub(logged) < warnEvery {
 		return false
 	}
 	if len(n.refusals) >= maxRefusals {
-		maps.DeleteFunc(n.refusals, func(_ string, said time.Time) bool { return now.Sub(said) >= warnEvery })
+		maps.DeleteFunc(n.refusals, func(_ string, logged time.Time) bool { return now.Sub(logged) >= warnEvery })
 		if len(n.refusals) >= maxRefusals {
 			return false // an attacker could use a different text each time
 		}
@@ -266,7 +266,7 @@ func (n *Net) admit(what purpose, from Identity) error {
 	switch what {
 	case forRepair:
 		return nil
-	case forLink: // the greeting must have the final number of starts
+	case forLink: // the handshake must have the final number of starts
 		ctx, stop := context.WithTimeout(n.ctx, handshakeTimeout)
 		defer stop()
 		if err := n.awaitRelease(ctx); err != nil {
@@ -289,7 +289,7 @@ func (n *Net) admit(what purpose, from Identity) error {
 	return nil
 }
 
-// open dials a node and performs the greeting. fits may refuse the node.
+// open dials a node and performs the handshake. fits may refuse the node.
 func (n *Net) open(
 	ctx context.Context, address string, what purpose, fits func(Identity) error,
 ) (c net.Conn, who Identity, err error) {

@@ -280,11 +280,11 @@ func TestVersions(t *testing.T) {
 				return &handshaker{key: []byte(secret), self: func() Identity { return self },
 					version: v[0], oldest: v[1]}
 			}
-			// created before the greeting's timeout begins, because they write to the disk
+			// created before the handshake's timeout begins, because they write to the disk
 			dials, accepts := greeter(tt.dialed), greeter(tt.accepted)
 			here, there := net.Pipe()
 			accepted := make(chan error)
-			go func() { // ends with the greeting
+			go func() { // ends with the handshake
 				_, _, _, err := accepts.accept(t.Context(), there, func(purpose, Identity) error { return nil })
 				accepted <- err
 			}()
@@ -343,7 +343,7 @@ func TestStranger(t *testing.T) {
 	}
 }
 
-// TestSilentStranger checks that a connection without a greeting is closed after the greeting's timeout.
+// TestSilentStranger checks that a connection without a handshake is closed after the handshake's timeout.
 func TestSilentStranger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		here, there := net.Pipe()

@@ -7,9 +7,9 @@ import (
 )
 
 // On a slow line TCP sends more than the line can carry, until routers drop packets. The excess waits in the routers'
-// queues, and so does everything else on the line, whatever its connection: heartbeats of the consensus group, renewals
-// of leases. Therefore a link that saturates its line limits its unacknowledged data so that these still arrive in
-// time. The rest waits in the link's own buffer.
+// queues. So does all other traffic on the line, such as heartbeats of the consensus group and renewals of leases.
+// Therefore a link that saturates its line limits its unacknowledged data, so that the other traffic still arrives in
+// time. The link's remaining data waits in its own buffer.
 
 const (
 	// maxRTT is the round-trip time above which a link reduces its rate. The consensus group's leader steps down
@@ -21,7 +21,7 @@ const (
 
 	pieceSize       = 128 << 10             // maximum size of a write, in bytes
 	keepAliveBytes  = 1 << 10               // bytes written in place of a heartbeat while the limit is reached
-	clockEveryBytes = 32 << 10              // bytes between two looks at the clock, which small writes cannot afford
+	clockEveryBytes = 32 << 10              // between two readings of the clock, which small writes cannot afford
 	paceEvery       = 50 * time.Millisecond // between two adjustments of the limit; at least a round trip
 	paceAgain       = 5 * time.Millisecond  // between two checks whether the limit allows more data
 )
@@ -121,8 +121,8 @@ func (p *pacer) room(size int) int {
 	}
 }
 
-// adjust updates the limit from the present round-trip time. If that is too long the limit falls in proportion, as the
-// queue on the line does. Otherwise it grows in steps, so that several links arrive at equal shares.
+// adjust updates the limit from the current round-trip time. Above maxRTT the limit falls in proportion, as the queue
+// on the line does. Otherwise the limit grows in steps, so that several links converge on equal shares.
 func (p *pacer) adjust(rtt time.Duration, inFlight func() int) {
 	switch {
 	case rtt > maxRTT:

@@ -110,11 +110,11 @@ func (k *Kubernetes) tls() (*tls.Config, error) {
 
 // refusedBy returns an error for an unsuccessful response.
 func refusedBy(asked *url.URL, res *http.Response, body []byte) error {
-	var said struct {
+	var status struct {
 		Message string `json:"message"`
 	}
-	json.Unmarshal(body, &said) // ignore errors: the response may come from something in between
-	why := cmp.Or(printable([]byte(said.Message)), "it does not say why")
+	json.Unmarshal(body, &status) // ignore errors: the response may come from something in between
+	why := cmp.Or(printable([]byte(status.Message)), "it does not say why")
 	err := fmt.Errorf("the API server of Kubernetes answers %s to GET %s: %s", res.Status, asked.Path, why)
 	if res.StatusCode == http.StatusForbidden {
 		err = fmt.Errorf("%w (the pod's service account needs a role that may get endpoints)", err)
@@ -153,9 +153,9 @@ func parsePods(body []byte) ([]Pod, error) {
 	return slices.Compact(pods), nil
 }
 
-// Founder returns the one pod that may form a cluster. In a StatefulSet that is the one with the first number, of which
-// there is never more than one. A pod without a number must be the only one. All pods get the same result, even while
-// the list is still growing.
+// Founder returns the one pod that may form a cluster. In a StatefulSet that is the pod with the number first, which is
+// unique. A pod without a number must be the only pod. All pods get the same result, even while the list is still
+// growing.
 func Founder(pods []Pod, first int) (Pod, bool) {
 	var may []Pod
 	numbered := false

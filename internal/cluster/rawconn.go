@@ -9,7 +9,7 @@ import (
 )
 
 // A rawConn is the socket below TLS. crypto/tls makes a system call for each record of 16 KiB, which costs a busy link
-// more than the encryption does. A carrier can read and write many records at a time.
+// more than the encryption does. A rawConn can read and write many records at a time.
 type rawConn struct {
 	net.Conn
 	in io.Reader // the socket, after the bytes that were already taken from it
@@ -19,7 +19,7 @@ type rawConn struct {
 	out       []byte
 }
 
-// rawConnOf returns the carrier of conn, nil if that has no TLS.
+// rawConnOf returns the rawConn below conn, or nil if conn has no TLS.
 func rawConnOf(conn net.Conn) *rawConn {
 	if s, ok := conn.(*tls.Conn); ok {
 		return s.NetConn().(*rawConn)

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// A Refused is the reason why two nodes do not connect: a sentence that tells the operator what to do. Trying again
-// does not help before that is done. The exception is a restart that the other nodes have not noticed yet.
+// A Refused is the reason why two nodes do not connect: a sentence that tells the operator what to do. Retrying does
+// not help until the operator has acted. The exception is a restart that the other nodes have not noticed yet.
 type Refused string
 
 func (r Refused) Error() string { return string(r) }
@@ -58,8 +58,8 @@ func (i Identity) checkPeer(other Identity) error {
 }
 
 // checkSuccessor returns an error if other cannot be a successor of i, the latest linked incarnation of the same node.
-// alive reports whether i still has a link. After a restart it may take a second until the old link breaks. Until then
-// the new process is refused like a copy of the node; afterwards it is accepted.
+// alive says whether i still has a link. After a restart the old link may take a second to break. Until then the new
+// process is refused like a copy of the node.
 func (i Identity) checkSuccessor(other Identity, alive bool) error {
 	switch {
 	case i.Node == ID{} || i.process == other.process:

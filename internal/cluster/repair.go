@@ -33,8 +33,9 @@ func (n *Net) Predecessor(who Identity) (start uint32, running bool) {
 	return 0, false
 }
 
-// Release ends Options.Held. First it raises the node's number of starts above seen, the highest number that other
-// nodes know, so that they take this process for a new incarnation. dir is the data folder. It must be called once.
+// Release ends Options.Held, and must be called once. Release first raises the node's number of starts above seen, the
+// highest number that other nodes know. So the other nodes recognise this process as a new incarnation. dir is the data
+// folder.
 func (n *Net) Release(dir string, seen uint32) error {
 	if n.Self().Start <= seen {
 		if err := updateIdentity(dir, func(r *identityRecord) { r.Start = seen + 1 }); err != nil {

@@ -62,7 +62,7 @@ func (n *Net) SetKeys(k Keys) error {
 	return nil
 }
 
-// IsPlain reports whether there is a link to a node, and that has no TLS.
+// IsPlain reports whether there is a link without TLS to a node.
 func (n *Net) IsPlain(node ID) bool {
 	l := n.linked(node)
 	return l != nil && rawConnOf(l.conn) == nil

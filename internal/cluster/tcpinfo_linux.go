@@ -28,7 +28,7 @@ func tcpInfoOf(conn net.Conn) tcpInfo {
 	return tcpInfo{raw}
 }
 
-// rtt returns the present round-trip time, 0 if it is unknown.
+// rtt returns the current round-trip time, 0 if it is unknown.
 func (l tcpInfo) rtt() (rtt time.Duration) {
 	if l.conn != nil {
 		l.conn.Control(func(fd uintptr) {

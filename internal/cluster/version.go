@@ -30,11 +30,13 @@ func checkVersions(own, other *hello) error {
 // askVersionsEvery is the pause between two rounds of CheckVersions.
 const askVersionsEvery = 100 * time.Millisecond
 
-// CheckVersions asks the nodes at addresses for their versions. The error is ErrVersion if any of them cannot be in
-// one cluster with this node. While none answers it asks again, for the time patience; then it returns nil.
+// CheckVersions asks the nodes at addresses for their versions. The error is ErrVersion if any node cannot be in one
+// cluster with this node. While no node answers, CheckVersions asks again until timeout has passed, and then returns
+// nil.
 //
-// It is for a node that has not opened its data folder yet, so it needs no identity. Meanwhile it answers the same
-// question at the address listen, because the other nodes may be starting too. addresses may include that address.
+// CheckVersions is for a node that has not opened its data folder yet, so it needs no identity. Meanwhile it answers
+// the same request at the address listen, because the other nodes may be starting too. addresses may include that
+// address.
 func CheckVersions(ctx context.Context, k Keys, listen string, addresses []string, timeout time.Duration) error {
 	l, err := net.Listen("tcp", listen)
 	if err != nil {
@@ -62,10 +64,10 @@ func CheckVersions(ctx context.Context, k Keys, listen string, addresses []strin
 	}
 }
 
-// maxHandshakes is the number of connections that answerHails serves at a time.
+// maxHandshakes is the number of connections that answerHellos serves at a time.
 const maxHandshakes = 256
 
-// answerHellos answers each hail with own, and closes the connection. A node that wants more takes that for a lost
+// answerHellos answers each hello with own, and closes the connection. A node that expects a full handshake sees a lost
 // connection.
 func (g *handshaker) answerHellos(ctx context.Context, l net.Listener, own *hello) {
 	var tasks sync.WaitGroup
@@ -77,7 +79,7 @@ func (g *handshaker) answerHellos(ctx context.Context, l net.Listener, own *hell
 		if err != nil {
 			return
 		}
-		tasks.Go(func() { // ends with ctx, or after greetingTimeout
+		tasks.Go(func() { // ends with ctx, or after handshakeTimeout
 			defer func() { conn.Close(); <-handshakes }()
 			defer g.limit(ctx, conn, new(error))()
 			if c, _, _, err := g.readHello(ctx, conn); err == nil {
@@ -87,13 +89,13 @@ func (g *handshaker) answerHellos(ctx context.Context, l net.Listener, own *hell
 	}
 }
 
-// askVersions exchanges hails with all addresses at once, and reports whether another node has answered. This node
+// askVersions exchanges hellos with all addresses at once, and reports whether another node has answered. This node
 // recognises its own answer by the nonce.
 func (g *handshaker) askVersions(ctx context.Context, addresses []string, own *hello) (answered bool, refusal error) {
 	errs := make([]error, len(addresses))
 	var asked sync.WaitGroup
 	for i, address := range addresses {
-		asked.Go(func() { // ends after greetingTimeout at the latest
+		asked.Go(func() { // ends after handshakeTimeout at the latest
 			errs[i] = g.connect(ctx, address, func(ctx context.Context, conn net.Conn, plain bool) (err error) {
 				defer conn.Close()
 				defer g.limit(ctx, conn, &err)()

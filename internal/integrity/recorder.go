@@ -38,8 +38,8 @@ type Recorder struct {
 	saving  bool // the saver runs, or there is none
 }
 
-// New returns a Recorder that writes its lines to log. save replaces the stored entries, and may be nil; saved is what
-// an earlier process has passed to it last.
+// New returns a Recorder that writes its lines to log. save replaces the stored entries, and may be nil. saved is the
+// last data that an earlier process has passed to save.
 func New(log *slog.Logger, saved []byte, save func([]byte) error) *Recorder {
 	r := &Recorder{log: log, save: save, closed: make(chan struct{}), saving: save == nil}
 	r.end = sync.OnceFunc(func() { close(r.closed) })

@@ -8,20 +8,20 @@ import (
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream"
 )
 
-// This file decides which addresses stream clients are told; docs/stream-protocol.md has the rules for operators.
+// This file decides which addresses stream clients are given. docs/stream-protocol.md has the rules for operators.
 //
 // A client takes a node's address from Metadata, connects to it, and compares it with the address in the answer to
-// Open. If they differ it connects again, for ever. So a node may name another one only by an address that the other
-// gives itself on a connection to that address: a fixed host, or an IP address that it listens on. In case of doubt a
-// node names only itself, which is always correct because it serves all streams.
+// Open. If the two differ, the client reconnects for ever. So a node may name another node only by an address that the
+// other node reports on a connection to that address: a fixed host, or an IP address that the other node listens on. In
+// case of doubt a node names only itself, which is always correct because every node serves all streams.
 
-// A streamEndpoints is what a node tells the others about its stream listeners.
+// streamEndpoints are what a node tells the other nodes about its stream listeners.
 type streamEndpoints struct {
-	IP         netip.Addr // at which the other nodes reach it; zero on a single node
+	IP         netip.Addr // at which the other nodes reach it; zero on a standalone node
 	Plain, TLS listenerSet
 }
 
-// An listenerSet is a node's stream listeners with TLS, or those without.
+// A listenerSet is a node's stream listeners with TLS, or those without.
 type listenerSet struct {
 	config.Advertised // Host is fixed if it is set
 	Listeners         []netip.AddrPort
@@ -92,7 +92,8 @@ func (a *advertiser) translated(r route) bool {
 // sharedSpace has the addresses of RFC 6598, which many clusters of Kubernetes and VPNs use like private ones.
 var sharedSpace = netip.MustParsePrefix("100.64.0.0/10")
 
-// other returns another node's address for a client of this one. ok is false if the client might not reach it.
+// other returns another node's address for a client of this node. ok is false if the client might not reach the
+// address.
 func (a *advertiser) other(s *streamEndpoints, r route) (at rabbitstream.Address, ok bool) {
 	e, local := s.listenerSet(r.secure), r.local.Addr()
 	if e.Closed || len(e.Listeners) == 0 {
@@ -118,7 +119,7 @@ func (a *advertiser) other(s *streamEndpoints, r route) (at rabbitstream.Address
 	return at, false
 }
 
-// fixed returns the address of an entrance that has a Host and a listener.
+// fixed returns the address of a listenerSet that has a Host and a listener.
 func (e *listenerSet) fixed() rabbitstream.Address {
 	return rabbitstream.Address{Host: e.Host, Port: cmp.Or(e.Port, int(e.Listeners[0].Port()))}
 }

@@ -84,7 +84,7 @@ func (n *Node) StopApp() error {
 }
 
 // stopTimeout is how long the application may take to stop. It includes closeTimeout for clients and, in a cluster,
-// handDownTimeout for the other nodes. Only a disk that hangs takes longer.
+// ramCopyTimeout for the other nodes. Only a disk that hangs takes longer.
 const stopTimeout = 2 * time.Minute
 
 // inTime calls f and waits for it, for at most stopTimeout. An error means that f is still running.
@@ -173,7 +173,7 @@ func (n *Node) relaunch() {
 	}
 }
 
-// errStartCancelled cancels the start of an application that waits for its cluster.
+// errStartCancelled ends the start of an application that waits for its cluster.
 var errStartCancelled = errors.New("the wait for the cluster was given up")
 
 // cancelStart cancels a start of the application, and reports whether there was one.

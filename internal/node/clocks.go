@@ -45,8 +45,8 @@ func parseReading(b []byte) (r reading, ok bool) {
 	return reading{at(b), at(b[8:])}, true
 }
 
-// aheadOf returns how far r is ahead of own, by the time that differs more. r was read within trip before own, and that
-// uncertainty does not count.
+// aheadOf returns how far r is ahead of own, by whichever of the two times differs more. r was read at most trip before
+// own, so a difference within trip does not count.
 func (r reading) aheadOf(own reading, trip time.Duration) time.Duration {
 	beyondTrip := func(d time.Duration) time.Duration { return max(d, min(d+trip, 0)) }
 	steady, wall := beyondTrip(r.steady.Sub(own.steady)), beyondTrip(r.wall.Sub(own.wall))

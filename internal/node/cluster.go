@@ -30,7 +30,7 @@ const (
 	callTimeout       = time.Second      // for the mirrors' requests, which they repeat
 	retireTimeout     = 3 * time.Second  // for the others to take over from a node that stops
 	ramCopyTimeout    = time.Minute      // for the others to copy a stopping RAM node's unreplicated messages
-	absentNodeTimeout = 5 * time.Second  // for one of those nodes that is just starting, or has stalled
+	absentNodeTimeout = 5 * time.Second  // for such a node that is just starting, or has stalled
 	ramCopyEvery      = 20 * time.Millisecond
 	voteTimeout       = 2 * time.Second // for this node to become a voter
 	gossipCheckEvery  = 5 * time.Second // interval of the search for nodes that gossip has lost
@@ -39,7 +39,7 @@ const (
 )
 
 // A member is the cluster part of a node. It connects the links to other nodes (cluster), the group's decisions
-// (consensus), mirrored queues (replica), and queues served by other nodes (remote). A single node has none.
+// (consensus), mirrored queues (replica), and queues served by other nodes (remote). A standalone node has none.
 type member struct {
 	node       *Node
 	log        *slog.Logger
@@ -283,8 +283,8 @@ func (m *member) started() error {
 	}
 }
 
-// initCluster gives a new cluster the definitions of a new node, unless its founder has had some as a single node. The
-// other nodes wait for them.
+// initCluster creates the default definitions of a new cluster, unless its founder had definitions as a standalone
+// node. The other nodes wait for the founder's definitions.
 func (m *member) initCluster() error {
 	known := func() bool {
 		_, ok := m.broker.GlobalParameter(clusterIDName)
@@ -365,9 +365,9 @@ func (m *member) address() string {
 	return m.net.Addr().String()
 }
 
-// keepGossiping keeps this node and the others in each other's gossip. That is needed when the node is new or has
-// moved, and when gossip has dropped a node after a long absence. While the node has no lease it also repeats the
-// discovery, because all other nodes may have moved.
+// keepGossiping keeps this node and the others in each other's gossip. Gossip needs help when a node is new, has moved,
+// or was dropped after a long absence. Without a lease, keepGossiping also repeats the discovery, because all other
+// nodes may have moved.
 func (m *member) keepGossiping() {
 	for cut := false; ; cut = !m.valid() {
 		alive := map[cluster.ID]bool{}
@@ -375,7 +375,7 @@ func (m *member) keepGossiping() {
 			alive[one.ID] = true
 		}
 		for id, address := range m.net.Addresses() {
-			// A node that was recovered without this one refuses its link, but still answers the gossip's pings.
+			// A node that was recovered without this node refuses the link, but still answers the gossip's pings.
 			if !alive[id] || cut && !m.net.Reaches(id) {
 				err := m.gossip.Join(m.ctx, []string{address}) // retried in the next round
 				// A node that is still part of a working majority keeps its data.
@@ -447,7 +447,7 @@ func (m *member) retire() {
 // awaitRAMCopies waits until other nodes have copied the messages that only this RAM node has.
 func (m *member) awaitRAMCopies(g *consensus.Group) {
 	began := time.Now()
-	for said := false; ; time.Sleep(ramCopyEvery) {
+	for logged := false; ; time.Sleep(ramCopyEvery) {
 		waited := time.Since(began)
 		n := g.SoleCopies(m.Self(), waited < absentNodeTimeout)
 		switch {
@@ -456,8 +456,8 @@ func (m *member) awaitRAMCopies(g *consensus.Group) {
 		case waited > ramCopyTimeout || waited > absentNodeTimeout && !g.Valid(): // a minority cannot decide anything
 			m.log.Error("in-memory messages lost: no other node had them", "queues", n)
 			return
-		case !said:
-			said = true
+		case !logged:
+			logged = true
 			m.log.Info("shutdown delayed until unreplicated in-memory messages are copied", "queues", n)
 		}
 	}

@@ -196,7 +196,7 @@ func TestPauseBeforeResumption(t *testing.T) {
 	_, resume, err := n.pause(t.Context())
 	for ; err != nil; _, resume, err = n.pause(t.Context()) { // until the lease has ended
 	}
-	n.listenMu.Lock() // holds goOn back
+	n.listenMu.Lock() // holds resumeApp back
 	var first sync.WaitGroup
 	first.Go(resume)
 	ran, resume, err := n.pause(t.Context())

@@ -48,7 +48,7 @@ func (m *testMember) zero(body string) {
 	m.t.Fatalf("no file has %q", body)
 }
 
-// A queue has two replicas. The second one is stopped, and the first one goes on alone and then loses data.
+// A queue has two replicas. The second one is stopped, and the first one continues alone and then loses data.
 func TestOnlySynchronisedCopyLosesData(t *testing.T) {
 	for _, c := range []struct {
 		name  string

@@ -42,7 +42,7 @@ func (n *Node) closeIncidents() {
 }
 
 // damaged reports a fault of the message log. An unreadable message is not lost yet: another node may have it, and
-// otherwise its queue gives it up. Whether missing messages of a queue are lost is decided by the mirrors in a cluster.
+// otherwise its queue reports the loss. In a cluster the mirrors decide whether a queue's missing messages are lost.
 func (n *Node) damaged(d store.Damage) {
 	in := integrity.Incident{Kind: integrity.Found, Cause: "unreadable on disk", Inexact: d.Inexact, Err: d.Err}
 	if b := n.owners.Load(); b != nil && d.Known && d.Messages > 0 {
@@ -63,8 +63,9 @@ func (n *Node) damaged(d store.Damage) {
 	}
 }
 
-// settleMissing settles the missing messages of a single node, so that the next start does not count them again. A
-// quarantined log keeps them: it may be from a cluster, and then only they show that it may have lost a mark.
+// settleMissing settles the missing messages of a standalone node, so that the next start does not count them again. A
+// quarantined log keeps its missing numbers: the log may be from a cluster, and then only these numbers show that it
+// may have lost an epoch mark.
 func (n *Node) settleMissing(damage []store.Damage) {
 	if n.member.Load() != nil {
 		return

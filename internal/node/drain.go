@@ -30,8 +30,8 @@ func (m *member) drain(on bool) error {
 	return err
 }
 
-// moveLeaders hands over the queues that a draining node leads. It returns when no other node can lead any of the rest,
-// with the names of these.
+// moveLeaders hands over the queues that a draining node leads. It returns the names of the queues that no other node
+// can lead.
 func (m *member) moveLeaders(ctx context.Context) (staying []string, err error) {
 	fewest, late := -1, time.Time{}
 	for {

@@ -10,22 +10,21 @@ import (
 	"github.com/warrenmq/warren/internal/cluster"
 )
 
-// endpointsRetry is the interval of the questions to a node that gives no answer, such as one of an older version.
+// endpointsRetry is the interval of the requests to a node that gives no answer.
 const endpointsRetry = 5 * time.Second
 
-// endpointTable keeps the stream listeners of the nodes that this one has links with. It has a standing question to
-// each, which is answered when the listeners differ from those in the question. Gossip would take up to seconds for the
-// same.
+// An endpointTable has the stream endpoints of the linked nodes. The table long-polls each node: the node answers when
+// its endpoints differ from those in the request. Gossip would take up to seconds to spread a change.
 type endpointTable struct {
 	tasks sync.WaitGroup
 
 	mu      sync.RWMutex  // guards the fields below
-	own     []byte        // this node's site as JSON; nil until it listens
+	own     []byte        // this node's endpoints as JSON; nil until the node listens
 	changed chan struct{} // closed and replaced when own changes
 	others  map[cluster.ID]*followed
 }
 
-// followed is another node's site, for the duration of one link.
+// followed has another node's endpoints, for the duration of one link.
 type followed struct {
 	endpoints *streamEndpoints // immutable; nil until the first answer
 	stop      context.CancelFunc
@@ -35,7 +34,7 @@ func newEndpointTable() *endpointTable {
 	return &endpointTable{changed: make(chan struct{}), others: map[cluster.ID]*followed{}}
 }
 
-// publish replaces this node's site.
+// publish replaces this node's endpoints.
 func (s *endpointTable) publish(own streamEndpoints) {
 	text, _ := json.Marshal(own) // cannot fail for this type
 	s.mu.Lock()
@@ -44,7 +43,7 @@ func (s *endpointTable) publish(own streamEndpoints) {
 	s.own, s.changed = text, make(chan struct{})
 }
 
-// answer returns this node's site as soon as it differs from known.
+// answer returns this node's endpoints as soon as they differ from known.
 func (s *endpointTable) answer(ctx context.Context, known []byte) ([]byte, error) {
 	for {
 		s.mu.RLock()
@@ -61,7 +60,7 @@ func (s *endpointTable) answer(ctx context.Context, known []byte) ([]byte, error
 	}
 }
 
-// follow keeps the site of a node up to date, until forget.
+// follow keeps the endpoints of a node up to date, until forget.
 func (s *endpointTable) follow(net *cluster.Net, id cluster.ID) {
 	ctx, stop := context.WithCancel(context.Background())
 	f := &followed{stop: stop}
@@ -86,7 +85,7 @@ func (s *endpointTable) follow(net *cluster.Net, id cluster.ID) {
 	})
 }
 
-// forget drops the site of a node whose link has ended.
+// forget drops the endpoints of a node whose link has ended.
 func (s *endpointTable) forget(id cluster.ID) {
 	s.mu.Lock()
 	f := s.others[id]
@@ -95,7 +94,7 @@ func (s *endpointTable) forget(id cluster.ID) {
 	f.stop()
 }
 
-// of returns another node's site, nil if it is not known.
+// of returns another node's endpoints, or nil if they are not known.
 func (s *endpointTable) of(id cluster.ID) *streamEndpoints {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

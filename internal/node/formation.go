@@ -26,16 +26,16 @@ func (m *member) form(ctx context.Context) (founds bool, join []cluster.ID, err 
 	if len(m.membership.Join) == 0 && !m.settings.Looks() {
 		return true, nil, nil
 	}
-	said, vain := "", 0
+	logged, failures := "", 0
 	var s seedSearch
 	for {
 		p, why := m.findSeeds(ctx, &s)
 		if why == nil {
-			vain = 0
+			failures = 0
 			founds, join, why = m.findCluster(ctx, p)
 		} else {
-			vain++
-			if m.settings.ByPods() && vain > m.settings.Patience {
+			failures++
+			if m.settings.ByPods() && failures > m.settings.Patience {
 				return false, nil, why // continuing alone would create a second cluster
 			}
 		}
@@ -45,9 +45,9 @@ func (m *member) form(ctx context.Context) (founds bool, join []cluster.ID, err 
 		if refusal := cluster.Refused(""); errors.As(why, &refusal) {
 			return false, nil, refusal
 		}
-		if why.Error() != said && ctx.Err() == nil {
-			said = why.Error()
-			m.log.Info("looking for the other nodes of the cluster", "reason", said)
+		if why.Error() != logged && ctx.Err() == nil {
+			logged = why.Error()
+			m.log.Info("looking for the other nodes of the cluster", "reason", logged)
 		}
 		select {
 		case <-ctx.Done():

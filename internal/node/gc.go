@@ -9,9 +9,9 @@ import (
 )
 
 // growth returns how much the heap may grow before the next collection, in percent of the live heap. A broker's live
-// heap is small while messages flow, so the collector would run constantly; it is therefore allowed to grow by twice
-// its size. Message bytes get a limited allowance: there may be very many, and they are not scanned, so they do not
-// make collections more expensive. For them it is better to save memory.
+// heap is small while messages flow, so the collector would run constantly. The heap may therefore grow by twice its
+// size. Message bytes get only a limited allowance, to save memory: there may be very many, and they are not scanned,
+// so they do not make collections more expensive.
 func growth(live, scannable uint64) int {
 	if live == 0 {
 		return growthMost

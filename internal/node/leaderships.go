@@ -11,8 +11,8 @@ import (
 
 type group = mirror.GroupID
 
-// leaderships notify each queue of the node that serves it. They implement replica.Host, and consensus.Queues on behalf
-// of the mirrors.
+// leaderships tell each queue which node serves it. They implement replica.Host, and consensus.Queues on behalf of the
+// replicas.
 type leaderships struct {
 	m      *member
 	shards [leadershipShards]leaderShard
@@ -27,7 +27,7 @@ type leaderShard struct {
 	serves map[group]served
 }
 
-// of returns the part that a queue belongs to.
+// of returns the shard that a queue belongs to.
 func (l *leaderships) of(q group) *leaderShard { return &l.shards[q%leadershipShards] }
 
 // served is a queue that this node serves. It stays reachable here after its definition is deleted.
@@ -82,7 +82,7 @@ func (l *leaderships) follow(q group) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if _, here := p.serves[q]; here {
-		return // until Cease
+		return // until StepDown
 	}
 	var leader mirror.NodeID
 	if d := l.m.group.Decision(q); d != nil {

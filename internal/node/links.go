@@ -179,8 +179,8 @@ func (n *Node) join(users *auth.Store, u *link.URI) (net.Conn, string, error) {
 	return n.server.Join(session)
 }
 
-// joinFor is like join, for a link that has an author. Without a password the link acts as the author. With one it logs
-// in like a client on another machine.
+// joinFor is like join, for a link that has an author. Without a password the link acts as the author. With a password
+// the link logs in like a client on another machine.
 func (n *Node) joinFor(author parameter.Author, users *auth.Store, u *link.URI) (net.Conn, string, error) {
 	name := cmp.Or(u.User, author.User)
 	var session *auth.Session

@@ -19,7 +19,7 @@ type entry struct {
 }
 
 // publishLog also sends the log to the exchange amq.rabbitmq.log, if that is configured. A separate goroutine
-// publishes, because the one that logs may hold locks that publishing needs.
+// publishes, because the logging goroutine may hold locks that publishing needs.
 func (n *Node) publishLog() {
 	cfg := n.cfg.Log
 	if !cfg.Exchange.On {

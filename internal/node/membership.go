@@ -74,17 +74,26 @@ func (noHandler) Called(context.Context, cluster.ID, []byte) ([]byte, error) { r
 
 var errNoSecret = errors.New("this node has no warren.cluster_secret: set that of the cluster, and restart the process")
 
-// Join implements control.Application.
-func (n *Node) Join(ctx context.Context, node, kind string) error {
-	n.change.Lock()
-	defer n.change.Unlock()
-	cfg := n.Settings()
+// mayChangeMembership returns an error unless the application is stopped, and the node has a cluster secret.
+func (n *Node) mayChangeMembership(cfg *config.Config) error {
 	switch {
 	case n.api.Load() != nil:
 		return errRuns
 	case cfg.Cluster.Secret == "":
 		return errNoSecret
-	case kind != "" && !config.IsNodeType(kind):
+	}
+	return nil
+}
+
+// Join implements control.Application.
+func (n *Node) Join(ctx context.Context, node, kind string) error {
+	n.change.Lock()
+	defer n.change.Unlock()
+	cfg := n.Settings()
+	if err := n.mayChangeMembership(cfg); err != nil {
+		return err
+	}
+	if kind != "" && !config.IsNodeType(kind) {
 		return errNoType(kind)
 	}
 	address, err := find(ctx, node)
@@ -141,28 +150,26 @@ func (n *Node) Become(kind string) error {
 	n.change.Lock()
 	defer n.change.Unlock()
 	cfg := n.Settings()
-	switch {
-	case n.api.Load() != nil:
-		return errRuns
-	case cfg.Cluster.Secret == "":
-		return errNoSecret
-	case !config.IsNodeType(kind):
+	if err := n.mayChangeMembership(cfg); err != nil {
+		return err
+	}
+	if !config.IsNodeType(kind) {
 		return errNoType(kind)
 	}
-	said, err := readMembership(cfg.DataDir)
+	saved, err := readMembership(cfg.DataDir)
 	if err != nil {
 		return err
 	}
-	said.Role = kind
-	return said.write(cfg.DataDir)
+	saved.Role = kind
+	return saved.write(cfg.DataDir)
 }
 
 func errNoType(kind string) error {
 	return fmt.Errorf("a node is of the type disc, ram or witness, not %q", kind)
 }
 
-// incompatible reports whether a refusal came before the other node knew who this one is. Such a refusal says nothing
-// about this node's membership.
+// incompatible reports whether a refusal came before the other node knew this node's identity. Such a refusal says
+// nothing about this node's membership.
 func incompatible(err error) bool {
 	return errors.Is(err, cluster.ErrSecret) || errors.Is(err, cluster.ErrVersion)
 }

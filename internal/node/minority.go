@@ -14,7 +14,7 @@ import (
 // pause_minority. In a pause RabbitMQ stops its application; Warren keeps running, so that a RAM node keeps its
 // messages, and the management API can show the cause.
 
-// A node checks its lease every mirror.LeaseRenew. These are numbers of checks in a row that find none. Checks are
+// A node checks its lease every mirror.LeaseRenew. These are numbers of consecutive checks without a lease. Checks are
 // counted, not time, because a process that was suspended needs a moment to get its lease back.
 const (
 	pauseAlone  = 10 // without links to a majority; with the lease's own duration they take less than 5 seconds
@@ -79,8 +79,8 @@ func (m *member) failPending() {
 	m.broker.FailPending()
 }
 
-// failPendingWithoutLease calls giveUp as soon as the node has no lease, until end is called. It is for a node that
-// stops. m is nil on a single node.
+// failPendingWithoutLease calls failPending as soon as the node has no lease, until end is called. It is for a node
+// that stops. m is nil on a standalone node.
 func (m *member) failPendingWithoutLease() (end func()) {
 	if m == nil {
 		return func() {}

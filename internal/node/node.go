@@ -84,7 +84,7 @@ type Node struct {
 
 	cfg        *config.Config         // settings at the time of the start
 	standalone *consensus.Standalone  // nil in a cluster
-	member     atomic.Pointer[member] // nil on a single node
+	member     atomic.Pointer[member] // nil on a standalone node
 	store      *store.Store
 	closedBy   mirror.Member                 // the process that closed the message log, if the log is unchanged since
 	wiped      bool                          // there was no message log
@@ -190,6 +190,7 @@ func newNode(cfg *config.Config, logs *logging.Log) *Node {
 	return n
 }
 
+// start creates the components of the application in order. After an error the caller calls release.
 func (n *Node) start(ctx context.Context) error {
 	cfg := n.cfg
 	err := n.releaseReserve()
@@ -226,6 +227,15 @@ func (n *Node) start(ctx context.Context) error {
 		closeAll(web)
 		return err
 	}
+	n.openProtocols(users)
+	n.serve(ports, web, scrubber)
+	n.startLinks(users, n.staticShovels())
+	return nil
+}
+
+// openProtocols creates the transport, and the server of each client protocol.
+func (n *Node) openProtocols(users *auth.Store) {
+	cfg := n.cfg
 	n.transport = transport.New(transport.Options{
 		Log: n.log, Proxies: proxies(cfg), Preauth: n.preauth.NewPort("clients", cfg.InitialFrameMax+handshakeBytes),
 		HandshakeTimeout: cfg.HandshakeTimeout, TLSHandshakeTimeout: cfg.TLSHandshakeTimeout,
@@ -238,6 +248,11 @@ func (n *Node) start(ctx context.Context) error {
 		Limits: clientLimits(cfg), MaxMessageSize: cfg.MaxMessageSize, ConsumerTimeout: cfg.ConsumerTimeout,
 	})
 	n.openStreams(users)
+}
+
+// serve accepts clients and management requests, and starts the background tasks. Nothing here can fail, so a failed
+// start has never served a client.
+func (n *Node) serve(ports []port, web []net.Listener, scrubber *scrub.Scrubber) {
 	n.opened.Store(&ports)
 	n.checkDisk() // before the first client connects or asks for the free space
 	n.broker.Alarms.CheckMemory()
@@ -253,11 +268,9 @@ func (n *Node) start(ctx context.Context) error {
 	n.publishLog()
 	n.tasks.Add(1)
 	go n.watch() // ends when stop is closed
-	if m := n.member.Load(); m != nil && cfg.Cluster.PauseMinority {
+	if m := n.member.Load(); m != nil && n.cfg.Cluster.PauseMinority {
 		n.tasks.Go(func() { n.watchMajority(m) }) // ends when stop is closed
 	}
-	n.startLinks(users, n.staticShovels())
-	return nil
 }
 
 // overflowDir is the directory, inside the data folder, for a RAM node's messages that do not fit into memory.
@@ -284,7 +297,7 @@ func (n *Node) openBroker(ctx context.Context, name string, users *auth.Store) e
 }
 
 // prepareFounding starts the broker of a former single node once more, without clients. In a cluster a queue's log has
-// the queue's number, and only the start of a single node can change the numbers to fit the logs.
+// the queue's number, and only the start of a standalone node can change the numbers to fit the logs.
 func (n *Node) prepareFounding(name string) error {
 	dir := n.cfg.DataDir
 	if _, err := os.Stat(catalogFile(dir)); err != nil || InCluster(dir) ||
@@ -327,7 +340,7 @@ func (n *Node) openBrokerAs(name string, users *auth.Store, start func(broker.Op
 	return err
 }
 
-// startStandalone creates the broker of a single node.
+// startStandalone creates the broker of a standalone node.
 func (n *Node) startStandalone(opt broker.Options) (err error) {
 	a := new(standalone)
 	opt.Cluster = a

@@ -55,7 +55,7 @@ func (n *Node) Resume() error {
 	return nil
 }
 
-// reopen opens the ports for clients again. n.gate is held.
+// reopen opens the ports for clients again. n.listenMu is held.
 func (n *Node) reopen() error {
 	p, err := n.listen()
 	if err == nil {

@@ -13,7 +13,7 @@ import (
 )
 
 // A nodeTable maps between node numbers, which the consensus group and mirrors use, and node IDs, which the network
-// uses. It also tracks the links that are not yet reported to replica because their nodes had no number.
+// uses. The table also tracks the links that are not yet reported to replica because their nodes had no number.
 type nodeTable struct {
 	names atomic.Pointer[names]
 
@@ -80,8 +80,8 @@ func (b *nodeTable) reportLinks(f func(mirror.Member)) {
 	}
 }
 
-// updateNodes updates the book from the group's registry, and reports to the mirrors the links whose nodes now have a
-// number.
+// updateNodes updates the node table from the group's registry. Then it reports to the replicas the links whose nodes
+// now have a number.
 func (m *member) updateNodes() {
 	if g := m.running(); g != nil {
 		nodes := g.Registry()

@@ -121,7 +121,7 @@ func prepare(c net.Conn, o config.TCP) error {
 	return nil
 }
 
-// accept starts accepting clients at the ports. n.gate is held.
+// accept starts accepting clients at the ports. n.listenMu is held.
 func (n *Node) accept(ports []port) {
 	n.directory.publish(n.advertiser(ports))
 	for _, p := range ports {
@@ -135,7 +135,7 @@ func (n *Node) accept(ports []port) {
 	}
 }
 
-// suspend closes the ports; existing connections stay open. n.gate is held.
+// suspend closes the ports; existing connections stay open. n.listenMu is held.
 func (n *Node) suspend() {
 	n.directory.suspend()
 	n.transport.Suspend()
@@ -147,8 +147,8 @@ func closeAll[C io.Closer](list []C) {
 	}
 }
 
-// stableAddr returns the address to listen on. That is addr, unless its port is 0 and before is set: then it is before,
-// so that the port stays the same when the application restarts.
+// stableAddr returns the address to listen on. If the port of addr is 0, the result is the earlier address before, so
+// that the port stays the same when the application restarts. Otherwise, or if before is nil, the result is addr.
 func stableAddr(addr string, before net.Addr) string {
 	if before != nil && strings.HasSuffix(addr, ":0") {
 		return before.String()

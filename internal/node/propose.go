@@ -11,7 +11,8 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// standalone implements broker.Solo. The broker proposes nothing until solo is set.
+// standalone is the broker's log of definitions on a node without a cluster. The broker proposes nothing until log is
+// set.
 type standalone struct{ log *consensus.Standalone }
 
 func (*standalone) Self() mirror.NodeID { return 0 }

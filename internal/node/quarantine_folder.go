@@ -15,15 +15,16 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 )
 
-// contents are the files and directories in the data folder that hold the node's identity and state. Without them it is
-// a new node.
+// contents are the files and directories in the data folder that hold the node's identity and state. Without them the
+// node is a new node.
 var contents = []string{
 	consensus.Folder, "messages", overflowDir,
 	cluster.IdentityFile, membershipFile, cleanFile, founderFile,
 }
 
-// A folderMove moves the node's contents to a separate folder, on which a broker can be started, and turns the node
-// into a new one. It is recorded on disk until it is complete, because the process may be killed halfway.
+// A folderMove quarantines the node's contents: it moves them to a separate folder, on which a broker can be started.
+// The node then becomes a new node. The move is recorded on disk until it is complete, because the process may be
+// killed halfway.
 type folderMove struct {
 	To   string     `json:"to"`   // folder in the data folder
 	Then membership `json:"then"` // of the new node
@@ -31,21 +32,19 @@ type folderMove struct {
 
 const folderMoveFile = "removal.json"
 
-// errForeignMessages means that a new node has a message log from before. The queues of the cluster that it joins would
-// take those records for their own.
+// errForeignMessages means that a new node has an old message log. The queues of the cluster that the node joins would
+// mistake those records for their own.
 var errForeignMessages = errors.New("the message log belongs to another broker than the cluster that this node joins")
 
-// mustJoinAsNew reports whether an error means that the cluster has continued without this node, which can only join it
-// as a new node.
+// mustJoinAsNew reports whether an error means that the cluster has continued without this node.
 func mustJoinAsNew(why error) bool {
 	return errors.Is(why, cluster.ErrRecovered) || errors.Is(why, errForgotten) || errors.Is(why, errForeignMessages)
 }
 
-// quarantineFolder moves the data of a node that was left behind to a separate folder, and prepares the node to join
-// its cluster as a new one.
+// quarantineFolder moves the node's data to a separate folder, and prepares the node to join its cluster as a new node.
 func (n *Node) quarantineFolder() error {
 	dir := n.Settings().DataDir
-	said, err := readMembership(dir)
+	saved, err := readMembership(dir)
 	if err != nil {
 		return err
 	}
@@ -53,16 +52,16 @@ func (n *Node) quarantineFolder() error {
 	if err != nil {
 		return err
 	}
-	then := membership{Role: said.Role}
+	then := membership{Role: saved.Role}
 	for _, address := range others {
 		then.Join = append(then.Join, address)
 	}
 	slices.Sort(then.Join)
-	then.Join = append(then.Join, said.Join...)
+	then.Join = append(then.Join, saved.Join...)
 	return n.moveFolder(then)
 }
 
-// formerPrefix begins the names of the folders with data that was set aside.
+// formerPrefix begins the names of quarantined data folders.
 const formerPrefix = "former-"
 
 // Former implements control.Application.

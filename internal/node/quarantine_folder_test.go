@@ -11,7 +11,7 @@ import (
 )
 
 // A node that is killed while it sets its data aside resumes from any point, and keeps the new node's files.
-func TestSetAsideAgain(t *testing.T) {
+func TestFolderQuarantinedAgain(t *testing.T) {
 	for done := range len(contents) + 1 {
 		dir := t.TempDir()
 		n := newNode(local(dir), logging.New())
@@ -33,10 +33,10 @@ func TestSetAsideAgain(t *testing.T) {
 		if len(left) != 2 || left[0].Name() != "former" || left[1].Name() != membershipFile {
 			t.Errorf("after %d files the data folder has %v", done, left)
 		}
-		said, err := readMembership(dir)
+		saved, err := readMembership(dir)
 		must(t, err)
-		if !slices.Equal(said.Join, []string{"mq1:25672"}) {
-			t.Errorf("the new node joins %v", said.Join)
+		if !slices.Equal(saved.Join, []string{"mq1:25672"}) {
+			t.Errorf("the new node joins %v", saved.Join)
 		}
 		for _, name := range contents {
 			if b, err := os.ReadFile(filepath.Join(dir, "former", name)); string(b) != "{}" {

@@ -86,10 +86,10 @@ func (n *Node) mayRecover(left *control.RecoveryPreview, lost string) (needed []
 }
 
 // markLost records that another node is gone for good, and returns the other nodes that are not marked as lost. The
-// lost node is removed from the cluster when this one has rejoined it.
+// lost node is removed from the cluster when this node has rejoined.
 func (n *Node) markLost(left *control.RecoveryPreview, name string) (needed []string, err error) {
 	dir := n.Settings().DataDir
-	said, err := readMembership(dir)
+	saved, err := readMembership(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -99,21 +99,21 @@ func (n *Node) markLost(left *control.RecoveryPreview, name string) (needed []st
 	case left.Others[i].Answers:
 		return nil, n.withSecretHint(fmt.Errorf("node %s is running: it answers at %s", name, left.Others[i].Address))
 	}
-	if !slices.Contains(said.Lost, name) {
-		said.Lost = append(said.Lost, name)
+	if !slices.Contains(saved.Lost, name) {
+		saved.Lost = append(saved.Lost, name)
 	}
 	for _, o := range left.Others {
-		if !slices.Contains(said.Lost, o.Name) {
+		if !slices.Contains(saved.Lost, o.Name) {
 			needed = append(needed, o.Name)
 		}
 	}
-	return needed, said.write(dir)
+	return needed, saved.write(dir)
 }
 
 // noticeTime is how long the others may take to notice that a node has died. Until then they refuse to remove it.
 const noticeTime = 15 * time.Second
 
-// forgetLost removes from the cluster the nodes that the operator declared lost before this one rejoined it.
+// forgetLost removes from the cluster the nodes that the operator declared lost before this node rejoined.
 func (m *member) forgetLost() error {
 	if len(m.membership.Lost) == 0 {
 		return nil
@@ -169,9 +169,9 @@ func (n *Node) warnOfLoss(left *control.RecoveryPreview) {
 var errHasMajority = errors.New("this node reaches a majority of its cluster: there is nothing to recover. " +
 	"'mqctl forget_cluster_node', without --offline, removes a node that is gone for good")
 
-// pause closes the application's files, whether it is running, waiting for its cluster or stopped. It fails without
-// touching a node that needs no recovery, or would lose messages by one. ran means that the application was not stopped
-// before; resume then starts it again in the background.
+// pause closes the application's files, whether the application is running, waiting for its cluster or stopped. pause
+// fails, and changes nothing, if the node needs no recovery or would lose messages by a recovery. ran means that the
+// application was not stopped before. resume then starts the application again in the background.
 func (n *Node) pause(ctx context.Context) (ran bool, resume func(), err error) {
 	m := n.member.Load()
 	if m == nil && n.api.Load() != nil {
@@ -193,7 +193,7 @@ func (n *Node) pause(ctx context.Context) (ran bool, resume func(), err error) {
 		case <-time.After(pollEvery):
 		}
 	}
-	// A recovery pauses twice, and the second time may come before goOn has had its turn.
+	// A recovery pauses twice, and the second pause may come before resumeApp has run.
 	n.resuming = n.resuming || ran || n.api.Load() != nil
 	n.stopApp()
 	return n.resuming, func() {
@@ -245,7 +245,7 @@ func (n *Node) offlineBroker() *broker.Broker {
 // remains reads the nodes and queues recorded in the data folder. The application's files must be closed.
 func (n *Node) remains(ctx context.Context) (*control.RecoveryPreview, error) {
 	cfg := n.Settings()
-	said, err := readMembership(cfg.DataDir)
+	saved, err := readMembership(cfg.DataDir)
 	if err != nil {
 		return nil, err
 	}
@@ -258,8 +258,8 @@ func (n *Node) remains(ctx context.Context) (*control.RecoveryPreview, error) {
 	i := slices.IndexFunc(past.Nodes, func(o consensus.Node) bool { return o.Who.Node == past.Self })
 	self := past.Nodes[i]
 	kind := kindOf(self.Role)
-	if said.Role != "" {
-		kind = said.Role
+	if saved.Role != "" {
+		kind = saved.Role
 	}
 	if err := recoverable(self.Name, kind); err != nil {
 		return nil, err
@@ -356,7 +356,8 @@ func (n *Node) others(ctx context.Context, nodes []consensus.Node, self consensu
 	return out, nil
 }
 
-// checkNoMajority fails if this node and those that answer form a majority: then it only has to reach them.
+// checkNoMajority fails if this node and the nodes that answer form a majority. Such a node needs no recovery, and only
+// has to reach the others.
 func (n *Node) checkNoMajority(left *control.RecoveryPreview) error {
 	var there []string
 	for _, o := range left.Others {
@@ -371,8 +372,8 @@ func (n *Node) checkNoMajority(left *control.RecoveryPreview) error {
 		"start it, and look at its log if it does not find them", strings.Join(there, ", ")))
 }
 
-// withSecretHint extends an error about nodes that answer. Without the secret these may be unrelated processes, so it
-// adds advice for that case.
+// withSecretHint adds advice to an error about nodes that answer. Without the cluster secret, these may be unrelated
+// processes.
 func (n *Node) withSecretHint(err error) error {
 	if n.Settings().Cluster.Secret != "" {
 		return err
@@ -422,21 +423,21 @@ func (noCluster) Ready() error                     { return errCutOff }
 
 // superseded reports whether any former peer answers that the cluster was recovered without this node.
 func (m *member) superseded(ctx context.Context) bool {
-	places, err := consensus.PeerAddresses(m.dir)
+	addresses, err := consensus.PeerAddresses(m.dir)
 	if err != nil {
 		return false // opening the group will report the error
 	}
 	ctx, stop := context.WithTimeout(ctx, aliveTimeout)
 	defer stop()
-	said := make(chan error, len(places))
-	for _, address := range places {
+	results := make(chan error, len(addresses))
+	for _, address := range addresses {
 		go func() { // ends with ctx
 			_, err := m.net.Identify(ctx, address)
-			said <- err
+			results <- err
 		}()
 	}
-	for range places {
-		if errors.Is(<-said, cluster.ErrRecovered) {
+	for range addresses {
+		if errors.Is(<-results, cluster.ErrRecovered) {
 			return true
 		}
 	}

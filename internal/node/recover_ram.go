@@ -14,8 +14,8 @@ import (
 	"github.com/warrenmq/warren/mirror/replica"
 )
 
-// A recovery stops the application, and a RAM node loses its messages by that. They may be the last copies. So such a
-// node keeps running until its messages are on disk, and then recovers the cluster as a disk node.
+// A recovery stops the application, and a RAM node then loses its messages. These may be the last copies. So a RAM node
+// keeps running until its messages are on disk, and then recovers the cluster as a disk node.
 
 // lockRAMNode returns the member of a running RAM node, with n.change held; nil for any other node.
 func (n *Node) lockRAMNode() *member {
@@ -95,10 +95,10 @@ func (m *member) save() error {
 			}
 		}
 	}
-	said, err := readMembership(m.dir)
-	said.Role = config.DiskNode
+	saved, err := readMembership(m.dir)
+	saved.Role = config.DiskNode
 	if err == nil {
-		err = said.write(m.dir)
+		err = saved.write(m.dir)
 	}
 	m.saved = err == nil
 	return err

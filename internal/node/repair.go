@@ -24,11 +24,11 @@ func (m *member) repairFiles() error {
 	if err != nil {
 		return err
 	}
-	said, err := cluster.RepairState[membership](m.dir, membershipFile)
+	membershipFault, err := cluster.RepairState[membership](m.dir, membershipFile)
 	if err != nil {
 		return err
 	}
-	for _, fault := range []string{identity, said} {
+	for _, fault := range []string{identity, membershipFault} {
 		if fault != "" {
 			m.log.Warn("file repaired from its second copy", "reason", fault)
 		}
@@ -63,7 +63,8 @@ func (m *member) discover(ctx context.Context) []string {
 	return slices.AppendSeq(p.addresses, maps.Values(m.net.Addresses()))
 }
 
-// identify is cluster.Net.Ask, but also for a node that refuses this one's old data folder, which openLog will repair.
+// identify is cluster.Net.Identify, but also succeeds if the other node refuses this node's outdated data folder.
+// openLog repairs such a folder.
 func (m *member) identify(ctx context.Context, address string) (cluster.Identity, error) {
 	who, err := m.net.Identify(ctx, address)
 	if !errors.Is(err, cluster.Restored(m.net.Self().Node)) {

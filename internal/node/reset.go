@@ -24,7 +24,8 @@ import (
 )
 
 // Many errors advise a reset, and their reader cannot know whether other nodes have this node's messages. So a reset
-// deletes messages only if the cluster has other copies of them. Otherwise it refuses, or sets the data aside.
+// deletes messages only if the cluster has other copies of them. Otherwise the reset is refused, or quarantines the
+// data folder.
 
 const leaveTimeout = 20 * time.Second // for the other nodes to admit this one, and again for them to remove it
 
@@ -87,7 +88,7 @@ func mayHaveMessages(dir string, except map[mirror.GroupID]bool) bool {
 	return except == nil && len(report.Damaged) > 0
 }
 
-// leave removes the node from its cluster, if that has other nodes. To do so it rejoins once more, without clients: the
+// leave removes the node from its cluster, if the cluster has other nodes. The node first rejoins, without clients: the
 // others may have to copy its queues, and a cluster of two cannot decide anything while one node is stopped. elsewhere
 // are the queues that the cluster has without this node.
 func (n *Node) leave(ctx context.Context) (elsewhere map[mirror.GroupID]bool, err error) {
@@ -105,13 +106,14 @@ func (n *Node) leave(ctx context.Context) (elsewhere map[mirror.GroupID]bool, er
 	case errors.Is(err, context.DeadlineExceeded):
 		err = errors.New("no quorum: the node cannot leave its cluster without a majority of the voters")
 	case errors.As(err, new(cluster.Refused)) && !incompatible(err):
-		return nil, nil // the others do not count it as one of them
+		return nil, nil // the others do not count this node as a member
 	}
 	return elsewhere, err
 }
 
-// admittedAs returns the type that the cluster has recorded for this node, or else otherwise. A node that leaves needs
-// that type: the cluster may refuse another one, and would then keep the node as a member for good.
+// admittedAs returns the type that the cluster has recorded for this node, or otherwise if there is no record. A node
+// that leaves must use the recorded type: the cluster may refuse another type, and would then keep the node as a member
+// for good.
 func (n *Node) admittedAs(otherwise string) string {
 	b := n.offlineBroker()
 	defer b.Stop()
@@ -180,7 +182,7 @@ func (m *member) leave(ctx context.Context) (elsewhere map[mirror.GroupID]bool, 
 // awaitCopies waits until only empty queues depend on this node, or until waiting is in vain. It returns the empty
 // queues, each with the last number that its log had before it was found empty.
 func (m *member) awaitCopies(ctx context.Context) (ends map[mirror.GroupID]uint64, err error) {
-	late, said := time.Now().Add(copyTimeout), false
+	late, logged := time.Now().Add(copyTimeout), false
 	err = m.await(func() bool {
 		ends = map[mirror.GroupID]uint64{}
 		last, _ := m.group.LastCopies(m.Self())
@@ -195,8 +197,8 @@ func (m *member) awaitCopies(ctx context.Context) (ends map[mirror.GroupID]uint6
 		if len(last) == 0 || slices.ContainsFunc(last, func(c mirror.LastCopy) bool { return !c.Copying }) {
 			return true
 		}
-		if !said {
-			said = true
+		if !logged {
+			logged = true
 			m.log.Info("reset delayed until other nodes have copied the queues", "queues", m.listCopies(last))
 		}
 		return ctx.Err() != nil || time.Now().After(late)

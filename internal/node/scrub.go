@@ -23,10 +23,10 @@ const scrubFile = "scrub.json"
 // healTimeout is how long a stop waits for the copy of files that were deleted while the node ran.
 const healTimeout = 30 * time.Second
 
-// Requests of the scrubber to other members, beside askSync and the others.
+// Calls of the scrubber to other members, in addition to callSync and the others.
 const (
 	callDigests = 'D' // followed by a request for scrub.Scrubber.Answer
-	callRebuild = 'B' // fill a mirror anew; followed by the numbers of the queue and of the mirror's node
+	callRebuild = 'B' // rebuild a mirror; followed by the numbers of the queue and of the mirror's node
 )
 
 // newScrubber returns the application's scrubber, which does not run yet.
@@ -154,8 +154,8 @@ func (m *member) answerScrubber(ctx context.Context, what byte, request []byte) 
 	return nil, m.rebuild(ctx, q, node)
 }
 
-// rebuild fills a mirror anew from this node, which leads the queue or is about to. It returns when the mirror is in
-// sync again.
+// rebuild rebuilds a mirror from this node, which leads the queue or is about to. It returns when the mirror is in sync
+// again.
 func (m *member) rebuild(ctx context.Context, q group, node mirror.NodeID) error {
 	var d *mirror.Decision
 	await := func(ctx context.Context, done func() bool) error {

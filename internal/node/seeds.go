@@ -26,8 +26,7 @@ type seedSearch struct {
 	same int      // number of consecutive attempts before it with the same result
 }
 
-// found records the result of an attempt, and returns the number of consecutive attempts before it with the same
-// result.
+// found records the result of an attempt. It returns the number of directly preceding attempts with the same result.
 func (s *seedSearch) found(addresses []string) int {
 	s.same++
 	if !slices.Equal(addresses, s.last) {

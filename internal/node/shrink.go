@@ -10,18 +10,18 @@ import (
 // runs only when the heap has grown to a multiple of the live heap, or after two minutes, and the process keeps most of
 // the freed memory.
 type shrinker struct {
-	allocated uint64 // bytes allocated since the process started, as of the last look
+	allocated uint64 // bytes allocated since the process started, as of the last check
 	given     uint64 // value of allocated when memory was last returned
-	idle      int    // number of looks since the node was last busy
+	idle      int    // number of checks since the node was last busy
 }
 
 const (
-	quietBytes = 1 << 20 // most that an idle node allocates between two looks
+	quietBytes = 1 << 20 // most that an idle node allocates between two checks
 	worthBytes = 4 << 20 // least allocation since memory was last returned that is worth a collection
 )
 
-// shrinkAlwaysAt lists the looks, counted from the end of work, at which memory is returned in any case. The contents
-// of a sync.Pool survive one collection; and queued messages may expire, which frees memory without any allocation.
+// shrinkAlwaysAt lists the checks, counted from the end of work, at which memory is always returned. The contents of a
+// sync.Pool survive one collection. And queued messages may expire, which frees memory without any allocation.
 var shrinkAlwaysAt = []int{3, 4, 60}
 
 // observe reports whether to return memory now. Call it once a second. live is the live heap after the last collection.

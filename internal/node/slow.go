@@ -12,9 +12,9 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// Leaders of queues find slow nodes by timing their own writes: see mirror.Lag. Queues may be idle afterwards, so a
-// node that knows of a slow one probes all nodes, and learns when the slow one has recovered. A probe names the
-// slow nodes. Its receivers then probe these too, and so know of them before a queue's leader moves there.
+// Leaders of queues find slow nodes by timing their own writes: see mirror.Lag. The queues may be idle afterwards. So a
+// node that knows of a slow node probes all nodes, and learns when the slow node has recovered. A probe names the slow
+// nodes. Its receivers then probe these nodes too, and so know of them before a queue's leader moves there.
 
 const (
 	probeEvery   = time.Second

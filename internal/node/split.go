@@ -8,8 +8,8 @@ import (
 )
 
 // The first node of a cluster cannot tell a first start from a start after the loss of its data folder. If no other
-// node answers, it founds a second cluster, and confirms messages there. Two clusters cannot be merged. So both report
-// the split when they meet, and the second one stops serving.
+// node answers, the node founds a second cluster, and confirms messages there. Two clusters cannot be merged. So both
+// clusters report the split when they meet, and the second cluster stops serving.
 
 // splitAdvice is the same in both clusters, because only the operator can be sure which one is the second.
 const splitAdvice = "Find the node that has lost its data folder and founded a second cluster. " +
@@ -55,7 +55,7 @@ func (m *member) watchSplit(isNew bool) {
 	}
 }
 
-// checkConfigured logs the configured nodes that refuse this one, and reports whether any of them belongs to another
+// checkConfigured logs the configured nodes that refuse this node, and reports whether any of them belongs to another
 // cluster. reported has the latest refusal from each address, which is not logged again.
 func (m *member) checkConfigured(reported map[string]cluster.Refused) (split bool) {
 	p, err := m.findSeeds(m.ctx, new(seedSearch))

@@ -113,7 +113,7 @@ func TestSizeHintPreventsSecondCluster(t *testing.T) {
 	says(t, <-started, "forget_cluster_node")
 }
 
-// A node that is left over from a larger cluster goes on serving, although a former member now has its own cluster.
+// A node that is left over from a larger cluster continues serving, although a former member now has its own cluster.
 func TestLastMemberKeepsServing(t *testing.T) {
 	needsClusters(t)
 	nodes := two(t)
@@ -126,7 +126,7 @@ func TestLastMemberKeepsServing(t *testing.T) {
 	keepsServing(t, last)
 }
 
-// A first node goes on serving if one of its configured nodes runs alone, and does not look for it.
+// A first node continues serving if one of its configured nodes runs alone, and does not look for it.
 func TestFounderKeepsServing(t *testing.T) {
 	needsClusters(t)
 	apart, first := local(t.TempDir()), local(t.TempDir())

@@ -50,7 +50,7 @@ func (n *Node) advertiser(ports []port) *advertiser {
 
 // A directory implements rabbitstream.Directory.
 type directory struct {
-	member *member                    // nil on a single node
+	member *member                    // nil on a standalone node
 	now    atomic.Pointer[advertiser] // set before the first client is accepted
 }
 
@@ -75,8 +75,8 @@ func (d *directory) Self(c *transport.Conn) rabbitstream.Address {
 	return at
 }
 
-// Locate implements rabbitstream.Directory. This node stands in for a leader that it cannot name; if its own listeners
-// are suspended, a replica does.
+// Locate implements rabbitstream.Directory. This node stands in for a leader whose address it cannot give. If this
+// node's listeners are suspended, a mirror stands in.
 func (d *directory) Locate(
 	q *broker.Queue, c *transport.Conn,
 ) (leader rabbitstream.Address, ok bool, replicas []rabbitstream.Address) {

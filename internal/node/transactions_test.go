@@ -426,7 +426,7 @@ func TestDecisionInTxModeIsBlocked(t *testing.T) {
 	<-blocked
 }
 
-// A user who never decides is refused, while others go on. The transactions time out and are dead-lettered.
+// A user who never decides is refused, while others continue. The transactions time out and are dead-lettered.
 func TestUndecidedTransactionsAreBounded(t *testing.T) {
 	cfg := settings(t)
 	cfg.MemoryHighWatermarkAbsolute, cfg.Budgets.Transactions = 8<<30, 0.00001

@@ -37,7 +37,7 @@ func (n *Node) checkFolderVersion(ctx context.Context) error {
 		return err
 	case last > cluster.Version:
 		return fmt.Errorf("the data folder %s was used by a later version of Warren: start that version", dir)
-	case last == 0: // all builds that leave a mark have the present format
+	case last == 0: // all builds that leave a mark have the current format
 		if err := consensus.CheckFormat(dir); err != nil {
 			return err
 		}
@@ -80,12 +80,13 @@ func (n *Node) checkPeers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	said, err := readMembership(dir)
+	saved, err := readMembership(dir)
 	if err != nil {
 		return err
 	}
 	// The errors of both sources of addresses are ignored: the start reports them if they matter.
-	named, _ := cluster.Discover(ctx, net.DefaultResolver, slices.Concat(said.Join, settings.Seeds), config.ClusterPort)
+	entries := slices.Concat(saved.Join, settings.Seeds)
+	named, _ := cluster.Discover(ctx, net.DefaultResolver, entries, config.ClusterPort)
 	err = cluster.CheckVersions(ctx, keys, settings.Listen, named, 0)
 	if err != nil {
 		return err

@@ -20,7 +20,7 @@ const (
 
 // A position is the progress of the background passes, as it is saved.
 type position struct {
-	Began     time.Time `json:"began,omitzero"` // of the present pass, or else of the last one
+	Began     time.Time `json:"began,omitzero"` // of the current pass, or else of the last one
 	Completed time.Time `json:"completed,omitzero"`
 	Log       uint64    `json:"log,omitempty"`
 	Next      uint64    `json:"next,omitempty"` // message of Log at which the pass continues; 0: none is under way

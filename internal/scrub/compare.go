@@ -56,7 +56,7 @@ func appendNumbers(b []byte, numbers ...uint64) []byte {
 const (
 	askTimeout     = 2 * time.Minute        // for digests; the mirror may have to wait for its budget
 	askCost        = 200 * time.Microsecond // CPU time of a request, on either node
-	rebuildTimeout = 10 * time.Minute       // a rebuild that takes longer goes on, but is not waited for
+	rebuildTimeout = 10 * time.Minute       // a rebuild that takes longer continues, but is not waited for
 )
 
 var errMalformed = errors.New("scrub: malformed digests, or request for them")

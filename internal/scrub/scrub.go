@@ -23,7 +23,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// Options are the surroundings of a Scrubber.
+// Options configure a Scrubber.
 type Options struct {
 	Store     *store.Store
 	Cluster   Cluster // nil on a single node
@@ -45,9 +45,9 @@ type Options struct {
 
 // A Cluster has the logs that this node shares with others. Their messages are numbered alike on all nodes.
 type Cluster interface {
-	// Logs returns the logs in which this node has a part, in any order.
+	// Logs returns the logs of which this node has a replica, in any order.
 	Logs() []uint64
-	// Last returns the last message of a log. shared is false if no other node has ever had a part in the log, or if
+	// Last returns the last message of a log. shared is false if no other node has ever had a replica of the log, or if
 	// this node has none.
 	Last(log uint64) (last uint64, shared bool)
 	// Verify is store.Queue.Verify for a shared log.

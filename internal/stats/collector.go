@@ -9,19 +9,19 @@ import (
 
 // A Source is an object with its own counters.
 type Source interface {
-	// Collect records the object's numbers in c. One goroutine at a time calls it.
+	// Collect records the object's values in c. One goroutine at a time calls it.
 	Collect(c *Collector)
 }
 
-// A Collector records the numbers of all objects that were active. Inactive objects cost nothing. Its methods may be
+// A Collector records the values of all objects that were active. Inactive objects cost nothing. Its methods may be
 // called by any goroutine.
 type Collector struct {
-	now atomic.Uint32 // tick for which changes are recorded; advanced by Turn
+	now atomic.Uint32 // tick for which changes are recorded; advanced by Advance
 
 	mu     sync.Mutex // guards active, past, and the marked fields of each Member
 	active []*Member  // members to collect
-	past   []*Member  // members with old records, which tidy will merge or delete
-	next   int        // index in past at which tidy continues
+	past   []*Member  // members with old records, which compact will merge or delete
+	next   int        // index in past at which compact continues
 
 	round sync.Mutex // held during Collect; guards spare
 	spare []*Member
@@ -38,16 +38,16 @@ type Member struct {
 	gone    bool
 
 	visit  sync.Mutex // held while source is called; guards it
-	source Source     // nil if the numbers are recorded by others, or if the object is gone
+	source Source     // nil if the values are recorded by others, or if the object is gone
 }
 
-// NewMember returns a member whose history is kept for the given time. source is nil if others record its numbers.
+// NewMember returns a member whose history is kept for the given time. source is nil if others record its values.
 func NewMember(keep time.Duration, source Source) *Member { return &Member{keep: keep, source: source} }
 
 // Now returns the current tick.
 func (c *Collector) Now() Tick { return Tick(c.now.Load()) }
 
-// Active reports that m's numbers have changed, so that the next Collect calls its source.
+// Active reports that m's values have changed, so that the next Collect calls its source.
 func (c *Collector) Active(m *Member) {
 	c.mu.Lock()
 	if !m.waiting {
@@ -57,7 +57,7 @@ func (c *Collector) Active(m *Member) {
 	c.mu.Unlock()
 }
 
-// Gone records m's numbers for the last time, and releases its source.
+// Gone records m's values for the last time, and releases its source.
 func (c *Collector) Gone(m *Member) {
 	m.visit.Lock()
 	if m.source != nil {
@@ -104,7 +104,7 @@ func (c *Collector) Advance(now time.Time) {
 	}
 }
 
-// Set records m's present numbers, and returns the change.
+// Set records m's current values, and returns the change.
 func (c *Collector) Set(m *Member, v *Values) (change Values) {
 	change, past := m.Series.Set(c.Now(), v)
 	if past {
@@ -113,7 +113,7 @@ func (c *Collector) Set(m *Member, v *Values) (change Values) {
 	return change
 }
 
-// Add records a change of m's numbers.
+// Add records a change of m's values.
 func (c *Collector) Add(m *Member, change *Values) {
 	if m.Series.Add(c.Now(), change) {
 		c.remember(m)
@@ -130,8 +130,8 @@ func (c *Collector) remember(m *Member) {
 	c.mu.Unlock()
 }
 
-// pastMax is the number of members up to which each keeps its history for the full time. With more members, the time is
-// reduced in proportion.
+// pastMax is the number of members up to which each member keeps its history for the full time. With more members, the
+// time is reduced in proportion.
 const pastMax = 10_000
 
 // compact merges or deletes old records of some members. Each member's turn comes once a minute.
@@ -165,7 +165,7 @@ func (c *Collector) compact(now Tick) {
 	}
 }
 
-// Forget deletes the history of all members, but not their present numbers.
+// Forget deletes the history of all members, but not their current values.
 func (c *Collector) Forget() {
 	c.mu.Lock()
 	past := slices.Clone(c.past)

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// TestForget checks that Forget keeps the current numbers, and deletes their history: they appear to have been
+// TestForget checks that Forget keeps the current values, and deletes their history: they appear to have been
 // constant.
 func TestForget(t *testing.T) {
 	var c Collector

@@ -1,6 +1,6 @@
 package stats
 
-// A Field identifies one number of an object: a counter, which only grows, or a level, which goes up and down.
+// A Field identifies one statistic of an object: a counter, which only grows, or a gauge, which goes up and down.
 type Field uint8
 
 // The fields that Values hold.
@@ -8,9 +8,9 @@ const (
 	Publish      Field = iota // messages published by clients; for a queue: messages received
 	Deliver                   // messages delivered to consumers with acknowledgements
 	Ack                       // acknowledged messages
-	Ready                     // level: messages waiting for a consumer
-	Unacked                   // level: deliveries waiting for an acknowledgement
-	Consumers                 // level
+	Ready                     // gauge: messages waiting for a consumer
+	Unacked                   // gauge: deliveries waiting for an acknowledgement
+	Consumers                 // gauge
 	DeliverNoAck              // messages delivered to consumers without acknowledgements
 	Redeliver                 // deliveries of messages that had been delivered before
 	Confirm                   // publisher confirms sent
@@ -27,7 +27,7 @@ const (
 	DiskWrites       // messages written to disk
 	Duplicates       // messages that queues left out because they knew their ids
 
-	// Levels:
+	// Gauges:
 	ReadyBytes    // bodies of ready messages
 	UnackedBytes  // bodies of unacknowledged messages
 	InMemory      // ready messages in memory
@@ -36,8 +36,8 @@ const (
 
 	OpenTime   // time in milliseconds during which a consumer could accept messages
 	Expecting  // the part of Publish for which the client expects a confirm
-	Publishers // level: channels that have published
-	// Levels of channels:
+	Publishers // gauge: channels that have published
+	// Gauges of channels:
 	Unconfirmed     // publishes waiting for their confirm
 	Uncommitted     // publishes in open transactions
 	UncommittedAcks // acknowledgements in open transactions
@@ -76,11 +76,11 @@ const (
 	HTTPLogins
 	HTTPRefused
 
-	MemoryUsed     // level: bytes, as used for the memory alarm
-	FilesUsed      // level: file descriptors
-	SocketsUsed    // level
-	DiskFree       // level: bytes
-	Goroutines     // level
+	MemoryUsed     // gauge: bytes, as used for the memory alarm
+	FilesUsed      // gauge: file descriptors
+	SocketsUsed    // gauge
+	DiskFree       // gauge: bytes
+	Goroutines     // gauge
 	Collections    // garbage collections
 	CollectedBytes // bytes freed by garbage collections
 	ContextSwitches
@@ -94,7 +94,7 @@ const (
 // Fields that are the sum of others.
 const (
 	DeliverGet Field = 0x80 + iota // all messages sent to clients
-	Messages                       // level: sum of Ready and Unacked
+	Messages                       // gauge: sum of Ready and Unacked
 )
 
 var sums = [...][]Field{
@@ -102,7 +102,7 @@ var sums = [...][]Field{
 	Messages - 0x80:   {Ready, Unacked},
 }
 
-// Values are an object's numbers. Fields that do not apply to it are 0.
+// Values are an object's values. Fields that do not apply to it are 0.
 type Values [Fields]int64
 
 // Get returns the value of any field, including sums.

@@ -28,19 +28,19 @@ var tiers = [...]struct{ age, step Tick }{
 	{ticks(24 * time.Hour), ticks(30 * time.Minute)},
 }
 
-// A Series contains an object's numbers and the history of their changes. Its methods may be called by any goroutine.
+// A Series contains an object's values and the history of their changes. Its methods may be called by any goroutine.
 // The zero value is ready for use.
 type Series struct {
 	mu     sync.Mutex // guards the fields below
-	last   sparse     // present numbers
+	last   sparse     // current values
 	open   record     // changes in the latest tick with any changes
 	log    []byte     // encoded records before open, the oldest first
 	end    Tick       // tick of the last record in log
 	newest int        // start of the last record in log
 }
 
-// Set records the present numbers, and returns the change since the last call. past reports whether there are old
-// records for tidy.
+// Set records the current values, and returns the change since the last call. past reports whether there are old
+// records for compact.
 func (t *Series) Set(now Tick, v *Values) (change Values, past bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -49,7 +49,7 @@ func (t *Series) Set(now Tick, v *Values) (change Values, past bool) {
 	return change, t.add(now, &change)
 }
 
-// Add records a change of the numbers.
+// Add records a change of the values.
 func (t *Series) Add(now Tick, change *Values) (past bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// TestTrackAgainstModel compares a track's samples with a list of all changes, within the resolution of the samples'
+// TestSeriesAgainstModel compares a track's samples with a list of all changes, within the resolution of the samples'
 // tier.
-func TestTrackAgainstModel(t *testing.T) {
+func TestSeriesAgainstModel(t *testing.T) {
 	for seed := range uint64(5) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		var track Series
@@ -54,7 +54,7 @@ func TestTrackAgainstModel(t *testing.T) {
 	}
 }
 
-func TestLately(t *testing.T) {
+func TestLastInterval(t *testing.T) {
 	var track Series
 	v := Values{Publish: 10}
 	track.Set(100, &v)

@@ -2,7 +2,7 @@ package stats
 
 import "time"
 
-// A Snapshot contains an object's numbers at one moment, with their history.
+// A Snapshot contains an object's values at one moment, with their history.
 type Snapshot struct {
 	Values
 	Change Values  // in the last complete interval
@@ -10,7 +10,7 @@ type Snapshot struct {
 	Now    Tick
 }
 
-// Snapshot returns the present numbers with their history.
+// Snapshot returns the current values with their history.
 func (t *Series) Snapshot(now Tick) Snapshot {
 	l := Snapshot{Change: t.LastInterval(now), Series: t, Now: now}
 	t.mu.Lock()
@@ -34,7 +34,7 @@ func (l *Snapshot) Rate(f Field) float64 {
 	return float64(l.Change.Get(f)) / Interval.Seconds()
 }
 
-// Samples returns the history, see Track.Samples. Without a track, all samples have the present values.
+// Samples returns the history; see Series.Samples. Without a Series, all samples have the current values.
 func (l *Snapshot) Samples(r Range) []Sample {
 	t := l.Series
 	if t == nil {
@@ -59,20 +59,20 @@ func (r Range) norm() (step, count Tick) {
 
 func (t Tick) duration() time.Duration { return time.Duration(t) * Interval }
 
-// A Sample contains an object's numbers at some time.
+// A Sample contains an object's values at some time.
 type Sample struct {
 	At time.Time
 	Values
 }
 
-// Samples returns the numbers at each multiple of r.Incr, the newest first. r is limited to whole intervals, one day,
+// Samples returns the values at each multiple of r.Incr, the newest first. r is limited to whole intervals, one day,
 // and 500 samples.
 func (t *Series) Samples(now Tick, r Range) []Sample {
 	step, count := r.norm()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	out := make([]Sample, count)
-	var v Values // present values, from which changes are subtracted going back
+	var v Values // current values, from which changes are subtracted going back
 	t.last.addTo(&v, 1)
 	records := t.records()
 	at := now - now%step

@@ -14,7 +14,7 @@ const _ = uint(Fields) - bucketsMax // compile-time check: there is a field for 
 // NewTimes returns Times that keep the history of h for the given time. Collector.Sample adds to it.
 func NewTimes(h *Histogram, keep time.Duration) *Times { return &Times{h, NewMember(keep, nil)} }
 
-// Sample records the present counts of t.
+// Sample records the current counts of t.
 func (c *Collector) Sample(t *Times) {
 	var v Values
 	for i := range t.counts {
@@ -31,14 +31,14 @@ type Distribution struct {
 	Median, P99 int64 // upper limits for half of the values and for 99 %
 }
 
-// LastInterval returns the spread of the last complete interval.
+// LastInterval returns the distribution of the last complete interval.
 func (t *Times) LastInterval(now Tick) Distribution {
 	change := t.member.LastInterval(now)
 	return t.distribution(now.Time(), &change)
 }
 
-// Distributions returns a spread for each r.Incr as far back as r.Age, the newest first. r has the same limits as in
-// Track.Samples.
+// Distributions returns a distribution for each r.Incr as far back as r.Age, the newest first. r has the same limits as
+// in Series.Samples.
 func (t *Times) Distributions(now Tick, r Range) []Distribution {
 	samples := t.member.Samples(now, r)
 	out := make([]Distribution, len(samples)-1)

@@ -7,9 +7,9 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A damaged copy may have lost a mark, and then the indexes of its later entries are wrong by an unknown amount. So its
-// records are aligned with another copy by their contents. When in doubt a record counts as lacking: a duplicate is
-// better than a loss.
+// A damaged copy may have lost an epoch mark, and then the indexes of its later entries are wrong by an unknown amount.
+// So its records are aligned with another copy by their contents. In case of doubt a record counts as lacking, because
+// a duplicate is better than a loss.
 
 // A fingerprint stands for a readable record.
 type fingerprint struct {
@@ -23,7 +23,7 @@ func (f fingerprint) compare(g fingerprint) int {
 
 // An inventory describes this node's copy. All lists are ascending.
 type inventory struct {
-	entries    []fingerprint // the live and readable ones
+	entries    []fingerprint // of the entries that are live and readable
 	unreadable []mirror.Index
 	references []mirror.Index // the entries that may refer to messages
 	missing    []mirror.Range
@@ -31,7 +31,7 @@ type inventory struct {
 	last       mirror.Index
 }
 
-// A match says what a record of a damaged copy is to this node's copy.
+// A match relates a record of a damaged copy to this node's copy.
 type match struct {
 	kind  matchKind
 	index mirror.Index // the record's place in this node's copy; a guess for an unplaced record
@@ -59,7 +59,7 @@ type anchor struct {
 func (inv *inventory) align(records []fingerprint) []match {
 	anchors := inv.anchors(records)
 	matches, used := make([]match, len(records)), make([]bool, len(inv.entries))
-	claim := func(k int, shift mirror.Index) bool {
+	pair := func(k int, shift mirror.Index) bool {
 		index := records[k].index + shift
 		at, found := inv.find(index, records[k].digest)
 		found = found && !used[at]
@@ -74,7 +74,7 @@ func (inv *inventory) align(records []fingerprint) []match {
 			next++
 		}
 		near := anchors[max(next-1, 0):min(next+1, len(anchors))]
-		if slices.ContainsFunc(near, func(a anchor) bool { return claim(k, a.shift) }) || claim(k, 0) {
+		if slices.ContainsFunc(near, func(a anchor) bool { return pair(k, a.shift) }) || pair(k, 0) {
 			continue
 		}
 		matches[k] = match{unplaced, r.index}
@@ -112,8 +112,8 @@ func (inv *inventory) anchors(records []fingerprint) (list []anchor) {
 	return list
 }
 
-// place matches record k, which this copy does not have in a readable form, by its distance from an anchor. The
-// distance is the same in both copies only if no mark can lie between the two records.
+// place matches record k by its distance from an anchor. This copy has no readable entry with the record's contents.
+// The distance is the same in both copies only if no mark can lie between the two records.
 func (inv *inventory) place(records []fingerprint, k int, a anchor) match {
 	from, index := records[a.at].index+a.shift, records[k].index+a.shift
 	_, unreadable := slices.BinarySearch(inv.unreadable, index)
@@ -166,7 +166,7 @@ func (inv *inventory) exceededBy(records []fingerprint, matches []match, k int) 
 	if m := matches[k]; m.kind != unplaced {
 		return m.kind == overhanging && m.index > inv.runs[0].First
 	}
-	// Without an anchor, only the consecutive records before it show how high its index is at least.
+	// Without an anchor, only the consecutive records before record k give a lower bound for its index.
 	n := inv.last
 	return mirror.Index(k) >= n && records[k].index-records[k-int(n)].index == n
 }

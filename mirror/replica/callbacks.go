@@ -2,19 +2,19 @@ package replica
 
 import "sync"
 
-// callbackQueue are the calls of Host that are due, by part. A part has an entry, perhaps an empty one, until its
+// The callbackQueue has the pending calls of Host, by replica. A replica has an entry, perhaps an empty one, until its
 // goroutine has made all calls.
 //
-// After a failover thousands of parts have calls at once, and the runtime never frees the record of a goroutine. So
-// only one is starting at any time, and it starts the next.
+// After a failover thousands of replicas have calls at once, and the runtime never frees the record of a goroutine. So
+// only one goroutine is starting at any time, and that goroutine starts the next.
 type callbackQueue struct {
 	mu       sync.Mutex // guards the fields below; held for an append or a swap
 	of       map[*replica][]func()
-	starting []*replica // parts that have no goroutine yet; one is starting for the first
+	starting []*replica // replicas without a goroutine yet; the goroutine of the first is starting
 	closed   bool       // no more calls
 }
 
-// callHost calls f on a goroutine that may wait, after all earlier calls for the part.
+// callHost calls f on a goroutine that may wait, after all earlier calls for the replica.
 func (p *replica) callHost(f func()) {
 	e := &p.r.callbacks
 	e.mu.Lock()
@@ -36,7 +36,7 @@ func (p *replica) callHost(f func()) {
 	}
 }
 
-// started takes the first part out of the line, and starts the goroutine of the next.
+// started removes the first replica from starting, and starts the goroutine of the next.
 func (e *callbackQueue) started() {
 	e.mu.Lock()
 	defer e.mu.Unlock()

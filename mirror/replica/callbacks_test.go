@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 )
 
-// A call of the Host that waits delays no other part's, and each part's calls keep their order.
-func TestErrandsWaitForNoOtherPart(t *testing.T) {
+// A call of the Host that waits delays no other replica's, and each replica's calls keep their order.
+func TestCallbacksWaitForNoOtherReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const parts = 1000
 		r := New(Options{})

@@ -9,7 +9,7 @@ import (
 )
 
 // A node can stop while its parts in queues have something for the Host.
-func TestCloseWhileTelling(t *testing.T) {
+func TestCloseDuringCallbacks(t *testing.T) {
 	for range 200 {
 		r := New(Options{})
 		begun := make(chan struct{}, 3)

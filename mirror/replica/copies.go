@@ -24,12 +24,12 @@ type copies struct {
 	here      atomic.Bool
 	current   atomic.Bool
 	changed   atomic.Pointer[func()]
-	repairs   atomic.Bool   // a repair that a reader has caused is running
-	awaited   atomic.Uint64 // first entry of the last repair, if that waits for a node; it is reported already
+	repairs   atomic.Bool   // a repair is running that a reader has started
+	awaited   atomic.Uint64 // first entry of the last repair, if that waits for a node; already reported
 }
 
-// Copies returns the copies of a stream's log. Call it before Decided gets the stream's first decision. fresh is false
-// if it was called for the stream before.
+// Copies returns the copies of a stream's log. Call Copies before Decided gets the stream's first decision. fresh is
+// false if Copies was called for the stream before.
 func (r *Replicas) Copies(id mirror.GroupID) (_ queue.Copies, fresh bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -69,11 +69,11 @@ func (p *replica) announce() {
 	}
 }
 
-// An fetchResponse is one node's answer to a read of committed entries.
+// A fetchResponse is one node's answer to a read of committed entries.
 type fetchResponse struct {
 	node mirror.NodeID
-	// The answer covers the entries from first to last: those before first were removed by retention, and the node does
-	// not know later ones to be committed. last is 0 if it knows nothing.
+	// The response covers the entries from first to last. Retention has removed the entries before first. The node does
+	// not know entries after last to be committed. last is 0 if the node knows nothing.
 	first, last uint64
 	list        []store.Message // live entries from first on, perhaps not all
 }
@@ -92,7 +92,7 @@ func (r *Replicas) readCommitted(id mirror.GroupID, req fetchRequest, done func(
 			done(x)
 			return
 		}
-		// Entries that were removed during the read must not pass for a hole.
+		// Entries that retention has removed during the read must not look like a hole.
 		release(x.list)
 		r.tryReadCommitted(id, req, done)
 	})
@@ -100,9 +100,7 @@ func (r *Replicas) readCommitted(id mirror.GroupID, req fetchRequest, done func(
 
 func (r *Replicas) tryReadCommitted(id mirror.GroupID, req fetchRequest, done func(fetchResponse)) {
 	from, to := req.from, req.to
-	r.mu.RLock()
-	p := r.replicas[id]
-	r.mu.RUnlock()
+	p := r.find(id)
 	if p == nil {
 		done(fetchResponse{})
 		return
@@ -123,7 +121,7 @@ func (r *Replicas) tryReadCommitted(id mirror.GroupID, req fetchRequest, done fu
 			}
 			done(x)
 		}
-		if p.log != nil && p.log.direct != nil { // the only copy, so it has all that the caller knows to be committed
+		if p.log != nil && p.log.direct != nil { // the only copy has all committed entries
 			oldest, _ := p.local.base.First(1)
 			x.first = max(from, oldest)
 			source.Read(from, to, req.maxBytes, have)
@@ -134,7 +132,7 @@ func (r *Replicas) tryReadCommitted(id mirror.GroupID, req fetchRequest, done fu
 			done(fetchResponse{})
 			return
 		}
-		// Behind the stored entries an absent entry need not be settled: a write may have failed just now.
+		// After the stored entries, an absent entry need not be settled: a write may have failed just now.
 		x.first = max(from, min(uint64(p.local.oldest()), uint64(p.group.LastStored())+1, x.last+1))
 		p.local.readFrom(source, mirror.Range{From: mirror.Index(from), To: mirror.Index(x.last)}, req.maxBytes, have)
 	}})
@@ -190,7 +188,7 @@ func (c *copies) repair(entries []mirror.Index) {
 	})
 }
 
-// take takes over an answer, and reports whether it has ended the fetch.
+// take takes ownership of a response, and reports whether the response has ended the fetch.
 func (f *fetch) take(x fetchResponse) (ended bool) {
 	if x.last == 0 {
 		return false
@@ -229,7 +227,7 @@ const (
 	fetchTimeout    = 10 * time.Second // after the last node was asked
 )
 
-// ask asks the other nodes for entries that this one lacks, the leader first.
+// ask asks the other nodes for entries that this node lacks, the leader first.
 func (c *copies) ask(f *fetch) {
 	r := c.r
 	r.mu.RLock()
@@ -301,7 +299,7 @@ func (s *fetches) open(n int) (uint64, <-chan fetchResponse) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.waiting == nil {
-		// An answer to this node's former process must not pass for one to this one.
+		// Start from the clock, so that an answer to this node's previous process matches no fetch of this process.
 		s.waiting, s.last = map[uint64]chan fetchResponse{}, uint64(time.Now().UnixNano())
 	}
 	s.last++
@@ -343,12 +341,12 @@ func (s *fetches) cancel(n mirror.NodeID) {
 	}
 }
 
-// askOne sends a frame about a queue to a node, and returns the answer; the zero excerpt if there is none within
-// patience, or before cancel is closed.
+// askOne sends a frame about a queue to a node, and returns the response. The response is zero if none arrives within
+// limit, or before cancel is closed.
 func (r *Replicas) askOne(
 	cancel <-chan struct{}, n mirror.NodeID, limit time.Duration, frame byte, id mirror.GroupID, numbers ...uint64,
 ) fetchResponse {
-	number, answers := r.fetches.open(4) // with room for the news of other nodes that are gone
+	number, answers := r.fetches.open(4) // with room for the cancellations of other nodes
 	defer r.fetches.close(number)
 	req := appendNumbers(appendNumbers([]byte{frame}, uint64(id), number), numbers...)
 	if r.closed.Load() || !r.isReady(n) || r.opt.Net.Send(n, [][]byte{req}) != nil {
@@ -375,7 +373,7 @@ const (
 	responseFrame = 4 // number of the fetch, first, last; then the entries, as in a Ship
 	repairFrame   = 5 // queue, number of the fetch; then index and epoch of each entry
 	verifyFrame   = 6 // queue, number of the fetch, from, to, a certainty. The answer has no entries
-	damagedFrame  = 7 // queue, number of the fetch, from, next, evenIntact: see part.readDamaged
+	damagedFrame  = 7 // queue, number of the fetch, from, next, evenIntact: see replica.readDamaged
 )
 
 func appendNumbers(b []byte, numbers ...uint64) []byte {
@@ -421,21 +419,22 @@ func (r *Replicas) sendResponse(to mirror.NodeID, number uint64, x fetchResponse
 	defer sent.release()
 	head := appendNumbers([]byte{responseFrame}, number, x.first, x.last)
 	if err := r.opt.Net.Send(to, [][]byte{head, sent.b}, sent.buf); err != nil {
-		r.opt.Log.Debug("fetched entries not sent", "node", to, "error", err) // it asks again
+		r.opt.Log.Debug("fetched entries not sent", "node", to, "error", err) // the node asks again
 	}
 }
 
-// fetchMax is the size of the entries in an excerptFrame, in bytes, unless it has only one: they fit a pooled buffer.
+// fetchMax limits the entries of a responseFrame, in bytes, so that they fit a pooled buffer. A single entry may be
+// larger.
 const fetchMax = 248 << 10
 
-// fetched takes an excerptFrame, of which b is the rest.
+// fetched takes a responseFrame, of which b is the rest.
 func (r *Replicas) fetched(from mirror.NodeID, b []byte) (err error) {
 	c := amqp.Cursor{Rest: b}
 	number, x := c.Uvarint(), fetchResponse{node: from, first: c.Uvarint(), last: c.Uvarint()}
 	if c.Bad {
 		return errEntries
 	}
-	buf := amqp.TightBuffer(len(c.Rest)) // the link's buffer holds much else too, and a cache may keep the entries
+	buf := amqp.TightBuffer(len(c.Rest)) // a cache may keep the entries, and must not pin the link's buffer
 	defer buf.Release(1)
 	x.list, err = parseEntries(nil, append(buf.Bytes()[:0], c.Rest...), 0, mirror.Index(x.last))
 	if err != nil {

@@ -16,8 +16,9 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A shelf is a cluster of four with a stream of five chunks. Node 1 leads, 2 and 3 are mirrors, and 4 has no copy.
-type shelf struct{ *crowd }
+// A streamCluster is a cluster of four with a stream of five chunks. Node 1 leads, 2 and 3 are mirrors, and 4 has no
+// copy.
+type streamCluster struct{ *crowd }
 
 func onNodes(nodes ...mirror.NodeID) *mirror.Policy {
 	return &mirror.Policy{Mode: mirror.Nodes, Nodes: nodes, Stream: true}
@@ -25,8 +26,8 @@ func onNodes(nodes ...mirror.NodeID) *mirror.Policy {
 
 func chunkText(seq uint64) []byte { return fmt.Appendf(nil, "the message of chunk %d", seq) }
 
-func newShelf(t *testing.T) shelf {
-	s := shelf{newCrowd(t, 1, mirror.Disk, mirror.Disk, mirror.Disk, mirror.Disk)}
+func newStreamCluster(t *testing.T) streamCluster {
+	s := streamCluster{newCrowd(t, 1, mirror.Disk, mirror.Disk, mirror.Disk, mirror.Disk)}
 	s.calm = true // so that no clients come
 	streams := map[mirror.GroupID]*simStream{1: {c: s.crowd, id: 1, set: queue.NoSettings()}}
 	s.host = func(n *node) Host { return &front{keeper: &keeper{s.crowd, n}, streams: streams} }
@@ -42,14 +43,14 @@ func newShelf(t *testing.T) shelf {
 }
 
 // publish publishes the message of a chunk on node 1.
-func (s shelf) publish(seq uint64) {
+func (s streamCluster) publish(seq uint64) {
 	m := amqp.Compose("", "q", &amqp.Properties{}, chunkText(seq))
 	s.nodes[0].run.front.queues[1].Submit([]queue.Event{queue.Publish(m, nil, 0)})
 	m.Release(1)
 }
 
 // damage flips a bit of a chunk on some nodes.
-func (s shelf) damage(seq uint64, nodes ...mirror.NodeID) {
+func (s streamCluster) damage(seq uint64, nodes ...mirror.NodeID) {
 	for _, n := range nodes {
 		disk, flips := s.nodes[n-1].disk, 0
 		for _, name := range disk.Names() {
@@ -72,7 +73,7 @@ func (s shelf) damage(seq uint64, nodes ...mirror.NodeID) {
 }
 
 // remove takes chunks out of the logs of some nodes, as retention does, and the store with damaged records.
-func (s shelf) remove(from, to mirror.Index, nodes ...mirror.NodeID) {
+func (s streamCluster) remove(from, to mirror.Index, nodes ...mirror.NodeID) {
 	for _, n := range nodes {
 		p := s.nodes[n-1].run.r.findOrCreate(1)
 		p.call(func() { p.local.settle(mirror.Range{From: from, To: to}) })
@@ -80,19 +81,19 @@ func (s shelf) remove(from, to mirror.Index, nodes ...mirror.NodeID) {
 }
 
 // silence holds back the frames of some nodes to another one, without breaking their links.
-func (s shelf) silence(to mirror.NodeID, nodes ...mirror.NodeID) {
+func (s streamCluster) silence(to mirror.NodeID, nodes ...mirror.NodeID) {
 	for _, n := range nodes {
 		s.wires[[2]mirror.NodeID{n, to}].hold(true)
 	}
 }
 
-func (s shelf) move(nodes ...mirror.NodeID) {
+func (s streamCluster) move(nodes ...mirror.NodeID) {
 	s.apply(nil, func(t *mirror.Table) []mirror.Change { return t.SetPolicy(1, onNodes(nodes...)) })
 	time.Sleep(5 * time.Second)
 }
 
 // powerCut restarts all nodes with a chunk damaged on node 1, which then leads again.
-func (s shelf) powerCut(seq uint64) {
+func (s streamCluster) powerCut(seq uint64) {
 	for _, n := range slices.Backward(s.nodes) {
 		n.stop(false)
 	}
@@ -111,7 +112,7 @@ func (s shelf) powerCut(seq uint64) {
 
 // read reads the chunks from 1 to last on a node. It returns their numbers, "-n" for unreadable ones up to n, and the
 // error that has ended the reading.
-func (s shelf) read(n mirror.NodeID, last uint64) (got []string) {
+func (s streamCluster) read(n mirror.NodeID, last uint64) (got []string) {
 	c, _ := s.nodes[n-1].run.r.Copies(1)
 	for from := uint64(1); from <= last; {
 		done := make(chan struct{})
@@ -139,11 +140,11 @@ func (s shelf) read(n mirror.NodeID, last uint64) (got []string) {
 	return got
 }
 
-// The first write of a new copy fails, and a read comes before the part hears of the failure. The forgotten chunks do
-// not pass for chunks that retention has removed.
+// The first write of a new copy fails, and a read comes before the replica hears of the failure. The forgotten chunks
+// do not pass for chunks that retention has removed.
 func TestReadWhileNewCopyFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newShelf(t)
+		s := newStreamCluster(t)
 		n, fail, resume, got := s.nodes[3], make(chan struct{}), make(chan struct{}), make(chan []string)
 		n.disk.Hook(func(op storetest.Op) error {
 			if op.Kind != "write" {
@@ -174,71 +175,72 @@ func TestCopies(t *testing.T) {
 	const all, unavailable = "[1 2 3 4 5]", "replica: no node with the entry answers"
 	for _, tt := range []struct {
 		name string
-		harm func(shelf)
+		harm func(streamCluster)
 		on   mirror.NodeID
 		last uint64
 		want string
 	}{
-		{"a mirror needs no other node", func(s shelf) { s.silence(2, 1, 3) }, 2, 5, all},
-		{"a node without a copy fetches", func(shelf) {}, 4, 5, all},
-		{"silent nodes are passed over", func(s shelf) { s.silence(4, 1, 2) }, 4, 5, all},
-		{"all are silent", func(s shelf) { s.silence(4, 1, 2, 3) }, 4, 5, "[" + unavailable + "]"},
-		{"a link breaks during the fetch", func(s shelf) {
+		{"a mirror needs no other node", func(s streamCluster) { s.silence(2, 1, 3) }, 2, 5, all},
+		{"a node without a copy fetches", func(streamCluster) {}, 4, 5, all},
+		{"silent nodes are passed over", func(s streamCluster) { s.silence(4, 1, 2) }, 4, 5, all},
+		{"all are silent", func(s streamCluster) { s.silence(4, 1, 2, 3) }, 4, 5, "[" + unavailable + "]"},
+		{"a link breaks during the fetch", func(s streamCluster) {
 			s.silence(4, 1)
 			time.AfterFunc(time.Millisecond, func() { s.unlink(s.nodes[0], s.nodes[3]) })
 		}, 4, 5, all},
-		{"uncommitted entries are no hole", func(shelf) {}, 4, 6, "[1 2 3 4 5 " + unavailable + "]"},
-		{"retention leaves no hole", func(s shelf) { s.remove(1, 2, 1, 2, 3) }, 4, 5, "[3 4 5]"},
-		{"the leader's copy is damaged", func(s shelf) { s.damage(1, 1); s.damage(5, 1) }, 1, 5, all},
-		{"each copy is damaged in other places", func(s shelf) {
+		{"uncommitted entries are no hole", func(streamCluster) {}, 4, 6, "[1 2 3 4 5 " + unavailable + "]"},
+		{"retention leaves no hole", func(s streamCluster) { s.remove(1, 2, 1, 2, 3) }, 4, 5, "[3 4 5]"},
+		{"the leader's copy is damaged", func(s streamCluster) { s.damage(1, 1); s.damage(5, 1) }, 1, 5, all},
+		{"each copy is damaged in other places", func(s streamCluster) {
 			s.damage(2, 1, 2)
 			s.damage(3, 1, 3)
 			s.damage(4, 2, 3)
 		}, 4, 5, all},
-		{"all copies are damaged", func(s shelf) { s.damage(3, 1, 2, 3) }, 2, 5, "[1 2 -3 4 5]"},
-		{"the shortest hole counts", func(s shelf) { s.remove(2, 4, 1, 3); s.remove(2, 3, 2) }, 4, 5, "[1 -3 4 5]"},
-		{"a silent node may have the chunk", func(s shelf) { s.damage(3, 1, 2); s.silence(2, 3) },
+		{"all copies are damaged", func(s streamCluster) { s.damage(3, 1, 2, 3) }, 2, 5, "[1 2 -3 4 5]"},
+		{"the shortest hole counts", func(s streamCluster) { s.remove(2, 4, 1, 3); s.remove(2, 3, 2) },
+			4, 5, "[1 -3 4 5]"},
+		{"a silent node may have the chunk", func(s streamCluster) { s.damage(3, 1, 2); s.silence(2, 3) },
 			2, 5, "[1 2 " + unavailable + "]"},
-		{"a node that is down and out of sync may have the chunk", func(s shelf) {
+		{"a node that is down and out of sync may have the chunk", func(s streamCluster) {
 			s.nodes[2].stop(true)
 			time.Sleep(time.Minute)
 			s.damage(3, 1, 2)
 		}, 4, 5, "[1 2 " + unavailable + "]"},
-		{"mirrors keep a chunk that the leader has lost", func(s shelf) {
+		{"mirrors keep a chunk that the leader has lost", func(s streamCluster) {
 			s.remove(3, 3, 1)
 			s.unlink(s.nodes[0], s.nodes[1])
 			s.unlink(s.nodes[0], s.nodes[2])
 			time.Sleep(5 * time.Second)
 		}, 1, 5, all},
-		{"a mirror that was away follows retention", func(s shelf) {
+		{"a mirror that was away follows retention", func(s streamCluster) {
 			s.remove(1, 2, 1)
 			s.unlink(s.nodes[0], s.nodes[1])
 			time.Sleep(5 * time.Second)
 		}, 2, 5, "[3 4 5]"},
-		{"the leader starts with a damaged first chunk", func(s shelf) { s.powerCut(1) }, 2, 5, all},
-		{"the leader starts with a damaged chunk", func(s shelf) { s.powerCut(3) }, 1, 5, all},
-		{"a mirror that starts with a damaged chunk gets it again", func(s shelf) {
+		{"the leader starts with a damaged first chunk", func(s streamCluster) { s.powerCut(1) }, 2, 5, all},
+		{"the leader starts with a damaged chunk", func(s streamCluster) { s.powerCut(3) }, 1, 5, all},
+		{"a mirror that starts with a damaged chunk gets it again", func(s streamCluster) {
 			s.nodes[1].stop(false)
 			s.damage(3, 2)
 			s.nodes[1].start()
 			time.Sleep(5 * time.Second)
 			s.silence(2, 1, 3)
 		}, 2, 5, all},
-		{"a new mirror gets the chunks that are damaged on the leader", func(s shelf) {
+		{"a new mirror gets the chunks that are damaged on the leader", func(s streamCluster) {
 			s.damage(1, 1)
 			s.damage(3, 1)
 			s.damage(5, 1)
 			s.move(1, 2, 3, 4)
 			s.move(4)
 		}, 4, 5, all},
-		{"a new mirror does without a chunk that is damaged everywhere", func(s shelf) {
+		{"a new mirror does without a chunk that is damaged everywhere", func(s streamCluster) {
 			s.damage(3, 1, 2, 3)
 			s.move(1, 2, 3, 4)
 		}, 4, 5, "[1 2 -3 4 5]"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := newShelf(t)
+				s := newStreamCluster(t)
 				tt.harm(s)
 				if got := fmt.Sprint(s.read(tt.on, tt.last)); got != tt.want {
 					t.Errorf("node %d reads %s, want %s", tt.on, got, tt.want)
@@ -253,7 +255,7 @@ func TestCopies(t *testing.T) {
 // A copy is current only while it is in sync.
 func TestCurrentCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newShelf(t)
+		s := newStreamCluster(t)
 		want := func(when string, n mirror.NodeID, want bool) {
 			if c, _ := s.nodes[n-1].run.r.Copies(1); c.Current() != want {
 				t.Errorf("%s the copy on node %d is current: %t", when, n, !want)

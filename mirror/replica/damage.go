@@ -24,8 +24,8 @@ const (
 	Found IncidentKind = iota
 	// Repaired: entries of this node's copy were replaced with those of another node.
 	Repaired
-	// Lost: entries are missing from this node's copy, and no other copy has them. Or a mirror is fed without
-	// entries that no node can read. Other unreadable entries are given up by the queue that reads them.
+	// Lost: entries are missing from this node's copy, and no other copy has them. Or a mirror is backfilled without
+	// entries that no node can read. The queue itself reports the other unreadable entries, when it reads them.
 	Lost
 	// Diverged: a copy had entries that the leader's log lacks, and Options.Salvage has taken them.
 	Diverged
@@ -41,14 +41,14 @@ func (lo *localLog) missing() []store.Range {
 	return lo.disk.Missing()
 }
 
-// entriesAt returns the entries at some missing numbers, at least one.
+// entriesAt returns the entries at a range of missing numbers, at least one entry.
 func (lo *localLog) entriesAt(r store.Range) mirror.Range {
 	from := lo.indexMap.Index(r.From-1) + 1
 	return mirror.Range{From: from, To: max(from, lo.indexMap.Index(r.To))}
 }
 
-// findDamage tells a new group of the entries that the disk may have lost. A queue that is alone, without any other
-// copy, accepts the loss at once.
+// findDamage tells a new group which entries the disk may have lost. A queue without any other copy (alone) accepts the
+// loss at once.
 func (p *replica) findDamage(alone bool) {
 	missing := p.local.missing()
 	switch {
@@ -64,8 +64,8 @@ func (p *replica) findDamage(alone bool) {
 	}
 }
 
-// reportMissing reports the missing entries behind prev as lost, except filled of them that a merge has salvaged. The
-// report must be durable before giveUp, or a crash would leave no trace of the loss.
+// reportMissing reports the missing entries after prev as lost, except the number filled, which a merge has salvaged.
+// The report must be durable before settleMissing, or a crash would leave no trace of the loss.
 func (p *replica) reportMissing(prev mirror.Index, filled int) {
 	first, lost := p.local.indexMap.Number(prev)+1, -filled
 	for _, r := range p.local.missing() {
@@ -86,8 +86,8 @@ func (lo *localLog) settleMissing() {
 	lo.base.Submit()
 }
 
-// reportHoles reports entries that no node can read, and that a mirror is therefore fed without. The mirror takes them
-// for settled, so it would never report them as a leader. This leader's queue may still have them in memory.
+// reportHoles reports entries that no node can read, and that a backfill therefore leaves out. The mirror treats these
+// entries as settled, so it would never report them as a leader. This leader's queue may still have them in memory.
 func (p *replica) reportHoles(entries []mirror.Index) {
 	first, _ := slices.BinarySearch(entries, p.log.reported+1)
 	if fresh := entries[first:]; len(fresh) > 0 {
@@ -96,7 +96,8 @@ func (p *replica) reportHoles(entries []mirror.Index) {
 	}
 }
 
-// refilled is called when a mirror is level with its leader. If its log was damaged, that is the end of the repair.
+// refilled is called when a mirror has caught up with its leader. If the mirror's log was damaged, its repair is
+// complete.
 func (p *replica) refilled() {
 	if p.refills {
 		p.refills = false
@@ -105,7 +106,8 @@ func (p *replica) refilled() {
 	}
 }
 
-// reportAbandoned carries out mirror.Abandon. That is no incident, because it follows any power cut under load.
+// reportAbandoned applies mirror.Abandon. Abandoned entries are no incident, because any power cut under load leaves
+// some.
 func (p *replica) reportAbandoned(r mirror.Range) {
 	n, _ := p.local.count(uint64(r.From), uint64(r.To))
 	p.r.opt.Log.Info("messages written just before a crash discarded as unconfirmed: the other replicas lack them",
@@ -121,18 +123,18 @@ func (p *replica) reportSalvage(n int, inDoubt bool) {
 	p.r.opt.Report(Incident{Queue: p.id, Kind: kind, Messages: n})
 }
 
-// salvage carries out mirror.Salvage or, with inDoubt, mirror.Quarantine. It tries again until it succeeds: the log is
-// not discarded before.
+// salvage applies mirror.Salvage or, with inDoubt, mirror.Quarantine. salvage retries until it succeeds, and the log is
+// not discarded before that.
 func (p *replica) salvage(e mirror.Epoch, r mirror.Range, inDoubt bool) {
 	if p.salvages {
-		return // the end of the running one makes the leader greet again
+		return // the end of the running salvage causes a new handshake
 	}
 	p.salvages = true
 	done := event{kind: salvaged, number: uint64(e)}
 	if inDoubt {
 		done.kind = quarantined
 	}
-	go func() { // ends with the copy, the part or the node
+	go func() { // ends with the copy, the replica or the node
 		for ; p.call(func() {}); time.Sleep(repairAgain) {
 			rest, n := r, 0
 			err := p.r.opt.Salvage(p.id, inDoubt, func() ([]store.Message, error) {

@@ -7,7 +7,7 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A part goes by the newest decision that it was told of, also if an older one comes behind it.
+// A replica goes by the newest decision that it was told of, also if an older one comes after it.
 func TestOldDecisionComesLate(t *testing.T) {
 	self, leader := mirror.Member{Node: 1, Boot: 1}, mirror.Member{Node: 2, Boot: 1}
 	p := &replica{r: New(Options{})}
@@ -23,7 +23,7 @@ func TestOldDecisionComesLate(t *testing.T) {
 }
 
 // A node may have very many idle parts. The allocator rounds each up to 384 bytes.
-func TestIdlePartIsSmall(t *testing.T) {
+func TestIdleReplicaIsSmall(t *testing.T) {
 	p := &replica{r: New(Options{}), gone: true}
 	p.post(event{kind: ticked})
 	if size := unsafe.Sizeof(replica{}); size > 384 || p.pending != nil {

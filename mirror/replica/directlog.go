@@ -7,8 +7,8 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A directLog is the form of a log without mirrors: the queue's runner appends to this node's log by itself, in which a
-// number is an index. See log for how it ends.
+// A directLog is the form of a log without mirrors. The queue's runner appends to this node's log by itself, and a
+// number in that log is an index. See log for the switch to a sharedLog.
 type directLog struct {
 	base
 	l         *log
@@ -17,11 +17,11 @@ type directLog struct {
 
 	mu         sync.Mutex // guards the fields below
 	safe       uint64     // last message with a known outcome
-	redirected bool       // the part wants to know the outcome of the others
+	redirected bool       // the replica gets the outcome of later messages
 }
 
-// redirect makes the part learn the outcome of messages in place of the queue, and returns the last message
-// whose outcome the queue knows.
+// redirect sends the outcomes of later messages to the replica instead of the queue. It returns the last message whose
+// outcome the queue knows.
 func (d *directLog) redirect() (safe uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -47,7 +47,7 @@ func (d *directLog) Failed(upTo uint64, err error) {
 	}
 }
 
-// answers notes an outcome, and reports whether the queue is to be told of it at once.
+// answers records an outcome, and reports whether the outcome goes straight to the queue.
 func (d *directLog) answers(upTo uint64) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

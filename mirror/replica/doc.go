@@ -1,26 +1,76 @@
-// Package replica keeps queues' messages on several nodes. It carries out the decisions of package mirror: it has the
-// log of each queue in which this node has a part, on disk or in memory, ships entries to other nodes or stores theirs,
-// and gives the queue of a leader its queue.Log. internal/node makes it, and is its Host.
+// Package replica runs the protocol of package mirror on one node. It stores this node's replicas on disk or in memory,
+// exchanges entries with other nodes, and gives the queue of a leader its queue.Log. internal/node creates the
+// Replicas, and is its Host. The package knows neither definitions nor sessions, and leaves every decision to the
+// mirror.Group and the consensus group.
 //
-// The model: for each queue a part, which holds the mirror.Group. A part is run by the goroutine that brings it an
-// event while it is idle: a queue's runner with new messages, a link's reader, the store's committer. No goroutine
-// waits for a part, and a part waits for none: the calls of Host, which may take long, have a goroutine of their own.
+// Each queue has one replica on each of its nodes. A replica is an actor with an inbox. The goroutine that posts an
+// event to an idle replica becomes its runner: a queue's runner, a link's reader, or the store's committer.
 //
-//	replicas.go  Replicas: the parts of a node, and events from the consensus group and from links
-//	part.go      a part, its inbox and the effects of its group
-//	errands.go   its calls of the Host
-//	local.go     the entries in this node's log
-//	log.go       the log of a leader's queue, with the hand-over between its forms directlog.go and sharedlog.go
-//	levels.go    the same for a queue with priorities
-//	send.go      messages to other nodes, in order
-//	care.go      parts that wait for the lease or the disk, and turns to read for mirrors that are behind
-//	copies.go    reading the committed entries of a stream, from this node or another
-//	damage.go    a log from which the disk has lost entries
-//	repair.go    unreadable entries, replaced with those of other nodes
-//	merge.go     the search of damaged copies by their contents, with align.go and, for streams, superseded.go
-//	verify.go    before a copy is deleted, another node reads and repairs its own
-//	scrub.go     reading a whole copy for the scrubber, and which entries can be compared
-//	frame.go     entries as bytes
+// # The path of a confirm
 //
-// It knows neither definitions nor sessions, and decides nothing.
+//	                  leader                                      mirror
+//	queue
+//	  | sharedLog.Submit
+//	  v
+//	replica.appended ------------------- Ship -----------------> replica.append
+//	  | replica.append                                              |
+//	  v                                                             v
+//	store: write, sync                                           store: write, sync
+//	  | replica.Durable                                             | replica.Durable
+//	  v                                                             v
+//	mirror.Group <----------------------- Ack ------------------ mirror.Group
+//	  | effect Commit, once the whole in-sync set has the entry
+//	  v
+//	replica.finish -> log.reportOutcome -> the queue's Durable: it accepts the message, and confirms it
+//
+// So the confirm of a mirrored queue is released on the leader, by replica.finish. A mirror only acknowledges entries.
+// A queue that has never had a mirror bypasses the replica, and gets Durable from the store: see log.
+//
+// # Invariants
+//
+//  1. One goroutine at a time runs a replica (replica.post). The runner never waits for the Host, the disk or another
+//     node. Calls of the Host have their own goroutine, and keep their order (replica.callHost).
+//  2. A shared queue gets Durable only for committed entries. The outcomes come from the group's effects
+//     (replica.applyEffect, replica.finish).
+//  3. A mirror acknowledges an entry only when its store has reported the entry as durable (replica.stored).
+//  4. The store writes nothing after a failed write until the replica has learned of the gap (localLog.chain,
+//     replica.writeFailed). Otherwise a restart would mistake the gap for settled entries.
+//  5. The new leader of a shared queue serves only when the entries that it has inherited are committed
+//     (replica.finish).
+//  6. The queue is paused while the node has no lease, during a hand-over, and after the leadership (log.mode).
+//  7. A mirror gets the messages of a round in order, even while entries are read from disk. Only a watermark may
+//     overtake (replica.send).
+//  8. An unreadable entry reaches the queue or a backfill as lost only after every node that may have a copy has
+//     answered (replica.complete).
+//  9. A copy with live entries is discarded only after another node has read and repaired its own (replica.verify).
+//  10. The report of missing entries is durable before their trace is removed (replica.reportMissing).
+//
+// # Damaged records
+//
+// The store detects two kinds of damage.
+//
+// An unreadable record has a wrong checksum, but its number is known. The read that meets the record waits
+// (replica.complete). The replica fetches the entry with the same index and epoch from another node, and writes it over
+// the record (replica.replace). If no node has the entry, the damaged copies are searched by their contents
+// (replica.mergeUnreadable). Only if that search fails too does the queue get the error. The queue then drops the
+// message, and reports the loss. A queue without mirrors gets the error at once.
+//
+// Missing records are found when the log is opened (replica.findDamage). They may include an epoch mark, so no later
+// index can be trusted. A damaged mirror is rebuilt from its leader. A damaged leader first salvages what the other
+// damaged copies have (replica.mergeMissing), and then yields to a better copy or accepts the loss. Salvaged messages
+// are published to the queue again (Options.Salvage). Each step is reported as an Incident.
+//
+// # Files
+//
+//	replicas.go   Replicas: all replicas of a node, and events from the consensus group and from links
+//	replica.go    the actor; events.go: its events; effects.go: the effects of its group
+//	callbacks.go  calls of the Host
+//	locallog.go   the entries in this node's message log; memory.go: a RAM node's copy, for a recovery
+//	log.go        the log of a leader's queue; directlog.go, sharedlog.go: its two forms
+//	send.go       messages to other nodes; reads.go: turns to read for a backfill; frame.go: entries as bytes
+//	watchdog.go   replicas that wait for the lease or the disk
+//	copies.go     reading the committed entries of a stream, from this node or another
+//	damage.go     missing entries, salvage and incidents; repair.go: unreadable entries
+//	merge.go      the search of damaged copies, with align.go and, for streams, superseded.go
+//	verify.go     the verification before a copy is deleted; scrub.go: reads for the scrubber
 package replica

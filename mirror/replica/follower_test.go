@@ -145,7 +145,7 @@ func TestFollowerReclaims(t *testing.T) {
 	})
 }
 
-// A mirror that was killed goes on from where it was.
+// A mirror that was killed continues from where it was.
 func TestFollowerComesBack(t *testing.T) {
 	inDeep(t, func(d *deep) {
 		d.freeze()

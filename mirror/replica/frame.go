@@ -9,9 +9,9 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A frame is a message of mirror.AppendMessage. The entries of a Ship follow, each with: distance of its index from the
-// one before, flags of optional parts with the kind, flags, priority, [expiry], [deliveries], lengths of address,
-// properties and content, and these. Numbers are uvarints.
+// A frame is a message of mirror.AppendMessage. The entries of a Ship follow. Each entry has: the distance of its index
+// from the previous index, a byte with the kind and the optional fields that are present, flags, priority, [expiry],
+// [deliveries], the lengths of address, properties and content, and then these three. Numbers are uvarints.
 const (
 	hasExpiry     = 1
 	hasDeliveries = 2
@@ -19,7 +19,7 @@ const (
 	entryHead     = 3 + 6*binary.MaxVarintLen64 // most bytes of an entry beside its data
 )
 
-// frameMax is the size of the entries in one frame, in bytes, unless it has only one: they fit into a pooled buffer.
+// frameMax limits the entries of one frame, in bytes, so that they fit a pooled buffer. A single entry may be larger.
 const frameMax = 192 << 10
 
 // localFlags have a meaning only in one node's log.
@@ -44,7 +44,7 @@ func (p payload) release() {
 	}
 }
 
-// size returns the most bytes that m takes as an entry.
+// size returns an upper bound for the bytes that m takes as an entry.
 func size(m *store.Message) int {
 	n := entryHead + len(m.Address) + len(m.Props) + len(m.Body)
 	for _, p := range m.More {
@@ -53,7 +53,7 @@ func size(m *store.Message) int {
 	return n
 }
 
-// encode makes the payload of entries behind prev. They take up to n bytes, and their numbers are indexes.
+// encode makes the payload of the entries after prev. The entries take at most n bytes, and their Seq is an index.
 func encode(prev mirror.Index, list []store.Message, n int) payload {
 	buf := amqp.NewBuffer(n)
 	b := buf.Bytes()[:0]
@@ -97,7 +97,7 @@ func appendEntry(b []byte, prev uint64, m *store.Message) []byte {
 
 var errEntries = errors.New("replica: malformed entries")
 
-// parseEntries appends the entries of b, which lie behind prev and up to last, to list. They are slices of b.
+// parseEntries appends the entries of b to list. Their indexes must be in (prev, last]. Their data are slices of b.
 func parseEntries(list []store.Message, b []byte, prev, last mirror.Index) ([]store.Message, error) {
 	c := amqp.Cursor{Rest: b}
 	at := uint64(prev)

@@ -18,8 +18,8 @@ type base interface {
 	Timed() []store.Timed
 }
 
-// A localLog is the entries of a queue in this node's log. The part's runner owns it. While the queue uses the
-// directLog, its runner has base, timed and ledger.
+// A localLog has the entries of a queue in this node's message log. The replica's runner owns the localLog. While the
+// queue uses the directLog, the queue's runner owns base, timed and deduplicates.
 type localLog struct {
 	base     base
 	disk     *store.Queue // the base, if it is on disk
@@ -28,21 +28,21 @@ type localLog struct {
 	top        uint64 // highest number that the base was given
 	safe       uint64 // last number with a known outcome
 	failedUpTo uint64 // last number that has failed, or will
-	after      uint64 // entries behind after up to upTo have no messages, and all settlements before them are stored
+	after      uint64 // the entries in (after, upTo] are empty, and earlier settlements are stored
 	upTo       uint64
 
 	dirty        bool // the base has something to submit
-	emptyTail    bool // the last entries have no messages, so that the base reports nothing for them
+	emptyTail    bool // the last entries have no messages, so the base reports nothing for them
 	volatile     bool
 	chained      bool
 	expires      bool // some messages may expire
 	timed        bool // some belong in store.Found.Timed
-	deduplicates bool // the queue has stored ids, see mirror.Group.Firm
+	deduplicates bool // the queue has stored ids, see mirror.Group.SetDeduplicated
 	found        *store.Found
 	arena        amqp.Arena // for nodes that keep the entries in memory
 }
 
-// open opens the log, and makes the part's group from it.
+// open opens the log, and makes the replica's group from it.
 func (p *replica) open(w *work) {
 	lo, r, alone := &p.local, p.r, false
 	var committed, recent mirror.Index
@@ -74,7 +74,7 @@ func (p *replica) open(w *work) {
 			lo.begin(runs[len(runs)-1].Epoch)
 		}
 		found := q.Recovered()
-		committed = lo.indexMap.Index(found.Delivered) // see part.append
+		committed = lo.indexMap.Index(found.Delivered) // see replica.append
 		if found.Recent != 0 {
 			recent = lo.indexMap.Index(found.Recent-1) + 1
 		}
@@ -105,7 +105,7 @@ func (lo *localLog) handle(h store.Handler) {
 	lo.base.Handle(h, f)
 }
 
-// chain makes the disk store nothing behind a gap. Only then the log knows up to where it is complete.
+// chain makes the disk store nothing after a gap. Only then does the log know up to where it is complete.
 func (lo *localLog) chain() {
 	if !lo.chained && lo.disk != nil {
 		lo.chained = true
@@ -113,7 +113,7 @@ func (lo *localLog) chain() {
 	}
 }
 
-// begin begins a run of entries of epoch e, unless the log is in one.
+// begin begins a run of epoch e, unless the log is already in such a run.
 func (lo *localLog) begin(e mirror.Epoch) {
 	lo.chain()
 	if mark, needed := lo.indexMap.Begin(e); needed {
@@ -121,7 +121,7 @@ func (lo *localLog) begin(e mirror.Epoch) {
 	}
 }
 
-// caughtUp records that the log has all that the leader of epoch e has.
+// caughtUp records that the log has all entries of the leader of epoch e.
 func (lo *localLog) caughtUp(e mirror.Epoch) {
 	lo.chain()
 	if mark, needed := lo.indexMap.CaughtUp(e, lo.top); needed {
@@ -142,8 +142,8 @@ func markRecord(m mirror.Mark) store.Message {
 	return store.Message{Seq: m.Number, Flags: store.FlagMark, Expires: int64(m.First), Deliveries: uint32(m.Epoch)}
 }
 
-// hold takes a reference for each of entries, which lie in a link's buffer. That holds much else too, so entries that
-// stay in memory are copied out of it.
+// hold takes a reference for each of entries, which lie in a link's buffer. A RAM node copies the entries instead, so
+// that they do not pin the whole buffer.
 func (lo *localLog) hold(entries []store.Message) {
 	for i := range entries {
 		m := &entries[i]
@@ -160,10 +160,11 @@ func (lo *localLog) hold(entries []store.Message) {
 	}
 }
 
-// append appends entries up to last of epoch e, whose numbers are indexes. It takes over one reference of each.
+// append appends the entries up to last, made in epoch e. Their Seq is an index. append takes over one reference of
+// each entry.
 //
-// The same commit records how far the log is committed, for mirror.Group.Inherit. A shared log uses the store's
-// delivery position for that: its deliveries are tracked by claims.
+// The same write records the commit index, for mirror.Group.Inherit. A shared log keeps the commit index in the store's
+// delivery position. That position is free, because the watermark tracks the deliveries.
 func (p *replica) append(e mirror.Epoch, last mirror.Index, entries []store.Message) {
 	lo := &p.local
 	if p.group.Torn() {
@@ -181,7 +182,7 @@ func (p *replica) append(e mirror.Epoch, last mirror.Index, entries []store.Mess
 	for i := range entries {
 		m := &entries[i]
 		m.Seq += shift
-		m.Origin = store.Origin{}       // it belongs to another node's log, which may restart alone
+		m.Origin = store.Origin{}       // the origin is in another node's log, which may restart alone
 		m.Flags &^= store.FlagTransient // a mirror keeps what its leader keeps
 		lo.expires = lo.expires || m.Expires != 0
 		lo.notice(m)
@@ -194,7 +195,7 @@ func (p *replica) append(e mirror.Epoch, last mirror.Index, entries []store.Mess
 
 // notice records the kind of a message that is appended.
 func (lo *localLog) notice(m *store.Message) {
-	if queue.IsFirm(m) { // the queue of transactions has no ledger, and acts on all records that it finds
+	if queue.IsFirm(m) { // the queue of transactions stores no ids, but acts on all records that it finds
 		lo.deduplicates = true
 	}
 	if _, listed := m.Timed(); listed {
@@ -211,7 +212,7 @@ func (lo *localLog) settle(r mirror.Range) {
 	lo.dirty = true
 }
 
-// setCounts sets the tries of entries.
+// setCounts sets the delivery counts of entries.
 func (lo *localLog) setCounts(list []mirror.DeliveryCount) {
 	for _, t := range list {
 		lo.indexMap.Numbers(mirror.Range{From: t.Entry, To: t.Entry}, func(number, _ uint64) {
@@ -221,7 +222,7 @@ func (lo *localLog) setCounts(list []mirror.DeliveryCount) {
 	}
 }
 
-// replaceCounts replaces the tries of all entries up to last: those that are not in list have none.
+// replaceCounts replaces the delivery counts of all entries up to last. Entries that are not in list get 0.
 func (lo *localLog) replaceCounts(last mirror.Index, list []mirror.DeliveryCount) {
 	had := map[mirror.Index]uint32{}
 	for _, t := range lo.counts(last) {
@@ -240,7 +241,7 @@ func (lo *localLog) replaceCounts(last mirror.Index, list []mirror.DeliveryCount
 	lo.setCounts(news)
 }
 
-// counts returns the tries of the entries up to last.
+// counts returns the delivery counts of the entries up to last.
 func (lo *localLog) counts(last mirror.Index) (out []mirror.DeliveryCount) {
 	lo.base.Deliveries(func(number uint64, n uint32) {
 		if i, ok := lo.indexMap.Entry(number); ok && i <= last && n > 0 {
@@ -283,8 +284,8 @@ func (lo *localLog) live(last mirror.Index) (out []mirror.Range) {
 	return out
 }
 
-// forget forgets all entries. A mark records that for a restart, because the messages are settled only when the mark is
-// stored.
+// forget forgets all entries. A mark records the reset for a restart, because the messages are settled only when the
+// mark is stored.
 func (lo *localLog) forget() {
 	if lo.indexMap.Last() == 0 && len(lo.missing()) == 0 {
 		return
@@ -355,8 +356,8 @@ func (p *replica) stored(number uint64, w *work) {
 	p.readStored(w)
 }
 
-// awaitSettled asks for an event when the last entries are stored, if they have no messages: such entries stand for the
-// settlements before them.
+// awaitSettled handles last entries that have no messages. The base reports nothing for such entries, so a sync brings
+// the event. They count as stored when the settlements before them are stored.
 func (p *replica) awaitSettled() {
 	lo := &p.local
 	if !lo.emptyTail {
@@ -378,8 +379,8 @@ func (p *replica) settled(top, last uint64, w *work) {
 	p.stored(p.local.safe, w)
 }
 
-// sync calls done when all settlements of a leader's queue are as safe as a committed message. An entry without a
-// message does that: a node that acknowledges it has stored all settlements before it.
+// sync calls done when all settlements of a leader's queue are as safe as a committed message. sync appends an entry
+// without a message: a node that acknowledges this entry has stored all earlier settlements.
 func (p *replica) sync(ev *event, w *work) {
 	switch l := p.log; {
 	case ev.log != l:
@@ -387,7 +388,7 @@ func (p *replica) sync(ev *event, w *work) {
 	case l.phase.Load() == phaseEnded:
 		ev.done(errClosed)
 	case !p.decision.CanConfirm:
-		p.local.base.Sync(ev.done) // see log.makeDo
+		p.local.base.Sync(ev.done) // see log.syncLocally
 	default:
 		last := mirror.Index(ev.number)
 		l.waiters = append(l.waiters, syncWaiter{last, ev.done})
@@ -397,7 +398,7 @@ func (p *replica) sync(ev *event, w *work) {
 	}
 }
 
-// failed is called when the base has forgotten all up to number that was not stored. Later entries share that fate.
+// failed is called when the base has forgotten all up to number that was not stored. Later entries fail too.
 func (p *replica) failed(number uint64, w *work) {
 	if number > p.local.failedUpTo {
 		p.writeFailed(w)
@@ -463,7 +464,7 @@ func (lo *localLog) entries(times []store.Timed) []store.Timed {
 	return out
 }
 
-// read reads the live entries in r, lowest first, at least one if there is any. Their numbers are indexes.
+// read reads the live entries in r, lowest first, and at least one if there is any. The Seq of each is its index.
 func (lo *localLog) read(r mirror.Range, maxBytes int, done func([]store.Message, error)) {
 	lo.readFrom(lo.base, r, maxBytes, done)
 }

@@ -11,25 +11,22 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A log is the queue.Log of a queue that this node leads, for one time of leadership. The numbers that the queue uses
-// are indexes.
+// A log is the queue.Log of a queue that this node leads, for one term of leadership. The queue's sequence numbers are
+// the indexes of entries.
 //
-// It has two forms. Until the queue is mirror.Decision.Shared, the queue's runner appends to this node's log by
-// itself, as on a node without a cluster (directLog). Otherwise it leaves its messages to the part, which ships them
-// and appends them (sharedLog). The hand-over makes the second form of the first, in three steps, each on the goroutine
-// that owns the state:
+// A log has two forms. Until the queue is mirror.Decision.Shared, the queue's runner appends to this node's log by
+// itself, as on a standalone node (directLog). Afterwards the queue passes its messages to the replica, which ships and
+// appends them (sharedLog). The switch takes three steps, each on the goroutine that owns the state:
 //
-//  1. A decision makes the queue shared. The part's runner holds it back, marks the directLog as ended and wakes
-//     the queue.
+//  1. A decision makes the queue shared. The replica's runner defers the decision, marks the directLog as ended and
+//     wakes the queue.
 //  2. Before its next batch the queue's runner sees the mark (mode). It changes to the sharedLog and posts the event
-//     shared; all batches that it leaves to the part come behind that.
-//  3. The part's runner takes over what the queue had appended (part.share), and then obeys the decision.
+//     shared, ahead of all its later batches.
+//  3. The replica's runner takes over what the queue has appended (replica.share), and then applies the decision.
 //
-// A confirm waits in package queue for the log to say Durable: in pendingConfirms if the queue was direct when the
-// message came, in incoming if it was shared. Before step 3 Durable means that this node has the message on disk; the
-// store says so to the queue without the part. After it, Durable means that the message is committed, also for those
-// that came before. A publisher on another node waits for a third place, the fates in its queue.Peer: these depend on
-// one of the first two.
+// The queue releases a confirm when the log calls Durable. Before step 3, Durable means that this node has the message
+// on disk, and comes straight from the store. After step 3, Durable means that the message is committed, even for a
+// message that was appended earlier.
 type log struct {
 	appender // *directLog or &shared; owned by the queue's runner
 	shared   sharedLog
@@ -40,18 +37,18 @@ type log struct {
 	epochStart     mirror.Index // last entry when the leadership began
 	maybeDelivered mirror.Index // last of these entries that may have been delivered
 
-	phase              atomic.Uint32                 // serves, pauses or over
+	phase              atomic.Uint32                 // phaseServing, phasePaused or phaseEnded
 	committedWatermark atomic.Uint64                 // last entry that may be delivered
 	queue              atomic.Pointer[store.Handler] // nil until the queue has opened the log
 
-	// owned by the part's runner
-	direct   *directLog   // nil when the part has taken over
+	// owned by the replica's runner
+	direct   *directLog   // nil once the replica has taken over
 	asked    bool         // the Host was told to serve the queue
 	waiters  []syncWaiter // in the order of their entries
 	reported mirror.Index // last entry of reportHoles
 }
 
-// Phases of a log. The queue delivers and appends nothing unless it serves.
+// Phases of a log. The queue delivers and appends only in phaseServing.
 const (
 	phaseServing uint32 = iota
 	phasePaused         // so that another node can lead
@@ -73,7 +70,7 @@ type appender interface {
 	Origin(seq uint64) store.Origin
 }
 
-// A syncWaiter is a caller that waits until all settlements before an entry without a message are safe.
+// A syncWaiter waits until all settlements before an empty entry are safe: see replica.sync.
 type syncWaiter struct {
 	entry mirror.Index
 	done  func(error)
@@ -125,7 +122,8 @@ func (l *log) mode() queue.Mode {
 	return queue.Committed
 }
 
-// raiseWatermark is the queue's Storage.Claim.
+// raiseWatermark is the queue's way to raise the delivery watermark, unless upTo is 0. It returns the committed
+// watermark.
 func (l *log) raiseWatermark(upTo uint64) (granted uint64) {
 	if upTo > 0 {
 		l.shared.next().watermark = mirror.Index(upTo)
@@ -153,8 +151,8 @@ func (l *log) notifyQueue(upTo uint64, err error) {
 
 var errRefused = errors.New("replica: the message is not on as many nodes as it should be")
 
-// reportOutcome reports the outcome of entries that went through the part. The caller is the part's runner, as for the
-// next three.
+// reportOutcome reports the outcome of entries that went through the replica. A positive outcome releases their
+// confirms. The caller is the replica's runner, as for the next three methods.
 func (l *log) reportOutcome(f outcome) {
 	if f.ok {
 		l.notifyQueue(uint64(f.upTo), nil)
@@ -164,7 +162,7 @@ func (l *log) reportOutcome(f outcome) {
 	l.notifyQueue(uint64(f.upTo), errRefused)
 }
 
-// releaseWaiters answers the callers whose entries are committed, once the mirrors know all settlements before these.
+// releaseWaiters answers the waiters whose entries are committed, once the mirrors know all earlier settlements.
 func (l *log) releaseWaiters() {
 	g := &l.p.group
 	for len(l.waiters) > 0 && l.waiters[0].entry <= g.Committed() && g.CaughtUp() {
@@ -173,8 +171,8 @@ func (l *log) releaseWaiters() {
 	}
 }
 
-// syncLocally answers waiting callers as soon as this node's log is safe: nothing can be committed, and settlements
-// stay as they are.
+// syncLocally answers all waiters as soon as this node's log is synced. It is for a queue that cannot commit: the
+// waiters would wait without end, and settlements cannot be taken back.
 func (l *log) syncLocally() {
 	for _, w := range l.waiters {
 		l.p.local.base.Sync(w.done)
@@ -182,7 +180,7 @@ func (l *log) syncLocally() {
 	l.waiters = nil
 }
 
-// failWaiters answers waiting callers with an error.
+// failWaiters answers all waiters with an error.
 func (l *log) failWaiters(err error) {
 	for _, w := range l.waiters {
 		w.done(err)
@@ -202,7 +200,7 @@ func (l *log) Submit() (slow <-chan struct{}) {
 	return l.appender.Submit()
 }
 
-// Chain and Mend are those of store.Queue, for a stream without mirrors. With mirrors the part calls them.
+// Chain and Mend are those of store.Queue, for a stream without mirrors. With mirrors the replica calls them.
 func (l *log) Chain() { l.onDisk((*store.Queue).Chain) }
 func (l *log) Mend()  { l.onDisk((*store.Queue).Mend) }
 
@@ -217,7 +215,7 @@ func (l *log) onDisk(f func(*store.Queue)) {
 // Sync is for a queue without mirrors. Others use Storage.Sync.
 func (l *log) Sync(done func(error)) { l.p.local.base.Sync(done) }
 
-// Drop ends the log on this node. On the others the queue's end is a decision.
+// Drop deletes the log on this node. The other nodes learn of the deletion from a decision.
 func (l *log) Drop() {
 	l.shared.flush()
 	l.p.post(event{kind: deleted})
@@ -231,7 +229,7 @@ func (l *log) Count(from, to uint64) (n int, bytes int64) {
 	return n, bytes
 }
 
-// sum is Count for the part's runner.
+// sum is Count for the replica's runner.
 func (l *log) sum(from, to uint64) (n int, bytes int64) {
 	if l.direct != nil {
 		return l.direct.Count(from, to)

@@ -55,7 +55,7 @@ func TestMarksAfterFailover(t *testing.T) {
 }
 
 // Consumers of a backlog wait for no mirror whose disk fails, and for one that hangs no longer than publishers do.
-func TestClaimsKeepNobodyWaiting(t *testing.T) {
+func TestWatermarkKeepsNobodyWaiting(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		harm func(*deep)

@@ -9,15 +9,15 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A MemoryCopy is the copy of a queue on a RAM node, for writing it to disk. It is valid while no entries are appended,
-// that is while the cluster has no majority. Its methods wait for the overflow files.
+// A MemoryCopy is a RAM node's copy of a queue, for writing it to disk. A MemoryCopy is valid while no entries are
+// appended, which is while the cluster has no majority. Its methods wait for the overflow files.
 type MemoryCopy struct {
 	// Shared is false if the queue's own runner has the log. Then the copy has no epochs.
 	Shared bool
 
 	log  *ram.Log
 	runs []memoryRun
-	end  mirror.Run // an empty run behind the last entry
+	end  mirror.Run // an empty run after the last entry
 	live int        // number of records
 }
 
@@ -29,9 +29,7 @@ type memoryRun struct {
 
 // MemoryCopy returns this RAM node's copy of a queue; nil if it has none, or one that has never had an entry.
 func (r *Replicas) MemoryCopy(id mirror.GroupID) *MemoryCopy {
-	r.mu.RLock()
-	p := r.replicas[id]
-	r.mu.RUnlock()
+	p := r.find(id)
 	m := new(MemoryCopy)
 	if p == nil || !p.call(func() { m.log, _ = p.local.base.(*ram.Log) }) || m.log == nil {
 		return nil
@@ -79,8 +77,9 @@ func (m *MemoryCopy) Messages() int {
 	return queue.Inspect(m.log, queue.Layout{Timed: m.log.Timed(), Numbers: numbers}).Len()
 }
 
-// Records returns a function like the argument of Options.Salvage. It returns the records with which a disk node's log
-// has this copy, numbered from behind after on. A shared copy has a mark for each run, and one that records its end.
+// Records returns a function like the argument of Options.Salvage. The function returns the records that a disk node's
+// log would have for this copy, numbered from after+1. A shared copy has a mark for each run, and a last mark that
+// records its end.
 func (m *MemoryCopy) Records(after uint64) (next func() ([]store.Message, error)) {
 	runs, ended := m.runs, !m.Shared
 	var from uint64 // the next number to read in runs[0]; 0: the run has not begun

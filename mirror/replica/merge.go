@@ -15,9 +15,10 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A merge is the last step before messages are given up: a node reads the damaged copies of a queue, and takes the
-// records that its own copy lacks. It writes them over its unreadable entries where it can, and salvages the others.
-// Nothing is given up or discarded before that is durable, so a crash repeats messages and loses none.
+// A merge is the last step before messages are declared lost. A node reads the damaged copies of a queue, and takes the
+// records that its own copy lacks. The node writes these records over its unreadable entries where it can, and salvages
+// the rest. Nothing is declared lost or discarded before the result is durable, so a crash may repeat messages but
+// loses none.
 //
 // A merge has one of three causes: missing entries (mergeMissing), unreadable entries (mergeUnreadable), or a damaged
 // copy that seems to be longer than the leader's (mergeLonger).
@@ -46,16 +47,16 @@ type merge struct {
 	filled   int        // salvaged records whose places are missing in own
 }
 
-// mergeMissing carries out mirror.Merge. It tries again until it succeeds, or the leadership ends.
+// mergeMissing applies mirror.Merge. It retries until the merge succeeds, or the leadership ends.
 func (p *replica) mergeMissing(e mirror.Epoch, prev mirror.Index) {
 	l, stream := p.log, p.decision.Policy.Stream
 	damage, _ := p.group.Damage()
 	intact := slices.DeleteFunc(slices.Concat(p.decision.PossibleCopies(), p.decision.KnownCopies()),
 		func(n mirror.NodeID) bool { return !p.group.Merges(n) })
-	m := merge{p: p, from: prev + 1, intact: intact} // all tries share it, so that nothing is salvaged twice
+	m := merge{p: p, from: prev + 1, intact: intact} // shared by all tries, so that nothing is salvaged twice
 	takeCopies := func() error {
 		defer p.r.lockMerges()()
-		// The own log is a source too: a lost mark makes its last entries before the next mark look truncated.
+		// This node's log is a source too: a lost mark makes the last entries before the next mark look truncated.
 		err := m.take(p.r.opt.Self().Node)
 		if err == nil && prev < damage.To {
 			err = m.takeAll(0)
@@ -99,8 +100,9 @@ func (p *replica) mergeMissing(e mirror.Epoch, prev mirror.Index) {
 	}()
 }
 
-// repairRest repairs the entries that are still unreadable after a merge. Any of them may be a reference, which a later
-// repair would bring back after dropReferences. It may start another merge, so the caller must not hold lockMerges.
+// repairRest repairs the entries that are still unreadable after a merge. Any such entry may be a reference, which a
+// later repair would bring back after dropReferences. repairRest may start another merge, so the caller must not hold
+// lockMerges.
 func (m *merge) repairRest() error {
 	if m.own == nil {
 		return nil
@@ -117,9 +119,9 @@ func (m *merge) repairRest() error {
 	return nil
 }
 
-// dropReferences settles the records of a damaged leader that refer to its messages by their indexes, because these may
-// have shifted. Without the records messages may be repeated. With them a message could pass for an acknowledged one.
-// The runner calls it.
+// dropReferences settles the records of a damaged leader that refer to messages by index, because the indexes may have
+// shifted. Without these records messages may be repeated. With them a live message could count as acknowledged. The
+// runner calls dropReferences.
 func (m *merge) dropReferences() {
 	if m.own == nil || len(m.own.references) == len(m.own.entries) {
 		return // a subscription or a deduplicating exchange has no messages to refer to
@@ -129,8 +131,8 @@ func (m *merge) dropReferences() {
 	}
 }
 
-// mergeUnreadable looks for entries that no node can supply by their indexes, which are ascending. also is as in
-// replace. The runner must not call it.
+// mergeUnreadable searches the damaged copies for entries that no node can supply by index. entries is ascending, and
+// also is as in replace. The runner must not call mergeUnreadable.
 func (p *replica) mergeUnreadable(entries []mirror.Index, also mirror.NodeID) error {
 	defer p.r.lockMerges()()
 	covered := p.r.merged(p.id).unreadable
@@ -142,7 +144,8 @@ func (p *replica) mergeUnreadable(entries []mirror.Index, also mirror.NodeID) er
 		return nil
 	}
 	m, salvages := merge{p: p, from: entries[0]}, p.leads.Load() || also != 0
-	// A mirror leaves the salvage to its leader, which lacks the entries too, unless the other copy is about to go.
+	// A mirror leaves the salvage to its leader, which lacks the entries too, unless the other copy is about to be
+	// deleted.
 	m.needs = func(*damagedCopy, []match) bool { return len(m.own.unreadable) > 0 && salvages }
 	err := m.takeAll(also)
 	if err == nil && salvages {
@@ -385,7 +388,7 @@ func appendReferences(out []mirror.Index, list []store.Message) []mirror.Index {
 	return out
 }
 
-// A damagedCopy reads the records of a node's damaged copy, as part.readDamaged does.
+// A damagedCopy reads the records of a node's damaged copy, as replica.readDamaged does.
 type damagedCopy struct {
 	p          *replica
 	node       mirror.NodeID
@@ -411,7 +414,7 @@ func (c *damagedCopy) list() error {
 	return nil
 }
 
-// fetch returns the records at the first of some positions in records, at least one. The caller releases them.
+// fetch returns the records at the first few of positions, at least one record. The caller releases them.
 func (c *damagedCopy) fetch(positions []int) (list []store.Message, err error) {
 	x := c.read(uint64(c.records[positions[0]].index))
 	for i, f := range appendFingerprints(nil, x.list) {
@@ -449,9 +452,7 @@ func (r *Replicas) serveDamaged(to mirror.NodeID, b []byte) error {
 		r.sendResponse(to, number, x)
 		release(x.list)
 	}
-	r.mu.RLock()
-	p := r.replicas[id]
-	r.mu.RUnlock()
+	p := r.find(id)
 	if p == nil {
 		answer(fetchResponse{last: math.MaxUint64})
 	} else {
@@ -460,17 +461,17 @@ func (r *Replicas) serveDamaged(to mirror.NodeID, b []byte) error {
 	return nil
 }
 
-// shift returns by how much an entry's number in the store exceeds its index. For an entry before the journal's first
+// shift returns by how much an entry's number in the store exceeds its index. For an entry before the index map's first
 // run it returns the shift of that run.
 func (lo *localLog) shift(i mirror.Index) uint64 {
 	i = max(i, lo.indexMap.Runs()[0].First)
 	return lo.indexMap.Number(i) - uint64(i)
 }
 
-// readDamaged reads live and readable records of a damaged copy, whether they count as entries or not, and calls done
-// on any goroutine. The records are numbered as in the store, but so that the entry from has its index. The excerpt
-// covers the records from next to its last, which is the highest uint64 at the end. Its first is the last record that
-// is known to be committed.
+// readDamaged reads the live and readable records of a damaged copy, whether they count as entries or not, and calls
+// done on any goroutine. The records have the store's numbers, shifted so that the entry from has its index. The
+// response covers the records from next to its field last, which is the highest uint64 at the end of the log. Its field
+// first is the last record that is known to be committed.
 func (p *replica) readDamaged(from mirror.Index, next uint64, evenIntact bool, done func(fetchResponse)) {
 	p.post(event{kind: called, f: func() {
 		if p.r.closed.Load() || p.gone {

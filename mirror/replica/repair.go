@@ -11,8 +11,8 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// An unreadable entry still has its place in the log. Any node's entry with the same index and epoch is the same
-// message, committed or not, and is written over the damaged record.
+// An unreadable entry still has its place in the log. An entry with the same index and epoch on any node is the same
+// message, committed or not. A repair writes that entry over the damaged record.
 
 const (
 	repairMax   = 4096        // entries in one repairFrame
@@ -29,13 +29,11 @@ func unreadable(list []store.Message) (indexes []mirror.Index) {
 	return indexes
 }
 
-// Repair replaces unreadable entries of this node's copy, whose indexes are ascending, with those of other nodes. It
+// Repair replaces unreadable entries of this node's copy with those of other nodes. entries must be ascending. Repair
 // returns at once, and calls done on another goroutine. pending counts the entries that a silent node may have, or that
 // could not be written. The caller reports the damage as found.
 func (r *Replicas) Repair(id mirror.GroupID, entries []mirror.Index, done func(pending int)) {
-	r.mu.RLock()
-	p := r.replicas[id]
-	r.mu.RUnlock()
+	p := r.find(id)
 	if p == nil {
 		go done(0) // the queue is gone
 		return
@@ -75,9 +73,9 @@ func (p *replica) repairKnown() {
 	}
 }
 
-// complete takes over entries that were read, and calls done with the first of them, at least one. Unreadable entries
-// are replaced. An entry keeps its error only if no node can read it. While a node that may have the first entry is
-// silent, complete waits, for as long as the entries are wanted.
+// complete takes ownership of entries that were read, replaces the unreadable entries, and calls done with a prefix of
+// at least one entry. An entry keeps its error only if no node can read it. While a silent node may have the first
+// entry, complete waits for as long as wanted reports true.
 func (p *replica) complete(list []store.Message, wanted func() bool, done func([]store.Message, error)) {
 	bad := unreadable(list)
 	if len(bad) == 0 {
@@ -103,8 +101,9 @@ func (p *replica) complete(list []store.Message, wanted func() bool, done func([
 	}()
 }
 
-// eachUnlisted lends f the entries that are missing from the store's lists of times and priorities, see
-// store.Queue.WithoutMetadata. It waits as complete does, and leaves out the entries that no node can read.
+// eachUnlisted calls f with the entries that are missing from the store's lists of times and priorities; see
+// store.Queue.WithoutMetadata. f borrows each entry. eachUnlisted waits as complete does, and leaves out the entries
+// that no node can read.
 func (l *log) eachUnlisted(f func(*store.Message)) {
 	p := l.p
 	var rest []uint64
@@ -137,8 +136,8 @@ func (l *log) eachUnlisted(f func(*store.Message)) {
 	}
 }
 
-// substitute moves the good entries of a round into list, whose unreadable entries are bad. It returns how many of the
-// list's first entries are final.
+// substitute moves the good entries of a round into list. bad has the indexes of the unreadable entries in list.
+// substitute returns the length of the prefix of list that is final.
 func substitute(list []store.Message, bad []mirror.Index, round repairRound) (final int) {
 	good := round.good
 	defer func() { release(good) }()
@@ -155,16 +154,16 @@ func substitute(list []store.Message, bad []mirror.Index, round repairRound) (fi
 	return len(list)
 }
 
-// A repairRound is the outcome of one question to the other nodes.
+// A repairRound is the outcome of one request to the other nodes.
 type repairRound struct {
-	asked      int             // number of entries that the round covers: the first ones, at least one
-	good       []store.Message // those that a node has sent, in order, with a reference each
-	written    int             // those that are in this node's log again
-	conclusive bool            // every node that may have the others has answered
+	asked      int             // length of the prefix of entries that the round covers, at least 1
+	good       []store.Message // the entries that a node has sent, in order, with a reference each
+	written    int             // number of entries that are in this node's log again
+	conclusive bool            // every node that may have the remaining entries has answered
 }
 
-// replace asks the other nodes for the first of the entries, and writes those that they have to this node's log. also
-// is a node with a copy that the decision may not list, or 0.
+// replace asks the other nodes for a prefix of entries, and writes what they send to this node's log. also is a node
+// with a copy that the decision may not list, or 0.
 func (p *replica) replace(entries []mirror.Index, also mirror.NodeID) repairRound {
 	entries = entries[:min(len(entries), repairMax)]
 	var d *mirror.Decision
@@ -222,8 +221,9 @@ func (p *replica) searchDamaged(x *repairRound, entries []mirror.Index, also mir
 	x.written = max(len(x.good)-failed, 0)
 }
 
-// collect asks other nodes for entries, which wanted lists by index and epoch. The outcome is conclusive if all keepers
-// have answered. Each answer is limited in size, so all of them cover only the entries up to covered.
+// collect asks other nodes for entries, which wanted lists by index and epoch. possible are the nodes that may have a
+// copy. The outcome is conclusive if all nodes in known have answered. Each answer is limited in size, so the result
+// covers only the entries up to covered.
 func (r *Replicas) collect(id mirror.GroupID, possible, known []mirror.NodeID, wanted []uint64) (
 	good []store.Message, covered mirror.Index, conclusive bool,
 ) {
@@ -327,9 +327,7 @@ func (r *Replicas) serveRepair(to mirror.NodeID, b []byte) error {
 		r.sendResponse(to, number, x)
 		release(list)
 	}
-	r.mu.RLock()
-	p := r.replicas[id]
-	r.mu.RUnlock()
+	p := r.find(id)
 	if p == nil {
 		answer(nil, nil)
 		return nil
@@ -342,7 +340,7 @@ func (r *Replicas) serveRepair(to mirror.NodeID, b []byte) error {
 		var same []uint64
 		damage, damaged := p.group.Damage()
 		for k, i := range indexes {
-			// Behind damage the indexes may be wrong. The asker finds those entries by a merge.
+			// After the damage the indexes may be wrong. The requester finds those entries by a merge.
 			if i := mirror.Index(i); uint64(p.group.EpochOf(i)) == epochs[k] && (!damaged || i < damage.From) {
 				same = append(same, uint64(i))
 			}

@@ -13,7 +13,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// Options are the surroundings of a Replicas.
+// Options configure a Replicas.
 type Options struct {
 	Store *store.Store // for a disk node
 	RAM   *ram.Store   // for a RAM node, in place of Store
@@ -24,7 +24,7 @@ type Options struct {
 
 	// Self returns this node and its incarnation. It is called with the first decisions.
 	Self func() mirror.Member
-	// Ask brings a request to the consensus group. It must not block or keep the request, and may lose it.
+	// Ask proposes a request to the consensus group. Ask must not block or keep the request, and may lose it.
 	Ask func(mirror.GroupID, *mirror.Request)
 	// Valid reports whether the node may deliver and confirm now.
 	Valid func() bool
@@ -44,7 +44,7 @@ type Options struct {
 
 // A Net carries frames to other nodes, in order until a link breaks. Its methods do not block.
 type Net interface {
-	// Send leaves a frame for a node, or returns an error. It treats parts like cluster.Net.
+	// Send buffers a frame for a node, or returns an error. parts and held are as for cluster.Net.Send.
 	Send(to mirror.NodeID, parts [][]byte, held ...*amqp.Buffer) error
 	// Room returns a channel that is closed when the node may have room again.
 	Room(to mirror.NodeID) <-chan struct{}
@@ -54,18 +54,17 @@ type Net interface {
 type Host interface {
 	// Serve is called when this node leads: it serves the queue from now on, with the messages in st.
 	Serve(q mirror.GroupID, st queue.Storage)
-	// StepDown is called when the leadership has ended, also if Serve was not called. After it the queue's runner must
-	// not use the storage.
+	// StepDown is called when the leadership has ended. Afterwards the queue's runner must not use the storage.
 	StepDown(q mirror.GroupID)
-	// Pause makes the queue ask again for its storage's mode. With on it returns when the present batch is over.
+	// Pause makes the queue read its storage's mode again. With on, Pause returns when the current batch is over.
 	Pause(q mirror.GroupID, on bool)
 	// FlushConfirms makes a paused queue confirm the messages that its log has kept, because another node is about to
-	// serve it. Answer waits, for a limited time, until the other nodes have received these confirms.
+	// serve it. FlushConfirms waits, for a limited time, until the other nodes have received these confirms.
 	FlushConfirms(q mirror.GroupID)
 }
 
-// A Replicas is a node's share in all replicated queues. Its methods may be called by any goroutine, but calls of
-// Decided must not overlap, nor calls about one link.
+// A Replicas holds a node's replicas of all queues. Any goroutine may call its methods. Calls of Decided must not
+// overlap, and neither must calls about one link.
 type Replicas struct {
 	// immutable
 	opt       Options
@@ -129,7 +128,7 @@ func New(o Options) *Replicas {
 func (r *Replicas) now() time.Duration { return time.Since(r.begun) }
 
 // Decided applies decisions of the consensus group, in order. With all, changes is the complete list of decisions. The
-// first call has all, and means that the node's start is decided.
+// first call has all set, and means that the group has recorded the node's start.
 func (r *Replicas) Decided(_ uint64, changes []mirror.Change, all bool) {
 	self := r.opt.Self()
 	r.mu.Lock()
@@ -196,11 +195,16 @@ func (r *Replicas) decided(c mirror.Change) {
 	}
 }
 
-// findOrCreate returns this node's part in a queue that another node has mentioned, nil if the queue is gone.
-func (r *Replicas) findOrCreate(id mirror.GroupID) *replica {
+// find returns this node's replica of a queue, or nil.
+func (r *Replicas) find(id mirror.GroupID) *replica {
 	r.mu.RLock()
-	p := r.replicas[id]
-	r.mu.RUnlock()
+	defer r.mu.RUnlock()
+	return r.replicas[id]
+}
+
+// findOrCreate returns this node's replica of a queue that another node has mentioned, or nil if the queue is gone.
+func (r *Replicas) findOrCreate(id mirror.GroupID) *replica {
+	p := r.find(id)
 	if p != nil {
 		return p
 	}
@@ -214,13 +218,13 @@ func (r *Replicas) findOrCreate(id mirror.GroupID) *replica {
 	p = &replica{r: r, id: id}
 	r.replicas[id] = p
 	r.mu.Unlock()
-	if d != nil { // the group needs it to refuse former leaders
+	if d != nil { // the group needs the decision to fence former leaders
 		p.post(event{kind: decided, decision: d})
 	}
 	return p
 }
 
-// each calls f for all parts.
+// each calls f for all replicas.
 func (r *Replicas) each(f func(*replica)) {
 	r.mu.RLock()
 	all := make([]*replica, 0, len(r.replicas))
@@ -233,7 +237,7 @@ func (r *Replicas) each(f func(*replica)) {
 	}
 }
 
-// LogInfo returns what this node can show of its copy of a queue; false if it has no part in the queue.
+// LogInfo describes this node's copy of a queue. ok is false if the node has no replica of the queue.
 func (r *Replicas) LogInfo(id mirror.GroupID) (info mirror.LogInfo, ok bool) {
 	r.mu.RLock()
 	p, self := r.replicas[id], r.self
@@ -250,12 +254,10 @@ func (r *Replicas) LogInfo(id mirror.GroupID) (info mirror.LogInfo, ok bool) {
 	return info, ok
 }
 
-// Copied returns how many messages of a queue a mirror has that is being fed, the one with the fewest. ok is false if
-// there is none, or this node does not lead the queue.
+// Copied returns the number of messages on the shortest mirror of a queue that is being backfilled. ok is false if
+// there is no such mirror, or if this node does not lead the queue.
 func (r *Replicas) Copied(id mirror.GroupID) (n int, ok bool) {
-	r.mu.RLock()
-	p := r.replicas[id]
-	r.mu.RUnlock()
+	p := r.find(id)
 	if p == nil || !p.leads.Load() {
 		return 0, false
 	}
@@ -285,11 +287,9 @@ func (r *Replicas) Reached(id mirror.GroupID) map[mirror.NodeID]uint64 {
 	return byMirror(r, id, func(_ *replica, has mirror.Index) uint64 { return uint64(has) })
 }
 
-// byMirror calls f on the runner of a queue's part, with the last entry of each mirror.
+// byMirror calls f on the runner of a queue's replica, with the last entry of each mirror.
 func byMirror[T any](r *Replicas, id mirror.GroupID, f func(p *replica, has mirror.Index) T) map[mirror.NodeID]T {
-	r.mu.RLock()
-	p := r.replicas[id]
-	r.mu.RUnlock()
+	p := r.find(id)
 	if p == nil || !p.leads.Load() {
 		return nil
 	}
@@ -307,26 +307,24 @@ func (r *Replicas) HandOver(id mirror.GroupID, to mirror.NodeID) {
 	r.postTo(id, event{kind: handOver, node: to})
 }
 
-// Synchronise feeds mirrors of a queue that ha-sync-mode holds back, or stops that. This node must lead the queue.
+// Synchronise starts or stops the backfill of mirrors that ha-sync-mode holds back. This node must lead the queue.
 func (r *Replicas) Synchronise(id mirror.GroupID, on bool) {
 	r.postTo(id, event{kind: synchronise, on: on})
 }
 
-// Rebuild takes a mirror out of the in-sync set, and fills it anew. This node must lead the queue.
+// Rebuild takes a mirror out of the in-sync set, discards its log and backfills it. This node must lead the queue.
 func (r *Replicas) Rebuild(id mirror.GroupID, node mirror.NodeID) {
 	r.postTo(id, event{kind: rebuild, node: node})
 }
 
 func (r *Replicas) postTo(id mirror.GroupID, ev event) {
-	r.mu.RLock()
-	p := r.replicas[id]
-	r.mu.RUnlock()
+	p := r.find(id)
 	if p != nil {
 		p.post(ev)
 	}
 }
 
-// Frames of one byte mean that the sender's start is decided. The answer to hello is welcome.
+// Frames of one byte mean that the consensus group has recorded the sender's start. The answer to hello is helloAck.
 const (
 	hello    = 1
 	helloAck = 2
@@ -343,11 +341,11 @@ func (r *Replicas) Linked(m mirror.Member) {
 	}
 }
 
-// sendHello tells a node that this one has started. That cannot fail while the link lasts: nothing was sent on it
-// before.
+// sendHello tells a node that this node has started. The send fails only if the link breaks, because the link's buffer
+// is still empty.
 func (r *Replicas) sendHello(n mirror.NodeID, what byte) {
 	if err := r.opt.Net.Send(n, [][]byte{{what}}); err != nil {
-		r.opt.Log.Debug("greeting of a node's mirrors failed", "node", n, "error", err)
+		r.opt.Log.Debug("hello to a node's replicas not sent", "node", n, "error", err)
 	}
 }
 
@@ -421,7 +419,7 @@ func (r *Replicas) Received(from mirror.NodeID, body []byte, b *amqp.Buffer) {
 	}
 }
 
-// pass passes a message of another node's group to this node's part. body is a slice of b.
+// pass passes a message of another node's group to this node's replica. body is a slice of b.
 func (r *Replicas) pass(from mirror.Member, body []byte, b *amqp.Buffer) error {
 	id, m, rest, err := mirror.ParseMessage(body)
 	if err != nil {
@@ -434,7 +432,7 @@ func (r *Replicas) pass(from mirror.Member, body []byte, b *amqp.Buffer) error {
 	return nil
 }
 
-// Close ends everything except the present calls of Host, for which it waits. The store must be closed after it.
+// Close stops all replicas, and waits for the running calls of Host. The store must be closed afterwards.
 func (r *Replicas) Close() {
 	r.each(func(p *replica) {
 		if !p.leads.Load() {

@@ -8,21 +8,19 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// This file has what the scrubber needs of a shared log. Its methods wait for a part's runner and for the disk.
+// This file has what the scrubber needs of a shared log. Its methods wait for a replica's runner and for the disk.
 
-// Groups returns the queues in which this node has a part, in any order.
+// Groups returns the queues of which this node has a replica, in any order.
 func (r *Replicas) Groups() []mirror.GroupID {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return slices.Collect(maps.Keys(r.replicas))
 }
 
-// withShared calls f on the runner of a queue's part, and reports whether it did. It does not if the queue's own runner
-// has the log, or if no other node has ever had a part in it: then the numbers in the store are the indexes.
+// withShared calls f on the runner of a queue's replica, and reports whether it did. f is not called if the queue is
+// not shared, or still uses its directLog: then the numbers in the store are the indexes.
 func (r *Replicas) withShared(id mirror.GroupID, f func(*replica)) (shared bool) {
-	r.mu.RLock()
-	p := r.replicas[id]
-	r.mu.RUnlock()
+	p := r.find(id)
 	if p == nil {
 		return false
 	}
@@ -43,8 +41,8 @@ func (r *Replicas) Last(id mirror.GroupID) (last mirror.Index, shared bool) {
 	return last, shared
 }
 
-// Comparable returns the in-sync mirrors of a queue that this node leads, each with the last entry that is committed
-// and that the mirror has acknowledged. Up to there their entries must be the same as this node's.
+// Comparable returns the in-sync mirrors of a queue that this node leads. Each mirror has the last committed entry that
+// it has acknowledged. Up to that entry the mirror's log must equal this node's.
 func (r *Replicas) Comparable(id mirror.GroupID) (e mirror.Epoch, mirrors map[mirror.NodeID]mirror.Index) {
 	r.withShared(id, func(p *replica) {
 		if p.log == nil {
@@ -61,8 +59,8 @@ func (r *Replicas) Comparable(id mirror.GroupID) (e mirror.Epoch, mirrors map[mi
 	return e, mirrors
 }
 
-// repairMarks writes the unreadable marks of a log again. No other node has them, but the journal does. The store
-// cannot give up a damaged file while it has such a mark.
+// repairMarks rewrites the unreadable epoch marks of a log. No other node has the marks, but the index map does. The
+// store cannot delete a damaged file while the file has such a mark.
 func (r *Replicas) repairMarks(id mirror.GroupID) {
 	var disk *store.Queue
 	var marks []mirror.Mark

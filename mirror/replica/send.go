@@ -8,13 +8,13 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A sendQueue is the queue of messages to one mirror while the entries of the first one have to be read from the log.
+// A sendQueue keeps the messages to one mirror in order while the entries of a Ship are read from the log.
 type sendQueue struct {
 	to        mirror.NodeID
-	reading   bool           // false: the lane is at its end
-	early     bool           // the log has yet to store the entries of feed, see unsafe
+	reading   bool           // false: the sendQueue is at its end
+	early     bool           // the log has yet to store the entries of ship, see mayLose
 	ship      mirror.Message // Ship whose entries are being read, from Prev on
-	waiting   []outgoing     // messages behind it
+	waiting   []outgoing     // later messages
 	published int            // bytes that were published since the last read
 }
 
@@ -33,7 +33,7 @@ func (sq *sendQueue) clear() {
 	sq.waiting = nil
 }
 
-// sendQueueTo returns the lane to a node, nil if there is none.
+// sendQueueTo returns the sendQueue to a node, nil if there is none.
 func (p *replica) sendQueueTo(to mirror.NodeID) *sendQueue {
 	for _, sq := range p.sendQueues {
 		if sq.to == to {
@@ -43,7 +43,7 @@ func (p *replica) sendQueueTo(to mirror.NodeID) *sendQueue {
 	return nil
 }
 
-// endSendQueue ends a lane.
+// endSendQueue ends a sendQueue.
 func (p *replica) endSendQueue(sq *sendQueue) {
 	sq.clear()
 	p.sendQueues = slices.DeleteFunc(p.sendQueues, func(o *sendQueue) bool { return o == sq })
@@ -71,7 +71,7 @@ func (p *replica) send(e *mirror.Effect, w *work) {
 		s.m.Ranges = []mirror.Range{{From: min(p.local.oldest(), m.Last), To: m.Last}}
 	case m.Kind == mirror.Keep:
 		s.m.Ranges, s.m.Counts = p.local.live(m.Last), p.local.counts(m.Last)
-		if safe := p.group.LastStored(); p.mayLose(m.Last) { // none of the others is committed, and so none is settled
+		if safe := p.group.LastStored(); p.mayLose(m.Last) { // later entries are not committed, so not settled
 			s.m.Ranges = append(p.local.live(safe), mirror.Range{From: safe + 1, To: m.Last})
 		}
 	case e.Fresh:
@@ -119,7 +119,7 @@ const spliced = 4 << 10
 
 func (p *replica) transmit(to mirror.NodeID, m *mirror.Message, sent payload, w *work) {
 	if !p.r.isReady(to) {
-		return // the leader gets a linked event later
+		return // the leader gets the event linked later
 	}
 	w.head = mirror.AppendMessage(w.head[:0], p.id, m)
 	w.parts = [2][]byte{w.head, sent.b}
@@ -140,10 +140,10 @@ func (p *replica) transmit(to mirror.NodeID, m *mirror.Message, sent payload, w 
 	}
 }
 
-// resendPause is the time before a part tries again to send to a node without room.
+// resendPause is the time before a replica tries again to send to a node without room.
 const resendPause = 10 * time.Millisecond
 
-// unsent handles a frame for which a node had no room. A new round begins when it has.
+// unsent handles a frame for which a link had no room. A new round begins when the link has room again.
 func (p *replica) unsent(to mirror.NodeID) {
 	p.congested = append(p.congested, to)
 	p.post(event{kind: unlinked, node: to})
@@ -165,7 +165,8 @@ func (p *replica) handleRoom(n mirror.NodeID, w *work) {
 	}
 }
 
-// appended handles a batch of the queue. Mirrors get it before this node's log: they have the longer way.
+// appended handles a batch of the queue. The mirrors get the batch before this node's log does, because their round
+// trip takes longer.
 func (p *replica) appended(b *batch, w *work) {
 	if n := len(b.messages); n > 0 {
 		last := mirror.Index(b.messages[n-1].Seq)
@@ -197,22 +198,22 @@ func (p *replica) appended(b *batch, w *work) {
 	}
 }
 
-// mayLose reports whether this log may lose entries up to last that the next leader confirms: see mirror.Group.Firm. A
-// mirror would take the gap for settled entries.
+// mayLose reports whether this log may lose entries up to last that the next leader confirms: see
+// mirror.Group.SetDeduplicated. A mirror would mistake the gap for settled entries.
 func (p *replica) mayLose(last mirror.Index) bool {
 	return p.local.deduplicates && last > p.group.LastStored()
 }
 
-// readStored goes on with the lanes that were early.
+// readStored resumes the send queues that waited for the log to store their entries.
 func (p *replica) readStored(w *work) {
-	for i := len(p.sendQueues) - 1; i >= 0; i-- { // a lane may end
+	for i := len(p.sendQueues) - 1; i >= 0; i-- { // a sendQueue may end
 		if sq := p.sendQueues[i]; sq.early {
 			p.read(sq, w)
 		}
 	}
 }
 
-// read asks for a turn to read the next entries of a lane.
+// read asks for a turn to read the next entries of a sendQueue.
 func (p *replica) read(sq *sendQueue, w *work) {
 	sq.early = p.mayLose(sq.ship.Last)
 	if sq.early {
@@ -225,13 +226,13 @@ func (p *replica) read(sq *sendQueue, w *work) {
 	p.r.reads.ask(sq.to, func() { p.post(event{kind: readTurn, sendQueue: sq}) })
 }
 
-// readInTurn reads them.
+// readInTurn reads the next entries of a sendQueue whose turn has come.
 func (p *replica) readInTurn(sq *sendQueue) {
 	if !slices.Contains(p.sendQueues, sq) {
 		p.r.reads.done(0)
 		return
 	}
-	bytes := -2 * sq.published // twice the new messages are free, for the mirror must catch up
+	bytes := -2 * sq.published // twice the published bytes are exempt from the rate, so the mirror catches up
 	sq.published = 0
 	next := mirror.Range{From: sq.ship.Prev + 1, To: sq.ship.Last}
 	p.local.read(next, frameMax, func(list []store.Message, err error) {
@@ -265,7 +266,7 @@ func (p *replica) shipRead(sq *sendQueue, list []store.Message, w *work) {
 	release(list)
 }
 
-// ship sends the entries of a lane's Ship up to last, and goes on with the lane.
+// ship sends the entries of a sendQueue's Ship up to last, and continues with the sendQueue.
 func (p *replica) ship(sq *sendQueue, last mirror.Index, list []store.Message, w *work) {
 	p.reportHoles(unreadable(list))
 	list = slices.DeleteFunc(list, func(m store.Message) bool {

@@ -209,9 +209,9 @@ func TestTimesSurviveSharing(t *testing.T) {
 	})
 }
 
-// A mirror that is fed from its leader's log does not take an entry that this log loses for a settled one. Another
-// mirror has the entry, and may confirm it as the next leader.
-func TestFedFromFailingLog(t *testing.T) {
+// A mirror that is backfilled from its leader's log does not take an entry that this log loses for a settled one.
+// Another mirror has the entry, and may confirm it as the next leader.
+func TestBackfillFromFailingLog(t *testing.T) {
 	inShare(t, 3, func(w *world, ready chan served) {
 		w.create(1, &mirror.Policy{Mode: mirror.All}, 1)
 		log := (<-ready).st.Open()

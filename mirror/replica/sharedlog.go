@@ -8,8 +8,8 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A sharedLog is the form of a log with mirrors: the queue leaves batches of messages and settlements to the part. The
-// queue's runner owns it.
+// A sharedLog is the form of a log with mirrors: the queue passes batches of messages and settlements to the replica.
+// The queue's runner owns the sharedLog.
 type sharedLog struct {
 	l     *log
 	batch *batch // nil if there is nothing to hand over
@@ -22,7 +22,7 @@ type batch struct {
 	size      int // of messages as entries, at most
 	settled   []mirror.Range
 	counts    []mirror.DeliveryCount
-	watermark mirror.Index // 0: no new claim
+	watermark mirror.Index // 0: no new watermark
 }
 
 var batches = sync.Pool{New: func() any { return new(batch) }}
@@ -45,7 +45,7 @@ func (s *sharedLog) next() *batch {
 	return s.batch
 }
 
-// flush leaves the batch to the part.
+// flush passes the batch to the replica.
 func (s *sharedLog) flush() {
 	if b := s.batch; b != nil {
 		s.batch = nil
@@ -53,7 +53,7 @@ func (s *sharedLog) flush() {
 	}
 }
 
-func (s *sharedLog) listen(store.Flush) {} // the part does
+func (s *sharedLog) listen(store.Flush) {} // the replica does
 
 // Last returns the last entry.
 func (s *sharedLog) Last() uint64 {
@@ -101,7 +101,7 @@ func (s *sharedLog) SetDeliveries(seq uint64, deliveries uint32) {
 	b.counts = append(b.counts, mirror.DeliveryCount{Entry: mirror.Index(seq), Count: deliveries})
 }
 
-// Delivered does nothing: mirrors know the claims.
+// Delivered does nothing: mirrors know the watermark.
 func (s *sharedLog) Delivered(uint64) {}
 
 // Submit hands over what was appended and settled.
@@ -113,7 +113,7 @@ func (s *sharedLog) Submit() (slow <-chan struct{}) {
 	return nil
 }
 
-// Origin names nothing: see part.append.
+// Origin names nothing: see replica.append.
 func (s *sharedLog) Origin(uint64) store.Origin { return store.Origin{} }
 
 // Read reads messages back.
@@ -130,8 +130,8 @@ func (s *sharedLog) ReadEach(seqs []uint64, maxBytes int, done func([]store.Mess
 	s.l.read(done, func(lo *localLog, have func([]store.Message, error)) { lo.readEach(seqs, maxBytes, have) })
 }
 
-// read has the part's runner call f, which calls have in time. An unreadable message comes from another node instead:
-// the queue settles a message that it gets with an error, on all nodes.
+// read has the replica's runner call f, which eventually calls have. An unreadable message is first fetched from
+// another node, because the queue settles on all nodes a message that it gets with an error.
 func (l *log) read(done func([]store.Message, error), f func(lo *localLog, have func([]store.Message, error))) {
 	have := func(list []store.Message, err error) {
 		if err != nil {
@@ -147,7 +147,8 @@ func (l *log) read(done func([]store.Message, error), f func(lo *localLog, have 
 
 var errClosed = errors.New("replica: the node stops")
 
-// ended answers a read of a log that has ended. A deleted queue has no messages; others lose none.
+// ended answers a read of a log that has ended. A deleted queue has no messages. A node that stops returns an error
+// instead, so that the queue does not treat the messages as gone.
 func (l *log) ended(done func([]store.Message, error)) {
 	if l.p.r.closed.Load() {
 		done(nil, errClosed)

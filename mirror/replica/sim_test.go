@@ -201,7 +201,7 @@ func simulate(t testing.TB, seed uint64) counts {
 	return c.counts
 }
 
-// show prints an event of a part, or its effects.
+// show prints an event of a replica, or its effects.
 func (c *crowd) show(p *replica, what any) {
 	s := fmt.Sprintf("%9.4f    %v queue %d", time.Since(c.begun).Seconds(), p.r.self, p.id)
 	switch x := what.(type) {

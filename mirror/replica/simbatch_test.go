@@ -209,7 +209,7 @@ func (s *simStream) publishNamed(m *simMark) {
 }
 
 // connect is one connection of a named publisher, as in package stream. It repeats the unconfirmed ids and perhaps some
-// more, and goes on with new ones. It ends some time after a refusal, with the process, or at any time: then its
+// more, and continues with new ones. It ends some time after a refusal, with the process, or at any time: then its
 // batches may still arrive, among those of the next connection.
 func (s *simStream) connect(p *process, m *simMark) {
 	c := s.c

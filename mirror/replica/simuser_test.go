@@ -313,7 +313,7 @@ func (c *crowd) freeze() {
 	c.frozen = true
 }
 
-// thaw has the consumers go on.
+// thaw has the consumers continue.
 func (c *crowd) thaw() {
 	c.mu.Lock()
 	held := c.held

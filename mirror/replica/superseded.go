@@ -9,12 +9,13 @@ import (
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
-// A log that has lost a mark also has the entries again that the mark had truncated. In a stream these are chunks whose
-// offsets the later chunks use too. Readers rely on rising offsets, and would pass the later chunks, which are the
-// confirmed ones. So a damaged leader takes the superseded chunks out of its log, before it serves or feeds a donor.
+// When a log loses an epoch mark, the entries that the mark had truncated reappear. In a stream these entries are
+// chunks whose offsets later chunks use too. Readers rely on rising offsets, and would skip the later chunks, which are
+// the confirmed ones. So a damaged leader removes the superseded chunks from its log before it serves or backfills a
+// donor.
 
-// salvageSuperseded salvages and settles the superseded chunks of a stream's log. They are salvaged because the lost
-// mark may have begun a refill, and then they are confirmed too. The runner must not call it.
+// salvageSuperseded salvages and settles the superseded chunks of a stream's log. The chunks are salvaged because the
+// lost mark may have begun a rebuild, and then they are confirmed too. The runner must not call salvageSuperseded.
 func (p *replica) salvageSuperseded(l *log) error {
 	defer p.r.lockMerges()()
 	superseded, lacking, err := p.findSuperseded()
@@ -39,8 +40,8 @@ func (p *replica) salvageSuperseded(l *log) error {
 	return p.settleNow(l, superseded)
 }
 
-// findSuperseded returns the readable chunks that reach beyond the first offset of a later chunk. lacking has those of
-// them that do not occur again. Both lists are ascending.
+// findSuperseded returns the readable chunks that reach beyond the first offset of a later chunk. lacking has the
+// superseded chunks whose contents do not occur again. Both lists are ascending.
 func (p *replica) findSuperseded() (superseded, lacking []mirror.Index, err error) {
 	type placed struct {
 		fingerprint

@@ -73,7 +73,7 @@ func TestTruncatedStaysAway(t *testing.T) {
 // over meanwhile must not be written behind the gap: a restart would take the lost chunk for a settled one.
 func TestLeaderWritesNothingBehindLostEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newShelf(t)
+		s := newStreamCluster(t)
 		disk, p := s.nodes[0].disk, s.nodes[0].run.r.findOrCreate(1)
 		p.call(func() { p.r.opt.Ask = func(mirror.GroupID, *mirror.Request) {} }) // the hand-over takes a while
 		disk.Hook(func(storetest.Op) error { return storetest.ErrInjected })

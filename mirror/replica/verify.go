@@ -12,9 +12,9 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A complete copy may have unreadable entries that nobody has met yet. So before a node deletes its copy, a node that
-// stays reads its own copy, and repairs it from all others. The deleting node drives that work a step at a time, and
-// the other node keeps no state.
+// A complete copy may have unreadable entries that nobody has read yet. So before a node deletes its copy, a node that
+// stays reads its own copy, and repairs it from all other copies. The deleting node drives the work a step at a time.
+// The other node keeps no state.
 
 const (
 	verifyMax     = 4                // steps that a node has requested at one time, for all its queues
@@ -26,11 +26,9 @@ var ErrNotVerified = errors.New("no other node has verified its copy")
 
 // VerifyOther makes another node read its complete copy of a queue, and repair it from this node's copy. When
 // VerifyOther returns nil, this node's copy has no entry that only this node can read. The error is ErrNotVerified
-// after patience without progress, or that of ctx.
+// after the time limit passes without progress, or the error of ctx.
 func (r *Replicas) VerifyOther(ctx context.Context, id mirror.GroupID, limit time.Duration) error {
-	r.mu.RLock()
-	p := r.replicas[id]
-	r.mu.RUnlock()
+	p := r.find(id)
 	if p == nil {
 		return nil
 	}
@@ -69,8 +67,8 @@ func (lo *localLog) longer(e *mirror.Effect) certainty {
 	case lo.isExact(e.Last):
 		return certain
 	case e.Prefix:
-		// Only a lost mark within the leader's last epoch would explain that otherwise. Such marks are rare, and a
-		// mistake only repeats messages.
+		// The only other explanation is a lost mark within the leader's last epoch. Such marks are rare, and a mistake
+		// only repeats messages.
 		return certain
 	}
 	return possible
@@ -87,7 +85,7 @@ func (lo *localLog) isExact(i mirror.Index) bool {
 	return false
 }
 
-// verify carries out mirror.Verify. It tries until it succeeds: the log is not deleted before.
+// verify applies mirror.Verify. It retries until it succeeds, and the log is not deleted before that.
 func (p *replica) verify(more surplus) {
 	switch {
 	case p.verifies: // the end of the running verification is the answer
@@ -95,7 +93,7 @@ func (p *replica) verify(more surplus) {
 		p.post(event{kind: verified})
 	default:
 		p.verifies = true
-		go func() { // ends with the verification, the part or the node
+		go func() { // ends with the verification, the replica or the node
 			if p.verifyOther(context.Background(), math.MaxInt64, more) == nil {
 				p.post(event{kind: verified})
 			}
@@ -161,8 +159,8 @@ func (p *replica) verifier(former mirror.NodeID) mirror.NodeID {
 	return 0
 }
 
-// askToVerify has a node verify the first entries in a range, and returns the last of them; 0 if it has not. If this
-// node's copy may have more, the node first calls mergeLonger.
+// askToVerify has a node verify a prefix of a range, and returns the last verified entry, or 0. If this node's copy may
+// have more entries, the other node first calls mergeLonger.
 func (r *Replicas) askToVerify(
 	ctx context.Context, n mirror.NodeID, id mirror.GroupID, in mirror.Range, more surplus,
 ) mirror.Index {
@@ -191,8 +189,8 @@ func (r *Replicas) serveVerify(asker mirror.Member, b []byte) error {
 	return nil
 }
 
-// verifyStep reads and repairs the first entries in a range, and returns the last of them; 0 if this copy is not
-// complete, or the repair has to wait. It ends the caller's turn in feeds.
+// verifyStep reads and repairs a prefix of a range, and returns the last verified entry. The result is 0 if this copy
+// is not complete, or if the repair has to wait. verifyStep ends the caller's turn in the readScheduler.
 func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, by mirror.Member, more surplus) mirror.Index {
 	var p *replica
 	r.withShared(id, func(own *replica) {

@@ -18,7 +18,7 @@ func (r rooms) Room(to mirror.NodeID) <-chan struct{}             { return r[to]
 
 // Mirrors of one node keep those of another one waiting for no longer than a turn, and not at all while its link is
 // full.
-func TestFeedsAreFair(t *testing.T) {
+func TestBackfillReadsAreFair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := rooms{2: make(chan struct{}), 3: closed, 4: closed}
 		s := &New(Options{Net: net}).reads

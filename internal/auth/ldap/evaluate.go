@@ -98,9 +98,9 @@ func (e *evaluation) evaluate(q *query.Query) (result, error) {
 	return e.combine(q.Parts, q.Kind == query.And)
 }
 
-// combine evaluates an 'and' if all is set, else an 'or'. As in RabbitMQ an 'or' goes on after a part without a value,
-// such as a 'for' of which no case applies. If no other part is true, the 'or' has no value either, so that a 'not'
-// around it cannot allow anything.
+// combine evaluates an 'and' if all is set, else an 'or'. As in RabbitMQ an 'or' continues after a part without a
+// value, such as a 'for' of which no case applies. If no other part is true, the 'or' has no value either, so that a
+// 'not' around it cannot allow anything.
 func (e *evaluation) combine(parts []*query.Query, all bool) (result, error) {
 	var reasons []string
 	undecided := false
@@ -231,7 +231,8 @@ func (e *evaluation) compare(q *query.Query) (result, error) {
 	return fact(matches, left, "matches", "does not match", right), nil
 }
 
-// values returns the values of t, and a description. That has no values of attributes, which may be confidential.
+// values returns the values of t, and a description. The description has no values of attributes, which may be
+// confidential.
 func (e *evaluation) values(t query.Text, quote func(name, value string) string) (_ []string, about string, _ error) {
 	if t.DN == "" {
 		text := e.variables.fill(t.Literal, quote)

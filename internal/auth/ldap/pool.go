@@ -41,7 +41,7 @@ type conn struct {
 	socket    net.Conn
 	ldap      *ldap.Conn
 	bound     *config.Bind // nil: unknown
-	idleTimer *time.Timer  // closes it while it is idle
+	idleTimer *time.Timer  // closes the connection when it has been idle for too long
 }
 
 // A lostError is the failure of a connection, as opposed to an error that the server has sent.
@@ -49,8 +49,8 @@ type lostError struct{ error }
 
 func (e lostError) Unwrap() error { return e.error }
 
-// use calls f with a connection. If that is lost, f is called again with a new one: to the same server if the
-// connection had been idle, and then once to each of the others.
+// use calls f with a connection. If the connection is lost, f is called again with a new connection: to the same server
+// if the connection had been idle, and then once to each other server.
 func (p *pool) use(ctx context.Context, f func(*conn) error) (err error) {
 	wait, stop := p.limited(ctx)
 	defer stop()

@@ -15,12 +15,12 @@ import (
 // unlinkDelay is how long the link to a removed node is kept, so that the node can learn that it may stop.
 const unlinkDelay = 10 * time.Second
 
-// addressesKey is the store key for the addresses of the other nodes. A starting node must reach them before it can
-// receive the group's decisions.
+// addressesKey is the store key for the addresses of the other nodes. A starting node must reach these nodes before it
+// can receive the group's decisions.
 var addressesKey = []byte("places")
 
 // PeerAddresses returns the addresses of the other nodes, as recorded in a data folder. If the log is missing or
-// damaged, they are those of the checkpoint. The folder's node must not be running.
+// damaged, the addresses come from the checkpoint. The folder's node must not be running.
 func PeerAddresses(dir string) (map[cluster.ID]string, error) {
 	_, s, err := openOffline(dir)
 	if err == errNoCluster || errors.As(err, new(*kv.DamageError)) {
@@ -112,8 +112,8 @@ func (g *Group) saveCheckpoint() {
 	}
 }
 
-// watchRefusals asks the other nodes whether they refuse this one, for as long as it is not admitted. If all that
-// answer do, it calls refuse, which ends the wait. It is needed because links do not report why they are refused.
+// watchRefusals asks the other nodes whether they refuse this node, until this node is admitted. If all nodes that
+// answer refuse it, watchRefusals calls refuse, which ends the wait. Links do not report why they are refused.
 func (g *Group) watchRefusals(ctx context.Context, addresses []string, refuse context.CancelCauseFunc) {
 	for {
 		select {
@@ -124,7 +124,7 @@ func (g *Group) watchRefusals(ctx context.Context, addresses []string, refuse co
 		var failures []error
 		for _, a := range addresses {
 			_, err := g.net.Identify(ctx, a)
-			if errors.Is(err, cluster.ErrRecovered) { // final, even if nodes that missed the recovery accept this one
+			if errors.Is(err, cluster.ErrRecovered) { // final, even if nodes that missed the recovery accept this node
 				refuse(err)
 				return
 			}
@@ -139,9 +139,9 @@ func (g *Group) watchRefusals(ctx context.Context, addresses []string, refuse co
 	}
 }
 
-// finalRefusal returns the refusal, among the results of asking the other nodes, that makes waiting pointless; "" if
-// there is none. A node of another cluster does not speak for the silent nodes: it may have lost its data folder, and
-// have founded a cluster at its old address.
+// finalRefusal returns a refusal among results that makes waiting pointless, or "". The refusal by a node of another
+// cluster is not final while other nodes are silent: that node may have lost its data folder, and have founded a new
+// cluster at its old address.
 func finalRefusal(results []error) (final cluster.Refused) {
 	silent := slices.ContainsFunc(results, func(err error) bool {
 		return !errors.As(err, new(cluster.Refused)) && !errors.Is(err, cluster.ErrSelf)

@@ -14,7 +14,7 @@ import (
 
 // awaitAppliedEverywhere returns when every node that may serve clients has applied the log up to index, or when no
 // proposer in list waits any more. So a declaration is visible on all nodes by the time its client gets the answer. A
-// silent node is waited for until its lease expires, because it may still accept messages.
+// silent node is awaited until its lease expires, because the node may still accept messages.
 func (g *Group) awaitAppliedEverywhere(index uint64, list []*proposal) {
 	g.state.mu.RLock()
 	up := g.upNodes(true)
@@ -46,7 +46,7 @@ func (g *Group) isUp(m mirror.Member) bool {
 	return n.Up && n.Member == m
 }
 
-// awaitApplied returns when this node has applied the log up to the index in question.
+// awaitApplied returns when this node has applied the log up to the index in req.
 func (g *Group) awaitApplied(ctx context.Context, req []byte) error {
 	index, size := binary.Uvarint(req)
 	if size <= 0 {
@@ -86,10 +86,8 @@ func (c *leaderLoop) broadcastCommit(index uint64) {
 	g.state.mu.RLock()
 	up := g.upNodes(true)
 	g.state.mu.RUnlock()
-	self := []byte(g.self.Node.String())
 	message := raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: self, Addr: self},
-		Term:      c.term, PrevLogEntry: index, PrevLogTerm: c.term, LeaderCommitIndex: index,
+		RPCHeader: g.header(), Term: c.term, PrevLogEntry: index, PrevLogTerm: c.term, LeaderCommitIndex: index,
 	}
 	for _, id := range up {
 		if id == g.self.Node {

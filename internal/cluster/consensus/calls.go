@@ -15,7 +15,7 @@ import (
 // Called.
 const CallPrefix = 'C'
 
-// The kind of a request, in the byte after Mark.
+// The kind of a request, in the byte after CallPrefix.
 const (
 	callBundle   byte = iota + 1 // to the leader: commit a bundle
 	callRenewal                  // to the leader: renew the lease of this process
@@ -41,8 +41,8 @@ var (
 	errDown     = errors.New("the lease of the node is over")
 )
 
-// leader returns the group's leader as known to this node, or the zero ID. It does not return this node while its disk
-// hangs, because the others may have elected a new leader meanwhile.
+// leader returns the group's leader as known to this node, or the zero ID. While this node's disk hangs, the result is
+// never this node, because the others may have elected a new leader meanwhile.
 func (g *Group) leader() (id cluster.ID) {
 	_, name := g.raft.LeaderWithID()
 	if id.UnmarshalText([]byte(name)) != nil || id == g.self.Node && g.store.hangs() {
@@ -116,7 +116,7 @@ func (g *Group) Called(ctx context.Context, _ cluster.ID, body []byte) ([]byte, 
 	if len(body) < 2 || body[0] != CallPrefix {
 		return nil, errDamaged
 	}
-	what, body := body[1], bytes.Clone(body[2:]) // the log may keep it after the caller has returned
+	what, body := body[1], bytes.Clone(body[2:]) // the log may keep the body after the call has returned
 	var answer []byte
 	var err error
 	switch leader := g.leader(); {

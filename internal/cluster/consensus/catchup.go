@@ -16,23 +16,23 @@ import (
 )
 
 // Raft is safe only if no node forgets an entry or a vote. A node that has forgotten could help to elect a leader that
-// lacks a committed entry, or vote twice in a term. So a starting node asks the other nodes about their logs before
-// raft runs, copies the greatest log, and gives up its vote in the newest term. The rules:
+// lacks a committed entry, or vote twice in a term. So before raft runs, a starting node asks the other nodes about
+// their logs, copies the greatest log, and gives up its vote in the newest term. The rules:
 //
-//  1. A log is incomplete if the store is damaged or missing, or if the checkpoint or another node proves that the node
-//     has had more. The mark is on disk until the repair is complete.
-//  2. A node with an incomplete log waits for so many complete logs that every majority includes one of them, and for
-//     the leader that they name. Every committed entry and every decisive vote was on a majority, so the greatest of
-//     these logs has all such entries, and their newest term covers all such votes. If too few logs are complete, the
-//     node waits for all voters: then no better log exists.
-//  3. A log that seems complete may be an old one, of which only an absent node knows. So without a leader a node waits
-//     for all voters, but for no longer than stragglerTimeout once a majority has answered. If a leader answers, raft
-//     brings such a log up to date.
-//  4. A log whose folder has a new inode was copied, and has probably come from a backup. Then the node waits for
-//     restoredTimeout instead. The wait has a limit, because some file systems change inode numbers by themselves.
+//  1. A log is incomplete if the store is damaged or missing, or if the checkpoint or another node proves that the log
+//     was once longer. The store stays marked as incomplete until the repair has ended.
+//  2. A node with an incomplete log waits for enough complete logs to intersect every majority, and for the leader that
+//     they name. Every committed entry and every decisive vote was on a majority. So the greatest of these logs has all
+//     such entries, and their newest term covers all such votes. If too few logs are complete, the node waits for all
+//     voters: then no better log exists.
+//  3. A log that seems complete may be outdated, and only an absent node may know that. So without a leader a node
+//     waits for all voters, but for at most stragglerTimeout once a majority has answered. If a leader answers, raft
+//     brings the log up to date.
+//  4. A log whose folder has a new inode was copied, probably from a backup. Then the node waits for restoredTimeout
+//     instead. The wait is limited, because some file systems change inode numbers by themselves.
 //  5. A node that continues without a leader and without all voters skips the terms that the absent nodes may have
-//     used. If its log was old after all, no two different entries get the same term and index, and an absent node
-//     cannot replace the later changes with its own when it returns.
+//     used. So even if its log was outdated, no two different entries get the same term and index. And an absent node
+//     that returns cannot replace the later changes with its own.
 //
 // Rules 3 and 4 leave a gap: see "Damaged definitions" in docs/clustering.md.
 
@@ -40,7 +40,7 @@ const (
 	stragglerTimeout = 2 * time.Second
 	restoredTimeout  = 3 * time.Minute
 	copiedTimeout    = 5 * time.Second // for the link of a killed process to break
-	refusedTimeout   = time.Second     // for a node to answer after others have refused this one
+	refusedTimeout   = time.Second     // for a node to answer after others have refused this node
 
 	firstInquiryPause = 20 * time.Millisecond // doubled up to lastInquiryPause
 	lastInquiryPause  = 320 * time.Millisecond
@@ -117,7 +117,7 @@ type voterCount struct {
 	member       bool // this node is in the configuration
 	voters       int
 	answered     int  // including this node
-	complete     int  // those of answered whose logs are complete
+	complete     int  // voters that have answered with a complete log
 	leader       bool // a leader has answered
 	leaderSilent bool // a node names a leader that has not answered
 }
@@ -179,9 +179,9 @@ type catchUp struct {
 	began, majoritySince, reminded time.Duration
 }
 
-// CatchUp compares the log with those of the other nodes and repairs it, by the rules above. It returns when raft may
-// use the log, and then ends the Net's Options.Held. join are the nodes through which a new node joins. discover
-// returns further addresses at which nodes may be. repaired reports that the log was damaged or old.
+// CatchUp compares the log with those of the other nodes and repairs it, by the rules above. When raft may use the log,
+// CatchUp releases the Net (see cluster.Options.Held) and returns. join are the nodes through which a new node joins.
+// discover returns further addresses of possible nodes. repaired reports that the log was damaged or outdated.
 //
 // CatchUp waits for other nodes until ctx ends. A cluster.Refused error is final.
 func (l *Log) CatchUp(
@@ -428,8 +428,8 @@ func (c *catchUp) finish(ctx context.Context, t voterCount) (done bool, err erro
 	return true, nil
 }
 
-// unusedTerm returns a term that is higher than those of absent nodes, although nobody knows them; newest is the
-// highest known term. The absent nodes may have skipped terms too, but at an earlier time.
+// unusedTerm returns a term that is higher than the unknown terms of absent nodes. newest is the highest known term.
+// The result is based on the clock: an absent node may have skipped terms too, but at an earlier time.
 func unusedTerm(newest uint64, now time.Time) uint64 {
 	const margin = 1000 // elections; it suffices by itself if the clock is wrong and nobody else has skipped
 	return max(newest+margin, uint64(max(now.UnixMicro(), 0)))

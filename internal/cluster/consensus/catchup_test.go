@@ -151,7 +151,7 @@ func TestRepairFromSnapshot(t *testing.T) {
 	}
 	var answer raft.RequestVoteResponse
 	to := lost.id.String()
-	w.poll(func() bool { // a node that does not lead may still have idle connections to the former process
+	w.poll(func() bool { // a node that does not lead may still have idle connections to the previous process
 		return other.streams.RequestVote(raft.ServerID(to), raft.ServerAddress(to), &ask, &answer) == nil
 	})
 	if answer.Granted {

@@ -319,7 +319,7 @@ func TestReadmittedAtOnce(t *testing.T) {
 	}
 	began := now()
 	c.checkNodes()
-	if c.leases.Expired(1, began) && g.Up(1) { // on a slow machine the group's own chair may end the new lease
+	if c.leases.Expired(1, began) && g.Up(1) { // on a slow machine the group's own leader may end the new lease
 		t.Error("the lease from before the readmission still counts")
 	}
 }
@@ -338,7 +338,7 @@ func TestRefused(t *testing.T) {
 }
 
 // If two nodes reach the third one but not each other, one of them serves nothing until their link is back.
-func TestApart(t *testing.T) {
+func TestPartitioned(t *testing.T) {
 	for _, withLeader := range []bool{false, true} {
 		w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 		leader := w.leader()
@@ -487,7 +487,7 @@ func TestLeaseWhileDeciding(t *testing.T) {
 			}
 		}
 		proposed := make(chan error)
-		go func() { // ends when the others go on
+		go func() { // ends when the others continue
 			_, err := leader.group.Load().Propose(w.ctx, Define([]byte("a")))
 			proposed <- err
 		}()

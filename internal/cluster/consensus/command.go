@@ -27,18 +27,18 @@ const (
 	removable
 )
 
-// The fate of the node's previous process, as given in a boot command.
+// How the node's previous process has ended, as given in a boot command.
 const (
 	unclean uint64 = iota // it may have been killed
 	clean                 // it shut down cleanly
 	wiped                 // its data on disk is gone
 
 	// checked is a flag: the command ends with the member that has closed the node's message log. Earlier builds did
-	// not set it; see mirror.Past.Believed.
+	// not set it; see mirror.BootInfo.Unchecked.
 	checked = 1 << 2
 )
 
-// parseBootInfo decodes what a boot command says about the previous process. rest is the items behind name and address.
+// parseBootInfo decodes what a boot command says about the previous process. rest is the items after name and address.
 func parseBootInfo(was uint64, rest [][]byte) (past mirror.BootInfo, err error) {
 	past.Clean, past.Unchecked = was&^checked == clean, was&checked == 0
 	if past.Unchecked {
@@ -57,8 +57,8 @@ func parseBootInfo(was uint64, rest [][]byte) (past mirror.BootInfo, err error) 
 // skipped.
 func Define(entry []byte) Command { return append(Command{define}, entry...) }
 
-// QueueRequest returns a command with a request of a queue's leader. The only answer is a new decision; without one the
-// leader asks again.
+// QueueRequest returns a command with a request of a queue's leader. The only answer is a new decision. Without a new
+// decision the leader asks again.
 func QueueRequest(q mirror.GroupID, r *mirror.Request) Command {
 	return mirror.AppendRequest(newCommand(queueRequest, uint64(q)), r)
 }

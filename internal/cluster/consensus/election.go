@@ -9,10 +9,10 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// maxLeaderless is the number of leaderless queues whose proofs are requested at once.
+// maxLeaderless is the number of queues whose copies are compared at once.
 const maxLeaderless = 10_000
 
-// An leaderless is a queue without a leader that waits for no node.
+// A leaderless is a queue that has no leader and waits for no node.
 type leaderless struct {
 	id         mirror.GroupID
 	decision   *mirror.Decision
@@ -51,7 +51,7 @@ func (g *Group) electLeaders(ctx context.Context) (again int) {
 	return again
 }
 
-// collectLogInfos asks the nodes for their proofs, and reports whether all have answered.
+// collectLogInfos asks the nodes to describe their copies, and reports whether all nodes have answered.
 func (g *Group) collectLogInfos(ctx context.Context, up map[mirror.Member]cluster.ID, unled []leaderless) bool {
 	byID := make(map[mirror.GroupID]*leaderless, len(unled))
 	for i := range unled {
@@ -85,8 +85,9 @@ func (g *Group) collectLogInfos(ctx context.Context, up map[mirror.Member]cluste
 	return true
 }
 
-// promote proposes leaders for the orphans that have all their proofs, and returns the number of those that lack any: a
-// candidate that has just started may have none yet. It counts the nodes that others wait for in waiting.
+// promote proposes leaders for the queues whose candidates have all described their copies. It returns the number of
+// the remaining queues: a candidate that has just started may have no replica yet. promote adds the nodes that queues
+// wait for to waiting.
 func (g *Group) promote(ctx context.Context, unled []leaderless, waiting map[mirror.NodeID]int) (again int) {
 	var commands []Command
 	s := g.state
@@ -131,7 +132,7 @@ func (g *Group) logWaiting(waiting map[mirror.NodeID]int) {
 	g.awaited = waiting
 }
 
-// logInfos answers isProof.
+// logInfos answers callLogInfo.
 func (g *Group) logInfos(req []byte) (answer []byte, err error) {
 	for len(req) > 0 {
 		var q uint64

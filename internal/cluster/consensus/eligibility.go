@@ -10,15 +10,15 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// Two nodes may both reach the group's leader, but not each other. Queues led by one would then be unreachable for
-// clients of the other. A node that reaches the leader only through a third node would keep its lease without ever
-// receiving the decisions, and so would a node whose disk is full. Leases are therefore granted only to nodes that all
-// reach each other and keep up with the log.
+// Leases are granted only to nodes that all reach each other and keep up with the log. Two nodes may both reach the
+// group's leader, but not each other. The queues of one node would then be unreachable for the clients of the other.
+// And a node would keep its lease without ever receiving decisions if its disk is full, or if it reaches the leader
+// only through a third node.
 
 // A renewalState is the state that a node reported in its last renewal request.
 type renewalState struct {
 	at      time.Duration
-	missing []mirror.NodeID // nodes that it has no link with
+	missing []mirror.NodeID // nodes with which the node has no link
 
 	applied, written progress
 }
@@ -92,9 +92,9 @@ func (c *leaderLoop) recordRenewal(n mirror.NodeID, applied, has uint64, missing
 	c.lastRenewals[n] = one
 }
 
-// deniesLease reports whether a node is denied a lease, because it has lagged behind the log for too long or has no
-// link with a node that ranks before it. The order is the group's leader, nodes with queues, witnesses. The caller
-// holds the state's mutex.
+// deniesLease reports whether a node is denied a lease: because the node has lagged behind the log for too long, or has
+// no link with a node of a higher rank. The ranks are the group's leader, then nodes with queues, then witnesses. The
+// caller holds the state's mutex.
 func (c *leaderLoop) deniesLease(n mirror.NodeID, t time.Duration) bool {
 	one := c.lastRenewals[n]
 	if one.applied.late(t, appliesWithin) || one.written.late(t, writesWithin) {
@@ -129,8 +129,8 @@ func (c *leaderLoop) deniesLease(n mirror.NodeID, t time.Duration) bool {
 	return false
 }
 
-// partitioned reports whether two live nodes have no link with each other. Both must have reported it recently, which a
-// dead node cannot do.
+// partitioned reports whether two live nodes have no link with each other. Both nodes must have reported the missing
+// link recently, which a dead node cannot do.
 func (c *leaderLoop) partitioned(a, b mirror.NodeID, t time.Duration) bool {
 	x, y := c.lastRenewals[a], c.lastRenewals[b]
 	return t-x.at < mirror.LeaseHeld && t-y.at < mirror.LeaseHeld &&

@@ -21,22 +21,22 @@ import (
 // Definitions is the part of the state that is opaque to this package. Its methods are called one at a time, in log
 // order, and must behave the same on every node.
 type Definitions interface {
-	// Apply applies an entry, which it may keep; by is the proposing node. After a restart the entries since the last
-	// snapshot are applied again. If the result is an error, the rest of the entry's proposal is skipped; it wraps
-	// errors.ErrUnsupported if this node cannot apply the entry, and then nothing more is applied. For the entries of a
-	// Solo, by is 0 and p is nil.
+	// Apply applies an entry, and may keep it. by is the proposing node. After a restart the entries since the last
+	// snapshot are applied again. If the result is an error, the rest of the entry's proposal is skipped. An error that
+	// wraps errors.ErrUnsupported means that this node cannot apply the entry, and then nothing more is applied. For
+	// the entries of a Standalone, by is 0 and p is nil.
 	Apply(index uint64, by mirror.NodeID, entry []byte, p Placement) (result any)
 
-	// Assign may change entries in place, to add what all nodes must take from the log. It is called only on the node
-	// that is about to append them, once it has applied all earlier ones. If that node has just lost the leadership,
-	// the other methods may run at the same time.
+	// Assign may change entries in place, to add what all nodes must take from the log. Assign is called only on the
+	// node that is about to append the entries, once that node has applied all earlier entries. If the node has just
+	// lost the leadership, the other methods may run at the same time.
 	Assign(entries [][]byte)
 
-	// Founded reports that node n has founded the cluster. It has the messages of all queues that exist so far.
+	// Founded reports that node n has founded the cluster. Node n has the messages of all queues that exist so far.
 	Founded(n mirror.NodeID, p Placement)
 
-	// Restarted reports that a node has a new process, and that the previous one, if any, has ended. Boot 0 means that
-	// the node was removed.
+	// Restarted reports that a node has a new process, and that any previous process has ended. Boot 0 means that the
+	// node was removed.
 	Restarted(n mirror.Member, p Placement)
 
 	// Silent reports that a node's lease has expired. Its process may continue, with all of its clients.
@@ -71,12 +71,12 @@ type Placement = interface {
 
 // Queues are this node's mirrors.
 type Queues interface {
-	// Decided reports the decisions of the entry at index, in order; one queue may have several changes. If all is set,
-	// changes lists every existing decision, and a queue that is missing from it is gone. The first call has all set
-	// and comes when this incarnation of the node is admitted. Nothing may be served before it.
+	// Decided reports the decisions of the entry at index, in order. One queue may have several changes. If all is set,
+	// changes lists every existing decision, and any other queue is gone. The first call has all set, and comes when
+	// this incarnation of the node is admitted. Nothing may be served before the first call.
 	Decided(index uint64, changes []mirror.Change, all bool)
 
-	// LogInfo returns what this node can show of its copy of a queue, or false if it has none.
+	// LogInfo describes this node's copy of a queue, or returns false if the node has no copy.
 	LogInfo(mirror.GroupID) (mirror.LogInfo, bool)
 
 	// HandOver transfers the leadership of a queue from this node to another one. Unless must is set, the queue stays
@@ -94,7 +94,7 @@ type Options struct {
 	Role     mirror.Role
 	Clean    bool          // the previous process shut down cleanly
 	Wiped    bool          // the data that earlier processes had on disk is gone
-	ClosedBy mirror.Member // as in mirror.Past
+	ClosedBy mirror.Member // as in mirror.BootInfo
 
 	// A node without a group either founds one, or joins the group of any node in Join. Their addresses must have been
 	// passed to Net.Link.
@@ -105,22 +105,22 @@ type Options struct {
 	Queues      Queues
 	Log         *slog.Logger
 
-	// Halted is called once if the node cannot apply an entry; why wraps ErrCannotApply. The node has lost its lease by
-	// then, and gets none again: the Group should be closed. Halted must not block; nil: not called.
+	// Halted is called once if the node cannot apply an entry; why wraps ErrCannotApply. The node has then lost its
+	// lease for good, and the Group should be closed. Halted must not block, and may be nil.
 	Halted func(why error)
 }
 
-// Raft's timeouts for a silent leader. A node's lease takes longer to expire, so they do not determine the failover
-// time. A leader survives a stall of leaderSilent minus beatEvery.
+// Raft's timeouts for a silent leader. A node's lease takes longer to expire, so these timeouts do not determine the
+// failover time. A leader survives a stall of electionTimeout minus heartbeatEvery.
 const (
 	electionTimeout = 600 * time.Millisecond
 	leaderLease     = electionTimeout // a leader steps down after this time without answers
 
-	// Followers learn of a commit from herald, with the next entry, or after once to twice this time.
+	// Followers learn of a commit from broadcastCommit, with the next entry, or after once to twice this time.
 	commitTimeout = 50 * time.Millisecond
 )
 
-// A Group is this node's part in the consensus group.
+// A Group is this node's member of the consensus group. Any goroutine may call its methods.
 type Group struct {
 	options   Options
 	self      cluster.Identity
@@ -134,7 +134,7 @@ type Group struct {
 	state     *state
 	opened    time.Duration // start time of this process
 
-	proposals chan *proposal     // to carry, which sends them to the leader
+	proposals chan *proposal     // to sendProposals
 	requests  chan *request      // to lead: bundles
 	renewals  chan *request      // to lead: lease renewals
 	ended     chan mirror.Member // to lead: incarnations of nodes that have ended
@@ -147,12 +147,12 @@ type Group struct {
 	ready   chan struct{} // closed when this incarnation is admitted or refused
 	refused error         // immutable when ready is closed
 
-	applied atomic.Pointer[applied] // the bundle that carry waits for
+	applied atomic.Pointer[applied] // the bundle that sendProposals waits for
 
 	addresses map[cluster.ID]string // addresses of the other nodes; owned by lead, like gone
 	gone      map[cluster.ID]time.Duration
 
-	awaited map[mirror.NodeID]int // number of leaderless queues that wait for each node; owned by supervise
+	awaited map[mirror.NodeID]int // number of leaderless queues by awaited node; owned by supervise
 
 	leaseMu sync.Mutex // guards lease and retired
 	lease   mirror.Lease
@@ -186,7 +186,8 @@ func Open(o Options) (*Group, error) {
 // ErrOwnDefinitions is the error for a single node that is to join a cluster.
 var ErrOwnDefinitions = errors.New("this node has definitions of its own, which would be lost if it joined a cluster")
 
-// MayJoin returns ErrOwnDefinitions if a data folder has the log of a Solo. The folder's node must not be running.
+// MayJoin returns ErrOwnDefinitions if a data folder has the log of a Standalone. The folder's node must not be
+// running.
 func MayJoin(dir string) error {
 	s, err := openLogStore(dir, nil)
 	if err != nil {
@@ -226,7 +227,7 @@ func (g *Group) openRaft() (err error) {
 	return nil
 }
 
-// prepareLog readies a log that raft has never used. A founder continues the log that it has had as a Solo, if any.
+// prepareLog prepares a log that raft has never used. A founder continues the log that it had as a Standalone, if any.
 func (g *Group) prepareLog() error {
 	if g.store.clustered() {
 		return nil
@@ -245,7 +246,7 @@ func (g *Group) prepareLog() error {
 	return nil
 }
 
-// ownID is the store key for the IDs of a cluster that this node has founded or recovered. They are stored there
+// ownID is the store key for the IDs of a cluster that this node has founded or recovered. The IDs are in the store
 // because the node may be killed before they are saved in its identity.
 var ownID = []byte("founded")
 
@@ -325,8 +326,7 @@ func (g *Group) Votes() bool {
 	})
 }
 
-// Admit is for cluster.Options. It refuses removed nodes, and incarnations older than the one that the group has
-// recorded.
+// Admit is for cluster.Options. It refuses removed nodes, and incarnations older than the recorded incarnation.
 func (g *Group) Admit(who cluster.Identity) error {
 	g.state.mu.RLock()
 	defer g.state.mu.RUnlock()
@@ -414,7 +414,8 @@ func (g *Group) Awaited(q mirror.GroupID) []mirror.NodeID {
 	return nil
 }
 
-// Behind returns for each node the number of queues of which it lacks messages. Nodes without any are left out.
+// Behind returns for each node the number of queues of which the node lacks messages. Nodes with a count of 0 are left
+// out.
 func (g *Group) Behind() map[mirror.NodeID]int {
 	g.state.mu.RLock()
 	defer g.state.mu.RUnlock()

@@ -15,15 +15,17 @@ import (
 // A position is the end of a log.
 type position struct{ Term, Index uint64 }
 
-// compare orders logs as raft's elections do. Among logs of which one has a committed entry, the greatest has it too.
+// compare orders logs as raft's elections do. If any of several logs has a committed entry, the greatest log has the
+// entry too.
 func (p position) compare(other position) int {
 	return cmp.Or(cmp.Compare(p.Term, other.Term), cmp.Compare(p.Index, other.Index))
 }
 
-// A history is what a member's log proves about the nodes. The log need not be applied for that, so the history is
-// known before there is a leader. A node that comes back with less than another node's history says has an old folder.
+// A history is what a member's log proves about the nodes: how often each node has started, and how much of the log it
+// has had. The log need not be applied for that, so the history is known before there is a leader. A node that returns
+// with less than another node's history says has an outdated folder.
 //
-// The group's leader learns how much of the committed log each node has stored. It puts these indexes into the
+// The group's leader learns how much of the committed log each node has stored. The leader puts these indexes into the
 // extensions of each entry, so that all nodes have them on disk without a further write.
 type history struct {
 	mu       sync.Mutex // guards the fields below

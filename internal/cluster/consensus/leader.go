@@ -14,8 +14,8 @@ import (
 // broken link and the end of a lease each cause a check at once.
 const checkEvery = mirror.LeaseRenew
 
-// silentFor is how long a node without a lease keeps what belongs to its clients, such as their exclusive queues. A
-// longer time would keep clients that have turned to another node from declaring these queues again.
+// silentFor is how long a node without a lease keeps what belongs to its clients, such as their exclusive queues. The
+// time is short, because clients that have moved to another node need to declare these queues again.
 const silentFor = 30 * time.Second
 
 // A request is a bundle or a lease renewal that waits for the leader's loop.
@@ -31,8 +31,8 @@ type reply struct {
 	err   error
 }
 
-// A leaderLoop is a node's state while it leads the group, for one term. It appends all commands of that term, one
-// entry at a time.
+// A leaderLoop is a node's state while it leads the group, for one term. The leaderLoop appends all commands of the
+// term, one entry at a time. Group.lead owns it.
 type leaderLoop struct {
 	g               *Group
 	term            uint64
@@ -41,9 +41,9 @@ type leaderLoop struct {
 	renewedAt       map[mirror.NodeID]time.Duration // time of each node's last successful renewal
 	lastRenewals    map[mirror.NodeID]renewalState  // each node's last renewal request, granted or not
 	downSince       map[mirror.NodeID]time.Duration // for nodes that are down
-	silent          map[mirror.NodeID]bool          // those of them that this chair has not reported as stopped
-	checkedAt       time.Duration                   // time of the last call of look
-	waitingRenewals []*request                      // renewals that wait until this node's leadership is confirmed
+	silent          map[mirror.NodeID]bool          // nodes that are down, and not yet reported as stopped
+	checkedAt       time.Duration                   // time of the last checkNodes
+	waitingRenewals []*request                      // until this node's leadership is confirmed
 	check           leadershipCheck
 
 	broadcasts map[cluster.ID]chan struct{}
@@ -111,8 +111,8 @@ func (g *Group) waiting(r *request) []*request {
 	return list
 }
 
-// currentLeaderLoop returns the chair of the current term, or nil if this node does not lead. A new chair starts once
-// all entries of earlier terms are applied here, and treats every lease as renewed at that moment.
+// currentLeaderLoop returns the leaderLoop of the current term, or nil if this node does not lead. A new leaderLoop
+// starts once this node has applied all entries of earlier terms. It treats every lease as renewed at that moment.
 func (g *Group) currentLeaderLoop(c *leaderLoop) *leaderLoop {
 	if g.raft.State() != raft.Leader {
 		return nil
@@ -162,9 +162,9 @@ func rejectAll(list []*request) {
 	}
 }
 
-// serve commits bundles as one entry. Meanwhile it keeps renewing leases, as if the renewals had come before the entry:
-// otherwise nodes would lose their leases while they wait for a slow disk or network. This is safe because no proposal
-// of a node takes a queue from a leader that has not asked for that.
+// serve commits bundles as one entry. Meanwhile serve keeps renewing leases, as if the renewals had come before the
+// entry. Otherwise nodes would lose their leases while the leader waits for a slow disk or network. The reordering is
+// safe because no proposal of a node takes a queue from its leader, unless that leader has asked for it.
 func (c *leaderLoop) serve(list []*request) {
 	var bundles []*request
 	var entry []byte
@@ -286,8 +286,8 @@ func (c *leaderLoop) failOver(m mirror.Member) {
 	}
 }
 
-// checkNodes marks nodes with expired leases as down, and reports them as stopped after silentFor. It gives up on nodes
-// that have been down for so long that their mirrors should move. Then it updates the voters.
+// checkNodes marks nodes with expired leases as down, and reports them as stopped after silentFor. After goneAfter it
+// marks them as gone, so that their mirrors move. Then it updates the voters.
 func (c *leaderLoop) checkNodes() {
 	var over []uint64
 	var gone []Command
@@ -316,7 +316,7 @@ func (c *leaderLoop) checkNodes() {
 			} else if t-since > goneAfter && !n.Gone {
 				gone = append(gone, newCommand(markGone, uint64(n.Node)))
 			}
-		case c.up[n.Node] != n.Member: // just admitted: it has one lease period to request a renewal
+		case c.up[n.Node] != n.Member: // just admitted: the node has one lease period to renew
 			c.up[n.Node] = n.Member
 			c.leases.Renew(n.Node, t)
 			delete(c.downSince, n.Node)
@@ -337,7 +337,7 @@ func (c *leaderLoop) checkNodes() {
 		gone = append(gone, newCommand(silent, over...))
 	}
 	if len(gone) > 0 && c.propose(gone...) {
-		for _, n := range over { // it may be readmitted before the next check, and then needs a new lease period
+		for _, n := range over { // a node may be readmitted before the next check, and then needs a new lease period
 			delete(c.up, mirror.NodeID(n))
 		}
 	}

@@ -10,23 +10,23 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// Leases are granted only while it is certain that no other node leads the group: a deposed leader would extend leases
-// that its successor regards as expired. Raft can verify leadership, but not while it writes to its log, so nodes would
-// lose their leases to a slow disk. The chair therefore goes by the answers to raft's heartbeats, and polls the voters
-// with more of them if these are too old.
+// Leases are granted only while it is certain that no other node leads the group. A deposed leader would extend leases
+// that its successor regards as expired. Raft can verify its leadership, but not while it writes to its log, so nodes
+// would lose their leases to a slow disk. The leader therefore relies on the answers to raft's heartbeats, and sends
+// more heartbeats if the answers are too old.
 
 // maxConfirmationAge is how much older than a renewal request the majority's confirmation may be. The lease then
-// expires at most mirror.LeaseHeld + sureFor after that confirmation. A successor cannot have started before the
-// confirmation, and waits for mirror.LeaseGiven.
+// expires at most mirror.LeaseHeld + maxConfirmationAge after the confirmation. A successor cannot have started before
+// the confirmation, and waits for mirror.LeaseGiven, which is longer.
 const maxConfirmationAge = 500 * time.Millisecond
 
-// leadershipCheck are owned by Group.lead.
+// A leadershipCheck tracks the extra heartbeats to the voters. Group.lead owns it.
 type leadershipCheck struct {
-	results  chan heartbeatResult // has room for all polls in flight
+	results  chan heartbeatResult // has room for all heartbeats in flight
 	inFlight map[cluster.ID]bool
 }
 
-// A heartbeatResult is the result of asking a node to confirm that this one leads.
+// A heartbeatResult is the result of asking a voter to confirm that this node leads.
 type heartbeatResult struct {
 	node   cluster.ID
 	failed bool
@@ -38,7 +38,7 @@ func newLeadershipCheck() leadershipCheck {
 	return leadershipCheck{results: make(chan heartbeatResult, maxHeartbeats), inFlight: map[cluster.ID]bool{}}
 }
 
-// handleRenewal queues a renewal request, and polls the voters if their last confirmation is getting old.
+// handleRenewal queues a renewal request, and sends heartbeats if the voters' last confirmation is getting old.
 func (c *leaderLoop) handleRenewal(r *request) {
 	c.waitingRenewals = append(c.waitingRenewals, r)
 	if since := c.grantLeases(); r.at-since > maxConfirmationAge*3/4 {
@@ -88,7 +88,7 @@ func (c *leaderLoop) confirmedAt() time.Duration {
 	return times[(len(times)-1)/2] // a majority: three of four
 }
 
-// voters returns the voters of the newest configuration, committed or not, which is also the one that raft uses.
+// voters returns the voters of the newest configuration, committed or not. Raft uses the same configuration.
 func (g *Group) voters() (list []cluster.ID) {
 	f := g.raft.GetConfiguration()
 	if f.Error() != nil {

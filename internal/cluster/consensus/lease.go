@@ -21,7 +21,7 @@ func (g *Group) Valid() bool { return now() < time.Duration(g.until.Load()) }
 func (g *Group) keepLease() {
 	ctx, stop := context.WithCancelCause(g.ctx)
 	defer stop(nil)
-	addresses := slices.Collect(maps.Values(g.addresses)) // g.places does not change before the admission
+	addresses := slices.Collect(maps.Values(g.addresses)) // g.addresses does not change before the admission
 	for _, id := range g.options.Join {
 		addresses = append(addresses, g.net.Address(id))
 	}

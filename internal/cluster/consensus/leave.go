@@ -42,7 +42,7 @@ func (g *Group) forget(ctx context.Context, id cluster.ID, empty []mirror.GroupI
 	return err
 }
 
-// checkRemovable applies the command dispensable, which changes nothing. The caller holds the mutex.
+// checkRemovable applies the command removable, which changes nothing. The caller holds the mutex.
 func (s *state) checkRemovable(from cluster.ID, c []byte) (err error) {
 	var id cluster.ID
 	c = c[copy(id[:], c):]

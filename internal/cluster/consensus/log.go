@@ -192,7 +192,7 @@ func (l *Log) fail(fault error) {
 	})
 }
 
-// ErrCorrupt is wrapped by the error of Log.Verify and Solo.Verify if the log on disk is damaged.
+// ErrCorrupt is wrapped by the error of Log.Verify and Standalone.Verify if the log on disk is damaged.
 var ErrCorrupt = kv.ErrDamaged
 
 // Verify checks the log on disk; see kv.Store.Verify. Damage is also reported to LogOptions.Failed.

@@ -28,20 +28,22 @@ const (
 type proposal struct {
 	ctx    context.Context
 	body   []byte       // packed commands
-	status atomic.Int32 // waiting, then claimed or dropped
+	status atomic.Int32 // waiting, then taken or dropped
 	done   chan result  // capacity 1
 }
 
 const (
 	waiting int32 = iota
-	taken         // by claim: from now on it may be decided
+	taken         // by takeWaiting: from now on the proposal may be decided
 	dropped       // by the proposer, which has stopped waiting
 )
 
-// Propose commits commands together, in one log entry, and returns their results once they are applied on every node
-// that may serve clients. It is safe for concurrent use: proposals that wait at the same time share one entry and one
-// sync. It returns at the latest when ctx ends, so ctx should have a deadline. The error is one of those above, or that
-// of the first command that failed; the commands before that one are applied and have results.
+// Propose commits commands together, in one log entry, and returns their results once this node has applied them. For a
+// proposal with a Define, Propose waits until every node that may serve clients has applied the entry. Propose is safe
+// for concurrent use: proposals that wait at the same time share one entry and one sync.
+//
+// Propose returns at the latest when ctx ends, so ctx should have a deadline. The error is one of those above, or that
+// of the first command that failed. The commands before the failed command are applied and have results.
 func (g *Group) Propose(ctx context.Context, commands ...Command) ([]any, error) {
 	if err := g.Started(ctx); err != nil {
 		return nil, err
@@ -73,7 +75,7 @@ func (g *Group) propose(ctx context.Context, commands ...Command) ([]any, error)
 	return nil, ErrUnsure
 }
 
-// applied notifies bring that its bundle was applied on this node.
+// applied notifies commitBundle that this node has applied its bundle.
 type applied struct {
 	number uint64
 	got    chan outcome // capacity 1
@@ -158,7 +160,7 @@ func (g *Group) takeWaiting(list []*proposal) []*proposal {
 	return slices.DeleteFunc(list, func(p *proposal) bool { return !p.status.CompareAndSwap(waiting, taken) })
 }
 
-// commitBundle sends list as a bundle, and returns when it is applied here or no proposer waits any more.
+// commitBundle sends list as a bundle, until this node has applied the bundle or no proposer waits any more.
 func (g *Group) commitBundle(number uint64, list []*proposal) (o outcome, err error) {
 	b := bundle{from: g.self, number: number}
 	for _, p := range list {

@@ -17,11 +17,11 @@ import (
 )
 
 // When most voters are gone for good, one survivor can continue alone with its whole log, committed or not: see
-// Recover. It becomes a new cluster with a new ID, so that nodes that were not gone after all can never link with it,
-// and neither side changes the other's data. Such nodes detect that their cluster continued without them
+// Recover. The survivor becomes a new cluster with a new ID. So nodes that were not gone after all can never link with
+// it, and neither side changes the other's data. Such nodes detect that their cluster has continued without them
 // (cluster.ErrRecovered), and join as new nodes.
 
-// A OfflineState is the state that results from a node's whole log, including uncommitted entries.
+// An OfflineState is the state that results from a node's whole log, including uncommitted entries.
 type OfflineState struct {
 	Self  cluster.ID
 	Nodes []Node // by number
@@ -48,7 +48,7 @@ func ReadOffline(dir string, defs Definitions) (*OfflineState, error) {
 	return &OfflineState{self.Node, s.reg.Nodes, s.table}, nil
 }
 
-// openOffline opens the log of a node that is not running. The error is errNoPast if the node was never in a group.
+// openOffline opens the log of a node that is not running. The error is errNoCluster if the node was never in a group.
 func openOffline(dir string) (self cluster.Identity, s *logStore, err error) {
 	self, err = cluster.ReadIdentity(dir)
 	if err == nil {

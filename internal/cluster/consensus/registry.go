@@ -107,8 +107,7 @@ func (r *registry) disk(beside cluster.ID) bool {
 	return slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Who.Node != beside && n.Role == mirror.Disk })
 }
 
-// removable returns a node if it may be removed at the request of node by. A running node can only be removed by
-// itself.
+// removable returns the node id if node by may remove it. A running node can be removed only by itself.
 func (r *registry) removable(id, by cluster.ID, t *mirror.Table) (*Node, error) {
 	n := r.find(id)
 	if n == nil {
@@ -141,7 +140,7 @@ func (r *registry) forget(id, by cluster.ID, t *mirror.Table) (mirror.NodeID, er
 // recover makes a node the only member of a cluster with a new ID, and returns the nodes that it removes.
 func (r *registry) recover(id, own cluster.ID) (self mirror.NodeID, gone []mirror.NodeID, err error) {
 	if slices.Contains(r.Leaving, id) || slices.Contains(r.Forgotten, id) {
-		// The node has heard of its removal before it set its data aside. Those data may have the last copy of a queue.
+		// The node learned of its removal before it quarantined its data. The data may have the last copy of a queue.
 		r.Forgotten = slices.DeleteFunc(r.Forgotten, func(o cluster.ID) bool { return o == id })
 		r.Next++
 		r.Nodes = append(r.Nodes, Node{Number: r.Next, Who: cluster.Identity{Node: id}})

@@ -45,11 +45,12 @@ func (s *logStore) termAt(index uint64) (uint64, error) {
 	return l.Term, nil
 }
 
-// adopt makes the store's log equal to a greater log. r is a copy from the index committed, up to which this log is
-// known to be committed. adopt returns errDiverged, and changes nothing, if the other log has another entry there.
+// adopt makes the store's log equal to a greater log. This log is known to be committed up to the index committed, and
+// r is a copy of the greater log from that index on. If the two logs differ in a committed entry, adopt changes nothing
+// and returns errDiverged.
 //
-// The effect is that of late messages from the leader that wrote the other log's last entry. If entries that may be
-// committed have to be deleted on the way, the log is left marked as incomplete.
+// The effect is that of late messages from the leader that wrote the other log's last entry. If adopt has to delete
+// entries that may be committed, the log stays marked as incomplete.
 func (s *logStore) adopt(r *report, committed uint64) error {
 	if r.Last.Index < committed {
 		return errDiverged
@@ -92,8 +93,8 @@ func (s *logStore) adopt(r *report, committed uint64) error {
 	return s.loadHistory()
 }
 
-// abstain raises the store's term to term, and uses up the node's vote in it. The node may have voted in that term,
-// and have lost the record.
+// abstain raises the store's term to term, and uses up the node's vote in that term. The node may have voted in the
+// term already, and have lost the record of its vote.
 func (s *logStore) abstain(term uint64) error {
 	current, err := s.GetUint64(currentTerm)
 	if err != nil && err != kv.ErrNotFound {

@@ -44,7 +44,7 @@ type Standalone struct {
 	limit int // bytes at which the next snapshot is due
 }
 
-// A localProposal is a proposal to a Solo.
+// A localProposal is a proposal to a Standalone.
 type localProposal struct {
 	body    []byte // packed commands
 	durable bool
@@ -61,7 +61,7 @@ const (
 	snapshotWork  = time.Second
 )
 
-// ErrClustered is returned by OpenSolo for the data folder of a node that belongs to a cluster.
+// ErrClustered is returned by OpenStandalone for the data folder of a node that belongs to a cluster.
 var ErrClustered = errors.New("this node belongs to a cluster")
 
 // OpenStandalone opens the log in a data folder, which is locked, and applies it to defs, which must be empty.
@@ -134,7 +134,7 @@ func (s *Standalone) Propose(durable bool, commands ...Command) ([]any, error) {
 	case <-m.done:
 	case s.turn <- struct{}{}:
 		s.mu.Lock()
-		list := s.waiting // with m, unless the former holder of the turn has committed it
+		list := s.waiting // with m, unless the previous holder of turn has committed m
 		s.waiting = nil
 		s.mu.Unlock()
 		s.commit(list)
@@ -143,7 +143,7 @@ func (s *Standalone) Propose(durable bool, commands ...Command) ([]any, error) {
 	return m.values, m.err
 }
 
-// commit makes one entry of list. If it cannot be written, only the durable motions fail.
+// commit makes one entry of list. If the entry cannot be written, only the durable proposals fail.
 func (s *Standalone) commit(list []*localProposal) {
 	fail := func(err error, which func(*localProposal) bool) {
 		list = slices.DeleteFunc(list, func(m *localProposal) bool {

@@ -44,7 +44,7 @@ func killed(t *testing.T, dir string) string {
 }
 
 // After a kill the log has everything up to its last durable entry, however the entries before that were stored.
-func TestSoloAfterKill(t *testing.T) {
+func TestStandaloneAfterKill(t *testing.T) {
 	large := strings.Repeat("x", snapshotBytes)
 	for name, tt := range map[string]struct {
 		durable   bool
@@ -76,7 +76,7 @@ func TestSoloAfterKill(t *testing.T) {
 }
 
 // Entries that could not be written are not kept in memory. A snapshot closes the gap when the disk has room again.
-func TestSoloGap(t *testing.T) {
+func TestStandaloneGap(t *testing.T) {
 	dir := t.TempDir()
 	s, defs := openSolo(t, dir)
 	s.define(t, true, "first")
@@ -95,7 +95,7 @@ func TestSoloGap(t *testing.T) {
 }
 
 // Concurrent proposals get their own results, and are in the same order after a restart.
-func TestSoloTogether(t *testing.T) {
+func TestStandaloneTogether(t *testing.T) {
 	dir := t.TempDir()
 	s, defs := openSolo(t, dir)
 	var wg sync.WaitGroup
@@ -116,7 +116,7 @@ func TestSoloTogether(t *testing.T) {
 }
 
 // If the disk fails, durable proposals have no effect, and others still work.
-func TestSoloWithoutDisk(t *testing.T) {
+func TestStandaloneWithoutDisk(t *testing.T) {
 	s, defs := openSolo(t, t.TempDir())
 	s.store.db.Write(putStable(make([]byte, 1<<16), []byte{0})) // the key is too long, which fails the store
 	if _, err := s.Propose(true, Define([]byte("durable"))); err == nil || s.Ready() == nil {
@@ -128,8 +128,8 @@ func TestSoloWithoutDisk(t *testing.T) {
 	}
 }
 
-// A proposer may get the turn after another has committed its motion. It then writes nothing.
-func TestSoloIdleTurn(t *testing.T) {
+// A proposer may get the turn after another has committed its proposal. It then writes nothing.
+func TestStandaloneIdleTurn(t *testing.T) {
 	s, _ := openSolo(t, t.TempDir())
 	s.postponed = maxPostponed
 	s.commit(nil)
@@ -139,7 +139,7 @@ func TestSoloIdleTurn(t *testing.T) {
 }
 
 // A node does not start with a part of its definitions: it would delete the messages of the other queues.
-func TestSoloRefusesUnknownEntry(t *testing.T) {
+func TestStandaloneRefusesUnknownEntry(t *testing.T) {
 	dir := t.TempDir()
 	s, _ := openSolo(t, dir)
 	s.define(t, true, "new")
@@ -148,9 +148,9 @@ func TestSoloRefusesUnknownEntry(t *testing.T) {
 	}
 }
 
-// A Group continues the log of a Solo, and nodes that join get all of it. There is no way back, and none into another
-// cluster.
-func TestSoloFounds(t *testing.T) {
+// A Group continues the log of a Standalone, and nodes that join get all of it. There is no way back, and none into
+// another cluster.
+func TestStandaloneFounds(t *testing.T) {
 	for name, end := range map[string]func(*Standalone, string) string{
 		"from a snapshot": func(s *Standalone, dir string) string { s.Close(); return dir },
 		"from entries":    func(_ *Standalone, dir string) string { return killed(t, dir) },

@@ -17,15 +17,15 @@ type state struct {
 	self    cluster.Identity // immutable, like the next three
 	defs    Definitions
 	onEntry func(index uint64, changes []mirror.Change, all bool) // called after each entry, in log order
-	// onBundle is called when a bundle of this process was applied; results is nil if that was by a snapshot.
+	// onBundle is called when a bundle of this process was applied. results is nil if a snapshot contained the bundle.
 	onBundle func(number uint64, index uint64, results []result)
 	// halted is called once, when fault is set; it may be nil.
 	halted func(error)
 
 	serves bool // this process is admitted, so decisions are reported; owned by raft's goroutine
 
-	// fault is the reason why an entry could not be applied; nil if all were. The state is incomplete from then on, so
-	// it takes no further entries, and makes no snapshot that would replace that entry.
+	// fault is the reason why an entry could not be applied, or nil. After a fault the state is incomplete. So the
+	// state takes no further entries, and makes no snapshot that would replace the failed entry.
 	fault atomic.Pointer[error]
 
 	mu       sync.RWMutex // guards the fields below; only raft's goroutine changes them, except moved
@@ -45,10 +45,10 @@ type result struct {
 // errNotMember is the error for a node that is not admitted yet.
 var errNotMember = errors.New("the node is not part of the cluster")
 
-// A bundle is the proposals that one process sends together. Its number ensures that it is applied only once, however
-// often it is sent.
+// A bundle is the proposals that one process sends together. The bundle's number ensures that the bundle is applied
+// only once, however often it is sent.
 type bundle struct {
-	from      cluster.Identity // zero for the leader's own commands, and for those of a Solo
+	from      cluster.Identity // zero for the leader's own commands, and for those of a Standalone
 	number    uint64
 	proposals [][]byte
 }
@@ -111,8 +111,8 @@ func (p *placement) change(f func(*mirror.Table) []mirror.Change) {
 	p.changes = append(p.changes, f(p.s.table)...)
 }
 
-// Apply applies a log entry. It returns a []error with an element for each bundle: the reason why it was refused as a
-// whole, or nil. If the state has a fault, it returns that instead.
+// Apply applies a log entry. The result is a []error with an element for each bundle: the reason why the bundle was
+// refused as a whole, or nil. If the state has a fault, Apply returns the fault instead.
 func (s *state) Apply(l *raft.Log) any {
 	items, err := unpack(l.Data)
 	if s.haltOn(l.Index, err) {
@@ -255,148 +255,13 @@ func (s *state) command(index uint64, from cluster.Identity, c []byte, place *pl
 		return v, err
 	}
 	s.mu.Lock()
-	changes, after, err := s.decide(from, c[0], c[1:])
+	e, err := s.decide(from, c[0], c[1:])
 	s.mu.Unlock()
-	place.changes = append(place.changes, changes...)
-	if after != nil {
-		after(place)
+	place.changes = append(place.changes, e.changes...)
+	if e.notify != nil {
+		e.notify(place)
 	}
 	return nil, err
-}
-
-// decide applies any command other than define. The caller holds the mutex. If Definitions must be notified, the caller
-// does so by calling after, once it has released the mutex.
-func (s *state) decide(
-	from cluster.Identity, kind byte, c []byte,
-) (changes []mirror.Change, after func(Placement), err error) {
-	var a, b, n uint64
-	switch kind {
-	case boot:
-		c, err = readUvarints(c, &a, &b)
-		if err != nil || mirror.Role(a) > mirror.Witness {
-			return nil, nil, errDamaged
-		}
-		text, err := unpack(c)
-		if err != nil || len(text) < 2 {
-			return nil, nil, errDamaged
-		}
-		past, err := parseBootInfo(b, text[2:])
-		if err != nil {
-			return nil, nil, err
-		}
-		former := s.reg.find(from.Node)
-		starts, founds := former == nil || !former.Who.Is(from), len(s.reg.Nodes) == 0
-		node, err := s.reg.boot(from, mirror.Role(a), string(text[0]), string(text[1]), s.table)
-		if err != nil {
-			return nil, nil, err
-		}
-		m := node.Member()
-		if founds {
-			after = func(p Placement) { s.defs.Founded(m.Node, p); s.defs.Restarted(m, p) }
-		} else if starts {
-			after = func(p Placement) { s.defs.Restarted(m, p) }
-		}
-		if b&^checked == wiped {
-			changes = s.table.Wipe(m.Node)
-		}
-		return append(changes, s.table.Boot(m, node.Role, past)...), after, nil
-	case forget:
-		var id cluster.ID
-		if err := id.UnmarshalText(c); err != nil {
-			return nil, nil, err
-		}
-		number, err := s.reg.forget(id, from.Node, s.table)
-		if err != nil {
-			return nil, nil, err
-		}
-		return s.table.Remove(number), func(p Placement) { s.defs.Restarted(mirror.Member{Node: number}, p) }, nil
-	case removable:
-		return nil, nil, s.checkRemovable(from.Node, c)
-	case removed:
-		var id cluster.ID
-		if err := id.UnmarshalText(c); err != nil {
-			return nil, nil, err
-		}
-		s.reg.markRemoved(id)
-		return nil, nil, nil
-	case queueRequest:
-		c, err = readUvarints(c, &a)
-		if err != nil {
-			return nil, nil, err
-		}
-		r, _, err := mirror.ParseRequest(c)
-		if err != nil {
-			return nil, nil, fmt.Errorf("%v: %w", err, errDamaged)
-		}
-		return s.table.HandleRequest(mirror.GroupID(a), &r), nil, nil
-	case drain:
-		_, err = readUvarints(c, &a, &b)
-		if err == nil {
-			s.table.Drain(mirror.NodeID(a), b == 1)
-		}
-		return nil, nil, err
-	case down, silent:
-		var nodes []mirror.NodeID
-		for len(c) > 0 {
-			c, err = readUvarints(c, &a)
-			if err != nil {
-				return nil, nil, err
-			}
-			nodes = append(nodes, mirror.NodeID(a))
-		}
-		return s.table.Down(nodes...), func(p Placement) {
-			for _, n := range nodes {
-				if kind == silent {
-					s.defs.Silent(n)
-				} else {
-					s.defs.Down(n, p)
-				}
-			}
-		}, nil
-	case markGone:
-		_, err = readUvarints(c, &a)
-		return s.table.MarkGone(mirror.NodeID(a)), nil, err
-	case promote:
-		var version, epoch, first, last, damaged, revision uint64
-		c, err = readUvarints(c, &a, &b, &n)
-		// Earlier builds have at most the version.
-		for _, x := range []*uint64{&version, &epoch, &first, &last, &damaged, &revision} {
-			if err == nil && len(c) > 0 {
-				c, err = readUvarints(c, x)
-			}
-		}
-		if err != nil {
-			return nil, nil, err
-		}
-		m := mirror.Member{Node: mirror.NodeID(b), Boot: uint32(n)}
-		run := mirror.Run{Epoch: mirror.Epoch(epoch), First: mirror.Index(first)}
-		end := mirror.LogEnd{Run: run, Last: mirror.Index(last), Damaged: damaged != 0}
-		end.Legacy = epoch != 0 && revision < promoteRevision
-		return s.table.Promote(mirror.GroupID(a), m, end, version), nil, nil
-	case recovery:
-		ids, err := unpack(c)
-		if err != nil || len(ids) != 2 {
-			return nil, nil, errDamaged
-		}
-		var id, own cluster.ID
-		if err := errors.Join(id.UnmarshalText(ids[0]), own.UnmarshalText(ids[1])); err != nil {
-			return nil, nil, err
-		}
-		self, gone, err := s.reg.recover(id, own)
-		if err != nil {
-			return nil, nil, err
-		}
-		if _, known := s.table.Node(self); !known {
-			changes = s.table.Boot(mirror.Member{Node: self}, mirror.Disk, mirror.BootInfo{})
-		}
-		return append(changes, s.table.Recover(self)...), func(p Placement) {
-			for _, n := range gone {
-				s.defs.Restarted(mirror.Member{Node: n}, p)
-			}
-			s.defs.Recovered()
-		}, nil
-	}
-	return nil, nil, fmt.Errorf("unknown command %d: %w", kind, errDamaged)
 }
 
 // assign passes the commands for Definitions in a log entry to its Assign. It skips malformed parts.

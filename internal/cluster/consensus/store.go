@@ -25,7 +25,7 @@ const Folder = "definitions"
 const (
 	entryKey    = 'e' // followed by the index
 	snapshotKey = 's' // followed by the index of the snapshot's last entry
-	stableKey   = 'v' // followed by a name: raft's term and vote, ownID, places, incomplete
+	stableKey   = 'v' // followed by a name: raft's term and vote, ownID, addressesKey, incomplete
 )
 
 func key(kind byte, index uint64) []byte { return binary.BigEndian.AppendUint64([]byte{kind}, index) }
@@ -35,12 +35,12 @@ func key(kind byte, index uint64) []byte { return binary.BigEndian.AppendUint64(
 type logStore struct {
 	db *kv.Store
 
-	// raft uses the store. A member that cannot append to its log stops serving, even the consumers that would free
-	// its disk, so it may use up the space that the store has allocated.
+	// member means that raft uses the store. A member that cannot append to its log stops serving, even the consumers
+	// that would free its disk. So a member may use up the space that the store has allocated.
 	member bool
 
 	history *history    // nil unless the store is a Log's
-	failed  func(error) // called when the store proves damaged; nil: nothing is
+	failed  func(error) // called when the store proves damaged; may be nil
 
 	mu          sync.Mutex    // held to write
 	first, last atomic.Uint64 // indexes of entries; 0 if there are none
@@ -53,8 +53,8 @@ type logStore struct {
 	awaited atomic.Pointer[chan struct{}] // see nextWrite; nil if nobody has asked since the last write
 }
 
-// Bounds of the time that a leader is allowed for writing an entry. The allowance grows after each write that exceeds
-// it: otherwise no node could lead if all disks were slow.
+// Bounds of the time that a leader is allowed for writing an entry. The timeout grows after each write that exceeds it:
+// otherwise no node could lead if all disks were slow.
 const (
 	minWriteTimeout = 500 * time.Millisecond
 	maxWriteTimeout = 10 * time.Second
@@ -126,7 +126,7 @@ func (s *logStore) get(key []byte) ([]byte, error) {
 	return v, err
 }
 
-// indexes returns those of the entries, or of the snapshots, in order.
+// indexes returns the indexes of the entries, or of the snapshots, in order.
 func (s *logStore) indexes(kind byte) (list []uint64, err error) {
 	keys, err := s.db.Keys([]byte{kind})
 	for _, k := range keys {
@@ -286,7 +286,7 @@ var (
 	voteCandidate = []byte("LastVoteCand")
 )
 
-// clustered reports whether the log is that of a cluster. A Solo stores no term.
+// clustered reports whether the log is that of a cluster. A Standalone stores no term.
 func (s *logStore) clustered() bool {
 	term, err := s.GetUint64(currentTerm)
 	return term > 0 || err != nil && err != kv.ErrNotFound

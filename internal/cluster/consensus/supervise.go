@@ -21,9 +21,9 @@ const (
 	superviseAgain = time.Second      // pause between two rounds, if the first has changed nothing
 )
 
-// supervise is the leader's second loop. It looks for nodes whose processes have ended, for queues whose copies have
-// to be compared, and for queues whose leader should move. It waits for other nodes, so it runs apart
-// from lead. On the other nodes it only looks for the end of the leader's process.
+// supervise is the leader's second loop. It looks for nodes whose processes have ended, for queues whose copies have to
+// be compared, and for queues whose leader should move. supervise waits for other nodes, so it runs apart from lead. On
+// a follower, supervise only watches for the end of the leader's process.
 func (g *Group) supervise() {
 	var seen uint64        // log index at the last check
 	var next time.Duration // time of the next check if the log does not advance; 0: never
@@ -77,8 +77,9 @@ func (g *Group) findEnded(ctx context.Context) {
 }
 
 // triggerElection starts an election if the process of the group's leader has ended. Raft would wait for one to three
-// times leaderSilent, and the queues of that node with it. Two candidates at once would split the votes, so only the
-// second of the remaining voters acts, and it nominates the first. If that one cannot win, raft's own timeouts apply.
+// times electionTimeout, and so would the queues of the ended node. Two candidates at once would split the votes. So
+// only the second of the remaining voters acts, and nominates the first. If the first voter cannot win, raft's own
+// timeouts apply.
 func (g *Group) triggerElection(ctx context.Context) {
 	leader := g.leader()
 	if leader == (cluster.ID{}) || g.net.Reaches(leader) {
@@ -100,7 +101,7 @@ func (g *Group) triggerElection(ctx context.Context) {
 	to, request := rest[0].String(), raft.TimeoutNowRequest{RPCHeader: g.header()}
 	err := g.transport.TimeoutNow(raft.ServerID(to), raft.ServerAddress(to), &request, new(raft.TimeoutNowResponse))
 	if err != nil {
-		g.log.Debug("election not hastened", "error", err)
+		g.log.Debug("election not triggered", "error", err)
 	}
 }
 

@@ -21,16 +21,17 @@ const (
 	quickRTT       = 50 * time.Millisecond  // longest round trip after which these pauses are made
 )
 
-// A transport is raft's network. Raft doubles its backoff after each failure, up to 10 seconds, and a node that was
-// down or had a full disk would stay behind for that long after it has recovered. So the transport does the waiting
-// itself, and no longer than necessary.
+// A transport is raft's network. It changes three behaviours of the library.
 //
-// A leader whose own disk hangs commits nothing, yet raft would keep it as long as it can send heartbeats. So the
+// Raft doubles its backoff after each failure, up to 10 seconds. A node that was down or had a full disk would stay
+// behind for that long after its recovery. So the transport does the waiting itself, and no longer than necessary.
+//
+// A leader whose own disk hangs commits nothing, yet raft would keep the leader as long as it sends heartbeats. So the
 // transport sends nothing in that case, and the others elect a new leader.
 //
-// Raft sends each node some 27 messages a second at random moments, even if nothing happens, and its settings cannot
-// reduce them without delaying elections or commits. So the transport holds those without news until the next pulse.
-// On a slow line it does not: there the frequent messages make up for lost and late ones.
+// Raft sends each node some 27 messages a second at random moments, even if nothing happens. Its settings cannot reduce
+// the rate without delaying elections or commits. So the transport holds messages without news until the next pulse. On
+// a slow line the transport holds nothing, because there the frequent messages make up for lost and late messages.
 type transport struct {
 	*raft.NetworkTransport
 	net   *cluster.Net
@@ -47,10 +48,10 @@ func newTransport(ctx context.Context, streams *raft.NetworkTransport, n *cluste
 
 // heartbeats describe the heartbeats that one node has accepted.
 type heartbeats struct {
-	due       time.Time     // time of the next one: the first pulse after the last
-	quick     bool          // the last one was answered within quickTrip
-	term      uint64        // newest term in which the node has accepted one
-	confirmed time.Duration // send time of the last one that it has accepted in term
+	due       time.Time     // of the next heartbeat: the first pulse after the last heartbeat
+	quick     bool          // the last heartbeat was answered within quickRTT
+	term      uint64        // newest term in which the node has accepted a heartbeat
+	confirmed time.Duration // send time of the last heartbeat that the node has accepted in term
 }
 
 func (t *transport) heartbeatsTo(id raft.ServerID) heartbeats {
@@ -59,7 +60,7 @@ func (t *transport) heartbeatsTo(id raft.ServerID) heartbeats {
 	return t.heartbeats[id]
 }
 
-// confirmed returns a time at which a node still accepted this one as the leader of term, 0 if there is none.
+// confirmed returns a time at which a node still accepted this node as the leader of term, or 0.
 func (t *transport) confirmed(id raft.ServerID, term uint64) time.Duration {
 	if b := t.heartbeatsTo(id); b.term == term {
 		return b.confirmed

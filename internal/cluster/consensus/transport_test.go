@@ -174,7 +174,7 @@ func TestOnlyRepetitionsWaitForThePulse(t *testing.T) {
 	})
 }
 
-func TestChairLooksWhenALeaseEnds(t *testing.T) {
+func TestLeaderChecksWhenALeaseEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &leaderLoop{leases: mirror.NewLeaseTable(0), up: map[mirror.NodeID]mirror.Member{1: {}}}
 		for at, want := range map[time.Duration]time.Duration{

@@ -87,7 +87,7 @@ func (c *leaderLoop) nextChange(servers []raft.Server) func() raft.Future {
 	return nil
 }
 
-// proposeRemoved proposes an out command for each removed node that is no longer in raft's configuration.
+// proposeRemoved proposes the command removed for each removed node that is no longer in raft's configuration.
 func (c *leaderLoop) proposeRemoved(servers []raft.Server) {
 	var commands []Command
 	c.g.state.mu.RLock()
@@ -104,8 +104,8 @@ func (c *leaderLoop) proposeRemoved(servers []raft.Server) {
 
 func has(m map[raft.ServerID]raft.ServerSuffrage, id raft.ServerID) bool { _, ok := m[id]; return ok }
 
-// without returns change, which takes the vote from node id. If that is this node, it returns a transfer of the
-// leadership instead, which must come first.
+// without returns change, which takes the vote from node id. If id is this node, without returns a leadership transfer
+// instead, which must come first.
 func (c *leaderLoop) without(id raft.ServerID, change func() raft.Future) func() raft.Future {
 	if id == raft.ServerID(c.g.self.Node.String()) {
 		return c.g.raft.LeadershipTransfer

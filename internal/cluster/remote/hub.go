@@ -17,7 +17,7 @@ type Net interface {
 	Room(to cluster.ID, k cluster.Kind) <-chan struct{}
 }
 
-// Options are the surroundings of a Hub.
+// Options configure a Hub.
 type Options struct {
 	Net Net
 	Log *slog.Logger
@@ -25,35 +25,35 @@ type Options struct {
 	Reply func(*amqp.Message)
 }
 
-// A Hub is a node's end of all conversations about queues. Its methods may be called by any goroutine, but calls about
-// one queue or one node must not overlap. Only Follow waits.
+// A Hub is a node's end of all RPC sessions about queues. Any goroutine may call its methods, but calls about one queue
+// or one node must not overlap. Only Follow waits.
 type Hub struct {
 	opt Options
 
-	mu           sync.Mutex // guards the fields below, and places; held for no I/O
+	mu           sync.Mutex // guards the fields below, and the entries; held for no I/O
 	entries      map[uint64]*entry
-	pendingOpens map[uint64][]pendingOpen // of queues that other nodes know already, and this one does not
+	pendingOpens map[uint64][]pendingOpen // for queues that other nodes know already, and this node does not
 	peers        map[cluster.ID]*peer
 }
 
-// A entry is the Hub's record of a queue.
+// An entry is the Hub's record of a queue.
 type entry struct {
-	queue  *queue.Queue
-	server *route // to the node that served it last
-	guests []*guest
+	queue   *queue.Queue
+	server  *route // to the node that served it last
+	proxies []*remoteProxy
 }
 
-// A guest is the process of another node that uses a queue, which this node may serve.
-type guest struct {
+// A remoteProxy stands for a queue's proxy in one process of another node.
+type remoteProxy struct {
 	*queue.Peer
 	peer *peer
 }
 
-// A pendingOpen is the beginning of a conversation about a queue that is not known yet.
+// A pendingOpen is the start of an RPC session about a queue that this node does not know yet.
 type pendingOpen struct {
-	peer         *peer
-	conversation uint64
-	open         rpc.Note
+	peer    *peer
+	session uint64
+	open    rpc.Note
 }
 
 // New returns a Hub without queues.
@@ -63,7 +63,7 @@ func New(o Options) *Hub {
 	}
 }
 
-// Add makes a queue known by its number, which is the same on all nodes. It does nothing for a known one.
+// Add makes a queue known by its number, which is the same on all nodes. Add does nothing for a known queue.
 func (h *Hub) Add(number uint64, q *queue.Queue) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -73,7 +73,7 @@ func (h *Hub) Add(number uint64, q *queue.Queue) {
 	e := &entry{queue: q}
 	h.entries[number] = e
 	for _, k := range h.pendingOpens[number] {
-		h.guest(number, e, k.peer).Receive(k.conversation, []rpc.Note{k.open}, func() {})
+		h.proxyOf(number, e, k.peer).Receive(k.session, []rpc.Note{k.open}, func() {})
 	}
 	delete(h.pendingOpens, number)
 }
@@ -86,8 +86,8 @@ func (h *Hub) Remove(number uint64) {
 	delete(h.pendingOpens, number)
 }
 
-// Follow sets the other node that serves a queue from now on; the zero ID means that none is known. name is the node's
-// name in texts. The queue must be known. When Follow returns, this node does not serve it any more: see
+// Follow sets the other node that serves a queue from now on. The zero ID means that no such node is known. name is the
+// node's name in texts. The queue must have been added. When Follow returns, this node no longer serves the queue: see
 // queue.Queue.Follow.
 func (h *Hub) Follow(number uint64, server cluster.ID, name string) {
 	if q, r := h.lead(number, server, name); r != nil {
@@ -97,7 +97,7 @@ func (h *Hub) Follow(number uint64, server cluster.ID, name string) {
 	}
 }
 
-// lead notes the node that serves a queue, and returns the route to it.
+// lead records the node that serves a queue, and returns the route to it.
 func (h *Hub) lead(number uint64, server cluster.ID, name string) (*queue.Queue, *route) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -138,7 +138,7 @@ func (h *Hub) Linked(who cluster.Identity) {
 	p := h.peer(who.Node)
 	if p.start != who.Start {
 		p.start = who.Start
-		h.end(p) // its former process
+		h.end(p) // the previous process of the node
 	}
 	h.relinked(p)
 }
@@ -150,9 +150,9 @@ func (h *Hub) Unlinked(who cluster.Identity) {
 	p := h.peer(who.Node)
 	p.forget()
 	for _, e := range h.entries {
-		for _, g := range e.guests {
-			if g.peer == p {
-				g.Unlinked()
+		for _, rp := range e.proxies {
+			if rp.peer == p {
+				rp.Unlinked()
 			}
 		}
 	}
@@ -168,9 +168,9 @@ func (h *Hub) Silent(node cluster.ID) {
 	defer h.mu.Unlock()
 	p := h.peer(node)
 	for _, e := range h.entries {
-		for _, g := range e.guests {
-			if g.peer == p {
-				g.Interrupt()
+		for _, rp := range e.proxies {
+			if rp.peer == p {
+				rp.Interrupt()
 			}
 		}
 	}
@@ -183,19 +183,19 @@ func (h *Hub) Gone(node cluster.ID) {
 	h.end(h.peer(node))
 }
 
-// end ends the guests from p, except those of its present process. h.mu is held.
+// end ends the proxies on p, except those of its current process. h.mu is held.
 func (h *Hub) end(p *peer) {
 	for _, e := range h.entries {
-		e.guests = slices.DeleteFunc(e.guests, func(g *guest) bool {
-			if g.peer == p {
-				g.End()
+		e.proxies = slices.DeleteFunc(e.proxies, func(rp *remoteProxy) bool {
+			if rp.peer == p {
+				rp.End()
 			}
-			return g.peer == p
+			return rp.peer == p
 		})
 	}
 }
 
-// relinked begins new conversations about the queues that p serves. h.mu is held.
+// relinked begins new RPC sessions about the queues that p serves. h.mu is held.
 func (h *Hub) relinked(p *peer) {
 	for _, e := range h.entries {
 		if r := e.server; r != nil && r.peer == p && r.used.Load() {
@@ -212,8 +212,8 @@ func (h *Hub) Received(from cluster.ID, body []byte, b *amqp.Buffer) {
 		return
 	}
 	t := newBatch()
-	t.notes, err = rpc.Parse(rest, b, t.notes)
-	if err != nil || len(t.notes) == 0 {
+	t.messages, err = rpc.Parse(rest, b, t.messages)
+	if err != nil || len(t.messages) == 0 {
 		h.fault(from, err)
 		t.recycle()
 		return
@@ -221,8 +221,8 @@ func (h *Hub) Received(from cluster.ID, body []byte, b *amqp.Buffer) {
 	b.Retain(1)
 	t.buf = b
 	if s.Queue == 0 { // direct replies: see Reply
-		for i := range t.notes {
-			if m := t.notes[i].Message; m != nil {
+		for i := range t.messages {
+			if m := t.messages[i].Message; m != nil {
 				h.opt.Reply(m)
 			}
 		}
@@ -231,7 +231,7 @@ func (h *Hub) Received(from cluster.ID, body []byte, b *amqp.Buffer) {
 	}
 
 	h.mu.Lock()
-	defer h.mu.Unlock() // held until the notes are in the queue's inbox, so that none overtakes them
+	defer h.mu.Unlock() // held until the messages are in the queue's inbox, so that none overtakes them
 	p := h.peer(from)
 	e := h.entries[s.Queue]
 	if s.Back {
@@ -239,15 +239,15 @@ func (h *Hub) Received(from cluster.ID, body []byte, b *amqp.Buffer) {
 			t.done()
 			return
 		}
-		e.queue.Receive(e.server, s.Number, t.notes, t.done)
+		e.queue.Receive(e.server, s.Number, t.messages, t.done)
 		return
 	}
 	if e == nil {
-		h.deferOpen(s, p, t.notes)
+		h.deferOpen(s, p, t.messages)
 		t.done()
 		return
 	}
-	h.guest(s.Queue, e, p).Receive(s.Number, t.notes, t.done)
+	h.proxyOf(s.Queue, e, p).Receive(s.Number, t.messages, t.done)
 }
 
 // Reply sends m, a direct reply, to the node whose channel waits for it, without keeping it. It returns false if there
@@ -265,13 +265,13 @@ func (h *Hub) Reply(to cluster.ID, m *amqp.Message) (sent bool) {
 
 func (h *Hub) fault(from cluster.ID, err error) {
 	if err != nil {
-		h.opt.Log.Error("malformed notes about a queue", "node", from.String(), "error", err)
+		h.opt.Log.Error("malformed RPC messages about a queue", "node", from.String(), "error", err)
 	}
 }
 
 // deferOpen remembers that a node wants to use a queue that is not known yet. h.mu is held.
-func (h *Hub) deferOpen(s rpc.Conversation, p *peer, notes []rpc.Note) {
-	switch first := notes[0]; first.Kind {
+func (h *Hub) deferOpen(s rpc.Conversation, p *peer, messages []rpc.Note) {
+	switch first := messages[0]; first.Kind {
 	case rpc.Open:
 		h.dropPendingOpen(s.Queue, p)
 		h.pendingOpens[s.Queue] = append(h.pendingOpens[s.Queue], pendingOpen{p, s.Number, first})
@@ -280,7 +280,7 @@ func (h *Hub) deferOpen(s rpc.Conversation, p *peer, notes []rpc.Note) {
 	}
 }
 
-// dropPendingOpen forgets the knock of p for a queue. h.mu is held, as for the next two.
+// dropPendingOpen forgets p's pending open for a queue. h.mu is held, as for the next two methods.
 func (h *Hub) dropPendingOpen(number uint64, p *peer) {
 	left := slices.DeleteFunc(h.pendingOpens[number], func(k pendingOpen) bool { return k.peer == p })
 	h.pendingOpens[number] = left
@@ -300,23 +300,23 @@ func (h *Hub) peer(id cluster.ID) *peer {
 	return p
 }
 
-// guest returns the queue's guest for p's present process.
-func (h *Hub) guest(number uint64, e *entry, p *peer) *guest {
-	for _, g := range e.guests {
-		if g.peer == p {
-			return g
+// proxyOf returns the queue's remoteProxy for p's current process, and creates it if necessary.
+func (h *Hub) proxyOf(number uint64, e *entry, p *peer) *remoteProxy {
+	for _, rp := range e.proxies {
+		if rp.peer == p {
+			return rp
 		}
 	}
-	g := &guest{Peer: queue.NewPeer(e.queue, newRoute(p, number, true)), peer: p}
-	e.guests = append(e.guests, g)
-	return g
+	rp := &remoteProxy{Peer: queue.NewPeer(e.queue, newRoute(p, number, true)), peer: p}
+	e.proxies = append(e.proxies, rp)
+	return rp
 }
 
-// A batch is the notes of one frame, with the buffer that they lie in.
+// A batch is the RPC messages of one frame, with the buffer that they lie in.
 type batch struct {
-	notes []rpc.Note
-	buf   *amqp.Buffer
-	done  func() // returns both to their pools
+	messages []rpc.Note
+	buf      *amqp.Buffer
+	done     func() // returns both to their pools
 }
 
 var batches sync.Pool
@@ -334,7 +334,7 @@ func newBatch() *batch {
 }
 
 func (t *batch) recycle() {
-	clear(t.notes)
-	t.notes, t.buf = t.notes[:0], nil
+	clear(t.messages)
+	t.messages, t.buf = t.messages[:0], nil
 	batches.Put(t)
 }

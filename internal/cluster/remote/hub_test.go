@@ -265,7 +265,7 @@ func until(t *testing.T, what string, f func() bool) {
 
 // Clients may use a queue of which the node that serves it has yet to hear. It remembers them until it does, or they
 // are gone.
-func TestKnocks(t *testing.T) {
+func TestPendingOpens(t *testing.T) {
 	all := nodes(t, 2)
 	serves, uses := all[0], all[1]
 	answers := func(q *queue.Queue) func() bool {

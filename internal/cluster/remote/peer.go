@@ -11,12 +11,12 @@ import (
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
-// A route carries the notes about a queue to another node: a queue.Remote.
+// A route carries the RPC messages about a queue to another node: a queue.Remote.
 type route struct {
 	peer   *peer
 	number uint64      // of the queue
 	back   bool        // this node serves the queue
-	used   atomic.Bool // notes were sent
+	used   atomic.Bool // messages were sent
 
 	w *rpc.Writer // owned by the queue's runner; nil when all is sent
 }
@@ -31,7 +31,7 @@ func newRoute(p *peer, number uint64, back bool) *route {
 func (r *route) Node() string { return *r.peer.name.Load() }
 
 // Send implements queue.Remote.
-func (r *route) Send(conversation uint64, notes []rpc.Note) {
+func (r *route) Send(session uint64, messages []rpc.Note) {
 	if !r.used.Load() {
 		r.used.Store(true)
 	}
@@ -39,7 +39,7 @@ func (r *route) Send(conversation uint64, notes []rpc.Note) {
 		r.w = writers.Get().(*rpc.Writer)
 		r.w.Send = r.peer.out
 	}
-	r.w.Write(rpc.Conversation{Queue: r.number, Number: conversation, Back: r.back}, notes)
+	r.w.Write(rpc.Conversation{Queue: r.number, Number: session, Back: r.back}, messages)
 }
 
 // Flush implements queue.Remote.
@@ -51,8 +51,9 @@ func (r *route) Flush() {
 	}
 }
 
-// A peer is another node. Frames for which its link has no room wait here, in order. They are few: publishers wait when
-// too many of their messages have no answer, and consumers get no more than they have announced room for.
+// A peer is another node. Frames for which its link has no room wait here, in order. The backlog stays small:
+// publishers wait when too many of their messages have no answer, and consumers get no more than they have announced
+// room for.
 type peer struct {
 	hub   *Hub
 	id    cluster.ID
@@ -70,7 +71,7 @@ type frame struct {
 	held  []*amqp.Buffer // with a reference each
 }
 
-// send is rpc.Writer.Send. Without a link it drops the frame: all conversations begin anew with the next link.
+// send is rpc.Writer.Send. Without a link it drops the frame: all RPC sessions restart with the next link.
 func (p *peer) send(parts [][]byte, held []*amqp.Buffer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,7 +95,7 @@ func (p *peer) try(f frame) bool {
 		return false
 	}
 	if err != nil && !errors.Is(err, cluster.ErrNoLink) {
-		p.hub.opt.Log.Error("notes about a queue not sent", "node", p.id.String(), "error", err)
+		p.hub.opt.Log.Error("RPC messages about a queue not sent", "node", p.id.String(), "error", err)
 	}
 	return true
 }

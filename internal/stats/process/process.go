@@ -27,7 +27,7 @@ type Usage struct {
 // Started is the approximate time at which the process started.
 var Started = time.Now()
 
-// Read measures the present usage. It takes some microseconds.
+// Read measures the current usage. It takes some microseconds.
 func Read() Usage {
 	u := Usage{Goroutines: runtime.NumGoroutine()}
 	u.Resident = resident(os.DirFS("/proc/self"))

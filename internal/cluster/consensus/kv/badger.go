@@ -31,7 +31,7 @@ func badgerOptions(dir string) badger.Options {
 	o.ValueLogFileSize = 1 << 20
 	o.ValueLogMaxEntries = 1000
 
-	// Badger's compactors wake up twenty times a second even when idle. Instead, the caller uses Tidy.
+	// Badger's compactors wake up twenty times a second even when idle. Instead, the caller uses Compact.
 	o.NumCompactors = 0
 	o.NumLevelZeroTables = compactTables
 	o.NumLevelZeroTablesStall = 1 << 20
@@ -47,7 +47,7 @@ const (
 	blockBytes    = 4 << 10 // size of a table's blocks
 )
 
-// compactTables is the number of unmerged tables above which Tidy merges them.
+// compactTables is the number of unmerged tables above which Compact merges them.
 const compactTables = 5
 
 // Compact merges tables if there are many, which frees the space of deleted values. It takes a fraction of a second for

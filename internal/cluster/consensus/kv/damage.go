@@ -29,8 +29,8 @@ func (e *DamageError) Error() string {
 	return s
 }
 
-// classify turns an error of Open into a DamageError, unless it has another cause, such as a missing permission, a full
-// disk or a newer format.
+// classify turns an error of Open into a DamageError, unless the error has another cause, such as a missing permission,
+// a full disk or a newer format.
 func (s *Store) classify(err error) error {
 	var newer *NewerError
 	var errno syscall.Errno
@@ -69,8 +69,8 @@ const (
 	damagedSuffix = ".damaged" // the permanent copy of a damaged store
 )
 
-// keepBefore creates the copy. Tables never change, so they are hard-linked; logs are copied, and after a clean stop
-// they are nearly empty. If a killed start has left a copy, that one has the original state and is kept.
+// keepBefore creates the copy. Tables never change, so they are hard-linked. Logs are copied; after a clean stop they
+// are nearly empty. A copy that a killed start has left is kept, because it has the original state.
 func keepBefore(dir string) error {
 	if err := os.RemoveAll(dir + partSuffix); err != nil {
 		return err

@@ -134,7 +134,7 @@ func TestObsoleteSchema(t *testing.T) {
 }
 
 // After many restarts the tables are merged, and nothing is lost.
-func TestTidy(t *testing.T) {
+func TestCompact(t *testing.T) {
 	s := open(t, t.TempDir())
 	for i := range 3 * compactTables {
 		commit(t, s, put(fmt.Sprint(i), "v"))
@@ -182,7 +182,7 @@ func TestFailure(t *testing.T) {
 }
 
 // As long as there is spare room, Badger needs no new file. After its next one there is room again.
-func TestSpare(t *testing.T) {
+func TestFitsAllocated(t *testing.T) {
 	for _, size := range []int{1, 100, 20 << 10} {
 		s, err := Open(t.TempDir(), Options{})
 		if err != nil {

@@ -71,8 +71,8 @@ func (s *Store) allocate(bytes int) {
 	}
 }
 
-// FitsAllocated reports whether changes can be written without free space, because they fit into the allocated log
-// file. Some of that is kept for votes.
+// FitsAllocated reports whether changes fit into the allocated log file, and so can be written on a full disk. Some of
+// the file is reserved for votes.
 func (s *Store) FitsAllocated(changes ...Change) bool {
 	const votes = 64 << 10
 	s.mu.Lock()
