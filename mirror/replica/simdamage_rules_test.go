@@ -14,7 +14,7 @@ var damageRules = []struct{ rule, file, old, new string }{
 	{"a copy that misses records is not believed", "mirror/replica/damage.go",
 		"case len(missing) == 0:", "case len(missing) == 0 || true:"},
 	{"a copy is proved before it leads", "mirror/table.go",
-		"closed := past.Unchecked ||", "closed := true ||"},
+		"closed := info.Unchecked ||", "closed := true ||"},
 	{"an absent file counts as a fault", "internal/store/missing.go",
 		"if !there[id] {", "if !there[id] && !true {"},
 	{"missing numbers survive a restart", "internal/store/missing.go",
