@@ -6,8 +6,8 @@ import (
 )
 
 // An Arena holds copies of messages that outlive the read buffers they arrived in. A connection reads up to 256 KiB at
-// a time, and a waiting message of a few bytes would otherwise keep all of that allocated. Copies made one after the
-// other share a buffer. The zero Arena is ready for use, by one goroutine at a time.
+// a time, and a waiting message of a few bytes would otherwise keep the whole read buffer allocated. Consecutive copies
+// share a buffer. The zero Arena is ready for use, by one goroutine at a time.
 type Arena struct {
 	buf  *Buffer // holds one reference while it is being filled
 	used int     // bytes of buf
@@ -16,12 +16,12 @@ type Arena struct {
 const (
 	arenaFirst = 4 << 10  // bytes
 	arenaMax   = 16 << 10 // bytes: one message that nobody settles can keep this much allocated
-	// adoptMax is the largest message that is always copied, bytes.
+	// adoptMax is the size of the largest message that is always copied, in bytes.
 	adoptMax = 32 << 10
 )
 
-// A Budget counts the memory that several holders of buffers use together. It does not enforce its limit: holders check
-// Full and then take less. A nil Budget counts nothing and is never full.
+// A Budget counts the memory that several holders of buffers use together. A Budget does not enforce its limit: holders
+// check Full and then take less. A nil Budget counts nothing and is never full.
 type Budget struct {
 	Limit int64 // bytes
 	used  atomic.Int64
@@ -40,9 +40,9 @@ func (b *Budget) Used() int64 { return b.used.Load() }
 // Full reports whether the limit has been reached.
 func (b *Budget) Full() bool { return b != nil && b.used.Load() >= b.Limit }
 
-// Adopt returns m or a copy of it, with one reference that the caller must release, and charges the memory to the
-// budget. Small messages are always copied. A large one keeps its buffers, unless the budget is full and the message
-// fills less than half of them.
+// Adopt returns m or a copy of m, with one reference that the caller must release, and charges the memory to the
+// budget. Small messages are always copied. A large message keeps its buffers, unless the budget is full and the
+// message is not Dense.
 func (a *Arena) Adopt(m *Message, budget *Budget) *Message {
 	n := m.Footprint()
 	if n > adoptMax && (m.Dense() || !budget.Full()) {
@@ -85,8 +85,8 @@ func (a *Arena) Shrink() {
 	}
 }
 
-// Footprint returns the approximate memory of the buffer that is being filled, in bytes. The buffer keeps the Messages
-// of all its copies, also of those that are released.
+// Footprint returns the approximate memory of the buffer that is being filled, in bytes. The buffer keeps the Message
+// structs of all its copies, including the released copies.
 func (a *Arena) Footprint() int {
 	if a.buf == nil {
 		return 0

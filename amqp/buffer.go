@@ -5,16 +5,16 @@ import (
 	"sync/atomic"
 )
 
-// bufferSizes are the sizes of pooled buffers, in bytes. Each is twice the one before, so at most half of a buffer is
-// unused. The largest holds two frames of RabbitMQ's default frame_max, so that consecutive frames of a large body need
-// not be moved.
+// bufferSizes are the sizes of pooled buffers, in bytes. Each size is twice the previous size, so at most half of a
+// buffer is unused. The largest buffer holds two frames of RabbitMQ's default frame_max, so that consecutive frames of
+// a large body need not be moved.
 var bufferSizes = [...]int{4 << 10, 8 << 10, 16 << 10, 32 << 10, 64 << 10, 128 << 10, 256 << 10}
 
 var bufferPools [len(bufferSizes)]sync.Pool
 
-// A Buffer is a reference-counted block of memory, together with the Messages that are slices of it. Its creator fills
-// it once; while anybody else holds a reference its bytes do not change. At zero references it returns to a pool. A
-// negative count is a bug in one of its holders, and panics.
+// A Buffer is a reference-counted block of memory, together with the Messages that are slices of the block. The
+// buffer's creator fills it once. The bytes do not change while anybody else holds a reference. At zero references the
+// buffer returns to a pool. A negative count is a bug in a holder, and panics.
 type Buffer struct {
 	data  []byte
 	refs  atomic.Int32
@@ -55,7 +55,7 @@ func NewBuffer(size int) *Buffer {
 }
 
 // TightBuffer is like NewBuffer, for bytes that may be kept for long: size fills at least half of the buffer. So a
-// small one does not come from a pool.
+// small buffer does not come from a pool.
 func TightBuffer(size int) *Buffer {
 	if 2*size >= bufferSizes[0] {
 		return NewBuffer(size)
@@ -129,8 +129,8 @@ func (b *Buffer) shrink() {
 	}
 }
 
-// charge counts b's memory against a budget until the last reference is released. A buffer counts against one budget
-// only, the first.
+// charge counts b's memory against a budget until the last reference is released. Only the first call for a buffer has
+// an effect.
 func (b *Buffer) charge(to *Budget) {
 	if to != nil && b.budget.Load() == nil && b.budget.CompareAndSwap(nil, to) {
 		to.Add(int64(len(b.data)))

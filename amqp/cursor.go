@@ -5,7 +5,7 @@ import "encoding/binary"
 // A Cursor reads fields of Warren's own encodings, on disk and between nodes. The first fault sets Bad, and all later
 // fields are zero.
 type Cursor struct {
-	Rest []byte // bytes behind the last field
+	Rest []byte // bytes after the last field
 	Bad  bool   // the bytes ended early, or a number was malformed
 }
 

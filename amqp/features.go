@@ -18,8 +18,8 @@ const (
 	SkipHeader = "x-deduplication-skip"
 )
 
-// Features tells which of these headers a message has. They are noticed while the headers are validated, so that other
-// messages need not be searched for them.
+// Features tells which of these headers a message has. The bits are set while the headers are validated, so that other
+// messages need not be searched.
 type Features uint8
 
 // The bits of Features.
@@ -59,8 +59,8 @@ func (t RawTable) features() (f Features, err error) {
 // TextMax is the capacity that Text needs for a value that is not a string.
 const TextMax = 32
 
-// Text returns the first field called name as text, so that 5 and "5" are equal. The result is a slice of t, or else of
-// scratch, which is empty. It is empty for a missing field, a table, an array and void.
+// Text returns the first field called name as text, so that 5 and "5" are equal. The result is a slice of t or of
+// scratch, which must be empty. The result is empty for a missing field, a table, an array and void.
 func (t RawTable) Text(name string, scratch []byte) []byte {
 	kind, v, _ := t.Lookup(name)
 	if n, ok := RawInt(kind, v); ok {
@@ -92,7 +92,7 @@ func appendFloat(b []byte, f float64, bits int) []byte {
 	return strconv.AppendFloat(b, f, 'g', -1, bits)
 }
 
-// exactInt returns f as an integer, if it is one that a double represents exactly.
+// exactInt returns f as an integer. ok is false unless f is an integer that a double represents exactly.
 func exactInt(f float64) (n int64, ok bool) {
 	return int64(f), f == math.Trunc(f) && math.Abs(f) <= 1<<53
 }

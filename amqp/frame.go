@@ -26,10 +26,10 @@ const (
 	frameEnd  = 0xCE
 )
 
-// ProtocolHeader is the first thing a client sends. A server replies with it to any other beginning. Spec: 4.2.2.
+// ProtocolHeader is the first thing a client sends. A server sends it in reply to any other beginning. Spec: 4.2.2.
 const ProtocolHeader = "AMQP\x00\x00\x09\x01"
 
-// A Frame is one frame, as a slice of a Reader's buffer. Payload is valid until the Reader's next Space.
+// A Frame is one frame, as a slice of a ReadBuffer. Payload is valid until the ReadBuffer's next Space.
 type Frame struct {
 	Type    uint8
 	Channel ChannelID

@@ -197,17 +197,17 @@ func FuzzProperties(f *testing.F) {
 	seedFrames(f, FrameHeader)
 	f.Add(AppendHeader(nil, &everyProperty, math.MaxUint64))
 	f.Fuzz(func(t *testing.T, in []byte) {
-		facts, factsErr := ParseRawProperties(in)
+		raw, rawErr := ParseRawProperties(in)
 		p, err := ParseProperties(in)
-		if (factsErr == nil) != (err == nil) {
-			t.Fatalf("ParseRawProperties: %v, ParseProperties: %v", factsErr, err)
+		if (rawErr == nil) != (err == nil) {
+			t.Fatalf("ParseRawProperties: %v, ParseProperties: %v", rawErr, err)
 		}
 		if err != nil {
 			refusal(t, err, SyntaxError)
-			refusal(t, factsErr, SyntaxError)
+			refusal(t, rawErr, SyntaxError)
 			return
 		}
-		compareFacts(t, facts, p)
+		compareRaw(t, raw, p)
 		compareWith(t, in, p)
 		_, size, ok := BodySize(in)
 		if !ok {

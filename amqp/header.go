@@ -2,7 +2,8 @@ package amqp
 
 import "encoding/binary"
 
-// splitHeader divides the payload of a valid content header at its headers property. table is nil if it has none.
+// splitHeader divides the payload of a valid content header at its headers property. table is nil if that property is
+// absent.
 func splitHeader(header []byte) (before []byte, table RawTable, after []byte) {
 	r := reader{rest: header}
 	r.take(headFixed)
@@ -20,8 +21,8 @@ func splitHeader(header []byte) (before []byte, table RawTable, after []byte) {
 	return before, table, r.rest
 }
 
-// Headers returns the headers property in the payload of a valid content header, as a slice of it; nil if there is
-// none.
+// Headers returns the headers property as a slice of header, the payload of a valid content header. The result is nil
+// if the property is absent.
 func Headers(header []byte) RawTable {
 	_, table, _ := splitHeader(header)
 	return table

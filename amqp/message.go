@@ -5,8 +5,8 @@ import (
 	"math"
 )
 
-// A Message is a published message: address, content header and body, as slices of reference-counted Buffers. It does
-// not change once it is complete. It is valid as long as a reference to it is held: see Retain.
+// A Message is a published message: address, content header and body, as slices of reference-counted Buffers, and its
+// Annotations. A complete Message does not change. It is valid as long as somebody holds a reference: see Retain.
 type Message struct {
 	Address []byte // exchange and routing key, two short strings with their lengths
 	Header  []byte // payload of the content header, unchanged
@@ -19,14 +19,13 @@ type Message struct {
 	Priority   uint8  // 0 if absent
 	Features   Features
 
-	buf       *Buffer    // contains Address, Header and, unless spread is set, Body
+	buf       *Buffer    // contains Address, Header and, unless fragments is set, Body
 	fragments *fragments // nil for all but large bodies
 
 	annotations Annotations
 }
 
-// A fragments holds the rest of a body that arrived in several frames, or lies in other buffers than the message
-// itself.
+// fragments holds the rest of a body that arrived in several frames, or lies in other buffers than the message itself.
 type fragments struct {
 	more [][]byte  // parts after Body
 	bufs []*Buffer // buffers of Body and more, other than the message's own
@@ -43,7 +42,7 @@ func (m *Message) Retain(n int32) {
 	}
 }
 
-// Release drops n references. m must not be used after the caller's last one.
+// Release drops n references. m must not be used after the caller has dropped its last reference.
 func (m *Message) Release(n int32) {
 	m.check()
 	s := m.fragments // read first: m itself lies in its buffer
@@ -80,7 +79,7 @@ func (m *Message) check() {
 	}
 }
 
-// Charge counts the memory of m against a budget until the last reference to it is released. Buffers that already count
+// Charge counts the memory of m against a budget until the last reference to m is released. Buffers that already count
 // against a budget are not counted again.
 func (m *Message) Charge(to *Budget) {
 	m.buf.charge(to)
@@ -91,7 +90,7 @@ func (m *Message) Charge(to *Budget) {
 	}
 }
 
-// Dense reports whether m fills at least half of the buffers that hold it.
+// Dense reports whether m fills at least half of its buffers.
 func (m *Message) Dense() bool { return m.Pinned(0) <= 2*m.Footprint() }
 
 // Slack returns the bytes by which the buffers of a large message exceed its Footprint, but at most the Footprint. A
@@ -126,9 +125,9 @@ func (m *Message) addBuffer(b *Buffer) {
 	}
 }
 
-// Pin keeps a message alive whose parts are still arriving. It takes one reference to each buffer that m has come to
-// use since the last Pin, and returns how many are held: pass 0 at first, then the previous result. Unpin releases
-// them.
+// Pin keeps a message alive while its parts are still arriving. Pin takes one reference to each buffer that m has come
+// to use since the last Pin, and returns how many buffers are pinned. Pass 0 at first, then the previous result. Unpin
+// releases the references.
 func (m *Message) Pin(held int) int {
 	if held == 0 {
 		m.buf.Retain(1)
@@ -169,8 +168,8 @@ func (m *Message) Unpin(held int) {
 	m.buf.Release(1)
 }
 
-// Restore returns a message read back from disk, whose parts are slices of b. The caller must be b's creator, and its
-// reference to b becomes the message's. It fails if header is not a valid content header.
+// Restore returns a message read back from disk, whose parts are slices of b. The caller must be b's creator, and the
+// message takes over the caller's reference to b. Restore fails if header is not a valid content header.
 func Restore(b *Buffer, address, header, body []byte) (*Message, error) {
 	f, err := ParseRawProperties(header)
 	if err != nil {
@@ -182,8 +181,9 @@ func Restore(b *Buffer, address, header, body []byte) (*Message, error) {
 	return m, nil
 }
 
-// View makes m a view: a message in the caller's own variable, whose address and body are slices of b. It has no
-// reference of its own and no facts, and its header may be anywhere. A view is only lent, to be copied or for Hold.
+// View makes m a view: a message in the caller's own variable, whose address and body are slices of b. The header may
+// be anywhere. A view has no reference of its own and no cached properties. Whoever borrows a view may only copy it, or
+// call RetainBody.
 func (m *Message) View(b *Buffer, address, header, body []byte) {
 	*m = Message{Address: address, Header: header, Body: body, Size: len(body), Expiration: -1, buf: b}
 }
@@ -274,8 +274,8 @@ func (m *Message) CopyTo(b *Buffer, dst []byte) *Message {
 }
 
 // Derive returns a new message with m's body and the given address and content header, in a buffer of its own, with one
-// reference for the caller. A small body is copied. A large one is shared: the new message then holds references to m's
-// buffers until its own last Release. The new message has no annotations.
+// reference for the caller. A small body is copied. A large body is shared: the new message then holds references to
+// m's buffers until its own last Release. The new message has no annotations.
 func (m *Message) Derive(address, header []byte) (*Message, error) {
 	const shareFrom = 16 << 10
 	f, err := ParseRawProperties(header)
@@ -308,8 +308,8 @@ func (m *Message) Derive(address, header []byte) (*Message, error) {
 	return c, nil
 }
 
-// CacheProperties copies the properties in f that travel with the message. An expiration that is not a number counts as
-// absent.
+// CacheProperties copies the properties that the broker needs most often from f to the fields of m. An expiration that
+// is not a number counts as absent.
 func (m *Message) CacheProperties(f *RawProperties) {
 	m.Flags, m.Persistent, m.Priority, m.Features = f.Flags, f.Mode == 2, f.Priority, f.Features
 	m.Expiration = -1

@@ -61,7 +61,8 @@ func references(m *Message) string {
 	return fmt.Sprint(counts)
 }
 
-// same fails the test unless m has the given address, header and body, and the facts that its header contains.
+// same fails the test unless m has the given address, header and body, and the cached properties that its header
+// contains.
 func same(t *testing.T, what string, m *Message, address, header, body []byte) {
 	t.Helper()
 	if !bytes.Equal(m.Address, address) || !bytes.Equal(m.Header, header) || m.Size != len(body) {
@@ -75,10 +76,10 @@ func same(t *testing.T, what string, m *Message, address, header, body []byte) {
 	if err != nil {
 		t.Fatalf("%s: %v", what, err)
 	}
-	var facts Message
-	facts.CacheProperties(&f)
-	if m.Flags != facts.Flags || m.Expiration != facts.Expiration ||
-		m.Persistent != facts.Persistent || m.Priority != facts.Priority {
+	var cached Message
+	cached.CacheProperties(&f)
+	if m.Flags != cached.Flags || m.Expiration != cached.Expiration ||
+		m.Persistent != cached.Persistent || m.Priority != cached.Priority {
 		t.Errorf("%s: %+v does not say what its header says: %+v", what, m, f)
 	}
 }

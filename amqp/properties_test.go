@@ -29,12 +29,12 @@ func withFlags(p Properties, flags uint16) Properties {
 	return out
 }
 
-// compareFacts fails the test unless f has the values that p has for the same header.
-func compareFacts(t *testing.T, f RawProperties, p Properties) {
+// compareRaw fails the test unless f has the values that p has for the same header.
+func compareRaw(t *testing.T, f RawProperties, p Properties) {
 	t.Helper()
 	if f.Flags != p.Flags || (f.Mode == 2) != (p.DeliveryMode == 2) ||
 		f.Priority != p.Priority || f.Timestamp != uint64(p.Timestamp) {
-		t.Errorf("facts %+v of properties %+v", f, p)
+		t.Errorf("raw properties %+v of properties %+v", f, p)
 	}
 	for _, tt := range []struct {
 		name string
@@ -49,14 +49,14 @@ func compareFacts(t *testing.T, f RawProperties, p Properties) {
 		{"message-id", FlagMessageID, f.MessageID, p.MessageID},
 	} {
 		if string(tt.got) != tt.want || (tt.got != nil) != (p.Flags&tt.flag != 0) {
-			t.Errorf("%s: %q (nil: %v) in the facts, %q in the properties", tt.name, tt.got, tt.got == nil, tt.want)
+			t.Errorf("%s: %q (nil: %v) raw, %q decoded", tt.name, tt.got, tt.got == nil, tt.want)
 		}
 	}
 	if (f.Headers != nil) != (p.Flags&FlagHeaders != 0) {
 		t.Errorf("headers: nil is %v with flags %#x", f.Headers == nil, p.Flags)
 	}
 	if got := AppendTable(nil, f.Headers.Table()); !bytes.Equal(got, AppendTable(nil, p.Headers)) {
-		t.Errorf("headers: %x in the facts, %#v in the properties", got, p.Headers)
+		t.Errorf("headers: %x in the raw properties, %#v in the properties", got, p.Headers)
 	}
 }
 
@@ -77,7 +77,7 @@ func TestPropertiesFlags(t *testing.T) {
 			if err != nil {
 				t.Fatalf("flags %#x: %v", flags, err)
 			}
-			compareFacts(t, f, p)
+			compareRaw(t, f, p)
 		}
 	}
 }
@@ -107,7 +107,7 @@ func TestRawPropertiesAgree(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%x: %v", header, err)
 		}
-		compareFacts(t, f, p)
+		compareRaw(t, f, p)
 		// Either both functions accept a damaged header, or neither.
 		bad := bytes.Clone(header)
 		switch rnd.IntN(3) {
@@ -118,10 +118,10 @@ func TestRawPropertiesAgree(t *testing.T) {
 		case 2:
 			bad[rnd.IntN(len(bad))] ^= 1 << rnd.IntN(8)
 		}
-		_, factsErr := ParseRawProperties(bad)
+		_, rawErr := ParseRawProperties(bad)
 		_, propertiesErr := ParseProperties(bad)
-		if (factsErr == nil) != (propertiesErr == nil) {
-			t.Fatalf("%x: ParseRawProperties: %v, ParseProperties: %v", bad, factsErr, propertiesErr)
+		if (rawErr == nil) != (propertiesErr == nil) {
+			t.Fatalf("%x: ParseRawProperties: %v, ParseProperties: %v", bad, rawErr, propertiesErr)
 		}
 	}
 }

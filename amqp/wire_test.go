@@ -131,11 +131,11 @@ func rewrite(t *testing.T, s said, f Frame) (title string, frame []byte) {
 		if !ok || class != 60 {
 			t.Errorf("%s: BodySize: class %d, %v", s.at, class, ok)
 		}
-		facts, err := ParseRawProperties(f.Payload)
+		raw, err := ParseRawProperties(f.Payload)
 		if err != nil {
 			t.Errorf("%s: ParseRawProperties: %v", s.at, err)
 		}
-		compareFacts(t, facts, p)
+		compareRaw(t, raw, p)
 		return "header", AppendFrame(nil, FrameHeader, f.Channel, AppendHeader(nil, &p, size))
 	case FrameBody:
 		return "body", AppendFrameEnd(append(AppendBodyHead(nil, f.Channel, len(f.Payload)), f.Payload...))

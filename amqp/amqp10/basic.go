@@ -29,7 +29,7 @@ const (
 	annotationPrefix   = "x-"
 	annotationExchange = "x-exchange"
 	annotationKey      = "x-routing-key"
-	annotationBasic    = "x-basic-" // prefix of those that stand for properties
+	annotationBasic    = "x-basic-" // prefix of the annotations that stand for properties
 	annotationType     = "x-basic-type"
 	annotationCC       = "x-cc"
 	headerCC           = "CC"
@@ -46,10 +46,11 @@ const (
 // flag returns the property flag of a property.
 func flag(property int) uint16 { return amqp.FlagContentType >> property }
 
-// basic holds the properties of a content header as slices of it, without their lengths; nil if absent.
+// basic holds the properties of a content header as slices of the header, without their lengths. An absent property is
+// nil.
 type basic [propertyCount][]byte
 
-// parse fills p from the payload of a content header, as far as that is well-formed.
+// parse fills p from the payload of a content header, as far as the payload is well-formed.
 func (p *basic) parse(header []byte) {
 	if len(header) < flagsAt+2 {
 		return
@@ -74,7 +75,7 @@ func (p *basic) parse(header []byte) {
 	}
 }
 
-// cutField returns the first field of a table, and the fields after it. kind is 0 if it is malformed.
+// cutField returns the first field of a table, and the remaining fields. kind is 0 if the field is malformed.
 func cutField(table []byte) (name []byte, kind byte, data, rest []byte) {
 	c := amqp.Cursor{Rest: table}
 	name = c.Take(uint64(c.Octet()))

@@ -18,7 +18,7 @@ type Message struct {
 	body     []byte // the body sections
 	bodySize int    // after the conversion
 	size     int    // of the whole encoding
-	data     bool   // all body sections are data sections, and there is one
+	data     bool   // there is a body section, and all body sections are data sections
 	plain    bool   // not AMQP 1.0: body is all the bytes
 }
 
@@ -51,7 +51,7 @@ func (m *Message) Parse(b []byte) {
 	}
 }
 
-// parseSections accepts the sections in any order, as RabbitMQ does, except that those of the body must be adjacent.
+// parseSections accepts the sections in any order, as RabbitMQ does, except that the body sections must be adjacent.
 func (m *Message) parseSections(b []byte) bool {
 	for inBody := false; len(b) > 0; {
 		section, v, rest := cutSection(b)
@@ -115,7 +115,7 @@ func cutSection(b []byte) (section uint64, v value, rest []byte) {
 	return section, v, rest
 }
 
-// AppendAddress appends exchange and routing key. key is for a message that has no annotation with one.
+// AppendAddress appends exchange and routing key. key is the routing key for a message whose annotations have none.
 func (m *Message) AppendAddress(b []byte, key string) []byte {
 	exchange, _ := m.exchange.short()
 	b = appendShort(b, exchange)
@@ -153,8 +153,8 @@ const (
 	fieldGroupID         = 10
 )
 
-// AppendHeader appends the payload of a valid content header. It fits in a frame of the default frame_max, also with
-// x-stream-offset added: headers that would make it larger are left out.
+// AppendHeader appends the payload of a valid content header. The payload fits in a frame of the default frame_max,
+// also with x-stream-offset added. Headers that would make the payload larger are left out.
 func (m *Message) AppendHeader(b []byte) []byte {
 	w := headerWriter{at: len(b) + flagsAt}
 	w.b = append(be.AppendUint64(append(b, 0, classBasic, 0, 0), uint64(m.bodySize)), 0, 0)
@@ -210,7 +210,7 @@ type headerWriter struct {
 	room int // bytes that the headers may still take; see spend
 }
 
-// set marks a property as present, and returns the bytes to append it to.
+// set marks a property as present, and returns the bytes to which the caller appends the property.
 func (w *headerWriter) set(property int) []byte {
 	be.PutUint16(w.b[w.at:], be.Uint16(w.b[w.at:])|flag(property))
 	return w.b

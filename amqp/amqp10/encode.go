@@ -151,7 +151,7 @@ func parseUUID(s []byte) (uuid [16]byte, ok bool) {
 	return uuid, true
 }
 
-// maxString is the size in bytes up to which RabbitMQ checks whether a header is text. Longer ones become binaries.
+// maxString is the size in bytes up to which RabbitMQ checks whether a header is text. Longer headers become binaries.
 const maxString = 4096
 
 // appendString appends s as a string if it is text, and otherwise as a binary.

@@ -44,7 +44,7 @@ func (w *headerWriter) headers(m *Message, id, correlation value) {
 	w.setSize(start)
 }
 
-// idField appends a message-id or a correlation-id that cannot be a property. Only here does a binary stay one.
+// idField appends a message-id or a correlation-id that cannot be a property. Only here does a binary stay a binary.
 func (w *headerWriter) idField(name string, v value) {
 	letter := len(w.b) + 1 + len(name)
 	if v.isHeaderID() && w.field([]byte(name), v, 0) && v.kind() == codeBinary {
@@ -55,7 +55,7 @@ func (w *headerWriter) idField(name string, v value) {
 // setSize fills in the four bytes at start with the number of bytes after them.
 func (w *headerWriter) setSize(start int) { be.PutUint32(w.b[start:], uint32(len(w.b)-start-4)) }
 
-// fields appends the entries of a map whose keys can be names. It reports whether there was room for them.
+// fields appends the entries of a map whose keys can be names. It reports whether there was room for the entries.
 func (w *headerWriter) fields(v value, depth int) bool {
 	all := true
 	for s := v.elements(); s.left > 0; {
@@ -67,7 +67,7 @@ func (w *headerWriter) fields(v value, depth int) bool {
 	return all
 }
 
-// field appends a field of a table, or nothing if there is no room for all of it.
+// field appends a field of a table, or nothing if there is no room for the whole field.
 func (w *headerWriter) field(name []byte, v value, depth int) bool {
 	start := len(w.b)
 	w.b = appendShort(w.b, name)
@@ -78,8 +78,8 @@ func (w *headerWriter) field(name []byte, v value, depth int) bool {
 	return false
 }
 
-// spend takes n bytes from the room, if it has them. Bytes that are removed again are not given back, so that the room
-// also bounds the work.
+// spend takes n bytes from the room, if enough room is left. Bytes that are removed again are not given back, so that
+// the room also bounds the work.
 func (w *headerWriter) spend(n int) bool {
 	if n > w.room {
 		return false

@@ -65,13 +65,13 @@ const (
 
 var be = binary.BigEndian
 
-// A value is an encoded value. The zero value stands for one that is missing or malformed.
+// A value is an encoded value. The zero value stands for a missing or malformed value.
 type value struct {
 	data []byte // after the format code and the size
 	code byte
 }
 
-// cut returns the first value in b, without its descriptor if it has one, and the bytes after it.
+// cut returns the first value in b, without any descriptor, and the remaining bytes.
 func cut(b []byte) (v value, rest []byte) {
 	code, b := cutConstructor(b)
 	return cutAs(code, b)
@@ -171,7 +171,7 @@ func (v value) elements() (s sequence) {
 	return s
 }
 
-// next returns the next element. A malformed one ends the sequence.
+// next returns the next element. A malformed element ends the sequence.
 func (s *sequence) next() (v value) {
 	switch {
 	case s.left == 0:

@@ -10,18 +10,18 @@ import (
 	"slices"
 )
 
-// This file checks the files of a running store. The process has them open, and has their metadata in memory. So it can
-// still heal a deleted file or a damaged head, which would cost messages after the next start.
+// This file checks the files of a running store. The process has the files open, and has their metadata in memory. So
+// the store can still heal a deleted file or a damaged header, which would cost messages after the next start.
 //
-// A segment or an extent is healed in one way, whatever its fault: the cleaner copies its live messages to a new
-// extent, and removes it. That also gives up the blocks of the disk that have failed once.
+// A segment or an extent is healed in one way, whatever the fault: the cleaner copies the live messages to a new
+// extent, and removes the file. The store thereby also stops using disk blocks that have failed once.
 
 // A Fault is a file that a restart would not find as the store has written it.
 type Fault struct {
 	File   string
 	Err    error
-	Fresh  bool // no earlier call of CheckFiles has returned it
-	Healed bool // the store no longer depends on the file, or has written it again; no later call returns it
+	Fresh  bool // no earlier call of CheckFiles has returned this fault
+	Healed bool // the file is rewritten or no longer needed; no later call returns this fault
 }
 
 var (
@@ -30,13 +30,15 @@ var (
 	errHead      = errors.New("the head of the file is damaged")
 )
 
-// CheckFiles checks that each file still has its name and its size, heals those that do not, and waits for that. With
-// pace it also reads the manifest, the heads and the footers from the disk, and the records of segments without a
-// footer; pace gets a function for each file, which it must call unless it returns an error. The records of messages
-// are left to Queue.Verify: a file whose messages are not all listed any more is healed only when they are rewritten
-// or settled.
+// CheckFiles checks that each file still has its name and its size. It heals the other files, and waits until they are
+// healed.
 //
-// The error is that of ctx or of pace. Calls must not overlap each other, or Close.
+// With pace, CheckFiles also reads the manifest, the file headers and the footers from the disk, and the records of
+// segments without a footer. pace gets a function for each file, and must call the function or return an error. Message
+// records are left to Queue.Verify. A file that no longer lists all its live messages is healed only when these
+// messages are rewritten or settled.
+//
+// The error comes from ctx or from pace. Calls must not overlap each other, or Close.
 func (s *Store) CheckFiles(ctx context.Context, pace func(read func()) error) ([]Fault, error) {
 	s.mu.Lock()
 	files := slices.Concat(s.log, s.extents)
@@ -118,8 +120,8 @@ func (s *Store) checkFile(f *file, pace func(func()) error) (err error) {
 	return err
 }
 
-// inPlace returns an error if f no longer has its name, or has less than size bytes. If the system cannot tell, that is
-// no fault of the file.
+// inPlace returns an error if f no longer has its name, or has less than size bytes. A failed system call does not
+// count as a fault of the file.
 func inPlace(f File, size int64) error {
 	if own, ok := f.(osFile); ok {
 		open, err := own.Stat()
@@ -185,7 +187,8 @@ func (s *Store) checkSpares() {
 	}
 }
 
-// checkManifest checks both files of the manifest, and has a faulty one written again. The cleaner calls it.
+// checkManifest checks both files of the manifest, and makes the cleaner rewrite a faulty file. Only the cleaner calls
+// it.
 func (s *Store) checkManifest(contents bool) {
 	mf := &s.manifest
 	s.mu.Lock()
@@ -224,8 +227,8 @@ func readManifest(f File, gen uint64) error {
 	return nil
 }
 
-// reopenManifest opens or creates a file of the manifest anew, for the next write. After a failure the old file stays
-// in use, and the next check finds it again.
+// reopenManifest opens or creates a file of the manifest again, for the next write. After a failure the old file stays
+// in use, and the next check finds the fault again.
 func (s *Store) reopenManifest(i int, name string) error {
 	mf := &s.manifest
 	if err := s.fs.MkdirAll(s.dir); err != nil {
@@ -246,8 +249,8 @@ func (s *Store) reopenManifest(i int, name string) error {
 	return nil
 }
 
-// heal has the committer leave a faulty segment, and waits for the cleaner to remove the faulty files. With again the
-// cleaner also tries those that it could not copy before.
+// heal makes the committer seal a faulty active segment, and waits for the cleaner to remove the faulty files. If again
+// is set, the cleaner also retries the files that it could not copy before.
 func (s *Store) heal(ctx context.Context, again bool) error {
 	if f := s.activeAt.Load(); f != nil && f.faulty.Load() {
 		left := make(chan struct{})
@@ -273,7 +276,7 @@ func (s *Store) heal(ctx context.Context, again bool) error {
 	return s.onCleaner(ctx, func() {}) // the cleaner does its work between two calls
 }
 
-// sealFaulty seals the active segment if heal asks for it. The next commit starts a new segment.
+// sealFaulty seals the active segment if heal has asked for that. The next commit starts a new segment.
 func (s *Store) sealFaulty() {
 	if s.sealRequest.Load() == nil {
 		return
@@ -289,7 +292,7 @@ func (s *Store) sealFaulty() {
 	}
 }
 
-// onCleaner has the cleaner call f between two rounds of its work, and waits for that.
+// onCleaner makes the cleaner call f between two rounds of its work, and waits until f has returned.
 func (s *Store) onCleaner(ctx context.Context, f func()) error {
 	done := make(chan struct{})
 	select {
@@ -301,7 +304,7 @@ func (s *Store) onCleaner(ctx context.Context, f func()) error {
 	}
 }
 
-// reportFaults returns the faults, and forgets those that are healed.
+// reportFaults returns all faults, and forgets the healed faults.
 func (s *Store) reportFaults() (out []Fault) {
 	kept := s.faults[:0]
 	for _, f := range s.faults {

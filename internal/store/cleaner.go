@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// runCleaner is the cleaner. It frees files without live messages, keeps the log within its limit, and keeps a spare
-// file ready. It ends when the store closes.
+// runCleaner is the cleaner's goroutine. The cleaner frees files without live messages, keeps the log within its limit,
+// and keeps a spare file ready. It ends when the store closes.
 func (s *Store) runCleaner() {
 	defer s.workers.Done()
 	retry := time.NewTimer(time.Hour)
@@ -57,7 +57,7 @@ func (s *Store) maintain() error {
 		if perr := s.applyPlan(&next); perr != nil {
 			return errors.Join(err, perr, s.keepSpare())
 		}
-		// Recycle in each round: while the disk is busy there is always another one.
+		// Recycle in each round, because the loop does not end while the disk is busy.
 		err = errors.Join(err, s.recycle())
 		if err != nil {
 			return errors.Join(err, s.keepSpare())
@@ -68,9 +68,9 @@ func (s *Store) maintain() error {
 // An uncacher is a File whose pages can be dropped from the system's cache.
 type uncacher interface{ Uncache() }
 
-// uncache drops the segments that hold little but fleeting messages from the system's cache, except the newest. A log
-// that grows would otherwise push everything else out, and take a new page for each one that it writes. In a virtual
-// machine whose host takes free memory back, that doubles the CPU time of a stream.
+// uncache drops segments from the page cache if nearly all their messages have FlagNoCache. The newest segment stays. A
+// growing log would otherwise push everything else out of the cache, and take a new page for each page that it writes.
+// In a virtual machine whose host reclaims free memory, new pages double the CPU time of a stream.
 func uncache(log []*file) {
 	for _, f := range log[:max(0, len(log)-1)] {
 		if u, ok := f.f.(uncacher); ok && f.noCacheBytes > f.end/10*9 {
@@ -148,12 +148,12 @@ func (f *file) adoptable() bool {
 	return f.sealed && !f.faulty.Load() && 2*live >= f.end-dataStart && live >= adoptRun*int64(f.queues)
 }
 
-// shrinkLog removes the oldest segments while the log exceeds its limit or has a faulty file, or while only marks keep
-// them. A segment that is mostly live becomes an extent as it is. From any other, the live messages are copied to a new
-// extent.
+// shrinkLog removes the oldest segments while the log exceeds its limit or has a faulty file, or while the oldest
+// segment has only marks. A segment that is mostly live becomes an extent without a copy. The live messages of any
+// other segment are copied to a new extent.
 //
-// No file is freed before the next manifest, and the log grows meanwhile. So a call ends when it has removed as much as
-// the limit.
+// No file is freed before the next manifest, and the log grows meanwhile. So a call removes at most about
+// Options.LogMax bytes.
 func (s *Store) shrinkLog(p *plan, unthrottled bool) error {
 	floor := s.logBytes(p) - s.opt.LogMax
 	due := func() bool { return s.logBytes(p) > s.opt.LogMax || p.log[0].onlyMarks() || anyFaulty(p.log) }
@@ -185,8 +185,9 @@ func (s *Store) shrinkLog(p *plan, unthrottled bool) error {
 	return nil
 }
 
-// sparseRun returns the oldest segment, and the next ones that are beyond the log's limit and can be copied to the same
-// extent. A new file costs several syncs, so with one for each segment the cleaner could not keep up with a busy disk.
+// sparseRun returns the oldest segment, and the following segments that are beyond the log's limit and fit into the
+// same extent. A new file costs several syncs. With an extent for each segment, the cleaner could not keep up with a
+// busy disk.
 func (s *Store) sparseRun(p *plan) []*file {
 	excess := min(s.logBytes(p)-s.opt.LogMax, s.opt.LogMax)
 	var live int64
@@ -223,7 +224,7 @@ func (s *Store) merge(p *plan, unthrottled bool) error {
 		}
 	}
 	if 2*extentSize(total) > size && len(from) < smallExtents {
-		return nil // it would not save much
+		return nil // the merge would not save much
 	}
 	created, err := s.copyLive(from, unthrottled)
 	if errors.Is(err, errUnreadable) {
@@ -243,13 +244,13 @@ func (s *Store) merge(p *plan, unthrottled bool) error {
 	return nil
 }
 
-// smallExtents is both the number of small extents that is worth a merge, and their definition: they have less than
+// smallExtents is the number of small extents that is worth a merge. An extent is small if it has less than
 // 1/smallExtents of the segment size.
 const smallExtents = 8
 
-// applyPlan writes the manifest for p, and applies p in memory. If the write fails, p is applied anyway, and its
+// applyPlan writes the manifest for p, and applies p in memory. If the write fails, p is applied anyway, and the
 // obsolete files are kept until a later write succeeds. A rollback would leave segments in the log that are older than
-// some that were copied, but recovery assumes that all extents are older than the log.
+// copied segments, but recovery assumes that all extents are older than the log.
 func (s *Store) applyPlan(p *plan) error {
 	err := s.manifest.write(s.snapshot(p))
 	s.mu.Lock()
@@ -327,7 +328,7 @@ func (s *Store) recycle() error {
 
 func (f *file) reusable() bool { return !f.broken && !f.exposed.Load() && !f.faulty.Load() }
 
-// keepSpare creates a spare file if there is none, so that the committer need not wait for one, and a full disk is
+// keepSpare creates a spare file if there is none. So the committer need not wait for a new file, and a full disk is
 // detected before the space is needed.
 func (s *Store) keepSpare() error {
 	s.mu.Lock()

@@ -5,18 +5,18 @@ import (
 	"time"
 )
 
-// A commit is the data of all queues that is written and synced together. While one commit is in progress the next one
-// accumulates, so the busier the disk is, the more messages share a sync.
+// A commit is the data of all queues that is written and synced together. While one commit is in progress the next
+// commit accumulates. So the busier the disk is, the more messages share a sync.
 //
 // Confirms rely on the order of the steps. gather collects messages, settlements and delivery counts from the queues.
-// write appends them to the active segment and, if a message requires it, ends with one sync. Only then does
-// complete add the messages to the index and notify the queues. A settlement is in the same commit as its message or in
-// a later one, never in an earlier one.
+// write appends them to the active segment, and ends with one sync if any message requires a sync. Only then does
+// complete add the messages to the index and notify the queues. A settlement is never in an earlier commit than its
+// message.
 //
 // A file is abandoned as soon as a write or sync fails, because it is unknown which data the kernel kept. The whole
-// commit is then written to a new file. If that fails too, the messages fail and their publishers are notified.
-// Settlements and delivery counts go back to their queues for a retry: settlements are needed to free a full disk, and
-// neither was promised to be durable.
+// commit is then written to a new file. If the second write fails too, the messages fail and their publishers are
+// notified. Settlements and delivery counts go back to their queues for a retry: settlements are needed to free a full
+// disk, and neither was promised to be durable.
 type commit struct {
 	batches   []batch
 	drops     []uint64
@@ -33,7 +33,7 @@ type commit struct {
 	// the light tenants keep Store.pending high.
 	caughtUp bool
 
-	pollAt time.Time // when the queues need the next look; zero: not before they ask for it
+	pollAt time.Time // when to poll the queues next; zero: only at their request
 
 	buf []byte // the encoder's buffer, kept for the next commit
 }
@@ -50,7 +50,8 @@ type batch struct {
 	err          error // error that keeps the messages from being written
 }
 
-// runCommitter is the committer. It ends when the store closes, after writing everything that was submitted.
+// runCommitter is the committer's goroutine. It ends when the store closes, after writing everything that was
+// submitted.
 func (s *Store) runCommitter() {
 	defer close(s.done)
 	timer := time.NewTimer(time.Hour)
@@ -110,8 +111,8 @@ func (s *Store) schedule() (plan schedule) {
 	return plan
 }
 
-// gather fills the commit from the queues, up to its size limit, and plans the next look at them. With end set, no
-// messages are held back.
+// gather fills the commit from the queues, up to the size limit, and plans the next poll of the queues. If end is set,
+// no messages linger.
 func (s *Store) gather(now time.Time, end bool) {
 	c := &s.commit
 	s.mu.Lock()
@@ -151,7 +152,7 @@ func (s *Store) gather(now time.Time, end bool) {
 		c.pollAt = earlier(c.pollAt, now.Add(s.opt.CommitDelay))
 	}
 	s.mu.Lock()
-	// Queues with leftover work go behind those that were added meanwhile, so that no queue starves the others.
+	// Queues with leftover work go after the queues that were added meanwhile, so that no queue starves the others.
 	if len(s.dirty) > 0 {
 		s.dirty = append(s.dirty, kept...)
 	} else {
@@ -162,8 +163,8 @@ func (s *Store) gather(now time.Time, end bool) {
 	s.mu.Unlock()
 }
 
-// fill takes from the queues in list until the commit has limit bytes. It takes at least one message if there is one,
-// so no list starves. It appends the queues that still have work to kept, which may end where list begins. The queues
+// fill takes from the queues in list until the commit has limit bytes. It takes at least one message if there is any,
+// so no list starves. The queues that still have work are appended to kept, which may end where list begins. The queues
 // that had no turn go first, so no queue starves. left reports that some messages did not fit.
 func (c *commit) fill(kept, list []*Queue, limit int, now time.Time, end bool) (_ []*Queue, left bool) {
 	c.full, c.before = false, c.records
@@ -215,8 +216,8 @@ func (q *Queue) markWriting(now time.Time) {
 	q.registered, q.used = true, true
 }
 
-// take moves the messages and settlements of q into c. held reports that messages were held back, see patience; more
-// reports that some did not fit.
+// take moves the messages and settlements of q into c. held reports that the messages linger. more reports that some
+// messages did not fit.
 func (c *commit) take(q *Queue, limit int, now time.Time, last bool) (held, more bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -228,7 +229,7 @@ func (c *commit) take(q *Queue, limit int, now time.Time, last bool) (held, more
 	if held {
 		c.pollAt = earlier(c.pollAt, q.linger.since.Add(q.s.opt.Linger))
 	} else if q.elided > 0 && !q.chained {
-		// More messages will probably be held back. If a look is planned already, they need not wake the committer.
+		// More messages will probably linger. If a poll is planned already, they need not wake the committer.
 		c.pollAt = earlier(c.pollAt, now.Add(q.s.opt.Linger))
 	}
 	if held && q.elided == 0 && len(q.settles) == 0 && len(q.countUpdates) == 0 && len(q.syncs) == 0 {
@@ -298,7 +299,7 @@ func (c *commit) tryAdd(o *op, f Flush, limit int) bool {
 }
 
 // takeSettles moves the queue's settlements and delivery counts into t. They always refer to messages in this commit or
-// an earlier one: changes to waiting messages are made in their ops. t.q.mu is held.
+// an earlier commit, because changes to waiting messages are made in their ops. t.q.mu is held.
 func (c *commit) takeSettles(t *batch) {
 	q := t.q
 	// The delivery position must be written after the messages that it covers.
@@ -325,111 +326,3 @@ func (c *commit) takeSettles(t *batch) {
 
 // pairsBytes returns the size of the records for n pairs.
 func pairsBytes(n int) int { return (n+pairsMax-1)/pairsMax*recordHeader + 16*n }
-
-// complete adds the written messages to the index, and notifies the queues.
-func (s *Store) complete() {
-	c := &s.commit
-	f := s.active
-	var bytes int64
-	var elided uint64
-	var parked []*readRequest // also holds spill requests
-	for i := range c.batches {
-		t := &c.batches[i]
-		q := t.q
-		before := bytes
-		q.mu.Lock()
-		for k := range t.ops {
-			o := &t.ops[k]
-			bytes += pendingBytes(o.size)
-			if o.state == opSettled {
-				elided++
-			}
-			if o.skip || t.err != nil || q.dropped {
-				continue
-			}
-			if c.sync {
-				q.lastSynced = syncedRecord{o.m.Seq, f.id}
-			}
-			if o.state != opWaiting {
-				continue
-			}
-			q.index.insert(o.m.Seq, f, o.off, o.size, o.head)
-			if o.m.Flags&FlagNoCache != 0 {
-				f.noCacheBytes += int64(o.size)
-			}
-			if n, noted := q.counts[o.m.Seq]; noted {
-				q.setCount(o.m.Seq, n)
-			} else if o.m.hasDeliveryCount() {
-				q.setCount(o.m.Seq, o.m.Deliveries)
-			}
-			if q.inFile != f.id {
-				q.inFile = f.id
-				f.queues++
-			}
-		}
-		q.inFlight = nil
-		q.currentTenant().pending.Add(before - bytes)
-		if t.err != nil && t.last != 0 {
-			q.startFailing(t.err)
-		}
-		parked = append(parked, q.parked...)
-		q.parked = nil
-		q.account()
-		if q.needsSpill() {
-			q.spilling = true
-			parked = append(parked, &readRequest{q: q})
-		}
-		track := !q.tracked && f != nil && q.lastSynced.file == f.id && q.flush == FlushSync
-		q.tracked = q.tracked || track
-		q.mu.Unlock()
-		if track {
-			s.track(q)
-		}
-		for k := range t.ops {
-			t.ops[k].m.release()
-		}
-		if t.ops != nil {
-			s.ops.put(t.ops)
-		}
-	}
-	if elided > 0 {
-		s.counters.elided.Add(elided)
-	}
-	if bytes > 0 {
-		s.subtractPending(bytes)
-	}
-	if c.caughtUp {
-		s.endPressure()
-	}
-	for i := range c.batches {
-		for _, done := range c.batches[i].syncs {
-			go done(c.settleErr)
-		}
-		switch t := &c.batches[i]; {
-		case t.handler == nil || t.last == 0:
-		case t.err != nil:
-			t.handler.Failed(t.last, t.err)
-		default:
-			s.reportDurable(t)
-		}
-		c.batches[i] = batch{settles: c.batches[i].settles, countUpdates: c.batches[i].countUpdates}
-	}
-	s.requeue(parked)
-}
-
-// Limits on a commit whose handler may use the committer's goroutine. Under more load the committer is the bottleneck.
-const (
-	eagerMax   = 16       // records
-	eagerBytes = 64 << 10 // a record of a stream holds many messages
-)
-
-// reportDurable reports that the messages of t are durable.
-func (s *Store) reportDurable(t *batch) {
-	h, eager := t.handler.(EagerHandler)
-	c := &s.commit
-	if eager && len(c.batches) == 1 && c.records <= eagerMax && c.bytes <= eagerBytes && !s.schedule().urgent {
-		h.DurableIdle(t.last)
-	} else {
-		t.handler.Durable(t.last)
-	}
-}

@@ -23,10 +23,10 @@ var errUnreadable = errors.New("store: a file cannot be read")
 
 var errStopped = errors.New("store: closing")
 
-// copyLive copies the live messages in files to a new extent, sorted by queue and number, and updates the indexes. It
-// returns nil if it finds none. A file that is unreadable, or does not list all its live messages, keeps them and is
-// marked as stuck. A damaged record is copied as it is, because another node may have the message. The copy is
-// rate-limited unless hurry is set.
+// copyLive copies the live messages in files to a new extent, sorted by queue and number, and updates the indexes. The
+// result is nil if there are no live messages. A file that is unreadable, or does not list all its live messages, keeps
+// these messages and is marked as stuck. A damaged record is copied unchanged, because another node may have the
+// message. The copy is rate-limited unless unthrottled is set.
 func (s *Store) copyLive(files []*file, unthrottled bool) (*file, error) {
 	var moves []move
 	total := int64(0)
@@ -82,7 +82,8 @@ func (s *Store) copyLive(files []*file, unthrottled bool) (*file, error) {
 	return to, nil
 }
 
-// markStuck marks the files that still have live messages after a copy. The indexes point to them, so they must stay.
+// markStuck marks the files that still have live messages after a copy. The indexes point to these files, so the files
+// must stay.
 func markStuck(files []*file) {
 	for _, f := range files {
 		f.stuck = f.count.Load() > 0
@@ -104,6 +105,7 @@ func (q *Queue) isLiveIn(seq uint64, f *file) bool {
 // moveBlock is the size of a read or write in bytes, unless a record is larger.
 const moveBlock = 1 << 20
 
+// copyMoves appends the records of moves to the extent to.
 func (s *Store) copyMoves(to *file, moves []move, unthrottled bool) error {
 	var in, out []byte
 	unsynced := 0
@@ -126,17 +128,8 @@ func (s *Store) copyMoves(to *file, moves []move, unthrottled bool) error {
 	to.off = to.end
 	var last *Queue
 	for i := 0; i < len(moves); {
-		// Read adjacent records together.
 		first := &moves[i]
-		n, size := 1, padded(int(first.size))
-		for i+n < len(moves) && size < moveBlock/4 {
-			m := &moves[i+n]
-			if m.from != first.from || int64(m.off) != int64(first.off)+int64(size) {
-				break
-			}
-			size += padded(int(m.size))
-			n++
-		}
+		n, size := adjacent(moves[i:])
 		in = slices.Grow(in[:0], size)[:size]
 		if got, err := first.from.f.ReadAt(in, int64(first.off)); got < size {
 			first.from.stuck = true
@@ -145,15 +138,7 @@ func (s *Store) copyMoves(to *file, moves []move, unthrottled bool) error {
 		for k := range n {
 			m := &moves[i+k]
 			rec := in[m.off-first.off:][:padded(int(m.size))]
-			var h header
-			if !h.parse(rec, m.from.salt) || h.queue != m.q.id || h.seq != m.seq || h.size() != int(m.size) {
-				m.restoreHeader(rec)
-			}
-			setSalt(rec, to.salt)
-			m.to = uint32(to.off)
-			e := m.entry
-			e.off = m.to
-			to.footer.add(&e)
+			m.prepare(rec, to)
 			out = append(out, rec...)
 			to.off += int64(len(rec))
 			if m.q != last {
@@ -171,8 +156,35 @@ func (s *Store) copyMoves(to *file, moves []move, unthrottled bool) error {
 	return flush()
 }
 
-// restoreHeader replaces the damaged header of rec, so that the copy keeps the message's place and size until Rewrite
-// fills it. The body's checksum is wrong on purpose: the lengths of its parts are unknown.
+// adjacent returns how many of the first moves to fetch with one read, and their size in bytes.
+func adjacent(moves []move) (n, size int) {
+	first := &moves[0]
+	n, size = 1, padded(int(first.size))
+	for ; n < len(moves) && size < moveBlock/4; n++ {
+		m := &moves[n]
+		if m.from != first.from || int64(m.off) != int64(first.off)+int64(size) {
+			break
+		}
+		size += padded(int(m.size))
+	}
+	return n, size
+}
+
+// prepare adapts rec, the record of m, to the offset to.off in the extent, and adds the record to the extent's footer.
+func (m *move) prepare(rec []byte, to *file) {
+	var h header
+	if !h.parse(rec, m.from.salt) || h.queue != m.q.id || h.seq != m.seq || h.size() != int(m.size) {
+		m.restoreHeader(rec)
+	}
+	setSalt(rec, to.salt)
+	m.to = uint32(to.off)
+	e := m.entry
+	e.off = m.to
+	to.footer.add(&e)
+}
+
+// restoreHeader replaces the damaged header of rec, so that the copy keeps the message's location and size for a later
+// Rewrite. The body's checksum is wrong on purpose, because the lengths of the body's parts are unknown.
 func (m *move) restoreHeader(rec []byte) {
 	h := header{
 		typ: typeMessage, queue: m.q.id, seq: m.seq, priority: m.priority, flags: m.flags, props: min(m.head, maxProps),
@@ -239,8 +251,8 @@ func (q *Queue) relocate(to *file, moves []move) (n int, paged *chunk) {
 // A rateLimiter limits the cleaner's write rate.
 type rateLimiter struct{ until time.Time }
 
-// wait waits for the time that n bytes take at rate bytes a second, unless hurry is set. It returns errStopped if stop
-// is closed.
+// wait sleeps for the time that n bytes take at rate bytes a second, unless unthrottled is set. It returns errStopped
+// if stop is closed.
 func (b *rateLimiter) wait(n int, rate int64, unthrottled bool, stop <-chan struct{}) error {
 	now := time.Now()
 	if b.until.Before(now) {

@@ -7,10 +7,10 @@ import (
 
 const (
 	// writeMax is the size limit of one write, in bytes, and writes are split at its multiples. The data is then still
-	// in the CPU's cache when the kernel copies it, and the page cache can hold it in few large pages.
+	// in the CPU's cache when the kernel copies the data, and the page cache needs only a few large pages.
 	writeMax = 256 << 10
-	// largePart is the size in bytes from which a part of a message is written without a copy. A stream's chunks stay
-	// below it: the copy costs less than writes that are not aligned.
+	// largePart is the size in bytes from which a part of a message is written without a copy. A stream's chunks are
+	// smaller: for them the copy costs less than unaligned writes.
 	largePart = 128 << 10
 )
 
@@ -20,7 +20,7 @@ type encoder struct {
 	f   *file
 	buf []byte // the unwritten bytes
 	at  int64  // file offset of buf
-	err error  // of the first write that failed; nothing is written after it
+	err error  // of the first failed write; nothing more is written
 
 	synced bool // no record is encoded yet, and the earlier records of f are synced
 }
@@ -111,7 +111,8 @@ func (w *encoder) pairs(queue uint64, typ uint8, all []Range) {
 	}
 }
 
-// flagFirst is called after each header is encoded. It sets afterSync in the commit's first header, if that is true.
+// flagFirst is called after each header is encoded. It sets afterSync in the commit's first header if all earlier
+// records are synced.
 func (w *encoder) flagFirst() {
 	if w.synced {
 		w.synced = false

@@ -3,8 +3,8 @@ package store
 import "slices"
 
 // An extentState is the manifest's entry for an extent. It lists the live messages and their delivery state, because
-// the segments that recorded these have been freed. Messages are identified by the offset of their record, in units of
-// recordAlign. A run may span records that are not messages.
+// the segments with the settlements and counts have been freed. Messages are identified by the offset of their record,
+// in units of recordAlign. A run may span records that are not messages.
 type extentState struct {
 	id        uint64
 	live      rangeSet
@@ -13,8 +13,8 @@ type extentState struct {
 	all       bool     // the state is unknown: every readable message counts as live
 }
 
-// describe returns the state of extent f. It is recomputed only if a message in f has changed, so that a million old
-// messages cost nothing while others come and go. It is called by the cleaner and by recovery.
+// describe returns the state of extent f. The state is recomputed only if a message in f has changed, so that a million
+// old messages cost nothing while others come and go. The cleaner and recovery call describe.
 func (s *Store) describe(f *file) extentState {
 	count := f.count.Load()
 	known := f.state.id == f.id
@@ -69,8 +69,8 @@ func (s *Store) computeExtentState(f *file) (extentState, error) {
 	return st, err
 }
 
-// status reports whether message seq is live in f and, if so, whether it was delivered and its delivery count. q is nil
-// if the queue was dropped.
+// status reports whether message seq is live in f. For a live message it also returns the delivery state. q is nil if
+// the queue was dropped.
 func (q *Queue) status(seq uint64, f *file) (lives, out bool, deliveries uint32) {
 	if q == nil {
 		return false, false, 0
@@ -83,7 +83,7 @@ func (q *Queue) status(seq uint64, f *file) (lives, out bool, deliveries uint32)
 	return true, seq <= q.delivered, q.counts[seq]
 }
 
-// A runBuilder builds a numbers set from single numbers.
+// A runBuilder builds a rangeSet from single numbers.
 type runBuilder struct {
 	set  rangeSet
 	last uint64 // end of the last run in numbers
@@ -91,8 +91,8 @@ type runBuilder struct {
 	open bool
 }
 
-// next includes at in the set if in is true, and excludes it otherwise. at must be higher than in earlier calls. Runs
-// span the numbers that are never passed to next.
+// next adds the number at to the set if in is true, and skips the number otherwise. at must be higher than in earlier
+// calls. Runs span the numbers that are never passed to next.
 func (r *runBuilder) next(at uint64, in bool) {
 	switch {
 	case in && r.open:

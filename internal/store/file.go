@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 )
 
-// A file is a segment of the log or an extent. Both have the same layout: two head blocks, the records and, once the
+// A file is a segment of the log or an extent. Both have the same layout: two header blocks, the records and, once the
 // file is sealed, a footer. Each use of a file gets a higher id and a new salt. Records carry the salt, so that
 // leftovers of an earlier use are not mistaken for current records. Each use also has its own struct, see recycle.
 type file struct {
@@ -21,7 +21,7 @@ type file struct {
 	salt uint64
 	kind uint8
 	size int64 // allocated bytes
-	// bounds and prev are copies of those in fileHead.
+	// bounds and prev are copies of the fields in fileHead.
 	bounds []fileEnd
 	prev   fileEnd
 	holes  []hole // found by this or an earlier recovery
@@ -31,25 +31,25 @@ type file struct {
 	end    int64 // end of the records that are written and, if required, synced
 	footer footer
 	sealed bool // the footer is on disk
-	broken bool // a write or sync failed: nothing is written to it again
-	stuck  bool // the cleaner could not read it, and leaves it in place
-	queues int  // approximate number of queues with messages in it
+	broken bool // a write or sync failed: nothing more is appended
+	stuck  bool // the cleaner could not copy all live messages, and keeps the file
+	queues int  // approximate number of queues with messages in the file
 
-	noCacheBytes int64 // bytes of records with FlagNoCache; the committer's while it is active, then the cleaner's
+	noCacheBytes int64 // of records with FlagNoCache; owned by the committer, and later by the cleaner
 
 	// for extents only; owned by the cleaner
 	state     extentState
 	described int64 // value of count when state was computed
 
-	active  atomic.Bool  // the committer appends to it
+	active  atomic.Bool  // the committer appends to the file
 	touched atomic.Bool  // a message's delivery state has changed, so state is out of date
 	written atomic.Int64 // copy of end for other goroutines
 	synced  atomic.Int64 // end of the records that are known to be durable; 0 while not even the head is
 	live    atomic.Int64 // bytes of live messages' records
 	count   atomic.Int64 // live messages; never rises in an extent, see describe
-	pins    atomic.Int64 // readers and loans that are using the file
-	faulty  atomic.Bool  // see CheckFiles: the cleaner is to remove it
-	exposed atomic.Bool  // sockets may refer to its pages for any time, so it must not be overwritten
+	pins    atomic.Int64 // readers and FileRegions that are using the file
+	faulty  atomic.Bool  // see CheckFiles: the cleaner must remove the file
+	exposed atomic.Bool  // sockets may refer to the file's pages for any time, so the file is never reused
 }
 
 const (
@@ -135,7 +135,8 @@ func (h *fileHead) parse(b []byte) (ok bool) {
 	return h.kind == kindSegment || h.kind == kindExtent
 }
 
-// readHead reads f's two head blocks and returns the newer valid one: that of the later use, or else the sealed one.
+// readHead reads f's two header blocks, and returns the newer valid header. Within one use of the file, the second
+// block is the newer.
 func readHead(f File) (h fileHead, ok bool, err error) {
 	b := make([]byte, dataStart)
 	n, err := f.ReadAt(b, 0)
@@ -150,8 +151,8 @@ func readHead(f File) (h fileHead, ok bool, err error) {
 	return h, ok, nil
 }
 
-// assignID assigns f the next id. If active is set, it also publishes f as the active segment, links it to the
-// previous segment, and returns the bounds for its head.
+// assignID gives f the next id. If active is set, assignID also publishes f as the active segment, links f to the
+// previous segment, and returns the bounds for f's header.
 func (s *Store) assignID(f *file, active bool) (bounds []fileEnd) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -218,7 +219,7 @@ func (f *file) seal() error {
 	return nil
 }
 
-// readFooter returns the footer of the file with head h, or an error if it is missing or damaged.
+// readFooter returns the footer of the file with header h, or an error if the footer is missing or damaged.
 func readFooter(f File, h *fileHead) ([]byte, error) {
 	size, err := f.Size()
 	if err != nil {

@@ -18,7 +18,7 @@ type entry struct {
 	flags      uint8
 	deliveries uint32
 	pairs      []Range // borrowed
-	fault      bool    // of a hole: the data had been synced, so it is not a torn write
+	fault      bool    // of a hole: the data had been synced, so the hole is not a torn write
 }
 
 // settlement returns the entry that a message with origin o implies: a settlement of o, with no record of its own.
@@ -119,16 +119,7 @@ func eachFooter(b []byte, off uint32, yield func(*entry)) error {
 				seq = c.Uvarint()
 			}
 			e.seq = seq
-			e.head = uint32(c.Uvarint())
-			if tag&withExpiry != 0 {
-				e.expires = int64(c.Uvarint())
-			}
-			if tag&withMeta != 0 {
-				e.priority, e.flags = c.Octet(), c.Octet()
-			}
-			if tag&withCount != 0 {
-				e.deliveries = uint32(c.Uvarint())
-			}
+			e.readMessageFields(&c, tag)
 		case typeSettle, typeCounts:
 			n := c.Uvarint()
 			if n > pairsMax {
@@ -155,4 +146,18 @@ func eachFooter(b []byte, off uint32, yield func(*entry)) error {
 		yield(&e)
 	}
 	return nil
+}
+
+// readMessageFields reads the fields between the sequence number and the size of a message's entry.
+func (e *entry) readMessageFields(c *amqp.Cursor, tag byte) {
+	e.head = uint32(c.Uvarint())
+	if tag&withExpiry != 0 {
+		e.expires = int64(c.Uvarint())
+	}
+	if tag&withMeta != 0 {
+		e.priority, e.flags = c.Octet(), c.Octet()
+	}
+	if tag&withCount != 0 {
+		e.deliveries = uint32(c.Uvarint())
+	}
 }

@@ -18,7 +18,8 @@ func (f osFile) Allocate(size int64) error {
 }
 
 // lacksSpace reports whether a file certainly cannot grow to a size. A fallocate that fails takes all free space for a
-// moment. The log tries again and again, so a change of the definitions that would free the disk could find it full.
+// moment. The store retries again and again, so a change of the definitions that would free the disk could find the
+// disk full.
 func lacksSpace(fd int, size int64) bool {
 	var disk syscall.Statfs_t
 	var file syscall.Stat_t

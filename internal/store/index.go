@@ -96,7 +96,7 @@ func (x *index) insert(seq uint64, f *file, off, size, head uint32) {
 	f.count.Add(1)
 }
 
-// addSlot is insert for a message that is in the count of f already.
+// addSlot is insert for a message that f.count already includes.
 func (x *index) addSlot(seq uint64, f *file, off, size, head uint32) {
 	var c *chunk
 	if n := len(x.chunks); n > x.head {
@@ -152,7 +152,7 @@ func (x *index) free(c *chunk) {
 	chunkPools[slices.Index(chunkSizes[:], size)].Put(c)
 }
 
-// at returns the position of the first chunk that may hold seq or a higher one.
+// at returns the position of the first chunk that may hold seq or a higher number.
 func (x *index) at(seq uint64) int {
 	lo, hi := x.head, len(x.chunks)
 	if lo < hi && x.chunks[lo] != nil && seq <= x.chunks[lo].last() {
@@ -173,7 +173,7 @@ func (x *index) at(seq uint64) int {
 	return lo
 }
 
-// seek returns the position of the first chunk that holds seq or a higher one, len(x.chunks) if there is none.
+// seek returns the position of the first chunk that holds seq or a higher number, or len(x.chunks) if there is none.
 func (x *index) seek(seq uint64) int {
 	i := x.at(seq)
 	for i < len(x.chunks) && x.chunks[i] == nil {
@@ -205,7 +205,7 @@ func (x *index) settle(from, to uint64) (n int, emptied bool) {
 }
 
 // removeSlots removes the slots in mask from chunk i, and reports whether the chunk's file may be freed. The caller
-// must call tidy.
+// must call compact.
 func (x *index) removeSlots(i int, mask uint64) (emptied bool) {
 	c := x.chunks[i]
 	c.invalidateSpill()

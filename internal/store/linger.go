@@ -2,15 +2,15 @@ package store
 
 import "time"
 
-// A linger tracks how quickly a queue's messages are settled. If that takes only a few milliseconds, the committer
-// holds new messages back for that long. Most of them then never have to be written, and are confirmed without a sync.
-// docs/storage.md has the measured saving. The fields are guarded by the queue's mu.
+// A linger tracks how quickly a queue's messages are settled. If settling takes only a few milliseconds, new messages
+// linger: the committer delays their write by Options.Linger. Most of these messages then never have to be written, and
+// are confirmed without a sync. docs/storage.md has the measured saving. The queue's mu guards the fields.
 type linger struct {
-	active bool      // the queue's messages are held back, at most until since plus Options.Linger
-	upTo   uint64    // last message at the start of the current hold
-	since  time.Time // start of the current hold
+	active bool      // the queue's messages linger, at most until since plus Options.Linger
+	upTo   uint64    // last message at the start of the current delay
+	since  time.Time // start of the current delay
 
-	backoff time.Duration // time without holds after a hold has timed out; 0: the last one succeeded
+	backoff time.Duration // time without delays after a delay has timed out; 0: the last delay succeeded
 	until   time.Time     // end of the backoff
 
 	settled int     // messages settled since looked
@@ -18,16 +18,16 @@ type linger struct {
 	rateAt  time.Time
 }
 
-// Limits on patience.backoff.
+// Limits on linger.backoff.
 const (
 	backoffMin = 4 // times Options.Linger
 	backoffMax = time.Second
 )
 
-// A request tells the committer when to look at a queue's messages. The zero request is for settlements.
+// A request tells the committer when to poll a queue for messages. The zero request is for settlements.
 type request struct {
-	urgent bool      // look now, unless a look is planned by the time below
-	by     time.Time // look at this time at the latest; may be zero
+	urgent bool      // poll now, unless a poll is planned by the time below
+	by     time.Time // poll at this time at the latest; may be zero
 	light  *Tenant   // of the queue, if Queue.light is set
 }
 
@@ -38,7 +38,7 @@ func (q *Queue) request(now time.Time) request {
 	case q.chained:
 	case q.lingers(now):
 		return request{by: q.linger.since.Add(opt.Linger)}
-	case len(waiting) == 0: // they were confirmed when they were settled
+	case len(waiting) == 0: // the messages were confirmed when they were settled
 		return request{by: now.Add(opt.Linger)}
 	case waiting[0].m.Seq > q.awaited && opt.CommitDelay > 0:
 		return request{urgent: true, by: now.Add(opt.CommitDelay)}
@@ -46,7 +46,7 @@ func (q *Queue) request(now time.Time) request {
 	return request{urgent: true}
 }
 
-// lingers decides whether q's messages are held back. q.mu is held.
+// lingers decides whether the write of q's messages is delayed. q.mu is held.
 func (q *Queue) lingers(now time.Time) bool {
 	p := &q.linger
 	limit := q.s.opt.Linger
@@ -75,7 +75,7 @@ func (q *Queue) lingers(now time.Time) bool {
 	return p.active
 }
 
-// dropSettled drops the settled messages at the front of the line, and returns the sum of their pendingBytes. q.mu is
+// dropSettled drops the settled messages at the front of q.queued, and returns the sum of their pendingBytes. q.mu is
 // held.
 func (q *Queue) dropSettled() (bytes int64) {
 	n, waiting := 0, q.queued.waiting()

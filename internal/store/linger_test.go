@@ -88,7 +88,7 @@ func TestLingerInVain(t *testing.T) {
 	})
 }
 
-// A message that stays is not held back, however fast the others are settled.
+// A message with NoLinger is not delayed, however fast the others are settled.
 func TestNoLinger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -123,7 +123,7 @@ type tally struct {
 func (c *tally) Durable(upTo uint64)     { c.set(func() { c.upTo, c.busy = upTo, c.busy+1 }) }
 func (c *tally) DurableIdle(upTo uint64) { c.set(func() { c.upTo, c.idle = upTo, c.idle+1 }) }
 
-// While a consumer keeps up, the committer looks once in Patience, not once for each message.
+// While a consumer keeps up, the committer polls once in Linger, not once for each message.
 func TestLingerLetsTheCommitterSleep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -142,7 +142,7 @@ func TestLingerLetsTheCommitterSleep(t *testing.T) {
 		}
 		synctest.Wait()
 		if n := h.busy + h.idle; n > 120 {
-			t.Errorf("%d commits in 100 times Patience", n)
+			t.Errorf("%d commits in 100 times Linger", n)
 		}
 		m, begin := message(1, 1001), time.Now() // it is still held back at the planned look
 		q.Message(&m)

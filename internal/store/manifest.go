@@ -10,13 +10,13 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// The manifest records the start of the log, the extents, and the live messages in the extents, whose settlements may
-// have been in segments that are now freed. It also records what the store should have, so that recovery notices what
-// is missing.
+// The manifest records the start of the log, the extents, and the live messages in the extents. The settlements of the
+// other messages in extents may have been in segments that are now freed. The manifest also records what the store
+// should have, so that recovery notices what is missing.
 //
 // The manifest is always written completely and in place, so a full disk cannot prevent the write. It goes to two
-// files, one after the other: a torn write leaves one file intact, and so does damage to one file. A log file is reused
-// only after a manifest without it is on disk.
+// files, one after the other: a torn write leaves one file intact, and so does damage to one file. A segment is reused
+// only after a manifest without the segment is on disk.
 type manifest struct {
 	gen      uint64 // incremented with each write
 	lastID   uint64 // highest file id at the time of the write
@@ -31,8 +31,9 @@ type manifest struct {
 	holes    []hole       // the faults in files for which queues accounts
 }
 
-// A hole is a part of a file that was synced, and that a recovery has found damaged. The file's footer lists it too.
-// The footer alone does not do: the manifest may be from before that recovery, and then lacks the missing numbers.
+// A hole is a part of a file that was synced, and that a recovery has found damaged. The file's footer lists the hole
+// too. The footer alone is not enough: the manifest may be from before that recovery, and then lacks the missing
+// numbers.
 type hole struct{ file, off, size uint64 }
 
 // An encoded manifest consists of the magic, the CRC32C of the remainder, the length of the body, the generation, and a
@@ -148,7 +149,7 @@ func decodeExtent(c *amqp.Cursor) extentState {
 type manifestFiles struct {
 	files [2]File
 	room  int64 // allocated bytes of the smaller file
-	first int   // the file to write first: the other one has the newest manifest
+	first int   // the file to write first: the other file has the newest manifest
 	gen   uint64
 	buf   []byte
 }
@@ -195,7 +196,7 @@ func (mf *manifestFiles) open(fs FS, dir string) (m manifest, found, damaged boo
 
 // write writes and syncs m as the next generation.
 func (mf *manifestFiles) write(m *manifest) error {
-	mf.gen++ // also if the write fails, because a part of it may be on disk
+	mf.gen++ // also if the write fails, because a part of the manifest may be on disk
 	m.gen = mf.gen
 	mf.buf = m.encode(mf.buf)
 	mf.grow()
@@ -212,7 +213,8 @@ func (mf *manifestFiles) write(m *manifest) error {
 	return nil
 }
 
-// grow keeps the files at least twice as large as the manifest, so that it can still grow when the disk is full.
+// grow keeps the files at least twice as large as the manifest, so that the manifest can still grow when the disk is
+// full.
 func (mf *manifestFiles) grow() {
 	size := 4 * int64(len(mf.buf))
 	if 2*mf.room < size && mf.files[0].Allocate(size) == nil && mf.files[1].Allocate(size) == nil {

@@ -10,16 +10,16 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// This file has the store's knowledge of what it should have. An absent number usually means a settled message, so a
-// lost record or file would otherwise look like an acknowledgement.
+// This file tracks which data the store should have. An absent number usually means a settled message, so a lost record
+// or file would otherwise look like an acknowledgement.
 //
 // The manifest lists all files with their synced ends, and the latest record of each queue. A queue's numbers rise in
-// the order of the log. So the messages that a fault can have taken from a queue are those between the queue's last
-// record before the fault and its first record behind it.
+// the order of the log. So a fault can only have taken the messages between the queue's last record before the fault
+// and the queue's first record after the fault.
 
 // Missing returns the numbers of the messages that faults of the disk may have taken from the queue, in order. Some of
 // these messages may have been settled, or never written. A number stays missing until it is settled, also across
-// restarts. It is not live, and not higher than Last.
+// restarts. A missing number is not live, and not higher than Last.
 func (q *Queue) Missing() []Range {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -29,8 +29,8 @@ func (q *Queue) Missing() []Range {
 	return slices.Collect(q.recovered.missing.runs())
 }
 
-// Unreadable returns the numbers of the live messages whose records recovery has found damaged, in order, and forgets
-// them. Recovery reads few records, so Read may find more.
+// Unreadable returns the numbers of the live messages whose records recovery has found damaged, in order. Only the
+// first call returns them. Recovery reads few records, so Read may find more damage.
 func (q *Queue) Unreadable() (seqs []uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -47,7 +47,7 @@ func (q *Queue) addMissing(r Range) {
 	at.missing = at.missing.with(r)
 }
 
-// settleMissing removes [from, to] from the missing numbers, and reports whether there was any. q.found is not nil.
+// settleMissing removes [from, to] from the missing numbers, and reports whether there was any. q.recovered is not nil.
 func (q *Queue) settleMissing(from, to uint64) (some bool) {
 	if f := q.recovered; len(f.missing) > 0 {
 		f.missing = f.missing.without(from, to, func(Range) { some = true })
@@ -58,7 +58,7 @@ func (q *Queue) settleMissing(from, to uint64) (some bool) {
 // A syncedRecord is the latest message record of a queue that is known to be synced.
 type syncedRecord struct {
 	seq  uint64
-	file uint64 // id of its segment; 0 if that has left the log
+	file uint64 // id of the record's segment; 0 if the segment has left the log
 }
 
 // A queueState is the manifest's entry for a queue.
@@ -127,9 +127,9 @@ func (s *Store) describeQueues(logStart uint64) (states []queueState) {
 // checkpointEvery is the longest time for which the manifest lags behind the synced end of a busy log.
 const checkpointEvery = 10 * time.Second
 
-// checkpoint has the cleaner write the manifest if the log has a new segment, has come to rest, or has grown for a
-// while. Without that, nothing would prove that the last commit was synced, or that the last segment existed. The
-// committer calls it once in releaseEvery while it has work.
+// checkpoint makes the cleaner write the manifest if the log has a new segment, has become idle, or has grown for a
+// while. Otherwise nothing would prove that the last commit was synced, or that the last segment existed. A busy
+// committer calls checkpoint once in releaseEvery.
 func (s *Store) checkpoint(now time.Time) {
 	f := s.active
 	if f == nil {
@@ -144,9 +144,9 @@ func (s *Store) checkpoint(now time.Time) {
 	}
 }
 
-// SetClosedBy makes a successful Close record value, which the next Open reports as ClosedBy if it finds every file as
-// Close has left it. With a value that identifies the process, the caller can tell the latest state of the store from
-// an earlier state.
+// SetClosedBy sets a value that a successful Close records. The next Open reports the value as ClosedBy if all files
+// are as Close has left them. With a value that identifies the process, the caller can tell the latest state of the
+// store from an earlier state.
 func (s *Store) SetClosedBy(value uint64) {
 	s.mu.Lock()
 	s.nextClosedBy = value
@@ -164,7 +164,7 @@ func (s *Store) lastCheckpoint() error {
 	return errors.Join(s.failure, s.manifest.write(s.snapshot(&last)))
 }
 
-// findAbsent finds out which files there should be and how far they were synced, and reports those that are absent.
+// findAbsent works out which files should exist and how far they were synced, and reports the absent files.
 func (r *recovery) findAbsent() {
 	m := &r.manifest
 	for _, f := range m.files {
@@ -200,8 +200,8 @@ func (r *recovery) anyLinked() bool {
 	return slices.ContainsFunc(r.all, func(f *file) bool { return r.heads[f] != nil && r.heads[f].linked })
 }
 
-// outdated reports whether the manifest may be older than the files: the messages of absent files may be in extents
-// that it does not list.
+// outdated reports whether the manifest may be older than the files. The messages of absent files may then be in
+// extents that the manifest does not list.
 func (r *recovery) outdated() bool {
 	return len(r.absent) > 0 && slices.ContainsFunc(r.all, func(f *file) bool {
 		return f.kind == kindExtent && f.id > r.manifest.lastID && r.heads[f].end != 0
@@ -253,7 +253,7 @@ func (r *recovery) passAbsent(id uint64) {
 	}
 }
 
-// checkLastSynced finds the messages that are missing behind the last record of each queue.
+// checkLastSynced finds the messages that are missing after the last record of each queue.
 func (r *recovery) checkLastSynced() {
 	for _, st := range r.manifest.queues {
 		if q := r.s.queues[st.id]; q != nil && st.lastSynced.seq > q.last {
@@ -316,7 +316,7 @@ func (r *recovery) reportFile(name string, bytes int64, err error) {
 	r.report.Damaged = append(r.report.Damaged, Damage{File: name, Bytes: bytes, Err: err})
 }
 
-// reportDamage reports a damaged part of f, together with the previous part if that is of the same queue.
+// reportDamage reports a damaged part of f. Consecutive parts of one queue share a report.
 func (r *recovery) reportDamage(f *file, d *damage) {
 	x := Damage{Queue: d.header.queue, Known: d.isRecord(), Bytes: d.size, File: f.name, Err: ErrDamaged}
 	if d.indexable() && !r.dropped[x.Queue] { // conclude reports the other messages

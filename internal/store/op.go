@@ -12,7 +12,7 @@ type op struct {
 	size  uint32 // size of its record without padding
 
 	// owned by the committer once the op is in a commit
-	skip bool   // do not write it
+	skip bool   // the message is not written
 	off  uint32 // file offset of its record
 	head uint32 // see slot.head
 }
@@ -48,10 +48,10 @@ func opFrom(ops []op, seq uint64) int {
 	return lo
 }
 
-// A opQueue holds the messages of a queue that wait for the committer, in order.
+// An opQueue holds the messages of a queue that wait for the committer, in order.
 type opQueue struct {
 	ops  []op
-	head int // first waiting op; the space before it is reused
+	head int // first waiting op; the space before head is reused
 }
 
 func (l *opQueue) waiting() []op { return l.ops[l.head:] }
@@ -66,12 +66,13 @@ func (l *opQueue) add(m *Message, size int, pool *opPool) {
 		clear(l.ops[n:])
 		l.ops, l.head = l.ops[:n], 0
 	default:
-		l.ops, l.head = l.waiting(), 0 // append copies only these to a larger array
+		l.ops, l.head = l.waiting(), 0 // append copies only the waiting ops to a larger array
 	}
 	l.ops = append(l.ops, op{m: *m, size: uint32(size)})
 }
 
-// take removes and returns the first n ops. If no others wait it hands over the array, so that an idle queue has none.
+// take removes and returns the first n ops. If no other ops wait, take hands over the array, so that an idle queue has
+// no array.
 func (l *opQueue) take(n int, pool *opPool) (ops []op) {
 	ops = l.waiting()
 	if n == len(ops) {

@@ -23,7 +23,7 @@ type page struct {
 	size int
 	crc  uint32
 
-	stale bool // its chunks changed while it was being written
+	stale bool // the page's chunks changed while the page was being written
 }
 
 // A part counts the messages of a page that are in one file.

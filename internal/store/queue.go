@@ -1,67 +1,19 @@
 package store
 
 import (
-	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
-// A Message is a record of a queue: a message, unless Kind says otherwise.
-type Message struct {
-	Seq        uint64
-	Expires    int64  // Unix milliseconds; 0: never
-	Deliveries uint32 // how often it was returned to the queue
-	Priority   uint8
-	Kind       Kind
-	Flags      uint8 // FlagTransient, FlagTimed, FlagNoCache; the other bits are the queue's own
-	// MayWait means that no publisher is known to wait for the outcome: see Options.CommitDelay. It is not stored.
-	MayWait bool
-	// NoLinger means that the message is not settled before it is written, so that holding it back would be in vain:
-	// see Options.Linger. It is not stored.
-	NoLinger bool
-
-	// Origin is the message that this one replaces, if it was moved from another queue. The origin must be on disk.
-	// Recovery finds only the new message, even after a crash before the origin was settled.
-	Origin Origin
-
-	Address []byte   // at most AddressMax bytes
-	Props   []byte   // at most 16 MiB less one byte
-	Body    []byte   // after Read: the whole body
-	More    [][]byte // further parts of the body, only for Queue.Message
-
-	// Memory holds the parts; it is nil if they are not reference-counted. Queue.Message takes over one reference, and
-	// releases it when the message is on disk or no longer needs to be written. After Read the caller releases it.
-	Memory Memory
-	// Err is set by Read if the record is unreadable or damaged. Of the message's data only Seq is set. The
-	// message stays live until it is settled: see Rewrite.
-	Err error
-}
-
-// AddressMax is the limit of Message.Address, in bytes.
-const AddressMax = 1<<16 - 1
-
-// Message flags that the store interprets.
-const (
-	FlagTransient = 1 << 7 // recovery discards the message
-	FlagTimed     = 1 << 6 // recovery reports the message's expiry time, see Found
-	FlagNoCache   = 1 << 4 // the message stays, but will probably not be read soon: see uncache
-)
-
-// An Origin identifies a message of a queue. The zero value means no origin.
-type Origin struct{ Queue, Seq uint64 }
-
-// A Memory is reference-counted memory: an *amqp.Message or an *amqp.Buffer.
-type Memory interface{ Release(n int32) }
-
-// A Handler receives the outcome of a queue's messages. The committer calls it, one call at a time. It must not block,
-// because all queues would wait.
+// A Handler receives the outcome of a queue's messages. The committer makes one call at a time. The methods must not
+// block, because all queues would wait.
 type Handler interface {
 	// Durable reports that each message up to upTo is on disk as the queue's Flush mode requires, or was settled, or
 	// was reported as failed earlier. For messages settled before their write, the call may be slightly delayed.
 	Durable(upTo uint64)
-	// Failed reports that the messages up to upTo are not on disk and never will be, except for those that were settled
-	// or reported by Durable. The store has discarded them.
+	// Failed reports that the messages up to upTo are not on disk and never will be. The store has discarded them.
+	// Messages that were settled or reported by Durable are not affected.
 	Failed(upTo uint64, err error)
 }
 
@@ -89,8 +41,8 @@ const (
 // A Range is the sequence numbers from From to To, inclusive.
 type Range struct{ From, To uint64 }
 
-// A Queue holds the messages of one queue. Message, Settle, SetDeliveries and Submit must be called by one goroutine at
-// a time, the queue's runner; they neither do I/O nor wait for it. The other methods may be called by any goroutine.
+// A Queue holds the messages of one queue. Only one goroutine at a time, the queue's runner, may call Message, Settle,
+// SetDeliveries and Submit. These methods neither do I/O nor wait for I/O. Any goroutine may call the other methods.
 type Queue struct {
 	// immutable
 	s  *Store
@@ -109,7 +61,7 @@ type Queue struct {
 	failUpTo      uint64            // unwritten messages up to this number fail, see Chain
 	inFile        uint64            // id of the last segment with messages of this queue
 	countedChunks int               // index.deep as last added to Store.indexBytes
-	counts        map[uint64]uint32 // delivery counts of live messages; an unwritten one has its own in its op
+	counts        map[uint64]uint32 // delivery counts of live messages; an unwritten message has its count in its op
 	recovered     *recovered        // results of recovery; nil when all have been collected
 	lastSynced    syncedRecord
 
@@ -124,8 +76,8 @@ type Queue struct {
 	tracked          bool // the queue is in Store.tracked
 }
 
-// writeState is the state that a queue needs only while it has data to write, and for a moment afterwards.
-// Store.releaseIdle frees it.
+// writeState is the state that a queue needs only while there is data to write, and for a moment afterwards.
+// Store.releaseIdle frees the state.
 type writeState struct {
 	queued       opQueue // messages that wait for the committer
 	inFlight     []op    // messages in the current commit
@@ -145,48 +97,17 @@ type writeState struct {
 // idleWriteState is the empty writeState that all idle queues share. It must never be modified.
 var idleWriteState writeState
 
-// allocWriteState gives q its own writeState, which it needs before it can queue anything for writing. q.mu is held.
+// allocWriteState gives q its own writeState. A queue must call it before it queues anything for writing. q.mu is held.
 func (q *Queue) allocWriteState() {
 	if q.writeState == &idleWriteState {
 		q.writeState = new(writeState)
 	}
 }
 
-// recovered holds the results of recovery for a queue, other than its messages.
-type recovered struct {
-	timed []Timed  // kept until Recovered is called
-	torn  []uint64 // likewise
-	marks []Mark   // of a replicated queue; kept until Marks is called
-	gap   gap      // of a replicated queue, see IntactUpTo
-
-	recent uint64 // kept until Recovered is called
-
-	missing         rangeSet // see Missing; kept until they are settled
-	unreadable      []uint64 // kept until Unreadable is called
-	withoutMetadata []uint64 // see WithoutMetadata; found after recovery
-}
-
-// ensureRecovered returns q.found for writing, and allocates it if necessary.
-func (q *Queue) ensureRecovered() *recovered {
-	if q.recovered == nil {
-		q.recovered = new(recovered)
-	}
-	return q.recovered
-}
-
-// trimRecovered frees q.found if nothing in it is needed any more. q.mu is held.
-func (q *Queue) trimRecovered() {
-	f := q.recovered
-	if f != nil && f.timed == nil && f.marks == nil && !f.gap.known && f.recent == 0 &&
-		len(f.missing)+len(f.unreadable)+len(f.withoutMetadata) == 0 {
-		q.recovered = nil
-	}
-}
-
 // ID returns the queue's id.
 func (q *Queue) ID() uint64 { return q.id }
 
-// Origin returns the Origin of message seq, for the message that replaces it in another queue.
+// Origin returns a reference to message seq, for its replacement in another queue.
 func (q *Queue) Origin(seq uint64) Origin { return Origin{q.id, seq} }
 
 // Handle sets the handler for the queue's messages, which may be nil, and the flush mode.
@@ -228,12 +149,6 @@ func (q *Queue) Message(m *Message) {
 	q.currentTenant().pending.Add(pendingBytes(uint32(size)))
 	q.mu.Unlock()
 	q.s.pending.Add(pendingBytes(uint32(size)))
-}
-
-func (m *Message) release() {
-	if m.Memory != nil {
-		m.Memory.Release(1)
-	}
 }
 
 // Settle marks the live messages in [from, to] as settled. A message that is not on disk yet no longer needs to be
@@ -291,8 +206,8 @@ func (q *Queue) Settle(from, to uint64) {
 	}
 }
 
-// Delivered records that the messages up to upTo have been delivered. Recovery reports this position, so that they can
-// be marked as redelivered. It is written with the next settlements, or shortly afterwards.
+// Delivered records that the messages up to upTo have been delivered. Recovery reports this position, so that the
+// messages can be marked as redelivered. The position is written with the next settlements, or shortly afterwards.
 func (q *Queue) Delivered(upTo uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -315,91 +230,9 @@ func (q *Queue) addSettle(from, to uint64) {
 	q.settles = append(q.settles, Range{from, to})
 }
 
-func (q *Queue) deleteCounts(from, to uint64) {
-	if to-from < uint64(len(q.counts)) {
-		for s := from; s <= to; s++ {
-			delete(q.counts, s)
-		}
-		return
-	}
-	for s := range q.counts {
-		if s >= from && s <= to {
-			delete(q.counts, s)
-		}
-	}
-}
-
-// SetDeliveries sets the delivery count of a live message. The count may decrease.
-func (q *Queue) SetDeliveries(seq uint64, deliveries uint32) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.dropped {
-		return
-	}
-	waiting := q.queued.waiting()
-	if i := opFrom(waiting, seq); i < len(waiting) && waiting[i].m.Seq == seq {
-		if o := &waiting[i]; o.state == opWaiting {
-			o.m.Deliveries = deliveries
-			size := uint32(recordSize(&o.m))
-			growth := int64(size) - int64(o.size)
-			o.size = size
-			q.s.pending.Add(growth)
-			q.currentTenant().pending.Add(growth)
-		}
-		return
-	}
-	i := opFrom(q.inFlight, seq)
-	taken := i < len(q.inFlight) && q.inFlight[i].m.Seq == seq && q.inFlight[i].state == opWaiting
-	if !taken {
-		if _, ok := q.index.find(seq); !ok {
-			return
-		}
-		q.index.touch(seq, seq)
-	}
-	q.allocWriteState()
-	q.countUpdates = append(q.countUpdates, Range{seq, uint64(deliveries)})
-	q.setCount(seq, deliveries)
-	if taken {
-		q.storeCount(seq, deliveries) // even 0, or the commit would note the count that the record has
-	}
-}
-
-// setCount sets the delivery count of a written message. A count of 0 takes no memory: a queue may keep millions of
-// acknowledged messages.
-func (q *Queue) setCount(seq uint64, deliveries uint32) {
-	if deliveries == 0 {
-		delete(q.counts, seq)
-	} else {
-		q.storeCount(seq, deliveries)
-	}
-}
-
-func (q *Queue) storeCount(seq uint64, deliveries uint32) {
-	if q.counts == nil {
-		q.counts = make(map[uint64]uint32)
-	}
-	q.counts[seq] = deliveries
-}
-
-// Deliveries calls yield for each live message that has a delivery count, in any order.
-func (q *Queue) Deliveries(yield func(seq uint64, deliveries uint32)) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for seq, n := range q.counts {
-		yield(seq, n)
-	}
-	for o := range q.unwritten(0, math.MaxUint64) {
-		if _, noted := q.counts[o.m.Seq]; !noted && o.m.hasDeliveryCount() {
-			yield(o.m.Seq, o.m.Deliveries)
-		}
-	}
-}
-
-// hasDeliveryCount reports whether m was appended with a delivery count. Marks use the field for something else.
-func (m *Message) hasDeliveryCount() bool { return m.Deliveries != 0 && m.Flags&FlagMark == 0 }
-
-// Submit hands the appended data to the committer. Normally it returns nil. If the disk has fallen behind, it returns a
-// channel that is closed when the disk has caught up. Publishers should wait for that, but not in the queue's runner.
+// Submit hands the appended data to the committer, and normally returns nil. If the disk has fallen behind, Submit
+// returns a channel that is closed when the disk has caught up. Publishers should wait for the channel, but the queue's
+// runner must not.
 func (q *Queue) Submit() (slow <-chan struct{}) {
 	q.mu.Lock()
 	var r request
@@ -424,12 +257,13 @@ func (q *Queue) Submit() (slow <-chan struct{}) {
 }
 
 // Sync calls done, on another goroutine, once all earlier settlements would survive a crash of the machine. An error
-// means that they could not be written; they are retried later. Sync does not block, and needs no Submit.
+// means that the settlements could not be written; the store retries them later. Sync does not block, and needs no
+// Submit.
 func (q *Queue) Sync(done func(error)) {
 	q.mu.Lock()
 	if q.dropped {
 		q.mu.Unlock()
-		go done(nil) // ends at once, as all of these do
+		go done(nil) // ends at once, like every goroutine for a callback of Sync
 		return
 	}
 	q.allocWriteState()
@@ -454,47 +288,11 @@ func (q *Queue) Bytes() int64 {
 	return q.index.bytes
 }
 
-// Last returns the highest sequence number that the store has seen for this queue. The next one must be higher.
+// Last returns the highest sequence number that the store has seen for this queue. The next number must be higher.
 func (q *Queue) Last() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.last
-}
-
-// Found summarises the recovered messages of a queue: all live ones that are not transient.
-type Found struct {
-	Messages  int
-	Bytes     int64   // size of their content
-	Expires   bool    // some of them may expire
-	Delivered uint64  // messages up to this number may have been delivered
-	Timed     []Timed // changelog records and messages with FlagTimed, in order
-
-	// Recent is the first number that was written after the last checkpoint, so at most about checkpointEvery before a
-	// crash. It is 0 if there is none.
-	Recent uint64
-
-	// Torn lists the changelog records and messages with FlagTimed, live or not, that lie behind a torn write, in
-	// order. They were never reported as durable, and earlier messages may be missing. A disk fault near the end of a
-	// file looks the same.
-	Torn []uint64
-}
-
-// Recovered returns the state that a queue starts with after a restart.
-func (q *Queue) Recovered() Found {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	all := Found{Messages: q.index.count, Bytes: q.index.body, Expires: q.expires, Delivered: q.delivered}
-	if f := q.recovered; f != nil {
-		for _, t := range f.timed {
-			if _, ok := q.index.find(t.Seq); ok {
-				all.Timed = append(all.Timed, t)
-			}
-		}
-		all.Torn, f.timed, f.torn = f.torn, nil, nil
-		all.Recent, f.recent = f.recent, 0
-		q.trimRecovered()
-	}
-	return all
 }
 
 // Count returns the number of live messages in [from, to], written or not, and the bytes of their content. The bytes
@@ -510,9 +308,8 @@ func (q *Queue) Count(from, to uint64) (n int, bytes int64) {
 	return n, bytes
 }
 
-// Drop deletes the queue and all its messages. It returns at once; the space is freed in the background. Neither the
-// queue nor its id may be used again. Once the queue's runner has stopped, another goroutine may call Drop in its
-// place.
+// Drop deletes the queue and all its messages. Drop returns at once; the space is freed in the background. Neither the
+// queue nor its id may be used again. Once the queue's runner has stopped, any goroutine may call Drop.
 func (q *Queue) Drop() {
 	q.mu.Lock()
 	if q.dropped {

@@ -14,7 +14,7 @@ var ErrDamaged = errors.New("the record is damaged")
 // ErrClosed is the error of reads from a closed store.
 var ErrClosed = errors.New("store: closed")
 
-// A readRequest is a pending call of Read. If done is nil, it is instead a request to spill q's index.
+// A readRequest is a pending call of Read. If done is nil, the request is instead for a spill of q's index.
 type readRequest struct {
 	q      *Queue
 	wanted []Range // ascending
@@ -23,7 +23,7 @@ type readRequest struct {
 
 	// for ReadRegions
 	acceptRegion func(*Message) bool
-	copyMax      int // bytes of the messages that are not lent
+	copyMax      int // limit on the bytes of the messages that are copied into buffers
 
 	rewrite func() // for Rewrite, in place of all the above
 }
@@ -178,13 +178,13 @@ func (s *Store) runReader() {
 	}
 }
 
-// fetchAll returns the messages at places. For ReadRegions it may leave out the last ones.
+// fetchAll returns the messages at locations. For ReadRegions it may leave out the last messages.
 func (r *readRequest) fetchAll(locations []location) []Message {
 	out := NewList(len(locations))
 	for copied := 0; len(locations) > 0 && (r.acceptRegion == nil || copied < r.copyMax); {
-		n, lent := 1, false
-		out, lent = r.appendRegion(locations[0], out)
-		if !lent {
+		n, isRegion := 1, false
+		out, isRegion = r.appendRegion(locations[0], out)
+		if !isRegion {
 			n = coalesce(locations)
 			copied += int(locations[n-1].off + locations[n-1].size - locations[0].off)
 			out = r.q.s.fetch(r.q.id, locations[:n], out)
@@ -194,7 +194,7 @@ func (r *readRequest) fetchAll(locations []location) []Message {
 	return out
 }
 
-// isAt decodes the header of rec, and reports whether it is that of the queue's message at p.
+// isAt decodes the header of rec, and reports whether the header belongs to the queue's message at p.
 func (h *header) isAt(rec []byte, queue uint64, p location) bool {
 	return h.parse(rec, p.file.salt) && h.typ&typeMask == typeMessage && h.queue == queue && h.seq == p.seq &&
 		h.size() == int(p.size)
@@ -203,14 +203,14 @@ func (h *header) isAt(rec []byte, queue uint64, p location) bool {
 // unpin releases a reader's pin on f.
 func (s *Store) unpin(f *file) {
 	if f.pins.Add(-1) == 0 && f.count.Load() == 0 {
-		s.wakeCleaner() // it may be waiting to recycle the file
+		s.wakeCleaner() // the cleaner may be waiting to recycle the file
 	}
 }
 
-// find looks up the requested messages. Those on disk are returned as places, each with a pin on its file. If there are
-// none, messages that wait for the committer are returned as copies in out; if they are in the current commit, the
-// request is parked until that completes. If the next locations are paged out, paged is their placeholder: the caller
-// must load it and call find again.
+// find looks up the requested messages. Messages on disk are returned as locations, each with a pin on its file. If no
+// message is on disk, the messages that wait for the committer are returned as copies in out. If the messages are in
+// the current commit, the request is parked until the commit completes. If the next locations are paged out, paged is
+// their placeholder: the caller must load the page and call find again.
 func (r *readRequest) find(locations []location) (_ []location, out []Message, paged *chunk, parked bool) {
 	q := r.q
 	q.mu.Lock()
@@ -247,8 +247,8 @@ func (r *readRequest) find(locations []location) (_ []location, out []Message, p
 	return locations, out, nil, false
 }
 
-// locations appends the locations of the live messages in w, each with a pin on its file, while they fit into *room
-// bytes. The first always fits. It stops at a page, and returns its placeholder.
+// locations appends the locations of the live messages in w, each with a pin on its file, while the messages fit into
+// *room bytes. The first message always fits. The search stops at a page, and returns the page's placeholder.
 func (x *index) locations(
 	w Range, room *int, locations []location, counts map[uint64]uint32,
 ) (_ []location, paged *chunk) {
@@ -311,8 +311,9 @@ const (
 	spanMax = 64 << 10 // limit on one read, except for a larger record: one message may retain the whole buffer
 )
 
-// coalesce returns how many of the first places to fetch with one read. They are in one file, in order and close
-// together. Reading a small gap costs less than another system call, and the messages of one priority have many.
+// coalesce returns how many of the first locations to fetch with one read. These records are in one file, in order and
+// close together. Reading a small gap costs less than another system call, and the messages of one priority have many
+// gaps.
 func coalesce(locations []location) int {
 	first := locations[0]
 	end := int64(first.off) + int64(first.size)
@@ -334,7 +335,7 @@ func (s *Store) fetch(queue uint64, locations []location, out []Message) []Messa
 	span := buf.Bytes()[:last.off-start+last.size]
 	n, err := first.file.f.ReadAt(span, int64(start))
 	if n < len(span) && len(locations) > 1 {
-		// Read them one by one, so that a bad block does not lose its neighbours.
+		// Read the records one by one, so that a bad block does not affect its neighbours.
 		buf.Release(1)
 		for i := range locations {
 			out = s.fetch(queue, locations[i:i+1], out)
@@ -362,8 +363,9 @@ func (s *Store) fetch(queue uint64, locations []location, out []Message) []Messa
 	return out
 }
 
-// compactBuffer returns buf, which holds the records of places and the gaps between them. If it is mostly gaps, the
-// messages should not retain it: packed then replaces it by a buffer with only the records, and adjusts their offsets.
+// compactBuffer returns a buffer with the records at locations. buf holds these records and the gaps between them. If
+// buf is mostly gaps, the messages should not retain it. The result is then a new buffer with only the records, and the
+// offsets in locations are adjusted.
 func (s *Store) compactBuffer(buf Buffer, locations []location) Buffer {
 	start, last := locations[0].off, locations[len(locations)-1]
 	var size uint32

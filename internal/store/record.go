@@ -7,7 +7,7 @@ import (
 
 // A record is a header of 40 bytes and a body, padded to 8 bytes.
 //
-//	 0  mark     uint32  the low half of the segment's salt
+//	 0  marker   uint32  the low half of the segment's salt
 //	 4  crc      uint32  CRC32C of bytes 8 to 39, seeded with the high half of the salt
 //	 8  body     uint32  bytes of body
 //	12  bodyCRC  uint32  CRC32C of the body
@@ -87,14 +87,14 @@ func (h *header) put(b []byte, salt uint64) {
 	setSalt(b, salt)
 }
 
-// setSalt sets the mark and checksum of an encoded header for the file with the given salt.
+// setSalt sets the marker and checksum of an encoded header for the file with the given salt.
 func setSalt(b []byte, salt uint64) {
 	le := binary.LittleEndian
 	le.PutUint32(b, uint32(salt))
 	le.PutUint32(b[4:], crc32.Update(uint32(salt>>32), castagnoli, b[8:recordHeader]))
 }
 
-// parse decodes a header. ok is false if it is invalid, or does not belong to the file with the given salt.
+// parse decodes a header. ok is false if the header is invalid, or does not belong to the file with the given salt.
 func (h *header) parse(b []byte, salt uint64) (ok bool) {
 	le := binary.LittleEndian
 	if len(b) < recordHeader || le.Uint32(b) != uint32(salt) ||

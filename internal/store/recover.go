@@ -17,7 +17,7 @@ type Report struct {
 	Bytes    int64 // size of their records
 	Sealed   int   // files of which only the footer was read
 	Scanned  int   // files read record by record
-	Torn     int   // damaged parts behind the last sync that is known: writes that a crash cut short
+	Torn     int   // damaged parts after the last known sync: writes that a crash cut short
 	// ManifestLost reports that both manifests are damaged, gone or outdated. Messages that were settled long ago may
 	// reappear.
 	ManifestLost bool
@@ -29,7 +29,7 @@ type Report struct {
 	Took     time.Duration
 }
 
-// Damage describes a fault of the disk: either in a file, or as it affects one queue.
+// Damage describes a fault of the disk: either the fault in a file, or its effect on one queue.
 type Damage struct {
 	Queue    uint64
 	Known    bool  // Queue and Messages are valid; otherwise the lost Bytes may belong to any queue
@@ -43,8 +43,8 @@ type Damage struct {
 // ErrMissing is wrapped by Damage.Err if data that had been synced is gone.
 var ErrMissing = errors.New("data is missing")
 
-// Open opens the store in dir, or creates an empty one. Damaged records are not an error: the report lists the losses.
-// An error means that the disk cannot be read or written.
+// Open opens the store in dir, or creates an empty store. Damaged records are not an error: the report lists the
+// losses. An error means that the disk cannot be read or written.
 func Open(fs FS, dir string, opt Options) (*Store, *Report, error) {
 	begin := time.Now()
 	s := &Store{
@@ -81,9 +81,10 @@ func Open(fs FS, dir string, opt Options) (*Store, *Report, error) {
 //     freed only from its oldest end, so a settlement cannot be gone while its message is still there.
 //   - Of a sealed segment only the footer is read. Any other segment is read record by record; the salt distinguishes
 //     its records from those of an earlier use of the file.
-//   - The manifest, the next segment's head and later records each say how far a segment was synced. Damage behind that
-//     is a write that a crash cut short, and none of it was confirmed. Damage before it is a fault of the disk, and so
-//     is a file that is gone or ends too early. A fault is reported, and the queues remember it: see Queue.Missing.
+//   - The manifest, the next segment's header and later records each say how far a segment was synced. Damage after
+//     that offset is a write that a crash cut short, and no sync has confirmed it. Damage before the offset is a fault
+//     of the disk, and so is a file that is gone or ends too early. A fault is reported, and the queues remember the
+//     numbers that it may have hit: see Queue.Missing.
 //   - Scanned data may exist only in the page cache, so it is synced before it counts as stored.
 type recovery struct {
 	s        *Store
@@ -230,12 +231,12 @@ func (r *recovery) classifyFiles() error {
 	return nil
 }
 
-// classifyHeaderless classifies a file without a valid head. If it may hold messages, it is reported and left
+// classifyHeaderless classifies a file without a valid header. A file that may hold messages is reported and left
 // untouched.
 func (r *recovery) classifyHeaderless(f *file) error {
 	size := int64(dataStart)
 	if len(r.absent) > 0 {
-		size += blockSize // it may be an absent file whose head is zeroed, rather than one whose first write was torn
+		size += blockSize // an absent file with a zeroed header must not pass for a torn first write
 	}
 	b := make([]byte, min(size, f.size))
 	if n, err := f.f.ReadAt(b, 0); n < len(b) {
@@ -276,8 +277,8 @@ func (r *recovery) index() error {
 	return nil
 }
 
-// read calls yield for each entry of f, from its footer if it has one. With a hole that this recovery has found, yield
-// also gets the damaged part; otherwise that is nil.
+// read calls yield for each entry of f, from the footer if f has a footer. For a hole that this recovery has found,
+// yield also gets the damaged part. For other entries the second argument is nil.
 func (r *recovery) read(f *file, yield func(*entry, *damage)) error {
 	b, err := r.footer(f)
 	if err != nil {
@@ -301,7 +302,7 @@ func (r *recovery) read(f *file, yield func(*entry, *damage)) error {
 	})
 }
 
-// footer reads the footer of f, or makes one from the records.
+// footer reads the footer of f, or builds a footer from the records.
 func (r *recovery) footer(f *file) ([]byte, error) {
 	if _, scanned := r.scans[f]; scanned {
 		return f.footer.b, nil
@@ -357,292 +358,6 @@ func (r *recovery) scan(f *file) []byte {
 	f.end, f.size = sc.end, max(f.size, sc.end)
 	r.scans[f] = sc.damaged
 	return f.footer.b
-}
-
-// extent indexes the messages of an extent that the manifest lists as live.
-func (r *recovery) extent(f *file) error {
-	all := r.report.ManifestLost || f.state.all
-	live, out := newCursor(f.state.live), newCursor(f.state.delivered)
-	counts := f.state.counts
-	err := r.read(f, func(e *entry, d *damage) {
-		if r.isNewFault(f, e, d) {
-			r.faults++
-		}
-		at := uint64(e.off) / recordAlign
-		if e.typ != typeMessage || !all && !live.contains(at) {
-			return
-		}
-		for len(counts) > 0 && counts[0].From < at {
-			counts = counts[1:]
-		}
-		if len(counts) > 0 && counts[0].From == at {
-			e.deliveries = uint32(counts[0].To)
-		}
-		q := r.s.queueLocked(e.queue)
-		q.last = max(q.last, e.seq)
-		if out.contains(at) {
-			q.delivered = max(q.delivered, e.seq)
-		}
-		r.insert(q, f, e)
-	})
-	f.described = f.count.Load()
-	return err
-}
-
-// insert adds a message to the index, unless it is transient.
-func (r *recovery) insert(q *Queue, f *file, e *entry) {
-	if e.flags&FlagTransient != 0 {
-		return
-	}
-	x := &q.index
-	if n := len(x.chunks); n > x.head && e.seq <= x.chunks[n-1].last() {
-		x.forceNewChunk, x.unordered = true, true // arrange restores the order
-	}
-	x.insert(e.seq, f, e.off, e.size, e.head)
-	if q.inFile != f.id {
-		q.inFile = f.id
-		f.queues++
-	}
-	if e.flags&FlagMark != 0 {
-		at := q.ensureRecovered()
-		at.marks = append(at.marks, Mark{e.seq, e.expires, e.deliveries})
-	} else {
-		if e.deliveries != 0 {
-			q.setCount(e.seq, e.deliveries)
-		}
-		q.expires = q.expires || e.timed().Expires != 0
-	}
-	if e.flags&FlagTimed != 0 {
-		at := q.ensureRecovered()
-		at.timed = append(at.timed, e.timed())
-	}
-	q.account()
-	if q.needsSpill() {
-		r.s.spill(q, false)
-	}
-}
-
-// settle replays a settlement. It first loads pages that are settled only in part, so that the sizes stay exact.
-func (r *recovery) settle(q *Queue, p Range) {
-	x := &q.index
-	for _, end := range [...]uint64{p.From, p.To} {
-		if i := x.seek(end); i < len(x.chunks) {
-			if c := x.chunks[i]; c.slots == nil && c.base <= p.To && (p.From > c.base || p.To < c.page.last) {
-				r.s.loadPage(q, c)
-			}
-		}
-	}
-	x.settle(p.From, p.To)
-	q.account()
-	if q.recovered != nil {
-		q.settleMissing(p.From, p.To)
-	}
-}
-
-// sortIndex sorts the chunks that were inserted file by file. If they overlap, because extents were merged, all
-// messages are inserted again. A message can be in two files if the source of a copy could not be freed; then the first
-// is used.
-func (r *recovery) sortIndex(q *Queue) {
-	x := &q.index
-	if at := q.recovered; at != nil {
-		slices.SortFunc(at.timed, func(a, b Timed) int { return cmp.Compare(a.Seq, b.Seq) })
-		at.timed = slices.Compact(at.timed)
-	}
-	x.chunks, x.head, x.holes = slices.DeleteFunc(x.chunks[x.head:], func(c *chunk) bool { return c == nil }), 0, 0
-	slices.SortFunc(x.chunks, func(a, b *chunk) int { return cmp.Compare(a.base, b.base) })
-	x.unordered = false
-	overlap := false
-	for i := 1; i < len(x.chunks); i++ {
-		overlap = overlap || x.chunks[i].base <= x.chunks[i-1].last()
-	}
-	if !overlap {
-		r.s.spill(q, true)
-		return
-	}
-	type found struct {
-		pageEntry
-		f *file
-	}
-	var all []found
-	old := x.chunks
-	for _, c := range old {
-		if c.slots == nil {
-			for _, e := range r.s.pageEntries(q, c) {
-				all = append(all, found{e, c.page.part(e.seq).file})
-			}
-		}
-		for _, s := range c.slots {
-			all = append(all, found{pageEntry{c.base + uint64(s.delta), s.off, s.size, s.head}, c.file})
-		}
-	}
-	slices.SortStableFunc(all, func(a, b found) int { return cmp.Compare(a.seq, b.seq) })
-	*x = index{}
-	for i, m := range all {
-		if i == 0 || m.seq != all[i-1].seq {
-			x.insert(m.seq, m.f, m.off, m.size, m.head)
-		}
-	}
-	gone := index{chunks: old}
-	gone.settle(0, math.MaxUint64)
-	r.s.releasePages(gone.freed...)
-	q.account()
-	r.s.spill(q, true)
-}
-
-// segment replays a segment of the log.
-func (r *recovery) segment(f *file) error {
-	p := replay{recovery: r, f: f}
-	if i := slices.IndexFunc(r.manifest.files, func(b fileEnd) bool { return b.id == f.id }); i >= 0 {
-		p.checkpointedEnd = int64(r.manifest.files[i].end)
-	}
-	err := r.read(f, p.entry)
-	for _, m := range p.tornCandidates {
-		if f.end-m.torn <= r.s.tornWindow() {
-			at := m.q.ensureRecovered()
-			at.torn = append(at.torn, m.seq)
-		}
-	}
-	for _, q := range p.gaps {
-		if at := q.recovered; !r.heads[f].linked && f.end-at.gap.off > r.s.tornWindow() {
-			at.gap = gap{}
-		}
-	}
-	if errors.Is(err, errFooter) {
-		r.reportFile(f.name, f.size, err)
-		r.faults++
-		return nil
-	}
-	return err
-}
-
-// A replay applies the entries of one segment.
-type replay struct {
-	*recovery
-	f               *file
-	checkpointedEnd int64    // end of f at the last checkpoint
-	q               *Queue   // of the latest entry
-	torn            int64    // offset of the latest torn write; 0: none
-	gaps            []*Queue // queues that have a gap in f
-	tornCandidates  []tornCandidate
-}
-
-// A tornCandidate is a message behind a torn write: see Found.Torn.
-type tornCandidate struct {
-	q    *Queue
-	seq  uint64
-	torn int64
-}
-
-func (p *replay) entry(e *entry, d *damage) {
-	if e.typ == typeHole {
-		p.hole(e, d)
-		return
-	}
-	q := p.queue(e.queue)
-	if q == nil {
-		return
-	}
-	switch e.typ {
-	case typeMessage:
-		if e.seq <= q.last {
-			return
-		}
-		p.skip(q, e.seq-1)
-		if e.flags&FlagMark != 0 {
-			q.closeGap(p.f)
-		}
-		p.advance(q, e.seq)
-		p.insert(q, p.f, e)
-		if int64(e.off) >= p.checkpointedEnd && q.ensureRecovered().recent == 0 {
-			q.recovered.recent = e.seq
-		}
-		if p.torn > 0 && e.flags&FlagTimed != 0 {
-			p.tornCandidates = append(p.tornCandidates, tornCandidate{q, e.seq, p.torn})
-		}
-	case typeSettle:
-		for _, r := range e.pairs {
-			p.skip(q, r.To)
-			if r.From == 0 {
-				q.delivered = max(q.delivered, r.To)
-				continue
-			}
-			p.settle(q, r)
-			if len(q.counts) > 0 && r.From <= r.To {
-				q.deleteCounts(r.From, r.To)
-			}
-		}
-	case typeCounts:
-		for _, r := range e.pairs {
-			if _, ok := q.index.find(r.From); ok {
-				q.setCount(r.From, uint32(r.To))
-			}
-		}
-	case typeDrop:
-		p.dropped[q.id] = true
-		delete(p.s.queues, q.id)
-		p.s.droppedChunks = append(p.s.droppedChunks, q.index.chunks[q.index.head:])
-		p.q = nil
-	}
-}
-
-// queue returns the queue with an id, nil if it is dropped.
-func (p *replay) queue(id uint64) *Queue {
-	if p.q == nil || p.q.id != id {
-		p.q = nil
-		if !p.dropped[id] {
-			p.q = p.s.queueLocked(id)
-		}
-	}
-	return p.q
-}
-
-// hole handles a part of the segment without a valid record. If the header of the record is valid, no other queue is
-// affected, and the record's number is not used again.
-func (p *replay) hole(e *entry, d *damage) {
-	if !e.fault {
-		p.torn = int64(e.off)
-	}
-	if d == nil || !d.isRecord() {
-		if p.isNewFault(p.f, e, d) {
-			p.faults++
-		}
-		return
-	}
-	h := &d.header
-	q := p.queue(h.queue)
-	switch {
-	case q == nil || !d.isMessage() || h.seq <= q.last:
-	case e.fault:
-		p.skip(q, h.seq-1)
-		q.addMissing(Range{h.seq, h.seq})
-		p.advance(q, h.seq)
-	case h.flags&FlagMark == 0:
-		p.skip(q, h.seq)
-	}
-}
-
-// skip passes over the numbers of q up to last, for which the segments have no records. Usually their messages were
-// never written. After a fault or a torn write they may be missing.
-func (p *replay) skip(q *Queue, last uint64) {
-	if last <= q.last {
-		return
-	}
-	if p.faults > 0 && p.passed[q] < p.faults {
-		q.addMissing(Range{q.last + 1, last})
-	}
-	if p.torn > 0 && !q.ensureRecovered().gap.known {
-		q.recovered.gap = gap{true, q.last, p.f.id, p.torn}
-		p.gaps = append(p.gaps, q)
-	}
-	q.last = last
-}
-
-// advance notes the record of q's next message. Earlier faults cannot have hit its later messages.
-func (p *replay) advance(q *Queue, seq uint64) {
-	q.last, q.lastSynced = seq, syncedRecord{seq, p.f.id}
-	if p.faults > 0 {
-		p.passed[q] = p.faults
-	}
 }
 
 // close closes the files that Open has opened, after an error.

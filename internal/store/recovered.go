@@ -27,3 +27,71 @@ func (q *Queue) FoundTimed() []Timed {
 	}
 	return slices.Clone(q.recovered.timed)
 }
+
+// Found summarises the recovered messages of a queue: all live messages that are not transient. The counts include
+// changelog records.
+type Found struct {
+	Messages  int
+	Bytes     int64   // size of their content
+	Expires   bool    // some messages may expire
+	Delivered uint64  // messages up to this number may have been delivered
+	Timed     []Timed // changelog records and messages with FlagTimed, in order
+
+	// Recent is the first number that was written after the last checkpoint, so at most about checkpointEvery before a
+	// crash. It is 0 if there is none.
+	Recent uint64
+
+	// Torn lists the changelog records and messages with FlagTimed, live or not, that follow a torn write, in order.
+	// These records were never reported as durable, and earlier messages may be missing. A disk fault near the end of a
+	// file looks the same.
+	Torn []uint64
+}
+
+// Recovered returns the state that a queue starts with after a restart.
+func (q *Queue) Recovered() Found {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	all := Found{Messages: q.index.count, Bytes: q.index.body, Expires: q.expires, Delivered: q.delivered}
+	if f := q.recovered; f != nil {
+		for _, t := range f.timed {
+			if _, ok := q.index.find(t.Seq); ok {
+				all.Timed = append(all.Timed, t)
+			}
+		}
+		all.Torn, f.timed, f.torn = f.torn, nil, nil
+		all.Recent, f.recent = f.recent, 0
+		q.trimRecovered()
+	}
+	return all
+}
+
+// recovered holds the results of recovery for a queue, other than its messages.
+type recovered struct {
+	timed []Timed  // kept until Recovered is called
+	torn  []uint64 // likewise
+	marks []Mark   // of a replicated queue; kept until Marks is called
+	gap   gap      // of a replicated queue, see IntactUpTo
+
+	recent uint64 // kept until Recovered is called
+
+	missing         rangeSet // see Missing; kept until they are settled
+	unreadable      []uint64 // kept until Unreadable is called
+	withoutMetadata []uint64 // see WithoutMetadata; found after recovery
+}
+
+// ensureRecovered returns q.recovered for writing, and allocates the struct if necessary.
+func (q *Queue) ensureRecovered() *recovered {
+	if q.recovered == nil {
+		q.recovered = new(recovered)
+	}
+	return q.recovered
+}
+
+// trimRecovered frees q.recovered if none of its fields is needed any more. q.mu is held.
+func (q *Queue) trimRecovered() {
+	f := q.recovered
+	if f != nil && f.timed == nil && f.marks == nil && !f.gap.known && f.recent == 0 &&
+		len(f.missing)+len(f.unreadable)+len(f.withoutMetadata) == 0 {
+		q.recovered = nil
+	}
+}

@@ -28,18 +28,21 @@ func (l *FileRegion) Release(n int32) {
 }
 
 const (
-	regionMin  = 16 << 10 // smallest content that is lent, in bytes: reading several smaller ones at once costs less
+	regionMin  = 16 << 10 // smallest content of a region, in bytes: reading several smaller messages at once costs less
 	regionsMax = 4 << 20  // most bytes that one call of ReadRegions covers, unless its first message has more
 )
 
-// ReadRegions is like Read, but does not read the content of large messages that may accepts. Their Body is nil and
-// their Memory is a *FileRegion. maxBytes limits only the other messages.
+// ReadRegions is like Read, but leaves the content of a large message in its file if accept returns true. The Body of
+// such a message is nil, and its Memory is a *FileRegion. maxBytes limits only the other messages.
 //
-// The checksum of a record covers its content, so the parts of a lent message are unchecked, also when may sees them.
-// may is called by a reader goroutine.
-func (q *Queue) ReadRegions(from, to uint64, maxBytes int, may func(*Message) bool, done func([]Message, error)) {
+// A record has one checksum for its whole body. So no part of a message with a region is checked, and accept sees
+// unchecked parts. A reader goroutine calls accept.
+func (q *Queue) ReadRegions(
+	from, to uint64, maxBytes int, accept func(*Message) bool, done func([]Message, error),
+) {
 	q.read(&readRequest{
-		wanted: []Range{{from, to}}, max: max(maxBytes, regionsMax), copyMax: maxBytes, acceptRegion: may, done: done,
+		wanted: []Range{{from, to}}, max: max(maxBytes, regionsMax), copyMax: maxBytes, acceptRegion: accept,
+		done: done,
 	})
 }
 

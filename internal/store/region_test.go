@@ -12,32 +12,32 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A lender is a queue on a real disk. The content of a message is its number, repeated.
-type lender struct {
+// A regionRig is a queue on a real disk. The content of a message is its number, repeated.
+type regionRig struct {
 	*store.Queue
 	told *listener
 	last uint64
 }
 
-func newLender(t *testing.T) *lender {
+func newLender(t *testing.T) *regionRig {
 	s, _, err := store.Open(store.OS, t.TempDir(), store.Options{SegmentSize: 256 << 10})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { s.Close() })
-	l := &lender{Queue: s.Queue(1), told: newListener()}
+	l := &regionRig{Queue: s.Queue(1), told: newListener()}
 	l.Handle(l.told, store.FlushNone)
 	return l
 }
 
-func (l *lender) add(address string, size int) {
+func (l *regionRig) add(address string, size int) {
 	l.last++
 	l.Message(&store.Message{Seq: l.last, Address: []byte(address), Body: bytes.Repeat([]byte{byte(l.last)}, size)})
 	l.Submit()
 	l.told.wait(l.last)
 }
 
-func (l *lender) lend(maxBytes int) []store.Message {
+func (l *regionRig) readRegions(maxBytes int) []store.Message {
 	got := make(chan []store.Message)
 	may := func(m *store.Message) bool { return string(m.Address) == "yes" }
 	l.ReadRegions(1, math.MaxUint64, maxBytes, may, func(list []store.Message, _ error) { got <- list })
@@ -47,27 +47,27 @@ func (l *lender) lend(maxBytes int) []store.Message {
 func TestReadRegionsLeavesLargeContentInTheFile(t *testing.T) {
 	l := newLender(t)
 	cases := []struct {
-		address string
-		size    int
-		lent    bool
+		address  string
+		size     int
+		isRegion bool
 	}{{"yes", 70_000, true}, {"no", 70_000, false}, {"yes", 100, false}, {"yes", 70_000, true}, {"no", 70_000, false}}
 	for _, tt := range cases {
 		l.add(tt.address, tt.size)
 	}
 	l.add("yes", 70_000) // behind the limit on copies
-	list := l.lend(100_000)
+	list := l.readRegions(100_000)
 	if len(list) != len(cases) {
 		t.Fatalf("%d messages, want %d", len(list), len(cases))
 	}
 	for i, tt := range cases {
 		m := &list[i]
-		loan, lent := m.Memory.(*store.FileRegion)
-		if lent {
-			m.Body = make([]byte, loan.Size)
-			loan.File.(io.ReaderAt).ReadAt(m.Body, loan.Offset)
+		region, isRegion := m.Memory.(*store.FileRegion)
+		if isRegion {
+			m.Body = make([]byte, region.Size)
+			region.File.(io.ReaderAt).ReadAt(m.Body, region.Offset)
 		}
-		if want := bytes.Repeat([]byte{byte(i + 1)}, tt.size); lent != tt.lent || !bytes.Equal(m.Body, want) {
-			t.Errorf("message %d: lent %v, %d bytes; want %+v", m.Seq, lent, len(m.Body), tt)
+		if want := bytes.Repeat([]byte{byte(i + 1)}, tt.size); isRegion != tt.isRegion || !bytes.Equal(m.Body, want) {
+			t.Errorf("message %d: region %v, %d bytes; want %+v", m.Seq, isRegion, len(m.Body), tt)
 		}
 		m.Memory.Release(1)
 	}
@@ -98,12 +98,12 @@ func TestFileWithRegionIsNeverOverwritten(t *testing.T) {
 	const size = 20_000 // fits into the socket
 	l := newLender(t)
 	l.add("yes", size)
-	loan := l.lend(1)[0].Memory.(*store.FileRegion)
-	name := loan.File.(interface{ Name() string }).Name()
-	if err := socket.New(server).SendFile([]byte("head"), loan.File, loan.Offset, loan.Size); err != nil {
+	region := l.readRegions(1)[0].Memory.(*store.FileRegion)
+	name := region.File.(interface{ Name() string }).Name()
+	if err := socket.New(server).SendFile([]byte("head"), region.File, region.Offset, region.Size); err != nil {
 		t.Fatal(err)
 	}
-	loan.Release(1)
+	region.Release(1)
 	for err == nil && l.last < 5000 { // until the file is removed, or must have been used again
 		l.add("no", size)
 		l.Settle(1, l.last)

@@ -8,14 +8,15 @@ import (
 	"slices"
 )
 
-// This file has the additions for replicated queues. Such a queue reports to other nodes up to which number its log is
-// complete, so no message may be missing between two that the log has.
+// This file has the additions for replicated queues. Such a queue tells other nodes up to which number its log is
+// complete. So no message may be missing between two messages that the log has.
 
-// FlagMark identifies marks: messages without content that hold metadata about the log itself. Recovery reports them,
-// see Marks.
+// FlagMark identifies marks: records without content that say where a leader's epoch begins in the log. The store does
+// not interpret the values. Recovery reports the marks, see Marks.
 const FlagMark = 1 << 5
 
-// A Mark is the data of a message with FlagMark. Value is stored in its field Expires, and Count in Deliveries.
+// A Mark is the data of a message with FlagMark. Value is stored in the message's field Expires, and Count in
+// Deliveries.
 type Mark struct {
 	Seq   uint64
 	Value int64
@@ -25,9 +26,9 @@ type Mark struct {
 // markSize is the size of a mark's record, in bytes.
 const markSize = recordHeader + 16
 
-// onlyMarks reports whether f has live records, but few, and none larger than marks on average. A mark lives as long as
-// its queue's leader stays. If it kept its segment, the log would grow to its limit in new files, and writing to
-// these takes much more CPU than writing to a few reused ones.
+// onlyMarks reports whether f has a few live records that are no larger than marks on average. A mark lives as long as
+// its queue's leader stays. If a mark kept its segment, the log would grow to its limit in new files. Writing to new
+// files takes much more CPU than writing to a few reused files.
 func (f *file) onlyMarks() bool {
 	live := f.live.Load()
 	return live > 0 && live <= min(f.count.Load()*markSize, f.size/32)
@@ -53,9 +54,9 @@ func (q *Queue) Marks() (out []Mark) {
 	return out
 }
 
-// IntactUpTo returns the sequence number up to which recovery found every unsettled message. It can be lower than Last,
-// because a crash may keep a later part of the last commit and lose an earlier one. IntactUpTo is about torn writes
-// only; for faults of the disk see Missing.
+// IntactUpTo returns the sequence number up to which recovery found every unsettled message. The number can be lower
+// than Last, because a crash may keep a later part of the last commit and lose an earlier part. IntactUpTo is about
+// torn writes only; for faults of the disk see Missing.
 func (q *Queue) IntactUpTo() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -73,8 +74,8 @@ type gap struct {
 	off    int64
 }
 
-// tornWindow returns the distance in bytes from the end of a file within which a write can be torn: two commits. It
-// matters for the files of earlier builds, which do not say how far they were synced.
+// tornWindow returns the distance in bytes from the end of a file within which a write can be torn: two commits. The
+// distance matters for the files of earlier builds, which do not say how far they were synced.
 func (s *Store) tornWindow() int64 { return 2 * int64(s.opt.CommitMax) }
 
 // closeGap is called for a mark in f. A mark that was written after the recovery that saw the gap has truncated the

@@ -7,15 +7,15 @@ import (
 	"slices"
 )
 
-// errOtherSize is the error of Rewrite for a message that cannot be the one whose record it is to replace.
+// errOtherSize is the error of Rewrite for a message that does not fit its record.
 var errOtherSize = errors.New("store: the message does not have the size of its record")
 
-// Rewrite writes messages over their damaged records. Each must be the live message with its Seq, from another copy;
-// messages that are no longer live are skipped. The list and its memory are borrowed until done is called, on another
-// goroutine, with the number of records written and the first error.
+// Rewrite writes messages over their damaged records. Each message must be a copy, from another node, of the live
+// message with its Seq. Messages that are no longer live are skipped. The list and its memory are borrowed until done
+// is called, on another goroutine, with the number of records written and the first error.
 //
 // A record in the active segment becomes durable with the next commit. If a crash comes first, or the cleaner is just
-// moving the record, the message is damaged as before.
+// copying the record, the message is damaged as before.
 func (q *Queue) Rewrite(list []Message, done func(n int, err error)) {
 	if !q.s.reads.add(&readRequest{rewrite: func() { done(q.rewrite(list)) }}) {
 		done(0, ErrClosed)
@@ -56,7 +56,7 @@ func (q *Queue) rewrite(list []Message) (n int, err error) {
 	return n, err
 }
 
-// locate returns the place of a message that is live and on disk, with a pin on its file.
+// locate returns the location of a message that is live and on disk, with a pin on its file.
 func (q *Queue) locate(seq uint64) (_ location, ok bool) {
 	for {
 		room := 0
@@ -73,8 +73,8 @@ func (q *Queue) locate(seq uint64) (_ location, ok bool) {
 	}
 }
 
-// recordAt returns a record of m that fills the place p. The copies of a message differ in whether their records have a
-// delivery count and an origin, so the size of the place decides on these.
+// recordAt returns a record of m that fills the location p. One copy of a message may have a delivery count or an
+// origin in its record, and another copy may not. So the size of p decides which of these fields the record gets.
 func recordAt(queue uint64, m *Message, p location) ([]byte, error) {
 	plain := *m
 	plain.Deliveries, plain.Origin = 0, Origin{}

@@ -13,13 +13,13 @@ type scanner struct {
 	f     File
 	salt  uint64
 	limit int64 // upper bound of the records' end
-	// synced is the offset before which the file is known to have been synced. Damage there is a fault of the disk;
-	// behind it, damage may be a torn write. run raises synced when it finds a record with afterSync.
+	// synced is the offset before which the file is known to have been synced. Damage before synced is a fault of the
+	// disk. Damage after synced may be a torn write. run raises synced when it finds a record with afterSync.
 	synced int64
 
 	// results of run
 	end     int64    // end of the last entry
-	damaged []damage // in file order; those from end on have no entry
+	damaged []damage // in file order; the parts from end on have no entry
 	err     error    // the first read error
 
 	buf []byte // file contents from offset at
@@ -36,8 +36,9 @@ type damage struct {
 func (d *damage) isRecord() bool  { return d.header.typ != 0 }
 func (d *damage) isMessage() bool { return d.header.typ&typeMask == typeMessage }
 
-// indexable reports whether the header says all that the index needs of the damaged record. The message then stays
-// in its queue as unreadable, and another copy can replace it. Recovery needs the times of the other kinds.
+// indexable reports whether the header says all that the index needs of the damaged record. The message then stays in
+// its queue as unreadable, and another node's copy can replace the record. For marks, changelog records and messages
+// with FlagTimed, recovery also needs the expiry field, which is in the damaged body.
 func (d *damage) indexable() bool {
 	return d.fault && d.isMessage() && d.header.flags&(FlagMark|FlagTimed) == 0
 }
@@ -110,26 +111,8 @@ func (sc *scanner) run(yield func(*entry)) {
 			continue
 		}
 		listDamage(off)
-		e := entry{typ: h.typ & typeMask, queue: h.queue, seq: h.seq, off: uint32(off), size: uint32(size)}
-		var origin Origin
-		switch e.typ {
-		case typeMessage:
-			var m Message
-			h.message(rec[recordHeader:], &m)
-			origin = m.Origin
-			e.head, e.priority, e.deliveries = uint32(h.head()), m.Priority, m.Deliveries
-			e.expires, e.flags = m.storedExpiry()
-		case typeSettle, typeCounts:
-			ps = pairs(ps[:0], rec[recordHeader:])
-			e.pairs = ps
-		}
-		yield(&e)
+		ps = yieldRecord(&h, rec, off, ps, yield)
 		off += int64(padded(size))
-		if origin != (Origin{}) {
-			moved := origin.settlement()
-			moved.off = uint32(off)
-			yield(&moved)
-		}
 		sc.end = off
 	}
 	if off < sc.synced {
@@ -140,17 +123,42 @@ func (sc *scanner) run(yield func(*entry)) {
 	listDamage(sc.synced)
 }
 
+// yieldRecord calls yield with the entry of the valid record rec at off, and with the settlement that the record's
+// origin implies. ps is scratch space, and is returned for reuse.
+func yieldRecord(h *header, rec []byte, off int64, ps []Range, yield func(*entry)) []Range {
+	e := entry{typ: h.typ & typeMask, queue: h.queue, seq: h.seq, off: uint32(off), size: uint32(len(rec))}
+	var origin Origin
+	switch e.typ {
+	case typeMessage:
+		var m Message
+		h.message(rec[recordHeader:], &m)
+		origin = m.Origin
+		e.head, e.priority, e.deliveries = uint32(h.head()), m.Priority, m.Deliveries
+		e.expires, e.flags = m.storedExpiry()
+	case typeSettle, typeCounts:
+		ps = pairs(ps[:0], rec[recordHeader:])
+		e.pairs = ps
+	}
+	yield(&e)
+	if origin != (Origin{}) {
+		moved := origin.settlement()
+		moved.off = uint32(off + int64(padded(len(rec))))
+		yield(&moved)
+	}
+	return ps
+}
+
 // find returns the offset of the next valid header at or after off, or -1 if there is none.
 func (sc *scanner) find(off int64) int64 {
-	var mark [4]byte
-	binary.LittleEndian.PutUint32(mark[:], uint32(sc.salt))
+	var marker [4]byte
+	binary.LittleEndian.PutUint32(marker[:], uint32(sc.salt))
 	for off+recordHeader <= sc.limit {
 		b := sc.view(off, int(min(scanWindow, sc.limit-off)))
 		if len(b) < recordHeader {
 			return -1
 		}
 		for i := 0; ; {
-			n := bytes.Index(b[i:len(b)-recordHeader+4], mark[:])
+			n := bytes.Index(b[i:len(b)-recordHeader+4], marker[:])
 			if n < 0 {
 				break
 			}

@@ -6,11 +6,11 @@ import "time"
 // zero means that there is none.
 type schedule struct {
 	work    bool // there is data to write
-	urgent  bool // a publisher or a Sync call waits for it
+	urgent  bool // a publisher or a Sync call waits for the write
 	closing bool // the store is closing: nothing is deferred any more
 
 	settleAt  time.Time // write the settlements that wait for messages to share a commit with
-	pollAt    time.Time // look at the messages that are held back or may wait
+	pollAt    time.Time // poll the queues whose messages linger or may wait
 	syncAt    time.Time // sync the data that was written without a sync
 	releaseAt time.Time // release memory, see Store.releaseIdle
 	probeAt   time.Time // retry a failed disk; until then only messages and syncs are handled, by failing them

@@ -6,9 +6,9 @@ import (
 	"sync"
 )
 
-// A scratch is the temporary file for the index pages of deep queues, which recovery can rebuild. It is never synced,
-// and is unlinked right after opening, so that it disappears however the process ends. Space is allocated in blocks and
-// reused. The file is closed when it is empty.
+// A scratch is the temporary file for the index pages of deep queues, which recovery can rebuild. The file is never
+// synced. It is unlinked right after opening, and so disappears however the process ends. Space is allocated in blocks
+// and reused. The file is closed when it is empty.
 type scratch struct {
 	// immutable
 	fs   FS

@@ -18,11 +18,11 @@ type spillRule struct {
 	least int // chunks of the smallest page
 }
 
-// spillRule returns the present rule. ok is false if nothing of q's index is to be spilled. q.mu is held.
+// spillRule returns the present rule. ok is false if no part of q's index should be spilled. q.mu is held.
 //
-// Above their limit the indexes give up whole pages, far from their ends. That frees nothing if thousands of queues
-// have a short backlog each. So if the indexes still grow, they give up small pages too, and keep only a chunk at
-// each end.
+// Above their limit the indexes spill whole pages, far from their ends. This rule frees nothing if thousands of queues
+// have a short backlog each. So if the indexes still grow, they spill small pages too, and keep only a chunk at each
+// end.
 func (q *Queue) spillRule() (rule spillRule, ok bool) {
 	used, limit := q.s.indexBytes.Load(), q.s.opt.IndexMax
 	rule = spillRule{kept: pageChunks, least: pageChunks}
@@ -32,7 +32,7 @@ func (q *Queue) spillRule() (rule spillRule, ok bool) {
 	return rule, used > limit && q.index.largeChunks >= rule.kept+rule.least
 }
 
-// needsSpill reports whether q has grown enough since its last spill to need another one. q.mu is held.
+// needsSpill reports whether q has grown enough since its last spill to need another spill. q.mu is held.
 func (q *Queue) needsSpill() bool {
 	rule, ok := q.spillRule()
 	return ok && q.index.fresh >= 2*rule.kept && !q.spilling
@@ -46,9 +46,9 @@ func (q *Queue) account() {
 	}
 }
 
-// spill writes pages of q's index to disk for as long as spillRule asks for that. It considers only the chunks after
-// the last page, unless all is set. Chunks that cannot be written stay in memory. It is called by readers, the cleaner
-// and recovery.
+// spill writes pages of q's index to disk for as long as spillRule requires. Unless all is set, only the chunks after
+// the last page are considered. Chunks that cannot be written stay in memory. Readers, the cleaner and recovery call
+// spill.
 func (s *Store) spill(q *Queue, all bool) {
 	var buf []byte
 	for more := true; more; {
@@ -116,7 +116,8 @@ func (x *index) spillable(rule spillRule, all bool) []*chunk {
 	return slices.Clone(x.chunks[i-n : i])
 }
 
-// replace replaces the n chunks that p was built from with a placeholder. It returns false if they have changed.
+// replace puts a placeholder in the place of the n chunks that p was built from. It returns false if the chunks have
+// changed.
 func (x *index) replace(p *page, n int) bool {
 	if p.stale {
 		return false
@@ -162,8 +163,8 @@ type pageEntry struct {
 	off, size, head uint32
 }
 
-// loadPage reads the locations of a page back into memory; c is its placeholder in q's index. It is called by readers,
-// the cleaner and recovery.
+// loadPage reads the locations of a page back into memory. c is the page's placeholder in q's index. Readers, the
+// cleaner and recovery call loadPage.
 func (s *Store) loadPage(q *Queue, c *chunk) {
 	found := s.pageEntries(q, c)
 	q.mu.Lock()
@@ -222,11 +223,11 @@ func (s *Store) rebuildPage(q *Queue, c *chunk) (found []pageEntry) {
 // expandPage replaces the page at position i with chunks for the locations in found. It also corrects the sizes that
 // settlePage has estimated.
 //
-// A live message that is not in found stays as unreadable, or it would pass for a settled one. Its place is smaller
-// than a header, so that no read succeeds and no Rewrite fits.
+// A live message that is not in found stays in the index as unreadable, because it would otherwise pass for a settled
+// message. Its location is smaller than a header, so that no read succeeds and no Rewrite fits.
 func (x *index) expandPage(i int, found []pageEntry) {
 	p := x.chunks[i].page
-	y := index{count: chunkMax} // makes place use large chunks
+	y := index{count: chunkMax} // makes addSlot use large chunks
 	for r := range p.live.runs() {
 		for seq := r.From; seq <= r.To; seq++ {
 			for len(found) > 0 && found[0].seq < seq {

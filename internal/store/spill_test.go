@@ -81,7 +81,7 @@ func TestDeepIndex(t *testing.T) {
 	r.close()
 }
 
-// A message whose place is lost together with its page and its footer stays live, and is unreadable.
+// A message whose location is lost together with its page and its footer stays live, and is unreadable.
 func TestLostLocation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)

@@ -46,9 +46,9 @@ type Store struct {
 	mu               sync.Mutex
 	queues           map[uint64]*Queue
 	dirty            []*Queue  // queues with work for the committer
-	urgent           bool      // a queue in list has messages that are due, or waits for a sync
-	pollAt           time.Time // next planned look at the queues in list; zero: none
-	light            *Tenant   // the last light tenant that has submitted messages since the last look; else nil
+	urgent           bool      // a queue in dirty has messages that are due, or waits for a sync
+	pollAt           time.Time // next planned poll of the queues in dirty; zero: none
+	light            *Tenant   // the last light tenant that has submitted messages since the last poll; else nil
 	drops            []uint64  // dropped queues whose drop record is not written yet
 	droppedChunks    [][]*chunk
 	pages            []*page // obsolete pages, for the cleaner to release
@@ -137,8 +137,8 @@ func (s *Store) queueLocked(id uint64) *Queue {
 	return q
 }
 
-// Queues yields the ids of all queues in ascending order. After Open the caller uses it to find the queues that have no
-// definition.
+// Queues yields the ids of all queues in ascending order. After Open the caller uses the ids to find the queues that
+// have no definition.
 func (s *Store) Queues() iter.Seq[uint64] {
 	s.mu.Lock()
 	ids := make([]uint64, 0, len(s.queues))
@@ -180,7 +180,7 @@ func (s *Store) endPressure() {
 // enqueue adds q to the committer's list if add is set, and wakes the committer if necessary.
 func (s *Store) enqueue(q *Queue, add bool, r request) {
 	s.mu.Lock()
-	wake := len(s.dirty) == 0 && s.pollAt.IsZero() // for it to plan the settlements
+	wake := len(s.dirty) == 0 && s.pollAt.IsZero() // so that the committer plans the write of the settlements
 	if add {
 		s.dirty = append(s.dirty, q)
 	}
@@ -188,7 +188,7 @@ func (s *Store) enqueue(q *Queue, add bool, r request) {
 		s.light = r.light
 	}
 	switch {
-	case !s.pollAt.IsZero() && !s.pollAt.After(r.by): // the planned look is early enough
+	case !s.pollAt.IsZero() && !s.pollAt.After(r.by): // the planned poll is early enough
 	case r.urgent:
 		wake, s.urgent = !s.urgent, true
 	case !r.by.IsZero():
@@ -254,8 +254,8 @@ func (s *Store) Stats() Stats {
 }
 
 // Close writes and syncs everything that was submitted, notifies the queues, seals the active segment and waits for all
-// goroutines to end. Nothing may be appended afterwards. It returns the error of the last write or sync; the outcome of
-// the affected messages has already been reported to their handlers.
+// goroutines to end. Nothing may be appended afterwards. Close returns the error of the last write or sync. The outcome
+// of the affected messages has already been reported to their handlers.
 func (s *Store) Close() error {
 	s.closeOnce.Do(func() {
 		s.mu.Lock()
@@ -274,8 +274,8 @@ func (s *Store) Close() error {
 // releaseEvery is how often the committer checks for idle queues.
 const releaseEvery = time.Second
 
-// releaseIdle frees the writeState of each queue that has been idle since the last call, so that the memory used by a
-// burst is released after it. The committer calls it between two commits.
+// releaseIdle frees the writeState of each queue that has been idle since the last call. So the memory that a burst has
+// used is released after the burst. The committer calls releaseIdle between two commits.
 func (s *Store) releaseIdle(now time.Time) {
 	all := len(s.writing)
 	s.writing = slices.DeleteFunc(s.writing, func(q *Queue) bool {

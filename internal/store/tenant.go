@@ -16,7 +16,7 @@ import (
 
 // A Tenant is a set of queues whose load counts together, such as those of a vhost. The zero value is ready for use.
 type Tenant struct {
-	pending    atomic.Int64 // its part of Store.pending
+	pending    atomic.Int64 // the tenant's part of Store.pending
 	heavyUntil atomic.Int64 // nanoseconds since Store.opened
 }
 
@@ -57,7 +57,8 @@ func (q *Queue) currentTenant() *Tenant {
 	return &q.ownTenant
 }
 
-// Pressure returns nil, or, if the disk has fallen behind, a channel that is closed when it has caught up.
+// Pressure returns nil while the disk keeps up. Otherwise it returns a channel that is closed when the disk has caught
+// up.
 func (q *Queue) Pressure() <-chan struct{} {
 	slow := q.s.pressure()
 	if t := q.tenant.Load(); slow != nil && t != nil && t.pending.Load() <= lightMax {
@@ -118,7 +119,7 @@ func (l *shortLimit) learn(bytes int, took time.Duration, most int) {
 		l.floor += (took - l.floor) / 8
 	}
 	switch {
-	case bytes < l.bytes/2 || bytes > 2*l.bytes: // it says little about a commit of the limit's size
+	case bytes < l.bytes/2 || bytes > 2*l.bytes: // such a commit says little about a commit of the limit's size
 	case took <= shortFactor*l.floor:
 		l.bytes += l.bytes / 8
 	default:

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// Times returns the expiry times of the live messages that have one, in message order. It reads the files that hold
-// them, so it should be called rarely, and not by the queue's runner.
+// Times returns the expiry times of the live messages that expire, in message order. It reads the footers of their
+// files, so it should be called rarely, and not by the queue's runner.
 func (q *Queue) Times() []Timed {
 	return q.times(func(e *entry) bool { return e.timed().Kind == KindMessage })
 }
@@ -17,7 +17,7 @@ func (q *Queue) Timed() []Timed {
 	return q.times(func(e *entry) bool { return e.flags&FlagTimed != 0 })
 }
 
-// times lists the wanted ones among the live records that have an expiry field, in order.
+// times lists the live records that have an expiry field and satisfy wanted, in order.
 func (q *Queue) times(wanted func(*entry) bool) (out []Timed) {
 	q.eachLiveEntry(func(e *entry) {
 		if e.expires != 0 && wanted(e) {
@@ -75,7 +75,8 @@ func (q *Queue) addWithoutMetadata(listed []uint64) {
 	f.withoutMetadata = slices.Compact(f.withoutMetadata)
 }
 
-// eachLiveEntry calls yield with the entry of each live message, written or not, except for those of WithoutMetadata.
+// eachLiveEntry calls yield with the entry of each live message, written or not, except for the messages in
+// WithoutMetadata.
 func (q *Queue) eachLiveEntry(yield func(e *entry)) {
 	files := map[*file]bool{}
 	var waiting []entry

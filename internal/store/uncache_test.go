@@ -9,15 +9,15 @@ type countedFile struct {
 
 func (f *countedFile) Uncache() { f.uncached++ }
 
-// Only segments of fleeting messages leave the system's cache, each once, and never the newest.
+// Only segments of messages with FlagNoCache leave the system's cache, each once, and never the newest.
 func TestUncache(t *testing.T) {
 	cases := []struct {
-		fleeting int64 // of 1,000 bytes
-		want     int
+		noCache int64 // of 1,000 bytes
+		want    int
 	}{{0, 0}, {500, 0}, {950, 1}, {1000, 1}, {1000, 0}}
 	var log []*file
 	for _, tt := range cases {
-		log = append(log, &file{f: new(countedFile), end: 1000, noCacheBytes: tt.fleeting})
+		log = append(log, &file{f: new(countedFile), end: 1000, noCacheBytes: tt.noCache})
 	}
 	uncache(log)
 	uncache(log)

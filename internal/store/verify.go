@@ -37,9 +37,10 @@ type Verified struct {
 	Restored int    // records that were damaged on the disk, and were written again from the system's cache
 }
 
-// Verify reads the live messages in [from, to] from the disk, and lends each to yield, in ascending order. It stops
-// after about maxBytes. A message that is unreadable has Err. Messages that are not written yet are left out. Unlike
-// Read, Verify waits for the disk. It must not be called during or after Store.Close.
+// Verify reads the live messages in [from, to] from the disk, and passes each to yield, in ascending order. A message
+// is valid only during its call. Verify stops after about maxBytes. An unreadable message has Err. Messages that are
+// not written yet are left out. Unlike Read, Verify waits for the disk. It must not be called during or after
+// Store.Close.
 func (q *Queue) Verify(from, to uint64, maxBytes int, yield func(*Message)) (v Verified) {
 	var locations []location
 	for len(locations) == 0 {
@@ -92,8 +93,8 @@ func decodeAt(rec []byte, queue uint64, p location, m *Message) (ok bool) {
 	return true
 }
 
-// reread reads a single record into rec and m, after it has failed among others. If only the system's cache has the
-// good bytes, reread writes them to the disk again, and returns true.
+// reread reads a single record into rec and m, after a read of several records has failed. If only the page cache has
+// the good bytes, reread writes them to the disk again, and returns true.
 func reread(rec []byte, queue uint64, p location, m *Message) (restored bool) {
 	read := func(f File) error {
 		if n, err := f.ReadAt(rec, int64(p.off)); n < len(rec) {

@@ -33,7 +33,7 @@ func (s *Store) write(now time.Time) {
 	s.complete()
 }
 
-// retryInNewSegment abandons the active file after a failed write or sync, and writes the commit to a new one.
+// retryInNewSegment abandons the active file after a failed write or sync, and writes the commit to a new segment.
 func (s *Store) retryInNewSegment(first error) error {
 	s.abandon()
 	err := s.tryWrite()
@@ -163,7 +163,7 @@ func (s *Store) ensureRoom(n, reserve int) error {
 	if old != nil {
 		s.counters.footers.Add(uint64(len(old.footer.b)))
 		if old.seal() != nil {
-			old.broken = true // recovery will scan it; data that needed a sync is already synced
+			old.broken = true // recovery will scan the file; data that needed a sync is already synced
 		}
 		s.retire()
 		f.footer.b, old.footer.b = old.footer.b[:0], nil
@@ -188,8 +188,8 @@ func (s *Store) nextFile(size int64) (*file, error) {
 	return f, err
 }
 
-// spare removes and returns a spare file of at least size bytes, or nil if there is none. It prefers the one that was
-// freed last: its pages are still in the system's cache, and its blocks have been written before.
+// spare removes and returns a spare file of at least size bytes, or nil if there is none. The file that was freed last
+// is preferred: its pages are still in the page cache, and its blocks have been written before.
 func (s *Store) spare(size int64) *file {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -28,7 +28,7 @@ type Log struct {
 	files         *store.Queue // nil until it is needed
 	inFiles       uint64       // last message appended to files
 	filesReported uint64       // highest number whose outcome files has reported
-	beforeFiles   uint64       // last message before those that wait for files; a disk failure cannot lose it
+	beforeFiles   uint64       // last message that does not wait for files; a disk failure cannot lose it
 }
 
 type entry struct {
@@ -174,8 +174,8 @@ func (l *Log) Delivered(upTo uint64) {
 // Sync calls done at once, on another goroutine: nothing in this log has to survive a crash.
 func (l *Log) Sync(done func(error)) { go done(nil) }
 
-// Submit reports the appended messages to the handler: those in memory at once, the others when they are written. Like
-// store.Queue.Submit it returns a channel if the disk has fallen behind.
+// Submit reports the appended messages to the handler: messages in memory at once, and the others when they are
+// written. Like store.Queue.Submit it returns a channel if the disk has fallen behind.
 func (l *Log) Submit() (slow <-chan struct{}) {
 	l.mu.Lock()
 	files := l.files
@@ -190,7 +190,7 @@ func (l *Log) Submit() (slow <-chan struct{}) {
 	return slow
 }
 
-// nextReport returns the handler and the number to report to it as durable, and records that as reported. The handler
+// nextReport returns the handler and the number to report as durable, and records the number as reported. The handler
 // is nil if there is nothing new. l.mu is held.
 func (l *Log) nextReport() (store.Handler, uint64) {
 	upTo := l.last

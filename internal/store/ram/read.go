@@ -27,7 +27,8 @@ func (l *Log) ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, e
 	}, func(files *store.Queue) { files.ReadEach(seqs, maxBytes, done) })
 }
 
-// read calls done with the messages that each finds in memory. If there are none, it calls read to search the files.
+// read calls done with the messages that each finds in memory. If each finds none, the function read searches the
+// files.
 func (l *Log) read(maxBytes int, done func([]store.Message, error), each iter.Seq[*entry], read func(*store.Queue)) {
 	var out []store.Message
 	l.mu.Lock()

@@ -1,0 +1,55 @@
+package store
+
+// A Message is a record of a queue: a message, unless Kind says otherwise.
+type Message struct {
+	Seq        uint64
+	Expires    int64  // Unix milliseconds; 0: never
+	Deliveries uint32 // how often the message was returned to the queue
+	Priority   uint8
+	Kind       Kind
+	Flags      uint8 // FlagTransient, FlagTimed, FlagNoCache; the other bits are the queue's own
+	// MayWait means that no publisher is known to wait for the outcome: see Options.CommitDelay. It is not stored.
+	MayWait bool
+	// NoLinger means that the message is never settled before its write, so that a delay would be in vain: see
+	// Options.Linger. The field is not stored.
+	NoLinger bool
+
+	// Origin is the message that this message replaces, after a move from another queue. The origin must be on disk.
+	// Recovery finds only the new message, even after a crash before the origin was settled.
+	Origin Origin
+
+	Address []byte   // at most AddressMax bytes
+	Props   []byte   // at most 16 MiB less one byte
+	Body    []byte   // after Read: the whole body
+	More    [][]byte // further parts of the body, only for Queue.Message
+
+	// Memory holds the parts; nil if they are not reference-counted. Queue.Message takes over one reference, and
+	// releases the reference when the message is on disk or no longer needs to be written. After Read the caller must
+	// release the reference.
+	Memory Memory
+	// Err is set by Read if the record is unreadable or damaged. Of the message's data only Seq is set. The
+	// message stays live until it is settled: see Rewrite.
+	Err error
+}
+
+// AddressMax is the limit of Message.Address, in bytes.
+const AddressMax = 1<<16 - 1
+
+// Message flags that the store interprets.
+const (
+	FlagTransient = 1 << 7 // recovery discards the message
+	FlagTimed     = 1 << 6 // recovery reports the message's expiry time, see Found
+	FlagNoCache   = 1 << 4 // the message stays, but will probably not be read soon: see uncache
+)
+
+// An Origin identifies a message of a queue. The zero value means no origin.
+type Origin struct{ Queue, Seq uint64 }
+
+// A Memory is reference-counted memory: an *amqp.Message or an *amqp.Buffer.
+type Memory interface{ Release(n int32) }
+
+func (m *Message) release() {
+	if m.Memory != nil {
+		m.Memory.Release(1)
+	}
+}
