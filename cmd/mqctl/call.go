@@ -221,7 +221,7 @@ func (c *call) connect() (*client.Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		err = api.Knock(flags.Context)
+		err = api.Ping(flags.Context)
 		if err == nil || len(folders) == 1 {
 			return api, nil
 		}

@@ -20,7 +20,7 @@ var nodeVerbs = []verb{
 	{name: "ping", tools: ctl | diagnostics, group: "Nodes", about: "Checks whether the node's process responds",
 		run: func(c *call) error {
 			c.say("Will ping %s. This only checks if the process answers.", c.api.Where())
-			if err := c.api.Knock(c); err != nil {
+			if err := c.api.Ping(c); err != nil {
 				return err
 			}
 			return c.answer("Ping succeeded", object{"result": "ok"})
@@ -247,7 +247,7 @@ func shutdown(c *call) error {
 	}
 	c.say("Waiting for PID %d to terminate", pid)
 	err = c.await(time.Minute, func() error {
-		if c.flags.String("url") == "" && pid != 0 && lives(pid) || c.api.Knock(c) == nil {
+		if c.flags.String("url") == "" && pid != 0 && lives(pid) || c.api.Ping(c) == nil {
 			return errors.New("it still runs")
 		}
 		return nil

@@ -169,7 +169,7 @@ func (c *call) wake() (sleep func(), err error) {
 	for _, dir := range c.dataFolders() {
 		api, err := client.New(client.Options{Dir: dir})
 		if err == nil {
-			err = api.Knock(c)
+			err = api.Ping(c)
 		}
 		if err == nil || errors.Is(err, fs.ErrPermission) { // connect reports whose folder it is
 			return none, nil
@@ -213,7 +213,7 @@ func (c *call) wake() (sleep func(), err error) {
 		sleep()
 		return nil, err
 	}
-	for late := time.After(wakeTimeout); api.Knock(c) != nil; {
+	for late := time.After(wakeTimeout); api.Ping(c) != nil; {
 		select {
 		case <-ended:
 			lines := strings.Split(strings.TrimSpace(said.String()), "\n")

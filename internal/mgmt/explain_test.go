@@ -44,9 +44,9 @@ func TestRoute(t *testing.T) {
 			continue
 		}
 		got := parse[explanation](t, a.body)
-		told := got.String()
-		if told != tt.want || got.Routed != (got.Count > 0) || got.Count != len(got.Queues) {
-			t.Errorf("%s:\n%s\nwant\n%s", tt.name, told, tt.want)
+		described := got.String()
+		if described != tt.want || got.Routed != (got.Count > 0) || got.Count != len(got.Queues) {
+			t.Errorf("%s:\n%s\nwant\n%s", tt.name, described, tt.want)
 		}
 	}
 

@@ -18,10 +18,10 @@ import (
 const certs = "../../testdata/tls/"
 
 // fetch gets a URL without credentials.
-func fetch(t *testing.T, way *http.Transport, url string) (int, string) {
+func fetch(t *testing.T, transport *http.Transport, url string) (int, string) {
 	t.Helper()
-	defer way.CloseIdleConnections()
-	res, err := (&http.Client{Transport: way}).Get(url)
+	defer transport.CloseIdleConnections()
+	res, err := (&http.Client{Transport: transport}).Get(url)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func TestTLS(t *testing.T) {
 	}
 	trust := x509.NewCertPool()
 	trust.AppendCertsFromPEM(pem)
-	way := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: trust, ServerName: "localhost"}}
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: trust, ServerName: "localhost"}}
 	url := strings.Replace(h.url, "http://", "https://guest:guest@", 1)
 	for _, tt := range []struct {
 		path   string
@@ -60,7 +60,7 @@ func TestTLS(t *testing.T) {
 		{"/api/health/checks/certificate-expiration/1/months", 200, "ok"},
 		{"/api/health/checks/certificate-expiration/1000/years", 503, `"protocol":"https"`},
 	} {
-		if status, body := fetch(t, way, url+tt.path); status != tt.status || !strings.Contains(body, tt.want) {
+		if status, body := fetch(t, transport, url+tt.path); status != tt.status || !strings.Contains(body, tt.want) {
 			t.Errorf("%s: %d %s, want %d with %s", tt.path, status, body, tt.status, tt.want)
 		}
 	}
@@ -71,7 +71,7 @@ func TestTLS(t *testing.T) {
 func TestSocket(t *testing.T) {
 	h := start(t, func(c *config.Config) { c.Management.Port = "" })
 	dir := h.node.Settings().DataDir
-	way := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return socket.Dial(ctx, dir)
 	}}
 	for _, tt := range []struct {
@@ -84,7 +84,7 @@ func TestSocket(t *testing.T) {
 		{"http://guest:guest@node/api/whoami", 200, `"guest"`},
 		{"http://guest:wrong@node/api/whoami", 401, "Not_Authorized"},
 	} {
-		if status, body := fetch(t, way, tt.url); status != tt.status || !strings.Contains(body, tt.want) {
+		if status, body := fetch(t, transport, tt.url); status != tt.status || !strings.Contains(body, tt.want) {
 			t.Errorf("%s: %d %s, want %d with %s", tt.url, status, body, tt.status, tt.want)
 		}
 	}
@@ -99,15 +99,15 @@ func TestFixedOperatorPolicies(t *testing.T) {
 	if a := h.must(405, "PUT", path, limit); a.body != refused {
 		t.Errorf("refused with %s", a.body)
 	}
-	way := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return socket.Dial(ctx, h.node.Settings().DataDir)
 	}}
-	defer way.CloseIdleConnections()
+	defer transport.CloseIdleConnections()
 	put, err := http.NewRequestWithContext(t.Context(), "PUT", "http://node"+path, strings.NewReader(limit))
 	if err != nil {
 		t.Fatal(err)
 	}
-	res, err := way.RoundTrip(put)
+	res, err := transport.RoundTrip(put)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,9 +21,9 @@ func TestSuperStreams(t *testing.T) {
 		"/api/queues/%2F/n-2?columns=arguments": `{"arguments": {"x-max-age": "1D", "x-max-length-bytes": 1000,
 			"x-initial-cluster-size": 1, "x-queue-leader-locator": "balanced", "x-queue-type": "stream"}}`,
 	})
-	way := parse[explanation](t, h.must(200, "POST", "/api/exchanges/%2F/n/route", `{"routing_key": "1"}`).body)
-	if len(way.Queues) != 1 || way.Queues[0].Name != "n-2" {
-		t.Errorf("the key 1 leads to %+v, want n-2", way.Queues)
+	explained := parse[explanation](t, h.must(200, "POST", "/api/exchanges/%2F/n/route", `{"routing_key": "1"}`).body)
+	if len(explained.Queues) != 1 || explained.Queues[0].Name != "n-2" {
+		t.Errorf("the key 1 leads to %+v, want n-2", explained.Queues)
 	}
 	for body, want := range map[string]string{
 		`{}`:                                     "Must specify",

@@ -40,7 +40,7 @@ func exportDefinitions(r *rest.Request) error {
 const leftOutHeader = "Warren-Left-Out"
 
 // importDefinitions imports a definitions file. It leaves out invalid entries, or with strict refuses the whole file.
-// With report the answer lists the errors. With dry_run nothing is imported: see tryDefinitions.
+// With report the response lists the errors. With dry_run nothing is imported: see dryRunImport.
 func importDefinitions(r *rest.Request) error {
 	file, err := r.ReadUpload()
 	if err != nil {
@@ -52,7 +52,7 @@ func importDefinitions(r *rest.Request) error {
 	}
 	query := r.URL.Query()
 	all, strict := !r.HasParam("vhost"), query.Get("strict") == "true"
-	var wrong []error
+	var invalid []error
 	switch dry := query.Get("dry_run"); {
 	case !all && r.VHost == nil:
 		return rest.ErrNotFound
@@ -61,9 +61,9 @@ func importDefinitions(r *rest.Request) error {
 	case dry == "true" || dry == "diff":
 		return dryRunImport(r, doc, all, strict, dry == "diff")
 	case all:
-		wrong, err = r.Broker().Import(doc, r.User.UserName, strict)
+		invalid, err = r.Broker().Import(doc, r.User.UserName, strict)
 	default:
-		wrong, err = r.VHost.Import(doc, r.User.UserName, strict)
+		invalid, err = r.VHost.Import(doc, r.User.UserName, strict)
 	}
 	if refused := new(definitions.Error); errors.As(err, &refused) {
 		return rest.BadRequest("%v", err)
@@ -71,32 +71,32 @@ func importDefinitions(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	return writeImportResult(r, wrong)
+	return writeImportResult(r, invalid)
 }
 
 // writeImportResult answers an import that has left out invalid entries.
-func writeImportResult(r *rest.Request, wrong []error) error {
+func writeImportResult(r *rest.Request, invalid []error) error {
 	if r.URL.Query().Get("report") == "true" {
-		return r.WriteObject(func(e *view.Encoder) { writeRefused(e, wrong) })
+		return r.WriteObject(func(e *view.Encoder) { writeRefused(e, invalid) })
 	}
-	if len(wrong) > 0 {
-		r.SetHeader(leftOutHeader, strconv.Itoa(len(wrong)))
+	if len(invalid) > 0 {
+		r.SetHeader(leftOutHeader, strconv.Itoa(len(invalid)))
 	}
 	return r.NoContent()
 }
 
 // writeRefused writes the number of invalid entries, and their errors.
-func writeRefused(e *view.Encoder, wrong []error) {
-	e.Int("refused", int64(len(wrong)))
+func writeRefused(e *view.Encoder, invalid []error) {
+	e.Int("refused", int64(len(invalid)))
 	if e.Array("reasons") {
-		for _, err := range wrong[:min(len(wrong), diffMax)] {
+		for _, err := range invalid[:min(len(invalid), diffMax)] {
 			e.String("", err.Error())
 		}
 		e.End()
 	}
 }
 
-// dryRunImport returns the answer that an import of doc would get. With diff it returns the changes.
+// dryRunImport returns the response that an import of doc would get. With diff it returns the changes.
 func dryRunImport(r *rest.Request, doc *definitions.Document, all, strict, diff bool) error {
 	try := r.Broker().Review
 	if !all {

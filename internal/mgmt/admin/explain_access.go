@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
-// authenticate checks another user's name and password, and tells what each back end has said. The status is 403 if
+// authenticate checks another user's name and password, and reports the result of each back end. The status is 403 if
 // none accepts them.
 func (api *API) authenticate(r *rest.Request) error {
 	b, err := r.ReadJSON()
@@ -58,9 +58,9 @@ func writeVerdict(e *view.Encoder, v auth.Verdict) {
 	e.String("reason", v.Reason)
 }
 
-// explainAccess tells which back end allows or refuses a user's access to a vhost, and to a queue or exchange, and why.
-// Without a password it takes the login of the user's newest connection, because only that has the user's token. If
-// there is none it asks the back ends by name, as for a certificate.
+// explainAccess reports which back end allows or refuses a user's access to a vhost, and to a queue or exchange, and
+// why. Without a password it takes the login of the user's newest connection, because only that login has the user's
+// token. If there is none it asks the back ends by name, as for a certificate.
 func (api *API) explainAccess(r *rest.Request) error {
 	raw, err := r.ReadBody(rest.MaxBody)
 	if err != nil {
@@ -71,7 +71,7 @@ func (api *API) explainAccess(r *rest.Request) error {
 		return err
 	}
 	c := auth.Credentials{Name: b.String("username", ""), Password: b.String("password", "")}
-	questions := accessChecks(r, b)
+	checks := accessChecks(r, b)
 	b.Require("username")
 	if b.Err != nil {
 		return b.Err
@@ -104,7 +104,7 @@ func (api *API) explainAccess(r *rest.Request) error {
 			e.String("connection", connection)
 		}
 		if user != nil && e.Array("checks") {
-			for _, q := range questions {
+			for _, q := range checks {
 				if e.Object("") {
 					e.String("request", q.String())
 					writeVerdict(e, user.Explain(q))

@@ -15,7 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
-// A Links provides information about federation links and shovels, and operations on them.
+// Links lists, restarts and checks the federation links and shovels of this node.
 type Links interface {
 	FederationLinks() []link.Status
 	RestartFederationLink(id string) (found bool)
@@ -53,6 +53,7 @@ func (api *API) restartFederationLink(r *rest.Request) error {
 	return rest.ErrNotFound
 }
 
+// isHidden reports whether a vhost is outside the request's path, or the user may not see its contents.
 func isHidden(r *rest.Request, vhost string) bool {
 	return r.VHost != nil && r.VHost.Name != vhost || !r.CanRead(vhost)
 }

@@ -59,7 +59,7 @@ func unmask(r *rest.Request, value, stored any) (any, error) {
 // refusal; the link's dialer enforces the same for an author, and also for what a host's name resolves to.
 func (api *API) mayLink(r *rest.Request, value any) error {
 	members, _ := value.(map[string]any)
-	var faults []string
+	var problems []string
 	for _, uri := range linkURIs {
 		vhost := "/"
 		if uri == "uri" {
@@ -68,7 +68,7 @@ func (api *API) mayLink(r *rest.Request, value any) error {
 		for _, v := range asList(members[uri]) {
 			s, _ := v.(string)
 			if err := api.mayConnect(r, s, vhost); err != nil {
-				faults = append(faults, err.Error())
+				problems = append(problems, err.Error())
 			}
 		}
 	}
@@ -79,7 +79,7 @@ func (api *API) mayLink(r *rest.Request, value any) error {
 		p, exists := r.VHost.Parameter("federation-upstream", name)
 		upstream, _ := p.Value.(map[string]any)
 		if err := linkAuthor(r).CheckOverride(member, upstream, p.Author); exists && err != nil {
-			faults = append(faults, err.Error())
+			problems = append(problems, err.Error())
 		}
 	}
 	trusts := func(v any) bool { // v is an upstream, or a member of a set of them
@@ -87,9 +87,9 @@ func (api *API) mayLink(r *rest.Request, value any) error {
 		return m["trust-user-id"] == true
 	}
 	if slices.ContainsFunc(asList(value), trusts) && !r.User.HasTag("administrator") && !r.User.HasTag("impersonator") {
-		faults = append(faults, "trust-user-id needs the tag administrator or impersonator")
+		problems = append(problems, "trust-user-id needs the tag administrator or impersonator")
 	}
-	return parameter.Invalid(faults...)
+	return parameter.Invalid(problems...)
 }
 
 // asList returns v if it is a list, and otherwise a list with v alone.
@@ -146,7 +146,7 @@ func (api *API) prefetchPermissions(change rest.Handler) rest.Handler {
 			return err
 		}
 		if b, err := rest.ParseBody(raw); err == nil {
-			api.mayLink(r, b.Members["value"]) // change reports the faults, in its own order
+			api.mayLink(r, b.Members["value"]) // change reports the errors, in its own order
 		}
 		r.Body = io.NopCloser(bytes.NewReader(raw))
 		return change(r)

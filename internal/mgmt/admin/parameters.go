@@ -168,10 +168,8 @@ func getGlobalParameter(r *rest.Request) error {
 	if !ok {
 		return rest.ErrNotFound
 	}
-	return r.WriteObject(func(e *view.Encoder) {
-		writeGlobalParameter(e, broker.Parameter{Name: r.Param("name"),
-			Value: v})
-	})
+	p := broker.Parameter{Name: r.Param("name"), Value: v}
+	return r.WriteObject(func(e *view.Encoder) { writeGlobalParameter(e, p) })
 }
 
 func putGlobalParameter(r *rest.Request) error {

@@ -8,24 +8,24 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
-// selected returns the entries that belong to the user and the vhost in the path, as far as it contains them.
-func selected[T any](r *rest.Request, all []T, place func(T) (user, vhost string)) []T {
+// filterByPath returns the entries that belong to the user and the vhost in the path, as far as it contains them.
+func filterByPath[T any](r *rest.Request, all []T, ownerOf func(T) (user, vhost string)) []T {
 	user, byUser := r.LookupParam("user")
 	vhost, byVHost := r.LookupParam("vhost")
 	return slices.DeleteFunc(all, func(e T) bool {
-		u, v := place(e)
+		u, v := ownerOf(e)
 		return byUser && user != u || byVHost && vhost != v
 	})
 }
 
 func (api *API) permissionsInPath(r *rest.Request) []auth.PermissionEntry {
-	return selected(r, api.Users.Permissions(), func(p auth.PermissionEntry) (string, string) {
+	return filterByPath(r, api.Users.Permissions(), func(p auth.PermissionEntry) (string, string) {
 		return p.User, p.Vhost
 	})
 }
 
 func (api *API) topicPermissionsInPath(r *rest.Request) []auth.TopicPermissionEntry {
-	return selected(r, api.Users.TopicPermissions(), func(p auth.TopicPermissionEntry) (string, string) {
+	return filterByPath(r, api.Users.TopicPermissions(), func(p auth.TopicPermissionEntry) (string, string) {
 		return p.User, p.Vhost
 	})
 }

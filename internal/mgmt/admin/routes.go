@@ -4,6 +4,8 @@
 package admin
 
 import (
+	"slices"
+
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
@@ -20,17 +22,11 @@ type API struct {
 
 // Routes returns the calls of this package.
 func (api *API) Routes() []rest.Route {
+	return slices.Concat(api.vhostRoutes(), api.userRoutes(), api.policyRoutes(), api.parameterRoutes())
+}
+
+func (api *API) vhostRoutes() []rest.Route {
 	return []rest.Route{
-		rest.Get("cluster-name", rest.Management, getClusterName),
-		rest.Put("cluster-name", rest.Admin, putClusterName),
-
-		rest.Get("definitions", rest.Admin, exportDefinitions, rest.Audited|rest.QueryLogin),
-		rest.Post("definitions", rest.Admin, importDefinitions, rest.QueryLogin),
-		rest.Get("definitions/{vhost}", rest.Admin, exportDefinitions, rest.Audited|rest.QueryLogin|rest.OptionalVHost),
-		rest.Post("definitions/{vhost}", rest.Admin, importDefinitions, rest.QueryLogin|rest.OptionalVHost),
-		rest.Get("all-configuration", rest.Admin, exportDefinitions, rest.Audited|rest.QueryLogin),
-		rest.Post("all-configuration", rest.Admin, importDefinitions, rest.QueryLogin),
-
 		rest.Get("vhosts", rest.Management, listVHosts),
 		rest.Get("vhosts/{vhost}", rest.Admin, getVHost, rest.OptionalVHost),
 		rest.Put("vhosts/{vhost}", rest.Admin, putVHost, rest.OptionalVHost),
@@ -41,6 +37,26 @@ func (api *API) Routes() []rest.Route {
 		rest.Get("vhosts/{vhost}/permissions", rest.Admin, api.listPermissions, rest.OptionalVHost),
 		rest.Get("vhosts/{vhost}/topic-permissions", rest.Admin, api.listTopicPermissions, rest.OptionalVHost),
 
+		rest.Get("vhost-limits", rest.Management, listVHostLimits),
+		rest.Get("vhost-limits/{vhost}", rest.VHostViewer, listVHostLimits),
+		rest.Put("vhost-limits/{vhost}/{name}", rest.Admin, putVHostLimit, rest.OptionalVHost),
+		rest.Delete("vhost-limits/{vhost}/{name}", rest.Admin, deleteVHostLimit, rest.OptionalVHost),
+		rest.Get("user-limits", rest.Management, api.listUserLimits),
+		rest.Get("user-limits/{user}", rest.Management, api.listUserLimits),
+		rest.Put("user-limits/{user}/{name}", rest.Admin, api.putUserLimit),
+		rest.Delete("user-limits/{user}/{name}", rest.Admin, api.deleteUserLimit),
+
+		rest.Get("definitions", rest.Admin, exportDefinitions, rest.Audited|rest.QueryLogin),
+		rest.Post("definitions", rest.Admin, importDefinitions, rest.QueryLogin),
+		rest.Get("definitions/{vhost}", rest.Admin, exportDefinitions, rest.Audited|rest.QueryLogin|rest.OptionalVHost),
+		rest.Post("definitions/{vhost}", rest.Admin, importDefinitions, rest.QueryLogin|rest.OptionalVHost),
+		rest.Get("all-configuration", rest.Admin, exportDefinitions, rest.Audited|rest.QueryLogin),
+		rest.Post("all-configuration", rest.Admin, importDefinitions, rest.QueryLogin),
+	}
+}
+
+func (api *API) userRoutes() []rest.Route {
+	return []rest.Route{
 		rest.Get("users", rest.Admin, api.listUsers),
 		rest.Get("users/without-permissions", rest.Admin, api.listUsersWithoutPermissions),
 		rest.Post("users/bulk-delete", rest.Admin, api.deleteUsers),
@@ -64,15 +80,13 @@ func (api *API) Routes() []rest.Route {
 			api.deleteTopicPermissions, rest.OptionalVHost),
 		rest.Get("auth/hash_password/{password}", rest.Admin, hashPassword),
 
-		rest.Get("vhost-limits", rest.Management, listVHostLimits),
-		rest.Get("vhost-limits/{vhost}", rest.VHostViewer, listVHostLimits),
-		rest.Put("vhost-limits/{vhost}/{name}", rest.Admin, putVHostLimit, rest.OptionalVHost),
-		rest.Delete("vhost-limits/{vhost}/{name}", rest.Admin, deleteVHostLimit, rest.OptionalVHost),
-		rest.Get("user-limits", rest.Management, api.listUserLimits),
-		rest.Get("user-limits/{user}", rest.Management, api.listUserLimits),
-		rest.Put("user-limits/{user}/{name}", rest.Admin, api.putUserLimit),
-		rest.Delete("user-limits/{user}/{name}", rest.Admin, api.deleteUserLimit),
+		rest.Post("warren/authenticate", rest.Admin, api.authenticate),
+		rest.Post("warren/explain/access/{vhost}", rest.Admin, api.explainAccess),
+	}
+}
 
+func (api *API) policyRoutes() []rest.Route {
+	return []rest.Route{
 		rest.Get("policies", rest.Management, listPolicies(false)),
 		rest.Get("policies/{vhost}", rest.VHostReader, listPolicies(false)),
 		rest.Get("policies/{vhost}/{name}", rest.Policymaker, rest.WithETag(getPolicy(false))),
@@ -85,6 +99,15 @@ func (api *API) Routes() []rest.Route {
 			api.unlessFixed(rest.IfMatch(getPolicy(true), putPolicy(true)))),
 		rest.Delete("operator-policies/{vhost}/{name}", rest.Admin, api.unlessFixed(deletePolicy(true))),
 
+		rest.Post("warren/preview/policies/{vhost}/{name}", rest.Policymaker, previewPolicy(false), rest.Unaudited),
+		rest.Post("warren/preview/operator-policies/{vhost}/{name}", rest.Admin, previewPolicy(true), rest.Unaudited),
+		rest.Get("warren/explain/queues/{vhost}/{queue}", rest.VHostReader, explainQueue),
+		rest.Get("warren/explain/exchanges/{vhost}/{exchange}", rest.VHostReader, explainExchange),
+	}
+}
+
+func (api *API) parameterRoutes() []rest.Route {
+	return []rest.Route{
 		rest.Get("parameters", rest.Policymaker, listParameters),
 		rest.Get("parameters/{component}", rest.Policymaker, listParameters),
 		rest.Get("parameters/{component}/{vhost}", rest.Policymaker, listParameters),
@@ -96,6 +119,8 @@ func (api *API) Routes() []rest.Route {
 		rest.Get("global-parameters/{name}", rest.Policymaker, rest.WithETag(getGlobalParameter)),
 		rest.Put("global-parameters/{name}", rest.Policymaker, rest.IfMatch(getGlobalParameter, putGlobalParameter)),
 		rest.Delete("global-parameters/{name}", rest.Policymaker, deleteGlobalParameter),
+		rest.Get("cluster-name", rest.Management, getClusterName),
+		rest.Put("cluster-name", rest.Admin, putClusterName),
 
 		rest.Get("federation-links", rest.Monitor, api.listFederationLinks(false)),
 		rest.Get("federation-links/state/down", rest.Monitor, api.listFederationLinks(true)),
@@ -108,13 +133,6 @@ func (api *API) Routes() []rest.Route {
 		rest.Get("shovels/vhost/{vhost}/{name}", rest.Policymaker, getShovel),
 		rest.Delete("shovels/vhost/{vhost}/{name}", rest.Policymaker, deleteShovel),
 		rest.Delete("shovels/vhost/{vhost}/{name}/restart", rest.Policymaker, rest.OnAnyNode(api.restartShovel)),
-
-		rest.Post("warren/authenticate", rest.Admin, api.authenticate),
-		rest.Post("warren/explain/access/{vhost}", rest.Admin, api.explainAccess),
 		rest.Post("warren/check/{component}/{vhost}", rest.Policymaker, api.checkLink, rest.Unaudited),
-		rest.Post("warren/preview/policies/{vhost}/{name}", rest.Policymaker, previewPolicy(false), rest.Unaudited),
-		rest.Post("warren/preview/operator-policies/{vhost}/{name}", rest.Admin, previewPolicy(true), rest.Unaudited),
-		rest.Get("warren/explain/queues/{vhost}/{queue}", rest.VHostReader, explainQueue),
-		rest.Get("warren/explain/exchanges/{vhost}/{exchange}", rest.VHostReader, explainExchange),
 	}
 }

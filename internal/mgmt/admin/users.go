@@ -31,11 +31,11 @@ func writeUser(e *view.Encoder, u auth.User) {
 
 // listUsersWithoutPermissions lists the users without access to any vhost.
 func (api *API) listUsersWithoutPermissions(r *rest.Request) error {
-	shut := api.Users.Users()
+	users := api.Users.Users()
 	for _, p := range api.Users.Permissions() {
-		shut = slices.DeleteFunc(shut, func(u auth.User) bool { return u.Name == p.User })
+		users = slices.DeleteFunc(users, func(u auth.User) bool { return u.Name == p.User })
 	}
-	return writeUsers(r, shut)
+	return writeUsers(r, users)
 }
 
 // findUser returns the path's user.

@@ -11,11 +11,11 @@ import (
 )
 
 func listVHosts(r *rest.Request) error {
-	more := r.PeerSums(vhostCounters...)
+	peerSums := r.PeerSums(vhostCounters...)
 	return rest.WriteList(r, view.Source[*broker.VHost]{
 		Items: r.VisibleVHosts(),
 		Name:  func(v *broker.VHost) string { return v.Name },
-		Put:   func(e *view.Encoder, v *broker.VHost) { writeVHost(r, e, v, more) },
+		Put:   func(e *view.Encoder, v *broker.VHost) { writeVHost(r, e, v, peerSums) },
 	})
 }
 
@@ -23,8 +23,8 @@ func getVHost(r *rest.Request) error {
 	if r.VHost == nil {
 		return rest.ErrNotFound
 	}
-	more := r.PeerSums(vhostCounters...)
-	return r.WriteObject(func(e *view.Encoder) { writeVHost(r, e, r.VHost, more) })
+	peerSums := r.PeerSums(vhostCounters...)
+	return r.WriteObject(func(e *view.Encoder) { writeVHost(r, e, r.VHost, peerSums) })
 }
 
 // vhostCounters are the columns of a vhost that each node counts separately.
@@ -34,7 +34,7 @@ var vhostCounters = []string{
 	"recv_oct", "recv_oct_details", "send_oct", "send_oct_details", "message_stats", "transactions",
 }
 
-func writeVHost(r *rest.Request, e *view.Encoder, v *broker.VHost, more rest.Sums) {
+func writeVHost(r *rest.Request, e *view.Encoder, v *broker.VHost, peerSums rest.Sums) {
 	m := v.Metadata()
 	e.String("name", v.Name)
 	e.String("description", m.Description)
@@ -64,7 +64,7 @@ func writeVHost(r *rest.Request, e *view.Encoder, v *broker.VHost, more rest.Sum
 		}
 		e.End()
 	}
-	rest.WriteSummed(e, more.Of("", v.Name), func(e *view.Encoder) {
+	rest.WriteSummed(e, peerSums.Of("", v.Name), func(e *view.Encoder) {
 		l := v.Statistics()
 		statistics.Write(e, &l, r.Stats.Data, statistics.Traffic)
 		statistics.Write(e, &l, r.Stats.Lengths, statistics.QueueLengths)
@@ -145,7 +145,7 @@ func startVHost(r *rest.Request) error {
 	return r.NoContent()
 }
 
-// writeTransactionStats writes this node's figures of a vhost's transactions, if it has ever had any.
+// writeTransactionStats writes this node's statistics of a vhost's transactions, if it has ever had any.
 func writeTransactionStats(e *view.Encoder, v *broker.VHost) {
 	if v.TransactionQueue() == nil || !e.Object("transactions") {
 		return

@@ -1,6 +1,6 @@
 // Package client is a client for a node's management API, over the Unix socket in the data folder of a node on this
 // machine, or over the network. mqctl is built on it. It handles addresses, paths and errors, but not the contents of
-// requests and answers.
+// requests and responses.
 package client
 
 import (
@@ -85,7 +85,7 @@ func Path(names ...string) string {
 	return b.String()
 }
 
-// A Refusal is a negative answer.
+// A Refusal is a negative response.
 type Refusal struct {
 	Status int    // HTTP status
 	Kind   string // one word; "stopped" if the process runs without its broker
@@ -111,7 +111,7 @@ type Unreachable struct {
 func (u *Unreachable) Error() string { return u.Where + " does not answer: " + u.Err.Error() }
 func (u *Unreachable) Unwrap() error { return u.Err }
 
-// Get requests path, which begins with a slash and is relative to /api, and stores the answer in out.
+// Get requests path, which begins with a slash and is relative to /api, and stores the response in out.
 func (c *Client) Get(ctx context.Context, path string, out any) error {
 	return c.Do(ctx, Request{Path: path, Out: out})
 }
@@ -121,7 +121,7 @@ func (c *Client) Put(ctx context.Context, path string, in any) error {
 	return c.Do(ctx, Request{Method: http.MethodPut, Path: path, In: in})
 }
 
-// Post sends in as JSON and stores the answer in out, unless they are nil.
+// Post sends in as JSON and stores the response in out, unless they are nil.
 func (c *Client) Post(ctx context.Context, path string, in, out any) error {
 	return c.Do(ctx, Request{Method: http.MethodPost, Path: path, In: in, Out: out})
 }
@@ -137,13 +137,58 @@ type Request struct {
 	Path   string // relative to /api, beginning with a slash; may include a query
 	Header http.Header
 	In     any // an io.Reader is sent unchanged, any other value except nil as JSON
-	// An io.Writer receives the answer as it arrives. Any other value except nil is decoded from JSON, with numbers as
-	// json.Number, unless the answer has no content.
+	// An io.Writer receives the response as it arrives. Any other value except nil is decoded from JSON, with numbers
+	// as json.Number, unless the response has no content.
 	Out any
 }
 
-// Do sends a request. The error is a *Refusal, an *Unreachable, the context's error, or about an invalid answer.
+// Do sends a request. The error is a *Refusal, an *Unreachable, the context's error, or about an invalid response.
 func (c *Client) Do(ctx context.Context, r Request) error {
+	h, err := c.newRequest(ctx, r)
+	if err != nil {
+		return err
+	}
+	res, err := c.http.Do(h)
+	if err != nil {
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if u := (*url.Error)(nil); errors.As(err, &u) {
+			err = u.Err // without the URL, which is in Where
+		}
+		return &Unreachable{c.where, err}
+	}
+	defer res.Body.Close()
+	if res.StatusCode >= 300 {
+		return refusal(res)
+	}
+	switch out := r.Out.(type) {
+	case nil:
+		_, err = io.Copy(io.Discard, res.Body) // allows the connection to be reused
+	case io.Writer:
+		_, err = io.Copy(out, res.Body)
+	default:
+		if res.StatusCode == http.StatusNoContent {
+			break
+		}
+		d := json.NewDecoder(res.Body)
+		d.UseNumber()
+		err = d.Decode(out)
+		if err == nil {
+			io.Copy(io.Discard, res.Body) // a get settles its messages before the end of the response
+		}
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if err != nil {
+		return fmt.Errorf("malformed answer of %s to %s: %w", c.where, r.Path, err)
+	}
+	return nil
+}
+
+// newRequest encodes the body of r, and adds the credentials.
+func (c *Client) newRequest(ctx context.Context, r Request) (*http.Request, error) {
 	var body io.Reader
 	switch in := r.In.(type) {
 	case nil:
@@ -152,13 +197,13 @@ func (c *Client) Do(ctx context.Context, r Request) error {
 	default:
 		b, err := json.Marshal(in)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		body = bytes.NewReader(b)
 	}
 	h, err := http.NewRequestWithContext(ctx, r.Method, c.base+"/api"+r.Path, body)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for name, values := range r.Header {
 		h.Header[name] = values
@@ -171,74 +216,38 @@ func (c *Client) Do(ctx context.Context, r Request) error {
 	} else if c.user != "" {
 		h.SetBasicAuth(c.user, c.password)
 	}
-	answer, err := c.http.Do(h)
-	if err != nil {
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if u := (*url.Error)(nil); errors.As(err, &u) {
-			err = u.Err // without the URL, which is in Where
-		}
-		return &Unreachable{c.where, err}
-	}
-	defer answer.Body.Close()
-	if answer.StatusCode >= 300 {
-		return refusal(answer)
-	}
-	switch out := r.Out.(type) {
-	case nil:
-		_, err = io.Copy(io.Discard, answer.Body) // allows the connection to be reused
-	case io.Writer:
-		_, err = io.Copy(out, answer.Body)
-	default:
-		if answer.StatusCode == http.StatusNoContent {
-			break
-		}
-		d := json.NewDecoder(answer.Body)
-		d.UseNumber()
-		err = d.Decode(out)
-		if err == nil {
-			io.Copy(io.Discard, answer.Body) // a get settles its messages before the end of the answer
-		}
-	}
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	if err != nil {
-		return fmt.Errorf("malformed answer of %s to %s: %w", c.where, r.Path, err)
-	}
-	return nil
+	return h, nil
 }
 
 const maxReason = 64 << 10 // bytes of a refusal to read
 
-func refusal(answer *http.Response) error {
-	text, _ := io.ReadAll(io.LimitReader(answer.Body, maxReason))
-	var said struct {
+func refusal(res *http.Response) error {
+	text, _ := io.ReadAll(io.LimitReader(res.Body, maxReason))
+	var body struct {
 		Error  string `json:"error"`
 		Reason any    `json:"reason"`
 	}
-	out := &Refusal{Status: answer.StatusCode}
-	if json.Unmarshal(text, &said) == nil {
-		out.Kind = said.Error
-		switch reason := said.Reason.(type) {
+	out := &Refusal{Status: res.StatusCode}
+	if json.Unmarshal(text, &body) == nil {
+		out.Kind = body.Error
+		switch reason := body.Reason.(type) {
 		case string:
 			out.Reason = reason
 		case nil:
-			out.Reason = said.Error
+			out.Reason = body.Error
 		default:
 			b, _ := json.Marshal(reason)
 			out.Reason = string(b)
 		}
 	}
 	if out.Reason == "" {
-		out.Reason = answer.Status
+		out.Reason = res.Status
 	}
 	return out
 }
 
-// Knock checks whether the node answers at all. The error is fs.ErrPermission if only another user has access.
-func (c *Client) Knock(ctx context.Context) error {
+// Ping checks whether the node answers at all. The error is fs.ErrPermission if only another user has access.
+func (c *Client) Ping(ctx context.Context) error {
 	if c.dir == "" {
 		return c.Get(ctx, "/whoami", nil)
 	}

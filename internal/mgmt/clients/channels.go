@@ -50,6 +50,7 @@ func getChannel(r *rest.Request) error {
 	return rest.ErrNotFound
 }
 
+// WriteChannel writes the members of a channel of this node.
 func WriteChannel(r *rest.Request, e *view.Encoder, c *broker.ChannelInfo) {
 	e.Int("acks_uncommitted", int64(c.UncommittedAcks))
 	e.Bool("confirm", c.Confirm)

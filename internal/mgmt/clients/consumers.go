@@ -17,7 +17,7 @@ func listConsumers(r *rest.Request) error {
 	})
 }
 
-// ConsumersOf returns the consumers of a queue.
+// ConsumersOf returns the consumers of a queue that are connected to this node, whoever their users are.
 func ConsumersOf(r *rest.Request, q *broker.Queue) (out []broker.ConsumerInfo) {
 	cfg := q.Config()
 	if q.Look().Consumers == 0 && !q.IsStream() { // a stream counts those that wait only on the serving node
@@ -36,7 +36,7 @@ func ConsumersOf(r *rest.Request, q *broker.Queue) (out []broker.ConsumerInfo) {
 	return out
 }
 
-// WriteConsumers writes this node's consumers, and those already written by other nodes.
+// WriteConsumers writes the member consumer_details: this node's consumers, and then the decoded JSON of remote ones.
 func WriteConsumers(r *rest.Request, e *view.Encoder, all []broker.ConsumerInfo, remote ...any) {
 	if !e.Array("consumer_details") {
 		return

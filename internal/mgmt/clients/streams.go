@@ -8,7 +8,7 @@ import (
 
 // This file has the calls of RabbitMQ's plugin rabbitmq_stream_management that describe clients of the stream protocol.
 
-// streamClients returns those of r.clients that speak the stream protocol.
+// streamClients returns the Accessible connections that speak the stream protocol.
 func streamClients(r *rest.Request) (out []broker.StreamClient) {
 	for _, c := range Accessible(r) {
 		if s, ok := c.(broker.StreamClient); ok {

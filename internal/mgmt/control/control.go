@@ -44,8 +44,7 @@ type Application interface {
 	API() http.Handler // nil while the application is stopped
 }
 
-// A Server serves the node's operator on the Unix socket in the data folder. It exists as long as the process, so that
-// the application can be stopped and started through it. It passes all other requests on to the application's API.
+// A Server serves the control socket.
 type Server struct {
 	app   Application
 	http  *rest.HTTPServer
@@ -54,113 +53,109 @@ type Server struct {
 
 // Serve starts serving requests on l.
 func Serve(l net.Listener, app Application, log *slog.Logger) *Server {
-	d := &Server{app: app, audit: rest.NewAuditLog(log)}
-	d.http = rest.NewHTTPServer(d, log)
-	d.http.Serve(l, func(err error) { log.Error("operator's socket failed", "error", err) })
-	return d
+	s := &Server{app: app, audit: rest.NewAuditLog(log)}
+	s.http = rest.NewHTTPServer(s, log)
+	s.http.Serve(l, func(err error) { log.Error("control socket failed", "error", err) })
+	return s
 }
 
 // Close stops serving. Running requests are aborted when ctx ends.
-func (d *Server) Close(ctx context.Context) { d.http.Close(ctx) }
+func (s *Server) Close(ctx context.Context) { s.http.Close(ctx) }
 
 var errRunning = rest.NewError(http.StatusConflict, "running",
 	"the broker has to be stopped first; 'mqctl stop_app' does that")
 
 // ServeHTTP implements http.Handler.
-func (d *Server) ServeHTTP(w http.ResponseWriter, h *http.Request) {
+func (s *Server) ServeHTTP(w http.ResponseWriter, h *http.Request) {
+	var result any // nil: the response has no body
 	var err error
 	switch h.Method + " " + h.URL.Path {
 	case "POST /api/warren/stop-app":
-		err = d.app.StopApp()
+		err = s.app.StopApp()
 	case "POST /api/warren/start-app":
-		err = d.app.StartApp()
+		err = s.app.StartApp()
 	case "POST /api/warren/reset", "POST /api/warren/force-reset",
 		"POST /api/warren/join-cluster", "POST /api/warren/node-type":
-		if d.app.API() != nil {
-			err = errRunning
-			break
-		}
-		before := d.app.Former()
-		err = d.changeMembership(h)
-		kept := slices.DeleteFunc(d.app.Former(), func(f string) bool { return slices.Contains(before, f) })
-		if err == nil && len(kept) > 0 {
-			d.writeAudit(h, nil)
-			writeJSON(w, map[string][]string{"kept": kept})
-			return
-		}
+		result, err = s.changeStoppedNode(h)
 	case "GET /api/warren/remains":
-		var left *RecoveryPreview
-		left, err = d.app.Remains(h.Context())
-		if err == nil {
-			writeJSON(w, left)
-			return
-		}
-		err = rest.Conflict(err)
+		result, err = orConflict(s.app.Remains(h.Context()))
 	case "POST /api/warren/recover":
-		var done *Recovery
-		done, err = d.app.Recover(h.Context(), h.URL.Query().Get("lost"))
-		if err == nil {
-			d.writeAudit(h, nil)
-			writeJSON(w, done)
-			return
-		}
-		err = rest.Conflict(err)
+		result, err = orConflict(s.app.Recover(h.Context(), h.URL.Query().Get("lost")))
 	case "GET /api/warren/node":
 		w.Header().Set("Content-Type", "application/json")
-		w.Write(nodeInfo(d.app.Name()))
+		w.Write(nodeInfo(s.app.Name()))
 		return
 	case "POST /api/warren/shutdown":
-		defer d.app.Shutdown() // after the line in the audit log
+		defer s.app.Shutdown() // after the line in the audit log
 	default:
-		if api := d.app.API(); api != nil {
+		if api := s.app.API(); api != nil {
 			api.ServeHTTP(w, h)
 			return
 		}
 		err = rest.ErrStopped
 	}
 	if h.Method == http.MethodPost {
-		d.writeAudit(h, err)
+		s.audit.Write(h.Method+" "+h.URL.EscapedPath(), err, "user", rest.OperatorName, "peer", "socket")
 	}
-	if err != nil {
+	switch {
+	case err != nil:
 		rest.WriteError(w, h, err)
-		return
+	case result != nil:
+		w.Header().Set("Content-Type", "application/json")
+		json.NewEncoder(w).Encode(result) // fails only if the client is gone
+	default:
+		w.WriteHeader(http.StatusNoContent)
 	}
-	w.WriteHeader(http.StatusNoContent)
 }
 
-// writeAudit writes a request to the audit log.
-func (d *Server) writeAudit(h *http.Request, err error) {
-	d.audit.Write(h.Method+" "+h.URL.EscapedPath(), err, "user", rest.OperatorName, "peer", "socket")
+// orConflict returns the result of an operation, or its error with status 409.
+func orConflict(result any, err error) (any, error) {
+	if err != nil {
+		return nil, rest.Conflict(err)
+	}
+	return result, nil
 }
 
-// changeMembership executes the operations that require a stopped application.
-func (d *Server) changeMembership(h *http.Request) error {
-	var about struct{ Node, Type string }
+// changeStoppedNode executes an operation that requires a stopped application. The result lists the folders that the
+// operation has quarantined; it is nil if there are none.
+func (s *Server) changeStoppedNode(h *http.Request) (result any, err error) {
+	if s.app.API() != nil {
+		return nil, errRunning
+	}
+	before := s.app.Former()
+	if err := s.changeMembership(h); err != nil {
+		return nil, err
+	}
+	kept := slices.DeleteFunc(s.app.Former(), func(f string) bool { return slices.Contains(before, f) })
+	if len(kept) == 0 {
+		return nil, nil
+	}
+	return map[string][]string{"kept": kept}, nil
+}
+
+// changeMembership resets the node, joins it to a cluster, or changes its type.
+func (s *Server) changeMembership(h *http.Request) error {
+	var params struct{ Node, Type string }
 	if data, err := io.ReadAll(io.LimitReader(h.Body, rest.MaxBody)); err != nil {
 		return err
-	} else if len(data) > 0 && json.Unmarshal(data, &about) != nil {
+	} else if len(data) > 0 && json.Unmarshal(data, &params) != nil {
 		return rest.ErrNotJSON
 	}
 	var err error
 	switch h.URL.Path {
 	case "/api/warren/join-cluster":
-		err = d.app.Join(h.Context(), about.Node, about.Type)
+		err = s.app.Join(h.Context(), params.Node, params.Type)
 	case "/api/warren/node-type":
-		err = d.app.Become(about.Type)
+		err = s.app.Become(params.Type)
 	case "/api/warren/force-reset":
-		err = d.app.Reset(h.Context(), true)
+		err = s.app.Reset(h.Context(), true)
 	default:
-		err = d.app.Reset(h.Context(), false)
+		err = s.app.Reset(h.Context(), false)
 	}
 	if err != nil {
 		return rest.Conflict(err)
 	}
 	return nil
-}
-
-func writeJSON(w http.ResponseWriter, v any) {
-	w.Header().Set("Content-Type", "application/json")
-	json.NewEncoder(w).Encode(v) // fails only if the client is gone
 }
 
 // nodeInfo returns the information that mqctl needs about a node whose application may be stopped.

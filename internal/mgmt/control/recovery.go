@@ -4,7 +4,7 @@ import (
 	"time"
 )
 
-// RecoveryPreview describes the data that a node has after it has lost its cluster.
+// A RecoveryPreview describes the data that a node would have if it continued without the rest of its cluster.
 type RecoveryPreview struct {
 	Node   string         `json:"node"`
 	Seen   time.Time      `json:"seen"` // last time that the node was in contact with its cluster

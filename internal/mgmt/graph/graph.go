@@ -1,7 +1,7 @@
 // Package graph converts a vhost to a graph for drawing: exchanges and queues, and the connections between them.
-// internal/mgmt uses it for the web pages. The graph shows the whole vhost, or the surroundings of one object.
+// internal/mgmt/routing uses it for the web pages. The graph shows the whole vhost, or the surroundings of one object.
 //
-// A graph never has more than nodesMost nodes. If there are many queues with the same bindings they are combined into
+// A graph never has more than maxNodes nodes. If there are many queues with the same bindings they are combined into
 // one node, and objects that still do not fit are only counted. The package reads an exchange.Table and stores nothing.
 package graph
 
@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	nodesMost = 60 // maximum number of nodes in a picture
-	plain     = 30 // number of objects up to which none are combined, and up to which surroundings are extended
+	maxNodes   = 60 // maximum number of nodes in a graph
+	smallGraph = 30 // number of objects up to which none are combined, and up to which surroundings are extended
 
-	namesMost = 20 // maximum number of names listed for a node of several queues
-	keysMost  = 5  // maximum number of bindings listed for an edge
+	maxNames = 20 // maximum number of names listed for a node of several queues
+	maxKeys  = 5  // maximum number of bindings listed for an edge
 )
 
 // A Kind is the type of an object.
@@ -37,41 +37,41 @@ type Object struct {
 	Name string
 }
 
-// A Lead is a connection from one object to another.
-type Lead struct {
-	By       By
+// An Arc is a connection from one object to another.
+type Arc struct {
+	By       ArcKind
 	From, To Object
 	Key      string // of a binding; the new key of dead letters; the name of a link; the selector of a subscription
 	Args     amqp.Table
 }
 
-// By is the type of a Lead.
-type By string
+// An ArcKind is the type of an Arc.
+type ArcKind string
 
-// The types of leads.
+// The types of arcs.
 const (
-	Binding    By = "binding"
-	Alternate  By = "alternate"
-	DeadLetter By = "dead-letter"
-	Federation By = "federation"
-	Shovel     By = "shovel"
-	Subscribed By = "subscription"
+	Binding    ArcKind = "binding"
+	Alternate  ArcKind = "alternate"
+	DeadLetter ArcKind = "dead-letter"
+	Federation ArcKind = "federation"
+	Shovel     ArcKind = "shovel"
+	Subscribed ArcKind = "subscription"
 )
 
-// A VHost is the input for a picture.
+// A VHost is the input for a graph.
 type VHost struct {
 	Table *exchange.Table
 	// DeadLetters returns the dead-letter exchange of a queue and the routing key; "" means that messages keep their
 	// own. ok is false if there is no dead-letter exchange.
 	DeadLetters func(*exchange.Queue) (exchange, key string, ok bool)
-	Links       []Lead // shovels, federation links and subscriptions
+	Links       []Arc // shovels, federation links and subscriptions
 }
 
-// A Picture is a graph of nodes and edges.
-type Picture struct {
-	Nodes []Node
-	Edges []Edge
-	Left  int // number of objects that did not fit
+// A Graph has the nodes and edges to draw.
+type Graph struct {
+	Nodes   []Node
+	Edges   []Edge
+	Omitted int // number of objects that did not fit
 }
 
 // A Node is an object, or several queues with the same bindings.
@@ -80,40 +80,40 @@ type Node struct {
 	Type    string   // type of an exchange; "" if it does not exist
 	Count   int      // number of queues, if there are several
 	Names   []string // names of the first queues
-	On      bool     // the message gets here
-	Outside int      // number of leads from and to objects outside the picture
+	OnRoute bool     // the message gets here
+	Outside int      // number of arcs from and to objects outside the graph
 }
 
-// An Edge combines all leads of one type from one node to another. Those on a message's way have their own edge.
+// An Edge combines all arcs of one type from one node to another. Those on a message's route have their own edge.
 type Edge struct {
 	From, To int // indexes of nodes
-	By       By
-	On       bool
+	By       ArcKind
+	OnRoute  bool
 	Count    int
-	Keys     []Lead // the first ones, sorted by key
+	Keys     []Arc // the first ones, sorted by key
 }
 
-// Draw creates a picture of the surroundings of around, or of the whole vhost if it is nil. way contains the steps of a
-// message, which are marked in the picture.
-func Draw(v *VHost, around *Object, way []*exchange.Step) *Picture {
-	d := newDrawer(v, around, way)
+// Build creates a graph of the surroundings of around, or of the whole vhost if it is nil. route contains the steps of
+// a message, which are marked in the graph.
+func Build(v *VHost, around *Object, route []*exchange.Step) *Graph {
+	d := newBuilder(v, around, route)
 	var all map[Object]bool
 	if around == nil {
 		all = d.whole()
-		if len(way) > 0 && len(all) > nodesMost { // prefer the message's way
-			all = d.near()
+		if len(route) > 0 && len(all) > maxNodes { // prefer the message's route
+			all = d.neighbourhood()
 		}
 	} else {
-		all = d.near()
+		all = d.neighbourhood()
 	}
-	p := &Picture{}
+	p := &Graph{}
 	d.place(p, all)
 	d.connect(p)
 	return p
 }
 
 // whole returns all objects except the broker's own exchanges that are not in use.
-func (d *drawer) whole() map[Object]bool {
+func (d *builder) whole() map[Object]bool {
 	all := map[Object]bool{}
 	for x := range d.Table.Exchanges() {
 		o := Object{Exchange, x.Name}
@@ -124,10 +124,10 @@ func (d *drawer) whole() map[Object]bool {
 	for q := range d.Table.Queues() {
 		all[Object{Queue, q.Name}] = true
 	}
-	for o := range d.letters { // destinations of dead letters, even if they do not exist
+	for o := range d.deadLetterSources { // destinations of dead letters, even if they do not exist
 		all[o] = true
 	}
-	for name := range d.fallbacks {
+	for name := range d.alternateSources {
 		all[Object{Exchange, name}] = true
 	}
 	for o := range d.links {
@@ -140,22 +140,23 @@ func reserved(exchange string) bool {
 	return exchange == "" || len(exchange) > 3 && exchange[:4] == "amq."
 }
 
-func (d *drawer) used(o Object) bool {
-	for range d.leads(o) {
+func (d *builder) used(o Object) bool {
+	for range d.arcs(o) {
 		return true
 	}
 	return false
 }
 
-// near returns the objects in start with their neighbours, and further neighbours while the number of objects is small.
-func (d *drawer) near() map[Object]bool {
+// neighbourhood returns the objects in start with their neighbours, and further neighbours while the number of objects
+// is small.
+func (d *builder) neighbourhood() map[Object]bool {
 	all := map[Object]bool{}
 	for _, o := range d.start {
 		all[o] = true
 	}
-	ring, _ := d.next(all, d.start, 0)
-	for len(ring) > 0 && len(all) < plain {
-		more, ok := d.next(all, ring, plain)
+	ring, _ := d.expand(all, d.start, 0)
+	for len(ring) > 0 && len(all) < smallGraph {
+		more, ok := d.expand(all, ring, smallGraph)
 		if !ok {
 			break
 		}
@@ -164,12 +165,12 @@ func (d *drawer) near() map[Object]bool {
 	return all
 }
 
-// next adds the neighbours of the objects in ring to all, and returns them. If all would exceed limit it adds nothing,
-// and ok is false.
-func (d *drawer) next(all map[Object]bool, ring []Object, limit int) (out []Object, ok bool) {
+// expand adds the neighbours of the objects in ring to all, and returns them. If all would exceed limit it adds
+// nothing, and ok is false.
+func (d *builder) expand(all map[Object]bool, ring []Object, limit int) (out []Object, ok bool) {
 	added := map[Object]bool{}
 	for _, o := range ring {
-		for l := range d.leads(o) {
+		for l := range d.arcs(o) {
 			for _, end := range []Object{l.From, l.To} {
 				if all[end] || added[end] {
 					continue
@@ -189,10 +190,10 @@ func (d *drawer) next(all map[Object]bool, ring []Object, limit int) (out []Obje
 }
 
 // connect creates the edges.
-func (d *drawer) connect(p *Picture) {
+func (d *builder) connect(p *Graph) {
 	type ends struct {
 		from, to int
-		by       By
+		by       ArcKind
 		on       bool
 	}
 	at := map[ends]int{}
@@ -204,12 +205,12 @@ func (d *drawer) connect(p *Picture) {
 				node.Outside++
 				continue
 			}
-			e := ends{from, to, l.By, d.on(&l)}
+			e := ends{from, to, l.By, d.onRoute(&l)}
 			i, ok := at[e]
 			if !ok {
 				i = len(p.Edges)
 				at[e] = i
-				p.Edges = append(p.Edges, Edge{From: from, To: to, By: l.By, On: e.on})
+				p.Edges = append(p.Edges, Edge{From: from, To: to, By: l.By, OnRoute: e.on})
 			}
 			p.Edges[i].add(l)
 		}
@@ -221,7 +222,7 @@ func (d *drawer) connect(p *Picture) {
 	}
 	slices.SortFunc(p.Edges, func(a, b Edge) int {
 		return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.To, b.To),
-			cmp.Compare(a.By, b.By), compareBools(b.On, a.On))
+			cmp.Compare(a.By, b.By), compareBools(b.OnRoute, a.OnRoute))
 	})
 }
 
@@ -235,19 +236,19 @@ func compareBools(a, b bool) int {
 	return 1
 }
 
-// add inserts a lead into Keys, which is sorted, limited, and has no duplicates.
-func (e *Edge) add(l Lead) {
+// add inserts an arc into Keys, which is sorted, limited, and has no duplicates.
+func (e *Edge) add(l Arc) {
 	e.Count++
-	i, there := slices.BinarySearchFunc(e.Keys, l, compareLeads)
-	if there || i == keysMost {
+	i, there := slices.BinarySearchFunc(e.Keys, l, compareArcs)
+	if there || i == maxKeys {
 		return
 	}
 	e.Keys = slices.Insert(e.Keys, i, l)
-	e.Keys = e.Keys[:min(len(e.Keys), keysMost)]
+	e.Keys = e.Keys[:min(len(e.Keys), maxKeys)]
 }
 
-// compareLeads compares the visible properties of two leads between the same nodes.
-func compareLeads(a, b Lead) int {
+// compareArcs compares the visible properties of two arcs between the same nodes.
+func compareArcs(a, b Arc) int {
 	if c := cmp.Compare(a.Key, b.Key); c != 0 || len(a.Args)+len(b.Args) == 0 {
 		return c
 	}

@@ -54,8 +54,8 @@ func many(n int, format string) (out []string) {
 	return out
 }
 
-// tell formats a picture as lines; * marks the route of a message.
-func tell(p *Picture) string {
+// format formats a graph as lines; * marks the route of a message.
+func format(p *Graph) string {
 	name := func(i int) string {
 		n := p.Nodes[i]
 		out := n.Name
@@ -67,7 +67,7 @@ func tell(p *Picture) string {
 		case n.Kind == Exchange:
 			out = "(" + n.Name + ")"
 		}
-		if n.On {
+		if n.OnRoute {
 			out += "*"
 		}
 		if n.Outside > 0 {
@@ -84,7 +84,7 @@ func tell(p *Picture) string {
 			keys = append(keys, l.Key)
 		}
 		mark := ""
-		if e.On {
+		if e.OnRoute {
 			mark = "*"
 		}
 		line := fmt.Sprintf("%s -%s%s-> %s %s", name(e.From), e.By, mark, name(e.To), strings.Join(keys, ","))
@@ -95,8 +95,8 @@ func tell(p *Picture) string {
 			out = append(out, name(i))
 		}
 	}
-	if p.Left > 0 {
-		out = append(out, fmt.Sprintf("%d left out", p.Left))
+	if p.Omitted > 0 {
+		out = append(out, fmt.Sprintf("%d left out", p.Omitted))
 	}
 	slices.Sort(out)
 	return strings.Join(out, "\n")
@@ -165,19 +165,19 @@ func TestDraw(t *testing.T) {
 			(hub)* -binding-> 99 queues from k00000 k00000,k00001,k00002,k00003,k00004`},
 	} {
 		v := world(t, tt.world...)
-		var way []*exchange.Step
+		var route []*exchange.Step
 		if tt.from != "" {
 			x, _ := v.Table.Exchange(tt.from)
-			way = exchange.Explain(v.Table, x, &exchange.Msg{Key: tt.key}).Steps
+			route = exchange.Explain(v.Table, x, &exchange.Msg{Key: tt.key}).Steps
 		}
 		want := strings.TrimSpace(strings.ReplaceAll(tt.want, "\t", ""))
-		if got := tell(Draw(v, tt.around, way)); got != want {
+		if got := format(Build(v, tt.around, route)); got != want {
 			t.Errorf("%s:\n%s\nwant\n%s", tt.name, got, want)
 		}
 	}
 }
 
-// TestDrawMuch checks that the picture of a large vhost has a limited size, is the same each time, and counts the
+// TestDrawMuch checks that the graph of a large vhost has a limited size, is the same each time, and counts the
 // objects that it leaves out.
 func TestDrawMuch(t *testing.T) {
 	worlds := map[string][]string{
@@ -200,12 +200,12 @@ func TestDrawMuch(t *testing.T) {
 				around.Kind == Exchange && !there(v.Table.Exchange(around.Name))) {
 				continue
 			}
-			p := Draw(v, around, nil)
-			shown := p.Left
+			p := Build(v, around, nil)
+			shown := p.Omitted
 			for _, n := range p.Nodes {
 				shown += max(n.Count, 1)
 			}
-			if len(p.Nodes) > nodesMost || len(p.Nodes) == 0 || around == nil && shown != objects {
+			if len(p.Nodes) > maxNodes || len(p.Nodes) == 0 || around == nil && shown != objects {
 				t.Errorf("%s around %v: %d nodes, %d shown or counted of %d",
 					name, around, len(p.Nodes), shown, objects)
 			}
@@ -213,8 +213,8 @@ func TestDrawMuch(t *testing.T) {
 			if around != nil && !slices.ContainsFunc(p.Nodes, isCentre) {
 				t.Errorf("%s: %v is not in the picture of it", name, around)
 			}
-			if again := Draw(v, around, nil); tell(p) != tell(again) {
-				t.Errorf("%s around %v is drawn in two ways:\n%s\n\n%s", name, around, tell(p), tell(again))
+			if again := Build(v, around, nil); format(p) != format(again) {
+				t.Errorf("%s around %v is drawn in two ways:\n%s\n\n%s", name, around, format(p), format(again))
 			}
 		}
 	}
@@ -222,16 +222,16 @@ func TestDrawMuch(t *testing.T) {
 
 func there[T any](_ T, ok bool) bool { return ok }
 
-// TestDrawLinks checks that links with other brokers are part of the picture of the objects that they lead to.
+// TestDrawLinks checks that links with other brokers are part of the graph of the objects that they lead to.
 func TestDrawLinks(t *testing.T) {
 	v := world(t, "x shop topic", "q orders", "q far", "shop orders #")
-	v.Links = []Lead{
+	v.Links = []Arc{
 		{By: Federation, From: Object{Elsewhere, "shop @ hq"}, To: Object{Exchange, "shop"}, Key: "hq"},
 		{By: Shovel, From: Object{Queue, "orders"}, To: Object{Queue, "far"}, Key: "mover"},
 	}
 	const want = "(shop) -binding-> orders #\norders -shovel-> far mover\nshop @ hq -federation-> (shop) hq"
 	for _, around := range []*Object{nil, {Queue, "far"}, {Exchange, "shop"}} {
-		if got := tell(Draw(v, around, nil)); got != want {
+		if got := format(Build(v, around, nil)); got != want {
 			t.Errorf("around %v:\n%s\nwant\n%s", around, got, want)
 		}
 	}
@@ -240,7 +240,7 @@ func TestDrawLinks(t *testing.T) {
 func BenchmarkDraw(b *testing.B) {
 	v := world(b, slices.Concat([]string{"x root topic"}, many(10000, "q q# root"), many(10000, "root q# k#"))...)
 	for b.Loop() {
-		if p := Draw(v, nil, nil); len(p.Nodes) != 2 {
+		if p := Build(v, nil, nil); len(p.Nodes) != 2 {
 			b.Fatalf("%d nodes", len(p.Nodes))
 		}
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // place creates the nodes for all objects, up to the maximum number.
-func (d *drawer) place(p *Picture, all map[Object]bool) {
+func (d *builder) place(p *Graph, all map[Object]bool) {
 	var others []Object // exchanges and objects elsewhere
 	var queues []string
 	for o := range all {
@@ -26,50 +26,55 @@ func (d *drawer) place(p *Picture, all map[Object]bool) {
 	})
 	slices.Sort(queues)
 
-	room := nodesMost
+	room := maxNodes
 	if len(queues) > 0 {
-		room = max(nodesMost/2, nodesMost-len(queues))
+		room = max(maxNodes/2, maxNodes-len(queues))
 	}
 	cut := len(others) > room
-	if cut { // keep those with the most leads
+	if cut { // keep those with the most arcs
 		slices.SortStableFunc(others, func(a, b Object) int { return cmp.Compare(d.weight(b), d.weight(a)) })
-		p.Left += len(others) - room
+		p.Omitted += len(others) - room
 		others = others[:room]
 	}
 	for _, o := range others {
 		d.nodes[o] = len(p.Nodes)
-		n := Node{Object: o, On: d.comes[o] != nil}
+		n := Node{Object: o, OnRoute: d.senders[o] != nil}
 		if x, ok := d.Table.Exchange(o.Name); ok && o.Kind == Exchange {
 			n.Type = x.Type
 		}
 		p.Nodes = append(p.Nodes, n)
 	}
+	d.placeQueues(p, queues, cut)
+}
 
-	room = nodesMost - len(others)
-	sets := d.sets(queues, room, len(others))
+// placeQueues creates the nodes for queues, in the room that the other objects have left. cut says that some of the
+// other objects are omitted.
+func (d *builder) placeQueues(p *Graph, queues []string, cut bool) {
+	room := maxNodes - len(p.Nodes)
+	groups := d.groupQueues(queues, room, len(p.Nodes))
 	if cut { // omit queues whose exchanges are all left out
-		sets = slices.DeleteFunc(sets, func(s set) bool {
-			if s.alone && !s.first {
-				p.Left += len(s.names)
+		groups = slices.DeleteFunc(groups, func(s group) bool {
+			if s.alone && !s.focus {
+				p.Omitted += len(s.names)
 				return true
 			}
 			return false
 		})
 	}
-	if len(sets) > room {
-		slices.SortStableFunc(sets, func(a, b set) int {
-			return cmp.Or(compareBools(b.first, a.first), cmp.Compare(len(b.names), len(a.names)))
+	if len(groups) > room {
+		slices.SortStableFunc(groups, func(a, b group) int {
+			return cmp.Or(compareBools(b.focus, a.focus), cmp.Compare(len(b.names), len(a.names)))
 		})
-		for _, s := range sets[room:] {
-			p.Left += len(s.names)
+		for _, s := range groups[room:] {
+			p.Omitted += len(s.names)
 		}
-		sets = sets[:room]
+		groups = groups[:room]
 	}
-	slices.SortFunc(sets, func(a, b set) int { return cmp.Compare(a.names[0], b.names[0]) })
-	for _, s := range sets {
-		n := Node{Object: Object{Queue, s.names[0]}, On: d.comes[Object{Queue, s.names[0]}] != nil}
+	slices.SortFunc(groups, func(a, b group) int { return cmp.Compare(a.names[0], b.names[0]) })
+	for _, s := range groups {
+		n := Node{Object: Object{Queue, s.names[0]}, OnRoute: d.senders[Object{Queue, s.names[0]}] != nil}
 		if len(s.names) > 1 {
-			n.Count, n.Names = len(s.names), s.names[:min(len(s.names), namesMost)]
+			n.Count, n.Names = len(s.names), s.names[:min(len(s.names), maxNames)]
 		}
 		for _, name := range s.names {
 			d.nodes[Object{Queue, name}] = len(p.Nodes)
@@ -79,49 +84,49 @@ func (d *drawer) place(p *Picture, all map[Object]bool) {
 }
 
 // weight returns the importance of an object if there is not enough space for all.
-func (d *drawer) weight(o Object) int {
-	if d.first(o) {
+func (d *builder) weight(o Object) int {
+	if d.isFocus(o) {
 		return math.MaxInt
 	}
-	n := len(d.letters[o]) + len(d.links[o])
+	n := len(d.deadLetterSources[o]) + len(d.links[o])
 	if x, ok := d.Table.Exchange(o.Name); ok && o.Kind == Exchange {
 		n += x.BindingCount()
 	}
 	return n
 }
 
-// A set is a group of queues that share one node.
-type set struct {
+// A group is a set of queues that share one node.
+type group struct {
 	names []string // sorted
-	first bool     // the picture is about them
-	alone bool     // they have no leads within the picture
+	focus bool     // the graph is about them
+	alone bool     // they have no arcs within the graph
 }
 
-// few is the size up to which groups of similar queues are not combined.
-const few = 3
+// smallGroup is the size up to which groups of similar queues are not combined.
+const smallGroup = 3
 
-// sets groups queues until their number fits into room: those with equal bindings or, if that is not enough, those
-// bound to the same exchanges.
-func (d *drawer) sets(queues []string, room, others int) (out []set) {
-	if len(queues)+others <= plain {
+// groupQueues groups queues until their number fits into room: those with equal bindings or, if that is not enough,
+// those bound to the same exchanges.
+func (d *builder) groupQueues(queues []string, room, others int) (out []group) {
+	if len(queues)+others <= smallGraph {
 		for _, name := range queues {
-			out = append(out, set{names: []string{name}})
+			out = append(out, group{names: []string{name}})
 		}
 		return out
 	}
-	likes := make([]likeness, len(queues))
+	signatures := make([]signature, len(queues))
 	for i, name := range queues {
-		likes[i] = d.likeness(name)
+		signatures[i] = d.signature(name)
 	}
-	for _, by := range []struct{ keys, few int }{{1, few}, {0, few}, {0, 1}} {
+	for _, by := range []struct{ keys, few int }{{1, smallGroup}, {0, smallGroup}, {0, 1}} {
 		out = out[:0]
-		alike := map[string]*set{}
-		var order []*set
+		alike := map[string]*group{}
+		var order []*group
 		for i, name := range queues {
-			l := &likes[i]
+			l := &signatures[i]
 			s := alike[l.text[by.keys]]
 			if s == nil {
-				s = &set{first: l.first, alone: l.alone}
+				s = &group{focus: l.focus, alone: l.alone}
 				alike[l.text[by.keys]] = s
 				order = append(order, s)
 			}
@@ -133,7 +138,7 @@ func (d *drawer) sets(queues []string, room, others int) (out []set) {
 				continue
 			}
 			for i := range s.names {
-				out = append(out, set{s.names[i : i+1], s.first, s.alone})
+				out = append(out, group{s.names[i : i+1], s.focus, s.alone})
 			}
 		}
 		if len(out) <= room {
@@ -143,26 +148,26 @@ func (d *drawer) sets(queues []string, room, others int) (out []set) {
 	return out
 }
 
-// A likeness is equal for queues that can share a node.
-type likeness struct {
-	text         [2]string // identifies the other ends of the leads; with keys at index 1
-	first, alone bool      // see set
+// A signature is equal for queues that can share a node.
+type signature struct {
+	text         [2]string // identifies the other ends of the arcs; with keys at index 1
+	focus, alone bool      // see group
 }
 
-func (d *drawer) likeness(name string) (out likeness) {
+func (d *builder) signature(name string) (out signature) {
 	o := Object{Queue, name}
 	var parts []string
 	at := make([]byte, 0, 256)
-	for l := range d.leads(o) {
-		other, way := l.From, byte('<')
+	for l := range d.arcs(o) {
+		other, direction := l.From, byte('<')
 		if l.From == o {
-			other, way = l.To, '>'
+			other, direction = l.To, '>'
 		}
 		if _, there := d.nodes[other]; !there && other.Kind != Queue {
 			continue
 		}
-		at = append(at[:0], way)
-		if d.on(&l) {
+		at = append(at[:0], direction)
+		if d.onRoute(&l) {
 			at = append(at, '*')
 		}
 		at = strconv.AppendQuote(append(append(at, l.By...), other.Kind...), other.Name)
@@ -177,7 +182,7 @@ func (d *drawer) likeness(name string) (out likeness) {
 	switch {
 	case d.around != nil && *d.around == o:
 		mark = "itself"
-	case d.comes[o] != nil:
+	case d.senders[o] != nil:
 		mark = "comes"
 	}
 	out.text[1] = strings.Join(parts, "\n") + mark
@@ -185,6 +190,6 @@ func (d *drawer) likeness(name string) (out likeness) {
 		parts[i], _, _ = strings.Cut(parts[i], "\x00")
 	}
 	out.text[0] = strings.Join(slices.Compact(parts), "\n") + mark
-	out.first, out.alone = mark != "", len(parts) == 0
+	out.focus, out.alone = mark != "", len(parts) == 0
 	return out
 }

@@ -15,14 +15,14 @@ import (
 	"strconv"
 )
 
-// Cookies and requests between nodes carry passwords and tokens. These are sealed: encrypted and authenticated with a
+// Cookies and requests between nodes carry passwords and tokens. They are encrypted and authenticated (AES-GCM) with a
 // key that all nodes of a cluster have, and that outlives a restart.
 
 // keyFile is the file in the data folder with the key of a single node. In a cluster the key is derived from the
 // secret.
 const keyFile = "session.key"
 
-// keys returns the key that seals, and then any other one that another node may have used.
+// keys returns the key that encrypts, and then any other key that another node may have used.
 func (a *Authenticator) keys() (keys [][]byte) {
 	c := a.opt.Host.Settings().Cluster
 	if c.Secret == "" || a.opt.Host.Cluster() == nil { // a reload may give a single node a secret for its next start
@@ -69,7 +69,7 @@ func newCipher(key []byte, use string) cipher.AEAD {
 // the usual three fit the 4 KiB that proxies allow for the headers of a response.
 const compressAbove = 1024
 
-// encrypt returns v as text for a header.
+// encrypt returns v as text for a header. The text can be decrypted only for the same use.
 func (a *Authenticator) encrypt(use string, v any) string {
 	plain, _ := json.Marshal(v) // cannot fail: strings and numbers only
 	if len(plain) > compressAbove {
@@ -82,14 +82,14 @@ func (a *Authenticator) encrypt(use string, v any) string {
 	return base64.RawURLEncoding.EncodeToString(newCipher(a.keys()[0], use).Seal(nil, nil, plain, nil))
 }
 
-// decrypt is the inverse of seal. It reports whether text is genuine.
+// decrypt is the inverse of encrypt. It reports whether text is genuine.
 func (a *Authenticator) decrypt(use, text string, into any) bool {
-	sealed, err := base64.RawURLEncoding.DecodeString(text)
+	ciphertext, err := base64.RawURLEncoding.DecodeString(text)
 	if err != nil {
 		return false
 	}
 	for _, key := range a.keys() {
-		plain, err := newCipher(key, use).Open(nil, nil, sealed, nil)
+		plain, err := newCipher(key, use).Open(nil, nil, ciphertext, nil)
 		if err != nil {
 			continue
 		}

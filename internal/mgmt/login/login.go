@@ -20,16 +20,14 @@ import (
 // maxForm is the maximum size in bytes of a form with credentials. A token fits.
 const maxForm = preauth.HeaderMax
 
-var errTooManyFailures = rest.NewError(http.StatusTooManyRequests, "not_authorized",
-	"Too many failed logins: try again later")
-
 var (
-	errNoCredentials = rest.NewError(http.StatusUnauthorized, "not_authorized",
-		"Login failed") // there are no credentials
-	errRefused = rest.NewError(http.StatusUnauthorized, "not_authorized", "Not_Authorized")
+	errNoCredentials   = rest.NewError(http.StatusUnauthorized, "not_authorized", "Login failed")
+	errRefused         = rest.NewError(http.StatusUnauthorized, "not_authorized", "Not_Authorized")
+	errTooManyFailures = rest.NewError(http.StatusTooManyRequests, "not_authorized",
+		"Too many failed logins: try again later")
 )
 
-// address returns the client's address. For the Unix socket it is the loopback address.
+// address returns the client's address. For the control socket it is the loopback address.
 func (r *request) address() netip.Addr {
 	if r.Local() {
 		return netip.IPv6Loopback()
@@ -59,7 +57,7 @@ func (r *request) basicCredentials() (name, password string, ok bool) {
 	return (&http.Request{Header: http.Header{"Authorization": {"Basic " + in}}}).BasicAuth()
 }
 
-// login sets r.user and r.proof: by a token, by name and password, or by a cookie of the web pages.
+// login sets r.User and r.credentials: by a token, by name and password, or by a cookie of the web pages.
 func (r *request) login() error {
 	if r.Forwarded() {
 		return r.loginForwarded()
@@ -98,22 +96,22 @@ func (r *request) loginByToken(token string) error {
 }
 
 func (r *request) loginByPassword(name, password string) error {
-	with := auth.Credentials{Name: name, Password: password}
+	credentials := auth.Credentials{Name: name, Password: password}
 	wait := func(d time.Duration) bool { return r.delay(preauth.Admission, d) }
 	peer := auth.Peer{Addr: r.address(), Software: "http " + r.UserAgent(), Wait: wait}
-	user, err := r.auth.opt.Users.AdmitPeer(with, peer)
-	answer := r.recordLogin(user, with, err)
+	user, err := r.auth.opt.Users.AdmitPeer(credentials, peer)
+	outcome := r.recordLogin(user, credentials, err)
 	var refused *auth.LoginError
 	if errors.As(err, &refused) && refused.Throttled {
 		r.SetHeader("Retry-After", strconv.Itoa(int(refused.Delay/time.Second)+1))
 		r.SetHeader("Connection", "close") // an idle socket would keep its place for seconds
 		return errTooManyFailures
 	}
-	return answer
+	return outcome
 }
 
 // recordLogin records the outcome of a login with credentials, and waits for the Delay of a refusal.
-func (r *request) recordLogin(user *auth.Session, with auth.Credentials, err error) error {
+func (r *request) recordLogin(user *auth.Session, credentials auth.Credentials, err error) error {
 	r.Broker().Count(stats.HTTPLogins, 1)
 	if err != nil {
 		r.Broker().Count(stats.HTTPRefused, 1)
@@ -124,11 +122,11 @@ func (r *request) recordLogin(user *auth.Session, with auth.Credentials, err err
 		}
 		return errRefused
 	}
-	r.User, r.credentials = user, with
+	r.User, r.credentials = user, credentials
 	return nil
 }
 
-// delay waits for d. It returns false at once when nobody waits for the answer any more.
+// delay waits for d. It returns false at once when nobody waits for the response any more.
 func (r *request) delay(why preauth.Delay, d time.Duration) bool {
 	socket := preauth.FromRequest(r.original)
 	end := socket.Delay(why)

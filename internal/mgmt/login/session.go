@@ -21,29 +21,31 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
-// Users of the web pages log in once, at /api/session or by single sign-on, and then use a cookie with a sealed ticket.
+// Users of the web pages log in once, at /api/session or by single sign-on, and then use an encrypted session cookie.
 // So a session survives a restart of the broker, and is valid on all nodes of a cluster.
 //
-// The cookie is only accepted together with pageHeader. Browsers do not allow pages of other origins to send that.
+// The cookie is only accepted together with pageHeader. Browsers do not allow pages of other origins to send that
+// header.
 
 const pageHeader = "Warren-Page"
 
-// A session is the state of a session. It ends when the user's password changes.
+// A session is the content of a session cookie. It ends when the user's password changes. The names in its JSON must
+// not change: cookies outlive an upgrade.
 type session struct {
 	User string
 	ID   string // random, for logging out
 	End  int64  // Unix seconds
 
-	// For one of the broker's own users, a digest of the password's hash. For the others, the credentials: only their
-	// back end can say whether these still count, and what the user may do.
+	// For one of the broker's own users, a digest of the password's hash. For any other user, the credentials: only the
+	// user's back end can say whether the credentials are still valid, and what the user may do.
 	Digest      []byte           `json:",omitempty"`
 	Credentials auth.Credentials `json:"Proof,omitzero"`
 
 	SSO ssoTokens `json:"SignOn,omitzero"`
 }
 
-func (t *session) webLogin() broker.WebLogin {
-	return broker.WebLogin{User: base64.RawURLEncoding.EncodeToString([]byte(t.User)), ID: t.ID, Expires: t.End}
+func (s *session) webLogin() broker.WebLogin {
+	return broker.WebLogin{User: base64.RawURLEncoding.EncodeToString([]byte(s.User)), ID: s.ID, Expires: s.End}
 }
 
 func digest(u auth.User) []byte {
@@ -51,14 +53,14 @@ func digest(u auth.User) []byte {
 	return sum[:]
 }
 
-// readSession returns the ticket in the request's cookie, nil if there is none or it has ended.
+// readSession returns the session in the request's cookie, nil if there is none or it has ended.
 func (r *request) readSession() *session {
-	t := new(session)
-	if r.Header.Get(pageHeader) == "" || !r.auth.decrypt(sessionCookie, r.cookie(sessionCookie), t) ||
-		clock.Now().Unix() >= t.End || r.Broker().LoggedOut(t.webLogin()) {
+	s := new(session)
+	if r.Header.Get(pageHeader) == "" || !r.auth.decrypt(sessionCookie, r.cookie(sessionCookie), s) ||
+		clock.Now().Unix() >= s.End || r.Broker().LoggedOut(s.webLogin()) {
 		return nil
 	}
-	return t
+	return s
 }
 
 // errProviderDown is not a 401, after which the page would tell the user that the session has ended.
@@ -66,33 +68,33 @@ var errProviderDown = rest.NewError(http.StatusServiceUnavailable, "unavailable"
 
 // loginByCookie logs the user in by the request's cookie.
 func (r *request) loginByCookie() error {
-	t := r.readSession()
-	if t == nil {
+	s := r.readSession()
+	if s == nil {
 		return errNoCredentials
 	}
 	users := r.auth.opt.Users
-	if t.Digest != nil {
-		u, known := users.User(t.User)
-		if !known || !hmac.Equal(t.Digest, digest(u)) ||
+	if s.Digest != nil {
+		u, known := users.User(s.User)
+		if !known || !hmac.Equal(s.Digest, digest(u)) ||
 			slices.Contains(users.LoopbackUsers(), u.Name) && !r.address().IsLoopback() {
 			return errNoCredentials
 		}
 		r.User, _ = users.Trusted(u.Name)
 	} else {
-		r.refreshToken(t)
-		user, err := users.Resume(t.Credentials, r.address())
+		r.refreshToken(s)
+		user, err := users.Resume(s.Credentials, r.address())
 		if refused := new(auth.LoginError); errors.As(err, &refused) && refused.Outage {
 			return errProviderDown
 		} else if err != nil {
-			r.Log().Info("web session ended", "user", t.User, "reason", logging.Clean(err.Error()))
-		} else if user.UserName == t.User {
-			r.User, r.credentials = user, t.Credentials
+			r.Log().Info("web session ended", "user", s.User, "reason", logging.Clean(err.Error()))
+		} else if user.UserName == s.User {
+			r.User, r.credentials = user, s.Credentials
 		}
 	}
 	if r.User == nil {
 		return errNoCredentials
 	}
-	r.session = t
+	r.session = s
 	return nil
 }
 
@@ -107,7 +109,7 @@ func (r *request) openSession() error {
 	})
 }
 
-// openSessionByForm does the same for a form, as on RabbitMQ's pages.
+// openSessionByForm is like openSession, for a form, as on RabbitMQ's pages.
 func (r *request) openSessionByForm() error {
 	if err := r.newSession(ssoTokens{}); err != nil {
 		return err
@@ -115,43 +117,43 @@ func (r *request) openSessionByForm() error {
 	return r.WriteString("ok")
 }
 
-func (r *request) newSession(by ssoTokens) error {
+func (r *request) newSession(sso ssoTokens) error {
 	if r.session != nil || r.User.IsRoot() || r.Forwarded() { // a cookie must not prolong itself
 		return rest.BadRequest("a session begins with a name and a password")
 	}
-	t := &session{User: r.User.UserName, ID: rand.Text(), End: clock.Now().Add(r.auth.opt.API.SessionTime).Unix(),
-		SSO: by}
+	s := &session{User: r.User.UserName, ID: rand.Text(), End: clock.Now().Add(r.auth.opt.API.SessionTime).Unix(),
+		SSO: sso}
 	if !r.User.IsOwn() {
-		t.Credentials = r.credentials
-	} else if u, ok := r.auth.opt.Users.User(t.User); ok {
-		t.Digest = digest(u)
+		s.Credentials = r.credentials
+	} else if u, ok := r.auth.opt.Users.User(s.User); ok {
+		s.Digest = digest(u)
 	} else {
 		return errRefused
 	}
-	r.storeSession(t)
+	r.storeSession(s)
 	return nil
 }
 
-// storeSession stores a ticket in the browser.
-func (r *request) storeSession(t *session) {
-	r.setCookie(sessionCookie, r.auth.encrypt(sessionCookie, t), time.Unix(t.End, 0), http.SameSiteStrictMode)
+// storeSession stores a session in the browser.
+func (r *request) storeSession(s *session) {
+	r.setCookie(sessionCookie, r.auth.encrypt(sessionCookie, s), time.Unix(s.End, 0), http.SameSiteStrictMode)
 }
 
-// closeSession invalidates the cookie on all nodes, and deletes it in the browser. After single sign-on the answer
+// closeSession invalidates the cookie on all nodes, and deletes it in the browser. After single sign-on the response
 // names the page at which the provider's own session ends. It asks no back end: a user must be able to log out during
 // an outage, after which the cookie would count again.
 func (r *request) closeSession() error {
-	t := r.readSession()
-	if t == nil {
+	s := r.readSession()
+	if s == nil {
 		return errNoCredentials
 	}
-	err := r.Broker().Logout(t.webLogin(), clock.Now().Add(r.auth.opt.API.SessionTime).Unix())
-	r.auth.audit.Write("web logout", err, "user", t.User, "peer", r.RemoteAddr)
+	err := r.Broker().Logout(s.webLogin(), clock.Now().Add(r.auth.opt.API.SessionTime).Unix())
+	r.auth.audit.Write("web logout", err, "user", s.User, "peer", r.RemoteAddr)
 	if err != nil {
 		return err
 	}
 	r.deleteCookie(sessionCookie)
-	if next := r.logoutURL(t.SSO); next != "" {
+	if next := r.logoutURL(s.SSO); next != "" {
 		return r.WriteObject(func(e *view.Encoder) { e.String("next", next) })
 	}
 	return r.NoContent()
@@ -176,8 +178,8 @@ func (r *request) cookieName(use string, part int) string {
 	return name
 }
 
-// cookie returns a cookie's value. That ends with the first part that is not full: the browser may still have further
-// parts of an earlier value, because it does not show them when it comes from another site.
+// cookie returns a cookie's value. The value ends with the first part that is not full: the browser may still have
+// further parts of an earlier value, because it does not show them when it comes from another site.
 func (r *request) cookie(use string) (value string) {
 	for part := 0; len(value) == part*cookieMax; part++ {
 		if c, err := r.original.Cookie(r.cookieName(use, part)); err == nil {

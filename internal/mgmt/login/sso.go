@@ -35,14 +35,14 @@ const (
 	refreshBefore = 15 * time.Second
 )
 
-// An pendingLogin is a login that has begun, in a cookie.
+// A pendingLogin is a login that has begun, in a cookie.
 type pendingLogin struct {
 	Server, State, Verifier string
 	Fragment                string `json:"Place"` // of the page to which the user returns
 	End                     int64  // Unix seconds
 }
 
-// ssoTokens is the part of a ticket for single sign-on.
+// ssoTokens is the part of a session for single sign-on.
 type ssoTokens struct {
 	Server       string
 	RefreshToken string `json:",omitempty"`
@@ -76,9 +76,9 @@ func (r *request) publicURL() string {
 	return scheme + cmp.Or(first("X-Forwarded-Host"), r.Host) + r.PathPrefix()
 }
 
-// serveSSO serves the steps of single sign-on. It reports whether the path is one of theirs.
+// serveSSO serves the steps of single sign-on. It reports whether the request is one of the steps.
 func (r *request) serveSSO() bool {
-	var place string
+	var fragment string
 	var err error
 	switch step := r.Method + " " + r.Path(); {
 	case r.auth.opt.SSO == nil || r.Forwarded():
@@ -89,7 +89,7 @@ func (r *request) serveSSO() bool {
 			return true
 		}
 	case step == "GET "+callbackPath:
-		place, err = r.finishSSO()
+		fragment, err = r.finishSSO()
 	case step == "POST "+postedPath:
 		err = r.acceptPostedToken()
 	default:
@@ -98,8 +98,8 @@ func (r *request) serveSSO() bool {
 	to := r.PathPrefix() + "/"
 	if why := ssoError(""); errors.As(err, &why) {
 		to += "?" + url.Values{"refused": {string(why)}}.Encode()
-	} else if place != "" {
-		to += "#" + place
+	} else if fragment != "" {
+		to += "#" + fragment
 	}
 	r.redirect(to)
 	return true
@@ -111,7 +111,7 @@ func (r *request) redirect(to string) {
 	r.out.WriteHeader(http.StatusSeeOther)
 }
 
-// A ssoError tells the login page which text to show. The details are in the log.
+// An ssoError tells the login page which text to show. The details are in the log.
 type ssoError string
 
 const (
@@ -140,11 +140,11 @@ func (r *request) beginSSO() error {
 		r.redirect(c.ProviderURL)
 		return nil
 	}
-	const placeMax = 1000
+	const fragmentMax = 1000
 	a := pendingLogin{Server: c.Server.ID, State: rand.Text(), Verifier: rand.Text() + rand.Text(),
 		End: clock.Now().Add(pendingTimeout).Unix()}
-	if place := q.Get("place"); len(place) <= placeMax {
-		a.Fragment = place
+	if fragment := q.Get("place"); len(fragment) <= fragmentMax {
+		a.Fragment = fragment
 	}
 	to, err := c.LoginURL(r.Context(), r.publicURL()+callbackPath, a.State, a.Verifier, q.Has("anew"))
 	if err != nil {
@@ -157,7 +157,7 @@ func (r *request) beginSSO() error {
 }
 
 // finishSSO exchanges the code that the browser has brought for tokens, and opens a session.
-func (r *request) finishSSO() (place string, err error) {
+func (r *request) finishSSO() (fragment string, err error) {
 	var a pendingLogin
 	q := r.URL.Query()
 	genuine := r.auth.decrypt(pendingCookie, r.cookie(pendingCookie), &a)
@@ -187,7 +187,7 @@ func (r *request) acceptPostedToken() error {
 	return r.openSessionByToken(r.PostFormValue("access_token"), ssoTokens{})
 }
 
-func (r *request) openSessionByToken(token string, by ssoTokens) error {
+func (r *request) openSessionByToken(token string, sso ssoTokens) error {
 	if r.loginByToken(token) != nil {
 		return ssoTokenRefused
 	}
@@ -195,42 +195,43 @@ func (r *request) openSessionByToken(token string, by ssoTokens) error {
 		return r.ssoFailed(ssoTagMissing, "user '"+r.User.UserName+"' has no tag that opens the web pages")
 	}
 	if end := r.User.Expires(); !end.IsZero() {
-		by.TokenEnd = end.Unix()
+		sso.TokenEnd = end.Unix()
 	}
-	if r.newSession(by) != nil {
+	if r.newSession(sso) != nil {
 		return ssoTokenRefused
 	}
 	r.Audit("web login", nil)
 	return nil
 }
 
-// refreshToken replaces a token that is about to end, in t and in the browser. After a failure the cookie is left
+// refreshToken replaces a token that is about to end, in s and in the browser. After a failure the cookie is left
 // alone: another node may have spent the refresh token just now, and have set a better one.
-func (r *request) refreshToken(t *session) {
-	by := &t.SSO
-	c := r.auth.ssoClient(by.Server)
-	if c == nil || by.RefreshToken == "" || by.TokenEnd == 0 || time.Until(time.Unix(by.TokenEnd, 0)) > refreshBefore {
+func (r *request) refreshToken(s *session) {
+	sso := &s.SSO
+	c := r.auth.ssoClient(sso.Server)
+	if c == nil || sso.RefreshToken == "" || sso.TokenEnd == 0 ||
+		time.Until(time.Unix(sso.TokenEnd, 0)) > refreshBefore {
 		return
 	}
-	tokens, err := c.Refresh(r.Context(), by.RefreshToken)
+	tokens, err := c.Refresh(r.Context(), sso.RefreshToken)
 	if err != nil {
-		r.Log().Info("token of a web session not refreshed", "user", t.User, "error", err)
+		r.Log().Info("token of a web session not refreshed", "user", s.User, "error", err)
 		return
 	}
 	user, err := r.auth.opt.Users.AdmitToken(tokens.Access, r.address())
 	if err != nil {
-		r.Log().Info("refreshed token of a web session refused", "user", t.User, "error", err)
+		r.Log().Info("refreshed token of a web session refused", "user", s.User, "error", err)
 		return
 	}
-	t.Credentials.Password, by.TokenEnd = tokens.Access, max(user.Expires().Unix(), 0)
-	by.RefreshToken, by.IDToken = cmp.Or(tokens.Refresh, by.RefreshToken), cmp.Or(tokens.ID, by.IDToken)
-	r.storeSession(t)
+	s.Credentials.Password, sso.TokenEnd = tokens.Access, max(user.Expires().Unix(), 0)
+	sso.RefreshToken, sso.IDToken = cmp.Or(tokens.Refresh, sso.RefreshToken), cmp.Or(tokens.ID, sso.IDToken)
+	r.storeSession(s)
 }
 
 // logoutURL returns the page that ends the user's session at the provider, "" if there is none.
-func (r *request) logoutURL(by ssoTokens) string {
-	if c := r.auth.ssoClient(by.Server); c != nil {
-		return c.LogoutURL(r.Context(), by.IDToken, r.publicURL()+"/")
+func (r *request) logoutURL(sso ssoTokens) string {
+	if c := r.auth.ssoClient(sso.Server); c != nil {
+		return c.LogoutURL(r.Context(), sso.IDToken, r.publicURL()+"/")
 	}
 	return ""
 }

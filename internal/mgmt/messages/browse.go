@@ -39,16 +39,16 @@ func onLeader(do func(*rest.Request, *broker.Queue) error) rest.Handler {
 
 // parsePayloadOptions parses the options for payloads: whether to encode all of them as base64, and the maximum number
 // of bytes of each.
-func parsePayloadOptions(r *rest.Request) (encode bool, cut int64, err error) {
+func parsePayloadOptions(r *rest.Request) (encode bool, truncate int64, err error) {
 	encoding := r.URL.Query().Get("encoding")
 	if encoding != "" && encoding != "auto" && encoding != "base64" {
 		return false, 0, rest.BadRequest("Unsupported encoding. Please use auto or base64.")
 	}
-	cut, err = r.QueryInt("truncate", math.MaxInt64, 0, math.MaxInt64)
+	truncate, err = r.QueryInt("truncate", math.MaxInt64, 0, math.MaxInt64)
 	if err != nil {
 		return false, 0, rest.BadRequest("truncate is a number of bytes")
 	}
-	return encoding == "base64", cut, nil
+	return encoding == "base64", truncate, nil
 }
 
 // peek returns the message at a position, from 1, without consuming it.
@@ -57,7 +57,7 @@ func peek(r *rest.Request, q *broker.Queue) error {
 	if err != nil || position < 1 {
 		return rest.BadRequest("a position is a number from 1")
 	}
-	encode, cut, err := parsePayloadOptions(r)
+	encode, truncate, err := parsePayloadOptions(r)
 	if err != nil {
 		return err
 	}
@@ -69,15 +69,15 @@ func peek(r *rest.Request, q *broker.Queue) error {
 		return rest.NewError(http.StatusNotFound, "not_found", "Target queue does not have a message at that position")
 	}
 	defer t.Message.Release(1)
-	return r.WriteObject(func(e *view.Encoder) { writeMessage(e, t, encode, cut) })
+	return r.WriteObject(func(e *view.Encoder) { writeMessage(e, t, encode, truncate) })
 }
 
-// maxBrowse is the maximum number of messages in an answer.
+// maxBrowse is the maximum number of messages in a response.
 const maxBrowse = 500
 
 // browse returns messages from a position on, optionally filtered, without consuming them.
 func browse(r *rest.Request, q *broker.Queue) error {
-	encode, cut, err := parsePayloadOptions(r)
+	encode, truncate, err := parsePayloadOptions(r)
 	if err != nil {
 		return err
 	}
@@ -85,11 +85,7 @@ func browse(r *rest.Request, q *broker.Queue) error {
 	if err != nil {
 		return err
 	}
-	filter, err := parseFilter(r)
-	if err != nil {
-		return err
-	}
-	c, err := parseCursor(r, q)
+	filter, c, err := parseSearch(r, q)
 	if err != nil {
 		return err
 	}
@@ -125,18 +121,8 @@ func browse(r *rest.Request, q *broker.Queue) error {
 					continue
 				}
 				e.Object("")
-				if q.IsStream() {
-					e.Int("offset", int64(s.Stream.Offset))
-					e.Int("timestamp", s.Stream.Time)
-				} else if one == "" {
-					e.Int("position", int64(s.Position))
-				}
-				e.String("id", s.ID.String())
-				e.Int("payload_bytes", int64(s.Message.Size))
-				e.Bool("redelivered", s.Redelivered)
-				e.String("exchange", string(s.Message.Exchange()))
-				e.String("routing_key", string(s.Message.RoutingKey()))
-				writeContent(e, s.Message, encode, cut)
+				writeBrowsed(e, q, s, one == "")
+				writeContent(e, s.Message, encode, truncate)
 				e.End()
 			}
 			e.End()
@@ -145,24 +131,49 @@ func browse(r *rest.Request, q *broker.Queue) error {
 	})
 }
 
-// parseCursor returns the start: the position or range in the query, or the end of a previous answer.
+// writeBrowsed writes the place and the address of a message. A message that was requested by its id has no position.
+func writeBrowsed(e *view.Encoder, q *broker.Queue, s inspect.Browsed, hasPosition bool) {
+	if q.IsStream() {
+		e.Int("offset", int64(s.Stream.Offset))
+		e.Int("timestamp", s.Stream.Time)
+	} else if hasPosition {
+		e.Int("position", int64(s.Position))
+	}
+	e.String("id", s.ID.String())
+	e.Int("payload_bytes", int64(s.Message.Size))
+	e.Bool("redelivered", s.Redelivered)
+	e.String("exchange", string(s.Message.Exchange()))
+	e.String("routing_key", string(s.Message.RoutingKey()))
+}
+
+// parseSearch parses which messages of a queue the query selects, and where the search begins.
+func parseSearch(r *rest.Request, q *broker.Queue) (*inspect.Filter, *inspect.Cursor, error) {
+	filter, err := parseFilter(r)
+	if err != nil {
+		return nil, nil, err
+	}
+	c, err := parseCursor(r, q)
+	return filter, c, err
+}
+
+// parseCursor returns the start: the position or range in the query, or the end of a previous response.
 func parseCursor(r *rest.Request, q *broker.Queue) (*inspect.Cursor, error) {
 	position, err := r.QueryInt("position", 1, 1, math.MaxInt32)
 	if err != nil {
 		return nil, err
 	}
 	query := r.URL.Query()
-	return cursorAt(r, q, startingPoint{query.Get("next"), query.Get("from"), query.Get("until"), int(position)})
+	return cursorAt(r, q, startPosition{query.Get("next"), query.Get("from"), query.Get("until"), int(position)})
 }
 
-// A startingPoint is the part of a request that says where in a queue to begin.
-type startingPoint struct {
-	next        string // from a previous answer; it replaces the other fields
+// A startPosition is the part of a request that says where in a queue to begin.
+type startPosition struct {
+	next        string // from a previous response; it replaces the other fields
 	from, until string // range of a stream
 	position    int    // from 1
 }
 
-func cursorAt(r *rest.Request, q *broker.Queue, s startingPoint) (*inspect.Cursor, error) {
+func cursorAt(r *rest.Request, q *broker.Queue, s startPosition) (*inspect.Cursor, error) {
 	if err := r.Access().MayBrowse(q); err != nil { // before the search for a time reads the stream
 		return nil, err
 	}
@@ -262,11 +273,7 @@ func filterMember(b *rest.Body) (f inspect.Filter) {
 
 // listDeadLetters groups a queue's messages by where and why they were dead-lettered.
 func listDeadLetters(r *rest.Request, q *broker.Queue) error {
-	filter, err := parseFilter(r)
-	if err != nil {
-		return err
-	}
-	c, err := parseCursor(r, q)
+	filter, c, err := parseSearch(r, q)
 	if err != nil {
 		return err
 	}

@@ -54,8 +54,8 @@ var ackModes = map[string]inspect.AckMode{
 	"reject_requeue_false": inspect.Rejected, "reject_requeue_true": inspect.Requeued,
 }
 
-// getMessages returns the first messages of a queue, and settles them as specified by ackmode. If the answer cannot be
-// written, the messages return to the queue.
+// getMessages returns the first messages of a queue, and settles them as specified by ackmode. If the response cannot
+// be written, the messages return to the queue.
 func getMessages(r *rest.Request) error {
 	q, err := r.Queue()
 	if err != nil {
@@ -66,9 +66,9 @@ func getMessages(r *rest.Request) error {
 		return err
 	}
 	b.Require("ackmode", "count", "encoding")
-	count, cut := b.Int("count", 0), b.Int("truncate", math.MaxInt64)
+	count, truncate := b.Int("count", 0), b.Int("truncate", math.MaxInt64)
 	ackmode, encoding := b.String("ackmode", ""), b.String("encoding", "")
-	fate, known := ackModes[ackmode]
+	mode, known := ackModes[ackmode]
 	switch {
 	case b.Err != nil:
 		return b.Err
@@ -77,7 +77,7 @@ func getMessages(r *rest.Request) error {
 			"ack_requeue_true, ack_requeue_false, reject_requeue_true, reject_requeue_false", ackmode)
 	case encoding != "auto" && encoding != "base64":
 		return rest.BadRequest("Unsupported encoding. Please use auto or base64.")
-	case cut < 0:
+	case truncate < 0:
 		return rest.BadRequest("truncate is negative")
 	}
 	if count < 0 {
@@ -91,33 +91,33 @@ func getMessages(r *rest.Request) error {
 		return err
 	}
 	defer taken.Close()
-	if fate == inspect.Requeued { // consumers need not wait for this client
-		taken.Settle(fate)
+	if mode == inspect.Requeued { // consumers need not wait for this client
+		taken.Settle(mode)
 	}
 	err = rest.WriteList(r, view.Source[inspect.Fetched]{
 		Items: taken.Messages,
 		Put: func(e *view.Encoder, t inspect.Fetched) {
-			writeMessage(e, t, encoding == "base64", cut)
+			writeMessage(e, t, encoding == "base64", truncate)
 		},
 	})
-	// The client sees the end of the answer only after this function has returned, and so after the settlement.
-	if err == nil && fate != inspect.Requeued && sent(r) {
-		taken.Settle(fate)
+	// The client sees the end of the response only after this function has returned, and so after the settlement.
+	if err == nil && mode != inspect.Requeued && sent(r) {
+		taken.Settle(mode)
 	}
 	return err
 }
 
-func writeMessage(e *view.Encoder, t inspect.Fetched, encode bool, cut int64) {
+func writeMessage(e *view.Encoder, t inspect.Fetched, encode bool, truncate int64) {
 	m := t.Message
 	e.Int("payload_bytes", int64(m.Size))
 	e.Bool("redelivered", t.Redelivered)
 	e.String("exchange", string(m.Exchange()))
 	e.String("routing_key", string(m.RoutingKey()))
 	e.Int("message_count", int64(t.Left))
-	writeContent(e, m, encode, cut)
+	writeContent(e, m, encode, truncate)
 }
 
-func writeContent(e *view.Encoder, m *amqp.Message, encode bool, cut int64) {
+func writeContent(e *view.Encoder, m *amqp.Message, encode bool, truncate int64) {
 	if p, err := amqp.ParseProperties(m.Header); err == nil && p.Flags != 0 {
 		writeProperties(e, &p)
 	} else if e.Array("properties") { // a quirk of RabbitMQ's
@@ -125,7 +125,7 @@ func writeContent(e *view.Encoder, m *amqp.Message, encode bool, cut int64) {
 	}
 	payload := m.AppendBody(nil)
 	encode = encode || !utf8.Valid(payload)
-	writePayload(e, payload[:min(int64(len(payload)), cut)], encode)
+	writePayload(e, payload[:min(int64(len(payload)), truncate)], encode)
 }
 
 // writePayload writes a body, or its beginning.
@@ -177,7 +177,7 @@ func writeProperties(e *view.Encoder, p *amqp.Properties) {
 	e.End()
 }
 
-// messageBytesMax returns the limit for the messages in an answer, in bytes. The message that exceeds the limit is
+// messageBytesMax returns the limit for the messages in a response, in bytes. The message that exceeds the limit is
 // still returned.
 func messageBytesMax(r *rest.Request) int64 {
 	const most = 32 << 20

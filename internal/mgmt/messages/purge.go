@@ -62,7 +62,7 @@ func purgeMatching(r *rest.Request, q *broker.Queue) error {
 	}
 }
 
-// purgeSome takes one step of a purge with a selector. The answer contains the value for continuing.
+// purgeSome takes one step of a purge with a selector. The response contains the value for continuing.
 func purgeSome(r *rest.Request) error {
 	q, err := r.Queue()
 	if err != nil {
@@ -103,7 +103,7 @@ const leaderRetryDelay = 50 * time.Millisecond
 // purgeOnLeader takes the step that begins at next, "" for the first. The leader of a queue without clients may move at
 // any time, and a step can be repeated without harm: so it tries for some seconds.
 func purgeOnLeader(ctx context.Context, r *rest.Request, q *broker.Queue, next string) (p purgeStep, err error) {
-	for late := time.Now().Add(rest.AskTimeout); ctx.Err() == nil; {
+	for deadline := time.Now().Add(rest.AskTimeout); ctx.Err() == nil; {
 		switch leader := r.Copies(q).Leader; {
 		case leader == r.Node() || q.IsStream():
 			p, err = purgeHere(ctx, r, q, next)
@@ -112,7 +112,7 @@ func purgeOnLeader(ctx context.Context, r *rest.Request, q *broker.Queue, next s
 		default:
 			p, err = purgeOn(ctx, r, leader, q, next)
 		}
-		if err == nil || rest.AsError(err).Status != http.StatusServiceUnavailable || time.Now().After(late) {
+		if err == nil || rest.AsError(err).Status != http.StatusServiceUnavailable || time.Now().After(deadline) {
 			return p, err
 		}
 		time.Sleep(leaderRetryDelay)
@@ -126,7 +126,7 @@ func purgeHere(ctx context.Context, r *rest.Request, q *broker.Queue, next strin
 	if err != nil {
 		return purgeStep{}, err
 	}
-	c, err := cursorAt(r, q, startingPoint{next: next, position: 1})
+	c, err := cursorAt(r, q, startPosition{next: next, position: 1})
 	if err != nil {
 		return purgeStep{}, err
 	}

@@ -25,16 +25,16 @@ func rewind(r *rest.Request, q *broker.Queue) error {
 	}
 	ctx, done := r.UntilStopped()
 	defer done()
-	did, err := r.Access().Rewind(ctx, q.Config().Name, to, dry)
+	result, err := r.Access().Rewind(ctx, q.Config().Name, to, dry)
 	if err != nil {
 		return err
 	}
 	return r.WriteObject(func(e *view.Encoder) {
-		e.Int("messages", int64(did.Messages))
+		e.Int("messages", int64(result.Messages))
 		e.Bool("dry_run", dry)
 		if q.Config().Subscribed != nil {
-			e.Int("offset", int64(did.From))
-			e.Int("gone", int64(did.Gone))
+			e.Int("offset", int64(result.From))
+			e.Int("gone", int64(result.Gone))
 		}
 	})
 }

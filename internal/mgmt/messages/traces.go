@@ -32,7 +32,7 @@ func getTrace(r *rest.Request) error {
 	return r.WriteObject(func(e *view.Encoder) { put(e, t) })
 }
 
-// traceWriter returns a function that writes a trace, with the numbers of all nodes.
+// traceWriter returns a function that writes a trace, with the statistics of all nodes.
 func traceWriter(r *rest.Request) func(*view.Encoder, *trace.Trace) {
 	others := r.PeerSums("messages", "bytes")
 	return func(e *view.Encoder, t *trace.Trace) {
@@ -79,8 +79,8 @@ func deleteTrace(r *rest.Request) error {
 }
 
 // findTraced returns the messages that match q, combined from all nodes, and the nodes that did not answer. For a
-// request from another node it writes the answer itself, and over is true.
-func findTraced(r *rest.Request, q trace.Query) (all []trace.Message, silent []string, over bool) {
+// forwarded request it writes the response itself, and responded is true.
+func findTraced(r *rest.Request, q trace.Query) (all []trace.Message, unreachable []string, responded bool) {
 	own := r.VHost.Recorder().Find(q)
 	if r.Forwarded() {
 		if q.ID == "" { // lists do not include payloads, which may be large
@@ -92,20 +92,20 @@ func findTraced(r *rest.Request, q trace.Query) (all []trace.Message, silent []s
 		return nil, nil, true
 	}
 	for _, n := range r.OtherNodes() {
-		silent = append(silent, n.Name)
+		unreachable = append(unreachable, n.Name)
 	}
 	parts := [][]trace.Message{own}
 	for _, a := range r.AskPeers(r.AsPeerRequest()) {
 		var part []trace.Message
 		if a.Status == http.StatusOK && json.Unmarshal(a.Body, &part) == nil {
 			parts = append(parts, part)
-			silent = slices.DeleteFunc(silent, func(name string) bool { return name == a.Node })
+			unreachable = slices.DeleteFunc(unreachable, func(name string) bool { return name == a.Node })
 		}
 	}
-	return trace.Merge(parts...), silent, false
+	return trace.Merge(parts...), unreachable, false
 }
 
-// tracedMax is the maximum number of messages in an answer.
+// tracedMax is the maximum number of messages in a response.
 const tracedMax = 1000
 
 func listTracedMessages(r *rest.Request) error {
@@ -114,15 +114,15 @@ func listTracedMessages(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	found, silent, over := findTraced(r, trace.Query{
+	found, unreachable, responded := findTraced(r, trace.Query{
 		Trace: query.Get("trace"), Value: query.Get("value"), Header: query.Get("header"),
 	})
-	if over {
+	if responded {
 		return nil
 	}
 	return r.WriteObject(func(e *view.Encoder) {
 		e.Int("found", int64(len(found)))
-		e.Strings("silent_nodes", silent)
+		e.Strings("silent_nodes", unreachable)
 		if e.Array("messages") {
 			for _, m := range found[:min(int(count), len(found))] {
 				e.Object("")
@@ -135,9 +135,9 @@ func listTracedMessages(r *rest.Request) error {
 }
 
 func getTracedMessage(r *rest.Request) error {
-	found, silent, over := findTraced(r, trace.Query{ID: r.Param("id")})
+	found, unreachable, responded := findTraced(r, trace.Query{ID: r.Param("id")})
 	switch {
-	case over:
+	case responded:
 		return nil
 	case len(found) == 0:
 		return rest.ErrNotFound
@@ -145,7 +145,7 @@ func getTracedMessage(r *rest.Request) error {
 	m := &found[0]
 	return r.WriteObject(func(e *view.Encoder) {
 		writeTracedMessage(e, m)
-		e.Strings("silent_nodes", silent)
+		e.Strings("silent_nodes", unreachable)
 		p := m.Properties()
 		writeProperties(e, &p)
 		if m.Payload != nil && r.User.HasTag("administrator") {

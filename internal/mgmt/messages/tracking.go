@@ -21,7 +21,7 @@ import (
 var errNoStreamLeader = rest.NewError(http.StatusServiceUnavailable, "service_unavailable",
 	"The stream leader is not available")
 
-// forwardToStreamLeader relays the request to the leader of a stream that this node does not serve.
+// forwardToStreamLeader forwards the request to the leader of a stream that this node does not serve.
 func forwardToStreamLeader(r *rest.Request, q *broker.Queue) error {
 	if leader := r.Copies(q).Leader; !r.Forwarded() && slices.Contains(r.Peers(), leader) {
 		return r.Forward(leader)
@@ -29,25 +29,25 @@ func forwardToStreamLeader(r *rest.Request, q *broker.Queue) error {
 	return errNoStreamLeader
 }
 
-// getTracking answers with a stream's stored offsets, and the highest ids of its named publishers. If several users
+// getTracking responds with a stream's stored offsets, and the highest ids of its named publishers. If several users
 // have a name, the newest value stands for it; the member users, which is Warren's own, has each of them.
 func getTracking(r *rest.Request) error {
 	q, err := r.Queue()
 	if err != nil || !q.IsStream() {
 		return rest.ErrNotFound
 	}
-	marks, served := q.TrackingRecords()
+	records, served := q.TrackingRecords()
 	if !served {
 		return forwardToStreamLeader(r, q)
 	}
 	byUser := map[string][]chunk.TrackingRecord{}
-	for _, m := range marks {
+	for _, m := range records {
 		if m.Owner != "" {
 			byUser[m.Owner] = append(byUser[m.Owner], m)
 		}
 	}
 	return r.WriteObject(func(e *view.Encoder) {
-		writeTrackingRecords(e, marks)
+		writeTrackingRecords(e, records)
 		if len(byUser) == 0 || !e.Object("users") {
 			return
 		}
@@ -61,14 +61,14 @@ func getTracking(r *rest.Request) error {
 	})
 }
 
-// writeTrackingRecords writes the members offsets and writers. Of the marks with one name the last counts.
-func writeTrackingRecords(e *view.Encoder, marks []chunk.TrackingRecord) {
+// writeTrackingRecords writes the members offsets and writers. Of the records with one name the last counts.
+func writeTrackingRecords(e *view.Encoder, records []chunk.TrackingRecord) {
 	put := func(member string, kind chunk.Kind) {
 		if !e.Object(member) {
 			return
 		}
 		values := map[string]uint64{}
-		for _, m := range marks {
+		for _, m := range records {
 			if m.Kind == kind {
 				values[m.Reference] = m.Value
 			}
@@ -101,9 +101,9 @@ func deleteTracking(r *rest.Request, q *broker.Queue) error {
 	case q.Look().Away:
 		return forwardToStreamLeader(r, q)
 	default:
-		wanted, done := r.UntilStopped()
+		untilStopped, done := r.UntilStopped()
 		defer done()
-		ctx, cancel := context.WithTimeout(wanted, deleteTrackingTimeout)
+		ctx, cancel := context.WithTimeout(untilStopped, deleteTrackingTimeout)
 		defer cancel()
 		n, err = q.DeleteTracking(ctx, which, keep)
 		if err != nil && ctx.Err() != nil {

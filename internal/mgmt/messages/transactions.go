@@ -39,7 +39,7 @@ func onTransactionLeader(do rest.Handler) rest.Handler {
 	}
 }
 
-// An listedTransaction is a transaction in a list. Of another node's only ID and Began are set.
+// A listedTransaction is a transaction in a list. For a transaction of another node only ID and Began are set.
 type listedTransaction struct {
 	queue.Transaction
 	vhost  string

@@ -13,18 +13,18 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// transferMessages moves or copies messages of a queue. Each request works for a short time, and its answer contains
+// transferMessages moves or copies messages of a queue. Each request works for a short time, and its response contains
 // the value for continuing.
-func transferMessages(stay bool) func(*rest.Request, *broker.Queue) error {
+func transferMessages(isCopy bool) func(*rest.Request, *broker.Queue) error {
 	return func(r *rest.Request, q *broker.Queue) error {
 		b, err := r.ReadLargeJSON()
 		if err != nil {
 			return err
 		}
 		t := parseTransfer(b)
-		t.Copy, t.Client = stay, r.ClientName()
+		t.Copy, t.Client = isCopy, r.ClientName()
 		count := b.Int("count", math.MaxInt)
-		at := startingPoint{b.String("next", ""), boundMember(b, "from"), boundMember(b, "until"), 1}
+		at := startPosition{b.String("next", ""), boundMember(b, "from"), boundMember(b, "until"), 1}
 		switch {
 		case b.Err != nil:
 			return b.Err
@@ -51,16 +51,7 @@ func transferMessages(stay bool) func(*rest.Request, *broker.Queue) error {
 			return err
 		}
 		return r.WriteObject(func(e *view.Encoder) {
-			e.Int("found", int64(o.Found))
-			e.Int("done", int64(o.Moved))
-			e.Int("nowhere", int64(o.Unroutable))
-			e.Int("gone", int64(o.Gone))
-			if e.Object("queues") {
-				for _, name := range slices.Sorted(maps.Keys(o.Queues)) {
-					e.Int(name, int64(o.Queues[name]))
-				}
-				e.End()
-			}
+			writeOutcome(e, &o)
 			if q.IsStream() {
 				writeCopied(e, &o)
 			}
@@ -72,6 +63,20 @@ func transferMessages(stay bool) func(*rest.Request, *broker.Queue) error {
 			}
 			writeNext(e, c, end)
 		})
+	}
+}
+
+// writeOutcome writes the numbers of messages that a transfer has handled.
+func writeOutcome(e *view.Encoder, o *inspect.Outcome) {
+	e.Int("found", int64(o.Found))
+	e.Int("done", int64(o.Moved))
+	e.Int("nowhere", int64(o.Unroutable))
+	e.Int("gone", int64(o.Gone))
+	if e.Object("queues") {
+		for _, name := range slices.Sorted(maps.Keys(o.Queues)) {
+			e.Int(name, int64(o.Queues[name]))
+		}
+		e.End()
 	}
 }
 

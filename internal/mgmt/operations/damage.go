@@ -50,7 +50,7 @@ func listDamage(r *rest.Request) error {
 	})
 }
 
-// dismissDamage deletes the entries that damage lists, on all running nodes.
+// dismissDamage deletes the entries that listDamage lists, on all running nodes.
 func dismissDamage(r *rest.Request) error {
 	peers := r.Peers()
 	answers := r.Ask(peers, r.AsPeerRequest())

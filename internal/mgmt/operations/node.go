@@ -64,7 +64,7 @@ func (api *API) reload(r *rest.Request) error {
 }
 
 // unlessStopped executes a function that may take long. It returns early if the application is being stopped, because
-// that waits for all requests to end.
+// the stop waits for all requests to end.
 func unlessStopped(r *rest.Request, do func() error) error {
 	ended := make(chan error, 1)
 	go func() { ended <- do() }() // ends at the latest when the application has stopped
@@ -141,7 +141,7 @@ func raiseAlarm(r *rest.Request) error { return setAlarm(r, true) }
 
 func clearAlarm(r *rest.Request) error { return setAlarm(r, false) }
 
-// getLiveSettings changes settings until the next start.
+// getLiveSettings returns the settings that changeSettings can change.
 func (api *API) getLiveSettings(r *rest.Request) error {
 	return r.WriteObject(func(e *view.Encoder) {
 		e.Int("channel_max", int64(api.Host.ChannelMax()))
@@ -149,6 +149,7 @@ func (api *API) getLiveSettings(r *rest.Request) error {
 	})
 }
 
+// changeSettings changes settings until the next start.
 func (api *API) changeSettings(r *rest.Request) error {
 	b, err := r.ReadJSON()
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/scrub"
 )
 
-// A verifyLine is a line of the answer to a verification: the progress of one node, or with Done its result.
+// A verifyLine is a line of the response to a verification: the progress of one node, or with Done its result.
 type verifyLine struct {
 	Node  string `json:"node"`
 	Done  bool   `json:"done"`

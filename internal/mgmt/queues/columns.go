@@ -47,6 +47,11 @@ func writeGrouping(e *view.Encoder, g *queue.Grouping) {
 	e.End()
 }
 
+// messageStats are the groups of metrics in a queue's message_stats.
+var messageStats = [][]statistics.Metric{
+	statistics.QueuePublishes, statistics.Deliveries, statistics.Disk, statistics.Duplicates,
+}
+
 // queueOverhead is the approximate memory of a queue without its messages, in bytes.
 const queueOverhead = 2 << 10
 
@@ -141,8 +146,7 @@ func writeQueueStats(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 	}
 	statistics.WriteIdle(e, &l)
 	statistics.Write(e, &l, r.Stats.Lengths, statistics.QueueLengths)
-	r.Stats.WriteMessageStats(e, &l, statistics.QueuePublishes, statistics.Deliveries, statistics.Disk,
-		statistics.Duplicates)
+	r.Stats.WriteMessageStats(e, &l, messageStats...)
 }
 
 // writeBacklog writes the columns about waiting messages and their consumers, which streams lack.
@@ -226,8 +230,7 @@ func writeSortColumns(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 	if !e.Found() && !st.Away && e.Object("message_stats") { // compute the statistics only if they are requested
 		e.End()
 		l := q.StatisticsFrom(&st)
-		r.Stats.WriteMessageStats(e, &l, statistics.QueuePublishes, statistics.Deliveries, statistics.Disk,
-			statistics.Duplicates)
+		r.Stats.WriteMessageStats(e, &l, messageStats...)
 		if !e.Found() {
 			e.Int("message_stats", 0)
 		}

@@ -30,7 +30,7 @@ func listQueues(r *rest.Request) error {
 	return writeQueues(r, all)
 }
 
-// writeQueues answers with a list of queues, and may reorder all.
+// writeQueues responds with a list of queues, and may reorder all.
 func writeQueues(r *rest.Request, all []*broker.Queue) error {
 	var rows map[uint64][]byte // columns from other nodes, by the queue's number
 	return rest.WriteList(r, view.Source[*broker.Queue]{
@@ -62,8 +62,8 @@ var definitionColumns = []string{
 // queues' numbers.
 func fetchQueues(r *rest.Request, all []*broker.Queue, columns string) map[uint64][]byte {
 	c := r.Cluster()
-	if c == nil || r.Forwarded() || onlyColumns(columns, definitionColumns) || !r.Stats.Enabled &&
-		!r.Stats.QueueTotals {
+	wantsStats := r.Stats.Enabled || r.Stats.QueueTotals
+	if c == nil || r.Forwarded() || onlyColumns(columns, definitionColumns) || !wantsStats {
 		return nil
 	}
 	at := map[string][]uint64{}

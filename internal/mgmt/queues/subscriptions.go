@@ -7,7 +7,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// Subscriptions, selectors of consumers, and rewinding. All of their paths and columns are Warren's own.
+// The paths and columns of subscriptions and of retained messages are Warren's own.
 
 // writeSubscription writes the column subscription of a subscription, and the column subscriptions of a stream that has
 // any. Every node knows them, except for the progress.
@@ -30,7 +30,7 @@ func writeSubscription(e *view.Encoder, q *broker.Queue) {
 	e.End()
 }
 
-// writeRetained writes the columns about acknowledged messages, for a queue that keeps them.
+// writeRetained writes the columns about acknowledged messages, for a queue that retains them.
 func writeRetained(e *view.Encoder, q *broker.Queue, st *queue.Stats) {
 	if q.KeepsAcked() {
 		e.Int("messages_kept", int64(st.Kept))

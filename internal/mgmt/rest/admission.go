@@ -76,8 +76,8 @@ func (a *admission) leave(class requestClass) {
 }
 
 // admit waits until the user may run another request, and ends the limits for requests without a login. Unless there is
-// an error, the caller must call done after the request. The operator's requests are not limited. Neither are those
-// from other nodes, which have admitted them.
+// an error, the caller must call done after the request. The operator's requests are not limited. Neither are forwarded
+// requests, which the other node has admitted.
 func (r *Request) admit() (done func(), err error) {
 	if r.Local() || r.Forwarded() {
 		r.endPreauthLimits()
@@ -110,7 +110,7 @@ func (r *Request) admit() (done func(), err error) {
 		out.control.SetReadDeadline(time.Now().Add(stallTimeout + time.Duration(bytes/bodyRateMin)*time.Second))
 	}
 	return func() {
-		// Package http has yet to write the end of the answer, and to skip an unread body. The client can delay both.
+		// Package http has yet to write the end of the response, and to skip an unread body. The client can delay both.
 		out.extend()
 		preauth.FromRequest(r.Request).Restart()
 		<-slots
@@ -140,7 +140,7 @@ func (r *Request) acquire(slots chan<- struct{}) bool {
 	return false
 }
 
-// A timedWriter fails when the client stops reading. A whole answer may take any time.
+// A timedWriter fails when the client stops reading. A whole response may take any time.
 type timedWriter struct {
 	http.ResponseWriter
 	control *http.ResponseController

@@ -29,7 +29,7 @@ var errTooManyValues = &Error{http.StatusRequestEntityTooLarge, "bad_request",
 	fmt.Sprintf("the request's body has more than %d JSON values", maxValues)}
 
 // A Body is the JSON object in a request. Each method returns a member as the type in its name, or otherwise if it is
-// missing. The first invalid member is recorded in err, which must be checked before anything is changed.
+// missing. The first invalid member is recorded in Err, which must be checked before anything is changed.
 type Body struct {
 	Members map[string]any
 	Err     error
@@ -105,6 +105,7 @@ func countValues(text []byte) int {
 	return values
 }
 
+// Fail records an error with status 400, unless the Body has an error already.
 func (b *Body) Fail(format string, args ...any) {
 	if b.Err == nil {
 		b.Err = BadRequest(format, args...)
@@ -132,6 +133,7 @@ func (b *Body) Require(names ...string) {
 	}
 }
 
+// String returns a member that is a string.
 func (b *Body) String(name, otherwise string) string {
 	switch v := b.Members[name].(type) {
 	case nil:
@@ -143,7 +145,7 @@ func (b *Body) String(name, otherwise string) string {
 	return otherwise
 }
 
-// Bool also accepts the strings true and false, which rabbitmqadmin sends.
+// Bool returns a member that is a boolean. It also accepts the strings true and false, which rabbitmqadmin sends.
 func (b *Body) Bool(name string, otherwise bool) bool {
 	switch v := b.Members[name].(type) {
 	case nil:
@@ -161,7 +163,7 @@ func (b *Body) Bool(name string, otherwise bool) bool {
 	return false
 }
 
-// Int also accepts a string of digits.
+// Int returns a member that is a whole number. It also accepts a string of digits.
 func (b *Body) Int(name string, otherwise int64) int64 {
 	switch v := b.Members[name].(type) {
 	case nil:
@@ -282,6 +284,7 @@ func (b *Body) intUpTo(name string, most int64) int64 {
 }
 
 // Object returns a member that is an object, or an empty one if it is missing. Members with unknown names are an error.
+// The caller must pass the result to MergeError.
 func (b *Body) Object(name string, known ...string) *Body {
 	in := &Body{}
 	switch v := b.Members[name].(type) {

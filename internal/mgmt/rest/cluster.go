@@ -87,7 +87,7 @@ func (r *Request) RequireCluster() (Cluster, error) {
 	return nil, errStandalone
 }
 
-// OtherNodes returns the other nodes. It returns nil for a request from one of them.
+// OtherNodes returns the other nodes. It returns nil for a forwarded request, which concerns only this node.
 func (r *Request) OtherNodes() []ClusterNode {
 	c := r.Cluster()
 	if c == nil || r.Forwarded() {
@@ -112,8 +112,8 @@ func (c *Copies) Members() []string {
 	return append([]string{c.Leader}, c.Mirrors...)
 }
 
-// Home returns the node that leads the queue. If there is none but only one node has the queue, it returns that one: it
-// must be started to make the queue available.
+// Home returns the node that leads the queue. For a queue without a leader that only one node has, Home returns that
+// node: the queue is available again when the node runs.
 func (c *Copies) Home() string {
 	if c.Leader == "" && len(c.Mirrors) == 1 {
 		return c.Mirrors[0]
@@ -121,9 +121,10 @@ func (c *Copies) Home() string {
 	return c.Leader
 }
 
+// Online returns the Members that are running.
 func (c *Copies) Online() []string { return c.Running(c.Members()) }
 
-// Running returns the nodes that are running.
+// Running returns those of nodes that are running.
 func (c *Copies) Running(nodes []string) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return slices.Contains(c.Down, n) })
 }

@@ -9,7 +9,7 @@ import (
 	"sync"
 )
 
-// An jsonWriter writes a response body. It compresses the body if the client supports that and the body is large
+// A jsonWriter writes a response body. It compresses the body if the client supports that and the body is large
 // enough.
 type jsonWriter struct {
 	to     http.ResponseWriter

@@ -22,7 +22,7 @@ func (r *Request) checkOrigin() error {
 	return nil
 }
 
-// allowOrigin allows a web page of another origin to read the answer, if the settings allow that origin.
+// allowOrigin allows a web page of another origin to read the response, if the settings allow that origin.
 func (r *Request) allowOrigin() {
 	origin, allowed := r.Header.Get("Origin"), r.srv.opt.API.Origins
 	if origin == "" || !slices.Contains(allowed, origin) && !slices.Contains(allowed, "*") {
@@ -34,7 +34,7 @@ func (r *Request) allowOrigin() {
 }
 
 // writeOptions returns the methods that a path supports. Browsers also get the allowed headers, and the time for which
-// the answer is valid.
+// the response is valid.
 func (r *Request) writeOptions() error {
 	h, allow := r.out.Header(), r.endpoint.allow()
 	h.Set("Allow", allow)

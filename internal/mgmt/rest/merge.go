@@ -13,7 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/term"
 )
 
-// WritePeerObject writes the members of an object in another node's answer.
+// WritePeerObject writes the members of an object in another node's response.
 func WritePeerObject(e *view.Encoder, object []byte) {
 	if e.Splice(object) {
 		return
@@ -45,14 +45,14 @@ func wantsAny(columns string, names ...string) bool {
 	return false
 }
 
-// An mergedItem is an object in a list: this node's own, or one from another node.
+// A mergedItem is an object in a list: this node's own, or one from another node.
 type mergedItem[T any] struct {
 	own    T
 	remote []byte // JSON from another node; nil: own
 	name   string
 }
 
-// WriteMergedList answers with a list of objects that each node has separately, such as connections or channels. The
+// WriteMergedList responds with a list of objects that each node has separately, such as connections or channels. The
 // other nodes send only as many as the page needs.
 func WriteMergedList[T any](r *Request, src view.Source[T]) error {
 	nodes := r.Peers()
@@ -119,7 +119,7 @@ func compareNames(a, b string) int {
 	return cmp.Or(cmp.Compare(connA, connB), cmp.Compare(len(chA), len(chB)), cmp.Compare(chA, chB))
 }
 
-// Sums contains the totals of other nodes' numbers, by object.
+// Sums contains the totals of other nodes' statistics, by object.
 type Sums map[string]map[string]any
 
 // Of returns the other nodes' sums for one object, nil if there are none. For a vhost itself, vhost is "".
@@ -130,9 +130,8 @@ func sumKey(vhost, name string) string { return vhost + "\x00" + name }
 // PeerSums requests the given columns from the other nodes, and adds them up for each object. It returns nil if the
 // client has requested none of these columns.
 func (r *Request) PeerSums(columns ...string) Sums {
-	query := r.URL.Query()
-	if !wantsAny(query.Get("columns"), columns...) && (query.Get("sort") == "" || !wantsAny(query.Get("sort"),
-		columns...)) {
+	requested, sort := r.URL.Query().Get("columns"), r.URL.Query().Get("sort")
+	if !wantsAny(requested, columns...) && (sort == "" || !wantsAny(sort, columns...)) {
 		return nil
 	}
 	out := Sums{}
@@ -150,24 +149,24 @@ func (r *Request) PeerSums(columns ...string) Sums {
 	return out
 }
 
-// WriteSummed writes the object that put writes, with more added to its numbers.
-func WriteSummed(e *view.Encoder, more map[string]any, put func(*view.Encoder)) {
-	if len(more) == 0 {
-		put(e)
+// WriteSummed writes the object that write writes, with the other nodes' sums added to its numbers.
+func WriteSummed(e *view.Encoder, sums map[string]any, write func(*view.Encoder)) {
+	if len(sums) == 0 {
+		write(e)
 		return
 	}
 	own := view.NewEncoder()
 	own.Object("")
-	put(own)
+	write(own)
 	own.End()
 	v, _ := term.Parse(own.Bytes()) // always valid
-	if m, ok := AddJSON(v, more).(map[string]any); ok {
+	if m, ok := AddJSON(v, sums).(map[string]any); ok {
 		writeMembers(e, m)
 	}
 }
 
 // AddJSON returns the sum of two values from JSON, member by member. It may modify a. For values other than numbers it
-// returns that of a.
+// returns the value in a.
 func AddJSON(a, b any) any {
 	switch x := a.(type) {
 	case nil:

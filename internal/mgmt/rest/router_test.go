@@ -45,3 +45,39 @@ func TestRouter(t *testing.T) {
 		t.Errorf("allows %s", p.allow())
 	}
 }
+
+// Of overlapping paths the one with the leftmost literal applies, in whichever order the routes are given.
+func TestLiteralsWin(t *testing.T) {
+	table := []Route{{Path: "a/{x}/{y}"}, {Path: "a/{x}/c"}, {Path: "a/b/{y}"}, {Path: "{w}/b/c"}}
+	for range 2 {
+		slices.Reverse(table)
+		for i := range table {
+			r := newRouter(slices.Concat(table[i:], table[:i]))
+			for path, want := range map[string]string{
+				"/a/b/c": "a/b/{y}", "/a/z/c": "a/{x}/c", "/a/z/z": "a/{x}/{y}", "/z/b/c": "{w}/b/c",
+			} {
+				if e, _ := r.find(path); e.routes[0].Path != want {
+					t.Errorf("%s leads to %s, want %s", path, e.routes[0].Path, want)
+				}
+			}
+		}
+	}
+}
+
+// A route must not replace another one unnoticed, perhaps with a weaker Access.
+func TestInvalidRoutes(t *testing.T) {
+	for name, second := range map[string]Route{
+		"the same route":                Get("a/{x}", Public, nil),
+		"another name of the parameter": Put("a/{y}", Admin, nil),
+		"an optional vhost for anybody": Get("b/{vhost}", VHostUser, nil, OptionalVHost),
+	} {
+		t.Run(name, func(t *testing.T) {
+			defer func() {
+				if recover() == nil {
+					t.Error("the table is accepted")
+				}
+			}()
+			newRouter([]Route{Get("a/{x}", Admin, nil), second})
+		})
+	}
+}

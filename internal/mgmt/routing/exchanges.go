@@ -27,13 +27,13 @@ func listExchanges(r *rest.Request) error {
 		}
 		slices.SortFunc(all[from:], func(a, b vhostExchange) int { return cmp.Compare(a.Name, b.Name) })
 	}
-	more := r.PeerSums(exchangeCounters...)
+	peerSums := r.PeerSums(exchangeCounters...)
 	name := func(x vhostExchange) string { return x.Name }
 	return rest.WriteList(r, view.Source[vhostExchange]{
 		Items: all,
 		Name:  name,
 		Put: func(e *view.Encoder, x vhostExchange) {
-			writeExchange(r, e, x, more)
+			writeExchange(r, e, x, peerSums)
 		},
 	})
 }
@@ -43,7 +43,7 @@ var exchangeCounters = []string{
 	"message_stats", "messages_delayed", "delayed_dropped", "deduplication_ids", "duplicates",
 }
 
-func writeExchange(r *rest.Request, e *view.Encoder, x vhostExchange, more rest.Sums) {
+func writeExchange(r *rest.Request, e *view.Encoder, x vhostExchange, peerSums rest.Sums) {
 	e.Table("arguments", x.Args)
 	e.Bool("auto_delete", x.AutoDelete)
 	e.Bool("durable", x.Durable)
@@ -54,7 +54,7 @@ func writeExchange(r *rest.Request, e *view.Encoder, x vhostExchange, more rest.
 	if p := x.vhost.EffectiveExchange(x.Name); x.Name != "" && p.User != nil {
 		e.String("policy", p.User.Name)
 	}
-	rest.WriteSummed(e, more.Of(x.vhost.Name, x.Name), func(e *view.Encoder) {
+	rest.WriteSummed(e, peerSums.Of(x.vhost.Name, x.Name), func(e *view.Encoder) {
 		if n, ok := x.vhost.Delayed(x.Name); ok {
 			e.Int("messages_delayed", int64(n))
 		}
@@ -75,9 +75,9 @@ func getExchange(r *rest.Request) error {
 	if !ok {
 		return rest.ErrNotFound
 	}
-	more := r.PeerSums(exchangeCounters...)
+	peerSums := r.PeerSums(exchangeCounters...)
 	return r.WriteObject(func(e *view.Encoder) {
-		writeExchange(r, e, vhostExchange{x, r.VHost}, more)
+		writeExchange(r, e, vhostExchange{x, r.VHost}, peerSums)
 		e.EmptyArrays("incoming", "outgoing")
 	})
 }

@@ -13,20 +13,20 @@ import (
 // explainMax is the maximum number of queues, and of bindings of each exchange, that are listed; all are counted.
 const explainMax = 1000
 
-// explainRoute returns the way that a message would take.
+// explainRoute explains the route that a message would take.
 func explainRoute(r *rest.Request) error {
 	b, err := r.ReadLargeJSON()
 	if err != nil {
 		return err
 	}
-	w, err := explainMessage(r, r.ExchangeParam("exchange"), b)
+	explanation, err := explainMessage(r, r.ExchangeParam("exchange"), b)
 	if err != nil {
 		return err
 	}
-	return r.WriteObject(func(e *view.Encoder) { writeExplanation(e, w) })
+	return r.WriteObject(func(e *view.Encoder) { writeExplanation(e, explanation) })
 }
 
-// explainMessage determines the way of the message described by b.
+// explainMessage determines the route of the message described by b.
 func explainMessage(r *rest.Request, x string, b *rest.Body) (*broker.RouteExplanation, error) {
 	key, p := b.ShortString("routing key", b.String("routing_key", "")), &amqp.Properties{}
 	if b.Members["properties"] != nil {
@@ -35,17 +35,17 @@ func explainMessage(r *rest.Request, x string, b *rest.Body) (*broker.RouteExpla
 	if b.Err != nil {
 		return nil, b.Err
 	}
-	w, err := r.Access().ExplainRoute(x, key, p)
+	explanation, err := r.Access().ExplainRoute(x, key, p)
 	var refused *amqp.Error
 	if errors.As(err, &refused) && refused.Code != amqp.NotFound {
 		return nil, rest.BadRequest("%d %s", refused.Code, refused.ReplyText()) // the same text as in publish
 	}
-	return w, err
+	return explanation, err
 }
 
-func writeExplanation(e *view.Encoder, w *broker.RouteExplanation) {
-	queues := len(w.Queues)
-	for _, later := range w.Later {
+func writeExplanation(e *view.Encoder, explanation *broker.RouteExplanation) {
+	queues := len(explanation.Queues)
+	for _, later := range explanation.Later {
 		queues += len(later.Queues)
 	}
 	e.Bool("routed", queues > 0)
@@ -62,16 +62,16 @@ func writeExplanation(e *view.Encoder, w *broker.RouteExplanation) {
 				left--
 			}
 		}
-		put(w.Queues, 0)
-		for _, later := range w.Later {
-			put(later.Queues, w.Delay.Milliseconds())
+		put(explanation.Queues, 0)
+		for _, later := range explanation.Later {
+			put(later.Queues, explanation.Delay.Milliseconds())
 		}
 		e.End()
 	}
 	if !e.Array("steps") {
 		return
 	}
-	for s, delay := range w.Steps {
+	for s, delay := range explanation.Steps {
 		e.Object("")
 		e.String("exchange", s.Exchange.Name)
 		e.String("type", s.Exchange.Type)

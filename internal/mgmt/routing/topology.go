@@ -14,8 +14,8 @@ import (
 	"github.com/warrenmq/warren/internal/term"
 )
 
-// getTopology returns a graph of the vhost, or of the surroundings of one exchange or queue. It can include the way of
-// a message.
+// getTopology returns a graph of the vhost, or of the surroundings of one exchange or queue. It can include the route
+// of a message.
 func (api *API) getTopology(r *rest.Request) error {
 	q := r.URL.Query()
 	t := r.VHost.Table()
@@ -32,30 +32,30 @@ func (api *API) getTopology(r *rest.Request) error {
 			return rest.ErrNotFound
 		}
 	}
-	var w *broker.RouteExplanation
+	var explanation *broker.RouteExplanation
 	var steps []*exchange.Step
 	if q.Has("message") {
 		b, err := rest.ParseBody([]byte(q.Get("message")))
 		if err != nil {
 			return err
 		}
-		w, err = explainMessage(r, rest.ExchangeName(b.String("exchange", "")), b)
+		explanation, err = explainMessage(r, rest.ExchangeName(b.String("exchange", "")), b)
 		if err != nil {
 			return err
 		}
-		for s := range w.Steps {
+		for s := range explanation.Steps {
 			steps = append(steps, s)
 		}
 	}
 	links := append(api.linkArcs(r), subscriptionArcs(t)...)
-	p := graph.Draw(&graph.VHost{Table: t, DeadLetters: deadLetterTarget, Links: links}, around, steps)
+	p := graph.Build(&graph.VHost{Table: t, DeadLetters: deadLetterTarget, Links: links}, around, steps)
 	return r.WriteObject(func(e *view.Encoder) {
 		e.Int("exchange_count", int64(t.ExchangeCount()))
 		e.Int("queue_count", int64(t.QueueCount()))
-		e.Int("left_out", int64(p.Left))
+		e.Int("left_out", int64(p.Omitted))
 		writeGraph(e, p)
-		if w != nil && e.Object("route") {
-			writeExplanation(e, w)
+		if explanation != nil && e.Object("route") {
+			writeExplanation(e, explanation)
 			e.End()
 		}
 	})
@@ -65,11 +65,11 @@ func deadLetterTarget(q *exchange.Queue) (x, key string, ok bool) {
 	return broker.QueueOf(q).DeadLetterTarget()
 }
 
-// subscriptionArcs returns a lead to each subscription from its stream.
-func subscriptionArcs(t *exchange.Table) (out []graph.Lead) {
+// subscriptionArcs returns an arc to each subscription from its stream.
+func subscriptionArcs(t *exchange.Table) (out []graph.Arc) {
 	for to := range t.Queues() {
 		if q := broker.QueueOf(to); to.Subscription {
-			out = append(out, graph.Lead{By: graph.Subscribed, Key: q.SelectorText(),
+			out = append(out, graph.Arc{By: graph.Subscribed, Key: q.SelectorText(),
 				From: graph.Object{Kind: graph.Queue, Name: q.Config().Subscribed.Stream},
 				To:   graph.Object{Kind: graph.Queue, Name: to.Name}})
 		}
@@ -77,7 +77,7 @@ func subscriptionArcs(t *exchange.Table) (out []graph.Lead) {
 	return out
 }
 
-func writeGraph(e *view.Encoder, p *graph.Picture) {
+func writeGraph(e *view.Encoder, p *graph.Graph) {
 	if e.Array("nodes") {
 		for _, n := range p.Nodes {
 			e.Object("")
@@ -90,7 +90,7 @@ func writeGraph(e *view.Encoder, p *graph.Picture) {
 				e.Int("count", int64(n.Count))
 				e.Strings("names", n.Names)
 			}
-			e.Bool("on_route", n.On)
+			e.Bool("on_route", n.OnRoute)
 			e.Int("outside", int64(n.Outside))
 			e.End()
 		}
@@ -104,7 +104,7 @@ func writeGraph(e *view.Encoder, p *graph.Picture) {
 		e.Int("from", int64(edge.From))
 		e.Int("to", int64(edge.To))
 		e.String("by", string(edge.By))
-		e.Bool("on_route", edge.On)
+		e.Bool("on_route", edge.OnRoute)
 		e.Int("count", int64(edge.Count))
 		if e.Array("keys") {
 			for _, l := range edge.Keys {
@@ -122,14 +122,14 @@ func writeGraph(e *view.Encoder, p *graph.Picture) {
 
 // linkArcs returns the shovels and federation links of all nodes that begin or end in the vhost, if the user may see
 // them.
-func (api *API) linkArcs(r *rest.Request) (out []graph.Lead) {
+func (api *API) linkArcs(r *rest.Request) (out []graph.Arc) {
 	if !r.CanMonitor() {
 		return nil
 	}
 	for _, kind := range []struct {
 		path string
 		own  func() []link.Status
-		lead func(r *rest.Request, facts map[string]any) (graph.Lead, bool)
+		lead func(r *rest.Request, facts map[string]any) (graph.Arc, bool)
 	}{
 		{"/api/federation-links", api.Links.FederationLinks, federationArc},
 		{"/api/shovels", api.Links.Shovels, shovelArc},
@@ -157,23 +157,23 @@ func fact(facts map[string]any, name string) string {
 	return s
 }
 
-// federationArc converts a federation link to a lead.
-func federationArc(r *rest.Request, facts map[string]any) (graph.Lead, bool) {
+// federationArc converts a federation link to an arc.
+func federationArc(r *rest.Request, facts map[string]any) (graph.Arc, bool) {
 	if fact(facts, "vhost") != r.VHost.Name {
-		return graph.Lead{}, false
+		return graph.Arc{}, false
 	}
 	kind := graph.Kind(fact(facts, "type"))
 	upstream := fact(facts, "upstream")
-	return graph.Lead{By: graph.Federation, Key: upstream,
+	return graph.Arc{By: graph.Federation, Key: upstream,
 		To:   graph.Object{Kind: kind, Name: fact(facts, string(kind))},
 		From: graph.Object{Kind: graph.Elsewhere, Name: fact(facts, "upstream_"+string(kind)) + " @ " + upstream}}, true
 }
 
-// shovelArc converts a shovel to a lead, if one of its ends is in the vhost.
-func shovelArc(r *rest.Request, facts map[string]any) (graph.Lead, bool) {
+// shovelArc converts a shovel to an arc, if one of its ends is in the vhost.
+func shovelArc(r *rest.Request, facts map[string]any) (graph.Arc, bool) {
 	from, fromHere := shovelEnd(r, facts, "src")
 	to, toHere := shovelEnd(r, facts, "dest")
-	return graph.Lead{By: graph.Shovel, Key: fact(facts, "name"), From: from, To: to}, fromHere || toHere
+	return graph.Arc{By: graph.Shovel, Key: fact(facts, "name"), From: from, To: to}, fromHere || toHere
 }
 
 func shovelEnd(r *rest.Request, facts map[string]any, end string) (o graph.Object, here bool) {

@@ -67,18 +67,18 @@ func parseRange(q url.Values, name string) (*stats.Range, error) {
 }
 
 // Write writes the value and the details of each metric. With a history the details include samples.
-func Write(e *view.Encoder, l *stats.Snapshot, history *stats.Range, metrics []Metric) {
+func Write(e *view.Encoder, snapshot *stats.Snapshot, history *stats.Range, metrics []Metric) {
 	var samples []stats.Sample
 	if history != nil {
-		samples = l.Samples(*history)
+		samples = snapshot.Samples(*history)
 	}
 	for _, m := range metrics {
-		e.Int(m.name, l.Get(m.Field))
+		e.Int(m.name, snapshot.Get(m.Field))
 		if !e.Object(m.details) {
 			continue
 		}
 		if history == nil {
-			e.Float("rate", l.Rate(m.Field))
+			e.Float("rate", snapshot.Rate(m.Field))
 		} else {
 			writeSamples(e, samples, m.Field)
 		}
@@ -104,21 +104,21 @@ func writeSamples(e *view.Encoder, samples []stats.Sample, f stats.Field) {
 
 // WriteMessageStats writes the member message_stats, with the groups that contain a value other than 0. If there is no
 // such group it writes nothing.
-func (o *Options) WriteMessageStats(e *view.Encoder, l *stats.Snapshot, groups ...[]Metric) {
+func (o *Options) WriteMessageStats(e *view.Encoder, snapshot *stats.Snapshot, groups ...[]Metric) {
 	if o.RatesMode == "none" {
 		return
 	}
 	open := false
 	for _, g := range groups {
 		for _, m := range g {
-			if l.Get(m.Field) == 0 {
+			if snapshot.Get(m.Field) == 0 {
 				continue
 			}
 			if !open && !e.Object("message_stats") {
 				return
 			}
 			open = true
-			Write(e, l, o.Messages, g)
+			Write(e, snapshot, o.Messages, g)
 			break
 		}
 	}
@@ -157,8 +157,8 @@ func WriteLatency(e *view.Encoder, name string, t *stats.Times, now stats.Tick, 
 const idleFormat = "2006-01-02T15:04:05.000-07:00"
 
 // WriteIdle writes the time of the last activity of an idle object. It writes nothing for an object in use.
-func WriteIdle(e *view.Encoder, l *stats.Snapshot) {
-	if t := l.Since(); !t.IsZero() && l.Change == (stats.Values{}) {
+func WriteIdle(e *view.Encoder, snapshot *stats.Snapshot) {
+	if t := snapshot.Since(); !t.IsZero() && snapshot.Change == (stats.Values{}) {
 		e.String("idle_since", t.UTC().Format(idleFormat))
 	}
 }

@@ -64,24 +64,24 @@ func checkLocalAlarms(r *rest.Request) error { return reportAlarms(r, nil) }
 
 func reportAlarms(r *rest.Request, remote []any) error {
 	res := r.Broker().Alarms.Resources()
-	var short []string
+	var low []string
 	if res.MemoryAlarm {
-		short = append(short, "memory")
+		low = append(low, "memory")
 	}
 	if res.DiskAlarm {
-		short = append(short, "disk")
+		low = append(low, "disk")
 	}
-	if short == nil && remote == nil {
+	if low == nil && remote == nil {
 		return healthy(r, nil)
 	}
 	reason := "There are slow mirrors in the cluster"
 	blocks := func(alarm any) bool { m, _ := alarm.(map[string]any); return m["resource"] != slowMirror }
-	if short != nil || slices.ContainsFunc(remote, blocks) {
+	if low != nil || slices.ContainsFunc(remote, blocks) {
 		reason = "There are alarms in effect in the cluster"
 	}
 	return unhealthy(r, reason, func(e *view.Encoder) {
 		if e.Array("alarms") {
-			for _, s := range short {
+			for _, s := range low {
 				e.Object("")
 				e.String("node", r.Node())
 				e.String("resource", s)
@@ -124,24 +124,24 @@ var protocolAliases = map[string]string{
 
 // checkProtocol succeeds if there is a listener for one of the protocols in the path, which are separated by commas.
 func (api *API) checkProtocol(r *rest.Request) error {
-	asked := strings.Split(strings.ToLower(r.Param("protocol")), ",")
-	var spoken []string
+	requested := strings.Split(strings.ToLower(r.Param("protocol")), ",")
+	var served []string
 	for _, l := range api.Host.Listeners() {
-		if !slices.Contains(spoken, l.Protocol) {
-			spoken = append(spoken, l.Protocol)
+		if !slices.Contains(served, l.Protocol) {
+			served = append(served, l.Protocol)
 		}
 	}
-	for _, p := range asked {
+	for _, p := range requested {
 		if other := protocolAliases[p]; other != "" {
 			p = other
 		}
-		if slices.Contains(spoken, p) {
+		if slices.Contains(served, p) {
 			return healthy(r, func(e *view.Encoder) { e.String("protocol", p) })
 		}
 	}
 	return unhealthy(r, "No active listener", func(e *view.Encoder) {
-		e.String("missing", strings.Join(asked, ","))
-		e.Strings("protocols", spoken)
+		e.String("missing", strings.Join(requested, ","))
+		e.Strings("protocols", served)
 	})
 }
 
@@ -159,17 +159,17 @@ func (api *API) checkCertificates(r *rest.Request) error {
 		return rest.BadRequest("Time unit not recognised. Supported units: days, weeks, months, years.")
 	}
 	end := time.Now().AddDate(0, 0, n*days)
-	late := slices.DeleteFunc(api.Host.Listeners(), func(l Listener) bool {
+	expiring := slices.DeleteFunc(api.Host.Listeners(), func(l Listener) bool {
 		return len(l.Certificates) == 0 || l.Certificates[0].NotAfter.After(end)
 	})
-	if len(late) == 0 {
+	if len(expiring) == 0 {
 		return healthy(r, nil)
 	}
 	return unhealthy(r, "Certificates expiring", func(e *view.Encoder) {
 		if !e.Array("expired") {
 			return
 		}
-		for _, l := range late {
+		for _, l := range expiring {
 			e.Object("")
 			e.String("node", r.Node())
 			e.String("protocol", l.Protocol)
@@ -181,7 +181,7 @@ func (api *API) checkCertificates(r *rest.Request) error {
 	})
 }
 
-// checkResponds always succeeds, for checks that only need an answer.
+// checkResponds always succeeds, for checks that only need a response.
 func checkResponds(r *rest.Request) error { return healthy(r, nil) }
 
 // checkInService fails while the node is in maintenance.

@@ -34,9 +34,10 @@ func checkCritical(t queue.Type) rest.Handler {
 
 // checkQueues fails if there are queues in vhosts for which bad returns true. It looks at those that get their mirrors
 // as type t does, by type or by policy, so that the two checks of RabbitMQ leave no type out. names selects queues by
-// name; nil selects all. The unlisted queues of exchanges count too.
-func checkQueues(r *rest.Request,
-	reason string, vhosts []*broker.VHost, t queue.Type, names *pattern.Pattern, bad func(*rest.Copies) bool,
+// name; nil selects all. The system queues of exchanges count too.
+func checkQueues(
+	r *rest.Request, reason string, vhosts []*broker.VHost, t queue.Type, names *pattern.Pattern,
+	bad func(*rest.Copies) bool,
 ) error {
 	var found []*broker.Queue
 	for _, v := range vhosts {

@@ -23,7 +23,7 @@ func (api *API) listLoginAttempts(r *rest.Request) error {
 	}})
 }
 
-// resetLoginAttempts resets the counts that loginAttempts shows, without affecting the metrics.
+// resetLoginAttempts resets the counts that listLoginAttempts shows, without affecting the metrics.
 func (api *API) resetLoginAttempts(r *rest.Request) error {
 	now := r.Broker().Logins()
 	api.loginsAtReset.Store(&now)

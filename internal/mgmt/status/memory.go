@@ -16,7 +16,7 @@ type memoryCategory struct {
 
 // readMemory returns the parts of the node's memory, the resident memory, the memory allocated from the system, and the
 // memory in use by objects.
-func readMemory() (shares []memoryCategory, resident, allocated, used int64) {
+func readMemory() (categories []memoryCategory, resident, allocated, used int64) {
 	class := func(names ...string) (sum int64) {
 		samples := make([]metrics.Sample, len(names))
 		for i, n := range names {
@@ -56,8 +56,8 @@ func writeMemory(e *view.Encoder) {
 	if !e.Object("memory") {
 		return
 	}
-	shares, resident, allocated, used := readMemory()
-	for _, s := range shares {
+	categories, resident, allocated, used := readMemory()
+	for _, s := range categories {
 		e.Int(s.name, s.bytes)
 	}
 	for _, name := range unusedCategories {
@@ -83,13 +83,13 @@ func getNodeMemoryRelative(r *rest.Request) error {
 		if !e.Object("memory") {
 			return
 		}
-		shares, _, _, _ := readMemory()
+		categories, _, _, _ := readMemory()
 		all := int64(1)
-		for _, s := range shares {
+		for _, s := range categories {
 			all += s.bytes
 		}
 		e.Int("total", 100)
-		for _, s := range shares {
+		for _, s := range categories {
 			e.Int(s.name, (s.bytes*100+all-1)/all)
 		}
 		for _, name := range unusedCategories {

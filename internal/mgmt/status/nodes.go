@@ -20,14 +20,14 @@ import (
 func (api *API) listNodes(r *rest.Request) error {
 	all := append(r.OtherNodes(), rest.ClusterNode{Name: r.Node()})
 	slices.SortFunc(all, func(a, b rest.ClusterNode) int { return cmp.Compare(a.Name, b.Name) })
-	told := map[string][]byte{}
+	reported := map[string][]byte{}
 	wanted := r.URL.Query()
 	if c := wanted.Get("columns"); c != "" {
 		wanted.Set("columns", c+","+wanted.Get("sort"))
 	}
 	for _, a := range r.AskPeers(r.AsPeerRequest().Unfiltered(wanted.Get("columns"))) {
 		if items, _, _, err := a.List(); err == nil && len(items) == 1 {
-			told[a.Node] = items[0]
+			reported[a.Node] = items[0]
 		}
 	}
 	name := func(n rest.ClusterNode) string { return n.Name }
@@ -38,8 +38,8 @@ func (api *API) listNodes(r *rest.Request) error {
 			switch {
 			case n.Name == r.Node():
 				api.writeNode(r, e)
-			case told[n.Name] != nil:
-				rest.WritePeerObject(e, told[n.Name])
+			case reported[n.Name] != nil:
+				rest.WritePeerObject(e, reported[n.Name])
 			default:
 				writeUnreachableNode(r, e, &n)
 			}
@@ -104,16 +104,7 @@ func (api *API) writeNode(r *rest.Request, e *view.Encoder) {
 	e.Int("run_queue", 0)
 	e.Int("processors", int64(runtime.GOMAXPROCS(0)))
 	writeExchangeTypes(e)
-	if e.Array("auth_mechanisms") {
-		for _, m := range cfg.Mechanisms {
-			e.Object("")
-			e.String("name", m)
-			e.String("description", "SASL "+m)
-			e.Bool("enabled", true)
-			e.End()
-		}
-		e.End()
-	}
+	writeMechanisms(e, cfg.Mechanisms)
 	api.writeContexts(r, e, nil)
 	e.Strings("log_files", api.Host.LogFiles())
 	dir, err := filepath.Abs(cfg.DataDir)
@@ -134,6 +125,19 @@ func (api *API) writeNode(r *rest.Request, e *view.Encoder) {
 	statistics.Write(e, &l, r.Stats.Node, statistics.Churn)
 	statistics.WriteLatency(e, "confirm_latency", b.ConfirmTimes(), b.Tick(), r.Stats.Node)
 	statistics.WriteLatency(e, "disk_sync_latency", b.SyncTimes(), b.Tick(), r.Stats.Node)
+}
+
+func writeMechanisms(e *view.Encoder, names []string) {
+	if e.Array("auth_mechanisms") {
+		for _, m := range names {
+			e.Object("")
+			e.String("name", m)
+			e.String("description", "SASL "+m)
+			e.Bool("enabled", true)
+			e.End()
+		}
+		e.End()
+	}
 }
 
 // writeContexts writes the HTTP listeners of this node, and those in more.

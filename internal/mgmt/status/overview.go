@@ -51,7 +51,7 @@ func (api *API) getOverview(r *rest.Request) error {
 }
 
 // peerOverviews returns the other nodes' statistics and listeners.
-func peerOverviews(r *rest.Request) (numbers map[string]any, listeners, contexts []any) {
+func peerOverviews(r *rest.Request) (counters map[string]any, listeners, contexts []any) {
 	for _, a := range r.AskPeers(r.AsPeerRequest().Unfiltered("message_stats,churn_rates,queue_totals," +
 		"object_totals.channels,object_totals.connections,object_totals.consumers,listeners,contexts")) {
 		for _, m := range a.Objects() {
@@ -60,10 +60,10 @@ func peerOverviews(r *rest.Request) (numbers map[string]any, listeners, contexts
 				*to = append(*to, list...)
 				delete(m, name)
 			}
-			numbers, _ = rest.AddJSON(numbers, m).(map[string]any)
+			counters, _ = rest.AddJSON(counters, m).(map[string]any)
 		}
 	}
-	return numbers, listeners, contexts
+	return counters, listeners, contexts
 }
 
 // writeRetention writes the seconds for which the history is kept, in RabbitMQ's three classes.

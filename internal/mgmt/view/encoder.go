@@ -1,5 +1,6 @@
 // Package view writes the JSON of the management API: objects, reduced to the requested columns, and lists of objects,
-// filtered, sorted and paged. internal/mgmt defines the contents of objects; this package knows nothing of brokers.
+// filtered, sorted and paged. The handlers below internal/mgmt define the contents of objects; this package knows
+// nothing of brokers.
 //
 // An object is a function that writes its members to an Encoder, one after the other. The Encoder skips those that were
 // not requested. So the same function is used for a whole object, for a few columns, and for the value by which a list

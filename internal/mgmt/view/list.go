@@ -95,7 +95,7 @@ func conditions(list string, something bool) (out []condition) {
 	return out
 }
 
-// Ahead returns the number of objects, from the first one, that are needed for the answer; 0 means all.
+// Ahead returns the number of objects, from the first one, that are needed for the response; 0 means all.
 func (q *Query) Ahead() int { return q.page * q.pageSize }
 
 // expressionMax limits a name filter, in bytes. Go's expressions do not backtrack, so their length bounds their time.
@@ -174,22 +174,7 @@ func WriteList[T any](w io.Writer, q *Query, src Source[T]) error {
 		whole.page, whole.name, whole.conditions = 0, nil, nil
 		q = &whole
 	}
-	if q.name != nil {
-		var kept []T
-		for _, it := range items {
-			if q.name(src.Name(it)) {
-				kept = append(kept, it)
-			}
-		}
-		items = kept
-	}
-	for i := range q.conditions {
-		c := &q.conditions[i]
-		if src.Fetch != nil {
-			src.Fetch(items, c.text)
-		}
-		items = meeting(items, c, src.Put)
-	}
+	items = matching(q, items, &src)
 	found := len(items)
 	items = ordered(q, items, &src)
 	filtered := found + src.Filtered
@@ -230,6 +215,27 @@ func WriteList[T any](w io.Writer, q *Query, src Source[T]) error {
 	}
 	e.flush(1)
 	return e.err
+}
+
+// matching returns the items that pass the name filter and the conditions of q.
+func matching[T any](q *Query, items []T, src *Source[T]) []T {
+	if q.name != nil {
+		var kept []T
+		for _, it := range items {
+			if q.name(src.Name(it)) {
+				kept = append(kept, it)
+			}
+		}
+		items = kept
+	}
+	for i := range q.conditions {
+		c := &q.conditions[i]
+		if src.Fetch != nil {
+			src.Fetch(items, c.text)
+		}
+		items = meeting(items, c, src.Put)
+	}
+	return items
 }
 
 // values returns a function that returns the value at path of an item.
