@@ -54,6 +54,12 @@ func (g *Group) handleHandshake(from NodeID, m *Message, log Log, out *Effects) 
 		g.truncate(same, out)
 	}
 	g.verified, g.quarantined, g.recent = false, false, 0
+	g.adoptHistory(m, out)
+	g.match(out)
+}
+
+// adoptHistory takes over the epochs of the leader that has sent the handshake m.
+func (g *Group) adoptHistory(m *Message, out *Effects) {
 	// From now on the leader decides which entries are the same. All entries before the leader's history are settled,
 	// even those that only this log has.
 	if first := m.Runs[0].First; g.history[0].First < first && g.last > 0 {
@@ -66,7 +72,6 @@ func (g *Group) handleHandshake(from NodeID, m *Message, log Log, out *Effects) 
 		g.history = m.Runs
 	}
 	g.history.cut(g.last)
-	g.match(out)
 }
 
 // match tells the leader that this log is a prefix of the leader's log.

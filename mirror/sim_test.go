@@ -339,18 +339,18 @@ func (w *simWorld) grant() {
 		w.grants = NewLeaseTable(w.now) // another one takes over
 	}
 	// Queues that no node in sync can lead any more.
-	type orphan struct {
+	type leaderless struct {
 		id GroupID
 		d  *Decision
 	}
-	var orphans []orphan
+	var unled []leaderless
 	w.table.Leaderless(func(id GroupID, d *Decision, awaited []NodeID) bool {
 		if len(awaited) == 0 {
-			orphans = append(orphans, orphan{id, d})
+			unled = append(unled, leaderless{id, d})
 		}
 		return true
 	})
-	for _, o := range orphans {
+	for _, o := range unled {
 		w.promote(w.queues[o.id-1], o.d)
 	}
 	for _, m := range w.table.Moves(1, 0) {

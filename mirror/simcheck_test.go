@@ -143,28 +143,28 @@ func (q *simQueueState) unstored(id int) {
 func (q *simQueueState) acked(id int)   { q.messages[id].acked = true }
 func (q *simQueueState) dropped(id int) { q.messages[id].dropped = true }
 
-// leads is called when a node begins to lead and takes entries up to claimed for delivered.
-func (q *simQueueState) leads(p *simPart, claimed Index) {
+// leads is called when a node begins to lead with a watermark.
+func (q *simQueueState) leads(p *simPart, watermark Index) {
 	if !p.sure {
-		q.reach = max(q.reach, claimed) // that may be all
+		q.reach = max(q.reach, watermark) // that may be all
 	}
 	if d := q.w.table.Decision(q.id); d.Epoch != p.g.epoch {
 		return // it learns late of the decision, has no lease, and delivers nothing
 	}
 	for _, id := range q.promised {
-		if x := &q.messages[id]; x.delivered > 0 && x.at > claimed && !q.done(id) {
+		if x := &q.messages[id]; x.delivered > 0 && x.at > watermark && !q.done(id) {
 			q.w.fail("message %d at %d was delivered, and node %v, which leads, has the watermark %d", id, x.at,
-				p.n.member(), claimed)
+				p.n.member(), watermark)
 		}
 	}
-	if claimed > q.reach+simWindow {
+	if watermark > q.reach+simWindow {
 		q.w.fail("node %v takes entries up to %d for delivered, and no watermark was above %d",
-			p.n.member(), claimed, q.reach+simWindow)
+			p.n.member(), watermark, q.reach+simWindow)
 	}
 }
 
 // joins checks a leader's request: a new member of the in-sync set has stored all promised messages, and has none left
-// that were settled before the leader greeted it.
+// that were settled before the leader's handshake.
 func (q *simQueueState) joins(leader *simPart, r *Request) {
 	if q.w.table.Decision(q.id).Epoch != r.Epoch {
 		return // it will not be granted
@@ -180,7 +180,7 @@ func (q *simQueueState) joins(leader *simPart, r *Request) {
 		}
 		p := n.part(q)
 		for _, id := range q.holds(n) {
-			if id < p.greeted && !slices.Contains(p.there, id) {
+			if id < p.atHandshake && !slices.Contains(p.there, id) {
 				q.w.fail("message %d is settled, and would come back if %v led, which is about to be in sync", id, m)
 			}
 		}

@@ -87,14 +87,14 @@ type simPart struct {
 	tickAt  time.Duration
 
 	known    *Decision // the last one
-	informed bool      // a leader has said how far the claims go
-	sure     bool      // this member knows all claims from before the last decision
+	informed bool      // a leader has sent its watermark
+	sure     bool      // this member knows all watermarks from before the last decision
 
 	vouched  Index  // last entry that the group knew to be committed before the current event
 	askedFor uint64 // version of the decision that its last request was based on
 
-	greeted int   // how many messages there were when the leader's newest round began
-	there   []int // those of them that the leader had
+	atHandshake int   // how many messages there were when the leader's newest round began
+	there       []int // those of them that the leader had
 }
 
 type simTodo struct {
@@ -187,7 +187,7 @@ func (p *simPart) received(from Member, m *Message, payload []simEntry) {
 		}
 		p.g.Received(now, from, m, p, out)
 		if m.Kind == Handshake && p.g.epoch == m.Epoch && p.g.round == m.Round {
-			p.greeted, p.there = len(p.q.messages), slices.Clone(p.q.holds(p.n.w.nodes[from.Node-1]))
+			p.atHandshake, p.there = len(p.q.messages), slices.Clone(p.q.holds(p.n.w.nodes[from.Node-1]))
 		}
 	})
 }
@@ -245,7 +245,7 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 		p.n.w.committed(p)
 		p.serve.commit(e.Last)
 	case CommitWatermark:
-		p.serve.granted = e.Watermark
+		p.serve.committedWatermark = e.Watermark
 		p.serve.pump()
 	case Fail:
 		if p.q.stream {
@@ -467,8 +467,8 @@ type simServe struct {
 	paused bool
 	out    int // deliveries that are not acknowledged
 
-	claimed, granted Index
-	top              Index // the last entry that was delivered
+	watermark, committedWatermark Index
+	top                           Index // the last entry that was delivered
 }
 
 type simItem struct {
@@ -477,15 +477,16 @@ type simItem struct {
 	asked                       bool // its publisher waits for this leader's answer
 }
 
-func newSimServe(p *simPart, claimed Index) *simServe {
-	s := &simServe{p: p, claimed: claimed}
-	p.q.leads(p, claimed)
+func newSimServe(p *simPart, watermark Index) *simServe {
+	s := &simServe{p: p, watermark: watermark}
+	p.q.leads(p, watermark)
 	refused := p.g.refused()
 	for _, x := range p.live(1, p.g.Last()) {
 		if slices.ContainsFunc(refused, func(r Range) bool { return r.From <= x.i && x.i <= r.To }) {
 			continue // a real queue begins when these are committed and settled
 		}
-		s.items = append(s.items, &simItem{simEntry: x, committed: x.i <= p.g.Committed(), redelivered: x.i <= claimed})
+		it := &simItem{simEntry: x, committed: x.i <= p.g.Committed(), redelivered: x.i <= watermark}
+		s.items = append(s.items, it)
 	}
 	p.n.later(0, s.pump)
 	return s
@@ -503,8 +504,8 @@ func (s *simServe) publish(id int) {
 	p.log.append(simRec{number: p.j.Number(x.i), id: id})
 	p.log.noteCommitted(p.j.Number(min(p.g.committed, p.g.stored)))
 	s.items = append(s.items, &simItem{simEntry: x, asked: true})
-	s.claimed = max(s.claimed, s.wants())
-	b := Batch{Last: x.i, Of: p.j.Epoch(), Bytes: 100, Watermark: s.claimed}
+	s.watermark = max(s.watermark, s.wants())
+	b := Batch{Last: x.i, Of: p.j.Epoch(), Bytes: 100, Watermark: s.watermark}
 	p.step([]simEntry{x}, func(now time.Duration, out *Effects) { p.g.Appended(now, b, out) })
 	p.store()
 }
@@ -560,29 +561,29 @@ func (s *simServe) pump() {
 		if it.out || !it.committed {
 			continue
 		}
-		if it.i > s.granted {
+		if it.i > s.committedWatermark {
 			break
 		}
 		s.top = max(s.top, it.i)
 		it.out = true
 		s.out++
 		s.p.q.delivered(s.p, it.simEntry, it.redelivered)
-		patience := time.Duration(n.w.rng.IntN(20)) * time.Millisecond
+		delay := time.Duration(n.w.rng.IntN(20)) * time.Millisecond
 		if n.w.rng.IntN(10) == 0 {
-			patience *= 50
+			delay *= 50
 		}
-		n.later(patience, func() { s.answer(it) })
+		n.later(delay, func() { s.answer(it) })
 	}
-	if c := s.wants(); c > s.claimed {
-		s.claimed = c
+	if c := s.wants(); c > s.watermark {
+		s.watermark = c
 		s.p.step(nil, func(now time.Duration, out *Effects) { s.p.g.RaiseWatermark(now, c, out) })
 	}
 }
 
-// simWindow is how many entries are claimed ahead.
+// simWindow is how many entries the watermark is ahead.
 const simWindow = 6
 
-// wants returns the last entry that should be claimed now.
+// wants returns the watermark that the queue needs now.
 func (s *simServe) wants() Index {
 	next := s.top
 	for _, it := range s.items {

@@ -360,7 +360,7 @@ func TestAlone(t *testing.T) {
 	}
 }
 
-// An orphan waits for the nodes that may have more messages than those that run, and for no others.
+// A leaderless queue waits for the nodes that may have more messages than those that run, and for no others.
 func TestAwaited(t *testing.T) {
 	all := Policy{Mode: All}
 	for _, tt := range []struct {
@@ -541,7 +541,7 @@ func TestStrayEntries(t *testing.T) {
 	}
 	appends := func(g *Group, out *Effects) { g.Appended(time.Second, Batch{Last: 2, Of: 1}, out) }
 	breaks := func(g *Group, out *Effects) { g.WriteFailed(time.Second, 2, out) }
-	greeted := func(g *Group, out *Effects) {
+	handshake := func(g *Group, out *Effects) {
 		g.Received(time.Second, Member{2, 1}, &Message{Kind: Handshake, Epoch: 2, Round: 1, Last: 9,
 			Runs: []Run{{2, 5}}}, allLive{}, out)
 	}
@@ -554,7 +554,7 @@ func TestStrayEntries(t *testing.T) {
 			[]step{leads(1, 1, self), appends, leads(2, 1, Member{}), leads(3, 2, self), breaks},
 			"fail 2, commit 2, settle-ranges [{1 2}]"},
 		{"its leader has settled all that was there then",
-			[]step{leads(1, 1, self), appends, greeted},
+			[]step{leads(1, 1, self), appends, handshake},
 			"step-down, settle-ranges [{1 2}], -> 2 match last=2 stored=0"},
 	} {
 		g, out := NewGroup(self, &opt, unshared, 0), Effects{}

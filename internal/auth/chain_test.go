@@ -274,7 +274,7 @@ func TestKeyIsWithdrawn(t *testing.T) {
 		p.http.check.Store(uint32(Denied))
 		time.Sleep(maxAge)
 		if s.mayTopic(Write, "/", "x", "k") {
-			t.Error("the last key's permit does not age")
+			t.Error("the last key's cached grant does not age")
 		}
 	})
 }
@@ -293,7 +293,7 @@ func TestCachedGrantsAreDistinct(t *testing.T) {
 		s.CheckKey(Write, "v", "x", "k"), s.CheckKey(Write, "/", "y", "k"),
 	} {
 		if err == nil {
-			t.Errorf("question %d is allowed by another one's permit", i)
+			t.Errorf("question %d is allowed by another one's cached grant", i)
 		}
 	}
 }

@@ -52,7 +52,7 @@ func TestCallsPassMessages(t *testing.T) {
 			t.Errorf("got %q, %v", got, err)
 		}
 		if long := make([]byte, maxShort+1); ends[0].forCall(long) != ends[0] {
-			t.Error("a long question takes the lane")
+			t.Error("a long request takes the control connection")
 		}
 		close(h.free)
 		control := ends[0].control.Load()
@@ -71,7 +71,7 @@ func laneOf(t *testing.T, from, to node, former *link) *link {
 			return control
 		}
 		if t.Context().Err() != nil {
-			t.Fatal("there is no lane")
+			t.Fatal("there is no control connection")
 		}
 		time.Sleep(time.Millisecond)
 	}
@@ -88,7 +88,7 @@ func TestControlConnection(t *testing.T) {
 	for _, n := range []node{a, b} {
 		select {
 		case e := <-n.events:
-			t.Errorf("somebody hears of a lane: %s, %v", e.what, e.why)
+			t.Errorf("the handler sees a control connection: %s, %v", e.what, e.why)
 		default:
 		}
 	}

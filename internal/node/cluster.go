@@ -116,13 +116,7 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	if err := m.listen(o); err != nil {
 		return err
 	}
-	advertise, err := m.advertise()
-	if err != nil {
-		return err
-	}
-	facts := cluster.Metadata{Name: m.node.Name(), Role: m.role()}
-	m.gossip, err = cluster.OpenMembers(m.net, facts, advertise)
-	if err != nil {
+	if err := m.openGossip(); err != nil {
 		return err
 	}
 	if m.superseded(m.ctx) {
@@ -133,13 +127,8 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 		return err
 	}
 	if len(join) > 0 {
-		if err := consensus.MayJoin(m.dir); errors.Is(err, consensus.ErrOwnDefinitions) {
-			return fmt.Errorf("%w: 'mqctl join_cluster' resets the node, and sets its messages aside", err)
-		} else if err != nil {
+		if err := m.checkEmpty(); err != nil {
 			return err
-		}
-		if m.node.store.WasUsed() && consensus.IsNew(m.dir) {
-			return errForeignMessages
 		}
 	}
 	if err := m.openLog(join); err != nil {
@@ -148,29 +137,9 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	if len(join) > 0 && m.settings.ByPods() {
 		m.replaceFormer(m.ctx, join)
 	}
-	if founds {
-		if err := cluster.WriteFile(filepath.Join(m.dir, founderFile), nil); err != nil {
-			return err
-		}
-	}
-	m.clean = cluster.RemoveFile(filepath.Join(m.dir, cleanFile)) == nil
-	g, err := consensus.Open(consensus.Options{
-		Dir: m.dir, Net: m.net, Name: m.node.Name(), Address: m.address(), Role: roles[m.role()], Clean: m.clean,
-		Wiped: m.node.wiped, Found: founds, Join: join, Definitions: stateMachine{b.StateMachine(), m},
-		Queues:   &m.queues,
-		ClosedBy: m.node.closedBy, Stored: m.stored.Load(), Log: m.log, Halted: m.stop,
-	})
-	if err != nil {
+	if err := m.openGroup(founds, join); err != nil {
 		return err
 	}
-	m.clean = false
-	m.group = g
-	close(m.opened)
-	m.tasks.Go(m.proposeRequests) // all end with ctx
-	m.tasks.Go(m.keepGossiping)
-	m.tasks.Go(m.watchSlow)
-	m.tasks.Go(m.watchClocks)
-	m.tasks.Go(func() { m.watchSplit(founds || len(join) > 0) })
 	var refusal *consensus.LastCopyError
 	if err := m.started(); errors.As(err, &refusal) {
 		return fmt.Errorf("%w: %s", err, m.listCopies(refusal.Queues))
@@ -190,6 +159,58 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 			m.node.restart(why)
 		}
 	})
+	return nil
+}
+
+// openGossip starts the gossip, which at first has only this node.
+func (m *member) openGossip() error {
+	advertise, err := m.advertise()
+	if err != nil {
+		return err
+	}
+	meta := cluster.Metadata{Name: m.node.Name(), Role: m.role()}
+	m.gossip, err = cluster.OpenMembers(m.net, meta, advertise)
+	return err
+}
+
+// checkEmpty returns an error if a node that is to join a cluster has definitions or messages of its own.
+func (m *member) checkEmpty() error {
+	if err := consensus.MayJoin(m.dir); errors.Is(err, consensus.ErrOwnDefinitions) {
+		return fmt.Errorf("%w: 'mqctl join_cluster' resets the node, and sets its messages aside", err)
+	} else if err != nil {
+		return err
+	}
+	if m.node.store.WasUsed() && consensus.IsNew(m.dir) {
+		return errForeignMessages
+	}
+	return nil
+}
+
+// openGroup opens the consensus group, and starts the tasks that use it. founds and join are the results of form.
+func (m *member) openGroup(founds bool, join []cluster.ID) error {
+	if founds {
+		if err := cluster.WriteFile(filepath.Join(m.dir, founderFile), nil); err != nil {
+			return err
+		}
+	}
+	m.clean = cluster.RemoveFile(filepath.Join(m.dir, cleanFile)) == nil
+	g, err := consensus.Open(consensus.Options{
+		Dir: m.dir, Net: m.net, Name: m.node.Name(), Address: m.address(), Role: roles[m.role()], Clean: m.clean,
+		Wiped: m.node.wiped, Found: founds, Join: join, Definitions: stateMachine{m.broker.StateMachine(), m},
+		Queues:   &m.queues,
+		ClosedBy: m.node.closedBy, Stored: m.stored.Load(), Log: m.log, Halted: m.stop,
+	})
+	if err != nil {
+		return err
+	}
+	m.clean = false
+	m.group = g
+	close(m.opened)
+	m.tasks.Go(m.proposeRequests) // all end with ctx
+	m.tasks.Go(m.keepGossiping)
+	m.tasks.Go(m.watchSlow)
+	m.tasks.Go(m.watchClocks)
+	m.tasks.Go(func() { m.watchSplit(founds || len(join) > 0) })
 	return nil
 }
 

@@ -187,7 +187,7 @@ func salvage(t *testing.T, n *Node, records []store.Message) {
 
 var asDelayed = client.Table{"x-delayed-type": "fanout"}
 
-// The records of a ledger among salvaged messages are no messages, also before the next start.
+// The records of a changelog among salvaged messages are no messages, also before the next start.
 func TestSalvagedLedger(t *testing.T) {
 	cfg := settings(t)
 	clustered(cfg)

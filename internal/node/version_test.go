@@ -17,7 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 )
 
-// oldNode returns the address of a node that greets with version 2 of the protocol between nodes.
+// oldNode returns the address of a node that has version 2 of the protocol between nodes.
 func oldNode(t *testing.T) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)

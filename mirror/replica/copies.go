@@ -267,6 +267,13 @@ func (c *copies) ask(f *fetch) {
 			}
 		}
 	}
+	c.endUnanswered(f, d, self)
+}
+
+// endUnanswered handles a fetch whose first entry no node has supplied. The entry counts as lost only if every node
+// with a copy has answered, and the damaged copies have been searched.
+func (c *copies) endUnanswered(f *fetch, d *mirror.Decision, self mirror.NodeID) {
+	r := c.r
 	silent := func(n mirror.NodeID) bool { return n != self && !slices.Contains(f.lacking, n) }
 	switch {
 	case r.closed.Load():

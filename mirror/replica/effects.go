@@ -47,12 +47,7 @@ func (p *replica) applyEffect(e *mirror.Effect, w *work) {
 	case mirror.Lead:
 		p.lead(e.Last, e.Watermark)
 	case mirror.Pause:
-		p.log.phase.CompareAndSwap(phaseServing, phasePaused)
-		l := p.log
-		p.callHost(func() {
-			p.r.opt.Host.Pause(p.id, true)
-			p.post(event{kind: paused, log: l})
-		})
+		p.pause()
 	case mirror.Resume:
 		p.log.phase.CompareAndSwap(phasePaused, phaseServing)
 		p.callHost(func() { p.r.opt.Host.Pause(p.id, false) })
@@ -95,6 +90,16 @@ func (p *replica) applyEffect(e *mirror.Effect, w *work) {
 	case mirror.Merge:
 		p.mergeMissing(e.Of, e.Prev)
 	}
+}
+
+// pause pauses the queue for a hand-over. The event paused follows the queue's last batch.
+func (p *replica) pause() {
+	p.log.phase.CompareAndSwap(phaseServing, phasePaused)
+	l := p.log
+	p.callHost(func() {
+		p.r.opt.Host.Pause(p.id, true)
+		p.post(event{kind: paused, log: l})
+	})
 }
 
 // lead begins a term of leadership.

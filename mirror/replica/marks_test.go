@@ -9,9 +9,9 @@ import (
 )
 
 // After a failover all messages that clients may have had are marked as redelivered, and of the others no more than
-// were claimed ahead.
+// were below the watermark.
 func TestMarksAfterFailover(t *testing.T) {
-	const claimed = 4096 // ahead
+	const ahead = 4096 // of the watermark
 	for _, tt := range []struct {
 		name     string
 		before   func(*deep)
@@ -21,7 +21,7 @@ func TestMarksAfterFailover(t *testing.T) {
 		{"a consumer is at the beginning of a backlog", func(d *deep) {
 			d.freeze()
 			d.put(6000)
-		}, (*deep).cutPower, 1, claimed},
+		}, (*deep).cutPower, 1, ahead},
 		{"nobody has consumed", func(d *deep) {
 			d.absent.Store(true)
 			d.move(0) // to a node without consumers

@@ -129,7 +129,7 @@ func (c *logCluster) publishAtOnce(n int) {
 	time.Sleep(time.Second)
 }
 
-// publishReferences is like publish, for the records of a ledger.
+// publishReferences is like publish, for the records of a changelog.
 func (c *logCluster) publishReferences(n, size int) {
 	log := c.leader()
 	for range n {

@@ -37,7 +37,8 @@ func TestRepeatsAfterLeadersDiskFails(t *testing.T) {
 
 // Publishers on all nodes repeat what was refused, what is not confirmed in time, and some of the rest, while nodes,
 // links and disks fail as in TestSim. Half of the messages have sequence numbers and go to a queue; the others have ids
-// and go through an exchange's gate to that queue and a second one. In the end each queue has had each message once.
+// and go through a deduplicating exchange to that queue and a second one. In the end each queue has had each message
+// once.
 func TestSimDeduplication(t *testing.T) {
 	first, last := seeds(2)
 	var total counts
@@ -61,7 +62,7 @@ type repeatSim struct {
 	consumed bool // the queues have consumers, so their ledgers outlive the messages
 
 	// guarded by the crowd's mu
-	messages []repeatMessage // by number; the odd ones go through the gate
+	messages []repeatMessage // by number; the odd ones go through the exchange
 	open     int             // the messages before it are confirmed
 	ended    bool
 }
@@ -331,7 +332,7 @@ func (p *replica) copiesByNumber() map[uint64]int {
 			return all
 		}
 		for i := range list {
-			if len(list[i].Props) > 0 { // others are the ledger's
+			if len(list[i].Props) > 0 { // others are the changelog's
 				n, _ := attemptOf(list[i].Body)
 				all[n]++
 			}

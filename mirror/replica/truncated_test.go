@@ -21,7 +21,7 @@ func TestTruncatedStaysAway(t *testing.T) {
 		receive := func(m mirror.Message, sent payload) {
 			p.post(event{kind: received, from: mirror.Member{Node: 2, Boot: 1}, m: m, frame: sent.b, buf: sent.buf})
 		}
-		greet := func(e mirror.Epoch, last mirror.Index, runs ...mirror.Run) {
+		handshake := func(e mirror.Epoch, last mirror.Index, runs ...mirror.Run) {
 			receive(mirror.Message{Kind: mirror.Handshake, Epoch: e, Round: 1, Last: last, Runs: runs}, payload{})
 		}
 		ship := func(e mirror.Epoch, prev, last mirror.Index, numbers ...uint64) {
@@ -41,12 +41,12 @@ func TestTruncatedStaysAway(t *testing.T) {
 			time.Sleep(storeDelay)
 		}
 		runs := []mirror.Run{{Epoch: 2, First: 1}, {Epoch: 3, First: 3}, {Epoch: 4, First: 5}}
-		greet(2, 0, runs[0])
+		handshake(2, 0, runs[0])
 		ship(2, 0, 6, 1, 2, 101, 102, 103, 104)
 		synctest.Wait()
-		greet(3, 4, runs[:2]...)
+		handshake(3, 4, runs[:2]...)
 		ship(3, 2, 4, 3, 4)
-		greet(4, 6, runs...)
+		handshake(4, 6, runs...)
 		ship(4, 4, 6, 5, 6)
 		synctest.Wait()
 		fill(1)

@@ -371,20 +371,20 @@ func (w *world) renew() {
 
 // adopt elects leaders for the queues whose copies have to be compared, until the world ends.
 func (w *world) adopt() {
-	type orphan struct {
+	type leaderless struct {
 		id         mirror.GroupID
 		version    uint64
 		candidates []*process
 	}
 	for ; ; time.Sleep(200 * time.Millisecond) {
-		var orphans []orphan
+		var unled []leaderless
 		w.mu.Lock()
 		if w.ended {
 			w.mu.Unlock()
 			return
 		}
 		w.table.Leaderless(func(id mirror.GroupID, d *mirror.Decision, awaited []mirror.NodeID) bool {
-			o := orphan{id: id, version: d.Version}
+			o := leaderless{id: id, version: d.Version}
 			for _, m := range w.table.Candidates(d) {
 				p := w.nodes[m.Node-1].run
 				if p == nil || p.self != m || !w.quorate(p.n) {
@@ -393,12 +393,12 @@ func (w *world) adopt() {
 				o.candidates = append(o.candidates, p)
 			}
 			if len(awaited) == 0 {
-				orphans = append(orphans, o)
+				unled = append(unled, o)
 			}
 			return true
 		})
 		w.mu.Unlock()
-		for _, o := range orphans {
+		for _, o := range unled {
 			var proofs []mirror.LogInfo
 			for _, p := range o.candidates {
 				if info, ok := p.r.LogInfo(o.id); ok {

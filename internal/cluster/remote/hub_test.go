@@ -271,7 +271,7 @@ func TestPendingOpens(t *testing.T) {
 	answers := func(q *queue.Queue) func() bool {
 		return func() bool { _, ok := q.Stats(); return ok }
 	}
-	knocks := func(want int) func() bool {
+	pending := func(want int) func() bool {
 		return func() bool {
 			serves.hub.mu.Lock()
 			defer serves.hub.mu.Unlock()
@@ -295,11 +295,11 @@ func TestPendingOpens(t *testing.T) {
 	const comes, goes, never = theQueue + 1, theQueue + 2, theQueue + 3
 	near, short := use(comes), use(goes)
 	use(never)
-	until(t, "three unknown queues are to be used", knocks(3))
+	until(t, "three unknown queues are to be used", pending(3))
 	add(serves, comes).Serve(queue.Storage{})
 	until(t, "one is served", answers(near))
 	short.Remove()
-	until(t, "one is given up", knocks(1))
+	until(t, "one is given up", pending(1))
 	serves.hub.Unlinked(uses.Self())
-	until(t, "the link broke", knocks(0))
+	until(t, "the link broke", pending(0))
 }
