@@ -14,7 +14,7 @@ VARIABLES decs,      \* the decisions: epoch, leader, isr (in sync), elig (eligi
           inc,       \* inc[n]: incarnation
           ep,        \* ep[n]: the newest epoch that n has heard of
           with,      \* with[n]: the epoch whose leader has told n its watermark
-          watermark,   \* watermark[n]: entries up to here may have been delivered, as far as n knows
+          watermark, \* watermark[n]: entries up to here may have been delivered, as far as n knows
           lead,      \* lead[n]: what n knows as a leader; None if it does not lead
           delivered  \* how far clients were given entries, by anybody
 vars == <<decs, at, first, inc, ep, with, watermark, lead, delivered>>
@@ -47,20 +47,20 @@ Raise(l) == /\ Leads(l) /\ watermark[l] < Entries
             /\ watermark' = [watermark EXCEPT ![l] = @ + 1]
             /\ UNCHANGED <<decs, at, first, inc, ep, with, lead, delivered>>
 Ack(l, m) == /\ l # m /\ Leads(l) /\ with[m] = lead[l].epoch /\ lead[l].acked[Me(m)] < watermark[m]
-              /\ lead' = [lead EXCEPT ![l].acked[Me(m)] = watermark[m]]
-              /\ UNCHANGED <<decs, at, first, inc, ep, with, watermark, delivered>>
-\* all of the in-sync set, as the leader knows it, have acknowledged the watermark, and so have those that may be added any moment
+             /\ lead' = [lead EXCEPT ![l].acked[Me(m)] = watermark[m]]
+             /\ UNCHANGED <<decs, at, first, inc, ep, with, watermark, delivered>>
+\* the in-sync set as the leader knows it, and the proposed members, have acknowledged the watermark
 Commit(l) == /\ Leads(l)
-            /\ LET S == (decs[at[l]].isr \cup lead[l].proposed) \ {Me(l)}
-                   g == Least({watermark[l]} \cup {lead[l].acked[p] : p \in S})
-               IN g > lead[l].committed /\ lead' = [lead EXCEPT ![l].committed = g]
-            /\ UNCHANGED <<decs, at, first, inc, ep, with, watermark, delivered>>
+             /\ LET S == (decs[at[l]].isr \cup lead[l].proposed) \ {Me(l)}
+                    g == Least({watermark[l]} \cup {lead[l].acked[p] : p \in S})
+                IN g > lead[l].committed /\ lead' = [lead EXCEPT ![l].committed = g]
+             /\ UNCHANGED <<decs, at, first, inc, ep, with, watermark, delivered>>
 Deliver(l) == /\ Serves(l) /\ delivered < lead[l].committed
               /\ delivered' = delivered + 1
               /\ UNCHANGED <<decs, at, first, inc, ep, with, watermark, lead>>
 Propose(l, p) == /\ Leads(l) /\ lead[l].proposed = {} /\ p \notin decs[at[l]].isr /\ Now(p) /\ lead[l].acked[p] >= lead[l].committed
-             /\ lead' = [lead EXCEPT ![l].proposed = {p}]
-             /\ UNCHANGED <<decs, at, first, inc, ep, with, watermark, delivered>>
+                 /\ lead' = [lead EXCEPT ![l].proposed = {p}]
+                 /\ UNCHANGED <<decs, at, first, inc, ep, with, watermark, delivered>>
 
 (* A mirror *)
 
