@@ -12,7 +12,7 @@ import (
 type NodeBudget struct {
 	resources Resources
 	reading   atomic.Int64  // bytes in the caches of streams: blocks and pages
-	unpacking chan struct{} // semaphore, see Account.unpack
+	unpacking chan struct{} // semaphore, see Account.Unpack
 }
 
 // Resources tells a NodeBudget about its node. Any goroutine may call the methods, which must not block.
@@ -26,6 +26,9 @@ type Resources interface {
 func NewNodeBudget(r Resources) *NodeBudget {
 	return &NodeBudget{resources: r, unpacking: make(chan struct{}, 2)}
 }
+
+// Cached returns the bytes in the caches of the node's streams.
+func (b *NodeBudget) Cached() int64 { return b.reading.Load() }
 
 // Memory has a vhost's part of each memory budget that its queues charge.
 type Memory struct {
@@ -58,9 +61,9 @@ func (b *NodeBudget) NewAccount(memory Memory, report func(*Config, Shortage)) *
 // A Shortage describes an entry for which a queue has no room. The fields are texts for the log.
 type Shortage struct {
 	Effect string
-	Limit  string // that was reached; "" for a mark that is missing because another user has stored it
+	Limit  string // that was reached; "" for a tracking record that is missing because another user has stored it
 	User   string // "": not known
-	Name   string // of a stream's mark; else ""
+	Name   string // of a stream's tracking record; else ""
 }
 
 // The values of Shortage.Limit.
@@ -86,19 +89,20 @@ func (a *Account) addLog(log Log) {
 	}
 }
 
-// Track counts n more bytes of marks or ids; n is negative when they are released.
+// Track counts n more bytes of tracking records or ids; n is negative when they are released.
 func (a *Account) Track(n int64) {
 	if a != nil {
 		a.memory.Tracking.Add(n)
 	}
 }
 
-// smallTracking is the size in bytes up to which the marks or ids of a queue may use the reserve of the budget.
+// smallTracking is the size in bytes up to which the tracking records or ids of a queue may use the reserve of the
+// budget.
 const smallTracking = 64 << 10
 
-// MayTrack reports whether a queue that has held bytes of marks or ids may get more. The last quarter of the budget is
-// reserved for queues that hold little, and the last eighth for those in vhosts that hold little. So a flood in some
-// queues leaves room for the others, and a flood in all queues of a vhost leaves room for the other vhosts.
+// MayTrack reports whether a queue that has held bytes of tracking records or ids may get more. The last quarter of the
+// budget is reserved for queues that hold little, and the last eighth for those in vhosts that hold little. So a flood
+// in some queues leaves room for the others, and a flood in all queues of a vhost leaves room for the other vhosts.
 func (a *Account) MayTrack(held, more int64) bool {
 	if a == nil {
 		return true
@@ -115,7 +119,10 @@ func (a *Account) MayTrack(held, more int64) bool {
 	}
 }
 
-func (a *Account) Blocked() bool   { return a != nil && a.node.resources.Blocked() }
+// Blocked reports whether the node has a memory or disk alarm.
+func (a *Account) Blocked() bool { return a != nil && a.node.resources.Blocked() }
+
+// LowOnDisk reports whether the node has a disk alarm.
 func (a *Account) LowOnDisk() bool { return a != nil && a.node.resources.LowOnDisk() }
 
 // Report reports a Shortage in a queue.
@@ -148,7 +155,7 @@ func (a *Account) MayCache(held int64) bool {
 	if a == nil || held == 0 {
 		return true
 	}
-	used := a.node.reading.Load()
+	used := a.node.Cached()
 	return used <= readingMax || used <= 2*readingMax && held <= smallReading
 }
 

@@ -54,24 +54,3 @@ func TestNoAllocationWithLog(t *testing.T) {
 		t.Errorf("%v allocations for %d messages", n, benchBatch)
 	}
 }
-
-// A stream allocates for a chunk, not for its messages.
-func TestNoAllocationInStream(t *testing.T) {
-	q := New(streamConfig, NoSettings(), new(streamRig), DefaultInboxMax,
-		Storage{Open: func() Log { return lazyLog{} }})
-	s := &benchSession{q: q}
-	q.Consume(&Consumer{Session: s, Prefetch: 1000}, func() {})
-	events, release := benchEvents(100)
-	defer release()
-	for i := range events {
-		events[i].seq = uint64(i)
-	}
-	if n := testing.AllocsPerRun(1000, func() {
-		q.Submit(events)
-		q.Submit([]Event{{kind: kindDurable, seq: 1 << 62}})
-		s.settle()
-	}); n > 8 || q.Look().Counters.Acked != 1001*benchBatch {
-		t.Errorf("%v allocations for %d messages; %+v", n, benchBatch, q.Look().Counters)
-	}
-	q.Stop()
-}

@@ -164,6 +164,24 @@ func TestDelayedMessagesAreRefusedAtTheBudget(t *testing.T) {
 	})
 }
 
+// The budget also holds for clients of another node.
+func TestForwardedDelayedMessagesAreRefusedAtTheBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newWaitingRoom(t)
+		leader := r.h
+		leader.state.depot.memory.Timers = newAccount(2 * timerOverhead)
+		r.h = NewUnlistedProxy(leader.cfg, Delay(r), DefaultInboxMax)
+		r.h.Follow(connect(t, r.h, leader).Ends[0])
+		for _, body := range []string{"a", "b", "c"} {
+			r.publish(body, 100)
+			synctest.Wait()
+		}
+		r.want("confirms", strings.Join(r.fates, ", "), "1 true, 1 true, 1 false")
+		r.h.Remove()
+		leader.Remove()
+	})
+}
+
 // The charge for a read must not wait for its result: all queues of a vhost may begin a read at the same time.
 func TestReadIsChargedFromItsStart(t *testing.T) {
 	for _, tt := range []struct {

@@ -4,7 +4,6 @@ import (
 	"math"
 
 	"github.com/warrenmq/warren/queue/rpc"
-	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // A call is a function for the queue's runner.
@@ -32,7 +31,7 @@ type question struct {
 	session  Session
 	consumer *Consumer
 	started  func()
-	mark     chunk.Key
+	query    *rpc.Note       // the fields of an rpc.Query, see Host.Query
 	number   uint64          // identifies it between the nodes
 	later    <-chan struct{} // closed when earlier publishes are committed; nil: the call need not wait
 	answer
@@ -42,7 +41,7 @@ type question struct {
 type answer struct {
 	err    error  // for the client
 	last   bool   // Cancel, Leave: the queue's last consumer is gone
-	got    bool   // Get: there was a message. Query: there is a mark
+	got    bool   // Get: there was a message. Query: there is a value
 	value  uint64 // Query
 	amount int    // Purge, Delete: number of dropped messages
 	stats  *Stats // Stats, Touch: only from another node

@@ -62,10 +62,10 @@ type Settings struct {
 
 	// Of the other fields a stream obeys MaxBytes, which limits Extent.Bytes, and Flush.
 	MaxAge       time.Duration // of the messages in a stream; 0: no limit
-	SegmentBytes int64         // how far below MaxBytes a stream is cut at most; 0: an eighth of it
+	SegmentBytes int64         // how far below MaxBytes a stream is truncated at most; 0: an eighth of it
 	HoldBytes    int64         // size up to which a stream keeps the messages that subscriptions need; 0: it does not
 
-	SharedTracking bool // the users of a stream trust each other with its marks, see Tracker
+	SharedTracking bool // the users of a stream trust each other with its tracking records, see Tracker
 }
 
 // NoSettings returns the settings of a queue without arguments and policies.

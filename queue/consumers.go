@@ -302,3 +302,19 @@ func (s *state) forget(m *member) {
 		delete(s.members, m.session)
 	}
 }
+
+// errArgument returns the error for an ill-formed argument of basic.consume. reason is an Erlang term.
+func (q *Queue) errArgument(name, reason string) error {
+	return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s: %s", name, &q.cfg, reason)
+}
+
+// checkArguments returns an error if args has an argument of basic.consume that the queue's type does not support.
+func (q *Queue) checkArguments(args amqp.Table) error {
+	for _, name := range types[q.cfg.Type].foreign {
+		if _, ok := args.Lookup(name); ok {
+			return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s of queue type %s",
+				name, &q.cfg, q.cfg.Type.Module())
+		}
+	}
+	return nil
+}

@@ -162,6 +162,9 @@ func (c *Contents) visit(seq uint64, f func(*store.Message)) (readable bool) {
 // contentsBytes is the size of the records that Contents read at once.
 const contentsBytes = 1 << 20
 
+// decodedBytes is the chunk.Weight after which Contents.Read decodes no further chunk.
+const decodedBytes = 4 << 20
+
 func (c *Contents) read(from, to uint64) (list []store.Message, err error) {
 	done := make(chan struct{})
 	c.log.Read(from, to, contentsBytes, func(l []store.Message, e error) {
@@ -191,7 +194,7 @@ func (c *Contents) Read(from uint64, stream string) ([]DecodedRecord, error) {
 	list, err := c.read(from, math.MaxUint64)
 	weight := 0
 	for i := range list { // compressed batches may be far larger than their records
-		if weight > partBytes {
+		if weight > decodedBytes {
 			release(list[i:])
 			list = list[:i]
 			break

@@ -83,7 +83,7 @@ func PublishRecord(m *amqp.Message, to *Queue, from Carrier, seq uint64) Event {
 	ev := PublishNeeded(m, from, seq)
 	if stampOf(m).kind == abandoned {
 		ev.role = lettered
-	} else if to.cfg.Type == Stream { // other publishes to a stream may wait forever
+	} else if to.waitsForLeader() { // other publishes could wait forever
 		ev.role = carried
 	}
 	return ev

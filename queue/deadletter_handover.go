@@ -49,31 +49,24 @@ func (f *lettersInFlight) wait() {
 	}
 }
 
-// drainLetters waits for the dead letters in flight, and settles the messages of those that have arrived. It also
-// works while the queue is paused, when the outcomes would stay in the inbox.
-func (q *Queue) drainLetters() {
-	var letters *lettersInFlight
-	q.do(atOnce, func(int64) {
-		if sh := q.state.shelf; sh != nil {
-			letters = sh.inFlight
-		}
-	})
-	if letters == nil {
-		return
+// Drain waits for the dead letters in flight, and settles the messages of those that have arrived. A shutdown does not
+// wait here: the broker waits for the dead letters of all queues together.
+func (c classic) Drain(_ int64, handOver bool) (wait func()) {
+	q, s := c.q, &c.q.state
+	if !handOver || s.shelf == nil || s.shelf.inFlight == nil {
+		return nil
 	}
-	letters.wait()
-	q.do(atOnce, func(now int64) {
-		s := &q.state
-		if s.closed() || s.shelf == nil {
-			return
-		}
-		for _, ev := range q.takeEvents(kindArrived, kindArrived) {
-			if ev.term == s.term {
-				ev.call.f(now)
+	letters := s.shelf.inFlight
+	return func() {
+		letters.wait()
+		q.do(atOnce, func(now int64) {
+			if s.closed() || s.shelf == nil {
+				return
 			}
-		}
-		s.shelf.flushSettled()
-		s.writeJournal(now, true)
-		s.shelf.log.Submit()
-	})
+			q.applyOutcomes(now, kindArrived)
+			s.shelf.flushSettled()
+			s.writeJournal(now, true)
+			s.shelf.log.Submit()
+		})
+	}
 }

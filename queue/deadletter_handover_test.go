@@ -57,21 +57,3 @@ func TestHoldWaitsForDeadLetters(t *testing.T) {
 		})
 	}
 }
-
-// A subscription stores its progress only now and then. Hold stores the progress that a late dead letter has made.
-func TestHoldStoresProgressOfDeadLetters(t *testing.T) {
-	cfg := Config{Subscribed: &Subscribed{Stream: "s"}}
-	withKeeper(t, cfg, func(set *Settings) { set.MaxLength, set.AtLeastOnce = 0, false }, func(r *keepRig) {
-		r.failWith(func(int) Cause { return noAnswer })
-		r.send(0, 1, letter{})
-		r.wait(3)
-		go r.source.Hold() // ends when the letter has arrived
-		synctest.Wait()
-		r.answer(true)
-		time.Sleep(10 * time.Millisecond) // for the commit of the log
-		synctest.Wait()
-		if stored := r.source.Look().Subscription.Stored; stored != 1 {
-			t.Errorf("the stored offset is %d, want 1", stored)
-		}
-	})
-}

@@ -214,7 +214,7 @@ func (s *state) screen(now int64, ev *Event, out *Effects) (duplicate bool) {
 func (s *state) leaveOut(ev *Event, out *Effects) {
 	out.answer(ev)
 	if ev.msg != nil {
-		out.traceStep(ev.msg, trace.Duplicate)
+		out.Trace(ev.msg, trace.Duplicate)
 		if stampOf(ev.msg).kind == check {
 			return
 		}
@@ -405,7 +405,7 @@ func (s *state) resolveIDs(now int64, upTo uint64, ok bool, q *Queue, out *Effec
 		case ok:
 			s.leaveOut(ev, out)
 		case ev.msg != nil && !s.halted:
-			q.engine.take(now, ev, out)
+			q.engine.Publish(now, (*Publication)(ev), out)
 			out.flushDeliveries() // a message that was delivered at once is still borrowed
 		default:
 			out.refuse(ev)

@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// delayed implements the rules of a queue whose messages wait for a time instead of a consumer: the messages that an
+// delayed is the Engine of a queue whose messages wait for a time instead of a consumer: the messages that an
 // x-delayed-message exchange holds back. The queue accepts them like any other queue, and releases each to its owner
 // after the milliseconds in its x-delay header. Messages with the same due time are released in order of arrival.
 //
@@ -32,7 +32,7 @@ type delayed struct {
 	together   int             // number of messages for the next read
 	generation int             // counts purges, so that the result of an earlier read is discarded
 
-	landed atomic.Pointer[chan struct{}] // made by land; closed when flying is 0, or the log is given up
+	drained atomic.Pointer[chan struct{}] // made by Drain; closed when flying is 0, or the log is given up
 }
 
 // DelayedOwner receives the due messages of a queue with the task Delay. Its methods are called by the queue's runner
@@ -49,17 +49,14 @@ const (
 	// togetherMax is how many messages are read at once, unless they are large.
 	togetherMax = 1024
 	retry       = 1000 // milliseconds until a message that a destination could not store is released again
-	// clockEvery is the interval, in milliseconds, for checking the clock while messages wait: a timer does not notice
-	// that package clock corrects the time.
-	clockEvery = 60_000
 )
 
 // Delay returns the task of delaying messages.
 func Delay(owner DelayedOwner) Task {
-	return Task{owner, func(q *Queue) rules { return &delayed{q: q, owner: owner, together: togetherMax} }}
+	return Task{owner, func(h Host) Engine { return &delayed{q: h.q, owner: owner, together: togetherMax} }}
 }
 
-func (h *delayed) recover() {
+func (h *delayed) Recover() {
 	s := &h.q.state
 	log := s.openShelf().log
 	s.seq = log.Last()
@@ -70,12 +67,12 @@ func (h *delayed) recover() {
 	}
 }
 
-func (*delayed) logged() bool { return true } // the runner may be opening the log
+func (*delayed) NeedsStart() bool { return true } // the runner may be opening the log
 
-func (h *delayed) glance(g *glance) { g.Waiting = h.line.n }
+func (h *delayed) Stats(s *Stats) { s.Waiting = h.line.n }
 
-// purge skips messages that are not committed yet, and the records of the ledger.
-func (h *delayed) purge(done func(error)) int {
+// Purge skips messages that are not committed yet, and the records of the ledger.
+func (h *delayed) Purge(done func(error)) int {
 	s, n := &h.q.state, h.line.n
 	h.forget()
 	from, last := uint64(1), s.seq
@@ -104,111 +101,77 @@ func (h *delayed) forget() {
 	h.generation++
 }
 
-func (h *delayed) cease(now int64, _ *Proxy) {
+func (h *delayed) StepDown(now int64, _ *Proxy, out *Effects) {
 	h.catchUp(now)
-	h.drop()
+	h.Drop(out)
 }
 
-// drop frees the memory. The log is left to state, which drops it or hands it over.
-func (h *delayed) drop() {
+// Drop frees the memory. The log is left to state, which drops it or hands it over.
+func (h *delayed) Drop(*Effects) {
 	h.forget()
 	h.count()
 	h.flying = 0
-	h.haveLanded()
+	h.endDrain()
 }
 
-// land returns only after the messages that arrived are settled in the log, so that a shutdown or a change of the
-// serving node causes no duplicates. It also works while the queue is paused.
-func (h *delayed) land() {
-	var landed chan struct{}
-	h.q.do(atOnce, func(now int64) {
-		if l := h.landed.Load(); l != nil {
-			landed = *l // another caller is waiting already
-			return
-		}
-		landed = make(chan struct{})
-		h.landed.Store(&landed)
+// Drain releases no more messages until those in flight are settled in the log. So neither a shutdown nor a change of
+// the leader causes duplicates.
+func (h *delayed) Drain(now int64, _ bool) (wait func()) {
+	drained := h.drained.Load() // not nil if another caller is waiting already
+	if drained == nil {
+		drained = new(make(chan struct{}))
+		h.drained.Store(drained)
 		h.catchUp(now)
-	})
-	<-landed
+	}
+	return func() { <-*drained }
 }
 
-// haveLanded wakes the callers of land if no message is in flight.
-func (h *delayed) haveLanded() {
-	if landed := h.landed.Load(); landed != nil && h.flying == 0 {
-		close(*landed)
-		h.landed.Store(nil)
+// endDrain ends the wait of Drain if no message is in flight.
+func (h *delayed) endDrain() {
+	if drained := h.drained.Load(); drained != nil && h.flying == 0 {
+		close(*drained)
+		h.drained.Store(nil)
 	}
 }
 
 // catchUp applies the events from the log and from other queues that are still in the inbox, where they would stay
 // while the queue is paused. The caller is the runner, between two batches.
 func (h *delayed) catchUp(now int64) {
-	q := h.q
-	events := q.takeEvents(kindDurable, kindStrayed)
-	for i := range events {
-		h.receive(now, &events[i], &q.work.out)
-	}
+	h.q.applyOutcomes(now, kindDurable)
 	h.submit(now)
-	h.haveLanded()
+	h.endDrain()
 }
 
-func (h *delayed) step(now int64, events []Event, out *Effects) {
-	s := &h.q.state
-	for i := range events {
-		ev := &events[i]
-		switch {
-		case s.closed():
-			refuse(events[i:i+1], s.final)
-		case ev.kind == kindPublish && (s.halted || !s.roomForTimer("further delayed messages are refused")):
-			out.refuse(ev)
-		case ev.kind == kindPublish:
-			h.take(now, ev, out)
-		case ev.kind == kindCall:
-			if !s.putsOff(ev.call) {
-				ev.call.run(now)
-			}
-		default:
-			h.receive(now, ev, out)
-		}
-	}
-	if !s.closed() {
+func (h *delayed) EndBatch(now int64, _ *Effects) {
+	if s := &h.q.state; !s.closed() {
 		h.release(now)
 		h.q.slowBy(h.submit(now))
 		h.q.slowBy(s.incoming.slow())
 	}
-	out.flush(h.q)
-	for _, g := range s.peers {
-		g.flush()
-	}
-	h.haveLanded()
+	h.endDrain()
 }
 
-// receive applies an event from the log, or from a destination of a released message.
-func (h *delayed) receive(now int64, ev *Event, out *Effects) {
-	if ev.term != h.q.state.term {
+// released implements releaser. A message that has not reached its destinations is released again later.
+func (h *delayed) released(now int64, seq uint64, ok bool) {
+	h.flying--
+	if ok {
+		h.settle(seq, seq)
 		return
 	}
-	switch ev.kind {
-	case kindDurable, kindFailed:
-		h.committed(now, ev.seq, ev.kind == kindDurable, out)
-	case kindArrived:
-		h.flying--
-		h.settle(ev.seq, ev.seq)
-	case kindStrayed:
-		h.flying--
-		ev.call.f(now)
-		if h.strays == nil {
-			h.strays = make(map[uint64]bool)
-		}
-		h.strays[ev.seq] = true
-		h.line.add(now, due{now + retry, ev.seq})
+	if h.strays == nil {
+		h.strays = make(map[uint64]bool)
 	}
+	h.strays[seq] = true
+	h.line.add(now, due{now + retry, seq})
 }
 
-// take computes a message's due time. A message that must be durable enters the timeline only when it is committed.
-func (h *delayed) take(now int64, ev *Event, out *Effects) {
-	s := &h.q.state
+// Publish computes a message's due time. A message that must be durable enters the timeline only when it is committed.
+func (h *delayed) Publish(now int64, p *Publication, out *Effects) {
+	s, ev := &h.q.state, (*Event)(p)
+	if !s.roomForTimer("further delayed messages are refused") {
+		out.refuse(ev)
+		return
+	}
 	s.seq++
 	it := item{seq: s.seq, expires: now + 1} // round up: the current millisecond is not over
 	if f, err := amqp.ParseRawProperties(ev.msg.Header); err == nil {
@@ -232,8 +195,8 @@ func (h *delayed) take(now int64, ev *Event, out *Effects) {
 	}
 }
 
-// committed adds the incoming messages up to upTo to the timeline and confirms them if ok. Otherwise it refuses them.
-func (h *delayed) committed(now int64, upTo uint64, ok bool, out *Effects) {
+// Committed adds the incoming messages up to upTo to the timeline and confirms them if ok. Otherwise it refuses them.
+func (h *delayed) Committed(now int64, upTo uint64, ok bool, out *Effects) {
 	s := &h.q.state
 	if s.dedup != nil {
 		s.resolveLedger(upTo, ok)
@@ -282,7 +245,7 @@ func (h *delayed) record(it *item, from *store.Origin) {
 // stays reports whether no message may be released now.
 func (h *delayed) stays() bool {
 	s := &h.q.state
-	return s.halted || s.closed() || h.landed.Load() != nil || h.reading || h.flying >= flyingMax
+	return s.halted || s.closed() || h.drained.Load() != nil || h.reading || h.flying >= flyingMax
 }
 
 // release passes on the due messages, in order, until too many are in flight.
@@ -318,7 +281,7 @@ func (h *delayed) pass(seq uint64, m *amqp.Message) {
 	}
 	h.owner.Due(m, from, a, func(ok bool) {
 		h.q.Post(a.outcome(h.q, term, seq, ok))
-		if h.landed.Load() != nil {
+		if h.drained.Load() != nil {
 			h.q.post(atOnce, h.catchUp, nil)
 		}
 	})
@@ -430,14 +393,9 @@ func (h *delayed) settle(from, to uint64) {
 	}
 }
 
-func (h *delayed) deadline() int64 {
+func (h *delayed) Deadline() int64 {
 	if h.stays() {
 		return 0
 	}
-	return byTheClock(h.line.next())
-}
-
-// byTheClock returns the deadline for waiting until a time, which is earlier if that is far away: see clockEvery.
-func byTheClock(at int64) int64 {
-	return min(at, (clock.Millis()/clockEvery+2)*clockEvery)
+	return clock.WakeAt(clock.Millis(), h.line.next())
 }

@@ -1,4 +1,4 @@
-// Package queue implements one queue: its messages, its consumers, and the rules for delivering messages to consumers.
+// Package queue implements one queue: its messages, its consumers, and the delivery of messages to consumers.
 //
 // A Queue is an actor without a goroutine of its own. Events (publishes, settlements, calls) are submitted to it. A
 // goroutine that submits to an idle queue becomes the queue's runner until no events are left; all other goroutines
@@ -12,9 +12,20 @@
 // result; ARCHITECTURE.md lists these. Recovery is the exception: when a queue is opened or takes over from another
 // node, its runner reads the log and waits for each read.
 //
-// A stream (stream.go) has the same actor, but keeps its messages and consumers in its own way.
+// The actor knows events, time, the log and the other nodes. An Engine decides what becomes of the messages, and
+// reaches the actor through its Host. batch.go has the only switch that turns events into calls of an engine:
 //
-// The rules are methods of state. They take the time as an argument, so tests can run them without a clock.
+//	Submit, Post ──► inbox ──► runner ──┬─ this node leads ────► Engine ──► Log
+//	                   ▲                │                          └──► Effects: deliveries, confirms, dead letters
+//	Peer: the clients ─┘                └─ another node leads ─► Proxy ──► that node's Peer
+//	of another node
+//
+// This package has the classic engine, which subscriptions embed, and the engines of unlisted queues (see Task). The
+// engine of streams is package queue/stream, which the broker passes in. The actor never asks for the type of a queue
+// to choose a path: it asks whether the engine implements LocalConsumers, Clustered or Upstream.
+//
+// The classic engine consists of the methods of state. They take the time as an argument, so tests can run them without
+// a clock.
 //
 // internal/broker creates queues and manages their names; internal/protocol/amqp091 submits events for its channels and
 // implements Session. This package depends on neither exchanges nor connections.

@@ -7,8 +7,8 @@ import (
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
-// Effects are the outputs of a batch of events: deliveries, confirms and dead letters. They are handed over at the end
-// of the batch.
+// Effects are the outputs of a batch of events: deliveries, confirms and dead letters. An Engine adds to them, and the
+// actor hands them over at the end of the batch.
 type Effects struct {
 	queue    *Queue      // their source
 	flusher  *Flusher    // holds the outboxes that they fill; nil between batches
@@ -21,19 +21,26 @@ type Effects struct {
 	seqs     []uint64    // scratch
 }
 
-// traceStep reports a step of m to the owner, if m is one of the few traced messages.
-func (out *Effects) traceStep(m *amqp.Message, what trace.What) {
+// Trace reports a step of m to the owner, if m is one of the few traced messages.
+func (out *Effects) Trace(m *amqp.Message, what trace.What) {
 	if m.Annotated() {
 		out.traceAnnotated(m, what)
 	}
 }
 
-// traceAnnotated is the slow path of traceStep.
+// traceAnnotated is the slow path of Trace.
 func (out *Effects) traceAnnotated(m *amqp.Message, what trace.What) {
 	if m.Annotations().Get(amqp.AnnotationTrace) != "" {
 		out.queue.owner.TraceStep(out.queue, m, what)
 	}
 }
+
+// Hold must be called before an engine passes output to a client, such as a Session. If the client is Buffered, the
+// runner then writes the output itself after the batch.
+func (out *Effects) Hold(client any) { out.flusher.hold(client) }
+
+// Cancel tells the session of c that the engine has cancelled c.
+func (out *Effects) Cancel(c *Consumer) { out.gone = append(out.gone, c) }
 
 // A confirm is the answer to a publish. ok means that the queue has accepted the message, or already settled it, and
 // that no failure which the queue is meant to survive can lose it. So the answer may have to wait. Where it waits
@@ -157,7 +164,7 @@ func (out *Effects) flush(q *Queue) {
 	}
 	out.gone = nil
 	for _, g := range out.deserted {
-		g.send(rpc.Note{Kind: rpc.Gone})
+		g.Send(rpc.Note{Kind: rpc.Gone})
 		g.flush()
 	}
 	out.deserted = nil

@@ -36,7 +36,7 @@ const (
 	retained             // a dead letter with ResendsAlways; like needed
 	unkept               // a dead letter with ResendsNever; like plain
 	carried              // moved by an operator; like needed. The source keeps it if the queue refuses it
-	command              // a command of the stream protocol, see Enveloper; like needed
+	command              // see PublishCommand; like needed
 )
 
 type kind uint8
@@ -93,6 +93,13 @@ func PublishMoved(m *amqp.Message, from Carrier, seq uint64) Event {
 	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: carried}
 }
 
+// PublishCommand returns the event for a command to the queue's engine, which m encodes. A command travels like a
+// publish: it is forwarded to the leader, and repeated to the next leader. It is answered as with PublishNeeded. Only
+// the engine of a stream knows commands.
+func PublishCommand(m *amqp.Message, from Publisher, seq uint64) Event {
+	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: command}
+}
+
 // origin returns the record on disk that the event's message replaces; nil if there is none.
 func (ev *Event) origin() *store.Origin {
 	switch ev.role {
@@ -121,6 +128,14 @@ func Reject(h Handle, requeue bool) Event {
 
 // Return returns the event for a basic.nack with requeue.
 func Return(h Handle) Event { return Event{kind: kindSettle, handle: h, verdict: returned} }
+
+// Credit returns the event that stands for n of Return(h), at least one. Only an engine with LocalConsumers knows n.
+func Credit(h Handle, n int) Event {
+	return Event{kind: kindSettle, handle: h, verdict: returned, seq: uint64(n - 1)}
+}
+
+// Tick returns an event that only causes a batch.
+func Tick() Event { return Event{kind: kindTick} }
 
 // Absorb makes ev stand for the next event too, if that is the same settlement, and reports whether it did. All
 // deliveries to a consumer of a stream have one Handle, so one event settles any number of them.

@@ -54,7 +54,7 @@ func TestDeletedFromElsewhere(t *testing.T) {
 		for i := range nodes {
 			nodes[i] = NewProxy(Config{VHost: "/", Name: "q"}, NoSettings(), m, 0)
 			if i > 0 {
-				nodes[i].Follow(connect(t, nodes[i], nodes[0]).ends[0])
+				nodes[i].Follow(connect(t, nodes[i], nodes[0]).Ends[0])
 			}
 		}
 		nodes[0].Serve(Storage{})
@@ -78,9 +78,9 @@ func TestConsumerWithoutRoomStarts(t *testing.T) {
 			there := NewProxy(Config{VHost: "/", Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax)
 			l := connect(t, here, there)
 			there.Serve(Storage{})
-			here.Follow(l.ends[0])
+			here.Follow(l.Ends[0])
 			here.Stats() // opens the conversation
-			l.delay()
+			l.Delay()
 			w := newWorld(t)
 			s := w.session("s")
 			s.full = true
@@ -93,7 +93,7 @@ func TestConsumerWithoutRoomStarts(t *testing.T) {
 			s.change(func(s *fakeSession) { s.full = false })
 			here.Resume()
 			submit(here, "m")
-			for synctest.Wait(); l.move(0, 100)+l.move(1, 100) > 0; {
+			for synctest.Wait(); l.Move(0, 100)+l.Move(1, 100) > 0; {
 				synctest.Wait()
 			}
 			if len(w.log) != 1 {
@@ -120,11 +120,11 @@ func TestAutoDeleteWaitsForSilentNode(t *testing.T) {
 		here, there := NewProxy(cfg, NoSettings(), nobody{}, 0), NewProxy(cfg, NoSettings(), owner, 0)
 		l := connect(t, here, there)
 		there.Serve(Storage{})
-		here.Follow(l.ends[0])
+		here.Follow(l.Ends[0])
 		if err := here.Consume(&Consumer{Session: newWorld(t).session("s"), Tag: "c"}, func() {}); err != nil {
 			t.Fatal(err)
 		}
-		l.sever(true)
+		l.Sever(true)
 		for want, happens := range []func(){l.peer.Interrupt, l.peer.End} {
 			happens()
 			synctest.Wait()
@@ -143,7 +143,7 @@ type failover struct {
 	r       *rand.Rand
 	log     *fakeLog
 	nodes   [failoverNodes]*Queue
-	lines   [failoverNodes][failoverNodes]*line // from a front to a peer
+	lines   [failoverNodes][failoverNodes]*link // from a proxy to a peer
 	leader  int                                 // the node that should serve the queue
 	serves  bool
 	mode    Mode                // Direct or Committed
@@ -202,7 +202,7 @@ func newFailover(t *testing.T, seed uint64) *failover {
 	for i := range f.nodes {
 		for j := range f.nodes {
 			f.lines[i][j] = connect(t, f.nodes[i], f.nodes[j])
-			f.lines[i][j].slow = true
+			f.lines[i][j].Slow = true
 		}
 	}
 	f.lead()
@@ -281,7 +281,7 @@ func (f *failover) step() {
 	case k < 55:
 		f.clients[f.pick(failoverNodes)].settle(1+f.pick(4), f.pick(8) == 0)
 	case k < 85:
-		f.lines[f.pick(failoverNodes)][f.leader].move(f.pick(2), 1+f.pick(4))
+		f.lines[f.pick(failoverNodes)][f.leader].Move(f.pick(2), 1+f.pick(4))
 	case k < 88:
 		f.log.mu.Lock()
 		handler := f.log.handler
@@ -291,7 +291,7 @@ func (f *failover) step() {
 		}
 	case k < 90:
 		l := f.lines[f.pick(failoverNodes)][f.leader]
-		l.sever(f.pick(2) == 0)
+		l.Sever(f.pick(2) == 0)
 	case k < 92:
 		f.lead()
 	case k < 95 && !f.serves:
@@ -302,7 +302,7 @@ func (f *failover) step() {
 	case k < 98:
 		if i := f.pick(failoverNodes); f.follow[i] {
 			f.follow[i] = false
-			f.nodes[i].Follow(f.lines[i][f.leader].ends[0])
+			f.nodes[i].Follow(f.lines[i][f.leader].Ends[0])
 		}
 	case k < 99:
 		time.Sleep(time.Duration(f.pick(6)) * time.Second) // patience may come to an end
@@ -317,11 +317,11 @@ func (f *failover) end() {
 	synctest.Wait()
 	for i := range f.nodes {
 		l := f.lines[i][f.leader]
-		if l.cut {
-			l.sever(false)
+		if l.Cut {
+			l.Sever(false)
 		}
 		if f.follow[i] {
-			f.nodes[i].Follow(l.ends[0])
+			f.nodes[i].Follow(l.Ends[0])
 		}
 	}
 	if !f.serves {
@@ -334,7 +334,7 @@ func (f *failover) end() {
 		synctest.Wait()
 		for i := range f.nodes {
 			for way := range 2 {
-				if f.lines[i][f.leader].move(way, 1000) > 0 {
+				if f.lines[i][f.leader].Move(way, 1000) > 0 {
 					quiet = 0
 				}
 			}
@@ -388,7 +388,7 @@ func (f *failover) end() {
 	synctest.Wait()
 	for i := range f.lines {
 		for j := range f.lines[i] {
-			f.lines[i][j].sever(true)
+			f.lines[i][j].Sever(true)
 		}
 	}
 }
@@ -587,7 +587,7 @@ func TestPurgeGoesOnElsewhere(t *testing.T) {
 		}
 		st.Sync = func(_ uint64, done func(error)) { waits = append(waits, done) }
 		nodes[0].Serve(st)
-		nodes[1].Follow(connect(t, nodes[1], nodes[0]).ends[0])
+		nodes[1].Follow(connect(t, nodes[1], nodes[0]).Ends[0])
 		m := amqp.Compose("", "q", &amqp.Properties{Flags: amqp.FlagDeliveryMode, DeliveryMode: 2}, []byte("m"))
 		nodes[0].Submit([]Event{Publish(m, nil, 0)})
 		m.Release(1)
@@ -611,7 +611,7 @@ func TestPurgeGoesOnElsewhere(t *testing.T) {
 		}
 		nodes[2].Serve(Storage{})
 		for _, q := range nodes[:2] {
-			q.Follow(connect(t, q, nodes[2]).ends[0])
+			q.Follow(connect(t, q, nodes[2]).Ends[0])
 		}
 		if n := <-purged + <-purged; n != 1 {
 			t.Errorf("%d messages are purged, want 1", n)

@@ -6,7 +6,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// gate implements the rules of the queue that remembers the ids for an x-message-deduplication exchange. It stores no
+// gate is the Engine of the queue that remembers the ids for an x-message-deduplication exchange. It stores no
 // messages. It passes new ones on, gives their publishers the answers of the destinations, and stores an id when all of
 // these have its message. If the gate fails before that, or only some destinations accept the message, a repeat is
 // passed on too, and the queues that have the first copy recognise its stamp.
@@ -42,12 +42,12 @@ type passage struct {
 // result must have a Size. scope distinguishes the exchange from all others that the destinations may have heard of,
 // and is the same on all nodes.
 func Deduplicate(owner RelayOwner, rule func() Deduplication, scope uint64) Task {
-	return Task{owner, func(q *Queue) rules {
-		return &gate{relaying: relaying{q: q, owner: owner}, rule: rule, scope: scope + txScope + 1}
+	return Task{owner, func(h Host) Engine {
+		return &gate{relaying: relaying{q: h.q, owner: owner}, rule: rule, scope: scope + txScope + 1}
 	}}
 }
 
-func (g *gate) recover() {
+func (g *gate) Recover() {
 	s := &g.q.state
 	log := s.openShelf().log
 	s.seq = max(s.seq, log.Last())
@@ -55,7 +55,8 @@ func (g *gate) recover() {
 	s.loadLedger(s.lastUsed, &found)
 }
 
-func (g *gate) take(now int64, ev *Event, out *Effects) {
+func (g *gate) Publish(now int64, pub *Publication, out *Effects) {
+	ev := (*Event)(pub)
 	s := &g.q.state
 	headers := amqp.Headers(ev.msg.Header)
 	hasID := ev.msg.Features&(amqp.Deduplicated|amqp.DeadLettered) == amqp.Deduplicated && s.id.readHeader(headers)
@@ -123,12 +124,20 @@ func (g *gate) letGo(m *amqp.Message) {
 	m.Release(1)
 }
 
-func (g *gate) stored(_ int64, upTo uint64, ok bool, _ *Effects) {
+func (g *gate) Committed(_ int64, upTo uint64, ok bool, _ *Effects) {
 	if s := &g.q.state; s.dedup != nil {
 		s.resolveLedger(upTo, ok)
 	}
 }
 
+func (g *gate) EndBatch(now int64, out *Effects) {
+	if !g.q.state.closed() {
+		g.proceed(now, out)
+		g.submit(now, out)
+	}
+}
+
+// proceed completes the work that the events of a batch have left.
 func (g *gate) proceed(now int64, out *Effects) {
 	s := &g.q.state
 	for {
@@ -292,7 +301,7 @@ func (g *gate) end(now int64, number uint64, arrived bool, out *Effects) {
 		if arrived {
 			s.leaveOut(ev, out)
 		} else {
-			g.take(now, ev, out)
+			g.Publish(now, (*Publication)(ev), out)
 		}
 		g.letGo(ev.msg)
 	}
@@ -314,12 +323,12 @@ func (g *gate) abandon(f func(*Event)) {
 	g.slowDown()
 }
 
-func (g *gate) cease(_ int64, a *Proxy) { g.abandon(a.adopt) }
-func (g *gate) drop()                   { g.abandon(g.q.work.out.refuse) }
+func (g *gate) StepDown(_ int64, px *Proxy, _ *Effects) { g.abandon(px.adopt) }
+func (g *gate) Drop(out *Effects)                       { g.abandon(out.refuse) }
 
-func (g *gate) glance(v *glance) { v.Waiting = len(g.passages) }
+func (g *gate) Stats(s *Stats) { s.Waiting = len(g.passages) }
 
-func (g *gate) deadline() int64 {
+func (g *gate) Deadline() int64 {
 	switch s := &g.q.state; {
 	case s.halted:
 		return 0

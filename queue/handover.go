@@ -25,8 +25,31 @@ func (q *Queue) Hold() {
 		q.state.takeBackTries(now)
 		q.state.flushJournal(now)
 	})
-	q.drainLetters()
-	q.engine.land()
+	q.drainEngine(true)
+}
+
+// drain calls begin on the runner between two batches, if this node leads. It then calls the result of begin, unless
+// that is nil, on the caller's goroutine. drain also works while the queue is paused.
+func (q *Queue) drain(begin func(now int64) (wait func())) {
+	var wait func()
+	q.do(atOnce, func(now int64) {
+		if q.proxy == nil {
+			wait = begin(now)
+		}
+	})
+	if wait != nil {
+		wait()
+	}
+}
+
+// drainEngine calls Engine.Drain, and waits as the engine asks.
+func (q *Queue) drainEngine(handOver bool) {
+	q.drain(func(now int64) func() {
+		if q.state.closed() {
+			return nil
+		}
+		return q.engine.Drain(now, handOver)
+	})
 }
 
 // Answer confirms or refuses the publishes whose outcome the log has reported while the queue is paused. Their messages
@@ -36,29 +59,34 @@ func (q *Queue) Hold() {
 // Answer returns when the other nodes have applied all confirms and deliveries, or after pingTimeout. A node ignores
 // the notes of a former leader, and the news of the next leader could overtake them.
 func (q *Queue) Answer() {
-	var pongs []<-chan struct{}
-	q.do(atOnce, func(int64) {
-		if q.proxy != nil {
-			return
-		}
+	q.drain(func(int64) func() {
 		q.answerPaused()
-		for _, g := range q.state.peers {
-			g.flush()
-			if g.unpinged {
-				pongs = append(pongs, g.ping())
-			}
-		}
+		return q.pingPeers()
 	})
-	if len(pongs) == 0 {
-		return
+}
+
+// pingPeers pings the peers that have got RPC messages since their last ping. It returns the function that waits for
+// their answers; nil if there are no such peers. The caller is the runner.
+func (q *Queue) pingPeers() (wait func()) {
+	var pongs []<-chan struct{}
+	for _, p := range q.state.peers {
+		p.flush()
+		if p.unpinged {
+			pongs = append(pongs, p.ping())
+		}
 	}
-	timeout := time.NewTimer(pingTimeout)
-	defer timeout.Stop()
-	for _, pong := range pongs {
-		select {
-		case <-pong:
-		case <-timeout.C:
-			return
+	if len(pongs) == 0 {
+		return nil
+	}
+	return func() {
+		timeout := time.NewTimer(pingTimeout)
+		defer timeout.Stop()
+		for _, pong := range pongs {
+			select {
+			case <-pong:
+			case <-timeout.C:
+				return
+			}
 		}
 	}
 }
@@ -97,7 +125,7 @@ func (s *state) answer(upTo uint64, ok bool, out *Effects) {
 func (p *Peer) ping() <-chan struct{} {
 	pong := make(chan struct{})
 	p.pong.Store(&pong)
-	p.send(rpc.Note{Kind: rpc.Ping})
+	p.Send(rpc.Note{Kind: rpc.Ping})
 	p.flush()
 	p.unpinged = false
 	return pong

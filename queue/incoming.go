@@ -156,7 +156,7 @@ func (s *state) takeIn(now int64, upTo uint64, ok bool, out *Effects) {
 			out.confirms = append(out.confirms, confirm{c.from, c.pub, ok})
 		}
 		if !ok {
-			out.traceStep(c.msg, trace.Refused)
+			out.Trace(c.msg, trace.Refused)
 		}
 		if !ok || s.halted {
 			c.msg.Release(1) // the log settles it, or keeps it for the next node that serves the queue
@@ -169,7 +169,7 @@ func (s *state) takeIn(now int64, upTo uint64, ok bool, out *Effects) {
 
 // enter adds a committed message to the queue.
 func (s *state) enter(now int64, it item, out *Effects) {
-	out.traceStep(it.msg, trace.Queued)
+	out.Trace(it.msg, trace.Queued)
 	if s.dirty {
 		s.pump(now, out) // earlier events may have made room for it
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/store"
 )
 
@@ -84,7 +85,7 @@ func (s *state) writeJournal(now int64, all bool) {
 		sh.changed = false
 		j.changed(now)
 	}
-	if j.dueAt == 0 || !all && !waited(now, j.dueAt, journalRetry) {
+	if j.dueAt == 0 || !all && !clock.Elapsed(now, j.dueAt, journalRetry) {
 		return
 	}
 	snapshot := j.anew || len(j.records) == 0 || j.since > max(snapshotMin, 2*j.whole)
@@ -154,7 +155,7 @@ func (s *state) resolveJournal(now int64, upTo uint64, ok bool) {
 		i := slices.IndexFunc(j.records, func(o liveRecord) bool { return o.seq == r.seq })
 		if !ok {
 			j.records = slices.Delete(j.records, i, i+1)
-			j.anew, j.dueAt = true, sooner(j.dueAt, now+journalRetry)
+			j.anew, j.dueAt = true, clock.Sooner(j.dueAt, now+journalRetry)
 			notify(r.waiters, amqp.Errorf(amqp.InternalError, "the progress of %s could not be stored", s.cfg))
 			continue
 		}

@@ -51,18 +51,18 @@ func (q *Queue) Remove() {
 	})
 }
 
-// lead switches the queue from away to its rules. Earlier deliveries still count for their consumers' prefetch, but
-// have no other effect. Requests that were waiting for a serving node go to the head of the inbox.
+// lead switches the queue from its Proxy to its engine. Earlier deliveries still count for their consumers' prefetch,
+// but have no other effect. Requests that were waiting for a serving node go to the head of the inbox.
 func (q *Queue) lead(now int64, st Storage) {
-	s, out, a := &q.state, &q.work.out, q.proxy
-	moved := a.memory != 0 && a.memory != servedHere
-	a.follow(now, nil)
+	s, out, px := &q.state, &q.work.out, q.proxy
+	moved := px.memory != 0 && px.memory != servedHere
+	px.follow(now, nil)
 	q.proxy = nil
 	s.term++
 	s.seq, s.lastUsed = 0, now
 	q.use(st)
-	if st := q.stream(); st != nil {
-		st.takeOver(now, a, out)
+	if c := q.clustered(); c != nil {
+		c.Lead(now, px, out)
 	}
 	s.consumers.starved = nil
 	for _, c := range slices.Clone(s.consumers.all) {
@@ -81,14 +81,14 @@ func (q *Queue) lead(now int64, st Storage) {
 	if s.seq > 0 { // even if it is empty: a message that a client holds may have expired
 		s.suspend(now)
 	}
-	for _, g := range a.peers {
+	for _, g := range px.peers {
 		g.admit(now)
 		g.flush()
 	}
-	if a.unused && len(s.consumers.all) == 0 {
+	if px.unused && len(s.consumers.all) == 0 {
 		q.owner.Expired(q)
 	}
-	waits := a.waiting()
+	waits := px.waiting()
 	q.mu.Lock()
 	for i := range waits {
 		if m := waits[i].msg; m != nil {
@@ -120,17 +120,17 @@ func (px *Proxy) waiting() (events []Event) {
 	return events
 }
 
-// stepDown switches the queue from its rules to away. The messages stay in the log for the next serving node.
+// stepDown switches the queue from its engine to a Proxy. The messages stay in the log for the next serving node.
 // Unanswered publishes are kept, and sent to that node.
 func (q *Queue) stepDown(now int64) {
 	s, out := &q.state, &q.work.out
-	a := newProxy(q)
-	a.memory = servedHere
-	q.engine.cease(now, a)
+	px := newProxy(q)
+	px.memory = servedHere
+	q.engine.StepDown(now, px, out)
 	out.flush(q) // dead letters still need the log
 	s.flushJournal(now)
 	s.submit(now, out) // records in the log what was delivered
-	s.unanswered(a, out)
+	s.unanswered(px, out)
 	s.incoming.drop()
 	s.dropRetries()
 	s.dropStrays()
@@ -156,15 +156,12 @@ func (q *Queue) stepDown(now int64) {
 	for _, c := range s.consumers.all {
 		s.consumers.leave(c)
 		c.starved, c.blocked, c.room, c.selection = false, false, 0, nil
-		a.name(c)
-		a.register(c)
+		px.name(c)
+		px.register(c)
 	}
-	a.activate(0)
+	px.activate(0)
 	s.trackOpen(now)
-	q.proxy = a
-	if st := q.stream(); st != nil {
-		st.reseat()
-	}
+	q.proxy = px
 	q.mu.Lock()
 	q.mirrors, q.slow = false, nil // publishers no longer depend on this node's disk
 	q.mu.Unlock()
@@ -172,7 +169,7 @@ func (q *Queue) stepDown(now int64) {
 
 // unanswered moves this node's publishes that wait for the log to px.sent. A publish whose message is no longer in
 // memory is refused.
-func (s *state) unanswered(a *Proxy, out *Effects) {
+func (s *state) unanswered(px *Proxy, out *Effects) {
 	type late struct {
 		publish
 		seq uint64
@@ -217,11 +214,11 @@ func (s *state) unanswered(a *Proxy, out *Effects) {
 	}
 	slices.SortFunc(all, func(a, b late) int { return cmp.Compare(a.seq, b.seq) })
 	for _, l := range all {
-		a.sent.add(l.publish)
+		px.sent.add(l.publish)
 	}
 	s.dedup.takeRepeats(math.MaxInt, func(ev *Event) {
 		if ev.msg != nil {
-			a.adopt(ev)
+			px.adopt(ev)
 		} else {
 			out.refuse(ev)
 		}

@@ -194,7 +194,7 @@ func (q *Queue) glance(g *glance) {
 	q.state.glance(g)
 	g.Away, g.Stream, g.Transactions = q.proxy != nil, Extent{}, TransactionStats{}
 	g.Subscription = SubscriptionStats{}
-	q.engine.glance(g)
+	q.engine.Stats(&g.Stats)
 }
 
 func (q *Queue) look(collect bool) Stats {
@@ -219,7 +219,7 @@ func (q *Queue) Persistent() (n int, bytes int64) {
 	if !q.cfg.Durable {
 		return 0, 0
 	}
-	if q.cfg.Type == Stream { // its log counts chunks
+	if q.localConsumers() != nil { // the records of its log are not single messages
 		st := q.Look()
 		return st.Persistent, st.PersistentBytes
 	}
@@ -244,7 +244,7 @@ func (q *Queue) Persistent() (n int, bytes int64) {
 // Serves reports whether c gets messages: in a queue with a single active consumer only that one does.
 func (q *Queue) Serves(c *Consumer) bool {
 	if !q.cfg.SingleActive {
-		return !c.InGroup() || c.reader.progress.shown.Load()
+		return c.reader == nil || c.reader.Active()
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -13,6 +13,11 @@ func (q *Queue) errGone() error {
 	return amqp.Errorf(amqp.NotFound, "no %s", &q.cfg)
 }
 
+// errUnsupported returns the error for an operation that makes no sense for the queue's type.
+func (q *Queue) errUnsupported(operation string) error {
+	return amqp.Errorf(amqp.NotImplemented, "%s not supported by %s queues %s", operation, q.cfg.Type, &q.cfg)
+}
+
 // Stats waits for the events submitted before, and returns the queue's statistics. ok is false if it is deleted.
 func (q *Queue) Stats() (st Stats, ok bool) {
 	w := question{kind: rpc.Look}
@@ -26,8 +31,8 @@ func (q *Queue) Stats() (st Stats, ok bool) {
 // Touch is like Stats, and also records a redeclaration, which counts as use for x-expires. ok is false if the queue is
 // deleted. The error is for the client, and means that no node serves the queue.
 func (q *Queue) Touch() (st Stats, ok bool, err error) {
-	if q.cfg.Type == Stream { // its consumers declare it, and can read without a serving node
-		st, _, err = q.survey(false)
+	if local := q.localConsumers(); local != nil { // consumers declare the queue, and can read without a leader
+		st, err = local.Describe()
 		if err != nil && !q.do(inTurn, func(int64) {}) {
 			return st, false, nil
 		}
@@ -53,8 +58,8 @@ func (q *Queue) Consume(c *Consumer, started func()) error {
 		return err
 	}
 	c.queue = q
-	if st := q.stream(); st != nil {
-		return st.consume(c, started)
+	if local := q.localConsumers(); local != nil {
+		return local.Consume(c, started)
 	}
 	if err := q.checkArguments(c.Args); err != nil {
 		return err
@@ -74,8 +79,8 @@ func (q *Queue) Consume(c *Consumer, started func()) error {
 // Cancel removes c; no delivery to it begins afterwards. last reports whether it was the queue's last consumer; it
 // is false for a stream, which is never deleted for that.
 func (q *Queue) Cancel(c *Consumer) (last bool) {
-	if st := q.stream(); st != nil {
-		q.do(inTurn, func(int64) { st.cancel(func(r *reader) bool { return r.c == c }) })
+	if local := q.localConsumers(); local != nil {
+		q.do(inTurn, func(int64) { local.Cancel(func(o *Consumer) bool { return o == c }) })
 		return false
 	}
 	w := question{kind: rpc.Cancel, consumer: c}
@@ -92,8 +97,8 @@ func (q *Queue) Leave(sess Session) (last bool) { return q.leaveAs(sess, failed)
 func (q *Queue) Release(sess Session) (last bool) { return q.leaveAs(sess, released) }
 
 func (q *Queue) leaveAs(sess Session, v Verdict) (last bool) {
-	if st := q.stream(); st != nil {
-		q.do(inTurn, func(int64) { st.cancel(func(r *reader) bool { return r.of(sess) }) })
+	if local := q.localConsumers(); local != nil {
+		q.do(inTurn, func(int64) { local.Cancel(func(c *Consumer) bool { return c.Session == sess }) })
 		return false
 	}
 	w := question{kind: rpc.Close, session: sess, flags: rpc.Released.If(v == released)}
@@ -103,8 +108,8 @@ func (q *Queue) leaveAs(sess Session, v Verdict) (last bool) {
 
 // Recover requeues all unsettled deliveries of sess. A stream only returns their credit, except in a group.
 func (q *Queue) Recover(sess Session) {
-	if st := q.stream(); st != nil {
-		q.do(inTurn, func(now int64) { st.recoverAll(now, sess) })
+	if local := q.localConsumers(); local != nil {
+		q.do(inTurn, func(now int64) { local.Requeue(now, sess) })
 		return
 	}
 	q.ask(&question{kind: rpc.Return, session: sess}, func(now int64) {
@@ -122,7 +127,7 @@ func (q *Queue) Recover(sess Session) {
 // Get passes the first message to sess.Got, or returns false if there is none. With noAck the message is settled at
 // once. Get may wait for the disk or for other nodes.
 func (q *Queue) Get(sess Session, noAck bool) (got bool, err error) {
-	if q.cfg.Type == Stream {
+	if q.localConsumers() != nil {
 		return false, q.errUnsupported("basic.get")
 	}
 	for {
@@ -146,13 +151,13 @@ func (q *Queue) Get(sess Session, noAck bool) (got bool, err error) {
 
 // Purge drops the messages that no consumer has, and returns their number. It waits until no crash can bring them back.
 func (q *Queue) Purge() (n int, err error) {
-	if q.cfg.Type == Stream {
+	if q.localConsumers() != nil {
 		return 0, q.errUnsupported("queue.purge")
 	}
 	for {
 		safe := make(chan error, 1)
 		w := question{kind: rpc.Purge}
-		switch q.ask(&w, func(int64) { n = max(n, q.engine.purge(func(err error) { safe <- err })) }) {
+		switch q.ask(&w, func(int64) { n = max(n, q.engine.Purge(func(err error) { safe <- err })) }) {
 		case callGone:
 			return 0, q.errGone()
 		case callAnswered:
@@ -247,8 +252,8 @@ func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 	used := len(s.consumers.all) > 0
 	// All these are or will be confirmed.
 	empty := s.total()+s.waiting()+s.incoming.len() == 0 && s.strays == nil && s.firstAttempts == nil
-	if st := q.stream(); st != nil {
-		used, empty = st.consumers() > 0, st.empty()
+	if local := q.localConsumers(); local != nil {
+		used, empty = local.Usage()
 	}
 	switch {
 	case ifUnused && used:
@@ -260,7 +265,7 @@ func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 	out.flush(q) // dead letters still need the log
 	s.gone(out)
 	out.deserted, s.peers = s.peers, nil
-	q.engine.drop()
+	q.engine.Drop(out)
 	out.gone = s.close()
 	q.shut()
 	q.owner.TraceStep(q, nil, trace.Deleted)
@@ -290,7 +295,7 @@ func (q *Queue) Halt() {
 		q.state.halted = true
 	})
 	q.do(q.shutdownTurn(), func(int64) {}) // waits until the effects of earlier events are flushed
-	q.engine.land()
+	q.drainEngine(false)
 }
 
 // Stop completes the shutdown: it ends the queue in memory and leaves its messages on disk. Nothing is delivered or

@@ -157,7 +157,7 @@ func newModel(t *testing.T, ops []byte, away bool) *model {
 	m.served = m.q
 	if away {
 		m.q = NewProxy(cfg, m.set, m, 1<<20)
-		m.q.Follow(connect(t, m.q, m.served).ends[0])
+		m.q.Follow(connect(t, m.q, m.served).Ends[0])
 	}
 	return m
 }

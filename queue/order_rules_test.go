@@ -30,7 +30,7 @@ var keyRules = []struct{ name, invariant, file, text, switched string }{
 	{"keys are held after a broken link", "shared", "peer.go", "q.state.reserveKeys(now, p)", ifOn},
 	{"they are released after the grace", "stuck|leaked", "order_grace.go", "s.letGo(id, false)", ifOn},
 	{"other nodes report their keys", "shared", "proxy.go",
-		"px.send(rpc.Note{Kind: rpc.Hold, Number: uint64(key)})", ifOn},
+		"px.Send(rpc.Note{Kind: rpc.Hold, Number: uint64(key)})", ifOn},
 	{"a retry holds its key", "order", "retry.go", "s.order.delay(&it)", ifOn},
 	{"a new policy keeps the retries", "order", "order.go", "o.delayKey(seq, k.id, k.name)", ifOn},
 	{"a returned message is first", "order", "numbers.go", "v.late[0] < v.first", "$ && ON"},

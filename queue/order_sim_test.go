@@ -64,7 +64,7 @@ type keySim struct {
 	calls    sync.WaitGroup
 
 	nodes  []*Queue
-	lines  [3][3]*line // from a front to a peer
+	lines  [3][3]*link // from a proxy to a peer
 	leader int
 	behind [3]bool // nodes that do not follow the leader yet
 	mode   Mode
@@ -172,7 +172,7 @@ func newKeySim(t *testing.T, seed uint64) *keySim {
 		}
 		for i := range 9 {
 			s.lines[i/3][i%3] = connect(t, s.nodes[i/3], s.nodes[i%3])
-			s.lines[i/3][i%3].slow = true
+			s.lines[i/3][i%3].Slow = true
 		}
 		s.lead()
 	}
@@ -261,13 +261,13 @@ func (s *keySim) step() {
 	case !s.cluster():
 	case k < 162:
 		s.say("a link breaks")
-		other.sever(anyOf(s, false, false, true))
+		other.Sever(anyOf(s, false, false, true))
 	case k < 164:
 		s.pause(!s.paused.Load())
 	case k < 172:
 		s.mend(s.r.IntN(3))
 	default:
-		other.move(s.r.IntN(2), 1+s.r.IntN(4))
+		other.Move(s.r.IntN(2), 1+s.r.IntN(4))
 	}
 }
 
@@ -359,13 +359,13 @@ func (s *keySim) pause(paused bool) {
 // mend connects a node with the leader.
 func (s *keySim) mend(node int) {
 	l := s.lines[node][s.leader]
-	if l.cut {
-		l.sever(false)
+	if l.Cut {
+		l.Sever(false)
 	}
 	if s.behind[node] {
 		s.say("node %d follows", node)
 		s.behind[node] = false
-		s.nodes[node].Follow(l.ends[0])
+		s.nodes[node].Follow(l.Ends[0])
 	}
 	synctest.Wait()
 }
@@ -375,7 +375,7 @@ func (s *keySim) flow() (some bool) {
 	for more := s.cluster(); more; some = some || more {
 		more = false
 		for i := range 18 {
-			if s.lines[i/6][i/2%3].move(i%2, 1000) > 0 {
+			if s.lines[i/6][i/2%3].Move(i%2, 1000) > 0 {
 				more = true
 				synctest.Wait()
 			}
@@ -390,7 +390,7 @@ func (s *keySim) catchUp() {
 	s.flow()
 	s.locked(func() {
 		for _, h := range s.held {
-			h.lapsed = h.lapsed || h.node != s.leader && (s.behind[h.node] || s.lines[h.node][s.leader].cut)
+			h.lapsed = h.lapsed || h.node != s.leader && (s.behind[h.node] || s.lines[h.node][s.leader].Cut)
 		}
 	})
 }
@@ -451,7 +451,7 @@ func (s *keySim) lead() {
 	}
 	for i := range s.nodes {
 		if anyOf(s, false, true) || s.set.Group.InFlight == 0 { // without the grace, old frames could be overtaken
-			s.lines[i][s.leader].sever(false)
+			s.lines[i][s.leader].Sever(false)
 		}
 	}
 	s.leader = s.r.IntN(3)
@@ -594,7 +594,7 @@ func (s *keySim) remove() {
 	s.log.answer()
 	s.log.land()
 	for i := 0; i < 9 && s.cluster(); i++ {
-		s.lines[i/3][i%3].sever(true)
+		s.lines[i/3][i%3].Sever(true)
 	}
 	s.calls.Wait()
 	synctest.Wait()

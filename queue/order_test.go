@@ -246,7 +246,7 @@ func TestOrderAfterRestart(t *testing.T) {
 type pair struct {
 	*stage // of the serving node
 	far    *stage
-	line   *line
+	line   *link
 	paused atomic.Bool
 }
 
@@ -257,7 +257,7 @@ func newPair(t *testing.T) *pair {
 	p.far.q.Follow(nil)
 	p.serve()
 	p.line = connect(t, p.far.q, p.q)
-	p.far.q.Follow(p.line.ends[0])
+	p.far.q.Follow(p.line.Ends[0])
 	c := p.far.consume(0)
 	publishKeys(p.q, 1, 0, always("x"))
 	p.far.q.Cancel(c)
@@ -283,41 +283,41 @@ func TestKeyIsHeldElsewhere(t *testing.T) {
 		fault func(*pair)
 		held  bool
 	}{
-		"the link breaks":    {func(p *pair) { p.line.sever(false) }, true},
-		"the link stays cut": {func(p *pair) { p.line.sever(true) }, false},
+		"the link breaks":    {func(p *pair) { p.line.Sever(false) }, true},
+		"the link stays cut": {func(p *pair) { p.line.Sever(true) }, false},
 		"the leader changes": {(*pair).serve, true},
 		"the link returns at the last moment": {func(p *pair) {
-			p.line.sever(true)
+			p.line.Sever(true)
 			time.Sleep(grace * time.Millisecond * 9 / 10)
-			p.line.delay()
-			p.line.sever(false)
+			p.line.Delay()
+			p.line.Sever(false)
 			synctest.Wait()
-			p.line.move(0, 100)
+			p.line.Move(0, 100)
 			time.Sleep(grace * time.Millisecond / 2)
 		}, true},
 		"the link breaks again, and the policy changes": {func(p *pair) {
-			p.line.sever(false)
+			p.line.Sever(false)
 			time.Sleep(time.Minute)
-			p.line.delay()
-			p.line.sever(false)
+			p.line.Delay()
+			p.line.Sever(false)
 			set := byKey(1)
 			set.Group.RetryPass = true
 			p.q.Set(set)
 		}, true},
 		"the leader of an empty queue changes": {func(p *pair) {
-			p.line.sever(false)
+			p.line.Sever(false)
 			synctest.Wait()
 			p.q.Purge()
-			p.line.delay()
+			p.line.Delay()
 			p.serve()
 		}, true},
 		"the new leader waits for its lease": {func(p *pair) {
-			p.line.delay()
+			p.line.Delay()
 			p.serve()
 			p.paused.Store(true)
-			p.line.move(1, 100)
+			p.line.Move(1, 100)
 			synctest.Wait()
-			p.line.move(0, 100)
+			p.line.Move(0, 100)
 			time.Sleep(2 * grace * time.Millisecond)
 			p.paused.Store(false)
 			p.q.Wake()
@@ -326,7 +326,7 @@ func TestKeyIsHeldElsewhere(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			p := newPair(t)
 			flow := func() {
-				for synctest.Wait(); p.line.move(0, 100)+p.line.move(1, 100) > 0; {
+				for synctest.Wait(); p.line.Move(0, 100)+p.line.Move(1, 100) > 0; {
 					synctest.Wait()
 				}
 			}
@@ -358,7 +358,7 @@ func TestKeysWhileLinkFlaps(t *testing.T) {
 		"it keeps breaking":      {func(*pair) {}, 10, "[y]"},
 		"after a change of term": {(*pair).serve, 10, "[y]"},
 		"the client has settled meanwhile": {func(p *pair) {
-			p.line.sever(true)
+			p.line.Sever(true)
 			p.far.settle(Ack)
 			go p.far.q.Consume(&Consumer{Session: new(borrower)}, func() {}) // a reason to reconnect; ends with that
 		}, 10, "[y x+]"},
@@ -367,7 +367,7 @@ func TestKeysWhileLinkFlaps(t *testing.T) {
 			p := newPair(t)
 			c.before(p)
 			for i := range c.flaps {
-				p.line.sever(false)
+				p.line.Sever(false)
 				synctest.Wait()
 				if i == 0 {
 					publishKeys(p.q, 1, 0, always("y"))
@@ -385,7 +385,7 @@ func TestGetDuringGrace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		p.q.Leave(p.sess)
-		p.line.sever(true)
+		p.line.Sever(true)
 		p.serve()
 		var got atomic.Bool
 		go func() { // ends with the get

@@ -35,56 +35,6 @@ func TestDelayedMessageIsOwed(t *testing.T) {
 	}
 }
 
-// So does a dead letter. The names end with the message: after a rewind its dead letter is routed anew.
-func TestDeadLetterIsOwed(t *testing.T) {
-	for _, subscribed := range []*Subscribed{nil, {Stream: "s"}} {
-		withStream(t, func(stream *streamRig) {
-			r := &letterRig{streamRig: stream}
-			cfg := Config{Name: "q", Durable: true, Subscribed: subscribed}
-			q := r.open(cfg)
-			answer := func(ok bool) {
-				r.arrived[len(r.arrived)-1](ok)
-				time.Sleep(2 * journalEvery * time.Millisecond)
-				synctest.Wait()
-			}
-			m := letter{body: "m", persistent: true}.message()
-			defer m.Release(1)
-			if subscribed == nil {
-				apply(q, Publish(m, r, 0), Publish(m, r, 1))
-			} else {
-				r.publish(1, 2, 20)
-			}
-			apply(q, Reject(r.get(q), false))
-			answer(true) // the first record is a snapshot, so the names get into a record of changes
-			apply(q, Reject(r.get(q), false))
-			r.want("at first the letter is for", r.attempt.Owed, "")
-			r.attempt.Owed = "strict"
-			answer(false)
-			for _, ok := range []bool{false, false, true} {
-				r.restart()
-				q, r.attempt = r.open(cfg), new(Attempt)
-				q.Start()
-				r.want("ready after a restart", q.Look().Ready, "0")
-				time.Sleep(strayFirst * time.Millisecond)
-				synctest.Wait()
-				r.want("after a restart the letter is for", r.attempt.Owed, "strict")
-				answer(ok)
-			}
-			if subscribed == nil {
-				return
-			}
-			if _, err := q.Rewind(t.Context(), Target{Offset: 1}, false); err != nil {
-				t.Fatal(err)
-			}
-			r.restart()
-			q = r.open(cfg)
-			apply(q, Reject(r.get(q), false))
-			r.want("after a rewind the letter is for", r.attempt.Owed, "")
-			answer(true)
-		})
-	}
-}
-
 // An earlier version has stored only the names, and its message is ready again. They apply when the message dies again.
 func TestDeadLetterIsOwedByEarlierVersion(t *testing.T) {
 	onStage(t, lettering(0), func(s *stage) {

@@ -12,6 +12,9 @@ import (
 // stopped.
 const LeaderTimeout = 10_000
 
+// HaltTimeout is how long, in milliseconds, requests wait for their answers once this node stops.
+const HaltTimeout = 1_000
+
 // park pauses the queue, and leaves its inbox unprocessed. q.mu is held.
 func (q *Queue) park() {
 	q.phase = paused

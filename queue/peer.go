@@ -31,11 +31,6 @@ type Peer struct {
 	one          [1]rpc.Note
 
 	pong atomic.Pointer[chan struct{}] // see ping; nil while no answer is awaited. Any goroutine may use it
-
-	readers   int    // consumers of a stream on the other node
-	told      uint64 // 1 + the last chunk that it was told of; 0: none
-	followed  bool   // some of them are subscriptions
-	toldFirst uint64 // see rpc.First
 }
 
 // A memory is a Peer's record of its node's publishes. It ensures that a publish which is sent again after a broken
@@ -59,6 +54,12 @@ const (
 
 // NewPeer creates the Peer for r's node.
 func NewPeer(q *Queue, r Remote) *Peer { return &Peer{q: q, remote: r} }
+
+// Node returns the name of the other node.
+func (p *Peer) Node() string { return p.remote.Node() }
+
+// ProducerID identifies the publishes of the other node, see Publication.Producer. Only the runner may call it.
+func (p *Peer) ProducerID() uint64 { return p.producerID }
 
 // Receive applies notes from the other node. done is called when the notes and their messages are no longer
 // needed.
@@ -84,7 +85,7 @@ func (p *Peer) Interrupt() { p.q.post(inTurn, p.interrupt, nil) }
 
 func (p *Peer) interrupt(now int64) {
 	if p.conversation != 0 {
-		p.send(rpc.Note{Kind: rpc.Ceased})
+		p.Send(rpc.Note{Kind: rpc.Ceased})
 	}
 	p.leave(now)
 }
@@ -101,8 +102,8 @@ func (p *Peer) End() {
 	}, nil)
 }
 
-// send sends a note to the other node.
-func (p *Peer) send(n rpc.Note) {
+// Send sends an RPC message to the other node, at the end of the batch at the latest. Only the runner may call it.
+func (p *Peer) Send(n rpc.Note) {
 	p.one[0] = n
 	p.remote.Send(p.conversation, p.one[:])
 	p.one[0] = rpc.Note{}
@@ -114,7 +115,7 @@ func (p *Peer) send(n rpc.Note) {
 func (p *Peer) reportShort() {
 	for i, c := range p.asked {
 		if f := c.far; p.open && f.next > 0 && !f.paused && !c.gone {
-			p.send(rpc.Note{Kind: rpc.Paused, Flags: rpc.Short, Consumer: f.number})
+			p.Send(rpc.Note{Kind: rpc.Paused, Flags: rpc.Short, Consumer: f.number})
 		}
 		p.asked[i] = nil
 	}
@@ -130,7 +131,7 @@ func (p *Peer) flush() {
 		}
 		if now != p.active {
 			p.active = now
-			p.send(rpc.Note{Kind: rpc.Active, Consumer: now})
+			p.Send(rpc.Note{Kind: rpc.Active, Consumer: now})
 		}
 	}
 	if p.unflushed {
@@ -149,7 +150,7 @@ func (p *Peer) admit(now int64) {
 	}
 	s.peers = append(s.peers, p)
 	s.awaitKeys(now, p, first)
-	p.send(rpc.Note{Kind: rpc.Opened, Number: p.memory.number})
+	p.Send(rpc.Note{Kind: rpc.Opened, Number: p.memory.number})
 }
 
 // leave ends the conversation.
@@ -168,10 +169,10 @@ func (p *Peer) leave(now int64) {
 		for p.release(key) {
 		}
 	}
-	if st := q.stream(); st != nil {
-		st.unseat(now, p)
+	if c := q.clustered(); c != nil {
+		c.PeerLeft(now, p)
 	}
-	p.conversation, p.open, p.consumers, p.active, p.readers, p.followed = 0, false, nil, 0, 0, false
+	p.conversation, p.open, p.consumers, p.active = 0, false, nil, 0
 	p.flush()
 }
 
@@ -180,7 +181,7 @@ func (p *Peer) stepDown(now int64) {
 	if !p.open {
 		return
 	}
-	p.send(rpc.Note{Kind: rpc.Ceased})
+	p.Send(rpc.Note{Kind: rpc.Ceased})
 	p.leave(now)
 }
 
@@ -259,8 +260,8 @@ func (p *Peer) obey(now int64, n *rpc.Note) {
 		p.put(now, n)
 	case rpc.Known:
 		p.memory.forget(n.Number)
-		if st := p.q.stream(); st != nil {
-			st.writer.producers.forget(p.producerID, n.Number)
+		if engine := p.q.clustered(); engine != nil {
+			engine.FromPeer(p, n)
 		}
 	case rpc.Ack:
 		s.settle(now, handleOf(n.Number), acked, out)
@@ -352,7 +353,7 @@ func (p *Peer) put(now int64, n *rpc.Note) {
 	case n.Has(rpc.Command):
 		ev.role = command
 	}
-	q.engine.take(now, &ev, &q.work.out)
+	q.engine.Publish(now, (*Publication)(&ev), &q.work.out)
 }
 
 // forget drops the fates of publishes up to number.
@@ -404,7 +405,7 @@ func (p *Peer) sendOutcome(from, to uint64, f fate) {
 	if p.open {
 		n := rpc.NewOutcome(from, to, rpc.Accepted.If(f == kept))
 		n.Consumer = uint32(max(f, lost) - lost)
-		p.send(n)
+		p.Send(n)
 	}
 }
 
@@ -433,7 +434,7 @@ func (p *Peer) consume(n *rpc.Note) {
 	case n.Number != 0:
 		p.reply(n.Number, 0, err)
 	case err != nil:
-		p.send(rpc.Note{Kind: rpc.Ended, Consumer: n.Consumer})
+		p.Send(rpc.Note{Kind: rpc.Ended, Consumer: n.Consumer})
 	}
 }
 
@@ -449,7 +450,7 @@ func (p *Peer) bounced(now int64, h Handle) {
 	if c := d.consumer; c != nil {
 		if f := c.far; !f.paused {
 			f.careful, f.paused, f.next = true, true, 0
-			p.send(rpc.Note{Kind: rpc.Paused, Consumer: f.number})
+			p.Send(rpc.Note{Kind: rpc.Paused, Consumer: f.number})
 		}
 		c.unacked--
 		s.unblock(c)
@@ -462,12 +463,12 @@ func (p *Peer) answer(now int64, n *rpc.Note) {
 	q, s := p.q, &p.q.state
 	switch n.Kind {
 	case rpc.Sync:
-		p.send(rpc.Note{Kind: rpc.Answer, Number: n.Number, Flags: rpc.Unused.If(len(s.consumers.all) == 0)})
+		p.Send(rpc.Note{Kind: rpc.Answer, Number: n.Number, Flags: rpc.Unused.If(len(s.consumers.all) == 0)})
 	case rpc.Get:
 		p.get(now, n.Number, n.Has(rpc.NoAck))
 	case rpc.Purge:
 		conversation, call, amount := p.conversation, n.Number, 0
-		amount = q.engine.purge(func(err error) {
+		amount = q.engine.Purge(func(err error) {
 			if err == ErrCeased {
 				return // the other node repeats the call to the new serving node
 			}
@@ -480,15 +481,15 @@ func (p *Peer) answer(now int64, n *rpc.Note) {
 			q.owner.Deleted(q)
 		}
 	case rpc.Report, rpc.Query, rpc.Join, rpc.Yield, rpc.Quit:
-		if st := q.stream(); st != nil {
-			st.heardGuest(p, n)
+		if c := q.clustered(); c != nil {
+			c.FromPeer(p, n)
 		}
 	case rpc.Look, rpc.Touch:
 		if n.Kind == rpc.Touch {
 			s.lastUsed = now
 		}
 		data, _ := json.Marshal(q.stats()) // cannot fail: only numbers and strings
-		p.send(rpc.Note{Kind: rpc.Answer, Number: n.Number, More: &rpc.More{Stats: data}})
+		p.Send(rpc.Note{Kind: rpc.Answer, Number: n.Number, More: &rpc.More{Stats: data}})
 	}
 }
 
@@ -498,7 +499,7 @@ func (p *Peer) reply(call uint64, amount int, err error) {
 	if e, ok := err.(*amqp.Error); ok {
 		n.More = &rpc.More{Code: e.Code, Text: e.Text}
 	}
-	p.send(n)
+	p.Send(n)
 }
 
 // get answers a Get, now or when the queue's head is read.
@@ -513,7 +514,7 @@ func (p *Peer) get(now int64, call uint64, noAck bool) {
 	case later != nil:
 		p.after(later, func(now int64) { p.get(now, call, noAck) })
 	case !got:
-		p.send(rpc.Note{Kind: rpc.Answer, Number: call})
+		p.Send(rpc.Note{Kind: rpc.Answer, Number: call})
 	}
 }
 
@@ -554,7 +555,7 @@ func (p *Peer) Got(d Delivery, noAck bool, ready int) {
 	if !noAck {
 		delivery = d.Handle.number()
 	}
-	p.send(rpc.NewGot(p.getting, d.Message, delivery, ready, rpc.Redelivered.If(d.Redelivered)))
+	p.Send(rpc.NewGot(p.getting, d.Message, delivery, ready, rpc.Redelivered.If(d.Redelivered)))
 }
 
 // Room implements Session.

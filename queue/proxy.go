@@ -20,13 +20,15 @@ type Remote interface {
 	Flush()
 }
 
-// Proxy replaces the queue's rules while another node, or no node, serves the queue. It forwards the requests of this
-// node's sessions and publishers to the serving node, where one Peer represents them all, and passes that node's notes
-// back to them.
+// A Proxy takes a queue's events in place of its Engine while another node, or no node, leads. It forwards the requests
+// of this node's sessions and publishers to the serving node, where one Peer represents them all, and passes that
+// node's notes back to them.
 //
 // Consumers and unacknowledged deliveries are kept in state, so they survive a change of the serving node. A delivery
 // keeps its Handle and counts for its consumer's prefetch until the client settles it, even if the settlement has no
 // other effect by then. Publishes are kept until they are answered, and are sent again to the next serving node.
+//
+// The runner owns the Proxy. The exported methods are for engines.
 type Proxy struct {
 	q            *Queue
 	remote       Remote // nil: no node is known to serve the queue
@@ -52,29 +54,31 @@ type Proxy struct {
 }
 
 const (
-	HaltTimeout = 1_000     // milliseconds to wait for answers when this node stops
-	creditMax   = 128 << 10 // bytes that may be in flight to a consumer
-	nextMax     = 64        // deliveries that may be in flight to a consumer whose session has refused one
-	notesMax    = 512       // notes that are collected before they are passed to the Remote
-	servedHere  = uint64(1) // stands for a Peer's memory if this node served the queue itself
+	creditMax  = 128 << 10 // bytes that may be in flight to a consumer
+	nextMax    = 64        // deliveries that may be in flight to a consumer whose session has refused one
+	notesMax   = 512       // notes that are collected before they are passed to the Remote
+	servedHere = uint64(1) // stands for a Peer's memory if this node served the queue itself
 )
 
-// conversations numbers the conversations and the fronts of this process.
+// conversations numbers the conversations and the producer IDs of this process.
 var conversations atomic.Uint64
 
 // NewProxy creates a queue whose serving node is not known yet. Until Serve or Follow is called, publishes and calls
 // wait for a limited time.
 func NewProxy(cfg Config, set Settings, owner Owner, inboxMax int) *Queue {
-	q := &Queue{cfg: cfg, owner: owner, inboxMax: inboxMax}
-	q.engine = rulesOf(q)
-	q.state = fresh(&q.cfg, set)
+	return NewProxyWithEngine(nil, cfg, set, owner, inboxMax)
+}
+
+// NewProxyWithEngine is like NewProxy, with an engine as for NewWithEngine.
+func NewProxyWithEngine(newEngine EngineFactory, cfg Config, set Settings, owner Owner, inboxMax int) *Queue {
+	q := newQueue(newEngine, cfg, set, owner, inboxMax)
 	q.proxy = newProxy(q)
 	return q
 }
 
 func newProxy(q *Queue) *Proxy {
-	if st := q.stream(); st != nil {
-		return &Proxy{q: q, producerID: st.producerID}
+	if c := q.clustered(); c != nil {
+		return &Proxy{q: q, producerID: c.ProducerID()}
 	}
 	return &Proxy{q: q, producerID: conversations.Add(1)}
 }
@@ -99,34 +103,22 @@ func (q *Queue) Receive(r Remote, conversation uint64, notes []rpc.Note, done fu
 	}, done)
 }
 
-func (px *Proxy) step(now int64, events []Event, out *Effects) {
-	px.apply(now, events, out)
-	if !px.q.state.closed() {
-		px.finish(now, out)
-	}
-	out.flush(px.q)
-}
-
-// apply applies events.
-func (px *Proxy) apply(now int64, events []Event, out *Effects) {
-	q := px.q
-	for i := range events {
-		ev := &events[i]
-		switch {
-		case q.state.closed():
-			refuse(events[i:i+1], q.state.final)
-		case ev.kind == kindPublish:
-			px.publish(ev, out)
-		case ev.kind == kindSettle || ev.kind == kindLent:
-			px.settle(ev.handle, ev.verdict)
-		case ev.kind == kindResume:
-			px.resume()
-			out.answer(ev)
-		case ev.kind == kindTick:
-			px.tick(now, out)
-		case ev.kind == kindCall && ev.call.question != nil:
+// apply applies an event. Reports from the log and from other queues are left over from a leadership, and are dropped.
+func (px *Proxy) apply(now int64, ev *Event, out *Effects) {
+	switch ev.kind {
+	case kindPublish:
+		px.publish(ev, out)
+	case kindSettle, kindLent:
+		px.settle(ev.handle, ev.verdict)
+	case kindResume:
+		px.resume()
+		out.answer(ev)
+	case kindTick:
+		px.tick(now, out)
+	case kindCall:
+		if ev.call.question != nil {
 			px.call(now, ev.call)
-		case ev.kind == kindCall:
+		} else {
 			ev.call.run(now)
 		}
 	}
@@ -144,11 +136,11 @@ func (px *Proxy) finish(now int64, out *Effects) {
 	}
 	if px.conversation == 0 && px.remote != nil && (waits || px.unused || px.consumed() || px.holdsKeys()) {
 		px.conversation = conversations.Add(1)
-		px.send(rpc.Note{Kind: rpc.Open, Number: px.producerID})
+		px.Send(rpc.Note{Kind: rpc.Open, Number: px.producerID})
 	}
 	if px.open && px.acked != px.sent.first {
 		px.acked = px.sent.first
-		px.send(rpc.Note{Kind: rpc.Known, Number: px.acked})
+		px.Send(rpc.Note{Kind: rpc.Known, Number: px.acked})
 	}
 	px.flushNotes()
 	if px.remote != nil {
@@ -167,8 +159,11 @@ func (px *Proxy) finish(now int64, out *Effects) {
 
 // consumed reports whether the queue has consumers on this node.
 func (px *Proxy) consumed() bool {
-	st := px.q.stream()
-	return len(px.q.state.consumers.all) > 0 || st != nil && (st.readers.n+st.followers() > 0 || st.groups != nil)
+	if len(px.q.state.consumers.all) > 0 {
+		return true
+	}
+	c := px.q.clustered()
+	return c != nil && c.Interested()
 }
 
 // holdsKeys reports whether clients of this node may have deliveries with keys.
@@ -176,12 +171,11 @@ func (px *Proxy) holdsKeys() bool {
 	return px.q.state.unacked.n > 0 && px.q.state.set.Group.InFlight > 0
 }
 
-// patient reports whether publishes wait without a limit. Those to a stream do, because the next leader recognises the
-// ones that it has. After a refusal the client could not know whether to publish them again.
-func (px *Proxy) patient() bool { return px.q.cfg.Type == Stream && !px.q.state.halted }
+// patient reports whether publishes wait for a leader without a limit.
+func (px *Proxy) patient() bool { return px.q.waitsForLeader() && !px.q.state.halted }
 
-// send adds a note to those that are sent after the batch. Without a conversation it drops the note.
-func (px *Proxy) send(n rpc.Note) {
+// Send sends an RPC message to the leader after the batch. Without an RPC session it drops the message.
+func (px *Proxy) Send(n rpc.Note) {
 	if px.conversation == 0 {
 		return
 	}
@@ -191,6 +185,26 @@ func (px *Proxy) send(n rpc.Note) {
 		px.flushNotes()
 	}
 }
+
+// Session returns the number of the RPC session with the leader; 0 unless the leader has accepted a session. With each
+// new session the leader forgets what this node has told it.
+func (px *Proxy) Session() uint64 {
+	if !px.open {
+		return 0
+	}
+	return px.conversation
+}
+
+// Leader returns the name of the node that leads; ok is false if none is known.
+func (px *Proxy) Leader() (node string, ok bool) {
+	if px.remote == nil {
+		return "", false
+	}
+	return px.remote.Node(), true
+}
+
+// HadLeader reports whether this node has led the queue before, or has had an RPC session with a leader.
+func (px *Proxy) HadLeader() bool { return px.memory != 0 }
 
 func (px *Proxy) flushNotes() {
 	w := px.q.work
@@ -213,7 +227,7 @@ func (px *Proxy) follow(now int64, r Remote) {
 		return
 	}
 	if px.conversation != 0 {
-		px.send(rpc.Note{Kind: rpc.Close})
+		px.Send(rpc.Note{Kind: rpc.Close})
 		px.flushNotes()
 		px.remote.Flush()
 	}
@@ -289,11 +303,11 @@ func (px *Proxy) receive(now int64, notes []rpc.Note, out *Effects) {
 				px.next(c)
 			}
 		case rpc.Tail, rpc.First, rpc.Newest, rpc.Elected:
-			if st := px.q.stream(); st != nil {
-				st.heardLeader(n, out)
+			if c := px.q.clustered(); c != nil {
+				c.FromLeader(n, out)
 			}
 		case rpc.Ping:
-			px.send(rpc.Note{Kind: rpc.Pong})
+			px.Send(rpc.Note{Kind: rpc.Pong})
 		case rpc.Ended:
 			px.passOn(out)
 			if c := px.consumers[n.Consumer]; c != nil {
@@ -311,7 +325,7 @@ func (px *Proxy) opened(now int64, memory uint64, out *Effects) {
 	px.open, px.since, px.down, px.memory = true, 0, false, memory
 	for i := range px.q.state.unacked.slots {
 		if key := px.q.state.unacked.slots[i].key; key != 0 {
-			px.send(rpc.Note{Kind: rpc.Hold, Number: uint64(key)})
+			px.Send(rpc.Note{Kind: rpc.Hold, Number: uint64(key)})
 		}
 	}
 	for _, c := range slices.Clone(px.q.state.consumers.all) {
@@ -414,115 +428,4 @@ func (px *Proxy) errDown() *amqp.Error {
 		durable = "durable "
 	}
 	return amqp.Errorf(amqp.NotFound, "%s of %s%s is down or inaccessible", node, durable, &px.q.cfg)
-}
-
-// A publish is a message that waits for the serving node's answer.
-type publish struct {
-	msg    *amqp.Message // with a reference; nil once it is answered
-	from   Publisher     // may be nil
-	seq    uint64        // from's number
-	memory uint64        // of the node that it was last sent to, see rpc.Opened; 0: not sent yet
-	again  bool          // another node may have it
-	role   role
-}
-
-// publishes holds the unanswered publishes, numbered without gaps.
-type publishes struct {
-	list  []publish
-	head  int    // index of the first entry that may be unanswered
-	n     int    // entries from head on
-	first uint64 // number of the entry at head, minus one
-	bytes int    // of messages
-}
-
-func (p *publishes) at(number uint64) *publish { return &p.list[p.head+int(number-p.first-1)] }
-
-func (p *publishes) add(x publish) (number uint64) {
-	p.list = append(p.list, x)
-	p.n++
-	p.bytes += x.msg.Footprint()
-	return p.last()
-}
-
-// skipTo treats the numbers after the newest publish, up to last, as answered.
-func (p *publishes) skipTo(last uint64) {
-	if p.n == 0 {
-		p.first = last
-	}
-	for ; p.last() < last; p.n++ {
-		p.list = append(p.list, publish{})
-	}
-}
-
-// last returns the number of the newest publish.
-func (p *publishes) last() uint64 { return p.first + uint64(p.n) }
-
-// trim removes answered publishes from the beginning.
-func (p *publishes) trim() {
-	for p.n > 0 && p.list[p.head].msg == nil {
-		p.head++
-		p.n--
-		p.first++
-	}
-	switch {
-	case p.n == 0:
-		p.list, p.head = trimmed(p.list), 0
-	case p.head > 1024 && p.head > p.n:
-		p.list = p.list[:copy(p.list, p.list[p.head:])]
-		p.head = 0
-	}
-}
-
-// publish forwards a borrowed message, and keeps it until it is answered.
-func (px *Proxy) publish(ev *Event, out *Effects) {
-	if px.down && (!px.patient() || ev.role.isLetter()) || px.q.state.halted {
-		out.refuse(ev)
-		return
-	}
-	// The event is a repeat if this node began to serve the queue, and ceased before it took the message: see waiting.
-	k := px.sent.add(publish{msg: px.q.state.adopt(ev.msg), from: ev.from, seq: ev.seq, again: ev.again, role: ev.role})
-	if px.open {
-		px.put(k, px.sent.at(k))
-	}
-}
-
-func (px *Proxy) put(number uint64, p *publish) {
-	p.again = p.again || p.memory != 0 && p.memory != px.memory
-	p.memory = px.memory
-	n := rpc.Note{Kind: rpc.Put, Number: number, Message: p.msg, Flags: rpc.Again.If(p.again)}
-	switch p.role {
-	case lettered:
-		n.Flags |= rpc.Letter
-	case retained:
-		n.Flags |= rpc.Letter | rpc.Stays
-	case unkept:
-		n.Flags |= rpc.Unkept
-	case carried:
-		n.Flags |= rpc.Stays
-	case command:
-		n.Flags |= rpc.Command
-	}
-	px.send(n)
-}
-
-// resolve ends a publish, unless it is answered already. The publisher is notified unless out is nil.
-func (px *Proxy) resolve(number uint64, ok bool, out *Effects) {
-	p := px.sent.at(number)
-	if p.msg == nil {
-		return
-	}
-	px.sent.bytes -= p.msg.Footprint()
-	p.msg.Release(1)
-	if p.from != nil && out != nil {
-		out.confirms = append(out.confirms, confirm{p.from, p.seq, ok})
-	}
-	*p = publish{}
-}
-
-// drain wakes the waiting publishers when there is room for their messages again.
-func (px *Proxy) drain() {
-	if px.full != nil && px.sent.bytes <= px.q.inboxMax/2 {
-		close(px.full)
-		px.full = nil
-	}
 }

@@ -65,7 +65,7 @@ func (px *Proxy) begin(c *Consumer, number uint64) {
 	} else {
 		px.starve(c)
 	}
-	px.send(rpc.Note{
+	px.Send(rpc.Note{
 		Kind:     rpc.Consume,
 		Flags:    rpc.NoAck.If(c.NoAck) | rpc.Exclusive.If(c.Exclusive),
 		Consumer: f.number,
@@ -141,7 +141,7 @@ func (px *Proxy) invite(c *Consumer) {
 		return
 	}
 	f.allowed = f.moved + creditMax
-	px.send(rpc.Note{Kind: rpc.Credit, Consumer: f.number, Amount: f.allowed})
+	px.Send(rpc.Note{Kind: rpc.Credit, Consumer: f.number, Amount: f.allowed})
 }
 
 // next reserves prefetch places for a consumer that gets deliveries only on request. Once the earlier request is
@@ -156,7 +156,7 @@ func (px *Proxy) next(c *Consumer) {
 	}
 	if f.paused && f.places > 0 {
 		f.careful, f.refused, f.paused, f.short, f.next = true, false, false, false, uint64(f.places)
-		px.send(rpc.Note{Kind: rpc.Next, Consumer: f.number, Amount: f.next})
+		px.Send(rpc.Note{Kind: rpc.Next, Consumer: f.number, Amount: f.next})
 	}
 }
 
@@ -173,7 +173,7 @@ func (px *Proxy) deliver(n *rpc.Note, out *Effects) {
 	c := px.consumers[n.Consumer]
 	if c == nil {
 		if n.Number != 0 { // the consumer has left meanwhile
-			px.send(rpc.Note{Kind: rpc.Fail, Number: n.Number})
+			px.Send(rpc.Note{Kind: rpc.Fail, Number: n.Number})
 		}
 		return
 	}
@@ -190,7 +190,7 @@ func (px *Proxy) deliver(n *rpc.Note, out *Effects) {
 			px.starve(c)
 		}
 		if f.refused {
-			px.send(rpc.Note{Kind: rpc.Bounce, Number: n.Number})
+			px.Send(rpc.Note{Kind: rpc.Bounce, Number: n.Number})
 			return
 		}
 		d.Handle = px.q.state.unacked.add(&item{seq: n.Number}, c.member, c)
@@ -231,12 +231,12 @@ func (px *Proxy) settle(h Handle, v Verdict) {
 	c := d.consumer
 	switch {
 	case d.seq != 0:
-		px.send(rpc.Note{Kind: verdictKinds[v], Flags: rpc.Released.If(v == released), Number: d.seq})
+		px.Send(rpc.Note{Kind: verdictKinds[v], Flags: rpc.Released.If(v == released), Number: d.seq})
 	case px.open && c != nil && !c.gone: // the delivery is from an earlier conversation
-		px.send(rpc.Note{Kind: rpc.Free, Consumer: c.far.number})
+		px.Send(rpc.Note{Kind: rpc.Free, Consumer: c.far.number})
 	}
 	if px.open && d.seq == 0 && d.key != 0 {
-		px.send(rpc.Note{Kind: rpc.Release, Number: uint64(d.key)})
+		px.Send(rpc.Note{Kind: rpc.Release, Number: uint64(d.key)})
 	}
 	if c != nil {
 		c.unacked--
@@ -294,10 +294,9 @@ func (px *Proxy) ask(w *question) {
 		n.Kind = rpc.Sync
 	}
 	if w.kind == rpc.Query {
-		n.Consumer, n.More = uint32(w.mark.Kind), &rpc.More{Name: []byte(w.mark.Reference)}
-		n.More.User = []byte(w.mark.Owner)
+		n.Consumer, n.More = w.query.Consumer, w.query.More
 	}
-	px.send(n)
+	px.Send(n)
 }
 
 // answered ends a call.
@@ -357,7 +356,7 @@ func (px *Proxy) withdraw(now int64, w *question) (notified bool) {
 		// The consumer stays until the other node has answered, so that deliveries in flight reach the client.
 		notified = px.open && px.has(w.consumer)
 		if notified {
-			px.send(rpc.Note{Kind: rpc.Cancel, Consumer: w.consumer.far.number})
+			px.Send(rpc.Note{Kind: rpc.Cancel, Consumer: w.consumer.far.number})
 		}
 		return notified
 	}
@@ -369,7 +368,7 @@ func (px *Proxy) withdraw(now int64, w *question) (notified bool) {
 		w.last = true
 		for _, o := range slices.Clone(s.consumers.all) {
 			if o.member == m {
-				px.send(rpc.Note{Kind: rpc.Cancel, Consumer: o.far.number})
+				px.Send(rpc.Note{Kind: rpc.Cancel, Consumer: o.far.number})
 				px.remove(now, o)
 			}
 		}

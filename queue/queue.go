@@ -49,8 +49,8 @@ type Queue struct {
 	timerAt  int64 // Unix milliseconds when timer fires, 0 if it is not armed
 
 	// owned by the runner
-	proxy  *Proxy // replaces rules while another node serves the queue; else nil
-	engine rules  // immutable
+	proxy  *Proxy // takes the events while another node leads; else nil
+	engine Engine // immutable
 	state  state
 	work   *work // nil while the queue has no runner and is not paused; there is no inbox then
 }
@@ -76,8 +76,9 @@ const (
 // work is the memory that a queue needs only while it is running or paused.
 type work struct {
 	// owned by the runner
-	out   Effects
-	notes []rpc.Note // to be sent to another node
+	out    Effects
+	notes  []rpc.Note // to be sent to another node
+	newest uint64     // state.newest before the batch, see classic.beginBatch
 
 	// guarded by the queue's mu
 	inbox   []Event
@@ -97,12 +98,16 @@ const DefaultInboxMax = 16 << 20
 // effects of its batch. Without it an inbox would take a million empty messages.
 const eventOverhead = 512
 
-// New creates a queue. A durable queue keeps its persistent messages in st, and starts with those that st already has.
-// Any queue uses st for messages that do not fit in the cache. st may be the zero Storage.
+// New creates a queue that this node leads. A durable queue keeps its persistent messages in st, and starts with those
+// that st already has. Any queue uses st for messages that do not fit in the cache. st may be the zero Storage.
 func New(cfg Config, set Settings, owner Owner, inboxMax int, st Storage) *Queue {
-	q := &Queue{cfg: cfg, owner: owner, inboxMax: inboxMax}
-	q.engine = rulesOf(q)
-	q.state = fresh(&q.cfg, set)
+	return NewWithEngine(nil, cfg, set, owner, inboxMax, st)
+}
+
+// NewWithEngine is like New, with the engine that newEngine creates. nil means this package's engine for cfg. A stream
+// has none here: pass the result of stream.Engine.
+func NewWithEngine(newEngine EngineFactory, cfg Config, set Settings, owner Owner, inboxMax int, st Storage) *Queue {
+	q := newQueue(newEngine, cfg, set, owner, inboxMax)
 	q.state.begin()
 	q.use(st)
 	q.mu.Lock() // the timer may fire before arm returns
@@ -111,6 +116,17 @@ func New(cfg Config, set Settings, owner Owner, inboxMax int, st Storage) *Queue
 		q.arm()
 	}
 	q.state.end()
+	return q
+}
+
+// newQueue returns a queue that has neither a Storage nor a Proxy yet.
+func newQueue(newEngine EngineFactory, cfg Config, set Settings, owner Owner, inboxMax int) *Queue {
+	q := &Queue{cfg: cfg, owner: owner, inboxMax: inboxMax}
+	q.state = fresh(&q.cfg, set)
+	if newEngine == nil {
+		newEngine = builtinEngine(&cfg)
+	}
+	q.engine = newEngine(Host{q})
 	return q
 }
 
@@ -139,7 +155,7 @@ func (q *Queue) use(st Storage) {
 		return log
 	}
 	if st.Recovered {
-		q.engine.recover()
+		q.engine.Recover()
 		if d := q.state.dedup; d != nil {
 			d.charge(d.footprint())
 		}
@@ -149,7 +165,7 @@ func (q *Queue) use(st Storage) {
 // Start checks the messages that the queue has recovered from disk: some may have expired, or exceed a limit. The owner
 // calls it once the exchanges and queues for their dead letters exist.
 func (q *Queue) Start() {
-	if q.engine.logged() {
+	if q.engine.NeedsStart() {
 		q.Resume()
 	}
 }
@@ -208,7 +224,7 @@ func (q *Queue) submit(events []Event, f *Flusher) (wait <-chan struct{}) {
 // runner.
 func (q *Queue) mayGoOn() bool {
 	s := &q.state
-	if s.depot.mode == nil || s.closed() || s.halted || s.cfg.Type == Stream {
+	if s.depot.mode == nil || s.closed() || s.halted || q.localConsumers() != nil {
 		return true
 	}
 	switch mode := s.depot.mode(); {
@@ -244,6 +260,27 @@ func (q *Queue) takeEvents(first, last kind) (events []Event) {
 func (q *Queue) Post(ev Event) {
 	if q.enter(ev) {
 		go q.runFor(math.MaxInt) // ends when the inbox is empty
+	}
+}
+
+// TickAll posts a Tick to each queue, and takes over the list. One goroutine runs many idle queues in turn, because
+// most have little to do. Any goroutine may call TickAll, which does not wait.
+func TickAll(list []*Queue) {
+	const together = 32
+	idle := list[:0]
+	for _, q := range list {
+		if q.enter(Tick()) {
+			idle = append(idle, q)
+		}
+	}
+	for some := range slices.Chunk(idle, together) {
+		go func() { // ends when each queue has had its turn
+			flusher := NewFlusher()
+			for _, q := range some {
+				q.run(flusher, runRounds)
+			}
+			flusher.Close()
+		}()
 	}
 }
 
@@ -421,15 +458,6 @@ func (q *Queue) run(f *Flusher, rounds int) {
 	}
 }
 
-// step applies a batch of events and hands over its effects; f holds the outboxes that they fill. The caller is the
-// runner.
-func (q *Queue) step(events []Event, f *Flusher) {
-	out := &q.work.out
-	out.flusher = f
-	q.acting().step(clock.Millis(), events, out)
-	out.flusher = nil
-}
-
 // slowBy sets the channel that publishers wait for while the disk is behind. A nil channel changes nothing.
 func (q *Queue) slowBy(slow <-chan struct{}) {
 	if slow != nil {
@@ -473,9 +501,9 @@ func (s *state) settled(now int64, q *Queue, out *Effects) {
 	out.flushDead(q)
 }
 
-// arm sets the timer to the rules' deadline. The caller is the runner, or q is not shared yet; q.mu is held.
+// arm sets the timer to the queue's deadline. The caller is the runner, or q is not shared yet; q.mu is held.
 func (q *Queue) arm() {
-	q.wakeAt(q.acting().deadline())
+	q.wakeAt(q.deadline())
 }
 
 // wakeAt schedules tick for a time in Unix milliseconds; 0 cancels it. q.mu is held.

@@ -11,8 +11,8 @@ import (
 // A Task is the purpose of an unlisted queue. Such a queue belongs to an exchange, has no consumers, and passes its
 // messages on to other queues. It is stored, mirrored and served by one node like any other.
 type Task struct {
-	owner Owner
-	rules func(*Queue) rules
+	owner  Owner
+	engine EngineFactory
 }
 
 // NewUnlisted creates a queue for a task, with the messages that st already has. Call Start to begin passing them on.
@@ -32,9 +32,8 @@ func NewUnlistedProxy(cfg Config, t Task, inboxMax int) *Queue {
 }
 
 func newUnlisted(cfg Config, t Task, inboxMax int) *Queue {
-	q := &Queue{cfg: cfg, owner: t.owner, inboxMax: inboxMax, reported: true}
-	q.engine = t.rules(q)
-	q.state = fresh(&q.cfg, noSettings)
+	q := newQueue(t.engine, cfg, noSettings, t.owner, inboxMax)
+	q.reported = true
 	return q
 }
 
@@ -49,59 +48,29 @@ type RelayOwner interface {
 // relayMax is how many messages a relay has in flight to one queue, at most.
 const relayMax = 1024
 
-// A relay is the rules of an unlisted queue that publishes to its destinations itself, in batches and in order.
-type relay interface {
-	rules
-	// stored applies the outcome of the log's records up to upTo.
-	stored(now int64, upTo uint64, ok bool, out *Effects)
-	// proceed completes the work that the events of a batch have left.
-	proceed(now int64, out *Effects)
-}
-
-// relaying has the methods that all relays share.
+// relaying has the methods that all relays share. A relay is the Engine of an unlisted queue that publishes to its
+// destinations itself, in batches and in order.
 type relaying struct {
 	q     *Queue
 	owner RelayOwner
 	found []*Queue // scratch
 }
 
-func (*relaying) logged() bool { return true } // the runner may be opening the log
-func (*relaying) land()        {}              // destinations recognise the messages that are sent again
+func (*relaying) NeedsStart() bool { return true } // the runner may be opening the log
 
-// purge does nothing: the messages are not the queue's own.
-func (*relaying) purge(done func(error)) int {
+// Drain has nothing to wait for: destinations recognise the messages that are sent again.
+func (*relaying) Drain(int64, bool) (wait func()) { return nil }
+
+// Purge does nothing: the messages are not the queue's own.
+func (*relaying) Purge(done func(error)) int {
 	done(nil)
 	return 0
 }
 
-func (r *relaying) step(now int64, events []Event, out *Effects) {
-	q, s, self := r.q, &r.q.state, r.q.engine.(relay)
-	for i := range events {
-		switch ev := &events[i]; {
-		case s.closed():
-			refuse(events[i:i+1], s.final)
-		case ev.kind == kindPublish && s.halted:
-			out.refuse(ev)
-		case ev.kind == kindPublish:
-			if s.dedup != nil {
-				s.preview(events, i)
-			}
-			self.take(now, ev, out)
-		case (ev.kind == kindDurable || ev.kind == kindFailed) && ev.term == s.term:
-			self.stored(now, ev.seq, ev.kind == kindDurable, out)
-		case ev.kind == kindCall && !s.putsOff(ev.call):
-			ev.call.run(now)
-		}
-	}
-	if !s.closed() {
-		self.proceed(now, out)
-		q.slowBy(s.submit(now, out))
-		q.slowBy(s.incoming.slow())
-	}
-	out.flush(q)
-	for _, g := range s.peers {
-		g.flush()
-	}
+// submit submits the batch's changes to the log.
+func (r *relaying) submit(now int64, out *Effects) {
+	r.q.slowBy(r.q.state.submit(now, out))
+	r.q.slowBy(r.q.state.incoming.slow())
 }
 
 // A courier publishes a relay's messages to one queue, and brings the answers back to the relay's runner.
@@ -129,7 +98,7 @@ func (letterCourier) Origin() *store.Origin { return nil }
 // add adds a publish of m, which is borrowed, to the next flush. A letter is answered as by PublishLetter.
 func (c *courier) add(m *amqp.Message, number uint64, letter bool) {
 	ev := Publish(m, c, number)
-	if letter || c.to.cfg.Type == Stream { // other publishes to a stream may wait forever
+	if letter || c.to.waitsForLeader() { // other publishes could wait forever
 		ev.from, ev.role = letterCourier{c}, lettered
 	}
 	m.Retain(1)

@@ -22,13 +22,13 @@ func TestRepeatOutlastsPausedLeader(t *testing.T) {
 				first.q.Serve(Storage{})
 				first.consume(0)
 				l := connect(t, own.q, first.q)
-				own.q.Follow(l.ends[0])
+				own.q.Follow(l.Ends[0])
 				own.ready() // opens the conversation
-				l.delay()
+				l.Delay()
 				own.publish("m1")
-				l.move(0, 1)
+				l.Move(0, 1)
 				first.want("delivered by the first leader", first.drain(), "m1")
-				l.sever(true) // the confirm is lost
+				l.Sever(true) // the confirm is lost
 
 				paused := own.log.storage()
 				paused.Mode = func() Mode { return Paused }
@@ -39,7 +39,7 @@ func TestRepeatOutlastsPausedLeader(t *testing.T) {
 
 				next.q.Serve(Storage{})
 				if next != own {
-					own.q.Follow(connect(t, own.q, next.q).ends[0])
+					own.q.Follow(connect(t, own.q, next.q).Ends[0])
 				}
 				next.consume(0)
 				next.want("delivered by the last leader", next.drain(), "m1+ m2")

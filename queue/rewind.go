@@ -172,7 +172,7 @@ func (s *state) revive(level uint8, first uint64) {
 // rewind implements Queue.Rewind.
 func (sub *subscription) rewind(ctx context.Context, to Target, dry bool) (r Rewound, err error) {
 	q := sub.q
-	stream := sub.stream.Load()
+	stream := sub.upstream()
 	if stream == nil {
 		return r, sub.errUnattached()
 	}
@@ -198,7 +198,7 @@ func (sub *subscription) rewind(ctx context.Context, to Target, dry bool) (r Rew
 			return sub.errUnattached()
 		}
 		s.shelf.flushSettled()
-		r.From, only = min(max(r.From, v.first), v.follower.feed.extent().Next), s.set.Selector
+		r.From, only = min(max(r.From, v.first), v.tail.State().Next), s.set.Selector
 		back.include(&v.settled, r.From+1)
 		if !dry {
 			sub.unsettle(&back)
@@ -216,7 +216,7 @@ func (sub *subscription) rewind(ctx context.Context, to Target, dry bool) (r Rew
 }
 
 // countSelected returns how many messages of a stream with their numbers in set a selector selects.
-func countSelected(ctx context.Context, stream *Queue, set *bitset, sel *selector.Selector) (n int, err error) {
+func countSelected(ctx context.Context, stream Upstream, set *bitset, sel *selector.Selector) (n int, err error) {
 	var header []byte
 	err = stream.Scan(ctx, AtOffset(set.next(0, true)-1), func(r *Record) bool {
 		next := set.next(r.Offset+1, true)

@@ -99,7 +99,7 @@ func (w *world) command(verb string, a *args) {
 		if w.away {
 			w.served[name] = q
 			q = NewProxy(cfg, set, &w.owner, 1<<20)
-			q.Follow(connect(w.t, q, w.served[name]).ends[0])
+			q.Follow(connect(w.t, q, w.served[name]).Ends[0])
 		}
 		w.mu.Lock()
 		w.queues[name] = q

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
 )
@@ -34,37 +33,5 @@ func TestSelectionPassesItsReadOn(t *testing.T) {
 		s.q.Cancel(s.selecting("JMSPriority = 1"))
 		s.settleDown()
 		s.want("delivered", strings.Join(s.sess.got, " "), "a1 b")
-	})
-}
-
-// Messages that have left the middle of a cold part leave the expiry timeline too. Otherwise it would grow, and be
-// rebuilt for each new message.
-func TestTimelineForgetsSelectedMessages(t *testing.T) {
-	tiny(t)
-	withStream(t, func(r *streamRig) {
-		set := NoSettings()
-		set.TTL, set.ExpireAnywhere, r.cache.Limit = time.Hour, true, 1
-		open := func() Log { return r.store.Queue(2) }
-		q := New(Config{Name: "q"}, set, r, DefaultInboxMax, Storage{Open: open, Cache: &r.cache})
-		defer q.Delete(false, false)
-		r.submit(q, 20, 200, "b")
-		c := new(counter)
-		c.Session, c.NoAck = c, true
-		c.Args = c.Args.With(selectorArgument, `"x-stream-filter-value" = 'a'`)
-		if err := q.Consume(&c.Consumer, func() {}); err != nil {
-			t.Fatal(err)
-		}
-		for range 300 {
-			r.submit(q, 1, 20, "a")
-			synctest.Wait()
-		}
-		q.do(inTurn, func(int64) {
-			if n := q.state.times.n; c.n != 300 || n > 150 {
-				t.Errorf("%d times are known after %d deliveries", n, c.n)
-			}
-		})
-		time.Sleep(2 * time.Hour)
-		st, _ := q.Stats()
-		r.want("ready after their time", st.Ready, "0")
 	})
 }

@@ -1,4 +1,4 @@
-package queue
+package queue_test
 
 import (
 	"context"
@@ -15,13 +15,16 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
+	. "github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/queuetest"
+	"github.com/warrenmq/warren/queue/stream"
 )
 
 // A pickSim runs random steps on one queue of a single node, and compares every delivery and all counts with a model.
 // The seed also chooses the queue: ordinary, with an archive, or a subscription; with priorities, order by key,
 // retries, a ledger, expiry or a length limit. Reads take time, so steps happen while they are in flight.
 type pickSim struct {
-	nobody
+	queuetest.NopOwner
 	t   *testing.T
 	rnd *rand.Rand
 
@@ -76,7 +79,7 @@ type pickDelivery struct {
 
 // A pickClient is a session with one consumer.
 type pickClient struct {
-	borrower
+	queuetest.NopSession
 	Consumer
 	sim       *pickSim
 	colours   []int // that it selects; nil: all
@@ -146,7 +149,12 @@ func (l pickLog) ReadEach(seqs []uint64, maxBytes int, done func([]store.Message
 
 func (s *pickSim) open(id uint64, cfg Config, set Settings) *Queue {
 	open := func() Log { return pickLog{s.store.Queue(id), s} }
-	q := New(cfg, set, s, DefaultInboxMax, Storage{Open: open, Recovered: true, OnDisk: true, Cache: &s.cache})
+	var engine EngineFactory
+	if cfg.Type == Stream {
+		engine = stream.Engine(s)
+	}
+	st := Storage{Open: open, Recovered: true, OnDisk: true, Cache: &s.cache}
+	q := NewWithEngine(engine, cfg, set, s, DefaultInboxMax, st)
 	q.Start()
 	return q
 }
@@ -161,7 +169,7 @@ func (s *pickSim) start() {
 	}
 	s.q = s.open(1, s.cfg, s.set)
 	if s.cfg.Subscribed != nil {
-		s.stream = s.open(2, streamConfig, NoSettings())
+		s.stream = s.open(2, queuetest.StreamConfig, NoSettings())
 		s.q.UseStream(s.stream)
 	}
 	s.rest()
@@ -381,7 +389,7 @@ func (s *pickSim) consume() {
 		if c.colours[0] == 0 { // a costly one, which has to wait for later batches
 			text = strings.Repeat("x = 1 OR ", 150) + text
 		}
-		c.Args = c.Args.With(selectorArgument, text)
+		c.Args = c.Args.With(SelectorArgument, text)
 	}
 	if err := s.q.Consume(&c.Consumer, func() {}); err != nil {
 		s.t.Fatal(err)
@@ -622,12 +630,12 @@ func newPickSim(t *testing.T, seed uint64) *pickSim {
 }
 
 func TestSelectionSim(t *testing.T) {
-	tiny(t)
-	defer func(was int32) { batchSteps = was }(batchSteps)
-	batchSteps = 1000
-	first, end := 0, *orderSeeds
-	if *orderSeed >= 0 {
-		first, end = *orderSeed, *orderSeed+1
+	Tiny(t)
+	defer func(was int32) { *BatchSteps = was }(*BatchSteps)
+	*BatchSteps = 1000
+	first, end := 0, *OrderSeeds
+	if *OrderSeed >= 0 {
+		first, end = *OrderSeed, *OrderSeed+1
 	}
 	for seed := first; seed < end; seed++ {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"time"
+
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/selector"
@@ -82,6 +84,15 @@ type Handle struct {
 	gen  uint32
 }
 
+// NewHandle returns a Handle for a delivery by an engine with LocalConsumers. The engine chooses both numbers.
+func NewHandle(slot, generation uint32) Handle { return Handle{slot, generation} }
+
+// Slot returns the first argument of NewHandle.
+func (h Handle) Slot() uint32 { return h.slot }
+
+// Generation returns the second argument of NewHandle.
+func (h Handle) Generation() uint32 { return h.gen }
+
 // A Delivery is a message on its way to a consumer.
 type Delivery struct {
 	Message     *amqp.Message
@@ -98,8 +109,8 @@ type Consumer struct {
 	Tag       string
 	NoAck     bool
 	Exclusive bool
-	Prefetch  int   // limit on unacknowledged deliveries; 0: none
 	Priority  int32 // x-priority: higher ones are served first
+	Prefetch  int   // limit on unacknowledged deliveries; 0: none
 	Args      amqp.Table
 	// Tracker returns on whose behalf a stream stores the offset of the consumer's group. Consume calls it, if the
 	// consumer is in a group. nil means the zero Tracker.
@@ -124,9 +135,54 @@ type Consumer struct {
 	keys      keyHeap            // keys that it owns and that have another message for it
 	selector  *selector.Selector // nil: it takes any message
 	selection *selection         // nil without a selector, or unless this node serves the queue
-	reader    *reader            // nil unless queue is a stream, which uses no other field
+	reader    Reader             // nil unless the engine has LocalConsumers
 	far       *far               // nil unless c's client and the queue are on different nodes
 }
 
 // Queue returns the queue that c consumes from.
 func (c *Consumer) Queue() *Queue { return c.queue }
+
+// Selector returns the selector in the arguments of c; nil if c takes any message. It is valid from Queue.Consume on.
+func (c *Consumer) Selector() *selector.Selector { return c.selector }
+
+// A Tracker is the user on whose behalf a stream keeps tracking records: stored offsets and publishers' sequence
+// numbers. The zero Tracker changes the shared records.
+//
+// In RabbitMQ a name has one value, which any reader or writer of the stream can replace. Here a user changes only a
+// record of its own, unless the user is trusted with the shared record. A user sees its own record and the shared
+// record. It does not see the record of another user, who could otherwise make it skip messages by using the name
+// first.
+type Tracker struct {
+	User   string // see stream.TrackingOwner
+	Shares bool   // the user changes the shared records
+}
+
+// A Reader is a consumer's state in an engine with LocalConsumers. Any goroutine may call its methods.
+type Reader interface {
+	// Position, InGroup and Group implement the methods of Consumer.
+	Position() (offset, lag uint64)
+	InGroup() bool
+	Group() (name string, partition int, joined time.Time)
+	// Active reports whether the consumer gets messages: in a group only one consumer does.
+	Active() bool
+}
+
+// SetReader is for LocalConsumers.Consume.
+func (c *Consumer) SetReader(r Reader) { c.reader = r }
+
+// Position returns the offset of the next message that a consumer of a stream will get, unless its filter excludes that
+// message, and the number of committed messages from there on. ok is false for a consumer of another queue. Any
+// goroutine may call Position, once the consumer has started.
+func (c *Consumer) Position() (offset, lag uint64, ok bool) {
+	if c.reader == nil {
+		return 0, 0, false
+	}
+	offset, lag = c.reader.Position()
+	return offset, lag, true
+}
+
+// InGroup reports whether c, which has started, is a consumer of a stream in a group.
+func (c *Consumer) InGroup() bool { return c.reader != nil && c.reader.InGroup() }
+
+// Group describes the place of c in its group. c must be InGroup.
+func (c *Consumer) Group() (name string, partition int, joined time.Time) { return c.reader.Group() }

@@ -9,8 +9,8 @@ import (
 	"github.com/warrenmq/warren/internal/trace"
 )
 
-// state is a queue's data, and its methods are the rules. They are pure, except that they ask sessions for room. Times
-// are Unix milliseconds by package clock, here and in the whole package.
+// state is a queue's data, and its methods implement the classic engine. They are pure, except that they ask sessions
+// for room. Times are Unix milliseconds by package clock, here and in the whole package.
 type state struct {
 	cfg     *Config
 	set     *Settings // replaced, never changed; shared by queues that have none
@@ -66,7 +66,7 @@ func (s *state) publish(now int64, m *amqp.Message, out *Effects) outcome {
 		s.pump(now, out) // earlier events may have made room for m
 	}
 	if s.set.Overflow != DropHead && s.overflows(m) && s.id.stamp.kind != committed {
-		out.traceStep(m, trace.Refused)
+		out.Trace(m, trace.Refused)
 		s.turnDown()
 		if s.set.Overflow == RejectPublishDLX && s.set.DeadLetter && !s.stays {
 			return s.turnAway(m, MaxLen, out)
@@ -88,7 +88,7 @@ func (s *state) publish(now int64, m *amqp.Message, out *Effects) outcome {
 		s.receive(it)
 		return coming
 	}
-	out.traceStep(m, trace.Queued)
+	out.Trace(m, trace.Queued)
 	result := accepted
 	if key := keyID(0); s.total() == 0 && !s.disk.pressure.overdrawn && (s.order == nil || s.order.admits(m, &key)) {
 		if c := s.consumerFor(&it, out); c != nil {
@@ -189,7 +189,7 @@ func (s *state) deliver(d *Delivery, it *item, q *Queue, last bool) {
 	}
 }
 
-// DeliveryOverhead is the approximate size of a delivery's framing, in bytes.
+// DeliveryOverhead is the approximate size of a delivery's framing, in bytes. It counts against Session.Room.
 const DeliveryOverhead = 64
 
 // pump delivers ready messages to consumers that can take them.
@@ -296,7 +296,7 @@ func (s *state) drop(it item, why Reason, out *Effects) {
 		return
 	}
 	s.died(why)
-	out.traceStep(it.msg, trace.What(why))
+	out.Trace(it.msg, trace.What(why))
 	if !s.set.DeadLetter {
 		it.msg.Release(1)
 		s.done(&it)
@@ -323,6 +323,12 @@ const (
 	void     // no effect: the delivery is from before this node served the queue
 )
 
+// IsAck reports whether v is an acknowledgement.
+func (v Verdict) IsAck() bool { return v == acked }
+
+// IsRequeue reports whether the client wants the message to be delivered again.
+func (v Verdict) IsRequeue() bool { return v == failed || v == returned || v == released }
+
 // settle ends a delivery. It does nothing if h was settled before.
 func (s *state) settle(now int64, h Handle, v Verdict, out *Effects) {
 	d, ok := s.unacked.take(h)
@@ -335,7 +341,7 @@ func (s *state) settle(now int64, h Handle, v Verdict, out *Effects) {
 	switch v {
 	case acked:
 		s.count().Acked++
-		out.traceStep(d.msg, trace.Acked)
+		out.Trace(d.msg, trace.Acked)
 		s.acked(&d.item, d.msg.Size)
 		d.msg.Release(1)
 	case rejected:
@@ -345,7 +351,7 @@ func (s *state) settle(now int64, h Handle, v Verdict, out *Effects) {
 			s.drop(d.item, DeliveryLimits, out)
 			break
 		}
-		out.traceStep(d.msg, trace.Requeued)
+		out.Trace(d.msg, trace.Requeued)
 		s.giveBack(now, d.item, v)
 	case released:
 		s.release(now, d.item)

@@ -14,7 +14,7 @@ func TestStopDropsNotes(t *testing.T) {
 		served := New(Config{Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax, Storage{})
 		defer served.Remove()
 		q := NewProxy(Config{Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax)
-		q.Follow(connect(t, q, served).ends[0])
+		q.Follow(connect(t, q, served).Ends[0])
 		q.Stats() // opens the conversation
 		m := amqp.Compose("", "q", &amqp.Properties{}, nil)
 		defer m.Release(1)
@@ -34,11 +34,13 @@ func TestStopDropsNotes(t *testing.T) {
 
 // Serve does not wait. If it has not taken effect when the node stops, the queue may be paused a moment later.
 func TestStopWhileServeIsPending(t *testing.T) {
-	withStream(t, func(r *streamRig) {
-		q, busy := NewProxy(Config{Name: "q", Durable: true}, NoSettings(), r, DefaultInboxMax), make(chan struct{})
+	synctest.Test(t, func(t *testing.T) {
+		q := NewProxy(Config{Name: "q", Durable: true}, NoSettings(), nobody{}, DefaultInboxMax)
+		busy := make(chan struct{})
 		q.post(atOnce, func(int64) { <-busy }, nil)
-		open := func() Log { return r.store.Queue(2) }
-		q.Serve(Storage{Open: open, Cache: &r.cache, Mode: func() Mode { return Paused }})
+		st := newFakeLog(t).storage()
+		st.Mode = func() Mode { return Paused }
+		q.Serve(st)
 		stopped := make(chan struct{})
 		go func() { // ends with Stop
 			q.Stop()

@@ -1,4 +1,4 @@
-package queue
+package queue_test
 
 import (
 	"fmt"
@@ -13,12 +13,14 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	. "github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/queuetest"
 )
 
 // A keepRig has a queue with Settings.AtLeastOnce on a real store. The bodies of its messages are numbers.
 type keepRig struct {
-	*streamRig
-	borrower
+	*queuetest.Rig
+	queuetest.NopSession
 	cfg      Config
 	settings Settings
 	source   *Queue
@@ -38,11 +40,13 @@ const (
 )
 
 func withKeeper(t *testing.T, cfg Config, change func(*Settings), f func(*keepRig)) {
-	withStream(t, func(stream *streamRig) {
+	queuetest.Run(t, func(rig *queuetest.Rig) {
 		cfg.Name, cfg.Durable = "q", true
-		r := &keepRig{streamRig: stream, cfg: cfg, settings: lettering(0)}
+		r := &keepRig{Rig: rig, cfg: cfg, settings: queuetest.Lettering(0)}
 		r.settings.AtLeastOnce = true
-		change(&r.settings)
+		if change != nil {
+			change(&r.settings)
+		}
 		r.failWith(func(int) Cause { return NoExchange })
 		r.open()
 		f(r)
@@ -50,12 +54,12 @@ func withKeeper(t *testing.T, cfg Config, change func(*Settings), f func(*keepRi
 }
 
 func (r *keepRig) open() {
-	open := func() Log { return r.store.Queue(2) }
-	st := Storage{Open: open, Recovered: true, OnDisk: true, Cache: &r.cache}
+	open := func() Log { return r.Store.Queue(2) }
+	st := Storage{Open: open, Recovered: true, OnDisk: true, Cache: &r.Cache}
 	r.source = New(r.cfg, r.settings, r, DefaultInboxMax, st)
-	r.adopt(r.source)
+	r.Adopt(r.source)
 	if r.cfg.Subscribed != nil {
-		r.source.UseStream(r.q)
+		r.source.UseStream(r.Queue)
 	}
 	r.source.Start()
 	synctest.Wait()
@@ -93,14 +97,14 @@ func (r *keepRig) DeadLetter(_ *Queue, d *Dropped) {
 func (r *keepRig) Got(d Delivery, _ bool, _ int) { r.last, r.number = d, bodyNumber(d.Message) }
 
 // send publishes the numbers from first to before end, to the stream if the queue is a subscription.
-func (r *keepRig) send(first, end int, l letter) {
+func (r *keepRig) send(first, end int, l queuetest.Message) {
 	to := r.source
 	if r.cfg.Subscribed != nil {
-		to = r.q
+		to = r.Queue
 	}
 	for n := first; n < end; n++ {
-		l.body, l.size = strconv.Itoa(n), keepSize
-		m := l.message()
+		l.Body, l.Size = strconv.Itoa(n), keepSize
+		m := l.Compose()
 		to.Submit([]Event{Publish(m, r, uint64(n))})
 		m.Release(1)
 	}
@@ -121,7 +125,7 @@ func (r *keepRig) wait(seconds int) (arrived []int, attempts int) {
 
 // Whatever happens to a queue, a rejected message is never ready again, and its letter arrives once.
 func TestWaitingLettersAtRandom(t *testing.T) {
-	tiny(t)
+	Tiny(t)
 	for name, kind := range map[string]struct {
 		cfg       Config
 		keep      time.Duration
@@ -154,14 +158,14 @@ func (r *keepRig) atRandom(random *rand.Rand, transient bool) {
 		waiting := len(dead) - len(arrived)
 		if st.Ready != len(ready) || st.Letters.Waiting != waiting ||
 			r.cfg.Subscribed == nil && st.Letters.Bytes != int64(waiting*keepSize) {
-			r.t.Fatalf("step %d: %d ready and %+v, want %d and %d", step, st.Ready, st.Letters, len(ready), waiting)
+			r.T.Fatalf("step %d: %d ready and %+v, want %d and %d", step, st.Ready, st.Letters, len(ready), waiting)
 		}
 	}
 	for step := range 250 {
 		switch op := random.IntN(100); {
 		case op < 20:
 			n := 1 + random.IntN(4)
-			r.send(next, next+n, letter{persistent: !transient || op%2 == 0, priority: uint8(op % 3)})
+			r.send(next, next+n, queuetest.Message{Persistent: !transient || op%2 == 0, Priority: uint8(op % 3)})
 			r.wait(2) // a subscription may rest
 			for range n {
 				ready[next] = true
@@ -169,17 +173,17 @@ func (r *keepRig) atRandom(random *rand.Rand, transient bool) {
 			}
 		case op < 55 && len(ready) > 0:
 			if got, err := r.source.Get(r, false); !got || !ready[r.number] {
-				r.t.Fatalf("step %d: got message %d: %v, %v", step, r.number, got, err)
+				r.T.Fatalf("step %d: got message %d: %v, %v", step, r.number, got, err)
 			}
 			delete(ready, r.number)
 			held[r.number] = r.last.Handle
 		case op < 85 && len(held) > 0:
 			n := slices.Sorted(maps.Keys(held))[random.IntN(len(held))]
 			if op%4 == 0 {
-				apply(r.source, Ack(held[n]))
+				queuetest.Apply(r.source, Ack(held[n]))
 				acked = append(acked, n)
 			} else {
-				apply(r.source, Reject(held[n], false))
+				queuetest.Apply(r.source, Reject(held[n], false))
 				dead = append(dead, n)
 			}
 			delete(held, n)
@@ -192,13 +196,13 @@ func (r *keepRig) atRandom(random *rand.Rand, transient bool) {
 			r.source.Purge()
 			clear(ready)
 		case op < 95 && r.settings.KeepAcked > 0:
-			r.source.Rewind(r.t.Context(), Target{}, false)
+			r.source.Rewind(r.T.Context(), Target{}, false)
 			for _, n := range acked {
 				ready[n] = true
 			}
 			acked = nil
 		case !transient:
-			r.restart()
+			r.Restart()
 			r.open()
 			for n := range held {
 				ready[n] = true
@@ -209,27 +213,27 @@ func (r *keepRig) atRandom(random *rand.Rand, transient bool) {
 	}
 	r.failWith(func(int) Cause { return Causes })
 	slices.Sort(dead)
-	if arrived, _ := r.wait(2 * strayLast / 1000); !slices.Equal(arrived, dead) {
-		r.t.Errorf("the letters %v have arrived, want %v", arrived, dead)
+	if arrived, _ := r.wait(2 * StrayLast / 1000); !slices.Equal(arrived, dead) {
+		r.T.Errorf("the letters %v have arrived, want %v", arrived, dead)
 	}
 	check(-1)
 }
 
 // Waiting letters leave memory, even transient ones. Those that are stuck cost little, and block no others.
 func TestManyWaitingLetters(t *testing.T) {
-	const many = 3 * strayBatchMax
+	const many = 3 * StrayBatchMax
 	withKeeper(t, Config{}, func(set *Settings) { set.TTL = 0 }, func(r *keepRig) {
-		r.send(0, many, letter{})
-		r.wait(2 * strayLast / 1000)
-		if used := r.cache.Used(); used > many*keepSize/10 {
+		r.send(0, many, queuetest.Message{})
+		r.wait(2 * StrayLast / 1000)
+		if used := r.Cache.Used(); used > many*keepSize/10 {
 			t.Errorf("%d bytes are in memory", used)
 		}
-		if _, attempts := r.wait(strayLast / 1000); attempts > strayBatchMin+strayBatchMax {
+		if _, attempts := r.wait(StrayLast / 1000); attempts > StrayBatchMin+StrayBatchMax {
 			t.Errorf("%d attempts in one round", attempts)
 		}
 		r.failWith(func(int) Cause { return NoRoute })
-		r.wait(2 * strayLast / 1000)
-		r.want("without a route", r.source.Look().Letters.ByCause[NoRoute], fmt.Sprint(many))
+		r.wait(2 * StrayLast / 1000)
+		r.Want("without a route", r.source.Look().Letters.ByCause[NoRoute], fmt.Sprint(many))
 		r.failWith(func(n int) Cause {
 			if n == many-1 {
 				return Causes
@@ -237,25 +241,25 @@ func TestManyWaitingLetters(t *testing.T) {
 			return NoRoute
 		})
 		arrived, _ := r.wait(10)
-		r.want("behind stuck letters", arrived, fmt.Sprint([]int{many - 1}))
+		r.Want("behind stuck letters", arrived, fmt.Sprint([]int{many - 1}))
 		r.failWith(func(int) Cause { return Causes })
 		arrived, _ = r.wait(3)
-		r.want("in the end", len(arrived), fmt.Sprint(many))
+		r.Want("in the end", len(arrived), fmt.Sprint(many))
 	})
 }
 
 // A policy of higher priority takes the dead-letter exchange away for a while.
 func TestWaitingLettersOutlastTheirPolicy(t *testing.T) {
 	withKeeper(t, Config{}, func(*Settings) {}, func(r *keepRig) {
-		r.send(0, 3, letter{persistent: true, expiration: "0"})
+		r.send(0, 3, queuetest.Message{Persistent: true, Expiration: "0"})
 		r.wait(1)
 		r.source.Set(NoSettings())
 		_, attempts := r.wait(100)
-		r.want("attempts and letters", []int{attempts, r.source.Look().Letters.Waiting}, "[0 3]")
+		r.Want("attempts and letters", []int{attempts, r.source.Look().Letters.Waiting}, "[0 3]")
 		r.failWith(func(int) Cause { return Causes })
 		r.source.Set(r.settings)
 		arrived, _ := r.wait(100)
-		r.want("with the policy again", arrived, "[0 1 2]")
+		r.Want("with the policy again", arrived, "[0 1 2]")
 	})
 }
 
@@ -273,13 +277,13 @@ func TestWaitingLettersCountForLimits(t *testing.T) {
 	} {
 		limit := func(set *Settings) { set.Overflow, set.MaxLength, set.MaxBytes = tt.overflow, tt.length, tt.bytes }
 		withKeeper(t, Config{}, limit, func(r *keepRig) {
-			r.send(0, 2, letter{persistent: true, expiration: "0"})
-			r.send(2, 6, letter{persistent: true})
+			r.send(0, 2, queuetest.Message{Persistent: true, Expiration: "0"})
+			r.send(2, 6, queuetest.Message{Persistent: true})
 			r.wait(1)
-			r.restart()
+			r.Restart()
 			r.open()
 			st := r.source.Look()
-			r.want(tt.name, []int{st.Letters.Waiting, st.Ready, len(r.nacks)}, tt.want)
+			r.Want(tt.name, []int{st.Letters.Waiting, st.Ready, len(r.Nacks)}, tt.want)
 		})
 	}
 }
@@ -288,72 +292,66 @@ func TestWaitingLettersCountForLimits(t *testing.T) {
 func TestReturningLetterPassesWaitingLetters(t *testing.T) {
 	limit := func(set *Settings) { set.Overflow, set.MaxLength = RejectPublish, 1 }
 	withKeeper(t, Config{}, limit, func(r *keepRig) {
-		r.send(0, 1, letter{expiration: "0"})
+		r.send(0, 1, queuetest.Message{Expiration: "0"})
 		for ready, died := range []string{"other", "q"} {
 			deaths := amqp.Table{{Name: "x-death", Value: amqp.Array{amqp.Table{{Name: "queue", Value: died}}}}}
 			m := amqp.Compose("", "q", &amqp.Properties{Flags: amqp.FlagHeaders, Headers: deaths}, nil)
-			apply(r.source, PublishLetter(m, nil))
+			queuetest.Apply(r.source, PublishLetter(m, nil))
 			m.Release(1)
-			r.want("ready after a letter from "+died, r.source.Look().Ready, fmt.Sprint(ready))
+			r.Want("ready after a letter from "+died, r.source.Look().Ready, fmt.Sprint(ready))
 		}
 	})
 }
 
 // The message of a given-up transaction is confirmed when the queue has stored it as a waiting letter.
 func TestUndecidedLetterWaits(t *testing.T) {
-	withKeeper(t, Config{}, asItIs, func(r *keepRig) {
-		m := letter{body: "7", persistent: true}.message()
+	withKeeper(t, Config{}, nil, func(r *keepRig) {
+		m := queuetest.Message{Body: "7", Persistent: true}.Compose()
 		Abandon(m)
-		apply(r.source, Event{msg: m, from: r, role: lettered})
+		queuetest.Apply(r.source, PublishRecord(m, r.source, mover{r.Rig}, 0))
 		m.Release(1)
 		r.wait(1)
-		r.want("confirms", len(r.confirmed), "1")
-		r.restart()
+		r.Want("confirms", len(r.Acks), "1")
+		r.Restart()
 		r.open()
 		r.failWith(func(int) Cause { return Causes })
 		arrived, _ := r.wait(2)
-		r.want("letters and ready messages", []any{arrived, r.source.Look().Ready}, "[[7] 0]")
+		r.Want("letters and ready messages", []any{arrived, r.source.Look().Ready}, "[[7] 0]")
 	})
 }
 
 // A letter whose destination does not answer remains a letter too, although no attempt has failed.
 func TestLetterInFlightSurvivesRestart(t *testing.T) {
 	for _, subscribed := range []*Subscribed{nil, {Stream: "s"}} {
-		withKeeper(t, Config{Subscribed: subscribed}, asItIs, func(r *keepRig) {
+		withKeeper(t, Config{Subscribed: subscribed}, nil, func(r *keepRig) {
 			r.failWith(func(int) Cause { return noAnswer })
-			r.send(0, 1, letter{persistent: true})
+			r.send(0, 1, queuetest.Message{Persistent: true})
 			r.source.Get(r, false)
-			apply(r.source, Reject(r.last.Handle, false))
+			queuetest.Apply(r.source, Reject(r.last.Handle, false))
 			r.wait(1)
-			r.restart()
+			r.Restart()
 			r.open()
 			r.failWith(func(int) Cause { return Causes })
 			arrived, _ := r.wait(2)
-			r.want("letters and ready messages", []any{len(arrived), r.source.Look().Ready}, "[1 0]")
+			r.Want("letters and ready messages", []any{len(arrived), r.source.Look().Ready}, "[1 0]")
 		})
 	}
 }
 
-// A transient message stays in memory if the log cannot store it.
-func TestWaitingLetterSurvivesFailedWrite(t *testing.T) {
-	set := lettering(0)
-	set.AtLeastOnce, set.TTL = true, 0
-	onStage(t, set, func(s *stage) {
-		m := letter{body: "m"}.message()
-		apply(s.q, Publish(m, nil, 0))
-		m.Release(1)
-		if _, err := s.q.Delete(false, true); err == nil {
-			t.Fatal("a queue with a letter in flight counts as empty")
-		}
-		s.arrived[0](false)
+// A subscription stores its progress only now and then. Hold stores the progress that a late dead letter has made.
+func TestHoldStoresProgressOfDeadLetters(t *testing.T) {
+	cfg := Config{Subscribed: &Subscribed{Stream: "s"}}
+	withKeeper(t, cfg, func(set *Settings) { set.MaxLength, set.AtLeastOnce = 0, false }, func(r *keepRig) {
+		r.failWith(func(int) Cause { return noAnswer })
+		r.send(0, 1, queuetest.Message{})
+		r.wait(3)
+		go r.source.Hold() // ends when the letter has arrived
 		synctest.Wait()
-		s.log.fail()
-		time.Sleep(2 * strayFirst * time.Millisecond)
-		s.settleDown()
-		s.want("letters", strings.Join(s.dead, " "), "m:expired m:expired")
-		s.arrived[1](true)
-		if st, _ := s.q.Stats(); st.Letters != (LetterStats{}) {
-			t.Errorf("in the end: %+v", st.Letters)
+		r.answer(true)
+		time.Sleep(10 * time.Millisecond) // for the commit of the log
+		synctest.Wait()
+		if stored := r.source.Look().Subscription.Stored; stored != 1 {
+			t.Errorf("the stored offset is %d, want 1", stored)
 		}
 	})
 }

@@ -85,3 +85,38 @@ func TestDeadLetterIsSentForever(t *testing.T) {
 		}
 	})
 }
+
+// A transient message stays in memory if the log cannot store it.
+func TestWaitingLetterSurvivesFailedWrite(t *testing.T) {
+	set := lettering(0)
+	set.AtLeastOnce, set.TTL = true, 0
+	onStage(t, set, func(s *stage) {
+		m := letter{body: "m"}.message()
+		apply(s.q, Publish(m, nil, 0))
+		m.Release(1)
+		if _, err := s.q.Delete(false, true); err == nil {
+			t.Fatal("a queue with a letter in flight counts as empty")
+		}
+		s.arrived[0](false)
+		synctest.Wait()
+		s.log.fail()
+		time.Sleep(2 * strayFirst * time.Millisecond)
+		s.settleDown()
+		s.want("letters", strings.Join(s.dead, " "), "m:expired m:expired")
+		s.arrived[1](true)
+		if st, _ := s.q.Stats(); st.Letters != (LetterStats{}) {
+			t.Errorf("in the end: %+v", st.Letters)
+		}
+	})
+}
+
+func lettering(keep time.Duration) Settings {
+	set := NoSettings()
+	set.DeadLetter, set.KeepAcked = true, keep
+	return set
+}
+
+func apply(q *Queue, events ...Event) {
+	q.Submit(events)
+	synctest.Wait()
+}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/selector"
 )
 
@@ -14,8 +15,8 @@ type Subscribed struct {
 	Start  uint64 // offset of the subscription's first message
 }
 
-// subscription implements the rules of a queue that holds no messages of its own, but is a view of a stream. They are
-// the classic ones, on a log that reads the stream (subscription_log.go). A message's number is its offset plus one.
+// subscription is the Engine of a queue that holds no messages of its own, but is a view of a stream. It is the
+// classic engine, on a log that reads the stream (subscription_log.go). A message's number is its offset plus one.
 // New messages of the stream just extend the cold part, so a subscription without consumers costs nothing for them.
 type subscription struct {
 	classic
@@ -24,6 +25,16 @@ type subscription struct {
 	// owned by the runner
 	view *view // nil while another node serves the queue
 }
+
+// A SubscriptionOwner is the Owner that a subscription needs.
+type SubscriptionOwner interface {
+	Owner
+	// Reused reports that the stream of the subscription q has lost the messages from an offset on, and has other
+	// messages in their place.
+	Reused(q *Queue, from uint64)
+}
+
+func newSubscription(h Host) Engine { return &subscription{classic: classic{h.q}} }
 
 // SubscriptionStats describe the place of a subscription in its stream.
 type SubscriptionStats struct {
@@ -47,31 +58,46 @@ const unselected Reason = "unselected"
 // restEvery is how often a subscription that no consumer waits at looks for new messages, in milliseconds.
 const restEvery = 1000
 
-// subscription returns the rules of a subscription, nil for any other queue.
+// nearMessages is the backlog up to which a subscription counts as keeping up.
+const nearMessages = 1 << 16
+
+// primeRetry is the time between two attempts of TailReader.Prime.
+const primeRetry = 100 * time.Millisecond
+
+// subscription returns the engine of a subscription, nil for any other queue.
 func (q *Queue) subscription() *subscription {
 	sub, _ := q.engine.(*subscription)
 	return sub
 }
 
-// UseStream gives a subscription this node's Queue of its stream. It has no messages before.
+// UseStream gives a subscription this node's Queue of its stream, whose engine must be an Upstream. The subscription
+// has no messages before.
 func (q *Queue) UseStream(stream *Queue) {
 	sub := q.subscription()
 	sub.stream.Store(stream)
 	q.post(atOnce, func(int64) { sub.attach() }, nil)
 }
 
+// upstream returns the engine of the subscription's stream; nil before UseStream. Any goroutine may call it.
+func (sub *subscription) upstream() Upstream {
+	if stream := sub.stream.Load(); stream != nil {
+		return stream.engine.(Upstream)
+	}
+	return nil
+}
+
 func (sub *subscription) errUnattached() error {
 	return amqp.Errorf(amqp.NotFound, "the stream of %s cannot be read now", &sub.q.cfg)
 }
 
-// wrap returns the Storage for the rules, whose log is a view of the stream. The log in st takes the progress.
+// wrap returns the Storage for the classic engine, whose log is a view of the stream. The log in st takes the progress.
 func (sub *subscription) wrap(st Storage) Storage {
 	v := newView(sub.q, st)
 	sub.view = v
 	return Storage{Open: func() Log { return v }, Recovered: true, Cache: st.Cache, Mode: st.Mode, Claim: v.claim}
 }
 
-func (sub *subscription) recover() {
+func (sub *subscription) Recover() {
 	s, v := &sub.q.state, sub.view
 	sh := s.openShelf()
 	sh.journal, sh.hidden = &v.journal, &v.settled
@@ -84,27 +110,27 @@ func (sub *subscription) recover() {
 
 // attach makes the subscription follow its stream, once that is known.
 func (sub *subscription) attach() {
-	q, v, stream := sub.q, sub.view, sub.stream.Load()
-	if v == nil || v.follower != nil || stream == nil || q.state.closed() {
+	q, v, stream := sub.q, sub.view, sub.upstream()
+	if v == nil || v.tail != nil || stream == nil || q.state.closed() {
 		return
 	}
-	f := stream.follow(q)
-	v.follower = f
+	tail := stream.OpenTail(q)
+	v.tail = tail
 	var seen uint64 // offset after the last settled message
 	for _, seen = range v.settled.all() {
 	}
 	go func() { // ends when the stream has answered, or the subscription has left it
-		for ; !f.left.Load(); time.Sleep(rereadAfter * time.Millisecond) {
-			sure, err := stream.prime(f, seen)
+		for ; !tail.Closed(); time.Sleep(primeRetry) {
+			sure, err := tail.Prime(seen)
 			q.post(inTurn, func(now int64) {
-				if sub.view != v || v.follower != f {
+				if sub.view != v || v.tail != tail {
 					return
 				}
 				q.state.incoming.open()
 				if err == nil { // calls wait for the first attempt only
 					sub.begin(now, sure)
 				}
-			}, func() { f.leave() })
+			}, tail.Close)
 			if err == nil {
 				return
 			}
@@ -112,10 +138,10 @@ func (sub *subscription) attach() {
 	}()
 }
 
-// begin starts the subscription. sure is as for prime.
+// begin starts the subscription. sure is as for TailReader.Prime.
 func (sub *subscription) begin(now int64, sure bool) {
 	s, v := &sub.q.state, sub.view
-	e := v.follower.feed.extent()
+	e := v.tail.State()
 	if !v.attached {
 		v.attached, v.leaders = true, e.LeaderChanges
 	}
@@ -154,16 +180,20 @@ func (sub *subscription) begin(now int64, sure bool) {
 
 // detach ends the use of the stream and of the storage.
 func (sub *subscription) detach() {
-	if v := sub.view; v != nil && v.follower != nil {
-		v.follower.leave()
+	if v := sub.view; v != nil && v.tail != nil {
+		v.tail.Close()
 		sub.turnAwayHomecomings()
 	}
 	sub.view = nil
 }
 
-func (sub *subscription) step(now int64, events []Event, out *Effects) {
+func (sub *subscription) beginBatch(now int64) {
 	sub.catchUp(now)
-	sub.classic.step(now, events, out)
+	sub.classic.beginBatch(now)
+}
+
+func (sub *subscription) EndBatch(now int64, out *Effects) {
+	sub.classic.EndBatch(now, out)
 	s, v := &sub.q.state, sub.view
 	if v == nil || !v.attached || s.halted {
 		return
@@ -176,10 +206,10 @@ func (sub *subscription) step(now int64, events []Event, out *Effects) {
 	sub.check(now)
 	// Each commit of the stream wakes only the subscriptions that need it now.
 	consumed := len(s.consumers.all) > 0
-	v.follower.near.Store(consumed && s.disk.n < nearMessages)
+	v.tail.SetNear(consumed && s.disk.n < nearMessages)
 	v.restUntil = 0
-	if consumed && (s.disk.n == 0 || s.overtaking()) || waited(now, v.grownAt+restEvery, restEvery) {
-		v.follower.await(v.version)
+	if consumed && (s.disk.n == 0 || s.overtaking()) || clock.Elapsed(now, v.grownAt+restEvery, restEvery) {
+		v.tail.Await(v.version)
 	} else {
 		v.restUntil = (v.grownAt/restEvery + 2) * restEvery
 	}
@@ -191,7 +221,7 @@ func (sub *subscription) catchUp(now int64) {
 	if v == nil || !v.attached || s.halted || s.closed() {
 		return
 	}
-	e := v.follower.feed.extent()
+	e := v.tail.State()
 	if e.LeaderChanges != v.leaders {
 		v.leaders = e.LeaderChanges
 		v.doubt(v.newest)
@@ -313,26 +343,28 @@ func (s *state) excludes(it *item) bool {
 	return sel != nil && !s.steps.evaluate(sel, &selector.Message{Address: it.msg.Address, Header: it.msg.Header}, true)
 }
 
-func (sub *subscription) deadline() int64 {
-	at := sub.classic.deadline()
+func (sub *subscription) Deadline() int64 {
+	at := sub.classic.Deadline()
 	if v := sub.view; v != nil && !sub.q.state.halted {
-		at = sooner(at, sooner(v.restUntil, v.checkAt))
+		at = clock.Sooner(at, clock.Sooner(v.restUntil, v.checkAt))
 	}
 	return at
 }
 
-func (sub *subscription) glance(g *glance) {
+func (sub *subscription) Stats(st *Stats) {
 	v := sub.view
 	if v == nil {
 		return
 	}
 	if sub.q.cfg.Durable {
-		g.Persistent, g.PersistentBytes = g.Ready+g.Unacked, g.ReadyBytes+g.UnackedBytes
+		st.Persistent, st.PersistentBytes = st.Ready+st.Unacked, st.ReadyBytes+st.UnackedBytes
 	}
-	g.Subscription = SubscriptionStats{v.offset(), v.stored, sub.q.state.seq, v.skipped, v.attached, v.trustedTime()}
+	st.Subscription = SubscriptionStats{
+		v.offset(), v.stored, sub.q.state.seq, v.skipped, v.attached, v.trustedTime(),
+	}
 }
 
-func (*subscription) logged() bool { return false } // UseStream starts it
+func (*subscription) NeedsStart() bool { return false } // UseStream starts it
 
-func (sub *subscription) cease(int64, *Proxy) { sub.detach() }
-func (sub *subscription) drop()               { sub.detach() }
+func (sub *subscription) StepDown(int64, *Proxy, *Effects) { sub.detach() }
+func (sub *subscription) Drop(*Effects)                    { sub.detach() }

@@ -1,28 +1,21 @@
-package queue
+package queue_test
 
 import (
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/warrenmq/warren/internal/store"
+	. "github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/queuetest"
 )
 
-// A laggingCopy is in sync, but has not heard that the chunks after committed are committed too.
-type laggingCopy struct {
-	*store.Queue
-	cache     *Cache
-	committed uint64
+// copiesWithCache does not charge the rig's cache, which must be empty in the end: Stop leaves messages in memory.
+type copiesWithCache struct {
+	*queuetest.Copies
+	cache *Cache
 }
 
-func (c laggingCopy) Committed() (uint64, bool) { return c.committed, true }
-func (laggingCopy) Current() bool               { return true }
-func (laggingCopy) Watch(func())                {}
-func (c laggingCopy) Cache() *Cache             { return c.cache }
-
-func (c laggingCopy) Lend(from, to uint64, maxBytes int, done func([]store.Message, error)) {
-	c.Read(from, to, maxBytes, done)
-}
+func (c copiesWithCache) Cache() *Cache { return c.cache }
 
 // A markTaker records the marks of its deliveries.
 type markTaker struct {
@@ -46,10 +39,10 @@ func TestSubscriptionAheadOfCopy(t *testing.T) {
 		"settled":        {true, "[]"},
 		"unacknowledged": {false, "[true true true]"},
 	} {
-		withStream(t, func(r *streamRig) {
+		queuetest.Run(t, func(r *queuetest.Rig) {
 			cfg, cache := Config{Name: "q", Durable: true, Subscribed: &Subscribed{Stream: "s"}}, &Cache{Limit: 1 << 20}
 			subscribe := func(stream *Queue) (*Queue, *markTaker) {
-				st := Storage{Open: func() Log { return r.store.Queue(2) }, Recovered: true, Cache: cache}
+				st := Storage{Open: func() Log { return r.Store.Queue(2) }, Recovered: true, Cache: cache}
 				q, m := New(cfg, NoSettings(), r, DefaultInboxMax, st), new(markTaker)
 				q.UseStream(stream)
 				if err := q.Consume(&Consumer{Session: m, NoAck: c.noAck}, func() {}); err != nil {
@@ -57,44 +50,47 @@ func TestSubscriptionAheadOfCopy(t *testing.T) {
 				}
 				return q, m
 			}
-			r.publish(3, 1, 10)
-			q, _ := subscribe(r.q)
+			r.Publish(3, 1, 10)
+			q, _ := subscribe(r.Queue)
 			time.Sleep(time.Second)
 			q.Follow(nil)
 			q.Stop()
 			time.Sleep(time.Minute) // until the stream's cache is empty
-			r.restart()
-			r.q.Stop() // only the store is needed
+			r.Restart()
+			r.Queue.Stop() // only the store is needed
 
-			stream := NewProxy(streamConfig, NoSettings(), r, DefaultInboxMax)
+			// The copy is in sync, but has not heard that the last chunk is committed too.
+			copies := &queuetest.Copies{Rig: r}
+			copies.Last.Store(2)
+			copies.IsCurrent.Store(true)
+			stream := r.NewProxy(copiesWithCache{copies, cache})
 			defer stream.Stop()
-			stream.UseCopies(laggingCopy{r.store.Queue(1), cache, 2})
 			q, m := subscribe(stream)
 			defer q.Stop()
 			time.Sleep(time.Minute)
-			stream.Serve(Storage{Open: r.log, Recovered: true, Cache: cache})
+			stream.Serve(Storage{Open: r.Log, Recovered: true, Cache: cache})
 			time.Sleep(time.Minute)
 			synctest.Wait()
-			r.want("marks of the "+name+" messages", m.marks, c.want)
+			r.Want("marks of the "+name+" messages", m.marks, c.want)
 		})
 	}
 }
 
 // A stream that stops on its serving node forgets its chunks. Other nodes must not take that for retention.
 func TestSubscriptionOutlastsLeaderOfStream(t *testing.T) {
-	withStreamNodes(t, func(n *streamNodes) {
-		n.q = n.nodes[1]
-		q := n.view(2, 0, asItIs)
-		n.publish(3, 1, 10)
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		n.Queue = n.Nodes[1]
+		q := n.Subscribe(2, 0, nil)
+		n.Publish(3, 1, 10)
 		time.Sleep(time.Minute)
-		n.want("at first", n.place(q), "3 ready from 0, 0 skipped")
-		n.nodes[0].Halt()
-		n.nodes[0].Stop()
+		n.Want("at first", n.Position(q), "3 ready from 0, 0 skipped")
+		n.Nodes[0].Halt()
+		n.Nodes[0].Stop()
 		time.Sleep(time.Minute)
-		n.want("without a leader", n.place(q), "3 ready from 0, 0 skipped")
-		n.lead(2)
-		n.publish(1, 1, 10)
+		n.Want("without a leader", n.Position(q), "3 ready from 0, 0 skipped")
+		n.Lead(2)
+		n.Publish(1, 1, 10)
 		time.Sleep(time.Minute)
-		n.want("offsets", n.take(q, 100), "0-3")
+		n.Want("offsets", n.Take(q, 100), "0-3")
 	})
 }

@@ -35,20 +35,20 @@ type view struct {
 	granted   uint64   // highest number whose claim is committed
 
 	// The stream.
-	follower  *follower // nil until the stream is known
-	attached  bool      // the stream has answered
-	first     uint64    // offset of its oldest message
-	average   int64     // size of its bodies, in bytes
-	epoch     uint32    // as in feedExtent, like version
+	tail      TailReader // nil until the stream is known
+	attached  bool       // the stream has answered
+	first     uint64     // offset of its oldest message
+	average   int64      // size of its bodies, in bytes
+	epoch     uint32     // as in TailState, like version
 	version   uint64
 	grownAt   int64  // when version last changed, Unix milliseconds
-	restUntil int64  // when to look at the stream again; 0: the feed wakes the queue
+	restUntil int64  // when to look at the stream again; 0: the tail cache wakes the queue
 	rewinds   uint32 // counts the times that settled messages became ready again
 
 	// Reused offsets, see subscription_reuse.go. The watermarks are part of the progress.
 	newest    Watermark   // end of the stream
 	unchecked []Watermark // earlier ends, which the present leader may lack
-	leaders   uint32      // as in feedExtent
+	leaders   uint32      // as in TailState
 	checking  bool        // a check is in flight
 	checkedAt int64       // when the last one began, Unix milliseconds
 	checkAt   int64       // when the next one is due; 0: none waits
@@ -254,20 +254,20 @@ func (v *view) ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, 
 	v.read(len(seqs), func(i int) uint64 { return seqs[i] }, maxBytes, nil, done)
 }
 
-// read reads the first of n messages whose numbers seq returns: as many as the feed has in memory, and at least one. It
-// takes over a reference to p, which is the page of the first one, or nil. done may be called at once.
-func (v *view) read(n int, seq func(int) uint64, maxBytes int, p *page, done func([]store.Message, error)) {
-	f, s := v.follower.feed, &v.q.state
+// read reads the first of n messages whose numbers seq returns: as many as the tail cache has in memory, and at least
+// one. It takes over a reference to p, which is the page of the first one, or nil. done may be called at once.
+func (v *view) read(n int, seq func(int) uint64, maxBytes int, p *Page, done func([]store.Message, error)) {
+	tail, s := v.tail, &v.q.state
 	if p == nil && n > 0 {
-		p = f.cached(seq(0) - 1)
+		p = tail.Cached(seq(0) - 1)
 		if p == nil {
-			f.fetch(seq(0)-1, func(p *page) {
+			tail.Fetch(seq(0)-1, func(p *Page) {
 				if p == nil {
 					done(nil, store.ErrClosed)
 					return
 				}
 				v.q.post(inTurn, func(int64) { v.read(n, seq, maxBytes, p, done) }, func() {
-					p.release()
+					p.Release()
 					done(nil, store.ErrClosed)
 				})
 			})
@@ -277,9 +277,9 @@ func (v *view) read(n int, seq func(int) uint64, maxBytes int, p *page, done fun
 	list := store.NewList(min(n, maxBytes/itemOverhead+1))
 	for i := 0; i < n && maxBytes > 0; i++ {
 		number := seq(i)
-		if !p.covers(number - 1) {
-			p.release()
-			p = f.cached(number - 1)
+		if !p.Covers(number - 1) {
+			p.Release()
+			p = tail.Cached(number - 1)
 			if p == nil {
 				break
 			}
@@ -287,14 +287,14 @@ func (v *view) read(n int, seq func(int) uint64, maxBytes int, p *page, done fun
 		list = append(list, store.Message{})
 		rec, e := &list[len(list)-1], p.entry(number-1)
 		rec.Seq, maxBytes = number, maxBytes-itemOverhead
-		if e.msg == nil {
+		if e.Message == nil {
 			rec.Err = errMissing
 			continue
 		}
-		e.msg.Retain(1)
-		rec.Memory, rec.Expires, rec.Deliveries = e.msg, s.expiry(e.time, e.msg), v.counts[number]
-		maxBytes -= e.msg.Footprint()
+		e.Message.Retain(1)
+		rec.Memory, rec.Expires, rec.Deliveries = e.Message, s.expiry(e.Time, e.Message), v.counts[number]
+		maxBytes -= e.Message.Footprint()
 	}
-	p.release()
+	p.Release()
 	done(list, nil)
 }

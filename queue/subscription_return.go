@@ -28,8 +28,8 @@ func bodyHash(m *amqp.Message) uint64 {
 	return xxh3.Hash(m.AppendBody(nil))
 }
 
-func (sub *subscription) take(_ int64, ev *Event, out *Effects) {
-	v := sub.view
+func (sub *subscription) Publish(_ int64, p *Publication, out *Effects) {
+	v, ev := sub.view, (*Event)(p)
 	offset, ok := amqp.Headers(ev.msg.Header).Count(OffsetHeader)
 	if !ok || ev.role != carried || ev.from == nil || v == nil || !v.attached || uint64(offset) >= sub.q.state.seq {
 		out.refuse(ev)
@@ -70,7 +70,7 @@ func (sub *subscription) takeBack(list []store.Message) {
 		// A message whose dead letter has only just arrived is about to be settled.
 		_, leaving := q.state.shelf.letters[h.seq]
 		leaving = leaving || q.state.shelf.strays.has(h.seq)
-		cut := h.seq <= v.first // the feed may still have had its page
+		cut := h.seq <= v.first // the tail cache may still have had its page
 		if m == nil || leaving || cut || bodyHash(m) != h.body || q.state.excludes(&item{msg: m}) {
 			q.work.out.confirms = append(q.work.out.confirms, h.to)
 			continue

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
@@ -91,79 +92,39 @@ func (sub *subscription) check(now int64) {
 	if v.checking || len(v.unchecked) == 0 {
 		return
 	}
-	if at := v.checkedAt + checkEvery; !waited(now, at, checkEvery) {
+	if at := v.checkedAt + checkEvery; !clock.Elapsed(now, at, checkEvery) {
 		v.checkAt = at
 		return
 	}
 	v.checking, v.checkedAt = true, now
-	f, marks := v.follower, slices.Clone(v.unchecked)
-	before := f.feed.extent()
+	tail, watermarks := v.tail, slices.Clone(v.unchecked)
+	before := tail.State()
 	go func() { // ends when the stream has answered, or has failed to
-		found := f.stream.findReuse(marks)
-		if found.reused {
-			f.stream.do(inTurn, func(int64) { f.feed.forget(&before, &found.end) })
-		}
+		reuse := tail.FindReuse(watermarks, before)
 		q.post(inTurn, func(now int64) {
 			v.checking = false
 			if sub.view == v && !q.state.halted && !q.state.closed() {
-				sub.checked(now, marks, &before, &found)
+				sub.checked(now, watermarks, &before, reuse)
 			}
 		}, func() {})
 	}()
 }
 
-// checked applies the result of a check of marks. before is the feed as it was at the beginning.
-func (sub *subscription) checked(now int64, marks []Watermark, before *TailState, found *reuse) {
+// checked applies the result of a check of watermarks. before is the state of the tail cache at the beginning.
+func (sub *subscription) checked(now int64, watermarks []Watermark, before *TailState, reuse Reuse) {
 	v := sub.view
-	e := v.follower.feed.extent()
+	e := v.tail.State()
 	switch {
-	case found.reused:
-		sub.q.owner.(StreamOwner).Reused(sub.q, found.from)
-		kept := found.from
+	case reuse.Found:
+		sub.q.owner.(SubscriptionOwner).Reused(sub.q, reuse.From)
+		kept := reuse.From
 		if e.Epoch != v.epoch {
 			kept = min(kept, e.Kept)
 		}
 		sub.restart(now, kept)
-	case found.sure && e.Epoch == before.Epoch && e.LeaderChanges == before.LeaderChanges:
-		v.unchecked = slices.DeleteFunc(v.unchecked, func(w Watermark) bool { return slices.Contains(marks, w) })
+	case reuse.Sure && e.Epoch == before.Epoch && e.LeaderChanges == before.LeaderChanges:
+		v.unchecked = slices.DeleteFunc(v.unchecked, func(w Watermark) bool {
+			return slices.Contains(watermarks, w)
+		})
 	}
-}
-
-// reuse is the result of findReuse.
-type reuse struct {
-	reused bool
-	from   uint64 // first offset that was used again
-	sure   bool   // if none was found, there is none
-	end    Extent // of the stream, according to the serving node
-}
-
-// findReuse looks for a message of the stream q that is younger than a watermark allows. It waits for the disk and for
-// other nodes.
-func (q *Queue) findReuse(marks []Watermark) (r reuse) {
-	var current bool // else this node's copy may still have the lost chunks
-	q.do(inTurn, func(int64) {
-		st := q.stream()
-		_, copied := st.committedHere()
-		current = q.proxy == nil || !copied || st.copies.Current()
-	})
-	stats, f, err := q.survey(true)
-	if err != nil || stats.Away {
-		return r
-	}
-	r.end, r.sure = stats.Stream, current
-	for _, w := range marks {
-		if w.Next > r.end.Next { // the offsets may still be reused
-			r.sure = false
-		}
-		if w.Next <= r.end.First || w.Time >= r.end.Newest {
-			continue
-		}
-		_, c, err := f.search(r.end.FirstChunk, r.end.LastChunk, func(h *chunk.Header) bool { return h.Time > w.Time })
-		if err != nil {
-			r.sure = false
-		} else if c.seq != 0 && c.Offset < w.Next && (!r.reused || c.Offset < r.from) {
-			r.reused, r.from = true, c.Offset
-		}
-	}
-	return r
 }

@@ -5,9 +5,10 @@ import (
 	"math"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
 )
 
-// transactions implements the rules of the queue that holds all transactional messages of a vhost until they are
+// transactions is the Engine of the queue that holds all transactional messages of a vhost until they are
 // decided. Messages and decisions are records of its one log, so a decision holds for all messages before it, or is not
 // made at all. The messages of a committed transaction are then routed, and stay in the log until their queues have
 // them: see lanes and outbound. The record of a decision stays for as long as the decision is remembered.
@@ -77,8 +78,8 @@ const (
 // Transact returns the task of holding messages until their transactions are decided. The queue takes the messages of
 // NewHalf and NewDecision, and those for CheckOwner.Checked. It needs a Storage, and a durable Config.
 func Transact(owner TransactionOwner, limits *TransactionLimits) Task {
-	return Task{owner, func(q *Queue) rules {
-		h := &transactions{relaying: relaying{q: q, owner: owner}, owner: owner}
+	return Task{owner, func(host Host) Engine {
+		h := &transactions{relaying: relaying{q: host.q, owner: owner}, owner: owner}
 		h.limits = limits
 		h.gaveUp = throttle{report: owner.GaveUp, most: gaveUpReports}
 		h.noMemory = throttle{report: owner.NoMemory, most: 1}
@@ -97,10 +98,10 @@ func (h *transactions) forget() {
 	h.inherited, h.used, h.lanes, h.checkpoints = nil, false, lanes{}, checkpoints{}
 }
 
-func (h *transactions) cease(int64, *Proxy) { h.drop() }
+func (h *transactions) StepDown(_ int64, _ *Proxy, out *Effects) { h.Drop(out) }
 
-func (h *transactions) drop() {
-	h.answerAll(&h.q.work.out)
+func (h *transactions) Drop(out *Effects) {
+	h.answerAll(out)
 	h.gaveUp.flush(math.MaxInt64)
 	h.noMemory.flush(math.MaxInt64)
 	h.forget()
@@ -171,7 +172,8 @@ func (t *transaction) mayDecide(decision *amqp.Message) bool {
 	return by == "" || by == t.decider || t.account.owner == ""
 }
 
-func (h *transactions) take(now int64, ev *Event, out *Effects) {
+func (h *transactions) Publish(now int64, pub *Publication, out *Effects) {
+	ev := (*Event)(pub)
 	t, st := h.addressee(ev.msg), stampOf(ev.msg)
 	defer h.close(t)
 	switch kind := st.kind; {
@@ -263,7 +265,7 @@ func (h *transactions) append(ev *Event, at int64) {
 	s.incoming.answer(ev.from, ev.seq)
 }
 
-func (h *transactions) stored(now int64, upTo uint64, ok bool, out *Effects) {
+func (h *transactions) Committed(now int64, upTo uint64, ok bool, out *Effects) {
 	s := &h.q.state
 	for c, more := s.incoming.take(upTo); more; c, more = s.incoming.take(upTo) {
 		if kind := stampOf(c.msg).kind; kind == checkpointed {
@@ -368,7 +370,7 @@ func (h *transactions) decide(now int64, t *transaction, it *item, verdict stamp
 	h.Releasing += len(t.halves)
 	switch verdict {
 	case commits:
-		h.Committed++
+		h.TransactionStats.Committed++
 	case givesUp:
 		h.GivenUp++
 	case rollsBack:
@@ -445,13 +447,21 @@ func (h *transactions) ask(now int64, t *transaction, out *Effects) {
 	}
 	m := notice(check, t.replyTo, t.name(), headers...)
 	for _, to := range h.owner.Route(m, nil) {
-		if to.cfg.Type != Stream { // it would keep all copies, and report no delivery
+		if to.localConsumers() == nil { // a stream would keep all copies, and report no delivery
 			to.Post(Publish(m, nil, 0))
 		}
 	}
 	m.Release(1)
 }
 
+func (h *transactions) EndBatch(now int64, out *Effects) {
+	if !h.q.state.closed() {
+		h.proceed(now, out)
+		h.submit(now, out)
+	}
+}
+
+// proceed completes the work that the events of a batch have left.
 func (h *transactions) proceed(now int64, out *Effects) {
 	s := &h.q.state
 	if s.halted {
@@ -474,15 +484,15 @@ func (h *transactions) proceed(now int64, out *Effects) {
 	}
 }
 
-func (h *transactions) glance(g *glance) {
-	g.Transactions = h.TransactionStats
-	g.Transactions.Undecided, g.Transactions.Remembered = h.undecided.Len(), len(h.decided)
+func (h *transactions) Stats(s *Stats) {
+	s.Transactions = h.TransactionStats
+	s.Transactions.Undecided, s.Transactions.Remembered = h.undecided.Len(), len(h.decided)
 	if first := h.undecided.Front(); first != nil {
-		g.Transactions.Oldest = first.Value.(*transaction).began
+		s.Transactions.Oldest = first.Value.(*transaction).began
 	}
 }
 
-func (h *transactions) deadline() int64 {
+func (h *transactions) Deadline() int64 {
 	if h.q.state.halted {
 		return 0
 	}
@@ -492,5 +502,5 @@ func (h *transactions) deadline() int64 {
 			at = other
 		}
 	}
-	return byTheClock(at)
+	return clock.WakeAt(clock.Millis(), at)
 }

@@ -101,7 +101,7 @@ func (c *checkpoint) has(q *Queue, at position) bool {
 func nameDigest(q *Queue) uint64 {
 	d := digestOf([]byte(q.cfg.Name))
 	switch q.engine.(type) {
-	case relay, *delayed: // it has the name of its exchange, which a queue may have too
+	case *gate, *transactions, *delayed: // it has the name of its exchange, which a queue may have too
 		return d.hi
 	}
 	return d.lo

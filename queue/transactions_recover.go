@@ -19,9 +19,9 @@ type foundDecision struct {
 	expires int64
 }
 
-// recover applies the decisions only after it has read the whole log. A record whose write has failed may be there all
+// Recover applies the decisions only after it has read the whole log. A record whose write has failed may be there all
 // the same. Nothing that contradicts a decision is appended unless that has failed, so the later record counts.
-func (h *transactions) recover() {
+func (h *transactions) Recover() {
 	s := &h.q.state
 	log := s.openShelf().log
 	s.seq = max(s.seq, log.Last())
@@ -67,7 +67,8 @@ func (h *transactions) recover() {
 		}
 		h.apply(s.lastUsed, t, &item{seq: d.seq, expires: d.expires}, d.verdict)
 	}
-	h.Committed, h.RolledBack, h.GivenUp = counters.Committed, counters.RolledBack, counters.GivenUp
+	h.TransactionStats.Committed = counters.Committed
+	h.RolledBack, h.GivenUp = counters.RolledBack, counters.GivenUp
 	h.lineUpRecovered()
 	h.grantGrace(s.lastUsed)
 	for _, seq := range damaged {

@@ -612,11 +612,11 @@ func TestCheckLostBetweenNodes(t *testing.T) {
 		far := NewProxy(Config{Name: "ask"}, NoSettings(), r, DefaultInboxMax)
 		defer far.Remove()
 		l := connect(t, far, r.ask)
-		far.Follow(l.ends[0])
+		far.Follow(l.Ends[0])
 		if err := far.Consume(&Consumer{Session: &txConsumer{}, Tag: "c", NoAck: true}, func() {}); err != nil {
 			t.Fatal(err)
 		}
-		l.delay()
+		l.Delay()
 		for _, word := range strings.Fields("half:Q1 sync wait:1001") {
 			r.do(word)
 		}
@@ -624,10 +624,10 @@ func TestCheckLostBetweenNodes(t *testing.T) {
 			if got := r.tx.Look().Transactions.Checks; got != want {
 				t.Errorf("%d checks count, want %d", got, want)
 			}
-			l.move(1, 100)
+			l.Move(1, 100)
 			synctest.Wait()
 		}
-		l.sever(true)
+		l.Sever(true)
 	})
 }
 

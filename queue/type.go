@@ -15,26 +15,28 @@ const (
 
 var types = [Types]struct {
 	name       string
-	rules      func(*Queue) rules
-	replicated bool     // see Type.Replicated
-	counts     bool     // deliveries have the header x-delivery-count
-	foreign    []string // arguments of basic.consume that it refuses
+	engine     EngineFactory // nil: it is in another package
+	replicated bool          // see Type.Replicated
+	counts     bool          // deliveries have the header x-delivery-count
+	foreign    []string      // arguments of basic.consume that it refuses
 }{
-	Classic: {name: "classic", rules: newClassic, foreign: ofStreams},
-	Quorum:  {name: "quorum", rules: newClassic, replicated: true, counts: true, foreign: ofStreams},
-	Stream: {name: "stream", rules: newStream, replicated: true,
-		foreign: []string{"x-priority", "x-cancel-on-ha-failover"}},
+	Classic: {name: "classic", engine: newClassic, foreign: ofStreams},
+	Quorum:  {name: "quorum", engine: newClassic, replicated: true, counts: true, foreign: ofStreams},
+	Stream:  {name: "stream", replicated: true, foreign: []string{"x-priority", "x-cancel-on-ha-failover"}},
 }
 
 // ofStreams are the arguments of basic.consume that only streams take.
 var ofStreams = []string{OffsetHeader, GroupArgument}
 
-// rulesOf returns the rules for a new queue.
-func rulesOf(q *Queue) rules {
-	if q.cfg.Subscribed != nil {
-		return &subscription{classic: classic{q}}
+// builtinEngine returns this package's engine for a declaration.
+func builtinEngine(cfg *Config) EngineFactory {
+	if cfg.Subscribed != nil {
+		return newSubscription
 	}
-	return types[q.cfg.Type].rules(q)
+	if types[cfg.Type].engine == nil {
+		panic("queue: the engine of type " + cfg.Type.String() + " must be passed in")
+	}
+	return types[cfg.Type].engine
 }
 
 // TypeNamed returns the type with the given x-queue-type name; ok is false if there is none.

@@ -108,7 +108,7 @@ type ConsumerInfo struct {
 	Group       Membership // of a single active consumer of a stream
 }
 
-// A Membership is the place of a consumer in a group, see queue.Member.
+// A Membership is the place of a consumer in a group, see stream.Member.
 type Membership struct {
 	Name      string
 	Partition int

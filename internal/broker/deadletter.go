@@ -124,14 +124,14 @@ func (v *VHost) recordForwarded(r *exchange.Router, x *exchange.Exchange, m *amq
 	}
 }
 
-// Reused implements queue.StreamOwner.
+// Reused implements queue.SubscriptionOwner.
 func (v *VHost) Reused(q *queue.Queue, from uint64) {
 	cfg := q.Config()
 	v.broker.opt.Log.Warn("subscription goes back: its stream has lost messages and reused their offsets",
 		"vhost", v.Name, "queue", cfg.Name, "stream", cfg.Subscribed.Stream, "offset", from)
 }
 
-// Skipped implements queue.StreamOwner.
+// Skipped implements stream.Owner.
 func (v *VHost) Skipped(q *queue.Queue, from, to uint64) {
 	v.broker.opt.Incidents.Record(integrity.Incident{
 		Kind: integrity.Lost, Subject: integrity.Subject{VHost: v.Name, Queue: q.Config().Name},

@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/ignored"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream"
 )
 
 // A QueueSpec contains the parameters of queue.declare.
@@ -273,12 +274,26 @@ func (q *Queue) open(cfg *queue.Config, table *exchange.Table) {
 		if cfg.Durable {
 			log = q.number
 		}
-		q.Queue = queue.New(*cfg, set, v, most, v.broker.opt.Messages.storage(log))
+		q.Queue = queue.NewWithEngine(v.engineFor(cfg), *cfg, set, v, most, v.broker.opt.Messages.storage(log))
 	} else { // its leader is chosen later, see changeEnv.placeNew and beginStandalone
-		q.Queue = queue.NewProxy(*cfg, set, v, most)
+		q.Queue = queue.NewProxyWithEngine(v.engineFor(cfg), *cfg, set, v, most)
 	}
 	v.consumerTimeouts.add(q)
 }
+
+// engineFor returns the engine for a declaration; nil if package queue has the engine itself.
+func (v *VHost) engineFor(cfg *queue.Config) queue.EngineFactory {
+	if cfg.Type == queue.Stream {
+		return stream.Engine(v)
+	}
+	return nil
+}
+
+// AsStream returns the operations that only a stream has; nil if q is not a stream.
+func (q *Queue) AsStream() *stream.Stream { return stream.Of(q.Queue) }
+
+// A subscription finds this interface of its owner by a type assertion.
+var _ queue.SubscriptionOwner = (*VHost)(nil)
 
 func (v *VHost) newID() uint32 {
 	if n := len(v.ids); n > 0 {

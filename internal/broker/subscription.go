@@ -50,9 +50,9 @@ func (v *VHost) subscribe(s *QueueSpec, t *exchange.Table) error {
 		return nil
 	}
 	stream := QueueOf(target)
-	next, err := stream.Offset(queue.Start{})
+	next, err := stream.AsStream().Offset(queue.Start{})
 	if err == nil {
-		s.Start, err = stream.Offset(start)
+		s.Start, err = stream.AsStream().Offset(start)
 	}
 	s.Start = min(s.Start, next)
 	return err
@@ -92,7 +92,7 @@ func (q *Queue) Subscriptions() []*Queue {
 	return nil
 }
 
-// Subscriptions implements queue.StreamOwner.
+// Subscriptions implements stream.Owner.
 func (v *VHost) Subscriptions(stream *queue.Queue) (list []*queue.Queue) {
 	if t, ok := v.Table().Queue(stream.Config().Name); ok {
 		for _, q := range QueueOf(t).Subscriptions() {

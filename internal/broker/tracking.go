@@ -5,6 +5,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream"
 )
 
 // Tracking is what queues remember for their clients: stored offsets, publishing ids, and ids for deduplication.
@@ -13,7 +14,7 @@ import (
 // configure the stream could delete it with all its tracking records, and so is trusted with the shared ones.
 func (a Access) Tracker(q *Queue) queue.Tracker {
 	shares := args.SharesTracking(q.Effective().Definition) || a.MayConfigure(auth.Queue, q.Config().Name) == nil
-	return queue.Tracker{User: queue.TrackingOwner(a.User.UserName), Shares: shares}
+	return queue.Tracker{User: stream.TrackingOwner(a.User.UserName), Shares: shares}
 }
 
 // nodeResources implements queue.Resources.

@@ -47,7 +47,7 @@ func (l *leaderships) Decided(index uint64, changes []mirror.Change, all bool) {
 			l.m.hub.Add(uint64(c.Group), one.Queue)
 			if one.IsStream() {
 				if copies, fresh := l.m.replicas.Copies(c.Group); fresh {
-					one.UseCopies(copies)
+					one.AsStream().UseCopies(copies)
 				}
 			}
 		} else {

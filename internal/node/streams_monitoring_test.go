@@ -166,7 +166,7 @@ func TestOffsetOfCopy(t *testing.T) {
 	must(t, err)
 	st, _ := q.Stats()
 	for chunks, want := range []uint64{0, 1, 2, 3, 3} {
-		if got, err := q.OffsetAfter(uint64(chunks), &st.Stream); got != want || err != nil {
+		if got, err := q.AsStream().OffsetAfter(uint64(chunks), &st.Stream); got != want || err != nil {
 			t.Errorf("a copy with %d chunks lacks the offsets from %d (%v), want %d", chunks, got, err, want)
 		}
 	}

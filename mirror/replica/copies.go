@@ -12,10 +12,11 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream"
 )
 
-// copies implements queue.Copies for one stream. Committed entries are the same in every log that has them, so they are
-// read from this node's log if possible, and otherwise fetched from any other node.
+// copies implements stream.Copies for one stream. Committed entries are the same in every log that has them, so they
+// are read from this node's log if possible, and otherwise fetched from any other node.
 type copies struct {
 	r  *Replicas
 	id mirror.GroupID
@@ -30,7 +31,7 @@ type copies struct {
 
 // Copies returns the copies of a stream's log. Call Copies before Decided gets the stream's first decision. fresh is
 // false if Copies was called for the stream before.
-func (r *Replicas) Copies(id mirror.GroupID) (_ queue.Copies, fresh bool) {
+func (r *Replicas) Copies(id mirror.GroupID) (_ stream.Copies, fresh bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	fresh = r.copies[id] == nil
@@ -40,7 +41,7 @@ func (r *Replicas) Copies(id mirror.GroupID) (_ queue.Copies, fresh bool) {
 	return r.copies[id], fresh
 }
 
-// Committed implements queue.Copies, like Current, Watch, Cache, Read and Lend.
+// Committed implements stream.Copies, like Current, Watch, Cache, Read and ReadRegions.
 func (c *copies) Committed() (seq uint64, ok bool) { return c.committed.Load(), c.here.Load() }
 
 func (c *copies) Current() bool { return c.current.Load() }
@@ -78,11 +79,11 @@ type fetchResponse struct {
 	list        []store.Message // live entries from first on, perhaps not all
 }
 
-// A fetchRequest asks for committed entries, as the parameters of queue.Source.Read do.
+// A fetchRequest asks for committed entries, as the parameters of stream.Source.Read do.
 type fetchRequest struct {
 	from, to uint64
 	maxBytes int
-	lend     bool // see queue.Lending
+	lend     bool // see stream.RegionSource
 }
 
 // readCommitted reads committed entries from this node's log, and calls done on any goroutine.
@@ -110,9 +111,9 @@ func (r *Replicas) tryReadCommitted(id mirror.GroupID, req fetchRequest, done fu
 			done(fetchResponse{})
 			return
 		}
-		x, source := fetchResponse{first: from, last: to}, queue.Source(p.local.base)
+		x, source := fetchResponse{first: from, last: to}, stream.Source(p.local.base)
 		if req.lend {
-			source = queue.Lending(source)
+			source = stream.RegionSource(source)
 		}
 		have := func(list []store.Message, err error) {
 			x.list = list
@@ -159,7 +160,7 @@ func (c *copies) Read(from, to uint64, maxBytes int, done func([]store.Message, 
 	c.fetch(&fetch{fetchRequest: fetchRequest{from, to, maxBytes, false}, done: done})
 }
 
-func (c *copies) Lend(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+func (c *copies) ReadRegions(from, to uint64, maxBytes int, done func([]store.Message, error)) {
 	c.fetch(&fetch{fetchRequest: fetchRequest{from, to, maxBytes, true}, done: done})
 }
 

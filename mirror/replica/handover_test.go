@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream"
 )
 
 // Clients publish, and consume without acknowledgements, while the leaders of all queues move again and again. Nothing
@@ -119,7 +120,11 @@ func (s *handOverSim) fill(f *front) {
 	owner := &handOverOwner{subOwner{repeatOwner: repeatOwner{f.keeper, f}}}
 	add := func(id mirror.GroupID, cfg queue.Config, set queue.Settings) {
 		cfg.Name, cfg.Durable = fmt.Sprint(id), true
-		f.queues[id] = queue.NewProxy(cfg, set, owner, queue.DefaultInboxMax)
+		var engine queue.EngineFactory
+		if cfg.Type == queue.Stream {
+			engine = stream.Engine(owner)
+		}
+		f.queues[id] = queue.NewProxyWithEngine(engine, cfg, set, owner, queue.DefaultInboxMax)
 	}
 	full := queue.NoSettings()
 	full.MaxLength, full.DeadLetter = 0, true

@@ -7,6 +7,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream"
 )
 
 // A base is the log of one queue on this node: a *store.Queue or a *ram.Log.
@@ -470,7 +471,7 @@ func (lo *localLog) read(r mirror.Range, maxBytes int, done func([]store.Message
 }
 
 // readFrom is read through a source that stands for the base.
-func (lo *localLog) readFrom(source queue.Source, r mirror.Range, maxBytes int, done func([]store.Message, error)) {
+func (lo *localLog) readFrom(source stream.Source, r mirror.Range, maxBytes int, done func([]store.Message, error)) {
 	type stretch struct {
 		from, to uint64
 		first    mirror.Index

@@ -17,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream"
 )
 
 // A logCluster has three nodes with one mirrored log, which a test uses in place of a queue.
@@ -253,7 +254,7 @@ func (c *logCluster) flip(id int, nodes ...mirror.NodeID) {
 }
 
 // readAll returns the ids of the readable messages of a log.
-func readAll(log queue.Source) (ids []int) {
+func readAll(log stream.Source) (ids []int) {
 	for from := uint64(1); ; {
 		result := make(chan []store.Message, 1)
 		log.Read(from, math.MaxUint64, 1<<18, func(list []store.Message, _ error) { result <- list })

@@ -9,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
@@ -54,7 +55,7 @@ func (a *answerFunc) Confirmed(seqs []uint64, ok bool) {
 }
 
 // submit submits items as the batch b. Unless the process dies, answered is called with c.mu held.
-func (s *simStream) submit(p *process, b queue.Batch, items []simItem, answered func(ok bool)) {
+func (s *simStream) submit(p *process, b stream.Batch, items []simItem, answered func(ok bool)) {
 	c := s.c
 	for _, it := range items {
 		b.Items = append(b.Items, it.encoded...)
@@ -82,7 +83,7 @@ func (s *simStream) submit(p *process, b queue.Batch, items []simItem, answered 
 			answered(ok)
 		}
 	}}
-	p.front.queues[s.id].Submit([]queue.Event{new(queue.CommandEncoder).Publish(buf, &b, from, 0)})
+	p.front.queues[s.id].Submit([]queue.Event{new(stream.CommandEncoder).Publish(buf, &b, from, 0)})
 }
 
 // settle records the answer for the messages of some items. c.mu is held.
@@ -115,7 +116,7 @@ func (s *simStream) vouch(m *simMark, value uint64) {
 // disk fails it is safe when a later batch is confirmed, and a later query on its node finds it.
 func (s *simStream) track(p *process, q *queue.Queue) {
 	c, m := s.c, s.newMark(chunk.Offset)
-	var e queue.CommandEncoder
+	var e stream.CommandEncoder
 	for stored := uint64(1); p.pause([]int{2, 300}[c.intn(2)]) && !c.isCalm(); stored++ {
 		c.mu.Lock()
 		m.sent = stored
@@ -130,7 +131,7 @@ func (s *simStream) track(p *process, q *queue.Queue) {
 			c.mu.Lock()
 			items := []simItem{s.newItem(p, m, 7), s.newItem(p, m, 7)} // without a name the ids mean nothing
 			c.mu.Unlock()
-			s.submit(p, queue.Batch{}, items, func(ok bool) {
+			s.submit(p, stream.Batch{}, items, func(ok bool) {
 				s.settle(items, ok)
 				if !c.diskFailed {
 					s.vouch(m, stored)
@@ -148,7 +149,7 @@ func (s *simStream) query(p *process, m *simMark, own uint64) bool {
 	c.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Second)
 	defer cancel()
-	value, _, err := p.front.queues[s.id].QueryTracking(ctx, m.Key)
+	value, _, err := stream.Of(p.front.queues[s.id]).QueryTracking(ctx, m.Key)
 	if err != nil || p.dead.Load() {
 		return false
 	}
@@ -216,7 +217,7 @@ func (s *simStream) connect(p *process, m *simMark) {
 	c.mu.Lock()
 	last := m.sure - min(m.sure, uint64(c.intn(3)))
 	c.mu.Unlock()
-	b, refused := queue.Batch{Reference: m.Reference}, false
+	b, refused := stream.Batch{Reference: m.Reference}, false
 	for p.pause([]int{2, 300}[c.intn(2)]) && c.intn(50) > 0 {
 		c.mu.Lock()
 		upTo := last + uint64(1+c.intn(4))

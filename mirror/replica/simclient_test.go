@@ -8,6 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
@@ -138,10 +139,10 @@ func (s *simStream) read(p *process, q *queue.Queue, from uint64) (*simReader, e
 	}
 	if s.c.intn(2) == 0 {
 		sub := &simSubscriber{r: r}
-		sub.ChunkSubscription = queue.ChunkSubscription{Subscriber: sub, Start: queue.AtOffset(from),
+		sub.ChunkSubscription = stream.ChunkSubscription{Subscriber: sub, Start: queue.AtOffset(from),
 			Credit: 5 + s.c.intn(20)}
 		r.cancel = sub.Unsubscribe
-		return r, q.Subscribe(&sub.ChunkSubscription, started)
+		return r, stream.Of(q).Subscribe(&sub.ChunkSubscription, started)
 	}
 	consumer := &queue.Consumer{Session: r, Tag: "c", Prefetch: 10 + s.c.intn(50),
 		Args: amqp.Table{{Name: "x-stream-offset", Value: int64(from)}}}
@@ -149,16 +150,16 @@ func (s *simStream) read(p *process, q *queue.Queue, from uint64) (*simReader, e
 	return r, q.Consume(consumer, started)
 }
 
-// A simSubscriber is the queue.Subscriber of a simReader.
+// A simSubscriber is the stream.Subscriber of a simReader.
 type simSubscriber struct {
-	queue.ChunkSubscription
+	stream.ChunkSubscription
 	r     *simReader
 	begun bool // it has got a chunk
 }
 
 func (*simSubscriber) Room() int { return 1 << 20 }
 
-func (u *simSubscriber) Deliver(ch *queue.Chunk) {
+func (u *simSubscriber) Deliver(ch *stream.Chunk) {
 	r, c := u.r, u.r.s.c
 	if r.p.dead.Load() {
 		return
@@ -233,17 +234,17 @@ func (r *simReader) see(offset, n uint64) {
 	c.counts.delivered++
 }
 
-// A streamOwner is the queue.StreamOwner of a stream on one process.
+// A streamOwner is the stream.Owner of a stream on one process.
 type streamOwner struct {
 	*keeper
 	s *simStream
 	p *process
 }
 
-// Reused implements queue.StreamOwner. These streams have no subscriptions.
+// Reused implements queue.SubscriptionOwner. These streams have no subscriptions.
 func (*streamOwner) Reused(*queue.Queue, uint64) {}
 
-// Skipped implements queue.StreamOwner.
+// Skipped implements stream.Owner.
 func (o *streamOwner) Skipped(_ *queue.Queue, from, to uint64) {
 	o.c.mu.Lock()
 	defer o.c.mu.Unlock()

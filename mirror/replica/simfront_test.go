@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/remote"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream"
 )
 
 // A front is the Host of a process that has each stream all the time, and forwards to the node that serves it. It wires
@@ -44,7 +45,8 @@ func (f *front) open(p *process) {
 	f.down = map[mirror.NodeID]bool{}
 	for id, s := range f.streams {
 		cfg := queue.Config{Name: fmt.Sprint(id), Durable: true, Type: queue.Stream}
-		f.queues[id] = queue.NewProxy(cfg, s.set, &streamOwner{f.keeper, s, p}, queue.DefaultInboxMax)
+		owner := &streamOwner{f.keeper, s, p}
+		f.queues[id] = queue.NewProxyWithEngine(stream.Engine(owner), cfg, s.set, owner, queue.DefaultInboxMax)
 	}
 	if f.fill != nil {
 		f.fill(f)
@@ -64,7 +66,7 @@ func (f *front) decided(index uint64, changes []mirror.Change, all bool) {
 			continue
 		}
 		if copies, fresh := f.p.r.Copies(c.Group); fresh {
-			q.UseCopies(copies)
+			stream.Of(q).UseCopies(copies)
 			s := f.streams[c.Group]
 			if s == nil { // fill has made it
 				continue

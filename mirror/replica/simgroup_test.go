@@ -5,14 +5,15 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream"
 )
 
-// simGroups are the groups of single active consumers in each stream, with their queue.Member.Partition.
+// simGroups are the groups of single active consumers in each stream, with their stream.Member.Partition.
 var simGroups = map[string]int{"plain": -1, "partition": 4}
 
 // A simMember is a single active consumer.
 type simMember struct {
-	queue.Member
+	stream.Member
 	p *process
 
 	// guarded by the crowd's mu
@@ -25,19 +26,19 @@ func (s *simStream) attend(p *process, q *queue.Queue, group string, stay bool) 
 	c := s.c
 	for p.pause(1000) && !c.isCalm() {
 		time.Sleep(time.Duration(1 + c.intn(1e6))) // so that no two join at the same time
-		m := &simMember{Member: queue.Member{Group: group, Partition: simGroups[group]}, p: p}
+		m := &simMember{Member: stream.Member{Group: group, Partition: simGroups[group]}, p: p}
 		m.Elected = func(active bool) { s.elected(m, q, active) }
 		c.mu.Lock()
 		s.members = append(s.members, m)
 		c.mu.Unlock()
-		q.Join(&m.Member)
+		stream.Of(q).Join(&m.Member)
 		if stay || !p.pause(2000) {
 			return
 		}
 		c.mu.Lock()
 		s.members = slices.DeleteFunc(s.members, func(o *simMember) bool { return o == m })
 		c.mu.Unlock()
-		q.Quit(&m.Member)
+		stream.Of(q).Quit(&m.Member)
 	}
 }
 
@@ -63,7 +64,7 @@ func (s *simStream) elected(m *simMember, q *queue.Queue, active bool) {
 			c.mu.Lock()
 			m.reading = false
 			c.mu.Unlock()
-			q.Yield(&m.Member)
+			stream.Of(q).Yield(&m.Member)
 		})
 		return
 	}

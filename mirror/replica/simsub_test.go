@@ -11,6 +11,7 @@ import (
 
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream"
 	"github.com/warrenmq/warren/selector"
 )
 
@@ -179,8 +180,8 @@ func simulateSubscriptions(t testing.TB, seed uint64, counts *subCounts) {
 func (s *subSim) fill(f *front) {
 	owner := &subOwner{repeatOwner{f.keeper, f}, s}
 	cfg := queue.Config{Name: "stream", Durable: true, Type: queue.Stream}
-	stream := queue.NewProxy(cfg, s.set, owner, queue.DefaultInboxMax)
-	f.queues[subStream] = stream
+	upstream := queue.NewProxyWithEngine(stream.Engine(owner), cfg, s.set, owner, queue.DefaultInboxMax)
+	f.queues[subStream] = upstream
 	for _, g := range s.groups {
 		cfg := queue.Config{Name: g.name, Durable: true, MaxPriority: g.top}
 		if !g.keeps() {
@@ -188,7 +189,7 @@ func (s *subSim) fill(f *front) {
 		}
 		f.queues[g.id] = queue.NewProxy(cfg, g.set, owner, queue.DefaultInboxMax)
 		if !g.keeps() {
-			f.queues[g.id].UseStream(stream)
+			f.queues[g.id].UseStream(upstream)
 		}
 	}
 	s.c.mu.Lock()
@@ -197,7 +198,7 @@ func (s *subSim) fill(f *front) {
 	(&subClient{s, f}).start()
 }
 
-// A subOwner is the queue.StreamOwner of a process's queues.
+// A subOwner is the stream.Owner of a process's queues.
 type subOwner struct {
 	repeatOwner
 	s *subSim
@@ -286,7 +287,7 @@ func (s *subSim) check() {
 		}
 		stats[id], _ = p.front.queues[id].Stats()
 	}
-	err := s.leader(subStream).front.queues[subStream].Scan(context.Background(), queue.AtOffset(0),
+	err := stream.Of(s.leader(subStream).front.queues[subStream]).Scan(context.Background(), queue.AtOffset(0),
 		func(r *queue.Record) bool {
 			c.mu.Lock()
 			defer c.mu.Unlock()

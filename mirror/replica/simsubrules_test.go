@@ -18,7 +18,7 @@ var subRules = []struct{ rule, file, old, new, complaint string }{
 		"\ts.incoming.entered = s.seq\n", "", "(has announced|stuck)"},
 	{"a message holds its key until its retry", "retry.go",
 		"s.order.delay(&it)", "_ = it", "out of order"},
-	{"a stream is held back for its subscriptions", "stream_retention.go",
+	{"a stream is held back for its subscriptions", "stream/retention.go",
 		"released.Next = min(released.Next, stats.Subscription.Stored)", "_ = stats", "(has skipped|has lost)"},
 	{"overtaken messages are counted for good", "subscription_log.go",
 		"v.delivered, v.skipped = r.Uvarint(), r.Uvarint()", "v.delivered, _ = r.Uvarint(), r.Uvarint()", "has missed"},

@@ -52,7 +52,7 @@ const (
 	Look                    // the answer has More.Stats
 	Touch                   // the same, and the queue counts as used
 	Report                  // More.Stats: the node's consumers of a stream. It has no Number, and no answer but Tail
-	Query                   // a stream's mark. Consumer: its kind; More.Name. The answer: Amount, if Accepted
+	Query                   // a tracking record. Consumer: its kind; More.Name. The answer: Amount, if Accepted
 	Join                    // a member of a group; no call. Number: its state. Amount: when it joined. More
 	Yield                   // the member has stopped reading; no call
 	Quit                    // the member has left its group; no call
@@ -164,9 +164,9 @@ type More struct {
 	Credit   uint64 `json:",omitempty"` // initial credit, see the kind Credit
 	Selector []byte `json:",omitempty"` // its literals need not be UTF-8
 
-	Name      []byte `json:",omitempty"` // of a mark or a group; not a string, because it need not be UTF-8
-	User      []byte `json:",omitempty"` // who asks for the mark
-	Partition int    `json:",omitempty"` // see queue.Member
+	Name      []byte `json:",omitempty"` // of a tracking record or a group; not a string, because it need not be UTF-8
+	User      []byte `json:",omitempty"` // who asks for the tracking record
+	Partition int    `json:",omitempty"` // see stream.Member
 
 	Code  amqp.Code `json:",omitempty"` // of an error for the client
 	Text  string    `json:",omitempty"`

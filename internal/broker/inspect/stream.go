@@ -61,14 +61,14 @@ func (r Range) Cursor(q *broker.Queue) (*Cursor, error) {
 	if r.reversed() {
 		return nil, amqp.Errorf(amqp.PreconditionFailed, "the range ends before it begins")
 	}
-	next, err := q.Offset(queue.Start{})
+	next, err := q.AsStream().Offset(queue.Start{})
 	if err != nil {
 		return nil, err
 	}
 	// find returns the offset at b, plus one if after is true and b is an offset.
 	find := func(b Bound, after bool) (uint64, error) {
 		if b.time != nil {
-			return q.Offset(queue.AtTime(*b.time))
+			return q.AsStream().Offset(queue.AtTime(*b.time))
 		}
 		n := min(*b.offset, int64(next))
 		if n < 0 {
@@ -85,7 +85,7 @@ func (r Range) Cursor(q *broker.Queue) (*Cursor, error) {
 	}
 	// An offset that was asked for by number stays, so that the messages missing from there on are reported.
 	if err == nil && r.From.time == nil && (r.From.offset == nil || *r.From.offset < 0) {
-		from, err = q.Offset(queue.AtOffset(from))
+		from, err = q.AsStream().Offset(queue.AtOffset(from))
 	}
 	if err == nil && r.Until != (Bound{}) {
 		end, err = find(r.Until, true)
@@ -109,7 +109,7 @@ func (c *Cursor) scan(
 	}
 	c.At = placeOf(from)
 	more := true
-	err = q.Scan(ctx, queue.AtOffset(from), func(r *queue.Record) bool {
+	err = q.AsStream().Scan(ctx, queue.AtOffset(from), func(r *queue.Record) bool {
 		if r.Offset > until {
 			return false
 		}
@@ -138,7 +138,7 @@ func (c *Cursor) scan(
 
 // skipRest ends a cursor whose remaining messages a scan has not found.
 func (c *Cursor) skipRest(q *broker.Queue) (end bool, err error) {
-	next, err := q.Offset(queue.Start{})
+	next, err := q.AsStream().Offset(queue.Start{})
 	if err != nil {
 		return false, err
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
-	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
@@ -36,7 +36,7 @@ func getTracking(r *rest.Request) error {
 	if err != nil || !q.IsStream() {
 		return rest.ErrNotFound
 	}
-	records, served := q.TrackingRecords()
+	records, served := q.AsStream().TrackingRecords()
 	if !served {
 		return forwardToStreamLeader(r, q)
 	}
@@ -105,7 +105,7 @@ func deleteTracking(r *rest.Request, q *broker.Queue) error {
 		defer done()
 		ctx, cancel := context.WithTimeout(untilStopped, deleteTrackingTimeout)
 		defer cancel()
-		n, err = q.DeleteTracking(ctx, which, keep)
+		n, err = q.AsStream().DeleteTracking(ctx, which, keep)
 		if err != nil && ctx.Err() != nil {
 			return errNoStreamLeader
 		}
@@ -134,7 +134,7 @@ func trackingFilter(r *rest.Request, q *broker.Queue) (which func(chunk.Key) boo
 			return nil, 0, rest.BadRequest("keep must be a whole number of at least 0")
 		}
 	}
-	kind, name, owner := query.Get("type"), query.Get("name"), queue.TrackingOwner(query.Get("user"))
+	kind, name, owner := query.Get("type"), query.Get("name"), stream.TrackingOwner(query.Get("user"))
 	if query.Has("type") && kind != "offset" && kind != "writer" {
 		return nil, 0, rest.BadRequest("type must be offset or writer")
 	}

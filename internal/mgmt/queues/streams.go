@@ -50,7 +50,7 @@ func countReaders(r *rest.Request, q *broker.Queue, st *queue.Stats) map[string]
 		all[node] = 0
 	}
 	if st.Consumers > 0 {
-		here, others := q.Readers()
+		here, others := q.AsStream().Readers()
 		maps.Copy(all, others)
 		all[r.Node()] = here
 	}
@@ -70,7 +70,7 @@ func writeStreamMirrors(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 		return
 	}
 	writeMirrorDetails(e, c.Reached(q.Number()), func(last uint64) {
-		if next, err := q.OffsetAfter(last, &st.Stream); err == nil {
+		if next, err := q.AsStream().OffsetAfter(last, &st.Stream); err == nil {
 			e.Int("messages_behind", int64(st.Stream.Next-next))
 			e.Int("next_offset", int64(next))
 		}

@@ -30,7 +30,7 @@ func countIDs(list []idRange) (n int) {
 	return n
 }
 
-// A batch is a queue.Batch whose ids the client has no answer for.
+// A batch is a stream.Batch whose ids the client has no answer for.
 type batch struct {
 	ranges   int // its elements of publisher.ids
 	messages int
@@ -118,7 +118,7 @@ func (p *publisher) answer(ids []idRange, messages int64, code wire.Code) {
 	switch {
 	case p.removed:
 	case code == wire.StreamNotAvailable && p.reference != "":
-		// The stream refuses its later batches too, see queue.Batch. After a PublishError a client would go on with
+		// The stream refuses its later batches too, see stream.Batch. After a PublishError a client would go on with
 		// higher ids; after a MetadataUpdate it declares the publisher again, and repeats the unconfirmed ones in
 		// order.
 		p.removed = true

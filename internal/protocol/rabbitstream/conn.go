@@ -19,7 +19,7 @@ import (
 	"github.com/warrenmq/warren/internal/socket"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/internal/transport"
-	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream"
 )
 
 // A conn is the stream protocol's state of one client connection.
@@ -42,7 +42,7 @@ type conn struct {
 	phase       phase
 	command     wire.Command // the one being handled
 	sender      *broker.Sender
-	enveloper   queue.CommandEncoder
+	enveloper   stream.CommandEncoder
 	ids         []idRange // scratch
 	uses        map[*broker.Queue]*use
 	updates     map[uint32]update // unanswered ConsumerUpdates, by correlation id

@@ -5,7 +5,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
-	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
@@ -127,13 +127,13 @@ func (p *publisher) submit(buf *amqp.Buffer, items []byte, filtered bool) {
 	}
 	c := p.c
 	var it chunk.Item
-	var load queue.Load
+	var load stream.Load
 	for rest := items; len(rest) > 0; {
 		next, _ := it.Parse(rest, filtered)
 		ok := c.srv.acceptable(&it.StreamEntry)
-		if !ok || !load.Add(queue.LoadOf(&it)) {
+		if !ok || !load.Add(stream.LoadOf(&it)) {
 			p.addBatch(buf, items[:len(items)-len(rest)], filtered, load)
-			items, load = rest, (queue.Load{})
+			items, load = rest, (stream.Load{})
 			if ok {
 				continue
 			}
@@ -148,12 +148,12 @@ func (p *publisher) submit(buf *amqp.Buffer, items []byte, filtered bool) {
 }
 
 // addBatch collects items whose ids are in c.ids, unless there are none.
-func (p *publisher) addBatch(buf *amqp.Buffer, items []byte, filtered bool, load queue.Load) {
+func (p *publisher) addBatch(buf *amqp.Buffer, items []byte, filtered bool, load stream.Load) {
 	c := p.c
 	if len(items) == 0 {
 		return
 	}
-	b := queue.Batch{
+	b := stream.Batch{
 		Items: items, Filtered: filtered, Reference: p.reference,
 		Follows: p.follows && p.reference != "", After: p.highest,
 	}

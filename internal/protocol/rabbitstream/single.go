@@ -6,7 +6,7 @@ import (
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 )
 
-// Single active consumer. The stream elects (queue.Member); this file is the dialogue with the client. An elected
+// Single active consumer. The stream elects (stream.Member); this file is the dialogue with the client. An elected
 // consumer gets nothing until it has answered where to begin, and the next one is not elected until a deposed one has
 // answered, because it stores its offset first.
 
@@ -50,7 +50,7 @@ func (c *conn) consumerUpdated(cmd *wire.Command) {
 	switch s := u.to; {
 	case !asked || c.subscriptions[s.id] != s:
 	case !u.active:
-		s.use.q.Yield(s.member)
+		s.use.q.AsStream().Yield(s.member)
 	case s.elected && s.reading == nil:
 		at := cmd.Offset
 		if at.Type == wire.None {

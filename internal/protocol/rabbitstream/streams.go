@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
@@ -213,8 +214,8 @@ func (c *conn) query(cmd *wire.Command, kind chunk.Kind, missing wire.Code) {
 		defer cancel()
 		var ok bool
 		var err error
-		key := chunk.Key{Kind: kind, Reference: cmd.Reference, Owner: queue.TrackingOwner(c.user.UserName)}
-		value, ok, err = q.QueryTracking(ctx, key)
+		key := chunk.Key{Kind: kind, Reference: cmd.Reference, Owner: stream.TrackingOwner(c.user.UserName)}
+		value, ok, err = q.AsStream().QueryTracking(ctx, key)
 		code = codeOf(err)
 		if code == wire.OK && !ok {
 			code = missing

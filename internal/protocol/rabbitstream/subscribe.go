@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream"
 )
 
 // A subscription reads one stream.
@@ -21,15 +22,15 @@ type subscription struct {
 	since      time.Time
 	offset     wire.Offset
 	properties wire.Properties
-	member     *queue.Member // nil unless it is a single active consumer
+	member     *stream.Member // nil unless it is a single active consumer
 
 	// owned by the reader
 	elected bool // the last ConsumerUpdate has made it active
 
 	// Guarded by c.Out. Only the reader changes reading, so it may read it without the lock.
-	reading   *queue.ChunkSubscription // nil while a single active consumer waits
-	credit    int64                    // chunks
-	delivered int64                    // messages
+	reading   *stream.ChunkSubscription // nil while a single active consumer waits
+	credit    int64                     // chunks
+	delivered int64                     // messages
 }
 
 func (c *conn) subscribe(cmd *wire.Command) {
@@ -73,11 +74,12 @@ func (c *conn) addSubscription(q *broker.Queue, cmd *wire.Command) wire.Code {
 	}
 	response := c.response(cmd, wire.OK)
 	if single == "true" {
-		s.member = &queue.Member{Group: group, Partition: -1, Elected: s.onElected}
+		s.member = &stream.Member{Group: group, Partition: -1, Elected: s.onElected}
 		if super, ok := cmd.Properties.Lookup("super-stream"); ok {
 			s.member.Partition = c.vhost.PartitionIndex(super, cmd.Stream)
 		}
-		q.Join(s.member) // first, so that a client that subscribes after the response is behind it in the group
+		// Join first, so that a client that subscribes after the response is behind s in the group.
+		q.AsStream().Join(s.member)
 		c.send(response)
 	} else if err := s.start(s.offset, response.End()); err != nil {
 		return codeOf(err)
@@ -96,8 +98,8 @@ func (c *conn) addSubscription(q *broker.Queue, cmd *wire.Command) wire.Code {
 // start begins to read at an offset. If that succeeds, it sends the frame first before any delivery.
 func (s *subscription) start(at wire.Offset, first []byte) error {
 	c := s.c
-	reading := &queue.ChunkSubscription{
-		Subscriber: s, Start: startOf(at), Loans: c.SendsFiles() && !c.srv.opt.VerifyChecksums,
+	reading := &stream.ChunkSubscription{
+		Subscriber: s, Start: startOf(at), TakesRegions: c.SendsFiles() && !c.srv.opt.VerifyChecksums,
 		Credit: int(min(s.credit, math.MaxInt32)), // no runner changes it now
 	}
 	for _, p := range s.properties {
@@ -107,7 +109,7 @@ func (s *subscription) start(at wire.Offset, first []byte) error {
 	}
 	unfiltered, _ := s.properties.Lookup("match-unfiltered")
 	reading.Unfiltered = unfiltered == "true"
-	return s.use.q.Subscribe(reading, func() {
+	return s.use.q.AsStream().Subscribe(reading, func() {
 		c.Out.Lock()
 		defer c.Out.Unlock()
 		s.reading = reading
@@ -157,7 +159,7 @@ func (c *conn) unsubscribe(cmd *wire.Command) {
 func (c *conn) removeSubscription(s *subscription) {
 	s.stop()
 	if s.member != nil {
-		s.use.q.Quit(s.member)
+		s.use.q.AsStream().Quit(s.member)
 	}
 	s.tell(false)
 	c.memory.Shrink(subscriptionFootprint(s.properties))
@@ -186,7 +188,7 @@ func (c *conn) credit(cmd *wire.Command) {
 // Outbox implements queue.Buffered.
 func (s *subscription) Outbox() queue.Outbox { return &s.c.Out }
 
-// Room implements queue.Subscriber.
+// Room implements stream.Subscriber.
 func (s *subscription) Room() int {
 	o := &s.c.Out
 	o.Lock()
@@ -194,8 +196,8 @@ func (s *subscription) Room() int {
 	return o.Room(s.use.q.Queue, 4*transport.RoomStep)
 }
 
-// Deliver implements queue.Subscriber.
-func (s *subscription) Deliver(ch *queue.Chunk) {
+// Deliver implements stream.Subscriber.
+func (s *subscription) Deliver(ch *stream.Chunk) {
 	c, o := s.c, &s.c.Out
 	o.Lock()
 	defer o.Unlock()
@@ -206,10 +208,10 @@ func (s *subscription) Deliver(ch *queue.Chunk) {
 	s.delivered += int64(ch.Count)
 	o.Prepare()
 	o.Buf = wire.AppendDeliver(o.Buf, c.deliverVersion, s.id, ch.Committed, &ch.Header, ch.Len())
-	if len(ch.Loans) == 0 {
+	if len(ch.Regions) == 0 {
 		o.AppendShared(ch.Data, ch.Buffer)
 	}
-	for _, region := range ch.Loans {
+	for _, region := range ch.Regions {
 		o.AppendFile(region)
 	}
 	o.Wake()

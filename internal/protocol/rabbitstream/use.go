@@ -33,7 +33,7 @@ func (c *conn) use(q *broker.Queue) *use {
 	u := c.uses[q]
 	if u == nil {
 		u = (&use{c: c, q: q})
-		if !q.Watch(u) {
+		if !q.AsStream().Watch(u) {
 			return nil
 		}
 		if c.uses == nil {
@@ -66,18 +66,18 @@ func (u *use) tracker() queue.Tracker {
 	return u.known
 }
 
-// Gone implements queue.Watcher. Clients ask for the stream's metadata as soon as they are told, so they hear of a
+// Gone implements stream.Watcher. Clients ask for the stream's metadata as soon as they are told, so they hear of a
 // deletion only when the definition is gone.
 func (u *use) Gone() {
 	tell := func() { u.c.poke(u.evict) }
-	if u.q.StreamDeleted() {
+	if u.q.AsStream().Deleted() {
 		u.q.AfterRemoval(tell)
 	} else {
 		tell()
 	}
 }
 
-// Moved implements queue.Watcher. Subscriptions do not depend on the leader. Publishers could go on too, but cost less
+// Moved implements stream.Watcher. Subscriptions do not depend on the leader. Publishers could go on too, but cost less
 // at the leader. A client sends unconfirmed messages again when it has reconnected, so these are answered first, and
 // later ones are ignored.
 func (u *use) Moved() {
@@ -165,5 +165,5 @@ func (c *conn) drop(u *use) {
 		}
 	}
 	delete(c.uses, u.q)
-	u.q.Unwatch(u)
+	u.q.AsStream().Unwatch(u)
 }

@@ -38,7 +38,7 @@ internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/
 
 internal/protocol/amqp091: $leaves $parts internal/broker internal/transport
 internal/protocol/rabbitstream: $leaves $parts internal/broker internal/transport
-    internal/protocol/rabbitstream/wire queue/stream/chunk
+    internal/protocol/rabbitstream/wire queue/stream queue/stream/chunk
 internal/protocol/rabbitstream/wire: amqp queue/stream/chunk
 internal/metrics/health:
 internal/metrics: $leaves $parts internal/broker internal/broker/alarm
@@ -49,7 +49,7 @@ internal/mgmt: internal/auth internal/auth/oauth internal/broker internal/config
 $handlers: $leaves $parts internal/broker internal/mgmt/rest internal/mgmt/statistics internal/mgmt/view
 internal/mgmt/admin: $handlers internal/mgmt/clients
 internal/mgmt/clients: $handlers
-internal/mgmt/messages: $handlers internal/broker/inspect queue/stream/chunk
+internal/mgmt/messages: $handlers internal/broker/inspect queue/stream queue/stream/chunk
 internal/mgmt/operations: $handlers internal/broker/alarm
 internal/mgmt/queues: $handlers internal/mgmt/clients
 internal/mgmt/routing: $handlers internal/mgmt/graph
@@ -73,7 +73,7 @@ internal/mgmt/client: internal/mgmt/socket
 internal/broker/inspect: amqp selector exchange queue internal/store internal/term internal/trace internal/broker
     internal/broker/dispatch
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
-    internal/broker/catalog internal/broker/rawlog
+    internal/broker/catalog internal/broker/rawlog queue/stream
 internal/broker/catalog: internal/integrity
 internal/broker/rawlog: queue mirror internal/store
 internal/broker/alarm: amqp
@@ -105,9 +105,14 @@ amqp/amqp10: amqp
 internal/store: amqp internal/backpressure
 internal/store/storetest: internal/store
 internal/store/ram: internal/store
-mirror/replica: amqp internal/store internal/store/ram mirror queue queue/stream/chunk
+mirror/replica: amqp internal/store internal/store/ram mirror queue queue/stream queue/stream/chunk
 queue/logtest: amqp internal/store internal/trace queue
+queue/queuetest: amqp internal/budget internal/store internal/store/storetest internal/trace queue queue/rpc
+    queue/rpc/rpctest queue/stream
 queue/rpc: amqp
+queue/rpc/rpctest: amqp queue/rpc
+queue/stream: amqp selector internal/backpressure internal/clock internal/store internal/term internal/trace queue
+    queue/rpc queue/stream/chunk
 queue/stream/chunk: amqp amqp/amqp10
 internal/config: internal/definitions/pattern internal/config/secret internal/config/erlang internal/config/query
     internal/config/keyfile

@@ -1,0 +1,123 @@
+package queue
+
+import "github.com/warrenmq/warren/internal/clock"
+
+// step applies a batch of events and hands over its effects; f holds the outboxes that they fill. The caller is the
+// runner. The leader changes only between two batches.
+func (q *Queue) step(events []Event, f *Flusher) {
+	now, s, px, out := clock.Millis(), &q.state, q.proxy, &q.work.out
+	out.flusher = f
+	local := q.localConsumers()
+	classic, isClassic := q.engine.(classicEngine)
+	if isClassic && px == nil {
+		classic.beginBatch(now)
+	}
+	for i := range events {
+		switch ev := &events[i]; {
+		case s.closed():
+			refuse(events[i:i+1], s.final)
+		case local != nil && ev.kind == kindSettle:
+			local.Settle(now, ev.handle, ev.verdict, 1+ev.seq)
+		case local != nil && ev.kind == kindResume:
+			local.Resume()
+			out.answer(ev)
+		case px != nil:
+			px.apply(now, ev, out)
+		case s.halted && ev.kind <= kindTick:
+			out.refuse(ev)
+		case ev.kind == kindPublish:
+			if s.dedup != nil {
+				s.preview(events, i)
+			}
+			q.engine.Publish(now, (*Publication)(ev), out)
+		case ev.kind == kindSettle || ev.kind == kindLent:
+			s.settle(now, ev.handle, ev.verdict, out)
+		default:
+			q.apply(now, ev, isClassic, out)
+		}
+	}
+	if px == nil || local != nil {
+		q.engine.EndBatch(now, out)
+	}
+	if px != nil && !s.closed() {
+		px.finish(now, out)
+	}
+	out.flush(q)
+	q.flushPeers()
+	out.flusher = nil
+}
+
+// apply applies an event that is neither a publish nor a settlement, while this node leads.
+func (q *Queue) apply(now int64, ev *Event, isClassic bool, out *Effects) {
+	switch s := &q.state; ev.kind {
+	case kindResume:
+		s.resume()
+		out.answer(ev)
+	case kindTick: // other engines look at the time in EndBatch
+		if isClassic {
+			s.tick(now, out)
+		}
+	case kindCall:
+		if s.putsOff(ev.call) {
+			return
+		}
+		if isClassic {
+			s.settled(now, q, out)
+		}
+		ev.call.run(now)
+	default:
+		q.applyOutcome(now, ev, out)
+	}
+}
+
+// applyOutcome applies a report from the log, or from the destinations of a message that the queue has passed on.
+func (q *Queue) applyOutcome(now int64, ev *Event, out *Effects) {
+	if ev.term != q.state.term {
+		return
+	}
+	if ev.kind == kindDurable || ev.kind == kindFailed {
+		q.engine.Committed(now, ev.seq, ev.kind == kindDurable, out)
+		return
+	}
+	if ev.call != nil {
+		ev.call.f(now)
+	}
+	if r, ok := q.engine.(releaser); ok {
+		r.released(now, ev.seq, ev.kind == kindArrived)
+	}
+}
+
+// applyOutcomes applies the outcomes in the inbox, where they would stay while the queue is paused. first is
+// kindDurable to include the reports from the log, and kindArrived to leave them. The caller is the runner, between two
+// batches.
+func (q *Queue) applyOutcomes(now int64, first kind) {
+	if q.proxy != nil || q.state.closed() {
+		return
+	}
+	events := q.takeEvents(first, kindStrayed)
+	for i := range events {
+		q.applyOutcome(now, &events[i], &q.work.out)
+	}
+}
+
+// flushPeers sends the RPC messages of a batch to the peers.
+func (q *Queue) flushPeers() {
+	for _, p := range q.state.peers {
+		p.reportShort()
+		if c := q.clustered(); c != nil {
+			c.FlushPeer(p)
+		}
+		p.flush()
+	}
+}
+
+// deadline returns the time of the next tick, in Unix milliseconds; 0: none is needed.
+func (q *Queue) deadline() int64 {
+	switch {
+	case q.proxy == nil:
+		return q.engine.Deadline()
+	case q.localConsumers() != nil:
+		return clock.Sooner(q.engine.Deadline(), q.proxy.deadline())
+	}
+	return q.proxy.deadline()
+}

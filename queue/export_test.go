@@ -1,0 +1,31 @@
+package queue
+
+// What the external tests need of the package's inside. They are external because they use package queuetest.
+
+const (
+	JournalEvery                 = journalEvery
+	SelectorArgument             = selectorArgument
+	StrayBatchMin, StrayBatchMax = strayBatchMin, strayBatchMax
+	StrayFirst, StrayLast        = strayFirst, strayLast
+	UncheckedMax                 = uncheckedMax
+)
+
+var (
+	BatchSteps            = &batchSteps
+	OrderSeed, OrderSeeds = orderSeed, orderSeeds
+	SendIDs               = sendIDs
+	Tiny                  = tiny
+)
+
+func HostOf(q *Queue) Host { return Host{q} }
+
+// HearLegacyProducer gives q a sequence number of a producer without a user, as an earlier version has stored it.
+func HearLegacyProducer(q *Queue, name string, number uint64) {
+	q.do(inTurn, func(int64) { q.state.openDedup().hear(digestOf([]byte(name)), span{number, number}, true) })
+}
+
+// ExpiryTimes returns the number of entries in the expiry timeline.
+func ExpiryTimes(q *Queue) (n int) {
+	q.do(inTurn, func(int64) { n = q.state.times.n })
+	return n
+}

@@ -1,0 +1,29 @@
+package queue
+
+import (
+	"testing"
+
+	"github.com/warrenmq/warren/queue/rpc"
+	"github.com/warrenmq/warren/queue/rpc/rpctest"
+)
+
+// A link is queuetest.Link for the tests inside this package, which cannot import queuetest.
+type link struct {
+	*rpctest.Link
+	peer *Peer
+}
+
+// connect returns a link from the proxy of one queue to its peer at another queue.
+func connect(t *testing.T, proxy, leader *Queue) *link {
+	l := rpctest.NewLink(t)
+	peer := NewPeer(leader, l.Ends[1])
+	l.Receive[0] = peer.Receive
+	l.Receive[1] = func(session uint64, notes []rpc.Note, done func()) {
+		proxy.Receive(l.Ends[0], session, notes, done)
+	}
+	l.Broken = func() {
+		peer.Unlinked()
+		proxy.Relinked(l.Ends[0])
+	}
+	return &link{l, peer}
+}

@@ -1,0 +1,143 @@
+package queue
+
+import (
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue/rpc"
+)
+
+// A publish is a message that waits for the serving node's answer.
+type publish struct {
+	msg    *amqp.Message // with a reference; nil once it is answered
+	from   Publisher     // may be nil
+	seq    uint64        // from's number
+	memory uint64        // of the node that it was last sent to, see rpc.Opened; 0: not sent yet
+	again  bool          // another node may have it
+	role   role
+}
+
+// publishes holds the unanswered publishes, numbered without gaps.
+type publishes struct {
+	list  []publish
+	head  int    // index of the first entry that may be unanswered
+	n     int    // entries from head on
+	first uint64 // number of the entry at head, minus one
+	bytes int    // of messages
+}
+
+func (p *publishes) at(number uint64) *publish { return &p.list[p.head+int(number-p.first-1)] }
+
+func (p *publishes) add(x publish) (number uint64) {
+	p.list = append(p.list, x)
+	p.n++
+	p.bytes += x.msg.Footprint()
+	return p.last()
+}
+
+// skipTo treats the numbers after the newest publish, up to last, as answered.
+func (p *publishes) skipTo(last uint64) {
+	if p.n == 0 {
+		p.first = last
+	}
+	for ; p.last() < last; p.n++ {
+		p.list = append(p.list, publish{})
+	}
+}
+
+// last returns the number of the newest publish.
+func (p *publishes) last() uint64 { return p.first + uint64(p.n) }
+
+// trim removes answered publishes from the beginning.
+func (p *publishes) trim() {
+	for p.n > 0 && p.list[p.head].msg == nil {
+		p.head++
+		p.n--
+		p.first++
+	}
+	switch {
+	case p.n == 0:
+		p.list, p.head = trimmed(p.list), 0
+	case p.head > 1024 && p.head > p.n:
+		p.list = p.list[:copy(p.list, p.list[p.head:])]
+		p.head = 0
+	}
+}
+
+// publish forwards a borrowed message, and keeps it until it is answered.
+func (px *Proxy) publish(ev *Event, out *Effects) {
+	if px.down && (!px.patient() || ev.role.isLetter()) || px.q.state.halted {
+		out.refuse(ev)
+		return
+	}
+	// The event is a repeat if this node began to serve the queue, and ceased before it took the message: see waiting.
+	k := px.sent.add(publish{msg: px.q.state.adopt(ev.msg), from: ev.from, seq: ev.seq, again: ev.again, role: ev.role})
+	if px.open {
+		px.put(k, px.sent.at(k))
+	}
+}
+
+func (px *Proxy) put(number uint64, p *publish) {
+	p.again = p.again || p.memory != 0 && p.memory != px.memory
+	p.memory = px.memory
+	n := rpc.Note{Kind: rpc.Put, Number: number, Message: p.msg, Flags: rpc.Again.If(p.again)}
+	switch p.role {
+	case lettered:
+		n.Flags |= rpc.Letter
+	case retained:
+		n.Flags |= rpc.Letter | rpc.Stays
+	case unkept:
+		n.Flags |= rpc.Unkept
+	case carried:
+		n.Flags |= rpc.Stays
+	case command:
+		n.Flags |= rpc.Command
+	}
+	px.Send(n)
+}
+
+// resolve ends a publish, unless it is answered already. The publisher is notified unless out is nil.
+func (px *Proxy) resolve(number uint64, ok bool, out *Effects) {
+	p := px.sent.at(number)
+	if p.msg == nil {
+		return
+	}
+	px.sent.bytes -= p.msg.Footprint()
+	p.msg.Release(1)
+	if p.from != nil && out != nil {
+		out.confirms = append(out.confirms, confirm{p.from, p.seq, ok})
+	}
+	*p = publish{}
+}
+
+// drain wakes the waiting publishers when there is room for their messages again.
+func (px *Proxy) drain() {
+	if px.full != nil && px.sent.bytes <= px.q.inboxMax/2 {
+		close(px.full)
+		px.full = nil
+	}
+}
+
+// Numbers returns the producer's numbers of this node's publishes: all up to answered have their answers, and last is
+// the newest.
+func (px *Proxy) Numbers() (answered, last uint64) { return px.sent.first, px.sent.last() }
+
+// TakeUnanswered calls take for each unanswered publish, in order, and forgets the publish. The message is borrowed. It
+// is for Clustered.Lead.
+func (px *Proxy) TakeUnanswered(take func(number uint64, m *amqp.Message, r Reply)) {
+	for k := px.sent.first + 1; k <= px.sent.last(); k++ {
+		if p := px.sent.at(k); p.msg != nil {
+			take(k, p.msg, Reply{p.from, p.seq, p.role})
+			px.resolve(k, false, nil)
+		}
+	}
+	px.sent.trim()
+}
+
+// Resend adds an unanswered publish for the next leader, under the producer's number that the publish had before. The
+// numbers must ascend. Resend takes over a reference to m. It is for the StepDown of an engine that is Clustered.
+func (px *Proxy) Resend(number uint64, m *amqp.Message, r Reply) {
+	px.sent.skipTo(number - 1)
+	px.sent.add(publish{msg: m, from: r.to, seq: r.seq, memory: servedHere, role: r.role})
+}
+
+// SkipTo makes new publishes get numbers above last. Call it after the last Resend.
+func (px *Proxy) SkipTo(last uint64) { px.sent.skipTo(last) }

@@ -1,0 +1,66 @@
+package queue
+
+import "github.com/warrenmq/warren/amqp"
+
+// A Publication is the event of a publish, as an Engine sees it.
+type Publication Event
+
+// Message returns the published message. It is borrowed: see Host.Keep.
+func (p *Publication) Message() *amqp.Message { return p.msg }
+
+// Reply returns the answer that the publisher is owed.
+func (p *Publication) Reply() Reply { return Reply{p.from, p.seq, p.role} }
+
+// Producer returns the producer ID of the peer that has forwarded the publish, and the peer's number for the publish.
+// The peer repeats an unanswered publish to the next leader with the same two values. ok is false for a publish from
+// this node.
+func (p *Publication) Producer() (id, number uint64, ok bool) {
+	if m, fromPeer := p.from.(*memory); fromPeer {
+		return m.producerID, p.seq, true
+	}
+	return 0, 0, false
+}
+
+// A Reply is the answer that a publisher is owed for one publish. An Engine keeps it until the outcome is known, and
+// then passes it to Effects.Confirm. If the publisher wants no answer, that call does nothing.
+type Reply struct {
+	to   Publisher // may be nil
+	seq  uint64
+	role role
+}
+
+// Plus returns the Reply for the publish that the same publisher has made n publishes later.
+func (r Reply) Plus(n uint64) Reply { return Reply{r.to, r.seq + n, r.role} }
+
+// Follows reports whether first.Plus(n) can stand for r. So an engine needs one Reply for a run of publishes.
+func (r Reply) Follows(first Reply, n uint64) bool {
+	return r.to == first.to && (r.to == nil || r.seq == first.seq+n) && r.role == first.role
+}
+
+// Answered returns r for a publish that has got its answer early, and must get no other.
+func (r Reply) Answered() Reply { return Reply{nil, r.seq, r.role} }
+
+// IsCommand reports whether the publish is from PublishCommand.
+func (r Reply) IsCommand() bool { return r.role == command }
+
+// IsLetter reports whether the publish is a dead letter that its source sends again after a refusal. Such a source
+// cannot be throttled.
+func (r Reply) IsLetter() bool { return r.role.isLetter() }
+
+// OKIfDeleted returns the answer to the publish if the queue is deleted before the message is safe. An ordinary publish
+// is confirmed, as if its message had been consumed.
+func (r Reply) OKIfDeleted() bool { return !r.role.mustKnow() }
+
+// Confirm answers n consecutive publishes, of which first is the first. ok means that the queue has accepted the
+// messages, and that no failure which the queue is meant to survive can lose them.
+func (out *Effects) Confirm(first Reply, n uint64, ok bool) {
+	if first.to == nil {
+		return
+	}
+	for i := range n {
+		out.confirms = append(out.confirms, confirm{first.to, first.seq + i, ok})
+	}
+}
+
+// Refuse refuses one publish. An Appellant learns the reason at once, ahead of the batch's confirms.
+func (out *Effects) Refuse(r Reply, why Refusal) { out.refuseFor(&Event{from: r.to, seq: r.seq}, why) }

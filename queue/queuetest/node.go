@@ -1,0 +1,58 @@
+package queuetest
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/budget"
+	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A Node has the budgets and the alarm of a node with one vhost. It is a queue.AccountOwner.
+type Node struct {
+	Budget    *queue.NodeBudget
+	Tracking  *budget.Pool
+	DiskAlarm atomic.Bool
+
+	account   *queue.Account
+	shortages sync.Map // keys are the values of queue.Shortage.Limit
+}
+
+// NewNode returns a node without limits.
+func NewNode() *Node {
+	n := &Node{Tracking: budget.NewPool("tracking", nil)}
+	n.Budget = queue.NewNodeBudget(n)
+	n.account = n.NewAccount()
+	return n
+}
+
+// NewAccount returns the account of a further vhost.
+func (n *Node) NewAccount() *queue.Account {
+	memory := queue.Memory{Tracking: n.Tracking.NewAccount("vhost", "/")}
+	return n.Budget.NewAccount(memory, func(_ *queue.Config, s queue.Shortage) { n.shortages.Store(s.Limit, true) })
+}
+
+// Account implements queue.AccountOwner.
+func (n *Node) Account() *queue.Account { return n.account }
+
+// Blocked implements queue.Resources, like LowOnDisk.
+func (n *Node) Blocked() bool   { return n.DiskAlarm.Load() }
+func (n *Node) LowOnDisk() bool { return n.DiskAlarm.Load() }
+
+// Reached reports whether a queue has reported a queue.Shortage with the given Limit.
+func (n *Node) Reached(limit string) bool {
+	_, ok := n.shortages.Load(limit)
+	return ok
+}
+
+// NopOwner is a queue.Owner that ignores everything. Embed it, and replace the methods that matter.
+type NopOwner struct{}
+
+func (NopOwner) DeadLetter(*queue.Queue, *queue.Dropped)           {}
+func (NopOwner) Lost(*queue.Queue, int)                            {}
+func (NopOwner) Expired(*queue.Queue)                              {}
+func (NopOwner) Deleted(*queue.Queue)                              {}
+func (NopOwner) Active(*queue.Queue)                               {}
+func (NopOwner) TraceStep(*queue.Queue, *amqp.Message, trace.What) {}

@@ -1,0 +1,272 @@
+package stream
+
+import (
+	"cmp"
+	"hash/crc32"
+	"math"
+	"slices"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream/chunk"
+)
+
+// A chained log fails all records after a failed record until Mend is called, like store.Queue.
+type chained interface {
+	Chain()
+	Mend()
+}
+
+func (st engine) Publish(now int64, p *queue.Publication, out *queue.Effects) {
+	w := &st.writer
+	r := publishRun{reply: p.Reply(), n: 1}
+	// Dead letters cannot be throttled, but their source sends them again.
+	if st.host.Halted() || !st.host.HasStorage() || r.reply.IsLetter() && w.bytes > 2*pendingBytesMax {
+		r.answer(false, out)
+		return
+	}
+	if id, number, fromPeer := p.Producer(); fromPeer {
+		r.producer, r.number = id, number
+	} else if st.host.MayFailOver() {
+		w.numbered++
+		r.producer, r.number = st.producerID, w.numbered
+	}
+	st.add(now, p.Message(), &r, out)
+}
+
+// add adds a borrowed message to the last pending chunk, unless the producer's number has been seen before.
+func (st *Stream) add(now int64, m *amqp.Message, r *publishRun, out *queue.Effects) {
+	w := &st.writer
+	if r.producer != 0 && !w.producers.admit(now, r.producer, r.number) {
+		r.repeat = true
+		if w.idle() {
+			st.answer(r, false, out)
+		} else {
+			w.lastChunk().addRun(r)
+		}
+		return
+	}
+	if r.reply.IsCommand() {
+		st.addCommand(m, r, out)
+		return
+	}
+	st.host.Counters().Published++
+	out.Trace(m, trace.Queued)
+	size := chunk.EntrySize(m)
+	d := w.chunkFor(chunk.AMQP091, size, Load{1, size}, chunkLimit(st.host.Settings()))
+	had := len(d.data)
+	d.data = chunk.AppendEntry(d.data, m)
+	d.Count++
+	d.load.bytes, d.published = len(d.data), true
+	w.charge(d, len(d.data)-had)
+	d.addRun(r)
+}
+
+// write is called after each batch, and makes all changes to the log.
+func (st *Stream) write(now int64) {
+	w := &st.writer
+	mode := st.host.Mode()
+	w.checkAt = 0
+	if mode != queue.Paused {
+		if w.failed && len(w.inFlight) == 0 {
+			st.resumeAfterFailure(mode)
+		}
+		st.retain(now)
+		st.saveEdits(now)
+		// The first truncation goes first, because on a full disk an append ends the leadership.
+		// A node that stops cannot wait.
+		if len(w.inFlight) == 0 && (w.begun || !w.truncating) || st.host.Halted() {
+			st.append(now)
+		}
+		if w.unsubmitted {
+			w.unsubmitted = false
+			st.host.Throttle(st.host.Log().Submit())
+		}
+	}
+	if w.idle() {
+		st.host.Shrink() // the arena has only commands
+	}
+	switch {
+	case st.host.Halted():
+		w.full.Clear()
+	case w.bytes > pendingBytesMax:
+		st.host.Throttle(w.full.Check(int64(w.bytes), pendingBytesMax))
+	default:
+		w.full.Relieve(int64(w.bytes), pendingBytesMax)
+	}
+}
+
+// refuseLetters refuses this node's dead letters if they are not committed soon after queue.Queue.Halt. The node waits
+// for their answers before it stops, and a stream may wait for a lease or for mirrors without a limit.
+func (st *Stream) refuseLetters(now int64, out *queue.Effects) {
+	switch w := &st.writer; {
+	case !st.host.Halted() || w.idle() || st.host.Mode() == queue.Direct:
+		w.refuseAt = 0
+	case w.refuseAt == 0:
+		w.refuseAt = now + queue.HaltTimeout
+	case now >= w.refuseAt:
+		w.refuseAt = 0
+		w.each(func(d *pendingChunk) {
+			for i := range d.runs {
+				if r := &d.runs[i]; r.reply.IsLetter() && r.producer == st.producerID {
+					r.answer(false, out)
+					r.reply = r.reply.Answered()
+				}
+			}
+		})
+	}
+}
+
+// resumeAfterFailure continues after refused chunks, which only a log without mirrors has. Their offsets are used
+// again, unless the stream has got mirrors meanwhile: the mirrors may have the chunks.
+func (st *Stream) resumeAfterFailure(mode queue.Mode) {
+	w := &st.writer
+	w.failed = false
+	if mode == queue.Direct {
+		w.end.Offset, w.end.Position = st.next.Load(), w.newest.Position+w.newest.Size
+	}
+	if log, ok := st.host.Log().(chained); ok {
+		log.Mend()
+	}
+}
+
+// openLog returns the log, and opens it on first use.
+func (st *Stream) openLog() queue.Log {
+	if st.host.Log() == nil {
+		if log, ok := st.host.OpenLog().(chained); ok {
+			log.Chain() // a chunk that survived the chunk before it would leave a gap in the offsets
+		}
+	}
+	return st.host.Log()
+}
+
+// append appends the waiting chunks to the log.
+func (st *Stream) append(now int64) {
+	w := &st.writer
+	if len(w.waiting) == 0 {
+		return
+	}
+	log := st.openLog()
+	w.size = w.bytes
+	w.producers.prune(now)
+	var flags uint8
+	if st.consumers() > st.subscriptions() && st.readers.slowest() > w.seq-min(w.seq, nearEnd) {
+		flags = store.FlagNoCache // local consumers are about to read the chunks; remote consumers are assumed to
+	}
+	for i, d := range w.waiting {
+		d.shrink() // the cache, or a log in memory, may keep the buffer
+		w.seq++
+		d.seq, d.Before = w.seq, uint32(len(w.inFlight)+i)
+		d.Offset, d.Position, d.Time = w.end.Offset, w.end.Position, cmp.Or(w.end.Time, now)
+		if d.Count > 0 { // so the last chunk has the time of the last message
+			d.Time = max(now, d.Time)
+		}
+		if d.published { // even without messages, or duplicates could fill the disk; see also tokenBucket
+			d.Size = uint64(len(d.data) + chunkOverhead)
+		}
+		if d.Format == chunk.Stream {
+			d.CRC = crc32.ChecksumIEEE(d.data)
+		}
+		w.end = chunk.Header{Offset: d.End(), Position: d.Position + d.Size, Time: d.Time}
+		for k := range d.runs {
+			w.producers.store(now, &d.runs[k])
+		}
+		header := chunk.AppendHeader(make([]byte, 0, chunkOverhead), &d.Header, w.producers.list)
+		d.trailer = w.tracking.trailer(d)
+		trailer := chunk.AppendTrailer(header[len(header):], header, &d.trailer)
+		w.bucket.spend(now, chunkOverhead+len(trailer), d.Size)
+		d.buf.Retain(1)
+		log.Message(&store.Message{
+			Seq: d.seq, Flags: flags, Address: slices.Clip(header), Props: trailer, Body: d.data, Memory: d.buf,
+		})
+		st.host.Counters().DiskWrites += uint64(d.Count)
+	}
+	w.unsubmitted, w.begun = true, true
+	w.inFlight = append(w.inFlight, w.waiting...)
+	clear(w.waiting)
+	w.waiting = w.waiting[:0]
+}
+
+// Committed answers the publishes in the chunks up to upTo, which are committed if ok, and otherwise refused.
+func (st engine) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) {
+	w, n := &st.writer, 0
+	var forReaders, forTail []cached
+	near, room := ok && st.tailCache.near(), 4*partBytes // the subscriptions read the rest from the log
+	if !ok && len(w.tracking.pending) > 0 && len(w.inFlight) > 0 && w.inFlight[0].seq <= upTo {
+		defer st.refuseWaiting(out)
+	}
+	for ; n < len(w.inFlight) && w.inFlight[n].seq <= upTo; n++ {
+		d, keep := w.inFlight[n], ok && st.readers.n > 0
+		c := cached{chunkHeader: d.chunkHeader, buf: d.buf, data: d.data}
+		if near {
+			room -= c.weight()
+			near = room >= 0 && !c.large()
+		}
+		if near {
+			d.buf.Retain(1)
+			forTail = append(forTail, c)
+		}
+		st.resolve(d, ok, keep, out)
+		if keep {
+			c.trailer = d.trailer
+			forReaders = append(forReaders, c)
+		}
+		if !ok {
+			w.failed = true
+			continue
+		}
+		w.newest = d.chunkHeader
+		if w.oldest.seq == 0 {
+			w.oldest = d.chunkHeader
+		}
+		if d.Count > 0 {
+			st.tail = d.Offset
+		}
+		st.advance(d.seq, d.End())
+	}
+	w.inFlight = slices.Delete(w.inFlight, 0, n)
+	if forTail != nil {
+		p, _ := st.tailCache.take(wholeBlock(forTail), 0, math.MaxInt, st.tailCache.state().Epoch)
+		p.Release()
+	}
+	if forReaders != nil {
+		st.cache.add(now, wholeBlock(forReaders), st.budget())
+	}
+}
+
+// resolve ends a pending chunk, which is committed if ok. With cached the caller takes over the buffer.
+func (st *Stream) resolve(d *pendingChunk, ok, cached bool, out *queue.Effects) {
+	w := &st.writer
+	w.bytes -= d.bytes
+	w.tracking.resolve(d, ok)
+	for i := range d.runs {
+		st.answer(&d.runs[i], ok, out)
+	}
+	d.release(cached)
+}
+
+// refuseWaiting refuses the chunks behind a refused chunk. Their check for duplicates has assumed that the refused
+// chunk is stored.
+func (st *Stream) refuseWaiting(out *queue.Effects) {
+	w := &st.writer
+	for _, d := range w.waiting {
+		st.resolve(d, false, false, out)
+	}
+	w.waiting = nil
+}
+
+// answer answers a run whose chunk is committed if ok. A repeat is confirmed only if the stream has its message.
+func (st *Stream) answer(r *publishRun, ok bool, out *queue.Effects) {
+	p := &st.writer.producers
+	if r.repeat {
+		ok = p.has(r.producer, r.number)
+	} else if !ok {
+		p.unstore(r)
+	}
+	r.answer(ok, out)
+	if r.producer == st.producerID {
+		p.forget(r.producer, r.number+uint64(r.n)-1)
+	}
+}

@@ -1,0 +1,140 @@
+package stream
+
+import (
+	"hash/crc32"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/stream/chunk"
+)
+
+// A block is the chunks of one read or one commit.
+type block struct {
+	from, to   uint64   // numbers that the block covers; numbers before the first chunk have no readable record
+	chunks     []cached // with consecutive numbers, up to to
+	lost       uint64   // unreadable records before the first chunk
+	awaited    bool     // no copy has answered in time for the last record; see seeker.log
+	producers  []byte   // of the first chunk, for chunk.ParseProducers
+	hasRegions bool     // some chunks have a region
+
+	cacheEntry
+	dropped bool // the block has left the cache
+}
+
+// cached is a chunk in memory.
+type cached struct {
+	chunkHeader
+	trailer chunk.Trailer
+	buf     *amqp.Buffer      // holds data, with a reference
+	data    []byte            // entries
+	region  *store.FileRegion // with a reference, in place of buf and data: the entries are still in the file
+
+	otherBuf *amqp.Buffer // holds other, with a reference; nil until a reader needs it
+	other    []byte       // entries in the other format
+	// In a large chunk other has only the messages with these indexes, see convertPart. Otherwise both are 0.
+	partFirst, partEnd uint32
+}
+
+// entries returns the entries of c in a format. stream is the name of the stream. In Format AMQP091 a large chunk needs
+// convertPart first.
+func (c *cached) entries(format chunk.Format, stream string) (*amqp.Buffer, []byte) {
+	if c.Format == format || c.Count == 0 {
+		return c.buf, c.data
+	}
+	if c.otherBuf != nil {
+		return c.otherBuf, c.other
+	}
+	buf := amqp.NewBuffer(2 * len(c.data))
+	if format == chunk.Stream {
+		c.other = chunk.ToStream(buf.Bytes()[:0], c.data)
+		c.Entries, c.CRC = uint16(c.Count), crc32.ChecksumIEEE(c.other)
+	} else {
+		c.other = chunk.ToAMQP091(buf.Bytes()[:0], c.data, stream)
+	}
+	if room := len(buf.Bytes()); cap(c.other) != room || 4*len(c.other) < room {
+		defer buf.Release(1)
+		buf = amqp.TightBuffer(len(c.other))
+		c.other = append(buf.Bytes()[:0], c.other...)
+	}
+	c.otherBuf = buf
+	return buf, c.other
+}
+
+// forgetOther releases the converted entries.
+func (c *cached) forgetOther() {
+	if c.otherBuf != nil {
+		c.otherBuf.Release(1)
+		c.otherBuf, c.other, c.partFirst, c.partEnd = nil, nil, 0, 0
+	}
+}
+
+const (
+	blockBytes     = 256 << 10 // size of a read
+	cachedOverhead = 256       // bytes of a cached chunk besides its parts
+)
+
+// blockOf returns the block for the result of reading [from, to], and takes over list. The block ends before the first
+// record that is missing after a chunk, so that a reader meets a gap only at the beginning of a block.
+func blockOf(from, to uint64, list []store.Message) *block {
+	b := &block{from: from, to: to, chunks: make([]cached, 0, len(list))}
+	ended := false
+	for i := range list {
+		rec := &list[i]
+		header, rest, err := chunk.ParseHeader(rec.Address)
+		trailer, terr := chunk.ParseTrailer(rec.Address, rec.Props)
+		good := rec.Err == nil && err == nil && terr == nil
+		ended = ended || len(b.chunks) > 0 && (!good || rec.Seq != b.to+1)
+		if ended {
+			releaseRecord(rec)
+			continue
+		}
+		b.to = rec.Seq
+		if !good {
+			b.lost++
+			releaseRecord(rec)
+			continue
+		}
+		if len(b.chunks) == 0 {
+			b.producers = rest
+		}
+		c := cached{chunkHeader: chunkHeader{rec.Seq, header}, trailer: trailer, data: rec.Body}
+		c.region, _ = rec.Memory.(*store.FileRegion)
+		if c.region == nil {
+			c.buf = rec.Memory.(*amqp.Buffer)
+		}
+		b.chunks, b.hasRegions = append(b.chunks, c), b.hasRegions || c.region != nil
+	}
+	store.Recycle(list)
+	return b
+}
+
+func releaseRecord(rec *store.Message) {
+	if rec.Memory != nil {
+		rec.Memory.Release(1)
+	}
+}
+
+// wholeBlock returns the block for chunks with consecutive numbers, and takes over the chunks.
+func wholeBlock(chunks []cached) *block {
+	return &block{from: chunks[0].seq, to: chunks[len(chunks)-1].seq, chunks: chunks}
+}
+
+func (b *block) covers(seq uint64) bool {
+	return b != nil && !b.dropped && b.from <= seq && seq <= b.to
+}
+
+// first returns the number of the first chunk; to+1 if there is none.
+func (b *block) first() uint64 { return b.to + 1 - uint64(len(b.chunks)) }
+
+func (b *block) release() {
+	for i := range b.chunks {
+		c := &b.chunks[i]
+		c.forgetOther()
+		if c.region != nil {
+			c.region.Release(1)
+		} else {
+			c.buf.Release(1)
+		}
+	}
+	b.chunks, b.producers, b.dropped = nil, nil, true
+}

@@ -1,0 +1,162 @@
+package stream
+
+import (
+	"slices"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream/chunk"
+)
+
+// entries returns the entries of c, a chunk of b, in a format. A conversion stays in the cache for other readers.
+func (st *Stream) entries(b *block, c *cached, format chunk.Format) (*amqp.Buffer, []byte) {
+	had := len(c.other)
+	buf, data := c.entries(format, st.host.Config().Name)
+	st.cache.charge(b, int64(len(c.other)-had))
+	return buf, data
+}
+
+// blocks is the cache that a stream's consumers on one node share. A consumer holds no block: any block may be dropped
+// between two batches, so consumers that have stopped reading cost no memory. The runner owns the cache.
+type blocks struct {
+	lru[*block, blockRequest, *reader]
+	running int   // loads that have been started
+	retryAt int64 // no load is started before this time; 0: no limit
+}
+
+// A blockRequest asks for the block that begins at a chunk.
+type blockRequest struct {
+	from    uint64
+	regions bool   // the entries may stay in the file
+	part    bool   // see requestPart
+	offset  uint64 // at which the part begins
+}
+
+type blockLoad = load[blockRequest, *reader]
+
+const (
+	blocksMax     = 256 // in one stream's cache, which is searched linearly
+	blockReadsMax = 4   // at the same time
+	rereadAfter   = 100 // milliseconds after a failed read
+)
+
+// find returns a block in which r can go on, nil if there is none.
+func (c *blocks) find(r *reader) *block {
+	for _, b := range slices.Backward(c.list) {
+		if b.covers(r.seq) && (!b.hasRegions || r.takesRegions()) {
+			return b
+		}
+	}
+	return nil
+}
+
+// add takes over b.
+func (c *blocks) add(now int64, b *block, budget *queue.Cache) {
+	c.budget = budget
+	bytes := 4 << 10 // the smallest buffer
+	for i := range b.chunks {
+		k := &b.chunks[i]
+		bytes += len(k.data) + len(k.other) + len(k.trailer.Filter) + len(k.trailer.Tracking) + cachedOverhead
+	}
+	c.insert(now, len(c.list), b, int64(bytes))
+}
+
+// forgetOthers releases the converted entries of all chunks of b.
+func (c *blocks) forgetOthers(b *block) {
+	for i := range b.chunks {
+		c.charge(b, -int64(len(b.chunks[i].other)))
+		b.chunks[i].forgetOther()
+	}
+}
+
+// trim applies the limits. While the node's cache is full, each of the consumers may keep one block.
+func (c *blocks) trim(now int64, consumers int) {
+	c.sweep(now)
+	c.evict(blocksMax, consumers, c.budget)
+}
+
+// clear drops all blocks, and discards the results of running reads.
+func (c *blocks) clear() {
+	c.dropAll()
+	c.budget, c.loads, c.running, c.retryAt = nil, nil, 0, 0
+}
+
+func (c *blocks) deadline() int64 { return clock.Sooner(c.sweepAt, c.retryAt) }
+
+// request makes r wait for the block that begins at its chunk.
+func (c *blocks) request(r *reader) {
+	c.await(r, blockRequest{from: r.seq, regions: r.takesRegions()}, func(o blockRequest) bool {
+		return o.from == r.seq && !o.part && (!o.regions || r.takesRegions())
+	})
+}
+
+// startReads starts the oldest requests.
+func (st *Stream) startReads(now int64) {
+	c := &st.cache
+	if !clock.Elapsed(now, c.retryAt, rereadAfter) {
+		return
+	}
+	c.retryAt = 0
+	for _, read := range c.loads {
+		if c.running == blockReadsMax {
+			return
+		}
+		if read.started {
+			continue
+		}
+		read.started = true
+		c.running++
+		from, to := read.key.from, st.last
+		for _, b := range c.list {
+			if b.from > from {
+				to = min(to, b.from-1)
+			}
+		}
+		if read.key.part {
+			to = from
+		}
+		st.readFunc(read.key.regions)(from, to, blockBytes, func(list []store.Message, err error) {
+			b := blockOf(from, to, list)
+			hand := func() { st.host.Post(func(now int64) { st.haveRead(now, read, b, err) }, b.release) }
+			if !read.key.part || len(b.chunks) == 0 {
+				hand()
+				return
+			}
+			go func() { // ends with the conversion, which must not hold up the store's reader
+				b.chunks[0].convertPart(read.key.offset, st.host.Config().Name, st.account)
+				hand()
+			}()
+		})
+	}
+}
+
+// haveRead applies the result of a read.
+func (st *Stream) haveRead(now int64, read *blockLoad, b *block, err error) {
+	c := &st.cache
+	if !c.endLoad(read) {
+		b.release()
+		return
+	}
+	c.running--
+	for _, r := range read.waiting {
+		st.readers.wake(r)
+	}
+	if err != nil { // the readers ask again, behind the other requests
+		c.retryAt = now + rereadAfter
+		return
+	}
+	// A single node's log does not report records that were lost before the last start.
+	if oldest := st.writer.oldest.seq; oldest != 0 && b.from > oldest && b.first() > b.from {
+		b.lost = max(b.lost, 1)
+	}
+	if w := &st.writer; len(b.chunks) > 0 && b.chunks[0].seq == w.oldest.seq {
+		w.oldest = b.chunks[0].chunkHeader // see awaitOldest
+	}
+	for k := range b.chunks {
+		st.advance(0, b.chunks[k].End())
+		st.counters.Read += uint64(b.chunks[k].Count)
+	}
+	c.add(now, b, st.budget())
+}

@@ -1,0 +1,204 @@
+package stream
+
+import (
+	"encoding/binary"
+	"slices"
+	"unsafe"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream/chunk"
+)
+
+// A Batch is a run of items from one Publish of the stream protocol. A batch is one publish for the stream: it goes
+// into one chunk, and has one answer.
+type Batch struct {
+	Items    []byte // see chunk.Item; they must be well-formed, and their Load must fit
+	Filtered bool   // the items have filter values
+
+	// Reference is the publisher's name, at most 255 bytes. If there is one, an item is confirmed and dropped unless
+	// its id is higher than all that the stream has of this name.
+	Reference string
+	Tracker   queue.Tracker // the user whose name Reference is
+	// If Follows is set, the publisher has submitted earlier batches, with ids up to After. The batch is refused if the
+	// stream lacks that id: once it had higher ids, it would take a repeat of the missing ids for duplicates.
+	Follows bool
+	After   uint64
+}
+
+// NoRoomForName is the Refusal of a Batch whose Reference is new to a stream that may keep no further names.
+const NoRoomForName queue.Refusal = 100
+
+// A Load is the share of a chunk that some entries take. The zero Load is that of none.
+type Load struct{ count, bytes int }
+
+// packedMax is the highest ratio of compression at which a sub-entry batch counts with its own size. It bounds the
+// memory for unpacking a chunk.
+const packedMax = 8
+
+// LoadOf returns the load of an item.
+func LoadOf(it *chunk.Item) Load { return Load{it.Count, max(len(it.Raw), it.Unpacked/packedMax)} }
+
+// Add adds more to l, unless that would be too much for a Batch, and reports whether it did. The first always fits.
+func (l *Load) Add(more Load) bool { return l.add(more, chunkBytes) }
+
+// Messages returns the number of messages in l.
+func (l Load) Messages() int { return l.count }
+
+// add is Add with a limit in bytes.
+func (l *Load) add(more Load, limit int) bool {
+	sum := Load{l.count + more.count, l.bytes + more.bytes}
+	if l.count > 0 && (sum.count > chunk.MaxEntries || sum.bytes > limit) {
+		return false
+	}
+	*l = sum
+	return true
+}
+
+// A CommandEncoder makes the events for the commands of the stream protocol. Each command is encoded as a message,
+// whose body is the items and whose address has the other fields. So a command is forwarded to the leader, repeated to
+// the next leader and recognised there like any publish. The zero CommandEncoder is ready for use, by one goroutine.
+type CommandEncoder struct {
+	slab []byte // for addresses and headers
+}
+
+// An operation is the purpose of a command.
+type operation uint8
+
+const (
+	opFiltered operation = 1 << iota // a Batch with Filtered
+	opFollows                        // a Batch with Follows
+	opStore                          // no Batch: the command's number is an offset to store
+	opBarrier                        // no Batch: answered when the earlier publishes are
+	opBegin                          // no Batch: sets the tracking record chunk.Begun
+	opShares                         // Tracker.Shares
+)
+
+// Publish returns the event for b, whose Items lie in buf. The caller must be buf's maker, and must keep buf until the
+// event is submitted. from gets the answer under the number seq; a deleted stream refuses the batch. If the stream has
+// no room for a new Reference, a queue.Appellant is told NoRoomForName.
+func (e *CommandEncoder) Publish(buf *amqp.Buffer, b *Batch, from queue.Publisher, seq uint64) queue.Event {
+	var op operation
+	if b.Filtered {
+		op |= opFiltered
+	}
+	if b.Follows {
+		op |= opFollows
+	}
+	return queue.PublishCommand(e.wrap(buf, op, b.After, b.Tracker, b.Reference, b.Items), from, seq)
+}
+
+// StoreOffset returns the event that stores an offset under a reference of at most 255 bytes. buf is as for Publish.
+// A stream that has no room for a new reference only reports that to its Account.
+func (e *CommandEncoder) StoreOffset(buf *amqp.Buffer, t queue.Tracker, reference string, offset uint64) queue.Event {
+	return queue.PublishCommand(e.wrap(buf, opStore, offset, t, reference, nil), nil, 0)
+}
+
+const (
+	commandMax = 320 + ownerMax // bytes of a command's address and header
+	slabBytes  = 2 << 10        // shared by the commands that a CommandEncoder makes in a row
+)
+
+func (e *CommandEncoder) wrap(
+	buf *amqp.Buffer, op operation, number uint64, t queue.Tracker, reference string, items []byte,
+) *amqp.Message {
+	if t.Shares {
+		op |= opShares
+	}
+	if cap(e.slab) < commandMax {
+		e.slab = make([]byte, 0, slabBytes)
+	}
+	m := amqp.NewMessage(buf)
+	b := binary.BigEndian.AppendUint64(append(e.slab, byte(1+8+len(t.User)), byte(op)), number)
+	b = append(b, t.User...)
+	m.Address = append(append(b, byte(len(reference))), reference...)
+	m.Header = amqp.AppendHeader(m.Address[len(m.Address):], &amqp.Properties{}, uint64(len(items)))
+	m.Body, m.Size, e.slab = items, len(items), m.Header[len(m.Header):]
+	return m
+}
+
+// addCommand carries out a borrowed command.
+func (st *Stream) addCommand(m *amqp.Message, r *publishRun, out *queue.Effects) {
+	w := &st.writer
+	fields, name := amqp.SplitAddress(m.Address)
+	op, number := operation(fields[0])&^opShares, binary.BigEndian.Uint64(fields[1:])
+	t := queue.Tracker{User: borrow(fields[1+8:]), Shares: operation(fields[0])&opShares != 0}
+	reference := borrow(name)
+	var d *pendingChunk
+	switch {
+	case op == opStore || op == opBegin:
+		key := keyChangedBy(t, chunk.Offset, reference)
+		if op == opBegin {
+			key.Kind, number = chunk.Begun, 0
+		}
+		if !st.admitTracking(t, key) {
+			r.answer(false, out)
+			return
+		}
+		if st.account.LowOnDisk() || w.bucket.spent() && w.tracking.has(key) { // consumers must not fill the disk
+			w.tracking.edit(key, number)
+			r.answer(true, out)
+			return
+		}
+		d = w.anyChunk()
+		w.setTracking(d, key, number)
+	case op != opBarrier:
+		if reference != "" && !st.admitTracking(t, keyChangedBy(t, chunk.Sequence, reference)) {
+			out.Refuse(r.reply, NoRoomForName)
+			return
+		}
+		highest, known := w.tracking.highest(keyOf(t, chunk.Sequence, reference))
+		if op&opFollows != 0 && (!known || highest < number) {
+			r.answer(false, out)
+			return
+		}
+		d = st.addItems(m.Body, op&opFiltered != 0, t, reference)
+		d.published = true
+	case !w.idle():
+		d = w.lastChunk()
+	case st.host.Mode() == queue.Paused: // another node may have taken over, and know more
+		d = w.anyChunk()
+	default:
+		st.answer(r, true, out)
+		return
+	}
+	if r.producer == st.producerID { // StepDown needs the command, and cannot rebuild it from the entries
+		r.command = st.host.Keep(m)
+		w.charge(d, m.Footprint())
+	}
+	d.addRun(r)
+}
+
+// borrow returns b as a string that is valid as long as b.
+func borrow(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+
+// addItems adds the items that are not duplicates to a waiting chunk, and returns that chunk.
+func (st *Stream) addItems(items []byte, filtered bool, t queue.Tracker, reference string) *pendingChunk {
+	w := &st.writer
+	var it chunk.Item
+	var load Load
+	for rest, ok := it.Parse(items, filtered); ok; rest, ok = it.Parse(rest, filtered) {
+		load.Add(LoadOf(&it))
+	}
+	d := w.chunkFor(chunk.Stream, len(items), load, chunkLimit(st.host.Settings()))
+	highest, known := w.tracking.highest(keyOf(t, chunk.Sequence, reference))
+	had, count, named := len(d.data), d.Count, len(reference) > 0
+	for rest, ok := it.Parse(items, filtered); ok; rest, ok = it.Parse(rest, filtered) {
+		if named && known && it.ID <= highest {
+			continue
+		}
+		highest, known = it.ID, true
+		d.data = append(d.data, it.Raw...)
+		d.Count += uint32(it.Count)
+		d.Entries++
+		if hash := chunk.Hash(it.Filter); !slices.Contains(d.hashes[max(0, len(d.hashes)-1):], hash) {
+			d.hashes = append(d.hashes, hash)
+		}
+	}
+	if named && d.Count > count {
+		w.setTracking(d, keyChangedBy(t, chunk.Sequence, reference), highest)
+	}
+	w.charge(d, len(d.data)-had)
+	st.host.Counters().Published += uint64(d.Count - count)
+	return d
+}

@@ -1,0 +1,91 @@
+package stream
+
+import (
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A Source reads chunks, like queue.Log.Read. Any goroutine may call it.
+type Source interface {
+	Read(from, to uint64, maxBytes int, done func([]store.Message, error))
+}
+
+// RegionSource returns a Source that leaves large chunks in Format Stream in their files, if log is on disk: see
+// store.Queue.ReadRegions.
+func RegionSource(log Source) Source {
+	if q, ok := log.(*store.Queue); ok {
+		return regionSource{q}
+	}
+	return log
+}
+
+type regionSource struct{ log *store.Queue }
+
+func (l regionSource) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+	l.log.ReadRegions(from, to, maxBytes, sendable, done)
+}
+
+// Copies gives a stream access to the copies of its log in a cluster. Any goroutine may call its methods.
+type Copies interface {
+	// Source reads committed records from this node's copy, or from another node if this node lacks them. A record
+	// with Err stands for all records up to its number that no node can read. An error means that no copy can answer
+	// now.
+	Source
+	// ReadRegions is like Read, but reads this node's copy through RegionSource.
+	ReadRegions(from, to uint64, maxBytes int, done func([]store.Message, error))
+	// Committed returns the last record of this node's copy that is known to be committed. ok is false if the node has
+	// no copy.
+	Committed() (seq uint64, ok bool)
+	// Current reports whether this node's copy has all confirmed records, as far as the node knows, and Committed is
+	// about the last of them. That is not so while the copy catches up.
+	Current() bool
+	// Watch sets a function that is called when the result of Committed has changed. It must not block.
+	Watch(changed func())
+	// Cache returns the node's cache, as in the Storage that the stream gets only while the node leads.
+	Cache() *queue.Cache
+}
+
+// UseCopies connects the stream to its copies. A node of a cluster calls it before the queue gets its first leader.
+func (st *Stream) UseCopies(c Copies) {
+	c.Watch(func() {
+		if st.watching.Load() {
+			st.tick()
+		}
+	})
+	st.host.PostFirst(func(int64) { st.copies = c })
+}
+
+// source returns the Source of the committed chunks; nil if there are none yet.
+func (st *Stream) source() Source {
+	if st.copies != nil {
+		return st.copies
+	}
+	return st.host.Log()
+}
+
+// budget returns the node's cache, which blocks and pages count against.
+func (st *Stream) budget() *queue.Cache {
+	if st.copies != nil {
+		return st.copies.Cache()
+	}
+	return st.host.Cache()
+}
+
+// committedHere is Copies.Committed for any node.
+func (st *Stream) committedHere() (seq uint64, ok bool) {
+	if st.copies == nil {
+		return 0, false
+	}
+	return st.copies.Committed()
+}
+
+// readFunc returns the function that reads committed chunks. With regions it leaves large chunks in their files.
+func (st *Stream) readFunc(regions bool) func(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+	switch {
+	case !regions:
+		return st.source().Read
+	case st.copies != nil:
+		return st.copies.ReadRegions
+	}
+	return RegionSource(st.source()).Read
+}

@@ -1,0 +1,317 @@
+package stream
+
+import (
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream/chunk"
+	"github.com/warrenmq/warren/selector"
+)
+
+// deliver gives the ready readers their turns. It is called after each batch.
+func (st *Stream) deliver(now int64, out *queue.Effects) {
+	rs, c := &st.readers, &st.cache
+	if st.host.Halted() {
+		c.clear()
+		return
+	}
+	if len(rs.ready) > 0 {
+		v, moved := scratchPool.Get().(*scratch), false
+		v.converted = 0
+		for _, r := range rs.ready {
+			if before := r.block; r.waits == forTurn {
+				r.waits = st.deliverTo(now, r, v, out)
+				r.starved = r.waits == forRoom
+				r.shown.Store(r.offset)
+				moved = moved || r.block != before || !before.covers(r.seq)
+			}
+		}
+		st.resumeLater(v.yielded)
+		v.yielded = false
+		scratchPool.Put(v)
+		rs.ready = slices.DeleteFunc(rs.ready, func(r *reader) bool { return r.waits != forTurn })
+		if len(rs.ready) > 0 { // these readers have left conversions for the next batch; another one goes first
+			first := rs.ready[0]
+			rs.ready = append(slices.Delete(rs.ready, 0, 1), first)
+			st.tick()
+		}
+		if moved {
+			slowest := rs.slowest()
+			c.drop(func(b *block) bool { return b.to < slowest })
+		}
+	}
+	c.trim(now, rs.n)
+	st.startReads(now)
+}
+
+// resumeLater ends the batch for selectors. It gives readers that have yielded a turn in the next batch.
+func (st *Stream) resumeLater(yielded bool) {
+	st.host.RenewSteps()
+	if yielded {
+		st.host.Post(func(int64) { st.readers.resume() }, nil)
+	}
+}
+
+// slowest returns the lowest chunk that a reader needs; math.MaxUint64 if there is no reader.
+func (rs *readers) slowest() uint64 {
+	seq := uint64(math.MaxUint64)
+	for _, r := range rs.slots {
+		if r != nil && r.waits != forElection {
+			seq = min(seq, r.seq)
+		}
+	}
+	return seq
+}
+
+// scratch is the temporary memory of a batch of deliveries. Their messages are views of chunks, with rewritten headers.
+type scratch struct {
+	batch    []queue.Delivery
+	messages [256]amqp.Message
+	headers  []byte
+	chunk    Chunk // for a ChunkSubscription
+	room     int   // bytes that may be delivered without asking the session
+	missed   int   // messages that the reader's selector has rejected in this turn
+	yielded  bool  // a reader has ended its turn for the sake of others. It is in readers.starved
+
+	converted int // weight of the chunks that this batch has converted
+}
+
+var scratchPool = sync.Pool{New: func() any { return new(scratch) }}
+
+// flush hands the batch to r's session.
+func (st *Stream) flush(r *reader, v *scratch, out *queue.Effects) {
+	if len(v.batch) == 0 {
+		return
+	}
+	out.Hold(r.c.Session)
+	r.c.Session.Deliver(r.c, v.batch)
+	st.counters.Delivered += uint64(len(v.batch))
+	clear(v.messages[:len(v.batch)])
+	clear(v.batch)
+	v.batch, v.headers = v.batch[:0], v.headers[:0]
+}
+
+// deliverTo delivers to r until r has to wait, and returns the reason.
+func (st *Stream) deliverTo(now int64, r *reader, v *scratch, out *queue.Effects) readerWait {
+	rs := &st.readers
+	v.room, r.room, v.missed = r.room, 0, 0
+	if p := r.progress; p != nil && !p.reading {
+		return forElection
+	} else if p != nil && (r.filter != nil || r.c.Selector() != nil) {
+		st.progressed(now) // the reader may pass messages without a delivery
+	}
+	defer st.flush(r, v, out)
+	for r.credit > 0 {
+		if wait, ok := st.findBlock(r, v); !ok {
+			return wait
+		}
+		r.block.used = now
+		c := st.enter(r)
+		if c == nil {
+			continue
+		}
+		deliver := st.deliverChunk
+		if r.sub == nil {
+			deliver = st.deliverMessages
+		}
+		if r.sub == nil && c.Format == chunk.Stream {
+			if c.End() <= r.offset || !r.filter.matchesChunk(c) {
+				r.seq, r.at, r.passed, r.offset = r.seq+1, 0, 0, max(r.offset, c.End())
+				continue
+			}
+			if !c.converted(r.offset) && c.large() {
+				r.block = st.cache.findPart(r)
+				if r.block != nil {
+					continue
+				}
+				r.keepRoom(v)
+				st.cache.requestPart(r)
+				return forBlock
+			}
+			if !v.mayConvert(c, r.offset) {
+				r.keepRoom(v)
+				return forTurn
+			}
+		}
+		if !deliver(c, r, v, out) {
+			rs.starved = append(rs.starved, r)
+			return forRoom
+		}
+	}
+	return forCredit
+}
+
+// findBlock sets r.block to a block with the chunk at which r stands. If there is none, ok is false and r has to wait.
+func (st *Stream) findBlock(r *reader, v *scratch) (wait readerWait, ok bool) {
+	if r.seq > st.last {
+		if r.damaged && st.last >= st.leaderInfo.announced { // else st.next counts later chunks too
+			st.jump(r, st.next.Load())
+		}
+		st.readers.atEnd = append(st.readers.atEnd, r)
+		return forChunk, false
+	}
+	if !r.block.covers(r.seq) {
+		r.block = st.cache.find(r)
+		if r.block == nil {
+			r.keepRoom(v)
+			st.cache.request(r)
+			return forBlock, false
+		}
+	}
+	return forTurn, true
+}
+
+// mayConvert reports whether c is converted already, or the batch may still convert it. It counts the conversion.
+func (v *scratch) mayConvert(c *cached, offset uint64) bool {
+	if c.converted(offset) {
+		return true
+	}
+	if v.converted >= partBytes {
+		return false
+	}
+	v.converted += c.weight()
+	return true
+}
+
+// keepRoom is called before r waits for a read. The room of a starved session may be gone by the end of each read.
+func (r *reader) keepRoom(v *scratch) {
+	if r.starved && len(v.batch) == 0 {
+		r.room = r.askRoom()
+	}
+}
+
+// enter moves r to the next chunk that exists in its block, and returns that chunk; nil if there is none.
+func (st *Stream) enter(r *reader) *cached {
+	b := r.block
+	if first := b.first(); r.seq < first {
+		r.seq, r.at, r.passed, r.damaged = first, 0, 0, b.lost > 0 // else retention has removed them
+		return nil
+	}
+	c := &b.chunks[r.seq-b.first()]
+	st.jump(r, c.Offset)
+	r.damaged = false
+	return c
+}
+
+// jump moves r forward to an offset, if the messages before it are gone.
+func (st *Stream) jump(r *reader, offset uint64) {
+	switch {
+	case offset <= r.offset:
+		return
+	case !r.damaged:
+		st.counters.Overtaken += offset - r.offset
+	default:
+		st.counters.Skipped += offset - r.offset
+		st.skipped(r.offset, offset)
+	}
+	r.offset = offset
+}
+
+// skipped reports unreadable offsets to the owner, but not again for each reader that comes by.
+func (st *Stream) skipped(from, to uint64) {
+	if st.readers.reported != to {
+		st.readers.reported = to
+		st.owner.Skipped(st.host.Queue(), from, to)
+	}
+}
+
+// deliverMessages delivers the messages of c, or of its part, while r has credit. It returns false if r's session has
+// no room, or if r yields.
+func (st *Stream) deliverMessages(c *cached, r *reader, v *scratch, out *queue.Effects) bool {
+	filter := r.filter
+	if c.Format == chunk.Stream {
+		filter = nil // deliverTo has applied the filter to the whole chunk
+		if c.otherBuf == nil && r.block.bytes > int64(partBytes) {
+			st.flush(r, v, out)
+			st.cache.forgetOthers(r.block)
+		}
+	}
+	buf, data := st.entries(r.block, c, chunk.AMQP091)
+	if r.at == 0 || r.part != c.partFirst {
+		r.at, r.passed, r.part = 0, c.partFirst, c.partFirst
+	}
+	var e chunk.Entry
+	for r.credit > 0 {
+		rest, ok := e.Parse(data[r.at:])
+		if !ok {
+			r.leaveEntries(c)
+			return true
+		}
+		offset, selected := c.Offset+uint64(r.passed), false
+		if offset >= r.offset && e.Absent() {
+			st.counters.Skipped++
+		} else if offset >= r.offset && filter.matches(e.Header) {
+			var yields bool
+			selected, yields = st.selects(r, &e, offset, v)
+			if yields {
+				v.yielded = true
+				return false
+			}
+		}
+		if selected {
+			if v.room <= 0 || len(v.batch) == len(v.messages) {
+				st.flush(r, v, out)
+				v.room = r.c.Session.Room(r.c)
+				if v.room <= 0 {
+					return false
+				}
+			}
+			m, from := &v.messages[len(v.batch)], len(v.headers)
+			v.headers = amqp.AppendHeaderWith(v.headers, e.Header, queue.OffsetHeader, int64(offset))
+			m.View(buf, e.Address, v.headers[from:], e.Body)
+			h := st.readers.handleFor(r, offset)
+			v.batch = append(v.batch, queue.Delivery{Message: m, Handle: h, Queue: st.host.Queue()})
+			v.room -= m.Footprint() + queue.DeliveryOverhead
+			r.credit--
+		}
+		r.at, r.passed, r.offset = len(data)-len(rest), r.passed+1, max(r.offset, offset+1)
+	}
+	if r.at == len(data) {
+		r.leaveEntries(c)
+	}
+	return true
+}
+
+// leaveEntries moves r to the next part of c, or to the next chunk.
+func (r *reader) leaveEntries(c *cached) {
+	r.at, r.passed = 0, 0
+	if c.partEnd == 0 || c.partEnd >= c.Count {
+		r.seq++
+	} else {
+		r.offset = max(r.offset, c.Offset+uint64(c.partEnd))
+	}
+}
+
+// missedMax is how many messages a selector may reject in one turn of its reader, so that other clients get their
+// turns.
+const missedMax = 8192
+
+// selects reports whether the selector of r's consumer, if any, selects the message at an offset. The selector sees the
+// message as the consumer would, with the header x-stream-offset. If yields is set, the answer has to wait for the next
+// batch.
+func (st *Stream) selects(r *reader, e *chunk.Entry, offset uint64, v *scratch) (selected, yields bool) {
+	sel := r.c.Selector()
+	if sel == nil {
+		return true, false
+	}
+	if v.missed >= missedMax {
+		return false, true
+	}
+	m, from := selector.Message{Address: e.Address, Header: e.Header}, len(v.headers)
+	if r.asksOffset {
+		v.headers = amqp.AppendHeaderWith(v.headers, e.Header, queue.OffsetHeader, int64(offset))
+		m.Header, v.headers = v.headers[from:], v.headers[:from]
+	}
+	selected, yields = st.host.Select(sel, &m)
+	if yields {
+		return false, true
+	}
+	st.counters.Examined++
+	if !selected {
+		v.missed++
+	}
+	return selected, false
+}

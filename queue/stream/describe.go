@@ -1,0 +1,153 @@
+package stream
+
+import (
+	"context"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream/chunk"
+)
+
+// describeTimeout is how long a node with a copy of a stream waits for the leader before it answers from the copy.
+const describeTimeout = time.Second
+
+// describe returns the stream's statistics, and a seeker for its chunks. The statistics come from the leader, so that
+// they cover all confirmed messages. If the leader does not answer, the statistics come from this node's copy, and have
+// Away set; with toEnd only if that copy is current. The error is for the client.
+func (st *Stream) describe(toEnd bool) (stats queue.Stats, sk seeker, err error) {
+	var copied bool
+	var last uint64
+	look := func(int64) { // called again before each use, because the log is opened by the first message
+		sk.source = st.source()
+		last, copied = st.committedHere()
+		last, copied = max(last, st.last), copied && (!toEnd || st.copies.Current())
+	}
+	if !st.host.Do(look) {
+		return stats, sk, st.host.ErrGone()
+	}
+	var late <-chan time.Time
+	if copied {
+		timer := time.NewTimer(describeTimeout)
+		defer timer.Stop()
+		late = timer.C
+	}
+	ofLeader, err := st.host.LeaderStats(late)
+	switch {
+	case !st.host.Do(look):
+		return stats, sk, st.host.ErrGone()
+	case ofLeader != nil:
+		return *ofLeader, sk, nil
+	case !copied && err != nil:
+		return stats, sk, err
+	}
+	oldest, newest, tail, err := sk.ends(last)
+	stats.Stream = extentOf(oldest.chunkHeader, newest.chunkHeader, last, tail, newest.End())
+	stats.Away, stats.Consumers = true, st.host.Queue().Look().Consumers
+	stats.Ready, stats.ReadyBytes = int(stats.Stream.Next-stats.Stream.First), stats.Stream.Bytes
+	return stats, sk, st.errUnreadable(err)
+}
+
+func (st engine) Describe() (queue.Stats, error) {
+	stats, _, err := st.describe(false)
+	return stats, err
+}
+
+// errUnreadable turns an error of a seeker into an error for the client.
+func (st *Stream) errUnreadable(err error) error {
+	if err == nil {
+		return nil
+	}
+	return amqp.Errorf(amqp.NotFound, "no copy of %s can be read now", st.host.Config())
+}
+
+// resolveStart returns the place of s in the stream as it is now. toEnd is as for describe.
+func (st *Stream) resolveStart(s queue.Start, toEnd bool) (at cursor, e queue.Extent, sk seeker, err error) {
+	stats, sk, err := st.describe(toEnd)
+	if err == nil {
+		at, err = sk.seek(&stats.Stream, s)
+		err = st.errUnreadable(err)
+	}
+	return at, stats.Stream, sk, err
+}
+
+// Offset returns the offset at which a consumer would begin with s. It waits for the disk and for other nodes. The
+// error is for the client.
+func (st *Stream) Offset(s queue.Start) (uint64, error) {
+	at, _, _, err := st.resolveStart(s, needsEnd(s))
+	return at.offset, err
+}
+
+// Scan calls yield for the messages from s on, until yield returns false or has seen all messages that were confirmed
+// at the beginning. Scan leaves out unreadable messages, and messages that retention removes meanwhile. It waits for
+// the disk and for other nodes. The error is that of ctx, or an error for the client.
+func (st *Stream) Scan(ctx context.Context, s queue.Start, yield func(*queue.Record) bool) error {
+	at, e, sk, err := st.resolveStart(s, true)
+	if err != nil {
+		return err
+	}
+	for more := true; more && at.seq <= e.LastChunk; {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		b, err := sk.read(at.seq, e.LastChunk, blockBytes)
+		if err != nil {
+			return st.errUnreadable(err)
+		}
+		more, at.seq = b.scan(at.offset, st, yield), b.to+1
+		b.release()
+	}
+	if !st.host.Do(func(int64) {}) {
+		return st.host.ErrGone() // its log has looked empty since then
+	}
+	return nil
+}
+
+// scan calls yield for the messages from an offset on, and returns false as soon as yield does. b is a block of st that
+// is not in its cache.
+func (b *block) scan(from uint64, st *Stream, yield func(*queue.Record) bool) bool {
+	var r queue.Record
+	for i := range b.chunks {
+		c := &b.chunks[i]
+		for next := max(from, c.Offset); next < c.End(); {
+			end := c.End()
+			if c.large() {
+				c.convertPart(next, st.host.Config().Name, st.account)
+				end = c.Offset + uint64(c.partEnd)
+			}
+			r.Offset, r.Time = c.Offset+uint64(c.partFirst), c.Time
+			buf, data := c.entries(chunk.AMQP091, st.host.Config().Name)
+			var e chunk.Entry
+			for rest, ok := e.Parse(data); ok; rest, ok = e.Parse(rest) {
+				r.Message.View(buf, e.Address, e.Header, e.Body)
+				if r.Offset >= from && !e.Absent() && !yield(&r) {
+					return false
+				}
+				r.Offset++
+			}
+			c.forgetOther()
+			next = end
+		}
+	}
+	return true
+}
+
+// OffsetAfter returns the offset of the first message that a copy of the stream lacks if it has the chunks up to last.
+// The result is within e, a recent extent of the stream. It may wait for the disk; the error is for the client.
+func (st *Stream) OffsetAfter(last uint64, e *queue.Extent) (uint64, error) {
+	switch {
+	case last >= e.LastChunk:
+		return e.Next, nil
+	case last < e.FirstChunk:
+		return e.First, nil
+	}
+	var sk seeker
+	if !st.host.Do(func(int64) { sk.source = st.source() }) {
+		return 0, st.host.ErrGone()
+	}
+	c, err := sk.first(last+1, e.LastChunk)
+	if c.seq == 0 {
+		return e.Next, st.errUnreadable(err)
+	}
+	return c.Offset, nil
+}

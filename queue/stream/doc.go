@@ -1,0 +1,66 @@
+// Package stream is the queue.Engine of streams: logs that consumers read without changing them.
+//
+// # Invariants
+//
+//  1. A stream is a sequence of chunks. Each chunk is one record of the queue's log, numbered from 1, and has messages
+//     with consecutive offsets. Package chunk has the format.
+//  2. A committed chunk never changes, and is the same in every copy of the log. Only retention removes chunks, and it
+//     removes the oldest first. The last chunk always stays, because it has the next offset.
+//  3. Offset, time and position never decrease from one chunk to the next. So a binary search over the chunks finds
+//     each of them, and a stream has no index of its own.
+//  4. Only the leader changes the log, and only while queue.Host.Mode is not Paused.
+//  5. A publish is confirmed only when its chunk is committed. A consumer gets only committed chunks.
+//  6. Chunks are appended only when all earlier chunks have an outcome, unless the node stops. So the offsets of a
+//     refused chunk are still free, and a refusal leaves no gap.
+//  7. In a cluster each publish has a producer ID and a number. Each chunk lists the numbers that the log has and that
+//     may still be repeated. So a new leader stores no repeated publish twice, and confirms no repeat that it lacks.
+//  8. A tracking record changes in the same chunk as the messages that cause the change, so both survive or neither
+//     does. Retention keeps the last snapshot of the records. No record is evicted to make room for another.
+//  9. An offset is used twice only if all complete copies are lost. The stream then cancels its consumers, and
+//     subscriptions notice the reuse by their watermarks.
+//
+// Because of invariant 2, consumers need neither a leader nor a lease. Each node serves its own consumers, from its own
+// copy or from that of another node, and a failover does not concern them.
+//
+// # The path of a message
+//
+//	       any node                                  the leader
+//	                           ┌────────────────────────────────────────────────────────┐
+//	publish ───► queue.Proxy ──┼─► Publish ──► waiting ──► in flight ──► Committed      │
+//	command      repeats until │   drops       chunks      in the log    confirms, and  │
+//	             answered      │   repeats                 and mirrors   advances last  │
+//	                           └───────────────────────────────────────────────┬────────┘
+//	                                                  rpc.Tail, or Copies.Watch │
+//	       every node                                                           ▼
+//	  ┌──────────────────────────────────────────────────────────────────────────────────┐
+//	  │  oldest                                                                 last     │
+//	  │  [chunk][chunk][chunk][chunk][chunk][chunk][chunk][chunk][chunk][chunk][chunk]   │
+//	  │     │ retention         │ read                               │ read and decoded  │
+//	  │     ▼ truncates         ▼                                    ▼                   │
+//	  │                       blocks ──► reader                   tailCache: pages       │
+//	  └─────────────────────────────────────┬────────────────────────┬───────────────────┘
+//	                                        ▼                        ▼
+//	                    queue.Consumer, ChunkSubscription     subscriptions (queue.TailReader)
+//
+// # Files
+//
+//	stream.go       the Stream, and its life as an engine
+//	append.go       the leader's writes, with pending.go, command.go and producers.go
+//	leadership.go   recovery, and the start and end of a leadership
+//	retention.go    truncation by size and age
+//	tracking*.go    stored offsets and publishers' sequence numbers
+//	reader.go       consumers, with deliver.go, subscribe.go and filter.go
+//	group.go        single active consumers; progress.go stores their offsets for AMQP 0-9-1
+//	lru.go          the cache for blocks (block_cache.go) and for pages (tail.go, page.go)
+//	seek.go         searches in the log, for describe.go
+//	cluster.go      what the leader and the other nodes tell each other; copies.go reads their copies
+//
+// # Goroutines
+//
+// The queue's runner owns a Stream, apart from a few atomic fields and the tail cache, which has a mutex. Searches in
+// the log block, so they run on the goroutine of the client that asks, or on a new goroutine that posts the result.
+// Only recovery waits on the runner.
+//
+// internal/broker passes Engine to package queue. Protocols and the management API reach a stream through Of, and use
+// the queue.Queue for everything that all queues can do. This package knows no protocol's frames and no permissions.
+package stream

@@ -1,0 +1,121 @@
+package stream
+
+import (
+	"math"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream/chunk"
+)
+
+// Recover reads the first and the last chunk, and waits for the reads: nothing can be appended without the last chunk.
+func (st engine) Recover() {
+	w := &st.writer
+	log := st.openLog()
+	w.seq = log.Last()
+	sk := seeker{source: st.source(), log: log}
+	oldest, newest, tail, _ := sk.ends(w.seq) // fails only if the log is gone
+	w.oldest, w.newest, st.tail = oldest.chunkHeader, newest.chunkHeader, tail
+	// An unreadable chunk at the end may have been confirmed, so all offsets that it can have used stay unused.
+	w.end = chunk.Header{
+		Offset:   newest.End() + (w.seq-newest.seq)*chunk.MaxCount,
+		Position: newest.Position + newest.Size,
+		Time:     newest.Time,
+	}
+	if oldest.awaited != 0 {
+		w.awaitOldest(oldest)
+	} else if oldest.lost > 0 && oldest.seq != 0 {
+		st.skipped(oldest.Offset-min(oldest.Offset, oldest.lost*chunk.MaxCount), oldest.Offset)
+	}
+	if newest.seq < w.seq {
+		if newest.awaited == 0 { // else a reader reports the chunk if no node turns out to have it
+			st.skipped(newest.End(), w.end.Offset)
+		}
+		w.anyChunk() // an empty chunk records the offset: the log may forget the damaged chunk
+	}
+	// A power cut can keep the end of a commit and lose its beginning. Mirrors repair that; without them the last chunk
+	// may list messages and publishing ids that the stream lacks.
+	from := newest.seq - uint64(newest.Before)
+	if from > 1 { // there were earlier commits: if they are gone too, that was retention
+		from = max(from, oldest.seq)
+	}
+	together, _ := log.Count(from, newest.seq)
+	if uint64(together) > newest.seq-from || st.host.Mode() == queue.Committed {
+		w.producers.load(clock.Millis(), newest.producers)
+	} else {
+		newest, _ = sk.last(oldest.seq, max(from, 1)-1)
+	}
+	w.tracking.load(sk, oldest.seq, newest)
+	st.advance(w.seq, w.end.Offset)
+}
+
+// awaitOldest makes the stream begin with a chunk that cannot be read yet. So readers wait for that chunk, and
+// subscriptions do not take it for truncated. next is the first readable chunk, if there is one. Until the awaited
+// chunk is read, its header has the lowest offset that the chunk can have.
+func (w *writer) awaitOldest(next foundChunk) {
+	end := next.Header
+	if next.seq == 0 {
+		end = chunk.Header{Offset: w.end.Offset, Time: clock.Millis()}
+	}
+	count := min(end.Offset, next.lost*chunk.MaxCount, math.MaxUint32)
+	header := chunk.Header{Offset: end.Offset - count, Count: uint32(count), Time: end.Time, Position: end.Position}
+	w.oldest = chunkHeader{next.awaited, header}
+	if next.seq == 0 {
+		w.newest = w.oldest
+	}
+}
+
+// Lead continues a stream that another node has led. The unanswered publishes of px keep their numbers, so add
+// recognises those that the log has already.
+func (st engine) Lead(now int64, px *queue.Proxy, out *queue.Effects) {
+	w := &st.writer
+	if w.seq < st.last {
+		st.rewind(w.seq, w.end.Offset, out)
+	}
+	st.leaderInfo = leaderInfo{}
+	if st.copies != nil && (w.seq > 0 || px.HadLeader()) { // else the stream is new
+		st.electAt = now + electAfter
+	}
+	st.rejoin()
+	answered, last := px.Numbers()
+	w.producers.forget(st.producerID, answered)
+	w.numbered = last
+	px.TakeUnanswered(func(number uint64, m *amqp.Message, reply queue.Reply) {
+		st.add(now, m, &publishRun{reply: reply, producer: st.producerID, number: number, n: 1}, out)
+	})
+}
+
+// StepDown leaves the unanswered publishes of this node's clients to px, with their numbers. Other nodes repeat their
+// own publishes.
+func (st engine) StepDown(_ int64, px *queue.Proxy, out *queue.Effects) {
+	w := &st.writer
+	w.each(func(d *pendingChunk) { st.resend(d, px, out) })
+	px.SkipTo(w.numbered)
+	w.reset()
+	st.groups.forgetMembers()
+}
+
+// resend leaves this node's publishes in d to px. Their messages are rebuilt from the chunk's entries.
+func (st *Stream) resend(d *pendingChunk, px *queue.Proxy, out *queue.Effects) {
+	rest := d.data
+	for _, r := range d.runs {
+		if r.repeat && r.producer == st.producerID { // from Lead, so its message is committed or will never be
+			st.answer(&r, false, out)
+		}
+		if m := r.command; m != nil {
+			m.Retain(1)
+			px.Resend(r.number, m, r.reply)
+		}
+		for i := uint64(0); i < uint64(r.n) && !r.repeat && !r.reply.IsCommand(); i++ {
+			var e chunk.Entry
+			rest, _ = e.Parse(rest)
+			if r.producer != st.producerID {
+				continue
+			}
+			var m amqp.Message
+			m.View(d.buf, e.Address, e.Header, e.Body)
+			px.Resend(r.number+i, m.Clone(), r.reply.Plus(i))
+		}
+	}
+}

@@ -1,0 +1,64 @@
+package stream
+
+import (
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream/chunk"
+)
+
+// A sub-entry batch of a kilobyte may unpack to 64 MiB. So a chunk that is large in Format AMQP091 is never converted
+// as a whole, nor by a runner. A reader gets the part that begins at its offset, and the batch is unpacked again for
+// the next part.
+
+// partBytes is the chunk.Weight of a part, of the largest chunk that is converted as a whole, and of the chunks that a
+// runner converts before it looks at its inbox again. Tests make it small; nothing else changes it.
+var partBytes = 4 << 20
+
+// weight returns the approximate memory of the messages of c in Format AMQP091, in bytes.
+func (c *cached) weight() int {
+	if c.Format == chunk.Stream {
+		return chunk.Weight(c.data)
+	}
+	return len(c.data) + int(c.Count)*chunk.MessageOverhead
+}
+
+// large reports whether c is converted in parts.
+func (c *cached) large() bool { return c.Format == chunk.Stream && c.weight() > partBytes }
+
+// converted reports whether c.other is there, and has the message with an offset if c has it.
+func (c *cached) converted(offset uint64) bool {
+	i := max(offset, c.Offset) - c.Offset
+	return c.otherBuf != nil && (c.partEnd == 0 || uint64(c.partFirst) <= i && i < uint64(c.partEnd))
+}
+
+// convertPart sets c.other to the part of a large chunk that begins at an offset, or at the chunk's first message if
+// that is later. It waits for its turn, so the caller must not be a runner. c must not be in a cache yet.
+func (c *cached) convertPart(offset uint64, stream string, a *queue.Account) {
+	c.forgetOther()
+	first := uint32(min(max(offset, c.Offset), c.End()-1) - c.Offset)
+	a.Unpack(func() {
+		data, count := chunk.PartToAMQP091(nil, c.data, stream, int(first), partBytes)
+		c.otherBuf = amqp.TightBuffer(len(data))
+		c.other = append(c.otherBuf.Bytes()[:0], data...)
+		c.partFirst, c.partEnd = first, first+uint32(count)
+		if count == 0 { // the entries are malformed; readers must get past them
+			c.partEnd = c.Count
+		}
+	})
+}
+
+// findPart returns a block with the part of its chunk at which r stands; nil if there is none.
+func (c *blocks) findPart(r *reader) *block {
+	for _, b := range c.list {
+		if b.from == r.seq && len(b.chunks) == 1 && b.chunks[0].partEnd != 0 && b.chunks[0].converted(r.offset) {
+			return b
+		}
+	}
+	return nil
+}
+
+// requestPart makes r wait for a block that has only its chunk, with the part that begins at its offset.
+func (c *blocks) requestPart(r *reader) {
+	want := blockRequest{from: r.seq, part: true, offset: r.offset}
+	c.await(r, want, func(o blockRequest) bool { return o == want })
+}

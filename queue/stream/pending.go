@@ -1,0 +1,197 @@
+package stream
+
+import (
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/backpressure"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream/chunk"
+)
+
+// A writer is the state of a stream that this node leads. Publishes are packed into pending chunks, which are appended
+// to the log only when all earlier chunks have an outcome. So chunks grow with the load as commits do, and the offsets
+// of a refused chunk are still free for the next chunk.
+type writer struct {
+	waiting  []*pendingChunk     // not appended yet; the last chunk takes further messages
+	inFlight []*pendingChunk     // appended, without an outcome
+	bytes    int                 // of both lists
+	full     backpressure.Signal // for bytes, with the limit pendingBytesMax
+	size     int                 // of the entries that were appended last: a guess at the next entries
+
+	seq            uint64       // number of the last record in the log, whatever its outcome
+	oldest, newest chunkHeader  // first and last committed chunk; zero if there is none
+	end            chunk.Header // empty chunk at the end of the log: the next Offset and Position, and the last Time
+	begun          bool         // this node has appended since it became the leader
+	failed         bool         // a chunk was refused, and end still counts that chunk
+	unsubmitted    bool         // the log has changes that need a Submit
+
+	hold      retentionHold
+	tracking  tracking
+	bucket    tokenBucket
+	producers producers
+	numbered  uint64 // highest number of a publish by this node's clients
+
+	refuseAt int64 // when a node that stops refuses its waiting dead letters; 0: never
+
+	truncating     bool   // a goroutine looks for the first chunk to keep
+	truncateBefore uint64 // chunks before this number wait to be settled; 0: none
+	settled        uint64 // chunks before this number are settled
+	retryAt        int64  // earliest time for the next empty chunk, in case the last empty chunk was refused
+	checkAt        int64  // when to check retention and unsaved tracking records again; 0: after the next change
+}
+
+// A chunkHeader is the header of a chunk in the log, with the number of the record.
+type chunkHeader struct {
+	seq uint64
+	chunk.Header
+}
+
+// A pendingChunk is a chunk that is not committed yet.
+type pendingChunk struct {
+	chunkHeader              // only Format, Count and Entries are set until the chunk is appended
+	buf         *amqp.Buffer // holds data, with a reference
+	data        []byte       // entries
+	load        Load
+	bytes       int          // its share of writer.bytes
+	runs        []publishRun // publishes, in order
+
+	published bool // some run is of messages, even if all are duplicates; else the chunk has only stored offsets
+
+	hashes   []uint32               // of the entries' filter values, in Format Stream
+	tracking []chunk.TrackingRecord // changes
+	trailer  chunk.Trailer          // set when the chunk is appended
+}
+
+// addRun adds a publish.
+func (d *pendingChunk) addRun(r *publishRun) {
+	if n := len(d.runs); n > 0 && d.runs[n-1].continues(r) {
+		d.runs[n-1].n++
+	} else {
+		d.runs = append(d.runs, *r)
+	}
+}
+
+// release releases the commands and, unless the cache takes them over, the entries.
+func (d *pendingChunk) release(cached bool) {
+	for i := range d.runs {
+		if m := d.runs[i].command; m != nil {
+			m.Release(1)
+		}
+	}
+	if !cached {
+		d.buf.Release(1)
+	}
+}
+
+// A publishRun is a series of consecutive publishes from one source.
+type publishRun struct {
+	reply    queue.Reply // of the first publish
+	producer uint64      // ID; 0 on a single node
+	number   uint64      // the producer's number of the first publish
+	n        uint32
+	repeat   bool // the publish came before and has no entry here; it is answered after the publishes ahead of it
+
+	command *amqp.Message // with a reference; only in a cluster, for a command from this node
+}
+
+// answer confirms or refuses the publishes.
+func (r *publishRun) answer(ok bool, out *queue.Effects) { out.Confirm(r.reply, uint64(r.n), ok) }
+
+// continues reports whether next directly follows r.
+func (r *publishRun) continues(next *publishRun) bool {
+	n := uint64(r.n)
+	return next.reply.Follows(r.reply, n) && r.producer == next.producer &&
+		(r.producer == 0 || r.number+n == next.number) && !r.repeat && !next.repeat && next.command == nil
+}
+
+const (
+	// chunkBytes is the most bytes of entries in a chunk with several messages. Its record fits a buffer of 128 KiB.
+	chunkBytes = 120 << 10
+	// chunkOverhead is the approximate size of a record without the chunk's entries, in bytes.
+	chunkOverhead = 64
+	// pendingOverhead is the approximate memory of a pending chunk without its entries, in bytes.
+	pendingOverhead = 512
+	// pendingBytesMax is the memory of all pending chunks, in bytes, beyond which publishers wait.
+	pendingBytesMax = 16 << 20
+	// itemOverhead is the approximate memory of a decoded message or a pending change besides its data, in bytes.
+	itemOverhead = 192
+	// nearEnd is the number of chunks that a consumer may be behind and still count as keeping up.
+	nearEnd = 512
+)
+
+func (w *writer) idle() bool { return len(w.waiting)+len(w.inFlight) == 0 }
+
+// each calls f for all pending chunks, in order.
+func (w *writer) each(f func(*pendingChunk)) {
+	for _, list := range [...][]*pendingChunk{w.inFlight, w.waiting} {
+		for _, d := range list {
+			f(d)
+		}
+	}
+}
+
+// lastChunk returns the newest pending chunk. w must not be idle.
+func (w *writer) lastChunk() *pendingChunk {
+	if n := len(w.waiting); n > 0 {
+		return w.waiting[n-1]
+	}
+	return w.inFlight[len(w.inFlight)-1]
+}
+
+// charge counts n more bytes of d.
+func (w *writer) charge(d *pendingChunk, n int) {
+	d.bytes += n
+	w.bytes += n
+}
+
+// reset releases everything, without answering the publishers.
+func (w *writer) reset() {
+	w.each(func(d *pendingChunk) { d.release(false) })
+	w.full.Clear()
+	account := w.tracking.usage.account
+	account.Track(-w.tracking.usage.memory)
+	*w = writer{}
+	w.tracking.usage.account = account
+}
+
+// chunkFor returns the last waiting chunk, with room for size more bytes of entries in a format, and for a change of a
+// tracking record. It begins a new chunk if the load of the last chunk would exceed limit bytes.
+func (w *writer) chunkFor(format chunk.Format, size int, more Load, limit int) *pendingChunk {
+	if n := len(w.waiting); n > 0 && len(w.waiting[n-1].tracking) < changesMax {
+		d := w.waiting[n-1]
+		if more.count == 0 {
+			return d
+		}
+		if (d.Count == 0 || d.Format == format) && d.load.add(more, limit) {
+			if need := len(d.data) + size; need > cap(d.data) {
+				d.moveTo(amqp.NewBuffer(need))
+			}
+			d.Format = format
+			return d
+		}
+	}
+	if n := len(w.waiting); n > 0 {
+		w.waiting[n-1].shrink()
+	}
+	d := &pendingChunk{buf: amqp.NewBuffer(max(size, min(max(w.size, w.bytes), limit))), load: more}
+	d.Format, d.data = format, d.buf.Bytes()[:0]
+	w.waiting = append(w.waiting, d)
+	w.charge(d, pendingOverhead)
+	return d
+}
+
+// anyChunk returns a waiting chunk with room for a change of a tracking record. The chunk may stay without messages.
+func (w *writer) anyChunk() *pendingChunk { return w.chunkFor(chunk.AMQP091, 0, Load{}, 0) }
+
+// shrink moves the entries to a smaller buffer, if they fill less than half of theirs.
+func (d *pendingChunk) shrink() {
+	if 2*len(d.data) < cap(d.data) && cap(d.data) > 1 {
+		d.moveTo(amqp.TightBuffer(len(d.data)))
+	}
+}
+
+// moveTo moves the entries to b, and takes over the caller's reference to it.
+func (d *pendingChunk) moveTo(b *amqp.Buffer) {
+	d.data = append(b.Bytes()[:0], d.data...)
+	d.buf.Release(1)
+	d.buf = b
+}

@@ -1,0 +1,63 @@
+package stream
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/warrenmq/warren/queue/stream/chunk"
+)
+
+func TestRangesWithout(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 1))
+	for range 200 {
+		list, model := []chunk.Range{{From: 1, To: 20}}, []uint64(nil)
+		for n := range uint64(20) {
+			model = append(model, n+1)
+		}
+		for range 5 {
+			from := rng.Uint64N(22)
+			to := from + rng.Uint64N(6)
+			list = without(list, from, to)
+			model = slices.DeleteFunc(model, func(n uint64) bool { return from <= n && n <= to })
+		}
+		var got []uint64
+		for _, r := range list {
+			for n := r.From; n <= r.To; n++ {
+				got = append(got, n)
+			}
+		}
+		if !slices.Equal(got, model) {
+			t.Fatalf("%v, want %v", list, model)
+		}
+	}
+}
+
+// Processes that have ended without all their answers do not make every chunk longer for ever.
+func TestProducersAreBounded(t *testing.T) {
+	var p producers
+	for id := range uint64(100) {
+		p.store(int64(id), &publishRun{producer: id + 1, number: 1, n: 1})
+	}
+	p.prune(100)
+	if len(p.list) != producersMax || !p.has(100, 1) {
+		t.Errorf("left: %v", p.list)
+	}
+	p.prune(98 + producerLife)
+	if len(p.list) != 1 || !p.has(100, 1) {
+		t.Errorf("left after an hour: %v", p.list)
+	}
+}
+
+// A producer that prune has removed while its publishes waited is listed until it has all their answers.
+func TestProducerOutlastsLongWait(t *testing.T) {
+	var p producers
+	p.admit(0, 1, 1)
+	p.admit(0, 1, 2)
+	p.prune(producerLife)
+	p.store(producerLife, &publishRun{producer: 1, number: 1, n: 2})
+	p.forget(1, 1)
+	if !p.has(1, 2) || p.admit(producerLife, 1, 2) {
+		t.Errorf("left: %v %v", p.list, p.states)
+	}
+}

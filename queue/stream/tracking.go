@@ -1,0 +1,277 @@
+package stream
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/queue/stream/chunk"
+)
+
+// tracking holds the tracking records of a stream that this node leads: the stored offsets, and the highest publishing
+// ids. A change goes into the same chunk as the messages that caused it, so both survive or neither does. Now and then
+// a chunk is a snapshot, with all records. Recover reads the chunks from the last snapshot on, and retention keeps that
+// snapshot.
+//
+// No record is ever evicted. tracking_owners.go says whose records they are, and has the limits on new records.
+type tracking struct {
+	committed map[chunk.Key]trackedValue
+	pending   map[chunk.Key]change // newest change of each record with uncommitted changes
+	newest    map[chunk.Key]string // for a key without Owner: whose record of that name has changed last
+	usage     usage
+	clock     uint64 // counts the committed changes
+	inFlight  int    // changes in the chunks of writer.inFlight
+
+	snapshot uint64 // last snapshot that was appended; 0: none yet
+	due      bool   // the next chunk that can be a snapshot must be a snapshot
+	since    int    // bytes of the chunks after that snapshot
+	safe     uint64 // last snapshot that was committed
+
+	// Edits change committed without a chunk, and reach the log with the next snapshot.
+	edits, appended, saved uint64 // their number: now, at the last appended snapshot, and at the last committed one
+}
+
+type trackedValue struct{ value, changedAt uint64 }
+
+// A change is an element of a pending chunk's tracking records.
+type change struct {
+	in *pendingChunk
+	at int
+}
+
+const (
+	changesMax    = 1024 // in one chunk
+	snapshotShare = 16   // snapshots take about this fraction of a stream, at most
+	snapshotEvery = 4096 // most chunks from one snapshot to the next, unless a commit has more
+)
+
+// latest returns the value of a tracking record, with uncommitted changes.
+func (tr *tracking) latest(key chunk.Key) (value uint64, ok bool) {
+	if c, ok := tr.pending[key]; ok {
+		return c.in.tracking[c.at].Value, true
+	}
+	v, ok := tr.committed[key]
+	return v.value, ok
+}
+
+// has reports whether a record exists, committed or not. These are the records that usage counts.
+func (tr *tracking) has(key chunk.Key) bool {
+	_, ok := tr.latest(key)
+	return ok
+}
+
+// setTracking changes a tracking record with the waiting chunk d.
+func (w *writer) setTracking(d *pendingChunk, key chunk.Key, value uint64) {
+	tr := &w.tracking
+	if c := tr.pending[key]; c.in == d {
+		d.tracking[c.at].Value = value
+		return
+	}
+	if tr.pending == nil {
+		tr.pending = map[chunk.Key]change{}
+	}
+	key = tr.keep(key)
+	tr.pending[key] = change{d, len(d.tracking)}
+	d.tracking = append(d.tracking, chunk.TrackingRecord{Key: key, Value: value})
+	w.charge(d, len(key.Reference)+len(key.Owner)+itemOverhead)
+}
+
+// keep returns a copy of a borrowed key for one of the maps, and counts it if it is new.
+func (tr *tracking) keep(key chunk.Key) chunk.Key {
+	key.Reference, key.Owner = strings.Clone(key.Reference), strings.Clone(key.Owner)
+	if !tr.has(key) {
+		tr.usage.add(key, 1)
+	}
+	return key
+}
+
+// edit changes a tracking record in memory only.
+func (tr *tracking) edit(key chunk.Key, value uint64) {
+	if c, ok := tr.pending[key]; ok {
+		c.in.tracking[c.at].Value = value // or its commit would bring the older value back
+	}
+	tr.commit(chunk.TrackingRecord{Key: tr.keep(key), Value: value})
+	tr.edits++
+}
+
+// A tokenBucket limits the bytes that a stream writes for tracking records.
+//
+// A chunk that has only stored offsets does not count for the stream's size limit, or a user who may only read could
+// push the messages out. So retention does not bound such chunks. While the bucket is spent, the offsets under known
+// names are edits, and many edits share one snapshot.
+type tokenBucket struct {
+	used int64 // bytes
+	at   int64 // of the last refill, Unix milliseconds
+}
+
+const (
+	bucketBurst  = 16 << 20 // bytes
+	bucketRate   = 1        // bytes per millisecond
+	bucketFactor = 4        // bytes that each byte of messages adds; retention removes both together
+)
+
+func (a *tokenBucket) spent() bool { return a.used >= bucketBurst }
+
+func (a *tokenBucket) refill(now int64) {
+	a.used, a.at = max(0, a.used-max(0, now-a.at)*bucketRate), now
+}
+
+// spend counts a chunk that has the given bytes besides its entries, and the given Size.
+func (a *tokenBucket) spend(now int64, bytes int, size uint64) {
+	a.refill(now)
+	a.used = max(0, a.used+int64(bytes)-bucketFactor*int64(size))
+}
+
+// saveEdits plans a snapshot for the edits, if there are any. It waits for the end of a disk alarm and for the
+// token bucket, unless the node stops.
+func (st *Stream) saveEdits(now int64) {
+	w, tr := &st.writer, &st.writer.tracking
+	w.bucket.refill(now)
+	switch {
+	case tr.saved == tr.edits:
+	case (st.account.LowOnDisk() || w.bucket.spent()) && !st.host.Halted():
+		w.checkAt = clock.Sooner(w.checkAt, now+retryAfter)
+	default:
+		tr.due = tr.due || tr.appended != tr.edits
+		w.appendEmpty(now)
+	}
+}
+
+// trailer returns the Trailer of d, which is about to be appended.
+func (tr *tracking) trailer(d *pendingChunk) (t chunk.Trailer) {
+	tr.since += int(d.Size)
+	tr.due = tr.due || tr.snapshot == 0 || tr.since >= snapshotShare*tr.usage.encoded() ||
+		d.seq-tr.snapshot >= snapshotEvery
+	if tr.due && tr.inFlight == 0 {
+		for _, key := range tr.byAge() {
+			record := chunk.TrackingRecord{Key: key, Value: tr.committed[key].value}
+			t.Tracking = chunk.AppendTracking(t.Tracking, record)
+		}
+		tr.snapshot, tr.since, tr.due, tr.appended = d.seq, 0, false, tr.edits
+	}
+	for _, record := range d.tracking {
+		t.Tracking = chunk.AppendTracking(t.Tracking, record)
+	}
+	tr.inFlight += len(d.tracking)
+	t.Back, t.Filter = d.seq-tr.snapshot, chunk.NewFilter(d.hashes)
+	return t
+}
+
+// byAge returns the keys of the committed tracking records, in the order of their last changes.
+func (tr *tracking) byAge() []chunk.Key {
+	if len(tr.committed) == 0 {
+		return nil
+	}
+	return slices.SortedFunc(maps.Keys(tr.committed), func(a, b chunk.Key) int {
+		return cmp.Compare(tr.committed[a].changedAt, tr.committed[b].changedAt)
+	})
+}
+
+// resolve commits the changes of d if ok, and otherwise takes them back.
+func (tr *tracking) resolve(d *pendingChunk, ok bool) {
+	for _, record := range d.tracking {
+		if ok {
+			tr.commit(record)
+		}
+		if tr.pending[record.Key].in != d {
+			continue
+		}
+		delete(tr.pending, record.Key)
+		if !tr.has(record.Key) {
+			tr.usage.add(record.Key, -1)
+		}
+	}
+	if d.seq == 0 { // the chunk was not appended
+		return
+	}
+	tr.inFlight -= len(d.tracking)
+	switch {
+	case d.trailer.Back > 0:
+	case ok:
+		tr.safe, tr.saved = d.seq, tr.appended
+	default:
+		tr.due = true
+	}
+}
+
+// commit sets the committed value of a tracking record that usage counts.
+func (tr *tracking) commit(record chunk.TrackingRecord) {
+	if tr.committed == nil {
+		tr.committed = map[chunk.Key]trackedValue{}
+	}
+	tr.clock++
+	tr.committed[record.Key] = trackedValue{record.Value, tr.clock}
+	tr.index(record.Key)
+}
+
+// index records that the tracking record with a key is the newest of its name.
+func (tr *tracking) index(key chunk.Key) {
+	if key.Owner == "" {
+		return
+	}
+	if tr.newest == nil {
+		tr.newest = map[chunk.Key]string{}
+	}
+	tr.newest[shared(key)] = key.Owner
+}
+
+// apply commits the encoded tracking records of a chunk.
+func (tr *tracking) apply(b []byte) {
+	for record, rest, ok := chunk.ParseTracking(b); ok; record, rest, ok = chunk.ParseTracking(rest) {
+		if !tr.has(record.Key) {
+			tr.usage.add(record.Key, 1)
+		}
+		tr.commit(record)
+	}
+}
+
+// load reads the records as they were after the chunk c. oldest is the number of the first chunk in the log. The
+// changes in unreadable chunks are lost. In place of an unreadable snapshot, load uses the snapshot before.
+func (tr *tracking) load(sk seeker, oldest uint64, c foundChunk) {
+	last := c.seq
+	for c.back > 0 {
+		c, _ = sk.last(oldest, c.seq-min(c.seq, c.back)) // fails only if the log is gone
+	}
+	tr.safe = max(c.seq, oldest)
+	tr.apply(c.tracking)
+	for from := max(c.seq+1, oldest); from <= last && last > 0; {
+		b, err := sk.read(from, last, blockBytes)
+		if err != nil {
+			return
+		}
+		for i := range b.chunks {
+			tr.apply(b.chunks[i].trailer.Tracking)
+		}
+		from = b.to + 1
+		b.release()
+	}
+}
+
+// forget implements DeleteTracking in memory. The next chunk is a snapshot.
+func (tr *tracking) forget(which func(chunk.Key) bool, keep int) (n int) {
+	all := tr.byAge()
+	deleted := slices.DeleteFunc(slices.Clone(all), func(key chunk.Key) bool { return !which(key) })
+	deleted = deleted[:max(0, len(deleted)-keep)]
+	if len(deleted) == 0 {
+		return 0
+	}
+	for _, key := range deleted {
+		delete(tr.committed, key)
+		if !tr.has(key) {
+			tr.usage.add(key, -1)
+		}
+	}
+	rest := make(map[chunk.Key]trackedValue, len(tr.committed)) // a map never shrinks
+	tr.newest = nil
+	for _, key := range all {
+		if v, ok := tr.committed[key]; ok {
+			rest[key] = v
+			tr.index(key)
+		}
+	}
+	tr.committed, tr.due = rest, true
+	tr.edits++
+	return len(deleted)
+}

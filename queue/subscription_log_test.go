@@ -1,0 +1,35 @@
+package queue
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+func TestUncheckedWatermarksAreLimited(t *testing.T) {
+	v := new(view)
+	for i := range uint64(uncheckedMax + 2) {
+		v.doubt(Watermark{10 + i, int64(1000 + i)})
+	}
+	if want := (Watermark{12, 1000}); len(v.unchecked) != uncheckedMax || v.unchecked[0] != want {
+		t.Errorf("the watermarks are %v, want %d that begin with %v", v.unchecked, uncheckedMax, want)
+	}
+}
+
+func TestJournalHasWatermarks(t *testing.T) {
+	v := &view{q: New(Config{}, NoSettings(), nobody{}, 0, Storage{}), newest: Watermark{9, 2000}}
+	v.unchecked = []Watermark{{5, 1000}, {7, 1500}}
+	v.setOwed(3, "q")
+	got := new(view)
+	got.replay(&amqp.Cursor{Rest: v.draft(nil, 0, true)}, true)
+	if got.newest != v.newest || !slices.Equal(got.unchecked, v.unchecked) || !maps.Equal(got.owed, v.owed) {
+		t.Errorf("watermarks %v and %v, owed %v", got.unchecked, got.newest, got.owed)
+	}
+	got = new(view)
+	got.replay(&amqp.Cursor{Rest: append(new(bitset).append(nil), 7, 1)}, true) // of an earlier version
+	if got.delivered != 7 || got.newest != (Watermark{}) {
+		t.Errorf("delivered %d, watermark %v", got.delivered, got.newest)
+	}
+}
