@@ -57,7 +57,7 @@ func TestOtherVersionConvertsNothing(t *testing.T) {
 	} {
 		cfg := local(t.TempDir())
 		cfg.Cluster = config.Cluster{Secret: "a secret of the tests alone", Listen: "127.0.0.1:0",
-			TLS: config.ClusterSecretTLS, Role: config.DiskNode, Size: 1}
+			Role: config.DiskNode, Size: 1}
 		_, stop := begin(t, cfg)
 		stop()
 		must(t, os.Remove(filepath.Join(cfg.DataDir, versionMark+strconv.Itoa(cluster.Version))))
