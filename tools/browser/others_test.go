@@ -133,7 +133,7 @@ func importHostile(b *browser) {
 func useFewerRights(t *testing.T, b *browser) {
 	for _, who := range []struct{ name, buttons string }{{"policymaker", "New policy"}, {"management", ""}} {
 		b.click("Log out")
-		b.sees("document.querySelector('.door')")
+		b.sees("document.querySelector('.login-page')")
 		b.logIn(who.name)
 		b.visit("/policies")
 		b.shows("Operator policies")

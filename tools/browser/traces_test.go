@@ -19,7 +19,7 @@ func TestFollowing(t *testing.T) {
 	ask(t, at, "PUT", "queues/%2F/failed", `{}`)
 
 	b.click("Traces")
-	b.shows("No message is followed yet.")
+	b.shows("No message is traced yet.")
 	b.click("New trace")
 	b.fill("name", "shop")
 	b.fill("queues", "^orders")
@@ -50,7 +50,7 @@ func TestFollowing(t *testing.T) {
 	b.click("4711")
 	b.shows("What happened")
 	b.sees("[...document.querySelectorAll('.story .state')].map(e => e.innerText).join() === " +
-		"'published,in the queue,delivered,rejected,passed on,in the queue'")
+		"'published,in the queue,delivered,rejected,routed,in the queue'")
 	b.shows("<img src=x>")
 	b.usable()
 	do(b, chromedp.EmulateViewport(390, 900))

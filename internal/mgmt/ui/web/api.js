@@ -5,8 +5,8 @@ import { t } from './text.js';
 
 const root = new URL('api/', document.baseURI);
 
-// A Refusal is the error for a failed request. status is 0 if the broker does not answer.
-export class Refusal extends Error {
+// An ApiError is the error for a failed request. status is 0 if the broker does not answer.
+export class ApiError extends Error {
   constructor(status, reason) {
     super(reason);
     this.status = status;
@@ -28,35 +28,35 @@ export function query(values) {
 // exact preserves large integers that a JavaScript number cannot represent, in browsers that support it.
 const exact = JSON.rawJSON && ((_, v, { source }) => (Number.isInteger(v) && !Number.isSafeInteger(v) ? JSON.rawJSON(source) : v));
 
-// call sends a request and returns the decoded answer. options: headers, signal, raw (return the response itself),
+// call sends a request and returns the decoded response. options: headers, signal, raw (return the response itself),
 // exact (see there), tagged (return {data, tag} with the object's version).
 export async function call(method, where, body, options = {}) {
   const headers = { 'Warren-Page': '1', ...options.headers };
   if (body !== undefined) headers['Content-Type'] = 'application/json';
   const { user } = shared;
   const name = where.split('?')[0].split('/').find(p => p === '.' || p === '..'); // it would be a step in the path
-  if (name) throw new Refusal(400, t('Browsers cannot ask for something called “{name}”. Use mqctl.', { name }));
-  let answer, text, said = {}, away = false;
+  if (name) throw new ApiError(400, t('Browsers cannot ask for something called “{name}”. Use mqctl.', { name }));
+  let response, text, problem = {}, unreachable = false;
   try {
-    answer = await fetch(new URL(where, root), { method, headers, signal: options.signal, cache: 'no-store',
+    response = await fetch(new URL(where, root), { method, headers, signal: options.signal, cache: 'no-store',
       body: body === undefined ? undefined : typeof body === 'string' ? body : JSON.stringify(body) });
-    if (options.raw && answer.ok) return answer;
-    text = await answer.text();
+    if (options.raw && response.ok) return response;
+    text = await response.text();
   } catch (e) {
     if (e.name === 'AbortError') throw e;
     change({ online: false });
-    throw new Refusal(0, t('The broker does not answer.'));
+    throw new ApiError(0, t('The broker does not answer.'));
   }
-  if (!answer.ok) try { said = JSON.parse(text); } catch { away = answer.status >= 502; } // a proxy's own words
-  change({ online: !away });
-  if (away) throw new Refusal(0, t('The broker does not answer.'));
-  if (!answer.ok) {
-    if (answer.status === 401 && said.error === 'not_authorized' && user && user === shared.user && !headers.Authorization) change({ expired: true }); // nobody has logged in since
-    throw new Refusal(answer.status, said.reason || `${answer.status} ${answer.statusText}`);
+  if (!response.ok) try { problem = JSON.parse(text); } catch { unreachable = response.status >= 502; } // a proxy's own words
+  change({ online: !unreachable });
+  if (unreachable) throw new ApiError(0, t('The broker does not answer.'));
+  if (!response.ok) {
+    if (response.status === 401 && problem.error === 'not_authorized' && user && user === shared.user && !headers.Authorization) change({ expired: true }); // nobody has logged in since
+    throw new ApiError(response.status, problem.reason || `${response.status} ${response.statusText}`);
   }
   if (method !== 'GET' && !options.quiet) dispatchEvent(new Event('changed'));
   const data = text ? JSON.parse(text, options.exact && exact || undefined) : null;
-  return options.tagged ? { data, tag: answer.headers.get('ETag') } : data;
+  return options.tagged ? { data, tag: response.headers.get('ETag') } : data;
 }
 
 // useChanged calls f after each change made on these pages.
@@ -68,17 +68,17 @@ export function useChanged(f) {
 }
 
 // usePoll requests a path at intervals while the page is visible, and immediately after each change. It returns the
-// latest answer as data, and as error the reason why there is no newer one. With an empty path it does nothing.
+// latest response as data, and as error the reason why there is no newer one. With an empty path it does nothing.
 export function usePoll(where, seconds = 5) {
-  const [got, take] = useState({});
+  const [result, setResult] = useState({});
   useLayoutEffect(() => { // an effect would wait for the next frame
-    if (!where) return take({});
+    if (!where) return setResult({});
     let timer, running;
-    const ask = async () => {
+    const poll = async () => {
       clearTimeout(timer);
       if (document.hidden) return;
       if (shared.expired) {
-        timer = setTimeout(ask, 1000);
+        timer = setTimeout(poll, 1000);
         return;
       }
       running?.abort();
@@ -86,22 +86,22 @@ export function usePoll(where, seconds = 5) {
       try {
         const data = await call('GET', where, undefined, { signal: own.signal });
         if (own.signal.aborted) return;
-        take({ where, data });
+        setResult({ where, data });
       } catch (error) {
         if (own.signal.aborted) return;
-        take(was => ({ where, data: was.data, error }));
+        setResult(was => ({ where, data: was.data, error }));
       }
-      timer = setTimeout(ask, (shared.online ? seconds : 2) * 1000);
+      timer = setTimeout(poll, (shared.online ? seconds : 2) * 1000);
     };
-    ask();
-    document.addEventListener('visibilitychange', ask);
-    addEventListener('changed', ask);
+    poll();
+    document.addEventListener('visibilitychange', poll);
+    addEventListener('changed', poll);
     return () => {
       clearTimeout(timer);
       running?.abort();
-      document.removeEventListener('visibilitychange', ask);
-      removeEventListener('changed', ask);
+      document.removeEventListener('visibilitychange', poll);
+      removeEventListener('changed', poll);
     };
   }, [where, seconds]);
-  return { ...got, old: got.where !== where };
+  return { ...result, old: result.where !== where };
 }

@@ -1,9 +1,9 @@
 // Tables of bindings, with actions to add and remove them, for the pages of queues and exchanges.
 import { html } from './dom.js';
 import { call, path } from './api.js';
-import { ask } from './ask.js';
+import { openDialog } from './dialog.js';
 import { exchange, value } from './format.js';
-import { Button, Name, Table } from './parts.js';
+import { Button, Name, Table } from './components.js';
 import { to } from './route.js';
 import { t } from './text.js';
 
@@ -24,7 +24,7 @@ export const Bindings = ({ all, from }) => html`
   ]} />`;
 
 function unbind(b) {
-  ask({
+  openDialog({
     title: t('Unbind'), danger: true, action: t('Unbind'), done: t('Unbound.'),
     text: t('“{to}” gets no more messages from “{from}” by the key “{key}”.', { to: b.destination, from: b.source, key: b.routing_key }),
     run: () => call('DELETE', path`bindings/${b.vhost}/e/${place(b.source)}/${b.destination_type === 'queue' ? 'q' : 'e'}/${b.destination}/${b.properties_key}`),
@@ -33,7 +33,7 @@ function unbind(b) {
 
 // bind asks for what is missing of a binding: from or to, whichever is not given.
 export function bind({ vhost, from, to: end, kind }) {
-  ask({
+  openDialog({
     title: t('Bind'), action: t('Bind'), done: t('Bound.'),
     fields: [
       end == null && { name: 'kind', label: t('To'), type: 'select', options: [['q', t('a queue')], ['e', t('an exchange')]], half: true },

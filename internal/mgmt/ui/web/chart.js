@@ -2,7 +2,7 @@
 import { html, useEffect, useLayoutEffect, useRef, useState } from './dom.js';
 import uPlot from './lib/uplot.js';
 import { bytes, clock, count, rate, short, utc, when } from './format.js';
-import { keep, useShared } from './state.js';
+import { savePreferences, useShared } from './state.js';
 import { t } from './text.js';
 
 // spans are the available time ranges of charts, each with the interval between samples, in seconds.
@@ -13,19 +13,19 @@ const names = () => ({ 60: t('Minute'), 600: t('10 minutes'), 3600: t('Hour'), 2
 export const Spans = () => {
   const { span } = useShared(), called = names();
   return html`<span class="filters spans" role="group" aria-label=${t('Charts show the last')}>${spans.map(([s]) => html`
-    <button key=${s} type="button" aria-pressed=${s === span} onClick=${() => keep({ span: s })}>${called[s]}</button>`)}</span>`;
+    <button key=${s} type="button" aria-pressed=${s === span} onClick=${() => savePreferences({ span: s })}>${called[s]}</button>`)}</span>`;
 };
 
-// past returns the query parameters for samples of the given kinds: lengths, msg_rates, node_stats, data_rates.
-export function past(span, ...kinds) {
+// historyQuery returns the query parameters for samples of the given kinds: lengths, msg_rates, node_stats, data_rates.
+export function historyQuery(span, ...kinds) {
   const step = spans.find(([s]) => s === span)?.[1] || 10;
   return kinds.map(k => `${k}_age=${span}&${k}_incr=${step}`).join('&');
 }
 
-// levels and rates convert the samples of a number, the newest first, to the values of a chart.
+// levels and rates convert the samples of a metric, the newest first, to the values of a chart.
 export const levels = details => details?.samples?.toReversed().map(s => s.sample);
-// For numbers that are never 0 while the broker is running.
-export const known = details => levels(details)?.map(v => v || null);
+// For metrics that are never 0 while the broker is running.
+export const nonZeroLevels = details => levels(details)?.map(v => v || null);
 export const rates = details => details?.samples?.toReversed().map((s, i, all) =>
   (i ? Math.max(0, (s.sample - all[i - 1].sample) / ((s.timestamp - all[i - 1].timestamp) / 1000)) : null));
 export const times = details => details?.samples?.toReversed().map(s => s.timestamp / 1000) || [];

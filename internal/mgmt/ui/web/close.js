@@ -1,6 +1,6 @@
 // Dialogs for closing connections.
 import { call, path } from './api.js';
-import { ask, confirmed } from './ask.js';
+import { openDialog, confirmField } from './dialog.js';
 import { t } from './text.js';
 
 const why = () => ({ name: 'reason', label: t('Reason'), hint: t('The client is told') });
@@ -9,18 +9,18 @@ const why = () => ({ name: 'reason', label: t('Reason'), hint: t('The client is 
 const reason = text => ({ headers: text ? { 'X-Reason': text.replace(/[^ -~]/g, '?') } : {} });
 
 export function close(c) {
-  ask({
+  openDialog({
     title: t('Close connection'), danger: true, action: t('Close'), done: t('Closed.'),
     fields: c.protocol === 'stream' ? [] : [why()], // that protocol's client just loses its socket
     text: t('Closes the connection of {user} from {name}. What it has not acknowledged is delivered again. Most clients connect anew.', c),
-    run: v => call('DELETE', path`connections/${c.name}`, undefined, reason(v.reason)), leads: () => '#/connections',
+    run: v => call('DELETE', path`connections/${c.name}`, undefined, reason(v.reason)), nextPage: () => '#/connections',
   });
 }
 
 export function closeAll(user) {
-  ask({
-    title: t('Close all connections of {name}', { name: user }), danger: true, action: t('Close all'), done: t('Closed.'), fields: [why(), confirmed(user)],
+  openDialog({
+    title: t('Close all connections of {name}', { name: user }), danger: true, action: t('Close all'), done: t('Closed.'), fields: [why(), confirmField(user)],
     text: t('Closes every connection of this user, in all vhosts. Most clients connect anew.'),
-    run: v => call('DELETE', path`connections/username/${user}`, undefined, reason(v.reason)), leads: () => '#/connections',
+    run: v => call('DELETE', path`connections/username/${user}`, undefined, reason(v.reason)), nextPage: () => '#/connections',
   });
 }

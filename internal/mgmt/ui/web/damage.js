@@ -1,9 +1,9 @@
 // Damaged, repaired and lost messages, as the nodes have recorded them.
 import { html } from './dom.js';
 import { call, path } from './api.js';
-import { ask } from './ask.js';
+import { openDialog } from './dialog.js';
 import { count } from './format.js';
-import { Button, Time } from './parts.js';
+import { Button, Time } from './components.js';
 import { to } from './route.js';
 import { may } from './state.js';
 import { t } from './text.js';
@@ -22,7 +22,7 @@ const facts = d => [
   d.found + d.repaired > 0 && t('Damage found: {found}, repaired: {repaired}.', { found: count(d.found), repaired: count(d.repaired) }),
 ].filter(Boolean).join(' ');
 
-const dismiss = where => ask({
+const dismiss = where => openDialog({
   title: t('Dismiss the reports'), action: t('Dismiss'), run: () => call('DELETE', where),
   text: t('Removes these reports from all running nodes. It repairs nothing, and the log keeps its lines.'),
 });
@@ -43,6 +43,6 @@ export function Damage({ entries, vhost, name }) {
     <li class="warn">
       ${sorted.length > shown && html`<b>${t('Further reports: {n}.', { n: count(sorted.length - shown) })}</b>`}
       <span>${t('Check the disks of these nodes. For the present state of all copies: mqctl verify')} </span>
-      ${may.rule && html`<${Button} onClick=${() => dismiss(name ? path`damage/${vhost}/${name}` : 'damage')}>${t('Dismiss')}<//>`}
+      ${may.administer && html`<${Button} onClick=${() => dismiss(name ? path`damage/${vhost}/${name}` : 'damage')}>${t('Dismiss')}<//>`}
     </li>`;
 }

@@ -24,12 +24,12 @@ const least = 0.2, most = 2;
 // Graph draws the nodes and edges of the API's topology. href(node) returns the link for a node, and around(node) the
 // link to its surroundings. open(node) is called for a node that stands for several queues.
 export function Graph({ label, nodes, edges, href, around, open, first, old }) {
-  const box = useRef(), world = useRef(), view = useRef({ x: 0, y: 0, k: 1 }), kept = useRef({});
-  const [wide, fit] = useState(0);
-  const narrow = wide < 620, size = narrow ? { node: 132, gap: 100 } : { node: 166, gap: 124 };
+  const box = useRef(), world = useRef(), view = useRef({ x: 0, y: 0, k: 1 }), cached = useRef({});
+  const [boxWidth, fit] = useState(0);
+  const narrow = boxWidth < 620, size = narrow ? { node: 132, gap: 100 } : { node: 166, gap: 124 };
   const what = JSON.stringify([nodes.map(n => [n.kind, n.name, n.count]), edges.map(e => [e.from, e.to]), narrow, first]);
-  if (kept.current.what !== what) kept.current = { what, plan: layout(nodes, edges, size) };
-  const { plan } = kept.current;
+  if (cached.current.what !== what) cached.current = { what, plan: layout(nodes, edges, size) };
+  const { plan } = cached.current;
 
   const show = v => {
     const el = box.current, k = Math.min(most, Math.max(least, v.k));
@@ -48,7 +48,7 @@ export function Graph({ label, nodes, edges, href, around, open, first, old }) {
   const whole = small => {
     // Leave space for the buttons at the right.
     const pad = narrow ? 10 : 24, w = box.current.clientWidth - (narrow ? 0 : 40), h = box.current.clientHeight;
-    const k = Math.max(small, Math.min(1, (w - 2 * pad) / plan.width, (h - 2 * pad) / plan.height)), n = plan.nodes[first < 0 ? hub(edges) : first] || { x: 0, y: 0, h: 0 };
+    const k = Math.max(small, Math.min(1, (w - 2 * pad) / plan.width, (h - 2 * pad) / plan.height)), n = plan.nodes[first < 0 ? mostConnected(edges) : first] || { x: 0, y: 0, h: 0 };
     const place = (length, room, at) => (length * k <= room - 2 * pad ? (room - length * k) / 2 : Math.min(pad, Math.max(room - pad - length * k, at)));
     show({ k, x: place(plan.width, w, pad - n.x * k), y: place(plan.height, h, h / 2 - (n.y + n.h / 2) * k) });
   };
@@ -64,32 +64,32 @@ export function Graph({ label, nodes, edges, href, around, open, first, old }) {
   const act = useRef();
   act.current = { show, zoom, whole };
   useEffect(() => {
-    const el = box.current, fingers = new Map();
+    const el = box.current, pointers = new Map();
     let moved = false, from;
     const begin = () => { // centre and distance of the fingers
-      const [a, b = a] = [...fingers.values()];
+      const [a, b = a] = [...pointers.values()];
       from = { x: (a.x + b.x) / 2, y: (a.y + b.y) / 2, apart: Math.hypot(a.x - b.x, a.y - b.y), v: view.current };
     };
     const place = e => ({ x: e.clientX - el.getBoundingClientRect().left, y: e.clientY - el.getBoundingClientRect().top });
     const on = {
       pointerdown(e) {
         if (e.button || e.target.closest('.zoom')) return;
-        if (!fingers.size) moved = false;
-        fingers.set(e.pointerId, place(e));
+        if (!pointers.size) moved = false;
+        pointers.set(e.pointerId, place(e));
         begin();
       },
       pointermove(e) {
-        if (!fingers.has(e.pointerId)) return;
-        fingers.set(e.pointerId, place(e));
-        const [a, b = a] = [...fingers.values()], x = (a.x + b.x) / 2, y = (a.y + b.y) / 2;
-        if (!moved && fingers.size < 2 && Math.hypot(x - from.x, y - from.y) < 5) return;
+        if (!pointers.has(e.pointerId)) return;
+        pointers.set(e.pointerId, place(e));
+        const [a, b = a] = [...pointers.values()], x = (a.x + b.x) / 2, y = (a.y + b.y) / 2;
+        if (!moved && pointers.size < 2 && Math.hypot(x - from.x, y - from.y) < 5) return;
         if (!moved) el.setPointerCapture(e.pointerId);
         moved = true;
         const k = Math.min(most, Math.max(least, from.apart ? (from.v.k * Math.hypot(a.x - b.x, a.y - b.y)) / from.apart : from.v.k));
         act.current.show({ k, x: x - ((from.x - from.v.x) * k) / from.v.k, y: y - ((from.y - from.v.y) * k) / from.v.k });
       },
       pointerup(e) {
-        if (fingers.delete(e.pointerId) && fingers.size) begin();
+        if (pointers.delete(e.pointerId) && pointers.size) begin();
       },
       pointercancel(e) { on.pointerup(e); },
       dragstart(e) { e.preventDefault(); },
@@ -103,9 +103,9 @@ export function Graph({ label, nodes, edges, href, around, open, first, old }) {
         act.current.zoom(Math.exp(-Math.max(-200, Math.min(200, step)) / 500), x, y);
       },
       keydown(e) {
-        const v = view.current, way = { ArrowLeft: [1, 0], ArrowRight: [-1, 0], ArrowUp: [0, 1], ArrowDown: [0, -1] }[e.key];
+        const v = view.current, direction = { ArrowLeft: [1, 0], ArrowRight: [-1, 0], ArrowUp: [0, 1], ArrowDown: [0, -1] }[e.key];
         if (e.ctrlKey || e.metaKey || e.altKey) return;
-        if (way) act.current.show({ ...v, x: v.x + 70 * way[0], y: v.y + 70 * way[1] });
+        if (direction) act.current.show({ ...v, x: v.x + 70 * direction[0], y: v.y + 70 * direction[1] });
         else if (e.key === '+' || e.key === '=') act.current.zoom(1.25);
         else if (e.key === '-') act.current.zoom(0.8);
         else if (e.key === '0') act.current.whole(least);
@@ -114,7 +114,7 @@ export function Graph({ label, nodes, edges, href, around, open, first, old }) {
       },
       focusin(e) { // scroll the focused node into view
         const at = e.target.closest('li')?.getBoundingClientRect(), all = el.getBoundingClientRect(), v = view.current;
-        if (!at || moved || fingers.size) return;
+        if (!at || moved || pointers.size) return;
         const by = (low, high, from, to) => (low < from ? from - low + 20 : high > to ? to - high - 20 : 0);
         act.current.show({ ...v, x: v.x + by(at.left, at.right, all.left, all.right), y: v.y + by(at.top, at.bottom, all.top, all.bottom) });
       },
@@ -138,7 +138,7 @@ export function Graph({ label, nodes, edges, href, around, open, first, old }) {
           const at = plan.nodes[i], more = around(n);
           return html`
             <li key=${n.kind + n.name} class=${`node ${n.kind} ${n.on_route ? 'on' : ''} ${i === first ? 'first' : ''} ${n.type === null ? 'missing' : ''}`} style=${{ left: px(at.x), top: px(at.y), width: px(size.node), height: px(at.h) }}>
-              <${Face} n=${n} href=${href(n)} open=${open} />
+              <${NodeLabel} n=${n} href=${href(n)} open=${open} />
               ${more && html`<a class="more" href=${more} title=${t('What is around {name}', { name: exchange(n.name) })} aria-label=${`+${count(n.outside)}: ${t('What is around {name}', { name: exchange(n.name) })}`} draggable=${false}>+${count(n.outside)}</a>`}
             </li>`;
         })}</ul>
@@ -151,14 +151,14 @@ export function Graph({ label, nodes, edges, href, around, open, first, old }) {
     </div>`;
 }
 
-function hub(edges) {
+function mostConnected(edges) {
   const many = {};
   for (const e of edges) for (const i of [e.from, e.to]) many[i] = (many[i] || 0) + 1;
   return Object.keys(many).reduce((best, i) => (many[i] > (many[best] || 0) ? i : best), 0);
 }
 
-// Face shows a node's type and name.
-function Face({ n, href, open }) {
+// NodeLabel shows a node's type and name.
+function NodeLabel({ n, href, open }) {
   const kind = n.count ? t('{n} queues', { n: count(n.count) }) : n.type === null ? t('does not exist') : { exchange: n.type, queue: t('queue'), elsewhere: t('elsewhere') }[n.kind];
   const name = n.kind === 'exchange' ? exchange(n.name) : n.name, inside = html`<small>${kind}</small><bdi>${name}${n.count ? ' …' : ''}</bdi>`;
   if (n.count) return html`<button type="button" title=${n.names.join('\n')} onClick=${() => open(n)}>${inside}</button>`;

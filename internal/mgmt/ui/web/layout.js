@@ -6,25 +6,25 @@
 // edges: [{path, arrow, label}]}. size is {node, gap}: the width of nodes and the space between columns. An edge's
 // label ends at its point.
 export function layout(nodes, edges, size) {
-  const column = columns(nodes, edges), items = nodes.map((_, i) => ({ column: column[i], near: [], enter: 0 }));
+  const column = columns(nodes, edges), items = nodes.map((_, i) => ({ column: column[i], neighbours: [], enter: 0 }));
   // An edge that spans several columns occupies a place in each, so that it does not cross their nodes.
-  const ways = edges.map(e => {
+  const chains = edges.map(e => {
     const back = column[e.from] > column[e.to], [left, right] = back ? [e.to, e.from] : [e.from, e.to];
-    const way = [items[left]];
+    const chain = [items[left]];
     for (let c = column[left] + 1; c < column[right]; c++) {
-      const lane = { column: c, near: [], lane: true };
+      const lane = { column: c, neighbours: [], lane: true };
       items.push(lane);
-      way.push(lane);
+      chain.push(lane);
     }
-    way.push(items[right]);
+    chain.push(items[right]);
     if (column[left] !== column[right]) {
-      for (let i = 1; i < way.length; i++) {
-        way[i - 1].near.push(way[i]);
-        way[i].near.push(way[i - 1]);
+      for (let i = 1; i < chain.length; i++) {
+        chain[i - 1].neighbours.push(chain[i]);
+        chain[i].neighbours.push(chain[i - 1]);
       }
       items[right].enter++;
     }
-    return { way, back, same: column[left] === column[right] };
+    return { chain, back, same: column[left] === column[right] };
   });
   for (const it of items) it.h = it.lane ? 12 : Math.max(44, it.enter * port + 8);
   const all = [];
@@ -35,15 +35,15 @@ export function layout(nodes, edges, size) {
   const top = Math.min(...items.map(it => it.y - it.h / 2)), step = size.node + size.gap, x = it => it.column * step;
   for (const it of items) it.y -= top;
   const ends = new Map(); // edges that end at the left side of each node, from top to bottom
-  for (const w of ways) if (!w.same) ends.set(w.way.at(-1), [...(ends.get(w.way.at(-1)) || []), w]);
+  for (const w of chains) if (!w.same) ends.set(w.chain.at(-1), [...(ends.get(w.chain.at(-1)) || []), w]);
   for (const [it, list] of ends) {
-    list.sort((a, b) => a.way.at(-2).y - b.way.at(-2).y);
+    list.sort((a, b) => a.chain.at(-2).y - b.chain.at(-2).y);
     list.forEach((w, i) => { w.y = it.y + (i - (list.length - 1) / 2) * port; });
   }
   return {
     width: (all.length - 1) * step + size.node, height: Math.max(...items.map(it => it.y + it.h / 2)),
     nodes: nodes.map((_, i) => ({ x: x(items[i]), y: items[i].y - items[i].h / 2, h: items[i].h })),
-    edges: ways.map(w => draw(w, x, size)),
+    edges: chains.map(w => draw(w, x, size)),
   };
 }
 
@@ -53,14 +53,14 @@ const port = 19; // distance between edges that end at the same node: one line o
 function columns(nodes, edges) {
   const after = nodes.map(() => []), left = []; // left: length of the longest chain of exchanges after each one
   for (const e of edges) if (nodes[e.from].kind === 'exchange' && nodes[e.to].kind === 'exchange' && e.from !== e.to) after[e.from].push(e.to);
-  const behind = i => {
+  const chainLength = i => {
     if (left[i] === undefined) {
       left[i] = -1; // ignores edges that lead back here
-      left[i] = 1 + Math.max(-1, ...after[i].map(behind));
+      left[i] = 1 + Math.max(-1, ...after[i].map(chainLength));
     }
     return left[i];
   };
-  nodes.forEach((n, i) => { if (n.kind === 'exchange') behind(i); });
+  nodes.forEach((n, i) => { if (n.kind === 'exchange') chainLength(i); });
   const queues = left.length ? Math.max(...left.filter(n => n !== undefined)) + 1 : 0;
   const at = nodes.map((n, i) => (n.kind === 'exchange' ? queues - 1 - left[i] : queues));
   for (const e of edges) {
@@ -76,13 +76,13 @@ function columns(nodes, edges) {
 function arrange(all) {
   const number = () => all.forEach(c => c.forEach((it, i) => { it.i = i; }));
   const mean = (it, side) => {
-    const to = it.near.filter(n => n.column === it.column + side);
+    const to = it.neighbours.filter(n => n.column === it.column + side);
     // Nodes without edges go to the end.
-    return to.length ? to.reduce((sum, n) => sum + n.i, 0) / to.length : it.near.length ? it.i : Infinity;
+    return to.length ? to.reduce((sum, n) => sum + n.i, 0) / to.length : it.neighbours.length ? it.i : Infinity;
   };
   let best = all.map(c => [...c]), least = Infinity;
   // Counting crossings is slow if there are many edges.
-  const rounds = all.flat().reduce((sum, it) => sum + it.near.length, 0) > 600 ? 4 : 14;
+  const rounds = all.flat().reduce((sum, it) => sum + it.neighbours.length, 0) > 600 ? 4 : 14;
   for (let round = 0; round < rounds && least; round++) {
     const side = round % 2 ? 1 : -1, order = round % 2 ? all.toReversed() : all;
     number();
@@ -101,7 +101,7 @@ function arrange(all) {
 function crossings(all) {
   let n = 0;
   for (const c of all) {
-    const lines = c.flatMap(it => it.near.filter(o => o.column > it.column).map(o => [it.i, o.i]));
+    const lines = c.flatMap(it => it.neighbours.filter(o => o.column > it.column).map(o => [it.i, o.i]));
     for (let i = 0; i < lines.length; i++) for (let k = 0; k < i; k++) if ((lines[i][0] - lines[k][0]) * (lines[i][1] - lines[k][1]) < 0) n++;
   }
   return n;
@@ -125,8 +125,8 @@ function straighten(all) {
       c.forEach((it, i) => {
         if (i) below += (c[i - 1].h + it.h) / 2 + (it.lane || c[i - 1].lane ? 8 : 14);
         it.below = below;
-        const wish = it.near.length ? it.near.reduce((sum, n) => sum + n.y, 0) / it.near.length : it.y;
-        blocks.push({ sum: wish - below, n: 1 });
+        const desired = it.neighbours.length ? it.neighbours.reduce((sum, n) => sum + n.y, 0) / it.neighbours.length : it.y;
+        blocks.push({ sum: desired - below, n: 1 });
         while (blocks.length > 1 && blocks.at(-2).sum / blocks.at(-2).n > blocks.at(-1).sum / blocks.at(-1).n) {
           const last = blocks.pop();
           blocks.at(-1).sum += last.sum;
@@ -140,12 +140,12 @@ function straighten(all) {
 }
 
 // draw returns an edge as an SVG path from left to right, with the position and the direction of its arrow.
-function draw({ way, back, same, y }, x, { node, gap }) {
-  const first = way[0], last = way.at(-1);
+function draw({ chain, back, same, y }, x, { node, gap }) {
+  const first = chain[0], last = chain.at(-1);
   if (same) { // curve around the right side
-    const from = x(first) + node, far = from + gap * 0.4, down = first === last ? 12 : 0;
+    const from = x(first) + node, bend = from + gap * 0.4, down = first === last ? 12 : 0;
     const a = first.y + 6 - down, b = last.y - 6 + down;
-    return { path: `M${from} ${a}C${far} ${a} ${far} ${b} ${from + 7} ${b}`, arrow: [from, b, -1], label: null };
+    return { path: `M${from} ${a}C${bend} ${a} ${bend} ${b} ${from + 7} ${b}`, arrow: [from, b, -1], label: null };
   }
   let px = x(first) + node, py = first.y + (back ? 8 : 0), path = `M${px + (back ? 7 : 0)} ${py}`;
   px += back ? 7 : 0;
@@ -154,7 +154,7 @@ function draw({ way, back, same, y }, x, { node, gap }) {
     path += `C${middle} ${py} ${middle} ${height} ${to} ${height}`;
     [px, py] = [to, height];
   };
-  for (const lane of way.slice(1, -1)) {
+  for (const lane of chain.slice(1, -1)) {
     go(x(lane), lane.y);
     path += `H${px += node}`;
   }

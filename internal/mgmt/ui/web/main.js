@@ -2,22 +2,22 @@
 // pages.
 import { html, render, useEffect, useErrorBoundary, useLayoutEffect, useRef, useState } from './dom.js';
 import { call, usePoll } from './api.js';
-import { Dialog, ask } from './ask.js';
+import { Dialog, openDialog } from './dialog.js';
 import { Login } from './login.js';
-import { Looks } from './looks.js';
+import { DisplaySettings } from './display.js';
 import { menu, pageFor } from './menu.js';
 import { to, useRoute } from './route.js';
 import { change, shared, useShared } from './state.js';
 import { t } from './text.js';
 
-// leave ends the session.
-async function leave() {
+// logOut ends the session.
+async function logOut() {
   try {
     const ended = await call('DELETE', 'session');
     if (ended?.next) return location.assign(ended.next); // the provider has a session too
   } catch (e) {
     // Status 401 means that the session has already ended.
-    if (e.status !== 401) return ask({ title: t('That did not work'), text: e.message });
+    if (e.status !== 401) return openDialog({ title: t('That did not work'), text: e.message });
   }
   change({ user: null, expired: false });
   location.hash = '';
@@ -40,21 +40,21 @@ function Menu({ here }) {
           <li key=${p.path}><a href=${to(p.path)} onClick=${() => set(false)} aria-current=${(here.parts[0] || '') === p.path ? 'page' : undefined}>${p.title}</a></li>`)}</ul>`)}
         <div class="who">
           <p><bdi>${shared.user.name}</bdi><small>${shared.user.tags.join(', ')}</small></p>
-          <${Looks} />
-          <button type="button" onClick=${leave}>${t('Log out')}</button>
+          <${DisplaySettings} />
+          <button type="button" onClick=${logOut}>${t('Log out')}</button>
         </div>
       </nav>
     </aside>`;
 }
 
-// Guarded keeps an error of one page from reaching the frame, so that the menu and the other pages go on working.
-function Guarded({ children }) {
-  const [error] = useErrorBoundary(error => failed({ error }));
+// ErrorBoundary keeps an error of one page from reaching the frame, so that the menu and the other pages go on working.
+function ErrorBoundary({ children }) {
+  const [error] = useErrorBoundary(error => onScriptError({ error }));
   return error ? null : children;
 }
 
 function App() {
-  const { user, expired, online, fault, dialog, notes, language } = useShared();
+  const { user, expired, online, scriptError, dialog, notes, language } = useShared();
   const here = useRoute(), main = useRef(), place = here.parts.join('/');
   useLayoutEffect(() => {
     scrollTo(0, 0);
@@ -72,36 +72,36 @@ function App() {
     <main id="main" ref=${main} tabindex="-1">
       <div class="bars" role="status">
         ${!online && html`<p class="bar bad">${t('The broker does not answer. Trying again …')}</p>`}
-        ${fault && html`<p class="bar bad">${t('This page has made an error:')} <code>${fault}</code> <button type="button" onClick=${() => location.reload()}>${t('Load it again')}</button></p>`}
+        ${scriptError && html`<p class="bar bad">${t('This page has made an error:')} <code>${scriptError}</code> <button type="button" onClick=${() => location.reload()}>${t('Load it again')}</button></p>`}
       </div>
-      <${Guarded} key=${place + language}><${Draw} ...${args} /><//>
+      <${ErrorBoundary} key=${place + language}><${Draw} ...${args} /><//>
     </main>
     ${dialog && html`<${Dialog} key=${dialog.key} ...${dialog} />`}
     ${expired && html`<${Login} again />`}
     <div class="notes" role="status">${notes.map(n => html`<p>${n.text}</p>`)}</div>`;
 }
 
-const failed = e => {
+const onScriptError = e => {
   const what = e.reason ?? e.error ?? e.message;
   if (what?.name === 'AbortError' || String(e.message).startsWith('ResizeObserver')) return;
   console.error(what);
-  change({ fault: String(what?.message || what) });
+  change({ scriptError: String(what?.message || what) });
 };
-addEventListener('error', failed);
-addEventListener('unhandledrejection', failed);
+addEventListener('error', onScriptError);
+addEventListener('unhandledrejection', onScriptError);
 
 render(html`<${App} />`, document.body);
 
-// who checks whether there is a session already. It tries again while the broker does not answer.
-async function who() {
+// restoreSession checks whether there is a session already. It tries again while the broker does not answer.
+async function restoreSession() {
   try {
-    const [user, signOn] = await Promise.allSettled([call('GET', 'whoami'), call('GET', 'auth')]);
-    if (signOn.value) change({ signOn: signOn.value });
+    const [user, loginOptions] = await Promise.allSettled([call('GET', 'whoami'), call('GET', 'auth')]);
+    if (loginOptions.value) change({ loginOptions: loginOptions.value });
     if (user.reason) throw user.reason;
     change({ user: user.value });
   } catch (e) {
     if (e.status) change({ user: null });
-    else setTimeout(who, 2000);
+    else setTimeout(restoreSession, 2000);
   }
 }
-who();
+restoreSession();

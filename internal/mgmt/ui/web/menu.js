@@ -37,11 +37,11 @@ export const menu = () => [
     { path: 'policies', title: t('Policies') },
     may.monitor && { path: 'shovels', title: t('Shovels') },
     may.monitor && { path: 'federation', title: t('Federation') },
-    may.rule && { path: 'users', title: t('Users') },
-    may.rule && { path: 'vhosts', title: t('Vhosts') },
-    may.rule && { path: 'definitions', title: t('Definitions') },
+    may.administer && { path: 'users', title: t('Users') },
+    may.administer && { path: 'vhosts', title: t('Vhosts') },
+    may.administer && { path: 'definitions', title: t('Definitions') },
     may.monitor && { path: 'cluster', title: t('Cluster') },
-    may.rule && { path: 'log', title: t('Log') },
+    may.administer && { path: 'log', title: t('Log') },
   ].filter(Boolean) },
 ];
 

@@ -1,16 +1,16 @@
 // Dialogs for publishing a message, for taking messages out of a queue, and for displaying one.
 import { html, useEffect, useState } from './dom.js';
 import { call, path, query } from './api.js';
-import { ask, still } from './ask.js';
+import { openDialog, watchView } from './dialog.js';
 import { bytes, count, exchange as called } from './format.js';
-import { Badge, Button, Time, Trouble } from './parts.js';
+import { Badge, Button, Time, ErrorMessage } from './components.js';
 import { t } from './text.js';
 import { transfer } from './transfer.js';
 
 // publish opens the dialog for publishing a message to an exchange. With fixed the routing key cannot be changed,
 // because the message is for one queue.
 export function publish({ vhost, exchange, key = '', fixed }) {
-  ask({
+  openDialog({
     title: fixed ? t('Publish to {name}', { name: key }) : t('Publish to {name}', { name: called(exchange) }), action: t('Publish'), wide: true,
     fields: [
       !fixed && { name: 'key', label: t('Routing key'), value: key },
@@ -32,35 +32,35 @@ export function publish({ vhost, exchange, key = '', fixed }) {
   });
 }
 
-const longest = 50000; // maximum number of bytes of a message to display
+const maxShownBytes = 50000; // maximum number of bytes of a message to display
 
-// take opens the dialog for taking messages out of a queue. There is a page for viewing them without consuming.
-export const take = (vhost, name) => ask({ title: t('Take messages from {name}', { name }), wide: true, body: () => html`<${Take} vhost=${vhost} name=${name} />` });
+// getMessages opens the dialog for taking messages out of a queue. There is a page for viewing them without consuming.
+export const getMessages = (vhost, name) => openDialog({ title: t('Get messages from {name}', { name }), wide: true, body: () => html`<${Take} vhost=${vhost} name=${name} />` });
 
 function Take({ vhost, name }) {
-  const [got, take] = useState(null), [error, fail] = useState(null), [busy, work] = useState(false);
-  const [many, setMany] = useState(1), [fate, setFate] = useState('ack_requeue_false');
+  const [got, getMessages] = useState(null), [error, setError] = useState(null), [busy, setBusy] = useState(false);
+  const [many, setMany] = useState(1), [ackMode, setAckMode] = useState('ack_requeue_false');
   const go = async () => {
-    work(true);
-    fail(null);
+    setBusy(true);
+    setError(null);
     try {
-      take(await call('POST', path`queues/${vhost}/${name}/get`, { count: Number(many) || 1, ackmode: fate, encoding: 'auto', truncate: longest }, { exact: true }));
+      getMessages(await call('POST', path`queues/${vhost}/${name}/get`, { count: Number(many) || 1, ackmode: ackMode, encoding: 'auto', truncate: maxShownBytes }, { exact: true }));
     } catch (e) {
-      fail(e);
+      setError(e);
     }
-    work(false);
+    setBusy(false);
   };
   return html`
     <div class="tools">
       <label>${t('How many')} <input type="number" min="1" max="500" value=${many} onInput=${e => setMany(e.target.value)} /></label>
-      <label>${t('and then')} <select value=${fate} onChange=${e => setFate(e.target.value)}>
+      <label>${t('and then')} <select value=${ackMode} onChange=${e => setAckMode(e.target.value)}>
         <option value="ack_requeue_false">${t('remove them from the queue')}</option>
         <option value="reject_requeue_false">${t('reject them: they become dead letters')}</option>
       </select></label>
       <${Button} danger disabled=${busy} onClick=${go}>${t('Get and remove')}<//>
     </div>
     <p class="soft">${t('They are gone from the queue at once. Copy what you need.')}</p>
-    <${Trouble} error=${error} />
+    <${ErrorMessage} error=${error} />
     <div class="messages" aria-live="polite">
       ${got && !got.length && html`<p>${t('No message is ready.')}</p>`}
       ${got?.map((m, i) => html`<${Message} key=${i} m=${m} n=${i + 1} />`)}
@@ -68,38 +68,38 @@ function Take({ vhost, name }) {
 }
 
 // open opens the dialog with one message of a queue, as found by the queue's page.
-export const open = (vhost, name, m) => ask({ title: t('Message {n}', { n: count(number(m)) }), wide: true, body: () => html`<${One} vhost=${vhost} name=${name} found=${m} />` });
+export const open = (vhost, name, m) => openDialog({ title: t('Message {n}', { n: count(number(m)) }), wide: true, body: () => html`<${One} vhost=${vhost} name=${name} found=${m} />` });
 
 // number returns the offset of a message in a stream, and the position of any other.
 export const number = m => m.offset ?? m.position;
 
 function One({ vhost, name, found }) {
   const stream = 'offset' in found;
-  const [m, take] = useState(null), [error, fail] = useState(null);
-  const ask = whole => call('GET', path`queues/${vhost}/${name}/messages` + query({ id: found.id, truncate: whole ? '' : longest }), undefined, { exact: true })
+  const [m, getMessages] = useState(null), [error, setError] = useState(null);
+  const openDialog = whole => call('GET', path`queues/${vhost}/${name}/messages` + query({ id: found.id, truncate: whole ? '' : maxShownBytes }), undefined, { exact: true })
     .then(a => a.messages[0] || Promise.reject(new Error(t('It is not there any more.'))));
-  useEffect(() => { ask().then(take, fail); }, []);
+  useEffect(() => { openDialog().then(getMessages, setError); }, []);
   const edit = async () => {
-    const here = still();
+    const unchanged = watchView();
     try {
-      const all = await ask(true);
-      if (!here()) return;
+      const all = await openDialog(true);
+      if (!unchanged()) return;
       // Omit user_id, as a copy must not claim to be from another user.
       const { user_id: _, ...properties } = Array.isArray(all.properties) ? {} : all.properties;
       transfer({ vhost, name, stream, what: { messages: [found.id] }, dead: !!death(all), edited: { payload: all.payload, encoding: all.payload_encoding, properties } });
     } catch (e) {
-      fail(e);
+      setError(e);
     }
   };
   const move = () => transfer({ vhost, name, stream, what: { messages: [found.id] }, dead: !!death(m) });
   return html`
-    <${Trouble} error=${error} />
+    <${ErrorMessage} error=${error} />
     <div class="messages">${m && html`<${Message} m=${m} n=${number(found)} actions=${html`<${Button} onClick=${move}>${stream ? t('Copy …') : t('Move or copy …')}<//> <${Button} onClick=${edit}>${t('Edit and send …')}<//>`} />`}</div>`;
 }
 
 function Message({ m, n, actions }) {
   const { headers, ...rest } = Array.isArray(m.properties) ? {} : m.properties;
-  const [way, show] = useState('');
+  const [format, show] = useState('');
   return html`
     <article>
       <header><b>${count(n)}</b> <span>${t('Exchange')} <bdi>${called(m.exchange)}</bdi></span> <span>${t('Routing key')} <code><bdi>${m.routing_key}</bdi></code></span>
@@ -108,12 +108,12 @@ function Message({ m, n, actions }) {
         <dl class="facts">${Object.entries(rest).map(([k, v]) => html`<div key=${k}><dt>${k}</dt><dd><bdi>${text(v)}</bdi></dd></div>`)}
         ${Object.entries(headers || {}).map(([k, v]) => html`<div key=${'h' + k}><dt>${t('header {k}', { k })}</dt><dd><bdi>${text(v)}</bdi></dd></div>`)}</dl>`}
       <div class="tools">
-        <label>${t('Shown as')} <select value=${way} onChange=${e => show(e.target.value)}>
+        <label>${t('Shown as')} <select value=${format} onChange=${e => show(e.target.value)}>
           <option value="">${t('what it seems to be')}</option><option value="text">${t('text')}</option><option value="json">JSON</option><option value="hex">${t('bytes')}</option>
         </select></label> ${actions}
       </div>
-      <pre tabindex="0">${body(m, way)}</pre>
-      ${m.payload_bytes > longest && html`<p class="soft">${t('Only the beginning is shown.')}</p>`}
+      <pre tabindex="0">${body(m, format)}</pre>
+      ${m.payload_bytes > maxShownBytes && html`<p class="soft">${t('Only the beginning is shown.')}</p>`}
     </article>`;
 }
 
@@ -133,11 +133,12 @@ const text = v => (typeof v === 'string' ? v : JSON.stringify(v));
 
 const raw = m => (m.payload_encoding === 'base64' ? Uint8Array.from(atob(m.payload), c => c.charCodeAt(0)) : new TextEncoder().encode(m.payload));
 
-// body is a message as people read it best: JSON with its lines, text as it is, and anything else as bytes; or as they want it.
-function body(m, way) {
-  if (way === 'hex' || !way && m.payload_encoding === 'base64') return dump(raw(m));
+// body is a message as people read it best: JSON with its lines, text as it is, and anything else as bytes; or as they
+// want it.
+function body(m, format) {
+  if (format === 'hex' || !format && m.payload_encoding === 'base64') return dump(raw(m));
   const all = m.payload_encoding === 'base64' ? new TextDecoder().decode(raw(m)) : m.payload;
-  if (way === 'json' || !way && /^\s*[[{]/.test(all)) {
+  if (format === 'json' || !format && /^\s*[[{]/.test(all)) {
     try {
       return JSON.stringify(JSON.parse(all, JSON.rawJSON && ((_, v, { source }) => (typeof v === 'number' ? JSON.rawJSON(source) : v))), null, 2);
     } catch { /* it only looks like it */ }

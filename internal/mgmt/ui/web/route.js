@@ -26,8 +26,8 @@ export function useRoute() {
   return route;
 }
 
-// refine changes query parameters; an empty value removes one. It does not add an entry to the browser's history.
-export function refine(values) {
+// setQuery changes query parameters; an empty value removes one. It does not add an entry to the browser's history.
+export function setQuery(values) {
   const { query } = read();
   for (const [k, v] of Object.entries(values)) v ? query.set(k, v) : query.delete(k);
   const [where] = location.hash.split('?');

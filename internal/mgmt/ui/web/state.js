@@ -2,27 +2,27 @@
 // options. A component that calls useShared is rendered again when any of it changes.
 import { useLayoutEffect, useState } from './dom.js';
 
-const kept = name => { try { return localStorage.getItem('warren.' + name); } catch { return null; } };
+const stored = name => { try { return localStorage.getItem('warren.' + name); } catch { return null; } };
 
 export const shared = {
   user: undefined, // {name, tags}; null: not logged in, undefined: unknown yet
-  signOn: {}, // how users log in: the answer of /api/auth
+  loginOptions: {}, // how users log in: the response of /api/auth
   expired: false, // the session has ended while the page was open
   online: true,
-  fault: '', // error in these scripts
-  dialog: null, // see ask.js
+  scriptError: '', // error in these scripts
+  dialog: null, // see dialog.js
   notes: [], // short messages that disappear after a while
-  theme: kept('theme') || 'auto', // light, dark or auto
-  language: kept('language') || (navigator.language.startsWith('zh') ? 'zh' : 'en'),
-  span: Number(kept('span')) || 600, // time range of charts in seconds
+  theme: stored('theme') || 'auto', // light, dark or auto
+  language: stored('language') || (navigator.language.startsWith('zh') ? 'zh' : 'en'),
+  span: Number(stored('span')) || 600, // time range of charts in seconds
 };
 
-// dress applies the theme and the language before anything is rendered.
-function dress() {
+// applyPreferences applies the theme and the language before anything is rendered.
+function applyPreferences() {
   document.documentElement.dataset.theme = shared.theme;
   document.documentElement.lang = shared.language === 'zh' ? 'zh-CN' : 'en';
 }
-dress();
+applyPreferences();
 
 const watchers = new Set();
 
@@ -30,12 +30,12 @@ const watchers = new Set();
 export function change(values) {
   if (Object.entries(values).every(([k, v]) => shared[k] === v)) return;
   Object.assign(shared, values);
-  dress();
+  applyPreferences();
   for (const draw of [...watchers]) draw();
 }
 
-// keep does the same, and stores the values in the browser.
-export function keep(values) {
+// savePreferences does the same, and stores the values in the browser.
+export function savePreferences(values) {
   for (const [k, v] of Object.entries(values)) {
     try { localStorage.setItem('warren.' + k, v); } catch { /* then it holds until the page is closed */ }
   }
@@ -53,8 +53,8 @@ export function useShared() {
   return shared;
 }
 
-// note shows a short message for a while.
-export function note(text) {
+// showToast shows a short message for a while.
+export function showToast(text) {
   const one = { text };
   change({ notes: [...shared.notes, one] });
   setTimeout(() => change({ notes: shared.notes.filter(n => n !== one) }), 6000);
@@ -65,6 +65,6 @@ const has = (...tags) => tags.some(t => shared.user?.tags.includes(t));
 // may contains the rights that the user's tags give, as described in docs/management-api.md.
 export const may = {
   get monitor() { return has('administrator', 'monitoring'); },
-  get police() { return has('administrator', 'policymaker'); },
-  get rule() { return has('administrator'); },
+  get setPolicies() { return has('administrator', 'policymaker'); },
+  get administer() { return has('administrator'); },
 };

@@ -1,8 +1,9 @@
-// The tables about clients of the stream protocol: publishers, consumers, and the numbers that a stream keeps for them.
+// The tables about clients of the stream protocol: publishers, consumers, and the tracking records that a stream keeps
+// for them.
 import { html } from './dom.js';
 import { path, usePoll } from './api.js';
 import { count } from './format.js';
-import { Name, Section, State, Table } from './parts.js';
+import { Name, Section, State, Table } from './components.js';
 import { to } from './route.js';
 import { t } from './text.js';
 
@@ -38,8 +39,8 @@ export const ConsumerTable = ({ rows }) => html`
 
 const rowsMax = 100; // a stream may have many thousands of names
 
-// Marks shows the values of an object by name, in the given columns, unless there are none.
-function Marks({ title, hint, values, columns }) {
+// TrackingTable shows the values of an object by name, in the given columns, unless there are none.
+function TrackingTable({ title, hint, values, columns }) {
   const all = Object.entries(values || {});
   return all.length > 0 && html`
     <${Section} title=${title} hint=${all.length > rowsMax ? t('{from}–{to} of {all}', { from: 1, to: rowsMax, all: count(all.length) }) : hint}>
@@ -55,11 +56,11 @@ export function StreamSections({ q }) {
   const after = offset => q.stream && Math.max(0, q.stream.next_offset - 1 - offset);
   return html`
     ${publishers?.length > 0 && html`<${Section} title=${t('Publishers')} hint=${t('Of the stream protocol')}><${PublisherTable} rows=${publishers} ofStream /><//>`}
-    <${Marks} title=${t('Stored offsets')} hint=${t('Consumers continue after them')} values=${tracking?.offsets} columns=${[
+    <${TrackingTable} title=${t('Stored offsets')} hint=${t('Consumers continue after them')} values=${tracking?.offsets} columns=${[
       { name: 'offset', label: t('Offset'), num: true, width: 120, get: ([, offset]) => count(offset) },
       { name: 'lag', label: t('Lag'), num: true, width: 100, get: ([, offset]) => count(after(offset)), hint: t('Messages after this offset') },
     ]} />
-    <${Marks} title=${t('Publishing ids')} hint=${t('The highest one of each publisher with a name')} values=${tracking?.writers} columns=${[
+    <${TrackingTable} title=${t('Publishing ids')} hint=${t('The highest one of each publisher with a name')} values=${tracking?.writers} columns=${[
       { name: 'id', label: 'ID', num: true, width: 220, get: ([, id]) => count(id) },
     ]} />`;
 }

@@ -1,4 +1,4 @@
-// The parts that pages about streams share: ranges as people type them, and the figures of a stream.
+// The parts that pages about streams share: ranges as people type them, and the statistics of a stream.
 import { bytes, count, span } from './format.js';
 import { t } from './text.js';
 

@@ -1,9 +1,9 @@
 // The parts of a queue's page about subscriptions, the selectors of consumers, and rewinding.
 import { html } from './dom.js';
 import { call, path, usePoll } from './api.js';
-import { ask, still } from './ask.js';
+import { openDialog, watchView } from './dialog.js';
 import { count, value } from './format.js';
-import { Code, Facts, Name, Section, Table, Trouble } from './parts.js';
+import { Code, Facts, Name, Section, Table, ErrorMessage } from './components.js';
 import { to } from './route.js';
 import { bounds, rangeHint } from './streams.js';
 import { t } from './text.js';
@@ -34,7 +34,7 @@ export function Subscriptions({ own }) {
   const { data, error } = usePoll(own + '/subscriptions?columns=vhost,name,subscription,consumers');
   return html`
     <${Section} title=${t('Subscriptions')} hint=${t('Each of them counts as one consumer of the stream')}>
-      <${Trouble} error=${error?.status ? error : null} />
+      <${ErrorMessage} error=${error?.status ? error : null} />
       <${Table} label=${t('Subscriptions')} rows=${data} id=${q => q.name} columns=${[
         { name: 'name', label: t('Name'), get: q => html`<${Name} href=${to('queues', q.vhost, q.name)}>${q.name}<//>` },
         { name: 'selector', label: t('Selector'), narrow: false, get: q => html`<${Selector} text=${q.subscription?.selector} />` },
@@ -50,7 +50,7 @@ export function Selectors({ own }) {
   const { data, error } = usePoll(own + '/selectors');
   return html`
     <${Section} title=${t('Selectors')} hint=${t('Consumers with the same selector share its work')}>
-      <${Trouble} error=${error?.status ? error : null} />
+      <${ErrorMessage} error=${error?.status ? error : null} />
       <${Table} label=${t('Selectors')} rows=${data} id=${s => s.selector} columns=${[
         { name: 'selector', label: t('Selector'), get: s => html`<${Selector} text=${s.selector} />` },
         { name: 'consumers', label: t('Consumers'), num: true, width: 94, narrow: false, get: s => count(s.consumers) },
@@ -65,7 +65,7 @@ export function Selectors({ own }) {
 export function rewind(q) {
   const send = (place, dry) => call('POST', path`queues/${q.vhost}/${q.name}/rewind`, { to: place, dry_run: dry });
   const title = t('Rewind {name}', q);
-  const confirm = (place, found) => ask({
+  const confirm = (place, found) => openDialog({
     title, action: t('Rewind'), danger: true,
     text: [
       t('Messages that would come again: {n}.', { n: count(found.messages) }),
@@ -74,13 +74,13 @@ export function rewind(q) {
     ].filter(Boolean).join(' '),
     run: async () => t('Messages that come again: {n}.', { n: count((await send(place, false)).messages) }),
   });
-  ask({
+  openDialog({
     title, action: t('Count the messages'),
     text: t('Acknowledged messages come again from the place that you choose. Consumers can stay attached.'),
     fields: [{ name: 'to', label: t('Back to'), required: true, hint: t('{places}; first for the oldest message, -10 for the last ten', { places: rangeHint() }) }],
     async run(v) {
-      const here = still(), place = bounds(v.to).from, found = await send(place, true);
-      if (here()) confirm(place, found);
+      const unchanged = watchView(), place = bounds(v.to).from, found = await send(place, true);
+      if (unchanged()) confirm(place, found);
     },
   });
 }

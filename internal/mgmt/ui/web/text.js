@@ -3,12 +3,12 @@
 import { shared } from './state.js';
 
 export function t(text, values) {
-  const said = shared.language === 'zh' ? chinese[text] ?? text : text;
-  return values ? said.replace(/\{(\w+)\}/g, (_, name) => values[name] ?? '') : said;
+  const brokerText = shared.language === 'zh' ? chinese[text] ?? text : text;
+  return values ? brokerText.replace(/\{(\w+)\}/g, (_, name) => values[name] ?? '') : brokerText;
 }
 
-// said translates texts from the broker, if a translation exists.
-export const said = text => (shared.language === 'zh' ? broker[text] ?? text : text);
+// brokerText translates texts from the broker, if a translation exists.
+export const brokerText = text => (shared.language === 'zh' ? broker[text] ?? text : text);
 
 const broker = {
   'the policy says so': '由策略设定',
@@ -72,24 +72,24 @@ const chinese = {
   'Messages that are kept': '保留的消息数',
   'New trace': '新建跟踪',
   'No answer from {nodes}: what happened there is missing.': '{nodes} 没有响应，缺少那里的记录。',
-  'No message is followed yet.': '尚未跟踪任何消息。',
-  'No message that was followed is like that.': '被跟踪的消息中没有符合条件的。',
+  'No message is traced yet.': '尚未跟踪任何消息。',
+  'No traced message matches.': '被跟踪的消息中没有符合条件的。',
   'No queue had it.': '没有进入任何队列。',
   'Nothing. A trace follows messages through the broker.': '无。创建跟踪后即可查看消息的完整经过。',
   'Only in the header called': '仅在此名称的消息头中',
   'Only what is published to these exchanges': '仅发布到这些交换机的消息',
   'Only what reaches one of these queues': '仅到达这些队列之一的消息',
-  'Part': '比例',
+  'Sample': '比例',
   'Published at': '发布时间',
   'State since': '状态起始时间',
-  'This message is not followed, or not remembered any more.': '该消息未被跟踪，或其记录已被丢弃。',
+  'This message is not traced, or its trace is no longer kept.': '该消息未被跟踪，或其记录已被丢弃。',
   'Traces': '消息跟踪',
   'What happened': '经过',
-  'What is followed': '跟踪设置',
+  'What is traced': '跟踪设置',
   'What it has recorded is forgotten. The messages themselves stay where they are.': '其记录将被删除，消息本身不受影响。',
   'Where it is': '当前位置',
   'acknowledged': '已确认',
-  'at a client': '在客户端处理中',
+  'unacknowledged': '在客户端处理中',
   'delivered': '已投递',
   'delivered too often': '投递次数过多',
   'dropped: the queue was full': '队列已满，被丢弃',
@@ -102,10 +102,10 @@ const chinese = {
   'moved': '已移走',
   'no queue': '没有队列',
   'not taken: the queue is full': '队列已满，未接收',
-  'passed on': '已转发至交换机',
+  'routed': '已转发至交换机',
   'published': '已发布到交换机',
   'purged': '已清空',
-  'put back': '已放回队列',
+  'requeued': '已放回队列',
   'rejected': '已拒绝',
   '{n} found': '找到 {n} 条',
   '{n} steps in between are not kept': '中间有 {n} 步未保留',
@@ -326,8 +326,8 @@ const chinese = {
   'Role': '角色',
   'leader': '主节点',
   'mirror': '镜像',
-  'has everything': '已同步',
-  'is behind': '落后',
+  'in sync': '已同步',
+  'out of sync': '落后',
   'Purge {name}': '清空 {name}',
   'Purged.': '已清空。',
   '{n} messages purged.': '已清除 {n} 条消息。',
@@ -367,7 +367,7 @@ const chinese = {
   'Administration': '管理',
   'Cluster': '集群',
   'Rename': '重命名',
-  'Spread queues evenly': '均衡分布队列',
+  'Rebalance queues': '均衡分布队列',
   'Remove': '移除',
   'Data': '数据目录',
   'Log files': '日志文件',
@@ -377,7 +377,7 @@ const chinese = {
   'Save': '保存',
   'Saved.': '已保存。',
   'Federation tells brokers apart by this name.': '联邦通过此名称区分各消息代理。',
-  'Spread': '均衡',
+  'Rebalance': '均衡',
   'Queues that have mirrors move their leaders until each node leads about as many. Clients stay connected.': '有镜像的队列会迁移主节点，直到各节点数量大致相同。客户端保持连接。',
   'Remove {name}': '移除 {name}',
   'Removed.': '已移除。',
@@ -559,7 +559,7 @@ const chinese = {
   'Of {n} its hash picks': '按哈希从 {n} 个中选中',
   'Messages behind': '落后消息数',
   'by oldest message': '按最旧消息',
-  'half of them': '半数',
+  'median': '半数',
   '99 %': '99 %',
   '99 % within': '99 % 不超过',
   'Publishers wait for confirms': '等待发布确认的时间',
@@ -573,7 +573,7 @@ const chinese = {
   'disk': '磁盘',
   'memory only': '仅内存',
   'witness': '见证',
-  'Keeps': '存储',
+  'Storage': '存储',
   'Where the node keeps messages. A witness has none, and votes.': '节点保存消息的位置。见证节点不保存消息，只参与投票。',
   'Lease': '租约',
   'valid': '有效',
@@ -600,8 +600,8 @@ const chinese = {
   'another one': '已更换',
   'not': '而非',
   'Makes {new} definitions and changes {changed}.': '新增 {new} 项定义，修改 {changed} 项。',
-  'Take messages from {name}': '从 {name} 取出消息',
-  'Take from the front …': '从队首取出……',
+  'Get messages from {name}': '从 {name} 取出消息',
+  'Get messages …': '从队首取出……',
   'Message {n}': '消息 {n}',
   'It is not there any more.': '该消息已不存在。',
   'Move or copy …': '移动或复制……',

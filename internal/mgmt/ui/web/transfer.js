@@ -2,7 +2,7 @@
 // destination in advance.
 import { html, useEffect, useState } from './dom.js';
 import { call, path } from './api.js';
-import { ask, parse, selecting, still } from './ask.js';
+import { openDialog, parseJSON, selectorField, watchView } from './dialog.js';
 import { bytes, count, when } from './format.js';
 import { change, shared, useShared } from './state.js';
 import { bounds, rangeHint } from './streams.js';
@@ -13,7 +13,7 @@ import { t } from './text.js';
 // From a stream messages are copied. Unless what lists them, the dialog asks for a range, at first from and until.
 export function transfer({ vhost, name, what, dead, edited, stream, from, until }) {
   const own = path`queues/${vhost}/${name}`, ranged = stream && !what.messages;
-  ask({
+  openDialog({
     title: edited ? t('Edit and send') : stream ? t('Copy messages') : t('Move or copy messages'), wide: !!edited || ranged, action: t('Go'),
     fields: [
       edited && { name: 'payload', label: edited.encoding === 'base64' ? t('Message, as base64') : t('Message'), type: 'area', value: edited.payload },
@@ -21,7 +21,7 @@ export function transfer({ vhost, name, what, dead, edited, stream, from, until 
       ranged && { name: 'from', label: t('Start'), value: from, half: true, hint: rangeHint() },
       ranged && { name: 'until', label: t('End'), value: until, half: true, hint: t('An offset is included, a time is not. Empty: the newest message') },
       ranged && { name: 'pattern', label: t('Only with routing key'), value: what.filter?.routing_key, hint: t('* and # match words. Empty: all') },
-      !what.messages && selecting(what.selector),
+      !what.messages && selectorField(what.selector),
       { name: 'kind', label: t('Where to'), value: dead ? 'origin' : 'queue', options: [
         ...(dead ? [['origin', t('the queue in which each has died')], ['again', t('the exchange that each came through before it died')]] : []),
         ['queue', t('a queue')], ['exchange', t('an exchange')]], type: 'select' },
@@ -34,9 +34,9 @@ export function transfer({ vhost, name, what, dead, edited, stream, from, until 
     async run(v, fill) {
       if (['queue', 'exchange'].includes(v.kind) && !v.target) throw new Error(t('Say what the queue or exchange is called.'));
       if (ranged) return replay(own, order(v, what), fill);
-      const stay = v.stay || stream, done = await carry(own, stay, order(v, what, edited), sum => change({ moved: sum }));
+      const isCopy = v.stay || stream, done = await runTransfer(own, isCopy, order(v, what, edited), sum => change({ moved: sum }));
       if (done.stopped) throw new Error(t('{n} messages are there. The others stay: {why}', { n: count(done.done), why: done.stopped }));
-      return stay ? t('{n} messages copied.', { n: count(done.done) }) : t('{n} messages moved.', { n: count(done.done) });
+      return isCopy ? t('{n} messages copied.', { n: count(done.done) }) : t('{n} messages moved.', { n: count(done.done) });
     },
   });
 }
@@ -44,10 +44,10 @@ export function transfer({ vhost, name, what, dead, edited, stream, from, until 
 // replay copies a range of a stream. If it ends early the rest becomes the dialog's range, so that another attempt
 // does not begin again.
 async function replay(own, order, fill) {
-  const here = still();
+  const unchanged = watchView();
   let sum = { done: 0 }, why;
   try {
-    why = (await carry(own, true, order, now => change({ moved: sum = now }))).stopped;
+    why = (await runTransfer(own, true, order, now => change({ moved: sum = now }))).stopped;
   } catch (e) {
     if (e.status && !sum.rest) throw e;
     why = e.status ? e.message : t('The broker does not answer. It may have copied more.');
@@ -58,7 +58,7 @@ async function replay(own, order, fill) {
   if (!why && !sum.rest) return sum.gone ? `${copied} ${t('{n} are not there any more', { n: count(sum.gone) })}` : copied;
   const text = [copied, sum.rest && t('Offsets {from} to {until} are left.', sum.rest), why].filter(Boolean).join(' ');
   if (sum.rest) fill({ from: String(sum.rest.from), until: String(sum.rest.until) });
-  if (!here()) ask({ title: t('The copy has stopped'), text });
+  if (!unchanged()) openDialog({ title: t('The copy has stopped'), text });
   throw new Error(text);
 }
 
@@ -69,22 +69,22 @@ function order(v, what, edited) {
   const o = { ...what, to, forget_deaths: !!to.origin && !v.deaths };
   if ('pattern' in v) Object.assign(o, bounds(v.from, v.until), { filter: { ...what.filter, routing_key: v.pattern } });
   if ('selector' in v) o.selector = v.selector.trim() || undefined;
-  if (edited) Object.assign(o, { payload: v.payload, payload_encoding: edited.encoding, properties: typeof v.properties === 'string' ? parse(v.properties, t('Properties and headers')) : v.properties });
+  if (edited) Object.assign(o, { payload: v.payload, payload_encoding: edited.encoding, properties: typeof v.properties === 'string' ? parseJSON(v.properties, t('Properties and headers')) : v.properties });
   return o;
 }
 
-// carry repeats the request until all messages are processed, and adds up the results. It stops when the dialog is
-// closed.
-async function carry(own, stay, order, tell, signal) {
+// runTransfer repeats the request until all messages are processed, and adds up the results. It stops when the dialog
+// is closed.
+async function runTransfer(own, isCopy, order, onProgress, signal) {
   const sum = { done: 0, nowhere: 0, gone: 0, bytes: 0, queues: {} }, dialog = shared.dialog;
   try {
     for (let next = ''; ;) {
-      const a = await call('POST', own + (stay ? '/copy' : '/move'), { ...order, next }, { signal, quiet: true });
+      const a = await call('POST', own + (isCopy ? '/copy' : '/move'), { ...order, next }, { signal, quiet: true });
       for (const k of ['done', 'nowhere', 'gone', 'bytes']) sum[k] += a[k] ?? 0;
       for (const [q, n] of Object.entries(a.queues)) sum.queues[q] = (sum.queues[q] || 0) + n;
       if ('first_offset' in a) Object.assign(sum, { first: sum.first ?? a, last: a });
       Object.assign(sum, { range: sum.range ?? a.range, rest: a.rest });
-      tell({ ...sum });
+      onProgress({ ...sum });
       sum.stopped = a.stopped;
       next = a.next;
       if (!next || a.stopped || shared.dialog !== dialog) return sum;
@@ -100,18 +100,18 @@ const Progress = ({ range, rest }) => range && html`
 
 // Preview shows the expected result. filter is that of a range.
 function Preview({ own, values, order, stream, filter }) {
-  const { moved } = useShared(), [got, take] = useState({}), { routing_key: _, ...more } = filter || {};
+  const { moved } = useShared(), [got, setResult] = useState({}), { routing_key: _, ...more } = filter || {};
   useEffect(() => change({ moved: null }), []);
   useEffect(() => {
-    take({});
+    setResult({});
     const asked = new AbortController();
     const wait = setTimeout(async () => {
       try {
         const o = order(values);
         if (o.to.queue === '' || o.to.exchange === '') return;
-        take({ sum: await carry(own, values.stay || stream, { ...o, dry_run: true }, part => take({ part }), asked.signal) });
+        setResult({ sum: await runTransfer(own, values.stay || stream, { ...o, dry_run: true }, part => setResult({ part }), asked.signal) });
       } catch (e) {
-        if (!asked.signal.aborted) take({ error: e.message });
+        if (!asked.signal.aborted) setResult({ error: e.message });
       }
     }, 400);
     return () => { clearTimeout(wait); asked.abort(); };

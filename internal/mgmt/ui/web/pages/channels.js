@@ -1,9 +1,9 @@
 // Channels: all of them, those of a connection, and a single one.
 import { html } from '../dom.js';
 import { path, usePoll } from '../api.js';
-import { Chart, Spans, past, rates, times } from '../chart.js';
+import { Chart, Spans, historyQuery, rates, times } from '../chart.js';
 import { count, rate } from '../format.js';
-import { Badge, Button, Facts, Figures, List, Name, Page, Section, State, Table, Trouble } from '../parts.js';
+import { Badge, Button, Facts, Figures, List, Name, Page, Section, State, Table, ErrorMessage } from '../components.js';
 import { to } from '../route.js';
 import { may, shared, useShared } from '../state.js';
 import { t } from '../text.js';
@@ -41,15 +41,15 @@ export const Channels = () => html`
 
 export function Channel({ name }) {
   const { span } = useShared();
-  const { data: c, error } = usePoll(path`channels/${name}` + '?' + past(span, 'msg_rates'));
+  const { data: c, error } = usePoll(path`channels/${name}` + '?' + historyQuery(span, 'msg_rates'));
   const gone = error?.status === 404, m = c?.message_stats, line = (label, colour, n) => ({ label, colour, values: rates(m?.[n + '_details']) });
   const connection = c?.connection_details?.name;
   return html`
     <${Page} title=${name} kind=${c && !gone && html`${state(c)} ${mode(c)}`}
       path=${html`<a href="#/channels">${t('Channels')}</a>${connection && html` › <a href=${to('connections', connection)}><bdi>${connection}</bdi></a>`}`}
-      actions=${c && !gone && (may.rule || c.user === shared.user.name) && html`<${Button} danger onClick=${() => close({ name: connection, user: c.user })}>${t('Close its connection')}<//>`}>
+      actions=${c && !gone && (may.administer || c.user === shared.user.name) && html`<${Button} danger onClick=${() => close({ name: connection, user: c.user })}>${t('Close its connection')}<//>`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such channel, or not any more.')}</p>` : html`
-      <${Trouble} error=${error?.status ? error : null} />
+      <${ErrorMessage} error=${error?.status ? error : null} />
       <${Figures} items=${[[t('Published'), c ? now(c, 'publish') : '–', { unit: t('/s') }], [t('Delivered'), c ? now(c, 'deliver_get') : '–', { unit: t('/s') }], [t('Acknowledged'), c ? now(c, 'ack') : '–', { unit: t('/s') }],
         [t('Unacknowledged'), count(c?.messages_unacknowledged)], [t('Unconfirmed'), count(c?.messages_unconfirmed)], [t('Prefetch'), most(c?.prefetch_count)]]} />
       <div class="bar-of-charts"><${Spans} /></div>

@@ -1,9 +1,9 @@
 // The nodes of the cluster, and its name.
 import { html } from '../dom.js';
 import { call, path, usePoll } from '../api.js';
-import { ask, confirmed } from '../ask.js';
+import { openDialog, confirmField } from '../dialog.js';
 import { count, span as length } from '../format.js';
-import { Button, Facts, Page, Section, Trouble } from '../parts.js';
+import { Button, Facts, Page, Section, ErrorMessage } from '../components.js';
 import { may } from '../state.js';
 import { t } from '../text.js';
 import { Nodes } from './overview.js';
@@ -11,16 +11,16 @@ import { Nodes } from './overview.js';
 export function Cluster() {
   const { data: nodes, error } = usePoll('nodes'), { data: name } = usePoll('cluster-name', 10), { data: o } = usePoll('overview?columns=node,rabbitmq_version,listeners', 30);
   return html`
-    <${Page} title=${t('Cluster')} kind=${html`<bdi class="soft">${name?.name}</bdi>`} actions=${may.rule && name && html`
+    <${Page} title=${t('Cluster')} kind=${html`<bdi class="soft">${name?.name}</bdi>`} actions=${may.administer && name && html`
       <${Button} onClick=${() => rename(name.name)}>${t('Rename')}<//>
-      ${nodes?.length > 1 && html`<${Button} onClick=${rebalance}>${t('Spread queues evenly')}<//>`}`}>
-      <${Trouble} error=${error?.status ? error : null} />
+      ${nodes?.length > 1 && html`<${Button} onClick=${rebalance}>${t('Rebalance queues')}<//>`}`}>
+      <${ErrorMessage} error=${error?.status ? error : null} />
       <${Nodes} nodes=${nodes} more=${[
         { name: 'sockets', label: t('Sockets'), num: true, width: 80, narrow: false, get: n => n.running && count(n.sockets_used) },
-        may.rule && nodes?.some(n => !n.running) && { name: 'act', label: '', width: 100, act: true, get: n => !n.running && html`<${Button} danger onClick=${() => forget(n.name)}>${t('Remove')}<//>` },
+        may.administer && nodes?.some(n => !n.running) && { name: 'act', label: '', width: 100, act: true, get: n => !n.running && html`<${Button} danger onClick=${() => forget(n.name)}>${t('Remove')}<//>` },
       ].filter(Boolean)} />
       ${nodes?.filter(n => n.running).map(n => html`
-        <${Section} key=${n.name} title=${n.name} hint=${n.name === o?.node && t('serves this page')} actions=${may.rule && n.name === o?.node && (n.being_drained
+        <${Section} key=${n.name} title=${n.name} hint=${n.name === o?.node && t('serves this page')} actions=${may.administer && n.name === o?.node && (n.being_drained
           ? html`<${Button} onClick=${revive}>${t('End maintenance')}<//>` : html`<${Button} danger onClick=${() => drain(n.name, nodes.length > 1)}>${t('Begin maintenance')}<//>`)}>
           <${Facts} items=${[[t('Data'), n.db_dir], [t('Settings'), n.config_files.join(', ') || '–'], [t('Log files'), n.log_files.join(', ') || '–'], [t('Up for'), length(n.uptime)], [t('Processors'), n.processors],
             [t('Listens at'), o?.listeners?.filter(l => l.node === n.name).map(l => `${l.protocol} ${l.port}`).join(', ') || '–']]} />
@@ -28,25 +28,25 @@ export function Cluster() {
     <//>`;
 }
 
-const rename = name => ask({
+const rename = name => openDialog({
   title: t('Rename the cluster'), action: t('Save'), done: t('Saved.'), text: t('Federation tells brokers apart by this name.'), fields: [{ name: 'name', label: t('Name'), required: true, value: name }],
   run: v => call('PUT', 'cluster-name', { name: v.name }),
 });
 
-const rebalance = () => ask({
-  title: t('Spread queues evenly'), action: t('Spread'), text: t('Queues that have mirrors move their leaders until each node leads about as many. Clients stay connected.'), run: () => call('POST', 'rebalance/queues'),
+const rebalance = () => openDialog({
+  title: t('Rebalance queues'), action: t('Rebalance'), text: t('Queues that have mirrors move their leaders until each node leads about as many. Clients stay connected.'), run: () => call('POST', 'rebalance/queues'),
 });
 
-const drain = (name, others) => ask({
-  title: t('Maintenance of {name}', { name }), danger: true, action: t('Begin maintenance'), fields: [confirmed(name)],
+const drain = (name, others) => openDialog({
+  title: t('Maintenance of {name}', { name }), danger: true, action: t('Begin maintenance'), fields: [confirmField(name)],
   text: others ? t('Other nodes lead its queues, and its clients are disconnected and find another node. It takes none until the maintenance ends.')
     : t('It is the only node: its clients are disconnected, and it takes none until the maintenance ends.'),
   run: () => call('POST', 'warren/drain'),
 });
 
-const revive = () => call('POST', 'warren/revive').catch(e => ask({ title: t('That did not work'), text: e.message }));
+const revive = () => call('POST', 'warren/revive').catch(e => openDialog({ title: t('That did not work'), text: e.message }));
 
-const forget = name => ask({
-  title: t('Remove {name}', { name }), danger: true, action: t('Remove'), done: t('Removed.'), fields: [confirmed(name)], text: t('For a node that will not come back. What only it has is lost.'),
+const forget = name => openDialog({
+  title: t('Remove {name}', { name }), danger: true, action: t('Remove'), done: t('Removed.'), fields: [confirmField(name)], text: t('For a node that will not come back. What only it has is lost.'),
   run: () => call('DELETE', path`warren/nodes/${name}`),
 });

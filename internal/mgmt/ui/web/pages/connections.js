@@ -1,9 +1,9 @@
 // Connections: all of them, a single one, and closing them.
 import { html } from '../dom.js';
 import { path, usePoll } from '../api.js';
-import { Chart, Spans, past, rates, times } from '../chart.js';
+import { Chart, Spans, historyQuery, rates, times } from '../chart.js';
 import { bytes, count, rate, span as length, value } from '../format.js';
-import { Badge, Button, Facts, Figures, List, Name, Page, Section, State, Time, Trouble } from '../parts.js';
+import { Badge, Button, Facts, Figures, List, Name, Page, Section, State, Time, ErrorMessage } from '../components.js';
 import { to } from '../route.js';
 import { may, shared, useShared } from '../state.js';
 import { t } from '../text.js';
@@ -62,16 +62,16 @@ function StreamParts({ c }) {
 
 export function Connection({ name }) {
   const { span } = useShared(), own = path`connections/${name}`;
-  const { data: c, error } = usePoll(own + '?' + past(span, 'data_rates'));
+  const { data: c, error } = usePoll(own + '?' + historyQuery(span, 'data_rates'));
   const { data: channels } = usePoll(error?.status === 404 || isStream(c) ? '' : own + '/channels');
   const gone = error?.status === 404, mine = c?.user === shared.user.name;
   return html`
     <${Page} title=${c?.user_provided_name || name} kind=${c && !gone && html`${state(c)} ${isStream(c) && html`<${Badge}>${t('stream')}<//>`} ${c.ssl && html`<${Badge}>TLS<//>`}`} path=${html`<a href="#/connections">${t('Connections')}</a>`}
-      actions=${c && !gone && (may.rule || mine) && html`
+      actions=${c && !gone && (may.administer || mine) && html`
         <${Button} danger onClick=${() => close(c)}>${t('Close')}<//>
         <${Button} danger onClick=${() => closeAll(c.user)}>${t('Close all of {name}', { name: c.user })}<//>`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such connection, or not any more.')}</p>` : html`
-      <${Trouble} error=${error?.status ? error : null} />
+      <${ErrorMessage} error=${error?.status ? error : null} />
       <${Figures} items=${[[t('From client'), bytes(c?.recv_oct_details?.rate), { unit: t('/s') }], [t('To client'), bytes(c?.send_oct_details?.rate), { unit: t('/s') }],
         ...(isStream(c) ? [[t('Publishers'), count(c.publishers)], [t('Consumers'), count(c.subscriptions)]] : [[t('Channels'), count(c?.channels)]]),
         [t('Heartbeat'), c ? t('{n} s', { n: c.timeout }) : '–'], [t('Since'), c ? length(Date.now() - c.connected_at) : '–']]} />

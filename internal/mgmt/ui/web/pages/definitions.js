@@ -1,30 +1,30 @@
 // Export and import of definitions: everything except messages, as a file.
 import { html, useEffect, useState } from '../dom.js';
 import { call, path, usePoll } from '../api.js';
-import { ask } from '../ask.js';
+import { openDialog } from '../dialog.js';
 import { count, value } from '../format.js';
-import { Button, Page, Section, State, Table, Trouble } from '../parts.js';
-import { note } from '../state.js';
-import { said, t } from '../text.js';
+import { Button, Page, Section, State, Table, ErrorMessage } from '../components.js';
+import { showToast } from '../state.js';
+import { brokerText, t } from '../text.js';
 
 export function Definitions() {
   const vhosts = usePoll('vhosts?columns=name', 60).data;
-  const [vhost, set] = useState(''), [error, fail] = useState(null), [file, take] = useState(null);
+  const [vhost, set] = useState(''), [error, setError] = useState(null), [file, take] = useState(null);
   const save = async () => {
-    fail(null);
+    setError(null);
     try {
-      const answer = await call('GET', vhost ? path`definitions/${vhost}` : 'definitions', undefined, { raw: true });
+      const response = await call('GET', vhost ? path`definitions/${vhost}` : 'definitions', undefined, { raw: true });
       const link = document.createElement('a');
-      link.href = URL.createObjectURL(await answer.blob());
+      link.href = URL.createObjectURL(await response.blob());
       link.download = `definitions-${new Date().toISOString().slice(0, 10)}.json`;
       link.click();
       setTimeout(() => URL.revokeObjectURL(link.href), 10000);
     } catch (e) {
-      fail(e);
+      setError(e);
     }
   };
   const read = async e => {
-    fail(null);
+    setError(null);
     take(null);
     const [one] = e.target.files;
     if (!one) return;
@@ -33,13 +33,13 @@ export function Definitions() {
       JSON.parse(text);
       take({ name: one.name, text });
     } catch (e) {
-      fail(new Error(`${one.name}: ${t('this is not JSON')} (${e.message})`));
+      setError(new Error(`${one.name}: ${t('this is not JSON')} (${e.message})`));
     }
   };
   const where = html`<label>${t('Vhost')} <select value=${vhost} onChange=${e => set(e.target.value)}><option value="">${t('All vhosts')}</option>${vhosts?.map(v => html`<option key=${v.name} value=${v.name}>${v.name}</option>`)}</select></label>`;
   return html`
     <${Page} title=${t('Definitions')} actions=${where}>
-      <${Trouble} error=${error} />
+      <${ErrorMessage} error=${error} />
       <div class="columns">
         <${Section} title=${t('Export')}>
           <div class="panel">
@@ -74,14 +74,14 @@ function Review({ vhost, file }) {
   return html`
     <${Section} title=${file.name} hint=${ready && t('New: {new}. Changed: {changed}. Refused: {refused}.', { new: count(found.new), changed: count(found.changed), refused: count(found.refused) })}
       actions=${html`<${Button} main disabled=${!ready || !(found.new + found.changed)} onClick=${() => load(vhost, file, found)}>${t('Import')}<//>`}>
-      <${Trouble} error=${error} />
+      <${ErrorMessage} error=${error} />
       ${ready && found.refused > 0 && html`<div class="trouble" role="alert"><p>${t('This cannot be taken and is left out:')}</p>
         <ul class="reasons">${found.reasons.map(r => html`<li key=${r}><bdi>${r}</bdi></li>`)}</ul></div>`}
       <${Table} label=${t('What the import does')} rows=${ready && found.items} id=${i => [i.change, i.kind, i.vhost, i.name, JSON.stringify(i.members)].join('\n')}
         empty=${ready && !found.refused ? t('Nothing: all of it is there already.') : ' '} columns=${[
         { name: 'change', label: t('Change'), width: 100, get: i => html`<${State} kind=${changes()[i.change][1]}>${changes()[i.change][0]}<//>` },
         { name: 'vhost', label: t('Vhost'), width: 110, narrow: false, get: i => html`<bdi class="name" title=${i.vhost}>${i.vhost}</bdi>` },
-        { name: 'name', label: t('Name'), get: i => html`<span class="soft">${said(i.kind)}</span> <bdi class="name" title=${i.name}>${i.name}</bdi>` },
+        { name: 'name', label: t('Name'), get: i => html`<span class="soft">${brokerText(i.kind)}</span> <bdi class="name" title=${i.name}>${i.name}</bdi>` },
         { name: 'what', label: t('What'), get: i => i.members.map(m => html`<div key=${m.name} class="few"><code>${m.name}</code> ${shown(i, m)}</div>`) },
       ]} />
       ${ready && found.items.length < found.new + found.changed + found.kept && html`<p class="soft">${t('The first {n} are shown.', { n: count(found.items.length) })}</p>`}
@@ -94,11 +94,11 @@ const shown = (i, m) => (m.name === 'password' ? (i.change === 'new' ? '••�
   : i.change === 'kept' ? html`<b><bdi>${value(m.from) || '–'}</bdi></b> <span class="soft">${t('not')} <bdi>${value(m.to) || '–'}</bdi></span>`
   : html`<bdi>${value(m.from) || '–'}</bdi> → <b><bdi>${value(m.to) || '–'}</bdi></b>`);
 
-const load = (vhost, file, found) => ask({
+const load = (vhost, file, found) => openDialog({
   title: t('Import {name}', file), action: t('Import'), danger: found.changed > 0,
   text: t('Makes {new} definitions and changes {changed}.', { new: count(found.new), changed: count(found.changed) }) + ' ' + (vhost ? t('It goes into the vhost “{vhost}”.', { vhost }) : t('It goes into the vhosts that it names.')),
   async run() {
     await call('POST', vhost ? path`definitions/${vhost}` : 'definitions', file.text);
-    note(t('Imported.'));
+    showToast(t('Imported.'));
   },
 });

@@ -1,12 +1,12 @@
 // A single exchange: its message rates and bindings.
 import { html } from '../dom.js';
 import { call, path, usePoll } from '../api.js';
-import { ask } from '../ask.js';
+import { openDialog } from '../dialog.js';
 import { Bindings, bind } from '../bindings.js';
-import { Chart, Spans, past, rates, times } from '../chart.js';
+import { Chart, Spans, historyQuery, rates, times } from '../chart.js';
 import { count, exchange, rate, value } from '../format.js';
 import { publish } from '../messages.js';
-import { Badge, Button, Facts, Figures, Page, Section, Trouble } from '../parts.js';
+import { Badge, Button, Facts, Figures, Page, Section, ErrorMessage } from '../components.js';
 import { useShared } from '../state.js';
 import { t } from '../text.js';
 import { features } from './exchanges.js';
@@ -14,7 +14,7 @@ import { toGraph } from './topology.js';
 
 export function Exchange({ vhost, name }) {
   const { span } = useShared(), own = path`exchanges/${vhost}/${name || 'amq.default'}`;
-  const { data: x, error } = usePoll(own + '?' + past(span, 'msg_rates'));
+  const { data: x, error } = usePoll(own + '?' + historyQuery(span, 'msg_rates'));
   const { data: out } = usePoll(own + '/bindings/source', 15);
   const { data: into } = usePoll(name && own + '/bindings/destination', 15);
   const gone = error?.status === 404, fixed = !name || name.startsWith('amq.');
@@ -26,7 +26,7 @@ export function Exchange({ vhost, name }) {
         ${!x.internal && html`<${Button} onClick=${() => publish({ vhost, exchange: name })}>${t('Publish')}<//>`}
         ${!fixed && html`<${Button} danger onClick=${() => remove(x, out)}>${t('Delete')}<//>`}`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such exchange, or not any more.')}</p>` : html`
-      <${Trouble} error=${error?.status ? error : null} />
+      <${ErrorMessage} error=${error?.status ? error : null} />
       <${Figures} items=${[[t('In'), rate(now('publish_in')), { unit: t('/s') }], [t('Out'), rate(now('publish_out')), { unit: t('/s') }],
         [t('In, altogether'), count(x && (m?.publish_in ?? 0))], [t('Out, altogether'), count(x && (m?.publish_out ?? 0))],
         x?.messages_delayed != null && [t('Held back'), count(x.messages_delayed)],
@@ -46,9 +46,9 @@ export function Exchange({ vhost, name }) {
 }
 
 function remove(x, out) {
-  ask({
+  openDialog({
     title: t('Delete {name}', x), danger: true, action: t('Delete'), done: t('Deleted.'),
     text: t('Deletes the exchange and its {n} bindings. Clients that publish to it get an error.', { n: count(out?.length ?? 0) }),
-    run: () => call('DELETE', path`exchanges/${x.vhost}/${x.name}`), leads: () => '#/exchanges',
+    run: () => call('DELETE', path`exchanges/${x.vhost}/${x.name}`), nextPage: () => '#/exchanges',
   });
 }

@@ -1,9 +1,9 @@
 // The list of exchanges, and the dialog for a new one.
 import { html } from '../dom.js';
 import { call, path, usePoll } from '../api.js';
-import { ask } from '../ask.js';
+import { openDialog } from '../dialog.js';
 import { exchange, rate } from '../format.js';
-import { Badge, Button, List, Name, Page } from '../parts.js';
+import { Badge, Button, List, Name, Page } from '../components.js';
 import { to } from '../route.js';
 import { t } from '../text.js';
 
@@ -33,7 +33,7 @@ export function Exchanges() {
 
 function declare(vhosts, types) {
   const deduplicates = v => v.type === 'x-message-deduplication';
-  ask({
+  openDialog({
     title: t('New exchange'), action: t('Create exchange'),
     fields: [
       { name: 'name', label: t('Name'), required: true, half: true },
@@ -52,6 +52,6 @@ function declare(vhosts, types) {
       if (v.alternate) args['alternate-exchange'] = v.alternate;
       await call('PUT', path`exchanges/${v.vhost}/${v.name}`, { type: v.type, durable: v.durable, auto_delete: false, internal: false, arguments: args });
     },
-    leads: v => to('exchanges', v.vhost, v.name),
+    nextPage: v => to('exchanges', v.vhost, v.name),
   });
 }

@@ -1,10 +1,10 @@
 // Shovels and federation links: their status, and dialogs for creating, checking and deleting them.
 import { html } from '../dom.js';
 import { call, path, usePoll } from '../api.js';
-import { ask, selecting } from '../ask.js';
-import { revise } from '../revise.js';
+import { openDialog, selectorField } from '../dialog.js';
+import { openEditDialog } from '../edit.js';
 import { count, value } from '../format.js';
-import { Button, Name, Page, Section, State, Table, Trouble } from '../parts.js';
+import { Button, Name, Page, Section, State, Table, ErrorMessage } from '../components.js';
 import { to } from '../route.js';
 import { may } from '../state.js';
 import { t } from '../text.js';
@@ -14,9 +14,9 @@ const blocked = l => l.blocked_status === 'blocked' && html`<${State} kind="bad"
 const why = l => html`<bdi class="soft few" title=${l.blocked_reason || l.last_error}>${l.blocked_reason || l.last_error}</bdi>`;
 const behind = l => (l.messages_behind == null ? '–' : count(l.messages_behind));
 
-// tried checks a definition before it is saved, and shows the steps that fail. name is that of the definition that it
-// replaces, if any, whose secrets the broker puts in place of the masks.
-async function tried(component, vhost, v, name) {
+// checkLink checks a definition before it is saved, and shows the steps that fail. name is that of the definition that
+// it replaces, if any, whose secrets the broker puts in place of the masks.
+async function checkLink(component, vhost, v, name) {
   const steps = await call('POST', path`warren/check/${component}/${vhost}`, { value: v, name }, { quiet: true });
   const wrong = steps.filter(s => !s.ok).map(s => `${s.step}: ${s.reason}`);
   if (wrong.length) throw new Error(wrong.join('\n'));
@@ -27,8 +27,8 @@ const check = () => ({ name: 'check', label: t('Try it first, and save it only i
 export function Shovels() {
   const { data, error } = usePoll('shovels'), vhosts = usePoll('vhosts?columns=name', 60).data;
   return html`
-    <${Page} title=${t('Shovels')} actions=${may.police && html`<${Button} disabled=${!vhosts} onClick=${() => shovel(vhosts)}>${t('New shovel')}<//>`}>
-      <${Trouble} error=${error?.status ? error : null} />
+    <${Page} title=${t('Shovels')} actions=${may.setPolicies && html`<${Button} disabled=${!vhosts} onClick=${() => shovel(vhosts)}>${t('New shovel')}<//>`}>
+      <${ErrorMessage} error=${error?.status ? error : null} />
       <${Table} label=${t('Shovels')} rows=${data} id=${s => s.vhost + '\n' + s.name} empty=${t('There is no shovel. One moves messages from a queue or an exchange to another, on any broker.')} columns=${[
         { name: 'name', label: t('Name'), get: s => html`<bdi class="name" title=${s.name}>${s.name}</bdi>` },
         { name: 'state', label: t('State'), width: 96, get: s => blocked(s) || state(s.state) },
@@ -37,30 +37,30 @@ export function Shovels() {
         { name: 'moved', label: t('Moved'), num: true, width: 80, narrow: false, get: s => count(s.forwarded) },
         { name: 'behind', label: t('Behind'), num: true, width: 80, extra: true, get: behind },
         { name: 'error', label: t('Why it failed last'), get: why },
-        may.police && { name: 'act', label: '', width: 240, act: true, get: s => s.vhost && html`<${Button} onClick=${() => call('DELETE', path`shovels/vhost/${s.vhost}/${s.name}/restart`).catch(alarm)}>${t('Restart')}<//>
+        may.setPolicies && { name: 'act', label: '', width: 240, act: true, get: s => s.vhost && html`<${Button} onClick=${() => call('DELETE', path`shovels/vhost/${s.vhost}/${s.name}/restart`).catch(showError)}>${t('Restart')}<//>
           <${Button} onClick=${() => edit('shovel', s)}>${t('Change')}<//>
           <${Button} danger onClick=${() => drop('shovel', s.vhost, s.name)}>${t('Delete')}<//>` },
       ].filter(Boolean)} />
     <//>`;
 }
 
-// alarm shows the error of a failed action.
-const alarm = e => ask({ title: t('That did not work'), text: e.message });
+// showError shows the error of a failed action.
+const showError = e => openDialog({ title: t('That did not work'), text: e.message });
 
-const drop = (component, vhost, name) => ask({
+const drop = (component, vhost, name) => openDialog({
   title: t('Delete {name}', { name }), danger: true, action: t('Delete'), done: t('Deleted.'), text: t('It ends at once. Messages that it has not moved stay where they are.'),
   run: () => call('DELETE', path`parameters/${component}/${vhost}/${name}`),
 });
 
 // edit changes the definition of a shovel or an upstream, which restarts it.
-const edit = (component, { vhost, name }) => revise(path`parameters/${component}/${vhost}/${name}`, p => ({
+const edit = (component, { vhost, name }) => openEditDialog(path`parameters/${component}/${vhost}/${name}`, p => ({
   title: t('Change {name}', { name }), action: t('Save'), done: t('Saved.'), wide: true,
   fields: [{ name: 'value', label: t('Parameters'), type: 'json', value: JSON.stringify(p?.value || {}, null, 2) }, check()],
-  before: v => v.check && tried(component, vhost, v.value, name),
+  before: v => v.check && checkLink(component, vhost, v.value, name),
   save: v => [path`parameters/${component}/${vhost}/${name}`, { value: v.value }],
 }));
 
-const shovel = vhosts => revise(null, () => ({
+const shovel = vhosts => openEditDialog(null, () => ({
   title: t('New shovel'), action: t('Create shovel'), done: t('Saved.'), wide: true,
   fields: [
     { name: 'name', label: t('Name'), required: true, half: true }, { name: 'vhost', label: t('Vhost'), type: 'select', options: vhosts.map(v => v.name), half: true },
@@ -68,21 +68,21 @@ const shovel = vhosts => revise(null, () => ({
     { name: 'dest', label: t('To broker'), value: 'amqp://', required: true, half: true, hint: 'amqps://user:password@host/vhost' }, { name: 'into', label: t('To'), type: 'select', options: [['dest-queue', t('a queue')], ['dest-exchange', t('an exchange')]], half: true },
     { name: 'target', label: t('Called'), required: true, half: true },
     { name: 'after', label: t('Ends'), type: 'select', options: [['never', t('never')], ['queue-length', t('when it has moved what is there now')]], half: true },
-    selecting(),
+    selectorField(),
     { name: 'more', label: t('Other parameters'), type: 'json', hint: '{"src-prefetch-count": 500, "ack-mode": "on-publish"}' },
     check(),
   ],
-  before: v => v.check && tried('shovel', v.vhost, moves(v)),
-  save: v => [path`parameters/shovel/${v.vhost}/${v.name}`, { value: moves(v) }],
+  before: v => v.check && checkLink('shovel', v.vhost, shovelDefinition(v)),
+  save: v => [path`parameters/shovel/${v.vhost}/${v.name}`, { value: shovelDefinition(v) }],
 }));
 
-const moves = v => ({ 'src-protocol': 'amqp091', 'dest-protocol': 'amqp091', 'src-uri': v.src, 'src-queue': v.queue, 'dest-uri': v.dest, [v.into]: v.target, 'src-delete-after': v.after, 'src-selector': v.selector.trim() || undefined, ...v.more });
+const shovelDefinition = v => ({ 'src-protocol': 'amqp091', 'dest-protocol': 'amqp091', 'src-uri': v.src, 'src-queue': v.queue, 'dest-uri': v.dest, [v.into]: v.target, 'src-delete-after': v.after, 'src-selector': v.selector.trim() || undefined, ...v.more });
 
 export function Federation() {
-  const { data: links, error } = usePoll('federation-links'), { data: ups } = usePoll(may.police && 'parameters/federation-upstream', 10), vhosts = usePoll('vhosts?columns=name', 60).data;
+  const { data: links, error } = usePoll('federation-links'), { data: ups } = usePoll(may.setPolicies && 'parameters/federation-upstream', 10), vhosts = usePoll('vhosts?columns=name', 60).data;
   return html`
     <${Page} title=${t('Federation')}>
-      <${Trouble} error=${error?.status ? error : null} />
+      <${ErrorMessage} error=${error?.status ? error : null} />
       <${Section} title=${t('Links')} hint=${t('One for each exchange and queue that a policy federates, and each upstream')}>
         <${Table} label=${t('Links')} rows=${links} id=${l => l.id + l.vhost + l.node} empty=${t('There is no link. Define an upstream, then a policy with federation-upstream-set.')} columns=${[
           { name: 'what', label: t('Exchange or queue'), get: l => html`<${Name} href=${to(l.type === 'queue' ? 'queues' : 'exchanges', l.vhost, l.queue || l.exchange)}>${l.queue || l.exchange}<//>` },
@@ -91,14 +91,14 @@ export function Federation() {
           { name: 'moved', label: t('Moved'), num: true, width: 90, narrow: false, get: l => count(l.forwarded) },
           { name: 'behind', label: t('Behind'), num: true, width: 80, extra: true, get: behind },
           { name: 'error', label: t('Why it failed last'), get: why },
-          may.police && { name: 'act', label: '', width: 96, act: true, get: l => html`<${Button} onClick=${() => call('DELETE', path`federation-links/vhost/${l.vhost}/${l.id}/${l.node}/restart`).catch(alarm)}>${t('Restart')}<//>` },
+          may.setPolicies && { name: 'act', label: '', width: 96, act: true, get: l => html`<${Button} onClick=${() => call('DELETE', path`federation-links/vhost/${l.vhost}/${l.id}/${l.node}/restart`).catch(showError)}>${t('Restart')}<//>` },
         ].filter(Boolean)} />
       <//>
-      ${may.police && html`<${Section} title=${t('Upstreams')} hint=${t('Other brokers that messages come from')} actions=${html`<${Button} disabled=${!vhosts} onClick=${() => upstream(vhosts)}>${t('New upstream')}<//>`}>
+      ${may.setPolicies && html`<${Section} title=${t('Upstreams')} hint=${t('Other brokers that messages come from')} actions=${html`<${Button} disabled=${!vhosts} onClick=${() => upstream(vhosts)}>${t('New upstream')}<//>`}>
         <${Table} label=${t('Upstreams')} rows=${ups} id=${u => u.vhost + '\n' + u.name} columns=${[
           { name: 'name', label: t('Name'), get: u => html`<bdi class="name" title=${u.name}>${u.name}</bdi>` },
           { name: 'vhost', label: t('Vhost'), width: 120, narrow: false, get: u => html`<bdi class="name" title=${u.vhost}>${u.vhost}</bdi>` },
-          { name: 'uri', label: t('Broker'), get: u => html`<bdi>${[].concat(u.value.uri).map(hidden).join(', ')}</bdi>` },
+          { name: 'uri', label: t('Broker'), get: u => html`<bdi>${[].concat(u.value.uri).map(withoutPassword).join(', ')}</bdi>` },
           { name: 'rest', label: t('Other parameters'), narrow: false, get: u => { const { uri: _, ...rest } = u.value; return html`<code>${Object.keys(rest).length ? value(rest) : ''}</code>`; } },
           { name: 'act', label: '', width: 164, act: true, get: u => html`<${Button} onClick=${() => edit('federation-upstream', u)}>${t('Change')}<//> <${Button} danger onClick=${() => drop('federation-upstream', u.vhost, u.name)}>${t('Delete')}<//>` },
         ]} />
@@ -106,20 +106,20 @@ export function Federation() {
     <//>`;
 }
 
-// hidden returns a URI without its password.
-const hidden = uri => String(uri).replace(/^(\w+:\/\/[^:@/]*):[^@/]*@/, '$1@');
+// withoutPassword returns a URI without its password.
+const withoutPassword = uri => String(uri).replace(/^(\w+:\/\/[^:@/]*):[^@/]*@/, '$1@');
 
-const upstream = vhosts => revise(null, () => ({
+const upstream = vhosts => openEditDialog(null, () => ({
   title: t('New upstream'), action: t('Create upstream'), done: t('Saved.'),
   fields: [
     { name: 'name', label: t('Name'), required: true, half: true }, { name: 'vhost', label: t('Vhost'), type: 'select', options: vhosts.map(v => v.name), half: true },
     { name: 'uri', label: t('Broker'), required: true, hint: 'amqps://user:password@host/vhost' },
-    selecting(),
+    selectorField(),
     { name: 'more', label: t('Other parameters'), type: 'json', hint: '{"max-hops": 1, "prefetch-count": 1000}' },
     check(),
   ],
-  before: v => v.check && tried('federation-upstream', v.vhost, brings(v)),
-  save: v => [path`parameters/federation-upstream/${v.vhost}/${v.name}`, { value: brings(v) }],
+  before: v => v.check && checkLink('federation-upstream', v.vhost, upstreamDefinition(v)),
+  save: v => [path`parameters/federation-upstream/${v.vhost}/${v.name}`, { value: upstreamDefinition(v) }],
 }));
 
-const brings = v => ({ uri: v.uri, selector: v.selector.trim() || undefined, ...v.more });
+const upstreamDefinition = v => ({ uri: v.uri, selector: v.selector.trim() || undefined, ...v.more });

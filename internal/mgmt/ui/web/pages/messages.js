@@ -3,14 +3,14 @@
 import { html, useEffect, useState } from '../dom.js';
 import { call, path, query, useChanged, usePoll } from '../api.js';
 import { bytes, count } from '../format.js';
-import { take, death, number, open, preview } from '../messages.js';
-import { Badge, Button, Figures, Page, Section, Table, Time, Trouble } from '../parts.js';
-import { refine, to, useRoute } from '../route.js';
+import { getMessages, death, number, open, preview } from '../messages.js';
+import { Badge, Button, Figures, Page, Section, Table, Time, ErrorMessage } from '../components.js';
+import { setQuery, to, useRoute } from '../route.js';
 import { bounds, extent, rangeHint } from '../streams.js';
 import { t } from '../text.js';
 import { transfer } from '../transfer.js';
 
-const some = 50; // messages per page
+const pageSize = 50; // messages per page
 
 export function Messages({ vhost, name }) {
   const { query: q } = useRoute(), own = path`queues/${vhost}/${name}`;
@@ -18,19 +18,19 @@ export function Messages({ vhost, name }) {
   const position = Number(q.get('position')) || 1, range = { from: q.get('from') || '', until: q.get('until') || '' };
   const { data: queue } = usePoll(own + '?columns=type,messages,stream'), stream = queue?.type === 'stream';
   const place = [filter, selector, position, range.from, range.until].join('\n');
-  const [trail, go] = useState([]); // values for requesting each page, from the answers for the previous ones
+  const [cursors, go] = useState([]); // values for requesting each page, from the answers for the previous ones
   const [picked, pick] = useState(new Set());
   useEffect(() => { go([]); pick(new Set()); }, [place]);
   useChanged(() => pick(new Set())); // the selected messages may have been moved
-  const { messages, next, ready, reached, busy, error, old } = useMessages(own, filter, selector, trail.at(-1), { position, ...range });
+  const { messages, next, ready, reached, busy, error, old } = useMessages(own, filter, selector, cursors.at(-1), { position, ...range });
   const gone = error?.status === 404, dead = messages?.some(death) || q.get('dead');
   const what = picked.size ? { messages: [...picked] } : { ...(filter && { filter: JSON.parse(filter) }), ...(selector && { selector }) };
   const toggle = id => { const now = new Set(picked); now.delete(id) || now.add(id); pick(now); };
   const here = messages?.map(m => m.id) || [], all = here.length > 0 && here.every(id => picked.has(id));
   const top = messages?.[0]?.offset, oldest = queue?.stream?.first_offset;
-  const before = trail.length ? () => go(trail.slice(0, -1))
-    : stream ? !narrowed && top > oldest && (() => refine({ from: String(Math.max(oldest, top - some)) }))
-    : position > 1 && (() => refine({ position: position > some + 1 ? String(position - some) : '' }));
+  const before = cursors.length ? () => go(cursors.slice(0, -1))
+    : stream ? !narrowed && top > oldest && (() => setQuery({ from: String(Math.max(oldest, top - pageSize)) }))
+    : position > 1 && (() => setQuery({ position: position > pageSize + 1 ? String(position - pageSize) : '' }));
   const shown = messages?.length > 0 && { from: count(number(messages[0])), to: count(number(messages.at(-1))), all: count(ready) };
   return html`
     <${Page} title=${t('Messages in {name}', { name })} path=${html`<a href="#/queues">${t('Queues')}</a> › <a href=${'#/queues?vhost=' + encodeURIComponent(vhost)}><bdi>${vhost}</bdi></a> › <a href=${to('queues', vhost, name)}><bdi>${name}</bdi></a>`}
@@ -38,23 +38,23 @@ export function Messages({ vhost, name }) {
         <${Button} main onClick=${() => transfer({ vhost, name, stream, what, dead, ...range })}>${picked.size ? t('Copy {n} …', { n: count(picked.size) }) : t('Copy a range …')}<//>` : html`
         <${Button} main disabled=${!here.length} onClick=${() => transfer({ vhost, name, what, dead })}>
           ${picked.size ? t('Move or copy {n} …', { n: count(picked.size) }) : narrowed ? t('Move or copy all that match …') : t('Move or copy all …')}<//>
-        <${Button} danger onClick=${() => take(vhost, name)}>${t('Take from the front …')}<//>`)}>
+        <${Button} danger onClick=${() => getMessages(vhost, name)}>${t('Get messages …')}<//>`)}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such queue, or not any more.')}</p>` : html`
       ${stream && html`<${Figures} items=${extent(queue)} />`}
-      ${(stream ? q.get('dead') : queue && dead) && html`<${Deaths} vhost=${vhost} name=${name} own=${own} stream=${stream} range=${range} selector=${selector} />`}
+      ${(stream ? q.get('dead') : queue && dead) && html`<${DeadLetters} vhost=${vhost} name=${name} own=${own} stream=${stream} range=${range} selector=${selector} />`}
       <${Section} title=${t('Messages')} hint=${stream ? `${t('Start')}, ${t('End')}: ${rangeHint()}` : t('The next to be delivered comes first. Looking changes nothing.')}>
         <${Search} q=${q} position=${position} narrowed=${narrowed} range=${stream && range} key=${place} />
         <div class="tools">
-          ${stream && html`<${Button} onClick=${() => { refine({ from: String(-some), until: '' }); go([]); dispatchEvent(new Event('changed')); }}>${t('Show the newest')}<//>`}
-          ${!(stream ? q.get('dead') : dead) && html`<${Button} onClick=${() => refine({ dead: '1' })}>${t('Find dead letters')}<//>`}
+          ${stream && html`<${Button} onClick=${() => { setQuery({ from: String(-pageSize), until: '' }); go([]); dispatchEvent(new Event('changed')); }}>${t('Show the newest')}<//>`}
+          ${!(stream ? q.get('dead') : dead) && html`<${Button} onClick=${() => setQuery({ dead: '1' })}>${t('Find dead letters')}<//>`}
           <span class="pager">
             <span aria-live="polite">${busy ? (stream ? t('Searching, at {n}', { n: count(reached) }) : t('Searching, at {n} of {all}', { n: count(reached), all: count(ready) }))
               : !shown ? '' : stream ? t('Offsets {from}–{to}', shown) : t('{from}–{to} of {all}', shown)}</span>
             <button type="button" aria-label=${t('Previous page')} disabled=${!before} onClick=${before || undefined}>‹</button>
-            <button type="button" aria-label=${t('Next page')} disabled=${!next || busy} onClick=${() => go([...trail, next])}>›</button>
+            <button type="button" aria-label=${t('Next page')} disabled=${!next || busy} onClick=${() => go([...cursors, next])}>›</button>
           </span>
         </div>
-        <${Trouble} error=${error} />
+        <${ErrorMessage} error=${error} />
         <${Table} label=${t('Messages')} rows=${messages} id=${m => m.id} old=${old} empty=${busy ? t('Searching …') : narrowed || stream ? t('Nothing matches.') : t('No message is ready.')} columns=${[
           { name: 'pick', width: 40, label: html`<input type="checkbox" aria-label=${t('All on this page')} checked=${all} onChange=${() => pick(new Set(all ? [...picked].filter(id => !here.includes(id)) : [...picked, ...here]))} />`,
             get: m => html`<input type="checkbox" aria-label=${t('Message {n}', { n: count(number(m)) })} checked=${picked.has(m.id)} onChange=${() => toggle(m.id)} />` },
@@ -85,7 +85,7 @@ function filterOf(q) {
 
 // useMessages requests a page of messages. A request has a time limit, so it may take several to find enough.
 function useMessages(own, filter, selector, page, start) {
-  const [got, take] = useState({}), [turn, again] = useState(0);
+  const [got, getMessages] = useState({}), [turn, again] = useState(0);
   const key = [own, filter, selector, page, ...Object.values(start)].join('\n');
   useChanged(() => again(n => n + 1));
   useEffect(() => {
@@ -95,15 +95,15 @@ function useMessages(own, filter, selector, page, start) {
       let messages = [], next = page, busy = true;
       try {
         while (busy) {
-          const a = await call('GET', own + '/messages' + query({ count: some - messages.length, truncate: 300, filter, selector, ...(next ? { next } : { position: start.position, ...bounds(start.from, start.until) }) }), undefined, { signal: own_.signal, exact: true });
+          const a = await call('GET', own + '/messages' + query({ count: pageSize - messages.length, truncate: 300, filter, selector, ...(next ? { next } : { position: start.position, ...bounds(start.from, start.until) }) }), undefined, { signal: own_.signal, exact: true });
           messages = [...messages, ...a.messages];
           next = a.next;
-          busy = !!next && messages.length < some;
-          take({ key, messages, next, ready: a.messages_ready, reached: a.rest?.from ?? a.next_position, busy });
+          busy = !!next && messages.length < pageSize;
+          getMessages({ key, messages, next, ready: a.messages_ready, reached: a.rest?.from ?? a.next_position, busy });
         }
       } catch (error) {
         if (own_.signal.aborted) return;
-        take(was => ({ ...(error.status === 400 ? { messages: [] } : was), key, busy: false, error })); // earlier messages do not answer a wrong search
+        getMessages(was => ({ ...(error.status === 400 ? { messages: [] } : was), key, busy: false, error })); // earlier messages do not answer a wrong search
         if (!error.status) later = setTimeout(again, 2000, n => n + 1); // the broker does not answer
       }
     })();
@@ -117,7 +117,7 @@ function Search({ q, position, narrowed, range }) {
   const find = e => {
     e.preventDefault();
     const v = Object.fromEntries(new FormData(e.target));
-    refine({ key: v.key, header: v.header, selector: v.selector.trim(), from: v.from, until: v.until, position: v.position > 1 ? v.position : '' });
+    setQuery({ key: v.key, header: v.header, selector: v.selector.trim(), from: v.from, until: v.until, position: v.position > 1 ? v.position : '' });
   };
   return html`
     <form class="tools" role="search" onSubmit=${find}>
@@ -129,14 +129,14 @@ function Search({ q, position, narrowed, range }) {
         <label>${t('End')} <input name="until" size="15" defaultValue=${range.until} placeholder="14:20" /></label>`
         : html`<label>${t('From no.')} <input name="position" type="number" min="1" defaultValue=${position} /></label>`}
       <${Button} type="submit">${t('Find')}<//>
-      ${['died', 'reason'].map(k => q.get(k) && html`<span class="filters" key=${k}><button type="button" aria-pressed="true" title=${t('Show all again')} onClick=${() => refine({ [k]: '' })}><bdi>${q.get(k)}</bdi> ×</button></span>`)}
-      ${(narrowed || range.from || range.until) && html`<${Button} onClick=${() => refine({ key: '', header: '', selector: '', died: '', reason: '', position: '', from: '', until: '' })}>${t('Show all again')}<//>`}
+      ${['died', 'reason'].map(k => q.get(k) && html`<span class="filters" key=${k}><button type="button" aria-pressed="true" title=${t('Show all again')} onClick=${() => setQuery({ [k]: '' })}><bdi>${q.get(k)}</bdi> ×</button></span>`)}
+      ${(narrowed || range.from || range.until) && html`<${Button} onClick=${() => setQuery({ key: '', header: '', selector: '', died: '', reason: '', position: '', from: '', until: '' })}>${t('Show all again')}<//>`}
     </form>`;
 }
 
-// Deaths shows where and why the dead letters in a queue, or in a range of a stream, have died.
-function Deaths({ vhost, name, own, stream, range, selector }) {
-  const [got, take] = useState({}), [turn, again] = useState(0);
+// DeadLetters shows where and why the dead letters in a queue, or in a range of a stream, have died.
+function DeadLetters({ vhost, name, own, stream, range, selector }) {
+  const [got, getMessages] = useState({}), [turn, again] = useState(0);
   useChanged(() => again(n => n + 1));
   useEffect(() => {
     const own_ = new AbortController();
@@ -154,11 +154,11 @@ function Deaths({ vhost, name, own, stream, range, selector }) {
           }
           next = a.next;
           others += a.others;
-          take({ rows: [...groups.values()].sort((a, b) => b.messages - a.messages), others, reached: next && a.next_position });
+          getMessages({ rows: [...groups.values()].sort((a, b) => b.messages - a.messages), others, reached: next && a.next_position });
         } while (next);
       } catch (error) {
         if (own_.signal.aborted) return;
-        take(was => (error.status === 400 ? { rows: [] } : { ...was, error })); // the list of messages shows a wrong search
+        getMessages(was => (error.status === 400 ? { rows: [] } : { ...was, error })); // the list of messages shows a wrong search
         if (!error.status) later = setTimeout(again, 2000, n => n + 1);
       }
     })();
@@ -166,7 +166,7 @@ function Deaths({ vhost, name, own, stream, range, selector }) {
   }, [own, turn, selector, range.from, range.until]);
   return html`
     <${Section} title=${t('Dead letters')} hint=${got.reached ? t('Searching, at {n}', { n: count(got.reached) }) : got.others ? t('{n} other messages have not died anywhere', { n: count(got.others) }) : ''}>
-      <${Trouble} error=${got.error} />
+      <${ErrorMessage} error=${got.error} />
       <${Table} label=${t('Dead letters')} rows=${got.rows} id=${d => d.queue + '\n' + d.reason} empty=${t('No message here was dead-lettered.')} columns=${[
         { name: 'queue', label: t('Died in'), get: d => html`<a class="name" href=${to('queues', vhost, d.queue)} title=${d.queue}><bdi>${d.queue}</bdi></a>` },
         { name: 'reason', label: t('Reason'), width: 110, get: d => html`<span title=${reasons()[d.reason]}>${d.reason}</span>` },
@@ -175,7 +175,7 @@ function Deaths({ vhost, name, own, stream, range, selector }) {
         { name: 'oldest', label: t('Oldest'), width: 212, narrow: false, get: d => d.oldest > 0 && html`<${Time} at=${d.oldest * 1000} />` },
         { name: 'newest', label: t('Newest'), width: 212, narrow: false, extra: true, get: d => d.newest > 0 && html`<${Time} at=${d.newest * 1000} />` },
         { name: 'act', act: true, width: 150, get: d => html`
-          <${Button} aria-label=${t('Show those of {name}', { name: d.queue })} onClick=${() => refine({ died: d.queue, reason: d.reason, position: '' })}>${t('Show')}<//>
+          <${Button} aria-label=${t('Show those of {name}', { name: d.queue })} onClick=${() => setQuery({ died: d.queue, reason: d.reason, position: '' })}>${t('Show')}<//>
           <${Button} aria-label=${t('Return those of {name}', { name: d.queue })} onClick=${() => transfer({ vhost, name, stream, ...range, dead: true, what: { filter: { queue: d.queue, reason: d.reason }, ...(selector && { selector }) } })}>${t('Return')}<//>` },
       ]} />
     <//>`;

@@ -1,14 +1,14 @@
 // The overview: problems with their solutions first, then message rates, backlogs and nodes.
 import { html, useState } from '../dom.js';
 import { query, usePoll } from '../api.js';
-import { Chart, Spans, known, levels, past, rates, times } from '../chart.js';
+import { Chart, Spans, nonZeroLevels, levels, historyQuery, rates, times } from '../chart.js';
 import { Damage } from '../damage.js';
 import { brief, bytes, count, rate, span as length } from '../format.js';
-import { Figures, Meter, Name, Page, Section, State, Table, Trouble } from '../parts.js';
+import { Figures, Meter, Name, Page, Section, State, Table, ErrorMessage } from '../components.js';
 import { to } from '../route.js';
 import { may, useShared } from '../state.js';
 import { t } from '../text.js';
-import { unread } from './queues.js';
+import { withoutConsumers } from './queues.js';
 
 const colours = ['blue', 'teal', 'amber', 'pink', 'violet', 'grey'];
 
@@ -47,40 +47,40 @@ function findings(nodes, alarms, stuck) {
   return out;
 }
 
-// tops returns the orders for the list of queues: the column to sort by, and the one that must not be 0.
-const tops = () => [{ name: t('by backlog'), sort: 'messages', has: 'messages' }, { name: t('by rate'), sort: 'message_stats.publish_details.rate', has: 'message_stats.publish' },
+// sortOrders returns the orders for the list of queues: the column to sort by, and the one that must not be 0.
+const sortOrders = () => [{ name: t('by backlog'), sort: 'messages', has: 'messages' }, { name: t('by rate'), sort: 'message_stats.publish_details.rate', has: 'message_stats.publish' },
   { name: t('by oldest message'), sort: 'oldest_message_age', has: 'oldest_message_age' }];
 
-// Columns that the page needs. Samples of the others would be most of the answer.
-const counted = 'queue_totals,object_totals,message_stats.publish_details,message_stats.deliver_get_details,message_stats.ack_details';
-const measured = 'name,type,running,being_drained,lease,queues_led,queues_behind,queues_quarantined,uptime,mem_used,mem_limit,mem_alarm,disk_free,disk_free_limit,disk_free_alarm,db_dir,slow_mirrors,' +
+// Columns that the page needs. Samples of the others would be most of the response.
+const overviewColumns = 'queue_totals,object_totals,message_stats.publish_details,message_stats.deliver_get_details,message_stats.ack_details';
+const nodeColumns = 'name,type,running,being_drained,lease,queues_led,queues_behind,queues_quarantined,uptime,mem_used,mem_limit,mem_alarm,disk_free,disk_free_limit,disk_free_alarm,db_dir,slow_mirrors,' +
   'mem_used_details.samples,disk_free_details.samples,confirm_latency,disk_sync_latency';
 
 export function Overview() {
   const { span } = useShared(), [order, choose] = useState(0);
-  const { sort, has } = tops()[order];
-  const { data: o, error } = usePoll('overview' + query({ columns: counted }) + '&' + past(span, 'msg_rates', 'lengths'));
-  const { data: nodes } = usePoll(may.monitor && 'nodes' + query({ columns: measured }) + '&' + past(span, 'node_stats'));
+  const { sort, has } = sortOrders()[order];
+  const { data: o, error } = usePoll('overview' + query({ columns: overviewColumns }) + '&' + historyQuery(span, 'msg_rates', 'lengths'));
+  const { data: nodes } = usePoll(may.monitor && 'nodes' + query({ columns: nodeColumns }) + '&' + historyQuery(span, 'node_stats'));
   const alarms = usePoll(!may.monitor && 'health/checks/alarms', 10).error;
-  const { data: deep, old } = usePoll('queues' + query({ page: 1, page_size: 8, sort, sort_reverse: 'true', has,
+  const { data: topQueues, old } = usePoll('queues' + query({ page: 1, page_size: 8, sort, sort_reverse: 'true', has,
     columns: 'name,vhost,oldest_message_age,messages,messages_ready,messages_unacknowledged,consumers,message_stats.publish_details.rate,message_stats.deliver_get_details.rate' }));
-  const { data: stuck } = usePoll('queues' + query({ page: 1, page_size: 1, ...unread, columns: 'name' }), 10);
+  const { data: stuck } = usePoll('queues' + query({ page: 1, page_size: 1, ...withoutConsumers, columns: 'name' }), 10);
   const { data: damage } = usePoll('damage', 15);
   const found = findings(nodes, alarms, stuck);
   const m = o?.message_stats, q = o?.queue_totals, all = o?.object_totals;
   const at = times(q?.messages_details), now = name => m?.[name + '_details']?.rate;
   const line = (label, colour, name) => ({ label, colour, values: rates(m?.[name + '_details']) });
   const up = nodes?.filter(n => n.running) || [];
-  const each = name => up.map((n, i) => ({ label: up.length > 1 ? n.name : t('now'), colour: colours[i % colours.length], values: known(n[name + '_details']) }));
+  const each = name => up.map((n, i) => ({ label: up.length > 1 ? n.name : t('now'), colour: colours[i % colours.length], values: nonZeroLevels(n[name + '_details']) }));
   // A single node has two lines, the median and the 99th percentile. With several nodes only the latter is shown, for
   // finding slow ones.
-  const latency = name => up.flatMap((n, i) => (up.length > 1 ? [[n.name, 'p99', n]] : [[t('half of them'), 'median', n], [t('99 %'), 'p99', n]])
+  const latency = name => up.flatMap((n, i) => (up.length > 1 ? [[n.name, 'p99', n]] : [[t('median'), 'median', n], [t('99 %'), 'p99', n]])
     .map(([label, share, n], j) => ({ label, colour: colours[i + 2 * j], bridge: true, values: n[name]?.samples?.toReversed().map(s => s[share] ?? null) })));
   const timed = name => up[0]?.[name]?.samples?.toReversed().map(s => s.timestamp / 1000) || [];
   const slowest = up.length > 1 ? t('99 % within') : '';
   return html`
     <${Page} title=${t('Overview')} actions=${html`<${Spans} />`}>
-      <${Trouble} error=${error?.status ? error : null} />
+      <${ErrorMessage} error=${error?.status ? error : null} />
       <ul class="findings" aria-label=${t('What needs attention')}>
         <${Damage} entries=${damage} />
         ${found.map(f => html`<li key=${f.what} class=${f.bad ? 'bad' : 'warn'}><b>${f.href ? html`<a href=${f.href}>${f.what}</a>` : f.what}</b> <span>${f.todo}</span></li>`)}
@@ -109,9 +109,9 @@ export function Overview() {
       </div>
       <div class="columns">
         <${Section} title=${t('Top queues')} actions=${html`
-          <span class="filters" role="group" aria-label=${t('Top queues')}>${tops().map((o, i) => html`<button key=${i} type="button" aria-pressed=${i === order} onClick=${() => choose(i)}>${o.name}</button>`)}</span>
+          <span class="filters" role="group" aria-label=${t('Top queues')}>${sortOrders().map((o, i) => html`<button key=${i} type="button" aria-pressed=${i === order} onClick=${() => choose(i)}>${o.name}</button>`)}</span>
           <a href=${`#/queues?sort=${sort}&down=1`}>${t('All of them')}</a>`}>
-          <${Table} label=${t('Top queues')} rows=${deep?.items} old=${old} id=${r => r.vhost + '\n' + r.name} empty=${t('No queue has messages.')} columns=${[
+          <${Table} label=${t('Top queues')} rows=${topQueues?.items} old=${old} id=${r => r.vhost + '\n' + r.name} empty=${t('No queue has messages.')} columns=${[
             { name: 'name', label: t('Queue'), get: r => html`<${Name} href=${to('queues', r.vhost, r.name)}>${r.name}<//>` },
             { name: 'age', label: t('Waits for'), num: true, width: 96, get: r => length(r.oldest_message_age), hint: t('How long the message has been ready that came first') },
             { name: 'ready', label: t('Ready'), num: true, width: 84, get: r => count(r.messages_ready) },
@@ -135,7 +135,7 @@ export const Nodes = ({ nodes, more = [], wide }) => html`
       { name: 'state', label: t('State'), width: 104, get: n => (!n.running ? html`<${State} kind="bad">${t('no answer')}<//>` : n.mem_alarm || n.disk_free_alarm ? html`<${State} kind="bad">${t('alarm')}<//>`
         : n.lease === false ? html`<${State} kind="bad">${t('cut off')}<//>` : n.being_drained ? html`<${State} kind="warn">${t('maintenance')}<//>` : html`<${State} kind="good">${t('running')}<//>`) },
       ...(nodes?.some(n => n.queues_led != null) ? [
-        { name: 'role', label: t('Keeps'), width: 76, narrow: false, get: n => roles()[n.type] || n.type, hint: t('Where the node keeps messages. A witness has none, and votes.') },
+        { name: 'role', label: t('Storage'), width: 76, narrow: false, get: n => roles()[n.type] || n.type, hint: t('Where the node keeps messages. A witness has none, and votes.') },
         { name: 'lease', label: t('Lease'), width: 58, narrow: false, get: n => (n.lease ? t('valid') : t('over')), hint: t('While it is valid the node may deliver and confirm.') },
         { name: 'leads', label: t('Leads'), num: true, width: 60, narrow: false, get: n => count(n.queues_led), hint: t('Queues that the node serves') },
         { name: 'behind', label: t('Behind'), num: true, width: 64, narrow: false, get: n => count(n.queues_behind), hint: t('Queues of which the node should have all messages, and has not') },

@@ -1,10 +1,10 @@
 // Policies and operator policies. Before a policy is saved, the broker lists the objects that it matches.
 import { html, useEffect, useState } from '../dom.js';
 import { call, path, usePoll } from '../api.js';
-import { ask, parse } from '../ask.js';
-import { revise } from '../revise.js';
+import { openDialog, parseJSON } from '../dialog.js';
+import { openEditDialog } from '../edit.js';
 import { count, value } from '../format.js';
-import { Button, Code, Name, Page, Section, State, Table, Trouble } from '../parts.js';
+import { Button, Code, Name, Page, Section, State, Table, ErrorMessage } from '../components.js';
 import { to } from '../route.js';
 import { may } from '../state.js';
 import { t } from '../text.js';
@@ -17,11 +17,11 @@ const example = (where, to) => (to !== 'streams' ? '{"max-length": 100000, "mess
   : where === 'policies' ? '{"max-age": "7D", "max-length-bytes": 20000000000, "stream-max-segment-size-bytes": 100000000, "subscription-hold-bytes": 50000000000}' : '{"max-length-bytes": 20000000000}');
 
 export function Policies() {
-  const vhosts = usePoll('vhosts?columns=name', 60).data, free = usePoll('overview?columns=is_op_policy_updating_enabled', 60).data?.is_op_policy_updating_enabled;
+  const vhosts = usePoll('vhosts?columns=name', 60).data, editable = usePoll('overview?columns=is_op_policy_updating_enabled', 60).data?.is_op_policy_updating_enabled;
   return html`
     <${Page} title=${t('Policies')}>
-      <${Kind} where="policies" vhosts=${vhosts} title=${t('Policies')} hint=${t('Of those that match, the one with the highest priority holds')} change=${may.police} />
-      <${Kind} where="operator-policies" vhosts=${vhosts} title=${t('Operator policies')} hint=${t('Limits that no policy and no client exceeds')} change=${may.rule && free} />
+      <${Kind} where="policies" vhosts=${vhosts} title=${t('Policies')} hint=${t('Of those that match, the one with the highest priority holds')} change=${may.setPolicies} />
+      <${Kind} where="operator-policies" vhosts=${vhosts} title=${t('Operator policies')} hint=${t('Limits that no policy and no client exceeds')} change=${may.administer && editable} />
     <//>`;
 }
 
@@ -29,7 +29,7 @@ function Kind({ where, vhosts, title, hint, change }) {
   const { data, error } = usePoll(where, 10);
   return html`
     <${Section} title=${title} hint=${hint} actions=${change && html`<${Button} disabled=${!vhosts} onClick=${() => edit(where, vhosts)}>${where === 'policies' ? t('New policy') : t('New operator policy')}<//>`}>
-      <${Trouble} error=${error?.status ? error : null} />
+      <${ErrorMessage} error=${error?.status ? error : null} />
       <${Table} label=${title} rows=${data} id=${p => p.vhost + '\n' + p.name} columns=${[
         { name: 'name', label: t('Name'), get: p => html`<bdi class="name" title=${p.name}>${p.name}</bdi>` },
         vhosts?.length > 1 && { name: 'vhost', label: t('Vhost'), width: 110, narrow: false, get: p => html`<bdi class="name" title=${p.vhost}>${p.vhost}</bdi>` },
@@ -43,9 +43,9 @@ function Kind({ where, vhosts, title, hint, change }) {
 }
 
 const own = (where, v) => where + path`/${v.vhost}/${v.name}`;
-const about = v => ({ pattern: v.pattern, 'apply-to': v.to, priority: Number(v.priority) || 0, definition: typeof v.definition === 'string' ? parse(v.definition, t('Settings')) : v.definition });
+const policyOf = v => ({ pattern: v.pattern, 'apply-to': v.to, priority: Number(v.priority) || 0, definition: typeof v.definition === 'string' ? parseJSON(v.definition, t('Settings')) : v.definition });
 
-const edit = (where, vhosts, old) => revise(old && own(where, old), now => {
+const edit = (where, vhosts, old) => openEditDialog(old && own(where, old), now => {
   const p = now || old;
   return {
     title: p ? t('Change {name}', p) : where === 'policies' ? t('New policy') : t('New operator policy'), action: t('Save'), done: t('Saved.'), wide: true,
@@ -58,31 +58,32 @@ const edit = (where, vhosts, old) => revise(old && own(where, old), now => {
       { name: 'definition', label: t('Settings'), type: 'json', value: p ? JSON.stringify(p.definition, null, 2) : '', hint: v => example(where, v.to) },
     ],
     body: ({ values }) => html`<${Preview} where=${where} values=${values} />`,
-    save: v => [own(where, v), about(v)],
+    save: v => [own(where, v), policyOf(v)],
   };
 });
 
-// draft is the policy in the dialog, without its settings while they are no JSON object. They decide whether it holds for streams.
-function draft(values) {
+// editedPolicy is the policy in the dialog, without its settings while they are no JSON object. They decide whether it
+// holds for streams.
+function editedPolicy(values) {
   try {
-    const p = about(values);
+    const p = policyOf(values);
     if (p.definition?.constructor === Object) return p;
   } catch { /* still being typed */ }
-  return about({ ...values, definition: {} });
+  return policyOf({ ...values, definition: {} });
 }
 
 // Preview shows the objects that the policy in the dialog matches, with a short delay after each change.
 function Preview({ where, values }) {
-  const [got, take] = useState({});
+  const [got, setResult] = useState({});
   useEffect(() => {
     let stopped = false;
     const timer = setTimeout(async () => {
-      if (!values.pattern) return take({});
+      if (!values.pattern) return setResult({});
       try {
-        const data = await call('POST', `warren/preview/${where}` + path`/${values.vhost}/${values.name || 'new'}`, draft(values), { quiet: true });
-        if (!stopped) take({ data });
+        const data = await call('POST', `warren/preview/${where}` + path`/${values.vhost}/${values.name || 'new'}`, editedPolicy(values), { quiet: true });
+        if (!stopped) setResult({ data });
       } catch (error) {
-        if (!stopped) take({ error });
+        if (!stopped) setResult({ error });
       }
     }, 300);
     return () => { stopped = true; clearTimeout(timer); };
@@ -91,7 +92,7 @@ function Preview({ where, values }) {
   return html`
     <div class="preview" aria-live="polite">
       <h3>${data ? t('It matches {n}, and holds for {m} of them', { n: count(data.matches), m: count(data.holds) }) : t('What it matches is shown here')}</h3>
-      <${Trouble} error=${error} />
+      <${ErrorMessage} error=${error} />
       ${data?.items.length > 0 && html`<${Table} label=${t('What it matches is shown here')} rows=${data.items} id=${i => i.kind + '\n' + i.name} columns=${[
         { name: 'name', label: t('Name'), get: i => html`<${Name} href=${to(i.kind === 'exchange' ? 'exchanges' : 'queues', values.vhost, i.name)}>${i.name}<//>` },
         { name: 'kind', label: t('Kind'), width: 100, narrow: false, get: i => (i.kind === 'exchange' ? t('exchange') : t('queue')) },
@@ -102,7 +103,7 @@ function Preview({ where, values }) {
     </div>`;
 }
 
-const remove = (where, p) => ask({
+const remove = (where, p) => openDialog({
   title: t('Delete {name}', p), danger: true, action: t('Delete'), done: t('Deleted.'), text: t('What it matches obeys the next policy that does, or none, at once.'),
   run: () => call('DELETE', own(where, p)),
 });

@@ -1,19 +1,19 @@
 // A single queue: its state, consumers, bindings, and effective settings.
 import { html } from '../dom.js';
 import { call, path, query, usePoll } from '../api.js';
-import { ask, confirmed, selecting, still } from '../ask.js';
+import { openDialog, confirmField, selectorField, watchView } from '../dialog.js';
 import { Bindings, bind } from '../bindings.js';
-import { Chart, Spans, levels, past, rates, times } from '../chart.js';
+import { Chart, Spans, levels, historyQuery, rates, times } from '../chart.js';
 import { Damage } from '../damage.js';
 import { bytes, count, rate, span as length, value } from '../format.js';
 import { publish } from '../messages.js';
-import { Badge, Button, Figures, Name, Page, Section, State, Table, Trouble } from '../parts.js';
+import { Badge, Button, Figures, Name, Page, Section, State, Table, ErrorMessage } from '../components.js';
 import { to } from '../route.js';
 import { may, useShared } from '../state.js';
 import { StreamSections } from '../streamclients.js';
 import { extent } from '../streams.js';
 import { Selectors, Source, Subscriptions, progress, rewind, selectorColumn, selectorOf } from '../subscriptions.js';
-import { said, t } from '../text.js';
+import { brokerText, t } from '../text.js';
 import { transfer } from '../transfer.js';
 import { features, queueState } from './queues.js';
 import { toGraph } from './topology.js';
@@ -35,7 +35,7 @@ const causes = () => ({
 
 export function Queue({ vhost, name }) {
   const { span } = useShared(), own = path`queues/${vhost}/${name}`;
-  const { data: q, error } = usePoll(own + '?' + past(span, 'lengths', 'msg_rates'));
+  const { data: q, error } = usePoll(own + '?' + historyQuery(span, 'lengths', 'msg_rates'));
   const { data: bindings } = usePoll(own + '/bindings', 15);
   const { data: rules } = usePoll(path`warren/explain/queues/${vhost}/${name}`, 15);
   const { data: damage } = usePoll(path`damage/${vhost}/${name}`, 15);
@@ -55,7 +55,7 @@ export function Queue({ vhost, name }) {
           : html`<${Button} danger onClick=${() => purge(q)}>${t('Purge')}<//>`}
         <${Button} danger onClick=${() => remove(q)}>${t('Delete')}<//>`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such queue, or not any more.')}</p>` : html`
-      <${Trouble} error=${error?.status ? error : null} />
+      <${ErrorMessage} error=${error?.status ? error : null} />
       ${damage?.length > 0 && html`<ul class="findings" aria-label=${t('What needs attention')}><${Damage} entries=${damage} vhost=${vhost} name=${name} /></ul>`}
       ${q?.waits_for && html`<p class="trouble" role="alert">${t('It waits for {nodes}: no node that runs has all of its messages.', { nodes: q.waits_for.join(', ') })}</p>`}
       ${q?.stream?.skipped > 0 && html`<p class="trouble" role="alert">${t('Consumers have skipped {n} messages that no node can read. The log has their offsets.', { n: count(q.stream.skipped) })}</p>`}
@@ -118,19 +118,19 @@ export function Queue({ vhost, name }) {
         <${Bindings} all=${bindings} from />
       <//>`}
       <${Section} title=${t('Settings in force')} hint=${t('From its arguments and the policies that match it')}>
-        <${Rules} rules=${rules} />
+        <${EffectiveSettings} rules=${rules} />
       <//>`}
     <//>`;
 }
 
-const Rules = ({ rules }) => html`
+const EffectiveSettings = ({ rules }) => html`
   <${Table} label=${t('Settings in force')} rows=${rules?.settings} id=${s => s.key} empty=${t('It has no arguments, and no policy matches it.')} columns=${[
     { name: 'key', label: t('Setting'), get: s => html`<code>${s.key}</code>` },
     { name: 'value', label: t('In force'), get: s => html`<b><bdi>${value(s.value)}</bdi></b>` },
     { name: 'argument', label: t('Argument'), narrow: false, get: s => html`<bdi>${value(s.argument)}</bdi>` },
     { name: 'policy', label: t('Policy'), narrow: false, get: s => html`<bdi>${value(s.policy)}</bdi>` },
     { name: 'operator', label: t('Operator policy'), narrow: false, get: s => html`<bdi>${value(s.operator_policy)}</bdi>` },
-    { name: 'why', label: t('Because'), get: s => html`<span class="soft">${said(s.why)}</span>` },
+    { name: 'why', label: t('Because'), get: s => html`<span class="soft">${brokerText(s.why)}</span>` },
   ]} />
   ${[['policies', t('Policy')], ['operator_policies', t('Operator policy')]].map(([kind, label]) => {
     const p = rules?.[kind]?.find(p => p.holds);
@@ -141,7 +141,7 @@ function HeldKeys({ q, own }) {
   const { data, error } = usePoll(own + '/keys?count=20');
   return html`
     <${Section} title=${t('Held keys')} hint=${t('By {key}; the 20 with the most messages held back', q.message_group)}>
-      <${Trouble} error=${error?.status ? error : null} />
+      <${ErrorMessage} error=${error?.status ? error : null} />
       <${Table} label=${t('Held keys')} rows=${data} id=${k => k.key} empty=${t('No key is held.')} columns=${[
         { name: 'key', label: t('Message key'), get: k => html`<bdi class="name" title=${k.key}>${k.key}</bdi>` },
         { name: 'consumer', label: t('Held by'), get: k => html`<bdi class="name" title=${k.consumer_tag}>${k.consumer_tag ?? '–'}</bdi>` },
@@ -158,37 +158,37 @@ function Mirrors({ q, own }) {
   const synchronise = () => call('POST', own + '/actions', { action: 'sync' });
   return html`
     <${Section} title=${t('Mirrors')} hint=${q.sync_messages != null ? t('A new one has {n} messages already', { n: count(q.sync_messages) }) : ''}
-      actions=${behind && may.rule && html`<${Button} onClick=${() => ask({ title: t('Synchronise mirrors'), text: t('New mirrors get the messages that were there before them.'), action: t('Synchronise'), run: synchronise })}>${t('Synchronise')}<//>`}>
+      actions=${behind && may.administer && html`<${Button} onClick=${() => openDialog({ title: t('Synchronise mirrors'), text: t('New mirrors get the messages that were there before them.'), action: t('Synchronise'), run: synchronise })}>${t('Synchronise')}<//>`}>
       <${Table} label=${t('Mirrors')} rows=${q.members} id=${n => n} columns=${[
         { name: 'node', label: t('Node'), get: n => html`<bdi class="name">${n}</bdi>` },
         { name: 'role', label: t('Role'), width: 88, get: n => (n === q.leader ? html`<${Badge} kind="on">${t('leader')}<//>` : t('mirror')) },
         { name: 'behind', label: t('Messages behind'), num: true, width: 150, get: n => (n === q.leader ? '' : count(q.mirror_details?.find(m => m.node === n)?.messages_behind)) },
         { name: 'state', label: t('State'), width: 150, get: n => (!q.online.includes(n) ? html`<${State} kind="bad">${t('no answer')}<//>`
-          : has(n) ? html`<${State} kind="good">${t('has everything')}<//>` : html`<${State} kind="warn">${t('is behind')}<//>`) },
+          : has(n) ? html`<${State} kind="good">${t('in sync')}<//>` : html`<${State} kind="warn">${t('out of sync')}<//>`) },
       ]} />
     <//>`;
 }
 
 function purge(q) {
-  ask({
+  openDialog({
     title: t('Purge {name}', q), danger: true, action: t('Purge'), done: t('Purged.'),
     text: q.subscription ? t('Passes over the {n} messages that are ready. They stay in the stream.', { n: count(q.messages_ready) })
       : t('Drops the {n} messages that are ready, for good. Those that consumers have stay with them.', { n: count(q.messages_ready) }),
-    fields: q.messages_ready ? [selecting(), confirmed(q.name)] : [],
+    fields: q.messages_ready ? [selectorField(), confirmField(q.name)] : [],
     run: v => (v.selector ? purgeMatching(q, v.selector) : call('DELETE', path`queues/${q.vhost}/${q.name}/contents`)),
   });
 }
 
 // purgeMatching repeats the request until all messages are examined. It stops when the dialog is closed.
 async function purgeMatching(q, selector) {
-  const here = still(), done = () => t('{n} messages purged.', { n: count(purged) });
+  const unchanged = watchView(), done = () => t('{n} messages purged.', { n: count(purged) });
   let purged = 0, next = '';
   try {
     do {
       const a = await call('DELETE', path`queues/${q.vhost}/${q.name}/messages` + query({ selector, next }));
       purged += a.purged;
       next = a.next;
-    } while (next && here());
+    } while (next && unchanged());
   } catch (e) {
     throw purged ? new Error(`${done()} ${e.message}`) : e;
   }
@@ -198,14 +198,14 @@ async function purgeMatching(q, selector) {
 function remove(q) {
   const what = q.subscription ? t('Deletes the subscription and its progress. The messages stay in the stream.')
     : q.messages ? t('Deletes the queue, its bindings and its {n} messages, for good.', { n: count(q.messages) }) : t('Deletes the queue, which is empty, and its bindings.');
-  ask({
+  openDialog({
     title: t('Delete {name}', q), danger: true, action: t('Delete'), done: t('Deleted.'),
     text: [
       what,
       q.subscriptions && t('Its subscriptions are deleted with it: {n}.', { n: count(q.subscriptions) }),
       q.messages_kept && t('The acknowledged messages that it keeps are deleted too: {n}.', { n: count(q.messages_kept) }),
     ].filter(Boolean).join(' '),
-    fields: q.messages || q.subscriptions || q.messages_kept ? [confirmed(q.name)] : [],
-    run: () => call('DELETE', path`queues/${q.vhost}/${q.name}` + (q.messages ? '' : '?if-empty=true')), leads: () => '#/queues',
+    fields: q.messages || q.subscriptions || q.messages_kept ? [confirmField(q.name)] : [],
+    run: () => call('DELETE', path`queues/${q.vhost}/${q.name}` + (q.messages ? '' : '?if-empty=true')), nextPage: () => '#/queues',
   });
 }

@@ -1,9 +1,9 @@
 // The list of queues, and the dialog for a new one.
 import { html } from '../dom.js';
 import { call, path, usePoll } from '../api.js';
-import { ask } from '../ask.js';
+import { openDialog } from '../dialog.js';
 import { bytes, count, rate } from '../format.js';
-import { Badge, Button, List, Name, Page, State } from '../parts.js';
+import { Badge, Button, List, Name, Page, State } from '../components.js';
 import { to, useRoute } from '../route.js';
 import { age } from '../streams.js';
 import { t } from '../text.js';
@@ -11,10 +11,10 @@ import { t } from '../text.js';
 const fields = 'name,vhost,type,durable,exclusive,auto_delete,state,messages_ready,messages_unacknowledged,message_bytes,consumers,policy,mirrors_behind,stream,subscription,' +
   'message_stats.publish_details.rate,message_stats.deliver_get_details.rate,message_stats.ack_details.rate';
 
-// unread selects the queues whose messages wait without a consumer. Those of a stream do not wait.
-export const unread = { has: 'messages', lacks: 'consumers,stream.next_offset' };
+// withoutConsumers selects the queues whose messages wait without a consumer. Those of a stream do not wait.
+export const withoutConsumers = { has: 'messages', lacks: 'consumers,stream.next_offset' };
 
-// useQueueTypes returns the names of the types of queues, once the broker has told them.
+// useQueueTypes returns the names of the types of queues, once the broker has responded.
 export const useQueueTypes = () => usePoll('overview?columns=queue_types', 3600).data?.queue_types.map(x => x.name);
 
 export const queueState = q => ({ running: html`<${State} kind="good">${t('running')}<//>`, syncing: html`<${State} kind="warn">${t('syncing')}<//>`,
@@ -36,7 +36,7 @@ export function Queues() {
         empty=${t('There are no queues yet. Clients declare them, or you make one here.')}
         filters=${[
           { name: 'backlog', label: t('with messages'), ask: { has: 'messages' } },
-          { name: 'stuck', label: t('no consumer'), ask: unread },
+          { name: 'stuck', label: t('no consumer'), ask: withoutConsumers },
           { name: 'behind', label: t('mirrors behind'), ask: { has: 'mirrors_behind' } },
           { name: 'policy', label: t('with a policy'), ask: { has: 'policy' } },
           { name: 'streams', label: t('streams'), ask: { has: 'stream' } },
@@ -74,7 +74,7 @@ export function Queues() {
 function declare(vhosts, types) {
   const stream = v => (v.type || v.durable && !v.subscribe && vhosts.find(h => h.name === v.vhost)?.default_queue_type) === 'stream', other = v => !stream(v);
   const subscribes = v => other(v) && !!v.subscribe, stores = v => other(v) && !v.subscribe;
-  ask({
+  openDialog({
     title: t('New queue'), action: t('Create queue'), wide: true,
     fields: [
       { name: 'name', label: t('Name'), required: true, half: true },
@@ -125,6 +125,6 @@ function declare(vhosts, types) {
       if (v.window) args['x-deduplication-window-ttl'] = Number(v.window);
       await call('PUT', path`queues/${v.vhost}/${v.name}`, { durable: v.durable ?? true, auto_delete: false, arguments: args });
     },
-    leads: v => to('queues', v.vhost, v.name),
+    nextPage: v => to('queues', v.vhost, v.name),
   });
 }

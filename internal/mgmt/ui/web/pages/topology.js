@@ -1,11 +1,11 @@
-// A graph of the exchanges and queues in a vhost, with the way that a message would take.
+// A graph of the exchanges and queues in a vhost, with the route that a message would take.
 import { html, useEffect, useState } from '../dom.js';
 import { path, query, usePoll } from '../api.js';
-import { ask, parse } from '../ask.js';
+import { openDialog, parseJSON } from '../dialog.js';
 import { count, exchange, span } from '../format.js';
 import { Graph, headersOf, keysOf, kinds } from '../graph.js';
-import { Badge, Button, Name, Page, Table, Trouble, useSlash } from '../parts.js';
-import { refine, to, useRoute } from '../route.js';
+import { Badge, Button, Name, Page, Table, ErrorMessage, useSlash } from '../components.js';
+import { setQuery, to, useRoute } from '../route.js';
 import { t } from '../text.js';
 
 const place = name => name || 'amq.default';
@@ -15,17 +15,17 @@ export const toGraph = (vhost, kind, name) => '#/topology' + query({ vhost, [kin
 
 const pageOf = (vhost, n) => ({ exchange: n.type === null ? null : to('exchanges', vhost, place(n.name)), queue: to('queues', vhost, n.name) })[n.kind];
 
-// asked parses the headers in the address, which may be invalid.
-function asked(q) {
+// messageProperties parses the headers in the address, which may be invalid.
+function messageProperties(q) {
   try { return q.has('headers') ? { headers: JSON.parse(q.get('headers')) } : {}; } catch { return {}; }
 }
 
 export function Topology() {
   const { query: q } = useRoute(), all = usePoll('vhosts?columns=name', 60).data;
   const vhost = q.get('vhost') || (all?.some(v => v.name === '/') ? '/' : all?.[0]?.name), x = q.get('exchange'), queue = q.get('queue'), from = q.get('from');
-  const message = from && JSON.stringify({ exchange: from, routing_key: q.get('key') || '', properties: asked(q) });
+  const message = from && JSON.stringify({ exchange: from, routing_key: q.get('key') || '', properties: messageProperties(q) });
   const { data: last, error, old } = usePoll(vhost && path`topology/${vhost}` + query({ exchange: x, queue, message }), 30);
-  const data = error?.status ? null : last; // the last answer was for other parameters
+  const data = error?.status ? null : last; // the last response was for other parameters
   const about = queue ?? (x && exchange(x === 'amq.default' ? '' : x));
   const first = data ? data.nodes.findIndex(n => (from ? n.kind === 'exchange' && place(n.name) === from : about && n.kind === (queue ? 'queue' : 'exchange') && (queue ? n.name : place(n.name)) === (queue || x))) : -1;
   const used = data && [...new Set(data.edges.map(e => e.by))], called = kinds();
@@ -38,9 +38,9 @@ export function Topology() {
         <${Find} key=${x + '\n' + queue} vhost=${vhost} />
         ${about && html`<span>${t('Around')} <b><bdi>${about}</bdi></b></span><a href=${'#/topology' + query({ vhost })}>${t('The whole vhost')}</a>`}
       </div>
-      <${Question} key=${[q.get('vhost'), x, from, q.get('key'), q.get('headers')].join('\n')} vhost=${vhost} q=${q} />
-      <${Trouble} error=${error?.status === 404 ? { message: t('There is nothing of that name, or not any more.') } : error?.status ? error : null} />
-      ${data?.route && html`<${Answer} way=${data.route} vhost=${vhost} />`}
+      <${RouteForm} key=${[q.get('vhost'), x, from, q.get('key'), q.get('headers')].join('\n')} vhost=${vhost} q=${q} />
+      <${ErrorMessage} error=${error?.status === 404 ? { message: t('There is nothing of that name, or not any more.') } : error?.status ? error : null} />
+      ${data?.route && html`<${RouteExplanation} route=${data.route} vhost=${vhost} />`}
       ${all && !all.length && html`<p class="empty">${t('None')}</p>`}
       ${data && html`
         ${data.nodes.length > 0 && html`<${Graph} label=${t('What leads where')} nodes=${data.nodes} edges=${data.edges} first=${first} old=${old} href=${n => pageOf(vhost, n)}
@@ -60,11 +60,11 @@ export function Topology() {
 }
 
 // members lists the queues that share a node.
-const members = (vhost, n) => ask({ title: t('{n} queues', { n: count(n.count) }), text: t('They are bound alike.'), body: () => html`
+const members = (vhost, n) => openDialog({ title: t('{n} queues', { n: count(n.count) }), text: t('They are bound alike.'), body: () => html`
   <ul class="plain">${n.names.map(name => html`<li key=${name}><${Name} href=${toGraph(vhost, 'queue', name)}>${name}<//></li>`)}</ul>
   ${n.count > n.names.length && html`<p class="soft">${t('and {n} more', { n: count(n.count - n.names.length) })}</p>`}` });
 
-const found = 6; // of each kind
+const maxFound = 6; // of each kind
 
 // Find looks for exchanges and queues by a part of their names.
 function Find({ vhost }) {
@@ -73,7 +73,7 @@ function Find({ vhost }) {
     const later = setTimeout(() => wait(text.trim()), 200);
     return () => clearTimeout(later);
   }, [text]);
-  const where = kind => vhost && part && path`${kind}/${vhost}` + query({ page: 1, page_size: found, name: part, columns: 'name' });
+  const where = kind => vhost && part && path`${kind}/${vhost}` + query({ page: 1, page_size: maxFound, name: part, columns: 'name' });
   const exchanges = usePoll(where('exchanges'), 60), queues = usePoll(where('queues'), 60);
   const list = part && exchanges.data && queues.data && [...exchanges.data.items.map(o => ['exchange', o.name]), ...queues.data.items.map(o => ['queue', o.name])];
   const left = list && exchanges.data.filtered_count + queues.data.filtered_count - list.length;
@@ -87,57 +87,58 @@ function Find({ vhost }) {
     </form>`;
 }
 
-// Question asks where a message would go. What is typed stays in its fields until it is asked; then it is in the address.
-function Question({ vhost, q }) {
-  const [error, fail] = useState(null), from = q.get('from') || q.get('exchange') || '';
+// RouteForm asks where a message would go. What is typed stays in its fields until it is asked; then it is in the
+// address.
+function RouteForm({ vhost, q }) {
+  const [error, setError] = useState(null), from = q.get('from') || q.get('exchange') || '';
   const names = usePoll(vhost && path`exchanges/${vhost}` + query({ page: 1, page_size: 200, columns: 'name' }), 120).data?.items;
   const submit = e => {
     e.preventDefault();
     const v = Object.fromEntries(new FormData(e.target));
     try {
-      const headers = parse(v.headers, t('Headers'));
+      const headers = parseJSON(v.headers, t('Headers'));
       if (Array.isArray(headers) || typeof headers !== 'object' || !headers) throw new Error(`${t('Headers')}: ${t('this is not a JSON object')}`);
-      fail(null);
-      refine({ vhost, from: v.from || 'amq.default', key: v.key, headers: Object.keys(headers).length ? v.headers : '' });
+      setError(null);
+      setQuery({ vhost, from: v.from || 'amq.default', key: v.key, headers: Object.keys(headers).length ? v.headers : '' });
     } catch (e) {
-      fail(e);
+      setError(e);
     }
   };
   return html`
-    <form class="question" onSubmit=${submit}>
+    <form class="route-form" onSubmit=${submit}>
       <b>${t('Where would a message go?')}</b>
       <label>${t('Exchange')}<input name="from" list="exchanges" defaultValue=${from} placeholder="amq.default" spellcheck="false" autocomplete="off" /></label>
       <datalist id="exchanges">${names?.map(x => html`<option key=${x.name} value=${place(x.name)}></option>`)}</datalist>
       <label>${t('Routing key')}<input name="key" defaultValue=${q.get('key') || ''} spellcheck="false" autocomplete="off" /></label>
       <label>${t('Headers')}<input name="headers" defaultValue=${q.get('headers') || ''} placeholder=${'{"a": 1}'} spellcheck="false" autocomplete="off" /></label>
       <span><button type="submit" class="main">${t('Ask')}</button>
-      ${q.has('from') && html`<${Button} onClick=${() => refine({ from: '', key: '', headers: '' })}>${t('Clear')}<//>`}</span>
-      <${Trouble} error=${error} />
+      ${q.has('from') && html`<${Button} onClick=${() => setQuery({ from: '', key: '', headers: '' })}>${t('Clear')}<//>`}</span>
+      <${ErrorMessage} error=${error} />
     </form>`;
 }
 
-const told = 12; // queues, and bindings of one exchange
+const maxListed = 12; // queues, and bindings of one exchange
 
-// Answer says where a message would go, and by what.
-function Answer({ way, vhost }) {
-  const sure = o => {
+// RouteExplanation says where a message would go, and by what.
+function RouteExplanation({ route, vhost }) {
+  const conditions = o => {
     const said = [o.delay && t('after {time}', { time: o.delay < 1000 ? o.delay + ' ms' : o.delay < 600000 ? t('{n} s', { n: count(o.delay / 1000) }) : span(o.delay) }), !o.certain && t('perhaps')].filter(Boolean);
     return said.length > 0 && ` (${said.join(', ')})`;
   };
   return html`
     <div class="answer" role="status">
-      ${way.routed ? html`<p><b>${t('It would go to')}</b> ${way.queues.slice(0, told).map((o, i) => html`${i > 0 && ' · '}<a key=${o.name} href=${to('queues', vhost, o.name)}><bdi>${o.name}</bdi></a>${sure(o)}`)}
-        ${way.queue_count > told && ` ${t('and {n} more', { n: count(way.queue_count - told) })}`}</p>` : html`<p class="lost"><b>${t('No queue would get it.')}</b></p>`}
-      <ol>${way.steps.map((s, i) => html`<li key=${i}><b><bdi>${exchange(s.exchange)}</bdi></b> <${Badge}>${s.type}<//>${sure(s)} ${fate(s)}</li>`)}</ol>
+      ${route.routed ? html`<p><b>${t('It would go to')}</b> ${route.queues.slice(0, maxListed).map((o, i) => html`${i > 0 && ' · '}<a key=${o.name} href=${to('queues', vhost, o.name)}><bdi>${o.name}</bdi></a>${conditions(o)}`)}
+        ${route.queue_count > maxListed && ` ${t('and {n} more', { n: count(route.queue_count - maxListed) })}`}</p>` : html`<p class="lost"><b>${t('No queue would get it.')}</b></p>`}
+      <ol>${route.steps.map((s, i) => html`<li key=${i}><b><bdi>${exchange(s.exchange)}</bdi></b> <${Badge}>${s.type}<//>${conditions(s)} ${stepOutcome(s)}</li>`)}</ol>
     </div>`;
 }
 
-function fate(s) {
+function stepOutcome(s) {
   const name = html`<b><bdi>${s.alternate_exchange}</bdi></b>`;
   if (s.outcome === 'alternate') return html`${t('No binding matches, so it goes to the alternate exchange')} ${name}`;
   if (s.outcome === 'unmatched') return html`${t('No binding matches.')} ${s.alternate_exchange && html`${t('This alternate exchange does not exist:')} ${name}`}`;
   if (s.outcome === 'kept') return t('It stays here, as it has been where the bindings lead.');
   return html`${s.picks === 'random' ? t('Any one of {n}:', { n: count(s.picks_from) }) : s.picks === 'hash' ? t('Of {n} its hash picks', { n: count(s.picks_from) }) : ''}${' '}
-    ${s.bindings.slice(0, told).map((b, i) => html`<span key=${i} class="by"> → <bdi>${b.destination}</bdi> ${!s.picks && html`<code><bdi>${[b.routing_key, headersOf(b.arguments)].filter(Boolean).join(' ')}</bdi></code>`}</span>`)}
-    ${s.bindings.length > told && t('and {n} more', { n: count(Math.max(s.bindings.length, s.destination_count) - told) })}`;
+    ${s.bindings.slice(0, maxListed).map((b, i) => html`<span key=${i} class="by"> → <bdi>${b.destination}</bdi> ${!s.picks && html`<code><bdi>${[b.routing_key, headersOf(b.arguments)].filter(Boolean).join(' ')}</bdi></code>`}</span>`)}
+    ${s.bindings.length > maxListed && t('and {n} more', { n: count(Math.max(s.bindings.length, s.destination_count) - maxListed) })}`;
 }

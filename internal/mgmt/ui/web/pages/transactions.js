@@ -1,9 +1,9 @@
 // Undecided transactions, and the dialogs that decide them by hand.
 import { html } from '../dom.js';
 import { call, path, usePoll } from '../api.js';
-import { ask, confirmed } from '../ask.js';
+import { openDialog, confirmField } from '../dialog.js';
 import { bytes, count, span } from '../format.js';
-import { Button, Figures, List, Name, Page } from '../parts.js';
+import { Button, Figures, List, Name, Page } from '../components.js';
 import { to, useRoute } from '../route.js';
 import { t } from '../text.js';
 
@@ -43,7 +43,7 @@ export function Transactions() {
 const decide = (x, decision) => call('POST', path`transactions/${x.vhost}/${x.id}?owner=${x.owner ?? ''}`, { decision });
 
 function commit(x) {
-  ask({
+  openDialog({
     title: t('Commit {id}', x), action: t('Commit'), done: t('Committed.'),
     text: t('Delivers its {n} messages. Its publisher can then no longer roll it back.', { n: count(x.messages) }),
     run: () => decide(x, 'commit'),
@@ -51,22 +51,22 @@ function commit(x) {
 }
 
 function rollBack(x) {
-  ask({
+  openDialog({
     title: t('Roll back {id}', x), danger: true, action: t('Roll back'), done: t('Rolled back.'),
     text: t('Deletes its {n} messages, for good. Its publisher can then no longer commit it.', { n: count(x.messages) }),
-    fields: [confirmed(x.id)], run: () => decide(x, 'rollback'),
+    fields: [confirmField(x.id)], run: () => decide(x, 'rollback'),
   });
 }
 
 function rollBackAll(vhosts) {
-  ask({
+  openDialog({
     title: t('Roll back many transactions'), danger: true, action: t('Roll back'),
     text: t('Deletes the messages of all undecided transactions that match, for good. Only an administrator rolls back those of other users.'),
     fields: [
       { name: 'vhost', label: t('Vhost'), type: 'select', options: vhosts },
       { name: 'owner', label: t('Owner'), half: true, hint: t('Empty: all users') },
       { name: 'seconds', label: t('Waiting for at least, in seconds'), type: 'number', half: true, value: '0', required: true },
-      confirmed('rollback'),
+      confirmField('rollback'),
     ],
     run: async v => {
       const where = path`transactions/${v.vhost}?owner=${v.owner}&older_than=${Math.round(v.seconds * 1000)}`;

@@ -1,9 +1,9 @@
 // Users: their tags, limits, and permissions in vhosts.
 import { html } from '../dom.js';
 import { call, path, usePoll } from '../api.js';
-import { ask, confirmed } from '../ask.js';
-import { revise } from '../revise.js';
-import { Badge, Button, Code, Name, Page, Section, Table, Trouble } from '../parts.js';
+import { openDialog, confirmField } from '../dialog.js';
+import { openEditDialog } from '../edit.js';
+import { Badge, Button, Code, Name, Page, Section, Table, ErrorMessage } from '../components.js';
 import { to } from '../route.js';
 import { shared } from '../state.js';
 import { t } from '../text.js';
@@ -22,7 +22,7 @@ export function Users() {
   const open = name => rights?.filter(p => p.user === name).map(p => p.vhost) || [];
   return html`
     <${Page} title=${t('Users')} actions=${html`<${Button} onClick=${create}>${t('New user')}<//>`}>
-      <${Trouble} error=${error?.status ? error : null} />
+      <${ErrorMessage} error=${error?.status ? error : null} />
       <${Table} label=${t('Users')} rows=${data} id=${u => u.name} columns=${[
         { name: 'name', label: t('Name'), get: u => html`<${Name} href=${to('users', u.name)}>${u.name}<//>` },
         { name: 'tags', label: t('Tags'), get: u => u.tags.map(x => html`<${Badge} key=${x} kind=${x === 'administrator' ? 'on' : ''}>${x}<//>`) },
@@ -32,7 +32,7 @@ export function Users() {
     <//>`;
 }
 
-const create = () => revise(null, () => ({
+const create = () => openEditDialog(null, () => ({
   title: t('New user'), action: t('Create user'),
   fields: [
     { name: 'name', label: t('Name'), required: true, half: true },
@@ -40,7 +40,7 @@ const create = () => revise(null, () => ({
     ...tagFields(),
   ],
   save: v => [path`users/${v.name}`, { tags: chosen(v), ...(v.password ? { password: v.password } : { password_hash: '' }) }],
-  leads: v => to('users', v.name),
+  nextPage: v => to('users', v.name),
 }));
 
 export function User({ name }) {
@@ -51,25 +51,25 @@ export function User({ name }) {
   return html`
     <${Page} title=${name} kind=${u && !gone && u.tags.map(x => html`<${Badge} key=${x} kind=${x === 'administrator' ? 'on' : ''}>${x}<//>`)} path=${html`<a href="#/users">${t('Users')}</a>`}
       actions=${u && !gone && html`
-        <${Button} onClick=${() => retag(u)}>${t('Change tags')}<//>
+        <${Button} onClick=${() => changeTags(u)}>${t('Change tags')}<//>
         <${Button} onClick=${() => password(u)}>${t('Set password')}<//>
         ${name !== shared.user.name && html`<${Button} danger onClick=${() => remove(name)}>${t('Delete')}<//>`}`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such user, or not any more.')}</p>` : html`
-      <${Trouble} error=${error?.status ? error : null} />
-      <${Section} title=${t('Permissions')} hint=${t('Regular expressions for names; empty: none')} actions=${html`<${Button} disabled=${!vhosts} onClick=${() => permit(name, vhosts)}>${t('Set permissions')}<//>`}>
+      <${ErrorMessage} error=${error?.status ? error : null} />
+      <${Section} title=${t('Permissions')} hint=${t('Regular expressions for names; empty: none')} actions=${html`<${Button} disabled=${!vhosts} onClick=${() => setPermissions(name, vhosts)}>${t('Set permissions')}<//>`}>
         <${Table} label=${t('Permissions')} rows=${rights} id=${p => p.vhost} empty=${t('It can open no vhost.')} columns=${[
           { name: 'vhost', label: t('Vhost'), get: p => html`<bdi>${p.vhost}</bdi>` },
           ...['configure', 'write', 'read'].map(k => ({ name: k, label: { configure: t('Configure'), write: t('Write'), read: t('Read') }[k], get: p => html`<${Code}>${p[k]}<//>` })),
-          { name: 'act', label: '', width: 164, act: true, get: p => html`<${Button} onClick=${() => permit(name, vhosts, p)}>${t('Change')}<//> <${Button} danger onClick=${() => forbid(p)}>${t('Clear')}<//>` },
+          { name: 'act', label: '', width: 164, act: true, get: p => html`<${Button} onClick=${() => setPermissions(name, vhosts, p)}>${t('Change')}<//> <${Button} danger onClick=${() => clearPermissions(p)}>${t('Clear')}<//>` },
         ]} />
       <//>
-      <${Section} title=${t('Topic permissions')} hint=${t('Which routing keys of topic exchanges')} actions=${html`<${Button} disabled=${!vhosts} onClick=${() => permitTopic(name, vhosts)}>${t('Set topic permissions')}<//>`}>
+      <${Section} title=${t('Topic permissions')} hint=${t('Which routing keys of topic exchanges')} actions=${html`<${Button} disabled=${!vhosts} onClick=${() => setTopicPermissions(name, vhosts)}>${t('Set topic permissions')}<//>`}>
         <${Table} label=${t('Topic permissions')} rows=${topics} id=${p => p.vhost + '\n' + p.exchange} empty=${t('No limits: every routing key.')} columns=${[
           { name: 'vhost', label: t('Vhost'), get: p => html`<bdi>${p.vhost}</bdi>` },
           { name: 'exchange', label: t('Exchange'), get: p => html`<bdi>${p.exchange || t('all')}</bdi>` },
           { name: 'write', label: t('Write'), get: p => html`<code>${p.write}</code>` },
           { name: 'read', label: t('Read'), get: p => html`<code>${p.read}</code>` },
-          { name: 'act', label: '', width: 90, act: true, get: p => html`<${Button} danger onClick=${() => forbidTopic(p)}>${t('Clear')}<//>` },
+          { name: 'act', label: '', width: 90, act: true, get: p => html`<${Button} danger onClick=${() => clearTopicPermissions(p)}>${t('Clear')}<//>` },
         ]} />
       <//>
       <${Limits} where=${path`user-limits/${name}`} values=${limits?.[0]?.value} names=${['max-connections', 'max-channels']} />`}
@@ -83,33 +83,33 @@ export const Limits = ({ where, values, names }) => html`
       { name: 'limit', label: t('Limit'), get: n => html`<code>${n}</code>` },
       { name: 'value', label: t('Value'), num: true, width: 140, get: n => (values?.[n] == null ? t('no limit') : values[n]) },
       { name: 'act', label: '', width: 164, act: true, get: n => html`<${Button} onClick=${() => limit(where, n, values?.[n])}>${t('Change')}<//>
-        ${values?.[n] != null && html` <${Button} danger onClick=${() => unlimit(where, n)}>${t('Clear')}<//>`}` },
+        ${values?.[n] != null && html` <${Button} danger onClick=${() => clearLimit(where, n)}>${t('Clear')}<//>`}` },
     ]} />
   <//>`;
 
-const limit = (where, name, value) => ask({
+const limit = (where, name, value) => openDialog({
   title: name, action: t('Save'), done: t('Saved.'), fields: [{ name: 'value', label: t('At most'), type: 'number', required: true, value: value ?? '', hint: t('0 allows none') }],
   run: v => call('PUT', where + path`/${name}`, { value: Number(v.value) }),
 });
-const unlimit = (where, name) => ask({ title: name, text: t('There will be no limit any more.'), action: t('Clear'), run: () => call('DELETE', where + path`/${name}`) });
+const clearLimit = (where, name) => openDialog({ title: name, text: t('There will be no limit any more.'), action: t('Clear'), run: () => call('DELETE', where + path`/${name}`) });
 
-const retag = u => revise(path`users/${u.name}`, (now = u) => ({
+const changeTags = u => openEditDialog(path`users/${u.name}`, (now = u) => ({
   title: t('Tags of {name}', u), action: t('Save'), done: t('Saved.'), fields: tagFields(now.tags),
   save: (v, now = u) => [path`users/${u.name}`, { tags: chosen(v), password_hash: now.password_hash, hashing_algorithm: now.hashing_algorithm }],
 }));
 
-const password = u => revise(path`users/${u.name}`, () => ({
+const password = u => openEditDialog(path`users/${u.name}`, () => ({
   title: t('Password of {name}', u), action: t('Save'), done: t('Saved.'), text: t('Logins to these pages end with the old password. Connections stay.'),
   fields: [{ name: 'password', label: t('New password'), type: 'password', required: true }],
   save: (v, now = u) => [path`users/${u.name}`, { tags: now.tags, password: v.password }],
 }));
 
-const remove = name => ask({
-  title: t('Delete {name}', { name }), danger: true, action: t('Delete'), done: t('Deleted.'), text: t('Deletes the user and its permissions, and closes its connections.'), fields: [confirmed(name)],
-  run: () => call('DELETE', path`users/${name}`), leads: () => '#/users',
+const remove = name => openDialog({
+  title: t('Delete {name}', { name }), danger: true, action: t('Delete'), done: t('Deleted.'), text: t('Deletes the user and its permissions, and closes its connections.'), fields: [confirmField(name)],
+  run: () => call('DELETE', path`users/${name}`), nextPage: () => '#/users',
 });
 
-const permit = (user, vhosts, old) => revise(old && path`permissions/${old.vhost}/${user}`, (p = old) => ({
+const setPermissions = (user, vhosts, old) => openEditDialog(old && path`permissions/${old.vhost}/${user}`, (p = old) => ({
   title: t('Permissions of {name}', { name: user }), action: t('Save'), done: t('Saved.'),
   text: t('What the user may declare and delete, publish and bind to, and consume and bind from. The expression is looked for anywhere in a name, unless it has ^ and $.'),
   fields: [
@@ -119,11 +119,11 @@ const permit = (user, vhosts, old) => revise(old && path`permissions/${old.vhost
   save: ({ vhost, ...rights }) => [path`permissions/${vhost}/${user}`, rights],
 }));
 
-const forbid = p => ask({
+const clearPermissions = p => openDialog({
   title: t('Clear permissions'), danger: true, action: t('Clear'), text: t('{user} will not be able to open the vhost “{vhost}”.', p), run: () => call('DELETE', path`permissions/${p.vhost}/${p.user}`),
 });
 
-const permitTopic = (user, vhosts) => ask({
+const setTopicPermissions = (user, vhosts) => openDialog({
   title: t('Topic permissions of {name}', { name: user }), action: t('Save'), done: t('Saved.'),
   fields: [
     { name: 'vhost', label: t('Vhost'), type: 'select', options: vhosts.map(v => v.name), half: true }, { name: 'exchange', label: t('Exchange'), required: true, half: true },
@@ -132,6 +132,6 @@ const permitTopic = (user, vhosts) => ask({
   run: ({ vhost, ...rights }) => call('PUT', path`topic-permissions/${vhost}/${user}`, rights),
 });
 
-const forbidTopic = p => ask({
+const clearTopicPermissions = p => openDialog({
   title: t('Clear topic permissions'), action: t('Clear'), text: t('Every routing key of “{exchange}” will be allowed again.', p), run: () => call('DELETE', path`topic-permissions/${p.vhost}/${p.user}/${p.exchange}`),
 });

@@ -1,9 +1,9 @@
 // Vhosts: their contents, and dialogs for creating, changing and deleting them.
 import { html } from '../dom.js';
 import { call, path, usePoll } from '../api.js';
-import { ask, confirmed } from '../ask.js';
+import { openDialog, confirmField } from '../dialog.js';
 import { count, rate } from '../format.js';
-import { Badge, Button, Code, Facts, Figures, List, Name, Page, Section, Table, Trouble } from '../parts.js';
+import { Badge, Button, Code, Facts, Figures, List, Name, Page, Section, Table, ErrorMessage } from '../components.js';
 import { to } from '../route.js';
 import { t } from '../text.js';
 import { useQueueTypes } from './queues.js';
@@ -26,7 +26,7 @@ export function VHosts() {
         columns=${[
           { name: 'name', label: t('Name'), sort: 'name', get: v => html`<${Name} href=${to('vhosts', v.name)}>${v.name}<//>` },
           { name: 'description', label: t('Description'), narrow: false, get: v => html`<bdi class="name" title=${v.description}>${v.description}</bdi>` },
-          { name: 'marks', label: t('Kind'), width: 160, narrow: false, get: marks },
+          { name: 'badges', label: t('Kind'), width: 160, narrow: false, get: badges },
           { name: 'ready', label: t('Ready'), sort: 'messages_ready', num: true, width: 96, get: v => count(v.messages_ready) },
           { name: 'unacked', label: t('Unacked'), sort: 'messages_unacknowledged', num: true, width: 90, get: v => count(v.messages_unacknowledged) },
           { name: 'in', label: t('In /s'), num: true, width: 76, narrow: false, get: v => rate(v.message_stats?.publish_details?.rate ?? 0) },
@@ -35,17 +35,17 @@ export function VHosts() {
     <//>`;
 }
 
-const marks = v => html`${v.protected_from_deletion && html`<${Badge}>${t('protected')}<//>`}${v.tracing && html`<${Badge}>${t('traced')}<//>`}`;
+const badges = v => html`${v.protected_from_deletion && html`<${Badge}>${t('protected')}<//>`}${v.tracing && html`<${Badge}>${t('traced')}<//>`}`;
 
 export function VHost({ name }) {
   const { data: v, error } = usePoll(path`vhosts/${name}`), { data: rights } = usePoll(path`vhosts/${name}/permissions`, 10), { data: limits } = usePoll(path`vhost-limits/${name}`, 10);
   const gone = error?.status === 404, types = useQueueTypes();
   return html`
-    <${Page} title=${name} kind=${v && !gone && marks(v)} path=${html`<a href="#/vhosts">${t('Vhosts')}</a>`} actions=${v && !gone && html`
+    <${Page} title=${name} kind=${v && !gone && badges(v)} path=${html`<a href="#/vhosts">${t('Vhosts')}</a>`} actions=${v && !gone && html`
       <${Button} disabled=${!types} onClick=${() => change(v, types)}>${t('Change')}<//>
       <${Button} danger disabled=${v.protected_from_deletion} onClick=${() => remove(v)}>${t('Delete')}<//>`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such vhost, or not any more.')}</p>` : html`
-      <${Trouble} error=${error?.status ? error : null} />
+      <${ErrorMessage} error=${error?.status ? error : null} />
       <${Figures} items=${[[t('Ready'), count(v?.messages_ready)], [t('Unacked'), count(v?.messages_unacknowledged)],
         [t('Published'), rate(v && (v.message_stats?.publish_details?.rate ?? 0)), { unit: t('/s') }], [t('Delivered'), rate(v && (v.message_stats?.deliver_get_details?.rate ?? 0)), { unit: t('/s') }]]} />
       ${v && html`<${Section} title=${t('Details')}><${Facts} items=${[[t('Description'), v.description || '–'], [t('Tags'), v.tags.join(', ') || '–'], [t('Type of queues that name none'), v.default_queue_type === 'undefined' ? t('as the settings have it') : v.default_queue_type]]} /><//>`}
@@ -61,15 +61,15 @@ export function VHost({ name }) {
     <//>`;
 }
 
-const create = types => ask({
+const create = types => openDialog({
   title: t('New vhost'), action: t('Create vhost'), fields: [{ name: 'name', label: t('Name'), required: true }, ...fields(types)],
-  run: ({ name, ...about }) => call('PUT', path`vhosts/${name}`, about), leads: v => to('vhosts', v.name),
+  run: ({ name, ...about }) => call('PUT', path`vhosts/${name}`, about), nextPage: v => to('vhosts', v.name),
 });
 
-const change = (v, types) => ask({ title: t('Change {name}', v), action: t('Save'), done: t('Saved.'), fields: fields(types, v), run: about => call('PUT', path`vhosts/${v.name}`, about) });
+const change = (v, types) => openDialog({ title: t('Change {name}', v), action: t('Save'), done: t('Saved.'), fields: fields(types, v), run: about => call('PUT', path`vhosts/${v.name}`, about) });
 
-const remove = v => ask({
-  title: t('Delete {name}', v), danger: true, action: t('Delete'), done: t('Deleted.'), fields: [confirmed(v.name)],
+const remove = v => openDialog({
+  title: t('Delete {name}', v), danger: true, action: t('Delete'), done: t('Deleted.'), fields: [confirmField(v.name)],
   text: t('Deletes the vhost with all its exchanges, queues, policies and permissions, and {n} messages, for good. Its clients are disconnected.', { n: count(v.messages) }),
-  run: () => call('DELETE', path`vhosts/${v.name}`), leads: () => '#/vhosts',
+  run: () => call('DELETE', path`vhosts/${v.name}`), nextPage: () => '#/vhosts',
 });

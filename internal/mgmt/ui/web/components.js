@@ -1,7 +1,7 @@
 // Components for pages: the frame, sections, figures, badges, buttons and tables.
 import { html, useEffect, useLayoutEffect, useRef, useState } from './dom.js';
 import { count, utc, when } from './format.js';
-import { refine, useRoute } from './route.js';
+import { setQuery, useRoute } from './route.js';
 import { query, usePoll } from './api.js';
 import { t } from './text.js';
 
@@ -51,7 +51,7 @@ export const Facts = ({ items }) => html`
 export const Meter = ({ of, used, bad, label }) => html`
   <span class="meter ${bad ? 'bad' : ''}" role="img" aria-label=${label}><i style=${{ width: `${Math.min(100, of ? (100 * used) / of : 0)}%` }}></i></span>`;
 
-export const Trouble = ({ error }) => error && html`<p class="trouble" role="alert">${error.message}</p>`;
+export const ErrorMessage = ({ error }) => error && html`<p class="trouble" role="alert">${error.message}</p>`;
 
 // useLate reports whether a condition has lasted for a while. Short interruptions should not change the page.
 function useLate(is) {
@@ -124,7 +124,7 @@ export function useTyped(name, wait) {
     const later = setTimeout(() => {
       if (text === sent.current) return;
       sent.current = text;
-      refine({ [name]: text, page: '' });
+      setQuery({ [name]: text, page: '' });
     }, wait);
     return () => clearTimeout(later);
   }, [text]);
@@ -148,25 +148,25 @@ export function List({ where, columns, fields, id, label, empty, filters = [], v
   const filter = filters.find(f => f.name === q.get('only'));
   const { data, error, old } = usePoll(where(vhost) + query({ page, page_size: pageSize, name: q.get('name'), use_regex: regex && 'true', sort,
     sort_reverse: down ? 'true' : 'false', columns: fields, ...filter?.ask }));
-  useEffect(() => { if (error?.status === 400 && page > 1) refine({ page: '' }); }, [error]);
+  useEffect(() => { if (error?.status === 400 && page > 1) setQuery({ page: '' }); }, [error]);
   const from = data ? (data.page - 1) * data.page_size : 0;
   return html`
     <div class="tools" role="search">
       <input ref=${box} type="search" placeholder=${search} aria-label=${search} title=${t('/ goes here')} value=${text} onInput=${e => type(e.target.value)} />
-      <label class="check"><input type="checkbox" checked=${!!regex} onChange=${e => refine({ regex: e.target.checked ? '1' : '', page: '' })} />${t('Regex')}</label>
-      ${all?.length > 1 && html`<select aria-label=${t('Vhost')} value=${vhost} onChange=${e => refine({ vhost: e.target.value, page: '' })}>
+      <label class="check"><input type="checkbox" checked=${!!regex} onChange=${e => setQuery({ regex: e.target.checked ? '1' : '', page: '' })} />${t('Regex')}</label>
+      ${all?.length > 1 && html`<select aria-label=${t('Vhost')} value=${vhost} onChange=${e => setQuery({ vhost: e.target.value, page: '' })}>
         <option value="">${t('All vhosts')}</option>${all.map(v => html`<option key=${v.name} value=${v.name}>${v.name}</option>`)}
       </select>`}
       ${filters.length > 0 && html`<span class="filters" role="group" aria-label=${t('Show only')}>${filters.map(f => html`
-        <button key=${f.name} type="button" aria-pressed=${f === filter} onClick=${() => refine({ only: f === filter ? '' : f.name, page: '' })}>${f.label}</button>`)}</span>`}
+        <button key=${f.name} type="button" aria-pressed=${f === filter} onClick=${() => setQuery({ only: f === filter ? '' : f.name, page: '' })}>${f.label}</button>`)}</span>`}
       <span class="pager">
         <span aria-live="polite">${data ? (data.filtered_count ? t('{from}–{to} of {all}', { from: count(from + 1), to: count(from + data.item_count), all: count(data.filtered_count) }) : t('None')) : ''}</span>
-        <button type="button" aria-label=${t('Previous page')} disabled=${page <= 1} onClick=${() => refine({ page: page > 2 ? String(page - 1) : '' })}>‹</button>
-        <button type="button" aria-label=${t('Next page')} disabled=${!data || page >= data.page_count} onClick=${() => refine({ page: String(page + 1) })}>›</button>
+        <button type="button" aria-label=${t('Previous page')} disabled=${page <= 1} onClick=${() => setQuery({ page: page > 2 ? String(page - 1) : '' })}>‹</button>
+        <button type="button" aria-label=${t('Next page')} disabled=${!data || page >= data.page_count} onClick=${() => setQuery({ page: String(page + 1) })}>›</button>
       </span>
     </div>
-    <${Trouble} error=${error?.status ? error : null} />
+    <${ErrorMessage} error=${error?.status ? error : null} />
     <${Table} columns=${columns} rows=${data?.items} id=${id} label=${label} old=${old} sort=${sort} down=${down}
       empty=${data?.total_count ? t('Nothing matches.') : empty}
-      onSort=${(s, d) => refine({ sort: s, down: d ? '1' : '', page: '' })} />`;
+      onSort=${(s, d) => setQuery({ sort: s, down: d ? '1' : '', page: '' })} />`;
 }

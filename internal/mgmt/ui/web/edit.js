@@ -3,9 +3,9 @@
 // input.
 import { html } from './dom.js';
 import { call } from './api.js';
-import { ask, still } from './ask.js';
+import { openDialog, watchView } from './dialog.js';
 import { value } from './format.js';
-import { Table } from './parts.js';
+import { Table } from './components.js';
 import { t } from './text.js';
 
 // read returns an object with its version, or {} if it does not exist.
@@ -18,22 +18,22 @@ async function read(where) {
   }
 }
 
-// revise opens the dialog described by build(now), with the same members as for ask, for the object at where. Without
-// where it creates a new object. In place of run, save(values, now) returns the path and the new object. before(values)
-// is optional.
-export async function revise(where, build) {
-  let seen = {}, theirs;
-  const here = still();
+// openEditDialog opens the dialog described by build(now), with the same members as for openDialog, for the object at
+// where. Without where it creates a new object. In place of run, save(values, now) returns the path and the new object.
+// before(values) is optional.
+export async function openEditDialog(where, build) {
+  let seen = {}, concurrent;
+  const unchanged = watchView();
   try {
     if (where) seen = await read(where);
   } catch (e) {
-    return here() && ask({ title: t('That did not work'), text: e.message });
+    return unchanged() && openDialog({ title: t('That did not work'), text: e.message });
   }
-  if (!here()) return;
+  if (!unchanged()) return;
   const { save, before, body: Body, ...dialog } = build(seen.data);
-  ask({
+  openDialog({
     ...dialog,
-    body: ({ values }) => html`${theirs && html`<${Theirs} ...${theirs} />`}${Body && html`<${Body} values=${values} />`}`,
+    body: ({ values }) => html`${concurrent && html`<${ConcurrentChanges} ...${concurrent} />`}${Body && html`<${Body} values=${values} />`}`,
     async run(v) {
       await before?.(v);
       const [to, what] = save(v, seen.data);
@@ -42,7 +42,7 @@ export async function revise(where, build) {
       } catch (e) {
         if (e.status !== 412) throw e;
         const now = await read(to);
-        theirs = now.data && { was: seen.data, is: now.data };
+        concurrent = now.data && { was: seen.data, is: now.data };
         const why = !now.data ? t('Somebody has deleted it meanwhile. Save again to make it anew.')
           : seen.data ? t('Somebody has changed it meanwhile, as you see above. Save again to replace that.') : t('There is one of this name already, as you see above. Save again to replace it.');
         seen = now;
@@ -54,8 +54,8 @@ export async function revise(where, build) {
 
 const shown = (name, v) => (name === 'password_hash' ? (v ? '•••' : '') : value(v));
 
-// Theirs shows another user's changes to the object.
-function Theirs({ was, is }) {
+// ConcurrentChanges shows another user's changes to the object.
+function ConcurrentChanges({ was, is }) {
   const differs = Object.keys(is).filter(k => !was || JSON.stringify(was[k]) !== JSON.stringify(is[k]));
   return html`
     <div class="preview" role="status">

@@ -1,26 +1,26 @@
-// Dialogs. ask({title, text, fields, action, run, leads}) opens one. run gets the values, and a function that changes
-// some of them. If it succeeds the dialog closes, and leads(values) is the next page. If it fails the dialog shows the
-// error.
+// Dialogs. openDialog({title, text, fields, action, run, nextPage}) opens one. run gets the values, and a function that
+// changes some of them. If it succeeds the dialog closes, and nextPage(values) is the next page. If it fails the dialog
+// shows the error.
 //
 // A field is {name, label, type, value, hint, options, required, half, when}. type is that of an input, or one of area,
 // select, check, json (an object; "" is an empty one) and confirm, which disables the action until the field contains
 // its text. hint may be a function of the values. With when(values) false a field is hidden, and run does not get it.
 import { html, useLayoutEffect, useRef, useState } from './dom.js';
-import { change, note, shared } from './state.js';
+import { change, showToast, shared } from './state.js';
 import { t } from './text.js';
 
-export const ask = dialog => change({ dialog: { ...dialog, key: Math.random() } });
+export const openDialog = dialog => change({ dialog: { ...dialog, key: Math.random() } });
 const close = () => change({ dialog: null });
 
-// still returns a function that reports whether the page and its dialog are still the same. If not, the result of an
-// earlier action must not open a dialog.
-export function still() {
+// watchView returns a function that reports whether the page and its dialog are still the same. If not, the result of
+// an earlier action must not open a dialog.
+export function watchView() {
   const { dialog } = shared, place = location.hash;
   return () => shared.dialog === dialog && location.hash === place;
 }
 
-// parse parses a json field.
-export function parse(text, label) {
+// parseJSON parses a json field.
+export function parseJSON(text, label) {
   if (!text?.trim()) return {};
   try {
     return JSON.parse(text);
@@ -29,11 +29,11 @@ export function parse(text, label) {
   }
 }
 
-export function Dialog({ title, text, fields = [], action, danger, run, done, leads, wide, body: Body }) {
+export function Dialog({ title, text, fields = [], action, danger, run, done, nextPage, wide, body: Body }) {
   const box = useRef();
   const [values, set] = useState(() => Object.fromEntries(fields.map(f => [f.name, f.value ?? (f.type === 'check' ? false : f.options ? first(f) : '')])));
-  const [error, fail] = useState('');
-  const [busy, work] = useState(false);
+  const [error, setError] = useState('');
+  const [busy, setBusy] = useState(false);
   useLayoutEffect(() => {
     const before = document.activeElement;
     box.current.showModal();
@@ -45,20 +45,20 @@ export function Dialog({ title, text, fields = [], action, danger, run, done, le
   const submit = async e => {
     e.preventDefault();
     if (busy || !ready) return;
-    work(true);
-    fail('');
-    const here = still();
+    setBusy(true);
+    setError('');
+    const unchanged = watchView();
     try {
-      const out = Object.fromEntries(shown.map(f => [f.name, f.type === 'json' ? parse(values[f.name], f.label) : values[f.name]]));
-      const said = await run(out, fill);
-      if (here()) {
+      const out = Object.fromEntries(shown.map(f => [f.name, f.type === 'json' ? parseJSON(values[f.name], f.label) : values[f.name]]));
+      const outcome = await run(out, fill);
+      if (unchanged()) {
         close();
-        if (leads) location.hash = leads(out);
+        if (nextPage) location.hash = nextPage(out);
       }
-      if (typeof said === 'string' || done) note(typeof said === 'string' ? said : done);
+      if (typeof outcome === 'string' || done) showToast(typeof outcome === 'string' ? outcome : done);
     } catch (e) {
-      fail(e.message);
-      work(false);
+      setError(e.message);
+      setBusy(false);
     }
   };
   return html`
@@ -98,8 +98,8 @@ function Field({ name, label, type = 'text', options, hint, required, half, text
     </div>`;
 }
 
-// confirmed returns the field that dialogs for destructive actions need.
-export const confirmed = text => ({ name: 'confirm', type: 'confirm', text });
+// confirmField returns the field that dialogs for destructive actions need.
+export const confirmField = text => ({ name: 'confirm', type: 'confirm', text });
 
-// selecting returns the field for a selector. The broker checks it.
-export const selecting = value => ({ name: 'selector', label: t('Selector'), value, hint: t('Only messages that meet a condition, such as {example}. Empty: all', { example: "region = 'eu' AND amount > 100" }) });
+// selectorField returns the field for a selector. The broker checks it.
+export const selectorField = value => ({ name: 'selector', label: t('Selector'), value, hint: t('Only messages that meet a condition, such as {example}. Empty: all', { example: "region = 'eu' AND amount > 100" }) });
