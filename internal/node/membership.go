@@ -145,8 +145,8 @@ func (n *Node) mayJoin(ctx context.Context, cfg *config.Config, node, address st
 	return errors.New("this node is a member of that cluster already")
 }
 
-// Become implements control.Application.
-func (n *Node) Become(kind string) error {
+// SetNodeType implements control.Application.
+func (n *Node) SetNodeType(kind string) error {
 	n.change.Lock()
 	defer n.change.Unlock()
 	cfg := n.Settings()

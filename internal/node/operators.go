@@ -116,7 +116,7 @@ func (m *member) Copies(q uint64) (c rest.Copies) {
 			*to = append(*to, name)
 		}
 	}
-	c.Leader, c.Epoch, c.Few = m.nodes.name(d.Leader.Node), uint64(d.Epoch), !d.CanConfirm || !m.valid()
+	c.Leader, c.Epoch, c.NoQuorum = m.nodes.name(d.Leader.Node), uint64(d.Epoch), !d.CanConfirm || !m.valid()
 	for _, n := range d.Targets {
 		if n != d.Leader.Node {
 			add(&c.Mirrors, n)
@@ -141,16 +141,16 @@ func (m *member) Copies(q uint64) (c rest.Copies) {
 	return c
 }
 
-// Behind implements rest.Cluster.
-func (m *member) Behind() map[string]int { return byName(m, m.group.Behind()) }
+// QueuesBehind implements rest.Cluster.
+func (m *member) QueuesBehind() map[string]int { return byName(m, m.group.Behind()) }
 
-// Lacking implements rest.Cluster.
-func (m *member) Lacking(q uint64) map[string]int {
+// MirrorLag implements rest.Cluster.
+func (m *member) MirrorLag(q uint64) map[string]int {
 	return byName(m, m.replicas.Lacking(mirror.GroupID(q)))
 }
 
-// Reached implements rest.Cluster.
-func (m *member) Reached(q uint64) map[string]uint64 {
+// MirrorPositions implements rest.Cluster.
+func (m *member) MirrorPositions(q uint64) map[string]uint64 {
 	return byName(m, m.replicas.Reached(mirror.GroupID(q)))
 }
 
@@ -165,8 +165,8 @@ func byName[T any](m *member, of map[mirror.NodeID]T) map[string]T {
 	return out
 }
 
-// Lead implements rest.Cluster.
-func (m *member) Lead(ctx context.Context, q uint64, name string) error {
+// MoveLeader implements rest.Cluster.
+func (m *member) MoveLeader(ctx context.Context, q uint64, name string) error {
 	n, err := m.named(name)
 	if err != nil {
 		return err

@@ -271,7 +271,7 @@ func withKeptMessage(t *testing.T, acked string) (nodes []*Node, doc string) {
 	number, m := v.LogsOf("orders")[0], nodes[0].member.Load()
 	next := map[bool]string{false: "1@test", true: "2@test"}[m.Leader(number) == "1@test"]
 	waitFor(t, "another node leads, and writes a mark", func() bool {
-		return m.Lead(t.Context(), number, next) == nil && m.Leader(number) == next
+		return m.MoveLeader(t.Context(), number, next) == nil && m.Leader(number) == next
 	})
 	deposit(t, nodes[0], "orders", keepsAcked, "b", "c", "d")
 	ch := dial(t, nodes[0])

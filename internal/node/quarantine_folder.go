@@ -64,8 +64,8 @@ func (n *Node) quarantineFolder() error {
 // formerPrefix begins the names of quarantined data folders.
 const formerPrefix = "former-"
 
-// Former implements control.Application.
-func (n *Node) Former() (folders []string) {
+// QuarantinedFolders implements control.Application.
+func (n *Node) QuarantinedFolders() (folders []string) {
 	dir := n.Settings().DataDir
 	entries, _ := os.ReadDir(dir) // a folder that cannot be read has nothing to show
 	for _, e := range entries {
@@ -80,7 +80,7 @@ func (n *Node) Former() (folders []string) {
 func (n *Node) moveFolder(then membership) error {
 	dir, name := n.Settings().DataDir, formerPrefix+time.Now().UTC().Format("20060102-150405")
 	r := folderMove{To: name, Then: then}
-	for i := 2; slices.Contains(n.Former(), filepath.Join(dir, r.To)); i++ {
+	for i := 2; slices.Contains(n.QuarantinedFolders(), filepath.Join(dir, r.To)); i++ {
 		r.To = fmt.Sprint(name, "-", i)
 	}
 	data, err := json.Marshal(r)

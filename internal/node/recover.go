@@ -28,8 +28,8 @@ const (
 	maxNamed     = 100             // limit on the queues that are logged individually
 )
 
-// Remains implements control.Application.
-func (n *Node) Remains(ctx context.Context) (*control.RecoveryPreview, error) {
+// PreviewRecovery implements control.Application.
+func (n *Node) PreviewRecovery(ctx context.Context) (*control.RecoveryPreview, error) {
 	if m := n.lockRAMNode(); m != nil {
 		defer n.change.Unlock()
 		left, err := m.remains(ctx)

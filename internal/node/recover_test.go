@@ -48,7 +48,7 @@ func TestRecoverRAMNode(t *testing.T) {
 	deposit(t, disk, "events", asStream, "e1", "e2")
 	deposit(t, disk, "audit", client.Table{"x-subscribe": "events", "x-stream-offset": "first"})
 	for _, n := range nodes[1:] {
-		must(t, n.StopApp(), n.Become(config.RAMNode), n.StartApp())
+		must(t, n.StopApp(), n.SetNodeType(config.RAMNode), n.StartApp())
 		awaitMirrors(t, disk)
 	}
 	c := newTxClient(t, dial(t, last), "")
@@ -71,7 +71,7 @@ func TestRecoverRAMNode(t *testing.T) {
 	const want = "[{/ audit 0 synchronised} {/ events 3 synchronised} {/ later 1 synchronised} " +
 		"{/ orders 2 synchronised} {/ unmirrored 100 synchronised}]"
 	for range 2 { // a look changes nothing
-		left, err := last.Remains(t.Context())
+		left, err := last.PreviewRecovery(t.Context())
 		must(t, err)
 		if fmt.Sprint(left.Queues) != want || !left.InMemory {
 			t.Fatalf("the node has %v, want %s", left, want)
@@ -157,7 +157,7 @@ func TestFailedSaveKeepsOlderCopy(t *testing.T) {
 			deposit(t, nodes[0], "orders", asQuorum)
 			awaitMirrors(t, nodes[0])
 			deposit(t, nodes[0], "orders", asQuorum, "old one", "old two")
-			must(t, last.StopApp(), last.Become(config.RAMNode))
+			must(t, last.StopApp(), last.SetNodeType(config.RAMNode))
 			last.disk = disk
 			must(t, last.StartApp())
 			awaitMirrors(t, last)
@@ -168,7 +168,7 @@ func TestFailedSaveKeepsOlderCopy(t *testing.T) {
 			disk.fillsAt("old two", passing)
 			_, err := last.Recover(t.Context(), "")
 			fails(t, err, "make room on its disk")
-			must(t, last.StopApp(), last.Become(config.DiskNode))
+			must(t, last.StopApp(), last.SetNodeType(config.DiskNode))
 			disk.empty()
 			recovers(t, last)
 			must(t, last.StartApp())
@@ -191,7 +191,7 @@ func TestRepeatedSave(t *testing.T) {
 	nodes := two(t)
 	last, other, disk := nodes[0], nodes[1], &fillingDisk{FS: store.OS}
 	disk.empty()
-	must(t, last.StopApp(), last.Become(config.RAMNode))
+	must(t, last.StopApp(), last.SetNodeType(config.RAMNode))
 	last.disk = disk
 	must(t, last.StartApp())
 	deposit(t, last, "idle", asQuorum, "idle one")

@@ -51,7 +51,7 @@ func mirrorOn(t *testing.T, via *Node, nodes ...*Node) {
 // keepsOrders checks that n has set its data aside, and that a broker on them has the message "a" in "orders".
 func keepsOrders(t *testing.T, n *Node) {
 	t.Helper()
-	former := n.Former()
+	former := n.QuarantinedFolders()
 	if len(former) != 1 {
 		t.Fatalf("the former data are in %q", former)
 	}
@@ -82,7 +82,7 @@ func TestResetKeepsLastCopy(t *testing.T) {
 	must(t, goes.StopApp(), goes.Reset(t.Context(), false))
 	holds(t, stays, "orders", "a", "b")
 	holds(t, stays, "empty")
-	if former := goes.Former(); len(former) > 0 {
+	if former := goes.QuarantinedFolders(); len(former) > 0 {
 		t.Errorf("messages that the cluster has are kept in %q", former)
 	}
 }
@@ -134,18 +134,18 @@ func TestNodeTypeKeepsLastCopy(t *testing.T) {
 	nodes := several(t, 3)
 	n := nodes[2]
 	deposit(t, n, "orders", nil, "a")
-	must(t, n.StopApp(), n.Become(config.RAMNode))
+	must(t, n.StopApp(), n.SetNodeType(config.RAMNode))
 	says(t, n.StartApp(), "queue 'orders' in vhost '/'", "'mqctl change_cluster_node_type disc'")
 	says(t, n.Reset(t.Context(), false), "queue 'orders' in vhost '/'")
-	must(t, n.Become(config.DiskNode), n.StartApp())
+	must(t, n.SetNodeType(config.DiskNode), n.StartApp())
 	holds(t, n, "orders", "a")
 
-	must(t, n.StopApp(), n.Become(config.WitnessNode))
+	must(t, n.StopApp(), n.SetNodeType(config.WitnessNode))
 	says(t, n.StartApp(), "reset the node and let it join again")
 	says(t, n.Reset(t.Context(), false), "queue 'orders' in vhost '/'")
-	must(t, n.Become(config.DiskNode), n.StartApp())
+	must(t, n.SetNodeType(config.DiskNode), n.StartApp())
 	mirrorOn(t, n, nodes[0])
-	must(t, n.StopApp(), n.Become(config.WitnessNode), n.Reset(t.Context(), false))
+	must(t, n.StopApp(), n.SetNodeType(config.WitnessNode), n.Reset(t.Context(), false))
 	holds(t, nodes[0], "orders", "a")
 	if all := nodes[0].member.Load().group.Registry(); len(all) != 2 {
 		t.Errorf("the cluster has %d nodes", len(all))
@@ -244,7 +244,7 @@ func TestAdviceToReset(t *testing.T) {
 		n := start(t, settings(t))
 		deposit(t, n, "orders", nil)
 		must(t, n.StopApp(), n.Reset(t.Context(), false))
-		if len(n.Former()) > 0 {
+		if len(n.QuarantinedFolders()) > 0 {
 			t.Error("a node without messages has kept its data")
 		}
 	})
@@ -312,7 +312,7 @@ func TestRemainsCountMessages(t *testing.T) {
 	c.Wait()
 	must(t, ch.Close(), n.StopApp())
 	nodes[1].Close()
-	left, err := n.Remains(t.Context())
+	left, err := n.PreviewRecovery(t.Context())
 	must(t, err)
 	var got []string
 	for _, q := range left.Queues {

@@ -120,7 +120,7 @@ func (s sharedLogs) Rebuild(ctx context.Context, log uint64, nodes []string, sou
 	m := s.m
 	leader, err := m.named(source)
 	if err == nil {
-		err = m.Lead(ctx, log, source)
+		err = m.MoveLeader(ctx, log, source)
 	}
 	for _, name := range nodes {
 		if err != nil {

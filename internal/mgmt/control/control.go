@@ -24,21 +24,21 @@ type Application interface {
 	StartApp() error
 	Name() string
 	Shutdown() // ends the process, soon after returning
-	// Former returns the folders with data that the node has set aside.
-	Former() []string
+	// QuarantinedFolders returns the folders with data that the node has quarantined.
+	QuarantinedFolders() []string
 	// Reset makes the node a new one, and removes it from its cluster. It refuses if queues depend on the node's
 	// copies. With force it does not contact the other nodes. It deletes the node's data only if there are no messages,
-	// or if the cluster has them; otherwise it sets the data aside. Like the following methods it requires that the
+	// or if the cluster has them; otherwise it quarantines the data. Like the following methods it requires that the
 	// application is stopped.
 	Reset(ctx context.Context, force bool) error
 	// Join makes the node, after a Reset, join the cluster of another node at the next start. kind is the same as for
-	// Become.
+	// SetNodeType.
 	Join(ctx context.Context, node, kind string) error
-	// Become changes the node's type to disc or ram.
-	Become(kind string) error
-	// Remains returns the data that the node would have if it continued without the other nodes of its cluster. Like
-	// Recover it is for a node without a majority, and works whether the application is running or not.
-	Remains(context.Context) (*RecoveryPreview, error)
+	// SetNodeType changes the node's type to disc or ram.
+	SetNodeType(kind string) error
+	// PreviewRecovery returns the data that the node would have if it continued without the other nodes of its cluster.
+	// Like Recover it is for a node without a majority, and works whether the application is running or not.
+	PreviewRecovery(context.Context) (*RecoveryPreview, error)
 	// Recover makes the node continue without the node called lost, or without all others if lost is "".
 	Recover(ctx context.Context, lost string) (*Recovery, error)
 	API() http.Handler // nil while the application is stopped
@@ -78,7 +78,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, h *http.Request) {
 		"POST /api/warren/join-cluster", "POST /api/warren/node-type":
 		result, err = s.changeStoppedNode(h)
 	case "GET /api/warren/remains":
-		result, err = orConflict(s.app.Remains(h.Context()))
+		result, err = orConflict(s.app.PreviewRecovery(h.Context()))
 	case "POST /api/warren/recover":
 		result, err = orConflict(s.app.Recover(h.Context(), h.URL.Query().Get("lost")))
 	case "GET /api/warren/node":
@@ -122,11 +122,11 @@ func (s *Server) changeStoppedNode(h *http.Request) (result any, err error) {
 	if s.app.API() != nil {
 		return nil, errRunning
 	}
-	before := s.app.Former()
+	before := s.app.QuarantinedFolders()
 	if err := s.changeMembership(h); err != nil {
 		return nil, err
 	}
-	kept := slices.DeleteFunc(s.app.Former(), func(f string) bool { return slices.Contains(before, f) })
+	kept := slices.DeleteFunc(s.app.QuarantinedFolders(), func(f string) bool { return slices.Contains(before, f) })
 	if len(kept) == 0 {
 		return nil, nil
 	}
@@ -146,7 +146,7 @@ func (s *Server) changeMembership(h *http.Request) error {
 	case "/api/warren/join-cluster":
 		err = s.app.Join(h.Context(), params.Node, params.Type)
 	case "/api/warren/node-type":
-		err = s.app.Become(params.Type)
+		err = s.app.SetNodeType(params.Type)
 	case "/api/warren/force-reset":
 		err = s.app.Reset(h.Context(), true)
 	default:

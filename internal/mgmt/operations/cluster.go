@@ -30,7 +30,7 @@ func moveLeader(r *rest.Request) error {
 	}
 	c, err := r.RequireCluster()
 	if err == nil {
-		err = c.Lead(r.Context(), q.Number(), b.String("node", ""))
+		err = c.MoveLeader(r.Context(), q.Number(), b.String("node", ""))
 	}
 	if err != nil {
 		return rest.Conflict(err)

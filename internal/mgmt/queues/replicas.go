@@ -88,7 +88,7 @@ func writeMirrorLag(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 		return
 	}
 	if c := r.Cluster(); c != nil {
-		writeMirrorDetails(e, c.Lacking(q.Number()), func(n int) { e.Int("messages_behind", int64(n)) })
+		writeMirrorDetails(e, c.MirrorLag(q.Number()), func(n int) { e.Int("messages_behind", int64(n)) })
 	}
 }
 

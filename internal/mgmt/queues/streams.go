@@ -69,7 +69,7 @@ func writeStreamMirrors(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 	if c == nil {
 		return
 	}
-	writeMirrorDetails(e, c.Reached(q.Number()), func(last uint64) {
+	writeMirrorDetails(e, c.MirrorPositions(q.Number()), func(last uint64) {
 		if next, err := q.AsStream().OffsetAfter(last, &st.Stream); err == nil {
 			e.Int("messages_behind", int64(st.Stream.Next-next))
 			e.Int("next_offset", int64(next))

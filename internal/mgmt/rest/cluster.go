@@ -23,16 +23,16 @@ type Cluster interface {
 	Leader(queue uint64) string
 	// Copies returns the nodes that have the queue with the given Number.
 	Copies(queue uint64) Copies
-	// Behind returns, for each node, the number of queues of which it lacks some messages. Nodes that lack nothing are
-	// omitted.
-	Behind() map[string]int
-	// Lacking returns the number of messages that each mirror of a queue still lacks. Only the node that leads the
+	// QueuesBehind returns, for each node, the number of queues of which it lacks some messages. Nodes that lack
+	// nothing are omitted.
+	QueuesBehind() map[string]int
+	// MirrorLag returns the number of messages that each mirror of a queue still lacks. Only the node that leads the
 	// queue knows it.
-	Lacking(queue uint64) map[string]int
-	// Reached is like Lacking for a stream. It returns the number of the last chunk that each mirror has.
-	Reached(queue uint64) map[string]uint64
-	// Lead makes another node the leader of a queue.
-	Lead(ctx context.Context, queue uint64, node string) error
+	MirrorLag(queue uint64) map[string]int
+	// MirrorPositions is like MirrorLag for a stream. It returns the number of the last chunk that each mirror has.
+	MirrorPositions(queue uint64) map[string]uint64
+	// MoveLeader makes another node the leader of a queue.
+	MoveLeader(ctx context.Context, queue uint64, node string) error
 	// Rebalance distributes the leaders of queues evenly over the nodes.
 	Rebalance(ctx context.Context)
 	// Synchronise starts copying existing messages to a queue's new mirrors, or stops it.
@@ -60,13 +60,13 @@ type ClusterNode struct {
 
 // Copies are the names of the nodes to which a queue is assigned.
 type Copies struct {
-	Leader  string // "" if no node leads the queue
-	Epoch   uint64 // rises with each new leader
-	Mirrors []string
-	InSync  []string // those of Mirrors that have all messages
-	Down    []string // may include the leader
-	Awaited []string // nodes that a queue without a leader waits for, see mirror.Table.Awaited
-	Few     bool     // no messages are accepted: too few nodes are in sync, or this node is cut off
+	Leader   string // "" if no node leads the queue
+	Epoch    uint64 // rises with each new leader
+	Mirrors  []string
+	InSync   []string // those of Mirrors that have all messages
+	Down     []string // may include the leader
+	Awaited  []string // nodes that a queue without a leader waits for, see mirror.Table.Awaited
+	NoQuorum bool     // no messages are accepted: too few nodes are in sync, or this node is cut off
 
 	Copying bool // a new mirror is getting existing messages; known to the leader only
 	Copied  int  // number of messages copied so far; of a stream: chunks
@@ -134,7 +134,7 @@ func (c *Copies) State() string {
 	switch {
 	case c.Leader == "" || slices.Contains(c.Down, c.Leader):
 		return "down"
-	case c.Few:
+	case c.NoQuorum:
 		return "minority"
 	case c.Copying:
 		return "syncing"

@@ -226,7 +226,7 @@ func writeAssignments(e *view.Encoder, c rest.Cluster, n *rest.ClusterNode) {
 	e.Bool("lease", n.Lease)
 	e.Int("queues_led", int64(n.Leads))
 	e.Int("queues_held", int64(n.Copies))
-	e.Int("queues_behind", int64(c.Behind()[n.Name]))
+	e.Int("queues_behind", int64(c.QueuesBehind()[n.Name]))
 }
 
 // writeUnreachableNode writes the known facts about a node that does not answer.
