@@ -51,6 +51,30 @@ func (a Access) MayBrowse(q *Queue) error {
 	return err
 }
 
+// ReadableQueue returns the queue called name, if the user may read from it and no other connection owns it.
+func (a Access) ReadableQueue(name string) (*Queue, error) {
+	if err := a.MayRead(auth.Queue, name); err != nil {
+		return nil, err
+	}
+	return a.VHost.Queue(name, a.Owner)
+}
+
+// Consume is the way in which a client begins to read from the queue called name, in any protocol. If the user may read
+// from the queue, Consume calls start. start adds the consumer, and makes it visible to ConsumersOf.
+//
+// A review of the client's permissions may have missed the new consumer, so Consume then checks again. If Consume
+// returns an error although start has succeeded, the caller must end the consumer.
+func (a Access) Consume(name string, start func(*Queue) error) error {
+	q, err := a.ReadableQueue(name)
+	if err != nil {
+		return err
+	}
+	if err := start(q); err != nil {
+		return err
+	}
+	return a.MayRead(auth.Queue, name)
+}
+
 // MayPublish returns an error if the user may not publish to x with the given routing key.
 func (a Access) MayPublish(x *exchange.Exchange, key []byte) error {
 	if err := a.MayPublishTo(x); err != nil {

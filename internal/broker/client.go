@@ -14,8 +14,8 @@ import (
 	"github.com/warrenmq/warren/internal/stats"
 )
 
-// A Client is a client connection. The server implements it. Its methods may be called by any goroutine, and do not
-// wait for the client.
+// A Client is a client connection. Package protocol implements it. Its methods may be called by any goroutine, and do
+// not wait for the client.
 type Client interface {
 	stats.Source
 	// Name returns "peer -> local", RabbitMQ's name for the connection.
@@ -34,8 +34,9 @@ type Client interface {
 
 // A Protocol is a client's protocol as RabbitMQ writes it.
 type Protocol struct {
-	Name string // in the management API
-	Term string // in events, as an Erlang term
+	Name  string // in the management API
+	Term  string // in events, as an Erlang term
+	Label string // in the metrics, and in the list of login attempts
 }
 
 // ConnectionInfo describes a connection at one moment.

@@ -13,8 +13,8 @@ import (
 // reviews what a client is doing whenever its permissions may have changed: after a change of the broker's own
 // permissions, on every node; after the renewal of a token; and periodically for a directory or a service.
 //
-// A review may miss a consumer that is just starting. Therefore a protocol checks the permission once more after it has
-// registered the consumer.
+// A review may miss a consumer that is just starting. Therefore Access.Consume checks the permission once more after
+// the consumer is registered.
 
 // A Revocation lists the permissions that a client uses and no longer has. The errors are for the client and the log.
 type Revocation struct {

@@ -35,11 +35,9 @@ type statistics struct {
 	syncTimes    *stats.Times     // in microseconds
 	messageSizes *stats.Histogram // in bytes
 
-	streamCounts StreamCounts
-
-	mu           sync.Mutex // guards the fields below
-	levels       stats.Values
-	amqp, stream stats.Values // see ByProtocol
+	mu        sync.Mutex // guards the fields below
+	levels    stats.Values
+	protocols []*ProtocolCounters // in the order of their first use
 }
 
 func (n *statistics) init(syncTimes *stats.Histogram) {
@@ -54,6 +52,9 @@ func (n *statistics) init(syncTimes *stats.Histogram) {
 	n.syncTimes = stats.NewTimes(syncTimes, nodeHistory)
 	// The buckets are those of RabbitMQ.
 	n.messageSizes = stats.NewHistogram(100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000)
+	for _, label := range []string{LabelHTTP, LabelAMQP, LabelStream} {
+		n.protocol(label)
+	}
 	n.Advance(clock.Now())
 }
 
@@ -162,48 +163,6 @@ func (n *statistics) snapshot(m *stats.Member) stats.Snapshot {
 // Statistics returns the vhost's totals since it was opened.
 func (v *VHost) Statistics() stats.Snapshot { return v.broker.stats.snapshot(v.stats) }
 
-// Sum adds a change to the totals of the vhost and the node.
-func (v *VHost) Sum(change *stats.Values) { v.sum(change, &v.broker.stats.amqp) }
-
-// SumStream is like Sum, for the traffic of the stream protocol.
-func (v *VHost) SumStream(change *stats.Values) { v.sum(change, &v.broker.stats.stream) }
-
-func (v *VHost) sum(change, protocol *stats.Values) {
-	n := &v.broker.stats
-	n.Add(v.stats, change)
-	n.Add(n.node, change)
-	n.mu.Lock()
-	protocol.Add(change)
-	n.mu.Unlock()
-}
-
-// ByProtocol divides the totals of all vhosts since the node's start into the traffic of the stream protocol, and the
-// rest.
-func (b *Broker) ByProtocol() (amqp, stream stats.Values) {
-	n := &b.stats
-	n.Collect()
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.amqp, n.stream
-}
-
-// Logins counts the attempts to log in with one protocol.
-type Logins struct {
-	Protocol     string // as in RabbitMQ's metrics
-	All, Refused int64
-}
-
-// Logins returns the attempts since the node's start, with the protocols in a fixed order.
-func (b *Broker) Logins() []Logins {
-	v, s := b.Statistics().Values, b.StreamCounts()
-	refused := s.Refused.Load() // first, so that it does not exceed All
-	return []Logins{
-		{"http", v[stats.HTTPLogins], v[stats.HTTPRefused]},
-		{"amqp091", v[stats.AMQPLogins], v[stats.AMQPRefused]},
-		{"stream", s.Logins.Load(), refused},
-	}
-}
-
 // Active implements queue.Owner.
 func (v *VHost) Active(q *queue.Queue) {
 	if listed := v.listed(q); listed != nil {
@@ -280,10 +239,10 @@ func (q *Queue) record(st *queue.Stats) {
 
 	// Only the stream protocol reads a stream without acknowledgements.
 	if sent := change[stats.DeliverNoAck]; sent != 0 && q.IsStream() {
-		q.vhost.SumStream(&stats.Values{stats.DeliverNoAck: sent})
+		q.vhost.SumFor(n.protocol(LabelStream), &stats.Values{stats.DeliverNoAck: sent})
 		change[stats.DeliverNoAck] = 0
 	}
-	q.vhost.Sum(&change)
+	q.vhost.sum(&change)
 }
 
 // Statistics returns the present statistics of the queue. It does not wait for the queue.

@@ -67,7 +67,7 @@ func (t *traffic) collect() {
 	t.reported.Store(false)
 	v := t.values()
 	change := t.vhost.broker.stats.Set(t.member, &v)
-	t.vhost.Sum(&change)
+	t.vhost.sum(&change)
 }
 
 // ExchangeStatistics returns the statistics of the exchange called name.

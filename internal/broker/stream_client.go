@@ -1,7 +1,5 @@
 package broker
 
-import "sync/atomic"
-
 // A StreamClient is a Client of the stream protocol. It has publishers and subscriptions in place of channels.
 type StreamClient interface {
 	Client
@@ -40,13 +38,3 @@ func ConsumersOf(c Client) (all []ConsumerInfo) {
 	}
 	return all
 }
-
-// StreamCounts are the node's counters of the stream protocol that have no history. Any goroutine may change them.
-type StreamCounts struct {
-	Subscriptions   atomic.Int64 // level, with those that wait for their turn
-	Logins, Refused atomic.Int64
-	Codes           [32]atomic.Int64 // frames that were sent with a response code other than OK, by that code
-}
-
-// StreamCounts returns the counters of the stream protocol.
-func (b *Broker) StreamCounts() *StreamCounts { return &b.stats.streamCounts }

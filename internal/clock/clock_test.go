@@ -83,7 +83,7 @@ func TestInBubble(t *testing.T) {
 func TestNoWallClock(t *testing.T) {
 	wall := regexp.MustCompile(`time\.Now\(\)(\.Add\(.*\))?\.Unix|time\.(Since|Until)\(time\.Unix`)
 	for _, dir := range []string{
-		"../../queue", "../transport", "../protocol/amqp091", "../protocol/rabbitstream", "../metrics",
+		"../../queue", "../transport", "../protocol", "../protocol/amqp091", "../protocol/rabbitstream", "../metrics",
 	} {
 		files, _ := filepath.Glob(dir + "/*.go")
 		if len(files) == 0 {

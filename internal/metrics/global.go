@@ -33,8 +33,9 @@ func (h *Handler) global(p *page, l *look) {
 			stats.ReturnUnroutable},
 	} {
 		p.family("rabbitmq_global_"+f.name, f.kind, f.help)
-		p.sample(protocol, float64(l.amqp[f.field]))
-		p.sample(streamProtocol, float64(l.stream[f.field]))
+		for i := range l.protocols {
+			p.labelled(float64(l.protocols[i].Values[f.field]), "protocol", l.protocols[i].Label)
+		}
 	}
 	for _, f := range []struct {
 		name, help string

@@ -135,7 +135,7 @@ func (h *Handler) all(p *page, perObject bool) {
 	if q.read { // otherwise a second pass over all channels would find nothing
 		lags = h.objects(readers, each[readers], nil)
 	}
-	l.countReaders(lags.onChannels, h.opt.Broker.StreamCounts().Subscriptions.Load())
+	l.countReaders(lags.onChannels, h.opt.Broker.ProtocolCounters(broker.LabelStream).Consumers.Load())
 	for _, g := range totals {
 		g.total(p, prefix, l)
 	}

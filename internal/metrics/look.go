@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"slices"
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
@@ -13,20 +14,20 @@ import (
 
 // A look is the state of the node at the time of a scrape.
 type look struct {
-	node      stats.Snapshot
-	amqp      stats.Values // the part of node that is not traffic of the stream protocol
-	stream    stats.Values // the part that is
-	types     [queue.Types]stats.Snapshot
-	missed    broker.Missed
-	plain     broker.QueueCounters
-	resources alarm.Resources
-	process   process.Usage
-	log       store.Stats
-	syncs     uint64
-	syncTime  time.Duration
-	uptime    time.Duration
-	queues    int
-	oldest    int64 // arrival of the message that has waited longest, in Unix milliseconds; 0: none waits
+	node         stats.Snapshot
+	protocols    []broker.ProtocolTotals // the parts of node
+	amqp, stream *stats.Values           // in protocols
+	types        [queue.Types]stats.Snapshot
+	missed       broker.Missed
+	plain        broker.QueueCounters
+	resources    alarm.Resources
+	process      process.Usage
+	log          store.Stats
+	syncs        uint64
+	syncTime     time.Duration
+	uptime       time.Duration
+	queues       int
+	oldest       int64 // arrival of the message that has waited longest, in Unix milliseconds; 0: none waits
 }
 
 func (h *Handler) look() *look {
@@ -36,7 +37,8 @@ func (h *Handler) look() *look {
 	for t := range l.types {
 		l.types[t] = b.StatisticsOfType(queue.Type(t))
 	}
-	l.amqp, l.stream = b.ByProtocol()
+	l.protocols = b.ByProtocol()
+	l.amqp, l.stream = l.totalsOf(broker.LabelAMQP), l.totalsOf(broker.LabelStream)
 	l.types[queue.Stream].Values[stats.DeliverNoAck] = 0 // they are in l.stream
 	if h.opt.Log != nil {
 		l.log = h.opt.Log.Stats()
@@ -44,6 +46,12 @@ func (h *Handler) look() *look {
 	_, n, sum := b.SyncTimes().Read()
 	l.syncs, l.syncTime = n, time.Duration(sum)*time.Microsecond
 	return l
+}
+
+// totalsOf returns the totals of a protocol that the broker always lists.
+func (l *look) totalsOf(label string) *stats.Values {
+	i := slices.IndexFunc(l.protocols, func(p broker.ProtocolTotals) bool { return p.Label == label })
+	return &l.protocols[i].Values
 }
 
 // countReaders divides the consumers of streams by protocol. Streams count them all alike, on the serving node, so they

@@ -82,7 +82,7 @@ const firstError = 2
 
 // streamErrors writes how often clients of the stream protocol got each error.
 func (h *Handler) streamErrors(p *page) {
-	codes := &h.opt.Broker.StreamCounts().Codes
+	codes := &h.opt.Broker.ProtocolCounters(broker.LabelStream).Errors
 	for i, name := range errorNames {
 		p.family("rabbitmq_global_stream_error_"+name+"_total", counter,
 			"Frames with this response code that went to clients of the stream protocol.")

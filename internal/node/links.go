@@ -163,7 +163,7 @@ func (n *Node) join(users *auth.Store, u *link.URI) (net.Conn, string, error) {
 	if u.User == "" {
 		session := users.Root(broker.InternalUser)
 		session.Tags = append(session.Tags, "impersonator")
-		return n.server.Join(session)
+		return n.amqp.Join(session)
 	}
 	session, own := users.Trusted(u.User)
 	if !own {
@@ -176,7 +176,7 @@ func (n *Node) join(users *auth.Store, u *link.URI) (net.Conn, string, error) {
 			return nil, "", fmt.Errorf("there is no user '%s', or its login was refused: the log has the reason", name)
 		}
 	}
-	return n.server.Join(session)
+	return n.amqp.Join(session)
 }
 
 // joinFor is like join, for a link that has an author. Without a password the link acts as the author. With a password
@@ -200,7 +200,7 @@ func (n *Node) joinFor(author parameter.Author, users *auth.Store, u *link.URI) 
 		n.log.Warn("login of a link refused", "user", name, "defined_by", author.User, "reason", err)
 		return nil, "", fmt.Errorf("there is no user '%s', or its login was refused: the log has the reason", name)
 	}
-	return n.server.Join(session)
+	return n.amqp.Join(session)
 }
 
 // sessionOf returns a session for the author of a link, without a password.

@@ -30,6 +30,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/control"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/preauth"
+	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/amqp091"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream"
 	"github.com/warrenmq/warren/internal/pulse"
@@ -102,7 +103,8 @@ type Node struct {
 	users     *auth.Store
 	broker    *broker.Broker
 	transport *transport.Server
-	server    *amqp091.Server
+	sessions  *protocol.Env
+	amqp      *amqp091.Server
 	streams   *rabbitstream.Server
 	directory *directory
 	mgmt      *rest.Server // nil until the node is about to accept clients
@@ -241,13 +243,15 @@ func (n *Node) openProtocols(users *auth.Store) {
 		HandshakeTimeout: cfg.HandshakeTimeout, TLSHandshakeTimeout: cfg.TLSHandshakeTimeout,
 		SocketMax: cfg.SocketMax, OutboxMax: int(cfg.OutboxBytes),
 	})
-	n.server = amqp091.New(amqp091.Options{
+	n.sessions = protocol.NewEnv(protocol.Options{
 		Broker: n.broker, Users: users, Transport: n.transport, Log: n.log,
 		Product: "RabbitMQ", Version: CompatibleVersion,
+		MaxMessageSize: cfg.MaxMessageSize, ConsumerTimeout: cfg.ConsumerTimeout,
+	}, clientLimits(cfg))
+	n.amqp = amqp091.New(n.sessions, amqp091.Options{
 		InitialFrameMax: cfg.InitialFrameMax, Heartbeat: cfg.Heartbeat, FrameMax: cfg.FrameMax,
-		Limits: clientLimits(cfg), MaxMessageSize: cfg.MaxMessageSize, ConsumerTimeout: cfg.ConsumerTimeout,
 	})
-	n.openStreams(users)
+	n.openStreams()
 }
 
 // serve accepts clients and management requests, and starts the background tasks. Nothing here can fail, so a failed
@@ -514,8 +518,8 @@ func proxies(cfg *config.Config) transport.Proxies {
 	return p
 }
 
-func clientLimits(cfg *config.Config) amqp091.Limits {
-	return amqp091.Limits{
+func clientLimits(cfg *config.Config) protocol.Limits {
+	return protocol.Limits{
 		Channels:   cfg.ChannelMaxPerNode,
 		ChannelMax: cfg.ChannelMax,
 		Consumers:  cfg.ConsumerMaxPerChannel,

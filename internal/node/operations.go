@@ -110,13 +110,13 @@ func (n *Node) Revive() error {
 func (n *Node) Draining() bool { return n.draining.Load() }
 
 // ChannelMax implements operations.Host.
-func (n *Node) ChannelMax() uint16 { return n.server.Limits().ChannelMax }
+func (n *Node) ChannelMax() uint16 { return n.sessions.Limits().ChannelMax }
 
 // SetChannelMax implements operations.Host.
 func (n *Node) SetChannelMax(most uint16) {
 	n.change.Lock()
 	defer n.change.Unlock()
-	l := n.server.Limits()
+	l := n.sessions.Limits()
 	l.ChannelMax = most
-	n.server.SetLimits(l)
+	n.sessions.SetLimits(l)
 }

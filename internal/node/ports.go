@@ -14,8 +14,8 @@ import (
 	"github.com/warrenmq/warren/internal/transport"
 )
 
-// A protocol is a client protocol with the ports that serve it.
-type protocol struct {
+// A clientProtocol is a client protocol with the ports that serve it.
+type clientProtocol struct {
 	name                string // name of its listeners in the management API
 	logName, tlsLogName string // RabbitMQ's words for them in the log
 	config.Ports
@@ -27,9 +27,9 @@ type protocol struct {
 const streamProtocol = "stream"
 
 // protocols returns all client protocols of the node. AMQP is the first: see Addrs.
-func (n *Node) protocols() []protocol {
-	return []protocol{
-		{"amqp", "TCP", "TLS (SSL)", n.cfg.Ports, nil, func() transport.Protocol { return n.server }},
+func (n *Node) protocols() []clientProtocol {
+	return []clientProtocol{
+		{"amqp", "TCP", "TLS (SSL)", n.cfg.Ports, nil, func() transport.Protocol { return n.amqp }},
 		{streamProtocol, "Stream TCP", "Stream TLS", n.cfg.StreamPorts, n.cfg.DefaultStreamListeners(),
 			func() transport.Protocol { return n.streams }},
 	}
@@ -38,7 +38,7 @@ func (n *Node) protocols() []protocol {
 // A port is a listener for clients.
 type port struct {
 	net.Listener
-	protocol
+	clientProtocol
 	overTLS bool
 	log     *slog.Logger
 }

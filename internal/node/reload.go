@@ -33,7 +33,7 @@ func (n *Node) Reload() error {
 	if n.api.Load() != nil { // the application runs
 		n.setLimits(next)
 		n.transport.SetSocketMax(next.SocketMax)
-		n.server.SetLimits(clientLimits(next))
+		n.sessions.SetLimits(clientLimits(next))
 		n.updateUsers(was, next)
 	}
 	if err := n.logs.Reopen(); err != nil {

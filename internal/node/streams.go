@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream"
 	"github.com/warrenmq/warren/internal/transport"
@@ -15,14 +14,12 @@ import (
 )
 
 // openStreams creates the server of the stream protocol.
-func (n *Node) openStreams(users *auth.Store) {
+func (n *Node) openStreams() {
 	cfg := &n.cfg.Stream
 	n.directory = &directory{member: n.member.Load()}
-	n.streams = rabbitstream.New(rabbitstream.Options{
-		Broker: n.broker, Users: users, Log: n.log, Directory: n.directory, Product: "RabbitMQ",
-		Version: CompatibleVersion, FrameMax: cfg.FrameMax, Heartbeat: cfg.Heartbeat,
-		MaxMessageSize: n.cfg.MaxMessageSize, Credits: cfg.Credits, Unblock: min(cfg.Unblock, cfg.Credits),
-		VerifyChecksums: cfg.VerifyChecksums,
+	n.streams = rabbitstream.New(n.sessions, rabbitstream.Options{
+		Directory: n.directory, FrameMax: cfg.FrameMax, Heartbeat: cfg.Heartbeat,
+		Credits: cfg.Credits, Unblock: min(cfg.Unblock, cfg.Credits), VerifyChecksums: cfg.VerifyChecksums,
 	})
 }
 

@@ -71,11 +71,6 @@ const (
 	QueuesCreated
 	QueuesDeleted
 
-	AMQPLogins // attempts to log in
-	AMQPRefused
-	HTTPLogins
-	HTTPRefused
-
 	MemoryUsed     // gauge: bytes, as used for the memory alarm
 	FilesUsed      // gauge: file descriptors
 	SocketsUsed    // gauge

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/internal/preauth"
-	"github.com/warrenmq/warren/internal/stats"
 )
 
 // maxForm is the maximum size in bytes of a form with credentials. A token fits.
@@ -112,9 +112,8 @@ func (r *request) loginByPassword(name, password string) error {
 
 // recordLogin records the outcome of a login with credentials, and waits for the Delay of a refusal.
 func (r *request) recordLogin(user *auth.Session, credentials auth.Credentials, err error) error {
-	r.Broker().Count(stats.HTTPLogins, 1)
+	r.Broker().ProtocolCounters(broker.LabelHTTP).CountLogin(err != nil)
 	if err != nil {
-		r.Broker().Count(stats.HTTPRefused, 1)
 		r.Log().Warn("HTTP access denied: "+logging.Clean(err.Error()), "peer", r.RemoteAddr)
 		var refused *auth.LoginError
 		if errors.As(err, &refused) && refused.Delay > 0 {

@@ -149,13 +149,13 @@ func TestChannelEndsWhileBlocked(t *testing.T) {
 	r.publish(1, "", "q", false, "m")
 	r.flush()
 	r.until(0, &amqp.ConnectionBlocked{})
-	h.server.each(func(c *conn) { c.Sweep(time.Now().Add(2 * h.server.opt.ConsumerTimeout)) })
+	h.each(func(c *conn) { c.Sweep(time.Now().Add(2 * h.env.ConsumerTimeout)) })
 	r.until(1, &amqp.ChannelClose{})
 	h.broker.Alarms.SetMemory(false)
 	r.until(0, &amqp.ConnectionUnblocked{})
 	r.send(1, &amqp.ChannelCloseOk{})
 	r.open(1)
-	h.server.each(func(c *conn) {
+	h.each(func(c *conn) {
 		if n := partials(c); n != 0 {
 			t.Errorf("%d channels have content that has begun to arrive", n)
 		}

@@ -44,7 +44,7 @@ func (ch *channel) collect(f amqp.Frame, m amqp.Method) bool {
 		return false
 	}
 	c := ch.conn
-	t, a, last := cmp.Or(c.batch, new(batch)), c.access(), ch.lastQueue
+	t, a, last := cmp.Or(c.batch, new(batch)), c.Access(), ch.lastQueue
 	var ok, noWait bool
 	var answer amqp.Method
 	switch m := m.(type) {
@@ -87,7 +87,7 @@ func (ch *channel) collect(f amqp.Frame, m amqp.Method) bool {
 		return false
 	}
 	if !noWait {
-		t.answers = amqp.AppendMethod(t.answers, ch.id, answer)
+		t.answers = amqp.AppendMethod(t.answers, ch.Number(), answer)
 	}
 	t.frames = append(t.frames, batched{f, last, len(t.answers)})
 	c.batch = t
@@ -102,15 +102,15 @@ func (c *conn) commit(next *amqp.Frame) error {
 	done, refusal := t.changes.Propose()
 	c.MarkAlive()
 	if done > 0 {
-		c.sendEncoded(t.answers[:t.frames[done-1].answered])
+		c.Send(t.answers[:t.frames[done-1].answered])
 	}
 	c.sendCancels()
 	rest := t.frames[done:]
 	for _, f := range slices.Backward(rest) {
-		c.channels[f.Channel].lastQueue = f.last
+		c.channel(f.Channel).lastQueue = f.last
 	}
 	if len(rest) > 0 && refusal != nil {
-		if err := c.channels[rest[0].Channel].refuse(rest[0].Frame, refusal); err != nil {
+		if err := c.channel(rest[0].Channel).refuse(rest[0].Frame, refusal); err != nil {
 			return err
 		}
 		rest = rest[1:]

@@ -8,6 +8,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/protocol"
 )
 
 // A consumer that publishes on its own channel before each acknowledgement continues during an alarm: its publishes
@@ -52,7 +53,7 @@ func TestBlockedPublisherConsumes(t *testing.T) {
 			t.Errorf("after the alarm got %q, want %d", m, i)
 		}
 	}
-	if n := h.server.held.Load(); n != 0 {
+	if n := h.env.HeldBytes(); n != 0 {
 		t.Errorf("%d bytes are held after the alarm", n)
 	}
 }
@@ -94,8 +95,8 @@ func TestBlockedFlood(t *testing.T) {
 		}
 		sent <- nil
 	}()
-	settled(t, "the limit is reached", func() bool { return h.server.held.Load() >= heldMax })
-	if n := h.server.held.Load(); n > heldMax+512<<10 {
+	settled(t, "the limit is reached", func() bool { return h.env.HeldBytes() >= protocol.HeldMax })
+	if n := h.env.HeldBytes(); n > protocol.HeldMax+512<<10 {
 		t.Errorf("%d bytes are held", n)
 	}
 	h.broker.Alarms.SetMemory(false)

@@ -2,84 +2,20 @@ package amqp091
 
 import (
 	"errors"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/socket"
-	"github.com/warrenmq/warren/internal/stats"
-	"github.com/warrenmq/warren/internal/transport"
-	"github.com/warrenmq/warren/queue"
 )
 
-// A channel is one channel of a connection. It is a queue.Session to the queues that it consumes from and a
-// queue.Publisher to those that it publishes to in confirm mode.
+// A channel is the AMQP 0-9-1 state of one channel. The reader owns it.
 type channel struct {
-	// immutable
-	id   amqp.ChannelID
-	conn *conn
+	protocol.Channel
+	conn *conn // immutable
 
-	// owned by the reader
 	closing   bool // channel.close was sent; everything but the answer is ignored
 	content   content
-	lastQueue string   // last queue declared; an empty queue name refers to it
-	joined    queueSet // queues that may have consumers or unacknowledged deliveries of this channel
-	tx        *tx
-	publishes uint64 // in confirm mode: the number of the last publish
-	pipeline  pipeline
-	registers []uint32 // number of destination queues for each publish since the last flush
-	published int64    // publishes since the last flush
-	dropped   int64    // how many of those were dropped as unroutable
-
-	// changed by the reader with conn.Out locked; the reader may read them without the lock
-	mode     mode
-	prefetch int // for future consumers; 0: no limit
-
-	// guarded by conn.Out
-	ended     bool
-	tags      amqp.DeliveryTag // last tag assigned
-	unacked   unacked
-	shared    shared
-	copies    *copies              // nil unless the client is in this process and has consumed
-	consumers map[string]*consumer // by tag
-	timeouts  []time.Duration      // distinct timeouts that consumers have requested
-	reply     *consumer            // consumer of amq.rabbitmq.reply-to
-	confirms  confirms
-	watch     stopwatch
-	counts    counts
-	held      struct{ publishes, settles int } // held by the open transaction
-	numbers   *stats.Member                    // nil until something was counted
-}
-
-// A mode is the publishing mode of a channel, set by confirm.select or tx.select.
-type mode uint8
-
-const (
-	plain mode = iota
-	confirming
-	transactional
-)
-
-// A consumer is a client's subscription.
-type consumer struct {
-	queue.Consumer
-	queue *broker.Queue // nil for direct replies
-	head  amqp.DeliverHead
-	name  string // the direct reply name
-
-	stream  bool   // queue is a stream
-	timeout uint16 // acknowledgement timeout: 1 + an index into channel.timeouts; 0: the queue's timeout
-}
-
-// become changes the channel's mode.
-func (ch *channel) become(m mode) {
-	ch.conn.Out.Lock()
-	ch.mode = m
-	ch.conn.Out.Unlock()
-}
-
-func newChannel(c *conn, id amqp.ChannelID) *channel {
-	return &channel{id: id, conn: c}
+	lastQueue string // last queue declared; an empty queue name refers to it
 }
 
 // frame handles one frame of the channel. An *amqp.Error with a soft code closes the channel; any other error closes
@@ -89,7 +25,7 @@ func (ch *channel) frame(f amqp.Frame) error {
 		if f.Type == amqp.FrameMethod {
 			switch amqp.PeekMethod(f.Payload) {
 			case amqp.IDChannelCloseOk:
-				ch.forget()
+				ch.remove()
 			case amqp.IDChannelClose: // both sides at once
 				ch.send(&amqp.ChannelCloseOk{})
 			}
@@ -114,7 +50,7 @@ func (ch *channel) frame(f amqp.Frame) error {
 		if !ok {
 			return &amqp.Error{Code: amqp.SyntaxError, Text: "payload ends early", Method: id}
 		}
-		return ch.settle(id, tag, multiple, requeue)
+		return ch.Deliveries.Settle(tag, multiple, verdict(id, requeue))
 	}
 	m, err := amqp.ParseMethod(f.Payload)
 	if err != nil {
@@ -143,10 +79,7 @@ func (ch *channel) frame(f amqp.Frame) error {
 func (ch *channel) method(m amqp.Method) error {
 	switch m := m.(type) {
 	case *amqp.ChannelClose:
-		ch.end()
-		// Free the channel before answering: a client that has the answer may open another channel at once, on any
-		// connection, even if a limit allows only one.
-		ch.forget()
+		ch.remove()
 		ch.send(&amqp.ChannelCloseOk{})
 		return nil
 	case *amqp.ChannelCloseOk:
@@ -195,13 +128,13 @@ func (ch *channel) method(m amqp.Method) error {
 		return nil
 
 	case *amqp.ConfirmSelect:
-		return ch.confirmSelect(m)
+		return ch.answerUnless(ch.EnableConfirms(), m.NoWait, &amqp.ConfirmSelectOk{})
 	case *amqp.TxSelect:
-		return ch.txSelect()
+		return ch.answerUnless(ch.EnableTransactions(), false, &amqp.TxSelectOk{})
 	case *amqp.TxCommit:
-		return ch.txCommit()
+		return ch.Commit(func() { ch.send(&amqp.TxCommitOk{}) })
 	case *amqp.TxRollback:
-		return ch.txRollback()
+		return ch.answerUnless(ch.Rollback(), false, &amqp.TxRollbackOk{})
 	}
 	return amqp.Errorf(amqp.CommandInvalid, "unimplemented method")
 }
@@ -215,7 +148,7 @@ func (ch *channel) flow(m *amqp.ChannelFlow) error {
 }
 
 // send sends a method on this channel.
-func (ch *channel) send(m amqp.Method) { ch.conn.send(ch.id, m) }
+func (ch *channel) send(m amqp.Method) { ch.conn.send(ch.Number(), m) }
 
 // answer sends m unless the client wants no answer.
 func (ch *channel) answer(noWait bool, m amqp.Method) {
@@ -224,27 +157,23 @@ func (ch *channel) answer(noWait bool, m amqp.Method) {
 	}
 }
 
-// answerAhead sends the answer m ahead of the deliveries that effect triggers, because some clients take the next
-// method for their answer. m is written only after the effect has been submitted to the queues, so another connection
-// that acts on the answer is ordered after the effect.
-func (ch *channel) answerAhead(m amqp.Method, effect func()) {
-	c := ch.conn
-	c.flush() // may wait for the disk; the steps below only wait for a queue that is paused or on another node
-	c.Out.Cork()
-	defer c.Out.Uncork()
-	ch.send(m)
-	effect()
-	c.flush()
+// answerUnless is answer, unless the request has failed with err. It returns err.
+func (ch *channel) answerUnless(err error, noWait bool, m amqp.Method) error {
+	if err == nil {
+		ch.answer(noWait, m)
+	}
+	return err
 }
 
-// fail closes the channel with channel.close.
-func (ch *channel) fail(e *amqp.Error) {
-	if ch.closing || ch.conn.phase != open || ch.conn.channels[ch.id] != ch {
+// Fail implements protocol.ChannelHandler: it closes the channel with channel.close.
+func (ch *channel) Fail(e *amqp.Error) {
+	if ch.closing || ch.conn.phase != open || ch.conn.channel(ch.Number()) != ch {
 		return
 	}
 	ch.logFault(e)
 	ch.conn.flush()
-	ch.end()
+	ch.End()
+	ch.dropHeld()
 	ch.dropContent()
 	ch.closing = true
 	ch.send(&amqp.ChannelClose{
@@ -252,80 +181,10 @@ func (ch *channel) fail(e *amqp.Error) {
 	})
 }
 
-// forget frees the channel's number.
-func (ch *channel) forget() {
-	c := ch.conn
-	c.srv.channels.Add(-1)
-	c.srv.opt.Broker.CloseChannels(c.user.UserName, 1)
-	c.Out.Lock()
-	delete(c.channels, ch.id)
-	c.memory.Shrink(channelOverhead)
-	c.closed.add(&ch.counts)
-	past := ch.numbers
-	c.Out.Unlock()
-	c.forgetNumbers(past)
-	if c.recent == ch {
+// remove ends the channel and frees its number.
+func (ch *channel) remove() {
+	ch.Remove()
+	if c := ch.conn; c.recent == ch {
 		c.recent = nil
 	}
 }
-
-// end releases everything that the channel holds: consumers are cancelled, unacknowledged deliveries are requeued, and
-// an open transaction is rolled back. It may be called twice.
-func (ch *channel) end() {
-	out := &ch.conn.Out
-	out.Lock()
-	if ch.ended {
-		out.Unlock()
-		return
-	}
-	if ch.confirms.due() && !out.Dead() { // send the confirms that are due before the close
-		ch.appendConfirms()
-		out.Wake()
-	}
-	ch.ended = true
-	ch.conn.srv.opt.Broker.Count(stats.ChannelsClosed, 1)
-	consumers := ch.consumers
-	ch.consumers = nil
-	for _, c := range consumers {
-		ch.conn.memory.Shrink(c.footprint())
-	}
-	reply := ch.reply // ch.reply stays set for requests that are still in transit: see closingDrain
-	ch.unacked = unacked{}
-	if ch.copies != nil {
-		ch.releaseCopies()
-	}
-	ch.shared.line = transport.WaitList{}
-	ch.confirms = confirms{}
-	out.Unlock()
-	if reply != nil {
-		ch.conn.srv.opt.Broker.CloseReply(reply.name)
-	}
-	if c := ch.conn; c.held != nil {
-		c.held.forget(c, ch.id)
-	}
-	if ch.tx != nil {
-		ch.dropTx()
-	}
-	for _, c := range consumers {
-		ch.tellConsumerGone(c, false)
-	}
-	leave := (*queue.Queue).Leave
-	select {
-	case <-ch.conn.ShuttingDown():
-		leave = (*queue.Queue).Release
-	default:
-	}
-	if ch.conn.InProcess() {
-		leave = (*queue.Queue).Release
-	}
-	for q := range ch.joined.queues {
-		if last := leave(q.Queue, ch); last {
-			ch.conn.vhost.Unused(q)
-		}
-	}
-	ch.joined = queueSet{}
-	ch.conn.srv.opt.Broker.EmitChannel(ch.conn, int(ch.id), false)
-}
-
-// join records that the channel has to leave q when it ends.
-func (ch *channel) join(q *broker.Queue) { ch.joined.add(ch.conn.vhost, ch.conn, q) }

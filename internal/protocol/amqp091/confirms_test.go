@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/protocol"
 )
 
 // Whatever the order in which queues answer, the client sees each publish settled exactly once, none before all of its
@@ -17,7 +18,11 @@ func TestConfirmsAgainstModel(t *testing.T) {
 			refused, settled bool
 		}
 		model := []publish{{settled: true}} // by tag; 0 is none
-		var c confirms
+		var c protocol.Confirms
+		report := func() (b []byte) {
+			c.Report(func(first, last uint64, o protocol.Outcome) { b = appendConfirms(b, 1, first, last, o) })
+			return b
+		}
 		var open []uint64 // a tag for each answer that is still to come
 		check := func(b []byte) {
 			t.Helper()
@@ -50,7 +55,7 @@ func TestConfirmsAgainstModel(t *testing.T) {
 			switch k := rnd.IntN(10); {
 			case k < 4 && len(model) <= total:
 				n := rnd.IntN(4)
-				c.register(uint32(n))
+				c.Add(n)
 				for range n {
 					open = append(open, uint64(len(model)))
 				}
@@ -65,23 +70,23 @@ func TestConfirmsAgainstModel(t *testing.T) {
 				p := &model[tag]
 				p.left--
 				p.refused = p.refused || !ok
-				c.settle(tag, ok)
+				c.Resolve(tag, map[bool]protocol.Outcome{true: protocol.Accepted, false: protocol.Failed}[ok])
 			default:
-				check(c.append(nil, 1))
-				if c.due() {
+				check(report())
+				if report() != nil {
 					t.Fatalf("seed %d: something is due after all was sent", seed)
 				}
 			}
 		}
-		check(c.append(nil, 1))
+		check(report())
 		for tag, p := range model {
 			if !p.settled {
 				t.Fatalf("seed %d: %d of %d is never settled", seed, tag, total)
 			}
 		}
-		c.settle(uint64(len(model)), true) // not published: ignored
-		c.settle(1, true)                  // settled: ignored
-		if c.due() {
+		c.Resolve(uint64(len(model)), protocol.Accepted) // not published: ignored
+		c.Resolve(1, protocol.Accepted)                  // settled: ignored
+		if report() != nil {
 			t.Fatalf("seed %d: an answer for nothing made something due", seed)
 		}
 	}

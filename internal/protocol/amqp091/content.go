@@ -5,7 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/internal/protocol"
 )
 
 // content is a publish whose frames are arriving.
@@ -43,14 +43,17 @@ const passingMax = 8
 // free resources. But in tx mode they would pile up until tx.commit.
 func (ch *channel) passesAlarms(payload []byte) bool {
 	p, ok := amqp.ParsePublish(payload)
-	return ok && broker.IsDecision(p.Address) && ch.mode != transactional && len(ch.conn.partial) < passingMax
+	return ok && broker.IsDecision(p.Address) && !ch.Transactional() && len(ch.conn.partial) < passingMax
 }
 
 // publish begins a publish: its content follows.
 func (ch *channel) publish(payload []byte) error {
 	c := ch.conn
-	if c.srv.opt.Broker.Alarms.Blocked() && !ch.passesAlarms(payload) && c.blocked() {
-		return c.hold(ch, payload)
+	if c.srv.service.Broker.Alarms.Blocked() && !ch.passesAlarms(payload) { // inlined, unlike Session.Blocked
+		if reason := c.Blocked(); reason != "" {
+			c.notifyBlocked(reason)
+			return ch.holdPublish(payload)
+		}
 	}
 	p, ok := amqp.ParsePublish(payload)
 	if !ok {
@@ -82,7 +85,7 @@ func (ch *channel) header(payload []byte) error {
 	case payload[2] != 0 || payload[3] != 0: // the weight is always zero
 		return &amqp.Error{Code: amqp.UnexpectedFrame, Method: amqp.IDBasicPublish, Text: header.missing()}
 	}
-	if limit := ch.conn.srv.opt.MaxMessageSize; size > uint64(limit) {
+	if limit := ch.conn.srv.service.MaxMessageSize; size > uint64(limit) {
 		return &amqp.Error{Code: amqp.PreconditionFailed, Method: amqp.IDBasicPublish,
 			Text: amqp.Errorf(0, "message size %d is larger than configured max size %d", size, limit).Text}
 	}
@@ -149,184 +152,16 @@ func (ch *channel) complete() error {
 	if ct.held > 0 {
 		ch.conn.unpin = append(ch.conn.unpin, pinned{ct.msg, ct.held})
 	}
-	if !ch.conn.published.Load() {
-		ch.conn.published.Store(true)
+	err := ch.Publisher.Publish(ct.msg, ct.mandatory)
+	if err == nil {
+		return nil
 	}
-	err := ch.route(ct.msg, ct.mandatory)
-	if err == broker.ErrRoutesUnknown {
-		err = ch.awaitRoutes(ct.msg, ct.mandatory)
+	if err == protocol.ErrHold {
+		ch.holdMessage(ct.msg, ct.mandatory)
+		return nil
 	}
 	if e, ok := err.(*amqp.Error); ok {
 		return &amqp.Error{Code: e.Code, Text: e.Text, Soft: e.Soft, Method: amqp.IDBasicPublish}
 	}
 	return err
 }
-
-// route passes a publish to its queues or, in a transaction, keeps it for the commit.
-func (ch *channel) route(m *amqp.Message, mandatory bool) error {
-	sender := ch.conn.ownSender()
-	p := broker.Publishing{Message: m, Mandatory: mandatory, Back: ch}
-	if ch.reply != nil {
-		p.ReplyTo = ch.reply.name
-	}
-	switch ch.mode {
-	case transactional:
-		if err := sender.Route(&p); err != nil {
-			return err
-		}
-		if err := ch.reserveTx(&p); err != nil {
-			return err
-		}
-		ch.tx.publish(p)
-		ch.transacted()
-		return nil
-	case confirming:
-		p.From, p.Number = ch, ch.publishes+1
-		p.MayWait = ch.pipeline.mayWait(p.Number, ch.conn.Seconds())
-	default:
-		p.MayWait = true
-	}
-	taken, err := sender.Publish(&p)
-	if err != nil {
-		return err
-	}
-	ch.routed(&p, taken)
-	if ch.mode == confirming {
-		ch.publishes++
-		ch.registers = append(ch.registers, uint32(len(p.Queues)))
-	}
-	if sender.Full() {
-		ch.conn.flush()
-	}
-	return nil
-}
-
-// awaitRoutes handles a publish on a node that does not know the routes. The publish is held as during an alarm. When
-// that has taken too long it is refused, unless the channel has no way to report that.
-func (ch *channel) awaitRoutes(m *amqp.Message, mandatory bool) error {
-	c := ch.conn
-	switch {
-	case c.phase != open: // the connection would not wait for held frames
-		if err := c.srv.opt.Broker.AwaitRoutes(); err != nil {
-			return err
-		}
-		return ch.route(m, mandatory)
-	case ch.mode == plain || !c.sender.Overdue(m):
-		c.holdMessage(ch, m, mandatory)
-	case ch.mode == transactional:
-		return broker.ErrRoutesUnknown
-	default:
-		ch.routed(nil, true)
-		ch.publishes++
-		ch.registers = append(ch.registers, refused)
-	}
-	return nil
-}
-
-// routed counts a publish. An unroutable message is returned if it is mandatory, and dropped otherwise.
-func (ch *channel) routed(p *broker.Publishing, taken bool) {
-	if ch.published == 0 {
-		ch.conn.publishers = append(ch.conn.publishers, ch)
-	}
-	ch.published++
-	switch {
-	case taken:
-	case p.Mandatory:
-		ch.returned(p.Message, amqp.NoRoute, "NO_ROUTE")
-	default:
-		ch.dropped++
-	}
-}
-
-// Return implements broker.Returner.
-func (ch *channel) Return(m *amqp.Message, why *amqp.Error) { ch.returned(m, why.Code, why.Error()) }
-
-// returned sends back a message.
-func (ch *channel) returned(m *amqp.Message, code amqp.Code, text string) {
-	out := &ch.conn.Out
-	out.Lock()
-	defer out.Unlock()
-	ch.counts.returned++
-	if ch.ended || out.Dead() {
-		return
-	}
-	out.Prepare()
-	out.Buf = amqp.AppendReturn(out.Buf, ch.id, code, text, m.Address)
-	ch.conn.content(ch.id, m)
-	out.Wake()
-}
-
-// Confirmed implements queue.Publisher.
-func (ch *channel) Confirmed(seqs []uint64, ok bool) {
-	out := &ch.conn.Out
-	out.Lock()
-	defer out.Unlock()
-	if ch.ended || out.Dead() {
-		return
-	}
-	for _, seq := range seqs {
-		ch.confirms.settle(seq, ok)
-	}
-	ch.confirmed()
-}
-
-// flush counts the publishes since the last flush. In confirm mode it records how many queues each went to, before
-// those queues can answer.
-func (ch *channel) flush() {
-	out := &ch.conn.Out
-	out.Lock()
-	defer out.Unlock()
-	n := &ch.counts
-	n.publish += ch.published
-	n.dropped += ch.dropped
-	ch.published, ch.dropped = 0, 0
-	if ch.mode != confirming {
-		return
-	}
-	n.expecting += int64(len(ch.registers))
-	if !ch.ended {
-		ch.watch.start(ch.confirms.first + uint64(ch.confirms.n) + 1)
-		for _, n := range ch.registers {
-			ch.confirms.register(n)
-		}
-		ch.confirmed()
-	}
-	ch.registers = ch.registers[:0]
-}
-
-// confirmed wakes the writer if confirms are due. conn.Out is locked.
-func (ch *channel) confirmed() {
-	if ch.confirms.due() {
-		ch.pipeline.answered.Store(ch.confirms.first)
-		c := ch.conn
-		if !ch.confirms.listed {
-			ch.confirms.listed = true
-			c.dirty = append(c.dirty, ch)
-		}
-		c.Out.Wake()
-	}
-}
-
-// AppendDeferred implements transport.Handler: it appends the confirms that are due.
-func (c *conn) AppendDeferred() {
-	for i, ch := range c.dirty {
-		ch.appendConfirms()
-		c.dirty[i] = nil
-	}
-	c.dirty = c.dirty[:0]
-}
-
-// appendConfirms encodes the confirms that are due. conn.Out is locked.
-func (ch *channel) appendConfirms() {
-	ch.confirms.listed = false
-	if ch.ended {
-		return
-	}
-	out := &ch.conn.Out
-	out.Prepare()
-	ch.counts.confirm += int64(ch.confirms.first-ch.confirms.sent) - int64(len(ch.confirms.nacks))
-	out.Buf = ch.confirms.append(out.Buf, ch.id)
-	ch.watch.end(ch.confirms.sent, ch.conn.srv.opt.Broker.ConfirmTimes().Histogram)
-}
-
-var _ queue.Publisher = (*channel)(nil)

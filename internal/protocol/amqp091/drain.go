@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/internal/protocol"
 )
 
 // closingDrain handles the input that arrives after a client's connection.close.
@@ -20,7 +20,7 @@ import (
 type closingDrain struct {
 	// channels that were open at the close; nil if the broker had closed the connection. A channel that is closing
 	// accepts no more publishes.
-	channels   map[amqp.ChannelID]*channel
+	channels   map[amqp.ChannelID]*protocol.Channel
 	limit      int64 // Conn.ReadBytes beyond which the client is disconnected
 	gotPublish bool  // a frame of a publish was accepted since answer last checked
 	checked    bool  // answer has checked at least once
@@ -41,11 +41,10 @@ const (
 
 // beginDrain begins the shutdown that the client has requested. From now on the client gets nothing but
 // connection.close-ok. For channels, see closingDrain.
-func (c *conn) beginDrain(channels map[amqp.ChannelID]*channel) {
+func (c *conn) beginDrain(channels map[amqp.ChannelID]*protocol.Channel) {
 	for _, ch := range channels {
-		ch.counts = counts{} // already added to the connection's counts
-		if ch.mode == transactional {
-			ch.stop()
+		if ch.Transactional() {
+			ch.Handler().(*channel).stop()
 		}
 	}
 	n := c.ReadBytes()
@@ -55,39 +54,36 @@ func (c *conn) beginDrain(channels map[amqp.ChannelID]*channel) {
 }
 
 // answer sends connection.close-ok. If more publishes may be on the way, it defers that until the input pauses.
-func (b *closingDrain) answer(c *conn) {
-	if b == nil || b.answered || b.waits {
+func (d *closingDrain) answer(c *conn) {
+	if d == nil || d.answered || d.waits {
 		return
 	}
 	pause, n := time.Duration(0), c.ReadBytes()
 	switch {
-	case b.gotPublish || n != b.seen:
+	case d.gotPublish || n != d.seen:
 		pause = drainPause
-	case !b.checked && len(b.channels) > 0 && overtakes(c.properties):
+	case !d.checked && len(d.channels) > 0 && overtakes(c.Product()):
 		pause = firstPause
 	}
-	b.gotPublish, b.checked, b.seen = false, true, n
-	b.waits = pause > 0
-	if b.waits {
+	d.gotPublish, d.checked, d.seen = false, true, n
+	d.waits = pause > 0
+	if d.waits {
 		time.AfterFunc(pause, func() {
 			c.Interrupt(func() {
-				b.waits = false
-				b.answer(c)
+				d.waits = false
+				d.answer(c)
 			})
 		})
 		return
 	}
-	b.answered = true
-	c.Socket().SetWriteDeadline(time.Now().Add(closeTimeout))
+	d.answered = true
+	c.Socket().SetWriteDeadline(time.Now().Add(protocol.CloseTimeout))
 	c.send(0, &amqp.ConnectionCloseOk{})
 }
 
 // overtakes reports whether the client's library is known to send connection.close ahead of publishes. Such a library
 // may write the close separately, so that no publish has arrived yet when the close is read.
-func overtakes(client amqp.Table) bool {
-	product, _ := client.Lookup("product")
-	return product == "amqplib"
-}
+func overtakes(product string) bool { return product == "amqplib" }
 
 // stop makes the channel ignore all further frames.
 func (ch *channel) stop() {
@@ -96,20 +92,23 @@ func (ch *channel) stop() {
 }
 
 // frame handles a frame that is not for channel 0.
-func (b *closingDrain) frame(f amqp.Frame) {
-	if b.channels == nil {
+func (d *closingDrain) frame(f amqp.Frame) {
+	if d.channels == nil {
 		return
 	}
 	var id amqp.MethodID // 0 for content
 	if f.Type == amqp.FrameMethod {
 		id = amqp.PeekMethod(f.Payload)
 	}
-	ch := b.channels[f.Channel]
+	var ch *channel
+	if open := d.channels[f.Channel]; open != nil {
+		ch = open.Handler().(*channel)
+	}
 	takes := ch != nil && !ch.closing
 	switch id {
 	case 0, amqp.IDBasicPublish:
 		if takes {
-			b.gotPublish, ch.conn.recent = true, ch
+			d.gotPublish = true
 			if ch.frame(f) == nil {
 				return
 			}
@@ -122,10 +121,10 @@ func (b *closingDrain) frame(f amqp.Frame) {
 		}
 	}
 	if hasEffect(id) {
-		if b.dropped == 0 {
-			b.first = id
+		if d.dropped == 0 {
+			d.first = id
 		}
-		b.dropped++
+		d.dropped++
 	}
 }
 
@@ -139,39 +138,32 @@ func hasEffect(id amqp.MethodID) bool {
 }
 
 // shorten gives the client only a second to close the socket, because the server is stopping.
-func (b *closingDrain) shorten(c *conn) {
-	if b != nil {
+func (d *closingDrain) shorten(c *conn) {
+	if d != nil {
 		c.CloseIn(time.Second)
 	}
 }
 
 // full reports whether the client has exceeded the limit on input after a close.
-func (b *closingDrain) full(c *conn) bool {
-	if b != nil && c.ReadBytes() > b.limit {
-		b.cutOff = true
+func (d *closingDrain) full(c *conn) bool {
+	if d != nil && c.ReadBytes() > d.limit {
+		d.cutOff = true
 	}
-	return b != nil && b.cutOff
+	return d != nil && d.cutOff
 }
 
-// end counts the accepted publishes. It returns a log text about the input that was dropped, or "" if there was none.
-func (b *closingDrain) end(c *conn) string {
-	if b == nil {
+// losses returns a log text about the input that was dropped, or "" if there was none.
+func (d *closingDrain) losses() string {
+	if d == nil {
 		return ""
 	}
-	var n counts
-	for _, ch := range b.channels {
-		n.add(&ch.counts)
-	}
-	if v := n.published(); v != (stats.Values{}) {
-		c.vhost.Sum(&v)
-	}
 	var lost []string
-	if b.dropped > 0 {
+	if d.dropped > 0 {
 		lost = append(lost, fmt.Sprintf(
 			"connection.close came before %d methods that were not carried out, the first of them %s",
-			b.dropped, b.first))
+			d.dropped, d.first))
 	}
-	if b.cutOff {
+	if d.cutOff {
 		lost = append(lost, "connection dropped: client still sending long after connection.close")
 	}
 	return strings.Join(lost, "; ")

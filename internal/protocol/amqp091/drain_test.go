@@ -224,7 +224,7 @@ func TestCloseIsAnsweredLast(t *testing.T) {
 				r := h.pipe(0)
 				r.open(1)
 				synctest.Wait()
-				h.server.each(func(c *conn) { c.properties = amqp.Table{{Name: "product", Value: tt.product}} })
+				h.each(func(c *conn) { c.Properties = amqp.Table{{Name: "product", Value: tt.product}} })
 				r.send(0, &amqp.ConnectionClose{ReplyCode: 200})
 				for range tt.withClose {
 					r.publish(1, "", "nowhere", false, "x")

@@ -6,13 +6,12 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/socket"
-	"github.com/warrenmq/warren/internal/stats"
 )
 
 // frame handles one frame of an open connection. An error ends the connection; channel errors are answered here.
 func (c *conn) frame(f amqp.Frame) error {
 	waited := c.batch != nil
-	if waited && (!changesDefinitions(f) || c.channels[f.Channel] == nil) {
+	if waited && (!changesDefinitions(f) || c.channel(f.Channel) == nil) {
 		return c.commit(&f)
 	}
 	if f.Type == amqp.FrameHeartbeat {
@@ -37,8 +36,8 @@ func (c *conn) frame(f amqp.Frame) error {
 		return nil
 	}
 	ch := c.recent
-	if ch == nil || ch.id != f.Channel {
-		ch = c.channels[f.Channel]
+	if ch == nil || ch.Number() != f.Channel {
+		ch = c.channel(f.Channel)
 		if ch == nil {
 			return c.openChannel(f)
 		}
@@ -63,7 +62,7 @@ func (ch *channel) refuse(f amqp.Frame, err error) error {
 	if e.Method == 0 && f.Type == amqp.FrameMethod {
 		e = &amqp.Error{Code: e.Code, Text: e.Text, Method: amqp.PeekMethod(f.Payload)}
 	}
-	ch.fail(e)
+	ch.Fail(e)
 	return nil
 }
 
@@ -90,36 +89,36 @@ func (c *conn) connectionFrame(f amqp.Frame) error {
 	socket.WakeMonitor() // requeuing and checking a password may take long
 	switch m := m.(type) {
 	case *amqp.ConnectionClose:
-		aside := c.held
+		blocked := c.HeldInput()
 		channels := c.closeChannels()
-		// Unregister before answering: a client that has the answer may reconnect at once, even if a limit allows only
-		// one connection.
-		c.srv.opt.Broker.CloseClient(c)
+		c.Unregister()
 		c.beginDrain(channels)
-		if aside != nil {
+		if len(blocked) > 0 {
 			c.pin()
-			c.In.PutBack(aside.frames)
+			c.In.PutBack(blocked)
 		}
 		return nil
 	case *amqp.ConnectionUpdateSecret:
-		if err := c.user.Renew(m.NewSecret, c.vhost.Name); err != nil {
-			c.say(slog.LevelWarn, c.srv.log,
-				"connection "+c.called()+": new secret refused: "+logging.Clean(err.Error()))
-			return err
-		}
-		user, reason := logging.Clean(c.user.UserName), logging.Clean(m.Reason)
-		c.say(slog.LevelInfo, c.srv.log, "connection "+c.called()+": user '"+user+"' updated secret, reason: "+reason)
-		revoked := c.srv.opt.Broker.Revoked(c)
-		if revoked.Connection != nil {
-			return amqp.Errorf(amqp.ConnectionForced, "%s", revoked.Reason())
-		}
-		c.revoke(revoked)
-		c.send(0, &amqp.ConnectionUpdateSecretOk{})
-		return nil
+		return c.updateSecret(m)
 	case *amqp.ConnectionCloseOk:
 		return nil
 	}
 	return &amqp.Error{Code: amqp.ChannelError, Text: "unexpected method in connection state running", Method: m.ID()}
+}
+
+// updateSecret handles connection.update-secret, by which a client renews its token.
+func (c *conn) updateSecret(m *amqp.ConnectionUpdateSecret) error {
+	if err := c.Access().User.Renew(m.NewSecret, c.VHost()); err != nil {
+		c.log(slog.LevelWarn, c.srv.log, "connection "+c.logName()+": new secret refused: "+logging.Clean(err.Error()))
+		return err
+	}
+	user, reason := logging.Clean(c.User()), logging.Clean(m.Reason)
+	c.log(slog.LevelInfo, c.srv.log, "connection "+c.logName()+": user '"+user+"' updated secret, reason: "+reason)
+	if err := c.ReviewRights(nil); err != nil {
+		return err
+	}
+	c.send(0, &amqp.ConnectionUpdateSecretOk{})
+	return nil
 }
 
 // openChannel handles a frame on a channel that is not open. Only channel.open is allowed.
@@ -134,33 +133,10 @@ func (c *conn) openChannel(f amqp.Frame) error {
 	if _, err := amqp.ParseMethod(f.Payload); err != nil {
 		return err
 	}
-	if c.channelMax > 0 && len(c.channels) >= c.channelMax {
-		return amqp.Errorf(amqp.NotAllowed,
-			"number of channels opened (%d) has reached the negotiated channel_max (%d)",
-			len(c.channels), c.channelMax)
-	}
-	s := c.srv
-	if most := s.Limits().Channels; s.channels.Add(1) > int64(most) && most > 0 {
-		s.channels.Add(-1)
-		return amqp.Errorf(amqp.NotAllowed,
-			"number of channels opened on node '%s' has reached the maximum allowed limit of (%d)",
-			s.opt.Broker.Node(), most)
-	}
-	if err := c.reserve(channelOverhead, amqp.NotAllowed, "channel"); err != nil {
-		s.channels.Add(-1)
+	ch := &channel{conn: c}
+	if err := c.OpenChannel(&ch.Channel, f.Channel, ch); err != nil {
 		return err
 	}
-	if err := s.opt.Broker.OpenChannel(c.user.UserName); err != nil {
-		s.channels.Add(-1)
-		c.unreserve(channelOverhead)
-		return err
-	}
-	ch := newChannel(c, f.Channel)
-	c.Out.Lock()
-	c.channels[f.Channel] = ch
-	c.Out.Unlock()
-	c.srv.opt.Broker.Count(stats.ChannelsCreated, 1)
-	c.srv.opt.Broker.EmitChannel(c, int(ch.id), true)
-	c.send(f.Channel, &amqp.ChannelOpenOk{})
+	ch.send(&amqp.ChannelOpenOk{})
 	return nil
 }

@@ -7,7 +7,7 @@ import (
 )
 
 func (ch *channel) exchangeDeclare(m *amqp.ExchangeDeclare) error {
-	v := ch.conn.vhost
+	v := ch.conn.Access().VHost
 	name := broker.StripName(m.Exchange)
 	if m.Passive {
 		if err := broker.NotDefault(name); err != nil {
@@ -19,11 +19,7 @@ func (ch *channel) exchangeDeclare(m *amqp.ExchangeDeclare) error {
 		ch.answer(m.NoWait, &amqp.ExchangeDeclareOk{})
 		return nil
 	}
-	err := ch.conn.access().DeclareExchange(exchangeSpec(m))
-	if err == nil {
-		ch.answer(m.NoWait, &amqp.ExchangeDeclareOk{})
-	}
-	return err
+	return ch.answerUnless(ch.conn.Access().DeclareExchange(exchangeSpec(m)), m.NoWait, &amqp.ExchangeDeclareOk{})
 }
 
 func exchangeSpec(m *amqp.ExchangeDeclare) exchange.Spec {
@@ -34,7 +30,7 @@ func exchangeSpec(m *amqp.ExchangeDeclare) exchange.Spec {
 }
 
 func (ch *channel) exchangeDelete(m *amqp.ExchangeDelete) error {
-	if err := ch.conn.access().DeleteExchange(broker.StripName(m.Exchange), m.IfUnused); err != nil {
+	if err := ch.conn.Access().DeleteExchange(broker.StripName(m.Exchange), m.IfUnused); err != nil {
 		return err
 	}
 	ch.answer(m.NoWait, &amqp.ExchangeDeleteOk{})
@@ -43,12 +39,12 @@ func (ch *channel) exchangeDelete(m *amqp.ExchangeDelete) error {
 
 func (ch *channel) exchangeBind(m *amqp.ExchangeBind) error {
 	b := exchangeBinding(m.Destination, m.Source, m.RoutingKey, m.Arguments)
-	return ch.binding(b, m.NoWait, &amqp.ExchangeBindOk{}, ch.conn.access().Bind)
+	return ch.answerUnless(ch.conn.Access().Bind(b), m.NoWait, &amqp.ExchangeBindOk{})
 }
 
 func (ch *channel) exchangeUnbind(m *amqp.ExchangeUnbind) error {
 	b := exchangeBinding(m.Destination, m.Source, m.RoutingKey, m.Arguments)
-	return ch.binding(b, m.NoWait, &amqp.ExchangeUnbindOk{}, ch.conn.access().Unbind)
+	return ch.answerUnless(ch.conn.Access().Unbind(b), m.NoWait, &amqp.ExchangeUnbindOk{})
 }
 
 func exchangeBinding(destination, source, key string, args amqp.Table) exchange.Binding {
@@ -56,13 +52,4 @@ func exchangeBinding(destination, source, key string, args amqp.Table) exchange.
 		Source: broker.StripName(source), Destination: broker.StripName(destination), ToExchange: true, Key: key,
 		Args: args,
 	}
-}
-
-// binding is the common part of the four methods that bind or unbind.
-func (ch *channel) binding(b exchange.Binding, noWait bool, ok amqp.Method, do func(exchange.Binding) error) error {
-	if err := do(b); err != nil {
-		return err
-	}
-	ch.answer(noWait, ok)
-	return nil
 }

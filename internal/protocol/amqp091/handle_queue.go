@@ -16,7 +16,7 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 		return ch.declareReply(name, m.NoWait)
 	}
 	if m.Passive {
-		q, err := c.vhost.Queue(name, c)
+		q, err := c.Access().VHost.Queue(name, c)
 		if err != nil {
 			return err
 		}
@@ -31,14 +31,9 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 		return nil
 	}
 	spec := queueSpec(m)
-	q, st, err := c.access().DeclareQueue(spec)
+	_, st, err := c.DeclareQueue(spec)
 	if err != nil {
 		return err
-	}
-	if m.Exclusive {
-		c.Out.Lock()
-		c.exclusive.add(c.vhost, c, q)
-		c.Out.Unlock()
 	}
 	ch.declared(spec.Name, m.NoWait, st)
 	return nil
@@ -65,8 +60,8 @@ func (ch *channel) declared(name string, noWait bool, st queue.Stats) {
 // declareReply answers queue.declare for a direct reply name, which has no real queue.
 func (ch *channel) declareReply(name string, noWait bool) error {
 	if name != broker.ReplyQueue {
-		if !ch.conn.srv.opt.Broker.HasReplier(name) {
-			return amqp.Errorf(amqp.NotFound, "no queue '%s' in vhost '%s'", name, ch.conn.vhost.Name)
+		if !ch.conn.srv.service.Broker.HasReplier(name) {
+			return amqp.Errorf(amqp.NotFound, "no queue '%s' in vhost '%s'", name, ch.conn.VHost())
 		}
 	}
 	ch.declared(name, noWait, queue.Stats{Consumers: 1})
@@ -78,7 +73,7 @@ func (ch *channel) queueBind(m *amqp.QueueBind) error {
 	if err != nil {
 		return err
 	}
-	return ch.binding(b, m.NoWait, &amqp.QueueBindOk{}, ch.conn.access().Bind)
+	return ch.answerUnless(ch.conn.Access().Bind(b), m.NoWait, &amqp.QueueBindOk{})
 }
 
 func (ch *channel) queueUnbind(m *amqp.QueueUnbind) error {
@@ -86,7 +81,7 @@ func (ch *channel) queueUnbind(m *amqp.QueueUnbind) error {
 	if err != nil {
 		return err
 	}
-	return ch.binding(b, false, &amqp.QueueUnbindOk{}, ch.conn.access().Unbind)
+	return ch.answerUnless(ch.conn.Access().Unbind(b), false, &amqp.QueueUnbindOk{})
 }
 
 // queueBinding returns the binding that a method describes. An empty queue name means the last queue declared; if the
@@ -100,13 +95,17 @@ func (ch *channel) queueBinding(q, x, key string, args amqp.Table) (exchange.Bin
 }
 
 func (ch *channel) queuePurge(m *amqp.QueuePurge) error {
-	q, err := ch.readable(m.Queue)
+	name, err := ch.queueName(m.Queue)
+	if err != nil {
+		return err
+	}
+	q, err := ch.conn.Access().ReadableQueue(name)
 	if err != nil {
 		return err
 	}
 	n, err := q.Purge()
 	if err == nil {
-		ch.conn.vhost.Audit(ch.conn, q.Config().Durable, "queue.purged", q.Config().Name)
+		ch.conn.Access().VHost.Audit(ch.conn, q.Config().Durable, "queue.purged", q.Config().Name)
 		ch.answer(m.NoWait, &amqp.QueuePurgeOk{MessageCount: uint32(n)})
 	}
 	return err
@@ -120,12 +119,9 @@ func (ch *channel) queueDelete(m *amqp.QueueDelete) error {
 	}
 	c.holdCancels()
 	defer c.sendCancels()
-	q, n, err := c.access().DeleteQueue(name, m.IfUnused, m.IfEmpty)
+	q, n, err := c.DeleteQueue(name, m.IfUnused, m.IfEmpty)
 	switch e, known := err.(*amqp.Error); {
 	case err == nil:
-		c.Out.Lock()
-		delete(c.exclusive.queues, q)
-		c.Out.Unlock()
 	case !known || e.Code != amqp.NotFound || q != nil: // deleting a missing queue is no error
 		return err
 	}

@@ -3,14 +3,11 @@ package amqp091
 import (
 	"errors"
 	"fmt"
-	"net"
-	"os"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/stats"
-	"github.com/warrenmq/warren/internal/transport"
+	"github.com/warrenmq/warren/internal/protocol"
 )
 
 // silentCloseDelay is how long the socket stays open after a refused login, if the client does not support
@@ -22,13 +19,12 @@ func (c *conn) handshake() bool {
 	if !c.protocolHeader() {
 		return false
 	}
-	c.frameMax = c.srv.opt.InitialFrameMax
+	c.FrameMax = c.srv.opt.InitialFrameMax
 	err := c.negotiate()
 	switch {
 	case err == nil:
-		c.phase, c.lively = open, true
-		c.EndHandshake(c.heartbeat, heartbeat)
-		c.logOpened()
+		c.phase = open
+		c.EndHandshake(c.Heartbeat)
 		return true
 	case errors.Is(err, errHungUp):
 		return false
@@ -42,14 +38,14 @@ func (c *conn) handshake() bool {
 	var login *auth.LoginError
 	if !errors.As(err, &login) || login.Reply.Code != amqp.AccessRefused {
 		// After other handshake errors RabbitMQ closes the socket without a reply, and clients expect that.
-		c.lost = err.Error()
-		if c.user != nil && fault != nil {
-			c.lost = "failed to negotiate connection parameters: " + fault.Text
+		if c.Access().User != nil && fault != nil {
+			err = errors.New("failed to negotiate connection parameters: " + fault.Text)
 		}
+		c.SetCloseCause(err)
 		return false
 	}
 	c.logRefused("starting", login.Mechanism+" login refused: "+login.Reason)
-	if !capable(c.properties, "authentication_failure_close") {
+	if !capable(c.Properties, "authentication_failure_close") {
 		c.discardInput(silentCloseDelay)
 		return false
 	}
@@ -57,42 +53,10 @@ func (c *conn) handshake() bool {
 	return false
 }
 
-// heartbeat is an encoded heartbeat frame.
-var heartbeat = string(amqp.AppendHeartbeat(nil))
-
-// Start implements transport.Handler.
-func (c *conn) Start(err error) {
-	if c.user != nil { // see Join
-		c.Remote = &net.UnixAddr{Name: c.srv.opt.Broker.Node(), Net: "unix"}
-		c.Local = c.Remote
-		return
-	}
-	c.name = c.Remote.String() + " -> " + c.Local.String()
-	if err != nil {
-		if !transport.IsDisconnect(err) {
-			c.handshakeFailed(err)
-		}
-		c.end()
-	}
-}
-
-// handshakeFailed records for the log why the handshake failed.
-func (c *conn) handshakeFailed(err error) {
-	switch {
-	case c.Interrupted():
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		c.lost = "{handshake_timeout,handshake}"
-	case transport.IsDisconnect(err):
-		c.lost = hungUp
-	default:
-		c.lost = err.Error()
-	}
-}
-
 // refuse sends connection.close and waits for the answer.
 func (c *conn) refuse(e *amqp.Error) {
 	c.fail(e)
-	c.ReadFor(closeTimeout)
+	c.ReadFor(protocol.CloseTimeout)
 	for c.phase != closed {
 		if c.takeFrames() != nil || c.phase == closed {
 			return
@@ -113,9 +77,7 @@ func (c *conn) protocolHeader() bool {
 	for c.In.Peek(8) == nil {
 		n, err := c.Read()
 		if n <= 0 {
-			if !transport.IsDisconnect(err) || c.In.Peek(1) != nil {
-				c.handshakeFailed(err)
-			}
+			c.RecordReadError(err)
 			return false
 		}
 	}
@@ -124,8 +86,8 @@ func (c *conn) protocolHeader() bool {
 		c.In.Skip(8)
 		return true
 	}
-	c.lost = fmt.Sprintf("{bad_header,<<%q>>}", c.In.Peek(8))
-	c.Socket().SetWriteDeadline(time.Now().Add(closeTimeout))
+	c.SetCloseCause(fmt.Errorf("{bad_header,<<%q>>}", c.In.Peek(8)))
+	c.Socket().SetWriteDeadline(time.Now().Add(protocol.CloseTimeout))
 	c.Socket().Write([]byte(amqp.ProtocolHeader))
 	return false
 }
@@ -133,14 +95,14 @@ func (c *conn) protocolHeader() bool {
 // expect waits for the next method on channel 0.
 func (c *conn) expect() (amqp.Method, error) {
 	for {
-		f, ok, err := amqp.NextFrame(&c.In, c.frameMax)
+		f, ok, err := amqp.NextFrame(&c.In, c.FrameMax)
 		if err != nil {
 			return nil, err
 		}
 		if !ok {
 			n, err := c.Read()
 			if n <= 0 {
-				c.handshakeFailed(err)
+				c.RecordReadError(err)
 				return nil, errHungUp
 			}
 			continue
@@ -163,11 +125,13 @@ func (c *conn) expect() (amqp.Method, error) {
 // negotiate exchanges connection.start, connection.tune and connection.open. Spec: 2.2.4.
 func (c *conn) negotiate() error {
 	mechanisms := "PLAIN" // for a client that is already logged in; its response is not checked
-	if c.user == nil {
-		mechanisms = c.srv.opt.Users.Mechanisms(c.Peer())
+	loggedIn := c.Access().User != nil
+	if !loggedIn {
+		mechanisms = c.Mechanisms()
 	}
+	properties := append(amqp.Table{{Name: "capabilities", Value: capabilities}}, c.srv.service.ServerProperties()...)
 	c.send(0, &amqp.ConnectionStart{
-		VersionMajor: 0, VersionMinor: 9, ServerProperties: c.srv.properties(), Mechanisms: mechanisms,
+		VersionMajor: 0, VersionMinor: 9, ServerProperties: properties, Mechanisms: mechanisms,
 		Locales: "en_US",
 	})
 	m, err := c.expect()
@@ -178,11 +142,11 @@ func (c *conn) negotiate() error {
 	if !ok {
 		return outOfOrder(m, "starting")
 	}
-	c.properties = start.ClientProperties
-	c.canCancel = capable(c.properties, "consumer_cancel_notify")
-	c.canBlock = capable(c.properties, "connection.blocked")
-	if c.user == nil {
-		if err := c.login(start); err != nil {
+	c.Properties = start.ClientProperties
+	c.canCancel = capable(c.Properties, "consumer_cancel_notify")
+	c.canBlock = capable(c.Properties, "connection.blocked")
+	if !loggedIn {
+		if err := c.Login(start.Mechanism, []byte(start.Response)); err != nil {
 			return err
 		}
 	}
@@ -197,58 +161,11 @@ func (c *conn) negotiate() error {
 	if !ok {
 		return outOfOrder(m, "opening")
 	}
-	if err := c.enter(open.VirtualHost); err != nil {
-		err.Method = amqp.IDConnectionOpen
+	if err := c.Open(open.VirtualHost); err != nil {
+		err.(*amqp.Error).Method = amqp.IDConnectionOpen
 		return err
 	}
 	c.send(0, &amqp.ConnectionOpenOk{})
-	return nil
-}
-
-func (c *conn) login(start *amqp.ConnectionStartOk) (err error) {
-	c.srv.opt.Broker.Count(stats.AMQPLogins, 1)
-	c.user, err = c.Authenticate(c.srv.opt.Users, c.software(), start.Mechanism, []byte(start.Response))
-	c.tellLogin(start.Mechanism, err)
-	if err != nil {
-		c.srv.opt.Broker.Count(stats.AMQPRefused, 1)
-	}
-	return err
-}
-
-// software returns the client's auth.Peer.Software. It has no version, so that an upgrade does not change it.
-func (c *conn) software() string {
-	value, _ := c.properties.Lookup("product")
-	product, _ := value.(string)
-	return "amqp " + product
-}
-
-// enter opens the vhost.
-func (c *conn) enter(name string) *amqp.Error {
-	c.SetBusy(true) // a back end may be asked
-	defer c.SetBusy(false)
-	v, err := c.srv.opt.Broker.VHost(name)
-	if err != nil {
-		return err.(*amqp.Error)
-	}
-	if err := c.user.CheckVhost(name); err != nil {
-		return err.(*amqp.Error)
-	}
-	memory, buffers, err := c.srv.opt.Broker.ReserveConnection(c.user.UserName, c.Footprint(c.properties.Footprint()))
-	if err != nil {
-		return err.(*amqp.Error)
-	}
-	c.SetBudget(buffers)
-	c.vhost = v
-	c.Out.Lock() // from now on other goroutines may inspect c
-	c.memory = memory
-	c.numbers, err = c.srv.opt.Broker.OpenClient(c)
-	c.Out.Unlock()
-	if err != nil {
-		return err.(*amqp.Error)
-	}
-	c.srv.opt.Broker.EmitConnectionCreated(c)
-	c.srv.opt.Broker.WatchRights(c.user)
-	c.user.OnExpiry(func() { c.Close(auth.Expired) })
 	return nil
 }
 
@@ -260,7 +177,7 @@ func outOfOrder(m amqp.Method, state string) error {
 // tune negotiates the limits. The client may lower the offered values.
 func (c *conn) tune() error {
 	o := &c.srv.opt
-	channelMax := c.srv.Limits().ChannelMax
+	channelMax := c.srv.service.Limits().ChannelMax
 	c.send(0, &amqp.ConnectionTune{
 		ChannelMax: channelMax, FrameMax: o.FrameMax, Heartbeat: uint16(o.Heartbeat / time.Second),
 	})
@@ -278,8 +195,8 @@ func (c *conn) tune() error {
 	if err := within("channel_max", uint32(ok.ChannelMax), uint32(channelMax), 1); err != nil {
 		return err
 	}
-	c.frameMax, c.channelMax = int(ok.FrameMax), int(ok.ChannelMax)
-	c.heartbeat = time.Duration(ok.Heartbeat) * time.Second
+	c.FrameMax, c.ChannelMax = int(ok.FrameMax), int(ok.ChannelMax)
+	c.Heartbeat = time.Duration(ok.Heartbeat) * time.Second
 	return nil
 }
 
@@ -312,19 +229,6 @@ var capabilities any = amqp.Table{
 	{Name: "per_consumer_qos", Value: true},
 	{Name: "direct_reply_to", Value: true},
 	{Name: "consumer_selectors", Value: true}, // Warren's own: RabbitMQ ignores x-selector without an error
-}
-
-// properties returns the server properties for connection.start.
-func (s *Server) properties() amqp.Table {
-	return amqp.Table{
-		{Name: "capabilities", Value: capabilities},
-		{Name: "cluster_name", Value: s.opt.Broker.ClusterName()},
-		{Name: "copyright", Value: "The Warren authors"},
-		{Name: "information", Value: "Licensed under the Apache License, Version 2.0"},
-		{Name: "platform", Value: "Go"},
-		{Name: "product", Value: s.opt.Product},
-		{Name: "version", Value: s.opt.Version},
-	}
 }
 
 // capable reports whether the client's properties announce a capability.

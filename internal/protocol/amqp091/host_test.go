@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/transport"
 )
 
@@ -27,6 +28,7 @@ type host struct {
 	broker    *broker.Broker
 	users     *auth.Store
 	transport *transport.Server
+	env       *protocol.Env
 	server    *Server
 	addr      string
 	closed    sync.Once
@@ -34,7 +36,7 @@ type host struct {
 
 // options configure a host.
 type options struct {
-	Options
+	protocol.Options
 	sockets
 }
 
@@ -68,10 +70,8 @@ func startDeaf(t testing.TB, change func(*options)) *host {
 	})
 	b.AddVHost("/")
 	opt := options{
-		Options{
+		protocol.Options{
 			Broker: b, Users: users, Log: log, Product: "RabbitMQ", Version: "3.13.7",
-			InitialFrameMax: cfg.InitialFrameMax, Heartbeat: cfg.Heartbeat, FrameMax: cfg.FrameMax,
-			Limits:         Limits{ChannelMax: cfg.ChannelMax},
 			MaxMessageSize: cfg.MaxMessageSize, ConsumerTimeout: cfg.ConsumerTimeout,
 		},
 		sockets{HandshakeTimeout: testTimeout, SocketMax: cfg.SocketMax, OutboxMax: int(cfg.OutboxBytes)},
@@ -81,7 +81,9 @@ func startDeaf(t testing.TB, change func(*options)) *host {
 	}
 	opt.sockets.Log = opt.Options.Log
 	opt.Transport = transport.New(opt.sockets)
-	h := &host{t: t, broker: b, users: users, transport: opt.Transport, server: New(opt.Options)}
+	env := protocol.NewEnv(opt.Options, protocol.Limits{ChannelMax: cfg.ChannelMax})
+	server := New(env, Options{InitialFrameMax: cfg.InitialFrameMax, Heartbeat: cfg.Heartbeat, FrameMax: cfg.FrameMax})
+	h := &host{t: t, broker: b, users: users, transport: opt.Transport, env: env, server: server}
 	t.Cleanup(h.close)
 	return h
 }
@@ -90,6 +92,11 @@ func (h *host) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	h.closed.Do(func() { h.transport.Close(ctx) })
+}
+
+// each calls do for every connection.
+func (h *host) each(do func(*conn)) {
+	h.transport.Each(func(handler transport.Handler) { do(handler.(*conn)) })
 }
 
 // user adds a user, whose password is its name, with permissions in /.

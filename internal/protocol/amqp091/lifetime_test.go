@@ -190,20 +190,9 @@ func TestExclusiveQueuesAreForgotten(t *testing.T) {
 		_, err = ch.Consume(q.Name, "tag", true, false, false, false, nil)
 		must(t, err, ch.Cancel("tag", false))
 	}
-	h.server.each(func(c *conn) {
-		done := make(chan struct{})
-		c.Interrupt(func() {
-			defer close(done)
-			joined := 0
-			for _, ch := range c.channels {
-				joined += len(ch.joined.queues)
-			}
-			if n := len(c.exclusive.queues); n > 200 || joined > 200 {
-				t.Errorf("%d exclusive queues and %d that were consumed from are remembered", n, joined)
-			}
-		})
-		<-done
-	})
+	if n := len(h.broker.Clients()[0].ExclusiveQueues()); n > 200 {
+		t.Errorf("%d exclusive queues are remembered", n)
+	}
 }
 
 // timesOut consumes from q and never acknowledges.

@@ -16,9 +16,9 @@ import (
 // again. They can be changed while clients are connected.
 func TestLimits(t *testing.T) {
 	h := start(t, nil)
-	limits := h.server.Limits()
+	limits := h.env.Limits()
 	limits.Channels, limits.Consumers = 2, 1
-	h.server.SetLimits(limits)
+	h.env.SetLimits(limits)
 	h.broker.SetNodeLimits(broker.NodeLimits{Connections: 1})
 	first := h.dial("guest")
 	dial := func() error {
@@ -58,9 +58,9 @@ func TestLimits(t *testing.T) {
 // As in RabbitMQ, a limit of 0 allows no connections, whereas 0 in connection.tune means no limit on channels.
 func TestLimitsOfNone(t *testing.T) {
 	h := start(t, nil)
-	limits := h.server.Limits()
+	limits := h.env.Limits()
 	limits.ChannelMax = 0
-	h.server.SetLimits(limits)
+	h.env.SetLimits(limits)
 	h.broker.SetNodeLimits(broker.NodeLimits{})
 	_, err := client.Dial("amqp://guest:guest@" + h.addr + "/")
 	refusedWith(t, err, 530, "NOT_ALLOWED - connection refused: node connection limit (0) is reached")
@@ -91,9 +91,9 @@ func TestComesBack(t *testing.T) {
 		must(t, c.Close())
 	}
 	h.broker.SetNodeLimits(broker.NodeLimits{Connections: config.Unlimited})
-	limits := h.server.Limits()
+	limits := h.env.Limits()
 	limits.Channels = 1
-	h.server.SetLimits(limits)
+	h.env.SetLimits(limits)
 	must(t, h.users.SetLimit("guest", parameter.MaxConnections, int64(-1)),
 		h.users.SetLimit("guest", parameter.MaxChannels, int64(1)))
 	for both, n := []*client.Connection{h.dial("guest"), h.dial("guest")}, 0; n < 300; n++ {

@@ -10,24 +10,22 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/protocol"
 )
 
 // Log lines about connections use RabbitMQ's wording, as observed in 3.13.7, because alerts and parsers look for it.
 // All text from a client passes through logging.Clean, so that it cannot start a line of its own.
 
-// hungUp is the reason logged when a client disconnects without connection.close.
-const hungUp = "client unexpectedly closed TCP connection"
-
 // pid formats a connection's ID like the Erlang process ID that RabbitMQ logs.
 func pid(id uint64) string { return "<0." + strconv.FormatUint(id, 10) + ".0>" }
 
-// say logs text to log, with the connection's attributes. It calls the handler itself, because the Logger would first
+// log logs text with the connection's attributes. It calls the handler itself, because the Logger would first
 // walk the stack for a source position that is never printed.
-func (c *conn) say(level slog.Level, log *slog.Logger, text string) {
-	if ctx := context.Background(); log.Enabled(ctx, level) {
+func (c *conn) log(level slog.Level, to *slog.Logger, text string) {
+	if ctx := context.Background(); to.Enabled(ctx, level) {
 		r := slog.NewRecord(time.Now(), level, text, 0)
 		r.AddAttrs(slog.String("pid", pid(c.ID)), slog.Any("context", logContext{c}))
-		log.Handler().Handle(ctx, r)
+		to.Handler().Handle(ctx, r)
 	}
 }
 
@@ -36,22 +34,22 @@ type logContext struct{ c *conn }
 
 // LogValue implements slog.LogValuer.
 func (l logContext) LogValue() slog.Value {
-	attrs := []slog.Attr{slog.String("connection", l.c.name)}
-	if l.c.user != nil {
-		attrs = append(attrs, slog.String("user", l.c.user.UserName))
+	attrs := []slog.Attr{slog.String("connection", l.c.Name())}
+	if l.c.Access().User != nil {
+		attrs = append(attrs, slog.String("user", l.c.User()))
 	}
-	if l.c.vhost != nil {
-		attrs = append(attrs, slog.String("vhost", l.c.vhost.Name))
+	if l.c.Access().VHost != nil {
+		attrs = append(attrs, slog.String("vhost", l.c.VHost()))
 	}
 	return slog.GroupValue(attrs...)
 }
 
-// called returns the connection's name in log lines: its pid and addresses, the client-provided name, and the details
+// logName returns the connection's name in log lines: its pid and addresses, the client-provided name, and the details
 // in more.
-func (c *conn) called(more ...string) string {
+func (c *conn) logName(more ...string) string {
 	var b strings.Builder
-	b.WriteString(pid(c.ID) + " (" + c.name)
-	if name := c.givenName(); name != "" {
+	b.WriteString(pid(c.ID) + " (" + c.Name())
+	if name := c.ClientName(); name != "" {
 		b.WriteString(" - " + logging.Clean(name))
 	}
 	for _, m := range more {
@@ -61,21 +59,15 @@ func (c *conn) called(more ...string) string {
 	return b.String()
 }
 
-// place returns the vhost and the user as details for called, or nil before the login.
-func (c *conn) place() []string {
+// logDetails returns the vhost and the user as details for logName, or nil before the login.
+func (c *conn) logDetails() []string {
 	switch {
-	case c.user == nil:
+	case c.Access().User == nil:
 		return nil
-	case c.vhost == nil:
-		return []string{"vhost: 'none'", "user: '" + logging.Clean(c.user.UserName) + "'"}
+	case c.Access().VHost == nil:
+		return []string{"vhost: 'none'", "user: '" + logging.Clean(c.User()) + "'"}
 	}
-	return []string{"vhost: '" + logging.Clean(c.vhost.Name) + "'", "user: '" + logging.Clean(c.user.UserName) + "'"}
-}
-
-func (c *conn) givenName() string {
-	v, _ := c.properties.Lookup("connection_name")
-	name, _ := v.(string)
-	return name
+	return []string{"vhost: '" + logging.Clean(c.VHost()) + "'", "user: '" + logging.Clean(c.User()) + "'"}
 }
 
 // logAccepted logs the connection's first line, once. It is deferred until the outcome of the handshake is known: when
@@ -85,44 +77,64 @@ func (c *conn) logAccepted() {
 		return
 	}
 	c.introduced = true
-	c.say(slog.LevelInfo, c.srv.log, "accepting AMQP connection "+pid(c.ID)+" ("+c.name+")")
-	if name := c.givenName(); name != "" {
-		c.say(slog.LevelInfo, c.srv.log,
-			"connection "+pid(c.ID)+" ("+c.name+") has a client-provided name: "+logging.Clean(name))
+	c.log(slog.LevelInfo, c.srv.log, "accepting AMQP connection "+pid(c.ID)+" ("+c.Name()+")")
+	if name := c.ClientName(); name != "" {
+		c.log(slog.LevelInfo, c.srv.log,
+			"connection "+pid(c.ID)+" ("+c.Name()+") has a client-provided name: "+logging.Clean(name))
 	}
 }
 
-func (c *conn) logOpened() {
+// LogOpened implements protocol.Handler.
+func (c *conn) LogOpened() {
 	c.logAccepted()
-	user, vhost := logging.Clean(c.user.UserName), logging.Clean(c.vhost.Name)
-	c.say(slog.LevelInfo, c.srv.log,
-		"connection "+c.called()+": user '"+user+"' authenticated and granted access to vhost '"+vhost+"'")
+	user, vhost := logging.Clean(c.User()), logging.Clean(c.VHost())
+	c.log(slog.LevelInfo, c.srv.log,
+		"connection "+c.logName()+": user '"+user+"' authenticated and granted access to vhost '"+vhost+"'")
 }
 
-// logRefused logs why the client is refused.
+// logRefused logs why the client is refused. The last line then gives no reason.
 func (c *conn) logRefused(state, why string) {
+	c.SetCloseCause(nil)
 	if !c.ShouldLog(why) {
 		return
 	}
 	c.logAccepted()
 	more := []string{"state: " + state}
-	if c.user != nil {
-		more = []string{"user: '" + logging.Clean(c.user.UserName) + "'", more[0]}
+	if c.Access().User != nil {
+		more = []string{"user: '" + logging.Clean(c.User()) + "'", more[0]}
 	}
-	c.say(slog.LevelError, c.srv.log, "Error on AMQP connection "+c.called(more...)+":\n"+logging.Clean(why))
+	c.log(slog.LevelError, c.srv.log, "Error on AMQP connection "+c.logName(more...)+":\n"+logging.Clean(why))
 }
 
-// logClosed logs the connection's last line. why is "" after an orderly close by either side.
-func (c *conn) logClosed(level slog.Level, why string) {
+// LogClosed implements protocol.Handler.
+func (c *conn) LogClosed(cause error) {
+	level, why := c.closeReason(cause)
 	if !c.introduced && (why == "" || !c.ShouldLog(why)) {
 		return
 	}
 	c.logAccepted()
-	text := "closing AMQP connection " + c.called(c.place()...)
+	text := "closing AMQP connection " + c.logName(c.logDetails()...)
 	if why != "" {
 		text += ":\n" + logging.Clean(why)
 	}
-	c.say(level, c.srv.log, text)
+	c.log(level, c.srv.log, text)
+}
+
+// closeReason returns the level and the reason for the connection's last line. The reason is "" after an orderly close.
+func (c *conn) closeReason(cause error) (slog.Level, string) {
+	switch {
+	case cause == nil:
+		if losses := c.closingDrain.losses(); losses != "" {
+			return slog.LevelWarn, losses
+		}
+		return slog.LevelInfo, ""
+	case c.MissedHeartbeats():
+	case cause == protocol.ErrHungUp || c.Established(): // RabbitMQ says so for any error of the socket
+		return slog.LevelWarn, protocol.ErrHungUp.Error()
+	case cause == protocol.ErrHandshakeTimeout:
+		return slog.LevelError, "{handshake_timeout,handshake}"
+	}
+	return slog.LevelError, cause.Error()
 }
 
 // logFault logs an error that ends the connection.
@@ -130,9 +142,9 @@ func (c *conn) logFault(e *amqp.Error) {
 	if c.phase != open || !c.ShouldLog(e.Text) {
 		return
 	}
-	c.say(slog.LevelError, c.srv.log, fmt.Sprintf("Error on AMQP connection %s, channel %d:\n"+
+	c.log(slog.LevelError, c.srv.log, fmt.Sprintf("Error on AMQP connection %s, channel %d:\n"+
 		" operation %s caused a connection exception %s: %q",
-		c.called(append(c.place(), "state: running")...), c.faulty, operation(e),
+		c.logName(append(c.logDetails(), "state: running")...), c.faulty, operation(e),
 		strings.ToLower(e.Code.String()), logging.Clean(e.Text)))
 }
 
@@ -142,9 +154,10 @@ func (ch *channel) logFault(e *amqp.Error) {
 	if !c.ShouldLog(e.Text) {
 		return
 	}
-	c.say(slog.LevelError, c.srv.channelLog, fmt.Sprintf("Channel error on connection %s, channel %d:\n"+
+	c.log(slog.LevelError, c.srv.channelLog, fmt.Sprintf("Channel error on connection %s, channel %d:\n"+
 		"operation %s caused a channel exception %s: %s",
-		c.called(c.place()...), ch.id, operation(e), strings.ToLower(e.Code.String()), logging.Clean(e.Text)))
+		c.logName(c.logDetails()...), ch.Number(), operation(e),
+		strings.ToLower(e.Code.String()), logging.Clean(e.Text)))
 }
 
 func operation(e *amqp.Error) string {

@@ -19,7 +19,7 @@ import (
 
 // largestOutbox returns the bytes in the fullest outbox.
 func (h *host) largestOutbox() (largest int) {
-	h.server.each(func(c *conn) {
+	h.each(func(c *conn) {
 		c.Out.Lock()
 		defer c.Out.Unlock()
 		largest = max(largest, c.Out.Size())
@@ -227,7 +227,7 @@ func TestEndedConnectionsAreForgotten(t *testing.T) {
 		r.call(1, &amqp.QueueDeclare{Queue: fmt.Sprint(i), Exclusive: true}, &amqp.QueueDeclareOk{})
 		r.publish(1, "", fmt.Sprint(i), false, "")
 		r.call(1, &amqp.QueueDeclare{Queue: fmt.Sprint(i), Passive: true, Exclusive: true}, &amqp.QueueDeclareOk{})
-		h.server.each(func(c *conn) {
+		h.each(func(c *conn) {
 			if !known[c] {
 				known[c] = true
 				all = append(all, weak.Make(c))

@@ -45,7 +45,7 @@ func TestParkWithinAMessage(t *testing.T) {
 	frames = amqp.AppendFrame(frames, amqp.FrameHeader, 1, amqp.AppendHeader(nil, &amqp.Properties{}, 5))
 	frames = amqp.AppendFrame(frames, amqp.FrameBody, 1, []byte("hello"))
 	for part := range slices.Chunk(frames, 9) {
-		h.server.each(func(c *conn) { park(t, c) })
+		h.each(func(c *conn) { park(t, c) })
 		_, err := r.c.Write(part)
 		must(t, err)
 	}
@@ -61,7 +61,7 @@ func TestParkWithAFullOutbox(t *testing.T) {
 	stuck.call(1, &amqp.QueueDeclare{Queue: "q"}, &amqp.QueueDeclareOk{})
 	stuck.call(1, &amqp.BasicConsume{Queue: "q"}, &amqp.BasicConsumeOk{})
 	var c *conn
-	h.server.each(func(one *conn) { c = one })
+	h.each(func(one *conn) { c = one })
 	reader := []byte("goroutine " + readerOf(c) + " ")
 	for stacks := make([]byte, 4<<20); bytes.Contains(stacks[:runtime.Stack(stacks, true)], reader); runtime.Gosched() {
 		c.Socket().SetReadDeadline(time.Unix(1, 0))

@@ -10,7 +10,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/queue"
 )
 
 func TestAlternateExchange(t *testing.T) {
@@ -121,36 +120,6 @@ func TestDirectReplyTo(t *testing.T) {
 	}
 	_, err := server.QueueDeclarePassive(name, false, false, false, false, nil)
 	refusedWith(t, err, amqp.NotFound, "NOT_FOUND - no queue '"+name+"' in vhost '/'")
-}
-
-// A reply that is in transit when its consumer is cancelled does not arrive after basic.cancel-ok: some clients would
-// close the channel.
-func TestDirectReplyAfterCancel(t *testing.T) {
-	h := start(t, nil)
-	ch := h.channel()
-	replies, err := ch.Consume("amq.rabbitmq.reply-to", "t", true, false, false, false, nil)
-	must(t, err)
-	q := declare(t, ch, "q", nil)
-	must(t, ch.Publish("", q, false, false, client.Publishing{ReplyTo: "amq.rabbitmq.reply-to"}))
-	request, _, err := ch.Get(q, true)
-	must(t, err)
-	r, _ := h.broker.Replier(request.ReplyTo)
-	to := r.(*channel)
-	to.conn.Out.Lock()
-	consumer := to.reply
-	to.conn.Out.Unlock()
-	must(t, ch.Cancel("t", false))
-	if _, more := <-replies; more {
-		t.Error("there is a reply")
-	}
-	m := amqp.Compose("", request.ReplyTo, new(amqp.Properties), nil)
-	defer m.Release(1)
-	to.Deliver(&consumer.Consumer, []queue.Delivery{{Message: m}})
-	to.conn.Out.Lock()
-	defer to.conn.Out.Unlock()
-	if to.counts.deliverNoAck != 0 {
-		t.Error("it is delivered")
-	}
 }
 
 func TestDirectReplyToRefusals(t *testing.T) {

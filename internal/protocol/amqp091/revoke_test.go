@@ -58,7 +58,7 @@ func TestRevokedConsumerWithoutCancel(t *testing.T) {
 	closed := ch.NotifyClose(make(chan *client.Error, 1))
 	_, err := ch.Consume(declare(t, ch, "q", nil), "", true, false, false, false, nil)
 	must(t, err)
-	h.server.each(func(c *conn) { c.Interrupt(func() { c.canCancel = false }) }) // the library always announces it
+	h.each(func(c *conn) { c.Interrupt(func() { c.canCancel = false }) }) // the library always announces it
 	must(t, h.users.ClearPermission("u", "/"))
 	refusedWith(t, next(t, "channel.close", closed), amqp.AccessRefused,
 		"ACCESS_REFUSED - read access to queue 'q' in vhost '/' refused for user 'u'")

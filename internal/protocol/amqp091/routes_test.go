@@ -78,8 +78,8 @@ func TestPublishWaitsForRoutes(t *testing.T) {
 				t.Errorf("%s: the answer is %v", name, m.ID())
 			}
 			time.Sleep(time.Second)
-			if st, _ := q.Stats(); st.Ready != 2 || h.server.held.Load() != 0 {
-				t.Errorf("%s: %d messages in the queue, %d bytes held", name, st.Ready, h.server.held.Load())
+			if st, _ := q.Stats(); st.Ready != 2 || h.env.HeldBytes() != 0 {
+				t.Errorf("%s: %d messages in the queue, %d bytes held", name, st.Ready, h.env.HeldBytes())
 			}
 		})
 	}

@@ -67,7 +67,7 @@ func (c *conn) handle(frame []byte) {
 	default:
 		if !entry.quick {
 			socket.WakeMonitor()
-			c.flush()
+			c.Flush()
 		}
 		entry.handle(c, cmd)
 	}
@@ -106,7 +106,7 @@ func codeOf(err error) wire.Code {
 func (c *conn) close(cmd *wire.Command) {
 	c.release() // before the response, after which the client may expect another consumer to be active
 	c.respond(cmd, wire.OK)
-	c.hangUp("")
+	c.hangUp(nil)
 }
 
 func (c *conn) exchangeVersions(cmd *wire.Command) {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/queue"
 )
@@ -34,7 +35,6 @@ func countIDs(list []idRange) (n int) {
 type batch struct {
 	ranges   int // its elements of publisher.ids
 	messages int
-	code     wire.Code // 0 until the stream has answered
 }
 
 // expect registers a batch with the given ids, and returns its number.
@@ -44,10 +44,10 @@ func (p *publisher) expect(ids []idRange, messages int) (number uint64) {
 	defer c.Out.Unlock()
 	p.batches, p.ids = append(p.batches, batch{ranges: len(ids), messages: messages}), append(p.ids, ids...)
 	p.counts.published += int64(messages)
-	c.counts.published += int64(messages)
+	c.countPublished(int64(messages))
 	c.unconfirmed += countIDs(ids)
 	c.throttled = c.throttled || c.unconfirmed >= c.srv.opt.Credits
-	return p.answered + uint64(len(p.batches)) - 1
+	return p.confirms.Add(1)
 }
 
 // Outbox implements queue.Buffered.
@@ -56,43 +56,48 @@ func (p *publisher) Outbox() queue.Outbox { return &p.c.Out }
 // Confirmed implements queue.Publisher.
 func (p *publisher) Confirmed(numbers []uint64, ok bool) {
 	if ok {
-		p.resolve(numbers, wire.OK)
+		p.resolve(numbers, protocol.Accepted)
 	} else {
-		p.resolve(numbers, wire.StreamNotAvailable)
+		p.resolve(numbers, protocol.Failed)
 	}
 }
 
 // Refused implements queue.Appellant. The only reason is that the stream has no room for the publisher's name.
 func (p *publisher) Refused(number uint64, _ queue.Refusal) {
-	p.resolve([]uint64{number}, wire.PreconditionFailed)
+	p.resolve([]uint64{number}, protocol.Rejected)
+}
+
+// codeOfOutcome is the code with which the client learns the outcome of a batch.
+var codeOfOutcome = [...]wire.Code{
+	protocol.Accepted: wire.OK, protocol.Failed: wire.StreamNotAvailable, protocol.Rejected: wire.PreconditionFailed,
 }
 
 // resolve sets the answer to some batches. The client gets the answers in the order of its publishes.
-func (p *publisher) resolve(numbers []uint64, code wire.Code) {
+func (p *publisher) resolve(numbers []uint64, o protocol.Outcome) {
 	c := p.c
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	for _, n := range numbers {
-		p.batches[n-p.answered].code = code
+		p.confirms.Resolve(n, o)
 	}
 	batches, ids := p.batches, p.ids
-	for len(batches) > 0 && batches[0].code != 0 {
-		var like batch // the leading ones with the same code, together
-		for like.code = batches[0].code; len(batches) > 0 && batches[0].code == like.code; batches = batches[1:] {
-			like.ranges, like.messages = like.ranges+batches[0].ranges, like.messages+batches[0].messages
-			p.answered++
+	p.confirms.Report(func(first, last uint64, o protocol.Outcome) {
+		n := last - first + 1
+		var run batch
+		for _, b := range batches[:n] {
+			run.ranges, run.messages = run.ranges+b.ranges, run.messages+b.messages
 		}
-		p.answer(ids[:like.ranges], int64(like.messages), like.code)
-		ids = ids[like.ranges:]
-	}
+		p.answer(ids[:run.ranges], int64(run.messages), codeOfOutcome[o])
+		batches, ids = batches[n:], ids[run.ranges:]
+	})
 	p.batches, p.ids = keepLast(p.batches, len(batches)), keepLast(p.ids, len(ids))
 	if o := &c.srv.opt; c.throttled && c.unconfirmed <= max(0, o.Credits-o.Unblock) {
 		c.throttled = false
-		c.rouse()
+		c.Interrupt(func() {}) // ends the reader's pause
 	}
 	c.checkOwing()
 	if len(p.batches) == 0 && !p.use.movedAt.IsZero() {
-		c.poke(func() { c.checkMoves(time.Now()) })
+		c.onReader(func() { c.checkMoves(time.Now()) })
 	}
 }
 
@@ -108,12 +113,11 @@ func keepLast[T any](list []T, n int) []T {
 func (p *publisher) answer(ids []idRange, messages int64, code wire.Code) {
 	c := p.c
 	c.unconfirmed -= countIDs(ids)
-	for _, n := range [...]*counts{&p.counts, &c.counts} {
-		if code == wire.OK {
-			n.confirmed += messages
-		} else {
-			n.errored += messages
-		}
+	if code == wire.OK {
+		p.counts.confirmed += messages
+		c.Counts.Confirmed += messages
+	} else {
+		p.counts.errored += messages
 	}
 	switch {
 	case p.removed:
@@ -135,7 +139,7 @@ func (c *conn) appendAnswers(publisher uint8, ids []idRange, code wire.Code) {
 	if c.Out.Dead() {
 		return
 	}
-	key, perFrame := wire.PublishConfirm, max(1, (c.frameMax-overhead)/idBytes)
+	key, perFrame := wire.PublishConfirm, max(1, (c.FrameMax-overhead)/idBytes)
 	if c.counted(code) != wire.OK {
 		key = wire.PublishError
 	}

@@ -12,9 +12,8 @@ import (
 // for ever to find the leader there. So its locator, the connection that asks, is told that this node is the leader.
 func (c *conn) locate(q *broker.Queue) (leader Address, ok bool, replicas []Address) {
 	d := c.srv.opt.Directory
-	name, _ := c.properties.Lookup("connection_name")
 	leader, ok, replicas = d.Locate(q, c.Conn)
-	if ok && strings.HasPrefix(name, "rabbitmq-stream-locator") && c.user.UserName == "guest" {
+	if ok && strings.HasPrefix(c.ClientName(), "rabbitmq-stream-locator") && c.User() == "guest" {
 		if self := d.Self(c.Conn); self.Host == "localhost" {
 			return self, true, nil
 		}

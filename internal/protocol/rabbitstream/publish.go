@@ -4,6 +4,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/queue/stream"
 	"github.com/warrenmq/warren/queue/stream/chunk"
@@ -22,10 +23,10 @@ type publisher struct {
 	highest uint64 // of the ids in its batches
 
 	// guarded by c.Out
-	removed  bool      // the client gets no more answers
-	answered uint64    // number of batches before the first in batches
-	batches  []batch   // submitted, and not yet answered to the client
-	ids      []idRange // of these batches, in order
+	removed  bool              // the client gets no more answers
+	confirms protocol.Confirms // numbers the batches
+	batches  []batch           // submitted, and not yet answered to the client
+	ids      []idRange         // of these batches, in order
 	counts   counts
 }
 
@@ -38,7 +39,7 @@ func (c *conn) declarePublisher(cmd *wire.Command) {
 }
 
 func (c *conn) addPublisher(q *broker.Queue, id uint8, reference string) wire.Code {
-	if len(reference) > wire.ReferenceMax || c.srv.opt.Broker.Alarms.Resources().DiskAlarm {
+	if len(reference) > wire.ReferenceMax || c.srv.service.Broker.Alarms.Resources().DiskAlarm {
 		return wire.PreconditionFailed
 	}
 	for _, p := range c.publishers {
@@ -53,13 +54,14 @@ func (c *conn) addPublisher(q *broker.Queue, id uint8, reference string) wire.Co
 	if u == nil {
 		return wire.StreamNotAvailable
 	}
-	c.memory.Resize(c.memory.Bytes() + publisherOverhead)
+	c.ChargeMemory(publisherOverhead)
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	if c.publishers == nil {
 		c.publishers = map[uint8]*publisher{}
 	}
 	c.publishers[id] = &publisher{c: c, use: u, id: id, reference: reference}
+	c.Counts.Publishers++
 	q.Publishers.Add(1)
 	return wire.OK
 }
@@ -77,11 +79,12 @@ func (c *conn) deletePublisher(cmd *wire.Command) {
 
 // removePublisher removes p. Its submitted messages are still stored.
 func (c *conn) removePublisher(p *publisher) {
-	c.memory.Shrink(publisherOverhead)
+	c.ChargeMemory(-publisherOverhead)
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	p.removed = true
 	delete(c.publishers, p.id)
+	c.Counts.Publishers--
 	p.use.q.Publishers.Add(-1)
 }
 
@@ -101,7 +104,7 @@ func (c *conn) publish(cmd *wire.Command) {
 	case n == 0:
 	case p == nil:
 		c.refuseItems(cmd.ID, cmd.Data, filtered, wire.PublisherDoesNotExist)
-	case c.access().MayWrite(auth.Queue, p.use.q.Config().Name) != nil:
+	case c.Access().MayWrite(auth.Queue, p.use.q.Config().Name) != nil:
 		c.refuseItems(cmd.ID, cmd.Data, filtered, wire.AccessRefused)
 	case !c.hold(p, cmd.Data, filtered):
 		p.submit(c.In.Buffer(), cmd.Data, filtered)
@@ -115,9 +118,9 @@ const unpackedMax = 64 << 20
 // acceptable reports whether an entry is sound and within the limits.
 func (s *Server) acceptable(e *chunk.StreamEntry) bool {
 	if !e.Batch {
-		return int64(len(e.Data)) <= s.opt.MaxMessageSize
+		return int64(len(e.Data)) <= s.service.MaxMessageSize
 	}
-	return e.Unpacked <= unpackedMax && int64(len(e.Data)) <= s.opt.MaxMessageSize && e.Sound()
+	return e.Unpacked <= unpackedMax && int64(len(e.Data)) <= s.service.MaxMessageSize && e.Sound()
 }
 
 // submit collects the well-formed items of a Publish for the stream, in batches that fit a chunk. They lie in buf.
@@ -165,7 +168,7 @@ func (p *publisher) addBatch(buf *amqp.Buffer, items []byte, filtered bool, load
 	}
 	number := p.expect(c.ids, load.Messages())
 	c.ids = c.ids[:0]
-	c.sender.Add(p.use.q.Queue, c.enveloper.Publish(buf, &b, p, number))
+	c.AddEvent(p.use.q.Queue, c.encoder.Publish(buf, &b, p, number))
 }
 
 // refuseItems sends a PublishError for well-formed items.
@@ -179,8 +182,7 @@ func (c *conn) refuseItems(publisher uint8, items []byte, filtered bool, code wi
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	if p := c.publishers[publisher]; p != nil {
-		c.counts.published += messages
-		c.counts.errored += messages
+		c.countPublished(messages)
 		p.counts.published += messages
 		p.counts.errored += messages
 	}

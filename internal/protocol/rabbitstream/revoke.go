@@ -8,18 +8,10 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 )
 
-// ExclusiveQueues implements broker.Client. The stream protocol has none.
-func (*conn) ExclusiveQueues() []*broker.Queue { return nil }
-
-// Revoke implements broker.Client.
-func (c *conn) Revoke(r broker.Revocation) {
-	c.InterruptWithin(closeTimeout, func() { c.revoke(r) })
-	c.rouse()
-}
-
-// revoke ends the use of each stream for which a permission is lost. A MetadataUpdate concerns a whole stream, so the
-// client has to declare the publishers or subscriptions again that it may still have there.
-func (c *conn) revoke(r broker.Revocation) {
+// ApplyRevocation implements protocol.Handler: it ends the use of each stream for which a permission is lost. A
+// MetadataUpdate concerns a whole stream, so the client has to declare the publishers or subscriptions again that it
+// may still have there.
+func (c *conn) ApplyRevocation(r broker.Revocation) {
 	if c.phase != open {
 		return
 	}
@@ -28,7 +20,7 @@ func (c *conn) revoke(r broker.Revocation) {
 		if refusal := cmp.Or(r.Read[name], r.Write[name]); refusal != nil {
 			u.evict()
 			if c.ShouldLog(refusal.Error()) {
-				c.say(slog.LevelWarn, "publishers and subscriptions ended", "reason", logging.Clean(refusal.Error()))
+				c.Log(slog.LevelWarn, "publishers and subscriptions ended", "reason", logging.Clean(refusal.Error()))
 			}
 		}
 	}

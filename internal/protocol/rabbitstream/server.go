@@ -1,27 +1,20 @@
 package rabbitstream
 
 import (
-	"log/slog"
-	"sync/atomic"
 	"time"
 
-	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/protocol"
+	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/internal/transport"
 )
 
 // Options configure a Server. Zero values are not defaults: internal/config has those.
 type Options struct {
-	Broker    *broker.Broker
-	Users     *auth.Store
-	Log       *slog.Logger
 	Directory Directory
 
-	Product, Version string // as clients see them; they switch features on by the version
-
-	FrameMax       uint32        // bytes, offered; 0: as much as the largest message needs
-	Heartbeat      time.Duration // offered; 0: none
-	MaxMessageSize int64         // bytes
+	FrameMax  uint32        // bytes, offered; 0: as much as the largest message needs
+	Heartbeat time.Duration // offered; 0: none
 
 	// Credits is the number of unconfirmed entries at which a connection is no longer read. It is read again when
 	// Unblock of them are confirmed.
@@ -46,19 +39,26 @@ type Directory interface {
 	Locate(q *broker.Queue, c *transport.Conn) (leader Address, ok bool, replicas []Address)
 }
 
+var spec = protocol.Spec{
+	Protocol:  broker.Protocol{Name: "stream", Term: "stream", Label: broker.LabelStream},
+	ShortName: "stream", Heartbeat: string(wire.Begin(nil, wire.Heartbeat).End()),
+}
+
 // A Server implements the stream protocol for the clients that a transport.Server accepts.
 type Server struct {
-	opt  Options
-	log  *slog.Logger // category "connection"
-	held atomic.Int64 // bytes that connections hold back during an alarm
+	service *protocol.Service
+	opt     Options
 }
 
 // New creates a Server.
-func New(opt Options) *Server {
-	return &Server{opt: opt, log: opt.Log.With("category", "connection")}
+func New(env *protocol.Env, opt Options) *Server {
+	return &Server{service: env.NewService(spec), opt: opt}
 }
 
 // Open implements transport.Protocol.
-func (s *Server) Open(fc *transport.Conn) transport.Handler {
-	return &conn{Conn: fc, srv: s, wake: make(chan struct{}, 1), frameMax: initialFrameMax, deliverVersion: 1}
+func (s *Server) Open(tc *transport.Conn) transport.Handler {
+	c := &conn{srv: s, deliverVersion: 1}
+	c.Init(s.service, tc, c)
+	c.FrameMax = initialFrameMax
+	return c
 }

@@ -1,13 +1,14 @@
 package rabbitstream
 
 import (
+	"errors"
 	"time"
 
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 )
 
 // Single active consumer. The stream elects (stream.Member); this file is the dialogue with the client. An elected
-// consumer gets nothing until it has answered where to begin, and the next one is not elected until a deposed one has
+// consumer gets nothing until it has answered where to begin, and the next one is not elected until a revoked one has
 // answered, because it stores its offset first.
 
 // An update is a ConsumerUpdate that the client has not answered.
@@ -23,7 +24,7 @@ const updateTimeout = time.Minute
 // onElected is the Elected of s's member.
 func (s *subscription) onElected(active bool) {
 	c := s.c
-	c.poke(func() {
+	c.onReader(func() {
 		if c.subscriptions[s.id] != s {
 			return
 		}
@@ -69,7 +70,7 @@ func (c *conn) checkUpdates(now time.Time) {
 		case c.subscriptions[u.to.id] != u.to:
 			delete(c.updates, id)
 		case now.Sub(u.at) >= updateTimeout:
-			c.hangUp("no response to ConsumerUpdate")
+			c.hangUp(errors.New("no response to ConsumerUpdate"))
 		default:
 			c.timed.Store(true)
 		}

@@ -21,7 +21,7 @@ import (
 
 // find returns the stream with a name; nil if there is none, or if the queue has another type.
 func (c *conn) find(name string) *broker.Queue {
-	if t, ok := c.vhost.Table().Queue(name); ok && broker.QueueOf(t).IsStream() {
+	if t, ok := c.Access().VHost.Table().Queue(name); ok && broker.QueueOf(t).IsStream() {
 		return broker.QueueOf(t)
 	}
 	return nil
@@ -29,7 +29,7 @@ func (c *conn) find(name string) *broker.Queue {
 
 // findFor is find for a command that needs a permission, which may checks. The stream is nil unless the code is OK.
 func (c *conn) findFor(may func(broker.Access, auth.Kind, string) error, name string) (*broker.Queue, wire.Code) {
-	if may(c.access(), auth.Queue, name) != nil {
+	if may(c.Access(), auth.Queue, name) != nil {
 		return nil, wire.AccessRefused
 	}
 	if q := c.find(name); q != nil {
@@ -41,7 +41,7 @@ func (c *conn) findFor(may func(broker.Access, auth.Kind, string) error, name st
 // missing returns the code for a stream that this node does not have in its definitions. A node that is cut off cannot
 // tell whether the stream exists, and clients give up a stream that does not.
 func (c *conn) missing() wire.Code {
-	if c.srv.opt.Broker.KnowsRoutes() {
+	if c.srv.service.Broker.KnowsRoutes() {
 		return wire.StreamDoesNotExist
 	}
 	return wire.StreamNotAvailable
@@ -88,8 +88,8 @@ func (c *conn) create(cmd *wire.Command) {
 		c.respond(cmd, wire.PreconditionFailed)
 		return
 	}
-	_, existed := c.vhost.Table().Queue(name)
-	_, _, err := c.access().DeclareQueue(broker.QueueSpec{Name: name, Durable: true, Args: args})
+	_, existed := c.Access().VHost.Table().Queue(name)
+	_, _, err := c.Access().DeclareQueue(broker.QueueSpec{Name: name, Durable: true, Args: args})
 	code := c.explain("stream not created", err)
 	if existed && (code == wire.OK || code == wire.StreamNotAvailable) {
 		code = wire.StreamAlreadyExists
@@ -100,7 +100,7 @@ func (c *conn) create(cmd *wire.Command) {
 // explain is codeOf, and also logs an error, because the protocol has no place for its text.
 func (c *conn) explain(msg string, err error) wire.Code {
 	if err != nil && c.ShouldLog(err.Error()) {
-		c.say(slog.LevelWarn, msg, "error", logging.Clean(err.Error()))
+		c.Log(slog.LevelWarn, msg, "error", logging.Clean(err.Error()))
 	}
 	return codeOf(err)
 }
@@ -108,7 +108,7 @@ func (c *conn) explain(msg string, err error) wire.Code {
 func (c *conn) delete(cmd *wire.Command) {
 	q, code := c.findFor(broker.Access.MayConfigure, cmd.Stream)
 	if q != nil {
-		_, err := c.vhost.DeleteQueue(q, false, false, c)
+		_, err := c.Access().VHost.DeleteQueue(q, false, false, c)
 		code = c.explain("stream not deleted", err)
 	}
 	c.respond(cmd, code)
@@ -184,14 +184,14 @@ func (c *conn) streamStats(cmd *wire.Command) {
 		Text("committed_chunk_id").U64(last).Text("first_chunk_id").U64(first).Text("last_chunk_id").U64(last))
 }
 
-// storeOffset has no response, so the client hears of no fault.
+// storeOffset has no response, so the client learns of no fault.
 func (c *conn) storeOffset(cmd *wire.Command) {
 	q, _ := c.findFor(broker.Access.MayRead, cmd.Stream)
 	if q == nil || len(cmd.Reference) > wire.ReferenceMax {
 		return
 	}
 	if u := c.useForOffset(q); u != nil {
-		c.sender.Add(q.Queue, c.enveloper.StoreOffset(c.In.Buffer(), u.tracker(), cmd.Reference, cmd.Offset.Value))
+		c.AddEvent(q.Queue, c.encoder.StoreOffset(c.In.Buffer(), u.tracker(), cmd.Reference, cmd.Offset.Value))
 	}
 }
 
@@ -214,7 +214,7 @@ func (c *conn) query(cmd *wire.Command, kind chunk.Kind, missing wire.Code) {
 		defer cancel()
 		var ok bool
 		var err error
-		key := chunk.Key{Kind: kind, Reference: cmd.Reference, Owner: stream.TrackingOwner(c.user.UserName)}
+		key := chunk.Key{Kind: kind, Reference: cmd.Reference, Owner: stream.TrackingOwner(c.User())}
 		value, ok, err = q.AsStream().QueryTracking(ctx, key)
 		code = codeOf(err)
 		if code == wire.OK && !ok {

@@ -1,14 +1,14 @@
 package rabbitstream
 
 import (
+	"errors"
 	"math"
 	"strings"
 	"time"
 
-	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
-	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream"
 )
@@ -34,17 +34,24 @@ type subscription struct {
 }
 
 func (c *conn) subscribe(cmd *wire.Command) {
-	q, code := c.findFor(broker.Access.MayRead, cmd.Stream)
-	if q != nil {
-		code = c.addSubscription(q, cmd)
-	}
-	if code != wire.OK {
+	var code wire.Code // 0 unless the queue is a stream that the user may read
+	err := c.Access().Consume(cmd.Stream, func(q *broker.Queue) error {
+		if q.IsStream() {
+			code = c.addSubscription(q, cmd)
+		}
+		return nil
+	})
+	e, _ := errors.AsType[*amqp.Error](err)
+	switch {
+	case code == wire.OK && err != nil: // the permission was lost meanwhile
+		c.ApplyRevocation(broker.Revocation{Read: map[string]error{cmd.Stream: err}})
+	case code == wire.OK: // addSubscription has responded
+	case code != 0:
 		c.respond(cmd, code)
-		return
-	}
-	// Again: a review of rights meanwhile has not seen the subscription.
-	if err := c.access().MayRead(auth.Queue, cmd.Stream); err != nil {
-		c.revoke(broker.Revocation{Read: map[string]error{cmd.Stream: err}})
+	case err == nil || e != nil && (e.Code == amqp.NotFound || e.Code == amqp.ResourceLocked):
+		c.respond(cmd, c.missing())
+	default:
+		c.respond(cmd, wire.AccessRefused)
 	}
 }
 
@@ -76,7 +83,7 @@ func (c *conn) addSubscription(q *broker.Queue, cmd *wire.Command) wire.Code {
 	if single == "true" {
 		s.member = &stream.Member{Group: group, Partition: -1, Elected: s.onElected}
 		if super, ok := cmd.Properties.Lookup("super-stream"); ok {
-			s.member.Partition = c.vhost.PartitionIndex(super, cmd.Stream)
+			s.member.Partition = c.Access().VHost.PartitionIndex(super, cmd.Stream)
 		}
 		// Join first, so that a client that subscribes after the response is behind s in the group.
 		q.AsStream().Join(s.member)
@@ -84,8 +91,8 @@ func (c *conn) addSubscription(q *broker.Queue, cmd *wire.Command) wire.Code {
 	} else if err := s.start(s.offset, response.End()); err != nil {
 		return codeOf(err)
 	}
-	s.tell(true)
-	c.memory.Resize(c.memory.Bytes() + subscriptionFootprint(s.properties))
+	s.emitEvent(true)
+	c.ChargeMemory(subscriptionFootprint(s.properties))
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	if c.subscriptions == nil {
@@ -138,7 +145,7 @@ func (s *subscription) stop() {
 	if s.reading == nil {
 		return
 	}
-	s.c.flush()
+	s.c.Flush()
 	s.reading.Unsubscribe()
 	s.c.Out.Lock()
 	defer s.c.Out.Unlock()
@@ -161,8 +168,8 @@ func (c *conn) removeSubscription(s *subscription) {
 	if s.member != nil {
 		s.use.q.AsStream().Quit(s.member)
 	}
-	s.tell(false)
-	c.memory.Shrink(subscriptionFootprint(s.properties))
+	s.emitEvent(false)
+	c.ChargeMemory(-subscriptionFootprint(s.properties))
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	delete(c.subscriptions, s.id)
@@ -181,7 +188,7 @@ func (c *conn) credit(cmd *wire.Command) {
 	case s == nil || s.reading == nil:
 		c.send(wire.Begin(nil, wire.Credit|wire.Response).Code(c.counted(code)).U8(cmd.ID))
 	case cmd.Credit > 0:
-		c.sender.Add(s.use.q.Queue, s.reading.Grant(int(cmd.Credit)))
+		c.AddEvent(s.use.q.Queue, s.reading.Grant(int(cmd.Credit)))
 	}
 }
 
@@ -193,7 +200,7 @@ func (s *subscription) Room() int {
 	o := &s.c.Out
 	o.Lock()
 	defer o.Unlock()
-	return o.Room(s.use.q.Queue, 4*transport.RoomStep)
+	return s.c.Room(s.use.q.Queue)
 }
 
 // Deliver implements stream.Subscriber.

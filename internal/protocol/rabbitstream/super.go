@@ -9,12 +9,12 @@ import (
 )
 
 func (c *conn) route(cmd *wire.Command) {
-	streams, err := c.vhost.RouteToStreams(cmd.Stream, cmd.Text)
+	streams, err := c.Access().VHost.RouteToStreams(cmd.Stream, cmd.Text)
 	c.respondStreams(cmd, streams, err)
 }
 
 func (c *conn) partitions(cmd *wire.Command) {
-	streams, err := c.vhost.Partitions(cmd.Stream)
+	streams, err := c.Access().VHost.Partitions(cmd.Stream)
 	c.respondStreams(cmd, streams, err)
 }
 
@@ -22,7 +22,7 @@ func (c *conn) partitions(cmd *wire.Command) {
 // empty list makes a client treat its message as unroutable, so only a node that knows the routes sends one.
 func (c *conn) respondStreams(cmd *wire.Command, streams []string, err error) {
 	code := wire.OK
-	if err != nil || len(streams) == 0 && !c.srv.opt.Broker.KnowsRoutes() {
+	if err != nil || len(streams) == 0 && !c.srv.service.Broker.KnowsRoutes() {
 		code = c.missing()
 	}
 	c.send(c.response(cmd, code).Texts(streams))
@@ -39,7 +39,7 @@ func (c *conn) createSuperStream(cmd *wire.Command) {
 	for i, name := range cmd.Streams {
 		s.Partitions = append(s.Partitions, broker.PartitionSpec{Stream: broker.StripName(name), Key: cmd.Keys[i]})
 	}
-	if err := c.access().CreateSuperStream(s); errors.As(err, new(broker.ExistsError)) {
+	if err := c.Access().CreateSuperStream(s); errors.As(err, new(broker.ExistsError)) {
 		c.respond(cmd, wire.StreamAlreadyExists)
 	} else {
 		c.respond(cmd, c.explain("super stream not created", err))
@@ -47,7 +47,7 @@ func (c *conn) createSuperStream(cmd *wire.Command) {
 }
 
 func (c *conn) deleteSuperStream(cmd *wire.Command) {
-	err := c.access().DeleteSuperStream(broker.StripName(cmd.Stream))
+	err := c.Access().DeleteSuperStream(broker.StripName(cmd.Stream))
 	if e, ok := errors.AsType[*amqp.Error](err); ok && e.Code == amqp.NotFound {
 		c.respond(cmd, wire.StreamDoesNotExist)
 		return

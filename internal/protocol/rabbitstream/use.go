@@ -61,19 +61,19 @@ func (c *conn) useForOffset(q *broker.Queue) *use {
 // them is checked each time. A refusal is remembered, because an external back end would be asked for each offset.
 func (u *use) tracker() queue.Tracker {
 	if policy := u.q.Effective(); u.known.Shares || policy != u.policy {
-		u.known, u.policy = u.c.access().Tracker(u.q), policy
+		u.known, u.policy = u.c.Access().Tracker(u.q), policy
 	}
 	return u.known
 }
 
-// Gone implements stream.Watcher. Clients ask for the stream's metadata as soon as they are told, so they hear of a
-// deletion only when the definition is gone.
+// Gone implements stream.Watcher. Clients ask for the stream's metadata as soon as they are notified, so they learn of
+// a deletion only when the definition is gone.
 func (u *use) Gone() {
-	tell := func() { u.c.poke(u.evict) }
+	notify := func() { u.c.onReader(u.evict) }
 	if u.q.AsStream().Deleted() {
-		u.q.AfterRemoval(tell)
+		u.q.AfterRemoval(notify)
 	} else {
-		tell()
+		notify()
 	}
 }
 
@@ -82,7 +82,7 @@ func (u *use) Gone() {
 // later ones are ignored.
 func (u *use) Moved() {
 	c := u.c
-	c.poke(func() {
+	c.onReader(func() {
 		for _, p := range c.publishers {
 			if p.use == u && u.movedAt.IsZero() {
 				c.Out.Lock()
@@ -128,7 +128,7 @@ func (c *conn) evictDeleted() {
 	}
 }
 
-// evict ends u, unless it has ended, and tells the client.
+// evict ends u, unless it has ended, and notifies the client.
 func (u *use) evict() {
 	if c := u.c; c.uses[u.q] == u {
 		c.drop(u)
@@ -153,7 +153,7 @@ func (u *use) dropIfIdle() {
 
 // drop ends u with its publishers and subscriptions.
 func (c *conn) drop(u *use) {
-	c.flush()
+	c.Flush()
 	for _, p := range c.publishers {
 		if p.use == u {
 			c.removePublisher(p)

@@ -24,8 +24,8 @@ $leaves: amqp selector queue/rpc internal/store internal/config internal/stats i
     internal/backpressure internal/definitions/ignored internal/preauth internal/lograte
 $parts: exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/logging
     internal/scrub
-$edges: internal/protocol/amqp091 internal/protocol/rabbitstream internal/metrics internal/metrics/health
-    internal/mgmt federation shovel
+$edges: internal/protocol internal/protocol/amqp091 internal/protocol/rabbitstream internal/metrics
+    internal/metrics/health internal/mgmt federation shovel
 
 cmd/warren: internal/node internal/config internal/logging internal/config/rabbitmq
 cmd/mqctl: amqp selector internal/definitions internal/perf internal/migrate internal/mgmt/client internal/config
@@ -36,8 +36,12 @@ internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/
     internal/auth/httpauth internal/broker/alarm internal/broker/rawlog
     internal/mgmt/control internal/mgmt/rest internal/mgmt/status
 
-internal/protocol/amqp091: $leaves $parts internal/broker internal/transport
-internal/protocol/rabbitstream: $leaves $parts internal/broker internal/transport
+internal/protocol: amqp exchange queue internal/auth internal/broker internal/budget internal/clock internal/logging
+    internal/socket internal/stats internal/transport
+$protocol: amqp exchange queue internal/auth internal/broker internal/logging internal/protocol internal/socket
+    internal/transport
+internal/protocol/amqp091: $protocol
+internal/protocol/rabbitstream: $protocol
     internal/protocol/rabbitstream/wire queue/stream queue/stream/chunk
 internal/protocol/rabbitstream/wire: amqp queue/stream/chunk
 internal/metrics/health:

@@ -1,8 +1,8 @@
-package amqp091
+package protocol
 
 import "github.com/warrenmq/warren/internal/broker"
 
-// A queueSet holds the queues that a connection or a channel has to release when it ends. Whenever its size has
+// A queueSet holds the queues that a session or a channel has to release when it ends. Whenever its size has
 // doubled, deleted queues are dropped from it. So a client that keeps creating and losing queues costs memory only in
 // proportion to its existing queues.
 type queueSet struct {

@@ -1,4 +1,4 @@
-package amqp091
+package protocol
 
 import (
 	"maps"
@@ -6,7 +6,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -17,32 +16,32 @@ func TestUnackedAgainstModel(t *testing.T) {
 	for seed := range uint64(40) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		var u unacked
-		model := map[amqp.DeliveryTag]uint32{} // by tag, the time of delivery, by which it is told apart here
-		var taken []txSettle
-		tag := amqp.DeliveryTag(0)
+		model := map[uint64]uint32{} // by tag, the time of delivery, by which it is told apart here
+		var taken []settlement
+		tag := uint64(0)
 		for step := range uint32(1500) {
 			switch rnd.IntN(8) {
 			case 0, 1, 2: // deliveries, now and then after some that need no acknowledgement
-				tag += amqp.DeliveryTag(1 + max(0, rnd.IntN(12)-8))
+				tag += uint64(1 + max(0, rnd.IntN(12)-8))
 				u.add(unackedDelivery{queue: q, tag: tag, at: step})
 				model[tag] = step
 			case 3, 4, 5, 6:
-				at := amqp.DeliveryTag(rnd.Uint64N(uint64(tag) + 3))
+				at := rnd.Uint64N(tag + 3)
 				if keys := slices.Sorted(maps.Keys(model)); len(keys) > 0 && rnd.IntN(4) > 0 {
 					at = keys[rnd.IntN(min(len(keys), 30))]
 				}
 				multiple := rnd.IntN(4) == 0
 				_, there := model[at]
 				want := there || at == 0 && multiple
-				var got []amqp.DeliveryTag
+				var got []uint64
 				ok := u.take(at, multiple, func(d *unackedDelivery) {
 					if model[d.tag] != d.at {
 						t.Fatalf("seed %d: %d is another delivery", seed, d.tag)
 					}
 					got = append(got, d.tag)
-					taken = append(taken, txSettle{unackedDelivery: *d})
+					taken = append(taken, settlement{unackedDelivery: *d})
 				})
-				var expect []amqp.DeliveryTag
+				var expect []uint64
 				for _, k := range slices.Sorted(maps.Keys(model)) {
 					if want && (k == at || multiple && (at == 0 || k < at)) {
 						expect = append(expect, k)
@@ -58,7 +57,7 @@ func TestUnackedAgainstModel(t *testing.T) {
 					taken = nil
 					break
 				}
-				slices.SortFunc(taken, func(a, b txSettle) int { return int(a.tag) - int(b.tag) })
+				slices.SortFunc(taken, func(a, b settlement) int { return int(a.tag) - int(b.tag) })
 				u.putBack(taken)
 				for _, s := range taken {
 					model[s.tag] = s.at
@@ -84,7 +83,7 @@ func TestUnackedGap(t *testing.T) {
 	if len(u.ring) > 8 {
 		t.Errorf("two deliveries take %d places", len(u.ring))
 	}
-	known := map[amqp.DeliveryTag]bool{2: false, 1e9 - 1: false, 1e9 + 1: false, 1e9: true, 1: true, 1<<64 - 1: false}
+	known := map[uint64]bool{2: false, 1e9 - 1: false, 1e9 + 1: false, 1e9: true, 1: true, 1<<64 - 1: false}
 	for tag, want := range known {
 		if _, ok := u.find(tag); ok != want {
 			t.Errorf("find(%d) = %v", tag, ok)
@@ -97,7 +96,7 @@ func TestUnackedStraggler(t *testing.T) {
 	q := queue.New(queue.Config{Name: "q"}, queue.NoSettings(), nil, 0, queue.Storage{})
 	var u unacked
 	u.add(unackedDelivery{queue: q, tag: 1})
-	for tag := amqp.DeliveryTag(2); tag < 10_000; tag++ {
+	for tag := uint64(2); tag < 10_000; tag++ {
 		u.add(unackedDelivery{queue: q, tag: tag})
 		if !u.take(tag, false, func(*unackedDelivery) {}) {
 			t.Fatalf("delivery %d is not known", tag)

@@ -2,11 +2,13 @@ package amqp091
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/stats"
 )
 
@@ -132,9 +134,9 @@ func TestCountsOfTransactions(t *testing.T) {
 	must(t, d.Ack(false), ch.TxCommit())
 	v := h.broker.Statistics().Values
 	if v[stats.Uncommitted] != 0 || v[stats.UncommittedAcks] != 0 ||
-		v[stats.AMQPLogins] != 1 || v[stats.AMQPRefused] != 0 {
-		t.Errorf("%d messages and %d acks are still uncommitted; %d logins",
-			v[stats.Uncommitted], v[stats.UncommittedAcks], v[stats.AMQPLogins])
+		!slices.Contains(h.broker.Logins(), broker.Logins{Protocol: "amqp091", All: 1}) {
+		t.Errorf("%d messages and %d acks are still uncommitted; logins: %v",
+			v[stats.Uncommitted], v[stats.UncommittedAcks], h.broker.Logins())
 	}
 	want(t, "channel", h.broker.Clients()[0].Channels()[0].Statistics, map[stats.Field]int64{
 		stats.Publish: 1, stats.Get: 1, stats.Ack: 1,

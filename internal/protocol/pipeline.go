@@ -1,4 +1,4 @@
-package amqp091
+package protocol
 
 import "sync/atomic"
 
@@ -9,7 +9,7 @@ import "sync/atomic"
 // until the first of them is confirmed. A trial delays a publisher that waits for each confirm; trials therefore become
 // rarer each time that they find one.
 type pipeline struct {
-	answered atomic.Uint64 // highest publish number up to which all have an answer; set with conn.Out locked
+	answered atomic.Uint64 // highest publish number up to which all have an answer; set with Out locked
 
 	// owned by the reader
 	trial  uint64 // number of the first publish of the last trial; 0: there was none

@@ -1,0 +1,99 @@
+package broker
+
+import (
+	"slices"
+	"sync/atomic"
+
+	"github.com/warrenmq/warren/internal/stats"
+)
+
+// The labels of the protocols that the metrics always list, in this order.
+const (
+	LabelHTTP   = "http"
+	LabelAMQP   = "amqp091" // also has the statistics that queues and exchanges count, because they know no protocol
+	LabelStream = "stream"
+)
+
+// ProtocolCounters are the node's counters of one protocol. They have no history. Any goroutine may change them.
+type ProtocolCounters struct {
+	Consumers atomic.Int64     // level: consumers that belong to no channel
+	Errors    [32]atomic.Int64 // frames that were sent with an error, by the protocol's own code
+
+	label           string // immutable
+	logins, refused atomic.Int64
+	totals          stats.Values // guarded by statistics.mu
+}
+
+// ProtocolCounters returns the counters of the protocol with a label, see Protocol. The first call adds the protocol to
+// Logins and ByProtocol.
+func (b *Broker) ProtocolCounters(label string) *ProtocolCounters { return b.stats.protocol(label) }
+
+func (n *statistics) protocol(label string) *ProtocolCounters {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if i := slices.IndexFunc(n.protocols, func(p *ProtocolCounters) bool { return p.label == label }); i >= 0 {
+		return n.protocols[i]
+	}
+	p := &ProtocolCounters{label: label}
+	n.protocols = append(n.protocols, p)
+	return p
+}
+
+// CountLogin counts an attempt to log in.
+func (p *ProtocolCounters) CountLogin(refused bool) {
+	p.logins.Add(1)
+	if refused {
+		p.refused.Add(1)
+	}
+}
+
+// SumFor adds a change to the totals of the vhost, the node and a protocol.
+func (v *VHost) SumFor(p *ProtocolCounters, change *stats.Values) {
+	n := &v.broker.stats
+	n.Add(v.stats, change)
+	n.Add(n.node, change)
+	n.mu.Lock()
+	p.totals.Add(change)
+	n.mu.Unlock()
+}
+
+// sum is SumFor for a queue or an exchange.
+func (v *VHost) sum(change *stats.Values) { v.SumFor(v.broker.stats.protocol(LabelAMQP), change) }
+
+// ProtocolTotals are the part of the totals of all vhosts that one protocol has caused since the node's start.
+type ProtocolTotals struct {
+	Label  string
+	Values stats.Values
+}
+
+// ByProtocol returns the totals of all protocols except HTTP, in a fixed order.
+func (b *Broker) ByProtocol() (all []ProtocolTotals) {
+	n := &b.stats
+	n.Collect()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, p := range n.protocols {
+		if p.label != LabelHTTP {
+			all = append(all, ProtocolTotals{p.label, p.totals})
+		}
+	}
+	return all
+}
+
+// Logins counts the attempts to log in with one protocol.
+type Logins struct {
+	Protocol     string // its label
+	All, Refused int64
+}
+
+// Logins returns the attempts since the node's start. A protocol keeps its index in the result.
+func (b *Broker) Logins() (all []Logins) {
+	n := &b.stats
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, p := range n.protocols {
+		refused := p.refused.Load() // first, so that it does not exceed All
+		all = append(all, Logins{p.label, p.logins.Load(), refused})
+	}
+	return all
+}

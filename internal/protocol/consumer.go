@@ -1,0 +1,235 @@
+package protocol
+
+import (
+	"fmt"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/queue"
+)
+
+// ConsumeOptions describe a new consumer.
+type ConsumeOptions struct {
+	Tag       string     // unique in the channel; "": one is generated
+	NoAck     bool       // deliveries are settled when they are sent
+	Exclusive bool       // the queue may have no other consumer
+	Args      amqp.Table // those of basic.consume, such as x-priority and x-stream-offset
+}
+
+// A Consumer is a client's subscription to a queue, or to direct replies.
+type Consumer struct {
+	// Prefix is for the protocol: the encoded part that all the consumer's deliveries share. Set it when the consumer
+	// has started.
+	Prefix []byte
+
+	// immutable
+	inQueue   queue.Consumer
+	queue     *broker.Queue // nil for direct replies
+	replyName string        // see broker.Broker.OpenReply
+	stream    bool          // queue is a stream
+	timeout   uint16        // for acknowledgements: 1 + an index into Deliveries.timeouts; 0: the queue's timeout
+}
+
+// Tag returns the consumer's tag. Any goroutine may call it.
+func (c *Consumer) Tag() string { return c.inQueue.Tag }
+
+// Channel returns the consumer's channel. Any goroutine may call it.
+func (c *Consumer) Channel() *Channel { return c.inQueue.Session.(*queueSession).ch }
+
+// footprint returns the approximate memory of the consumer, in bytes.
+func (c *Consumer) footprint() int64 {
+	args := c.inQueue.Args
+	return int64(consumerOverhead + 2*len(c.Tag()) + args.Footprint() + exchange.SelectorFootprint(args))
+}
+
+// Consume starts a consumer of the queue called name, if the user may read from it. It calls started before the first
+// delivery, possibly on the queue's runner, so started must not block; anything that it sends precedes the deliveries.
+//
+// The error is for the client, and means that no consumer is left. It may follow started, if the permission was lost
+// meanwhile.
+func (d *Deliveries) Consume(name string, o ConsumeOptions, started func(*Consumer)) (err error) {
+	s := d.ch.session
+	o.Tag, err = d.newTag(o.Tag)
+	if err != nil {
+		return err
+	}
+	s.Flush()
+	err = s.Access().Consume(name, func(q *broker.Queue) error { return d.start(q, o, started) })
+	if err != nil {
+		d.cancel(o.Tag, nil)
+	}
+	return err
+}
+
+// start adds a consumer to q.
+func (d *Deliveries) start(q *broker.Queue, o ConsumeOptions, started func(*Consumer)) error {
+	s := d.ch.session
+	priority, err := consumerPriority(q, o.Args)
+	if err != nil {
+		return err
+	}
+	c := &Consumer{queue: q, stream: q.IsStream()}
+	c.inQueue = queue.Consumer{
+		Session: (*queueSession)(d), Data: c,
+		Tag: o.Tag, NoAck: o.NoAck, Exclusive: o.Exclusive, Priority: priority, Args: o.Args,
+	}
+	if c.stream {
+		c.inQueue.Tracker = func() queue.Tracker { return s.Access().Tracker(q) }
+	}
+	if !o.NoAck || c.stream { // a stream refuses no-ack, but a missing prefetch comes first
+		c.inQueue.Prefetch, c.timeout = d.prefetch, d.timeoutIndex(o.Args)
+	}
+	// The consumer is charged while it is in d.consumers. Until then this reservation stands in for it.
+	bytes := c.footprint()
+	if err := s.reserve(bytes, amqp.PreconditionFailed, "consumer"); err != nil {
+		return err
+	}
+	defer s.ChargeMemory(-bytes)
+	d.countCopies()
+	d.join(q)
+	return q.Consume(&c.inQueue, func() {
+		s.Out.Lock()
+		s.memory.Resize(s.memory.Bytes() + bytes)
+		if d.consumers == nil {
+			d.consumers = make(map[string]*Consumer)
+		}
+		d.consumers[o.Tag] = c
+		s.Out.Unlock()
+		c.emitCreated()
+		started(c)
+	})
+}
+
+// newTag returns the tag for a new consumer: the requested one, or a generated one if tag is "".
+func (d *Deliveries) newTag(tag string) (string, error) {
+	if tag == "" {
+		tag = broker.GeneratedName("amq.ctag-")
+	}
+	s := d.ch.session
+	s.Out.Lock()
+	inUse, count := d.consumers[tag] != nil, len(d.consumers)
+	s.Out.Unlock()
+	if d.reply != nil {
+		inUse = inUse || d.reply.Tag() == tag
+		count++
+	}
+	if inUse {
+		return "", amqp.Errorf(amqp.NotAllowed, "attempt to reuse consumer tag '%s'", tag)
+	}
+	if most := s.service.Limits().Consumers; most > 0 && count >= most {
+		return "", amqp.Errorf(amqp.NotAllowed, "reached maximum (%d) of consumers per channel", most)
+	}
+	return tag, nil
+}
+
+func consumerPriority(q *broker.Queue, args amqp.Table) (int32, error) {
+	invalid := func(name, reason string) error {
+		return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s: %s", name, q.Config(), reason)
+	}
+	if v, ok := args.Lookup("x-cancel-on-ha-failover"); ok {
+		if _, ok := v.(bool); !ok {
+			return 0, invalid("x-cancel-on-ha-failover", fmt.Sprintf("{unacceptable_type,%s}", amqp.TypeName(v)))
+		}
+	}
+	v, ok := args.Lookup("x-priority")
+	if !ok {
+		return 0, nil
+	}
+	n, ok := amqp.Int(v)
+	if !ok {
+		return 0, invalid("x-priority", fmt.Sprintf(`"expected integer, got %s"`, amqp.TypeName(v)))
+	}
+	return int32(max(min(n, 1<<31-1), -1<<31)), nil
+}
+
+// Cancel ends a consumer at the client's request; no delivery to it follows. Its unacknowledged deliveries stay with
+// the channel. An auto-delete queue is deleted with its last consumer. An unknown tag is no error.
+func (d *Deliveries) Cancel(tag string) {
+	s := d.ch.session
+	s.Flush()
+	if d.reply != nil && d.reply.Tag() == tag {
+		d.cancelReplies()
+	}
+	d.cancel(tag, s.handler)
+}
+
+// cancel ends the consumer of a queue, if there is one with the tag. by is as for emitDeleted.
+func (d *Deliveries) cancel(tag string, by broker.Client) {
+	s := d.ch.session
+	s.Out.Lock()
+	c := d.consumers[tag]
+	if c != nil {
+		d.remove(c)
+	}
+	s.Out.Unlock()
+	if c == nil {
+		return
+	}
+	last := c.queue.Cancel(&c.inQueue)
+	c.emitDeleted(by)
+	if last {
+		s.vhost.Unused(c.queue)
+	}
+}
+
+// remove removes c from d.consumers. Out is locked.
+func (d *Deliveries) remove(c *Consumer) {
+	delete(d.consumers, c.Tag())
+	d.ch.session.memory.Shrink(c.footprint())
+}
+
+// Revoke ends the consumer against the client's will, with the handler's AppendCancel. The consumer's unacknowledged
+// deliveries stay with the channel.
+func (c *Consumer) Revoke() {
+	ch := c.Channel()
+	ch.session.Flush()
+	last := c.queue.Cancel(&c.inQueue) // first, so that no delivery follows the notification
+	(*queueSession)(&ch.Deliveries).Cancelled(&c.inQueue)
+	if last {
+		ch.session.vhost.Unused(c.queue)
+	}
+}
+
+// Cancelled implements queue.Session: the queue has ended the consumer.
+func (d *queueSession) Cancelled(qc *queue.Consumer) {
+	ch, c := d.ch, qc.Data.(*Consumer)
+	out := &ch.session.Out
+	out.Lock()
+	// The client may have cancelled the consumer meanwhile, and may have reused the tag.
+	current := !ch.ended && !out.Dead() && d.consumers[qc.Tag] == c
+	if current {
+		(*Deliveries)(d).remove(c)
+		out.Prepare()
+		ch.handler.AppendCancel(c)
+		out.Wake()
+	}
+	out.Unlock()
+	if current {
+		c.emitDeleted(nil)
+	}
+}
+
+// emitCreated publishes the event for a new consumer.
+func (c *Consumer) emitCreated() {
+	if s := c.Channel().session; s.service.Broker.HasEventBindings() {
+		s.service.Broker.EmitConsumerCreated(s.handler, c.eventInfo())
+	}
+}
+
+// emitDeleted publishes the event for the end of a consumer. by is the client if it has cancelled the consumer, and
+// else nil.
+func (c *Consumer) emitDeleted(by broker.Client) {
+	if b := c.Channel().session.service.Broker; b.HasEventBindings() {
+		b.EmitConsumerDeleted(by, c.eventInfo())
+	}
+}
+
+func (c *Consumer) eventInfo() *broker.ConsumerInfo {
+	s := c.Channel().session
+	peer := s.PeerInfo()
+	s.Out.Lock() // the caller may be a queue's runner
+	defer s.Out.Unlock()
+	info := c.info(peer)
+	return &info
+}

@@ -1,0 +1,302 @@
+package protocol
+
+import (
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/transport"
+	"github.com/warrenmq/warren/queue"
+)
+
+// Deliveries is the part of a Channel that has the client's consumers, and the deliveries that the client has not
+// settled. Deliveries are numbered by tags, from 1.
+type Deliveries struct {
+	ch *Channel // immutable
+
+	joined queueSet // queues that may have consumers or unacknowledged deliveries of the channel; owned by the reader
+
+	// The reader changes these fields with Out locked, and may read them without the lock.
+	prefetch int             // for future consumers; 0: no limit
+	reply    *Consumer       // of direct replies
+	timeouts []time.Duration // distinct timeouts that consumers have requested
+
+	// guarded by Out
+	lastTag   uint64
+	unacked   unacked
+	shared    sharedPrefetch
+	copies    *copies              // nil unless the client is in this process and has consumed
+	consumers map[string]*Consumer // by tag
+}
+
+// A Verdict is the way in which a client settles a delivery.
+type Verdict uint8
+
+// The verdicts.
+const (
+	Ack           Verdict = iota
+	Return                // requeue the message, as basic.nack does
+	RejectRequeue         // requeue the message, as basic.reject does
+	Reject                // dead-letter or drop the message
+)
+
+// event returns the event that settles a delivery in its queue.
+func (v Verdict) event(h queue.Handle) queue.Event {
+	switch v {
+	case Ack:
+		return queue.Ack(h)
+	case Return:
+		return queue.Return(h)
+	}
+	return queue.Reject(h, v == RejectRequeue)
+}
+
+// Settle settles the delivery with the given tag. With multiple it settles all deliveries up to tag, or all of them if
+// tag is 0. The queues learn of it with the next Session.Flush; in a transaction, with the commit. If the tag is
+// unknown, nothing changes, and the error is for the client.
+func (d *Deliveries) Settle(tag uint64, multiple bool, v Verdict) error {
+	ch := d.ch
+	out := &ch.session.Out
+	out.Lock()
+	var known bool
+	if ch.mode == transactional {
+		known = ch.deferSettlement(tag, multiple, v)
+	} else {
+		known = d.unacked.take(tag, multiple, func(u *unackedDelivery) { d.settle(u, v) })
+	}
+	out.Unlock()
+	if !known {
+		return amqp.Errorf(amqp.PreconditionFailed, "unknown delivery tag %d", tag)
+	}
+	return nil
+}
+
+// settle collects the event for a delivery that has left d.unacked. Out is locked.
+func (d *Deliveries) settle(u *unackedDelivery, v Verdict) {
+	d.release(u)
+	if v == Ack {
+		d.ch.counts.ack++
+	}
+	d.ch.session.ownSender().Add(u.queue, v.event(u.handle))
+}
+
+// RequeueAll requeues all unacknowledged deliveries, except those that the open transaction has settled.
+func (d *Deliveries) RequeueAll() {
+	ch := d.ch
+	s := ch.session
+	s.Flush()
+	s.Out.Lock()
+	d.unacked.take(0, true, func(u *unackedDelivery) {
+		d.release(u)
+		if ch.mode == transactional {
+			s.AddEvent(u.queue, queue.Return(u.handle))
+		}
+	})
+	grouped := map[*broker.Queue]bool{} // Recover must void their handles, or the groups take a Return for progress
+	for _, c := range d.consumers {
+		if c.inQueue.InGroup() {
+			grouped[c.queue] = true
+		}
+	}
+	s.Out.Unlock()
+	for q := range d.joined.queues {
+		if ch.mode != transactional || grouped[q] {
+			q.Recover((*queueSession)(d))
+		}
+	}
+}
+
+// A Getter is a ChannelHandler whose protocol can fetch single messages.
+type Getter interface {
+	// AppendGot encodes the answer to Deliveries.Get, as the other Append methods do. ready is the number of messages
+	// that remain in the queue.
+	AppendGot(tag uint64, d queue.Delivery, ready int)
+}
+
+// Get fetches one message from the queue called name, if the user may read from it. The channel's handler must be a
+// Getter. got is false if the queue is empty. The error is for the client.
+func (d *Deliveries) Get(name string, noAck bool) (got bool, err error) {
+	s := d.ch.session
+	q, err := s.Access().ReadableQueue(name)
+	if err != nil {
+		return false, err
+	}
+	if !noAck {
+		d.join(q)
+	}
+	s.Flush()
+	s.AwaitOutputBudget()
+	got, err = q.Get((*queueSession)(d), noAck)
+	if err == nil && !got {
+		s.Out.Lock()
+		d.ch.counts.empty++
+		s.Out.Unlock()
+	}
+	// The answer can be much larger than the request, and one read can contain many thousands of requests.
+	s.Out.WaitRoom()
+	return got, err
+}
+
+// join records that the channel has to leave q when it ends.
+func (d *Deliveries) join(q *broker.Queue) {
+	s := d.ch.session
+	d.joined.add(s.vhost, s.handler, q)
+}
+
+// end forgets the deliveries and the consumers, and returns the consumers. Out is locked.
+func (d *Deliveries) end() map[string]*Consumer {
+	consumers := d.consumers
+	for _, c := range consumers {
+		d.ch.session.memory.Shrink(c.footprint())
+	}
+	d.consumers, d.unacked, d.shared.waiters = nil, unacked{}, transport.WaitList{}
+	if d.copies != nil {
+		d.releaseCopies()
+	}
+	return consumers
+}
+
+// leaveQueues makes the queues remove the channel's consumers and requeue its deliveries. It deletes the auto-delete
+// queues that lose their last consumer.
+func (d *Deliveries) leaveQueues() {
+	s := d.ch.session
+	leave := (*queue.Queue).Leave
+	if s.endsWithoutFault() {
+		leave = (*queue.Queue).Release
+	}
+	for q := range d.joined.queues {
+		if last := leave(q.Queue, (*queueSession)(d)); last {
+			s.vhost.Unused(q)
+		}
+	}
+	d.joined = queueSet{}
+}
+
+// endsWithoutFault reports whether the end of a channel says nothing about its unacknowledged messages: the node is
+// closing all connections, or the client is one of the node's own links, which no message can crash.
+func (s *Session) endsWithoutFault() bool {
+	select {
+	case <-s.ShuttingDown():
+		return true
+	default:
+		return s.InProcess()
+	}
+}
+
+// A queueSession has the methods of Deliveries that the queues' runners call.
+type queueSession Deliveries
+
+var (
+	_ queue.Session  = (*queueSession)(nil)
+	_ queue.Buffered = (*queueSession)(nil)
+)
+
+// Outbox implements queue.Buffered.
+func (d *queueSession) Outbox() queue.Outbox { return &d.ch.session.Out }
+
+// Deliver implements queue.Session: it numbers a batch, and has the protocol encode it.
+func (d *queueSession) Deliver(qc *queue.Consumer, batch []queue.Delivery) {
+	ch := d.ch
+	s := ch.session
+	if qc.Queue() != nil && s.vhost.Watched() { // a direct reply comes from no queue
+		ch.trace(qc, batch)
+	}
+	c := qc.Data.(*Consumer)
+	out := &s.Out
+	out.Lock()
+	defer out.Unlock()
+	if ch.ended || out.Dead() {
+		return // the queue requeues the batch when the channel leaves it
+	}
+	if c.queue == nil && d.reply != c {
+		return // the client has cancelled the consumer, and accepts no more direct replies for it
+	}
+	if qc.NoAck {
+		ch.counts.deliverNoAck += int64(len(batch))
+	} else {
+		ch.counts.deliver += int64(len(batch))
+	}
+	first, now := d.lastTag+1, s.Seconds()
+	d.lastTag += uint64(len(batch))
+	for i := range batch {
+		one, tag := &batch[i], first+uint64(i)
+		if !qc.NoAck {
+			d.unacked.add(unackedDelivery{
+				queue: one.Queue, handle: one.Handle, tag: tag, at: now, exempt: c.stream, timeout: c.timeout,
+			})
+			if d.copies != nil {
+				(*Deliveries)(d).chargeCopy(tag, one.Message)
+			}
+		}
+		if one.Redelivered {
+			ch.counts.redeliver++
+		}
+	}
+	out.Prepare()
+	ch.handler.AppendDeliveries(c, first, batch)
+	out.Wake()
+}
+
+// trace shows a batch to the firehose, and to the traces that follow its messages.
+func (ch *Channel) trace(qc *queue.Consumer, batch []queue.Delivery) {
+	v := ch.session.vhost
+	all := v.Tracing()
+	for i := range batch {
+		if all || batch[i].Message.Trace() != "" {
+			v.Seen(ch, &batch[i], qc.Tag, qc.NoAck)
+		}
+	}
+}
+
+// Got implements queue.Session.
+func (d *queueSession) Got(one queue.Delivery, noAck bool, ready int) {
+	ch := d.ch
+	s := ch.session
+	if s.vhost.Watched() {
+		s.vhost.Seen(ch, &one, "", noAck)
+	}
+	out := &s.Out
+	out.Lock()
+	defer out.Unlock()
+	if ch.ended || out.Dead() {
+		return
+	}
+	d.lastTag++
+	if noAck {
+		ch.counts.getNoAck++
+	} else {
+		ch.counts.get++
+		d.unacked.add(unackedDelivery{
+			queue: one.Queue, handle: one.Handle, tag: d.lastTag, at: s.Seconds(), exempt: true,
+		})
+	}
+	if one.Redelivered {
+		ch.counts.redeliver++
+	}
+	out.Prepare()
+	ch.handler.(Getter).AppendGot(d.lastTag, one, ready)
+	out.Wake()
+}
+
+// Room implements queue.Session.
+func (d *queueSession) Room(qc *queue.Consumer) int {
+	s, q := d.ch.session, qc.Queue()
+	s.Out.Lock()
+	defer s.Out.Unlock()
+	limited := qc.NoAck && d.shared.limit > 0
+	if limited && !d.shared.admits(q) {
+		return 0
+	}
+	if d.copies != nil && !qc.NoAck {
+		room := (*Deliveries)(d).roomForCopies(q)
+		if room == 0 {
+			return 0
+		}
+		return min(room, s.Room(q))
+	}
+	room := s.Room(q)
+	if limited {
+		return min(room, 1) // the prefetch must be checked again for the next message
+	}
+	return room
+}

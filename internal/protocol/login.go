@@ -1,0 +1,124 @@
+package protocol
+
+import (
+	"errors"
+	"strconv"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/transport"
+)
+
+// Product returns the name of the client's library; "" if the client has not sent one.
+func (s *Session) Product() string { return s.property("product") }
+
+// ClientName returns the name that the client has given to its connection; "" if there is none.
+func (s *Session) ClientName() string { return s.property("connection_name") }
+
+func (s *Session) property(name string) string {
+	value, _ := s.Properties.Lookup(name)
+	text, _ := value.(string)
+	return text
+}
+
+// Mechanisms returns the SASL mechanisms that this client may use, separated by spaces.
+func (s *Session) Mechanisms() string { return s.service.Users.Mechanisms(s.Peer()) }
+
+// Login logs the client in with a SASL mechanism. For PLAIN the response is "\x00user\x00password". Login waits for the
+// back ends and for the delay of a refusal. A refusal is an *auth.LoginError.
+func (s *Session) Login(mechanism string, response []byte) error {
+	if s.user != nil {
+		return amqp.Errorf(amqp.CommandInvalid, "already logged in")
+	}
+	s.user, s.cause = s.Authenticate(mechanism, response)
+	return s.cause
+}
+
+// LoginInProcess logs a client of this process in without credentials. Call it right after Init.
+func (s *Session) LoginInProcess(user *auth.Session) {
+	s.user = user
+	s.name = "<" + s.service.Broker.Node() + "." + strconv.FormatUint(s.ID, 10) + ".0>"
+}
+
+// Authenticate checks credentials as Login does, with the counters and the event, but does not change the session's
+// user. It is for a client that logs in again: see auth.Session.Adopt and ReviewRights.
+func (s *Session) Authenticate(mechanism string, response []byte) (*auth.Session, error) {
+	software := s.service.spec.ShortName + " " + s.Product() // without the version, so that an upgrade changes nothing
+	user, err := s.Conn.Authenticate(s.service.Users, software, mechanism, response)
+	s.service.Counters.CountLogin(err != nil)
+	s.emitLogin(mechanism, user, err)
+	return user, err
+}
+
+// emitLogin publishes the event for the outcome of a login.
+func (s *Session) emitLogin(mechanism string, user *auth.Session, err error) {
+	b, spec := s.service.Broker, &s.service.spec
+	if !b.HasEventBindings() {
+		return
+	}
+	remote, local := s.Remote, s.Local
+	if spec.LoginEventsIgnoreProxy {
+		remote, local = s.Socket().RemoteAddr(), s.Socket().LocalAddr()
+	}
+	l := broker.Login{Protocol: spec.Protocol, Connection: s.name, Mechanism: mechanism, TLS: s.TLS() != nil}
+	l.PeerHost, l.PeerPort = transport.HostPort(remote)
+	l.Host, _ = transport.HostPort(local)
+	if refused, ok := errors.AsType[*auth.LoginError](err); ok {
+		l.User, l.Refused = refused.User, refused.Reason
+	} else {
+		l.User = user.UserName
+	}
+	b.EmitLogin(&l)
+}
+
+// Open opens a vhost, if the user's permissions, budget and limits allow it. From then on the connection shows in the
+// management API, and is closed when its token expires. The error is an *amqp.Error for the client, after which the
+// connection must End.
+func (s *Session) Open(vhost string) error {
+	if s.user == nil || s.vhost != nil {
+		return amqp.Errorf(amqp.CommandInvalid, "a vhost is opened once, after the login")
+	}
+	s.SetBusy(true) // a back end may be asked
+	defer s.SetBusy(false)
+	s.cause = s.open(vhost)
+	return s.cause
+}
+
+func (s *Session) open(name string) error {
+	b := s.service.Broker
+	v, err := b.VHost(name)
+	if err != nil {
+		return err
+	}
+	if err := s.user.CheckVhost(name); err != nil {
+		return err
+	}
+	memory, buffers, err := b.ReserveConnection(s.user.UserName, s.Footprint(s.Properties.Footprint()))
+	if err != nil {
+		return err
+	}
+	s.SetBudget(buffers)
+	s.vhost = v
+	s.Out.Lock() // from now on other goroutines may inspect s
+	s.memory = memory
+	s.statistics, err = b.OpenClient(s.handler)
+	s.Out.Unlock()
+	if err != nil {
+		return err
+	}
+	b.EmitConnectionCreated(s.handler)
+	b.WatchRights(s.user)
+	s.user.OnExpiry(func() { s.handler.Close(auth.Expired) })
+	return nil
+}
+
+// EndHandshake lifts the limits of the handshake, and logs that the connection is open. Call it after Open. If
+// heartbeat is not 0, the client is disconnected after twice that time without input, and gets a heartbeat after half
+// that time without other output.
+func (s *Session) EndHandshake(heartbeat time.Duration) {
+	s.Conn.EndHandshake(heartbeat, s.service.spec.Heartbeat)
+	s.active = true
+	s.handler.LogOpened()
+}

@@ -1,0 +1,40 @@
+package protocol
+
+import (
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker"
+)
+
+// Approximate bytes of memory, see docs/limits.md.
+const (
+	channelOverhead  = 1536 // with its statistics, and a consumer of direct replies
+	consumerOverhead = 1024
+	publishOverhead  = 384 // of a message in a transaction
+	eventOverhead    = 128 // for each of its queues, at the commit
+)
+
+// reserve charges the user for a new object. If there is no room, it returns an error with the given code.
+func (s *Session) reserve(bytes int64, code amqp.Code, object string) error {
+	s.Out.Lock()
+	defer s.Out.Unlock()
+	return broker.Reserve(&s.memory, bytes, code, object)
+}
+
+// HasMemory reports whether the user's budget has room for an object of the protocol's own. If not, it logs the effect,
+// which must be a constant.
+func (s *Session) HasMemory(bytes int64, effect string) bool {
+	account := s.memory.Account // immutable after Open
+	if bytes <= account.Room() {
+		return true
+	}
+	account.Report(effect)
+	return false
+}
+
+// ChargeMemory charges the user for an object, whether there is room or not. A negative number releases a charge. End
+// releases all charges.
+func (s *Session) ChargeMemory(bytes int64) {
+	s.Out.Lock()
+	defer s.Out.Unlock()
+	s.memory.Resize(s.memory.Bytes() + bytes)
+}

@@ -1,0 +1,150 @@
+package protocol
+
+import (
+	"math/rand/v2"
+
+	"github.com/warrenmq/warren/internal/transport"
+	"github.com/warrenmq/warren/queue"
+)
+
+// SetPrefetch limits the unacknowledged deliveries of each future consumer. 0 means no limit.
+func (d *Deliveries) SetPrefetch(limit int) {
+	out := &d.ch.session.Out
+	out.Lock()
+	defer out.Unlock()
+	d.prefetch = limit
+}
+
+// SetSharedPrefetch limits the unacknowledged deliveries of all the channel's consumers together. 0 means no limit. A
+// higher limit resumes the queues with the next Session.Flush.
+func (d *Deliveries) SetSharedPrefetch(limit int) {
+	out := &d.ch.session.Out
+	out.Lock()
+	defer out.Unlock()
+	d.shared.limit = limit
+	d.scheduleGrants()
+}
+
+// sharedPrefetch is the prefetch that a channel's consumers share. While it is used up, no-ack consumers get nothing
+// either, although they use no slots in it. Out guards it.
+type sharedPrefetch struct {
+	limit     int                // 0: none
+	used      int                // unacknowledged deliveries; also counted without a limit, which may be set later
+	waiters   transport.WaitList // queues that wait for slots
+	scheduled bool               // the channel is in Session.freed
+}
+
+// admits reports whether q may deliver a message now. If not, q is resumed when it gets a grant.
+func (p *sharedPrefetch) admits(q *queue.Queue) bool {
+	if p.limit == 0 || p.used < p.limit && (p.waiters.Take(q) || p.free() > 0 && p.waiters.Len() == 0) {
+		return true
+	}
+	p.waiters.Wait(q)
+	return false
+}
+
+// free returns the number of slots that are neither used nor reserved.
+func (p *sharedPrefetch) free() int { return p.limit - p.used - p.waiters.Reserved }
+
+// grantNext grants the first waiting queue its share of the free slots, if there are any.
+func (p *sharedPrefetch) grantNext() (g transport.Grant, ok bool) {
+	n := p.waiters.Len()
+	free := p.free()
+	switch {
+	case n == 0 || p.limit > 0 && free <= 0:
+		return transport.Grant{}, false
+	case p.limit == 0:
+		return p.waiters.GrantNext(0), true
+	}
+	share := (free + rand.IntN(n)) / n // rounded at random if the slots do not divide evenly
+	return p.waiters.GrantNext(max(1, share)), true
+}
+
+// grantAll makes grants to all queues for which there are slots. The caller must resume these queues.
+func (p *sharedPrefetch) grantAll() (grants []transport.Grant) {
+	for g, ok := p.grantNext(); ok; g, ok = p.grantNext() {
+		grants = append(grants, g)
+	}
+	return grants
+}
+
+// release frees a delivery's slot in the shared prefetch, and the charge for its copy. The caller is the reader, and
+// Out is locked.
+func (d *Deliveries) release(u *unackedDelivery) {
+	if d.copies != nil {
+		d.releaseCopy(u.tag)
+	}
+	if !u.exempt {
+		d.shared.used--
+		d.scheduleGrants()
+	}
+}
+
+// scheduleGrants makes the next flush distribute the free slots, if queues wait for them. The caller is the reader, and
+// Out is locked.
+func (d *Deliveries) scheduleGrants() {
+	if p := &d.shared; p.waiters.Len() > 0 && !p.scheduled {
+		p.scheduled = true
+		s := d.ch.session
+		s.freed = append(s.freed, d)
+	}
+}
+
+// grantPrefetch collects the events that resume the queues which wait for slots that have become free.
+func (s *Session) grantPrefetch() {
+	if len(s.freed) == 0 {
+		return
+	}
+	s.Out.Lock()
+	defer s.Out.Unlock()
+	for i, d := range s.freed {
+		for g, ok := d.shared.grantNext(); ok; g, ok = d.shared.grantNext() {
+			s.AddEvent(g.Queue, queue.Resumed((*prefetchGrants)(d), g.Number))
+		}
+		d.shared.scheduled = false
+		s.freed[i] = nil
+	}
+	s.freed = s.freed[:0]
+}
+
+// prefetchGrants receives the answers of the queues that were resumed because the shared prefetch has free slots.
+type prefetchGrants Deliveries
+
+// Confirmed implements queue.Publisher: it ends the given grants. Their unused slots go to the next queues.
+func (d *prefetchGrants) Confirmed(numbers []uint64, _ bool) {
+	out := &d.ch.session.Out
+	out.Lock()
+	d.shared.waiters.Complete(numbers)
+	grants := d.shared.grantAll()
+	out.Unlock()
+	d.resume(grants)
+}
+
+// resume notifies queues of their grants. The caller may be a queue's runner, and has not locked Out.
+func (d *prefetchGrants) resume(grants []transport.Grant) {
+	for _, g := range grants {
+		g.Queue.Post(queue.Resumed(d, g.Number))
+	}
+}
+
+// Acquire implements queue.Session.
+func (d *queueSession) Acquire(qc *queue.Consumer) bool {
+	s := d.ch.session
+	s.Out.Lock()
+	defer s.Out.Unlock()
+	if s.leaving || d.ch.ended || !d.shared.admits(qc.Queue()) {
+		return false
+	}
+	d.shared.used++
+	return true
+}
+
+// Release implements queue.Session.
+func (d *queueSession) Release(_ *queue.Consumer, slots int) {
+	out := &d.ch.session.Out
+	out.Lock()
+	d.shared.used -= slots
+	grants := d.shared.grantAll()
+	out.Unlock()
+	(*prefetchGrants)(d).resume(grants)
+}

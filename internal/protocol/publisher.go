@@ -1,0 +1,229 @@
+package protocol
+
+import (
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A Publisher is the part of a Channel that routes the client's messages and confirms them.
+type Publisher struct {
+	ch *Channel // immutable
+
+	// owned by the reader
+	last      uint64 // in confirm mode: the number of the last publish
+	pipeline  pipeline
+	entries   []uint32 // in confirm mode: those of Confirms.window for the publishes since the last flush
+	published int64    // publishes since the last flush
+	dropped   int64    // how many of those were dropped as unroutable
+
+	// guarded by Out
+	confirms Confirms
+	listed   bool // the Publisher is in Session.confirmsDue
+	watch    stopwatch
+}
+
+// Publish checks the permissions and properties of m, routes it, and collects it for its queues; in a transaction it
+// keeps a copy for the commit. m is borrowed until the next Session.Flush. If m has no queue, it is returned if it is
+// mandatory, and dropped otherwise. Ask Session.Blocked first.
+//
+// The error is ErrHold, or for the client. After an error the publish has no number and gets no confirm.
+func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
+	ch := p.ch
+	s := ch.session
+	if s.publishing != ch {
+		s.publishing = ch
+		s.published.Store(true)
+	}
+	out := broker.Publishing{Message: m, Mandatory: mandatory, Back: (*queuePublisher)(p)}
+	if reply := ch.Deliveries.reply; reply != nil {
+		out.ReplyTo = reply.replyName
+	}
+	sender := s.ownSender()
+	switch ch.mode {
+	case transactional:
+		if err := sender.Route(&out); err != nil {
+			return p.notRouted(err, m, mandatory)
+		}
+		return ch.deferPublish(&out)
+	case confirming:
+		out.From, out.Number = (*queuePublisher)(p), p.last+1
+		out.MayWait = p.pipeline.mayWait(out.Number, s.Seconds())
+	default:
+		out.MayWait = true
+	}
+	routed, err := sender.Publish(&out)
+	if err != nil {
+		return p.notRouted(err, m, mandatory)
+	}
+	p.count(&out, routed)
+	if ch.mode == confirming {
+		p.last++
+		p.entries = append(p.entries, uint32(len(out.Queues)))
+	}
+	if sender.Full() {
+		s.Flush()
+	}
+	return nil
+}
+
+// notRouted returns the result of Publish for an error of the Sender. On a node that does not know the routes a publish
+// is held. When that has taken too long the publish fails, unless the channel has no way to report a failure.
+func (p *Publisher) notRouted(err error, m *amqp.Message, mandatory bool) error {
+	ch := p.ch
+	switch {
+	case err != broker.ErrRoutesUnknown:
+		return err
+	case ch.detached: // the connection would not wait for held publishes
+		if err := ch.session.service.Broker.AwaitRoutes(); err != nil {
+			return err
+		}
+		return p.Publish(m, mandatory)
+	case ch.mode == plain || !ch.session.sender.Overdue(m):
+		return ErrHold
+	case ch.mode == transactional:
+		return err
+	}
+	p.count(nil, true)
+	p.last++
+	p.entries = append(p.entries, failedEntry)
+	return nil
+}
+
+// count counts a publish, and returns a mandatory message that was not routed.
+func (p *Publisher) count(out *broker.Publishing, routed bool) {
+	if p.published == 0 {
+		s := p.ch.session
+		s.unflushed = append(s.unflushed, p)
+	}
+	p.published++
+	switch {
+	case routed:
+	case out.Mandatory:
+		p.returnMessage(out.Message, amqp.NoRoute, "NO_ROUTE")
+	default:
+		p.dropped++
+	}
+}
+
+// returnMessage sends a message back to the client.
+func (p *Publisher) returnMessage(m *amqp.Message, code amqp.Code, text string) {
+	ch := p.ch
+	out := &ch.session.Out
+	out.Lock()
+	defer out.Unlock()
+	ch.counts.Returned++
+	if ch.ended || out.Dead() {
+		return
+	}
+	out.Prepare()
+	ch.handler.AppendReturn(m, code, text)
+	out.Wake()
+}
+
+// flush counts the publishes since the last flush. In confirm mode it adds them to the window, before their queues can
+// answer.
+func (p *Publisher) flush() {
+	ch := p.ch
+	out := &ch.session.Out
+	out.Lock()
+	ch.counts.Published += p.published
+	ch.counts.Dropped += p.dropped
+	ch.counts.Expecting += int64(len(p.entries))
+	if len(p.entries) > 0 && !ch.ended {
+		p.watch.start(p.confirms.last() + 1)
+		for _, entry := range p.entries {
+			p.confirms.add(entry)
+		}
+		p.wakeIfDue()
+	}
+	out.Unlock()
+	p.published, p.dropped, p.entries = 0, 0, p.entries[:0]
+	if ch.detached {
+		ch.sumDetached()
+	}
+}
+
+// wakeIfDue wakes the writer if confirms are due. Out is locked.
+func (p *Publisher) wakeIfDue() {
+	if !p.confirms.due() {
+		return
+	}
+	p.pipeline.answered.Store(p.confirms.resolved)
+	s := p.ch.session
+	if !p.listed {
+		p.listed = true
+		s.confirmsDue = append(s.confirmsDue, p)
+	}
+	s.Out.Wake()
+}
+
+// AppendDeferred implements transport.Handler: it appends the confirms that are due. They are encoded this late so that
+// one frame covers all that arrive during the previous write.
+func (s *Session) AppendDeferred() {
+	for i, p := range s.confirmsDue {
+		p.listed = false
+		p.appendConfirms()
+		s.confirmsDue[i] = nil
+	}
+	s.confirmsDue = s.confirmsDue[:0]
+}
+
+// appendConfirms encodes the confirms that are due. Out is locked.
+func (p *Publisher) appendConfirms() {
+	ch := p.ch
+	if ch.ended {
+		return
+	}
+	ch.session.Out.Prepare()
+	p.confirms.Report(func(first, last uint64, o Outcome) {
+		if o == Accepted {
+			ch.counts.Confirmed += int64(last - first + 1)
+		}
+		ch.handler.AppendConfirms(first, last, o)
+	})
+	p.watch.end(p.confirms.reported, ch.session.service.Broker.ConfirmTimes().Histogram)
+}
+
+// end sends the confirms that are due, and forgets the other publishes. Out is locked.
+func (p *Publisher) end() {
+	if out := &p.ch.session.Out; p.confirms.due() && !out.Dead() {
+		p.appendConfirms()
+		out.Wake()
+	}
+	p.confirms = Confirms{}
+}
+
+// A queuePublisher has the methods of a Publisher that the queues' runners call.
+type queuePublisher Publisher
+
+var (
+	_ queue.Publisher = (*queuePublisher)(nil)
+	_ queue.Buffered  = (*queuePublisher)(nil)
+)
+
+// Outbox implements queue.Buffered.
+func (p *queuePublisher) Outbox() queue.Outbox { return &p.ch.session.Out }
+
+// Confirmed implements queue.Publisher.
+func (p *queuePublisher) Confirmed(numbers []uint64, ok bool) {
+	outcome := Failed
+	if ok {
+		outcome = Accepted
+	}
+	out := &p.ch.session.Out
+	out.Lock()
+	defer out.Unlock()
+	if p.ch.ended || out.Dead() {
+		return
+	}
+	for _, n := range numbers {
+		p.confirms.Resolve(n, outcome)
+	}
+	(*Publisher)(p).wakeIfDue()
+}
+
+// Return implements broker.Returner.
+func (p *queuePublisher) Return(m *amqp.Message, why *amqp.Error) {
+	(*Publisher)(p).returnMessage(m, why.Code, why.Error())
+}

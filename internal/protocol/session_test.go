@@ -1,0 +1,157 @@
+package protocol
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/transport"
+	"github.com/warrenmq/warren/queue"
+)
+
+// The held publishes of all protocols count against one budget. A session that holds any is no longer read when the
+// budget is used up, and gets its held input back when the alarm ends.
+func TestHeldPublishesShareOneBudget(t *testing.T) {
+	withRig(t, func(r rig) {
+		small, large, other := r.connect("one"), r.connect("two"), r.connect("one")
+		r.Broker.Alarms.SetMemory(true)
+		small.do(func() {
+			if small.Blocked() != "" {
+				small.SetHeldInput([]byte("held, "))
+			}
+		})
+		large.do(func() { large.ChargeHeld(nodeHeldMax) })
+		small.do(func() {})
+		go small.socket.Write([]byte("later")) // ends when it is read
+		other.socket.Write([]byte("read"))
+		time.Sleep(3 * transport.SweepEvery)
+		synctest.Wait()
+		if state := small.Connection().State; len(small.input) > 0 || string(other.input) != "read" ||
+			state != "blocked" {
+			r.Errorf("during the alarm %q and %q were read; the state is %s", small.input, other.input, state)
+		}
+		r.Broker.Alarms.SetMemory(false)
+		synctest.Wait()
+		if got := string(small.input); got != "held, later" {
+			r.Errorf("after the alarm %q was read", got)
+		}
+		large.Close("test")
+		synctest.Wait()
+		if n := r.HeldBytes(); n != 0 {
+			r.Errorf("%d bytes are still charged", n)
+		}
+	})
+}
+
+// Each protocol has its own counters, without any code of its own.
+func TestLoginsAreCountedByProtocol(t *testing.T) {
+	withRig(t, func(r rig) {
+		c := r.connect("new")
+		c.do(func() {
+			if _, err := c.Authenticate("PLAIN", []byte("\x00ann\x00wrong")); err == nil {
+				r.Error("a wrong password is accepted")
+			}
+		})
+		time.Sleep(time.Minute) // the delay of the refusal
+		want := []broker.Logins{
+			{Protocol: "http"}, {Protocol: "amqp091"}, {Protocol: "stream"}, {Protocol: "new", All: 2, Refused: 1},
+		}
+		if got := r.Broker.Logins(); !slices.Equal(got, want) {
+			r.Errorf("got %v, want %v", got, want)
+		}
+	})
+}
+
+// No consumer is left without the permission to read, whenever the permission is lost, and whatever the protocol does
+// with the error.
+func TestConsumerNeedsPermission(t *testing.T) {
+	for _, when := range []string{"before", "while starting", "after"} {
+		withRig(t, func(r rig) {
+			lose := func(now string) {
+				if now == when {
+					r.must(r.Users.SetPermission("ann", "/", auth.Permission{Configure: ".*", Write: ".*", Read: "^$"}))
+				}
+			}
+			c := r.connect("new")
+			var q *broker.Queue
+			var err error
+			c.do(func() {
+				q = r.declare(c, broker.QueueSpec{Name: "q"})
+				lose("before")
+				err = c.ch.Deliveries.Consume("q", ConsumeOptions{Tag: "t"}, func(*Consumer) { lose("while starting") })
+				lose("after")
+				if e := c.ReviewRights(nil); e != nil {
+					r.Error(e)
+				}
+			})
+			st, _ := q.Stats()
+			if (err == nil) != (when == "after") || (len(c.cancelled) > 0) != (when == "after") || st.Consumers > 0 {
+				r.Errorf("lost %s: error %v, cancelled %v, %d consumers", when, err, c.cancelled, st.Consumers)
+			}
+		})
+	}
+}
+
+// A session that keeps creating and losing queues remembers only a few of them.
+func TestDeletedQueuesAreForgotten(t *testing.T) {
+	withRig(t, func(r rig) {
+		c := r.connect("new")
+		c.do(func() {
+			d := &c.ch.Deliveries
+			for i := range 1000 {
+				r.declare(c, broker.QueueSpec{Name: fmt.Sprint(i), Exclusive: true, AutoDelete: true})
+				r.must(d.Consume(fmt.Sprint(i), ConsumeOptions{Tag: "tag", NoAck: true}, ignore))
+				d.Cancel("tag")
+			}
+			if exclusive, joined := len(c.exclusive.queues), len(d.joined.queues); exclusive > 200 || joined > 200 {
+				r.Errorf("%d exclusive queues and %d that were consumed from are remembered", exclusive, joined)
+			}
+		})
+	})
+}
+
+// A reply that is in transit when its consumer is cancelled is not delivered after the cancellation: some clients would
+// close the channel.
+func TestDirectReplyAfterCancel(t *testing.T) {
+	withRig(t, func(r rig) {
+		c := r.connect("new")
+		d := &c.ch.Deliveries
+		var consumer *Consumer
+		c.do(func() {
+			r.must(d.ConsumeReplies(ConsumeOptions{Tag: "t", NoAck: true}, func(c *Consumer) { consumer = c }))
+		})
+		m := amqp.Compose("", consumer.replyName, new(amqp.Properties), nil)
+		defer m.Release(1)
+		r.Broker.Reply(consumer.replyName, m)
+		c.do(func() { d.Cancel("t") })
+		(*queueSession)(d).Deliver(&consumer.inQueue, []queue.Delivery{{Message: m}})
+		if c.delivered != 1 || c.ch.counts.deliverNoAck != 1 {
+			r.Errorf("%d replies are delivered and %d counted, want 1", c.delivered, c.ch.counts.deliverNoAck)
+		}
+	})
+}
+
+type streamOwner struct{ queue.StreamOwner }
+
+// A stream fills only a part of an outbox, and other queues all of it.
+func TestRoomForStreams(t *testing.T) {
+	for typ, want := range map[queue.Type]int{queue.Classic: outboxMax, queue.Stream: streamOutboxMax} {
+		withRig(t, func(r rig) {
+			c := r.connect("new")
+			q := queue.NewProxy(queue.Config{Type: typ}, queue.NoSettings(), streamOwner{}, 0)
+			c.Out.Lock()
+			defer c.Out.Unlock()
+			for range want / transport.RoomStep {
+				c.Out.Buf = append(c.Out.Buf, make([]byte, c.Room(q))...)
+			}
+			if room := c.Room(q); c.Out.Size() != want || room > 0 {
+				r.Errorf("a %s queue has room for %d bytes at %d, want none at %d", typ, room, c.Out.Size(), want)
+			}
+		})
+	}
+}
