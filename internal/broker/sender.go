@@ -30,7 +30,7 @@ type Sender struct {
 	router  exchange.Router
 	found   []*exchange.Queue
 	msg     exchange.Msg    // of the message at hand: scratch
-	made    []*amqp.Message // replacements for messages since the last Flush, which releases them
+	made    []*amqp.Message // made since the last Flush, which releases them
 	userID  amqp.UserID     // zero until the first message with a sequence number
 
 	routes  []route         // by hash of the address; nil until the first publish
@@ -188,6 +188,13 @@ func (s *Sender) slot(q *queue.Queue) int {
 		s.byName[q] = i
 	}
 	return i
+}
+
+// Compose is amqp.Compose for a message that s is to publish. The next Flush releases the message.
+func (s *Sender) Compose(exchange, key string, p *amqp.Properties, body []byte) *amqp.Message {
+	m := amqp.Compose(exchange, key, p, body)
+	s.made = append(s.made, m)
+	return m
 }
 
 // Full reports whether the Sender has megabytes of events, and the caller should Flush before the next publish. With a

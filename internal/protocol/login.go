@@ -27,7 +27,8 @@ func (s *Session) property(name string) string {
 func (s *Session) Mechanisms() string { return s.service.Users.Mechanisms(s.Peer()) }
 
 // Login logs the client in with a SASL mechanism. For PLAIN the response is "\x00user\x00password". Login waits for the
-// back ends and for the delay of a refusal. A refusal is an *auth.LoginError.
+// back ends and for the delay of a refusal. A refusal is an *auth.LoginError, of which the client may learn only the
+// Reply.
 func (s *Session) Login(mechanism string, response []byte) error {
 	if s.user != nil {
 		return amqp.Errorf(amqp.CommandInvalid, "already logged in")

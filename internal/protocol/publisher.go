@@ -23,6 +23,12 @@ type Publisher struct {
 	watch    stopwatch
 }
 
+// Compose makes a message for Publish, in a protocol whose frames are not those of AMQP 0-9-1. It copies its arguments.
+// exchange, key and the short strings in p must have at most 255 bytes. The message is valid until the next Flush.
+func (s *Session) Compose(exchange, key string, p *amqp.Properties, body []byte) *amqp.Message {
+	return s.ownSender().Compose(exchange, key, p, body)
+}
+
 // Publish checks the permissions and properties of m, routes it, and collects it for its queues; in a transaction it
 // keeps a copy for the commit. m is borrowed until the next Session.Flush. If m has no queue, it is returned if it is
 // mandatory, and dropped otherwise. Ask Session.Blocked first.

@@ -59,6 +59,7 @@ type client struct {
 	closed  bool
 
 	// guarded by Out
+	confirmed uint64
 	delivered int
 	cancelled []string
 }
@@ -102,9 +103,14 @@ func (c *client) Serve() {
 
 func (c *client) Disconnect(string)                             { c.closed = true }
 func (c *client) Fail(*amqp.Error)                              { c.closed = true }
-func (c *client) AppendConfirms(_, _ uint64, _ Outcome)         {}
 func (c *client) AppendReturn(*amqp.Message, amqp.Code, string) {}
 func (c *client) AppendCancel(consumer *Consumer)               { c.cancelled = append(c.cancelled, consumer.Tag()) }
+func (c *client) AppendConfirms(_, last uint64, o Outcome) {
+	if o == Accepted {
+		c.confirmed = last
+	}
+}
+
 func (c *client) AppendDeliveries(_ *Consumer, _ uint64, batch []queue.Delivery) {
 	c.delivered += len(batch)
 }

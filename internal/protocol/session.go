@@ -67,6 +67,7 @@ type Session struct {
 	held       *held          // nil unless publishes are held
 	cause      error          // see SetCloseCause
 	active     bool           // the last read brought more than a heartbeat
+	unreported bool           // transport.ByPrefix has read input, which Receive has not reported
 
 	// Out guards the fields below. Only the reader changes the first three, so it may read them without the lock.
 
@@ -109,6 +110,7 @@ func (s *Session) Start(err error) {
 	} else {
 		s.name = s.Remote.String() + " -> " + s.Local.String()
 	}
+	s.unreported = s.In.Len() > 0
 	if err != nil {
 		s.RecordReadError(err)
 		s.End(false)
@@ -127,6 +129,10 @@ func (s *Session) Access() broker.Access {
 // After transport.ErrIdle, Serve must return; when Serve is called again, it must call Receive before it waits for
 // anything else. After any other error the connection must End.
 func (s *Session) Receive() error {
+	if s.unreported {
+		s.unreported = false
+		return nil
+	}
 	s.active = false
 	if s.handler.ReadPaused() {
 		s.AwaitInterrupt()

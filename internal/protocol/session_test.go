@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"fmt"
+	"net"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -44,6 +45,47 @@ func TestHeldPublishesShareOneBudget(t *testing.T) {
 		synctest.Wait()
 		if n := r.HeldBytes(); n != 0 {
 			r.Errorf("%d bytes are still charged", n)
+		}
+	})
+}
+
+// A protocol that only calls its channel gets confirms and deliveries, and shows with them in the broker's lists. Its
+// unacknowledged deliveries return to the queue when the connection ends.
+func TestPublishConsumeAndSettle(t *testing.T) {
+	withRig(t, func(r rig) {
+		c := r.connect("new")
+		var q *broker.Queue
+		c.do(func() {
+			q = r.declare(c, broker.QueueSpec{Name: "q"})
+			c.ch.Deliveries.SetPrefetch(2)
+			r.must(c.ch.EnableConfirms(), c.ch.Deliveries.Consume("q", ConsumeOptions{}, ignore))
+			for range 5 {
+				r.must(c.ch.Publisher.Publish(c.Compose("", "q", new(amqp.Properties), []byte("m")), false))
+			}
+		})
+		c.do(func() { r.must(c.ch.Deliveries.Settle(1, false, Ack)) })
+		if info := r.Broker.Clients()[0].Channels()[0]; c.confirmed != 5 || c.delivered != 3 || info.Unacked != 2 {
+			r.Errorf("%d confirmed, %d delivered, %d unacknowledged", c.confirmed, c.delivered, info.Unacked)
+		}
+		c.socket.Close()
+		synctest.Wait()
+		if st, _ := q.Stats(); st.Ready != 4 || len(r.Broker.Clients()) > 0 {
+			r.Errorf("after the end %d messages are ready, and there are %d clients", st.Ready, len(r.Broker.Clients()))
+		}
+	})
+}
+
+// The input by which a shared listener has chosen the protocol reaches the protocol without waiting for more.
+func TestReceiveAfterPrefix(t *testing.T) {
+	withRig(t, func(r rig) {
+		ours, theirs := net.Pipe()
+		defer ours.Close()
+		c := &client{service: r.NewService(Spec{})}
+		r.Transport.ServeInProcess(theirs, transport.ByPrefix(nil, map[string]transport.Protocol{"HELLO": opener{c}}))
+		ours.Write([]byte("HELLO there"))
+		synctest.Wait()
+		if got := string(c.input); got != "HELLO there" {
+			r.Errorf("got %q", got)
 		}
 	})
 }
@@ -136,14 +178,12 @@ func TestDirectReplyAfterCancel(t *testing.T) {
 	})
 }
 
-type streamOwner struct{ queue.StreamOwner }
-
 // A stream fills only a part of an outbox, and other queues all of it.
 func TestRoomForStreams(t *testing.T) {
 	for typ, want := range map[queue.Type]int{queue.Classic: outboxMax, queue.Stream: streamOutboxMax} {
 		withRig(t, func(r rig) {
 			c := r.connect("new")
-			q := queue.NewProxy(queue.Config{Type: typ}, queue.NoSettings(), streamOwner{}, 0)
+			q := queue.NewProxy(queue.Config{Type: typ}, queue.NoSettings(), nil, 0)
 			c.Out.Lock()
 			defer c.Out.Unlock()
 			for range want / transport.RoomStep {

@@ -207,6 +207,18 @@ func (c *Conn) CloseWrite() {
 	}
 }
 
+// DiscardInput reads and discards input until the client closes the socket or the reader is interrupted, for at most d.
+// Call it between a last answer and End: closing a socket with unread input resets it, which may destroy that answer.
+func (c *Conn) DiscardInput(d time.Duration) {
+	c.ReadFor(d)
+	for {
+		c.In.Close()
+		if n, err := c.Read(); n <= 0 || err != nil {
+			return
+		}
+	}
+}
+
 // Closing reports whether CloseIn was called. Any goroutine may call it.
 func (c *Conn) Closing() bool { return c.closeBy.Load() != 0 }
 

@@ -199,6 +199,20 @@ func (o *Outbox) Keep(m *amqp.Message) {
 	o.splices[len(o.splices)-1].owner = m.RetainBody()
 }
 
+// AppendBody adds the body of m in one piece, copied or spliced. It is for protocols that do not cut bodies into
+// frames.
+func (o *Outbox) AppendBody(m *amqp.Message) {
+	if !o.Splices(m) {
+		o.Buf = m.AppendBody(o.Buf)
+		return
+	}
+	o.Splice(m.Body)
+	for _, part := range m.More() {
+		o.Splice(part)
+	}
+	o.Keep(m)
+}
+
 // AppendShared adds data, which lies in buf, after the current contents of Buf. Unless data is small, the outbox takes
 // a reference to buf instead of copying.
 func (o *Outbox) AppendShared(data []byte, buf *amqp.Buffer) {

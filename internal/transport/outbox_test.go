@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -233,6 +234,25 @@ func TestHeartbeatOvertakes(t *testing.T) {
 			o.Wake()
 			o.Unlock()
 			receive(t, client, []byte(name))
+		}
+	})
+}
+
+// A body arrives whole and in its place, whether it is copied or spliced, and after its owner has released it.
+func TestAppendBody(t *testing.T) {
+	bothKinds(t, func(t *testing.T, client net.Conn, c *Conn) {
+		for _, size := range []int{0, 10, spliceLarge} {
+			body := bytes.Repeat([]byte{'b'}, size)
+			m := amqp.Compose("", "", new(amqp.Properties), body)
+			c.Out.Lock()
+			c.Out.Prepare()
+			c.Out.Buf = append(c.Out.Buf, '<')
+			c.Out.AppendBody(m)
+			c.Out.Buf = append(c.Out.Buf, '>')
+			c.Out.Unlock()
+			m.Release(1)
+			c.Out.Flush()
+			receive(t, client, []byte("<"+string(body)+">"))
 		}
 	})
 }

@@ -79,7 +79,7 @@ func (c *conn) run() (idle bool) {
 		if err != nil {
 			c.fail(err)
 			if e := (*amqp.Error)(nil); errors.As(err, &e) && e.Code == amqp.FrameError {
-				c.discardInput(time.Second)
+				c.DiscardInput(time.Second)
 				return false
 			}
 			continue
@@ -222,19 +222,7 @@ func (c *conn) linger() {
 	c.Out.Unlock()
 	if written && c.HasPublished() {
 		c.CloseWrite()
-		c.discardInput(protocol.CloseTimeout)
-	}
-}
-
-// discardInput discards input until the client closes the socket, for at most d.
-func (c *conn) discardInput(d time.Duration) {
-	c.ReadFor(d)
-	for {
-		c.In.Close()
-		n, err := c.Read()
-		if n <= 0 || err != nil {
-			return
-		}
+		c.DiscardInput(protocol.CloseTimeout)
 	}
 }
 

@@ -46,7 +46,7 @@ func (c *conn) handshake() bool {
 	}
 	c.logRefused("starting", login.Mechanism+" login refused: "+login.Reason)
 	if !capable(c.Properties, "authentication_failure_close") {
-		c.discardInput(silentCloseDelay)
+		c.DiscardInput(silentCloseDelay)
 		return false
 	}
 	c.refuse(login.Reply)
