@@ -245,12 +245,14 @@ func (l *log) Times() (out []store.Timed) {
 			out = l.p.local.entries(out)
 		}
 	})
-	return l.withUnlisted(out, (*store.Message).Expiry)
+	return l.addMissingTimes(out, (*store.Message).Expiry)
 }
 
-// withUnlisted adds the entries that the store could not list, if describe accepts them.
-func (l *log) withUnlisted(times []store.Timed, describe func(*store.Message) (store.Timed, bool)) []store.Timed {
-	l.eachUnlisted(func(m *store.Message) {
+// addMissingTimes adds the entries that the store could not list, if describe accepts them.
+func (l *log) addMissingTimes(
+	times []store.Timed, describe func(*store.Message) (store.Timed, bool),
+) []store.Timed {
+	l.eachWithoutMetadata(func(m *store.Message) {
 		i, listed := slices.BinarySearchFunc(times, m.Seq, func(t store.Timed, seq uint64) int {
 			return cmp.Compare(t.Seq, seq)
 		})
@@ -302,5 +304,5 @@ func (l *log) Priorities(yield func(seq uint64, priority uint8, bytes int64)) {
 		}
 	})
 	pass()
-	l.eachUnlisted(func(m *store.Message) { yield(m.Seq, m.Priority, int64(len(m.Body))) })
+	l.eachWithoutMetadata(func(m *store.Message) { yield(m.Seq, m.Priority, int64(len(m.Body))) })
 }

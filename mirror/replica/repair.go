@@ -101,10 +101,10 @@ func (p *replica) complete(list []store.Message, wanted func() bool, done func([
 	}()
 }
 
-// eachUnlisted calls f with the entries that are missing from the store's lists of times and priorities; see
-// store.Queue.WithoutMetadata. f borrows each entry. eachUnlisted waits as complete does, and leaves out the entries
-// that no node can read.
-func (l *log) eachUnlisted(f func(*store.Message)) {
+// eachWithoutMetadata calls f with the entries that are missing from the store's lists of times and priorities; see
+// store.Queue.WithoutMetadata. f borrows each entry. eachWithoutMetadata waits as complete does, and leaves out the
+// entries that no node can read.
+func (l *log) eachWithoutMetadata(f func(*store.Message)) {
 	p := l.p
 	var rest []uint64
 	p.call(func() {

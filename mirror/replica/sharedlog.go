@@ -65,7 +65,7 @@ func (s *sharedLog) Last() uint64 {
 func (s *sharedLog) Recovered() (found store.Found) {
 	s.l.p.call(func() { found = s.l.p.local.recovered(s.l.maybeDelivered) })
 	// A changelog record that is not listed would pass for a message.
-	found.Timed = s.l.withUnlisted(found.Timed, (*store.Message).Timed)
+	found.Timed = s.l.addMissingTimes(found.Timed, (*store.Message).Timed)
 	return found
 }
 
