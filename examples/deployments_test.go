@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 var only = flag.String("fault", "",
@@ -47,7 +48,7 @@ var deployments = []deployment{standby, remote, disks, memory, sites}
 
 func TestDeployments(t *testing.T) {
 	if err := able(); err != nil {
-		t.Skipf("deployments are not tried here: %v", err)
+		t.Skipf("needs root, and apt-get install haproxy keepalived iproute2 nftables: %v", err)
 	}
 	rows := make([]string, len(deployments))
 	for i, d := range deployments {
@@ -151,26 +152,16 @@ func (l *lab) progress(clients ...*client) {
 	})
 }
 
-// limit is the longest time to wait for anything. A test that reaches it would wait for ever.
-const limit = 5 * time.Minute
-
 // until calls f until it returns nil.
 func (l *lab) until(what string, f func() error) {
 	l.t.Helper()
-	late := time.Now().Add(limit)
-	for {
+	wait.UntilNil(l.t, what, func() error {
 		err := f()
-		if err == nil {
-			return
-		}
-		if name := l.ended(); name != "" {
+		if name := l.ended(); err != nil && name != "" {
 			l.t.Fatalf("%s has ended by itself", name)
 		}
-		if time.Now().After(late) {
-			l.t.Fatalf("not within %v: %s: %v", limit, what, err)
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
+		return err
+	})
 }
 
 // say logs an action with its time.

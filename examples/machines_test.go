@@ -17,6 +17,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/test/hosts"
 	"github.com/warrenmq/warren/internal/test/program"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // A lab is the machines of one deployment, and its clients.
@@ -130,7 +131,7 @@ func (m *machine) install(files ...string) {
 
 func (m *machine) warren() {
 	m.lab.t.Helper()
-	bin, err := program.Warren.WithoutRace().Build()
+	bin, err := program.Warren.Plain().Build()
 	m.lab.must(err)
 	m.start("warren", bin, "--config", "/etc/warren", "--data", m.data)
 }
@@ -194,10 +195,10 @@ func (m *machine) stop(name string) {
 	p.process.Signal(syscall.SIGTERM)
 	select {
 	case <-p.ended:
-	case <-time.After(limit):
+	case <-time.After(wait.Limit):
 		p.process.Signal(syscall.SIGKILL)
 		<-p.ended
-		m.lab.t.Fatalf("%s on %s still ran %v after SIGTERM", name, m.Name, limit)
+		m.lab.t.Fatalf("%s on %s still ran %v after SIGTERM", name, m.Name, wait.Limit)
 	}
 }
 

@@ -6,11 +6,13 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/linktest"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // TestLinkWithoutRoom checks that a link which has stopped reading messages still makes bindings at its upstream, and
 // deletes its objects there when it is removed.
 func TestLinkWithoutRoom(t *testing.T) {
+	t.Parallel()
 	up := linktest.Start(t, "up")
 	down := linktest.Start(t, "down", "vm_memory_high_watermark.absolute", "1GB",
 		"warren.budget.messages", "0.001", "warren.cache_bytes", "1MB")
@@ -32,7 +34,7 @@ func TestLinkWithoutRoom(t *testing.T) {
 		up.Must(err)
 		confirm.Wait()
 	}
-	down.Eventually("the link is blocked", func() bool { return links(down)[0]["blocked_status"] == "blocked" })
+	wait.Until(down.T, "the link is blocked", func() bool { return links(down)[0]["blocked_status"] == "blocked" })
 	for _, key := range []string{"a", "b"} {
 		down.Must(ch.QueueBind("q", key, "x", false, nil))
 		bound(up, key)

@@ -12,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/linktest"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 func TestMain(m *testing.M) { linktest.Main(m) }
@@ -69,7 +70,7 @@ func linkBindings(s *linktest.Site) (keys []string) {
 // bound waits until a link has bound the exchange x with that key.
 func bound(s *linktest.Site, key string) {
 	s.T.Helper()
-	s.Eventually("a link binds x with "+key, func() bool { return slices.Contains(linkBindings(s), key) })
+	wait.Until(s.T, "a link binds x with "+key, func() bool { return slices.Contains(linkBindings(s), key) })
 }
 
 // routes is bound for the only link of down, whose upstream may be a RabbitMQ. RabbitMQ lists a binding of a topic
@@ -78,7 +79,7 @@ func bound(s *linktest.Site, key string) {
 func routes(up, down *linktest.Site, key string) {
 	up.T.Helper()
 	bound(up, key)
-	down.Eventually("the exchange's link runs", func() bool {
+	wait.Until(down.T, "the exchange's link runs", func() bool {
 		return slices.ContainsFunc(links(down), func(l object) bool {
 			return l["type"] == "exchange" && l["status"] == "running"
 		})
@@ -89,7 +90,7 @@ func routes(up, down *linktest.Site, key string) {
 // Before that, the bindings of the next link could not be distinguished from theirs.
 func left(s *linktest.Site, queues int) {
 	s.T.Helper()
-	s.Eventually("the links leave nothing behind", func() bool {
+	wait.Until(s.T, "the links leave nothing behind", func() bool {
 		var all []any
 		s.Must(s.API.Get(s.T.Context(), linktest.Path("queues", s.VHost), &all))
 		return len(all) == queues && len(linkBindings(s)) == 0
@@ -106,6 +107,7 @@ func links(s *linktest.Site) (all []object) {
 // TestExchange checks that messages published at the upstream arrive downstream in spite of failures of the link and of
 // both brokers: no confirmed message is lost.
 func TestExchange(t *testing.T) {
+	t.Parallel()
 	up, down := linktest.Start(t, "up"), linktest.Start(t, "down")
 	proxy := linktest.NewProxy(t, up.Addr)
 	queue(down, "here", "a.#")
@@ -133,7 +135,7 @@ func TestExchange(t *testing.T) {
 	ch := down.Channel()
 	up.PutWith("x", "a.b", amqp.Table{"x-transaction-id": "A", "x-transaction": "prepare"})
 	up.PutWith("", "amq.transactions", amqp.Table{"x-transaction-id": "A", "x-transaction": "commit"})
-	down.Eventually("the committed message arrives", func() bool {
+	wait.Until(down.T, "the committed message arrives", func() bool {
 		d, ok, err := ch.Get("here", true)
 		return err == nil && ok && d.Headers["x-transaction-id"] == "A"
 	})
@@ -149,6 +151,7 @@ func TestExchange(t *testing.T) {
 // TestAddress checks that messages waiting at the upstream for a link arrive by the next link if the address of the
 // upstream changes, even if no broker answers at an address in between.
 func TestAddress(t *testing.T) {
+	t.Parallel()
 	up, down := linktest.Start(t, "up"), linktest.Start(t, "down")
 	ch := down.Channel()
 	down.Must(ch.ExchangeDeclare("x", "topic", true, false, false, false, nil))
@@ -163,13 +166,13 @@ func TestAddress(t *testing.T) {
 	const n = 3
 	up.Put("x", "k", 0, n) // the queue has room for one of them
 	uri("amqp://guest:guest@127.0.0.1:1")
-	down.Eventually("the link finds nobody", func() bool {
+	wait.Until(down.T, "the link finds nobody", func() bool {
 		l := links(down)
 		return len(l) == 1 && l[0]["status"] == "error"
 	})
 	proxy := linktest.NewProxy(t, up.Addr)
 	uri("amqp://guest:guest@" + proxy.Addr)
-	down.Eventually("the link runs by another way", func() bool {
+	wait.Until(down.T, "the link runs by another way", func() bool {
 		l := links(down)
 		return len(l) == 1 && l[0]["status"] == "running" && l[0]["uri"] == "amqp://"+proxy.Addr
 	})
@@ -180,6 +183,7 @@ func TestAddress(t *testing.T) {
 // TestRename checks that messages waiting at an upstream arrive after either cluster was renamed, and after the broker
 // was restarted then.
 func TestRename(t *testing.T) {
+	t.Parallel()
 	rename := func(s *linktest.Site, name string) {
 		s.Must(s.API.Put(t.Context(), linktest.Path("cluster-name"), object{"name": name}))
 	}
@@ -215,6 +219,7 @@ func TestRename(t *testing.T) {
 // TestHeaders checks that a message has a header with its former brokers. Its user ID is removed unless the upstream is
 // trusted.
 func TestHeaders(t *testing.T) {
+	t.Parallel()
 	up, down := linktest.Start(t, "up"), linktest.Start(t, "down")
 	for _, trust := range []bool{false, true} {
 		queue(down, "here", "k")
@@ -226,7 +231,7 @@ func TestHeaders(t *testing.T) {
 		up.Must(up.Channel().Publish("x", "k", false, false, m))
 		var d amqp.Delivery
 		ch := down.Channel()
-		down.Eventually("the message comes", func() (ok bool) {
+		wait.Until(down.T, "the message comes", func() (ok bool) {
 			var err error
 			d, ok, err = ch.Get("here", true)
 			down.Must(err)
@@ -246,6 +251,7 @@ func TestHeaders(t *testing.T) {
 
 // TestSelectors checks that an upstream gets the selectors of bindings, unless they could give another answer there.
 func TestSelectors(t *testing.T) {
+	t.Parallel()
 	selecting(linktest.Start(t, "up"), linktest.Start(t, "down"))
 }
 
@@ -273,7 +279,7 @@ func selecting(up, down *linktest.Site) {
 	}
 	for _, want := range []string{"far 1", "big 9"} {
 		var d amqp.Delivery
-		down.Eventually("a message comes", func() (ok bool) {
+		wait.Until(down.T, "a message comes", func() (ok bool) {
 			var err error
 			d, ok, err = ch.Get("selected", true)
 			down.Must(err)
@@ -288,6 +294,7 @@ func selecting(up, down *linktest.Site) {
 // TestLoop checks that each message arrives once at each of three sites that form a loop: either federated with both
 // others for one hop, or with the previous one for two.
 func TestLoop(t *testing.T) {
+	t.Parallel()
 	var sites [3]*linktest.Site
 	for i := range sites {
 		sites[i] = linktest.Start(t, fmt.Sprint("site", i))
@@ -307,7 +314,7 @@ func TestLoop(t *testing.T) {
 		for i, s := range sites {
 			bound(s, fmt.Sprint("for.", (i+1)%3))
 			bound(s, fmt.Sprint("for.", (i+2)%3))
-			s.Eventually("links for both others bind x with all", func() bool {
+			wait.Until(s.T, "links for both others bind x with all", func() bool {
 				return len(slices.DeleteFunc(linkBindings(s), func(key string) bool { return key != "all" })) == 2
 			})
 		}
@@ -341,6 +348,7 @@ func TestLoop(t *testing.T) {
 
 // TestQueue checks that messages move to the broker with consumers, and stay where they are while there are none.
 func TestQueue(t *testing.T) {
+	t.Parallel()
 	up, down := linktest.Start(t, "up"), linktest.Start(t, "down")
 	queue(up, "q", "k")
 	down.Queue("q")
@@ -361,7 +369,7 @@ func TestQueue(t *testing.T) {
 		down.Must(d.Ack(false))
 	}
 	ch.Close()
-	up.Eventually("nobody consumes from the upstream", func() bool {
+	wait.Until(up.T, "nobody consumes from the upstream", func() bool {
 		var q struct{ Consumers int }
 		up.Must(up.API.Get(t.Context(), linktest.Path("queues", "/", "q"), &q))
 		return q.Consumers == 0
@@ -374,6 +382,7 @@ func TestQueue(t *testing.T) {
 
 // TestQueueWithIDs checks that a message is no duplicate when it returns to the queue where it was published.
 func TestQueueWithIDs(t *testing.T) {
+	t.Parallel()
 	a, b := linktest.Start(t, "a"), linktest.Start(t, "b")
 	a.Queue("q")
 	b.Queue("q")
@@ -385,7 +394,7 @@ func TestQueueWithIDs(t *testing.T) {
 		ch := s.Channel()
 		in, err := ch.Consume("q", "", false, false, false, false, nil)
 		s.Must(err)
-		s.Eventually("the message arrives", func() bool {
+		wait.Until(s.T, "the message arrives", func() bool {
 			select {
 			case <-in:
 				return true
@@ -399,6 +408,7 @@ func TestQueueWithIDs(t *testing.T) {
 
 // TestCheck checks that an upstream can be tested before there are links.
 func TestCheck(t *testing.T) {
+	t.Parallel()
 	s, remote, namesake := linktest.Start(t, "here"), linktest.Start(t, "far"), linktest.Start(t, "here")
 	for _, tt := range []struct {
 		value object
@@ -423,6 +433,7 @@ func TestCheck(t *testing.T) {
 // TestCluster checks that each link runs on one node of a cluster: the link of a queue on the node that serves the
 // queue, others on any. If that node fails, another one runs the link.
 func TestCluster(t *testing.T) {
+	t.Parallel()
 	up, nodes := linktest.Start(t, "up"), linktest.StartCluster(t, "down", 3)
 	one := nodes[0]
 	queue(up, "q", "k")
@@ -451,10 +462,10 @@ func TestCluster(t *testing.T) {
 			return len(at) == 3 // x, q and here
 		}
 	}
-	one.Eventually("each link runs on one node", once(one))
+	wait.Until(one.T, "each link runs on one node", once(one))
 	for _, s := range nodes {
 		for _, l := range links(one) {
-			one.Eventually("each node can have each link begin anew", func() bool {
+			wait.Until(one.T, "each node can have each link begin anew", func() bool {
 				for _, now := range links(one) { // it may have moved to another node
 					if now["id"] == l["id"] {
 						path := linktest.Path("federation-links", "vhost", "/",
@@ -466,7 +477,7 @@ func TestCluster(t *testing.T) {
 			})
 		}
 	}
-	one.Eventually("each link runs again", once(one))
+	wait.Until(one.T, "each link runs again", once(one))
 	const n = 200
 	up.Put("x", "k", 0, n) // to q at the upstream, and through x to here
 	nodes[1].Arrived("here", n)
@@ -481,7 +492,7 @@ func TestCluster(t *testing.T) {
 	}
 	nodes[leader].Kill()
 	alive := slices.Delete(slices.Clone(nodes), leader, leader+1)
-	alive[0].Eventually("each link runs on one of the others", once(alive[0]))
+	wait.Until(alive[0].T, "each link runs on one of the others", once(alive[0]))
 	up.Put("x", "k", n, n)
 	alive[0].Arrived("here", n)
 	alive[1].Arrived("q", n)
@@ -489,6 +500,7 @@ func TestCluster(t *testing.T) {
 
 // TestTrouble checks that the status of a link has the reason why it does not run.
 func TestTrouble(t *testing.T) {
+	t.Parallel()
 	up, s := linktest.Start(t, "up"), linktest.Start(t, "here")
 	queue(s, "here", "k")
 	for _, tt := range []struct{ name, uri, want string }{
@@ -504,7 +516,7 @@ func TestTrouble(t *testing.T) {
 			upstream(s, tt.name, object{"uri": tt.uri})
 			federate(s, "^x$", object{"federation-upstream": tt.name})
 			var why string
-			s.Eventually("the link says what is wrong", func() bool {
+			wait.Until(s.T, "the link says what is wrong", func() bool {
 				all := links(s)
 				if len(all) != 1 || all[0]["upstream"] != tt.name {
 					return false
@@ -522,12 +534,13 @@ func TestTrouble(t *testing.T) {
 // TestMissing checks that a policy may name an upstream or a set that does not exist. The status of the link has this
 // reason, and a link starts when the object is defined.
 func TestMissing(t *testing.T) {
+	t.Parallel()
 	up, s := linktest.Start(t, "up"), linktest.Start(t, "here")
 	queue(s, "here", "k")
 	queue(up, "q", "k")
 	says := func(status, text string) {
 		t.Helper()
-		s.Eventually("the link has the status "+status, func() bool {
+		wait.Until(s.T, "the link has the status "+status, func() bool {
 			all := links(s)
 			if len(all) != 1 {
 				return false
@@ -550,6 +563,7 @@ func TestMissing(t *testing.T) {
 
 // TestRabbitMQ checks that a RabbitMQ can be the upstream of a Warren and vice versa, for exchanges and for queues.
 func TestRabbitMQ(t *testing.T) {
+	t.Parallel()
 	rabbit, warren := linktest.RabbitMQ(t), linktest.Start(t, "warren")
 	status := map[*linktest.Site]object{}
 	for _, pair := range []struct{ up, down *linktest.Site }{{rabbit, warren}, {warren, rabbit}} {

@@ -8,6 +8,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/linktest"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // putNumbers publishes messages with the numbers below 6 in the header n.
@@ -25,7 +26,7 @@ func numbers(s *linktest.Site, queue string, want ...int) {
 	defer ch.Close()
 	in, err := ch.Consume(queue, "", true, false, false, false, nil)
 	s.Must(err)
-	s.Eventually("the messages come", func() bool {
+	wait.Until(s.T, "the messages come", func() bool {
 		select {
 		case d := <-in:
 			if fmt.Sprint(d.Headers["n"]) != fmt.Sprint(want[0]) {
@@ -41,6 +42,7 @@ func numbers(s *linktest.Site, queue string, want ...int) {
 // TestSelectedExchange checks that the other messages do not even enter the link's queue, and that a new selector
 // applies to the messages that wait there.
 func TestSelectedExchange(t *testing.T) {
+	t.Parallel()
 	up, down := linktest.Start(t, "up"), linktest.Start(t, "down")
 	proxy := linktest.NewProxy(t, up.Addr)
 	uri := "amqp://guest:guest@" + proxy.Addr
@@ -50,11 +52,11 @@ func TestSelectedExchange(t *testing.T) {
 	bound(up, "k")
 	putNumbers(up, "x", "k")
 	numbers(down, "here", 1, 3, 5)
-	up.Eventually("all are settled", func() bool { return fmt.Sprint(links(down)[0]["forwarded"]) == "3" })
+	wait.Until(up.T, "all are settled", func() bool { return fmt.Sprint(links(down)[0]["forwarded"]) == "3" })
 
 	proxy.Cut()
 	const waiting = "federation: x -> down"
-	up.Eventually("the link is gone", func() bool {
+	wait.Until(up.T, "the link is gone", func() bool {
 		q, err := up.Channel().QueueDeclarePassive(waiting, false, false, false, false, nil)
 		return err == nil && q.Consumers == 0
 	})
@@ -64,7 +66,7 @@ func TestSelectedExchange(t *testing.T) {
 		t.Errorf("%d messages wait for the link, want 3", n)
 	}
 	upstream(down, "u", object{"uri": uri, "selector": "n > 1"})
-	down.Eventually("the link has the new selector", func() bool {
+	wait.Until(down.T, "the link has the new selector", func() bool {
 		all := links(down)
 		return len(all) == 1 && all[0]["selector"] == "n > 1"
 	})
@@ -74,6 +76,7 @@ func TestSelectedExchange(t *testing.T) {
 
 // TestSelectedQueue checks that the other messages stay at the upstream. A set overrides the upstream's selector.
 func TestSelectedQueue(t *testing.T) {
+	t.Parallel()
 	up, down := linktest.Start(t, "up"), linktest.Start(t, "down")
 	up.Queue("q")
 	down.Queue("q")
@@ -89,7 +92,9 @@ func TestSelectedQueue(t *testing.T) {
 func selectFromRabbitMQ(warren, rabbit *linktest.Site) {
 	warren.T.Helper()
 	separate(warren)
-	rabbit.Eventually("earlier links are gone, with their queue", func() bool { return len(linkBindings(rabbit)) == 0 })
+	wait.Until(rabbit.T, "earlier links are gone, with their queue", func() bool {
+		return len(linkBindings(rabbit)) == 0
+	})
 	queue(warren, "odd", "odd")
 	uri := rabbit.URI + rabbit.Path()
 	upstream(warren, "picky", object{"uri": uri, "selector": "n % 2 = 1", "prefetch-count": 1})
@@ -101,7 +106,7 @@ func selectFromRabbitMQ(warren, rabbit *linktest.Site) {
 	numbers(warren, "odd", 1, 3, 5)
 
 	const why = "this broker knows no selectors"
-	warren.Eventually("the status says why the queue's link does not run", func() bool {
+	wait.Until(warren.T, "the status says why the queue's link does not run", func() bool {
 		return strings.Contains(fmt.Sprint(links(warren)), "upstream: "+why)
 	})
 	faults := warren.Check("federation-upstream", object{"uri": uri, "selector": "n = 1", "queue": "whole"})

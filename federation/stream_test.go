@@ -11,6 +11,7 @@ import (
 // TestStreams checks that streams and subscriptions get no links, and that the queue of an exchange link is no stream
 // even if that is the upstream's default type: it would not keep the link's place while the link is down.
 func TestStreams(t *testing.T) {
+	t.Parallel()
 	up, down := linktest.Start(t, "up", "default_queue_type", "stream"), linktest.Start(t, "down")
 	queue(up, "there", "none")
 	queue(down, "q", "k")

@@ -27,6 +27,9 @@ func TestSim(t *testing.T) {
 	n := *simSeeds
 	if n == 0 {
 		n = usualSeeds
+		if testing.Short() {
+			n = min(n, 40)
+		}
 	}
 	var total simCounts
 	for s := uint64(1); s <= uint64(n) && !t.Failed(); s++ {

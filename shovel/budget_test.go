@@ -11,11 +11,13 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/linktest"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // TestBudget checks that a blocked shovel takes only a part of its prefetch count if the messages are large, and that
 // it moves each message once when the destination has room again.
 func TestBudget(t *testing.T) {
+	t.Parallel()
 	const messages, size = 40, 256 << 10
 	s := linktest.Start(t, "here", "vm_memory_high_watermark.absolute", "1GB",
 		"warren.budget.messages", "0.01", "warren.cache_bytes", "1MB")
@@ -40,9 +42,9 @@ func TestBudget(t *testing.T) {
 			members["src-consumer-args"] = object{"x-stream-offset": "first"}
 		}
 		shovel(s, kind, members)
-		s.Eventually("the shovel is blocked", func() bool { return status(s, kind)["blocked_status"] == "blocked" })
+		wait.Until(s.T, "the shovel is blocked", func() bool { return status(s, kind)["blocked_status"] == "blocked" })
 		held := 0
-		s.Eventually("the shovel holds messages", func() bool {
+		wait.Until(s.T, "the shovel holds messages", func() bool {
 			var channels []struct {
 				Unacked int `json:"messages_unacknowledged"`
 			}
@@ -69,6 +71,7 @@ func TestBudget(t *testing.T) {
 // TestBudgetOfRemoteSource checks that shovels from another broker hold only a part of their prefetch count if the
 // messages are large, and that they move each message once.
 func TestBudgetOfRemoteSource(t *testing.T) {
+	t.Parallel()
 	const messages, size = 20, 256 << 10
 	s := linktest.Start(t, "here", "vm_memory_high_watermark.absolute", "1GB",
 		"warren.budget.messages", "0.005", "warren.cache_bytes", "1MB")
@@ -84,7 +87,7 @@ func TestBudgetOfRemoteSource(t *testing.T) {
 	}
 	shovel(s, "s", object{"src-uri": source.URI, "src-queue": "from", "dest-uri": source.URI, "dest-queue": "to",
 		"src-delete-after": messages})
-	s.Eventually("the shovel is done", func() bool { return source.Ready("to") == messages })
+	wait.Until(s.T, "the shovel is done", func() bool { return source.Ready("to") == messages })
 
 	// The web server refuses each message once, so it sees how many the shovel holds.
 	var mu sync.Mutex // guards the variables below
@@ -106,7 +109,7 @@ func TestBudgetOfRemoteSource(t *testing.T) {
 	}))
 	defer web.Close()
 	shovel(s, "web", object{"src-uri": source.URI, "src-queue": "to", "dest-uri": web.URL, "src-prefetch-count": 100})
-	s.Eventually("the messages are posted", func() bool {
+	wait.Until(s.T, "the messages are posted", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return taken >= messages

@@ -15,6 +15,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/linktest"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // A hook is an HTTP server that records requests. It responds with the given status codes first, then with 200.
@@ -56,6 +57,7 @@ func (h *hook) has(n int) func() bool {
 // TestHTTP checks that messages are posted in order with all their properties, and that none is lost or skipped in
 // spite of errors of the server.
 func TestHTTP(t *testing.T) {
+	t.Parallel()
 	s := linktest.Start(t, "here")
 	h := &hook{answers: []int{503, 307, 429, 500, 400, 204}}
 	server := httptest.NewServer(h)
@@ -70,8 +72,8 @@ func TestHTTP(t *testing.T) {
 	shovel(s, "s", object{
 		"src-uri": "amqp://", "src-queue": "q", "dest-uri": uri, "dest-publish-properties": object{"app_id": "app"},
 	})
-	s.Eventually("all messages have come", h.has(21))
-	s.Eventually("the source is empty, and the shovel runs", func() bool {
+	wait.Until(s.T, "all messages have come", h.has(21))
+	wait.Until(s.T, "the source is empty, and the shovel runs", func() bool {
 		return s.Ready("q") == 0 && status(s, "s")["state"] == "running"
 	})
 	h.mu.Lock()
@@ -103,6 +105,7 @@ func TestHTTP(t *testing.T) {
 // TestHTTPRefused checks that a message refused by the server is dead-lettered when it reaches its queue's delivery
 // limit, while the others arrive.
 func TestHTTPRefused(t *testing.T) {
+	t.Parallel()
 	s := linktest.Start(t, "here")
 	h := new(hook)
 	server := httptest.NewServer(h)
@@ -113,21 +116,22 @@ func TestHTTPRefused(t *testing.T) {
 	_, err := ch.QueueDeclare("q", true, false, false, false, args)
 	s.Must(err)
 	s.Must(ch.Publish("", "q", false, false, amqp.Publishing{Body: []byte("bad")}))
-	s.Eventually("it is the first message", func() bool { return s.Ready("q") == 1 })
+	wait.Until(s.T, "it is the first message", func() bool { return s.Ready("q") == 1 })
 	s.Put("", "q", 0, 49)
 	shovel(s, "s", object{
 		"src-uri": "amqp://", "src-queue": "q", "dest-uri": server.URL,
 		"src-prefetch-count": 10, "src-delete-after": 50,
 	})
-	s.Eventually("the others have come", h.has(49))
+	wait.Until(s.T, "the others have come", h.has(49))
 	s.Arrived("dead", 1)
 	s.Put("", "q", 49, 1) // only now, or the shovel could be done before the refused message has had its second attempt
-	s.Eventually("the last has come", h.has(50))
-	s.Eventually("the shovel is done", func() bool { return status(s, "s") == nil })
+	wait.Until(s.T, "the last has come", h.has(50))
+	wait.Until(s.T, "the shovel is done", func() bool { return status(s, "s") == nil })
 }
 
 // TestHTTPRecovers checks that a shovel is reported as running after its only message was refused and dead-lettered.
 func TestHTTPRecovers(t *testing.T) {
+	t.Parallel()
 	s := linktest.Start(t, "here")
 	server := httptest.NewServer(new(hook))
 	t.Cleanup(server.Close)
@@ -136,7 +140,7 @@ func TestHTTPRecovers(t *testing.T) {
 	s.Must(err)
 	s.Must(s.Channel().Publish("", "q", false, false, amqp.Publishing{Body: []byte("bad")}))
 	shovel(s, "s", object{"src-uri": "amqp://", "src-queue": "q", "dest-uri": server.URL})
-	s.Eventually("the shovel has failed, and runs", func() bool {
+	wait.Until(s.T, "the shovel has failed, and runs", func() bool {
 		o := status(s, "s")
 		return o["last_error"] != nil && o["state"] == "running"
 	})
@@ -164,7 +168,7 @@ func TestHTTPS(t *testing.T) {
 		shovel(s, "s", members)
 	}
 	start(stranger, false)
-	stranger.Eventually("the shovel says what is wrong", func() bool {
+	wait.Until(stranger.T, "the shovel says what is wrong", func() bool {
 		got, _ := status(stranger, "s")["reason"].(string)
 		return strings.HasPrefix(got, "destination: "+server.URL+": tls: failed to verify certificate")
 	})
@@ -172,5 +176,5 @@ func TestHTTPS(t *testing.T) {
 		t.Error("the message was sent")
 	}
 	start(friend, true)
-	friend.Eventually("the message has come", h.has(1))
+	wait.Until(friend.T, "the message has come", h.has(1))
 }

@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/linktest"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // lowOnes selects the messages 0, 1, 4 and 5 of putRanked. A message without a priority counts as 4.
@@ -38,11 +39,12 @@ func arrived(s *linktest.Site, queue string, want ...string) {
 
 func runs(s *linktest.Site, name string) {
 	s.T.Helper()
-	s.Eventually("the shovel runs", func() bool { return status(s, name)["state"] == "running" })
+	wait.Until(s.T, "the shovel runs", func() bool { return status(s, name)["state"] == "running" })
 }
 
 // TestSelectFromQueue checks that the other messages stay in the source, however the selector is given.
 func TestSelectFromQueue(t *testing.T) {
+	t.Parallel()
 	s := linktest.Start(t, "here")
 	for name, members := range map[string]object{
 		"key":      {"src-selector": lowOnes},
@@ -67,6 +69,7 @@ func TestSelectFromQueue(t *testing.T) {
 }
 
 func TestSelectFromExchange(t *testing.T) {
+	t.Parallel()
 	s := linktest.Start(t, "here")
 	selectFromExchange(s, s, "topic", "#")
 	selectFromExchange(s, s, "x-consistent-hash", "1") // its bindings take no selectors
@@ -96,11 +99,11 @@ func selectFromExchange(by, from *linktest.Site, kind, key string) {
 		runs(by, name)
 		putRanked(from, name, "k")
 		if tt.name == "three" {
-			by.Eventually("the shovel is done", func() bool { return status(by, name) == nil })
+			wait.Until(by.T, "the shovel is done", func() bool { return status(by, name) == nil })
 			arrived(by, kind, "0", "1", "4")
 			continue
 		}
-		by.Eventually("four are moved", func() bool { return fmt.Sprint(status(by, name)["forwarded"]) == "4" })
+		wait.Until(by.T, "four are moved", func() bool { return fmt.Sprint(status(by, name)["forwarded"]) == "4" })
 		if tt.name == "queue" {
 			arrived(by, kind, "0", "1", "4", "5")
 		} else if !h.has(4)() || fmt.Sprint(slices.Sorted(slices.Values(h.taken))) != "[0 1 4 5]" {
@@ -125,7 +128,7 @@ func selectFromRabbitMQ(warren, rabbit *linktest.Site) {
 	} {
 		members["src-uri"], members["src-queue"] = rabbit.URI+rabbit.Path(), "all"
 		shovel(warren, name, members)
-		warren.Eventually("the status says why the shovel does not run", func() bool {
+		wait.Until(warren.T, "the status says why the shovel does not run", func() bool {
 			reason, _ := status(warren, name)["reason"].(string)
 			return strings.HasPrefix(reason, "source: "+why)
 		})

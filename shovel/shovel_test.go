@@ -13,6 +13,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/link"
 	"github.com/warrenmq/warren/internal/test/linktest"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 func TestMain(m *testing.M) { linktest.Main(m) }
@@ -41,6 +42,7 @@ func status(s *linktest.Site, name string) object {
 
 // TestWays checks all kinds of sources and destinations, the changes to messages, and the end of a shovel.
 func TestWays(t *testing.T) {
+	t.Parallel()
 	s := linktest.Start(t, "here")
 	ch := s.Channel()
 	s.Must(ch.ExchangeDeclare("x", "topic", true, false, false, false, nil))
@@ -89,7 +91,7 @@ func TestWays(t *testing.T) {
 			}
 			tt.members["src-uri"], tt.members["dest-uri"] = "amqp://", []string{"amqp://"}
 			shovel(s, tt.name, tt.members)
-			s.Eventually("the shovel runs", func() bool { return status(s, tt.name)["state"] == "running" })
+			wait.Until(s.T, "the shovel runs", func() bool { return status(s, tt.name)["state"] == "running" })
 			m := amqp.Publishing{Headers: amqp.Table{"h": "v"}, MessageId: "m", UserId: "guest", Body: []byte("body")}
 			s.Must(ch.Publish(tt.from, tt.key, false, false, m))
 			in, err := s.Channel().Consume(tt.to, "", true, false, false, false, nil)
@@ -103,6 +105,7 @@ func TestWays(t *testing.T) {
 
 // TestCommitted checks that the message of a committed transaction does not wait for another commit at the destination.
 func TestCommitted(t *testing.T) {
+	t.Parallel()
 	s := linktest.Start(t, "here")
 	s.Queue("from")
 	s.PutWith("", "from", amqp.Table{"x-transaction-id": int32(1), "x-transaction": "prepare"})
@@ -114,9 +117,10 @@ func TestCommitted(t *testing.T) {
 // TestLetterL checks that a shovel forwards a message with a large number in a header whose publisher encodes it with
 // the letter L, as Celery does.
 func TestLetterL(t *testing.T) {
+	t.Parallel()
 	s := linktest.Start(t, "here")
 	shovel(s, "s", object{"src-uri": "amqp://", "src-queue": "a", "dest-uri": s.URI, "dest-queue": "b"})
-	s.Eventually("the shovel runs", func() bool { return status(s, "s")["state"] == "running" })
+	wait.Until(s.T, "the shovel runs", func() bool { return status(s, "s")["state"] == "running" })
 	conn, err := amqp.DialConfig(s.URI, amqp.Config{Dial: func(network, addr string) (net.Conn, error) {
 		nc, err := net.Dial(network, addr)
 		return bigL{nc}, err
@@ -128,7 +132,7 @@ func TestLetterL(t *testing.T) {
 	const eta = int64(1766534400000)
 	s.Must(ch.Publish("", "a", false, false, amqp.Publishing{Headers: amqp.Table{"eta": eta}}))
 	there := s.Channel()
-	s.Eventually("the message comes", func() bool {
+	wait.Until(s.T, "the message comes", func() bool {
 		d, ok, err := there.Get("b", true)
 		s.Must(err)
 		if ok && d.Headers["eta"] != eta {
@@ -147,6 +151,7 @@ func (c bigL) Write(b []byte) (int, error) {
 
 // TestDeleteAfter checks that a shovel deletes itself after the configured number of messages, and moves exactly these.
 func TestDeleteAfter(t *testing.T) {
+	t.Parallel()
 	s := linktest.Start(t, "here")
 	for after, want := range map[any]int{"queue-length": 10, 3: 3, 0: 0} {
 		name := fmt.Sprint("after ", after)
@@ -156,7 +161,7 @@ func TestDeleteAfter(t *testing.T) {
 			"src-uri": "amqp://", "src-queue": name, "dest-uri": "amqp://", "dest-queue": name + " moved",
 			"src-delete-after": after,
 		})
-		s.Eventually("the shovel is done", func() bool {
+		wait.Until(s.T, "the shovel is done", func() bool {
 			var all []any
 			s.Must(s.API.Get(t.Context(), "/parameters/shovel"+s.Path(), &all))
 			return len(all) == 0 && status(s, name) == nil
@@ -172,6 +177,7 @@ func TestDeleteAfter(t *testing.T) {
 
 // TestBreaks checks that no message is lost if either broker or the connection fails.
 func TestBreaks(t *testing.T) {
+	t.Parallel()
 	local, remote := linktest.Start(t, "near"), linktest.Start(t, "far")
 	way := linktest.NewProxy(t, remote.Addr)
 	local.Queue("q")
@@ -181,7 +187,7 @@ func TestBreaks(t *testing.T) {
 	local.Put("", "q", 0, n)
 	way.Cut()
 	local.Put("", "q", n, n)
-	local.Eventually("one sees why the shovel does not run", func() bool {
+	wait.Until(local.T, "one sees why the shovel does not run", func() bool {
 		reason, _ := status(local, "s")["reason"].(string)
 		return strings.HasPrefix(reason, "destination: amqp://127.0.0.1:")
 	})
@@ -194,11 +200,12 @@ func TestBreaks(t *testing.T) {
 	local.Put("", "q", 4*n, n)
 	remote.Restart()
 	remote.Arrived("q", 5*n)
-	local.Eventually("the source is empty", func() bool { return local.Ready("q") == 0 })
+	wait.Until(local.T, "the source is empty", func() bool { return local.Ready("q") == 0 })
 }
 
 // TestRefusals checks that messages that the destination refuses at first are delivered later, and none is lost.
 func TestRefusals(t *testing.T) {
+	t.Parallel()
 	s, remote := linktest.Start(t, "here"), linktest.Start(t, "far")
 	remote.Must(remote.API.Put(t.Context(), "/users/other", object{"password": "other", "tags": ""}))
 	all := object{"configure": ".*", "write": ".*", "read": ".*"}
@@ -222,17 +229,18 @@ func TestRefusals(t *testing.T) {
 
 	s.Must(s.Channel().Publish("", "q", false, false, amqp.Publishing{UserId: "guest", Body: []byte("guest's")}))
 	got := remote.Channel()
-	remote.Eventually("the message of a user whom they do not know there comes", func() bool {
+	wait.Until(remote.T, "the message of a user whom they do not know there comes", func() bool {
 		d, _, err := got.Get("q", true) // a duplicate of another message may be in front
 		remote.Must(err)
 		return string(d.Body) == "guest's"
 	})
-	s.Eventually("the source is empty", func() bool { return s.Ready("q") == 0 })
+	wait.Until(s.T, "the source is empty", func() bool { return s.Ready("q") == 0 })
 }
 
 // TestTrouble checks that the status of a failing shovel has the reason, and that the shovel keeps trying without
 // affecting its queues.
 func TestTrouble(t *testing.T) {
+	t.Parallel()
 	s, remote := linktest.Start(t, "here"), linktest.Start(t, "far")
 	for _, tt := range []struct {
 		name    string
@@ -271,7 +279,7 @@ func TestTrouble(t *testing.T) {
 			}
 			shovel(s, tt.name, all)
 			var reason string
-			s.Eventually("the shovel says what is wrong", func() bool {
+			wait.Until(s.T, "the shovel says what is wrong", func() bool {
 				o := status(s, tt.name)
 				reason, _ = o["reason"].(string)
 				return o["state"] == "terminated"
@@ -280,13 +288,14 @@ func TestTrouble(t *testing.T) {
 				t.Errorf("the reason is %q, want %q", reason, tt.want)
 			}
 			s.Must(s.API.Delete(t.Context(), "/shovels/vhost"+s.Path()+linktest.Path(tt.name)))
-			s.Eventually("its message is where it was", func() bool { return s.Ready(tt.name) == 1 })
+			wait.Until(s.T, "its message is where it was", func() bool { return s.Ready(tt.name) == 1 })
 		})
 	}
 }
 
 // TestCheck checks that a shovel can be tested before it is defined.
 func TestCheck(t *testing.T) {
+	t.Parallel()
 	s, remote := linktest.Start(t, "here"), linktest.Start(t, "far")
 	s.Must(s.API.Put(t.Context(), "/users/reader", object{"password": "reader", "tags": ""}))
 	readOnly := object{"configure": "", "write": "", "read": ".*"}
@@ -322,6 +331,7 @@ func TestCheck(t *testing.T) {
 // TestReasonOfClose checks that the reason for which a broker closed a channel is returned, even if it did so before
 // the next call.
 func TestReasonOfClose(t *testing.T) {
+	t.Parallel()
 	remote := linktest.Start(t, "far")
 	c, err := new(link.Dialer).Open(t.Context(), []string{remote.URI}, "/", "test")
 	remote.Must(err)
@@ -339,6 +349,7 @@ func TestReasonOfClose(t *testing.T) {
 
 // TestStatic checks that a shovel configured in the settings declares its queues and exchanges.
 func TestStatic(t *testing.T) {
+	t.Parallel()
 	remote := linktest.Start(t, "far")
 	s := linktest.Start(t, "here", "warren.shovel.s", `{
 		"src-uri": "amqp://", "dest-uri": "`+remote.URI+`", "reconnect-delay": 0.1, "dest-add-forward-headers": true,
@@ -351,7 +362,7 @@ func TestStatic(t *testing.T) {
 			{"queue.declare": {"queue": "q", "durable": true}},
 			{"queue.bind": {"queue": "q", "exchange": "out", "routing_key": "#"}}],
 		"dest-exchange": "out"}`)
-	s.Eventually("the shovel runs", func() bool {
+	wait.Until(s.T, "the shovel runs", func() bool {
 		var all []object
 		s.Must(s.API.Get(t.Context(), "/shovels", &all))
 		return len(all) == 1 && all[0]["state"] == "running" && all[0]["type"] == "static"
@@ -367,6 +378,7 @@ func TestStatic(t *testing.T) {
 // TestBlocked checks that the status shows that the destination has too little memory or disk space, and that the
 // messages arrive afterwards.
 func TestBlocked(t *testing.T) {
+	t.Parallel()
 	local, remote := linktest.Start(t, "near"), linktest.Start(t, "far", "disk_free_limit.absolute", "1000TB")
 	local.Queue("q")
 	local.Put("", "q", 0, 10)
@@ -378,14 +390,15 @@ func TestBlocked(t *testing.T) {
 			return len(all) == 1 && all[0]["blocked_status"] == want
 		}
 	}
-	local.Eventually("the shovel is blocked", is("blocked"))
+	wait.Until(local.T, "the shovel is blocked", is("blocked"))
 	remote.Must(remote.API.Put(t.Context(), "/warren/disk-free-limit", object{"absolute": "0"}))
 	remote.Arrived("q", 10)
-	local.Eventually("the shovel is not blocked", is("running"))
+	wait.Until(local.T, "the shovel is not blocked", is("running"))
 }
 
 // TestRabbitMQ checks that Warren's shovels move messages between a RabbitMQ and a Warren, and that RabbitMQ's do.
 func TestRabbitMQ(t *testing.T) {
+	t.Parallel()
 	rabbit, warren := linktest.RabbitMQ(t), linktest.Start(t, "warren")
 	const n = 500
 	for i, by := range []*linktest.Site{rabbit, warren} {
@@ -399,7 +412,7 @@ func TestRabbitMQ(t *testing.T) {
 				"dest-uri": "amqp://guest:guest@" + road.Addr + way.to.Path(), "dest-queue": name,
 				"add-forward-headers": true, "reconnect-delay": 1,
 			})
-			way.to.Eventually("the queue is made", func() bool { return way.to.Ready(name) >= 0 })
+			wait.Until(way.to.T, "the queue is made", func() bool { return way.to.Ready(name) >= 0 })
 			for body, times := range way.to.Arrived(name, n) {
 				if times != 1 {
 					t.Errorf("message %s came %d times", body, times)
@@ -429,6 +442,7 @@ func TestRabbitMQ(t *testing.T) {
 
 // TestCluster checks that any node of a cluster lists each shovel once, and can restart it wherever it runs.
 func TestCluster(t *testing.T) {
+	t.Parallel()
 	nodes := linktest.StartCluster(t, "cluster", 2)
 	one := nodes[0]
 	one.Queue("q")
@@ -445,19 +459,20 @@ func TestCluster(t *testing.T) {
 		}
 	}
 	for _, s := range nodes {
-		s.Eventually("a node shows that each runs on one", run(s))
+		wait.Until(s.T, "a node shows that each runs on one", run(s))
 	}
 	for _, s := range nodes {
 		for _, name := range names {
 			s.Must(s.API.Delete(t.Context(), linktest.Path("shovels", "vhost", "/", name, "restart")))
 		}
-		s.Eventually("they run again", run(s))
+		wait.Until(s.T, "they run again", run(s))
 	}
 }
 
 // A shovel has one login for the messages of all users, so their sequence numbers do not count at its destination. Even
 // equal messages may come from different users.
 func TestSequenceNumbersOfSeveralUsers(t *testing.T) {
+	t.Parallel()
 	s := linktest.Start(t, "here")
 	s.Queue("all")
 	sources := []string{"ann", "bob"}
@@ -466,5 +481,5 @@ func TestSequenceNumbersOfSeveralUsers(t *testing.T) {
 		s.PutWith("", source, amqp.Table{"x-producer-id": "p", "x-producer-sequence": int64(1)})
 		shovel(s, source, object{"src-uri": "amqp://", "src-queue": source, "dest-uri": "amqp://", "dest-queue": "all"})
 	}
-	s.Eventually("both messages arrive", func() bool { return s.Ready("all") == len(sources) })
+	wait.Until(s.T, "both messages arrive", func() bool { return s.Ready("all") == len(sources) })
 }

@@ -7,11 +7,13 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/linktest"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // TestStreams checks a shovel into a stream and one out of it. The latter neither skips a message that its destination
 // refuses nor begins again, and finds the first message of a stream that was deleted and declared anew.
 func TestStreams(t *testing.T) {
+	t.Parallel()
 	s := linktest.Start(t, "here")
 	ch := s.Channel()
 	stream := object{"x-queue-type": "stream"}
@@ -27,7 +29,7 @@ func TestStreams(t *testing.T) {
 		"src-uri": "amqp://", "src-queue": "log", "src-queue-args": stream, "src-prefetch-count": 1,
 		"src-consumer-args": object{"x-stream-offset": "first"}, "dest-uri": "amqp://", "dest-queue": "out",
 	})
-	s.Eventually("the destination refuses a message", func() bool {
+	wait.Until(s.T, "the destination refuses a message", func() bool {
 		reason, _ := status(s, "out")["blocked_reason"].(string)
 		return strings.Contains(reason, "full")
 	})

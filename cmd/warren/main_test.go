@@ -16,10 +16,8 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
-
-// patience is the limit for waiting in tests. Only a failure reaches it.
-const patience = 3 * time.Minute
 
 // runMain is the variable that makes the test binary run as the command: the tests start it as a process of its own.
 const runMain = "TEST_BINARY_IS_WARREN"
@@ -171,7 +169,7 @@ func TestNotify(t *testing.T) {
 	told := func(want string) {
 		t.Helper()
 		b := make([]byte, 100)
-		systemd.SetReadDeadline(time.Now().Add(patience))
+		systemd.SetReadDeadline(time.Now().Add(wait.Limit))
 		if n, err := systemd.Read(b); err != nil || string(b[:n]) != want {
 			t.Fatalf("told %q, %v, want %s", b[:n], err, want)
 		}
@@ -278,7 +276,7 @@ func TestStopWithDeafClient(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-	case <-time.After(patience):
+	case <-time.After(wait.Limit):
 		t.Error("it does not stop")
 	}
 }

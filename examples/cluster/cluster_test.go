@@ -21,7 +21,7 @@ import (
 // TestCluster checks that the script prints the addresses of three nodes with the same queues, and stops them when it
 // is interrupted.
 func TestCluster(t *testing.T) {
-	bin := program.Warren.WithoutRace().Path(t)
+	bin := program.Warren.Plain().Path(t)
 	port := freePorts(t)
 	cmd := exec.CommandContext(t.Context(), "./cluster.sh", t.TempDir())
 	cmd.Env = append(os.Environ(), "WARREN="+bin, fmt.Sprint("PORT=", port))

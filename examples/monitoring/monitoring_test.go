@@ -24,10 +24,8 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/node"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
-
-// patience is the limit for waiting in the test. Only a failure reaches it.
-const patience = 5 * time.Minute
 
 // broker starts a node and returns the address of its metrics. The node has an object of each kind: a queue without a
 // consumer, one that drops messages, unroutable messages, redeliveries, a refused login, a stream without a consumer,
@@ -163,7 +161,7 @@ func prometheus(t *testing.T, addr string) string {
 	t.Helper()
 	program, err := exec.LookPath("prometheus")
 	if err != nil {
-		t.Skip("there is no prometheus (Debian's package prometheus has it)")
+		t.Skip("needs Prometheus: apt-get install prometheus")
 	}
 	dir := t.TempDir()
 	for _, name := range []string{"prometheus.yml", "alerts.yml"} {
@@ -212,7 +210,7 @@ func prometheus(t *testing.T, addr string) string {
 // ready waits until url answers 200.
 func ready(t *testing.T, url string) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); ; <-time.After(20 * time.Millisecond) {
+	for deadline := time.Now().Add(wait.Limit); ; <-time.After(20 * time.Millisecond) {
 		r, err := http.Get(url)
 		if err != nil {
 			t.Fatal(err)
@@ -258,7 +256,7 @@ func ask(t *testing.T, server, query string) int {
 // want waits until each of the queries has a value.
 func want(t *testing.T, server string, queries map[string]string) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); len(queries) > 0; {
+	for deadline := time.Now().Add(wait.Limit); len(queries) > 0; {
 		for what, q := range queries {
 			if ask(t, server, q) != 0 {
 				delete(queries, what)

@@ -25,7 +25,7 @@ func TestSettings(t *testing.T) {
 func TestUnit(t *testing.T) {
 	analyze, err := exec.LookPath("systemd-analyze")
 	if err != nil {
-		t.Skip("there is no systemd-analyze here")
+		t.Skip("needs systemd-analyze: apt-get install systemd")
 	}
 	text, err := os.ReadFile("warren.service")
 	if err != nil {
@@ -41,6 +41,6 @@ func TestUnit(t *testing.T) {
 		t.Errorf("%v\n%s", err, out)
 	}
 	if err != nil && !strings.Contains(string(out), "warren") {
-		t.Skipf("systemd-analyze does not work here: %s", out)
+		t.Skipf("needs a systemd-analyze that works: %s", out)
 	}
 }

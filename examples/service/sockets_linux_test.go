@@ -40,7 +40,7 @@ func TestAddressFamilies(t *testing.T) {
 	answer := uint32(unix.SECCOMP_RET_ERRNO)
 	_, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_GET_ACTION_AVAIL, 0, uintptr(unsafe.Pointer(&answer)))
 	if errno != 0 {
-		t.Skipf("no sockets can be forbidden here: %v", errno)
+		t.Skipf("needs a kernel that allows seccomp filters: %v", errno)
 	}
 	t.Setenv(familiesVariable, string(allowed[1]))
 	_, port, _ := strings.Cut(freeport.Addr(), ":")

@@ -15,7 +15,7 @@ import (
 func TestFilesOutliveAPowerCut(t *testing.T) {
 	n, err := hosts.NewNetwork()
 	if err != nil {
-		t.Skipf("this machine has no hosts for tests: %v", err)
+		t.Skipf("needs root, and apt-get install iproute2 nftables: %v", err)
 	}
 	defer n.Close()
 	h, err := n.Add("host", "10.0.0.1")
@@ -25,7 +25,7 @@ func TestFilesOutliveAPowerCut(t *testing.T) {
 	dir := t.TempDir()
 	d, err := h.NewDisk(filepath.Join(t.TempDir(), "disk"), dir, 32<<20)
 	if err != nil {
-		t.Skipf("this machine has no disks whose power can be cut: %v", err)
+		t.Skipf("needs root, loop devices, and apt-get install e2fsprogs: %v", err)
 	}
 	kept, removed := filepath.Join(dir, "kept"), filepath.Join(dir, "removed")
 	powerCut := func() error { return errors.Join(d.Cut(), d.Restore()) }

@@ -26,7 +26,7 @@ func findAdmin(t *testing.T) string {
 		t.Skip("runs Python")
 	}
 	if _, err := exec.LookPath("python3"); err != nil {
-		t.Skip(err)
+		t.Skip("needs Python 3: apt-get install python3")
 	}
 	return found[0]
 }

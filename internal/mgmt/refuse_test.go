@@ -267,5 +267,5 @@ func TestLoopbackUser(t *testing.T) {
 		}
 		return
 	}
-	t.Skip("this machine has no address but loopback")
+	t.Skip("needs a network interface besides loopback")
 }

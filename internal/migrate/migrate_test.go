@@ -24,6 +24,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/migrate"
 	"github.com/warrenmq/warren/internal/test/linktest"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // endsVariable makes the test binary run a migration between two brokers as a process that can be killed.
@@ -151,7 +152,7 @@ func TestTransactions(t *testing.T) {
 	ids = append(ids, "B")
 	old.PutWith("", "q", amqp.Table{"x-transaction-id": "B", "x-transaction": "prepare"})
 	old.PutWith("", "amq.transactions", amqp.Table{"x-transaction-id": "B", "x-transaction": "commit"})
-	old.Eventually("the commit has its effect", func() bool { return old.Ready("q") == len(ids) })
+	wait.Until(old.T, "the commit has its effect", func() bool { return old.Ready("q") == len(ids) })
 	m, said, end := ends{guestAt + address(old), old.Addr, guestAt + address(here), "/"}.migration()
 	defer end()
 	if err := m.From(t.Context()); err != nil || here.Ready("q") != len(ids) {
@@ -327,7 +328,7 @@ func (b *bench) fill(t *testing.T) (*amqp.Channel, amqp.Publishing) {
 // awaitStatistics waits until the old broker's API shows the messages from fill.
 func (b *bench) awaitStatistics(t *testing.T) {
 	old := b.old
-	old.Eventually("its API knows what is in the queues", func() bool {
+	wait.Until(old.T, "its API knows what is in the queues", func() bool {
 		var all []struct {
 			Name    string
 			Ready   int `json:"messages_ready"`
@@ -368,7 +369,7 @@ func ordered(t *testing.T, s *linktest.Site, queue string, n int) {
 			t.Fatalf("%d of %d messages have come", next, n)
 		}
 	}
-	s.Eventually("the queue is empty", func() bool { return s.Ready(queue) == 0 })
+	wait.Until(s.T, "the queue is empty", func() bool { return s.Ready(queue) == 0 })
 }
 
 // killed checks that a migration continues after it was killed, and that no message is lost or out of order.
@@ -396,7 +397,7 @@ func (b *bench) killed(t *testing.T) {
 		cmd.Wait()
 	}
 	m, said := b.migration(t)
-	b.warren.Eventually("the broker knows that it was killed", func() bool {
+	wait.Until(b.warren.T, "the broker knows that it was killed", func() bool {
 		err = m.From(t.Context())
 		return err == nil || !strings.Contains(err.Error(), "another migration")
 	})

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // stream checks that each message of a stream is copied once, in spite of an interruption and of gaps in the old
@@ -18,7 +20,7 @@ func (b *bench) stream(t *testing.T) {
 		amqp.Table{"x-queue-type": "stream", "x-stream-max-segment-size-bytes": int32(10000)})
 	b.old.Must(err)
 	b.old.Put("", "copied", 0, n-10)
-	b.old.Eventually("it counts messages", func() bool { return b.old.Ready("copied") > 0 })
+	wait.Until(b.old.T, "it counts messages", func() bool { return b.old.Ready("copied") > 0 })
 	m, said := b.migration(t)
 	m.Queues = regexp.MustCompile("^copied$")
 

@@ -191,7 +191,7 @@ func TestInvalidStaticShovel(t *testing.T) {
 func TestReserveReturns(t *testing.T) {
 	n := start(t, settings(t))
 	if _, err := os.Stat(n.reserve()); err != nil {
-		t.Skip("the disk has no room for a reserve")
+		t.Skip("needs more free disk space, for the reserve file")
 	}
 	if err := errors.Join(n.StopApp(), os.Remove(n.reserve()), n.StartApp()); err != nil {
 		t.Fatal(err)

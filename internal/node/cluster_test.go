@@ -19,6 +19,7 @@ import (
 // A single node becomes the first of a cluster and keeps its data. So does a node that has to restart its application
 // after a long absence, without its process ending.
 func TestFirstOfCluster(t *testing.T) {
+	t.Parallel()
 	cfg := local(t.TempDir())
 	publish := func(n *Node, queue string) {
 		t.Helper()
@@ -91,6 +92,7 @@ func TestFirstOfCluster(t *testing.T) {
 
 // A node that cannot apply an agreed change ends, and says why.
 func TestUnknownChangeEndsNode(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("waits for two elections")
 	}
@@ -161,6 +163,7 @@ func several(t *testing.T, size int, changes ...func(*config.Config)) []*Node {
 
 // A node can leave its cluster even if it only then detects that it is outdated.
 func TestOutdatedNodeLeaves(t *testing.T) {
+	t.Parallel()
 	nodes := two(t)
 	away := nodes[1]
 	must(t, away.StopApp())
@@ -190,6 +193,7 @@ func TestOutdatedNodeLeaves(t *testing.T) {
 
 // A recovery that follows its report at once must know that the application will start again, and wait for it.
 func TestPauseBeforeResumption(t *testing.T) {
+	t.Parallel()
 	nodes := two(t)
 	n := nodes[0]
 	nodes[1].Close()
@@ -211,6 +215,7 @@ func TestPauseBeforeResumption(t *testing.T) {
 
 // A local queue that is never empty and a queue of another node share a channel's prefetch: both make progress.
 func TestSharedPrefetchAcrossNodes(t *testing.T) {
+	t.Parallel()
 	nodes := two(t)
 	const each, most = 100, 1500
 	for _, prefetch := range []int{1, 5} {
@@ -262,6 +267,7 @@ func TestSharedPrefetchAcrossNodes(t *testing.T) {
 
 // A client of one node can send a direct reply to a channel of another node, and can check whether that still waits.
 func TestDirectReplyToAnotherNode(t *testing.T) {
+	t.Parallel()
 	nodes := two(t)
 	asker, server := dial(t, nodes[0]), dial(t, nodes[1])
 	q, err := asker.QueueDeclare("questions", false, false, false, false, nil)

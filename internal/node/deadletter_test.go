@@ -55,6 +55,7 @@ var fullAtTwo = client.Table{"x-max-length": int32(2), "x-overflow": "reject-pub
 
 // Dead letters wait for a missing exchange, a missing binding and a full queue, also across a restart.
 func TestDeadLettersAtLeastOnce(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("waits for rounds of dead letters")
 	}
@@ -89,6 +90,7 @@ func TestDeadLettersAtLeastOnce(t *testing.T) {
 
 // The next leader of a mirrored queue has the waiting letters, and learns that a queue on another node is full.
 func TestDeadLettersWaitAcrossFailover(t *testing.T) {
+	t.Parallel()
 	nodes, bodies := several(t, 3), strings.Fields("a b c d")
 	deposit(t, nodes[1], "dead", fullAtTwo)
 	ruleOrders(t, nodes[0], map[string]any{"ha-mode": "all", "dead-letter-strategy": "at-least-once",

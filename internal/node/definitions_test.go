@@ -152,6 +152,7 @@ func TestDefinitionsSurviveARestart(t *testing.T) {
 
 // Users and their permissions survive; the default user is made once and does not come back when it was deleted.
 func TestUsersSurviveARestart(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	cfg := local(dir)
 	first, stop := begin(t, cfg)

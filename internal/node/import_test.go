@@ -20,6 +20,7 @@ import (
 // A definitions file from RabbitMQ gives a new node that broker's definitions: its users log in with their passwords,
 // and the default user is not created.
 func TestStartWithRabbitMQsDefinitions(t *testing.T) {
+	t.Parallel()
 	cfg := local(t.TempDir())
 	cfg.Definitions.Path = "../../testdata/definitions/rabbitmq-3.10.8.json"
 	n, stop := begin(t, cfg)

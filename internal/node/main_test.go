@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/leak"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // No goroutine outlives the tests: Close waits for all that a node has started.
@@ -15,5 +16,6 @@ func TestMain(m *testing.M) {
 	if dir := os.Getenv(runChanges); dir != "" {
 		beChanger(dir)
 	}
+	wait.RaiseParallelism()
 	leak.Main(m)
 }

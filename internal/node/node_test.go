@@ -195,6 +195,7 @@ func TestTLSVersions(t *testing.T) {
 
 // A client with a certificate logs in as the user that its subject names.
 func TestTLSExternal(t *testing.T) {
+	t.Parallel()
 	cfg := secure(t)
 	cfg.TLS.VerifyPeer = true
 	cfg.Mechanisms = append(cfg.Mechanisms, "EXTERNAL")

@@ -17,6 +17,7 @@ func sendNumbered(t *testing.T, n *Node, users ...string) {
 }
 
 func TestProducersKeepTheirUsers(t *testing.T) {
+	t.Parallel()
 	t.Run("through another node", func(t *testing.T) {
 		nodes := two(t)
 		newTxClient(t, dial(t, nodes[0]), "").declare("q", client.Table{"x-queue-type": "quorum"})

@@ -348,6 +348,7 @@ func TestProgressReturnsOnlyWithItsStream(t *testing.T) {
 // Messages in doubt may be refused or acknowledged ones. Neither a start nor a declaration returns them, and they
 // survive the loss of the catalog, which has their queue's name.
 func TestMessagesInDoubtWaitForOperator(t *testing.T) {
+	t.Parallel()
 	s := &restartable{t: t, cfg: settings(t), stop: func() {}}
 	clustered(s.cfg)
 	s.restart()

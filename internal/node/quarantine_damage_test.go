@@ -111,6 +111,7 @@ func damagingMarks(damage func(record []byte, epoch uint32) bool) func(dir strin
 // Behind a lost mark the entries seem to have higher indexes, so that the next mark seems to truncate the last one. The
 // entries that other marks truncate stay away.
 func TestQuarantineWithLostMark(t *testing.T) {
+	t.Parallel()
 	ways := map[string]func([]byte){
 		"damaged": func(r []byte) { r[markBody] ^= 1 },
 		"missing": func(r []byte) { clear(r) },

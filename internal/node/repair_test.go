@@ -162,7 +162,7 @@ func (m *testMember) restore(files image, folder string) {
 	}))
 	for name, data := range files {
 		if folder == "" || strings.HasPrefix(name, folder+"/") {
-			used := bytes.TrimRight(data, "\x00")
+			used := trimZeros(data)
 			must(m.t, os.MkdirAll(filepath.Dir(m.path(name)), 0o700), os.WriteFile(m.path(name), used, 0o600),
 				os.Truncate(m.path(name), int64(len(data))))
 		}
@@ -228,7 +228,7 @@ func TestRepairOfFiles(t *testing.T) {
 			stopMembers(victim)
 			path := files.newest(kind.pattern)
 			data := files[path]
-			files[path] = damage.do(data, older[older.newest(kind.pattern)], len(bytes.TrimRight(data, "\x00")))
+			files[path] = damage.do(data, older[older.newest(kind.pattern)], len(trimZeros(data)))
 			if files[path] == nil {
 				delete(files, path)
 			}
@@ -446,4 +446,14 @@ func TestOnlyMemberWithoutDefinitions(t *testing.T) {
 	m.restore(backup, consensus.Folder)
 	startMembers(m)()
 	m.check("0@test", "the last agreed changes may be lost")
+}
+
+// trimZeros returns data without the zeros at its end. Preallocated files have many megabytes of them, which
+// bytes.TrimRight would visit one by one.
+func trimZeros(data []byte) []byte {
+	var page [4096]byte
+	for bytes.HasSuffix(data, page[:]) {
+		data = data[:len(data)-len(page)]
+	}
+	return bytes.TrimRight(data, "\x00")
 }

@@ -95,6 +95,7 @@ func verifyAll(t *testing.T, n *Node, path string) (sum scrub.Report) {
 }
 
 func TestVerifyRepairsCopies(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts a cluster")
 	}

@@ -96,6 +96,7 @@ var selectorCases = map[string]func(c *txClient, op *mgmt.Client){
 
 // The cases run on both nodes of a cluster.
 func TestSelectingBindings(t *testing.T) {
+	t.Parallel()
 	for i, n := range two(t) {
 		for k, name := range slices.Sorted(maps.Keys(selectorCases)) {
 			t.Run(fmt.Sprint(i, "/", name), func(t *testing.T) {

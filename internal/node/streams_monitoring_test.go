@@ -100,6 +100,7 @@ func TestStreamMetrics(t *testing.T) {
 
 // TestMetricsOfStreamProtocol checks that the traffic of each protocol is in its own series.
 func TestMetricsOfStreamProtocol(t *testing.T) {
+	t.Parallel()
 	cfg := monitored(t)
 	streamclient.Listen(cfg)
 	n, _ := begin(t, cfg)

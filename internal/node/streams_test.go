@@ -2,9 +2,7 @@ package node
 
 import (
 	"crypto/tls"
-	"encoding/binary"
 	"fmt"
-	"io"
 	"net"
 	"testing"
 
@@ -15,46 +13,28 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/streamclient"
 )
 
 // A locator is a stream client that only asks for addresses.
 type locator struct {
-	net.Conn
+	*streamclient.Conn
 	t    *testing.T
 	rest []byte // of the last frame
 	self string // from the answer to Open
 }
 
-func request(key wire.Key) wire.Frame { return wire.Begin(nil, key).U32(1) }
-
 // openLocator logs in on c, with the given name of the connection.
 func openLocator(t *testing.T, c net.Conn, name string) *locator {
-	t.Cleanup(func() { c.Close() })
-	l := &locator{Conn: c, t: t}
-	l.ask(request(wire.PeerProperties).Properties(wire.Properties{{Name: "connection_name", Value: name}}))
-	l.ask(request(wire.SaslHandshake))
-	l.ask(request(wire.SaslAuthenticate).Text("PLAIN").U16(0).Text("\x00guest\x00guest"))
-	l.read() // Tune
-	l.ask(request(wire.Open).Text("/"))
-	l.number(2 + 4) // code, count
+	l := &locator{Conn: streamclient.New(c), t: t}
+	t.Cleanup(l.Close)
+	var err error
+	l.rest, err = l.Login(name)
+	must(t, err)
+	l.number(4) // count
 	p := map[string]string{l.text(): l.text(), l.text(): l.text()}
 	l.self = p["advertised_host"] + ":" + p["advertised_port"]
 	return l
-}
-
-func (l *locator) ask(f wire.Frame) {
-	_, err := l.Write(f.End())
-	must(l.t, err)
-	l.read()
-	l.number(2 + 2 + 4) // key, version, correlation
-}
-
-func (l *locator) read() {
-	var size uint32
-	must(l.t, binary.Read(l, binary.BigEndian, &size))
-	l.rest = make([]byte, size)
-	_, err := io.ReadFull(l, l.rest)
-	must(l.t, err)
 }
 
 func (l *locator) number(size int) (n int) {
@@ -76,8 +56,9 @@ func (l *locator) text() string {
 func (l *locator) await(what string, want ...string) {
 	l.t.Helper()
 	eventually(l.t, what, func() bool {
-		l.ask(request(wire.Metadata).Texts([]string{"s"}))
-		var nodes []string // for one stream they are in this order
+		l.Send(streamclient.Request(wire.Metadata).Texts([]string{"s"}))
+		l.rest = l.Await(l.t, wire.Metadata|wire.Response)[4:] // after the correlation
+		var nodes []string                                     // for one stream they are in this order
 		for range l.number(4) {
 			l.number(2)
 			nodes = append(nodes, fmt.Sprint(l.text(), ":", l.number(4)))
@@ -110,6 +91,7 @@ func onLocalhost(t *testing.T, n *Node, protocol string) string {
 }
 
 func TestStreamAddressesInCluster(t *testing.T) {
+	t.Parallel()
 	nodes := two(t, func(c *config.Config) { c.ProxyTrusted = []string{"127.0.0.1/32"} })
 	_, err := dial(t, nodes[0]).QueueDeclare("s", true, false, false, false,
 		client.Table{"x-queue-type": "stream", "x-queue-leader-locator": "client-local"})
@@ -149,16 +131,17 @@ func TestStreamAddressesInCluster(t *testing.T) {
 
 // The leader of a stream is not moved for balance while that would make publishers reconnect.
 func TestStreamWithPublishersIsInUse(t *testing.T) {
+	t.Parallel()
 	n := two(t)[0]
 	l := openLocator(t, dialTCP(t, listener(t, n, "stream")), "")
-	l.ask(request(wire.Create).Text("s").Count(0))
+	l.Expect(t, streamclient.Request(wire.Create).Text("s").Count(0), wire.OK)
 	v, _ := n.broker.VHost("/")
 	target, _ := v.Table().Queue("s")
 	q := broker.QueueOf(target)
 	for id := range uint8(2) {
-		l.ask(request(wire.DeclarePublisher).U8(id).Text("").Text("s"))
+		l.Expect(t, streamclient.Request(wire.DeclarePublisher).U8(id).Text("").Text("s"), wire.OK)
 	}
-	l.ask(request(wire.DeletePublisher).U8(0))
+	l.Expect(t, streamclient.Request(wire.DeletePublisher).U8(0), wire.OK)
 	if !inUse(q) {
 		t.Error("a stream with a publisher is not in use")
 	}

@@ -10,6 +10,7 @@ import (
 // TestMetricsOfSubscriptions checks the values, the warning about skipped messages, and that other queues have no
 // series.
 func TestMetricsOfSubscriptions(t *testing.T) {
+	t.Parallel()
 	n, _ := begin(t, monitored(t))
 	args := client.Table{"x-queue-type": "stream", "x-max-length-bytes": 1} // keeps the last chunk
 	c := newTxClient(t, dial(t, n), "")

@@ -139,6 +139,7 @@ var subscriptionCases = map[string]func(c *txClient, op *mgmt.Client){
 }
 
 func TestSubscriptionsOverAMQP(t *testing.T) {
+	t.Parallel()
 	for i, n := range two(t) {
 		for k, name := range slices.Sorted(maps.Keys(subscriptionCases)) {
 			t.Run(fmt.Sprint(i, "/", name), func(t *testing.T) {

@@ -4,72 +4,29 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"io"
-	"net"
 	"testing"
-	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/streamclient"
 )
 
-// A superClient speaks as much of the stream protocol as the test of super streams needs.
-type superClient struct {
-	t *testing.T
-	net.Conn
-}
-
-func streamRequest(key wire.Key) wire.Frame { return wire.Begin(nil, key).U32(1) }
-
-func dialSuper(t *testing.T, n *Node) superClient {
-	nc, err := net.Dial("tcp", n.cfg.StreamPorts.Listeners[0].Addr)
+// dialStream opens a connection of the stream protocol, which ends with the test.
+func dialStream(t *testing.T, n *Node) *streamclient.Conn {
+	c, err := streamclient.Dial(n.cfg.StreamPorts.Listeners[0].Addr)
 	must(t, err)
-	t.Cleanup(func() { nc.Close() })
-	must(t, nc.SetDeadline(time.Now().Add(2*time.Minute)))
-	c := superClient{t, nc}
-	c.ask(streamRequest(wire.PeerProperties).Count(0), wire.OK)
-	c.ask(streamRequest(wire.SaslHandshake), wire.OK)
-	c.ask(streamRequest(wire.SaslAuthenticate).Text("PLAIN").U16(0).Text("\x00guest\x00guest"), wire.OK)
-	c.ask(streamRequest(wire.Open).Text("/"), wire.OK)
+	t.Cleanup(c.Close)
 	return c
 }
 
-// await returns the fields of the next frame with a key, and skips the frames before it.
-func (c superClient) await(key wire.Key) []byte {
-	c.t.Helper()
-	for {
-		var size uint32
-		must(c.t, binary.Read(c, binary.BigEndian, &size))
-		frame := make([]byte, size)
-		_, err := io.ReadFull(c, frame)
-		must(c.t, err)
-		if wire.Key(binary.BigEndian.Uint16(frame)) == key {
-			return frame[4:]
-		}
-	}
-}
-
-// ask sends a request, checks the code of its response, and returns the fields after it.
-func (c superClient) ask(f wire.Frame, want wire.Code) []byte {
-	c.t.Helper()
-	_, err := c.Write(f.End())
-	must(c.t, err)
-	key := wire.Key(binary.BigEndian.Uint16(f.End()[4:]))
-	fields := c.await(key | wire.Response)
-	if got := wire.Code(binary.BigEndian.Uint16(fields[4:])); got != want {
-		c.t.Fatalf("command %d: code %d, want %d", key, got, want)
-	}
-	return fields[6:]
-}
-
 // wantStreams sends a request whose response is a list of streams.
-func (c superClient) wantStreams(f wire.Frame, want ...string) {
-	c.t.Helper()
-	if got := c.ask(f, wire.OK); !bytes.Equal(got, wire.Begin(nil, 0).Texts(want).End()[8:]) {
-		c.t.Errorf("got %q, want %v", got, want)
+func wantStreams(t *testing.T, c *streamclient.Conn, f wire.Frame, want ...string) {
+	t.Helper()
+	if got := c.Expect(t, f, wire.OK); !bytes.Equal(got, wire.Begin(nil, 0).Texts(want).End()[8:]) {
+		t.Errorf("got %q, want %v", got, want)
 	}
 }
 
@@ -79,13 +36,13 @@ func TestSuperStreamInCluster(t *testing.T) {
 	nodes := two(t, func(c *config.Config) {
 		c.StreamPorts.Listeners = []config.Listener{{Name: "test", Addr: freeport.Addr()}}
 	})
-	a, b, ch := dialSuper(t, nodes[0]), dialSuper(t, nodes[1]), dial(t, nodes[1])
+	a, b, ch := dialStream(t, nodes[0]), dialStream(t, nodes[1]), dial(t, nodes[1])
 	streams := []string{"s-d", "s-c", "s-b", "s-a"}
-	create := streamRequest(wire.CreateSuperStream).Text("s").Texts(streams).Texts([]string{"0", "1", "2", "3"}).
+	create := streamclient.Request(wire.CreateSuperStream).Text("s").Texts(streams).Texts([]string{"0", "1", "2", "3"}).
 		Properties(wire.Properties{{Name: "super-stream-routing", Value: "hash"}})
-	a.ask(create, wire.OK)
-	b.ask(create, wire.StreamAlreadyExists)
-	b.wantStreams(streamRequest(wire.Partitions).Text("s"), streams...)
+	a.Expect(t, create, wire.OK)
+	b.Expect(t, create, wire.StreamAlreadyExists)
+	wantStreams(t, b, streamclient.Request(wire.Partitions).Text("s"), streams...)
 
 	v, err := nodes[0].broker.VHost("/")
 	must(t, err)
@@ -101,7 +58,7 @@ func TestSuperStreamInCluster(t *testing.T) {
 
 	must(t, ch.Qos(10, 0, false))
 	for i, key := range []string{"ab", "abc", "1", "order.2024.eu.123456"} { // their hashes modulo 4 are 0 to 3
-		b.wantStreams(streamRequest(wire.Route).Text(key).Text("s"), streams[i])
+		wantStreams(t, b, streamclient.Request(wire.Route).Text(key).Text("s"), streams[i])
 		must(t, ch.Publish("s", key, false, false, client.Publishing{}))
 		got, err := ch.Consume(streams[i], "", false, false, false, false, client.Table{"x-stream-offset": "first"})
 		must(t, err)
@@ -111,29 +68,28 @@ func TestSuperStreamInCluster(t *testing.T) {
 	}
 
 	// Partition 1 is for the second member of a group.
-	subscribe := streamRequest(wire.Subscribe).U8(7).Text(streams[1]).U16(uint16(wire.First)).U16(1).Properties(
+	subscribe := streamclient.Subscribe(7, streams[1], wire.Offset{Type: wire.First}, 1).Properties(
 		wire.Properties{
 			{Name: "single-active-consumer", Value: "true"}, {Name: "name", Value: "g"},
 			{Name: "super-stream", Value: "s"},
 		})
-	update := func(c superClient) string {
-		fields := c.await(wire.ConsumerUpdate)
+	update := func(c *streamclient.Conn) string {
+		fields := c.Await(t, wire.ConsumerUpdate)
 		answer := wire.Begin(nil, wire.ConsumerUpdate|wire.Response).U32(binary.BigEndian.Uint32(fields))
-		_, err := c.Write(answer.Code(wire.OK).U16(uint16(wire.None)).End())
-		must(t, err)
+		c.Send(answer.Code(wire.OK).U16(uint16(wire.None)))
 		return fmt.Sprint(fields[5] == 1, " ")
 	}
-	a.ask(subscribe, wire.OK)
+	a.Expect(t, subscribe, wire.OK)
 	active := update(a)
-	b.ask(subscribe, wire.OK)
+	b.Expect(t, subscribe, wire.OK)
 	active += update(a) + update(b)
 	if active != "true false true " {
 		t.Errorf("the first, the first again and the second member are active: %s", active)
 	}
-	b.await(wire.Deliver)
+	b.Await(t, wire.Deliver)
 
-	a.ask(streamRequest(wire.DeleteSuperStream).Text("s"), wire.OK)
-	b.await(wire.MetadataUpdate)
-	b.ask(streamRequest(wire.Partitions).Text("s"), wire.StreamDoesNotExist)
-	b.ask(streamRequest(wire.DeleteSuperStream).Text("s"), wire.StreamDoesNotExist)
+	a.Expect(t, streamclient.Request(wire.DeleteSuperStream).Text("s"), wire.OK)
+	b.Await(t, wire.MetadataUpdate)
+	b.Expect(t, streamclient.Request(wire.Partitions).Text("s"), wire.StreamDoesNotExist)
+	b.Expect(t, streamclient.Request(wire.DeleteSuperStream).Text("s"), wire.StreamDoesNotExist)
 }

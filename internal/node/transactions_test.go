@@ -369,6 +369,7 @@ var txCases = map[string]func(c *txClient, n *Node){
 
 // The cases run on a single node, and on both nodes of a cluster: one of these leads the transactions.
 func TestTransactionalMessages(t *testing.T) {
+	t.Parallel()
 	for i, n := range append(two(t), start(t, settings(t))) {
 		for k, name := range slices.Sorted(maps.Keys(txCases)) {
 			t.Run([]string{"first/", "second/", "single/"}[i]+name, func(t *testing.T) {
@@ -458,6 +459,7 @@ func TestUndecidedTransactionsAreBounded(t *testing.T) {
 // Messages and decisions survive a restart, an import of the exported definitions, and the founding of a cluster. They
 // end with their vhost.
 func TestTransactionsLast(t *testing.T) {
+	t.Parallel()
 	cfg := settings(t)
 	n, stop := begin(t, cfg)
 	c := newTxClient(t, dial(t, n), "")

@@ -49,6 +49,7 @@ func filesIn(t *testing.T, dir string) map[string]string {
 
 // A node that meets another version refuses to start, and leaves its data folder as it was.
 func TestOtherVersionConvertsNothing(t *testing.T) {
+	t.Parallel()
 	for want, prepare := range map[string]func(*config.Config){
 		"the other node version 2": func(cfg *config.Config) { cfg.Cluster.Seeds = []string{oldNode(t)} },
 		"used by a later version": func(cfg *config.Config) {
@@ -57,7 +58,7 @@ func TestOtherVersionConvertsNothing(t *testing.T) {
 	} {
 		cfg := local(t.TempDir())
 		cfg.Cluster = config.Cluster{Secret: "a secret of the tests alone", Listen: "127.0.0.1:0",
-			Role: config.DiskNode, Size: 1}
+			Role: config.DiskNode, Size: 1} // without TLS, as oldNode speaks
 		_, stop := begin(t, cfg)
 		stop()
 		must(t, os.Remove(filepath.Join(cfg.DataDir, versionMark+strconv.Itoa(cluster.Version))))
@@ -90,6 +91,7 @@ func TestOtherVersionIsNoRemoval(t *testing.T) {
 // The folders in testdata are of early builds: a killed single node with a record for each definition, a cluster of one
 // with its log in bbolt, and a single node with a message log for each priority of a queue.
 func TestObsoleteFolderIsRefused(t *testing.T) {
+	t.Parallel()
 	for _, folder := range []string{"single", "member", "priorities"} {
 		old, err := zip.OpenReader("testdata/" + folder + ".zip")
 		must(t, err)

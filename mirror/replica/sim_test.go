@@ -53,6 +53,9 @@ func seeds(usual int) (first, last uint64) {
 	if *simSeed != 0 {
 		return *simSeed, *simSeed
 	}
+	if testing.Short() {
+		usual = 1
+	}
 	return *simFrom, *simFrom + uint64(cmp.Or(*simSeeds, usual)) - 1
 }
 

@@ -207,7 +207,7 @@ func TestSilentServer(t *testing.T) {
 	d := providers.StartDirectory(t)
 	silent, err := net.Listen("tcp", "127.0.0.2:"+d.Port)
 	if err != nil {
-		t.Skip(err)
+		t.Skip("needs the loopback address 127.0.0.2:", err)
 	}
 	defer silent.Close()
 	for _, tls := range []string{"use_ssl = false", "use_ssl = true", "use_starttls = true"} {

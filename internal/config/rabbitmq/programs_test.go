@@ -32,7 +32,7 @@ func TestPrograms(t *testing.T) {
 	}
 	bin := t.TempDir()
 	for link, p := range links {
-		if err := os.Symlink(p.WithoutRace().Path(t), filepath.Join(bin, link)); err != nil {
+		if err := os.Symlink(p.Plain().Path(t), filepath.Join(bin, link)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 // load is larger than the window and, with 1 KiB, has more chunks than a reader has credit.
 func TestProtocolCases(t *testing.T) {
 	dir := t.TempDir()
-	bin := program.Warren.WithoutRace().Path(t)
+	bin := program.Warren.Plain().Path(t)
 	warren, err := newWarren(t.Context(), warrenName, filepath.Join(dir, "warren"), 0, bin)
 	if err != nil {
 		t.Fatal(err)

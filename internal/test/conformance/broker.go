@@ -23,7 +23,7 @@ const Version = "3.13.7"
 const Version4 = "4.2.5"
 
 // ErrAbsent means that RabbitMQ is not installed.
-var ErrAbsent = errors.New("this RabbitMQ is not installed: with micromamba, make fetch installs it in .cache")
+var ErrAbsent = errors.New("needs RabbitMQ: install micromamba, and run make fetch")
 
 const (
 	startTime = 10 * time.Minute // until a broker accepts connections
@@ -44,7 +44,7 @@ type Broker struct {
 
 // startWarren starts a Warren of this tree, with its data in dir, which must exist. more are additional flags.
 func startWarren(dir string, more ...string) (*Broker, error) {
-	binary, err := program.Warren.WithoutRace().Build()
+	binary, err := program.Warren.Plain().Build()
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +86,7 @@ func startOracle(t testing.TB, version, stream string) *Broker {
 	}
 	b, err := startRabbitMQ(t.TempDir(), version, stream)
 	if errors.Is(err, ErrAbsent) {
-		t.Skipf("%s: %v", version, err)
+		t.Skip(err)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -61,8 +61,8 @@ func rabbitMQ(t *testing.T) Runner {
 		r.Addr, r.Management = b.Addr, b.Management
 	}
 	if v, err := r.Version(); err != nil || v != Version {
-		t.Skipf("the oracle is RabbitMQ %s, this one is %q (%v): "+
-			"with micromamba, make fetch installs the right one in .cache", Version, v, err)
+		t.Skipf("needs RabbitMQ %s, and this one is %q (%v): "+
+			"install micromamba, and run make fetch", Version, v, err)
 	}
 	return r
 }

@@ -9,11 +9,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 var (
 	firstSeed = flag.Uint64("seed", 1, "TestRandom begins with this scenario")
-	seeds     = flag.Uint64("seeds", 300, "TestRandom plays so many")
+	seeds     = flag.Uint64("seeds", long.Pick[uint64](60, 300), "TestRandom plays so many")
 )
 
 // players is the number of scenarios played at the same time: most of the time is spent waiting for answers.

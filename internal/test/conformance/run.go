@@ -15,7 +15,7 @@ import (
 
 const (
 	answerTime = 2 * time.Minute        // limit for a reply to a command; RabbitMQ delays failed logins by 3 s
-	patience   = time.Minute            // limit for the effects of a block on other channels
+	effectsMax = time.Minute            // limit for the effects of a block on other channels
 	quiet      = 150 * time.Millisecond // time without events that ends a block when replies are recorded
 	settled    = 100 * time.Millisecond // default time without events for settle
 
@@ -97,9 +97,9 @@ func (p *play) block(b *Block) ([]string, error) {
 	}
 	switch {
 	case !p.Record:
-		p.pump(patience, func() bool { return p.mute() || slices.Equal(p.now.lines(p.vars), b.Want) })
+		p.pump(effectsMax, func() bool { return p.mute() || slices.Equal(p.now.lines(p.vars), b.Want) })
 	case b.Commands[len(b.Commands)-1].Verb == "look": // the queues have completed all earlier work
-		p.pump(patience, p.confirmed)
+		p.pump(effectsMax, p.confirmed)
 	default:
 		p.silence(quiet)
 	}

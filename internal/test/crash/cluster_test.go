@@ -2,7 +2,6 @@ package crash
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 const clusterTimeout = 4 * time.Minute // for operations that should take a second
@@ -46,31 +46,12 @@ func startAll(nodes []*process) {
 	}
 }
 
-// within calls f until it returns nil, and fails the test after clusterTimeout.
-func within(t *testing.T, what string, f func() error) {
-	t.Helper()
-	ctx, stop := context.WithTimeout(t.Context(), clusterTimeout)
-	defer stop()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := f()
-		if err == nil {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatalf("%s: %v", what, err)
-		}
-	}
-}
-
 // TestCluster starts three nodes, which form a cluster and serve one mirrored queue. The leader of the queue is killed
 // while clients of the other two nodes publish and consume: they continue, no confirmed message is lost, and no message
 // is delivered twice without the redelivered flag. The node is started again, and the same is repeated with the next
 // leader, and with the one after that, which is stopped in an orderly way.
 func TestCluster(t *testing.T) {
+	t.Parallel()
 	nodes := newCluster(t, 3, "default_policies.operator.all.classic_queues.ha_mode = all\n")
 	startAll(nodes)
 	if _, err := nodes[0].channel(nodes[0].dial()).QueueDeclare("q", true, false, false, false, nil); err != nil {
@@ -92,9 +73,9 @@ func TestCluster(t *testing.T) {
 				r.consume(n)
 			}
 		}
-		within(t, "before the leader is gone", r.confirmedAtLeast(1000))
+		wait.UntilNil(t, "before the leader is gone", r.confirmedAtLeast(1000))
 		end(nodes[leader])
-		within(t, "after the leader is gone", r.confirmedAtLeast(1000))
+		wait.UntilNil(t, "after the leader is gone", r.confirmedAtLeast(1000))
 		r.stop(t)
 		nodes[leader].start()
 	}
@@ -103,7 +84,7 @@ func TestCluster(t *testing.T) {
 // leaderOf returns the index of the node that serves a queue, as soon as there is one.
 func leaderOf(t *testing.T, nodes []*process, queue string) (leader int) {
 	t.Helper()
-	within(t, "who serves queue "+queue, func() error {
+	wait.UntilNil(t, "who serves queue "+queue, func() error {
 		said, err := nodes[0].mqctl("list_queues", "name", "pid", "--no-table-headers")
 		for leader = range nodes {
 			if strings.Contains(said, fmt.Sprintf("%s\t<node%d@test.", queue, leader+1)) {
@@ -118,6 +99,7 @@ func leaderOf(t *testing.T, nodes []*process, queue string) (leader int) {
 // TestFounding starts a cluster from a node that was alone and two new ones: all definitions and messages of the first
 // are then available on all nodes.
 func TestFounding(t *testing.T) {
+	t.Parallel()
 	nodes := newCluster(t, 3, "cluster_formation.target_cluster_size_hint = 3\n")
 	// the node with the first address founds the cluster
 	old := slices.MinFunc(nodes, func(a, b *process) int { return cmp.Compare(a.settings, b.settings) })
@@ -292,7 +274,7 @@ func (r *record) stop(t *testing.T) {
 	t.Helper()
 	close(r.stopping)
 	r.publishers.Wait()
-	within(t, "what was confirmed", func() error {
+	wait.UntilNil(t, "what was confirmed", func() error {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		missing := 0

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/test/hosts"
-	"github.com/warrenmq/warren/internal/test/program"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // rounds returns how often the broker is killed.
@@ -22,10 +22,7 @@ func rounds(t *testing.T) int {
 		}
 		return n
 	}
-	if program.Race() {
-		return 10 // the test is slow
-	}
-	return 20
+	return long.Pick(orderly, 20)
 }
 
 // Every fifth end of the broker is an orderly stop: after it no message may be missing or delivered twice.
@@ -42,7 +39,7 @@ func TestKill(t *testing.T) {
 func TestPowerCut(t *testing.T) {
 	net, err := hosts.NewNetwork()
 	if err != nil {
-		t.Skipf("this machine has no hosts for tests: %v", err)
+		t.Skipf("needs root, and apt-get install iproute2 nftables: %v", err)
 	}
 	t.Cleanup(net.Close)
 	host, err := net.Add("host", "10.0.0.1")
@@ -52,11 +49,11 @@ func TestPowerCut(t *testing.T) {
 	dir := t.TempDir()
 	disk, err := host.NewDisk(filepath.Join(t.TempDir(), "disk"), dir, 4<<30)
 	if err != nil {
-		t.Skipf("this machine has no disks whose power can be cut: %v", err)
+		t.Skipf("needs root, loop devices, and apt-get install e2fsprogs: %v", err)
 	}
 	p := newProcess(t, dir, littleMemory)
 	p.host = host
-	killAgain(t, p, (rounds(t)+3)/4, func() {
+	killAgain(t, p, max(3, (rounds(t)+3)/4), func() {
 		p.cmd.Process.Signal(syscall.SIGSTOP) // so that the broker does not notice that the disk is gone
 		if err := disk.Cut(); err != nil {
 			t.Fatal(err)
@@ -71,9 +68,9 @@ func TestPowerCut(t *testing.T) {
 // littleMemory limits the memory for messages, so that some are on disk only.
 const littleMemory = "warren.cache_bytes = 256KiB\n"
 
-// roundMessages is the least number of messages in a round. With 2 kB on average, ten rounds fill a segment of the log
-// however slow the machine is.
-const roundMessages = 4000
+// roundMessages is the least number of messages in a round. With 2 kB on average, five rounds fill a segment of the
+// log however slow the machine is.
+const roundMessages = 8000
 
 func killAgain(t *testing.T, p *process, rounds int, kill func()) {
 	p.start()
@@ -83,7 +80,7 @@ func killAgain(t *testing.T, p *process, rounds int, kill func()) {
 	for round := 1; round <= rounds && !t.Failed(); round++ {
 		s.begin()
 		s.await(roundMessages)
-		<-time.After(time.Duration(100+rand.IntN(2000)) * time.Millisecond)
+		<-time.After(time.Duration(100+rand.IntN(long.Pick(700, 2000))) * time.Millisecond)
 		clean := round%orderly == 0
 		if clean {
 			s.rest()

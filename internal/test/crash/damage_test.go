@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	mgmt "github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // The streams of these tests have a chunk for each of so many messages. Message n has the offset n-1.
@@ -130,6 +131,7 @@ func checkSkipped(p *process, stream string, got []streamRecord) {
 
 // TestDamagedChunk flips a byte in chunks of a single node.
 func TestDamagedChunk(t *testing.T) {
+	t.Parallel()
 	for name, end := range ends {
 		t.Run(name, func(t *testing.T) {
 			p := newProcess(t, t.TempDir(), "")
@@ -170,7 +172,7 @@ func leadAll(first *process, behind int) {
 	}
 	defer api.Close()
 	for stream := range victims {
-		within(first.t, "node 1 leads "+stream, func() error {
+		wait.UntilNil(first.t, "node 1 leads "+stream, func() error {
 			first.mqctl("transfer_leadership", stream, "node1@test") // it fails until the node is in sync
 			var q struct {
 				Leader string
@@ -188,6 +190,7 @@ func leadAll(first *process, behind int) {
 // TestDamagedCopy flips a byte in chunks of one node of a cluster. All nodes deliver all messages while that node
 // follows, and when it leads.
 func TestDamagedCopy(t *testing.T) {
+	t.Parallel()
 	for name, end := range ends {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -207,6 +210,7 @@ func TestDamagedCopy(t *testing.T) {
 // TestMirrorOfDamagedLeader has a leader with damaged chunks feed a mirror, which then has them without the node that
 // had the only good copy.
 func TestMirrorOfDamagedLeader(t *testing.T) {
+	t.Parallel()
 	nodes := newCluster(t, 3, "")
 	startAll(nodes)
 	nodes[2].stop()

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // repeats is a publisher that repeats its last messages after a failure, whether they were confirmed or not. Each goes
@@ -90,7 +92,7 @@ func (r *repeats) interrupt(p, victim *process) {
 		defer close(done)
 		r.publish(c, func(int) bool { return !killed.Load() })
 	}()
-	within(r.t, "confirms", func() error {
+	wait.UntilNil(r.t, "confirms", func() error {
 		if n := r.confirmed.Load(); n < enough {
 			return fmt.Errorf("%d of %d", n, enough)
 		}
@@ -106,7 +108,7 @@ func (r *repeats) check(p *process) {
 	c := p.dial()
 	defer c.Close()
 	total := r.sent
-	within(r.t, "the last repeats", func() error { return r.publish(c, func(n int) bool { return n < total }) })
+	wait.UntilNil(r.t, "the last repeats", func() error { return r.publish(c, func(n int) bool { return n < total }) })
 	ch := p.channel(c)
 	for _, name := range repeatQueues {
 		q, err := ch.QueueDeclarePassive(name, true, false, false, false, nil)
@@ -125,6 +127,7 @@ func (r *repeats) check(p *process) {
 }
 
 func TestRepeatsAfterKill(t *testing.T) {
+	t.Parallel()
 	p := newProcess(t, t.TempDir(), "warren.cache_bytes = 256KiB\n")
 	p.start()
 	r := &repeats{t: t}
@@ -138,6 +141,7 @@ func TestRepeatsAfterKill(t *testing.T) {
 
 // The publisher uses another node than the leader, and that node repeats unanswered messages too.
 func TestRepeatsAfterLeaderIsKilled(t *testing.T) {
+	t.Parallel()
 	nodes := newCluster(t, 3, "default_policies.operator.all.classic_queues.ha_mode = all\n")
 	startAll(nodes)
 	r := &repeats{t: t}

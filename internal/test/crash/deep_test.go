@@ -1,14 +1,15 @@
 package crash
 
 import (
-	"context"
 	"slices"
 	"testing"
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/program"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 const (
@@ -18,9 +19,10 @@ const (
 	residentMax = 150 << 20
 )
 
-// depth returns the number of messages for the tests of deep queues: few with the race detector, which is slow.
+// depth returns the number of messages for the tests of deep queues: few, except in the long form without the
+// race detector.
 func depth() int {
-	if program.Race() {
+	if !long.Enabled() || program.Race() {
 		return deep / 10
 	}
 	return deep
@@ -34,7 +36,7 @@ func fill(t *testing.T, ch *client.Channel, queue string, n int, m client.Publis
 	}
 	confirms := ch.NotifyPublish(make(chan client.Confirmation, 1000))
 	out := 0
-	wait := func(limit int) {
+	awaitConfirms := func(limit int) {
 		for ; out > limit; out-- {
 			if c, ok := <-confirms; !ok || !c.Ack {
 				t.Fatalf("publish %d to %s was not confirmed", c.DeliveryTag, queue)
@@ -47,9 +49,9 @@ func fill(t *testing.T, ch *client.Channel, queue string, n int, m client.Publis
 			t.Fatal(err)
 		}
 		out++
-		wait(999)
+		awaitConfirms(999)
 	}
-	wait(0)
+	awaitConfirms(0)
 }
 
 // drain consumes the messages from to to, in order and once each, and acknowledges them. Later messages that were
@@ -99,22 +101,6 @@ func ready(t *testing.T, ch *client.Channel, queue string, durable bool) int {
 		t.Fatal(err)
 	}
 	return q.Messages
-}
-
-// until waits for cond, which examines the broker. The limit is reached only if cond never becomes true.
-func until(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
-	defer cancel()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for !cond() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatalf("waiting in vain: %s", what)
-		}
-	}
 }
 
 // TestDeep publishes far more messages than may be in memory, to a durable queue and to a transient one, and consumes
@@ -197,6 +183,7 @@ func TestDeep(t *testing.T) {
 
 // TestDeepPurgeAndDelete checks that purge and delete remove all messages of a deep queue, and none of another queue.
 func TestDeepPurgeAndDelete(t *testing.T) {
+	t.Parallel()
 	n := depth() / 2
 	p := newProcess(t, t.TempDir(), "warren.cache_bytes = 1MiB\n")
 	p.start()
@@ -236,6 +223,7 @@ func TestDeepPurgeAndDelete(t *testing.T) {
 // TestDeepExpiry checks that messages of a deep queue expire on disk as in memory, and that their dead letters arrive
 // in order.
 func TestDeepExpiry(t *testing.T) {
+	t.Parallel()
 	n := depth() / 20
 	p := newProcess(t, t.TempDir(), "warren.cache_bytes = 256KiB\n")
 	p.start()
@@ -252,7 +240,7 @@ func TestDeepExpiry(t *testing.T) {
 		t.Fatal(err)
 	}
 	fill(t, p.channel(c), "ttl", n, client.Publishing{DeliveryMode: client.Persistent})
-	until(t, "all expire", func() bool { return ready(t, ch, "dead", true) == n })
+	wait.Until(t, "all expire", func() bool { return ready(t, ch, "dead", true) == n })
 	if got := ready(t, ch, "ttl", true); got != 0 {
 		t.Errorf("%d messages are left", got)
 	}
@@ -262,6 +250,7 @@ func TestDeepExpiry(t *testing.T) {
 // TestPriorityOrderAfterRestart checks that a priority queue that is on disk after a restart is delivered in the order
 // of priorities from the first message on.
 func TestPriorityOrderAfterRestart(t *testing.T) {
+	t.Parallel()
 	const n, levels = 6000, 5
 	p := newProcess(t, t.TempDir(), "warren.cache_bytes = 256KiB\n")
 	p.start()

@@ -10,6 +10,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	mgmt "github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // A calendar is the delayed messages of a cluster and their deliveries.
@@ -129,7 +130,7 @@ func (c *calendar) await(n *process, once bool) {
 func (c *calendar) waiting(want int) {
 	c.t.Helper()
 	for _, n := range c.nodes {
-		within(c.t, "what the exchange holds back", func() error {
+		wait.UntilNil(c.t, "what the exchange holds back", func() error {
 			said, err := n.mqctl("list_exchanges", "name", "messages_delayed", "--no-table-headers")
 			if err != nil || !strings.Contains(said, fmt.Sprintf("later\t%d\n", want)) {
 				return fmt.Errorf("%v: %s", err, said)

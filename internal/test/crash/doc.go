@@ -3,6 +3,9 @@
 // `make crash` the long one. `make soak` also runs a test of this package, without faults: clients work for an hour,
 // while the broker's use of resources is monitored.
 //
+// Most tests wait for elections, and run in parallel. Those that keep the processors or the disk busy, or that compare
+// times, run alone.
+//
 // The model: clients record the messages that they have published, their confirms, and the acknowledgements with their
 // times. After each restart all messages are read from every queue and compared with these records. A message that was
 // confirmed and not acknowledged must exist exactly once, in the right order. A message that was never published, or

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // smallDisk mounts a file system of the given size until the test ends, and skips the test where that is not permitted.
@@ -17,7 +19,7 @@ func smallDisk(t *testing.T, size string) string {
 	}
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size); err != nil {
 		os.Remove(dir)
-		t.Skipf("a small disk cannot be mounted: %v", err)
+		t.Skipf("needs root, to mount a small disk: %v", err)
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, 0); err != nil {
@@ -68,7 +70,7 @@ func fillDisk(t *testing.T, limit string, window int) {
 	}
 	q.done(found)
 	begin := time.Now()
-	until(t, "publishes are taken again", func() bool { return publishOne(p, q) })
+	wait.Until(t, "publishes are taken again", func() bool { return publishOne(p, q) })
 	t.Logf("publishes are taken again %v later", time.Since(begin))
 	p.kill()
 	end := time.Now().Add(ackWindow) // the acknowledgements are on disk, otherwise there would be no free space

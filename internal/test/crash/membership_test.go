@@ -17,6 +17,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/program"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // mqctl runs mqctl for the node, and returns its output.
@@ -111,6 +112,7 @@ func (p *process) clusterAddress() string {
 
 // TestMembership adds nodes, removes them and changes their types.
 func TestMembership(t *testing.T) {
+	t.Parallel()
 	first := newCluster(t, 1, "default_policies.operator.all.classic_queues.ha_mode = all\n")[0]
 	first.start()
 	ch := first.channel(first.dial())
@@ -123,7 +125,7 @@ func TestMembership(t *testing.T) {
 	third.start()
 
 	want := []string{"node1@test", "second@test", "third@test"}
-	within(t, "all know each other", func() error {
+	wait.UntilNil(t, "all know each other", func() error {
 		disk, ram, running := second.clusterStatus()
 		if !slices.Equal(disk, want) || len(ram) > 0 || !slices.Equal(running, want) {
 			return fmt.Errorf("disk nodes %v, RAM nodes %v, running %v", disk, ram, running)
@@ -132,7 +134,7 @@ func TestMembership(t *testing.T) {
 	})
 	synchronised := func(mirrors string) {
 		t.Helper()
-		within(t, "the queue's mirrors", func() error {
+		wait.UntilNil(t, "the queue's mirrors", func() error {
 			return first.shows("q\t"+mirrors, "list_queues", "name", "synchronised_slave_pids", "--no-table-headers")
 		})
 	}
@@ -151,13 +153,13 @@ func TestMembership(t *testing.T) {
 	}
 
 	first.operate("transfer_leadership", "q", "second@test")
-	within(t, "the transfer", func() error {
+	wait.UntilNil(t, "the transfer", func() error {
 		return first.shows("q\t<second@test.", "list_queues", "name", "pid", "--no-table-headers")
 	})
 	second.refused("a node cannot forget itself", "forget_cluster_node", "second@test")
 	first.refused("second@test is running: stop it first", "forget_cluster_node", "second@test")
 	second.kill()
-	within(t, "forgetting a node that was killed", func() error {
+	wait.UntilNil(t, "forgetting a node that was killed", func() error {
 		if out, err := first.mqctl("forget_cluster_node", "second@test"); err != nil {
 			return errors.New(out)
 		}
@@ -175,6 +177,7 @@ func TestMembership(t *testing.T) {
 // TestRAMNode checks that a durable queue without mirrors that was declared on a RAM node keeps its messages when that
 // node is killed.
 func TestRAMNode(t *testing.T) {
+	t.Parallel()
 	nodes := newCluster(t, 2, "")
 	ram := nodes[1]
 	ram.settings += "cluster_formation.node_type = ram\n"
@@ -186,7 +189,7 @@ func TestRAMNode(t *testing.T) {
 	fill(t, ch, "q", 100, client.Publishing{DeliveryMode: client.Persistent})
 	ram.kill()
 	ram.start()
-	within(t, "the messages", func() error {
+	wait.UntilNil(t, "the messages", func() error {
 		return ram.shows("q\t100", "list_queues", "name", "messages", "--no-table-headers")
 	})
 }
@@ -194,6 +197,7 @@ func TestRAMNode(t *testing.T) {
 // TestRestartsOfRAMNodes restarts the RAM nodes one after the other while the disk node is down. No message is lost:
 // the second waits until the first has all of them.
 func TestRestartsOfRAMNodes(t *testing.T) {
+	t.Parallel()
 	nodes := newCluster(t, 3, "default_policies.operator.all.classic_queues.ha_mode = all\n")
 	for _, n := range nodes[1:] {
 		n.settings += "cluster_formation.node_type = ram\n"
@@ -211,13 +215,14 @@ func TestRestartsOfRAMNodes(t *testing.T) {
 		n.stop()
 		n.start()
 	}
-	within(t, "the messages", func() error {
+	wait.UntilNil(t, "the messages", func() error {
 		return nodes[2].shows("q\t40000", "list_queues", "name", "messages", "--no-table-headers")
 	})
 }
 
 // TestWrongCluster checks that impossible clusters are refused with a sentence that names the remedy.
 func TestWrongCluster(t *testing.T) {
+	t.Parallel()
 	first := newCluster(t, 1, "")[0]
 	first.start()
 
@@ -236,7 +241,7 @@ func TestWrongCluster(t *testing.T) {
 	first.start()
 	copied := first.alike("copy@test", dir)
 	copied.exec()
-	within(t, "a copied node", func() error {
+	wait.UntilNil(t, "a copied node", func() error {
 		if !strings.Contains(first.log.String()+copied.log.String(), "its data folder was copied") {
 			return errors.New("nobody says that it is a copy")
 		}
@@ -249,7 +254,7 @@ func TestWrongCluster(t *testing.T) {
 	other.kill()
 	other.settings += "cluster_formation.classic_config.nodes.2 = " + first.clusterAddress() + "\n"
 	other.start()
-	within(t, "two clusters", func() error {
+	wait.UntilNil(t, "two clusters", func() error {
 		if !strings.Contains(other.log.String(), "two clusters cannot be merged") {
 			return errors.New("nobody says that there are two")
 		}
@@ -263,6 +268,7 @@ func TestWrongCluster(t *testing.T) {
 
 // TestWaiting checks that a node that waits for the others can be operated and stopped, and continues when they start.
 func TestWaiting(t *testing.T) {
+	t.Parallel()
 	nodes := newCluster(t, 2, "")
 	startAll(nodes)
 	for _, n := range nodes {
@@ -277,12 +283,12 @@ func TestWaiting(t *testing.T) {
 		return nil
 	}
 	first.exec()
-	within(t, "the operator's socket", answers)
+	wait.UntilNil(t, "the operator's socket", answers)
 	first.operate("stop_app")
 	first.stop()
 
 	first.exec()
-	within(t, "the operator's socket", answers)
+	wait.UntilNil(t, "the operator's socket", answers)
 	nodes[1].start()
 	first.await()
 }
@@ -290,6 +296,7 @@ func TestWaiting(t *testing.T) {
 // TestMoved checks that nodes that were all stopped and are started at other addresses find each other by their
 // settings.
 func TestMoved(t *testing.T) {
+	t.Parallel()
 	nodes := newCluster(t, 2, "")
 	startAll(nodes)
 	for _, n := range nodes {
@@ -307,6 +314,7 @@ func TestMoved(t *testing.T) {
 // The first node has lost its data folder, and founds a cluster of its own. That must not end the second node, which
 // waits for the third.
 func TestOtherClusterAtMembersAddress(t *testing.T) {
+	t.Parallel()
 	nodes := newCluster(t, 3, "")
 	startAll(nodes)
 	for _, n := range nodes {
@@ -316,7 +324,7 @@ func TestOtherClusterAtMembersAddress(t *testing.T) {
 	stranger := newProcess(t, t.TempDir(), seeds.ReplaceAllString(nodes[0].settings, ""))
 	stranger.start()
 	nodes[1].exec()
-	within(t, "the refusal", func() error {
+	wait.UntilNil(t, "the refusal", func() error {
 		if !strings.Contains(stranger.log.String(), "two clusters cannot be merged") {
 			return errors.New("the second node has not been refused")
 		}

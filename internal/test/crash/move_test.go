@@ -10,6 +10,7 @@ import (
 // TestKillWhileMoving kills a broker while messages are moved from one of its queues to another: each message is then
 // in one of the two.
 func TestKillWhileMoving(t *testing.T) {
+	t.Parallel()
 	n := depth() / 10
 	p := newProcess(t, t.TempDir(), "warren.cache_bytes = 256KiB\n")
 	p.start()
@@ -69,6 +70,7 @@ func TestKillWhileMoving(t *testing.T) {
 
 // TestKillAfterSelectivePurge kills a broker right after a purge with a selector: exactly the other messages are left.
 func TestKillAfterSelectivePurge(t *testing.T) {
+	t.Parallel()
 	const each = 1500
 	p := newProcess(t, t.TempDir(), "warren.cache_bytes = 256KiB\n")
 	p.start()

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 var orderCount = flag.Int("orders", 600, "number of orders in TestOrderInCluster")
@@ -140,6 +142,7 @@ func publishOrders(ch *client.Channel, from, to int) error {
 // No step is delivered before the previous one was processed, and all are processed in the end. A step may be
 // delivered again if its acknowledgement was lost with the leader, but then it is marked.
 func TestOrderInCluster(t *testing.T) {
+	t.Parallel()
 	nodes := newCluster(t, 3, "warren.cache_bytes = 1MiB\n")
 	startAll(nodes)
 	conn := nodes[0].dial()
@@ -172,7 +175,7 @@ func TestOrderInCluster(t *testing.T) {
 	}
 	reach := func(steps int) {
 		for had := -1; had < steps && !t.Failed(); {
-			within(t, "the next step", func() error {
+			wait.UntilNil(t, "the next step", func() error {
 				b.mu.Lock()
 				defer b.mu.Unlock()
 				if b.steps == had {

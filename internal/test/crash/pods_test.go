@@ -16,6 +16,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster/kube"
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // operatorConf is the settings that RabbitMQ's cluster operator writes for three nodes, without the address of the API
@@ -44,7 +45,7 @@ func newSet(t *testing.T, name, conf string, env func(pod string) []string) *set
 	_, port, _ := net.SplitHostPort(freeport.Addr())
 	l, err := net.Listen("tcp", "127.0.0.2:"+port)
 	if err != nil {
-		t.Skip("this machine has one address of its own:", err)
+		t.Skip("needs the loopback address 127.0.0.2:", err)
 	}
 	l.Close()
 	return &set{t, kube.New(t), name, conf, env, port, 1}
@@ -91,6 +92,7 @@ func (s *set) move(p *process, n int) {
 // TestStatefulSet checks that three pods that start at the same time form one cluster, in which any pod may lose its
 // disk, all may get new addresses, and further pods may join.
 func TestStatefulSet(t *testing.T) {
+	t.Parallel()
 	set := operated(t)
 	pods := []*process{set.pod(0), set.pod(1), set.pod(2)}
 	startAll(pods)
@@ -101,7 +103,7 @@ func TestStatefulSet(t *testing.T) {
 			want = append(want, podName(i))
 		}
 		for _, p := range pods {
-			within(t, "one cluster", func() error {
+			wait.UntilNil(t, "one cluster", func() error {
 				if disk, _, running := p.clusterStatus(); !slices.Equal(disk, want) || !slices.Equal(running, want) {
 					return fmt.Errorf("disk nodes %v, running %v", disk, running)
 				}
@@ -118,7 +120,7 @@ func TestStatefulSet(t *testing.T) {
 	fill(t, ch, "q", 100, client.Publishing{DeliveryMode: client.Persistent})
 	mirrored := func(p *process, copies int) {
 		t.Helper()
-		within(t, "the queue's mirrors", func() error {
+		wait.UntilNil(t, "the queue's mirrors", func() error {
 			out, err := p.mqctl("list_queues", "name", "messages", "synchronised_slave_pids", "--no-table-headers")
 			if err != nil || !strings.HasPrefix(out, "q\t100\t") || strings.Count(out, "@") != copies-1 {
 				return fmt.Errorf("%v: %s", err, out)
@@ -161,6 +163,7 @@ func TestStatefulSet(t *testing.T) {
 
 // TestPodsUnknown checks that a pod that cannot get the addresses of the others does not start alone.
 func TestPodsUnknown(t *testing.T) {
+	t.Parallel()
 	set := operated(t)
 	pod := set.pod(0)
 	pod.settings += "cluster_formation.discovery_retry_limit = 2\ncluster_formation.discovery_retry_interval = 10\n"
@@ -180,16 +183,17 @@ func TestPodsUnknown(t *testing.T) {
 // TestOtherPodMoves checks that a pod that has waited for another one for a long time does not found a cluster alone at
 // the moment at which the other one gets a new address.
 func TestOtherPodMoves(t *testing.T) {
+	t.Parallel()
 	set := operated(t)
 	pod := set.pod(0)
 	set.pod(1) // it does not answer
-	const patience = 50
+	const retries = 50
 	pod.settings += fmt.Sprintf("cluster_formation.discovery_retry_limit = %d\n"+
-		"cluster_formation.discovery_retry_interval = 10\n", patience)
+		"cluster_formation.discovery_retry_interval = 10\n", retries)
 	asks := func(more int) {
 		t.Helper()
 		before := set.server.Asked()
-		within(t, "questions to Kubernetes", func() error {
+		wait.UntilNil(t, "questions to Kubernetes", func() error {
 			if n := set.server.Asked() - before; n < more {
 				return fmt.Errorf("there were %d", n)
 			}
@@ -197,18 +201,19 @@ func TestOtherPodMoves(t *testing.T) {
 		})
 	}
 	pod.exec()
-	asks(patience + 2)
+	asks(retries + 2)
 	set.server.End("rabbitmq-server-1")
 	before := set.server.Asked()
 	pod.await() // it starts alone in the end
-	if n := set.server.Asked() - before; n < patience {
-		t.Errorf("the pod is alone after %d looks, want %d", n, patience)
+	if n := set.server.Asked() - before; n < retries {
+		t.Errorf("the pod is alone after %d looks, want %d", n, retries)
 	}
 }
 
 // TestPodsNamedByAddress checks names that are made from addresses. While a pod is down, another one may get its
 // address and thus its name: the first is not treated as lost.
 func TestPodsNamedByAddress(t *testing.T) {
+	t.Parallel()
 	set := operated(t)
 	named := func(n, address int) *process {
 		p := set.pod(n)
@@ -231,7 +236,7 @@ func TestPodsNamedByAddress(t *testing.T) {
 	}
 	other.cmd = nil
 	pods[2].start()
-	within(t, "the queue", func() error {
+	wait.UntilNil(t, "the queue", func() error {
 		return pods[2].shows("q\t10", "list_queues", "name", "messages", "--no-table-headers")
 	})
 }
@@ -239,6 +244,7 @@ func TestPodsNamedByAddress(t *testing.T) {
 // TestContainerCluster checks that the pods of docs/container.md form a cluster. A test of tools/image compares
 // statefulset.json with the YAML on that page.
 func TestContainerCluster(t *testing.T) {
+	t.Parallel()
 	text, err := os.ReadFile("testdata/statefulset.json")
 	if err != nil {
 		t.Fatal(err)
@@ -262,7 +268,7 @@ func TestContainerCluster(t *testing.T) {
 	for _, n := range nodes {
 		n.await()
 	}
-	within(t, "one cluster", func() error {
+	wait.UntilNil(t, "one cluster", func() error {
 		if _, _, running := nodes[0].clusterStatus(); len(running) != pods.Replicas {
 			return fmt.Errorf("%v run together", running)
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/hosts"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/program"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 const (
@@ -69,6 +70,7 @@ func (o *output) String() string {
 }
 
 func TestMain(m *testing.M) {
+	wait.RaiseParallelism()
 	long.SkipIfShort()
 	m.Run()
 }

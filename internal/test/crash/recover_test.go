@@ -16,6 +16,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/program"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // commands returns the commands in the shell blocks of a section of a page, each split into words.
@@ -70,6 +71,7 @@ func (p *process) typed(answer string, args ...string) (string, error) {
 
 // TestMostNodesLost follows the section "When most nodes are lost" of docs/clustering.md.
 func TestMostNodesLost(t *testing.T) {
+	t.Parallel()
 	const section = "When most nodes are lost"
 	said := commands(t, "clustering.md", section)
 	if len(said) != 1 || said[0][0] != "mqctl" || said[0][1] != "--data" {
@@ -127,7 +129,7 @@ func TestMostNodesLost(t *testing.T) {
 			}
 			messages := func(n *process, queue string, want int) {
 				t.Helper()
-				within(t, queue, func() error {
+				wait.UntilNil(t, queue, func() error {
 					line := fmt.Sprintf("%s\t%d\n", queue, want)
 					return n.shows(line, "list_queues", "name", "messages", "--no-table-headers")
 				})
@@ -146,7 +148,7 @@ func TestMostNodesLost(t *testing.T) {
 
 			// A node that was not lost after all joins as a new one. Its former data are kept.
 			lost.start()
-			within(t, "the node that comes back", func() error {
+			wait.UntilNil(t, "the node that comes back", func() error {
 				return last.shows("kept\t[node", "list_queues", "name", "synchronised_slave_pids", "--no-table-headers")
 			})
 			messages(lost, "kept", 101)
@@ -166,6 +168,7 @@ func TestMostNodesLost(t *testing.T) {
 // TestRecoverDefinitions checks that a node without messages on disk refuses to recover the cluster until its type is
 // changed, which saves the definitions.
 func TestRecoverDefinitions(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct{ kind, says string }{
 		{"ram", "is a ram node, which has lost its messages when it stopped"},
 		{"witness", "is a witness, which has no queues"},
@@ -190,7 +193,7 @@ func TestRecoverDefinitions(t *testing.T) {
 			last.operate("recover_cluster", "--yes")
 			last.operate("start_app")
 			fill(t, last.channel(last.dial()), "q", 1, client.Publishing{DeliveryMode: client.Persistent})
-			within(t, "the queue", func() error {
+			wait.UntilNil(t, "the queue", func() error {
 				return last.shows("q\t1\n", "list_queues", "name", "messages", "--no-table-headers")
 			})
 		})
@@ -200,6 +203,7 @@ func TestRecoverDefinitions(t *testing.T) {
 // TestRecoverRAMNode checks that a running RAM node keeps its messages through a recovery, and through a question for
 // one that is answered with no.
 func TestRecoverRAMNode(t *testing.T) {
+	t.Parallel()
 	nodes := newCluster(t, 2, "")
 	last := nodes[1]
 	last.settings += "cluster_formation.node_type = ram\n"
@@ -219,7 +223,7 @@ func TestRecoverRAMNode(t *testing.T) {
 	last.operate("recover_cluster", "--yes")
 	last.kill()
 	last.start()
-	within(t, "the queue", func() error {
+	wait.UntilNil(t, "the queue", func() error {
 		return last.shows("q\t10\n", "list_queues", "name", "messages", "--no-table-headers")
 	})
 }
@@ -227,6 +231,7 @@ func TestRecoverRAMNode(t *testing.T) {
 // TestNothingToRecover checks that a cluster with a majority refuses to be recovered, and that the attempt loses
 // nothing.
 func TestNothingToRecover(t *testing.T) {
+	t.Parallel()
 	nodes := newCluster(t, 3, "")
 	startAll(nodes)
 	last := nodes[0]
@@ -242,7 +247,7 @@ func TestNothingToRecover(t *testing.T) {
 	nodes[1].kill() // the third node may not have noticed this when it is asked to forget the second
 	last.operate("forget_cluster_node", "--offline", "node2@test")
 	last.start()
-	within(t, "one of three is forgotten", func() error {
+	wait.UntilNil(t, "one of three is forgotten", func() error {
 		if disk, _, _ := last.clusterStatus(); !slices.Equal(disk, []string{"node1@test", "node3@test"}) {
 			return fmt.Errorf("disk nodes %v", disk)
 		}
@@ -266,6 +271,7 @@ func TestNothingToRecover(t *testing.T) {
 // TestTwoOfFourLeft recovers one of the two nodes that are left of four. The other one, which runs, discards its data
 // and joins.
 func TestTwoOfFourLeft(t *testing.T) {
+	t.Parallel()
 	nodes := newCluster(t, 4, "default_policies.operator.all.classic_queues.ha_mode = all\n")
 	startAll(nodes)
 	ch := nodes[0].channel(nodes[0].dial())
@@ -279,7 +285,7 @@ func TestTwoOfFourLeft(t *testing.T) {
 	if want := "node2@test at " + nodes[1].clusterAddress() + ": WARNING: it answers\n"; !strings.Contains(out, want) {
 		t.Errorf("it does not say %q:\n%s", want, out)
 	}
-	within(t, "the other node", func() error {
+	wait.UntilNil(t, "the other node", func() error {
 		if disk, _, running := nodes[0].clusterStatus(); len(disk) != 2 || len(running) != 2 {
 			return fmt.Errorf("disk nodes %v, running %v", disk, running)
 		}

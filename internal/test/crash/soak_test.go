@@ -131,10 +131,10 @@ func (u usage) String() string {
 // slack is the difference between two usages that is always tolerated.
 var slack = usage{memory: 48 << 20, files: 20, goroutines: 50, disk: 256 << 20}
 
-// within reports whether u is at most times o. The race detector needs memory of its own, so memory does not count with
-// it.
+// within reports whether u is at most times o. Memory counts only in a long run, because the broker needs
+// minutes to return it, and not with the race detector, which needs memory of its own.
 func (u usage) within(o usage, times float64) bool {
-	if program.Race() {
+	if *soakFor == 0 || program.Race() {
 		u.memory = 0
 	}
 	for _, v := range [][3]int64{{u.memory, o.memory, slack.memory}, {u.files, o.files, slack.files},

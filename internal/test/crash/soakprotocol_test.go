@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
+	"github.com/warrenmq/warren/internal/test/streamclient"
 )
 
 // A streamVisit is the work of one connection of the stream protocol. Any response code is fine, because streams are
 // deleted meanwhile and ids may be in use; but each request has a response, and the broker keeps the connection.
 type streamVisit struct {
-	*streamClient
+	*streamclient.Conn
 	s *soak
 }
 
@@ -20,14 +21,14 @@ type streamVisit struct {
 const soakIDs = 8
 
 func (s *soak) visitStreams() {
-	c, err := s.p.dialStream()
+	c, err := streamclient.Dial(s.p.streamAddr)
 	if err != nil {
 		s.t.Errorf("a stream client cannot connect: %v", err)
 		return
 	}
-	defer c.close()
+	defer c.Close()
 	v := streamVisit{c, s}
-	c.handle = v.react
+	c.Handle = v.react
 	acts := []func() error{v.produce, v.produce, v.produce, v.subscribe, v.subscribe, v.track, v.leave, v.listen}
 	for i := 1 + rand.IntN(40); i > 0 && err == nil; i-- {
 		err = acts[rand.IntN(len(acts))]()
@@ -37,7 +38,7 @@ func (s *soak) visitStreams() {
 	case k == 0:
 		s.pause(time.Second) // it stops reading, and is cut
 	case k > 1:
-		_, err = c.demand(request(wire.Close).Code(wire.OK).Text("OK"))
+		_, err = c.Call(streamclient.Request(wire.Close).Code(wire.OK).Text("OK"))
 	}
 	if err != nil {
 		s.t.Errorf("a stream client fails: %v", err)
@@ -48,11 +49,11 @@ func (s *soak) visitStreams() {
 func (v streamVisit) react(key wire.Key, fields []byte) error {
 	switch key {
 	case wire.Deliver:
-		if ch := v.take(fields); !ch.intact {
+		if ch := takeChunk(v.Conn, fields); !ch.intact {
 			return fmt.Errorf("the chunk at offset %d has a wrong CRC", ch.offset)
 		}
 	case wire.ConsumerUpdate:
-		v.send(wire.Begin(nil, key|wire.Response).U32(binary.BigEndian.Uint32(fields)).Code(wire.OK).U16(0))
+		v.Send(wire.Begin(nil, key|wire.Response).U32(binary.BigEndian.Uint32(fields)).Code(wire.OK).U16(0))
 	}
 	return nil
 }
@@ -73,13 +74,13 @@ func (v streamVisit) produce() (err error) {
 	id, stream, reference, next := soakID(), v.stream(), "", uint64(0)
 	if rand.IntN(2) == 0 {
 		reference = soakReference()
-		next, _, err = v.query(wire.QueryPublisherSequence, reference, stream)
+		next, _, err = v.Query(wire.QueryPublisherSequence, reference, stream)
 		if err != nil {
 			return err
 		}
 		next -= min(next, rand.Uint64N(5))
 	}
-	_, _, err = v.ask(request(wire.DeclarePublisher).U8(id).Text(reference).Text(stream))
+	_, _, err = v.Ask(streamclient.Request(wire.DeclarePublisher).U8(id).Text(reference).Text(stream))
 	if err != nil {
 		return err
 	}
@@ -89,7 +90,7 @@ func (v streamVisit) produce() (err error) {
 		for i := range bodies {
 			bodies[i] = body
 		}
-		v.publish(id, next, bodies...)
+		v.Publish(id, next, bodies...)
 		next += uint64(len(bodies))
 	}
 	return nil
@@ -106,8 +107,8 @@ func (v streamVisit) subscribe() error {
 		nil, nil, {{Name: "filter.0", Value: "none"}},
 		{{Name: "single-active-consumer", Value: "true"}, {Name: "name", Value: fmt.Sprint("name", rand.IntN(2))}},
 	}
-	f := subscribeAt(soakID(), v.stream(), starts[rand.IntN(len(starts))], rand.IntN(300))
-	_, _, err := v.ask(f.Properties(properties[rand.IntN(len(properties))]))
+	f := streamclient.Subscribe(soakID(), v.stream(), starts[rand.IntN(len(starts))], rand.IntN(300))
+	_, _, err := v.Ask(f.Properties(properties[rand.IntN(len(properties))]))
 	return err
 }
 
@@ -115,15 +116,16 @@ func (v streamVisit) subscribe() error {
 func (v streamVisit) track() error {
 	stream := v.stream()
 	for range rand.IntN(20) {
-		v.send(wire.Begin(nil, wire.StoreOffset).Text(soakReference()).Text(stream).U64(rand.Uint64N(10_000)))
+		v.Send(wire.Begin(nil, wire.StoreOffset).Text(soakReference()).Text(stream).U64(rand.Uint64N(10_000)))
 	}
-	_, _, err := v.query(wire.QueryOffset, soakReference(), stream)
+	_, _, err := v.Query(wire.QueryOffset, soakReference(), stream)
 	return err
 }
 
 // leave ends a publisher or a subscription.
 func (v streamVisit) leave() error {
-	_, _, err := v.ask(request([]wire.Key{wire.DeletePublisher, wire.Unsubscribe}[rand.IntN(2)]).U8(soakID()))
+	key := []wire.Key{wire.DeletePublisher, wire.Unsubscribe}[rand.IntN(2)]
+	_, _, err := v.Ask(streamclient.Request(key).U8(soakID()))
 	return err
 }
 
@@ -131,7 +133,7 @@ func (v streamVisit) leave() error {
 func (v streamVisit) listen() (err error) {
 	for i := rand.IntN(10); i > 0 && err == nil; i-- {
 		v.s.pause(rand.N(100 * time.Millisecond))
-		_, _, err = v.ask(request(wire.StreamStats).Text(v.stream()))
+		_, _, err = v.Ask(streamclient.Request(wire.StreamStats).Text(v.stream()))
 	}
 	return err
 }

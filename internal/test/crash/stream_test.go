@@ -1,11 +1,13 @@
 package crash
 
 import (
-	"os"
 	"testing"
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 func streamArgs() client.Table { return client.Table{"x-queue-type": "stream"} }
@@ -168,8 +170,8 @@ func TestStreamOnFullDisk(t *testing.T) {
 		{"writes fail", "1", 12},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if tt.limit != "1" && os.Getenv("WARREN_CRASH_ROUNDS") == "" {
-				t.Skip("only in the long version: the alarm is the same for all types of queue")
+			if tt.limit != "1" && !long.Enabled() {
+				t.Skip("make long runs it: the alarm is the same for all types of queue")
 			}
 			p := newProcess(t, smallDisk(t, "400m"), "disk_free_limit.absolute = "+tt.limit+"\n")
 			p.start()
@@ -193,7 +195,7 @@ func TestStreamOnFullDisk(t *testing.T) {
 			}
 
 			p.operate("set_policy", "cut", "^q$", `{"max-length-bytes":30000000}`)
-			until(t, "publishes are taken again", func() bool { return publishOne(p, h.topic) })
+			wait.Until(t, "publishes are taken again", func() bool { return publishOne(p, h.topic) })
 			end := h.check(p, int64(last)-10, false)
 			p.kill()
 			p.start()

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
+	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/streamclient"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // A ledger is a stream that has one named publisher, over all restarts. Message n has the publishing id n, so it must
@@ -35,15 +37,15 @@ func newLedger(size int, arguments wire.Properties, nodes ...*process) *ledger {
 	p.listenForStreams()
 	startAll(nodes)
 	c := p.openStream()
-	defer c.close()
-	p.must(c.demand(request(wire.Create).Text(ledgerName).Properties(arguments)))
+	defer c.Close()
+	p.must(c.Call(streamclient.Request(wire.Create).Text(ledgerName).Properties(arguments)))
 	return &ledger{p: p, size: size}
 }
 
-// openStream is dialStream for a broker that has to accept.
-func (p *process) openStream() *streamClient {
+// openStream is streamclient.Dial for a broker that has to accept.
+func (p *process) openStream() *streamclient.Conn {
 	p.t.Helper()
-	c, err := p.dialStream()
+	c, err := streamclient.Dial(p.streamAddr)
 	p.must(nil, err)
 	return c
 }
@@ -61,9 +63,9 @@ var errEvicted = errors.New("the publisher got a MetadataUpdate")
 // ahead of the confirms by a window of messages, and calls then before it cuts its connection.
 func (l *ledger) publish(last, window uint64, then func()) error {
 	c := l.p.openStream()
-	defer c.close()
+	defer c.Close()
 	defer then()
-	c.handle = func(key wire.Key, fields []byte) error {
+	c.Handle = func(key wire.Key, fields []byte) error {
 		if key == wire.MetadataUpdate {
 			return errEvicted
 		}
@@ -75,16 +77,16 @@ func (l *ledger) publish(last, window uint64, then func()) error {
 		}
 		return nil
 	}
-	_, err := c.demand(request(wire.DeclarePublisher).U8(0).Text(ledgerName).Text(ledgerName))
+	_, err := c.Call(streamclient.Request(wire.DeclarePublisher).U8(0).Text(ledgerName).Text(ledgerName))
 	for next := l.confirmed + 1; err == nil && l.confirmed < last; next += ledgerBatch {
 		var bodies [][]byte
 		for n := range uint64(ledgerBatch) {
 			bodies = append(bodies, body(next+n, l.size))
 		}
-		c.send(wire.Begin(nil, wire.StoreOffset).Text(ledgerName).Text(ledgerName).U64(next))
-		c.publish(0, next, bodies...)
+		c.Send(wire.Begin(nil, wire.StoreOffset).Text(ledgerName).Text(ledgerName).U64(next))
+		c.Publish(0, next, bodies...)
 		l.sent = max(l.sent, next+ledgerBatch-1)
-		err = c.readUntil(func() bool { return l.confirmed+window > next })
+		err = c.ReadUntil(func() bool { return l.confirmed+window > next })
 	}
 	return err
 }
@@ -93,8 +95,8 @@ func (l *ledger) publish(last, window uint64, then func()) error {
 func (l *ledger) mark(key wire.Key, reference string) uint64 {
 	l.p.t.Helper()
 	c := l.p.openStream()
-	defer c.close()
-	value, code, err := c.query(key, reference, ledgerName)
+	defer c.Close()
+	value, code, err := c.Query(key, reference, ledgerName)
 	if err != nil || code != wire.OK {
 		l.p.t.Fatalf("query %d for %s: code %d, %v", key, reference, code, err)
 	}
@@ -107,13 +109,13 @@ func (l *ledger) read(from, last uint64) (list []uint64) {
 	p := l.p
 	p.t.Helper()
 	c := p.openStream()
-	defer c.close()
+	defer c.Close()
 	done := false
-	c.handle = func(key wire.Key, fields []byte) error {
+	c.Handle = func(key wire.Key, fields []byte) error {
 		if key != wire.Deliver {
 			return fmt.Errorf("frame %d in place of a Deliver", key)
 		}
-		ch := c.take(fields)
+		ch := takeChunk(c, fields)
 		done = !ch.intact
 		if done {
 			return nil
@@ -129,8 +131,8 @@ func (l *ledger) read(from, last uint64) (list []uint64) {
 		}
 		return nil
 	}
-	p.must(c.demand(subscribeAt(0, ledgerName, wire.Offset{Type: wire.AtOffset, Value: from}, 10)))
-	p.must(nil, c.readUntil(func() bool { return done }))
+	p.must(c.Call(streamclient.Subscribe(0, ledgerName, wire.Offset{Type: wire.AtOffset, Value: from}, 10)))
+	p.must(nil, c.ReadUntil(func() bool { return done }))
 	return list
 }
 
@@ -150,12 +152,13 @@ func (l *ledger) check() {
 // TestKillNamedPublisher kills the broker while a named publisher has unconfirmed messages, which it then repeats. Each
 // is stored once, and publishing ids and stored offsets survive, also those whose chunks retention has long removed.
 func TestKillNamedPublisher(t *testing.T) {
+	t.Parallel()
 	p := newProcess(t, t.TempDir(), "")
 	l := newLedger(500, wire.Properties{{Name: "max-length-bytes", Value: "100000"}}, p)
 	c := p.openStream()
-	c.send(wire.Begin(nil, wire.StoreOffset).Text("early").Text(ledgerName).U64(7))
-	p.must(c.demand(request(wire.QueryOffset).Text("early").Text(ledgerName)))
-	c.close()
+	c.Send(wire.Begin(nil, wire.StoreOffset).Text("early").Text(ledgerName).U64(7))
+	p.must(c.Call(streamclient.Request(wire.QueryOffset).Text("early").Text(ledgerName)))
+	c.Close()
 	for range rounds(t) / 2 {
 		p.must(nil, l.publish(l.confirmed+1+rand.Uint64N(2000), 200, p.kill))
 		p.start()
@@ -174,12 +177,12 @@ func TestKillNamedPublisher(t *testing.T) {
 func (l *ledger) outlast(last uint64, cure func()) {
 	p, first := l.p, make(chan error, 1)
 	go func() { first <- l.publish(last, 100, func() {}) }() // ends after the cure at the latest
-	until(p.t, "the disk alarm is set", func() bool { return strings.Contains(p.log.String(), "disk alarm set") })
+	wait.Until(p.t, "the disk alarm is set", func() bool { return strings.Contains(p.log.String(), "disk alarm set") })
 	cure()
 	if err := <-first; err != nil && err != errEvicted {
 		p.t.Fatal(err)
 	}
-	until(p.t, "publishes are taken again", func() bool { return l.publish(last, 100, func() {}) == nil })
+	wait.Until(p.t, "publishes are taken again", func() bool { return l.publish(last, 100, func() {}) == nil })
 	l.check()
 	p.kill()
 	p.start()
@@ -200,8 +203,8 @@ func TestNamedPublisherWhenWritesFail(t *testing.T) {
 }
 
 func TestNamedPublisherOnFullDisk(t *testing.T) {
-	if os.Getenv("WARREN_CRASH_ROUNDS") == "" {
-		t.Skip("only in the long version: the alarm is the same for all types of queue")
+	if !long.Enabled() {
+		t.Skip("make long runs it: the alarm is the same for all types of queue")
 	}
 	p := newProcess(t, smallDisk(t, "400m"), "disk_free_limit.absolute = 1\n")
 	newLedger(50_000, nil, p).outlast(10_000, func() {
@@ -212,6 +215,7 @@ func TestNamedPublisherOnFullDisk(t *testing.T) {
 // TestDamagedLentChunk flips a byte in a chunk that goes out straight from its file, so that only the client notices.
 // When it subscribes there again, a single node skips the chunk, and a node of a cluster gets it from another.
 func TestDamagedLentChunk(t *testing.T) {
+	t.Parallel()
 	const size, victim, last = 200_000, 100, 110 // a chunk for each message; the victim is 20 MB into the stream
 	for name, tt := range map[string]struct {
 		nodes func(*testing.T) []*process
@@ -221,8 +225,8 @@ func TestDamagedLentChunk(t *testing.T) {
 		"cluster": {func(t *testing.T) []*process { return newCluster(t, 3, "") }, victim},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if name == "cluster" && os.Getenv("WARREN_CRASH_ROUNDS") == "" {
-				t.Skip("only in the long version: TestDamagedCopy gets chunks from another node too")
+			if name == "cluster" && !long.Enabled() {
+				t.Skip("make long runs it: TestDamagedCopy gets chunks from another node too")
 			}
 			l := newLedger(size, nil, tt.nodes(t)...)
 			p := l.p

@@ -9,6 +9,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	mgmt "github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 var (
@@ -45,7 +46,7 @@ func (r *record) drain(p *process) {
 	p.t.Helper()
 	r.consume(p)
 	ch := p.channel(r.closers[len(r.closers)-1])
-	within(p.t, "the end of queue "+r.from, func() error {
+	wait.UntilNil(p.t, "the end of queue "+r.from, func() error {
 		if q, err := ch.QueueDeclarePassive(r.from, true, false, false, false, nil); err != nil || q.Messages > 0 {
 			return fmt.Errorf("%d messages are ready: %v", q.Messages, err)
 		}
@@ -93,12 +94,13 @@ func (p *process) checkRewound(queue string, announced int, confirmed map[string
 // the subscription and that of the stream are killed in turn. No confirmed message is missing, and none comes twice
 // without being marked. In the end the subscription is rewound, and its leader is killed at once.
 func TestSubscriptionInCluster(t *testing.T) {
+	t.Parallel()
 	nodes := newCluster(t, 3, "")
 	startAll(nodes)
 	declareGroups(nodes[0])
 	front, confirmed := nodes[0], map[string]bool{}
 	lead := func(queue string, node int) *process {
-		within(t, "moving "+queue, func() error {
+		wait.UntilNil(t, "moving "+queue, func() error {
 			if leaderOf(t, nodes, queue) == node {
 				return nil
 			}
@@ -112,9 +114,9 @@ func TestSubscriptionInCluster(t *testing.T) {
 		r := newRecordOf("events", "group")
 		r.publish(front, fmt.Sprint(round))
 		r.consume(front)
-		within(t, "before the kill", r.confirmedAtLeast(*subscriptionLoad))
+		wait.UntilNil(t, "before the kill", r.confirmedAtLeast(*subscriptionLoad))
 		victim.kill()
-		within(t, "after the kill", r.confirmedAtLeast(*subscriptionLoad))
+		wait.UntilNil(t, "after the kill", r.confirmedAtLeast(*subscriptionLoad))
 		r.stop(t)
 		maps.Copy(confirmed, r.confirmed)
 		victim.start()
@@ -129,6 +131,7 @@ func TestSubscriptionInCluster(t *testing.T) {
 // A single node is killed while a subscription and a queue that keeps acknowledged messages are in use, and once more
 // right after both were rewound.
 func TestSubscriptionAfterKill(t *testing.T) {
+	t.Parallel()
 	p := newProcess(t, t.TempDir(), "")
 	p.start()
 	declareGroups(p)
@@ -139,7 +142,7 @@ func TestSubscriptionAfterKill(t *testing.T) {
 			r.consume(p)
 		}
 		for _, r := range records {
-			within(t, "before the kill", r.confirmedAtLeast(*subscriptionLoad))
+			wait.UntilNil(t, "before the kill", r.confirmedAtLeast(*subscriptionLoad))
 		}
 		p.kill()
 		for _, r := range records {

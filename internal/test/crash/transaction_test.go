@@ -10,11 +10,14 @@ import (
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // TestTransactionsInCluster kills the node that leads the transactions, and one of their queues, while clients of the
 // other two nodes commit and roll back. Each queue gets the committed messages once and in order, and no others.
 func TestTransactionsInCluster(t *testing.T) {
+	t.Parallel()
 	nodes := newCluster(t, 3, "default_policies.operator.all.classic_queues.ha_mode = all\n"+
 		"cluster_formation.target_cluster_size_hint = 3\n")
 	startAll(nodes)
@@ -50,7 +53,7 @@ func TestTransactionsInCluster(t *testing.T) {
 	progress := func(what string) {
 		for _, c := range clients[1:] {
 			want := c.count.Load() + 20
-			within(t, what, func() error {
+			wait.UntilNil(t, what, func() error {
 				if n := c.count.Load(); n < want {
 					return fmt.Errorf("%d of %d commits", n, want)
 				}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // The bystander is a process of its own, because the tenant's goroutines would otherwise add to its latency.
@@ -92,7 +94,7 @@ func startBystander(t *testing.T, n *node) (p99 func() time.Duration) {
 	})
 	return func() (latency time.Duration) {
 		t.Helper()
-		defer time.AfterFunc(patience, func() { cmd.Process.Kill() }).Stop()
+		defer time.AfterFunc(wait.Limit, func() { cmd.Process.Kill() }).Stop()
 		io.WriteString(ask, "\n")
 		if _, err := fmt.Fscanln(answers, (*int64)(&latency)); err != nil {
 			t.Fatal("the bystander is blocked, or has failed:", err)

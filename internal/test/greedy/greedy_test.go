@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 var duration = flag.Duration("greedy", 0, "run every case for so long, and print a table; 0: the short form")
@@ -117,7 +118,7 @@ func TestShortForm(t *testing.T) {
 			p99 := startBystander(t, n)
 			p99()
 			defer c.attack(n)()
-			await(t, "the log line "+c.logs, func() bool { return strings.Contains(n.log(), c.logs) })
+			wait.Until(t, "the log line "+c.logs, func() bool { return strings.Contains(n.log(), c.logs) })
 			for range 20 {
 				p99() // a round trip each, while the tenant goes on
 			}

@@ -11,14 +11,11 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/program"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
-
-// patience is the limit of all waits. Only an event that never happens reaches it.
-const patience = 3 * time.Minute
 
 // A node is a broker in a process of its own. The users tenant and bystander have a vhost of their name each.
 type node struct {
@@ -30,7 +27,7 @@ type node struct {
 // startNode starts a broker with a memory watermark, in bytes. The node ends with the test.
 func startNode(t *testing.T, watermark int64) *node {
 	// The race detector would change the memory and the latency that the tests observe.
-	bin := program.Warren.WithoutRace().Path(t)
+	bin := program.Warren.Plain().Path(t)
 	dir := t.TempDir()
 	n := &node{amqp: freeport.Addr(), stream: freeport.Addr(), http: freeport.Addr(), logFile: dir + "/log"}
 	_, httpPort, _ := net.SplitHostPort(n.http)
@@ -60,7 +57,7 @@ max_message_size = %d
 			t.Logf("the node's log ends with:\n%s", text[max(0, len(text)-2000):])
 		}
 	})
-	await(t, "the node's start", func() bool {
+	wait.Until(t, "the node's start", func() bool {
 		return n.call("guest", "GET", "health/checks/local-alarms", nil) == http.StatusOK
 	})
 	for _, name := range []string{"tenant", "bystander"} {
@@ -88,7 +85,7 @@ func (n *node) call(user, method, path string, body object) int {
 	r, _ := http.NewRequest(method, "http://"+n.http+"/api/"+path, bytes.NewReader(text))
 	r.SetBasicAuth(user, user)
 	r.Header.Set("Content-Type", "application/json")
-	answer, err := (&http.Client{Timeout: patience}).Do(r)
+	answer, err := (&http.Client{Timeout: wait.Limit}).Do(r)
 	if err != nil {
 		return 0
 	}
@@ -115,14 +112,5 @@ func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-func await(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for began := time.Now(); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Since(began) > patience {
-			t.Fatal("waited in vain for", what)
-		}
 	}
 }

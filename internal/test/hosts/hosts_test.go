@@ -16,7 +16,7 @@ import (
 func newHosts(t *testing.T, ips ...string) (*Network, []*Host) {
 	n, err := NewNetwork()
 	if err != nil {
-		t.Skipf("this machine has no networks for tests: %v", err)
+		t.Skipf("needs root, and apt-get install iproute2 nftables: %v", err)
 	}
 	t.Cleanup(n.Close)
 	for _, ip := range ips {
@@ -40,7 +40,7 @@ func TestDiskForgetsWhatWasNotSynced(t *testing.T) {
 	dir := t.TempDir()
 	d, err := hosts[0].NewDisk(filepath.Join(t.TempDir(), "disk"), dir, 32<<20)
 	if err != nil {
-		t.Skipf("this machine has no disks for tests: %v", err)
+		t.Skipf("needs root, loop devices, and apt-get install e2fsprogs: %v", err)
 	}
 	synced, written := filepath.Join(dir, "synced"), filepath.Join(dir, "written")
 	must(t, hosts[0].Do(func() error {
@@ -75,7 +75,7 @@ func TestSlowSyncs(t *testing.T) {
 	_, hosts := newHosts(t, "10.0.0.1")
 	syncs, err := hosts[0].Syncs()
 	if err != nil {
-		t.Skipf("this machine has no slow disks: %v", err)
+		t.Skipf("needs root, and a kernel that lets the test delay syncs: %v", err)
 	}
 	file := filepath.Join(t.TempDir(), "file")
 	must(t, os.WriteFile(file, nil, 0o600))
@@ -126,7 +126,7 @@ func TestSlowLine(t *testing.T) {
 		for i, l := range lines {
 			if err := n.Slow(hosts[i], l); err != nil {
 				if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EPERM) {
-					t.Skipf("this machine has no slow lines: %v", err)
+					t.Skipf("needs root, and a kernel that lets the test slow down links: %v", err)
 				}
 				t.Fatal(err)
 			}

@@ -58,7 +58,7 @@ func runRecoverySuite(t *testing.T) {
 	}
 	l, err := net.Listen("tcp", recoveryAPI)
 	if err != nil {
-		t.Skipf("the tests need a management API at %s, which is taken: %v", recoveryAPI, err)
+		t.Skipf("needs the address %s to be free: %v", recoveryAPI, err)
 	}
 	l.Close()
 	addr := startBroker(t, "WARREN_MANAGEMENT__TCP__IP=127.0.0.1", "WARREN_MANAGEMENT__TCP__PORT=15672")

@@ -137,7 +137,7 @@ const coldStart = 15 * time.Minute
 
 func TestClients(t *testing.T) {
 	if deadline, ok := t.Deadline(); ok && time.Until(deadline) < coldStart {
-		t.Skipf("less than %v until go test's timeout; make interop allows enough", coldStart)
+		t.Skipf("needs a -timeout of more than %v, as make test and make interop have", coldStart)
 	}
 	addr := broker(t)
 	t.Run("stream protocol", func(t *testing.T) { t.Parallel(); runStreamProtocol(t) })

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"sync"
 	"testing"
 	"time"
@@ -38,7 +39,7 @@ var (
 	tools = need{"amqp-tools", "amqp-tools", []string{"amqp-publish", "--usage"}}
 	ruby  = need{"Ruby", "ruby", []string{"ruby", "--version"}}
 	bunny = need{"Bunny", "ruby-bunny", []string{"ruby", "-e", "require 'bunny'"}}
-	cargo = need{"Rust 1.89 or newer (Debian's is older)", "",
+	cargo = need{"Rust 1.89 or newer, from rustup (Debian's is older)", "",
 		[]string{"sh", "-c", `v=$(cargo --version) && v=${v#cargo 1.} && [ "${v%%.*}" -ge 89 ]`}}
 	python311 = need{"Python 3.11 or newer with venv", "python3-venv",
 		[]string{"python3", "-c", "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))"}}
@@ -63,9 +64,9 @@ func require(t *testing.T, needs ...need) {
 		}
 		hint := ""
 		if n.debian != "" {
-			hint = fmt.Sprintf(" (Debian package %s; WARREN_INSTALL=1 as root installs it)", n.debian)
+			hint = fmt.Sprintf(": apt-get install %s", n.debian)
 		}
-		t.Skipf("%s is missing%s", n.what, hint)
+		t.Skipf("needs %s%s", n.what, hint)
 	}
 }
 
@@ -133,7 +134,12 @@ const (
 	tryTimeout = 3 * time.Minute
 )
 
-// must runs a step of a build in dir. The step may be killed at any moment and run again.
+// offline matches what the tools of the languages print on a machine without a network.
+var offline = regexp.MustCompile(`(?i)module lookup disabled|no such host|dial tcp: lookup|network is unreachable|` +
+	`failure in name resolution|name or service not known|could(n't| not) resolve host|ENOTFOUND|EAI_AGAIN`)
+
+// must runs a step of a build in dir. The step may be killed at any moment and run again. Without a network the test is
+// skipped, except in CI.
 func must(t *testing.T, dir, name string, args ...string) {
 	t.Helper()
 	for try := 1; ; try++ {
@@ -142,6 +148,10 @@ func must(t *testing.T, dir, name string, args ...string) {
 			return
 		}
 		said := fmt.Sprintf("%s %v: %v\n%s\n%s", name, args, err, lastLines(stdout, 40), lastLines(stderr, 40))
+		if offline.MatchString(stdout+stderr) && os.Getenv("CI") == "" {
+			t.Log(said)
+			t.Skip("needs a network, to download the client's libraries once")
+		}
 		if try == tries {
 			t.Fatal(said)
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/test/conformance"
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // A Site is a broker, with the addresses for its clients and operators.
@@ -133,7 +134,7 @@ func rabbitAt(t testing.TB, addr, api string) *Site {
 	t.Helper()
 	s := &Site{T: t, Addr: addr, URI: "amqp://guest:guest@" + addr}
 	s.connect("http://guest:guest@" + strings.TrimPrefix(api, "http://"))
-	s.Eventually("the management API answers", func() bool {
+	wait.Until(s.T, "the management API answers", func() bool {
 		return s.API.Get(t.Context(), "/overview", new(map[string]any)) == nil
 	})
 	return s.In(t, fmt.Sprint(strings.ReplaceAll(t.Name(), "/", "-"), time.Now().UnixNano()))
@@ -172,20 +173,6 @@ func (s *Site) Must(err error) {
 	s.T.Helper()
 	if err != nil {
 		s.T.Fatal(err)
-	}
-}
-
-// patience is the limit for waiting. It is generous enough for any slow machine, and only reached if a condition never
-// comes true.
-const patience = 5 * time.Minute
-
-// Eventually waits until ok returns true.
-func (s *Site) Eventually(what string, ok func() bool) {
-	s.T.Helper()
-	for deadline := time.Now().Add(patience); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			s.T.Fatal("this has not come to be: " + what)
-		}
 	}
 }
 
@@ -268,12 +255,12 @@ func (s *Site) PutWith(exchange, key string, headers amqp.Table) {
 // often each arrived.
 func (s *Site) Arrived(queue string, n int) map[string]int {
 	s.T.Helper()
-	s.Eventually("there is a queue "+queue, func() bool { return s.Ready(queue) >= 0 })
+	wait.Until(s.T, "there is a queue "+queue, func() bool { return s.Ready(queue) >= 0 })
 	got := make(map[string]int)
 	ch := s.Channel()
 	in, err := ch.Consume(queue, "", true, false, false, false, nil)
 	s.Must(err)
-	late := time.After(patience)
+	late := time.After(wait.Limit)
 	for len(got) < n {
 		select {
 		case d, ok := <-in:

@@ -18,6 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/leak"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // settingsVariable turns the test binary into a broker with the given settings, until it is killed.
@@ -66,6 +67,9 @@ type warren struct {
 }
 
 func newWarren(t testing.TB, name string, more []string) *warren {
+	if testing.Short() {
+		t.Skip("starts a broker in a process of its own")
+	}
 	w := &warren{addr: freeport.Addr()}
 	level := "none"
 	if testing.Verbose() {
@@ -116,7 +120,7 @@ func (w *warren) stop() {
 	if w.cmd != nil {
 		w.end()
 		process := w.cmd.Process
-		stuck := time.AfterFunc(patience, func() { process.Signal(syscall.SIGQUIT) }) // prints all stacks
+		stuck := time.AfterFunc(wait.Limit, func() { process.Signal(syscall.SIGQUIT) }) // prints all stacks
 		w.cmd.Wait()
 		stuck.Stop()
 		w.cmd = nil

@@ -24,6 +24,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/leak"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/providers"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 func TestMain(m *testing.M) {
@@ -226,9 +227,10 @@ func (b *broker) keeps(secrets ...string) {
 // until waits until f's result contains part.
 func (b *broker) until(part string, f func() string) {
 	b.t.Helper()
-	for late := time.Now().Add(3 * time.Minute); !strings.Contains(f(), part); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(late) {
-			b.t.Fatalf("want %s\nin %s", part, f())
+	wait.UntilNil(b.t, part, func() error {
+		if got := f(); !strings.Contains(got, part) {
+			return fmt.Errorf("it is not in %s", got)
 		}
-	}
+		return nil
+	})
 }

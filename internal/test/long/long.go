@@ -28,11 +28,3 @@ func Pick[T any](usual, long T) T {
 	}
 	return usual
 }
-
-// Only skips the test unless the long form runs.
-func Only(t testing.TB) {
-	t.Helper()
-	if !Enabled() {
-		t.Skip("make long runs it")
-	}
-}

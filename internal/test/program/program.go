@@ -1,8 +1,8 @@
 // Package program builds Warren's programs for the tests that run them as processes. It does not start them.
 //
 // All test packages share the results, which are in bin/test. The first package that needs a program links it, and for
-// the others go build finds the file up to date. A program gets the build tags and the race detector of the test that
-// asks for it, so that no package is compiled in a further variant.
+// the others go build finds the file up to date. Unless it is Plain, a program gets the build tags and the race
+// detector of the test that asks for it, so that no package is compiled in a further variant.
 package program
 
 import (
@@ -22,7 +22,7 @@ import (
 // A Program is a command of this module, and the way to build it.
 type Program struct {
 	dir     string // of its package, below the module's root
-	noRace  bool
+	plain   bool
 	variant string // name of the subfolder, for a build with ldflags
 	ldflags string
 }
@@ -34,9 +34,9 @@ var (
 	Patterns = Program{dir: "examples/patterns"}
 )
 
-// WithoutRace returns p for a test that depends on the usual speed and memory of a program.
-func (p Program) WithoutRace() Program {
-	p.noRace = true
+// Plain returns p without build tags and the race detector, for a test that depends on the usual speed and memory.
+func (p Program) Plain() Program {
+	p.plain = true
 	return p
 }
 
@@ -70,10 +70,13 @@ func (p Program) build() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	tags := setting("-tags")
+	tags, race := setting("-tags"), Race()
+	if p.plain {
+		tags, race = "", false
+	}
 	folder := cmp.Or(tags, "plain")
 	args := []string{"build", "-buildvcs=false", "-tags=" + tags, "-ldflags=-w " + p.ldflags}
-	if Race() && !p.noRace {
+	if race {
 		folder += "-race"
 		args = append(args, "-race")
 	}

@@ -58,7 +58,7 @@ func StartDirectory(t testing.TB) *Directory {
 		t.Skip("starts slapd")
 	}
 	if _, err := os.Stat("/usr/sbin/slapd"); err != nil || runtime.GOOS != "linux" {
-		t.Skip("there is no slapd here")
+		t.Skip("needs OpenLDAP on Linux: apt-get install slapd")
 	}
 	dir := t.TempDir()
 	d := &Directory{t: t, conf: filepath.Join(dir, "slapd.conf")}

@@ -12,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/linktest"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // shovel defines a shovel from the queue q at the source. members are added to its definition.
@@ -39,7 +40,7 @@ func (e ends) link(list string) object {
 // shows waits until a member of a link's status contains text.
 func (e ends) shows(list, member, text string) {
 	e.Helper()
-	e.here.Eventually(member+" has "+text, func() bool {
+	wait.Until(e.here.T, member+" has "+text, func() bool {
 		value, _ := e.link(list)[member].(string)
 		return strings.Contains(value, text)
 	})
@@ -54,7 +55,7 @@ func (e ends) blocked(list, reason string) {
 // holds waits until a queue has n ready messages.
 func holds(s *linktest.Site, queue string, n int) {
 	s.T.Helper()
-	s.Eventually("a queue has the expected length", func() bool { return s.Ready(queue) == n })
+	wait.Until(s.T, "a queue has the expected length", func() bool { return s.Ready(queue) == n })
 }
 
 func shovelToFullQueue(e ends) {
@@ -126,7 +127,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // answer changes the status code after another request.
 func (s *server) answer(e ends, code int) {
 	before := -1
-	e.here.Eventually("the shovel tries again", func() bool {
+	wait.Until(e.here.T, "the shovel tries again", func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if before < 0 {
@@ -141,7 +142,7 @@ func (s *server) answer(e ends, code int) {
 
 func (s *server) expect(e ends, want ...string) {
 	var got []string
-	e.here.Eventually("the messages are posted", func() bool {
+	wait.Until(e.here.T, "the messages are posted", func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		got = s.taken
@@ -287,7 +288,7 @@ func shovelOfFew(e ends) {
 	for i := range n {
 		e.shovel(object{"dest-queue": "q", "src-delete-after": 1})
 		holds(e.here, "q", i+1)
-		e.here.Eventually("the shovel is gone", func() bool { return e.link("shovels") == nil })
+		wait.Until(e.here.T, "the shovel is gone", func() bool { return e.link("shovels") == nil })
 	}
 	expect(e.here, "q", 0, n, 1)
 }

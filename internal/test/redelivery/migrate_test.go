@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/migrate"
 	"github.com/warrenmq/warren/internal/test/linktest"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // An output collects the lines of a migration.
@@ -103,10 +104,10 @@ func migrationFollows(e ends) {
 	}
 	follow(passes, migrate.ErrLeft, "blocked: this broker refuses a message")
 	follow(func(out *output) {
-		e.here.Eventually("it is blocked", func() bool { return strings.Contains(out.String(), "blocked") })
+		wait.Until(e.here.T, "it is blocked", func() bool { return strings.Contains(out.String(), "blocked") })
 		e.here.Must(e.here.API.Delete(e.Context(), policy))
 		moved := "'a' in vhost '" + e.here.VHost + "': 1 messages moved"
-		e.here.Eventually("it has moved", func() bool { return strings.Contains(out.String(), moved) })
+		wait.Until(e.here.T, "it has moved", func() bool { return strings.Contains(out.String(), moved) })
 	}, nil, "all have arrived")
 	// Only now, because the migration would miss a message that is consumed before it counts.
 	expect(e.here, "a", 0, 1, 1) // the end of the first run has returned it
@@ -210,7 +211,7 @@ func migrationOfDelayed(e ends) {
 	e.here.Must(e.here.Channel().ExchangeDeclare("later", "x-delayed-message", true, false, false, false, args))
 	e.here.PutWith("later", "", amqp.Table{"x-delay": int32(3600000)})
 	m, out := e.migration(e.source.Addr)
-	e.here.Eventually("the message is reported", func() bool { return m.Back(e.Context()) == migrate.ErrLeft })
+	wait.Until(e.here.T, "the message is reported", func() bool { return m.Back(e.Context()) == migrate.ErrLeft })
 	e.ended(nil, nil, out, "1 delayed messages stay at this broker")
 }
 
@@ -220,6 +221,6 @@ func migrationOfDeadLetters(e ends) {
 	})
 	put(e.here, "source", "letter")
 	m, out := e.migration(e.source.Addr)
-	e.here.Eventually("the letter is reported", func() bool { return m.Back(e.Context()) == migrate.ErrLeft })
+	wait.Until(e.here.T, "the letter is reported", func() bool { return m.Back(e.Context()) == migrate.ErrLeft })
 	e.ended(nil, nil, out, "1 messages cannot be consumed, such as dead letters")
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // batch returns a Publish of publisher 1 with n messages.
@@ -131,7 +133,7 @@ func TestClientNeverReads(t *testing.T) {
 			p.do(`declare-publisher 1 "" s`)
 			times := p.flood(b, 64<<20)
 			s.bounded(16 << 20)
-			p.SetReadDeadline(time.Now().Add(patience))
+			p.SetReadDeadline(time.Now().Add(wait.Limit))
 			for missing := times * n; missing > 0; missing-- {
 				switch f := must(p.readRaw()); be.Uint16(f) { // decoding them all would take long
 				case keyConfirm, keyPublishError:
@@ -172,7 +174,7 @@ func TestReferencesWithoutEnd(t *testing.T) {
 		p.send(all...)
 	}
 	p.do(`declare-publisher 1 "" s`)
-	s.eventually("the memory of the last snapshots is free", func() bool {
+	wait.Until(s.t, "the memory of the last snapshots is free", func() bool {
 		p.send("publish 1 1=m")
 		p.confirms(1)
 		return liveHeap()-s.heap < 24<<20

@@ -6,11 +6,9 @@ import (
 	"io"
 	"net"
 	"strings"
-	"time"
-)
 
-// patience is the limit of all waits. Only something that never happens reaches it.
-const patience = 2 * time.Minute
+	"github.com/warrenmq/warren/internal/test/wait"
+)
 
 // A socket is a client's connection. One goroutine may read while another writes.
 type socket struct {
@@ -20,7 +18,7 @@ type socket struct {
 }
 
 func dial(addr string) *socket {
-	nc := must(net.DialTimeout("tcp", addr, patience)).(*net.TCPConn)
+	nc := must(net.DialTimeout("tcp", addr, wait.Limit)).(*net.TCPConn)
 	_, port, _ := net.SplitHostPort(addr)
 	return &socket{TCPConn: nc, in: bufio.NewReader(nc), decoder: decoder{port: port}}
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // quiet is the time without frames that ends a block whose result is not known, or is to prove a silence of RabbitMQ.
@@ -64,7 +66,7 @@ func (p *play) block(commands, want []string, sure bool) []string {
 		p.run(strings.Fields(line))
 	}
 	if sure {
-		p.until(patience, func() bool { return slices.Equal(p.result(), want) })
+		p.until(wait.Limit, func() bool { return slices.Equal(p.result(), want) })
 	}
 	switch {
 	case !sure || p.oracle:
@@ -119,7 +121,7 @@ func (p *play) act(c *conn, words []string) {
 	switch words[0] {
 	case "await":
 		text := strings.Join(words[1:], " ")
-		p.until(patience, func() bool { return strings.Contains(strings.Join(c.result(), "\n"), text) || c.ended })
+		p.until(wait.Limit, func() bool { return strings.Contains(strings.Join(c.result(), "\n"), text) || c.ended })
 		if text == "closed" && c.ended && c.closeID != 0 {
 			c.lines = append(c.lines, text)
 		}
@@ -152,15 +154,15 @@ func (p *play) dial(name string) *conn {
 func (p *play) drop(c *conn) {
 	if !c.ended {
 		c.Close()
-		p.until(patience, func() bool { return c.ended })
+		p.until(wait.Limit, func() bool { return c.ended })
 		c.lines = slices.DeleteFunc(c.lines, func(line string) bool { return line == "closed" })
 	}
 }
 
 // send sends a command and, unless it ends with &, waits for the answer or the end of the connection.
 func (p *play) send(c *conn, hidden bool, words []string) {
-	wait := words[len(words)-1] != "&"
-	if !wait {
+	synchronous := words[len(words)-1] != "&"
+	if !synchronous {
 		words = words[:len(words)-1]
 	}
 	for i, w := range words {
@@ -187,9 +189,9 @@ func (p *play) send(c *conn, hidden bool, words []string) {
 		messages, c.published[publisher] = append(messages, m), append(c.published[publisher], m)
 	}
 	c.Write(frame) // the reader reports a failure
-	p.until(patience, func() bool {
+	p.until(wait.Limit, func() bool {
 		_, unanswered := c.requests[c.sent]
-		return !wait || c.ended || c.closeID != 0 || !unanswered && !slices.ContainsFunc(messages, waiting)
+		return !synchronous || c.ended || c.closeID != 0 || !unanswered && !slices.ContainsFunc(messages, waiting)
 	})
 }
 
@@ -224,7 +226,7 @@ func (c *conn) record(f frame, ordered bool) {
 	case 0:
 		c.ended, c.open = true, false
 		if c.closeID != 0 {
-			return // whether the server's patience has ended yet depends on the machine's speed
+			return // whether the server's timeout has ended yet depends on the machine's speed
 		}
 	case keyConfirm, keyPublishError:
 		for _, o := range f.outcomes {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/test/leak"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // A scene is a Warren with a well-behaved client, in which other clients misbehave. Memory, goroutines and sockets are
@@ -53,14 +54,14 @@ func (s *scene) finish() {
 	if s.t.Failed() {
 		return
 	}
-	s.eventually("the sockets are closed", func() bool { return openSockets() <= s.sockets })
+	wait.Until(s.t, "the sockets are closed", func() bool { return openSockets() <= s.sockets })
 	if !leak.Settles(s.goroutines) {
 		s.t.Errorf("%d goroutines are left, there were %d", runtime.NumGoroutine(), s.goroutines)
 	}
 	s.serves()
 	s.bystander.do("delete s")
-	s.eventually("the memory is free", func() bool { return liveHeap()-s.heap < 8<<20 })
-	s.eventually("the deleted files are closed", func() bool { return countFiles(" (deleted)") == 0 })
+	wait.Until(s.t, "the memory is free", func() bool { return liveHeap()-s.heap < 8<<20 })
+	wait.Until(s.t, "the deleted files are closed", func() bool { return countFiles(" (deleted)") == 0 })
 }
 
 // serves checks that the bystander can publish and read.
@@ -89,15 +90,6 @@ func (s *scene) bounded(limit int64) {
 		s.t.Errorf("the limit is %d KiB", limit>>10)
 	}
 	s.serves()
-}
-
-func (s *scene) eventually(what string, done func() bool) {
-	s.t.Helper()
-	for end := time.Now().Add(patience); !done(); time.Sleep(5 * time.Millisecond) { // there is no event to wait for
-		if time.Now().After(end) {
-			s.t.Fatal("never happened: " + what)
-		}
-	}
 }
 
 func liveHeap() int64 {
@@ -163,14 +155,14 @@ func (p *peer) send(lines ...string) { p.t.Helper(); p.write(frames(lines...)) }
 
 func (p *peer) write(b []byte) {
 	p.t.Helper()
-	p.SetWriteDeadline(time.Now().Add(patience))
+	p.SetWriteDeadline(time.Now().Add(wait.Limit))
 	if _, err := p.Write(b); err != nil {
 		p.t.Fatal(err)
 	}
 }
 
 func (p *peer) next() frame {
-	p.SetReadDeadline(time.Now().Add(patience))
+	p.SetReadDeadline(time.Now().Add(wait.Limit))
 	return p.read()
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/test/hosts"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // A fault is something that happens to a cluster of three nodes with clients on all of them. It must be over when run
@@ -272,7 +273,7 @@ func (s *scene) crash(i int) {
 func (s *scene) forget(i int) {
 	s.kill(i)
 	s.progress(200)
-	s.until("the node is forgotten", func() error {
+	wait.UntilNil(s.t, "the node is forgotten", func() error {
 		return s.nodes[s.others(i)[0]].api("DELETE", "warren/nodes/"+s.nodes[i].name, nil)
 	})
 	s.heal()
@@ -329,7 +330,7 @@ func (s *scene) move(l hosts.Line, nodes ...int) {
 	s.say("%v are behind %+v", nodes, l)
 	for _, i := range nodes {
 		if err := s.net.Slow(s.net.Hosts[i], l); err != nil {
-			s.t.Skipf("this machine has no slow links: %v", err)
+			s.t.Skipf("needs root, and a kernel that lets the test slow down links: %v", err)
 		}
 	}
 }

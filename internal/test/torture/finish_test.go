@@ -4,13 +4,15 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // finish stops the publishers, waits until all messages are confirmed and consumed, and reports the faults found.
 func (s *scene) finish() {
 	s.crowd.rest()
 	r := s.crowd.record
-	late := time.Now().Add(limit / 2)
+	late := time.Now().Add(wait.Limit / 2)
 	for {
 		_, _, _, missing := r.sums()
 		list, err := s.places(0)
@@ -37,8 +39,8 @@ func (s *scene) finish() {
 	for _, d := range s.crowd.declarers {
 		select {
 		case <-d.idle:
-		case <-time.After(limit):
-			s.t.Fatalf("who declares at node %d has had no answer for %v", d.node+1, limit)
+		case <-time.After(wait.Limit):
+			s.t.Fatalf("who declares at node %d has had no answer for %v", d.node+1, wait.Limit)
 		}
 	}
 	s.checkDefinitions()
@@ -79,7 +81,7 @@ func (s *scene) checkDefinitions() {
 			Exchanges []struct{ Name string }
 			Bindings  []struct{ Source string }
 		}
-		s.until("a node says what is defined", func() error { return n.api("GET", "definitions", &all) })
+		wait.UntilNil(s.t, "a node says what is defined", func() error { return n.api("GET", "definitions", &all) })
 		there, bound := map[string]bool{}, map[string]bool{}
 		for _, x := range all.Exchanges {
 			there[x.Name] = true

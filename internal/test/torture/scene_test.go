@@ -15,10 +15,8 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/hosts"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
-
-// limit is the longest time to wait for anything. A test that reaches it would wait for ever.
-const limit = 5 * time.Minute
 
 // diskSize is the size of disks whose power can be cut. They use only the space that is written to.
 const diskSize = 4 << 30
@@ -45,7 +43,7 @@ type scene struct {
 func newHosts(t *testing.T, name string, seed uint64) *scene {
 	net, err := hosts.NewNetwork()
 	if err != nil {
-		t.Skipf("this machine has no networks for tests: %v", err)
+		t.Skipf("needs root, and apt-get install iproute2 nftables: %v", err)
 	}
 	s := &scene{
 		t: t, rng: rand.New(rand.NewPCG(seed, 0)), net: net, logs: t.TempDir(),
@@ -88,13 +86,13 @@ func newScene(t *testing.T, f *fault, seed uint64) *scene {
 		if f.power {
 			n.disk, err = h.NewDisk(filepath.Join(t.TempDir(), "disk"), n.dir, diskSize)
 			if err != nil {
-				t.Skipf("this machine has no disks whose power can be cut: %v", err)
+				t.Skipf("needs root, loop devices, and apt-get install e2fsprogs: %v", err)
 			}
 		}
 		if f.syncs {
 			n.syncs, err = h.Syncs()
 			if err != nil {
-				t.Skipf("this machine has no slow disks: %v", err)
+				t.Skipf("needs root, and a kernel that lets the test delay syncs: %v", err)
 			}
 		}
 		s.must(n.start())
@@ -126,7 +124,7 @@ func (s *scene) addHost() (*hosts.Host, error) {
 
 // declare declares a durable queue at a node.
 func (s *scene) declare(at int, queue string, args client.Table) {
-	s.until(queue+" is declared", func() error {
+	wait.UntilNil(s.t, queue+" is declared", func() error {
 		err := errors.New("no connection")
 		s.crowd.visit(s.nodes[at], func(ch *client.Channel) {
 			_, err = ch.QueueDeclare(queue, true, false, false, false, args)
@@ -159,22 +157,6 @@ func (s *scene) say(format string, args ...any) {
 		time.Now().Format("15:04:05.000"), time.Since(s.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// until calls f until it returns nil, and fails the test after limit.
-func (s *scene) until(what string, f func() error) {
-	s.t.Helper()
-	late := time.Now().Add(limit)
-	for {
-		err := f()
-		if err == nil {
-			return
-		}
-		if time.Now().After(late) {
-			s.t.Fatalf("not within %v: %s: %v", limit, what, err)
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
-}
-
 // progress returns when each client whose node has no fault has got confirms for this many more messages. It ignores
 // the stream with a single copy, which may be on a node with a fault.
 func (s *scene) progress(messages int64) {
@@ -189,7 +171,7 @@ func (s *scene) confirmed(messages int64, list []*publisher) {
 	for i, p := range list {
 		before[i] = p.confirmed.Load()
 	}
-	s.until("publishers get on", func() error {
+	wait.UntilNil(s.t, "publishers get on", func() error {
 		for i, p := range list {
 			if n := p.confirmed.Load() - before[i]; n < messages {
 				return fmt.Errorf("at node %d, %s: %d messages confirmed, of %d", p.node+1, p.queue, n, messages)
@@ -206,7 +188,7 @@ func (s *scene) someGetOn(nodes ...int) {
 	for _, p := range s.crowd.publishers {
 		before[p] = p.confirmed.Load()
 	}
-	s.until("the clients of one node get on", func() error {
+	wait.UntilNil(s.t, "the clients of one node get on", func() error {
 		for _, i := range nodes {
 			stuck := func(p *publisher) bool {
 				return p.node == i && p.queue != lonelyStream && p.confirmed.Load() == before[p]
@@ -231,7 +213,7 @@ func (s *scene) pile(messages int64) {
 		defer close(done)
 		p.publishEvery(ch, time.Microsecond)
 	}()
-	s.until("messages pile up", func() error {
+	wait.UntilNil(s.t, "messages pile up", func() error {
 		if n := p.confirmed.Load(); n < messages {
 			return fmt.Errorf("%d are confirmed", n)
 		}
@@ -262,7 +244,7 @@ func (s *scene) heal() {
 func (s *scene) recover() {
 	s.t.Helper()
 	s.confirmed(1, s.crowd.publishers)
-	s.until("queues are on all nodes", s.synchronised)
+	wait.UntilNil(s.t, "queues are on all nodes", s.synchronised)
 	took := time.Since(s.healed)
 	s.whole = max(s.whole, took)
 	s.say("all is well %v after healing", took)
@@ -332,7 +314,7 @@ func (s *scene) wanted(queue string) int {
 
 // leader returns the node that serves a queue, according to the first node without a fault.
 func (s *scene) leader(queue string) (leader int) {
-	s.until("somebody serves "+queue, func() error {
+	wait.UntilNil(s.t, "somebody serves "+queue, func() error {
 		for i := range s.nodes {
 			if s.crowd.record.isExcused(i) {
 				continue

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 const pauseMinority = "cluster_partition_handling = pause_minority\n"
@@ -42,7 +44,7 @@ var streamFaults = []fault{
 			s.t.Skip("the node has the only copy of another stream")
 		}
 		s.forget(i)
-		s.until("the stream has two copies again", func() error {
+		wait.UntilNil(s.t, "the stream has two copies again", func() error {
 			list, err := s.places(s.others(i)[0])
 			if !slices.ContainsFunc(list, func(p place) bool { return p.Name == narrowStream && p.copies() == 2 }) {
 				return fmt.Errorf("%v, %v", list, err)
@@ -158,7 +160,7 @@ func (s *scene) declareWithout() {
 	s.heal()
 	s.start(0)
 	s.recover()
-	s.until("leaders are spread", func() error {
+	wait.UntilNil(s.t, "leaders are spread", func() error {
 		list, err := s.places(0)
 		leads := make([]int, len(s.nodes))
 		for i, n := range s.nodes {

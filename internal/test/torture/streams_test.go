@@ -8,6 +8,8 @@ import (
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // Every scene has these streams, each declared on another node.
@@ -157,7 +159,7 @@ func (s *scene) catchUp(readers ...*reader) {
 // reach returns when a reader has seen the messages before an offset.
 func (s *scene) reach(r *reader, offset int64) {
 	s.t.Helper()
-	s.until("a reader gets on", func() error {
+	wait.UntilNil(s.t, "a reader gets on", func() error {
 		if next := r.next.Load(); next < offset {
 			return fmt.Errorf("the reader of %s at %s is at offset %d of %d", r.stream, r.where, next, offset)
 		}

@@ -142,7 +142,7 @@ internal/preauth: internal/lograte
 internal/pulse:
 internal/config/rabbitmq: internal/config/erlang
 
-internal/test/streamclient: internal/config internal/protocol/rabbitstream/wire
+internal/test/streamclient: internal/config internal/protocol/rabbitstream/wire internal/test/wait
 
 # Tools. They speak the protocol and know nothing of the broker.
 amqp/gen:
@@ -163,8 +163,9 @@ internal/test/freeport:
 internal/cluster/kube:
 internal/test/hosts:
 internal/test/wait:
+internal/test/suite:
 internal/test/linktest: amqp internal/config internal/test/conformance internal/test/freeport internal/test/leak
-    internal/logging internal/mgmt/client internal/node
+    internal/logging internal/mgmt/client internal/node internal/test/wait
 internal/test/crash: amqp
 internal/test/greedy:
 internal/test/torture:

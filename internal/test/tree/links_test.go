@@ -20,7 +20,7 @@ var (
 func TestLinks(t *testing.T) {
 	list, err := exec.Command("git", "ls-files", "--cached", "--others", "--exclude-standard", "*.md").Output()
 	if err != nil {
-		t.Skip("git does not say which pages there are:", err)
+		t.Skip("needs git and a clone of the repository:", err)
 	}
 	for _, page := range strings.Fields(string(list)) {
 		text, err := os.ReadFile(page)

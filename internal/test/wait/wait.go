@@ -3,6 +3,9 @@
 package wait
 
 import (
+	"flag"
+	"runtime"
+	"strconv"
 	"testing"
 	"time"
 )
@@ -13,7 +16,7 @@ const Limit = 5 * time.Minute
 // The pause between two tries doubles, so that a short wait ends soon and a long wait costs little.
 const (
 	firstPause = time.Millisecond
-	lastPause  = 16 * time.Millisecond
+	lastPause  = 20 * time.Millisecond
 )
 
 // Until calls done until it returns true. After Limit it ends the test, with what as the name of the condition.
@@ -47,4 +50,10 @@ func poll(done func() bool) bool {
 		time.Sleep(pause)
 	}
 	return true
+}
+
+// RaiseParallelism lets at least four parallel tests run at a time, in a package whose tests mostly wait for timers.
+// TestMain calls it before the flags are parsed, so that -parallel still decides.
+func RaiseParallelism() {
+	flag.Set("test.parallel", strconv.Itoa(max(4, runtime.GOMAXPROCS(0)))) // the flag exists, and the value is valid
 }
