@@ -4,21 +4,27 @@ STATICCHECK = .cache/staticcheck-0.8.2/$(GOVERSION)/staticcheck
 FUZZTIME   ?= 10s
 FUZZSLOW   ?= $(FUZZTIME)
 TIMEOUT    ?= 45m
+PACKAGES   ?= 3
 VERSION    := $(shell git describe --tags --always --dirty --abbrev=12 2>/dev/null || echo devel)
 GOVERSION  := $(firstword $(shell go env GOVERSION 2>/dev/null))
 
 # Nothing that is built has this folder's name in it: so all clones share what was compiled, and the binaries are the same.
 export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) -trimpath
+# Each combination of flags compiles everything again. So only the race detector gets cgo, and the linters read the
+# same variant as the tests.
+export CGO_ENABLED = 0
+TEST_FLAGS = -vet=off -tags checked -ldflags=-w
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help go fetch check build image lock run cluster quick test race fuzz sim spec bench bench-streams bench-check interop rabbitmqadmin conformance links crash soak greedy torture deployments generate lint clean
+.PHONY: help go fetch check build image lock run cluster quick test long race c-compiler fuzz sim spec bench bench-streams bench-check interop rabbitmqadmin conformance links crash soak greedy torture deployments generate lint clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' Makefile
 	@echo "  FUZZTIME=$(FUZZTIME) (or a count: 10000x) is for each fuzz target, TIMEOUT=$(TIMEOUT) for each package's tests."
 	@echo "  FUZZSLOW is FUZZTIME for the few targets whose inputs take a millisecond or more."
-	@echo "  PACKAGES=n tests that many packages at a time, instead of one for each CPU."
+	@echo "  COVERAGE=no fuzzes without the guidance of coverage, which saves compiling everything for it."
+	@echo "  PACKAGES=$(PACKAGES) is the number of packages that make test, long and race test at a time."
 
 # Says plainly what is missing, before a compiler says it in its own words.
 go:
@@ -26,11 +32,11 @@ go:
 	@go env GOVERSION >/dev/null || { echo "Warren needs Go $$(awk '$$1 == "go" { print $$2 }' go.mod) or newer; this is $$(GOTOOLCHAIN=local go version 2>/dev/null || echo unusable)."; exit 1; }
 
 check: lint ## the gate: format, vet, staticcheck, imports, package docs, go.mod, a build for macOS
-	go test -count=1 ./internal/test/tree
-	go test -count=1 -run '^TestDocsAreFresh$$' ./internal/config ./cmd/mqctl
+	go test -count=1 $(TEST_FLAGS) ./internal/test/tree
+	go test -count=1 $(TEST_FLAGS) -run '^TestDocsAreFresh$$' ./internal/config ./cmd/mqctl
 	go mod tidy -diff
 	go mod tidy -C tools -diff
-	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 go build ./cmd/warren ./cmd/mqctl
+	GOOS=darwin GOARCH=arm64 go build ./cmd/warren ./cmd/mqctl
 
 # It reads what this version of Go writes. As a program it needs no network, which 'go run' with a version asks each time.
 $(STATICCHECK):
@@ -39,13 +45,14 @@ $(STATICCHECK):
 lint: go $(STATICCHECK) ## gofmt, go vet and staticcheck
 	@unformatted=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go')); \
 	  [ -z "$$unformatted" ] || { echo "gofmt these files:"; echo "$$unformatted"; exit 1; }
-	go vet ./...
-	$(STATICCHECK) ./...
-	cd tools && go vet ./... && ../$(STATICCHECK) ./...
+	go vet -tags checked ./...
+	$(STATICCHECK) -tags checked ./...
+	go vet -C tools -tags checked ./...
+	cd tools && ../$(STATICCHECK) -tags checked ./...
 
 build: go ## bin/warren, the broker, bin/mqctl, its command line, and links with RabbitMQ's names for them
 	@mkdir -p bin
-	CGO_ENABLED=0 go build -ldflags "-X main.version=$(VERSION)" -o bin/ ./cmd/warren ./cmd/mqctl
+	go build -ldflags "-X main.version=$(VERSION)" -o bin/ ./cmd/warren ./cmd/mqctl
 	@ln -sf warren bin/rabbitmq-server
 	@for name in rabbitmqctl rabbitmq-diagnostics rabbitmq-plugins rabbitmq-queues rabbitmq-streams rabbitmq-upgrade rabbitmqadmin; do ln -sf mqctl bin/$$name; done
 
@@ -65,34 +72,61 @@ run: build ## start the broker on port 5672 with its data in ./data
 cluster: build ## three nodes on this machine that are one broker, until Ctrl-C; their data are in ./data/cluster
 	@examples/cluster/cluster.sh
 
-quick: GOFLAGS += -ldflags=-w
+# The packages that are left out have no short tests, and need not be linked.
 quick: go ## the short tests: no race detector, no network, no other language
-	CGO_ENABLED=0 go test -short -vet=off -tags checked -timeout $(TIMEOUT) $(PACKAGES:%=-p %) ./...
+	@go test -short $(TEST_FLAGS) -timeout $(TIMEOUT) \
+	  $$(go list ./... | grep -vE '/(examples|internal/test)(/|$$)') ./internal/test/tree ./internal/test/suite
+
+# SUITE runs commands of go test, two at a time, and reports them as one run. Each has a name for the report.
+SUITE   = go run ./internal/test/suite
+GO_TEST = go test $(1) -json -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT)
+# No program needs to sleep for a second before it exits.
+RACE    = CGO_ENABLED=1 GORACE="$${GORACE:-atexit_sleep_ms=0}" $(GO_TEST) -race
 
 # go test starts packages in the order of its arguments. These take longest: begun last, they would end alone.
-LONGEST = ./internal/test/crash ./internal/test/interop ./mirror/replica
+LONGEST = ./internal/test/interop ./internal/test/crash ./internal/node ./internal/test/conformance ./mirror/replica
 
-# The programs that tests build need no debug information, and with the race detector none needs to sleep for a second
-# before it exits. Vet is part of the gate.
-test: GOFLAGS += -ldflags=-w
-test: export GORACE ?= atexit_sleep_ms=0
-test: go ## every test, real clients and conformance too, with the race detector
+# The short tests of these packages leave out most of their goroutines. All their tests run with the race detector only.
+ALWAYS_RACE = ./federation ./shovel ./internal/cluster/consensus ./internal/test/streamwire
+WITHOUT_RACE = $(filter-out $(addprefix %,$(ALWAYS_RACE:.%=%)),$(shell go list ./...))
+
+# The other packages with goroutines of their own: they import sync, or their tests import synctest.
+CONCURRENT = $(filter $(WITHOUT_RACE),$(shell go list -f '{{.ImportPath}} {{.Imports}} {{.TestImports}} {{.XTestImports}}' ./... | \
+  awk '$$1 !~ "/(examples|internal/test)(/|$$)" && /[[ ](sync|testing\/synctest)[] ]/ { print $$1 }'))
+
+c-compiler: go
 	@command -v "$$(go env CC | cut -d ' ' -f 1)" >/dev/null || { echo "The race detector needs a C compiler ($$(go env CC)), and there is none in the PATH."; exit 1; }
-	CGO_ENABLED=1 go test -race -vet=off -tags checked -timeout $(TIMEOUT) $(PACKAGES:%=-p %) $(LONGEST) ./...
-	go test -C tools -vet=off -tags checked -timeout $(TIMEOUT) ./...
 
-race: test ## the same: tests always run with it
+test: c-compiler ## every test once, and the short tests of concurrent packages again with the race detector; lists what was skipped
+	@$(SUITE) \
+	  'plain: $(GO_TEST) -p $(PACKAGES) $(LONGEST) $(WITHOUT_RACE)' \
+	  'race-short: $(RACE) -p 1 -short $(CONCURRENT)' \
+	  'race: $(RACE) -p 1 $(ALWAYS_RACE)' \
+	  'tools: $(call GO_TEST,-C tools) -p 2 ./...'
+
+long: export LONG_TESTS = 1
+long: test ## the same with more seeds, rounds and data, and the image for all architectures
+
+race: c-compiler ## every test with the race detector, and the programs that they start too
+	@$(SUITE) -jobs 1 \
+	  'race: $(RACE) -p $(PACKAGES) $(LONGEST) ./...' \
+	  'tools: $(call RACE,-C tools) -p 1 ./...'
 
 SLOW_TARGETS = exchange/FuzzChanges exchange/FuzzMerge internal/config/FuzzLoad internal/store/FuzzRecovery \
   internal/test/streamwire/FuzzConnection
 
-fuzz: go ## each fuzz target for FUZZTIME
-	@set -e; git grep --untracked -E '^func Fuzz[A-Za-z0-9_]*\(' -- '*_test.go' | \
-	  sed -E 's,^(.*)/[^/]*:func (Fuzz[A-Za-z0-9_]*).*,\1 \2,' | \
+# The tests of a package are linked once for all its targets.
+fuzz: go ## each fuzz target for FUZZTIME, or those of the packages IN=folders
+	@set -e; built=; cache=$$(go env GOCACHE)/fuzz/$$(go list -m); \
+	  git grep --untracked -E '^func Fuzz[A-Za-z0-9_]*\(' -- $(if $(IN),$(IN:%='%/*_test.go'),'*_test.go') | \
+	  sed -E 's,^(.*)/[^/]*:func (Fuzz[A-Za-z0-9_]*).*,\1 \2,' | sort | \
 	  while read -r dir name; do \
 	    case " $(SLOW_TARGETS) " in *" $$dir/$$name "*) limit=$(FUZZSLOW);; *) limit=$(FUZZTIME);; esac; \
-	    echo "go test -vet=off -run '^$$' -fuzz '^$$name$$' -fuzztime $$limit ./$$dir"; \
-	    go test -vet=off -run '^$$' -fuzz "^$$name\$$" -fuzztime $$limit "./$$dir"; \
+	    [ "$$dir" = "$$built" ] || go test -c $(TEST_FLAGS) $(if $(filter no,$(COVERAGE)),,-fuzz .) -o bin/test/fuzz "./$$dir"; \
+	    built=$$dir; \
+	    echo "fuzz $$dir $$name for $$limit"; \
+	    (cd "$$dir" && "$(CURDIR)/bin/test/fuzz" -test.run '^$$' -test.fuzz "^$$name\$$" -test.fuzztime $$limit \
+	      -test.fuzzcachedir "$$cache/$$dir" </dev/null); \
 	  done
 
 # The simulations: the package, its test, the test that breaks each rule, and the default number of seeds.
@@ -182,7 +216,7 @@ interop: go ## the suites of real clients; their libraries go to ./.cache
 	go test -count=1 -timeout $(TIMEOUT) -v ./internal/test/interop
 
 conformance: go ## the wire scripts and random scenarios, against Warren and RabbitMQ: SEEDS=n only plays n of them, SEED=n replays one
-	go test -count=1 -timeout $(TIMEOUT) ./internal/test/conformance \
+	LONG_TESTS=1 go test -count=1 -timeout $(TIMEOUT) ./internal/test/conformance \
 	  $(if $(SEED),-run '^TestRandom$$' -seed $(SEED) -seeds 1,$(if $(SEEDS),-run '^TestRandom$$' -seeds $(SEEDS)))
 	$(if $(SEED)$(SEEDS),,go test -count=1 -timeout $(TIMEOUT) -parallel 3 ./internal/test/streamwire -full)
 
@@ -194,7 +228,7 @@ links: go $(RABBITMQ)/complete $(RABBITMQ4)/complete ## all tests of shovels, fe
 	done
 
 crash: go ## kill the broker 200 times under load, fill its disk, pile up messages
-	WARREN_CRASH_ROUNDS=$${WARREN_CRASH_ROUNDS:-200} go test -count=1 -timeout 60m -v ./internal/test/crash
+	LONG_TESTS=1 WARREN_CRASH_ROUNDS=$${WARREN_CRASH_ROUNDS:-200} go test -count=1 -timeout 60m -v ./internal/test/crash
 
 soak: go ## mixed work on 1,000 queues for an hour, or SOAK=20m: memory, files, goroutines and disk level off and go back to what they were
 	go test -count=1 -timeout 0 -v -run '^TestSoak$$' ./internal/test/crash -soak $(or $(SOAK),1h)
