@@ -62,7 +62,7 @@ type Engine interface {
 	Drop(out *Effects)
 }
 
-// An EngineFactory creates the engine of a queue. Of the Host it may use only Queue, Config and Account at once.
+// An EngineFactory creates the engine of a queue. Until it returns, it may call only group 1 of the Host.
 type EngineFactory func(Host) Engine
 
 // LocalConsumers is implemented by an Engine that serves consumers on every node, not only on the leader. Such an

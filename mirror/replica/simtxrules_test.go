@@ -5,7 +5,7 @@ import "testing"
 // txRules are changes to package queue, each of which takes out one rule, and the complaint that has to follow.
 var txRules = []struct{ rule, file, old, new, complaint string }{
 	{"a decision is confirmed when it is stored", "transactions.go",
-		"t.deciding++", "t.deciding++; out.answer(ev); ev.from = nil", "not decided together"},
+		"t.deciding++", "t.deciding++; h.q.work.out.answer(ev); ev.from = nil", "not decided together"},
 	{"a contradiction is refused", "transactions.go",
 		"case t.verdict != 0 && kind != t.verdict:", "case false:", "not decided together"},
 	{"a message stays until its queues have it", "transactions_outbound.go",
