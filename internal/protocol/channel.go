@@ -182,7 +182,7 @@ func (ch *Channel) Remove() {
 func (s *Session) CloseChannels() map[amqp.ChannelID]*Channel {
 	s.Flush()
 	s.Out.Lock()
-	s.leaving = true
+	s.closingChannels = true
 	s.Out.Unlock()
 	for _, ch := range s.channels {
 		ch.End()

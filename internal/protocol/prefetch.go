@@ -132,7 +132,7 @@ func (d *queueSession) Acquire(qc *queue.Consumer) bool {
 	s := d.ch.session
 	s.Out.Lock()
 	defer s.Out.Unlock()
-	if s.leaving || d.ch.ended || !d.shared.admits(qc.Queue()) {
+	if s.closingChannels || d.ch.ended || !d.shared.admits(qc.Queue()) {
 		return false
 	}
 	d.shared.used++

@@ -71,11 +71,11 @@ type Session struct {
 
 	// Out guards the fields below. Only the reader changes the first three, so it may read them without the lock.
 
-	leaving     bool // CloseChannels has begun: messages that one channel requeues must not go to the next
-	channels    map[amqp.ChannelID]*Channel
-	exclusive   queueSet
-	confirmsDue []*Publisher
-	memory      budget.Reservation // for the connection and all its objects
+	closingChannels bool // CloseChannels has begun: messages that one channel requeues must not go to the next
+	channels        map[amqp.ChannelID]*Channel
+	exclusive       queueSet
+	confirmsDue     []*Publisher
+	memory          budget.Reservation // for the connection and all its objects
 
 	// Counts are the publishes that belong to no open Channel. A protocol that publishes without a Channel counts here.
 	Counts PublishCounts

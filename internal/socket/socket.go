@@ -2,8 +2,8 @@
 // The package knows no protocol. A Watcher waits for idle sockets.
 //
 // The first ordinary system call after a pause wakes the runtime's monitor thread, which at low message rates costs
-// more than the call itself. A call on a non-blocking socket never waits, so this package hides it from the runtime.
-// See docs/decisions/0014-low-rates.md.
+// more than the call itself. A call on a non-blocking socket never waits, so this package makes it a raw call, of
+// which the runtime learns nothing. See docs/decisions/0014-low-rates.md.
 package socket
 
 import (
@@ -38,8 +38,8 @@ type Conn struct {
 }
 
 const (
-	streakMax  = 4         // hidden reads in a row: see WakeMonitor
-	hiddenMax  = 64 << 10  // bytes of the largest hidden write; a longer call would delay the garbage collector
+	streakMax  = 4         // raw reads in a row: see WakeMonitor
+	rawMax     = 64 << 10  // bytes of the largest raw write; a longer call would delay the garbage collector
 	backlogMax = 256 << 10 // bytes
 )
 
@@ -101,7 +101,7 @@ func (c *Conn) ReadInto(b Buffer) (int, error) {
 
 // tryRead reads without waiting. It returns false if there is no input.
 func (c *Conn) tryRead(fd uintptr) bool {
-	read := hiddenRead
+	read := rawRead
 	if c.streak == streakMax { // a reader that never waits must not keep the monitor asleep
 		read = syscall.Read
 	}
@@ -182,8 +182,8 @@ func (c *Conn) send(p []byte) (int, error) {
 // tryWrite writes as much of c.unsent as fits. It returns false to wait for room.
 func (c *Conn) tryWrite(fd uintptr) bool {
 	for len(c.unsent) > 0 {
-		write := hiddenWrite
-		if len(c.unsent) > hiddenMax {
+		write := rawWrite
+		if len(c.unsent) > rawMax {
 			write = syscall.Write
 		}
 		switch n, err := write(int(fd), c.unsent); err {

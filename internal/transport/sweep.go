@@ -65,12 +65,12 @@ func (c *Conn) sweep(now time.Time) bool {
 	}
 	c.Out.sendHeartbeat(now, heartbeat/2)
 	at := c.server.uptime(now)
-	heard := time.Duration(c.aliveAt.Load())
+	alive := time.Duration(c.aliveAt.Load())
 	switch {
 	case c.reader.Load() == busy, // the reader is busy, so the client's input may be waiting in the socket
-		heard > at+SweepEvery: // input arrived after a suspension that only this sweep has noticed
+		alive > at+SweepEvery: // input arrived after a suspension that only this sweep has noticed
 		c.aliveAt.Store(int64(at))
-	case at-heard >= 2*heartbeat:
+	case at-alive >= 2*heartbeat:
 		c.missedHeartbeats.Store(true)
 		c.abort()
 		return false

@@ -76,7 +76,7 @@ func TestBlockedKeepsOrder(t *testing.T) {
 }
 
 // A client that keeps publishing although it is blocked is not read beyond a limit, and loses nothing.
-func TestBlockedFlood(t *testing.T) {
+func TestBlockedPublishesAreBounded(t *testing.T) {
 	h := start(t, nil)
 	ch := h.channel()
 	q := declare(t, ch, "q", nil)

@@ -16,7 +16,7 @@ import (
 // A server can be closed while the disk hangs, even if a client waits for a declaration to become durable.
 func TestCloseWhileDefinitionsHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, h := behindGate(t, startDeaf)
+		g, h := startWithManualLog(t, startWithoutPort)
 		r := h.pipe(0)
 		r.open(1)
 		r.send(1, &amqp.QueueDeclare{Queue: "q", Durable: true})
@@ -35,7 +35,7 @@ func TestCloseWhileMessagesHang(t *testing.T) {
 		log, _, err := store.Open(disk, "messages", store.Options{NewBuffer: newBuffer})
 		must(t, err)
 		defer log.Close()
-		h := startDeaf(t, func(o *options) {
+		h := startWithoutPort(t, func(o *options) {
 			messages := broker.NewMessages(log, 1<<20)
 			o.Broker = broker.New(broker.Options{Log: slog.New(slog.DiscardHandler), Messages: messages})
 			_, err := o.Broker.AddVHost("/")

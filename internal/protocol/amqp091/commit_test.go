@@ -11,16 +11,16 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 )
 
-// A gate is a single node's log whose durable changes wait until the test commits them.
-type gate struct {
+// A manualLog is a single node's log whose durable changes wait until the test commits them.
+type manualLog struct {
 	*single
 	waits   chan int   // gets the number of changes of each commit that waits
 	commits chan error // gets its outcome
 }
 
-func (g *gate) ProposeLazily(ops ...[]byte) ([]any, error) { return g.single.Propose(ops...) }
+func (g *manualLog) ProposeLazily(ops ...[]byte) ([]any, error) { return g.single.Propose(ops...) }
 
-func (g *gate) Propose(ops ...[]byte) ([]any, error) {
+func (g *manualLog) Propose(ops ...[]byte) ([]any, error) {
 	g.waits <- len(ops)
 	if err := <-g.commits; err != nil {
 		return nil, err
@@ -29,26 +29,26 @@ func (g *gate) Propose(ops ...[]byte) ([]any, error) {
 }
 
 // commit waits for the next commit, ends it with err, and returns its number of changes.
-func (g *gate) commit(t *testing.T, err error) int {
+func (g *manualLog) commit(t *testing.T, err error) int {
 	t.Helper()
 	n := next(t, "a commit", g.waits)
 	g.commits <- err
 	return n
 }
 
-// gated makes a host whose definitions are behind a gate, and a client on channel 1.
-func gated(t *testing.T) (*gate, *raw) {
+// connectWithManualLog makes a host whose definitions are in a manualLog, and a client on channel 1.
+func connectWithManualLog(t *testing.T) (*manualLog, *raw) {
 	t.Helper()
-	g, h := behindGate(t, start)
+	g, h := startWithManualLog(t, start)
 	r := h.raw()
 	r.open(1)
 	return g, r
 }
 
-// behindGate makes a host whose definitions are behind a gate, with start or startDeaf.
-func behindGate(t *testing.T, start func(testing.TB, func(*options)) *host) (*gate, *host) {
+// startWithManualLog makes a host whose definitions are in a manualLog, with start or startWithoutPort.
+func startWithManualLog(t *testing.T, start func(testing.TB, func(*options)) *host) (*manualLog, *host) {
 	t.Helper()
-	g := &gate{single: &single{alone: true}, waits: make(chan int, 1), commits: make(chan error, 1)}
+	g := &manualLog{single: &single{alone: true}, waits: make(chan int, 1), commits: make(chan error, 1)}
 	b := broker.New(broker.Options{Cluster: g})
 	g.b = b
 	b.Begin()
@@ -72,7 +72,7 @@ func (r *raw) names(n int) (out []string) {
 
 // Answers for durable definitions, and all that comes after them, wait for the commit; one commit serves many.
 func TestAnswersWaitForTheCommit(t *testing.T) {
-	g, r := gated(t)
+	g, r := connectWithManualLog(t)
 	r.call(1, &amqp.ConfirmSelect{}, &amqp.ConfirmSelectOk{})
 	r.call(1, &amqp.QueueDeclare{Queue: "transient"}, &amqp.QueueDeclareOk{})
 	r.send(1, &amqp.ExchangeDeclare{Exchange: "x", Type: "fanout", Durable: true})
@@ -102,7 +102,7 @@ func TestAnswersWaitForTheCommit(t *testing.T) {
 
 // A queue that is not yet durable is invisible, so that no message can be confirmed and then lost with it.
 func TestNothingBeforeTheCommit(t *testing.T) {
-	g, h := behindGate(t, start)
+	g, h := startWithManualLog(t, start)
 	r, other := h.raw(), h.raw()
 	r.open(1)
 	other.open(1)
@@ -116,7 +116,7 @@ func TestNothingBeforeTheCommit(t *testing.T) {
 
 // A client that deletes a queue from which it consumes gets the answer before the basic.cancel.
 func TestCancelAfterDeleteOk(t *testing.T) {
-	g, r := gated(t)
+	g, r := connectWithManualLog(t)
 	r.send(1, &amqp.QueueDeclare{Queue: "q", Durable: true})
 	r.send(1, &amqp.BasicConsume{Queue: "q"})
 	r.send(1, &amqp.QueueDelete{Queue: "q"})
@@ -131,7 +131,7 @@ func TestCancelAfterDeleteOk(t *testing.T) {
 
 // The error for a refused change comes after the answers to earlier changes.
 func TestErrorAfterAnswers(t *testing.T) {
-	g, r := gated(t)
+	g, r := connectWithManualLog(t)
 	r.send(1, &amqp.QueueDeclare{Queue: "q", Durable: true})
 	r.send(1, &amqp.QueueDeclare{Queue: "q"})
 	r.flush()
@@ -144,7 +144,7 @@ func TestErrorAfterAnswers(t *testing.T) {
 // A failed commit closes the connection with INTERNAL_ERROR, and no answer was sent.
 func TestFailedCommit(t *testing.T) {
 	for _, behind := range []amqp.Method{nil, &amqp.BasicQos{}, &amqp.QueueDeclare{Queue: "q"}} {
-		g, r := gated(t)
+		g, r := connectWithManualLog(t)
 		r.send(1, &amqp.QueueDeclare{Queue: "q", Durable: true})
 		if behind != nil {
 			r.send(1, behind)
@@ -163,7 +163,7 @@ func TestFailedCommit(t *testing.T) {
 
 // A thousand pipelined declarations wait for a few commits, not for a thousand.
 func TestPipelinedDeclarations(t *testing.T) {
-	g, r := gated(t)
+	g, r := connectWithManualLog(t)
 	const n = 1000
 	for i := range n {
 		r.send(1, &amqp.QueueDeclare{Queue: fmt.Sprint("q", i), Durable: true})

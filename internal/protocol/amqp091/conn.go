@@ -27,7 +27,7 @@ type conn struct {
 	faulty        amqp.ChannelID   // channel of the frame that ended the connection
 	phase         phase
 	monitored     bool // a method of the last read has woken the runtime's monitor
-	introduced    bool // the "accepting" line has been logged
+	acceptLogged  bool // the "accepting" line has been logged
 
 	// set by the handshake, immutable after
 	canCancel bool // the client accepts basic.cancel

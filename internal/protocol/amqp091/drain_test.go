@@ -220,7 +220,7 @@ func TestCloseIsAnsweredLast(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := startDeaf(t, nil)
+				h := startWithoutPort(t, nil)
 				r := h.pipe(0)
 				r.open(1)
 				synctest.Wait()

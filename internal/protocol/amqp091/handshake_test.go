@@ -14,7 +14,7 @@ func (localPipe) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0
 
 // A writer goroutine may run during the handshake, and with a pipe always does. This test is for the race detector.
 func TestWriterDuringHandshake(t *testing.T) {
-	h := startDeaf(t, nil)
+	h := startWithoutPort(t, nil)
 	for range 300 {
 		ours, theirs := net.Pipe()
 		h.transport.ServeInProcess(localPipe{ours}, h.server)

@@ -17,7 +17,7 @@ import (
 // connected.
 func TestHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := startDeaf(t, nil)
+		h := startWithoutPort(t, nil)
 		silent, live := h.pipe(2), h.pipe(2)
 		beats := 0
 		for {
@@ -42,7 +42,7 @@ func TestHeartbeats(t *testing.T) {
 // A client is disconnected between two and three heartbeat intervals after its last input, whenever that was.
 func TestSilentClientIsCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := startDeaf(t, nil)
+		h := startWithoutPort(t, nil)
 		for _, beat := range []time.Duration{1, 2, 10} {
 			for late := time.Duration(0); late < transport.SweepEvery; late += transport.SweepEvery / 8 {
 				r := h.pipe(uint16(beat))
@@ -79,7 +79,7 @@ func (h *host) pipe(heartbeat uint16) *raw {
 // continues once it has read its output.
 func TestHeartbeatsWhileNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := startDeaf(t, func(o *options) { o.OutboxMax = 4096 })
+		h := startWithoutPort(t, func(o *options) { o.OutboxMax = 4096 })
 		r := h.pipe(1)
 		r.open(1)
 		r.call(1, &amqp.QueueDeclare{Queue: "q"}, &amqp.QueueDeclareOk{})

@@ -45,7 +45,7 @@ type sockets = transport.Options
 // start creates a host, which is closed with the test. change may adapt the options, which begin as a node's defaults.
 func start(t testing.TB, change func(*options)) *host {
 	t.Helper()
-	h := startDeaf(t, change)
+	h := startWithoutPort(t, change)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -55,8 +55,8 @@ func start(t testing.TB, change func(*options)) *host {
 	return h
 }
 
-// startDeaf is start without a port.
-func startDeaf(t testing.TB, change func(*options)) *host {
+// startWithoutPort is start without a port.
+func startWithoutPort(t testing.TB, change func(*options)) *host {
 	t.Helper()
 	cfg := config.Default()
 	users := auth.New(cfg)

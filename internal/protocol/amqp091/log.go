@@ -73,10 +73,10 @@ func (c *conn) logDetails() []string {
 // logAccepted logs the connection's first line, once. It is deferred until the outcome of the handshake is known: when
 // a client is refused so often that its refusals are suppressed, this line is suppressed too.
 func (c *conn) logAccepted() {
-	if c.introduced {
+	if c.acceptLogged {
 		return
 	}
-	c.introduced = true
+	c.acceptLogged = true
 	c.log(slog.LevelInfo, c.srv.log, "accepting AMQP connection "+pid(c.ID)+" ("+c.Name()+")")
 	if name := c.ClientName(); name != "" {
 		c.log(slog.LevelInfo, c.srv.log,
@@ -109,7 +109,7 @@ func (c *conn) logRefused(state, why string) {
 // LogClosed implements protocol.Handler.
 func (c *conn) LogClosed(cause error) {
 	level, why := c.closeReason(cause)
-	if !c.introduced && (why == "" || !c.ShouldLog(why)) {
+	if !c.acceptLogged && (why == "" || !c.ShouldLog(why)) {
 		return
 	}
 	c.logAccepted()

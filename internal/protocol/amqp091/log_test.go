@@ -173,7 +173,7 @@ func (h *host) refused(user, password string) {
 }
 
 // A client that is refused again and again is logged a few times.
-func TestFlood(t *testing.T) {
+func TestRepeatedErrorsAreSuppressed(t *testing.T) {
 	r := newRecord()
 	h := start(t, func(o *options) { o.Options.Log = r.log.Logger() })
 	for range 20 {

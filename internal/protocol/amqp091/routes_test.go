@@ -30,7 +30,7 @@ func (l *leased) Ready() error {
 func cutOff(t *testing.T, mode, answer amqp.Method) (*host, *leased, *raw) {
 	l := new(leased)
 	l.table.Boot(mirror.Member{Node: 1, Boot: 1}, mirror.Disk, mirror.BootInfo{Clean: true})
-	h := startDeaf(t, func(o *options) {
+	h := startWithoutPort(t, func(o *options) {
 		l.b = broker.New(broker.Options{Users: o.Users, Log: slog.New(slog.DiscardHandler), Cluster: l})
 		_, err := l.b.AddVHost("/")
 		must(t, err)

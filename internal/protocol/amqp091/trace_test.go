@@ -113,7 +113,7 @@ func TestFirehoseAndDirectReplies(t *testing.T) {
 }
 
 // The firehose names the right channel for publishes that connection.close has overtaken.
-func TestFirehoseBehindClose(t *testing.T) {
+func TestFirehoseAfterClose(t *testing.T) {
 	h := start(t, nil)
 	_, err := h.broker.PutVHost("/", &broker.Metadata{Tracing: true}, "")
 	must(t, err)

@@ -15,7 +15,7 @@ func (c *conn) Disconnect(reason string) {
 		c.Log(slog.LevelInfo, "forced close of a stream connection", "reason", logging.Clean(reason))
 	}
 	switch {
-	case c.phase == leaving:
+	case c.phase == draining:
 	case c.phase != open || len(c.publishers) == 0:
 		c.phase = closed
 	default:
@@ -38,21 +38,21 @@ func (c *conn) hangUp(cause error) {
 // linger ends the connection when the client has read everything. Clients go on sending, credit above all, and a socket
 // that is closed before that input is read resets the connection, which destroys the output on its way.
 func (c *conn) linger() {
-	c.phase = leaving
+	c.phase = draining
 	if !c.Closing() {
 		c.CloseIn(protocol.CloseTimeout)
 	}
 	c.Out.Lock()
 	defer c.Out.Unlock()
-	c.owing = true
-	c.checkOwing()
+	c.answersPending = true
+	c.closeWriteIfAnswered()
 }
 
-// checkOwing ends the output of a connection that is leaving, once its last answer is written. The client then hangs
-// up. c.Out is locked.
-func (c *conn) checkOwing() {
-	if c.owing && c.unconfirmed == 0 && c.Out.Empty() {
-		c.owing = false
+// closeWriteIfAnswered ends the output of a connection that is draining, once its last answer is written. The client
+// then hangs up. c.Out is locked.
+func (c *conn) closeWriteIfAnswered() {
+	if c.answersPending && c.unconfirmed == 0 && c.Out.Empty() {
+		c.answersPending = false
 		c.Interrupt(c.CloseWrite)
 	}
 }

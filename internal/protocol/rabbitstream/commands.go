@@ -55,7 +55,7 @@ func (c *conn) handle(frame []byte) {
 	cmd := &c.command
 	known := cmd.Parse(frame)
 	switch entry := commands[cmd.Key]; {
-	case c.phase == leaving:
+	case c.phase == draining:
 	case c.phase == closing:
 		if known && cmd.Key == wire.Close|wire.Response {
 			c.phase = closed

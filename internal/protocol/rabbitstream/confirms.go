@@ -95,7 +95,7 @@ func (p *publisher) resolve(numbers []uint64, o protocol.Outcome) {
 		c.throttled = false
 		c.Interrupt(func() {}) // ends the reader's pause
 	}
-	c.checkOwing()
+	c.closeWriteIfAnswered()
 	if len(p.batches) == 0 && !p.use.movedAt.IsZero() {
 		c.onReader(func() { c.checkMoves(time.Now()) })
 	}

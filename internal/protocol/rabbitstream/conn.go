@@ -37,9 +37,9 @@ type conn struct {
 	deliverVersion uint16
 	unconfirmed    int  // entries of all publishers
 	throttled      bool // unconfirmed has reached Options.Credits, and has not fallen enough since
-	owing          bool // the connection is leaving, and the client has not got all its answers
+	answersPending bool // the connection is draining, and the client has not got all its answers
 
-	timed atomic.Bool // the reader has something to check at the next sweep
+	sweepWanted atomic.Bool // the reader has something to check at the next sweep
 }
 
 // A phase is a stage in the life of a connection. The first ones are named after the command that comes next.
@@ -52,8 +52,8 @@ const (
 	tuning // Tune or Open
 	opening
 	open
-	leaving // all input is ignored until the client has its output and disconnects: see linger
-	closing // Close was sent; everything but the response is ignored
+	draining // all input is ignored until the client has its output and disconnects: see linger
+	closing  // Close was sent; everything but the response is ignored
 	closed
 )
 
@@ -173,7 +173,7 @@ func (c *conn) release() {
 
 // Sweep implements transport.Handler.
 func (c *conn) Sweep(now time.Time) {
-	if c.timed.Swap(false) {
+	if c.sweepWanted.Swap(false) {
 		c.onReader(func() {
 			c.checkMoves(now)
 			c.checkUpdates(now)

@@ -116,5 +116,5 @@ func (c *conn) counted(code wire.Code) wire.Code {
 // Wrote implements transport.Handler.
 func (c *conn) Wrote(n int) {
 	c.Session.Wrote(n)
-	c.checkOwing()
+	c.closeWriteIfAnswered()
 }

@@ -34,7 +34,7 @@ func (s *subscription) onElected(active bool) {
 			c.updates = map[uint32]update{}
 		}
 		c.updates[c.correlation] = update{s, active, time.Now()}
-		c.timed.Store(true)
+		c.sweepWanted.Store(true)
 		var flag uint8
 		if active {
 			flag = 1
@@ -72,7 +72,7 @@ func (c *conn) checkUpdates(now time.Time) {
 		case now.Sub(u.at) >= updateTimeout:
 			c.hangUp(errors.New("no response to ConsumerUpdate"))
 		default:
-			c.timed.Store(true)
+			c.sweepWanted.Store(true)
 		}
 	}
 }

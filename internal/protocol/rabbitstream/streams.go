@@ -202,7 +202,7 @@ func (c *conn) querySequence(cmd *wire.Command) { c.query(cmd, chunk.Sequence, w
 // queryTimeout is how long a query waits for a stream without a leader. Clients wait for ten seconds.
 const queryTimeout = 8 * time.Second
 
-// query responds with a mark of a stream, or with the code missing if there is none.
+// query responds with a tracking record of a stream, or with the code missing if there is none.
 func (c *conn) query(cmd *wire.Command, kind chunk.Kind, missing wire.Code) {
 	q, code := c.findFor(broker.Access.MayRead, cmd.Stream)
 	var value uint64

@@ -102,7 +102,7 @@ func (c *conn) checkMoves(now time.Time) {
 		case now.Sub(u.movedAt) >= moveTimeout || !u.awaitsConfirms():
 			u.evict()
 		default:
-			c.timed.Store(true)
+			c.sweepWanted.Store(true)
 		}
 	}
 }
