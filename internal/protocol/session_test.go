@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream"
 )
 
 // The held publishes of all protocols count against one budget. A session that holds any is no longer read when the
@@ -178,12 +179,15 @@ func TestDirectReplyAfterCancel(t *testing.T) {
 	})
 }
 
+type streamOwner struct{ stream.Owner }
+
 // A stream fills only a part of an outbox, and other queues all of it.
 func TestRoomForStreams(t *testing.T) {
+	engines := map[queue.Type]queue.EngineFactory{queue.Stream: stream.Engine(streamOwner{})}
 	for typ, want := range map[queue.Type]int{queue.Classic: outboxMax, queue.Stream: streamOutboxMax} {
 		withRig(t, func(r rig) {
 			c := r.connect("new")
-			q := queue.NewProxy(queue.Config{Type: typ}, queue.NoSettings(), nil, 0)
+			q := queue.NewProxyWithEngine(engines[typ], queue.Config{Type: typ}, queue.NoSettings(), nil, 0)
 			c.Out.Lock()
 			defer c.Out.Unlock()
 			for range want / transport.RoomStep {

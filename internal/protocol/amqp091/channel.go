@@ -92,26 +92,6 @@ func (ch *channel) method(m amqp.Method) error {
 		ch.send(&amqp.AccessRequestOk{Ticket: 1})
 		return nil
 
-	case *amqp.ExchangeDeclare:
-		return ch.exchangeDeclare(m)
-	case *amqp.ExchangeDelete:
-		return ch.exchangeDelete(m)
-	case *amqp.ExchangeBind:
-		return ch.exchangeBind(m)
-	case *amqp.ExchangeUnbind:
-		return ch.exchangeUnbind(m)
-
-	case *amqp.QueueDeclare:
-		return ch.queueDeclare(m)
-	case *amqp.QueueBind:
-		return ch.queueBind(m)
-	case *amqp.QueueUnbind:
-		return ch.queueUnbind(m)
-	case *amqp.QueuePurge:
-		return ch.queuePurge(m)
-	case *amqp.QueueDelete:
-		return ch.queueDelete(m)
-
 	case *amqp.BasicQos:
 		return ch.basicQos(m)
 	case *amqp.BasicConsume:
@@ -135,6 +115,32 @@ func (ch *channel) method(m amqp.Method) error {
 		return ch.Commit(func() { ch.send(&amqp.TxCommitOk{}) })
 	case *amqp.TxRollback:
 		return ch.answerUnless(ch.Rollback(), false, &amqp.TxRollbackOk{})
+	}
+	return ch.definitionMethod(m)
+}
+
+// definitionMethod is the part of method for the classes exchange and queue.
+func (ch *channel) definitionMethod(m amqp.Method) error {
+	switch m := m.(type) {
+	case *amqp.ExchangeDeclare:
+		return ch.exchangeDeclare(m)
+	case *amqp.ExchangeDelete:
+		return ch.exchangeDelete(m)
+	case *amqp.ExchangeBind:
+		return ch.exchangeBind(m)
+	case *amqp.ExchangeUnbind:
+		return ch.exchangeUnbind(m)
+
+	case *amqp.QueueDeclare:
+		return ch.queueDeclare(m)
+	case *amqp.QueueBind:
+		return ch.queueBind(m)
+	case *amqp.QueueUnbind:
+		return ch.queueUnbind(m)
+	case *amqp.QueuePurge:
+		return ch.queuePurge(m)
+	case *amqp.QueueDelete:
+		return ch.queueDelete(m)
 	}
 	return amqp.Errorf(amqp.CommandInvalid, "unimplemented method")
 }

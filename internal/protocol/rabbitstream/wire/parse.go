@@ -44,6 +44,7 @@ func (c *Command) Parse(frame []byte) bool {
 	default:
 		c.Correlation = r.u32()
 	}
+	known := true
 	switch c.Key {
 	case Publish:
 		c.ID, c.Count = r.Octet(), r.u32()
@@ -78,6 +79,15 @@ func (c *Command) Parse(frame []byte) bool {
 		c.Text, c.Stream = r.string(), r.string()
 	case CreateSuperStream:
 		c.Stream, c.Streams, c.Keys, c.Properties = r.string(), r.strings(), r.strings(), r.properties()
+	default:
+		known = c.parseConnectionCommand(&r)
+	}
+	return known && !r.Bad && len(r.Rest) == 0 && (c.Version == 1 || c.Version == 2 && c.Key == Publish)
+}
+
+// parseConnectionCommand reads the fields of a command that concerns no stream. It reports whether the key is known.
+func (c *Command) parseConnectionCommand(r *reader) bool {
+	switch c.Key {
 	case PeerProperties:
 		c.Properties = r.properties()
 	case SaslAuthenticate:
@@ -94,12 +104,12 @@ func (c *Command) Parse(frame []byte) bool {
 	case Close | Response:
 		c.Code = Code(r.u16())
 	case ExchangeCommandVersions:
-		c.Versions = list(&r, func() Versions { return Versions{Key(r.u16()), r.u16(), r.u16()} })
+		c.Versions = list(r, func() Versions { return Versions{Key(r.u16()), r.u16(), r.u16()} })
 	case SaslHandshake, Heartbeat:
 	default:
 		return false
 	}
-	return !r.Bad && len(r.Rest) == 0 && (c.Version == 1 || c.Version == 2 && c.Key == Publish)
+	return true
 }
 
 // A reader reads the fields of a frame. After the first fault all are zero.
