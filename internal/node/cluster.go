@@ -428,7 +428,7 @@ func (m *member) rediscover() {
 }
 
 // reportLease logs when the node loses its lease and cannot serve, and when it regains it. It also keeps the
-// modification time of the data folder's lock at the last time that the node had a lease; see Remains.
+// modification time of the data folder's lock at the last time that the node had a lease; see PreviewRecovery.
 func (m *member) reportLease() {
 	cut := !m.valid()
 	if now := time.Now(); !cut {
