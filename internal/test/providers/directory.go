@@ -44,7 +44,7 @@ type Directory struct {
 func Certificate(name string) string {
 	dir, _ := os.Getwd()
 	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
+		if _, err := os.Stat(filepath.Join(dir, "testdata", "tls")); err == nil {
 			break
 		}
 	}
