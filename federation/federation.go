@@ -189,6 +189,11 @@ type identified interface {
 	identity() amqp.Table // in RabbitMQ's terms
 }
 
+var (
+	_ identified = (*exchangeConfig)(nil)
+	_ identified = (*queueConfig)(nil)
+)
+
 func status(l *link.Link) link.Status {
 	c := l.Config.(identified)
 	s := link.Status{Kind: link.Federation, Name: l.LogName, ID: l.Key, State: l.State()}

@@ -292,9 +292,6 @@ func (v *VHost) engineFor(cfg *queue.Config) queue.EngineFactory {
 // AsStream returns the operations that only a stream has; nil if q is not a stream.
 func (q *Queue) AsStream() *stream.Stream { return stream.Of(q.Queue) }
 
-// A subscription finds this interface of its owner by a type assertion.
-var _ queue.SubscriptionOwner = (*VHost)(nil)
-
 func (v *VHost) newID() uint32 {
 	if n := len(v.ids); n > 0 {
 		id := v.ids[n-1]

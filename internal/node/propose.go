@@ -15,6 +15,9 @@ import (
 // set.
 type standalone struct{ log *consensus.Standalone }
 
+// The broker finds this interface by a type assertion.
+var _ broker.Standalone = (*standalone)(nil)
+
 func (*standalone) Self() mirror.NodeID { return 0 }
 func (a *standalone) Ready() error      { return a.log.Ready() }
 func (a *standalone) Propose(ops ...[]byte) ([]any, error) {

@@ -67,6 +67,9 @@ type httpConn struct {
 	handling bool // the present request has reached the handler
 }
 
+// Package http finds this method by a type assertion.
+var _ interface{ CloseWrite() error } = (*httpConn)(nil)
+
 func (c *httpConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.input.Add(int64(n))

@@ -228,7 +228,7 @@ func (c *commit) take(q *Queue, limit int, now time.Time, last bool) (held, more
 	held = !last && q.lingers(now)
 	if held {
 		c.pollAt = earlier(c.pollAt, q.linger.since.Add(q.s.opt.Linger))
-	} else if q.elided > 0 && !q.chained {
+	} else if q.elided > 0 && !q.stickyFailure {
 		// More messages will probably linger. If a poll is planned already, they need not wake the committer.
 		c.pollAt = earlier(c.pollAt, now.Add(q.s.opt.Linger))
 	}
@@ -264,7 +264,7 @@ func (c *commit) takeMessages(t *batch, limit int) {
 	q, n := t.q, 0
 	waiting := q.queued.waiting()
 	if len(waiting) > 0 && waiting[0].m.Seq <= q.failUpTo {
-		t.err = errChained
+		t.err = errEarlierFailure
 		for ; n < len(waiting) && waiting[n].m.Seq <= q.failUpTo; n++ {
 			waiting[n].skip = true
 		}

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 )
 
 // FS is the file system that the store uses. Names are paths.
@@ -84,6 +85,8 @@ func (osFS) SyncDir(dir string) error {
 }
 
 type osFile struct{ *os.File }
+
+var _ syscall.Conn = osFile{} // ReadRegions finds the file descriptor by a type assertion
 
 func (f osFile) Size() (int64, error) {
 	fi, err := f.Stat()

@@ -7,6 +7,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// The store finds these optional interfaces of a File by type assertions.
+var (
+	_ directReader = osFile{}
+	_ uncacher     = osFile{}
+)
+
 // Allocate uses fallocate(2), so the blocks are reserved even if other files fill the disk.
 func (f osFile) Allocate(size int64) error {
 	return f.control("fallocate", func(fd int) error {

@@ -35,7 +35,7 @@ type request struct {
 func (q *Queue) request(now time.Time) request {
 	waiting, opt := q.queued.waiting(), &q.s.opt
 	switch {
-	case q.chained:
+	case q.stickyFailure:
 	case q.lingers(now):
 		return request{by: q.linger.since.Add(opt.Linger)}
 	case len(waiting) == 0: // the messages were confirmed when they were settled
@@ -63,7 +63,7 @@ func (q *Queue) lingers(now time.Time) bool {
 	here := float64(q.index.count + len(q.inFlight) + len(waiting))
 	soon := here <= p.rate*limit.Seconds() && q.s.pending.Load() < q.s.opt.PendingMax/4
 	switch {
-	case len(waiting) == 0 || waiting[0].m.Seq <= q.noLingerUpTo || !soon || q.chained || now.Before(p.until):
+	case len(waiting) == 0 || waiting[0].m.Seq <= q.noLingerUpTo || !soon || q.stickyFailure || now.Before(p.until):
 		p.active = false
 	case !p.active:
 		p.active, p.upTo, p.since = true, q.last, now

@@ -181,7 +181,7 @@ func TestCommitDelay(t *testing.T) {
 				r.open()
 				q, before := r.queue(1), r.st.Stats().Syncs
 				if tt.name == "mirrored" {
-					q.Chain()
+					q.SetStickyFailure()
 				}
 				for seq := uint64(1); seq <= 100; seq++ {
 					m, begin := message(1, seq), time.Now()

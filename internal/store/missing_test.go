@@ -61,7 +61,7 @@ func damageStore(t *testing.T, seed uint64) {
 		id := uint64(1 + rng.IntN(3))
 		q, events := r.st.Queue(id), newRecorder()
 		q.Handle(events, store.FlushSync)
-		q.Chain()
+		q.SetStickyFailure()
 		for range 1 + rng.IntN(20) {
 			last[id]++
 			m := message(id, last[id])
@@ -255,7 +255,7 @@ func TestCloseAndOpenKeepTheState(t *testing.T) {
 		r.disk = storetest.New(2)
 		r.open()
 		q := r.queue(1)
-		q.Chain()
+		q.SetStickyFailure()
 		r.write(q, 10, true)
 		r.events = newRecorder()
 		r.write(r.queue(2), 500, true)

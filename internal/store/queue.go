@@ -58,7 +58,7 @@ type Queue struct {
 	index         index
 	last          uint64            // highest sequence number ever seen
 	delivered     uint64            // highest sequence number delivered, see Delivered
-	failUpTo      uint64            // unwritten messages up to this number fail, see Chain
+	failUpTo      uint64            // unwritten messages up to this number fail, see SetStickyFailure
 	inFile        uint64            // id of the last segment with messages of this queue
 	countedChunks int               // index.deep as last added to Store.indexBytes
 	counts        map[uint64]uint32 // delivery counts of live messages; an unwritten message has its count in its op
@@ -71,8 +71,8 @@ type Queue struct {
 	dropped          bool
 	spilling         bool // a spill of the index is requested or running
 	expires          bool // some recovered messages have an expiry time
-	chained          bool // see Chain
-	keepsLast        bool // the queue has been chained, in any process: the manifest keeps its highest number
+	stickyFailure    bool // see SetStickyFailure
+	keepsLast        bool // SetStickyFailure was called, in any process: the manifest keeps the last number
 	tracked          bool // the queue is in Store.tracked
 }
 

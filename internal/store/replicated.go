@@ -86,33 +86,34 @@ func (q *Queue) closeGap(f *file) {
 	}
 }
 
-// Chain sets the queue to fail all messages after a failed one, until Mend is called. From now on the store also
-// remembers the queue's highest number across restarts, even when all its messages are settled and their files are
-// freed: other nodes compare their copies by it.
-func (q *Queue) Chain() {
+// SetStickyFailure makes a failed write sticky: all later messages fail too, until ClearFailure is called. From now on
+// the store also remembers the queue's highest number across restarts, even when all its messages are settled and their
+// files are freed: other nodes compare their copies by that number.
+func (q *Queue) SetStickyFailure() {
 	q.mu.Lock()
 	track := !q.tracked
-	q.chained, q.keepsLast, q.tracked = true, true, true
+	q.stickyFailure, q.keepsLast, q.tracked = true, true, true
 	q.mu.Unlock()
 	if track {
 		q.s.track(q)
 	}
 }
 
-// Mend ends a chain of failures: messages appended from now on are written again. Earlier ones that are not written yet
-// still fail.
-func (q *Queue) Mend() {
+// ClearFailure ends a sticky failure: messages appended from now on are written again. Earlier messages that are not
+// written yet still fail.
+func (q *Queue) ClearFailure() {
 	q.mu.Lock()
 	q.failUpTo = q.last
 	q.mu.Unlock()
 }
 
-// errChained is the error of messages that fail because an earlier one did.
-var errChained = errors.New("store: a message before this one could not be written")
+// errEarlierFailure is the error of messages that fail because an earlier one did.
+var errEarlierFailure = errors.New("store: a message before this one could not be written")
 
-// startFailing starts a chain of failures, if q is chained, after messages have failed with err. q.mu is held.
+// startFailing begins a sticky failure, if SetStickyFailure was called, after messages have failed with err. q.mu is
+// held.
 func (q *Queue) startFailing(err error) {
-	if q.chained && err != errChained {
+	if q.stickyFailure && err != errEarlierFailure {
 		q.failUpTo = math.MaxUint64
 	}
 }

@@ -121,14 +121,14 @@ func TestIntactUpTo(t *testing.T) {
 	}
 }
 
-// After a failure no message is stored until Mend is called, and all later ones are.
-func TestChain(t *testing.T) {
+// After a failure no message is stored until ClearFailure is called, and all later ones are.
+func TestStickyFailure(t *testing.T) {
 	disk := storetest.New(1)
 	s := reopen(t, disk)
 	q := s.Queue(1)
 	fates := newListener()
 	q.Handle(fates, store.FlushSync)
-	q.Chain()
+	q.SetStickyFailure()
 	add := func(seqs ...uint64) {
 		for _, seq := range seqs {
 			m := message(1, seq)
@@ -150,7 +150,7 @@ func TestChain(t *testing.T) {
 		runtime.Gosched()
 	}
 	add(4)
-	q.Mend()
+	q.ClearFailure()
 	m := store.Message{Seq: 5, Flags: store.FlagMark, Expires: 77, Deliveries: 3}
 	q.Message(&m)
 	add(6)

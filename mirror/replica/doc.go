@@ -33,7 +33,7 @@
 //  2. A shared queue gets Durable only for committed entries. The outcomes come from the group's effects
 //     (replica.applyEffect, replica.finish).
 //  3. A mirror acknowledges an entry only when its store has reported the entry as durable (replica.stored).
-//  4. The store writes nothing after a failed write until the replica has learned of the gap (localLog.chain,
+//  4. The store writes nothing after a failed write until the replica has learned of the gap (setStickyFailure,
 //     replica.writeFailed). Otherwise a restart would mistake the gap for settled entries.
 //  5. The new leader of a shared queue serves only when the entries that it has inherited are committed
 //     (replica.finish).

@@ -32,15 +32,15 @@ type localLog struct {
 	after      uint64 // the entries in (after, upTo] are empty, and earlier settlements are stored
 	upTo       uint64
 
-	dirty        bool // the base has something to submit
-	emptyTail    bool // the last entries have no messages, so the base reports nothing for them
-	volatile     bool
-	chained      bool
-	expires      bool // some messages may expire
-	timed        bool // some belong in store.Found.Timed
-	deduplicates bool // the queue has stored ids, see mirror.Group.SetDeduplicated
-	found        *store.Found
-	arena        amqp.Arena // for nodes that keep the entries in memory
+	dirty         bool // the base has something to submit
+	emptyTail     bool // the last entries have no messages, so the base reports nothing for them
+	volatile      bool
+	stickyFailure bool
+	expires       bool // some messages may expire
+	timed         bool // some belong in store.Found.Timed
+	deduplicates  bool // the queue has stored ids, see mirror.Group.SetDeduplicated
+	found         *store.Found
+	arena         amqp.Arena // for nodes that keep the entries in memory
 }
 
 // open opens the log, and makes the replica's group from it.
@@ -106,17 +106,17 @@ func (lo *localLog) handle(h store.Handler) {
 	lo.base.Handle(h, f)
 }
 
-// chain makes the disk store nothing after a gap. Only then does the log know up to where it is complete.
-func (lo *localLog) chain() {
-	if !lo.chained && lo.disk != nil {
-		lo.chained = true
-		lo.disk.Chain()
+// setStickyFailure makes the disk store nothing after a gap. Only then does the log know up to where it is complete.
+func (lo *localLog) setStickyFailure() {
+	if !lo.stickyFailure && lo.disk != nil {
+		lo.stickyFailure = true
+		lo.disk.SetStickyFailure()
 	}
 }
 
 // begin begins a run of epoch e, unless the log is already in such a run.
 func (lo *localLog) begin(e mirror.Epoch) {
-	lo.chain()
+	lo.setStickyFailure()
 	if mark, needed := lo.indexMap.Begin(e); needed {
 		lo.mark(mark)
 	}
@@ -124,7 +124,7 @@ func (lo *localLog) begin(e mirror.Epoch) {
 
 // caughtUp records that the log has all entries of the leader of epoch e.
 func (lo *localLog) caughtUp(e mirror.Epoch) {
-	lo.chain()
+	lo.setStickyFailure()
 	if mark, needed := lo.indexMap.CaughtUp(e, lo.top); needed {
 		lo.mark(mark)
 	}
@@ -172,7 +172,7 @@ func (p *replica) append(e mirror.Epoch, last mirror.Index, entries []store.Mess
 		release(entries)
 		return
 	}
-	lo.chain()
+	lo.setStickyFailure()
 	if lo.disk != nil {
 		lo.disk.Delivered(lo.indexMap.Number(min(p.group.Committed(), p.group.LastStored())))
 	}
@@ -294,7 +294,7 @@ func (lo *localLog) forget() {
 	if lo.disk == nil {
 		lo.base.Settle(1, lo.top)
 	}
-	lo.chain()
+	lo.setStickyFailure()
 	lo.mark(lo.indexMap.Reset())
 	lo.dirty, lo.emptyTail = true, true
 }
@@ -411,7 +411,7 @@ func (p *replica) writeFailed(w *work) {
 	lo.failedUpTo, lo.safe = lo.top, max(lo.safe, lo.top)
 	lo.indexMap.WriteFailed()
 	if lo.disk != nil {
-		lo.disk.Mend()
+		lo.disk.ClearFailure()
 	}
 	if lo.deduplicates {
 		p.group.SetDeduplicated()

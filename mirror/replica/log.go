@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream"
 )
 
 // A log is the queue.Log of a queue that this node leads, for one term of leadership. The queue's sequence numbers are
@@ -47,6 +48,12 @@ type log struct {
 	waiters  []syncWaiter // in the order of their entries
 	reported mirror.Index // last entry of reportHoles
 }
+
+// The queue finds these interfaces of its log by type assertions.
+var (
+	_ queue.TenantLog         = (*log)(nil)
+	_ stream.StickyFailureLog = (*log)(nil)
+)
 
 // Phases of a log. The queue delivers and appends only in phaseServing.
 const (
@@ -200,9 +207,10 @@ func (l *log) Submit() (slow <-chan struct{}) {
 	return l.appender.Submit()
 }
 
-// Chain and Mend are those of store.Queue, for a stream without mirrors. With mirrors the replica calls them.
-func (l *log) Chain() { l.onDisk((*store.Queue).Chain) }
-func (l *log) Mend()  { l.onDisk((*store.Queue).Mend) }
+// SetStickyFailure and ClearFailure are those of store.Queue, for a stream without mirrors. With mirrors the replica
+// calls those of the store directly.
+func (l *log) SetStickyFailure() { l.onDisk((*store.Queue).SetStickyFailure) }
+func (l *log) ClearFailure()     { l.onDisk((*store.Queue).ClearFailure) }
 
 func (l *log) onDisk(f func(*store.Queue)) {
 	if d, direct := l.appender.(*directLog); direct {

@@ -13,11 +13,14 @@ import (
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
-// A chained log fails all records after a failed record until Mend is called, like store.Queue.
-type chained interface {
-	Chain()
-	Mend()
+// A StickyFailureLog can fail all records after a failed record until ClearFailure is called, like store.Queue. The
+// stream finds these methods of its log by a type assertion.
+type StickyFailureLog interface {
+	SetStickyFailure()
+	ClearFailure()
 }
+
+var _ StickyFailureLog = (*store.Queue)(nil)
 
 func (st engine) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 	w := &st.writer
@@ -127,16 +130,16 @@ func (st *Stream) resumeAfterFailure(mode queue.Mode) {
 	if mode == queue.Direct {
 		w.end.Offset, w.end.Position = st.next.Load(), w.newest.Position+w.newest.Size
 	}
-	if log, ok := st.host.Log().(chained); ok {
-		log.Mend()
+	if log, ok := st.host.Log().(StickyFailureLog); ok {
+		log.ClearFailure()
 	}
 }
 
 // openLog returns the log, and opens it on first use.
 func (st *Stream) openLog() queue.Log {
 	if st.host.Log() == nil {
-		if log, ok := st.host.OpenLog().(chained); ok {
-			log.Chain() // a chunk that survived the chunk before it would leave a gap in the offsets
+		if log, ok := st.host.OpenLog().(StickyFailureLog); ok {
+			log.SetStickyFailure() // a chunk that survived the chunk before it would leave a gap in the offsets
 		}
 	}
 	return st.host.Log()

@@ -72,6 +72,13 @@ func Of(q *queue.Queue) *Stream {
 // engine has the methods that only the actor may call. They are kept apart from those of Stream, which are for clients.
 type engine struct{ *Stream }
 
+// The queue's actor and its subscriptions find these interfaces by type assertions.
+var (
+	_ queue.Clustered      = engine{}
+	_ queue.LocalConsumers = engine{}
+	_ queue.Upstream       = engine{}
+)
+
 // The actor finds the optional interfaces by type assertions, which would fail in silence.
 var _ interface {
 	queue.LocalConsumers

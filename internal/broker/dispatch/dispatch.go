@@ -114,6 +114,13 @@ func (b *Batch) WithReasons() queue.Carrier { return withReasons{b} }
 
 type withReasons struct{ *Batch }
 
+// The queue finds these interfaces of a publisher by type assertions.
+var (
+	_ queue.Carrier   = (*Batch)(nil)
+	_ queue.Carrier   = withReasons{}
+	_ queue.Appellant = withReasons{}
+)
+
 // Refused implements queue.Appellant.
 func (b withReasons) Refused(item uint64, why queue.Refusal) {
 	b.mu.Lock()

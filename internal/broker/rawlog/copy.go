@@ -25,8 +25,8 @@ func Copy(log *store.Queue, next Source) (queue.Layout, error) {
 // above the log's. next returns a mark first. After an error the log has either its former
 // records or a beginning of the new ones.
 func Replace(log *store.Queue, next Source) error {
-	log.Chain() // a restart would take the messages in a gap for acknowledged ones
-	log.Mend()
+	log.SetStickyFailure() // a restart would take the messages in a gap for acknowledged ones
+	log.ClearFailure()
 	former := log.Last()
 	_, err := copyRecords(log, func() ([]store.Message, error) {
 		if log.Last() > former { // the mark is durable and has superseded them, and the disk may need their room

@@ -42,6 +42,9 @@ type conn struct {
 	sweepWanted atomic.Bool // the reader has something to check at the next sweep
 }
 
+// The broker and the management API find this interface by type assertions.
+var _ broker.StreamClient = (*conn)(nil)
+
 // A phase is a stage in the life of a connection. The first ones are named after the command that comes next.
 type phase uint8
 

@@ -6,6 +6,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
+	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
@@ -29,6 +30,12 @@ type publisher struct {
 	ids      []idRange         // of these batches, in order
 	counts   counts
 }
+
+// The queue finds these interfaces by type assertions.
+var (
+	_ queue.Appellant = (*publisher)(nil)
+	_ queue.Buffered  = (*publisher)(nil)
+)
 
 func (c *conn) declarePublisher(cmd *wire.Command) {
 	q, code := c.findFor(broker.Access.MayWrite, cmd.Stream)

@@ -33,6 +33,9 @@ type subscription struct {
 	delivered int64                     // messages
 }
 
+// The queue finds this interface by a type assertion.
+var _ queue.Buffered = (*subscription)(nil)
+
 func (c *conn) subscribe(cmd *wire.Command) {
 	var code wire.Code // 0 unless the queue is a stream that the user may read
 	err := c.Access().Consume(cmd.Stream, func(q *broker.Queue) error {

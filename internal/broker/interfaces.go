@@ -1,0 +1,24 @@
+package broker
+
+import "github.com/warrenmq/warren/queue"
+
+// These optional interfaces are found by type assertions. Without the lines below, a renamed method would still
+// compile, and would silently switch its feature off.
+var (
+	_ queue.AccountOwner      = (*VHost)(nil)
+	_ queue.CheckOwner        = (*VHost)(nil)
+	_ queue.SelectorOwner     = (*VHost)(nil)
+	_ queue.SubscriptionOwner = (*VHost)(nil)
+
+	_ queue.AccountOwner = dedupOwner{}
+	_ queue.AccountOwner = delayOwner{}
+	_ queue.AccountOwner = transactionOwner{}
+
+	_ queue.Appellant    = (*destination)(nil)
+	_ queue.LetterSource = (*destination)(nil)
+	_ queue.Mover        = (*destination)(nil)
+	_ queue.Appellant    = (*returnablePublish)(nil)
+
+	_ Standalone                 = (*memoryLog)(nil)
+	_ interface{ User() string } = actor("")
+)
