@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/streamclient"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // three starts a cluster of three nodes, named 0@test to 2@test.
@@ -65,20 +65,6 @@ func three(t *testing.T) (hosts [3]*host) {
 		t.FailNow()
 	}
 	return hosts
-}
-
-// until calls f until it returns "", and fails the test after a generous time.
-func until(t testing.TB, f func() string) {
-	t.Helper()
-	for late := time.Now().Add(5 * time.Minute); ; time.Sleep(10 * time.Millisecond) {
-		wrong := f()
-		if wrong == "" {
-			return
-		}
-		if time.Now().After(late) {
-			t.Fatal(wrong)
-		}
-	}
 }
 
 // TestCluster checks that any node shows the whole cluster, and performs actions on objects of any node.
@@ -132,12 +118,12 @@ func agree(t *testing.T, hosts []*host, want map[string]string) {
 	t.Helper()
 	for path, want := range want {
 		for i, h := range hosts {
-			until(t, func() string {
+			wait.UntilNil(t, "the expected response", func() error {
 				got := h.do("GET", path, "").body
 				if reflect.DeepEqual(parse[any](t, got), parse[any](t, want)) {
-					return ""
+					return nil
 				}
-				return fmt.Sprintf("node %d says of %s\n%s\nwant\n%s", i, path, got, want)
+				return fmt.Errorf("node %d says of %s\n%s\nwant\n%s", i, path, got, want)
 			})
 		}
 	}
@@ -209,7 +195,7 @@ func actOnOthers(t *testing.T, hosts []*host, closed chan *amqp.Error) {
 	hosts[0].must(404, "DELETE", "/api/connections/nobody", "")
 	hosts[0].must(404, "GET", "/api/nodes/3@test", "")
 	var names []string
-	until(t, func() string { // a busy node may fail to answer once
+	wait.UntilNil(t, "the expected response", func() error { // a busy node may fail to answer once
 		names = nil
 		for _, c := range parse[[]struct{ Name, Node string }](t, hosts[0].do("GET", "/api/connections", "").body) {
 			if c.Node == "2@test" {
@@ -217,9 +203,9 @@ func actOnOthers(t *testing.T, hosts []*host, closed chan *amqp.Error) {
 			}
 		}
 		if len(names) != 2 {
-			return fmt.Sprint("the connections of one node: ", names)
+			return fmt.Errorf("the connections of one node: %v", names)
 		}
-		return ""
+		return nil
 	})
 	for _, name := range names {
 		hosts[0].must(200, "GET", "/api/connections/"+name+"/channels", "")
@@ -262,16 +248,16 @@ func loseNodes(t *testing.T, hosts []*host) {
 
 	// The node will return with its queues: they must not be reported as deleted.
 	const down = "home node of durable queue 'q2' in vhost '/' is down or inaccessible"
-	until(t, func() string { // a busy node may report that it is cut off
+	wait.UntilNil(t, "the expected response", func() error { // a busy node may report that it is cut off
 		_, err := dial(t, hosts[0].amqp).QueueDelete("q2", false, false, false)
 		if err == nil {
 			t.Fatal("a queue whose node is gone is deleted, says AMQP")
 		}
 		a := hosts[0].do("DELETE", "/api/queues/%2F/q2", "")
 		if !strings.Contains(err.Error(), down) || a.status != 404 || !strings.Contains(a.body, down) {
-			return fmt.Sprintf("deleting a queue whose node is gone: %v, %d %s", err, a.status, a.body)
+			return fmt.Errorf("deleting a queue whose node is gone: %v, %d %s", err, a.status, a.body)
 		}
-		return ""
+		return nil
 	})
 
 	// Queues that accept no messages are shown as such, because there are too few replicas or too few nodes.

@@ -1,8 +1,11 @@
 package mgmt_test
 
 import (
+	"errors"
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // TestDelayedMessages checks that the delayed messages of an exchange are counted, and can be deleted.
@@ -14,12 +17,13 @@ func TestDelayedMessages(t *testing.T) {
 		`{"routing_key":"","payload":"x","payload_encoding":"string","properties":{"headers":{"x-delay":3600000}}}`)
 	has := func(want string) {
 		t.Helper()
-		until(t, func() string { // the count is published after the batch, the confirm within it
+		// the count is published after the batch, the confirm within it
+		wait.UntilNil(t, "the expected response", func() error {
 			a := h.must(200, "GET", "/api/exchanges/%2F/later?columns=messages_delayed", "")
 			if strings.Contains(a.body, want) {
-				return ""
+				return nil
 			}
-			return "got " + a.body + ", want " + want
+			return errors.New("got " + a.body + ", want " + want)
 		})
 	}
 	has(`{"messages_delayed":1}`)

@@ -2,12 +2,14 @@ package mgmt_test
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // TestLargeImportInCluster imports more than a cluster agrees on at once. All definitions must be in force on each node
@@ -29,15 +31,15 @@ func TestLargeImportInCluster(t *testing.T) {
 	}
 	hosts := three(t)
 	// a very busy machine may look like a cluster without a majority: then the rest is imported in the next attempt
-	until(t, func() string {
+	wait.UntilNil(t, "the expected response", func() error {
 		a := hosts[0].do("POST", "/api/definitions", string(file))
 		if a.status != http.StatusNoContent && a.status != http.StatusServiceUnavailable {
 			t.Fatalf("the import: %d %s", a.status, a.body)
 		}
 		if a.status != http.StatusNoContent {
-			return a.body
+			return errors.New(a.body)
 		}
-		return ""
+		return nil
 	})
 	for i, h := range hosts {
 		last := bindings - 1 - i

@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // withPolicymaker starts a node with the policymaker ann, who may use only the names that begin with ann.
@@ -29,11 +30,11 @@ func shovelTo(from, queue, to string) string {
 // shows waits until the answer to a GET contains text.
 func (h *host) shows(t *testing.T, path, text string) {
 	t.Helper()
-	until(t, func() string {
+	wait.UntilNil(t, "the expected response", func() error {
 		if got := h.do("GET", path, "").body; !strings.Contains(got, text) {
-			return fmt.Sprintf("%s lacks %q: %s", path, text, got)
+			return fmt.Errorf("%s lacks %q: %s", path, text, got)
 		}
-		return ""
+		return nil
 	})
 }
 

@@ -2,6 +2,7 @@ package mgmt_test
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/url"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 var asStream = amqp.Table{"x-queue-type": "stream"}
@@ -148,14 +150,14 @@ func TestReplayAfterRetention(t *testing.T) {
 		s.burst(1, 1000)
 	}
 	var oldest int
-	until(t, func() string { // retention has no deadline
+	wait.UntilNil(t, "the expected response", func() error { // retention has no deadline
 		before := s.page("").Messages
 		r := s.replay(`"from": 1, "to": {"queue": "to"}, "dry_run": true`)
 		oldest = int(before[0].Offset)
 		if oldest < 10 || r.Gone != oldest-1 || r.Done != 20-oldest {
-			return fmt.Sprintf("%+v, and the oldest is %d", r, oldest)
+			return fmt.Errorf("%+v, and the oldest is %d", r, oldest)
 		}
-		return ""
+		return nil
 	})
 	s.want("all gone", s.replay(`"from": 2, "until": 5, "to": {"queue": "to"}`).Gone, 4)
 	s.want("from the oldest", s.replay(`"to": {"queue": "to"}`).Gone, 0)
@@ -227,11 +229,11 @@ func TestReplayDuringAlarm(t *testing.T) {
 	s.ch.Close()
 	s.node.Close()
 	s = &shelf{host: start(t, func(c *config.Config) { c.DataDir, c.DiskFreeLimit = dir, 1<<60 })}
-	until(t, func() string {
+	wait.UntilNil(t, "the expected response", func() error {
 		if a := s.do("GET", "/api/health/checks/alarms", ""); a.status == 200 {
-			return "no alarm"
+			return errors.New("no alarm")
 		}
-		return ""
+		return nil
 	})
 	s.want("a dry run", s.replay(`"to": {"queue": "to"}, "dry_run": true`).Done, 10)
 	s.must(503, "POST", "/api/queues/%2F/log/copy", `{"to": {"queue": "to"}}`)

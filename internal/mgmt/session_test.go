@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // TestLogoutInCluster checks that a log-out applies to all nodes of a cluster, including one that was down, and ends no
@@ -21,11 +22,11 @@ func TestLogoutInCluster(t *testing.T) {
 	first, second := login(hosts[0]), login(hosts[1])
 	check := func(h *host, cookie http.Header, want int) {
 		t.Helper()
-		until(t, func() string { // a node that has just started may not be ready yet
+		wait.UntilNil(t, "the expected response", func() error { // a node that has just started may not be ready yet
 			if a := send(t, h.url, "", "GET", "/api/whoami", "", cookie); a.status != want {
-				return fmt.Sprintf("%s: %d %s, want %d", h.url, a.status, a.body, want)
+				return fmt.Errorf("%s: %d %s, want %d", h.url, a.status, a.body, want)
 			}
-			return ""
+			return nil
 		})
 	}
 	for _, h := range hosts {

@@ -1,8 +1,11 @@
 package mgmt_test
 
 import (
+	"errors"
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // TestPoliciesOfStreams checks which policies cut a stream that exists, and that previews and explanations agree.
@@ -22,11 +25,11 @@ func TestPoliciesOfStreams(t *testing.T) {
 			`{"routing_key":"s","properties":{},"payload_encoding":"string","payload":"`+strings.Repeat("x", 1000)+`"}`)
 	}
 	retains := func(want string) {
-		until(t, func() string {
+		wait.UntilNil(t, "the expected response", func() error {
 			if got := h.must(200, "GET", stream+"?columns=messages", "").body; got != want {
-				return "the stream has " + got + ", want " + want
+				return errors.New("the stream has " + got + ", want " + want)
 			}
-			return ""
+			return nil
 		})
 	}
 	retains(`{"messages":5}`)

@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // A tale is a traced message as shown by the API.
@@ -102,11 +103,11 @@ func TestTrace(t *testing.T) {
 		`{"value": {"src-uri": "amqp://", "src-queue": "dead", "dest-uri": "amqp://", "dest-queue": "moved"}}`)
 
 	want := map[string]string{"a1": "rejected", "a2": "expired", "dead": "forwarded"}
-	until(t, func() string {
+	wait.UntilNil(t, "the expected response", func() error {
 		if s := tales(h, "m1"); len(s) != 1 || !reflect.DeepEqual(s[0].states(), want) {
-			return fmt.Sprintf("%+v, want one message that is %v", s, want)
+			return fmt.Errorf("%+v, want one message that is %v", s, want)
 		}
-		return ""
+		return nil
 	})
 	s := tales(h, "42")[0]
 	for queue, want := range map[string]string{
@@ -321,10 +322,10 @@ func TestTraceInCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, h := range hosts {
-		until(t, func() string {
+		wait.UntilNil(t, "the expected response", func() error {
 			s := tales(h, "m")
 			if len(s) != 1 || s[0].states()["q"] != "acked" {
-				return fmt.Sprintf("node %d tells %+v", i, s)
+				return fmt.Errorf("node %d tells %+v", i, s)
 			}
 			where := map[string]string{}
 			for _, step := range s[0].Steps {
@@ -334,16 +335,16 @@ func TestTraceInCluster(t *testing.T) {
 				"published": "0@test", "queued": "1@test", "delivered": "2@test", "acked": "1@test",
 			}
 			if !reflect.DeepEqual(where, want) || len(s[0].SilentNodes) != 0 {
-				return fmt.Sprintf("node %d tells %+v, want %v", i, s, want)
+				return fmt.Errorf("node %d tells %+v, want %v", i, s, want)
 			}
-			return ""
+			return nil
 		})
 	}
 	hosts[2].node.Close()
-	until(t, func() string {
+	wait.UntilNil(t, "the expected response", func() error {
 		if s := tales(hosts[0], "m"); len(s) != 1 || !slices.Equal(s[0].SilentNodes, []string{"2@test"}) {
-			return fmt.Sprintf("with a node gone: %+v", s)
+			return fmt.Errorf("with a node gone: %+v", s)
 		}
-		return ""
+		return nil
 	})
 }

@@ -1,12 +1,15 @@
 package mgmt_test
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // prepare is the beginning of the headers of a transactional message, up to the id.
@@ -23,12 +26,12 @@ func (h *host) post(exchange, key, headers string) {
 // be moving the transactions to another node.
 func (h *host) mustWhenServed(status int, method, path, body string) (a answer) {
 	h.t.Helper()
-	until(h.t, func() string {
+	wait.UntilNil(h.t, "the expected response", func() error {
 		a = h.do(method, path, body)
 		if a.status == http.StatusServiceUnavailable {
-			return a.body
+			return errors.New(a.body)
 		}
-		return ""
+		return nil
 	})
 	if a.status != status {
 		h.t.Fatalf("%s %s %s: %d %s, want %d", method, path, body, a.status, a.body, status)
@@ -214,7 +217,7 @@ func tracesWaiting(t *testing.T, h [3]*host) {
 		"committed":   "published decision, routed, queued q",
 		"given-up":    "published decision, undecided q",
 	} {
-		until(t, func() string {
+		wait.UntilNil(t, "the expected response", func() error {
 			var steps []string
 			found := h[1].must(200, "GET", "/api/traced-messages/traced?header=case&value="+name, "").body
 			for _, m := range parse[struct{ Messages []struct{ ID string } }](t, found).Messages {
@@ -226,9 +229,9 @@ func tracesWaiting(t *testing.T, h [3]*host) {
 				}
 			}
 			if got := strings.Join(steps, ", "); got != want {
-				return fmt.Sprintf("%s: got %q, want %q", name, got, want)
+				return fmt.Errorf("%s: got %q, want %q", name, got, want)
 			}
-			return ""
+			return nil
 		})
 	}
 	h[0].mustWhenServed(409, "POST", "/api/transactions/traced/2", `{"decision":"commit"}`)

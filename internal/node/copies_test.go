@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -22,7 +23,7 @@ func (m *testMember) decision() *mirror.Decision {
 // awaitInSync waits until "orders" has a leader, and n replicas in sync whose nodes have not restarted since.
 func (m *testMember) awaitInSync(n int, among ...*testMember) {
 	m.t.Helper()
-	waitFor(m.t, "the replicas are in sync", func() bool {
+	wait.Until(m.t, "the replicas are in sync", func() bool {
 		d := m.decision()
 		return d.Leader.Node != 0 && len(d.InSync) == n && !slices.ContainsFunc(among, func(o *testMember) bool {
 			return !slices.Contains(d.InSync, o.node.member.Load().self())

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // rejectAll rejects count messages of a queue.
@@ -24,7 +26,7 @@ func rejectAll(t *testing.T, n *Node, queue string, count int) {
 func awaitLetters(t *testing.T, n *Node, queue, cause string, count int) {
 	t.Helper()
 	op := operator(t, n)
-	waitFor(t, fmt.Sprintf("%d letters of %s wait with %s", count, queue, cause), func() bool {
+	wait.Until(t, fmt.Sprintf("%d letters of %s wait with %s", count, queue, cause), func() bool {
 		var q struct {
 			Messages *int
 			Waiting  int            `json:"messages_dlx"`

@@ -12,13 +12,17 @@ import (
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // awaitInSync waits until the queue "orders" is in sync on the given number of nodes, and returns its number.
 func awaitInSync(t *testing.T, n *Node, copies int) uint64 {
 	t.Helper()
 	q := n.broker.VHosts()[0].LogsOf("orders")[0]
-	waitFor(t, fmt.Sprint(copies, " copies"), func() bool { return len(n.member.Load().Copies(q).InSync) == copies-1 })
+	wait.Until(t, fmt.Sprint(copies, " copies"), func() bool {
+		return len(n.member.Load().Copies(q).InSync) == copies-1
+	})
 	return q
 }
 
@@ -44,7 +48,7 @@ func TestDeletedCopyRepairsTheOther(t *testing.T) {
 		"policy": func(t *testing.T, stays, goes *Node) {
 			log := goes.store.Queue(awaitInSync(t, stays, 2))
 			mirrorOn(t, stays, stays)
-			waitFor(t, "the copy is deleted", func() bool {
+			wait.Until(t, "the copy is deleted", func() bool {
 				n, _ := log.Count(1, math.MaxUint64)
 				return n < 10
 			})
@@ -53,7 +57,7 @@ func TestDeletedCopyRepairsTheOther(t *testing.T) {
 			must(t, goes.StopApp())
 			loseOrders(t, goes, 7)
 			must(t, goes.StartApp())
-			waitFor(t, "the copy is refilled", func() bool { return goes.incidents.Totals().RepairedMessages > 1 })
+			wait.Until(t, "the copy is refilled", func() bool { return goes.incidents.Totals().RepairedMessages > 1 })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

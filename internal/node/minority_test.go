@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/internal/test/streamclient"
+	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -33,16 +34,6 @@ func withStream(t *testing.T, changes ...func(*config.Config)) []*Node {
 	return nodes
 }
 
-// eventually waits until done returns true.
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for late := time.Now().Add(5 * time.Minute); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(late) {
-			t.Fatal("not in time:", what)
-		}
-	}
-}
-
 // block stops the second node, and leaves two clients of the first waiting for the stream: a publisher, and a
 // transaction. It returns a function that checks that the node closes both.
 func block(t *testing.T, nodes []*Node) (wantClosed func()) {
@@ -53,7 +44,7 @@ func block(t *testing.T, nodes []*Node) (wantClosed func()) {
 		closed = append(closed, ch.NotifyClose(make(chan *client.Error, 1)))
 	}
 	must(t, tx.Tx(), tx.Publish("", "s", false, false, client.Publishing{}), nodes[1].StopApp())
-	eventually(t, "the lease ends", func() bool { return nodes[0].Unready() != "" })
+	wait.Until(t, "the lease ends", func() bool { return nodes[0].Unready() != "" })
 	go tx.TxCommit() // ends with the connection
 	var sent atomic.Int64
 	go func() { // ends with the connection
@@ -117,7 +108,7 @@ func TestPauseMinority(t *testing.T) {
 		t.Error("a client is accepted without a majority")
 	}
 	must(t, nodes[1].StartApp())
-	eventually(t, "clients are accepted", accepts)
+	wait.Until(t, "clients are accepted", accepts)
 	_, err := dial(t, n).QueueDeclare("new", true, false, false, false, asStream)
 	must(t, err)
 }

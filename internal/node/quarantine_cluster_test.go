@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
@@ -57,7 +58,7 @@ func fails(t *testing.T, err error, text string) {
 
 func awaitQuarantined(t *testing.T, n *Node, logs int) {
 	t.Helper()
-	waitFor(t, "messages leave the quarantine", func() bool { return len(n.broker.Quarantined()) == logs })
+	wait.Until(t, "messages leave the quarantine", func() bool { return len(n.broker.Quarantined()) == logs })
 }
 
 // Two transactions are committed while their queue's node is down. The definitions are lost before it returns.
@@ -86,7 +87,7 @@ func TestQuarantinedTransactionsOfCluster(t *testing.T) {
 		c := newTxClient(t, dial(t, s.Node), "")
 		c.has("other", "")
 		if !founds {
-			waitFor(t, "the undecided messages return", func() bool {
+			wait.Until(t, "the undecided messages return", func() bool {
 				list := s.broker.Quarantined()
 				return len(list) == 0 || list[0].Messages == 3
 			})
@@ -96,7 +97,7 @@ func TestQuarantinedTransactionsOfCluster(t *testing.T) {
 			quarantines(t, s.Node, "transactions amq.transactions 5")
 		}
 		restored := func(queue string) (err error) {
-			waitFor(t, "no other restore runs", func() bool {
+			wait.Until(t, "no other restore runs", func() bool {
 				err = restore(t, s.Node, "transactions", queue)
 				return err == nil || !strings.Contains(err.Error(), "being restored")
 			})
@@ -251,7 +252,7 @@ func TestQuarantineOfDelaysIDsAndProgress(t *testing.T) {
 
 func awaitDelayed(t *testing.T, n *Node, exchange string, want int) {
 	t.Helper()
-	waitFor(t, "the delayed messages wait", func() bool {
+	wait.Until(t, "the delayed messages wait", func() bool {
 		v, _ := n.broker.VHost("/")
 		got, _ := v.Delayed(exchange)
 		return got == want
@@ -270,7 +271,7 @@ func withKeptMessage(t *testing.T, acked string) (nodes []*Node, doc string) {
 	must(t, err)
 	number, m := v.LogsOf("orders")[0], nodes[0].member.Load()
 	next := map[bool]string{false: "1@test", true: "2@test"}[m.Leader(number) == "1@test"]
-	waitFor(t, "another node leads, and writes a mark", func() bool {
+	wait.Until(t, "another node leads, and writes a mark", func() bool {
 		return m.MoveLeader(t.Context(), number, next) == nil && m.Leader(number) == next
 	})
 	deposit(t, nodes[0], "orders", keepsAcked, "b", "c", "d")
@@ -286,7 +287,7 @@ func withKeptMessage(t *testing.T, acked string) (nodes []*Node, doc string) {
 	must(t, ch.Close())
 	doc = operate(t, nodes[0], "GET", "/api/definitions")
 	for _, n := range nodes {
-		waitFor(t, "the acknowledgement is stored", func() bool {
+		wait.Until(t, "the acknowledgement is stored", func() bool {
 			log := n.store.Queue(number)
 			return queue.Inspect(log, queue.Layout{Timed: log.Timed()}).ListsMessages()
 		})

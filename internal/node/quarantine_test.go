@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // identityBackup is the second copy of a node's identity, by which the node would repair the first.
@@ -45,18 +45,6 @@ func deposit(t *testing.T, n *Node, queue string, args client.Table, bodies ...s
 	}
 }
 
-// waitFor waits until done returns true.
-func waitFor(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for late := time.After(2 * time.Minute); !done(); {
-		select {
-		case <-late:
-			t.Fatalf("it does not happen: %s", what)
-		case <-time.After(5 * time.Millisecond):
-		}
-	}
-}
-
 // holds checks that a queue or a stream has exactly the given bodies, and leaves them there.
 func holds(t *testing.T, n *Node, queue string, want ...string) {
 	t.Helper()
@@ -68,7 +56,7 @@ func holds(t *testing.T, n *Node, queue string, want ...string) {
 	if q.IsStream() {
 		args = client.Table{"x-stream-offset": "first"}
 	}
-	waitFor(t, fmt.Sprintf("%s has %d messages", queue, len(want)), func() bool {
+	wait.Until(t, fmt.Sprintf("%s has %d messages", queue, len(want)), func() bool {
 		st, _, err := q.Touch()
 		return err == nil && st.Ready == len(want)
 	})
@@ -195,7 +183,7 @@ func TestQuarantineEndsByName(t *testing.T) {
 	c.Wait()
 	waiting := func() {
 		t.Helper()
-		waitFor(t, "the delayed message waits", func() bool {
+		wait.Until(t, "the delayed message waits", func() bool {
 			v, _ := s.broker.VHost("/")
 			return len(v.SystemQueues()) == 1 && v.SystemQueues()[0].Look().Waiting == 1
 		})

@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // awaitMirrors waits until all queues are synchronised on all nodes.
@@ -28,7 +29,7 @@ func awaitMirrors(t *testing.T, n *Node) {
 func awaitReplicas(t *testing.T, n *Node, nodes int) {
 	t.Helper()
 	m := n.member.Load()
-	waitFor(t, "the mirrors are synchronised", func() bool {
+	wait.Until(t, "the mirrors are synchronised", func() bool {
 		for _, id := range m.replicas.Groups() {
 			if d := m.group.Decision(id); d != nil && d.Shared && (len(d.InSync) != nodes || d.Leader.Node == 0) {
 				return false
@@ -79,7 +80,7 @@ func TestRecoverRAMNode(t *testing.T) {
 	}
 	_, err := last.Recover(t.Context(), "")
 	must(t, err)
-	waitFor(t, "the node serves", func() bool { return last.API() != nil })
+	wait.Until(t, "the node serves", func() bool { return last.API() != nil })
 	if log := strings.Join(last.logs.Tail(200), "\n"); strings.Contains(log, "in-memory messages lost") {
 		t.Errorf("the log says:\n%s", log)
 	}
@@ -140,7 +141,7 @@ func (f fillingFile) WriteAt(p []byte, off int64) (int, error) {
 // recovers repeats the recovery until it succeeds: a message log tries a failed disk only once in a second.
 func recovers(t *testing.T, n *Node) {
 	t.Helper()
-	waitFor(t, "the recovery succeeds", func() bool {
+	wait.Until(t, "the recovery succeeds", func() bool {
 		_, err := n.Recover(t.Context(), "")
 		return err == nil
 	})
@@ -216,7 +217,7 @@ func TestRepeatedSave(t *testing.T) {
 	disk.empty()
 
 	recovers(t, last)
-	waitFor(t, "the node serves", func() bool { return last.API() != nil })
+	wait.Until(t, "the node serves", func() bool { return last.API() != nil })
 	quarantines(t, last)
 	holds(t, last, "idle", "idle one")
 	holds(t, last, "busy", "a", "b")

@@ -21,6 +21,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 var allDamage = flag.Bool("all-damage", false, "do each kind of damage to each kind of file, instead of one kind")
@@ -57,7 +58,7 @@ func newMembers(t *testing.T, count int) []*testMember {
 	t.Cleanup(func() { stopMembers(all...) })
 	startMembers(all...)()
 	for _, m := range all {
-		eventually(t, "a vote", m.node.member.Load().group.Votes)
+		wait.Until(t, "a vote", m.node.member.Load().group.Votes)
 		ch := m.declare(m.cfg.NodeName)
 		must(t, ch.Confirm(false))
 		d, err := ch.PublishWithDeferredConfirm("", m.cfg.NodeName, false, false,
@@ -309,15 +310,15 @@ func TestRepairWaitsForTheLastCopy(t *testing.T) {
 			keeper.declare("on two nodes")
 			stopMembers(victim, keeper)
 			damage(victim, older, newer)
-			wait := startMembers(victim, behind)
-			eventually(t, "the end of the wait for the absent node", func() bool {
+			started := startMembers(victim, behind)
+			wait.Until(t, "the end of the wait for the absent node", func() bool {
 				return behind.said("continuing without the absent voters")
 			})
 			if victim.said("continuing without") || victim.said("definitions repaired") {
 				t.Error("the node has not waited")
 			}
 			startMembers(keeper)()
-			wait()
+			started()
 			victim.check("on two nodes", says)
 			keeper.check("on two nodes")
 			behind.check("on two nodes")
@@ -387,7 +388,7 @@ func TestMissingMessageFolder(t *testing.T) {
 func TestRepairWhileRunning(t *testing.T) {
 	victim := newMembers(t, 3)[1]
 	victim.damageRunning()
-	eventually(t, "the repair", func() bool { return victim.said("definitions repaired") && victim.node.API() != nil })
+	wait.Until(t, "the repair", func() bool { return victim.said("definitions repaired") && victim.node.API() != nil })
 	victim.check("0@test")
 	must(t, victim.node.VerifyDefinitions())
 }

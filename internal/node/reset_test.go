@@ -17,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // needsClusters marks a test that mostly waits for elections.
@@ -187,7 +188,7 @@ func TestAdviceToReset(t *testing.T) {
 		return cfg
 	}
 	logged := func(t *testing.T, n *Node, sentence string) {
-		waitFor(t, sentence, func() bool { return strings.Contains(strings.Join(n.logs.Tail(100), ""), sentence) })
+		wait.Until(t, sentence, func() bool { return strings.Contains(strings.Join(n.logs.Tail(100), ""), sentence) })
 	}
 
 	t.Run("without the secret", func(t *testing.T) {

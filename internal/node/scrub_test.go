@@ -16,6 +16,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/scrub"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // storeOrders declares the queue orders, and stores ten messages in it.
@@ -104,7 +105,7 @@ func TestVerifyRepairsCopies(t *testing.T) {
 	m, q := nodes[0].member.Load(), nodes[0].broker.VHosts()[0].LogsOf("orders")[0]
 	intact := func() {
 		t.Helper()
-		eventually(t, "three copies", func() bool {
+		wait.Until(t, "three copies", func() bool {
 			c := m.Copies(q)
 			return len(c.InSync) == 2 && verifyAll(t, nodes[2], "/api/verify").Compared == 10
 		})

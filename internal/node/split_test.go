@@ -8,13 +8,14 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // awaitLog waits until the log of n has all of the given parts.
 func awaitLog(t *testing.T, n *Node, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
-		waitFor(t, n.Name()+" logs "+part, func() bool {
+		wait.Until(t, n.Name()+" logs "+part, func() bool {
 			return strings.Contains(strings.Join(n.logs.Tail(1000), ""), part)
 		})
 	}
@@ -72,7 +73,7 @@ func TestSecondCluster(t *testing.T) {
 	holds(t, lone, "orders", "a")
 
 	must(t, lone.StopApp(), lone.Reset(t.Context(), false))
-	waitFor(t, "the former node is forgotten", func() bool { // refused while it still counts as running
+	wait.Until(t, "the former node is forgotten", func() bool { // refused while it still counts as running
 		return others[0].member.Load().Forget(t.Context(), lone.Name(), false) == nil
 	})
 	must(t, lone.StartApp())

@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/streamclient"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // A locator is a stream client that only asks for addresses.
@@ -55,7 +56,7 @@ func (l *locator) text() string {
 // await waits until Metadata names these nodes for the stream "s", the leader first.
 func (l *locator) await(what string, want ...string) {
 	l.t.Helper()
-	eventually(l.t, what, func() bool {
+	wait.Until(l.t, what, func() bool {
 		l.Send(streamclient.Request(wire.Metadata).Texts([]string{"s"}))
 		l.rest = l.Await(l.t, wire.Metadata|wire.Response)[4:] // after the correlation
 		var nodes []string                                     // for one stream they are in this order
@@ -123,7 +124,7 @@ func TestStreamAddressesInCluster(t *testing.T) {
 	must(t, replica.StopApp())
 	replica.Settings().Stream.Advertised = config.Advertised{Host: "moved", Port: 1}
 	must(t, replica.StartApp())
-	eventually(t, "the restarted node's address is known", func() bool {
+	wait.Until(t, "the restarted node's address is known", func() bool {
 		s := leader.member.Load().endpoints.of(replica.member.Load().net.Self().Node)
 		return s != nil && s.Plain.Host == "moved"
 	})
@@ -146,7 +147,7 @@ func TestStreamWithPublishersIsInUse(t *testing.T) {
 		t.Error("a stream with a publisher is not in use")
 	}
 	l.Close()
-	eventually(t, "it is free after the end of the connection", func() bool { return !inUse(q) })
+	wait.Until(t, "it is free after the end of the connection", func() bool { return !inUse(q) })
 }
 
 func TestStreamListeners(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	mgmt "github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // subscribe declares a subscription of the stream s. more are names and values of further arguments.
@@ -77,11 +78,11 @@ var subscriptionCases = map[string]func(c *txClient, op *mgmt.Client){
 		c.subscribe("other")
 		c.fill("s", 0)
 		c.gets("other", "0")
-		eventually(c.t, "a message to reject", func() bool {
+		wait.Until(c.t, "a message to reject", func() bool {
 			d, ok, err := c.Get(c.prefix+"q", false)
 			return err != nil || ok && d.Reject(false) == nil
 		})
-		eventually(c.t, "a dead letter", func() bool {
+		wait.Until(c.t, "a dead letter", func() bool {
 			q, err := c.QueueDeclarePassive(c.prefix+"dead", true, false, false, false, nil)
 			return err != nil || q.Messages == 1
 		})

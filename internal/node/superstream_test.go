@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/streamclient"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // dialStream opens a connection of the stream protocol, which ends with the test.
@@ -46,7 +47,7 @@ func TestSuperStreamInCluster(t *testing.T) {
 
 	v, err := nodes[0].broker.VHost("/")
 	must(t, err)
-	eventually(t, "each node leads two partitions", func() bool {
+	wait.Until(t, "each node leads two partitions", func() bool {
 		led := 0
 		for _, name := range streams {
 			if q, err := v.Queue(name, nil); err == nil && !q.Look().Away {

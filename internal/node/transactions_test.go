@@ -14,6 +14,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -92,7 +93,7 @@ func (c *txClient) decide(id, verdict, want string) {
 // next waits for the next message of a queue.
 func (c *txClient) next(queue string) (d client.Delivery) {
 	c.t.Helper()
-	eventually(c.t, "a message in "+queue, func() (ok bool) {
+	wait.Until(c.t, "a message in "+queue, func() (ok bool) {
 		var err error
 		d, ok, err = c.Get(c.prefix+queue, true)
 		must(c.t, err)
@@ -146,7 +147,7 @@ var txCases = map[string]func(c *txClient, n *Node){
 		c.send("nack", "", c.prefix+"view", false, c.message("A2"))
 		c.decide("A", "commit", "ack")
 		c.has("q", "")
-		eventually(c.t, "the end of the transaction", func() bool {
+		wait.Until(c.t, "the end of the transaction", func() bool {
 			return n.broker.VHosts()[0].TransactionStats().Releasing == 0
 		})
 	},
@@ -225,7 +226,7 @@ var txCases = map[string]func(c *txClient, n *Node){
 		c.send("ack", "", c.prefix+"mortal", false, p)
 		for c.next("checks").Headers["x-check-count"] != int64(2) { // one may come twice
 		}
-		eventually(c.t, "a dead letter", func() bool {
+		wait.Until(c.t, "a dead letter", func() bool {
 			q, err := c.QueueDeclarePassive(c.prefix+"dead", true, false, false, false, nil)
 			return err != nil || q.Messages == 1
 		})
@@ -444,7 +445,7 @@ func TestUndecidedTransactionsAreBounded(t *testing.T) {
 		must(t, greedy.Publish("", "q", false, false, c.message("A", "x-transaction-id", i)))
 	}
 	stats := func() queue.TransactionStats { return n.broker.VHosts()[0].TransactionStats() }
-	eventually(t, "all are answered", func() bool { return stats().Undecided+int(stats().Refused) == 100 })
+	wait.Until(t, "all are answered", func() bool { return stats().Undecided+int(stats().Refused) == 100 })
 	taken := stats().Undecided
 	if taken == 0 || taken > 50 {
 		t.Fatalf("%d transactions wait", taken)

@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/test/leak"
+	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue"
 )
@@ -253,16 +254,6 @@ func TestCalls(t *testing.T) {
 	}
 }
 
-// until waits for a state without an event.
-func until(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	for late := time.Now().Add(5 * time.Minute); !f(); time.Sleep(time.Millisecond) {
-		if time.Now().After(late) {
-			t.Fatalf("%s: not in five minutes", what)
-		}
-	}
-}
-
 // Clients may use a queue of which the node that serves it has yet to hear. It remembers them until it does, or they
 // are gone.
 func TestPendingOpens(t *testing.T) {
@@ -291,15 +282,15 @@ func TestPendingOpens(t *testing.T) {
 		m.Release(1)
 		return q
 	}
-	until(t, "the nodes are linked", answers(uses.queue))
+	wait.Until(t, "the nodes are linked", answers(uses.queue))
 	const comes, goes, never = theQueue + 1, theQueue + 2, theQueue + 3
 	near, short := use(comes), use(goes)
 	use(never)
-	until(t, "three unknown queues are to be used", pending(3))
+	wait.Until(t, "three unknown queues are to be used", pending(3))
 	add(serves, comes).Serve(queue.Storage{})
-	until(t, "one is served", answers(near))
+	wait.Until(t, "one is served", answers(near))
 	short.Remove()
-	until(t, "one is given up", pending(1))
+	wait.Until(t, "one is given up", pending(1))
 	serves.hub.Unlinked(uses.Self())
-	until(t, "the link broke", pending(0))
+	wait.Until(t, "the link broke", pending(0))
 }

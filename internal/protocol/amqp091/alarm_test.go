@@ -7,6 +7,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // During an alarm a publisher is blocked and notified. It continues when the alarm ends, without having to send
@@ -117,7 +118,7 @@ func TestBlockedClientCloses(t *testing.T) {
 			h.broker.Alarms.SetMemory(false)
 			must(t, conn.Close())
 		}
-		settled(t, "the connections are gone", func() bool { return h.transport.Connections() == 0 })
+		wait.Until(t, "the connections are gone", func() bool { return h.transport.Connections() == 0 })
 	}
 }
 

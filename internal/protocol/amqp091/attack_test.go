@@ -16,6 +16,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/test/leak"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // An attack is a hostile client behaviour. It owns c and rnd.
@@ -180,7 +181,7 @@ func TestAttacks(t *testing.T) {
 	if err := probe(h); err != nil { // also triggers one-time initialisation
 		t.Fatal(err)
 	}
-	settled(t, "the first prober is gone", func() bool { return h.transport.Connections() == 0 })
+	wait.Until(t, "the first prober is gone", func() bool { return h.transport.Connections() == 0 })
 	goroutines, heap := runtime.NumGoroutine(), heapBytes()
 
 	var attackers sync.WaitGroup
@@ -230,7 +231,7 @@ func TestAttacks(t *testing.T) {
 	}
 	t.Logf("%d clients were served during the attacks, half of them in %v, the slowest in %v",
 		len(took), median, took[len(took)-1])
-	settled(t, "all attackers' connections are gone", func() bool { return h.transport.Connections() == 0 })
+	wait.Until(t, "all attackers' connections are gone", func() bool { return h.transport.Connections() == 0 })
 	if !leak.Settles(goroutines) {
 		t.Errorf("%d goroutines run, before the attacks it were %d", runtime.NumGoroutine(), goroutines)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/protocol"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // A consumer that publishes on its own channel before each acknowledgement continues during an alarm: its publishes
@@ -37,7 +38,7 @@ func TestBlockedPublisherConsumes(t *testing.T) {
 	next(t, "connection.blocked", blockings)
 	q, err := other.QueueDeclare("", false, true, false, false, nil) // another channel is served, too
 	must(t, err)
-	settled(t, "all is acknowledged", func() bool {
+	wait.Until(t, "all is acknowledged", func() bool {
 		q, err := watcher.QueueDeclarePassive(in, false, false, false, false, nil)
 		return err == nil && q.Messages == 0
 	})
@@ -95,13 +96,13 @@ func TestBlockedPublishesAreBounded(t *testing.T) {
 		}
 		sent <- nil
 	}()
-	settled(t, "the limit is reached", func() bool { return h.env.HeldBytes() >= protocol.HeldMax })
+	wait.Until(t, "the limit is reached", func() bool { return h.env.HeldBytes() >= protocol.HeldMax })
 	if n := h.env.HeldBytes(); n > protocol.HeldMax+512<<10 {
 		t.Errorf("%d bytes are held", n)
 	}
 	h.broker.Alarms.SetMemory(false)
 	must(t, <-sent)
-	settled(t, "all have arrived", func() bool {
+	wait.Until(t, "all have arrived", func() bool {
 		q, err := ch.QueueDeclarePassive(q, false, false, false, false, nil)
 		return err == nil && q.Messages == messages
 	})

@@ -12,6 +12,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // Consumers of every kind start and stop, requeue messages and lose their connections, with little room in every
@@ -201,7 +202,7 @@ func TestChurn(t *testing.T) {
 		})
 	}
 	clients.Wait()
-	settled(t, "all connections are gone", func() bool { return h.transport.Connections() == 0 })
+	wait.Until(t, "all connections are gone", func() bool { return h.transport.Connections() == 0 })
 	must(t, probe(h))
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // The broker's description of a connection matches the client's requests.
@@ -99,7 +100,7 @@ func TestClientClose(t *testing.T) {
 	h.broker.Clients()[0].Close("Closed via management plugin")
 	refusedWith(t, next(t, "connection.close", closed), amqp.ConnectionForced,
 		"CONNECTION_FORCED - Closed via management plugin")
-	settled(t, "the client is forgotten", func() bool { return len(h.broker.Clients()) == 0 })
+	wait.Until(t, "the client is forgotten", func() bool { return len(h.broker.Clients()) == 0 })
 }
 
 // Of the consumers of a queue with a single active one, one is active.
@@ -127,7 +128,8 @@ func TestActiveConsumer(t *testing.T) {
 		t.Errorf("%q is active, want first", a)
 	}
 	must(t, first.Cancel("first", false))
-	settled(t, "the second is active", func() bool { return active() == "second" }) // cancel-ok does not wait for that
+	// cancel-ok does not wait for the change
+	wait.Until(t, "the second is active", func() bool { return active() == "second" })
 }
 
 // A queue's capacity is the fraction of time for which a consumer was ready for a message.
@@ -153,7 +155,7 @@ func TestCapacity(t *testing.T) {
 	must(t, ch.Qos(1, 0, false))
 	_, err := ch.Consume("q", "tag", false, false, false, false, nil)
 	must(t, err)
-	settled(t, "an idle consumer is all there", func() bool { return capacity() == 1 })
+	wait.Until(t, "an idle consumer is all there", func() bool { return capacity() == 1 })
 	publish(t, ch, "", "q", "m") // it has one, and takes no more
-	settled(t, "a consumer that has all it can take is not", func() bool { return capacity() == 0 })
+	wait.Until(t, "a consumer that has all it can take is not", func() bool { return capacity() == 0 })
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 func missing(t *testing.T, conn *client.Connection, queue string) {
@@ -113,22 +114,11 @@ func TestConnectionLost(t *testing.T) {
 			t.Errorf("got %q, redelivered %v, want %q", d.Body, d.Redelivered, want)
 		}
 	}
-	settled(t, "the exclusive queue is gone", func() bool {
+	wait.Until(t, "the exclusive queue is gone", func() bool {
 		_, err := openOn(t, watcher).QueueDeclarePassive("own", false, false, false, false, nil)
 		e, _ := err.(*client.Error)
 		return e != nil && e.Code == int(amqp.NotFound)
 	})
-}
-
-// settled waits until ok returns true.
-func settled(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(testTimeout); !ok(); {
-		if time.Now().After(deadline) {
-			t.Fatalf("it never happens that %s", what)
-		}
-		time.Sleep(time.Millisecond)
-	}
 }
 
 // When a connection ends, its unacknowledged messages are requeued only once, however many of its channels consume from

@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // The node's limits refuse the first excess request with RabbitMQ's text, and accept the next one when there is room
@@ -40,7 +41,7 @@ func TestLimits(t *testing.T) {
 	ch.Consume(q.Name, "b", false, false, false, false, nil)
 	refusedWith(t, <-closed, 530, "NOT_ALLOWED - reached maximum (1) of consumers per channel")
 
-	settled(t, "the first is gone", func() bool { return h.transport.Connections() == 0 })
+	wait.Until(t, "the first is gone", func() bool { return h.transport.Connections() == 0 })
 	second := h.dial("guest")
 	one, err := second.Channel()
 	must(t, err)
@@ -64,7 +65,7 @@ func TestLimitsOfNone(t *testing.T) {
 	h.broker.SetNodeLimits(broker.NodeLimits{})
 	_, err := client.Dial("amqp://guest:guest@" + h.addr + "/")
 	refusedWith(t, err, 530, "NOT_ALLOWED - connection refused: node connection limit (0) is reached")
-	settled(t, "the refused one is gone", func() bool { return h.transport.Connections() == 0 })
+	wait.Until(t, "the refused one is gone", func() bool { return h.transport.Connections() == 0 })
 	h.broker.SetNodeLimits(broker.NodeLimits{Connections: 1})
 	c, err := client.DialConfig("amqp://guest:guest@"+h.addr+"/", client.Config{ChannelMax: math.MaxUint16})
 	must(t, err)

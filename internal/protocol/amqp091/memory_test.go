@@ -14,6 +14,7 @@ import (
 	"weak"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/internal/transport"
 )
 
@@ -181,7 +182,7 @@ func TestLargeMessage(t *testing.T) {
 		t.Errorf("%d messages are left", ok.MessageCount)
 	}
 	r.c.Close()
-	settled(t, "the connection is gone", func() bool { return h.transport.Connections() == 0 })
+	wait.Until(t, "the connection is gone", func() bool { return h.transport.Connections() == 0 })
 	if p := peak(); p > heap+150<<20 {
 		t.Errorf("the heap grew to %d MiB for a message of %d MiB", p>>20, size>>20)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // Each operation that needs a permission is refused with the name of the resource, and closes only its channel.
@@ -252,6 +253,6 @@ func TestRefusedLoginIsNotWaitedFor(t *testing.T) {
 			t.Errorf("%d connections", n)
 		}
 		leave(c)
-		settled(t, "the connection is gone", func() bool { return h.transport.Connections() == 0 })
+		wait.Until(t, "the connection is gone", func() bool { return h.transport.Connections() == 0 })
 	}
 }

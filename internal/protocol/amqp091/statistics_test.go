@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // want checks some of an object's numbers, sums included.
@@ -55,7 +56,7 @@ func TestCounts(t *testing.T) {
 	must(t, err)
 	q, err := v.Queue("q", nil)
 	must(t, err)
-	settled(t, "the acks and confirms have arrived", func() bool {
+	wait.Until(t, "the acks and confirms have arrived", func() bool {
 		return q.Statistics().Values[stats.Ack] == 3 && h.broker.Statistics().Values[stats.Confirm] == 7
 	})
 	want(t, "queue", q.Statistics(), map[stats.Field]int64{
@@ -86,7 +87,7 @@ func TestCounts(t *testing.T) {
 		stats.Unacked: 2, stats.Consumers: 1, stats.Publishers: 1,
 	}))
 	// Bytes are counted a moment after they were written.
-	settled(t, "the vhost has read and written as many bytes as its connection", func() bool {
+	wait.Until(t, "the vhost has read and written as many bytes as its connection", func() bool {
 		c, vh := h.broker.Clients()[0].Connection().Statistics.Values, v.Statistics().Values
 		return vh[stats.ReadBytes] == c[stats.ReadBytes] && c[stats.ReadBytes] >= 500 &&
 			vh[stats.WrittenBytes] == c[stats.WrittenBytes] && c[stats.WrittenBytes] >= 500
@@ -96,7 +97,7 @@ func TestCounts(t *testing.T) {
 	_, err = openOn(t, conn).QueueDelete("q", false, false, false)
 	must(t, err)
 	must(t, conn.Close())
-	settled(t, "the connection is gone", func() bool { return h.transport.Connections() == 0 })
+	wait.Until(t, "the connection is gone", func() bool { return h.transport.Connections() == 0 })
 	want(t, "vhost afterwards", v.Statistics(), also(map[stats.Field]int64{
 		stats.Unacked: 0, stats.Ready: 0, stats.Consumers: 0, stats.Publishers: 0,
 	}))
@@ -119,7 +120,7 @@ func TestCountsOfTransactions(t *testing.T) {
 	declare(t, ch, "q", nil)
 	must(t, ch.Tx())
 	publish(t, ch, "", "q", "gone")
-	settled(t, "the publish is in the transaction", func() bool {
+	wait.Until(t, "the publish is in the transaction", func() bool {
 		return h.broker.Clients()[0].Channels()[0].UncommittedMessages == 1 &&
 			h.broker.Statistics().Values[stats.Uncommitted] == 1
 	})
@@ -158,7 +159,7 @@ func TestRates(t *testing.T) {
 		publish(t, ch, "", "q", "m")
 	}
 	declare(t, ch, "q", nil) // by now they are in the queue
-	settled(t, "the publishes are counted", func() bool { return h.broker.Statistics().Values[stats.Publish] == 10 })
+	wait.Until(t, "the publishes are counted", func() bool { return h.broker.Statistics().Values[stats.Publish] == 10 })
 	turn()
 	v, err := h.broker.VHost("/")
 	must(t, err)
