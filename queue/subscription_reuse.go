@@ -19,7 +19,7 @@ import (
 // says nothing.
 type Watermark struct {
 	Next uint64
-	Time int64 // as in chunk.Head
+	Time int64 // as in chunk.Header
 }
 
 // Covers reports whether w is true of all messages of a chunk.

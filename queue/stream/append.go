@@ -58,13 +58,13 @@ func (st *Stream) add(now int64, m *amqp.Message, r *publishRun, out *queue.Effe
 	st.host.Counters().Published++
 	out.Trace(m, trace.Queued)
 	size := chunk.EntrySize(m)
-	d := w.chunkFor(chunk.AMQP091, size, Load{1, size}, chunkLimit(st.host.Settings()))
-	had := len(d.data)
-	d.data = chunk.AppendEntry(d.data, m)
-	d.Count++
-	d.load.bytes, d.published = len(d.data), true
-	w.charge(d, len(d.data)-had)
-	d.addRun(r)
+	pc := w.chunkFor(chunk.AMQP091, size, Load{1, size}, chunkLimit(st.host.Settings()))
+	had := len(pc.data)
+	pc.data = chunk.AppendEntry(pc.data, m)
+	pc.Count++
+	pc.load.bytes, pc.published = len(pc.data), true
+	w.charge(pc, len(pc.data)-had)
+	pc.addRun(r)
 }
 
 // write is called after each batch, and makes all changes to the log.
@@ -111,9 +111,9 @@ func (st *Stream) refuseLetters(now int64, out *queue.Effects) {
 		w.refuseAt = now + queue.HaltTimeout
 	case now >= w.refuseAt:
 		w.refuseAt = 0
-		w.each(func(d *pendingChunk) {
-			for i := range d.runs {
-				if r := &d.runs[i]; r.reply.IsLetter() && r.producer == st.producerID {
+		w.each(func(pc *pendingChunk) {
+			for i := range pc.runs {
+				if r := &pc.runs[i]; r.reply.IsLetter() && r.producer == st.producerID {
 					r.answer(false, out)
 					r.reply = r.reply.Answered()
 				}
@@ -158,33 +158,33 @@ func (st *Stream) append(now int64) {
 	if st.consumers() > st.subscriptions() && st.readers.slowest() > w.seq-min(w.seq, nearEnd) {
 		flags = store.FlagNoCache // local consumers are about to read the chunks; remote consumers are assumed to
 	}
-	for i, d := range w.waiting {
-		d.shrink() // the cache, or a log in memory, may keep the buffer
+	for i, pc := range w.waiting {
+		pc.shrink() // the cache, or a log in memory, may keep the buffer
 		w.seq++
-		d.seq, d.Before = w.seq, uint32(len(w.inFlight)+i)
-		d.Offset, d.Position, d.Time = w.end.Offset, w.end.Position, cmp.Or(w.end.Time, now)
-		if d.Count > 0 { // so the last chunk has the time of the last message
-			d.Time = max(now, d.Time)
+		pc.seq, pc.Before = w.seq, uint32(len(w.inFlight)+i)
+		pc.Offset, pc.Position, pc.Time = w.end.Offset, w.end.Position, cmp.Or(w.end.Time, now)
+		if pc.Count > 0 { // so the last chunk has the time of the last message
+			pc.Time = max(now, pc.Time)
 		}
-		if d.published { // even without messages, or duplicates could fill the disk; see also tokenBucket
-			d.Size = uint64(len(d.data) + chunkOverhead)
+		if pc.published { // even without messages, or duplicates could fill the disk; see also tokenBucket
+			pc.Size = uint64(len(pc.data) + chunkOverhead)
 		}
-		if d.Format == chunk.Stream {
-			d.CRC = crc32.ChecksumIEEE(d.data)
+		if pc.Format == chunk.Stream {
+			pc.CRC = crc32.ChecksumIEEE(pc.data)
 		}
-		w.end = chunk.Header{Offset: d.End(), Position: d.Position + d.Size, Time: d.Time}
-		for k := range d.runs {
-			w.producers.store(now, &d.runs[k])
+		w.end = chunk.Header{Offset: pc.End(), Position: pc.Position + pc.Size, Time: pc.Time}
+		for k := range pc.runs {
+			w.producers.store(now, &pc.runs[k])
 		}
-		header := chunk.AppendHeader(make([]byte, 0, chunkOverhead), &d.Header, w.producers.list)
-		d.trailer = w.tracking.trailer(d)
-		trailer := chunk.AppendTrailer(header[len(header):], header, &d.trailer)
-		w.bucket.spend(now, chunkOverhead+len(trailer), d.Size)
-		d.buf.Retain(1)
+		header := chunk.AppendHeader(make([]byte, 0, chunkOverhead), &pc.Header, w.producers.list)
+		pc.trailer = w.tracking.trailer(pc)
+		trailer := chunk.AppendTrailer(header[len(header):], header, &pc.trailer)
+		w.bucket.spend(now, chunkOverhead+len(trailer), pc.Size)
+		pc.buf.Retain(1)
 		log.Message(&store.Message{
-			Seq: d.seq, Flags: flags, Address: slices.Clip(header), Props: trailer, Body: d.data, Memory: d.buf,
+			Seq: pc.seq, Flags: flags, Address: slices.Clip(header), Props: trailer, Body: pc.data, Memory: pc.buf,
 		})
-		st.host.Counters().DiskWrites += uint64(d.Count)
+		st.host.Counters().DiskWrites += uint64(pc.Count)
 	}
 	w.unsubmitted, w.begun = true, true
 	w.inFlight = append(w.inFlight, w.waiting...)
@@ -195,39 +195,39 @@ func (st *Stream) append(now int64) {
 // Committed answers the publishes in the chunks up to upTo, which are committed if ok, and otherwise refused.
 func (st engine) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) {
 	w, n := &st.writer, 0
-	var forReaders, forTail []cached
+	var forReaders, forTail []cachedChunk
 	near, room := ok && st.tailCache.near(), 4*partBytes // the subscriptions read the rest from the log
 	if !ok && len(w.tracking.pending) > 0 && len(w.inFlight) > 0 && w.inFlight[0].seq <= upTo {
 		defer st.refuseWaiting(out)
 	}
 	for ; n < len(w.inFlight) && w.inFlight[n].seq <= upTo; n++ {
-		d, keep := w.inFlight[n], ok && st.readers.n > 0
-		c := cached{chunkHeader: d.chunkHeader, buf: d.buf, data: d.data}
+		pc, keep := w.inFlight[n], ok && st.readers.n > 0
+		c := cachedChunk{chunkHeader: pc.chunkHeader, buf: pc.buf, data: pc.data}
 		if near {
 			room -= c.weight()
 			near = room >= 0 && !c.large()
 		}
 		if near {
-			d.buf.Retain(1)
+			pc.buf.Retain(1)
 			forTail = append(forTail, c)
 		}
-		st.resolve(d, ok, keep, out)
+		st.resolve(pc, ok, keep, out)
 		if keep {
-			c.trailer = d.trailer
+			c.trailer = pc.trailer
 			forReaders = append(forReaders, c)
 		}
 		if !ok {
 			w.failed = true
 			continue
 		}
-		w.newest = d.chunkHeader
+		w.newest = pc.chunkHeader
 		if w.oldest.seq == 0 {
-			w.oldest = d.chunkHeader
+			w.oldest = pc.chunkHeader
 		}
-		if d.Count > 0 {
-			st.tail = d.Offset
+		if pc.Count > 0 {
+			st.tail = pc.Offset
 		}
-		st.advance(d.seq, d.End())
+		st.advance(pc.seq, pc.End())
 	}
 	w.inFlight = slices.Delete(w.inFlight, 0, n)
 	if forTail != nil {
@@ -239,23 +239,23 @@ func (st engine) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) 
 	}
 }
 
-// resolve ends a pending chunk, which is committed if ok. With cached the caller takes over the buffer.
-func (st *Stream) resolve(d *pendingChunk, ok, cached bool, out *queue.Effects) {
+// resolve ends a pending chunk, which is committed if ok. With keep the caller takes over the buffer.
+func (st *Stream) resolve(pc *pendingChunk, ok, keep bool, out *queue.Effects) {
 	w := &st.writer
-	w.bytes -= d.bytes
-	w.tracking.resolve(d, ok)
-	for i := range d.runs {
-		st.answer(&d.runs[i], ok, out)
+	w.bytes -= pc.bytes
+	w.tracking.resolve(pc, ok)
+	for i := range pc.runs {
+		st.answer(&pc.runs[i], ok, out)
 	}
-	d.release(cached)
+	pc.release(keep)
 }
 
 // refuseWaiting refuses the chunks behind a refused chunk. Their check for duplicates has assumed that the refused
 // chunk is stored.
 func (st *Stream) refuseWaiting(out *queue.Effects) {
 	w := &st.writer
-	for _, d := range w.waiting {
-		st.resolve(d, false, false, out)
+	for _, pc := range w.waiting {
+		st.resolve(pc, false, false, out)
 	}
 	w.waiting = nil
 }

@@ -10,19 +10,19 @@ import (
 
 // A block is the chunks of one read or one commit.
 type block struct {
-	from, to   uint64   // numbers that the block covers; numbers before the first chunk have no readable record
-	chunks     []cached // with consecutive numbers, up to to
-	lost       uint64   // unreadable records before the first chunk
-	awaited    bool     // no copy has answered in time for the last record; see seeker.log
-	producers  []byte   // of the first chunk, for chunk.ParseProducers
-	hasRegions bool     // some chunks have a region
+	from, to   uint64        // numbers that the block covers; numbers before the first chunk have no readable record
+	chunks     []cachedChunk // with consecutive numbers, up to to
+	lost       uint64        // unreadable records before the first chunk
+	awaited    bool          // no copy has answered in time for the last record; see seeker.log
+	producers  []byte        // of the first chunk, for chunk.ParseProducers
+	hasRegions bool          // some chunks have a region
 
 	cacheEntry
 	dropped bool // the block has left the cache
 }
 
-// cached is a chunk in memory.
-type cached struct {
+// A cachedChunk is a chunk in memory.
+type cachedChunk struct {
 	chunkHeader
 	trailer chunk.Trailer
 	buf     *amqp.Buffer      // holds data, with a reference
@@ -37,7 +37,7 @@ type cached struct {
 
 // entries returns the entries of c in a format. stream is the name of the stream. In Format AMQP091 a large chunk needs
 // convertPart first.
-func (c *cached) entries(format chunk.Format, stream string) (*amqp.Buffer, []byte) {
+func (c *cachedChunk) entries(format chunk.Format, stream string) (*amqp.Buffer, []byte) {
 	if c.Format == format || c.Count == 0 {
 		return c.buf, c.data
 	}
@@ -61,7 +61,7 @@ func (c *cached) entries(format chunk.Format, stream string) (*amqp.Buffer, []by
 }
 
 // forgetOther releases the converted entries.
-func (c *cached) forgetOther() {
+func (c *cachedChunk) forgetOther() {
 	if c.otherBuf != nil {
 		c.otherBuf.Release(1)
 		c.otherBuf, c.other, c.partFirst, c.partEnd = nil, nil, 0, 0
@@ -76,7 +76,7 @@ const (
 // blockOf returns the block for the result of reading [from, to], and takes over list. The block ends before the first
 // record that is missing after a chunk, so that a reader meets a gap only at the beginning of a block.
 func blockOf(from, to uint64, list []store.Message) *block {
-	b := &block{from: from, to: to, chunks: make([]cached, 0, len(list))}
+	b := &block{from: from, to: to, chunks: make([]cachedChunk, 0, len(list))}
 	ended := false
 	for i := range list {
 		rec := &list[i]
@@ -97,7 +97,7 @@ func blockOf(from, to uint64, list []store.Message) *block {
 		if len(b.chunks) == 0 {
 			b.producers = rest
 		}
-		c := cached{chunkHeader: chunkHeader{rec.Seq, header}, trailer: trailer, data: rec.Body}
+		c := cachedChunk{chunkHeader: chunkHeader{rec.Seq, header}, trailer: trailer, data: rec.Body}
 		c.region, _ = rec.Memory.(*store.FileRegion)
 		if c.region == nil {
 			c.buf = rec.Memory.(*amqp.Buffer)
@@ -115,7 +115,7 @@ func releaseRecord(rec *store.Message) {
 }
 
 // wholeBlock returns the block for chunks with consecutive numbers, and takes over the chunks.
-func wholeBlock(chunks []cached) *block {
+func wholeBlock(chunks []cachedChunk) *block {
 	return &block{from: chunks[0].seq, to: chunks[len(chunks)-1].seq, chunks: chunks}
 }
 

@@ -11,16 +11,16 @@ import (
 )
 
 // entries returns the entries of c, a chunk of b, in a format. A conversion stays in the cache for other readers.
-func (st *Stream) entries(b *block, c *cached, format chunk.Format) (*amqp.Buffer, []byte) {
+func (st *Stream) entries(b *block, c *cachedChunk, format chunk.Format) (*amqp.Buffer, []byte) {
 	had := len(c.other)
 	buf, data := c.entries(format, st.host.Config().Name)
 	st.cache.charge(b, int64(len(c.other)-had))
 	return buf, data
 }
 
-// blocks is the cache that a stream's consumers on one node share. A consumer holds no block: any block may be dropped
-// between two batches, so consumers that have stopped reading cost no memory. The runner owns the cache.
-type blocks struct {
+// A blockCache has the blocks that a stream's consumers on one node share. A consumer holds no block: any block may be
+// dropped between two batches, so consumers that have stopped reading cost no memory. The runner owns the cache.
+type blockCache struct {
 	lru[*block, blockRequest, *reader]
 	running int   // loads that have been started
 	retryAt int64 // no load is started before this time; 0: no limit
@@ -34,7 +34,7 @@ type blockRequest struct {
 	offset  uint64 // at which the part begins
 }
 
-type blockLoad = load[blockRequest, *reader]
+type blockLoad = cacheLoad[blockRequest, *reader]
 
 const (
 	blocksMax     = 256 // in one stream's cache, which is searched linearly
@@ -43,7 +43,7 @@ const (
 )
 
 // find returns a block in which r can go on, nil if there is none.
-func (c *blocks) find(r *reader) *block {
+func (c *blockCache) find(r *reader) *block {
 	for _, b := range slices.Backward(c.list) {
 		if b.covers(r.seq) && (!b.hasRegions || r.takesRegions()) {
 			return b
@@ -53,7 +53,7 @@ func (c *blocks) find(r *reader) *block {
 }
 
 // add takes over b.
-func (c *blocks) add(now int64, b *block, budget *queue.Cache) {
+func (c *blockCache) add(now int64, b *block, budget *queue.Cache) {
 	c.budget = budget
 	bytes := 4 << 10 // the smallest buffer
 	for i := range b.chunks {
@@ -64,7 +64,7 @@ func (c *blocks) add(now int64, b *block, budget *queue.Cache) {
 }
 
 // forgetOthers releases the converted entries of all chunks of b.
-func (c *blocks) forgetOthers(b *block) {
+func (c *blockCache) forgetOthers(b *block) {
 	for i := range b.chunks {
 		c.charge(b, -int64(len(b.chunks[i].other)))
 		b.chunks[i].forgetOther()
@@ -72,21 +72,21 @@ func (c *blocks) forgetOthers(b *block) {
 }
 
 // trim applies the limits. While the node's cache is full, each of the consumers may keep one block.
-func (c *blocks) trim(now int64, consumers int) {
+func (c *blockCache) trim(now int64, consumers int) {
 	c.sweep(now)
 	c.evict(blocksMax, consumers, c.budget)
 }
 
 // clear drops all blocks, and discards the results of running reads.
-func (c *blocks) clear() {
+func (c *blockCache) clear() {
 	c.dropAll()
 	c.budget, c.loads, c.running, c.retryAt = nil, nil, 0, 0
 }
 
-func (c *blocks) deadline() int64 { return clock.Sooner(c.sweepAt, c.retryAt) }
+func (c *blockCache) deadline() int64 { return clock.Sooner(c.sweepAt, c.retryAt) }
 
 // request makes r wait for the block that begins at its chunk.
-func (c *blocks) request(r *reader) {
+func (c *blockCache) request(r *reader) {
 	c.await(r, blockRequest{from: r.seq, regions: r.takesRegions()}, func(o blockRequest) bool {
 		return o.from == r.seq && !o.part && (!o.regions || r.takesRegions())
 	})

@@ -124,7 +124,7 @@ func (st *Stream) addCommand(m *amqp.Message, r *publishRun, out *queue.Effects)
 	op, number := operation(fields[0])&^opShares, binary.BigEndian.Uint64(fields[1:])
 	t := queue.Tracker{User: borrow(fields[1+8:]), Shares: operation(fields[0])&opShares != 0}
 	reference := borrow(name)
-	var d *pendingChunk
+	var pc *pendingChunk
 	switch {
 	case op == opStore || op == opBegin:
 		key := keyChangedBy(t, chunk.Offset, reference)
@@ -140,8 +140,8 @@ func (st *Stream) addCommand(m *amqp.Message, r *publishRun, out *queue.Effects)
 			r.answer(true, out)
 			return
 		}
-		d = w.anyChunk()
-		w.setTracking(d, key, number)
+		pc = w.anyChunk()
+		w.setTracking(pc, key, number)
 	case op != opBarrier:
 		if reference != "" && !st.admitTracking(t, keyChangedBy(t, chunk.Sequence, reference)) {
 			out.Refuse(r.reply, NoRoomForName)
@@ -152,21 +152,21 @@ func (st *Stream) addCommand(m *amqp.Message, r *publishRun, out *queue.Effects)
 			r.answer(false, out)
 			return
 		}
-		d = st.addItems(m.Body, op&opFiltered != 0, t, reference)
-		d.published = true
+		pc = st.addItems(m.Body, op&opFiltered != 0, t, reference)
+		pc.published = true
 	case !w.idle():
-		d = w.lastChunk()
+		pc = w.lastChunk()
 	case st.host.Mode() == queue.Paused: // another node may have taken over, and know more
-		d = w.anyChunk()
+		pc = w.anyChunk()
 	default:
 		st.answer(r, true, out)
 		return
 	}
 	if r.producer == st.producerID { // StepDown needs the command, and cannot rebuild it from the entries
 		r.command = st.host.Keep(m)
-		w.charge(d, m.Footprint())
+		w.charge(pc, m.Footprint())
 	}
-	d.addRun(r)
+	pc.addRun(r)
 }
 
 // borrow returns b as a string that is valid as long as b.
@@ -180,25 +180,25 @@ func (st *Stream) addItems(items []byte, filtered bool, t queue.Tracker, referen
 	for rest, ok := it.Parse(items, filtered); ok; rest, ok = it.Parse(rest, filtered) {
 		load.Add(LoadOf(&it))
 	}
-	d := w.chunkFor(chunk.Stream, len(items), load, chunkLimit(st.host.Settings()))
+	pc := w.chunkFor(chunk.Stream, len(items), load, chunkLimit(st.host.Settings()))
 	highest, known := w.tracking.highest(keyOf(t, chunk.Sequence, reference))
-	had, count, named := len(d.data), d.Count, len(reference) > 0
+	had, count, named := len(pc.data), pc.Count, len(reference) > 0
 	for rest, ok := it.Parse(items, filtered); ok; rest, ok = it.Parse(rest, filtered) {
 		if named && known && it.ID <= highest {
 			continue
 		}
 		highest, known = it.ID, true
-		d.data = append(d.data, it.Raw...)
-		d.Count += uint32(it.Count)
-		d.Entries++
-		if hash := chunk.Hash(it.Filter); !slices.Contains(d.hashes[max(0, len(d.hashes)-1):], hash) {
-			d.hashes = append(d.hashes, hash)
+		pc.data = append(pc.data, it.Raw...)
+		pc.Count += uint32(it.Count)
+		pc.Entries++
+		if hash := chunk.Hash(it.Filter); !slices.Contains(pc.hashes[max(0, len(pc.hashes)-1):], hash) {
+			pc.hashes = append(pc.hashes, hash)
 		}
 	}
-	if named && d.Count > count {
-		w.setTracking(d, keyChangedBy(t, chunk.Sequence, reference), highest)
+	if named && pc.Count > count {
+		w.setTracking(pc, keyChangedBy(t, chunk.Sequence, reference), highest)
 	}
-	w.charge(d, len(d.data)-had)
-	st.host.Counters().Published += uint64(d.Count - count)
-	return d
+	w.charge(pc, len(pc.data)-had)
+	st.host.Counters().Published += uint64(pc.Count - count)
+	return pc
 }

@@ -21,8 +21,8 @@ func RegionSource(log Source) Source {
 
 type regionSource struct{ log *store.Queue }
 
-func (l regionSource) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
-	l.log.ReadRegions(from, to, maxBytes, sendable, done)
+func (s regionSource) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+	s.log.ReadRegions(from, to, maxBytes, sendable, done)
 }
 
 // Copies gives a stream access to the copies of its log in a cluster. Any goroutine may call its methods.

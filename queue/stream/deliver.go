@@ -19,19 +19,19 @@ func (st *Stream) deliver(now int64, out *queue.Effects) {
 		return
 	}
 	if len(rs.ready) > 0 {
-		v, moved := scratchPool.Get().(*scratch), false
-		v.converted = 0
+		sc, moved := scratchPool.Get().(*scratch), false
+		sc.converted = 0
 		for _, r := range rs.ready {
 			if before := r.block; r.waits == forTurn {
-				r.waits = st.deliverTo(now, r, v, out)
+				r.waits = st.deliverTo(now, r, sc, out)
 				r.starved = r.waits == forRoom
 				r.shown.Store(r.offset)
 				moved = moved || r.block != before || !before.covers(r.seq)
 			}
 		}
-		st.resumeLater(v.yielded)
-		v.yielded = false
-		scratchPool.Put(v)
+		st.resumeLater(sc.yielded)
+		sc.yielded = false
+		scratchPool.Put(sc)
 		rs.ready = slices.DeleteFunc(rs.ready, func(r *reader) bool { return r.waits != forTurn })
 		if len(rs.ready) > 0 { // these readers have left conversions for the next batch; another one goes first
 			first := rs.ready[0]
@@ -82,30 +82,30 @@ type scratch struct {
 var scratchPool = sync.Pool{New: func() any { return new(scratch) }}
 
 // flush hands the batch to r's session.
-func (st *Stream) flush(r *reader, v *scratch, out *queue.Effects) {
-	if len(v.batch) == 0 {
+func (st *Stream) flush(r *reader, sc *scratch, out *queue.Effects) {
+	if len(sc.batch) == 0 {
 		return
 	}
 	out.Hold(r.c.Session)
-	r.c.Session.Deliver(r.c, v.batch)
-	st.counters.Delivered += uint64(len(v.batch))
-	clear(v.messages[:len(v.batch)])
-	clear(v.batch)
-	v.batch, v.headers = v.batch[:0], v.headers[:0]
+	r.c.Session.Deliver(r.c, sc.batch)
+	st.counters.Delivered += uint64(len(sc.batch))
+	clear(sc.messages[:len(sc.batch)])
+	clear(sc.batch)
+	sc.batch, sc.headers = sc.batch[:0], sc.headers[:0]
 }
 
 // deliverTo delivers to r until r has to wait, and returns the reason.
-func (st *Stream) deliverTo(now int64, r *reader, v *scratch, out *queue.Effects) readerWait {
+func (st *Stream) deliverTo(now int64, r *reader, sc *scratch, out *queue.Effects) readerWait {
 	rs := &st.readers
-	v.room, r.room, v.missed = r.room, 0, 0
+	sc.room, r.room, sc.missed = r.room, 0, 0
 	if p := r.progress; p != nil && !p.reading {
 		return forElection
 	} else if p != nil && (r.filter != nil || r.c.Selector() != nil) {
 		st.progressed(now) // the reader may pass messages without a delivery
 	}
-	defer st.flush(r, v, out)
+	defer st.flush(r, sc, out)
 	for r.credit > 0 {
-		if wait, ok := st.findBlock(r, v); !ok {
+		if wait, ok := st.findBlock(r, sc); !ok {
 			return wait
 		}
 		r.block.used = now
@@ -127,16 +127,16 @@ func (st *Stream) deliverTo(now int64, r *reader, v *scratch, out *queue.Effects
 				if r.block != nil {
 					continue
 				}
-				r.keepRoom(v)
+				r.keepRoom(sc)
 				st.cache.requestPart(r)
 				return forBlock
 			}
-			if !v.mayConvert(c, r.offset) {
-				r.keepRoom(v)
+			if !sc.mayConvert(c, r.offset) {
+				r.keepRoom(sc)
 				return forTurn
 			}
 		}
-		if !deliver(c, r, v, out) {
+		if !deliver(c, r, sc, out) {
 			rs.starved = append(rs.starved, r)
 			return forRoom
 		}
@@ -145,7 +145,7 @@ func (st *Stream) deliverTo(now int64, r *reader, v *scratch, out *queue.Effects
 }
 
 // findBlock sets r.block to a block with the chunk at which r stands. If there is none, ok is false and r has to wait.
-func (st *Stream) findBlock(r *reader, v *scratch) (wait readerWait, ok bool) {
+func (st *Stream) findBlock(r *reader, sc *scratch) (wait readerWait, ok bool) {
 	if r.seq > st.last {
 		if r.damaged && st.last >= st.leaderInfo.announced { // else st.next counts later chunks too
 			st.jump(r, st.next.Load())
@@ -156,7 +156,7 @@ func (st *Stream) findBlock(r *reader, v *scratch) (wait readerWait, ok bool) {
 	if !r.block.covers(r.seq) {
 		r.block = st.cache.find(r)
 		if r.block == nil {
-			r.keepRoom(v)
+			r.keepRoom(sc)
 			st.cache.request(r)
 			return forBlock, false
 		}
@@ -165,26 +165,26 @@ func (st *Stream) findBlock(r *reader, v *scratch) (wait readerWait, ok bool) {
 }
 
 // mayConvert reports whether c is converted already, or the batch may still convert it. It counts the conversion.
-func (v *scratch) mayConvert(c *cached, offset uint64) bool {
+func (sc *scratch) mayConvert(c *cachedChunk, offset uint64) bool {
 	if c.converted(offset) {
 		return true
 	}
-	if v.converted >= partBytes {
+	if sc.converted >= partBytes {
 		return false
 	}
-	v.converted += c.weight()
+	sc.converted += c.weight()
 	return true
 }
 
 // keepRoom is called before r waits for a read. The room of a starved session may be gone by the end of each read.
-func (r *reader) keepRoom(v *scratch) {
-	if r.starved && len(v.batch) == 0 {
+func (r *reader) keepRoom(sc *scratch) {
+	if r.starved && len(sc.batch) == 0 {
 		r.room = r.askRoom()
 	}
 }
 
 // enter moves r to the next chunk that exists in its block, and returns that chunk; nil if there is none.
-func (st *Stream) enter(r *reader) *cached {
+func (st *Stream) enter(r *reader) *cachedChunk {
 	b := r.block
 	if first := b.first(); r.seq < first {
 		r.seq, r.at, r.passed, r.damaged = first, 0, 0, b.lost > 0 // else retention has removed them
@@ -220,12 +220,12 @@ func (st *Stream) skipped(from, to uint64) {
 
 // deliverMessages delivers the messages of c, or of its part, while r has credit. It returns false if r's session has
 // no room, or if r yields.
-func (st *Stream) deliverMessages(c *cached, r *reader, v *scratch, out *queue.Effects) bool {
+func (st *Stream) deliverMessages(c *cachedChunk, r *reader, sc *scratch, out *queue.Effects) bool {
 	filter := r.filter
 	if c.Format == chunk.Stream {
 		filter = nil // deliverTo has applied the filter to the whole chunk
 		if c.otherBuf == nil && r.block.bytes > int64(partBytes) {
-			st.flush(r, v, out)
+			st.flush(r, sc, out)
 			st.cache.forgetOthers(r.block)
 		}
 	}
@@ -245,26 +245,26 @@ func (st *Stream) deliverMessages(c *cached, r *reader, v *scratch, out *queue.E
 			st.counters.Skipped++
 		} else if offset >= r.offset && filter.matches(e.Header) {
 			var yields bool
-			selected, yields = st.selects(r, &e, offset, v)
+			selected, yields = st.selects(r, &e, offset, sc)
 			if yields {
-				v.yielded = true
+				sc.yielded = true
 				return false
 			}
 		}
 		if selected {
-			if v.room <= 0 || len(v.batch) == len(v.messages) {
-				st.flush(r, v, out)
-				v.room = r.c.Session.Room(r.c)
-				if v.room <= 0 {
+			if sc.room <= 0 || len(sc.batch) == len(sc.messages) {
+				st.flush(r, sc, out)
+				sc.room = r.c.Session.Room(r.c)
+				if sc.room <= 0 {
 					return false
 				}
 			}
-			m, from := &v.messages[len(v.batch)], len(v.headers)
-			v.headers = amqp.AppendHeaderWith(v.headers, e.Header, queue.OffsetHeader, int64(offset))
-			m.View(buf, e.Address, v.headers[from:], e.Body)
+			m, from := &sc.messages[len(sc.batch)], len(sc.headers)
+			sc.headers = amqp.AppendHeaderWith(sc.headers, e.Header, queue.OffsetHeader, int64(offset))
+			m.View(buf, e.Address, sc.headers[from:], e.Body)
 			h := st.readers.handleFor(r, offset)
-			v.batch = append(v.batch, queue.Delivery{Message: m, Handle: h, Queue: st.host.Queue()})
-			v.room -= m.Footprint() + queue.DeliveryOverhead
+			sc.batch = append(sc.batch, queue.Delivery{Message: m, Handle: h, Queue: st.host.Queue()})
+			sc.room -= m.Footprint() + queue.DeliveryOverhead
 			r.credit--
 		}
 		r.at, r.passed, r.offset = len(data)-len(rest), r.passed+1, max(r.offset, offset+1)
@@ -276,7 +276,7 @@ func (st *Stream) deliverMessages(c *cached, r *reader, v *scratch, out *queue.E
 }
 
 // leaveEntries moves r to the next part of c, or to the next chunk.
-func (r *reader) leaveEntries(c *cached) {
+func (r *reader) leaveEntries(c *cachedChunk) {
 	r.at, r.passed = 0, 0
 	if c.partEnd == 0 || c.partEnd >= c.Count {
 		r.seq++
@@ -292,18 +292,18 @@ const missedMax = 8192
 // selects reports whether the selector of r's consumer, if any, selects the message at an offset. The selector sees the
 // message as the consumer would, with the header x-stream-offset. If yields is set, the answer has to wait for the next
 // batch.
-func (st *Stream) selects(r *reader, e *chunk.Entry, offset uint64, v *scratch) (selected, yields bool) {
+func (st *Stream) selects(r *reader, e *chunk.Entry, offset uint64, sc *scratch) (selected, yields bool) {
 	sel := r.c.Selector()
 	if sel == nil {
 		return true, false
 	}
-	if v.missed >= missedMax {
+	if sc.missed >= missedMax {
 		return false, true
 	}
-	m, from := selector.Message{Address: e.Address, Header: e.Header}, len(v.headers)
+	m, from := selector.Message{Address: e.Address, Header: e.Header}, len(sc.headers)
 	if r.asksOffset {
-		v.headers = amqp.AppendHeaderWith(v.headers, e.Header, queue.OffsetHeader, int64(offset))
-		m.Header, v.headers = v.headers[from:], v.headers[:from]
+		sc.headers = amqp.AppendHeaderWith(sc.headers, e.Header, queue.OffsetHeader, int64(offset))
+		m.Header, sc.headers = sc.headers[from:], sc.headers[:from]
 	}
 	selected, yields = st.host.Select(sel, &m)
 	if yields {
@@ -311,7 +311,7 @@ func (st *Stream) selects(r *reader, e *chunk.Entry, offset uint64, v *scratch) 
 	}
 	st.counters.Examined++
 	if !selected {
-		v.missed++
+		sc.missed++
 	}
 	return selected, false
 }

@@ -9,7 +9,8 @@
 //  3. Offset, time and position never decrease from one chunk to the next. So a binary search over the chunks finds
 //     each of them, and a stream has no index of its own.
 //  4. Only the leader changes the log, and only while queue.Host.Mode is not Paused.
-//  5. A publish is confirmed only when its chunk is committed. A consumer gets only committed chunks.
+//  5. A publish is confirmed only when its chunk is committed, or when the stream is deleted. A consumer gets only
+//     committed chunks.
 //  6. Chunks are appended only when all earlier chunks have an outcome, unless the node stops. So the offsets of a
 //     refused chunk are still free, and a refusal leaves no gap.
 //  7. In a cluster each publish has a producer ID and a number. Each chunk lists the numbers that the log has and that
@@ -30,8 +31,8 @@
 //	command      repeats until │   drops       chunks      in the log    confirms, and  │
 //	             answered      │   repeats                 and mirrors   advances last  │
 //	                           └───────────────────────────────────────────────┬────────┘
-//	                                                  rpc.Tail, or Copies.Watch │
-//	       every node                                                           ▼
+//	                                                 rpc.Tail, or Copies.Watch │
+//	       every node                                                          ▼
 //	  ┌──────────────────────────────────────────────────────────────────────────────────┐
 //	  │  oldest                                                                 last     │
 //	  │  [chunk][chunk][chunk][chunk][chunk][chunk][chunk][chunk][chunk][chunk][chunk]   │
@@ -52,6 +53,8 @@
 //	reader.go       consumers, with deliver.go, subscribe.go and filter.go
 //	group.go        single active consumers; progress.go stores their offsets for AMQP 0-9-1
 //	lru.go          the cache for blocks (block_cache.go) and for pages (tail.go, page.go)
+//	block.go        chunks in memory; part.go converts large chunks in parts
+//	watch.go        notices of a new leader and of the deletion
 //	seek.go         searches in the log, for describe.go
 //	cluster.go      what the leader and the other nodes tell each other; copies.go reads their copies
 //

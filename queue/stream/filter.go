@@ -41,7 +41,7 @@ func (f *filter) matches(header []byte) bool {
 }
 
 // matchesChunk reports whether f selects any message of c.
-func (f *filter) matchesChunk(c *cached) bool {
+func (f *filter) matchesChunk(c *cachedChunk) bool {
 	if f == nil {
 		return true
 	}

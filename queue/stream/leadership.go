@@ -90,16 +90,16 @@ func (st engine) Lead(now int64, px *queue.Proxy, out *queue.Effects) {
 // own publishes.
 func (st engine) StepDown(_ int64, px *queue.Proxy, out *queue.Effects) {
 	w := &st.writer
-	w.each(func(d *pendingChunk) { st.resend(d, px, out) })
+	w.each(func(pc *pendingChunk) { st.resend(pc, px, out) })
 	px.SkipTo(w.numbered)
 	w.reset()
 	st.groups.forgetMembers()
 }
 
-// resend leaves this node's publishes in d to px. Their messages are rebuilt from the chunk's entries.
-func (st *Stream) resend(d *pendingChunk, px *queue.Proxy, out *queue.Effects) {
-	rest := d.data
-	for _, r := range d.runs {
+// resend leaves this node's publishes in pc to px. Their messages are rebuilt from the chunk's entries.
+func (st *Stream) resend(pc *pendingChunk, px *queue.Proxy, out *queue.Effects) {
+	rest := pc.data
+	for _, r := range pc.runs {
 		if r.repeat && r.producer == st.producerID { // from Lead, so its message is committed or will never be
 			st.answer(&r, false, out)
 		}
@@ -114,7 +114,7 @@ func (st *Stream) resend(d *pendingChunk, px *queue.Proxy, out *queue.Effects) {
 				continue
 			}
 			var m amqp.Message
-			m.View(d.buf, e.Address, e.Header, e.Body)
+			m.View(pc.buf, e.Address, e.Header, e.Body)
 			px.Resend(r.number+i, m.Clone(), r.reply.Plus(i))
 		}
 	}

@@ -21,7 +21,7 @@ type lru[V cacheValue, K, W any] struct {
 	bytes   int64
 	sweepAt int64 // when unused values are dropped; 0: there are no values
 
-	loads []*load[K, W] // in order of request
+	loads []*cacheLoad[K, W] // in order of request
 }
 
 // A cacheValue is a pointer to a struct that embeds a cacheEntry.
@@ -40,8 +40,8 @@ type cacheEntry struct {
 
 func (e *cacheEntry) entry() *cacheEntry { return e }
 
-// A load is a read of a value that the cache lacks.
-type load[K, W any] struct {
+// A cacheLoad is a read of a value that the cache lacks.
+type cacheLoad[K, W any] struct {
 	key     K
 	waiting []W
 	started bool // for the cache's owner
@@ -100,9 +100,9 @@ func (c *lru[V, K, W]) sweep(now int64) {
 	})
 }
 
-// evict drops the values that were used longest ago, until the cache is within its limits. It may keep most values, or
-// whenFull values while the node's cache is full, as far as the account allows. One value may exceed cacheBytesMax, or
-// a large message would be read again for each reader.
+// evict drops the values that were used longest ago, until the cache is within its limits. The limit on the number of
+// values is most, or whenFull while the node's cache is full. The account may allow fewer. A single value may exceed
+// cacheBytesMax, because otherwise a large message would be read again for each reader.
 func (c *lru[V, K, W]) evict(most, whenFull int, node *queue.Cache) {
 	for len(c.list) > most || len(c.list) > 1 && c.bytes > cacheBytesMax ||
 		len(c.list) > whenFull && node.Full() || !c.account.MayCache(c.bytes) {
@@ -113,20 +113,20 @@ func (c *lru[V, K, W]) evict(most, whenFull int, node *queue.Cache) {
 
 // await makes w wait for the first load whose key suits, and returns nil. If there is no such load, await adds a load
 // with the given key, and returns that load for the caller to start.
-func (c *lru[V, K, W]) await(w W, key K, suits func(K) bool) *load[K, W] {
+func (c *lru[V, K, W]) await(w W, key K, suits func(K) bool) *cacheLoad[K, W] {
 	for _, l := range c.loads {
 		if suits(l.key) {
 			l.waiting = append(l.waiting, w)
 			return nil
 		}
 	}
-	l := &load[K, W]{key: key, waiting: []W{w}}
+	l := &cacheLoad[K, W]{key: key, waiting: []W{w}}
 	c.loads = append(c.loads, l)
 	return l
 }
 
 // endLoad removes l from the loads, so that no further reader waits for l. It reports whether l was listed.
-func (c *lru[V, K, W]) endLoad(l *load[K, W]) bool {
+func (c *lru[V, K, W]) endLoad(l *cacheLoad[K, W]) bool {
 	i := slices.Index(c.loads, l)
 	if i >= 0 {
 		c.loads = slices.Delete(c.loads, i, i+1)

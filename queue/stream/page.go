@@ -32,7 +32,7 @@ func (p *page) release() { p.Release() }
 // pageOf decodes the first of some chunks with consecutive numbers, up to a weight of maxBytes. whole is the number of
 // the chunks that are decoded to their ends. A large chunk has a page to itself, with the part that begins at offset;
 // pageOf waits for its turn then. The caller must release the page.
-func (tc *tailCache) pageOf(chunks []cached, offset uint64, maxBytes int) (p *page, whole int) {
+func (tc *tailCache) pageOf(chunks []cachedChunk, offset uint64, maxBytes int) (p *page, whole int) {
 	p = newPage(chunks[0].Offset, chunks[0].Offset)
 	stream, budget := tc.stream.host.Config().Name, tc.budget
 	var arena amqp.Arena
@@ -86,9 +86,9 @@ func copyEntry(address, header, body []byte, arena *amqp.Arena, budget *queue.Ca
 	return m
 }
 
-// pages is the content of a tailCache. Its list is sorted by First, and the pages may overlap. A load has the offset
-// that its page must cover.
-type pages struct {
+// A pageCache is the content of a tailCache. Its list is sorted by First, and the pages may overlap. A load has the
+// offset that its page must cover.
+type pageCache struct {
 	lru[*page, uint64, func(*queue.Page)]
 	sampled bool     // a page has set TailState.AverageSize
 	starts  []cursor // the offsets at which some chunks begin, ascending
@@ -154,7 +154,7 @@ func (tc *tailCache) add(p *page, from, end cursor, epoch uint32) (first bool) {
 }
 
 // addStart remembers where a chunk begins. A subscription that reads on needs no search then.
-func (c *pages) addStart(start cursor) {
+func (c *pageCache) addStart(start cursor) {
 	i := sort.Search(len(c.starts), func(i int) bool { return c.starts[i].offset >= start.offset })
 	if i < len(c.starts) && c.starts[i].offset == start.offset {
 		return
@@ -168,7 +168,7 @@ func (c *pages) addStart(start cursor) {
 	}
 }
 
-func (c *pages) clear() {
+func (c *pageCache) clear() {
 	c.dropAll()
 	c.starts = nil
 }

@@ -15,7 +15,7 @@ import (
 var partBytes = 4 << 20
 
 // weight returns the approximate memory of the messages of c in Format AMQP091, in bytes.
-func (c *cached) weight() int {
+func (c *cachedChunk) weight() int {
 	if c.Format == chunk.Stream {
 		return chunk.Weight(c.data)
 	}
@@ -23,17 +23,17 @@ func (c *cached) weight() int {
 }
 
 // large reports whether c is converted in parts.
-func (c *cached) large() bool { return c.Format == chunk.Stream && c.weight() > partBytes }
+func (c *cachedChunk) large() bool { return c.Format == chunk.Stream && c.weight() > partBytes }
 
 // converted reports whether c.other is there, and has the message with an offset if c has it.
-func (c *cached) converted(offset uint64) bool {
+func (c *cachedChunk) converted(offset uint64) bool {
 	i := max(offset, c.Offset) - c.Offset
 	return c.otherBuf != nil && (c.partEnd == 0 || uint64(c.partFirst) <= i && i < uint64(c.partEnd))
 }
 
 // convertPart sets c.other to the part of a large chunk that begins at an offset, or at the chunk's first message if
 // that is later. It waits for its turn, so the caller must not be a runner. c must not be in a cache yet.
-func (c *cached) convertPart(offset uint64, stream string, a *queue.Account) {
+func (c *cachedChunk) convertPart(offset uint64, stream string, a *queue.Account) {
 	c.forgetOther()
 	first := uint32(min(max(offset, c.Offset), c.End()-1) - c.Offset)
 	a.Unpack(func() {
@@ -48,7 +48,7 @@ func (c *cached) convertPart(offset uint64, stream string, a *queue.Account) {
 }
 
 // findPart returns a block with the part of its chunk at which r stands; nil if there is none.
-func (c *blocks) findPart(r *reader) *block {
+func (c *blockCache) findPart(r *reader) *block {
 	for _, b := range c.list {
 		if b.from == r.seq && len(b.chunks) == 1 && b.chunks[0].partEnd != 0 && b.chunks[0].converted(r.offset) {
 			return b
@@ -58,7 +58,7 @@ func (c *blocks) findPart(r *reader) *block {
 }
 
 // requestPart makes r wait for a block that has only its chunk, with the part that begins at its offset.
-func (c *blocks) requestPart(r *reader) {
+func (c *blockCache) requestPart(r *reader) {
 	want := blockRequest{from: r.seq, part: true, offset: r.offset}
 	c.await(r, want, func(o blockRequest) bool { return o == want })
 }

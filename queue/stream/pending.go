@@ -62,23 +62,23 @@ type pendingChunk struct {
 }
 
 // addRun adds a publish.
-func (d *pendingChunk) addRun(r *publishRun) {
-	if n := len(d.runs); n > 0 && d.runs[n-1].continues(r) {
-		d.runs[n-1].n++
+func (pc *pendingChunk) addRun(r *publishRun) {
+	if n := len(pc.runs); n > 0 && pc.runs[n-1].continues(r) {
+		pc.runs[n-1].n++
 	} else {
-		d.runs = append(d.runs, *r)
+		pc.runs = append(pc.runs, *r)
 	}
 }
 
-// release releases the commands and, unless the cache takes them over, the entries.
-func (d *pendingChunk) release(cached bool) {
-	for i := range d.runs {
-		if m := d.runs[i].command; m != nil {
+// release releases the commands and, unless keep is set, the entries.
+func (pc *pendingChunk) release(keep bool) {
+	for i := range pc.runs {
+		if m := pc.runs[i].command; m != nil {
 			m.Release(1)
 		}
 	}
-	if !cached {
-		d.buf.Release(1)
+	if !keep {
+		pc.buf.Release(1)
 	}
 }
 
@@ -123,8 +123,8 @@ func (w *writer) idle() bool { return len(w.waiting)+len(w.inFlight) == 0 }
 // each calls f for all pending chunks, in order.
 func (w *writer) each(f func(*pendingChunk)) {
 	for _, list := range [...][]*pendingChunk{w.inFlight, w.waiting} {
-		for _, d := range list {
-			f(d)
+		for _, pc := range list {
+			f(pc)
 		}
 	}
 }
@@ -137,15 +137,15 @@ func (w *writer) lastChunk() *pendingChunk {
 	return w.inFlight[len(w.inFlight)-1]
 }
 
-// charge counts n more bytes of d.
-func (w *writer) charge(d *pendingChunk, n int) {
-	d.bytes += n
+// charge counts n more bytes of pc.
+func (w *writer) charge(pc *pendingChunk, n int) {
+	pc.bytes += n
 	w.bytes += n
 }
 
 // reset releases everything, without answering the publishers.
 func (w *writer) reset() {
-	w.each(func(d *pendingChunk) { d.release(false) })
+	w.each(func(pc *pendingChunk) { pc.release(false) })
 	w.full.Clear()
 	account := w.tracking.usage.account
 	account.Track(-w.tracking.usage.memory)
@@ -157,41 +157,41 @@ func (w *writer) reset() {
 // tracking record. It begins a new chunk if the load of the last chunk would exceed limit bytes.
 func (w *writer) chunkFor(format chunk.Format, size int, more Load, limit int) *pendingChunk {
 	if n := len(w.waiting); n > 0 && len(w.waiting[n-1].tracking) < changesMax {
-		d := w.waiting[n-1]
+		pc := w.waiting[n-1]
 		if more.count == 0 {
-			return d
+			return pc
 		}
-		if (d.Count == 0 || d.Format == format) && d.load.add(more, limit) {
-			if need := len(d.data) + size; need > cap(d.data) {
-				d.moveTo(amqp.NewBuffer(need))
+		if (pc.Count == 0 || pc.Format == format) && pc.load.add(more, limit) {
+			if need := len(pc.data) + size; need > cap(pc.data) {
+				pc.moveTo(amqp.NewBuffer(need))
 			}
-			d.Format = format
-			return d
+			pc.Format = format
+			return pc
 		}
 	}
 	if n := len(w.waiting); n > 0 {
 		w.waiting[n-1].shrink()
 	}
-	d := &pendingChunk{buf: amqp.NewBuffer(max(size, min(max(w.size, w.bytes), limit))), load: more}
-	d.Format, d.data = format, d.buf.Bytes()[:0]
-	w.waiting = append(w.waiting, d)
-	w.charge(d, pendingOverhead)
-	return d
+	pc := &pendingChunk{buf: amqp.NewBuffer(max(size, min(max(w.size, w.bytes), limit))), load: more}
+	pc.Format, pc.data = format, pc.buf.Bytes()[:0]
+	w.waiting = append(w.waiting, pc)
+	w.charge(pc, pendingOverhead)
+	return pc
 }
 
 // anyChunk returns a waiting chunk with room for a change of a tracking record. The chunk may stay without messages.
 func (w *writer) anyChunk() *pendingChunk { return w.chunkFor(chunk.AMQP091, 0, Load{}, 0) }
 
 // shrink moves the entries to a smaller buffer, if they fill less than half of theirs.
-func (d *pendingChunk) shrink() {
-	if 2*len(d.data) < cap(d.data) && cap(d.data) > 1 {
-		d.moveTo(amqp.TightBuffer(len(d.data)))
+func (pc *pendingChunk) shrink() {
+	if 2*len(pc.data) < cap(pc.data) && cap(pc.data) > 1 {
+		pc.moveTo(amqp.TightBuffer(len(pc.data)))
 	}
 }
 
 // moveTo moves the entries to b, and takes over the caller's reference to it.
-func (d *pendingChunk) moveTo(b *amqp.Buffer) {
-	d.data = append(b.Bytes()[:0], d.data...)
-	d.buf.Release(1)
-	d.buf = b
+func (pc *pendingChunk) moveTo(b *amqp.Buffer) {
+	pc.data = append(b.Bytes()[:0], pc.data...)
+	pc.buf.Release(1)
+	pc.buf = b
 }

@@ -28,7 +28,7 @@ type Stream struct {
 	writer     writer // empty unless this node leads
 	readers    readers
 	joining    int // consumers whose start is being looked for
-	cache      blocks
+	cache      blockCache
 	counters   consumerCounters // of this node's consumers, until they are added to the leader's counters
 	leaderInfo leaderInfo
 	peers      map[*queue.Peer]*peerInfo // nil unless peers have reported consumers
@@ -78,13 +78,6 @@ var (
 	_ queue.LocalConsumers = engine{}
 	_ queue.Upstream       = engine{}
 )
-
-// The actor finds the optional interfaces by type assertions, which would fail in silence.
-var _ interface {
-	queue.LocalConsumers
-	queue.Clustered
-	queue.Upstream
-} = engine{}
 
 func (st engine) NeedsStart() bool { return st.host.Log() != nil }
 
@@ -155,9 +148,9 @@ func (st engine) Drop(*queue.Effects) { st.deleted.Store(true) }
 func (st *Stream) close(out *queue.Effects) {
 	gone := st.host.Deleted()
 	st.deleted.Store(gone) // for a deletion by another node
-	st.writer.each(func(d *pendingChunk) {
-		for i := range d.runs {
-			if r := &d.runs[i]; gone {
+	st.writer.each(func(pc *pendingChunk) {
+		for i := range pc.runs {
+			if r := &pc.runs[i]; gone {
 				r.answer(r.reply.OKIfDeleted(), out)
 			}
 		}

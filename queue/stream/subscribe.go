@@ -47,8 +47,8 @@ type Chunk struct {
 // Len returns the size of the entries in bytes.
 func (c *Chunk) Len() int {
 	n := len(c.Data)
-	for _, l := range c.Regions {
-		n += l.Size
+	for _, region := range c.Regions {
+		n += region.Size
 	}
 	return n
 }
@@ -58,7 +58,7 @@ func (c *Chunk) Len() int {
 const joinedMax = 1000 << 10
 
 // join adds the entries of next to c, if both are file regions and a client cannot tell the result from one chunk.
-func (c *Chunk) join(next *cached) bool {
+func (c *Chunk) join(next *cachedChunk) bool {
 	if len(c.Regions) == 0 || next.region == nil || next.Offset != c.End() || next.Time != c.Time ||
 		c.Size+next.Size > joinedMax || c.Count+next.Count > chunk.MaxCount {
 		return false
@@ -118,15 +118,15 @@ func sendable(rec *store.Message) bool {
 
 // deliverChunk delivers c to a subscription, unless c has nothing for the subscription. The next chunks may go with c.
 // It returns false if there is no room.
-func (st *Stream) deliverChunk(c *cached, r *reader, v *scratch, out *queue.Effects) bool {
+func (st *Stream) deliverChunk(c *cachedChunk, r *reader, sc *scratch, out *queue.Effects) bool {
 	if c.End() <= r.offset || !r.filter.matchesChunk(c) {
 		r.seq, r.offset = r.seq+1, max(r.offset, c.End())
 		return true
 	}
-	to, d := r.sub.Subscriber, &v.chunk
-	if v.room <= 0 {
-		v.room = to.Room()
-		if v.room <= 0 {
+	to, d := r.sub.Subscriber, &sc.chunk
+	if sc.room <= 0 {
+		sc.room = to.Room()
+		if sc.room <= 0 {
 			return false
 		}
 	}
@@ -142,7 +142,7 @@ func (st *Stream) deliverChunk(c *cached, r *reader, v *scratch, out *queue.Effe
 	}
 	out.Hold(to)
 	to.Deliver(d)
-	v.room -= int(d.Size)
+	sc.room -= int(d.Size)
 	r.offset, r.checked, r.credit = d.End(), r.checked+d.Size, r.credit-1
 	st.counters.DeliveredNoAck += uint64(d.Count)
 	clear(d.Regions)

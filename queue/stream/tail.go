@@ -28,7 +28,7 @@ type tailCache struct {
 	source Source // nil while the stream has no log
 	last   uint64 // last chunk with messages below now.Next, or a later chunk
 	closed bool   // the cache has no readers any more
-	pages  pages
+	pages  pageCache
 }
 
 // A leadership tells one time of leading a stream from the next. It is zero while this node knows of no leader.

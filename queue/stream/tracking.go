@@ -62,20 +62,20 @@ func (tr *tracking) has(key chunk.Key) bool {
 	return ok
 }
 
-// setTracking changes a tracking record with the waiting chunk d.
-func (w *writer) setTracking(d *pendingChunk, key chunk.Key, value uint64) {
+// setTracking changes a tracking record with the waiting chunk pc.
+func (w *writer) setTracking(pc *pendingChunk, key chunk.Key, value uint64) {
 	tr := &w.tracking
-	if c := tr.pending[key]; c.in == d {
-		d.tracking[c.at].Value = value
+	if c := tr.pending[key]; c.in == pc {
+		pc.tracking[c.at].Value = value
 		return
 	}
 	if tr.pending == nil {
 		tr.pending = map[chunk.Key]change{}
 	}
 	key = tr.keep(key)
-	tr.pending[key] = change{d, len(d.tracking)}
-	d.tracking = append(d.tracking, chunk.TrackingRecord{Key: key, Value: value})
-	w.charge(d, len(key.Reference)+len(key.Owner)+itemOverhead)
+	tr.pending[key] = change{pc, len(pc.tracking)}
+	pc.tracking = append(pc.tracking, chunk.TrackingRecord{Key: key, Value: value})
+	w.charge(pc, len(key.Reference)+len(key.Owner)+itemOverhead)
 }
 
 // keep returns a copy of a borrowed key for one of the maps, and counts it if it is new.
@@ -112,16 +112,16 @@ const (
 	bucketFactor = 4        // bytes that each byte of messages adds; retention removes both together
 )
 
-func (a *tokenBucket) spent() bool { return a.used >= bucketBurst }
+func (b *tokenBucket) spent() bool { return b.used >= bucketBurst }
 
-func (a *tokenBucket) refill(now int64) {
-	a.used, a.at = max(0, a.used-max(0, now-a.at)*bucketRate), now
+func (b *tokenBucket) refill(now int64) {
+	b.used, b.at = max(0, b.used-max(0, now-b.at)*bucketRate), now
 }
 
 // spend counts a chunk that has the given bytes besides its entries, and the given Size.
-func (a *tokenBucket) spend(now int64, bytes int, size uint64) {
-	a.refill(now)
-	a.used = max(0, a.used+int64(bytes)-bucketFactor*int64(size))
+func (b *tokenBucket) spend(now int64, bytes int, size uint64) {
+	b.refill(now)
+	b.used = max(0, b.used+int64(bytes)-bucketFactor*int64(size))
 }
 
 // saveEdits plans a snapshot for the edits, if there are any. It waits for the end of a disk alarm and for the
@@ -139,23 +139,23 @@ func (st *Stream) saveEdits(now int64) {
 	}
 }
 
-// trailer returns the Trailer of d, which is about to be appended.
-func (tr *tracking) trailer(d *pendingChunk) (t chunk.Trailer) {
-	tr.since += int(d.Size)
+// trailer returns the Trailer of pc, which is about to be appended.
+func (tr *tracking) trailer(pc *pendingChunk) (t chunk.Trailer) {
+	tr.since += int(pc.Size)
 	tr.due = tr.due || tr.snapshot == 0 || tr.since >= snapshotShare*tr.usage.encoded() ||
-		d.seq-tr.snapshot >= snapshotEvery
+		pc.seq-tr.snapshot >= snapshotEvery
 	if tr.due && tr.inFlight == 0 {
 		for _, key := range tr.byAge() {
 			record := chunk.TrackingRecord{Key: key, Value: tr.committed[key].value}
 			t.Tracking = chunk.AppendTracking(t.Tracking, record)
 		}
-		tr.snapshot, tr.since, tr.due, tr.appended = d.seq, 0, false, tr.edits
+		tr.snapshot, tr.since, tr.due, tr.appended = pc.seq, 0, false, tr.edits
 	}
-	for _, record := range d.tracking {
+	for _, record := range pc.tracking {
 		t.Tracking = chunk.AppendTracking(t.Tracking, record)
 	}
-	tr.inFlight += len(d.tracking)
-	t.Back, t.Filter = d.seq-tr.snapshot, chunk.NewFilter(d.hashes)
+	tr.inFlight += len(pc.tracking)
+	t.Back, t.Filter = pc.seq-tr.snapshot, chunk.NewFilter(pc.hashes)
 	return t
 }
 
@@ -169,13 +169,13 @@ func (tr *tracking) byAge() []chunk.Key {
 	})
 }
 
-// resolve commits the changes of d if ok, and otherwise takes them back.
-func (tr *tracking) resolve(d *pendingChunk, ok bool) {
-	for _, record := range d.tracking {
+// resolve commits the changes of pc if ok, and otherwise takes them back.
+func (tr *tracking) resolve(pc *pendingChunk, ok bool) {
+	for _, record := range pc.tracking {
 		if ok {
 			tr.commit(record)
 		}
-		if tr.pending[record.Key].in != d {
+		if tr.pending[record.Key].in != pc {
 			continue
 		}
 		delete(tr.pending, record.Key)
@@ -183,14 +183,14 @@ func (tr *tracking) resolve(d *pendingChunk, ok bool) {
 			tr.usage.add(record.Key, -1)
 		}
 	}
-	if d.seq == 0 { // the chunk was not appended
+	if pc.seq == 0 { // the chunk was not appended
 		return
 	}
-	tr.inFlight -= len(d.tracking)
+	tr.inFlight -= len(pc.tracking)
 	switch {
-	case d.trailer.Back > 0:
+	case pc.trailer.Back > 0:
 	case ok:
-		tr.safe, tr.saved = d.seq, tr.appended
+		tr.safe, tr.saved = pc.seq, tr.appended
 	default:
 		tr.due = true
 	}

@@ -154,8 +154,7 @@ func (u *usage) limitFor(key chunk.Key) string {
 	case p.bytes+size > trackingBytesMax-trackingReserve && owners > ownerBytesLow:
 		return queue.LimitOfUser
 	case key.Kind != chunk.Sequence && owners > alarmBytesMax && u.account.Blocked():
-		// Publishers are blocked anyway.
-		return queue.LimitOfAlarm
+		return queue.LimitOfAlarm // only for offsets, because the alarm blocks publishers anyway
 	case !u.account.MayTrack(held, int64(size+recordMemory)):
 		return queue.LimitOfNode
 	}
