@@ -88,7 +88,8 @@ func (c *lru[V, K, W]) drop(unwanted func(V) bool) {
 // dropAll drops all values. Loads go on.
 func (c *lru[V, K, W]) dropAll() { c.drop(func(V) bool { return true }) }
 
-// sweep drops the values that were not used for a while, if that is due.
+// sweep drops the values that were not used for a while, if that is due. A last use far in the future means that the
+// clock was set back. A last use shortly after now is normal: other goroutines use pages during the runner's batch.
 func (c *lru[V, K, W]) sweep(now int64) {
 	if c.sweepAt == 0 || !clock.Elapsed(now, c.sweepAt, cacheLife) {
 		return
@@ -96,7 +97,7 @@ func (c *lru[V, K, W]) sweep(now int64) {
 	c.sweepAt = now + cacheLife
 	c.drop(func(v V) bool {
 		used := v.entry().used
-		return now-used >= cacheLife || used > now
+		return now-used >= cacheLife || used-now > cacheLife
 	})
 }
 
