@@ -38,13 +38,13 @@ const maxShownBytes = 50000; // maximum number of bytes of a message to display
 export const getMessages = (vhost, name) => openDialog({ title: t('Get messages from {name}', { name }), wide: true, body: () => html`<${Take} vhost=${vhost} name=${name} />` });
 
 function Take({ vhost, name }) {
-  const [got, getMessages] = useState(null), [error, setError] = useState(null), [busy, setBusy] = useState(false);
+  const [got, setGot] = useState(null), [error, setError] = useState(null), [busy, setBusy] = useState(false);
   const [many, setMany] = useState(1), [ackMode, setAckMode] = useState('ack_requeue_false');
   const go = async () => {
     setBusy(true);
     setError(null);
     try {
-      getMessages(await call('POST', path`queues/${vhost}/${name}/get`, { count: Number(many) || 1, ackmode: ackMode, encoding: 'auto', truncate: maxShownBytes }, { exact: true }));
+      setGot(await call('POST', path`queues/${vhost}/${name}/get`, { count: Number(many) || 1, ackmode: ackMode, encoding: 'auto', truncate: maxShownBytes }, { exact: true }));
     } catch (e) {
       setError(e);
     }
@@ -75,14 +75,14 @@ export const number = m => m.offset ?? m.position;
 
 function One({ vhost, name, found }) {
   const stream = 'offset' in found;
-  const [m, getMessages] = useState(null), [error, setError] = useState(null);
-  const openDialog = whole => call('GET', path`queues/${vhost}/${name}/messages` + query({ id: found.id, truncate: whole ? '' : maxShownBytes }), undefined, { exact: true })
+  const [m, setMessage] = useState(null), [error, setError] = useState(null);
+  const load = whole => call('GET', path`queues/${vhost}/${name}/messages` + query({ id: found.id, truncate: whole ? '' : maxShownBytes }), undefined, { exact: true })
     .then(a => a.messages[0] || Promise.reject(new Error(t('It is not there any more.'))));
-  useEffect(() => { openDialog().then(getMessages, setError); }, []);
+  useEffect(() => { load().then(setMessage, setError); }, []);
   const edit = async () => {
     const unchanged = watchView();
     try {
-      const all = await openDialog(true);
+      const all = await load(true);
       if (!unchanged()) return;
       // Omit user_id, as a copy must not claim to be from another user.
       const { user_id: _, ...properties } = Array.isArray(all.properties) ? {} : all.properties;

@@ -3,8 +3,8 @@
 import { shared } from './state.js';
 
 export function t(text, values) {
-  const brokerText = shared.language === 'zh' ? chinese[text] ?? text : text;
-  return values ? brokerText.replace(/\{(\w+)\}/g, (_, name) => values[name] ?? '') : brokerText;
+  const translated = shared.language === 'zh' ? chinese[text] ?? text : text;
+  return values ? translated.replace(/\{(\w+)\}/g, (_, name) => values[name] ?? '') : translated;
 }
 
 // brokerText translates texts from the broker, if a translation exists.

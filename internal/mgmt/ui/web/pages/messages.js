@@ -85,7 +85,7 @@ function filterOf(q) {
 
 // useMessages requests a page of messages. A request has a time limit, so it may take several to find enough.
 function useMessages(own, filter, selector, page, start) {
-  const [got, getMessages] = useState({}), [turn, again] = useState(0);
+  const [got, setGot] = useState({}), [turn, again] = useState(0);
   const key = [own, filter, selector, page, ...Object.values(start)].join('\n');
   useChanged(() => again(n => n + 1));
   useEffect(() => {
@@ -99,11 +99,11 @@ function useMessages(own, filter, selector, page, start) {
           messages = [...messages, ...a.messages];
           next = a.next;
           busy = !!next && messages.length < pageSize;
-          getMessages({ key, messages, next, ready: a.messages_ready, reached: a.rest?.from ?? a.next_position, busy });
+          setGot({ key, messages, next, ready: a.messages_ready, reached: a.rest?.from ?? a.next_position, busy });
         }
       } catch (error) {
         if (own_.signal.aborted) return;
-        getMessages(was => ({ ...(error.status === 400 ? { messages: [] } : was), key, busy: false, error })); // earlier messages do not answer a wrong search
+        setGot(was => ({ ...(error.status === 400 ? { messages: [] } : was), key, busy: false, error })); // earlier messages do not answer a wrong search
         if (!error.status) later = setTimeout(again, 2000, n => n + 1); // the broker does not answer
       }
     })();
@@ -136,7 +136,7 @@ function Search({ q, position, narrowed, range }) {
 
 // DeadLetters shows where and why the dead letters in a queue, or in a range of a stream, have died.
 function DeadLetters({ vhost, name, own, stream, range, selector }) {
-  const [got, getMessages] = useState({}), [turn, again] = useState(0);
+  const [got, setGot] = useState({}), [turn, again] = useState(0);
   useChanged(() => again(n => n + 1));
   useEffect(() => {
     const own_ = new AbortController();
@@ -154,11 +154,11 @@ function DeadLetters({ vhost, name, own, stream, range, selector }) {
           }
           next = a.next;
           others += a.others;
-          getMessages({ rows: [...groups.values()].sort((a, b) => b.messages - a.messages), others, reached: next && a.next_position });
+          setGot({ rows: [...groups.values()].sort((a, b) => b.messages - a.messages), others, reached: next && a.next_position });
         } while (next);
       } catch (error) {
         if (own_.signal.aborted) return;
-        getMessages(was => (error.status === 400 ? { rows: [] } : { ...was, error })); // the list of messages shows a wrong search
+        setGot(was => (error.status === 400 ? { rows: [] } : { ...was, error })); // the list of messages shows a wrong search
         if (!error.status) later = setTimeout(again, 2000, n => n + 1);
       }
     })();
