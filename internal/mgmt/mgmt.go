@@ -23,7 +23,7 @@ import (
 
 // A Host is the node that serves the API. Each package of the API gets only its own part of the Host.
 type Host interface {
-	Settings() *config.Config // the present settings
+	Settings() *config.Config // the current settings
 	rest.Host
 	admin.Links
 	operations.Host

@@ -15,8 +15,8 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/ui"
 )
 
-// staticFiles serves the web pages and the command-line tools. As in RabbitMQ they need no login: they contain nothing
-// secret.
+// staticFiles serves the web pages and the command-line tools. As in RabbitMQ they need no login, because the files
+// contain nothing secret.
 type staticFiles struct {
 	prefix string // of all paths; "" or "/something"
 	mqctl  program
@@ -87,7 +87,7 @@ func inHost(c rune) rune {
 // A program is mqctl, located next to the broker's own program.
 type program struct {
 	once sync.Once
-	path string // "" if it does not exist
+	path string // "" if mqctl does not exist
 	sum  string // SHA-256, hexadecimal
 }
 

@@ -13,7 +13,7 @@ import (
 )
 
 // exportDefinitions returns a definitions file, for the path's vhost or for the whole broker. With download=NAME
-// browsers save it under that name.
+// browsers save the file as NAME.
 func exportDefinitions(r *rest.Request) error {
 	var doc *definitions.Document
 	switch {
@@ -36,11 +36,11 @@ func exportDefinitions(r *rest.Request) error {
 }
 
 // leftOutHeader is the header for the number of entries that an import has left out. The status must be 204 without a
-// body, because RabbitMQ's clients expect it.
+// body, because RabbitMQ's clients expect that status.
 const leftOutHeader = "Warren-Left-Out"
 
-// importDefinitions imports a definitions file. It leaves out invalid entries, or with strict refuses the whole file.
-// With report the response lists the errors. With dry_run nothing is imported: see dryRunImport.
+// importDefinitions imports a definitions file. Invalid entries are left out. With strict an invalid entry refuses the
+// whole file. With report the response lists the errors. With dry_run nothing is imported: see dryRunImport.
 func importDefinitions(r *rest.Request) error {
 	file, err := r.ReadUpload()
 	if err != nil {
@@ -96,7 +96,7 @@ func writeRefused(e *view.Encoder, invalid []error) {
 	}
 }
 
-// dryRunImport returns the response that an import of doc would get. With diff it returns the changes.
+// dryRunImport returns the response that an import of doc would get. With diff the response lists the changes.
 func dryRunImport(r *rest.Request, doc *definitions.Document, all, strict, diff bool) error {
 	try := r.Broker().Review
 	if !all {

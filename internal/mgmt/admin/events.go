@@ -29,14 +29,14 @@ func emitPolicyCleared(r *rest.Request, name string, operator bool) {
 	r.Emit(event, "vhost", r.VHost.Name, "name", name)
 }
 
-// emitVHostLimits publishes the present limits of the path's vhost.
+// emitVHostLimits publishes the current limits of the path's vhost.
 func emitVHostLimits(r *rest.Request) {
 	limits := r.VHost.Limits()
 	r.Emit("parameter.set", "vhost", r.VHost.Name, "component", limitsComponent, "name", "limits", "value", limits)
 	emitLimits(r, "vhost.limits", limits, "vhost", r.VHost.Name)
 }
 
-// emitUserLimits publishes the present limits of the path's user.
+// emitUserLimits publishes the current limits of the path's user.
 func (api *API) emitUserLimits(r *rest.Request) {
 	if u, ok := api.Users.User(r.Param("user")); ok {
 		emitLimits(r, "user.limits", u.Limits, "username", u.Name)

@@ -10,7 +10,7 @@ import (
 )
 
 // authenticate checks another user's name and password, and reports the result of each back end. The status is 403 if
-// none accepts them.
+// no back end accepts the credentials.
 func (api *API) authenticate(r *rest.Request) error {
 	b, err := r.ReadJSON()
 	if err != nil {
@@ -28,7 +28,7 @@ func (api *API) authenticate(r *rest.Request) error {
 	return r.WriteObject(func(e *view.Encoder) { writeLogin(e, user, steps) })
 }
 
-// writeLogin describes a login. user is nil if it was refused.
+// writeLogin describes a login. user is nil if the login was refused.
 func writeLogin(e *view.Encoder, user *auth.Session, steps []auth.Step) {
 	if e.Array("steps") {
 		for _, s := range steps {
@@ -59,8 +59,8 @@ func writeVerdict(e *view.Encoder, v auth.Verdict) {
 }
 
 // explainAccess reports which back end allows or refuses a user's access to a vhost, and to a queue or exchange, and
-// why. Without a password it takes the login of the user's newest connection, because only that login has the user's
-// token. If there is none it asks the back ends by name, as for a certificate.
+// why. Without a password the check uses the login of the user's newest connection, because only that login has the
+// user's token. If the user has no connection the back ends are asked by name, as for a certificate.
 func (api *API) explainAccess(r *rest.Request) error {
 	raw, err := r.ReadBody(rest.MaxBody)
 	if err != nil {
@@ -116,7 +116,8 @@ func (api *API) explainAccess(r *rest.Request) error {
 	})
 }
 
-// newestConnection returns the login of the user's newest connection to this node, with its name; nil if there is none.
+// newestConnection returns the login of the user's newest connection to this node, and the connection's name. The login
+// is nil if the user has no connection.
 func newestConnection(r *rest.Request, user string) (login *auth.Session, name string) {
 	var newest time.Time
 	for _, c := range r.Broker().Clients() {
@@ -131,7 +132,7 @@ func newestConnection(r *rest.Request, user string) (login *auth.Session, name s
 }
 
 // accessChecks returns the permissions that a body asks about. A name without a type stands for the queue or exchange
-// that has it, or for both.
+// of that name, or for both.
 func accessChecks(r *rest.Request, b *rest.Body) []auth.Question {
 	all := []auth.Question{{Kind: auth.Vhost, Vhost: r.VHost.Name}}
 	name, kind := b.String("name", ""), auth.Kind(b.String("type", ""))

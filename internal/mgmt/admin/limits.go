@@ -55,7 +55,7 @@ func deleteVHostLimit(r *rest.Request) error {
 	return r.NoContent()
 }
 
-// listUserLimits lists the limits of the path's user, or those of all users that have any.
+// listUserLimits lists the limits of the path's user, or the limits of all users.
 func (api *API) listUserLimits(r *rest.Request) error {
 	all := api.Users.Users()
 	if r.HasParam("user") {

@@ -21,12 +21,12 @@ type Links interface {
 	RestartFederationLink(id string) (found bool)
 	Shovels() []link.Status
 	RestartShovel(vhost, name string) (found bool)
-	// CheckLink checks whether a parameter of component shovel or federation-upstream would work. It takes until the
-	// other brokers have answered, or until ctx ends.
+	// CheckLink checks whether a parameter of component shovel or federation-upstream would work. CheckLink blocks
+	// until the other brokers have answered, or until ctx ends.
 	CheckLink(ctx context.Context, p broker.Parameter) []link.Step
 }
 
-// listShovels lists the shovels. Those of the settings belong to no vhost, and are visible to administrators only.
+// listShovels lists the shovels. Shovels from the settings belong to no vhost, and are visible to administrators only.
 func (api *API) listShovels(r *rest.Request) error {
 	return writeLinks(r, slices.DeleteFunc(api.Links.Shovels(), func(s link.Status) bool {
 		if s.VHost == "" {
@@ -36,7 +36,7 @@ func (api *API) listShovels(r *rest.Request) error {
 	}))
 }
 
-// listFederationLinks lists the federation links, or only those that are not running.
+// listFederationLinks lists the federation links, or only the links that are not running.
 func (api *API) listFederationLinks(down bool) rest.Handler {
 	return func(r *rest.Request) error {
 		hidden := func(s link.Status) bool { return down && !s.Down || isHidden(r, s.VHost) }
@@ -82,8 +82,8 @@ func writeLink(r *rest.Request, e *view.Encoder, s link.Status) {
 	}
 }
 
-// writeLocalChannel writes the channel on which a link publishes here, for its message rates. connection is "" if there
-// is none.
+// writeLocalChannel writes the channel on which a link publishes here, for its message rates. connection is "" if the
+// link has no local connection.
 func writeLocalChannel(r *rest.Request, e *view.Encoder, connection string) {
 	c, ok := r.Broker().Client(connection)
 	if !ok {
@@ -117,8 +117,8 @@ func (api *API) restartShovel(r *rest.Request) error {
 // checkTimeout is the time limit for a check, shorter than the time-outs of clients.
 const checkTimeout = 20 * time.Second
 
-// checkLink checks the parameter in the body before it is set. The member name may say which parameter it is to
-// replace. If the value is unchanged, that parameter is checked as it runs, with the rights of its author.
+// checkLink checks the parameter in the body without setting the parameter. The member name may name a stored parameter
+// to replace. If the value is unchanged, the stored parameter is checked, with the rights of its author.
 func (api *API) checkLink(r *rest.Request) error {
 	component := r.Param("component")
 	if !parameter.IsLink(component) {

@@ -33,7 +33,7 @@ func linkAuthor(r *rest.Request) parameter.Author {
 }
 
 // unmask returns value with the secrets of the stored value in place of their masks. Only an administrator, who can
-// read a secret anyway, may use it for another purpose.
+// read a secret anyway, may use the secret for another purpose.
 func unmask(r *rest.Request, value, stored any) (any, error) {
 	whole, err := parameter.Unmasked(value, stored)
 	if err != nil || r.User.HasTag("administrator") {
@@ -44,7 +44,7 @@ func unmask(r *rest.Request, value, stored any) (any, error) {
 	was, _ := stored.(map[string]any)
 	for _, uri := range linkURIs {
 		if reflect.DeepEqual(given[uri], now[uri]) {
-			continue // it had no mask
+			continue // the URI had no mask
 		}
 		for _, key := range slices.Concat(slices.Sorted(maps.Keys(now)), slices.Sorted(maps.Keys(was))) {
 			if key != uri && !slices.Contains(tuningKeys, key) && !reflect.DeepEqual(now[key], was[key]) {
@@ -82,7 +82,7 @@ func (api *API) mayLink(r *rest.Request, value any) error {
 			problems = append(problems, err.Error())
 		}
 	}
-	trusts := func(v any) bool { // v is an upstream, or a member of a set of them
+	trusts := func(v any) bool { // v is an upstream, or a member of a set of upstreams
 		m, _ := v.(map[string]any)
 		return m["trust-user-id"] == true
 	}
@@ -92,7 +92,7 @@ func (api *API) mayLink(r *rest.Request, value any) error {
 	return parameter.Invalid(problems...)
 }
 
-// asList returns v if it is a list, and otherwise a list with v alone.
+// asList returns v if v is a list, and otherwise a list with v alone.
 func asList(v any) []any {
 	if list, ok := v.([]any); ok {
 		return list
@@ -102,7 +102,8 @@ func asList(v any) []any {
 
 var webPorts = map[string]string{"http": "80", "https": "443"}
 
-// mayConnect checks one URI of a link. vhost is for a URI that has none. Invalid URIs are refused elsewhere.
+// mayConnect checks one URI of a link. vhost is the default for a URI without a vhost. Invalid URIs are refused
+// elsewhere.
 func (api *API) mayConnect(r *rest.Request, uri, vhost string) error {
 	restricted := !linkAuthor(r).IsZero()
 	exempt := link.Exemptions(api.LinkSettings())
@@ -137,7 +138,7 @@ func mayConnectLocally(r *rest.Request, u *link.URI) error {
 	return nil
 }
 
-// prefetchPermissions asks the user's back end about the vhosts in a parameter before it calls change, which may hold a
+// prefetchPermissions asks the user's back end about the vhosts in a parameter before calling change, which may hold a
 // lock that other users need. The session remembers the answers for mayLink.
 func (api *API) prefetchPermissions(change rest.Handler) rest.Handler {
 	return func(r *rest.Request) error {

@@ -120,8 +120,8 @@ func mayChange(r *rest.Request, component string) error {
 	return nil
 }
 
-// mayChangeGlobal returns an error if the user, a policymaker, may not change the path's global parameter, because it
-// steers the whole cluster, its federation links or a migration.
+// mayChangeGlobal returns an error if the user, a policymaker, may not change the path's global parameter, because the
+// parameter steers the whole cluster, its federation links or a migration.
 func mayChangeGlobal(r *rest.Request) error {
 	for _, prefix := range []string{"cluster_", "internal", "migration", "mqtt_"} {
 		if strings.HasPrefix(r.Param("name"), prefix) {

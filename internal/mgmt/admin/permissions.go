@@ -8,7 +8,8 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
-// filterByPath returns the entries that belong to the user and the vhost in the path, as far as it contains them.
+// filterByPath returns the entries that belong to the user and the vhost in the path, as far as the path has a user or
+// a vhost.
 func filterByPath[T any](r *rest.Request, all []T, ownerOf func(T) (user, vhost string)) []T {
 	user, byUser := r.LookupParam("user")
 	vhost, byVHost := r.LookupParam("vhost")
@@ -151,8 +152,8 @@ func (api *API) putTopicPermission(r *rest.Request) error {
 	return r.Stored(isNew)
 }
 
-// deleteTopicPermissions deletes the user's topic permission for the exchange in the path, or all in the vhost if the
-// path has no exchange.
+// deleteTopicPermissions deletes the user's topic permission for the exchange in the path, or all the user's topic
+// permissions in the vhost if the path has no exchange.
 func (api *API) deleteTopicPermissions(r *rest.Request) error {
 	if len(api.topicPermissionsInPath(r)) == 0 {
 		return rest.ErrNotFound

@@ -73,7 +73,7 @@ func putPolicy(operator bool) rest.Handler {
 	}
 }
 
-// unlessFixed refuses a change of operator policies if the settings forbid it. The control socket is exempt.
+// unlessFixed refuses a change of operator policies if the settings forbid such changes. The control socket is exempt.
 func (api *API) unlessFixed(change rest.Handler) rest.Handler {
 	return func(r *rest.Request) error {
 		if api.FixedOperatorPolicies && !r.Local() {

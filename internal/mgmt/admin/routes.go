@@ -15,7 +15,7 @@ import (
 type API struct {
 	Users        *auth.Store
 	Links        Links
-	LinkSettings func() config.Links // returns the present settings
+	LinkSettings func() config.Links // returns the current settings
 
 	FixedOperatorPolicies bool // operator policies may be changed only through the control socket
 }

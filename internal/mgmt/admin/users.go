@@ -137,7 +137,7 @@ func deleteUser(r *rest.Request) error {
 	return r.NoContent()
 }
 
-// deleteUsers deletes several users. If one of them does not exist it deletes none.
+// deleteUsers deletes several users. If one of the users does not exist, no user is deleted.
 func (api *API) deleteUsers(r *rest.Request) error {
 	b, err := r.ReadJSON()
 	if err != nil {

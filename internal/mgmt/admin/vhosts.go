@@ -73,8 +73,8 @@ func writeVHost(r *rest.Request, e *view.Encoder, v *broker.VHost, peerSums rest
 	})
 }
 
-// putVHost creates a vhost, or changes the specified properties of an existing one. Older clients use defaultqueuetype
-// for the default queue type, as RabbitMQ did at first.
+// putVHost creates a vhost, or changes the specified properties of an existing vhost. Older clients use
+// defaultqueuetype for the default queue type, as RabbitMQ did at first.
 func putVHost(r *rest.Request) error {
 	b, err := r.ReadJSON()
 	if err != nil {
@@ -145,7 +145,8 @@ func startVHost(r *rest.Request) error {
 	return r.NoContent()
 }
 
-// writeTransactionStats writes this node's statistics of a vhost's transactions, if it has ever had any.
+// writeTransactionStats writes this node's statistics of a vhost's transactions, if the vhost has ever had a
+// transaction.
 func writeTransactionStats(e *view.Encoder, v *broker.VHost) {
 	if v.TransactionQueue() == nil || !e.Object("transactions") {
 		return

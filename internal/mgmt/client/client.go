@@ -1,6 +1,6 @@
 // Package client is a client for a node's management API, over the Unix socket in the data folder of a node on this
-// machine, or over the network. mqctl is built on it. It handles addresses, paths and errors, but not the contents of
-// requests and responses.
+// machine, or over the network. mqctl is built on the package. The package handles addresses, paths and errors, but not
+// the contents of requests and responses.
 package client
 
 import (
@@ -24,12 +24,12 @@ type Options struct {
 	Dir string // data folder of a node on this machine, used if URL is ""
 
 	URL            string // such as http://host:15672, with the node's path prefix, but without /api
-	User, Password string // those in URL take precedence
-	Token          string // used instead of them, unless it is ""
+	User, Password string // credentials in URL take precedence
+	Token          string // if not "", used instead of User and Password
 	TLS            *tls.Config
 }
 
-// A Client sends requests to one node. Several goroutines may use it.
+// A Client sends requests to one node. A Client is safe for concurrent use.
 type Client struct {
 	base           string // URL up to /api, exclusive
 	where          string // description for messages
@@ -116,7 +116,7 @@ func (c *Client) Get(ctx context.Context, path string, out any) error {
 	return c.Do(ctx, Request{Path: path, Out: out})
 }
 
-// Put sends in as JSON, unless it is nil.
+// Put sends in as JSON, unless in is nil.
 func (c *Client) Put(ctx context.Context, path string, in any) error {
 	return c.Do(ctx, Request{Method: http.MethodPut, Path: path, In: in})
 }

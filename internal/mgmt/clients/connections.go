@@ -12,8 +12,8 @@ import (
 	"github.com/warrenmq/warren/internal/stats"
 )
 
-// canAccessOthers reports whether the user may apply the request to other users' connections. Viewing them requires the
-// tag monitoring, closing them the tag administrator.
+// canAccessOthers reports whether the user may apply the request to other users' connections. Viewing requires the tag
+// monitoring, and closing requires the tag administrator.
 func canAccessOthers(r *rest.Request) bool {
 	return r.User.HasTag("administrator") || r.Method != http.MethodDelete && r.CanMonitor()
 }
@@ -30,7 +30,7 @@ func Accessible(r *rest.Request) []broker.Client {
 	})
 }
 
-// findClient returns the path's connection, if the user may access it.
+// findClient returns the path's connection, if the user may access the connection.
 func findClient(r *rest.Request) (broker.Client, error) {
 	c, ok := r.Broker().Client(r.Param("connection"))
 	if !ok {

@@ -20,7 +20,7 @@ func listConsumers(r *rest.Request) error {
 // ConsumersOf returns the consumers of a queue that are connected to this node, whoever their users are.
 func ConsumersOf(r *rest.Request, q *broker.Queue) (out []broker.ConsumerInfo) {
 	cfg := q.Config()
-	if q.Look().Consumers == 0 && !q.IsStream() { // a stream counts those that wait only on the serving node
+	if q.Look().Consumers == 0 && !q.IsStream() { // a stream counts only the consumers that wait on the serving node
 		return nil
 	}
 	for _, c := range r.Broker().Clients() {
@@ -36,7 +36,8 @@ func ConsumersOf(r *rest.Request, q *broker.Queue) (out []broker.ConsumerInfo) {
 	return out
 }
 
-// WriteConsumers writes the member consumer_details: this node's consumers, and then the decoded JSON of remote ones.
+// WriteConsumers writes the member consumer_details: this node's consumers, and then the decoded JSON of remote
+// consumers.
 func WriteConsumers(r *rest.Request, e *view.Encoder, all []broker.ConsumerInfo, remote ...any) {
 	if !e.Array("consumer_details") {
 		return

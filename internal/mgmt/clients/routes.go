@@ -1,11 +1,9 @@
 // Package clients has the calls of the management API that list and close connections, with their channels, consumers
-// and publishers. internal/mgmt serves its Routes, and other packages of the API embed its descriptions in theirs. The
-// package knows no protocol: it shows each broker.Client. A user without the tag monitoring sees only own connections.
+// and publishers. internal/mgmt serves its Routes, and other packages of the API embed its JSON. The package knows no
+// protocol: each broker.Client is shown. Users without the tag monitoring see only their own connections.
 package clients
 
-import (
-	"github.com/warrenmq/warren/internal/mgmt/rest"
-)
+import "github.com/warrenmq/warren/internal/mgmt/rest"
 
 // Routes returns the calls of this package.
 func Routes() []rest.Route {

@@ -1,7 +1,8 @@
 // Package control serves the node's operator on the control socket, a Unix socket in the data folder. internal/node
-// starts it. The socket exists as long as the process, so that the broker can be stopped and started through it. The
-// package handles the calls that must work while the broker is stopped, and passes all others to the management API.
-// It asks for no login: the listener of package socket accepts only the folder's owner and root.
+// starts the server. The socket exists as long as the process, so that the operator can stop and start the broker
+// through the socket. The package handles the calls that must work while the broker is stopped, and passes all other
+// calls to the management API. The package asks for no login: the listener of package socket accepts only the folder's
+// owner and root.
 package control
 
 import (
@@ -26,10 +27,10 @@ type Application interface {
 	Shutdown() // ends the process, soon after returning
 	// QuarantinedFolders returns the folders with data that the node has quarantined.
 	QuarantinedFolders() []string
-	// Reset makes the node a new one, and removes it from its cluster. It refuses if queues depend on the node's
-	// copies. With force it does not contact the other nodes. It deletes the node's data only if there are no messages,
-	// or if the cluster has them; otherwise it quarantines the data. Like the following methods it requires that the
-	// application is stopped.
+	// Reset removes the node from its cluster, and makes it a new node. Reset refuses if queues depend on the node's
+	// copies. With force Reset does not contact the other nodes. The node's data is deleted only if there are no
+	// messages, or if the cluster has the messages; otherwise the data is quarantined. Reset, Join and SetNodeType
+	// require that the application is stopped.
 	Reset(ctx context.Context, force bool) error
 	// Join makes the node, after a Reset, join the cluster of another node at the next start. kind is the same as for
 	// SetNodeType.
@@ -37,7 +38,8 @@ type Application interface {
 	// SetNodeType changes the node's type to disc or ram.
 	SetNodeType(kind string) error
 	// PreviewRecovery returns the data that the node would have if it continued without the other nodes of its cluster.
-	// Like Recover it is for a node without a majority, and works whether the application is running or not.
+	// PreviewRecovery and Recover are for a node without a majority, and work whether the application is running or
+	// not.
 	PreviewRecovery(context.Context) (*RecoveryPreview, error)
 	// Recover makes the node continue without the node called lost, or without all others if lost is "".
 	Recover(ctx context.Context, lost string) (*Recovery, error)
@@ -117,7 +119,7 @@ func orConflict(result any, err error) (any, error) {
 }
 
 // changeStoppedNode executes an operation that requires a stopped application. The result lists the folders that the
-// operation has quarantined; it is nil if there are none.
+// operation has quarantined, and is nil if there are none.
 func (s *Server) changeStoppedNode(h *http.Request) (result any, err error) {
 	if s.app.API() != nil {
 		return nil, errRunning
@@ -133,7 +135,7 @@ func (s *Server) changeStoppedNode(h *http.Request) (result any, err error) {
 	return map[string][]string{"kept": kept}, nil
 }
 
-// changeMembership resets the node, joins it to a cluster, or changes its type.
+// changeMembership resets the node, joins a cluster, or changes the node's type.
 func (s *Server) changeMembership(h *http.Request) error {
 	var params struct{ Node, Type string }
 	if data, err := io.ReadAll(io.LimitReader(h.Body, rest.MaxBody)); err != nil {

@@ -1,8 +1,6 @@
 package control
 
-import (
-	"time"
-)
+import "time"
 
 // A RecoveryPreview describes the data that a node would have if it continued without the rest of its cluster.
 type RecoveryPreview struct {
@@ -10,7 +8,8 @@ type RecoveryPreview struct {
 	Seen   time.Time      `json:"seen"` // last time that the node was in contact with its cluster
 	Others []LostNode     `json:"others"`
 	Queues []LocalReplica `json:"queues"` // durable queues, sorted by vhost and name
-	// InMemory is true for a running RAM node. A recovery writes its messages to disk, and makes it a disk node.
+	// InMemory is true for a running RAM node. A recovery writes the node's messages to disk, and changes its type to
+	// disc.
 	InMemory bool `json:"in_memory,omitempty"`
 }
 
@@ -32,12 +31,12 @@ type LocalReplica struct {
 // A Recovery is the result of Application.Recover.
 type Recovery struct {
 	Left   *RecoveryPreview `json:"left"`
-	Starts bool             `json:"starts"` // the application starts automatically; else it stays stopped
-	// Nodes that were not declared lost. Nothing happens before they return or are declared lost too.
+	Starts bool             `json:"starts"` // the application starts automatically; false: stays stopped
+	// Nodes that were not declared lost. Nothing happens before these nodes return or are declared lost too.
 	Needed []string `json:"needed"`
 }
 
-// States of the node's replica of a queue, as far as it knows.
+// States of the node's replica of a queue, as far as the node knows.
 const (
 	InSync    = "synchronised"
 	OutOfSync = "not synchronised"

@@ -11,14 +11,14 @@ import (
 type builder struct {
 	*VHost
 	around            *Object
-	start             []Object // objects to begin with: around, and those on the message's route
+	start             []Object // objects to begin with: around, and the objects on the message's route
 	deadLetterSources map[Object][]string
 	alternateSources  map[string][]string // exchanges by their alternate exchange
 	links             map[Object][]Arc    // by both ends
 	byName            bool                // the graph includes the default exchange, and so its bindings to all queues
 
 	route   map[string]*exchange.Step  // by name of the exchange
-	senders map[Object]map[string]bool // for each object on the route, the exchanges that send it the message
+	senders map[Object]map[string]bool // for each object on the route, the exchanges that route to the object
 
 	nodes map[Object]int // index of the graph's node for each object
 }
@@ -87,7 +87,7 @@ func (d *builder) addSender(o Object, from string) {
 }
 
 // deadLetterArc returns the destination of a queue's dead letters. If the exchange is the default exchange and the key
-// is the name of a queue, it is that queue.
+// is the name of a queue, the destination is that queue.
 func (d *builder) deadLetterArc(q *exchange.Queue) (Arc, bool) {
 	x, key, ok := d.DeadLetters(q)
 	l := Arc{By: DeadLetter, From: Object{Queue, q.Name}, To: Object{Exchange, x}, Key: key}

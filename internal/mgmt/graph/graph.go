@@ -1,5 +1,6 @@
 // Package graph converts a vhost to a graph for drawing: exchanges and queues, and the connections between them.
-// internal/mgmt/routing uses it for the web pages. The graph shows the whole vhost, or the surroundings of one object.
+// internal/mgmt/routing builds the graph for the web pages. The graph shows the whole vhost, or the surroundings of one
+// object.
 //
 // A graph never has more than maxNodes nodes. If there are many queues with the same bindings they are combined into
 // one node, and objects that still do not fit are only counted. The package reads an exchange.Table and stores nothing.
@@ -77,14 +78,14 @@ type Graph struct {
 // A Node is an object, or several queues with the same bindings.
 type Node struct {
 	Object
-	Type    string   // type of an exchange; "" if it does not exist
+	Type    string   // type of an exchange; "" if the exchange does not exist
 	Count   int      // number of queues, if there are several
 	Names   []string // names of the first queues
 	OnRoute bool     // the message gets here
 	Outside int      // number of arcs from and to objects outside the graph
 }
 
-// An Edge combines all arcs of one type from one node to another. Those on a message's route have their own edge.
+// An Edge combines all arcs of one type from one node to another. Arcs on a message's route have their own edge.
 type Edge struct {
 	From, To int // indexes of nodes
 	By       ArcKind
@@ -93,8 +94,8 @@ type Edge struct {
 	Keys     []Arc // the first ones, sorted by key
 }
 
-// Build creates a graph of the surroundings of around, or of the whole vhost if it is nil. route contains the steps of
-// a message, which are marked in the graph.
+// Build creates a graph of the surroundings of around, or of the whole vhost if around is nil. route contains the steps
+// of a message, which are marked in the graph.
 func Build(v *VHost, around *Object, route []*exchange.Step) *Graph {
 	d := newBuilder(v, around, route)
 	var all map[Object]bool
@@ -165,8 +166,8 @@ func (d *builder) neighbourhood() map[Object]bool {
 	return all
 }
 
-// expand adds the neighbours of the objects in ring to all, and returns them. If all would exceed limit it adds
-// nothing, and ok is false.
+// expand adds the neighbours of the objects in ring to all, and returns the neighbours. If all would exceed limit,
+// expand adds nothing, and ok is false.
 func (d *builder) expand(all map[Object]bool, ring []Object, limit int) (out []Object, ok bool) {
 	added := map[Object]bool{}
 	for _, o := range ring {

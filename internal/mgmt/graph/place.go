@@ -31,7 +31,7 @@ func (d *builder) place(p *Graph, all map[Object]bool) {
 		room = max(maxNodes/2, maxNodes-len(queues))
 	}
 	cut := len(others) > room
-	if cut { // keep those with the most arcs
+	if cut { // keep the objects with the most arcs
 		slices.SortStableFunc(others, func(a, b Object) int { return cmp.Compare(d.weight(b), d.weight(a)) })
 		p.Omitted += len(others) - room
 		others = others[:room]
@@ -98,15 +98,15 @@ func (d *builder) weight(o Object) int {
 // A group is a set of queues that share one node.
 type group struct {
 	names []string // sorted
-	focus bool     // the graph is about them
-	alone bool     // they have no arcs within the graph
+	focus bool     // the graph is about these queues
+	alone bool     // the queues have no arcs within the graph
 }
 
 // smallGroup is the size up to which groups of similar queues are not combined.
 const smallGroup = 3
 
-// groupQueues groups queues until their number fits into room: those with equal bindings or, if that is not enough,
-// those bound to the same exchanges.
+// groupQueues groups queues until their number fits into room: first queues with equal bindings and then, if necessary,
+// queues bound to the same exchanges.
 func (d *builder) groupQueues(queues []string, room, others int) (out []group) {
 	if len(queues)+others <= smallGraph {
 		for _, name := range queues {

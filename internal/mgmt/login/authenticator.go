@@ -1,10 +1,11 @@
 // Package login authenticates the requests of the management API: by name and password, by a token, by the session
-// cookie of the web pages, or by the credentials that another node has forwarded. It also serves single sign-on. The
-// server of package rest calls it, as its rest.Authenticator. internal/auth checks passwords and tokens, and package
-// rest decides what a user may do.
+// cookie of the web pages, or by the credentials that another node has forwarded. The package also serves single
+// sign-on. The server of package rest calls the package through rest.Authenticator. internal/auth checks passwords and
+// tokens, and package rest decides what a user may do.
 //
-// Keys, cookies and credentials never leave this package in a readable form. The Authenticator removes them from each
-// request before any handler runs, and keeps them under a context key that other packages cannot name.
+// Keys, cookies and credentials never leave this package in a readable form. The Authenticator removes the headers with
+// credentials from each request before any handler runs, and keeps the headers under a context key that other packages
+// cannot name.
 package login
 
 import (
@@ -20,10 +21,10 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 )
 
-// A Host is the node, as far as the keys depend on it.
+// A Host is the node, as far as the keys depend on the node.
 type Host interface {
 	rest.Host
-	Settings() *config.Config // the present settings
+	Settings() *config.Config // the current settings
 }
 
 // Options are the parameters of New.
@@ -35,14 +36,14 @@ type Options struct {
 	SSO   []*oauth.Client // nil: there is no single sign-on
 }
 
-// An Authenticator implements rest.Authenticator. It keeps no sessions: their state is in the cookies.
+// An Authenticator implements rest.Authenticator. An Authenticator keeps no sessions: the cookies hold their state.
 type Authenticator struct {
 	opt    Options
 	audit  rest.AuditLog
 	ownKey func() []byte // loaded on first use, so that a node without logins writes no key
 }
 
-// New returns an Authenticator. It reads and writes no file yet.
+// New returns an Authenticator. New reads and writes no file.
 func New(opt Options) *Authenticator {
 	a := &Authenticator{opt: opt, audit: rest.NewAuditLog(opt.Log)}
 	a.ownKey = sync.OnceValue(a.loadKey)

@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 )
 
-// A request between nodes names its user in one of these headers. They count only on the port between nodes.
+// A request between nodes names its user in one of these headers. The headers count only on the port between nodes.
 const (
 	userHeader        = "Warren-User"     // one of the broker's own users, percent-encoded
 	operatorHeader    = "Warren-Operator" // a session of auth.Root

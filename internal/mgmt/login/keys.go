@@ -15,8 +15,8 @@ import (
 	"strconv"
 )
 
-// Cookies and requests between nodes carry passwords and tokens. They are encrypted and authenticated (AES-GCM) with a
-// key that all nodes of a cluster have, and that outlives a restart.
+// Cookies and requests between nodes carry passwords and tokens. These secrets are encrypted and authenticated with
+// AES-GCM. All nodes of a cluster have the key, and the key outlives a restart.
 
 // keyFile is the file in the data folder with the key of a single node. In a cluster the key is derived from the
 // secret.
@@ -36,7 +36,7 @@ func (a *Authenticator) keys() (keys [][]byte) {
 	return keys
 }
 
-// loadKey returns the 32 bytes of a single node's key, and creates them if necessary.
+// loadKey returns the 32 bytes of a single node's key, and creates the key if necessary.
 func (a *Authenticator) loadKey() []byte {
 	path := filepath.Join(a.opt.Host.Settings().DataDir, keyFile)
 	if key, err := os.ReadFile(path); err == nil && len(key) == sha256.Size {
@@ -58,7 +58,7 @@ func sign(key []byte, parts ...string) []byte {
 	return h.Sum(nil)
 }
 
-// newCipher returns the cipher for one use, so that a value cannot be passed off for another.
+// newCipher returns the cipher for one use, so that a value of one use is not accepted for another use.
 func newCipher(key []byte, use string) cipher.AEAD {
 	block, _ := aes.NewCipher(sign(key, "seal", use)) // the size is valid
 	gcm, _ := cipher.NewGCMWithRandomNonce(block)
@@ -66,7 +66,7 @@ func newCipher(key []byte, use string) cipher.AEAD {
 }
 
 // compressAbove is the size in bytes above which a value is compressed. Tokens are base64, and shrink by a quarter: so
-// the usual three fit the 4 KiB that proxies allow for the headers of a response.
+// the usual three tokens fit the 4 KiB that proxies allow for the headers of a response.
 const compressAbove = 1024
 
 // encrypt returns v as text for a header. The text can be decrypted only for the same use.
@@ -82,7 +82,7 @@ func (a *Authenticator) encrypt(use string, v any) string {
 	return base64.RawURLEncoding.EncodeToString(newCipher(a.keys()[0], use).Seal(nil, nil, plain, nil))
 }
 
-// decrypt is the inverse of encrypt. It reports whether text is genuine.
+// decrypt is the inverse of encrypt. The result says whether text is genuine.
 func (a *Authenticator) decrypt(use, text string, into any) bool {
 	ciphertext, err := base64.RawURLEncoding.DecodeString(text)
 	if err != nil {

@@ -27,7 +27,7 @@ var (
 		"Too many failed logins: try again later")
 )
 
-// address returns the client's address. For the control socket it is the loopback address.
+// address returns the client's address. The control socket counts as the loopback address.
 func (r *request) address() netip.Addr {
 	if r.Local() {
 		return netip.IPv6Loopback()
@@ -43,7 +43,8 @@ func (r *request) bearer() (token string, ok bool) {
 }
 
 // basicCredentials returns the user name and password in the request. Browsers cannot send a header with a link or a
-// form. Therefore links to definitions in older RabbitMQs have both in the query, and login is a form.
+// form. Therefore links to definitions in older RabbitMQs have the name and the password in the query, and login is a
+// form.
 func (r *request) basicCredentials() (name, password string, ok bool) {
 	if r.RouteHas(rest.FormLogin) {
 		r.Body = http.MaxBytesReader(r.out, r.Body, maxForm)
@@ -125,7 +126,7 @@ func (r *request) recordLogin(user *auth.Session, credentials auth.Credentials, 
 	return nil
 }
 
-// delay waits for d. It returns false at once when nobody waits for the response any more.
+// delay waits for d. The result is false, and comes at once, when nobody waits for the response any more.
 func (r *request) delay(why preauth.Delay, d time.Duration) bool {
 	socket := preauth.FromRequest(r.original)
 	end := socket.Delay(why)

@@ -29,8 +29,8 @@ import (
 
 const pageHeader = "Warren-Page"
 
-// A session is the content of a session cookie. It ends when the user's password changes. The names in its JSON must
-// not change: cookies outlive an upgrade.
+// A session is the content of a session cookie. A session ends when the user's password changes. The names in its JSON
+// must not change: cookies outlive an upgrade.
 type session struct {
 	User string
 	ID   string // random, for logging out
@@ -53,7 +53,7 @@ func digest(u auth.User) []byte {
 	return sum[:]
 }
 
-// readSession returns the session in the request's cookie, nil if there is none or it has ended.
+// readSession returns the session in the request's cookie, nil if there is no session or the session has ended.
 func (r *request) readSession() *session {
 	s := new(session)
 	if r.Header.Get(pageHeader) == "" || !r.auth.decrypt(sessionCookie, r.cookie(sessionCookie), s) ||
@@ -139,9 +139,9 @@ func (r *request) storeSession(s *session) {
 	r.setCookie(sessionCookie, r.auth.encrypt(sessionCookie, s), time.Unix(s.End, 0), http.SameSiteStrictMode)
 }
 
-// closeSession invalidates the cookie on all nodes, and deletes it in the browser. After single sign-on the response
-// names the page at which the provider's own session ends. It asks no back end: a user must be able to log out during
-// an outage, after which the cookie would count again.
+// closeSession invalidates the cookie on all nodes, and deletes the cookie in the browser. After single sign-on the
+// response names the page at which the provider's own session ends. closeSession asks no back end: a user must be able
+// to log out during an outage, after which the cookie would count again.
 func (r *request) closeSession() error {
 	s := r.readSession()
 	if s == nil {
@@ -179,7 +179,8 @@ func (r *request) cookieName(use string, part int) string {
 }
 
 // cookie returns a cookie's value. The value ends with the first part that is not full: the browser may still have
-// further parts of an earlier value, because it does not show them when it comes from another site.
+// further parts of an earlier value, because a request that comes from another site lacks those parts, and so setCookie
+// cannot delete them.
 func (r *request) cookie(use string) (value string) {
 	for part := 0; len(value) == part*cookieMax; part++ {
 		if c, err := r.original.Cookie(r.cookieName(use, part)); err == nil {

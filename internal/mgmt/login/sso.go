@@ -18,10 +18,10 @@ import (
 )
 
 // Single sign-on is OpenID Connect's authorization code flow, with PKCE. The broker is the provider's client, not the
-// page: so scripts never see a token or the client's secret. Nodes keep nothing, and any of them can take the next
-// step.
+// page: so scripts never see a token or the client's secret. Nodes keep nothing, so any node can take the next step.
 
-// Paths below the prefix. The last two are RabbitMQ's, so that clients that are registered for it keep working.
+// Paths below the prefix. The last two paths are RabbitMQ's, so that clients that are registered for RabbitMQ keep
+// working.
 const (
 	beginPath    = "/oauth/begin"
 	callbackPath = "/js/oidc-oauth/login-callback.html"
@@ -59,8 +59,9 @@ func (a *Authenticator) ssoClient(server string) *oauth.Client {
 	return a.opt.SSO[at]
 }
 
-// publicURL returns the address of the web pages as the browser has it, without a slash at the end. The headers are
-// not to be trusted, but a false one only misleads its sender: providers send codes to registered addresses alone.
+// publicURL returns the address of the web pages as the browser sees the address, without a slash at the end. The
+// headers are not to be trusted, but a false header only misleads its sender: providers send codes to registered
+// addresses alone.
 func (r *request) publicURL() string {
 	if fixed := r.auth.opt.API.SignOn.PublicURL; fixed != "" {
 		return strings.TrimSuffix(fixed, "/")
@@ -76,7 +77,7 @@ func (r *request) publicURL() string {
 	return scheme + cmp.Or(first("X-Forwarded-Host"), r.Host) + r.PathPrefix()
 }
 
-// serveSSO serves the steps of single sign-on. It reports whether the request is one of the steps.
+// serveSSO serves the steps of single sign-on. The result says whether the request is such a step.
 func (r *request) serveSSO() bool {
 	var fragment string
 	var err error
@@ -115,8 +116,8 @@ func (r *request) redirect(to string) {
 type ssoError string
 
 const (
-	ssoProviderFailed ssoError = "provider" // it does not answer, or refuses the client
-	ssoNotPending     ssoError = "attempt"  // it is too old, or not this browser's
+	ssoProviderFailed ssoError = "provider" // the provider does not answer, or refuses the client
+	ssoNotPending     ssoError = "attempt"  // the pending login is too old, or not this browser's
 	ssoUserRefused    ssoError = "user"     // the provider has refused the user
 	ssoTokenRefused   ssoError = "token"
 	ssoTagMissing     ssoError = "tag"
@@ -205,7 +206,7 @@ func (r *request) openSessionByToken(token string, sso ssoTokens) error {
 }
 
 // refreshToken replaces a token that is about to end, in s and in the browser. After a failure the cookie is left
-// alone: another node may have spent the refresh token just now, and have set a better one.
+// alone: another node may have spent the refresh token just now, and have set a newer cookie.
 func (r *request) refreshToken(s *session) {
 	sso := &s.SSO
 	c := r.auth.ssoClient(sso.Server)
@@ -236,7 +237,8 @@ func (r *request) logoutURL(sso ssoTokens) string {
 	return ""
 }
 
-// describeSSO tells the login page, and RabbitMQ's clients, how users log in. It omits the clients' secrets.
+// describeSSO tells the login page, and RabbitMQ's clients, how users log in. The response omits the secrets of the
+// OAuth clients.
 func (r *request) describeSSO() error {
 	clients := r.auth.opt.SSO
 	return r.WriteObject(func(e *view.Encoder) {

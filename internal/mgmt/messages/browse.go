@@ -37,8 +37,8 @@ func onLeader(do func(*rest.Request, *broker.Queue) error) rest.Handler {
 	}
 }
 
-// parsePayloadOptions parses the options for payloads: whether to encode all of them as base64, and the maximum number
-// of bytes of each.
+// parsePayloadOptions parses the options for payloads: whether to encode all payloads as base64, and the maximum number
+// of bytes of each payload.
 func parsePayloadOptions(r *rest.Request) (encode bool, truncate int64, err error) {
 	encoding := r.URL.Query().Get("encoding")
 	if encoding != "" && encoding != "auto" && encoding != "base64" {
@@ -51,7 +51,7 @@ func parsePayloadOptions(r *rest.Request) (encode bool, truncate int64, err erro
 	return encoding == "base64", truncate, nil
 }
 
-// peek returns the message at a position, from 1, without consuming it.
+// peek returns the message at a position, from 1, without consuming the message.
 func peek(r *rest.Request, q *broker.Queue) error {
 	position, err := strconv.Atoi(r.Param("position"))
 	if err != nil || position < 1 {
@@ -75,7 +75,7 @@ func peek(r *rest.Request, q *broker.Queue) error {
 // maxBrowse is the maximum number of messages in a response.
 const maxBrowse = 500
 
-// browse returns messages from a position on, optionally filtered, without consuming them.
+// browse returns messages from a position on, optionally filtered. No message is consumed.
 func browse(r *rest.Request, q *broker.Queue) error {
 	encode, truncate, err := parsePayloadOptions(r)
 	if err != nil {
@@ -168,7 +168,7 @@ func parseCursor(r *rest.Request, q *broker.Queue) (*inspect.Cursor, error) {
 
 // A startPosition is the part of a request that says where in a queue to begin.
 type startPosition struct {
-	next        string // from a previous response; it replaces the other fields
+	next        string // from a previous response; replaces the other fields
 	from, until string // range of a stream
 	position    int    // from 1
 }
@@ -200,7 +200,7 @@ func cursorAt(r *rest.Request, q *broker.Queue, s startPosition) (*inspect.Curso
 	return inspect.Range{From: from, Until: until}.Cursor(q)
 }
 
-// writeRanges writes the offsets of a stream that were left before a request, and those that are left after it.
+// writeRanges writes the offsets of a stream that were left before a request, and the offsets that are left afterwards.
 func writeRanges(e *view.Encoder, before, after *inspect.Cursor) {
 	put := func(name string, c *inspect.Cursor) {
 		if from, until, ok := c.Offsets(); !ok {
@@ -271,7 +271,7 @@ func filterMember(b *rest.Body) (f inspect.Filter) {
 	return f
 }
 
-// listDeadLetters groups a queue's messages by where and why they were dead-lettered.
+// listDeadLetters groups a queue's messages by the queue that has dead-lettered them, and by the reason.
 func listDeadLetters(r *rest.Request, q *broker.Queue) error {
 	filter, c, err := parseSearch(r, q)
 	if err != nil {
@@ -331,7 +331,7 @@ const (
 )
 
 // listHeldKeys lists the keys of a queue that have unsettled messages. Keys are parts of messages, so the user needs
-// the right to read those.
+// the right to read the queue.
 func listHeldKeys(r *rest.Request, q *broker.Queue) error {
 	if err := r.Access().MayRead(auth.Queue, q.Config().Name); err != nil {
 		return err

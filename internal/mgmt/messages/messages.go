@@ -54,8 +54,8 @@ var ackModes = map[string]inspect.AckMode{
 	"reject_requeue_false": inspect.Rejected, "reject_requeue_true": inspect.Requeued,
 }
 
-// getMessages returns the first messages of a queue, and settles them as specified by ackmode. If the response cannot
-// be written, the messages return to the queue.
+// getMessages returns the first messages of a queue, and settles the messages as specified by ackmode. If the response
+// cannot be written, the messages return to the queue.
 func getMessages(r *rest.Request) error {
 	q, err := r.Queue()
 	if err != nil {
@@ -201,5 +201,5 @@ func payloadMember(b *rest.Body) []byte {
 	return payload
 }
 
-// sent flushes the response, and reports whether all of it was written to a client that is still there.
+// sent flushes the response, and reports whether the whole response was written to a client that is still there.
 func sent(r *rest.Request) bool { return r.Flush() == nil && r.Context().Err() == nil }

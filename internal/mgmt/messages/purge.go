@@ -101,7 +101,7 @@ type purgeStep struct {
 const leaderRetryDelay = 50 * time.Millisecond
 
 // purgeOnLeader takes the step that begins at next, "" for the first. The leader of a queue without clients may move at
-// any time, and a step can be repeated without harm: so it tries for some seconds.
+// any time, and a step can be repeated without harm: so purgeOnLeader retries for some seconds.
 func purgeOnLeader(ctx context.Context, r *rest.Request, q *broker.Queue, next string) (p purgeStep, err error) {
 	for deadline := time.Now().Add(rest.AskTimeout); ctx.Err() == nil; {
 		switch leader := r.Copies(q).Leader; {
@@ -137,14 +137,14 @@ func purgeHere(ctx context.Context, r *rest.Request, q *broker.Queue, next strin
 		return purgeStep{n, ""}, nil
 	case err == nil:
 		return purgeStep{n, c.String()}, nil
-	case n > 0: // report them; an error that lasts ends the next step
+	case n > 0: // report the purged messages; an error that lasts ends the next step
 		return purgeStep{n, start.String()}, nil
 	}
 	return purgeStep{}, err
 }
 
-// purgeOn has another node take a step. It never asks for contents: during an upgrade that node might ignore the
-// selector, and purge everything.
+// purgeOn has another node take a step. The request never goes to the path contents: during an upgrade the other node
+// might ignore the selector, and purge everything.
 func purgeOn(ctx context.Context, r *rest.Request, node string, q *broker.Queue, next string) (p purgeStep, err error) {
 	ctx, stop := context.WithTimeout(ctx, rest.ForwardTimeout)
 	defer stop()

@@ -9,9 +9,9 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// rewind makes settled messages of a queue ready again, or with dry_run only counts them.
+// rewind makes settled messages of a queue ready again, or with dry_run only counts the messages.
 func rewind(r *rest.Request, q *broker.Queue) error {
-	if r.URL.RawQuery != "" { // the import has ?dry_run=true, and ignoring it here would rewind for real
+	if r.URL.RawQuery != "" { // the import has ?dry_run=true, and ignoring that parameter here would rewind for real
 		return rest.BadRequest("to and dry_run belong in the body, not in the query")
 	}
 	b, err := r.ReadJSON()
@@ -39,7 +39,7 @@ func rewind(r *rest.Request, q *broker.Queue) error {
 	})
 }
 
-// targetMember parses the place to which a queue is rewound. It has no default.
+// targetMember parses the place to which a queue is rewound. The member has no default.
 func targetMember(b *rest.Body, name string) (to queue.Target) {
 	switch v := b.Members[name].(type) {
 	case int64:

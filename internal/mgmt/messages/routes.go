@@ -1,11 +1,10 @@
 // Package messages has the calls of the management API that handle single messages: publish, get, browse, purge, move,
 // copy and rewind, and traces, transactions and the tracking records of streams. internal/mgmt serves its Routes. The
-// package parses requests, and brings them to the queue's leader. The broker does the work, and checks the permissions.
+// package parses requests, and forwards requests to the queue's leader. The broker does the work. Permissions are
+// checked through the request's broker.Access.
 package messages
 
-import (
-	"github.com/warrenmq/warren/internal/mgmt/rest"
-)
+import "github.com/warrenmq/warren/internal/mgmt/rest"
 
 // Routes returns the calls of this package.
 func Routes() []rest.Route {

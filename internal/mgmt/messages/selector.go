@@ -7,7 +7,7 @@ import (
 	"github.com/warrenmq/warren/selector"
 )
 
-// parseSelector parses a selector for looking at messages. The result is nil for a blank one.
+// parseSelector parses a selector for looking at messages. The result is nil for a blank selector.
 func parseSelector(text string) (*selector.Selector, error) {
 	sel, err := selector.Parse(text)
 	if err != nil {
@@ -16,8 +16,8 @@ func parseSelector(text string) (*selector.Selector, error) {
 	return sel, nil
 }
 
-// requireSelector parses a selector that was given for changing messages. A blank one is an error: it probably comes
-// from a script's unset variable, and would select everything.
+// requireSelector parses a selector that was given for changing messages. A blank selector would select everything, and
+// probably comes from a script's unset variable. It is therefore an error.
 func requireSelector(text string) (*selector.Selector, error) {
 	sel, err := parseSelector(text)
 	if sel == nil && err == nil {

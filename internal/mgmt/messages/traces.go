@@ -79,7 +79,7 @@ func deleteTrace(r *rest.Request) error {
 }
 
 // findTraced returns the messages that match q, combined from all nodes, and the nodes that did not answer. For a
-// forwarded request it writes the response itself, and responded is true.
+// forwarded request findTraced writes the response itself, and responded is true.
 func findTraced(r *rest.Request, q trace.Query) (all []trace.Message, unreachable []string, responded bool) {
 	own := r.VHost.Recorder().Find(q)
 	if r.Forwarded() {

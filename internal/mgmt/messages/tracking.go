@@ -30,7 +30,8 @@ func forwardToStreamLeader(r *rest.Request, q *broker.Queue) error {
 }
 
 // getTracking responds with a stream's stored offsets, and the highest ids of its named publishers. If several users
-// have a name, the newest value stands for it; the member users, which is Warren's own, has each of them.
+// use the same name, the newest value is shown for the name. The member users, which is Warren's own, has the values of
+// each user.
 func getTracking(r *rest.Request) error {
 	q, err := r.Queue()
 	if err != nil || !q.IsStream() {

@@ -18,8 +18,8 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// One node serves all transactional messages of a vhost. Requests about one vhost go to that node, so that they fail
-// while there is none, instead of finding nothing.
+// One node serves all transactional messages of a vhost. Requests about one vhost go to that node, so that the requests
+// fail while no node serves the transactions, instead of finding nothing.
 
 // onTransactionLeader executes a request on the node that serves the transactions of the path's vhost.
 func onTransactionLeader(do rest.Handler) rest.Handler {
@@ -122,8 +122,9 @@ func writeTransaction(r *rest.Request, e *view.Encoder, t listedTransaction) {
 	e.Int("check_after", t.CheckAfter)
 }
 
-// transactionName returns the transaction that the path and the query name. Without an owner in the query it is the
-// user's own. If search is true and the user has none with the id, it is the only one of any user.
+// transactionName returns the transaction that the path and the query name. Without an owner in the query the owner is
+// the user. If search is true and the user has no transaction with the id, the owner is the only user who has such a
+// transaction.
 func transactionName(r *rest.Request, q *broker.Queue, search bool) (queue.TransactionName, error) {
 	name := queue.TransactionName{Owner: queue.OwnerName(r.URL.Query().Get("owner")), ID: r.Param("id")}
 	if name.Owner != "" {
@@ -176,7 +177,8 @@ func decisionMember(b *rest.Body) string {
 	return decision
 }
 
-// decide commits or rolls back a transaction, with the rights that a client needs for it. It works during an alarm.
+// decide commits or rolls back a transaction, with the rights that a client needs for a decision. Decisions work during
+// an alarm.
 func decide(r *rest.Request) error {
 	b, err := r.ReadJSON()
 	if err != nil {
@@ -188,7 +190,7 @@ func decide(r *rest.Request) error {
 		return b.Err
 	}
 	q := r.VHost.TransactionQueue()
-	if q == nil { // a decision would create it
+	if q == nil { // a decision would create the queue
 		return decisionError(id, queue.Unknown.Err(id))
 	}
 	name, err := transactionName(r, q, r.Access().DecidesAll())
@@ -229,7 +231,7 @@ func decideAll(r *rest.Request) error {
 	return r.WriteObject(func(e *view.Encoder) { e.Int("transactions", int64(n)) })
 }
 
-// decisionError gives the refusals of a decision their own statuses. To clients of AMQP they are all 406.
+// decisionError gives the refusals of a decision their own statuses. Clients of AMQP get 406 for every refusal.
 func decisionError(id string, err error) error {
 	var refused *amqp.Error
 	if !errors.As(err, &refused) {

@@ -40,7 +40,7 @@ func transferMessages(isCopy bool) func(*rest.Request, *broker.Queue) error {
 		if at.next == "" {
 			c.Left = int(count)
 			if t.IDs != nil {
-				c.At = queue.Front // so that messages before the first one count as gone
+				c.At = queue.Front // so that messages before the first listed message count as gone
 			}
 		}
 		whole := *c
@@ -123,7 +123,7 @@ func parseTransfer(b *rest.Body) *inspect.Transfer {
 	return t
 }
 
-// idsMember parses the list of messages, and sorts it by place. It returns nil if there is no list.
+// idsMember parses the list of messages, and sorts the list by place. The result is nil if there is no list.
 func idsMember(b *rest.Body) (ids []inspect.ID) {
 	list, ok := b.Members["messages"].([]any)
 	if !ok {

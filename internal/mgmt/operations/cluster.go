@@ -1,8 +1,6 @@
 package operations
 
-import (
-	"github.com/warrenmq/warren/internal/mgmt/rest"
-)
+import "github.com/warrenmq/warren/internal/mgmt/rest"
 
 func forgetNode(r *rest.Request) error {
 	c, err := r.RequireCluster()

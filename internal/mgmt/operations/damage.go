@@ -9,8 +9,8 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
-// matchesSubject reports whether the request is about a subject, and the user may know of it. The queue in the path
-// need not exist any more. The name of an exchange that holds messages can take its place.
+// matchesSubject reports whether the request is about a subject, and the user may know of the subject. The queue in the
+// path need not exist any more. The name of an exchange that holds messages can stand in for the queue.
 func matchesSubject(r *rest.Request, s integrity.Subject) bool {
 	if r.VHost != nil {
 		return s.VHost == r.VHost.Name && (s.Queue == r.Param("queue") || s.Exchange == r.Param("queue"))

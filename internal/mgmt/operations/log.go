@@ -26,7 +26,7 @@ func (api *API) setLogLevel(r *rest.Request) error {
 	return r.NoContentUnless(b.Err)
 }
 
-// tailLog returns the last lines of the log and, if requested, all following ones as they are written.
+// tailLog returns the last lines of the log and, if requested, each further line as it is written.
 func (api *API) tailLog(r *rest.Request) error {
 	lines := 50
 	if s := r.URL.Query().Get("lines"); s != "" {
@@ -37,7 +37,7 @@ func (api *API) tailLog(r *rest.Request) error {
 		lines = n
 	}
 	logs := api.Host.Logs()
-	more := make(chan string, 1000) // buffer for a slow client; lines beyond it are dropped
+	more := make(chan string, 1000) // buffer for a slow client; lines that do not fit are dropped
 	if r.QueryBool("follow") {
 		defer logs.Attach(logging.Unset, logging.Plain, func(l logging.Line) {
 			select {

@@ -21,8 +21,8 @@ type Host interface {
 	Logs() *logging.Log        // for reading the log
 	Reload() error             // reads the settings again, as on SIGHUP
 
-	// Drain starts maintenance: it closes clients' connections and accepts no new ones. It returns when the node's
-	// queue leaders have moved, with the names of the queues that no other node can lead.
+	// Drain starts maintenance: the node closes clients' connections and accepts no new connections. Drain returns when
+	// the node's queue leaders have moved, with the names of the queues that no other node can lead.
 	Drain(context.Context) (staying []string, err error)
 }
 
@@ -63,8 +63,8 @@ func (api *API) reload(r *rest.Request) error {
 	})
 }
 
-// unlessStopped executes a function that may take long. It returns early if the application is being stopped, because
-// the stop waits for all requests to end.
+// unlessStopped executes a function that may take long. unlessStopped returns early if the application is being
+// stopped, because the stop waits for all requests to end.
 func unlessStopped(r *rest.Request, do func() error) error {
 	ended := make(chan error, 1)
 	go func() { ended <- do() }() // ends at the latest when the application has stopped
@@ -124,7 +124,7 @@ func setDiskLimit(r *rest.Request) error {
 	return r.NoContent()
 }
 
-// setAlarm raises or clears an alarm until the state of the resource changes. It is for testing clients.
+// setAlarm raises or clears an alarm until the state of the resource changes. The call is for testing clients.
 func setAlarm(r *rest.Request, on bool) error {
 	switch r.Param("resource") {
 	case "memory":

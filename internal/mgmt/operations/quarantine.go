@@ -24,7 +24,7 @@ func listQuarantined(r *rest.Request) error {
 	return rest.WriteList(r, view.Source[broker.Quarantined]{Items: r.Broker().Quarantined(), Put: put})
 }
 
-// restoreQuarantined publishes quarantined messages to their own queue, or to the one that the body names.
+// restoreQuarantined publishes quarantined messages to their own queue, or to the queue that the body names.
 func restoreQuarantined(r *rest.Request) error {
 	b, err := r.ReadJSON()
 	if err != nil {
@@ -50,7 +50,7 @@ func discardQuarantined(r *rest.Request) error {
 	return r.NoContent()
 }
 
-// quarantineID returns the id in the path. If that is no number the result is 0, which no log has.
+// quarantineID returns the id in the path. If the id is no number the result is 0, which no log has.
 func quarantineID(r *rest.Request) uint64 {
 	id, _ := strconv.ParseUint(r.Param("id"), 10, 64)
 	return id

@@ -1,7 +1,7 @@
 // Package operations has the calls of the management API that maintain a node or a cluster: draining, limits and
-// alarms, the log, leaders of queues, verification, damage and quarantine. RabbitMQ has most of them only in its
-// command line, so they are mostly below /api/warren, for mqctl. internal/mgmt serves its Routes. Operations that need
-// a stopped broker are in package control.
+// alarms, the log, leaders of queues, verification, damage and quarantine. RabbitMQ has most of these operations only
+// in its command line, so the calls are mostly below /api/warren, for mqctl. internal/mgmt serves its Routes.
+// Operations that need a stopped broker are in package control.
 package operations
 
 import (

@@ -26,7 +26,7 @@ const progressInterval = 200 * time.Millisecond
 const lineTimeout = time.Minute
 
 // verify runs the scrubber on all nodes at once, and streams lines of JSON. Each node of the cluster gets a line with
-// Done, also if it does not run. The work ends when the client is gone.
+// Done, even a node that is down. The work ends when the client is gone.
 func (api *API) verify(r *rest.Request) error {
 	var logs []uint64
 	if r.VHost != nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// writeKeysAndIDs writes the columns about order by key and deduplication, for a queue that uses them. They are
-// Warren's own.
+// writeKeysAndIDs writes the columns about order by key and deduplication, for a queue that uses these features. The
+// columns are Warren's own.
 func writeKeysAndIDs(e *view.Encoder, q *broker.Queue, st *queue.Stats) {
 	if g, ok := q.Grouping(); ok {
 		writeGrouping(e, &g)
@@ -184,7 +184,7 @@ func writeBacklog(e *view.Encoder, q *broker.Queue, st *queue.Stats, l *stats.Sn
 }
 
 // writeDeadLetters writes the columns about dead letters that have not reached their destinations. RabbitMQ has the
-// first two, for quorum queues.
+// first two columns, for quorum queues.
 func writeDeadLetters(e *view.Encoder, q *broker.Queue, letters *queue.LetterStats) {
 	shown := q.ShowsDeadLetters(letters)
 	if !shown && q.Config().Type != queue.Quorum {
@@ -205,8 +205,8 @@ func writeDeadLetters(e *view.Encoder, q *broker.Queue, letters *queue.LetterSta
 	}
 }
 
-// writeSortColumns writes the columns that lists are usually sorted and filtered by. It is a fast path for lists of ten
-// thousand queues. Values that are 0 may be omitted, since a missing value counts as 0.
+// writeSortColumns writes the columns that lists are usually sorted and filtered by. This is a fast path for lists of
+// ten thousand queues. Values that are 0 may be omitted, since a missing value counts as 0.
 func writeSortColumns(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 	st := q.Look()
 	if !st.Away {
@@ -227,7 +227,7 @@ func writeSortColumns(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 	} else {
 		e.Int("policy", 0)
 	}
-	if !e.Found() && !st.Away && e.Object("message_stats") { // compute the statistics only if they are requested
+	if !e.Found() && !st.Away && e.Object("message_stats") { // compute the statistics only on request
 		e.End()
 		l := q.StatisticsFrom(&st)
 		r.Stats.WriteMessageStats(e, &l, messageStats...)
@@ -240,7 +240,7 @@ func writeSortColumns(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 // oldestAge returns the time in milliseconds that the oldest ready message has waited, 0 if there is none.
 func oldestAge(st *queue.Stats) int64 { return statistics.Age(st.Oldest) }
 
-// sortedArgs returns args in the order in which RabbitMQ shows them.
+// sortedArgs returns args in the order in which RabbitMQ shows arguments.
 func sortedArgs(args amqp.Table) amqp.Table {
 	order := func(a, b amqp.Field) int { return strings.Compare(a.Name, b.Name) }
 	if slices.IsSortedFunc(args, order) {

@@ -58,8 +58,8 @@ var definitionColumns = []string{
 	"recoverable_slaves", "slave_nodes", "synchronised_slave_nodes", "mirrors_behind", "waits_for", "subscriptions",
 }
 
-// fetchQueues requests the columns of queues from the nodes that lead them. It returns JSON objects by the
-// queues' numbers.
+// fetchQueues requests the columns of queues from the queues' leaders. The result has JSON objects by the queues'
+// numbers.
 func fetchQueues(r *rest.Request, all []*broker.Queue, columns string) map[uint64][]byte {
 	c := r.Cluster()
 	wantsStats := r.Stats.Enabled || r.Stats.QueueTotals

@@ -1,11 +1,10 @@
 // Package queues has the calls of the management API that list, declare and delete queues, streams and subscriptions.
 // internal/mgmt serves its Routes. Every node knows a queue's definition, but only the queue's leader knows its
-// statistics, so the handlers fetch those from other nodes. Calls about a queue's messages are in package messages.
+// statistics, so the handlers fetch the statistics from other nodes. Calls about a queue's messages are in package
+// messages.
 package queues
 
-import (
-	"github.com/warrenmq/warren/internal/mgmt/rest"
-)
+import "github.com/warrenmq/warren/internal/mgmt/rest"
 
 // Routes returns the calls of this package.
 func Routes() []rest.Route {

@@ -10,7 +10,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// writeStream writes the columns that only a stream has. This node leads it.
+// writeStream writes the columns that only a stream has. This node leads the stream.
 func writeStream(r *rest.Request, e *view.Encoder, q *broker.Queue, st *queue.Stats) {
 	e.Int("memory", queueOverhead)
 	e.Int("segments", q.Segments(st))
@@ -43,7 +43,8 @@ func writeStream(r *rest.Request, e *view.Encoder, q *broker.Queue, st *queue.St
 	e.End()
 }
 
-// countReaders returns the number of a stream's consumers on each running member, and on each other node that has any.
+// countReaders returns the number of a stream's consumers on each running member, and on each other node with
+// consumers.
 func countReaders(r *rest.Request, q *broker.Queue, st *queue.Stats) map[string]int {
 	at, all := r.Copies(q), map[string]int{}
 	for _, node := range at.Online() {
@@ -57,8 +58,8 @@ func countReaders(r *rest.Request, q *broker.Queue, st *queue.Stats) map[string]
 	return all
 }
 
-// writeStreamMirrors writes how far each mirror of a stream has got, if this node leads it. These members are Warren's
-// own.
+// writeStreamMirrors writes how far each mirror of a stream has got, if this node leads the stream. These members are
+// Warren's own.
 func writeStreamMirrors(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 	st := q.Look()
 	if st.Away {

@@ -10,7 +10,7 @@ import (
 // The paths and columns of subscriptions and of retained messages are Warren's own.
 
 // writeSubscription writes the column subscription of a subscription, and the column subscriptions of a stream that has
-// any. Every node knows them, except for the progress.
+// any. Every node knows these columns, except for the progress.
 func writeSubscription(e *view.Encoder, q *broker.Queue) {
 	if n := len(q.Subscriptions()); n > 0 {
 		e.Int("subscriptions", int64(n))
@@ -30,7 +30,7 @@ func writeSubscription(e *view.Encoder, q *broker.Queue) {
 	e.End()
 }
 
-// writeRetained writes the columns about acknowledged messages, for a queue that retains them.
+// writeRetained writes the columns about acknowledged messages, for a queue that retains such messages.
 func writeRetained(e *view.Encoder, q *broker.Queue, st *queue.Stats) {
 	if q.KeepsAcked() {
 		e.Int("messages_kept", int64(st.Kept))

@@ -8,7 +8,7 @@ import (
 
 // Access is the right that a route requires. Tags include others: administrator includes all, monitoring and
 // policymaker include management. Administrators can see every vhost, and set policies and parameters there. To work in
-// a vhost like a client they need permissions, as everybody does.
+// a vhost like a client an administrator needs permissions, as everybody does.
 type Access uint8
 
 // The rights that routes require. All but Public need a tag that gives access to the API.
@@ -24,7 +24,8 @@ const (
 	Public                     // no login
 )
 
-// Authorize returns an error with RabbitMQ's text if the user lacks a right. The server has checked the route's own.
+// Authorize returns an error with RabbitMQ's text if the user lacks a right. The server has already checked the route's
+// Access.
 func (r *Request) Authorize(need Access) error {
 	if need == Public {
 		return nil
@@ -47,7 +48,7 @@ func (r *Request) Authorize(need Access) error {
 	return nil
 }
 
-// vhostDenied reports whether the path's vhost exists but the user has no permissions in it.
+// vhostDenied reports whether the path's vhost exists but the user has no permissions in the vhost.
 func (r *Request) vhostDenied() bool {
 	name, ok := r.LookupParam("vhost")
 	if !ok || r.User.MayOpen(name) {
@@ -72,7 +73,7 @@ func (r *Request) CanRead(vhost string) bool {
 	return r.User.HasTag("administrator") || r.User.MayOpen(vhost)
 }
 
-// ReadableVHosts returns the path's vhost. If the path has none it returns all vhosts that the user CanRead.
+// ReadableVHosts returns the path's vhost. For a path without a vhost the result is all vhosts that the user CanRead.
 func (r *Request) ReadableVHosts() []*broker.VHost {
 	if r.VHost != nil {
 		return []*broker.VHost{r.VHost}
@@ -88,7 +89,8 @@ func (r *Request) VisibleVHosts() []*broker.VHost {
 	return r.ReadableVHosts()
 }
 
-// Access returns the path's vhost with the user's permissions. Its methods check the permissions for single objects.
+// Access returns the path's vhost with the user's permissions. The methods of broker.Access check the permissions for
+// single objects.
 func (r *Request) Access() broker.Access { return broker.Access{VHost: r.VHost, User: r.User} }
 
 // OperatorName is the user name of requests on the control socket, the same as for RabbitMQ's command line.

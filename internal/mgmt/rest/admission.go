@@ -11,7 +11,8 @@ import (
 
 // The memory of a request is hard to know in advance, so the requests of a user are limited by their number instead of
 // a budget. Small and large requests have separate limits, so that a slow upload does not hold up the user's web pages.
-// A request is admitted before it reads its body or takes a message. A refused request has therefore changed nothing.
+// A request is admitted before its handler reads the body or takes a message. A refused request has therefore changed
+// nothing.
 const (
 	smallRequestsMax = 16        // for each user
 	largeRequestsMax = 8         // likewise; fewer under a small watermark
@@ -49,7 +50,7 @@ type admission struct {
 	classes map[requestClass]*semaphore
 }
 
-// join returns the slots of a class, which has the given size if it is new. The caller must call leave.
+// join returns the slots of a class. A new class gets size slots. The caller must call leave.
 func (a *admission) join(class requestClass, size int) chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -118,8 +119,8 @@ func (r *Request) admit() (done func(), err error) {
 	}, nil
 }
 
-// acquire waits for a slot, and reports whether it has got one. A waiting socket stays in the preauth.Pool, which
-// bounds the number and the memory of such sockets.
+// acquire waits for a slot, and reports whether the request has got a slot. A waiting socket stays in the preauth.Pool,
+// which bounds the number and the memory of such sockets.
 func (r *Request) acquire(slots chan<- struct{}) bool {
 	select {
 	case slots <- struct{}{}:

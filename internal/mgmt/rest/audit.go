@@ -18,10 +18,10 @@ type AuditLog struct{ log *slog.Logger }
 // NewAuditLog returns the audit category of a node's log.
 func NewAuditLog(log *slog.Logger) AuditLog { return AuditLog{log.With("category", "audit")} }
 
-// Enabled reports whether the log's present level lets lines pass.
+// Enabled reports whether the log's current level lets lines pass.
 func (a AuditLog) Enabled(ctx context.Context) bool { return a.log.Enabled(ctx, slog.LevelInfo) }
 
-// Write writes a line. err is the action's outcome. The error's text is omitted, because it may quote the body.
+// Write writes a line. err is the action's outcome. The error's text is omitted, because the text may quote the body.
 func (a AuditLog) Write(action string, err error, attrs ...any) {
 	attrs = append([]any{"action", action}, attrs...)
 	if err != nil {
@@ -59,8 +59,8 @@ func (r *Request) Audit(action string, err error) {
 	r.srv.audit.Write(action, err, attrs...)
 }
 
-// Emit publishes an event about an action of the user, if there are bindings for events. It also adds the event to the
-// request's line in the audit log. pairs are the names and values of the event's headers.
+// Emit publishes an event about an action of the user, if there are bindings for events. Emit also adds the event to
+// the request's line in the audit log. pairs are the names and values of the event's headers.
 func (r *Request) Emit(event string, pairs ...any) {
 	r.recordChange(event, pairs)
 	r.Broker().Event(event, func() amqp.Table {
@@ -72,8 +72,8 @@ func (r *Request) Emit(event string, pairs ...any) {
 	})
 }
 
-// auditedValues are the headers of events that the audit log shows besides the path. The values of parameters are not
-// among them: those of shovels and upstreams contain passwords.
+// auditedValues are the headers of events that the audit log shows besides the path. The values of parameters are
+// omitted, because the parameters of shovels and upstreams contain passwords.
 var auditedValues = []string{"name", "tags", "exchange", "configure", "write", "read", "pattern", "apply-to",
 	"priority", "definition", "max-connections", "max-channels", "max-queues"}
 

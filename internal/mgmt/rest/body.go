@@ -28,8 +28,9 @@ const maxValues = 50_000
 var errTooManyValues = &Error{http.StatusRequestEntityTooLarge, "bad_request",
 	fmt.Sprintf("the request's body has more than %d JSON values", maxValues)}
 
-// A Body is the JSON object in a request. Each method returns a member as the type in its name, or otherwise if it is
-// missing. The first invalid member is recorded in Err, which must be checked before anything is changed.
+// A Body is the JSON object in a request. Each method returns a member as the type in the method's name. For a missing
+// member the result is the argument otherwise. The first invalid member is recorded in Err, which must be checked
+// before anything is changed.
 type Body struct {
 	Members map[string]any
 	Err     error
@@ -112,7 +113,7 @@ func (b *Body) Fail(format string, args ...any) {
 	}
 }
 
-// ShortString returns text, and records an error if it is too long for AMQP.
+// ShortString returns text, and records an error if text is too long for AMQP.
 func (b *Body) ShortString(what, text string) string {
 	if len(text) > 255 {
 		b.Fail("the %s is longer than 255 bytes", what)
@@ -145,7 +146,7 @@ func (b *Body) String(name, otherwise string) string {
 	return otherwise
 }
 
-// Bool returns a member that is a boolean. It also accepts the strings true and false, which rabbitmqadmin sends.
+// Bool returns a member that is a boolean. The strings true and false count too, because rabbitmqadmin sends strings.
 func (b *Body) Bool(name string, otherwise bool) bool {
 	switch v := b.Members[name].(type) {
 	case nil:
@@ -163,7 +164,7 @@ func (b *Body) Bool(name string, otherwise bool) bool {
 	return false
 }
 
-// Int returns a member that is a whole number. It also accepts a string of digits.
+// Int returns a member that is a whole number. A string of digits counts too.
 func (b *Body) Int(name string, otherwise int64) int64 {
 	switch v := b.Members[name].(type) {
 	case nil:
@@ -283,8 +284,8 @@ func (b *Body) intUpTo(name string, most int64) int64 {
 	return n
 }
 
-// Object returns a member that is an object, or an empty one if it is missing. Members with unknown names are an error.
-// The caller must pass the result to MergeError.
+// Object returns a member that is an object, or an empty object if the member is missing. Members with unknown names
+// are an error. The caller must pass the result to MergeError.
 func (b *Body) Object(name string, known ...string) *Body {
 	in := &Body{}
 	switch v := b.Members[name].(type) {

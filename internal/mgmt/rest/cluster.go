@@ -16,29 +16,30 @@ type Host interface {
 
 // A Cluster provides information about the other nodes, and operations on them.
 type Cluster interface {
-	Nodes() []ClusterNode // including this one
-	// Forget removes a node that has stopped for good. Without force it refuses if queues depend on the node's copies.
+	Nodes() []ClusterNode // including this node
+	// Forget removes a node that has stopped for good. Without force Forget refuses if queues depend on the node's
+	// copies.
 	Forget(ctx context.Context, name string, force bool) error
 	// Leader returns the node that leads the queue with the given Number, "" if there is none.
 	Leader(queue uint64) string
 	// Copies returns the nodes that have the queue with the given Number.
 	Copies(queue uint64) Copies
-	// QueuesBehind returns, for each node, the number of queues of which it lacks some messages. Nodes that lack
+	// QueuesBehind returns, for each node, the number of queues of which the node lacks some messages. Nodes that lack
 	// nothing are omitted.
 	QueuesBehind() map[string]int
 	// MirrorLag returns the number of messages that each mirror of a queue still lacks. Only the node that leads the
-	// queue knows it.
+	// queue knows the numbers.
 	MirrorLag(queue uint64) map[string]int
-	// MirrorPositions is like MirrorLag for a stream. It returns the number of the last chunk that each mirror has.
+	// MirrorPositions is like MirrorLag for a stream. The result is the number of the last chunk that each mirror has.
 	MirrorPositions(queue uint64) map[string]uint64
 	// MoveLeader makes another node the leader of a queue.
 	MoveLeader(ctx context.Context, queue uint64, node string) error
 	// Rebalance distributes the leaders of queues evenly over the nodes.
 	Rebalance(ctx context.Context)
-	// Synchronise starts copying existing messages to a queue's new mirrors, or stops it.
+	// Synchronise starts copying existing messages to a queue's new mirrors, or stops the copying.
 	Synchronise(ctx context.Context, queue uint64, on bool) error
-	// Request sends a request to the API of another node, where Server.ServeNodes receives it. The host in the URL is
-	// ignored.
+	// Request sends a request to the API of another node, where Server.ServeNodes receives the request. The host in the
+	// URL is ignored.
 	Request(node string, r *http.Request) (*http.Response, error)
 }
 
@@ -48,14 +49,14 @@ type ClusterNode struct {
 	Type     string // disc, ram or witness
 	Running  bool
 	Draining bool
-	Plain    bool // the link to it has no TLS
-	Slow     bool // the queues that this node leads find it far slower than the other nodes
+	Plain    bool // the link to the node has no TLS
+	Slow     bool // as a mirror of this node's queues, the node is far slower than the others
 
-	Skew time.Duration // how far its time is ahead of this node's, as last measured
+	Skew time.Duration // how far the node's clock is ahead of the local clock, as last measured
 
 	Lease  bool // the node may deliver and confirm messages
-	Leads  int  // number of queues that it leads
-	Copies int  // number of queues assigned to it, including those it leads
+	Leads  int  // number of queues that the node leads
+	Copies int  // number of queues assigned to the node, including the queues that it leads
 }
 
 // Copies are the names of the nodes to which a queue is assigned.
@@ -63,7 +64,7 @@ type Copies struct {
 	Leader   string // "" if no node leads the queue
 	Epoch    uint64 // rises with each new leader
 	Mirrors  []string
-	InSync   []string // those of Mirrors that have all messages
+	InSync   []string // the Mirrors that have all messages
 	Down     []string // may include the leader
 	Awaited  []string // nodes that a queue without a leader waits for, see mirror.Table.Awaited
 	NoQuorum bool     // no messages are accepted: too few nodes are in sync, or this node is cut off
@@ -72,7 +73,7 @@ type Copies struct {
 	Copied  int  // number of messages copied so far; of a stream: chunks
 }
 
-// errStandalone is the error for requests about other nodes if there are none.
+// errStandalone is the error for requests about other nodes on a standalone node.
 var errStandalone = &Error{http.StatusConflict, "alone",
 	"this node is not part of a cluster: see warren.cluster_secret"}
 
@@ -87,7 +88,7 @@ func (r *Request) RequireCluster() (Cluster, error) {
 	return nil, errStandalone
 }
 
-// OtherNodes returns the other nodes. It returns nil for a forwarded request, which concerns only this node.
+// OtherNodes returns the other nodes. The result is nil for a forwarded request, which concerns only this node.
 func (r *Request) OtherNodes() []ClusterNode {
 	c := r.Cluster()
 	if c == nil || r.Forwarded() {
@@ -124,12 +125,13 @@ func (c *Copies) Home() string {
 // Online returns the Members that are running.
 func (c *Copies) Online() []string { return c.Running(c.Members()) }
 
-// Running returns those of nodes that are running.
+// Running returns nodes without the nodes that are Down.
 func (c *Copies) Running(nodes []string) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return slices.Contains(c.Down, n) })
 }
 
-// State returns RabbitMQ's word for the queue's state. The queue accepts messages only if it is running or syncing.
+// State returns RabbitMQ's word for the queue's state. The queue accepts messages only in the states running and
+// syncing.
 func (c *Copies) State() string {
 	switch {
 	case c.Leader == "" || slices.Contains(c.Down, c.Leader):

@@ -9,12 +9,11 @@ import (
 	"sync"
 )
 
-// A jsonWriter writes a response body. It compresses the body if the client supports that and the body is large
-// enough.
+// A jsonWriter writes a response body. The body is compressed if the client supports gzip and the body is large enough.
 type jsonWriter struct {
 	to     http.ResponseWriter
 	status int
-	gzip   bool // the client supports it
+	gzip   bool // the client supports gzip
 	zip    *gzip.Writer
 	begun  bool
 }

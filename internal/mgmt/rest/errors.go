@@ -13,8 +13,8 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
-// An Error is the response to a refused request, with RabbitMQ's text if there is one. Errors are shared, so nobody may
-// modify one.
+// An Error is the response to a refused request, with RabbitMQ's text if RabbitMQ has the same error. Errors are
+// shared, so nobody may modify an Error.
 type Error struct {
 	Status int
 	Kind   string // value of the member error

@@ -29,12 +29,12 @@ func WithETag(get Handler) Handler {
 // IfMatch returns change with a check of the version in the request. get returns the object.
 func IfMatch(get, change Handler) Handler {
 	return func(r *Request) error {
-		// Proxies that compress responses turn ETags into weak ones.
+		// Proxies that compress responses turn ETags into weak ETags.
 		ifMatch, ifNoneMatch := strings.TrimPrefix(r.Header.Get("If-Match"), "W/"), r.Header.Get("If-None-Match")
 		if ifMatch == "" && ifNoneMatch == "" {
 			return change(r)
 		}
-		body, err := r.ReadBody(MaxBody) // read it before locking, as the client may be slow
+		body, err := r.ReadBody(MaxBody) // before locking, because the client may be slow
 		if err != nil {
 			return err
 		}

@@ -26,7 +26,8 @@ const (
 // ErrPeerUnreachable is the error for a request that needs a node which does not respond.
 var ErrPeerUnreachable = &Error{http.StatusServiceUnavailable, "unavailable", "the other node does not answer"}
 
-// A PeerRequest is a request to another node. It travels through the port between nodes, in the name of the same user.
+// A PeerRequest is a request to another node. The request travels through the port between nodes, in the name of the
+// same user.
 type PeerRequest struct {
 	Method string
 	Path   string // escaped; begins with /api
@@ -43,7 +44,8 @@ func (r *Request) AsPeerRequest() PeerRequest {
 	return q
 }
 
-// Unfiltered removes filters, sorting and pages from the query of q, and limits it to some columns; "" means all.
+// Unfiltered removes filters, sorting and pages from the query of q, and limits the query to some columns; "" means
+// all.
 func (q PeerRequest) Unfiltered(columns string) PeerRequest {
 	for _, name := range []string{
 		"page", "page_size", "name", "use_regex", "sort", "sort_reverse", "columns", "has", "lacks",
@@ -65,7 +67,7 @@ type PeerResponse struct {
 	header http.Header
 }
 
-// Peers returns the names of those OtherNodes that are running.
+// Peers returns the names of the OtherNodes that are running.
 func (r *Request) Peers() (names []string) {
 	for _, n := range r.OtherNodes() {
 		if n.Running {
@@ -84,7 +86,7 @@ func (r *Request) Ask(nodes []string, q PeerRequest) []PeerResponse {
 	return r.AskEach(nodes, func(string) PeerRequest { return q })
 }
 
-// AskEach is like Ask, with a request for each node. It calls requestFor concurrently.
+// AskEach is like Ask, with a request for each node. AskEach calls requestFor concurrently.
 func (r *Request) AskEach(nodes []string, requestFor func(node string) PeerRequest) []PeerResponse {
 	if len(nodes) == 0 {
 		return nil
@@ -131,7 +133,7 @@ func (r *Request) Send(ctx context.Context, node string, q PeerRequest, body io.
 	if err != nil {
 		return nil, err
 	}
-	res.Request = nil // it has the credentials
+	res.Request = nil // the request has the credentials
 	return res, nil
 }
 
@@ -198,8 +200,8 @@ func OnAnyNode(h Handler) Handler {
 	}
 }
 
-// OnAllNodes returns a handler that runs h on all running nodes, and succeeds only if all of them do. A failure of one
-// node does not keep the others from acting. The other nodes do not get the request's body.
+// OnAllNodes returns a handler that runs h on all running nodes, and succeeds only if all nodes succeed. A failure of
+// one node does not keep the others from acting. The other nodes do not get the request's body.
 func OnAllNodes(h Handler) Handler {
 	return func(r *Request) error {
 		peers := r.Peers()
@@ -233,7 +235,7 @@ func checkAllResponded(nodes []string, responses []PeerResponse) error {
 }
 
 // List parses a list, which may be a page. filtered and total are the numbers of objects that are not included, with
-// the request's filter and without it.
+// and without the request's filter.
 func (res *PeerResponse) List() (items []json.RawMessage, filtered, total int, err error) {
 	if res.Status != http.StatusOK {
 		return nil, 0, 0, fmt.Errorf("node %s answers %d", res.Node, res.Status)
@@ -251,7 +253,7 @@ func (res *PeerResponse) List() (items []json.RawMessage, filtered, total int, e
 	return page.Items, page.Filtered - len(page.Items), page.Total - len(page.Items), err
 }
 
-// Objects parses a successful response with one object or a list of objects. It returns nil for any other response.
+// Objects parses a successful response with one object or a list of objects. The result is nil for any other response.
 func (res *PeerResponse) Objects() []map[string]any {
 	if res.Status != http.StatusOK {
 		return nil

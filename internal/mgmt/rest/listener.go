@@ -16,7 +16,7 @@ const (
 	idleTimeout   = 60 * time.Second
 )
 
-// An HTTPServer serves listeners in the background. It marks each request with the kind of its listener, which
+// An HTTPServer serves listeners in the background. Each request is marked with the kind of its listener, which
 // Request.Local and Request.Forwarded report.
 type HTTPServer struct {
 	server    http.Server
@@ -34,7 +34,7 @@ func NewHTTPServer(h http.Handler, log *slog.Logger) *HTTPServer {
 	}}
 }
 
-// Serve returns at once. It calls failed if l fails before Close.
+// Serve returns at once. If l fails before Close, another goroutine calls failed.
 func (h *HTTPServer) Serve(l net.Listener, failed func(error)) {
 	h.listeners.Go(func() { // ends when l is closed
 		if err := h.server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
@@ -52,7 +52,7 @@ func (h *HTTPServer) Close(ctx context.Context) {
 }
 
 // A source is the kind of connection on which a request has arrived. The source follows from the listener alone, so a
-// client cannot choose it.
+// client cannot choose the source.
 type source uint8
 
 const (

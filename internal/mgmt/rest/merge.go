@@ -31,7 +31,8 @@ func writeMembers(e *view.Encoder, m map[string]any) {
 	}
 }
 
-// wantsAny reports whether one of names is among the requested columns. A column below it counts too.
+// wantsAny reports whether one of names is among the requested columns. A nested column, such as name.member, counts
+// too.
 func wantsAny(columns string, names ...string) bool {
 	if columns == "" {
 		return true
@@ -45,7 +46,7 @@ func wantsAny(columns string, names ...string) bool {
 	return false
 }
 
-// A mergedItem is an object in a list: this node's own, or one from another node.
+// A mergedItem is an object in a list: an object of this node, or JSON from another node.
 type mergedItem[T any] struct {
 	own    T
 	remote []byte // JSON from another node; nil: own
@@ -53,7 +54,7 @@ type mergedItem[T any] struct {
 }
 
 // WriteMergedList responds with a list of objects that each node has separately, such as connections or channels. The
-// other nodes send only as many as the page needs.
+// other nodes send only as many objects as the page needs.
 func WriteMergedList[T any](r *Request, src view.Source[T]) error {
 	nodes := r.Peers()
 	if len(nodes) == 0 {
@@ -106,7 +107,7 @@ func WriteMergedList[T any](r *Request, src view.Source[T]) error {
 	return WriteList(r, all)
 }
 
-// compareNames compares names of connections or channels. The latter end with a number in parentheses.
+// compareNames compares names of connections or channels. The name of a channel ends with a number in parentheses.
 func compareNames(a, b string) int {
 	cut := func(s string) (connection, channel string) {
 		if i := strings.LastIndex(s, " ("); i >= 0 {
@@ -127,8 +128,8 @@ func (s Sums) Of(vhost, name string) map[string]any { return s[sumKey(vhost, nam
 
 func sumKey(vhost, name string) string { return vhost + "\x00" + name }
 
-// PeerSums requests the given columns from the other nodes, and adds them up for each object. It returns nil if the
-// client has requested none of these columns.
+// PeerSums requests the given columns from the other nodes, and adds up the values for each object. The result is nil
+// if the client has requested none of these columns.
 func (r *Request) PeerSums(columns ...string) Sums {
 	requested, sort := r.URL.Query().Get("columns"), r.URL.Query().Get("sort")
 	if !wantsAny(requested, columns...) && (sort == "" || !wantsAny(sort, columns...)) {
@@ -165,8 +166,8 @@ func WriteSummed(e *view.Encoder, sums map[string]any, write func(*view.Encoder)
 	}
 }
 
-// AddJSON returns the sum of two values from JSON, member by member. It may modify a. For values other than numbers it
-// returns the value in a.
+// AddJSON returns the sum of two values from JSON, member by member. AddJSON may modify a. For values other than
+// numbers the result is the value in a.
 func AddJSON(a, b any) any {
 	switch x := a.(type) {
 	case nil:

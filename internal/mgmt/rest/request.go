@@ -14,7 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
-// A Request is a request being processed, with the means to answer it. It is valid until its handler returns.
+// A Request is a request being processed, with the means to respond. A Request is valid until its handler returns.
 type Request struct {
 	*http.Request // without the headers that carry credentials
 
@@ -78,7 +78,7 @@ func (r *Request) Path() string { return r.path }
 // RouteHas reports whether the request's route has a flag.
 func (r *Request) RouteHas(flag Flags) bool { return r.route.Flags&flag != 0 }
 
-// Param returns the unescaped value of {name} in the path. It panics if the route has no such parameter.
+// Param returns the unescaped value of {name} in the path. Param panics if the route has no such parameter.
 func (r *Request) Param(name string) string { return r.params[r.endpoint.paramIndex(name)] }
 
 // HasParam reports whether the route's path has {name}.
@@ -116,7 +116,7 @@ func (r *Request) Queue() (*broker.Queue, error) {
 // QueryBool reports whether the query contains name=true.
 func (r *Request) QueryBool(name string) bool { return r.URL.Query().Get(name) == "true" }
 
-// QueryInt parses a whole number in the query. A number below least is an error; one above most counts as most.
+// QueryInt parses a whole number in the query. A number below least is an error. A number above most counts as most.
 func (r *Request) QueryInt(name string, otherwise, least, most int64) (int64, error) {
 	s := r.URL.Query().Get(name)
 	if s == "" {

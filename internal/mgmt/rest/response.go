@@ -46,7 +46,7 @@ func (r *Request) WriteJSON(text []byte) error {
 	return nil
 }
 
-// onlyQueryError returns err if it is about the query. Any other error of package view means that the client is gone.
+// onlyQueryError returns err if err is about the query. Any other error of package view means that the client is gone.
 func onlyQueryError(err error) error {
 	var invalid *view.Error
 	if errors.As(err, &invalid) {
@@ -70,7 +70,7 @@ func (r *Request) NoContent() error {
 	return nil
 }
 
-// NoContentUnless returns err if it is not nil. Otherwise it is like NoContent.
+// NoContentUnless returns a non-nil err, and otherwise calls NoContent.
 func (r *Request) NoContentUnless(err error) error {
 	if err != nil {
 		return err
@@ -85,7 +85,7 @@ func (r *Request) RawBody(contentType string) io.Writer {
 	return struct{ io.Writer }{r.out} // hides the response's headers, which may set a cookie
 }
 
-// Flush sends what has been written of the response. It fails if the client is gone.
+// Flush sends what has been written of the response. Flush fails if the client is gone.
 func (r *Request) Flush() error { return http.NewResponseController(r.out).Flush() }
 
 // SetWriteDeadline limits the time for writing the response. The zero time removes the limit.

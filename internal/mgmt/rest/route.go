@@ -2,8 +2,8 @@ package rest
 
 import "net/http"
 
-// A Handler reads the parameters of a request, does one thing, and writes the response. If it returns an error it must
-// not have written a response: the server converts the error with AsError.
+// A Handler reads the parameters of a request, does one thing, and writes the response. A handler that returns an error
+// must not have written a response: the server converts the error with AsError.
 type Handler func(*Request) error
 
 // A Route is one call of the API.
@@ -24,9 +24,11 @@ type Flags uint8
 const (
 	// Large marks requests that hold messages, or a whole vhost's definitions. A user may run only few at a time.
 	Large Flags = 1 << iota
-	// Audited puts a GET into the audit log, which otherwise has all other methods.
+	// Audited puts a GET into the audit log, which has all other methods by default. The flag is for responses with
+	// secrets, such as the hashes of passwords.
 	Audited
-	// Unaudited keeps a POST out of the audit log: it changes no definition, or comes as often as clients publish.
+	// Unaudited keeps a POST out of the audit log. The flag is for requests that change no definition, or that come as
+	// often as clients publish.
 	Unaudited
 	// OptionalVHost calls the handler with a nil Request.VHost if the path's vhost does not exist. The handler creates
 	// the vhost, or returns an error of its own. The flag is for routes with the Access Admin only.

@@ -61,7 +61,8 @@ func comparePaths(a, b []string) int {
 func isParam(segment string) bool { return segment[0] == '{' }
 
 // find returns the endpoint that matches an escaped path, with the values of its parameters in order. The path begins
-// with a slash; a slash at the end is ignored. The path is split before it is unescaped, so names may contain any byte.
+// with a slash; a slash at the end is ignored. The path is split first and unescaped afterwards, so names may contain
+// any byte.
 func (r *router) find(escaped string) (*endpoint, []string) {
 	segments := strings.Split(strings.TrimSuffix(escaped[1:], "/"), "/")
 	for i := range r.endpoints {

@@ -18,16 +18,16 @@ import (
 	"github.com/warrenmq/warren/internal/preauth"
 )
 
-// An Authenticator finds out who has sent a request. Only the Server calls it. Handlers cannot reach it.
+// An Authenticator finds out who has sent a request. Only the Server calls the Authenticator: handlers cannot reach it.
 type Authenticator interface {
 	// HideCredentials returns a copy of r without the headers that carry credentials. The copy's context keeps the
 	// credentials for the other methods. The Authenticator may use w to set headers until the request ends.
 	HideCredentials(w http.ResponseWriter, r *http.Request) *http.Request
-	// Login sets r.User, or returns the error for the client. It may wait for a back end, or delay a refusal.
+	// Login sets r.User, or returns the error for the client. Login may wait for a back end, or delay a refusal.
 	Login(r *Request) error
 	// ForwardCredentials adds the headers with which another node logs in the user of r.
 	ForwardCredentials(r *Request, header http.Header)
-	// ServeSSO serves the steps of single sign-on, which are outside /api. It reports whether r is one of them.
+	// ServeSSO serves the steps of single sign-on, which are outside /api. The result says whether r is such a step.
 	ServeSSO(r *Request) bool
 }
 
@@ -60,11 +60,11 @@ type Server struct {
 	closing      context.Context // ends when the server begins to close: aborts responses that would never end
 	beginClosing context.CancelFunc
 
-	active sync.RWMutex // read-locked during each request, so that Close also waits for those from the control socket
+	active sync.RWMutex // read-locked during each request, so that Close also waits for the control socket's requests
 	closed bool         // guarded by active
 }
 
-// New returns a Server without listeners. It panics if two routes have the same method and match the same paths.
+// New returns a Server without listeners. New panics if two routes have the same method and match the same paths.
 func New(opt Options) *Server {
 	s := &Server{opt: opt, router: newRouter(opt.Routes), audit: NewAuditLog(opt.Log)}
 	s.closing, s.beginClosing = context.WithCancel(context.Background())
@@ -74,11 +74,12 @@ func New(opt Options) *Server {
 	return s
 }
 
-// Serve serves requests on l until Close. It returns at once. On a Unix socket, users without a name are
-// administrators: the listener only accepts trusted clients. Any other listener should be from a preauth.Port.
+// Serve serves requests on l in the background, until Close. On a Unix socket a request without credentials has the
+// rights of an administrator, so such a listener must accept only trusted clients. Any other listener should be from a
+// preauth.Port.
 func (s *Server) Serve(l net.Listener) { s.listen(s.clients, l) }
 
-// ServeNodes serves requests of other nodes, and trusts the user names in them. l must not accept anybody else.
+// ServeNodes serves requests of other nodes, and trusts the user names in the requests. l must not accept anybody else.
 func (s *Server) ServeNodes(l net.Listener) { s.listen(s.nodes, nodeListener{l}) }
 
 func (s *Server) listen(h *HTTPServer, l net.Listener) {
@@ -87,7 +88,7 @@ func (s *Server) listen(h *HTTPServer, l net.Listener) {
 	})
 }
 
-// Close stops accepting requests and waits for the running ones, which are aborted when ctx ends.
+// Close stops accepting requests and waits for the running requests, which are aborted when ctx ends.
 func (s *Server) Close(ctx context.Context) {
 	s.beginClosing()
 	s.clients.Close(ctx)
@@ -132,7 +133,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, h *http.Request) {
 	}
 }
 
-// serve finds the route of a request, logs its user in, and executes it.
+// serve finds the route of a request, logs the user in, and executes the request.
 func (s *Server) serve(r *Request) error {
 	if !strings.HasPrefix(r.path, "/api/") {
 		if s.opt.Authenticator.ServeSSO(r) {
@@ -191,7 +192,7 @@ func (s *Server) execute(r *Request) (err error) {
 		}
 	}
 	maxPageSize := view.MaxPageSize
-	if r.Forwarded() { // the other node needs all pages up to the one that its client has asked for
+	if r.Forwarded() { // the other node needs the page that its client has asked for, and all earlier pages
 		maxPageSize = math.MaxInt32
 	}
 	query := r.URL.Query()

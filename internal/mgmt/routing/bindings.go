@@ -38,8 +38,8 @@ func writeBinding(e *view.Encoder, b vhostBinding) {
 	e.String("properties_key", propertiesKey(&b.Binding))
 }
 
-// propertiesKey identifies a binding among those with the same source and destination. It is the quoted routing key,
-// with a hash of the arguments if there are any. Clients pass it back unchanged.
+// propertiesKey identifies a binding among the bindings with the same source and destination. The key is the quoted
+// routing key, with a hash of the arguments if there are any. Clients pass the key back unchanged.
 func propertiesKey(b *exchange.Binding) string {
 	if b.Key == "" && len(b.Args) == 0 {
 		return "~"

@@ -101,7 +101,7 @@ func outcome(s *exchange.Step) string {
 	case !s.Matched:
 		return "unmatched"
 	case len(s.Queues)+len(s.Exchanges) == 0:
-		return "kept" // an x-federation-upstream exchange does not send it back to its origin
+		return "kept" // an x-federation-upstream exchange does not send a message back to its origin
 	}
 	return "matched"
 }

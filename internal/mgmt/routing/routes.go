@@ -1,6 +1,6 @@
-// Package routing has the calls of the management API about exchanges, bindings and super streams. It also explains the
-// route that a message would take, and draws a vhost's topology. internal/mgmt serves its Routes. The package publishes
-// nothing: package messages does.
+// Package routing has the calls of the management API about exchanges, bindings and super streams. The package also
+// explains the route that a message would take, and draws a vhost's topology. internal/mgmt serves its Routes. The
+// package publishes nothing: package messages does.
 package routing
 
 import (

@@ -81,7 +81,7 @@ func deleteSuperStream(r *rest.Request) error {
 	return r.NoContent()
 }
 
-// createSuperStream takes the request of RabbitMQ 4, and has its texts and its status 204.
+// createSuperStream takes the request of RabbitMQ 4, and responds with RabbitMQ's texts and status 204.
 func createSuperStream(r *rest.Request) error {
 	b, err := r.ReadJSON()
 	if err != nil {
@@ -104,7 +104,8 @@ func createSuperStream(r *rest.Request) error {
 	return r.NoContent()
 }
 
-// bindingKeys returns the keys of a super stream's partitions: those in binding-keys, or the numbers below partitions.
+// bindingKeys returns the keys of a super stream's partitions: the keys in binding-keys, or the numbers below
+// partitions.
 func bindingKeys(b *rest.Body) (keys []string) {
 	switch numbered, named := b.Members["partitions"] != nil, b.Members["binding-keys"] != nil; {
 	case numbered && named:
@@ -138,8 +139,8 @@ func bindingKeys(b *rest.Body) (keys []string) {
 	return keys
 }
 
-// streamArguments returns the member arguments as those of a queue. As in the stream protocol their names need not
-// begin with x-, and numbers may be strings.
+// streamArguments returns the member arguments as the arguments of a queue. As in the stream protocol the names need
+// not begin with x-, and numbers may be strings.
 func streamArguments(b *rest.Body) amqp.Table {
 	args := b.Table("arguments")
 	for i, f := range args {

@@ -14,8 +14,8 @@ import (
 	"github.com/warrenmq/warren/internal/term"
 )
 
-// getTopology returns a graph of the vhost, or of the surroundings of one exchange or queue. It can include the route
-// of a message.
+// getTopology returns a graph of the vhost, or of the surroundings of one exchange or queue. The graph can include the
+// route of a message.
 func (api *API) getTopology(r *rest.Request) error {
 	q := r.URL.Query()
 	t := r.VHost.Table()
@@ -84,7 +84,7 @@ func writeGraph(e *view.Encoder, p *graph.Graph) {
 			e.String("kind", string(n.Kind))
 			e.String("name", n.Name)
 			if n.Kind == graph.Exchange {
-				e.StringOrNull("type", n.Type) // null: it does not exist
+				e.StringOrNull("type", n.Type) // null: the exchange does not exist
 			}
 			if n.Count > 0 {
 				e.Int("count", int64(n.Count))
@@ -121,7 +121,7 @@ func writeGraph(e *view.Encoder, p *graph.Graph) {
 }
 
 // linkArcs returns the shovels and federation links of all nodes that begin or end in the vhost, if the user may see
-// them.
+// the links.
 func (api *API) linkArcs(r *rest.Request) (out []graph.Arc) {
 	if !r.CanMonitor() {
 		return nil

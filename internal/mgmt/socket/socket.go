@@ -1,6 +1,6 @@
 // Package socket provides a Unix socket in the data folder for the node's operator. Only the folder's owner and root
-// can open it, so no password is needed. internal/node serves the management API on it, and mqctl connects to it. The
-// package is independent of the protocol on the socket.
+// can open the socket, so no password is needed. internal/node serves the management API on the socket, and mqctl is
+// the client. The package is independent of the protocol on the socket.
 package socket
 
 import (
@@ -33,8 +33,8 @@ func short(dir string) (path string, free func(), err error) {
 	return fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), fileName), func() { d.Close() }, nil
 }
 
-// Listen opens the socket in dir, replacing one left by a killed node. The caller must have made sure that no other
-// node uses dir. Closing the listener removes the socket.
+// Listen opens the socket in dir, replacing a socket left by a killed node. The caller must have made sure that no
+// other node uses dir. Closing the listener removes the socket.
 func Listen(dir string) (net.Listener, error) {
 	full := filepath.Join(dir, fileName)
 	if err := os.Remove(full); err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -1,5 +1,6 @@
 // Package statistics writes counters and gauges in the format of RabbitMQ's management API: each value with its rate,
-// and on request with samples of its history. The handlers of internal/mgmt call it. internal/stats keeps the values.
+// and on request with samples of its history. The handlers below internal/mgmt call the package. internal/stats keeps
+// the values.
 package statistics
 
 import (
@@ -14,7 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/stats"
 )
 
-// Options say which statistics a response includes. They come from the request, or else from the settings.
+// Options say which statistics a response includes. The options come from the request, or else from the settings.
 type Options struct {
 	Enabled     bool   // the response has statistics at all
 	QueueTotals bool   // queues have their numbers of messages, even if Enabled is false
@@ -52,7 +53,7 @@ func ParseOptions(query url.Values, settings *config.API) (Options, error) {
 
 const maxAge = 366 * 24 * 3600 // seconds
 
-// parseRange parses NAME_age and NAME_incr, in seconds. It returns nil if the request does not ask for samples.
+// parseRange parses NAME_age and NAME_incr, in seconds. The result is nil if the request does not ask for samples.
 func parseRange(q url.Values, name string) (*stats.Range, error) {
 	if !q.Has(name+"_age") && !q.Has(name+"_incr") {
 		return nil, nil
@@ -102,8 +103,8 @@ func writeSamples(e *view.Encoder, samples []stats.Sample, f stats.Field) {
 	}
 }
 
-// WriteMessageStats writes the member message_stats, with the groups that contain a value other than 0. If there is no
-// such group it writes nothing.
+// WriteMessageStats writes the member message_stats, with the groups that contain a value other than 0. Without such a
+// group the member is omitted.
 func (o *Options) WriteMessageStats(e *view.Encoder, snapshot *stats.Snapshot, groups ...[]Metric) {
 	if o.RatesMode == "none" {
 		return
@@ -127,8 +128,8 @@ func (o *Options) WriteMessageStats(e *view.Encoder, snapshot *stats.Snapshot, g
 	}
 }
 
-// WriteLatency writes the durations of an operation in the last complete interval, in milliseconds. With a history it
-// also writes those of earlier intervals. The member is Warren's own.
+// WriteLatency writes the durations of an operation in the last complete interval, in milliseconds. With a history the
+// durations of earlier intervals follow. The member is Warren's own.
 func WriteLatency(e *view.Encoder, name string, t *stats.Times, now stats.Tick, history *stats.Range) {
 	if !e.Object(name) {
 		return
@@ -156,7 +157,7 @@ func WriteLatency(e *view.Encoder, name string, t *stats.Times, now stats.Tick, 
 // idleFormat is RabbitMQ's format for the time of the last activity.
 const idleFormat = "2006-01-02T15:04:05.000-07:00"
 
-// WriteIdle writes the time of the last activity of an idle object. It writes nothing for an object in use.
+// WriteIdle writes the time of the last activity of an idle object. The member is omitted for an object in use.
 func WriteIdle(e *view.Encoder, snapshot *stats.Snapshot) {
 	if t := snapshot.Since(); !t.IsZero() && snapshot.Change == (stats.Values{}) {
 		e.String("idle_since", t.UTC().Format(idleFormat))

@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
-// A feature is a feature flag of RabbitMQ that Warren reports as enabled. Some clients check for them.
+// A feature is a feature flag of RabbitMQ that Warren reports as enabled. Some clients check for these flags.
 type feature struct{ name, what string }
 
 var features = []feature{
@@ -51,8 +51,8 @@ func enableFeature(r *rest.Request) error {
 	return r.NoContent()
 }
 
-// A deprecated is a feature that RabbitMQ 3.13 permits, but RabbitMQ 4 has removed or will remove. Warren keeps all of
-// them. Migration tools check this list.
+// A deprecated is a feature that RabbitMQ 3.13 permits, but RabbitMQ 4 has removed or will remove. Warren keeps all
+// such features. Migration tools check this list.
 type deprecated struct {
 	name, page string
 	provider   string
@@ -85,7 +85,7 @@ func writeDeprecated(r *rest.Request, all []deprecated) error {
 	}})
 }
 
-// hasMirrorPolicies reports whether any policy configures mirrors, even if it matches no queue.
+// hasMirrorPolicies reports whether any policy configures mirrors, even a policy that matches no queue.
 func hasMirrorPolicies(r *rest.Request) bool {
 	for _, v := range r.Broker().VHosts() {
 		for _, p := range slices.Concat(v.Policies(false), v.Policies(true)) {

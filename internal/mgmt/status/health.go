@@ -212,7 +212,7 @@ func (api *API) checkConnectionLimit(r *rest.Request) error {
 	return healthy(r, nil)
 }
 
-// checkNode is an older, general check. It fails while there is an alarm.
+// checkNode is an older, general check. The check fails while there is an alarm.
 func checkNode(r *rest.Request) error {
 	if reason, _ := r.Broker().Alarms.Reason(); reason != "" {
 		return unhealthy(r, "the broker is "+reason, nil)
@@ -220,7 +220,7 @@ func checkNode(r *rest.Request) error {
 	return healthy(r, nil)
 }
 
-// aliveQueue is the queue for aliveness tests. As in RabbitMQ it is not deleted afterwards.
+// aliveQueue is the queue for aliveness tests. As in RabbitMQ the queue is not deleted afterwards.
 const aliveQueue = "aliveness-test"
 
 // checkAlive sends a message through a queue of the vhost, with the permissions of the request's user.
@@ -240,7 +240,7 @@ func checkAlive(r *rest.Request) error {
 	}
 	defer taken.Close()
 	taken.Settle(inspect.Acked)
-	// Another test may have taken this message, but then its own would have been here.
+	// Another test may have taken this message, but then the other test's message would have been here.
 	if len(taken.Messages) == 0 {
 		return unhealthy(r, "a message did not arrive", nil)
 	}

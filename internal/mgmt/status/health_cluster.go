@@ -11,9 +11,9 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// checkCritical fails if queues would become unavailable or lose messages without this node. For quorum queues and
-// streams that is the case if too few other replicas are in sync, for others if none is. The check for quorum queues
-// includes streams, and the majority of the cluster itself.
+// checkCritical fails if queues would become unavailable or lose messages without this node. A quorum queue or a stream
+// is critical if too few other replicas are in sync. Any other queue is critical if no other replica is in sync. The
+// check for quorum queues includes streams, and the majority of the cluster itself.
 func checkCritical(t queue.Type) rest.Handler {
 	return func(r *rest.Request) error {
 		if len(r.OtherNodes()) == 0 {
@@ -32,9 +32,9 @@ func checkCritical(t queue.Type) rest.Handler {
 	}
 }
 
-// checkQueues fails if there are queues in vhosts for which bad returns true. It looks at those that get their mirrors
-// as type t does, by type or by policy, so that the two checks of RabbitMQ leave no type out. names selects queues by
-// name; nil selects all. The system queues of exchanges count too.
+// checkQueues fails if there are queues in vhosts for which bad returns true. The check covers the queues that get
+// their mirrors as type t does, by type or by policy, so that the two checks of RabbitMQ leave no type out. names
+// selects queues by name; nil selects all. The system queues of exchanges count too.
 func checkQueues(
 	r *rest.Request, reason string, vhosts []*broker.VHost, t queue.Type, names *pattern.Pattern,
 	bad func(*rest.Copies) bool,
@@ -86,7 +86,7 @@ func countNodes(r *rest.Request) (running, all int) {
 	return running, all
 }
 
-// needsMajority reports whether the cluster would lose its majority without this node. It returns false for clusters
+// needsMajority reports whether the cluster would lose its majority without this node. The result is false for clusters
 // that cannot survive the loss of any node.
 func needsMajority(r *rest.Request) bool {
 	running, all := countNodes(r)
@@ -122,8 +122,9 @@ func (api *API) checkSize(r *rest.Request) error {
 	})
 }
 
-// dependsOn reports whether a mirrored queue depends on node. That is the case if no other replica in sync is running
-// or, for a quorum queue or a stream, if the remaining ones would be too few to confirm messages.
+// dependsOn reports whether a mirrored queue depends on node. A queue depends on node if no other replica in sync is
+// running. A quorum queue or a stream also depends on node if the remaining replicas would be too few to confirm
+// messages.
 func dependsOn(c *rest.Copies, node string, t queue.Type) bool {
 	synced := c.Running(append(slices.Clone(c.InSync), c.Leader))
 	if len(c.Mirrors) == 0 || !slices.Contains(synced, node) {

@@ -42,8 +42,8 @@ func readMemory() (categories []memoryCategory, resident, allocated, used int64)
 	}, resident, known, heap + stacks + other
 }
 
-// unusedCategories lists parts of RabbitMQ's memory without an equivalent. They are reported as 0, because dashboards
-// add all parts up.
+// unusedCategories lists parts of RabbitMQ's memory without an equivalent. These parts are reported as 0, because
+// dashboards add all parts up.
 var unusedCategories = []string{
 	"connection_readers", "connection_writers", "connection_channels", "connection_other",
 	"queue_procs", "queue_slave_procs",

@@ -140,7 +140,7 @@ func writeMechanisms(e *view.Encoder, names []string) {
 	}
 }
 
-// writeContexts writes the HTTP listeners of this node, and those in more.
+// writeContexts writes the HTTP listeners of this node, and the other nodes' listeners in more.
 func (api *API) writeContexts(r *rest.Request, e *view.Encoder, more []any) {
 	if !e.Array("contexts") {
 		return

@@ -115,7 +115,8 @@ func writeQueueTypes(e *view.Encoder) {
 	e.End()
 }
 
-// writeActivity writes the node's totals. Users without the tag monitoring get those of the vhosts that they may open.
+// writeActivity writes the node's totals. Users without the tag monitoring get the totals of the vhosts that they may
+// open.
 func writeActivity(r *rest.Request, e *view.Encoder) {
 	l := r.Broker().Statistics()
 	if !r.CanMonitor() {

@@ -1,6 +1,7 @@
 // Package status has the calls of the management API that describe nodes: the overview, nodes and their memory, health
-// checks, security checks, features and settings. internal/mgmt serves its Routes. The package changes no definition
-// and no setting. The probes /healthz and /readyz are in internal/metrics/health.
+// checks, security checks, features and settings. internal/mgmt serves its Routes. The package changes no setting, and
+// no definition except that the aliveness test declares its queue. The probes /healthz and /readyz are in
+// internal/metrics/health.
 package status
 
 import (
@@ -41,7 +42,7 @@ type Host interface {
 type API struct {
 	Host     Host
 	Users    *auth.Store
-	Settings func() *config.Config // returns the present settings
+	Settings func() *config.Config // returns the current settings
 	Version  string                // of the compatible RabbitMQ
 
 	FixedOperatorPolicies bool // operator policies may be changed only through the control socket

@@ -126,7 +126,7 @@ func (in *inspection) listeners(all []Listener) {
 	}
 }
 
-// certificates inspects a chain. owner names the one that shows it.
+// certificates inspects a chain. owner names the listener or link that presents the chain.
 func (in *inspection) certificates(owner string, chain []*x509.Certificate) {
 	const renew = "replace the files, and run 'mqctl reload'"
 	for _, c := range chain {
@@ -191,7 +191,7 @@ func (in *inspection) nodes(others []rest.ClusterNode) {
 	}
 }
 
-// isLoopback reports whether a host is this machine, so that traffic to it needs no TLS.
+// isLoopback reports whether a host is this machine, so that traffic to the host needs no TLS.
 func isLoopback(host string) bool {
 	a, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && a.IsLoopback()

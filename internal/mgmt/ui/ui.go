@@ -1,5 +1,5 @@
 // Package ui serves the broker's web pages, static files in the folder web, for internal/mgmt. The pages use only the
-// management API. docs/ui.md describes them, and web/main.js is the entry point.
+// management API. docs/ui.md describes the pages, and web/main.js is the entry point.
 package ui
 
 import (
@@ -69,7 +69,7 @@ var kinds = map[string]string{
 const rules = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// Serve serves the file called name; "" is the page itself. It returns false if the file does not exist.
+// Serve serves the file called name; "" is the page itself. The result is false if the file does not exist.
 func Serve(w http.ResponseWriter, r *http.Request, name string) bool {
 	if name == "" {
 		name = "index.html"

@@ -41,7 +41,7 @@ func (c *columns) add(path string) {
 	switch {
 	case !more:
 		c.below[at] = nil
-	case c.below[at] != nil: // otherwise all of it is requested already
+	case c.below[at] != nil: // otherwise the whole member is requested already
 		c.below[at].add(rest)
 	}
 }

@@ -2,9 +2,9 @@
 // filtered, sorted and paged. The handlers below internal/mgmt define the contents of objects; this package knows
 // nothing of brokers.
 //
-// An object is a function that writes its members to an Encoder, one after the other. The Encoder skips those that were
-// not requested. So the same function is used for a whole object, for a few columns, and for the value by which a list
-// is sorted, without intermediate data and without reflection.
+// An object is a function that writes its members to an Encoder, one after the other. The Encoder skips the members
+// that were not requested. So the same function is used for a whole object, for a few columns, and for the value by
+// which a list is sorted, without intermediate data and without reflection.
 package view
 
 import (
@@ -24,7 +24,7 @@ type Encoder struct {
 	levels []level  // open objects and arrays, outermost first
 	key    *sortKey // if set, nothing is written, and the value of the single requested column is stored here
 
-	out io.Writer // if set, buf is written to it whenever it is large
+	out io.Writer // if set, receives buf whenever buf is large
 	err error     // of out; further output is dropped
 }
 
@@ -44,10 +44,10 @@ func (e *Encoder) Bytes() []byte { return e.buf }
 // returns true.
 func (e *Encoder) Single() bool { return e.key != nil }
 
-// Found reports whether the requested value has been written. Call it only if Single returns true.
+// Found reports whether the requested value has been written. Call Found only if Single returns true.
 func (e *Encoder) Found() bool { return e.key.found }
 
-// field starts a value: it writes the comma and the name. It returns false if the value was not requested.
+// field starts a value, with the comma and the name. The result is false if the value was not requested.
 func (e *Encoder) field(name string) (want *columns, ok bool) {
 	if len(e.levels) == 0 {
 		return nil, true
@@ -73,7 +73,7 @@ func (e *Encoder) field(name string) (want *columns, ok bool) {
 	return want, true
 }
 
-// Object starts an object. If it returns false, the object was not requested: skip it and do not call End.
+// Object starts an object. If the result is false, the object was not requested: skip its members and do not call End.
 func (e *Encoder) Object(name string) bool { return e.open(name, false) }
 
 // Array starts an array. The result is the same as for Object.
@@ -111,7 +111,7 @@ func (e *Encoder) End() {
 	e.flush(flushAt)
 }
 
-// flush writes the buffer to e.out, if there is one and the buffer has at least the given number of bytes.
+// flush writes the buffer to e.out, if e.out is set and the buffer has at least the given number of bytes.
 func (e *Encoder) flush(least int) {
 	if e.out == nil || len(e.buf) < least {
 		return
@@ -221,7 +221,7 @@ func (e *Encoder) Strings(name string, v []string) {
 	}
 }
 
-// Splice writes the members of an object that is already JSON. If not all of its columns are requested, it writes
+// Splice writes the members of an object that is already JSON. If not all of its columns are requested, Splice writes
 // nothing and returns false.
 func (e *Encoder) Splice(object []byte) bool {
 	top := &e.levels[len(e.levels)-1]
@@ -239,7 +239,7 @@ func (e *Encoder) Splice(object []byte) bool {
 	return true
 }
 
-// Raw writes a value that is already JSON, without reducing it to the requested columns.
+// Raw writes a value that is already JSON, without reducing the value to the requested columns.
 func (e *Encoder) Raw(name string, v []byte) {
 	if _, ok := e.field(name); ok && e.key == nil {
 		e.buf = append(e.buf, v...)
@@ -265,7 +265,7 @@ func (e *Encoder) inTable(name string, v any) {
 	e.Value(name, v)
 }
 
-// Value writes any value of a field table, or of those that encoding/json produces.
+// Value writes any value of a field table, or any value that encoding/json produces.
 func (e *Encoder) Value(name string, v any) {
 	switch v := v.(type) {
 	case nil:

@@ -25,8 +25,8 @@ type Query struct {
 	sortText, columnsText string // original text
 }
 
-// A condition selects objects by the value at path: those where it is something, or those where it is nothing, that is
-// 0, false, empty or missing.
+// A condition selects objects by the value at path: either the objects with a value, or the objects without. 0, false,
+// empty and missing count as no value.
 type condition struct {
 	path      *columns
 	text      string // original text of path
@@ -95,13 +95,14 @@ func conditions(list string, something bool) (out []condition) {
 	return out
 }
 
-// Ahead returns the number of objects, from the first one, that are needed for the response; 0 means all.
+// Ahead returns the number of objects, from the first object, that are needed for the response; 0 means all.
 func (q *Query) Ahead() int { return q.page * q.pageSize }
 
 // expressionMax limits a name filter, in bytes. Go's expressions do not backtrack, so their length bounds their time.
 const expressionMax = 1024
 
-// filter sets the name filter: names that contain text, or that match it as a regular expression. It ignores case.
+// filter sets the name filter: names that contain text, or that match text as a regular expression. The filter ignores
+// case.
 func (q *Query) filter(text string, expression bool) error {
 	switch {
 	case text == "":
@@ -157,8 +158,8 @@ type Source[T any] struct {
 	// Fetch, if not nil, is called before Put, with the items and the columns that are needed; "" means all columns.
 	Fetch func(items []T, columns string)
 
-	// Total and Filtered are the numbers of additional objects that are not in Items because they come after the page,
-	// without the filter and with it.
+	// Total and Filtered are the numbers of additional objects that are not in Items because they come after the page.
+	// Total ignores the filter.
 	Total, Filtered int
 }
 
@@ -166,7 +167,7 @@ type Source[T any] struct {
 const flushAt = 32 << 10
 
 // WriteList writes the objects of src that q selects to w, as an array or, if q is paged, as an object that contains
-// one. It returns an *Error before anything is written. Any other error is from w.
+// the array. An *Error is returned before anything is written. Any other error is from w.
 func WriteList[T any](w io.Writer, q *Query, src Source[T]) error {
 	items, total := src.Items, len(src.Items)+src.Total
 	if src.Name == nil && q.page > 0 {
@@ -267,8 +268,8 @@ type placed[T any] struct {
 	item T
 }
 
-// ordered returns items in the order specified by q. For a paged list it omits those after the page, and finds the
-// first ones without sorting all.
+// ordered returns items in the order specified by q. For a paged list the result omits the items after the page, so not
+// all items need sorting.
 func ordered[T any](q *Query, items []T, src *Source[T]) []T {
 	if q.sort == nil && src.Order == nil && !q.reverse {
 		return items
