@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/selector"
 )
 
-// A Binding leads messages from an exchange to a queue or to another exchange. Two bindings are the same if all fields
+// A Binding routes messages from an exchange to a queue or to another exchange. Two bindings are the same if all fields
 // are equal; the order of the arguments does not matter.
 type Binding struct {
 	Source      string
@@ -40,7 +40,7 @@ func (b *Binding) identity() string {
 	return string(amqp.AppendTable(id, args))
 }
 
-// An edit is a Table under construction: a private copy, and a list of what was removed with it.
+// An edit is a Table under construction: a private copy, and the bindings and exchanges that the edit has removed.
 type edit struct {
 	Table
 	removed []Binding
@@ -67,14 +67,14 @@ type link struct {
 	to    destination
 	known bool // the binding already existed
 
-	selector *selector.Selector // nil if it has none, or one that is ignored: see Table.CheckBinding
+	selector *selector.Selector // nil if the binding has none, or an ignored one: see Table.CheckBinding
 
 	rest string // part of the key that a topicMatcher has not read yet; valid if more is set
 	more bool
 }
 
-// links are bindings, each under the key by which merge is to sort it in. Functions that receive such a list may
-// reorder it and change the keys.
+// links is a list of bindings, each with the key under which merge files it. A function that receives such a list may
+// reorder the list and change the keys.
 type links = []keyed[*link]
 
 func under(list links, key func(*link) (uint64, string)) links {
@@ -104,8 +104,8 @@ func split(list links, f func(*keyed[*link]) bool) (yes, no links) {
 
 func isNew(l *keyed[*link]) bool { return !l.item.known }
 
-// atSources adds bindings to their source exchanges if n is 1, or removes them from there if n is -1. When adding it
-// sets link.known.
+// atSources adds bindings to their source exchanges if n is 1, or removes the bindings if n is -1. When it adds them,
+// it sets bindOp.existed.
 func (e *edit) atSources(list links, n int64) {
 	e.exchanges = merge(e.exchanges, bySource(list), func(old *Exchange, _ bool, list links) (*Exchange, bool) {
 		x := *old
@@ -135,7 +135,7 @@ func (e *edit) atSources(list links, n int64) {
 	})
 }
 
-// atDestinations does the same at the destinations, for the bindings that are not known.
+// atDestinations adds or removes bindings at their destinations. It skips those with bindOp.existed.
 func (e *edit) atDestinations(list links, n int64) {
 	list, _ = split(list, isNew)
 	list = under(list, func(l *link) (uint64, string) { return hashOf(l.Destination), l.Destination })
@@ -155,7 +155,7 @@ func (e *edit) atDestinations(list links, n int64) {
 	})
 }
 
-// linked returns links for existing bindings of the table, so that they can be removed.
+// linked returns bindOps for existing bindings of the table, so that they can be removed.
 func (t *Table) linked(bindings []hamtEntry[*Binding]) links {
 	all, list := make([]link, len(bindings)), make(links, len(bindings))
 	for i := range bindings {
@@ -192,8 +192,9 @@ func (t *Table) destination(b *Binding) (destination, error) {
 
 // Bind adds a binding; added is false if it already existed. The error is NOT_FOUND if the source or destination does
 // not exist, PRECONDITION_FAILED if the source's type refuses the key or the arguments, and ACCESS_REFUSED if either
-// end is the default exchange. If the source is an x-recent-history exchange, the caller must send its stored messages
-// to the destination of an added binding. See CheckBinding too. Spec: 1.7.2.3, and RabbitMQ's exchange.bind.
+// end is the default exchange. If the source is an x-recent-history exchange, the caller must send the exchange's
+// stored messages to the destination of an added binding. See also CheckBinding. Spec: 1.7.2.3, and RabbitMQ's
+// exchange.bind.
 func (t *Table) Bind(b Binding) (_ *Table, added bool, err error) {
 	l, err := t.link(b)
 	if err != nil {
@@ -211,8 +212,8 @@ func (t *Table) Bind(b Binding) (_ *Table, added bool, err error) {
 	return &e.Table, true, nil
 }
 
-// BindAll adds all bindings in list, much faster than as many calls of Bind. It returns those that did not exist
-// before. If one is refused none is added, and at is the index of the first such.
+// BindAll adds all bindings in list, much faster than one call of Bind for each. It returns the bindings that did not
+// exist before. If a binding is refused, none is added, and at is the index of the first refused binding.
 func (t *Table) BindAll(list []Binding) (_ *Table, added []*Binding, at int, err error) {
 	all, each := make([]link, len(list)), make(links, len(list))
 	for i := range list {
@@ -262,9 +263,10 @@ func (t *Table) link(b Binding) (l link, err error) {
 	return l, nil
 }
 
-// Unbind removes a binding. An auto-delete exchange whose last binding it was is deleted too, with its own bindings,
-// and so on. removed lists all removed bindings, b first; gone lists the deleted exchanges. A missing binding is not an
-// error, as in RabbitMQ: then both are empty. Spec: 1.7.2.7.
+// Unbind removes a binding. An auto-delete exchange that loses its last binding is deleted too. That removes the
+// bindings to this exchange, which may delete further exchanges. removed lists all removed bindings, b first; gone
+// lists the deleted exchanges. A missing binding is not an error, as in RabbitMQ: both lists are then empty. Spec:
+// 1.7.2.7.
 func (t *Table) Unbind(b Binding) (_ *Table, removed []Binding, gone []string) {
 	x, ok := t.Exchange(b.Source)
 	if !ok {

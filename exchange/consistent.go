@@ -19,12 +19,13 @@ const (
 
 // A consistentMatcher implements x-consistent-hash. Messages with the same routing key, or the same value of a header
 // or property, go to the same destination. Destinations get messages in proportion to their weights, which are the
-// binding keys; the weights of several bindings to one destination add up. A new destination takes its share from each
-// of the others, and a removed one returns it to them; no other messages move.
+// binding keys; the weights of several bindings to one destination add up. A new destination takes its share
+// from the other destinations, and the share of a removed destination goes back to them. No other messages change their
+// destination.
 //
-// The algorithm is weighted rendezvous hashing: each destination draws a number from the message's hash and its own,
-// and the best for its weight wins. A ring of points is faster for hundreds of destinations, but it distributes small
-// weights unevenly, and large weights need a large array.
+// The algorithm is weighted rendezvous hashing: each destination draws a number from the message's hash and its own
+// hash, and the best weighted draw wins. A ring of points is faster for hundreds of destinations, but it distributes
+// small weights unevenly, and large weights need a large array.
 type consistentMatcher struct {
 	list     pickList // with weights in place of numbers of bindings
 	equal    bool     // all weights are equal
@@ -32,7 +33,8 @@ type consistentMatcher struct {
 	property string
 }
 
-// checkHashArgs refuses the arguments that RabbitMQ's plugin refuses at once, and those with which it fails later.
+// checkHashArgs refuses the arguments that RabbitMQ's plugin refuses at the declaration, and the arguments that make
+// the plugin fail later.
 func checkHashArgs(t *Table, s *Spec) error {
 	if _, err := t.stringArg(s, hashHeaderArg); err != nil {
 		return err
@@ -56,8 +58,8 @@ func checkHashArgs(t *Table, s *Spec) error {
 	return amqp.Errorf(amqp.PreconditionFailed, "Unsupported property: %s", property)
 }
 
-// checkWeight requires a binding key that is a number from 1 to 2^31-1. RabbitMQ sets no upper limit, but it keeps a
-// list with that many entries.
+// checkWeight requires a binding key that is a number from 1 to 2^31-1. RabbitMQ sets no upper limit, but keeps one
+// list entry for each unit of weight.
 func checkWeight(b *Binding) error {
 	n, err := weight(b)
 	switch {
@@ -121,7 +123,8 @@ func (c consistentMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
 	return true
 }
 
-// hash returns the hash of the part of m that the exchange hashes on. Messages without it all have the same hash.
+// hash returns the hash of the routing key, header or property that the exchange uses. Messages without that header or
+// property all have the same hash.
 func (c *consistentMatcher) hash(r *Router, m *Msg) uint64 {
 	switch {
 	case c.header != "":

@@ -16,7 +16,7 @@ func resource(exchange, vhost string) string {
 }
 
 // Declare adds an exchange. The error is PRECONDITION_FAILED for an unknown type, and for arguments that the type
-// refuses. If the name is taken Declare checks nothing and returns t: see Equivalent. Whether the caller may use the
+// refuses. If the name is taken, Declare checks nothing and returns t: see Equivalent. Whether the caller may use the
 // name is not checked here.
 func (t *Table) Declare(s Spec) (*Table, error) {
 	if _, taken := t.Exchange(s.Name); taken {

@@ -5,8 +5,9 @@ import "github.com/warrenmq/warren/amqp"
 // delayedTypeArg is the argument of an x-delayed-message exchange that names the type by which it routes.
 const delayedTypeArg = "x-delayed-type"
 
-// delayedKind returns the kind of an x-delayed-message exchange. It holds messages back for the time in their header
-// x-delay. Messages without that header, and those whose time has come, are routed by the type in x-delayed-type.
+// delayedKind returns the kind of an x-delayed-message exchange. Such an exchange delays each message by the time in
+// its header x-delay. Messages without that header, and messages that are due, are routed by the type in
+// x-delayed-type.
 func delayedKind(s *Spec) (*kind, error) {
 	v, _ := s.Args.Lookup(delayedTypeArg)
 	typ, ok := v.(string)

@@ -29,7 +29,7 @@ func (t *Table) AddQueue(q *Queue) *Table {
 }
 
 // RemoveQueue removes a queue and the bindings to it. Auto-delete exchanges that lose their last binding are deleted
-// too, and so on. removed lists all removed bindings, without the implicit one of the default exchange; gone lists the
+// too, recursively. removed lists all removed bindings, except the implicit one of the default exchange; gone lists the
 // deleted exchanges. A missing queue changes nothing.
 func (t *Table) RemoveQueue(name string) (_ *Table, removed []Binding, gone []string) {
 	q, ok := t.queues.at(name)
@@ -45,8 +45,9 @@ func (t *Table) RemoveQueue(name string) (_ *Table, removed []Binding, gone []st
 }
 
 // DeleteExchange removes an exchange and the bindings from and to it. Auto-delete exchanges that lose their last
-// binding are deleted too, and so on. removed lists all removed bindings, gone the other deleted exchanges. A missing
-// exchange and the default exchange change nothing. The caller checks whether the exchange may be deleted: see Used.
+// binding are deleted too, recursively. removed lists all removed bindings; gone lists the other deleted exchanges. A
+// missing exchange and the default exchange change nothing. The caller checks whether the exchange may be deleted: see
+// Used.
 func (t *Table) DeleteExchange(name string) (_ *Table, removed []Binding, gone []string) {
 	x, ok := t.Exchange(name)
 	if !ok || name == "" {
@@ -66,7 +67,7 @@ func (e *edit) unbind(bindings []hamtEntry[*Binding]) {
 	e.recordRemoved(bindings)
 }
 
-// recordRemoved records removed bindings and their sources, for collapse and for the caller.
+// recordRemoved records removed bindings and their sources, for autoDelete and for the caller.
 func (e *edit) recordRemoved(bindings []hamtEntry[*Binding]) {
 	e.removed = slices.Grow(e.removed, len(bindings))
 	for i := range bindings {
@@ -79,7 +80,7 @@ func (e *edit) recordRemoved(bindings []hamtEntry[*Binding]) {
 	}
 }
 
-// delete removes x and all its bindings. As x itself goes, the bindings need not be removed from x one by one.
+// delete removes x and all its bindings. Because x itself is deleted, its matcher need not be updated.
 func (e *edit) delete(x *Exchange) {
 	itself := func(b hamtEntry[*Binding]) bool {
 		return b.value.ToExchange && b.value.Destination == x.Name && b.value.Source == x.Name

@@ -34,8 +34,8 @@ func (d destination) same(e destination) bool {
 		(d.queue == nil || d.queue.Name == e.queue.Name)
 }
 
-// destinations is an immutable set of destinations. A few are kept in a slice, which is fastest to iterate; many are
-// kept in a hamt, so that changes stay cheap.
+// destinations is an immutable set of destinations. A small set is kept in a slice, which is fastest to iterate. A
+// large set is kept in a hamt, so that changes stay cheap.
 type destinations struct {
 	few      []destination
 	many     hamt[destination]
@@ -62,7 +62,7 @@ func (d destinations) with(list links, n int64) destinations {
 	return d
 }
 
-// withPlain is with without regard to selectors.
+// withPlain is like with, but ignores the selectors of the bindings.
 func (d destinations) withPlain(list links, n int64) destinations {
 	if d.many.size == 0 {
 		if len(d.few)+len(list) <= fewMax || len(list) == 1 {

@@ -2,16 +2,16 @@
 // for each message, and each declaration, deletion, bind and unbind produces a new Table.
 //
 // A Table is an immutable snapshot of one vhost's exchanges, bindings and queue names. Any number of goroutines read it
-// without locks. A change produces a new Table that shares nearly all memory with the old one, in time that does not
-// depend on the size of the table. The broker makes changes one at a time and publishes each
-// Table by an atomic pointer, so that a message sees all of a change or none of it.
+// without locks. A change produces a new Table that shares nearly all memory with the old Table, in a time that hardly
+// depends on the size of the table. The broker makes changes one at a time and publishes each Table by an atomic
+// pointer, so that a message sees all of a change or none of it.
 //
 // A Router is one goroutine's scratch memory for routing. It follows bindings between exchanges and alternate
 // exchanges, visits each exchange once and returns each queue once. After the first messages it does not allocate.
 //
 // In this package a queue is a name, a number and a value that belongs to the broker. Permissions, reserved names and
 // durability are the caller's concern. No messages are stored here either: for a recent-history exchange the Router
-// reports that a message is to be stored, and the caller stores it.
+// only reports that the caller must store the message.
 //
 // An exchange type is a row in the table kinds, with a matcher that indexes the type's bindings.
 //

@@ -12,13 +12,13 @@ type Spec struct {
 	Name       string
 	Type       string
 	Durable    bool
-	AutoDelete bool // delete the exchange with the last binding from it
+	AutoDelete bool // delete the exchange when its last binding is removed
 	Internal   bool // clients may not publish to it
 	Args       amqp.Table
 }
 
-// An Exchange is one exchange in one version of a Table. It never changes: after a change of its bindings, the next
-// Table has another Exchange of the same name.
+// An Exchange is one exchange in one version of a Table. An Exchange is immutable: after a change of its bindings, the
+// next Table has another Exchange of the same name.
 type Exchange struct {
 	Spec
 
@@ -48,7 +48,7 @@ func (x *Exchange) Used() bool { return x.from.size > 0 }
 func (x *Exchange) BindingCount() int { return x.from.size + x.to.size }
 
 // HistoryLength returns the number of messages that an x-recent-history exchange stores for later bindings, and 0 for
-// any other type. The caller stores them, and sends them to the destinations of new bindings.
+// any other type. The caller stores these messages, and sends them to the destinations of new bindings.
 func (x *Exchange) HistoryLength() int {
 	m := x.matcher
 	if d, ok := m.(delayedMatcher); ok {
@@ -74,7 +74,7 @@ type kind struct {
 	keyOnly      bool                      // the routing keys alone decide, apart from selectors
 	selects      bool                      // bindings may have SelectorArg
 	patterns     bool                      // binding keys are patterns with # and *
-	readsTerms   bool                      // or jmsSelectorArg
+	readsTerms   bool                      // bindings may have jmsSelectorArg
 	check        func(*Table, *Spec) error // validates arguments; nil: accept all
 	checkBinding func(*Binding) error      // validates keys and arguments of bindings; nil: accept all
 	empty        func(*Spec) matcher       // matcher of an exchange without bindings

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// An Explanation is the result of Explain: the exchanges that a message would pass, and the queues it would reach. For
-// an x-random exchange it lists every destination that may be picked.
+// An Explanation is the result of Explain: the exchanges that a message would pass, and the queues that the message
+// would reach. For an x-random exchange it lists every destination that may be picked.
 type Explanation struct {
 	Steps  []*Step        // one for each exchange, in the order in which the message may reach them
 	Queues []ReachedQueue // sorted by name
@@ -59,16 +59,16 @@ const (
 	PicksRandom Pick = "random"
 )
 
-// Explain works out the route of m through t, beginning at x. It uses the matchers that Route uses, so both agree. It
-// allocates, and is meant for questions of operators, not for messages in transit. One goroutine uses the explanation,
-// and m must not change as long as it does.
+// Explain works out the route of m through t, beginning at x. It uses the matchers that Route uses, so both agree.
+// Explain allocates, and is meant for operators, not for the message path. The Explanation belongs to one goroutine,
+// and m must not change while the Explanation is in use.
 func Explain(t *Table, x *Exchange, m *Msg) *Explanation {
 	w := &Explanation{}
 	found := map[*Queue]bool{} // true: certain to be reached
 	seen := map[*Exchange]bool{}
 	r := &Router{}
 	certain, uncertain := []*Exchange{x}, []*Exchange(nil)
-	for len(certain)+len(uncertain) > 0 { // certain steps first, as they may lead to the others too
+	for len(certain)+len(uncertain) > 0 { // certain steps first: they may also reach the uncertain ones
 		from := &certain
 		if len(certain) == 0 {
 			from = &uncertain
@@ -138,7 +138,7 @@ func (s *Step) evaluate() {
 }
 
 // ByQueue returns the bindings by which the message gets from the step's exchange to one of its Queues, sorted by key.
-// An alternate exchange is not reached by a binding, so for it there are none.
+// The result is empty for the alternate exchange, which no binding leads to.
 func (s *Step) ByQueue(name string) []Binding { return s.by(s.table.BindingsToQueue(name)) }
 
 // ByExchange is the same as ByQueue for one of the step's Exchanges.
@@ -156,7 +156,7 @@ func (s *Step) by(all func(func(Binding) bool)) (out []Binding) {
 	return out
 }
 
-// Matches reports whether b, a binding from the step's exchange, would match the message if it were the only one.
+// Matches reports whether b, a binding from the step's exchange, would match the message if b were the only binding.
 func (s *Step) Matches(b *Binding) bool {
 	to, err := s.table.destination(b)
 	if err != nil {

@@ -2,7 +2,7 @@ package exchange
 
 import "github.com/warrenmq/warren/amqp"
 
-// Arguments of an x-federation-upstream exchange. A broker that federates from this one declares it here.
+// Arguments of an x-federation-upstream exchange. A downstream broker declares such an exchange on this broker.
 const (
 	maxHopsArg         = "x-max-hops"
 	downstreamNameArg  = "x-downstream-name"
@@ -12,8 +12,8 @@ const (
 // ReceivedFrom is the header that lists the brokers a federated message has passed, the latest first.
 const ReceivedFrom = "x-received-from"
 
-// A federationMatcher implements x-federation-upstream: a fanout that drops messages which the other broker would not
-// accept anyway, because they have made too many hops or have been there before.
+// A federationMatcher implements x-federation-upstream: a fanout that drops messages which the downstream broker would
+// not accept anyway: messages that have made too many hops, or have already passed that broker.
 type federationMatcher struct {
 	fanoutMatcher
 	maxHops     int64

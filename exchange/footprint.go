@@ -27,8 +27,8 @@ func (s *Spec) Footprint() int {
 	return bytes
 }
 
-// Footprint returns the approximate memory of a binding, in bytes. It does not depend on the type of the source, so a
-// binding is released with the amount that it was charged with.
+// Footprint returns the approximate memory of a binding, in bytes. The result does not depend on the type of the
+// source, so removing a binding releases exactly the amount that was charged for it.
 func (b *Binding) Footprint() int {
 	words := 1 + strings.Count(b.Key, ".")
 	identity := len(b.Source) + len(b.Destination) + len(b.Key)

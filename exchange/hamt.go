@@ -13,9 +13,9 @@ var hashSeed = maphash.MakeSeed()
 func hashOf(key string) uint64 { return maphash.String(hashSeed, key) }
 
 // A hamt is a persistent map with string keys: a hash array mapped trie. put and del return a new map that shares all
-// but one path with the old one. So a change to a map of a million entries copies a few hundred bytes, and readers of
-// the old map need no lock. The zero hamt is empty. Callers pass the hash of the key, because some of them have it
-// already.
+// but one path with the old map. So a change to a map of a million entries copies a few hundred bytes, and readers of
+// the old map need no lock. The zero hamt is empty. Callers pass the hash of the key, because some callers have already
+// computed it.
 //
 // A node has 32 slots, selected by five bits of the hash. A slot is empty, an entry or a child, and only used slots
 // take memory. Below the last bits of the hash a node is a plain list of entries with the same hash. The shape of the

@@ -24,10 +24,10 @@ const (
 // A headersMatcher routes a message to the bindings whose arguments, all or any of them, are among its headers. An
 // argument without a value matches any value of the header. Spec: 3.1.3.4, with RabbitMQ's values of x-match.
 //
-// It looks bindings up instead of comparing a message with each. An all-binding is filed under its set of field names
-// (its shape), then under the canonical form of its values; an any-binding under each of its fields separately. So a
-// message costs one look-up per shape. There are few shapes, however many bindings there are, and a look-up costs no
-// more than the size of the shape's bindings, however large the message is.
+// The matcher looks bindings up instead of comparing a message with each binding. An all-binding is indexed by its set
+// of field names (its shape), and then by the canonical form of its values. An any-binding is indexed by each of its
+// fields separately. So a message costs one look-up per shape. There are few shapes, however many bindings there are,
+// and a look-up costs no more than the size of the shape's bindings, however large the message is.
 type headersMatcher struct{ shapes hamt[*headerShape] }
 
 // A headerShape holds the bindings that test the same fields.
@@ -60,8 +60,9 @@ func checkHeadersBinding(b *Binding) error {
 		"Invalid x-match field value %s; expected all, any, all-with-x, or any-with-x", term.Erlang(s))
 }
 
-// comparesSelector reports whether SelectorArg is an ordinary field in the arguments of a binding. RabbitMQ compares it
-// with the header of that name under matchAllX and matchAnyX. So does Warren, unless the value looks like a condition.
+// comparesSelector reports whether SelectorArg is an ordinary field in the arguments of a binding. RabbitMQ compares
+// that argument with the header of that name under matchAllX and matchAnyX. So does Warren, unless the value looks like
+// a condition.
 func comparesSelector(args amqp.Table) bool {
 	match, _ := args.Lookup(matchArg)
 	v, _ := args.Lookup(SelectorArg)
@@ -163,12 +164,12 @@ func (h headersMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
 	return matched
 }
 
-// A headerScratch holds the present message's headers. They are split when the first exchange needs them, and only
-// once.
+// A headerScratch holds the current message's headers. The headers are split into fields when the first exchange needs
+// them, and only once.
 type headerScratch struct {
 	split  bool
 	fields []messageField
-	passed int    // fields that find may have passed
+	passed int    // upper bound for the fields that find has scanned
 	sorted bool   // fields is sorted by name
 	buf    []byte // canonical values computed so far, each preceded by its length
 	key    []byte
@@ -189,8 +190,9 @@ func (s *headerScratch) reset() {
 	s.fields, s.buf = s.fields[:0], s.buf[:0]
 }
 
-// values returns the canonical values of a shape's fields in t, in the form that partOf produces. The result is false
-// if a field is missing, or if the values are too long for the shape's bindings. It is valid until the next call.
+// values returns the canonical values of a shape's fields in t, in the form that partOf produces. The second result is
+// false if a field is missing, or if the values are too long for the shape's bindings. The bytes are valid until the
+// next call.
 func (s *headerScratch) values(t amqp.RawTable, shape *headerShape) ([]byte, bool) {
 	s.key = s.key[:0]
 	for _, wanted := range shape.fields {
@@ -246,7 +248,7 @@ func (s *headerScratch) splitFields(t amqp.RawTable) {
 	}
 }
 
-// passesMax is how often find goes through all fields before it sorts them.
+// passesMax is the number of linear scans after which find sorts the fields and uses a binary search.
 const passesMax = 64
 
 // find returns the first field of t called name, as RabbitMQ does for duplicate names. The result is valid until the

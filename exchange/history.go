@@ -12,7 +12,7 @@ const (
 )
 
 // A historyMatcher implements x-recent-history: a fanout whose last messages also go to destinations that are bound
-// later. It adds the exchange to Router.History; the caller stores the messages.
+// later. The matcher adds the exchange to Router.History; the caller stores the messages.
 type historyMatcher struct {
 	fanoutMatcher
 	length int

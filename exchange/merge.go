@@ -5,19 +5,19 @@ import (
 	"slices"
 )
 
-// keyed is an item with the key of a hamt that it belongs to.
+// keyed is an item together with the hamt key that the item belongs to.
 type keyed[E any] struct {
 	hash uint64
 	key  string
 	item E
 }
 
-// merge returns m with changes for all the keys in list, of which there may be a million. It copies a node once, not
-// once for each key in it. For each distinct key it calls change, with the present value if there is one, and with the
-// items for the key in the list's order. change returns the new value, or false to delete the entry.
+// merge returns m with changes for all the keys in list, of which there may be a million. merge copies each node once,
+// not once for each key in the node. For each distinct key merge calls change, with the current value if there is one,
+// and with the items for the key in the list's order. change returns the new value, or false to delete the entry.
 //
-// change may reorder the items it gets, and change their keys. Afterwards list has the same items, in any order and
-// under any keys.
+// change may reorder its items, and change their keys. Afterwards list has the same items, in any order and under any
+// keys.
 func merge[V, E any](m hamt[V], list []keyed[E], change func(old V, there bool, list []keyed[E]) (V, bool)) hamt[V] {
 	switch len(list) {
 	case 0:
@@ -122,7 +122,8 @@ func (g *merging[V, E]) slot(
 	return false, child
 }
 
-// entry changes the entry of one key, to which all of list belongs, and reports whether it exists afterwards.
+// entry changes the entry of one key, to which all items in list belong, and reports whether the entry exists
+// afterwards.
 func (g *merging[V, E]) entry(e *hamtEntry[V], there bool, list []keyed[E]) bool {
 	if !there {
 		*e = hamtEntry[V]{hash: list[0].hash, key: list[0].key}
@@ -138,7 +139,7 @@ func (g *merging[V, E]) entry(e *hamtEntry[V], there bool, list []keyed[E]) bool
 	return ok
 }
 
-// collisions is node for lists, below the last bits of the hash.
+// collisions is like node, for a node below the last bits of the hash, which is a plain list.
 func (g *merging[V, E]) collisions(n *hamtNode[V], list []keyed[E]) *hamtNode[V] {
 	slices.SortStableFunc(list, func(a, b keyed[E]) int { return cmp.Compare(a.key, b.key) })
 	entries := slices.Clone(n.entries)

@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// A pickList is the set of destinations for types that send each message to one of them. It is sorted by name, so the
-// order is the same on all nodes and after a restart. It is an array that each change copies: such exchanges have few
-// bindings, and picking by number needs an index.
+// A pickList is the set of destinations for types that send each message to one destination. The list is sorted by
+// name, so the order is the same on all nodes and after a restart. Each change copies the whole list: such exchanges
+// have few bindings, and picking by number needs an array.
 type pickList []pick
 
 type pick struct {
@@ -17,7 +17,7 @@ type pick struct {
 	hash uint64 // of key; the same on all nodes
 }
 
-// with adds change to the number of bindings of each link's destination. It copies l only once.
+// with adds change to the number of bindings of each binding's destination. It copies l only once.
 func (l pickList) with(list links, change func(*Binding) int64) pickList {
 	changes := make(pickList, len(list))
 	for i := range list {
@@ -52,7 +52,7 @@ func (l pickList) withAll(list links, n int64) pickList {
 }
 
 // A randomMatcher routes each message to one destination at random. It implements x-random, and x-local-random too:
-// here a message reaches a queue on another node as fast.
+// Warren does not prefer the queues of the local node.
 type randomMatcher struct{ list pickList }
 
 func (p randomMatcher) with(list links, n int64) matcher {

@@ -5,7 +5,7 @@ import (
 	"github.com/warrenmq/warren/selector"
 )
 
-// A Msg is the input for routing: the relevant parts of a message. The Router keeps no reference to it after Route
+// A Msg is the input for routing: the relevant parts of a message. The Router keeps no reference to a Msg after Route
 // returns.
 type Msg struct {
 	Key       string
@@ -19,8 +19,8 @@ type Msg struct {
 	Timestamp     uint64 // seconds since the Unix epoch
 	HasTimestamp  bool
 
-	// Deduplicate is set for a publisher's message that no x-message-deduplication exchange has checked yet. For
-	// others, such as dead letters, that type is a fanout.
+	// Deduplicate is set for a publisher's message that no x-message-deduplication exchange has checked yet. For other
+	// messages, such as dead letters, such an exchange acts as a fanout.
 	Deduplicate bool
 }
 
@@ -47,22 +47,22 @@ func (m *Msg) key(i int) string {
 // of a Table. The zero Router is ready for use.
 type Router struct {
 	// KeyOnly reports whether the result of the last Route depends only on the Table, the exchange and the routing
-	// keys. If so the caller may reuse it while the Table is the current one.
+	// keys. If so, the caller may reuse the result while the Table is current.
 	KeyOnly bool
 	// History lists the x-recent-history exchanges that have to store the message of the last Route: see
 	// Exchange.HistoryLength. It is valid until the next Route.
 	History []*Exchange
 	// StepLimitAt is an exchange at which a selector has used up its steps in the last Route, and so has passed the
-	// message untested; nil if there is none. The caller reports that.
+	// message untested; nil if there is none. The caller logs a warning.
 	StepLimitAt *Exchange
 
 	table   *Table
 	message *amqp.Message // Msg.Message
 	found   []*Queue
-	work    []*Exchange // exchanges reached so far; those before the current one are done
+	work    []*Exchange // exchanges reached so far; the exchanges before visiting are done
 
-	visiting    *Exchange // the current one
-	sharedSteps int       // left for selectors, see sendSelected
+	visiting    *Exchange // the exchange that is being matched
+	sharedSteps int       // steps that selectors may still use, see sendSelected
 
 	// A queue or exchange was found in this Route if its entry equals mark. The indexes are Queue.ID and Exchange.id.
 	mark      uint32
@@ -77,8 +77,8 @@ type Router struct {
 }
 
 // Route appends to dst the queues for a message published to x, each once, in no particular order. It follows bindings
-// to other exchanges. If no binding of an exchange matches it continues with the alternate exchange. x must belong to
-// t.
+// to other exchanges. If no binding of an exchange matches, Route continues with the alternate exchange. x must belong
+// to t.
 func (r *Router) Route(t *Table, x *Exchange, m *Msg, dst []*Queue) []*Queue {
 	r.begin(t, m, dst)
 	r.reach(x)
@@ -148,7 +148,8 @@ func (r *Router) find(q *Queue) {
 	}
 }
 
-// send adds one destination. sendAll adds a set, and reports whether it had any for the message.
+// send adds one destination. sendAll adds a set of destinations, and reports whether the set had a destination for the
+// message.
 func (r *Router) send(d *destination) {
 	if d.queue != nil {
 		r.find(d.queue)
@@ -172,7 +173,7 @@ func (r *Router) sendAll(d *destinations) bool {
 }
 
 // sendOnce is sendAll for a set that several keys of the message may lead to. Otherwise the cost of a message would be
-// the number of its keys times that of the bindings.
+// the number of its keys times the number of bindings.
 func (r *Router) sendOnce(d *destinations) bool {
 	if !r.manyKeys || d.many.size == 0 && d.selected == nil {
 		return r.sendAll(d)

@@ -8,17 +8,17 @@ import (
 )
 
 const (
-	// SelectorArg is the argument of a binding that lets only some of the messages pass that its key matches.
+	// SelectorArg is the argument of a binding that filters the messages which match the binding's key.
 	SelectorArg = "x-selector"
 
 	// jmsType is the exchange type that rabbitmq-jms declares for subscribers with selectors, and jmsSelectorArg the
-	// argument of their bindings. As in RabbitMQ's plugin, the keys of those bindings do not count.
+	// argument of their bindings. As in RabbitMQ's plugin, the keys of those bindings are ignored.
 	jmsType        = "x-jms-topic"
 	jmsSelectorArg = "rjms_erlang_selector"
 )
 
 // Selector returns the selector of b, a binding from x; nil if it has none. The error is PRECONDITION_FAILED if the
-// selector is wrong, or if x takes none.
+// selector is invalid, or if x does not support selectors.
 func (x *Exchange) Selector(b *Binding) (*selector.Selector, error) {
 	name, parse := SelectorArg, selector.Parse
 	v, ok := b.Args.Lookup(name)
@@ -52,14 +52,14 @@ func errSelector(arg, why string) error {
 	return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for binding: %s", arg, why)
 }
 
-// CheckBinding returns an error for a binding that t does not have yet: that of Exchange.Selector, that of
-// amqp.Table.CheckArguments, or PRECONDITION_FAILED for a pattern beyond the limit on long ones. Call it for every
-// binding that a user asks for. Bind and BindAll ignore these faults instead, because they also restore bindings that
-// earlier versions have accepted.
+// CheckBinding validates a binding that t does not have yet. The error comes from Exchange.Selector or
+// amqp.Table.CheckArguments, or is PRECONDITION_FAILED for a pattern that exceeds the limit on long patterns. Call
+// CheckBinding for every binding that a user asks for. Bind and BindAll ignore these errors, because they also restore
+// bindings that earlier versions have accepted.
 func (t *Table) CheckBinding(b *Binding) error {
 	x, ok := t.Exchange(b.Source)
 	if !ok {
-		return nil // Bind reports that
+		return nil // Bind reports the missing exchange
 	}
 	_, err := x.Selector(b)
 	if err == nil {
@@ -74,13 +74,13 @@ func (t *Table) CheckBinding(b *Binding) error {
 }
 
 // A selection holds the destinations of the bindings that have the same key and the same selector. A message is tested
-// once for all of them.
+// once for all these bindings.
 type selection struct {
 	selector *selector.Selector
 	to       destinations // without selections of its own
 }
 
-// withSelections is destinations.with for links that have selectors. The result is nil if none are left.
+// withSelections is destinations.with for bindings that have selectors. The result is nil if no selection is left.
 func withSelections(old *hamt[*selection], list links, n int64) *hamt[*selection] {
 	var all hamt[*selection]
 	if old != nil {
@@ -103,8 +103,9 @@ func withSelections(old *hamt[*selection], list links, n int64) *hamt[*selection
 
 // sendSelected adds the destinations whose selectors the message meets, and reports whether there were any.
 //
-// All selectors on a message's way share selector.MaxSteps. A selector that is given up passes the message, but does
-// not count as a match. So neither its destinations nor an alternate exchange miss a message that was meant for them.
+// All selectors on a message's route share selector.MaxSteps. A selector that runs out of steps passes the message, but
+// does not count as a match. So the message reaches both the selector's destinations and the alternate exchange, and
+// neither misses a message that was meant for it.
 func (r *Router) sendSelected(all *hamt[*selection]) (matched bool) {
 	r.KeyOnly = false
 	var m selector.Message

@@ -10,7 +10,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// The arguments that make a super stream of a direct exchange and its bindings.
+// The arguments that turn a direct exchange and its bindings into a super stream.
 const (
 	SuperStreamArg    = "x-super-stream"           // of the exchange: true
 	PartitionOrderArg = "x-stream-partition-order" // of a binding: the number of its partition, from 0
@@ -70,14 +70,14 @@ func newPartition(b *Binding, id string, stream *Queue) Partition {
 	return Partition{b, stream, order, id}
 }
 
-// comparePartitions sorts by Order, those without one last. The result is the same on all nodes.
+// comparePartitions sorts by Order; partitions without an Order come last. The result is the same on all nodes.
 func comparePartitions(a, b Partition) int {
 	return cmp.Or(cmp.Compare(uint64(a.Order), uint64(b.Order)), strings.Compare(a.Key, b.Key),
 		strings.Compare(a.id, b.id))
 }
 
-// Partitions returns the bindings from x to streams, sorted by their Order; those without one come last. x belongs to
-// t, and may be of any type. The caller must not change the result.
+// Partitions returns the bindings from x to streams, sorted by their Order; bindings without an Order come last. x
+// belongs to t, and may be of any type. The caller must not change the result.
 func (t *Table) Partitions(x *Exchange) (list []Partition) {
 	if m, ok := x.matcher.(superMatcher); ok {
 		return m.partitions
@@ -91,9 +91,9 @@ func (t *Table) Partitions(x *Exchange) (list []Partition) {
 	return list
 }
 
-// A superMatcher is the directMatcher of a super stream. With RoutingHash it ignores the keys of the bindings to
-// streams, because a key that equals one of them must reach the same partition as from a client that hashes. Other
-// destinations are always found by their keys.
+// A superMatcher is the directMatcher of a super stream. With RoutingHash the matcher ignores the keys of the bindings
+// to streams. Even a routing key that equals such a binding key must reach the partition that a hashing stream client
+// would choose. Other destinations are always found by their keys.
 type superMatcher struct {
 	streams, others directMatcher
 	partitions      []Partition // sorted; each change copies it

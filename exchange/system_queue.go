@@ -14,7 +14,7 @@ import (
 const (
 	DelayedType       = "x-delayed-message"
 	DeduplicationType = "x-message-deduplication"
-	// TransactionsType is for the broker alone. Such an exchange routes nothing; it only owns its queue.
+	// TransactionsType is for the broker alone. Such an exchange routes nothing, and only owns its system queue.
 	TransactionsType = "x-transactions"
 )
 
@@ -26,17 +26,17 @@ func (s *Spec) HasSystemQueue() bool {
 // SystemQueue returns the queue set by SetSystemQueue.
 func (x *Exchange) SystemQueue() *Queue { return x.systemQueue }
 
-// SetSystemQueue sets the queue of an exchange for which Spec.HasSystemQueue is true. That queue is not listed anywhere
-// and has no bindings. The caller routes its messages again: a delayed one when it is due, with an x-delay header that
-// is not positive, and a new one at an x-message-deduplication exchange without Msg.Deduplicate.
+// SetSystemQueue sets the queue of an exchange for which Spec.HasSystemQueue is true. A system queue cannot be found by
+// name and has no bindings. The caller routes the queue's messages again. A delayed message is routed when it is due,
+// with an x-delay header that is not positive. A message that is no duplicate is routed without Msg.Deduplicate.
 func (t *Table) SetSystemQueue(exchange string, q *Queue) *Table {
 	e := edit{Table: *t}
 	e.changeExchange(exchange, func(x *Exchange) { x.systemQueue = q })
 	return &e.Table
 }
 
-// A dedupMatcher implements x-message-deduplication: a fanout whose messages first pass its own queue, which drops
-// duplicates. Those without an id take that way too, or they would overtake the others.
+// A dedupMatcher implements x-message-deduplication: a fanout whose messages first pass the exchange's system queue,
+// which drops duplicates. Messages without an id pass that queue too, or they would overtake the messages with an id.
 type dedupMatcher struct{ fanoutMatcher }
 
 func (d dedupMatcher) with(list links, n int64) matcher {
@@ -62,7 +62,7 @@ func CacheArgs(args amqp.Table) (size, ttl int64) {
 
 func rawArgs(args amqp.Table) amqp.RawTable { return amqp.AppendTable(nil, args)[4:] }
 
-// checkCacheArgs follows the plugin rabbitmq-message-deduplication, which also takes numbers as strings.
+// checkCacheArgs follows the plugin rabbitmq-message-deduplication, which also accepts numbers as strings.
 func checkCacheArgs(_ *Table, s *Spec) error {
 	for _, name := range []string{"x-cache-size", "x-cache-ttl"} {
 		_, has := s.Args.Lookup(name)
@@ -80,7 +80,8 @@ func checkCacheArgs(_ *Table, s *Spec) error {
 	return nil
 }
 
-// checkReservedName refuses an exchange of the broker's own type unless its name is one that clients cannot declare.
+// checkReservedName refuses an exchange of the broker's own type unless its name has the reserved prefix, which clients
+// cannot use.
 func checkReservedName(_ *Table, s *Spec) error {
 	if !strings.HasPrefix(s.Name, "amq.") {
 		return amqp.Errorf(amqp.PreconditionFailed, "unknown exchange type '%s'", s.Type)

@@ -9,10 +9,10 @@ import (
 // A Queue is a destination for messages. It belongs to the broker and must not change once it is in a Table.
 type Queue struct {
 	Name         string
-	ID           uint32 // small, and unique among the vhost's present queues: a Router's memory grows with it
+	ID           uint32 // small, and unique among the vhost's queues; it sizes a Router's memory
 	Durable      bool
-	Stream       bool // it can be a partition of a super stream
-	Subscription bool // it takes no messages, and so no bindings
+	Stream       bool // a stream can be a partition of a super stream
+	Subscription bool // a subscription accepts no publishes, and so no bindings
 	Value        any  // the broker's own data
 	Footprint    int  // approximate bytes of memory that the empty queue needs
 }
@@ -30,13 +30,13 @@ type Table struct {
 	value     any             // see Value
 }
 
-// A target is a queue with the bindings to it, by Binding.identity, without the implicit one from the default exchange.
+// A target is a queue with the bindings to it, by Binding.identity, except the default exchange's implicit binding.
 type target struct {
 	queue *Queue
 	to    hamt[*Binding]
 }
 
-// ids allocates small numbers. It is immutable: returned numbers form a linked list.
+// ids allocates small numbers. An ids is immutable: the freed numbers form a linked list.
 type ids struct {
 	next uint32
 	free *freeID
@@ -116,7 +116,7 @@ func (t *Table) ExchangeCount() int { return t.exchanges.size }
 
 func (t *Table) QueueCount() int { return t.queues.size }
 
-// Bindings iterates over the bindings that clients made, in no particular order. For the implicit ones see
+// Bindings iterates over the bindings that clients made, in no particular order. For the implicit bindings see
 // BindingsFrom.
 func (t *Table) Bindings() iter.Seq[Binding] {
 	return func(yield func(Binding) bool) {
@@ -124,8 +124,8 @@ func (t *Table) Bindings() iter.Seq[Binding] {
 	}
 }
 
-// BindingsFrom iterates over the bindings from an exchange, in no particular order. For the default exchange "" that is
-// one to each queue, with the queue's name as the key.
+// BindingsFrom iterates over the bindings from an exchange, in no particular order. The default exchange "" has one
+// binding to each queue, with the queue's name as the key.
 func (t *Table) BindingsFrom(source string) iter.Seq[Binding] {
 	return func(yield func(Binding) bool) {
 		if source == "" {
@@ -136,8 +136,8 @@ func (t *Table) BindingsFrom(source string) iter.Seq[Binding] {
 	}
 }
 
-// BindingsToQueue iterates over the bindings to a queue: the implicit one from the default exchange first, then the
-// others in no particular order.
+// BindingsToQueue iterates over the bindings to a queue: first the implicit binding from the default exchange, then the
+// other bindings in no particular order.
 func (t *Table) BindingsToQueue(name string) iter.Seq[Binding] {
 	return func(yield func(Binding) bool) {
 		if q, ok := t.queues.at(name); ok && yield(implicit(name)) {
@@ -191,11 +191,12 @@ func (t *Table) SetTraced(on bool) *Table {
 	return &n
 }
 
-// Traced returns the value set by SetTraced. If it is set, the caller of a Router must not reuse earlier results.
+// Traced returns the value set by SetTraced. While the value is true, the caller of a Router must not reuse earlier
+// results.
 func (t *Table) Traced() bool { return t.traced }
 
-// SetValue attaches a comparable value of the caller's to the table. Callers that cache routing results drop them when
-// it changes.
+// SetValue attaches a comparable value of the caller's to the table. Callers that cache routing results drop the
+// results when the value changes.
 func (t *Table) SetValue(v any) *Table {
 	if t.value == v {
 		return t

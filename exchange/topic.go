@@ -70,7 +70,7 @@ func (t *Table) checkPattern(x *Exchange, b *Binding) error {
 		freeWords, longWordsMax)
 }
 
-// cutWord splits the first word off a key or pattern that is not empty. more reports whether others follow.
+// cutWord splits the first word off a key or pattern that is not empty. more reports whether more words follow.
 func cutWord(s string) (word, rest string, more bool) {
 	if i := strings.IndexByte(s, '.'); i >= 0 {
 		return s[:i], s[i+1:], true
@@ -78,8 +78,8 @@ func cutWord(s string) (word, rest string, more bool) {
 	return s, "", false
 }
 
-// with returns a copy of n with changes for the patterns in list, of which link.rest begins here. It returns nil if
-// nothing is left.
+// with returns a copy of n with changes for the patterns in list, whose remaining words are in bindOp.rest. It returns
+// nil if nothing is left.
 func (n *topicNode) with(list links, delta int64) *topicNode {
 	var c topicNode
 	if n != nil {
@@ -140,15 +140,16 @@ func (p *TopicPattern) Matches(key string) bool {
 	return p.matcher.match(&p.router, nil, &m)
 }
 
-// A topicScratch is the set of nodes during a walk, in two parts. Nodes after a '#' stay for the rest of the walk,
-// because '#' matches any further word; the others are there for one word. Only nodes that stay can be reached twice.
+// A topicScratch is the set of nodes during a walk, in two parts. A node after a '#' is sticky: it stays in the set for
+// the rest of the walk, because '#' matches any further word. All other nodes are in the set for one word. Only sticky
+// nodes can be reached twice.
 type topicScratch struct {
 	now, next []*topicNode
 	stay      []*topicNode
-	staying   map[*topicNode]struct{} // the nodes in stay, once they are many
+	staying   map[*topicNode]struct{} // the nodes in sticky, once there are many
 }
 
-// stayFew is the length up to which stay is searched linearly.
+// stayFew is the length up to which topicScratch.sticky is searched linearly.
 const stayFew = 16
 
 func (s *topicScratch) match(r *Router, root *topicNode, key string) (matched bool) {
@@ -214,7 +215,7 @@ func (s *topicScratch) stays(n *topicNode) bool {
 	return false
 }
 
-// index adds the last node of stay to staying; the first time it adds all of them.
+// index adds the last sticky node to stickySet. The first call adds all sticky nodes.
 func (s *topicScratch) index() {
 	if s.staying == nil {
 		s.staying = make(map[*topicNode]struct{})

@@ -13,7 +13,8 @@ const (
 )
 
 // A pattern is the right side of LIKE, cut at each %. The first part must match at the start of a string and the last
-// at its end. Each of the others is taken at its first occurrence: a later one cannot do better, so nothing is retried.
+// at its end. Each part in between is matched at its first occurrence. A later occurrence cannot give a better result,
+// so there is no backtracking.
 type pattern struct {
 	parts    [][]byte
 	lastSize int // of the last part, in characters

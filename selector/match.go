@@ -18,7 +18,7 @@ func truthOf(b bool) truth {
 	return no
 }
 
-// A meter holds the steps that are left. Once it is empty, results are meaningless, and all loops end.
+// A meter holds the steps that are left. Once the budget is empty, results are meaningless, and all loops end.
 type meter int
 
 func (m *meter) spend(steps int)     { *m -= meter(steps) }
@@ -125,7 +125,7 @@ func (e *evaluation) value(n *node) value {
 	return value{}
 }
 
-// remainderSteps returns the cost of a % b. For fractions math.Mod takes a round for each bit of the quotient.
+// remainderSteps returns the cost of a % b. For floats, math.Mod needs one iteration for each bit of the quotient.
 func remainderSteps(a, b value) int {
 	if !a.isNumber() || !b.isNumber() || a.kind == whole && b.kind == whole {
 		return 0
@@ -135,7 +135,7 @@ func remainderSteps(a, b value) int {
 	return 2 * max(high-low, 0)
 }
 
-// converted evaluates an operand in a place where a string is of no use.
+// converted evaluates an operand where a number or a boolean is expected. With convertPrefix it converts a string.
 func (e *evaluation) converted(n *node) value {
 	if e.convert {
 		return e.value(n).converted()

@@ -7,8 +7,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A property is the meaning of a name if the message has no header of that name. It is the flag of an AMQP property, or
-// one of the constants below, which are not flags; 0 for none.
+// A property is the meaning of a name if the message has no header of that name. A property is the flag of an AMQP
+// property, or one of the constants below, which are not flags; 0 for none.
 type property uint16
 
 const (
@@ -93,7 +93,7 @@ func (e *evaluation) field(n *node) (letter byte, b []byte) {
 	}
 }
 
-// header is amqp.RawTable.Lookup for the message's headers, at a step for each header that it looks at.
+// header is amqp.RawTable.Lookup for the message's headers. Each header that it looks at costs one step.
 func (e *evaluation) header(name string) (letter byte, b []byte) {
 	rest, _ := findProperty(e.m.Header, amqp.FlagHeaders)
 	for len(rest) > 0 && int(rest[0]) < len(rest) && !e.left.empty() {

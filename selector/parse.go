@@ -7,8 +7,8 @@ import "strings"
 const convertPrefix = "convert_string_expressions:"
 
 // Parse reads a JMS selector. An empty or blank text is no selector, as in JMS: the result is nil, without an error. An
-// error is one line that gives the column, the text there and the reason. It has no subject: the caller names the
-// argument.
+// error is one line that gives the column, the text there and the reason. The error does not name the argument; the
+// caller does.
 func Parse(text string) (*Selector, error) {
 	return compile(text, func(s *Selector) {
 		rest, convert := strings.CutPrefix(strings.TrimLeft(text, spaces), convertPrefix)

@@ -55,7 +55,7 @@ type scanner struct {
 	token token
 }
 
-// next moves on by one token, and returns the one that it leaves.
+// next moves on by one token, and returns the previous token.
 func (s *scanner) next() token {
 	last := s.token
 	rest := strings.TrimLeft(s.text[s.end:], spaces)
@@ -103,7 +103,7 @@ func scan(at int, rest string) (kind tokenKind, text string, size int) {
 	return tokenWord, symbols[i], len(symbols[i])
 }
 
-// unquote reads from the quote at the start of rest to its partner. A doubled quote stands for itself.
+// unquote reads from the quote at the start of rest to the closing quote. A doubled quote stands for itself.
 func unquote(at int, rest string) (text string, size int) {
 	quote := rest[:1]
 	for size = 1; ; size++ {
@@ -172,7 +172,7 @@ func numberSize(s string) int {
 
 func isHex(s string) bool { return strings.HasPrefix(s, "0x") || strings.HasPrefix(s, "0X") }
 
-// parseNumber reads a number as Java writes it. sign is "-" or "": the smallest whole number exists only with it.
+// parseNumber reads a number as Java writes it. sign is "-" or "": the smallest integer is in range only with its sign.
 func parseNumber(at int, sign, s string) value {
 	var v value
 	var err error

@@ -1,9 +1,10 @@
 // Package selector decides whether a message meets a condition on its headers and properties. The language is that of
 // JMS message selectors, a subset of SQL-92's conditions: see docs/selectors.md. Bindings, consumers and the operators'
-// tools all use it.
+// tools all use this package.
 //
 // Parse reads the SQL, and ParseTerm the Erlang term into which rabbitmq-jms translates it. Both build the same tree,
-// and find every mistake. Evaluate walks the tree over the bytes of a content header, within a budget of steps.
+// and detect every error at parse time. Evaluate walks the tree over the bytes of a content header, within a budget of
+// steps.
 //
 // The package keeps no state. It does not look at bodies, and does not know where a selector is used.
 //
@@ -23,8 +24,8 @@ const (
 	maxDepth = 100
 )
 
-// A Selector is a parsed condition. It does not change, so any number of goroutines may use it. A nil Selector matches
-// every message.
+// A Selector is a parsed condition. A Selector is immutable, so any number of goroutines may use it. A nil Selector
+// matches every message.
 type Selector struct {
 	root    *node
 	text    string // canonical
@@ -40,13 +41,14 @@ type Message struct {
 	Deliveries  uint32 // so far; JMSXDeliveryCount is one more
 }
 
-// Budgets for Evaluate. A step takes a few nanoseconds: it is one operator, one header that is passed on the way to
-// another, one character that LIKE compares, or bytesPerStep bytes that are searched or compared at once.
+// Budgets for Evaluate. A step takes a few nanoseconds: it is one operator, one header that is skipped in the search
+// for another, one character that LIKE compares, or bytesPerStep bytes that are searched or compared at once.
 const (
 	// MaxSteps is the budget for one message, about a millisecond.
 	MaxSteps = 1 << 18
 	// FreeSteps is enough for an ordinary selector and message. A caller that shares MaxSteps between several selectors
-	// grants each of them FreeSteps in addition, so that costly selectors cannot change the results of ordinary ones.
+	// grants each selector FreeSteps in addition, so that costly selectors cannot change the results of ordinary
+	// selectors.
 	FreeSteps = 1 << 9
 
 	bytesPerStep = 16
@@ -79,7 +81,7 @@ func (s *Selector) Evaluate(m *Message, budget int) (_ Result, steps int) {
 }
 
 // String returns the canonical text, which Parse reads as the same selector; "" for nil. Spacing, the case of keywords,
-// redundant parentheses, the notation of numbers and the order within an IN list make no difference to it.
+// redundant parentheses, the notation of numbers and the order within an IN list make no difference to the text.
 func (s *Selector) String() string {
 	if s == nil {
 		return ""
@@ -87,11 +89,11 @@ func (s *Selector) String() string {
 	return s.text
 }
 
-// AsksHistory reports whether s names JMSRedelivered or JMSXDeliveryCount. Only then can its answer for one message
-// change.
+// AsksHistory reports whether s names JMSRedelivered or JMSXDeliveryCount. Only then can the result for a message
+// change between deliveries.
 func (s *Selector) AsksHistory() bool { return s != nil && s.history }
 
-// A mistake is a reason to refuse a selector. The parsers panic with it, and compile recovers.
+// A mistake is a reason to refuse a selector. The parsers panic with a syntaxError, and compile recovers.
 type mistake struct {
 	at  int // offset in the text, in bytes
 	why string

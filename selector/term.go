@@ -2,15 +2,15 @@ package selector
 
 import "strings"
 
-// maxTermNesting limits tuples within tuples. It is far above maxDepth, because a run of AND or OR takes a tuple for
-// each operand.
+// maxTermNesting limits tuples within tuples. The limit is far above maxDepth, because a run of AND or OR takes a tuple
+// for each operand.
 const maxTermNesting = 1024
 
 // ParseTerm reads the binding argument rjms_erlang_selector, into which rabbitmq-jms translates a selector:
 //
 //	{'and',{'=',{'ident',<<"colour">>},<<"red">>},{'>',{'ident',<<"size">>},3}}.
 //
-// It takes only the forms that this client writes. Blank texts and errors are as with Parse.
+// ParseTerm accepts only the forms that this client writes. Blank texts and errors are as with Parse.
 func ParseTerm(text string) (*Selector, error) {
 	return compile(text, func(s *Selector) {
 		r := termReader{text: text}

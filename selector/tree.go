@@ -166,7 +166,7 @@ func escapeOf(at int, s string) rune {
 	return r
 }
 
-// kind returns the type of n as far as the text tells it: null for a name, and fraction for all arithmetic.
+// kind returns the type of n as far as the text determines it: null for a name, and floating for all arithmetic.
 func (n *node) kind() kind {
 	switch {
 	case n.op == opName:

@@ -26,7 +26,7 @@ func (k kind) String() string {
 
 type value struct {
 	kind kind
-	n    int64 // a whole number, the bits of a fraction, or 1 for TRUE
+	n    int64 // an integer, the bits of a float, or 1 for TRUE
 	text []byte
 }
 
@@ -65,11 +65,11 @@ func sign(op operator, v value) value {
 	return fractionValue(-v.float())
 }
 
-// calculate applies an arithmetic operator. The result is NULL unless both operands are numbers. Whole numbers give a
-// whole number if it fits in 64 bits, and a fraction otherwise; a quotient is always a fraction.
+// calculate applies an arithmetic operator. The result is NULL unless both operands are numbers. Two integers give an
+// integer if the result fits in 64 bits, and a float otherwise. A quotient is always a float.
 func calculate(op operator, a, b value) value {
-	// A quirk of ActiveMQ and Artemis, which join the two. Comparing the result with a number is false there, and by
-	// the specification too.
+	// A quirk of ActiveMQ and Artemis, which concatenate a string and a number. Comparing the result with a number is
+	// false in these brokers, and by the specification too.
 	if op == opAdd && a.kind == text && b.isNumber() {
 		return value{kind: joined}
 	}

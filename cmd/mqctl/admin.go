@@ -94,8 +94,8 @@ func connectAdmin(f *cli.Context, env func(string) string) (api *client.Client, 
 	return api, a.get("vhost", "vhost", a.file["declare_vhost"]), err
 }
 
-// readAdminConfig returns the settings in one section of a configuration file. A missing file is an error only if it is
-// not the default one.
+// readAdminConfig returns the settings in one section of a configuration file. A missing file is an error, unless it is
+// the default file.
 func readAdminConfig(file, home, section string) (map[string]string, error) {
 	usual := file == ""
 	if usual {

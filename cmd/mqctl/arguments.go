@@ -8,7 +8,7 @@ import (
 )
 
 // A line is a parsed command line. RabbitMQ's tools accept options before the verb, after it and after its arguments.
-// The flag package does not, so they are sorted here.
+// The flag package does not, so split separates options from arguments.
 type line struct {
 	verb    *verb
 	options []string // each with its value: --name=value
@@ -17,7 +17,7 @@ type line struct {
 	help    bool
 }
 
-// split parses a command line. The verb is nil if there is none or if it does not exist.
+// split parses a command line. The verb is nil if the line has no verb, or an unknown one.
 func split(program string, table []verb, given []string) line {
 	var l line
 	common := options(program)

@@ -45,18 +45,18 @@ type call struct {
 	nodeName string // see node
 }
 
-// An object is an answer of the API, or a member of one.
+// An object is a response of the API, or a member of a response.
 type object = map[string]any
 
-// say prints a message for people. It is left out with --quiet, and in JSON and CSV output.
+// say prints a message for people. The message is left out with --quiet, and in JSON and CSV output.
 func (c *call) say(format string, args ...any) {
 	if !c.quiet && c.format != "json" && c.format != "csv" {
 		c.out.hold(fmt.Sprintf(format+"\n", args...))
 	}
 }
 
-// An output holds back messages until there is a result, or a refusal by the node. If no node answers they are never
-// printed, because nothing has begun.
+// An output holds back messages until there is a result, or a refusal by the node. If no node answers, the messages are
+// never printed, because the operation has not begun.
 type output struct {
 	io.Writer
 	held string

@@ -205,14 +205,14 @@ func drain(c *call) error {
 		strings.Join(done.Staying, "\n  "))
 }
 
-// growFlags are options of the commands that needless refuses.
+// growFlags are options of the commands that are unsupported.
 var growFlags = []cli.Flag{
 	&cli.StringFlag{Name: "vhost-pattern", Usage: "accepted", Hidden: true},
 	&cli.StringFlag{Name: "queue-pattern", Usage: "accepted", Hidden: true},
 	&cli.BoolFlag{Name: "errors-only", Usage: "accepted", Hidden: true},
 }
 
-// needless returns the implementation of a command that a cluster does not need. It fails with the reason.
+// needless returns the implementation of a command that a cluster does not need. The command fails with the reason.
 func needless(reason string) func(*call) error {
 	return func(c *call) error {
 		nodes, err := get[[]object](c, "/nodes?columns=name")
@@ -227,7 +227,7 @@ func needless(reason string) func(*call) error {
 	}
 }
 
-// Reasons for needless.
+// Reasons for unsupported.
 const (
 	refused    = "It is always refused, with a non-zero status: " // precedes them in the help
 	identified = "nodes are identified by an ID in their data directory, so names and addresses may change"

@@ -75,8 +75,8 @@ func exportDefinitions(c *call) error {
 		return c.print("%s", all)
 	}
 	c.say(`Exporting definitions in JSON to a file at "%s" ...`, file)
-	// Write to a new file and rename it, so that a failure leaves the old one intact. Only the owner may read it,
-	// because it contains password hashes.
+	// Write to a new file and rename it, so that a failure leaves the old file intact. Only the owner may read the
+	// file, because it contains password hashes.
 	f, err := os.OpenFile(file+".part", os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
 		return failed(exitData, "%v", err)
@@ -148,7 +148,7 @@ func importDefinitions(c *call) error {
 	return nil
 }
 
-// faults are the broker's errors about entries that it refuses. A long list is cut.
+// faults are the broker's errors about entries that it refuses. A long list is truncated.
 type faults struct {
 	Refused int
 	Reasons []string

@@ -49,8 +49,8 @@ func (c *call) show(where string, k kind, args []string, single bool) error {
 	return c.display(objects, columns, strings.Fields(k.json))
 }
 
-// display prints objects in the selected format. Without columns it prints all members. The members listed in whole are
-// printed as JSON.
+// display prints objects in the selected format. Without columns, display prints all members. The members listed in
+// whole are printed as JSON.
 func (c *call) display(objects []object, columns, whole []string) error {
 	format := c.flags.String("format")
 	switch format {
@@ -131,7 +131,7 @@ func (c *call) displayRows(format string, columns []string, rows []map[string]st
 	return c.print("%s", strings.TrimSuffix(b.String(), "\n"))
 }
 
-// flatten adds the members of o to row, nested ones down to depth.
+// rank returns the position of a column in a table. The columns that identify an object come first.
 func rank(column string) int {
 	first := []string{"vhost", "name", "type", "source", "destination", "destination_type", "routing_key"}
 	if i := slices.Index(first, column); i >= 0 {
@@ -140,7 +140,7 @@ func rank(column string) int {
 	return len(first)
 }
 
-// cell formats a value as Python does, the language of rabbitmqadmin.
+// flatten adds the members of o to row, including nested members down to depth.
 func flatten(row map[string]string, prefix string, o object, depth int, whole []string) {
 	for name, v := range o {
 		if members, ok := v.(object); ok && !slices.Contains(whole, name) {
@@ -153,7 +153,7 @@ func flatten(row map[string]string, prefix string, o object, depth int, whole []
 	}
 }
 
-// cell returns a value as Python prints it, in which rabbitmqadmin is written.
+// cell formats a value as Python does, the language of rabbitmqadmin.
 func cell(v any) string {
 	switch v := v.(type) {
 	case nil:

@@ -62,7 +62,7 @@ func (c *call) scheme() (s secret.Scheme, err error) {
 	return s, err
 }
 
-// secrets returns the two arguments. Missing ones are read from standard input, one per line.
+// secrets returns the two arguments. Missing arguments are read from standard input, one per line.
 func (c *call) secrets(first string) (value, passphrase string, err error) {
 	got := slices.Clone(c.args)
 	for _, prompt := range []string{first, "Passphrase: "}[len(got):] {

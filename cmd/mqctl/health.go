@@ -132,7 +132,7 @@ func cmpErr(err, otherwise error) error {
 	return otherwise
 }
 
-// running reports whether the broker serves clients. The process may answer while it does not.
+// running reports whether the broker serves clients. The process may answer even if its broker is stopped.
 func (c *call) running() (bool, error) {
 	err := c.ready()
 	if stopped(err) {

@@ -130,7 +130,7 @@ func placeholder(usage string) (value, about string) {
 	return value, before + strings.ToLower(value) + after
 }
 
-// suggestion proposes verbs that are similar to one that does not exist.
+// suggestion proposes verbs that are similar to an unknown verb.
 func suggestion(program string, table []verb, own []*cli.Command, word string) string {
 	var names []string
 	for _, v := range table {

@@ -73,7 +73,7 @@ var linkVerbs = []verb{
 const checkMore = "The definition has the format of set_parameter, or is the name of an existing one. " +
 	"The node connects, logs in, and checks the required objects and permissions.\n"
 
-// checkLink makes the node try a parameter, and fails if one of the steps does.
+// checkLink makes the node try a parameter, and fails if a step fails.
 func (c *call) checkLink(component string) error {
 	body := object{}
 	if strings.HasPrefix(strings.TrimSpace(c.args[0]), "{") {

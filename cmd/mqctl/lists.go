@@ -168,8 +168,8 @@ func table(name string) func(object) any {
 	}
 }
 
-// pid returns a made-up Erlang process identifier, <node.N.N.N>, for columns where RabbitMQ has one. Scripts only pass
-// it back to close_connection.
+// pid returns a made-up Erlang process identifier, <node.N.N.N>, for the columns in which RabbitMQ prints a process.
+// Scripts only pass the identifier back to close_connection.
 func pid(o object, kind, name string, number int) string {
 	h := fnv.New64a()
 	h.Write([]byte(kind + "\x00" + name))

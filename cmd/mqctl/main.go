@@ -1,7 +1,7 @@
 // Command mqctl operates a Warren broker from the command line, with the verbs, options and output of RabbitMQ's tools.
-// Called by the name of one of these (rabbitmqctl, rabbitmq-diagnostics and so on) it behaves like that tool. Each
-// group of verbs has its own file and table. The program imports nothing of the broker: it is a client of the
-// management API.
+// If it is invoked under the name of such a tool (rabbitmqctl, rabbitmq-diagnostics and so on), mqctl behaves like that
+// tool. Each group of verbs has its own file and table. The program imports nothing of the broker: it is a client of
+// the management API.
 package main
 
 import (

@@ -7,8 +7,8 @@ import (
 	parameters "github.com/warrenmq/warren/internal/definitions/parameter"
 )
 
-// Output of mqctl ends up in terminals, tickets and the logs of scripts. So it has no secrets of links, not even for an
-// administrator. Only exported definitions do, because they are a backup.
+// Output of mqctl ends up in terminals, tickets and the logs of scripts. So the output shows no secrets of links, not
+// even to an administrator. Only exported definitions contain the secrets, because they are a backup.
 
 // maskedValue is the column for the value of a parameter.
 func maskedValue(o object) any {
@@ -24,8 +24,8 @@ func maskValues(objects []object) {
 	}
 }
 
-// maskedJSON returns the value of a parameter, as the user has typed it, for display. An invalid one is left out if it
-// may contain a URI.
+// maskedJSON returns the value of a parameter, as the user has typed it, for display. An invalid value is left out if
+// it may contain a URI.
 func maskedJSON(text string) string {
 	value, err := asJSON(text)
 	if err != nil && strings.Contains(text, "://") {

@@ -40,7 +40,7 @@ ones if the other queue is full. Dead letters can return to their original queue
 var selectorFlag = &cli.StringFlag{Name: "selector",
 	Usage: "only messages whose headers and properties meet this `CONDITION`, a JMS selector"}
 
-// filterFlags are the options that select messages. Apart from the selector, call.filter reads them.
+// filterFlags are the options that select messages. call.filter reads all of these options except the selector.
 var filterFlags = []cli.Flag{
 	selectorFlag,
 	&cli.StringFlag{Name: "key",

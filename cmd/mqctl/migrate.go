@@ -87,7 +87,7 @@ var migrationFlags = []cli.Flag{
 		DefaultText: "reported by its management API"},
 }
 
-// migrate connects to the RabbitMQ's management API as well, and calls do with both.
+// migrate connects to RabbitMQ's management API as well, and calls do with a migration between the two brokers.
 func (c *call) migrate(do func(context.Context, *migrate.Migration) error) error {
 	at, err := url.Parse(c.args[0])
 	if err != nil || at.Scheme != "http" && at.Scheme != "https" || at.Hostname() == "" {

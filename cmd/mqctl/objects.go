@@ -64,7 +64,7 @@ type kind struct {
 	name   string
 	path   string // {name} is replaced by an attribute
 	method string
-	must   string // required attributes; a|b: one of them
+	must   string // required attributes; a|b: either attribute
 	may    string
 	json   string // attributes whose values are JSON
 	usual  string // default columns

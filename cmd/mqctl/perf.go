@@ -105,8 +105,8 @@ func runPerf(c *cli.Context) error {
 		return err
 	}
 	fmt.Fprint(c.App.Writer, result.String())
-	// Shorter bodies do not contain the message's number, and without consumers nothing arrives: neither can be
-	// checked.
+	// Such runs cannot be checked: shorter bodies do not contain the message's number, and without consumers nothing
+	// arrives.
 	if cfg.BodySize >= 8 && cfg.Consumers > 0 && !result.Exact() {
 		return errors.New("messages were lost, or came twice or to the wrong queue")
 	}
@@ -175,7 +175,7 @@ func queueArguments(s string) (out amqp.Table, err error) {
 	return out, nil
 }
 
-// endpoint parses AMQP URIs. User, password and vhost are those of the first. An empty vhost is "/", and so is a path
+// endpoint parses AMQP URIs. User, password and vhost come from the first URI. An empty vhost is "/", and so is a path
 // of "/" alone.
 func endpoint(uris []string) (e perf.Endpoint, err error) {
 	for i, s := range uris {

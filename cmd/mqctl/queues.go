@@ -196,7 +196,7 @@ func closeAllConnections(c *call) error {
 	return err
 }
 
-// closeThose closes the connections for which which returns true, and returns their number.
+// closeThose closes the connections that the function which selects, and returns their number.
 func (c *call) closeThose(why string, which func(object) bool) (closed int, err error) {
 	all, err := get[[]object](c, "/connections?columns=name,node,user,vhost")
 	if err != nil {
@@ -225,8 +225,8 @@ func (c *call) closeThose(why string, which func(object) bool) (closed int, err 
 			return closed, err
 		}
 	}
-	// Closing takes a handshake with the client. Wait for it, so that none of these connections is listed after this
-	// command.
+	// Closing takes a handshake with the client. Wait for the handshakes, so that none of these connections is listed
+	// after this command.
 	return closed, c.await(closeTimeout, func() error {
 		if len(gone) == 0 {
 			return nil

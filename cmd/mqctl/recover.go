@@ -19,7 +19,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/client"
 )
 
-// remains describes the part of a cluster that one of its nodes still has, as in the API.
+// remains describes the data that a surviving node of a cluster still has, in the API's format.
 type remains struct {
 	Node   string    `json:"node"`
 	Seen   time.Time `json:"seen"`
@@ -37,7 +37,7 @@ type remains struct {
 	InMemory bool `json:"in_memory,omitempty"`
 }
 
-// recoverCluster shows what the node has and, after a confirmation, makes it a cluster of its own.
+// recoverCluster shows the node's data and, after a confirmation, turns the node into a cluster of its own.
 func recoverCluster(c *call) error {
 	var left remains
 	if err := c.api.Get(c, "/warren/remains", &left); err != nil {
@@ -91,7 +91,7 @@ func (c *call) lose(name string) error {
 	return c.recovered(&done)
 }
 
-// A recovery is the result of one, as in the API.
+// A recovery is the API's response to a request to recover a cluster.
 type recovery struct {
 	Left   remains
 	Starts bool
@@ -158,8 +158,8 @@ func (r *remains) print(w io.Writer) {
 
 const wakeTimeout = time.Minute // enough for a process that only opens a socket
 
-// wake starts the process of a node that is not running, without its broker, so that it answers like any other. Call
-// sleep to stop it.
+// wake starts the process of a node that is not running, without its broker, so that the node answers on its control
+// socket. Call stop to end the process.
 func (c *call) wake() (sleep func(), err error) {
 	none := func() {}
 	if c.flags.String("url") != "" || c.flags.String("username") != "" {
@@ -231,7 +231,7 @@ func (c *call) wake() (sleep func(), err error) {
 	return sleep, nil
 }
 
-// findWarren returns the path of the broker's program: next to this one, or in the PATH.
+// findWarren returns the path of the broker's program: next to mqctl, or in the PATH.
 func findWarren() (string, error) {
 	if own, err := os.Executable(); err == nil {
 		own, err = filepath.EvalSymlinks(own)
@@ -254,7 +254,7 @@ func isFile(name string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// asOwner makes root start cmd as the owner of the node's data. Otherwise it would create files that the node cannot
+// asOwner makes root start cmd as the owner of the node's data. Otherwise cmd would create files that the node cannot
 // open.
 func asOwner(cmd *exec.Cmd, folder string) error {
 	info, err := os.Stat(folder)

@@ -82,7 +82,7 @@ func bounds(from, until string, now time.Time) (string, string) {
 }
 
 // localTime parses a day, a time of day, or both, in the time zone of now. A time of day alone is on the given day, and
-// in its time zone.
+// in that day's time zone.
 func localTime(s string, now, day time.Time) (time.Time, bool) {
 	s = strings.NewReplacer("today", now.Format(time.DateOnly),
 		"yesterday", now.AddDate(0, 0, -1).Format(time.DateOnly), "T", " ").Replace(s)

@@ -319,7 +319,7 @@ func report(c *call) error {
 	return nil
 }
 
-// also runs another verb without arguments, as a part of this one.
+// also runs another verb without arguments, as a part of the current verb.
 func (c *call) also(name string) error {
 	other := *c
 	other.verb, other.args = find(c.table, name), nil

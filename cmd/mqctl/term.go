@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// Values in the notation of RabbitMQ's tools, which is Erlang's. It depends on the Erlang type, which JSON does not
-// preserve. Therefore the columns of a list convert their values to these types.
+// Values in the notation of RabbitMQ's tools, which is Erlang's. The notation depends on the Erlang type, which JSON
+// does not preserve. Therefore the columns of a list convert their values to the types below.
 type (
 	arguments object   // an AMQP table
 	atoms     []string // [administrator, monitoring]

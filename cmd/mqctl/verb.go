@@ -21,7 +21,7 @@ type verb struct {
 	run   func(*call) error
 	alone bool // runs without a node
 
-	offline func(*call) bool // reports whether it also works on a node whose process is not running; nil: never
+	offline func(*call) bool // reports whether the verb also works on a node that is not running; nil: never
 
 	columns []column // available columns of a list, selected by the arguments
 	usual   string   // default columns
@@ -43,7 +43,7 @@ const (
 	admin
 )
 
-// tools maps the names of RabbitMQ's programs that this program can take the place of.
+// tools lists RabbitMQ's programs that mqctl can replace, by name.
 var tools = map[string]tool{
 	"rabbitmqctl":          ctl,
 	"rabbitmq-diagnostics": diagnostics,

@@ -1,8 +1,8 @@
-// Command warren is the broker. It reads flags, the settings file and the environment, starts a node, and stops it
-// cleanly on SIGTERM or SIGINT. SIGHUP reloads the settings. If the node cannot start, the reason is printed as one
-// line. The exit code is 78 for errors in the command line or the settings, where trying again is useless, and 1 for
-// all others. systemd is notified when the node serves clients (notify.go). Called rabbitmq-server it starts like
-// RabbitMQ's program of that name (rabbitmq.go), and the exit code is always 1.
+// Command warren is the broker. It reads flags, the settings file and the environment, starts a node, and stops the
+// node cleanly on SIGTERM or SIGINT. SIGHUP reloads the settings. If the node cannot start, the reason is printed as
+// one line. The exit code is 78 for errors in the command line or the settings, where a retry is useless, and 1 for all
+// other errors. systemd is notified when the node serves clients (notify.go). Under the name rabbitmq-server the
+// program starts like RabbitMQ's program of that name (rabbitmq.go), and every error has the exit code 1.
 package main
 
 import (
@@ -127,15 +127,15 @@ func run(c *cli.Context) error {
 	return serve(cfg, logs, c.Bool("stopped"))
 }
 
-// serve runs a node until it ends or a signal stops it. If stopped is set the broker in it does not start.
+// serve runs a node until the node ends or a signal stops it. If stopped is set, the node's broker does not start.
 func serve(cfg *config.Config, logs *logging.Log, stopped bool) error {
 	log := logs.Logger()
 	node.TuneCollector()
-	// Two channels, because a signal is dropped if another one is still waiting in its channel.
+	// Two channels, because a signal is dropped if another signal is still waiting in its channel.
 	stop, reload := make(chan os.Signal, 1), make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGTERM, syscall.SIGINT)
 	signal.Notify(reload, syscall.SIGHUP)
-	// Starting may take long, as the node may have to wait for its cluster. A signal interrupts it.
+	// Starting may take long, as the node may have to wait for its cluster. A signal interrupts the start.
 	starting, started := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	start := node.Start
 	if stopped {

@@ -18,7 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/node"
 )
 
-// installation returns the surroundings of a RabbitMQ if the program is called rabbitmq-server, else nil.
+// installation returns RabbitMQ's paths and names if the program is called rabbitmq-server, else nil.
 func installation(c *cli.Context) (*rabbitmq.Installation, error) {
 	if c.App.Name != rabbitmq.Server {
 		return nil, nil
@@ -91,8 +91,8 @@ func loadAs(i *rabbitmq.Installation, s config.Sources) (*config.Config, []confi
 	return cfg, append(warnings, more...), err
 }
 
-// checkData returns an error if the data folder contains a RabbitMQ's data: the broker would start without its queues
-// and users.
+// checkData returns an error if the data folder contains RabbitMQ's data. Warren cannot read that data, and would start
+// without its queues and users.
 func checkData(i *rabbitmq.Installation, folder string, log *slog.Logger) error {
 	own, others := i.Foreign(folder)
 	if own {

@@ -10,7 +10,7 @@ import (
 )
 
 // An Access lets a user work in a vhost, by AMQP or by HTTP. Each method checks the user's permissions and then calls
-// the VHost's method of the same name. Errors are for the client. Like its User it belongs to one goroutine.
+// the VHost's method of the same name. Errors are for the client. An Access belongs to one goroutine, like its User.
 type Access struct {
 	VHost *VHost
 	User  *auth.Session
@@ -112,8 +112,8 @@ func (a Access) mayTopic(op auth.Operation, x *exchange.Exchange, key []byte) er
 	return a.User.CheckKey(op, a.VHost.Name, x.Name, view(key))
 }
 
-// mayForward checks a new queue or exchange with an argument that names another exchange to forward messages to. It
-// returns an error if the user may not write to that exchange.
+// mayForward checks a new queue or exchange with an argument that names another exchange to forward messages to. The
+// user must be allowed to read from the new object, and to write to that exchange.
 func (a Access) mayForward(kind auth.Kind, name string, args amqp.Table, argument string) error {
 	v, _ := args.Lookup(argument)
 	to, ok := v.(string)
@@ -149,8 +149,9 @@ func (a Access) mayCreateQueue(s QueueSpec) func() error {
 	}
 }
 
-// DeleteQueue deletes the queue called name. It returns the queue with the number of messages that were ready. If the
-// queue does not exist, or if its nodes are down, the error is NOT_FOUND. In the first case the returned queue is nil.
+// DeleteQueue deletes the queue called name. It returns the queue, and the number of messages that were ready. The
+// error is NOT_FOUND if the queue does not exist, or if its nodes are down. If the queue does not exist, the returned
+// queue is nil.
 func (a Access) DeleteQueue(name string, ifUnused, ifEmpty bool) (*Queue, int, error) {
 	if err := a.MayConfigure(auth.Queue, name); err != nil {
 		return nil, 0, err
@@ -195,7 +196,7 @@ func (a Access) mayCreateExchange(s exchange.Spec) func() error {
 	return func() error { return a.mayForward(auth.Exchange, s.Name, s.Args, "alternate-exchange") }
 }
 
-// DeleteExchange deletes the exchange called name. It is not an error if it does not exist.
+// DeleteExchange deletes the exchange called name. A missing exchange is not an error.
 func (a Access) DeleteExchange(name string, ifUnused bool) error {
 	if err := NotDefault(name); err != nil {
 		return err
@@ -218,7 +219,7 @@ func (a Access) Bind(b exchange.Binding) error {
 	return a.VHost.Bind(b, a.actor())
 }
 
-// Unbind removes a binding. It is not an error if it does not exist.
+// Unbind removes a binding. A missing binding is not an error.
 func (a Access) Unbind(b exchange.Binding) error {
 	if err := a.mayBind(b); err != nil {
 		return err
@@ -237,7 +238,7 @@ func (a Access) mayBind(b exchange.Binding) error {
 	if err := NotDefault(b.Destination, b.Source); err != nil {
 		return err
 	}
-	// Such a binding would carry nothing, and an export would have it without its exchange.
+	// Such a binding would carry nothing, and an export would contain the binding without its exchange.
 	if b.Source == Transactions || b.ToExchange && b.Destination == Transactions {
 		return amqp.Errorf(amqp.AccessRefused, "exchange '%s' in vhost '%s' cannot have bindings",
 			Transactions, a.VHost.Name)

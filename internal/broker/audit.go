@@ -6,7 +6,8 @@ import (
 )
 
 // Audit writes a client's change of a queue, an exchange or a binding to the audit log; the management API writes its
-// own lines. Lasting changes have the level info. The others, of which a busy application makes thousands, have debug.
+// own lines. Changes with lasting have the level info. Other changes have the level debug, because a busy application
+// makes thousands of them.
 func (v *VHost) Audit(o Owner, lasting bool, action, name string) {
 	c, ok := o.(Client)
 	level := slog.LevelDebug

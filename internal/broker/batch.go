@@ -8,21 +8,22 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/policy"
 )
 
-// A Batch collects changes that a client pipelines, so that all of them share one entry of the log, and one sync.
+// A Batch collects changes that a client pipelines, so that the changes share one entry of the log, and one sync.
 //
-// A change can be added only if every reason to refuse it is visible now, or when it is applied. Otherwise the method
-// returns false, and the caller makes the change separately, after the batch, with the method of Access that has the
-// same name. The zero value is an empty batch.
+// A change can be added only if every reason to refuse it is visible now, or when the change is applied. Otherwise the
+// method returns false, and the caller makes the change separately, after the batch, with the method of Access that has
+// the same name. The zero value is an empty batch.
 type Batch struct {
 	by    Access // of the last change
 	list  []change
 	steps *policy.Budget // for the patterns of policies, shared by all new names; nil before the first change
 
-	// memory is charged for the new objects until they are in the table, so that a batch cannot exceed the budget.
+	// memory is charged for the new objects until the objects are in the table, so that a batch cannot exceed the
+	// budget.
 	memory budget.Reservation
 }
 
-// add appends a change. bytes is the approximate memory of what it creates.
+// add appends a change. bytes is the approximate memory of the object that the change creates.
 func (x *Batch) add(a Access, o change, bytes int) bool {
 	if len(x.list) == 0 {
 		x.steps = policy.NewBudget(nameSteps)
@@ -65,7 +66,8 @@ func (x *Batch) DeclareExchange(a Access, s exchange.Spec) bool {
 }
 
 // DeleteQueue deletes a durable queue with its messages at once, and adds the removal of its definition. It returns the
-// number of messages that were ready. Only other deletions may precede it, because it cannot be undone.
+// number of messages that were ready. Only other deletions may precede a deletion in the batch, because a deletion
+// cannot be undone.
 func (x *Batch) DeleteQueue(a Access, name string, ifUnused, ifEmpty bool) (ready int, ok bool) {
 	if len(x.list) > 0 {
 		if _, deletes := x.list[len(x.list)-1].(*removeQueue); !deletes {
@@ -100,7 +102,8 @@ func (x *Batch) mayBind(a Access, b exchange.Binding) bool {
 }
 
 // Propose proposes the changes, waits for them, and empties the batch. done is the number of changes before the first
-// that failed. err is the client's error for that one; if it is nil, the caller retries the change separately.
+// failed change. err is the client's error for the failed change. If err is nil, the caller retries the change
+// separately.
 func (x *Batch) Propose() (done int, err error) {
 	by, list, memory := x.by, x.list, x.memory
 	*x = Batch{}

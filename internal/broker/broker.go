@@ -24,7 +24,7 @@ type Options struct {
 	Log         *slog.Logger
 	Users       *auth.Store // nil: there are none
 	Messages    *Messages   // nil: messages are kept in memory only, and transactional ones are refused
-	// Incidents gets the messages that queues give up; nil: a recorder that only logs and counts.
+	// Incidents records the messages that queues have lost; nil: a recorder that only logs and counts.
 	Incidents *integrity.Recorder
 	// SyncTimes is the histogram in which the message log records the duration of syncs, in microseconds; nil: none.
 	SyncTimes *stats.Histogram
@@ -39,7 +39,7 @@ type Options struct {
 	DefaultQueueType string
 	// TransactionTimeout is the time after which an undecided transaction is given up; 0: the setting's default.
 	TransactionTimeout time.Duration
-	// Changed is called when definitions may have changed. It must not block or call the broker; nil: not called.
+	// Changed is called when definitions may have changed. Changed must not block or call the broker; nil: not called.
 	Changed func()
 }
 
@@ -70,8 +70,8 @@ type Broker struct {
 	global observed[map[string]any] // global parameters; replaced as a whole by the goroutine that applies changes
 }
 
-// New returns a broker without vhosts. If it has a Cluster, let that apply its log through StateMachine, and then call
-// Begin.
+// New returns a broker without vhosts. If opt has a Cluster, let the Cluster apply its log through StateMachine, and
+// then call Begin.
 func New(opt Options) *Broker {
 	if opt.InboxMax == 0 {
 		opt.InboxMax = queue.DefaultInboxMax
@@ -118,7 +118,8 @@ func (b *Broker) Incidents() *integrity.Recorder { return b.opt.Incidents }
 func (b *Broker) Node() string { return b.opt.Node }
 
 // StoreProgress waits until the acknowledgements of subscriptions and of queues with keep-acked are stored, at most for
-// limit. A member of a cluster calls it before it returns its lease: what Stop writes no longer reaches the mirrors.
+// limit. A member of a cluster calls StoreProgress before it gives up its lease, because what Stop writes no longer
+// reaches the mirrors.
 func (b *Broker) StoreProgress(limit time.Duration) {
 	queues := b.queuesWhere(func(q *Queue) bool { return q.Config().Durable && q.Config().Type != queue.Stream })
 	stored, late := make(chan struct{}, len(queues)), time.After(limit)
@@ -135,7 +136,7 @@ func (b *Broker) StoreProgress(limit time.Duration) {
 }
 
 // Stop stops all queues, after which nothing is written to the message log. It waits for dead letters to arrive first,
-// so that none is in two queues after a restart.
+// so that no dead letter is in two queues after a restart.
 func (b *Broker) Stop() {
 	b.logState.stop()
 	// System queues wait for the messages that they have released. A stream without a leader answers only when it

@@ -19,8 +19,8 @@ type Shares struct {
 	CacheBytes int64 // the messages in the cache are charged too, so the budget for messages grows by them
 }
 
-// budgets are the pools of a node. Each kind of memory has its own pool, because the remedies differ: a user with many
-// idle connections must not stop its own consumers, for example.
+// budgets are the pools of a node. Each kind of memory has its own pool, because the remedies differ: for example, a
+// user with many idle connections must still be able to consume.
 type budgets struct {
 	definitions  *budget.Pool // by vhost: queues, exchanges, bindings, policies and parameters
 	connections  *budget.Pool // by user: connections, channels, consumers and open AMQP transactions
@@ -107,7 +107,7 @@ func (p *budgets) resize() {
 	set(p.tracking, p.shares.Tracking, 0)
 	set(p.transactions, p.shares.Transactions, 0)
 	cache := min(p.shares.CacheBytes, p.watermark/4)
-	set(p.messages, p.shares.Messages, cache+cache/budget.Alpha) // one vhost's part of that is the whole cache
+	set(p.messages, p.shares.Messages, cache+cache/budget.Alpha) // so that one vhost's share fits the whole cache
 }
 
 // Watermark returns the memory watermark that the budgets follow, in bytes; 0 if there is none.
@@ -141,13 +141,15 @@ func (v *VHost) openAccounts() {
 	v.Links.Account = memory.Messages
 }
 
-// NewLinkBudget returns a new part of the budget for messages, for shovels without a vhost. owner names it in the log.
+// NewLinkBudget returns a new part of the budget for messages, for shovels without a vhost. owner names that part in
+// the log.
 func (b *Broker) NewLinkBudget(owner string) *budget.Links {
 	return &budget.Links{Account: b.budgets.messages.NewAccount("shovels", owner)}
 }
 
 // ReserveConnection charges a new connection of about the given number of bytes to a user. The caller grows the
-// reservation for what the client creates, and releases it when the connection ends. An error is for the client.
+// reservation for what the client creates, and releases the reservation when the connection ends. An error is for the
+// client.
 func (b *Broker) ReserveConnection(user string, bytes int64) (budget.Reservation, *budget.Buffers, error) {
 	p := &b.budgets
 	p.mu.Lock()
@@ -163,7 +165,8 @@ func (b *Broker) ReserveConnection(user string, bytes int64) (budget.Reservation
 	return r, a.buffers, err
 }
 
-// forgetUsers removes the accounts of users without connections, whenever their number has doubled. p.mu is held.
+// forgetUsers removes the accounts of users without connections, whenever the number of accounts has doubled. p.mu is
+// held.
 func (p *budgets) forgetUsers() {
 	if len(p.users) < p.usersMax {
 		return
@@ -176,8 +179,8 @@ func (p *budgets) forgetUsers() {
 	p.usersMax = 2*len(p.users) + 64
 }
 
-// Reserve grows a reservation from ReserveConnection for a new object, such as a "channel". If the user has no room it
-// returns an error for the client, with the given code.
+// Reserve grows a reservation from ReserveConnection for a new object, such as a "channel". If the user's budget is
+// used up, Reserve returns an error for the client, with the given code.
 func Reserve(r *budget.Reservation, bytes int64, code amqp.Code, object string) error {
 	if r.Grow(bytes) {
 		return nil
@@ -186,9 +189,9 @@ func Reserve(r *budget.Reservation, bytes int64, code amqp.Code, object string) 
 	return amqp.Errorf(code, "%s refused: the user has used up its memory budget (warren.budget.connections)", object)
 }
 
-// chargeDefinitions brings the charge for the definitions of v up to date. Once a second, and if v is nil, it does so
-// for all vhosts. Tables and configurations know their own size, so the many changes that replace them need not charge
-// anything.
+// chargeDefinitions brings the charge for the definitions of v up to date. Once a second, and whenever v is nil, it
+// updates the charges of all vhosts. Tables and configurations know their own size, so the many changes that replace
+// them need not charge anything.
 func (b *Broker) chargeDefinitions(v *VHost) {
 	p := &b.budgets
 	p.charging.Lock()

@@ -19,7 +19,7 @@ func kindFor[T any, P interface {
 	return changeKind{func() change { return P(new(T)) }, func(o change) bool { _, ok := o.(P); return ok }}
 }
 
-// changeKinds lists all types of change. The index identifies the type in the log, so new ones go to the end.
+// changeKinds lists all types of change. The index identifies the type in the log, so new types go at the end.
 var changeKinds []changeKind
 
 func init() {

@@ -109,17 +109,17 @@ type ConsumerInfo struct {
 	Group       Membership // of a single active consumer of a stream
 }
 
-// A Membership is the place of a consumer in a group, see stream.Member.
+// A Membership describes a consumer's membership in a group, see stream.Member.
 type Membership struct {
 	Name      string
 	Partition int
 	Joined    time.Time
 }
 
-// A Position is the place of a consumer in a stream, see queue.Consumer.Position.
+// A Position is the position of a consumer in a stream, see queue.Consumer.Position.
 type Position struct{ Offset, Lag uint64 }
 
-// ChannelName returns the name of the consumer's channel; that of its connection if it has none.
+// ChannelName returns the name of the consumer's channel; the name of its connection if the consumer has no channel.
 func (c *ConsumerInfo) ChannelName() string {
 	if c.Channel == 0 {
 		return c.Connection
@@ -200,7 +200,8 @@ func (b *Broker) CloseClient(c Client) {
 	}
 }
 
-// OpenChannel counts a channel that user is about to open. An error means that it is refused, and is for the client.
+// OpenChannel counts a channel that user is about to open. An error means that the channel is refused, and is for the
+// client.
 func (b *Broker) OpenChannel(user string) error {
 	n := &b.clients
 	n.mu.Lock()

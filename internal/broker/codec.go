@@ -10,8 +10,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A codec encodes or decodes a change. Each type lists its fields once, for both directions, so that they cannot
-// differ. Strings and lists are prefixed with their length; numbers are varints.
+// A codec encodes or decodes a change. Each type lists its fields once, for both directions, so that encoding and
+// decoding cannot differ. Strings and lists are prefixed with their length; numbers are varints.
 //
 // All nodes apply the decoded form, the proposing node too, so an empty list is nil everywhere.
 type codec struct {
@@ -22,7 +22,7 @@ type codec struct {
 
 	vhosts func(name string) *VHost // for reading
 	lost   error                    // the change refers to a vhost that does not exist
-	last   string                   // latest string decoded by again
+	last   string                   // latest string decoded by repeated
 }
 
 var errDamaged = fmt.Errorf("malformed change, or one of a newer version: %w", errors.ErrUnsupported)

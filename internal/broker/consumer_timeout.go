@@ -12,7 +12,7 @@ type consumerTimeouts struct {
 	shortest atomic.Int64 // shortest consumer timeout that any queue has had from an argument or a policy; 0: none
 }
 
-// add updates the shortest timeout with that of q.
+// add updates the shortest timeout with the timeout of q.
 func (p *consumerTimeouts) add(q *Queue) {
 	t, ok := q.resolved().ConsumerTimeout()
 	t = max(t, 1) // 0 means no limit, but still is a value of the queue's own
@@ -31,7 +31,7 @@ func (v *VHost) OwnConsumerTimeouts() (least time.Duration, ok bool) {
 }
 
 // ConsumerTimeout returns the time for acknowledging deliveries from q; 0 means no limit. otherwise is the default for
-// queues without their own.
+// queues without a timeout of their own.
 func (v *VHost) ConsumerTimeout(q *queue.Queue, otherwise time.Duration) time.Duration {
 	if listed := v.listed(q); listed != nil {
 		if own, ok := listed.resolved().ConsumerTimeout(); ok {

@@ -13,14 +13,15 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// routers are for goroutines that rarely route messages: those that run a queue, for its dead letters.
+// routers are for goroutines that rarely route messages, such as a queue's runner with its dead letters.
 var routers = sync.Pool{New: func() any { return new(exchange.Router) }}
 
-// DeadLetter implements queue.Owner. It publishes the message to the dead-letter exchange, if there is one. It leaves
-// out queues where that would cause an endless cycle.
+// DeadLetter implements queue.Owner. It publishes the message to the dead-letter exchange, if there is one. It skips
+// the queues in which the message would cycle endlessly.
 //
 // A queue may drop messages while it pauses or steps down, when this node does not know the routes. The queue then
-// sends the letter again, or if the queue cannot, the broker keeps the letter until the routes are known.
+// sends the dead letter again later. If the queue cannot do that, the broker keeps the dead letter until the routes are
+// known.
 func (v *VHost) DeadLetter(q *queue.Queue, d *queue.Dropped) {
 	switch {
 	case v.broker.KnowsRoutes():
@@ -58,7 +59,7 @@ func (v *VHost) deadLetter(q *queue.Queue, d *queue.Dropped) {
 		w.fail(queue.Invalid, nil)
 		return
 	}
-	// A message in a stream is in its subscriptions too, so a cycle may lead through one of them.
+	// A message in a stream is in its subscriptions too, so a cycle may lead through a subscription.
 	diedIn := func(q *Queue) bool { return l.Cycles(q.Config().Name) }
 	cycles := func(q *Queue) bool { return diedIn(q) || slices.ContainsFunc(q.Subscriptions(), diedIn) }
 	v.post(d.Settings.DLX, l.Message, l.Key, l.Extra, cycles, w)
@@ -66,7 +67,7 @@ func (v *VHost) deadLetter(q *queue.Queue, d *queue.Dropped) {
 }
 
 // post routes m and adds it to the inboxes of the resulting queues, except those for which skip returns true. It does
-// not block. A message that some queues have already is not routed again: it goes to the queues that lack it.
+// not block. A message that some queues already have is not routed again, and goes only to the queues that lack it.
 func (v *VHost) post(
 	name string, m *amqp.Message, key string, extra []string, skip func(*Queue) bool, w *forwarding,
 ) (routed bool) {
@@ -95,7 +96,7 @@ func (v *VHost) post(
 	r := routers.Get().(*exchange.Router)
 	defer routers.Put(r)
 	msg := exchange.NewMsg(m, f, key, extra)
-	// A deduplicating exchange would repeat a message without an id to all its queues when one of them fails.
+	// A deduplicating exchange would repeat a message without an id to all its queues when one queue fails.
 	msg.Deduplicate = w != nil && w.published && m.Features&amqp.Deduplicated != 0
 	found := r.Route(t, x, msg, nil)
 	cause := queue.NoRoute

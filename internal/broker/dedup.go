@@ -11,7 +11,8 @@ import (
 )
 
 // identifyProducer lets queues know whose sequence number m has. A link has one login for the messages of many users.
-// Their numbers must not count, because even two equal messages may come from two users.
+// The sequence numbers in these messages must be ignored, because two messages with the same number may come from
+// different users.
 func (s *Sender) identifyProducer(m *amqp.Message) {
 	if s.Forwards {
 		return
@@ -22,8 +23,8 @@ func (s *Sender) identifyProducer(m *amqp.Message) {
 	m.SetUser(s.userID)
 }
 
-// warnOfCacheArgs warns of a deduplicating queue with the arguments of an exchange. Its owner may expect a window,
-// which they gave in earlier versions.
+// warnOfCacheArgs warns of a deduplicating queue with the arguments of an exchange. The user may expect a window, which
+// these arguments defined in earlier versions.
 func (v *VHost) warnOfCacheArgs(cfg *queue.Config, rule queue.Deduplication) {
 	if !rule.Queued {
 		return
@@ -37,7 +38,8 @@ func (v *VHost) warnOfCacheArgs(cfg *queue.Config, rule queue.Deduplication) {
 // dedupOwner is the owner of the queue of an x-message-deduplication exchange.
 type dedupOwner struct{ systemOwner }
 
-// task returns the task of that queue. number is the queue's; 0 if it exists on this node only, and not for long.
+// task returns the task of that queue. number is the queue's number; 0 for a transient queue that exists on this node
+// only.
 func (o dedupOwner) task(s *exchange.Spec, number uint64) queue.Task {
 	var applied *vhostConfig // owned by the queue's runner, like rule
 	var rule queue.Deduplication
@@ -54,15 +56,15 @@ func (o dedupOwner) task(s *exchange.Spec, number uint64) queue.Task {
 	return queue.Deduplicate(o, current, cmp.Or(number, 1<<62|rand.Uint64()>>2))
 }
 
-// Route implements queue.RelayOwner. Further such exchanges on the message's way do not check it again: in a cycle it
-// would wait for itself.
+// Route implements queue.RelayOwner. Further deduplicating exchanges on the route do not check the message again: in a
+// cycle the message would wait for itself.
 func (o dedupOwner) Route(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
 	msg := storedMsg(m)
 	return o.route(o.exchange, m, &msg, list)
 }
 
 // Deduplicated returns how many ids an x-message-deduplication exchange remembers on this node, and how many duplicates
-// it has dropped there. The counts of all nodes add up. ok is false for exchanges of other types.
+// the exchange has dropped on this node. The counts of all nodes add up. ok is false for exchanges of other types.
 func (v *VHost) Deduplicated(name string) (ids int, duplicates uint64, ok bool) {
 	x, _ := v.Table().Exchange(name)
 	if x == nil || x.Type != exchange.DeduplicationType {

@@ -39,7 +39,7 @@ func fitsBytes(n int) error {
 	return nil
 }
 
-// clientError converts an error about a change that could not be stored to one for the client.
+// clientError converts an error about a change that could not be stored into an error for the client.
 func clientError(err error) error {
 	if err == nil || errors.As(err, new(*amqp.Error)) {
 		return err
@@ -47,7 +47,7 @@ func clientError(err error) error {
 	return amqp.Errorf(amqp.InternalError, "%v", err)
 }
 
-// isDurable reports whether a binding survives a restart. It does if both ends, in t, are durable.
+// isDurable reports whether a binding survives a restart. That is so if both of its ends are durable in t.
 func isDurable(t *exchange.Table, b *exchange.Binding) bool {
 	x, ok := t.Exchange(b.Source)
 	if !ok || !x.Durable {

@@ -31,7 +31,7 @@ func (v *VHost) PurgeDelayed(name string) (n int, err error) {
 	return systemQueueOf(x).Purge()
 }
 
-// delayOwner is the owner of a queue of delayed messages. It routes those that are due.
+// delayOwner is the owner of a queue of delayed messages. It routes the messages that are due.
 type delayOwner struct{ systemOwner }
 
 // Due implements queue.DelayedOwner. The exchange routes m as if it were published now.
@@ -61,8 +61,8 @@ func (o delayOwner) Due(m *amqp.Message, from *store.Origin, a *queue.Attempt, d
 	due.Release(1)
 }
 
-// withElapsedDelay returns headers with a negated delay. So the message is not delayed again, and its consumer sees
-// that it was.
+// withElapsedDelay returns headers with a negated delay. So the message is not delayed again, and its consumer can see
+// that the message was delayed.
 func withElapsedDelay(headers amqp.Table) amqp.Table {
 	ms, _ := amqp.RawTable(amqp.AppendTable(nil, headers)[4:]).Delay()
 	if ms > math.MaxInt32 {

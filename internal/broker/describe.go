@@ -10,17 +10,17 @@ import (
 
 // This file describes queues for operators.
 
-// resolved returns the values in force for q.
+// resolved returns the effective values for q.
 func (q *Queue) resolved() args.Resolved { return args.Resolve(q.Config(), q.Effective().Definition) }
 
 // DeadLetterTarget returns the present dead-letter exchange of q and the routing key; "" means that messages keep their
-// own. ok is false if there is no dead-letter exchange.
+// own key. ok is false if there is no dead-letter exchange.
 func (q *Queue) DeadLetterTarget() (exchange, key string, ok bool) {
 	return q.resolved().DeadLetterTarget()
 }
 
 // DeadLettersAtDeliveryLimit reports whether q has a delivery limit, and a dead-letter exchange for the messages that
-// reach it.
+// reach that limit.
 func (q *Queue) DeadLettersAtDeliveryLimit() bool {
 	set := q.resolved().Settings()
 	return set.DeliveryLimit >= 0 && set.DeadLetter
@@ -30,7 +30,7 @@ func (q *Queue) DeadLettersAtDeliveryLimit() bool {
 const segmentBytes = 500_000_000
 
 // Segments returns the number of segments that the retained messages of a stream would fill, at least 1. A stream has
-// no files of its own; the figure is for tools that estimate its size from RabbitMQ's.
+// no files of its own; the number is for tools that estimate a stream's size from its segments, as in RabbitMQ.
 func (q *Queue) Segments(st *queue.Stats) int64 {
 	size := q.resolved().Settings().SegmentBytes
 	if size <= 0 {
@@ -39,7 +39,7 @@ func (q *Queue) Segments(st *queue.Stats) int64 {
 	return 1 + max(0, st.Stream.Bytes-1)/size
 }
 
-// Grouping returns the settings for order by key that are in force. ok is false if the messages of q have no keys.
+// Grouping returns the effective settings for order by key. ok is false if the messages of q have no keys.
 func (q *Queue) Grouping() (g queue.Grouping, ok bool) {
 	g = q.resolved().Grouping()
 	return g, g != queue.Grouping{}

@@ -1,12 +1,13 @@
 // Package broker resolves the names of vhosts, exchanges and queues, keeps their definitions, and passes messages from
-// exchanges to queues. internal/node creates the Broker. The protocols and the management API use it through an Access,
-// which checks a user's permissions. Sockets, frames and the way in which an error reaches a client are not its
-// concern.
+// exchanges to queues. internal/node creates the Broker. The protocols and the management API use the Broker through an
+// Access, which checks a user's permissions. Sockets, frames and the way in which an error reaches a client are not the
+// concern of this package.
 //
 // # Definitions
 //
 // A change is one step from one version of the definitions to the next, such as a declaration. A snapshot is many
-// definitions as one value. A stagedVHost is the next version of a vhost while a start or an import builds it.
+// definitions as one value. A stagedVHost is the next version of a vhost, while startup or an import is building that
+// version.
 //
 //	Access.DeclareQueue    checks what only this node knows: permissions, settings, memory budgets
 //	  → propose            encodes the change

@@ -13,11 +13,11 @@ import (
 )
 
 // An encoded change consists of its version, its index in changeKinds, its numberRange, the proposer's token and its
-// fields. The range has a fixed size, so that StateMachine.Assign can write it in place.
+// fields. The range has a fixed size, so that StateMachine.Assign can write the range in place.
 const (
-	// version is the first byte. A new one needs a new cluster.Version, and so does a new kind of change.
+	// version is the first byte. A new version needs a new cluster.Version, and so does a new kind of change.
 	version = 3
-	// unbudgeted is the version before it, with the same fields. Its changes are applied however many steps they take.
+	// unbudgeted is the previous version, with the same fields. Its changes are applied however many steps they take.
 	unbudgeted = 2
 	// unnumbered is the first version. It has no range: each node counted the queues itself.
 	unnumbered = 1
@@ -39,7 +39,7 @@ func rangeOf(op []byte) numberRange {
 	return numberRange{binary.BigEndian.Uint64(op[firstAt:]), uint64(binary.BigEndian.Uint32(op[countAt:]))}
 }
 
-// numbersFor returns an upper bound for the number of queues that o creates, including system ones.
+// numbersFor returns an upper bound for the number of queues that o creates, including system queues.
 func numbersFor(o change) int {
 	switch o := o.(type) {
 	case *newQueue, *mirrorDelayed:
@@ -117,7 +117,7 @@ func (b *Broker) checkProposal(o change, op []byte) error {
 }
 
 // decodeCommitted is decode for a change from the log. The error wraps errors.ErrUnsupported if other nodes may have
-// applied the change, so that this node must not continue. clustered is false for the changes of a single node.
+// applied the change. This node must not continue then. clustered is false for the changes of a single node.
 func (b *Broker) decodeCommitted(op []byte, clustered bool) (o change, token uint64, lost, err error) {
 	o, token, lost, err = decode(op, b.find)
 	switch checked := len(op) == 0 || op[0] != unnumbered; { // by checkProposal
@@ -131,8 +131,8 @@ func (b *Broker) decodeCommitted(op []byte, clustered bool) (o change, token uin
 	return o, token, lost, err
 }
 
-// Assign writes the numbers for new queues into encoded changes. The node that appends the changes to the log calls it
-// just before, when it has applied all earlier ones. Any goroutine may call it.
+// Assign writes the numbers for new queues into encoded changes. The node that appends the changes to the log calls
+// Assign just before the append, after that node has applied all earlier changes. Any goroutine may call Assign.
 func (a StateMachine) Assign(ops [][]byte) {
 	next := a.b.logState.next.Load()
 	for _, op := range ops {
@@ -146,8 +146,8 @@ func (a StateMachine) Assign(ops [][]byte) {
 // errRenumbered refuses a change whose numbers are taken: its node lost and regained the leadership after Assign.
 var errRenumbered = errors.New("the cluster has changed its leader: try again")
 
-// withNumbers calls do, during which Broker.nextNumber returns the numbers of r. They are all used up afterwards,
-// whatever do has done. So the outcome of one change has no influence on the numbers of another.
+// withNumbers calls do, during which Broker.nextNumber returns the numbers of r. All numbers of r are used up
+// afterwards, whatever do has done. So the outcome of one change has no influence on the numbers of another change.
 func (s *logState) withNumbers(r numberRange, do func() any) any {
 	switch {
 	case r.first == 0:

@@ -15,13 +15,13 @@ const EventExchange = "amq.rabbitmq.event"
 // set.
 const LogExchange = "amq.rabbitmq.log"
 
-// builtinExchange returns the declaration of the exchange called name, if it is one of the two.
+// builtinExchange returns the declaration of the exchange called name, if that is EventExchange or LogExchange.
 func builtinExchange(name string) (s exchange.Spec, ok bool) {
 	s = exchange.Spec{Name: name, Type: "topic", Durable: true, Internal: true}
 	return s, name == EventExchange || name == LogExchange
 }
 
-// builtinExchanges returns those of the two that this node's settings require in a vhost.
+// builtinExchanges returns the built-in exchanges that this node's settings require in a vhost.
 func (b *Broker) builtinExchanges(vhost string) (out []exchange.Spec) {
 	for _, name := range []string{EventExchange, LogExchange} {
 		if s, _ := builtinExchange(name); vhost == b.opt.EventVHost && (name == EventExchange || b.opt.LogExchange) {
@@ -46,8 +46,8 @@ func (b *Broker) declareBuiltinExchanges() {
 	}
 }
 
-// dropBuiltinExchanges deletes those of the two that the settings no longer require, unless they have bindings. A
-// cluster keeps them, because the settings of another node may differ.
+// dropBuiltinExchanges deletes the built-in exchanges that the settings no longer require, unless they have bindings. A
+// cluster keeps these exchanges, because the settings of another node may differ.
 func (b *Broker) dropBuiltinExchanges() {
 	for _, v := range b.VHosts() {
 		for _, name := range []string{EventExchange, LogExchange} {
@@ -63,7 +63,7 @@ func (b *Broker) dropBuiltinExchanges() {
 // HasEventBindings reports whether EventExchange has any bindings.
 func (b *Broker) HasEventBindings() bool { return b.boundVHost(EventExchange) != nil }
 
-// boundVHost returns the vhost of one of the two exchanges if the exchange has any bindings, else nil.
+// boundVHost returns the vhost of a built-in exchange if the exchange has any bindings, else nil.
 func (b *Broker) boundVHost(name string) *VHost {
 	v := b.events.Load()
 	if v == nil {
@@ -76,7 +76,7 @@ func (b *Broker) boundVHost(name string) *VHost {
 }
 
 // Event publishes an event, if EventExchange has any bindings. name is the routing key. fields returns the headers, and
-// is called only if necessary. Event does not block. It may be called while a change is applied, so that events are in
+// is called only if necessary. Event does not block, and may be called while a change is applied, so that events are in
 // the order of the changes.
 func (b *Broker) Event(name string, fields func() amqp.Table) {
 	v := b.boundVHost(EventExchange)
@@ -92,8 +92,8 @@ func (b *Broker) Event(name string, fields func() amqp.Table) {
 	}, nil)
 }
 
-// PublishLog publishes an entry of the node's log, if LogExchange has any bindings. The routing key is the level. It
-// must not be called from within a logging call, whose caller may hold locks.
+// PublishLog publishes an entry of the node's log, if LogExchange has any bindings. The routing key is the level.
+// PublishLog must not be called from within a logging call, whose caller may hold locks.
 func (b *Broker) PublishLog(level, contentType string, at time.Time, text []byte) {
 	if v := b.boundVHost(LogExchange); v != nil {
 		v.publishInternal(LogExchange, level, &amqp.Properties{

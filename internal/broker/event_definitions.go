@@ -9,8 +9,8 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// Events about the objects of a vhost, in RabbitMQ's format. Where RabbitMQ uses an Erlang process identifier, they
-// contain the name of the connection or channel, which is also unique during its lifetime.
+// Events about the objects of a vhost, in RabbitMQ's format. Where RabbitMQ uses an Erlang process identifier, the
+// events contain the name of the connection or channel, which is also unique during its lifetime.
 
 // InternalUser is the name of the user for actions of the broker itself.
 const InternalUser = "rmq-internal"
@@ -144,8 +144,8 @@ func (v *VHost) emitBindings(event string, bindings []exchange.Binding, o Owner)
 	}
 }
 
-// emitPolicy publishes an event about a change of the policies that apply to q. As in RabbitMQ it contains the user
-// policy, or else the operator policy.
+// emitPolicy publishes an event about a change of the policies that apply to q. As in RabbitMQ, the event contains the
+// user policy, or else the operator policy.
 func (v *VHost) emitPolicy(q *Queue, now *Effective) {
 	event, p := "queue.policy.updated", now.User
 	if p == nil {

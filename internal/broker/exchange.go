@@ -20,8 +20,8 @@ func (v *VHost) Exchange(name string) (*exchange.Exchange, error) {
 	return nil, v.errNoExchange(name)
 }
 
-// DeclareExchange declares an exchange. If it exists, the declaration must be equivalent. may is called before a new
-// exchange is created, to check permissions.
+// DeclareExchange declares an exchange. If the exchange exists, the declaration must be equivalent. may is called
+// before a new exchange is created, to check permissions.
 func (v *VHost) DeclareExchange(s exchange.Spec, o Owner, may func() error) error {
 	if x, ok := v.Table().Exchange(s.Name); ok {
 		return x.Equivalent(s)
@@ -36,8 +36,8 @@ func (v *VHost) DeclareExchange(s exchange.Spec, o Owner, may func() error) erro
 	return err
 }
 
-// prepareExchange checks whether an exchange may be created, and returns the change for it. more is the number of other
-// exchanges about to be created.
+// prepareExchange checks whether an exchange may be created, and returns the change that creates it. more is the number
+// of other exchanges about to be created.
 func (v *VHost) prepareExchange(s exchange.Spec, may func() error, more int) (*newExchange, error) {
 	err := reserved("exchange", s.Name)
 	if err == nil {
@@ -88,7 +88,7 @@ func (o *newExchange) do(b *Broker, env changeEnv) error {
 	return nil
 }
 
-// DeleteExchange deletes the exchange called name. It is not an error if it does not exist.
+// DeleteExchange deletes the exchange called name. A missing exchange is not an error.
 func (v *VHost) DeleteExchange(name string, ifUnused bool, o Owner) error {
 	if _, ok := v.Table().Exchange(name); !ok {
 		return nil
@@ -171,12 +171,12 @@ func (o *bind) do(_ *Broker, env changeEnv) error {
 	}
 	v.emitBindings("binding.created", []exchange.Binding{b}, env.by)
 	if x, ok := next.Exchange(b.Source); ok && x.HistoryLength() > 0 {
-		v.replay(x, b) // in a cluster each node sends the messages that were published to it
+		v.replay(x, b) // in a cluster each node sends the messages that it has received
 	}
 	return nil
 }
 
-// Unbind removes a binding. It is not an error if it does not exist.
+// Unbind removes a binding. A missing binding is not an error.
 func (v *VHost) Unbind(b exchange.Binding, o Owner) error {
 	if err := v.checkExclusive(b, o); err != nil {
 		if _, removed, _ := v.Table().Unbind(b); removed == nil {
@@ -205,8 +205,8 @@ func (o *unbind) do(_ *Broker, env changeEnv) error {
 	return nil
 }
 
-// checkExclusive returns an error if the queue in b is exclusive to another connection. If the source does not exist it
-// returns nil, because that error takes precedence.
+// checkExclusive returns an error if the queue in b is exclusive to another connection. If the source does not exist,
+// the result is nil, because the error about the source takes precedence.
 func (v *VHost) checkExclusive(b exchange.Binding, o Owner) error {
 	if _, ok := v.Table().Exchange(b.Source); !ok || b.ToExchange {
 		return nil

@@ -65,7 +65,7 @@ func object(limits map[string]int64) definitions.Object {
 	return o
 }
 
-// entry returns the entry for v. As in RabbitMQ it contains the metadata twice.
+// entry returns the entry for v. As in RabbitMQ, the entry contains the metadata twice.
 func (v *VHost) entry() definitions.VHost {
 	r := v.config.Load().metadata
 	tags := append(definitions.Words{}, r.Tags...)

@@ -8,13 +8,13 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// TraceExchange is the exchange for the firehose. While a vhost is traced it gets a copy of every message.
+// TraceExchange is the exchange for the firehose. While a vhost is traced, this exchange gets a copy of every message.
 const TraceExchange = "amq.rabbitmq.trace"
 
 // Tracing reports whether the firehose is on.
 //
-// This is a property of the vhost's table too. So cached routes become invalid when it changes, and publishers in other
-// vhosts need no additional check.
+// The flag is stored in the vhost's table too. So cached routes become invalid when the flag changes, and publishers in
+// other vhosts need no additional check.
 func (v *VHost) Tracing() bool { return v.Table().Traced() }
 
 // A Tap identifies a channel in the firehose and in traces.
@@ -110,7 +110,7 @@ func propertyTable(p *amqp.Properties) amqp.Table {
 	if p.Timestamp <= math.MaxInt32 {
 		add(amqp.FlagTimestamp, "timestamp", int32(p.Timestamp))
 	} else {
-		add(amqp.FlagTimestamp, "timestamp", int64(p.Timestamp)) // RabbitMQ truncates it to 32 bits
+		add(amqp.FlagTimestamp, "timestamp", int64(p.Timestamp)) // RabbitMQ would truncate to 32 bits
 	}
 	add(amqp.FlagType, "type", p.Type)
 	add(amqp.FlagUserID, "user_id", p.UserID)

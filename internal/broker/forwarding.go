@@ -14,7 +14,7 @@ import (
 
 // A forwarding waits until a dead letter or a delayed message is safe in all of its destinations.
 type forwarding struct {
-	done    func(ok bool)  // ok is false if the message is to be sent again; nil if its source cannot do that
+	done    func(ok bool)  // ok is false if the message is to be sent again; nil if the source cannot resend
 	from    *store.Origin  // see queue.Mover
 	attempt *queue.Attempt // may be nil
 	source  forwardSource
@@ -31,7 +31,7 @@ type forwarding struct {
 	dropped bool        // the message is lost for a destination, or has none
 }
 
-// resends returns after which refusals the message is sent again.
+// resends returns the kinds of refusal after which the message is sent again.
 func (a *forwarding) resends() queue.Resends {
 	switch {
 	case a.atLeastOnce:
@@ -53,7 +53,7 @@ func (a *forwarding) owed() string {
 // send adds m, which is borrowed, to the inboxes of queues. a may be nil.
 func (a *forwarding) send(m *amqp.Message, queues []*exchange.Queue) {
 	if a != nil && len(queues) > 1 {
-		a.from = nil // with several queues, the original must stay until all of them have a copy
+		a.from = nil // with several queues, the original must stay until each queue has a copy
 		if a.attempt == nil && a.done != nil && a.sendFailingFirst(m, queues) {
 			return
 		}
@@ -63,8 +63,8 @@ func (a *forwarding) send(m *amqp.Message, queues []*exchange.Queue) {
 
 // sendFailingFirst is send for a dead letter whose source cannot remember which queues have received it. Such a source
 // has refused the dead letter of another queue, and dead-letters it anew at each retry. So the queues whose last dead
-// letter failed get m first, and the other queues get m only after these have confirmed it. If no queue has failed,
-// sendFailingFirst sends nothing and reports false.
+// letter failed get m first, and the other queues get m only after the first queues have confirmed m. If no queue has
+// failed, sendFailingFirst sends nothing and reports false.
 func (a *forwarding) sendFailingFirst(m *amqp.Message, queues []*exchange.Queue) bool {
 	var failing, others []*exchange.Queue
 	for _, q := range queues {
@@ -112,8 +112,8 @@ func (a *forwarding) expect() {
 	a.mu.Unlock()
 }
 
-// fail records that the message has not reached the queue to. to is nil if the message has no destination. The message
-// is sent again if its source does so for this cause, and is dropped otherwise. a may be nil.
+// fail records that the message has not reached the queue to. to is nil if the message has no destination. If the
+// source resends for this cause, the message is sent again. Otherwise the message is dropped. a may be nil.
 func (a *forwarding) fail(cause queue.Cause, to *Queue) {
 	if a == nil {
 		return
@@ -140,7 +140,7 @@ func (a *forwarding) fail(cause queue.Cause, to *Queue) {
 	}
 }
 
-// answered records the answer of a queue, or that the message has been sent to all.
+// answered records the answer of a queue, or records that the message has been sent to all queues.
 func (a *forwarding) answered() {
 	a.mu.Lock()
 	a.left--
@@ -200,7 +200,7 @@ func (d *destination) Resends() queue.Resends { return d.of.resends() }
 
 // Kinds of names in queue.Attempt.Owed. The values are stored.
 const (
-	ownedByExchange = 'x' // the name is that of the exchange which the queue belongs to
+	ownedByExchange = 'x' // the name is that of the exchange that owns the system queue
 	listedQueue     = 'q'
 )
 

@@ -25,7 +25,7 @@ func (h *history) drop(m *amqp.Message) {
 	m.Release(1)
 }
 
-// crowded reports whether the histories need more than the room that they leave to the vhost's queues. h.mu is held.
+// crowded reports whether the histories use more of the vhost's budget than is still free for its queues. h.mu is held.
 func (h *history) crowded() bool { return h.memory.Bytes() > h.memory.Account.Room() }
 
 // store adds m to the messages of each exchange. It takes its own references.
@@ -65,7 +65,7 @@ func (h *history) forget(exchanges []string) {
 	}
 }
 
-// recent returns the stored messages of an exchange. The caller must release each.
+// recent returns the stored messages of an exchange. The caller must release each message.
 func (h *history) recent(name string) []*amqp.Message {
 	h.mu.Lock()
 	defer h.mu.Unlock()

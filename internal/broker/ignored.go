@@ -10,7 +10,7 @@ import (
 )
 
 // This file warns of arguments and keys that promise safety, security or a limit, and have no effect. The node that has
-// proposed a definition warns, and every node does at its start.
+// proposed a definition warns, and every node warns at startup.
 
 // warnOfIgnored warns of the definitions in a change that this node has proposed.
 func (b *Broker) warnOfIgnored(o change) {

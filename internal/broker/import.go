@@ -12,10 +12,10 @@ import (
 )
 
 // Import merges a document into the definitions, and returns when the changes are safe. Users, permissions, parameters
-// and policies replace existing ones; existing vhosts, exchanges and queues are not changed. Invalid entries are left
-// out, and skipped contains a *definitions.Error for each. With strict the first of them is returned as err instead.
-// After an error nothing has changed, except if it mentions parts, see import_parts.go. user, if not "", gets all
-// permissions in new vhosts.
+// and policies replace those of the same name. Existing vhosts, exchanges and queues are not changed. Invalid entries
+// are left out, and skipped contains a *definitions.Error for each such entry. With strict, the first such error is
+// returned as err instead. After an error nothing has changed, unless the error says that some parts were imported: see
+// import_parts.go. user, if not "", gets all permissions in new vhosts.
 func (b *Broker) Import(doc *definitions.Document, user string, strict bool) (skipped []error, err error) {
 	skipped, err = b.importDefinitions(user, strict, func(m *importer) error { return m.document(doc, m.all) })
 	if err == nil {
@@ -53,7 +53,7 @@ type importer struct {
 	skipped []error   // errors of invalid entries
 }
 
-// skip records the error of an entry that is left out. It returns err if that must end the import.
+// skip records the error of an entry that is left out. It returns err if the error must end the import.
 func (m *importer) skip(err error) error {
 	var told *amqp.Error
 	if err == nil || m.strict || errors.As(err, &told) && told.Code == amqp.InternalError { // not the entry's fault
@@ -63,8 +63,9 @@ func (m *importer) skip(err error) error {
 	return nil
 }
 
-// importDefinitions calls f to validate definitions and to collect those that are new. It then proposes
-// these, so that all nodes leave out the same entries. user is the source of the changes, "" for the broker.
+// importDefinitions calls f to validate definitions and to collect the new definitions. It then proposes only the
+// collected definitions, so that all nodes leave out the same entries. user is the source of the changes, "" for the
+// broker.
 func (b *Broker) importDefinitions(user string, strict bool, f func(*importer) error) ([]error, error) {
 	m := &importer{b: b, by: user, strict: strict}
 	if err := m.dryRun(f); err != nil {
@@ -90,7 +91,7 @@ func (m *importer) dryRun(f func(*importer) error) error {
 	})
 }
 
-// apply calls f to stage vhosts, and publishes all of them or none.
+// apply calls f to stage vhosts, and publishes either all staged vhosts or none.
 func (m *importer) apply(f func(*importer) error) error {
 	b := m.b
 	m.staged = make(map[string]*stagedVHost)
@@ -189,8 +190,8 @@ func (m *importer) stage(v *VHost) *stagedVHost {
 	d := v.stage()
 	d.plan, d.env = m.plan, m.env
 	if m.plan != nil {
-		// The limit for queues is the one from before the import. A limit in the document may be lower than the number
-		// of queues, if it was set after they were declared.
+		// The limit for queues is the limit from before the import. A limit in the document may be lower than the
+		// number of queues, if that limit was set after the queues were declared.
 		d.limits = d.config
 	}
 	m.staged[v.Name] = d

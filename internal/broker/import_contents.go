@@ -102,7 +102,7 @@ func (m *importer) bindings(all []definitions.Binding) error {
 	return nil
 }
 
-// bind merges bindings of one vhost. If one of them is invalid it tries each half, which is much faster than binding
+// bind merges bindings of one vhost. If a binding is invalid, bind tries each half, which is much faster than binding
 // one by one.
 func (m *importer) bind(d *stagedVHost, list []exchange.Binding, of []*definitions.Binding) error {
 	at, err := d.bind(list)
@@ -132,7 +132,7 @@ func (m *importer) binding(x *definitions.Binding) (*stagedVHost, *exchange.Bind
 		return nil, nil, err
 	}
 	if x.Source == "" {
-		// The default exchange leads to all queues anyway. Lists of all bindings include these.
+		// The default exchange leads to all queues anyway. Lists of all bindings include the implicit ones.
 		return d, nil, nil
 	}
 	args, err := term.Table(x.Arguments)
@@ -233,8 +233,8 @@ func (m *importer) queue(d *stagedVHost, q *definitions.Queue) error {
 	return d.queue(s, 0, nil)
 }
 
-// withDefaultType adds the default queue type to the arguments of s, as for a new declaration. It leaves them unchanged
-// if they are only valid without it.
+// withDefaultType adds the default queue type to the arguments of s, as for a new declaration. It leaves the arguments
+// unchanged if they are invalid for the default type.
 func (d *stagedVHost) withDefaultType(s QueueSpec) amqp.Table {
 	plain := s.Args
 	s.Args = withQueueType(&s, d.v.defaultType(d.config))

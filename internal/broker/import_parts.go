@@ -7,11 +7,11 @@ import (
 )
 
 // A node applies one change at a time, and cannot renew its lease meanwhile. So a node proposes a large import in
-// parts, each after all nodes have applied the one before: leases last, and the changes of other clients get in
-// between.
+// parts, each after all nodes have applied the previous part. So no lease expires, and the changes of other clients can
+// run between the parts.
 //
-// The price is that such an import is not atomic. It is validated as a whole before the first part, so it stops halfway
-// only if the cluster fails or somebody changes the same definitions. Repeating it imports the rest.
+// The price is that such an import is not atomic. The import is validated as a whole before the first part, so it stops
+// halfway only if the cluster fails or somebody changes the same definitions. Repeating the import adds the rest.
 
 // Size of a part: a tenth of a second's work, or a second's on a very busy machine.
 const (
@@ -19,8 +19,8 @@ const (
 	partBindings = 1 << 14
 )
 
-// parts splits x. Definitions that others depend on come first. Limits come after queues: they are meant for later
-// queues, and each node refuses a queue that exceeds its current limit.
+// parts splits x. Definitions that others depend on come first. Limits come after queues, because imported limits are
+// meant for later queues, and each node refuses a queue that exceeds the current limit.
 func (x *snapshot) parts() []*snapshot {
 	large := len(x.queues) > partQueues || len(x.bindings) > partBindings
 	first, rest, last := *x, *x, snapshot{}
@@ -67,7 +67,7 @@ func (x *snapshot) propose(b *Broker, by Owner) error {
 		return nil
 	}
 	parts := x.parts()
-	if b.standalone != nil { // it has no lease, so all parts share one entry
+	if b.standalone != nil { // a single node has no lease, so all parts share one entry
 		list := make([]change, len(parts))
 		for i, part := range parts {
 			list[i] = &importSnapshot{*part}

@@ -89,7 +89,7 @@ func (b *Broker) review(user string, f func(*importer) error) (*Review, error) {
 	return r, nil
 }
 
-// users adds the changes of users and permissions. If an entry occurs more than once, the last one counts.
+// users adds the changes of users and permissions. If an entry occurs more than once, the last occurrence wins.
 func (r *Review) users(was *auth.Draft, put []auth.Entry) {
 	type key struct{ kind, vhost, name string }
 	last, order := map[key]auth.Entry{}, []key(nil)
@@ -158,7 +158,7 @@ func (r *Review) sameQueue(d *stagedVHost, s *QueueSpec) {
 	}
 }
 
-// add adds an entry. It is new if from is nil, else it is added only if it changes.
+// add adds an entry. The entry is new if from is nil. Otherwise the entry is added only if it changes.
 func (r *Review) add(kind, vhost, name string, from, to map[string]any) {
 	d := Difference{kind, vhost, name, members(from, to)}
 	if from == nil {

@@ -13,18 +13,20 @@ import (
 )
 
 // A change of definitions is answered only when every node has applied it or has lost its lease, and a node gets a
-// lease only when it has applied all earlier changes. So a node with a lease has every queue and binding that a client
-// may count on. A node without a lease must not route, even to the queues that it knows: there may be further ones.
+// lease only after it has applied all earlier changes. So a node with a lease has every queue and binding that a client
+// may count on. A node without a lease must not route, even to the queues that it knows: the node may have missed
+// further queues.
 
-// ErrRoutesUnknown is the error for a publish on a node without a lease. It closes only the channel.
+// ErrRoutesUnknown is the error for a publish on a node without a lease. The error closes only the channel.
 var ErrRoutesUnknown error = &amqp.Error{
 	Code: amqp.ResourceError, Soft: true,
 	Text: "message not accepted: this node is cut off from its cluster, and does not know the current routes",
 }
 
-// An outage is a time in which the node does not know the routes, from the first message that needed them.
+// An outage is a period in which the node does not know the routes. It begins with the first message that needs a
+// route.
 type outage struct {
-	overdue atomic.Bool // it has lasted for quorumTimeout, or the node closes its clients
+	overdue atomic.Bool // the outage has lasted for quorumTimeout, or the node closes its clients
 
 	mu          sync.Mutex // guards the fields below
 	watched     bool       // watchOutage runs
@@ -32,11 +34,11 @@ type outage struct {
 }
 
 // KnowsRoutes reports whether this node has all definitions that were confirmed to any client before the call. In a
-// cluster it costs one reading of the clock.
+// cluster the call costs one reading of the clock.
 func (b *Broker) KnowsRoutes() bool { return b.standalone != nil || b.opt.Cluster.Ready() == nil }
 
 // noticeOutage is called after KnowsRoutes has returned false. It makes sure that the watchers of the Alarms are called
-// when the outage is overdue, and when it has ended. letter is called at the end; it may be nil.
+// when the outage is overdue, and when the outage has ended. letter is called at the end of the outage, and may be nil.
 func (b *Broker) noticeOutage(letter func()) {
 	o := &b.outage
 	o.mu.Lock()
@@ -74,8 +76,8 @@ func (b *Broker) watchOutage() {
 	b.Alarms.Notify()
 }
 
-// AwaitRoutes waits until KnowsRoutes is true. It returns ErrRoutesUnknown after some seconds, at once if the outage is
-// overdue, and with GiveUp.
+// AwaitRoutes waits until KnowsRoutes is true. It returns ErrRoutesUnknown after some seconds, or at once if the outage
+// is overdue or FailPending is called.
 func (b *Broker) AwaitRoutes() error {
 	if b.KnowsRoutes() {
 		return nil
@@ -95,8 +97,8 @@ func (b *Broker) AwaitRoutes() error {
 	return ErrRoutesUnknown
 }
 
-// checkRoutes is called for the first message after a Flush. That covers all messages until the next Flush, because
-// they have arrived by now.
+// checkRoutes is called for the first message after a Flush. The check covers all messages until the next Flush,
+// because these messages have already arrived.
 func (s *Sender) checkRoutes() error {
 	b := s.vhost.broker
 	s.current = b.KnowsRoutes()
@@ -123,8 +125,8 @@ func (s *Sender) Overdue(m *amqp.Message) bool {
 	return !slices.ContainsFunc(s.found, func(q *exchange.Queue) bool { return q.Stream })
 }
 
-// Touch does the same as queue.Queue.Touch. Its caller tells a client that q exists, so it first makes sure that no
-// node routes without q: the client that has created q may still be waiting for that.
+// Touch does the same as queue.Queue.Touch. The caller tells a client that q exists. So Touch first makes sure that
+// every node routes to q: the declaration that has created q may not have reached all nodes yet.
 func (q *Queue) Touch() (st queue.Stats, ok bool, err error) {
 	b := q.vhost.broker
 	b.logState.mu.Lock()
@@ -138,7 +140,8 @@ func (q *Queue) Touch() (st queue.Stats, ok bool, err error) {
 	return q.Queue.Touch()
 }
 
-// A barrier is the change without any effect. When it is committed, all nodes with a lease have the changes before it.
+// A barrier is the change without any effect. When a barrier is committed, all nodes with a lease have applied all
+// earlier changes.
 type barrier struct{}
 
 func (*barrier) code(*codec)                 {}

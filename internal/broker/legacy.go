@@ -1,8 +1,8 @@
 package broker
 
-// Early builds did not mirror delayed messages: each node of a cluster stored those that were published to it. Later
-// builds gave each such exchange a mirrored queue. A log of definitions that has not been compacted since then still
-// has both changes, and must give the same queue numbers when it is applied again.
+// Early builds did not mirror delayed messages: each node of a cluster stored the delayed messages that it had
+// received. Later builds gave each such exchange a mirrored queue. A log of definitions that has not been compacted
+// since then still has both changes, and must give the same queue numbers when the log is replayed.
 
 // mirrorDelayed is the change that creates the mirrored queue of such an exchange. This version never proposes it.
 // Until the change is applied, the exchange's queue has no leader, and so confirms nothing.

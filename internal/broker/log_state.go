@@ -24,16 +24,16 @@ type logState struct {
 	token      uint64                    // latest token; a token identifies a proposal of this process
 	waiting    map[uint64]*proposal      // by token
 	queues     map[mirror.GroupID]*Queue // all queues, by number; empty on a single node
-	newest     time.Time                 // when the latest of them was created, after Begin
+	newest     time.Time                 // when the latest queue was created, after Begin
 	knownBelow uint64                    // all nodes with a lease have the queues with lower numbers
 	stopping   bool                      // no task may begin
 
-	streamWaits    context.Context // parent of the waits for streams since the last GiveUp; nil before the first
+	streamWaits    context.Context // parent of the waits for streams since FailPending; nil before the first
 	endStreamWaits context.CancelFunc
 }
 
 func newLogState() *logState {
-	// Tokens begin at the time, so that they differ from those of former processes.
+	// Tokens start from the current time, so that they differ from the tokens of earlier processes.
 	s := &logState{stopped: make(chan struct{}), token: uint64(time.Now().UnixNano()),
 		waiting: make(map[uint64]*proposal), queues: make(map[mirror.GroupID]*Queue)}
 	s.next.Store(1)
@@ -100,7 +100,8 @@ func (b *Broker) QueueNumbered(n mirror.GroupID) *Queue {
 	return b.logState.queues[n]
 }
 
-// queuesWhere returns the queues for which which is true, sorted by number, so in the same order on all nodes.
+// queuesWhere returns the queues that the function which selects. The result is sorted by number, so the order is the
+// same on all nodes.
 func (b *Broker) queuesWhere(which func(*Queue) bool) (out []*Queue) {
 	b.logState.mu.Lock()
 	for _, q := range b.logState.queues {

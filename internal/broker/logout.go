@@ -11,9 +11,9 @@ import (
 // A WebLogin is a login to the web pages, represented by a cookie that every node of the cluster accepts until it
 // expires.
 //
-// A log-out must take effect on all nodes, even on those that are down at the moment, and survive restarts. Therefore
-// it is replicated like definitions: as a global parameter that contains the expiry of the login, after which it is
-// deleted. These parameters are neither listed nor exported.
+// A log-out must take effect on all nodes, even on nodes that are down at the moment, and must survive restarts.
+// Therefore a log-out is replicated like definitions, as a global parameter. The parameter contains the expiry of the
+// login, and is deleted after that time. These parameters are neither listed nor exported.
 type WebLogin struct {
 	User, ID string // as in the cookie, without dots
 	Expires  int64  // Unix seconds
@@ -22,11 +22,11 @@ type WebLogin struct {
 const (
 	logoutPrefix = "internal_logout."
 
-	// logoutsMax is the maximum number of log-outs stored for a user. The next one ends all logins of the user.
+	// logoutsMax is the maximum number of log-outs stored for a user. One more log-out ends all logins of the user.
 	logoutsMax = 100
 
-	// logoutsSwept is the number of expired log-outs that a new one deletes. It is more than one, so that their number
-	// falls.
+	// logoutsSwept is the number of expired log-outs that a new log-out deletes. The number is above one, so that the
+	// expired log-outs dwindle.
 	logoutsSwept = 4
 )
 

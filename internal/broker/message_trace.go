@@ -11,7 +11,7 @@ import (
 )
 
 // This file records the events of traced messages, see internal/trace. Traces are parameters, so all nodes of a cluster
-// have them. They are in the vhost's table too, for the same reason as the firehose: see Tracing.
+// have the traces. The traces are in the vhost's table too, for the same reason as the firehose: see Tracing.
 
 // Traces returns the vhost's traces, sorted by name.
 func (v *VHost) Traces() []*trace.Trace { return v.config.Load().traces.All() }
@@ -19,7 +19,7 @@ func (v *VHost) Traces() []*trace.Trace { return v.config.Load().traces.All() }
 // Trace returns the trace called name, nil if there is none.
 func (v *VHost) Trace(name string) *trace.Trace { return v.config.Load().traces.Named(name) }
 
-// SetTrace adds a trace, or replaces the one of the same name. The error for an invalid value is a *parameter.Error.
+// SetTrace adds a trace, or replaces the trace of the same name. The error for an invalid value is a *parameter.Error.
 func (v *VHost) SetTrace(name string, value any) error {
 	d, err := trace.FromParameter(v.Name, name, value)
 	if err != nil {
@@ -28,7 +28,7 @@ func (v *VHost) SetTrace(name string, value any) error {
 	return v.setParameter(traceRecord(&d))
 }
 
-// DeleteTrace deletes a trace, with its records on all nodes. It reports whether it existed.
+// DeleteTrace deletes a trace, with its records on all nodes. It reports whether the trace existed.
 func (v *VHost) DeleteTrace(name string) (found bool, err error) {
 	return v.deleteParameter(parameterID{componentTrace, name})
 }
@@ -105,7 +105,7 @@ func (v *VHost) TraceStep(q *queue.Queue, m *amqp.Message, what trace.What) {
 	}
 }
 
-// TraceStep implements queue.Owner. Of the steps in an exchange's queue only the end of a duplicate is recorded.
+// TraceStep implements queue.Owner. The only step in a system queue that is recorded is the dropping of a duplicate.
 func (o dedupOwner) TraceStep(_ *queue.Queue, m *amqp.Message, what trace.What) {
 	if what == trace.Duplicate {
 		o.vhost.RecordStep(m.Trace(), m, trace.Step{What: what, Exchange: o.exchange, Key: string(m.RoutingKey())})

@@ -27,7 +27,7 @@ type Messages struct {
 	highest    uint64                              // highest queue number in the store or the catalog
 	next       uint64                              // logState.next after the last change
 	quarantine map[uint64]*quarantinedLog          // by the log's id
-	byOwner    map[catalog.Owner][]*quarantinedLog // those that may return by themselves, oldest first
+	byOwner    map[catalog.Owner][]*quarantinedLog // logs that may return automatically, oldest first
 	returned   map[uint64]uint64                   // by queue number: the quarantined log that it took over
 }
 
@@ -49,8 +49,8 @@ func NewMessages(s *store.Store, cacheBytes int64) *Messages {
 		m.startup.dropped[id] = true
 		m.use(id)
 	}
-	// Numbers for transient queues. They must differ from those of durable queues, and from those used before a
-	// restart.
+	// Numbers for transient queues. These numbers must differ from the numbers of durable queues, and from the numbers
+	// used before a restart.
 	m.spill.Store(1<<63 | uint64(time.Now().UnixMilli())<<20)
 	return m
 }
@@ -87,7 +87,7 @@ func spilled(log uint64) bool { return log>>63 != 0 }
 const numberMask = 1<<48 - 1
 
 // OwnerOf returns the queue or exchange that owns the log with the given id. If no definition has that log, the
-// subject's File names it.
+// subject's File names the log.
 func (b *Broker) OwnerOf(log uint64) integrity.Subject {
 	q := b.QueueNumbered(mirror.GroupID(log))
 	if q == nil || q.Log() != log {
@@ -131,7 +131,7 @@ func (v *VHost) LogsOf(name string) (logs []uint64) {
 	return logs
 }
 
-// reportUnreadable reports n messages that a queue has given up.
+// reportUnreadable reports n messages that a queue has dropped because they were unreadable.
 func (b *Broker) reportUnreadable(of integrity.Subject, n int) {
 	b.opt.Incidents.Record(integrity.Incident{
 		Kind: integrity.Lost, Subject: of, Messages: int64(n), Cause: "unreadable on disk",

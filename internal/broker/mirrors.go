@@ -14,8 +14,8 @@ func (q *Queue) mirrorPolicy(named func(string) mirror.NodeID) *mirror.Policy {
 	return args.Resolve(&like, q.policyDefinition()).MirrorPolicy(named)
 }
 
-// warnOfMinInSync logs a warning if q has a min-in-sync that cannot apply, because q is not a mirrored queue. It does
-// so for one queue of each policy, and not while the start applies old changes again.
+// warnOfMinInSync logs a warning if q has a min-in-sync that cannot apply, because q is not a mirrored queue. It warns
+// for only one queue of each policy, and not while the log is replayed at startup.
 func (q *Queue) warnOfMinInSync() {
 	b, by, cfg := q.vhost.broker, q.currentPolicies(), q.Config()
 	least, _ := by.Definition["min-in-sync"].(int64)
@@ -41,8 +41,8 @@ func (q *Queue) warnOfMinInSync() {
 // policyDefinition returns the policy definition that applies to q.
 func (q *Queue) policyDefinition() map[string]any { return q.currentPolicies().Definition }
 
-// currentPolicies is like Effective, also for the queue of an exchange: that has the policies of a classic queue with
-// the exchange's name.
+// currentPolicies is like Effective, but also works for a system queue. A system queue has the policies of a classic
+// queue with the exchange's name.
 func (q *Queue) currentPolicies() *Effective {
 	cfg, was := q.Config(), q.Effective()
 	if q.IsSystem() {

@@ -2,8 +2,8 @@ package broker
 
 import "github.com/warrenmq/warren/amqp"
 
-// NodeLimits limit the number of objects in all vhosts together; 0 means no limit, except for Connections. An
-// import may exceed those for queues and exchanges, and so may clients that declare at the same moment.
+// NodeLimits limit the number of objects in all vhosts together; 0 means no limit, except for Connections. An import
+// may exceed the limits for queues and exchanges, and so may clients that declare at the same moment.
 type NodeLimits struct {
 	VHosts, Queues, Exchanges int
 	Connections               int // of clients, on this node; 0 allows none

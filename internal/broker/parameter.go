@@ -51,7 +51,7 @@ func (v *VHost) Parameter(component, name string) (Parameter, bool) {
 }
 
 // SetParameter adds or replaces a parameter, and returns when the change is safe. The error for an invalid value is a
-// *parameter.Error. It can set limits and operator policies too. See parameter.HasAuthor for author.
+// *parameter.Error. SetParameter can set limits and operator policies too. See parameter.HasAuthor for author.
 func (v *VHost) SetParameter(component, name string, value any, author parameter.Author) error {
 	r, err := checkedParameter(v.Name, component, name, value, author)
 	if err != nil {
@@ -82,7 +82,7 @@ func checkedParameter(vhost, component, name string, value any, author parameter
 	return r, parameter.Check(component, name, value)
 }
 
-// DeleteParameter deletes a parameter. It reports whether it existed.
+// DeleteParameter deletes a parameter. It reports whether the parameter existed.
 func (v *VHost) DeleteParameter(component, name string) (found bool, err error) {
 	return v.deleteParameter(parameterID{component, name})
 }
@@ -121,7 +121,7 @@ func (b *Broker) SetGlobalParameter(name string, value any) error {
 	return err
 }
 
-// DeleteGlobalParameter deletes a global parameter. It reports whether it existed.
+// DeleteGlobalParameter deletes a global parameter. It reports whether the parameter existed.
 func (b *Broker) DeleteGlobalParameter(name string) (found bool, err error) {
 	_, found = b.GlobalParameter(name)
 	if !found {

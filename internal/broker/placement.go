@@ -10,8 +10,8 @@ import (
 
 // This file assigns queues to nodes while changes are applied, and repeats changes that found no quorum.
 
-// nextNumber returns the number for a new queue: the next of those that the change carries, see withNumbers. For a
-// change without numbers it continues the count, as the version that wrote the change did.
+// nextNumber returns the number for a new queue: the next number of the change's range, see withNumbers. For a change
+// without a range, nextNumber continues the count, as the version that wrote the change did.
 func (b *Broker) nextNumber() uint64 { return b.logState.next.Add(1) - 1 }
 
 // count adds to a counter of this node, if the change comes from one of its clients.
@@ -50,7 +50,8 @@ func (env changeEnv) unplace(q *Queue) {
 	}
 }
 
-// remove ends a queue on all nodes. Its leader has checked the conditions of the deletion before, and has ended it.
+// remove ends a queue on all nodes. Its leader has already checked the conditions of the deletion, and has ended the
+// queue there.
 func (env changeEnv) remove(q *Queue) {
 	env.unplace(q)
 	q.leftTable()
@@ -73,7 +74,7 @@ func (q *Queue) node() mirror.NodeID {
 // proposeRetryDelay is the delay before the broker repeats a proposal that has failed.
 const proposeRetryDelay = time.Second
 
-// retryLater calls f in the background, whenever the cluster has a quorum, until it returns nil.
+// retryLater calls f in the background, whenever the cluster has a quorum, until f returns nil.
 func (b *Broker) retryLater(f func() error) {
 	b.logState.background(func() { // ends when it is done, or with Stop
 		for {

@@ -27,8 +27,8 @@ func component(operator bool) string {
 	return componentPolicy
 }
 
-// SetPolicy adds p, or replaces the policy of the same name. An ApplyTo of "" means all. When it returns, queues and
-// exchanges use the policy, and the change is safe. The error for an invalid policy is a *parameter.Error.
+// SetPolicy adds p, or replaces the policy of the same name. An ApplyTo of "" means all. When SetPolicy returns, queues
+// and exchanges use the policy, and the change is safe. The error for an invalid policy is a *parameter.Error.
 func (v *VHost) SetPolicy(p policy.Policy, operator bool) error {
 	p.VHost = v.Name
 	r, err := policyParameter(p, operator)
@@ -46,7 +46,7 @@ func policyParameter(p policy.Policy, operator bool) (parameterRecord, error) {
 	return policyRecord(&p, component(operator)), p.Check(operator)
 }
 
-// DeletePolicy deletes a policy. It reports whether it existed.
+// DeletePolicy deletes a policy. It reports whether the policy existed.
 func (v *VHost) DeletePolicy(name string, operator bool) (found bool, err error) {
 	return v.deleteParameter(parameterID{component(operator), name})
 }
@@ -70,8 +70,8 @@ func (v *VHost) exchangeMatch(name string) (found exchangeMatch) {
 	return found
 }
 
-// applyPolicies applies the current configuration, changed by by, to queues. In a cluster it does not wait for the
-// queues, since one may have to wait for other nodes.
+// applyPolicies applies the current configuration to queues. by is the source of the change. In a cluster applyPolicies
+// does not wait for the queues, since a queue may have to wait for other nodes.
 func (v *VHost) applyPolicies(queues []queueMatch, by Owner) {
 	v.appliedConfig = v.config.Load()
 	v.recorder.Keep(v.appliedConfig.traces)

@@ -6,7 +6,7 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/policy"
 )
 
-// An SettingsExplanation lists the reasons for a queue's or an exchange's settings.
+// A SettingsExplanation lists the reasons for a queue's or an exchange's settings.
 type SettingsExplanation struct {
 	Policies []policy.Evaluation // in order of precedence
 	Operator []policy.Evaluation

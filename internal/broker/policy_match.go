@@ -9,12 +9,12 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/policy"
 )
 
-// This file matches the patterns of policies with the names of queues and exchanges. That happens while changes are
-// applied, when the changes of all vhosts wait. So each object remembers its result, and each change has a budget of
-// steps. A change that needs more is refused: no policy is ever left out for lack of steps.
+// This file matches the patterns of policies with the names of queues and exchanges. The matching happens while a
+// change is applied, and the changes of all vhosts wait meanwhile. So each object remembers its result, and each change
+// has a budget of steps. A change that needs more is refused: no policy is ever left out for lack of steps.
 //
-// The proposer tries the matches first, on its client's goroutine. Other changes may get in between, so the nodes count
-// again when they apply the change. Steps are the same on all nodes, and so is the refusal.
+// The proposer tries the matches first, on its client's goroutine. Other changes may be committed in between, so the
+// nodes count the steps again when they apply the change. Steps are the same on all nodes, and so is the refusal.
 
 // Budgets, in the steps of package pattern.
 const (
@@ -38,7 +38,7 @@ func (v *VHost) changeSteps() int64 {
 // A matcher finds the policies of one version of the configuration for objects. It belongs to one goroutine.
 type matcher struct {
 	config  *vhostConfig
-	budget  *policy.Budget                       // may be nil. After it is spent, results must be discarded
+	budget  *policy.Budget                       // may be nil. Once the budget is spent, discard the results
 	changes map[[2]*policy.Set][2]*policy.Change // from earlier versions, by Effective.sets
 }
 
@@ -145,8 +145,8 @@ func checkNames(o change, budget *policy.Budget) error {
 	return nil
 }
 
-// checkChange is checkNames for a single change, with factor times its budget. A super stream has that of a change of
-// policies.
+// checkChange is checkNames for a single change, with factor times its budget. A super stream has the budget of a
+// change of policies.
 func checkChange(o change, factor int64) error {
 	super, ok := o.(*newSuperStream)
 	if !ok {
@@ -198,8 +198,9 @@ func (v *VHost) checkConfig(next *vhostConfig, budget *policy.Budget) error {
 	return nil
 }
 
-// proposeConfig calls submit, which changes a parameter of a component as edit does, unless that takes too many steps.
-// A node proposes one change of a vhost's policies at a time, so that the changes of other vhosts get in between.
+// proposeConfig calls submit, which changes a parameter of a component as edit does. It returns an error instead if the
+// change takes too many steps. A node proposes one change of a vhost's policies at a time, so that the changes of other
+// vhosts can run in between.
 func (v *VHost) proposeConfig(
 	component string, edit func(*vhostConfig) (*vhostConfig, error), submit func() error,
 ) error {

@@ -11,8 +11,9 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// headerMax is the maximum length of a content header in bytes. It is the limit of the message log, see store.Message,
-// minus space for headers that the broker may add. Only messages from HTTP, or without a limit on frames, can reach it.
+// headerMax is the maximum length of a content header in bytes. The value is the limit of the message log, see
+// store.Message, minus space for headers that the broker may add. Only messages from HTTP, or on connections without a
+// frame limit, can be so large.
 const headerMax = 1<<24 - 1<<10
 
 // CheckHeader returns an error if the header of m is too long to be stored.
@@ -24,8 +25,9 @@ func CheckHeader(m *amqp.Message) error {
 	return nil
 }
 
-// accept examines m and returns it, or a replacement with one reference, the caller's: without the BCC header, and with
-// replyTo in place of ReplyQueue. replyTo is "" if the client takes no direct replies.
+// accept validates the properties of m. It returns m, or a replacement whose only reference belongs to the caller. The
+// replacement has no BCC header, and has replyTo in place of ReplyQueue. replyTo is "" if the client does not consume
+// direct replies.
 func (a Access) accept(
 	m *amqp.Message, f *amqp.RawProperties, msg *exchange.Msg, replyTo string,
 ) (*amqp.Message, error) {
@@ -70,9 +72,9 @@ func routedLater(v *VHost, m *amqp.Message) bool {
 	return waits || ms > 0 && delays(v, m)
 }
 
-// checkProperties validates the properties of m that the broker acts on, and copies those that routing needs to msg,
-// whose Key, Headers and timestamp are already set. If m has a BCC header, bcc contains its keys. Messages with Plain
-// properties need not be examined.
+// checkProperties validates the properties of m that the broker acts on, and copies the properties that routing needs
+// to msg. The Key, Headers and timestamp of msg are already set. If m has a BCC header, bcc contains its keys. Messages
+// with Plain properties need not be checked.
 func (a Access) checkProperties(m *amqp.Message, f *amqp.RawProperties, msg *exchange.Msg) (bcc []string, err error) {
 	if f.UserID != nil && string(f.UserID) != a.User.UserName && !a.User.HasTag("impersonator") {
 		return nil, amqp.Errorf(amqp.PreconditionFailed,

@@ -6,25 +6,26 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A Cluster keeps the log of changes of definitions, and replicates it to the other nodes, if there are any (see
-// Standalone). internal/cluster/consensus implements it.
+// A Cluster keeps the log of changes of definitions, and replicates the log to the other nodes, if there are any (see
+// Standalone). internal/cluster/consensus implements Cluster.
 //
 // The node that receives a request checks everything that only it knows (permissions, the connection, its settings) and
-// proposes the change. Every node then applies it, in the same order. A restart applies the log again.
+// proposes the change. Every node then applies the change, in the order of the log. A restart replays the log.
 type Cluster interface {
-	// Propose applies encoded changes on all nodes, with no others between them. It returns when this node has applied
-	// them and no client can reach a node that has not. It stops at the first change that fails: results belong to the
-	// ones before it, and err is that failure, or the reason why nothing was committed.
+	// Propose applies encoded changes on all nodes, with no other changes between them. It returns when this node has
+	// applied the changes, and no client can reach a node that has not applied them. Propose stops at the first change
+	// that fails. results belong to the changes before the failed one. err is that failure, or the reason why nothing
+	// was committed.
 	Propose(ops ...[]byte) (results []any, err error)
 	// Self returns this node's number, 0 while it has none.
 	Self() mirror.NodeID
 	// Ready returns nil if Propose can be expected to work. An *amqp.Error goes to clients at once; after any other
-	// error they wait a while for a quorum. In a cluster nil also means that the node has a lease: see KnowsRoutes.
+	// error clients wait a while for a quorum. In a cluster nil also means that the node has a lease: see KnowsRoutes.
 	Ready() error
 }
 
 // A Placement decides which nodes have a queue, as a part of the change that is being applied. mirror.Table implements
-// it, and informs the nodes when the change is complete.
+// Placement, and informs the nodes when the change is complete.
 type Placement = interface {
 	Create(q mirror.GroupID, p *mirror.Policy, near mirror.NodeID)
 	SetPolicy(q mirror.GroupID, p *mirror.Policy)
@@ -36,7 +37,7 @@ type Placement = interface {
 
 // A change is one step from one version of the definitions to the next. Its effect must be the same on all nodes, so do
 // may depend only on the change and on replicated state: not on the clock, random numbers, settings, connections or the
-// contents of queues. Its results are fields that code does not encode.
+// contents of queues. The results of a change are those of its fields that the method code does not encode.
 type change interface {
 	code(*codec)
 	do(*Broker, changeEnv) error
@@ -66,8 +67,8 @@ func (env changeEnv) markDurable() {
 	}
 }
 
-// remoteOwner is the Owner for a client of another node, or of this node's former process. It equals no connection. Its
-// changes cause no events and are not counted here, because the client's node does that.
+// remoteOwner is the Owner for a client of another node, or of this node's former process. A remoteOwner equals no
+// connection. Its changes cause no events and are not counted on this node, because the client's node does both.
 type remoteOwner struct {
 	node mirror.NodeID
 	name string // the connection's, where it matters
@@ -96,7 +97,8 @@ func propose[O change](b *Broker, o O, by Owner) (O, error) {
 	return done[0].(O), nil
 }
 
-// proposeAll proposes changes and waits for their results. The cluster applies them up to the first that fails.
+// proposeAll proposes changes and waits for their results. The cluster applies the changes up to the first change that
+// fails.
 func (b *Broker) proposeAll(by Owner, list ...change) (done []any, err error) {
 	s, r := b.logState, &proposal{by: by}
 	s.mu.Lock()
@@ -137,7 +139,7 @@ func (b *Broker) proposeAll(by Owner, list ...change) (done []any, err error) {
 	return done, cmp.Or(asError(err), unfit)
 }
 
-// asError converts an error of Cluster.Propose to one for the client. The error of a change is passed on as it is.
+// asError converts an error of Cluster.Propose into an error for the client. The error of a change is passed on as it is.
 func asError(err error) error {
 	if r, ok := err.(changeError); ok {
 		return r.error

@@ -39,7 +39,7 @@ func (s *Sender) Unbounded(p *Publishing) bool {
 // Publish checks the permissions and properties of p, routes it, and collects it for its queues until the next Flush.
 // It reports whether the message has a destination. An error is for the client; then nothing has happened.
 //
-// Route and Send are its halves. None of them allocates memory for a message without headers.
+// Publish consists of Route and Send. None of these methods allocates memory for a message without headers.
 func (s *Sender) Publish(p *Publishing) (routed bool, err error) {
 	if err := s.Route(p); err != nil {
 		return false, err
@@ -106,8 +106,8 @@ func (s *Sender) Route(p *Publishing) error {
 	return nil
 }
 
-// forwardedWordsMax limits the words in the keys of CC and BCC, for a message that a system queue will route. Each
-// word costs a step through the patterns of topic exchanges, and the messages of other users wait for that.
+// forwardedWordsMax limits the words in the keys of CC and BCC, for a message that a system queue will route. Each word
+// costs a step through the patterns of topic exchanges, and the messages of other users wait meanwhile.
 const forwardedWordsMax = 1024
 
 // checkForwardedKeys returns the client's error if m, published to x, has too many words in keys.
@@ -154,7 +154,7 @@ var ErrQueueFull = errors.New("a queue is full and refused the message")
 // Publish publishes a message and waits for its confirm. routed reports whether it has a destination; the error is
 // ErrQueueFull if a queue has refused it. name is the client's name in the firehose.
 //
-// It is for occasional messages, by HTTP; connections have a Sender.
+// Publish is for occasional messages over HTTP; connections have a Sender.
 func (a Access) Publish(x, key string, p *amqp.Properties, body []byte, name string) (routed bool, err error) {
 	if err := a.VHost.broker.AwaitRoutes(); err != nil {
 		return false, err

@@ -12,9 +12,9 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A log whose queue the definitions do not know is quarantined: it stays in the store, and no queue uses it. Its
+// A log whose queue the definitions do not know is quarantined: the log stays in the store, and no queue uses it. The
 // messages return in one of two ways. A new queue of a single node opens the log as its own, so that nothing changes,
-// not even a stream's offsets. Any other queue has a log already, and gets the messages published to it.
+// not even a stream's offsets. Any other queue already has a log, so the messages are published to that queue.
 
 // A Quarantined describes a quarantined log.
 type Quarantined struct {
@@ -24,7 +24,7 @@ type Quarantined struct {
 	Kind, VHost, Name string
 	Messages          int
 	Bytes             int64 // on disk
-	InDoubt           bool  // the messages may be refused or acknowledged ones, and never return by themselves
+	InDoubt           bool  // the messages may have been refused or acknowledged; only an operator returns them
 }
 
 type quarantinedLog struct {
@@ -48,12 +48,13 @@ func newQuarantinedLog(log *store.Queue, layout queue.Layout, e catalog.Entry) *
 	}
 	l.contents = queue.Inspect(log, layout)
 	l.messages = l.contents.Len()
-	// Without its mirrors a queue takes the numbers in the log for its own, and would mistake one message for another.
-	// Missing records may have been all the marks that the log had.
+	// A queue without mirrors uses the record numbers of the log as its sequence numbers. In the log of a mirrored
+	// queue the two differ, so the queue would mistake one message for another. A log with missing records may be such
+	// a log, because the missing records may have been its only marks.
 	l.reusable = len(l.mirrors) == 0 && len(log.Missing()) == 0 || !l.contents.ListsMessages()
 	if e.Owner.Kind == catalog.KindStream {
-		// Without a mark, truncated chunks would hide the confirmed ones that have the same offsets. A stream would
-		// also take a mirror's last record for a lost chunk, and skip 65,535 offsets.
+		// Without a mark, truncated chunks would hide the confirmed chunks that have the same offsets. A stream would
+		// also mistake a mirror's last record for a lost chunk, and skip 65,535 offsets.
 		endsLog := func(r store.Range) bool { return r.To == log.Last() }
 		l.reusable = len(log.Missing()) == 0 && !slices.ContainsFunc(l.mirrors, endsLog)
 	}
@@ -149,12 +150,12 @@ func (m *Messages) removeQuarantined(l *quarantinedLog) {
 }
 
 // describes reports whether the progress in a subscription's log can be about the offsets in a stream's log; 0 is no
-// log. A subscription is younger than its stream, so it has the higher number. With the progress for an earlier stream
-// of the same name a subscription would skip messages.
+// log. A subscription is younger than its stream, so the subscription has the higher number. With the progress for an
+// earlier stream of the same name, a subscription would skip messages.
 func describes(progress, stream uint64) bool { return stream != 0 && stream < progress }
 
-// reclaim makes the newest quarantined log of q's owner the log of q, and reports whether there is one. q is a new
-// durable queue of a single node, which is about to be opened. stream is the stream of a subscription, or nil.
+// reclaim makes the newest quarantined log of q's owner the log of q, and reports whether there is such a log. q is a
+// new durable queue of a single node, which is about to be opened. stream is the stream of a subscription, or nil.
 func (m *Messages) reclaim(q, stream *Queue) bool {
 	if m == nil || q.number == 0 {
 		return false

@@ -15,7 +15,7 @@ import (
 
 // RestoreQuarantined publishes the messages of a quarantined log to a durable queue, in order, and returns their
 // number. If name is "", they go to their owner. A message leaves the log when the queue has confirmed it, so a failure
-// or a crash can repeat messages, and loses none. The call blocks until it is done or ctx ends.
+// or a crash can duplicate messages, but loses none. The call blocks until it is done or ctx ends.
 func (b *Broker) RestoreQuarantined(ctx context.Context, id uint64, vhost, name string) (restored int, err error) {
 	m := b.opt.Messages
 	if m == nil {
@@ -51,7 +51,7 @@ func (b *Broker) RestoreQuarantined(ctx context.Context, id uint64, vhost, name 
 	return restored, nil
 }
 
-// withoutMessages returns the advice for a log that has no messages and that its owner has not opened. It is ""
+// withoutMessages returns the advice for a log that has no messages and that its owner has not opened. The advice is ""
 // for other logs.
 func withoutMessages(o catalog.Owner) string {
 	switch o.Kind {
@@ -66,7 +66,7 @@ func withoutMessages(o catalog.Owner) string {
 	return ""
 }
 
-// destination returns the queue for the messages of o: the one that vhost and name specify, or else o itself.
+// destination returns the queue for the messages of o: the queue that vhost and name specify, or else o itself.
 func (b *Broker) destination(o catalog.Owner, vhost, name string) (*Queue, error) {
 	switch {
 	case withoutMessages(o) != "":
@@ -89,8 +89,8 @@ func (b *Broker) durableQueue(vhost, name string, system bool) (*Queue, error) {
 	return q, nil
 }
 
-// publish passes the records of l to batch, which releases them and returns the number of messages that have left l. It
-// returns the sum.
+// publish passes the records of l to batch, which releases the records and returns the number of messages that have
+// left l. publish returns the sum of these numbers.
 func (l *quarantinedLog) publish(b *Broker, batch func([]queue.DecodedRecord) (int, error)) (moved int, err error) {
 	unreadable := 0
 	for from := uint64(1); ; {
@@ -122,8 +122,8 @@ func (l *quarantinedLog) publish(b *Broker, batch func([]queue.DecodedRecord) (i
 	return moved, nil
 }
 
-// publishBatch publishes the messages of records, and releases them. It settles each record whose messages are all
-// confirmed, and fails unless that is true of every record.
+// publishBatch publishes the messages of records, and releases the messages. It settles each record whose messages are
+// all confirmed. It fails if any message is not confirmed.
 func (l *quarantinedLog) publishBatch(
 	ctx context.Context, records []queue.DecodedRecord, to *Queue,
 ) (n int, err error) {

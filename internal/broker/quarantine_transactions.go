@@ -13,13 +13,13 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A queue of transactions drops a committed message that has no queue. After a loss of definitions that queue may only
-// be undeclared yet. So the messages of decided transactions do not return to a queue of transactions. They go straight
-// to their queues, and stay in quarantine while they have none. Undecided messages and decisions are published to the
-// vhost's queue of transactions.
+// A queue of transactions drops a committed message that has no queue. But after a loss of definitions, the destination
+// queue may simply not have been declared again yet. So the messages of decided transactions do not return to a queue
+// of transactions. These messages go straight to their destination queues, and stay in quarantine while they have no
+// destination. Undecided messages and decisions are published to the vhost's queue of transactions.
 
 // reclaimTransactions returns quarantined transactions to the vhosts whose queues a single node has imported. An import
-// does not create their exchange: the broker does when it is needed.
+// does not create the exchange of transactions; the broker creates that exchange when it is needed.
 func (b *Broker) reclaimTransactions(doc *definitions.Document) {
 	if !b.serving {
 		return
@@ -86,7 +86,8 @@ func (b *Broker) restoreTransactions(ctx context.Context, l *quarantinedLog, vho
 }
 
 // publish passes on a batch of records, and releases them. It settles the messages that have arrived, and returns their
-// number. Decisions stay until the log is dropped, because the next attempt needs them for the remaining messages.
+// number. Decisions stay until the log is dropped, because the next attempt needs the decisions for the remaining
+// messages.
 func (t *transactionsRestore) publish(ctx context.Context, records []queue.DecodedRecord) (moved int, err error) {
 	var messages []*amqp.Message
 	var seqs []uint64
@@ -130,7 +131,8 @@ func (t *transactionsRestore) publish(ctx context.Context, records []queue.Decod
 }
 
 // toTransactions publishes the undecided messages and the decisions among messages to the queue of transactions. If
-// that has a decision on a message, the decision changes the message's meaning. It returns a result for each message.
+// that queue already has a decision on a message, the decision changes the message's meaning. It returns a result for
+// each message.
 func (t *transactionsRestore) toTransactions(
 	ctx context.Context, messages []*amqp.Message, meanings []queue.TransactionRecord,
 ) []dispatch.Result {

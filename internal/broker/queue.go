@@ -63,7 +63,7 @@ func (v *VHost) DeclareQueue(s QueueSpec, o Owner, may func() error) (*Queue, qu
 		if t, ok := v.Table().Queue(s.Name); ok {
 			q := QueueOf(t)
 			like := s
-			// The default type applies to new queues only. It may have changed since this one was declared.
+			// The default type applies to new queues only. The default may have changed since this queue was declared.
 			if len(s.Args) > len(given.Args) {
 				like.Args = q.sameType(given.Args)
 			}
@@ -103,8 +103,8 @@ func (v *VHost) DeclareQueue(s QueueSpec, o Owner, may func() error) (*Queue, qu
 	}
 }
 
-// prepareQueue checks whether a queue may be created, and returns the change for it. more is the number of other queues
-// about to be created.
+// prepareQueue checks whether a queue may be created, and returns the change that creates it. more is the number of
+// other queues about to be created.
 func (v *VHost) prepareQueue(s QueueSpec, may func() error, more int) (*newQueue, error) {
 	if may != nil {
 		if err := may(); err != nil {
@@ -130,8 +130,7 @@ func (v *VHost) prepareQueue(s QueueSpec, may func() error, more int) (*newQueue
 	return &newQueue{v: v, cfg: cfg}, err
 }
 
-// add creates a queue. If it is exclusive it belongs to by. It returns nil if another client has created the queue
-// first.
+// add creates a queue. An exclusive queue belongs to by. add returns nil if another client has created the queue first.
 func (v *VHost) add(o *newQueue, by Owner) (*Queue, error) {
 	if c, ok := by.(Client); ok && o.cfg.Exclusive {
 		o.client = c.Name()
@@ -206,8 +205,8 @@ func (o *newQueue) do(b *Broker, env changeEnv) error {
 	return nil
 }
 
-// withDefaultType adds the vhost's default type to the arguments of s if they do not specify one. Queues that only
-// classic queues can be get that type.
+// withDefaultType adds the vhost's default type to the arguments of s if the arguments do not specify a type. A
+// declaration that only a classic queue can satisfy gets the type classic.
 func (v *VHost) withDefaultType(s *QueueSpec) amqp.Table {
 	return withQueueType(s, v.defaultType(v.config.Load()))
 }
@@ -235,7 +234,7 @@ func (q *Queue) sameType(table amqp.Table) amqp.Table {
 	return table
 }
 
-// allocateQueue creates a queue that is not in the table yet. It must not be used before open.
+// allocateQueue creates a queue that is not in the table yet. The queue must not be used before open.
 func (v *VHost) allocateQueue(cfg *queue.Config, owner Owner, number uint64) *Queue {
 	q := &Queue{owner: owner, vhost: v, number: number}
 	q.target = exchange.Queue{
@@ -302,8 +301,9 @@ func (v *VHost) newID() uint32 {
 	return v.maxID
 }
 
-// Consume does the same as queue.Queue.Consume. In a cluster it first records on all nodes that an auto-delete queue
-// has had a consumer. Otherwise the queue might never be deleted if its leader fails together with the last consumer.
+// Consume does the same as queue.Queue.Consume. In a cluster, Consume first records on all nodes that an auto-delete
+// queue has had a consumer. Otherwise the queue might never be deleted if its leader fails together with the last
+// consumer.
 func (q *Queue) Consume(c *queue.Consumer, started func()) error {
 	if b := q.vhost.broker; b.standalone == nil && q.Config().AutoDelete && q.owner == nil && !q.used.Load() {
 		if _, err := propose(b, &useQueue{v: q.vhost, queue: q}, nil); err != nil {

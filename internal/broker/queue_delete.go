@@ -45,8 +45,8 @@ func (o *removeQueue) do(b *Broker, env changeEnv) error {
 	return nil
 }
 
-// DeleteQueue deletes q, and returns the number of messages that were ready. If a condition is not met it returns an
-// error, and nothing has changed. It is not an error if q is already deleted.
+// DeleteQueue deletes q, and returns the number of messages that were ready. If a condition is not met, DeleteQueue
+// returns an error, and nothing has changed. It is not an error if q is already deleted.
 func (v *VHost) DeleteQueue(q *Queue, ifUnused, ifEmpty bool, o Owner) (int, error) {
 	if q.target.Durable || v.broker.standalone == nil { // it must be deleted on disk, or by other nodes too
 		if err := v.broker.ready(); err != nil {
@@ -75,7 +75,8 @@ func (v *VHost) Unused(q *Queue) {
 	}
 }
 
-// deleteUnused deletes q if it has no consumers. If the cluster cannot commit that now, it is done later.
+// deleteUnused deletes q if it has no consumers. If the cluster cannot commit the deletion now, the deletion is retried
+// later.
 func (v *VHost) deleteUnused(q *Queue) {
 	try := func() error {
 		_, err := v.DeleteQueue(q, true, false, nil)
@@ -100,8 +101,8 @@ func (v *VHost) Expired(q *queue.Queue) {
 // definition.
 const definitionRemovalTime = 5 * time.Second
 
-// Deleted implements queue.Owner. If the other node fails before it removes the definition, this node does. Otherwise
-// messages would be routed to a queue that no longer exists.
+// Deleted implements queue.Owner. If the other node fails before it removes the definition, this node removes it.
+// Otherwise messages would be routed to a queue that no longer exists.
 func (v *VHost) Deleted(q *queue.Queue) {
 	time.AfterFunc(definitionRemovalTime, func() { v.Expired(q) })
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// This file limits the time for which clients wait for a cluster without a quorum. They may have luck at another node.
+// This file limits the time for which clients wait for a cluster without a quorum. The clients may succeed at another
+// node.
 
 const (
 	quorumTimeout      = 10 * time.Second      // as long as for a queue without a leader
@@ -33,8 +34,8 @@ func (b *Broker) readyBy(end time.Time) error {
 	}
 }
 
-// proposeInCluster waits for a quorum, and calls Cluster.Propose. first is the change in ops[0], which gets the error
-// if there is no quorum.
+// proposeInCluster waits for a quorum, and calls Cluster.Propose. first is the change in ops[0]. If there is no quorum,
+// the error is about that change.
 func (b *Broker) proposeInCluster(first change, ops [][]byte) ([]any, error) {
 	if o, ok := first.(*newQueue); ok && o.cfg.Type == queue.Stream {
 		return b.proposeStream(&o.cfg, ops)
@@ -45,7 +46,7 @@ func (b *Broker) proposeInCluster(first change, ops [][]byte) ([]any, error) {
 	return b.opt.Cluster.Propose(ops...)
 }
 
-// proposeStream is proposeInCluster for the declaration of a stream. Its refusal closes only the channel, because the
+// proposeStream is proposeInCluster for the declaration of a stream. A refusal closes only the channel, because the
 // connection's consumers of other streams are served without a quorum.
 func (b *Broker) proposeStream(cfg *queue.Config, ops [][]byte) ([]any, error) {
 	end := time.Now().Add(streamTimeout)
@@ -90,7 +91,7 @@ func (b *Broker) FailPending() {
 func (q *Queue) MayNeverConfirm() bool { return q.vhost.broker.standalone == nil && q.IsStream() }
 
 // StreamContext returns the context for a request that waits for the confirms of streams. It ends after streamTimeout,
-// or with GiveUp.
+// or when FailPending is called.
 func (b *Broker) StreamContext() (context.Context, context.CancelFunc) {
 	s := b.logState
 	s.mu.Lock()

@@ -12,8 +12,8 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// This file matches the logs in the store with the queues in the definitions. Either can be older than the other, or
-// belong to another past. These rules hold whatever the two contain:
+// This file matches the logs in the store with the queues in the definitions. The store can be older or newer than the
+// definitions, or the two can have diverged. These rules hold whatever the store and the definitions contain:
 //
 //   - A log with messages is dropped only if its queue is known to be deleted. Any other log without a queue is
 //     quarantined.
@@ -29,7 +29,7 @@ type startup struct {
 	inspected map[uint64]*quarantinedLog // see inspect; owned by the goroutine that starts the node
 }
 
-// fits reports whether the catalog allows that o owns a log.
+// fits reports whether the catalog permits o to own a log.
 func (s *startup) fits(log uint64, o catalog.Owner) bool {
 	named := s.entries[log].Owner
 	return named == o || named == catalog.Owner{}
@@ -73,7 +73,7 @@ func (q *Queue) catalogEntry() catalog.Entry {
 }
 
 // UseCatalog makes m record the owners of logs in the file at path, and reads what earlier starts have recorded. Call
-// it before New. Without a catalog, messages return from quarantine only with the number of their queue.
+// UseCatalog before New. Without a catalog, messages return from quarantine only with the number of their queue.
 func (m *Messages) UseCatalog(path string) (err error) {
 	m.startup.entries, err = m.catalog.Open(path)
 	for log := range m.startup.entries {
@@ -89,7 +89,7 @@ func (m *Messages) use(log uint64) {
 	}
 }
 
-// Log returns the id of the queue's log in the store. That is its Number, unless a single node has returned a
+// Log returns the id of the queue's log in the store. The id is the queue's Number, unless a single node has returned a
 // quarantined log to the queue since its start.
 func (q *Queue) Log() uint64 {
 	if m := q.vhost.broker.opt.Messages; m != nil {
@@ -150,7 +150,7 @@ func (q *Queue) hasNumberedLog() bool {
 	return q.number != 0 && (q.target.Durable || q.vhost.broker.standalone == nil)
 }
 
-// withLogs returns the queues with numbered logs, including the system ones.
+// withLogs returns the queues with numbered logs, including system queues.
 func (b *Broker) withLogs() (list []*Queue) {
 	add := func(q *Queue) {
 		if q.hasNumberedLog() {
@@ -230,7 +230,8 @@ func (b *Broker) matchLogs() {
 }
 
 // firstFree returns next, the number for the next queue, unless the definitions are older than the store. Newer
-// definitions may be put back later, so the result also leaves room for those of their queues that have no log.
+// definitions may be put back later, so the result also leaves room for the queues in these definitions that have no
+// log.
 func (m *Messages) firstFree(next uint64) uint64 {
 	if m.highest < next {
 		return next
@@ -240,7 +241,7 @@ func (m *Messages) firstFree(next uint64) uint64 {
 
 // renumber is the change that makes the definitions fit the store. In a cluster it has no queues.
 type renumber struct {
-	next   uint64 // numbers below it are taken
+	next   uint64 // numbers below next are taken
 	queues []renumbered
 	lazy   bool // it need not wait for the disk
 }
@@ -270,7 +271,7 @@ func (o *renumber) do(b *Broker, _ changeEnv) error {
 			q.number, changed = r.number, append(changed, q)
 		}
 	}
-	for _, q := range changed { // only now, because one may have taken the number of another
+	for _, q := range changed { // only now, because a queue may have taken the number of another queue
 		b.register(q)
 		b.opt.Messages.define(q)
 	}
@@ -292,7 +293,7 @@ func (b *Broker) findQueue(vhost, name string, system bool) *Queue {
 	return nil
 }
 
-// resolveUnclaimed drops the logs of deleted queues, and quarantines all others that no queue has. Call it when all
+// resolveUnclaimed drops the logs of deleted queues, and quarantines all other logs without a queue. Call it when all
 // definitions are loaded. In a cluster queues do not claim their logs, but are recognised by their numbers.
 func (b *Broker) resolveUnclaimed() {
 	m := b.opt.Messages
@@ -308,8 +309,9 @@ func (b *Broker) resolveUnclaimed() {
 		if b.QueueNumbered(mirror.GroupID(id)) != nil {
 			continue
 		}
-		// A node of a cluster may get a snapshot in place of the deletion. But the log of a cluster only advances: a
-		// queue that this node has had, with a number that the definitions have assigned, can only be deleted.
+		// A node of a cluster may get a snapshot in place of the deletion. But the log of a cluster only advances. If
+		// this node once had a queue, and the definitions have passed its number but lack the queue, then the queue was
+		// deleted.
 		log, e := m.store.Queue(id), s.entries[id]
 		deleted := defined[id] || b.standalone == nil && e.State == catalog.Defined && id < next
 		salvaged := id&salvageBit != 0 || e.State == catalog.Quarantined // earlier builds did not set the bit
@@ -340,7 +342,8 @@ func (b *Broker) resolveUnclaimed() {
 	}
 }
 
-// firstFreeNow returns the number from which queues must be numbered so that none gets a used log; 0 if they are.
+// firstFreeNow returns the number from which queues must be numbered so that no queue gets a used log; 0 if the
+// numbering is already safe.
 func (m *Messages) firstFreeNow() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -350,7 +353,8 @@ func (m *Messages) firstFreeNow() uint64 {
 	return 0
 }
 
-// saveCatalog rewrites the catalog at the end of a start, unless it has the right entries, which are in had.
+// saveCatalog rewrites the catalog at the end of a start, unless the catalog already has the right entries. had is the
+// catalog's contents at the start.
 func (b *Broker) saveCatalog(had map[uint64]catalog.Entry) {
 	m, queues := b.opt.Messages, b.withLogs()
 	m.mu.Lock()
@@ -362,7 +366,7 @@ func (b *Broker) saveCatalog(had map[uint64]catalog.Entry) {
 	b.opt.Log.Warn("names of queues not recorded beside their messages", "error", err)
 	for log := range m.quarantine {
 		if b.standalone == nil && had[log].State == catalog.Defined {
-			m.catalog.Remove() // or a later start could take the log for that of a deleted queue
+			m.catalog.Remove() // or a later start could assume that the log's queue was deleted
 			return
 		}
 	}

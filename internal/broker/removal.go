@@ -8,8 +8,8 @@ type removal struct {
 	done        context.Context
 }
 
-// removalTimeout is how long clients wait for a removal. It covers definitionRemovalTime; without a quorum they are
-// told anyway.
+// removalTimeout is how long clients wait for a removal. The timeout covers definitionRemovalTime. Without a quorum,
+// clients are notified after the timeout anyway.
 const removalTimeout = 2 * definitionRemovalTime
 
 // AfterRemoval calls f, on another goroutine, when no node that clients can reach has the definition of q any more. q
@@ -42,7 +42,8 @@ func (q *Queue) awaitRemoval(removed, late <-chan struct{}) {
 		}
 	}
 	if b.standalone == nil && b.opt.Cluster.Ready() == nil {
-		// All nodes apply the removal before this change. If it fails, waiting longer would not help the clients.
+		// All nodes apply the removal before this change. If the barrier fails, waiting longer would not help the
+		// clients.
 		propose(b, &barrier{}, nil)
 	}
 }

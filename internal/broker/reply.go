@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// ReplyQueue is the name that clients consume from to receive direct replies. They also use it as reply-to.
+// ReplyQueue is the name that clients consume from to receive direct replies. Clients also use this name as reply-to.
 const ReplyQueue = "amq.rabbitmq.reply-to"
 
 const replyPrefix = ReplyQueue + "."
@@ -56,8 +56,8 @@ func (b *Broker) Replier(name string) (Replier, bool) {
 	return v.(Replier), true
 }
 
-// Reply sends m to the channel that waits for replies under name, and reports whether it exists. For channels on other
-// nodes see Repliers.
+// Reply sends m to the channel that waits for replies under name, and reports whether that channel exists. For channels
+// on other nodes see Repliers.
 func (b *Broker) Reply(name string, m *amqp.Message) bool {
 	if r, ok := b.Replier(name); ok {
 		r.Reply(m)
@@ -86,7 +86,7 @@ func (b *Broker) HasReplier(name string) bool {
 	return node != 0 && b.opt.Repliers.HasReplier(node, name)
 }
 
-// replierNode returns the node on which name was created, 0 if it is this one or unknown.
+// replierNode returns the node on which name was created, 0 if that is this node or is unknown.
 func (b *Broker) replierNode(name string) mirror.NodeID {
 	if b.opt.Repliers == nil {
 		return 0

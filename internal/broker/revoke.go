@@ -10,8 +10,9 @@ import (
 )
 
 // Each publish is checked against the present permissions, but a consumer is checked only when it starts. So the broker
-// reviews what a client is doing whenever its permissions may have changed: after a change of the broker's own
-// permissions, on every node; after the renewal of a token; and periodically for a directory or a service.
+// reviews what a client is doing whenever the client's permissions may have changed. That happens on every node after a
+// change of the broker's own permissions, after the renewal of a token, and periodically for an LDAP directory or an
+// HTTP service.
 //
 // A review may miss a consumer that is just starting. Therefore Access.Consume checks the permission once more after
 // the consumer is registered.
@@ -73,8 +74,8 @@ func (b *Broker) revoked(c Client, review *auth.Review) Revocation {
 	return r
 }
 
-// sourcesOf returns the permissions to read that the bindings of q, or its stream, have required. A deleted queue has
-// none.
+// sourcesOf returns the read permissions that were required to bind q, or to subscribe q to its stream. The result is
+// empty for a deleted queue.
 func (v *VHost) sourcesOf(q *Queue) (sources []auth.Question) {
 	t, cfg := v.Table(), q.Config()
 	if now, ok := t.Queue(cfg.Name); !ok || now != &q.target {
@@ -154,8 +155,8 @@ func (b *Broker) scheduleReview(after time.Duration) {
 	}
 }
 
-// reviewRemoteRights asks one question at a time, and then pauses nine times as long as it has taken. That bounds the
-// load on a back end, however many clients there are.
+// reviewRemoteRights asks one question at a time, and then pauses nine times as long as the review has taken. The pause
+// bounds the load on a back end, however many clients there are.
 func (b *Broker) reviewRemoteRights() {
 	b.reviews.wanted.Store(false)
 	begun := time.Now()

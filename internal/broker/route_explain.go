@@ -8,8 +8,8 @@ import (
 	"github.com/warrenmq/warren/exchange"
 )
 
-// A RouteExplanation is the result of Explain. It includes the routing after the delay by x-delayed-message exchanges.
-// As each of them routes a message separately, a queue may get it more than once.
+// A RouteExplanation is the result of ExplainRoute. It includes the routing after the delay of x-delayed-message
+// exchanges. Each such exchange routes the message separately, so a queue may get the message more than once.
 type RouteExplanation struct {
 	*exchange.Explanation
 	Delay time.Duration
@@ -49,7 +49,7 @@ func (a Access) ExplainRoute(x, key string, p *amqp.Properties) (*RouteExplanati
 	if err != nil {
 		return nil, err
 	}
-	f.UserID = nil // examine would compare it with the user who asks
+	f.UserID = nil // checkProperties would compare the user-id with the user who asks
 	msg := exchange.NewMsg(kept, f, key, nil)
 	if _, err := a.checkProperties(m, &f, msg); err != nil {
 		return nil, err

@@ -5,8 +5,8 @@ import (
 	"github.com/warrenmq/warren/exchange"
 )
 
-// This file routes single messages that an operator moves or edits. Unlike a Sender it does not submit them, so the
-// caller can keep each message in its source queue until its destinations have confirmed it.
+// This file routes single messages that an operator moves or edits. Unlike a Sender, these functions do not submit the
+// messages. So the caller can keep each message in its source queue until the destinations have confirmed the message.
 
 // Compose checks a new message as if the user published it. It returns the message, with one reference, and its input
 // for Route.
@@ -31,8 +31,8 @@ func (a Access) Compose(x, key string, p *amqp.Properties, body []byte) (*amqp.M
 }
 
 // Route returns the queues to which the exchange called x routes a message of the user; none if the exchange does not
-// exist. The error is for a missing permission. Unless dryRun is set the message counts as published, for
-// recent-history exchanges and for the firehose, in which client is the name of its connection.
+// exist. The error is for a missing permission. Unless dryRun is set, the message counts as published for
+// recent-history exchanges and for the firehose. client is the connection name in the firehose.
 func (a Access) Route(x string, msg *exchange.Msg, client string, dryRun bool) (queues []*Queue, err error) {
 	v, t := a.VHost, a.VHost.Table()
 	to, ok := t.Exchange(x)

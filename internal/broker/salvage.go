@@ -10,17 +10,18 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// salvageBit tells the number of a log with salvaged messages from that of a transient queue. A start drops the logs of
-// transient queues, and must not depend on the catalog for the difference: the salvaged messages have no other copy.
+// salvageBit distinguishes the number of a log with salvaged messages from the number of a transient queue's log. A
+// start drops the logs of transient queues, and must not depend on the catalog for the difference: the salvaged
+// messages have no other copy.
 const salvageBit = 1 << 62
 
 // Salvage quarantines messages of a mirrored queue that only this node's copy has, because the queue's leader has lost
-// them and has gone on. They are then published to the queue again, like any quarantined messages. Messages that are
-// inDoubt may be refused or acknowledged ones, so they wait for the operator.
+// the messages and has continued without them. The messages are then published to the queue again, like any quarantined
+// messages. Messages that are inDoubt may have been refused or acknowledged, so they wait for the operator.
 //
-// next returns the records in order, and none at the end; Salvage takes over their references. It returns nil when the
-// records are durable, or if the queue is gone. After an error nothing has changed. Unreadable records are left out,
-// and reported.
+// next returns the records in order, and none at the end; Salvage takes over their references. Salvage returns nil when
+// the records are durable, or if the queue is gone. After an error nothing has changed. Unreadable records are left
+// out, and reported.
 func (b *Broker) Salvage(number mirror.GroupID, inDoubt bool, next rawlog.Source) error {
 	q := b.QueueNumbered(number)
 	if q == nil {
@@ -80,7 +81,7 @@ func (q *Queue) quarantine(state string, next rawlog.Source) (id uint64, err err
 	return log.ID(), nil
 }
 
-// addToQuarantine quarantines a log while the node runs, and returns when the catalog says so.
+// addToQuarantine quarantines a log while the node runs, and returns when the catalog has recorded the quarantine.
 func (b *Broker) addToQuarantine(l *quarantinedLog) error {
 	m, queues := b.opt.Messages, b.withLogs()
 	m.mu.Lock()

@@ -21,9 +21,9 @@ func (s *Save) Complete(q *Queue) bool {
 	return s.complete && (s.quarantined == 0 || m.quarantine[s.quarantined] != nil)
 }
 
-// Unmirrored quarantines the copy of a queue that has no marks, in place of that of an earlier attempt. The next start
-// returns the messages. The queue's log cannot take them: it would need the queue's own numbers, which a failed attempt
-// uses up. next is as for Salvage.
+// Unmirrored quarantines the copy of a queue that has no marks, and replaces the copy of an earlier attempt. The next
+// start returns the messages. The messages cannot be written to the queue's log: that would need the queue's own
+// sequence numbers, and a failed attempt uses those up. next is as for Salvage.
 func (s *Save) Unmirrored(q *Queue, next rawlog.Source) error {
 	s.complete = false
 	unreadable := 0
@@ -35,12 +35,12 @@ func (s *Save) Unmirrored(q *Queue, next rawlog.Source) error {
 }
 
 // Mirrored replaces the log of a queue with a copy that has marks. records returns a function like the argument of
-// Salvage, whose records are numbered from behind after on.
+// Salvage, whose records have numbers above after.
 func (s *Save) Mirrored(q *Queue, records func(after uint64) rawlog.Source) (err error) {
 	s.complete = false
 	log := q.vhost.broker.opt.Messages.store.Queue(q.number)
-	// The first mark supersedes the messages in the log. A failure after that mark must not lose them, so a complete
-	// copy waits in quarantine meanwhile. The copy is in doubt, because the log may get the same messages.
+	// The first mark supersedes the messages in the log. A failure after that mark must not lose these messages, so a
+	// complete copy waits in quarantine meanwhile. The copy is in doubt, because the log may get the same messages.
 	if s.quarantined == 0 && !s.replacing && rawlog.CountMessages(log) > 0 {
 		s.quarantined, err = q.quarantine(catalog.InDoubt, records(0))
 		if err != nil {
@@ -56,8 +56,8 @@ func (s *Save) Mirrored(q *Queue, records func(after uint64) rawlog.Source) (err
 	return err
 }
 
-// finish ends an attempt that has succeeded, and deletes the quarantined copy that it has made needless. id is that of
-// the log with the new copy, if that is quarantined. unreadable is the number of records that the copy lacks.
+// finish ends an attempt that has succeeded, and deletes the quarantined copy that is no longer needed. id is the log
+// with the new copy if that copy is quarantined, else 0. unreadable is the number of records that the copy lacks.
 func (s *Save) finish(q *Queue, id uint64, unreadable int) {
 	if unreadable > 0 {
 		q.vhost.broker.reportUnreadable(q.logOwner().Subject(), unreadable)

@@ -29,16 +29,16 @@ type Sender struct {
 	current bool // see checkRoutes
 	router  exchange.Router
 	found   []*exchange.Queue
-	msg     exchange.Msg    // of the message at hand: scratch
+	msg     exchange.Msg    // scratch, for the current message
 	made    []*amqp.Message // made since the last Flush, which releases them
 	userID  amqp.UserID     // zero until the first message with a sequence number
 
 	routes  []route         // by hash of the address; nil until the first publish
-	table   *exchange.Table // the last one that was published by
-	version uint64          // counts up with each table
+	table   *exchange.Table // the table that the last publish used
+	version uint64          // incremented for each new table
 
-	counts     [4]exchangeCounts // of exchanges published to; the first ones are used
-	lastCounts int               // the one used last
+	counts     [4]exchangeCounts // of exchanges published to; filled from the start
+	lastCounts int               // index in counts of the entry used last
 	sizes      stats.Batch
 
 	slots   []slot
@@ -56,15 +56,15 @@ type slot struct {
 // eventLists has the lists of unused slots. If the slots kept them, an idle connection could have megabytes.
 var eventLists = sync.Pool{New: func() any { return new([]queue.Event) }}
 
-// A route caches the destinations of an address, which is an exchange and a routing key. It is valid as long as the
-// vhost's table is the same. It does not refer to that table: a connection would retain as many old tables as it has
-// routes, with the queues that were in them.
+// A route caches the destinations of an address, which is an exchange and a routing key. A route is valid as long as
+// the vhost's table is the same. A route has a version instead of a pointer to that table. Otherwise a connection could
+// retain one old table for each route, with all queues of these tables.
 type route struct {
 	exchange *exchange.Exchange
 	version  uint64 // of Sender.table
 	traffic  *traffic
 	address  []byte
-	keyOnly  bool // targets holds for every message with this address
+	keyOnly  bool // targets is valid for every message with this address
 	targets  []*exchange.Queue
 	traces   []*trace.Trace // that may select the message
 }
@@ -72,19 +72,19 @@ type route struct {
 const (
 	routesKept = 64 // a power of two
 	slotsKept  = 64
-	slotsScan  = 8       // beyond so many slots a map finds them
+	slotsScan  = 8       // with more slots, a map is used to find them
 	manyEvents = 1024    // collecting and submitting more may take milliseconds
 	fullEvents = 1 << 16 // see Full
 )
 
 var seed = maphash.MakeSeed()
 
-// NewSender makes a Sender for a user at work in a vhost. t names the client in traces; it may be nil if the vhost is
-// never traced.
+// NewSender returns a Sender for a user in a vhost. t names the client in traces, and may be nil if the vhost is never
+// traced.
 func NewSender(a Access, t Tapped) *Sender { return &Sender{access: a, vhost: a.VHost, tapped: t} }
 
-// route returns the route of an address, which is that of exchange x with a key, until the next call. The error is for
-// the client.
+// route returns the route of an address, which consists of the exchange x and a key. The route is valid until the next
+// call. The error is for the client.
 func (s *Sender) route(address, x []byte) (*route, error) {
 	if s.routes == nil {
 		s.routes = make([]route, routesKept)
@@ -118,7 +118,7 @@ func (s *Sender) counted(r *route, m *amqp.Message, to []*exchange.Queue) {
 	}
 }
 
-// find returns the queues that m goes to, valid until the next call. s.msg is what routing looks at in it.
+// find returns the queues that m goes to, valid until the next call. s.msg has the parts of m that routing needs.
 func (s *Sender) find(r *route, m *amqp.Message) []*exchange.Queue {
 	msg := &s.msg
 	if r.keyOnly && msg.ExtraKeys == nil {
@@ -201,8 +201,8 @@ func (s *Sender) Compose(exchange, key string, p *amqp.Properties, body []byte) 
 // wide fanout, the publishes of a single read can make millions of events.
 func (s *Sender) Full() bool { return s.waiting >= fullEvents }
 
-// Flush submits all events. It may run the queues, and it waits where a queue's inbox is full. It must be called
-// before further publishes are read from the client.
+// Flush submits all events. Flush may run the queues, and waits if a queue's inbox is full. Flush must be called before
+// further publishes are read from the client.
 func (s *Sender) Flush() {
 	s.submit()
 	s.current = false

@@ -10,7 +10,7 @@ import (
 
 // A snapshot is a set of definitions as one value: the new definitions of an import, or all that a broker has.
 type snapshot struct {
-	next       uint64 // queue numbers below it are taken
+	next       uint64 // queue numbers below next are taken
 	users      []auth.Entry
 	vhosts     []vhostRecord
 	globals    []globalRecord
@@ -114,8 +114,9 @@ func (x *snapshot) bind(in func(vhost string) (*stagedVHost, error)) error {
 			return fmt.Errorf("binding to '%s': %w", list[0].Destination, err)
 		}
 		for i := range list {
-			// An exchange of the broker's own stays while it has bindings, even if the settings disable it.
-			// Single nodes of earlier versions had no record of it, even if it was a destination.
+			// A built-in exchange stays while it has bindings, even if the settings disable the exchange. Single nodes
+			// of earlier versions did not store built-in exchanges, even if such an exchange was the destination of a
+			// binding.
 			for j, name := range [...]string{list[i].Source, list[i].Destination} {
 				if s, ok := builtinExchange(name); ok && d.restored && (j == 0 || list[i].ToExchange) {
 					if err := d.exchange(s, 0); err != nil {

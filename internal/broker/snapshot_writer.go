@@ -17,9 +17,9 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A snapshotWriter writes the definitions of a cluster as they were at one moment. It refers to immutable values only,
-// so it is cheap to create and can run beside later changes. Its output is a sequence of snapshots, each prefixed with
-// its length, and ends with a length of 0.
+// A snapshotWriter writes the definitions of a cluster as they were at one moment. The writer refers to immutable
+// values only, so it is cheap to create and can run concurrently with later changes. Its output is a sequence of
+// snapshots, each prefixed with its length, and ends with a length of 0.
 type snapshotWriter struct {
 	self   mirror.NodeID
 	first  snapshot // the vhosts, and definitions that belong to none
@@ -158,7 +158,7 @@ func compareBindings(a, b *exchange.Binding) int {
 // ErrNotEmpty is returned by StateMachine.Restore if the broker has definitions already: the application must restart.
 var ErrNotEmpty = errors.New("the node has definitions already")
 
-// Snapshot returns a function that writes the current definitions. It may run while changes are applied.
+// Snapshot returns a function that writes the current definitions. The function may run while changes are applied.
 func (a StateMachine) Snapshot() (write func(io.Writer) error, err error) {
 	return a.b.snapshotWriter().write, nil
 }

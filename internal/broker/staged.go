@@ -10,9 +10,9 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A stagedVHost is the next version of a vhost. A start or an import adds many definitions to it, and then publishes it
-// as a whole or discards it. It belongs to the goroutine that applies changes, unless it is a plan, which is never
-// published and has only the names of its queues.
+// A stagedVHost is the next version of a vhost. Startup or an import adds many definitions, and then publishes or
+// discards the stagedVHost as a whole. A stagedVHost belongs to the goroutine that applies changes, unless it collects
+// a plan. Such a stagedVHost is never published, and has only the names of its queues.
 //
 // Each method adds one kind of definition. Existing definitions stay as they are, except that parameters are replaced.
 type stagedVHost struct {
@@ -91,7 +91,7 @@ func (d *stagedVHost) checkPolicy(r parameterRecord) error {
 	return d.v.checkConfig(alone, policy.NewBudget(d.v.changeSteps()))
 }
 
-// exchange adds an exchange. number is the Queue.Number of its own queue.
+// exchange adds an exchange. number is the Queue.Number of the exchange's system queue.
 func (d *stagedVHost) exchange(s exchange.Spec, number uint64) error {
 	var next *exchange.Table
 	err := d.fits(func(c *codec) { c.exchange(&s, new(bool)) })
@@ -148,8 +148,8 @@ func (d *stagedVHost) queue(s QueueSpec, number uint64, owner Owner) error {
 	return nil
 }
 
-// bindTogether is the number of bindings that are added to a table at once. More would take more memory, and hardly
-// less time.
+// bindTogether is the number of bindings that are added to a table at once. A larger number would take more memory, and
+// save little time.
 const bindTogether = 1 << 16
 
 // bind adds bindings. An error is about list[at].
@@ -186,7 +186,8 @@ func (d *stagedVHost) publish(by Owner) {
 		m.queue.open(&m.cfg, d.table)
 	}
 	for _, name := range d.exchanges {
-		// Only an import reclaims the log of an exchange: it brings the bindings, which due messages need at once.
+		// Only an import reclaims the log of an exchange, because an import also creates the bindings, which due
+		// messages need at once.
 		x, _ := d.table.Exchange(name)
 		v.reclaimSystemQueue(x)
 	}

@@ -8,11 +8,12 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A Standalone is the Cluster of a single node. It applies changes without a Placement, and the node serves all queues.
+// A Standalone is the Cluster of a single node. A Standalone applies changes without a Placement, and the node leads
+// all queues.
 type Standalone interface {
 	Cluster
-	// ProposeLazily is like Propose, but does not wait for the disk, and works if that is full. A crash may undo the
-	// changes, until a later Propose has returned.
+	// ProposeLazily is like Propose, but does not wait for the disk, and works even if the disk is full. A crash may
+	// undo the changes, until a later Propose has returned.
 	ProposeLazily(ops ...[]byte) (results []any, err error)
 }
 
@@ -41,7 +42,7 @@ func (f *memoryLog) Propose(ops ...[]byte) (results []any, err error) {
 }
 
 // changesDurable reports whether o is expected to change a definition that survives a restart. A change of a transient
-// object may turn out to do so too: see changeEnv.markDurable.
+// object may turn out to have a durable effect too: see changeEnv.markDurable.
 func changesDurable(o change) bool {
 	switch o := o.(type) {
 	case *newQueue:
@@ -65,7 +66,7 @@ func changesDurable(o change) bool {
 	return true
 }
 
-// proposeStandalone has a single node apply changes. It waits for the disk only if they have a durable effect.
+// proposeStandalone applies changes on a single node. It waits for the disk only if the changes have a durable effect.
 func (b *Broker) proposeStandalone(r *proposal, list []change, ops [][]byte) ([]any, error) {
 	if slices.ContainsFunc(list, changesDurable) {
 		return b.standalone.Propose(ops...)
@@ -125,7 +126,7 @@ func (*dropTransient) do(b *Broker, env changeEnv) error {
 }
 
 // dropTransient deletes the transient queues and exchanges of v. As in RabbitMQ, a durable auto-delete exchange stays
-// even if it loses its last binding by that.
+// even if it loses its last binding in this way.
 func (v *VHost) dropTransient(env changeEnv) (err error) {
 	old := v.Table()
 	next := old
@@ -165,8 +166,8 @@ func (v *VHost) dropTransient(env changeEnv) (err error) {
 	return err
 }
 
-// Founded handles the founding of a cluster by node n, which may have been a single node before. Its queues are placed
-// on it alone, because it has their messages. Restarted then adds their mirrors, which synchronise first.
+// Founded handles the founding of a cluster by node n, which may have been a single node before. The existing queues
+// are placed on n alone, because n has their messages. Restarted then adds the mirrors, which synchronise first.
 func (a StateMachine) Founded(n mirror.NodeID, p Placement) {
 	env := changeEnv{by: remoteOwner{node: n}, node: n, placement: p}
 	if err := new(dropTransient).do(a.b, env); err != nil {

@@ -16,8 +16,8 @@ type StateMachine struct{ b *Broker }
 // StateMachine returns b's state machine.
 func (b *Broker) StateMachine() StateMachine { return StateMachine{b} }
 
-// Apply executes a change that node by has proposed. The result is an error, or the change with its results, for the
-// proposing broker. After an error that wraps errors.ErrUnsupported no further change may be applied.
+// Apply executes a change. by is the node that has proposed the change. The result is an error, or the change with its
+// results, for the proposing broker. After an error that wraps errors.ErrUnsupported no further change may be applied.
 func (a StateMachine) Apply(_ uint64, by mirror.NodeID, op []byte, p Placement) (result any) {
 	return a.b.logState.withNumbers(rangeOf(op), func() any { return a.b.apply(by, op, p) })
 }
@@ -77,12 +77,12 @@ func (a StateMachine) Restarted(m mirror.Member, p Placement) {
 func (StateMachine) Silent(mirror.NodeID) {}
 
 // Down handles a node that has stopped, or has been silent for long. It deletes the same queues as Restarted, so that
-// clients can declare them again elsewhere. If the node's process continues after all, it closes the connections that
-// have lost exclusive queues: their clients would not notice the loss otherwise.
+// clients can declare these queues again elsewhere. If the node's process continues after all, that node closes the
+// connections that have lost exclusive queues. Otherwise their clients would not notice the loss.
 func (a StateMachine) Down(n mirror.NodeID, p Placement) { a.nodeGone(n, p) }
 
-// recoveryGap is an upper bound for the queues that may have been declared without the knowledge of a cluster's
-// survivor. The survivor may have messages of these queues.
+// recoveryGap is an upper bound for the queues whose declarations the surviving node of a cluster may have missed. That
+// node may have messages of these queues.
 const recoveryGap = 1 << 20
 
 // Recovered handles the recovery of a cluster from one node. That node may have missed the latest queues, so their

@@ -19,8 +19,8 @@ const (
 // statistics has the totals of the node and of each queue type.
 //
 // Queues and connections count in plain fields of their own, and report that they are active, at most once per round.
-// The collector reads the active ones whenever totals are requested, and at the end of each interval. It adds the
-// changes to the totals of the vhost and the node. So totals are exact, and inactive objects cost nothing.
+// The collector reads the active objects whenever totals are requested, and at the end of each interval. The collector
+// adds the changes to the totals of the vhost and the node. So totals are exact, and inactive objects cost nothing.
 type statistics struct {
 	stats.Collector
 	node  *stats.Member
@@ -29,7 +29,7 @@ type statistics struct {
 	counts [stats.Fields]atomic.Int64 // counts since the last round; see Count
 
 	overtaken, skipped            atomic.Uint64 // see Missed
-	subscriptionSkipped, examined atomic.Uint64 // see Plain
+	subscriptionSkipped, examined atomic.Uint64 // see QueueCounters
 
 	confirmTimes *stats.Times     // in microseconds
 	syncTimes    *stats.Times     // in microseconds
@@ -65,7 +65,7 @@ type source func()
 func (f source) Collect(*stats.Collector) { f() }
 
 // Count adds n to a counter of the node that belongs to no queue or connection, such as opened connections or declared
-// queues. It is too slow for each message.
+// queues. Count is too slow to be called for each message.
 func (b *Broker) Count(f stats.Field, n int64) { b.stats.counts[f].Add(n) }
 
 func (n *statistics) collect() {
@@ -127,14 +127,14 @@ func (b *Broker) StatisticsOfType(t queue.Type) stats.Snapshot {
 	return b.stats.snapshot(b.stats.types[t])
 }
 
-// Missed counts the messages that consumers of streams have missed, see queue.Counters. They are rare, and have no
-// history.
+// Missed counts the messages that consumers of streams have missed, see queue.Counters. Such messages are rare, so the
+// counters have no history.
 type Missed struct{ Overtaken, Skipped uint64 }
 
 // MissedOf returns the counters of one stream.
 func MissedOf(st *queue.Stats) Missed { return Missed{st.Counters.Overtaken, st.Counters.Skipped} }
 
-// Missed returns the totals since the node's start, of the streams that it has led.
+// Missed returns the totals since the node's start, for the streams that the node has led.
 func (b *Broker) Missed() Missed {
 	n := &b.stats
 	n.Collect()
@@ -147,7 +147,7 @@ type QueueCounters struct {
 	Examined uint64 // evaluations of consumers' selectors
 }
 
-// QueueCounters returns the totals since the node's start, of the queues that it has led.
+// QueueCounters returns the totals since the node's start, for the queues that the node has led.
 func (b *Broker) QueueCounters() QueueCounters {
 	n := &b.stats
 	n.Collect()
@@ -187,7 +187,7 @@ func (q *Queue) active() {
 func (q *Queue) leaveStatistics() {
 	if m := q.stats.Load(); m != nil {
 		q.vhost.broker.stats.Gone(m)
-		// A subscription that goes with its stream still has messages and consumers, which must leave the totals.
+		// A subscription that is deleted with its stream still has messages and consumers, which must leave the totals.
 		st := q.Look()
 		st.Away = true
 		q.record(&st)
@@ -289,7 +289,7 @@ func QueueValues(st *queue.Stats) stats.Values {
 		stats.InMemory: int64(st.InMemory), stats.InMemoryBytes: st.InMemoryBytes,
 		stats.OpenTime: st.OpenFor.Milliseconds(),
 	}
-	v[stats.ReadyBytes] -= st.Stream.Bytes // as in RabbitMQ, streams have no part in the bytes of waiting messages
+	v[stats.ReadyBytes] -= st.Stream.Bytes // as in RabbitMQ, streams do not count as ready bytes
 	if st.Away {                           // counted by the node that leads the queue
 		v[stats.Ready], v[stats.Unacked], v[stats.Consumers], v[stats.ReadyBytes], v[stats.UnackedBytes] = 0, 0, 0, 0, 0
 		v[stats.InMemory], v[stats.InMemoryBytes], v[stats.DiskBytes] = 0, 0, 0

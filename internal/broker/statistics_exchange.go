@@ -16,7 +16,7 @@ type traffic struct {
 	member   *stats.Member
 }
 
-// traffics contains the counters for those of a vhost's exchanges that have received messages.
+// traffics contains the counters for the exchanges of a vhost that have received messages.
 type traffics struct {
 	mu     sync.Mutex // guards byName
 	byName map[string]*traffic

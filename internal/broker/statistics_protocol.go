@@ -14,9 +14,10 @@ const (
 	LabelStream = "stream"
 )
 
-// ProtocolCounters are the node's counters of one protocol. They have no history. Any goroutine may change them.
+// ProtocolCounters are the node's counters of one protocol. The counters have no history. Any goroutine may change the
+// counters.
 type ProtocolCounters struct {
-	Consumers atomic.Int64     // level: consumers that belong to no channel
+	Consumers atomic.Int64     // gauge: consumers that belong to no channel
 	Errors    [32]atomic.Int64 // frames that were sent with an error, by the protocol's own code
 
 	label           string // immutable

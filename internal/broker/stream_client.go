@@ -14,7 +14,7 @@ type PublisherInfo struct {
 	Stream    string
 	Reference string // "": no deduplication
 
-	Published, Confirmed, Errored int64 // messages; a sub-entry batch counts with all that it has
+	Published, Confirmed, Errored int64 // messages; a sub-entry batch counts as all its messages
 }
 
 // SubscriptionInfo describes a subscription of the stream protocol at one moment. As a consumer it has channel 0, and

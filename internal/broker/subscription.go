@@ -27,8 +27,9 @@ func streamOf(cfg *queue.Config, t *exchange.Table) (*exchange.Queue, error) {
 	return stream, nil
 }
 
-// subscribe makes s a subscription if its arguments say so, and finds its first offset. That becomes part of the
-// definition: "next" must not mean a later place after a failure. It may wait for the disk and for other nodes.
+// subscribe makes s a subscription if its arguments say so, and finds its first offset. The offset becomes part of the
+// definition, because "next" must not mean a later position after a failure. subscribe may wait for the disk and for
+// other nodes.
 func (v *VHost) subscribe(s *QueueSpec, t *exchange.Table) error {
 	_, s.Subscribes = args.Stream(s.Args)
 	if !s.Subscribes {
@@ -137,8 +138,8 @@ func (q *Queue) removeSubscriptions(b *Broker, env changeEnv) error {
 	return nil
 }
 
-// updateSelector gives an existing subscription the selector in declared, if that means something else than its own.
-// may is called before, and may be nil.
+// updateSelector gives an existing subscription the selector in declared, if that selector differs in meaning from the
+// current one. may is called before the change, and may be nil.
 func (q *Queue) updateSelector(declared amqp.Table, o Owner, may func() error) error {
 	cfg := q.Config()
 	if cfg.Subscribed == nil {
@@ -161,7 +162,7 @@ func (q *Queue) updateSelector(declared amqp.Table, o Owner, may func() error) e
 	return err
 }
 
-// setSelector is the change that replaces the selector of a subscription, if that still exists.
+// setSelector is the change that replaces the selector of a subscription, if the subscription still exists.
 type setSelector struct {
 	v     *VHost
 	queue *Queue
@@ -189,8 +190,8 @@ func (o *setSelector) do(b *Broker, _ changeEnv) error {
 	return nil
 }
 
-// Rewind rewinds the queue called name, which this node must serve: see queue.Queue.Rewind. The user must be allowed
-// to read it, and also the stream of a subscription.
+// Rewind rewinds the queue called name, which this node must lead: see queue.Queue.Rewind. The user must be allowed to
+// read the queue, and also the stream of a subscription.
 func (a Access) Rewind(ctx context.Context, name string, to queue.Target, dry bool) (r queue.Rewound, err error) {
 	if err := a.MayRead(auth.Queue, name); err != nil {
 		return r, err

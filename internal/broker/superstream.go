@@ -14,8 +14,8 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// MaxPartitions is the most partitions that a super stream can be created with. They are one change, which must not
-// outlast a lease: see import_parts.go.
+// MaxPartitions is the maximum number of partitions of a new super stream. One change creates all partitions, and
+// applying that change must not take longer than a lease: see import_parts.go.
 const MaxPartitions = partQueues
 
 // A SuperStreamSpec describes a new super stream: a direct exchange, and the streams that are bound to it.
@@ -43,8 +43,8 @@ func (e ExistsError) Error() string {
 	return "there is already a queue named " + e.Name
 }
 
-// CreateSuperStream creates the exchange, the streams and the bindings of s, all at once or none of them. The error is
-// an ExistsError, or one for the client: PRECONDITION_FAILED for invalid names and arguments, and for limits.
+// CreateSuperStream creates the exchange, the streams and the bindings of s, atomically. The error is an ExistsError,
+// or an error for the client: PRECONDITION_FAILED for invalid names and arguments, and for limits.
 func (a Access) CreateSuperStream(s SuperStreamSpec) error {
 	if err := s.checkNames(); err != nil {
 		return err
@@ -113,8 +113,8 @@ func (a Access) mayManageSuperStream(name string, streams []string) error {
 	return err
 }
 
-// newSuperStream is the change that creates a super stream. Clients never see a part of it: they would hash their keys
-// over the wrong number of partitions.
+// newSuperStream is the change that creates a super stream. Clients never see a partly created super stream: they would
+// hash their keys over the wrong number of partitions.
 type newSuperStream struct {
 	v    *VHost
 	spec SuperStreamSpec
@@ -131,8 +131,8 @@ func (o *newSuperStream) stream(p PartitionSpec) QueueSpec {
 	return QueueSpec{Name: p.Stream, Durable: true, Args: o.spec.Args}
 }
 
-// check refuses a super stream before it is proposed: for the limits in this node's settings, and to keep the clients
-// that create it at each start out of the log.
+// check validates a super stream before it is proposed. Only this node knows the limits in its settings. Also, many
+// clients create their super stream at each start, and these attempts must not fill the log.
 func (o *newSuperStream) check() error {
 	v, s := o.v, &o.spec
 	if err := cmp.Or(o.checkFree(), v.broker.roomForExchange(s.Name, v.Name, 0)); err != nil || len(s.Partitions) == 0 {
@@ -199,8 +199,8 @@ func (o *newSuperStream) do(b *Broker, env changeEnv) error {
 	})
 }
 
-// DeleteSuperStream deletes the exchange called name and the streams that are bound to it, all at once. As in RabbitMQ
-// that may be any exchange. The error is NOT_FOUND if it does not exist.
+// DeleteSuperStream deletes the exchange called name and the streams that are bound to it, all at once. As in RabbitMQ,
+// the exchange need not be a super stream. The error is NOT_FOUND if the exchange does not exist.
 func (a Access) DeleteSuperStream(name string) error {
 	if name == "" || IsReservedName(name) {
 		return amqp.Errorf(amqp.PreconditionFailed, "cannot delete super stream '%s': the name is not allowed", name)
@@ -220,7 +220,7 @@ func (a Access) DeleteSuperStream(name string) error {
 // errRebound means that the partitions of a super stream have changed since the permissions for them were checked.
 var errRebound = errors.New("the partitions have changed")
 
-// deleteSuperStream is the change that deletes a super stream, if these are its partitions.
+// deleteSuperStream is the change that deletes a super stream, if its partitions are still the listed streams.
 type deleteSuperStream struct {
 	v       *VHost
 	name    string
@@ -273,7 +273,7 @@ func (v *VHost) Partitions(super string) (streams []string, err error) {
 }
 
 // PartitionIndex returns the number of a stream in a super stream: the order in its binding, or else the number after
-// the last hyphen in its name. It is -1 if there is neither, or if the stream is not a partition of super.
+// the last hyphen in its name. The result is -1 if there is neither, or if the stream is not a partition of super.
 func (v *VHost) PartitionIndex(super, stream string) int {
 	t := v.Table()
 	x, ok := t.Exchange(super)

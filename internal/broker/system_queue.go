@@ -9,21 +9,22 @@ import (
 )
 
 // Some exchanges hold messages or ids in a system queue, which cannot be found by name: see queue.Task. In a cluster
-// that queue is mirrored like others: one node leads it, and messages published on the others are sent there.
+// that queue is mirrored like other queues: one node leads the queue, and the other nodes forward their publishes to
+// the leader.
 
 // systemInfo is the additional data of a system Queue.
 type systemInfo struct {
 	spec exchange.Spec // of its exchange
 }
 
-// numberFor returns the Queue.Number for the queue of a new exchange. It is 0 if the exchange has no queue, or if
-// nothing needs to be stored. For unmirrored see codec.exchange.
+// numberFor returns the Queue.Number for the queue of a new exchange. The number is 0 if the exchange has no queue, or
+// if nothing needs to be stored. For unmirrored see codec.exchange.
 func (v *VHost) numberFor(s *exchange.Spec, env changeEnv, unmirrored bool) uint64 {
 	switch {
 	case !s.HasSystemQueue() || !s.Durable && (env.placement == nil || unmirrored):
 		return 0
 	case unmirrored:
-		v.broker.nextNumber() // the build that wrote the change used one, and later queues must keep their numbers
+		v.broker.nextNumber() // the old build used a number here, and later queues must keep their numbers
 		return 0
 	}
 	return v.broker.nextNumber()
@@ -115,7 +116,7 @@ type systemOwner struct {
 	exchange string
 }
 
-// storedMsg returns the input for routing a message that a system queue passes on. It is valid as long as m.
+// storedMsg returns the input for routing a message that a system queue passes on. The result is valid as long as m is.
 func storedMsg(m *amqp.Message) exchange.Msg {
 	f, _ := amqp.ParseRawProperties(m.Header) // it was valid when it was published
 	msg := exchange.Msg{
@@ -142,7 +143,7 @@ func (o systemOwner) route(name string, m *amqp.Message, msg *exchange.Msg, list
 	found := r.Route(t, x, msg, nil)
 	v.recordForwarded(r, x, m, found)
 	for _, to := range found {
-		if !to.Subscription { // it would refuse the message, which would then be sent again for ever
+		if !to.Subscription { // a subscription would refuse the message, causing endless retries
 			list = append(list, QueueOf(to).Queue)
 		}
 	}

@@ -10,8 +10,9 @@ import (
 
 // Tracking is what queues remember for their clients: stored offsets, publishing ids, and ids for deduplication.
 
-// Tracker returns on whose behalf the stream q keeps the offsets and publishing ids of the user. A user who may
-// configure the stream could delete it with all its tracking records, and so is trusted with the shared ones.
+// Tracker returns the identity under which the stream q stores the user's offsets and publishing ids. A user who may
+// configure the stream could delete the stream with all its tracking records, and so is trusted with the shared
+// records.
 func (a Access) Tracker(q *Queue) queue.Tracker {
 	shares := args.SharesTracking(q.Effective().Definition) || a.MayConfigure(auth.Queue, q.Config().Name) == nil
 	return queue.Tracker{User: stream.TrackingOwner(a.User.UserName), Shares: shares}
@@ -29,10 +30,11 @@ func (v *VHost) Account() *queue.Account { return v.account }
 // Account implements queue.AccountOwner.
 func (o systemOwner) Account() *queue.Account { return o.vhost.account }
 
-// A shortageKey tells which shortages of a vhost are alike, and share a log line.
+// A shortageKey groups the shortages of a vhost that share a log line.
 type shortageKey struct{ queue, effect, user string }
 
-// logShortage logs that a queue, or the queue of a deduplicating exchange, lacks an entry or the room for one.
+// logShortage logs that a queue, or the queue of a deduplicating exchange, lacks a tracking entry, or has no room for a
+// new entry.
 func (v *VHost) logShortage(cfg *queue.Config, s queue.Shortage) {
 	skipped, ok := v.shortages.Allow(shortageKey{cfg.Name, s.Effect, s.User})
 	if !ok {

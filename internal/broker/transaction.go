@@ -16,8 +16,9 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// Transactional messages wait for their decisions in one system queue per vhost. It belongs to an internal exchange,
-// which is created for the first of them, so it is defined, placed and mirrored like the queues of delayed messages.
+// Transactional messages wait for their decisions in one system queue per vhost. That queue belongs to an internal
+// exchange, which is created for the first transactional message. So the queue is defined, placed and mirrored like the
+// queues of delayed messages.
 
 // Transactions is the routing key for decisions in the default exchange, and the name of that internal exchange.
 const Transactions = "amq.transactions"
@@ -54,7 +55,7 @@ func (v *VHost) openTransactions() (*Queue, error) {
 	return nil, v.errNoExchange(Transactions) // the vhost is being deleted
 }
 
-// A txPart is the part that a publish has in a transaction.
+// A txPart is the role of a publish in a transaction.
 type txPart uint8
 
 const (
@@ -69,8 +70,8 @@ func IsDecision(address []byte) bool {
 	return len(x) == 0 && string(key) == Transactions
 }
 
-// DecisionMax is the most bytes that the properties and the body of a decision may have. Decisions pass alarms, so
-// they must be small.
+// DecisionMax is the maximum size of a decision's properties and body, in bytes. Alarms do not block decisions, so they
+// must be small.
 const DecisionMax = 16 << 10
 
 // ErrLargeDecision returns the error for a decision of more than DecisionMax bytes.
@@ -79,8 +80,7 @@ func ErrLargeDecision(bytes int) *amqp.Error {
 		"a decision of %d bytes is larger than the maximum of %d: it needs no body", bytes, DecisionMax)
 }
 
-// routeTransactional routes p to the queue of transactions and reports true, if it is a decision or has to wait for
-// one.
+// routeTransactional routes p to the queue of transactions and reports true, if p is a decision or a prepared message.
 func (s *Sender) routeTransactional(p *Publishing, r *route) (bool, error) {
 	m := p.Message
 	headers, part := amqp.Headers(m.Header), prepared
@@ -113,7 +113,7 @@ func (s *Sender) routeTransactional(p *Publishing, r *route) (bool, error) {
 	return true, nil
 }
 
-// routable reports whether m, the message at hand, has a destination, without any effect.
+// routable reports whether m, the current message, has a destination. It has no side effects.
 func (s *Sender) routable(r *route, m *amqp.Message) bool {
 	s.msg.Message = m
 	s.found = s.router.Route(s.table, r.exchange, &s.msg, s.found[:0])
@@ -123,7 +123,7 @@ func (s *Sender) routable(r *route, m *amqp.Message) bool {
 	return r.exchange.Name == "" && strings.HasPrefix(s.msg.Key, replyPrefix)
 }
 
-// toSubscription reports whether the message at hand is addressed to a subscription alone.
+// toSubscription reports whether the current message is addressed to a subscription alone.
 func (s *Sender) toSubscription(r *route) bool {
 	if r.exchange.Name != "" || s.msg.ExtraKeys != nil {
 		return false
@@ -132,7 +132,7 @@ func (s *Sender) toSubscription(r *route) bool {
 	return ok && q.Subscription
 }
 
-// sendTransactional implements Send for a publish that has a part in a transaction.
+// sendTransactional implements Send for a prepared message or a decision.
 func (s *Sender) sendTransactional(p *Publishing) {
 	var m *amqp.Message
 	a := &returnablePublish{back: p.Back, from: p.From}
@@ -162,8 +162,9 @@ func (a Access) sign(d queue.Decision) queue.Decision {
 	return d
 }
 
-// returnable returns the message to return if the decision d in m is refused, with one reference. It waits outside the
-// limits of the queue's inbox, during an alarm too. So it shares no buffer with m, and of a large m it has only d.
+// returnable returns the message to return if the decision d in m is refused, with one reference. That message is not
+// charged to the queue's inbox, and is kept even during an alarm. So the message shares no buffer with m, and contains
+// only d if m is large.
 func returnable(m *amqp.Message, d queue.Decision) *amqp.Message {
 	if m.Footprint() > 1<<10 {
 		m = amqp.Compose("", Transactions, propertiesOf(d), nil)
@@ -192,8 +193,8 @@ type Returner interface {
 	Return(m *amqp.Message, why *amqp.Error)
 }
 
-// A returnablePublish keeps a publish to the queue of transactions until it is answered, in order to return it with
-// the reason for a refusal.
+// A returnablePublish keeps a publish to the queue of transactions until it is answered, in order to return the message
+// with the reason for a refusal.
 type returnablePublish struct {
 	m    *amqp.Message
 	back Returner        // may be nil
@@ -216,8 +217,8 @@ func (a *returnablePublish) Refused(seq uint64, why queue.Refusal) {
 	a.Confirmed([]uint64{seq}, false)
 }
 
-// Decide commits or rolls back a transaction as a client would, and waits until that is durable. Without an Owner the
-// transaction is the user's own. client is the client's name in the firehose.
+// Decide commits or rolls back a transaction as a client would, and waits until the decision is durable. Without an
+// Owner the transaction is the user's own. client is the client's name in the firehose.
 func (a Access) Decide(name queue.TransactionName, commit bool, client string) error {
 	p := propertiesOf(queue.Decision{TransactionName: name, Commit: commit})
 	_, err := a.Publish("", Transactions, p, nil, client)
@@ -228,8 +229,9 @@ func (a Access) Decide(name queue.TransactionName, commit bool, client string) e
 }
 
 // DecideAll commits or rolls back the undecided transactions of an owner that have waited for at least age, and waits
-// until that is durable. Without an owner it takes the user's own, or everybody's if DecidesAll. It returns the number
-// of decisions, with an error too. This node must serve the vhost's transactions.
+// until the decisions are durable. Without an owner it decides the user's own transactions, or everybody's if
+// DecidesAll. It returns the number of decisions, even with an error. This node must lead the vhost's queue of
+// transactions.
 func (a Access) DecideAll(ctx context.Context, owner string, age time.Duration, commit bool) (n int, err error) {
 	const batch = 2048
 	if err := a.MayWrite(auth.Exchange, ""); err != nil {
@@ -260,8 +262,8 @@ func (a Access) DecideAll(ctx context.Context, owner string, age time.Duration, 
 	}
 }
 
-// decideEach decides transactions in q, and returns the number of its decisions that hold. Another decision may have
-// come first. Without an error none of the transactions is undecided any more.
+// decideEach decides transactions in q, and returns the number of decisions that took effect. For the other
+// transactions, another decision came first. Without an error none of the transactions is undecided any more.
 func (q *Queue) decideEach(ctx context.Context, list []queue.Transaction, commit bool) (n int, err error) {
 	batch := dispatch.New(len(list))
 	for i, t := range list {
@@ -281,7 +283,7 @@ func (q *Queue) decideEach(ctx context.Context, list []queue.Transaction, commit
 }
 
 // Undecided returns at most n of the vhost's undecided transactions, oldest first; if owner is not "", only that
-// user's. The result is empty on all nodes but the one that serves them.
+// user's. The result is empty on all nodes except the leader of the queue of transactions.
 func (v *VHost) Undecided(owner string, n int) ([]queue.Transaction, error) {
 	q := v.transactions()
 	if q == nil || q.Look().Away {
@@ -290,7 +292,7 @@ func (v *VHost) Undecided(owner string, n int) ([]queue.Transaction, error) {
 	return q.Undecided(queue.TransactionFilter{Owner: queue.OwnerName(owner)}, n)
 }
 
-// TransactionStats returns this node's statistics of the vhost's transactions. Those of all nodes add up.
+// TransactionStats returns this node's statistics of the vhost's transactions. The statistics of all nodes add up.
 func (v *VHost) TransactionStats() queue.TransactionStats {
 	if q := v.transactions(); q != nil {
 		return q.Look().Transactions

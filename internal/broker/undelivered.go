@@ -63,7 +63,7 @@ func (s forwardSource) reportWaiting(cause queue.Cause, to *Queue) {
 	s.warn(s.undelivered(), text, cause, to)
 }
 
-// warn logs a warning, unless the source has had one with the same text and cause within lograte.Interval.
+// warn logs a warning, unless the source has logged a warning with the same text and cause within lograte.Interval.
 func (s forwardSource) warn(u *undelivered, text string, cause queue.Cause, to *Queue, more ...any) {
 	skipped, ok := u.warnings.Allow(text + cause.String())
 	if !ok {
@@ -85,7 +85,7 @@ func (s forwardSource) warn(u *undelivered, text string, cause queue.Cause, to *
 func (q *Queue) DeadLettersDropped() int64 { return q.undelivered.Load().droppedSoFar() }
 
 // ShowsDeadLetters reports whether the figures about q's dead letters are of interest: q has a dead-letter exchange, or
-// has had one. letters are those of q.
+// has had one before. letters are the statistics of q.
 func (q *Queue) ShowsDeadLetters(letters *queue.LetterStats) bool {
 	_, _, has := q.DeadLetterTarget()
 	return has || letters.Waiting > 0 || q.DeadLettersDropped() > 0

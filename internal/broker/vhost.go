@@ -36,7 +36,7 @@ type VHost struct {
 	account     *queue.Account
 	shortages   lograte.Limiter[shortageKey]
 	definitions *budget.Account // see Broker.chargeDefinitions
-	Links       budget.Links    // for the messages that links have from the vhost, and its links from elsewhere
+	Links       budget.Links    // for the messages that links hold, if the source or the link is in the vhost
 
 	undelivered undelivered // of queues and exchanges that are deleted
 
@@ -96,7 +96,7 @@ type Queue struct {
 	removal       atomic.Pointer[removal]      // nil unless a client waits for it
 
 	Publishers   atomic.Int32 // of the stream protocol, on this node
-	letterFailed atomic.Bool  // it could not store the last dead letter or delayed message
+	letterFailed atomic.Bool  // the queue could not store the last dead letter or delayed message
 }
 
 // QueueOf returns the queue behind an entry of a vhost's routing table.
@@ -132,9 +132,9 @@ func (q *Queue) Connection() (name, host string, port int) {
 	return "", "", 0
 }
 
-// Number returns the permanent number of the queue. It is never reused, even if a queue with the same name is declared
-// later. In a cluster it is the same on all nodes. Only a restarted single node may reuse those of transient
-// queues.
+// Number returns the permanent number of the queue. The number is never reused, even if a queue with the same name is
+// declared later. In a cluster the number is the same on all nodes. Only a restarted single node may reuse the numbers
+// of transient queues.
 func (q *Queue) Number() uint64 { return q.number }
 
 // replace publishes the next table, and deletes the data of the exchanges in gone, which are no longer in it.
@@ -160,7 +160,8 @@ func (v *VHost) errNoQueue(name string) error {
 	return amqp.Errorf(amqp.NotFound, "no queue '%s' in vhost '%s'", name, v.Name)
 }
 
-// Queue returns the queue called name. The error is RESOURCE_LOCKED if it is exclusive to another connection than o.
+// Queue returns the queue called name. The error is RESOURCE_LOCKED if the queue is exclusive to another connection
+// than o.
 func (v *VHost) Queue(name string, o Owner) (*Queue, error) {
 	t, ok := v.Table().Queue(name)
 	if !ok {

@@ -25,7 +25,7 @@ type vhostConfig struct {
 	sizes      map[parameterID]int // of all parameters, see parameterRecord.footprint
 	bytes      int                 // the sum of sizes
 
-	merged *sync.Map // cache: [2]policy.Match → *Effective. It is replaced whenever policies or operator is
+	merged *sync.Map // cache: [2]policy.Match → *Effective. Replaced together with policies or operator
 }
 
 type parameterID struct{ component, name string }
@@ -93,7 +93,7 @@ func (r *vhostConfig) resize(id parameterID, bytes int) {
 }
 
 // growth returns how much room a new value of a parameter needs, in bytes. Limits and operator policies need none,
-// because they are the operator's means against a vhost that is too large.
+// because the operator needs them to restrict a vhost that is too large.
 func (r *vhostConfig) growth(p *parameterRecord) int {
 	if p.Component == componentLimits || p.Component == componentOperator {
 		return 0
@@ -202,8 +202,8 @@ func (r *vhostConfig) effective(name string, k policy.Kind) *Effective {
 	return r.matcher(nil).match(nil, name, k)
 }
 
-// changeConfig replaces v's configuration by the result of edit, unless that is nil, and applies it to queues and
-// exchanges.
+// changeConfig replaces v's configuration by the result of edit, unless the result is nil, and applies the new
+// configuration to queues and exchanges.
 func (v *VHost) changeConfig(env changeEnv, edit func(*vhostConfig) (*vhostConfig, error)) error {
 	next, err := edit(v.config.Load())
 	if err != nil || next == nil {

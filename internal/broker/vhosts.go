@@ -44,8 +44,8 @@ func (b *Broker) AddVHost(name string) (*VHost, error) {
 }
 
 // PutVHost creates a vhost, or changes the metadata of an existing one, and returns when the change is safe. user, if
-// not "", gets all permissions in a new vhost. If m is nil, a new vhost has empty metadata, and an existing one is not
-// changed.
+// not "", gets all permissions in a new vhost. If m is nil, a new vhost has empty metadata, and an existing vhost is
+// not changed.
 func (b *Broker) PutVHost(name string, m *Metadata, user string) (created bool, err error) {
 	_, err = b.importDefinitions(user, true, func(g *importer) error {
 		var d *stagedVHost

@@ -15,7 +15,7 @@ func (v *VHost) warnLimited(text string, attrs ...any) {
 	}
 }
 
-// warnOfRoute reports a selector that r has given up in its last Route, if any.
+// warnOfRoute logs a warning if a selector has run out of steps in the last Route of r.
 func (v *VHost) warnOfRoute(r *exchange.Router) {
 	if r.StepLimitAt != nil {
 		v.warnLimited("selector of a binding takes too many steps: the message passes", "exchange", r.StepLimitAt.Name)

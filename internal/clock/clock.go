@@ -1,12 +1,12 @@
-// Package clock tells the time of day without the jumps of the wall clock. Queues, connections and statistics use it
-// for all times that they keep as numbers: when a message expires, when a delivery was made.
+// Package clock tells the time of day without the jumps of the wall clock. Queues, connections and statistics use this
+// package for all times that they keep as numbers: when a message expires, when a delivery was made.
 //
 // This steady time is the wall clock's time at the start of the process, plus what the monotonic clock has counted
 // since. So the difference of two readings is a true duration, and a reading still has a meaning on disk and on other
-// nodes. If the wall clock stays different, the steady time follows it slowly, as Erlang's time does in RabbitMQ.
+// nodes. If the wall clock stays different, the steady time catches up slowly, as Erlang's time does in RabbitMQ.
 //
-// Code that only compares values of time.Now needs none of this: Go compares their monotonic readings. Dates that
-// others have set, such as the end of a token or a certificate, are compared with the wall clock.
+// Code that only compares values of time.Now needs none of this: Go compares their monotonic readings. Dates from other
+// systems, such as the end of a token or a certificate, are compared with the wall clock.
 package clock
 
 import (
@@ -18,11 +18,12 @@ import (
 const (
 	jumpMin   = time.Second           // smallest change of the wall clock that counts as a jump
 	slewMin   = 50 * time.Millisecond // smallest difference that is corrected
-	slewRate  = 100                   // a correction changes durations by one part in as many
+	slewRate  = 100                   // a correction changes durations by at most 1/slewRate
 	slewAfter = time.Hour             // after a jump, because a mistake may be undone meanwhile
 )
 
-// unset is a time before which no clock is right. The steady time leaves such a time at once, when the clock is set.
+// unset is a time before which the wall clock cannot have been set. If the steady time is earlier, it follows a jump of
+// the wall clock at once.
 var unset = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
 
 var process = clock{start: time.Now()}
@@ -48,8 +49,9 @@ func Offset() time.Duration {
 	return now.Round(0).Sub(At(now))
 }
 
-// Check compares the steady time with the wall clock, and corrects the steady time if that is due. It returns how far
-// the wall clock has jumped since the last call; 0 if it has not. Call it about once a second, from any goroutine.
+// Check compares the steady time with the wall clock, and corrects the steady time if a correction is due. Check
+// returns how far the wall clock has jumped since the last call; 0 if there was no jump. Call Check about once a
+// second, from any goroutine.
 func Check() (jump time.Duration) {
 	now := time.Now()
 	return process.check(now.Sub(process.start), now.Round(0))

@@ -15,7 +15,7 @@ const (
 // text.
 type ignoredKeys struct{ why, keys string }
 
-// accepted lists the keys of a rabbitmq.conf that have no effect in Warren, and that nobody can miss.
+// accepted lists the keys of a rabbitmq.conf that have no effect in Warren, and whose absence does no harm.
 var accepted = []ignoredKeys{
 	{"it concerns the Erlang runtime", `
 		erlang.* delegate_count default_worker_pool_size hipe_compile background_gc_enabled

@@ -24,13 +24,13 @@ const (
 
 // Backends configures the sources of users and permissions.
 type Backends struct {
-	Chain []Link // asked in this order until one accepts a login; not empty
+	Chain []Link // asked in this order until a link accepts a login; not empty
 	Cache Cache
 	LDAP  LDAP
 	HTTP  AuthHTTP
 	OAuth OAuth
 
-	links map[int]*linkLines // by position; Chain is made of them
+	links map[int]*linkLines // by position; checkBackends builds Chain from these
 }
 
 // A Link is one position in the chain of back ends. Authn checks the credentials. Authz must know the user too, and
@@ -40,18 +40,18 @@ type Link struct{ Authn, Authz string }
 // linkLines are the values of the three keys that define a Link.
 type linkLines struct{ both, authn, authz string }
 
-// Cache configures the back end that remembers the answers of others.
+// Cache configures the back end that caches the answers of other back ends.
 type Cache struct {
 	Of       Link
 	TTL      time.Duration
-	Refusals bool // are remembered too
+	Refusals bool // refusals are cached too
 
 	lines linkLines
 }
 
 // AuthHTTP configures the back end that asks an HTTP service.
 type AuthHTTP struct {
-	Post                              bool   // questions are forms, not queries
+	Post                              bool   // requests are POST forms, not query strings
 	User, Vhost, Resource, Topic      string // URLs
 	RequestTimeout, ConnectionTimeout time.Duration
 	TLS                               ClientTLS
@@ -77,7 +77,7 @@ func (b *Backends) Decides(name string) bool {
 // A Numbered is a list whose keys end with the position of their value.
 type Numbered map[string]string
 
-// List returns the values in the order of their positions. Positions that are no numbers come first, sorted.
+// List returns the values in the order of their positions. Positions that are not numbers come first, sorted.
 func (n Numbered) List() (values []string) {
 	for _, at := range slices.SortedFunc(maps.Keys(n), func(a, b string) int {
 		i, _ := strconv.Atoi(a)
@@ -96,7 +96,7 @@ func put[M ~map[string]V, V any](m *M, key string, value V) {
 	(*m)[key] = value
 }
 
-// backendName returns the name of a back end, given that of RabbitMQ's setting or module.
+// backendName returns the name of a back end, given its name in RabbitMQ's settings or the name of its Erlang module.
 func backendName(value string) (string, error) {
 	switch name := strings.TrimPrefix(value, "rabbit_auth_backend_"); name {
 	case "oauth":
@@ -131,7 +131,7 @@ func (l *loader) link(key string, lines linkLines) Link {
 	return Link{cmp.Or(lines.authn, lines.both, lines.authz), cmp.Or(lines.authz, lines.both, lines.authn)}
 }
 
-// where returns a key with the place at which it is set, if it is.
+// where returns a key with the file and line that set it, if the key is set.
 func (l *loader) where(key string) string {
 	if v, ok := l.set[key]; ok {
 		return v.Where + ": " + key
@@ -169,7 +169,7 @@ func (l *loader) checkBackends() {
 	for _, n := range slices.Sorted(maps.Keys(b.links)) {
 		key := fmt.Sprint("auth_backends.", n)
 		link := l.link(key, *b.links[n])
-		// RabbitMQ starts with a back end that refuses everybody, and asks the next one.
+		// RabbitMQ starts with a back end that refuses everybody, and asks the next back end.
 		if lacks := b.lacks(link); lacks != "" {
 			l.warn(l.where(key), "it is skipped, because "+lacks, false)
 		} else {

@@ -1,14 +1,14 @@
 // Package config reads Warren's settings: files in the formats and with the key names of RabbitMQ's rabbitmq.conf and
-// advanced.config, then the environment. internal/node loads them at start, and passes each component its part of the
-// Config.
+// advanced.config, then the environment. internal/node loads the settings at start, and passes each component its part
+// of the Config.
 //
 // One table (settings_*.go) defines every setting: its key, default, documentation with the unit, and the function that
-// stores it. The parser, Default, docs/config.md and docs/warren.conf.sample are derived from it. To add a setting, add
-// a field to Config and an entry to the table, and run `make generate`.
+// stores it. The parser, Default, docs/config.md and docs/warren.conf.sample are derived from that table. To add a
+// setting, add a field to Config and an entry to the table, and run `make generate`.
 //
 // An existing rabbitmq.conf must work as it is. So unknown keys, and values that RabbitMQ starts with, only cause a
 // warning. Other invalid values are errors with file and line. The package does not watch files: internal/node reloads
-// them on request.
+// the settings on request.
 package config
 
 import (
@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// Config holds all settings of one node. Load or Default creates it, and it does not change afterwards.
+// Config holds all settings of one node. Load or Default creates a Config, which does not change afterwards.
 type Config struct {
 	Protocols
 	TLS    TLS
@@ -30,10 +30,10 @@ type Config struct {
 	Health     HTTP // /healthz and /readyz, without authentication
 
 	ProxyProtocol bool     // every connection begins with a PROXY protocol header
-	ProxyTrusted  []string // networks, in the format of netip.ParsePrefix, whose connections may begin with one
+	ProxyTrusted  []string // networks, in the format of netip.ParsePrefix, whose connections may begin with that header
 
 	HandshakeTimeout    time.Duration // from accept to connection.open-ok; 0: no limit
-	TLSHandshakeTimeout time.Duration // part of it for TLS
+	TLSHandshakeTimeout time.Duration // the part of HandshakeTimeout for TLS
 
 	Heartbeat       time.Duration // offered in connection.tune, whole seconds; 0: no heartbeats
 	FrameMax        uint32        // bytes including header and end octet, offered in connection.tune; 0: no limit
@@ -90,8 +90,8 @@ type Config struct {
 	DataDir    string // folder of all data of the node
 	PIDFile    string // contains the process's ID while the node runs; "": none
 	CacheBytes int64  // messages kept in memory, in all queues together
-	InboxBytes int64  // message bodies in one queue's inbox; above it publishers wait
-	// Message bodies waiting to be written to one connection; above it consumers without prefetch wait.
+	InboxBytes int64  // message bodies in one queue's inbox above which publishers wait
+	// Message bodies waiting to be written to one connection; above this limit, consumers without prefetch wait.
 	OutboxBytes int64
 	CommitDelay int // milliseconds that a write of messages may wait for more; 0: none
 

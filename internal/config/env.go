@@ -8,14 +8,14 @@ import (
 	"strings"
 )
 
-// Environment variables that name files. Warren's own take precedence over RabbitMQ's.
+// Environment variables that name files. Warren's own variables take precedence over RabbitMQ's.
 const (
 	fileVariable  = "WARREN_CONFIG_FILE"
 	filesVariable = "WARREN_CONFIG_FILES"
 )
 
-// FilesOf returns the files that the environment names, for Sources.Files. These are RabbitMQ's RABBITMQ_CONFIG_FILE,
-// where the extension .config or .conf is optional, RABBITMQ_CONFIG_FILES, a folder or a pattern, and
+// FilesOf returns the files that the environment names, for Sources.Files. The variables are RabbitMQ's:
+// RABBITMQ_CONFIG_FILE (the extension .config or .conf is optional), RABBITMQ_CONFIG_FILES (a folder or a pattern), and
 // RABBITMQ_ADVANCED_CONFIG_FILE.
 func FilesOf(env []string) []string {
 	get := func(names ...string) string {

@@ -108,7 +108,7 @@ func (l *loader) include(where, file, pattern string) {
 }
 
 // splitLine splits a line into key and value. The key is empty for empty lines and comments. As in RabbitMQ a # starts
-// a comment anywhere, so a value that contains one must be in single quotes.
+// a comment anywhere, so a value that contains a # must be in single quotes.
 func splitLine(line string) (key, value string, err error) {
 	line = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff"))
 	if line == "" || line[0] == '#' {

@@ -289,7 +289,7 @@ func milliseconds(field func(*Config) *int64) setter {
 	}
 }
 
-// noEffect is returned by the Set of a setting that has no effect. It causes a warning.
+// noEffect is returned by the Set of a setting that has no effect. The loader logs a warning.
 type noEffect struct{ why string }
 
 func (e noEffect) Error() string { return "has no effect in Warren: " + e.why }
@@ -298,12 +298,12 @@ func (e noEffect) Error() string { return "has no effect in Warren: " + e.why }
 // previous value.
 type unknown struct{ error }
 
-// nearest is returned if a different value was stored than the one given.
+// nearest is returned if a value was out of range, and the nearest valid value was stored instead.
 type nearest string
 
 func (n nearest) Error() string { return string(n) }
 
-// ifKnown turns the errors of set into unknown.
+// ifKnown turns the errors of set into ignoredValue, so that they only cause warnings.
 func ifKnown(set setter) setter {
 	return func(c *Config, part, value string) error {
 		if err := set(c, part, value); err != nil {

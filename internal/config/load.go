@@ -20,8 +20,8 @@ type Warning struct {
 // String returns place and text, for logs.
 func (w Warning) String() string { return w.Where + ": " + w.Text }
 
-// Sources are the places that settings are read from, in increasing order of precedence: the files in their order,
-// though those with Erlang terms come last, then the environment, then Flags.
+// Sources are the places that settings are read from, in increasing order of precedence: the files in the format of
+// rabbitmq.conf, the files with Erlang terms, the environment, and Flags.
 type Sources struct {
 	Files []string     // files, or folders of which all *.conf files are read, sorted by name
 	Env   []string     // "NAME=value", as from os.Environ
@@ -86,7 +86,7 @@ func (s Sources) Load() (*Config, []Warning, error) {
 type loader struct {
 	c        *Config
 	table    []Setting
-	reading  []string         // files being read, each included by the one before
+	reading  []string         // files being read, each included by the previous file
 	given    []Assignment     // from all sources so far
 	set      map[string]Value // by full key
 	sealed   []Assignment     // encrypted, to be decrypted at the end
@@ -109,8 +109,8 @@ func (l *loader) finish(s Sources) (*Config, error) {
 	return l.c, nil
 }
 
-// onlyTLS selects a service's listeners as RabbitMQ does. With a certificate it listens with TLS even if no port is
-// set, and then it listens without TLS only if that is configured.
+// onlyTLS selects a service's listeners as RabbitMQ does. A service with a certificate listens with TLS even if no TLS
+// port is set. A service with TLS listens without TLS only if that is configured explicitly.
 func (l *loader) onlyTLS(service, port string) {
 	certificate, secure := service+".ssl.certfile", service+".ssl.port"
 	if l.below(certificate) && !l.below(secure) {
@@ -301,7 +301,7 @@ func (l *loader) fault(where string, err error) {
 	l.faults = append(l.faults, fmt.Errorf("%s: %w", where, err))
 }
 
-// proposal suggests a known key that is similar to an unknown one, or returns "".
+// proposal suggests a known key that is similar to the unknown key, or returns "".
 func (l *loader) proposal(key string) string {
 	best, least := "", 1+len(key)/8
 	for i := range l.table {
@@ -317,8 +317,8 @@ func (l *loader) proposal(key string) string {
 	return "; did you mean " + best + "?"
 }
 
-// spellings returns the keys of a setting to compare with a misspelt key. The variable word is that of key, or each of
-// the allowed words.
+// spellings returns the keys of a setting to compare with a misspelt key. The variable word is taken from key, or is
+// each of the allowed words.
 func (s *Setting) spellings(key string) []string {
 	if !s.List() {
 		return []string{s.Key}

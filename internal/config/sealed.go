@@ -45,8 +45,8 @@ func decoding() []Setting {
 	}
 }
 
-// seal sets an encrypted value aside until all sources are read, because the passphrase may come later. It reports
-// whether a is encrypted. Of several values for a key the last one counts, encrypted or not.
+// seal defers an encrypted value until all sources are read, because the passphrase may come later. It reports whether
+// a is encrypted. If a key has several values, the last value wins, encrypted or not.
 func (l *loader) seal(a Assignment) bool {
 	l.sealed = slices.DeleteFunc(l.sealed, func(b Assignment) bool { return b.Key == a.Key })
 	if !strings.HasPrefix(a.Value, sealedPrefix) || strings.HasPrefix(a.Key, "config_entry_decoder.") {
@@ -56,7 +56,7 @@ func (l *loader) seal(a Assignment) bool {
 	return true
 }
 
-// open decrypts and stores the values that seal has set aside.
+// open decrypts and stores the values that deferEncrypted has collected.
 func (l *loader) open() {
 	if l.sealed == nil {
 		return
@@ -69,7 +69,7 @@ func (l *loader) open() {
 		}
 		if err != nil {
 			l.fault(a.Where, fmt.Errorf("%s: %w", a.Key, err))
-			return // the others would fail for the same reason
+			return // the other values would fail for the same reason
 		}
 		s, part := l.find(a.Key)
 		a.Value, a.opened = v.Text, true

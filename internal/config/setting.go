@@ -16,14 +16,14 @@ type Setting struct {
 	Default string
 	// Doc describes the setting in full sentences, with the unit.
 	Doc string
-	// Set stores value. part is the word in place of the one with $, else ""; two are joined by wordBreak. The error
+	// Set stores value. part is the key's variable word, or "". Two variable words are joined by wordBreak. The error
 	// describes valid values; the caller adds the place.
 	Set func(c *Config, part, value string) error
-	// Clear, if not nil, removes the default of a list. It is called before the first entry is set.
+	// Clear, if not nil, removes the default of a list. Clear is called before the first entry is set.
 	Clear func(c *Config)
 	// Words are the allowed values of the variable word; nil: any.
 	Words []string
-	// Live settings take effect at a reload, others at the next start.
+	// Live settings take effect at a reload, other settings at the next start.
 	Live bool
 	// Secret values are never displayed.
 	Secret bool

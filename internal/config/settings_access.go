@@ -187,7 +187,7 @@ func defaultPolicies() []Setting {
 		}})
 }
 
-// named returns the entry of a list with the given name. If there is none it appends a copy of blank.
+// named returns the entry of a list with the given name. If there is no such entry, named appends a copy of blank.
 func named[T any](list *[]T, name string, of func(*T) *string, blank T) *T {
 	for i := range *list {
 		if *of(&(*list)[i]) == name {

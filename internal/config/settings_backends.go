@@ -74,7 +74,7 @@ func address(field func(c *Config, part string) *string, schemes ...string) sett
 				}
 			}
 		}
-		// Not with the value, which may contain a password.
+		// The error leaves out the value, which may contain a password.
 		return fmt.Errorf("it must be a URL that begins with %s://", strings.Join(schemes, ":// or "))
 	}
 }

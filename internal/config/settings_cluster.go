@@ -22,11 +22,11 @@ const (
 	ClusterPlain     = "none"
 	ClusterAutoTLS   = "auto"         // like ClusterSecretTLS, except with nodes that have no TLS
 	ClusterSecretTLS = "secret"       // keys are derived from the secret
-	ClusterFileTLS   = "certificates" // keys are those in the field TLS
+	ClusterFileTLS   = "certificates" // keys are those of Config.TLS
 )
 
-// Cluster configures the cluster that the node belongs to. Without a Secret the node is alone, and the other fields are
-// ignored.
+// Cluster configures the cluster that the node belongs to. Without a Secret the node is standalone, and the other
+// fields are ignored.
 type Cluster struct {
 	Secret      string // shared by all nodes
 	OtherSecret string // accepted too, while the secret is being replaced
@@ -40,7 +40,7 @@ type Cluster struct {
 	Seeds []string // addresses where a new node looks for others, see cluster.Discover
 	Size  int      // number of nodes that must have found each other before they form a new cluster
 
-	Pods     Kubernetes // used instead of Seeds if ByPods
+	Pods     Kubernetes // used instead of Seeds if ByKubernetes
 	Pause    int        // between two attempts, in milliseconds
 	Patience int        // number of attempts to reach Kubernetes, and of a pod to find others
 
@@ -55,7 +55,7 @@ func (c *Cluster) ByDNS() bool { return c.kind == byDNS }
 // ByPods reports whether the nodes are found through Kubernetes.
 func (c *Cluster) ByPods() bool { return c.kind == byPods }
 
-// Looks reports whether the node looks for others.
+// Looks reports whether the node searches for other nodes.
 func (c *Cluster) Looks() bool { return len(c.Seeds) > 0 || c.ByPods() }
 
 // Ways of finding other nodes.

@@ -158,7 +158,7 @@ func (l *loader) checkLDAP() {
 		l.fault(l.where("auth_ldap.use_starttls"), errors.New("it cannot be combined with auth_ldap.use_ssl"))
 	}
 	for key, b := range map[string]Bind{"auth_ldap.dn_lookup_bind": c.LookupBind, "auth_ldap.other_bind": c.OtherBind} {
-		if (b.DN == "") != (b.Password == "") { // a directory takes an empty password as an anonymous login
+		if (b.DN == "") != (b.Password == "") { // a directory treats an empty password as an anonymous login
 			l.fault(key, fmt.Errorf("needs both %s.user_dn and %s.password", key, key))
 		}
 	}

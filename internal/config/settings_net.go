@@ -6,7 +6,7 @@ import (
 )
 
 // The settings are defined in the settings_*.go files, with a function for each heading. Keys that exist in RabbitMQ
-// have its name, default and unit. Warren's own begin with "warren.".
+// have RabbitMQ's name, default and unit. Warren's own keys begin with "warren.".
 
 func listeners() (out []Setting) {
 	for _, p := range protocols {

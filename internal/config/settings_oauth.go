@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// OAuth configures the back end that takes tokens.
+// OAuth configures the back end that accepts tokens.
 type OAuth struct {
 	RequireExpiry bool // tokens without exp are refused
 	VerifyIssuer  bool // iss must name the provider's Issuer, if that is set
@@ -24,7 +24,7 @@ type OAuth struct {
 type ResourceServer struct {
 	ID             string
 	ScopePrefix    string
-	Type           string              // of the authorization_details that count; "": none do
+	Type           string              // of the authorization_details that grant rights; "": none
 	ScopeClaims    []string            // further claims with scopes
 	UsernameClaims []string            // preferred to sub and client_id
 	Aliases        map[string][]string // scopes by their aliases
@@ -82,8 +82,8 @@ type serverLines struct {
 	aliasScopes        map[string]string // likewise
 }
 
-// ResourceServers returns the audiences, that of auth_oauth2.resource_server_id first. The others inherit the settings
-// that they lack from it. Provider is nil if there is none of the given name.
+// ResourceServers returns the audiences, beginning with the root audience of auth_oauth2.resource_server_id. The other
+// audiences inherit missing settings from the root. Provider is nil if no provider has the given name.
 func (o *OAuth) ResourceServers() (out []ResourceServer) {
 	root, yes := cmp.Or(o.servers[""], new(serverLines)), true
 	for _, name := range slices.Sorted(maps.Keys(o.servers)) {
@@ -249,8 +249,8 @@ func providerSettings(prefix string, of func(c *Config, name string) *Provider) 
 	return append(out, serverTrust(prefix+"https", "the provider", tls)...)
 }
 
-// checkProviderURLs refuses addresses without TLS, unless they are allowed. A setter cannot do that, because the
-// permission may stand in a later line.
+// checkProviderURLs refuses addresses without TLS, unless they are allowed. A setter cannot do that, because
+// warren.oauth_allow_http may be set in a later line.
 func (l *loader) checkProviderURLs() {
 	o := &l.c.Backends.OAuth
 	for _, name := range slices.Sorted(maps.Keys(o.providers)) {

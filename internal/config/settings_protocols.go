@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Protocols are the ports of all that clients speak. A protocol is a field here and an entry in protocols.
+// Protocols has the ports of all client protocols. A protocol is a field here and an entry in protocols.
 type Protocols struct {
 	Ports       // AMQP 0-9-1
 	StreamPorts Ports
@@ -21,25 +21,25 @@ var protocols = []protocol{
 		clear: func(c *Config) { c.StreamPorts.Listeners, c.Stream.FollowsAMQP = nil, false }},
 }
 
-// A protocol is what clients speak at ports of their own.
+// A protocol is a client protocol with ports of its own.
 type protocol struct {
 	prefix    string // of its settings
 	name      string
-	listeners string // by default, in the clear
+	listeners string // the default listeners without TLS
 	unset     string // describes the default if listeners cannot
-	tlsPort   string // the usual one
+	tlsPort   string // the usual port for TLS
 	ports     func(*Config) *Ports
 	clear     func(*Config) // removes the listeners without TLS, including the default
 }
 
-// Ports are where clients of a protocol come in.
+// Ports are the listeners of one protocol.
 type Ports struct {
 	Listeners    []Listener // without TLS
 	TLSListeners []Listener // with TLS, configured by Config.TLS
 	TCP          TCP
 }
 
-// HasTLS reports whether clients may come over TLS.
+// HasTLS reports whether any protocol has a listener with TLS.
 func (c *Config) HasTLS() bool {
 	return slices.ContainsFunc(protocols, func(p protocol) bool { return len(p.ports(c).TLSListeners) > 0 })
 }

@@ -21,7 +21,7 @@ type SignOn struct {
 type SignOnClient struct {
 	Server      ResourceServer
 	Label       string            // of the button
-	ID, Secret  string            // of the client; Secret is "" for a public one
+	ID, Secret  string            // of the client; Secret is "" for a public client
 	Scopes      string            // requested, separated by spaces
 	ProviderURL string            // the issuer; with ByProvider, the page at which logins begin
 	MetadataURL string            // "": below ProviderURL
@@ -33,7 +33,7 @@ type SignOnClient struct {
 	disabled      bool
 }
 
-// lacks returns the setting without which the client cannot work, "" if it has all.
+// lacks returns the setting without which the client cannot work, "" if none is missing.
 func (c *SignOnClient) lacks() string {
 	p := c.Server.Provider
 	endpoints := c.MetadataURL != "" || p.AuthorizationURL != "" && p.TokenURL != ""
@@ -56,8 +56,8 @@ func (c *Config) SignOnClients() (out []SignOnClient) {
 	return out
 }
 
-// allSignOnClients returns a client for each resource server that is not disabled. They inherit the settings that they
-// lack from those directly below management.
+// allSignOnClients returns a client for each resource server that is not disabled. The clients inherit missing settings
+// from the keys directly below management.
 func (c *Config) allSignOnClients() (out []SignOnClient) {
 	s := &c.API.SignOn
 	if !s.Enabled {
@@ -155,7 +155,8 @@ func signOnClientSettings(prefix string, of func(c *Config, name string) *SignOn
 	}
 }
 
-// checkSignOn warns of the clients that cannot work. As in RabbitMQ these are left out, and the others remain.
+// checkSignOn warns of the clients that cannot work. As in RabbitMQ, these clients are left out, and the other clients
+// remain.
 func (l *loader) checkSignOn() {
 	api, tokens := &l.c.API, l.c.Backends.Uses(BackendOAuth)
 	if len(l.faults) > 0 {

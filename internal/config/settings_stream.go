@@ -30,9 +30,10 @@ type Advertised struct {
 	Port int
 }
 
-// DefaultStreamListeners returns the stream listeners of a node for which none are configured: one for each AMQP
-// listener without TLS, on the same interface, so that no client gains access that it did not have. The ports 5672 to
-// 5679 give 5552 to 5559. Others give port 0, because any fixed one might belong to a program that starts later.
+// DefaultStreamListeners returns the stream listeners of a node that has none configured. Each AMQP listener without
+// TLS gets a stream listener on the same interface, so that no client gains access that it did not have. The AMQP ports
+// 5672 to 5679 give 5552 to 5559. Other AMQP ports give port 0, because any fixed port might belong to a program that
+// starts later.
 func (c *Config) DefaultStreamListeners() (out []Listener) {
 	if !c.Stream.FollowsAMQP || len(c.StreamPorts.Listeners) > 0 {
 		return nil

@@ -25,7 +25,7 @@ type replacement struct {
 var errCircle = errors.New("it leads back to itself")
 
 // substitute replaces the references in the values of files, which have one assignment per key. A reference that cannot
-// be resolved sets fault. It is reported only if the setting is used.
+// be resolved sets fault. The fault is reported only if the setting is used.
 func substitute(files []Assignment, env []string) []Assignment {
 	s := substitution{settings: map[string]Assignment{}, env: env, known: map[string]replacement{}}
 	for _, a := range files {
@@ -83,7 +83,7 @@ func (s *substitution) lookUp(name string) (string, error) {
 	if r, ok := s.known[name]; ok {
 		return r.text, r.fault
 	}
-	s.known[name] = replacement{fault: fmt.Errorf("$(%s): %w", name, errCircle)} // detects circles
+	s.known[name] = replacement{fault: fmt.Errorf("$(%s): %w", name, errCircle)} // detects cycles
 	var r replacement
 	if a, ok := s.settings[strings.ReplaceAll(name, `\.`, ".")]; ok {
 		r.text, r.fault = s.value(a)

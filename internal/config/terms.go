@@ -12,8 +12,8 @@ import (
 )
 
 // The files rabbitmq.config and advanced.config contain Erlang terms: [{application, [{name, value}]}]. Each {name,
-// value} is converted to the equivalent lines of a rabbitmq.conf. As in RabbitMQ it replaces all of the lines for that
-// setting.
+// value} is converted to the equivalent lines of a rabbitmq.conf. As in RabbitMQ, the term replaces all of the lines
+// for that setting.
 
 // renamed maps paths of applications and settings to their different names in a rabbitmq.conf. The first match applies.
 var renamed = func() (out [][2]string) {
@@ -210,8 +210,8 @@ func (l *loader) readArguments(env []string) {
 	}
 }
 
-// ignoreArgument reports an argument for the Erlang runtime. Those that protect the traffic between nodes cause a
-// warning, without their values, which may be secret.
+// ignoreArgument reports an argument for the Erlang runtime. An argument that protects the traffic between nodes causes
+// a warning. The warning leaves out the value, which may be secret.
 func (l *loader) ignoreArgument(where string, a []string) {
 	switch {
 	case a[0] == "-setcookie":
@@ -332,7 +332,7 @@ func (t *terms) addAddresses(key string, addresses []erlang.Term) {
 	}
 }
 
-// addNames adds a set of names, which replaces the name that it has by default.
+// addNames adds a set of names, which replaces the default name byDefault.
 func (t *terms) addNames(key, byDefault string, names []erlang.Term) {
 	t.line(key+"."+byDefault, "false")
 	for _, name := range names {

@@ -16,7 +16,7 @@ var backendNames = strings.NewReplacer(".extra_scopes_source", ".additional_scop
 	".server_name_indication", ".sni")
 
 // addBackend adds the lines for a setting of a back end that has a form of its own in Erlang terms. It reports whether
-// the setting is one of these.
+// the setting has such a form.
 func (t *terms) addBackend(path string, v erlang.Term) bool {
 	key := confKey(path)
 	oauth := strings.HasPrefix(key, "auth_oauth2.")

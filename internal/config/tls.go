@@ -99,7 +99,7 @@ func tlsVersion(field func(*Config) *TLS) setter {
 	}
 }
 
-// cipher adds a cipher suite, by its IANA name or OpenSSL's. The latter omits the words TLS, WITH and CBC, and has
+// cipher adds a cipher suite, by its IANA name or OpenSSL's. OpenSSL's name omits the words TLS, WITH and CBC, and has
 // AES128 for AES_128.
 func cipher(field func(*Config) *TLS) setter {
 	// For CHACHA20_POLY1305 OpenSSL's name omits the hash as well.

@@ -112,7 +112,7 @@ func clientTLSOptions(prefix, whom string, field func(c *Config, part string) *C
 				" is reached.",
 			Set: func(c *Config, _, value string) error {
 				of(c).ServerName = value
-				if value == "none" { // RabbitMQ takes it as unset, and so checks the name
+				if value == "none" { // RabbitMQ treats none as unset, and so checks the name
 					of(c).ServerName = ""
 				}
 				return nil

@@ -37,7 +37,7 @@ func (v Value) masked() Value {
 	return v
 }
 
-// maskedURL hides the parts of a URL in which a service may take its key: the login and the query.
+// maskedURL hides the parts of a URL that may contain a service's key: the login and the query.
 func maskedURL(text string) string {
 	u, err := url.Parse(text)
 	if err != nil || u.Host == "" || u.User == nil && u.RawQuery == "" {
@@ -52,8 +52,8 @@ func maskedURL(text string) string {
 	return u.Redacted()
 }
 
-// Reload reads the sources again. In next, live settings have their new values and all others those of c. changed lists
-// all settings that differ, with the values from the sources. After an error c remains valid.
+// Reload reads the sources again. In next, live settings have their new values and all other settings keep the values
+// of c. changed lists all settings that differ, with the values from the sources. After an error c remains valid.
 func (c *Config) Reload() (next *Config, changed []Value, warnings []Warning, err error) {
 	fresh, warnings, err := c.sources.Load()
 	if err != nil {
@@ -74,7 +74,8 @@ func (c *Config) Reload() (next *Config, changed []Value, warnings []Warning, er
 	return next, c.changed(fresh), warnings, err
 }
 
-// changed returns the values that are new or different in next, and those that no longer exist, without a value.
+// changed returns the values that are new or different in next, and the settings that next no longer has, with an empty
+// value.
 func (c *Config) changed(next *Config) []Value {
 	now := map[string]Value{}
 	for _, v := range c.values {

@@ -1,6 +1,6 @@
 // Package definitions reads and writes the definitions files of RabbitMQ 3.x and 4.x, which contain all declarations
-// and settings as JSON. It handles the format, which differs between versions, and not the meaning of the entries:
-// internal/broker imports and exports them.
+// and settings as JSON. The package handles the format, which differs between versions, and not the meaning of the
+// entries. internal/broker imports and exports the entries.
 package definitions
 
 import (
@@ -30,7 +30,7 @@ type Document struct {
 	Exchanges        []Exchange        `json:"exchanges"`
 	Bindings         []Binding         `json:"bindings"`
 
-	Unread []error `json:"-"` // one for each entry that Parse has left out because it is invalid
+	Unread []error `json:"-"` // an error for each invalid entry that Parse has left out
 }
 
 // A User has a Password or a PasswordHash. Permissions, by vhost, may be given here instead of in the Document.
@@ -65,7 +65,8 @@ type VHostMeta struct {
 	Protected        *bool   `json:"protected_from_deletion,omitempty"`
 }
 
-// Limits are a VHost's limits by name. Some versions write them in addition to the parameter.
+// Limits are a VHost's limits by name. Some versions of RabbitMQ write the limits here as well as in the parameter
+// vhost-limits.
 type Limits map[string]any
 
 // UnmarshalJSON accepts an object, as written by 4.3, and a list of objects with name and value or of pairs, as written
@@ -212,7 +213,7 @@ func (v *Value) UnmarshalJSON(b []byte) (err error) {
 // MarshalJSON writes the value in the same form.
 func (v Value) MarshalJSON() ([]byte, error) { return []byte(term.JSON(v.Any)), nil }
 
-// An Object contains values by name. RabbitMQ sometimes writes an empty one as a list.
+// An Object contains values by name. RabbitMQ sometimes writes an empty Object as a list.
 type Object map[string]any
 
 // UnmarshalJSON accepts an object or an empty list.
@@ -248,7 +249,7 @@ func (o Object) MarshalJSON() ([]byte, error) {
 	return []byte(term.JSON(map[string]any(o))), nil
 }
 
-// Words are a list of strings. In older files it is one string with commas.
+// Words are a list of strings. Older files have one string with commas instead.
 type Words []string
 
 // MarshalJSON writes a list, even if it is empty.

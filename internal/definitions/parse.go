@@ -34,8 +34,8 @@ func (e *Error) Error() string { return e.Entry + ": " + e.Err.Error() }
 // Unwrap returns the fault.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Parse parses a document. It ignores unknown members. It leaves out invalid entries, and adds an *Error for each to
-// Unread. If the text is not JSON, the error names the line.
+// Parse parses a document. It ignores unknown members. It leaves out invalid entries, and adds an *Error for each such
+// entry to Skipped. If the text is not JSON, the error names the line.
 func Parse(data []byte) (*Document, error) {
 	if at := misspelt(data); at >= 0 {
 		return nil, fmt.Errorf("the definitions are not UTF-8: line %d", line(data, at))
@@ -105,8 +105,8 @@ func incomplete(section string, e json.RawMessage) error {
 	return nil
 }
 
-// parseSection decodes one member into f. If that fails it decodes the entries of a list one by one, and leaves out
-// those that are invalid.
+// parseSection decodes one member into f. If that fails, parseSection decodes the entries of a list one by one, and
+// leaves out the invalid entries.
 func parseSection(name string, raw json.RawMessage, f reflect.Value) (wrong []error) {
 	err := json.Unmarshal(raw, f.Addr().Interface())
 	if err == nil && !hasNameless(name, f) && needed[name] == nil {
@@ -154,7 +154,7 @@ func hasNameless(section string, f reflect.Value) bool {
 }
 
 // nameOf returns an entry's name, quoted, after a space. The rest of the entry is left out, because errors are logged
-// and it may contain a password.
+// and the entry may contain a password.
 func nameOf(e json.RawMessage) string {
 	var named struct{ Name string }
 	json.Unmarshal(e, &named)

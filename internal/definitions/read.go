@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// In returns a copy of d, the definitions of a single vhost, in which all entries belong to the one called vhost.
+// In returns a copy of d, the definitions of a single vhost, in which all entries belong to the given vhost.
 func (d *Document) In(vhost string) *Document {
 	out := &Document{
 		RabbitVersion: d.RabbitVersion,
@@ -52,7 +52,8 @@ func complete[T any](list *[]T) {
 	}
 }
 
-// Hashing returns the algorithm of u's password hash: the specified one, or the default of the document's version.
+// Hashing returns the algorithm of u's password hash: the algorithm that u specifies, or else the default of the
+// document's version.
 func (d *Document) Hashing(u *User) string {
 	if u.HashingAlgorithm != "" || d.RabbitVersion == "" {
 		return u.HashingAlgorithm

@@ -17,7 +17,7 @@ const (
 	None     = slog.Level(64)
 )
 
-// Unset is the level of a sink or category without its own: the more general one applies.
+// Unset is the level of a sink or category without a level of its own. The more general level applies then.
 const Unset = slog.Level(-1 << 31)
 
 // A Log is the log of one node. Create it with New or Open.
@@ -75,7 +75,7 @@ func (l *Log) Logger() *slog.Logger {
 }
 
 // Attach calls take for each entry of at least the given level, until detach is called. take runs in the goroutine that
-// logs, one call at a time. It must return soon, and must not log.
+// logs, one call at a time. take must return quickly, and must not log.
 func (l *Log) Attach(least slog.Level, format Format, take func(Line)) (detach func()) {
 	return l.attach(&sink{format: format}, least, take)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 )
 
-// Open returns a log with the destinations in the settings. Close it when nothing logs any more.
+// Open returns a log with the destinations in the settings. Close the log when nothing logs any more.
 func Open(cfg config.Log) (*Log, error) {
 	l := New()
 	if cfg.Console.On {
@@ -61,8 +61,8 @@ func (l *Log) openFile(path, category string, cfg config.Log, r config.Rotation)
 	return nil
 }
 
-// toFile is like writer, but tells how many entries it could not write, as soon as it can write again. Otherwise a full
-// disk would leave a gap in the audit log that nobody notices.
+// toFile is like writer, but counts the entries that it cannot write, and logs their number as soon as writing works
+// again. Otherwise a full disk would leave a gap in the audit log that nobody notices.
 func (l *Log) toFile(w io.Writer, format Format) func(Line) {
 	h := &handler{log: l, category: l.category("default")}
 	var buf []byte

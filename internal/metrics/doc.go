@@ -1,10 +1,10 @@
-// Package metrics exports the broker's metrics for Prometheus. They have the names and labels of RabbitMQ's metrics, so
-// that its dashboards and alerts keep working. Metrics that RabbitMQ lacks begin with warren_. internal/node creates
+// Package metrics exports the broker's metrics for Prometheus. The metrics have RabbitMQ's names and labels, so that
+// RabbitMQ's dashboards and alerts keep working. Metrics that RabbitMQ lacks begin with warren_. internal/node creates
 // the Handler and listens for requests.
 //
-// The metrics are defined in tables (node.go, objects.go): a family has a name, a help text and the source of its
-// value. A scrape reads the broker's counters once, and writes the text as it goes. It waits for no queue and no
-// connection. The Go runtime and the process are covered by Prometheus' own collectors.
+// The metrics are defined in tables (families.go, streams.go and others): a family has a name, a help text and the
+// source of its value. A scrape reads the broker's counters once, and writes the text as it goes. A scrape waits for no
+// queue and no connection. The Go runtime and the process are covered by Prometheus' own collectors.
 //
 // Nothing is counted here: internal/stats and internal/broker do that.
 package metrics

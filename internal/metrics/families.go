@@ -15,8 +15,8 @@ type group struct {
 	families []family
 }
 
-// An object is the type of object that a group's families describe. They have a value for each object, or one total for
-// the node.
+// An object is the type of object that a group's families describe. The families have a value for each object, or one
+// total for the node.
 type object uint8
 
 const (
@@ -40,8 +40,8 @@ type family struct {
 	own   bool                // not in RabbitMQ
 	added bool                // the node's total is the sum over all objects, computed in each scrape
 
-	highest bool  // with added: the highest value instead of the sum
-	noTotal bool  // it has values for single objects only
+	highest bool  // with summed: the highest value instead of the sum
+	noTotal bool  // the family has values for single objects only
 	scope   scope // of a family for queues
 }
 
@@ -66,7 +66,7 @@ func backlog(families []family) []family {
 	return families
 }
 
-// fullName returns the name with its prefix: the given one, or Warren's own.
+// fullName returns the name with its prefix: the given prefix, or warren_ for Warren's own families.
 func (f *family) fullName(prefix string) string {
 	if f.own {
 		return "warren_" + f.name
@@ -267,8 +267,9 @@ func deliveries(of string) []family {
 	}
 }
 
-// raft returns the families for RabbitMQ's quorum queues. Here they describe the message log, which makes the messages
-// of quorum queues safe: how many were written, are safe, and need not be kept any more.
+// raft returns the families for RabbitMQ's quorum queues. In Warren these families describe the message log, which
+// makes the messages of quorum queues durable. They count the messages that were written, that are durable, and that
+// need not be kept any more.
 func raft(term, written, committed, snapshot, latency string) []family {
 	return []family{
 		{name: term, kind: gauge, help: "Changes of leadership: none on a single node.", node: none},

@@ -9,7 +9,7 @@ import (
 )
 
 // Only the queues, exchanges and vhosts that use order by key, deduplication or transactional messages have series
-// about them, so that these cost the others nothing in Prometheus.
+// about these features. So the features cost other users nothing in Prometheus.
 
 // uses is the part of a row about order by key and deduplication.
 type uses struct {

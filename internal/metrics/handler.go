@@ -44,14 +44,14 @@ type Handler struct {
 	scrapes chan struct{} // has an element for each scrape that is being answered
 }
 
-// A scrape needs no login, and holds the numbers of all objects until its client has read them. So only a few run at a
-// time, and a client that does not read loses its place.
+// A scrape needs no login, and holds the values of all objects in memory until its client has read them. So only a few
+// scrapes run at a time, and the scrape of a client that does not read times out.
 const (
 	scrapesMax   = 4
 	writeTimeout = 5 * time.Second // for each pageBuffer
 )
 
-// A timedWriter gives each write writeTimeout, and all of them together the time until end.
+// A timedWriter gives each write writeTimeout, and all writes together the time until end.
 type timedWriter struct {
 	http.ResponseWriter
 	end time.Time

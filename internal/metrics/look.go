@@ -39,7 +39,7 @@ func (h *Handler) look() *look {
 	}
 	l.protocols = b.ByProtocol()
 	l.amqp, l.stream = l.totalsOf(broker.LabelAMQP), l.totalsOf(broker.LabelStream)
-	l.types[queue.Stream].Values[stats.DeliverNoAck] = 0 // they are in l.stream
+	l.types[queue.Stream].Values[stats.DeliverNoAck] = 0 // these deliveries are in l.stream
 	if h.opt.Log != nil {
 		l.log = h.opt.Log.Stats()
 	}
@@ -54,8 +54,8 @@ func (l *look) totalsOf(label string) *stats.Values {
 	return &l.protocols[i].Values
 }
 
-// countReaders divides the consumers of streams by protocol. Streams count them all alike, on the serving node, so they
-// are counted again on their own nodes.
+// countReaders divides the consumers of streams by protocol. A stream counts its consumers on its leader, regardless of
+// their protocol. So the consumers are counted again here, on the nodes that they are connected to.
 func (l *look) countReaders(amqp, stream int64) {
 	l.amqp[stats.Consumers] = amqp + max(0, l.amqp[stats.Consumers]-l.types[queue.Stream].Values[stats.Consumers])
 	l.stream[stats.Consumers] = stream

@@ -6,7 +6,7 @@ import "time"
 type Member struct {
 	Name string
 	Slow bool          // it stores messages far more slowly than the others
-	Skew time.Duration // how far its time is ahead of this node's
+	Skew time.Duration // how far the member's time is ahead of this node's
 }
 
 // members writes the metrics about each node of the cluster.

@@ -42,7 +42,7 @@ type matrix struct {
 	read   bool  // a stream has consumers, which may be on this node
 	oldest int64 // arrival of the message that has waited longest, in Unix milliseconds; 0: none waits
 
-	onChannels int64 // for readers only: those that speak AMQP
+	onChannels int64 // for readers only: the consumers that use AMQP
 }
 
 // add adds the values of an object, whose labels have just been appended.

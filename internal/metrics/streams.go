@@ -6,10 +6,10 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A stream keeps the messages that were read, so their number and age say nothing about a backlog. Its figures
+// A stream keeps the messages that were read, so their number and age say nothing about a backlog. A stream's metrics
 // therefore have their own names, and the lag of consumers takes the place of the backlog.
 
-// segments is a counter because RabbitMQ declares it as one, although it falls.
+// segments is a counter because RabbitMQ declares the metric as a counter, although its value can fall.
 var segments = family{name: "stream_segments", kind: counter, scope: onlyStreams,
 	help:  "Segments that the messages of streams would fill; Warren keeps them in the node's message log.",
 	added: true, each: func(r *row) float64 { return float64(r.segments) }}
@@ -52,7 +52,7 @@ var readerFamilies = []family{
 // retained returns the number of messages in the streams that the node leads.
 func (l *look) retained() float64 { return float64(l.types[queue.Stream].Values[stats.Ready]) }
 
-// addReaders adds a client's consumers of streams, except for those that wait for their turn: they have no offset.
+// addReaders adds a client's consumers of streams, except for inactive members of a group, which have no offset.
 func (m *matrix) addReaders(client broker.Client, r *row) {
 	for _, c := range broker.ConsumersOf(client) {
 		if c.Stream && c.Channel != 0 {

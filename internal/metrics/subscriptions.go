@@ -5,8 +5,8 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// progress is the part of a row about subscriptions, kept messages and selectors. Only the queues that have these
-// have series about them.
+// progress is the part of a row about subscriptions, kept messages and selectors. Only the queues that use these
+// features have series about them.
 type progress struct {
 	subscription queue.SubscriptionStats
 	keeps        bool

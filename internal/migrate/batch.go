@@ -31,7 +31,8 @@ func (b *brokenBatch) Error() string {
 }
 
 // moveBatches moves the job's messages in batches that fit into the destination. The first singles batches have one
-// message. So have those after a message that was often returned: each broken batch returns its messages again.
+// message each. So does a batch after a message that was often requeued, because each interrupted batch requeues its
+// messages once more.
 //
 // No message is published while deliveries are under way. A message that cannot be read ends the connection, and
 // acknowledgements that were in transit at that moment would be lost: the next run would copy those messages again.
@@ -67,18 +68,19 @@ func (j *job) moveBatches(l *limits, singles int) error {
 	return nil
 }
 
-// batchSize returns how many messages the job may hold at a time. It is an estimate: a broker tells the size of a
-// message only by delivering it.
+// batchSize returns how many messages the job may hold at a time. The result is an estimate: a broker reveals the size
+// of a message only by delivering the message.
 func (j *job) batchSize() int {
 	size := max(int64(j.largest), j.queue.average(), 1)
 	return int(max(1, min(prefetch, batchBytes/size)))
 }
 
-// receive returns a closed channel with up to n deliveries. It has fewer if other consumers have emptied the queue.
+// receive returns a closed channel with up to n deliveries. The channel has fewer if other consumers have emptied the
+// queue.
 func (j *job) receive(n int) (<-chan amqp.Delivery, error) {
 	batch := make(chan amqp.Delivery, n)
 	defer close(batch)
-	if j.queue.AutoDelete { // consuming would delete it afterwards, including messages that have just arrived
+	if j.queue.AutoDelete { // cancelling a consumer would delete the queue, with any new messages
 		return batch, j.get(batch)
 	}
 	if err := j.source.Qos(n, 0, false); err != nil {

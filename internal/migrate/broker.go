@@ -19,15 +19,16 @@ type Broker struct {
 	Name string         // for messages to the user
 	API  *client.Client // authenticated as an administrator
 	Host string         // host of the API; "": this machine
-	// URI; "": the address that the API reports. The user in it moves the messages; without one a temporary user does.
+	// URI; "": the address that the API reports. The user in the URI moves the messages. If the URI has no user, a
+	// temporary user does.
 	AMQP string
 
 	at   *url.URL
 	made bool // ourUser was created
 }
 
-// ourUser is the temporary user that moves messages. It may publish messages with another user's user-id, which must be
-// preserved.
+// ourUser is the temporary user that moves messages. This user has the tag impersonator, because the user-id of each
+// message must be preserved.
 const ourUser = "mqctl-migration"
 
 const logoutTime = 10 * time.Second

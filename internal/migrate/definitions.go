@@ -51,8 +51,8 @@ func (s *section) key(e object) string {
 	return string(b)
 }
 
-// define creates the definitions that only the old broker has. With try it only reports them. Existing definitions are
-// not changed, so that another run does not undo later changes.
+// define creates the definitions that only the old broker has. With try, define only reports these definitions.
+// Existing definitions are not changed, so that another run does not undo later changes.
 func (m *Migration) define(ctx context.Context, try bool) error {
 	old, err := document(ctx, m.Old)
 	if err != nil {
@@ -140,8 +140,8 @@ func entries(doc object, section string) (out []object) {
 	return out
 }
 
-// exclusive returns the old broker's exclusive queues. Its definitions do not contain them, but may contain bindings to
-// them.
+// exclusive returns the old broker's exclusive queues. The exported definitions do not contain these queues, but may
+// contain bindings to them.
 func (m *Migration) exclusive(ctx context.Context) (map[place]bool, error) {
 	every := *m
 	every.Queues = nil
@@ -179,7 +179,7 @@ func (m *Migration) wanted(old object, s *section, e object) bool {
 	return e["vhost"] == m.VHost
 }
 
-// covers reports whether is contains all members of e with the same values. It may have others.
+// covers reports whether is contains all members of e with the same values. is may have further members.
 func covers(is, e object) bool {
 	for name, v := range e {
 		if !reflect.DeepEqual(is[name], v) {
@@ -217,7 +217,8 @@ func (m *Migration) fit(ctx context.Context, doc object) error {
 	}
 }
 
-// drop removes the entry that a refusal names from doc. If it is an exchange or a queue, its bindings are removed too.
+// drop removes the entry that a refusal names from doc. If the entry is an exchange or a queue, its bindings are
+// removed too.
 func (m *Migration) drop(doc object, refusal string) bool {
 	for i := range sections {
 		s := &sections[i]

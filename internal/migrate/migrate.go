@@ -1,13 +1,16 @@
-// Package migrate moves definitions and messages from a RabbitMQ to a Warren, and messages back. mqctl calls it.
+// Package migrate moves definitions and messages from RabbitMQ to Warren, and can move messages back. mqctl calls this
+// package.
 //
-// It is a client of both brokers: of their management APIs, and by AMQP. Messages are moved queue by queue. A message
-// is acknowledged at one broker after the other has confirmed it, so nothing is lost if this program is interrupted or
-// killed. Messages in transit are then still at the head of their queue, where the next run continues. Streams keep
-// their messages, so they are copied (see stream.go). Warren stores the state between runs as global parameters: the
-// direction in which messages were moved last (see turn), and the offsets up to which streams are copied.
+// A migration is a client of both brokers, over their management APIs and over AMQP. Messages are moved queue by queue.
+// A message is acknowledged at the source only after the destination has confirmed it, so nothing is lost if this
+// program is interrupted or killed. Messages in transit are then still at the head of their queue, where the next run
+// continues. Streams keep their messages, so they are copied (see stream.go). Warren stores the state between runs as
+// global parameters: the direction in which messages were moved last (see restoreOrder), and the offsets up to which
+// streams are copied.
 //
-// A source may drop a message that is returned too often. So a migration takes only the messages that fit into the
-// destination (see room.go), keeps those that are refused all the same, and leaves a queue alone after it has failed.
+// A source may drop a message that is requeued too often. So a migration takes only the messages that fit into the
+// destination (see room.go). It holds on to messages that the destination refuses nevertheless, and does not retry a
+// queue after a failure.
 //
 // Shovels could move the messages too, but they change the routing key, and do not detect when a queue is empty.
 package migrate
@@ -28,7 +31,7 @@ import (
 
 // A Migration describes what to move between two brokers.
 type Migration struct {
-	Old, New *Broker // the RabbitMQ and the Warren
+	Old, New *Broker // RabbitMQ and Warren
 
 	VHost  string         // the only vhost to migrate; "": all
 	Queues *regexp.Regexp // names of the queues whose messages are moved; nil: all
@@ -49,8 +52,8 @@ var ErrLeft = errors.New("not all messages have arrived; the lines above say whi
 
 const passes = 3 // over all queues, before giving up on queues that keep receiving messages
 
-// Circular reports whether both are the same broker. Each broker has an ID, which is the same on all nodes of its
-// cluster.
+// Circular reports whether Old and New are the same broker. Each broker has an ID, which is the same on all nodes of
+// its cluster.
 func (m *Migration) Circular(ctx context.Context) bool {
 	var ids [2]struct{ Value string }
 	for i, b := range []*Broker{m.Old, m.New} {
@@ -104,7 +107,7 @@ func (m *Migration) From(ctx context.Context) error {
 	return m.messages(ctx, "from", m.Old, m.New)
 }
 
-// Back moves messages to the RabbitMQ. It does not change definitions.
+// Back moves messages back to RabbitMQ. It does not change definitions.
 func (m *Migration) Back(ctx context.Context) error { return m.messages(ctx, "back", m.New, m.Old) }
 
 // messages moves all ready messages from one broker to the other.
@@ -189,13 +192,13 @@ func (m *Migration) alone(ctx context.Context) error {
 	return nil
 }
 
-// directions is the global parameter with the direction of the last migration. Its keys are the name of the RabbitMQ's
-// cluster, the vhost, and the queue if single queues were selected; "" stands for all others.
+// directions is the global parameter with the direction of the last migration. Its keys are the name of RabbitMQ's
+// cluster, the vhost, and the queue if single queues were selected. The queue "" stands for all other queues.
 const directions = "migration"
 
 // turn preserves the order of messages in queues that were last moved in the opposite direction. If such a queue has
-// messages at both ends, the older ones are at the broker that is now the source. So the messages at the destination
-// are first moved behind them.
+// messages at both ends, the older messages are at the broker that is now the source. So the newer messages are first
+// moved from the destination to the end of the source queue.
 func (m *Migration) turn(ctx context.Context, way string, from, to *Broker) error {
 	last, ways, err := m.memory(ctx, directions)
 	if err != nil {
@@ -235,7 +238,7 @@ func (m *Migration) turn(ctx context.Context, way string, from, to *Broker) erro
 	return m.New.API.Put(ctx, client.Path("global-parameters", directions), parameter)
 }
 
-// memory returns the value of a global parameter at the Warren, and its member for this RabbitMQ.
+// memory returns the value of a global parameter at Warren, and the parameter's member for the RabbitMQ cluster.
 func (m *Migration) memory(ctx context.Context, name string) (all, own object, err error) {
 	var old struct {
 		Name string `json:"cluster_name"`

@@ -52,13 +52,14 @@ type job struct {
 
 // move moves the messages that are ready in a queue when it is called, in order, and returns their number.
 func (t *trip) move(ctx context.Context, q *queue) (uint64, error) {
-	// One message goes first. If the destination refuses that one, or it is unreadable, no other is returned with it.
+	// The first batch has a single message. If the destination refuses that message, or it is unreadable, no other
+	// message is requeued with it.
 	moved, err := t.attempt(ctx, q, 1)
 	var broken *brokenBatch
 	if !errors.As(err, &broken) || broken.size == 1 || ctx.Err() != nil {
 		return moved, err
 	}
-	// Nothing of that batch was published. Its messages go one by one, up to the one that cannot be read.
+	// Nothing of that batch was published. Its messages go one by one, up to the message that cannot be read.
 	s, err := t.reach(ctx, q.VHost)
 	if err != nil {
 		return moved, err
@@ -110,7 +111,7 @@ func (t *trip) attempt(ctx context.Context, q *queue, singles int) (moved uint64
 	delete(t.blocked, q.place)
 	switch {
 	case errors.Is(err, link.ErrRefused):
-		t.blocked[q.place] = j // closing its channel would return the messages that it keeps
+		t.blocked[q.place] = j // closing its channel would requeue the messages that the job holds
 		err = blocked(t.to.Name + " refuses a message, because the queue there is full or unavailable")
 	case err == nil, errors.As(err, new(blocked)), err == errStuck:
 		j.close()
@@ -134,8 +135,8 @@ func (b blocked) Error() string {
 	return "blocked: " + string(b) + "; the messages stay until there is room"
 }
 
-// A returned error has ended a job that may have had deliveries. They are back in their queue, where that may count
-// against a delivery limit.
+// A returned error has ended a job that may have had deliveries. The deliveries are requeued, which may count against a
+// delivery limit.
 type returned struct{ error }
 
 func (r *returned) Unwrap() error { return r.error }
@@ -208,7 +209,7 @@ func (j *job) bound(publish func() error) error {
 	}
 	err = publish()
 	if j.dst.On(func(ch *amqp.Channel) error { return ch.QueueUnbind(j.queue.Name, "", throughUs, nil) }) != nil {
-		j.dst.Close() // the next session declares the exchange anew, or this queue would get the next one's messages
+		j.dst.Close() // forces a new exchange; else this queue would get the next queue's messages
 	}
 	return err
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// What AMQP 0-9-1, over which all messages are read, does not carry.
+// All messages are read over AMQP 0-9-1. These texts list what that protocol cannot carry.
 const (
 	lostOfAMQP10 = "messages that were published over AMQP 1.0 lose subject, to, group-sequence, reply-to-group-id, " +
 		"absolute-expiry-time, the footer, the milliseconds of times, and the types ulong and symbol. " +
@@ -32,7 +32,8 @@ func (m *Migration) sayLosses(ctx context.Context) error {
 	var nodes []struct {
 		Plugins []string `json:"enabled_plugins"`
 	}
-	// This call fails while a node has no statistics. That is no reason to stop: the plugin may then be there.
+	// This call fails while a node has no statistics. That is no reason to stop: the plugin is then assumed to be
+	// enabled.
 	unknown := m.Old.API.Get(ctx, "/nodes?columns=enabled_plugins", &nodes) != nil
 	queues, err := m.queues(ctx, m.Old)
 	if err != nil {

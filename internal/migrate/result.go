@@ -162,8 +162,8 @@ func (t *trip) mayBeOutdated(q *queue, waited time.Duration) bool {
 	return waited < freshAfter
 }
 
-// undecided reports the transactions whose messages wait at the source, and returns their number. They are in no queue
-// yet, and RabbitMQ could not hold them back.
+// undecided reports the transactions whose messages wait at the source, and returns their number. These messages are in
+// no queue yet, and RabbitMQ could not hold them until the decision.
 func (t *trip) undecided(ctx context.Context) (int, error) {
 	if t.Queues != nil {
 		return 0, nil
@@ -175,7 +175,7 @@ func (t *trip) undecided(ctx context.Context) (int, error) {
 	var all []struct{ ID, VHost string }
 	err := t.from.API.Get(ctx, at+"?columns=id,vhost", &all)
 	if status := client.Refused(err); t.from != t.New && status/100 == 4 {
-		return 0, nil // a RabbitMQ has no such path
+		return 0, nil // RabbitMQ has no such path
 	}
 	if err != nil {
 		return 0, fmt.Errorf("%s: %w", t.from.Name, err)

@@ -10,8 +10,8 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/client"
 )
 
-// limits are the length limits of a queue at the destination. A job takes only the messages that fit. If it took more,
-// each run would return some of them to the source, or the destination would drop its oldest ones.
+// limits are the length limits of a queue at the destination. A job takes only the messages that fit. If a job took
+// more, each run would requeue some messages at the source, or the destination would drop its oldest messages.
 type limits struct {
 	messages, bytes int64 // -1: no limit
 	average         int64 // size in bytes of the messages in the queue; 0: unknown
@@ -68,7 +68,7 @@ func (q *queue) dropsHead() bool {
 func (q *queue) average() int64 { return q.ReadyBytes / max(q.Ready, 1) }
 
 // room returns how many messages of the given size in bytes fit into a queue that has ready messages. For a limit in
-// bytes it is an estimate; size is 0 if it is unknown.
+// bytes the result is an estimate. size is 0 if the size is unknown.
 func (l *limits) room(ready int, size int64) int {
 	room := int64(math.MaxInt32)
 	if l.messages >= 0 {

@@ -21,13 +21,13 @@ const (
 	// throughUs is a fanout exchange at the destination. It is bound to one queue at a time, so that messages keep
 	// their routing keys and reach only that queue.
 	throughUs = "migrated"
-	ourQueue  = "mqctl-migration" // exclusive queue at the Warren: excludes a second migration of the vhost
+	ourQueue  = "mqctl-migration" // exclusive queue at Warren: excludes a second migration of the vhost
 
 	// After an interruption the destination has this long to answer. A broker with an alarm does not answer at all.
 	interruptTime = 10 * time.Second
 )
 
-// reach returns the session for a vhost. It connects if necessary, also after a connection has failed, and ends the
+// reach returns the session for a vhost. It connects if necessary, also after a connection has failed. It then ends the
 // sessions of other vhosts unless they have blocked jobs.
 func (t *trip) reach(ctx context.Context, vhost string) (*session, error) {
 	s, again := t.sessions[vhost]
@@ -55,7 +55,8 @@ func (t *trip) reach(ctx context.Context, vhost string) (*session, error) {
 	return s, nil
 }
 
-// connect opens the connections of s. again means that the Warren may still know the former ones.
+// connect opens the connections of s. again means that Warren may not have noticed yet that the previous connections
+// have ended.
 func (t *trip) connect(ctx context.Context, s *session, vhost string, again bool) (err error) {
 	s.src, err = t.from.open(ctx, vhost)
 	if err != nil {
@@ -109,7 +110,8 @@ func (t *trip) connect(ctx context.Context, s *session, vhost string, again bool
 	})
 }
 
-// unreachable returns the error for a vhost that cannot be opened, and keeps it for the vhost's other queues.
+// unreachable returns the error for a vhost that cannot be opened, and remembers the error for the vhost's other
+// queues.
 func (t *trip) unreachable(b *Broker, vhost string, cause error) error {
 	t.down[vhost] = fmt.Errorf("%s: %s", b.Name, link.Reason(cause))
 	return t.down[vhost]

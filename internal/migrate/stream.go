@@ -16,26 +16,26 @@ import (
 
 const (
 	// offsets is the global parameter with the offsets at which the copying of streams goes on. Its keys are the name
-	// of the RabbitMQ's cluster, the vhost and the stream.
+	// of RabbitMQ's cluster, the vhost and the stream.
 	offsets = "migration-offsets"
 	// originalOffset is the header with the offset that a copied message has at the old broker.
 	originalOffset = "x-original-stream-offset"
 
-	// AMQP shows where the last chunk of a stream begins, but not where it ends. The rest of it has tailTime to arrive;
-	// what is later is left to the next pass.
+	// AMQP shows where the last chunk of a stream begins, but not where it ends. The rest of the chunk has tailTime to
+	// arrive. Later messages are left to the next pass.
 	tailTime  = 500 * time.Millisecond
 	saveEvery = time.Second
 )
 
 var errSilent = errors.New("a stream; its messages do not come")
 
-// A streamJob copies the messages of a stream that earlier ones have not copied.
+// A streamJob copies the messages of a stream that earlier jobs have not copied.
 type streamJob struct {
 	job
 	last    int64 // offset of the first message of the last chunk, at the start
 	savedAt time.Time
-	passing sync.WaitGroup // the goroutine of pass
-	silent  bool           // set by pass
+	passing sync.WaitGroup // the goroutine of forwardRange
+	silent  bool           // set by forwardRange
 }
 
 // openStream returns the job for a stream, with the position at which the copying goes on. It returns nil if the stream
@@ -65,8 +65,8 @@ func (t *trip) openStream(ctx context.Context, q *queue) (*streamJob, error) {
 	return j, nil
 }
 
-// copyStream copies the messages that a stream has when it is called, in order, and returns their number. They stay at
-// the source.
+// copyStream copies the messages that a stream has when it is called, in order, and returns their number. The messages
+// also stay at the source.
 func (t *trip) copyStream(ctx context.Context, q *queue) (copied uint64, err error) {
 	j, err := t.openStream(ctx, q)
 	if j == nil {
@@ -145,8 +145,8 @@ func (j *streamJob) copy() error {
 	return j.forward(out)
 }
 
-// pass passes messages on, from the offset next, and closes out at the end. It gives up if the source falls silent
-// before that, as RabbitMQ may when retention overtakes a consumer.
+// pass passes messages on, from the offset next, and closes out at the end. It gives up if the source stops delivering
+// before the end, as RabbitMQ may do when retention overtakes a consumer.
 func (j *streamJob) pass(ctx context.Context, in <-chan amqp.Delivery, out chan<- amqp.Delivery, next int64) {
 	defer close(out)
 	look := time.NewTicker(stuckAfter)

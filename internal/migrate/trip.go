@@ -39,8 +39,8 @@ func (m *Migration) newTrip(from, to *Broker) *trip {
 	}
 }
 
-// all moves the messages of all queues, or of those in only, and returns their number. Errors of single queues do not
-// stop it.
+// all moves the messages of all queues, or of those in only, and returns their number. An error of a single queue does
+// not stop the pass.
 func (t *trip) all(ctx context.Context, only map[place]bool) (moved uint64, err error) {
 	t.latest, t.down = make(map[place]bool), make(map[string]error)
 	queues, err := t.queues(ctx, t.from)
@@ -84,7 +84,7 @@ func (t *trip) all(ctx context.Context, only map[place]bool) (moved uint64, err 
 	return moved, nil
 }
 
-// A fatal error ends the migration, and not only that of a queue.
+// A fatal error ends the migration, not only the job of one queue.
 type fatal struct{ error }
 
 // moves reports whether t moves or copies the messages of q.
@@ -92,7 +92,7 @@ func (t *trip) moves(q *queue) bool {
 	return !q.Exclusive && q.Subscription == nil && (!q.stream() || t.copiesStreams())
 }
 
-// failed reports the error of a queue's job, and counts it if the job has returned messages.
+// failed reports the error of a queue's job, and counts a failure if the job has requeued messages.
 func (t *trip) failed(at place, err error) {
 	if err == t.down[at.VHost] { // one line is enough for all queues of the vhost
 		t.said[at] = err.Error()
@@ -126,8 +126,8 @@ func (t *trip) release(at place) {
 	}
 }
 
-// copiesStreams reports whether t copies the messages of streams. They do not go back: the old broker still has its
-// own, and would get them twice.
+// copiesStreams reports whether t copies the messages of streams. Streams are not copied back: the old broker still has
+// the original messages, and would get them twice.
 func (t *trip) copiesStreams() bool { return t.from == t.Old && !t.turning }
 
 // fault reports the fault of a queue, once.

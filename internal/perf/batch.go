@@ -8,7 +8,7 @@ import (
 )
 
 // writeSize is the size in bytes of a producer's unthrottled writes. Twice as much does not make the generator cheaper.
-// But it costs RabbitMQ a third more for messages of 1 KiB, which would distort comparisons.
+// But larger writes cost RabbitMQ a third more CPU for messages of 1 KiB, which would distort comparisons.
 const writeSize = 64 << 10
 
 // A batch is a buffer of encoded publishes, one for each of the producer's routes in turn, repeated until a write is
@@ -20,13 +20,13 @@ type batch struct {
 	body  []int // start of each slot's body in buf
 	worth []int // total number of deliveries for all slots before i; has an extra element at the end
 
-	stamps  int    // size of the stamp at the start of bodies: 0, 8 or 16 bytes
+	stamps  int    // size of the prefix (number and time) of bodies: 0, 8 or 16 bytes
 	most    int    // number of slots in about writeSize bytes
 	counter int    // bytes from the value of Config.Counter to the body; 0: there is none
 	period  uint64 // Config.Period
 }
 
-// stampSize returns the size of the stamp in a body of the given size.
+// stampSize returns the size of the prefix, a message number and a timestamp, in a body of the given size.
 func stampSize(bodySize int) int { return min(bodySize/8*8, 16) }
 
 // newBatch encodes the publishes of one producer, for channel 1.

@@ -38,7 +38,7 @@ func (t *timer) sleepUntil(at int64) error {
 func (t *timer) close() { t.file.Close() }
 
 // processCPU reads the CPU clock of a process, which counts nanoseconds. /proc counts hundredths of a second, and a
-// broker at a low rate uses only a few of them in a run.
+// broker at a low rate uses only a few such ticks in a run.
 func processCPU(pid int) (time.Duration, error) {
 	const scheduler = 2 // the kind of clock; the ID is composed as in clock_getcpuclockid(3)
 	var ts unix.Timespec

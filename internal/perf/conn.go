@@ -250,7 +250,7 @@ func (c *conn) drop() {
 }
 
 // Await waits until a client can log in to the broker and open a channel. It returns the broker's product name and
-// version, or if ctx ends before, the reason for the last failure.
+// version, or the last error if ctx ends first.
 func Await(ctx context.Context, e Endpoint) (server string, err error) {
 	const pause = 2 * time.Millisecond
 	for {

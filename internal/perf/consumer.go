@@ -125,7 +125,8 @@ func (k *consumer) sendAcks() error {
 	return err
 }
 
-// cancel asks the broker to cancel the consumers; consume returns after the replies. It is called by another goroutine.
+// cancel asks the broker to cancel the consumers; consume returns after the replies. cancel runs on another goroutine
+// than consume.
 func (k *consumer) cancel() error {
 	var b []byte
 	for i, sub := range k.scan.subs {

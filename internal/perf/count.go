@@ -7,10 +7,10 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// countEvery is the interval between Count's calls of look.
+// countEvery is the interval at which Count polls the queue.
 const countEvery = 20 * time.Millisecond
 
-// Count declares a durable queue, and calls look with its number of messages until that returns true.
+// Count declares a durable queue, and calls check with the number of messages until check returns true.
 func Count(ctx context.Context, e Endpoint, queue string, look func(n int64) (enough bool, err error)) error {
 	c, err := dialChannel(ctx, e, 0)
 	if err != nil {

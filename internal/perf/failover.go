@@ -13,7 +13,8 @@ import (
 // Kept is the prefix of the queues that KeepQueues declares, as in Config.Queue.
 const Kept = "perf-idle"
 
-// KeepQueues declares n durable, empty queues and leaves them in the broker. They are distributed over all addresses.
+// KeepQueues declares n durable, empty queues and leaves them in the broker. The declarations are distributed over all
+// addresses.
 func KeepQueues(ctx context.Context, e Endpoint, n int) error {
 	for i := range e.Addrs {
 		c, err := dialChannel(ctx, e, i)

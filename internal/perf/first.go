@@ -7,8 +7,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// First consumes from a queue until a message arrives. It does not acknowledge it, so the message is requeued when
-// First closes its connection. args are the consumer's arguments.
+// First consumes from a queue until a message arrives. First does not acknowledge the message, so the message is
+// requeued when First closes its connection. args are the consumer's arguments.
 func First(ctx context.Context, e Endpoint, queue string, args ...amqp.Field) error {
 	c, err := dialChannel(ctx, e, 0)
 	if err != nil {

@@ -10,15 +10,15 @@ const subBits = 6
 // nanoseconds and does not allocate. One goroutine uses it at a time.
 //
 // stats.Histogram is no substitute: it has a few exact bounds for Prometheus, and atomic counters. With enough bounds
-// for a precise quantile it would take 45 ns for each message instead of 3.
+// for a precise quantile stats.Histogram would take 45 ns for each message instead of 3.
 type Histogram struct {
 	counts [(64 - subBits) << subBits]int64
 	n      int64
 	max    int64
 }
 
-// bucket returns the bucket of v. Values below 2^subBits have a bucket each; for larger ones the leading subBits+1 bits
-// select the bucket.
+// bucket returns the bucket of v. Values below 2^subBits have a bucket each; for larger values the leading subBits+1
+// bits select the bucket.
 func bucket(v int64) int {
 	shift := bits.Len64(uint64(v)) - subBits - 1
 	if shift <= 0 {

@@ -16,8 +16,8 @@ type Tick struct {
 	ConfirmLatency       Histogram
 }
 
-// A board lets the goroutine that reports intervals read a Histogram that another one owns. The owner checks asked from
-// time to time, with an atomic load, and copies the histogram only on request.
+// A board lets the goroutine that reports intervals read a Histogram that another goroutine owns. The owner checks
+// run.requests from time to time, with an atomic load, and copies the histogram only on request.
 type board struct {
 	answered int64 // used by the owner only
 

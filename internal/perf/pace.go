@@ -14,8 +14,8 @@ type pace struct {
 	start int64
 }
 
-// newPace returns the pace of producer id of cfg, for a run that begins at the given time. The producers take turns,
-// so that the messages of all of them together are evenly spaced too.
+// newPace returns the pace of producer id of cfg, for a run that begins at the given time. The producers take turns, so
+// that the messages of all producers together are evenly spaced too.
 func newPace(cfg *Config, id int, begin int64) pace {
 	if cfg.Rate == 0 {
 		return pace{}

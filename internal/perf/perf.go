@@ -1,17 +1,17 @@
-// Package perf is a load generator for AMQP 0-9-1 brokers, for `mqctl perf` and `make bench` (internal/test/bench). It
-// uses only the protocol, and so measures Warren and other brokers in the same way.
+// Package perf is a load generator for AMQP 0-9-1 brokers, for `mqctl perf` and `make bench` (internal/test/bench). The
+// generator uses only the protocol, and so measures Warren and other brokers in the same way.
 //
 // The generator must cost much less than the broker, or it would measure itself. Therefore publishes are encoded before
-// the run: a producer only stamps the bodies of a whole batch and sends it with one write. A consumer reads into a
-// large buffer and parses the frames in place. Neither allocates during the run, and the only synchronisation is an
-// atomic add for each batch or read.
+// the run: a producer only writes a short prefix into each body of a batch, and sends the batch with one write. A
+// consumer reads into a large buffer and parses the frames in place. Neither allocates during the run, and the only
+// synchronisation is an atomic add for each batch or read.
 //
 // A body begins with the number of its producer, its own number, and the time of the write. Consumers record the
 // numbers in bitmaps. So Run can verify that each message arrived exactly once in each queue that it was routed to, and
 // in no other.
 //
-// Every connection has its own goroutine; a producer has a second one, which reads the confirms. Run starts them and
-// returns after they have ended.
+// Every connection has its own goroutine; a producer has a second goroutine, which reads the confirms. Run starts these
+// goroutines and returns after they have ended.
 //
 // RunStream is a simpler generator for the stream protocol, whose readers look only at the headers of chunks.
 package perf
@@ -61,8 +61,8 @@ type Config struct {
 	Selector  string // of the consumers; it must select all messages
 
 	Headers amqp.Table // of all messages
-	// Counter is the name of a further header, with the message's number as a 64-bit integer. If Period is not 0, it
-	// has the number modulo Period.
+	// Counter is the name of a further header, with the message's number as a 64-bit integer. If Period is not 0, the
+	// header has the number modulo Period.
 	Counter string
 	Period  uint64
 
@@ -73,8 +73,9 @@ type Config struct {
 	Prefetch int // per consumer and queue; 0: no limit
 	Lag      int // undelivered messages at which producers wait; 0: no limit
 
-	// Offsets are the places at which the consumers of streams begin, one for each; default: the first message. Queues
-	// are streams if Arguments says so. Without producers, Messages is the number of deliveries to all consumers.
+	// Offsets are the offsets at which the consumers of streams begin, one for each consumer; default: the first
+	// message. Queues are streams if Arguments says so. Without producers, Messages is the number of deliveries to all
+	// consumers.
 	Offsets []int64
 
 	Rate     float64       // messages per second, all producers together, who take turns; 0: no limit

@@ -141,9 +141,9 @@ func (p *producer) publish(begin int64) (err error) {
 	return nil
 }
 
-// stampPaced stamps messages that were due at different times. For messages that became due while the last write was
-// blocked, latency counts from the time they were due: otherwise a broker that stops reading would look fast. Delays
-// caused by the generator's own sleep do not count.
+// stampPaced writes the prefixes of messages that were due at different times. For messages that became due while the
+// last write was blocked, latency counts from the time they were due: otherwise a broker that stops reading would look
+// fast. Delays caused by the generator's own sleep do not count.
 func (p *producer) stampPaced(pos, k int, sent, at, back int64) {
 	for i := range k {
 		n := sent + int64(i)

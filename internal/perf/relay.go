@@ -7,7 +7,8 @@ import (
 
 // RunRelay sends the publishes of cfg through a relay instead of a broker, with the same bytes and at the same pace as
 // Run. A relay is a program that copies all bytes from its first connection to its second, from its third to its
-// fourth, and so on, and closes each pair at the end of the data. It is a yardstick for the cost of a broker's sockets.
+// fourth, and so on, and closes each pair at the end of the data. The relay is a baseline for the cost of a broker's
+// sockets.
 //
 // Each producer has its own consumer. A relay knows no protocol, so the settings for queues, confirms and
 // acknowledgements are ignored.

@@ -12,7 +12,8 @@ type route struct {
 	queues []int
 }
 
-// share returns the part of n items for number i of m: i, i+m, ... If there are fewer items than m, it is one of them.
+// share returns the part of n items for number i of m: i, i+m, ... If there are fewer items than m, the result is a
+// single item, which several numbers share.
 func share(i, m, n int) []int {
 	if m >= n {
 		return []int{i % n}

@@ -24,14 +24,14 @@ type run struct {
 	published   atomic.Int64
 	writes      atomic.Int64 // by producers
 	delivered   atomic.Int64
-	asked       atomic.Int64 // number of reported intervals; tells owners to update their boards
+	asked       atomic.Int64 // number of reported intervals; owners then update their sharedHistogram
 
 	wg sync.WaitGroup
 }
 
 // Run declares queues and exchange, publishes and consumes, and returns the measurements. It returns when all messages
 // have arrived, or when no more arrive, and closes its connections. The error is a failure of the measurement, such as
-// a closed connection. Missing messages are not an error: they are counted in the Result.
+// a closed connection. Missing messages are not an error: the Result counts them.
 //
 // Queues and an exchange with the configured names are deleted before the run, and afterwards too unless Keep is set.
 func Run(ctx context.Context, cfg Config) (Result, error) {
@@ -255,7 +255,7 @@ func (r *run) settled() bool {
 	return r.delivered.Load() >= r.outstanding.taken.Load()
 }
 
-// settle waits until done returns true, or until there is no progress for the time patience. It counts checks instead
+// settle waits until done returns true, or until there is no progress for Config.IdleTimeout. It counts checks instead
 // of reading the clock, because there is no progress while this process is suspended.
 func (r *run) settle(ctx context.Context, done func() bool) error {
 	const look = 2 * time.Millisecond

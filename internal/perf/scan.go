@@ -32,7 +32,7 @@ type subscription struct {
 // channel i+1, so the channel number identifies the queue.
 type scanner struct {
 	subs     []subscription
-	stamps   int  // size of the stamp at the start of bodies: 0, 8 or 16 bytes
+	stamps   int  // size of the prefix (number and time) of bodies: 0, 8 or 16 bytes
 	ackEvery int  // 0: automatic acknowledgement
 	relayed  bool // the frames come from a relay, so messages begin with basic.publish
 
@@ -103,7 +103,7 @@ func (s *scanner) scan(b []byte) (used int, err error) {
 	}
 }
 
-// stamp reads the stamp at the start of a body.
+// stamp reads the message number and the timestamp at the start of a body.
 func (s *scanner) stamp(sub *subscription, body []byte) {
 	if s.stamps == 0 {
 		return

@@ -5,8 +5,7 @@ import "math/bits"
 // pageBits is the binary logarithm of the number of messages per page of a bitmap.
 const pageBits = 16
 
-// A bitmap is the set of messages of one producer that arrived in one queue, by number. It grows by pages. It caches
-// the page used last, since numbers arrive nearly in order.
+// A bitmap is the set of messages of one producer that arrived in one queue, by number. The bitmap grows by pages.
 type bitmap struct {
 	pages []*[1 << (pageBits - 6)]uint64
 	count int64

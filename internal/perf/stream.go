@@ -78,8 +78,8 @@ func RunStream(ctx context.Context, cfg StreamConfig) (Result, error) {
 	return r.measure(ctx, cancel)
 }
 
-// RunSendfile runs the readers of cfg on a program that answers each byte from a client with cfg.Bytes bytes. That is a
-// yardstick for the cost of reading a stream.
+// RunSendfile runs the readers of cfg on a program that answers each byte from a client with cfg.Bytes bytes. That
+// program is a baseline for the cost of reading a stream.
 func RunSendfile(ctx context.Context, cfg StreamConfig) (Result, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -168,7 +168,7 @@ func (r *streamRun) publish(c *streamConn, unconfirmed *window) error {
 	return nil
 }
 
-// confirms counts the confirmed messages until there are all. It does not look at their ids.
+// confirms counts the confirmed messages until all are confirmed. It does not look at the ids.
 func (r *streamRun) confirms(c *streamConn, unconfirmed *window) error {
 	for confirmed := int64(0); confirmed < r.cfg.Messages; {
 		b, err := c.expect(wire.PublishConfirm, 1+4) // the publisher, and the number of ids

@@ -66,7 +66,7 @@ func (c *streamConn) logIn(e Endpoint) error {
 	return c.call(request(wire.Open).Text(e.Vhost).End())
 }
 
-// request begins a request. Only one is open at a time, so all have the same correlation id.
+// request begins a request. Only one request is open at a time, so all requests have the same correlation id.
 func request(key wire.Key) wire.Frame { return wire.Begin(nil, key).U32(1) }
 
 // frameKey returns the key of the frame that begins b.
@@ -89,7 +89,7 @@ func (c *streamConn) call(frame []byte) error {
 	return nil
 }
 
-// expect skips the rest of the current frame, and returns the first n bytes of the next one's fields, valid until the
+// expect skips the rest of the current frame, and returns the first n bytes of the next frame's fields, valid until the
 // next read. It fails if that frame has another key, or does not come in time.
 func (c *streamConn) expect(key wire.Key, n int) ([]byte, error) {
 	if err := c.skip(); err != nil {

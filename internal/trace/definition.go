@@ -124,8 +124,8 @@ func (t *Trace) Wants(queue string) bool { return selects(t.queue, queue) }
 // matchSteps is the budget for a trace's pattern, which publishers wait for.
 const matchSteps = 20_000
 
-// selects reports whether a pattern, which may be nil, matches a name. A pattern that is given up does not, because
-// a trace may keep payloads.
+// selects reports whether a pattern, which may be nil, matches a name. A pattern that runs out of steps does not match,
+// because a trace may keep payloads.
 func selects(p *pattern.Pattern, name string) bool {
 	return p == nil || p.MatchWithin(name, pattern.NewBudget(matchSteps))
 }

@@ -18,7 +18,7 @@ const (
 	Queued    What = "queued"    // the queue accepted it
 	Refused   What = "refused"   // the queue refused it, because it was full or the message could not be stored
 	Delivered What = "delivered" // the queue sent it to a client
-	Duplicate What = "duplicate" // the queue, or else Exchange, left it out because it knew its id
+	Duplicate What = "duplicate" // the queue, or else Exchange, dropped it as a duplicate
 	Acked     What = "acked"     //
 	Requeued  What = "requeued"  // it was returned to the queue
 	Rejected  What = "rejected"  // this and the next four are the values of queue.Reason
@@ -87,7 +87,7 @@ type Message struct {
 
 const (
 	stepsMax  = 200 // maximum number stored for a message on one node
-	stepsHead = 50  // the first ones, which are kept; after them the latest
+	stepsHead = 50  // the first steps, which are always kept; the rest are the latest
 )
 
 func newMessage(t *Trace, id string, m *amqp.Message) *Message {
@@ -158,8 +158,8 @@ func Merge(parts ...[]Message) []Message {
 	return all
 }
 
-// learned returns the time at which the node recorded the message first, or 0 if it was published on that node. This
-// takes precedence because clocks differ.
+// learned returns the time at which the node recorded the message first, or 0 if the message was published on that
+// node. The publishing node must come first whatever the clocks say.
 func (r *Message) learned() int64 {
 	if r.Steps[0].What == Published {
 		return 0
@@ -167,11 +167,11 @@ func (r *Message) learned() int64 {
 	return r.Steps[0].At
 }
 
-// A Place is a queue that contains the message, or contained it.
+// A Place is the state of a message in one queue that contains or contained the message.
 type Place struct {
 	Queue string
-	// "ready", "unacked", or the What that ended it. "delivered": without acknowledgement; "forwarded": acknowledged by
-	// a link.
+	// "ready", "unacked", or the What that removed the message. "delivered": without acknowledgement; "forwarded":
+	// acknowledged by a link.
 	State string
 	Since int64 // Unix microseconds
 	To    *Step // last delivery, nil if there was none
@@ -186,7 +186,7 @@ func (p *Place) forwarded() bool {
 // Holds reports whether the queue still contains the message.
 func (p *Place) Holds() bool { return p.State == "ready" || p.State == "unacked" }
 
-// Places returns the queues that contain or contained the message, in the order in which it reached them.
+// Places returns the queues that contain or contained the message, in the order in which the message reached them.
 func (r *Message) Places() (out []Place) {
 	for i := range r.Steps {
 		s := &r.Steps[i]
@@ -222,7 +222,7 @@ func (r *Message) Places() (out []Place) {
 
 // A Query selects messages. Empty fields are ignored.
 type Query struct {
-	ID    string // that Message.ID is
+	ID    string // compared with Message.ID
 	Trace string
 	// Value is the message-id, the correlation-id, the ID or the value of any header. If Header is set, it is the value
 	// of that header.

@@ -19,8 +19,8 @@ type log struct {
 	messages map[string]*Message
 	order    []*Message // in the order in which this node recorded them first
 	bytes    int64
-	// Number of steps in each queue. It makes deleting a queue cheap that had no traced messages, like most of the
-	// short-lived ones.
+	// Number of steps in each queue. With this count, deleting a queue without traced messages is cheap. Most
+	// short-lived queues have none.
 	steps map[string]int
 }
 
@@ -42,7 +42,7 @@ func (l *log) add(to *Message, s Step) {
 }
 
 // Record records a step of the message called id, which belongs to t. m is needed only for the message's first step on
-// this node; it is not retained.
+// this node, and is not retained.
 func (r *Recorder) Record(t *Trace, id string, m *amqp.Message, s Step) {
 	s.At = clock.Now().UnixMicro()
 	r.mu.Lock()

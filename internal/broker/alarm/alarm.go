@@ -1,7 +1,7 @@
 // Package alarm watches the node's memory and disk space, and raises RabbitMQ's resource alarms when either is low.
 //
-// The broker owns one Monitor. internal/node calls its Check methods about once a second, and sets its limits from the
-// configuration or for an operator. The package blocks nobody: each protocol asks Blocked before it publishes.
+// The broker owns one Monitor. internal/node calls the Monitor's Check methods about once a second, and sets the limits
+// from the configuration or for an operator. The package blocks nobody: each protocol asks Blocked before it publishes.
 package alarm
 
 import (
@@ -21,7 +21,7 @@ type Options struct {
 	Log   *slog.Logger
 	Node  string                                      // the node's name, for log lines and events
 	Event func(name string, fields func() amqp.Table) // publishes alarm.set and alarm.cleared
-	// Changed is called after each change of the memory limit or of an alarm. It must not call the Monitor.
+	// Changed is called after each change of the memory limit or of an alarm. Changed must not call the Monitor.
 	Changed func(Resources)
 }
 
@@ -60,13 +60,13 @@ func (l Limit) of(total int64) int64 {
 // Resources contains the resources of the node with their limits, in bytes.
 type Resources struct {
 	MemoryTotal int64 // memory that the node may use; 0: unknown
-	MemoryLimit int64 // publishers are blocked above it; 0: no limit
+	MemoryLimit int64 // publishers are blocked above this limit; 0: no limit
 	MemoryUsed  int64
 	MemoryAlarm bool
 	DiskFree    int64
-	DiskLimit   int64 // publishers are blocked below it
+	DiskLimit   int64 // publishers are blocked below this limit
 	DiskAlarm   bool
-	DiskFault   string // reason why writing fails; "": it works
+	DiskFault   string // reason why writing fails; "": writing works
 	DiskSlow    bool   // writes take very long, and confirms wait for them
 }
 
@@ -107,7 +107,7 @@ func (a *Monitor) alarmLevel() int64 {
 	if preauth == nil {
 		return limit
 	}
-	return limit + min(preauth(), limit/4) // the least budget is large beside a tiny limit
+	return limit + min(preauth(), limit/4) // the smallest preauth budget could exceed a tiny limit
 }
 
 // SetDiskLimit changes the limit for free disk space, and applies it at once.
@@ -173,10 +173,10 @@ func (a *Monitor) reason() string {
 	return ""
 }
 
-// SetMemory raises or clears the memory alarm. It stays until a result of CheckMemory differs from the one before.
+// SetMemory raises or clears the memory alarm. The alarm stays so until the result of CheckMemory changes.
 func (a *Monitor) SetMemory(on bool) { a.set("memory", &a.r.MemoryAlarm, on) }
 
-// SetDisk raises or clears the disk alarm. It stays until a result of CheckDisk differs from the one before.
+// SetDisk raises or clears the disk alarm. The alarm stays so until the result of CheckDisk changes.
 func (a *Monitor) SetDisk(on bool) { a.set("disk", &a.r.DiskAlarm, on) }
 
 func (a *Monitor) set(resource string, which *bool, on bool) {
@@ -220,8 +220,8 @@ func (a *Monitor) Notify() {
 	}
 }
 
-// CheckMemory compares the memory in use with the limit. If it is above the limit, a garbage collection comes first,
-// since garbage does not count. That happens in each check during an alarm.
+// CheckMemory compares the memory in use with the limit. If the memory is above the limit, CheckMemory runs a garbage
+// collection and measures again, since garbage does not count. So each check during an alarm collects garbage.
 func (a *Monitor) CheckMemory() {
 	a.checking.Lock()
 	defer a.checking.Unlock()
@@ -251,7 +251,7 @@ func (a *Monitor) CheckMemory() {
 }
 
 // CheckDisk compares the free space with the limit. Publishers are blocked after a write error too, but not while the
-// disk is slow: then confirms are delayed.
+// disk is slow. A slow disk only delays confirms.
 func (a *Monitor) CheckDisk(free int64, fault string, slow bool) {
 	a.checking.Lock()
 	defer a.checking.Unlock()

@@ -27,7 +27,7 @@ type queueArgument struct {
 	name string
 	// check returns the reason for an invalid value, as an Erlang term for RabbitMQ's text, or "".
 	check func(v any, args amqp.Table) string
-	types typeSet // those that support it; the others refuse it
+	types typeSet // the types that support the argument; other types refuse it
 }
 
 // queueArguments are in the order in which they are checked and compared. Other arguments are stored and ignored.
@@ -84,8 +84,8 @@ func Derive(cfg *queue.Config) {
 	}
 }
 
-// Check validates the declaration of a new queue, after Derive. Of several faults it reports the one that RabbitMQ
-// does.
+// Check validates the declaration of a new queue, after Derive. If there are several faults, Check reports the same
+// fault as RabbitMQ.
 func Check(cfg *queue.Config) error {
 	return cmp.Or(checkArguments(cfg), checkProperties(cfg), checkStreamSizes(cfg), checkSubscription(cfg))
 }
@@ -149,7 +149,7 @@ func checkProperties(cfg *queue.Config) error {
 }
 
 // checkStreamSizes returns an error for a size of a stream's segments or filters that is out of range. The filter size
-// is not among queueArguments: other types ignore it, and a redeclaration may change it.
+// is not among queueArguments: other types ignore the filter size, and a redeclaration may change it.
 func checkStreamSizes(cfg *queue.Config) error {
 	const segment, filter = "x-stream-max-segment-size-bytes", "x-stream-filter-size-bytes"
 	if cfg.Type != queue.Stream {

@@ -6,20 +6,20 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// Arguments of queue.declare for deduplication. The first is that of the plugin rabbitmq-message-deduplication, and the
-// others are Warren's own.
+// Arguments of queue.declare for deduplication. The first argument comes from the plugin
+// rabbitmq-message-deduplication, and the other two are Warren's own.
 const (
 	deduplicationArg = "x-message-deduplication"
 	WindowSize       = "x-deduplication-window-size" // ids
 	WindowTTL        = "x-deduplication-window-ttl"  // milliseconds
 )
 
-// defaultWindowSize is the most ids in a queue's window that has no WindowSize.
+// defaultWindowSize is the maximum number of ids in a queue's window if WindowSize is not set.
 const defaultWindowSize = 1_000_000
 
-// Deduplication returns the rule for the ids of a queue's messages. Without a window an id counts while its message is
-// in the queue, as with the plugin. As there, a policy overrides the argument, and x-cache-size and x-cache-ttl are for
-// exchanges only.
+// Deduplication returns the rule for the ids of a queue's messages. Without a window an id is remembered while its
+// message is in the queue, as with the plugin. Also as with the plugin, a policy overrides the argument, and
+// x-cache-size and x-cache-ttl are for exchanges only.
 func (r Resolved) Deduplication() queue.Deduplication {
 	args := r.cfg.Args
 	size, _ := intArg(args, WindowSize)

@@ -1,9 +1,10 @@
-// Package args interprets the arguments of queue.declare. It validates them, compares a redeclaration with them, and
-// combines them with policies into a queue's settings and the placement of its mirrors. internal/broker calls it.
+// Package args interprets the arguments of queue.declare. It validates the arguments, and checks that a redeclaration
+// is equivalent. It combines the arguments with policies into a queue's settings and the placement of its mirrors.
+// internal/broker calls this package.
 //
 // A new argument is a row in queueArguments, and a line in Resolved.Settings if the queue has to know it. Errors are
 // *amqp.Error with RabbitMQ's wording.
 //
-// The results depend on nothing but the parameters, so all nodes of a cluster come to the same ones. The package keeps
-// no state, knows no vhost, and does not choose which policy applies.
+// The results depend on nothing but the parameters, so all nodes of a cluster compute the same results. The package
+// keeps no state, knows no vhost, and does not choose which policy applies.
 package args

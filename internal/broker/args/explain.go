@@ -11,7 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/term"
 )
 
-// A Resolution explains one setting: the value from each source, nil if there is none, and the effective one.
+// A Resolution explains one setting: the value from each source, nil if the source has none, and the effective value.
 type Resolution struct {
 	Key                        string // without the prefix x-
 	Argument, Policy, Operator any
@@ -50,7 +50,7 @@ func Explain(k policy.Kind, args amqp.Table, user, operator *policy.Policy) (key
 	return keys
 }
 
-// ExplainSubscription removes the values from the result of Explain that a subscription ignores.
+// ExplainSubscription removes the values that a subscription ignores from the result of Explain.
 func ExplainSubscription(keys []Resolution) {
 	refuses := slices.ContainsFunc(keys, func(r Resolution) bool {
 		return r.Key == "overflow" && r.Value != "drop-head"

@@ -14,15 +14,15 @@ const groupSize = 3
 // MirrorPolicy returns the policy for the placement of a queue's mirrors, derived from its arguments and policies.
 // named returns the node with the given name, 0 if there is none.
 //
-// Quorum queues are mirrored because of their type. As in RabbitMQ, ha- policies do not apply to them. There are two
-// differences to RabbitMQ's mirrored queues: a new mirror gets all existing messages unless ha-sync-mode is manual,
-// which does not interrupt the queue, and a node without all messages becomes the leader only if ha-promote-on-failure
-// is always.
+// Quorum queues are mirrored because of their type. As in RabbitMQ, ha- policies do not apply to quorum queues.
+// Mirrored classic queues differ from RabbitMQ's in two ways. A new mirror gets all existing messages unless
+// ha-sync-mode is manual, and that does not interrupt the queue. A node without all messages becomes the leader only if
+// ha-promote-on-failure is always.
 //
 // A durable subscription has as many copies of its progress as a quorum queue, unless ha-mode says otherwise.
 //
 // A stream is on all nodes, unless ha-mode or else its initial cluster size says otherwise. It obeys neither
-// ha-sync-mode nor ha-promote-on-failure, because a leader without all messages would use offsets again.
+// ha-sync-mode nor ha-promote-on-failure, because a leader without all messages would reuse offsets.
 func (r Resolved) MirrorPolicy(named func(string) mirror.NodeID) *mirror.Policy {
 	cfg := r.cfg
 	flush := r.value("flush")

@@ -13,10 +13,10 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// Resolved gives the values in force for a queue: those of its arguments, combined with those of its policies.
+// Resolved has the effective values for a queue: its arguments, combined with its policies.
 type Resolved struct {
 	cfg    *queue.Config
-	args   amqp.Table // cfg.Args, without those that the policy overrides
+	args   amqp.Table // cfg.Args, without the arguments that the policy overrides
 	policy map[string]any
 }
 
@@ -59,8 +59,8 @@ func millis(n int64) time.Duration {
 	return time.Duration(min(n, int64(math.MaxInt64/time.Millisecond))) * time.Millisecond
 }
 
-// retry returns the settings for delaying requeued messages. The type and the minimum delay are required in RabbitMQ,
-// but only the latter in LavinMQ.
+// retry returns the settings for delaying requeued messages. RabbitMQ requires the type and the minimum delay. LavinMQ
+// requires only the minimum delay, and so does Warren.
 func (r Resolved) retry() (retry queue.Retry) {
 	first, ok := r.number("delayed-retry-min")
 	if !ok {
@@ -187,7 +187,7 @@ func (r Resolved) KeepsAcked() bool {
 }
 
 // ConsumerTimeout returns the queue's own time for acknowledging deliveries; 0 means no limit. ok is false if the queue
-// has none. As in RabbitMQ the argument may have any integer value.
+// has no timeout of its own. As in RabbitMQ the argument may have any integer value.
 func (r Resolved) ConsumerTimeout() (t time.Duration, ok bool) {
 	ms, ok := r.number("consumer-timeout")
 	return millis(max(ms, 0)), ok

@@ -67,8 +67,8 @@ func checkSubscription(cfg *queue.Config) error {
 	return err
 }
 
-// CheckSelectorAllowed returns an error if a queue other than a subscription has a selector. It is not part of Check,
-// because stored and imported queues may have the argument, which they ignore.
+// CheckSelectorAllowed returns an error if a queue other than a subscription has a selector. This check is not part of
+// Check, because stored and imported queues may have the argument. Such queues ignore it.
 func CheckSelectorAllowed(cfg *queue.Config) error {
 	if _, selects := cfg.Args.Lookup(Selector); selects && cfg.Subscribed == nil {
 		return Invalid(cfg, Selector, "only a subscription has a selector; give it to a binding or a consumer")
@@ -76,7 +76,7 @@ func CheckSelectorAllowed(cfg *queue.Config) error {
 	return nil
 }
 
-// Start returns the place in its stream at which a new subscription begins. An age counts back from now.
+// Start returns the position in the stream at which a new subscription begins. An age counts back from now.
 func Start(cfg *queue.Config, now time.Time) (start queue.Start, err error) {
 	given, ok := cfg.Args.Lookup(startArg)
 	if !ok {

@@ -144,7 +144,7 @@ func checkAge(v any, args amqp.Table) string {
 	return ""
 }
 
-// checkLocator accepts any string, except for a stream: queues of the other types exist with other words.
+// checkLocator accepts any string, except for a stream: queues of the other types have been declared with other values.
 func checkLocator(v any, args amqp.Table) string {
 	if typ, _ := args.Lookup("x-queue-type"); typ != queue.Stream.String() {
 		return checkString(v, args)

@@ -1,12 +1,12 @@
-// Package catalog is the file beside the message log that names the owner of each log. internal/broker keeps it up to
-// date, and reads it at a start.
+// Package catalog is the file beside the message log that names the owner of each log. internal/broker keeps the file
+// up to date, and reads the file at startup.
 //
-// The definitions have the same facts, but they can be lost or replaced by older ones while the messages stay. Then
-// only the catalog tells whose messages a log has. The package records these facts; it does not decide what becomes of
-// a log.
+// The definitions have the same facts, but the definitions can be lost, or replaced by an older version, while the
+// messages stay. Then only the catalog tells whose messages a log has. The package records these facts; it does not
+// decide what becomes of a log.
 //
 // The file is text. A line has a checksum, a log's number, its state, and its owner's kind, vhost and name. A later
-// line replaces an earlier one for the same log. A damaged line costs only that log's name.
+// line replaces an earlier line for the same log. A damaged line costs only that log's name.
 package catalog
 
 import (
@@ -54,20 +54,20 @@ type Entry struct {
 // The states of logs.
 const (
 	Defined     = "defined"     // the definitions had the owner when the line was written
-	Quarantined = "quarantined" // they did not
+	Quarantined = "quarantined" // the definitions did not have the owner
 	InDoubt     = "in-doubt"    // like Quarantined, but only the operator returns the messages
 	Transient   = "transient"   // the owner is a queue of a cluster that is not durable
 	Highest     = "highest"     // the log is gone, and the line only records that its number was used
 )
 
-// A File is the catalog on disk. Only its rewrites are synced: an appended line that a power cut takes is written again
-// at the next start, from the definitions. The caller serialises all calls. The zero File stores nothing.
+// A File is the catalog on disk. Only its rewrites are synced: an appended line that is lost in a power cut is written
+// again at the next start, from the definitions. The caller serialises all calls. The zero File stores nothing.
 type File struct {
 	path     string
 	pending  []byte // lines that are not written yet
 	lines    int    // in the file and in pending
-	limit    int    // lines at which the file is rewritten without the obsolete ones
-	outdated bool   // the file has a damaged line, or lacks one
+	limit    int    // lines at which the file is rewritten without the obsolete lines
+	outdated bool   // the file has a damaged line, or lacks a line
 }
 
 // Open makes c use the file at path, which need not exist. It returns the file's entries, by log.
@@ -143,7 +143,7 @@ func (c *File) Update(found, entries map[uint64]Entry) error {
 // Remove deletes the file.
 func (c *File) Remove() error { return os.Remove(c.path) }
 
-// obsoleteLines is the number of lines that a catalog may have beyond twice those that it needs.
+// obsoleteLines is the number of lines that a catalog may have in addition to twice the number of lines that it needs.
 const obsoleteLines = 4096
 
 // allow sets the limit for a file that needs n lines.

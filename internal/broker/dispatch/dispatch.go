@@ -1,7 +1,7 @@
-// Package dispatch publishes a batch of messages straight to queues, and waits for their confirms. The broker uses it
-// to restore quarantined messages and to decide transactions, and package inspect to move messages.
+// Package dispatch publishes a batch of messages straight to queues, and waits for their confirms. The broker uses this
+// package to restore quarantined messages and to decide transactions, and package inspect to move messages.
 //
-// It does not route, and it checks no permissions.
+// The package does not route, and checks no permissions.
 package dispatch
 
 import (
@@ -14,8 +14,8 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A Result is the outcome of one item, over all queues that the item was sent to. The zero Result means that all of
-// them have confirmed it.
+// A Result is the outcome of one item, over all queues that the item was sent to. The zero Result means that all these
+// queues have confirmed the item.
 type Result struct {
 	Refused     bool          // a queue has not stored it
 	Unconfirmed bool          // a queue has not answered in time, and may still store it
@@ -25,9 +25,9 @@ type Result struct {
 // Failed reports whether a queue may lack the item.
 func (r Result) Failed() bool { return r.Refused || r.Unconfirmed }
 
-// A Batch has a fixed number of items, each of which may be published to any number of queues. It is the publisher of
-// these publishes, and the sequence number of a publish is the index of its item. One goroutine fills and runs it,
-// once.
+// A Batch has a fixed number of items, each of which may be published to any number of queues. The Batch is the
+// publisher of these publishes, and the sequence number of a publish is the index of its item. One goroutine fills the
+// Batch and runs it once.
 type Batch struct {
 	queues  []*queue.Queue
 	events  map[*queue.Queue][]queue.Event
@@ -40,7 +40,7 @@ type Batch struct {
 	done    chan struct{}
 }
 
-// New returns a Batch of so many items, without any publishes.
+// New returns a Batch with the given number of items, without any publishes.
 func New(items int) *Batch {
 	return &Batch{
 		events:  map[*queue.Queue][]queue.Event{},
@@ -62,7 +62,7 @@ func (b *Batch) Add(q *queue.Queue, item int, ev queue.Event) {
 }
 
 // AddMove adds a publish of m, which comes from another queue. origin is the record on disk that the publish replaces.
-// It must be nil if the item goes to several queues, because the original has to stay until each of them has a copy.
+// origin must be nil if the item goes to several queues, because the original has to stay until each queue has a copy.
 func (b *Batch) AddMove(q *queue.Queue, item int, m *amqp.Message, origin *store.Origin) {
 	b.origins[item] = origin
 	b.Add(q, item, queue.PublishMoved(m, b, uint64(item)))

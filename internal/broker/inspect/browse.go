@@ -18,8 +18,8 @@ type Browsed struct {
 }
 
 // Browse returns up to n ready messages that match f, without consuming them. It begins at c, and advances c. If the
-// messages exceed the number of bytes in most it returns fewer, but at least one. end reports that there are no more.
-// Queues other than streams must be browsed on the node that leads them.
+// messages exceed most bytes, Browse returns fewer, but at least one message. end reports that there are no more
+// messages. Queues other than streams must be browsed on the node that leads them.
 func Browse(
 	ctx context.Context, a broker.Access, q *broker.Queue, c *Cursor, f *Filter, n int, most int64,
 ) (list []Browsed, end bool, err error) {
@@ -75,7 +75,7 @@ type Deaths struct {
 const maxDeaths = 1000 // maximum number of groups in an answer
 
 // CountDeaths groups the messages of q from c on that match f by the queue and reason of their last death, and advances
-// c. others is the number of those that were never dead-lettered. If end is false there are more messages, and the
+// c. others is the number of messages that were never dead-lettered. If end is false there are more messages, and the
 // caller must add up the results.
 func CountDeaths(
 	ctx context.Context, a broker.Access, q *broker.Queue, c *Cursor, f *Filter,

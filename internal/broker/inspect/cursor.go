@@ -12,8 +12,8 @@ import (
 	"github.com/warrenmq/warren/selector"
 )
 
-// An ID identifies one message of a queue. The place alone does not, because it may be reused, if the queue is deleted
-// and declared again, or if transient messages are lost in a restart. So the ID includes a checksum of the message.
+// An ID identifies one message of a queue. The place alone is not enough. A place is reused if the queue is deleted and
+// declared again, or if transient messages are lost in a restart. So the ID includes a checksum of the message.
 type ID struct {
 	Place queue.Place
 	Sum   uint32
@@ -46,12 +46,12 @@ func idOf(f *hit) ID {
 	return ID{f.Place, sum}
 }
 
-// A Cursor is a position in a queue for reading its messages without consuming them. It excludes messages that arrived
-// after the start.
+// A Cursor is a position in a queue for reading its messages without consuming them. A Cursor excludes messages that
+// arrived after its creation.
 type Cursor struct {
 	At       queue.Place // place of the next message
 	Last     uint64      // sequence number of the last message to include
-	Position int         // number of the next message, from 1; earlier ones may have been consumed
+	Position int         // number of the next message, from 1; earlier messages may have been consumed
 	Left     int         // number of messages that are still wanted
 
 	missed int // offsets of a stream that were passed, but had no message any more; not part of String
@@ -103,8 +103,8 @@ type hit struct {
 }
 
 // search calls f for each message of q from c on that matches filter, and advances c. It stops when f returns false, or
-// after a batch if the time late has passed or ctx has ended. f must retain the messages that it keeps. end reports
-// that there are no more messages.
+// after a batch if the deadline has passed or ctx has ended. f must retain the messages that it keeps. end reports that
+// there are no more messages.
 func (c *Cursor) search(
 	ctx context.Context, q *broker.Queue, filter *Filter, batchSize int, deadline time.Time, f func(*hit) bool,
 ) (end bool, err error) {
@@ -112,7 +112,7 @@ func (c *Cursor) search(
 		return c.scan(ctx, q, filter, deadline, f)
 	}
 	var h hit
-	only := q.Selector() // a subscription has the other messages too, until its consumers get that far
+	only := q.Selector() // a subscription also lists the messages that it will skip later
 	for ctx.Err() == nil {
 		list, err := q.Browse(c.At, c.Last, batchSize, searchBytes)
 		if err != nil || len(list) == 0 {

@@ -1,9 +1,9 @@
 // Package inspect lets an operator look at the messages in a queue, and change which messages are there: browse, peek,
-// count dead letters, get, purge by a filter, move and copy. The management API calls it.
+// count dead letters, get, purge by a filter, move and copy. The management API calls this package.
 //
 // Every operation acts for a user, a broker.Access, and checks that user's permissions. Long operations work in
-// batches. They return after a time limit with a Cursor, from which the next request continues, so the package keeps no
-// state.
+// batches. Such an operation returns after a time limit with a Cursor, from which the next request continues, so the
+// package keeps no state.
 //
 // Invariants:
 //

@@ -10,7 +10,7 @@ import (
 	"github.com/warrenmq/warren/selector"
 )
 
-// A Filter selects the messages that meet all of its fields. The zero Filter selects all. It belongs to one
+// A Filter selects the messages that meet all of its fields. The zero Filter selects all. A Filter belongs to one
 // goroutine, and must not change after its first use.
 type Filter struct {
 	Selector *selector.Selector // nil: any
@@ -26,8 +26,8 @@ func (f *Filter) all() bool {
 	return f.Selector == nil && f.Key == "" && len(f.Headers) == 0 && f.Queue == "" && f.Reason == ""
 }
 
-// selects reports whether f selects a message of q. A selector that is given up does not, because the caller may delete
-// the message.
+// selects reports whether f selects a message of q. A selector that runs out of steps does not select the message,
+// because the caller may delete the message.
 func (f *Filter) selects(q *broker.Queue, found *queue.Found) bool {
 	m := found.Message
 	result, _ := f.Selector.Evaluate(&selector.Message{

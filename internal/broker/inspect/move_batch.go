@@ -51,7 +51,7 @@ func (s *moveBatch) add(f *hit) (room bool) {
 	return len(s.items) < batchCount && s.bytes < batchBytes
 }
 
-// move moves a batch. If some messages are refused, it sets c back to the first of them.
+// move moves a batch. If some messages are refused, move sets c back to the first refused message.
 func (s *moveBatch) move(c *Cursor) error {
 	if len(s.items) == 0 {
 		return nil
@@ -72,8 +72,8 @@ func (s *moveBatch) move(c *Cursor) error {
 	return nil
 }
 
-// prepare determines the destinations of all messages, and lends the messages from the queue. After an error the queue
-// is unchanged.
+// prepare determines the destinations of all messages, and reserves the messages in the source queue. After an error
+// the queue is unchanged.
 func (s *moveBatch) prepare() error {
 	if err := s.VHost.Broker().AwaitRoutes(); err != nil {
 		return err
@@ -138,8 +138,9 @@ func (s *moveBatch) reserve() error {
 	return err
 }
 
-// send publishes the messages and waits for their confirms. Only the wait for streams in a cluster is limited: another
-// queue may replace a message's record on disk, so the message cannot return to its place before that queue's answer.
+// send publishes the messages and waits for their confirms. Only the wait for streams in a cluster has a time limit.
+// Any other destination may replace a message's record on disk, so the message cannot return to its place before that
+// destination has answered.
 func (s *moveBatch) send() {
 	queues, streams := dispatch.New(len(s.items)), dispatch.New(len(s.items))
 	for i := range s.items {
@@ -182,7 +183,7 @@ func (s *moveBatch) missing(p *moveItem) bool {
 	return !s.t.Copy && len(p.to) > 0 && p.reservation.Handle == (queue.Handle{})
 }
 
-// settle deletes the messages that were moved from their queue, and returns the others to their places.
+// settle deletes the messages that were moved from their queue, and returns the other messages to their places.
 func (s *moveBatch) settle(c *Cursor) error {
 	var events []queue.Event
 	refused, unconfirmed, ahead := 0, 0, 0

@@ -11,8 +11,8 @@ import (
 )
 
 // Purge drops the ready messages of q from c on that match f, in batches, and advances c. It returns when all is done,
-// when a time limit has passed, or when ctx ends; end reports that nothing is left to do. No crash brings back the n
-// messages, even if there is an error: then c is of no further use. The queue must be led by this node.
+// when a time limit has passed, or when ctx ends; end reports that nothing is left to do. The removal of the n messages
+// is durable, even if there is an error. After an error c must not be used again. The queue must be led by this node.
 func Purge(
 	ctx context.Context, a broker.Access, q *broker.Queue, c *Cursor, f *Filter,
 ) (n int, end bool, err error) {

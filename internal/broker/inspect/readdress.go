@@ -17,8 +17,8 @@ type address struct {
 	bcc      []string
 }
 
-// newAddress returns the new address of m, and brings the CC header in props, its properties, into line with it. ok is
-// false if m is to go back but is no dead letter.
+// newAddress returns the new address of m, and updates the CC header in props, the properties of m, to match. ok is
+// false if m is to return to its origin but is not a dead letter.
 func (d *Destination) newAddress(m *amqp.Message, props *amqp.Properties) (l address, ok bool) {
 	l = address{queue: d.Queue, exchange: string(m.Exchange()), key: string(m.RoutingKey()), bcc: m.Annotations().BCC()}
 	if d.Back != 0 {
@@ -103,13 +103,13 @@ func (s *moveBatch) readdress(
 	if err != nil {
 		return nil, nil, err
 	}
-	// The message is published anew, so no queue must take it for a repeat.
+	// The message is published anew, so no queue may mistake it for a duplicate.
 	m.SetAnnotations(old.Annotations().Without(amqp.AnnotationUser, amqp.AnnotationIdempotencyKey).WithBCC(l.bcc))
 	f, err := amqp.ParseRawProperties(m.Header)
 	return m, exchange.NewMsg(m, f, l.key, append(queue.Keys(props.Headers, "CC"), l.bcc...)), err
 }
 
-// rewrite creates the message that replaces an edited one, as published by the user.
+// rewrite creates the replacement for an edited message, as published by the user.
 func (s *moveBatch) rewrite(x, key string) (*amqp.Message, *exchange.Msg, error) {
 	props := *s.t.Edit.Properties
 	if s.t.ResetDeaths {

@@ -44,8 +44,8 @@ func ParseBound(s string, now time.Time) (Bound, error) {
 		"nor an age like 20m (units: s, m, h, D, M, Y)", s)
 }
 
-// A Range is a part of a stream. It includes the offset in Until, but not the time: so the ranges 14:00 to 14:20 and
-// 14:20 to 14:40 have no message in common.
+// A Range is a part of a stream. If Until is an offset, the Range includes it. If Until is a time, the Range excludes
+// it. So the ranges 14:00 to 14:20 and 14:20 to 14:40 have no message in common.
 type Range struct{ From, Until Bound }
 
 // reversed reports whether the range ends before it begins, whatever the stream contains.
@@ -56,7 +56,7 @@ func (r Range) reversed() bool {
 	return r.From.time != nil && r.Until.time != nil && r.From.time.After(*r.Until.time)
 }
 
-// Cursor returns a cursor for the range of the stream q. It ends no later than the stream does now.
+// Cursor returns a cursor for the range of the stream q. The cursor ends no later than the current end of the stream.
 func (r Range) Cursor(q *broker.Queue) (*Cursor, error) {
 	if r.reversed() {
 		return nil, amqp.Errorf(amqp.PreconditionFailed, "the range ends before it begins")
@@ -83,7 +83,7 @@ func (r Range) Cursor(q *broker.Queue) (*Cursor, error) {
 	if r.From != (Bound{}) {
 		from, err = find(r.From, false)
 	}
-	// An offset that was asked for by number stays, so that the messages missing from there on are reported.
+	// An explicit offset is kept even if retention has removed it, so that the missing messages are reported.
 	if err == nil && r.From.time == nil && (r.From.offset == nil || *r.From.offset < 0) {
 		from, err = q.AsStream().Offset(queue.AtOffset(from))
 	}
@@ -159,7 +159,7 @@ type StreamPosition struct {
 
 func (h *hit) streamPosition() StreamPosition { return StreamPosition{Offset(h.Place), h.stored} }
 
-// ParseTarget parses the place to which a queue is rewound: "first", or anything that ParseBound takes but "".
+// ParseTarget parses the position to which a queue is rewound: "first", or anything that ParseBound accepts except "".
 func ParseTarget(s string, now time.Time) (to queue.Target, err error) {
 	if s == "first" {
 		return to, nil

@@ -9,7 +9,7 @@ import (
 // An AckMode determines what happens to messages returned by Take.
 type AckMode uint8
 
-// The values of Fate.
+// The values of AckMode.
 const (
 	Acked    AckMode = iota // deleted
 	Requeued                // returned to their places, marked as redelivered
@@ -31,9 +31,9 @@ type Taken struct {
 	taker *taker
 }
 
-// Take gets up to n messages. If they exceed the number of bytes in most it returns fewer, but at least one. If the
-// queue fails after the first message, Take returns those that it has, and no error. name is the client's name in the
-// firehose. The caller must Close the result.
+// Take gets up to n messages. If the messages exceed most bytes, Take returns fewer, but at least one message. If the
+// queue fails after the first message, Take returns the messages that it has, and no error. name is the client's name
+// in the firehose. The caller must Close the result.
 func Take(a broker.Access, q *broker.Queue, n int, most int64, name string) (*Taken, error) {
 	if err := a.MayBrowse(q); err != nil {
 		return nil, err
@@ -54,7 +54,7 @@ func Take(a broker.Access, q *broker.Queue, n int, most int64, name string) (*Ta
 	return &Taken{Messages: t.got, queue: q, taker: t}, nil
 }
 
-// Settle gives all messages the same fate. It may be called once.
+// Settle settles all messages in the same way. It may be called once.
 func (t *Taken) Settle(mode AckMode) {
 	events := make([]queue.Event, len(t.taker.handles))
 	for i, h := range t.taker.handles {

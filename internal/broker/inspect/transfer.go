@@ -49,7 +49,7 @@ type Outcome struct {
 	Moved      int            // messages that reached their destinations; in a dry run, that would reach them
 	Unroutable int            // messages without a destination, which were not moved
 	Gone       int            // selected messages that no longer existed
-	Bytes      int64          // size of the bodies of those in Moved
+	Bytes      int64          // size of the bodies of the moved messages
 	Queues     map[string]int // number of messages by destination
 	Stopped    string         // reason for an early end; messages not counted in Moved are unchanged
 
@@ -65,11 +65,12 @@ const (
 // a time limit has passed, or when ctx ends; end reports that nothing is left to do.
 //
 // A message leaves q when all of its destinations have stored it, as safely as they store any message. Until then no
-// consumer gets it. If a destination refuses it, it returns to its place. If the node crashes in between, the message
-// is in exactly one of the two queues if both are on this node only. Otherwise it may be in both. So may a message that
-// a stream in a cluster does not confirm within some seconds.
+// consumer gets the message. If a destination refuses the message, the message returns to its place. If the node
+// crashes in between, and both queues are on this node only, the message is in exactly one of the two queues. Otherwise
+// the message may be in both queues. That can also happen if a stream in a cluster does not confirm the message within
+// some seconds.
 //
-// From a stream messages can only be copied. They get the header x-stream-offset, as for a consumer.
+// The messages of a stream can only be copied. The copies get the header x-stream-offset, as for a consumer.
 func (t *Transfer) Run(
 	ctx context.Context, a broker.Access, q *broker.Queue, c *Cursor,
 ) (o Outcome, end bool, err error) {

@@ -21,11 +21,11 @@ func Copy(log *store.Queue, next Source) (queue.Layout, error) {
 	return layoutWith(log, marks, log.Timed()), nil
 }
 
-// Replace replaces the contents of a log that no queue has opened with the records from next, whose numbers are
-// above the log's. next returns a mark first. After an error the log has either its former
-// records or a beginning of the new ones.
+// Replace replaces the contents of a log that no queue has opened with the records from next, whose numbers are above
+// the numbers in the log. The first record must be a mark. After an error the log has either its former records or a
+// prefix of the new records.
 func Replace(log *store.Queue, next Source) error {
-	log.SetStickyFailure() // a restart would take the messages in a gap for acknowledged ones
+	log.SetStickyFailure() // a restart would mistake a gap for acknowledged messages
 	log.ClearFailure()
 	former := log.Last()
 	_, err := copyRecords(log, func() ([]store.Message, error) {
@@ -43,7 +43,7 @@ func Replace(log *store.Queue, next Source) error {
 }
 
 // copyRecords appends the readable records from next to a log, and waits until they are durable. It calls next only
-// when all earlier records are. It returns the marks among them.
+// when all earlier records are durable. It returns the marks among the records.
 func copyRecords(log *store.Queue, next Source) (marks []store.Mark, err error) {
 	waiter := newSyncWaiter()
 	log.Handle(waiter, store.FlushSync)
@@ -94,7 +94,7 @@ func (w *syncWaiter) Failed(upTo uint64, err error) {
 	w.changed.Broadcast()
 }
 
-// wait waits for the outcome of all messages up to upTo, and returns an error if one of them has failed.
+// wait waits for the outcome of all messages up to upTo, and returns an error if any of these messages has failed.
 func (w *syncWaiter) wait(upTo uint64) error {
 	w.changed.L.Lock()
 	defer w.changed.L.Unlock()

@@ -1,9 +1,11 @@
-// Package rawlog reads and writes the log of a queue that no queue has opened. internal/broker uses it for quarantined
-// logs and for the copies that it salvages or saves, and internal/node to count the messages of a stopped node.
+// Package rawlog reads and writes the log of a queue that no queue has opened. internal/broker uses this package for
+// quarantined logs and for the copies that it salvages or saves, and internal/node to count the messages of a stopped
+// node.
 //
 // The log of a mirrored queue has records that only its replica can interpret: marks, and entries that were truncated.
-// This package tells them from messages. If damage leaves a record in doubt, the record counts as a message, because a
-// duplicate is better than a loss. The package does not decode messages, and does not know who owns a log.
+// This package distinguishes these records from messages. If damage leaves a record in doubt, the record counts as a
+// message, because a duplicate is better than a loss. The package does not decode messages, and does not know who owns
+// a log.
 package rawlog
 
 import (
@@ -16,9 +18,8 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// Layout returns the layout of a log from before the start. It skips the records that only a mirrored queue can
-// interpret, sorted: its marks, and the entries that it has truncated. Call it once, for a log that no queue has
-// opened.
+// Layout returns the layout of a log from before the start. Layout.Skip lists, in order, the records that only a
+// mirrored queue can interpret: marks, and truncated entries. Call Layout once, for a log that no queue has opened.
 func Layout(log *store.Queue) queue.Layout { return layoutWith(log, log.Marks(), log.FoundTimed()) }
 
 // layoutWith is Layout for a log whose marks and timed records are given.
@@ -44,8 +45,8 @@ func layoutWith(log *store.Queue, found []store.Mark, timed []store.Timed) queue
 }
 
 // doubtfulIn returns the numbers of the records whose indexes are unknown, in order. Any missing record may have been a
-// mark, so these are all from there up to the next mark. None of them may be taken for truncated or acknowledged: a
-// duplicate is better than a loss.
+// mark, so all records from a missing record up to the next mark are doubtful. A doubtful record must not be treated as
+// truncated or acknowledged: a duplicate is better than a loss.
 func doubtfulIn(log *store.Queue, marks []store.Mark) (list []store.Range) {
 	for _, r := range log.Missing() {
 		if len(list) > 0 && r.To <= list[len(list)-1].To {
@@ -75,8 +76,8 @@ func outside(ranges []store.Range, from, to uint64, yield func(from, to uint64))
 	}
 }
 
-// CountMessages returns the number of messages in a log that no queue has opened, and that none will open before the
-// store is closed. It waits for the disk.
+// CountMessages returns the number of messages in a log that no queue has opened, and that no queue will open before
+// the store is closed. It waits for the disk.
 func CountMessages(log *store.Queue) int { return queue.Inspect(log, Layout(log)).Len() }
 
 // covered reports whether all numbers of r are in the ranges of by, which are sorted by their beginnings.
@@ -97,7 +98,7 @@ func Unmirror(log *store.Queue, records []store.Range) {
 	log.Submit()
 }
 
-// IsEmpty reports whether the log has no live record but those that its layout skips.
+// IsEmpty reports whether the log has no live records except the records that its layout skips.
 func IsEmpty(log *store.Queue, layout queue.Layout) bool {
 	return !slices.ContainsFunc(log.Live(), func(r store.Range) bool { return !covered(r, layout.Skip) })
 }

@@ -1,5 +1,5 @@
-// Package keyfile reads private keys in PEM that may be encrypted. internal/config uses it for the certificates in the
-// settings, and internal/link for the certificates in URIs. It opens no files.
+// Package keyfile reads private keys in PEM that may be encrypted. internal/config uses this package for the
+// certificates in the settings, and internal/link for the certificates in URIs. The package opens no files.
 //
 // youmark/pkcs8 decrypts PKCS #8. This package adds the variants that RabbitMQ reads and that library lacks: see
 // docs/decisions/0013-own-code-or-a-library.md.

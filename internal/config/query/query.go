@@ -1,6 +1,6 @@
 // Package query parses the queries by which RabbitMQ's LDAP plugin decides tags and permissions. They are Erlang terms,
-// such as {in_group, "cn=admins,dc=example,dc=org"}; docs/ldap.md lists them. internal/config parses them when it loads
-// the settings, so that a fault prevents the start, and internal/auth/ldap evaluates them.
+// such as {in_group, "cn=admins,dc=example,dc=org"}; docs/ldap.md lists them. internal/config parses the queries when
+// it loads the settings, so that an invalid query prevents the start. internal/auth/ldap evaluates the queries.
 package query
 
 import (
@@ -29,7 +29,7 @@ const (
 	For           Kind = "for"             // Cases
 )
 
-// A Query is a condition. Its texts may contain variables such as ${vhost}. It does not change once it is parsed.
+// A Query is a condition. Its texts may contain variables such as ${vhost}. A parsed Query is immutable.
 type Query struct {
 	Kind        Kind
 	Value       bool
@@ -136,7 +136,8 @@ func convert(t erlang.Term) (*Query, error) {
 	return q, err
 }
 
-// fill sets the fields of q from the rest of its tuple. ok is false if that has the wrong form; err is about a part.
+// fill sets the fields of q from the rest of its tuple. ok is false if the tuple has the wrong form; err is about a
+// nested query or a regular expression.
 func (q *Query) fill(args []erlang.Term) (ok bool, err error) {
 	if len(args) == 0 {
 		return false, nil

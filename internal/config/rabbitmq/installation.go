@@ -1,9 +1,9 @@
-// Package rabbitmq describes the surroundings of a RabbitMQ 3.13: folders and files, the environment variables for
-// them, plugins and the node's name. Warren's programs use it when they are called by the names of RabbitMQ's:
-// cmd/warren starts from an Installation as rabbitmq-server, and cmd/mqctl finds the node's data with it. All knowledge
-// of these names is here.
+// Package rabbitmq describes an installation of RabbitMQ 3.13: its folders and files, the environment variables that
+// name them, its plugins and the node's name. Warren's programs use this package when they run under the names of
+// RabbitMQ's programs: cmd/warren starts from an Installation as rabbitmq-server, and cmd/mqctl uses an Installation to
+// find the node's data. All knowledge of these names is here.
 //
-// It reads and writes files, and does not depend on the broker or its settings.
+// The package reads and writes files, and does not depend on the broker or its settings.
 package rabbitmq
 
 import (
@@ -85,8 +85,8 @@ func (i *Installation) Environ() []string {
 	return out
 }
 
-// source reads a file of shell assignments. The prefix RABBITMQ_ is optional in it. Variables in the environment take
-// precedence.
+// source reads a file of shell assignments. The prefix RABBITMQ_ is optional in that file. Variables in the environment
+// take precedence.
 func (i *Installation) source(file string) error {
 	if _, err := os.Stat(file); err != nil {
 		return nil // the file is optional
@@ -119,8 +119,8 @@ func (i *Installation) source(file string) error {
 	return nil
 }
 
-// nodeName adds this machine's host name to a node's name if it is missing: the first part, or all of it with long
-// names.
+// nodeName adds this machine's host name to a node name without a host. With long names that is the whole host name,
+// otherwise its first part.
 func (i *Installation) nodeName(name string) string {
 	if strings.Contains(name, "@") {
 		return name
@@ -165,7 +165,7 @@ func existing(files ...string) string {
 	return ""
 }
 
-// marks are files that exist in every RabbitMQ's data folder, but not in Warren's.
+// marks are files that exist in every data folder of RabbitMQ, but not in Warren's.
 var marks = []string{"schema.DAT", "cluster_nodes.config"}
 
 func isRabbitMQs(folder string) bool {
@@ -177,7 +177,8 @@ func isRabbitMQs(folder string) bool {
 	return false
 }
 
-// Foreign reports whether a node's data folder contains a RabbitMQ's data, and lists other folders that do.
+// Foreign reports whether a node's data folder contains RabbitMQ's data, and lists the other folders that contain such
+// data.
 func (i *Installation) Foreign(own string) (yes bool, others []string) {
 	all, _ := filepath.Glob(filepath.Join(i.dataBase, "*"))
 	for _, folder := range all {
@@ -191,7 +192,7 @@ func (i *Installation) Foreign(own string) (yes bool, others []string) {
 // SecretVariable is the environment variable that replaces the cookie's file.
 const SecretVariable = "RABBITMQ_ERLANG_COOKIE"
 
-// MakeCookie creates the cookie's file if it does not exist, because scripts wait for it.
+// MakeCookie creates the cookie's file if it does not exist, because scripts wait for that file.
 func (i *Installation) MakeCookie() error {
 	if _, err := os.Stat(i.cookie); err == nil {
 		return nil

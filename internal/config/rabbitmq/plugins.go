@@ -19,8 +19,8 @@ var Built = []string{
 	"rabbitmq_stream", "rabbitmq_stream_management",
 }
 
-// idle are plugins that may be enabled but change nothing. Other plugins depend on them, or they only add settings,
-// which are documented themselves.
+// idle are plugins that may be enabled but change nothing. They are dependencies of other plugins, or only add
+// settings, which have their own documentation.
 var idle = []string{
 	"rabbitmq_auth_backend_cache", "rabbitmq_auth_backend_http", "rabbitmq_auth_backend_ldap",
 	"rabbitmq_auth_backend_oauth2", "rabbitmq_auth_mechanism_ssl", "rabbitmq_aws", "rabbitmq_management_agent",
@@ -43,8 +43,8 @@ func AllPlugins() []string {
 	return slices.Sorted(slices.Values(slices.Concat(Built, idle)))
 }
 
-// CheckPlugins returns an error if one of the plugins is for a protocol that Warren does not support. unknown lists
-// those that are not known at all.
+// CheckPlugins returns an error if one of the plugins is for a protocol that Warren does not support. unknown lists the
+// plugins that are not known at all.
 func CheckPlugins(names []string) (unknown []string, err error) {
 	var missing []string
 	for _, name := range names {
@@ -76,7 +76,7 @@ func (i *Installation) EnabledPlugins() (names []string, err error) {
 	return names, err
 }
 
-// EnablePlugins writes the file of enabled plugins, unless its contents are already right: it may be read-only.
+// EnablePlugins writes the file of enabled plugins, unless its contents are already right: the file may be read-only.
 func (i *Installation) EnablePlugins(names []string) error {
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	if now, err := i.EnabledPlugins(); err == nil && slices.Equal(slices.Sorted(slices.Values(now)), names) {

@@ -1,10 +1,10 @@
-// Package secret encrypts configuration values with a passphrase, and decrypts them. The format is compatible with
-// rabbitmqctl encode and decode. internal/config decrypts settings with it, and mqctl encrypts and decrypts single
-// values.
+// Package secret encrypts configuration values with a passphrase, and decrypts the values again. The format is
+// compatible with rabbitmqctl encode and decode. internal/config decrypts settings with this package, and mqctl
+// encrypts and decrypts single values.
 //
 // The key is derived from the passphrase by PBKDF2. The plaintext is an Erlang term in the external term format, with
 // PKCS #7 padding. The result is the Base64 encoding of salt, initialization vector and ciphertext. Values are not
-// authenticated: anybody who can write the configuration can do worse than tamper with them.
+// authenticated: anybody who can write the configuration can do worse than tamper with a value.
 package secret
 
 import (

@@ -21,7 +21,7 @@ type Value struct {
 	Text string
 }
 
-// A Kind is an Erlang type. It matters only to RabbitMQ: Warren treats all settings as text.
+// A Kind is an Erlang type. The type matters only to RabbitMQ: Warren treats all settings as text.
 type Kind uint8
 
 // The kinds, with Erlang's notation.

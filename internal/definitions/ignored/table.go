@@ -12,7 +12,7 @@ type row struct {
 	keys     string // separated by white space
 	promises bool   // safety, security or a limit
 	why      string
-	when     func(*Object) bool // nil: they never have an effect. Otherwise why states the condition
+	when     func(*Object) bool // nil: the keys never have an effect. Else why states the condition
 }
 
 // The values of row.promises.

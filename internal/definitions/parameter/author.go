@@ -11,7 +11,8 @@ import (
 // administrator or the settings.
 type Author struct {
 	User string `json:"user"`
-	// Authn and Authz are the back ends that have accepted the user. Another one may know another person by that name.
+	// Authn and Authz are the back ends that have accepted the user. Another back end may know a different person by
+	// the same name.
 	Authn string `json:"authn"`
 	Authz string `json:"authz"`
 }
@@ -31,7 +32,7 @@ func HasAuthor(component string) bool {
 
 // CheckOverride returns an error if member, in a set that a has defined, would use an upstream's login for another
 // queue or exchange. That is allowed only where the login is a's own. A URI with a secret never counts as a's own,
-// because a user becomes the author of an upstream by saving it with its masks.
+// because a user becomes the author of an upstream by saving the upstream with its secrets still masked.
 func (a Author) CheckOverride(member, upstream map[string]any, upstreamAuthor Author) error {
 	uri := upstream["uri"]
 	if a.IsZero() || a == upstreamAuthor && reflect.DeepEqual(Masked(uri), uri) {
@@ -46,7 +47,7 @@ func (a Author) CheckOverride(member, upstream map[string]any, upstreamAuthor Au
 	return nil
 }
 
-// authorKey is the member for the Author in a stored value. Check refuses it in a value from a user.
+// authorKey is the member for the Author in a stored value. Check refuses this member in a value from a user.
 const authorKey = "defined-by"
 
 // WithAuthor returns the value of a link as it is stored. In a set each member gets the Author. WithAuthor does not

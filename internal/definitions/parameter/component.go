@@ -28,7 +28,7 @@ func Check(component, name string, value any) error {
 	return Invalid(check(name, members)...)
 }
 
-// members returns v as an object. An empty one may be written as a list.
+// members returns v as an object. An empty object may be written as a list.
 func members(v any) (map[string]any, bool) {
 	if list, ok := v.([]any); ok && len(list) == 0 {
 		return nil, true

@@ -57,9 +57,9 @@ func maskURI(s string) string {
 	return scheme + rest
 }
 
-// MaskAmbiguous handles a broker's URI with an "@" behind its host. That may be the end of a password with an unescaped
-// "/", "?" or "#", so that host, port and vhost are really parts of the password. The result shows only what follows
-// the "@". It is "" for any other URI.
+// MaskAmbiguous handles a broker's URI with an "@" behind its host. The "@" may end a password that has an unescaped
+// "/", "?" or "#". Then host, port and vhost are really parts of the password. The result shows only what follows the
+// "@". The result is "" for any other URI.
 func MaskAmbiguous(uri string) string {
 	scheme, rest, _ := strings.Cut(keyPassword.ReplaceAllString(uri, "${1}"), "://")
 	at := strings.LastIndexByte(rest, '@')
@@ -71,8 +71,8 @@ func MaskAmbiguous(uri string) string {
 	return scheme + "://" + mask + address
 }
 
-// maskWebAddress returns the part of a URL behind its scheme. Only the host is shown, and a user who has a password:
-// webhooks have their tokens in the path, in the query, or in place of the user.
+// maskWebAddress returns the part of a URL behind its scheme. Only the host is shown, and the user name if there is a
+// password. The rest is masked, because webhooks have their tokens in the path, in the query, or in place of the user.
 func maskWebAddress(s string) string {
 	u, err := url.Parse(s)
 	if err != nil {
@@ -90,9 +90,9 @@ func maskWebAddress(s string) string {
 	return shown + u.Path
 }
 
-// Unmasked returns a copy of value in which each masked URI is replaced by the one that it stands for, from the same
-// member of stored. The whole URI must be as Masked has returned it, so that a secret never gets to another server. The
-// error is an *Error.
+// Unmasked returns a copy of value in which each masked URI is replaced by the original URI from the same member of
+// stored. The whole URI must be exactly as Masked has returned it, so that a secret is never sent to another server.
+// The error is an *Error.
 func Unmasked(value, stored any) (any, error) {
 	var err error
 	switch v := value.(type) {
@@ -104,7 +104,7 @@ func Unmasked(value, stored any) (any, error) {
 		list, _ := stored.([]any)
 		out := make([]any, len(v))
 		for i := range v {
-			if i < len(list) { // two URIs may differ only in their secrets, so the same place comes first
+			if i < len(list) { // two URIs may differ only in their secrets, so try the same index first
 				out[i], err = Unmasked(v[i], list[i])
 			}
 			if i >= len(list) || err != nil {
@@ -129,7 +129,7 @@ func Unmasked(value, stored any) (any, error) {
 	return value, nil
 }
 
-// original returns the URI that a masked one stands for. stored is a URI, or a list of them.
+// original returns the URI that masked stands for. stored is a URI, or a list of URIs.
 func original(masked string, stored any) (any, error) {
 	list, ok := stored.([]any)
 	if !ok {

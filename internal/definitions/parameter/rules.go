@@ -16,8 +16,8 @@ type Rule struct {
 	Needed bool
 }
 
-// Object validates an object that is called name in the texts. The faults are in RabbitMQ's order: unknown members
-// first, then those of the rules, in reverse order.
+// Object validates an object that is called name in the texts. The faults are in RabbitMQ's order: first the unknown
+// members, then the faults that the rules find, in reverse order of the rules.
 func Object(name string, rules []Rule, members map[string]any) (faults []string) {
 	unknown := make(map[string]any)
 	for key, v := range members {
@@ -59,7 +59,7 @@ func String(key string, v any) []string {
 	return wrong(key, "binary", v)
 }
 
-// isSelector accepts a selector. A blank one selects all messages.
+// isSelector accepts a selector. A blank selector selects all messages.
 func isSelector(key string, v any) []string {
 	text, ok := v.(string)
 	if !ok {

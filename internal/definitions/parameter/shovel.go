@@ -56,13 +56,14 @@ func selectorFaults(m map[string]any) (faults []string) {
 	text, _ := given.(string)
 	byLength := m["src-delete-after"] == "queue-length" || m["delete-after"] == "queue-length"
 	if byLength && strings.TrimSpace(text) != "" {
-		// The length includes the other messages, so the shovel would not end.
+		// The length includes the messages that are not selected, so the shovel would not end.
 		faults = append(faults, "Cannot specify a selector and 'delete-after' of 'queue-length'")
 	}
 	return faults
 }
 
-// ends reports a fault if one end has both an exchange and a queue, or neither although one is needed.
+// ends reports a fault if an end of a shovel has both an exchange and a queue. With needed, having neither is a fault
+// too.
 func ends(m map[string]any, exchange, queue string, needed bool) []string {
 	_, isExchange := m[exchange]
 	_, isQueue := m[queue]

@@ -8,18 +8,18 @@ const MaxSteps = 4_000_000
 // A Budget is a number of steps that one or more matches may take. A step is at most about 5 ns. The same matches take
 // the same steps on every machine. A nil Budget is never spent. A Budget belongs to one goroutine.
 //
-// PCRE's own limit is not enough: it begins anew at each position of the name, and does not say how much was used. So
-// PCRE calls out before each item of an expression, and these calls are counted.
+// PCRE's own limit is not enough: that limit starts again at each position of the name, and PCRE does not report how
+// much of it was used. So PCRE calls out before each item of an expression, and these calls are counted.
 type Budget struct{ left int64 }
 
-// NewBudget returns a budget of so many steps.
+// NewBudget returns a budget with the given number of steps.
 func NewBudget(steps int64) *Budget { return &Budget{steps} }
 
-// Spent reports whether a match was given up.
+// Spent reports whether a match has run out of steps.
 func (b *Budget) Spent() bool { return b != nil && b.left < 0 }
 
-// costs are the steps of an expression's parts. They decide whether changes in the log of definitions are refused, so
-// they must stay as they are for these changes: see TestSteps.
+// costs are the steps that each part of an expression is charged. The costs decide whether a change in the log of
+// definitions is refused. So they must not change, or replaying a log could give another result: see TestSteps.
 type costs struct {
 	counted bool
 	call    int64 // for a match that the prefix does not rule out

@@ -1,6 +1,6 @@
-// Package pattern compiles the regular expressions of permissions and policies. They were written for RabbitMQ, which
-// uses PCRE, and so does this package. Another engine would accept most of them but interpret some classes and escapes
-// differently, and so might grant access by mistake.
+// Package pattern compiles the regular expressions of permissions and policies. These expressions were written for
+// RabbitMQ, which uses PCRE, so this package uses PCRE too. Another engine would accept most expressions but interpret
+// some classes and escapes differently, and so might grant access by mistake.
 package pattern
 
 import (
@@ -54,7 +54,7 @@ func literalPrefix(source string) string {
 	return string(prefix[:max(len(prefix)-1, 0)])
 }
 
-// MustCompile compiles an expression that is known to be valid. It panics if it is not.
+// MustCompile compiles an expression that is known to be valid. It panics on an invalid expression.
 func MustCompile(source string) *Pattern {
 	p, err := Compile(source)
 	if err != nil {
@@ -63,12 +63,13 @@ func MustCompile(source string) *Pattern {
 	return p
 }
 
-// Match reports whether the expression matches anywhere in name. A match that takes more than MaxSteps counts as none,
-// so the result must not be negated to grant something: use MatchWithin for that.
+// Match reports whether the expression matches anywhere in name. A match that takes more than MaxSteps counts as no
+// match, so the result must not be negated to grant something: use MatchWithin for that.
 func (p *Pattern) Match(name string) bool { return p.MatchWithin(name, NewBudget(MaxSteps)) }
 
-// MatchWithin is like Match, and takes its steps from b. It returns false if b is spent, now or before. With a nil
-// Budget only PCRE's own limit applies, which allows a million attempts at each position of the name.
+// MatchWithin is like Match, and takes its steps from b. The result is false if b was already spent, or is spent during
+// the match. With a nil Budget only PCRE's own limit applies, which allows a million attempts at each position of the
+// name.
 func (p *Pattern) MatchWithin(name string, b *Budget) bool {
 	if b != nil {
 		b.left--
@@ -87,8 +88,8 @@ func (p *Pattern) MatchWithin(name string, b *Budget) bool {
 	return matches
 }
 
-// Countable reports whether a Budget can bound the time of a match. It cannot if the expression has more than about
-// 8,000 characters. Then only PCRE's own limit applies.
+// Countable reports whether a Budget can bound the time of a match. A Budget cannot do so if the expression has more
+// than about 8,000 characters. Then only PCRE's own limit applies.
 func (p *Pattern) Countable() bool { return p.costs.counted }
 
 // An Error describes a fault in an expression and its position in bytes.

@@ -10,9 +10,10 @@ import (
 	"modernc.org/libc/sys/types"
 )
 
-// The library is C code translated to Go. It has its own memory, outside Go's heap, and each goroutine that calls it
-// needs the state that C keeps per thread. A caller provides both, and expressions and names are copied to its memory.
-// There are as many callers as have ever been in use at the same time.
+// The library is C code translated to Go. The library has its own memory, outside Go's heap. Each goroutine that calls
+// the library needs the state that C keeps per thread. A pcreState holds that state, and a buffer in the library's
+// memory to which expressions and names are copied. The pool of pcreStates grows to the highest number that was ever in
+// use at the same time.
 
 // A caller calls PCRE for one goroutine at a time. Its fields contain addresses in the library's memory.
 type caller struct {
@@ -64,8 +65,8 @@ func take() *caller {
 		lib.Xpcre2_set_match_limit_8(t, context, attemptsMax)
 		lib.Xpcre2_set_heap_limit_8(t, context, memoryMax)
 	}
-	// The translated code takes the value of a Go function for a pointer to a C function. That of a declared function
-	// never moves.
+	// The translated code uses the value of a Go function as a pointer to a C function. The value of a top-level
+	// function never moves.
 	callout := countItem
 	lib.Xpcre2_set_callout_8(t, c.counts, *(*uintptr)(unsafe.Pointer(&callout)), c.meter)
 	return c
@@ -129,8 +130,8 @@ func (c *caller) match(code uintptr, name string) bool {
 	return lib.Xpcre2_match_8(c.thread, code, at, size, 0, 0, c.found, c.limits) >= 0
 }
 
-// matchCounted is match with a number of steps, of which each item takes some. left is negative if the match was given
-// up, for whatever reason.
+// matchCounted is like match, with a budget of steps. Each item of the expression costs itemSteps. left is negative if
+// the match was aborted, for whatever reason.
 func (c *caller) matchCounted(code uintptr, name string, steps, itemSteps int64) (matches bool, left int64) {
 	m := libc.GoBytes(c.meter, meterSize)
 	binary.NativeEndian.PutUint64(m, uint64(steps))

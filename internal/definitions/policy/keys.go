@@ -16,8 +16,8 @@ type key struct {
 	operator bool   // allowed in operator policies too
 }
 
-// keys are the settings that are validated independently. Those of federation and mirrors depend on each other, see
-// below.
+// keys are the settings that are validated independently. The keys of federation and of mirrors depend on each other,
+// see below.
 var keys = map[string]key{
 	"alternate-exchange":      {text, "is not a valid alternate exchange name", false},
 	"dead-letter-exchange":    {text, "is not a valid dead letter exchange name", false},

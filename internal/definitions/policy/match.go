@@ -2,13 +2,13 @@ package policy
 
 import "github.com/warrenmq/warren/internal/definitions/pattern"
 
-// A Match holds the policies of a Set that count for an object. Either may be nil.
+// A Match holds the policies of a Set that affect an object. Either field may be nil.
 type Match struct {
 	// Applying is the policy with the highest priority, and for equal priorities the first by name. For a stream,
-	// policies with keys for other queues do not count.
+	// policies with keys for other types of queue are skipped.
 	Applying *Policy
-	// Placing places the replicas of a stream: it is the first policy with ha-mode that matches, whether it applies or
-	// not. It is nil for other kinds.
+	// Placing places the replicas of a stream: it is the first matching policy with ha-mode, even if that policy does
+	// not apply. Placing is nil for other kinds.
 	Placing *Policy
 }
 
@@ -16,16 +16,16 @@ type Match struct {
 // meaningless.
 type Budget struct {
 	steps *pattern.Budget
-	// SpentBy is the policy whose pattern was given up, and SpentOn the object's name. SpentBy is nil while steps are
-	// left.
+	// SpentBy is the policy whose pattern has run out of steps, and SpentOn is the object's name. SpentBy is nil while
+	// steps are left.
 	SpentBy *Policy
 	SpentOn string
 }
 
-// NewBudget returns a budget of so many steps, see pattern.Budget.
+// NewBudget returns a budget with the given number of steps, see pattern.Budget.
 func NewBudget(steps int64) *Budget { return &Budget{steps: pattern.NewBudget(steps)} }
 
-// Spent reports whether a pattern was given up.
+// Spent reports whether a pattern has run out of steps.
 func (b *Budget) Spent() bool { return b != nil && b.SpentBy != nil }
 
 func (b *Budget) matches(c *compiled, name string) bool {
@@ -62,8 +62,8 @@ func (s *Set) Match(name string, k Kind, b *Budget) Match {
 	return (&Change{to: s, added: s}).Match(Match{}, name, k, b)
 }
 
-// A Change is the difference between two versions of a Set. With it a new policy costs one match for each object, not
-// one for each object and policy.
+// A Change is the difference between two versions of a Set. With a Change, a new policy costs one match for each
+// object, not one for each object and policy.
 type Change struct {
 	to, added *Set
 	removed   map[*Policy]bool
@@ -84,7 +84,7 @@ func (s *Set) Since(old *Set) *Change {
 	return c
 }
 
-// Match returns the result of Set.Match for the new version, given that for the old one.
+// Match returns the result of Set.Match for the new version, given was, the result for the old version.
 func (c *Change) Match(was Match, name string, k Kind, b *Budget) (m Match) {
 	m.Applying = c.first(was.Applying, applies, name, k, b)
 	if k == Stream {
@@ -93,7 +93,7 @@ func (c *Change) Match(was Match, name string, k Kind, b *Budget) (m Match) {
 	return m
 }
 
-// first relies on the fact that no old policy before was matches.
+// first relies on an invariant: no old policy that precedes was matches the name.
 func (c *Change) first(was *Policy, fits role, name string, k Kind, b *Budget) *Policy {
 	if was == nil {
 		return first(c.added.list, fits, name, k, b)

@@ -2,8 +2,8 @@ package policy
 
 import "maps"
 
-// Merge returns the effective definition for an object to which both policies apply. Either may be nil. If both have a
-// key, the operator's value counts, or for some keys the stricter one.
+// Merge returns the effective definition for an object to which both policies apply. Either may be nil. If both
+// policies have a key, the operator's value wins. For some keys the stricter value wins instead.
 func Merge(user, operator *Policy) map[string]any {
 	switch {
 	case user == nil && operator == nil:

@@ -51,7 +51,7 @@ type Set struct {
 type compiled struct {
 	Policy
 	re      *pattern.Pattern
-	foreign string // a key that keeps it from applying to streams; "": none
+	foreign string // a key that excludes the policy from streams; "": none
 }
 
 // With returns a copy of the Set with p, which replaces a policy of the same name.
@@ -65,7 +65,7 @@ func (s *Set) With(p Policy) (*Set, error) {
 	return next, nil
 }
 
-// precedence orders policies: the one that wins comes first.
+// precedence orders policies: the winning policy comes first.
 func precedence(a, b *Policy) int {
 	return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(a.Name, b.Name))
 }

@@ -28,13 +28,13 @@ var (
 	}
 )
 
-// Overrides reports whether a policy's value for key replaces the argument of an object of kind k, even if it is the
-// looser limit.
+// Overrides reports whether a policy's value for key replaces the argument of an object of kind k, even if the policy
+// has the looser limit.
 func (k Kind) Overrides(key string) bool { return k == Stream && slices.Contains(streamKeys, key) }
 
 // foreignKey returns a key that keeps p from applying to streams, or "". As in RabbitMQ, a policy that was written for
-// other queues must not cut a stream with its max-length-bytes. The ha- keys count as such, unless p is for streams
-// only.
+// other types of queue must not truncate a stream with its max-length-bytes. The ha- keys also exclude a policy, unless
+// p is for streams only.
 func (p *Policy) foreignKey() string {
 	for _, key := range slices.Sorted(maps.Keys(p.Definition)) {
 		switch {
