@@ -59,13 +59,13 @@ func (e *edit) changeExchange(name string, change func(*Exchange)) {
 	e.exchanges = e.exchanges.set(name, &x)
 }
 
-// A link is a binding that is being added to a table or removed from it.
-type link struct {
+// A bindOp is a binding that is being added to a table or removed from it.
+type bindOp struct {
 	*Binding
-	id    string // Binding.identity
-	hash  uint64 // of id
-	to    destination
-	known bool // the binding already existed
+	id      string // Binding.identity
+	hash    uint64 // of id
+	to      destination
+	existed bool // the binding already existed
 
 	selector *selector.Selector // nil if the binding has none, or an ignored one: see Table.CheckBinding
 
@@ -73,25 +73,25 @@ type link struct {
 	more bool
 }
 
-// links is a list of bindings, each with the key under which merge files it. A function that receives such a list may
+// bindOps is a list of bindings, each with the key under which merge files it. A function that receives such a list may
 // reorder the list and change the keys.
-type links = []keyed[*link]
+type bindOps = []keyed[*bindOp]
 
-func under(list links, key func(*link) (uint64, string)) links {
+func keyBy(list bindOps, key func(*bindOp) (uint64, string)) bindOps {
 	for i := range list {
 		list[i].hash, list[i].key = key(list[i].item)
 	}
 	return list
 }
 
-func bySource(list links) links {
-	return under(list, func(l *link) (uint64, string) { return hashOf(l.Source), l.Source })
+func bySource(list bindOps) bindOps {
+	return keyBy(list, func(l *bindOp) (uint64, string) { return hashOf(l.Source), l.Source })
 }
 
-func (l *link) identified() (uint64, string) { return l.hash, l.id }
+func (l *bindOp) identified() (uint64, string) { return l.hash, l.id }
 
 // split moves the items that satisfy f to the front.
-func split(list links, f func(*keyed[*link]) bool) (yes, no links) {
+func split(list bindOps, f func(*keyed[*bindOp]) bool) (yes, no bindOps) {
 	n := 0
 	for i := range list {
 		if f(&list[i]) {
@@ -102,20 +102,20 @@ func split(list links, f func(*keyed[*link]) bool) (yes, no links) {
 	return list[:n], list[n:]
 }
 
-func isNew(l *keyed[*link]) bool { return !l.item.known }
+func isNew(l *keyed[*bindOp]) bool { return !l.item.existed }
 
-// atSources adds bindings to their source exchanges if n is 1, or removes the bindings if n is -1. When it adds them,
-// it sets bindOp.existed.
-func (e *edit) atSources(list links, n int64) {
-	e.exchanges = merge(e.exchanges, bySource(list), func(old *Exchange, _ bool, list links) (*Exchange, bool) {
+// applyToSources adds bindings to their source exchanges if n is 1, or removes the bindings if n is -1. When it adds
+// them, it sets bindOp.existed.
+func (e *edit) applyToSources(list bindOps, n int64) {
+	e.exchanges = merge(e.exchanges, bySource(list), func(old *Exchange, _ bool, list bindOps) (*Exchange, bool) {
 		x := *old
-		byID := under(list, (*link).identified)
-		x.from = merge(x.from, byID, func(b *Binding, there bool, same links) (*Binding, bool) {
+		byID := keyBy(list, (*bindOp).identified)
+		x.from = merge(x.from, byID, func(b *Binding, there bool, same bindOps) (*Binding, bool) {
 			if n < 0 {
 				return nil, false
 			}
 			for i := range same {
-				same[i].item.known = there || i > 0
+				same[i].item.existed = there || i > 0
 			}
 			if !there {
 				b = same[0].item.Binding
@@ -135,36 +135,36 @@ func (e *edit) atSources(list links, n int64) {
 	})
 }
 
-// atDestinations adds or removes bindings at their destinations. It skips those with bindOp.existed.
-func (e *edit) atDestinations(list links, n int64) {
+// applyToDestinations adds or removes bindings at their destinations. It skips those with bindOp.existed.
+func (e *edit) applyToDestinations(list bindOps, n int64) {
 	list, _ = split(list, isNew)
-	list = under(list, func(l *link) (uint64, string) { return hashOf(l.Destination), l.Destination })
-	exchanges, queues := split(list, func(l *keyed[*link]) bool { return l.item.ToExchange })
-	change := func(to hamt[*Binding], list links) hamt[*Binding] {
-		return merge(to, under(list, (*link).identified), func(_ *Binding, _ bool, same links) (*Binding, bool) {
+	list = keyBy(list, func(l *bindOp) (uint64, string) { return hashOf(l.Destination), l.Destination })
+	exchanges, queues := split(list, func(l *keyed[*bindOp]) bool { return l.item.ToExchange })
+	change := func(to hamt[*Binding], list bindOps) hamt[*Binding] {
+		return merge(to, keyBy(list, (*bindOp).identified), func(_ *Binding, _ bool, same bindOps) (*Binding, bool) {
 			return same[0].item.Binding, n > 0
 		})
 	}
-	e.exchanges = merge(e.exchanges, exchanges, func(old *Exchange, _ bool, list links) (*Exchange, bool) {
+	e.exchanges = merge(e.exchanges, exchanges, func(old *Exchange, _ bool, list bindOps) (*Exchange, bool) {
 		x := *old
 		x.to = change(x.to, list)
 		return &x, true
 	})
-	e.queues = merge(e.queues, queues, func(old *target, _ bool, list links) (*target, bool) {
+	e.queues = merge(e.queues, queues, func(old *target, _ bool, list bindOps) (*target, bool) {
 		return &target{old.queue, change(old.to, list)}, true
 	})
 }
 
-// linked returns bindOps for existing bindings of the table, so that they can be removed.
-func (t *Table) linked(bindings []hamtEntry[*Binding]) links {
-	all, list := make([]link, len(bindings)), make(links, len(bindings))
+// bindOpsFor returns bindOps for existing bindings of the table, so that they can be removed.
+func (t *Table) bindOpsFor(bindings []hamtEntry[*Binding]) bindOps {
+	all, list := make([]bindOp, len(bindings)), make(bindOps, len(bindings))
 	for i := range bindings {
 		b := &bindings[i]
 		to, err := t.destination(b.value)
 		if err != nil {
 			panic("exchange: a binding outlived its destination: " + err.Error())
 		}
-		all[i] = link{Binding: b.value, id: b.key, hash: b.hash, to: to}
+		all[i] = bindOp{Binding: b.value, id: b.key, hash: b.hash, to: to}
 		list[i].item = &all[i]
 	}
 	return list
@@ -196,7 +196,7 @@ func (t *Table) destination(b *Binding) (destination, error) {
 // stored messages to the destination of an added binding. See also CheckBinding. Spec: 1.7.2.3, and RabbitMQ's
 // exchange.bind.
 func (t *Table) Bind(b Binding) (_ *Table, added bool, err error) {
-	l, err := t.link(b)
+	l, err := t.newBindOp(b)
 	if err != nil {
 		return nil, false, err
 	}
@@ -206,28 +206,28 @@ func (t *Table) Bind(b Binding) (_ *Table, added bool, err error) {
 		}
 	}
 	e := edit{Table: *t}
-	list := links{{item: &l}}
-	e.atSources(list, 1)
-	e.atDestinations(list, 1)
+	list := bindOps{{item: &l}}
+	e.applyToSources(list, 1)
+	e.applyToDestinations(list, 1)
 	return &e.Table, true, nil
 }
 
 // BindAll adds all bindings in list, much faster than one call of Bind for each. It returns the bindings that did not
 // exist before. If a binding is refused, none is added, and at is the index of the first refused binding.
 func (t *Table) BindAll(list []Binding) (_ *Table, added []*Binding, at int, err error) {
-	all, each := make([]link, len(list)), make(links, len(list))
+	all, each := make([]bindOp, len(list)), make(bindOps, len(list))
 	for i := range list {
-		all[i], err = t.link(list[i])
+		all[i], err = t.newBindOp(list[i])
 		if err != nil {
 			return nil, nil, i, err
 		}
 		each[i].item = &all[i]
 	}
 	e := edit{Table: *t}
-	e.atSources(each, 1)
-	e.atDestinations(each, 1)
+	e.applyToSources(each, 1)
+	e.applyToDestinations(each, 1)
 	for i := range all {
-		if !all[i].known {
+		if !all[i].existed {
 			added = append(added, all[i].Binding)
 		}
 	}
@@ -237,8 +237,8 @@ func (t *Table) BindAll(list []Binding) (_ *Table, added []*Binding, at int, err
 	return &e.Table, added, 0, nil
 }
 
-// link validates b and looks up its destination.
-func (t *Table) link(b Binding) (l link, err error) {
+// newBindOp validates b and looks up its destination.
+func (t *Table) newBindOp(b Binding) (l bindOp, err error) {
 	if b.Source == "" || b.ToExchange && b.Destination == "" {
 		return l, amqp.Errorf(amqp.AccessRefused, "operation not permitted on the default exchange")
 	}
@@ -280,6 +280,6 @@ func (t *Table) Unbind(b Binding) (_ *Table, removed []Binding, gone []string) {
 	}
 	e := edit{Table: *t}
 	e.unbind([]hamtEntry[*Binding]{{hash, id, own}})
-	e.collapse()
+	e.autoDelete()
 	return &e.Table, e.removed, e.gone
 }

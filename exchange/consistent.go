@@ -82,7 +82,7 @@ func newConsistentMatcher(s *Spec) matcher {
 	return c
 }
 
-func (c consistentMatcher) with(list links, n int64) matcher {
+func (c consistentMatcher) with(list bindOps, n int64) matcher {
 	c.list = c.list.with(list, func(b *Binding) int64 {
 		w, err := weight(b)
 		if err != nil {

@@ -31,13 +31,13 @@ func delayedKind(s *Spec) (*kind, error) {
 
 type delayedMatcher struct{ inner matcher }
 
-func (d delayedMatcher) with(list links, n int64) matcher {
+func (d delayedMatcher) with(list bindOps, n int64) matcher {
 	return delayedMatcher{d.inner.with(list, n)}
 }
 
 func (d delayedMatcher) match(r *Router, x *Exchange, m *Msg) bool {
 	if d.holds(x, m) {
-		r.find(x.systemQueue)
+		r.addQueue(x.systemQueue)
 		return true
 	}
 	return d.inner.match(r, x, m)

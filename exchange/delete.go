@@ -15,8 +15,8 @@ func (t *Table) AddQueue(q *Queue) *Table {
 	e := edit{Table: *t}
 	e.footprint += q.Footprint - old.queue.Footprint
 	e.queues = e.queues.set(q.Name, &target{q, old.to})
-	sources := bySource(t.linked(old.to.list()))
-	e.exchanges = merge(e.exchanges, sources, func(x *Exchange, _ bool, list links) (*Exchange, bool) {
+	sources := bySource(t.bindOpsFor(old.to.list()))
+	e.exchanges = merge(e.exchanges, sources, func(x *Exchange, _ bool, list bindOps) (*Exchange, bool) {
 		y := *x
 		y.matcher = x.matcher.with(list, -1)
 		for i := range list {
@@ -40,7 +40,7 @@ func (t *Table) RemoveQueue(name string) (_ *Table, removed []Binding, gone []st
 	e.unbind(q.to.list())
 	e.queues = e.queues.without(name)
 	e.footprint -= q.queue.Footprint
-	e.collapse()
+	e.autoDelete()
 	return &e.Table, e.removed, e.gone
 }
 
@@ -55,15 +55,15 @@ func (t *Table) DeleteExchange(name string) (_ *Table, removed []Binding, gone [
 	}
 	e := edit{Table: *t}
 	e.delete(x)
-	e.collapse()
+	e.autoDelete()
 	return &e.Table, e.removed, e.gone
 }
 
 // unbind removes bindings of the table at both of their ends.
 func (e *edit) unbind(bindings []hamtEntry[*Binding]) {
-	list := e.linked(bindings)
-	e.atSources(list, -1)
-	e.atDestinations(list, -1)
+	list := e.bindOpsFor(bindings)
+	e.applyToSources(list, -1)
+	e.applyToDestinations(list, -1)
 	e.recordRemoved(bindings)
 }
 
@@ -91,15 +91,15 @@ func (e *edit) delete(x *Exchange) {
 		e.longWords -= x.longWords(from[i].value)
 	}
 	e.recordRemoved(from)
-	e.atDestinations(e.linked(slices.DeleteFunc(from, itself)), -1)
+	e.applyToDestinations(e.bindOpsFor(slices.DeleteFunc(from, itself)), -1)
 	e.exchanges = e.exchanges.without(x.Name)
 	e.footprint -= x.Spec.Footprint()
 	e.ids = e.ids.put(x.id)
 }
 
-// collapse deletes the auto-delete exchanges that have lost their last binding, until none is left. An exchange that
+// autoDelete deletes the auto-delete exchanges that have lost their last binding, until none is left. An exchange that
 // never had a binding is not among the sources, so it stays.
-func (e *edit) collapse() {
+func (e *edit) autoDelete() {
 	for i := 0; i < len(e.sources); i++ {
 		x, ok := e.Exchange(e.sources[i])
 		if !ok || !x.AutoDelete || x.Used() {

@@ -51,8 +51,8 @@ func (d destinations) empty() bool { return len(d.few) == 0 && d.many.size == 0 
 
 // with adds n to the number of bindings of each destination in list, or subtracts if n is negative. A destination may
 // occur more than once.
-func (d destinations) with(list links, n int64) destinations {
-	selecting, plain := split(list, func(l *keyed[*link]) bool { return l.item.selector != nil })
+func (d destinations) with(list bindOps, n int64) destinations {
+	selecting, plain := split(list, func(l *keyed[*bindOp]) bool { return l.item.selector != nil })
 	if len(selecting) > 0 {
 		d.selected = withSelections(d.selected, selecting, n)
 	}
@@ -63,7 +63,7 @@ func (d destinations) with(list links, n int64) destinations {
 }
 
 // withPlain is like with, but ignores the selectors of the bindings.
-func (d destinations) withPlain(list links, n int64) destinations {
+func (d destinations) withPlain(list bindOps, n int64) destinations {
 	if d.many.size == 0 {
 		if len(d.few)+len(list) <= fewMax || len(list) == 1 {
 			for i := range list {
@@ -79,8 +79,8 @@ func (d destinations) withPlain(list links, n int64) destinations {
 		}
 		d.few = nil
 	}
-	list = under(list, func(l *link) (uint64, string) { key := l.to.key(); return hashOf(key), key })
-	d.many = merge(d.many, list, func(old destination, _ bool, same links) (destination, bool) {
+	list = keyBy(list, func(l *bindOp) (uint64, string) { key := l.to.key(); return hashOf(key), key })
+	d.many = merge(d.many, list, func(old destination, _ bool, same bindOps) (destination, bool) {
 		to := same[0].item.to
 		to.bindings = old.bindings + n*int64(len(same))
 		return to, to.bindings > 0

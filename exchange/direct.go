@@ -3,9 +3,9 @@ package exchange
 // A directMatcher routes a message to the bindings whose key equals one of its routing keys. Spec: 3.1.3.1.
 type directMatcher struct{ byKey hamt[*destinations] }
 
-func (d directMatcher) with(list links, n int64) matcher {
-	list = under(list, func(l *link) (uint64, string) { return hashOf(l.Key), l.Key })
-	return directMatcher{merge(d.byKey, list, func(old *destinations, there bool, same links) (*destinations, bool) {
+func (d directMatcher) with(list bindOps, n int64) matcher {
+	list = keyBy(list, func(l *bindOp) (uint64, string) { return hashOf(l.Key), l.Key })
+	return directMatcher{merge(d.byKey, list, func(old *destinations, there bool, same bindOps) (*destinations, bool) {
 		if !there {
 			old = &destinations{}
 		}
@@ -28,13 +28,13 @@ func (d directMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
 // because the Table has all queues. Spec: 3.1.3.1.
 type defaultMatcher struct{}
 
-func (defaultMatcher) with(links, int64) matcher { return defaultMatcher{} }
+func (defaultMatcher) with(bindOps, int64) matcher { return defaultMatcher{} }
 
 func (defaultMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
 	matched := false
 	for i := range m.keys() {
 		if q, ok := r.table.queues.at(m.key(i)); ok {
-			r.find(q.queue)
+			r.addQueue(q.queue)
 			matched = true
 		}
 	}
@@ -46,6 +46,6 @@ type fanoutMatcher struct{ all destinations }
 
 func newFanoutMatcher(*Spec) matcher { return fanoutMatcher{} }
 
-func (f fanoutMatcher) with(list links, n int64) matcher { return fanoutMatcher{f.all.with(list, n)} }
+func (f fanoutMatcher) with(list bindOps, n int64) matcher { return fanoutMatcher{f.all.with(list, n)} }
 
 func (f fanoutMatcher) match(r *Router, _ *Exchange, _ *Msg) bool { return r.sendAll(&f.all) }

@@ -63,7 +63,7 @@ func (x *Exchange) HistoryLength() int {
 // A matcher holds the bindings from one exchange, indexed for its type. It is immutable, like all of a Table.
 type matcher interface {
 	// with returns the matcher after bindings were added (n is 1) or removed (n is -1).
-	with(list links, n int64) matcher
+	with(list bindOps, n int64) matcher
 	// match sends each destination of a message to r, and reports whether there was any.
 	match(r *Router, x *Exchange, m *Msg) bool
 }
@@ -74,7 +74,7 @@ type kind struct {
 	keyOnly      bool                      // the routing keys alone decide, apart from selectors
 	selects      bool                      // bindings may have SelectorArg
 	patterns     bool                      // binding keys are patterns with # and *
-	readsTerms   bool                      // bindings may have jmsSelectorArg
+	jmsSelectors bool                      // bindings may have jmsSelectorArg
 	check        func(*Table, *Spec) error // validates arguments; nil: accept all
 	checkBinding func(*Binding) error      // validates keys and arguments of bindings; nil: accept all
 	empty        func(*Spec) matcher       // matcher of an exchange without bindings
@@ -90,7 +90,7 @@ var kinds = map[string]*kind{
 	"headers": {description: "to the queues whose arguments the headers match", selects: true,
 		checkBinding: checkHeadersBinding, empty: func(*Spec) matcher { return headersMatcher{} }},
 	jmsType: {description: "to the queues whose JMS selector the message meets", keyOnly: true, selects: true,
-		readsTerms: true, empty: newFanoutMatcher},
+		jmsSelectors: true, empty: newFanoutMatcher},
 	DelayedType: {description: "later, as another type would"}, // see delayedKind
 	DeduplicationType: {description: "to all queues bound, but each id only once", check: checkCacheArgs,
 		empty: func(*Spec) matcher { return dedupMatcher{} }},

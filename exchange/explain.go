@@ -130,7 +130,7 @@ func (s *Step) evaluate() {
 		s.Matched = own.match(r, x, s.msg)
 	}
 	if alternate := x.Alternate(); !s.Matched && alternate != "" {
-		r.reachName(alternate)
+		r.addExchangeNamed(alternate)
 	}
 	s.Queues, s.Exchanges = r.found, slices.Clone(r.work)
 	slices.SortFunc(s.Queues, func(a, b *Queue) int { return cmp.Compare(a.Name, b.Name) })
@@ -163,8 +163,8 @@ func (s *Step) Matches(b *Binding) bool {
 		return false
 	}
 	s.router.begin(s.table, s.msg, nil)
-	l := &link{Binding: b, to: to}
+	l := &bindOp{Binding: b, to: to}
 	l.selector, _ = s.Exchange.Selector(b)
-	alone := links{{item: l}}
+	alone := bindOps{{item: l}}
 	return s.Exchange.kind.empty(&s.Exchange.Spec).with(alone, 1).match(s.router, s.Exchange, s.msg)
 }

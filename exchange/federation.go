@@ -35,11 +35,11 @@ func newFederationMatcher(s *Spec) matcher {
 	var f federationMatcher
 	v, _ := s.Args.Lookup(maxHopsArg)
 	f.maxHops, _ = amqp.Int(v)
-	f.name, f.vhost = word(s.Args, downstreamNameArg), word(s.Args, downstreamVHostArg)
+	f.name, f.vhost = stringField(s.Args, downstreamNameArg), stringField(s.Args, downstreamVHostArg)
 	return f
 }
 
-func (f federationMatcher) with(list links, n int64) matcher {
+func (f federationMatcher) with(list bindOps, n int64) matcher {
 	f.all = f.all.with(list, n)
 	return f
 }
@@ -59,14 +59,14 @@ func (f federationMatcher) match(r *Router, x *Exchange, m *Msg) bool {
 func Visited(path amqp.Array, name, vhost string) bool {
 	for _, hop := range path {
 		t, ok := hop.(amqp.Table)
-		if ok && name != "" && word(t, "cluster-name") == name && word(t, "vhost") == vhost {
+		if ok && name != "" && stringField(t, "cluster-name") == name && stringField(t, "vhost") == vhost {
 			return true
 		}
 	}
 	return false
 }
 
-func word(t amqp.Table, field string) string {
+func stringField(t amqp.Table, field string) string {
 	v, _ := t.Lookup(field)
 	s, _ := v.(string)
 	return s

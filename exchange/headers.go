@@ -70,7 +70,7 @@ func comparesSelector(args amqp.Table) bool {
 	return (match == matchAllX || match == matchAnyX) && !strings.ContainsAny(text, " \t\n=<>")
 }
 
-func (h headersMatcher) with(list links, n int64) matcher {
+func (h headersMatcher) with(list bindOps, n int64) matcher {
 	parts := make([]keyed[headerPart], 0, len(list))
 	for i := range list {
 		l := list[i].item
@@ -98,9 +98,9 @@ func (h headersMatcher) with(list links, n int64) matcher {
 		if !there {
 			old = &destinations{}
 		}
-		list := make(links, len(same))
+		list := make(bindOps, len(same))
 		for i := range same {
-			list[i].item = same[i].item.link
+			list[i].item = same[i].item.op
 		}
 		next := old.with(list, n)
 		return &next, !next.empty()
@@ -125,13 +125,13 @@ func (h headersMatcher) with(list links, n int64) matcher {
 type headerPart struct {
 	fields []headerField
 	values string
-	link   *link
+	op     *bindOp
 }
 
 // partOf returns a headerPart, keyed by the name of its shape.
-func partOf(l *link, fields amqp.Table) keyed[headerPart] {
+func partOf(l *bindOp, fields amqp.Table) keyed[headerPart] {
 	var names, values []byte
-	p := headerPart{link: l}
+	p := headerPart{op: l}
 	for _, f := range fields {
 		presence := f.Value == nil
 		p.fields = append(p.fields, headerField{f.Name, presence})
@@ -167,12 +167,12 @@ func (h headersMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
 // A headerScratch holds the current message's headers. The headers are split into fields when the first exchange needs
 // them, and only once.
 type headerScratch struct {
-	split  bool
-	fields []messageField
-	passed int    // upper bound for the fields that find has scanned
-	sorted bool   // fields is sorted by name
-	buf    []byte // canonical values computed so far, each preceded by its length
-	key    []byte
+	split   bool
+	fields  []messageField
+	scanned int    // upper bound for the fields that find has scanned
+	sorted  bool   // fields is sorted by name
+	buf     []byte // canonical values computed so far, each preceded by its length
+	key     []byte
 }
 
 type messageField struct {
@@ -186,7 +186,7 @@ type messageField struct {
 
 func (s *headerScratch) reset() {
 	clear(s.fields)
-	s.split, s.sorted, s.passed = false, false, 0
+	s.split, s.sorted, s.scanned = false, false, 0
 	s.fields, s.buf = s.fields[:0], s.buf[:0]
 }
 
@@ -248,8 +248,8 @@ func (s *headerScratch) splitFields(t amqp.RawTable) {
 	}
 }
 
-// passesMax is the number of linear scans after which find sorts the fields and uses a binary search.
-const passesMax = 64
+// scansMax is the number of linear scans after which find sorts the fields and uses a binary search.
+const scansMax = 64
 
 // find returns the first field of t called name, as RabbitMQ does for duplicate names. The result is valid until the
 // next call.
@@ -257,7 +257,7 @@ func (s *headerScratch) find(t amqp.RawTable, name string) *messageField {
 	if !s.split {
 		s.splitFields(t)
 	}
-	if !s.sorted && s.passed > passesMax*len(s.fields) {
+	if !s.sorted && s.scanned > scansMax*len(s.fields) {
 		slices.SortStableFunc(s.fields, func(a, b messageField) int { return bytes.Compare(a.name, b.name) })
 		s.sorted = true
 	}
@@ -268,7 +268,7 @@ func (s *headerScratch) find(t amqp.RawTable, name string) *messageField {
 		}
 		return nil
 	}
-	s.passed += len(s.fields)
+	s.scanned += len(s.fields)
 	for i := range s.fields {
 		if string(s.fields[i].name) == name {
 			return &s.fields[i]

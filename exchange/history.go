@@ -35,7 +35,7 @@ func newHistoryMatcher(s *Spec) matcher {
 	return historyMatcher{length: int(length)}
 }
 
-func (h historyMatcher) with(list links, n int64) matcher {
+func (h historyMatcher) with(list bindOps, n int64) matcher {
 	h.all = h.all.with(list, n)
 	return h
 }

@@ -32,18 +32,18 @@ func merge[V, E any](m hamt[V], list []keyed[E], change func(old V, there bool, 
 		}
 		return m
 	}
-	g := merging[V, E]{change, m.size}
+	g := merger[V, E]{change, m.size}
 	root := g.node(m.root, 0, list, make([]keyed[E], len(list)))
 	return hamt[V]{root, g.size}
 }
 
-type merging[V, E any] struct {
+type merger[V, E any] struct {
 	change func(V, bool, []keyed[E]) (V, bool)
 	size   int
 }
 
 // node returns the changed copy of n, nil if it is empty. spare is scratch memory of the length of list.
-func (g *merging[V, E]) node(n *hamtNode[V], shift uint, list, spare []keyed[E]) *hamtNode[V] {
+func (g *merger[V, E]) node(n *hamtNode[V], shift uint, list, spare []keyed[E]) *hamtNode[V] {
 	if n == nil {
 		n = &hamtNode[V]{}
 	}
@@ -94,12 +94,12 @@ func (g *merging[V, E]) node(n *hamtNode[V], shift uint, list, spare []keyed[E])
 	if e+c == 0 {
 		return nil
 	}
-	next.entries, next.children = exactly(entries[:e]), exactly(children[:c])
+	next.entries, next.children = cloneExact(entries[:e]), cloneExact(children[:c])
 	return &next
 }
 
 // slot changes one slot, which holds an entry, a child or neither. The entry is in e, before and after.
-func (g *merging[V, E]) slot(
+func (g *merger[V, E]) slot(
 	e *hamtEntry[V], isEntry bool, child *hamtNode[V], below uint, list, spare []keyed[E],
 ) (bool, *hamtNode[V]) {
 	first := keyed[E]{hash: list[0].hash, key: list[0].key}
@@ -124,7 +124,7 @@ func (g *merging[V, E]) slot(
 
 // entry changes the entry of one key, to which all items in list belong, and reports whether the entry exists
 // afterwards.
-func (g *merging[V, E]) entry(e *hamtEntry[V], there bool, list []keyed[E]) bool {
+func (g *merger[V, E]) entry(e *hamtEntry[V], there bool, list []keyed[E]) bool {
 	if !there {
 		*e = hamtEntry[V]{hash: list[0].hash, key: list[0].key}
 	}
@@ -140,7 +140,7 @@ func (g *merging[V, E]) entry(e *hamtEntry[V], there bool, list []keyed[E]) bool
 }
 
 // collisions is like node, for a node below the last bits of the hash, which is a plain list.
-func (g *merging[V, E]) collisions(n *hamtNode[V], list []keyed[E]) *hamtNode[V] {
+func (g *merger[V, E]) collisions(n *hamtNode[V], list []keyed[E]) *hamtNode[V] {
 	slices.SortStableFunc(list, func(a, b keyed[E]) int { return cmp.Compare(a.key, b.key) })
 	entries := slices.Clone(n.entries)
 	for len(list) > 0 {
@@ -163,11 +163,11 @@ func (g *merging[V, E]) collisions(n *hamtNode[V], list []keyed[E]) *hamtNode[V]
 	if len(entries) == 0 {
 		return nil
 	}
-	return &hamtNode[V]{entries: exactly(entries)}
+	return &hamtNode[V]{entries: cloneExact(entries)}
 }
 
-// exactly returns a copy of s without spare capacity, nil if s is empty.
-func exactly[T any](s []T) []T {
+// cloneExact returns a copy of s without spare capacity, nil if s is empty.
+func cloneExact[T any](s []T) []T {
 	if len(s) == 0 {
 		return nil
 	}

@@ -383,9 +383,9 @@ func FuzzTopic(f *testing.F) {
 		if strings.Count(pattern, "#") > 5 || len(key) > 40 || len(others) > 300 {
 			t.Skip()
 		}
-		one := func(key, queue string, id int) links {
+		one := func(key, queue string, id int) bindOps {
 			to := destination{queue: &Queue{Name: queue, ID: uint32(id)}}
-			return links{{item: &link{Binding: &Binding{Key: key}, to: to}}}
+			return bindOps{{item: &bindOp{Binding: &Binding{Key: key}, to: to}}}
 		}
 		m := topicMatcher{&topicNode{}}.with(one(pattern, "q", 0), 1)
 		for i, o := range strings.Split(others, "|") {

@@ -18,7 +18,7 @@ type pick struct {
 }
 
 // with adds change to the number of bindings of each binding's destination. It copies l only once.
-func (l pickList) with(list links, change func(*Binding) int64) pickList {
+func (l pickList) with(list bindOps, change func(*Binding) int64) pickList {
 	changes := make(pickList, len(list))
 	for i := range list {
 		to := list[i].item.to
@@ -47,7 +47,7 @@ func (l pickList) with(list links, change func(*Binding) int64) pickList {
 	return append(next, l...)
 }
 
-func (l pickList) withAll(list links, n int64) pickList {
+func (l pickList) withAll(list bindOps, n int64) pickList {
 	return l.with(list, func(*Binding) int64 { return n })
 }
 
@@ -55,7 +55,7 @@ func (l pickList) withAll(list links, n int64) pickList {
 // Warren does not prefer the queues of the local node.
 type randomMatcher struct{ list pickList }
 
-func (p randomMatcher) with(list links, n int64) matcher {
+func (p randomMatcher) with(list bindOps, n int64) matcher {
 	return randomMatcher{p.list.withAll(list, n)}
 }
 
@@ -71,7 +71,7 @@ func (p randomMatcher) match(r *Router, _ *Exchange, _ *Msg) bool {
 // bindings do not change.
 type modulusMatcher struct{ list pickList }
 
-func (p modulusMatcher) with(list links, n int64) matcher {
+func (p modulusMatcher) with(list bindOps, n int64) matcher {
 	return modulusMatcher{p.list.withAll(list, n)}
 }
 

@@ -227,7 +227,7 @@ func TestPolicyAlternate(t *testing.T) {
 	}
 }
 
-func TestCollapse(t *testing.T) {
+func TestAutoDelete(t *testing.T) {
 	chain := []string{
 		"a fanout auto-delete", "b fanout auto-delete", "c fanout", "never fanout auto-delete",
 		"a -> b", "b -> c", "a -> q1", "c -> q0",

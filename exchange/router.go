@@ -81,7 +81,7 @@ type Router struct {
 // to t.
 func (r *Router) Route(t *Table, x *Exchange, m *Msg, dst []*Queue) []*Queue {
 	r.begin(t, m, dst)
-	r.reach(x)
+	r.addExchange(x)
 	for i := 0; i < len(r.work); i++ {
 		x := r.work[i]
 		r.visiting = x
@@ -92,7 +92,7 @@ func (r *Router) Route(t *Table, x *Exchange, m *Msg, dst []*Queue) []*Queue {
 			continue
 		}
 		if alternate := x.Alternate(); alternate != "" {
-			r.reachName(alternate)
+			r.addExchangeNamed(alternate)
 		}
 	}
 	dst = r.found
@@ -120,8 +120,8 @@ func (r *Router) begin(t *Table, m *Msg, dst []*Queue) {
 	r.work = r.work[:0]
 }
 
-// reach adds x to the exchanges to visit, unless it has been reached before.
-func (r *Router) reach(x *Exchange) {
+// addExchange adds x to the exchanges to visit, unless it has been reached before.
+func (r *Router) addExchange(x *Exchange) {
 	if int(x.id) >= len(r.exchanges) {
 		r.exchanges = append(r.exchanges, make([]uint32, int(x.id)+1-len(r.exchanges))...)
 	}
@@ -131,14 +131,14 @@ func (r *Router) reach(x *Exchange) {
 	}
 }
 
-func (r *Router) reachName(exchange string) {
+func (r *Router) addExchangeNamed(exchange string) {
 	if x, ok := r.table.Exchange(exchange); ok {
-		r.reach(x)
+		r.addExchange(x)
 	}
 }
 
-// find adds q to the result, unless it is there already.
-func (r *Router) find(q *Queue) {
+// addQueue adds q to the result, unless it is there already.
+func (r *Router) addQueue(q *Queue) {
 	if int(q.ID) >= len(r.queues) {
 		r.queues = append(r.queues, make([]uint32, int(q.ID)+1-len(r.queues))...)
 	}
@@ -152,9 +152,9 @@ func (r *Router) find(q *Queue) {
 // message.
 func (r *Router) send(d *destination) {
 	if d.queue != nil {
-		r.find(d.queue)
+		r.addQueue(d.queue)
 	} else {
-		r.reachName(d.exchange)
+		r.addExchangeNamed(d.exchange)
 	}
 }
 

@@ -22,7 +22,7 @@ const (
 func (x *Exchange) Selector(b *Binding) (*selector.Selector, error) {
 	name, parse := SelectorArg, selector.Parse
 	v, ok := b.Args.Lookup(name)
-	if term, isJMS := b.Args.Lookup(jmsSelectorArg); isJMS && x.kind.readsTerms {
+	if term, isJMS := b.Args.Lookup(jmsSelectorArg); isJMS && x.kind.jmsSelectors {
 		if ok {
 			return nil, errSelector(name, "the binding has '"+jmsSelectorArg+"' too")
 		}
@@ -81,13 +81,13 @@ type selection struct {
 }
 
 // withSelections is destinations.with for bindings that have selectors. The result is nil if no selection is left.
-func withSelections(old *hamt[*selection], list links, n int64) *hamt[*selection] {
+func withSelections(old *hamt[*selection], list bindOps, n int64) *hamt[*selection] {
 	var all hamt[*selection]
 	if old != nil {
 		all = *old
 	}
-	list = under(list, func(l *link) (uint64, string) { text := l.selector.String(); return hashOf(text), text })
-	all = merge(all, list, func(old *selection, there bool, same links) (*selection, bool) {
+	list = keyBy(list, func(l *bindOp) (uint64, string) { text := l.selector.String(); return hashOf(text), text })
+	all = merge(all, list, func(old *selection, there bool, same bindOps) (*selection, bool) {
 		s := selection{selector: same[0].item.selector}
 		if there {
 			s = *old
@@ -118,7 +118,7 @@ func (r *Router) sendSelected(all *hamt[*selection]) (matched bool) {
 		switch result {
 		case selector.Selected:
 			matched = r.sendAll(&s.to)
-		case selector.GivenUp:
+		case selector.StepLimit:
 			r.StepLimitAt = r.visiting
 			r.sendAll(&s.to)
 		}

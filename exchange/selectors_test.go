@@ -99,7 +99,7 @@ func TestSelectorsAndKeyOnly(t *testing.T) {
 }
 
 // Bindings with equal, equivalent and different selectors come and go, one at a time and in batches.
-func TestSelectorsByChance(t *testing.T) {
+func TestRandomSelectors(t *testing.T) {
 	const queueCount = 40 // enough for both forms of destinations
 	texts := []string{"", "n = 1", "(n=1)", "n = 2", "n > 0"}
 	passing := [][]string{{""}, {"", "n = 1", "(n=1)", "n > 0"}, {"", "n = 2", "n > 0"}} // by n

@@ -109,8 +109,8 @@ func newDirectMatcher(s *Spec) matcher {
 	return superMatcher{routing: routing}
 }
 
-func (s superMatcher) with(list links, n int64) matcher {
-	streams, others := split(list, func(l *keyed[*link]) bool { return l.item.to.isStream() })
+func (s superMatcher) with(list bindOps, n int64) matcher {
+	streams, others := split(list, func(l *keyed[*bindOp]) bool { return l.item.to.isStream() })
 	if len(others) > 0 {
 		s.others = s.others.with(others, n).(directMatcher)
 	}
@@ -140,7 +140,7 @@ func (s superMatcher) match(r *Router, x *Exchange, m *Msg) bool {
 		return s.streams.match(r, x, m) || matched
 	}
 	for i := range m.keys() {
-		r.find(s.partitions[partitionHash(m.key(i))%uint32(len(s.partitions))].Stream)
+		r.addQueue(s.partitions[partitionHash(m.key(i))%uint32(len(s.partitions))].Stream)
 	}
 	return true
 }

@@ -39,7 +39,7 @@ func (t *Table) SetSystemQueue(exchange string, q *Queue) *Table {
 // which drops duplicates. Messages without an id pass that queue too, or they would overtake the messages with an id.
 type dedupMatcher struct{ fanoutMatcher }
 
-func (d dedupMatcher) with(list links, n int64) matcher {
+func (d dedupMatcher) with(list bindOps, n int64) matcher {
 	d.all = d.all.with(list, n)
 	return d
 }
@@ -48,7 +48,7 @@ func (d dedupMatcher) match(r *Router, x *Exchange, m *Msg) bool {
 	if !m.Deduplicate || x.systemQueue == nil || d.all.empty() {
 		return d.fanoutMatcher.match(r, x, m)
 	}
-	r.find(x.systemQueue)
+	r.addQueue(x.systemQueue)
 	return true
 }
 
@@ -92,5 +92,5 @@ func checkReservedName(_ *Table, s *Spec) error {
 // noMatcher routes nothing.
 type noMatcher struct{}
 
-func (noMatcher) with(links, int64) matcher           { return noMatcher{} }
+func (noMatcher) with(bindOps, int64) matcher         { return noMatcher{} }
 func (noMatcher) match(*Router, *Exchange, *Msg) bool { return false }

@@ -24,7 +24,7 @@ type topicNode struct {
 	hash  *topicNode // the next word is '#'
 }
 
-func (t topicMatcher) with(list links, n int64) matcher {
+func (t topicMatcher) with(list bindOps, n int64) matcher {
 	for i := range list {
 		l := list[i].item
 		l.rest, l.more = l.Key, l.Key != ""
@@ -80,12 +80,12 @@ func cutWord(s string) (word, rest string, more bool) {
 
 // with returns a copy of n with changes for the patterns in list, whose remaining words are in bindOp.rest. It returns
 // nil if nothing is left.
-func (n *topicNode) with(list links, delta int64) *topicNode {
+func (n *topicNode) with(list bindOps, delta int64) *topicNode {
 	var c topicNode
 	if n != nil {
 		c = *n
 	}
-	list, here := split(list, func(l *keyed[*link]) bool { return l.item.more })
+	list, here := split(list, func(l *keyed[*bindOp]) bool { return l.item.more })
 	if len(here) > 0 {
 		c.here = c.here.with(here, delta)
 	}
@@ -93,16 +93,16 @@ func (n *topicNode) with(list links, delta int64) *topicNode {
 		l := list[i].item
 		list[i].key, l.rest, l.more = cutWord(l.rest)
 	}
-	if star, others := split(list, func(l *keyed[*link]) bool { return l.key == "*" }); len(star) > 0 {
+	if star, others := split(list, func(l *keyed[*bindOp]) bool { return l.key == "*" }); len(star) > 0 {
 		c.star, list = c.star.with(star, delta), others
 	}
-	if hash, others := split(list, func(l *keyed[*link]) bool { return l.key == "#" }); len(hash) > 0 {
+	if hash, others := split(list, func(l *keyed[*bindOp]) bool { return l.key == "#" }); len(hash) > 0 {
 		c.hash, list = c.hash.with(hash, delta), others
 	}
 	for i := range list {
 		list[i].hash = hashOf(list[i].key)
 	}
-	c.words = merge(c.words, list, func(child *topicNode, _ bool, same links) (*topicNode, bool) {
+	c.words = merge(c.words, list, func(child *topicNode, _ bool, same bindOps) (*topicNode, bool) {
 		child = child.with(same, delta)
 		return child, child != nil
 	})
@@ -129,8 +129,8 @@ type TopicPattern struct {
 
 // NewTopicPattern compiles a binding key with the wildcards '*' and '#'.
 func NewTopicPattern(pattern string) *TopicPattern {
-	only := &link{Binding: &Binding{Key: pattern}, to: destination{queue: &Queue{}}}
-	return &TopicPattern{matcher: topicMatcher{}.with(links{{item: only}}, 1)}
+	only := &bindOp{Binding: &Binding{Key: pattern}, to: destination{queue: &Queue{}}}
+	return &TopicPattern{matcher: topicMatcher{}.with(bindOps{{item: only}}, 1)}
 }
 
 // Matches reports whether a message with the routing key would pass the binding.
@@ -145,22 +145,22 @@ func (p *TopicPattern) Matches(key string) bool {
 // nodes can be reached twice.
 type topicScratch struct {
 	now, next []*topicNode
-	stay      []*topicNode
-	staying   map[*topicNode]struct{} // the nodes in sticky, once there are many
+	sticky    []*topicNode
+	stickySet map[*topicNode]struct{} // the nodes in sticky, once there are many
 }
 
-// stayFew is the length up to which topicScratch.sticky is searched linearly.
-const stayFew = 16
+// stickyFew is the length up to which topicScratch.sticky is searched linearly.
+const stickyFew = 16
 
 func (s *topicScratch) match(r *Router, root *topicNode, key string) (matched bool) {
 	s.now = s.now[:0]
 	s.enter(&s.now, root)
-	for rest, more := key, key != ""; more && len(s.now)+len(s.stay) > 0; {
+	for rest, more := key, key != ""; more && len(s.now)+len(s.sticky) > 0; {
 		var word string
 		word, rest, more = cutWord(rest)
 		hash := hashOf(word)
 		s.next = s.next[:0]
-		stay := s.stay // without the nodes that this word adds
+		stay := s.sticky // without the nodes that this word adds
 		for _, n := range s.now {
 			s.step(n, hash, word)
 		}
@@ -172,10 +172,10 @@ func (s *topicScratch) match(r *Router, root *topicNode, key string) (matched bo
 	for _, n := range s.now {
 		matched = r.sendOnce(&n.here) || matched
 	}
-	for _, n := range s.stay {
+	for _, n := range s.sticky {
 		matched = r.sendOnce(&n.here) || matched
 	}
-	s.forget()
+	s.reset()
 	return matched
 }
 
@@ -194,20 +194,20 @@ func (s *topicScratch) step(n *topicNode, hash uint64, word string) {
 // enter adds n to a set, and the nodes that a '#' after n reaches without a word.
 func (s *topicScratch) enter(set *[]*topicNode, n *topicNode) {
 	*set = append(*set, n)
-	for h := n.hash; h != nil && !s.stays(h); h = h.hash {
-		s.stay = append(s.stay, h)
-		if len(s.stay) > stayFew {
+	for h := n.hash; h != nil && !s.isSticky(h); h = h.hash {
+		s.sticky = append(s.sticky, h)
+		if len(s.sticky) > stickyFew {
 			s.index()
 		}
 	}
 }
 
-func (s *topicScratch) stays(n *topicNode) bool {
-	if len(s.stay) > stayFew {
-		_, ok := s.staying[n]
+func (s *topicScratch) isSticky(n *topicNode) bool {
+	if len(s.sticky) > stickyFew {
+		_, ok := s.stickySet[n]
 		return ok
 	}
-	for _, e := range s.stay {
+	for _, e := range s.sticky {
 		if e == n {
 			return true
 		}
@@ -217,31 +217,31 @@ func (s *topicScratch) stays(n *topicNode) bool {
 
 // index adds the last sticky node to stickySet. The first call adds all sticky nodes.
 func (s *topicScratch) index() {
-	if s.staying == nil {
-		s.staying = make(map[*topicNode]struct{})
+	if s.stickySet == nil {
+		s.stickySet = make(map[*topicNode]struct{})
 	}
-	if len(s.staying) > 0 {
-		s.staying[s.stay[len(s.stay)-1]] = struct{}{}
+	if len(s.stickySet) > 0 {
+		s.stickySet[s.sticky[len(s.sticky)-1]] = struct{}{}
 		return
 	}
-	for _, n := range s.stay {
-		s.staying[n] = struct{}{}
+	for _, n := range s.sticky {
+		s.stickySet[n] = struct{}{}
 	}
 }
 
-// forget drops all pointers, so that an idle Router does not keep an old Table alive, and releases sets that have grown
+// reset drops all pointers, so that an idle Router does not keep an old Table alive, and releases sets that have grown
 // large.
-func (s *topicScratch) forget() {
+func (s *topicScratch) reset() {
 	const usual = 256
-	if cap(s.now)+cap(s.next)+cap(s.stay) > 3*usual {
+	if cap(s.now)+cap(s.next)+cap(s.sticky) > 3*usual {
 		*s = topicScratch{}
 		return
 	}
 	clear(s.now[:cap(s.now)])
 	clear(s.next[:cap(s.next)])
-	clear(s.stay)
-	s.stay = s.stay[:0]
-	if len(s.staying) > 0 {
-		clear(s.staying)
+	clear(s.sticky)
+	s.sticky = s.sticky[:0]
+	if len(s.stickySet) > 0 {
+		clear(s.stickySet)
 	}
 }

@@ -262,7 +262,7 @@ func (s *state) nextIn(now int64, sel *selection, level uint8, it *item, out *Ef
 		case found == unread:
 			sel.wants, sel.wanted = true, level
 			return unread
-		case found == absent || sel.selector.AsksHistory() && !s.selects(sel, it) || !s.order.offers(it):
+		case found == absent || sel.selector.UsesDeliveryState() && !s.selects(sel, it) || !s.order.offers(it):
 		case s.spoilt(now, it) != "":
 			s.extract(it)
 			s.drop(*it, s.spoilt(now, it), out)

@@ -30,7 +30,7 @@ func (b *stepBudget) exhausted() bool { return b.spent >= batchSteps }
 func (b *stepBudget) evaluate(sel *selector.Selector, m *selector.Message, doubt bool) bool {
 	result, steps := sel.Evaluate(m, selector.MaxSteps+selector.FreeSteps)
 	b.spent = min(b.spent+int32(max(steps-selector.FreeSteps, 0)), batchSteps)
-	if result != selector.GivenUp {
+	if result != selector.StepLimit {
 		return result == selector.Selected
 	}
 	b.passed, b.stayed = b.passed || doubt, b.stayed || !doubt
@@ -43,7 +43,7 @@ func (b *stepBudget) defers(sel *selector.Selector, m *selector.Message) bool {
 		return false
 	}
 	result, _ := sel.Evaluate(m, selector.FreeSteps)
-	return result == selector.GivenUp
+	return result == selector.StepLimit
 }
 
 // renew ends a batch of q. If it sets overran, the caller must post an event that resumes the deferred work.

@@ -42,7 +42,7 @@ func newPattern(s string, escape rune) *pattern {
 	return p
 }
 
-func (p *pattern) matches(s []byte, left *meter) bool {
+func (p *pattern) matches(s []byte, left *stepBudget) bool {
 	s, ok := cutPart(s, p.parts[0], left)
 	if !ok || len(p.parts) == 1 {
 		return ok && len(s) == 0
@@ -65,7 +65,7 @@ func (p *pattern) matches(s []byte, left *meter) bool {
 }
 
 // cutPart returns the rest of s if it begins with part. A byte that is not UTF-8 counts as a character.
-func cutPart(s, part []byte, left *meter) (rest []byte, ok bool) {
+func cutPart(s, part []byte, left *stepBudget) (rest []byte, ok bool) {
 	for _, c := range part {
 		left.spend(1)
 		size := 1
@@ -86,7 +86,7 @@ func cutPart(s, part []byte, left *meter) (rest []byte, ok bool) {
 const needleMax = 32
 
 // findPart returns the rest of s after the first occurrence of part.
-func findPart(s, part []byte, left *meter) (rest []byte, ok bool) {
+func findPart(s, part []byte, left *stepBudget) (rest []byte, ok bool) {
 	skipped := 0
 	for skipped < len(part) && part[skipped] == anyOne { // %_ is the same as _%
 		skipped++

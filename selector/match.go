@@ -18,18 +18,18 @@ func truthOf(b bool) truth {
 	return no
 }
 
-// A meter holds the steps that are left. Once the budget is empty, results are meaningless, and all loops end.
-type meter int
+// A stepBudget holds the steps that are left. Once the budget is empty, results are meaningless, and all loops end.
+type stepBudget int
 
-func (m *meter) spend(steps int)     { *m -= meter(steps) }
-func (m *meter) spendOn(text []byte) { m.spend(len(text) / bytesPerStep) }
-func (m meter) empty() bool          { return m < 0 }
+func (m *stepBudget) spend(steps int)     { *m -= stepBudget(steps) }
+func (m *stepBudget) spendOn(text []byte) { m.spend(len(text) / bytesPerStep) }
+func (m stepBudget) empty() bool          { return m < 0 }
 
 // An evaluation applies one selector to one message.
 type evaluation struct {
 	m       *Message
 	convert bool
-	left    meter
+	left    stepBudget
 }
 
 // test evaluates a condition.
@@ -127,7 +127,7 @@ func (e *evaluation) value(n *node) value {
 
 // remainderSteps returns the cost of a % b. For floats, math.Mod needs one iteration for each bit of the quotient.
 func remainderSteps(a, b value) int {
-	if !a.isNumber() || !b.isNumber() || a.kind == whole && b.kind == whole {
+	if !a.isNumber() || !b.isNumber() || a.kind == integer && b.kind == integer {
 		return 0
 	}
 	_, high := math.Frexp(a.float())
@@ -148,14 +148,14 @@ func compare(op operator, a, b *value) truth {
 	switch {
 	case !a.isKnown() || !b.isKnown():
 		return unknown
-	case a.kind == whole && b.kind == whole:
+	case a.kind == integer && b.kind == integer:
 		return truthOf(holds(op, a.n, b.n))
 	case a.isNumber() && b.isNumber():
 		return truthOf(holds(op, a.float(), b.float()))
 	case op > opUnequal:
 		return no
 	}
-	equal := a.kind == b.kind && a.kind != joined && a.n == b.n && string(a.text) == string(b.text)
+	equal := a.kind == b.kind && a.kind != concatenated && a.n == b.n && string(a.text) == string(b.text)
 	return truthOf(equal == (op == opEqual))
 }
 

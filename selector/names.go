@@ -45,7 +45,7 @@ var (
 func (e *evaluation) lookup(n *node) value {
 	letter, b := e.field(n)
 	if letter == 0 && n.property == deliveryCount {
-		return wholeValue(int64(e.m.Deliveries) + 1)
+		return intValue(int64(e.m.Deliveries) + 1)
 	}
 	return fieldValue(letter, b)
 }
@@ -162,30 +162,30 @@ func fieldValue(letter byte, b []byte) value {
 	case 't':
 		return booleanValue(b[0] != 0)
 	case 'b':
-		return wholeValue(int64(int8(b[0])))
+		return intValue(int64(int8(b[0])))
 	case 'B':
-		return wholeValue(int64(b[0]))
+		return intValue(int64(b[0]))
 	case 's':
-		return wholeValue(int64(int16(order.Uint16(b))))
+		return intValue(int64(int16(order.Uint16(b))))
 	case 'u':
-		return wholeValue(int64(order.Uint16(b)))
+		return intValue(int64(order.Uint16(b)))
 	case 'I':
-		return wholeValue(int64(int32(order.Uint32(b))))
+		return intValue(int64(int32(order.Uint32(b))))
 	case 'i':
-		return wholeValue(int64(order.Uint32(b)))
+		return intValue(int64(order.Uint32(b)))
 	case 'l', 'L':
-		return wholeValue(int64(order.Uint64(b)))
+		return intValue(int64(order.Uint64(b)))
 	case 'f':
-		return fractionValue(float64(math.Float32frombits(order.Uint32(b))))
+		return floatValue(float64(math.Float32frombits(order.Uint32(b))))
 	case 'd':
-		return fractionValue(math.Float64frombits(order.Uint64(b)))
+		return floatValue(math.Float64frombits(order.Uint64(b)))
 	case 'D':
-		return fractionValue(float64(int32(order.Uint32(b[1:]))) / math.Pow10(int(b[0])))
+		return floatValue(float64(int32(order.Uint32(b[1:]))) / math.Pow10(int(b[0])))
 	case 'T':
 		if seconds := order.Uint64(b); seconds > math.MaxInt64/1000 {
-			return fractionValue(float64(seconds) * 1000)
+			return floatValue(float64(seconds) * 1000)
 		}
-		return wholeValue(int64(order.Uint64(b)) * 1000)
+		return intValue(int64(order.Uint64(b)) * 1000)
 	case 'V', 0:
 		return value{}
 	}

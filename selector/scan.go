@@ -183,7 +183,7 @@ func parseNumber(at int, sign, s string) value {
 		if last == 'l' {
 			s = s[:len(s)-1]
 		}
-		v.kind = whole
+		v.kind = integer
 		v.n, err = strconv.ParseInt(sign+s, 0, 64)
 	default:
 		bits := 64
@@ -195,7 +195,7 @@ func parseNumber(at int, sign, s string) value {
 		}
 		var f float64
 		f, err = strconv.ParseFloat(sign+s, bits)
-		v = fractionValue(f)
+		v = floatValue(f)
 	}
 	switch {
 	case errors.Is(err, strconv.ErrRange):

@@ -27,10 +27,10 @@ const (
 // A Selector is a parsed condition. A Selector is immutable, so any number of goroutines may use it. A nil Selector
 // matches every message.
 type Selector struct {
-	root    *node
-	text    string // canonical
-	convert bool   // it begins with convertPrefix
-	history bool
+	root              *node
+	text              string // canonical
+	convert           bool   // it begins with convertPrefix
+	usesDeliveryState bool
 }
 
 // A Message is the part of a message that a Selector can ask about. Evaluate keeps no reference to it.
@@ -61,7 +61,7 @@ type Result uint8
 const (
 	Rejected Result = iota // the condition is false or unknown
 	Selected
-	GivenUp // the budget was used up
+	StepLimit // the budget was used up
 )
 
 // Evaluate applies s to m, and returns the steps that it took, at most budget. The same input always takes the same
@@ -70,10 +70,10 @@ func (s *Selector) Evaluate(m *Message, budget int) (_ Result, steps int) {
 	if s == nil {
 		return Selected, 0
 	}
-	e := evaluation{m: m, convert: s.convert, left: meter(budget)}
+	e := evaluation{m: m, convert: s.convert, left: stepBudget(budget)}
 	switch t := e.test(s.root); {
 	case e.left.empty():
-		return GivenUp, budget
+		return StepLimit, budget
 	case t == yes:
 		return Selected, budget - int(e.left)
 	}
@@ -89,17 +89,17 @@ func (s *Selector) String() string {
 	return s.text
 }
 
-// AsksHistory reports whether s names JMSRedelivered or JMSXDeliveryCount. Only then can the result for a message
+// UsesDeliveryState reports whether s names JMSRedelivered or JMSXDeliveryCount. Only then can the result for a message
 // change between deliveries.
-func (s *Selector) AsksHistory() bool { return s != nil && s.history }
+func (s *Selector) UsesDeliveryState() bool { return s != nil && s.usesDeliveryState }
 
-// A mistake is a reason to refuse a selector. The parsers panic with a syntaxError, and compile recovers.
-type mistake struct {
+// A syntaxError is a reason to refuse a selector. The parsers panic with a syntaxError, and compile recovers.
+type syntaxError struct {
 	at  int // offset in the text, in bytes
 	why string
 }
 
-func refuse(at int, format string, args ...any) { panic(mistake{at, fmt.Sprintf(format, args...)}) }
+func refuse(at int, format string, args ...any) { panic(syntaxError{at, fmt.Sprintf(format, args...)}) }
 
 // compile does what Parse and ParseTerm have in common. parse fills in the root.
 func compile(text string, parse func(*Selector)) (s *Selector, err error) {
@@ -112,8 +112,8 @@ func compile(text string, parse func(*Selector)) (s *Selector, err error) {
 	defer func() {
 		switch m := recover().(type) {
 		case nil:
-		case mistake:
-			s, err = nil, fmt.Errorf("%s: %s", place(text, m.at), m.why)
+		case syntaxError:
+			s, err = nil, fmt.Errorf("%s: %s", describePosition(text, m.at), m.why)
 		default:
 			panic(m)
 		}
@@ -134,13 +134,13 @@ func compile(text string, parse func(*Selector)) (s *Selector, err error) {
 	if len(b) > maxLength {
 		return nil, fmt.Errorf("it has %d bytes in its canonical form, and the limit is %d", len(b), maxLength)
 	}
-	s.text, s.history = string(b), s.root.asksHistory()
+	s.text, s.usesDeliveryState = string(b), s.root.usesDeliveryState()
 	return s, nil
 }
 
-// place describes an offset in text. Columns count characters from 1, across line ends. The excerpt is short, so that
-// the whole error fits in the 255 bytes of an AMQP reply.
-func place(text string, at int) string {
+// describePosition describes an offset in text. Columns count characters from 1, across line ends. The excerpt is
+// short, so that the whole error fits in the 255 bytes of an AMQP reply.
+func describePosition(text string, at int) string {
 	column := utf8.RuneCountInString(text[:at]) + 1
 	if at == len(text) {
 		return fmt.Sprintf("column %d, at the end", column)

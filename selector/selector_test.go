@@ -184,7 +184,7 @@ func mustParse(t testing.TB, text string) *Selector {
 func checkAccepted(t *testing.T, s *Selector, m *Message) {
 	t.Helper()
 	again := mustParse(t, s.String())
-	if again.String() != s.String() || again.selects(m) != s.selects(m) || again.AsksHistory() != s.AsksHistory() {
+	if again.String() != s.String() || again.selects(m) != s.selects(m) || again.UsesDeliveryState() != s.UsesDeliveryState() {
 		t.Errorf("%s is read back as %s, or with another meaning", s, again)
 	}
 }
@@ -223,12 +223,12 @@ func TestReading(t *testing.T) {
 	}
 }
 
-func TestAsksHistory(t *testing.T) {
+func TestUsesDeliveryState(t *testing.T) {
 	for text, want := range map[string]bool{
 		"": false, "a = 'JMSRedelivered'": false, "JMSPriority > 4": false,
 		"JMSRedelivered": true, "a OR NOT (1 + JMSXDeliveryCount > 3)": true,
 	} {
-		if got := mustParse(t, text).AsksHistory(); got != want {
+		if got := mustParse(t, text).UsesDeliveryState(); got != want {
 			t.Errorf("%q: got %v", text, got)
 		}
 	}
@@ -279,13 +279,13 @@ func TestLike(t *testing.T) {
 		p := newPattern(like, noEscape)
 		re := regexp.MustCompile("^" + strings.NewReplacer("%", ".*", "_", ".").Replace(like) + "$")
 		for _, s := range texts {
-			if got := p.matches([]byte(s), new(meter(MaxSteps))); got != re.MatchString(s) {
+			if got := p.matches([]byte(s), new(stepBudget(MaxSteps))); got != re.MatchString(s) {
 				t.Fatalf("%q LIKE %q is %v", s, like, got)
 			}
 		}
 	}
 	// With backtracking this would not end.
-	left := meter(MaxSteps)
+	left := stepBudget(MaxSteps)
 	p := newPattern(strings.Repeat("%a_", 200)+"%b%", noEscape)
 	if p.matches([]byte(strings.Repeat("a", 5000)), &left) || left.empty() {
 		t.Error("a string without b matches")

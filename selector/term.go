@@ -53,10 +53,10 @@ func (r *termReader) skip() int {
 	return r.at
 }
 
-func (r *termReader) sees(s string) bool { return strings.HasPrefix(r.text[r.skip():], s) }
+func (r *termReader) peek(s string) bool { return strings.HasPrefix(r.text[r.skip():], s) }
 
 func (r *termReader) accept(s string) bool {
-	ok := r.sees(s)
+	ok := r.peek(s)
 	if ok {
 		r.at += len(s)
 	}
@@ -78,7 +78,7 @@ func (r *termReader) term(nesting int) *node {
 		n := r.tuple(at, nesting+1)
 		r.expect("}")
 		return n
-	case r.sees("<<"):
+	case r.peek("<<"):
 		return newLiteral(at, textValue([]byte(r.binary())))
 	case r.accept("'true'"):
 		return newLiteral(at, booleanValue(true))
@@ -96,7 +96,7 @@ func (r *termReader) term(nesting int) *node {
 
 // tuple reads the elements of a tuple that begins at the offset at.
 func (r *termReader) tuple(at, nesting int) *node {
-	if !r.sees("'") {
+	if !r.peek("'") {
 		refuse(r.at, "expected an atom in single quotes")
 	}
 	atom, size := unquote(r.at, r.text[r.at:])

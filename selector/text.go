@@ -68,9 +68,9 @@ func (v value) appendText(b []byte) []byte {
 	switch v.kind {
 	case text:
 		return appendQuoted(b, string(v.text), "'")
-	case whole:
+	case integer:
 		return strconv.AppendInt(b, v.n, 10)
-	case fraction:
+	case floating:
 		start := len(b)
 		b = strconv.AppendFloat(b, v.float(), 'G', -1, 64)
 		if !bytes.ContainsAny(b[start:], ".E") {

@@ -176,7 +176,7 @@ func (n *node) kind() kind {
 	case n.op < opAdd:
 		return boolean
 	}
-	return fraction
+	return floating
 }
 
 func needCondition(n *node) {
@@ -185,8 +185,8 @@ func needCondition(n *node) {
 	}
 }
 
-func (n *node) asksHistory() bool {
-	return n.property == redelivered || n.property == deliveryCount || slices.ContainsFunc(n.args, (*node).asksHistory)
+func (n *node) usesDeliveryState() bool {
+	return n.property == redelivered || n.property == deliveryCount || slices.ContainsFunc(n.args, (*node).usesDeliveryState)
 }
 
 // A list is the strings after IN.

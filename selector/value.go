@@ -11,17 +11,17 @@ import (
 type kind uint8
 
 const (
-	null   kind = iota
-	opaque      // a table, an array or bytes: not NULL, but nothing else is known of it
-	joined      // the sum of a string and a number: unequal to everything
+	null         kind = iota
+	opaque            // a table, an array or bytes: not NULL, but nothing else is known of it
+	concatenated      // the sum of a string and a number: unequal to everything
 	boolean
 	text
-	whole
-	fraction
+	integer
+	floating
 )
 
 func (k kind) String() string {
-	return [...]string{boolean: "a boolean", text: "a string", whole: "a number", fraction: "a number"}[k]
+	return [...]string{boolean: "a boolean", text: "a string", integer: "a number", floating: "a number"}[k]
 }
 
 type value struct {
@@ -30,9 +30,9 @@ type value struct {
 	text []byte
 }
 
-func textValue(b []byte) value      { return value{kind: text, text: b} }
-func wholeValue(n int64) value      { return value{kind: whole, n: n} }
-func fractionValue(f float64) value { return value{kind: fraction, n: int64(math.Float64bits(f))} }
+func textValue(b []byte) value   { return value{kind: text, text: b} }
+func intValue(n int64) value     { return value{kind: integer, n: n} }
+func floatValue(f float64) value { return value{kind: floating, n: int64(math.Float64bits(f))} }
 
 func booleanValue(b bool) value {
 	if b {
@@ -42,11 +42,11 @@ func booleanValue(b bool) value {
 }
 
 func (v value) isKnown() bool  { return v.kind > opaque }
-func (v value) isNumber() bool { return v.kind >= whole }
+func (v value) isNumber() bool { return v.kind >= integer }
 
 // float returns a number of either kind.
 func (v value) float() float64 {
-	if v.kind == whole {
+	if v.kind == integer {
 		return float64(v.n)
 	}
 	return math.Float64frombits(uint64(v.n))
@@ -59,10 +59,10 @@ func sign(op operator, v value) value {
 		return value{}
 	case op == opPlus:
 		return v
-	case v.kind == whole && v.n != math.MinInt64:
-		return wholeValue(-v.n)
+	case v.kind == integer && v.n != math.MinInt64:
+		return intValue(-v.n)
 	}
-	return fractionValue(-v.float())
+	return floatValue(-v.float())
 }
 
 // calculate applies an arithmetic operator. The result is NULL unless both operands are numbers. Two integers give an
@@ -71,31 +71,31 @@ func calculate(op operator, a, b value) value {
 	// A quirk of ActiveMQ and Artemis, which concatenate a string and a number. Comparing the result with a number is
 	// false in these brokers, and by the specification too.
 	if op == opAdd && a.kind == text && b.isNumber() {
-		return value{kind: joined}
+		return value{kind: concatenated}
 	}
 	if !a.isNumber() || !b.isNumber() {
 		return value{}
 	}
-	if a.kind == whole && b.kind == whole {
-		if n, ok := calculateWhole(op, a.n, b.n); ok {
-			return wholeValue(n)
+	if a.kind == integer && b.kind == integer {
+		if n, ok := calculateInt(op, a.n, b.n); ok {
+			return intValue(n)
 		}
 	}
 	x, y := a.float(), b.float()
 	switch op {
 	case opAdd:
-		return fractionValue(x + y)
+		return floatValue(x + y)
 	case opSubtract:
-		return fractionValue(x - y)
+		return floatValue(x - y)
 	case opMultiply:
-		return fractionValue(x * y)
+		return floatValue(x * y)
 	case opDivide:
-		return fractionValue(x / y)
+		return floatValue(x / y)
 	}
-	return fractionValue(math.Mod(x, y))
+	return floatValue(math.Mod(x, y))
 }
 
-func calculateWhole(op operator, x, y int64) (n int64, ok bool) {
+func calculateInt(op operator, x, y int64) (n int64, ok bool) {
 	switch {
 	case op == opAdd:
 		return x + y, (x+y > x) == (y > 0)
@@ -123,11 +123,11 @@ func (v value) converted() value {
 	// copy for strconv on the stack.
 	const mostBytes, mostExponent = 32, 2
 	digits, rest := cutDigits(cutSign(v.text))
-	if n, ok := parseWhole(digits); ok && len(rest) == 0 {
+	if n, ok := parseInt(digits); ok && len(rest) == 0 {
 		if v.text[0] == '-' {
 			n = -n
 		}
-		return wholeValue(n)
+		return intValue(n)
 	}
 	var decimals []byte
 	if len(rest) > 0 && rest[0] == '.' {
@@ -142,7 +142,7 @@ func (v value) converted() value {
 		return v
 	}
 	f, _ := strconv.ParseFloat(string(v.text), 64)
-	return fractionValue(f)
+	return floatValue(f)
 }
 
 func cutSign(s []byte) []byte {
@@ -160,7 +160,7 @@ func cutDigits(s []byte) (digits, rest []byte) {
 	return s[:i], s[i:]
 }
 
-func parseWhole(digits []byte) (n int64, ok bool) {
+func parseInt(digits []byte) (n int64, ok bool) {
 	for _, c := range digits {
 		high, low := bits.Mul64(uint64(n), 10)
 		if high != 0 || low > math.MaxInt64-uint64(c-'0') {

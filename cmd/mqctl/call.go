@@ -40,7 +40,7 @@ type call struct {
 	oneVHost bool   // a vhost was specified
 	format   string // "" is tab-separated text
 	quiet    bool   // results only, no messages
-	bare     bool   // lists without a header
+	noHeader bool   // lists without a header
 
 	nodeName string // see node
 }
@@ -115,8 +115,8 @@ func stopped(err error) bool {
 	return errors.As(err, &refused) && refused.Kind == "stopped"
 }
 
-// there reports whether path exists in the API.
-func (c *call) there(path string) (bool, error) {
+// exists reports whether path exists in the API.
+func (c *call) exists(path string) (bool, error) {
 	err := c.api.Get(c, path, nil)
 	if client.Refused(err) == http.StatusNotFound {
 		return false, nil
@@ -135,7 +135,7 @@ func unlessGone(err error) error {
 
 // needVHost returns an error with RabbitMQ's text if the vhost does not exist.
 func (c *call) needVHost(name string) error {
-	if ok, err := c.there(path("vhosts", name)); ok || err != nil {
+	if ok, err := c.exists(path("vhosts", name)); ok || err != nil {
 		return err
 	}
 	return &failure{code: exitData, text: fmt.Sprintf("Virtual host '%s' does not exist", name)}

@@ -33,14 +33,14 @@ The node is reset first, as by reset. All nodes need the same warren.cluster_sec
 			&cli.BoolFlag{Name: "disc", Usage: "as a disk node"},
 			&cli.BoolFlag{Name: "witness", Usage: "as a witness, which votes but has no queues"}},
 		run: func(c *call) error {
-			c.say("Clustering node %s with %s", c.asked(), c.args[0])
+			c.say("Clustering node %s with %s", c.nodeLabel(), c.args[0])
 			kind := ""
 			for _, k := range []string{"ram", "disc", "witness"} {
 				if c.flags.Bool(k) {
 					kind = k
 				}
 			}
-			return c.stoppedOnly("join-cluster", object{"node": c.args[0], "type": kind})
+			return c.postLocal("join-cluster", object{"node": c.args[0], "type": kind})
 		}},
 	{name: "forget_cluster_node", tools: ctl, group: "Cluster", args: "<node>",
 		about: "Removes a node from the cluster",
@@ -60,7 +60,7 @@ returns before that, a node with a last copy stays in the cluster, and the log n
 		offline: func(c *call) bool { return c.flags.Bool("offline") },
 		run: func(c *call) error {
 			if c.flags.Bool("offline") {
-				return c.lose(c.args[0])
+				return c.markLost(c.args[0])
 			}
 			c.say("Removing node %s from the cluster", c.args[0])
 			return c.api.Delete(c, fmt.Sprint(path("warren", "nodes", c.args[0]), "?force=", c.flags.Bool("force")))
@@ -82,8 +82,8 @@ Do not stop a ram node before. The command writes its messages to disk, and make
 		about: "Changes the node's type to disc or ram",
 		more:  "The broker must be stopped first.",
 		run: func(c *call) error {
-			c.say("Turning %s into a %s node", c.asked(), c.args[0])
-			return c.stoppedOnly("node-type", object{"type": strings.Replace(c.args[0], "disk", "disc", 1)})
+			c.say("Turning %s into a %s node", c.nodeLabel(), c.args[0])
+			return c.postLocal("node-type", object{"type": strings.Replace(c.args[0], "disk", "disc", 1)})
 		}},
 	{name: "transfer_leadership", group: "Cluster", args: "<queue> <node>",
 		about: "Moves a queue's leader to another synchronised node",
@@ -94,11 +94,11 @@ Do not stop a ram node before. The command writes its messages to disk, and make
 	{name: "rename_cluster_node", tools: ctl, group: "Cluster", args: "<old> <new> ...",
 		about: "Renames nodes",
 		more:  refused + identified + ".",
-		run:   needless(identified)},
+		run:   unsupported(identified)},
 	{name: "update_cluster_nodes", tools: ctl, group: "Cluster", args: "<node>",
 		about: "Updates the list of cluster nodes from another node",
 		more:  refused + identified + ".",
-		run:   needless(identified)},
+		run:   unsupported(identified)},
 	{name: "force_boot", tools: ctl, group: "Cluster", about: "Makes the next start not wait for other nodes",
 		more: `
 It does nothing, and exists for compatibility with scripts: any majority of the nodes can start, whichever node
@@ -106,7 +106,7 @@ stopped last. If most nodes are permanently lost, use recover_cluster.`,
 		run: func(c *call) error {
 			return c.print("Nothing to force: any majority of the nodes can start. " +
 				"If most are gone for good, see 'mqctl recover_cluster'.")
-		}, alone: true},
+		}, noNode: true},
 	{name: "sync_queue", tools: ctl, group: "Cluster", args: "<queue>", about: "Synchronises a queue's mirrors",
 		run: func(c *call) error {
 			c.say("Synchronising queue '%s' in vhost '%s' ...", c.args[0], c.vhost)
@@ -139,23 +139,23 @@ stopped last. If most nodes are permanently lost, use recover_cluster.`,
 		flags: growFlags,
 		run:   rebalance},
 	{name: "quorum_status", tools: diagnostics | queues, group: "Cluster", args: "<queue>",
-		about: "Shows the replicas of a queue", run: copies},
+		about: "Shows the replicas of a queue", run: quorumStatus},
 	{name: "grow", tools: queues, group: "Cluster", args: "<node> <strategy>",
 		about: "Adds replicas of queues on a node", flags: growFlags,
 		more: refused + placed + ".",
-		run:  needless(placed)},
+		run:  unsupported(placed)},
 	{name: "shrink", tools: queues, group: "Cluster", args: "<node>",
 		about: "Removes all replicas from a node", flags: growFlags,
 		more: refused + placed + ".",
-		run:  needless(placed)},
+		run:  unsupported(placed)},
 	{name: "add_member", tools: queues, group: "Cluster", args: "<queue> <node>",
 		about: "Adds a replica of a queue on a node",
 		more:  refused + placed + ".",
-		run:   needless(placed)},
+		run:   unsupported(placed)},
 	{name: "delete_member", tools: queues, group: "Cluster", args: "<queue> <node>",
 		about: "Removes a queue's replica from a node",
 		more:  refused + placed + ".",
-		run:   needless(placed)},
+		run:   unsupported(placed)},
 
 	{name: "drain", tools: upgrade, group: "Nodes", about: "Puts the node into maintenance mode",
 		more: `
@@ -165,28 +165,28 @@ node's queue leaders have moved to other nodes. It names the queues that stay, b
 	{name: "revive", tools: upgrade, group: "Nodes", about: "Ends the node's maintenance mode",
 		run: func(c *call) error {
 			c.say("Will put node %s back into regular operating mode. "+
-				"The node will again serve client traffic and host primary queue replicas.", c.asked())
+				"The node will again serve client traffic and host primary queue replicas.", c.nodeLabel())
 			return c.api.Post(c, "/warren/revive", nil, nil)
 		}},
 	{name: "suspend_listeners", tools: ctl, group: "Nodes",
 		about: "Refuses new client connections; existing ones stay open",
 		run: func(c *call) error {
 			c.say("Will suspend client connection listeners on node %s. "+
-				"The node will no longer accept client connections!", c.asked())
+				"The node will no longer accept client connections!", c.nodeLabel())
 			return c.api.Post(c, "/warren/suspend-listeners", nil, nil)
 		}},
 	{name: "resume_listeners", tools: ctl, group: "Nodes", about: "Accepts client connections again",
 		run: func(c *call) error {
 			c.say("Will resume client connection listeners on node %s. The node will now accept client connections",
-				c.asked())
+				c.nodeLabel())
 			return c.api.Post(c, "/warren/resume-listeners", nil, nil)
 		}},
 	{name: "await_online_quorum_plus_one", tools: upgrade, group: "Cluster",
 		about: "Waits until the node can be stopped without any queue or stream losing its majority",
-		run:   awaitCopies("node-is-quorum-critical", "quorum + 1 of nodes to be online for all quorum")},
+		run:   awaitSafeToStop("node-is-quorum-critical", "quorum + 1 of nodes to be online for all quorum")},
 	{name: "await_online_synchronized_mirror", tools: upgrade, group: "Cluster",
 		about: "Waits until the node can be stopped without any queue losing its last synchronised replica",
-		run:   awaitCopies("node-is-mirror-sync-critical", "synchronised mirror be online for all classic mirrored")},
+		run:   awaitSafeToStop("node-is-mirror-sync-critical", "synchronised mirror be online for all classic mirrored")},
 	{name: "post_upgrade", tools: upgrade, group: "Cluster", about: "Finishes an upgrade",
 		more: "It does nothing, and exists for compatibility with scripts.",
 		run: func(c *call) error {
@@ -196,7 +196,7 @@ node's queue leaders have moved to other nodes. It names the queues that stay, b
 }
 
 func drain(c *call) error {
-	c.say("Will put node %s into maintenance mode. The node will no longer serve any client traffic!", c.asked())
+	c.say("Will put node %s into maintenance mode. The node will no longer serve any client traffic!", c.nodeLabel())
 	var done struct{ Staying []string }
 	if err := c.api.Post(c, "/warren/drain", nil, &done); err != nil || len(done.Staying) == 0 {
 		return err
@@ -212,8 +212,8 @@ var growFlags = []cli.Flag{
 	&cli.BoolFlag{Name: "errors-only", Usage: "accepted", Hidden: true},
 }
 
-// needless returns the implementation of a command that a cluster does not need. The command fails with the reason.
-func needless(reason string) func(*call) error {
+// unsupported returns the implementation of a command that a cluster does not need. The command fails with the reason.
+func unsupported(reason string) func(*call) error {
 	return func(c *call) error {
 		nodes, err := get[[]object](c, "/nodes?columns=name")
 		switch {
@@ -221,7 +221,7 @@ func needless(reason string) func(*call) error {
 			return err
 		case len(nodes) == 1:
 			return failed(exitUnavailable, "node %s is not part of a cluster, so %s can do nothing",
-				c.asked(), c.verb.name)
+				c.nodeLabel(), c.verb.name)
 		}
 		return failed(exitUnavailable, "%s does nothing here: %s", c.verb.name, reason)
 	}
@@ -235,8 +235,8 @@ const (
 		"according to ha-mode and ha-params of the policy, x-quorum-initial-group-size or x-initial-cluster-size"
 )
 
-// awaitCopies waits until one of the API's health checks reports that the node can be stopped.
-func awaitCopies(check, what string) func(*call) error {
+// awaitSafeToStop waits until one of the API's health checks reports that the node can be stopped.
+func awaitSafeToStop(check, what string) func(*call) error {
 	return func(c *call) error {
 		nodes, err := get[[]object](c, "/nodes?columns=name")
 		if err != nil {
@@ -251,8 +251,8 @@ func awaitCopies(check, what string) func(*call) error {
 }
 
 func clusterStatus(c *call) error {
-	c.say("Cluster status of node %s ...", c.asked())
-	f, err := c.facts()
+	c.say("Cluster status of node %s ...", c.nodeLabel())
+	f, err := c.nodeInfo()
 	if err != nil {
 		return err
 	}
@@ -377,7 +377,7 @@ func awaitNodes(c *call) error {
 	if wanted < 1 {
 		return c.badArguments(exitData, "Bad argument: a number of nodes is wanted")
 	}
-	c.say("Will wait for at least %d nodes to join the cluster of %s.", wanted, c.asked())
+	c.say("Will wait for at least %d nodes to join the cluster of %s.", wanted, c.nodeLabel())
 	return c.await(300e9, func() error {
 		nodes, err := get[[]object](c, "/nodes?columns=running")
 		if err != nil {
@@ -405,9 +405,9 @@ func rebalance(c *call) error {
 	return c.api.Post(c, "/rebalance/queues", object{}, nil)
 }
 
-// copies lists the nodes that have a replica of a queue.
-func copies(c *call) error {
-	c.say("Status of queue %s on node %s ...", c.args[0], c.asked())
+// quorumStatus lists the nodes that have a replica of a queue.
+func quorumStatus(c *call) error {
+	c.say("Status of queue %s on node %s ...", c.args[0], c.nodeLabel())
 	q, err := get[object](c, path("queues", c.vhost, c.args[0]))
 	if err != nil {
 		return notFound(err)

@@ -116,17 +116,17 @@ func importDefinitions(c *call) error {
 		return err
 	}
 	if !json.Valid(all) {
-		all = definitions.Standard(all)
+		all = definitions.StandardJSON(all)
 	}
 	var doc map[string]json.RawMessage
 	if err := json.Unmarshal(all, &doc); err != nil {
 		return failed(exitData, "Failed to deserialise input (format: JSON) (error: %v)", err)
 	}
 	if c.flags.Bool("dry-run") {
-		return tryDefinitions(c, all)
+		return dryRunImport(c, all)
 	}
 	work := c.progress(fmt.Sprintf("%d definitions", count(doc)), int64(len(all)))
-	var found faults
+	var found importErrors
 	where := fmt.Sprintf("%s?report=true&strict=%t", c.definitionsPath(), c.flags.Bool("strict"))
 	err = c.api.Do(c, client.Request{Method: http.MethodPost, Path: where,
 		In: work.reading(bytes.NewReader(all)), Out: &found})
@@ -148,13 +148,13 @@ func importDefinitions(c *call) error {
 	return nil
 }
 
-// faults are the broker's errors about entries that it refuses. A long list is truncated.
-type faults struct {
+// importErrors are the broker's errors about entries that it refuses. A long list is truncated.
+type importErrors struct {
 	Refused int
 	Reasons []string
 }
 
-func (f *faults) print(c *call, what string) error {
+func (f *importErrors) print(c *call, what string) error {
 	for _, why := range f.Reasons {
 		if err := c.print("%s %s", what, why); err != nil {
 			return err
@@ -163,10 +163,10 @@ func (f *faults) print(c *call, what string) error {
 	return nil
 }
 
-// tryDefinitions reports what an import would do.
-func tryDefinitions(c *call, all []byte) error {
+// dryRunImport reports what an import would do.
+func dryRunImport(c *call, all []byte) error {
 	var found struct {
-		faults
+		importErrors
 		New, Changed, Kept int
 		Items              []struct {
 			Change, Kind, VHost, Name string

@@ -19,7 +19,7 @@ func (c *call) show(where string, k kind, args []string, single bool) error {
 	format, depth := c.flags.String("format"), c.flags.Int("depth")
 	columns := args
 	if len(columns) == 0 && depth == 1 && !strings.Contains(format, "json") {
-		columns = strings.Fields(k.usual)
+		columns = strings.Fields(k.defaults)
 	}
 	query := url.Values{}
 	if len(columns) > 0 {

@@ -77,7 +77,7 @@ func (v *verb) describe(b *strings.Builder) {
 		for i, col := range v.columns {
 			names[i] = "`" + col.name + "`"
 		}
-		fmt.Fprintf(b, "\nColumns: %s. Default: `%s`.\n", strings.Join(names, ", "), v.usual)
+		fmt.Fprintf(b, "\nColumns: %s. Default: `%s`.\n", strings.Join(names, ", "), v.defaults)
 	}
 	if v.more != "" {
 		b.WriteString("\n" + code(v.details()) + "\n")

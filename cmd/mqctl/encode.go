@@ -28,11 +28,11 @@ passphrase:
 
 RabbitMQ can decrypt it too if text is written as an Erlang binary: '<<"s3cret">>'. Use a long random passphrase: with
 RabbitMQ's default of one iteration, short ones are easy to guess.`,
-		flags: schemeFlags, alone: true, run: encode},
+		flags: schemeFlags, noNode: true, run: encode},
 	{name: "decode", tools: ctl, group: "Settings", args: "[<value>] [<passphrase>]",
 		about: "Decrypts a value encrypted by encode",
 		more:  "The value is the complete output of encode, or the value from the settings file.",
-		flags: schemeFlags, alone: true, run: decode},
+		flags: schemeFlags, noNode: true, run: decode},
 }
 
 var schemeFlags = []cli.Flag{
@@ -98,9 +98,9 @@ func encode(c *call) error {
 	return c.answer(`{encrypted,<<"`+sealed+`">>}`, object{"result": "ok", "value": []string{"encrypted", sealed}})
 }
 
-// sealed matches an encrypted value in the forms that decode accepts: the output of encode, and the notation of
+// encryptedValue matches an encrypted value in the forms that decode accepts: the output of encode, and the notation of
 // settings files.
-var sealed = regexp.MustCompile(`^(?:\{\s*encrypted\s*,\s*<<"(.*)">>\s*\}|<<"(.*)">>|(?:encrypted:)?(.*))$`)
+var encryptedValue = regexp.MustCompile(`^(?:\{\s*encrypted\s*,\s*<<"(.*)">>\s*\}|<<"(.*)">>|(?:encrypted:)?(.*))$`)
 
 func decode(c *call) error {
 	s, err := c.scheme()
@@ -112,7 +112,7 @@ func decode(c *call) error {
 	if err != nil {
 		return err
 	}
-	m := sealed.FindStringSubmatch(strings.TrimSpace(value))
+	m := encryptedValue.FindStringSubmatch(strings.TrimSpace(value))
 	if m == nil {
 		return failed(exitUnavailable, "The value is not what encode prints")
 	}

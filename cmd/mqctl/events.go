@@ -12,7 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-var seeingVerbs = []verb{
+var diagnosticVerbs = []verb{
 	{name: "memory_breakdown", tools: diagnostics, group: "Monitoring",
 		about: "Shows the node's memory use by category", flags: []cli.Flag{unitFlag},
 		run: func(c *call) error {
@@ -20,8 +20,8 @@ var seeingVerbs = []verb{
 			if err != nil {
 				return err
 			}
-			c.say("Reporting memory breakdown on node %s...", c.asked())
-			f, err := c.facts()
+			c.say("Reporting memory breakdown on node %s...", c.nodeLabel())
+			f, err := c.nodeInfo()
 			if err != nil {
 				return err
 			}
@@ -140,7 +140,7 @@ func consumeEvents(c *call) (err error) {
 }
 
 func messageSizes(c *call) error {
-	c.say("Gathering message size statistics across the cluster using node %s ...", c.asked())
+	c.say("Gathering message size statistics across the cluster using node %s ...", c.nodeLabel())
 	buckets, err := get[[]object](c, "/warren/message-sizes")
 	if err != nil {
 		return err

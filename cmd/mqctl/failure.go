@@ -53,7 +53,7 @@ func (c *call) asFailure(err error) *failure {
 func (c *call) failureOf(err error) *failure {
 	var f *failure
 	var refused *client.Refusal
-	var away *client.Unreachable
+	var unreachable *client.Unreachable
 	switch {
 	case errors.As(err, &f):
 		return f
@@ -75,8 +75,8 @@ func (c *call) failureOf(err error) *failure {
 			hint = "Give --username and the password in MQCTL_PASSWORD, or a valid token in MQCTL_TOKEN."
 		}
 		return &failure{exitNoPerm, "Error:\n" + c.api.Where() + " refuses: " + refused.Reason + "\n" + hint, true}
-	case errors.As(err, &away):
-		return &failure{exitUnavailable, "Error: unable to perform an operation: " + away.Error() +
+	case errors.As(err, &unreachable):
+		return &failure{exitUnavailable, "Error: unable to perform an operation: " + unreachable.Error() +
 			"\nIs it running? 'mqctl --data FOLDER ...' reaches a node on this machine, " +
 			"'mqctl --url http://HOST:15672 --username USER ...' any other.", true}
 	}

@@ -16,7 +16,7 @@ import (
 var featureVerbs = []verb{
 	{name: "list_feature_flags", tools: ctl | diagnostics, group: "Settings", args: "[<column>] ...",
 		about:   "Lists RabbitMQ's feature flags",
-		columns: flagColumns, usual: "name state",
+		columns: flagColumns, defaults: "name state",
 		run: func(c *call) error {
 			return c.listOf("Listing feature flags ...", "/feature-flags")
 		}},
@@ -31,12 +31,12 @@ var featureVerbs = []verb{
 			c.say(`Enabling feature flag "%s" ...`, c.args[0])
 			err := c.api.Put(c, path("feature-flags", c.args[0], "enable"), object{})
 			if s := client.Refused(err); s == http.StatusNotFound || s == http.StatusBadRequest {
-				return failed(exitUsage, "This feature flag is not supported by node %s", c.asked())
+				return failed(exitUsage, "This feature flag is not supported by node %s", c.nodeLabel())
 			}
 			return err
 		}},
 
-	{name: "plugins list", tools: plugins, group: "Plugins", args: "[<pattern>]", alone: true,
+	{name: "plugins list", tools: plugins, group: "Plugins", args: "[<pattern>]", noNode: true,
 		about: "Lists the RabbitMQ plugins that can be enabled",
 		flags: []cli.Flag{
 			&cli.BoolFlag{Name: "minimal", Aliases: []string{"m"}, Usage: "names only"},
@@ -50,20 +50,20 @@ var featureVerbs = []verb{
 	{name: "plugins is_enabled", tools: plugins, group: "Plugins", args: "<plugin> ...",
 		about: "Fails unless the features of these plugins are available",
 		flags: offline, run: func(c *call) error {
-			f, err := c.facts()
+			f, err := c.nodeInfo()
 			if err != nil {
 				return err
 			}
 			have := list(f.node["enabled_plugins"])
-			c.say("Asking node %s if plugin %s is enabled...", c.asked(), strings.Join(c.args, ", "))
+			c.say("Asking node %s if plugin %s is enabled...", c.nodeLabel(), strings.Join(c.args, ", "))
 			if missing := without(c.args, have); missing != nil {
 				return failed(exitUnavailable,
 					"Plugin %s is not enabled on node %s. Enabled plugins and dependencies: %s",
-					strings.Join(missing, ", "), c.asked(), strings.Join(have, ", "))
+					strings.Join(missing, ", "), c.nodeLabel(), strings.Join(have, ", "))
 			}
-			return c.print("Plugin %s is enabled on node %s", strings.Join(c.args, ", "), c.asked())
+			return c.print("Plugin %s is enabled on node %s", strings.Join(c.args, ", "), c.nodeLabel())
 		}},
-	{name: "plugins enable", tools: plugins, group: "Plugins", args: "<plugin> ...", alone: true,
+	{name: "plugins enable", tools: plugins, group: "Plugins", args: "<plugin> ...", noNode: true,
 		about: "Adds plugins to the file of enabled plugins",
 		more: "Plugin features are built into the broker or not available, so the file has no effect on them. " +
 			"It exists for scripts, and for a broker started as " +
@@ -72,12 +72,12 @@ var featureVerbs = []verb{
 		flags: offline, run: func(c *call) error {
 			return c.configurePlugins("Enabling", func(now []string) []string { return append(now, c.args...) })
 		}},
-	{name: "plugins set", tools: plugins, group: "Plugins", args: "[<plugin>] ...", alone: true,
+	{name: "plugins set", tools: plugins, group: "Plugins", args: "[<plugin>] ...", noNode: true,
 		about: "Replaces the contents of the file of enabled plugins", flags: offline,
 		run: func(c *call) error {
 			return c.configurePlugins("Enabling", func([]string) []string { return c.args })
 		}},
-	{name: "plugins disable", tools: plugins, group: "Plugins", args: "[<plugin>] ...", alone: true,
+	{name: "plugins disable", tools: plugins, group: "Plugins", args: "[<plugin>] ...", noNode: true,
 		about: "Removes plugins from the file of enabled plugins",
 		more: "This does not close any ports. " +
 			"The settings management.tcp.port = none and prometheus.tcp.port = none do.",
@@ -142,7 +142,7 @@ func listPlugins(c *call) error {
 		width = max(width, len(n))
 	}
 	for _, n := range all {
-		built, how, mark, running := slices.Contains(rabbitmq.Built, n), "not_enabled", " ", " "
+		built, how, mark, running := slices.Contains(rabbitmq.BuiltinPlugins, n), "not_enabled", " ", " "
 		switch {
 		case slices.Contains(enabled, n):
 			how, mark = "enabled", "E"

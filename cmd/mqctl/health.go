@@ -18,33 +18,33 @@ import (
 var healthVerbs = []verb{
 	{name: "check_running", tools: diagnostics, group: "Health checks", about: "Fails unless the broker serves clients",
 		run: func(c *call) error {
-			c.say("Checking if RabbitMQ is running on node %s ...", c.asked())
+			c.say("Checking if RabbitMQ is running on node %s ...", c.nodeLabel())
 			if running, err := c.running(); err != nil || !running {
 				return cmpErr(err, failed(exitUnavailable,
 					"RabbitMQ on node %s is not running or has not fully booted yet (check with is_booting)",
-					c.asked()))
+					c.nodeLabel()))
 			}
-			s := "RabbitMQ on node " + c.asked() + " is fully booted and running"
+			s := "RabbitMQ on node " + c.nodeLabel() + " is fully booted and running"
 			return c.answer(s, object{"message": s})
 		}},
 	{name: "is_running", tools: diagnostics, group: "Health checks", about: "Reports whether the broker serves clients",
 		run: func(c *call) error {
-			c.say("Asking node %s for its status ...", c.asked())
+			c.say("Asking node %s for its status ...", c.nodeLabel())
 			running, err := c.running()
 			if err != nil {
 				return err
 			}
-			s := "RabbitMQ on node " + c.asked() + " is fully booted and running"
+			s := "RabbitMQ on node " + c.nodeLabel() + " is fully booted and running"
 			if !running {
-				s = "RabbitMQ on node " + c.asked() +
+				s = "RabbitMQ on node " + c.nodeLabel() +
 					" is not running or has not fully booted yet (check with is_booting)"
 			}
 			return c.answer(s, object{"result": running, "message": s})
 		}},
 	{name: "is_booting", tools: diagnostics, group: "Health checks", about: "Reports whether the broker is starting",
 		run: func(c *call) error {
-			c.say("Asking node %s for its boot status ...", c.asked())
-			s := "RabbitMQ on node " + c.asked() +
+			c.say("Asking node %s for its boot status ...", c.nodeLabel())
+			s := "RabbitMQ on node " + c.nodeLabel() +
 				" is fully booted (check with is_running), stopped or has not started booting yet"
 			return c.answer(s, object{"result": false, "message": s})
 		}},
@@ -80,11 +80,11 @@ var healthVerbs = []verb{
 	{name: "check_virtual_hosts", tools: diagnostics, group: "Health checks",
 		about: "Fails unless all virtual hosts are running",
 		run: func(c *call) error {
-			c.say("Checking if all vhosts are running on node %s ...", c.asked())
+			c.say("Checking if all vhosts are running on node %s ...", c.nodeLabel())
 			if err := c.check("virtual-hosts"); err != nil {
 				return err
 			}
-			return c.print("Node %s reported all vhosts as running", c.asked())
+			return c.print("Node %s reported all vhosts as running", c.nodeLabel())
 		}},
 	{name: "check_certificate_expiration", tools: diagnostics, group: "Health checks",
 		about: "Fails if a certificate expires soon",
@@ -98,7 +98,7 @@ var healthVerbs = []verb{
 				return c.badArguments(exitUsage,
 					"unit '%s' is not supported. Please use one of: days, weeks, months, years", unit)
 			}
-			c.say("Checking certificate expiration on node %s ...", c.asked())
+			c.say("Checking certificate expiration on node %s ...", c.nodeLabel())
 			if err := c.check(fmt.Sprintf("certificate-expiration/%d/%s", within, unit)); err != nil {
 				return err
 			}
@@ -117,7 +117,7 @@ var healthVerbs = []verb{
 	{name: "node_health_check", tools: ctl | diagnostics, group: "Health checks",
 		about: "Fails if the broker is not running or has an alarm",
 		run: func(c *call) error {
-			c.say("Checking health of node %s ...", c.asked())
+			c.say("Checking health of node %s ...", c.nodeLabel())
 			if err := c.check("local-alarms"); err != nil {
 				return err
 			}
@@ -151,8 +151,8 @@ func (c *call) check(name string) error {
 }
 
 func alarms(c *call) error {
-	c.say("Asking node %s to report any known resource alarms ...", c.asked())
-	f, err := c.facts()
+	c.say("Asking node %s to report any known resource alarms ...", c.nodeLabel())
+	f, err := c.nodeInfo()
 	if err != nil {
 		return err
 	}
@@ -181,8 +181,8 @@ func slowMirrorLines(nodes []object) (lines []string) {
 }
 
 func (c *call) checkAlarms(all bool, which string) error {
-	c.say("Asking node %s to report any local resource alarms ...", c.asked())
-	f, err := c.facts()
+	c.say("Asking node %s to report any local resource alarms ...", c.nodeLabel())
+	f, err := c.nodeInfo()
 	if err != nil {
 		return err
 	}
@@ -207,7 +207,7 @@ func checkPort(c *call) error {
 	if err != nil || port <= 0 {
 		return c.badArguments(exitData, "Bad argument: Argument must be a positive integer")
 	}
-	c.say("Asking node %s if there's an active listener on port %d ...", c.asked(), port)
+	c.say("Asking node %s if there's an active listener on port %d ...", c.nodeLabel(), port)
 	o, err := get[object](c, "/overview")
 	if err != nil {
 		return err
@@ -227,7 +227,7 @@ func checkPort(c *call) error {
 
 func checkProtocol(c *call) error {
 	asked := c.args[0]
-	c.say("Asking node %s if there's an active listener for protocol %s ...", c.asked(), asked)
+	c.say("Asking node %s if there's an active listener for protocol %s ...", c.nodeLabel(), asked)
 	o, err := get[object](c, "/overview")
 	if err != nil {
 		return err
@@ -254,7 +254,7 @@ func checkProtocol(c *call) error {
 }
 
 func checkConnectivity(c *call) error {
-	c.say("Testing TCP connections to all active listeners on node %s ...", c.asked())
+	c.say("Testing TCP connections to all active listeners on node %s ...", c.nodeLabel())
 	o, err := get[object](c, "/overview")
 	if err != nil {
 		return err
@@ -288,7 +288,7 @@ func checkConnectivity(c *call) error {
 }
 
 func (c *call) critical(of, check string) error {
-	c.say("Checking if node %s is critical for %s ...", c.asked(), of)
+	c.say("Checking if node %s is critical for %s ...", c.nodeLabel(), of)
 	nodes, err := get[[]object](c, "/nodes?columns=name")
 	if err != nil {
 		return err
@@ -300,5 +300,5 @@ func (c *call) critical(of, check string) error {
 	if err := c.check(check); err != nil {
 		return err
 	}
-	return c.print("There are no queues for which node %s is critical", c.asked())
+	return c.print("There are no queues for which node %s is critical", c.nodeLabel())
 }

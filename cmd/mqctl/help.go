@@ -55,7 +55,7 @@ func printVerb(w io.Writer, program string, v *verb) {
 		for i, col := range v.columns {
 			names[i] = col.name
 		}
-		fmt.Fprintf(w, "\nColumns (default: %s)\n\n%s", v.usual, wrapped(names))
+		fmt.Fprintf(w, "\nColumns (default: %s)\n\n%s", v.defaults, wrapped(names))
 	}
 	if v.more != "" {
 		fmt.Fprintf(w, "\n%s\n", strings.ReplaceAll(v.details(), "$ mqctl ", "$ "+program+" "))

@@ -13,14 +13,14 @@ import (
 var linkVerbs = []verb{
 	{name: "shovel_status", tools: ctl | diagnostics, group: "Links", args: "[<column>] ...",
 		about:   "Lists shovels and their state",
-		columns: shovelColumns, usual: shovelUsual,
+		columns: shovelColumns, defaults: shovelDefaults,
 		more: "    $ mqctl shovel_status name state forwarded seconds_behind last_error",
 		run: func(c *call) error {
-			return c.listOf("Shovel status on node "+c.asked(), "/shovels")
+			return c.listOf("Shovel status on node "+c.nodeLabel(), "/shovels")
 		}},
 	{name: "restart_shovel", tools: ctl, group: "Links", args: "<name>", about: "Restarts a shovel immediately",
 		run: func(c *call) error {
-			c.say("Restarting dynamic Shovel %s in virtual host %s on node %s", c.args[0], c.vhost, c.asked())
+			c.say("Restarting dynamic Shovel %s in virtual host %s on node %s", c.args[0], c.vhost, c.nodeLabel())
 			return c.ofShovel(c.api.Delete(c, path("shovels", "vhost", c.vhost, c.args[0], "restart")))
 		}},
 	{name: "delete_shovel", tools: ctl, group: "Links", args: "<name>", about: "Deletes a shovel",
@@ -41,21 +41,21 @@ var linkVerbs = []verb{
 		run: func(c *call) error { return c.checkLink("federation-upstream") }},
 	{name: "federation_status", tools: ctl | diagnostics, group: "Links", args: "[<column>] ...",
 		about:   "Lists federation links and their state",
-		columns: federationColumns, usual: federationUsual,
+		columns: federationColumns, defaults: federationDefaults,
 		more:  "    $ mqctl federation_status exchange upstream status error --only-down",
 		flags: []cli.Flag{&cli.BoolFlag{Name: "only-down", Usage: "only links that are not running"}},
 		run: func(c *call) error {
 			if c.flags.Bool("only-down") {
-				return c.listOf("Listing federation links which are down on node "+c.asked()+"...",
+				return c.listOf("Listing federation links which are down on node "+c.nodeLabel()+"...",
 					"/federation-links/state/down")
 			}
-			return c.listOf("Listing federation links on node "+c.asked()+"...", "/federation-links")
+			return c.listOf("Listing federation links on node "+c.nodeLabel()+"...", "/federation-links")
 		}},
 	{name: "restart_federation_link", tools: ctl, group: "Links", args: "<id>",
 		about: "Restarts a federation link immediately",
 		more:  "federation_status shows the ID of each link.",
 		run: func(c *call) error {
-			c.say("Restarting federation link %s on node %s", c.args[0], c.asked())
+			c.say("Restarting federation link %s on node %s", c.args[0], c.nodeLabel())
 			all, err := get[[]object](c, "/federation-links")
 			if err != nil {
 				return err
@@ -117,7 +117,7 @@ func (c *call) ofShovel(err error) error {
 	if client.Refused(err) == http.StatusNotFound {
 		return failed(exitUnavailable,
 			"Shovel with the given name was not found on the target node '%s' and / or virtual host '%s'",
-			c.asked(), c.vhost)
+			c.nodeLabel(), c.vhost)
 	}
 	return err
 }
@@ -126,7 +126,7 @@ func (c *call) ofShovel(err error) error {
 var linkColumns = append([]column{{"last_changed", lastChanged}},
 	members("blocked_status blocked_reason forwarded messages_behind seconds_behind last_error last_error_at")...)
 
-const shovelUsual = "name vhost type state source_protocol source destination_protocol destination " +
+const shovelDefaults = "name vhost type state source_protocol source destination_protocol destination " +
 	"blocked_status termination_reason last_changed"
 
 var shovelColumns = slices.Concat(members("name vhost type state"), []column{
@@ -144,7 +144,7 @@ var shovelColumns = slices.Concat(members("name vhost type state"), []column{
 	{"termination_reason", called("reason")},
 }, linkColumns)
 
-const federationUsual = "id type vhost exchange queue upstream status blocked_status uri error last_changed"
+const federationDefaults = "id type vhost exchange queue upstream status blocked_status uri error last_changed"
 
 var federationColumns = slices.Concat(members("id type vhost"), []column{
 	{"exchange", called("exchange")},

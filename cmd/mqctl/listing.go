@@ -28,7 +28,7 @@ func (c *call) choose() ([]column, error) {
 	all := c.verb.columns
 	names := strings.FieldsFunc(strings.Join(c.args, ","), func(r rune) bool { return r == ',' })
 	if len(names) == 0 {
-		names = strings.Fields(c.verb.usual)
+		names = strings.Fields(c.verb.defaults)
 	}
 	var out []column
 	var unknown []string
@@ -74,7 +74,7 @@ func (c *call) rows(head []string, rows [][]any) error {
 	case "json":
 		jsonRows(w, head, rows)
 	case "csv":
-		if len(rows) > 0 && !c.bare {
+		if len(rows) > 0 && !c.noHeader {
 			csvRow(w, head)
 		}
 		for _, r := range rows {
@@ -85,7 +85,7 @@ func (c *call) rows(head []string, rows [][]any) error {
 	case "pretty_table":
 		prettyTable(w, head, rows)
 	default:
-		if len(rows) > 0 && !c.bare {
+		if len(rows) > 0 && !c.noHeader {
 			w.WriteString(strings.Join(head, "\t") + "\n")
 		}
 		for _, r := range rows {

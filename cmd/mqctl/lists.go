@@ -15,7 +15,7 @@ import (
 var listVerbs = []verb{
 	{name: "list_queues", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...",
 		about:   "Lists the queues of a virtual host",
-		columns: queueColumns, usual: queueUsual,
+		columns: queueColumns, defaults: queueDefaults,
 		more: `
 Only streams have segments, offsets, retained_bytes, and retained_seconds, the age of the oldest message.
 Only queues with order by key have message_group, keys_in_use and messages_held_back.
@@ -32,32 +32,32 @@ Only queues with keep-acked have messages_kept and message_bytes_kept.
 		run: listQueues},
 	{name: "list_exchanges", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...",
 		about:   "Lists the exchanges of a virtual host",
-		columns: exchangeColumns, usual: exchangeUsual,
+		columns: exchangeColumns, defaults: exchangeDefaults,
 		run: func(c *call) error {
 			return c.listOf("Listing exchanges for vhost "+c.vhost+" ...", path("exchanges", c.vhost))
 		}},
 	{name: "list_bindings", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...",
 		about:   "Lists the bindings of a virtual host",
-		columns: bindingColumns, usual: bindingUsual,
+		columns: bindingColumns, defaults: bindingDefaults,
 		run: func(c *call) error {
 			return c.listOf("Listing bindings for vhost "+c.vhost+"...", path("bindings", c.vhost))
 		}},
 	{name: "list_connections", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...",
 		about:   "Lists connections of all virtual hosts",
-		columns: connectionColumns, usual: connectionUsual,
+		columns: connectionColumns, defaults: connectionDefaults,
 		more: "The pid identifies a connection for close_connection.",
 		run: func(c *call) error {
 			return c.listOf("Listing connections ...", "/connections")
 		}},
 	{name: "list_channels", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...",
 		about:   "Lists channels of all virtual hosts",
-		columns: channelColumns, usual: channelUsual,
+		columns: channelColumns, defaults: channelDefaults,
 		run: func(c *call) error {
 			return c.listOf("Listing channels ...", "/channels")
 		}},
 	{name: "list_consumers", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...",
 		about:   "Lists the consumers of a virtual host",
-		columns: consumerColumns, usual: consumerUsual,
+		columns: consumerColumns, defaults: consumerDefaults,
 		more: `
 Consumers of streams have an offset, that of their next message, and an offset_lag: the messages from there to the end.
 
@@ -67,7 +67,7 @@ Consumers of streams have an offset, that of their next message, and an offset_l
 		}},
 	{name: "list_unresponsive_queues", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...",
 		about:   "Lists unavailable queues",
-		columns: queueColumns, usual: "name",
+		columns: queueColumns, defaults: "name",
 		more: "Queues have no process that could hang; a queue is listed if its node is down.",
 		run: func(c *call) error {
 			unresponsive := func(o object) bool { return !online(o) }
@@ -76,12 +76,12 @@ Consumers of streams have an offset, that of their next message, and an offset_l
 }
 
 const (
-	queueUsual      = "name messages"
-	exchangeUsual   = "name type"
-	bindingUsual    = "source_name source_kind destination_name destination_kind routing_key arguments"
-	connectionUsual = "user peer_host peer_port state"
-	channelUsual    = "pid user consumer_count messages_unacknowledged"
-	consumerUsual   = "queue_name channel_pid consumer_tag ack_required prefetch_count active arguments"
+	queueDefaults      = "name messages"
+	exchangeDefaults   = "name type"
+	bindingDefaults    = "source_name source_kind destination_name destination_kind routing_key arguments"
+	connectionDefaults = "user peer_host peer_port state"
+	channelDefaults    = "pid user consumer_count messages_unacknowledged"
+	consumerDefaults   = "queue_name channel_pid consumer_tag ack_required prefetch_count active arguments"
 )
 
 var queueColumns = append(members(`

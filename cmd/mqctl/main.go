@@ -22,7 +22,7 @@ import (
 )
 
 func main() {
-	here, err := rabbitmq.Here(os.Environ())
+	here, err := rabbitmq.Detect(os.Environ())
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(exitUnavailable)
@@ -73,7 +73,7 @@ func (p *program) run(ctx context.Context, args []string) int {
 		printVerb(p.out, p.name, l.verb)
 		return 0
 	case l.verb != nil:
-		return p.end(p.carryOut(ctx, l, args))
+		return p.end(p.execute(ctx, l, args))
 	case l.help || len(args) == 0 && p.name == "mqctl":
 		printHelp(p.out, p.name, table, own, "")
 		return 0
@@ -103,8 +103,8 @@ func (p *program) end(err error) int {
 	return 1 // the only exit code of rabbitmqadmin for errors
 }
 
-// carryOut parses the options with the flag package and calls the verb.
-func (p *program) carryOut(ctx context.Context, l line, given []string) error {
+// execute parses the options with the flag package and calls the verb.
+func (p *program) execute(ctx context.Context, l line, given []string) error {
 	c := &call{
 		Context: ctx, verb: l.verb, table: verbs("mqctl"), args: l.args, given: given,
 		in: p.in, out: &output{Writer: p.out}, err: p.err, program: p.name, here: p.here,
@@ -119,7 +119,7 @@ func (p *program) carryOut(ctx context.Context, l line, given []string) error {
 	if most >= 0 && len(l.args) > most {
 		return c.badArguments(exitUsage, "too many arguments.")
 	}
-	if name := l.verb.nameless(l.args); name != "" {
+	if name := l.verb.emptyArgument(l.args); name != "" {
 		return c.badArguments(exitData, "Bad argument: %s cannot be an empty string", name)
 	}
 	app := &cli.App{
@@ -138,7 +138,7 @@ func (p *program) carryOut(ctx context.Context, l line, given []string) error {
 func (c *call) do(f *cli.Context) error {
 	c.flags = f
 	c.vhost, c.format = f.String("vhost"), f.String("formatter")
-	c.bare = f.Bool("silent") || f.Bool("no-table-headers")
+	c.noHeader = f.Bool("silent") || f.Bool("no-table-headers")
 	c.quiet = f.Bool("quiet") || f.Bool("silent")
 	switch c.format {
 	case "table":
@@ -154,13 +154,13 @@ func (c *call) do(f *cli.Context) error {
 		defer cancel()
 	}
 	if c.verb.offline != nil && c.verb.offline(c) {
-		sleep, err := c.wake()
+		stop, err := c.startOffline()
 		if err != nil {
 			return err
 		}
-		defer sleep()
+		defer stop()
 	}
-	if !c.verb.alone {
+	if !c.verb.noNode {
 		api, err := c.connect()
 		if err != nil {
 			return err

@@ -27,7 +27,7 @@ func surroundings(t *testing.T, env map[string]string) *rabbitmq.Installation {
 	for name, value := range env {
 		all = append(all, name+"="+value)
 	}
-	here, err := rabbitmq.Here(all)
+	here, err := rabbitmq.Detect(all)
 	if err != nil {
 		t.Fatal(err)
 	}

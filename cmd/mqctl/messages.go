@@ -21,9 +21,9 @@ var messageVerbs = append([]verb{
 			{name: "queue"}, {name: "reason"}, {name: "messages"}, {name: "message_bytes"},
 			{"oldest", since("oldest")}, {"newest", since("newest")},
 		},
-		usual: "queue reason messages oldest newest",
-		flags: []cli.Flag{selectorFlag},
-		run:   listDeadLetters},
+		defaults: "queue reason messages oldest newest",
+		flags:    []cli.Flag{selectorFlag},
+		run:      listDeadLetters},
 	{name: "move_messages", group: "Queues", args: "<queue> [<destination>]",
 		about: "Moves or copies messages from one queue to another",
 		more: `

@@ -42,7 +42,7 @@ is 0 only if all messages have arrived, also after --follow. See docs/migrating.
 				switch {
 				case c.flags.Bool("dry-run"):
 					saySettings(m, c.flags.StringSlice("old-config"))
-					return m.Try(ctx)
+					return m.DryRun(ctx)
 				case c.flags.Bool("definitions-only"):
 					return m.Define(ctx)
 				}
@@ -130,7 +130,7 @@ func (c *call) migrate(do func(context.Context, *migrate.Migration) error) error
 	if here, err := url.Parse(c.flags.String("url")); err == nil {
 		m.New.Host = here.Hostname()
 	}
-	if m.Circular(c) {
+	if m.SameBroker(c) {
 		return failed(exitData, "%s is this broker itself: give the address of the old one", at.Host)
 	}
 	if c.oneVHost {
@@ -145,7 +145,7 @@ func (c *call) migrate(do func(context.Context, *migrate.Migration) error) error
 	err = do(c, m)
 	s.clear()
 	switch {
-	case errors.Is(err, migrate.ErrLeft):
+	case errors.Is(err, migrate.ErrIncomplete):
 		return &failure{code: exitUnavailable, text: err.Error()}
 	case errors.Is(err, context.Canceled):
 		return &failure{code: exitLater, text: "Stopped. Nothing is lost; the same command goes on."}

@@ -48,7 +48,7 @@ var nodeVerbs = []verb{
 		flags: []cli.Flag{
 			&cli.IntFlag{Name: "pid", Aliases: []string{"P"}, Usage: "`NUMBER` of the process, instead of a PID file"},
 		},
-		alone: true, run: waitForProcess},
+		noNode: true, run: waitForProcess},
 	{name: "stop_app", tools: ctl, group: "Nodes", about: "Stops the broker, but not its process",
 		more: `
 Clients are notified, and all ports close. The broker can only be started again from the node's own machine:
@@ -112,8 +112,8 @@ func (c *call) overview(title, member string) error {
 	return c.answer(text(o, member), object{"node": o["node"], member: o[member]})
 }
 
-// asked returns the node's name for messages, or a substitute if the node does not answer.
-func (c *call) asked() string {
+// nodeLabel returns the node's name for messages, or a substitute if the node does not answer.
+func (c *call) nodeLabel() string {
 	if name, err := c.node(); err == nil {
 		return name
 	}
@@ -123,19 +123,19 @@ func (c *call) asked() string {
 // application starts or stops the broker in a running node. That is possible on the node's Unix socket only, because
 // the API stops with the broker.
 func (c *call) application(what, title string) error {
-	c.say(title, c.asked())
-	return c.stoppedOnly(what, nil)
+	c.say(title, c.nodeLabel())
+	return c.postLocal(what, nil)
 }
 
-// stoppedOnly calls a function of the node's Unix socket, which is available while the broker is stopped.
-func (c *call) stoppedOnly(what string, about object) error {
+// postLocal calls a function of the node's Unix socket, which is available while the broker is stopped.
+func (c *call) postLocal(what string, about object) error {
 	var in any
 	if about != nil {
 		in = about
 	}
 	var done struct{ Kept []string }
 	if err := c.api.Post(c, "/warren/"+what, in, &done); err != nil {
-		return onlyHere(err)
+		return localOnly(err)
 	}
 	for _, folder := range done.Kept {
 		c.say("The node had messages that no other node is known to have. Its data were moved to %s: "+
@@ -144,8 +144,8 @@ func (c *call) stoppedOnly(what string, about object) error {
 	return nil
 }
 
-// onlyHere explains the error for a function that exists on the node's Unix socket only.
-func onlyHere(err error) error {
+// localOnly explains the error for a function that exists on the node's Unix socket only.
+func localOnly(err error) error {
 	if client.Refused(err) == http.StatusNotFound {
 		return failed(exitUnavailable, "this can be done on the node's own machine only, without --url")
 	}
@@ -196,7 +196,7 @@ func waitForProcess(c *call) error {
 	c.say("Waiting for the broker to start while OS process '%d' is running", pid)
 	var dead error
 	err := c.await(5*time.Minute, func() error {
-		if !lives(pid) {
+		if !processRuns(pid) {
 			dead = failed(exitUnavailable, "process %d is not running", pid)
 			return nil
 		}
@@ -217,8 +217,8 @@ func waitForProcess(c *call) error {
 	return err
 }
 
-// lives reports whether a process of this machine is running.
-func lives(pid int) bool {
+// processRuns reports whether a process of this machine is running.
+func processRuns(pid int) bool {
 	err := syscall.Kill(pid, 0)
 	return err == nil || errors.Is(err, syscall.EPERM)
 }
@@ -226,8 +226,8 @@ func lives(pid int) bool {
 func shutdown(c *call) error {
 	name, err := c.node()
 	if err != nil {
-		var away *client.Unreachable
-		if errors.As(err, &away) && c.verb.name == "stop" && c.flags.Bool("idempotent") {
+		var unreachable *client.Unreachable
+		if errors.As(err, &unreachable) && c.verb.name == "stop" && c.flags.Bool("idempotent") {
 			c.print("Node is no longer running")
 			return nil
 		}
@@ -247,7 +247,7 @@ func shutdown(c *call) error {
 	}
 	c.say("Waiting for PID %d to terminate", pid)
 	err = c.await(time.Minute, func() error {
-		if c.flags.String("url") == "" && pid != 0 && lives(pid) || c.api.Ping(c) == nil {
+		if c.flags.String("url") == "" && pid != 0 && processRuns(pid) || c.api.Ping(c) == nil {
 			return errors.New("it still runs")
 		}
 		return nil

@@ -47,7 +47,7 @@ If no payload is given, it is read from standard input.
 		run: publish},
 	{name: "get", tools: admin, group: "Objects", args: "<name=value> ...", flags: tableFlags,
 		about: "Gets messages from a queue, and requeues them by default",
-		more: kindsHelp([]kind{gotten}) + `
+		more: kindsHelp([]kind{fetched}) + `
 
 Values of ackmode are ack_requeue_true, ack_requeue_false, reject_requeue_true and reject_requeue_false.
 
@@ -61,30 +61,30 @@ Values of ackmode are ack_requeue_true, ack_requeue_false, reject_requeue_true a
 
 // A kind is a type of object that a verb supports. Attributes are separated by spaces; those with = have a default.
 type kind struct {
-	name   string
-	path   string // {name} is replaced by an attribute
-	method string
-	must   string // required attributes; a|b: either attribute
-	may    string
-	json   string // attributes whose values are JSON
-	usual  string // default columns
+	name     string
+	path     string // {name} is replaced by an attribute
+	method   string
+	must     string // required attributes; a|b: either attribute
+	may      string
+	json     string // attributes whose values are JSON
+	defaults string // default columns
 }
 
 var listed = []kind{
-	{name: "bindings", usual: "source destination routing_key"},
-	{name: "channels", usual: "name user"},
-	{name: "connections", usual: "name user channels"},
+	{name: "bindings", defaults: "source destination routing_key"},
+	{name: "channels", defaults: "name user"},
+	{name: "connections", defaults: "name user channels"},
 	{name: "consumers"},
-	{name: "exchanges", usual: "name type"},
-	{name: "nodes", usual: "name type mem_used"},
+	{name: "exchanges", defaults: "name type"},
+	{name: "nodes", defaults: "name type mem_used"},
 	{name: "operator_policies", json: "definition"},
 	{name: "parameters", json: "value"},
 	{name: "permissions"},
 	{name: "policies", json: "definition"},
-	{name: "queues", usual: "name messages"},
+	{name: "queues", defaults: "name messages"},
 	{name: "users"},
 	{name: "vhost_limits", json: "value"},
-	{name: "vhosts", usual: "name messages"},
+	{name: "vhosts", defaults: "name messages"},
 }
 
 // inVHosts are the kinds that can be listed for one vhost.
@@ -128,7 +128,7 @@ var (
 	purged    = []kind{{name: "queue", path: "queues/{vhost}/{name}/contents", must: "name"}}
 	published = kind{path: "exchanges/{vhost}/{exchange}/publish", must: "routing_key",
 		may: "exchange=amq.default payload payload_encoding=string properties={}", json: "properties"}
-	gotten = kind{path: "queues/{vhost}/{queue}/get", must: "queue",
+	fetched = kind{path: "queues/{vhost}/{queue}/get", must: "queue",
 		may: "count=1 ackmode=ack_requeue_true encoding=auto payload_file"}
 )
 
@@ -260,7 +260,7 @@ func showOverview(c *call) error {
 	if c.args[0] != "overview" {
 		return c.badArguments(exitUsage, "Don't know how to show %s; there is overview", c.args[0])
 	}
-	k := kind{usual: "rabbitmq_version cluster_name queue_totals.messages object_totals.queues"}
+	k := kind{defaults: "rabbitmq_version cluster_name queue_totals.messages object_totals.queues"}
 	return c.show("/overview", k, c.args[1:], true)
 }
 
@@ -289,7 +289,7 @@ func publish(c *call) error {
 }
 
 func getMessages(c *call) error {
-	where, ask, err := c.describe(gotten, c.args)
+	where, ask, err := c.describe(fetched, c.args)
 	if err != nil {
 		return err
 	}

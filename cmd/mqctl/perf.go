@@ -88,7 +88,7 @@ func runPerf(c *cli.Context) error {
 		Durable: c.Bool("durable"), Persistent: c.Bool("persistent"),
 		Window: c.Int("confirms"), Prefetch: c.Int("prefetch"), AckEvery: c.Int("ack-every"),
 		Rate: c.Float64("rate"), Messages: c.Int64("messages"), Warmup: c.Duration("warmup"),
-		PIDs: c.IntSlice("pid"), Keep: c.Bool("keep"), UseThere: c.Bool("there"), Every: c.Duration("interval"),
+		PIDs: c.IntSlice("pid"), Keep: c.Bool("keep"), UseExisting: c.Bool("there"), Every: c.Duration("interval"),
 	}
 	if cfg.Messages == 0 {
 		cfg.Duration = c.Duration("time")

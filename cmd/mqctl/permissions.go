@@ -68,7 +68,7 @@ var permissionVerbs = []verb{
 		about: "Lists a user's topic permissions in all virtual hosts",
 		run: func(c *call) error {
 			c.say(`Listing topic permissions for user "%s" ...`, c.args[0])
-			c.bare = true // a quirk
+			c.noHeader = true // a quirk
 			return c.listOfUser("topic-permissions", "vhost exchange write read")
 		}},
 }
@@ -79,10 +79,10 @@ func (c *call) grant(err error) error {
 	if status := client.Refused(err); status != http.StatusNotFound && status != http.StatusBadRequest {
 		return err
 	}
-	if ok, e := c.there(path("vhosts", c.vhost)); e == nil && !ok {
+	if ok, e := c.exists(path("vhosts", c.vhost)); e == nil && !ok {
 		return failed(exitUnavailable, "Virtual host %s does not exist", c.vhost)
 	}
-	if ok, e := c.there(path("users", c.args[0])); e == nil && !ok {
+	if ok, e := c.exists(path("users", c.args[0])); e == nil && !ok {
 		return failed(exitNoUser, "User %s does not exist", c.args[0])
 	}
 	return err

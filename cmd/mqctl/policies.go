@@ -76,11 +76,11 @@ func explain(c *call) error {
 		p.heading(list.title)
 		var lines []string
 		for _, v := range objects(x[list.member]) {
-			verdict := "does not count"
+			effect := "does not count"
 			if v["holds"] == true {
-				verdict = "counts"
+				effect = "counts"
 			}
-			lines = append(lines, fmt.Sprintf("%s %s: %s", text(v, "name"), verdict, text(v, "why")))
+			lines = append(lines, fmt.Sprintf("%s %s: %s", text(v, "name"), effect, text(v, "why")))
 		}
 		p.items("", lines)
 	}

@@ -1,11 +1,11 @@
 package main
 
-const quarantineUsual = "id kind vhost name messages in_doubt"
+const quarantineDefaults = "id kind vhost name messages in_doubt"
 
 var quarantineVerbs = []verb{
 	{name: "quarantine list", group: "Queues", args: "[<column>] ...",
 		about:   "Lists the node's messages that wait outside their queues",
-		columns: members(quarantineUsual + " disk_bytes"), usual: quarantineUsual,
+		columns: members(quarantineDefaults + " disk_bytes"), defaults: quarantineDefaults,
 		more: `
 A node that starts without its definitions, or with older ones, keeps the messages of the queues that it does not know.
 They return when a durable queue with the same name is imported or declared in the same virtual host.
@@ -14,7 +14,7 @@ Messages in doubt come from a copy that had more than the queue's leader, after 
 other synchronised replicas. They may be confirmed messages that the queue has lost, or refused, acknowledged or
 unconfirmed ones. They wait for 'quarantine restore' or 'quarantine discard'.`,
 		run: func(c *call) error {
-			return c.listOf("Listing quarantined messages on node "+c.asked()+" ...", "/warren/quarantine")
+			return c.listOf("Listing quarantined messages on node "+c.nodeLabel()+" ...", "/warren/quarantine")
 		}},
 	{name: "quarantine restore", group: "Queues", args: "<id> [<queue>]",
 		about: "Moves quarantined messages to the end of a durable queue",
@@ -29,7 +29,7 @@ If the command is interrupted, run it again: some messages may arrive twice, and
 			if len(c.args) > 1 {
 				to = object{"vhost": c.vhost, "queue": c.args[1]}
 			}
-			c.say("Restoring quarantined messages %s on node %s ...", c.args[0], c.asked())
+			c.say("Restoring quarantined messages %s on node %s ...", c.args[0], c.nodeLabel())
 			var done object
 			if err := c.api.Post(c, path("warren", "quarantine", c.args[0]), to, &done); err != nil {
 				return err
@@ -41,7 +41,7 @@ If the command is interrupted, run it again: some messages may arrive twice, and
 		about: "Deletes quarantined messages",
 		more:  "This cannot be undone. 'quarantine list' shows the ids.",
 		run: func(c *call) error {
-			c.say("Discarding quarantined messages %s on node %s ...", c.args[0], c.asked())
+			c.say("Discarding quarantined messages %s on node %s ...", c.args[0], c.nodeLabel())
 			return c.api.Delete(c, path("warren", "quarantine", c.args[0]))
 		}},
 }

@@ -45,8 +45,8 @@ func peek(c *call) error {
 	if n, err := strconv.Atoi(position); err != nil || n < 1 {
 		return c.badArguments(exitUsage, `"position value must be a positive integer"`)
 	}
-	c.say("Peeking at queue %s at position %s on node %s ...", name, position, c.asked())
-	if ok, err := c.there(path("queues", c.vhost, name)); err != nil {
+	c.say("Peeking at queue %s at position %s on node %s ...", name, position, c.nodeLabel())
+	if ok, err := c.exists(path("queues", c.vhost, name)); err != nil {
 		return err
 	} else if !ok {
 		return failed(exitUnavailable, "Target queue was not found in virtual host '%s'", c.vhost)
@@ -159,7 +159,7 @@ name.
 		},
 		run: func(c *call) error {
 			c.say("Closing connections of user %s, reason: %s...", c.args[0], c.args[1])
-			_, err := c.closeThose(c.args[1], func(o object) bool { return o["user"] == c.args[0] })
+			_, err := c.closeMatching(c.args[1], func(o object) bool { return o["user"] == c.args[0] })
 			return err
 		}},
 }
@@ -168,7 +168,7 @@ func closeConnection(c *call) error {
 	id, why := c.args[0], c.args[1]
 	c.say("Closing connection %s, reason: %s...", id, why)
 	var last string
-	n, err := c.closeThose(why, func(o object) bool {
+	n, err := c.closeMatching(why, func(o object) bool {
 		last = text(o, "name")
 		return last == id || connectionPID(o, last) == id
 	})
@@ -189,15 +189,15 @@ func closeAllConnections(c *call) error {
 	} else {
 		c.say("Closing all connections in vhost %s, reason: %s...", c.vhost, c.args[0])
 	}
-	n, err := c.closeThose(c.args[0], func(o object) bool { return global || o["vhost"] == c.vhost })
+	n, err := c.closeMatching(c.args[0], func(o object) bool { return global || o["vhost"] == c.vhost })
 	if err == nil {
 		c.print("Closed %d connections", n)
 	}
 	return err
 }
 
-// closeThose closes the connections that the function which selects, and returns their number.
-func (c *call) closeThose(why string, which func(object) bool) (closed int, err error) {
+// closeMatching closes the connections that the function which selects, and returns their number.
+func (c *call) closeMatching(why string, which func(object) bool) (closed int, err error) {
 	all, err := get[[]object](c, "/connections?columns=name,node,user,vhost")
 	if err != nil {
 		return 0, err

@@ -19,8 +19,8 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/client"
 )
 
-// remains describes the data that a surviving node of a cluster still has, in the API's format.
-type remains struct {
+// survivorState describes the data that a surviving node of a cluster still has, in the API's format.
+type survivorState struct {
 	Node   string    `json:"node"`
 	Seen   time.Time `json:"seen"`
 	Others []struct {
@@ -39,9 +39,9 @@ type remains struct {
 
 // recoverCluster shows the node's data and, after a confirmation, turns the node into a cluster of its own.
 func recoverCluster(c *call) error {
-	var left remains
+	var left survivorState
 	if err := c.api.Get(c, "/warren/remains", &left); err != nil {
-		return onlyHere(err)
+		return localOnly(err)
 	}
 	if c.format == "json" {
 		c.print("%s", compact(left))
@@ -75,12 +75,12 @@ func recoverCluster(c *call) error {
 	return c.recovered(&done)
 }
 
-// lose declares another node permanently lost.
-func (c *call) lose(name string) error {
+// markLost declares another node permanently lost.
+func (c *call) markLost(name string) error {
 	c.say("Removing node %s from the cluster. Warning: messages that only this node has may be lost", name)
 	var done recovery
 	if err := c.api.Post(c, "/warren/recover?lost="+url.QueryEscape(name), nil, &done); err != nil {
-		return onlyHere(err)
+		return localOnly(err)
 	}
 	if len(done.Needed) > 0 {
 		c.say("That is done when %s is back in its cluster. If these nodes are gone for good too, say so of each: %s",
@@ -93,7 +93,7 @@ func (c *call) lose(name string) error {
 
 // A recovery is the API's response to a request to recover a cluster.
 type recovery struct {
-	Left   remains
+	Left   survivorState
 	Starts bool
 	Needed []string
 }
@@ -112,10 +112,10 @@ func (c *call) recovered(done *recovery) error {
 	return err
 }
 
-// maxLacking is the number of incomplete queues that are listed by name.
-const maxLacking = 50
+// maxIncomplete is the number of incomplete queues that are listed by name.
+const maxIncomplete = 50
 
-func (r *remains) print(w io.Writer) {
+func (r *survivorState) print(w io.Writer) {
 	messages, whole := 0, 0
 	for _, q := range r.Queues {
 		messages += q.Messages
@@ -140,8 +140,8 @@ func (r *remains) print(w io.Writer) {
 			continue
 		}
 		named++
-		if named > maxLacking {
-			fmt.Fprintf(w, "  and %d more\n", len(r.Queues)-whole-maxLacking)
+		if named > maxIncomplete {
+			fmt.Fprintf(w, "  and %d more\n", len(r.Queues)-whole-maxIncomplete)
 			break
 		}
 		fmt.Fprintf(w, "  '%s' in vhost '%s': %d messages here, copy: %s\n", q.Name, q.VHost, q.Messages, q.Copy)
@@ -158,9 +158,9 @@ func (r *remains) print(w io.Writer) {
 
 const wakeTimeout = time.Minute // enough for a process that only opens a socket
 
-// wake starts the process of a node that is not running, without its broker, so that the node answers on its control
-// socket. Call stop to end the process.
-func (c *call) wake() (sleep func(), err error) {
+// startOffline starts the process of a node that is not running, without its broker, so that the node answers on its
+// control socket. Call stop to end the process.
+func (c *call) startOffline() (stop func(), err error) {
 	none := func() {}
 	if c.flags.String("url") != "" || c.flags.String("username") != "" {
 		return none, nil
@@ -204,13 +204,13 @@ func (c *call) wake() (sleep func(), err error) {
 		cmd.Wait()
 		close(ended)
 	}()
-	sleep = func() {
+	stop = func() {
 		cmd.Process.Signal(syscall.SIGTERM)
 		<-ended
 	}
 	api, err := client.New(client.Options{Dir: folder})
 	if err != nil {
-		sleep()
+		stop()
 		return nil, err
 	}
 	for late := time.After(wakeTimeout); api.Ping(c) != nil; {
@@ -225,10 +225,10 @@ func (c *call) wake() (sleep func(), err error) {
 		case <-time.After(10 * time.Millisecond):
 			continue
 		}
-		sleep()
+		stop()
 		return nil, err
 	}
-	return sleep, nil
+	return stop, nil
 }
 
 // findWarren returns the path of the broker's program: next to mqctl, or in the PATH.

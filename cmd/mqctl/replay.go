@@ -30,7 +30,7 @@ The ends of the range are given as for replay_stream. Without them the list begi
 			{name: "payload_encoding"}, {name: "properties"},
 			{"headers", func(o object) any { return member(o, "properties.headers") }},
 		},
-		usual: "offset time routing_key payload_bytes payload",
+		defaults: "offset time routing_key payload_bytes payload",
 		flags: slices.Concat(rangeFlags, filterFlags, []cli.Flag{
 			&cli.IntFlag{Name: "limit", Usage: "maximum `NUMBER` of messages", Value: 50},
 			&cli.IntFlag{Name: "truncate", Usage: "maximum number of `BYTES` of each payload", Value: 100},

@@ -25,7 +25,7 @@ messages from 0. A negative offset counts from the end: -1 is the newest message
 		run: rewindQueue},
 	{name: "list_selectors", tools: ctl | diagnostics, group: "Queues", args: "<queue> [<column>] ...",
 		about:   "Lists the selectors of a queue's consumers, with their cost",
-		columns: members(selectorUsual), usual: selectorUsual,
+		columns: members(selectorDefaults), defaults: selectorDefaults,
 		more: `
 A selector has looked at some messages (examined), has found some that wait for its consumers (matches), and has yet to
 look at others (unexamined). The consumers of a stream are not listed: see list_consumers.`,
@@ -37,7 +37,7 @@ look at others (unexamined). The consumers of a stream are not listed: see list_
 		}},
 }
 
-const selectorUsual = "selector consumers examined matches unexamined"
+const selectorDefaults = "selector consumers examined matches unexamined"
 
 func rewindQueue(c *call) error {
 	name, to, dry := c.args[0], c.flags.String("to"), c.flags.Bool("dry-run")

@@ -70,7 +70,7 @@ func explainRoute(c *call) error {
 	p.heading("Queues")
 	var lines []string
 	for _, q := range objects(w["queues"]) {
-		lines = append(lines, text(q, "name")+when(q))
+		lines = append(lines, text(q, "name")+qualifiers(q))
 	}
 	if left := number(w["queue_count"]) - int64(len(lines)); left > 0 {
 		lines = append(lines, fmt.Sprintf("and %d more", left))
@@ -83,15 +83,15 @@ func explainRoute(c *call) error {
 		if name == "" {
 			name = "(default exchange)"
 		}
-		lines = append(lines, fmt.Sprintf("%s (%s)%s: %s", name, text(s, "type"), when(s), fate(s)))
+		lines = append(lines, fmt.Sprintf("%s (%s)%s: %s", name, text(s, "type"), qualifiers(s), describeOutcome(s)))
 	}
 	p.items("", lines)
 	_, err = fmt.Fprint(c.out, p)
 	return err
 }
 
-// when returns the delay of a queue or step, and "perhaps" if it is not certain to be reached.
-func when(o object) string {
+// qualifiers returns the delay of a queue or step, and "perhaps" if it is not certain to be reached.
+func qualifiers(o object) string {
 	out := ""
 	if ms := number(o["delay"]); ms > 0 {
 		out += fmt.Sprintf(", after %d ms", ms)
@@ -102,8 +102,8 @@ func when(o object) string {
 	return out
 }
 
-// fate describes what an exchange does with the message.
-func fate(s object) string {
+// describeOutcome describes what an exchange does with the message.
+func describeOutcome(s object) string {
 	switch text(s, "outcome") {
 	case "alternate":
 		return "no binding matches, so it goes to the alternate exchange " + text(s, "alternate_exchange")

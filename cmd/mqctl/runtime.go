@@ -6,7 +6,7 @@ import (
 )
 
 func maybeStuck(c *call) error {
-	c.say("Asking node %s to detect potentially stuck goroutines...", c.asked())
+	c.say("Asking node %s to detect potentially stuck goroutines...", c.nodeLabel())
 	o, err := get[object](c, "/warren/stuck")
 	if err != nil {
 		return err
@@ -25,7 +25,7 @@ func threadStats(c *call) error {
 	if seconds < 1 || seconds > 60 {
 		return c.badArguments(exitUsage, "--sample-interval is a number of seconds up to 60")
 	}
-	c.say("Will collect runtime thread stats on %s for %d seconds...", c.asked(), seconds)
+	c.say("Will collect runtime thread stats on %s for %d seconds...", c.nodeLabel(), seconds)
 	c.out.flush()
 	o, err := get[object](c, "/warren/threads?seconds="+strconv.Itoa(seconds))
 	if err != nil {

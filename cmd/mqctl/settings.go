@@ -62,7 +62,7 @@ This lasts until the next start. For a permanent change use the setting log.defa
 			&cli.BoolFlag{Name: "all", Aliases: []string{"a"}, Usage: "all destinations, not just the first"},
 		},
 		run: func(c *call) error {
-			f, err := c.facts()
+			f, err := c.nodeInfo()
 			if err != nil {
 				return err
 			}
@@ -77,7 +77,7 @@ This lasts until the next start. For a permanent change use the setting log.defa
 		flags: []cli.Flag{&cli.IntFlag{Name: "number", Aliases: []string{"N"}, Usage: "`NUMBER` of lines", Value: 50}},
 		run: func(c *call) error {
 			n := c.flags.Int("number")
-			c.say("Last %d log lines on node %s ...", n, c.asked())
+			c.say("Last %d log lines on node %s ...", n, c.nodeLabel())
 			return c.api.Get(c, "/warren/log?lines="+strconv.Itoa(n), c.out)
 		}},
 	{name: "log_tail_stream", tools: diagnostics, group: "Logs", about: "Shows new log entries as they are written",
@@ -87,9 +87,9 @@ This lasts until the next start. For a permanent change use the setting log.defa
 		},
 		run: func(c *call) error {
 			if s := c.flags.Int("duration"); s > 0 {
-				c.say("Streaming logs from node %s for %d seconds ...", c.asked(), s)
+				c.say("Streaming logs from node %s for %d seconds ...", c.nodeLabel(), s)
 			} else {
-				c.say("Streaming logs from node %s ...", c.asked())
+				c.say("Streaming logs from node %s ...", c.nodeLabel())
 			}
 			return c.stream("/warren/log?lines=0&follow=true")
 		}},
@@ -129,7 +129,7 @@ func setMemoryLimit(c *call) error {
 		if !isBytes(c.args[1]) {
 			return c.badArguments(exitData, "Bad argument.")
 		}
-		c.say("Setting memory threshold on %s to %s bytes ...", c.asked(), c.args[1])
+		c.say("Setting memory threshold on %s to %s bytes ...", c.nodeLabel(), c.args[1])
 		return c.api.Put(c, "/warren/memory-high-watermark", object{"absolute": c.args[1]})
 	}
 	f, err := strconv.ParseFloat(c.args[0], 64)
@@ -142,7 +142,7 @@ func setMemoryLimit(c *call) error {
 	if f < 0 || f > 1 {
 		return c.badArguments(exitData, "Bad argument: The threshold should be a fraction between 0.0 and 1.0")
 	}
-	c.say("Setting memory threshold on %s to %s ...", c.asked(), c.args[0])
+	c.say("Setting memory threshold on %s to %s ...", c.nodeLabel(), c.args[0])
 	return c.api.Put(c, "/warren/memory-high-watermark", object{"relative": f})
 }
 
@@ -155,7 +155,7 @@ func setDiskLimit(c *call) error {
 		if err != nil || f < 0 {
 			return c.badArguments(exitData, "Bad argument.")
 		}
-		c.say("Setting disk free limit on %s to %s times the total RAM ...", c.asked(), c.args[1])
+		c.say("Setting disk free limit on %s to %s times the total RAM ...", c.nodeLabel(), c.args[1])
 		return c.api.Put(c, "/warren/disk-free-limit", object{"relative": f})
 	}
 	if len(c.args) > 1 {
@@ -164,7 +164,7 @@ func setDiskLimit(c *call) error {
 	if !isBytes(c.args[0]) {
 		return c.badArguments(exitData, "Bad argument.")
 	}
-	c.say("Setting disk free limit on %s to %s bytes ...", c.asked(), c.args[0])
+	c.say("Setting disk free limit on %s to %s bytes ...", c.nodeLabel(), c.args[0])
 	return c.api.Put(c, "/warren/disk-free-limit", object{"absolute": c.args[0]})
 }
 
@@ -193,7 +193,7 @@ var (
 )
 
 func eval(c *call) error {
-	expression := squeeze(c.args[0])
+	expression := removeSpace(c.args[0])
 	if m := alarmCall.FindStringSubmatch(expression); m != nil {
 		method := http.MethodPut
 		if m[1] == "clear" {
@@ -239,8 +239,8 @@ func eval(c *call) error {
 		c.program)
 }
 
-// squeeze removes white space outside quotes.
-func squeeze(s string) string {
+// removeSpace removes white space outside quotes.
+func removeSpace(s string) string {
 	quoted := false
 	return strings.Map(func(r rune) rune {
 		if r == '"' {

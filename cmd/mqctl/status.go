@@ -44,10 +44,10 @@ func (p *page) items(before string, items []string) {
 	}
 }
 
-// facts describe a node, from several requests to the API.
-type facts struct{ overview, node object }
+// nodeInfo describe a node, from several requests to the API.
+type nodeInfo struct{ overview, node object }
 
-func (c *call) facts() (f facts, err error) {
+func (c *call) nodeInfo() (f nodeInfo, err error) {
 	f.overview, err = get[object](c, "/overview")
 	if err != nil {
 		return f, err
@@ -93,8 +93,8 @@ func status(c *call) error {
 	if err != nil {
 		return err
 	}
-	c.say("Status of node %s ...", c.asked())
-	f, err := c.facts()
+	c.say("Status of node %s ...", c.nodeLabel())
+	f, err := c.nodeInfo()
 	if err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func status(c *call) error {
 	return err
 }
 
-func (f facts) statusJSON(vhosts int) object {
+func (f nodeInfo) statusJSON(vhosts int) object {
 	o, n := f.overview, f.node
 	return object{
 		"active_plugins":  n["enabled_plugins"],
@@ -273,31 +273,31 @@ func (u unit) of(bytes any) string {
 	return s + " " + u.name
 }
 
-// A part is one of the uses of memory.
-type part struct {
+// A memoryPart is one of the uses of memory.
+type memoryPart struct {
 	name    string
 	bytes   int64
 	percent float64
 }
 
 // breakdown returns the node's memory by use, the largest first.
-func breakdown(node object) (out []part) {
+func breakdown(node object) (out []memoryPart) {
 	memory, _ := node["memory"].(object)
 	total := max(number(member(memory, "total.rss")), number(member(memory, "total.allocated")), 1)
 	for _, name := range slices.Sorted(maps.Keys(memory)) {
 		if n, ok := memory[name].(json.Number); ok {
 			b := number(n)
-			out = append(out, part{name, b, float64(10000*b/total) / 100})
+			out = append(out, memoryPart{name, b, float64(10000*b/total) / 100})
 		}
 	}
-	slices.SortStableFunc(out, func(a, b part) int { return cmp.Compare(b.bytes, a.bytes) })
+	slices.SortStableFunc(out, func(a, b memoryPart) int { return cmp.Compare(b.bytes, a.bytes) })
 	return out
 }
 
 func report(c *call) error {
-	c.say("Reporting server status of node %s ...\n", c.asked())
+	c.say("Reporting server status of node %s ...\n", c.nodeLabel())
 	for _, name := range []string{"status", "cluster_status", "environment", "list_connections", "list_channels"} {
-		if err := c.also(name); err != nil {
+		if err := c.runVerb(name); err != nil {
 			return err
 		}
 	}
@@ -311,7 +311,7 @@ func report(c *call) error {
 			"list_queues", "list_exchanges", "list_bindings", "list_consumers",
 			"list_permissions", "list_policies", "list_parameters",
 		} {
-			if err := c.also(name); err != nil {
+			if err := c.runVerb(name); err != nil {
 				return err
 			}
 		}
@@ -319,8 +319,8 @@ func report(c *call) error {
 	return nil
 }
 
-// also runs another verb without arguments, as a part of the current verb.
-func (c *call) also(name string) error {
+// runVerb runs another verb without arguments, as a part of the current verb.
+func (c *call) runVerb(name string) error {
 	other := *c
 	other.verb, other.args = find(c.table, name), nil
 	if err := other.verb.run(&other); err != nil {

@@ -18,35 +18,35 @@ import (
 var streamClientVerbs = []verb{
 	{name: "list_stream_connections", tools: streamTools, group: "Monitoring", args: "[<column>] ...",
 		about:   "Lists connections of the stream protocol, of all virtual hosts",
-		columns: streamConnectionColumns, usual: "node conn_name",
-		run: ruled(func(c *call) error {
+		columns: streamConnectionColumns, defaults: "node conn_name",
+		run: withPrettyTable(func(c *call) error {
 			return c.listOf("Listing stream connections ...", "/stream/connections")
 		})},
 	{name: "list_stream_publishers", tools: streamTools, group: "Monitoring", args: "[<column>] ...",
-		about:   "Lists the publishers of the stream protocol in a virtual host",
-		columns: streamPublisherColumns,
-		usual:   "publisher_id stream reference messages_published messages_confirmed messages_errored",
-		run: ruled(func(c *call) error {
+		about:    "Lists the publishers of the stream protocol in a virtual host",
+		columns:  streamPublisherColumns,
+		defaults: "publisher_id stream reference messages_published messages_confirmed messages_errored",
+		run: withPrettyTable(func(c *call) error {
 			return c.listOf("Listing stream publishers ...", path("stream", "publishers", c.vhost))
 		})},
 	{name: "list_stream_consumers", tools: streamTools, group: "Monitoring", args: "[<column>] ...",
-		about:   "Lists the consumers of the stream protocol in a virtual host",
-		columns: streamConsumerColumns,
-		usual:   "subscription_id stream messages_consumed offset offset_lag credits active activity_status properties",
+		about:    "Lists the consumers of the stream protocol in a virtual host",
+		columns:  streamConsumerColumns,
+		defaults: "subscription_id stream messages_consumed offset offset_lag credits active activity_status properties",
 		more: `
 The offset is that of the consumer's next message, and offset_lag counts the messages from there to the end. Both are 0
 while a single active consumer waits. Credits are chunks.`,
-		run: ruled(func(c *call) error {
+		run: withPrettyTable(func(c *call) error {
 			return c.listOf("Listing stream consumers ...", path("stream", "consumers", c.vhost))
 		})},
 	{name: "list_stream_consumer_groups", tools: streamTools, group: "Monitoring", args: "[<column>] ...",
 		about:   "Lists the groups of single active consumers of streams in a virtual host",
-		columns: members(groupUsual), usual: groupUsual,
+		columns: members(groupDefaults), defaults: groupDefaults,
 		more: "The partition_index is -1 unless the group reads a partition of a super stream.",
-		run:  ruled(listGroups)},
+		run:  withPrettyTable(listGroups)},
 	{name: "list_stream_group_consumers", tools: streamTools, group: "Monitoring", args: "[<column>] ...",
 		about:   "Lists the members of a group of single active consumers, in the order of their joining",
-		columns: groupMemberColumns, usual: "subscription_id connection_name state",
+		columns: groupMemberColumns, defaults: "subscription_id connection_name state",
 		more: `
 A consumer of AMQP 0-9-1 has its tag as subscription_id.
 
@@ -55,7 +55,7 @@ A consumer of AMQP 0-9-1 has its tag as subscription_id.
 			&cli.StringFlag{Name: "stream", Usage: "`NAME` of the stream"},
 			&cli.StringFlag{Name: "reference", Usage: "`NAME` of the group"},
 		},
-		run: ruled(listGroupMembers)},
+		run: withPrettyTable(listGroupMembers)},
 	{name: "list_stream_tracking", tools: streamTools, group: "Monitoring", args: "<queue>",
 		about: "Lists a stream's stored offsets, and the highest publishing ids of its named publishers",
 		flags: []cli.Flag{
@@ -63,7 +63,7 @@ A consumer of AMQP 0-9-1 has its tag as subscription_id.
 			&cli.BoolFlag{Name: "offset", Usage: "only offsets"},
 			&cli.BoolFlag{Name: "writer", Usage: "only publishing ids"},
 		},
-		run: ruled(listTracking)},
+		run: withPrettyTable(listTracking)},
 	{name: "delete_tracking", tools: streamTools, group: "Queues", args: "<queue>",
 		about: "Deletes stored offsets and publishing ids of a stream, or producers that another queue deduplicates",
 		more: `
@@ -82,8 +82,8 @@ a publisher without its id are stored again. A queue that is no stream takes onl
 }
 
 const (
-	streamTools = ctl | diagnostics | streams
-	groupUsual  = "stream reference partition_index consumers"
+	streamTools   = ctl | diagnostics | streams
+	groupDefaults = "stream reference partition_index consumers"
 )
 
 var streamConnectionColumns = append([]column{
@@ -131,8 +131,8 @@ var groupMemberColumns = []column{
 	}},
 }
 
-// ruled makes pretty_table the default format of a verb.
-func ruled(run func(*call) error) func(*call) error {
+// withPrettyTable makes pretty_table the default format of a verb.
+func withPrettyTable(run func(*call) error) func(*call) error {
 	return func(c *call) error {
 		if c.flags.String("formatter") == "" {
 			c.format = "pretty_table"

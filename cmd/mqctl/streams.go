@@ -16,15 +16,15 @@ the replicas are printed; list_queues and list_consumers have the other figures.
 	{name: "add_replica", tools: streams, group: "Cluster", args: "<queue> <node>",
 		about: "Adds a replica of a stream on a node",
 		more:  refused + placed + ".",
-		run:   needless(placed)},
+		run:   unsupported(placed)},
 	{name: "delete_replica", tools: streams, group: "Cluster", args: "<queue> <node>",
 		about: "Removes a stream's replica from a node",
 		more:  refused + placed + ".",
-		run:   needless(placed)},
+		run:   unsupported(placed)},
 }
 
 func streamStatus(c *call) error {
-	c.say("Status of stream %s on node %s ...", c.args[0], c.asked())
+	c.say("Status of stream %s on node %s ...", c.args[0], c.nodeLabel())
 	q, err := get[object](c, path("queues", c.vhost, c.args[0]))
 	if err != nil {
 		return notFound(err)

@@ -49,8 +49,8 @@ var traceVerbs = []verb{
 			return err
 		}},
 	{name: "trace list", group: "Monitoring", args: "[<column>] ...", about: "Lists the traces of a virtual host",
-		columns: members("name exchanges queues rate max_messages max_bytes max_payload_bytes messages bytes"),
-		usual:   "name exchanges queues rate messages",
+		columns:  members("name exchanges queues rate max_messages max_bytes max_payload_bytes messages bytes"),
+		defaults: "name exchanges queues rate messages",
 		run: func(c *call) error {
 			return c.listOf(fmt.Sprintf(`Listing traces of vhost "%s" ...`, c.vhost), path("traces", c.vhost))
 		}},
@@ -105,21 +105,23 @@ func findTraced(c *call) error {
 		return err
 	}
 	return c.list([]column{
-		{"id", nil}, {"published", func(o object) any { return moment(o["at_us"]) }},
+		{"id", nil}, {"published", func(o object) any { return formatMicros(o["at_us"]) }},
 		{"exchange", nil}, {"routing_key", nil}, {"message_id", nil}, {"correlation_id", nil},
-		{"queues", func(o object) any { return strings.Join(places(o), ", ") }},
+		{"queues", func(o object) any { return strings.Join(queueStates(o), ", ") }},
 	}, found)
 }
 
-// places returns the queues of a message, with its state in each.
-func places(o object) (out []string) {
+// queueStates returns the queues of a message, with its state in each.
+func queueStates(o object) (out []string) {
 	for _, q := range objects(o["queues"]) {
 		out = append(out, text(q, "name")+": "+text(q, "state"))
 	}
 	return out
 }
 
-func moment(us any) string { return time.UnixMicro(number(us)).Format("2006-01-02 15:04:05.000000") }
+func formatMicros(us any) string {
+	return time.UnixMicro(number(us)).Format("2006-01-02 15:04:05.000000")
+}
 
 func showTraced(c *call) error {
 	id := c.args[0]
@@ -156,12 +158,12 @@ func showTraced(c *call) error {
 		}
 	}
 	p.heading("Queues")
-	p.items("", places(m))
+	p.items("", queueStates(m))
 	p.heading("What happened")
 	steps := objects(m["steps"])
 	for _, s := range steps {
 		after := float64(number(s["at_us"])-number(steps[0]["at_us"])) / 1000
-		p.line("%s  %+12.3f ms  %s", moment(s["at_us"]), after, describeStep(s))
+		p.line("%s  %+12.3f ms  %s", formatMicros(s["at_us"]), after, describeStep(s))
 	}
 	if missing := text(m, "steps_missing"); missing != "0" {
 		p.line("(%s more in between are not kept)", missing)

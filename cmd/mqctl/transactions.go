@@ -13,7 +13,7 @@ import (
 var transactionVerbs = []verb{
 	{name: "list_held_keys", tools: ctl | diagnostics, group: "Queues", args: "<queue> [<column>] ...",
 		about:   "Lists the keys that consumers hold in a queue with order by key",
-		columns: members(heldKeyUsual), usual: heldKeyUsual,
+		columns: members(heldKeyDefaults), defaults: heldKeyDefaults,
 		more: `
 A key is held while one of its messages is unacknowledged or waits for a retry (messages_delayed). The keys with the
 most messages held back come first.
@@ -30,9 +30,9 @@ most messages held back come first.
 		about: "Lists the undecided transactions of a virtual host, oldest first",
 		columns: append(members("id owner decider messages message_bytes reply_to checks check_limit check_after node"),
 			column{"age_seconds", func(o object) any { return number(o["age"]) / 1000 }}),
-		usual: "id owner age_seconds messages checks reply_to",
-		more:  "These are messages with the header x-transaction: prepare, not those of channels in tx.select.",
-		flags: []cli.Flag{countFlag("transactions"), ownerFlag("only those of `USER`")},
+		defaults: "id owner age_seconds messages checks reply_to",
+		more:     "These are messages with the header x-transaction: prepare, not those of channels in tx.select.",
+		flags:    []cli.Flag{countFlag("transactions"), ownerFlag("only those of `USER`")},
 		run: func(c *call) error {
 			return c.listExisting("Listing undecided transactions in vhost '"+c.vhost+"' ...",
 				fmt.Sprint(c.ofOwner(path("transactions", c.vhost)), "&count=", c.flags.Int("count")))
@@ -52,10 +52,10 @@ most messages held back come first.
 }
 
 const (
-	heldKeyUsual = "key consumer_tag messages_unacknowledged messages_delayed messages_held_back"
-	decisionHelp = "Repeating a decision does no harm. The opposite decision, or an unknown id, is an error."
-	bulkHelp     = "An administrator decides the transactions of all users. Other users decide only their own."
-	whoseID      = "the transaction of `USER`, if several users have the id"
+	heldKeyDefaults = "key consumer_tag messages_unacknowledged messages_delayed messages_held_back"
+	decisionHelp    = "Repeating a decision does no harm. The opposite decision, or an unknown id, is an error."
+	bulkHelp        = "An administrator decides the transactions of all users. Other users decide only their own."
+	whoseID         = "the transaction of `USER`, if several users have the id"
 )
 
 func ownerFlag(usage string) cli.Flag { return &cli.StringFlag{Name: "owner", Usage: usage} }

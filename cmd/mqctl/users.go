@@ -106,7 +106,7 @@ func addUser(c *call) error {
 	if err != nil {
 		return err
 	}
-	if ok, err := c.there(path("users", name)); err != nil {
+	if ok, err := c.exists(path("users", name)); err != nil {
 		return err
 	} else if ok {
 		return failed(exitSoftware, `User "%s" already exists`, name)

@@ -14,17 +14,17 @@ type verb struct {
 	tools tool   // RabbitMQ's programs that also have this verb
 	group string // heading in the help
 	// Syntax: <required>, [<optional>], ... for any number. The names are the keys for completion.
-	args  string
-	about string // one line
-	more  string // details and examples for the help
-	flags []cli.Flag
-	run   func(*call) error
-	alone bool // runs without a node
+	args   string
+	about  string // one line
+	more   string // details and examples for the help
+	flags  []cli.Flag
+	run    func(*call) error
+	noNode bool // runs without a node
 
 	offline func(*call) bool // reports whether the verb also works on a node that is not running; nil: never
 
-	columns []column // available columns of a list, selected by the arguments
-	usual   string   // default columns
+	columns  []column // available columns of a list, selected by the arguments
+	defaults string   // default columns
 }
 
 // details returns more without its first line break, which lets a long text begin at the left margin of the source.
@@ -60,7 +60,7 @@ func verbs(program string) []verb {
 		linkVerbs,
 		listVerbs, routeVerbs, queueVerbs, messageVerbs, connectionVerbs, clusterVerbs, streamVerbs,
 		superStreamVerbs, healthVerbs, definitionVerbs, migrationVerbs, settingVerbs, secretVerbs, featureVerbs,
-		streamClientVerbs, seeingVerbs, traceVerbs, transactionVerbs, rewindVerbs, quarantineVerbs, verifyVerbs,
+		streamClientVerbs, diagnosticVerbs, traceVerbs, transactionVerbs, rewindVerbs, quarantineVerbs, verifyVerbs,
 		objectVerbs)
 	as, ok := tools[program]
 	if !ok {
@@ -97,9 +97,9 @@ func (v *verb) arity() (least, most int) {
 	return least, most
 }
 
-// nameless returns the name of an argument that must not be empty but is, or "". The usual cause is an unset variable
-// in a script. Only exchanges may have an empty name.
-func (v *verb) nameless(args []string) string {
+// emptyArgument returns the name of an argument that must not be empty but is, or "". The usual cause is an unset
+// variable in a script. Only exchanges may have an empty name.
+func (v *verb) emptyArgument(args []string) string {
 	for i, word := range strings.Fields(v.args) {
 		switch word {
 		case "<username>", "<vhost>", "<queue>", "<component>", "<name>", "<node>":

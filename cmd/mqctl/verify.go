@@ -22,10 +22,10 @@ Without a queue it checks all queues of all vhosts. The name of an exchange sele
 code is 69 if something is not repaired, a node does not answer, or a loss is not dismissed yet. See docs/verify.md.`,
 		run: verify},
 	{name: "list_damage", group: "Queues", args: "[<column>] ...",
-		about:   "Lists the damaged, repaired and lost messages that the nodes have recorded",
-		columns: members(damageUsual + " unknown_loss peer cause first_at last_at"),
-		usual:   damageUsual,
-		run:     func(c *call) error { return c.listExisting("Listing damage ...", "/damage") }},
+		about:    "Lists the damaged, repaired and lost messages that the nodes have recorded",
+		columns:  members(damageDefaults + " unknown_loss peer cause first_at last_at"),
+		defaults: damageDefaults,
+		run:      func(c *call) error { return c.listExisting("Listing damage ...", "/damage") }},
 	{name: "dismiss_damage", group: "Queues", args: "[<queue>]",
 		about: "Removes the records of damage and losses from all running nodes",
 		more:  "Without a queue it removes all records. It repairs nothing.",
@@ -35,7 +35,7 @@ code is 69 if something is not repaired, a node does not answer, or a loss is no
 		}},
 }
 
-const damageUsual = "node vhost queue exchange file found repaired lost possibly_lost diverged in_doubt"
+const damageDefaults = "node vhost queue exchange file found repaired lost possibly_lost diverged in_doubt"
 
 // forQueue returns an API path, followed by the vhost and the queue if there is an argument.
 func (c *call) forQueue(first string) string {

@@ -55,7 +55,7 @@ var vhostVerbs = []verb{
 		run: updateVHost},
 	{name: "list_vhosts", tools: ctl | diagnostics, group: "Virtual hosts", args: "[<column>] ...",
 		about:   "Lists virtual hosts",
-		columns: vhostColumns, usual: "name",
+		columns: vhostColumns, defaults: "name",
 		run: func(c *call) error {
 			columns, err := c.choose()
 			if err != nil {
@@ -84,7 +84,7 @@ var vhostVerbs = []verb{
 				return err
 			}
 			c.say("Trying to restart vhost '%s' on node '%s' ...", c.vhost, node)
-			if ok, err := c.there(path("vhosts", c.vhost)); err != nil {
+			if ok, err := c.exists(path("vhosts", c.vhost)); err != nil {
 				return err
 			} else if !ok {
 				return failed(exitSoftware,

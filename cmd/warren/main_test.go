@@ -255,9 +255,9 @@ func TestVersion(t *testing.T) {
 	}
 }
 
-// TestStopWithDeafClient checks that a second signal while clients disconnect does no harm, and that a client that
-// never answers does not delay the end without limit.
-func TestStopWithDeafClient(t *testing.T) {
+// TestStopWithUnresponsiveClient checks that a second signal while clients disconnect does no harm, and that a client
+// that never answers does not delay the end without limit.
+func TestStopWithUnresponsiveClient(t *testing.T) {
 	addr := freeport.Addr()
 	cmd := started(t, "--listen", addr)
 	c, err := net.Dial("tcp", addr) // in the middle of its handshake

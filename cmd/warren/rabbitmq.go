@@ -23,7 +23,7 @@ func installation(c *cli.Context) (*rabbitmq.Installation, error) {
 	if c.App.Name != rabbitmq.Server {
 		return nil, nil
 	}
-	return rabbitmq.Here(os.Environ())
+	return rabbitmq.Detect(os.Environ())
 }
 
 // loadAs does the same as load, for a broker that is called rabbitmq-server.
@@ -76,11 +76,11 @@ func loadAs(i *rabbitmq.Installation, s config.Sources) (*config.Config, []confi
 		slices.Contains(plugins, "rabbitmq_stream_management")) {
 		otherwise("stream.listeners.tcp.default", strconv.Itoa(config.StreamPort))
 	}
-	if i.Peers != "" {
-		otherwise("warren.cluster_listen", ":"+i.Peers)
+	if i.DistPort != "" {
+		otherwise("warren.cluster_listen", ":"+i.DistPort)
 	}
 	data := cmp.Or(set["warren.data_dir"], i.Data)
-	if i.Getenv(rabbitmq.SecretVariable) != "" || cfg.Cluster.Looks() || node.InCluster(data) {
+	if i.Getenv(rabbitmq.SecretVariable) != "" || cfg.Cluster.Discovers() || node.InCluster(data) {
 		secret, err := i.Secret()
 		if err != nil {
 			return nil, nil, err
@@ -94,7 +94,7 @@ func loadAs(i *rabbitmq.Installation, s config.Sources) (*config.Config, []confi
 // checkData returns an error if the data folder contains RabbitMQ's data. Warren cannot read that data, and would start
 // without its queues and users.
 func checkData(i *rabbitmq.Installation, folder string, log *slog.Logger) error {
-	own, others := i.Foreign(folder)
+	own, others := i.FindRabbitMQData(folder)
 	if own {
 		return fmt.Errorf("%s holds the data of a RabbitMQ, which Warren does not read: "+
 			"start that RabbitMQ elsewhere and take all over with 'mqctl migrate from', "+

@@ -200,7 +200,7 @@ func (m *importer) stage(v *VHost) *stagedVHost {
 
 // document merges doc with f, which is all or contents.
 func (m *importer) document(doc *definitions.Document, f func(*definitions.Document) error) error {
-	for _, err := range doc.Unread {
+	for _, err := range doc.Skipped {
 		if err := m.skip(err); err != nil {
 			return err
 		}

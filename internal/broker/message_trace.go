@@ -52,7 +52,7 @@ func tracesAt(t *exchange.Table, exchange string) []*trace.Trace {
 // be the creator of m. found are its destinations.
 func (v *VHost) sample(traces []*trace.Trace, who Tapped, m *amqp.Message, found []*exchange.Queue) {
 	for _, t := range traces {
-		wanted := func(q *exchange.Queue) bool { return t.Wants(q.Name) }
+		wanted := func(q *exchange.Queue) bool { return t.SelectsQueue(q.Name) }
 		if !t.Samples() || !t.AnyQueue() && !slices.ContainsFunc(found, wanted) {
 			continue
 		}
@@ -73,7 +73,7 @@ func routedTo(what trace.What, x, key string, found []*exchange.Queue) trace.Ste
 		case h == nil:
 			s.Queues = append(s.Queues, q.Name)
 		case h.spec.Delays():
-			s.Held = true
+			s.Delayed = true
 		case h.spec.Type == exchange.TransactionsType:
 			s.Awaits = trace.Decision
 		default:

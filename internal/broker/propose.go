@@ -139,7 +139,8 @@ func (b *Broker) proposeAll(by Owner, list ...change) (done []any, err error) {
 	return done, cmp.Or(asError(err), unfit)
 }
 
-// asError converts an error of Cluster.Propose into an error for the client. The error of a change is passed on as it is.
+// asError converts an error of Cluster.Propose into an error for the client. The error of a change is passed on as it
+// is.
 func asError(err error) error {
 	if r, ok := err.(changeError); ok {
 		return r.error

@@ -22,9 +22,9 @@ const (
 	slewAfter = time.Hour             // after a jump, because a mistake may be undone meanwhile
 )
 
-// unset is a time before which the wall clock cannot have been set. If the steady time is earlier, it follows a jump of
-// the wall clock at once.
-var unset = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
+// earliestValid is a time before which the wall clock cannot have been set. If the steady time is earlier, it follows a
+// jump of the wall clock at once.
+var earliestValid = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
 
 var process = clock{start: time.Now()}
 
@@ -62,9 +62,9 @@ type clock struct {
 	start time.Time
 	slew  atomic.Pointer[slew] // nil before the first correction
 
-	mu       sync.Mutex    // guards the fields below
-	lead     time.Duration // of the wall clock over start plus the elapsed time, at the last check
-	slewFrom time.Duration // elapsed time before which no correction begins
+	mu        sync.Mutex    // guards the fields below
+	wallAhead time.Duration // of the wall clock over start plus the elapsed time, at the last check
+	slewFrom  time.Duration // elapsed time before which no correction begins
 }
 
 // A slew is a correction that changes gradually.
@@ -90,14 +90,14 @@ func (c *clock) check(elapsed time.Duration, wall time.Time) (jump time.Duration
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	lead, correction := wall.Sub(c.start.Round(0))-elapsed, c.slew.Load().at(elapsed)
-	jump, c.lead = lead-c.lead, lead
+	jump, c.wallAhead = lead-c.wallAhead, lead
 	switch {
 	case jump.Abs() < jumpMin:
 		if elapsed >= c.slewFrom && (lead-correction).Abs() >= slewMin {
 			c.slew.Store(&slew{elapsed, correction, lead})
 		}
 		return 0
-	case c.after(elapsed).Before(unset):
+	case c.after(elapsed).Before(earliestValid):
 		correction = lead
 	}
 	c.slew.Store(&slew{elapsed, correction, correction})

@@ -173,9 +173,9 @@ func longest(list []ignoredKeys, key string) (why string, length int) {
 	return why, length
 }
 
-// why returns the reason why a key of accepted or warned has no effect; "" if the key is in neither list. harmless is
-// true for accepted.
-func why(key string) (reason string, harmless bool) {
+// ignoreReason returns the reason why a key of accepted or warned has no effect; "" if the key is in neither list.
+// harmless is true for accepted.
+func ignoreReason(key string) (reason string, harmless bool) {
 	reason, length := longest(accepted, key)
 	if other, n := longest(warned, key); n > length {
 		return other, false
@@ -185,11 +185,11 @@ func why(key string) (reason string, harmless bool) {
 	}
 	rest, ok := strings.CutPrefix(key, "stream.")
 	if ok && (strings.HasPrefix(rest, "tcp_listen_options") || strings.HasPrefix(rest, "num_acceptors.")) {
-		return why(rest) // as for AMQP
+		return ignoreReason(rest) // as for AMQP
 	}
 	for _, backend := range []string{"auth_ldap.", "auth_http."} {
 		if rest, ok := strings.CutPrefix(key, backend); ok && strings.HasPrefix(rest, "ssl_options") {
-			return why(rest) // as for listeners
+			return ignoreReason(rest) // as for listeners
 		}
 	}
 	return "", false

@@ -58,7 +58,7 @@ type AuthHTTP struct {
 }
 
 // Uses reports whether the chain has the named back end, directly or behind the cache.
-func (b *Backends) Uses(name string) bool { return b.Authenticates(name) || b.Decides(name) }
+func (b *Backends) Uses(name string) bool { return b.Authenticates(name) || b.Authorizes(name) }
 
 // Authenticates reports whether the chain has the named back end for credentials.
 func (b *Backends) Authenticates(name string) bool {
@@ -67,8 +67,8 @@ func (b *Backends) Authenticates(name string) bool {
 	})
 }
 
-// Decides reports whether the chain has the named back end for permissions.
-func (b *Backends) Decides(name string) bool {
+// Authorizes reports whether the chain has the named back end for permissions.
+func (b *Backends) Authorizes(name string) bool {
 	return slices.ContainsFunc(b.Chain, func(l Link) bool {
 		return l.Authz == name || l.Authz == BackendCache && b.Cache.Of.Authz == name
 	})
@@ -170,7 +170,7 @@ func (l *loader) checkBackends() {
 		key := fmt.Sprint("auth_backends.", n)
 		link := l.link(key, *b.links[n])
 		// RabbitMQ starts with a back end that refuses everybody, and asks the next back end.
-		if lacks := b.lacks(link); lacks != "" {
+		if lacks := b.missingSetting(link); lacks != "" {
 			l.warn(l.where(key), "it is skipped, because "+lacks, false)
 		} else {
 			b.Chain = append(b.Chain, link)
@@ -188,8 +188,8 @@ func (l *loader) checkBackends() {
 	}
 }
 
-// lacks returns the reason why a link could not accept any login, else "".
-func (b *Backends) lacks(link Link) string {
+// missingSetting returns the reason why a link could not accept any login, else "".
+func (b *Backends) missingSetting(link Link) string {
 	alone, servers := Backends{Chain: []Link{link}, Cache: b.Cache}, b.OAuth.ResourceServers()
 	switch {
 	case alone.Uses(backendDummy):

@@ -86,7 +86,7 @@ func store[N integer](n, least, most int64, to *N) error {
 	fits := min(max(n, least), most)
 	*to = N(fits)
 	if fits != n {
-		return nearest(fmt.Sprintf("%d is not between %d and %d; %d counts", n, least, most, fits))
+		return clamped(fmt.Sprintf("%d is not between %d and %d; %d counts", n, least, most, fits))
 	}
 	return nil
 }
@@ -154,7 +154,7 @@ func seconds16(field func(*Config) *time.Duration) setter {
 	return func(c *Config, _, value string) error {
 		var d time.Duration
 		err := duration(time.Second, func(*Config) *time.Duration { return &d })(c, "", value)
-		if err != nil && !errors.As(err, new(nearest)) {
+		if err != nil && !errors.As(err, new(clamped)) {
 			return err
 		}
 		if d%time.Second != 0 {
@@ -188,7 +188,7 @@ func ratio(least, most float64, field func(*Config) *float64) setter {
 		}
 		*field(c) = min(max(f, least), most)
 		if *field(c) != f {
-			return nearest(fmt.Sprintf("%s is not between %g and %g; %g counts", value, least, most, *field(c)))
+			return clamped(fmt.Sprintf("%s is not between %g and %g; %g counts", value, least, most, *field(c)))
 		}
 		return nil
 	}
@@ -199,7 +199,7 @@ func names(field func(*Config) *[]string) setter {
 	return func(c *Config, part, value string) error {
 		var in bool
 		if err := boolean(func(*Config) *bool { return &in })(c, part, value); err != nil {
-			return unknown{err} // RabbitMQ treats it as false
+			return ignoredValue{err} // RabbitMQ treats it as false
 		}
 		set := field(c)
 		at, found := slices.BinarySearch(*set, part)
@@ -294,20 +294,20 @@ type noEffect struct{ why string }
 
 func (e noEffect) Error() string { return "has no effect in Warren: " + e.why }
 
-// unknown is returned for a value that has no meaning here but with which RabbitMQ starts. The setting keeps its
+// ignoredValue is returned for a value that has no meaning here but with which RabbitMQ starts. The setting keeps its
 // previous value.
-type unknown struct{ error }
+type ignoredValue struct{ error }
 
-// nearest is returned if a value was out of range, and the nearest valid value was stored instead.
-type nearest string
+// clamped is returned if a value was out of range, and the nearest valid value was stored instead.
+type clamped string
 
-func (n nearest) Error() string { return string(n) }
+func (n clamped) Error() string { return string(n) }
 
 // ifKnown turns the errors of set into ignoredValue, so that they only cause warnings.
 func ifKnown(set setter) setter {
 	return func(c *Config, part, value string) error {
 		if err := set(c, part, value); err != nil {
-			return unknown{err}
+			return ignoredValue{err}
 		}
 		return nil
 	}

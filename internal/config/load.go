@@ -32,10 +32,10 @@ type Sources struct {
 type Assignment struct {
 	Where, Key, Value string
 
-	file    string // file that contains it, "" if none
-	written string // original text, if variables were replaced in Value
-	fault   error  // error while replacing variables
-	opened  bool   // Value was encrypted
+	file      string // file that contains it, "" if none
+	written   string // original text, if variables were replaced in Value
+	fault     error  // error while replacing variables
+	decrypted bool   // Value was encrypted
 }
 
 // last returns the last assignment to each key, the only one that matters.
@@ -84,22 +84,22 @@ func (s Sources) Load() (*Config, []Warning, error) {
 
 // A loader holds the state of one Load.
 type loader struct {
-	c        *Config
-	table    []Setting
-	reading  []string         // files being read, each included by the previous file
-	given    []Assignment     // from all sources so far
-	set      map[string]Value // by full key
-	sealed   []Assignment     // encrypted, to be decrypted at the end
-	done     []Assignment     // effective assignments, in order
-	warnings []Warning
-	faults   []error
+	c         *Config
+	table     []Setting
+	reading   []string         // files being read, each included by the previous file
+	given     []Assignment     // from all sources so far
+	set       map[string]Value // by full key
+	encrypted []Assignment     // encrypted, to be decrypted at the end
+	done      []Assignment     // effective assignments, in order
+	warnings  []Warning
+	faults    []error
 }
 
 func newLoader() *loader { return &loader{c: Default(), table: all(), set: map[string]Value{}} }
 
 // finish returns the settings, or the faults.
 func (l *loader) finish(s Sources) (*Config, error) {
-	l.open()
+	l.decryptDeferred()
 	l.check()
 	l.c.Cluster.seeds()
 	if err := errors.Join(l.faults...); err != nil {
@@ -113,16 +113,16 @@ func (l *loader) finish(s Sources) (*Config, error) {
 // port is set. A service with TLS listens without TLS only if that is configured explicitly.
 func (l *loader) onlyTLS(service, port string) {
 	certificate, secure := service+".ssl.certfile", service+".ssl.port"
-	if l.below(certificate) && !l.below(secure) {
+	if l.anyWithPrefix(certificate) && !l.anyWithPrefix(secure) {
 		l.assign(Assignment{Where: certificate, Key: secure, Value: port})
 	}
-	if l.below(secure) && l.set[secure].Value != "none" && !l.below(service+".tcp.") {
+	if l.anyWithPrefix(secure) && l.set[secure].Value != "none" && !l.anyWithPrefix(service+".tcp.") {
 		l.assign(Assignment{Where: secure, Key: service + ".tcp.port", Value: "none"})
 	}
 }
 
-// below reports whether any key with the given prefix is set.
-func (l *loader) below(prefix string) bool {
+// anyWithPrefix reports whether any key with the given prefix is set.
+func (l *loader) anyWithPrefix(prefix string) bool {
 	for key := range l.set {
 		if strings.HasPrefix(key, prefix) {
 			return true
@@ -164,16 +164,16 @@ func (l *loader) assign(a Assignment) {
 	s, part := l.find(a.Key)
 	switch {
 	case s == nil && strings.HasPrefix(a.Key, "auth_ldap.queries."): // the query's default would allow everything
-		l.fault(a.Where, fmt.Errorf("unknown query %s%s", a.Key, l.proposal(a.Key)))
+		l.fault(a.Where, fmt.Errorf("unknown query %s%s", a.Key, l.suggestion(a.Key)))
 	case s == nil:
-		if reason, harmless := why(a.Key); reason != "" {
+		if reason, harmless := ignoreReason(a.Key); reason != "" {
 			l.ignore(a.Where, a.Key, reason, harmless)
 			return
 		}
-		l.warn(a.Where, fmt.Sprintf("unknown setting %s is ignored%s", a.Key, l.proposal(a.Key)), false)
+		l.warn(a.Where, fmt.Sprintf("unknown setting %s is ignored%s", a.Key, l.suggestion(a.Key)), false)
 	case a.fault != nil:
 		l.fault(a.Where, fmt.Errorf("%s: %w", a.Key, a.fault))
-	case !l.seal(a):
+	case !l.deferEncrypted(a):
 		l.put(s, part, a)
 	}
 }
@@ -186,7 +186,7 @@ func (l *loader) put(s *Setting, part string, a Assignment) {
 	}
 	err := s.Set(l.c, part, a.Value)
 	var none noEffect
-	var fits nearest
+	var fits clamped
 	if errors.As(err, &fits) {
 		l.warn(where, key+": "+fits.Error(), false)
 		err = nil
@@ -194,12 +194,12 @@ func (l *loader) put(s *Setting, part string, a Assignment) {
 	switch {
 	case errors.As(err, &none):
 		l.warn(where, key+" "+none.Error(), true)
-	case errors.As(err, new(unknown)):
+	case errors.As(err, new(ignoredValue)):
 		l.warn(where, key+" is ignored: "+err.Error(), false)
 	case err != nil:
 		l.fault(where, fmt.Errorf("%s: %w", key, err))
 	default:
-		l.set[key] = Value{Key: key, Value: a.Value, Where: where, setting: s, written: a.written, opened: a.opened}
+		l.set[key] = Value{Key: key, Value: a.Value, Where: where, setting: s, written: a.written, decrypted: a.decrypted}
 		l.done = append(l.done, a)
 		if !s.List() { // "listeners.tcp = none" removes every "listeners.tcp.$name"
 			for k, v := range l.set {
@@ -267,7 +267,7 @@ func (l *loader) check() {
 	if t := c.TLS; c.Cluster.TLS == ClusterFileTLS && (t.CertFile == "" || t.KeyFile == "" || t.CAFile == "") {
 		l.fault("warren.cluster_tls", errors.New("certificates needs ssl_options.certfile, keyfile and cacertfile"))
 	}
-	if c.Cluster.Secret == "" && (len(c.Cluster.nodes) > 0 || c.Cluster.dns != "" || c.Cluster.ByPods()) {
+	if c.Cluster.Secret == "" && (len(c.Cluster.nodes) > 0 || c.Cluster.dns != "" || c.Cluster.ByKubernetes()) {
 		l.warn("cluster_formation", "has no effect without warren.cluster_secret: the node is alone", false)
 	}
 	if c.ProxyProtocol && len(c.ProxyTrusted) > 0 {
@@ -301,8 +301,8 @@ func (l *loader) fault(where string, err error) {
 	l.faults = append(l.faults, fmt.Errorf("%s: %w", where, err))
 }
 
-// proposal suggests a known key that is similar to the unknown key, or returns "".
-func (l *loader) proposal(key string) string {
+// suggestion suggests a known key that is similar to the unknown key, or returns "".
+func (l *loader) suggestion(key string) string {
 	best, least := "", 1+len(key)/8
 	for i := range l.table {
 		for _, known := range l.table[i].spellings(key) {

@@ -232,7 +232,7 @@ func mechanism(c *Config, _, value string) error {
 		return noEffect{"anonymous logins are not supported"}
 	}
 	if !slices.Contains(known, value) {
-		return unknown{fmt.Errorf("%q is not one of PLAIN, AMQPLAIN, EXTERNAL", value)}
+		return ignoredValue{fmt.Errorf("%q is not one of PLAIN, AMQPLAIN, EXTERNAL", value)}
 	}
 	if !slices.Contains(c.Mechanisms, value) {
 		c.Mechanisms = append(c.Mechanisms, value)

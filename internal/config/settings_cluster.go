@@ -40,9 +40,9 @@ type Cluster struct {
 	Seeds []string // addresses where a new node looks for others, see cluster.Discover
 	Size  int      // number of nodes that must have found each other before they form a new cluster
 
-	Pods     Kubernetes // used instead of Seeds if ByKubernetes
-	Pause    int        // between two attempts, in milliseconds
-	Patience int        // number of attempts to reach Kubernetes, and of a pod to find others
+	Pods          Kubernetes // used instead of Seeds if ByKubernetes
+	RetryInterval int        // between two attempts, in milliseconds
+	RetryLimit    int        // number of attempts to reach Kubernetes, and of a pod to find others
 
 	nodes []string // from classic_config
 	dns   string
@@ -52,17 +52,17 @@ type Cluster struct {
 // ByDNS reports whether one host name resolves to all nodes.
 func (c *Cluster) ByDNS() bool { return c.kind == byDNS }
 
-// ByPods reports whether the nodes are found through Kubernetes.
-func (c *Cluster) ByPods() bool { return c.kind == byPods }
+// ByKubernetes reports whether the nodes are found through Kubernetes.
+func (c *Cluster) ByKubernetes() bool { return c.kind == byKubernetes }
 
-// Looks reports whether the node searches for other nodes.
-func (c *Cluster) Looks() bool { return len(c.Seeds) > 0 || c.ByPods() }
+// Discovers reports whether the node searches for other nodes.
+func (c *Cluster) Discovers() bool { return len(c.Seeds) > 0 || c.ByKubernetes() }
 
 // Ways of finding other nodes.
 const (
-	byList = "classic_config"
-	byDNS  = "dns"
-	byPods = "k8s"
+	byList       = "classic_config"
+	byDNS        = "dns"
+	byKubernetes = "k8s"
 )
 
 // ClusterPort is the default port for connections between nodes.
@@ -139,11 +139,11 @@ func clustering() []Setting {
 			Set: limit(1, 100, func(c *Config) *int { return &c.Cluster.Size })},
 		{Key: "cluster_formation.discovery_retry_interval", Default: "1000",
 			Doc: "Milliseconds between two searches for other nodes.",
-			Set: limit(10, 3_600_000, func(c *Config) *int { return &c.Cluster.Pause })},
+			Set: limit(10, 3_600_000, func(c *Config) *int { return &c.Cluster.RetryInterval })},
 		{Key: "cluster_formation.discovery_retry_limit", Default: "30",
 			Doc: "Number of searches for pods after which a node exits if the API server does not list them, " +
 				"or stops waiting for others if it is the only pod.",
-			Set: limit(1, 1_000_000, func(c *Config) *int { return &c.Cluster.Patience })},
+			Set: limit(1, 1_000_000, func(c *Config) *int { return &c.Cluster.RetryLimit })},
 	}
 }
 
@@ -163,9 +163,9 @@ func setDiscovery(c *Config, _, backend string) error {
 	case "dns":
 		c.Cluster.kind = byDNS
 	case "k8s", "kubernetes":
-		c.Cluster.kind = byPods
+		c.Cluster.kind = byKubernetes
 	default:
-		return unknown{errors.New(noDiscovery)}
+		return ignoredValue{errors.New(noDiscovery)}
 	}
 	return nil
 }
@@ -179,7 +179,7 @@ func (c *Cluster) seeds() {
 		if c.dns != "" {
 			c.Seeds = []string{c.dns}
 		}
-	case byPods:
+	case byKubernetes:
 		c.Seeds = nil
 	}
 }

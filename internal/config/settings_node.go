@@ -153,7 +153,7 @@ func level(field func(*Config) *Level) setter {
 		// RabbitMQ accepts =debug in log.file.level, and further forms that are not in use.
 		l, ok := levels[strings.TrimLeft(value, "=")]
 		if !ok && strings.ContainsAny(value[:min(1, len(value))], "!<=>") {
-			return unknown{fmt.Errorf("%q is not a level", value)}
+			return ignoredValue{fmt.Errorf("%q is not a level", value)}
 		}
 		if !ok {
 			return fmt.Errorf("%q is not one of debug, info, notice, warning, error, critical, none", value)

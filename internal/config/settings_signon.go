@@ -19,28 +19,28 @@ type SignOn struct {
 
 // A SignOnClient is the web pages' registration at a provider, for one resource server.
 type SignOnClient struct {
-	Server      ResourceServer
-	Label       string            // of the button
-	ID, Secret  string            // of the client; Secret is "" for a public client
-	Scopes      string            // requested, separated by spaces
-	ProviderURL string            // the issuer; with ByProvider, the page at which logins begin
-	MetadataURL string            // "": below ProviderURL
-	ByProvider  bool              // the provider posts a token to /login (idp_initiated)
-	LoginParams map[string]string // for the authorization endpoint
-	TokenParams map[string]string // for the token endpoint
+	Server       ResourceServer
+	Label        string            // of the button
+	ID, Secret   string            // of the client; Secret is "" for a public client
+	Scopes       string            // requested, separated by spaces
+	ProviderURL  string            // the issuer; with ByProvider, the page at which logins begin
+	MetadataURL  string            // "": below ProviderURL
+	IdPInitiated bool              // the provider posts a token to /login (idp_initiated)
+	LoginParams  map[string]string // for the authorization endpoint
+	TokenParams  map[string]string // for the token endpoint
 
 	server, logon string
 	disabled      bool
 }
 
-// lacks returns the setting without which the client cannot work, "" if none is missing.
-func (c *SignOnClient) lacks() string {
+// missingSetting returns the setting without which the client cannot work, "" if none is missing.
+func (c *SignOnClient) missingSetting() string {
 	p := c.Server.Provider
 	endpoints := c.MetadataURL != "" || p.AuthorizationURL != "" && p.TokenURL != ""
 	switch {
-	case c.ID == "" && !c.ByProvider:
+	case c.ID == "" && !c.IdPInitiated:
 		return "management.oauth_client_id"
-	case c.ProviderURL == "" && (c.ByProvider || !endpoints):
+	case c.ProviderURL == "" && (c.IdPInitiated || !endpoints):
 		return "management.oauth_provider_url"
 	}
 	return ""
@@ -49,7 +49,7 @@ func (c *SignOnClient) lacks() string {
 // SignOnClients returns the clients with which users can sign on; nil if there is none.
 func (c *Config) SignOnClients() (out []SignOnClient) {
 	for _, client := range c.allSignOnClients() {
-		if client.lacks() == "" {
+		if client.missingSetting() == "" {
 			out = append(out, client)
 		}
 	}
@@ -87,7 +87,7 @@ func (c *Config) allSignOnClients() (out []SignOnClient) {
 		own.Scopes = cmp.Or(own.Scopes, root.Scopes, "openid profile")
 		own.ProviderURL = cmp.Or(own.ProviderURL, root.ProviderURL, server.Provider.Issuer)
 		own.MetadataURL = cmp.Or(own.MetadataURL, root.MetadataURL)
-		own.ByProvider = cmp.Or(own.logon, root.logon) == "idp_initiated"
+		own.IdPInitiated = cmp.Or(own.logon, root.logon) == "idp_initiated"
 		out = append(out, own)
 	}
 	return out
@@ -169,7 +169,7 @@ func (l *loader) checkSignOn() {
 		l.warn(where, "single sign-on is off, because it needs oauth2 among auth_backends", false)
 	}
 	for _, c := range l.c.allSignOnClients() {
-		if lacks := c.lacks(); lacks != "" {
+		if lacks := c.missingSetting(); lacks != "" {
 			l.warn(where, fmt.Sprintf("single sign-on is off for resource server %q, because it needs %s",
 				c.Server.ID, lacks), false)
 		}

@@ -22,7 +22,7 @@ type replacement struct {
 	fault error
 }
 
-var errCircle = errors.New("it leads back to itself")
+var errCycle = errors.New("it leads back to itself")
 
 // substitute replaces the references in the values of files, which have one assignment per key. A reference that cannot
 // be resolved sets fault. The fault is reported only if the setting is used.
@@ -83,7 +83,7 @@ func (s *substitution) lookUp(name string) (string, error) {
 	if r, ok := s.known[name]; ok {
 		return r.text, r.fault
 	}
-	s.known[name] = replacement{fault: fmt.Errorf("$(%s): %w", name, errCircle)} // detects cycles
+	s.known[name] = replacement{fault: fmt.Errorf("$(%s): %w", name, errCycle)} // detects cycles
 	var r replacement
 	if a, ok := s.settings[strings.ReplaceAll(name, `\.`, ".")]; ok {
 		r.text, r.fault = s.value(a)

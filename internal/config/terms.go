@@ -252,7 +252,7 @@ func (l *loader) readTerm(where, path string, value erlang.Term) {
 	covers := func(s Setting) bool { return within(s.Key) || strings.HasPrefix(key, s.Key+".") }
 	if !slices.ContainsFunc(l.table, covers) {
 		if s, _ := l.find(key); s == nil {
-			if reason, harmless := why(key); reason != "" {
+			if reason, harmless := ignoreReason(key); reason != "" {
 				l.ignore(where, path, reason, harmless)
 			} else if strings.HasPrefix(key, "auth_ldap.") && strings.Contains(key, "quer") {
 				l.fault(where, fmt.Errorf("unknown query %s", path)) // the query's default would allow everything
@@ -266,8 +266,8 @@ func (l *loader) readTerm(where, path string, value erlang.Term) {
 	t := terms{where: where}
 	t.add(path, value)
 	l.given = append(l.given, t.out...)
-	for _, path := range t.strange {
-		if reason, harmless := why(confKey(path)); reason != "" {
+	for _, path := range t.unsupported {
+		if reason, harmless := ignoreReason(confKey(path)); reason != "" {
 			l.ignore(where, path, reason, harmless)
 		} else {
 			l.warn(where, path+" is ignored: its value has no such form here", false)
@@ -277,9 +277,9 @@ func (l *loader) readTerm(where, path string, value erlang.Term) {
 
 // terms converts terms to lines.
 type terms struct {
-	where   string
-	out     []Assignment
-	strange []string // paths whose values have no equivalent
+	where       string
+	out         []Assignment
+	unsupported []string // paths whose values have no equivalent
 }
 
 func (t *terms) line(key, value string) {
@@ -372,11 +372,11 @@ func (t *terms) addPlain(path string, v erlang.Term) {
 	tag, value, tagged := pair(v)
 	switch {
 	case tagged && tag == "encrypted":
-		t.line(key, sealedPrefix+value.Text)
+		t.line(key, encryptedPrefix+value.Text)
 	case v.Kind < erlang.Tuple:
 		t.line(key, v.Text)
 	case v.Kind == erlang.Tuple:
-		t.strange = append(t.strange, path)
+		t.unsupported = append(t.unsupported, path)
 	case v.Kind == erlang.Map:
 		for i := 0; i+1 < len(v.Items); i += 2 {
 			t.add(path+"."+v.Items[i].Text, v.Items[i+1])

@@ -65,7 +65,7 @@ func TestTerms(t *testing.T) {
 					c.Log.FileName, c.Log.Rotation.Size, c.Log.Categories[0].Rotation.Count}
 			}, []any{false, "DEBUG", "f", int64(9), 7}},
 		{"", `{consumer_timeout, undefined}`, func(c *Config) any { return c.ConsumerTimeout.String() }, "0s"},
-		{"", `{default_pass, {encrypted, <<"` + strings.TrimPrefix(rabbit, sealedPrefix) + `">>}}, ` +
+		{"", `{default_pass, {encrypted, <<"` + strings.TrimPrefix(rabbit, encryptedPrefix) + `">>}}, ` +
 			`{config_entry_decoder, [{passphrase, <<"mypass">>}]}`,
 			func(c *Config) any { return c.DefaultPass }, "guest"},
 		{"", `[{rabbitmq_management, [{listener, [{port, 1}, {ip, "::1"}]}, ` +

@@ -88,7 +88,7 @@ func tlsVersion(field func(*Config) *TLS) setter {
 			return noEffect{"it is broken, and not spoken here: " + value}
 		}
 		if !ok {
-			return unknown{fmt.Errorf("%q is not one of tlsv1.2, tlsv1.3", value)}
+			return ignoredValue{fmt.Errorf("%q is not one of tlsv1.2, tlsv1.3", value)}
 		}
 		t := field(c)
 		if t.MinVersion == 0 || v < t.MinVersion {

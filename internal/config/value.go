@@ -8,9 +8,9 @@ type Value struct {
 	Value string // original text, with variables not replaced; "********" if it is secret or was encrypted
 	Where string // file:line, an environment variable or a flag; "": the default
 
-	setting *Setting
-	written string // original text, if variables were replaced in Value
-	opened  bool   // Value was encrypted
+	setting   *Setting
+	written   string // original text, if variables were replaced in Value
+	decrypted bool   // Value was encrypted
 }
 
 // Live reports whether a change of the setting takes effect at a reload.
@@ -27,7 +27,7 @@ func (c *Config) Values() []Value {
 
 func (v Value) masked() Value {
 	switch {
-	case (v.setting.Secret || v.opened) && v.Value != "":
+	case (v.setting.Secret || v.decrypted) && v.Value != "":
 		v.Value = "********"
 	case v.written != "": // variables may contain secrets
 		v.Value = v.written

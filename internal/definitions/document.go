@@ -30,7 +30,7 @@ type Document struct {
 	Exchanges        []Exchange        `json:"exchanges"`
 	Bindings         []Binding         `json:"bindings"`
 
-	Unread []error `json:"-"` // an error for each invalid entry that Parse has left out
+	Skipped []error `json:"-"` // an error for each invalid entry that Parse has left out
 }
 
 // A User has a Password or a PasswordHash. Permissions, by vhost, may be given here instead of in the Document.

@@ -4,9 +4,9 @@ import "bytes"
 
 var byteOrderMark = []byte("\xef\xbb\xbf")
 
-// Standard converts the extended JSON that RabbitMQ accepts up to version 3.10 to standard JSON. The extensions are
+// StandardJSON converts the extended JSON that RabbitMQ accepts up to version 3.10 to standard JSON. The extensions are
 // comments, trailing commas, strings in single quotes, and a byte order mark. Line numbers are preserved.
-func Standard(text []byte) []byte {
+func StandardJSON(text []byte) []byte {
 	text = bytes.TrimPrefix(text, byteOrderMark)
 	out := make([]byte, 0, len(text))
 	comma := -1 // index in out of the last comma, if only white space has followed it

@@ -37,14 +37,14 @@ func (e *Error) Unwrap() error { return e.Err }
 // Parse parses a document. It ignores unknown members. It leaves out invalid entries, and adds an *Error for each such
 // entry to Skipped. If the text is not JSON, the error names the line.
 func Parse(data []byte) (*Document, error) {
-	if at := misspelt(data); at >= 0 {
+	if at := firstInvalidUTF8(data); at >= 0 {
 		return nil, fmt.Errorf("the definitions are not UTF-8: line %d", line(data, at))
 	}
 	var sections map[string]json.RawMessage
 	err := json.Unmarshal(data, &sections)
 	var syntax *json.SyntaxError
 	if errors.As(err, &syntax) {
-		data = Standard(data)
+		data = StandardJSON(data)
 		err = json.Unmarshal(data, &sections)
 	}
 	if err != nil {
@@ -58,7 +58,7 @@ func Parse(data []byte) (*Document, error) {
 	for i := range v.NumField() {
 		name, _, _ := strings.Cut(v.Type().Field(i).Tag.Get("json"), ",")
 		if raw, ok := sections[name]; ok && name != "-" && string(raw) != "null" {
-			d.Unread = append(d.Unread, parseSection(name, raw, v.Field(i))...)
+			d.Skipped = append(d.Skipped, parseSection(name, raw, v.Field(i))...)
 		}
 	}
 	return d, nil
@@ -67,9 +67,9 @@ func Parse(data []byte) (*Document, error) {
 // line returns the line number of the byte at the given index.
 func line(data []byte, at int) int { return 1 + bytes.Count(data[:at], []byte("\n")) }
 
-// misspelt returns the index of the first byte that is not valid UTF-8, or -1. The JSON decoder would replace such
-// bytes, and so change names.
-func misspelt(data []byte) int {
+// firstInvalidUTF8 returns the index of the first byte that is not valid UTF-8, or -1. The JSON decoder would replace
+// such bytes, and so change names.
+func firstInvalidUTF8(data []byte) int {
 	if utf8.Valid(data) {
 		return -1
 	}
@@ -83,9 +83,9 @@ func misspelt(data []byte) int {
 	}
 }
 
-// needed lists the required members of entries. Otherwise a policy without a pattern would apply to every queue, and a
-// forgotten permission would go unnoticed.
-var needed = map[string][]string{
+// required lists the required members of entries. Otherwise a policy without a pattern would apply to every queue, and
+// a forgotten permission would go unnoticed.
+var required = map[string][]string{
 	"permissions":       {"configure", "write", "read"},
 	"topic_permissions": {"write", "read"},
 	"policies":          {"pattern"},
@@ -94,10 +94,10 @@ var needed = map[string][]string{
 // incomplete returns an error if an entry of a section lacks a required member.
 func incomplete(section string, e json.RawMessage) error {
 	var members map[string]json.RawMessage
-	if len(needed[section]) == 0 || json.Unmarshal(e, &members) != nil {
+	if len(required[section]) == 0 || json.Unmarshal(e, &members) != nil {
 		return nil
 	}
-	for _, name := range needed[section] {
+	for _, name := range required[section] {
 		if raw, ok := members[name]; !ok || string(raw) == "null" {
 			return fmt.Errorf("it has no %s", name)
 		}
@@ -109,12 +109,12 @@ func incomplete(section string, e json.RawMessage) error {
 // leaves out the invalid entries.
 func parseSection(name string, raw json.RawMessage, f reflect.Value) (wrong []error) {
 	err := json.Unmarshal(raw, f.Addr().Interface())
-	if err == nil && !hasNameless(name, f) && needed[name] == nil {
+	if err == nil && !hasNameless(name, f) && required[name] == nil {
 		return nil
 	}
 	f.SetZero()
 	if f.Kind() != reflect.Slice {
-		return []error{&Error{name, plain(err)}}
+		return []error{&Error{name, explainJSONError(err)}}
 	}
 	var entries []json.RawMessage
 	if err := json.Unmarshal(raw, &entries); err != nil {
@@ -128,7 +128,7 @@ func parseSection(name string, raw json.RawMessage, f reflect.Value) (wrong []er
 		}
 		switch {
 		case err != nil:
-			wrong = append(wrong, &Error{fmt.Sprintf("%s[%d]%s", name, i, nameOf(e)), plain(err)})
+			wrong = append(wrong, &Error{fmt.Sprintf("%s[%d]%s", name, i, nameOf(e)), explainJSONError(err)})
 		case hasNameless(name, one):
 			wrong = append(wrong, &Error{fmt.Sprintf("%s[%d]", name, i), errors.New("it has no name")})
 		default:
@@ -180,8 +180,8 @@ func kindOf(v any) string {
 	return "number"
 }
 
-// plain rewrites a decoder's error for the author of the file.
-func plain(err error) error {
+// explainJSONError rewrites a decoder's error for the author of the file.
+func explainJSONError(err error) error {
 	var wrong *json.UnmarshalTypeError
 	if !errors.As(err, &wrong) {
 		return err

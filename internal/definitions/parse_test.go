@@ -21,8 +21,8 @@ func TestParseRefuses(t *testing.T) {
 	}
 }
 
-// TestParseLeavesOut checks that an invalid entry is skipped, and the rest of the document is read.
-func TestParseLeavesOut(t *testing.T) {
+// TestParseSkipsInvalidEntries checks that an invalid entry is skipped, and the rest of the document is read.
+func TestParseSkipsInvalidEntries(t *testing.T) {
 	for _, tt := range []struct{ text, want string }{
 		{`"users": {}`, "users: it is not a list"},
 		{`"rabbit_version": 3`, "rabbit_version: a number stands where a string belongs"},
@@ -40,8 +40,8 @@ func TestParseLeavesOut(t *testing.T) {
 		{`"users": [{"name": "a", "password": "secret", "tags": 5}]`, `users[0] 'a': tags is a number and not a list`},
 	} {
 		doc, err := Parse([]byte("{" + tt.text + `, "vhosts": [{"name": "v"}]}`))
-		if err != nil || len(doc.Unread) != 1 || doc.Unread[0].Error() != tt.want {
-			t.Errorf("%s\n got %v, %v\nwant %s", tt.text, doc.Unread, err, tt.want)
+		if err != nil || len(doc.Skipped) != 1 || doc.Skipped[0].Error() != tt.want {
+			t.Errorf("%s\n got %v, %v\nwant %s", tt.text, doc.Skipped, err, tt.want)
 		}
 		if len(doc.VHosts) != 1 || len(doc.Users) > 0 ||
 			strings.Contains(tt.text, "queues") &&
@@ -51,8 +51,8 @@ func TestParseLeavesOut(t *testing.T) {
 	}
 }
 
-// TestParseTakes checks the notations of other versions and of files written by hand.
-func TestParseTakes(t *testing.T) {
+// TestParseAccepts checks the notations of other versions and of files written by hand.
+func TestParseAccepts(t *testing.T) {
 	const want = `"name":"it's \"a\""`
 	for _, text := range []string{
 		`{"vhosts": [{"name": "it's \"a\"", "limits": {"max-queues": 9}}]}`,

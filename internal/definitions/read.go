@@ -16,7 +16,7 @@ func (d *Document) In(vhost string) *Document {
 		Queues:        slices.Clone(d.Queues),
 		Exchanges:     slices.Clone(d.Exchanges),
 		Bindings:      slices.Clone(d.Bindings),
-		Unread:        d.Unread,
+		Skipped:       d.Skipped,
 	}
 	for i := range out.Parameters {
 		out.Parameters[i].VHost = vhost

@@ -27,7 +27,7 @@ type file struct {
 	size int64
 	next time.Time // time of the next scheduled rotation; zero: never
 
-	packing sync.WaitGroup // compression of the latest rotated file
+	compressing sync.WaitGroup // compression of the latest rotated file
 }
 
 func openFile(path string, r config.Rotation) (*file, error) {
@@ -88,7 +88,7 @@ func (f *file) Write(line []byte) (int, error) {
 
 // rotate renames the file and starts a new one. The caller holds f.mu.
 func (f *file) rotate() error {
-	f.packing.Wait() // before files are renamed; waits only if a file fills up within a second
+	f.compressing.Wait() // before files are renamed; waits only if a file fills up within a second
 	name := func(i int) string { return fmt.Sprintf("%s.%d", f.path, i) }
 	for _, end := range []string{"", ".gz"} {
 		if err := os.Remove(name(max(0, f.rotation.Count-1)) + end); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -110,13 +110,13 @@ func (f *file) rotate() error {
 		return err
 	}
 	if f.rotation.Compress {
-		f.packing.Go(func() { pack(name(0)) }) // if it fails the file stays uncompressed
+		f.compressing.Go(func() { compress(name(0)) }) // if it fails the file stays uncompressed
 	}
 	return f.open()
 }
 
-// pack compresses path to path.gz.
-func pack(path string) (err error) {
+// compress compresses path to path.gz.
+func compress(path string) (err error) {
 	in, err := os.Open(path)
 	if err != nil {
 		return err
@@ -146,7 +146,7 @@ func (f *file) reopen() error {
 func (f *file) close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.packing.Wait()
+	f.compressing.Wait()
 	f.f.Close()
 	f.f = nil
 }

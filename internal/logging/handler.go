@@ -19,8 +19,8 @@ type handler struct {
 	group    string      // prefix for the names of further attributes, ends with a dot
 }
 
-// nobody is the pid of messages that do not concern a connection.
-const nobody = "<0.0.0>"
+// noPID is the pid of messages that do not concern a connection.
+const noPID = "<0.0.0>"
 
 // Enabled implements slog.Handler.
 func (h *handler) Enabled(_ context.Context, l slog.Level) bool {
@@ -60,12 +60,12 @@ func (h *handler) Handle(_ context.Context, r slog.Record) error {
 	plain := h.plain(&r)
 	r.Message = message
 	now, c := h.log.state.Load(), h.category
-	if r.Level >= c.allows(now.least) {
+	if r.Level >= c.effectiveLevel(now.least) {
 		h.log.ring.add(plain)
 	}
 	var asJSON []byte
 	for _, s := range now.sinks {
-		if !now.takes(s, c) || r.Level < c.allows(now.levelOf(s)) {
+		if !now.receives(s, c) || r.Level < c.effectiveLevel(now.levelOf(s)) {
 			continue
 		}
 		text := plain
@@ -75,15 +75,15 @@ func (h *handler) Handle(_ context.Context, r slog.Record) error {
 			}
 			text = asJSON
 		}
-		s.take(Line{Level: r.Level, Category: c.name, Text: text})
+		s.write(Line{Level: r.Level, Category: c.name, Text: text})
 	}
 	return nil
 }
 
 const timeFormat = "2006-01-02 15:04:05.000000-07:00"
 
-// speaker returns the pid for r.
-func (h *handler) speaker(r *slog.Record) string {
+// pidOf returns the pid for r.
+func (h *handler) pidOf(r *slog.Record) string {
 	pid := h.pid
 	r.Attrs(func(a slog.Attr) bool {
 		if a.Key == "pid" {
@@ -92,7 +92,7 @@ func (h *handler) speaker(r *slog.Record) string {
 		return a.Key != "pid"
 	})
 	if pid == "" {
-		return nobody
+		return noPID
 	}
 	return pid
 }
@@ -104,7 +104,7 @@ func (h *handler) plain(r *slog.Record) []byte {
 	out = append(out, " ["...)
 	out = append(out, LevelName(r.Level)...)
 	out = append(out, "] "...)
-	out = append(out, h.speaker(r)...)
+	out = append(out, h.pidOf(r)...)
 	out = append(out, ' ')
 	head := len(out)
 	for i := 0; ; i++ {
@@ -178,7 +178,7 @@ func (h *handler) json(r *slog.Record) []byte {
 	} else {
 		add("domain", "rabbitmq."+h.category.name)
 	}
-	add("pid", h.speaker(r))
+	add("pid", h.pidOf(r))
 	addAttr := func(key string, v slog.Value) { add(key, jsonValue(v)) }
 	for _, a := range h.context {
 		each("", a, addAttr)

@@ -52,25 +52,25 @@ func (l *Log) category(name string) *category {
 		c = &category{name: name}
 		c.least.Store(int64(Unset))
 		l.categories[name] = c
-		c.adjust(l.state.Load())
+		c.updateFloor(l.state.Load())
 	}
 	return c
 }
 
-// adjust recomputes the floor.
-func (c *category) adjust(now *state) {
-	floor := c.allows(now.least) // for the ring
+// updateFloor recomputes the floor.
+func (c *category) updateFloor(now *state) {
+	floor := c.effectiveLevel(now.least) // for the ring
 	for _, s := range now.sinks {
-		if now.takes(s, c) {
-			floor = min(floor, c.allows(now.levelOf(s)))
+		if now.receives(s, c) {
+			floor = min(floor, c.effectiveLevel(now.levelOf(s)))
 		}
 	}
 	c.floor.Store(int64(floor))
 }
 
-// allows returns the effective level for a destination with the level least. As in RabbitMQ the category's own level
-// takes precedence.
-func (c *category) allows(least slog.Level) slog.Level {
+// effectiveLevel returns the effective level for a destination with the level least. As in RabbitMQ the category's own
+// level takes precedence.
+func (c *category) effectiveLevel(least slog.Level) slog.Level {
 	if own := slog.Level(c.least.Load()); own != Unset {
 		return own
 	}
@@ -84,8 +84,8 @@ func (now *state) levelOf(s *sink) slog.Level {
 	return now.least
 }
 
-// takes reports whether s receives the category's entries at all.
-func (now *state) takes(s *sink, c *category) bool {
+// receives reports whether s receives the category's entries at all.
+func (now *state) receives(s *sink, c *category) bool {
 	if s.category != "" {
 		return s.category == c.name
 	}

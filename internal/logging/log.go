@@ -24,11 +24,11 @@ const Unset = slog.Level(-1 << 31)
 type Log struct {
 	ring ring
 
-	mu         sync.Mutex // for changing the fields below; not held while logging
-	state      atomic.Pointer[state]
-	categories map[string]*category
-	files      []*file // for Close and Reopen
-	places     []string
+	mu           sync.Mutex // for changing the fields below; not held while logging
+	state        atomic.Pointer[state]
+	categories   map[string]*category
+	files        []*file // for Close and Reopen
+	destinations []string
 }
 
 // A state is an immutable snapshot of the log's configuration.
@@ -59,7 +59,7 @@ type sink struct {
 	format   Format
 	category string                        // receive only this category; "": all categories without a sink of their own
 	setting  func(config.Log) config.Level // source of least in the settings; nil if Attach has set it
-	take     func(Line)
+	write    func(Line)
 }
 
 // New returns a log that only writes to its ring of recent lines.
@@ -83,7 +83,7 @@ func (l *Log) Attach(least slog.Level, format Format, take func(Line)) (detach f
 func (l *Log) attach(s *sink, least slog.Level, take func(Line)) (detach func()) {
 	var mu sync.Mutex
 	s.least.Store(int64(least))
-	s.take = func(line Line) {
+	s.write = func(line Line) {
 		mu.Lock()
 		defer mu.Unlock()
 		take(line)
@@ -104,7 +104,7 @@ func (l *Log) change(edit func(*state)) {
 	edit(&next)
 	l.state.Store(&next)
 	for _, c := range l.categories {
-		c.adjust(&next)
+		c.updateFloor(&next)
 	}
 }
 

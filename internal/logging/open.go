@@ -21,7 +21,7 @@ func Open(cfg config.Log) (*Log, error) {
 		if isJournal(out) {
 			write = toJournal(out)
 		}
-		l.places = append(l.places, name)
+		l.destinations = append(l.destinations, name)
 		level := func(c config.Log) config.Level { return c.Console.Level }
 		l.attach(&sink{format: format(cfg.Console), setting: level}, Unset, write)
 	}
@@ -55,7 +55,7 @@ func (l *Log) openFile(path, category string, cfg config.Log, r config.Rotation)
 		return err
 	}
 	l.files = append(l.files, f)
-	l.places = append(l.places, path)
+	l.destinations = append(l.destinations, path)
 	level := func(c config.Log) config.Level { return c.File.Level }
 	l.attach(&sink{format: format(cfg.File), category: category, setting: level}, Unset, l.toFile(f, format(cfg.File)))
 	return nil
@@ -129,8 +129,8 @@ func (l *Log) Configure(cfg config.Log) {
 	})
 }
 
-// Places returns the log's destinations in RabbitMQ's notation: paths of files, <stderr>, <stdout>.
-func (l *Log) Places() []string { return append([]string{}, l.places...) }
+// Destinations returns the log's destinations in RabbitMQ's notation: paths of files, <stderr>, <stdout>.
+func (l *Log) Destinations() []string { return append([]string{}, l.destinations...) }
 
 // Reopen opens all log files again at their paths, after another program has renamed them.
 func (l *Log) Reopen() error {

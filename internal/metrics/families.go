@@ -31,14 +31,14 @@ const (
 
 // A family is one metric. Its value is a field of an object's counters, unless node or each is set.
 type family struct {
-	name  string // without prefix
-	kind  string
-	help  string
-	field stats.Field
-	node  func(*look) float64 // the node's total; nil: the field
-	each  func(*row) float64  // the value of one object; nil: the field
-	own   bool                // not in RabbitMQ
-	added bool                // the node's total is the sum over all objects, computed in each scrape
+	name   string // without prefix
+	kind   string
+	help   string
+	field  stats.Field
+	node   func(*snapshot) float64 // the node's total; nil: the field
+	each   func(*row) float64      // the value of one object; nil: the field
+	own    bool                    // not in RabbitMQ
+	summed bool                    // the node's total is the sum over all objects, computed in each scrape
 
 	highest bool  // with summed: the highest value instead of the sum
 	noTotal bool  // the family has values for single objects only
@@ -94,39 +94,39 @@ var groups = []group{
 	}},
 	{"node_coarse_metrics", node, []family{
 		{name: "process_open_fds", kind: gauge, help: "Open file descriptors.",
-			node: func(l *look) float64 { return float64(l.process.Files) }},
-		{name: "process_open_tcp_sockets", kind: gauge, help: "Open connections.", node: (*look).connections},
+			node: func(l *snapshot) float64 { return float64(l.process.Files) }},
+		{name: "process_open_tcp_sockets", kind: gauge, help: "Open connections.", node: (*snapshot).connections},
 		{name: "process_resident_memory_bytes", kind: gauge,
 			help: "Memory in use, as the memory alarm counts it: without garbage.",
-			node: func(l *look) float64 { return float64(l.resources.MemoryUsed) }},
+			node: func(l *snapshot) float64 { return float64(l.resources.MemoryUsed) }},
 		{name: "disk_space_available_bytes", kind: gauge, help: "Free space on the disk of the data directory.",
-			node: func(l *look) float64 { return float64(l.resources.DiskFree) }},
+			node: func(l *snapshot) float64 { return float64(l.resources.DiskFree) }},
 	}},
 	{"node_metrics", node, []family{
 		{name: "process_max_fds", kind: gauge, help: "File descriptors that may be open.",
-			node: func(l *look) float64 { return float64(l.process.FileLimit) }},
+			node: func(l *snapshot) float64 { return float64(l.process.FileLimit) }},
 		{name: "process_max_tcp_sockets", kind: gauge, help: "TCP sockets that may be open.",
-			node: func(l *look) float64 { return float64(l.process.FileLimit) }},
+			node: func(l *snapshot) float64 { return float64(l.process.FileLimit) }},
 		{name: "resident_memory_limit_bytes", kind: gauge,
 			help: "Memory above which publishers are blocked; 0: no limit.",
-			node: func(l *look) float64 { return float64(l.resources.MemoryLimit) }},
+			node: func(l *snapshot) float64 { return float64(l.resources.MemoryLimit) }},
 		{name: "disk_space_available_limit_bytes", kind: gauge, help: "Free space below which publishers are blocked.",
-			node: func(l *look) float64 { return float64(l.resources.DiskLimit) }},
+			node: func(l *snapshot) float64 { return float64(l.resources.DiskLimit) }},
 		{name: "erlang_uptime_seconds", kind: gauge,
 			help: "Time since the node was started. Warren is not written in Erlang; dashboards ask for this name.",
-			node: func(l *look) float64 { return l.uptime.Seconds() }},
+			node: func(l *snapshot) float64 { return l.uptime.Seconds() }},
 	}},
 	{"node_persister_metrics", node, []family{
 		{name: "io_write_ops_total", kind: counter, help: "Writes to the message log.",
-			node: func(l *look) float64 { return float64(l.log.Commits) }},
+			node: func(l *snapshot) float64 { return float64(l.log.Commits) }},
 		{name: "io_write_bytes_total", kind: counter, help: "Bytes written to the message log.",
-			node: func(l *look) float64 {
+			node: func(l *snapshot) float64 {
 				return float64(l.log.WrittenBytes + l.log.MovedBytes + l.log.FooterBytes)
 			}},
 		{name: "io_sync_ops_total", kind: counter, help: "Syncs of the message log.",
-			node: func(l *look) float64 { return float64(l.log.Syncs) }},
+			node: func(l *snapshot) float64 { return float64(l.log.Syncs) }},
 		{name: "io_sync_time_seconds_total", kind: counter, help: "Time that syncs of the message log took.",
-			node: func(l *look) float64 { return l.syncTime.Seconds() }},
+			node: func(l *snapshot) float64 { return l.syncTime.Seconds() }},
 		{name: "msg_store_read_total", kind: counter,
 			help: "Messages read back from the message log.", field: stats.DiskReads},
 		{name: "msg_store_write_total", kind: counter,
@@ -148,10 +148,10 @@ var groups = []group{
 	{"queue_consumer_count", queues, []family{consumers}},
 	{"queue_metrics", queues, append(backlog([]family{
 		{name: "queue_consumer_capacity", kind: gauge,
-			help:  "Share of the last 5 seconds in which a consumer could take a message.",
-			added: true, each: func(r *row) float64 { return r.capacity }},
+			help:   "Share of the last 5 seconds in which a consumer could take a message.",
+			summed: true, each: func(r *row) float64 { return r.capacity }},
 		{name: "queue_consumer_utilisation", kind: gauge, help: "The same as queue_consumer_capacity.",
-			added: true, each: func(r *row) float64 { return r.capacity }},
+			summed: true, each: func(r *row) float64 { return r.capacity }},
 		{name: "queue_messages_ram", kind: gauge, help: "Messages in memory.",
 			node: fields(stats.InMemory, stats.Unacked), each: each(stats.InMemory, stats.Unacked)},
 		{name: "queue_messages_ram_bytes", kind: gauge, help: "Bytes of the bodies of messages in memory.",
@@ -160,9 +160,9 @@ var groups = []group{
 		{name: "queue_messages_unacked_ram", kind: gauge,
 			help: "Unacknowledged messages in memory: all of them.", field: stats.Unacked},
 		{name: "queue_messages_persistent", kind: gauge, help: "Messages that a restart keeps.",
-			added: true, each: func(r *row) float64 { return float64(r.persistent) }},
+			summed: true, each: func(r *row) float64 { return float64(r.persistent) }},
 		{name: "queue_messages_persistent_bytes", kind: gauge, help: "Bytes of their bodies.",
-			added: true, each: func(r *row) float64 { return float64(r.persistentBytes) }},
+			summed: true, each: func(r *row) float64 { return float64(r.persistentBytes) }},
 		{name: "queue_messages_bytes", kind: gauge, help: "Bytes of the bodies of all messages.",
 			node: fields(stats.ReadyBytes, stats.UnackedBytes), each: each(stats.ReadyBytes, stats.UnackedBytes)},
 		{name: "queue_messages_ready_bytes", kind: gauge,
@@ -170,11 +170,11 @@ var groups = []group{
 		{name: "queue_messages_unacked_bytes", kind: gauge,
 			help: "Bytes of the bodies of unacknowledged messages.", field: stats.UnackedBytes},
 		{name: "queue_messages_paged_out", kind: gauge, help: "Messages that are on disk only.",
-			node: func(l *look) float64 { return pagedOut(&l.node.Values) - l.retained() },
+			node: func(l *snapshot) float64 { return pagedOut(&l.node.Values) - l.retained() },
 			each: func(r *row) float64 { return pagedOut(&r.Values) }},
 		{name: "queue_messages_paged_out_bytes", kind: gauge,
 			help: "Bytes of the bodies of messages that are on disk only.",
-			node: func(l *look) float64 { return pagedOutBytes(&l.node.Values) },
+			node: func(l *snapshot) float64 { return pagedOutBytes(&l.node.Values) },
 			each: func(r *row) float64 { return pagedOutBytes(&r.Values) }},
 	}), consumers, segments,
 		family{name: "queue_disk_reads_total", kind: counter,
@@ -191,7 +191,7 @@ var groups = []group{
 	{"warren_queue_metrics", queues, slices.Concat([]family{
 		{own: true, name: "queue_oldest_message_age_seconds", kind: gauge, scope: noStreams,
 			help: "How long the message has been waiting that waits longest; 0 if none waits.",
-			node: func(l *look) float64 { return age(l.oldest) }, each: func(r *row) float64 { return age(r.oldest) }},
+			node: func(l *snapshot) float64 { return age(l.oldest) }, each: func(r *row) float64 { return age(r.oldest) }},
 		{own: true, name: "queue_disk_bytes", kind: gauge, help: "What messages take on disk.", field: stats.DiskBytes},
 		{own: true, name: "queue_messages_published_total", kind: counter,
 			help: "The same as rabbitmq_queue_messages_published_total.",
@@ -218,11 +218,11 @@ var groups = []group{
 		{name: "channel_acks_uncommitted", kind: gauge,
 			help: "Acknowledgements in a transaction that is not committed.", field: stats.UncommittedAcks},
 		{name: "consumer_prefetch", kind: gauge,
-			help:  "Unacknowledged messages that each consumer to come may have; 0: no limit.",
-			added: true, each: func(r *row) float64 { return float64(r.prefetch) }},
+			help:   "Unacknowledged messages that each consumer to come may have; 0: no limit.",
+			summed: true, each: func(r *row) float64 { return float64(r.prefetch) }},
 		{name: "channel_prefetch", kind: gauge,
-			help:  "Unacknowledged messages that the channel's consumers may have together; 0: no limit.",
-			added: true, each: func(r *row) float64 { return float64(r.sharedPrefetch) }},
+			help:   "Unacknowledged messages that the channel's consumers may have together; 0: no limit.",
+			summed: true, each: func(r *row) float64 { return float64(r.sharedPrefetch) }},
 	}},
 	{"channel_exchange_metrics", channels, []family{
 		{name: "channel_messages_published_total", kind: counter, help: "Messages published.", field: stats.Publish},
@@ -241,7 +241,7 @@ var groups = []group{
 	{"connection_metrics", connections, []family{
 		{name: "connection_incoming_packets_total", kind: counter, help: "Reads from the socket.", field: stats.Reads},
 		{name: "connection_outgoing_packets_total", kind: counter, help: "Writes to the socket.", field: stats.Writes},
-		{name: "connection_channels", kind: gauge, help: "Open channels.", node: (*look).channels,
+		{name: "connection_channels", kind: gauge, help: "Open channels.", node: (*snapshot).channels,
 			each: func(r *row) float64 { return float64(r.channels) }},
 	}},
 }
@@ -270,18 +270,18 @@ func deliveries(of string) []family {
 // raft returns the families for RabbitMQ's quorum queues. In Warren these families describe the message log, which
 // makes the messages of quorum queues durable. They count the messages that were written, that are durable, and that
 // need not be kept any more.
-func raft(term, written, committed, snapshot, latency string) []family {
+func raft(term, written, committed, settled, latency string) []family {
 	return []family{
 		{name: term, kind: gauge, help: "Changes of leadership: none on a single node.", node: none},
 		{name: written, kind: gauge, help: "Messages given to the message log.", field: stats.DiskWrites},
 		{name: committed, kind: gauge, help: "Messages that are safe on disk, or were done with before.",
-			node: func(l *look) float64 { return float64(l.log.Messages + l.log.Elided) }},
-		{name: snapshot, kind: gauge, help: "Messages that the message log need not keep any more.",
-			node: func(l *look) float64 {
+			node: func(l *snapshot) float64 { return float64(l.log.Messages + l.log.Elided) }},
+		{name: settled, kind: gauge, help: "Messages that the message log need not keep any more.",
+			node: func(l *snapshot) float64 {
 				return float64(max(0, l.node.Values[stats.DiskWrites]-l.node.Get(stats.Messages)))
 			}},
 		{name: latency, kind: gauge, help: "Time that a sync of the message log takes, on average.",
-			node: (*look).meanSync},
+			node: (*snapshot).meanSync},
 	}
 }
 
@@ -291,9 +291,9 @@ var dead = []stats.Field{stats.LetteredRejected, stats.LetteredExpired,
 	stats.DroppedRejected, stats.DroppedExpired, stats.DroppedMaxLen, stats.DroppedDeliveryLimit,
 	stats.DroppedUndecided}
 
-func none(*look) float64 { return 0 }
+func none(*snapshot) float64 { return 0 }
 
-func published(l *look) float64 {
+func published(l *snapshot) float64 {
 	var n int64
 	for t := range l.types {
 		n += l.types[t].Values[stats.Publish]
@@ -302,8 +302,8 @@ func published(l *look) float64 {
 }
 
 // fields returns a function for the sum of the given counters of the node. each does the same for an object.
-func fields(f ...stats.Field) func(*look) float64 {
-	return func(l *look) float64 { return sum(&l.node.Values, f) }
+func fields(f ...stats.Field) func(*snapshot) float64 {
+	return func(l *snapshot) float64 { return sum(&l.node.Values, f) }
 }
 
 func each(f ...stats.Field) func(*row) float64 {

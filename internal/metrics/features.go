@@ -11,15 +11,15 @@ import (
 // Only the queues, exchanges and vhosts that use order by key, deduplication or transactional messages have series
 // about these features. So the features cost other users nothing in Prometheus.
 
-// uses is the part of a row about order by key and deduplication.
-type uses struct {
+// featureUse is the part of a row about order by key and deduplication.
+type featureUse struct {
 	grouped, deduplicates          bool
 	keys, heldBack, ids, producers int
 }
 
-func usesOf(q *broker.Queue, st *queue.Stats) uses {
+func usesOf(q *broker.Queue, st *queue.Stats) featureUse {
 	_, grouped := q.Grouping()
-	return uses{grouped, q.Deduplicates(), st.Keys, st.HeldBack, st.IDs, st.Producers}
+	return featureUse{grouped, q.Deduplicates(), st.Keys, st.HeldBack, st.IDs, st.Producers}
 }
 
 // valueIf returns n, or no value if has is false.
@@ -39,15 +39,15 @@ func duplicates(r *row) float64 {
 
 var keyAndIDFamilies = []family{
 	{own: true, name: "queue_keys", kind: gauge, help: "Keys in use in queues with order by key.",
-		added: true, each: func(r *row) float64 { return valueIf(r.grouped, r.keys) }},
+		summed: true, each: func(r *row) float64 { return valueIf(r.grouped, r.keys) }},
 	{own: true, name: "queue_messages_held_back", kind: gauge,
-		help:  "Ready messages that were found to wait for earlier ones of their keys.",
-		added: true, each: func(r *row) float64 { return valueIf(r.grouped, r.heldBack) }},
+		help:   "Ready messages that were found to wait for earlier ones of their keys.",
+		summed: true, each: func(r *row) float64 { return valueIf(r.grouped, r.heldBack) }},
 	{own: true, name: "queue_deduplication_ids", kind: gauge, help: "Ids that queues know for deduplication.",
-		added: true, each: knownIDs},
+		summed: true, each: knownIDs},
 	{own: true, name: "queue_deduplication_producers", kind: gauge,
-		help:  "Producers whose sequence numbers queues know.",
-		added: true, each: func(r *row) float64 { return valueIf(r.producers > 0, r.producers) }},
+		help:   "Producers whose sequence numbers queues know.",
+		summed: true, each: func(r *row) float64 { return valueIf(r.producers > 0, r.producers) }},
 	{own: true, name: "queue_duplicates_total", kind: counter, help: "Messages that queues left out as duplicates.",
 		field: stats.Duplicates, each: duplicates},
 }
@@ -59,7 +59,7 @@ var exchangeFamilies = []family{
 		help: "Messages that an x-message-deduplication exchange left out as duplicates.", each: duplicates},
 	{own: true, name: "exchange_delayed_dropped_total", kind: counter,
 		help:  "Due messages of delayed exchanges that had no destination, or that a destination did not get.",
-		field: stats.DelayedDropped, each: droppedOnTheWay},
+		field: stats.DelayedDropped, each: droppedInTransit},
 }
 
 // transactions writes the metrics of transactional messages. In a cluster the values of all nodes add up.

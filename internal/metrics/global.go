@@ -15,7 +15,7 @@ const (
 )
 
 // global writes the metrics from which dashboards derive message rates: by protocol, and for some by the type of queue.
-func (h *Handler) global(p *page, l *look) {
+func (h *Handler) global(p *page, l *snapshot) {
 	for _, f := range []struct {
 		name, kind, help string
 		field            stats.Field
@@ -105,7 +105,7 @@ func (p *page) histogram(labels string, of *stats.Histogram, scale float64) {
 }
 
 // totals writes the present numbers of objects.
-func (h *Handler) totals(p *page, l *look) {
+func (h *Handler) totals(p *page, l *snapshot) {
 	unreachable := 0
 	if h.opt.Unreachable != nil {
 		unreachable = h.opt.Unreachable()
@@ -120,19 +120,19 @@ func (h *Handler) totals(p *page, l *look) {
 		{"queues", "Queues.", float64(l.queues)},
 		{"unreachable_cluster_peers_count", "Nodes of the cluster that this one does not reach.", float64(unreachable)},
 		{"alarms_memory_used_watermark", "1 while publishers are blocked for want of memory.",
-			truth(l.resources.MemoryAlarm)},
+			boolValue(l.resources.MemoryAlarm)},
 		{"alarms_free_disk_space_watermark",
 			"1 while publishers are blocked for want of disk space, or because the disk fails.",
-			truth(l.resources.DiskAlarm)},
+			boolValue(l.resources.DiskAlarm)},
 		{"alarms_file_descriptor_limit", "1 while no more connections are accepted for want of file descriptors.",
-			truth(l.process.FileLimit > 0 && l.process.Files >= l.process.FileLimit)},
+			boolValue(l.process.FileLimit > 0 && l.process.Files >= l.process.FileLimit)},
 	} {
 		p.family("rabbitmq_"+f.name, gauge, f.help)
 		p.sample("", f.value)
 	}
 }
 
-func truth(b bool) float64 {
+func boolValue(b bool) float64 {
 	if b {
 		return 1
 	}
@@ -215,10 +215,12 @@ func names() (out []string) {
 	return out
 }
 
-// without lists groups of RabbitMQ's that are empty here. Requesting them is not an error.
-var without = []string{"channel_process_metrics", "queue_exchange_metrics", "auth_attempt_detailed_metrics",
+// emptyGroups lists groups of RabbitMQ's that are empty here. Requesting them is not an error.
+var emptyGroups = []string{"channel_process_metrics", "queue_exchange_metrics", "auth_attempt_detailed_metrics",
 	"stream_consumer_metrics"}
 
-func known(name string) bool { return slices.Contains(names(), name) || slices.Contains(without, name) }
+func known(name string) bool {
+	return slices.Contains(names(), name) || slices.Contains(emptyGroups, name)
+}
 
 func typeLabel(t int) string { return `queue_type="` + queue.Type(t).Module() + `"` }

@@ -115,7 +115,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // all writes all metrics, for each object or as totals.
 func (h *Handler) all(p *page, perObject bool) {
 	const prefix = "rabbitmq_"
-	l := h.look()
+	l := h.snapshot()
 	each := map[object][]*family{}
 	var totals []*group
 	for i := range groups {
@@ -125,14 +125,14 @@ func (h *Handler) all(p *page, perObject bool) {
 			each[g.of] = append(each[g.of], g.list()...)
 		default:
 			totals = append(totals, g)
-			each[g.of] = append(each[g.of], slices.DeleteFunc(g.list(), func(f *family) bool { return !f.added })...)
+			each[g.of] = append(each[g.of], slices.DeleteFunc(g.list(), func(f *family) bool { return !f.summed })...)
 		}
 	}
 	// Needed for totals too: the number of queues and the age of the oldest message.
 	q := h.objects(queues, each[queues], nil)
 	l.queues, l.oldest = len(q.ends), q.oldest
 	lags := &matrix{families: each[readers]}
-	if q.read { // otherwise a second pass over all channels would find nothing
+	if q.streamConsumers { // otherwise a second pass over all channels would find nothing
 		lags = h.objects(readers, each[readers], nil)
 	}
 	l.countReaders(lags.onChannels, h.opt.Broker.ProtocolCounters(broker.LabelStream).Consumers.Load())
@@ -143,7 +143,7 @@ func (h *Handler) all(p *page, perObject bool) {
 	h.totals(p, l)
 	h.global(p, l)
 	h.streamErrors(p)
-	h.own(p, l)
+	h.warrenMetrics(p, l)
 	h.links(p, perObject, nil)
 	h.runtime(p)
 	if !perObject {
@@ -169,10 +169,10 @@ func (g *group) list() (out []*family) {
 }
 
 // total writes the node's totals.
-func (g *group) total(p *page, prefix string, l *look) {
+func (g *group) total(p *page, prefix string, l *snapshot) {
 	for i := range g.families {
 		f := &g.families[i]
-		if f.added || f.noTotal {
+		if f.summed || f.noTotal {
 			continue
 		}
 		p.family(f.fullName(prefix), f.kind, f.help)
@@ -204,7 +204,7 @@ func (h *Handler) detailed(p *page, r *http.Request) error {
 		return fmt.Errorf("unknown family %q; there are %s", asked[bad], strings.Join(names(), ", "))
 	}
 	each := map[object][]*family{}
-	var l *look
+	var l *snapshot
 	for i := range groups {
 		g := &groups[i]
 		partOfOther := g.name == "queue_consumer_count" && slices.Contains(asked, "queue_metrics")
@@ -216,7 +216,7 @@ func (h *Handler) detailed(p *page, r *http.Request) error {
 			continue
 		}
 		if l == nil {
-			l = h.look()
+			l = h.snapshot()
 		}
 		g.total(p, prefix, l)
 	}

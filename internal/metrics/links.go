@@ -13,7 +13,7 @@ var linkFamilies = []struct {
 	{"link_messages_total", counter, "Messages moved since the link was started.",
 		func(s *link.Status) float64 { return float64(s.Moved) }, false},
 	{"link_blocked", gauge, "1 for each link whose destination does not take its messages.",
-		func(s *link.Status) float64 { return truth(s.Blocked != "") }, false},
+		func(s *link.Status) float64 { return boolValue(s.Blocked != "") }, false},
 	{"link_messages_behind", gauge, "Messages that wait at the source, as of a few seconds ago.",
 		func(s *link.Status) float64 { return float64(max(0, s.Waiting)) }, false},
 	{"link_seconds_behind", gauge, "How long the messages have been waiting that are moved now, about.",
@@ -53,7 +53,7 @@ func (h *Handler) links(p *page, each bool, in filter) {
 		p.family("warren_link_up", gauge, "1 if the link runs.")
 		for i := range all {
 			if s := &all[i]; in == nil || in[s.VHost] {
-				p.labelled(truth(s.Phase == link.Running), "kind", s.Kind, "vhost", s.VHost, "name", s.Name)
+				p.labelled(boolValue(s.Phase == link.Running), "kind", s.Kind, "vhost", s.VHost, "name", s.Name)
 			}
 		}
 	}

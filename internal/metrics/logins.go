@@ -26,7 +26,7 @@ func logins(p *page, s auth.Stats) {
 		}
 	}
 	provider("up", gauge, "0 if the last request to a directory, an HTTP service or an issuer has failed.",
-		func(s auth.ProviderStats) float64 { return truth(!s.Down) })
+		func(s auth.ProviderStats) float64 { return boolValue(!s.Down) })
 	provider("requests_total", counter, "Requests to it: one for a login, a permission or a key set.",
 		func(s auth.ProviderStats) float64 { return float64(s.Requests) })
 	provider("failures_total", counter, "Requests that got no usable answer.",

@@ -20,7 +20,7 @@ func (h *Handler) members(p *page) {
 	}
 	p.family("warren_slow_mirror", gauge, "1 while a node stores messages far more slowly than the others.")
 	for _, m := range all {
-		p.labelled(truth(m.Slow), "peer", m.Name)
+		p.labelled(boolValue(m.Slow), "peer", m.Name)
 	}
 	p.family("warren_clock_skew_seconds", gauge, "How far a node's time is ahead of this node's.")
 	for _, m := range all {

@@ -208,7 +208,7 @@ func TestPages(t *testing.T) {
 	if some["rabbitmq_detailed_queue_consumers"] != nil || some["go_goroutines"] != nil {
 		t.Error("there is more than was asked for")
 	}
-	everything := "/metrics/detailed?family=" + strings.Join(append(names(), without...), "&family=")
+	everything := "/metrics/detailed?family=" + strings.Join(append(names(), emptyGroups...), "&family=")
 	if all := scrape(t, h, everything); len(all) < 50 {
 		t.Errorf("only %d families", len(all))
 	}
@@ -219,7 +219,7 @@ func TestPages(t *testing.T) {
 	}
 }
 
-func TestMistakes(t *testing.T) {
+func TestBadRequests(t *testing.T) {
 	h := fixture(t, 0)
 	for _, tt := range []struct {
 		method, path string

@@ -25,7 +25,7 @@ type row struct {
 	position broker.Position // of a stream's consumer
 
 	letters deadLetters
-	uses
+	featureUse
 	progress
 }
 
@@ -38,9 +38,9 @@ type matrix struct {
 	values   []float64 // NaN: the object has no value
 
 	// For queues only:
-	types  []queue.Type
-	read   bool  // a stream has consumers, which may be on this node
-	oldest int64 // arrival of the message that has waited longest, in Unix milliseconds; 0: none waits
+	types           []queue.Type
+	streamConsumers bool  // a stream has consumers, which may be on this node
+	oldest          int64 // arrival of the message that has waited longest, in Unix milliseconds; 0: none waits
 
 	onChannels int64 // for readers only: the consumers that use AMQP
 }
@@ -68,8 +68,8 @@ func (m *matrix) label(name, value string) {
 	m.labels = appendLabel(m.labels, name, value)
 }
 
-// wait updates oldest with the arrival of a queue's oldest message.
-func (m *matrix) wait(since int64) {
+// trackOldest updates oldest with the arrival of a queue's oldest message.
+func (m *matrix) trackOldest(since int64) {
 	if since != 0 && (m.oldest == 0 || since < m.oldest) {
 		m.oldest = since
 	}
@@ -148,7 +148,7 @@ func (h *Handler) objects(of object, families []*family, in filter) *matrix {
 			for t := range v.Table().Queues() {
 				q := broker.QueueOf(t)
 				st := q.Look()
-				m.read = m.read || st.Consumers > 0 && q.IsStream()
+				m.streamConsumers = m.streamConsumers || st.Consumers > 0 && q.IsStream()
 				if st.Away {
 					continue // exported by the node that leads the queue
 				}
@@ -159,7 +159,7 @@ func (h *Handler) objects(of object, families []*family, in filter) *matrix {
 					r.stream, r.segments, r.missed = st.Stream, q.Segments(&st), broker.MissedOf(&st)
 				} else {
 					r.persistent, r.persistentBytes = q.Persistent()
-					r.uses, r.letters = usesOf(q, &st), deadLettersOf(q, &st)
+					r.featureUse, r.letters = usesOf(q, &st), deadLettersOf(q, &st)
 				}
 				r.progress = progressOf(q, &st)
 				if st.Consumers > 0 {
@@ -168,7 +168,7 @@ func (h *Handler) objects(of object, families []*family, in filter) *matrix {
 				}
 				m.add(r)
 				m.types = append(m.types, r.kind)
-				m.wait(st.Oldest)
+				m.trackOldest(st.Oldest)
 			}
 		}
 	case exchanges:

@@ -11,16 +11,16 @@ import (
 
 // segments is a counter because RabbitMQ declares the metric as a counter, although its value can fall.
 var segments = family{name: "stream_segments", kind: counter, scope: onlyStreams,
-	help:  "Segments that the messages of streams would fill; Warren keeps them in the node's message log.",
-	added: true, each: func(r *row) float64 { return float64(r.segments) }}
+	help:   "Segments that the messages of streams would fill; Warren keeps them in the node's message log.",
+	summed: true, each: func(r *row) float64 { return float64(r.segments) }}
 
 var streamFamilies = []family{
 	{own: true, name: "stream_messages", kind: gauge, scope: onlyStreams,
 		help: "Messages that streams retain. They are part of rabbitmq_queue_messages_ready.",
-		node: (*look).retained, field: stats.Ready},
+		node: (*snapshot).retained, field: stats.Ready},
 	{own: true, name: "stream_bytes", kind: gauge, scope: onlyStreams,
-		help:  "Size of the retained messages, as max-length-bytes counts it.",
-		added: true, each: func(r *row) float64 { return float64(r.stream.Bytes) }},
+		help:   "Size of the retained messages, as max-length-bytes counts it.",
+		summed: true, each: func(r *row) float64 { return float64(r.stream.Bytes) }},
 	{own: true, name: "stream_first_offset", kind: gauge, scope: onlyStreams, noTotal: true,
 		help: "Offset of the oldest retained message; the next offset if there is none.",
 		each: func(r *row) float64 { return float64(r.stream.First) }},
@@ -32,11 +32,11 @@ var streamFamilies = []family{
 		each: func(r *row) float64 { return age(r.stream.Oldest) }},
 	{own: true, name: "stream_messages_overtaken_total", kind: counter, scope: onlyStreams,
 		help: "Messages that consumers missed because retention had removed them, counted for each consumer.",
-		node: func(l *look) float64 { return float64(l.missed.Overtaken) },
+		node: func(l *snapshot) float64 { return float64(l.missed.Overtaken) },
 		each: func(r *row) float64 { return float64(r.missed.Overtaken) }},
 	{own: true, name: "stream_messages_skipped_total", kind: counter, scope: onlyStreams,
 		help: "Messages that consumers missed because no node could read them, counted for each consumer.",
-		node: func(l *look) float64 { return float64(l.missed.Skipped) },
+		node: func(l *snapshot) float64 { return float64(l.missed.Skipped) },
 		each: func(r *row) float64 { return float64(r.missed.Skipped) }},
 }
 
@@ -45,12 +45,12 @@ var readerFamilies = []family{
 		help: "Offset of the next message for a consumer of a stream.",
 		each: func(r *row) float64 { return float64(r.position.Offset) }},
 	{own: true, name: "stream_consumer_offset_lag", kind: gauge,
-		help:  "Messages from a consumer's offset to the end of its stream. The total is the highest lag.",
-		added: true, highest: true, each: func(r *row) float64 { return float64(r.position.Lag) }},
+		help:   "Messages from a consumer's offset to the end of its stream. The total is the highest lag.",
+		summed: true, highest: true, each: func(r *row) float64 { return float64(r.position.Lag) }},
 }
 
 // retained returns the number of messages in the streams that the node leads.
-func (l *look) retained() float64 { return float64(l.types[queue.Stream].Values[stats.Ready]) }
+func (l *snapshot) retained() float64 { return float64(l.types[queue.Stream].Values[stats.Ready]) }
 
 // addReaders adds a client's consumers of streams, except for inactive members of a group, which have no offset.
 func (m *matrix) addReaders(client broker.Client, r *row) {

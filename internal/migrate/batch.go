@@ -14,14 +14,14 @@ import (
 var errStuck = errors.New("its messages do not come: another consumer is its only active one. " +
 	"They can be moved when that is gone")
 
-// A brokenBatch error says that the connection to the source has ended during the delivery of a batch.
-type brokenBatch struct {
+// A interruptedBatch error says that the connection to the source has ended during the delivery of a batch.
+type interruptedBatch struct {
 	size  int // messages that were asked for
 	ready int // messages that were ready before
 	err   error
 }
 
-func (b *brokenBatch) Error() string {
+func (b *interruptedBatch) Error() string {
 	if b.size == 1 && link.Unreadable(b.err) {
 		return fmt.Sprintf("a message cannot be read over AMQP 0-9-1 (%s); %d messages stay. Remove that message with "+
 			"the protocol of its publisher: each run returns it, which counts for a delivery limit",
@@ -56,7 +56,7 @@ func (j *job) moveBatches(l *limits, singles int) error {
 		batch, err := j.receive(size)
 		if err != nil && j.src.IsClosed() {
 			<-j.during.Done() // for the broker's reason
-			return &brokenBatch{size, ready, context.Cause(j.during)}
+			return &interruptedBatch{size, ready, context.Cause(j.during)}
 		}
 		if err != nil || len(batch) == 0 {
 			return err
@@ -87,7 +87,7 @@ func (j *job) receive(n int) (<-chan amqp.Delivery, error) {
 		return nil, err
 	}
 	j.batches++
-	tag := fmt.Sprint(ourUser, "-", j.batches)
+	tag := fmt.Sprint(tempUser, "-", j.batches)
 	in, err := j.source.Consume(j.queue.Name, tag, false, false, false, false, nil)
 	if err != nil {
 		return nil, err
@@ -122,7 +122,7 @@ func (j *job) get(batch chan<- amqp.Delivery) error {
 
 // fill fills batch from in, until the queue is empty or no message arrives any more.
 func (j *job) fill(batch chan<- amqp.Delivery, in <-chan amqp.Delivery) error {
-	look := time.NewTicker(askAtMost)
+	look := time.NewTicker(pollMax)
 	defer look.Stop()
 	since := time.Now()
 	for len(batch) < cap(batch) {

@@ -23,13 +23,13 @@ type Broker struct {
 	// temporary user does.
 	AMQP string
 
-	at   *url.URL
-	made bool // ourUser was created
+	at          *url.URL
+	userCreated bool // ourUser was created
 }
 
-// ourUser is the temporary user that moves messages. This user has the tag impersonator, because the user-id of each
+// tempUser is the temporary user that moves messages. This user has the tag impersonator, because the user-id of each
 // message must be preserved.
-const ourUser = "mqctl-migration"
+const tempUser = "mqctl-migration"
 
 const logoutTime = 10 * time.Second
 
@@ -61,9 +61,9 @@ func (b *Broker) login(ctx context.Context) (err error) {
 		return nil
 	}
 	password := rand.Text()
-	b.at.User = url.UserPassword(ourUser, password)
-	b.made = true
-	return b.API.Put(ctx, client.Path("users", ourUser), object{"password": password, "tags": "impersonator"})
+	b.at.User = url.UserPassword(tempUser, password)
+	b.userCreated = true
+	return b.API.Put(ctx, client.Path("users", tempUser), object{"password": password, "tags": "impersonator"})
 }
 
 func (b *Broker) listener(ctx context.Context) (*url.URL, error) {
@@ -103,9 +103,9 @@ func (b *Broker) listener(ctx context.Context) (*url.URL, error) {
 
 // open connects to a vhost.
 func (b *Broker) open(ctx context.Context, vhost string) (*link.Conn, error) {
-	if b.made {
+	if b.userCreated {
 		all := object{"configure": ".*", "write": ".*", "read": ".*"}
-		if err := b.API.Put(ctx, client.Path("permissions", vhost, ourUser), all); err != nil {
+		if err := b.API.Put(ctx, client.Path("permissions", vhost, tempUser), all); err != nil {
 			return nil, err
 		}
 	}
@@ -114,10 +114,10 @@ func (b *Broker) open(ctx context.Context, vhost string) (*link.Conn, error) {
 
 // logout deletes ourUser, even if the migration was interrupted.
 func (b *Broker) logout() {
-	if b.made {
+	if b.userCreated {
 		ctx, cancel := context.WithTimeout(context.Background(), logoutTime)
 		defer cancel()
-		b.API.Delete(ctx, client.Path("users", ourUser)) // if this fails, the next run deletes it
+		b.API.Delete(ctx, client.Path("users", tempUser)) // if this fails, the next run deletes it
 	}
-	b.at, b.made = nil, false
+	b.at, b.userCreated = nil, false
 }

@@ -34,7 +34,7 @@ var sections = []section{
 		[]string{"source", "destination_type", "destination", "vhost"}},
 }
 
-func (s *section) called(e object) string {
+func (s *section) describe(e object) string {
 	args := make([]any, len(s.members))
 	for i, name := range s.members {
 		args[i] = e[name]
@@ -45,9 +45,9 @@ func (s *section) called(e object) string {
 // key returns a string that identifies an entry. Several bindings may have the same name but different keys.
 func (s *section) key(e object) string {
 	if s.name != "bindings" {
-		return s.called(e)
+		return s.describe(e)
 	}
-	b, _ := json.Marshal([]any{s.called(e), e["routing_key"], e["arguments"]})
+	b, _ := json.Marshal([]any{s.describe(e), e["routing_key"], e["arguments"]})
 	return string(b)
 }
 
@@ -80,25 +80,25 @@ func (m *Migration) define(ctx context.Context, try bool) error {
 		take := []object{}
 		for _, e := range entries(old, s.name) {
 			toOwnQueue := s.name == "bindings" && e["destination_type"] == "queue" &&
-				own[place{fmt.Sprint(e["vhost"]), fmt.Sprint(e["destination"])}]
+				own[queueID{fmt.Sprint(e["vhost"]), fmt.Sprint(e["destination"])}]
 			if !m.wanted(old, s, e) || toOwnQueue {
 				continue
 			}
 			if is, ok := have[s.key(e)]; ok {
 				if !covers(is, e) {
-					m.Say("%s: is there already, with other settings, which stay as they are", s.called(e))
+					m.Say("%s: is there already, with other settings, which stay as they are", s.describe(e))
 				}
 				continue
 			}
 			if why := m.refuse(s, e); why != "" {
-				m.Say("%s: not taken: %s", s.called(e), why)
+				m.Say("%s: not taken: %s", s.describe(e), why)
 				continue
 			}
 			take = append(take, e)
 		}
 		doc[s.name] = take
 	}
-	if err := m.fit(ctx, doc); err != nil {
+	if err := m.dropRefused(ctx, doc); err != nil {
 		return err
 	}
 	var counts []string
@@ -142,14 +142,14 @@ func entries(doc object, section string) (out []object) {
 
 // exclusive returns the old broker's exclusive queues. The exported definitions do not contain these queues, but may
 // contain bindings to them.
-func (m *Migration) exclusive(ctx context.Context) (map[place]bool, error) {
+func (m *Migration) exclusive(ctx context.Context) (map[queueID]bool, error) {
 	every := *m
 	every.Queues = nil
 	all, err := every.queues(ctx, m.Old)
-	out := make(map[place]bool)
+	out := make(map[queueID]bool)
 	for _, q := range all {
 		if q.Exclusive {
-			out[q.place] = true
+			out[q.queueID] = true
 		}
 	}
 	return out, err
@@ -157,8 +157,8 @@ func (m *Migration) exclusive(ctx context.Context) (map[place]bool, error) {
 
 // wanted reports whether an entry is to be migrated. If only one vhost is migrated, its users are included.
 func (m *Migration) wanted(old object, s *section, e object) bool {
-	if e["name"] == ourUser || e["user"] == ourUser ||
-		s.name == "exchanges" && e["name"] == throughUs || s.name == "bindings" && e["source"] == throughUs {
+	if e["name"] == tempUser || e["user"] == tempUser ||
+		s.name == "exchanges" && e["name"] == tempExchange || s.name == "bindings" && e["source"] == tempExchange {
 		return false // left by a run that was killed
 	}
 	if s.name == "global_parameters" {
@@ -204,8 +204,8 @@ func (m *Migration) refuse(s *section, e object) string {
 	return ""
 }
 
-// fit removes the entries that Warren refuses from doc, and reports the reasons.
-func (m *Migration) fit(ctx context.Context, doc object) error {
+// dropRefused removes the entries that Warren refuses from doc, and reports the reasons.
+func (m *Migration) dropRefused(ctx context.Context, doc object) error {
 	for {
 		err := m.New.API.Post(ctx, "/definitions?dry_run=true&strict=true", doc, nil)
 		if err == nil || client.Refused(err) != http.StatusBadRequest {
@@ -223,13 +223,13 @@ func (m *Migration) drop(doc object, refusal string) bool {
 	for i := range sections {
 		s := &sections[i]
 		list := doc[s.name].([]object)
-		at := slices.IndexFunc(list, func(e object) bool { return strings.HasPrefix(refusal, s.called(e)+": ") })
+		at := slices.IndexFunc(list, func(e object) bool { return strings.HasPrefix(refusal, s.describe(e)+": ") })
 		if at < 0 {
 			continue
 		}
 		e := list[at]
-		m.Say("%s: not taken: %s", s.called(e), strings.TrimPrefix(refusal, s.called(e)+": "))
-		doc[s.name] = slices.DeleteFunc(list, func(o object) bool { return s.called(o) == s.called(e) })
+		m.Say("%s: not taken: %s", s.describe(e), strings.TrimPrefix(refusal, s.describe(e)+": "))
+		doc[s.name] = slices.DeleteFunc(list, func(o object) bool { return s.describe(o) == s.describe(e) })
 		kind := strings.TrimSuffix(s.name, "s")
 		if kind == "queue" || kind == "exchange" {
 			doc["bindings"] = slices.DeleteFunc(doc["bindings"].([]object), func(b object) bool {

@@ -16,7 +16,7 @@ func (m *Migration) sayIgnored(old object) {
 		s := &sections[i]
 		for _, e := range entries(old, s.name) {
 			if m.wanted(old, s, e) {
-				all.add(warningsOf(s.name, e), func() string { return s.called(e) })
+				all.add(warningsOf(s.name, e), func() string { return s.describe(e) })
 			}
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestIgnoredKeysAreSaid(t *testing.T) {
+func TestIgnoredKeysAreReported(t *testing.T) {
 	var old object
 	err := json.Unmarshal([]byte(`{
 		"parameters": [

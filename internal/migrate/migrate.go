@@ -45,16 +45,16 @@ type Migration struct {
 
 type object = map[string]any
 
-// ErrLeft is returned if some messages are still at the source, or missing at the destination. Say was called with the
-// reasons.
-var ErrLeft = errors.New("not all messages have arrived; the lines above say which and why. " +
+// ErrIncomplete is returned if some messages are still at the source, or missing at the destination. Say was called
+// with the reasons.
+var ErrIncomplete = errors.New("not all messages have arrived; the lines above say which and why. " +
 	"Run this again when that has changed")
 
 const passes = 3 // over all queues, before giving up on queues that keep receiving messages
 
-// Circular reports whether Old and New are the same broker. Each broker has an ID, which is the same on all nodes of
+// SameBroker reports whether Old and New are the same broker. Each broker has an ID, which is the same on all nodes of
 // its cluster.
-func (m *Migration) Circular(ctx context.Context) bool {
+func (m *Migration) SameBroker(ctx context.Context) bool {
 	var ids [2]struct{ Value string }
 	for i, b := range []*Broker{m.Old, m.New} {
 		if b.API.Get(ctx, client.Path("global-parameters", "internal_cluster_id"), &ids[i]) != nil {
@@ -64,8 +64,8 @@ func (m *Migration) Circular(ctx context.Context) bool {
 	return ids[0].Value != "" && ids[0] == ids[1]
 }
 
-// Try reports what From would do, without changing anything.
-func (m *Migration) Try(ctx context.Context) error {
+// DryRun reports what From would do, without changing anything.
+func (m *Migration) DryRun(ctx context.Context) error {
 	if err := m.define(ctx, true); err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (m *Migration) Back(ctx context.Context) error { return m.messages(ctx, "ba
 // messages moves all ready messages from one broker to the other.
 func (m *Migration) messages(ctx context.Context, way string, from, to *Broker) error {
 	m = m.serialized()
-	if err := m.alone(ctx); err != nil {
+	if err := m.checkExclusive(ctx); err != nil {
 		return err
 	}
 	for _, b := range []*Broker{from, to} {
@@ -122,10 +122,10 @@ func (m *Migration) messages(ctx context.Context, way string, from, to *Broker) 
 			return fmt.Errorf("%s: %w", b.Name, err)
 		}
 	}
-	if err := m.turn(ctx, way, from, to); err != nil {
+	if err := m.restoreOrder(ctx, way, from, to); err != nil {
 		return err
 	}
-	t := m.newTrip(from, to)
+	t := m.newTransfer(from, to)
 	defer t.close()
 	if m.Follow {
 		return t.follow(ctx)
@@ -140,7 +140,7 @@ func (m *Migration) messages(ctx context.Context, way string, from, to *Broker) 
 		}
 	}
 	for at := range t.latest {
-		if t.said[at] == "" {
+		if t.reported[at] == "" {
 			t.fault(at, "messages keep coming: clients still publish at "+from.Name)
 		}
 	}
@@ -148,7 +148,7 @@ func (m *Migration) messages(ctx context.Context, way string, from, to *Broker) 
 }
 
 // follow makes passes until ctx ends.
-func (t *trip) follow(ctx context.Context) error {
+func (t *transfer) follow(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if _, err := t.all(ctx, nil); err != nil && ctx.Err() == nil {
 			return err
@@ -178,14 +178,14 @@ func (m *Migration) serialized() *Migration {
 	return &c
 }
 
-// alone returns an error if another migration is running.
-func (m *Migration) alone(ctx context.Context) error {
+// checkExclusive returns an error if another migration is running.
+func (m *Migration) checkExclusive(ctx context.Context) error {
 	var all []struct{ User, Name string }
 	if err := m.New.API.Get(ctx, "/connections?columns=user,name", &all); err != nil {
 		return err
 	}
 	for _, c := range all {
-		if c.User == ourUser {
+		if c.User == tempUser {
 			return fmt.Errorf("another migration is under way, by the connection %s", c.Name)
 		}
 	}
@@ -196,11 +196,11 @@ func (m *Migration) alone(ctx context.Context) error {
 // cluster, the vhost, and the queue if single queues were selected. The queue "" stands for all other queues.
 const directions = "migration"
 
-// turn preserves the order of messages in queues that were last moved in the opposite direction. If such a queue has
-// messages at both ends, the older messages are at the broker that is now the source. So the newer messages are first
-// moved from the destination to the end of the source queue.
-func (m *Migration) turn(ctx context.Context, way string, from, to *Broker) error {
-	last, ways, err := m.memory(ctx, directions)
+// restoreOrder preserves the order of messages in queues that were last moved in the opposite direction. If such a
+// queue has messages at both ends, the older messages are at the broker that is now the source. So the newer messages
+// are first moved from the destination to the end of the source queue.
+func (m *Migration) restoreOrder(ctx context.Context, way string, from, to *Broker) error {
+	last, ways, err := m.loadState(ctx, directions)
 	if err != nil {
 		return err
 	}
@@ -208,23 +208,23 @@ func (m *Migration) turn(ctx context.Context, way string, from, to *Broker) erro
 	if err != nil {
 		return err
 	}
-	other := make(map[place]bool)
+	other := make(map[queueID]bool)
 	for _, q := range all {
 		in, _ := ways[q.VHost].(object)
 		if before := cmp.Or(in[q.Name], in[""]); before != nil && before != way {
-			other[q.place] = true
+			other[q.queueID] = true
 		}
 	}
 	if len(other) > 0 {
-		t := m.newTrip(to, from)
-		t.turning = true
+		t := m.newTransfer(to, from)
+		t.reordering = true
 		_, err = t.all(ctx, other)
 		t.close()
 		if err != nil {
 			return err
 		}
-		if len(t.said) > 0 || t.missing > 0 {
-			return ErrLeft
+		if len(t.reported) > 0 || t.missing > 0 {
+			return ErrIncomplete
 		}
 	}
 	for _, q := range all {
@@ -238,8 +238,8 @@ func (m *Migration) turn(ctx context.Context, way string, from, to *Broker) erro
 	return m.New.API.Put(ctx, client.Path("global-parameters", directions), parameter)
 }
 
-// memory returns the value of a global parameter at Warren, and the parameter's member for the RabbitMQ cluster.
-func (m *Migration) memory(ctx context.Context, name string) (all, own object, err error) {
+// loadState returns the value of a global parameter at Warren, and the parameter's member for the RabbitMQ cluster.
+func (m *Migration) loadState(ctx context.Context, name string) (all, own object, err error) {
 	var old struct {
 		Name string `json:"cluster_name"`
 	}
@@ -267,14 +267,14 @@ func within(o object, name string) object {
 	return in
 }
 
-// A place identifies a queue in a broker.
-type place struct{ VHost, Name string }
+// A queueID identifies a queue in a broker.
+type queueID struct{ VHost, Name string }
 
-func (p place) String() string { return fmt.Sprintf("queue '%s' in vhost '%s'", p.Name, p.VHost) }
+func (p queueID) String() string { return fmt.Sprintf("queue '%s' in vhost '%s'", p.Name, p.VHost) }
 
 // A queue is a queue as described by the management API. The numbers may be some seconds old.
 type queue struct {
-	place
+	queueID
 	Type       string
 	Exclusive  bool
 	AutoDelete bool `json:"auto_delete"`
@@ -306,7 +306,7 @@ func (m *Migration) queues(ctx context.Context, b *Broker) ([]queue, error) {
 		return nil, fmt.Errorf("%s: %w", b.Name, err)
 	}
 	all = slices.DeleteFunc(all, func(q queue) bool {
-		return q.Name == ourQueue || m.Queues != nil && !m.Queues.MatchString(q.Name)
+		return q.Name == lockQueue || m.Queues != nil && !m.Queues.MatchString(q.Name)
 	})
 	slices.SortFunc(all, func(a, b queue) int {
 		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name))

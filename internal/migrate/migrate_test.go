@@ -159,12 +159,12 @@ func TestTransactions(t *testing.T) {
 		t.Fatalf("%d messages have arrived: %v\n%s", here.Ready("q"), err, said)
 	}
 	here.PutWith("", "q", amqp.Table{"x-transaction-id": "A", "x-transaction": "prepare"})
-	if err := m.Back(t.Context()); err != migrate.ErrLeft || old.Ready("q") != len(ids) {
+	if err := m.Back(t.Context()); err != migrate.ErrIncomplete || old.Ready("q") != len(ids) {
 		t.Errorf("%d messages are back: %v", old.Ready("q"), err)
 	}
 	says(t, said, "undecided transactions stay at this broker; the oldest is 'A' in vhost '/'")
 	old.PutWith("", "q", amqp.Table{"x-transaction-id": "C", "x-transaction": "prepare"})
-	if err := m.From(t.Context()); err != migrate.ErrLeft {
+	if err := m.From(t.Context()); err != migrate.ErrIncomplete {
 		t.Errorf("with an undecided transaction at the old broker: %v", err)
 	}
 }
@@ -181,18 +181,18 @@ func TestSubscriptions(t *testing.T) {
 	here.Must(err)
 	m, said, end := ends{guestAt + address(old), old.Addr, guestAt + address(here), "/"}.migration()
 	defer end()
-	if err := m.Back(t.Context()); err != migrate.ErrLeft || here.Ready("sub") != 1 {
+	if err := m.Back(t.Context()); err != migrate.ErrIncomplete || here.Ready("sub") != 1 {
 		t.Errorf("%d messages have stayed: %v", here.Ready("sub"), err)
 	}
 	says(t, said, "a subscription of the stream 'log', which cannot be migrated; its 1 messages stay")
 }
 
-// TestCircular checks that a migration from a broker to itself is detected.
-func TestCircular(t *testing.T) {
+// TestSameBroker checks that a migration from a broker to itself is detected.
+func TestSameBroker(t *testing.T) {
 	one, two := linktest.Start(t, "one"), linktest.Start(t, "two")
 	for _, old := range []*linktest.Site{one, two} {
 		m, _, end := ends{OldAPI: guestAt + address(old), NewAPI: guestAt + address(one)}.migration()
-		if got := m.Circular(t.Context()); got != (old == one) {
+		if got := m.SameBroker(t.Context()); got != (old == one) {
 			t.Errorf("from %s to %s is circular: %v", old.API.Where(), one.API.Where(), got)
 		}
 		end()
@@ -226,7 +226,7 @@ func (b *bench) all(t *testing.T) {
 
 	m, said := b.migration(t)
 	b.awaitStatistics(t)
-	old.Must(m.Try(t.Context()))
+	old.Must(m.DryRun(t.Context()))
 	says(t, said, "'log' in vhost '"+old.VHost+"': a stream with 1 ", "'s' of component 'shovel'",
 		"definitions to create: vhosts 1,", "'mine' in vhost '"+old.VHost+"': belongs to its connection",
 		"'plain' in vhost '"+old.VHost+"': 2 messages to move")
@@ -235,7 +235,7 @@ func (b *bench) all(t *testing.T) {
 		t.Errorf("a dry run has made the vhost: %v", err)
 	}
 
-	if err := m.From(t.Context()); !errors.Is(err, migrate.ErrLeft) {
+	if err := m.From(t.Context()); !errors.Is(err, migrate.ErrIncomplete) {
 		t.Fatal(err, said)
 	}
 	says(t, said, "definitions created: ",

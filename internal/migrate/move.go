@@ -16,8 +16,8 @@ import (
 const (
 	prefetch   = 1000
 	batchBytes = 64 << 20              // of the messages in memory, by the sizes known so far
-	askFirst   = 10 * time.Millisecond // first interval for asking about a queue's length
-	askAtMost  = 500 * time.Millisecond
+	pollMin    = 10 * time.Millisecond // first interval for asking about a queue's length
+	pollMax    = 500 * time.Millisecond
 	stuckAfter = 10 * time.Second // maximum time without a message while some are ready
 	countTime  = 5 * time.Second  // maximum wait until a broker's count shows confirmed or requeued messages
 
@@ -27,7 +27,7 @@ const (
 
 // A job is the migration of one queue.
 type job struct {
-	*trip
+	*transfer
 	*session
 	queue *queue
 
@@ -37,12 +37,12 @@ type job struct {
 	cancel context.CancelCauseFunc
 
 	// The numbers of the present pass:
-	total   uint64        // messages that were ready or kept at the start
-	arrived atomic.Uint64 // messages passed to the pump
-	moved   atomic.Uint64 // messages confirmed by the destination
-	bytes   int64         // of the bodies that have arrived
-	again   uint64        // messages with the redelivered flag
-	encoded uint64        // messages of encodedType
+	total       uint64        // messages that were ready or kept at the start
+	arrived     atomic.Uint64 // messages passed to the pump
+	moved       atomic.Uint64 // messages confirmed by the destination
+	bytes       int64         // of the bodies that have arrived
+	redelivered uint64        // messages with the redelivered flag
+	encoded     uint64        // messages of encodedType
 
 	largest  int  // size in bytes of the largest body that has arrived
 	returned bool // the latest message was link.OftenReturned
@@ -51,16 +51,16 @@ type job struct {
 }
 
 // move moves the messages that are ready in a queue when it is called, in order, and returns their number.
-func (t *trip) move(ctx context.Context, q *queue) (uint64, error) {
+func (t *transfer) move(ctx context.Context, q *queue) (uint64, error) {
 	// The first batch has a single message. If the destination refuses that message, or it is unreadable, no other
 	// message is requeued with it.
 	moved, err := t.attempt(ctx, q, 1)
-	var broken *brokenBatch
+	var broken *interruptedBatch
 	if !errors.As(err, &broken) || broken.size == 1 || ctx.Err() != nil {
 		return moved, err
 	}
 	// Nothing of that batch was published. Its messages go one by one, up to the message that cannot be read.
-	s, err := t.reach(ctx, q.VHost)
+	s, err := t.sessionFor(ctx, q.VHost)
 	if err != nil {
 		return moved, err
 	}
@@ -70,34 +70,34 @@ func (t *trip) move(ctx context.Context, q *queue) (uint64, error) {
 }
 
 // attempt does the work of move, until the first error. The first singles messages go one by one.
-func (t *trip) attempt(ctx context.Context, q *queue, singles int) (moved uint64, err error) {
-	s, err := t.reach(ctx, q.VHost)
+func (t *transfer) attempt(ctx context.Context, q *queue, singles int) (moved uint64, err error) {
+	s, err := t.sessionFor(ctx, q.VHost)
 	if err != nil {
 		return 0, err
 	}
-	j, resumed := t.blocked[q.place]
+	j, resumed := t.blocked[q.queueID]
 	if !resumed {
-		j = &job{trip: t, session: s}
+		j = &job{transfer: t, session: s}
 	}
 	j.queue = q
 	n, err := s.ready(q.Name)
 	n += j.pump.Unsettled()
 	if err != nil || n == 0 {
-		t.release(q.place)
+		t.release(q.queueID)
 		return 0, unlessDeleted(err)
 	}
 	before, err := j.destination(n)
-	if err != nil || t.turning && before.Messages == 0 {
+	if err != nil || t.reordering && before.Messages == 0 {
 		return 0, err
 	}
 	limits, err := j.limits(ctx)
 	if err != nil {
 		return 0, err
 	}
-	if t.turning {
+	if t.reordering {
 		t.Say("%s: went the other way last time. What is left there comes first, so that the order stays", q)
 	}
-	j.total, j.bytes, j.again, j.encoded = uint64(n), 0, 0, 0
+	j.total, j.bytes, j.redelivered, j.encoded = uint64(n), 0, 0, 0
 	j.arrived.Store(0)
 	j.moved.Store(0)
 	j.pump.Timeout = t.timeout(before.Consumers)
@@ -106,12 +106,12 @@ func (t *trip) attempt(ctx context.Context, q *queue, singles int) (moved uint64
 			return 0, err
 		}
 	}
-	err = j.bound(func() error { return j.moveBatches(limits, singles) })
+	err = j.withBinding(func() error { return j.moveBatches(limits, singles) })
 	moved = j.moved.Load()
-	delete(t.blocked, q.place)
+	delete(t.blocked, q.queueID)
 	switch {
 	case errors.Is(err, link.ErrRefused):
-		t.blocked[q.place] = j // closing its channel would requeue the messages that the job holds
+		t.blocked[q.queueID] = j // closing its channel would requeue the messages that the job holds
 		err = blocked(t.to.Name + " refuses a message, because the queue there is full or unavailable")
 	case err == nil, errors.As(err, new(blocked)), err == errStuck:
 		j.close()
@@ -143,12 +143,12 @@ func (r *returned) Unwrap() error { return r.error }
 
 // timeout returns how long a job waits for room in a queue with the given number of consumers. Meanwhile all other
 // queues wait too.
-func (t *trip) timeout(consumers int) time.Duration {
+func (t *transfer) timeout(consumers int) time.Duration {
 	switch {
 	case consumers == 0:
-		return askFirst // nobody makes room
+		return pollMin // nobody makes room
 	case t.Follow:
-		return askAtMost // the next pass comes soon
+		return pollMax // the next pass comes soon
 	}
 	return stuckAfter
 }
@@ -201,14 +201,14 @@ func (j *job) close() {
 	j.pump.To.Channel.Close()
 }
 
-// bound calls publish while the queue at the destination is bound to throughUs.
-func (j *job) bound(publish func() error) error {
-	err := j.dst.On(func(ch *amqp.Channel) error { return ch.QueueBind(j.queue.Name, "", throughUs, false, nil) })
+// withBinding calls publish while the queue at the destination is bound to throughUs.
+func (j *job) withBinding(publish func() error) error {
+	err := j.dst.On(func(ch *amqp.Channel) error { return ch.QueueBind(j.queue.Name, "", tempExchange, false, nil) })
 	if err != nil {
 		return err
 	}
 	err = publish()
-	if j.dst.On(func(ch *amqp.Channel) error { return ch.QueueUnbind(j.queue.Name, "", throughUs, nil) }) != nil {
+	if j.dst.On(func(ch *amqp.Channel) error { return ch.QueueUnbind(j.queue.Name, "", tempExchange, nil) }) != nil {
 		j.dst.Close() // forces a new exchange; else this queue would get the next queue's messages
 	}
 	return err
@@ -228,14 +228,14 @@ func (j *job) forward(in <-chan amqp.Delivery) error {
 func (j *job) address(d *amqp.Delivery, m *link.Message) bool {
 	j.arrived.Add(1)
 	if d.Redelivered {
-		j.again++
+		j.redelivered++
 	}
 	if d.Type == encodedType {
 		j.encoded++
 	}
 	j.bytes += int64(len(d.Body))
 	j.largest, j.returned = max(j.largest, len(d.Body)), link.OftenReturned(d)
-	m.Exchange, m.Key, m.Mandatory = throughUs, d.RoutingKey, true
+	m.Exchange, m.Key, m.Mandatory = tempExchange, d.RoutingKey, true
 	if _, cc := d.Headers["CC"]; d.Exchange == "" && d.RoutingKey == j.queue.Name && !cc {
 		m.Exchange = ""
 	}
@@ -254,7 +254,7 @@ func (j *job) verify(before amqp.Queue) error {
 	moved := int(j.moved.Load())
 	var now amqp.Queue
 	consumed := before.Consumers > 0
-	for end := time.Now().Add(countTime); ; time.Sleep(askFirst) {
+	for end := time.Now().Add(countTime); ; time.Sleep(pollMin) {
 		var err error
 		now, err = j.count(j.queue.Name)
 		if err != nil {
@@ -267,9 +267,9 @@ func (j *job) verify(before amqp.Queue) error {
 		}
 	}
 	text := fmt.Sprintf("%s: %d messages moved to %s, which has %d now", j.queue, moved, j.to.Name, now.Messages)
-	if j.again > 0 {
+	if j.redelivered > 0 {
 		text += fmt.Sprintf("; %d were delivered before, and may be there twice if an earlier run was broken off",
-			j.again)
+			j.redelivered)
 	}
 	if j.encoded > 0 {
 		text += fmt.Sprintf("; %d have a body in the encoding of AMQP 1.0", j.encoded)
@@ -280,7 +280,7 @@ func (j *job) verify(before amqp.Queue) error {
 		j.missing += uint64(missing)
 		j.Say("%s; %d are missing: they have expired, were duplicates or too many for the queue's limit, "+
 			"or a client took them", text, missing)
-	case j.Follow && j.touched[j.queue.place]: // avoids a line every second
+	case j.Follow && j.touched[j.queue.queueID]: // avoids a line every second
 		j.Progress(j.queue.String(), j.moved.Load(), j.total)
 	case missing > 0:
 		j.Say("%s; its consumers have taken the others", text)

@@ -14,12 +14,12 @@ const (
 	// A quorum queue of RabbitMQ reports its numbers every five seconds, before the API collects them.
 	quorumFreshAfter = 20 * time.Second
 
-	lookEvery    = time.Second
+	pollEvery    = time.Second
 	concludeTime = 2 * time.Minute // limit for counting after an interruption
 )
 
 // conclude compares the counts at the end, and reports the result. It returns ErrLeft unless all messages have arrived.
-func (t *trip) conclude(ctx context.Context) error {
+func (t *transfer) conclude(ctx context.Context) error {
 	t.close()
 	left, err := t.left(ctx)
 	if err != nil {
@@ -42,14 +42,14 @@ func (t *trip) conclude(ctx context.Context) error {
 	}
 	if t.missing > 0 || left+undecided+delayed > 0 {
 		t.Say("%s", text)
-		return ErrLeft
+		return ErrIncomplete
 	}
 	t.Say("%s; all have arrived", text)
 	return nil
 }
 
 // interrupted does the same as conclude after the end of Follow, which may have come in the middle of a pass.
-func (t *trip) interrupted(ctx context.Context) error {
+func (t *transfer) interrupted(ctx context.Context) error {
 	t.close()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), concludeTime)
 	defer cancel()
@@ -62,23 +62,24 @@ func (t *trip) interrupted(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if !t.moves(&q) || t.said[q.place] != "" {
+		if !t.moves(&q) || t.reported[q.queueID] != "" {
 			continue
 		}
-		if ok, err := t.leads(ctx, q.VHost); err != nil || !ok {
+		if ok, err := t.vhostExists(ctx, q.VHost); err != nil || !ok {
 			continue // conclude finds its messages
 		}
-		if behind, err := t.behind(ctx, &q); err != nil {
-			t.failed(q.place, err)
+		if behind, err := t.hasMessages(ctx, &q); err != nil {
+			t.failed(q.queueID, err)
 		} else if behind {
-			t.fault(q.place, "some messages are not moved yet")
+			t.fault(q.queueID, "some messages are not moved yet")
 		}
 	}
 	return t.conclude(ctx)
 }
 
-// behind reports whether q has messages to move. Unlike the numbers of the management API, the answer is up to date.
-func (t *trip) behind(ctx context.Context, q *queue) (bool, error) {
+// hasMessages reports whether q has messages to move. Unlike the numbers of the management API, the answer is up to
+// date.
+func (t *transfer) hasMessages(ctx context.Context, q *queue) (bool, error) {
 	if q.stream() {
 		j, err := t.openStream(ctx, q)
 		if j == nil {
@@ -87,7 +88,7 @@ func (t *trip) behind(ctx context.Context, q *queue) (bool, error) {
 		next, _ := j.pump.Position.Next()
 		return next <= j.last, nil
 	}
-	s, err := t.reach(ctx, q.VHost)
+	s, err := t.sessionFor(ctx, q.VHost)
 	if err != nil {
 		return false, err
 	}
@@ -96,8 +97,8 @@ func (t *trip) behind(ctx context.Context, q *queue) (bool, error) {
 }
 
 // left reports which messages are still at the source, and why. It returns the number of such queues.
-func (t *trip) left(ctx context.Context) (int, error) {
-	left := len(t.said)
+func (t *transfer) left(ctx context.Context) (int, error) {
+	left := len(t.reported)
 	var queues []queue
 	for began := time.Now(); ; {
 		var err error
@@ -110,7 +111,7 @@ func (t *trip) left(ctx context.Context) (int, error) {
 			break
 		}
 		select {
-		case <-time.After(lookEvery):
+		case <-time.After(pollEvery):
 		case <-ctx.Done():
 			return 0, ctx.Err()
 		}
@@ -123,7 +124,7 @@ func (t *trip) left(ctx context.Context) (int, error) {
 			if q.Messages+q.Letters == 0 {
 				continue
 			}
-		case q.Messages+q.Letters == 0 || t.said[q.place] != "":
+		case q.Messages+q.Letters == 0 || t.reported[q.queueID] != "":
 			continue
 		case q.Exclusive:
 			t.Say("%s: belongs to its connection; its %d messages stay", q, q.Messages)
@@ -152,11 +153,11 @@ func (t *trip) left(ctx context.Context) (int, error) {
 
 // mayBeOutdated reports whether the management API may show messages in q only because its numbers are older than the
 // last move. waited is the time since then.
-func (t *trip) mayBeOutdated(q *queue, waited time.Duration) bool {
-	if q.Messages == 0 || q.Exclusive || q.stream() || q.Subscription != nil || t.said[q.place] != "" {
+func (t *transfer) mayBeOutdated(q *queue, waited time.Duration) bool {
+	if q.Messages == 0 || q.Exclusive || q.stream() || q.Subscription != nil || t.reported[q.queueID] != "" {
 		return false
 	}
-	if q.Type == "quorum" && t.from == t.Old && t.touched[q.place] {
+	if q.Type == "quorum" && t.from == t.Old && t.touched[q.queueID] {
 		return waited < quorumFreshAfter
 	}
 	return waited < freshAfter
@@ -164,7 +165,7 @@ func (t *trip) mayBeOutdated(q *queue, waited time.Duration) bool {
 
 // undecided reports the transactions whose messages wait at the source, and returns their number. These messages are in
 // no queue yet, and RabbitMQ could not hold them until the decision.
-func (t *trip) undecided(ctx context.Context) (int, error) {
+func (t *transfer) undecided(ctx context.Context) (int, error) {
 	if t.Queues != nil {
 		return 0, nil
 	}
@@ -190,7 +191,7 @@ func (t *trip) undecided(ctx context.Context) (int, error) {
 
 // delayed reports the exchanges at the source that hold delayed messages, and returns their number. These messages are
 // in no queue yet.
-func (t *trip) delayed(ctx context.Context) (n int, err error) {
+func (t *transfer) delayed(ctx context.Context) (n int, err error) {
 	if t.Queues != nil {
 		return 0, nil
 	}

@@ -98,7 +98,7 @@ func (j *job) awaitRoom(l *limits) (int, error) {
 		size = j.bytes / int64(max(j.arrived.Load(), 1))
 	}
 	end := time.Now().Add(j.pump.Timeout)
-	for wait := askFirst; ; wait = min(2*wait, askAtMost) {
+	for wait := pollMin; ; wait = min(2*wait, pollMax) {
 		there, err := j.count(j.queue.Name)
 		if err != nil {
 			return 0, err

@@ -13,23 +13,23 @@ import (
 // A session is the pair of connections to a vhost at both ends.
 type session struct {
 	src, dst *link.Conn
-	look     *amqp.Channel // for queries at src
+	queries  *amqp.Channel // for queries at src
 	closed   chan struct{} // closed at the end of close
 }
 
 const (
-	// throughUs is a fanout exchange at the destination. It is bound to one queue at a time, so that messages keep
+	// tempExchange is a fanout exchange at the destination. It is bound to one queue at a time, so that messages keep
 	// their routing keys and reach only that queue.
-	throughUs = "migrated"
-	ourQueue  = "mqctl-migration" // exclusive queue at Warren: excludes a second migration of the vhost
+	tempExchange = "migrated"
+	lockQueue    = "mqctl-migration" // exclusive queue at Warren: excludes a second migration of the vhost
 
 	// After an interruption the destination has this long to answer. A broker with an alarm does not answer at all.
 	interruptTime = 10 * time.Second
 )
 
-// reach returns the session for a vhost. It connects if necessary, also after a connection has failed. It then ends the
-// sessions of other vhosts unless they have blocked jobs.
-func (t *trip) reach(ctx context.Context, vhost string) (*session, error) {
+// sessionFor returns the session for a vhost. It connects if necessary, also after a connection has failed. It then
+// ends the sessions of other vhosts unless they have blocked jobs.
+func (t *transfer) sessionFor(ctx context.Context, vhost string) (*session, error) {
 	s, again := t.sessions[vhost]
 	if again && !s.src.IsClosed() && !s.dst.IsClosed() {
 		return s, nil
@@ -43,7 +43,7 @@ func (t *trip) reach(ctx context.Context, vhost string) (*session, error) {
 	}
 	for name := range t.sessions {
 		if !needed[name] {
-			t.leave(name)
+			t.closeSession(name)
 		}
 	}
 	s = &session{closed: make(chan struct{})}
@@ -57,7 +57,7 @@ func (t *trip) reach(ctx context.Context, vhost string) (*session, error) {
 
 // connect opens the connections of s. again means that Warren may not have noticed yet that the previous connections
 // have ended.
-func (t *trip) connect(ctx context.Context, s *session, vhost string, again bool) (err error) {
+func (t *transfer) connect(ctx context.Context, s *session, vhost string, again bool) (err error) {
 	s.src, err = t.from.open(ctx, vhost)
 	if err != nil {
 		return t.unreachable(t.from, vhost, err)
@@ -85,9 +85,9 @@ func (t *trip) connect(ctx context.Context, s *session, vhost string, again bool
 	if t.from == t.New {
 		warren = s.src
 	}
-	for end := time.Now().Add(countTime); ; time.Sleep(askFirst) {
+	for end := time.Now().Add(countTime); ; time.Sleep(pollMin) {
 		err = warren.On(func(ch *amqp.Channel) error {
-			_, err := ch.QueueDeclare(ourQueue, false, true, true, false, nil)
+			_, err := ch.QueueDeclare(lockQueue, false, true, true, false, nil)
 			return err
 		})
 		if link.Code(err) != amqp.ResourceLocked {
@@ -103,22 +103,22 @@ func (t *trip) connect(ctx context.Context, s *session, vhost string, again bool
 	}
 	return s.dst.On(func(ch *amqp.Channel) error {
 		// Delete it first, as a run that was killed may have left it with a binding.
-		if err := ch.ExchangeDelete(throughUs, false, false); err != nil {
+		if err := ch.ExchangeDelete(tempExchange, false, false); err != nil {
 			return err
 		}
-		return ch.ExchangeDeclare(throughUs, amqp.ExchangeFanout, false, false, false, false, nil)
+		return ch.ExchangeDeclare(tempExchange, amqp.ExchangeFanout, false, false, false, false, nil)
 	})
 }
 
 // unreachable returns the error for a vhost that cannot be opened, and remembers the error for the vhost's other
 // queues.
-func (t *trip) unreachable(b *Broker, vhost string, cause error) error {
+func (t *transfer) unreachable(b *Broker, vhost string, cause error) error {
 	t.down[vhost] = fmt.Errorf("%s: %s", b.Name, link.Reason(cause))
 	return t.down[vhost]
 }
 
-// leave ends the session of a vhost, and its blocked jobs.
-func (t *trip) leave(vhost string) {
+// closeSession ends the session of a vhost, and its blocked jobs.
+func (t *transfer) closeSession(vhost string) {
 	for at := range t.blocked {
 		if at.VHost == vhost {
 			t.release(at)
@@ -129,9 +129,9 @@ func (t *trip) leave(vhost string) {
 }
 
 // close ends all sessions.
-func (t *trip) close() {
+func (t *transfer) close() {
 	for vhost := range t.sessions {
-		t.leave(vhost)
+		t.closeSession(vhost)
 	}
 }
 
@@ -139,7 +139,7 @@ func (s *session) close() {
 	defer close(s.closed)
 	if s.dst != nil {
 		// If this fails, the next run deletes the exchange.
-		s.dst.On(func(ch *amqp.Channel) error { return ch.ExchangeDelete(throughUs, false, false) })
+		s.dst.On(func(ch *amqp.Channel) error { return ch.ExchangeDelete(tempExchange, false, false) })
 		s.dst.Close()
 	}
 	if s.src != nil {
@@ -149,21 +149,21 @@ func (s *session) close() {
 
 // ready returns the number of ready messages in a queue at the source.
 func (s *session) ready(name string) (int, error) {
-	if s.look == nil || s.look.IsClosed() {
+	if s.queries == nil || s.queries.IsClosed() {
 		ch, err := s.src.Channel()
 		if err != nil {
 			return 0, err
 		}
-		s.look = ch
+		s.queries = ch
 	}
-	q, err := s.look.QueueDeclarePassive(name, false, false, false, false, nil)
+	q, err := s.queries.QueueDeclarePassive(name, false, false, false, false, nil)
 	return q.Messages, err
 }
 
 // awaitReady waits a limited time until a queue at the source has n ready messages again. A broker requeues the
 // deliveries of a connection a moment after its end.
 func (s *session) awaitReady(ctx context.Context, name string, n int) {
-	for end := time.Now().Add(countTime); ctx.Err() == nil && time.Now().Before(end); time.Sleep(askFirst) {
+	for end := time.Now().Add(countTime); ctx.Err() == nil && time.Now().Before(end); time.Sleep(pollMin) {
 		if ready, err := s.ready(name); err != nil || ready >= n {
 			return
 		}

@@ -27,7 +27,7 @@ const (
 	saveEvery = time.Second
 )
 
-var errSilent = errors.New("a stream; its messages do not come")
+var errNoDeliveries = errors.New("a stream; its messages do not come")
 
 // A streamJob copies the messages of a stream that earlier jobs have not copied.
 type streamJob struct {
@@ -40,8 +40,8 @@ type streamJob struct {
 
 // openStream returns the job for a stream, with the position at which the copying goes on. It returns nil if the stream
 // is empty or gone.
-func (t *trip) openStream(ctx context.Context, q *queue) (*streamJob, error) {
-	s, err := t.reach(ctx, q.VHost)
+func (t *transfer) openStream(ctx context.Context, q *queue) (*streamJob, error) {
+	s, err := t.sessionFor(ctx, q.VHost)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func (t *trip) openStream(ctx context.Context, q *queue) (*streamJob, error) {
 	if err != nil {
 		return nil, unlessDeleted(err)
 	}
-	j := &streamJob{job: job{trip: t, session: s, queue: q, total: uint64(n)}, savedAt: time.Now()}
+	j := &streamJob{job: job{transfer: t, session: s, queue: q, total: uint64(n)}, savedAt: time.Now()}
 	var found bool
 	j.last, found, err = j.lastChunk(ctx)
 	if !found {
@@ -67,7 +67,7 @@ func (t *trip) openStream(ctx context.Context, q *queue) (*streamJob, error) {
 
 // copyStream copies the messages that a stream has when it is called, in order, and returns their number. The messages
 // also stay at the source.
-func (t *trip) copyStream(ctx context.Context, q *queue) (copied uint64, err error) {
+func (t *transfer) copyStream(ctx context.Context, q *queue) (copied uint64, err error) {
 	j, err := t.openStream(ctx, q)
 	if j == nil {
 		return 0, err
@@ -86,17 +86,17 @@ func (t *trip) copyStream(ctx context.Context, q *queue) (copied uint64, err err
 	if err != nil {
 		return 0, err
 	}
-	err = j.bound(j.copy)
+	err = j.withBinding(j.copy)
 	j.close()
 	j.passing.Wait()
 	if err == nil && j.silent {
-		err = errSilent
+		err = errNoDeliveries
 	}
 	copied = j.moved.Load()
 	if copied == 0 {
 		return 0, err
 	}
-	if !t.Follow || !t.touched[q.place] { // avoids a line every second
+	if !t.Follow || !t.touched[q.queueID] { // avoids a line every second
 		t.Say("%s: a stream; %d messages copied to %s, where they have new offsets", q, copied, t.to.Name)
 	}
 	return copied, errors.Join(err, j.save(ctx))
@@ -104,7 +104,7 @@ func (t *trip) copyStream(ctx context.Context, q *queue) (copied uint64, err err
 
 // lastChunk returns the offset at which the last chunk begins. found is false if the stream is empty.
 func (j *streamJob) lastChunk(ctx context.Context) (offset int64, found bool, err error) {
-	wait, silence := stuckAfter, errSilent
+	wait, silence := stuckAfter, errNoDeliveries
 	if j.total == 0 { // RabbitMQ's count is some seconds old
 		wait, silence = tailTime, nil
 	}
@@ -112,7 +112,7 @@ func (j *streamJob) lastChunk(ctx context.Context) (offset int64, found bool, er
 		if err := ch.Qos(1, 0, false); err != nil {
 			return err
 		}
-		in, err := ch.Consume(j.queue.Name, ourUser, false, false, false, false, amqp.Table{link.OffsetKey: "last"})
+		in, err := ch.Consume(j.queue.Name, tempUser, false, false, false, false, amqp.Table{link.OffsetKey: "last"})
 		if err != nil {
 			return err
 		}
@@ -136,18 +136,18 @@ func (j *streamJob) lastChunk(ctx context.Context) (offset int64, found bool, er
 // copy copies the messages from the position on, up to the end of the last chunk.
 func (j *streamJob) copy() error {
 	next, _ := j.pump.Position.Next()
-	in, err := j.source.Consume(j.queue.Name, ourUser, false, false, false, false, amqp.Table{link.OffsetKey: next})
+	in, err := j.source.Consume(j.queue.Name, tempUser, false, false, false, false, amqp.Table{link.OffsetKey: next})
 	if err != nil {
 		return err
 	}
 	out := make(chan amqp.Delivery)
-	j.passing.Go(func() { j.pass(j.during, in, out, next) }) // ends behind the last chunk, or with the job
+	j.passing.Go(func() { j.forwardRange(j.during, in, out, next) }) // ends behind the last chunk, or with the job
 	return j.forward(out)
 }
 
-// pass passes messages on, from the offset next, and closes out at the end. It gives up if the source stops delivering
-// before the end, as RabbitMQ may do when retention overtakes a consumer.
-func (j *streamJob) pass(ctx context.Context, in <-chan amqp.Delivery, out chan<- amqp.Delivery, next int64) {
+// forwardRange passes messages on, from the offset next, and closes out at the end. It gives up if the source stops
+// delivering before the end, as RabbitMQ may do when retention overtakes a consumer.
+func (j *streamJob) forwardRange(ctx context.Context, in <-chan amqp.Delivery, out chan<- amqp.Delivery, next int64) {
 	defer close(out)
 	look := time.NewTicker(stuckAfter)
 	defer look.Stop()
@@ -183,7 +183,7 @@ func (j *streamJob) pass(ctx context.Context, in <-chan amqp.Delivery, out chan<
 
 // offsets returns the value of the parameter offsets, and its part for the stream's vhost.
 func (j *streamJob) offsets(ctx context.Context) (all, own object, err error) {
-	all, own, err = j.memory(ctx, offsets)
+	all, own, err = j.loadState(ctx, offsets)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -134,7 +134,7 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	if err := m.openLog(join); err != nil {
 		return m.podRefusal(err)
 	}
-	if len(join) > 0 && m.settings.ByPods() {
+	if len(join) > 0 && m.settings.ByKubernetes() {
 		m.replaceFormer(m.ctx, join)
 	}
 	if err := m.openGroup(founds, join); err != nil {

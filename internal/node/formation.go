@@ -23,7 +23,7 @@ func (m *member) form(ctx context.Context) (founds bool, join []cluster.ID, err 
 	if m.net.Self().Cluster != (cluster.ID{}) {
 		return false, nil, nil
 	}
-	if len(m.membership.Join) == 0 && !m.settings.Looks() {
+	if len(m.membership.Join) == 0 && !m.settings.Discovers() {
 		return true, nil, nil
 	}
 	logged, failures := "", 0
@@ -35,7 +35,7 @@ func (m *member) form(ctx context.Context) (founds bool, join []cluster.ID, err 
 			founds, join, why = m.findCluster(ctx, p)
 		} else {
 			failures++
-			if m.settings.ByPods() && failures > m.settings.Patience {
+			if m.settings.ByKubernetes() && failures > m.settings.RetryLimit {
 				return false, nil, why // continuing alone would create a second cluster
 			}
 		}
@@ -52,7 +52,7 @@ func (m *member) form(ctx context.Context) (founds bool, join []cluster.ID, err 
 		select {
 		case <-ctx.Done():
 			return false, nil, context.Cause(ctx)
-		case <-time.After(time.Duration(m.settings.Pause) * time.Millisecond):
+		case <-time.After(time.Duration(m.settings.RetryInterval) * time.Millisecond):
 		}
 	}
 }

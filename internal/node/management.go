@@ -114,4 +114,4 @@ func (n *Node) Listeners() (out []status.Listener) {
 }
 
 // LogFiles implements mgmt.Host.
-func (n *Node) LogFiles() []string { return n.logs.Places() }
+func (n *Node) LogFiles() []string { return n.logs.Destinations() }

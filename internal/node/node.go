@@ -150,8 +150,8 @@ func Start(ctx context.Context, cfg *config.Config, logs *logging.Log) (*Node, e
 // announce logs that the node is ready, in the words that start scripts and tests wait for.
 func (n *Node) announce() {
 	if n.api.Load() != nil {
-		plugins := strings.Join(rabbitmq.Built, "\n * ")
-		n.log.Info(fmt.Sprintf("Server startup complete; %d plugins started.\n * %s", len(rabbitmq.Built), plugins))
+		plugins := strings.Join(rabbitmq.BuiltinPlugins, "\n * ")
+		n.log.Info(fmt.Sprintf("Server startup complete; %d plugins started.\n * %s", len(rabbitmq.BuiltinPlugins), plugins))
 	}
 }
 

@@ -50,7 +50,7 @@ func newMembers(t *testing.T, count int) []*testMember {
 		cfg.NodeName = fmt.Sprintf("%d@test", i)
 		cfg.Cluster = config.Cluster{
 			Secret: "a secret of the tests alone", Listen: seeds[i], TLS: config.ClusterSecretTLS,
-			Role: config.DiskNode, Seeds: seeds, Size: count, Pause: 20,
+			Role: config.DiskNode, Seeds: seeds, Size: count, RetryInterval: 20,
 		}
 		must(t, membership{Role: config.DiskNode}.write(cfg.DataDir))
 		all = append(all, &testMember{t: t, cfg: cfg})

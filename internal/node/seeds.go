@@ -37,7 +37,7 @@ func (s *seedSearch) found(addresses []string) int {
 
 // findSeeds discovers the addresses of other nodes: those that the operator has named, and those from the settings.
 func (m *member) findSeeds(ctx context.Context, s *seedSearch) (seeds, error) {
-	if m.settings.ByPods() {
+	if m.settings.ByKubernetes() {
 		return m.pods(ctx, s)
 	}
 	entries := slices.Concat(m.membership.Join, m.settings.Seeds)
@@ -48,7 +48,7 @@ func (m *member) findSeeds(ctx context.Context, s *seedSearch) (seeds, error) {
 	p, same := seeds{addresses: found, founder: found[0], least: m.settings.Size}, s.found(found)
 	if m.settings.ByDNS() && inPod() && m.net.Self().Cluster == (cluster.ID{}) {
 		founder, err := cluster.FirstOf(ctx, net.DefaultResolver, found, m.settings.Pods.First)
-		if err == nil || same < m.settings.Patience { // some networks never answer reverse lookups
+		if err == nil || same < m.settings.RetryLimit { // some networks never answer reverse lookups
 			p.founder, p.unsure = founder, err
 		}
 	}
@@ -83,7 +83,7 @@ func (m *member) pods(ctx context.Context, s *seedSearch) (p seeds, err error) {
 	}
 	p.least = max(m.settings.Size, len(pods))/2 + 1
 	// The second pod may not be started until this one is ready.
-	if s.found(p.addresses) >= m.settings.Patience && len(pods) == 1 {
+	if s.found(p.addresses) >= m.settings.RetryLimit && len(pods) == 1 {
 		p.least = 1
 	}
 	return p, nil

@@ -106,7 +106,7 @@ func TestSecondClusterOfTwoNodes(t *testing.T) {
 func TestSizeHintPreventsSecondCluster(t *testing.T) {
 	needsClusters(t)
 	others, cfg := loseFounder(t, several(t, 3))
-	cfg.Cluster.Pause = 50
+	cfg.Cluster.RetryInterval = 50
 	first, started := stopped(t, cfg), make(chan error, 1)
 	go func() { started <- first.StartApp() }() // ends with the node
 	awaitLog(t, first, "1 of 3 nodes are there")

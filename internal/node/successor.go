@@ -19,7 +19,7 @@ var errForgotten = errors.New("the cluster has forgotten this node while it was 
 // podRefusal returns errForgotten if err means that this node was removed and it is discovered as a pod. Otherwise it
 // returns err.
 func (m *member) podRefusal(err error) error {
-	if m.settings.ByPods() && errors.Is(err, consensus.Removed(m.net.Self().Node)) {
+	if m.settings.ByKubernetes() && errors.Is(err, consensus.Removed(m.net.Self().Node)) {
 		return errForgotten
 	}
 	return err

@@ -15,23 +15,23 @@ const writeSize = 64 << 10
 // worthwhile. Its slots are written in order and then again from the start, so that message n is in slot n modulo their
 // number.
 type batch struct {
-	buf   []byte
-	end   []int // end of each slot in buf
-	body  []int // start of each slot's body in buf
-	worth []int // total number of deliveries for all slots before i; has an extra element at the end
+	buf              []byte
+	end              []int // end of each slot in buf
+	body             []int // start of each slot's body in buf
+	deliveriesBefore []int // total number of deliveries for all slots before i; has an extra element at the end
 
-	stamps  int    // size of the prefix (number and time) of bodies: 0, 8 or 16 bytes
-	most    int    // number of slots in about writeSize bytes
-	counter int    // bytes from the value of Config.Counter to the body; 0: there is none
-	period  uint64 // Config.Period
+	prefixBytes int    // size of the prefix (number and time) of bodies: 0, 8 or 16 bytes
+	most        int    // number of slots in about writeSize bytes
+	counter     int    // bytes from the value of Config.Counter to the body; 0: there is none
+	period      uint64 // Config.Period
 }
 
-// stampSize returns the size of the prefix, a message number and a timestamp, in a body of the given size.
-func stampSize(bodySize int) int { return min(bodySize/8*8, 16) }
+// prefixSize returns the size of the prefix, a message number and a timestamp, in a body of the given size.
+func prefixSize(bodySize int) int { return min(bodySize/8*8, 16) }
 
 // newBatch encodes the publishes of one producer, for channel 1.
 func newBatch(c *Config, routes []route, frameMax int) *batch {
-	b := &batch{worth: []int{0}, stamps: stampSize(c.BodySize), period: c.Period}
+	b := &batch{deliveriesBefore: []int{0}, prefixBytes: prefixSize(c.BodySize), period: c.Period}
 	header, behind := contentHeader(c)
 	if c.Counter != "" {
 		b.counter = 8 + behind + frameTail + frameHead
@@ -51,7 +51,7 @@ func newBatch(c *Config, routes []route, frameMax int) *batch {
 				rest = rest[n:]
 			}
 			b.end = append(b.end, len(b.buf))
-			b.worth = append(b.worth, b.worth[len(b.worth)-1]+len(r.queues))
+			b.deliveriesBefore = append(b.deliveriesBefore, b.deliveriesBefore[len(b.deliveriesBefore)-1]+len(r.queues))
 		}
 	}
 	b.most = max(1, writeSize/(len(b.buf)/len(b.end)))
@@ -83,8 +83,8 @@ func contentHeader(c *Config) (h []byte, behind int) {
 // slots returns the number of slots.
 func (b *batch) slots() int { return len(b.end) }
 
-// stamp writes consecutive message numbers, beginning with id, and one time into k slots from pos.
-func (b *batch) stamp(pos, k int, id uint64, at int64) {
+// writePrefixes writes consecutive message numbers, beginning with id, and one time into k slots from pos.
+func (b *batch) writePrefixes(pos, k int, id uint64, at int64) {
 	if b.counter > 0 {
 		for i, o := range b.body[pos : pos+k] {
 			n := id + uint64(i)
@@ -94,11 +94,11 @@ func (b *batch) stamp(pos, k int, id uint64, at int64) {
 			binary.BigEndian.PutUint64(b.buf[o-b.counter:], n)
 		}
 	}
-	if b.stamps == 0 {
+	if b.prefixBytes == 0 {
 		return
 	}
 	for i, o := range b.body[pos : pos+k] {
-		body := b.buf[o : o+b.stamps]
+		body := b.buf[o : o+b.prefixBytes]
 		binary.BigEndian.PutUint64(body, id+uint64(i))
 		if len(body) == 16 {
 			binary.BigEndian.PutUint64(body[8:], uint64(at))
@@ -116,4 +116,6 @@ func (b *batch) bytes(pos, k int) []byte {
 }
 
 // deliveries returns the number of deliveries that k slots from pos cause.
-func (b *batch) deliveries(pos, k int) int64 { return int64(b.worth[pos+k] - b.worth[pos]) }
+func (b *batch) deliveries(pos, k int) int64 {
+	return int64(b.deliveriesBefore[pos+k] - b.deliveriesBefore[pos])
+}

@@ -22,10 +22,10 @@ const (
 // A conn is a client connection. It is set up with call. Afterwards one goroutine reads from nc, and writes go to nc
 // directly.
 type conn struct {
-	nc       net.Conn
-	forget   func() bool // cancels the closing of nc at the end of the context
-	frameMax int         // negotiated, in bytes
-	server   amqp.Table
+	nc          net.Conn
+	cancelClose func() bool // cancels the closing of nc at the end of the context
+	frameMax    int         // negotiated, in bytes
+	server      amqp.Table
 
 	buf  []byte
 	r, w int // buf[r:w] has been read but not consumed
@@ -42,7 +42,7 @@ func connect(ctx context.Context, e Endpoint, i int) (*conn, error) {
 	if e.TLS != nil {
 		c.nc = tls.Client(socket, e.TLS)
 	}
-	c.forget = context.AfterFunc(ctx, func() { socket.Close() })
+	c.cancelClose = context.AfterFunc(ctx, func() { socket.Close() })
 	return c, nil
 }
 
@@ -245,7 +245,7 @@ func (c *conn) close() error {
 
 // drop closes the socket without a handshake.
 func (c *conn) drop() {
-	c.forget()
+	c.cancelClose()
 	c.nc.Close()
 }
 

@@ -15,7 +15,7 @@ type consumer struct {
 	c       *conn
 	started chan struct{} // closed when the broker has confirmed all consumers
 
-	board board // for scan.latency
+	shared sharedHistogram // for scan.latency
 
 	// Owned by the consumer's goroutine until the end of the run.
 	scan scanner
@@ -29,7 +29,7 @@ func openConsumer(ctx context.Context, r *run, id int) (*consumer, error) {
 		return nil, err
 	}
 	k := &consumer{run: r, id: id, c: c, started: make(chan struct{})}
-	k.scan.ackEvery, k.scan.stamps = cfg.AckEvery, stampSize(cfg.BodySize)
+	k.scan.ackEvery, k.scan.prefixBytes = cfg.AckEvery, prefixSize(cfg.BodySize)
 	for i, q := range share(id, cfg.Consumers, cfg.Queues) {
 		ch := amqp.ChannelID(i + 1)
 		if err := c.channel(ch); err != nil {
@@ -65,7 +65,7 @@ func (k *consumer) consume() error {
 	if err := k.sendAcks(); err != nil {
 		return err
 	}
-	return k.goodbye()
+	return k.closeGracefully()
 }
 
 // receive reads and acknowledges deliveries until all subscriptions have ended or the connection fails.
@@ -87,7 +87,7 @@ func (k *consumer) receive() error {
 			return fmt.Errorf("perf: a frame of more than %d bytes", len(buf))
 		}
 		have = copy(buf, buf[used:have])
-		k.board.show(&k.run.asked, &k.scan.latency)
+		k.shared.publish(&k.run.requests, &k.scan.latency)
 		if err := k.sendAcks(); err != nil {
 			return err
 		}
@@ -104,9 +104,9 @@ func (k *consumer) receive() error {
 	return nil
 }
 
-// goodbye closes the channels and then the connection. When it returns, the broker has processed the last
+// closeGracefully closes the channels and then the connection. When it returns, the broker has processed the last
 // acknowledgements.
-func (k *consumer) goodbye() error {
+func (k *consumer) closeGracefully() error {
 	for i := range k.scan.subs {
 		ch := amqp.ChannelID(i + 1)
 		if _, err := call[*amqp.ChannelCloseOk](k.c, ch, &amqp.ChannelClose{ReplyCode: 200}); err != nil {

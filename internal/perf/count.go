@@ -11,7 +11,7 @@ import (
 const countEvery = 20 * time.Millisecond
 
 // Count declares a durable queue, and calls check with the number of messages until check returns true.
-func Count(ctx context.Context, e Endpoint, queue string, look func(n int64) (enough bool, err error)) error {
+func Count(ctx context.Context, e Endpoint, queue string, check func(n int64) (enough bool, err error)) error {
 	c, err := dialChannel(ctx, e, 0)
 	if err != nil {
 		return err
@@ -22,7 +22,7 @@ func Count(ctx context.Context, e Endpoint, queue string, look func(n int64) (en
 		if err != nil {
 			return err
 		}
-		if enough, err := look(int64(ok.MessageCount)); enough || err != nil {
+		if enough, err := check(int64(ok.MessageCount)); enough || err != nil {
 			return err
 		}
 		if err := sleep(ctx, countEvery); err != nil {

@@ -9,7 +9,7 @@ import (
 // declare creates queues, exchange and bindings, after deleting old ones.
 func (r *run) declare(c *conn) error {
 	cfg := &r.cfg
-	if cfg.UseThere {
+	if cfg.UseExisting {
 		return nil
 	}
 	if err := r.delete(c); err != nil {

@@ -10,12 +10,12 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// Kept is the prefix of the queues that KeepQueues declares, as in Config.Queue.
-const Kept = "perf-idle"
+// IdlePrefix is the prefix of the queues that KeepQueues declares, as in Config.Queue.
+const IdlePrefix = "perf-idle"
 
-// KeepQueues declares n durable, empty queues and leaves them in the broker. The declarations are distributed over all
-// addresses.
-func KeepQueues(ctx context.Context, e Endpoint, n int) error {
+// DeclareIdleQueues declares n durable, empty queues and leaves them in the broker. The declarations are distributed
+// over all addresses.
+func DeclareIdleQueues(ctx context.Context, e Endpoint, n int) error {
 	for i := range e.Addrs {
 		c, err := dialChannel(ctx, e, i)
 		if err != nil {
@@ -34,9 +34,9 @@ const (
 	probeExpires   = "10000"         // ms; then the queues are empty again
 )
 
-// Serving publishes a persistent message to each of the queues of KeepQueues, and returns when every queue has
+// AwaitServing publishes a persistent message to each of the queues of KeepQueues, and returns when every queue has
 // confirmed one. Unconfirmed messages are published again. All messages expire after 10 seconds.
-func Serving(ctx context.Context, e Endpoint, n int) error {
+func AwaitServing(ctx context.Context, e Endpoint, n int) error {
 	c, err := dialChannel(ctx, e, 0)
 	if err != nil {
 		return err

@@ -160,10 +160,10 @@ func (b *fakeBroker) publish(queue string, body []byte) {
 // TestExactness checks that the Result counts each kind of mistake of the broker.
 func TestExactness(t *testing.T) {
 	for _, tt := range []struct {
-		name                        string
-		fault                       func(n int) (int, string)
-		missing, duplicates, strays int64
-		arrived                     int64
+		name                            string
+		fault                           func(n int) (int, string)
+		missing, duplicates, unexpected int64
+		arrived                         int64
 	}{
 		{"all right", nil, 0, 0, 0, 500},
 		{"one lost", func(n int) (int, string) {
@@ -194,16 +194,16 @@ func TestExactness(t *testing.T) {
 			b.fault = tt.fault
 			res, err := Run(t.Context(), Config{
 				Endpoint: Endpoint{Addrs: []string{b.addr}}, Producers: 1, Consumers: 2, Queues: 2, BodySize: 32,
-				Messages: 500, AckEvery: 10, Prefetch: 100, Window: 50, Patience: 5 * time.Second,
+				Messages: 500, AckEvery: 10, Prefetch: 100, Window: 50, IdleTimeout: 5 * time.Second,
 			})
 			if err != nil {
 				t.Fatal(err)
 			}
 			if res.Sent != 500 || res.Missing != tt.missing || res.Duplicates != tt.duplicates ||
-				res.Strays != tt.strays || res.Arrived != tt.arrived {
+				res.Unexpected != tt.unexpected || res.Arrived != tt.arrived {
 				t.Errorf("%d sent, %d arrived, %d missing, %d twice, %d astray, want 500, %d, %d, %d, %d",
-					res.Sent, res.Arrived, res.Missing, res.Duplicates, res.Strays,
-					tt.arrived, tt.missing, tt.duplicates, tt.strays)
+					res.Sent, res.Arrived, res.Missing, res.Duplicates, res.Unexpected,
+					tt.arrived, tt.missing, tt.duplicates, tt.unexpected)
 			}
 			if exact := tt.fault == nil; res.Exact() != exact {
 				t.Errorf("exact: %v, want %v", res.Exact(), exact)

@@ -25,7 +25,7 @@ func Connections(ctx context.Context, e Endpoint, n int, measure func() error) e
 		}
 	}()
 	var next atomic.Int64
-	err := atOnce(openers, func() error {
+	err := parallel(openers, func() error {
 		for {
 			i := int(next.Add(1)) - 1
 			if i >= n {
@@ -64,7 +64,7 @@ func Queues(ctx context.Context, e Endpoint, n int, durable bool, measure func()
 	return err
 }
 
-func idleName(i int) string { return fmt.Sprintf("%s-%d", Kept, i) }
+func idleName(i int) string { return fmt.Sprintf("%s-%d", IdlePrefix, i) }
 
 // declareIdle declares n queues, with the numbers first, first+step and so on.
 func (c *conn) declareIdle(n int, durable bool, first, step int) error {
@@ -100,7 +100,7 @@ func Churn(ctx context.Context, e Endpoint, atSameTime int, warmup, d time.Durat
 		workers.Go(func() { // ends when stop is set, or with ctx
 			for !stop.Load() {
 				begin := now()
-				if err := pair(ctx, e, i+1); err != nil {
+				if err := openAndClose(ctx, e, i+1); err != nil {
 					fail(err)
 					return
 				}
@@ -117,7 +117,7 @@ func Churn(ctx context.Context, e Endpoint, atSameTime int, warmup, d time.Durat
 			return err
 		}
 		from := pairs.Load()
-		before, err := use(pids)
+		before, err := readUsage(pids)
 		if err != nil {
 			return err
 		}
@@ -127,7 +127,7 @@ func Churn(ctx context.Context, e Endpoint, atSameTime int, warmup, d time.Durat
 		}
 		measuring.Store(false)
 		res.Pairs = pairs.Load() - from
-		after, err := use(pids)
+		after, err := readUsage(pids)
 		res.Window = after.at.Sub(before.at)
 		res.BrokerCPU = after.broker - before.broker
 		res.ClientCPU = after.client - before.client
@@ -143,8 +143,8 @@ func Churn(ctx context.Context, e Endpoint, atSameTime int, warmup, d time.Durat
 	return res, cmp.Or(err, context.Cause(ctx))
 }
 
-// pair opens a connection with a channel, and closes both.
-func pair(ctx context.Context, e Endpoint, i int) error {
+// openAndClose opens a connection with a channel, and closes both.
+func openAndClose(ctx context.Context, e Endpoint, i int) error {
 	c, err := dialChannel(ctx, e, i)
 	if err != nil {
 		return err
@@ -156,8 +156,8 @@ func pair(ctx context.Context, e Endpoint, i int) error {
 	return c.close()
 }
 
-// atOnce runs f in n goroutines, waits for all, and returns the first error.
-func atOnce(n int, f func() error) error {
+// parallel runs f in n goroutines, waits for all, and returns the first error.
+func parallel(n int, f func() error) error {
 	var wg sync.WaitGroup
 	errs := make(chan error, n)
 	for range n {

@@ -16,30 +16,30 @@ type Tick struct {
 	ConfirmLatency       Histogram
 }
 
-// A board lets the goroutine that reports intervals read a Histogram that another goroutine owns. The owner checks
-// run.requests from time to time, with an atomic load, and copies the histogram only on request.
-type board struct {
-	answered int64 // used by the owner only
+// A sharedHistogram lets the goroutine that reports intervals read a Histogram that another goroutine owns. The owner
+// checks run.requests from time to time, with an atomic load, and copies the histogram only on request.
+type sharedHistogram struct {
+	served int64 // used by the owner only
 
-	mu    sync.Mutex // guards shown
-	shown Histogram
+	mu     sync.Mutex // guards shown
+	latest Histogram
 }
 
-// show copies h if a copy was requested since the last call.
-func (b *board) show(asked *atomic.Int64, h *Histogram) {
+// publish copies h if a copy was requested since the last call.
+func (b *sharedHistogram) publish(asked *atomic.Int64, h *Histogram) {
 	now := asked.Load()
-	if now == b.answered {
+	if now == b.served {
 		return
 	}
-	b.answered = now
+	b.served = now
 	b.mu.Lock()
-	b.shown = *h
+	b.latest = *h
 	b.mu.Unlock()
 }
 
-func (b *board) addTo(h *Histogram) {
+func (b *sharedHistogram) addTo(h *Histogram) {
 	b.mu.Lock()
-	h.Merge(&b.shown)
+	h.Merge(&b.latest)
 	b.mu.Unlock()
 }
 
@@ -55,16 +55,16 @@ func (h *Histogram) since(past *Histogram) {
 	h.n -= past.n
 }
 
-const answerTime = 10 * time.Millisecond // time for owners to copy their histograms
+const copyTime = 10 * time.Millisecond // time for owners to copy their histograms
 
 // tick calls cfg.Tick at intervals of cfg.Every until ctx ends.
 func (r *run) tick(ctx context.Context) {
 	begin := time.Now()
 	last, published, delivered := begin, int64(0), int64(0)
 	var latency, confirms Histogram
-	for sleep(ctx, r.cfg.Every-answerTime) == nil {
-		r.asked.Add(1)
-		if sleep(ctx, answerTime) != nil {
+	for sleep(ctx, r.cfg.Every-copyTime) == nil {
+		r.requests.Add(1)
+		if sleep(ctx, copyTime) != nil {
 			return
 		}
 		now := time.Now()
@@ -77,10 +77,10 @@ func (r *run) tick(ctx context.Context) {
 			Done:      r.done(now.Sub(begin)),
 		}
 		for _, k := range r.consumers {
-			k.board.addTo(&t.Latency)
+			k.shared.addTo(&t.Latency)
 		}
 		for _, q := range r.producers {
-			q.board.addTo(&t.ConfirmLatency)
+			q.shared.addTo(&t.ConfirmLatency)
 		}
 		allLatency, allConfirms := t.Latency, t.ConfirmLatency
 		t.Latency.since(&latency)

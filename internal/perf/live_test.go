@@ -14,7 +14,7 @@ func TestTick(t *testing.T) {
 	_, err := Run(ctx, Config{
 		Endpoint:  Endpoint{Addrs: []string{newFake(t).addr}},
 		Producers: 1, Consumers: 1, BodySize: 16, Rate: 5000, Duration: time.Hour,
-		Every: 3 * answerTime, Tick: func(tick *Tick) {
+		Every: 3 * copyTime, Tick: func(tick *Tick) {
 			if tick.At <= last || tick.Done < 0 || tick.Done > 1 {
 				t.Errorf("%v after %v, %v done", tick.At, last, tick.Done)
 			}

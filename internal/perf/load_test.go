@@ -67,7 +67,7 @@ func TestFillAndDrain(t *testing.T) {
 	if err := First(t.Context(), cfg.Endpoint, cfg.Queue+"-0"); err != nil {
 		t.Fatal(err)
 	}
-	cfg.Producers, cfg.Consumers, cfg.UseThere, cfg.AckEvery, cfg.Prefetch = 0, 1, true, 50, 200
+	cfg.Producers, cfg.Consumers, cfg.UseExisting, cfg.AckEvery, cfg.Prefetch = 0, 1, true, 50, 200
 	res, err := Run(t.Context(), cfg)
 	if err != nil || !res.Exact() || res.Arrived != cfg.Messages {
 		t.Fatalf("drain: %v\n%s", err, &res)

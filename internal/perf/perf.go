@@ -43,12 +43,12 @@ type Config struct {
 	Consumers int // number of consuming connections; 0: fill the queues
 	Queues    int // default 1
 
-	Queue      string     // prefix of the queues' names, followed by -0, -1, ...; default "perf"
-	Durable    bool       // queues and exchange survive a restart of the broker
-	Arguments  amqp.Table // of the queues
-	Keep       bool       // do not delete queues and exchange at the end
-	UseThere   bool       // use existing queues, without declaring or deleting any
-	Persistent bool       // delivery-mode 2
+	Queue       string     // prefix of the queues' names, followed by -0, -1, ...; default "perf"
+	Durable     bool       // queues and exchange survive a restart of the broker
+	Arguments   amqp.Table // of the queues
+	Keep        bool       // do not delete queues and exchange at the end
+	UseExisting bool       // use existing queues, without declaring or deleting any
+	Persistent  bool       // delivery-mode 2
 
 	// Exchange is the type of an exchange that is declared for the run. With "" messages go through the default
 	// exchange, and producer i publishes to the queues i, i+Producers, ... in turn.
@@ -83,8 +83,8 @@ type Config struct {
 	Duration time.Duration // of the measurement; default 5 s if Messages is 0
 	Warmup   time.Duration // before the measurement; ignored if Messages is set
 
-	// Patience is the time without any progress after which a run is aborted; default 20 s.
-	Patience time.Duration
+	// IdleTimeout is the time without any progress after which a run is aborted; default 20 s.
+	IdleTimeout time.Duration
 
 	Tick  func(*Tick)   // called at intervals during the run, one call at a time; may be nil
 	Every time.Duration // interval; default 1 s
@@ -129,11 +129,11 @@ func (c Config) withDefaults() Config {
 	if c.Messages == 0 && c.Duration == 0 {
 		c.Duration = 5 * time.Second
 	}
-	if c.Every < 2*answerTime {
+	if c.Every < 2*copyTime {
 		c.Every = time.Second
 	}
-	if c.Patience == 0 {
-		c.Patience = 20 * time.Second
+	if c.IdleTimeout == 0 {
+		c.IdleTimeout = 20 * time.Second
 	}
 	if c.Messages > 0 {
 		c.Warmup = 0

@@ -96,8 +96,8 @@ type usage struct {
 	written, read           int64 // by the broker, in bytes
 }
 
-// use reads all counters. pids may be empty.
-func use(pids []int) (u usage, err error) {
+// readUsage reads all counters. pids may be empty.
+func readUsage(pids []int) (u usage, err error) {
 	u.at = time.Now()
 	u.machine = machineCPU()
 	u.broker, err = CPU(pids)

@@ -28,7 +28,7 @@ type producer struct {
 	low, high uint64 // lowest tag that may be unconfirmed; highest confirmed tag
 	nacked    int64
 	latency   Histogram
-	board     board // for latency
+	shared    sharedHistogram // for latency
 }
 
 // newProducer encodes the messages of producer id, which writes them to c.
@@ -76,7 +76,7 @@ func (p *producer) most() int {
 		k = min(k, max(1, p.run.cfg.Window/4))
 	}
 	if lag := p.run.outstanding.limit; lag > 0 {
-		each := max(1, p.batch.worth[p.batch.slots()]/p.batch.slots())
+		each := max(1, p.batch.deliveriesBefore[p.batch.slots()]/p.batch.slots())
 		k = min(k, max(1, int(lag)/(4*each*p.run.cfg.Producers)))
 	}
 	return k
@@ -118,9 +118,9 @@ func (p *producer) publish(begin int64) (err error) {
 		at := now()
 		id := uint64(p.id)<<48 | uint64(sent)
 		if p.pace.gap == 0 {
-			p.batch.stamp(pos, k, id, at)
+			p.batch.writePrefixes(pos, k, id, at)
 		} else {
-			p.stampPaced(pos, k, sent, at, back)
+			p.writePacedPrefixes(pos, k, sent, at, back)
 		}
 		for n := range p.times[:min(k, len(p.times))] {
 			atomic.StoreUint64(&p.times[int(sent+int64(n))&(len(p.times)-1)], uint64(at))
@@ -141,17 +141,17 @@ func (p *producer) publish(begin int64) (err error) {
 	return nil
 }
 
-// stampPaced writes the prefixes of messages that were due at different times. For messages that became due while the
-// last write was blocked, latency counts from the time they were due: otherwise a broker that stops reading would look
-// fast. Delays caused by the generator's own sleep do not count.
-func (p *producer) stampPaced(pos, k int, sent, at, back int64) {
+// writePacedPrefixes writes the prefixes of messages that were due at different times. For messages that became due
+// while the last write was blocked, latency counts from the time they were due: otherwise a broker that stops reading
+// would look fast. Delays caused by the generator's own sleep do not count.
+func (p *producer) writePacedPrefixes(pos, k int, sent, at, back int64) {
 	for i := range k {
 		n := sent + int64(i)
 		stamp := at
 		if due := p.pace.dueAt(n); due < back {
 			stamp = due
 		}
-		p.batch.stamp(pos+i, 1, uint64(p.id)<<48|uint64(n), stamp)
+		p.batch.writePrefixes(pos+i, 1, uint64(p.id)<<48|uint64(n), stamp)
 	}
 }
 
@@ -195,7 +195,7 @@ func (p *producer) confirm(tag uint64, multiple bool) (n int64) {
 			}
 		}
 	}
-	p.board.show(&p.run.asked, &p.latency)
+	p.shared.publish(&p.run.requests, &p.latency)
 	p.high = max(p.high, tag)
 	for p.low <= p.high && atomic.LoadUint64(p.slot(p.low)) == 0 {
 		p.low++

@@ -31,7 +31,7 @@ func (r *run) throughRelay(ctx context.Context) (res Result, err error) {
 		}
 		r.producers = append(r.producers, newProducer(r, i, in))
 		r.consumers = append(r.consumers, &consumer{run: r, c: out, scan: scanner{
-			subs: []subscription{{queue: i}}, stamps: stampSize(r.cfg.BodySize), relayed: true,
+			subs: []subscription{{queue: i}}, prefixBytes: prefixSize(r.cfg.BodySize), relayed: true,
 		}})
 	}
 	before, after, err := r.window(ctx, r.receiveRelayed)

@@ -16,7 +16,7 @@ type Result struct {
 	Sent, Arrived int64 // publishes and deliveries during the whole run
 	Missing       int64 // expected deliveries that did not arrive
 	Duplicates    int64 // repeated deliveries
-	Strays        int64 // deliveries in a queue to which the message was not routed, or of unknown origin
+	Unexpected    int64 // deliveries in a queue to which the message was not routed, or of unknown origin
 	Left          int64 // messages in the queues at the end
 	Nacked        int64 // refused publishes
 
@@ -34,7 +34,7 @@ type Result struct {
 // Exact reports whether each message arrived exactly once in each queue that it was routed to and in no other, and no
 // message was left.
 func (r *Result) Exact() bool {
-	return r.Missing == 0 && r.Duplicates == 0 && r.Strays == 0 && r.Left == 0 && r.Nacked == 0
+	return r.Missing == 0 && r.Duplicates == 0 && r.Unexpected == 0 && r.Left == 0 && r.Nacked == 0
 }
 
 // messages returns the number to which CPU times relate: deliveries, or publishes if there are no consumers.
@@ -75,7 +75,7 @@ func (r *Result) String() string {
 		s += fmt.Sprintf("exact: all %d deliveries came once\n", r.Arrived)
 	} else {
 		s += fmt.Sprintf("not exact: %d missing, %d twice, %d astray, %d left, %d refused\n",
-			r.Missing, r.Duplicates, r.Strays, r.Left, r.Nacked)
+			r.Missing, r.Duplicates, r.Unexpected, r.Left, r.Nacked)
 	}
 	for _, h := range []struct {
 		name string

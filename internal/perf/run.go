@@ -24,7 +24,7 @@ type run struct {
 	published   atomic.Int64
 	writes      atomic.Int64 // by producers
 	delivered   atomic.Int64
-	asked       atomic.Int64 // number of reported intervals; owners then update their sharedHistogram
+	requests    atomic.Int64 // number of reported intervals; owners then update their sharedHistogram
 
 	wg sync.WaitGroup
 }
@@ -107,7 +107,7 @@ func (r *run) throughBroker(ctx context.Context) (res Result, err error) {
 			return res, err
 		}
 	}
-	if !r.cfg.Keep && !r.cfg.UseThere {
+	if !r.cfg.Keep && !r.cfg.UseExisting {
 		if err := r.delete(ctl); err != nil {
 			return res, err
 		}
@@ -213,7 +213,7 @@ func (r *run) window(ctx context.Context, receive func(context.Context) error) (
 	r.measure.Store(false)
 	r.halt()
 	for _, p := range r.producers { // a broker may delay a write, but not indefinitely
-		p.c.nc.SetWriteDeadline(time.Now().Add(r.cfg.Patience))
+		p.c.nc.SetWriteDeadline(time.Now().Add(r.cfg.IdleTimeout))
 	}
 	publishing.Wait()
 	return before, after, err
@@ -232,7 +232,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 }
 
 func (r *run) snapshot() (usage, error) {
-	u, err := use(r.cfg.PIDs)
+	u, err := readUsage(r.cfg.PIDs)
 	u.published, u.writes, u.delivered = r.published.Load(), r.writes.Load(), r.delivered.Load()
 	return u, err
 }
@@ -258,10 +258,10 @@ func (r *run) settled() bool {
 // settle waits until done returns true, or until there is no progress for Config.IdleTimeout. It counts checks instead
 // of reading the clock, because there is no progress while this process is suspended.
 func (r *run) settle(ctx context.Context, done func() bool) error {
-	const look = 2 * time.Millisecond
+	const check = 2 * time.Millisecond
 	last, still := int64(-1), time.Duration(0)
 	for !done() {
-		if err := sleep(ctx, look); err != nil {
+		if err := sleep(ctx, check); err != nil {
 			return err
 		}
 		moved := r.published.Load() + r.delivered.Load()
@@ -273,8 +273,8 @@ func (r *run) settle(ctx context.Context, done func() bool) error {
 		if moved != last {
 			last, still = moved, 0
 		} else {
-			still += look
-			if still > r.cfg.Patience {
+			still += check
+			if still > r.cfg.IdleTimeout {
 				return nil
 			}
 		}
@@ -322,7 +322,7 @@ func (r *run) result(before, after usage) Result {
 			}
 		}
 	}
-	if r.cfg.Consumers > 0 && stampSize(r.cfg.BodySize) > 0 {
+	if r.cfg.Consumers > 0 && prefixSize(r.cfg.BodySize) > 0 {
 		r.verify(queues, &res)
 	}
 	return res

@@ -31,10 +31,10 @@ type subscription struct {
 // A scanner parses the frames of a consumer's connection in place, and records the messages. Subscription i uses
 // channel i+1, so the channel number identifies the queue.
 type scanner struct {
-	subs     []subscription
-	stamps   int  // size of the prefix (number and time) of bodies: 0, 8 or 16 bytes
-	ackEvery int  // 0: automatic acknowledgement
-	relayed  bool // the frames come from a relay, so messages begin with basic.publish
+	subs        []subscription
+	prefixBytes int  // size of the prefix (number and time) of bodies: 0, 8 or 16 bytes
+	ackEvery    int  // 0: automatic acknowledgement
+	relayed     bool // the frames come from a relay, so messages begin with basic.publish
 
 	now     int64 // time in nanoseconds, set before each scan
 	measure bool  // record latencies
@@ -93,7 +93,7 @@ func (s *scanner) scan(b []byte) (used int, err error) {
 		case amqp.FrameBody:
 			if !sub.begun {
 				sub.begun = true
-				s.stamp(sub, payload)
+				s.readPrefix(sub, payload)
 			}
 			sub.left -= size
 			if sub.left <= 0 {
@@ -103,17 +103,17 @@ func (s *scanner) scan(b []byte) (used int, err error) {
 	}
 }
 
-// stamp reads the message number and the timestamp at the start of a body.
-func (s *scanner) stamp(sub *subscription, body []byte) {
-	if s.stamps == 0 {
+// readPrefix reads the message number and the timestamp at the start of a body.
+func (s *scanner) readPrefix(sub *subscription, body []byte) {
+	if s.prefixBytes == 0 {
 		return
 	}
-	if len(body) < s.stamps {
-		sub.seen.strays++
+	if len(body) < s.prefixBytes {
+		sub.seen.unexpected++
 		return
 	}
-	sub.seen.mark(binary.BigEndian.Uint64(body))
-	if s.stamps == 16 && s.measure {
+	sub.seen.add(binary.BigEndian.Uint64(body))
+	if s.prefixBytes == 16 && s.measure {
 		s.latency.Add(s.now - int64(binary.BigEndian.Uint64(body[8:])))
 	}
 }

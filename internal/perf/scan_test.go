@@ -44,7 +44,7 @@ func TestScanAnyCut(t *testing.T) {
 	acks = amqp.AppendAck(acks, 1, 5, true)
 	acks = amqp.AppendAck(acks, 2, 1, true)
 	for cut := 1; cut <= len(wire); cut++ {
-		s := scanner{subs: make([]subscription, 2), stamps: 16, ackEvery: 2, now: 164, measure: true}
+		s := scanner{subs: make([]subscription, 2), prefixBytes: 16, ackEvery: 2, now: 164, measure: true}
 		var buf []byte
 		for rest := wire; len(rest) > 0; {
 			n := min(cut, len(rest))
@@ -86,7 +86,7 @@ func TestScanRefuses(t *testing.T) {
 			amqp.AppendMethod(nil, 0, &amqp.ConnectionClose{ReplyCode: 320, ReplyText: "bye"})},
 		{"a method with half its arguments", "", amqp.AppendFrame(nil, amqp.FrameMethod, 1, []byte{0, 20, 0, 40, 1})},
 	} {
-		s := scanner{subs: make([]subscription, 1), stamps: 16}
+		s := scanner{subs: make([]subscription, 1), prefixBytes: 16}
 		if _, err := s.scan(tt.wire); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v, want %q", tt.name, err, tt.want)
 		}
@@ -97,7 +97,7 @@ func FuzzScan(f *testing.F) {
 	f.Add(deliver(nil, 1, 1, stamped(1, 1, 20), 10))
 	f.Add(amqp.AppendMethod(nil, 1, &amqp.BasicConsumeOk{ConsumerTag: "c"}))
 	f.Fuzz(func(t *testing.T, wire []byte) {
-		s := scanner{subs: make([]subscription, 2), stamps: 16, ackEvery: 1}
+		s := scanner{subs: make([]subscription, 2), prefixBytes: 16, ackEvery: 1}
 		used, err := s.scan(wire)
 		if used < 0 || used > len(wire) {
 			t.Errorf("used %d of %d", used, len(wire))
@@ -117,7 +117,7 @@ func BenchmarkScan(b *testing.B) {
 	for i := range uint64(n) {
 		wire = deliver(wire, 1, i+1, stamped(i, 100, 16), 4096)
 	}
-	s := scanner{subs: make([]subscription, 1), stamps: 16, measure: true}
+	s := scanner{subs: make([]subscription, 1), prefixBytes: 16, measure: true}
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := s.scan(wire); err != nil {

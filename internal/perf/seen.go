@@ -11,8 +11,8 @@ type bitmap struct {
 	count int64
 }
 
-// mark adds seq, which is below maxSeq, and reports whether it was new.
-func (m *bitmap) mark(seq uint64) bool {
+// add adds seq, which is below maxSeq, and reports whether it was new.
+func (m *bitmap) add(seq uint64) bool {
 	p := int(seq >> pageBits)
 	if p >= len(m.pages) || m.pages[p] == nil {
 		m.grow(p)
@@ -63,22 +63,22 @@ func (m *bitmap) merge(o *bitmap) (both int64) {
 type seen struct {
 	from       []bitmap // by producer
 	duplicates int64
-	strays     int64 // numbers that no producer has written
+	unexpected int64 // numbers that no producer has written
 }
 
-// mark records the message whose body begins with id.
-func (s *seen) mark(id uint64) {
+// add records the message whose body begins with id.
+func (s *seen) add(id uint64) {
 	producer, seq := int(id>>48), id&(1<<48-1)
 	if producer >= len(s.from) {
 		if producer >= maxProducers {
-			s.strays++
+			s.unexpected++
 			return
 		}
 		s.from = append(s.from, make([]bitmap, producer+1-len(s.from))...)
 	}
 	if seq >= maxSeq {
-		s.strays++
-	} else if !s.from[producer].mark(seq) {
+		s.unexpected++
+	} else if !s.from[producer].add(seq) {
 		s.duplicates++
 	}
 }
@@ -92,5 +92,5 @@ func (s *seen) merge(o *seen) {
 		s.duplicates += s.from[i].merge(&o.from[i])
 	}
 	s.duplicates += o.duplicates
-	s.strays += o.strays
+	s.unexpected += o.unexpected
 }

@@ -10,7 +10,7 @@ func TestSeen(t *testing.T) {
 		a, b       []uint64 // seen by two consumers of a queue
 		count      int64    // distinct messages of producer 0
 		duplicates int64
-		strays     int64
+		unexpected int64
 	}{
 		{"in order", []uint64{0, 1, 2}, nil, 3, 0, 0},
 		{"out of order over pages", []uint64{2*page + 1, 0, page}, nil, 3, 0, 0},
@@ -23,26 +23,26 @@ func TestSeen(t *testing.T) {
 	} {
 		var a, b seen
 		for _, v := range tt.a {
-			a.mark(v)
+			a.add(v)
 		}
 		for _, v := range tt.b {
-			b.mark(v)
+			b.add(v)
 		}
 		a.merge(&b)
-		if a.from[0].count != tt.count || a.duplicates != tt.duplicates || a.strays != tt.strays {
+		if a.from[0].count != tt.count || a.duplicates != tt.duplicates || a.unexpected != tt.unexpected {
 			t.Errorf("%s: %d distinct, %d twice, %d astray, want %d, %d, %d", tt.name,
-				a.from[0].count, a.duplicates, a.strays, tt.count, tt.duplicates, tt.strays)
+				a.from[0].count, a.duplicates, a.unexpected, tt.count, tt.duplicates, tt.unexpected)
 		}
 	}
 }
 
 func TestCompare(t *testing.T) {
 	for _, tt := range []struct {
-		name            string
-		came            []uint64
-		sent            int64
-		belongs         []bool
-		missing, strays int64
+		name                string
+		came                []uint64
+		sent                int64
+		belongs             []bool
+		missing, unexpected int64
 	}{
 		{"all", []uint64{0, 1, 2}, 3, []bool{true}, 0, 0},
 		{"one lost", []uint64{0, 2}, 3, []bool{true}, 1, 0},
@@ -54,10 +54,10 @@ func TestCompare(t *testing.T) {
 	} {
 		var m bitmap
 		for _, v := range tt.came {
-			m.mark(v)
+			m.add(v)
 		}
-		if missing, strays := compare(&m, tt.sent, tt.belongs); missing != tt.missing || strays != tt.strays {
-			t.Errorf("%s: %d missing, %d astray, want %d, %d", tt.name, missing, strays, tt.missing, tt.strays)
+		if missing, strays := compare(&m, tt.sent, tt.belongs); missing != tt.missing || strays != tt.unexpected {
+			t.Errorf("%s: %d missing, %d astray, want %d, %d", tt.name, missing, strays, tt.missing, tt.unexpected)
 		}
 	}
 }

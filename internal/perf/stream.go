@@ -103,7 +103,7 @@ func RunSendfile(ctx context.Context, cfg StreamConfig) (Result, error) {
 
 // measure runs the tasks. The first error cancels ctx, which closes the connections.
 func (r *streamRun) measure(ctx context.Context, cancel context.CancelCauseFunc) (Result, error) {
-	before, err := use(r.cfg.PIDs)
+	before, err := readUsage(r.cfg.PIDs)
 	if err != nil {
 		return Result{}, err
 	}
@@ -119,7 +119,7 @@ func (r *streamRun) measure(ctx context.Context, cancel context.CancelCauseFunc)
 	if err := context.Cause(ctx); err != nil {
 		return Result{}, err
 	}
-	after, err := use(r.cfg.PIDs)
+	after, err := readUsage(r.cfg.PIDs)
 	after.delivered = r.delivered.Load()
 	if r.cfg.Publish {
 		after.published = r.cfg.Messages

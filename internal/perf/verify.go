@@ -5,13 +5,13 @@ func (r *run) verify(queues []seen, res *Result) {
 	for q := range queues {
 		s := &queues[q]
 		res.Duplicates += s.duplicates
-		res.Strays += s.strays
+		res.Unexpected += s.unexpected
 		if r.cfg.Producers == 0 { // another run has filled the queues: only the number is known
 			continue
 		}
 		for id := range s.from {
 			if id >= len(r.producers) {
-				res.Strays += s.from[id].count
+				res.Unexpected += s.from[id].count
 			}
 		}
 		for id, p := range r.producers {
@@ -21,7 +21,7 @@ func (r *run) verify(queues []seen, res *Result) {
 			}
 			missing, strays := compare(&came, p.sent.Load(), belongs(r.routes[id], q))
 			res.Missing += missing
-			res.Strays += strays
+			res.Unexpected += strays
 		}
 	}
 	if r.cfg.Producers == 0 {

@@ -118,8 +118,9 @@ func newTrace(d Definition) (*Trace, error) {
 // Samples reports, at random, whether to trace the next message.
 func (t *Trace) Samples() bool { return t.Rate == 1 || rand.Float64() < t.Rate }
 
-// Wants reports whether the trace selects messages that reach the given queue. Call it only if AnyQueue returns false.
-func (t *Trace) Wants(queue string) bool { return selects(t.queue, queue) }
+// SelectsQueue reports whether the trace selects messages that reach the given queue. Call it only if AnyQueue returns
+// false.
+func (t *Trace) SelectsQueue(queue string) bool { return selects(t.queue, queue) }
 
 // matchSteps is the budget for a trace's pattern, which publishers wait for.
 const matchSteps = 20_000

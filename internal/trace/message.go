@@ -14,22 +14,22 @@ import (
 type What string
 
 const (
-	Published What = "published" // a client published it, and it goes to Queues
-	Queued    What = "queued"    // the queue accepted it
-	Refused   What = "refused"   // the queue refused it, because it was full or the message could not be stored
-	Delivered What = "delivered" // the queue sent it to a client
-	Duplicate What = "duplicate" // the queue, or else Exchange, dropped it as a duplicate
-	Acked     What = "acked"     //
-	Requeued  What = "requeued"  // it was returned to the queue
-	Rejected  What = "rejected"  // this and the next four are the values of queue.Reason
-	Expired   What = "expired"   //
-	MaxLen    What = "maxlen"    //
-	TooOften  What = "delivery_limit"
-	Undecided What = "undecided"
-	Moved     What = "moved" // an operator moved it to another queue
-	Purged    What = "purged"
-	Deleted   What = "deleted" // its queue was deleted
-	Routed    What = "routed"  // the broker published it to Exchange: a dead letter, or a message that had waited
+	Published     What = "published" // a client published it, and it goes to Queues
+	Queued        What = "queued"    // the queue accepted it
+	Refused       What = "refused"   // the queue refused it, because it was full or the message could not be stored
+	Delivered     What = "delivered" // the queue sent it to a client
+	Duplicate     What = "duplicate" // the queue, or else Exchange, dropped it as a duplicate
+	Acked         What = "acked"     //
+	Requeued      What = "requeued"  // it was returned to the queue
+	Rejected      What = "rejected"  // this and the next four are the values of queue.Reason
+	Expired       What = "expired"   //
+	MaxLen        What = "maxlen"    //
+	DeliveryLimit What = "delivery_limit"
+	Undecided     What = "undecided"
+	Moved         What = "moved" // an operator moved it to another queue
+	Purged        What = "purged"
+	Deleted       What = "deleted" // its queue was deleted
+	Routed        What = "routed"  // the broker published it to Exchange: a dead letter, or a message that had waited
 )
 
 // The values of Step.Awaits.
@@ -53,7 +53,7 @@ type Step struct {
 	Exchange string   `json:"exchange,omitempty"`
 	Key      string   `json:"key,omitempty"`
 	Queues   []string `json:"queues,omitempty"` // destinations
-	Held     bool     `json:"held,omitempty"`   // the exchange delays it first
+	Delayed  bool     `json:"held,omitempty"`   // the exchange delays it first
 	Awaits   string   `json:"awaits,omitempty"` // it is routed again after that
 
 	Connection  string `json:"connection,omitempty"`
@@ -141,7 +141,7 @@ func Merge(parts ...[]Message) []Message {
 				continue
 			}
 			// Use the earliest record, because a dead letter has additional headers.
-			if to := &all[i]; m.learned() < to.learned() {
+			if to := &all[i]; m.firstSeen() < to.firstSeen() {
 				m.Steps, m.Missing = append(m.Steps, to.Steps...), m.Missing+to.Missing
 				*to = m
 			} else {
@@ -158,17 +158,17 @@ func Merge(parts ...[]Message) []Message {
 	return all
 }
 
-// learned returns the time at which the node recorded the message first, or 0 if the message was published on that
+// firstSeen returns the time at which the node recorded the message first, or 0 if the message was published on that
 // node. The publishing node must come first whatever the clocks say.
-func (r *Message) learned() int64 {
+func (r *Message) firstSeen() int64 {
 	if r.Steps[0].What == Published {
 		return 0
 	}
 	return r.Steps[0].At
 }
 
-// A Place is the state of a message in one queue that contains or contained the message.
-type Place struct {
+// A QueueState is the state of a message in one queue that contains or contained the message.
+type QueueState struct {
 	Queue string
 	// "ready", "unacked", or the What that removed the message. "delivered": without acknowledgement; "forwarded":
 	// acknowledged by a link.
@@ -178,25 +178,25 @@ type Place struct {
 }
 
 // forwarded reports whether the last client was a shovel or a federation link, of this or another broker.
-func (p *Place) forwarded() bool {
+func (p *QueueState) forwarded() bool {
 	return p.To != nil && (strings.HasPrefix(p.To.Client, "Shovel ") ||
 		strings.HasPrefix(p.To.Client, "Federation link "))
 }
 
 // Holds reports whether the queue still contains the message.
-func (p *Place) Holds() bool { return p.State == "ready" || p.State == "unacked" }
+func (p *QueueState) Holds() bool { return p.State == "ready" || p.State == "unacked" }
 
-// Places returns the queues that contain or contained the message, in the order in which the message reached them.
-func (r *Message) Places() (out []Place) {
+// QueueStates returns the queues that contain or contained the message, in the order in which the message reached them.
+func (r *Message) QueueStates() (out []QueueState) {
 	for i := range r.Steps {
 		s := &r.Steps[i]
 		if s.Queue == "" {
 			continue
 		}
-		at := slices.IndexFunc(out, func(p Place) bool { return p.Queue == s.Queue })
+		at := slices.IndexFunc(out, func(p QueueState) bool { return p.Queue == s.Queue })
 		if at < 0 {
 			at = len(out)
-			out = append(out, Place{Queue: s.Queue})
+			out = append(out, QueueState{Queue: s.Queue})
 		}
 		p := &out[at]
 		state := string(s.What)
@@ -229,7 +229,7 @@ type Query struct {
 	Value, Header string
 }
 
-func (q *Query) fits(r *Message) bool {
+func (q *Query) matches(r *Message) bool {
 	if q.ID != "" && q.ID != r.ID || q.Trace != "" && q.Trace != r.Trace {
 		return false
 	}

@@ -94,7 +94,7 @@ func (r *Recorder) Emptied(queue, node string, what What) {
 			continue
 		}
 		for _, m := range l.order {
-			if slices.ContainsFunc(m.Places(), func(p Place) bool {
+			if slices.ContainsFunc(m.QueueStates(), func(p QueueState) bool {
 				return p.Queue == queue && (p.State == "ready" || p.Holds() && what == Deleted)
 			}) {
 				l.add(m, Step{At: now, What: what, Queue: queue, Node: node})
@@ -103,8 +103,8 @@ func (r *Recorder) Emptied(queue, node string, what What) {
 	}
 }
 
-// Keep deletes the records of traces that are not in s.
-func (r *Recorder) Keep(s *Set) {
+// Retain deletes the records of traces that are not in s.
+func (r *Recorder) Retain(s *Set) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for tag := range r.logs {
@@ -123,7 +123,7 @@ func (r *Recorder) Find(q Query) (out []Message) {
 	}
 	r.mu.Unlock()
 	for _, m := range all {
-		if !q.fits(m) { // compares only fields that never change
+		if !q.matches(m) { // compares only fields that never change
 			continue
 		}
 		r.mu.Lock()

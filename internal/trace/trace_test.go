@@ -30,7 +30,7 @@ func traced(t *testing.T, value map[string]any) *Trace {
 	return s.Named("t")
 }
 
-func TestWhatATraceCannotBe(t *testing.T) {
+func TestInvalidDefinitions(t *testing.T) {
 	for _, tt := range []struct {
 		value any
 		want  string // "" if it is valid
@@ -98,7 +98,7 @@ func TestSteps(t *testing.T) {
 		t.Errorf("%d steps, %d missing, from %s to %s",
 			len(m.Steps), m.Missing, m.Steps[0].Queue, m.Steps[stepsMax-1].Queue)
 	}
-	r.Keep(nil)
+	r.Retain(nil)
 	if left := r.Find(Query{}); left != nil {
 		t.Errorf("%d messages of a trace that is gone", len(left))
 	}
@@ -128,8 +128,9 @@ func TestQueries(t *testing.T) {
 	}
 }
 
-// TestPlaces checks that the places of a message are derived from the records of two nodes, even if one clock is slow.
-func TestPlaces(t *testing.T) {
+// TestQueueStates checks that the places of a message are derived from the records of two nodes, even if one clock is
+// slow.
+func TestQueueStates(t *testing.T) {
 	step := func(at int64, what What, queue string) Step { return Step{At: at, What: what, Queue: queue} }
 	link := step(6, Delivered, "d")
 	link.Client = "Shovel s"
@@ -150,7 +151,7 @@ func TestPlaces(t *testing.T) {
 			t.Fatalf("merged to %+v", all)
 		}
 		got := map[string]string{}
-		for _, p := range all[0].Places() {
+		for _, p := range all[0].QueueStates() {
 			got[p.Queue] = p.State
 		}
 		want := map[string]string{
@@ -173,7 +174,7 @@ func TestEmptied(t *testing.T) {
 	states := func() string {
 		var out []string
 		for _, id := range []string{"ready", "unacked", "acked"} {
-			out = append(out, r.Find(Query{ID: id})[0].Places()[0].State)
+			out = append(out, r.Find(Query{ID: id})[0].QueueStates()[0].State)
 		}
 		return strings.Join(out, " ")
 	}

@@ -33,7 +33,7 @@ func (f *Filter) selects(q *broker.Queue, found *queue.Found) bool {
 	result, _ := f.Selector.Evaluate(&selector.Message{
 		Address: m.Address, Header: m.Header, Redelivered: found.Redelivered, Deliveries: found.Deliveries,
 	}, selector.MaxSteps)
-	if result == selector.GivenUp {
+	if result == selector.StepLimit {
 		q.VHost().SelectorGivenUp(q.Queue, false)
 	}
 	if result != selector.Selected {

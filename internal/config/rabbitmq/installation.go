@@ -25,21 +25,21 @@ const Server = "rabbitmq-server"
 // An Installation holds the paths and names that RabbitMQ would use in a given environment. The variables are described
 // in RabbitMQ's documentation.
 type Installation struct {
-	Node    string // name of the node: rabbit@host
-	Plugins string // path of the file of enabled plugins
-	Data    string // data folder of the node
-	LogDir  string
-	PIDFile string
-	Peers   string // port for other nodes
-	Missing string // a settings file that is configured but does not exist
+	Node     string // name of the node: rabbit@host
+	Plugins  string // path of the file of enabled plugins
+	Data     string // data folder of the node
+	LogDir   string
+	PIDFile  string
+	DistPort string // port for other nodes
+	Missing  string // a settings file that is configured but does not exist
 
 	dataBase string // parent folder of all nodes' data
 	cookie   string // file with the secret shared by nodes and tools
 	env      map[string]string
 }
 
-// Here returns the installation for env, in the format of os.Environ.
-func Here(env []string) (*Installation, error) {
+// Detect returns the installation for env, in the format of os.Environ.
+func Detect(env []string) (*Installation, error) {
 	i := &Installation{env: map[string]string{}}
 	for _, e := range env {
 		name, value, _ := strings.Cut(e, "=")
@@ -57,9 +57,9 @@ func Here(env []string) (*Installation, error) {
 	i.Data = cmp.Or(i.Getenv("RABBITMQ_MNESIA_DIR"), filepath.Join(i.dataBase, i.Node))
 	i.LogDir = cmp.Or(i.Getenv("RABBITMQ_LOG_BASE"), "/var/log/rabbitmq")
 	i.PIDFile = cmp.Or(i.Getenv("RABBITMQ_PID_FILE"), i.Data+".pid")
-	i.Peers = i.Getenv("RABBITMQ_DIST_PORT")
-	if port, err := strconv.Atoi(i.Getenv("RABBITMQ_NODE_PORT")); i.Peers == "" && err == nil {
-		i.Peers = strconv.Itoa(port + 20000)
+	i.DistPort = i.Getenv("RABBITMQ_DIST_PORT")
+	if port, err := strconv.Atoi(i.Getenv("RABBITMQ_NODE_PORT")); i.DistPort == "" && err == nil {
+		i.DistPort = strconv.Itoa(port + 20000)
 	}
 	i.cookie = filepath.Join(cmp.Or(i.Getenv("HOME"), home), ".erlang.cookie")
 
@@ -165,11 +165,11 @@ func existing(files ...string) string {
 	return ""
 }
 
-// marks are files that exist in every data folder of RabbitMQ, but not in Warren's.
-var marks = []string{"schema.DAT", "cluster_nodes.config"}
+// dataFiles are files that exist in every data folder of RabbitMQ, but not in Warren's.
+var dataFiles = []string{"schema.DAT", "cluster_nodes.config"}
 
 func isRabbitMQs(folder string) bool {
-	for _, mark := range marks {
+	for _, mark := range dataFiles {
 		if _, err := os.Stat(filepath.Join(folder, mark)); err == nil {
 			return true
 		}
@@ -177,9 +177,9 @@ func isRabbitMQs(folder string) bool {
 	return false
 }
 
-// Foreign reports whether a node's data folder contains RabbitMQ's data, and lists the other folders that contain such
-// data.
-func (i *Installation) Foreign(own string) (yes bool, others []string) {
+// FindRabbitMQData reports whether a node's data folder contains RabbitMQ's data, and lists the other folders that
+// contain such data.
+func (i *Installation) FindRabbitMQData(own string) (yes bool, others []string) {
 	all, _ := filepath.Glob(filepath.Join(i.dataBase, "*"))
 	for _, folder := range all {
 		if folder != own && isRabbitMQs(folder) {

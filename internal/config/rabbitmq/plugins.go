@@ -10,8 +10,8 @@ import (
 	"github.com/warrenmq/warren/internal/config/erlang"
 )
 
-// Built are the plugins whose functions are part of Warren.
-var Built = []string{
+// BuiltinPlugins are the plugins whose functions are part of Warren.
+var BuiltinPlugins = []string{
 	"rabbitmq_consistent_hash_exchange", "rabbitmq_delayed_message_exchange", "rabbitmq_event_exchange",
 	"rabbitmq_federation", "rabbitmq_federation_management", "rabbitmq_jms_topic_exchange", "rabbitmq_management",
 	"rabbitmq_message_deduplication", "rabbitmq_prometheus", "rabbitmq_random_exchange",
@@ -19,9 +19,9 @@ var Built = []string{
 	"rabbitmq_stream", "rabbitmq_stream_management",
 }
 
-// idle are plugins that may be enabled but change nothing. They are dependencies of other plugins, or only add
+// noopPlugins are plugins that may be enabled but change nothing. They are dependencies of other plugins, or only add
 // settings, which have their own documentation.
-var idle = []string{
+var noopPlugins = []string{
 	"rabbitmq_auth_backend_cache", "rabbitmq_auth_backend_http", "rabbitmq_auth_backend_ldap",
 	"rabbitmq_auth_backend_oauth2", "rabbitmq_auth_mechanism_ssl", "rabbitmq_aws", "rabbitmq_management_agent",
 	"rabbitmq_peer_discovery_aws", "rabbitmq_peer_discovery_common", "rabbitmq_peer_discovery_consul",
@@ -29,8 +29,8 @@ var idle = []string{
 	"rabbitmq_top", "rabbitmq_tracing", "rabbitmq_web_dispatch",
 }
 
-// absent are plugins for protocols that Warren does not support.
-var absent = map[string]string{
+// unsupportedPlugins are plugins for protocols that Warren does not support.
+var unsupportedPlugins = map[string]string{
 	"rabbitmq_amqp1_0":   "AMQP 1.0 on port 5672",
 	"rabbitmq_mqtt":      "MQTT on port 1883",
 	"rabbitmq_stomp":     "STOMP on port 61613",
@@ -40,7 +40,7 @@ var absent = map[string]string{
 
 // AllPlugins returns the plugins that may be enabled.
 func AllPlugins() []string {
-	return slices.Sorted(slices.Values(slices.Concat(Built, idle)))
+	return slices.Sorted(slices.Values(slices.Concat(BuiltinPlugins, noopPlugins)))
 }
 
 // CheckPlugins returns an error if one of the plugins is for a protocol that Warren does not support. unknown lists the
@@ -48,9 +48,9 @@ func AllPlugins() []string {
 func CheckPlugins(names []string) (unknown []string, err error) {
 	var missing []string
 	for _, name := range names {
-		if what := absent[name]; what != "" {
+		if what := unsupportedPlugins[name]; what != "" {
 			missing = append(missing, name+" is for "+what)
-		} else if !slices.Contains(Built, name) && !slices.Contains(idle, name) {
+		} else if !slices.Contains(BuiltinPlugins, name) && !slices.Contains(noopPlugins, name) {
 			unknown = append(unknown, name)
 		}
 	}

@@ -50,7 +50,7 @@ func Hashes() []string { return slices.Sorted(maps.Keys(hashes)) }
 
 const saltBytes = 16
 
-var errClosed = errors.New("it does not open: is the passphrase the right one, " +
+var errDecrypt = errors.New("it does not open: is the passphrase the right one, " +
 	"and are cipher, hash and iterations those that it was encrypted with?")
 
 // Encrypt returns v as Base64. Each call returns a different text.
@@ -86,7 +86,7 @@ func (s Scheme) Decrypt(text, passphrase string) (Value, error) {
 	cipher.NewCBCDecrypter(block, data[saltBytes:head]).CryptBlocks(body, body)
 	n := int(body[len(body)-1])
 	if n == 0 || n > aes.BlockSize || !bytes.Equal(body[len(body)-n:], bytes.Repeat([]byte{byte(n)}, n)) {
-		return Value{}, errClosed
+		return Value{}, errDecrypt
 	}
 	return decode(body[:len(body)-n])
 }

@@ -35,8 +35,8 @@ func TestDecryptsRabbitMQ(t *testing.T) {
 	}
 }
 
-// TestThereAndBack encrypts and decrypts values of all kinds with every cipher and hash.
-func TestThereAndBack(t *testing.T) {
+// TestRoundTrip encrypts and decrypts values of all kinds with every cipher and hash.
+func TestRoundTrip(t *testing.T) {
 	long := strings.Repeat("0123456789abcdef", 5000)
 	values := []string{`<<"s3cret">>`, `<<"">>`, `<<"h\"ä#">>`, `""`, `"pässword"`, `"Привет"`, `"` + long + `"`,
 		`guest`, `'a b'`, `0`, `255`, `256`, `-1`,

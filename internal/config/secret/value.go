@@ -155,12 +155,12 @@ var errOther = errors.New("it is a term that no setting of Warren's can be")
 // valid.
 func decode(b []byte) (Value, error) {
 	if len(b) < 2 || b[0] != version {
-		return Value{}, errClosed
+		return Value{}, errDecrypt
 	}
 	r := reader{rest: b[1:]}
 	v, err := r.value()
 	if err == nil && (r.short || len(r.rest) > 0) {
-		err = errClosed
+		err = errDecrypt
 	}
 	return v, err
 }
@@ -232,7 +232,7 @@ func (r *reader) value() (Value, error) {
 	}
 	text := r.take(length)
 	if text == nil && length != 0 {
-		return Value{}, errClosed
+		return Value{}, errDecrypt
 	}
 	if !latin1 {
 		return Value{kind, string(text)}, nil
@@ -244,7 +244,7 @@ func (r *reader) value() (Value, error) {
 func (r *reader) list() (Value, error) {
 	n := r.number(4)
 	if n < 0 || n > len(r.rest) {
-		return Value{}, errClosed
+		return Value{}, errDecrypt
 	}
 	var text strings.Builder
 	for range n {

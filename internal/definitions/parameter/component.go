@@ -63,8 +63,8 @@ var linkRules = []Rule{
 
 var (
 	ackMode       = OneOf("no-ack", "on-publish", "on-confirm")
-	upstreamRules = append([]Rule{{Key: "uri", Check: URIs, Needed: true}}, linkRules...)
-	inSetRules    = append([]Rule{{Key: "upstream", Check: String, Needed: true}}, linkRules...)
+	upstreamRules = append([]Rule{{Key: "uri", Check: URIs, Required: true}}, linkRules...)
+	inSetRules    = append([]Rule{{Key: "upstream", Check: String, Required: true}}, linkRules...)
 )
 
 func checkUpstreamSet(name string, v any) (faults []string) {

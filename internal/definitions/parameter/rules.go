@@ -11,9 +11,9 @@ import (
 
 // A Rule validates one member of an object. Check returns the faults of its value; key is for the texts.
 type Rule struct {
-	Key    string
-	Check  func(key string, value any) (faults []string)
-	Needed bool
+	Key      string
+	Check    func(key string, value any) (faults []string)
+	Required bool
 }
 
 // Object validates an object that is called name in the texts. The faults are in RabbitMQ's order: first the unknown
@@ -31,7 +31,7 @@ func Object(name string, rules []Rule, members map[string]any) (faults []string)
 	for _, r := range slices.Backward(rules) {
 		if v, ok := members[r.Key]; ok {
 			faults = append(faults, r.Check(r.Key, v)...)
-		} else if r.Needed {
+		} else if r.Required {
 			faults = append(faults, fmt.Sprintf("Key \"%s\" not found in %s", r.Key, name))
 		}
 	}

@@ -79,7 +79,7 @@ func ends(m map[string]any, exchange, queue string, needed bool) []string {
 var protocol = OneOf("amqp091", "amqp10", "local") // local, since 4.2, is for queues of the same broker
 
 var sourceRules = []Rule{
-	{Key: "src-uri", Check: URIs, Needed: true},
+	{Key: "src-uri", Check: URIs, Required: true},
 	{Key: "src-exchange", Check: String},
 	{Key: "src-exchange-key", Check: String},
 	{Key: "src-queue", Check: String},
@@ -96,7 +96,7 @@ var sourceRules = []Rule{
 }
 
 var destinationRules = []Rule{
-	{Key: "dest-uri", Check: URIs, Needed: true},
+	{Key: "dest-uri", Check: URIs, Required: true},
 	{Key: "dest-exchange", Check: String},
 	{Key: "dest-exchange-key", Check: String},
 	{Key: "dest-queue", Check: String},
@@ -115,15 +115,15 @@ var messageRules = []Rule{
 }
 
 var sourceRules10 = []Rule{
-	{Key: "src-uri", Check: URIs, Needed: true},
-	{Key: "src-address", Check: String, Needed: true},
+	{Key: "src-uri", Check: URIs, Required: true},
+	{Key: "src-address", Check: String, Required: true},
 	{Key: "src-prefetch-count", Check: Number},
 	{Key: "src-delete-after", Check: deleteAfter},
 }
 
 var destinationRules10 = []Rule{
-	{Key: "dest-uri", Check: URIs, Needed: true},
-	{Key: "dest-address", Check: String, Needed: true},
+	{Key: "dest-uri", Check: URIs, Required: true},
+	{Key: "dest-address", Check: String, Required: true},
 	{Key: "dest-add-forward-headers", Check: Boolean},
 	{Key: "dest-add-timestamp-header", Check: Boolean},
 	{Key: "dest-application-properties", Check: strs},
@@ -133,7 +133,7 @@ var destinationRules10 = []Rule{
 
 // destinationRulesHTTP are the rules for a URL to which messages are posted, an extension of Warren's.
 var destinationRulesHTTP = []Rule{
-	{Key: "dest-uri", Check: oneURL, Needed: true},
+	{Key: "dest-uri", Check: oneURL, Required: true},
 	{Key: "dest-timeout", Check: Number}, // as in LavinMQ
 }
 

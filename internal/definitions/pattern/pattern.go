@@ -20,7 +20,7 @@ type Pattern struct {
 
 // Compile compiles an expression. The error is an *Error.
 func Compile(source string) (*Pattern, error) {
-	c := take()
+	c := acquireState()
 	defer c.release()
 	code, err := c.compile(source, lib.DPCRE2_AUTO_CALLOUT)
 	counted := err == nil
@@ -77,7 +77,7 @@ func (p *Pattern) MatchWithin(name string, b *Budget) bool {
 	if b.Spent() || !strings.HasPrefix(name, p.prefix) {
 		return false
 	}
-	c := take()
+	c := acquireState()
 	defer c.release()
 	defer runtime.KeepAlive(p)
 	if b == nil {

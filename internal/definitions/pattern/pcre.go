@@ -15,17 +15,17 @@ import (
 // memory to which expressions and names are copied. The pool of pcreStates grows to the highest number that was ever in
 // use at the same time.
 
-// A caller calls PCRE for one goroutine at a time. Its fields contain addresses in the library's memory.
-type caller struct {
-	thread  *libc.TLS
-	lenient uintptr // context in which unknown escapes stand for their letters, as in the first version of PCRE
-	limits  uintptr // limits of matches
-	counts  uintptr // the same limits, and the callout that counts steps
-	meter   uintptr // buffer for the callout: 8 bytes for the steps that are left, and 8 for those of an item
-	found   uintptr // buffer for a match's position, which is not used
-	fault   uintptr // buffer for an error: 4 bytes for the number, and 8 bytes at offset 8 for the position
-	text    uintptr // buffer for an expression, a name or a message
-	room    int     // size of text in bytes
+// A pcreState calls PCRE for one goroutine at a time. Its fields contain addresses in the library's memory.
+type pcreState struct {
+	thread   *libc.TLS
+	lenient  uintptr // context in which unknown escapes stand for their letters, as in the first version of PCRE
+	limits   uintptr // limits of matches
+	counts   uintptr // the same limits, and the callout that counts steps
+	meter    uintptr // buffer for the callout: 8 bytes for the steps that are left, and 8 for those of an item
+	found    uintptr // buffer for a match's position, which is not used
+	errorBuf uintptr // buffer for an error: 4 bytes for the number, and 8 bytes at offset 8 for the position
+	text     uintptr // buffer for an expression, a name or a message
+	textSize int     // size of text in bytes
 }
 
 const (
@@ -39,10 +39,10 @@ const (
 
 var idle struct {
 	sync.Mutex
-	callers []*caller
+	callers []*pcreState
 }
 
-func take() *caller {
+func acquireState() *pcreState {
 	idle.Lock()
 	defer idle.Unlock()
 	if n := len(idle.callers); n > 0 {
@@ -51,14 +51,14 @@ func take() *caller {
 		return c
 	}
 	t := libc.NewTLS()
-	c := &caller{
-		thread:  t,
-		lenient: lib.Xpcre2_compile_context_create_8(t, 0),
-		limits:  lib.Xpcre2_match_context_create_8(t, 0),
-		counts:  lib.Xpcre2_match_context_create_8(t, 0),
-		meter:   libc.Xmalloc(t, meterSize),
-		found:   lib.Xpcre2_match_data_create_8(t, 1, 0),
-		fault:   libc.Xmalloc(t, 16),
+	c := &pcreState{
+		thread:   t,
+		lenient:  lib.Xpcre2_compile_context_create_8(t, 0),
+		limits:   lib.Xpcre2_match_context_create_8(t, 0),
+		counts:   lib.Xpcre2_match_context_create_8(t, 0),
+		meter:    libc.Xmalloc(t, meterSize),
+		found:    lib.Xpcre2_match_data_create_8(t, 1, 0),
+		errorBuf: libc.Xmalloc(t, 16),
 	}
 	lib.Xpcre2_set_compile_extra_options_8(t, c.lenient, lib.DPCRE2_EXTRA_BAD_ESCAPE_IS_LITERAL)
 	for _, context := range []uintptr{c.limits, c.counts} {
@@ -84,30 +84,30 @@ func countItem(_ *libc.TLS, _, meter uintptr) int32 {
 }
 
 // release makes c available to other goroutines.
-func (c *caller) release() {
+func (c *pcreState) release() {
 	idle.Lock()
 	defer idle.Unlock()
 	idle.callers = append(idle.callers, c)
 }
 
 // put copies s to the library's memory, where it stays until the next call.
-func (c *caller) put(s string) (at uintptr, size lib.Tsize_t) {
-	if len(s) >= c.room {
+func (c *pcreState) put(s string) (at uintptr, size lib.Tsize_t) {
+	if len(s) >= c.textSize {
 		libc.Xfree(c.thread, c.text)
-		c.room = max(2*len(s), messageMax)
-		c.text = libc.Xmalloc(c.thread, types.Size_t(c.room))
+		c.textSize = max(2*len(s), messageMax)
+		c.text = libc.Xmalloc(c.thread, types.Size_t(c.textSize))
 	}
 	copy(libc.GoBytes(c.text, len(s)), s)
 	return c.text, lib.Tsize_t(len(s))
 }
 
 // compile returns a compiled expression. Release it with free.
-func (c *caller) compile(source string, options uint32) (code uintptr, err error) {
+func (c *pcreState) compile(source string, options uint32) (code uintptr, err error) {
 	at, size := c.put(source)
-	fault := libc.GoBytes(c.fault, 16)
+	fault := libc.GoBytes(c.errorBuf, 16)
 	var number int32
 	for _, dialect := range []uintptr{0, c.lenient} {
-		code = lib.Xpcre2_compile_8(c.thread, at, size, options, c.fault, c.fault+8, dialect)
+		code = lib.Xpcre2_compile_8(c.thread, at, size, options, c.errorBuf, c.errorBuf+8, dialect)
 		if code != 0 {
 			return code, nil
 		}
@@ -125,14 +125,14 @@ func (c *caller) compile(source string, options uint32) (code uintptr, err error
 	return 0, &Error{reason, place}
 }
 
-func (c *caller) match(code uintptr, name string) bool {
+func (c *pcreState) match(code uintptr, name string) bool {
 	at, size := c.put(name)
 	return lib.Xpcre2_match_8(c.thread, code, at, size, 0, 0, c.found, c.limits) >= 0
 }
 
 // matchCounted is like match, with a budget of steps. Each item of the expression costs itemSteps. left is negative if
 // the match was aborted, for whatever reason.
-func (c *caller) matchCounted(code uintptr, name string, steps, itemSteps int64) (matches bool, left int64) {
+func (c *pcreState) matchCounted(code uintptr, name string, steps, itemSteps int64) (matches bool, left int64) {
 	m := libc.GoBytes(c.meter, meterSize)
 	binary.NativeEndian.PutUint64(m, uint64(steps))
 	binary.NativeEndian.PutUint64(m[8:], uint64(itemSteps))
@@ -146,7 +146,7 @@ func (c *caller) matchCounted(code uintptr, name string, steps, itemSteps int64)
 }
 
 func free(code uintptr) {
-	c := take()
+	c := acquireState()
 	defer c.release()
 	lib.Xpcre2_code_free_8(c.thread, code)
 }

@@ -24,9 +24,9 @@ func (s *Set) Evaluate(name string, k Kind) (out []Evaluation) {
 			v.Reason = "it is for " + c.ApplyTo
 		case !c.re.Match(name):
 			v.Reason = "its pattern does not match"
-		case k == Stream && c.foreign != "":
-			v.Reason = fmt.Sprintf("it has the key %s, which is not for streams", c.foreign)
-			if c.foreign == "ha-mode" {
+		case k == Stream && c.nonStreamKey != "":
+			v.Reason = fmt.Sprintf("it has the key %s, which is not for streams", c.nonStreamKey)
+			if c.nonStreamKey == "ha-mode" {
 				v.Reason = "it has the key ha-mode, and its apply-to is not streams"
 			}
 		case winner == nil:

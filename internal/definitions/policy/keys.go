@@ -11,8 +11,8 @@ import (
 
 // A key is a setting that a policy's definition may contain.
 type key struct {
-	takes    func(v any) bool
-	refusal  string // text of the error for an invalid value, printed after the value
+	valid    func(v any) bool
+	errText  string // text of the error for an invalid value, printed after the value
 	operator bool   // allowed in operator policies too
 }
 
@@ -129,8 +129,8 @@ func checkDefinition(v any, operator bool) []string {
 		k, ok := keys[name]
 		switch {
 		case ok && (k.operator || !operator):
-			if !k.takes(d[name]) {
-				return []string{term.JSONErlang(d[name]) + " " + k.refusal}
+			if !k.valid(d[name]) {
+				return []string{term.JSONErlang(d[name]) + " " + k.errText}
 			}
 		case slices.Contains(operatorMirrorKeys, name),
 			!operator && (slices.Contains(mirrorKeys, name) || slices.Contains(federationKeys, name)):

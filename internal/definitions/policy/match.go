@@ -42,7 +42,7 @@ func (b *Budget) matches(c *compiled, name string) bool {
 // A role is a condition on the policies that may be a field of Match.
 type role func(c *compiled, k Kind) bool
 
-func applies(c *compiled, k Kind) bool { return k != Stream || c.foreign == "" }
+func applies(c *compiled, k Kind) bool { return k != Stream || c.nonStreamKey == "" }
 func places(c *compiled, _ Kind) bool  { return c.Definition["ha-mode"] != nil }
 
 func first(list []*compiled, fits role, name string, k Kind, b *Budget) *Policy {
@@ -98,11 +98,11 @@ func (c *Change) first(was *Policy, fits role, name string, k Kind, b *Budget) *
 	if was == nil {
 		return first(c.added.list, fits, name, k, b)
 	}
-	if p := first(c.added.list[:c.added.place(was)], fits, name, k, b); p != nil {
+	if p := first(c.added.list[:c.added.rank(was)], fits, name, k, b); p != nil {
 		return p
 	}
 	if !c.removed[was] {
 		return was
 	}
-	return first(c.to.list[c.to.place(was):], fits, name, k, b)
+	return first(c.to.list[c.to.rank(was):], fits, name, k, b)
 }

@@ -50,8 +50,8 @@ type Set struct {
 
 type compiled struct {
 	Policy
-	re      *pattern.Pattern
-	foreign string // a key that excludes the policy from streams; "": none
+	re           *pattern.Pattern
+	nonStreamKey string // a key that excludes the policy from streams; "": none
 }
 
 // With returns a copy of the Set with p, which replaces a policy of the same name.
@@ -61,7 +61,7 @@ func (s *Set) With(p Policy) (*Set, error) {
 		return nil, err
 	}
 	next := s.Without(p.Name)
-	next.list = slices.Insert(next.list, next.place(&p), &compiled{p, re, p.foreignKey()})
+	next.list = slices.Insert(next.list, next.rank(&p), &compiled{p, re, p.findNonStreamKey()})
 	return next, nil
 }
 
@@ -70,8 +70,8 @@ func precedence(a, b *Policy) int {
 	return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(a.Name, b.Name))
 }
 
-// place returns the number of policies in s that take precedence over p.
-func (s *Set) place(p *Policy) int {
+// rank returns the number of policies in s that take precedence over p.
+func (s *Set) rank(p *Policy) int {
 	at, _ := slices.BinarySearchFunc(s.list, p, func(c *compiled, p *Policy) int { return precedence(&c.Policy, p) })
 	return at
 }

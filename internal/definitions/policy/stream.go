@@ -32,10 +32,10 @@ var (
 // has the looser limit.
 func (k Kind) Overrides(key string) bool { return k == Stream && slices.Contains(streamKeys, key) }
 
-// foreignKey returns a key that keeps p from applying to streams, or "". As in RabbitMQ, a policy that was written for
-// other types of queue must not truncate a stream with its max-length-bytes. The ha- keys also exclude a policy, unless
-// p is for streams only.
-func (p *Policy) foreignKey() string {
+// findNonStreamKey returns a key that keeps p from applying to streams, or "". As in RabbitMQ, a policy that was
+// written for other types of queue must not truncate a stream with its max-length-bytes. The ha- keys also exclude a
+// policy, unless p is for streams only.
+func (p *Policy) findNonStreamKey() string {
 	for _, key := range slices.Sorted(maps.Keys(p.Definition)) {
 		switch {
 		case slices.Contains(streamKeys, key), slices.Contains(toleratedKeys, key):

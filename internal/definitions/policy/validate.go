@@ -13,10 +13,10 @@ const tooLong = "pattern is too long for its steps to be counted: split it over 
 // rules returns the rules for a policy in the form of a parameter. definition returns the faults of its definition.
 func rules(definition func(any) []string) []parameter.Rule {
 	return []parameter.Rule{
-		{Key: "priority", Check: checkPriority, Needed: true},
-		{Key: "pattern", Check: checkPattern, Needed: true},
+		{Key: "priority", Check: checkPriority, Required: true},
+		{Key: "pattern", Check: checkPattern, Required: true},
 		{Key: "apply-to", Check: checkApplyTo},
-		{Key: "definition", Check: func(_ string, v any) []string { return definition(v) }, Needed: true},
+		{Key: "definition", Check: func(_ string, v any) []string { return definition(v) }, Required: true},
 	}
 }
 

@@ -175,7 +175,7 @@ func writeTracedMessage(e *view.Encoder, m *trace.Message) {
 	e.String("correlation_id", p.CorrelationID)
 	e.Int("payload_bytes", int64(m.Size))
 	if e.Array("queues") {
-		for _, at := range m.Places() {
+		for _, at := range m.QueueStates() {
 			e.Object("")
 			e.String("name", at.Queue)
 			e.String("state", at.State)
@@ -198,7 +198,7 @@ func writeStep(e *view.Encoder, s *trace.Step) {
 		e.String("exchange", s.Exchange)
 		e.String("routing_key", s.Key)
 		e.Strings("queues", s.Queues)
-		if s.Held {
+		if s.Delayed {
 			e.Bool("delayed", true)
 		}
 		if s.Awaits != "" {

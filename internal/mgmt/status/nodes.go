@@ -114,7 +114,7 @@ func (api *API) writeNode(r *rest.Request, e *view.Encoder) {
 	e.String("db_dir", dir)
 	e.Strings("config_files", cfg.Files())
 	e.Int("net_ticktime", 60)
-	e.Strings("enabled_plugins", rabbitmq.Built)
+	e.Strings("enabled_plugins", rabbitmq.BuiltinPlugins)
 	writeMembership(r, e)
 	e.Bool("running", true)
 	e.Bool("being_drained", api.Host.Draining())

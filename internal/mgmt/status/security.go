@@ -220,7 +220,7 @@ func (in *inspection) backends() {
 			in.add(warning, "ldap", "set auth_ldap.use_ssl or use_starttls",
 				"passwords go to the directory without TLS")
 		}
-		if b.Decides(config.BackendLDAP) && l.Vhost.AlwaysTrue() && l.Resource.AlwaysTrue() {
+		if b.Authorizes(config.BackendLDAP) && l.Vhost.AlwaysTrue() && l.Resource.AlwaysTrue() {
 			in.add(warning, "ldap", "set auth_ldap.queries.vhost_access and resource_access",
 				"everybody in the directory may do everything in every vhost")
 		}

@@ -109,7 +109,7 @@ const (
 // in turn.
 func mirrored(run runFunc) runFunc {
 	return func(ctx context.Context, b *broker, opt options) ([]figure, error) {
-		if err := perf.KeepQueues(ctx, b.endpoint(), mirroredUsed); err != nil {
+		if err := perf.DeclareIdleQueues(ctx, b.endpoint(), mirroredUsed); err != nil {
 			return nil, err
 		}
 		if err := pause(ctx, spreadTime); err != nil {
@@ -126,7 +126,7 @@ const (
 
 // idleCluster measures the CPU time of a cluster that has queues and no work.
 func idleCluster(ctx context.Context, b *broker, opt options) ([]figure, error) {
-	if err := perf.KeepQueues(ctx, b.endpoint(), idleMirrored); err != nil {
+	if err := perf.DeclareIdleQueues(ctx, b.endpoint(), idleMirrored); err != nil {
 		return nil, err
 	}
 	if err := pause(ctx, calmTime+opt.warmup); err != nil {
@@ -165,13 +165,13 @@ func mirroredQueues(ctx context.Context, b *broker, opt options) ([]figure, erro
 		return nil, err
 	}
 	begin := time.Now()
-	if err := perf.KeepQueues(ctx, first.endpoint(), n); err != nil {
+	if err := perf.DeclareIdleQueues(ctx, first.endpoint(), n); err != nil {
 		return nil, err
 	}
 	declared := time.Since(begin)
 	first.kill()
 	begin = time.Now()
-	if err := perf.Serving(ctx, second.endpoint(), n); err != nil {
+	if err := perf.AwaitServing(ctx, second.endpoint(), n); err != nil {
 		return nil, err
 	}
 	served := time.Since(begin)

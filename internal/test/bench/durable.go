@@ -78,7 +78,7 @@ func backlog(ctx context.Context, b *broker, opt options) ([]figure, error) {
 		}
 		out = append(out, figure{value: took.Seconds()})
 	}
-	cfg.UseThere, cfg.Producers, cfg.Window = true, 0, 0
+	cfg.UseExisting, cfg.Producers, cfg.Window = true, 0, 0
 	cfg.Consumers, cfg.AckEvery, cfg.Prefetch = 1, 256, 1024
 	drain, err := measure(ctx, b, opt, cfg)
 	if err != nil {

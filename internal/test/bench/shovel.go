@@ -90,7 +90,7 @@ func shovel(ctx context.Context, b *broker, opt options, roundTrip time.Duration
 	if err != nil {
 		return figure{}, err
 	}
-	cfg.UseThere, cfg.Producers, cfg.Window = true, 0, 0
+	cfg.UseExisting, cfg.Producers, cfg.Window = true, 0, 0
 	cfg.Consumers, cfg.AckEvery, cfg.Prefetch = 1, 256, 1024
 	if _, err := measure(ctx, b, opt, cfg); err != nil {
 		return figure{}, fmt.Errorf("drain: %w", err)

@@ -60,7 +60,7 @@ func replay(ctx context.Context, b *broker, opt options) ([]figure, error) {
 	}
 	// read has the consumers begin at offsets from first on, and together read as many messages as there are from it.
 	read := func(consumers, first int64, apart bool) (perf.Result, error) {
-		cfg := streamLoad(perf.Config{Consumers: int(consumers), Messages: n - first, UseThere: true})
+		cfg := streamLoad(perf.Config{Consumers: int(consumers), Messages: n - first, UseExisting: true})
 		for i := range consumers {
 			cfg.Offsets = append(cfg.Offsets, first)
 			if apart {

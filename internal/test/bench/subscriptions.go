@@ -66,7 +66,7 @@ func compareGroups(away, consumed bool) runFunc {
 			case !away:
 				runs[0].Consumers = 4
 			case consumed:
-				cfg.UseThere, cfg.Producers, cfg.Consumers, cfg.Messages = true, 0, 4, cfg.Messages*groups
+				cfg.UseExisting, cfg.Producers, cfg.Consumers, cfg.Messages = true, 0, 4, cfg.Messages*groups
 				runs = append(runs, cfg)
 			}
 			for _, cfg := range runs {

@@ -59,7 +59,7 @@ func migrationToFullQueue(e ends) {
 	declare(e.here, "q", limited(3))
 	for range 2 {
 		m, out := e.migration(e.source.Addr)
-		e.ended(m.From(e.Context()), migrate.ErrLeft, out, "blocked: the queue at this broker is full",
+		e.ended(m.From(e.Context()), migrate.ErrIncomplete, out, "blocked: the queue at this broker is full",
 			"1 queues at the old broker are not finished")
 	}
 	expect(e.here, "q", 0, 3, 0)
@@ -102,7 +102,7 @@ func migrationFollows(e ends) {
 		holds(e.here, "b", 2)
 		expect(e.here, "b", 0, 2, 0)
 	}
-	follow(passes, migrate.ErrLeft, "blocked: this broker refuses a message")
+	follow(passes, migrate.ErrIncomplete, "blocked: this broker refuses a message")
 	follow(func(out *output) {
 		wait.Until(e.here.T, "it is blocked", func() bool { return strings.Contains(out.String(), "blocked") })
 		e.here.Must(e.here.API.Delete(e.Context(), policy))
@@ -117,7 +117,7 @@ func migrationBack(e ends) {
 	fill(e.here, "q", 5)
 	declare(e.source, "q", limited(3))
 	m, out := e.migration(e.source.Addr)
-	e.ended(m.Back(e.Context()), migrate.ErrLeft, out, "blocked: the queue at the old broker is full")
+	e.ended(m.Back(e.Context()), migrate.ErrIncomplete, out, "blocked: the queue at the old broker is full")
 	expect(e.source, "q", 0, 3, 0)
 	e.ended(m.Back(e.Context()), nil, out, "all have arrived")
 	expect(e.source, "q", 3, 5, 0)
@@ -130,7 +130,7 @@ func migrationOfUnreadable(e ends) {
 	way.Unreadable("20")
 	for range 2 {
 		m, out := e.migration(way.Addr)
-		e.ended(m.From(e.Context()), migrate.ErrLeft, out, "a message cannot be read", "1 messages stay")
+		e.ended(m.From(e.Context()), migrate.ErrIncomplete, out, "a message cannot be read", "1 messages stay")
 		holds(e.source, "a", 1)
 	}
 	if a, b := e.here.Ready("a"), e.here.Ready("b"); a != 20 || b != 3 {
@@ -162,7 +162,7 @@ func migrationOfReturned(e ends) {
 	}
 	holds(e.source, "q", 3)
 	m, out := e.migration(e.source.Addr)
-	e.ended(m.From(e.Context()), migrate.ErrLeft, out)
+	e.ended(m.From(e.Context()), migrate.ErrIncomplete, out)
 	if d := get(2); string(d.Body) != "1" || d.Headers["x-delivery-count"] != int64(returns) {
 		e.Errorf("message %.20s was returned %v times", d.Body, d.Headers["x-delivery-count"])
 	}
@@ -174,7 +174,7 @@ func migrationOfTooLarge(e ends) {
 	fill(e.source, "b", 3)
 	for range 2 {
 		m, out := e.migration(e.source.Addr)
-		e.ended(m.From(e.Context()), migrate.ErrLeft, out, "queue 'a'", "PRECONDITION_FAILED - message size")
+		e.ended(m.From(e.Context()), migrate.ErrIncomplete, out, "queue 'a'", "PRECONDITION_FAILED - message size")
 	}
 	if a, b := e.here.Ready("a"), e.here.Ready("b"); a != 200 || b != 3 {
 		e.Errorf("%d and %d messages have arrived, want 200 and 3", a, b)
@@ -185,13 +185,13 @@ func migrationToDroppingQueue(e ends) {
 	fill(e.source, "q", 5)
 	declare(e.here, "q", amqp.Table{"x-max-length": 3})
 	m, out := e.migration(e.source.Addr)
-	e.ended(m.From(e.Context()), migrate.ErrLeft, out, "is full")
+	e.ended(m.From(e.Context()), migrate.ErrIncomplete, out, "is full")
 	expect(e.here, "q", 0, 3, 0)
 	expect(e.source, "q", 3, 5, 0)
 
 	declare(e.here, "brief", amqp.Table{"x-message-ttl": 0})
 	fill(e.source, "brief", 2)
-	e.ended(m.From(e.Context()), migrate.ErrLeft, out, "where 2 are missing")
+	e.ended(m.From(e.Context()), migrate.ErrIncomplete, out, "where 2 are missing")
 }
 
 func migrationOfUnreachable(e ends) {
@@ -200,7 +200,7 @@ func migrationOfUnreachable(e ends) {
 	way := linktest.NewProxy(e, e.source.Addr)
 	way.Cut()
 	m, out := e.migration(way.Addr)
-	e.ended(m.From(e.Context()), migrate.ErrLeft, out, "2 queues at the old broker are not finished")
+	e.ended(m.From(e.Context()), migrate.ErrIncomplete, out, "2 queues at the old broker are not finished")
 	if n := strings.Count(out.String(), "amqp://"+way.Addr); n != 1 {
 		e.Errorf("the reason is given %d times:\n%s", n, out)
 	}
@@ -211,7 +211,7 @@ func migrationOfDelayed(e ends) {
 	e.here.Must(e.here.Channel().ExchangeDeclare("later", "x-delayed-message", true, false, false, false, args))
 	e.here.PutWith("later", "", amqp.Table{"x-delay": int32(3600000)})
 	m, out := e.migration(e.source.Addr)
-	wait.Until(e.here.T, "the message is reported", func() bool { return m.Back(e.Context()) == migrate.ErrLeft })
+	wait.Until(e.here.T, "the message is reported", func() bool { return m.Back(e.Context()) == migrate.ErrIncomplete })
 	e.ended(nil, nil, out, "1 delayed messages stay at this broker")
 }
 
@@ -221,6 +221,6 @@ func migrationOfDeadLetters(e ends) {
 	})
 	put(e.here, "source", "letter")
 	m, out := e.migration(e.source.Addr)
-	wait.Until(e.here.T, "the letter is reported", func() bool { return m.Back(e.Context()) == migrate.ErrLeft })
+	wait.Until(e.here.T, "the letter is reported", func() bool { return m.Back(e.Context()) == migrate.ErrIncomplete })
 	e.ended(nil, nil, out, "1 messages cannot be consumed, such as dead letters")
 }

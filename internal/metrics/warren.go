@@ -8,8 +8,8 @@ import (
 	"github.com/warrenmq/warren/internal/stats"
 )
 
-// own writes the metrics that RabbitMQ lacks.
-func (h *Handler) own(p *page, l *look) {
+// warrenMetrics writes the metrics that RabbitMQ lacks.
+func (h *Handler) warrenMetrics(p *page, l *snapshot) {
 	quarantined := 0
 	for _, q := range h.opt.Broker.Quarantined() {
 		quarantined += q.Messages
@@ -21,8 +21,8 @@ func (h *Handler) own(p *page, l *look) {
 		{"disk_bytes", gauge, "Files of the message log.", float64(l.log.DiskBytes)},
 		{"disk_live_bytes", gauge, "What messages take of them.", float64(l.log.LiveBytes)},
 		{"disk_pending_bytes", gauge, "Messages on their way to the disk.", float64(l.log.PendingBytes)},
-		{"disk_fault", gauge, "1 while nothing can be written to the disk.", truth(l.resources.DiskFault != "")},
-		{"disk_slow", gauge, "1 while a write takes far too long.", truth(l.resources.DiskSlow)},
+		{"disk_fault", gauge, "1 while nothing can be written to the disk.", boolValue(l.resources.DiskFault != "")},
+		{"disk_slow", gauge, "1 while a write takes far too long.", boolValue(l.resources.DiskSlow)},
 		{"quarantined_messages", gauge, "Messages of undefined queues, and messages in doubt.", float64(quarantined)},
 		{"clock_offset_seconds", gauge, "How far the system clock is ahead of the node's time.",
 			clock.Offset().Round(time.Millisecond).Seconds()},

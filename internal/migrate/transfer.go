@@ -10,52 +10,52 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/client"
 )
 
-// A trip moves messages in one direction, queue by queue and vhost by vhost.
-type trip struct {
+// A transfer moves messages in one direction, queue by queue and vhost by vhost.
+type transfer struct {
 	*Migration
-	from, to *Broker
-	turning  bool // only queues with messages at both ends
+	from, to   *Broker
+	reordering bool // only queues with messages at both ends
 
 	sessions map[string]*session // by vhost: the current one, and those of blocked jobs
-	blocked  map[place]*job      // jobs that keep messages which the destination has refused
+	blocked  map[queueID]*job    // jobs that keep messages which the destination has refused
 
-	touched  map[place]bool    // queues from which messages were moved
-	latest   map[place]bool    // the same, in the latest pass
-	said     map[place]string  // reported faults
-	failures map[place]int     // jobs in a row that have returned messages
-	vhosts   map[string]bool   // whether the vhost exists at the destination
-	down     map[string]error  // why a vhost cannot be opened, in the latest pass
-	saidDown map[string]string // such reasons that were reported
-	moved    uint64            // messages that the destination has confirmed
-	missing  uint64            // part of moved that its queue does not have
+	touched      map[queueID]bool   // queues from which messages were moved
+	latest       map[queueID]bool   // the same, in the latest pass
+	reported     map[queueID]string // reported faults
+	failures     map[queueID]int    // jobs in a row that have returned messages
+	vhosts       map[string]bool    // whether the vhost exists at the destination
+	down         map[string]error   // why a vhost cannot be opened, in the latest pass
+	reportedDown map[string]string  // such reasons that were reported
+	moved        uint64             // messages that the destination has confirmed
+	missing      uint64             // part of moved that its queue does not have
 }
 
-func (m *Migration) newTrip(from, to *Broker) *trip {
-	return &trip{
+func (m *Migration) newTransfer(from, to *Broker) *transfer {
+	return &transfer{
 		Migration: m, from: from, to: to,
-		sessions: make(map[string]*session), blocked: make(map[place]*job), touched: make(map[place]bool),
-		said: make(map[place]string), failures: make(map[place]int), vhosts: make(map[string]bool),
-		saidDown: make(map[string]string),
+		sessions: make(map[string]*session), blocked: make(map[queueID]*job), touched: make(map[queueID]bool),
+		reported: make(map[queueID]string), failures: make(map[queueID]int), vhosts: make(map[string]bool),
+		reportedDown: make(map[string]string),
 	}
 }
 
 // all moves the messages of all queues, or of those in only, and returns their number. An error of a single queue does
 // not stop the pass.
-func (t *trip) all(ctx context.Context, only map[place]bool) (moved uint64, err error) {
-	t.latest, t.down = make(map[place]bool), make(map[string]error)
+func (t *transfer) all(ctx context.Context, only map[queueID]bool) (moved uint64, err error) {
+	t.latest, t.down = make(map[queueID]bool), make(map[string]error)
 	queues, err := t.queues(ctx, t.from)
 	if err != nil {
 		return 0, err
 	}
 	for _, q := range queues {
-		if !t.moves(&q) || only != nil && !only[q.place] || t.abandoned(q.place) {
+		if !t.moves(&q) || only != nil && !only[q.queueID] || t.abandoned(q.queueID) {
 			continue
 		}
-		if ok, err := t.leads(ctx, q.VHost); err != nil {
+		if ok, err := t.vhostExists(ctx, q.VHost); err != nil {
 			return moved, err
 		} else if !ok {
 			if q.Messages > 0 {
-				t.fault(q.place, fmt.Sprintf("its vhost is not at %s; its %d messages stay", t.to.Name, q.Messages))
+				t.fault(q.queueID, fmt.Sprintf("its vhost is not at %s; its %d messages stay", t.to.Name, q.Messages))
 			}
 			continue
 		}
@@ -67,18 +67,18 @@ func (t *trip) all(ctx context.Context, only map[place]bool) (moved uint64, err 
 		moved += n
 		t.moved += n
 		if n > 0 {
-			t.touched[q.place], t.latest[q.place] = true, true
-			delete(t.failures, q.place)
+			t.touched[q.queueID], t.latest[q.queueID] = true, true
+			delete(t.failures, q.queueID)
 		}
 		switch {
 		case err == nil:
-			delete(t.said, q.place)
+			delete(t.reported, q.queueID)
 		case ctx.Err() != nil:
 			return moved, ctx.Err()
 		case errors.As(err, new(fatal)):
 			return moved, err
 		default:
-			t.failed(q.place, err)
+			t.failed(q.queueID, err)
 		}
 	}
 	return moved, nil
@@ -88,16 +88,16 @@ func (t *trip) all(ctx context.Context, only map[place]bool) (moved uint64, err 
 type fatal struct{ error }
 
 // moves reports whether t moves or copies the messages of q.
-func (t *trip) moves(q *queue) bool {
+func (t *transfer) moves(q *queue) bool {
 	return !q.Exclusive && q.Subscription == nil && (!q.stream() || t.copiesStreams())
 }
 
 // failed reports the error of a queue's job, and counts a failure if the job has requeued messages.
-func (t *trip) failed(at place, err error) {
+func (t *transfer) failed(at queueID, err error) {
 	if err == t.down[at.VHost] { // one line is enough for all queues of the vhost
-		t.said[at] = err.Error()
-		if t.saidDown[at.VHost] != err.Error() {
-			t.saidDown[at.VHost] = err.Error()
+		t.reported[at] = err.Error()
+		if t.reportedDown[at.VHost] != err.Error() {
+			t.reportedDown[at.VHost] = err.Error()
 			t.Say("vhost '%s': %v", at.VHost, err)
 		}
 		return
@@ -114,12 +114,12 @@ func (t *trip) failed(at place, err error) {
 
 // abandoned reports whether this run leaves a queue alone from now on, so as not to use up a delivery limit. With
 // Follow a queue has a second chance, as the cause may be a connection that has failed once.
-func (t *trip) abandoned(at place) bool {
+func (t *transfer) abandoned(at queueID) bool {
 	return t.failures[at] > 1 || t.failures[at] == 1 && !t.Follow
 }
 
 // release ends the blocked job of a queue, if there is one.
-func (t *trip) release(at place) {
+func (t *transfer) release(at queueID) {
 	if j := t.blocked[at]; j != nil {
 		j.close()
 		delete(t.blocked, at)
@@ -128,18 +128,18 @@ func (t *trip) release(at place) {
 
 // copiesStreams reports whether t copies the messages of streams. Streams are not copied back: the old broker still has
 // the original messages, and would get them twice.
-func (t *trip) copiesStreams() bool { return t.from == t.Old && !t.turning }
+func (t *transfer) copiesStreams() bool { return t.from == t.Old && !t.reordering }
 
 // fault reports the fault of a queue, once.
-func (t *trip) fault(at place, what string) {
-	if t.said[at] != what {
-		t.said[at] = what
+func (t *transfer) fault(at queueID, what string) {
+	if t.reported[at] != what {
+		t.reported[at] = what
 		t.Say("%s: %s", at, what)
 	}
 }
 
-// leads reports whether the vhost exists at the destination.
-func (t *trip) leads(ctx context.Context, vhost string) (bool, error) {
+// vhostExists reports whether the vhost exists at the destination.
+func (t *transfer) vhostExists(ctx context.Context, vhost string) (bool, error) {
 	ok, known := t.vhosts[vhost]
 	if known {
 		return ok, nil

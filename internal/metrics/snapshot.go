@@ -12,27 +12,27 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A look is the state of the node at the time of a scrape.
-type look struct {
-	node         stats.Snapshot
-	protocols    []broker.ProtocolTotals // the parts of node
-	amqp, stream *stats.Values           // in protocols
-	types        [queue.Types]stats.Snapshot
-	missed       broker.Missed
-	plain        broker.QueueCounters
-	resources    alarm.Resources
-	process      process.Usage
-	log          store.Stats
-	syncs        uint64
-	syncTime     time.Duration
-	uptime       time.Duration
-	queues       int
-	oldest       int64 // arrival of the message that has waited longest, in Unix milliseconds; 0: none waits
+// A snapshot is the state of the node at the time of a scrape.
+type snapshot struct {
+	node          stats.Snapshot
+	protocols     []broker.ProtocolTotals // the parts of node
+	amqp, stream  *stats.Values           // in protocols
+	types         [queue.Types]stats.Snapshot
+	missed        broker.Missed
+	queueCounters broker.QueueCounters
+	resources     alarm.Resources
+	process       process.Usage
+	log           store.Stats
+	syncs         uint64
+	syncTime      time.Duration
+	uptime        time.Duration
+	queues        int
+	oldest        int64 // arrival of the message that has waited longest, in Unix milliseconds; 0: none waits
 }
 
-func (h *Handler) look() *look {
+func (h *Handler) snapshot() *snapshot {
 	b := h.opt.Broker
-	l := &look{node: b.Statistics(), missed: b.Missed(), plain: b.QueueCounters(), resources: b.Alarms.Resources(),
+	l := &snapshot{node: b.Statistics(), missed: b.Missed(), queueCounters: b.QueueCounters(), resources: b.Alarms.Resources(),
 		process: process.Read(), uptime: time.Since(process.Started)}
 	for t := range l.types {
 		l.types[t] = b.StatisticsOfType(queue.Type(t))
@@ -49,28 +49,28 @@ func (h *Handler) look() *look {
 }
 
 // totalsOf returns the totals of a protocol that the broker always lists.
-func (l *look) totalsOf(label string) *stats.Values {
+func (l *snapshot) totalsOf(label string) *stats.Values {
 	i := slices.IndexFunc(l.protocols, func(p broker.ProtocolTotals) bool { return p.Label == label })
 	return &l.protocols[i].Values
 }
 
 // countReaders divides the consumers of streams by protocol. A stream counts its consumers on its leader, regardless of
 // their protocol. So the consumers are counted again here, on the nodes that they are connected to.
-func (l *look) countReaders(amqp, stream int64) {
+func (l *snapshot) countReaders(amqp, stream int64) {
 	l.amqp[stats.Consumers] = amqp + max(0, l.amqp[stats.Consumers]-l.types[queue.Stream].Values[stats.Consumers])
 	l.stream[stats.Consumers] = stream
 }
 
-func (l *look) channels() float64 {
+func (l *snapshot) channels() float64 {
 	return float64(l.node.Values[stats.ChannelsCreated] - l.node.Values[stats.ChannelsClosed])
 }
 
-func (l *look) connections() float64 {
+func (l *snapshot) connections() float64 {
 	return float64(l.node.Values[stats.ConnectionsCreated] - l.node.Values[stats.ConnectionsClosed])
 }
 
 // meanSync returns the average duration of a sync in seconds.
-func (l *look) meanSync() float64 {
+func (l *snapshot) meanSync() float64 {
 	if l.syncs == 0 {
 		return 0
 	}

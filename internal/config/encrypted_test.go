@@ -69,11 +69,11 @@ func TestEncryptedValuesReload(t *testing.T) {
 		t.Helper()
 		var text strings.Builder
 		for _, s := range [][2]string{{"default_user", user}, {"default_pass", pass}} {
-			sealed, err := secret.Default.Encrypt(secret.Value{Text: s[1]}, key)
+			encrypted, err := secret.Default.Encrypt(secret.Value{Text: s[1]}, key)
 			if err != nil {
 				t.Fatal(err)
 			}
-			text.WriteString(s[0] + " = encrypted:" + sealed + "\n")
+			text.WriteString(s[0] + " = encrypted:" + encrypted + "\n")
 		}
 		text.WriteString("config_entry_decoder.passphrase = " + key + "\n")
 		if err := os.WriteFile("warren.conf", []byte(text.String()), 0o600); err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/warrenmq/warren/internal/config/secret"
 )
 
-// sealedPrefix marks an encrypted value, as in RabbitMQ since version 3.13.
-const sealedPrefix = "encrypted:"
+// encryptedPrefix marks an encrypted value, as in RabbitMQ since version 3.13.
+const encryptedPrefix = "encrypted:"
 
 // A decoder decrypts values.
 type decoder struct {
@@ -45,37 +45,37 @@ func decoding() []Setting {
 	}
 }
 
-// seal defers an encrypted value until all sources are read, because the passphrase may come later. It reports whether
-// a is encrypted. If a key has several values, the last value wins, encrypted or not.
-func (l *loader) seal(a Assignment) bool {
-	l.sealed = slices.DeleteFunc(l.sealed, func(b Assignment) bool { return b.Key == a.Key })
-	if !strings.HasPrefix(a.Value, sealedPrefix) || strings.HasPrefix(a.Key, "config_entry_decoder.") {
+// deferEncrypted defers an encrypted value until all sources are read, because the passphrase may come later. It
+// reports whether a is encrypted. If a key has several values, the last value wins, encrypted or not.
+func (l *loader) deferEncrypted(a Assignment) bool {
+	l.encrypted = slices.DeleteFunc(l.encrypted, func(b Assignment) bool { return b.Key == a.Key })
+	if !strings.HasPrefix(a.Value, encryptedPrefix) || strings.HasPrefix(a.Key, "config_entry_decoder.") {
 		return false
 	}
-	l.sealed = append(l.sealed, a)
+	l.encrypted = append(l.encrypted, a)
 	return true
 }
 
-// open decrypts and stores the values that deferEncrypted has collected.
-func (l *loader) open() {
-	if l.sealed == nil {
+// decryptDeferred decrypts and stores the values that deferEncrypted has collected.
+func (l *loader) decryptDeferred() {
+	if l.encrypted == nil {
 		return
 	}
 	passphrase, err := l.c.decoder.key()
-	for _, a := range l.sealed {
+	for _, a := range l.encrypted {
 		var v secret.Value
 		if err == nil {
-			v, err = l.c.decoder.scheme.Decrypt(strings.TrimPrefix(a.Value, sealedPrefix), passphrase)
+			v, err = l.c.decoder.scheme.Decrypt(strings.TrimPrefix(a.Value, encryptedPrefix), passphrase)
 		}
 		if err != nil {
 			l.fault(a.Where, fmt.Errorf("%s: %w", a.Key, err))
 			return // the other values would fail for the same reason
 		}
 		s, part := l.find(a.Key)
-		a.Value, a.opened = v.Text, true
+		a.Value, a.decrypted = v.Text, true
 		l.put(s, part, a)
 	}
-	l.sealed = nil
+	l.encrypted = nil
 }
 
 func (d *decoder) key() (string, error) {
