@@ -85,10 +85,10 @@ func keyBy(list bindOps, key func(*bindOp) (uint64, string)) bindOps {
 }
 
 func bySource(list bindOps) bindOps {
-	return keyBy(list, func(l *bindOp) (uint64, string) { return hashOf(l.Source), l.Source })
+	return keyBy(list, func(op *bindOp) (uint64, string) { return hashOf(op.Source), op.Source })
 }
 
-func (l *bindOp) identified() (uint64, string) { return l.hash, l.id }
+func (op *bindOp) identified() (uint64, string) { return op.hash, op.id }
 
 // split moves the items that satisfy f to the front.
 func split(list bindOps, f func(*keyed[*bindOp]) bool) (yes, no bindOps) {
@@ -138,8 +138,8 @@ func (e *edit) applyToSources(list bindOps, n int64) {
 // applyToDestinations adds or removes bindings at their destinations. It skips those with bindOp.existed.
 func (e *edit) applyToDestinations(list bindOps, n int64) {
 	list, _ = split(list, isNew)
-	list = keyBy(list, func(l *bindOp) (uint64, string) { return hashOf(l.Destination), l.Destination })
-	exchanges, queues := split(list, func(l *keyed[*bindOp]) bool { return l.item.ToExchange })
+	list = keyBy(list, func(op *bindOp) (uint64, string) { return hashOf(op.Destination), op.Destination })
+	exchanges, queues := split(list, func(op *keyed[*bindOp]) bool { return op.item.ToExchange })
 	change := func(to hamt[*Binding], list bindOps) hamt[*Binding] {
 		return merge(to, keyBy(list, (*bindOp).identified), func(_ *Binding, _ bool, same bindOps) (*Binding, bool) {
 			return same[0].item.Binding, n > 0
@@ -238,29 +238,29 @@ func (t *Table) BindAll(list []Binding) (_ *Table, added []*Binding, at int, err
 }
 
 // newBindOp validates b and looks up its destination.
-func (t *Table) newBindOp(b Binding) (l bindOp, err error) {
+func (t *Table) newBindOp(b Binding) (op bindOp, err error) {
 	if b.Source == "" || b.ToExchange && b.Destination == "" {
-		return l, amqp.Errorf(amqp.AccessRefused, "operation not permitted on the default exchange")
+		return op, amqp.Errorf(amqp.AccessRefused, "operation not permitted on the default exchange")
 	}
 	x, ok := t.Exchange(b.Source)
 	if !ok {
-		return l, t.noExchange(b.Source)
+		return op, t.noExchange(b.Source)
 	}
-	l.to, err = t.destination(&b)
+	op.to, err = t.destination(&b)
 	if err == nil && x.kind.checkBinding != nil {
 		err = x.kind.checkBinding(&b)
 	}
 	if err != nil {
-		return l, err
+		return op, err
 	}
-	l.id = b.identity()
-	l.hash = hashOf(l.id)
+	op.id = b.identity()
+	op.hash = hashOf(op.id)
 	// Use the strings that the table already holds, so that a binding does not keep copies of its own.
-	b.Source, b.Destination = x.Name, l.to.name()
+	b.Source, b.Destination = x.Name, op.to.name()
 	at := 1 + 4 + len(b.Source) + 4 + len(b.Destination) + 4
-	b.Key = l.id[at : at+len(b.Key)]
-	l.Binding = &b
-	return l, nil
+	b.Key = op.id[at : at+len(b.Key)]
+	op.Binding = &b
+	return op, nil
 }
 
 // Unbind removes a binding. An auto-delete exchange that loses its last binding is deleted too. That removes the

@@ -79,7 +79,7 @@ func (d destinations) withPlain(list bindOps, n int64) destinations {
 		}
 		d.few = nil
 	}
-	list = keyBy(list, func(l *bindOp) (uint64, string) { key := l.to.key(); return hashOf(key), key })
+	list = keyBy(list, func(op *bindOp) (uint64, string) { key := op.to.key(); return hashOf(key), key })
 	d.many = merge(d.many, list, func(old destination, _ bool, same bindOps) (destination, bool) {
 		to := same[0].item.to
 		to.bindings = old.bindings + n*int64(len(same))

@@ -4,7 +4,7 @@ package exchange
 type directMatcher struct{ byKey hamt[*destinations] }
 
 func (d directMatcher) with(list bindOps, n int64) matcher {
-	list = keyBy(list, func(l *bindOp) (uint64, string) { return hashOf(l.Key), l.Key })
+	list = keyBy(list, func(op *bindOp) (uint64, string) { return hashOf(op.Key), op.Key })
 	return directMatcher{merge(d.byKey, list, func(old *destinations, there bool, same bindOps) (*destinations, bool) {
 		if !there {
 			old = &destinations{}

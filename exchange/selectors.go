@@ -86,7 +86,7 @@ func withSelections(old *hamt[*selection], list bindOps, n int64) *hamt[*selecti
 	if old != nil {
 		all = *old
 	}
-	list = keyBy(list, func(l *bindOp) (uint64, string) { text := l.selector.String(); return hashOf(text), text })
+	list = keyBy(list, func(op *bindOp) (uint64, string) { text := op.selector.String(); return hashOf(text), text })
 	all = merge(all, list, func(old *selection, there bool, same bindOps) (*selection, bool) {
 		s := selection{selector: same[0].item.selector}
 		if there {

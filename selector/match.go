@@ -21,9 +21,9 @@ func truthOf(b bool) truth {
 // A stepBudget holds the steps that are left. Once the budget is empty, results are meaningless, and all loops end.
 type stepBudget int
 
-func (m *stepBudget) spend(steps int)     { *m -= stepBudget(steps) }
-func (m *stepBudget) spendOn(text []byte) { m.spend(len(text) / bytesPerStep) }
-func (m stepBudget) empty() bool          { return m < 0 }
+func (b *stepBudget) spend(steps int)     { *b -= stepBudget(steps) }
+func (b *stepBudget) spendOn(text []byte) { b.spend(len(text) / bytesPerStep) }
+func (b stepBudget) empty() bool          { return b < 0 }
 
 // An evaluation applies one selector to one message.
 type evaluation struct {

@@ -165,7 +165,7 @@ func numberSize(s string) int {
 		}
 	}
 	if keyword(s[i:i+nameSize(s[i:])]) == "" {
-		i += nameSize(s[i:]) // a suffix, or a mistake that parseNumber reports
+		i += nameSize(s[i:]) // a suffix, or an error that parseNumber reports
 	}
 	return i
 }

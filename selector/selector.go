@@ -57,7 +57,7 @@ const (
 // A Result is the answer of a selector for one message.
 type Result uint8
 
-// The results. The caller must not drop a message because of GivenUp.
+// The results. The caller must not drop a message because of StepLimit.
 const (
 	Rejected Result = iota // the condition is false or unknown
 	Selected

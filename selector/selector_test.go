@@ -184,7 +184,8 @@ func mustParse(t testing.TB, text string) *Selector {
 func checkAccepted(t *testing.T, s *Selector, m *Message) {
 	t.Helper()
 	again := mustParse(t, s.String())
-	if again.String() != s.String() || again.selects(m) != s.selects(m) || again.UsesDeliveryState() != s.UsesDeliveryState() {
+	if again.String() != s.String() || again.selects(m) != s.selects(m) ||
+		again.UsesDeliveryState() != s.UsesDeliveryState() {
 		t.Errorf("%s is read back as %s, or with another meaning", s, again)
 	}
 }

@@ -186,7 +186,8 @@ func needCondition(n *node) {
 }
 
 func (n *node) usesDeliveryState() bool {
-	return n.property == redelivered || n.property == deliveryCount || slices.ContainsFunc(n.args, (*node).usesDeliveryState)
+	return n.property == redelivered || n.property == deliveryCount ||
+		slices.ContainsFunc(n.args, (*node).usesDeliveryState)
 }
 
 // A list is the strings after IN.

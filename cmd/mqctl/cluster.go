@@ -186,7 +186,8 @@ node's queue leaders have moved to other nodes. It names the queues that stay, b
 		run:   awaitSafeToStop("node-is-quorum-critical", "quorum + 1 of nodes to be online for all quorum")},
 	{name: "await_online_synchronized_mirror", tools: upgrade, group: "Cluster",
 		about: "Waits until the node can be stopped without any queue losing its last synchronised replica",
-		run:   awaitSafeToStop("node-is-mirror-sync-critical", "synchronised mirror be online for all classic mirrored")},
+		run: awaitSafeToStop("node-is-mirror-sync-critical",
+			"synchronised mirror be online for all classic mirrored")},
 	{name: "post_upgrade", tools: upgrade, group: "Cluster", about: "Finishes an upgrade",
 		more: "It does nothing, and exists for compatibility with scripts.",
 		run: func(c *call) error {

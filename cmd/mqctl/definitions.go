@@ -100,7 +100,7 @@ func importDefinitions(c *call) error {
 	var err error
 	doing := "Importing"
 	if c.flags.Bool("dry-run") {
-		doing = "Looking through"
+		doing = "Checking"
 	}
 	if len(c.args) == 0 || c.args[0] == "-" {
 		c.say("%s definitions in JSON from standard input ...", doing)

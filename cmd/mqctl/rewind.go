@@ -19,7 +19,8 @@ messages from 0. A negative offset counts from the end: -1 is the newest message
     $ mqctl rewind_queue billing --to 20m --dry-run
     $ mqctl rewind_queue billing --to 2026-12-25T14:00:00Z`,
 		flags: []cli.Flag{
-			&cli.StringFlag{Name: "to", Usage: "`PLACE`: first, an offset, a time as in RFC 3339, or an age like 20m"},
+			&cli.StringFlag{Name: "to",
+				Usage: "`POSITION`: first, an offset, a time as in RFC 3339, or an age like 20m"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only count the messages that would come again"},
 		},
 		run: rewindQueue},

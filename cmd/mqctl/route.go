@@ -76,7 +76,7 @@ func explainRoute(c *call) error {
 		lines = append(lines, fmt.Sprintf("and %d more", left))
 	}
 	p.items("", lines)
-	p.heading("Way")
+	p.heading("Route")
 	lines = nil
 	for _, s := range objects(w["steps"]) {
 		name := text(s, "exchange")

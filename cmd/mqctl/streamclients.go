@@ -30,9 +30,10 @@ var streamClientVerbs = []verb{
 			return c.listOf("Listing stream publishers ...", path("stream", "publishers", c.vhost))
 		})},
 	{name: "list_stream_consumers", tools: streamTools, group: "Monitoring", args: "[<column>] ...",
-		about:    "Lists the consumers of the stream protocol in a virtual host",
-		columns:  streamConsumerColumns,
-		defaults: "subscription_id stream messages_consumed offset offset_lag credits active activity_status properties",
+		about:   "Lists the consumers of the stream protocol in a virtual host",
+		columns: streamConsumerColumns,
+		defaults: "subscription_id stream messages_consumed offset offset_lag credits active " +
+			"activity_status properties",
 		more: `
 The offset is that of the consumer's next message, and offset_lag counts the messages from there to the end. Both are 0
 while a single active consumer waits. Credits are chunks.`,

@@ -32,7 +32,7 @@ func TestEncryptedValues(t *testing.T) {
 		{"a value has to fit as any other", "heartbeat = " + rabbit, []string{passphrase}, nil,
 			`warren.conf:1: heartbeat: "guest" is neither a whole number of seconds nor a duration such as 90s`},
 		{"another passphrase", "\ndefault_pass = " + rabbit + "\nconfig_entry_decoder.passphrase = mine", nil, nil,
-			"warren.conf:2: default_pass: it does not open: is the passphrase the right one, " +
+			"warren.conf:2: default_pass: decryption failed: is the passphrase the right one, " +
 				"and are cipher, hash and iterations those that it was encrypted with?"},
 		{"no such file", "default_pass = " + rabbit + "\nconfig_entry_decoder.passphrase.file = none", nil, nil,
 			"warren.conf:1: default_pass: it is encrypted: open none: no such file or directory"},

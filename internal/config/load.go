@@ -199,7 +199,8 @@ func (l *loader) put(s *Setting, part string, a Assignment) {
 	case err != nil:
 		l.fault(where, fmt.Errorf("%s: %w", key, err))
 	default:
-		l.set[key] = Value{Key: key, Value: a.Value, Where: where, setting: s, written: a.written, decrypted: a.decrypted}
+		l.set[key] = Value{Key: key, Value: a.Value, Where: where, setting: s, written: a.written,
+			decrypted: a.decrypted}
 		l.done = append(l.done, a)
 		if !s.List() { // "listeners.tcp = none" removes every "listeners.tcp.$name"
 			for k, v := range l.set {

@@ -23,7 +23,7 @@ type SignOnClient struct {
 	Label        string            // of the button
 	ID, Secret   string            // of the client; Secret is "" for a public client
 	Scopes       string            // requested, separated by spaces
-	ProviderURL  string            // the issuer; with ByProvider, the page at which logins begin
+	ProviderURL  string            // the issuer; with IdPInitiated, the page at which logins begin
 	MetadataURL  string            // "": below ProviderURL
 	IdPInitiated bool              // the provider posts a token to /login (idp_initiated)
 	LoginParams  map[string]string // for the authorization endpoint

@@ -154,7 +154,8 @@ func TestOpen(t *testing.T) {
 		log.Warn(fmt.Sprint("said", i))
 		log.With("category", "queue").Warn(fmt.Sprint("saidqueue", i))
 		log.With("category", "channel").Debug(fmt.Sprint("saidchannel", i))
-		if got, want := fmt.Sprint(l.Destinations()), fmt.Sprint([]string{dir + "/main", dir + "/queues"}); got != want {
+		want := fmt.Sprint([]string{dir + "/main", dir + "/queues"})
+		if got := fmt.Sprint(l.Destinations()); got != want {
 			t.Errorf("it goes to %s, want %s", got, want)
 		}
 		if i == 1 {

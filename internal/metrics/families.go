@@ -94,39 +94,39 @@ var groups = []group{
 	}},
 	{"node_coarse_metrics", node, []family{
 		{name: "process_open_fds", kind: gauge, help: "Open file descriptors.",
-			node: func(l *snapshot) float64 { return float64(l.process.Files) }},
+			node: func(s *snapshot) float64 { return float64(s.process.Files) }},
 		{name: "process_open_tcp_sockets", kind: gauge, help: "Open connections.", node: (*snapshot).connections},
 		{name: "process_resident_memory_bytes", kind: gauge,
 			help: "Memory in use, as the memory alarm counts it: without garbage.",
-			node: func(l *snapshot) float64 { return float64(l.resources.MemoryUsed) }},
+			node: func(s *snapshot) float64 { return float64(s.resources.MemoryUsed) }},
 		{name: "disk_space_available_bytes", kind: gauge, help: "Free space on the disk of the data directory.",
-			node: func(l *snapshot) float64 { return float64(l.resources.DiskFree) }},
+			node: func(s *snapshot) float64 { return float64(s.resources.DiskFree) }},
 	}},
 	{"node_metrics", node, []family{
 		{name: "process_max_fds", kind: gauge, help: "File descriptors that may be open.",
-			node: func(l *snapshot) float64 { return float64(l.process.FileLimit) }},
+			node: func(s *snapshot) float64 { return float64(s.process.FileLimit) }},
 		{name: "process_max_tcp_sockets", kind: gauge, help: "TCP sockets that may be open.",
-			node: func(l *snapshot) float64 { return float64(l.process.FileLimit) }},
+			node: func(s *snapshot) float64 { return float64(s.process.FileLimit) }},
 		{name: "resident_memory_limit_bytes", kind: gauge,
 			help: "Memory above which publishers are blocked; 0: no limit.",
-			node: func(l *snapshot) float64 { return float64(l.resources.MemoryLimit) }},
+			node: func(s *snapshot) float64 { return float64(s.resources.MemoryLimit) }},
 		{name: "disk_space_available_limit_bytes", kind: gauge, help: "Free space below which publishers are blocked.",
-			node: func(l *snapshot) float64 { return float64(l.resources.DiskLimit) }},
+			node: func(s *snapshot) float64 { return float64(s.resources.DiskLimit) }},
 		{name: "erlang_uptime_seconds", kind: gauge,
 			help: "Time since the node was started. Warren is not written in Erlang; dashboards ask for this name.",
-			node: func(l *snapshot) float64 { return l.uptime.Seconds() }},
+			node: func(s *snapshot) float64 { return s.uptime.Seconds() }},
 	}},
 	{"node_persister_metrics", node, []family{
 		{name: "io_write_ops_total", kind: counter, help: "Writes to the message log.",
-			node: func(l *snapshot) float64 { return float64(l.log.Commits) }},
+			node: func(s *snapshot) float64 { return float64(s.log.Commits) }},
 		{name: "io_write_bytes_total", kind: counter, help: "Bytes written to the message log.",
-			node: func(l *snapshot) float64 {
-				return float64(l.log.WrittenBytes + l.log.MovedBytes + l.log.FooterBytes)
+			node: func(s *snapshot) float64 {
+				return float64(s.log.WrittenBytes + s.log.MovedBytes + s.log.FooterBytes)
 			}},
 		{name: "io_sync_ops_total", kind: counter, help: "Syncs of the message log.",
-			node: func(l *snapshot) float64 { return float64(l.log.Syncs) }},
+			node: func(s *snapshot) float64 { return float64(s.log.Syncs) }},
 		{name: "io_sync_time_seconds_total", kind: counter, help: "Time that syncs of the message log took.",
-			node: func(l *snapshot) float64 { return l.syncTime.Seconds() }},
+			node: func(s *snapshot) float64 { return s.syncTime.Seconds() }},
 		{name: "msg_store_read_total", kind: counter,
 			help: "Messages read back from the message log.", field: stats.DiskReads},
 		{name: "msg_store_write_total", kind: counter,
@@ -170,11 +170,11 @@ var groups = []group{
 		{name: "queue_messages_unacked_bytes", kind: gauge,
 			help: "Bytes of the bodies of unacknowledged messages.", field: stats.UnackedBytes},
 		{name: "queue_messages_paged_out", kind: gauge, help: "Messages that are on disk only.",
-			node: func(l *snapshot) float64 { return pagedOut(&l.node.Values) - l.retained() },
+			node: func(s *snapshot) float64 { return pagedOut(&s.node.Values) - s.retained() },
 			each: func(r *row) float64 { return pagedOut(&r.Values) }},
 		{name: "queue_messages_paged_out_bytes", kind: gauge,
 			help: "Bytes of the bodies of messages that are on disk only.",
-			node: func(l *snapshot) float64 { return pagedOutBytes(&l.node.Values) },
+			node: func(s *snapshot) float64 { return pagedOutBytes(&s.node.Values) },
 			each: func(r *row) float64 { return pagedOutBytes(&r.Values) }},
 	}), consumers, segments,
 		family{name: "queue_disk_reads_total", kind: counter,
@@ -191,7 +191,8 @@ var groups = []group{
 	{"warren_queue_metrics", queues, slices.Concat([]family{
 		{own: true, name: "queue_oldest_message_age_seconds", kind: gauge, scope: noStreams,
 			help: "How long the message has been waiting that waits longest; 0 if none waits.",
-			node: func(l *snapshot) float64 { return age(l.oldest) }, each: func(r *row) float64 { return age(r.oldest) }},
+			node: func(s *snapshot) float64 { return age(s.oldest) },
+			each: func(r *row) float64 { return age(r.oldest) }},
 		{own: true, name: "queue_disk_bytes", kind: gauge, help: "What messages take on disk.", field: stats.DiskBytes},
 		{own: true, name: "queue_messages_published_total", kind: counter,
 			help: "The same as rabbitmq_queue_messages_published_total.",
@@ -275,10 +276,10 @@ func raft(term, written, committed, settled, latency string) []family {
 		{name: term, kind: gauge, help: "Changes of leadership: none on a single node.", node: none},
 		{name: written, kind: gauge, help: "Messages given to the message log.", field: stats.DiskWrites},
 		{name: committed, kind: gauge, help: "Messages that are safe on disk, or were done with before.",
-			node: func(l *snapshot) float64 { return float64(l.log.Messages + l.log.Elided) }},
+			node: func(s *snapshot) float64 { return float64(s.log.Messages + s.log.Elided) }},
 		{name: settled, kind: gauge, help: "Messages that the message log need not keep any more.",
-			node: func(l *snapshot) float64 {
-				return float64(max(0, l.node.Values[stats.DiskWrites]-l.node.Get(stats.Messages)))
+			node: func(s *snapshot) float64 {
+				return float64(max(0, s.node.Values[stats.DiskWrites]-s.node.Get(stats.Messages)))
 			}},
 		{name: latency, kind: gauge, help: "Time that a sync of the message log takes, on average.",
 			node: (*snapshot).meanSync},
@@ -293,17 +294,17 @@ var dead = []stats.Field{stats.LetteredRejected, stats.LetteredExpired,
 
 func none(*snapshot) float64 { return 0 }
 
-func published(l *snapshot) float64 {
+func published(s *snapshot) float64 {
 	var n int64
-	for t := range l.types {
-		n += l.types[t].Values[stats.Publish]
+	for t := range s.types {
+		n += s.types[t].Values[stats.Publish]
 	}
 	return float64(n)
 }
 
 // fields returns a function for the sum of the given counters of the node. each does the same for an object.
 func fields(f ...stats.Field) func(*snapshot) float64 {
-	return func(l *snapshot) float64 { return sum(&l.node.Values, f) }
+	return func(s *snapshot) float64 { return sum(&s.node.Values, f) }
 }
 
 func each(f ...stats.Field) func(*row) float64 {

@@ -15,7 +15,7 @@ const (
 )
 
 // global writes the metrics from which dashboards derive message rates: by protocol, and for some by the type of queue.
-func (h *Handler) global(p *page, l *snapshot) {
+func (h *Handler) global(p *page, s *snapshot) {
 	for _, f := range []struct {
 		name, kind, help string
 		field            stats.Field
@@ -33,8 +33,8 @@ func (h *Handler) global(p *page, l *snapshot) {
 			stats.ReturnUnroutable},
 	} {
 		p.family("rabbitmq_global_"+f.name, f.kind, f.help)
-		for i := range l.protocols {
-			p.labelled(float64(l.protocols[i].Values[f.field]), "protocol", l.protocols[i].Label)
+		for i := range s.protocols {
+			p.labelled(float64(s.protocols[i].Values[f.field]), "protocol", s.protocols[i].Label)
 		}
 	}
 	for _, f := range []struct {
@@ -51,12 +51,12 @@ func (h *Handler) global(p *page, l *snapshot) {
 		{"acknowledged", "Messages acknowledged.", stats.Ack},
 	} {
 		p.family("rabbitmq_global_messages_"+f.name+"_total", counter, f.help)
-		for t := range l.types {
-			p.sample(join(protocol, typeLabel(t)), float64(l.types[t].Get(f.field)))
+		for t := range s.types {
+			p.sample(join(protocol, typeLabel(t)), float64(s.types[t].Get(f.field)))
 		}
 		var sent int64 // as in RabbitMQ, chunks count only in the sum
 		if f.field == stats.DeliverGet {
-			sent = l.stream.Get(f.field)
+			sent = s.stream.Get(f.field)
 		}
 		p.sample(join(streamProtocol, typeLabel(int(queue.Stream))), float64(sent))
 	}
@@ -68,20 +68,20 @@ func (h *Handler) global(p *page, l *snapshot) {
 		{"undecided", "Messages whose transactions were given up."},
 	} {
 		p.family("rabbitmq_global_messages_dead_lettered_"+why.name+"_total", counter, why.help)
-		for t := range l.types {
+		for t := range s.types {
 			// Dead letters leave their queue only after they have arrived elsewhere, whatever the queue's type.
 			p.sample(join(typeLabel(t), `dead_letter_strategy="at_least_once"`),
-				float64(l.types[t].Values[int(stats.LetteredRejected)+i]))
+				float64(s.types[t].Values[int(stats.LetteredRejected)+i]))
 			p.sample(join(typeLabel(t), `dead_letter_strategy="disabled"`),
-				float64(l.types[t].Values[int(stats.DroppedRejected)+i]))
+				float64(s.types[t].Values[int(stats.DroppedRejected)+i]))
 		}
 	}
 	p.family("rabbitmq_global_messages_dead_lettered_confirmed_total", counter,
 		"Messages that died and went on as dead letters, for whatever reason.")
-	for t := range l.types {
+	for t := range s.types {
 		n := int64(0)
 		for i := range queue.Reasons {
-			n += l.types[t].Values[int(stats.LetteredRejected)+i]
+			n += s.types[t].Values[int(stats.LetteredRejected)+i]
 		}
 		p.sample(join(typeLabel(t), `dead_letter_strategy="at_least_once"`), float64(n))
 	}
@@ -105,7 +105,7 @@ func (p *page) histogram(labels string, of *stats.Histogram, scale float64) {
 }
 
 // totals writes the present numbers of objects.
-func (h *Handler) totals(p *page, l *snapshot) {
+func (h *Handler) totals(p *page, s *snapshot) {
 	unreachable := 0
 	if h.opt.Unreachable != nil {
 		unreachable = h.opt.Unreachable()
@@ -114,18 +114,18 @@ func (h *Handler) totals(p *page, l *snapshot) {
 		name, help string
 		value      float64
 	}{
-		{"connections", "Open connections.", l.connections()},
-		{"channels", "Open channels.", l.channels()},
-		{"consumers", "Consumers.", float64(l.node.Values[stats.Consumers])},
-		{"queues", "Queues.", float64(l.queues)},
+		{"connections", "Open connections.", s.connections()},
+		{"channels", "Open channels.", s.channels()},
+		{"consumers", "Consumers.", float64(s.node.Values[stats.Consumers])},
+		{"queues", "Queues.", float64(s.queues)},
 		{"unreachable_cluster_peers_count", "Nodes of the cluster that this one does not reach.", float64(unreachable)},
 		{"alarms_memory_used_watermark", "1 while publishers are blocked for want of memory.",
-			boolValue(l.resources.MemoryAlarm)},
+			boolValue(s.resources.MemoryAlarm)},
 		{"alarms_free_disk_space_watermark",
 			"1 while publishers are blocked for want of disk space, or because the disk fails.",
-			boolValue(l.resources.DiskAlarm)},
+			boolValue(s.resources.DiskAlarm)},
 		{"alarms_file_descriptor_limit", "1 while no more connections are accepted for want of file descriptors.",
-			boolValue(l.process.FileLimit > 0 && l.process.Files >= l.process.FileLimit)},
+			boolValue(s.process.FileLimit > 0 && s.process.Files >= s.process.FileLimit)},
 	} {
 		p.family("rabbitmq_"+f.name, gauge, f.help)
 		p.sample("", f.value)

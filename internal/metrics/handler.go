@@ -115,7 +115,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // all writes all metrics, for each object or as totals.
 func (h *Handler) all(p *page, perObject bool) {
 	const prefix = "rabbitmq_"
-	l := h.snapshot()
+	s := h.snapshot()
 	each := map[object][]*family{}
 	var totals []*group
 	for i := range groups {
@@ -130,20 +130,20 @@ func (h *Handler) all(p *page, perObject bool) {
 	}
 	// Needed for totals too: the number of queues and the age of the oldest message.
 	q := h.objects(queues, each[queues], nil)
-	l.queues, l.oldest = len(q.ends), q.oldest
+	s.queues, s.oldest = len(q.ends), q.oldest
 	lags := &matrix{families: each[readers]}
 	if q.streamConsumers { // otherwise a second pass over all channels would find nothing
 		lags = h.objects(readers, each[readers], nil)
 	}
-	l.countReaders(lags.onChannels, h.opt.Broker.ProtocolCounters(broker.LabelStream).Consumers.Load())
+	s.countReaders(lags.onChannels, h.opt.Broker.ProtocolCounters(broker.LabelStream).Consumers.Load())
 	for _, g := range totals {
-		g.total(p, prefix, l)
+		g.total(p, prefix, s)
 	}
 	h.logins(p, prefix)
-	h.totals(p, l)
-	h.global(p, l)
+	h.totals(p, s)
+	h.global(p, s)
 	h.streamErrors(p)
-	h.warrenMetrics(p, l)
+	h.warrenMetrics(p, s)
 	h.links(p, perObject, nil)
 	h.runtime(p)
 	if !perObject {
@@ -169,7 +169,7 @@ func (g *group) list() (out []*family) {
 }
 
 // total writes the node's totals.
-func (g *group) total(p *page, prefix string, l *snapshot) {
+func (g *group) total(p *page, prefix string, s *snapshot) {
 	for i := range g.families {
 		f := &g.families[i]
 		if f.summed || f.noTotal {
@@ -178,11 +178,11 @@ func (g *group) total(p *page, prefix string, l *snapshot) {
 		p.family(f.fullName(prefix), f.kind, f.help)
 		switch {
 		case f.node != nil:
-			p.sample("", f.node(l))
+			p.sample("", f.node(s))
 		case g.of == channels:
-			p.sample("", float64(l.amqp.Get(f.field)))
+			p.sample("", float64(s.amqp.Get(f.field)))
 		default:
-			p.sample("", float64(l.node.Get(f.field)))
+			p.sample("", float64(s.node.Get(f.field)))
 		}
 	}
 }
@@ -204,7 +204,7 @@ func (h *Handler) detailed(p *page, r *http.Request) error {
 		return fmt.Errorf("unknown family %q; there are %s", asked[bad], strings.Join(names(), ", "))
 	}
 	each := map[object][]*family{}
-	var l *snapshot
+	var snap *snapshot
 	for i := range groups {
 		g := &groups[i]
 		partOfOther := g.name == "queue_consumer_count" && slices.Contains(asked, "queue_metrics")
@@ -215,10 +215,10 @@ func (h *Handler) detailed(p *page, r *http.Request) error {
 			each[g.of] = append(each[g.of], g.list()...)
 			continue
 		}
-		if l == nil {
-			l = h.snapshot()
+		if snap == nil {
+			snap = h.snapshot()
 		}
-		g.total(p, prefix, l)
+		g.total(p, prefix, snap)
 	}
 	for of := range objects {
 		if len(each[of]) > 0 {

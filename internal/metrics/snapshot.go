@@ -32,47 +32,47 @@ type snapshot struct {
 
 func (h *Handler) snapshot() *snapshot {
 	b := h.opt.Broker
-	l := &snapshot{node: b.Statistics(), missed: b.Missed(), queueCounters: b.QueueCounters(), resources: b.Alarms.Resources(),
-		process: process.Read(), uptime: time.Since(process.Started)}
-	for t := range l.types {
-		l.types[t] = b.StatisticsOfType(queue.Type(t))
+	s := &snapshot{node: b.Statistics(), missed: b.Missed(), queueCounters: b.QueueCounters(),
+		resources: b.Alarms.Resources(), process: process.Read(), uptime: time.Since(process.Started)}
+	for t := range s.types {
+		s.types[t] = b.StatisticsOfType(queue.Type(t))
 	}
-	l.protocols = b.ByProtocol()
-	l.amqp, l.stream = l.totalsOf(broker.LabelAMQP), l.totalsOf(broker.LabelStream)
-	l.types[queue.Stream].Values[stats.DeliverNoAck] = 0 // these deliveries are in l.stream
+	s.protocols = b.ByProtocol()
+	s.amqp, s.stream = s.totalsOf(broker.LabelAMQP), s.totalsOf(broker.LabelStream)
+	s.types[queue.Stream].Values[stats.DeliverNoAck] = 0 // these deliveries are in s.stream
 	if h.opt.Log != nil {
-		l.log = h.opt.Log.Stats()
+		s.log = h.opt.Log.Stats()
 	}
 	_, n, sum := b.SyncTimes().Read()
-	l.syncs, l.syncTime = n, time.Duration(sum)*time.Microsecond
-	return l
+	s.syncs, s.syncTime = n, time.Duration(sum)*time.Microsecond
+	return s
 }
 
 // totalsOf returns the totals of a protocol that the broker always lists.
-func (l *snapshot) totalsOf(label string) *stats.Values {
-	i := slices.IndexFunc(l.protocols, func(p broker.ProtocolTotals) bool { return p.Label == label })
-	return &l.protocols[i].Values
+func (s *snapshot) totalsOf(label string) *stats.Values {
+	i := slices.IndexFunc(s.protocols, func(p broker.ProtocolTotals) bool { return p.Label == label })
+	return &s.protocols[i].Values
 }
 
 // countReaders divides the consumers of streams by protocol. A stream counts its consumers on its leader, regardless of
 // their protocol. So the consumers are counted again here, on the nodes that they are connected to.
-func (l *snapshot) countReaders(amqp, stream int64) {
-	l.amqp[stats.Consumers] = amqp + max(0, l.amqp[stats.Consumers]-l.types[queue.Stream].Values[stats.Consumers])
-	l.stream[stats.Consumers] = stream
+func (s *snapshot) countReaders(amqp, stream int64) {
+	s.amqp[stats.Consumers] = amqp + max(0, s.amqp[stats.Consumers]-s.types[queue.Stream].Values[stats.Consumers])
+	s.stream[stats.Consumers] = stream
 }
 
-func (l *snapshot) channels() float64 {
-	return float64(l.node.Values[stats.ChannelsCreated] - l.node.Values[stats.ChannelsClosed])
+func (s *snapshot) channels() float64 {
+	return float64(s.node.Values[stats.ChannelsCreated] - s.node.Values[stats.ChannelsClosed])
 }
 
-func (l *snapshot) connections() float64 {
-	return float64(l.node.Values[stats.ConnectionsCreated] - l.node.Values[stats.ConnectionsClosed])
+func (s *snapshot) connections() float64 {
+	return float64(s.node.Values[stats.ConnectionsCreated] - s.node.Values[stats.ConnectionsClosed])
 }
 
 // meanSync returns the average duration of a sync in seconds.
-func (l *snapshot) meanSync() float64 {
-	if l.syncs == 0 {
+func (s *snapshot) meanSync() float64 {
+	if s.syncs == 0 {
 		return 0
 	}
-	return l.syncTime.Seconds() / float64(l.syncs)
+	return s.syncTime.Seconds() / float64(s.syncs)
 }

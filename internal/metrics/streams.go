@@ -32,11 +32,11 @@ var streamFamilies = []family{
 		each: func(r *row) float64 { return age(r.stream.Oldest) }},
 	{own: true, name: "stream_messages_overtaken_total", kind: counter, scope: onlyStreams,
 		help: "Messages that consumers missed because retention had removed them, counted for each consumer.",
-		node: func(l *snapshot) float64 { return float64(l.missed.Overtaken) },
+		node: func(s *snapshot) float64 { return float64(s.missed.Overtaken) },
 		each: func(r *row) float64 { return float64(r.missed.Overtaken) }},
 	{own: true, name: "stream_messages_skipped_total", kind: counter, scope: onlyStreams,
 		help: "Messages that consumers missed because no node could read them, counted for each consumer.",
-		node: func(l *snapshot) float64 { return float64(l.missed.Skipped) },
+		node: func(s *snapshot) float64 { return float64(s.missed.Skipped) },
 		each: func(r *row) float64 { return float64(r.missed.Skipped) }},
 }
 
@@ -50,7 +50,7 @@ var readerFamilies = []family{
 }
 
 // retained returns the number of messages in the streams that the node leads.
-func (l *snapshot) retained() float64 { return float64(l.types[queue.Stream].Values[stats.Ready]) }
+func (s *snapshot) retained() float64 { return float64(s.types[queue.Stream].Values[stats.Ready]) }
 
 // addReaders adds a client's consumers of streams, except for inactive members of a group, which have no offset.
 func (m *matrix) addReaders(client broker.Client, r *row) {

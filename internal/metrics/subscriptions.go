@@ -29,7 +29,7 @@ var progressFamilies = []family{
 		each: func(r *row) float64 { return valueIf(r.subscription.Known, r.subscription.Lag()) }},
 	{own: true, name: "subscription_messages_skipped_total", kind: counter,
 		help: "Messages that subscriptions missed because retention had removed them, or no node could read them.",
-		node: func(l *snapshot) float64 { return float64(l.queueCounters.Skipped) },
+		node: func(s *snapshot) float64 { return float64(s.queueCounters.Skipped) },
 		each: func(r *row) float64 { return valueIf(r.subscription.Known, r.subscription.Skipped) }},
 	{own: true, name: "queue_messages_kept", kind: gauge,
 		help:   "Acknowledged messages that queues with keep-acked keep for a rewind.",
@@ -38,6 +38,6 @@ var progressFamilies = []family{
 		summed: true, each: func(r *row) float64 { return valueIf(r.keeps, r.keptBytes) }},
 	{own: true, name: "queue_selector_evaluations_total", kind: counter,
 		help: "Times that a consumer's selector was applied to a message.",
-		node: func(l *snapshot) float64 { return float64(l.queueCounters.Examined) },
+		node: func(s *snapshot) float64 { return float64(s.queueCounters.Examined) },
 		each: func(r *row) float64 { return valueIf(r.examined > 0, r.examined) }},
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // warrenMetrics writes the metrics that RabbitMQ lacks.
-func (h *Handler) warrenMetrics(p *page, l *snapshot) {
+func (h *Handler) warrenMetrics(p *page, snap *snapshot) {
 	quarantined := 0
 	for _, q := range h.opt.Broker.Quarantined() {
 		quarantined += q.Messages
@@ -18,11 +18,11 @@ func (h *Handler) warrenMetrics(p *page, l *snapshot) {
 		name, kind, help string
 		value            float64
 	}{
-		{"disk_bytes", gauge, "Files of the message log.", float64(l.log.DiskBytes)},
-		{"disk_live_bytes", gauge, "What messages take of them.", float64(l.log.LiveBytes)},
-		{"disk_pending_bytes", gauge, "Messages on their way to the disk.", float64(l.log.PendingBytes)},
-		{"disk_fault", gauge, "1 while nothing can be written to the disk.", boolValue(l.resources.DiskFault != "")},
-		{"disk_slow", gauge, "1 while a write takes far too long.", boolValue(l.resources.DiskSlow)},
+		{"disk_bytes", gauge, "Files of the message log.", float64(snap.log.DiskBytes)},
+		{"disk_live_bytes", gauge, "What messages take of them.", float64(snap.log.LiveBytes)},
+		{"disk_pending_bytes", gauge, "Messages on their way to the disk.", float64(snap.log.PendingBytes)},
+		{"disk_fault", gauge, "1 while nothing can be written to the disk.", boolValue(snap.resources.DiskFault != "")},
+		{"disk_slow", gauge, "1 while a write takes far too long.", boolValue(snap.resources.DiskSlow)},
 		{"quarantined_messages", gauge, "Messages of undefined queues, and messages in doubt.", float64(quarantined)},
 		{"clock_offset_seconds", gauge, "How far the system clock is ahead of the node's time.",
 			clock.Offset().Round(time.Millisecond).Seconds()},

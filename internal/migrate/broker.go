@@ -24,7 +24,7 @@ type Broker struct {
 	AMQP string
 
 	at          *url.URL
-	userCreated bool // ourUser was created
+	userCreated bool // tempUser was created
 }
 
 // tempUser is the temporary user that moves messages. This user has the tag impersonator, because the user-id of each
@@ -33,7 +33,7 @@ const tempUser = "mqctl-migration"
 
 const logoutTime = 10 * time.Second
 
-// login determines the address for AMQP and creates ourUser.
+// login determines the address for AMQP and creates tempUser.
 func (b *Broker) login(ctx context.Context) (err error) {
 	if b.at != nil {
 		return nil
@@ -112,7 +112,7 @@ func (b *Broker) open(ctx context.Context, vhost string) (*link.Conn, error) {
 	return new(link.Dialer).Open(ctx, []string{b.at.String()}, vhost, "mqctl migrate")
 }
 
-// logout deletes ourUser, even if the migration was interrupted.
+// logout deletes tempUser, even if the migration was interrupted.
 func (b *Broker) logout() {
 	if b.userCreated {
 		ctx, cancel := context.WithTimeout(context.Background(), logoutTime)

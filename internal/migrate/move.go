@@ -201,7 +201,7 @@ func (j *job) close() {
 	j.pump.To.Channel.Close()
 }
 
-// withBinding calls publish while the queue at the destination is bound to throughUs.
+// withBinding calls publish while the queue at the destination is bound to tempExchange.
 func (j *job) withBinding(publish func() error) error {
 	err := j.dst.On(func(ch *amqp.Channel) error { return ch.QueueBind(j.queue.Name, "", tempExchange, false, nil) })
 	if err != nil {

@@ -18,7 +18,8 @@ const (
 	concludeTime = 2 * time.Minute // limit for counting after an interruption
 )
 
-// conclude compares the counts at the end, and reports the result. It returns ErrLeft unless all messages have arrived.
+// conclude compares the counts at the end, and reports the result. It returns ErrIncomplete unless all messages have
+// arrived.
 func (t *transfer) conclude(ctx context.Context) error {
 	t.close()
 	left, err := t.left(ctx)

@@ -151,7 +151,8 @@ func Start(ctx context.Context, cfg *config.Config, logs *logging.Log) (*Node, e
 func (n *Node) announce() {
 	if n.api.Load() != nil {
 		plugins := strings.Join(rabbitmq.BuiltinPlugins, "\n * ")
-		n.log.Info(fmt.Sprintf("Server startup complete; %d plugins started.\n * %s", len(rabbitmq.BuiltinPlugins), plugins))
+		n.log.Info(fmt.Sprintf("Server startup complete; %d plugins started.\n * %s",
+			len(rabbitmq.BuiltinPlugins), plugins))
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// IdlePrefix is the prefix of the queues that KeepQueues declares, as in Config.Queue.
+// IdlePrefix is the prefix of the queues that DeclareIdleQueues declares, as in Config.Queue.
 const IdlePrefix = "perf-idle"
 
 // DeclareIdleQueues declares n durable, empty queues and leaves them in the broker. The declarations are distributed
@@ -34,8 +34,8 @@ const (
 	probeExpires   = "10000"         // ms; then the queues are empty again
 )
 
-// AwaitServing publishes a persistent message to each of the queues of KeepQueues, and returns when every queue has
-// confirmed one. Unconfirmed messages are published again. All messages expire after 10 seconds.
+// AwaitServing publishes a persistent message to each of the queues of DeclareIdleQueues, and returns when every queue
+// has confirmed one. Unconfirmed messages are published again. All messages expire after 10 seconds.
 func AwaitServing(ctx context.Context, e Endpoint, n int) error {
 	c, err := dialChannel(ctx, e, 0)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// TestProbesExpire checks that the messages that Serving leaves in the queues are persistent and expire: otherwise
+// TestProbesExpire checks that the messages that AwaitServing leaves in the queues are persistent and expire: otherwise
 // queues that are measured as idle would have a message each.
 func TestProbesExpire(t *testing.T) {
 	b := appendProbe(nil, "q")

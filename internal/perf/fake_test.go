@@ -189,7 +189,7 @@ func TestExactness(t *testing.T) {
 		}, 1, 0, 1, 500},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			t.Parallel() // it waits for missing messages until Patience ends
+			t.Parallel() // it waits for missing messages until IdleTimeout ends
 			b := newFake(t)
 			b.fault = tt.fault
 			res, err := Run(t.Context(), Config{
@@ -201,7 +201,7 @@ func TestExactness(t *testing.T) {
 			}
 			if res.Sent != 500 || res.Missing != tt.missing || res.Duplicates != tt.duplicates ||
 				res.Unexpected != tt.unexpected || res.Arrived != tt.arrived {
-				t.Errorf("%d sent, %d arrived, %d missing, %d twice, %d astray, want 500, %d, %d, %d, %d",
+				t.Errorf("%d sent, %d arrived, %d missing, %d twice, %d unexpected, want 500, %d, %d, %d, %d",
 					res.Sent, res.Arrived, res.Missing, res.Duplicates, res.Unexpected,
 					tt.arrived, tt.missing, tt.duplicates, tt.unexpected)
 			}

@@ -26,21 +26,21 @@ type sharedHistogram struct {
 }
 
 // publish copies h if a copy was requested since the last call.
-func (b *sharedHistogram) publish(asked *atomic.Int64, h *Histogram) {
+func (s *sharedHistogram) publish(asked *atomic.Int64, h *Histogram) {
 	now := asked.Load()
-	if now == b.served {
+	if now == s.served {
 		return
 	}
-	b.served = now
-	b.mu.Lock()
-	b.latest = *h
-	b.mu.Unlock()
+	s.served = now
+	s.mu.Lock()
+	s.latest = *h
+	s.mu.Unlock()
 }
 
-func (b *sharedHistogram) addTo(h *Histogram) {
-	b.mu.Lock()
-	h.Merge(&b.latest)
-	b.mu.Unlock()
+func (s *sharedHistogram) addTo(h *Histogram) {
+	s.mu.Lock()
+	h.Merge(&s.latest)
+	s.mu.Unlock()
 }
 
 // since subtracts past, an earlier copy of h, from h. The maximum is then the upper end of the highest bucket.

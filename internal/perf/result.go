@@ -74,7 +74,7 @@ func (r *Result) String() string {
 	if r.Exact() {
 		s += fmt.Sprintf("exact: all %d deliveries came once\n", r.Arrived)
 	} else {
-		s += fmt.Sprintf("not exact: %d missing, %d twice, %d astray, %d left, %d refused\n",
+		s += fmt.Sprintf("not exact: %d missing, %d twice, %d unexpected, %d left, %d refused\n",
 			r.Missing, r.Duplicates, r.Unexpected, r.Left, r.Nacked)
 	}
 	for _, h := range []struct {

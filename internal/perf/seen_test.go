@@ -30,7 +30,7 @@ func TestSeen(t *testing.T) {
 		}
 		a.merge(&b)
 		if a.from[0].count != tt.count || a.duplicates != tt.duplicates || a.unexpected != tt.unexpected {
-			t.Errorf("%s: %d distinct, %d twice, %d astray, want %d, %d, %d", tt.name,
+			t.Errorf("%s: %d distinct, %d twice, %d unexpected, want %d, %d, %d", tt.name,
 				a.from[0].count, a.duplicates, a.unexpected, tt.count, tt.duplicates, tt.unexpected)
 		}
 	}
@@ -56,8 +56,8 @@ func TestCompare(t *testing.T) {
 		for _, v := range tt.came {
 			m.add(v)
 		}
-		if missing, strays := compare(&m, tt.sent, tt.belongs); missing != tt.missing || strays != tt.unexpected {
-			t.Errorf("%s: %d missing, %d astray, want %d, %d", tt.name, missing, strays, tt.missing, tt.unexpected)
+		if missing, extra := compare(&m, tt.sent, tt.belongs); missing != tt.missing || extra != tt.unexpected {
+			t.Errorf("%s: %d missing, %d unexpected, want %d, %d", tt.name, missing, extra, tt.missing, tt.unexpected)
 		}
 	}
 }

@@ -19,9 +19,9 @@ func (r *run) verify(queues []seen, res *Result) {
 			if id < len(s.from) {
 				came = s.from[id]
 			}
-			missing, strays := compare(&came, p.sent.Load(), belongs(r.routes[id], q))
+			missing, extra := compare(&came, p.sent.Load(), belongs(r.routes[id], q))
 			res.Missing += missing
-			res.Unexpected += strays
+			res.Unexpected += extra
 		}
 	}
 	if r.cfg.Producers == 0 {
@@ -44,7 +44,7 @@ func belongs(routes []route, queue int) []bool {
 
 // compare returns the numbers of missing and of unexpected messages below sent. Message n is expected if belongs[n
 // modulo its length] is true.
-func compare(came *bitmap, sent int64, belongs []bool) (missing, strays int64) {
+func compare(came *bitmap, sent int64, belongs []bool) (missing, extra int64) {
 	var right int64 // expected and received
 	slot := 0
 	for n := range uint64(sent) {

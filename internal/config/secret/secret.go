@@ -50,7 +50,7 @@ func Hashes() []string { return slices.Sorted(maps.Keys(hashes)) }
 
 const saltBytes = 16
 
-var errDecrypt = errors.New("it does not open: is the passphrase the right one, " +
+var errDecrypt = errors.New("decryption failed: is the passphrase the right one, " +
 	"and are cipher, hash and iterations those that it was encrypted with?")
 
 // Encrypt returns v as Base64. Each call returns a different text.

@@ -49,11 +49,11 @@ func TestRoundTrip(t *testing.T) {
 				if err != nil {
 					t.Fatal(text, err)
 				}
-				sealed, err := s.Encrypt(v, "pass")
+				encrypted, err := s.Encrypt(v, "pass")
 				if err != nil {
 					t.Fatal(err)
 				}
-				if got, err := s.Decrypt(sealed, "pass"); err != nil || got != v || got.String() != text {
+				if got, err := s.Decrypt(encrypted, "pass"); err != nil || got != v || got.String() != text {
 					t.Errorf("%s, %s: %.40s comes back as %.40s, %v", cipher, hash, text, got, err)
 				}
 			}

@@ -20,12 +20,12 @@ type Pattern struct {
 
 // Compile compiles an expression. The error is an *Error.
 func Compile(source string) (*Pattern, error) {
-	c := acquireState()
-	defer c.release()
-	code, err := c.compile(source, lib.DPCRE2_AUTO_CALLOUT)
+	s := acquireState()
+	defer s.release()
+	code, err := s.compile(source, lib.DPCRE2_AUTO_CALLOUT)
 	counted := err == nil
 	if !counted { // the callouts take room, and the size of compiled code is limited
-		code, err = c.compile(source, 0)
+		code, err = s.compile(source, 0)
 	}
 	if err != nil {
 		return nil, err
@@ -77,14 +77,14 @@ func (p *Pattern) MatchWithin(name string, b *Budget) bool {
 	if b.Spent() || !strings.HasPrefix(name, p.prefix) {
 		return false
 	}
-	c := acquireState()
-	defer c.release()
+	s := acquireState()
+	defer s.release()
 	defer runtime.KeepAlive(p)
 	if b == nil {
-		return c.match(p.code, name)
+		return s.match(p.code, name)
 	}
 	var matches bool
-	matches, b.left = c.matchCounted(p.code, name, b.left-p.costs.call, p.costs.item(name))
+	matches, b.left = s.matchCounted(p.code, name, b.left-p.costs.call, p.costs.item(name))
 	return matches
 }
 

@@ -39,19 +39,19 @@ const (
 
 var idle struct {
 	sync.Mutex
-	callers []*pcreState
+	states []*pcreState
 }
 
 func acquireState() *pcreState {
 	idle.Lock()
 	defer idle.Unlock()
-	if n := len(idle.callers); n > 0 {
-		c := idle.callers[n-1]
-		idle.callers = idle.callers[:n-1]
-		return c
+	if n := len(idle.states); n > 0 {
+		s := idle.states[n-1]
+		idle.states = idle.states[:n-1]
+		return s
 	}
 	t := libc.NewTLS()
-	c := &pcreState{
+	s := &pcreState{
 		thread:   t,
 		lenient:  lib.Xpcre2_compile_context_create_8(t, 0),
 		limits:   lib.Xpcre2_match_context_create_8(t, 0),
@@ -60,16 +60,16 @@ func acquireState() *pcreState {
 		found:    lib.Xpcre2_match_data_create_8(t, 1, 0),
 		errorBuf: libc.Xmalloc(t, 16),
 	}
-	lib.Xpcre2_set_compile_extra_options_8(t, c.lenient, lib.DPCRE2_EXTRA_BAD_ESCAPE_IS_LITERAL)
-	for _, context := range []uintptr{c.limits, c.counts} {
+	lib.Xpcre2_set_compile_extra_options_8(t, s.lenient, lib.DPCRE2_EXTRA_BAD_ESCAPE_IS_LITERAL)
+	for _, context := range []uintptr{s.limits, s.counts} {
 		lib.Xpcre2_set_match_limit_8(t, context, attemptsMax)
 		lib.Xpcre2_set_heap_limit_8(t, context, memoryMax)
 	}
 	// The translated code uses the value of a Go function as a pointer to a C function. The value of a top-level
 	// function never moves.
 	callout := countItem
-	lib.Xpcre2_set_callout_8(t, c.counts, *(*uintptr)(unsafe.Pointer(&callout)), c.meter)
-	return c
+	lib.Xpcre2_set_callout_8(t, s.counts, *(*uintptr)(unsafe.Pointer(&callout)), s.meter)
+	return s
 }
 
 // countItem is the callout before each item of an expression. It ends the match when no steps are left.
@@ -83,31 +83,31 @@ func countItem(_ *libc.TLS, _, meter uintptr) int32 {
 	return 0
 }
 
-// release makes c available to other goroutines.
-func (c *pcreState) release() {
+// release makes s available to other goroutines.
+func (s *pcreState) release() {
 	idle.Lock()
 	defer idle.Unlock()
-	idle.callers = append(idle.callers, c)
+	idle.states = append(idle.states, s)
 }
 
 // put copies s to the library's memory, where it stays until the next call.
-func (c *pcreState) put(s string) (at uintptr, size lib.Tsize_t) {
-	if len(s) >= c.textSize {
-		libc.Xfree(c.thread, c.text)
-		c.textSize = max(2*len(s), messageMax)
-		c.text = libc.Xmalloc(c.thread, types.Size_t(c.textSize))
+func (st *pcreState) put(s string) (at uintptr, size lib.Tsize_t) {
+	if len(s) >= st.textSize {
+		libc.Xfree(st.thread, st.text)
+		st.textSize = max(2*len(s), messageMax)
+		st.text = libc.Xmalloc(st.thread, types.Size_t(st.textSize))
 	}
-	copy(libc.GoBytes(c.text, len(s)), s)
-	return c.text, lib.Tsize_t(len(s))
+	copy(libc.GoBytes(st.text, len(s)), s)
+	return st.text, lib.Tsize_t(len(s))
 }
 
 // compile returns a compiled expression. Release it with free.
-func (c *pcreState) compile(source string, options uint32) (code uintptr, err error) {
-	at, size := c.put(source)
-	fault := libc.GoBytes(c.errorBuf, 16)
+func (s *pcreState) compile(source string, options uint32) (code uintptr, err error) {
+	at, size := s.put(source)
+	fault := libc.GoBytes(s.errorBuf, 16)
 	var number int32
-	for _, dialect := range []uintptr{0, c.lenient} {
-		code = lib.Xpcre2_compile_8(c.thread, at, size, options, c.errorBuf, c.errorBuf+8, dialect)
+	for _, dialect := range []uintptr{0, s.lenient} {
+		code = lib.Xpcre2_compile_8(s.thread, at, size, options, s.errorBuf, s.errorBuf+8, dialect)
 		if code != 0 {
 			return code, nil
 		}
@@ -119,25 +119,25 @@ func (c *pcreState) compile(source string, options uint32) (code uintptr, err er
 	place := int(binary.NativeEndian.Uint64(fault[8:]))
 	reason, ok := reasons[number]
 	if !ok {
-		lib.Xpcre2_get_error_message_8(c.thread, number, at, messageMax)
+		lib.Xpcre2_get_error_message_8(s.thread, number, at, messageMax)
 		reason = libc.GoString(at)
 	}
 	return 0, &Error{reason, place}
 }
 
-func (c *pcreState) match(code uintptr, name string) bool {
-	at, size := c.put(name)
-	return lib.Xpcre2_match_8(c.thread, code, at, size, 0, 0, c.found, c.limits) >= 0
+func (s *pcreState) match(code uintptr, name string) bool {
+	at, size := s.put(name)
+	return lib.Xpcre2_match_8(s.thread, code, at, size, 0, 0, s.found, s.limits) >= 0
 }
 
 // matchCounted is like match, with a budget of steps. Each item of the expression costs itemSteps. left is negative if
 // the match was aborted, for whatever reason.
-func (c *pcreState) matchCounted(code uintptr, name string, steps, itemSteps int64) (matches bool, left int64) {
-	m := libc.GoBytes(c.meter, meterSize)
+func (s *pcreState) matchCounted(code uintptr, name string, steps, itemSteps int64) (matches bool, left int64) {
+	m := libc.GoBytes(s.meter, meterSize)
 	binary.NativeEndian.PutUint64(m, uint64(steps))
 	binary.NativeEndian.PutUint64(m[8:], uint64(itemSteps))
-	at, size := c.put(name)
-	result := lib.Xpcre2_match_8(c.thread, code, at, size, 0, 0, c.found, c.counts)
+	at, size := s.put(name)
+	result := lib.Xpcre2_match_8(s.thread, code, at, size, 0, 0, s.found, s.counts)
 	left = int64(binary.NativeEndian.Uint64(m))
 	if left < 0 || result < 0 && result != lib.DPCRE2_ERROR_NOMATCH {
 		return false, -1
@@ -146,7 +146,7 @@ func (c *pcreState) matchCounted(code uintptr, name string, steps, itemSteps int
 }
 
 func free(code uintptr) {
-	c := acquireState()
-	defer c.release()
-	lib.Xpcre2_code_free_8(c.thread, code)
+	s := acquireState()
+	defer s.release()
+	lib.Xpcre2_code_free_8(s.thread, code)
 }

@@ -193,7 +193,8 @@ var otherCases = []benchCase{
 		about: "three nodes, queues mirrored on all: 100 B, persistent, 1,000 messages a second, " +
 			"from write to confirm"},
 		settled(perf.Config{
-			Queue: perf.IdlePrefix, UseExisting: true, Producers: 1, Consumers: 1, BodySize: 100, Rate: 1000, Persistent: true,
+			Queue: perf.IdlePrefix, UseExisting: true, Producers: 1, Consumers: 1, BodySize: 100, Rate: 1000,
+			Persistent: true,
 		}),
 		confirm("p50", 0.5, goal{}), confirm("p99", 0.99, goal{share: 1})),
 	{

@@ -105,8 +105,8 @@ const (
 	spreadTime   = 2 * time.Second // for balancing leaders: a queue may deliver messages twice when its leader changes
 )
 
-// mirrored returns the function of a case that uses the first queues of perf.KeepQueues. They are declared on all nodes
-// in turn.
+// mirrored returns the function of a case that uses the first queues of perf.DeclareIdleQueues. They are declared on
+// all nodes in turn.
 func mirrored(run runFunc) runFunc {
 	return func(ctx context.Context, b *broker, opt options) ([]figure, error) {
 		if err := perf.DeclareIdleQueues(ctx, b.endpoint(), mirroredUsed); err != nil {
