@@ -87,7 +87,7 @@ RACE    = CGO_ENABLED=1 GORACE="$${GORACE:-atexit_sleep_ms=0}" $(GO_TEST) -race
 LONGEST = ./internal/test/interop ./internal/test/crash ./internal/node ./internal/test/conformance ./mirror/replica
 
 # The short tests of these packages leave out most of their goroutines. All their tests run with the race detector only.
-ALWAYS_RACE = ./federation ./shovel ./internal/cluster/consensus ./internal/test/streamwire
+ALWAYS_RACE = ./federation ./shovel ./internal/cluster/consensus ./internal/test/streamwire ./internal/test/linktest
 WITHOUT_RACE = $(filter-out $(addprefix %,$(ALWAYS_RACE:.%=%)),$(shell go list ./...))
 
 # The other packages with goroutines of their own: they import sync, or their tests import synctest.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -21,7 +22,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
-// settingsVariable turns the test binary into a broker with the given settings, until it is killed.
+// settingsVariable turns the test binary into a broker with the given settings, until its standard input ends.
 const settingsVariable = "WARREN_TEST_SITE"
 
 // Main runs a package's tests, as leak.Main does, or a broker for them.
@@ -60,7 +61,10 @@ func serve(settings string) error {
 
 // A warren is a broker in a separate process, with a data folder that survives it.
 type warren struct {
+	t        testing.TB
+	name     string
 	addr     string // for AMQP
+	races    string // folder for the race detector's reports
 	settings []config.Assignment
 	cmd      *exec.Cmd // nil while it is not running
 	end      func()
@@ -70,7 +74,7 @@ func newWarren(t testing.TB, name string, more []string) *warren {
 	if testing.Short() {
 		t.Skip("starts a broker in a process of its own")
 	}
-	w := &warren{addr: freeport.Addr()}
+	w := &warren{t: t, name: name, addr: freeport.Addr(), races: t.TempDir()}
 	level := "none"
 	if testing.Verbose() {
 		level = "info"
@@ -94,7 +98,8 @@ func (w *warren) start() (api string, err error) {
 		return "", err
 	}
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), settingsVariable+"="+string(settings))
+	race := fmt.Sprintf(`GORACE=%s log_path="%s"`, os.Getenv("GORACE"), filepath.Join(w.races, "report"))
+	cmd.Env = append(os.Environ(), settingsVariable+"="+string(settings), race)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -116,19 +121,37 @@ func (w *warren) start() (api string, err error) {
 	return api, nil
 }
 
+// stop ends the process, if it is running. The test fails unless the process exits with status 0.
 func (w *warren) stop() {
-	if w.cmd != nil {
-		w.end()
-		process := w.cmd.Process
-		stuck := time.AfterFunc(wait.Limit, func() { process.Signal(syscall.SIGQUIT) }) // prints all stacks
-		w.cmd.Wait()
-		stuck.Stop()
-		w.cmd = nil
+	if w.cmd == nil {
+		return
+	}
+	w.end()
+	process := w.cmd.Process
+	stuck := time.AfterFunc(wait.Limit, func() { process.Signal(syscall.SIGQUIT) }) // prints all stacks
+	defer stuck.Stop()
+	if state := w.wait(); !state.Success() {
+		w.t.Errorf("broker %s has stopped with %v", w.name, state)
 	}
 }
 
+// kill ends the process with SIGKILL. The test fails if the process has ended before.
 func (w *warren) kill() {
 	w.cmd.Process.Signal(syscall.SIGKILL)
-	w.cmd.Wait()
+	if state := w.wait(); state.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
+		w.t.Errorf("broker %s has ended before it was killed, with %v", w.name, state)
+	}
+}
+
+// wait waits for the end of the process, and fails the test if the race detector has reported anything. The reports
+// are read from files, because the exit status of a killed process does not show a race.
+func (w *warren) wait() *os.ProcessState {
+	cmd := w.cmd
 	w.cmd = nil
+	cmd.Wait() // the callers judge the exit status
+	file := filepath.Join(w.races, fmt.Sprint("report.", cmd.Process.Pid))
+	if report, err := os.ReadFile(file); err == nil { // without a race there is no file
+		w.t.Errorf("broker %s has a data race:\n%s", w.name, report)
+	}
+	return cmd.ProcessState
 }
