@@ -63,8 +63,8 @@ func TestCallsPassMessages(t *testing.T) {
 	})
 }
 
-// laneOf returns the control connection to a node as soon as there is one other than former.
-func laneOf(t *testing.T, from, to node, former *link) *link {
+// controlOf returns the control connection to a node as soon as there is one other than former.
+func controlOf(t *testing.T, from, to node, former *link) *link {
 	t.Helper()
 	for {
 		if control := from.linked(to.Self().Node).control.Load(); control != nil && control != former {
@@ -81,10 +81,10 @@ func laneOf(t *testing.T, from, to node, former *link) *link {
 // for the handler.
 func TestControlConnection(t *testing.T) {
 	a, b := pair(t, nil)
-	there, back := laneOf(t, a, b, nil), laneOf(t, b, a, nil)
+	there, back := controlOf(t, a, b, nil), controlOf(t, b, a, nil)
 	there.conn.Close()
-	laneOf(t, a, b, there)
-	laneOf(t, b, a, back)
+	controlOf(t, a, b, there)
+	controlOf(t, b, a, back)
 	for _, n := range []node{a, b} {
 		select {
 		case e := <-n.events:

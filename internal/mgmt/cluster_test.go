@@ -41,7 +41,7 @@ func three(t *testing.T) (hosts [3]*host) {
 		cfg.Prometheus.Port, cfg.Health.Port = "", ""
 		streamclient.Listen(cfg)
 		cfg.Cluster = config.Cluster{Secret: "a secret of the tests alone", Listen: seeds[i],
-			TLS: config.ClusterSecretTLS, Role: config.DiskNode, Seeds: seeds, Size: 3}
+			TLS: config.ClusterSecretTLS, Role: config.DiskNode, Seeds: seeds, Size: 3, RetryInterval: 20}
 		all.Go(func() {
 			n, err := node.Start(context.Background(), cfg, logging.New())
 			if err != nil {

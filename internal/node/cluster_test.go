@@ -132,7 +132,7 @@ func several(t *testing.T, size int, changes ...func(*config.Config)) []*Node {
 		cfg.NodeName = fmt.Sprintf("%d@test", i)
 		cfg.Cluster = config.Cluster{
 			Secret: "a secret of the tests alone", Listen: seeds[i], TLS: config.ClusterSecretTLS,
-			Role: config.DiskNode, Seeds: seeds, Size: size,
+			Role: config.DiskNode, Seeds: seeds, Size: size, RetryInterval: 20,
 		}
 		for _, change := range changes {
 			change(cfg)

@@ -38,7 +38,7 @@ type transport struct {
 	store *logStore
 	ctx   context.Context // ends with the group
 
-	mu         sync.Mutex // guards beats
+	mu         sync.Mutex // guards heartbeats
 	heartbeats map[raft.ServerID]heartbeats
 }
 
