@@ -94,7 +94,7 @@ func (b *Broker) durableQueue(vhost, name string, system bool) (*Queue, error) {
 func (l *quarantinedLog) publish(b *Broker, batch func([]queue.DecodedRecord) (int, error)) (moved int, err error) {
 	unreadable := 0
 	for from := uint64(1); ; {
-		if reason, _ := b.Alarms.Reason(); reason != "" {
+		if reason := b.Alarms.Reason(); reason != "" {
 			return moved, fmt.Errorf("publishers are blocked: the broker is %s", reason)
 		}
 		records, err := l.contents.Read(from, l.owner.Name)

@@ -45,7 +45,7 @@ func (e *Env) alarmsChanged(string) {
 
 // alarmsChanged reads the current reason itself, because alarms may change faster than readers are interrupted.
 func (s *Session) alarmsChanged() {
-	reason, _ := s.service.Broker.Alarms.Reason()
+	reason := s.service.Broker.Alarms.Reason()
 	if input := s.HeldInput(); reason == "" && len(input) > 0 {
 		s.Flush() // PutBack replaces the read buffer
 		s.In.PutBack(input)
@@ -67,8 +67,7 @@ func (s *Session) Blocked() (reason string) {
 		return ""
 	}
 	s.published.Store(true) // before the reason is read, so that no change of the alarms is missed
-	reason, _ = alarms.Reason()
-	return reason
+	return alarms.Reason()
 }
 
 // HasPublished reports whether the client has tried to publish on a Channel, or was blocked.

@@ -19,9 +19,10 @@
 //   - A delivery stays unacknowledged until the client settles it or its channel ends. Then its queue requeues it.
 //   - Each publish and each get is checked against the user's permissions. A consumer is checked before and after it
 //     starts, and whenever the permissions may have changed.
-//   - During an alarm nothing is published. The publishes that wait count against one budget of the node, whatever
-//     their protocol.
-//   - Nothing is allocated per message, and deliveries and confirms take one lock and one indirect call per batch.
+//   - During an alarm nothing is published, except decisions on transactions, which free resources. The publishes
+//     that wait count against one budget of the node, whatever their protocol.
+//   - Nothing is allocated per message, except by Session.Compose. Deliveries and confirms take one lock and one
+//     indirect call per batch.
 //
 // # Parts
 //

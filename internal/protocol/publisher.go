@@ -84,7 +84,7 @@ func (p *Publisher) notRouted(err error, m *amqp.Message, mandatory bool) error 
 		if err := ch.session.service.Broker.AwaitRoutes(); err != nil {
 			return err
 		}
-		return p.Publish(m, mandatory)
+		return p.Publish(m, mandatory) // waits again only if the node has lost its lease again
 	case ch.mode == plain || !ch.session.sender.Overdue(m):
 		return ErrHold
 	case ch.mode == transactional:

@@ -225,13 +225,13 @@ func (s *Server) Each(do func(Handler)) { s.each(func(c *Conn) { do(c.currentHan
 // later clients.
 func (s *Server) ShutdownConns() {
 	s.mu.Lock()
-	dismissed, conns := s.shutdown, slices.Collect(maps.Values(s.conns))
+	shutdown, conns := s.shutdown, slices.Collect(maps.Values(s.conns))
 	s.shutdown = make(chan struct{})
 	s.mu.Unlock()
 	for _, c := range conns {
 		c.currentHandler().Shutdown()
 	}
-	close(dismissed)
+	close(shutdown)
 }
 
 // Connections returns the number of open connections.

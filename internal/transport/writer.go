@@ -124,11 +124,11 @@ func (c *Conn) writeOut(buf []byte, splices []splice, wait bool) (backlog bool, 
 	}
 	o, from := &c.Out, 0
 	for _, s := range splices {
-		if l := s.file; l == nil {
+		if file := s.file; file == nil {
 			o.iov = append(o.iov, buf[from:s.at], s.data)
 		} else if err := c.writeVector(); err != nil {
 			return false, err
-		} else if err := c.sock.SendFile(buf[from:s.at], l.File, l.Offset, l.Size); err != nil {
+		} else if err := c.sock.SendFile(buf[from:s.at], file.File, file.Offset, file.Size); err != nil {
 			return false, err
 		}
 		from = s.at

@@ -38,8 +38,7 @@ type Monitor struct {
 	limits      struct{ memory, disk Limit }
 	low         struct{ memory, disk bool } // result of the last checks
 	diskChecked bool
-	changed     chan struct{} // closed at the next change of an alarm
-	preauth     func() int64  // see SetPreauthMemory; nil: there is none
+	preauth     func() int64 // see SetPreauthMemory; nil: there is none
 	watch       []func(reason string)
 }
 
@@ -150,15 +149,11 @@ func (a *Monitor) Watch(f func(reason string)) {
 // Blocked reports whether publishers are blocked.
 func (a *Monitor) Blocked() bool { return a.blocked.Load() }
 
-// Reason returns RabbitMQ's text for the resources that are low, or "". The channel is closed whenever the
-// functions of Watch are called.
-func (a *Monitor) Reason() (string, <-chan struct{}) {
+// Reason returns RabbitMQ's text for the resources that are low, or "".
+func (a *Monitor) Reason() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.changed == nil {
-		a.changed = make(chan struct{})
-	}
-	return a.reason(), a.changed
+	return a.reason()
 }
 
 func (a *Monitor) reason() string {
@@ -209,10 +204,6 @@ func (a *Monitor) set(resource string, which *bool, on bool) {
 // Notify calls the watchers although no alarm may have changed, so that connections retry their blocked publishes.
 func (a *Monitor) Notify() {
 	a.mu.Lock()
-	if a.changed != nil {
-		close(a.changed)
-		a.changed = nil
-	}
 	reason, watch := a.reason(), a.watch
 	a.mu.Unlock()
 	for _, f := range watch {

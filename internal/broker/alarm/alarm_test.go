@@ -26,16 +26,15 @@ func TestAlarms(t *testing.T) {
 	var a Monitor
 	var told []string
 	a.Watch(func(reason string) { told = append(told, reason) })
-	reason, changed := a.Reason()
-	if reason != "" || a.Blocked() {
+	if reason := a.Reason(); reason != "" || a.Blocked() {
 		t.Errorf("blocked by %q from the start", reason)
 	}
 	a.SetMemory(true)
-	<-changed
 	a.SetMemory(true) // no change
-	_, changed = a.Reason()
 	a.SetDisk(true)
-	<-changed
+	if reason := a.Reason(); reason != "low on memory & disk" || !a.Blocked() {
+		t.Errorf("during both alarms the reason is %q; blocked: %t", reason, a.Blocked())
+	}
 	a.SetMemory(false)
 	a.SetDisk(false)
 	want := []string{"low on memory", "low on memory & disk", "low on disk", ""}

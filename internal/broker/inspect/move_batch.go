@@ -91,7 +91,7 @@ func (s *moveBatch) prepare() error {
 	if err := mayTransfer(s.Access, s.t); err != nil || s.t.DryRun { // the destination may be gone by now
 		return err
 	}
-	if reason, _ := s.VHost.Broker().Alarms.Reason(); reason != "" {
+	if reason := s.VHost.Broker().Alarms.Reason(); reason != "" {
 		return amqp.Errorf(amqp.InternalError, "publishers are blocked: the broker is %s", reason)
 	}
 	return s.reserve()

@@ -30,7 +30,7 @@ func publish(r *rest.Request) error {
 	if b.Err != nil {
 		return b.Err
 	}
-	if reason, _ := r.Broker().Alarms.Reason(); reason != "" {
+	if reason := r.Broker().Alarms.Reason(); reason != "" {
 		return rest.NewError(http.StatusServiceUnavailable, "blocked", "publishers are blocked: the broker is "+reason)
 	}
 	routed, err := r.Access().Publish(exchange, key, p, payload, r.ClientName())

@@ -214,7 +214,7 @@ func (api *API) checkConnectionLimit(r *rest.Request) error {
 
 // checkNode is an older, general check. The check fails while there is an alarm.
 func checkNode(r *rest.Request) error {
-	if reason, _ := r.Broker().Alarms.Reason(); reason != "" {
+	if reason := r.Broker().Alarms.Reason(); reason != "" {
 		return unhealthy(r, "the broker is "+reason, nil)
 	}
 	return healthy(r, nil)

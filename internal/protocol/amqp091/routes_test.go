@@ -13,7 +13,7 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A leased is a cluster whose node can lose its lease. Agree stands for the changes that the node receives later.
+// A leased is a cluster whose node can lose its lease. Propose stands for the changes that the node receives later.
 type leased struct {
 	single
 	lost atomic.Bool
