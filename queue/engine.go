@@ -123,6 +123,11 @@ type classicEngine interface {
 	beginBatch(now int64)
 }
 
+var (
+	_ classicEngine = classic{}
+	_ classicEngine = (*subscription)(nil)
+)
+
 // A releaser is an Engine that passes messages on to other queues, and learns the outcomes by their numbers.
 type releaser interface {
 	// released reports whether message seq is safe at its destinations.

@@ -57,6 +57,8 @@ type TenantLog interface {
 	SetTenant(*store.Tenant)
 }
 
+var _ TenantLog = (*store.Queue)(nil)
+
 // Flags of a message in the log.
 const (
 	flagLegacyAnnotations = 1 // like flagAnnotations, in the form that earlier versions wrote
@@ -153,6 +155,8 @@ type handler struct {
 	q    *Queue
 	term uint32
 }
+
+var _ store.EagerHandler = handler{}
 
 // handler returns the handler for the queue's log.
 func (q *Queue) handler() store.Handler { return handler{q, q.state.term} }

@@ -44,6 +44,11 @@ type memory struct {
 	fates      []fate // outcomes of the publishes after first
 }
 
+var (
+	_ Appellant = (*memory)(nil)
+	_ Mover     = (*memory)(nil)
+)
+
 type fate uint8
 
 const (
