@@ -33,7 +33,7 @@ func (b *NodeBudget) Cached() int64 { return b.reading.Load() }
 // Memory has a vhost's part of each memory budget that its queues charge.
 type Memory struct {
 	Messages *budget.Account // messages in memory, ready or delivered
-	Timers   *budget.Account // entries of timelines, for messages that wait for a time
+	Timers   *budget.Account // entries of timing wheels, for messages that wait for a time
 	Tracking *budget.Account // stored offsets, publishing ids, and ids for deduplication; not nil in an Account
 }
 

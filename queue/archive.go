@@ -9,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
 // An archive keeps acknowledged messages for Settings.KeepAcked, so that the queue can be rewound. They simply stay in
@@ -17,11 +18,11 @@ import (
 type archive struct {
 	s *state
 
-	periods []period // ascending
-	recent  bitset   // acknowledged since the last record; in no period yet
-	fresh   bool     // recent has messages, not only retired records
-	kept    share    // all these messages
-	levels  levels   // of the same; nil if the queue has no priorities
+	periods []period      // ascending
+	recent  seqset.Bitmap // acknowledged since the last record; in no period yet
+	fresh   bool          // recent has messages, not only retired records
+	kept    share         // all these messages
+	levels  levels        // of the same; nil if the queue has no priorities
 
 	// The messages up to this number are not kept. Some of them were in memory only when the archive began, and a cold
 	// part can only be put behind those.
@@ -36,7 +37,7 @@ type archive struct {
 // A period is the messages that were acknowledged within a sixteenth of KeepAcked. They are settled together.
 type period struct {
 	begun, ended int64 // Unix milliseconds
-	messages     bitset
+	messages     seqset.Bitmap
 }
 
 // An arrivalTime stands for the messages from seq up to the next arrivalTime.
@@ -80,7 +81,7 @@ func (s *state) openArchive(now int64) *archive {
 			unlogged(&it)
 		}
 	}
-	sh.archive, sh.hidden, sh.journal = a, new(bitset), &journal{log: sh.log, subject: a}
+	sh.archive, sh.hidden, sh.journal = a, new(seqset.Bitmap), &journal{log: sh.log, subject: a}
 	return a
 }
 
@@ -105,9 +106,9 @@ func (s *state) acked(it *item, size int) {
 		sh.levels.clear(it.seq, it.seq)
 		a.levels.put(it.seq, it.level)
 	}
-	a.recent.add(it.seq, it.seq)
+	a.recent.Add(it.seq, it.seq)
 	a.fresh = true
-	sh.hidden.add(it.seq, it.seq)
+	sh.hidden.Add(it.seq, it.seq)
 	a.kept.n, a.kept.bytes, sh.changed = a.kept.n+1, a.kept.bytes+int64(size), true
 }
 
@@ -124,14 +125,14 @@ func (a *archive) lacks(seq uint64) bool {
 func (a *archive) failed(upTo uint64) {
 	sh := a.s.shelf
 	a.failedFrom, a.failedTo = cmp.Or(a.failedFrom, sh.pending.safe+1), upTo
-	if sh.hidden.count(sh.pending.safe+1, upTo) > 0 {
+	if sh.hidden.Count(sh.pending.safe+1, upTo) > 0 {
 		a.kept = a.amountFrom(0)
 	}
 }
 
 // sets returns the parts of the archive. They have the numbers of some records too, which the log no longer has.
-func (a *archive) sets() []*bitset {
-	sets := []*bitset{&a.recent}
+func (a *archive) sets() []*seqset.Bitmap {
+	sets := []*seqset.Bitmap{&a.recent}
 	for i := range a.periods {
 		sets = append(sets, &a.periods[i].messages)
 	}
@@ -143,9 +144,9 @@ func (a *archive) amountFrom(seq uint64) share {
 	sh := a.s.shelf
 	sh.flushSettled()
 	sh.log.Submit() // or Count would include the records that were just retired
-	var all bitset
+	var all seqset.Bitmap
 	for _, set := range a.sets() {
-		all.include(set, seq)
+		all.Include(set, seq)
 	}
 	return sh.amountOf(&all)
 }
@@ -166,7 +167,7 @@ func (a *archive) firstSince(at int64) uint64 {
 	if i := sort.Search(len(a.times), func(i int) bool { return a.times[i].until >= at }); i < len(a.times) {
 		return a.times[i].seq
 	}
-	return noNumber
+	return seqset.None
 }
 
 // thinTimes merges the arrival times that are close for their age.
@@ -190,17 +191,17 @@ func (a *archive) file(now int64) {
 		a.periods, n = append(a.periods, period{begun: now}), n+1
 	}
 	if n == 0 {
-		for from, to := range a.recent.all() {
-			a.s.shelf.hidden.remove(from, to)
+		for from, to := range a.recent.All() {
+			a.s.shelf.hidden.Remove(from, to)
 		}
 	} else {
 		p := &a.periods[n-1]
-		p.messages.include(&a.recent, 0)
+		p.messages.Include(&a.recent, 0)
 		if a.fresh {
 			p.ended = max(p.ended, now)
 		}
 	}
-	a.recent, a.fresh = bitset{}, false
+	a.recent, a.fresh = seqset.Bitmap{}, false
 }
 
 // deadline returns when the oldest period has to be settled; 0: never.
@@ -221,7 +222,7 @@ func (s *state) tendArchive(now int64) {
 	}
 	for len(a.periods) > 0 && (!s.archives() || a.deadline() <= now) {
 		gone := a.take(&a.periods[0].messages, 0)
-		for from, to := range gone.all() {
+		for from, to := range gone.All() {
 			sh.log.Settle(from, to)
 			a.levels.clear(from, to)
 		}
@@ -237,21 +238,21 @@ func (s *state) tendArchive(now int64) {
 
 // take removes the members of set from a number on from it and from the archive, and returns them. They are no longer
 // hidden.
-func (a *archive) take(set *bitset, from uint64) (taken bitset) {
+func (a *archive) take(set *seqset.Bitmap, from uint64) (taken seqset.Bitmap) {
 	sh := a.s.shelf
-	taken.include(set, from)
-	set.remove(from, lastNumber)
+	taken.Include(set, from)
+	set.Remove(from, seqset.Max)
 	less := sh.amountOf(&taken)
 	a.kept.n, a.kept.bytes = max(a.kept.n-less.n, 0), max(a.kept.bytes-less.bytes, 0)
-	for from, to := range taken.all() {
-		sh.hidden.remove(from, to)
+	for from, to := range taken.All() {
+		sh.hidden.Remove(from, to)
 	}
 	return taken
 }
 
 // amountOf returns the messages in the log whose numbers are in set.
-func (sh *shelf) amountOf(set *bitset) (sum share) {
-	for from, to := range set.all() {
+func (sh *shelf) amountOf(set *seqset.Bitmap) (sum share) {
+	for from, to := range set.All() {
 		n, bytes := sh.log.Count(from, to)
 		sum.n, sum.bytes = sum.n+n, sum.bytes+bytes
 	}
@@ -267,7 +268,7 @@ func (a *archive) draft(b []byte, now int64, snapshot bool) []byte {
 	case snapshot:
 		a.thinTimes(now)
 		a.stored = 0
-	case recent.empty() || len(periods) == 0:
+	case recent.Empty() || len(periods) == 0:
 		periods = nil
 	default:
 		last := periods[len(periods)-1]
@@ -276,7 +277,7 @@ func (a *archive) draft(b []byte, now int64, snapshot bool) []byte {
 	b = binary.AppendUvarint(b, uint64(len(periods)))
 	for i := range periods {
 		p := &periods[i]
-		b = p.messages.append(binary.AppendUvarint(binary.AppendUvarint(b, uint64(p.begun)), uint64(p.ended)))
+		b = p.messages.Append(binary.AppendUvarint(binary.AppendUvarint(b, uint64(p.begun)), uint64(p.ended)))
 	}
 	var before arrivalTime
 	for _, t := range a.times[a.stored:] {
@@ -298,7 +299,7 @@ func (a *archive) replay(r *amqp.Cursor, snapshot bool) {
 		}
 		p := &a.periods[len(a.periods)-1]
 		p.ended = ended
-		p.messages.read(r)
+		p.messages.Read(r)
 	}
 	for t := (arrivalTime{}); len(r.Rest) > 0 && !r.Bad; {
 		t.seq, t.until = t.seq+r.Uvarint(), t.until+int64(r.Uvarint())
@@ -311,14 +312,14 @@ func (a *archive) replay(r *amqp.Cursor, snapshot bool) {
 
 func (a *archive) number() uint64 {
 	a.s.seq++
-	a.s.shelf.hidden.add(a.s.seq, a.s.seq)
+	a.s.shelf.hidden.Add(a.s.seq, a.s.seq)
 	return a.s.seq
 }
 
-// A record that is gone counts as acknowledged, so that it leaves no hole in the bitsets.
+// A record that is gone counts as acknowledged, so that it leaves no hole in the bitmaps.
 func (a *archive) retire(seq uint64) {
 	a.s.shelf.log.Settle(seq, seq)
-	a.recent.add(seq, seq)
+	a.recent.Add(seq, seq)
 }
 
 // loadArchive restores the archive from the records that found lists, and removes these and the kept messages from its
@@ -333,20 +334,20 @@ func (s *state) loadArchive(now int64, found *store.Found) {
 	sh.journal.load(found)
 	for i := range a.periods {
 		for _, r := range sh.journal.records { // it was retired, but this copy of the log has missed that
-			a.periods[i].messages.remove(r.seq, r.seq)
+			a.periods[i].messages.Remove(r.seq, r.seq)
 		}
-		sh.hidden.include(&a.periods[i].messages, 0)
+		sh.hidden.Include(&a.periods[i].messages, 0)
 	}
 	a.kept = sh.amountOf(sh.hidden)
 	if a.levels != nil {
 		sh.log.Priorities(func(seq uint64, priority uint8, _ int64) {
-			if sh.hidden.has(seq) {
+			if sh.hidden.Has(seq) {
 				a.levels.put(seq, s.ready.level(priority))
 			}
 		})
 	}
 	for _, r := range sh.journal.records {
-		sh.hidden.add(r.seq, r.seq)
+		sh.hidden.Add(r.seq, r.seq)
 		unrecorded = r.seq + 1
 	}
 	if len(a.times) == 0 {

@@ -17,7 +17,7 @@ func TestBrowse(t *testing.T) {
 	tiny(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, NoSettings(), func(l *fakeLog) Storage {
-			l.eager, l.prompt = true, true
+			l.Eager, l.Prompt = true, true
 			return l.storage()
 		})
 		defer s.q.Stop()
@@ -100,7 +100,7 @@ func TestShelfNth(t *testing.T) {
 			if gone>>(seq-1)&1 == 1 && seq%2 == 0 {
 				continue
 			}
-			log.live = append(log.live, store.Message{Seq: seq})
+			log.Live = append(log.Live, store.Message{Seq: seq})
 			if sh.levels != nil {
 				sh.levels.put(seq, 3)
 			}
@@ -140,7 +140,7 @@ func TestLentOnce(t *testing.T) {
 	tiny(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, NoSettings(), func(l *fakeLog) Storage {
-			l.prompt = true
+			l.Prompt = true
 			st := l.storage()
 			st.Open = func() Log { return &lateLog{fakeLog: l} }
 			return st
@@ -172,18 +172,18 @@ func TestLentOnce(t *testing.T) {
 func TestKeptDuringRead(t *testing.T) {
 	for name, set := range map[string]Settings{"plain": NoSettings(), "with order by key": byKey(1)} {
 		onStage(t, set, func(s *stage) {
-			s.log.prompt = true
+			s.log.Prompt = true
 			s.publish(names(20)...)
 			found, _ := s.q.Browse(Front, math.MaxUint64, 20, math.MaxInt)
 			loans, _ := s.q.Lend(append(found[:2:2], found[10:]...))
 			Forget(found)
-			s.log.prompt = false
+			s.log.Prompt = false
 			s.consume(1)
 			synctest.Wait()
 			for _, l := range loans[2:] {
 				s.q.Submit([]Event{Kept(l.Handle)})
 			}
-			s.log.answer()
+			s.log.Answer()
 			synctest.Wait()
 			if n := len(s.q.state.ready.levels[0].cold.picks.items); n > 0 {
 				t.Errorf("%s: %d messages stay in memory", name, n)
@@ -195,9 +195,9 @@ func TestKeptDuringRead(t *testing.T) {
 // If a message is out when its write fails, it is not subtracted from the messages that were written.
 func TestLentAndLost(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
-		s.log.prompt = true
+		s.log.Prompt = true
 		s.publish(names(5)...)
-		s.log.commit()
+		s.log.Commit()
 		s.publish("m6", "m7", "m8", "m9")
 		found, err := s.q.Browse(Front, math.MaxUint64, 9, math.MaxInt)
 		if err != nil || len(found) != 9 {
@@ -205,7 +205,7 @@ func TestLentAndLost(t *testing.T) {
 		}
 		loans, _ := s.q.Lend(found[6:7])
 		Forget(found)
-		s.log.fail()
+		s.log.Fail()
 		synctest.Wait()
 		if n := s.ready(); n != 5 {
 			t.Errorf("%d messages are ready, want 5", n)

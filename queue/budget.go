@@ -32,7 +32,7 @@ type pressure struct {
 const (
 	budgetRetry    = 250      // milliseconds; nothing notifies a queue when other queues release memory
 	exhaustedLoad  = 4 << 10  // bytes per read while the vhost has no room
-	timerOverhead  = 8        // approximate bytes of an entry in a timeline
+	timerOverhead  = 8        // approximate bytes of an entry in a timing wheel
 	numberOverhead = 2        // likewise, of an entry in a list of numbers
 	keyOverhead    = 256      // likewise, of a key
 	headerOverhead = 80       // likewise, of a small record in the log besides the body
@@ -149,19 +149,19 @@ func (s *state) chargeMessages() {
 	s.disk.messagesCharged = bytes
 }
 
-// chargeTimers brings the queue's charge for timelines up to date. n is the number of their entries.
+// chargeTimers brings the queue's charge for timing wheels up to date. n is the number of their entries.
 func (s *state) chargeTimers(n int) {
 	bytes := int64(n) * timerOverhead
 	s.depot.memory.Timers.Add(bytes - s.disk.timersCharged)
 	s.disk.timersCharged = bytes
 }
 
-// timers returns the number of entries in the timelines of an ordinary queue.
+// timers returns the number of entries in the timing wheels of an ordinary queue.
 func (s *state) timers() int {
 	if s.times == nil {
 		return s.waiting()
 	}
-	return s.waiting() + s.times.n
+	return s.waiting() + s.times.Len()
 }
 
 // discharge releases the queue's charges.
@@ -172,7 +172,7 @@ func (s *state) discharge() {
 	s.chargeTimers(0)
 }
 
-// roomForTimer reports whether the vhost has room for another entry in a timeline. If not, it logs the consequence.
+// roomForTimer reports whether the vhost has room for another entry in a timing wheel. If not, it logs the consequence.
 func (s *state) roomForTimer(consequence string) bool {
 	account := s.depot.memory.Timers
 	if account.Used() < budget.Minimum || account.Room() > 0 {

@@ -41,7 +41,7 @@ func TestConsumerWithoutPrefetchStopsAtTheBudget(t *testing.T) {
 	onBudget(t, NoSettings(), func(s *stage, account *budget.Account) {
 		all := names(100)
 		s.publish(all...)
-		s.log.commit()
+		s.log.Commit()
 		s.consume(0)
 		s.settleDown()
 		if n := len(s.sess.all); n < 10 || n > 18 || account.Room() <= 0 {
@@ -56,7 +56,7 @@ func TestNewMessagesWaitForTheBudgetToo(t *testing.T) {
 		s.consume(0)
 		all := names(100)
 		s.publish(all...)
-		s.log.commit()
+		s.log.Commit()
 		s.settleDown()
 		if n := len(s.sess.all); n > 18 {
 			s.Errorf("%d deliveries", n)
@@ -79,7 +79,7 @@ func TestConsumerContinuesWhenOtherQueuesReleaseMemory(t *testing.T) {
 			onBudget(t, NoSettings(), func(s *stage, account *budget.Account) {
 				account.Add(tt.others)
 				s.publish(names(5)...)
-				s.log.commit()
+				s.log.Commit()
 				s.consume(0)
 				s.settleDown()
 				s.want("before", strings.Join(s.sess.got, " "), tt.want)
@@ -99,7 +99,7 @@ func TestExpiryWaitsForTheBudget(t *testing.T) {
 	onBudget(t, set, func(s *stage, account *budget.Account) {
 		account.Add(30_000)
 		s.publish(names(5)...)
-		s.log.commit()
+		s.log.Commit()
 		s.settleDown()
 		if used := account.Used() - budget.Minimum - 30_000; used != 0 {
 			s.Errorf("the queue has %d bytes in memory", used)
@@ -113,7 +113,7 @@ func TestExpiryWaitsForTheBudget(t *testing.T) {
 
 func TestGetIsRefusedAtTheBudget(t *testing.T) {
 	onBudget(t, NoSettings(), func(s *stage, _ *budget.Account) {
-		s.log.eager, s.log.prompt = true, true
+		s.log.Eager, s.log.Prompt = true, true
 		s.publish(names(50)...)
 		var err error
 		for got := true; got; {
@@ -135,7 +135,7 @@ func TestOrderByKeyLooksNoFurtherThanTheBudget(t *testing.T) {
 	onBudget(t, set, func(s *stage, _ *budget.Account) {
 		const n = lookAheadMin/numberOverhead + 500
 		hotMin, hotMax, loadBytes = 64<<10, 64<<10, 64<<10 // tiny restores them
-		s.log.eager, s.log.prompt = true, true
+		s.log.Eager, s.log.Prompt = true, true
 		s.consume(0)
 		s.publish(names(n)...)
 		s.q.do(atOnce, func(int64) {
@@ -211,7 +211,7 @@ func TestSpareSlotsAreCharged(t *testing.T) {
 		s.q.state.depot.memory.Messages = account
 		s.consume(0)
 		s.publish(names(1000)...)
-		s.log.commit()
+		s.log.Commit()
 		s.drain()
 		spare := account.Used() - budget.Minimum
 		account.Add(3 << 20)

@@ -31,10 +31,10 @@ func TestClaims(t *testing.T) {
 		}
 		grant := func(upTo uint64) {
 			granted.Store(upTo)
-			s.log.commit() // the queue looks again
+			s.log.Commit() // the queue looks again
 		}
 		s.publish(names(5)...)
-		s.log.commit()
+		s.log.Commit()
 		want("", 0)
 		s.consume(0)
 		want("", 5)
@@ -49,7 +49,7 @@ func TestClaims(t *testing.T) {
 
 		s.q.Leave(s.sess)
 		s.publish("m7")
-		s.log.commit()
+		s.log.Commit()
 		want("", 6)
 		got := make(chan bool)
 		go func() { ok, _ := s.q.Get(s.sess, false); got <- ok }()

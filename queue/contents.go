@@ -8,6 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
@@ -15,9 +16,9 @@ import (
 // stream has many messages, and ledgers, journals and archives have none that a consumer would get.
 type Contents struct {
 	log     Records
-	others  bitset   // records without messages
-	ledger  []uint64 // numbers of the ledger's records
-	archive bool     // the journal lists acknowledged messages
+	others  seqset.Bitmap // records without messages
+	ledger  []uint64      // numbers of the ledger's records
+	archive bool          // the journal lists acknowledged messages
 }
 
 // Records is the part of a log that Contents read.
@@ -41,19 +42,19 @@ type Layout struct {
 func Inspect(log Records, l Layout) *Contents {
 	c := &Contents{log: log}
 	for _, r := range l.Skip {
-		c.others.add(r.From, r.To)
+		c.others.Add(r.From, r.To)
 	}
 	var kept archive
 	var journal []uint64
 	for _, t := range l.Timed {
-		if isJournal(t) && !c.others.has(t.Seq) {
+		if isJournal(t) && !c.others.Has(t.Seq) {
 			journal = append(journal, t.Seq)
 		}
-		if t.Kind == store.KindDedup && !c.others.has(t.Seq) {
+		if t.Kind == store.KindDedup && !c.others.Has(t.Seq) {
 			c.ledger = append(c.ledger, t.Seq)
 		}
 		if t.Kind != store.KindMessage {
-			c.others.add(t.Seq, t.Seq)
+			c.others.Add(t.Seq, t.Seq)
 		}
 	}
 	if c.records() == 0 { // as of a subscription, whose journal has another format
@@ -67,12 +68,12 @@ func Inspect(log Records, l Layout) *Contents {
 		})
 	}
 	for i := range kept.periods {
-		for from, to := range kept.periods[i].messages.all() {
+		for from, to := range kept.periods[i].messages.All() {
 			c.archive = true
 			if l.Numbers != nil {
-				l.Numbers(from, to, c.others.add)
+				l.Numbers(from, to, c.others.Add)
 			} else {
-				c.others.add(from, to)
+				c.others.Add(from, to)
 			}
 		}
 	}
@@ -92,7 +93,7 @@ func (c *Contents) ListsMessages() bool {
 // records returns the number of live records that have messages.
 func (c *Contents) records() int {
 	n, _ := c.log.Count(1, math.MaxUint64)
-	for from, to := range c.others.all() {
+	for from, to := range c.others.All() {
 		less, _ := c.log.Count(from, to)
 		n -= less
 	}
@@ -103,7 +104,7 @@ func (c *Contents) records() int {
 func (c *Contents) Len() int {
 	var live []store.Range
 	for _, r := range c.log.Live() {
-		for from, to := range c.others.runs(r.From, r.To, false) {
+		for from, to := range c.others.Runs(r.From, r.To, false) {
 			live = append(live, store.Range{From: from, To: to})
 		}
 	}
@@ -208,7 +209,7 @@ func (c *Contents) Read(from uint64, stream string) ([]DecodedRecord, error) {
 		rec, r := &list[i], &out[i]
 		r.Seq = rec.Seq
 		switch head, isChunk := headOf(rec); {
-		case c.others.has(rec.Seq):
+		case c.others.Has(rec.Seq):
 		case rec.Err != nil:
 			r.Unreadable = true
 		case isChunk:

@@ -26,7 +26,7 @@ func TestHoldWaitsForDeadLetters(t *testing.T) {
 			onMirrors(t, set, func(s *stage, mode *atomic.Uint32) {
 				for _, body := range names(3) {
 					s.publish(body)
-					s.log.commit()
+					s.log.Commit()
 					synctest.Wait()
 				}
 				s.want("dead", strings.Join(s.dead, " "), "m1:maxlen m2:maxlen")
@@ -50,7 +50,7 @@ func TestHoldWaitsForDeadLetters(t *testing.T) {
 				if waited := time.Since(began); waited != tc.waits {
 					t.Errorf("Hold has waited for %v, want %v", waited, tc.waits)
 				}
-				s.want("left in the log", s.log.bodies(), tc.left)
+				s.want("left in the log", s.log.Bodies(), tc.left)
 				mode.Store(uint32(Committed))
 				s.q.Wake()
 			})

@@ -72,9 +72,9 @@ type idStage struct {
 func (s *idStage) start() {
 	synctest.Wait()
 	s.q.Stop()
-	s.log.prompt = true
-	s.log.live = slices.DeleteFunc(s.log.live, func(m store.Message) bool { return m.Seq > s.log.safe })
-	s.log.last = s.log.safe
+	s.log.Prompt = true
+	s.log.Live = slices.DeleteFunc(s.log.Live, func(m store.Message) bool { return m.Seq > s.log.Safe })
+	s.log.Newest = s.log.Safe
 	st := s.log.again()
 	st.Mode = func() Mode { return s.mode }
 	s.q, s.sess.all = New(s.cfg, s.set, s.stage, 0, st), nil
@@ -120,17 +120,17 @@ func (s *idStage) play(script string) {
 			sendIDs(s.q, s.stage, rest)
 		case "store": // send and commit
 			sendIDs(s.q, s.stage, rest)
-			s.log.commit()
+			s.log.Commit()
 		case "letter":
 			m := withID(rest + ",died")
 			s.q.Submit([]Event{PublishLetter(m, nil)})
 			m.Release(1)
-			s.log.commit()
+			s.log.Commit()
 		case "commit": // all but the last n records
-			s.log.safe = s.log.last - uint64(n)
-			s.log.handler.Durable(s.log.safe)
+			s.log.Safe = s.log.Newest - uint64(n)
+			s.log.Handler.Durable(s.log.Safe)
 		case "fail":
-			s.log.fail()
+			s.log.Fail()
 		case "crash":
 			s.start()
 		case "mirrors":
@@ -357,8 +357,8 @@ func (g *gateStage) Route(_ *amqp.Message, list []*Queue) []*Queue { return appe
 // start makes a new gate, with the ids in the log.
 func (g *gateStage) start() {
 	g.q.Stop()
-	g.log.prompt = true
-	g.log.live = slices.DeleteFunc(g.log.live, func(m store.Message) bool { return m.Seq > g.log.safe })
+	g.log.Prompt = true
+	g.log.Live = slices.DeleteFunc(g.log.Live, func(m store.Message) bool { return m.Seq > g.log.Safe })
 	rule := Deduplication{Size: 1 << 20}
 	g.q = NewUnlisted(*g.q.Config(), Deduplicate(g, func() Deduplication { return rule }, 7), 0, g.log.again())
 }
@@ -368,7 +368,7 @@ func (g *gateStage) send(specs string) { sendIDs(g.q, g.stage, specs) }
 // add adds a destination.
 func (g *gateStage) add(set Settings) *idStage {
 	s := &idStage{stage: newStage(g.T, set, nil)}
-	s.log.prompt, g.to = true, append(g.to, s.q)
+	s.log.Prompt, g.to = true, append(g.to, s.q)
 	return s
 }
 
@@ -387,7 +387,7 @@ func TestGate(t *testing.T) {
 			s := g.add(NoSettings())
 			g.send("a a")
 			g.answers("")
-			s.log.commit()
+			s.log.Commit()
 			g.answers("ack ack")
 			g.want("messages", s.get(true), "a")
 		},
@@ -395,10 +395,10 @@ func TestGate(t *testing.T) {
 			good, bad := g.add(NoSettings()), g.add(NoSettings())
 			g.send("a a a")
 			g.want("duplicates so far", fmt.Sprint(g.q.Look().Counters.Duplicates), "0")
-			good.log.commit()
-			bad.log.fail()
+			good.log.Commit()
+			bad.log.Fail()
 			g.answers("nack")
-			bad.log.commit()
+			bad.log.Commit()
 			g.answers("ack ack")
 			g.want("messages", good.get(true)+" "+bad.get(true), "a a")
 			g.want("duplicates", fmt.Sprint(g.q.Look().Counters.Duplicates), "1")
@@ -406,22 +406,22 @@ func TestGate(t *testing.T) {
 		"ids survive a restart, unless their messages were on the way": func(g *gateStage) {
 			s := g.add(NoSettings())
 			g.send("a")
-			s.log.commit()
+			s.log.Commit()
 			synctest.Wait()
-			g.log.fail()
+			g.log.Fail()
 			time.Sleep(2 * time.Second)
 			g.send("b")
-			g.log.commit()
+			g.log.Commit()
 			g.start()
 			g.to = nil
 			fresh := g.add(NoSettings())
 			g.send("a b")
-			fresh.log.commit()
+			fresh.log.Commit()
 			g.want("messages", fresh.get(true), "b")
 		},
 		"destinations recognise all that a slow disk has not stored": func(g *gateStage) {
 			s := g.add(NoSettings())
-			s.log.eager = true
+			s.log.Eager = true
 			for i := range stampWindow/256 + 1 {
 				g.send(strings.ReplaceAll(sparse(512*i, 256), " ", " m"))
 			}

@@ -48,50 +48,6 @@ func TestWindowModel(t *testing.T) {
 	}
 }
 
-// A spanSet agrees with a bit for each number, at both ends of the range of numbers.
-func TestSpanSetModel(t *testing.T) {
-	const n = 64
-	rng := rand.New(rand.NewPCG(1, 1))
-	for _, base := range []uint64{0, math.MaxInt64 - n + 1} {
-		var v spanSet
-		var model [n]bool
-		for range 3000 {
-			from, add := rng.Uint64N(n), rng.IntN(2) == 0
-			to := min(from+rng.Uint64N(4)*rng.Uint64N(4), n-1)
-			for i := from; i <= to; i++ {
-				model[i] = add
-			}
-			if s := (span{base + from, base + to}); add {
-				v = v.with(s)
-			} else {
-				v = v.without(s)
-			}
-			runs := 0
-			for i, has := range model {
-				if v.has(base+uint64(i)) != has {
-					t.Fatalf("has(%d) is not %v in %v", base+uint64(i), has, v)
-				}
-				if has && (i == 0 || !model[i-1]) {
-					runs++
-				}
-			}
-			if len(v) != runs {
-				t.Fatalf("%v is not in %d spans", v, runs)
-			}
-		}
-	}
-}
-
-func TestSpanSetClosesLowestGaps(t *testing.T) {
-	var v spanSet
-	for n := range uint64(spansMax + 2) {
-		v = v.with(span{2 * n, 2 * n})
-	}
-	if len(v) != spansMax || v[0] != (span{0, 4}) || v.has(5) {
-		t.Errorf("%d spans, beginning with %v", len(v), v[:2])
-	}
-}
-
 // The stamps of many exchanges do not push out the queue's own window, nor that of transactions.
 func TestWindowsLimit(t *testing.T) {
 	d := newTestDedup()

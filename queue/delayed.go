@@ -7,6 +7,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/timewheel"
 )
 
 // delayed is the Engine of a queue whose messages wait for a time instead of a consumer: the messages that an
@@ -22,7 +23,7 @@ type delayed struct {
 	owner DelayedOwner
 
 	// owned by the queue's runner
-	line    timeline
+	line    timewheel.Wheel
 	near    map[uint64]*amqp.Message // messages in memory, by number, with a reference each
 	counted int64                    // bytes of overhead for near charged to the cache
 
@@ -63,21 +64,21 @@ func (h *delayed) Recover() {
 	now, found := clock.Millis(), log.Recovered()
 	s.loadLedger(now, &found)
 	for _, t := range found.Timed {
-		h.line.add(now, due{t.Expires, t.Seq})
+		h.line.Add(now, t.Expires, t.Seq)
 	}
 }
 
 func (*delayed) NeedsStart() bool { return true } // the runner may be opening the log
 
-func (h *delayed) Stats(s *Stats) { s.Waiting = h.line.n }
+func (h *delayed) Stats(s *Stats) { s.Waiting = h.line.Len() }
 
 // Purge skips messages that are not committed yet, and the records of the ledger.
 func (h *delayed) Purge(done func(error)) int {
-	s, n := &h.q.state, h.line.n
+	s, n := &h.q.state, h.line.Len()
 	h.forget()
 	from, last := uint64(1), s.seq
 	if in := &s.incoming; in.len() > 0 {
-		last = in.list[in.head].seq - 1
+		last = in.list.Front().seq - 1
 	}
 	if d := s.dedup; d != nil {
 		d.owed = nil
@@ -96,7 +97,7 @@ func (h *delayed) forget() {
 	for _, m := range h.near {
 		m.Release(1)
 	}
-	h.line, h.near, h.strays = timeline{}, nil, nil
+	h.line, h.near, h.strays = timewheel.Wheel{}, nil, nil
 	h.reading = false
 	h.generation++
 }
@@ -162,7 +163,7 @@ func (h *delayed) released(now int64, seq uint64, ok bool) {
 		h.strays = make(map[uint64]bool)
 	}
 	h.strays[seq] = true
-	h.line.add(now, due{now + retry, seq})
+	h.line.Add(now, now+retry, seq)
 }
 
 // Publish computes a message's due time. A message that must be durable enters the timeline only when it is committed.
@@ -227,7 +228,7 @@ func (h *delayed) enter(now int64, it *item) {
 	default:
 		h.record(it, nil)
 	}
-	h.line.add(now, due{it.expires, it.seq})
+	h.line.Add(now, it.expires, it.seq)
 }
 
 // record appends a message to the log, which takes over one reference.
@@ -251,14 +252,14 @@ func (h *delayed) stays() bool {
 // release passes on the due messages, in order, until too many are in flight.
 func (h *delayed) release(now int64) {
 	for !h.stays() {
-		d, ok := h.line.peek(now)
+		d, ok := h.line.Peek(now)
 		if !ok {
 			return
 		}
-		h.line.pop()
-		if m := h.near[d.seq]; m != nil {
-			delete(h.near, d.seq)
-			h.pass(d.seq, m)
+		h.line.Pop()
+		if m := h.near[d.Seq]; m != nil {
+			delete(h.near, d.Seq)
+			h.pass(d.Seq, m)
 			m.Release(1)
 		} else if h.q.state.shelf != nil {
 			h.read(now, d)
@@ -288,19 +289,19 @@ func (h *delayed) pass(seq uint64, m *amqp.Message) {
 }
 
 // read starts reading first and the due messages after it, up to one that is in memory.
-func (h *delayed) read(now int64, first due) {
-	batch := []due{first}
+func (h *delayed) read(now int64, first timewheel.Timer) {
+	batch := []timewheel.Timer{first}
 	for len(batch) < h.together {
-		d, ok := h.line.peek(now)
-		if !ok || h.near[d.seq] != nil {
+		d, ok := h.line.Peek(now)
+		if !ok || h.near[d.Seq] != nil {
 			break
 		}
-		h.line.pop()
+		h.line.Pop()
 		batch = append(batch, d)
 	}
 	seqs := make([]uint64, len(batch))
 	for i, d := range batch {
-		seqs[i] = d.seq
+		seqs[i] = d.Seq
 	}
 	slices.Sort(seqs)
 	h.reading = true
@@ -321,29 +322,29 @@ func (h *delayed) read(now int64, first due) {
 
 // passAll passes on the messages that were read, in order of their due times, up to the first that did not fit in the
 // read. Any other number that is missing from list belongs to a message that could not be written.
-func (h *delayed) passAll(now int64, batch []due, list []store.Message) {
+func (h *delayed) passAll(now int64, batch []timewheel.Timer, list []store.Message) {
 	lost := 0
 	h.together = min(2*h.together, togetherMax)
 	for i, d := range batch {
-		if len(list) > 0 && d.seq > list[len(list)-1].Seq {
+		if len(list) > 0 && d.Seq > list[len(list)-1].Seq {
 			h.together = max(len(batch)/2, 1)
 			for _, d := range batch[i:] {
-				h.line.add(now, d)
+				h.line.Add(now, d.At, d.Seq)
 			}
 			break
 		}
-		k, ok := find(list, d.seq)
+		k, ok := find(list, d.Seq)
 		if !ok {
-			h.q.state.dedup.forgetOwed(d.seq)
+			h.q.state.dedup.forgetOwed(d.Seq)
 			continue
 		}
 		m, err := restored(&list[k])
 		if err != nil {
-			h.settle(d.seq, d.seq)
+			h.settle(d.Seq, d.Seq)
 			lost++
 			continue
 		}
-		h.pass(d.seq, m)
+		h.pass(d.Seq, m)
 	}
 	if lost > 0 {
 		h.owner.Lost(h.q, lost)
@@ -377,7 +378,7 @@ func (h *delayed) submit(now int64) (slow <-chan struct{}) {
 // count updates the charge for the timeline, and the overhead charged to the cache for near. The messages' buffers are
 // charged separately.
 func (h *delayed) count() {
-	h.q.state.chargeTimers(h.line.n)
+	h.q.state.chargeTimers(h.line.Len())
 	if items := int64(len(h.near)) * itemOverhead; items != h.counted {
 		h.q.state.depot.cache.Add(items - h.counted)
 		h.counted = items
@@ -397,5 +398,5 @@ func (h *delayed) Deadline() int64 {
 	if h.stays() {
 		return 0
 	}
-	return clock.WakeAt(clock.Millis(), h.line.next())
+	return clock.WakeAt(clock.Millis(), h.line.Next())
 }

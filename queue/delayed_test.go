@@ -34,7 +34,7 @@ type waitingRoom struct {
 
 func newWaitingRoom(t *testing.T) *waitingRoom {
 	r := &waitingRoom{T: t, log: newFakeLog(t), begin: time.Now()}
-	r.log.eager, r.log.prompt = true, true
+	r.log.Eager, r.log.Prompt = true, true
 	st := r.log.storage()
 	st.Cache.Limit = 1 << 20
 	r.h = NewUnlisted(Config{VHost: "/", Durable: true}, Delay(r), 0, st)
@@ -125,12 +125,12 @@ func TestDelayed(t *testing.T) {
 		r.want("confirmed once on disk", strings.Join(r.fates, " "), "1 true 2 true 3 true 4 true 5 true")
 		r.want("nothing is early", r.after(100*time.Millisecond), "")
 		r.want("in order of time, then of arrival", r.after(500*time.Millisecond), "b@101 d@101 c@301 a@501")
-		r.want("what has gone is off the disk", r.log.bodies(), "far")
+		r.want("what has gone is off the disk", r.log.Bodies(), "far")
 		if n := r.h.Look().Waiting; n != 1 {
 			t.Errorf("%d wait, want 1", n)
 		}
 		r.want("what is far is read back", r.after(time.Hour), "far@3600001")
-		r.want("nothing is left", r.log.bodies(), "")
+		r.want("nothing is left", r.log.Bodies(), "")
 		r.h.Remove()
 	})
 }
@@ -159,7 +159,7 @@ func TestDelayedStray(t *testing.T) {
 		r.done[0](false)
 		r.passing(true)
 		r.want("and goes again", r.after(2*time.Second), "a@1200 again")
-		r.want("then it is off the disk", r.log.bodies(), "")
+		r.want("then it is off the disk", r.log.Bodies(), "")
 		r.h.Remove()
 	})
 }
@@ -187,7 +187,7 @@ func TestDelayedHalts(t *testing.T) {
 		r.want("no message is taken", strings.Join(r.fates, " "), "1 false")
 		r.want("none goes", r.after(time.Second), "")
 		r.h.Stop()
-		r.want("and what waits stays on disk", r.log.bodies(), "b")
+		r.want("and what waits stays on disk", r.log.Bodies(), "b")
 	})
 }
 
@@ -199,11 +199,11 @@ func TestDelayedPurge(t *testing.T) {
 			t.Errorf("%d were purged", n)
 		}
 		r.want("none comes", r.after(2*time.Hour), "")
-		r.want("none is on disk", r.log.bodies(), "")
+		r.want("none is on disk", r.log.Bodies(), "")
 		r.publish("c", 100)
 		r.want("it goes on", r.after(200*time.Millisecond), "c@7200101")
 		r.h.Remove()
-		if !r.log.dropped {
+		if !r.log.Dropped {
 			t.Error("the log was not dropped")
 		}
 	})
@@ -223,12 +223,12 @@ func TestDelayedMany(t *testing.T) {
 		slices.SortStableFunc(want, func(a, b string) int { return strings.Compare(a[len(a)-4:], b[len(b)-4:]) })
 		r.want("all come", r.after(5*time.Second), strings.Join(want, " "))
 		r.publish("a", 1000, "b", 1000, "c", 1000)
-		r.log.mu.Lock()
-		r.log.live[1].Props = nil // damage
-		r.log.mu.Unlock()
+		r.log.Mu.Lock()
+		r.log.Live[1].Props = nil // damage
+		r.log.Mu.Unlock()
 		r.want("but one that is damaged", r.after(5*time.Second), "a@6001 c@6001")
-		if r.lost != 1 || r.log.bodies() != "" {
-			t.Errorf("%d are said to be lost, and %q is left", r.lost, r.log.bodies())
+		if r.lost != 1 || r.log.Bodies() != "" {
+			t.Errorf("%d are said to be lost, and %q is left", r.lost, r.log.Bodies())
 		}
 		r.h.Remove()
 	})
@@ -287,7 +287,7 @@ func TestDelayedHandedOver(t *testing.T) {
 			return st
 		}
 		r.h.Remove()
-		r.log.dropped = false
+		r.log.Dropped = false
 		r.h = NewUnlistedProxy(r.h.cfg, Delay(r), DefaultInboxMax)
 		r.publish("a", 100, "b", 300)
 		r.want("nobody serves the queue", r.after(time.Second)+strings.Join(r.fates, " "), "")
@@ -306,7 +306,7 @@ func TestDelayedHandedOver(t *testing.T) {
 		}
 		r.done[0](true)
 		synctest.Wait()
-		r.want("the log has what is left", r.log.bodies(), "b")
+		r.want("the log has what is left", r.log.Bodies(), "b")
 		if !held {
 			t.Error("the queue still waits")
 		}
@@ -317,7 +317,7 @@ func TestDelayedHandedOver(t *testing.T) {
 		r.want("nothing comes from a node that does not serve the queue", r.after(time.Second), "")
 		r.h.Serve(mirrored())
 		r.want("whoever serves it next has all", r.after(time.Second), "b@3200 c@3301")
-		r.want("and leaves nothing", r.log.bodies(), "")
+		r.want("and leaves nothing", r.log.Bodies(), "")
 		r.h.Remove()
 	})
 }
@@ -327,7 +327,7 @@ func TestDelayedStartsWhileServed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newWaitingRoom(t)
 		r.h.Remove()
-		r.log.dropped = false
+		r.log.Dropped = false
 		r.h = NewUnlistedProxy(r.h.cfg, Delay(r), DefaultInboxMax)
 		r.h.Serve(r.log.again())
 		r.h.Start()
@@ -340,13 +340,13 @@ func TestDelayedStartsWhileServed(t *testing.T) {
 func TestDelayedFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newWaitingRoom(t)
-		r.log.eager = false
+		r.log.Eager = false
 		r.publish("lost", 100)
 		r.want("it waits for the log", r.after(time.Second)+strings.Join(r.fates, " "), "")
-		r.log.fail()
+		r.log.Fail()
 		r.want("nothing comes", r.after(time.Second), "")
 		r.publish("kept", 100)
-		r.log.commit()
+		r.log.Commit()
 		r.want("it goes on", r.after(time.Second), "kept@2101")
 		r.want("who is told", strings.Join(r.fates, " "), "1 false 1 true")
 		r.h.Remove()

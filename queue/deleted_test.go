@@ -56,7 +56,7 @@ func TestNotEmptyWithIncoming(t *testing.T) {
 		if err := <-deleted; err == nil || !strings.Contains(err.Error(), "not empty") {
 			t.Errorf("a queue is deleted that was to get a message: %v", err)
 		}
-		s.log.commit()
+		s.log.Commit()
 		synctest.Wait()
 		s.want("delivered", strings.Join(s.sess.got, " "), "m1 m2")
 	})

@@ -5,6 +5,8 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/seqset"
+	"github.com/warrenmq/warren/queue/internal/timewheel"
 )
 
 // expiry returns when m expires, by the shorter of the queue's TTL and its own; 0: never.
@@ -31,13 +33,13 @@ func (s *state) expire(now int64, out *Effects) {
 	if s.times == nil {
 		return
 	}
-	for d, ok := s.times.peek(now); ok; d, ok = s.times.peek(now) {
-		if _, cold := s.coldLevel(d.seq); cold {
+	for d, ok := s.times.Peek(now); ok; d, ok = s.times.Peek(now) {
+		if _, cold := s.coldLevel(d.Seq); cold {
 			s.disk.overdue = true // see fetch
 			return
 		}
-		s.times.pop()
-		if it, ok := s.ready.remove(d.seq); ok {
+		s.times.Pop()
+		if it, ok := s.ready.remove(d.Seq); ok {
 			s.drop(it, Expired, out)
 		}
 	}
@@ -58,10 +60,10 @@ func (s *state) deadline() int64 {
 		sooner(p.expires)
 	}
 	if s.times != nil && !s.disk.overdue {
-		sooner(s.times.next())
+		sooner(s.times.Next())
 	}
 	if r := s.retries; r != nil && r.asked == nil && !r.full {
-		sooner(r.times.next())
+		sooner(r.times.Next())
 	}
 	if o := s.order; o != nil {
 		sooner(o.until)
@@ -101,29 +103,29 @@ func (s *state) tick(now int64, out *Effects) {
 	}
 }
 
-// willExpire adds a message that has become ready to the expiry timeline, if Settings.ExpireAnywhere is set. Entries
+// willExpire adds a message that has become ready to the expiry timing wheel, if Settings.ExpireAnywhere is set. Entries
 // may become stale: an entry is ignored if its message is not ready when it is due, and a requeued message gets a new
-// one. When most entries are stale the timeline is rebuilt.
+// one. When most entries are stale the timing wheel is rebuilt.
 func (s *state) willExpire(now int64, it *item) {
 	if it.expires == 0 || !s.set.ExpireAnywhere ||
 		!s.roomForTimer("further messages expire only at the head of their queue") {
 		return
 	}
 	if s.times == nil {
-		s.times = new(timeline)
-	} else if s.times.n > 2*s.total()+64 {
+		s.times = new(timewheel.Wheel)
+	} else if s.times.Len() > 2*s.total()+64 {
 		s.indexTimes(now, s.times)
 	}
-	s.times.add(now, due{it.expires, it.seq})
+	s.times.Add(now, it.expires, it.seq)
 }
 
 // indexTimes rebuilds times from the messages in memory, and from the entries of old whose messages are cold.
-func (s *state) indexTimes(now int64, old *timeline) {
+func (s *state) indexTimes(now int64, old *timewheel.Wheel) {
 	s.times, s.disk.overdue = nil, false
 	if !s.set.ExpireAnywhere {
 		return
 	}
-	s.times = new(timeline)
+	s.times = new(timewheel.Wheel)
 	for l := range s.ready.levels {
 		s.ready.levels[l].each(func(it *item) { s.willExpire(now, it) })
 	}
@@ -134,11 +136,11 @@ func (s *state) indexTimes(now int64, old *timeline) {
 	if s.shelf.appended {
 		s.shelf.log.Submit() // or Count would include the messages that were just settled
 	}
-	var added bitset // a message that was requeued has several entries
-	old.each(func(d due) {
-		if !added.has(d.seq) && s.isCold(d.seq) {
-			added.add(d.seq, d.seq)
-			s.times.add(now, d)
+	var added seqset.Bitmap // a message that was requeued has several entries
+	old.Each(func(d timewheel.Timer) {
+		if !added.Has(d.Seq) && s.isCold(d.Seq) {
+			added.Add(d.Seq, d.Seq)
+			s.times.Add(now, d.At, d.Seq)
 		}
 	})
 }
@@ -171,8 +173,8 @@ func (s *state) fetch(now int64, q *Queue) {
 	var level uint8
 	var seqs []uint64
 	for len(seqs) < fetchMax {
-		d, ok := s.times.peek(now)
-		l, cold := s.coldLevel(d.seq)
+		d, ok := s.times.Peek(now)
+		l, cold := s.coldLevel(d.Seq)
 		if !ok || !cold {
 			break
 		}
@@ -184,8 +186,8 @@ func (s *state) fetch(now int64, q *Queue) {
 		} else if l != level {
 			break
 		}
-		seqs = append(seqs, d.seq)
-		s.times.pop()
+		seqs = append(seqs, d.Seq)
+		s.times.Pop()
 	}
 	if seqs == nil {
 		s.disk.overdue = false
@@ -195,7 +197,7 @@ func (s *state) fetch(now int64, q *Queue) {
 	s.read(level, &read{purpose: toExpire, seqs: slices.Compact(seqs)}, loadBytes, q)
 }
 
-// stillDue puts expired messages back into the timeline, if they are still cold.
+// stillDue puts expired messages back into the timing wheel, if they are still cold.
 func (s *state) stillDue(now int64, seqs []uint64) {
 	for _, seq := range seqs {
 		if _, cold := s.coldLevel(seq); cold {

@@ -24,8 +24,8 @@ func HearLegacyProducer(q *Queue, name string, number uint64) {
 	q.do(inTurn, func(int64) { q.state.openDedup().hear(digestOf([]byte(name)), span{number, number}, true) })
 }
 
-// ExpiryTimes returns the number of entries in the expiry timeline.
+// ExpiryTimes returns the number of entries in the expiry timing wheel.
 func ExpiryTimes(q *Queue) (n int) {
-	q.do(inTurn, func(int64) { n = q.state.times.n })
+	q.do(inTurn, func(int64) { n = q.state.times.Len() })
 	return n
 }

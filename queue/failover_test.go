@@ -194,7 +194,7 @@ func newFailover(t *testing.T, seed uint64) *failover {
 		returns: seed%3 == 0, mode: Mode(seed % 2),
 		unmarked: map[uint64]int{}, seen: map[uint64]bool{},
 	}
-	f.log.prompt = true
+	f.log.Prompt = true
 	cfg := Config{VHost: "/", Name: "q", Durable: true}
 	for i := range f.nodes {
 		f.nodes[i] = NewProxy(cfg, NoSettings(), f, 3000)
@@ -246,10 +246,10 @@ func (f *failover) call(do func()) { f.calls.Go(do) }
 func (f *failover) lead() {
 	if f.serves {
 		f.nodes[f.leader].Follow(nil)
-		f.log.mu.Lock()
-		f.log.live = slices.DeleteFunc(f.log.live, func(m store.Message) bool { return m.Seq > f.log.safe })
-		f.log.last = f.log.safe
-		f.log.mu.Unlock()
+		f.log.Mu.Lock()
+		f.log.Live = slices.DeleteFunc(f.log.Live, func(m store.Message) bool { return m.Seq > f.log.Safe })
+		f.log.Newest = f.log.Safe
+		f.log.Mu.Unlock()
 	}
 	f.leader, f.serves = f.pick(failoverNodes), false
 	for i := range f.follow {
@@ -283,11 +283,11 @@ func (f *failover) step() {
 	case k < 85:
 		f.lines[f.pick(failoverNodes)][f.leader].Move(f.pick(2), 1+f.pick(4))
 	case k < 88:
-		f.log.mu.Lock()
-		handler := f.log.handler
-		f.log.mu.Unlock()
+		f.log.Mu.Lock()
+		handler := f.log.Handler
+		f.log.Mu.Unlock()
 		if handler != nil {
-			f.log.commit()
+			f.log.Commit()
 		}
 	case k < 90:
 		l := f.lines[f.pick(failoverNodes)][f.leader]
@@ -345,7 +345,7 @@ func (f *failover) end() {
 				quiet = 0
 			}
 		}
-		f.log.commit()
+		f.log.Commit()
 	}
 	done := make(chan struct{})
 	go func() { // ends when all calls have
@@ -359,7 +359,7 @@ func (f *failover) end() {
 		for i, q := range f.nodes {
 			if a := q.proxy; a != nil {
 				f.t.Logf("node %d: open=%v conversation=%d down=%v sent=%d/%dB first=%d calls=%d",
-					i, a.open, a.conversation, a.down, a.sent.n, a.sent.bytes, a.sent.first, len(a.calls))
+					i, a.open, a.conversation, a.down, a.sent.len(), a.sent.bytes, a.sent.first, len(a.calls))
 			}
 		}
 		f.t.Errorf("a call waits for ever; node %d serves", f.leader)
@@ -575,7 +575,7 @@ func TestPurgeGoesOnElsewhere(t *testing.T) {
 			nodes[i] = NewProxy(Config{VHost: "/", Name: "q", Durable: true}, NoSettings(), nobody{}, 1<<20)
 		}
 		log := newFakeLog(t)
-		log.eager, log.prompt = true, true
+		log.Eager, log.Prompt = true, true
 		var waits []func(error)
 		st := log.storage()
 		var over atomic.Bool

@@ -5,6 +5,7 @@ import (
 	"sort"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue/internal/container"
 )
 
 // An item is a message's entry in a queue.
@@ -25,15 +26,18 @@ func (it *item) set(from *item) {
 	it.redeliver, it.logged, it.level = from.redeliver, from.logged, from.level
 }
 
+// Before implements container.Ordered.
+func (it item) Before(other item) bool { return it.seq < other.seq }
+
 // A fifo holds ready items in order of arrival. New items are appended to a ring. Requeued items are kept in a heap by
 // seq, so that each gets its old position whatever the order of requeuing. An item that is removed from the middle of
 // the ring leaves a hole, which has its number but no message.
 type fifo struct {
 	ring  []item // the length is a power of two
 	head  int
-	n     int    // entries in the ring
-	holes int    // part of n; the first and the last entry are never holes
-	back  []item // min-heap by seq
+	n     int // entries in the ring
+	holes int // part of n; the first and the last entry are never holes
+	back  container.Heap[item]
 }
 
 const (
@@ -75,7 +79,7 @@ func (f *fifo) peek() *item {
 // pop moves the first item, which must exist, to *it.
 func (f *fifo) pop(it *item) {
 	if len(f.back) > 0 && (f.n == 0 || f.back[0].seq < f.at(0).seq) {
-		*it = f.popBack()
+		*it = f.removeBack(0)
 		return
 	}
 	p := f.at(0)
@@ -146,39 +150,12 @@ func (f *fifo) each(g func(*item)) {
 }
 
 // restore puts an item back at its old position.
-func (f *fifo) restore(it item) {
-	f.back = append(f.back, it)
-	i := len(f.back) - 1
-	for i > 0 {
-		up := (i - 1) / 2
-		if f.back[up].seq <= f.back[i].seq {
-			break
-		}
-		f.back[up], f.back[i] = f.back[i], f.back[up]
-		i = up
-	}
-}
+func (f *fifo) restore(it item) { f.back.Push(it) }
 
-func (f *fifo) popBack() item {
-	it := f.back[0]
-	last := len(f.back) - 1
-	f.back[0] = f.back[last]
-	f.back[last] = item{}
-	f.back = f.back[:last]
-	for i := 0; ; {
-		least := i
-		for _, c := range [2]int{2*i + 1, 2*i + 2} {
-			if c < last && f.back[c].seq < f.back[least].seq {
-				least = c
-			}
-		}
-		if least == i {
-			break
-		}
-		f.back[i], f.back[least] = f.back[least], f.back[i]
-		i = least
-	}
-	if last == 0 {
+// removeBack removes element i of the requeued items.
+func (f *fifo) removeBack(i int) item {
+	it := f.back.Remove(i)
+	if len(f.back) == 0 {
 		f.back = nil
 	}
 	return it
@@ -262,10 +239,7 @@ func (f *fifo) remove(seq uint64) (it item, ok bool) {
 		return it, false
 	}
 	if i >= 0 {
-		for ; i > 0; i = (i - 1) / 2 { // to the top of the heap
-			f.back[i], f.back[(i-1)/2] = f.back[(i-1)/2], f.back[i]
-		}
-		return f.popBack(), true
+		return f.removeBack(i), true
 	}
 	it = *p
 	p.msg = nil

@@ -1,21 +1,24 @@
 package queue
 
-import "github.com/warrenmq/warren/internal/trace"
+import (
+	"github.com/warrenmq/warren/internal/backpressure"
+	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/queue/internal/container"
+)
 
 // incoming holds the messages that are in the log but not committed yet, in order of their numbers. They enter the
 // queue only when they are committed, because a new leader may not have them. Until then they push no other message out
 // and reach no consumer. They count for a length limit only in a queue that rejects publishes, because a refusal cannot
 // wait.
 type incoming struct {
-	list    []arriving
-	head    int
-	entered uint64        // highest committed number that has entered the queue
-	known   uint64        // highest number whose publisher already has an answer, see Queue.Answer
-	bytes   int64         // size of the bodies
-	held    int64         // memory in use, bytes
-	room    chan struct{} // made when held exceeds its limit, closed when it has fallen to half
-	looks   looks         // calls that wait for these messages
-	opening chan struct{} // closed when a subscription has heard of its stream; else nil
+	list    container.Deque[arriving]
+	entered uint64              // highest committed number that has entered the queue
+	known   uint64              // highest number whose publisher already has an answer, see Queue.Answer
+	bytes   int64               // size of the bodies
+	held    int64               // memory in use, bytes
+	room    backpressure.Signal // on while held is too high
+	looks   looks               // calls that wait for these messages
+	opening chan struct{}       // closed when a subscription has heard of its stream; else nil
 }
 
 // looks holds the channels of waiting calls, keyed by the last message published before the call. Each is closed when
@@ -28,7 +31,7 @@ func (in *incoming) look() <-chan struct{} {
 	if in.len() == 0 {
 		return in.opening
 	}
-	last := in.list[len(in.list)-1].seq
+	last := in.list.Back().seq
 	may := in.looks[last]
 	if may == nil {
 		if in.looks == nil {
@@ -66,38 +69,28 @@ type arriving struct {
 // incomingMax is the size of uncommitted messages, in bytes, beyond which publishers wait.
 const incomingMax = 16 << 20
 
-func (in *incoming) len() int { return len(in.list) - in.head }
+func (in *incoming) len() int { return in.list.Len() }
 
 func (in *incoming) add(it item) {
-	in.list = append(in.list, arriving{item: it})
+	in.list.PushBack(arriving{item: it})
 	in.bytes += int64(it.msg.Size)
 	in.held += int64(it.msg.Footprint()) + itemOverhead
 }
 
 // answer sets the publisher of the last message.
 func (in *incoming) answer(from Publisher, pub uint64) {
-	c := &in.list[len(in.list)-1]
+	c := in.list.Back()
 	c.from, c.pub = from, pub
 }
 
 // take removes and returns the first message, if its number is at most upTo.
 func (in *incoming) take(upTo uint64) (c arriving, ok bool) {
-	if in.head == len(in.list) || in.list[in.head].seq > upTo {
+	if in.list.Len() == 0 || in.list.Front().seq > upTo {
 		return c, false
 	}
-	c = in.list[in.head]
-	in.list[in.head] = arriving{}
-	in.head++
+	c = in.list.PopFront()
 	in.bytes -= int64(c.msg.Size)
 	in.held -= int64(c.msg.Footprint()) + itemOverhead
-	switch {
-	case in.head == len(in.list):
-		in.list, in.head = trimmed(in.list), 0
-	case in.head > 1024 && in.head > len(in.list)/2:
-		n := copy(in.list, in.list[in.head:])
-		clear(in.list[n:])
-		in.list, in.head = in.list[:n], 0
-	}
 	if may := in.looks[c.seq]; may != nil {
 		close(may)
 		delete(in.looks, c.seq)
@@ -105,16 +98,13 @@ func (in *incoming) take(upTo uint64) (c arriving, ok bool) {
 			in.looks = nil
 		}
 	}
-	if in.room != nil && in.held <= incomingMax/2 {
-		close(in.room)
-		in.room = nil
-	}
+	in.room.Relieve(in.held, incomingMax)
 	return c, true
 }
 
 func (in *incoming) each(f func(*arriving)) {
-	for i := in.head; i < len(in.list); i++ {
-		f(&in.list[i])
+	for i := range in.list.Len() {
+		f(in.list.At(i))
 	}
 }
 
@@ -126,12 +116,7 @@ func (in *incoming) drop() {
 }
 
 // slow returns a channel that publishers have to wait for; nil if there is room.
-func (in *incoming) slow() <-chan struct{} {
-	if in.room == nil && in.held > incomingMax {
-		in.room = make(chan struct{})
-	}
-	return in.room
-}
+func (in *incoming) slow() <-chan struct{} { return in.room.Check(in.held, incomingMax) }
 
 // entersLater reports whether the message at hand has to wait in incoming. Without mirrors that is so for a firm
 // message, and for those behind it. It is sent again until it is stored, so a copy that may still fail must not be

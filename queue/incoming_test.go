@@ -24,7 +24,7 @@ func onMirrors(t *testing.T, set Settings, f func(s *stage, mode *atomic.Uint32)
 		f(s, &mode)
 		s.q.Delete(false, false)
 		synctest.Wait()
-		s.log.answer()
+		s.log.Answer()
 		synctest.Wait()
 	})
 }
@@ -35,23 +35,23 @@ func TestCommitted(t *testing.T) {
 	set.MaxLength = 3
 	onMirrors(t, set, func(s *stage, _ *atomic.Uint32) {
 		s.publish(names(3)...)
-		s.log.commit()
+		s.log.Commit()
 		s.publish("m4", "m5")
 		s.want("fates", strings.Join(s.fates, " "), "ack ack ack")
-		s.want("left in the log", s.log.bodies(), "m1 m2 m3 m4 m5")
-		s.log.commit()
+		s.want("left in the log", s.log.Bodies(), "m1 m2 m3 m4 m5")
+		s.log.Commit()
 		synctest.Wait()
 		s.want("dead", strings.Join(s.dead, " "), "")
-		s.want("left in the log", s.log.bodies(), "m3 m4 m5")
+		s.want("left in the log", s.log.Bodies(), "m3 m4 m5")
 		s.publish("m6")
-		s.log.fail()
+		s.log.Fail()
 		synctest.Wait()
 		s.want("fates", strings.Join(s.fates, " "), "ack ack ack ack ack nack")
 		s.consume(0)
 		s.want("delivered", s.drain(), "m3 m4 m5")
 		s.publish("m7", "m8")
 		s.want("delivered too early", s.drain(), "")
-		s.log.commit()
+		s.log.Commit()
 		s.want("delivered", s.drain(), "m7 m8")
 	})
 }
@@ -60,7 +60,7 @@ func TestCommitted(t *testing.T) {
 func TestCommittedCold(t *testing.T) {
 	onMirrors(t, NoSettings(), func(s *stage, _ *atomic.Uint32) {
 		s.publish(names(9)...)
-		s.log.commit()
+		s.log.Commit()
 		synctest.Wait()
 		if n := s.q.state.ready.n; n != 2 || s.ready() != 9 {
 			t.Errorf("%d messages of %d are in memory, want 2 of 9", n, s.ready())
@@ -68,7 +68,7 @@ func TestCommittedCold(t *testing.T) {
 		s.publish("m10")
 		s.consume(0)
 		s.want("delivered", s.drain(), strings.Join(names(9), " "))
-		s.log.commit()
+		s.log.Commit()
 		s.want("delivered", s.drain(), "m10")
 	})
 }
@@ -79,7 +79,7 @@ func TestCommittedRefuses(t *testing.T) {
 	set.MaxLength, set.Overflow = 2, RejectPublish
 	onMirrors(t, set, func(s *stage, _ *atomic.Uint32) {
 		s.publish(names(4)...)
-		s.log.commit()
+		s.log.Commit()
 		synctest.Wait()
 		s.want("fates", strings.Join(s.fates, " "), "nack nack ack ack")
 	})
@@ -92,15 +92,15 @@ func TestResting(t *testing.T) {
 		s.publish("m1")
 		mode.Store(uint32(Paused))
 		s.q.Hold()
-		s.log.commit()
+		s.log.Commit()
 		s.leave("m2")
 		synctest.Wait()
 		s.want("delivered", strings.Join(s.sess.got, " "), "")
-		s.want("in the log", s.log.bodies(), "m1")
+		s.want("in the log", s.log.Bodies(), "m1")
 		mode.Store(uint32(Committed))
 		s.q.Wake()
 		synctest.Wait()
-		s.log.commit()
+		s.log.Commit()
 		s.want("delivered", s.drain(), "m1 m2")
 		mode.Store(uint32(Paused))
 		s.leave("m3")
@@ -115,7 +115,7 @@ func TestResting(t *testing.T) {
 func TestPausedForLong(t *testing.T) {
 	onMirrors(t, NoSettings(), func(s *stage, mode *atomic.Uint32) {
 		s.publish("m1")
-		s.log.commit()
+		s.log.Commit()
 		s.consume(0)
 		s.want("delivered", s.drain(), "m1")
 		mode.Store(uint32(Paused))
@@ -138,7 +138,7 @@ func TestPausedForLong(t *testing.T) {
 		s.q.Wake()
 		synctest.Wait()
 		s.publish("m3")
-		s.log.commit()
+		s.log.Commit()
 		synctest.Wait()
 		s.want("fates", strings.Join(s.fates, " "), "ack nack ack")
 		mode.Store(uint32(Paused))
@@ -183,7 +183,7 @@ func TestPausedWhenServed(t *testing.T) {
 		mode.Store(uint32(Committed))
 		s.q.Wake()
 		synctest.Wait()
-		s.log.commit()
+		s.log.Commit()
 		synctest.Wait()
 		s.want("fates", strings.Join(s.fates, " "), "nack ack")
 	})
@@ -195,7 +195,7 @@ func withDying(t *testing.T, f func(s *stage, mode *atomic.Uint32)) {
 	set.DeadLetter = true
 	onMirrors(t, set, func(s *stage, mode *atomic.Uint32) {
 		s.publish("m1")
-		s.log.commit()
+		s.log.Commit()
 		s.consume(0)
 		synctest.Wait()
 		f(s, mode)
@@ -239,7 +239,7 @@ func TestCutOffMeanwhile(t *testing.T) {
 		onMirrors(t, NoSettings(), func(s *stage, mode *atomic.Uint32) {
 			s.publish(names(9)...)
 			if commit {
-				s.log.commit()
+				s.log.Commit()
 				s.q.Get(s.sess, true)
 				s.q.Get(s.sess, true) // the others are on disk only
 			}
@@ -251,9 +251,9 @@ func TestCutOffMeanwhile(t *testing.T) {
 			synctest.Wait()
 			mode.Store(uint32(Paused))
 			if commit {
-				s.log.answer()
+				s.log.Answer()
 			} else {
-				s.log.fail()
+				s.log.Fail()
 			}
 			if err := <-answer; err == nil { // time passes
 				t.Error("a message is got")
@@ -282,7 +282,7 @@ func TestBecomesMirrored(t *testing.T) {
 		s.publish("m3")
 		s.consume(0)
 		s.want("delivered", s.drain(), "m1 m2")
-		s.log.commit()
+		s.log.Commit()
 		s.want("delivered", s.drain(), "m3")
 		s.want("fates", strings.Join(s.fates, " "), "ack ack ack")
 	})
@@ -296,7 +296,7 @@ func TestAnsweredBeforeItMoves(t *testing.T) {
 			s.publish("m1", "m2")
 			mode.Store(uint32(Paused))
 			s.q.Hold()
-			s.log.commit()
+			s.log.Commit()
 			synctest.Wait()
 			s.want("fates", strings.Join(s.fates, " "), "")
 			s.q.Answer()

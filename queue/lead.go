@@ -101,7 +101,7 @@ func (q *Queue) lead(now int64, st Storage) {
 
 // waiting returns the unanswered publishes and calls as events, which take over the references to their messages.
 func (px *Proxy) waiting() (events []Event) {
-	for _, p := range px.sent.list[px.sent.head:] {
+	for _, p := range px.sent.list.Items() {
 		if p.msg != nil {
 			again := p.again || p.memory != 0
 			ev := Event{kind: kindPublish, msg: p.msg, from: p.from, seq: p.seq, role: p.role, again: again}
@@ -114,9 +114,7 @@ func (px *Proxy) waiting() (events []Event) {
 		}
 		events = append(events, Event{kind: kindCall, call: c})
 	}
-	if px.full != nil {
-		close(px.full)
-	}
+	px.full.Clear()
 	return events
 }
 
@@ -191,7 +189,7 @@ func (s *state) unanswered(px *Proxy, out *Effects) {
 			add(c.msg, c.seq, c.from, c.pub)
 		}
 	})
-	if s.shelf != nil && len(s.shelf.pending.list) > 0 {
+	if s.shelf != nil && s.shelf.pending.list.Len() > 0 {
 		messages := map[uint64]*amqp.Message{}
 		for l := range s.ready.levels {
 			s.ready.levels[l].each(func(it *item) { messages[it.seq] = it.msg })
@@ -201,7 +199,7 @@ func (s *state) unanswered(px *Proxy, out *Effects) {
 				messages[d.seq] = d.msg
 			}
 		}
-		for _, p := range s.shelf.pending.list[s.shelf.pending.head:] {
+		for _, p := range s.shelf.pending.list.Items() {
 			if _, peer := p.to.(*memory); peer || p.to == nil { // nil: already settled and confirmed
 				continue
 			}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/timewheel"
 )
 
 // live is the part of a queue's state that is needed only while the queue has messages or clients. A broker may have
@@ -12,12 +13,12 @@ import (
 type live struct {
 	ready    ready
 	unacked  unacked
-	arena    amqp.Arena // memory of waiting and unsettled messages
-	times    *timeline  // when messages expire, only with Settings.ExpireAnywhere
-	retries  *retries   // nil if no message waits for a retry
-	strays   *strays    // nil if no dead letter has to be sent again
-	order    *order     // nil without order by key
-	dedup    *dedup     // nil if the queue knows no ids
+	arena    amqp.Arena       // memory of waiting and unsettled messages
+	times    *timewheel.Wheel // when messages expire, only with Settings.ExpireAnywhere
+	retries  *retries         // nil if no message waits for a retry
+	strays   *strays          // nil if no dead letter has to be sent again
+	order    *order           // nil without order by key
+	dedup    *dedup           // nil if the queue knows no ids
 	disk     disk
 	incoming incoming      // messages that wait to be committed
 	rec      store.Message // scratch: the record being passed to the log

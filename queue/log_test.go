@@ -52,7 +52,7 @@ func newStage(t *testing.T, set Settings, st func(*fakeLog) Storage) *stage {
 // restart replaces s.q with a queue that recovers the log.
 func (s *stage) restart(cfg Config) {
 	s.q.Stop()
-	s.log.reads = nil
+	s.log.Reads = nil
 	s.q = New(cfg, *s.q.state.set, s, 0, s.log.again())
 	s.q.Start()
 }
@@ -101,7 +101,7 @@ func (s *stage) settle(events func(Handle) Event) {
 
 // settleDown answers reads until nothing more is asked for.
 func (s *stage) settleDown() {
-	for synctest.Wait(); s.log.answer() > 0; {
+	for synctest.Wait(); s.log.Answer() > 0; {
 		synctest.Wait()
 	}
 }
@@ -110,7 +110,7 @@ func (s *stage) settleDown() {
 func (s *stage) drain() string {
 	for again := true; again; {
 		synctest.Wait()
-		again = s.log.answer() > 0
+		again = s.log.Answer() > 0
 		synctest.Wait()
 		for len(s.sess.all) > 0 {
 			s.settle(Ack)
@@ -198,7 +198,7 @@ func onStage(t *testing.T, set Settings, f func(s *stage)) {
 		cache := s.q.state.depot.cache
 		s.q.Delete(false, false)
 		synctest.Wait()
-		s.log.answer()
+		s.log.Answer()
 		synctest.Wait()
 		if n := cache.Used(); n != 0 && s.q.phase != stopped { // a stopped one leaves everything as it is
 			t.Errorf("a deleted queue has %d bytes of the cache", n)
@@ -216,7 +216,7 @@ func TestColdOrder(t *testing.T) {
 		s.want("at once", strings.Join(s.sess.got, " "), "m1 m2")
 		s.publish("m10") // does not overtake
 		s.want("delivered", s.drain(), strings.Join(names(10), " "))
-		s.want("left in the log", s.log.bodies(), "")
+		s.want("left in the log", s.log.Bodies(), "")
 	})
 }
 
@@ -224,7 +224,7 @@ func TestConfirmAfterCommit(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		s.publish(names(4)...)
 		s.want("before the commit", strings.Join(s.fates, " "), "")
-		s.log.commit()
+		s.log.Commit()
 		synctest.Wait()
 		s.want("after it", strings.Join(s.fates, " "), "ack ack ack ack")
 	})
@@ -240,7 +240,7 @@ func TestConfirmOnceConsumed(t *testing.T) {
 		s.want("after an ack", strings.Join(s.fates, " "), "ack")
 		s.settle(Ack)
 		s.want("after another", strings.Join(s.fates, " "), "ack ack")
-		s.log.commit()
+		s.log.Commit()
 		synctest.Wait()
 		s.want("after the commit", strings.Join(s.fates, " "), "ack ack ack")
 		s.publish("m4")
@@ -273,7 +273,7 @@ func TestTransientIsConfirmedAtOnce(t *testing.T) {
 		s.q.Submit([]Event{Publish(m, s, 1)})
 		m.Release(1)
 		s.want("fate", strings.Join(s.fates, " "), "ack")
-		s.want("in the log", s.log.bodies(), "")
+		s.want("in the log", s.log.Bodies(), "")
 	})
 }
 
@@ -282,16 +282,16 @@ func TestFailedAppend(t *testing.T) {
 	set.MaxLength = 6
 	onStage(t, set, func(s *stage) {
 		s.publish(names(4)...)
-		s.log.commit()
+		s.log.Commit()
 		s.publish("lost1", "lost2")
-		s.log.fail()
+		s.log.Fail()
 		synctest.Wait()
 		s.want("fates", strings.Join(s.fates, " "), "ack ack ack ack nack nack")
 		if n := s.ready(); n != 4 {
 			t.Errorf("%d ready, want 4", n)
 		}
 		s.publish("m5", "m6") // within the limit: failed messages take no room
-		s.log.commit()
+		s.log.Commit()
 		s.consume(0)
 		s.want("delivered", s.drain(), strings.Join(names(6), " "))
 		if s.lost != 0 {
@@ -304,12 +304,12 @@ func TestFailedAppend(t *testing.T) {
 func TestFailWhileLoading(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		s.publish(names(3)...)
-		s.log.commit()
+		s.log.Commit()
 		s.consume(1)
 		s.publish("lost")
-		read := s.log.reads
-		s.log.reads = nil
-		s.log.fail()
+		read := s.log.Reads
+		s.log.Reads = nil
+		s.log.Fail()
 		synctest.Wait()
 		for _, r := range read {
 			r()
@@ -333,7 +333,7 @@ func TestPurgeWhileLoading(t *testing.T) {
 		s.q.Cancel(c)
 		s.consume(0)
 		s.want("delivered", s.drain(), "m1 m2 m7 m8 m9")
-		s.want("left in the log", s.log.bodies(), "")
+		s.want("left in the log", s.log.Bodies(), "")
 	})
 }
 
@@ -361,7 +361,7 @@ func TestGetWaitsForTheHead(t *testing.T) {
 				}
 			}()
 			synctest.Wait()
-			s.log.answer()
+			s.log.Answer()
 			<-done
 			s.want("got", s.sess.got[i], names(4)[i])
 		}
@@ -376,14 +376,14 @@ func TestDeadLetterIsSettledOnArrival(t *testing.T) {
 	set.DeadLetter, set.DLX = true, "dlx"
 	onStage(t, set, func(s *stage) {
 		s.publish("m1")
-		s.log.commit()
+		s.log.Commit()
 		s.consume(0)
 		s.settle(func(h Handle) Event { return Reject(h, false) })
 		s.want("dead", strings.Join(s.dead, " "), "m1:rejected")
-		s.want("before the letter arrives", s.log.bodies(), "m1")
+		s.want("before the letter arrives", s.log.Bodies(), "m1")
 		s.arrived[0](true)
 		synctest.Wait()
-		s.want("after it", s.log.bodies(), "")
+		s.want("after it", s.log.Bodies(), "")
 	})
 }
 
@@ -422,13 +422,13 @@ func TestLimitAndColdPart(t *testing.T) {
 func TestDamagedMessage(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		s.publish(names(4)...)
-		s.log.live[2].Props = []byte{0xFF} // m3
+		s.log.Live[2].Props = []byte{0xFF} // m3
 		s.consume(0)
 		s.want("delivered", s.drain(), "m1 m2 m4")
 		if s.lost != 1 {
 			t.Errorf("%d lost, want 1", s.lost)
 		}
-		s.want("left in the log", s.log.bodies(), "")
+		s.want("left in the log", s.log.Bodies(), "")
 	})
 }
 
@@ -436,7 +436,7 @@ func TestDamagedMessage(t *testing.T) {
 func TestCountsAfterDamage(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		s.publish(names(9)...)
-		s.log.live[2].Props = []byte{0xFF} // m3
+		s.log.Live[2].Props = []byte{0xFF} // m3
 		s.consume(3)
 		s.settleDown()
 		s.wantCounts(8)
@@ -448,14 +448,14 @@ func TestCountsAfterLostRetry(t *testing.T) {
 	set := NoSettings()
 	set.Retry = Retry{Returned: true, First: 10 * time.Millisecond}
 	for name, lose := range map[string]func(*fakeLog){
-		"damaged":   func(l *fakeLog) { l.live[1].Props = []byte{0xFF} },
-		"unwritten": (*fakeLog).fail,
+		"damaged":   func(l *fakeLog) { l.Live[1].Props = []byte{0xFF} },
+		"unwritten": (*fakeLog).Fail,
 	} {
 		t.Run(name, func(t *testing.T) {
 			onStage(t, set, func(s *stage) {
 				s.consume(0)
 				s.publish("m1")
-				s.log.commit()
+				s.log.Commit()
 				s.publish("lost")
 				lose(s.log)
 				slices.Reverse(s.sess.all) // so that the lost one is due first
@@ -479,21 +479,21 @@ func TestDamagedRetriesAreNotRecounted(t *testing.T) {
 		s.consume(0)
 		s.publish(names(n)...)
 		s.settleDown()
-		for i := range s.log.live {
-			s.log.live[i].Props = []byte{0xFF}
+		for i := range s.log.Live {
+			s.log.Live[i].Props = []byte{0xFF}
 		}
 		for range n {
 			s.settle(Return)
 			time.Sleep(5 * time.Millisecond)
 		}
-		s.log.counted = 0
+		s.log.Counted = 0
 		for range 2 * time.Second / (5 * time.Millisecond) {
 			time.Sleep(5 * time.Millisecond)
 			s.settleDown()
 		}
 		s.wantCounts(0)
-		if s.log.counted > n {
-			s.Errorf("%d calls of Count for %d lost messages", s.log.counted, n)
+		if s.log.Counted > n {
+			s.Errorf("%d calls of Count for %d lost messages", s.log.Counted, n)
 		}
 	})
 }
@@ -504,13 +504,13 @@ func TestCountsAfterFailedAppend(t *testing.T) {
 	set.ExpireAnywhere, set.DeadLetter, set.DLX = true, true, "dlx"
 	onStage(t, set, func(s *stage) {
 		s.publish("m1", "m2", "m3:10", "m4", "m5", "m6", "m7", "m8")
-		s.log.commit()
+		s.log.Commit()
 		time.Sleep(time.Second)
 		s.settleDown()
 		s.consume(3)
 		s.settleDown()
 		s.publish("lost")
-		s.log.fail()
+		s.log.Fail()
 		s.wantCounts(7)
 	})
 }
@@ -521,7 +521,7 @@ func TestSlowDiskAfterAck(t *testing.T) {
 		s.q.inboxMax = DefaultInboxMax
 		s.consume(0)
 		s.publish("m1")
-		s.log.slow = make(chan struct{})
+		s.log.Slow = make(chan struct{})
 		s.settle(Ack)
 
 		busy, published := make(chan struct{}), make(chan struct{})
@@ -539,7 +539,7 @@ func TestSlowDiskAfterAck(t *testing.T) {
 		default:
 		}
 		close(busy)
-		close(s.log.slow)
+		close(s.log.Slow)
 	})
 }
 
@@ -548,7 +548,7 @@ func TestRestart(t *testing.T) {
 	set.DeliveryLimit = 5
 	onStage(t, set, func(s *stage) {
 		s.publish(names(4)...)
-		s.log.commit()
+		s.log.Commit()
 		s.consume(2)
 		s.q.Leave(s.sess) // m1 and m2 come back
 		s.sess.all, s.sess.got = nil, nil
@@ -573,7 +573,7 @@ func TestDeliveryLimitAcrossCrashes(t *testing.T) {
 	set.DeliveryLimit, set.DeadLetter = 1, true
 	onStage(t, set, func(s *stage) {
 		s.publish("m1")
-		s.log.commit()
+		s.log.Commit()
 		for _, tt := range []struct {
 			delivered, dead string
 			inOrder         bool // the node stops so after that
@@ -616,11 +616,11 @@ func TestCrashMarksRedelivered(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		s.consume(2)
 		s.publish(names(2)...)
-		s.log.commit()
+		s.log.Commit()
 		s.settle(Ack) // m1
 		s.publish(names(6)[2:]...)
 		s.settle(Ack) // m2; m4 had to wait
-		s.log.commit()
+		s.log.Commit()
 		s.sess.got, s.sess.all = nil, nil
 		s.restart(*s.q.Config())
 		s.consume(0)
@@ -633,12 +633,12 @@ func TestRestartMarksOnlyDeliveredPriorities(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		cfg := s.withPriorities()
 		s.publish("m1/1", "m2/1", "m3/3", "m4/3", "m5/3")
-		s.log.commit()
+		s.log.Commit()
 		s.consume(1)
 		s.settleDown()
 		s.settle(Ack) // m3
 		s.settleDown()
-		s.log.commit()
+		s.log.Commit()
 		s.sess.got, s.sess.all = nil, nil
 		s.restart(cfg)
 		s.consume(0)
@@ -653,7 +653,7 @@ func TestLimitAndPriorities(t *testing.T) {
 	onStage(t, set, func(s *stage) {
 		cfg := s.withPriorities()
 		s.publish("m1/1", "m2/3", "m3/2", "m4/3")
-		s.log.commit()
+		s.log.Commit()
 		s.restart(cfg)
 		s.publish("m5/1")
 		s.settleDown()
@@ -670,7 +670,7 @@ func TestRestartDropsTransient(t *testing.T) {
 		m := letter{body: "t", key: "q", size: 1000}.message()
 		s.q.Submit([]Event{Publish(m, nil, 0)})
 		m.Release(1)
-		s.want("on disk", s.log.bodies(), "m1 m2 t")
+		s.want("on disk", s.log.Bodies(), "m1 m2 t")
 		s.restart(*s.q.Config())
 		s.consume(0)
 		s.want("delivered", s.drain(), "m1 m2")
@@ -683,7 +683,7 @@ func TestHaltAndStop(t *testing.T) {
 	set.DeadLetter, set.DLX = true, "dlx"
 	onStage(t, set, func(s *stage) {
 		s.publish("m1", "m2")
-		s.log.commit()
+		s.log.Commit()
 		s.consume(0)
 		s.settle(func(h Handle) Event { return Reject(h, false) })
 		s.q.Halt()
@@ -692,11 +692,11 @@ func TestHaltAndStop(t *testing.T) {
 		s.want("dead", strings.Join(s.dead, " "), "m1:rejected")
 		s.arrived[0](true)
 		synctest.Wait()
-		s.want("in the log", s.log.bodies(), "m2")
+		s.want("in the log", s.log.Bodies(), "m2")
 		s.q.Stop()
 		s.publish("m4")
 		s.want("fates", strings.Join(s.fates, " "), "ack ack nack nack")
-		s.want("in the log", s.log.bodies(), "m2")
+		s.want("in the log", s.log.Bodies(), "m2")
 	})
 }
 
@@ -710,7 +710,7 @@ func TestHaltWhileReading(t *testing.T) {
 		},
 		"a dead letter that is sent again": func(s *stage) {
 			s.publish("m1")
-			s.log.commit()
+			s.log.Commit()
 			s.consume(0)
 			s.settle(func(h Handle) Event { return Reject(h, false) })
 			s.arrived[0](false)
@@ -723,7 +723,7 @@ func TestHaltWhileReading(t *testing.T) {
 			time.Sleep(time.Second)
 			synctest.Wait()
 			s.q.Halt()
-			if s.log.answer() == 0 {
+			if s.log.Answer() == 0 {
 				s.Errorf("%s: nothing is read", name)
 			}
 			synctest.Wait()
@@ -756,14 +756,14 @@ func TestExpireAnywhere(t *testing.T) {
 		time.Sleep(time.Second)
 		s.settleDown()
 		s.want("dead", strings.Join(s.dead, " "), "m7:expired m4:expired m6:expired")
-		s.want("until the letters arrive", s.log.bodies(), "m1 m2 m3 m4 m5 m6 m7 m8")
+		s.want("until the letters arrive", s.log.Bodies(), "m1 m2 m3 m4 m5 m6 m7 m8")
 		s.arrived[0](true)
 		s.consume(0)
 		s.want("delivered", s.drain(), "m1 m2 m3 m5 m8")
 		s.arrived[1](true)
 		s.arrived[2](true)
 		synctest.Wait()
-		s.want("in the log", s.log.bodies(), "")
+		s.want("in the log", s.log.Bodies(), "")
 		if s.lost != 0 {
 			t.Errorf("%d messages are said to be lost", s.lost)
 		}
@@ -782,7 +782,7 @@ func TestPrioritiesOnDisk(t *testing.T) {
 		if n := s.q.state.ready.n; n > 6 {
 			t.Errorf("%d messages are in memory", n)
 		}
-		s.log.commit()
+		s.log.Commit()
 		s.restart(cfg)
 		s.publish("last/2")
 		s.consume(1)
@@ -807,8 +807,8 @@ func TestRetryFromLog(t *testing.T) {
 			s.settleDown()
 		}
 		s.settle(Ack)
-		if hot := s.q.state.hot(); hot != 0 || s.log.bodies() != "m2 m3 m4" {
-			t.Errorf("%d bytes are in memory, %s in the log", hot, s.log.bodies())
+		if hot := s.q.state.hot(); hot != 0 || s.log.Bodies() != "m2 m3 m4" {
+			t.Errorf("%d bytes are in memory, %s in the log", hot, s.log.Bodies())
 		}
 		s.sess.got = nil
 		time.Sleep(10 * time.Millisecond)
@@ -824,7 +824,7 @@ func TestRetryFromLog(t *testing.T) {
 			t.Errorf("%d purged (%v), want 2", n, err)
 		}
 		s.want("delivered after a purge", s.drain(), "")
-		s.want("left in the log", s.log.bodies(), "")
+		s.want("left in the log", s.log.Bodies(), "")
 
 		s.publish("m8")
 		s.settle(Return)
@@ -862,7 +862,7 @@ func TestSettledWhileLoading(t *testing.T) {
 			s.publish("brief:10")
 		}
 		s.publish("m3", "m4")
-		s.log.commit()
+		s.log.Commit()
 		time.Sleep(time.Second)
 		s.settleDown()
 		s.consume(0)
@@ -882,13 +882,13 @@ func TestUnreadablePriorities(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		cfg := s.withPriorities()
 		s.publish("m1/1", "m2/1", "m3/1")
-		s.log.commit()
-		s.log.unreadable = 2
+		s.log.Commit()
+		s.log.Unreadable = 2
 		s.restart(cfg)
 		if ready := s.ready(); ready != 1 || s.lost != 2 {
 			t.Errorf("%d messages are ready and %d reported, want 1 and 2", ready, s.lost)
 		}
-		s.log.unreadable = 0
+		s.log.Unreadable = 0
 		s.restart(cfg)
 		s.consume(0)
 		s.want("delivered", s.drain(), "m1 m2 m3")

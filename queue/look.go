@@ -297,7 +297,7 @@ func (s *state) newest() uint64 {
 		return s.incoming.entered
 	}
 	if in := &s.incoming; in.len() > 0 {
-		return in.list[in.head].seq - 1
+		return in.list.Front().seq - 1
 	}
 	return s.seq
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/queue/internal/timewheel"
 )
 
 // TestModel applies random operations to a queue and to a naive model, and compares them. FuzzModel does the same with
@@ -149,7 +150,7 @@ func newModel(t *testing.T, ops []byte, away bool) *model {
 	if m.pick(2) == 0 {
 		cfg.Durable = m.pick(3) > 0
 		m.log = newFakeLog(t)
-		m.log.eager = true
+		m.log.Eager = true
 		st = m.log.storage()
 		st.Cache.Limit = 1000 * int64(m.pick(10))
 	}
@@ -326,7 +327,7 @@ func (m *model) settleDown() {
 		synctest.Wait()
 		m.resume()
 		synctest.Wait()
-		if m.log == nil || m.log.answer() == 0 {
+		if m.log == nil || m.log.Answer() == 0 {
 			return
 		}
 	}
@@ -349,7 +350,7 @@ func (m *model) waiting(f func()) {
 		case <-done:
 			return
 		default:
-			if m.log.answer() == 0 {
+			if m.log.Answer() == 0 {
 				m.t.Fatalf("%s waits for nothing", m.op)
 			}
 		}
@@ -557,8 +558,8 @@ func (m *model) comeBack(msg *modelMessage) {
 func (m *model) comeBacks() {
 	still := map[uint64]bool{}
 	if r := m.served.state.retries; r != nil {
-		r.times.each(func(d due) {
-			still[d.seq] = true
+		r.times.Each(func(d timewheel.Timer) {
+			still[d.Seq] = true
 		})
 	}
 	seq := uint64(0)
@@ -702,8 +703,8 @@ func (m *model) count(ready []*modelMessage) {
 		}
 	}
 	synctest.Wait()
-	if times := m.served.state.times; times != nil && times.n > 2*len(ready)+100 {
-		m.errorf("%d times for %d messages", times.n, len(ready))
+	if times := m.served.state.times; times != nil && times.Len() > 2*len(ready)+100 {
+		m.errorf("%d times for %d messages", times.Len(), len(ready))
 	}
 	if len(ready)+len(m.unacked) == 0 && !m.served.state.arena.Empty() {
 		m.errorf("an empty queue holds a buffer")
@@ -773,13 +774,13 @@ func (m *model) end() {
 	}
 	synctest.Wait()
 	if m.log != nil {
-		m.log.answer() // nobody wants it any more
+		m.log.Answer() // nobody wants it any more
 		synctest.Wait()
 		if used := m.served.state.depot.cache; used != nil {
 			m.errorf("a deleted queue has a cache")
 		}
-		if m.log != nil && len(m.log.live) > 0 {
-			m.errorf("the log still has %s", m.log.bodies())
+		if m.log != nil && len(m.log.Live) > 0 {
+			m.errorf("the log still has %s", m.log.Bodies())
 		}
 	}
 	if n := m.kept.leaked(); n > 0 {

@@ -213,14 +213,14 @@ func (s *state) lineUp(it *item) int {
 	o := s.order
 	k := o.key(o.idOf(it.msg))
 	l := k.backlog(it.level)
-	l.add(it.seq)
+	l.Add(it.seq)
 	o.waiting++
-	if l.len()%1024 == 0 { // limits and expiry drop messages from the head of the queue while their key is held
-		for head := min(s.headOf(int(it.level)), it.seq); l.peek() < head; o.waiting-- {
-			l.pop()
+	if l.Len()%1024 == 0 { // limits and expiry drop messages from the head of the queue while their key is held
+		for head := min(s.headOf(int(it.level)), it.seq); l.Peek() < head; o.waiting-- {
+			l.Pop()
 		}
 	}
-	n := l.len()
+	n := l.Len()
 	o.schedule(k)
 	if k.id == 0 {
 		return 1
@@ -432,7 +432,7 @@ func (o *order) nextOf(p Place, c *cold) []uint64 {
 			if k.backlogs[0].level != p.Level || len(seqs) >= fetchMax {
 				continue
 			}
-			k.backlogs[0].soon(keyReadAhead, func(seq uint64) {
+			k.backlogs[0].Upcoming(keyReadAhead, func(seq uint64) {
 				if _, known := c.picks.items[seq]; !known && seq > p.Seq {
 					seqs = append(seqs, seq)
 				}

@@ -7,6 +7,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
 // Grouping defines order by key (x-message-group). The zero Grouping means that messages have no keys.
@@ -73,7 +74,7 @@ type key struct {
 
 // A backlog holds the numbers of a key's waiting messages of one level. Some may have left the queue meanwhile.
 type backlog struct {
-	numbers
+	seqset.MinQueue
 	level uint8
 }
 
@@ -86,7 +87,8 @@ func (k *key) backlog(level uint8) *backlog {
 	switch {
 	case len(k.backlogs) == 0:
 		k.backlogs = k.one[:]
-		k.one[0] = backlog{numbers{gaps: k.one[0].gaps[:0]}, level}
+		k.one[0].Reset()
+		k.one[0].level = level
 	case i == len(k.backlogs) || k.backlogs[i].level != level:
 		k.backlogs = slices.Insert(k.backlogs, i, backlog{level: level})
 	}
@@ -94,12 +96,12 @@ func (k *key) backlog(level uint8) *backlog {
 }
 
 // head returns the place of the first of the key's waiting messages.
-func (k *key) head() Place { return Place{k.backlogs[0].level, k.backlogs[0].peek()} }
+func (k *key) head() Place { return Place{k.backlogs[0].level, k.backlogs[0].Peek()} }
 
 // pop removes the first of the key's waiting messages.
 func (k *key) pop() {
-	k.backlogs[0].pop()
-	if k.backlogs[0].len() == 0 {
+	k.backlogs[0].Pop()
+	if k.backlogs[0].Len() == 0 {
 		k.backlogs = k.backlogs[1:]
 	}
 }
@@ -107,7 +109,7 @@ func (k *key) pop() {
 // waiting returns the number of messages in the key's backlogs.
 func (k *key) waiting() (n int) {
 	for i := range k.backlogs {
-		n += k.backlogs[i].len()
+		n += k.backlogs[i].Len()
 	}
 	return n
 }

@@ -33,7 +33,7 @@ var keyRules = []struct{ name, invariant, file, text, switched string }{
 		"px.Send(rpc.Note{Kind: rpc.Hold, Number: uint64(key)})", ifOn},
 	{"a retry holds its key", "order", "retry.go", "s.order.delay(&it)", ifOn},
 	{"a new policy keeps the retries", "order", "order.go", "o.delayKey(seq, k.id, k.name)", ifOn},
-	{"a returned message is first", "order", "numbers.go", "v.late[0] < v.first", "$ && ON"},
+	{"a returned message is first", "order", "internal/seqset/minqueue.go", "v.late[0] < number(v.first)", "$ && ON"},
 	{"a read skips delivered messages", "marked|lost", "pick.go", "c.detach(it.seq, it.msg.Size)", ifOn},
 	{"a returned message stays", "lost", "state.go", "s.giveBack(now, d.item, v)",
 		"if ON { $ } else { d.msg.Release(1); s.done(&d.item) }"},
@@ -54,7 +54,12 @@ const ifOn = "if ON { $ }"
 func TestOrderRules(t *testing.T) {
 	sources := mutant.Sources{}
 	for i, r := range keyRules {
-		switched := strings.NewReplacer("$", r.text, "ON", fmt.Sprintf("(*orderWithout != %d)", i)).Replace(r.switched)
+		on := fmt.Sprintf("(*orderWithout != %d)", i)
+		if strings.Contains(r.file, "/") { // another package cannot refer to the flag's variable
+			on = fmt.Sprintf(`(flag.Lookup("without").Value.String() != "%d")`, i)
+			sources.Replace(t, r.file, "import (", `import ("flag";`)
+		}
+		switched := strings.NewReplacer("$", r.text, "ON", on).Replace(r.switched)
 		sources.Replace(t, r.file, r.text, switched)
 	}
 	if !*orderRules {

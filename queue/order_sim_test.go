@@ -241,7 +241,7 @@ func (s *keySim) step() {
 	case k < 100:
 		s.use(s.r.IntN(len(s.clients)))
 	case k < 115:
-		s.log.answer()
+		s.log.Answer()
 	case k < 130:
 		s.log.land()
 	case k < 138:
@@ -307,7 +307,7 @@ func (s *keySim) browse(from Place, n int) (list []Found) {
 		done.Store(true)
 	})
 	for !done.Load() {
-		s.log.answer()
+		s.log.Answer()
 		s.log.land()
 	}
 	return list
@@ -344,7 +344,7 @@ func (s *keySim) purge() {
 
 func (s *keySim) commit() {
 	s.granted.Store(s.claimed.Load())
-	s.log.commit()
+	s.log.Commit()
 	synctest.Wait()
 }
 
@@ -474,7 +474,7 @@ func (s *keySim) rest() {
 		}
 		s.commit()
 		more = s.flow()
-		s.log.answer()
+		s.log.Answer()
 		more = s.log.land() || more || s.granted.Load() < s.claimed.Load()
 	}
 }
@@ -574,7 +574,7 @@ func (s *keySim) end() {
 	if st.Ready+st.Unacked > 0 || slices.ContainsFunc(s.clients, func(c *keyClient) bool { return c.busy }) {
 		s.t.Errorf("stuck: %d messages are ready and %d unsettled in the end, or a call waits", st.Ready, st.Unacked)
 	}
-	if left := s.log.bodies(); left != "" || st.Keys > 0 {
+	if left := s.log.Bodies(); left != "" || st.Keys > 0 {
 		s.t.Errorf("leaked: %d keys are left, and the log has %q", st.Keys, left)
 	}
 	for n, m := range s.messages {
@@ -591,7 +591,7 @@ func (s *keySim) remove() {
 		q.Remove()
 	}
 	synctest.Wait()
-	s.log.answer()
+	s.log.Answer()
 	s.log.land()
 	for i := 0; i < 9 && s.cluster(); i++ {
 		s.lines[i/3][i%3].Sever(true)

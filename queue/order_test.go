@@ -52,7 +52,7 @@ func footprint(q *Queue) (n int64) {
 		}
 		for _, k := range s.order.keys {
 			for _, b := range k.backlogs {
-				n += int64(cap(b.gaps) + 8*cap(b.late))
+				n += int64(b.Footprint())
 			}
 		}
 	})
@@ -70,12 +70,12 @@ func TestKeyPassesBacklog(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newStage(t, byKey(1), nil)
-			s.log.eager = true
+			s.log.Eager = true
 			publishKeys(s.q, backlog, size, key)
 			publishKeys(s.q, 2, size, always("y"))
 			s.consume(0)
 			peak := int64(0)
-			for synctest.Wait(); s.log.answer() > 0; synctest.Wait() {
+			for synctest.Wait(); s.log.Answer() > 0; synctest.Wait() {
 				peak = max(peak, footprint(s.q), s.q.state.depot.cache.Used())
 			}
 			if got := s.sess.got; len(got) > 3 || !strings.HasPrefix(got[len(got)-1], "y") {
@@ -170,7 +170,7 @@ func TestDueRetriesStayOnDisk(t *testing.T) {
 			set := byKey(1)
 			set.Group.RetryPass, set.Retry = c.pass, Retry{Returned: true, First: time.Second}
 			s := newStage(t, set, nil)
-			s.log.eager = true
+			s.log.Eager = true
 			consumer := s.consume(0)
 			for i := range n {
 				publishKeys(s.q, 1, size, always(c.key(i)))
@@ -220,7 +220,7 @@ func TestOrderAfterRestart(t *testing.T) {
 	tiny(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, byKey(1), nil)
-		s.log.eager = true
+		s.log.Eager = true
 		s.consume(0)
 		for _, body := range strings.Fields("x1 x2 x3 y1 y2") {
 			m := letter{body: body, key: body[:1], size: 1000, persistent: true}.message()
@@ -252,7 +252,7 @@ type pair struct {
 
 func newPair(t *testing.T) *pair {
 	p := &pair{stage: newStage(t, byKey(1), nil), far: newStage(t, byKey(1), nil)}
-	p.log.eager, p.log.prompt = true, true
+	p.log.Eager, p.log.Prompt = true, true
 	p.q.Follow(nil)
 	p.far.q.Follow(nil)
 	p.serve()

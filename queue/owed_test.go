@@ -38,11 +38,11 @@ func TestDelayedMessageIsOwed(t *testing.T) {
 // An earlier version has stored only the names, and its message is ready again. They apply when the message dies again.
 func TestDeadLetterIsOwedByEarlierVersion(t *testing.T) {
 	onStage(t, lettering(0), func(s *stage) {
-		s.log.prompt = true
+		s.log.Prompt = true
 		s.publish("m1")
 		s.q.do(inTurn, func(int64) { s.q.state.owe(1, "strict") })
 		synctest.Wait()
-		s.log.commit()
+		s.log.Commit()
 		synctest.Wait()
 		s.restart(s.q.cfg)
 		s.consume(0)

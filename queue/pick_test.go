@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/fakelog"
 )
 
 // A fifo behaves like a sorted slice when items leave from anywhere and come back, and its holes are bounded.
@@ -153,7 +154,7 @@ func TestPicked(t *testing.T) {
 			var list []store.Message
 			for _, seq := range c.read {
 				m := letter{body: "m"}.message()
-				list = append(list, readBack(recordOf(m, seq, 0)))
+				list = append(list, fakelog.ReadBack(recordOf(m, seq, 0)))
 				m.Release(1)
 			}
 			s.picked(part, &read{seqs: []uint64{1, 2, 3, 4}}, list, q, func(*item) bool { return true })

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/backpressure"
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
@@ -39,7 +40,7 @@ type Proxy struct {
 	memory     uint64 // number of the Peer's memory in the last open conversation, see rpc.Opened
 	sent       publishes
 	acked      uint64 // highest publish whose answer is acknowledged to the other node (rpc.Known)
-	full       chan struct{}
+	full       backpressure.Signal
 	consumers  map[uint32]*Consumer // by number; nil until there is one
 	calls      []*call              // unanswered calls
 	called     uint64               // highest call number
@@ -127,7 +128,7 @@ func (px *Proxy) apply(now int64, ev *Event, out *Effects) {
 // finish is called after each batch, and sends the batch's notes to the other node.
 func (px *Proxy) finish(now int64, out *Effects) {
 	px.passOn(out)
-	waits := px.sent.n > 0 || len(px.calls) > 0
+	waits := px.sent.len() > 0 || len(px.calls) > 0
 	switch {
 	case !waits:
 		px.since = 0
@@ -146,14 +147,11 @@ func (px *Proxy) finish(now int64, out *Effects) {
 	if px.remote != nil {
 		px.remote.Flush()
 	}
-	if px.sent.n == 0 {
+	if px.sent.len() == 0 {
 		px.q.state.arena.Shrink()
 	}
 	if px.sent.bytes > px.q.inboxMax {
-		if px.full == nil {
-			px.full = make(chan struct{})
-		}
-		px.q.slowBy(px.full)
+		px.q.slowBy(px.full.Check(int64(px.sent.bytes), int64(px.q.inboxMax)))
 	}
 }
 
@@ -379,7 +377,7 @@ func (px *Proxy) deadline() int64 {
 	switch {
 	case !px.hurried() || px.since == 0:
 		return 0
-	case px.q.state.halted && (!px.down || px.sent.n > 0):
+	case px.q.state.halted && (!px.down || px.sent.len() > 0):
 		return px.since + HaltTimeout
 	case px.down:
 		return 0

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue/internal/container"
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
@@ -17,49 +18,42 @@ type publish struct {
 
 // publishes holds the unanswered publishes, numbered without gaps.
 type publishes struct {
-	list  []publish
-	head  int    // index of the first entry that may be unanswered
-	n     int    // entries from head on
-	first uint64 // number of the entry at head, minus one
-	bytes int    // of messages
+	list  container.Deque[publish] // from the first entry that may be unanswered
+	first uint64                   // number of the first entry, minus one
+	bytes int                      // of messages
 }
 
-func (p *publishes) at(number uint64) *publish { return &p.list[p.head+int(number-p.first-1)] }
+func (p *publishes) len() int { return p.list.Len() }
+
+func (p *publishes) at(number uint64) *publish { return p.list.At(int(number - p.first - 1)) }
 
 func (p *publishes) add(x publish) (number uint64) {
-	p.list = append(p.list, x)
-	p.n++
+	p.list.PushBack(x)
 	p.bytes += x.msg.Footprint()
 	return p.last()
 }
 
 // skipTo treats the numbers after the newest publish, up to last, as answered.
 func (p *publishes) skipTo(last uint64) {
-	if p.n == 0 {
+	if p.len() == 0 {
 		p.first = last
 	}
-	for ; p.last() < last; p.n++ {
-		p.list = append(p.list, publish{})
+	for p.last() < last {
+		p.list.PushBack(publish{})
 	}
 }
 
 // last returns the number of the newest publish.
-func (p *publishes) last() uint64 { return p.first + uint64(p.n) }
+func (p *publishes) last() uint64 { return p.first + uint64(p.len()) }
 
 // trim removes answered publishes from the beginning.
 func (p *publishes) trim() {
-	for p.n > 0 && p.list[p.head].msg == nil {
-		p.head++
-		p.n--
-		p.first++
+	list, n := p.list.Items(), 0
+	for n < len(list) && list[n].msg == nil {
+		n++
 	}
-	switch {
-	case p.n == 0:
-		p.list, p.head = trimmed(p.list), 0
-	case p.head > 1024 && p.head > p.n:
-		p.list = p.list[:copy(p.list, p.list[p.head:])]
-		p.head = 0
-	}
+	p.list.DropFront(n)
+	p.first += uint64(n)
 }
 
 // publish forwards a borrowed message, and keeps it until it is answered.
@@ -109,12 +103,7 @@ func (px *Proxy) resolve(number uint64, ok bool, out *Effects) {
 }
 
 // drain wakes the waiting publishers when there is room for their messages again.
-func (px *Proxy) drain() {
-	if px.full != nil && px.sent.bytes <= px.q.inboxMax/2 {
-		close(px.full)
-		px.full = nil
-	}
-}
+func (px *Proxy) drain() { px.full.Relieve(int64(px.sent.bytes), int64(px.q.inboxMax)) }
 
 // Numbers returns the producer's numbers of this node's publishes: all up to answered have their answers, and last is
 // the newest.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/timewheel"
 )
 
 // A Retry defines how long requeued messages wait before they are delivered again. The zero Retry means no delay.
@@ -41,7 +42,7 @@ type retries struct {
 	n          int
 	bytes      int64 // of bodies
 	persistent share // part of n and bytes
-	times      timeline
+	times      timewheel.Wheel
 	kept       map[uint64]item // messages that are not in the log, by number
 	memory     int64           // of kept, see memoryOf
 	asked      []uint64        // numbers of the messages being read
@@ -62,7 +63,7 @@ func (s *state) putOff(now int64, it item, wait int64) {
 	r.n++
 	r.bytes += int64(it.msg.Size)
 	r.persistent.add(it.msg, 1)
-	r.times.add(now, due{at, it.seq})
+	r.times.Add(now, at, it.seq)
 	s.order.delay(&it)
 	if it.logged {
 		it.msg.Release(1)
@@ -82,24 +83,24 @@ func (s *state) retry(now int64, q *Queue) (some bool) {
 		return false
 	}
 	for len(r.asked) < fetchMax {
-		d, ok := r.times.peek(now)
+		d, ok := r.times.Peek(now)
 		if !ok {
 			break
 		}
-		it, kept := r.kept[d.seq]
+		it, kept := r.kept[d.Seq]
 		r.full = !kept && s.crowded() && !s.passes()
 		if r.full {
 			break
 		}
-		r.times.pop()
+		r.times.Pop()
 		if kept {
-			delete(r.kept, d.seq)
+			delete(r.kept, d.Seq)
 			r.memory -= memoryOf(it.msg)
 			s.again(now, it)
-			s.order.undelay(d.seq)
+			s.order.undelay(d.Seq)
 			some = true
 		} else {
-			r.asked = append(r.asked, d.seq)
+			r.asked = append(r.asked, d.Seq)
 		}
 	}
 	s.retried()
@@ -143,7 +144,7 @@ func (s *state) retryRead(now int64, list []store.Message, q *Queue) {
 	if len(list) > 0 { // some may not have fitted in this read
 		last := list[len(list)-1].Seq
 		for len(asked) > 0 && asked[len(asked)-1] > last {
-			r.times.add(now, due{now, asked[len(asked)-1]})
+			r.times.Add(now, now, asked[len(asked)-1])
 			asked = asked[:len(asked)-1]
 		}
 	}
@@ -178,9 +179,9 @@ func (s *state) retryRead(now int64, list []store.Message, q *Queue) {
 // message. No read may be in progress.
 func (r *retries) recount(log Log) {
 	r.bytes = r.keptBytes()
-	r.times.each(func(d due) {
-		if _, kept := r.kept[d.seq]; !kept {
-			_, size := log.Count(d.seq, d.seq)
+	r.times.Each(func(d timewheel.Timer) {
+		if _, kept := r.kept[d.Seq]; !kept {
+			_, size := log.Count(d.Seq, d.Seq)
 			r.bytes += size
 		}
 	})
@@ -234,9 +235,9 @@ func (s *state) purgeRetries() int {
 		return 0
 	}
 	gone := slices.Clone(r.asked)
-	r.times.each(func(d due) {
-		if _, kept := r.kept[d.seq]; !kept {
-			gone = append(gone, d.seq)
+	r.times.Each(func(d timewheel.Timer) {
+		if _, kept := r.kept[d.Seq]; !kept {
+			gone = append(gone, d.Seq)
 		}
 	})
 	slices.Sort(gone)

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue/internal/seqset"
+	"github.com/warrenmq/warren/queue/internal/timewheel"
 	"github.com/warrenmq/warren/selector"
 )
 
@@ -77,7 +79,7 @@ func (s *state) rewindArchive(now int64, to Target, dry bool, q *Queue) int {
 	if !to.Time.IsZero() {
 		from = a.firstSince(to.Time.UnixMilli())
 	} else if to.Offset != 0 {
-		most := -max(to.Offset, -lastNumber)
+		most := -max(to.Offset, -seqset.Max)
 		if to.Offset > 0 {
 			most = max(int64(keptFrom(0))-to.Offset, 0)
 		}
@@ -87,12 +89,12 @@ func (s *state) rewindArchive(now int64, to Target, dry bool, q *Queue) int {
 	if dry || n == 0 {
 		return n
 	}
-	var back bitset
+	var back seqset.Bitmap
 	for _, set := range a.sets() {
-		back.include(new(a.take(set, from)), 0)
+		back.Include(new(a.take(set, from)), 0)
 	}
 	first := make([]uint64, len(s.ready.levels)) // by level: lowest number that comes again; 0: there is none
-	for from, to := range back.all() {
+	for from, to := range back.All() {
 		if first[0] == 0 && a.levels == nil {
 			first[0] = from
 		}
@@ -151,7 +153,7 @@ func (s *state) revive(level uint8, first uint64) {
 		}
 	}
 	if r := s.retries; r != nil {
-		r.times.each(func(d due) { detach(d.seq) })
+		r.times.Each(func(d timewheel.Timer) { detach(d.Seq) })
 		for _, seq := range r.asked {
 			detach(seq)
 		}
@@ -190,7 +192,7 @@ func (sub *subscription) rewind(ctx context.Context, to Target, dry bool) (r Rew
 	if err != nil {
 		return r, err
 	}
-	var back bitset
+	var back seqset.Bitmap
 	var only *selector.Selector
 	err = q.rewindWith(dry, func(int64) error {
 		s, v := &q.state, sub.view
@@ -199,7 +201,7 @@ func (sub *subscription) rewind(ctx context.Context, to Target, dry bool) (r Rew
 		}
 		s.shelf.flushSettled()
 		r.From, only = min(max(r.From, v.first), v.tail.State().Next), s.set.Selector
-		back.include(&v.settled, r.From+1)
+		back.Include(&v.settled, r.From+1)
 		if !dry {
 			sub.unsettle(&back)
 		}
@@ -208,7 +210,7 @@ func (sub *subscription) rewind(ctx context.Context, to Target, dry bool) (r Rew
 	if to.Offset > 0 {
 		r.Gone = r.From - min(r.From, start.Offset)
 	}
-	r.Messages = back.count(0, lastNumber)
+	r.Messages = back.Count(0, seqset.Max)
 	if err == nil && only != nil && r.Messages > 0 {
 		r.Messages, err = countSelected(ctx, stream, &back, only)
 	}
@@ -216,10 +218,10 @@ func (sub *subscription) rewind(ctx context.Context, to Target, dry bool) (r Rew
 }
 
 // countSelected returns how many messages of a stream with their numbers in set a selector selects.
-func countSelected(ctx context.Context, stream Upstream, set *bitset, sel *selector.Selector) (n int, err error) {
+func countSelected(ctx context.Context, stream Upstream, set *seqset.Bitmap, sel *selector.Selector) (n int, err error) {
 	var header []byte
-	err = stream.Scan(ctx, AtOffset(set.next(0, true)-1), func(r *Record) bool {
-		next := set.next(r.Offset+1, true)
+	err = stream.Scan(ctx, AtOffset(set.Next(0, true)-1), func(r *Record) bool {
+		next := set.Next(r.Offset+1, true)
 		if next == r.Offset+1 {
 			header = amqp.AppendHeaderWith(header[:0], r.Message.Header, OffsetHeader, int64(r.Offset))
 			result, _ := sel.Evaluate(&selector.Message{Address: r.Message.Address, Header: header}, selector.MaxSteps)
@@ -227,7 +229,7 @@ func countSelected(ctx context.Context, stream Upstream, set *bitset, sel *selec
 				n++
 			}
 		}
-		return next != noNumber
+		return next != seqset.None
 	})
 	return n, err
 }

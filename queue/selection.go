@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 	"github.com/warrenmq/warren/selector"
 )
 
@@ -33,8 +34,8 @@ type selection struct {
 
 // A sieve is a selection's progress in one level.
 type sieve struct {
-	cursor  uint64  // lowest number that it has not looked at
-	matches numbers // selected messages below cursor. Some may have left the queue meanwhile
+	cursor  uint64          // lowest number that it has not looked at
+	matches seqset.MinQueue // selected messages below cursor. Some may have left the queue meanwhile
 }
 
 // selections holds the selections of a queue that this node serves.
@@ -252,12 +253,12 @@ func (s *state) first(now int64, it *item, out *Effects) presence {
 func (s *state) nextIn(now int64, sel *selection, level uint8, it *item, out *Effects) presence {
 	v := &sel.sieves[level]
 	for !s.pausesSubscription() {
-		if v.matches.len() == 0 {
+		if v.matches.Len() == 0 {
 			if found := s.sift(sel, level); found != present {
 				return found
 			}
 		}
-		p := Place{level, v.matches.peek()}
+		p := Place{level, v.matches.Peek()}
 		switch found := s.locate(p, it); {
 		case found == unread:
 			sel.wants, sel.wanted = true, level
@@ -269,7 +270,7 @@ func (s *state) nextIn(now int64, sel *selection, level uint8, it *item, out *Ef
 		default:
 			return present
 		}
-		v.matches.pop()
+		v.matches.Pop()
 	}
 	return unread
 }
@@ -286,7 +287,7 @@ func (s *state) sift(sel *selection, level uint8) presence {
 		}
 		v.cursor = it.seq + 1
 		if s.selects(sel, it) {
-			v.matches.add(it.seq)
+			v.matches.Add(it.seq)
 			return present
 		}
 		s.selections.spent++
@@ -305,7 +306,7 @@ func (s *state) takeSelected(sel *selection, it *item) keyID {
 		s.ready.pop(it)
 		return 0
 	}
-	sel.sieves[it.level].matches.pop()
+	sel.sieves[it.level].matches.Pop()
 	s.extract(it)
 	return s.order.unpark(it)
 }
@@ -325,7 +326,7 @@ func (s *state) siftCold(m *amqp.Message, it item) (selected bool) {
 		}
 		v.cursor = it.seq + 1
 		if s.selects(sel, &it) {
-			v.matches.add(it.seq)
+			v.matches.Add(it.seq)
 			selected = true
 		}
 	}
@@ -337,7 +338,7 @@ func (s *state) siftAgain(it *item) {
 	for _, list := range [...][]*selection{s.selections.used, s.selections.idle} {
 		for _, sel := range list {
 			if v := &sel.sieves[it.level]; it.seq < v.cursor && s.selects(sel, it) {
-				v.matches.add(it.seq)
+				v.matches.Add(it.seq)
 			}
 		}
 	}
@@ -381,7 +382,7 @@ func (s *state) tendSelections(q *Queue) {
 // waiting returns the number of matches that the selection knows.
 func (sel *selection) waiting() (n int) {
 	for i := range sel.sieves {
-		n += sel.sieves[i].matches.len()
+		n += sel.sieves[i].matches.Len()
 	}
 	return n
 }
@@ -394,9 +395,9 @@ func (s *state) readSelected(sel *selection, q *Queue) {
 		return // its result makes the queue try again
 	}
 	sel.wants, sel.readAt = false, s.selections.round
-	seq, scans := uint64(0), v.matches.len() == 0
+	seq, scans := uint64(0), v.matches.Len() == 0
 	if !scans {
-		seq = v.matches.peek()
+		seq = v.matches.Peek()
 	} else if c != nil && s.order == nil {
 		seq = max(c.first, v.cursor)
 	}
@@ -409,7 +410,7 @@ func (s *state) readSelected(sel *selection, q *Queue) {
 		s.readPicks(level, &read{purpose: toSift, from: seq}, q)
 	default:
 		seqs := []uint64{seq}
-		v.matches.soon(fetchMax/4, func(later uint64) {
+		v.matches.Upcoming(fetchMax/4, func(later uint64) {
 			if _, known := c.picks.items[later]; !known && later > seq {
 				seqs = append(seqs, later)
 			}
@@ -436,7 +437,7 @@ func (s *state) sifted(level uint8, c *cold, r *read, list []store.Message, next
 				v.cursor = it.seq // a later read begins here
 				return true
 			case s.selects(sel, it):
-				v.matches.add(it.seq)
+				v.matches.Add(it.seq)
 				selected = true
 			}
 			return false

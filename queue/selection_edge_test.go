@@ -22,12 +22,12 @@ func (s *stage) selecting(text string) *Consumer {
 func TestSelectionPassesItsReadOn(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		s.publish("x", "x", "x", "a1/1", "a2/1", "b/2")
-		s.log.commit()
+		s.log.Commit()
 		s.selecting("JMSPriority = 1")
 		s.settleDown()
 		s.selecting("JMSPriority = 2")
 		for s.q.state.selections.used[1].sieves[0].cursor < 5 { // until its read of a2 is in flight
-			s.log.answer()
+			s.log.Answer()
 			synctest.Wait()
 		}
 		s.q.Cancel(s.selecting("JMSPriority = 1"))

@@ -18,10 +18,10 @@ func (s *state) passOver(k *key, it *item) bool {
 	if all.plain == nil {
 		all.plain = s.newSelection(nil)
 	}
-	all.plain.sieves[it.level].matches.add(it.seq)
+	all.plain.sieves[it.level].matches.Add(it.seq)
 	for _, sel := range all.used {
 		if s.selects(sel, it) {
-			sel.sieves[it.level].matches.add(it.seq)
+			sel.sieves[it.level].matches.Add(it.seq)
 		}
 	}
 	if k.id == 0 { // nothing has to wait for a message without a key

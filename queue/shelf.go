@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
 // A shelf is a queue's log, which has the messages of all priorities, together with the confirms and settlements that
@@ -22,12 +23,12 @@ type shelf struct {
 	out, outLogged uint64 // highest number delivered after a wait, and the highest passed to the log
 	seen           uint64 // highest number that may have been delivered before a restart
 
-	strays   *bitset          // strays.all, which are hidden like the numbers in hidden; nil if there are none
+	strays   *seqset.Bitmap   // strays.all, which are hidden like the numbers in hidden; nil if there are none
 	inFlight *lettersInFlight // nil until the first dead letter
 
 	// These are set if the log keeps settled messages, so that the queue can be rewound.
 
-	hidden  *bitset // numbers that the log may have, but that are no messages of the queue
+	hidden  *seqset.Bitmap // numbers that the log may have, but that are no messages of the queue
 	journal *journal
 	archive *archive            // nil in a subscription
 	changed bool                // the journal's subject has changed in this batch
@@ -46,18 +47,18 @@ func (sh *shelf) leaves(seq uint64) {
 }
 
 // hides reports whether a number is hidden, or that of a stray.
-func (sh *shelf) hides(seq uint64) bool { return sh.hidden.has(seq) || sh.strays.has(seq) }
+func (sh *shelf) hides(seq uint64) bool { return sh.hidden.Has(seq) || sh.strays.Has(seq) }
 
 // hidesAny reports whether hides may be true for any number.
 func (sh *shelf) hidesAny() bool { return sh.hidden != nil || sh.strays != nil }
 
-// nextShown returns the first run of numbers from n on for which hides is false. first is noNumber if there is none.
+// nextShown returns the first run of numbers from n on for which hides is false. first is seqset.None if there is none.
 func (sh *shelf) nextShown(n uint64) (first, last uint64) {
 	for {
-		first = sh.hidden.next(n, false)
-		n = sh.strays.next(first, false)
+		first = sh.hidden.Next(n, false)
+		n = sh.strays.Next(first, false)
 		if n == first {
-			return first, min(sh.hidden.next(n, true), sh.strays.next(n, true)) - 1
+			return first, min(sh.hidden.Next(n, true), sh.strays.Next(n, true)) - 1
 		}
 	}
 }
@@ -66,7 +67,7 @@ func (sh *shelf) nextShown(n uint64) (first, last uint64) {
 // that it gets.
 func (sh *shelf) shownRuns(from, to uint64) iter.Seq2[uint64, uint64] {
 	return func(yield func(from, to uint64) bool) {
-		to := min(to, lastNumber)
+		to := min(to, seqset.Max)
 		for first, last := sh.nextShown(from); first <= to; first, last = sh.nextShown(last + 1) {
 			if !yield(first, min(last, to)) {
 				return

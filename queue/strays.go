@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
 // strays are dead messages whose letters have not reached all their destinations, and wait to be sent again. The
@@ -12,7 +13,7 @@ import (
 // The ledger, or the journal of a subscription, stores the numbers from the first failure of a letter on
 // (strays_store.go). A crash before that makes the message ready again, but see firstAttempts.
 type strays struct {
-	all    bitset
+	all    seqset.Bitmap
 	stats  LetterStats
 	groups []*strayGroup // in order of creation; empty groups are removed between two rounds
 	byKey  map[strayKey]*strayGroup
@@ -30,9 +31,9 @@ type strays struct {
 // together, so a round need not try all of them.
 type strayGroup struct {
 	strayKey
-	seqs     bitset
-	unstored bitset // numbers that have joined since the last record
-	sweep    uint64 // number at which the next round continues its sweep, see round
+	seqs     seqset.Bitmap
+	unstored seqset.Bitmap // numbers that have joined since the last record
+	sweep    uint64        // number at which the next round continues its sweep, see round
 }
 
 // A strayKey is the reason of a death, and the outcome of the letter's last attempt.
@@ -104,20 +105,20 @@ func (x *strays) group(key strayKey) *strayGroup {
 // add adds message seq, whose body has size bytes, to the group for a key.
 func (x *strays) add(key strayKey, seq uint64, size int) *strayGroup {
 	g := x.group(key)
-	if g.unstored.empty() {
+	if g.unstored.Empty() {
 		x.changed = append(x.changed, g)
 	}
-	g.seqs.add(seq, seq)
-	g.unstored.add(seq, seq)
-	x.all.add(seq, seq)
+	g.seqs.Add(seq, seq)
+	g.unstored.Add(seq, seq)
+	x.all.Add(seq, seq)
 	x.count(g, 1, int64(size))
 	return g
 }
 
 // remove is the reverse of add. A message in inMemory stays there.
 func (x *strays) remove(g *strayGroup, seq uint64, size int) {
-	g.seqs.remove(seq, seq)
-	x.all.remove(seq, seq)
+	g.seqs.Remove(seq, seq)
+	x.all.Remove(seq, seq)
 	x.count(g, -1, -int64(size))
 }
 

@@ -77,10 +77,10 @@ func (x *strays) beginRound(now int64, newest uint64) bool {
 		return false
 	}
 	x.groups = slices.DeleteFunc(x.groups, func(g *strayGroup) bool {
-		if g.seqs.empty() {
+		if g.seqs.Empty() {
 			delete(x.byKey, g.strayKey)
 		}
-		return g.seqs.empty()
+		return g.seqs.Empty()
 	})
 	if len(x.writing) > 0 {
 		newest = x.writing[0].seq - 1
@@ -91,7 +91,7 @@ func (x *strays) beginRound(now int64, newest uint64) bool {
 
 // batch returns the numbers for the next batch.
 func (r *round) batch() (seqs []uint64) {
-	for from, to := range r.groups[0].seqs.runs(r.next, r.last, true) {
+	for from, to := range r.groups[0].seqs.Runs(r.next, r.last, true) {
 		for seq := from; seq <= to; seq++ {
 			seqs = append(seqs, seq)
 			if len(seqs) == r.size {
@@ -110,7 +110,7 @@ func (r *round) evaluate() {
 		r.size = min(max(2*r.progress, strayBatchMin), strayBatchMax)
 	case !r.sweeping:
 		r.sweeping, r.next, r.size = true, max(r.next, g.sweep), strayBatchMax
-	case g.seqs.next(r.next, true) > r.last:
+	case g.seqs.Next(r.next, true) > r.last:
 		r.endTurn(0)
 	default:
 		// Routes depend on the message, so the batches say nothing about the rest of the group.

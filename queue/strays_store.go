@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
 // Records list the numbers that have joined each group of strays. They do not list the numbers that have left: a later
@@ -15,7 +16,7 @@ import (
 // storedStrays is the entry of a record for one group.
 type storedStrays struct {
 	key  strayKey
-	seqs bitset
+	seqs seqset.Bitmap
 }
 
 // firstAttempts are the dead letters with Settings.AtLeastOnce that are in flight and have not failed yet. A
@@ -23,8 +24,8 @@ type storedStrays struct {
 // arrive sooner, and cost no record.
 type firstAttempts struct {
 	n              int
-	seqs, unstored [Reasons]bitset // of the messages that are in the log, by Reason.Index
-	storeAt        int64           // when the next record is due, Unix milliseconds; 0: none is needed
+	seqs, unstored [Reasons]seqset.Bitmap // of the messages that are in the log, by Reason.Index
+	storeAt        int64                  // when the next record is due, Unix milliseconds; 0: none is needed
 }
 
 // slowLetter is the time after which a record lists a first attempt, at the latest, in milliseconds.
@@ -39,8 +40,8 @@ func (s *state) beginFirstAttempt(l *letterInFlight) {
 	if l.msg != nil {
 		return
 	}
-	f.seqs[l.reason].add(l.seq, l.seq)
-	f.unstored[l.reason].add(l.seq, l.seq)
+	f.seqs[l.reason].Add(l.seq, l.seq)
+	f.unstored[l.reason].Add(l.seq, l.seq)
 	if f.storeAt == 0 {
 		f.storeAt = clock.Millis() + slowLetter
 	}
@@ -53,8 +54,8 @@ func (s *state) endFirstAttempt(l *letterInFlight) {
 		s.firstAttempts = nil
 		return
 	}
-	f.seqs[l.reason].remove(l.seq, l.seq)
-	f.unstored[l.reason].remove(l.seq, l.seq)
+	f.seqs[l.reason].Remove(l.seq, l.seq)
+	f.unstored[l.reason].Remove(l.seq, l.seq)
 }
 
 // storeStrays passes the changes of a batch of events to the ledger, or to the journal of a subscription.
@@ -89,7 +90,7 @@ func (s *state) draftStrays(snapshot bool) (b []byte) {
 		for reason := range seqs {
 			b = appendStrays(b, strayKey{reason: uint8(reason), cause: Unavailable}, &seqs[reason])
 		}
-		f.unstored = [Reasons]bitset{}
+		f.unstored = [Reasons]seqset.Bitmap{}
 	}
 	x := s.strays
 	if x == nil {
@@ -99,7 +100,7 @@ func (s *state) draftStrays(snapshot bool) (b []byte) {
 		if !snapshot {
 			b = appendStrays(b, g.strayKey, &g.unstored)
 		}
-		g.unstored = bitset{}
+		g.unstored = seqset.Bitmap{}
 	}
 	x.changed = nil
 	if snapshot {
@@ -111,14 +112,14 @@ func (s *state) draftStrays(snapshot bool) (b []byte) {
 }
 
 // appendStrays appends an entry, unless seqs is empty.
-func appendStrays(b []byte, key strayKey, seqs *bitset) []byte {
-	if seqs.empty() {
+func appendStrays(b []byte, key strayKey, seqs *seqset.Bitmap) []byte {
+	if seqs.Empty() {
 		return b
 	}
 	b = append(b, key.reason, byte(key.cause))
 	b = append(binary.AppendUvarint(b, uint64(len(key.failed))), key.failed...)
 	b = append(binary.AppendUvarint(b, uint64(len(key.owed))), key.owed...)
-	return seqs.append(b)
+	return seqs.Append(b)
 }
 
 // addStrays adds the result of draftStrays to the next record.
@@ -135,7 +136,7 @@ func parseStrays(list []storedStrays, data []byte) []storedStrays {
 		e.key.reason, e.key.cause = r.Octet(), Cause(r.Octet())
 		e.key.failed = string(r.Take(r.Uvarint()))
 		e.key.owed = string(r.Take(r.Uvarint()))
-		e.seqs.read(&r)
+		e.seqs.Read(&r)
 		if r.Bad || e.key.reason >= Reasons || e.key.cause >= Causes {
 			break
 		}
@@ -152,12 +153,12 @@ func (s *state) restoreStrays(list []storedStrays, last uint64) {
 	}
 	x, sh := s.openStrays(), s.shelf
 	for _, e := range slices.Backward(list) {
-		for from, to := range e.seqs.runs(1, last, true) {
+		for from, to := range e.seqs.Runs(1, last, true) {
 			sh.shown(from, to, func(from, to uint64) { // not those of later entries, which are hidden by now
 				sh.stored(from, to, func(from, to uint64) {
 					g := x.group(e.key)
-					g.seqs.add(from, to)
-					x.all.add(from, to)
+					g.seqs.Add(from, to)
+					x.all.Add(from, to)
 					x.count(g, int(to-from+1), 0)
 				})
 			})

@@ -28,7 +28,7 @@ func TestDeadLetterIsSentAgain(t *testing.T) {
 			return out
 		}
 		s.publish(names(5)...) // some of which are on disk only
-		s.log.commit()
+		s.log.Commit()
 		s.consume(0)
 		s.settleDown()
 		for range 4 {
@@ -48,10 +48,10 @@ func TestDeadLetterIsSentAgain(t *testing.T) {
 		s.want("in the next round", sent(1, ""), "m2:rejected m4:rejected")
 		s.want("when all are safe", sent(100*strayLast, ""), "")
 		s.settle(Ack)
-		s.log.commit()
+		s.log.Commit()
 		s.q.Leave(s.sess)
 		synctest.Wait() // the ledger ends after the answer
-		s.want("in the log", s.log.bodies(), "")
+		s.want("in the log", s.log.Bodies(), "")
 		if s.q.state.strays != nil {
 			t.Error("the queue still has something to send")
 		}
@@ -63,9 +63,9 @@ func TestDeadLetterIsSentForever(t *testing.T) {
 	set := NoSettings()
 	set.DeadLetter, set.DLX = true, "dlx"
 	onStage(t, set, func(s *stage) {
-		s.log.prompt = true
+		s.log.Prompt = true
 		s.publish("m1")
-		s.log.commit()
+		s.log.Commit()
 		s.consume(0)
 		s.settle(func(h Handle) Event { return Reject(h, false) })
 		const hour = time.Hour / time.Millisecond
@@ -99,7 +99,7 @@ func TestWaitingLetterSurvivesFailedWrite(t *testing.T) {
 		}
 		s.arrived[0](false)
 		synctest.Wait()
-		s.log.fail()
+		s.log.Fail()
 		time.Sleep(2 * strayFirst * time.Millisecond)
 		s.settleDown()
 		s.want("letters", strings.Join(s.dead, " "), "m:expired m:expired")

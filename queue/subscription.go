@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 	"github.com/warrenmq/warren/selector"
 )
 
@@ -102,7 +103,7 @@ func (sub *subscription) Recover() {
 	sh := s.openShelf()
 	sh.journal, sh.hidden = &v.journal, &v.settled
 	v.load()
-	s.restoreStrays(v.strays, lastNumber)
+	s.restoreStrays(v.strays, seqset.Max)
 	v.strays = nil
 	s.incoming.opening = make(chan struct{})
 	sub.attach()
@@ -117,7 +118,7 @@ func (sub *subscription) attach() {
 	tail := stream.OpenTail(q)
 	v.tail = tail
 	var seen uint64 // offset after the last settled message
-	for _, seen = range v.settled.all() {
+	for _, seen = range v.settled.All() {
 	}
 	go func() { // ends when the stream has answered, or the subscription has left it
 		for ; !tail.Closed(); time.Sleep(primeRetry) {
@@ -146,30 +147,30 @@ func (sub *subscription) begin(now int64, sure bool) {
 		v.attached, v.leaders = true, e.LeaderChanges
 	}
 	v.epoch = e.Epoch
-	if v.settled.next(v.newest.Next+1, true) != noNumber { // the messages before its start need a stored watermark too
+	if v.settled.Next(v.newest.Next+1, true) != seqset.None { // the messages before its start need a stored watermark too
 		v.journal.hurry(nil)
 	}
 	v.forgetFrom(e.Next)
 	v.doubt(v.newest)
-	if v.settled.next(e.Next+1, true) != noNumber { // the stream has lost its end, and will use these offsets again
-		v.settled.remove(e.Next+1, lastNumber)
+	if v.settled.Next(e.Next+1, true) != seqset.None { // the stream has lost its end, and will use these offsets again
+		v.settled.Remove(e.Next+1, seqset.Max)
 		v.journal.anew, s.shelf.changed = true, true
 	}
 	v.stored = min(v.stored, v.offset())
 	if n := len(v.owed); n > 0 { // likewise: the letter of a new message must be routed
-		deleteRange(v.owed, e.Next+1, lastNumber)
+		deleteRange(v.owed, e.Next+1, seqset.Max)
 		if len(v.owed) < n {
 			v.journal.anew, s.shelf.changed = true, true
 		}
 	}
-	if s.shelf.strays != nil && s.shelf.strays.next(e.Next+1, true) != noNumber {
+	if s.shelf.strays != nil && s.shelf.strays.Next(e.Next+1, true) != seqset.None {
 		s.cutStrays(e.Next)
 		v.journal.anew, s.shelf.changed = true, true
 	}
 	if sure { // claims reach beyond the end
 		v.delivered = min(v.delivered, e.Next)
 	}
-	s.shelf.seen, s.seq = v.delivered, v.settled.next(1, false)-1
+	s.shelf.seen, s.seq = v.delivered, v.settled.Next(1, false)-1
 	s.incoming.entered = s.seq
 	if s.shelf.seen > 0 && s.disk.committed {
 		s.suspend(now)
@@ -300,15 +301,15 @@ func (sub *subscription) skipped(n int) {
 }
 
 // unsettle makes settled messages ready again.
-func (sub *subscription) unsettle(back *bitset) {
+func (sub *subscription) unsettle(back *seqset.Bitmap) {
 	s, v := &sub.q.state, sub.view
-	for from, to := range back.all() {
-		v.settled.remove(from, to)
+	for from, to := range back.All() {
+		v.settled.Remove(from, to)
 		v.delivered = max(v.delivered, to)
 		s.shelf.seen = max(s.shelf.seen, to)
 	}
 	v.rewinds++
-	if first := back.next(0, true); first <= s.seq {
+	if first := back.Next(0, true); first <= s.seq {
 		v.stored = min(v.stored, first-1)
 		s.revive(0, first)
 		sub.reweigh()
@@ -328,7 +329,7 @@ func (sub *subscription) restart(now int64, kept uint64) {
 	s.unacked.void()
 	s.empty(func(*item) {})
 	s.startOver()
-	v.settled.remove(kept+1, lastNumber)
+	v.settled.Remove(kept+1, seqset.Max)
 	v.forgetFrom(kept)
 	v.journal.anew, s.shelf.changed, v.counts, v.first = true, true, nil, 0
 	v.lightTo = 0

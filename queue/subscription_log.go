@@ -8,6 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
 // A view is the Log of a subscription, for one time of serving it. Reads go to the stream. Settlements, delivery counts
@@ -19,7 +20,7 @@ type view struct {
 	recovered bool // own may have records
 
 	// The progress.
-	settled   bitset
+	settled   seqset.Bitmap
 	counts    map[uint64]uint32 // delivery counts of unsettled messages
 	owed      map[uint64]string // Attempt.Owed of unsettled messages, see state.attempt
 	strays    []storedStrays    // from load until the subscription restores them
@@ -27,12 +28,12 @@ type view struct {
 	skipped   uint64            // see SubscriptionStats
 
 	journal   journal
-	last      uint64   // number of the last record
-	recent    bitset   // settled since that record
-	recounted []uint64 // messages whose counts have changed since then
-	stored    uint64   // see SubscriptionStats
-	claimed   uint64   // highest number in a claim
-	granted   uint64   // highest number whose claim is committed
+	last      uint64        // number of the last record
+	recent    seqset.Bitmap // settled since that record
+	recounted []uint64      // messages whose counts have changed since then
+	stored    uint64        // see SubscriptionStats
+	claimed   uint64        // highest number in a claim
+	granted   uint64        // highest number whose claim is committed
 
 	// The stream.
 	tail      TailReader // nil until the stream is known
@@ -72,7 +73,7 @@ func newView(q *Queue, st Storage) *view {
 
 // load reads the progress. It waits for the disk.
 func (v *view) load() {
-	v.settled.add(1, v.q.cfg.Subscribed.Start)
+	v.settled.Add(1, v.q.cfg.Subscribed.Start)
 	if v.recovered {
 		v.last = v.own.Last()
 		v.journal.load(new(v.own.Recovered()))
@@ -81,7 +82,7 @@ func (v *view) load() {
 }
 
 // offset returns the offset of the oldest unsettled message.
-func (v *view) offset() uint64 { return v.settled.next(1, false) - 1 }
+func (v *view) offset() uint64 { return v.settled.Next(1, false) - 1 }
 
 // claim is the Storage.Claim. It claims beyond the end of the stream, so that new messages wait for no commit.
 func (v *view) claim(upTo uint64) (granted uint64) {
@@ -94,19 +95,19 @@ func (v *view) claim(upTo uint64) (granted uint64) {
 
 // draft implements journaled, like the next three. A record has settled, delivered, skipped, and then counts.
 // After a 0, with which no count begins, follow the watermarks (not from earlier versions) and the entries of owed.
-// The strays are last, in the form of an entry of owed for noNumber.
+// The strays are last, in the form of an entry of owed for seqset.None.
 func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
 	var owed []uint64
 	settled, counted := &v.recent, v.recounted
 	if snapshot {
 		settled, counted, owed = &v.settled, slices.Collect(maps.Keys(v.counts)), slices.Sorted(maps.Keys(v.owed))
 	}
-	b = settled.append(b)
+	b = settled.Append(b)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, max(v.delivered, v.claimed)), v.skipped)
 	slices.Sort(counted)
 	var before uint64
 	for _, seq := range slices.Compact(counted) {
-		if !v.settled.has(seq) {
+		if !v.settled.Has(seq) {
 			b = binary.AppendUvarint(binary.AppendUvarint(b, seq-before), uint64(v.counts[seq]))
 			before = seq
 		}
@@ -116,9 +117,9 @@ func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
 		b = append(binary.AppendUvarint(binary.AppendUvarint(b, seq), uint64(len(v.owed[seq]))), v.owed[seq]...)
 	}
 	if data := v.q.state.draftStrays(snapshot); len(data) > 0 {
-		b = append(binary.AppendUvarint(binary.AppendUvarint(b, noNumber), uint64(len(data))), data...)
+		b = append(binary.AppendUvarint(binary.AppendUvarint(b, seqset.None), uint64(len(data))), data...)
 	}
-	v.recent, v.recounted = bitset{}, nil
+	v.recent, v.recounted = seqset.Bitmap{}, nil
 	claimed, offset, rewinds := v.claimed, v.offset(), v.rewinds
 	v.journal.waiters = append(v.journal.waiters, func(err error) {
 		if err != nil {
@@ -134,11 +135,11 @@ func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
 
 func (v *view) replay(r *amqp.Cursor, snapshot bool) {
 	if snapshot {
-		v.settled, v.counts, v.owed, v.strays = bitset{}, nil, nil, nil
+		v.settled, v.counts, v.owed, v.strays = seqset.Bitmap{}, nil, nil, nil
 	}
-	var settled bitset
-	settled.read(r)
-	for from, to := range settled.all() {
+	var settled seqset.Bitmap
+	settled.Read(r)
+	for from, to := range settled.All() {
 		v.settle(from, to)
 	}
 	v.delivered, v.skipped = r.Uvarint(), r.Uvarint()
@@ -156,7 +157,7 @@ func (v *view) replay(r *amqp.Cursor, snapshot bool) {
 		case r.Bad:
 		case seq == 0:
 			v.readWatermarks(data)
-		case seq == noNumber:
+		case seq == seqset.None:
 			v.strays = parseStrays(v.strays, data)
 		default:
 			v.setOwed(seq, string(data))
@@ -172,7 +173,7 @@ func (v *view) number() uint64 {
 func (v *view) retire(seq uint64) { v.own.Settle(seq, seq) }
 
 func (v *view) settle(from, to uint64) {
-	v.settled.add(from, to)
+	v.settled.Add(from, to)
 	deleteRange(v.counts, from, to)
 	deleteRange(v.owed, from, to)
 }
@@ -205,7 +206,7 @@ func (v *view) changed() {
 // Settle implements Log, like all exported methods.
 func (v *view) Settle(from, to uint64) {
 	v.settle(from, to)
-	v.recent.add(from, to)
+	v.recent.Add(from, to)
 	v.changed()
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
 func TestUncheckedWatermarksAreLimited(t *testing.T) {
@@ -28,7 +29,7 @@ func TestJournalHasWatermarks(t *testing.T) {
 		t.Errorf("watermarks %v and %v, owed %v", got.unchecked, got.newest, got.owed)
 	}
 	got = new(view)
-	got.replay(&amqp.Cursor{Rest: append(new(bitset).append(nil), 7, 1)}, true) // of an earlier version
+	got.replay(&amqp.Cursor{Rest: append(new(seqset.Bitmap).Append(nil), 7, 1)}, true) // of an earlier version
 	if got.delivered != 7 || got.newest != (Watermark{}) {
 		t.Errorf("delivered %d, watermark %v", got.delivered, got.newest)
 	}

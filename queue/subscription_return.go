@@ -8,6 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
 // A subscription stores no messages, so it refuses publishes. The exception is a message of its own that an operator
@@ -63,21 +64,21 @@ func (sub *subscription) welcome() {
 func (sub *subscription) takeBack(list []store.Message) {
 	q, v := sub.q, sub.view
 	q.state.shelf.flushSettled()
-	var back bitset
+	var back seqset.Bitmap
 	var accepted []confirm
 	for i, h := range v.homecomings[:len(list)] {
 		m, _ := list[i].Memory.(*amqp.Message)
 		// A message whose dead letter has only just arrived is about to be settled.
 		_, leaving := q.state.shelf.letters[h.seq]
-		leaving = leaving || q.state.shelf.strays.has(h.seq)
+		leaving = leaving || q.state.shelf.strays.Has(h.seq)
 		cut := h.seq <= v.first // the tail cache may still have had its page
 		if m == nil || leaving || cut || bodyHash(m) != h.body || q.state.excludes(&item{msg: m}) {
 			q.work.out.confirms = append(q.work.out.confirms, h.to)
 			continue
 		}
 		accepted = append(accepted, h.to)
-		if v.settled.has(h.seq) {
-			back.add(h.seq, h.seq)
+		if v.settled.Has(h.seq) {
+			back.Add(h.seq, h.seq)
 		}
 	}
 	v.homecomings, v.welcomed = slices.Delete(v.homecomings, 0, len(list)), 0

@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/queue/internal/timewheel"
 )
 
 // transactions is the Engine of the queue that holds all transactional messages of a vhost until they are
@@ -23,7 +24,7 @@ type transactions struct {
 	open      map[digest]*transaction
 	undecided list.List // of the open ones with a stored message and no stored decision, by age
 	decided   map[digest]remembered
-	times     timeline          // next checks by the number of the first message, and the ends of decisions by theirs
+	times     timewheel.Wheel   // next checks by the number of the first message, and the ends of decisions by theirs
 	timed     map[uint64]digest // the transactions for these numbers
 
 	inherited  []uint64    // sorted halves of the ids in the stamps that recover has found
@@ -94,7 +95,7 @@ func (h *transactions) forget() {
 	h.closeAccounts()
 	h.open, h.decided, h.timed = map[digest]*transaction{}, map[digest]remembered{}, map[uint64]digest{}
 	h.undecided.Init()
-	h.times, h.UndecidedMessages, h.Releasing = timeline{}, 0, 0
+	h.times, h.UndecidedMessages, h.Releasing = timewheel.Wheel{}, 0, 0
 	h.inherited, h.used, h.lanes, h.checkpoints = nil, false, lanes{}, checkpoints{}
 }
 
@@ -358,7 +359,7 @@ func (h *transactions) decide(now int64, t *transaction, it *item, verdict stamp
 	t.verdict, t.decision = verdict, it.seq
 	h.decided[t.key], h.timed[it.seq] = o, t.key
 	h.charge(t.account, o.cost())
-	h.times.add(now, due{min(it.expires, now+h.rememberMax()), it.seq}) // the record may be from a longer timeout
+	h.times.Add(now, min(it.expires, now+h.rememberMax()), it.seq) // the record may be from a longer timeout
 	if t.place == nil {
 		return // its messages have failed, or had left before the start
 	}
@@ -388,7 +389,7 @@ func (h *transactions) schedule(now int64, t *transaction, at int64) {
 	t.due = at
 	if t.place != nil && t.replyTo != "" && at <= max(now+h.limits.Timeout, h.timeoutOf(t)) {
 		h.timed[t.halves[0]] = t.key
-		h.times.add(now, due{at, t.halves[0]})
+		h.times.Add(now, at, t.halves[0])
 	}
 }
 
@@ -407,26 +408,26 @@ func (h *transactions) checked(now int64, t *transaction, receipt *amqp.Message)
 // tick sends the checks that are due, and forgets old decisions.
 func (h *transactions) tick(now int64, out *Effects) {
 	for range checksMax {
-		d, ok := h.times.peek(now)
+		d, ok := h.times.Peek(now)
 		if !ok {
 			return
 		}
-		h.times.pop()
-		key, ok := h.timed[d.seq]
+		h.times.Pop()
+		key, ok := h.timed[d.Seq]
 		switch t := h.open[key]; {
 		case !ok:
 		case !h.isDecided(key):
-			if d.at == t.due && t.verdict == 0 {
+			if d.At == t.due && t.verdict == 0 {
 				h.ask(now, t, out)
 			}
 		case t != nil: // without the decision its messages would be undecided after a restart
-			h.times.add(now, due{now + rememberMin, d.seq})
+			h.times.Add(now, now+rememberMin, d.Seq)
 		default:
 			o := h.decided[key]
 			h.charge(o.account, -o.cost())
-			delete(h.timed, d.seq)
+			delete(h.timed, d.Seq)
 			delete(h.decided, key)
-			h.q.state.shelf.done(d.seq)
+			h.q.state.shelf.done(d.Seq)
 		}
 	}
 }
@@ -496,7 +497,7 @@ func (h *transactions) Deadline() int64 {
 	if h.q.state.halted {
 		return 0
 	}
-	at := h.times.next()
+	at := h.times.Next()
 	for _, other := range [...]int64{h.retryAt, h.dueAt, h.nextTimeout(), h.gaveUp.due(), h.noMemory.due()} {
 		if other != 0 && (at == 0 || other < at) {
 			at = other

@@ -38,7 +38,7 @@ const day = 86_400_000 // milliseconds
 func newTxRig(t *testing.T) *txRig {
 	r := &txRig{t: t, log: newFakeLog(t), toLog: newFakeLog(t), messages: map[string]*amqp.Message{}}
 	r.user, r.limits.Timeout, r.limits.Memory = "ann", 3*day, soleAccount(1<<30)
-	r.log.prompt, r.toLog.prompt = true, true
+	r.log.Prompt, r.toLog.Prompt = true, true
 	set := NoSettings()
 	set.DeadLetter = true
 	r.to = New(Config{Name: "to", Durable: true}, set, r, DefaultInboxMax, r.toLog.storage())
@@ -149,26 +149,26 @@ func (r *txRig) do(word string) {
 		r.tx.Submit([]Event{Publish(m, &txAnswer{r, verb}, 1)})
 		m.Release(1)
 	case "sync":
-		r.log.commit()
+		r.log.Commit()
 	case "fail":
-		r.log.fail()
+		r.log.Fail()
 	case "fail-first": // only the first record that is not durable fails
-		r.log.safe++
-		r.log.Settle(r.log.safe, r.log.safe)
-		r.log.handler.Failed(r.log.safe, io.ErrShortWrite)
+		r.log.Safe++
+		r.log.Settle(r.log.Safe, r.log.Safe)
+		r.log.Handler.Failed(r.log.Safe, io.ErrShortWrite)
 	case "fail-but-keep": // the disk reports an error, and the next start finds the records all the same
-		live := slices.Clone(r.log.live)
-		r.log.fail()
+		live := slices.Clone(r.log.Live)
+		r.log.Fail()
 		synctest.Wait()
-		r.log.live = live
+		r.log.Live = live
 	case "restart":
-		r.log.live = slices.DeleteFunc(r.log.live, func(m store.Message) bool { return m.Seq > r.log.safe })
+		r.log.Live = slices.DeleteFunc(r.log.Live, func(m store.Message) bool { return m.Seq > r.log.Safe })
 		r.tx.Follow(nil)
 		r.tx.Serve(r.log.again())
 	case "sync-queue":
-		r.toLog.commit()
+		r.toLog.Commit()
 	case "fail-queue":
-		r.toLog.fail()
+		r.toLog.Fail()
 	case "down": // all messages go to one more queue, which no node serves
 		r.others = append(r.others, NewProxy(Config{Name: arg}, NoSettings(), r, DefaultInboxMax))
 	case "up":
@@ -197,7 +197,7 @@ func (r *txRig) do(word string) {
 		ms, _ := strconv.Atoi(arg)
 		time.Sleep(time.Duration(ms) * time.Millisecond)
 	case "log":
-		r.hear("log:", len(r.log.live))
+		r.hear("log:", len(r.log.Live))
 	default:
 		r.t.Fatalf("no such word: %s", word)
 	}
@@ -333,7 +333,7 @@ func TestLargeTransaction(t *testing.T) {
 		for _, word := range strings.Fields("sync commit:A sync sync-queue fail-queue wait:1000 restart") {
 			r.do(word)
 		}
-		for try := 0; try < 100 && len(r.log.live) > 1; try++ {
+		for try := 0; try < 100 && len(r.log.Live) > 1; try++ {
 			r.do("sync-queue")
 		}
 		r.heard = nil
@@ -651,7 +651,7 @@ func TestStampsInsideNewColdPart(t *testing.T) {
 		for _, word := range strings.Fields("half:A1 half:B1 commit:A sync commit:B sync sync-queue get") {
 			r.do(word)
 		}
-		if got, want := len(r.toLog.live), len(r.to.state.dedup.ledger.records); got != want {
+		if got, want := len(r.toLog.Live), len(r.to.state.dedup.ledger.records); got != want {
 			t.Errorf("the log has %d of %d records", got, want)
 		}
 		if got := strings.Join(r.heard, " "); got != "+A1 +B1 +commit +commit A1 B1" {

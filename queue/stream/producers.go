@@ -78,11 +78,7 @@ func (p *producers) store(now int64, r *publishRun) {
 	i, to := p.open(now, r.producer), r.number+uint64(r.n)-1
 	p.states[i].highest = max(p.states[i].highest, to) // prune may have removed the producer since admit
 	one := &p.list[i]
-	if n := len(one.Stored); n > 0 && one.Stored[n-1].To+1 == r.number {
-		one.Stored[n-1].To = to
-		return
-	}
-	one.Stored = append(one.Stored, chunk.Range{From: r.number, To: to})
+	one.Stored = one.Stored.With(r.number, to)
 	if len(one.Stored) > rangesMax {
 		one.Stored = one.Stored[1:]
 	}
@@ -91,16 +87,14 @@ func (p *producers) store(now int64, r *publishRun) {
 // unstore undoes store, because the log has refused the messages.
 func (p *producers) unstore(r *publishRun) {
 	if i := p.index(r.producer); i >= 0 {
-		p.list[i].Stored = without(p.list[i].Stored, r.number, r.number+uint64(r.n)-1)
+		p.list[i].Stored = p.list[i].Stored.Without(r.number, r.number+uint64(r.n)-1)
 	}
 }
 
 // has reports whether the message with a number is in the log.
 func (p *producers) has(id, number uint64) bool {
 	i := p.index(id)
-	return i >= 0 && slices.ContainsFunc(p.list[i].Stored, func(r chunk.Range) bool {
-		return r.From <= number && number <= r.To
-	})
+	return i >= 0 && p.list[i].Stored.Has(number)
 }
 
 // forget drops the numbers up to upTo: the producer has their answers, and will not repeat them.
@@ -110,7 +104,7 @@ func (p *producers) forget(id, upTo uint64) {
 	case p.states[i].highest <= upTo:
 		p.remove(i)
 	default:
-		p.list[i].Stored = without(p.list[i].Stored, 0, upTo)
+		p.list[i].Stored = p.list[i].Stored.Without(0, upTo)
 	}
 }
 
@@ -123,24 +117,4 @@ func (p *producers) prune(now int64) {
 		}
 		p.remove(slices.Index(p.states, oldest))
 	}
-}
-
-// without removes the numbers in [from, to] from list, in place if it can.
-func without(list []chunk.Range, from, to uint64) []chunk.Range {
-	for i := len(list) - 1; i >= 0; i-- {
-		switch r := &list[i]; {
-		case r.To < from || r.From > to:
-		case r.From < from && r.To > to:
-			after := chunk.Range{From: to + 1, To: r.To}
-			r.To = from - 1
-			list = slices.Insert(list, i+1, after)
-		case r.From < from:
-			r.To = from - 1
-		case r.To > to:
-			r.From = to + 1
-		default:
-			list = slices.Delete(list, i, i+1)
-		}
-	}
-	return list
 }

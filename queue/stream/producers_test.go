@@ -1,37 +1,8 @@
 package stream
 
 import (
-	"math/rand/v2"
-	"slices"
 	"testing"
-
-	"github.com/warrenmq/warren/queue/stream/chunk"
 )
-
-func TestRangesWithout(t *testing.T) {
-	rng := rand.New(rand.NewPCG(1, 1))
-	for range 200 {
-		list, model := []chunk.Range{{From: 1, To: 20}}, []uint64(nil)
-		for n := range uint64(20) {
-			model = append(model, n+1)
-		}
-		for range 5 {
-			from := rng.Uint64N(22)
-			to := from + rng.Uint64N(6)
-			list = without(list, from, to)
-			model = slices.DeleteFunc(model, func(n uint64) bool { return from <= n && n <= to })
-		}
-		var got []uint64
-		for _, r := range list {
-			for n := r.From; n <= r.To; n++ {
-				got = append(got, n)
-			}
-		}
-		if !slices.Equal(got, model) {
-			t.Fatalf("%v, want %v", list, model)
-		}
-	}
-}
 
 // Processes that have ended without all their answers do not make every chunk longer for ever.
 func TestProducersAreBounded(t *testing.T) {

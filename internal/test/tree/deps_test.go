@@ -90,7 +90,7 @@ internal/cluster/consensus/kv: amqp internal/store
 internal/cluster/remote: $leaves queue internal/cluster
 
 exchange: $leaves
-queue: $leaves queue/stream/chunk
+queue: $leaves queue/stream/chunk queue/internal/container queue/internal/seqset queue/internal/timewheel
 mirror: $leaves
 internal/cluster: $leaves
 internal/auth: $leaves
@@ -117,7 +117,11 @@ queue/rpc: amqp
 queue/rpc/rpctest: amqp queue/rpc
 queue/stream: amqp selector internal/backpressure internal/clock internal/store internal/term internal/trace queue
     queue/rpc queue/stream/chunk
-queue/stream/chunk: amqp amqp/amqp10
+queue/stream/chunk: amqp amqp/amqp10 queue/internal/seqset
+queue/internal/container:
+queue/internal/fakelog: amqp internal/store
+queue/internal/seqset: amqp queue/internal/container
+queue/internal/timewheel: queue/internal/container
 internal/config: internal/definitions/pattern internal/config/secret internal/config/erlang internal/config/query
     internal/config/keyfile
 internal/config/keyfile:

@@ -12,6 +12,7 @@ import (
 	"math"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
 // A Format is the encoding of a chunk's entries: that of the protocol by which its messages were published. So they are
@@ -56,11 +57,8 @@ func (h *Header) End() uint64 { return h.Offset + uint64(h.Count) }
 // next leader. The last chunk tells that leader which of them the stream has.
 type Producer struct {
 	ID     uint64
-	Stored []Range // numbers that are in this chunk or an earlier one, and may still be repeated; ascending
+	Stored seqset.Ranges // numbers that are in this chunk or an earlier one, and may still be repeated
 }
-
-// A Range is the numbers from From to To, inclusive.
-type Range struct{ From, To uint64 }
 
 // ErrMalformed is the error for bytes that are not a chunk of a known format.
 var ErrMalformed = errors.New("chunk: malformed")
@@ -110,7 +108,7 @@ func ParseProducers(b []byte) (list []Producer, err error) {
 			list = append(list, Producer{ID: id})
 		}
 		p := &list[len(list)-1]
-		p.Stored = append(p.Stored, Range{from, from + more})
+		p.Stored = append(p.Stored, seqset.Range{From: from, To: from + more})
 	}
 	return list, nil
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
 // These bytes are on users' disks.
@@ -18,7 +19,7 @@ const (
 
 func TestGolden(t *testing.T) {
 	h := Header{Format: AMQP091, Offset: 1000, Count: 2, Time: 1_700_000_000_000, Position: 12345, Size: 128, Before: 3}
-	producers := []Producer{{ID: 7, Stored: []Range{{1, 1}, {5, 9}}}}
+	producers := []Producer{{ID: 7, Stored: seqset.Ranges{{From: 1, To: 1}, {From: 5, To: 9}}}}
 	b := AppendHeader(nil, &h, append(producers, Producer{ID: 8}))
 	if hex.EncodeToString(b) != goldenHeader {
 		t.Errorf("header %x", b)

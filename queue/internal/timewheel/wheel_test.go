@@ -1,4 +1,4 @@
-package queue
+package timewheel
 
 import (
 	"math/rand/v2"
@@ -6,32 +6,32 @@ import (
 	"testing"
 )
 
-// A timeline behaves like a sorted list under any operations, and next is never too late.
-func TestTimeline(t *testing.T) {
+// A wheel behaves like a sorted list under any operations, and Next is never too late.
+func TestWheel(t *testing.T) {
 	const hour = 3600_000
 	for seed := range uint64(10) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		spans := []int64{1, 900, 5000, hour, 300 * 24 * hour, 20 * 365 * 24 * hour}
 		now := int64(1_800_000_000_000) + rnd.Int64N(1<<41)
-		var line timeline
-		var model []due
+		var line Wheel
+		var model []Timer
 		seq := uint64(0)
 		for range 1000 {
 			for range rnd.IntN(4) {
 				seq++
-				d := due{now + rnd.Int64N(spans[rnd.IntN(len(spans))]), seq}
-				line.add(now, d)
+				d := Timer{now + rnd.Int64N(spans[rnd.IntN(len(spans))]), seq}
+				line.Add(now, d.At, d.Seq)
 				model = append(model, d)
 			}
-			slices.SortFunc(model, func(a, b due) int {
-				if a.before(b) {
+			slices.SortFunc(model, func(a, b Timer) int {
+				if a.Before(b) {
 					return -1
 				}
 				return 1
 			})
-			next := line.next()
+			next := line.Next()
 			switch {
-			case len(model) == 0 && next != 0, len(model) > 0 && (next == 0 || next > model[0].at):
+			case len(model) == 0 && next != 0, len(model) > 0 && (next == 0 || next > model[0].At):
 				t.Fatalf("seed %d: to be asked at %d, first is %v", seed, next, model[:min(1, len(model))])
 			case next != 0 && rnd.IntN(3) > 0:
 				now = max(now, next)
@@ -39,8 +39,8 @@ func TestTimeline(t *testing.T) {
 				now += rnd.Int64N(spans[rnd.IntN(4)])
 			}
 			for range rnd.IntN(20) {
-				d, ok := line.peek(now)
-				want := len(model) > 0 && model[0].at <= now
+				d, ok := line.Peek(now)
+				want := len(model) > 0 && model[0].At <= now
 				if ok != want || ok && d != model[0] {
 					t.Fatalf("seed %d at %d: got %v %v, want %v of %v",
 						seed, now, d, ok, want, model[:min(1, len(model))])
@@ -48,7 +48,7 @@ func TestTimeline(t *testing.T) {
 				if !ok {
 					break
 				}
-				line.pop()
+				line.Pop()
 				model = model[1:]
 			}
 			if line.n != len(model) {
@@ -59,15 +59,15 @@ func TestTimeline(t *testing.T) {
 }
 
 // A lone message wakes its queue a handful of times, not once a second.
-func TestTimelineSleeps(t *testing.T) {
-	var line timeline
+func TestWheelSleeps(t *testing.T) {
+	var line Wheel
 	now := int64(1_800_000_000_000)
-	line.add(now, due{now + 30*24*3600_000, 1})
+	line.Add(now, now+30*24*3600_000, 1)
 	for wakes := 1; ; wakes++ {
-		if next := line.next(); next > now {
+		if next := line.Next(); next > now {
 			now = next
 		}
-		if _, ok := line.peek(now); ok {
+		if _, ok := line.Peek(now); ok {
 			if wakes > timeLevels+1 {
 				t.Errorf("woken %d times", wakes)
 			}
@@ -77,12 +77,12 @@ func TestTimelineSleeps(t *testing.T) {
 }
 
 // Messages due at any time of a day take a few bytes each.
-func TestTimelineMemory(t *testing.T) {
-	var line timeline
+func TestWheelMemory(t *testing.T) {
+	var line Wheel
 	now := int64(1_800_000_000_000)
 	const n = 200_000
 	for i := range uint64(n) {
-		line.add(now+int64(i)/100, due{now + int64(i)/100 + rand.Int64N(24*3600_000), i})
+		line.Add(now+int64(i)/100, now+int64(i)/100+rand.Int64N(24*3600_000), i)
 	}
 	bytes := 16 * cap(line.soon)
 	for _, l := range line.wide {
@@ -99,17 +99,17 @@ func TestTimelineMemory(t *testing.T) {
 	}
 }
 
-func BenchmarkTimeline(b *testing.B) {
-	var line timeline
+func BenchmarkWheel(b *testing.B) {
+	var line Wheel
 	now := int64(1_800_000_000_000)
 	for i := range b.N {
-		line.add(now, due{now + rand.Int64N(24*3600_000), uint64(i)})
+		line.Add(now, now+rand.Int64N(24*3600_000), uint64(i))
 	}
 	for range b.N {
-		now = max(now, line.next())
-		for _, ok := line.peek(now); !ok; _, ok = line.peek(now) {
-			now = max(now, line.next())
+		now = max(now, line.Next())
+		for _, ok := line.Peek(now); !ok; _, ok = line.Peek(now) {
+			now = max(now, line.Next())
 		}
-		line.pop()
+		line.Pop()
 	}
 }

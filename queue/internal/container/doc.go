@@ -1,0 +1,11 @@
+// Package container has the generic containers that package queue and its engines share: a min-heap and a deque.
+//
+// # Invariants
+//
+//  1. The zero value of a container is empty, and has allocated nothing. So an idle queue pays only for the fields.
+//  2. A container keeps no pointer from an element that it has removed.
+//  3. A container that has become empty keeps no large array from a past burst.
+//
+// Elements are stored by value. The heap of the standard library would allocate for each element. No container is safe
+// for concurrent use.
+package container
