@@ -74,9 +74,9 @@ const (
 	LimitOfAlarm = "a memory or disk alarm"
 )
 
-// account returns the Account of q; nil if it has none.
-func (q *Queue) account() *Account {
-	if o, ok := q.owner.(AccountOwner); ok {
+// accountOf returns the Account for the queues of an owner; nil if there is none.
+func accountOf(owner Owner) *Account {
+	if o, ok := owner.(AccountOwner); ok {
 		return o.Account()
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/dedup"
 )
 
 // restoredFrom returns the message of a record with the given address and flags, as if it came from the disk.
@@ -58,19 +59,24 @@ func TestKeysThatFitAreStored(t *testing.T) {
 	m.SetAnnotations(amqp.Annotations{}.WithBCC(keys))
 	m.SetUser(amqp.NewUserID(name))
 	m.SetTrace(name)
-	stamp{committed, digest{1, 2}, 1 << 63, stampWindow, 1 << 62}.putOwned(m, OwnerName(name))
+	key := dedup.Key{Kind: dedup.Transactional, Scope: 1 << 63, Size: dedup.KeyWindow, Expires: 1 << 62}
+	key.PutOwned(m, name[:160]) // the longest system.OwnerName
 	rec := recordOf(m, 1, 0)
 	if !KeysFit(keys) || restoredFrom(t, rec.Address, rec.Flags).Annotations() != m.Annotations() {
 		t.Error("annotations are lost")
 	}
 }
 
-// The addresses and the producer's key were written by a version without typed annotations.
+// The addresses were written by a version without typed annotations.
 func TestLegacyAnnotations(t *testing.T) {
 	const key = "\x00stamp:AgEjRWeJq83v/ty6mHZUMhABgCCAoPHCsTQ"
-	want := stamp{committed, digest{0x0123456789abcdef, 0xfedcba9876543210}, txScope, stampWindow, 1800000000000}
+	want := dedup.Key{
+		Kind: dedup.Transactional, ID: dedup.Digest{Hi: 0x0123456789abcdef, Lo: 0xfedcba9876543210},
+		Scope: dedup.TransactionScope, Size: dedup.KeyWindow, Expires: 1800000000000,
+	}
 	m := restoredFrom(t, []byte("\x01x\x01k*"+key), 1)
-	if string(m.Address) != "\x01x\x01k" || stampOf(m) != want || ownerOf(m) != "" || m.Annotations().BCC() != nil {
+	if string(m.Address) != "\x01x\x01k" || dedup.KeyOf(m) != want || dedup.OwnerOf(m) != "" ||
+		m.Annotations().BCC() != nil {
 		t.Errorf("got %q with %q", m.Address, m.Annotations())
 	}
 
@@ -81,15 +87,9 @@ func TestLegacyAnnotations(t *testing.T) {
 	same.SetAnnotations(amqp.Annotations{}.WithBCC([]string{"a", "b"}))
 	same.SetUser(amqp.NewUserID("ann"))
 	same.SetTrace("t1")
-	want.putOwned(same, "bob:é")
-	if m.Annotations() != same.Annotations() || stampOf(m) != want || ownerOf(m) != "bob:é" {
+	want.PutOwned(same, "bob:é")
+	if m.Annotations() != same.Annotations() || dedup.KeyOf(m) != want || dedup.OwnerOf(m) != "bob:é" {
 		t.Errorf("got %q, want %q", m.Annotations(), same.Annotations())
-	}
-
-	user, _ := same.User()
-	stored := digest{0x506b679e7540e19c, 0xee8084bc83349c06}
-	if got := new(producerName).key(user, digestOf([]byte("p"))); got != stored {
-		t.Errorf("the producer's key is %#x, and changelogs have %#x", got, stored)
 	}
 }
 
@@ -101,7 +101,7 @@ func TestAnnotationsOfDeadLetter(t *testing.T) {
 	m.SetAnnotations(always.WithBCC([]string{"a"}))
 	m.SetUser(amqp.NewUserID("ann"))
 	withSameKeys := m.Annotations()
-	stamp{kind: relayed}.put(m, nil)
+	dedup.Key{Kind: dedup.Forwarded}.Put(m, nil)
 	for hasKey, want := range map[bool]amqp.Annotations{false: withSameKeys, true: always} {
 		l, err := NewLetter(m, "q", &Settings{HasDLKey: hasKey}, "rejected", time.Now())
 		if err != nil {

@@ -13,7 +13,7 @@ import (
 )
 
 // An archive keeps acknowledged messages for Settings.KeepAcked, so that the queue can be rewound. They simply stay in
-// the log: an acknowledgement hides a message instead of settling it, and a journal in the same log stores which are
+// the log: an acknowledgement hides a message instead of settling it, and a changelog in the same log stores which are
 // hidden. Messages that leave the queue in any other way are settled as usual.
 type archive struct {
 	s *state
@@ -81,7 +81,7 @@ func (s *state) openArchive(now int64) *archive {
 			unlogged(&it)
 		}
 	}
-	sh.archive, sh.hidden, sh.journal = a, new(seqset.Bitmap), &journal{log: sh.log, subject: a}
+	sh.archive, sh.hidden, sh.progress = a, new(seqset.Bitmap), &progressLog{s: s, records: sh.log, subject: a}
 	return a
 }
 
@@ -100,7 +100,7 @@ func (s *state) acked(it *item, size int) {
 	if it.deliveries > 0 || s.set.DeliveryLimit >= 0 || sh.levels != nil || s.selecting() { // see try and wentOut
 		s.setDeliveries(it, 0)
 	}
-	s.unqueue(it.seq)
+	s.dedup.dequeue(it.seq)
 	s.ready.levels[it.level].cold.settled(it.seq)
 	if a.levels != nil {
 		sh.levels.clear(it.seq, it.seq)
@@ -212,11 +212,10 @@ func (a *archive) deadline() int64 {
 	return a.periods[0].ended + a.s.set.KeepAcked.Milliseconds()
 }
 
-// tendArchive settles the messages that were kept long enough, and ends the archive if the queue keeps none any more.
+// tend settles the messages that were kept long enough, and ends the archive if the queue keeps none any more.
 // It is called after each batch.
-func (s *state) tendArchive(now int64) {
-	sh := s.shelf
-	a, j := sh.archive, sh.journal
+func (a *archive) tend(now int64) {
+	s, sh := a.s, a.s.shelf
 	if !s.archives() {
 		a.file(now)
 	}
@@ -227,12 +226,13 @@ func (s *state) tendArchive(now int64) {
 			a.levels.clear(from, to)
 		}
 		a.periods = slices.Delete(a.periods, 0, 1)
-		j.anew, sh.changed, sh.appended = true, true, true
+		sh.progress.invalidate()
+		sh.appended = true
 	}
 	if !s.archives() {
-		j.retire(len(j.records)) // after the messages: without the records they would be ready again
-		j.end(nil)
-		sh.archive, sh.hidden, sh.journal, sh.letters, sh.appended = nil, nil, nil, nil, true
+		sh.progress.SettleAll(sh.progress) // after the messages: without the records they would be ready again
+		sh.progress.end(nil)
+		sh.archive, sh.hidden, sh.progress, sh.letters, sh.appended = nil, nil, nil, nil, true
 	}
 }
 
@@ -259,7 +259,7 @@ func (sh *shelf) amountOf(set *seqset.Bitmap) (sum share) {
 	return sum
 }
 
-// draft implements journaled, like the next three. A record has periods, and then arrival times.
+// draft implements progress, like the next three. A record has periods, and then arrival times.
 func (a *archive) draft(b []byte, now int64, snapshot bool) []byte {
 	recent := a.recent
 	a.file(now)
@@ -322,19 +322,15 @@ func (a *archive) retire(seq uint64) {
 	a.recent.Add(seq, seq)
 }
 
-// loadArchive restores the archive from the records that found lists, and removes these and the kept messages from its
+// load restores the archive from the records that found lists, and removes these and the kept messages from its
 // counts. It waits for the disk.
-func (s *state) loadArchive(now int64, found *store.Found) {
-	if !s.archives() && !slices.ContainsFunc(found.Timed, isJournal) {
-		return
-	}
-	sh := s.shelf
-	a, unrecorded := s.openArchive(now), uint64(0)
+func (a *archive) load(now int64, found *store.Found) {
+	s, sh, unrecorded := a.s, a.s.shelf, uint64(0)
 	a.times = nil
-	sh.journal.load(found)
+	sh.progress.load(found)
 	for i := range a.periods {
-		for _, r := range sh.journal.records { // it was retired, but this copy of the log has missed that
-			a.periods[i].messages.Remove(r.seq, r.seq)
+		for _, r := range sh.progress.Records() { // it was retired, but this copy of the log has missed that
+			a.periods[i].messages.Remove(r.Seq, r.Seq)
 		}
 		sh.hidden.Include(&a.periods[i].messages, 0)
 	}
@@ -346,16 +342,15 @@ func (s *state) loadArchive(now int64, found *store.Found) {
 			}
 		})
 	}
-	for _, r := range sh.journal.records {
-		sh.hidden.Add(r.seq, r.seq)
-		unrecorded = r.seq + 1
+	for _, r := range sh.progress.Records() {
+		sh.hidden.Add(r.Seq, r.Seq)
+		unrecorded = r.Seq + 1
 	}
 	if len(a.times) == 0 {
 		a.times = []arrivalTime{{0, now}}
 	} else if unrecorded <= s.seq { // their time is unknown, so any rewind by time includes them
 		a.times = append(a.times, arrivalTime{unrecorded, max(now, a.times[len(a.times)-1].until)})
 	}
-	records := sh.journal.amount()
-	found.Messages -= a.kept.n + records.n
-	found.Bytes -= a.kept.bytes + records.bytes
+	found.Messages -= a.kept.n
+	found.Bytes -= a.kept.bytes
 }

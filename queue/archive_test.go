@@ -61,7 +61,7 @@ func TestRewindAfterFailedWrites(t *testing.T) {
 	}
 }
 
-// The journal's records leave the archive like messages, but their end must not cause further records for ever.
+// The changelog's records leave the archive like messages, but their end must not cause further records for ever.
 func TestArchiveComesToRest(t *testing.T) {
 	queuetest.Run(t, func(rig *queuetest.Rig) {
 		r := &keptRig{Rig: rig}

@@ -1,6 +1,9 @@
 package queue
 
-import "github.com/warrenmq/warren/internal/clock"
+import (
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
+)
 
 // step applies a batch of events and hands over its effects; f holds the outboxes that they fill. The caller is the
 // runner. The leader changes only between two batches.
@@ -12,6 +15,8 @@ func (q *Queue) step(events []Event, f *Flusher) {
 	if isClassic && px == nil {
 		classic.beginBatch(now)
 	}
+	prefetcher, _ := q.engine.(Prefetcher)
+	prefetched := 0 // events
 	for i := range events {
 		switch ev := &events[i]; {
 		case s.closed():
@@ -26,8 +31,8 @@ func (q *Queue) step(events []Event, f *Flusher) {
 		case s.halted && ev.kind <= kindTick:
 			out.refuse(ev)
 		case ev.kind == kindPublish:
-			if s.dedup != nil {
-				s.preview(events, i)
+			if i >= prefetched && (s.dedup != nil || prefetcher != nil) {
+				prefetched = i + q.work.prefetch(events[i:], s.dedup, prefetcher)
 			}
 			q.engine.Publish(now, (*Publication)(ev), out)
 		case ev.kind == kindSettle || ev.kind == kindLent:
@@ -43,8 +48,29 @@ func (q *Queue) step(events []Event, f *Flusher) {
 		px.finish(now, out)
 	}
 	out.flush(q)
-	q.flushPeers()
+	s.peers.flush()
 	out.flusher = nil
+}
+
+// prefetch announces the next messages with x-deduplication-header: to the engine p, or to d if p is nil. It returns
+// how many events it has looked at.
+func (w *work) prefetch(events []Event, d *deduplicator, p Prefetcher) int {
+	events = events[:min(len(events), len(w.upcoming))]
+	messages := w.upcoming[:0]
+	for i := range events {
+		if m := events[i].msg; m != nil && m.Features&amqp.Deduplicated != 0 {
+			messages = append(messages, m)
+		}
+	}
+	switch {
+	case len(messages) == 0:
+	case p != nil:
+		p.Prefetch(messages)
+	default:
+		d.Prefetch(messages)
+	}
+	clear(messages)
+	return len(events)
 }
 
 // apply applies an event that is neither a publish nor a settlement, while this node leads.
@@ -81,9 +107,8 @@ func (q *Queue) applyOutcome(now int64, ev *Event, out *Effects) {
 	}
 	if ev.call != nil {
 		ev.call.f(now)
-	}
-	if r, ok := q.engine.(releaser); ok {
-		r.released(now, ev.seq, ev.kind == kindArrived)
+	} else {
+		q.engine.(Forwarder).Forwarded(ev.seq)
 	}
 }
 
@@ -94,20 +119,9 @@ func (q *Queue) applyOutcomes(now int64, first kind) {
 	if q.proxy != nil || q.state.closed() {
 		return
 	}
-	events := q.takeEvents(first, kindStrayed)
+	events := q.takeEvents(first, kindArrived)
 	for i := range events {
 		q.applyOutcome(now, &events[i], &q.work.out)
-	}
-}
-
-// flushPeers sends the RPC messages of a batch to the peers.
-func (q *Queue) flushPeers() {
-	for _, p := range q.state.peers {
-		p.reportShort()
-		if c := q.clustered(); c != nil {
-			c.FlushPeer(p)
-		}
-		p.flush()
 	}
 }
 

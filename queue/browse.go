@@ -57,7 +57,7 @@ func (q *Queue) here(f func(now int64)) (err error) {
 		}
 		f(now)
 	}) {
-		return q.errGone()
+		return q.cfg.errGone()
 	}
 	return err
 }

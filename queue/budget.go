@@ -49,7 +49,7 @@ func (s *state) delivered() int64 {
 }
 
 // memoryOf returns the approximate memory of a message in a queue, in bytes.
-func memoryOf(m *amqp.Message) int64 { return int64(m.Footprint()+m.Slack()) + itemOverhead }
+func memoryOf(m *amqp.Message) int64 { return int64(m.Footprint()+m.Slack()) + MessageOverhead }
 
 // spareSlots returns the memory of the unused slots for ready and delivered messages, in bytes. The first slots are
 // part of the queue's own charge.
@@ -85,9 +85,9 @@ func (s *state) lookAhead() int64 {
 
 // readAhead returns the approximate memory of the cold parts, in bytes. A read counts from its start. Otherwise a
 // thousand queues could begin to read before any is charged.
-func (s *state) readAhead() (bytes int64) {
-	for l := s.ready.top(); l >= 0; l = s.ready.below(l) {
-		c := s.ready.levels[l].cold
+func (r *ready) readAhead() (bytes int64) {
+	for l := r.top(); l >= 0; l = r.below(l) {
+		c := r.levels[l].cold
 		if c == nil {
 			continue
 		}
@@ -109,7 +109,7 @@ func (c *cold) memoryOfRead(r *read, maxBytes int) int64 {
 	if r.seqs != nil {
 		n = min(n, int64(len(r.seqs)))
 	}
-	return n * (record + itemOverhead)
+	return n * (record + MessageOverhead)
 }
 
 // mayRead reports whether the budget allows reading the head of a cold part. consumed is true if a consumer waits for
@@ -127,12 +127,11 @@ func (s *state) mayRead(c *cold, consumed bool) bool {
 
 // mayLookFurther reports whether the budget allows a queue with order by key to move its cursor. A short look is always
 // allowed, so that a queue whose consumers keep up is not affected.
-func (s *state) mayLookFurther() bool {
-	o := s.order
-	if !s.disk.pressure.spills || o.parked*keyOverhead+o.waiting*numberOverhead < lookAheadMin {
+func (o *order) mayLookFurther() bool {
+	if !o.s.disk.pressure.spills || o.parked*keyOverhead+o.waiting*numberOverhead < lookAheadMin {
 		return true
 	}
-	s.waitForBudget()
+	o.s.waitForBudget()
 	return false
 }
 
@@ -140,7 +139,7 @@ func (s *state) mayLookFurther() bool {
 func (s *state) chargeMessages() {
 	bytes := s.hot() + s.ready.slack + s.delivered() + int64(s.arena.Footprint()) + s.spareSlots()
 	if s.disk.n > 0 {
-		bytes += s.readAhead()
+		bytes += s.ready.readAhead()
 	}
 	if s.overtaking() {
 		bytes += s.lookAhead()
@@ -156,12 +155,12 @@ func (s *state) chargeTimers(n int) {
 	s.disk.timersCharged = bytes
 }
 
-// timers returns the number of entries in the timing wheels of an ordinary queue.
+// timers returns the number of entries in the timing wheels.
 func (s *state) timers() int {
 	if s.times == nil {
-		return s.waiting()
+		return s.retries.len()
 	}
-	return s.waiting() + s.times.Len()
+	return s.retries.len() + s.times.Len()
 }
 
 // discharge releases the queue's charges.

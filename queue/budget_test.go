@@ -4,7 +4,6 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/warrenmq/warren/internal/budget"
@@ -147,41 +146,6 @@ func TestOrderByKeyLooksNoFurtherThanTheBudget(t *testing.T) {
 	})
 }
 
-func TestDelayedMessagesAreRefusedAtTheBudget(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r, account := newWaitingRoom(t), newAccount(2*timerOverhead)
-		r.h.state.depot.memory.Timers = account
-		for _, body := range []string{"a", "b", "c"} {
-			r.publish(body, 100)
-			synctest.Wait()
-		}
-		r.want("confirms", strings.Join(r.fates, ", "), "1 true, 1 true, 1 false")
-		r.want("released", r.after(time.Second), "a@101 b@101")
-		if left := account.Used() - budget.Minimum; left != 0 {
-			t.Errorf("%d bytes are still charged", left)
-		}
-		r.h.Remove()
-	})
-}
-
-// The budget also holds for clients of another node.
-func TestForwardedDelayedMessagesAreRefusedAtTheBudget(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newWaitingRoom(t)
-		leader := r.h
-		leader.state.depot.memory.Timers = newAccount(2 * timerOverhead)
-		r.h = NewUnlistedProxy(leader.cfg, Delay(r), DefaultInboxMax)
-		r.h.Follow(connect(t, r.h, leader).Ends[0])
-		for _, body := range []string{"a", "b", "c"} {
-			r.publish(body, 100)
-			synctest.Wait()
-		}
-		r.want("confirms", strings.Join(r.fates, ", "), "1 true, 1 true, 1 false")
-		r.h.Remove()
-		leader.Remove()
-	})
-}
-
 // The charge for a read must not wait for its result: all queues of a vhost may begin a read at the same time.
 func TestReadIsChargedFromItsStart(t *testing.T) {
 	for _, tt := range []struct {
@@ -197,7 +161,7 @@ func TestReadIsChargedFromItsStart(t *testing.T) {
 		{"chosen messages", 500, 20, 64 << 10, []uint64{1, 5}, 2},
 	} {
 		c := &cold{extent: extent{amount: amount{n: tt.n, bytes: int64(tt.n * tt.size)}}}
-		want := tt.messages * int64(max(tt.size, 0)+headerOverhead+itemOverhead)
+		want := tt.messages * int64(max(tt.size, 0)+headerOverhead+MessageOverhead)
 		if got := c.memoryOfRead(&read{seqs: tt.seqs}, tt.limit); got != want {
 			t.Errorf("%s: %d bytes, want %d", tt.name, got, want)
 		}

@@ -1,6 +1,9 @@
 package queue
 
-import "github.com/warrenmq/warren/internal/trace"
+import (
+	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/queue/internal/dedup"
+)
 
 // classic is the Engine of classic and quorum queues, which deliver each message to one consumer. All its data is in
 // state. The engine of another type can embed classic, and replace the methods that differ.
@@ -22,8 +25,7 @@ func (c classic) EndBatch(now int64, out *Effects) {
 	s.finish(now, q, out)
 	s.storeStrays(now)
 	if s.dedup != nil {
-		s.flushLedger()
-		s.sweep(now)
+		s.dedup.endBatch(now)
 	}
 	s.cameIn(q.work.newest, now)
 	s.trackOpen(now)
@@ -32,10 +34,10 @@ func (c classic) EndBatch(now int64, out *Effects) {
 }
 
 func (c classic) Publish(now int64, p *Publication, out *Effects) {
-	q, s, ev := c.q, &c.q.state, (*Event)(p)
-	identified := mayHaveIDs(ev.msg)
+	s, ev := &c.q.state, (*Event)(p)
+	identified := dedup.MayHaveIDs(ev.msg)
 	if identified && s.screen(now, ev, out) {
-		s.id = identity{}
+		s.ids = dedup.IDs{}
 		return
 	}
 	if ev.role != plain {
@@ -43,7 +45,7 @@ func (c classic) Publish(now int64, p *Publication, out *Effects) {
 	}
 	s.redone, s.stays, s.mayWait = ev.again, ev.role == carried || ev.role == retained, ev.mayWait
 	var result outcome
-	if s.id.stamp.kind == abandoned {
+	if s.ids.Key.Kind == dedup.Abandoned {
 		out.Trace(ev.msg, trace.Undecided)
 		result = s.turnAway(ev.msg, Undecided, out)
 	} else {
@@ -55,22 +57,36 @@ func (c classic) Publish(now int64, p *Publication, out *Effects) {
 	case ev.from == nil:
 	case result == passed && ev.role == lettered: // its source keeps it until it is safe at the next destination
 		d := &out.dead[len(out.dead)-1]
-		d.from, d.arrived = from, q.passedOn(ev.from, ev.seq)
+		d.from, d.arrived = from, c.passedOn(ev.from, ev.seq)
 	case result == coming:
 		s.incoming.answer(ev.from, ev.seq)
 	case result == pending:
 		s.shelf.pending.add(s.seq, ev.from, ev.seq)
-	case result == refused && (ev.role.isLetter() || ev.role == unkept) && s.id.stamp.kind != abandoned:
+	case result == refused && (ev.role.isLetter() || ev.role == unkept) && s.ids.Key.Kind != dedup.Abandoned:
 		out.refuseLetter(ev, Full)
 	default:
 		ok := result == accepted || ev.role == lettered || ev.role == unkept
 		out.confirms = append(out.confirms, confirm{ev.from, ev.seq, ok})
 	}
 	if identified {
-		s.id, s.firm = identity{}, false
+		s.ids, s.commitFirst = dedup.IDs{}, false
 	}
-	if d := s.dedup; d != nil && d.ledger.first != 0 && s.seq-d.ledger.first >= ledgerReach/2 {
-		s.flushLedger()
+	if s.dedup != nil {
+		s.dedup.Appended(now, s.seq)
+	}
+}
+
+// passedOn returns the callback for a dead letter that this queue has refused and dead-lettered again. It reports to
+// the letter's publisher whether the next destination has stored it.
+func (c classic) passedOn(to Publisher, seq uint64) func(ok bool) {
+	q := c.q
+	return func(ok bool) {
+		q.post(inTurn, func(int64) { q.work.out.confirms = append(q.work.out.confirms, confirm{to, seq, ok}) },
+			func() {
+				if _, peer := to.(*memory); !peer { // a peer's node is notified of the deletion anyway
+					to.Confirmed([]uint64{seq}, ok)
+				}
+			})
 	}
 }
 

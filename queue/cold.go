@@ -2,7 +2,6 @@ package queue
 
 import (
 	"math"
-	"slices"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
@@ -15,7 +14,8 @@ var (
 	loadBytes       = 512 << 10 // bytes per read, unless the cache is full
 )
 
-const itemOverhead = 192 // approximate bytes that a waiting message needs besides its data
+// MessageOverhead is the approximate memory that a waiting message needs besides its data, in bytes.
+const MessageOverhead = 192
 
 // A depot is the part of a Storage that a queue keeps.
 type depot struct {
@@ -58,14 +58,14 @@ func (s *state) total() int { return s.ready.n + s.disk.n }
 func (s *state) totalBytes() int64 { return s.ready.bytes + s.disk.bytes }
 
 // hot returns the approximate memory of the ready messages, in bytes.
-func (s *state) hot() int64 { return s.ready.memory + int64(s.ready.n)*itemOverhead }
+func (s *state) hot() int64 { return s.ready.memory + int64(s.ready.n)*MessageOverhead }
 
 // adopt returns the borrowed message m, or a copy of it, with a reference that the queue may keep.
 func (s *state) adopt(m *amqp.Message) *amqp.Message { return s.arena.Adopt(m, s.depot.cache) }
 
 // keeps reports whether m must be in the log before it is confirmed.
 func (s *state) keeps(m *amqp.Message) bool {
-	return ((m.Persistent || s.firm) && s.cfg.Durable || s.set.KeepAcked > 0) && s.depot.open != nil
+	return ((m.Persistent || s.commitFirst) && s.cfg.Durable || s.set.KeepAcked > 0) && s.depot.open != nil
 }
 
 // freezes reports whether a new message of the given level goes to the cold part.
@@ -112,8 +112,8 @@ func (s *state) record(m *amqp.Message, it *item, flags uint8) {
 	if it.redeliver {
 		rec.Flags |= flagOut // another node may have delivered it
 	}
-	if s.firm {
-		rec.Flags |= flagFirm
+	if s.commitFirst {
+		rec.Flags |= flagCommitFirst
 	} else if !m.Persistent && sh.archive == nil || !s.cfg.Durable {
 		rec.Flags |= store.FlagTransient // it is on disk only to save memory
 	}
@@ -151,9 +151,11 @@ func (s *state) wentOut(it *item) {
 
 // done settles a message in the log, if it is there.
 func (s *state) done(it *item) {
-	s.unqueue(it.seq)
+	s.dedup.dequeue(it.seq)
 	if it.logged {
-		s.dedup.forgetOwed(it.seq)
+		if s.dedup != nil {
+			s.dedup.ForgetRemaining(it.seq)
+		}
 		s.ready.levels[it.level].cold.settled(it.seq)
 		s.shelf.done(it.seq)
 	}
@@ -231,7 +233,7 @@ func (s *state) coldFrom(level uint8, first uint64) *cold {
 	l := &s.ready.levels[level]
 	if l.cold == nil {
 		l.cold = &cold{extent: extent{first: first}}
-		s.detachRecords(first) // with mirrors, records are appended before their messages enter the queue
+		s.dedup.detachRecords(l.cold, first) // with mirrors, records are appended before their messages are ready
 	}
 	return l.cold
 }
@@ -254,7 +256,8 @@ func (s *state) tally(level uint8) {
 func (s *state) submit(now int64, out *Effects) (slow <-chan struct{}) {
 	s.claim()
 	d := &s.disk
-	if items := int64(s.ready.n) * itemOverhead; items != d.counted { // the messages' own memory is counted elsewhere
+	// The messages' own memory is counted elsewhere.
+	if items := int64(s.ready.n) * MessageOverhead; items != d.counted {
 		s.depot.cache.Add(items - d.counted)
 		d.counted = items
 	}
@@ -272,42 +275,29 @@ func (s *state) submit(now int64, out *Effects) (slow <-chan struct{}) {
 		sh.outLogged, sh.appended = sh.out, true
 	}
 	if sh.archive != nil && !s.halted {
-		s.tendArchive(now)
+		sh.archive.tend(now)
 	}
-	if sh.journal != nil {
-		s.writeJournal(now, s.halted)
+	if sh.progress != nil {
+		sh.progress.flush(now, s.halted)
 	}
-	if !sh.appended {
-		return nil
-	}
-	sh.appended = false
-	return sh.log.Submit()
+	return sh.submit()
 }
 
 // durable confirms the publishes up to upTo if ok, which means that their messages are on disk. Otherwise it refuses
 // them.
 func (s *state) durable(now int64, upTo uint64, ok bool, q *Queue, out *Effects) {
-	if s.shelf.journal != nil {
-		s.resolveJournal(now, upTo, ok)
+	if s.shelf.progress != nil {
+		s.shelf.progress.resolve(now, upTo, ok)
 		if s.cfg.Subscribed != nil { // the numbers are those of records alone
 			s.learnGranted()
 			return
 		}
 	}
-	d := s.dedup
-	if d == nil {
+	if s.dedup != nil {
+		s.dedup.durable(now, upTo, ok, q, out)
+	} else {
 		s.resolve(now, upTo, ok, out)
-		return
 	}
-	s.resolveLedger(upTo, ok)
-	if ok {
-		upTo = d.ledger.covered(upTo)
-	} else if stored := d.ledger.stored; stored > s.shelf.pending.safe { // they have waited for their ids only
-		s.resolve(now, stored, true, out)
-		s.resolveIDs(now, stored, true, q, out)
-	}
-	s.resolve(now, upTo, ok, out)
-	s.resolveIDs(now, upTo, ok, q, out)
 }
 
 // resolve implements durable, apart from deduplication.
@@ -325,7 +315,7 @@ func (s *state) resolve(now int64, upTo uint64, ok bool, out *Effects) {
 				s.tally(uint8(l))
 			}
 		}
-		s.reconsider()
+		s.order.reconsider()
 		s.wake()
 	}
 	sh.pending.answer(upTo, ok, out)
@@ -342,7 +332,7 @@ func (s *state) gone(out *Effects) {
 			out.confirms = append(out.confirms, confirm{c.from, c.pub, true})
 		}
 	})
-	s.dedup.takeRepeats(math.MaxInt, out.answer)
+	s.dedup.takeDuplicates(math.MaxInt, out.answer)
 }
 
 // wake retries the consumers and gets that were waiting for messages from the disk.
@@ -432,7 +422,7 @@ func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, 
 	case r.purpose == toExpire:
 		s.expired(now, c, r.seqs, list, q)
 	case r.purpose == toScan:
-		s.scanned(level, c, r, list, next, q)
+		s.order.scanned(level, c, r, list, next, q)
 	case r.purpose == toSift:
 		s.sifted(level, c, r, list, next, q)
 	default:
@@ -528,7 +518,7 @@ func (q *Queue) lost(n int) {
 	case sub != nil:
 		sub.skipped(n)
 	default:
-		q.state.reconsider()
+		q.state.order.reconsider()
 		q.owner.Lost(q, n)
 	}
 }
@@ -540,65 +530,4 @@ func release(list []store.Message) {
 			h.Release(1)
 		}
 	}
-}
-
-// recover puts all messages that the log had at the start into cold parts. It returns the number of messages whose
-// priority could not be read: they stay in the log, for the next start.
-func (s *state) recover() (unread int) {
-	sh := s.openShelf()
-	last := sh.log.Last()
-	s.seq = max(s.seq, last)
-	sh.pending.safe = last
-	found := sh.log.Recovered()
-	s.loadLedger(s.lastUsed, &found)
-	if d := s.dedup; d != nil && s.set.Dedup.Queued { // earlier versions made a window of x-cache-size
-		d.windows = slices.DeleteFunc(d.windows, func(w *window) bool { return w.scope == ownScope })
-	}
-	s.loadArchive(s.lastUsed, &found)
-	if d := s.dedup; d != nil {
-		s.restoreStrays(d.strays, last)
-		d.strays = nil
-	}
-	if x := s.strays; x != nil {
-		found.Messages -= x.stats.Waiting
-		found.Bytes -= x.stats.Bytes
-	}
-	if found.Messages == 0 {
-		return 0
-	}
-	sh.seen = found.Delivered
-	unread = found.Messages
-	add := func(level uint8, n int, bytes int64) {
-		unread -= n
-		c := s.coldFrom(level, 1)
-		c.last, c.expires = last, found.Expires
-		c.n += n
-		c.bytes += bytes
-		c.persistent = share{c.n, c.bytes}
-	}
-	if sh.levels == nil {
-		add(0, found.Messages, found.Bytes)
-	} else {
-		sh.log.Priorities(func(seq uint64, priority uint8, bytes int64) {
-			level := s.ready.level(priority)
-			if !s.dedup.isRecord(seq) && !sh.hides(seq) && sh.levels.put(seq, level) {
-				add(level, 1, bytes)
-			}
-		})
-	}
-	for l := range s.ready.levels {
-		if s.ready.levels[l].cold != nil {
-			s.tally(uint8(l))
-		}
-	}
-	if s.set.Dedup.Queued {
-		s.loadQueued(s.lastUsed)
-	}
-	s.openHistory().arrivals = []arrival{{1, s.lastUsed}} // their real age is unknown
-	if s.set.ExpireAnywhere {
-		for _, t := range found.Timed {
-			s.willExpire(s.lastUsed, &item{seq: t.Seq, expires: t.Expires})
-		}
-	}
-	return unread
 }

@@ -304,16 +304,16 @@ func (s *state) forget(m *member) {
 }
 
 // errArgument returns the error for an ill-formed argument of basic.consume. reason is an Erlang term.
-func (q *Queue) errArgument(name, reason string) error {
-	return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s: %s", name, &q.cfg, reason)
+func (c *Config) errArgument(name, reason string) error {
+	return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s: %s", name, c, reason)
 }
 
 // checkArguments returns an error if args has an argument of basic.consume that the queue's type does not support.
-func (q *Queue) checkArguments(args amqp.Table) error {
-	for _, name := range types[q.cfg.Type].foreign {
+func (c *Config) checkArguments(args amqp.Table) error {
+	for _, name := range types[c.Type].foreign {
 		if _, ok := args.Lookup(name); ok {
 			return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s of queue type %s",
-				name, &q.cfg, q.cfg.Type.Module())
+				name, c, c.Type.Module())
 		}
 	}
 	return nil

@@ -8,17 +8,18 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/dedup"
 	"github.com/warrenmq/warren/queue/internal/seqset"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // Contents are the messages in a log that no queue has opened. They are not the same as the log's records: a chunk of a
-// stream has many messages, and ledgers, journals and archives have none that a consumer would get.
+// stream has many messages, and changelogs and archives have none that a consumer would get.
 type Contents struct {
 	log     Records
 	others  seqset.Bitmap // records without messages
-	ledger  []uint64      // numbers of the ledger's records
-	archive bool          // the journal lists acknowledged messages
+	ids     []uint64      // numbers of the records of the changelog of ids
+	archive bool          // the changelog lists acknowledged messages
 }
 
 // Records is the part of a log that Contents read.
@@ -45,25 +46,25 @@ func Inspect(log Records, l Layout) *Contents {
 		c.others.Add(r.From, r.To)
 	}
 	var kept archive
-	var journal []uint64
+	var progress []uint64
 	for _, t := range l.Timed {
-		if isJournal(t) && !c.others.Has(t.Seq) {
-			journal = append(journal, t.Seq)
+		if t.Kind == store.KindProgress && !c.others.Has(t.Seq) {
+			progress = append(progress, t.Seq)
 		}
 		if t.Kind == store.KindDedup && !c.others.Has(t.Seq) {
-			c.ledger = append(c.ledger, t.Seq)
+			c.ids = append(c.ids, t.Seq)
 		}
 		if t.Kind != store.KindMessage {
 			c.others.Add(t.Seq, t.Seq)
 		}
 	}
-	if c.records() == 0 { // as of a subscription, whose journal has another format
+	if c.records() == 0 { // as of a subscription, whose changelog has another format
 		return c
 	}
-	for _, seq := range journal {
+	for _, seq := range progress {
 		c.visit(seq, func(rec *store.Message) {
 			if len(rec.Body) > 0 {
-				kept.replay(&amqp.Cursor{Rest: rec.Body[1:]}, rec.Body[0] == recordOfAll)
+				kept.replay(&amqp.Cursor{Rest: rec.Body[1:]}, rec.Body[0] == progressSnapshot)
 			}
 		})
 	}
@@ -83,11 +84,11 @@ func Inspect(log Records, l Layout) *Contents {
 // ListsMessages reports whether records refer to messages by their numbers: to acknowledged ones that are kept, or to
 // those that wait to be passed on. A queue must not open such a log if the numbers have changed. It waits for the disk.
 func (c *Contents) ListsMessages() bool {
-	d := &dedup{producers: map[digest]*producer{}}
-	for _, seq := range c.ledger {
-		c.visit(seq, func(rec *store.Message) { d.replay(0, rec.Body) })
+	index := dedup.NewIndex(nil)
+	for _, seq := range c.ids {
+		c.visit(seq, func(rec *store.Message) { index.Replay(0, rec.Body) })
 	}
-	return c.archive || len(d.owed) > 0 || len(d.strays) > 0
+	return c.archive || index.HasRemaining() || len(attachedStrays(&index)) > 0
 }
 
 // records returns the number of live records that have messages.

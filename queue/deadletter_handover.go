@@ -65,7 +65,7 @@ func (c classic) Drain(_ int64, handOver bool) (wait func()) {
 			}
 			q.applyOutcomes(now, kindArrived)
 			s.shelf.flushSettled()
-			s.writeJournal(now, true)
+			s.shelf.progress.flush(now, true)
 			s.shelf.log.Submit()
 		})
 	}

@@ -13,6 +13,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
+	"github.com/warrenmq/warren/queue/internal/changelog"
+	"github.com/warrenmq/warren/queue/internal/dedup"
 )
 
 // withID returns a persistent message of 1000 bytes. Its name is a sequence number, or else its id. Options may follow
@@ -31,7 +33,7 @@ func withID(spec string) *amqp.Message {
 		case "user":
 			user = value
 		case "ttl":
-			p.Headers = p.Headers.With(TTLHeader, value)
+			p.Headers = p.Headers.With(dedup.TTLHeader, value)
 		case "expiration":
 			p.Flags, p.Expiration = p.Flags|amqp.FlagExpiration, value
 		case "priority":
@@ -180,7 +182,7 @@ func sparse(from, n int) (specs string) {
 }
 
 // Each script runs with and without mirrors and priorities. Two messages fill the hot part, so the others lie between
-// the ledger's records in the cold part.
+// the changelog's records in the cold part.
 func TestDeduplication(t *testing.T) {
 	const backlog = "send 1 2 3; send 4; send 5 6; send 7; commit;"
 	queued, window := Deduplication{Queued: true}, Deduplication{Size: 3}
@@ -213,9 +215,10 @@ func TestDeduplication(t *testing.T) {
 			wait 2000; commit; crash; store 1; get`},
 		{name: "a full queue does not count ids", rule: window, limit: 1,
 			script: "store 1; answers ack; store 2 a 1; answers nack nack ack; get 1; store 2; get 2; store a; get a"},
-		{name: "nor when the gap closes", limit: spansMax + 1, script: "store" + sparse(0, spansMax+1) +
-			"; store 3; purge; store" + sparse(5000, 5) + "; purge; crash; store 3; get 3"},
-		{name: "a batch has more ids than a preview", rule: Deduplication{Size: 99},
+		{name: "nor when the gap closes", limit: dedup.RangesMax + 1,
+			script: "store" + sparse(0, dedup.RangesMax+1) +
+				"; store 3; purge; store" + sparse(5000, 5) + "; purge; crash; store 3; get 3"},
+		{name: "a batch has more ids than one prefetch", rule: Deduplication{Size: 99},
 			script: "store a; get a; store b" + strings.Repeat(" a b 1", 30) + " c; get b 1 c"},
 		{name: "a window has a size", rule: window,
 			script: "store a b c a d a; get a b c d a; crash; store b c d; get b c d"},
@@ -262,7 +265,7 @@ type diskStage struct {
 	store *store.Store
 }
 
-func onDisk(t *testing.T, disk *storetest.Disk, task *Task) *diskStage {
+func onDisk(t *testing.T, disk *storetest.Disk) *diskStage {
 	s := &diskStage{stage: newStage(t, NoSettings(), nil)}
 	var err error
 	s.store, _, err = store.Open(disk, "data", store.Options{SegmentSize: 1 << 20, LogMax: 8 << 20,
@@ -271,11 +274,7 @@ func onDisk(t *testing.T, disk *storetest.Disk, task *Task) *diskStage {
 		t.Fatal(err)
 	}
 	st := Storage{Cache: &Cache{Limit: 1 << 20}, Recovered: true, Open: func() Log { return s.store.Queue(1) }}
-	if cfg := *s.q.Config(); task != nil {
-		s.q = NewUnlisted(cfg, *task, DefaultInboxMax, st)
-	} else {
-		s.q = New(cfg, NoSettings(), s.stage, DefaultInboxMax, st)
-	}
+	s.q = New(*s.q.Config(), NoSettings(), s.stage, DefaultInboxMax, st)
 	return s
 }
 
@@ -286,11 +285,11 @@ func (s *diskStage) stop() {
 
 // A power cut may keep any blocks of the last write: a record without its messages, or the reverse. Repeats of the
 // unconfirmed messages must fill exactly the gaps, even if the power fails again at the next start.
-func TestLedgerTornWrite(t *testing.T) {
+func TestChangelogTornWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const early, late = "1 2 3 4 5 6 7 8 9", "10 11 12 13 14 15 16 17 18 19"
 		disk := storetest.New(1)
-		s := onDisk(t, disk, nil)
+		s := onDisk(t, disk)
 		sendIDs(s.q, s.stage, "0")
 		goOn := make(chan bool)
 		disk.Hook(func(op storetest.Op) error {
@@ -309,9 +308,9 @@ func TestLedgerTornWrite(t *testing.T) {
 		for seed := range uint64(24) {
 			after := disk.Crash(seed)
 			if seed%2 == 0 {
-				onDisk(t, after, nil).stop() // it was not started, and has stored nothing
+				onDisk(t, after).stop() // it was not started, and has stored nothing
 			}
-			r := onDisk(t, after, nil)
+			r := onDisk(t, after)
 			sendIDs(r.q, r.stage, "0 "+early+" "+late)
 			got := strings.Fields((&idStage{stage: r.stage}).get(true))
 			slices.Sort(got)
@@ -326,11 +325,11 @@ func TestLedgerTornWrite(t *testing.T) {
 }
 
 // Snapshots keep the number of live records bounded.
-func TestLedgerSnapshots(t *testing.T) {
+func TestChangelogSnapshots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := storetest.New(1)
-		s := onDisk(t, disk, nil)
-		const n = snapshotMin/recordOverhead + 50
+		s := onDisk(t, disk)
+		const n = changelog.SnapshotMin/changelog.RecordOverhead + 50
 		for i := range n {
 			sendIDs(s.q, nil, fmt.Sprint(i))
 		}
@@ -339,105 +338,9 @@ func TestLedgerSnapshots(t *testing.T) {
 			t.Errorf("%d records are live after %d batches", records, n)
 		}
 		s.stop()
-		s = onDisk(t, disk, nil)
+		s = onDisk(t, disk)
 		defer s.stop()
 		sendIDs(s.q, nil, fmt.Sprint(0, n/2, n-1, n))
 		s.want("new", (&idStage{stage: s.stage}).get(true), fmt.Sprint(n))
 	})
-}
-
-// A gateStage is an exchange's gate with its destinations.
-type gateStage struct {
-	*stage
-	to []*Queue
-}
-
-func (g *gateStage) Route(_ *amqp.Message, list []*Queue) []*Queue { return append(list, g.to...) }
-
-// start makes a new gate, with the ids in the log.
-func (g *gateStage) start() {
-	g.q.Stop()
-	g.log.Prompt = true
-	g.log.Live = slices.DeleteFunc(g.log.Live, func(m store.Message) bool { return m.Seq > g.log.Safe })
-	rule := Deduplication{Size: 1 << 20}
-	g.q = NewUnlisted(*g.q.Config(), Deduplicate(g, func() Deduplication { return rule }, 7), 0, g.log.again())
-}
-
-func (g *gateStage) send(specs string) { sendIDs(g.q, g.stage, specs) }
-
-// add adds a destination.
-func (g *gateStage) add(set Settings) *idStage {
-	s := &idStage{stage: newStage(g.T, set, nil)}
-	s.log.Prompt, g.to = true, append(g.to, s.q)
-	return s
-}
-
-func (g *gateStage) answers(want string) {
-	g.Helper()
-	synctest.Wait()
-	g.want("answers", strings.Join(g.fates, " "), want)
-	g.fates = nil
-}
-
-func TestGate(t *testing.T) {
-	for name, f := range map[string]func(g *gateStage){
-		"an id counts once a queue has the message": func(g *gateStage) {
-			g.send("a")
-			g.answers("ack")
-			s := g.add(NoSettings())
-			g.send("a a")
-			g.answers("")
-			s.log.Commit()
-			g.answers("ack ack")
-			g.want("messages", s.get(true), "a")
-		},
-		"a repeat replaces a copy that fails, where it has failed": func(g *gateStage) {
-			good, bad := g.add(NoSettings()), g.add(NoSettings())
-			g.send("a a a")
-			g.want("duplicates so far", fmt.Sprint(g.q.Look().Counters.Duplicates), "0")
-			good.log.Commit()
-			bad.log.Fail()
-			g.answers("nack")
-			bad.log.Commit()
-			g.answers("ack ack")
-			g.want("messages", good.get(true)+" "+bad.get(true), "a a")
-			g.want("duplicates", fmt.Sprint(g.q.Look().Counters.Duplicates), "1")
-		},
-		"ids survive a restart, unless their messages were on the way": func(g *gateStage) {
-			s := g.add(NoSettings())
-			g.send("a")
-			s.log.Commit()
-			synctest.Wait()
-			g.log.Fail()
-			time.Sleep(2 * time.Second)
-			g.send("b")
-			g.log.Commit()
-			g.start()
-			g.to = nil
-			fresh := g.add(NoSettings())
-			g.send("a b")
-			fresh.log.Commit()
-			g.want("messages", fresh.get(true), "b")
-		},
-		"destinations recognise all that a slow disk has not stored": func(g *gateStage) {
-			s := g.add(NoSettings())
-			s.log.Eager = true
-			for i := range stampWindow/256 + 1 {
-				g.send(strings.ReplaceAll(sparse(512*i, 256), " ", " m"))
-			}
-			g.start()
-			before := s.ready()
-			g.send("m0")
-			g.want("messages", fmt.Sprint(s.ready()), fmt.Sprint(before))
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				g := &gateStage{stage: newStage(t, NoSettings(), nil)}
-				g.start()
-				f(g)
-				g.q.Stop()
-			})
-		})
-	}
 }

@@ -20,8 +20,9 @@
 //	Peer: the clients ─┘                └─ another node leads ─► Proxy ──► that node's Peer
 //	of another node
 //
-// This package has the classic engine, which subscriptions embed, and the engines of unlisted queues (see Task). The
-// engine of streams is package queue/stream, which the broker passes in. The actor never asks for the type of a queue
+// This package has the classic engine, which subscriptions embed. The broker passes the other engines in: that of
+// streams from queue/stream, and those of system queues from queue/system. The data structures that know no queue are
+// in queue/internal. The actor never asks for the type of a queue
 // to choose a path: it asks whether the engine implements LocalConsumers, Clustered or Upstream.
 //
 // The classic engine consists of the methods of state. They take the time as an argument, so tests can run them without

@@ -49,7 +49,7 @@ func (out *Effects) Cancel(c *Consumer) { out.gone = append(out.gone, c) }
 //   - A message that need not survive a restart is confirmed in the batch that publishes it.
 //   - On one node (Direct) a persistent message is delivered at once, but its publish waits in shelf.pending until the
 //     log reports it as durable. If it is acknowledged first there is nothing left to lose, and it is confirmed then.
-//     A message whose ids go into the ledger is an exception: it waits as with mirrors.
+//     A message whose ids go into the changelog is an exception: it waits as with mirrors.
 //   - With mirrors (Committed) the message itself waits in state.incoming until enough nodes have it: a client must not
 //     see a message that the next leader may lack. Then the queue accepts and confirms it in one step.
 //   - If another node serves the queue, the publish waits in Proxy.sent, and is sent again if that node changes. On the
@@ -111,7 +111,7 @@ func (out *Effects) flushConsumer(c *Consumer) {
 	c.Session.Deliver(c, c.batch)
 	for i := range c.batch {
 		d := &c.batch[i]
-		out.queue.reportCheck(c.Session, d.Message)
+		reportCheck(out.queue, c.Session, d.Message)
 		if d.release {
 			d.Message.Release(1)
 		}
@@ -178,7 +178,7 @@ func (out *Effects) flush(q *Queue) {
 func (out *Effects) flushDead(q *Queue) {
 	for i := range out.dead {
 		d := &out.dead[i]
-		q.owner.DeadLetter(q, q.dropped(d))
+		q.owner.DeadLetter(q, d.dropped(q))
 		d.msg.Release(1)
 		*d = deadLetter{}
 	}

@@ -1,6 +1,9 @@
 package queue
 
-import "github.com/warrenmq/warren/queue/rpc"
+import (
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue/rpc"
+)
 
 // An Engine decides what becomes of a queue's messages. The Queue around an engine is the actor: it has the inbox, the
 // timer, the pause, the peers and the Proxy, and it turns events into calls of the engine. The engine reaches the actor
@@ -128,13 +131,21 @@ var (
 	_ classicEngine = (*subscription)(nil)
 )
 
-// A releaser is an Engine that passes messages on to other queues, and learns the outcomes by their numbers.
-type releaser interface {
-	// released reports whether message seq is safe at its destinations.
-	released(now int64, seq uint64, ok bool)
+// Forwarder is implemented by an Engine that passes messages on to other queues, and calls Host.PostOutcome.
+type Forwarder interface {
+	// Forwarded reports that the message seq is safe at its destinations.
+	Forwarded(seq uint64)
 }
 
-// Engine returns the queue's engine. Only the engine's own package may use the result, see stream.Of.
+// Prefetcher is implemented by an Engine that looks up the x-deduplication-header of each publish.
+type Prefetcher interface {
+	// Prefetch announces some messages with that header, which the next calls of Publish will probably have. The slice
+	// is borrowed. The messages stay unchanged until EndBatch.
+	Prefetch(messages []*amqp.Message)
+}
+
+// Engine returns the queue's engine. Only the engine's own package may call its methods, see stream.Of. Other packages
+// may test it for the optional interfaces.
 func (q *Queue) Engine() Engine { return q.engine }
 
 // localConsumers returns the engine if it has LocalConsumers, and otherwise nil. Any goroutine may call it.

@@ -15,7 +15,7 @@ type Event struct {
 	msg  *amqp.Message
 	from Publisher // gets the answer for seq; may be nil
 	seq  uint64    // in a settlement: the number of further ones, see Absorb
-	call *call     // with kindArrived or kindStrayed it records the outcome of an Attempt
+	call *call     // with kindArrived it applies the outcome; nil: see Forwarder
 
 	role    role
 	again   bool // the message may be a duplicate after a failover
@@ -48,8 +48,7 @@ const (
 	kindTick
 	kindDurable // messages up to seq are on disk
 	kindFailed  // messages up to seq could not be written
-	kindArrived // the attempt of a dead letter has ended, or the delayed message seq is safe at its destinations
-	kindStrayed // a destination could not store the delayed message seq
+	kindArrived // an attempt to pass a message on to other queues has ended
 	kindLent    // the end of a loan
 	kindCall
 )
@@ -84,6 +83,12 @@ func PublishNeeded(m *amqp.Message, from Publisher, seq uint64) Event {
 // could not, unless from is a LetterSource. from may be nil.
 func PublishLetter(m *amqp.Message, from Mover) Event {
 	return Event{kind: kindPublish, msg: m, from: from, role: letterRole(from)}
+}
+
+// PublishAsLetter returns the event for a message from a system queue that is answered like a dead letter, as with
+// ResendsUnlessFull. from receives the outcome under the number seq.
+func PublishAsLetter(m *amqp.Message, from Publisher, seq uint64) Event {
+	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: lettered}
 }
 
 // PublishMoved returns the event for a message that an operator moves from another queue. It is like PublishNeeded,

@@ -73,7 +73,7 @@ func (s *state) deadline() int64 {
 	}
 	sooner(s.disk.pressure.retryAt)
 	if s.dedup != nil {
-		sooner(s.dedup.sweepAt)
+		sooner(s.dedup.Deadline())
 	}
 	if s.strays != nil {
 		sooner(s.strays.at)
@@ -81,8 +81,8 @@ func (s *state) deadline() int64 {
 	if s.firstAttempts != nil {
 		sooner(s.firstAttempts.storeAt)
 	}
-	if sh := s.shelf; sh != nil && sh.journal != nil {
-		sooner(sh.journal.dueAt)
+	if sh := s.shelf; sh != nil && sh.progress != nil {
+		sooner(sh.progress.dueAt)
 		if sh.archive != nil {
 			sooner(sh.archive.deadline())
 		}
@@ -95,7 +95,7 @@ func (s *state) deadline() int64 {
 
 // tick ends the grace, drops expired messages, and checks whether the queue itself has expired.
 func (s *state) tick(now int64, out *Effects) {
-	s.endGrace(now)
+	s.order.endGrace(now)
 	s.expire(now, out)
 	if s.set.Expires > 0 && len(s.consumers.all) == 0 && s.lastUsed+s.set.Expires.Milliseconds() <= now {
 		out.expired = true
@@ -103,9 +103,9 @@ func (s *state) tick(now int64, out *Effects) {
 	}
 }
 
-// willExpire adds a message that has become ready to the expiry timing wheel, if Settings.ExpireAnywhere is set. Entries
-// may become stale: an entry is ignored if its message is not ready when it is due, and a requeued message gets a new
-// one. When most entries are stale the timing wheel is rebuilt.
+// willExpire adds a message that has become ready to the expiry timing wheel, if Settings.ExpireAnywhere is set.
+// Entries may become stale: an entry is ignored if its message is not ready when it is due, and a requeued message gets
+// a new one. When most entries are stale the timing wheel is rebuilt.
 func (s *state) willExpire(now int64, it *item) {
 	if it.expires == 0 || !s.set.ExpireAnywhere ||
 		!s.roomForTimer("further messages expire only at the head of their queue") {

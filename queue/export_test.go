@@ -1,9 +1,15 @@
 package queue
 
+import (
+	"encoding/binary"
+
+	"github.com/warrenmq/warren/queue/internal/dedup"
+)
+
 // What the external tests need of the package's inside. They are external because they use package queuetest.
 
 const (
-	JournalEvery                 = journalEvery
+	ProgressEvery                = progressEvery
 	SelectorArgument             = selectorArgument
 	StrayBatchMin, StrayBatchMax = strayBatchMin, strayBatchMax
 	StrayFirst, StrayLast        = strayFirst, strayLast
@@ -21,7 +27,11 @@ func HostOf(q *Queue) Host { return Host{q} }
 
 // HearLegacyProducer gives q a sequence number of a producer without a user, as an earlier version has stored it.
 func HearLegacyProducer(q *Queue, name string, number uint64) {
-	q.do(inTurn, func(int64) { q.state.openDedup().hear(digestOf([]byte(name)), span{number, number}, true) })
+	q.do(inTurn, func(int64) {
+		const entrySeen = 4
+		record := binary.AppendUvarint(dedup.DigestOf([]byte(name)).Append([]byte{entrySeen}), number)
+		q.state.openDedup().Replay(0, append(record, 0))
+	})
 }
 
 // ExpiryTimes returns the number of entries in the expiry timing wheel.

@@ -23,7 +23,7 @@ const pingTimeout = time.Second
 func (q *Queue) Hold() {
 	q.do(atOnce, func(now int64) {
 		q.state.takeBackTries(now)
-		q.state.flushJournal(now)
+		q.state.shelf.submitProgress(now)
 	})
 	q.drainEngine(true)
 }
@@ -61,34 +61,8 @@ func (q *Queue) drainEngine(handOver bool) {
 func (q *Queue) Answer() {
 	q.drain(func(int64) func() {
 		q.answerPaused()
-		return q.pingPeers()
+		return q.state.peers.ping()
 	})
-}
-
-// pingPeers pings the peers that have got RPC messages since their last ping. It returns the function that waits for
-// their answers; nil if there are no such peers. The caller is the runner.
-func (q *Queue) pingPeers() (wait func()) {
-	var pongs []<-chan struct{}
-	for _, p := range q.state.peers {
-		p.flush()
-		if p.unpinged {
-			pongs = append(pongs, p.ping())
-		}
-	}
-	if len(pongs) == 0 {
-		return nil
-	}
-	return func() {
-		timeout := time.NewTimer(pingTimeout)
-		defer timeout.Stop()
-		for _, pong := range pongs {
-			select {
-			case <-pong:
-			case <-timeout.C:
-				return
-			}
-		}
-	}
 }
 
 // answerPaused hands over the confirms that would wait for the queue's next batch. The caller is the runner.

@@ -28,7 +28,10 @@ func (h Host) Queue() *Queue { return h.q }
 func (h Host) Config() *Config { return &h.q.cfg }
 
 // Account returns the Account of the queue's vhost. It may be nil.
-func (h Host) Account() *Account { return h.q.account() }
+func (h Host) Account() *Account { return accountOf(h.q.owner) }
+
+// ManagedLog returns the queue's log for an engine that lets the actor keep its uncommitted messages.
+func (h Host) ManagedLog() ManagedLog { return ManagedLog{h.q} }
 
 // Post makes the runner call f inside a batch, after the events submitted before. If the queue is closed by then, gone
 // is called instead, on any goroutine. gone may be nil.
@@ -38,17 +41,27 @@ func (h Host) Post(f func(now int64), gone func()) { h.q.post(inTurn, f, gone) }
 // Changes of the leader wait in the same line.
 func (h Host) PostFirst(f func(now int64)) { h.q.post(atOnce, f, nil) }
 
+// PostOutcome reports the outcome of the message seq, which a Forwarder has passed on in the given Term. The runner
+// calls failure, or Forwarder.Forwarded if failure is nil. It calls neither if this node has stepped down since.
+func (h Host) PostOutcome(term uint32, seq uint64, failure func(now int64)) {
+	ev := Event{kind: kindArrived, term: term, seq: seq}
+	if failure != nil {
+		ev.call = &call{f: failure}
+	}
+	h.q.Post(ev)
+}
+
 // ErrGone returns the error for a client whose queue is deleted.
-func (h Host) ErrGone() error { return h.q.errGone() }
+func (h Host) ErrGone() error { return h.q.cfg.errGone() }
 
 // ErrUnsupported returns the error for a client's operation that the queue's type does not have.
-func (h Host) ErrUnsupported(operation string) error { return h.q.errUnsupported(operation) }
+func (h Host) ErrUnsupported(operation string) error { return h.q.cfg.errUnsupported(operation) }
 
 // ErrArgument returns the error for an ill-formed argument of basic.consume. reason is an Erlang term.
-func (h Host) ErrArgument(name, reason string) error { return h.q.errArgument(name, reason) }
+func (h Host) ErrArgument(name, reason string) error { return h.q.cfg.errArgument(name, reason) }
 
 // CheckArguments returns an error for the client if args has an argument of basic.consume for another type of queue.
-func (h Host) CheckArguments(args amqp.Table) error { return h.q.checkArguments(args) }
+func (h Host) CheckArguments(args amqp.Table) error { return h.q.cfg.checkArguments(args) }
 
 // Group 2: the runner only, never blocking.
 
@@ -57,6 +70,16 @@ func (h Host) Settings() *Settings { return h.q.state.set }
 
 // Counters returns the queue's counters, for the engine to increment.
 func (h Host) Counters() *Counters { return h.q.state.count() }
+
+// Effects returns the effects of the present batch, for a function that was passed to Post.
+func (h Host) Effects() *Effects { return &h.q.work.out }
+
+// ApplyOutcomes applies the reports of the log and of PostOutcome that are in the inbox, where they would stay while
+// the queue is paused. It must be called between two batches: in Drain, in StepDown, or through PostFirst.
+func (h Host) ApplyOutcomes(now int64) { h.q.applyOutcomes(now, kindDurable) }
+
+// ReportLost tells the queue's owner that n messages could not be read back from the log, unless n is 0.
+func (h Host) ReportLost(n int) { h.q.lost(n) }
 
 // Term changes whenever this node begins to lead. Work on another goroutine is out of date if it began in an earlier
 // term, or if the queue has a Proxy by now.
@@ -113,6 +136,16 @@ func (h Host) Keep(m *amqp.Message) *amqp.Message { return h.q.state.adopt(m) }
 // Shrink frees the spare room of the arena. Call it when no result of Keep is in use.
 func (h Host) Shrink() { h.q.state.arena.Shrink() }
 
+// ChargeKept brings the vhost's charge for the arena up to date.
+func (h Host) ChargeKept() { h.q.state.chargeMessages() }
+
+// RoomForTimer reports whether the vhost has room for another timer in a timing wheel. If not, it logs the consequence.
+func (h Host) RoomForTimer(consequence string) bool { return h.q.state.roomForTimer(consequence) }
+
+// ChargeTimers charges the vhost for n more timers; n is negative for timers that are gone. The engine must release all
+// its timers in StepDown and in Drop.
+func (h Host) ChargeTimers(n int) { h.q.state.depot.memory.Timers.Add(int64(n) * timerOverhead) }
+
 // Throttle makes publishers wait until room is closed. A nil channel changes nothing.
 func (h Host) Throttle(room <-chan struct{}) { h.q.slowBy(room) }
 
@@ -156,7 +189,7 @@ func (h Host) DoAsLeader(f func(now int64)) error { return h.q.here(f) }
 func (h Host) Query(request rpc.Note, local func() (uint64, bool)) (value uint64, ok bool, err error) {
 	w := question{kind: rpc.Query, query: &request}
 	if h.q.ask(&w, func(int64) { w.value, w.got = local() }) == callGone {
-		return 0, false, h.q.errGone()
+		return 0, false, h.q.cfg.errGone()
 	}
 	return w.value, w.got, w.err
 }

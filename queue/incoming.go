@@ -74,7 +74,7 @@ func (in *incoming) len() int { return in.list.Len() }
 func (in *incoming) add(it item) {
 	in.list.PushBack(arriving{item: it})
 	in.bytes += int64(it.msg.Size)
-	in.held += int64(it.msg.Footprint()) + itemOverhead
+	in.held += int64(it.msg.Footprint()) + MessageOverhead
 }
 
 // answer sets the publisher of the last message.
@@ -90,7 +90,7 @@ func (in *incoming) take(upTo uint64) (c arriving, ok bool) {
 	}
 	c = in.list.PopFront()
 	in.bytes -= int64(c.msg.Size)
-	in.held -= int64(c.msg.Footprint()) + itemOverhead
+	in.held -= int64(c.msg.Footprint()) + MessageOverhead
 	if may := in.looks[c.seq]; may != nil {
 		close(may)
 		delete(in.looks, c.seq)
@@ -118,11 +118,11 @@ func (in *incoming) drop() {
 // slow returns a channel that publishers have to wait for; nil if there is room.
 func (in *incoming) slow() <-chan struct{} { return in.room.Check(in.held, incomingMax) }
 
-// entersLater reports whether the message at hand has to wait in incoming. Without mirrors that is so for a firm
-// message, and for those behind it. It is sent again until it is stored, so a copy that may still fail must not be
-// delivered.
+// entersLater reports whether the message at hand has to wait in incoming. Without mirrors that is so for a message
+// with commitFirst, and for those behind it. It is sent again until it is stored, so a copy that may still fail must
+// not be delivered.
 func (s *state) entersLater() bool {
-	return s.disk.committed || s.incoming.len() > 0 || s.firm
+	return s.disk.committed || s.incoming.len() > 0 || s.commitFirst
 }
 
 // receive appends a borrowed message to the log, and keeps it in incoming until it is committed.

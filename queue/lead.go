@@ -79,7 +79,7 @@ func (q *Queue) lead(now int64, st Storage) {
 	s.consumers.elect()
 	s.regroup()
 	if s.seq > 0 { // even if it is empty: a message that a client holds may have expired
-		s.suspend(now)
+		s.order.suspend(now)
 	}
 	for _, g := range px.peers {
 		g.admit(now)
@@ -126,12 +126,12 @@ func (q *Queue) stepDown(now int64) {
 	px.memory = servedHere
 	q.engine.StepDown(now, px, out)
 	out.flush(q) // dead letters still need the log
-	s.flushJournal(now)
+	s.shelf.submitProgress(now)
 	s.submit(now, out) // records in the log what was delivered
 	s.unanswered(px, out)
 	s.incoming.drop()
 	s.dropRetries()
-	s.dropStrays()
+	s.strays.drop()
 	s.firstAttempts = nil
 	peers := s.peers
 	s.leaveLog()
@@ -214,34 +214,17 @@ func (s *state) unanswered(px *Proxy, out *Effects) {
 	for _, l := range all {
 		px.sent.add(l.publish)
 	}
-	s.dedup.takeRepeats(math.MaxInt, func(ev *Event) {
+	s.dedup.takeDuplicates(math.MaxInt, func(ev *Event) {
 		if ev.msg != nil {
-			px.adopt(ev)
+			px.Adopt(ev.msg, (*Publication)(ev).Reply())
 		} else {
 			out.refuse(ev)
 		}
 	})
 }
 
-// adopt adds a publish that this node's queue has not answered to px.sent. Its message is borrowed.
-func (px *Proxy) adopt(ev *Event) {
-	if _, peer := ev.from.(*memory); !peer { // a peer's node repeats it itself
-		ev.msg.Retain(1)
-		px.sent.add(publish{msg: ev.msg, from: ev.from, seq: ev.seq, memory: servedHere, role: ev.role})
-	}
-}
-
 // endsWithLeader reports whether c has asked to be cancelled when another node begins to serve the queue.
 func (c *Consumer) endsWithLeader() bool {
 	v, _ := c.Args.Lookup("x-cancel-on-ha-failover")
 	return v == true
-}
-
-// dismiss forgets a peer.
-func (s *state) dismiss(g *Peer) {
-	s.peers = slices.DeleteFunc(s.peers, func(o *Peer) bool { return o == g })
-}
-
-func (px *Proxy) dismiss(g *Peer) {
-	px.peers = slices.DeleteFunc(px.peers, func(o *Peer) bool { return o == g })
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/dedup"
 	"github.com/warrenmq/warren/queue/internal/timewheel"
 )
 
@@ -18,12 +19,12 @@ type live struct {
 	retries  *retries         // nil if no message waits for a retry
 	strays   *strays          // nil if no dead letter has to be sent again
 	order    *order           // nil without order by key
-	dedup    *dedup           // nil if the queue knows no ids
+	dedup    *deduplicator    // nil if the queue knows no ids
 	disk     disk
 	incoming incoming      // messages that wait to be committed
 	rec      store.Message // scratch: the record being passed to the log
 	from     *store.Origin // record on disk that the current message replaces, if it came from another queue
-	id       identity      // of the current message
+	ids      dedup.IDs     // of the current message
 
 	firstAttempts *firstAttempts // nil if there are none
 
@@ -36,7 +37,10 @@ type live struct {
 	redone  bool // another node may have delivered the current message
 	stays   bool // the source of the current message keeps it if it is refused
 	mayWait bool // see Event.MayWait
-	firm    bool // the ledger has the current message's ids: it is stored whatever its mode, and waits for that
+
+	// The current message is stored whatever its delivery mode, and is delivered only when it is committed. That is so
+	// if its ids go into the changelog.
+	commitFirst bool
 
 	one [1]level // the ready messages of a queue without priorities
 }

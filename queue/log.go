@@ -63,14 +63,15 @@ var _ TenantLog = (*store.Queue)(nil)
 const (
 	flagLegacyAnnotations = 1 // like flagAnnotations, in the form that earlier versions wrote
 	flagOut               = 2 // it was delivered on arrival, or another node may have delivered it
-	flagFirm              = 4 // see live.firm
+	flagCommitFirst       = 4 // see live.commitFirst
 	flagAnnotations       = 8 // the message's annotations follow its address
 )
 
-// IsFirm reports whether the next node that serves the queue may confirm a record that it finds in the log.
-func IsFirm(m *store.Message) bool { return m.Flags&flagFirm != 0 }
+// CommitsFirst reports whether a record's message is committed before its delivery. The next leader may confirm such a
+// record if it finds the record in the log.
+func CommitsFirst(m *store.Message) bool { return m.Flags&flagCommitFirst != 0 }
 
-// MayListMessages reports whether a record is of a ledger or a journal. Such a record may refer to the messages of its
+// MayListMessages reports whether a record belongs to a changelog. Such a record may refer to the messages of its
 // log by their numbers. A queue that lacks the record may repeat messages, and loses none.
 func MayListMessages(m *store.Message) bool { return m.Kind != store.KindMessage }
 

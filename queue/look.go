@@ -77,11 +77,28 @@ type Stats struct {
 	Keys                      int              // with order by key: keys that are in use
 	HeldBack                  int              // part of Ready: messages that were found to wait for their keys
 	IDs, Producers            int              // that the queue knows for deduplication
-	Transactions              TransactionStats // only of the queue with the task Transact
+	Transactions              TransactionStats // only of a queue of transactions
 	Kept                      int              // acknowledged messages, see Settings.KeepAcked
 	KeptBytes                 int64
 	Subscription              SubscriptionStats // only of a subscription
 	Stream                    Extent            // of a stream, whose messages all count as Ready
+
+	// The records of the changelog of ids, which are in the log but are no messages. They are not sent to other nodes.
+	ChangelogRecords int   `json:"-"`
+	ChangelogBytes   int64 `json:"-"`
+}
+
+// TransactionStats are the statistics of a queue of transactions, on the node that leads it.
+type TransactionStats struct {
+	Undecided         int
+	UndecidedMessages int
+	Oldest            int64 // when the oldest undecided one began, Unix milliseconds; 0: there is none
+	Releasing         int   // messages of decided ones that are not in all their queues yet
+	Remembered        int   // decisions
+	Charged           int64 // bytes of memory that count against system.TransactionLimits
+
+	Committed, RolledBack, GivenUp, Checks uint64 // since this node's start
+	Refused                                uint64 // messages for which there was no memory, since this node's start
 }
 
 // A glance is a snapshot of the state that Stats is computed from. The runner takes one before each batch, for other
@@ -91,11 +108,11 @@ type glance struct {
 	active, first *Consumer
 	openSince     int64
 	shelf         *shelf
-	ledger        share // records in the log that are not messages
-	hides         bool  // see shelf.hidden
+	hides         bool // see shelf.hidden
 }
 
-func (s *state) glance(g *glance) {
+// countMessages sets the numbers of ready and unacknowledged messages.
+func (g *glance) countMessages(s *state) {
 	g.Ready, g.ReadyBytes = s.total(), s.totalBytes()
 	g.InMemory, g.InMemoryBytes = s.ready.n, s.ready.bytes
 	g.Waiting, g.WaitingBytes = 0, 0
@@ -116,6 +133,11 @@ func (s *state) glance(g *glance) {
 			g.PersistentBytes += r.persistent.bytes
 		}
 	}
+}
+
+// take overwrites g with a snapshot of s.
+func (g *glance) take(s *state) {
+	g.countMessages(s)
 	g.Consumers = len(s.consumers.all)
 	g.active, g.first = nil, nil
 	g.Local, g.Hungry = false, false
@@ -133,10 +155,10 @@ func (s *state) glance(g *glance) {
 	if o := s.order; o != nil {
 		g.Keys, g.HeldBack = len(o.keys), min(o.waiting, g.Ready)
 	}
-	g.IDs, g.Producers, g.ledger = 0, 0, share{}
+	g.IDs, g.Producers, g.ChangelogRecords, g.ChangelogBytes = 0, 0, 0, 0
 	if d := s.dedup; d != nil {
-		g.IDs, g.Producers = d.ids(), len(d.producers)
-		g.ledger = share{len(d.ledger.records), d.ledger.bytes}
+		g.IDs, g.Producers = d.Len(), d.Producers()
+		g.ChangelogRecords, g.ChangelogBytes = len(d.Changelog.Records()), d.Changelog.Bytes()
 	}
 	g.Kept, g.KeptBytes = 0, 0
 	if sh := s.shelf; sh != nil && sh.archive != nil {
@@ -191,7 +213,7 @@ func (q *Queue) Collect() Stats { return q.look(true) }
 // glance takes a snapshot of the queue, whether or not this node serves it. The caller is the runner, or there is none
 // and q.mu is held.
 func (q *Queue) glance(g *glance) {
-	q.state.glance(g)
+	g.take(&q.state)
 	g.Away, g.Stream, g.Transactions = q.proxy != nil, Extent{}, TransactionStats{}
 	g.Subscription = SubscriptionStats{}
 	q.engine.Stats(&g.Stats)
@@ -238,7 +260,7 @@ func (q *Queue) Persistent() (n int, bytes int64) {
 		return g.Persistent, g.PersistentBytes
 	}
 	n, bytes = g.shelf.log.Count(0, math.MaxUint64)
-	return max(n-g.ledger.n, 0), max(bytes-g.ledger.bytes, 0)
+	return max(n-g.ChangelogRecords, 0), max(bytes-g.ChangelogBytes, 0)
 }
 
 // Serves reports whether c gets messages: in a queue with a single active consumer only that one does.
@@ -310,7 +332,7 @@ func (s *state) arrived(seq uint64, now int64) {
 		return
 	}
 	if len(a) == arrivalsMax {
-		if i := arrivalOf(a, s.head()); i > 0 {
+		if i := arrivalOf(a, s.ready.head()); i > 0 {
 			a = a[:copy(a, a[i:])]
 		} else {
 			a = thin(a, now)
@@ -337,17 +359,17 @@ func arrivalOf(a []arrival, seq uint64) int {
 }
 
 // head returns the number of the oldest ready message. There must be one.
-func (s *state) head() uint64 {
+func (r *ready) head() uint64 {
 	first := ^uint64(0)
-	for l := s.ready.top(); l >= 0; l = s.ready.below(l) {
-		first = min(first, s.headOf(l))
+	for l := r.top(); l >= 0; l = r.below(l) {
+		first = min(first, r.headOf(l))
 	}
 	return first
 }
 
 // headOf returns a number below which a level has no ready message.
-func (s *state) headOf(level int) uint64 {
-	l := &s.ready.levels[level]
+func (r *ready) headOf(level int) uint64 {
+	l := &r.levels[level]
 	if p := l.peek(); p != nil {
 		return p.seq
 	}
@@ -363,5 +385,5 @@ func (s *state) oldest() int64 {
 		return 0
 	}
 	a := s.history.arrivals
-	return a[arrivalOf(a, s.head())].at
+	return a[arrivalOf(a, s.ready.head())].at
 }

@@ -9,13 +9,13 @@ import (
 )
 
 // errGone returns the error for calls to a deleted queue.
-func (q *Queue) errGone() error {
-	return amqp.Errorf(amqp.NotFound, "no %s", &q.cfg)
+func (c *Config) errGone() error {
+	return amqp.Errorf(amqp.NotFound, "no %s", c)
 }
 
 // errUnsupported returns the error for an operation that makes no sense for the queue's type.
-func (q *Queue) errUnsupported(operation string) error {
-	return amqp.Errorf(amqp.NotImplemented, "%s not supported by %s queues %s", operation, q.cfg.Type, &q.cfg)
+func (c *Config) errUnsupported(operation string) error {
+	return amqp.Errorf(amqp.NotImplemented, "%s not supported by %s queues %s", operation, c.Type, c)
 }
 
 // Stats waits for the events submitted before, and returns the queue's statistics. ok is false if it is deleted.
@@ -53,7 +53,7 @@ func (q *Queue) Touch() (st Stats, ok bool, err error) {
 // deliveries. The error is for the client.
 func (q *Queue) Consume(c *Consumer, started func()) error {
 	var err error
-	c.selector, err = q.parseSelector(c.Args)
+	c.selector, err = q.cfg.parseSelector(c.Args)
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func (q *Queue) Consume(c *Consumer, started func()) error {
 	if local := q.localConsumers(); local != nil {
 		return local.Consume(c, started)
 	}
-	if err := q.checkArguments(c.Args); err != nil {
+	if err := q.cfg.checkArguments(c.Args); err != nil {
 		return err
 	}
 	w := question{kind: rpc.Consume, consumer: c, started: started}
@@ -71,7 +71,7 @@ func (q *Queue) Consume(c *Consumer, started func()) error {
 			started()
 		}
 	}) == callGone {
-		return q.errGone()
+		return q.cfg.errGone()
 	}
 	return w.err
 }
@@ -128,7 +128,7 @@ func (q *Queue) Recover(sess Session) {
 // once. Get may wait for the disk or for other nodes.
 func (q *Queue) Get(sess Session, noAck bool) (got bool, err error) {
 	if q.localConsumers() != nil {
-		return false, q.errUnsupported("basic.get")
+		return false, q.cfg.errUnsupported("basic.get")
 	}
 	for {
 		var later <-chan struct{}
@@ -140,7 +140,7 @@ func (q *Queue) Get(sess Session, noAck bool) (got bool, err error) {
 			}
 		}
 		if q.ask(&w, get) == callGone {
-			return false, q.errGone()
+			return false, q.cfg.errGone()
 		}
 		if later == nil {
 			return w.got, w.err
@@ -152,14 +152,14 @@ func (q *Queue) Get(sess Session, noAck bool) (got bool, err error) {
 // Purge drops the messages that no consumer has, and returns their number. It waits until no crash can bring them back.
 func (q *Queue) Purge() (n int, err error) {
 	if q.localConsumers() != nil {
-		return 0, q.errUnsupported("queue.purge")
+		return 0, q.cfg.errUnsupported("queue.purge")
 	}
 	for {
 		safe := make(chan error, 1)
 		w := question{kind: rpc.Purge}
 		switch q.ask(&w, func(int64) { n = max(n, q.engine.Purge(func(err error) { safe <- err })) }) {
 		case callGone:
-			return 0, q.errGone()
+			return 0, q.cfg.errGone()
 		case callAnswered:
 			return max(n, w.amount), w.err
 		}
@@ -222,7 +222,7 @@ func (q *Queue) set(now int64, set Settings) {
 	case s.archives():
 		s.openArchive(now)
 	case sh.archive != nil && !s.halted:
-		s.tendArchive(now) // it must not continue after messages that are not in the log
+		sh.archive.tend(now) // it must not continue after messages that are not in the log
 	}
 	if c := s.ready.levels[0].cold; c != nil && q.subscription() != nil {
 		c.expires = c.expires || set.TTL >= 0
@@ -241,7 +241,7 @@ func (q *Queue) Resume() { q.Submit([]Event{Resumed(nil, 0)}) }
 func (q *Queue) Delete(ifUnused, ifEmpty bool) (n int, err error) {
 	w := question{kind: rpc.Delete, flags: rpc.IfUnused.If(ifUnused) | rpc.IfEmpty.If(ifEmpty)}
 	if q.ask(&w, func(int64) { w.amount, w.err = q.destroy(ifUnused, ifEmpty) }) == callGone {
-		return 0, q.errGone()
+		return 0, q.cfg.errGone()
 	}
 	return w.amount, w.err
 }
@@ -251,7 +251,7 @@ func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 	s, out := &q.state, &q.work.out
 	used := len(s.consumers.all) > 0
 	// All these are or will be confirmed.
-	empty := s.total()+s.waiting()+s.incoming.len() == 0 && s.strays == nil && s.firstAttempts == nil
+	empty := s.total()+s.retries.len()+s.incoming.len() == 0 && s.strays == nil && s.firstAttempts == nil
 	if local := q.localConsumers(); local != nil {
 		used, empty = local.Usage()
 	}
@@ -261,7 +261,7 @@ func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 	case ifEmpty && !empty:
 		return 0, amqp.Errorf(amqp.PreconditionFailed, "%s not empty", &q.cfg)
 	}
-	n = s.total() + s.waiting()
+	n = s.total() + s.retries.len()
 	out.flush(q) // dead letters still need the log
 	s.gone(out)
 	out.deserted, s.peers = s.peers, nil
@@ -291,7 +291,7 @@ func (q *Queue) shutdownTurn() turn {
 func (q *Queue) Halt() {
 	q.do(q.shutdownTurn(), func(now int64) {
 		q.state.takeBackTries(now)
-		q.state.flushJournal(now)
+		q.state.shelf.submitProgress(now)
 		q.state.halted = true
 	})
 	q.do(q.shutdownTurn(), func(int64) {}) // waits until the effects of earlier events are flushed
@@ -306,12 +306,12 @@ func (q *Queue) Stop() {
 		q.state.incoming.drop()
 		q.state.incoming.open()
 		if sh := q.state.shelf; sh != nil {
-			sh.journal.end(q.errGone())
+			sh.progress.end(q.cfg.errGone())
 		}
 		if sub := q.subscription(); sub != nil {
 			sub.detach()
 		}
-		q.state.dedup.takeRepeats(math.MaxInt, func(*Event) {})
+		q.state.dedup.takeDuplicates(math.MaxInt, func(*Event) {})
 		if q.proxy != nil {
 			q.proxy.release()
 		}

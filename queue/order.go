@@ -14,6 +14,8 @@ import (
 // this is stored: after a restart the order follows from the messages that are left.
 type order struct {
 	Grouping
+	s *state
+
 	keys    map[keyID]*key
 	keyless key      // the messages without a key, which never occupy it
 	cursors []uint64 // by level: lowest number that is not in a backlog yet
@@ -45,7 +47,7 @@ func (s *state) newOrder() *order {
 	if s.set.Group.InFlight == 0 {
 		return nil
 	}
-	return &order{Grouping: s.set.Group, cursors: make([]uint64, len(s.ready.levels))}
+	return &order{Grouping: s.set.Group, s: s, cursors: make([]uint64, len(s.ready.levels))}
 }
 
 // regroup starts order by key anew, after a change of the settings or of the serving node. All unsettled deliveries
@@ -183,9 +185,8 @@ func (s *state) holdKey(d *delivery, id keyID, owner *Consumer) {
 }
 
 // letGo undoes hold. If the message has come back, its key waits until the others are settled too, and then begins
-// with the oldest one.
-func (s *state) letGo(id keyID, back bool) {
-	o := s.order
+// with the oldest one. o may be nil.
+func (o *order) letGo(id keyID, back bool) {
 	if o == nil || id == 0 {
 		return
 	}
@@ -198,7 +199,7 @@ func (s *state) letGo(id keyID, back bool) {
 		k.owner = nil
 	}
 	o.schedule(k)
-	s.dirty = true
+	o.s.dirty = true
 }
 
 // admits sets *id to the ID of a new message's key, and reports whether the message may go to any consumer if no other
@@ -209,14 +210,13 @@ func (o *order) admits(m *amqp.Message, id *keyID) bool {
 }
 
 // lineUp puts a ready message into the backlog of its key, and returns the length of that backlog.
-func (s *state) lineUp(it *item) int {
-	o := s.order
+func (o *order) lineUp(it *item) int {
 	k := o.key(o.idOf(it.msg))
 	l := k.backlog(it.level)
 	l.Add(it.seq)
 	o.waiting++
 	if l.Len()%1024 == 0 { // limits and expiry drop messages from the head of the queue while their key is held
-		for head := min(s.headOf(int(it.level)), it.seq); l.Peek() < head; o.waiting-- {
+		for head := min(o.s.ready.headOf(int(it.level)), it.seq); l.Peek() < head; o.waiting-- {
 			l.Pop()
 		}
 	}
@@ -277,10 +277,11 @@ func (o *order) forgetBacklogs() {
 }
 
 // pumpByKey is pump for a queue with order by key.
-func (s *state) pumpByKey(now int64, out *Effects) {
+func (o *order) pumpByKey(now int64, out *Effects) {
+	s := o.s
 	var it item
 	for s.consumers.open(false) {
-		k, _ := s.choose(now, true, &it, out)
+		k, _ := o.choose(now, true, &it, out)
 		if k == nil {
 			return
 		}
@@ -290,7 +291,7 @@ func (s *state) pumpByKey(now int64, out *Effects) {
 			c = s.consumerFor(&it, out)
 		case !s.selects(c.selection, &it): // another consumer may get it when the earlier ones are settled
 			k.owner = nil
-			s.order.schedule(k)
+			o.schedule(k)
 			continue
 		default:
 			s.consumers.leave(c)
@@ -299,43 +300,43 @@ func (s *state) pumpByKey(now int64, out *Effects) {
 			}
 		}
 		if c == nil {
-			if s.consumers.open(false) && s.passOver(k, &it) {
+			if s.consumers.open(false) && o.passOver(k, &it) {
 				continue
 			}
 			return
 		}
-		s.takeFirst(k, &it)
+		o.takeFirst(k, &it)
 		if d := s.send(c, &it, true, out); d != nil {
 			d.key = k.id
-			s.order.occupy(k, c)
+			o.occupy(k, c)
 		} else {
-			s.order.schedule(k)
+			o.schedule(k)
 		}
 	}
 }
 
 // takeFirst removes the message that choose has found. The caller must schedule k.
-func (s *state) takeFirst(k *key, it *item) {
-	s.extract(it)
+func (o *order) takeFirst(k *key, it *item) {
+	o.s.extract(it)
 	k.pop()
-	s.order.waiting--
+	o.waiting--
 }
 
 // choose finds the message to deliver next, and returns its key. That is free, unless owned is true: then it may have
 // an owner with room. If there is no such message k is nil, and waits reports whether one may turn up by itself, after
 // a read, a claim or the grace.
-func (s *state) choose(now int64, owned bool, it *item, out *Effects) (k *key, waits bool) {
-	o := s.order
+func (o *order) choose(now int64, owned bool, it *item, out *Effects) (k *key, waits bool) {
+	s := o.s
 	for o.until == 0 && !s.pausesSubscription() {
 		k = o.best(owned)
 		above := -1
 		if k != nil {
 			above = int(k.first.Level)
 		}
-		if k == nil && !s.mayLookFurther() {
+		if k == nil && !o.mayLookFurther() {
 			return nil, false
 		}
-		switch s.advance(above) {
+		switch o.advance(above) {
 		case present:
 			continue
 		case unread:
@@ -345,7 +346,7 @@ func (s *state) choose(now int64, owned bool, it *item, out *Effects) (k *key, w
 			o.lacking = true
 			return nil, false
 		}
-		switch found := s.locate(k.first, it); {
+		switch found := s.ready.locate(k.first, it); {
 		case found == unread:
 			o.wanted = k.first
 			return nil, true
@@ -353,7 +354,7 @@ func (s *state) choose(now int64, owned bool, it *item, out *Effects) (k *key, w
 			k.pop()
 			o.waiting--
 		case s.spoilt(now, it) != "":
-			s.takeFirst(k, it)
+			o.takeFirst(k, it)
 			s.drop(*it, s.spoilt(now, it), out)
 		case s.mayDeliver(it):
 			return k, false
@@ -385,13 +386,13 @@ func (o *order) best(owned bool) (k *key) {
 }
 
 // advance moves a cursor past one message, in the highest level that has one and is above the given one.
-func (s *state) advance(above int) presence {
-	o := s.order
+func (o *order) advance(above int) presence {
+	s := o.s
 	for l := s.ready.top(); l > above; l = s.ready.below(l) {
 		level := &s.ready.levels[l]
 		if it := level.seek(o.cursors[l]); it != nil {
 			o.cursors[l] = it.seq + 1
-			s.lineUp(it)
+			o.lineUp(it)
 			return present
 		}
 		if c := level.cold; c != nil && c.last >= o.cursors[l] {
@@ -403,8 +404,8 @@ func (s *state) advance(above int) presence {
 }
 
 // readWanted starts reading the message that choose has missed, together with others that will be needed soon.
-func (s *state) readWanted(q *Queue) {
-	o := s.order
+func (o *order) readWanted(q *Queue) {
+	s := o.s
 	p := o.wanted
 	if p.Seq == 0 {
 		return
@@ -446,14 +447,13 @@ func (o *order) nextOf(p Place, c *cold) []uint64 {
 	return seqs
 }
 
-// scanned moves a level's cursor past the messages that were read from its cold part, up to next.
-func (s *state) scanned(level uint8, c *cold, r *read, list []store.Message, next uint64, q *Queue) {
-	o := s.order
-	if o == nil || r.from != max(c.first, o.cursors[level]) || s.ready.levels[level].seek(o.cursors[level]) != nil {
+// scanned moves a level's cursor past the messages that were read from its cold part, up to next. o may be nil.
+func (o *order) scanned(level uint8, c *cold, r *read, list []store.Message, next uint64, q *Queue) {
+	if o == nil || r.from != max(c.first, o.cursors[level]) || o.s.ready.levels[level].seek(o.cursors[level]) != nil {
 		release(list) // the cursor has been reset
 		return
 	}
-	s.picked(c, r, list, q, func(it *item) bool { return s.lineUp(it) <= keyReadAhead })
+	o.s.picked(c, r, list, q, func(it *item) bool { return o.lineUp(it) <= keyReadAhead })
 	o.cursors[level] = next
 }
 

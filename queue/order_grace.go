@@ -15,16 +15,15 @@ type absence struct {
 	renewed bool
 }
 
-// suspend begins the grace for all keys, if the queue has order by key.
-func (s *state) suspend(now int64) {
-	if s.order != nil {
-		s.order.until = now + grace
+// suspend begins the grace for all keys, if the queue has order by key. o may be nil.
+func (o *order) suspend(now int64) {
+	if o != nil {
+		o.until = now + grace
 	}
 }
 
-// reserveKeys begins an absence of g, before its deliveries are requeued and its holds released.
-func (s *state) reserveKeys(now int64, g *Peer) {
-	o := s.order
+// reserveKeys begins an absence of g, before its deliveries are requeued and its holds released. o may be nil.
+func (o *order) reserveKeys(now int64, g *Peer) {
 	if o == nil {
 		return
 	}
@@ -32,9 +31,9 @@ func (s *state) reserveKeys(now int64, g *Peer) {
 	for id := range g.holds {
 		keys = append(keys, id)
 	}
-	if m := s.members[g]; m != nil {
-		for _, h := range s.unacked.handles(m) {
-			if id := s.unacked.at(h).key; id != 0 {
+	if m := o.s.members[g]; m != nil {
+		for _, h := range o.s.unacked.handles(m) {
+			if id := o.s.unacked.at(h).key; id != 0 {
 				keys = append(keys, id)
 			}
 		}
@@ -49,9 +48,8 @@ func (s *state) reserveKeys(now int64, g *Peer) {
 
 // awaitKeys starts the grace anew for a peer that has just been admitted, because its node could not report its keys
 // any earlier. Each wait is renewed only once for a peer, or a link that keeps breaking would stop deliveries for
-// good. first is true if g is new to this term.
-func (s *state) awaitKeys(now int64, g *Peer, first bool) {
-	o := s.order
+// good. first is true if g is new to this term. o may be nil.
+func (o *order) awaitKeys(now int64, g *Peer, first bool) {
 	if o == nil {
 		return
 	}
@@ -65,22 +63,21 @@ func (s *state) awaitKeys(now int64, g *Peer, first bool) {
 	}
 }
 
-// endGrace ends the waits whose time is up.
-func (s *state) endGrace(now int64) {
-	o := s.order
+// endGrace ends the waits whose time is up. o may be nil.
+func (o *order) endGrace(now int64) {
 	if o == nil {
 		return
 	}
 	if o.until != 0 && o.until <= now {
 		o.until = 0
-		s.wake()
+		o.s.wake()
 	}
 	o.absences = slices.DeleteFunc(o.absences, func(a absence) bool {
 		if a.until > now {
 			return false
 		}
 		for _, id := range a.keys {
-			s.letGo(id, false)
+			o.letGo(id, false)
 		}
 		return true
 	})

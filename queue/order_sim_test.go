@@ -516,7 +516,7 @@ func (s *keySim) audit() {
 			}
 			delayed, waiting = delayed+k.delayed, waiting+k.waiting()
 		}
-		if delayed != len(o.retrying) || delayed > st.waiting() || waiting != o.waiting {
+		if delayed != len(o.retrying) || delayed > st.retries.len() || waiting != o.waiting {
 			s.t.Errorf("leaked: keys have %d retries and %d in backlogs: %+v", delayed, waiting, *o)
 		}
 		for i, c := range o.owners {

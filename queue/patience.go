@@ -48,7 +48,7 @@ func (q *Queue) giveUp(now int64) {
 	q.mu.Lock()
 	waits := q.work.inbox
 	q.work.inbox, q.hopeless = nil, true
-	q.emptied()
+	q.work.emptied()
 	q.mu.Unlock()
 	var rest []Event
 	for i := range waits {

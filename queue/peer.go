@@ -154,20 +154,20 @@ func (p *Peer) admit(now int64) {
 		p.memory = &memory{peer: p, producerID: p.producerID, term: s.term, number: rand.Uint64() | 2}
 	}
 	s.peers = append(s.peers, p)
-	s.awaitKeys(now, p, first)
+	s.order.awaitKeys(now, p, first)
 	p.Send(rpc.Note{Kind: rpc.Opened, Number: p.memory.number})
 }
 
 // leave ends the conversation.
 func (p *Peer) leave(now int64) {
 	q := p.q
-	q.state.dismiss(p)
+	q.state.peers.remove(p)
 	if q.proxy != nil {
-		q.proxy.dismiss(p)
+		q.proxy.peers.remove(p)
 	}
 	if p.open {
 		p.used = len(p.consumers) > 0
-		q.state.reserveKeys(now, p)
+		q.state.order.reserveKeys(now, p)
 		q.state.leave(now, p, &q.work.out)
 	}
 	for key := range p.holds {
@@ -268,18 +268,8 @@ func (p *Peer) obey(now int64, n *rpc.Note) {
 		if engine := p.q.clustered(); engine != nil {
 			engine.FromPeer(p, n)
 		}
-	case rpc.Ack:
-		s.settle(now, handleOf(n.Number), acked, out)
-	case rpc.Reject:
-		s.settle(now, handleOf(n.Number), rejected, out)
-	case rpc.Fail:
-		s.settle(now, handleOf(n.Number), failed, out)
-	case rpc.Return:
-		v := returned
-		if n.Has(rpc.Released) {
-			v = released
-		}
-		s.settle(now, handleOf(n.Number), v, out)
+	case rpc.Ack, rpc.Reject, rpc.Fail, rpc.Return:
+		s.settle(now, handleOf(n.Number), verdictOf(n), out)
 	case rpc.Bounce:
 		p.bounced(now, handleOf(n.Number))
 	case rpc.Consume:
@@ -316,6 +306,21 @@ func (p *Peer) obey(now int64, n *rpc.Note) {
 	}
 }
 
+// verdictOf returns the verdict of an rpc.Ack, Reject, Fail or Return.
+func verdictOf(n *rpc.Note) Verdict {
+	switch {
+	case n.Kind == rpc.Ack:
+		return acked
+	case n.Kind == rpc.Reject:
+		return rejected
+	case n.Kind == rpc.Fail:
+		return failed
+	case n.Has(rpc.Released):
+		return released
+	}
+	return returned
+}
+
 // release undoes one rpc.Hold of a key, and reports whether there was one.
 func (p *Peer) release(key keyID) bool {
 	if p.holds[key] == 0 {
@@ -325,7 +330,7 @@ func (p *Peer) release(key keyID) bool {
 	if p.holds[key] == 0 {
 		delete(p.holds, key)
 	}
-	p.q.state.letGo(key, false)
+	p.q.state.order.letGo(key, false)
 	return true
 }
 
@@ -424,7 +429,7 @@ func (p *Peer) consume(n *rpc.Note) {
 		Priority: more.Priority, queue: p.q, far: &far{number: n.Consumer, allowed: more.Credit}, unacked: more.Held,
 	}
 	c.blocked = c.Prefetch > 0 && c.unacked >= c.Prefetch
-	sel, err := p.q.parseSelector(amqp.Table{{Name: selectorArgument, Value: string(more.Selector)}})
+	sel, err := p.q.cfg.parseSelector(amqp.Table{{Name: selectorArgument, Value: string(more.Selector)}})
 	c.selector = sel
 	if err == nil {
 		err = p.q.state.consume(c)
@@ -451,7 +456,7 @@ func (p *Peer) bounced(now int64, h Handle) {
 		return
 	}
 	s.restore(now, d.item)
-	s.letGo(d.key, true)
+	s.order.letGo(d.key, true)
 	if c := d.consumer; c != nil {
 		if f := c.far; !f.paused {
 			f.careful, f.paused, f.next = true, true, 0

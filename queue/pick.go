@@ -27,9 +27,9 @@ type picks struct {
 
 func (it *item) weight() int64 {
 	if it.msg == nil {
-		return itemOverhead
+		return MessageOverhead
 	}
-	return int64(it.msg.Footprint()) + itemOverhead
+	return int64(it.msg.Footprint()) + MessageOverhead
 }
 
 // put adds an item, and takes over its reference.
@@ -65,8 +65,8 @@ func (p *picks) clear() {
 }
 
 // locate looks for the ready message at a place. If it is present, *it is a copy of its item, without a reference.
-func (s *state) locate(p Place, it *item) presence {
-	l := &s.ready.levels[p.Level]
+func (r *ready) locate(p Place, it *item) presence {
+	l := &r.levels[p.Level]
 	c := l.cold
 	if !c.holds(p.Seq) {
 		found, _ := l.find(p.Seq)

@@ -122,7 +122,7 @@ func TestPicks(t *testing.T) {
 	}
 	p.put(item{seq: 4})
 	it := p.take(1)
-	if want := 2*it.weight() + itemOverhead; p.bytes != want || p.take(1).msg != nil {
+	if want := 2*it.weight() + MessageOverhead; p.bytes != want || p.take(1).msg != nil {
 		t.Errorf("%d bytes, want %d", p.bytes, want)
 	}
 	p.clear()
@@ -159,7 +159,7 @@ func TestPicked(t *testing.T) {
 			}
 			s.picked(part, &read{seqs: []uint64{1, 2, 3, 4}}, list, q, func(*item) bool { return true })
 			for i, want := range c.want {
-				if got := s.locate(Place{Seq: uint64(i + 1)}, new(item)); got != want {
+				if got := s.ready.locate(Place{Seq: uint64(i + 1)}, new(item)); got != want {
 					t.Errorf("%s: presence of message %d is %d, want %d", name, i+1, got, want)
 				}
 			}

@@ -7,8 +7,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// FuzzJournal replays arbitrary records, and drafts the next one.
-func FuzzJournal(f *testing.F) {
+// FuzzProgress replays arbitrary records, and drafts the next one.
+func FuzzProgress(f *testing.F) {
 	f.Add([]byte{3, 1, 2, 4, 0, 9, 1, 5, 2})
 	f.Add([]byte{1, 7, 8, 3, 1, 0, 0, 5, 4, 100})
 	f.Fuzz(func(t *testing.T, record []byte) {

@@ -47,7 +47,7 @@ type Proxy struct {
 	named      uint32               // highest consumer number
 	active     uint32               // the single active consumer if it is on this node, else 0
 
-	peers []*Peer // peers of nodes that assume that this node serves the queue
+	peers peerList // peers of nodes that assume that this node serves the queue
 
 	open   bool // the other node has answered rpc.Open
 	down   bool // patience has run out: new requests fail at once
@@ -267,22 +267,7 @@ func (px *Proxy) receive(now int64, notes []rpc.Note, out *Effects) {
 			px.q.owner.Deleted(px.q)
 			return
 		case rpc.Outcome:
-			px.flushNotes() // unsent notes may refer to the messages
-			from, to := n.Outcome()
-			for k := max(from, px.sent.first+1); k <= min(to, px.sent.last()); k++ {
-				if p := px.sent.at(k); n.Consumer != 0 && p.msg != nil {
-					ev, why := &Event{from: p.from, seq: p.seq}, Refusal(n.Consumer)
-					if why == Full || why == Unroutable {
-						out.refuseLetter(ev, why)
-					} else {
-						out.refuseFor(ev, why)
-					}
-					p.from = nil
-				}
-				px.resolve(k, n.Has(rpc.Accepted), out)
-			}
-			px.sent.trim()
-			px.drain()
+			px.applyOutcome(n, out)
 		case rpc.Deliver:
 			px.deliver(n, out)
 		case rpc.Got, rpc.Answer:

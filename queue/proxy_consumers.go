@@ -329,7 +329,7 @@ func (px *Proxy) answered(now int64, n *rpc.Note) {
 		}
 		px.q.work.out.flusher.hold(w.session)
 		w.session.Got(d, noAck, ready)
-		px.q.reportCheck(w.session, d.Message)
+		reportCheck(px.q, w.session, d.Message)
 		w.got = true
 	case w.kind == rpc.Query:
 		w.value, w.got = n.Amount, n.Has(rpc.Accepted)

@@ -88,6 +88,26 @@ func (px *Proxy) put(number uint64, p *publish) {
 	px.Send(n)
 }
 
+// applyOutcome answers the publishes that an rpc.Outcome covers.
+func (px *Proxy) applyOutcome(n *rpc.Note, out *Effects) {
+	px.flushNotes() // unsent notes may refer to the messages
+	from, to := n.Outcome()
+	for k := max(from, px.sent.first+1); k <= min(to, px.sent.last()); k++ {
+		if p := px.sent.at(k); n.Consumer != 0 && p.msg != nil {
+			ev, why := &Event{from: p.from, seq: p.seq}, Refusal(n.Consumer)
+			if why == Full || why == Unroutable {
+				out.refuseLetter(ev, why)
+			} else {
+				out.refuseFor(ev, why)
+			}
+			p.from = nil
+		}
+		px.resolve(k, n.Has(rpc.Accepted), out)
+	}
+	px.sent.trim()
+	px.drain()
+}
+
 // resolve ends a publish, unless it is answered already. The publisher is notified unless out is nil.
 func (px *Proxy) resolve(number uint64, ok bool, out *Effects) {
 	p := px.sent.at(number)
@@ -126,6 +146,15 @@ func (px *Proxy) TakeUnanswered(take func(number uint64, m *amqp.Message, r Repl
 func (px *Proxy) Resend(number uint64, m *amqp.Message, r Reply) {
 	px.sent.skipTo(number - 1)
 	px.sent.add(publish{msg: m, from: r.to, seq: r.seq, memory: servedHere, role: r.role})
+}
+
+// Adopt adds an unanswered publish for the next leader, unless it is from a peer, whose node repeats it itself. m is
+// borrowed. Adopt is for the StepDown of an engine that is not Clustered.
+func (px *Proxy) Adopt(m *amqp.Message, r Reply) {
+	if _, peer := r.to.(*memory); !peer {
+		m.Retain(1)
+		px.sent.add(publish{msg: m, from: r.to, seq: r.seq, memory: servedHere, role: r.role})
+	}
 }
 
 // SkipTo makes new publishes get numbers above last. Call it after the last Resend.

@@ -11,6 +11,9 @@ func (p *Publication) Message() *amqp.Message { return p.msg }
 // Reply returns the answer that the publisher is owed.
 func (p *Publication) Reply() Reply { return Reply{p.from, p.seq, p.role} }
 
+// Repeated reports whether an earlier leader may have had the publish.
+func (p *Publication) Repeated() bool { return p.again }
+
 // Producer returns the producer ID of the peer that has forwarded the publish, and the peer's number for the publish.
 // The peer repeats an unanswered publish to the next leader with the same two values. ok is false for a publish from
 // this node.
@@ -28,6 +31,9 @@ type Reply struct {
 	seq  uint64
 	role role
 }
+
+// Wanted reports whether the publisher wants an answer.
+func (r Reply) Wanted() bool { return r.to != nil }
 
 // Plus returns the Reply for the publish that the same publisher has made n publishes later.
 func (r Reply) Plus(n uint64) Reply { return Reply{r.to, r.seq + n, r.role} }
@@ -64,3 +70,9 @@ func (out *Effects) Confirm(first Reply, n uint64, ok bool) {
 
 // Refuse refuses one publish. An Appellant learns the reason at once, ahead of the batch's confirms.
 func (out *Effects) Refuse(r Reply, why Refusal) { out.refuseFor(&Event{from: r.to, seq: r.seq}, why) }
+
+// RefuseLetter answers a publish for which IsLetter is true, and whose message is dropped as Full or Unroutable. A
+// LetterSource learns the reason. Any other publisher gets a confirm, because it would send a refused message again.
+func (out *Effects) RefuseLetter(r Reply, why Refusal) {
+	out.refuseLetter(&Event{from: r.to, seq: r.seq}, why)
+}

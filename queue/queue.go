@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/queue/internal/dedup"
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
@@ -80,6 +81,8 @@ type work struct {
 	notes  []rpc.Note // to be sent to another node
 	newest uint64     // state.newest before the batch, see classic.beginBatch
 
+	upcoming [dedup.PrefetchMax]*amqp.Message // scratch for prefetch
+
 	// guarded by the queue's mu
 	inbox   []Event
 	bytes   int               // memory of the messages in inbox
@@ -104,8 +107,8 @@ func New(cfg Config, set Settings, owner Owner, inboxMax int, st Storage) *Queue
 	return NewWithEngine(nil, cfg, set, owner, inboxMax, st)
 }
 
-// NewWithEngine is like New, with the engine that newEngine creates. nil means this package's engine for cfg. A stream
-// has none here: pass the result of stream.Engine.
+// NewWithEngine is like New, with the engine that newEngine creates. nil means this package's engine for cfg. The
+// engines of streams and of system queues are in the packages stream and system.
 func NewWithEngine(newEngine EngineFactory, cfg Config, set Settings, owner Owner, inboxMax int, st Storage) *Queue {
 	q := newQueue(newEngine, cfg, set, owner, inboxMax)
 	q.state.begin()
@@ -144,20 +147,20 @@ func (q *Queue) use(st Storage) {
 	q.mu.Unlock()
 	open := st.Open // so that the closure does not retain all of st
 	q.state.depot = &depot{cache: st.Cache, onDisk: st.OnDisk, mode: st.Mode, claim: st.Claim, sync: st.Sync}
-	q.state.depot.account = q.account()
+	q.state.depot.account = accountOf(q.owner)
 	if a := q.state.depot.account; a != nil {
 		q.state.depot.memory = a.memory
 	}
 	q.state.depot.open = func() Log {
 		log := open()
-		q.account().addLog(log)
+		accountOf(q.owner).addLog(log)
 		log.Handle(q.handler(), q.state.set.Flush)
 		return log
 	}
 	if st.Recovered {
 		q.engine.Recover()
 		if d := q.state.dedup; d != nil {
-			d.charge(d.footprint())
+			d.Charge()
 		}
 	}
 }
@@ -203,10 +206,10 @@ func (q *Queue) submit(events []Event, f *Flusher) (wait <-chan struct{}) {
 		refuse(events, p)
 		return nil
 	}
-	if publishes := q.leave(events); publishes {
+	if publishes := q.work.enqueue(events); publishes {
 		wait = q.slow // already closed if the disk has caught up
 		if q.work.bytes > q.inboxMax {
-			wait = q.full()
+			wait = q.work.full()
 		}
 	}
 	hopeless := q.hopeless
@@ -234,6 +237,7 @@ func (q *Queue) mayGoOn() bool {
 		s.disk.committed = mode == Committed
 		s.incoming.entered = s.seq
 	}
+	s.mirrored = s.disk.committed
 	s.learnGranted()
 	return true
 }
@@ -256,9 +260,10 @@ func (q *Queue) takeEvents(first, last kind) (events []Event) {
 	return events
 }
 
-// Post submits one event without running the queue and without waiting. It is for callers that run another queue.
-func (q *Queue) Post(ev Event) {
-	if q.enter(ev) {
+// Post submits events without running the queue and without waiting. It is for callers that run another queue. The
+// events and their messages are borrowed.
+func (q *Queue) Post(events ...Event) {
+	if q.enter(events...) {
 		go q.runFor(math.MaxInt) // ends when the inbox is empty
 	}
 }
@@ -296,7 +301,7 @@ func (q *Queue) enter(events ...Event) (runner bool) {
 	if runner {
 		q.begin()
 	}
-	q.leave(events)
+	q.work.enqueue(events)
 	q.mu.Unlock()
 	return runner
 }
@@ -310,8 +315,11 @@ func (q *Queue) begin() {
 	q.glance(&q.work.seen)
 }
 
-// end ends the caller's role as the runner. q.mu is held.
+// end ends the caller's role as the runner. The inbox is empty, and q.mu is held.
 func (q *Queue) end() {
+	if w := q.work; w.inbox != nil {
+		w.spare, w.inbox = w.inbox, nil
+	}
 	q.work.seen.forget()
 	q.work.out.queue = nil
 	if q.state.end() && q.timerAt == 0 && q.timer != nil {
@@ -324,17 +332,16 @@ func (q *Queue) end() {
 	q.reported = true
 }
 
-// leave appends events to the inbox and retains their messages. It reports whether there are any messages. q.mu is
+// enqueue appends events to the inbox and retains their messages. It reports whether there are any messages. q.mu is
 // held.
-func (q *Queue) leave(events []Event) (publishes bool) {
+func (w *work) enqueue(events []Event) (publishes bool) {
 	for i := range events {
 		if m := events[i].msg; m != nil {
 			m.Retain(1)
-			q.work.bytes += m.Footprint() + eventOverhead
+			w.bytes += m.Footprint() + eventOverhead
 			publishes = true
 		}
 	}
-	w := q.work
 	if w.inbox == nil {
 		w.inbox, w.spare = w.spare, nil
 	}
@@ -343,16 +350,15 @@ func (q *Queue) leave(events []Event) (publishes bool) {
 }
 
 // full returns the channel that a publisher waits for when the inbox is over its limit. q.mu is held.
-func (q *Queue) full() <-chan struct{} {
-	if q.work.drained == nil {
-		q.work.drained = make(chan struct{})
+func (w *work) full() <-chan struct{} {
+	if w.drained == nil {
+		w.drained = make(chan struct{})
 	}
-	return q.work.drained
+	return w.drained
 }
 
 // emptied wakes the waiting publishers after the runner has taken the inbox. q.mu is held.
-func (q *Queue) emptied() {
-	w := q.work
+func (w *work) emptied() {
 	w.bytes = 0
 	if w.drained != nil {
 		close(w.drained)
@@ -403,19 +409,10 @@ func (q *Queue) run(f *Flusher, rounds int) {
 		if aside := w.aside; aside != nil {
 			w.aside, used = nil, nil
 			q.mu.Unlock()
-			f.end(Outbox.Release)
-			for _, do := range aside {
-				do(clock.Millis())
-			}
-			if q.mayGoOn() {
-				q.step(nil, f) // the changes may have effects
-			}
+			q.runAside(aside, f)
 			continue
 		}
 		if len(w.inbox) == 0 && w.out.empty() {
-			if w.inbox != nil {
-				w.spare, w.inbox = w.inbox, nil
-			}
 			q.arm()
 			q.end()
 			q.mu.Unlock()
@@ -438,24 +435,40 @@ func (q *Queue) run(f *Flusher, rounds int) {
 		q.glance(&w.seen)
 		batch := w.inbox
 		w.inbox, w.spare = w.spare, nil
-		q.emptied()
+		w.emptied()
 		q.mu.Unlock()
 		if news {
 			q.owner.Active(q)
 		}
 		f.end(Outbox.Release) // a busy queue must neither delay earlier output nor spend its time on writing
 		q.step(batch, f)
-		for i := range batch {
-			if m := batch[i].msg; m != nil {
-				m.Release(1)
-			}
-			batch[i] = Event{}
-		}
-		if cap(batch) > 1<<14 {
-			batch = nil
-		}
-		used = batch
+		used = releaseEvents(batch)
 	}
+}
+
+// runAside calls the functions that were posted with atOnce. The caller is the runner, between two batches.
+func (q *Queue) runAside(aside []func(now int64), f *Flusher) {
+	f.end(Outbox.Release)
+	for _, do := range aside {
+		do(clock.Millis())
+	}
+	if q.mayGoOn() {
+		q.step(nil, f) // the changes may have effects
+	}
+}
+
+// releaseEvents releases the messages of a batch from the inbox. It returns the slice for reuse, or nil if it is large.
+func releaseEvents(batch []Event) []Event {
+	for i := range batch {
+		if m := batch[i].msg; m != nil {
+			m.Release(1)
+		}
+		batch[i] = Event{}
+	}
+	if cap(batch) > 1<<14 {
+		return nil
+	}
+	return batch
 }
 
 // slowBy sets the channel that publishers wait for while the disk is behind. A nil channel changes nothing.
@@ -478,19 +491,6 @@ func (q *Queue) diskBehind(events []Event) <-chan struct{} {
 	slow := q.slow
 	q.slow = nil
 	return slow
-}
-
-// passedOn returns the callback for a dead letter that this queue has refused and dead-lettered again. It reports to
-// the letter's publisher whether the next destination has stored it.
-func (q *Queue) passedOn(to Publisher, seq uint64) func(ok bool) {
-	return func(ok bool) {
-		q.post(inTurn, func(int64) { q.work.out.confirms = append(q.work.out.confirms, confirm{to, seq, ok}) },
-			func() {
-				if _, peer := to.(*memory); !peer { // a peer's node is notified of the deletion anyway
-					to.Confirmed([]uint64{seq}, ok)
-				}
-			})
-	}
 }
 
 // settled completes the work of earlier events before a call runs. So when the caller gets its answer, earlier dead

@@ -47,7 +47,7 @@ type level struct {
 }
 
 // hot returns the approximate memory of the level, in bytes.
-func (l *level) hot() int64 { return l.memory + int64(l.len())*itemOverhead }
+func (l *level) hot() int64 { return l.memory + int64(l.len())*MessageOverhead }
 
 func newReady(maxPriority uint8) ready {
 	return ready{levels: make([]level, int(maxPriority)+1)}

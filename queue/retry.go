@@ -39,6 +39,8 @@ func (r *Retry) wait(n uint32, why Verdict) int64 {
 // retries holds the requeued messages that wait for their retry delay. For a message in the log only the due time and
 // the number are kept, and it is read back when it is due. A restart of the node ends the delay.
 type retries struct {
+	s *state
+
 	n          int
 	bytes      int64 // of bodies
 	persistent share // part of n and bytes
@@ -53,7 +55,7 @@ type retries struct {
 func (s *state) putOff(now int64, it item, wait int64) {
 	r := s.retries
 	if r == nil {
-		r = new(retries)
+		r = &retries{s: s}
 		s.retries = r
 	}
 	at := now + wait
@@ -76,10 +78,10 @@ func (s *state) putOff(now int64, it item, wait int64) {
 	r.memory += memoryOf(it.msg)
 }
 
-// retry makes the due messages ready, or starts reading them. It reports whether any message became ready.
-func (s *state) retry(now int64, q *Queue) (some bool) {
-	r := s.retries
-	if r == nil || r.asked != nil {
+// restoreDue makes the due messages ready, or starts reading them. It reports whether any message became ready.
+func (r *retries) restoreDue(now int64, q *Queue) (some bool) {
+	s := r.s
+	if r.asked != nil {
 		return false
 	}
 	for len(r.asked) < fetchMax {
@@ -88,7 +90,7 @@ func (s *state) retry(now int64, q *Queue) (some bool) {
 			break
 		}
 		it, kept := r.kept[d.Seq]
-		r.full = !kept && s.crowded() && !s.passes()
+		r.full = !kept && s.crowded() && !r.neededNow()
 		if r.full {
 			break
 		}
@@ -96,14 +98,14 @@ func (s *state) retry(now int64, q *Queue) (some bool) {
 		if kept {
 			delete(r.kept, d.Seq)
 			r.memory -= memoryOf(it.msg)
-			s.again(now, it)
+			r.restore(now, it)
 			s.order.undelay(d.Seq)
 			some = true
 		} else {
 			r.asked = append(r.asked, d.Seq)
 		}
 	}
-	s.retried()
+	r.freeIfEmpty()
 	if r.asked == nil {
 		return some
 	}
@@ -111,7 +113,7 @@ func (s *state) retry(now int64, q *Queue) (some bool) {
 		if s.retries != r {
 			return false
 		}
-		s.retryRead(now, list, q)
+		r.restoreRead(now, list, q)
 		return true
 	})
 	return some
@@ -123,21 +125,21 @@ func (s *state) crowded() bool {
 	return hot > int64(loadBytes) && (hot >= hotMax || s.depot.cache.Full())
 }
 
-// passes reports whether due messages are needed although memory is crowded: with order by key the messages there may
-// all be waiting for their keys, and with selectors no consumer may want them. Due messages get as much room again.
+// neededNow reports whether due messages are needed although memory is crowded: with order by key the messages there
+// may all be waiting for their keys, and with selectors no consumer may want them. Due messages get as much room again.
 // Beyond that they are read for selecting consumers while the cache has room. With order by key they are read only for
 // a client that has found nothing else, and only if they hold their keys: others may all belong to one key that is
 // busy.
-func (s *state) passes() bool {
-	o := s.order
+func (r *retries) neededNow() bool {
+	s, o := r.s, r.s.order
 	return s.overtaking() && s.hot() < 2*hotMax || o != nil && o.lacking && !o.RetryPass ||
 		s.selecting() && !s.depot.cache.Full()
 }
 
-// retryRead makes the messages that were read ready. A requested number that is missing before the end of list belongs
-// to a message that could not be written.
-func (s *state) retryRead(now int64, list []store.Message, q *Queue) {
-	r := s.retries
+// restoreRead makes the messages that were read ready. A requested number that is missing before the end of list
+// belongs to a message that could not be written.
+func (r *retries) restoreRead(now int64, list []store.Message, q *Queue) {
+	s := r.s
 	asked := r.asked
 	r.asked = nil
 	lost := 0
@@ -151,7 +153,7 @@ func (s *state) retryRead(now int64, list []store.Message, q *Queue) {
 	for i := range list {
 		var it item
 		if s.itemOf(&list[i], &it) {
-			s.again(now, it)
+			r.restore(now, it)
 			continue
 		}
 		_, size := s.shelf.log.Count(list[i].Seq, list[i].Seq)
@@ -171,7 +173,7 @@ func (s *state) retryRead(now int64, list []store.Message, q *Queue) {
 	if lost > 0 || len(asked) > len(list) {
 		r.persistent.atMost(r.n-len(r.kept), r.bytes-r.keptBytes())
 	}
-	s.retried()
+	r.freeIfEmpty()
 	q.lost(lost)
 }
 
@@ -195,19 +197,18 @@ func (r *retries) keptBytes() (n int64) {
 	return n
 }
 
-// again makes a delayed item ready.
-func (s *state) again(now int64, it item) {
-	r := s.retries
+// restore makes a delayed item ready.
+func (r *retries) restore(now int64, it item) {
 	r.n--
 	r.bytes -= int64(it.msg.Size)
 	r.persistent.add(it.msg, -1)
-	s.restore(now, it)
+	r.s.restore(now, it)
 }
 
-// retried frees s.retries if it is empty.
-func (s *state) retried() {
-	if s.retries != nil && s.retries.n == 0 {
-		s.retries = nil
+// freeIfEmpty removes r from its queue if no message waits.
+func (r *retries) freeIfEmpty() {
+	if r.n == 0 {
+		r.s.retries = nil
 	}
 }
 
@@ -228,9 +229,8 @@ func (s *state) dropRetries() *retries {
 	return r
 }
 
-// purgeRetries drops the messages that wait for a retry, and returns their number.
-func (s *state) purgeRetries() int {
-	r := s.dropRetries()
+// purge settles the messages of the result of dropRetries, and returns their number. r may be nil.
+func (r *retries) purge() int {
 	if r == nil {
 		return 0
 	}
@@ -242,15 +242,15 @@ func (s *state) purgeRetries() int {
 	})
 	slices.Sort(gone)
 	for _, seq := range gone {
-		s.shelf.done(seq)
+		r.s.shelf.done(seq)
 	}
 	return r.n
 }
 
-// waiting returns the number of messages that wait for a retry.
-func (s *state) waiting() int {
-	if s.retries == nil {
+// len returns the number of messages that wait for a retry. r may be nil.
+func (r *retries) len() int {
+	if r == nil {
 		return 0
 	}
-	return s.retries.n
+	return r.n
 }

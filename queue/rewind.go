@@ -44,13 +44,13 @@ func (q *Queue) Rewind(ctx context.Context, to Target, dry bool) (r Rewound, err
 			return amqp.Errorf(amqp.PreconditionFailed,
 				"%s cannot be rewound: it is no subscription, and has no policy keep-acked", &q.cfg)
 		}
-		r.Messages = s.rewindArchive(now, to, dry, q)
+		r.Messages = s.openArchive(now).rewind(now, to, dry, q)
 		return nil
 	})
 	return r, err
 }
 
-// rewindWith calls rewind on the runner. Unless dry is set, it then waits for a snapshot of the queue's journal.
+// rewindWith calls rewind on the runner. Unless dry is set, it then waits for a snapshot of the queue's changelog.
 func (q *Queue) rewindWith(dry bool, rewind func(now int64) error) error {
 	result := make(chan error, 1)
 	if err := q.here(func(now int64) {
@@ -58,9 +58,9 @@ func (q *Queue) rewindWith(dry bool, rewind func(now int64) error) error {
 			result <- err
 			return
 		}
-		j := q.state.shelf.journal
-		j.anew = true
-		j.hurry(func(err error) { result <- err })
+		progress := q.state.shelf.progress
+		progress.RequestSnapshot()
+		progress.hurry(func(err error) { result <- err })
 	}); err != nil {
 		return err
 	}
@@ -70,10 +70,9 @@ func (q *Queue) rewindWith(dry bool, rewind func(now int64) error) error {
 	return amqp.Errorf(amqp.InternalError, "another node serves %s now, which may lack the rewind: ask again", &q.cfg)
 }
 
-// rewindArchive implements Rewind for a queue with an archive, and returns the number of messages.
-func (s *state) rewindArchive(now int64, to Target, dry bool, q *Queue) int {
-	a := s.openArchive(now)
-	sh := s.shelf
+// rewind implements Queue.Rewind for a queue with an archive, and returns the number of messages.
+func (a *archive) rewind(now int64, to Target, dry bool, q *Queue) int {
+	s, sh := a.s, a.s.shelf
 	keptFrom := func(seq uint64) int { return a.amountFrom(seq).n }
 	var from uint64
 	if !to.Time.IsZero() {
@@ -161,7 +160,7 @@ func (s *state) revive(level uint8, first uint64) {
 	for seq := range sh.letters {
 		detach(seq)
 	}
-	s.detachRecords(c.first)
+	s.dedup.detachRecords(c, c.first)
 	if a := sh.archive; a != nil {
 		sh.forgetUnwritten(level, max(c.first, a.failedFrom), min(c.last, a.failedTo))
 	}
@@ -218,7 +217,9 @@ func (sub *subscription) rewind(ctx context.Context, to Target, dry bool) (r Rew
 }
 
 // countSelected returns how many messages of a stream with their numbers in set a selector selects.
-func countSelected(ctx context.Context, stream Upstream, set *seqset.Bitmap, sel *selector.Selector) (n int, err error) {
+func countSelected(
+	ctx context.Context, stream Upstream, set *seqset.Bitmap, sel *selector.Selector,
+) (n int, err error) {
 	var header []byte
 	err = stream.Scan(ctx, AtOffset(set.Next(0, true)-1), func(r *Record) bool {
 		next := set.Next(r.Offset+1, true)

@@ -17,6 +17,8 @@ const selectorArgument = "x-selector"
 // only as far as these consumers have room, so it looks at each message once. The messages that it passes stay where
 // they are, see pick.go. With order by key it has no cursors of its own: see selection_order.go.
 type selection struct {
+	s *state
+
 	selector  *selector.Selector
 	text      string // canonical
 	consumers int
@@ -56,15 +58,15 @@ const (
 )
 
 // parseSelector returns the selector in a consumer's arguments; nil if there is none.
-func (q *Queue) parseSelector(args amqp.Table) (*selector.Selector, error) {
+func (c *Config) parseSelector(args amqp.Table) (*selector.Selector, error) {
 	v, _ := args.Lookup(selectorArgument)
 	text, ok := v.(string)
 	if !ok && v != nil {
-		return nil, q.errArgument(selectorArgument, "{unacceptable_type,"+amqp.TypeName(v)+"}")
+		return nil, c.errArgument(selectorArgument, "{unacceptable_type,"+amqp.TypeName(v)+"}")
 	}
 	sel, err := selector.Parse(text)
 	if err != nil {
-		return nil, q.errArgument(selectorArgument, err.Error())
+		return nil, c.errArgument(selectorArgument, err.Error())
 	}
 	return sel, nil
 }
@@ -84,7 +86,7 @@ func (s *state) selecting() bool { return len(s.selections.used) > 0 }
 func (s *state) overtaking() bool { return s.order != nil || s.selecting() }
 
 func (s *state) newSelection(sel *selector.Selector) *selection {
-	return &selection{selector: sel, text: sel.String(), sieves: make([]sieve, len(s.ready.levels))}
+	return &selection{s: s, selector: sel, text: sel.String(), sieves: make([]sieve, len(s.ready.levels))}
 }
 
 // openSelection gives c the selection for its selector, if it has one.
@@ -107,7 +109,7 @@ func (s *state) openSelection(c *Consumer) {
 	}
 	c.selection.consumers++
 	all.used = append(all.used, c.selection)
-	s.reconsider()
+	s.order.reconsider()
 }
 
 // closeSelection undoes openSelection.
@@ -125,7 +127,7 @@ func (s *state) closeSelection(c *Consumer) {
 	if s.order == nil {
 		all.idle = append(slices.Delete(all.idle, 0, len(all.idle)/idleSelectionsMax), sel)
 	} else if len(all.used) == 0 {
-		s.reconsider()
+		s.order.reconsider()
 	}
 }
 
@@ -163,7 +165,7 @@ func (s *state) consumerFor(it *item, out *Effects) *Consumer {
 	if !s.selecting() {
 		return s.nextConsumer(out)
 	}
-	defer s.putBack()
+	defer s.selections.putBack(&s.consumers)
 	for {
 		switch c := s.consumers.turn(s.cfg.SingleActive); {
 		case c == nil:
@@ -177,10 +179,9 @@ func (s *state) consumerFor(it *item, out *Effects) *Consumer {
 }
 
 // putBack returns the consumers that were set aside to their lists. They have got nothing, so they keep their turns.
-func (s *state) putBack() {
-	all := &s.selections
+func (all *selections) putBack(cs *consumers) {
 	for _, c := range slices.Backward(all.aside) {
-		s.consumers.enterFirst(c)
+		cs.enterFirst(c)
 	}
 	clear(all.aside)
 	all.aside = all.aside[:0]
@@ -201,7 +202,7 @@ func (s *state) pumpSelected(now int64, out *Effects) {
 			s.holdKey(s.send(c, &it, true, out), key, c)
 		}
 	}
-	s.putBack()
+	s.selections.putBack(&s.consumers)
 }
 
 // nextFor finds the message to deliver next to a selection's consumers; sel is nil for those without a selector. If
@@ -218,7 +219,7 @@ func (s *state) nextFor(now int64, sel *selection, it *item, out *Effects) prese
 	found := absent
 	sel.wants = false
 	for l := s.ready.top(); l >= 0 && found == absent; l = s.ready.below(l) {
-		found = s.nextIn(now, sel, uint8(l), it, out)
+		found = sel.nextIn(now, uint8(l), it, out)
 	}
 	if found == present && !s.mayDeliver(it) {
 		found = unread
@@ -250,16 +251,17 @@ func (s *state) first(now int64, it *item, out *Effects) presence {
 }
 
 // nextIn is nextFor for one level.
-func (s *state) nextIn(now int64, sel *selection, level uint8, it *item, out *Effects) presence {
+func (sel *selection) nextIn(now int64, level uint8, it *item, out *Effects) presence {
+	s := sel.s
 	v := &sel.sieves[level]
 	for !s.pausesSubscription() {
 		if v.matches.Len() == 0 {
-			if found := s.sift(sel, level); found != present {
+			if found := sel.sift(level); found != present {
 				return found
 			}
 		}
 		p := Place{level, v.matches.Peek()}
-		switch found := s.locate(p, it); {
+		switch found := s.ready.locate(p, it); {
 		case found == unread:
 			sel.wants, sel.wanted = true, level
 			return unread
@@ -276,7 +278,8 @@ func (s *state) nextIn(now int64, sel *selection, level uint8, it *item, out *Ef
 }
 
 // sift moves a selection's cursor past the next match in memory.
-func (s *state) sift(sel *selection, level uint8) presence {
+func (sel *selection) sift(level uint8) presence {
+	s := sel.s
 	if s.order != nil {
 		return absent
 	}
@@ -360,7 +363,7 @@ func (s *state) tendSelections(q *Queue) {
 		all.matches += waiting
 		if waiting > 2*s.total()+1024 { // most of its matches have gone to other consumers
 			clear(sel.sieves)
-			s.reconsider()
+			s.order.reconsider()
 			q.post(inTurn, func(int64) { s.wake() }, nil) // the batch is over, and the others have to ask again
 		}
 		if sel.wants && (next == nil || sel.readAt < next.readAt) {
@@ -375,7 +378,7 @@ func (s *state) tendSelections(q *Queue) {
 	}
 	all.idle = slices.DeleteFunc(all.idle, func(sel *selection) bool { return sel.waiting() > 2*s.total()+1024 })
 	if next != nil {
-		s.readSelected(next, q)
+		next.readSelected(q)
 	}
 }
 
@@ -388,7 +391,8 @@ func (sel *selection) waiting() (n int) {
 }
 
 // readSelected starts reading the message that nextFor has missed, together with others that will be needed soon.
-func (s *state) readSelected(sel *selection, q *Queue) {
+func (sel *selection) readSelected(q *Queue) {
+	s := sel.s
 	level := sel.wanted
 	v, c := &sel.sieves[level], s.ready.levels[level].cold
 	if c != nil && c.reading != nil {

@@ -8,8 +8,9 @@ package queue
 const parkedMax = 1 << 20
 
 // passOver leaves the first message of a free key to the consumers that select it, and reports whether it did.
-func (s *state) passOver(k *key, it *item) bool {
-	o, all := s.order, &s.selections
+func (o *order) passOver(k *key, it *item) bool {
+	s := o.s
+	all := &s.selections
 	if o.parked >= parkedMax || all.spent >= examineMax || s.steps.exhausted() {
 		return false
 	}
@@ -62,10 +63,10 @@ func (o *order) unpark(it *item) keyID {
 }
 
 // reconsider starts order by key from the head of the queue again, if any message was passed over. That is needed for
-// a new selector, and when messages are gone whose keys are unknown.
-func (s *state) reconsider() {
-	if o := s.order; o != nil && o.passed {
-		s.startOver()
+// a new selector, and when messages are gone whose keys are unknown. o may be nil.
+func (o *order) reconsider() {
+	if o != nil && o.passed {
+		o.s.startOver()
 	}
 }
 

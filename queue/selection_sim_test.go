@@ -22,7 +22,7 @@ import (
 
 // A pickSim runs random steps on one queue of a single node, and compares every delivery and all counts with a model.
 // The seed also chooses the queue: ordinary, with an archive, or a subscription; with priorities, order by key,
-// retries, a ledger, expiry or a length limit. Reads take time, so steps happen while they are in flight.
+// retries, a changelog, expiry or a length limit. Reads take time, so steps happen while they are in flight.
 type pickSim struct {
 	queuetest.NopOwner
 	t   *testing.T
@@ -33,7 +33,7 @@ type pickSim struct {
 	cache     Cache
 	cfg       Config
 	set       Settings
-	ledger    bool
+	changelog bool
 	expiring  bool // some messages have an expiration
 	stream, q *Queue
 
@@ -199,8 +199,8 @@ func (s *pickSim) fail(format string, args ...any) {
 	if s.t.Failed() {
 		return
 	}
-	s.t.Errorf("%s\n%+v, subscribed %v, priorities %d, ledger %v, after %q", fmt.Sprintf(format, args...),
-		s.set, s.cfg.Subscribed != nil, s.cfg.MaxPriority, s.ledger, s.story[max(0, len(s.story)-12):])
+	s.t.Errorf("%s\n%+v, subscribed %v, priorities %d, changelog %v, after %q", fmt.Sprintf(format, args...),
+		s.set, s.cfg.Subscribed != nil, s.cfg.MaxPriority, s.changelog, s.story[max(0, len(s.story)-12):])
 }
 
 // settled is the place of a message that was acknowledged, or has left the queue otherwise.
@@ -353,12 +353,12 @@ func (s *pickSim) publish() {
 		if m.key != 0 {
 			p.Headers = p.Headers.With("key", int64(m.key))
 		}
-		if s.ledger {
+		if s.changelog {
 			p.Headers = p.Headers.With("x-producer-id", "p").With("x-producer-sequence", int64(n))
 		}
 		msg := amqp.Compose("", "q", &p, strconv.AppendInt(nil, int64(n), 10))
 		defer msg.Release(1)
-		if s.ledger {
+		if s.changelog {
 			msg.SetUser(amqp.NewUserID("ann"))
 		}
 		events = append(events, Publish(msg, nil, 0))
@@ -608,7 +608,7 @@ func newPickSim(t *testing.T, seed uint64) *pickSim {
 		s.cfg.Subscribed = &Subscribed{Stream: "s"}
 	}
 	if s.cfg.Subscribed == nil {
-		s.cfg.MaxPriority, s.ledger = uint8(s.rnd.IntN(2)*s.rnd.IntN(3)), s.rnd.IntN(4) == 0
+		s.cfg.MaxPriority, s.changelog = uint8(s.rnd.IntN(2)*s.rnd.IntN(3)), s.rnd.IntN(4) == 0
 	} else if s.rnd.IntN(3) == 0 {
 		s.set.MaxBytes = 1 << 40
 	}

@@ -64,12 +64,6 @@ const (
 	ResendsAlways
 )
 
-// Refusals of dead letters and delayed messages. The values are sent to other nodes.
-const (
-	Full       Refusal = 64 // by a length limit
-	Unroutable Refusal = 65 // by the gate of an exchange that has no queue for the message
-)
-
 // A Carrier is the Publisher of messages that an operator moves.
 type Carrier interface {
 	Publisher

@@ -28,11 +28,11 @@ type shelf struct {
 
 	// These are set if the log keeps settled messages, so that the queue can be rewound.
 
-	hidden  *seqset.Bitmap // numbers that the log may have, but that are no messages of the queue
-	journal *journal
-	archive *archive            // nil in a subscription
-	changed bool                // the journal's subject has changed in this batch
-	letters map[uint64]struct{} // messages whose dead letters are on their first attempt
+	hidden   *seqset.Bitmap // numbers that the log may have, but that are no messages of the queue
+	progress *progressLog
+	archive  *archive            // nil in a subscription
+	changed  bool                // the subject of progress has changed in this batch
+	letters  map[uint64]struct{} // messages whose dead letters are on their first attempt
 }
 
 // leaves records that a message stays in the log until its dead letter is safe.
@@ -117,6 +117,15 @@ func (sh *shelf) settle(from, to uint64) {
 	sh.levels.clear(from, to)
 	sh.pending.settled(from, to)
 	sh.appended = true
+}
+
+// submit submits the log if it has changed. If the disk is behind, the result is a channel for publishers to wait for.
+func (sh *shelf) submit() (slow <-chan struct{}) {
+	if !sh.appended {
+		return nil
+	}
+	sh.appended = false
+	return sh.log.Submit()
 }
 
 // origin returns a reference to a message in the log, for a message in another queue that replaces it. It returns nil

@@ -7,6 +7,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/queue/internal/dedup"
 )
 
 // state is a queue's data, and its methods implement the classic engine. They are pure, except that they ask sessions
@@ -16,8 +17,8 @@ type state struct {
 	set     *Settings // replaced, never changed; shared by queues that have none
 	history *history  // nil until the queue is used
 	depot   *depot
-	shelf   *shelf  // nil until the queue has used its log
-	peers   []*Peer // other nodes that use the queue
+	shelf   *shelf   // nil until the queue has used its log
+	peers   peerList // other nodes that use the queue
 	*live
 
 	seq      uint64
@@ -26,6 +27,7 @@ type state struct {
 	term     uint32 // changes whenever the node begins to serve the queue, and see subscription.restart
 	final    phase  // deleted or stopped once the queue has ended; idle before
 	halted   bool   // no more messages are accepted or delivered, see Queue.Halt
+	mirrored bool   // saves disk.committed for a ManagedLog, whose engine has no live state between its messages
 }
 
 // closed reports whether the queue is deleted or stopped.
@@ -65,16 +67,11 @@ func (s *state) publish(now int64, m *amqp.Message, out *Effects) outcome {
 	if s.dirty {
 		s.pump(now, out) // earlier events may have made room for m
 	}
-	if s.set.Overflow != DropHead && s.overflows(m) && s.id.stamp.kind != committed {
-		out.Trace(m, trace.Refused)
-		s.turnDown()
-		if s.set.Overflow == RejectPublishDLX && s.set.DeadLetter && !s.stays {
-			return s.turnAway(m, MaxLen, out)
-		}
-		return refused
+	if s.set.Overflow != DropHead && s.overflows(m) && s.ids.Key.Kind != dedup.Transactional {
+		return s.refuseOverflow(m, out)
 	}
-	if s.id.has != 0 {
-		s.accept(now, m)
+	if s.ids.Any() {
+		s.openDedup().accept(now, m)
 	}
 	s.seq++
 	it := item{msg: m, seq: s.seq, expires: s.expiry(now, m), level: s.ready.level(m.Priority)}
@@ -89,23 +86,13 @@ func (s *state) publish(now int64, m *amqp.Message, out *Effects) outcome {
 		return coming
 	}
 	out.Trace(m, trace.Queued)
-	result := accepted
 	if key := keyID(0); s.total() == 0 && !s.disk.pressure.overdrawn && (s.order == nil || s.order.admits(m, &key)) {
 		if c := s.consumerFor(&it, out); c != nil {
-			kept := c.NoAck && s.archives()
-			if !c.NoAck || kept {
-				it.msg = s.adopt(m)
-				if s.keeps(m) {
-					it.msg.Retain(1)
-					s.record(it.msg, &it, flagOut)
-					result = pending
-				}
-			}
-			s.holdKey(s.send(c, &it, kept, out), key, c)
-			return result
+			return s.sendAtOnce(c, &it, key, out)
 		}
 	}
 	s.dirty = s.dirty || s.overtaking() // it may pass other messages
+	result := accepted
 	if s.keeps(m) {
 		result = pending
 	}
@@ -125,6 +112,34 @@ func (s *state) publish(now int64, m *amqp.Message, out *Effects) outcome {
 	if it.expires != 0 {
 		s.expire(now, out)
 	}
+	return result
+}
+
+// refuseOverflow refuses a borrowed message that would exceed a length limit.
+func (s *state) refuseOverflow(m *amqp.Message, out *Effects) outcome {
+	out.Trace(m, trace.Refused)
+	if s.ids.Sequenced() {
+		s.openDedup().Refuse(&s.ids, s.keepsChangelog())
+	}
+	if s.set.Overflow == RejectPublishDLX && s.set.DeadLetter && !s.stays {
+		return s.turnAway(m, MaxLen, out)
+	}
+	return refused
+}
+
+// sendAtOnce delivers a new message, which is borrowed, to a consumer that waits for it.
+func (s *state) sendAtOnce(c *Consumer, it *item, key keyID, out *Effects) outcome {
+	m, result := it.msg, accepted
+	kept := c.NoAck && s.archives()
+	if !c.NoAck || kept {
+		it.msg = s.adopt(m)
+		if s.keeps(m) {
+			it.msg.Retain(1)
+			s.record(it.msg, it, flagOut)
+			result = pending
+		}
+	}
+	s.holdKey(s.send(c, it, kept, out), key, c)
 	return result
 }
 
@@ -235,7 +250,7 @@ func (s *state) pumpOvertaking(now int64, out *Effects) {
 		s.pumpSelected(now, out)
 	}
 	if s.order != nil {
-		s.pumpByKey(now, out)
+		s.order.pumpByKey(now, out)
 	}
 }
 
@@ -248,7 +263,7 @@ func (s *state) spoilt(now int64, it *item) Reason {
 		return DeliveryLimits
 	case s.set.Selector != nil && s.excludes(it):
 		return unselected
-	case it.msg.Annotated() && stampOf(it.msg).kind == abandoned: // a stray whose record in the ledger is lost
+	case it.msg.Annotated() && dedup.KeyOf(it.msg).Kind == dedup.Abandoned: // the changelog has lost this stray
 		return Undecided
 	}
 	return ""
@@ -256,7 +271,7 @@ func (s *state) spoilt(now int64, it *item) Reason {
 
 // overflows reports whether adding m would exceed a length limit.
 func (s *state) overflows(m *amqp.Message) bool {
-	return s.exceeds(1, int64(m.Size)) || s.lettersOverflow(m)
+	return s.exceeds(1, int64(m.Size)) || s.strays != nil && s.strays.overflows(m)
 }
 
 // exceeds reports whether n further messages, whose bodies have the given bytes, would exceed a length limit.
@@ -302,7 +317,7 @@ func (s *state) drop(it item, why Reason, out *Effects) {
 		s.done(&it)
 		return
 	}
-	s.unqueue(it.seq)
+	s.dedup.dequeue(it.seq)
 	if it.logged {
 		s.shelf.leaves(it.seq)
 	}
@@ -362,7 +377,7 @@ func (s *state) settle(now int64, h Handle, v Verdict, out *Effects) {
 		s.restore(now, d.item)
 	}
 	if d.key != 0 {
-		s.letGo(d.key, v == failed || v == returned || v == released)
+		s.order.letGo(d.key, v == failed || v == returned || v == released)
 	}
 	if c := d.consumer; c != nil {
 		c.unacked--
@@ -401,9 +416,8 @@ func (s *state) takeBackTries(int64) {
 			s.setDeliveries(&d.item, d.deliveries)
 		}
 	}
-	if sh := s.shelf; sh != nil && sh.appended {
-		sh.appended = false
-		sh.log.Submit()
+	if s.shelf != nil {
+		s.shelf.submit()
 	}
 }
 
@@ -442,7 +456,7 @@ func (s *state) release(now int64, it item) {
 // restore makes an item ready at its old position, which may be in the cold part.
 func (s *state) restore(now int64, it item) {
 	if o := s.order; o != nil && it.seq < o.cursors[it.level] {
-		s.lineUp(&it)
+		s.order.lineUp(&it)
 	}
 	s.siftAgain(&it)
 	if c := s.ready.levels[it.level].cold; it.logged && c.holds(it.seq) {
@@ -475,7 +489,7 @@ func (s *state) finish(now int64, q *Queue, out *Effects) {
 	if s.disk.pressure.retryAt != 0 {
 		s.retryBudget()
 	}
-	for s.dirty || s.retry(now, q) {
+	for s.dirty || s.retries != nil && s.retries.restoreDue(now, q) {
 		s.pump(now, out)
 		s.expire(now, out)
 		// A burst reaches a subscription at once, so its consumers get their share first, if need be after a claim.
@@ -484,7 +498,9 @@ func (s *state) finish(now int64, q *Queue, out *Effects) {
 			s.trim(out)
 		}
 	}
-	s.resend(now, q)
+	if s.strays != nil {
+		s.strays.resend(now, q)
+	}
 	if s.disk.n > 0 {
 		s.refill(q)
 		if s.disk.overdue {
@@ -499,7 +515,7 @@ func (s *state) finish(now int64, q *Queue, out *Effects) {
 		q.post(inTurn, func(int64) { s.dirty = true }, nil)
 	}
 	if s.order != nil {
-		s.readWanted(q)
+		s.order.readWanted(q)
 		if s.total() == 0 {
 			s.order.tidy()
 		}
@@ -547,7 +563,7 @@ func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *Effects)
 		}
 		out.flusher.hold(sess)
 		sess.Got(d, noAck, s.total())
-		q.reportCheck(sess, d.Message)
+		reportCheck(q, sess, d.Message)
 		if d.release {
 			d.Message.Release(1)
 		}
@@ -578,19 +594,19 @@ func (s *state) takeNext(now int64, it *item, out *Effects) (key keyID, ok, wait
 	if found == unread || s.order == nil {
 		return 0, false, found == unread
 	}
-	k, waits := s.choose(now, false, it, out)
+	k, waits := s.order.choose(now, false, it, out)
 	if k == nil {
 		return 0, false, waits
 	}
 	key = k.id
-	s.takeFirst(k, it)
+	s.order.takeFirst(k, it)
 	s.order.schedule(k)
 	return key, true, false
 }
 
 // purge drops all messages that no consumer has, and returns their number.
 func (s *state) purge() int {
-	n := s.total() + s.purgeRetries()
+	n := s.total() + s.dropRetries().purge()
 	for l := range s.ready.levels {
 		if c := s.ready.levels[l].cold; c != nil {
 			s.shelf.discard(uint8(l), c, c.last)
@@ -599,7 +615,7 @@ func (s *state) purge() int {
 		}
 	}
 	s.empty(func(it *item) { s.done(it) })
-	s.unqueuePurged()
+	s.dedup.dequeuePurged()
 	s.startOver()
 	return n
 }
@@ -632,9 +648,12 @@ func (s *state) clear() {
 	s.wake()
 	s.incoming.open()
 	if s.shelf != nil {
-		s.shelf.journal.end(ErrCeased)
+		s.shelf.progress.end(ErrCeased)
 	}
-	s.dedup.charge(0)
+	if s.dedup != nil {
+		s.dedup.Release()
+	}
+	s.mirrored = false
 	s.disk, s.depot, s.shelf, s.dedup = disk{}, &nowhere, nil, nil
 }
 
@@ -642,7 +661,7 @@ func (s *state) clear() {
 // queue takes no longer.
 func (s *state) close() []*Consumer {
 	s.dropRetries()
-	s.dropStrays()
+	s.strays.drop()
 	s.firstAttempts = nil
 	s.leaveLog()
 	if s.shelf != nil {

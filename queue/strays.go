@@ -10,9 +10,11 @@ import (
 // strays are dead messages whose letters have not reached all their destinations, and wait to be sent again. The
 // messages are in the log, hidden from the cold parts. Only their numbers are in memory, at about two bits each.
 //
-// The ledger, or the journal of a subscription, stores the numbers from the first failure of a letter on
+// The changelog of ids, or that of a subscription, stores the numbers from the first failure of a letter on
 // (strays_store.go). A crash before that makes the message ready again, but see firstAttempts.
 type strays struct {
+	s *state
+
 	all    seqset.Bitmap
 	stats  LetterStats
 	groups []*strayGroup // in order of creation; empty groups are removed between two rounds
@@ -38,10 +40,10 @@ type strayGroup struct {
 
 // A strayKey is the reason of a death, and the outcome of the letter's last attempt.
 type strayKey struct {
-	reason uint8 // as Reason.Index
-	cause  Cause
-	failed string // Attempt.Failed
-	owed   string // Attempt.Owed
+	reason    uint8 // as Reason.Index
+	cause     Cause
+	failed    string // Attempt.Failed
+	remaining string // Attempt.Remaining
 }
 
 // A strayWrite is a message that was in memory only when its letter failed, and that the log is writing now.
@@ -62,7 +64,7 @@ type LetterStats struct {
 // openStrays returns the strays, and creates them if necessary.
 func (s *state) openStrays() *strays {
 	if s.strays == nil {
-		s.strays = &strays{byKey: map[strayKey]*strayGroup{}, pause: strayFirst}
+		s.strays = &strays{s: s, byKey: map[strayKey]*strayGroup{}, pause: strayFirst}
 		if s.depot.open != nil {
 			s.openShelf().strays = &s.strays.all
 		}
@@ -70,9 +72,8 @@ func (s *state) openStrays() *strays {
 	return s.strays
 }
 
-// dropStrays forgets the strays, and releases their messages in memory. The messages in the log stay there.
-func (s *state) dropStrays() {
-	x := s.strays
+// drop forgets the strays, and releases their messages in memory. The messages in the log stay there. x may be nil.
+func (x *strays) drop() {
 	if x == nil {
 		return
 	}
@@ -85,9 +86,9 @@ func (s *state) dropStrays() {
 	for _, m := range x.inMemory {
 		m.Release(1)
 	}
-	s.strays = nil
-	if s.shelf != nil {
-		s.shelf.strays = nil
+	x.s.strays = nil
+	if sh := x.s.shelf; sh != nil {
+		sh.strays = nil
 	}
 }
 
@@ -128,8 +129,8 @@ func (x *strays) count(g *strayGroup, n int, bytes int64) {
 	x.stats.Bytes = max(x.stats.Bytes+bytes, 0) // some sizes are estimates
 }
 
-// dropped returns the letter d for the owner.
-func (q *Queue) dropped(d *deadLetter) *Dropped {
+// dropped returns the letter d for the owner of q.
+func (d *deadLetter) dropped(q *Queue) *Dropped {
 	s := &q.state
 	out := &Dropped{Message: d.msg, Reason: d.reason, Settings: &d.settings, From: d.from, Arrived: d.arrived}
 	if d.logged {
@@ -137,9 +138,9 @@ func (q *Queue) dropped(d *deadLetter) *Dropped {
 	}
 	switch {
 	case d.group != nil:
-		out.Attempt = &Attempt{Again: true, Owed: d.group.owed}
+		out.Attempt = &Attempt{Again: true, Remaining: d.group.remaining}
 	case d.logged:
-		out.Attempt = s.attempt(d.seq, false)
+		out.Attempt = s.attempt(d.seq)
 	case d.settings.AtLeastOnce:
 		out.Attempt = new(Attempt)
 	default:
@@ -155,7 +156,7 @@ func (q *Queue) dropped(d *deadLetter) *Dropped {
 		l.inFlight = s.shelf.beginLetter()
 	}
 	if l.counted {
-		s.beginFirstAttempt(l)
+		l.beginFirstAttempt()
 	}
 	out.Arrived = l.report
 	return out
@@ -183,7 +184,7 @@ type letterInFlight struct {
 func (l *letterInFlight) report(ok bool) {
 	q := l.q
 	if l.msg == nil {
-		q.Post(Event{kind: kindArrived, term: l.term, call: &call{f: func(int64) { q.state.landed(l, ok) }}})
+		q.Post(Event{kind: kindArrived, term: l.term, call: &call{f: func(int64) { l.resolve(ok) }}})
 		l.inFlight.end()
 		return
 	}
@@ -199,28 +200,29 @@ func (l *letterInFlight) report(ok bool) {
 			end()
 			return
 		}
-		s.endFirstAttempt(l)
+		l.endFirstAttempt()
 		if ok {
 			end()
 		} else {
-			s.writeStray(l)
+			s.openStrays().write(l)
 		}
 	}, end)
 }
 
 // key returns the group for a letter whose attempt has failed.
 func (l *letterInFlight) key() strayKey {
-	return strayKey{l.reason, l.attempt.Cause, l.attempt.Failed, l.attempt.Owed}
+	return strayKey{l.reason, l.attempt.Cause, l.attempt.Failed, l.attempt.Remaining}
 }
 
-// landed handles the outcome of a dead letter whose message has a number in the log.
-func (s *state) landed(l *letterInFlight, ok bool) {
+// resolve handles the outcome of a dead letter whose message has a number in the log.
+func (l *letterInFlight) resolve(ok bool) {
+	s := &l.q.state
 	if l.counted {
-		s.endFirstAttempt(l)
+		l.endFirstAttempt()
 	}
 	switch {
 	case l.group != nil:
-		s.landedAgain(l, ok)
+		s.strays.resolve(l, ok)
 	case ok:
 		s.doneWith(l.seq)
 	default:
@@ -232,9 +234,9 @@ func (s *state) landed(l *letterInFlight, ok bool) {
 	}
 }
 
-// writeStray appends the message of a failed letter to the log under a new number, so that it leaves memory.
-func (s *state) writeStray(l *letterInFlight) {
-	x := s.openStrays()
+// write appends the message of a failed letter to the log under a new number, so that it leaves memory.
+func (x *strays) write(l *letterInFlight) {
+	s := x.s
 	s.seq++
 	w := strayWrite{s.seq, l.msg, x.add(l.key(), s.seq, l.size), l.done}
 	if s.depot.open == nil {
@@ -283,13 +285,13 @@ func (x *strays) written(upTo uint64, ok bool) {
 	}
 }
 
-// lettersOverflow reports whether m exceeds a length limit together with the waiting dead letters. These count only
+// overflows reports whether m exceeds a length limit together with the waiting dead letters. These count only
 // with RejectPublish: the other modes make room by further dead letters.
 //
 // A message that has died in this queue before is exempt. Otherwise two queues that dead-letter to each other could
 // both be full of letters for the other queue, for ever.
-func (s *state) lettersOverflow(m *amqp.Message) bool {
-	x := s.strays
-	return x != nil && s.set.AtLeastOnce && s.set.Overflow == RejectPublish &&
+func (x *strays) overflows(m *amqp.Message) bool {
+	s := x.s
+	return s.set.AtLeastOnce && s.set.Overflow == RejectPublish &&
 		s.exceeds(x.stats.Waiting+1, x.stats.Bytes+int64(m.Size)) && !diedIn(m, s.cfg.Name)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	. "github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
+	"github.com/warrenmq/warren/queue/system"
 )
 
 // A keepRig has a queue with Settings.AtLeastOnce on a real store. The bodies of its messages are numbers.
@@ -307,8 +308,8 @@ func TestReturningLetterPassesWaitingLetters(t *testing.T) {
 func TestUndecidedLetterWaits(t *testing.T) {
 	withKeeper(t, Config{}, nil, func(r *keepRig) {
 		m := queuetest.Message{Body: "7", Persistent: true}.Compose()
-		Abandon(m)
-		queuetest.Apply(r.source, PublishRecord(m, r.source, mover{r.Rig}, 0))
+		system.Abandon(m)
+		queuetest.Apply(r.source, system.PublishRecord(m, r.source, mover{r.Rig}, 0))
 		m.Release(1)
 		r.wait(1)
 		r.Want("confirms", len(r.Acks), "1")

@@ -35,14 +35,14 @@ const (
 
 // resend starts sending the next batch of strays, if one is due and none is in flight. The second condition limits how
 // many are in memory at once.
-func (s *state) resend(now int64, q *Queue) {
-	x := s.strays
-	if x == nil || s.view() != nil && !s.view().attached {
+func (x *strays) resend(now int64, q *Queue) {
+	s := x.s
+	if s.view() != nil && !s.view().attached {
 		return
 	}
 	for r := &x.round; !r.reading && r.flying == 0; {
 		if x.stats.Waiting == 0 {
-			s.dropStrays()
+			x.drop()
 			return
 		}
 		if r.sent {
@@ -56,7 +56,7 @@ func (s *state) resend(now int64, q *Queue) {
 			return
 		}
 		if seqs := r.batch(); len(seqs) > 0 {
-			s.readStrays(seqs, q)
+			x.read(seqs, q)
 		} else {
 			r.endTurn(0)
 		}
@@ -126,13 +126,13 @@ func (r *round) endTurn(sweep uint64) {
 	r.groups, r.next, r.size, r.sweeping = r.groups[1:], 0, strayBatchMin, false
 }
 
-// readStrays begins a batch with the messages seqs.
-func (s *state) readStrays(seqs []uint64, q *Queue) {
-	x := s.strays
+// read begins a batch with the messages seqs.
+func (x *strays) read(seqs []uint64, q *Queue) {
+	s := x.s
 	x.round.sent = true
 	logged := slices.DeleteFunc(slices.Clone(seqs), func(seq uint64) bool { return x.inMemory[seq] != nil })
 	if len(logged) == 0 {
-		s.sendStrays(seqs, nil, q)
+		x.send(seqs, nil, q)
 		return
 	}
 	x.round.reading = true
@@ -141,7 +141,7 @@ func (s *state) readStrays(seqs []uint64, q *Queue) {
 			return false
 		}
 		x.round.reading = false
-		s.sendStrays(seqs, list, q)
+		x.send(seqs, list, q)
 		return true
 	})
 }
@@ -164,10 +164,10 @@ func (s *state) readBack(seqs []uint64, q *Queue, use func(now int64, list []sto
 	})
 }
 
-// sendStrays sends the dead letters of the messages seqs, as far as they have fitted in the read that returned list. A
+// send sends the dead letters of the messages seqs, as far as they have fitted in the read that returned list. A
 // number that is missing before the end of list belongs to a message that could not be written.
-func (s *state) sendStrays(seqs []uint64, list []store.Message, q *Queue) {
-	x, out := s.strays, &q.work.out
+func (x *strays) send(seqs []uint64, list []store.Message, q *Queue) {
+	s, out := x.s, &q.work.out
 	r, g := &x.round, x.round.groups[0]
 	lost := 0
 	for _, seq := range seqs {
@@ -198,9 +198,8 @@ func (s *state) sendStrays(seqs []uint64, list []store.Message, q *Queue) {
 	q.lost(lost)
 }
 
-// landedAgain handles the outcome of a stray's letter.
-func (s *state) landedAgain(l *letterInFlight, ok bool) {
-	x := s.strays
+// resolve handles the outcome of a stray's letter.
+func (x *strays) resolve(l *letterInFlight, ok bool) {
 	r := &x.round
 	r.flying--
 	if !ok {
@@ -220,6 +219,6 @@ func (s *state) landedAgain(l *letterInFlight, ok bool) {
 		m.Release(1)
 		delete(x.inMemory, l.seq)
 	} else {
-		s.doneWith(l.seq)
+		x.s.doneWith(l.seq)
 	}
 }

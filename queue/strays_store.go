@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/queue/internal/dedup"
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
@@ -31,7 +32,8 @@ type firstAttempts struct {
 // slowLetter is the time after which a record lists a first attempt, at the latest, in milliseconds.
 const slowLetter = 100
 
-func (s *state) beginFirstAttempt(l *letterInFlight) {
+func (l *letterInFlight) beginFirstAttempt() {
+	s := &l.q.state
 	if s.firstAttempts == nil {
 		s.firstAttempts = new(firstAttempts)
 	}
@@ -47,7 +49,8 @@ func (s *state) beginFirstAttempt(l *letterInFlight) {
 	}
 }
 
-func (s *state) endFirstAttempt(l *letterInFlight) {
+func (l *letterInFlight) endFirstAttempt() {
+	s := &l.q.state
 	f := s.firstAttempts
 	f.n--
 	if f.n == 0 {
@@ -58,7 +61,7 @@ func (s *state) endFirstAttempt(l *letterInFlight) {
 	f.unstored[l.reason].Remove(l.seq, l.seq)
 }
 
-// storeStrays passes the changes of a batch of events to the ledger, or to the journal of a subscription.
+// storeStrays passes the changes of a batch of events to the changelog of ids, or to that of a subscription.
 func (s *state) storeStrays(now int64) {
 	x, f := s.strays, s.firstAttempts
 	slow := f != nil && f.storeAt != 0 && f.storeAt <= now
@@ -69,15 +72,10 @@ func (s *state) storeStrays(now int64) {
 		return
 	}
 	if v := s.view(); v != nil {
-		v.journal.hurry(nil) // or a crash soon after the failure would make the messages ready again
+		v.progress.hurry(nil) // or a crash soon after the failure would make the messages ready again
 		return
 	}
-	l, data := &s.openDedup().ledger, s.draftStrays(false)
-	if s.keepsLedger() {
-		l.addStrays(data)
-	} else {
-		l.due = true // the queue may gain mirrors
-	}
+	s.openDedup().Attach(s.draftStrays(false), s.keepsChangelog())
 }
 
 // draftStrays returns the entries for the changes since the last call, or with snapshot for all strays.
@@ -118,15 +116,16 @@ func appendStrays(b []byte, key strayKey, seqs *seqset.Bitmap) []byte {
 	}
 	b = append(b, key.reason, byte(key.cause))
 	b = append(binary.AppendUvarint(b, uint64(len(key.failed))), key.failed...)
-	b = append(binary.AppendUvarint(b, uint64(len(key.owed))), key.owed...)
+	b = append(binary.AppendUvarint(b, uint64(len(key.remaining))), key.remaining...)
 	return seqs.Append(b)
 }
 
-// addStrays adds the result of draftStrays to the next record.
-func (l *ledger) addStrays(data []byte) {
-	if len(data) > 0 {
-		l.draft = append(binary.AppendUvarint(append(l.draft, entryStrays), uint64(len(data))), data...)
+// attachedStrays takes the entries that the changelog of ids has replayed into index.
+func attachedStrays(index *dedup.Index) (list []storedStrays) {
+	for _, data := range index.TakeAttachments() {
+		list = parseStrays(list, data)
 	}
+	return list
 }
 
 // parseStrays appends the entries in a result of draftStrays to list.
@@ -135,7 +134,7 @@ func parseStrays(list []storedStrays, data []byte) []storedStrays {
 		var e storedStrays
 		e.key.reason, e.key.cause = r.Octet(), Cause(r.Octet())
 		e.key.failed = string(r.Take(r.Uvarint()))
-		e.key.owed = string(r.Take(r.Uvarint()))
+		e.key.remaining = string(r.Take(r.Uvarint()))
 		e.seqs.Read(&r)
 		if r.Bad || e.key.reason >= Reasons || e.key.cause >= Causes {
 			break
@@ -165,16 +164,16 @@ func (s *state) restoreStrays(list []storedStrays, last uint64) {
 		}
 	}
 	slices.Reverse(x.groups)
-	s.recountStrays()
+	x.recount()
 	if x.stats.Waiting == 0 {
-		s.dropStrays()
+		s.strays.drop()
 	}
 }
 
-// recountStrays computes the bytes of strays that were restored.
-func (s *state) recountStrays() {
-	if x := s.strays; x != nil {
-		x.stats.Bytes = s.shelf.amountOf(&x.all).bytes
+// recount computes the bytes of strays that were restored. x may be nil.
+func (x *strays) recount() {
+	if x != nil {
+		x.stats.Bytes = x.s.shelf.amountOf(&x.all).bytes
 	}
 }
 
@@ -192,8 +191,9 @@ func (sh *shelf) stored(from, to uint64, yield func(from, to uint64)) {
 
 // cutStrays forgets the strays of a subscription after the number last, because the stream has lost these messages. It
 // also ends the round, so no outcome of an earlier attempt may be applied afterwards.
-func (s *state) cutStrays(last uint64) {
+func (sub *subscription) cutStrays(last uint64) {
+	s := &sub.q.state
 	list := parseStrays(nil, s.draftStrays(true))
-	s.dropStrays()
+	s.strays.drop()
 	s.restoreStrays(list, last)
 }

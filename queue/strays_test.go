@@ -50,7 +50,7 @@ func TestDeadLetterIsSentAgain(t *testing.T) {
 		s.settle(Ack)
 		s.log.Commit()
 		s.q.Leave(s.sess)
-		synctest.Wait() // the ledger ends after the answer
+		synctest.Wait() // the changelog ends after the answer
 		s.want("in the log", s.log.Bodies(), "")
 		if s.q.state.strays != nil {
 			t.Error("the queue still has something to send")

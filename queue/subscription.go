@@ -101,7 +101,7 @@ func (sub *subscription) wrap(st Storage) Storage {
 func (sub *subscription) Recover() {
 	s, v := &sub.q.state, sub.view
 	sh := s.openShelf()
-	sh.journal, sh.hidden = &v.journal, &v.settled
+	sh.progress, sh.hidden = &v.progress, &v.settled
 	v.load()
 	s.restoreStrays(v.strays, seqset.Max)
 	v.strays = nil
@@ -147,25 +147,26 @@ func (sub *subscription) begin(now int64, sure bool) {
 		v.attached, v.leaders = true, e.LeaderChanges
 	}
 	v.epoch = e.Epoch
-	if v.settled.Next(v.newest.Next+1, true) != seqset.None { // the messages before its start need a stored watermark too
-		v.journal.hurry(nil)
+	// The messages before its start need a stored watermark too.
+	if v.settled.Next(v.newest.Next+1, true) != seqset.None {
+		v.progress.hurry(nil)
 	}
 	v.forgetFrom(e.Next)
 	v.doubt(v.newest)
 	if v.settled.Next(e.Next+1, true) != seqset.None { // the stream has lost its end, and will use these offsets again
 		v.settled.Remove(e.Next+1, seqset.Max)
-		v.journal.anew, s.shelf.changed = true, true
+		v.progress.invalidate()
 	}
 	v.stored = min(v.stored, v.offset())
-	if n := len(v.owed); n > 0 { // likewise: the letter of a new message must be routed
-		deleteRange(v.owed, e.Next+1, seqset.Max)
-		if len(v.owed) < n {
-			v.journal.anew, s.shelf.changed = true, true
+	if n := len(v.remaining); n > 0 { // likewise: the letter of a new message must be routed
+		deleteRange(v.remaining, e.Next+1, seqset.Max)
+		if len(v.remaining) < n {
+			v.progress.invalidate()
 		}
 	}
 	if s.shelf.strays != nil && s.shelf.strays.Next(e.Next+1, true) != seqset.None {
-		s.cutStrays(e.Next)
-		v.journal.anew, s.shelf.changed = true, true
+		sub.cutStrays(e.Next)
+		v.progress.invalidate()
 	}
 	if sure { // claims reach beyond the end
 		v.delivered = min(v.delivered, e.Next)
@@ -173,10 +174,10 @@ func (sub *subscription) begin(now int64, sure bool) {
 	s.shelf.seen, s.seq = v.delivered, v.settled.Next(1, false)-1
 	s.incoming.entered = s.seq
 	if s.shelf.seen > 0 && s.disk.committed {
-		s.suspend(now)
+		s.order.suspend(now)
 	}
 	sub.catchUp(now)
-	s.recountStrays() // the average size is known now
+	s.strays.recount() // the average size is known now
 }
 
 // detach ends the use of the stream and of the storage.
@@ -297,7 +298,7 @@ func (sub *subscription) skipped(n int) {
 	s := &sub.q.state
 	sub.view.skipped += uint64(n)
 	s.count().Overtaken += uint64(n)
-	s.reconsider()
+	s.order.reconsider()
 }
 
 // unsettle makes settled messages ready again.
@@ -322,8 +323,8 @@ func (sub *subscription) restart(now int64, kept uint64) {
 	s.shelf.flushSettled()
 	s.dropRetries()
 	s.term++ // dead letters in flight must not settle the new messages
-	s.shelf.letters, v.owed, s.firstAttempts = nil, nil, nil
-	s.cutStrays(kept)
+	s.shelf.letters, v.remaining, s.firstAttempts = nil, nil, nil
+	sub.cutStrays(kept)
 	v.Handle(sub.q.handler(), s.set.Flush)
 	s.leaveLog()
 	s.unacked.void()
@@ -331,7 +332,8 @@ func (sub *subscription) restart(now int64, kept uint64) {
 	s.startOver()
 	v.settled.Remove(kept+1, seqset.Max)
 	v.forgetFrom(kept)
-	v.journal.anew, s.shelf.changed, v.counts, v.first = true, true, nil, 0
+	v.progress.invalidate()
+	v.counts, v.first = nil, 0
 	v.lightTo = 0
 	v.rewinds++
 	sub.begin(now, true)

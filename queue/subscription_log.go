@@ -12,7 +12,7 @@ import (
 )
 
 // A view is the Log of a subscription, for one time of serving it. Reads go to the stream. Settlements, delivery counts
-// and claims are its progress, which a journal stores in the subscription's own log. The runner owns it.
+// and claims are its progress, which a changelog stores in the subscription's own log. The runner owns it.
 type view struct {
 	// immutable
 	q         *Queue
@@ -22,12 +22,12 @@ type view struct {
 	// The progress.
 	settled   seqset.Bitmap
 	counts    map[uint64]uint32 // delivery counts of unsettled messages
-	owed      map[uint64]string // Attempt.Owed of unsettled messages, see state.attempt
+	remaining map[uint64]string // Attempt.Remaining of unsettled messages, see state.attempt
 	strays    []storedStrays    // from load until the subscription restores them
 	delivered uint64            // messages up to this number may have been delivered
 	skipped   uint64            // see SubscriptionStats
 
-	journal   journal
+	progress  progressLog
 	last      uint64        // number of the last record
 	recent    seqset.Bitmap // settled since that record
 	recounted []uint64      // messages whose counts have changed since then
@@ -66,8 +66,8 @@ var errMissing = errors.New("queue: the stream does not have the message")
 
 func newView(q *Queue, st Storage) *view {
 	v := &view{q: q, own: st.Open(), recovered: st.Recovered}
-	q.account().addLog(v.own)
-	v.journal = journal{log: v.own, subject: v}
+	accountOf(q.owner).addLog(v.own)
+	v.progress = progressLog{s: &q.state, records: v.own, subject: v}
 	return v
 }
 
@@ -76,7 +76,7 @@ func (v *view) load() {
 	v.settled.Add(1, v.q.cfg.Subscribed.Start)
 	if v.recovered {
 		v.last = v.own.Last()
-		v.journal.load(new(v.own.Recovered()))
+		v.progress.load(new(v.own.Recovered()))
 	}
 	v.stored = v.offset()
 }
@@ -88,19 +88,20 @@ func (v *view) offset() uint64 { return v.settled.Next(1, false) - 1 }
 func (v *view) claim(upTo uint64) (granted uint64) {
 	if upTo > 0 && upTo+claimAhead/2 > v.claimed {
 		v.claimed = upTo + claimAhead
-		v.journal.hurry(nil)
+		v.progress.hurry(nil)
 	}
 	return v.granted
 }
 
-// draft implements journaled, like the next three. A record has settled, delivered, skipped, and then counts.
-// After a 0, with which no count begins, follow the watermarks (not from earlier versions) and the entries of owed.
-// The strays are last, in the form of an entry of owed for seqset.None.
+// draft implements progress, like the next three. A record has settled, delivered, skipped, and then counts.
+// After a 0, with which no count begins, follow the watermarks (not from earlier versions) and the entries of
+// remaining. The strays are last, in the form of an entry of remaining for seqset.None.
 func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
-	var owed []uint64
+	var remaining []uint64
 	settled, counted := &v.recent, v.recounted
 	if snapshot {
-		settled, counted, owed = &v.settled, slices.Collect(maps.Keys(v.counts)), slices.Sorted(maps.Keys(v.owed))
+		settled, counted = &v.settled, slices.Collect(maps.Keys(v.counts))
+		remaining = slices.Sorted(maps.Keys(v.remaining))
 	}
 	b = settled.Append(b)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, max(v.delivered, v.claimed)), v.skipped)
@@ -113,20 +114,21 @@ func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
 		}
 	}
 	b = v.appendWatermarks(append(b, 0))
-	for _, seq := range owed {
-		b = append(binary.AppendUvarint(binary.AppendUvarint(b, seq), uint64(len(v.owed[seq]))), v.owed[seq]...)
+	for _, seq := range remaining {
+		queues := v.remaining[seq]
+		b = append(binary.AppendUvarint(binary.AppendUvarint(b, seq), uint64(len(queues))), queues...)
 	}
 	if data := v.q.state.draftStrays(snapshot); len(data) > 0 {
 		b = append(binary.AppendUvarint(binary.AppendUvarint(b, seqset.None), uint64(len(data))), data...)
 	}
 	v.recent, v.recounted = seqset.Bitmap{}, nil
 	claimed, offset, rewinds := v.claimed, v.offset(), v.rewinds
-	v.journal.waiters = append(v.journal.waiters, func(err error) {
+	v.progress.Await(func(err error) {
 		if err != nil {
 			return
 		}
 		v.granted = claimed
-		if v.rewinds == rewinds && !v.journal.anew {
+		if v.rewinds == rewinds && !v.progress.SnapshotRequested() {
 			v.stored = offset
 		}
 	})
@@ -135,7 +137,7 @@ func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
 
 func (v *view) replay(r *amqp.Cursor, snapshot bool) {
 	if snapshot {
-		v.settled, v.counts, v.owed, v.strays = seqset.Bitmap{}, nil, nil, nil
+		v.settled, v.counts, v.remaining, v.strays = seqset.Bitmap{}, nil, nil, nil
 	}
 	var settled seqset.Bitmap
 	settled.Read(r)
@@ -160,7 +162,7 @@ func (v *view) replay(r *amqp.Cursor, snapshot bool) {
 		case seq == seqset.None:
 			v.strays = parseStrays(v.strays, data)
 		default:
-			v.setOwed(seq, string(data))
+			v.setRemaining(seq, string(data))
 		}
 	}
 }
@@ -175,7 +177,7 @@ func (v *view) retire(seq uint64) { v.own.Settle(seq, seq) }
 func (v *view) settle(from, to uint64) {
 	v.settled.Add(from, to)
 	deleteRange(v.counts, from, to)
-	deleteRange(v.owed, from, to)
+	deleteRange(v.remaining, from, to)
 }
 
 // deleteRange deletes the keys in [from, to].
@@ -221,7 +223,7 @@ func (v *view) Delivered(upTo uint64) {
 	v.changed()
 }
 
-func (v *view) Sync(done func(error))                 { v.journal.hurry(done) }
+func (v *view) Sync(done func(error))                 { v.progress.hurry(done) }
 func (v *view) Handle(h store.Handler, f store.Flush) { v.own.Handle(h, f) }
 func (v *view) Bytes() int64                          { return v.own.Bytes() }
 func (v *view) Drop()                                 { v.own.Drop() }
@@ -275,7 +277,7 @@ func (v *view) read(n int, seq func(int) uint64, maxBytes int, p *Page, done fun
 			return
 		}
 	}
-	list := store.NewList(min(n, maxBytes/itemOverhead+1))
+	list := store.NewList(min(n, maxBytes/MessageOverhead+1))
 	for i := 0; i < n && maxBytes > 0; i++ {
 		number := seq(i)
 		if !p.Covers(number - 1) {
@@ -287,7 +289,7 @@ func (v *view) read(n int, seq func(int) uint64, maxBytes int, p *Page, done fun
 		}
 		list = append(list, store.Message{})
 		rec, e := &list[len(list)-1], p.entry(number-1)
-		rec.Seq, maxBytes = number, maxBytes-itemOverhead
+		rec.Seq, maxBytes = number, maxBytes-MessageOverhead
 		if e.Message == nil {
 			rec.Err = errMissing
 			continue

@@ -22,11 +22,11 @@ func TestUncheckedWatermarksAreLimited(t *testing.T) {
 func TestJournalHasWatermarks(t *testing.T) {
 	v := &view{q: New(Config{}, NoSettings(), nobody{}, 0, Storage{}), newest: Watermark{9, 2000}}
 	v.unchecked = []Watermark{{5, 1000}, {7, 1500}}
-	v.setOwed(3, "q")
+	v.setRemaining(3, "q")
 	got := new(view)
 	got.replay(&amqp.Cursor{Rest: v.draft(nil, 0, true)}, true)
-	if got.newest != v.newest || !slices.Equal(got.unchecked, v.unchecked) || !maps.Equal(got.owed, v.owed) {
-		t.Errorf("watermarks %v and %v, owed %v", got.unchecked, got.newest, got.owed)
+	if got.newest != v.newest || !slices.Equal(got.unchecked, v.unchecked) || !maps.Equal(got.remaining, v.remaining) {
+		t.Errorf("watermarks %v and %v, remaining %v", got.unchecked, got.newest, got.remaining)
 	}
 	got = new(view)
 	got.replay(&amqp.Cursor{Rest: append(new(seqset.Bitmap).Append(nil), 7, 1)}, true) // of an earlier version

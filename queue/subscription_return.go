@@ -86,8 +86,8 @@ func (sub *subscription) takeBack(list []store.Message) {
 		return
 	}
 	sub.unsettle(&back)
-	v.journal.anew = true
-	v.journal.hurry(func(err error) {
+	v.progress.RequestSnapshot()
+	v.progress.hurry(func(err error) {
 		for _, c := range accepted {
 			c.ok = err == nil
 			q.work.out.confirms = append(q.work.out.confirms, c)

@@ -64,7 +64,7 @@ func (v *view) forgetFrom(next uint64) {
 	}
 }
 
-// appendWatermarks appends them to a record, the newest last, in the form of an entry of owed for the number 0. No
+// appendWatermarks appends them to a record, the newest last, in the form of an entry of remaining for the number 0. No
 // message has that number, so earlier versions can read the record.
 func (v *view) appendWatermarks(b []byte) []byte {
 	var data []byte

@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/system"
 )
 
 // Options are the parameters of New.
@@ -58,7 +59,7 @@ type Broker struct {
 	events      atomic.Pointer[VHost]
 	outage      outage
 
-	transactionLimits queue.TransactionLimits
+	transactionLimits system.TransactionLimits
 
 	logState   *logState
 	standalone Standalone // opt.Cluster on a single node, otherwise nil

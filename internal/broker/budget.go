@@ -28,7 +28,7 @@ type budgets struct {
 	messages     *budget.Pool // by vhost: see queue.Memory
 	timers       *budget.Pool // likewise
 	tracking     *budget.Pool // likewise
-	transactions *budget.Pool // see queue.TransactionLimits
+	transactions *budget.Pool // see system.TransactionLimits
 	streams      *queue.NodeBudget
 
 	mu        sync.Mutex // guards the fields below

@@ -50,7 +50,7 @@ func (v *VHost) deadLetter(q *queue.Queue, d *queue.Dropped) {
 		}
 	}
 	defer w.answered()
-	if _, ok := v.Table().Exchange(d.Settings.DLX); !d.Settings.DeadLetter || !ok && w.owed() == "" {
+	if _, ok := v.Table().Exchange(d.Settings.DLX); !d.Settings.DeadLetter || !ok && w.remaining() == "" {
 		w.fail(queue.NoExchange, nil)
 		return
 	}
@@ -72,8 +72,8 @@ func (v *VHost) post(
 	name string, m *amqp.Message, key string, extra []string, skip func(*Queue) bool, w *forwarding,
 ) (routed bool) {
 	t := v.Table()
-	if owed := w.owed(); owed != "" {
-		w.send(m, namedQueues(t, owed))
+	if remaining := w.remaining(); remaining != "" {
+		w.send(m, namedQueues(t, remaining))
 		return true
 	}
 	x, ok := t.Exchange(name)

@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/system"
 )
 
 // identifyProducer lets queues know whose sequence number m has. A link has one login for the messages of many users.
@@ -38,9 +39,9 @@ func (v *VHost) warnOfCacheArgs(cfg *queue.Config, rule queue.Deduplication) {
 // dedupOwner is the owner of the queue of an x-message-deduplication exchange.
 type dedupOwner struct{ systemOwner }
 
-// task returns the task of that queue. number is the queue's number; 0 for a transient queue that exists on this node
-// only.
-func (o dedupOwner) task(s *exchange.Spec, number uint64) queue.Task {
+// engine returns the engine of that queue. number is the queue's number; 0 for a transient queue that exists on this
+// node only.
+func (o dedupOwner) engine(s *exchange.Spec, number uint64) queue.EngineFactory {
 	var applied *vhostConfig // owned by the queue's runner, like rule
 	var rule queue.Deduplication
 	current := func() queue.Deduplication {
@@ -53,10 +54,10 @@ func (o dedupOwner) task(s *exchange.Spec, number uint64) queue.Task {
 		}
 		return rule
 	}
-	return queue.Deduplicate(o, current, cmp.Or(number, 1<<62|rand.Uint64()>>2))
+	return system.Deduplicate(o, current, cmp.Or(number, 1<<62|rand.Uint64()>>2))
 }
 
-// Route implements queue.RelayOwner. Further deduplicating exchanges on the route do not check the message again: in a
+// Route implements system.Router. Further deduplicating exchanges on the route do not check the message again: in a
 // cycle the message would wait for itself.
 func (o dedupOwner) Route(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
 	msg := storedMsg(m)

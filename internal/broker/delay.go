@@ -34,7 +34,7 @@ func (v *VHost) PurgeDelayed(name string) (n int, err error) {
 // delayOwner is the owner of a queue of delayed messages. It routes the messages that are due.
 type delayOwner struct{ systemOwner }
 
-// Due implements queue.DelayedOwner. The exchange routes m as if it were published now.
+// Due implements system.DelayOwner. The exchange routes m as if it were published now.
 func (o delayOwner) Due(m *amqp.Message, from *store.Origin, a *queue.Attempt, done func(ok bool)) {
 	if !o.vhost.broker.KnowsRoutes() {
 		done(false)

@@ -27,7 +27,7 @@ type forwarding struct {
 	taken   bool        // a queue has the message, or has refused it for good
 	failed  bool        // the message is to be sent again
 	cause   queue.Cause // of failed
-	lacking []string    // queues that have caused failed, as by owedName
+	lacking []string    // queues that have caused failed, as by remainingName
 	dropped bool        // the message is lost for a destination, or has none
 }
 
@@ -42,12 +42,12 @@ func (a *forwarding) resends() queue.Resends {
 	return queue.ResendsNever
 }
 
-// owed returns the queues that lack a message which other queues have; "" if there are none. a may be nil.
-func (a *forwarding) owed() string {
+// remaining returns the queues that lack a message which other queues have; "" if there are none. a may be nil.
+func (a *forwarding) remaining() string {
 	if a == nil || a.attempt == nil {
 		return ""
 	}
-	return a.attempt.Owed
+	return a.attempt.Remaining
 }
 
 // send adds m, which is borrowed, to the inboxes of queues. a may be nil.
@@ -123,7 +123,7 @@ func (a *forwarding) fail(cause queue.Cause, to *Queue) {
 	firstDrop := !again && !a.dropped
 	if again {
 		if to != nil {
-			a.lacking = append(a.lacking, owedName(to))
+			a.lacking = append(a.lacking, remainingName(to))
 		}
 		if !a.failed || cause < a.cause { // the same cause in whatever order the queues answer
 			a.cause = cause
@@ -153,7 +153,7 @@ func (a *forwarding) answered() {
 		slices.Sort(a.lacking)
 		a.attempt.Cause, a.attempt.Failed = a.cause, strings.Join(a.lacking, "")
 		if a.taken {
-			a.attempt.Owed = a.attempt.Failed
+			a.attempt.Remaining = a.attempt.Failed
 		}
 	}
 	a.done(!a.failed)
@@ -198,14 +198,14 @@ func (d *destination) Refused(_ uint64, why queue.Refusal) {
 // Resends implements queue.LetterSource.
 func (d *destination) Resends() queue.Resends { return d.of.resends() }
 
-// Kinds of names in queue.Attempt.Owed. The values are stored.
+// Kinds of names in queue.Attempt.Remaining. The values are stored.
 const (
 	ownedByExchange = 'x' // the name is that of the exchange that owns the system queue
 	listedQueue     = 'q'
 )
 
-// owedName returns q's part of queue.Attempt.Owed: the kind of its name, the name's length, and the name.
-func owedName(q *Queue) string {
+// remainingName returns q's part of queue.Attempt.Remaining: the kind of its name, the name's length, and the name.
+func remainingName(q *Queue) string {
 	kind, name := byte(listedQueue), q.Config().Name
 	if q.system != nil {
 		kind = ownedByExchange
@@ -213,9 +213,9 @@ func owedName(q *Queue) string {
 	return string(binary.AppendUvarint([]byte{kind}, uint64(len(name)))) + name
 }
 
-// namedQueues returns the queues in owed, except those that have been deleted.
-func namedQueues(t *exchange.Table, owed string) (queues []*exchange.Queue) {
-	for r := (amqp.Cursor{Rest: []byte(owed)}); len(r.Rest) > 0 && !r.Bad; {
+// namedQueues returns the queues in remaining, except those that have been deleted.
+func namedQueues(t *exchange.Table, remaining string) (queues []*exchange.Queue) {
+	for r := (amqp.Cursor{Rest: []byte(remaining)}); len(r.Rest) > 0 && !r.Bad; {
 		kind, name := r.Octet(), string(r.Take(r.Uvarint()))
 		if q, ok := t.Queue(name); ok && kind == listedQueue {
 			queues = append(queues, q)

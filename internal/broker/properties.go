@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/system"
 )
 
 // headerMax is the maximum length of a content header in bytes. The value is the limit of the message log, see
@@ -67,7 +68,7 @@ func (a Access) accept(
 // routedLater reports whether m is routed from the log, because it waits for a decision or for its delay.
 func routedLater(v *VHost, m *amqp.Message) bool {
 	headers := amqp.Headers(m.Header)
-	waits, _ := queue.IsHalf(headers)
+	waits, _ := system.IsPrepared(headers)
 	ms, _ := headers.Delay()
 	return waits || ms > 0 && delays(v, m)
 }

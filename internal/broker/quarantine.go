@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/rawlog"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/system"
 )
 
 // A log whose queue the definitions do not know is quarantined: the log stays in the store, and no queue uses it. The
@@ -59,7 +60,7 @@ func newQuarantinedLog(log *store.Queue, layout queue.Layout, e catalog.Entry) *
 		l.reusable = len(log.Missing()) == 0 && !slices.ContainsFunc(l.mirrors, endsLog)
 	}
 	if e.Owner.Kind == catalog.KindTransactions {
-		d, err := l.contents.Decisions()
+		d, err := system.ReadDecisions(l.contents)
 		l.reusable = err == nil && d.Decided == 0
 		if err == nil { // see transactionsRestore
 			l.messages = d.Undecided + d.Decided

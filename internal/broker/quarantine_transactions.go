@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/dispatch"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/system"
 )
 
 // A queue of transactions drops a committed message that has no queue. But after a loss of definitions, the destination
@@ -48,7 +49,7 @@ func (b *Broker) reclaimTransactions(doc *definitions.Document) {
 // A transactionsRestore is one attempt to restore a quarantined log of transactions.
 type transactionsRestore struct {
 	log       *quarantinedLog
-	decisions *queue.Decisions
+	decisions *system.Decisions
 	owner     transactionOwner
 	queue     *Queue // the vhost's queue of transactions
 	named     *Queue // gets the messages of decided transactions in place of their own queues; may be nil
@@ -73,7 +74,7 @@ func (b *Broker) restoreTransactions(ctx context.Context, l *quarantinedLog, vho
 	if err != nil {
 		return 0, err
 	}
-	t.decisions, err = l.contents.Decisions()
+	t.decisions, err = system.ReadDecisions(l.contents)
 	if err != nil {
 		return 0, err
 	}
@@ -91,7 +92,7 @@ func (b *Broker) restoreTransactions(ctx context.Context, l *quarantinedLog, vho
 func (t *transactionsRestore) publish(ctx context.Context, records []queue.DecodedRecord) (moved int, err error) {
 	var messages []*amqp.Message
 	var seqs []uint64
-	var meanings []queue.TransactionRecord
+	var meanings []system.TransactionRecord
 	for _, r := range records {
 		for _, m := range r.Messages {
 			defer m.Release(1)
@@ -105,23 +106,23 @@ func (t *transactionsRestore) publish(ctx context.Context, records []queue.Decod
 	earlier := t.toTransactions(ctx, messages, meanings)
 	batch := dispatch.New(len(messages))
 	for i, meaning := range meanings {
-		if meaning != queue.CommittedMessage && meaning != queue.GivenUpMessage {
+		if meaning != system.CommittedMessage && meaning != system.GivenUpMessage {
 			continue
 		}
 		found := t.route(messages[i], meaning)
 		for _, q := range found {
-			batch.Add(q, i, queue.PublishRecord(messages[i], q, batch, uint64(i)))
+			batch.Add(q, i, system.PublishRecord(messages[i], q, batch, uint64(i)))
 		}
 		if len(found) == 0 {
 			t.unrouted++
-			meanings[i] = queue.ObsoleteRecord // for this attempt
+			meanings[i] = system.ObsoleteRecord // for this attempt
 		}
 	}
 	for i, result := range batch.Run(ctx) {
 		switch {
 		case earlier[i].Failed() || result.Failed():
 			err = cmp.Or(ctx.Err(), errors.New("a queue cannot store messages now"))
-		case meanings[i] != queue.ObsoleteRecord && meanings[i] != queue.DecisionRecord:
+		case meanings[i] != system.ObsoleteRecord && meanings[i] != system.DecisionRecord:
 			t.log.log.Settle(seqs[i], seqs[i])
 			moved++
 		}
@@ -134,18 +135,19 @@ func (t *transactionsRestore) publish(ctx context.Context, records []queue.Decod
 // that queue already has a decision on a message, the decision changes the message's meaning. It returns a result for
 // each message.
 func (t *transactionsRestore) toTransactions(
-	ctx context.Context, messages []*amqp.Message, meanings []queue.TransactionRecord,
+	ctx context.Context, messages []*amqp.Message, meanings []system.TransactionRecord,
 ) []dispatch.Result {
 	batch := dispatch.New(len(messages))
 	for i, meaning := range meanings {
-		if meaning == queue.UndecidedMessage || meaning == queue.DecisionRecord {
-			batch.Add(t.queue.Queue, i, queue.PublishRecord(messages[i], t.queue.Queue, batch.WithReasons(), uint64(i)))
+		if meaning == system.UndecidedMessage || meaning == system.DecisionRecord {
+			ev := system.PublishRecord(messages[i], t.queue.Queue, batch.WithReasons(), uint64(i))
+			batch.Add(t.queue.Queue, i, ev)
 		}
 	}
 	results := batch.Run(ctx)
 	for i := range results {
 		why := results[i].Reason
-		switch isDecision := meanings[i] == queue.DecisionRecord; {
+		switch isDecision := meanings[i] == system.DecisionRecord; {
 		case why == 0 || why == queue.TooMany:
 			continue
 		case isDecision && why == queue.Unknown: // all its messages were in the quarantined log
@@ -153,11 +155,11 @@ func (t *transactionsRestore) toTransactions(
 			id := string(amqp.Headers(messages[i].Header).Text(amqp.TransactionHeader, nil))
 			t.owner.vhost.broker.opt.Log.Warn(
 				"quarantined decision contradicts a later one: each holds for its own messages",
-				"vhost", t.owner.vhost.Name, "reason", why.Err(id))
+				"vhost", t.owner.vhost.Name, "reason", system.RefusalError(why, id))
 		case why == queue.WasCommitted:
-			meanings[i] = queue.CommittedMessage
+			meanings[i] = system.CommittedMessage
 		case why == queue.WasGivenUp:
-			meanings[i] = queue.GivenUpMessage
+			meanings[i] = system.GivenUpMessage
 		default: // rolled back: it counts as restored
 		}
 		results[i].Refused = false
@@ -166,12 +168,12 @@ func (t *transactionsRestore) toTransactions(
 }
 
 // route returns the queues for a message of a decided transaction.
-func (t *transactionsRestore) route(m *amqp.Message, meaning queue.TransactionRecord) []*queue.Queue {
+func (t *transactionsRestore) route(m *amqp.Message, meaning system.TransactionRecord) []*queue.Queue {
 	switch {
 	case t.named != nil:
 		return []*queue.Queue{t.named.Queue}
-	case meaning == queue.GivenUpMessage:
-		queue.Abandon(m)
+	case meaning == system.GivenUpMessage:
+		system.Abandon(m)
 		return t.owner.RouteAbandoned(m, nil)
 	}
 	return t.owner.Route(m, nil)

@@ -6,11 +6,12 @@ import (
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/system"
 )
 
-// Some exchanges hold messages or ids in a system queue, which cannot be found by name: see queue.Task. In a cluster
-// that queue is mirrored like other queues: one node leads the queue, and the other nodes forward their publishes to
-// the leader.
+// Some exchanges hold messages or ids in a system queue, which cannot be found by name: see package system. In a
+// cluster that queue is mirrored like other queues: one node leads the queue, and the other nodes forward their
+// publishes to the leader.
 
 // systemInfo is the additional data of a system Queue.
 type systemInfo struct {
@@ -48,16 +49,16 @@ func (v *VHost) newSystemQueue(s *exchange.Spec, number uint64) *Queue {
 	return q
 }
 
-// task returns the task of a system queue.
-func (q *Queue) task() queue.Task {
+// systemEngine returns the engine of a system queue.
+func (q *Queue) systemEngine(o systemOwner) queue.EngineFactory {
 	s := &q.system.spec
-	switch o := (systemOwner{q.vhost, s.Name}); s.Type {
+	switch s.Type {
 	case exchange.DeduplicationType:
-		return dedupOwner{o}.task(s, q.number)
+		return dedupOwner{o}.engine(s, q.number)
 	case exchange.TransactionsType:
-		return queue.Transact(transactionOwner{o}, &q.vhost.broker.transactionLimits)
+		return system.Transact(transactionOwner{o}, &q.vhost.broker.transactionLimits)
 	default:
-		return queue.Delay(delayOwner{o})
+		return system.Delay(delayOwner{o})
 	}
 }
 
@@ -65,10 +66,12 @@ func (q *Queue) task() queue.Task {
 func (q *Queue) openSystem(cfg queue.Config) {
 	b := q.vhost.broker
 	b.opt.Messages.define(q)
+	owner := systemOwner{q.vhost, q.system.spec.Name}
+	engine, set := q.systemEngine(owner), queue.NoSettings()
 	if b.serving || q.number == 0 && b.standalone != nil {
-		q.Queue = queue.NewUnlisted(cfg, q.task(), b.opt.InboxMax, b.opt.Messages.storage(q.number))
+		q.Queue = queue.NewWithEngine(engine, cfg, set, owner, b.opt.InboxMax, b.opt.Messages.storage(q.number))
 	} else {
-		q.Queue = queue.NewUnlistedProxy(cfg, q.task(), b.opt.InboxMax)
+		q.Queue = queue.NewProxyWithEngine(engine, cfg, set, owner, b.opt.InboxMax)
 	}
 }
 
@@ -110,7 +113,7 @@ func (v *VHost) removeSystemQueues(t *exchange.Table, exchanges []string) {
 	}
 }
 
-// systemOwner has the methods that the owners of all system queues share.
+// systemOwner is the queue.Owner of all system queues. The types that route their messages embed it.
 type systemOwner struct {
 	vhost    *VHost
 	exchange string
@@ -155,7 +158,7 @@ func (o systemOwner) Lost(_ *queue.Queue, n int) {
 	o.vhost.broker.reportUnreadable(integrity.Subject{VHost: o.vhost.Name, Exchange: o.exchange}, n)
 }
 
-// The other methods of queue.Owner are not called for this kind of queue.
+// The other methods of queue.Owner have nothing to do for this kind of queue.
 
 func (systemOwner) DeadLetter(*queue.Queue, *queue.Dropped)           {}
 func (systemOwner) Expired(*queue.Queue)                              {}

@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/system"
 )
 
 // Transactional messages wait for their decisions in one system queue per vhost. That queue belongs to an internal
@@ -89,10 +90,10 @@ func (s *Sender) routeTransactional(p *Publishing, r *route) (bool, error) {
 		if bytes := len(m.Header) + m.Size; bytes > DecisionMax {
 			return false, ErrLargeDecision(bytes)
 		}
-		if _, err := queue.ParseDecision(headers); err != nil {
+		if _, err := system.ParseDecision(headers); err != nil {
 			return false, err
 		}
-	} else if waits, err := queue.IsHalf(headers); !waits {
+	} else if waits, err := system.IsPrepared(headers); !waits {
 		return false, err
 	} else if p.Mandatory && !s.routable(r, m) {
 		return false, nil // it is returned now, because the publisher may be gone at the commit
@@ -137,25 +138,25 @@ func (s *Sender) sendTransactional(p *Publishing) {
 	var m *amqp.Message
 	a := &returnablePublish{back: p.Back, from: p.From}
 	if p.part == prepared {
-		m, a.m = queue.NewHalf(p.Message, s.access.OwnerName()), p.Message
+		m, a.m = system.NewPrepared(p.Message, s.access.OwnerName()), p.Message
 		p.Message.Retain(1)
 	} else {
-		d, _ := queue.ParseDecision(amqp.Headers(p.Message.Header))
-		m, a.m = queue.NewDecision(s.access.sign(d)), returnable(p.Message, d)
+		d, _ := system.ParseDecision(amqp.Headers(p.Message.Header))
+		m, a.m = system.NewDecision(s.access.sign(d)), returnable(p.Message, d)
 	}
 	s.made = append(s.made, m)
 	s.Add(QueueOf(p.Queues[0]).Queue, queue.PublishNeeded(m, a, p.Number))
 }
 
 // OwnerName returns the owner of the transactions that the user begins.
-func (a Access) OwnerName() string { return queue.OwnerName(a.User.UserName) }
+func (a Access) OwnerName() string { return system.OwnerName(a.User.UserName) }
 
 // DecidesAll reports whether the user may decide the transactions of all users.
 func (a Access) DecidesAll() bool { return a.User.StillHasTag("administrator") }
 
 // sign completes a client's decision with what the queue of transactions has to know of the user.
-func (a Access) sign(d queue.Decision) queue.Decision {
-	d.Owner = cmp.Or(queue.OwnerName(d.Owner), a.OwnerName())
+func (a Access) sign(d system.Decision) system.Decision {
+	d.Owner = cmp.Or(system.OwnerName(d.Owner), a.OwnerName())
 	if d.Owner != a.OwnerName() && !a.DecidesAll() {
 		d.By = a.User.UserName
 	}
@@ -165,7 +166,7 @@ func (a Access) sign(d queue.Decision) queue.Decision {
 // returnable returns the message to return if the decision d in m is refused, with one reference. That message is not
 // charged to the queue's inbox, and is kept even during an alarm. So the message shares no buffer with m, and contains
 // only d if m is large.
-func returnable(m *amqp.Message, d queue.Decision) *amqp.Message {
+func returnable(m *amqp.Message, d system.Decision) *amqp.Message {
 	if m.Footprint() > 1<<10 {
 		m = amqp.Compose("", Transactions, propertiesOf(d), nil)
 		defer m.Release(1)
@@ -175,14 +176,14 @@ func returnable(m *amqp.Message, d queue.Decision) *amqp.Message {
 }
 
 // propertiesOf returns the properties with which a client publishes d.
-func propertiesOf(d queue.Decision) *amqp.Properties {
+func propertiesOf(d system.Decision) *amqp.Properties {
 	phase := "rollback"
 	if d.Commit {
 		phase = "commit"
 	}
-	headers := amqp.Table{{Name: amqp.TransactionHeader, Value: d.ID}, {Name: queue.PhaseHeader, Value: phase}}
+	headers := amqp.Table{{Name: amqp.TransactionHeader, Value: d.ID}, {Name: system.PhaseHeader, Value: phase}}
 	if d.Owner != "" {
-		headers = append(headers, amqp.Field{Name: queue.OwnerHeader, Value: queue.OwnerName(d.Owner)})
+		headers = append(headers, amqp.Field{Name: system.OwnerHeader, Value: system.OwnerName(d.Owner)})
 	}
 	return &amqp.Properties{Flags: amqp.FlagHeaders, Headers: headers}
 }
@@ -212,15 +213,15 @@ func (a *returnablePublish) Confirmed(seqs []uint64, ok bool) {
 // Refused implements queue.Appellant.
 func (a *returnablePublish) Refused(seq uint64, why queue.Refusal) {
 	if a.back != nil {
-		a.back.Return(a.m, why.Err(string(amqp.Headers(a.m.Header).Text(amqp.TransactionHeader, nil))))
+		a.back.Return(a.m, system.RefusalError(why, string(amqp.Headers(a.m.Header).Text(amqp.TransactionHeader, nil))))
 	}
 	a.Confirmed([]uint64{seq}, false)
 }
 
 // Decide commits or rolls back a transaction as a client would, and waits until the decision is durable. Without an
 // Owner the transaction is the user's own. client is the client's name in the firehose.
-func (a Access) Decide(name queue.TransactionName, commit bool, client string) error {
-	p := propertiesOf(queue.Decision{TransactionName: name, Commit: commit})
+func (a Access) Decide(name system.TransactionName, commit bool, client string) error {
+	p := propertiesOf(system.Decision{TransactionName: name, Commit: commit})
 	_, err := a.Publish("", Transactions, p, nil, client)
 	if err == ErrQueueFull {
 		return amqp.Errorf(amqp.ResourceError, "the decision on transaction '%s' was not confirmed; repeat it", name.ID)
@@ -237,7 +238,7 @@ func (a Access) DecideAll(ctx context.Context, owner string, age time.Duration, 
 	if err := a.MayWrite(auth.Exchange, ""); err != nil {
 		return 0, err
 	}
-	f := queue.TransactionFilter{Owner: queue.OwnerName(owner), Until: max(1, clock.Millis()-age.Milliseconds())}
+	f := system.TransactionFilter{Owner: system.OwnerName(owner), Until: max(1, clock.Millis()-age.Milliseconds())}
 	if !a.DecidesAll() {
 		if f.Owner != "" && f.Owner != a.OwnerName() {
 			return 0, amqp.Errorf(amqp.AccessRefused,
@@ -250,7 +251,7 @@ func (a Access) DecideAll(ctx context.Context, owner string, age time.Duration, 
 		return 0, nil
 	}
 	for {
-		list, err := q.Undecided(f, batch)
+		list, err := system.TransactionsOf(q.Queue).Undecided(f, batch)
 		if len(list) == 0 {
 			return n, err
 		}
@@ -264,10 +265,10 @@ func (a Access) DecideAll(ctx context.Context, owner string, age time.Duration, 
 
 // decideEach decides transactions in q, and returns the number of decisions that took effect. For the other
 // transactions, another decision came first. Without an error none of the transactions is undecided any more.
-func (q *Queue) decideEach(ctx context.Context, list []queue.Transaction, commit bool) (n int, err error) {
+func (q *Queue) decideEach(ctx context.Context, list []system.Transaction, commit bool) (n int, err error) {
 	batch := dispatch.New(len(list))
 	for i, t := range list {
-		m := queue.NewDecision(queue.Decision{TransactionName: t.TransactionName, Commit: commit})
+		m := system.NewDecision(system.Decision{TransactionName: t.TransactionName, Commit: commit})
 		defer m.Release(1)
 		batch.Add(q.Queue, i, queue.PublishNeeded(m, batch.WithReasons(), uint64(i)))
 	}
@@ -284,12 +285,12 @@ func (q *Queue) decideEach(ctx context.Context, list []queue.Transaction, commit
 
 // Undecided returns at most n of the vhost's undecided transactions, oldest first; if owner is not "", only that
 // user's. The result is empty on all nodes except the leader of the queue of transactions.
-func (v *VHost) Undecided(owner string, n int) ([]queue.Transaction, error) {
+func (v *VHost) Undecided(owner string, n int) ([]system.Transaction, error) {
 	q := v.transactions()
 	if q == nil || q.Look().Away {
 		return nil, nil
 	}
-	return q.Undecided(queue.TransactionFilter{Owner: queue.OwnerName(owner)}, n)
+	return system.TransactionsOf(q.Queue).Undecided(system.TransactionFilter{Owner: system.OwnerName(owner)}, n)
 }
 
 // TransactionStats returns this node's statistics of the vhost's transactions. The statistics of all nodes add up.
@@ -300,17 +301,19 @@ func (v *VHost) TransactionStats() queue.TransactionStats {
 	return queue.TransactionStats{}
 }
 
-// Checked implements queue.CheckOwner.
-func (v *VHost) Checked(receipt *amqp.Message) {
+// CheckDelivered implements queue.CheckOwner.
+func (v *VHost) CheckDelivered(check *amqp.Message) {
 	if q := v.transactions(); q != nil {
+		receipt := system.NewCheckReceipt(check)
 		q.Post(queue.Publish(receipt, nil, 0))
+		receipt.Release(1)
 	}
 }
 
 // transactionOwner is the owner of a queue of transactions.
 type transactionOwner struct{ systemOwner }
 
-// Route implements queue.RelayOwner. A committed message is routed as if it were published now.
+// Route implements system.Router. A committed message is routed as if it were published now.
 func (o transactionOwner) Route(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
 	msg := storedMsg(m)
 	msg.Deduplicate = true
@@ -320,7 +323,7 @@ func (o transactionOwner) Route(m *amqp.Message, list []*queue.Queue) []*queue.Q
 	return o.route(view(m.Exchange()), m, &msg, list)
 }
 
-// RouteAbandoned implements queue.TransactionOwner.
+// RouteAbandoned implements system.TransactionOwner.
 func (o transactionOwner) RouteAbandoned(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
 	msg, t := storedMsg(m), o.vhost.Table()
 	if ms, _ := msg.Headers.Delay(); ms > 0 {
@@ -340,8 +343,8 @@ func (o transactionOwner) RouteAbandoned(m *amqp.Message, list []*queue.Queue) [
 	return list
 }
 
-// GaveUp implements queue.TransactionOwner, like the next two.
-func (o transactionOwner) GaveUp(t queue.Transaction, others int) {
+// GaveUp implements system.TransactionOwner, like the next two.
+func (o transactionOwner) GaveUp(t system.Transaction, others int) {
 	reason := "no decision within warren.transaction_timeout"
 	if t.Checks >= t.CheckLimit {
 		reason = "no decision after the last check"
@@ -349,7 +352,7 @@ func (o transactionOwner) GaveUp(t queue.Transaction, others int) {
 	o.warn("transaction given up", t, others, "messages", t.Messages, "checks", t.Checks, "reason", reason)
 }
 
-func (o transactionOwner) NoMemory(t queue.Transaction, others int) {
+func (o transactionOwner) NoMemory(t system.Transaction, others int) {
 	o.warn("transactional message refused", t, others,
 		"reason", "the user's transactions have used up their share of warren.budget.transactions")
 }
@@ -361,7 +364,7 @@ func (o transactionOwner) Ownerless(n int, deadline int64) {
 }
 
 // warn logs an event of t. others is the number of such events that have no line of their own.
-func (o transactionOwner) warn(text string, t queue.Transaction, others int, more ...any) {
+func (o transactionOwner) warn(text string, t system.Transaction, others int, more ...any) {
 	args := []any{"transaction", logging.Clean(t.ID), "user", logging.Clean(t.Owner), "vhost", o.vhost.Name}
 	args = append(args, more...)
 	if others > 0 {

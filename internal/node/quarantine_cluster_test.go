@@ -18,6 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/system"
 )
 
 // withoutDefinitions starts the data folder of a stopped member without its definitions, as a single node or as the
@@ -144,11 +145,11 @@ func TestSalvagedTransactions(t *testing.T) {
 		headers := amqp.Table{{Name: amqp.TransactionHeader, Value: body[:1]}}
 		m := amqp.Compose("", "orders", &amqp.Properties{Flags: amqp.FlagHeaders, Headers: headers}, []byte(body))
 		defer m.Release(1)
-		return queue.NewHalf(m, "guest")
+		return system.NewPrepared(m, "guest")
 	}
 	decision := func(id string, commit bool) *amqp.Message {
-		name := queue.TransactionName{Owner: "guest", ID: id}
-		return queue.NewDecision(queue.Decision{TransactionName: name, Commit: commit})
+		name := system.TransactionName{Owner: "guest", ID: id}
+		return system.NewDecision(system.Decision{TransactionName: name, Commit: commit})
 	}
 	n := nodes[1]
 	holds(t, n, "orders", "a1")

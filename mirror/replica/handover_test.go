@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream"
+	"github.com/warrenmq/warren/queue/system"
 )
 
 // Clients publish, and consume without acknowledgements, while the leaders of all queues move again and again. Nothing
@@ -134,8 +135,8 @@ func (s *handOverSim) fill(f *front) {
 	add(movedSubscription, queue.Config{Subscribed: &queue.Subscribed{Stream: fmt.Sprint(movedStream)}},
 		queue.NoSettings())
 	f.queues[movedSubscription].UseStream(f.queues[movedStream])
-	f.queues[movedDelayed] = queue.NewUnlistedProxy(queue.Config{Name: "delayed", Durable: true}, queue.Delay(owner),
-		queue.DefaultInboxMax)
+	f.queues[movedDelayed] = queue.NewProxyWithEngine(system.Delay(owner),
+		queue.Config{Name: "delayed", Durable: true}, queue.NoSettings(), owner, queue.DefaultInboxMax)
 }
 
 // A handOverOwner is the owner of a process's queues. It passes dead letters and due messages on to movedClassic.

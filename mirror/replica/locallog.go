@@ -196,7 +196,7 @@ func (p *replica) append(e mirror.Epoch, last mirror.Index, entries []store.Mess
 
 // notice records the kind of a message that is appended.
 func (lo *localLog) notice(m *store.Message) {
-	if queue.IsFirm(m) { // the queue of transactions stores no ids, but acts on all records that it finds
+	if queue.CommitsFirst(m) { // the queue of transactions stores no ids, but acts on all records that it finds
 		lo.deduplicates = true
 	}
 	if _, listed := m.Timed(); listed {

@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/system"
 )
 
 // A leader's disk fails while its mirrors store the entries. The next leader may confirm the repeats of these messages,
@@ -111,8 +112,8 @@ func (s *repeatSim) fill(f *front) {
 		f.queues[id] = queue.NewProxy(cfg, set, owner, queue.DefaultInboxMax)
 	}
 	rule := func() queue.Deduplication { return queue.Deduplication{Size: 1 << 20} }
-	f.queues[gateQueue] = queue.NewUnlistedProxy(queue.Config{Name: "x", Durable: true},
-		queue.Deduplicate(owner, rule, 1), queue.DefaultInboxMax)
+	f.queues[gateQueue] = queue.NewProxyWithEngine(system.Deduplicate(owner, rule, 1),
+		queue.Config{Name: "x", Durable: true}, set, owner, queue.DefaultInboxMax)
 	cl := &repeatClient{s: s, f: f}
 	go cl.publish() // ends with the process, like the consumers
 	if s.consumed {
@@ -127,7 +128,7 @@ type repeatOwner struct {
 	f *front
 }
 
-// Route implements queue.RelayOwner.
+// Route implements system.Router.
 func (o *repeatOwner) Route(_ *amqp.Message, list []*queue.Queue) []*queue.Queue {
 	return append(list, o.f.queues[firstQueue], o.f.queues[secondQueue])
 }

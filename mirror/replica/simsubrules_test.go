@@ -7,13 +7,14 @@ var subRules = []struct{ rule, file, old, new, complaint string }{
 	{"a new leader reads the progress", "subscription_log.go",
 		"if v.recovered {\n", "if v.last = v.own.Last(); false {\n", "(not marked|was idle|announced|stuck|skipped)"},
 	{"the progress has the settled messages alone", "subscription_log.go",
-		"v.recent.add(from, to)", "v.recent.add(from, to+1)", "(has lost|out of order|has missed|forgotten)"},
+		"v.recent.Add(from, to)", "v.recent.Add(from, to+1)", "(has lost|out of order|has missed|forgotten)"},
 	{"a message is claimed before its delivery", "subscription_log.go",
 		"max(v.delivered, v.claimed)", "v.delivered", "not marked"},
 	{"a rewind waits for its record", "rewind.go",
-		"j.hurry(func(err error) { result <- err })", "j.changed(now); result <- nil", "forgotten a rewind"},
+		"progress.hurry(func(err error) { result <- err })", "progress.changed(now); result <- nil",
+		"forgotten a rewind"},
 	{"a rewind is stored as a snapshot", "rewind.go",
-		"j.anew = true", "_ = j", "forgotten a rewind"},
+		"progress.RequestSnapshot()", "_ = progress", "forgotten a rewind"},
 	{"a new leader knows the end of its messages", "subscription.go",
 		"\ts.incoming.entered = s.seq\n", "", "(has announced|stuck)"},
 	{"a message holds its key until its retry", "retry.go",
@@ -23,7 +24,7 @@ var subRules = []struct{ rule, file, old, new, complaint string }{
 	{"overtaken messages are counted for good", "subscription_log.go",
 		"v.delivered, v.skipped = r.Uvarint(), r.Uvarint()", "v.delivered, _ = r.Uvarint(), r.Uvarint()", "has missed"},
 	{"kept messages stay hidden after a failover", "archive.go",
-		"sh.hidden.include(&a.periods[i].messages, 0)", "_ = i", "(was idle|has announced)"},
+		"sh.hidden.Include(&a.periods[i].messages, 0)", "_ = i", "(was idle|has announced)"},
 }
 
 // Every rule can still be broken as subRules says; with -rules each is, and TestSimSubscriptions must notice.

@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/budget"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/system"
 )
 
 // A txProcess is the owner of the queues of one process, and their clients there.
@@ -32,13 +33,14 @@ func (s *txSim) open(f *front) {
 		f.queues[id] = queue.NewProxy(queue.Config{Name: fmt.Sprint(id), Durable: true}, set, x, queue.DefaultInboxMax)
 	}
 	memory := budget.NewPool("transactions", nil).NewAccount("node", "")
-	task := queue.Transact(x, &queue.TransactionLimits{Timeout: 86_400_000, Memory: memory})
-	f.queues[txQueue] = queue.NewUnlistedProxy(queue.Config{Durable: true}, task, queue.DefaultInboxMax)
+	engine := system.Transact(x, &system.TransactionLimits{Timeout: 86_400_000, Memory: memory})
+	f.queues[txQueue] = queue.NewProxyWithEngine(engine, queue.Config{Durable: true}, queue.NoSettings(), x,
+		queue.DefaultInboxMax)
 	go x.publish()
 	go x.attend()
 }
 
-// Route implements queue.TransactionOwner, like the next four.
+// Route implements system.TransactionOwner, like the next four.
 func (x *txProcess) Route(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
 	for _, id := range txRoutes[string(m.RoutingKey())] {
 		list = append(list, x.queues[id])
@@ -50,12 +52,14 @@ func (x *txProcess) RouteAbandoned(m *amqp.Message, list []*queue.Queue) []*queu
 	return x.Route(m, list)
 }
 
-func (*txProcess) GaveUp(queue.Transaction, int)   {}
-func (*txProcess) NoMemory(queue.Transaction, int) {}
-func (*txProcess) Ownerless(int, int64)            {}
+func (*txProcess) GaveUp(system.Transaction, int)   {}
+func (*txProcess) NoMemory(system.Transaction, int) {}
+func (*txProcess) Ownerless(int, int64)             {}
 
-// Checked implements queue.CheckOwner.
-func (x *txProcess) Checked(receipt *amqp.Message) {
+// CheckDelivered implements queue.CheckOwner.
+func (x *txProcess) CheckDelivered(check *amqp.Message) {
+	receipt := system.NewCheckReceipt(check)
+	defer receipt.Release(1)
 	x.queues[txQueue].Post(queue.Publish(receipt, nil, 0))
 }
 
@@ -152,10 +156,10 @@ func (x *txProcess) publishHalf(tx *simTx, after int64, answers chan<- bool) {
 	m := amqp.Compose("", key, &amqp.Properties{
 		Flags: amqp.FlagHeaders | amqp.FlagReplyTo, ReplyTo: "checks", Headers: amqp.Table{
 			{Name: amqp.TransactionHeader, Value: tx.id},
-			{Name: queue.CheckAfterHeader, Value: after}, {Name: queue.CheckLimitHeader, Value: int64(tx.limit)},
+			{Name: system.CheckAfterHeader, Value: after}, {Name: system.CheckLimitHeader, Value: int64(tx.limit)},
 		}}, body)
 	defer m.Release(1)
-	x.send(tx, queue.NewHalf(m, tx.owner()), func(ok bool, _ queue.Refusal) {
+	x.send(tx, system.NewPrepared(m, tx.owner()), func(ok bool, _ queue.Refusal) {
 		h.confirmed = ok
 		answers <- ok
 	})
@@ -172,8 +176,8 @@ func (x *txProcess) decide(tx *simTx, v verdict) {
 	tx.sent |= v
 	known := tx.halves[0].confirmed
 	x.c.mu.Unlock()
-	d := queue.Decision{TransactionName: queue.TransactionName{Owner: tx.owner(), ID: tx.id}, Commit: v == commit}
-	x.send(tx, queue.NewDecision(d), func(ok bool, why queue.Refusal) {
+	d := system.Decision{TransactionName: system.TransactionName{Owner: tx.owner(), ID: tx.id}, Commit: v == commit}
+	x.send(tx, system.NewDecision(d), func(ok bool, why queue.Refusal) {
 		if why == queue.Unknown && known && time.Since(x.c.begun) < time.Minute {
 			x.c.fail("not decided together: %v is unknown", tx)
 		}
@@ -271,7 +275,7 @@ func (r *txReader) Deliver(_ *queue.Consumer, batch []queue.Delivery) {
 		}
 		headers := amqp.Headers(d.Message.Header)
 		id, _ := headers.Count(amqp.TransactionHeader)
-		count, _ := headers.Count(queue.CheckCountHeader)
+		count, _ := headers.Count(system.CheckCountHeader)
 		tx := s.all[id]
 		tx.checks[count] = true
 		time.AfterFunc(time.Duration(1+x.c.intn(100))*time.Millisecond, func() {

@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/statistics"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/system"
 )
 
 // One node serves all transactional messages of a vhost. Requests about one vhost go to that node, so that the requests
@@ -41,7 +42,7 @@ func onTransactionLeader(do rest.Handler) rest.Handler {
 
 // A listedTransaction is a transaction in a list. For a transaction of another node only ID and Began are set.
 type listedTransaction struct {
-	queue.Transaction
+	system.Transaction
 	vhost  string
 	remote []byte // JSON from another node
 }
@@ -94,7 +95,7 @@ func parseTransactions(a rest.PeerResponse) (out []listedTransaction) {
 			Timestamp int64
 		}
 		if json.Unmarshal(object, &t) == nil {
-			known := queue.Transaction{TransactionName: queue.TransactionName{ID: t.ID}, Began: t.Timestamp}
+			known := system.Transaction{TransactionName: system.TransactionName{ID: t.ID}, Began: t.Timestamp}
 			out = append(out, listedTransaction{known, t.VHost, object})
 		}
 	}
@@ -125,8 +126,8 @@ func writeTransaction(r *rest.Request, e *view.Encoder, t listedTransaction) {
 // transactionName returns the transaction that the path and the query name. Without an owner in the query the owner is
 // the user. If search is true and the user has no transaction with the id, the owner is the only user who has such a
 // transaction.
-func transactionName(r *rest.Request, q *broker.Queue, search bool) (queue.TransactionName, error) {
-	name := queue.TransactionName{Owner: queue.OwnerName(r.URL.Query().Get("owner")), ID: r.Param("id")}
+func transactionName(r *rest.Request, q *broker.Queue, search bool) (system.TransactionName, error) {
+	name := system.TransactionName{Owner: system.OwnerName(r.URL.Query().Get("owner")), ID: r.Param("id")}
 	if name.Owner != "" {
 		return name, nil
 	}
@@ -134,7 +135,7 @@ func transactionName(r *rest.Request, q *broker.Queue, search bool) (queue.Trans
 	if !search {
 		return name, nil
 	}
-	owners, err := q.TransactionOwners(name.ID)
+	owners, err := system.TransactionsOf(q.Queue).Owners(name.ID)
 	switch {
 	case len(owners) == 0 || slices.Contains(owners, name.Owner):
 	case len(owners) == 1:
@@ -157,7 +158,7 @@ func getTransaction(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	found, ok, err := q.Transaction(name)
+	found, ok, err := system.TransactionsOf(q.Queue).Find(name)
 	if err != nil {
 		return err
 	}
@@ -191,7 +192,7 @@ func decide(r *rest.Request) error {
 	}
 	q := r.VHost.TransactionQueue()
 	if q == nil { // a decision would create the queue
-		return decisionError(id, queue.Unknown.Err(id))
+		return decisionError(id, system.RefusalError(queue.Unknown, id))
 	}
 	name, err := transactionName(r, q, r.Access().DecidesAll())
 	if err != nil {
@@ -238,11 +239,12 @@ func decisionError(id string, err error) error {
 		return err
 	}
 	switch refused.Text {
-	case queue.Unknown.Err(id).Text:
+	case system.RefusalError(queue.Unknown, id).Text:
 		return rest.NewError(http.StatusNotFound, "not_found", refused.Text)
-	case queue.WasCommitted.Err(id).Text, queue.WasRolledBack.Err(id).Text, queue.WasGivenUp.Err(id).Text:
+	case system.RefusalError(queue.WasCommitted, id).Text, system.RefusalError(queue.WasRolledBack, id).Text,
+		system.RefusalError(queue.WasGivenUp, id).Text:
 		return rest.NewError(http.StatusConflict, "conflict", refused.Text)
-	case queue.NotDecider.Err(id).Text:
+	case system.RefusalError(queue.NotDecider, id).Text:
 		return rest.NotAuthorised(refused.Text)
 	}
 	return err

@@ -53,7 +53,7 @@ internal/mgmt: internal/auth internal/auth/oauth internal/broker internal/config
 $handlers: $leaves $parts internal/broker internal/mgmt/rest internal/mgmt/statistics internal/mgmt/view
 internal/mgmt/admin: $handlers internal/mgmt/clients
 internal/mgmt/clients: $handlers
-internal/mgmt/messages: $handlers internal/broker/inspect queue/stream queue/stream/chunk
+internal/mgmt/messages: $handlers internal/broker/inspect queue/stream queue/stream/chunk queue/system
 internal/mgmt/operations: $handlers internal/broker/alarm
 internal/mgmt/queues: $handlers internal/mgmt/clients
 internal/mgmt/routing: $handlers internal/mgmt/graph
@@ -77,7 +77,7 @@ internal/mgmt/client: internal/mgmt/socket
 internal/broker/inspect: amqp selector exchange queue internal/store internal/term internal/trace internal/broker
     internal/broker/dispatch
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
-    internal/broker/catalog internal/broker/rawlog queue/stream
+    internal/broker/catalog internal/broker/rawlog queue/stream queue/system
 internal/broker/catalog: internal/integrity
 internal/broker/rawlog: queue mirror internal/store
 internal/broker/alarm: amqp
@@ -91,6 +91,7 @@ internal/cluster/remote: $leaves queue internal/cluster
 
 exchange: $leaves
 queue: $leaves queue/stream/chunk queue/internal/container queue/internal/seqset queue/internal/timewheel
+    queue/internal/changelog queue/internal/dedup
 mirror: $leaves
 internal/cluster: $leaves
 internal/auth: $leaves
@@ -118,7 +119,11 @@ queue/rpc/rpctest: amqp queue/rpc
 queue/stream: amqp selector internal/backpressure internal/clock internal/store internal/term internal/trace queue
     queue/rpc queue/stream/chunk
 queue/stream/chunk: amqp amqp/amqp10 queue/internal/seqset
+queue/system: amqp internal/backpressure internal/budget internal/clock internal/store internal/trace queue
+    queue/internal/changelog queue/internal/container queue/internal/dedup queue/internal/timewheel
+queue/internal/changelog: internal/store
 queue/internal/container:
+queue/internal/dedup: amqp internal/store queue/internal/changelog queue/internal/seqset
 queue/internal/fakelog: amqp internal/store
 queue/internal/seqset: amqp queue/internal/container
 queue/internal/timewheel: queue/internal/container

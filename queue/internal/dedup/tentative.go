@@ -1,0 +1,42 @@
+package dedup
+
+import (
+	"cmp"
+)
+
+// These methods are for the deduplicating exchange, which stores no messages. It adds the id in x-deduplication-header
+// tentatively, and keeps the id only if the message reaches all its queues. The exchange numbers its messages from 1,
+// regardless of the log.
+
+// Find reports whether an id counts, and returns the number that it was added with. That number is 0 after a restart.
+func (st *Store) Find(now int64, id Digest) (number uint64, ok bool) {
+	if e := st.window(ownScope).find(id); e != nil && !e.expired(now) {
+		return e.seq, true
+	}
+	return 0, false
+}
+
+// AddTentative makes the id of a message count, but stores nothing: see Index.Tentative. size is that of the window.
+func (st *Store) AddTentative(now int64, id Digest, expires int64, size int, number uint64) {
+	st.addToWindow(now, ownScope, st.affordable(ownScope, size), knownID{id, expires}, number, false)
+}
+
+// Withdraw undoes AddTentative, unless a later message has added the id again.
+func (st *Store) Withdraw(id Digest, number uint64) {
+	w := st.window(ownScope)
+	if e := w.find(id); e != nil && e.seq == number {
+		w.strike(e)
+	}
+}
+
+// Keep adds a tentative id to the next record of a durable log. oldest is the number of the oldest message in flight.
+func (st *Store) Keep(id Digest, expires int64, size int, oldest uint64) {
+	st.delta.id(ownScope, size, knownID{id, expires})
+	st.Changelog.Cover(oldest)
+}
+
+// FirstUnstored returns the lowest value of oldest in the calls of Keep whose records have no outcome yet; 0 if there
+// is no such call.
+func (st *Store) FirstUnstored() uint64 {
+	return cmp.Or(st.Changelog.FirstUncommitted(), st.Changelog.FirstUnwritten())
+}

@@ -1,0 +1,183 @@
+package queue
+
+import (
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/dedup"
+)
+
+// A ManagedLog is the queue's log for an Engine that stores each message in a record of its own. The actor numbers the
+// records, and keeps each publish until the log has reported its outcome. So the actor treats these publishes like
+// those of a classic queue: it answers them in a hand-over, repeats them to the next leader, and confirms them if the
+// queue is deleted.
+//
+// Only the runner may call the methods. An engine that uses a ManagedLog must not change the log through Host.Log.
+type ManagedLog struct{ q *Queue }
+
+// A LogEntry is a message in a ManagedLog.
+type LogEntry struct {
+	Seq        uint64
+	Expires    int64  // the time that the engine has stored with the message, Unix milliseconds
+	Deliveries uint32 // see SetDeliveries
+	Message    *amqp.Message
+	Reply      Reply // from TakeUncommitted only; it does nothing if the publish is answered already
+}
+
+// Recover opens the log, and describes its contents. It is for Engine.Recover.
+func (l ManagedLog) Recover() store.Found {
+	s := &l.q.state
+	log := s.openShelf().log
+	s.seq = max(s.seq, log.Last())
+	return log.Recovered()
+}
+
+// Scan lends each readable message in the log to f, in order, and returns the numbers of the damaged messages. It waits
+// for the disk, so it is only for Engine.Recover.
+func (l ManagedLog) Scan(f func(*LogEntry)) (damaged []uint64) {
+	return l.q.state.scan(1, func(rec *store.Message, m *amqp.Message) {
+		f(&LogEntry{Seq: rec.Seq, Expires: rec.Expires, Deliveries: rec.Deliveries, Message: m})
+	})
+}
+
+// Durable reports whether the records can outlive this node's process at present: on its disk, or on mirrors.
+func (l ManagedLog) Durable() bool { return l.q.state.mirrored || l.q.state.keepsChangelog() }
+
+// NewDedupStore returns an empty store of ids whose changelog is in this log. The store is valid until the engine steps
+// down. The engine has to pass the outcomes of the log on to the store.
+func (l ManagedLog) NewDedupStore() *dedup.Store { return newDedupStore(&l.q.state) }
+
+// Last returns the highest number in use.
+func (l ManagedLog) Last() uint64 { return l.q.state.seq }
+
+// Append appends the borrowed message m with a time, and returns its number. The next leader may act on the record as
+// soon as it finds the record: see CommitsFirst. The engine gets m and r back from TakeUncommitted.
+func (l ManagedLog) Append(m *amqp.Message, expires int64, r Reply) (seq uint64) {
+	s := &l.q.state
+	s.seq++
+	s.commitFirst = true
+	s.receive(item{msg: m, seq: s.seq, expires: expires})
+	s.commitFirst = false
+	s.incoming.answer(r.to, r.seq)
+	return s.seq
+}
+
+// AppendTimed appends the message of a publish, so that Recover lists the message with its time in Found.Timed. The
+// engine gets the message and its Reply back from TakeUncommitted.
+func (l ManagedLog) AppendTimed(p *Publication, expires int64) {
+	s := &l.q.state
+	it := item{msg: s.adopt(p.msg), seq: l.Reserve(), expires: expires, logged: true}
+	it.msg.Retain(1)
+	l.writeTimed(&it, (*Event)(p).origin())
+	s.incoming.add(it)
+	s.incoming.answer(p.from, p.seq)
+}
+
+// Reserve returns a new number for a message that need not be in the log.
+func (l ManagedLog) Reserve() (seq uint64) {
+	l.q.state.seq++
+	return l.q.state.seq
+}
+
+// PageOut writes a message to the log only to save memory, and takes over its reference. e.Seq must be the last result
+// of Reserve.
+func (l ManagedLog) PageOut(e *LogEntry) {
+	l.writeTimed(&item{msg: e.Message, seq: e.Seq, expires: e.Expires}, nil)
+}
+
+// writeTimed passes a message to the log, which takes over one reference. replaces may be nil.
+func (l ManagedLog) writeTimed(it *item, replaces *store.Origin) {
+	sh := l.q.state.openShelf()
+	rec := recordOf(it.msg, it.seq, it.expires)
+	rec.Flags |= store.FlagTimed
+	if replaces != nil {
+		rec.Origin = *replaces
+	}
+	sh.log.Message(&rec)
+	sh.appended = true
+}
+
+// FirstUncommitted returns the number of the next result of TakeUncommitted; 0 if there is none.
+func (l ManagedLog) FirstUncommitted() uint64 {
+	if in := &l.q.state.incoming; in.len() > 0 {
+		return in.list.Front().seq
+	}
+	return 0
+}
+
+// TakeUncommitted removes the first appended message that has had no outcome, if its number is at most upTo. It is for
+// Engine.Committed. The engine has to release the message, and to answer its publish.
+func (l ManagedLog) TakeUncommitted(upTo uint64) (e LogEntry, ok bool) {
+	c, ok := l.q.state.incoming.take(upTo)
+	return LogEntry{Seq: c.seq, Expires: c.expires, Message: c.msg, Reply: Reply{to: c.from, seq: c.pub}}, ok
+}
+
+// Answered reports whether Queue.Answer has told a publisher the outcome of the record seq ahead of Engine.Committed.
+func (l ManagedLog) Answered(seq uint64) bool { return seq <= l.q.state.incoming.known }
+
+// Settle removes the records in [from, to]. The range may be empty, and the log need not be open.
+func (l ManagedLog) Settle(from, to uint64) {
+	switch sh := l.q.state.shelf; {
+	case sh == nil:
+	case from == to:
+		sh.done(from)
+	case from < to:
+		sh.settle(from, to)
+	}
+}
+
+// SetDeliveries stores a count with the message seq. Its meaning is up to the engine.
+func (l ManagedLog) SetDeliveries(seq uint64, n uint32) {
+	l.q.state.setDeliveries(&item{seq: seq, logged: true}, n)
+}
+
+// Sync calls done, on any goroutine, when no crash can undo the settlements so far. It is for Engine.Purge.
+func (l ManagedLog) Sync(done func(error)) { l.q.state.sync(done) }
+
+// Submit submits the changes so far, and throttles publishers while the disk or the mirrors are behind.
+func (l ManagedLog) Submit() {
+	s := &l.q.state
+	if sh := s.shelf; sh != nil {
+		sh.flushSettled()
+		l.q.slowBy(sh.submit())
+	}
+	l.q.slowBy(s.incoming.slow())
+}
+
+// Read starts reading the messages seqs from the open log, and sorts seqs. The runner calls done in a later batch,
+// unless the queue is closed by then. This node may no longer lead at that time.
+func (l ManagedLog) Read(seqs []uint64, done func(now int64, r ReadResult)) {
+	l.q.state.readBack(seqs, l.q, func(now int64, list []store.Message) bool {
+		done(now, ReadResult{list})
+		return false
+	})
+}
+
+// A ReadResult has the first messages that ManagedLog.Read was asked for. It is valid during the call of done.
+type ReadResult struct{ list []store.Message }
+
+// A ReadStatus tells what a read has found for one number.
+type ReadStatus uint8
+
+// The statuses.
+const (
+	ReadOK      ReadStatus = iota
+	ReadSkipped            // the message did not fit into this read, and neither did those with higher numbers
+	ReadMissing            // the log does not have the message, because it could not be written
+	ReadDamaged
+)
+
+// Message returns the message seq, which is borrowed; nil unless the status is ReadOK.
+func (r ReadResult) Message(seq uint64) (*amqp.Message, ReadStatus) {
+	i, found := find(r.list, seq)
+	switch {
+	case !found && i == len(r.list) && i > 0:
+		return nil, ReadSkipped
+	case !found:
+		return nil, ReadMissing
+	}
+	m, err := restored(&r.list[i])
+	if err != nil {
+		return nil, ReadDamaged
+	}
+	return m, ReadOK
+}

@@ -1,0 +1,103 @@
+package queue
+
+import (
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/changelog"
+)
+
+// recover puts all messages that the log had at the start into cold parts. It returns the number of messages whose
+// priority could not be read: they stay in the log, for the next start.
+func (s *state) recover() (unread int) {
+	now, sh := s.lastUsed, s.openShelf()
+	last := sh.log.Last()
+	s.seq = max(s.seq, last)
+	sh.pending.safe = last
+	found := sh.log.Recovered()
+	if changelog.Listed(&found, store.KindDedup) {
+		s.openDedup().load(now, &found)
+	}
+	if s.archives() || changelog.Listed(&found, store.KindProgress) {
+		s.openArchive(now).load(now, &found)
+	}
+	if d := s.dedup; d != nil {
+		s.restoreStrays(attachedStrays(&d.Index), last)
+	}
+	if x := s.strays; x != nil {
+		found.Messages -= x.stats.Waiting
+		found.Bytes -= x.stats.Bytes
+	}
+	if found.Messages == 0 {
+		return 0
+	}
+	sh.seen = found.Delivered
+	unread = s.recoverCold(&found, last)
+	if s.set.Dedup.Queued {
+		s.loadQueued(now)
+	}
+	s.openHistory().arrivals = []arrival{{1, now}} // their real age is unknown
+	if s.set.ExpireAnywhere {
+		for _, t := range found.Timed {
+			s.willExpire(now, &item{seq: t.Seq, expires: t.Expires})
+		}
+	}
+	return unread
+}
+
+// recoverCold creates the cold parts for the messages that found counts. last is the highest number in the log.
+func (s *state) recoverCold(found *store.Found, last uint64) (unread int) {
+	sh := s.shelf
+	unread = found.Messages
+	add := func(level uint8, n int, bytes int64) {
+		unread -= n
+		c := s.coldFrom(level, 1)
+		c.last, c.expires = last, found.Expires
+		c.n += n
+		c.bytes += bytes
+		c.persistent = share{c.n, c.bytes}
+	}
+	if sh.levels == nil {
+		add(0, found.Messages, found.Bytes)
+	} else {
+		sh.log.Priorities(func(seq uint64, priority uint8, bytes int64) {
+			level, isMessage := s.ready.level(priority), s.dedup == nil || !s.dedup.Changelog.Has(seq)
+			if isMessage && !sh.hides(seq) && sh.levels.put(seq, level) {
+				add(level, 1, bytes)
+			}
+		})
+	}
+	for l := range s.ready.levels {
+		if s.ready.levels[l].cold != nil {
+			s.tally(uint8(l))
+		}
+	}
+	return unread
+}
+
+// scan lends each readable message in the log from a number on to f, and returns the numbers of the damaged messages.
+// It waits for the disk, so it is only for the start of a queue.
+func (s *state) scan(from uint64, f func(*store.Message, *amqp.Message)) (damaged []uint64) {
+	result := make(chan []store.Message, 1)
+	for from <= s.seq {
+		s.shelf.log.Read(from, s.seq, loadBytes, func(list []store.Message, _ error) { result <- list })
+		list := <-result
+		if len(list) == 0 { // the log has no more, or the node stops
+			break
+		}
+		for i := range list {
+			rec := &list[i]
+			from = rec.Seq + 1
+			if rec.Kind != store.KindMessage {
+				continue
+			}
+			if m, err := restored(rec); err == nil {
+				f(rec, m)
+			} else {
+				damaged = append(damaged, rec.Seq)
+			}
+		}
+		release(list)
+		store.Recycle(list)
+	}
+	return damaged
+}

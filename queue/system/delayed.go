@@ -1,0 +1,362 @@
+package system
+
+import (
+	"sync/atomic"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/internal/timewheel"
+)
+
+// delayed is the engine of the queue of an x-delayed-message exchange. The package comment has its invariants.
+type delayed struct {
+	host  queue.Host
+	log   queue.ManagedLog
+	owner DelayOwner
+
+	// owned by the queue's runner
+	wheel     timewheel.Wheel
+	cached    map[uint64]*amqp.Message // messages in memory, by number, with a reference each
+	remaining idStore                  // has no ids, only the values of queue.Attempt.Remaining
+
+	chargedTimers int   // of wheel
+	chargedCache  int64 // bytes of overhead for cached
+
+	inFlight   int             // released messages that are not yet safe at their destinations
+	failed     map[uint64]bool // messages that a destination could not store, to be released again
+	reading    bool            // a read from the log is in progress
+	readSize   int             // number of messages for the next read
+	generation int             // counts purges, so that the result of an earlier read is discarded
+
+	drained atomic.Pointer[chan struct{}] // made by Drain; closed when inFlight is 0, or the log is given up
+}
+
+var _ queue.Forwarder = (*delayed)(nil)
+
+// A DelayOwner receives the messages that are due. Its methods are called by the queue's runner and must not wait for a
+// queue.
+type DelayOwner interface {
+	// Due routes m, which is borrowed. from, a and done correspond to From, Attempt and Arrived of queue.Dropped.
+	Due(m *amqp.Message, from *store.Origin, a *queue.Attempt, done func(ok bool))
+}
+
+const (
+	cachedDelayMax = 60_000 // milliseconds: messages that are due sooner stay in memory, if there is room
+	inFlightMax    = 4096   // messages
+	readSizeMax    = 1024   // messages that are read at once, unless they are large
+)
+
+// Delay returns the engine that holds each message for the milliseconds in its x-delay header.
+func Delay(owner DelayOwner) queue.EngineFactory {
+	return func(h queue.Host) queue.Engine {
+		return &delayed{host: h, log: h.ManagedLog(), owner: owner, readSize: readSizeMax}
+	}
+}
+
+func (d *delayed) Recover() {
+	now := clock.Millis()
+	for _, t := range d.remaining.load(now, d.host).Timed {
+		d.wheel.Add(now, t.Expires, t.Seq)
+	}
+}
+
+func (*delayed) NeedsStart() bool { return true } // the runner may be opening the log
+
+func (d *delayed) Stats(s *queue.Stats) {
+	s.Waiting = d.wheel.Len()
+	d.remaining.addStats(s)
+}
+
+// Publish computes a message's due time. A message that must be durable enters the wheel only when it is committed.
+func (d *delayed) Publish(now int64, p *queue.Publication, out *queue.Effects) {
+	if !d.host.RoomForTimer("further delayed messages are refused") {
+		out.Confirm(p.Reply(), 1, false)
+		return
+	}
+	due := now + 1 // round up: the current millisecond is not over
+	if f, err := amqp.ParseRawProperties(p.Message().Header); err == nil {
+		ms, _ := f.Headers.Delay()
+		due += ms
+	}
+	if d.host.Config().Durable && d.host.HasStorage() {
+		d.log.AppendTimed(p, due)
+		return
+	}
+	e := queue.LogEntry{Seq: d.log.Reserve(), Expires: due, Message: d.host.Keep(p.Message())}
+	if !d.schedule(now, &e) {
+		d.log.PageOut(&e)
+	}
+	out.Confirm(p.Reply(), 1, true)
+}
+
+// Committed adds the messages up to upTo to the wheel and confirms them if ok. Otherwise it refuses them.
+func (d *delayed) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) {
+	d.remaining.committed(upTo, ok)
+	for e, more := d.log.TakeUncommitted(upTo); more; e, more = d.log.TakeUncommitted(upTo) {
+		out.Confirm(e.Reply, 1, ok)
+		if !ok || d.host.Halted() || !d.schedule(now, &e) {
+			e.Message.Release(1)
+		}
+	}
+}
+
+// schedule adds a message to the wheel. If the message is due soon, schedule takes over its reference and returns true.
+func (d *delayed) schedule(now int64, e *queue.LogEntry) (cached bool) {
+	d.wheel.Add(now, e.Expires, e.Seq)
+	if d.host.HasStorage() && (e.Expires-now > cachedDelayMax || d.host.Cache().Full()) {
+		return false
+	}
+	if d.cached == nil {
+		d.cached = make(map[uint64]*amqp.Message)
+	}
+	d.cached[e.Seq] = e.Message
+	return true
+}
+
+func (d *delayed) EndBatch(now int64, _ *queue.Effects) {
+	if !d.host.Closed() {
+		d.releaseDue(now)
+		d.submit(now)
+	}
+	d.endDrain()
+}
+
+func (d *delayed) Deadline() int64 {
+	if d.blocked() {
+		return 0
+	}
+	return clock.WakeAt(clock.Millis(), d.wheel.Next())
+}
+
+// blocked reports whether no message may be released now.
+func (d *delayed) blocked() bool {
+	return d.host.Halted() || d.host.Closed() || d.drained.Load() != nil || d.reading || d.inFlight >= inFlightMax
+}
+
+// releaseDue passes on the due messages, in order, until too many are in flight.
+func (d *delayed) releaseDue(now int64) {
+	for !d.blocked() {
+		t, ok := d.wheel.Peek(now)
+		if !ok {
+			return
+		}
+		d.wheel.Pop()
+		if m := d.cached[t.Seq]; m != nil {
+			delete(d.cached, t.Seq)
+			d.release(t.Seq, m)
+			m.Release(1)
+		} else if d.host.Log() != nil {
+			d.read(now, t)
+		}
+	}
+}
+
+// release passes the borrowed message seq to the owner.
+func (d *delayed) release(seq uint64, m *amqp.Message) {
+	d.inFlight++
+	var from *store.Origin
+	if log := d.host.Log(); log != nil {
+		from = new(log.Origin(seq))
+	}
+	term, a := d.host.Term(), &queue.Attempt{Again: d.failed[seq]}
+	if d.remaining.Store != nil {
+		a.Remaining = d.remaining.Remaining(seq)
+	}
+	delete(d.failed, seq)
+	if len(d.failed) == 0 {
+		d.failed = nil
+	}
+	d.owner.Due(m, from, a, func(ok bool) {
+		var failure func(int64)
+		if !ok {
+			failure = func(now int64) { d.retryLater(now, seq, a.Remaining) }
+		}
+		d.host.PostOutcome(term, seq, failure)
+		if d.drained.Load() != nil {
+			d.host.PostFirst(d.catchUp)
+		}
+	})
+}
+
+// Forwarded implements queue.Forwarder.
+func (d *delayed) Forwarded(seq uint64) {
+	d.inFlight--
+	d.settle(seq)
+}
+
+// retryLater schedules a message again that has not reached all its destinations. The changelog stores the remaining
+// queues, so that they are known after a restart and to the next leader.
+func (d *delayed) retryLater(now int64, seq uint64, remaining string) {
+	d.inFlight--
+	if remaining != "" {
+		d.remaining.open(d.log)
+		d.remaining.SetRemaining(seq, remaining, d.log.Durable())
+	}
+	if d.failed == nil {
+		d.failed = make(map[uint64]bool)
+	}
+	d.failed[seq] = true
+	d.wheel.Add(now, now+retryDelay, seq)
+}
+
+// settle removes a message from the log, if it is there.
+func (d *delayed) settle(seq uint64) {
+	d.forgetRemaining(seq)
+	d.log.Settle(seq, seq)
+}
+
+func (d *delayed) forgetRemaining(seq uint64) {
+	if d.remaining.Store != nil {
+		d.remaining.ForgetRemaining(seq)
+	}
+}
+
+// read starts reading the message of the timer first, and the due messages after it up to one that is in memory.
+func (d *delayed) read(now int64, first timewheel.Timer) {
+	batch := []timewheel.Timer{first}
+	for len(batch) < d.readSize {
+		t, ok := d.wheel.Peek(now)
+		if !ok || d.cached[t.Seq] != nil {
+			break
+		}
+		d.wheel.Pop()
+		batch = append(batch, t)
+	}
+	seqs := make([]uint64, len(batch))
+	for i, t := range batch {
+		seqs[i] = t.Seq
+	}
+	d.reading = true
+	generation := d.generation
+	d.log.Read(seqs, func(now int64, r queue.ReadResult) {
+		if d.generation == generation && !d.host.Halted() {
+			d.reading = false
+			d.releaseRead(now, batch, r)
+		}
+	})
+}
+
+// releaseRead passes on the messages that were read, in order of their due times, up to the first message that did not
+// fit into the read.
+func (d *delayed) releaseRead(now int64, batch []timewheel.Timer, r queue.ReadResult) {
+	lost := 0
+	d.readSize = min(2*d.readSize, readSizeMax)
+	for i, t := range batch {
+		m, status := r.Message(t.Seq)
+		if status == queue.ReadSkipped {
+			d.readSize = max(len(batch)/2, 1)
+			for _, t := range batch[i:] {
+				d.wheel.Add(now, t.At, t.Seq)
+			}
+			break
+		}
+		switch status {
+		case queue.ReadOK:
+			d.release(t.Seq, m)
+		case queue.ReadMissing:
+			d.forgetRemaining(t.Seq)
+		case queue.ReadDamaged:
+			d.settle(t.Seq)
+			lost++
+		}
+	}
+	d.host.ReportLost(lost)
+}
+
+// submit submits the changes of a batch to the log.
+func (d *delayed) submit(now int64) {
+	d.remaining.endBatch(now, d.host)
+	d.charge()
+	if len(d.cached) == 0 && d.log.FirstUncommitted() == 0 {
+		d.cached = nil
+		d.host.Shrink()
+	}
+	d.log.Submit()
+}
+
+// charge updates the charges for the wheel, and for the overhead of the cached messages. The buffers of these messages
+// are charged separately.
+func (d *delayed) charge() {
+	d.host.ChargeTimers(d.wheel.Len() - d.chargedTimers)
+	d.chargedTimers = d.wheel.Len()
+	if bytes := int64(len(d.cached)) * queue.MessageOverhead; bytes != d.chargedCache {
+		d.host.Cache().Add(bytes - d.chargedCache)
+		d.chargedCache = bytes
+	}
+}
+
+// Purge skips messages that are not committed yet, and the records of the changelog.
+func (d *delayed) Purge(done func(error)) int {
+	n := d.wheel.Len()
+	d.forgetMessages()
+	from, last := uint64(1), d.log.Last()
+	if first := d.log.FirstUncommitted(); first != 0 {
+		last = first - 1
+	}
+	if d.remaining.Store != nil {
+		d.remaining.ForgetAllRemaining()
+		for _, r := range d.remaining.Changelog.Records() {
+			if r.Seq <= last {
+				d.log.Settle(from, r.Seq-1)
+				from = r.Seq + 1
+			}
+		}
+	}
+	d.log.Settle(from, last)
+	d.log.Sync(done)
+	return n
+}
+
+// forgetMessages drops the wheel and the messages in memory.
+func (d *delayed) forgetMessages() {
+	for _, m := range d.cached {
+		m.Release(1)
+	}
+	d.wheel, d.cached, d.failed = timewheel.Wheel{}, nil, nil
+	d.reading = false
+	d.generation++
+}
+
+// Drain releases no more messages until those in flight are settled in the log. So neither a shutdown nor a change of
+// the leader causes duplicates.
+func (d *delayed) Drain(now int64, _ bool) (wait func()) {
+	drained := d.drained.Load() // not nil if another caller is waiting already
+	if drained == nil {
+		drained = new(make(chan struct{}))
+		d.drained.Store(drained)
+		d.catchUp(now)
+	}
+	return func() { <-*drained }
+}
+
+// endDrain ends the wait of Drain if no message is in flight.
+func (d *delayed) endDrain() {
+	if drained := d.drained.Load(); drained != nil && d.inFlight == 0 {
+		close(*drained)
+		d.drained.Store(nil)
+	}
+}
+
+// catchUp applies the outcomes that would wait in the inbox while the queue is paused. The caller is the runner,
+// between two batches.
+func (d *delayed) catchUp(now int64) {
+	d.host.ApplyOutcomes(now)
+	d.submit(now)
+	d.endDrain()
+}
+
+func (d *delayed) StepDown(now int64, _ *queue.Proxy, out *queue.Effects) {
+	d.catchUp(now)
+	d.Drop(out)
+}
+
+// Drop frees the memory. The actor drops the log, or hands it over.
+func (d *delayed) Drop(*queue.Effects) {
+	d.forgetMessages()
+	d.remaining.drop()
+	d.charge()
+	d.inFlight = 0
+	d.endDrain()
+}

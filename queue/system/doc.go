@@ -1,0 +1,89 @@
+// Package system has the queue.Engine of each system queue. A system queue belongs to an exchange, cannot be found by
+// name, and has no consumers: it passes its messages on to other queues. It is stored, mirrored and led by one node
+// like any other queue.
+//
+// internal/broker passes the result of Delay, Deduplicate or Transact to package queue, and routes the messages as the
+// queue's owner. This package knows no exchanges, bindings, permissions or protocols. An engine reaches the actor only
+// through its queue.Host and its queue.ManagedLog. The queue's runner owns the engine, and only Recover blocks. Times
+// are Unix milliseconds.
+//
+// # Delayed messages
+//
+// The queue of an x-delayed-message exchange holds each message for the milliseconds in its x-delay header.
+//
+//	Publish ──► log ──► Committed ──► timing wheel ── due ──► DelayOwner.Due ──► queues
+//	             ▲      confirms           ▲           reads                       │
+//	             │                         └──── a queue could not store it ◄──────┤
+//	             └──────────────────────────────── all have it: settle ◄───────────┘
+//
+// Invariants:
+//
+//  1. With a durable log, a message is confirmed and enters the wheel only when it is committed, whatever its delivery
+//     mode.
+//  2. No message is released early. Messages are released in the order of their due times, and then of their arrival.
+//  3. A message stays in the log until it is safe at all its destinations. So a crash may repeat a message, and loses
+//     none. A shutdown and a hand-over wait for the messages in flight, and so repeat none.
+//  4. If only some queues have a message, the changelog stores the remaining queues. A retry goes to these only.
+//  5. Only the wheel and the messages that are due soon are in memory. The wheel is charged to the vhost.
+//
+// # The deduplicating exchange
+//
+// The queue of an x-message-deduplication exchange stores ids, and no messages.
+//
+//	Publish ── new id ──► in flight ──► Router.Route ──► a channel for each queue ──► queues
+//	   │       tentative    │  ▲                                                        │
+//	   └─ known id ─────────┘  └── all have it: keep the id in the changelog, confirm ◄─┤
+//	      waits for its first      one has refused it: withdraw the id, refuse,       ◄─┘
+//	      copy, if in flight       and forward the next duplicate instead
+//
+// Invariants:
+//
+//  1. A publisher gets the answer of the destinations. A duplicate is confirmed only when its first copy has arrived.
+//  2. An id is stored only when all destinations have its message.
+//  3. Each forwarded message with an id has an idempotency key. So a queue that has the first copy recognises the
+//     second copy, which follows if the exchange fails, or if only some queues have accepted the first.
+//  4. The messages in flight, and those whose ids are not stored yet, are at most dedup.KeyWindow together. So the
+//     destinations still remember all keys that the next leader may send again.
+//  5. Each queue gets its messages in the order of their arrival.
+//
+// # Transactions
+//
+// Each vhost has one queue of transactions. Its log has the prepared messages and the decisions of all users.
+//
+//	NewPrepared ──► undecided ◄── NewCheckReceipt ◄── consumer ◄── check ◄── x-check-after is over
+//	                    │
+//	NewDecision, or the timeout or the last check gives the transaction up
+//	                    │
+//	   rolled back ◄────┴────► committed, or given up ──► backlog of its owner ──► routed ──► a channel
+//	   settle                                             a slice in each batch    confirm    for each queue
+//	                                                                                           │
+//	                   checkpoint: how far each queue has got ◄── settle when all have it ◄────┘
+//
+// Invariants:
+//
+//  1. Messages and decisions are records of one log. So a decision holds for all messages before it, or is not made.
+//  2. A decision has an effect, and is given as the reason for a refusal, only when its record is committed.
+//  3. Nothing that contradicts a decision is appended unless the decision has failed. So at a start the later record
+//     counts.
+//  4. A commit fails if a message of its transaction has failed that was sent before the commit.
+//  5. A commit is confirmed when all its messages are routed, and each queue gets its messages in the order of routing.
+//     So no commit overtakes a commit that was confirmed before it was sent.
+//  6. A message stays in the log until all its queues have it. A decision stays for as long as it is remembered, which
+//     is at least until its messages have left.
+//  7. Each queue gets a message once: the next leader skips the queues that the checkpoint names, and the others
+//     recognise the idempotency key. Sending pauses before the keys would no longer reach back to the checkpoint.
+//  8. Each user has ids of their own, and a limited share of the memory. A decision never needs more memory.
+//
+// # Files
+//
+//	delayed.go                  delayed messages
+//	exchange.go                 the deduplicating exchange
+//	forwarder.go                the channels to other queues, for the exchange and for transactions
+//	ids.go                      the changelog of the exchange and of delayed messages
+//	transaction.go              headers and control messages of transactions
+//	transactions.go             the engine and its publishes; transactions_records.go applies committed records
+//	transactions_checks.go      checks; transactions_limits.go has memory and timeouts
+//	transactions_routing.go     backlogs; transactions_outbound.go sends, transactions_checkpoint.go stores progress
+//	transactions_recover.go     the start; transactions_salvage.go reads a log that no queue can open
+//	transactions_query.go       what the management API asks
+package system

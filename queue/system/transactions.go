@@ -1,0 +1,344 @@
+package system
+
+import (
+	"container/list"
+	"math"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/internal/container"
+	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/internal/timewheel"
+)
+
+// transactions is the engine of the queue that holds all transactional messages of a vhost until they are decided. The
+// package comment has its invariants.
+//
+// In the log, Expires is a message's time of arrival, and the time until which a decision is remembered. The delivery
+// count of a transaction's first message is the number of its checks. After the decision it may be a fingerprint.
+type transactions struct {
+	forwarder
+	owner TransactionOwner
+	stats queue.TransactionStats
+
+	open      map[dedup.Digest]*transaction
+	undecided list.List // of the open ones with a stored message and no stored decision, by age
+	decided   map[dedup.Digest]remembered
+	times     timewheel.Wheel         // checks by the first message's number; ends of decisions by their own
+	timed     map[uint64]dedup.Digest // the transactions for these numbers
+
+	recoveredKeys []uint64                  // low 64 bits of the idempotency keys that Recover has found, sorted
+	conflicts     container.Deque[conflict] // in order of after
+	used          bool                      // there have been transactions since forget
+	backlogs
+	outbound
+	checkpoints
+	limited
+}
+
+// A transaction is the messages of one id, from the first publish until all of them have left the log.
+type transaction struct {
+	options
+	key      dedup.Digest
+	account  *account // of its owner
+	cost     int64    // bytes that are charged to the account
+	replyTo  string
+	began    int64    // Unix milliseconds
+	prepared []uint64 // numbers of its stored messages
+	bytes    int64    // of their bodies
+
+	element, ownElement *list.Element // among the undecided ones of the queue, and of the account
+
+	unstored   int        // its messages that wait for the log
+	decision   dedup.Kind // Commit, Rollback or GiveUp, from the moment at which a decision is appended; else 0
+	deciding   int        // its decisions that wait for the log
+	failedUpTo uint64     // commits up to this record fail, because they were sent before a message was refused
+
+	checks  uint32 // that have reached a consumer
+	resends uint8  // of the next check
+	due     int64  // of the next check, Unix milliseconds
+
+	decisionSeq uint64        // number of its stored decision
+	routed      int           // prepared messages that have been routed after the decision
+	left        int           // prepared messages that are not settled yet
+	waiting     []queue.Reply // for decisions: sent when all prepared messages are routed
+}
+
+func (t *transaction) name() TransactionName { return TransactionName{t.account.owner, t.id} }
+
+// remembered is a decision that is stored.
+type remembered struct {
+	decision dedup.Kind // 0 if there is no such decision
+	account  *account
+	decider  string
+}
+
+// A conflict is a publish that contradicts a decision which is not stored yet. Its refusal waits, because its reason
+// would tell the client an outcome that may still change.
+type conflict struct {
+	reply queue.Reply
+	key   dedup.Digest
+	after uint64 // the decision is this record, or an earlier one
+}
+
+// A TransactionOwner routes the messages of a queue of transactions, and logs its troubles.
+type TransactionOwner interface {
+	Router
+	// RouteAbandoned is like Route, for a message that is given up. It finds the queues that dead-letter it, without
+	// delays and side effects.
+	RouteAbandoned(m *amqp.Message, list []*queue.Queue) []*queue.Queue
+	// GaveUp reports that a transaction is given up. The calls are limited: others is the number of further
+	// transactions for which there is no call.
+	GaveUp(t Transaction, others int)
+	// NoMemory is like GaveUp, for a message of t that is refused with TooMany.
+	NoMemory(t Transaction, others int)
+	// Ownerless reports that the log has n undecided transactions without an owner. They are given up at deadline, in
+	// Unix milliseconds.
+	Ownerless(n int, deadline int64)
+}
+
+const (
+	rememberMin = 60_000 // milliseconds for which a decision is remembered at least
+	resendMax   = 60_000 // milliseconds up to which the interval grows at which an undelivered check is sent again
+	checksMax   = 1024   // in one batch
+
+	conflictsMax = 4096 // further ones are refused at once, without a reason
+)
+
+// Transact returns the engine that holds messages until their transactions are decided. The queue takes the messages of
+// NewPrepared, NewDecision and NewCheckReceipt. It needs a queue.Storage, and a durable queue.Config.
+func Transact(owner TransactionOwner, limits *TransactionLimits) queue.EngineFactory {
+	return func(host queue.Host) queue.Engine {
+		x := &transactions{forwarder: newForwarder(host), owner: owner}
+		x.limits = limits
+		x.gaveUp = reportLimiter{report: owner.GaveUp, most: gaveUpReports}
+		x.noMemory = reportLimiter{report: owner.NoMemory, most: 1}
+		x.forget()
+		return x
+	}
+}
+
+// forget drops everything that is in memory, except for the counters.
+func (x *transactions) forget() {
+	x.outbound.forget()
+	x.closeAccounts()
+	x.open, x.decided = map[dedup.Digest]*transaction{}, map[dedup.Digest]remembered{}
+	x.timed = map[uint64]dedup.Digest{}
+	x.undecided.Init()
+	x.times, x.stats.UndecidedMessages, x.stats.Releasing = timewheel.Wheel{}, 0, 0
+	x.recoveredKeys, x.used, x.backlogs, x.checkpoints = nil, false, backlogs{}, checkpoints{}
+}
+
+func (x *transactions) StepDown(_ int64, _ *queue.Proxy, out *queue.Effects) { x.Drop(out) }
+
+func (x *transactions) Drop(out *queue.Effects) {
+	x.answerAll(out)
+	x.gaveUp.flush(math.MaxInt64)
+	x.noMemory.flush(math.MaxInt64)
+	x.forget()
+}
+
+// answerAll answers the publishes that wait for anything but their own record, because this node stops or steps down.
+func (x *transactions) answerAll(out *queue.Effects) {
+	x.answerConflicts(math.MaxUint64, out)
+	for _, step := range x.allSteps() {
+		step.confirmDecisions(out)
+	}
+}
+
+// confirmDecisions confirms the decisions that wait until the messages of t are routed.
+func (t *transaction) confirmDecisions(out *queue.Effects) {
+	for _, r := range t.waiting {
+		out.Confirm(r, 1, true)
+	}
+	t.waiting = nil
+}
+
+func (x *transactions) isDecided(key dedup.Digest) bool { return x.decided[key].decision != 0 }
+
+// knows reports whether a transaction is open, or its decision is remembered.
+func (x *transactions) knows(name TransactionName) bool {
+	key := name.key()
+	return x.open[key] != nil || x.isDecided(key)
+}
+
+// transactionOf returns the open transaction of a record. If there is none it opens one: see close.
+func (x *transactions) transactionOf(m *amqp.Message) *transaction {
+	return x.transaction(nameOf(m), m)
+}
+
+// transaction is like transactionOf, for a name that may differ from m's. m has the options of a new transaction.
+func (x *transactions) transaction(name TransactionName, m *amqp.Message) *transaction {
+	key := name.key()
+	if t := x.open[key]; t != nil {
+		return t
+	}
+	options, _ := optionsOf(amqp.Headers(m.Header)) // they were valid when it was published
+	return x.begin(key, name.Owner, options)
+}
+
+// begin opens a transaction that is not open.
+func (x *transactions) begin(key dedup.Digest, owner string, options options) *transaction {
+	t := &transaction{options: options, key: key, account: x.account(owner)}
+	if o := x.decided[key]; o.decision != 0 {
+		t.decision, t.decider = o.decision, o.decider
+	}
+	x.chargeFor(t, transactionCost+int64(len(t.id)+len(t.decider)))
+	x.open[key], x.used = t, true
+	return t
+}
+
+// close forgets t if it has nothing in the log or on its way there, apart from its decision.
+func (x *transactions) close(t *transaction) {
+	if t.left+t.unstored+t.deciding == 0 && x.open[t.key] == t {
+		delete(x.open, t.key)
+		x.chargeFor(t, -t.cost)
+	}
+}
+
+// transactionFor returns the transaction that a publish concerns. That is one without an owner, if only that has the
+// id.
+func (x *transactions) transactionFor(m *amqp.Message) *transaction {
+	name := nameOf(m)
+	if ownerless := (TransactionName{ID: name.ID}); x.accounts[""] != nil && x.knows(ownerless) && !x.knows(name) {
+		name = ownerless
+	}
+	return x.transaction(name, m)
+}
+
+// mayDecide reports whether the publisher of a decision may decide t.
+func (t *transaction) mayDecide(m *amqp.Message) bool {
+	by := deciderOf(m)
+	return by == "" || by == t.decider || t.account.owner == ""
+}
+
+func (x *transactions) Publish(now int64, p *queue.Publication, out *queue.Effects) {
+	m, r := p.Message(), p.Reply()
+	t, idKey := x.transactionFor(m), dedup.KeyOf(m)
+	defer x.close(t)
+	switch kind := idKey.Kind; {
+	case kind == dedup.CheckReceipt:
+		x.checked(now, t, m)
+		out.Confirm(r, 1, true)
+	case kind == dedup.Transactional && x.wasRecovered(idKey):
+		out.Confirm(r, 1, true)
+	case kind == dedup.Transactional && p.Repeated() && t.decision == dedup.Commit:
+		out.Confirm(r, 1, false) // the message was either late, or has left the log already
+	case kind != dedup.Transactional && t.left+t.unstored == 0 && t.decision == 0:
+		out.Refuse(r, queue.Unknown)
+	case kind != dedup.Transactional && !t.mayDecide(m):
+		out.Refuse(r, queue.NotDecider)
+	case t.decision != 0 && kind != t.decision:
+		x.refuseConflict(t, r, out)
+	case kind == dedup.Transactional && !x.admits(t.account):
+		x.stats.Refused++
+		x.limits.Memory.Count()
+		x.noMemory.add(now, x.describe(t))
+		out.Refuse(r, queue.TooMany)
+	case kind == dedup.Transactional:
+		x.appendPrepared(now, t, m, r)
+	case x.isDecided(t.key) && t.routed == len(t.prepared):
+		out.Confirm(r, 1, true)
+	default: // a repeated decision is appended too, because the first may still fail
+		x.appendDecision(now, t, kind, r)
+	}
+}
+
+// appendPrepared appends a message of t.
+func (x *transactions) appendPrepared(now int64, t *transaction, m *amqp.Message, r queue.Reply) {
+	t.unstored++
+	x.chargeFor(t, preparedCost)
+	if t.account.owner != "" {
+		x.log.Append(m, now, r)
+		return
+	}
+	m = x.keepCopy(m) // its record must not name its publisher as the owner
+	dedup.KeyOf(m).Put(m, nil)
+	x.log.Append(m, now, r)
+	m.Release(1)
+}
+
+// appendDecision appends a decision on t. r is zero if no client has made the decision.
+func (x *transactions) appendDecision(now int64, t *transaction, decision dedup.Kind, r queue.Reply) {
+	t.decision = decision
+	t.deciding++
+	m := decisionMessage(t.name(), decision, t.decider)
+	remember := max(rememberMin, min(t.after*(int64(t.limit)+1), x.rememberMax()))
+	x.log.Append(m, now+remember, r)
+	m.Release(1)
+}
+
+// refuseConflict refuses a publish that contradicts the decision on t.
+func (x *transactions) refuseConflict(t *transaction, r queue.Reply, out *queue.Effects) {
+	if !x.isDecided(t.key) && x.conflicts.Len() < conflictsMax {
+		x.conflicts.PushBack(conflict{r, t.key, x.log.Last()})
+	} else {
+		x.refuseDecided(t.key, r, out)
+	}
+}
+
+// refuseDecided refuses a publish. The reason is the stored decision on its transaction, if there is one.
+func (x *transactions) refuseDecided(key dedup.Digest, r queue.Reply, out *queue.Effects) {
+	if decision := x.decided[key].decision; decision != 0 {
+		out.Refuse(r, queue.WasCommitted+queue.Refusal(decision-dedup.Commit))
+	} else {
+		out.Confirm(r, 1, false)
+	}
+}
+
+// answerConflicts refuses the conflicts with the decisions up to a record.
+func (x *transactions) answerConflicts(upTo uint64, out *queue.Effects) {
+	for x.conflicts.Len() > 0 && x.conflicts.Front().after <= upTo {
+		o := x.conflicts.PopFront()
+		x.refuseDecided(o.key, o.reply, out)
+	}
+}
+
+func (x *transactions) EndBatch(now int64, out *queue.Effects) {
+	if !x.host.Closed() {
+		x.proceed(now, out)
+		x.submit()
+	}
+}
+
+// proceed completes the work that the events of a batch have left.
+func (x *transactions) proceed(now int64, out *queue.Effects) {
+	if x.host.Halted() {
+		x.answerAll(out)
+		return
+	}
+	x.tick(now)
+	x.timeOut(now)
+	x.gaveUp.flush(now)
+	x.noMemory.flush(now)
+	x.settleRolledBack()
+	x.forward(now, out)
+	x.takeCheckpoint(now)
+	x.compact()
+	if len(x.open) == 0 {
+		x.host.Shrink()
+		if len(x.decided) == 0 && x.used {
+			x.forget() // maps do not shrink
+		}
+	}
+}
+
+func (x *transactions) Stats(s *queue.Stats) {
+	s.Transactions = x.stats
+	s.Transactions.Undecided, s.Transactions.Remembered = x.undecided.Len(), len(x.decided)
+	if first := x.undecided.Front(); first != nil {
+		s.Transactions.Oldest = first.Value.(*transaction).began
+	}
+}
+
+func (x *transactions) Deadline() int64 {
+	if x.host.Halted() {
+		return 0
+	}
+	at := x.times.Next()
+	for _, other := range [...]int64{x.retryAt, x.dueAt, x.nextTimeout(), x.gaveUp.due(), x.noMemory.due()} {
+		at = clock.Sooner(at, other)
+	}
+	return clock.WakeAt(clock.Millis(), at)
+}
