@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # amqplib 2.4.4: a program publishes 2,000 messages, awaits connection.close() without an error, and RabbitMQ 3.13.7 has none of
-# them. The client writes each channel's frames in turns, connection.close among the first, and the broker ignores all that comes
-# after it. To await channel.close() before is enough: then all 2,000 arrive, without confirms.
+# them. The client interleaves the frames of its channels, connection.close among the first, and the broker ignores all that comes
+# after it. Awaiting channel.close() first is enough: then all 2,000 arrive, without confirms.
 # Needs node, npm, python3 and micromamba. Exits non-zero if the behaviour changes.
 set -euo pipefail
 dir=$(mktemp -d); trap 'rm -rf "$dir"' EXIT

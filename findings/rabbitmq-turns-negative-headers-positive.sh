@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # A header of -3,000,000,000 that pika 1.3.2 publishes comes back to pika as 18,446,744,070,709,551,616 if RabbitMQ 3.13.7 is in
-# between, and as itself if it is not. pika writes 64-bit integers with the type L and reads L as signed, but reads l as unsigned;
-# RabbitMQ 3.13 decodes headers and writes them anew, always with l, in the order of their names.
+# between, and unchanged otherwise. pika writes 64-bit integers with the type L and reads L as signed, but reads l as unsigned;
+# RabbitMQ 3.13 decodes headers and encodes them again, always with l, in the order of their names.
 # Needs python3 and micromamba. Exits non-zero if the behaviour changes.
 set -euo pipefail
 dir=$(mktemp -d); trap 'rm -rf "$dir"' EXIT

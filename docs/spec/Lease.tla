@@ -1,20 +1,20 @@
 -------------------------------- MODULE Lease --------------------------------
-(* Mirrored queues: deliveries. Confirms ask the mirrors, and those refuse a leader that was deposed; deliveries ask     *)
-(* nobody. So a node delivers only while its lease lasts (mirror/lease.go), and leadership moves only when the lease of  *)
-(* the old leader is over, when its process is dead, or when it has stopped serving and asked for it.                    *)
-(*                                                                                                                       *)
-(* There is no clock here: a holder's time may end at any moment, and the granter's ends after it. That it does is what  *)
-(* LeaseHeld, LeaseGiven and the moments they are counted from are for.                                                  *)
+(* Mirrored queues: deliveries. A confirm needs the mirrors, which fence a former leader. A delivery involves no      *)
+(* other node. So a node delivers only while its lease lasts (mirror/lease.go). Leadership moves only when the old    *)
+(* leader's lease has expired, when its process is dead, or when it has stepped down and asked for the move.          *)
+(*                                                                                                                    *)
+(* The model has no clock. A lease may expire at its holder at any moment, and expires at the granter only            *)
+(* afterwards. In the code, LeaseHeld, LeaseGiven and the moments from which they are counted ensure this order.      *)
 EXTENDS Naturals
 CONSTANTS Nodes, MaxEpoch
 
 VARIABLES cfg,     \* what is decided: epoch and leader
-          grant,   \* grant[n]: for whoever grants leases, n's is not over
+          grant,   \* grant[n]: n's lease has not expired at the granter
           offer,   \* offer[n]: a lease that n was granted when this was the epoch, and may not use yet; 0: none
           lease,   \* lease[n]: n may deliver
           knows,   \* knows[n]: the epoch of the newest decision that n has applied
-          serves,  \* serves[n]: the epoch in which n serves the queue, 0 if it does not
-          rests    \* rests[n]: n has stopped delivering so that somebody else can lead
+          serves,  \* serves[n]: the epoch in which n leads the queue, 0 if it does not lead
+          rests    \* rests[n]: n has stopped delivering so that another node can lead
 vars == <<cfg, grant, offer, lease, knows, serves, rests>>
 
 Init == /\ \E l \in Nodes : cfg = [epoch |-> 1, leader |-> l]
@@ -27,7 +27,7 @@ Apply(n) == /\ knows[n] < cfg.epoch
             /\ UNCHANGED <<cfg, grant, offer, lease>>
 Renew(n) == /\ grant' = [grant EXCEPT ![n] = TRUE] /\ offer' = [offer EXCEPT ![n] = cfg.epoch]
             /\ UNCHANGED <<cfg, lease, knows, serves, rests>>
-\* a lease counts only for a node that knows what was decided before it was granted
+\* A node may use a lease only when it knows all decisions from before the grant.
 Use(n) == /\ offer[n] > 0 /\ knows[n] >= offer[n]
           /\ lease' = [lease EXCEPT ![n] = TRUE] /\ offer' = [offer EXCEPT ![n] = 0]
           /\ UNCHANGED <<cfg, grant, knows, serves, rests>>
@@ -41,7 +41,7 @@ Elect(p) == /\ cfg.epoch < MaxEpoch
             /\ ~grant[cfg.leader] \/ (serves[cfg.leader] = cfg.epoch /\ rests[cfg.leader])
             /\ cfg' = [epoch |-> cfg.epoch + 1, leader |-> p]
             /\ UNCHANGED <<grant, offer, lease, knows, serves, rests>>
-\* A process that starts serves nothing that was decided before. If its former self led, somebody is elected at once.
+\* A starting process does not lead by an earlier decision. If the previous incarnation led, a leader is elected at once.
 Restart(n, p) == /\ lease' = [lease EXCEPT ![n] = FALSE] /\ offer' = [offer EXCEPT ![n] = 0]
                  /\ serves' = [serves EXCEPT ![n] = 0] /\ rests' = [rests EXCEPT ![n] = FALSE]
                  /\ knows' = [knows EXCEPT ![n] = cfg.epoch]
@@ -53,7 +53,7 @@ Next == \/ \E n \in Nodes : Apply(n) \/ Renew(n) \/ Use(n) \/ End(n) \/ Over(n) 
 Spec == Init /\ [][Next]_vars
 
 Delivers(n) == serves[n] > 0 /\ lease[n] /\ ~rests[n]
-\* nobody delivers while another node does, or after a newer leader may have
+\* No node delivers while another node delivers, or after a newer leader may have delivered.
 OneDelivers == \A n, m \in Nodes : n # m /\ Delivers(n) => ~Delivers(m)
 NoneIsLate == \A n, m \in Nodes : Delivers(n) => serves[m] <= serves[n]
 ==============================================================================

@@ -1,10 +1,11 @@
 ---------------------------- MODULE Watermark ------------------------------
-(* Mirrored queues: which messages come marked as redelivered. What a client was given must be known to whoever leads  *)
-(* next, and no disk may be waited for.                                                                                *)
-(*                                                                                                                     *)
-(* The actions are steps of mirror/watermark.go. A backlog is on all nodes; logs are for Mirror.tla, and that nobody   *)
-(* delivers once another leader is decided on is for Lease.tla. Entries are delivered in order, so one number says how *)
-(* far clients were given any. A member is <<node, incarnation>>: whoever restarts has forgotten the watermark.        *)
+(* Mirrored queues: which messages are marked as redelivered. The next leader must know which entries clients may     *)
+(* have received, and no delivery may wait for a disk.                                                                *)
+(*                                                                                                                    *)
+(* The actions are steps of mirror/watermark.go. The model assumes that all nodes have the backlog; Mirror.tla covers *)
+(* the logs. It also assumes that no node delivers once another leader is elected; Lease.tla covers that. Entries are *)
+(* delivered in order, so one number says how far clients have received them. A member is <<node, incarnation>>. A    *)
+(* node that restarts has lost the watermark.                                                                         *)
 EXTENDS Naturals, Sequences, FiniteSets, TLC
 CONSTANTS Nodes, Entries, MaxDecisions, MaxRestarts
 
@@ -12,11 +13,11 @@ VARIABLES decs,      \* the decisions: epoch, leader, isr (in sync), elig (eligi
           at,        \* at[n]: the last decision that n has applied; 0 if none since its start
           first,     \* first[n]: the decision that says that n has started
           inc,       \* inc[n]: incarnation
-          ep,        \* ep[n]: the newest epoch that n has heard of
+          ep,        \* ep[n]: the newest epoch that n has seen
           with,      \* with[n]: the epoch whose leader has told n its watermark
           watermark, \* watermark[n]: entries up to here may have been delivered, as far as n knows
           lead,      \* lead[n]: what n knows as a leader; None if it does not lead
-          delivered  \* how far clients were given entries, by anybody
+          delivered  \* the last entry that any leader has delivered
 vars == <<decs, at, first, inc, ep, with, watermark, lead, delivered>>
 
 None == <<>>
@@ -30,7 +31,8 @@ Serves(n) == Leads(n) /\ Newest.leader = Me(n) /\ Newest.epoch = lead[n].epoch
 Least(S) == CHOOSE x \in S : \A y \in S : x <= y
 Max(x, y) == IF x > y THEN x ELSE y
 
-\* mark: what the leader takes for delivered; before: what was delivered when it began, which it cannot know
+\* mark: the last entry that the leader flags as redelivered. before: the last entry that earlier leaders have really
+\* delivered, which the leader cannot know.
 Begins(e, c) == [epoch |-> e, acked |-> [p \in Members |-> 0], proposed |-> {}, committed |-> 0, mark |-> c, before |-> delivered]
 
 Init == \E l \in Nodes, S \in SUBSET Nodes :
@@ -111,7 +113,7 @@ Next == \/ \E n \in Nodes : Raise(n) \/ Commit(n) \/ Deliver(n) \/ Restart(n) \/
         \/ \E p \in Members : Leave(p) \/ Elect(p) \/ \E l \in Nodes : Propose(l, p) \/ Join(l, p)
 Spec == Init /\ [][Next]_vars
 
-\* whoever serves the queue marks all that clients were given before
+\* The current leader flags all entries that were delivered before it began.
 Marked == \A n \in Nodes : Serves(n) => lead[n].mark >= lead[n].before
 
 Symmetry == Permutations(Nodes)

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Starts three nodes on this machine that are one broker, says where they listen, and stops them when it is interrupted.
-# Their data stay in ./data/cluster, or in the folder that is given, so that the next time goes on where this one ended.
+# Starts three nodes on this machine as one cluster, prints their addresses, and stops them when it is interrupted.
+# Their data stay in ./data/cluster, or in the folder that is given, so that the next run continues with the same data.
 # WARREN is the program; PORT is the first of three for AMQP, those for management and between nodes are 10000 and 20000 above,
 # those for the stream protocol 120 below.
 set -euo pipefail

@@ -1,4 +1,4 @@
-# Alerts for Warren. The thresholds are a beginning: what is much or slow depends on what the broker is for.
+# Alerts for Warren. The thresholds are a starting point: adjust them to the broker's workload.
 groups:
   - name: warren
     rules:
