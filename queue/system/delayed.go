@@ -38,7 +38,8 @@ var _ queue.Forwarder = (*delayed)(nil)
 // A DelayOwner receives the messages that are due. Its methods are called by the queue's runner and must not wait for a
 // queue.
 type DelayOwner interface {
-	// Due routes m, which is borrowed. from, a and done correspond to From, Attempt and Arrived of queue.Dropped.
+	// Due routes the borrowed message m. The arguments from, a and done correspond to From, Attempt and Arrived of
+	// queue.Dropped.
 	Due(m *amqp.Message, from *store.Origin, a *queue.Attempt, done func(ok bool))
 }
 
@@ -69,7 +70,10 @@ func (d *delayed) Stats(s *queue.Stats) {
 	d.remaining.addStats(s)
 }
 
-// Publish computes a message's due time. A message that must be durable enters the wheel only when it is committed.
+// Publish computes a message's due time. A durable message enters the wheel only after its commit.
+//
+// At the budget for timers a publish is refused like a failed write. So a source that keeps its message tries again:
+// a transaction, another delaying exchange, or a queue with a stored dead letter.
 func (d *delayed) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 	if !d.host.RoomForTimer("further delayed messages are refused") {
 		out.Confirm(p.Reply(), 1, false)
@@ -91,7 +95,8 @@ func (d *delayed) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 	out.Confirm(p.Reply(), 1, true)
 }
 
-// Committed adds the messages up to upTo to the wheel and confirms them if ok. Otherwise it refuses them.
+// Committed applies the outcome of the messages up to upTo. If ok is true, the messages enter the wheel and are
+// confirmed. Otherwise the messages are refused.
 func (d *delayed) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) {
 	d.remaining.committed(upTo, ok)
 	for e, more := d.log.TakeUncommitted(upTo); more; e, more = d.log.TakeUncommitted(upTo) {
@@ -102,7 +107,8 @@ func (d *delayed) Committed(now int64, upTo uint64, ok bool, out *queue.Effects)
 	}
 }
 
-// schedule adds a message to the wheel. If the message is due soon, schedule takes over its reference and returns true.
+// schedule adds a message to the wheel, and reports whether the message stays in memory. In that case schedule takes
+// over the reference to the message.
 func (d *delayed) schedule(now int64, e *queue.LogEntry) (cached bool) {
 	d.wheel.Add(now, e.Expires, e.Seq)
 	if d.host.HasStorage() && (e.Expires-now > cachedDelayMax || d.host.Cache().Full()) {
@@ -186,8 +192,8 @@ func (d *delayed) Forwarded(seq uint64) {
 	d.settle(seq)
 }
 
-// retryLater schedules a message again that has not reached all its destinations. The changelog stores the remaining
-// queues, so that they are known after a restart and to the next leader.
+// retryLater puts a message back into the wheel, because some destinations lack the message. The changelog stores the
+// remaining queues for a restart and for the next leader.
 func (d *delayed) retryLater(now int64, seq uint64, remaining string) {
 	d.inFlight--
 	if remaining != "" {
@@ -213,7 +219,8 @@ func (d *delayed) forgetRemaining(seq uint64) {
 	}
 }
 
-// read starts reading the message of the timer first, and the due messages after it up to one that is in memory.
+// read starts reading the message of the timer first, and the due messages that follow. The read ends before the first
+// cached message.
 func (d *delayed) read(now int64, first timewheel.Timer) {
 	batch := []timewheel.Timer{first}
 	for len(batch) < d.readSize {
@@ -238,8 +245,8 @@ func (d *delayed) read(now int64, first timewheel.Timer) {
 	})
 }
 
-// releaseRead passes on the messages that were read, in order of their due times, up to the first message that did not
-// fit into the read.
+// releaseRead passes on the messages that were read, in order of their due times. The first message that did not fit
+// into the read goes back into the wheel, with all later messages.
 func (d *delayed) releaseRead(now int64, batch []timewheel.Timer, r queue.ReadResult) {
 	lost := 0
 	d.readSize = min(2*d.readSize, readSizeMax)
@@ -339,8 +346,8 @@ func (d *delayed) endDrain() {
 	}
 }
 
-// catchUp applies the outcomes that would wait in the inbox while the queue is paused. The caller is the runner,
-// between two batches.
+// catchUp applies the outcomes in the inbox, which would wait there while the queue is paused. The caller is the
+// runner, between two batches.
 func (d *delayed) catchUp(now int64) {
 	d.host.ApplyOutcomes(now)
 	d.submit(now)

@@ -1,6 +1,6 @@
 // Package system has the queue.Engine of each system queue. A system queue belongs to an exchange, cannot be found by
-// name, and has no consumers: it passes its messages on to other queues. It is stored, mirrored and led by one node
-// like any other queue.
+// name, and has no consumers. A system queue passes its messages on to other queues. Storage, mirrors and leadership
+// work as for any other queue.
 //
 // internal/broker passes the result of Delay, Deduplicate or Transact to package queue, and routes the messages as the
 // queue's owner. This package knows no exchanges, bindings, permissions or protocols. An engine reaches the actor only
@@ -67,9 +67,9 @@
 //     counts.
 //  4. A commit fails if a message of its transaction has failed that was sent before the commit.
 //  5. A commit is confirmed when all its messages are routed, and each queue gets its messages in the order of routing.
-//     So no commit overtakes a commit that was confirmed before it was sent.
-//  6. A message stays in the log until all its queues have it. A decision stays for as long as it is remembered, which
-//     is at least until its messages have left.
+//     So a commit that is sent after the confirm of another commit never overtakes the other commit.
+//  6. A message stays in the log until all its queues have the message. A decision stays in the log while the
+//     decision is remembered. A decision is remembered at least until its messages have left.
 //  7. Each queue gets a message once: the next leader skips the queues that the checkpoint names, and the others
 //     recognise the idempotency key. Sending pauses before the keys would no longer reach back to the checkpoint.
 //  8. Each user has ids of their own, and a limited share of the memory. A decision never needs more memory.

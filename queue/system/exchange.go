@@ -59,9 +59,9 @@ const (
 	idleTime = 1000     // milliseconds without messages after which buffers and channels are freed
 )
 
-// Deduplicate returns the engine that passes on each id once. The queue's runner calls rule for each message, and the
-// result must have a Size. scope distinguishes the exchange from all other exchanges that the destinations may have
-// heard of, and is the same on all nodes.
+// Deduplicate returns the engine that passes on each id once. The queue's runner calls rule for each message. The
+// result of rule must have a Size. scope distinguishes the exchange from all other exchanges that the destinations may
+// have heard of. scope must be the same on all nodes.
 func Deduplicate(router Router, rule func() queue.Deduplication, scope uint64) queue.EngineFactory {
 	scope += dedup.TransactionScope + 1
 	return func(h queue.Host) queue.Engine {
@@ -217,8 +217,8 @@ func (x *exchange) freeBuffers() {
 	x.hasBuffers, x.freeAt = false, 0
 }
 
-// unstored returns the number of ended messages, from the first whose id the log has not stored. If the exchange fails,
-// only the destinations recognise these messages.
+// unstored counts the ended messages, starting at the first message whose id the log has not stored. If the exchange
+// fails, only the destinations recognise these messages.
 func (x *exchange) unstored() int {
 	if x.ids.Store == nil {
 		return 0
@@ -262,6 +262,8 @@ type delayedChannel struct {
 	letterChannel
 	exchange *exchange
 }
+
+var _ queue.LetterSource = delayedChannel{} // includes queue.Mover and queue.Appellant
 
 // Resends implements queue.LetterSource.
 func (delayedChannel) Resends() queue.Resends { return queue.ResendsUnlessFull }

@@ -46,7 +46,8 @@ func (f *forwarder) submit() {
 	f.log.Submit()
 }
 
-// keepCopy returns a copy of the borrowed message m whose annotations the caller may change, with one reference.
+// keepCopy returns a copy of the borrowed message m, with one reference. The caller may change the annotations of the
+// copy.
 func (f *forwarder) keepCopy(m *amqp.Message) *amqp.Message {
 	c := f.host.Keep(m)
 	if c != m {
@@ -85,8 +86,10 @@ func (f *forwarder) newChannel(to *queue.Queue, answered func(now int64, numbers
 // letterChannel is a channel in the role of a queue.Mover.
 type letterChannel struct{ *channel }
 
-// Origin implements queue.Mover. It returns nil, because an idempotency key does the same for any number of queues and
-// nodes.
+var _ queue.Mover = letterChannel{}
+
+// Origin implements queue.Mover. No origin is needed, because an idempotency key prevents duplicates for any number of
+// queues and nodes.
 func (letterChannel) Origin() *store.Origin { return nil }
 
 // add adds a publish of the borrowed message m to the next flush.
@@ -128,8 +131,8 @@ func (c *channel) Confirmed(numbers []uint64, ok bool) {
 	c.onRunner(len(numbers), func(now int64) { c.answered(now, numbers, ok) })
 }
 
-// onRunner ends n publishes and calls f, on the forwarder's runner. It does neither if the forwarder has stepped down
-// meanwhile.
+// onRunner ends n publishes and calls f, on the forwarder's runner. If the forwarder has stepped down meanwhile,
+// onRunner does nothing.
 func (c *channel) onRunner(n int, f func(now int64)) {
 	c.host.Post(func(now int64) {
 		if c.host.Proxy() == nil && c.host.Term() == c.term {

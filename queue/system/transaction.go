@@ -23,8 +23,8 @@ const (
 	OwnerHeader = "x-transaction-owner"
 	// DeciderHeader names a user who may decide the transaction besides its owner.
 	DeciderHeader = "x-transaction-decider"
-	// ReleasedHeader repeats the transaction's id in all messages that the broker sends. They are ordinary messages if
-	// a shovel, a federation link or a client publishes them again.
+	// ReleasedHeader repeats the transaction's id in all messages that the broker sends. So such a message is an
+	// ordinary message if a shovel, a federation link or a client publishes the message again.
 	ReleasedHeader = "x-transaction-released"
 )
 
@@ -37,17 +37,17 @@ const (
 	deciderMax        = 255 // bytes of the name in DeciderHeader
 )
 
-// A TransactionName identifies a transaction in its vhost. Each user has ids of their own, so no user can begin, join
-// or decide the transaction of another by choosing the same id.
+// A TransactionName identifies a transaction in its vhost. Each user has separate ids. So no user can begin, join or
+// decide another user's transaction by choosing the same id.
 type TransactionName struct {
-	// Owner is the OwnerName of the user who has published the messages. It is "" for a transaction that an earlier
-	// version has stored. Such a transaction is open to all users, as it was when it began.
+	// Owner is the OwnerName of the user who has published the messages. Owner is "" for a transaction that an earlier
+	// version has stored. Such a transaction stays open to all users.
 	Owner string
 	ID    string
 }
 
-// OwnerName returns the Owner of a user's transactions. That is the user's name, unless the name does not fit into an
-// idempotency key: then it is its beginning and a hash. The result is its own OwnerName.
+// OwnerName returns the Owner of a user's transactions, which is normally the user's name. A name that does not fit
+// into an idempotency key is shortened, and ends in a hash. The result is its own OwnerName.
 func OwnerName(user string) string {
 	const longest, hashed = 160, 16 // bytes
 	if len(user) <= longest {
@@ -62,8 +62,8 @@ func nameOf(m *amqp.Message) TransactionName {
 	return TransactionName{dedup.OwnerOf(m), string(amqp.Headers(m.Header).Text(amqp.TransactionHeader, nil))}
 }
 
-// key returns the key of n in maps. It is not stored. The hash is cryptographic because a user who could construct a
-// collision would reach another's transaction.
+// key returns the key of n in maps. The key is not stored. The hash is cryptographic, because a collision would let a
+// user reach another user's transaction.
 func (n TransactionName) key() dedup.Digest {
 	var scratch [2 * transactionMax]byte
 	text := binary.AppendUvarint(scratch[:0], uint64(len(n.Owner)))
@@ -109,8 +109,8 @@ func errHeader(name, expected string, args ...any) error {
 	return amqp.Errorf(amqp.PreconditionFailed, "invalid header '%s': expected %s", name, expected)
 }
 
-// IsPrepared reports whether a message has to wait for a decision, and validates its headers if so.
-// The error is for the client.
+// IsPrepared reports whether a message has to wait for a decision. The headers of such a message are validated. The
+// error is for the client.
 func IsPrepared(headers amqp.RawTable) (bool, error) {
 	var scratch [amqp.TextMax]byte
 	_, _, hasID := headers.Lookup(amqp.TransactionHeader)
@@ -140,8 +140,8 @@ func NewPrepared(m *amqp.Message, owner string) *amqp.Message {
 	return tight(prepared)
 }
 
-// tight takes over the reference to a new message, and returns it in a buffer of about its size. The smallest pooled
-// buffer has 4 KiB, so an inbox full of decisions would take sixty times its limit.
+// tight takes over the reference to a new message, and returns the message in a buffer of about the same size. The
+// smallest pooled buffer has 4 KiB. With such buffers, an inbox full of decisions would take sixty times its limit.
 func tight(m *amqp.Message) *amqp.Message {
 	if m.Footprint() > 1<<10 {
 		return m
@@ -155,12 +155,12 @@ func tight(m *amqp.Message) *amqp.Message {
 type Decision struct {
 	TransactionName
 	Commit bool
-	// By is the user who decides, if the transaction has to name that user in DeciderHeader. It is "" for the owner and
+	// By is the user who decides, if the transaction has to name that user in DeciderHeader. By is "" for the owner and
 	// for an administrator.
 	By string
 }
 
-// ParseDecision returns the contents of a client's decision. Its Owner is "" if the client has named none. The error is
+// ParseDecision returns the contents of a client's decision. Owner is "" if the client has named no owner. The error is
 // for the client.
 func ParseDecision(headers amqp.RawTable) (Decision, error) {
 	t, err := optionsOf(headers)
@@ -172,8 +172,8 @@ func ParseDecision(headers amqp.RawTable) (Decision, error) {
 	return Decision{TransactionName: name, Commit: decision == "commit"}, err
 }
 
-// NewDecision returns the message to publish to the queue of transactions for a decision, with one reference for the
-// caller. Its confirm means that the decision is durable.
+// NewDecision returns the message to publish to the queue of transactions for a decision. The caller gets one
+// reference. A confirm for the message means that the decision is durable.
 func NewDecision(d Decision) *amqp.Message {
 	if d.Commit {
 		return decisionMessage(d.TransactionName, dedup.Commit, d.By)
@@ -181,8 +181,8 @@ func NewDecision(d Decision) *amqp.Message {
 	return decisionMessage(d.TransactionName, dedup.Rollback, d.By)
 }
 
-// decisionMessage returns the control message of a decision. In a publish decider is Decision.By. In the log it is the
-// transaction's decider, who may repeat the decision after a restart too.
+// decisionMessage returns the control message of a decision. In a publish, decider is Decision.By. In the log, decider
+// is the transaction's decider. So that user may repeat the decision after a restart too.
 func decisionMessage(name TransactionName, decision dedup.Kind, decider string) *amqp.Message {
 	if decider == "" {
 		return controlMessage(decision, "", name)

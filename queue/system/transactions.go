@@ -15,17 +15,19 @@ import (
 // transactions is the engine of the queue that holds all transactional messages of a vhost until they are decided. The
 // package comment has its invariants.
 //
-// In the log, Expires is a message's time of arrival, and the time until which a decision is remembered. The delivery
-// count of a transaction's first message is the number of its checks. After the decision it may be a fingerprint.
+// Two fields of the log's records have special meanings. Expires is the time of arrival in the record of a message. In
+// the record of a decision, Expires is the time until which the decision is remembered. The delivery count of a
+// transaction's first message is the number of checks. After the decision, the delivery count of any message may be a
+// fingerprint.
 type transactions struct {
 	forwarder
 	owner TransactionOwner
 	stats queue.TransactionStats
 
 	open      map[dedup.Digest]*transaction
-	undecided list.List // of the open ones with a stored message and no stored decision, by age
+	undecided list.List // open transactions with a stored message and no stored decision, by age
 	decided   map[dedup.Digest]remembered
-	times     timewheel.Wheel         // checks by the first message's number; ends of decisions by their own
+	times     timewheel.Wheel         // a check has the number of the first message, an expiry that of the decision
 	timed     map[uint64]dedup.Digest // the transactions for these numbers
 
 	recoveredKeys []uint64                  // low 64 bits of the idempotency keys that Recover has found, sorted
@@ -37,7 +39,8 @@ type transactions struct {
 	limited
 }
 
-// A transaction is the messages of one id, from the first publish until all of them have left the log.
+// A transaction is the messages of one id. A transaction is open from its first publish until all its messages have
+// left the log.
 type transaction struct {
 	options
 	key      dedup.Digest
@@ -48,7 +51,7 @@ type transaction struct {
 	prepared []uint64 // numbers of its stored messages
 	bytes    int64    // of their bodies
 
-	element, ownElement *list.Element // among the undecided ones of the queue, and of the account
+	element, ownElement *list.Element // in transactions.undecided, and in account.undecided
 
 	unstored   int        // its messages that wait for the log
 	decision   dedup.Kind // Commit, Rollback or GiveUp, from the moment at which a decision is appended; else 0
@@ -74,27 +77,27 @@ type remembered struct {
 	decider  string
 }
 
-// A conflict is a publish that contradicts a decision which is not stored yet. Its refusal waits, because its reason
-// would tell the client an outcome that may still change.
+// A conflict is a publish that contradicts an uncommitted decision. The refusal waits for the commit. Otherwise the
+// reason for the refusal would tell the client an outcome that may still change.
 type conflict struct {
 	reply queue.Reply
 	key   dedup.Digest
-	after uint64 // the decision is this record, or an earlier one
+	after uint64 // the decision is this record, or an earlier record
 }
 
 // A TransactionOwner routes the messages of a queue of transactions, and logs its troubles.
 type TransactionOwner interface {
 	Router
-	// RouteAbandoned is like Route, for a message that is given up. It finds the queues that dead-letter it, without
-	// delays and side effects.
+	// RouteAbandoned is like Route, for a message that is given up. The result is the queues that dead-letter the
+	// message. Exchanges on the way cause no delays and no side effects.
 	RouteAbandoned(m *amqp.Message, list []*queue.Queue) []*queue.Queue
-	// GaveUp reports that a transaction is given up. The calls are limited: others is the number of further
+	// GaveUp reports that a transaction is given up. The rate of calls is limited. others is the number of further
 	// transactions for which there is no call.
 	GaveUp(t Transaction, others int)
 	// NoMemory is like GaveUp, for a message of t that is refused with TooMany.
 	NoMemory(t Transaction, others int)
-	// Ownerless reports that the log has n undecided transactions without an owner. They are given up at deadline, in
-	// Unix milliseconds.
+	// Ownerless reports that the log has n undecided transactions without an owner. These transactions are given up at
+	// deadline, in Unix milliseconds.
 	Ownerless(n int, deadline int64)
 }
 
@@ -103,11 +106,11 @@ const (
 	resendMax   = 60_000 // milliseconds up to which the interval grows at which an undelivered check is sent again
 	checksMax   = 1024   // in one batch
 
-	conflictsMax = 4096 // further ones are refused at once, without a reason
+	conflictsMax = 4096 // further conflicts are refused at once, without a reason
 )
 
 // Transact returns the engine that holds messages until their transactions are decided. The queue takes the messages of
-// NewPrepared, NewDecision and NewCheckReceipt. It needs a queue.Storage, and a durable queue.Config.
+// NewPrepared, NewDecision and NewCheckReceipt. The queue needs a queue.Storage and a durable queue.Config.
 func Transact(owner TransactionOwner, limits *TransactionLimits) queue.EngineFactory {
 	return func(host queue.Host) queue.Engine {
 		x := &transactions{forwarder: newForwarder(host), owner: owner}
@@ -139,7 +142,7 @@ func (x *transactions) Drop(out *queue.Effects) {
 	x.forget()
 }
 
-// answerAll answers the publishes that wait for anything but their own record, because this node stops or steps down.
+// answerAll answers the conflicts, and the commits that wait for routing. The caller is about to stop or to step down.
 func (x *transactions) answerAll(out *queue.Effects) {
 	x.answerConflicts(math.MaxUint64, out)
 	for _, step := range x.allSteps() {
@@ -163,7 +166,8 @@ func (x *transactions) knows(name TransactionName) bool {
 	return x.open[key] != nil || x.isDecided(key)
 }
 
-// transactionOf returns the open transaction of a record. If there is none it opens one: see close.
+// transactionOf returns the transaction of a record, and opens the transaction if necessary. The caller must call
+// close.
 func (x *transactions) transactionOf(m *amqp.Message) *transaction {
 	return x.transaction(nameOf(m), m)
 }
@@ -189,7 +193,7 @@ func (x *transactions) begin(key dedup.Digest, owner string, options options) *t
 	return t
 }
 
-// close forgets t if it has nothing in the log or on its way there, apart from its decision.
+// close forgets t, unless t has a message in the log or an uncommitted record. A stored decision stays in decided.
 func (x *transactions) close(t *transaction) {
 	if t.left+t.unstored+t.deciding == 0 && x.open[t.key] == t {
 		delete(x.open, t.key)
@@ -197,8 +201,8 @@ func (x *transactions) close(t *transaction) {
 	}
 }
 
-// transactionFor returns the transaction that a publish concerns. That is one without an owner, if only that has the
-// id.
+// transactionFor returns the transaction that a publish concerns. If the named owner has no transaction with the id, a
+// transaction without an owner is used instead.
 func (x *transactions) transactionFor(m *amqp.Message) *transaction {
 	name := nameOf(m)
 	if ownerless := (TransactionName{ID: name.ID}); x.accounts[""] != nil && x.knows(ownerless) && !x.knows(name) {
@@ -278,7 +282,7 @@ func (x *transactions) refuseConflict(t *transaction, r queue.Reply, out *queue.
 	}
 }
 
-// refuseDecided refuses a publish. The reason is the stored decision on its transaction, if there is one.
+// refuseDecided refuses a publish. If the transaction has a stored decision, that decision is given as the reason.
 func (x *transactions) refuseDecided(key dedup.Digest, r queue.Reply, out *queue.Effects) {
 	if decision := x.decided[key].decision; decision != 0 {
 		out.Refuse(r, queue.WasCommitted+queue.Refusal(decision-dedup.Commit))

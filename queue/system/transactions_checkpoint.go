@@ -10,24 +10,26 @@ import (
 	"github.com/warrenmq/warren/queue/internal/dedup"
 )
 
-// checkpoints is the part of transactions that stores how far each queue has got. A message stays in the log until its
-// slowest queue has it, and the others remember only dedup.KeyWindow idempotency keys. So without a checkpoint the next
-// leader would deliver it to them again. Sending pauses if the stored checkpoint falls so far behind that the
-// idempotency keys would not cover the rest. Its record also makes the earlier settlements durable.
+// checkpoints is the part of transactions that stores how far each queue has got. A message stays in the log until the
+// slowest queue has the message. The faster queues remember only dedup.KeyWindow idempotency keys. So without a
+// checkpoint, the next leader would deliver old messages to the faster queues again.
+//
+// Sending pauses before the keys would no longer reach back to the stored checkpoint. The record of a checkpoint also
+// makes the earlier settlements durable.
 type checkpoints struct {
 	passed   uint64 // counts the messages that have left the fronts of the destinations
 	covering uint64 // passed when the last checkpoint was appended
-	covered  uint64 // the same for the last one that is stored
-	dueAt    int64  // of the next checkpoint, Unix milliseconds; 0: it depends on passed alone
+	covered  uint64 // covering of the last stored checkpoint
+	dueAt    int64  // of the next checkpoint, Unix milliseconds; 0: only passed decides
 
-	live, uncommitted uint64 // numbers of the stored record, and of the one that waits for the log; 0: none
+	live, uncommitted uint64 // numbers of the stored record, and of the uncommitted record; 0: none
 
 	previous storedCheckpoint  // found by Recover
 	routes   map[uint64]uint32 // found by Recover: the fingerprints of the messages that are not routed yet
 }
 
-// A storedCheckpoint is the contents of a checkpoint's record. It leaves out the owners whose routed messages are all
-// settled.
+// A storedCheckpoint is the contents of a checkpoint's record. An owner is left out if all routed messages of the owner
+// are settled.
 type storedCheckpoint struct {
 	byOwner map[string]checkpoint
 	all     checkpoint // in the record of an earlier version, which routed all messages in the order of the decisions
@@ -46,7 +48,7 @@ type checkpoint struct {
 	behind map[uint64]position // the first message that a queue lacks, by its nameDigest
 }
 
-// A position is the place of a message in its owner's order of release. It is the same on all nodes.
+// A position is the place of a message in its owner's order of release. Positions are the same on all nodes.
 type position struct{ decisionSeq, message uint64 } // the numbers of both records
 
 func (p position) before(o position) bool {
@@ -59,7 +61,8 @@ func (p position) append(b []byte) []byte {
 
 func readPosition(r *amqp.Cursor) position { return position{r.Uvarint(), r.Uvarint()} }
 
-// byOwners is the first byte of a checkpoint's record. In earlier versions that was the number of a decision, never 0.
+// byOwners is the first byte of a checkpoint's record. Records of earlier versions begin with the number of a decision,
+// which is never 0.
 const byOwners = 0
 
 // parseCheckpoint returns the zero value for a body that is not valid.
@@ -103,7 +106,7 @@ func (c *checkpoint) has(q *queue.Queue, at position) bool {
 func nameDigest(q *queue.Queue) uint64 {
 	d := dedup.DigestOf([]byte(q.Config().Name))
 	switch q.Engine().(type) {
-	case *exchange, *transactions, *delayed: // it has the name of its exchange, which a queue may have too
+	case *exchange, *transactions, *delayed: // named after an exchange, and an ordinary queue may have the same name
 		return d.Hi
 	}
 	return d.Lo
@@ -113,11 +116,11 @@ func nameDigest(q *queue.Queue) uint64 {
 const fingerprinted = 1 << 31
 
 // fingerprint returns the delivery count for a message with several destinations. A checkpoint holds for the message
-// only if the next leader arrives at the same value. Otherwise it is routed to a queue that has never had it, or by a
-// decision whose write had failed.
+// only if the next leader computes the same fingerprint. A different fingerprint has two possible causes. The message
+// may have new destinations. Or the write of the earlier decision may have failed.
 func fingerprint(decision uint64, to []*queue.Queue) uint32 {
 	if len(to) < 2 {
-		return 0 // it is settled as soon as it arrives
+		return 0 // the message is settled on arrival
 	}
 	var sum uint64
 	for _, q := range to {
@@ -127,7 +130,8 @@ func fingerprint(decision uint64, to []*queue.Queue) uint32 {
 	return uint32(dedup.DigestOf(dedup.Digest{Hi: decision, Lo: sum}.Append(scratch[:0])).Lo) | fingerprinted
 }
 
-// remainingQueues removes the queues that have a message already from its destinations, and stores its fingerprint.
+// remainingQueues returns the destinations in to that still lack a message. The message's fingerprint is stored as a
+// side effect.
 func (x *transactions) remainingQueues(a *account, at position, to []*queue.Queue) []*queue.Queue {
 	a.front = at
 	previous := x.previous.of(a)
@@ -155,7 +159,7 @@ func (c *checkpoints) maySend() bool { return c.passed-c.covered+forwardMax <= d
 // checkpointSoon requests a checkpoint within a second.
 func (c *checkpoints) checkpointSoon(now int64) { c.dueAt = cmp.Or(c.dueAt, now+retryDelay) }
 
-// takeCheckpoint appends a checkpoint if one is due, and settles the last one when no message needs it.
+// takeCheckpoint appends a checkpoint when due. The stored checkpoint is settled once no decided message is left.
 func (x *transactions) takeCheckpoint(now int64) {
 	if x.stats.Releasing == 0 {
 		x.replaceCheckpoint(0)
@@ -166,7 +170,7 @@ func (x *transactions) takeCheckpoint(now int64) {
 	}
 	switch {
 	case x.passed-x.covering < forwardMax && (!late || x.stats.Releasing == 0 && x.covered == x.covering):
-	case x.uncommitted != 0 || x.replaying > 0: // the previous one still knows more
+	case x.uncommitted != 0 || x.replaying > 0: // the previous checkpoint still knows more
 		x.checkpointSoon(now)
 	default:
 		x.appendCheckpoint(now)

@@ -8,8 +8,8 @@ import (
 	"github.com/warrenmq/warren/queue/internal/dedup"
 )
 
-// schedule sets the time of t's next check. Without reply_to nobody can be asked. A check after the timeout is left
-// out, because its entry in times would outlast the transaction and its charge.
+// schedule sets the time of t's next check. Without reply_to nobody can be asked. A check after the timeout gets no
+// timer, because the timer would outlast the transaction and its charge.
 func (x *transactions) schedule(now int64, t *transaction, at int64) {
 	t.due = at
 	if t.element != nil && t.replyTo != "" && at <= max(now+x.limits.Timeout, x.timeoutOf(t)) {
@@ -57,8 +57,8 @@ func (x *transactions) tick(now int64) {
 	}
 }
 
-// sendCheck sends the next check of t, or gives t up after the last one. A check is sent again until it has been
-// delivered, because its queue may have lost it; a queue that still has it drops the copy.
+// sendCheck sends the next check of t, or gives t up after the last check. A queue may lose a check, so the check is
+// repeated until a consumer has received a copy. A queue that still has the check drops the copy.
 func (x *transactions) sendCheck(now int64, t *transaction) {
 	wait := min(t.after<<min(t.resends, 16), max(t.after, resendMax))
 	t.resends = uint8(min(int(t.resends)+1, math.MaxUint8))

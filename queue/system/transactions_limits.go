@@ -13,12 +13,12 @@ import (
 type TransactionLimits struct {
 	Timeout int64 // milliseconds after which an undecided transaction is given up
 	// Memory is charged for the transactions and remembered decisions of all vhosts, without the messages themselves.
-	// It is the only account of its pool: see admits for the shares.
+	// The pool has no other account. See admits for the shares.
 	Memory *budget.Account
 }
 
-// Bytes of memory that are charged, besides the lengths of names. They include the empty slots of maps and slices.
-// A transaction costs more than its decision, so a decision frees memory and is never refused.
+// Bytes of memory that are charged, besides the lengths of names. The costs include the empty slots of maps and slices.
+// A transaction costs more than its decision. So a decision frees memory, and is never refused.
 const (
 	accountCost     = 256
 	transactionCost = 576
@@ -28,8 +28,8 @@ const (
 )
 
 const (
-	// startGrace is the time, in milliseconds, in which nothing times out after a node has begun to lead the queue.
-	// The owners could not decide while no node led it.
+	// startGrace is the time, in milliseconds, in which nothing times out after a node has begun to lead the queue. The
+	// owners could not decide while the queue had no leader.
 	startGrace = 10 * 60_000
 
 	timeoutsMax = 1024 // transactions that wait for the log because they have timed out
@@ -50,7 +50,7 @@ type limited struct {
 	gaveUp, noMemory reportLimiter
 }
 
-// An account has the charges of one owner in one vhost. It exists while there are any.
+// An account has the charges of one owner in one vhost. An account is deleted when its last charge is refunded.
 type account struct {
 	owner     string
 	used      int64     // bytes, without cost
@@ -64,7 +64,7 @@ type account struct {
 func (a *account) cost() int64   { return accountCost + int64(len(a.owner)) }
 func (o remembered) cost() int64 { return decisionCost + int64(len(o.decider)) }
 
-// account returns the account of an owner. The caller has to charge a new one.
+// account returns the account of an owner, and creates the account if necessary. The caller must charge a new account.
 func (x *transactions) account(owner string) *account {
 	a := x.accounts[owner]
 	if a == nil {
@@ -103,20 +103,23 @@ func (x *transactions) closeAccounts() {
 	x.accounts, x.peak = map[string]*account{}, 0
 }
 
-// admits reports whether an owner may add a message: as long as the node has as much memory left as the owner and the
-// vhost use together. So one user gets at most a third of what the others leave, and one vhost at most half. Equal
-// shares would need to know the users in advance, and would waste the shares of those who have no transactions.
+// admits reports whether an owner may add a message. The node must have as much memory left as the owner and the vhost
+// use together. So one user gets at most a third of the memory that other tenants leave, and one vhost at most half.
+// Equal shares would require a list of the users in advance. Equal shares would also be wasted on users without
+// transactions.
 func (x *transactions) admits(a *account) bool {
 	return a.used+x.stats.Charged+preparedCost <= x.free()
 }
 
-// undeliveredMin is the value of account.undelivered up to which routing never pauses. Tests make it small.
+// undeliveredMin is the value of account.undelivered up to which routing never pauses. Tests lower the value.
 var undeliveredMin = 1 << 12
 
-// mayRoute reports whether the next message of an owner may be routed. Routing is faster than sending, and a message
-// takes memory for each of its queues. So routing pauses while the vhost has its whole share, except for the owners
-// whose queues keep up. It cannot pause before the fronts of the previous checkpoint, because sending would soon wait
-// for a new checkpoint, and that for routing.
+// mayRoute reports whether the next message of an owner may be routed. Routing is faster than sending, and a routed
+// message takes memory for each destination. So routing pauses while the vhost uses its whole share. Owners whose
+// queues keep up are exempt.
+//
+// Routing must not pause before the fronts of the previous checkpoint. Otherwise sending would wait for a new
+// checkpoint, and the new checkpoint would wait for routing.
 func (x *transactions) mayRoute(a *account) bool {
 	return a.undelivered < undeliveredMin || x.replaying > 0 || x.stats.Charged <= x.free()
 }
@@ -124,7 +127,8 @@ func (x *transactions) mayRoute(a *account) bool {
 // free returns the bytes that the node has left for transactions.
 func (x *transactions) free() int64 { return x.limits.Memory.Free() }
 
-// compact replaces the maps when most of their entries are gone. Maps do not shrink, and nobody pays for the rest.
+// compact replaces the maps when most of their entries are gone. Maps do not shrink, and no account is charged for the
+// empty slots.
 func (x *transactions) compact() {
 	if x.peak < 1<<16 || x.stats.Charged > x.peak/4 {
 		return
@@ -140,8 +144,8 @@ func (x *transactions) compact() {
 // rememberMax returns the milliseconds for which a decision is remembered at most.
 func (x *transactions) rememberMax() int64 { return max(rememberMin, x.limits.Timeout) }
 
-// grantGrace is called when the log has been read. Transactions without an owner began when there was no timeout, so
-// they get all of it from now on.
+// grantGrace postpones the timeouts after Recover has read the log. Transactions without an owner began in a version
+// without a timeout. So these transactions get the whole timeout from now on.
 func (x *transactions) grantGrace(now int64) {
 	x.graceUntil = now + min(startGrace, x.limits.Timeout)
 	if a := x.accounts[""]; a != nil && a.undecided.Len() > 0 {
@@ -169,8 +173,8 @@ func (x *transactions) timeOut(now int64) {
 	}
 }
 
-// nextTimeout returns when to call timeOut; 0 if no transaction waits, or if the oldest waits for the log. The log's
-// answer causes the next call then.
+// nextTimeout returns when to call timeOut. The result is 0 if no transaction is undecided. The result is also 0 while
+// the oldest transaction has an uncommitted decision, because the commit causes the next call.
 func (x *transactions) nextTimeout() int64 {
 	first := x.undecided.Front()
 	if first == nil || first.Value.(*transaction).decision != 0 {
@@ -179,9 +183,9 @@ func (x *transactions) nextTimeout() int64 {
 	return max(x.timeoutOf(first.Value.(*transaction)), x.pausedUntil)
 }
 
-// A reportLimiter limits the reports of one kind, because a client can cause them by the million. It passes on the
-// first ones of an interval at once. At the end of the interval it passes on the last one, with the number of the
-// others.
+// A reportLimiter limits the reports of one kind, because a client can cause millions of reports. The first reports of
+// an interval are passed on at once. The last report is passed on at the end of the interval, with the number of the
+// suppressed reports.
 type reportLimiter struct {
 	report func(t Transaction, others int)
 	most   int // reports that are passed on at once, in one interval

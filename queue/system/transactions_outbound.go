@@ -9,43 +9,43 @@ import (
 )
 
 // outbound is the part of transactions that brings the messages of decided transactions to their queues. Each queue
-// gets them in the order of routing. A queue that is down or slow holds up its own messages only, which wait in the
-// log, as long as the vhost has memory to list them: see mayRoute.
+// gets its messages in the order of routing. The messages for a slow or unavailable queue wait in the log. Other queues
+// are not held up while the vhost has memory to list the waiting messages: see mayRoute.
 //
-// After a restart all unsettled messages are routed again. They skip the queues that had them at the last
-// checkpoint, and the others recognise a repeat by its idempotency key.
+// After a restart all unsettled messages are routed again. A message skips the queues that had the message at the last
+// checkpoint. The other queues recognise a duplicate by its idempotency key.
 type outbound struct {
 	routedMessages map[uint64]*routedMessage
 	destinations   map[*queue.Queue]*destination
 	retryAt        int64 // when the first stalled destination is tried again, Unix milliseconds; 0: none is stalled
 
-	kept    map[uint64]*amqp.Message // messages in memory, by number; nil for one that is lost
+	kept    map[uint64]*amqp.Message // messages in memory, by number; nil for a lost message
 	memory  int64                    // bytes of kept
 	reading *[]uint64                // numbers of the messages being read; nil if there is no read
-	reads   int                      // counts the reads, so that those who need one take turns
+	reads   int                      // counts the reads, so that backlogs and destinations take turns
 }
 
 // A routedMessage is a message whose destinations are known.
 type routedMessage struct {
 	of   *transaction
-	left int // destinations that do not have it
+	left int // destinations that lack the message
 }
 
 // A destination is a queue with routed messages to get.
 type destination struct {
 	*channel
-	seqs    []uint64 // numbers of the messages, in order; 0 for one that has arrived
+	seqs    []uint64 // numbers of the messages, in order; 0 for a message that has arrived
 	first   uint64   // number of the publish of seqs[0]
-	next    int      // index of the next one to send, at most forwardMax
+	next    int      // index of the next message to send, at most forwardMax
 	bytes   int64    // of the messages sent since none was in flight
-	retryAt int64    // 0 unless the queue has refused one
+	retryAt int64    // 0 unless the queue has refused a message
 
 	// byOwner has the numbers of the publishes of each owner, from the first that has not arrived.
 	byOwner map[*account][]uint64
 }
 
-// keptMax is the size of the messages that a queue of transactions keeps in memory, in bytes. It also limits those in
-// flight to one queue, which cannot slow their sender down. Tests make it small.
+// keptMax is the size of the messages that a queue of transactions keeps in memory, in bytes. keptMax also limits the
+// messages in flight to one destination, because a destination cannot slow its sender down. Tests lower the value.
 var keptMax int64 = 16 << 20
 
 func (r *outbound) forget() {
@@ -60,8 +60,8 @@ func (r *outbound) dropKept() {
 	r.kept = nil
 }
 
-// hasRoom reports whether another message may stay in memory. The cache alone would not do, because it may be larger
-// than the node's watermark.
+// hasRoom reports whether another message may stay in memory. The limit of the cache is not enough, because the cache
+// may be larger than the node's watermark.
 func (x *transactions) hasRoom() bool {
 	return x.memory < min(keptMax, x.limits.Memory.Limit()/4) && !x.host.Cache().Full()
 }
@@ -96,8 +96,8 @@ func (x *transactions) settle(t *transaction, seq uint64) {
 	t.left--
 }
 
-// forward routes a slice of each backlog, sends all that it can, and starts reading the next messages that are not in
-// memory.
+// forward routes a slice of each backlog, and sends the routed messages that are in memory. Then forward starts reading
+// the next missing messages.
 func (x *transactions) forward(now int64, out *queue.Effects) {
 	x.retryAt = 0
 	missing := x.route(now, out)
@@ -157,8 +157,8 @@ func (x *transactions) routeMessage(t *transaction, seq uint64, m *amqp.Message)
 	return n
 }
 
-// send sends the next messages to d. If it has to stop at one that is not in memory, it returns the numbers of that one
-// and of some that follow.
+// send sends the next messages to d. Sending stops at a message that is not in memory. The result then has the numbers
+// of that message and of some later messages.
 func (x *transactions) send(now int64, d *destination) (missing []uint64) {
 	if d.retryAt != 0 {
 		if d.inFlight > 0 || now < d.retryAt {
@@ -249,8 +249,8 @@ func (x *transactions) arrived(now int64, d *destination, i int) {
 	x.close(p.of)
 }
 
-// read starts reading message seqs[0], and those of the others that fit into the same read. None of them is settled
-// before the result arrives, because each still has to be routed or sent.
+// read starts reading message seqs[0], and as many of the other messages as fit into the same read. No message in seqs
+// is settled before the result arrives, because each message still has to be routed or sent.
 func (x *transactions) read(seqs []uint64) {
 	if !x.hasRoom() {
 		x.dropKept()

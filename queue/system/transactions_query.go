@@ -24,7 +24,7 @@ type TransactionFilter struct {
 	Until int64  // the latest beginning, Unix milliseconds; 0: any
 }
 
-// Transactions answers questions about a queue of transactions. Its methods wait for the queue's runner, and fail
+// Transactions answers questions about a queue of transactions. The methods wait for the queue's runner. They fail
 // unless this node leads the queue. The errors are for the client.
 type Transactions struct{ engine *transactions }
 
@@ -53,7 +53,7 @@ func (v Transactions) Undecided(f TransactionFilter, n int) (found []Transaction
 	return found, err
 }
 
-// Find returns a transaction. ok is false if it is unknown or decided.
+// Find returns an undecided transaction. ok is false if the transaction is unknown or decided.
 func (v Transactions) Find(name TransactionName) (found Transaction, ok bool, err error) {
 	x := v.engine
 	err = x.host.DoAsLeader(func(int64) {

@@ -18,7 +18,7 @@ func (x *transactions) Committed(now int64, upTo uint64, ok bool, out *queue.Eff
 	x.answerConflicts(upTo, out)
 }
 
-// recordStored applies the outcome of a message or decision, and takes over its reference.
+// recordStored applies the outcome of a prepared message or a decision, and takes over the reference to e.Message.
 func (x *transactions) recordStored(now int64, e *queue.LogEntry, kind dedup.Kind, ok bool, out *queue.Effects) {
 	t := x.transactionOf(e.Message)
 	if ok && kind == dedup.Commit && e.Seq <= t.failedUpTo && !x.log.Answered(e.Seq) { // else it is confirmed already
@@ -57,7 +57,7 @@ func (x *transactions) recordStored(now int64, e *queue.LogEntry, kind dedup.Kin
 	x.close(t)
 }
 
-// apply applies a record that is stored, at a start too. Its message is borrowed.
+// apply applies a committed record, or a record that Recover has found. e.Message is borrowed.
 func (x *transactions) apply(now int64, t *transaction, e *queue.LogEntry, kind dedup.Kind) {
 	switch {
 	case x.isDecided(t.key):
@@ -79,8 +79,8 @@ func (x *transactions) addPrepared(now int64, t *transaction, e *queue.LogEntry)
 	if t.element == nil {
 		t.element, t.began, t.checks = x.undecided.PushBack(t), e.Expires, e.Deliveries
 		t.ownElement = t.account.undecided.PushBack(t)
-		t.due = t.began + t.after + 1
-		if t.checks > 0 { // rounded up: the millisecond of arrival is not over
+		t.due = t.began + t.after + 1 // rounded up: the millisecond of arrival is not over
+		if t.checks > 0 {
 			t.due = now + t.after
 		}
 	}

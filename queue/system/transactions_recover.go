@@ -21,8 +21,9 @@ type foundDecision struct {
 	expires  int64
 }
 
-// Recover applies the decisions only after it has read the whole log. A record whose write has failed may be there all
-// the same. Nothing that contradicts a decision is appended unless that has failed, so the later record counts.
+// Recover reads the whole log first, and applies the decisions afterwards. The log may have a record whose write was
+// reported as failed. A record that contradicts a decision is appended only after the decision has failed. So the later
+// record counts.
 func (x *transactions) Recover() {
 	now := clock.Millis()
 	x.log.Recover()
@@ -78,8 +79,8 @@ func (x *transactions) recoverRecord(now int64, e *queue.LogEntry, found map[ded
 	x.addPrepared(now, t, e)
 }
 
-// recordKey is dedup.KeyOf for a record that is read from the log. A record without an idempotency key is a message:
-// earlier versions took messages whose keys of BCC left no room for the idempotency key.
+// recordKey is dedup.KeyOf for a record that is read from the log. A record without an idempotency key is a prepared
+// message. Earlier versions stored such records if the routing keys in BCC left no room for the idempotency key.
 func recordKey(m *amqp.Message) dedup.Key {
 	idKey := dedup.KeyOf(m)
 	idKey.Kind = cmp.Or(idKey.Kind, dedup.Transactional)

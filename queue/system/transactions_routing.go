@@ -8,16 +8,16 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// backlogs is the part of transactions that chooses the next messages to route. Each owner has a backlog, and each
-// backlog gets a slice of work in a batch. So a large commit holds up the later commits of its own owner only.
+// backlogs is the part of transactions that chooses the next messages to route. Each owner has a backlog. Each backlog
+// gets a slice of work in a batch. So a large commit holds up only the later commits of the same owner.
 //
-// A commit is confirmed when all its messages are routed, and a queue gets its messages in the order of routing. So
-// no commit overtakes one that was confirmed before it was sent.
+// A commit is confirmed when all its messages are routed. A queue gets its messages in the order of routing. So a
+// commit that is sent after the confirm of another commit never overtakes the other commit.
 type backlogs struct {
 	active []*backlog // of the owners that have anything to route
 
-	// recovered has the transactions of all owners that a start has found decided. It comes before all other backlogs,
-	// because the log does not tell which of these commits were confirmed.
+	// recovered has the decided transactions that Recover has found, of all owners. This backlog comes first, because
+	// the log does not tell which of these commits were confirmed.
 	recovered backlog
 	replaying int // first steps of recovered, whose messages the previous checkpoint covers
 
@@ -53,7 +53,7 @@ func (x *transactions) enqueue(t *transaction) {
 }
 
 // enqueueRecovered moves all transactions to the backlog recovered. The messages that the previous checkpoint covers
-// come first, because no new checkpoint can be taken before they are routed again.
+// come first. No new checkpoint can be taken until these messages are routed again.
 func (x *transactions) enqueueRecovered() {
 	var covered, rest []routingStep
 	for _, step := range x.allSteps() {
@@ -82,8 +82,8 @@ func (x *transactions) allSteps() []routingStep {
 	return all
 }
 
-// route routes a slice of each backlog, the earliest decision first. It returns a list for each backlog that has
-// stopped at a message which is not in memory: the numbers of that message and of some that follow.
+// route routes a slice of each backlog, the earliest decision first. A backlog stops at a message that is not in
+// memory. The result has a list for each such backlog, with the numbers of that message and of some later messages.
 func (x *transactions) route(now int64, out *queue.Effects) (missing [][]uint64) {
 	ready := x.active
 	if len(x.recovered.steps) > 0 {
@@ -133,7 +133,7 @@ const (
 	stepUnread                    // to a message that is not in memory
 )
 
-// routeStep routes the first step of a backlog, and removes it if it is complete.
+// routeStep routes the first step of a backlog. A complete step is removed from the backlog.
 func (x *transactions) routeStep(b *backlog, out *queue.Effects) stepOutcome {
 	t, end := b.steps[0].transaction, b.steps[0].end
 	for ; t.routed < end; t.routed++ {

@@ -6,8 +6,8 @@ import (
 	"github.com/warrenmq/warren/queue/internal/dedup"
 )
 
-// Decisions are the decisions in the Contents of a queue of transactions. With them the messages of a log can be passed
-// on although no queue can open it.
+// Decisions are the decisions in the Contents of a queue of transactions. Decisions make it possible to pass on the
+// messages of a log that no queue can open.
 type Decisions struct {
 	// Undecided counts the messages without a decision, and Decided those that are committed or given up.
 	Undecided, Decided int
@@ -78,7 +78,8 @@ func (d *Decisions) Of(seq uint64, m *amqp.Message) TransactionRecord {
 	return UndecidedMessage
 }
 
-// Abandon marks a GivenUpMessage, so that its queues dead-letter it. Only m's creator may call it.
+// Abandon marks a GivenUpMessage, so that the destinations dead-letter the message. Only the creator of m may call
+// Abandon.
 func Abandon(m *amqp.Message) { dedup.Key{Kind: dedup.Abandoned}.Put(m, nil) }
 
 // PublishRecord returns the event that passes a record of a queue of transactions on to a queue. Unlike with
