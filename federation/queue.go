@@ -173,8 +173,8 @@ func (q *queueLink) wait(ctx context.Context, pulling bool) error {
 		if err != nil {
 			return err
 		}
-		st := local.Look()
-		if pulling && (!st.Local || st.Ready > max(q.Up.Prefetch/2, 1)) || !pulling && st.Hungry && st.Ready == 0 {
+		st := local.StatsSnapshot()
+		if pulling && (!st.Local || st.Ready > max(q.Up.Prefetch/2, 1)) || !pulling && st.LocalOpen && st.Ready == 0 {
 			return nil
 		}
 		select {

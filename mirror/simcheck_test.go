@@ -241,7 +241,7 @@ func (q *simQueueState) beatsSnapshots(leader *simPart) {
 	mirror := &LogInfo{Runs: leader.j.LogInfo(g.committed).Runs, Last: g.committed}
 	(*history)(&mirror.Runs).cut(g.committed) // a mirror may not have stored the leader's epoch yet
 	for _, logs := range q.w.faulty.past {
-		j := logs[q.n].journal()
+		j := logs[q.n].indexMap()
 		snapshot := j.LogInfo(j.Last())
 		same := common(snapshot.Runs, snapshot.Last, mirror.Runs, mirror.Last)
 		wins := longest([]*LogInfo{mirror, &snapshot}, g.decision.Skipped) == &snapshot
@@ -356,7 +356,7 @@ func (q *simQueueState) holds(n *simNode) []int {
 	if n.ready {
 		j = n.part(q).j
 	} else {
-		j = l.journal()
+		j = l.indexMap()
 	}
 	for _, r := range l.recs {
 		if _, ok := j.Entry(r.number); ok && r.id != 0 && !r.settled {

@@ -122,8 +122,8 @@ func (l *simLog) lose(rng *rand.Rand) {
 	l.recs = slices.Delete(l.recs, from, to)
 }
 
-// journal returns the journal that a start makes of the log.
-func (l *simLog) journal() *IndexMap {
+// indexMap returns the journal that a start makes of the log.
+func (l *simLog) indexMap() *IndexMap {
 	var marks []Mark
 	first := l.top + 1
 	for _, r := range l.recs {

@@ -116,7 +116,7 @@ type simSends struct {
 
 func newSimPart(n *simNode, q *simQueueState) *simPart {
 	log := n.logs[q.n]
-	p := &simPart{n: n, q: q, log: log, j: log.journal(), sends: map[NodeID]*simSends{}}
+	p := &simPart{n: n, q: q, log: log, j: log.indexMap(), sends: map[NodeID]*simSends{}}
 	p.g = NewGroup(n.member(), &n.w.opt, p.j.Runs(), p.j.Last())
 	if d := n.w.table.Decision(q.id); len(log.missing) > 0 && d != nil && d.Shared {
 		from := p.j.Index(log.missing[0]-1) + 1

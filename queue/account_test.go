@@ -39,12 +39,12 @@ func idQueue(r *queuetest.Rig, rule Deduplication) (q *Queue, duplicate func(hea
 		for pair := range slices.Chunk(headers, 2) {
 			p.Headers = p.Headers.With(pair[0].(string), pair[1])
 		}
-		m, before := amqp.Compose("", "q", &p, nil), q.Look().Counters.Duplicates
+		m, before := amqp.Compose("", "q", &p, nil), q.StatsSnapshot().Counters.Duplicates
 		defer m.Release(1)
 		m.SetUser(amqp.NewUserID("ann"))
 		q.Submit([]Event{Publish(m, nil, 0)})
 		synctest.Wait()
-		return q.Look().Counters.Duplicates > before
+		return q.StatsSnapshot().Counters.Duplicates > before
 	}
 }
 
@@ -73,7 +73,7 @@ func TestFloodOfIDsErasesNothing(t *testing.T) {
 				for n := range flood {
 					duplicate(c.headers(n)...)
 				}
-				r.Want("delivered", q.Look().Ready, fmt.Sprint(flood))
+				r.Want("delivered", q.StatsSnapshot().Ready, fmt.Sprint(flood))
 				r.Want("duplicates", []bool{duplicate(c.headers(0)...), duplicate(c.headers(flood - 1)...)}, c.want)
 				r.Want("reported, within the limit", r.Reached(c.limit) && r.Tracking.Usage().Used <= limit, "true")
 			})
@@ -93,7 +93,7 @@ func TestProducersWithoutUser(t *testing.T) {
 		}{{"1 1,user=bob", 0}, {"2,user= 2,user=", 2}, {"2 2,user=bob 2", 4}} {
 			SendIDs(q, nil, step.specs)
 			synctest.Wait()
-			r.Want(step.specs, q.Look().Ready, fmt.Sprint(step.ready))
+			r.Want(step.specs, q.StatsSnapshot().Ready, fmt.Sprint(step.ready))
 		}
 	})
 }

@@ -40,10 +40,10 @@ func (c Cause) String() string {
 }
 
 // attempt returns the first Attempt for the dead letter of message seq. It has remaining queues only if an earlier
-// version has stored them: now they are part of a strayGroup.
+// version has stored them: now they are part of a undeliveredGroup.
 func (s *state) attempt(seq uint64) *Attempt {
 	a := new(Attempt)
-	if v := s.view(); v != nil {
+	if v := s.subscriptionLog(); v != nil {
 		a.Remaining = v.remaining[seq]
 	} else if s.dedup != nil {
 		a.Remaining = s.dedup.Remaining(seq)
@@ -51,15 +51,15 @@ func (s *state) attempt(seq uint64) *Attempt {
 	return a
 }
 
-// view returns the log of a subscription that this node serves; nil for any other queue.
-func (s *state) view() (v *view) {
-	if s.shelf != nil {
-		v, _ = s.shelf.log.(*view)
+// subscriptionLog returns the log of a subscription that this node leads; nil for any other queue.
+func (s *state) subscriptionLog() (v *subscriptionLog) {
+	if s.logState != nil {
+		v, _ = s.logState.log.(*subscriptionLog)
 	}
 	return v
 }
 
-func (v *view) setRemaining(seq uint64, queues string) {
+func (v *subscriptionLog) setRemaining(seq uint64, queues string) {
 	if v.remaining == nil {
 		v.remaining = make(map[uint64]string)
 	}

@@ -39,7 +39,7 @@ func TestDeadLetterHasRemainingQueues(t *testing.T) {
 				r.Restart()
 				q, r.Attempt = r.Open(cfg), new(Attempt)
 				q.Start()
-				r.Want("ready after a restart", q.Look().Ready, "0")
+				r.Want("ready after a restart", q.StatsSnapshot().Ready, "0")
 				time.Sleep(StrayFirst * time.Millisecond)
 				synctest.Wait()
 				r.Want("after a restart the letter is for", r.Attempt.Remaining, "strict")

@@ -35,7 +35,7 @@ func (q *Queue) step(events []Event, f *Flusher) {
 				prefetched = i + q.work.prefetch(events[i:], s.dedup, prefetcher)
 			}
 			q.engine.Publish(now, (*Publication)(ev), out)
-		case ev.kind == kindSettle || ev.kind == kindLent:
+		case ev.kind == kindSettle || ev.kind == kindUnreserve:
 			s.settle(now, ev.handle, ev.verdict, out)
 		default:
 			q.apply(now, ev, isClassic, out)
@@ -84,7 +84,7 @@ func (q *Queue) apply(now int64, ev *Event, isClassic bool, out *Effects) {
 			s.tick(now, out)
 		}
 	case kindCall:
-		if s.putsOff(ev.call) {
+		if s.postpones(ev.call) {
 			return
 		}
 		if isClassic {

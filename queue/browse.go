@@ -39,17 +39,17 @@ type Found struct {
 }
 
 // At returns the place of the ready message that has n others before it; ok is false if there are not that many. last
-// is the number of the newest message. The queue must be served by this node.
+// is the number of the newest message. This node must lead the queue.
 func (q *Queue) At(n int) (p Place, last uint64, ok bool, err error) {
-	err = q.here(func(int64) {
+	err = q.doAsLeader(func(int64) {
 		last = q.state.newest()
 		p, ok = q.state.at(n)
 	})
 	return p, last, ok, err
 }
 
-// here runs f on the runner and waits for it. It returns an error unless this node serves the queue.
-func (q *Queue) here(f func(now int64)) (err error) {
+// doAsLeader runs f on the runner and waits for it. It returns an error unless this node leads the queue.
+func (q *Queue) doAsLeader(f func(now int64)) (err error) {
 	if !q.do(inTurn, func(now int64) {
 		if q.proxy != nil {
 			err = amqp.Errorf(amqp.InternalError, "another node serves %s now: ask again", &q.cfg)
@@ -69,20 +69,20 @@ func (q *Queue) here(f func(now int64)) (err error) {
 func (q *Queue) Browse(from Place, last uint64, n, maxBytes int) (list []Found, err error) {
 	for len(list) < n && maxBytes > 0 {
 		var some []Found
-		var read chan glimpse
-		if err := q.here(func(int64) { some, read = q.state.browse(&from, last, n-len(list), maxBytes) }); err != nil {
-			Forget(list)
+		var read chan browseResult
+		if err := q.doAsLeader(func(int64) { some, read = q.state.browse(&from, last, n-len(list), maxBytes) }); err != nil {
+			ReleaseFound(list)
 			return nil, err
 		}
 		if read != nil {
 			g := <-read
 			if g.err != nil {
-				Forget(list)
+				ReleaseFound(list)
 				return nil, g.err
 			}
 			some, from.Seq = g.list, g.next
 			if more := len(list) + len(some) - n; more > 0 {
-				Forget(some[len(some)-more:])
+				ReleaseFound(some[len(some)-more:])
 				some = some[:len(some)-more]
 			}
 		} else if some == nil {
@@ -96,16 +96,16 @@ func (q *Queue) Browse(from Place, last uint64, n, maxBytes int) (list []Found, 
 	return list, nil
 }
 
-// Forget releases the references of found messages.
-func Forget(list []Found) {
+// ReleaseFound releases the references of found messages.
+func ReleaseFound(list []Found) {
 	for i := range list {
 		list[i].Message.Release(1)
 	}
 }
 
-// Shown returns the message as a client would receive it: with x-delivery-count if the queue's type counts deliveries.
-// The result has its own reference, which the caller must release.
-func (q *Queue) Shown(f *Found) *amqp.Message {
+// AsDelivered returns the message as a client would receive it: with x-delivery-count if the queue's type counts
+// deliveries. The result has its own reference, which the caller must release.
+func (q *Queue) AsDelivered(f *Found) *amqp.Message {
 	if types[q.cfg.Type].counts {
 		if c := countDelivery(f.Message, f.Deliveries); c != nil {
 			return c
@@ -125,7 +125,7 @@ func (s *state) at(n int) (p Place, ok bool) {
 		n -= level.len()
 		if c := level.cold; c != nil {
 			if n < c.n {
-				return Place{uint8(l), s.shelf.nth(uint8(l), c, n)}, true
+				return Place{uint8(l), s.logState.nth(uint8(l), c, n)}, true
 			}
 			n -= c.n
 		}
@@ -133,8 +133,8 @@ func (s *state) at(n int) (p Place, ok bool) {
 	return Place{}, false
 }
 
-// A glimpse is the result of browsing a cold part.
-type glimpse struct {
+// A browseResult is the result of browsing a cold part.
+type browseResult struct {
 	list []Found
 	next uint64 // number at which to continue in this level
 	err  error
@@ -142,7 +142,7 @@ type glimpse struct {
 
 // browse finds the next messages of one level. If they are in memory, it returns them and advances from past them. If
 // they are cold, it returns a channel for the result of reading them. If there are none, both results are nil.
-func (s *state) browse(from *Place, last uint64, n, maxBytes int) (list []Found, read chan glimpse) {
+func (s *state) browse(from *Place, last uint64, n, maxBytes int) (list []Found, read chan browseResult) {
 	for l := s.ready.below(int(from.Level) + 1); l >= 0; l = s.ready.below(l) {
 		if l < int(from.Level) {
 			*from = Place{Level: uint8(l)}
@@ -163,20 +163,20 @@ func (s *state) browse(from *Place, last uint64, n, maxBytes int) (list []Found,
 		}
 		if c := level.cold; c != nil {
 			if first, last := max(from.Seq, c.first), min(last, c.last); first <= last {
-				return nil, s.shelf.glimpse(uint8(l), c, first, last, min(maxBytes, loadBytes))
+				return nil, s.logState.browse(uint8(l), c, first, last, min(maxBytes, loadBytes))
 			}
 		}
 	}
 	return nil, nil
 }
 
-// glimpse starts reading messages of the cold part, without removing them from it.
-func (sh *shelf) glimpse(level uint8, c *cold, first, last uint64, maxBytes int) chan glimpse {
-	sh.flushSettled()
+// browse starts reading messages of the cold part, without removing them from it.
+func (ls *logState) browse(level uint8, c *cold, first, last uint64, maxBytes int) chan browseResult {
+	ls.flushSettled()
 	detached := maps.Clone(c.detached)
-	read := make(chan glimpse, 1)
-	sh.read(level, c, first, last, maxBytes, func(list []store.Message, next uint64, err error) {
-		g := glimpse{next: next, err: err}
+	read := make(chan browseResult, 1)
+	ls.read(level, c, first, last, maxBytes, func(list []store.Message, next uint64, err error) {
+		g := browseResult{next: next, err: err}
 		for i := range list {
 			rec := &list[i]
 			m, err := restored(rec)
@@ -186,7 +186,7 @@ func (sh *shelf) glimpse(level uint8, c *cold, first, last uint64, maxBytes int)
 				}
 				continue
 			}
-			g.list = append(g.list, Found{m, Place{level, rec.Seq}, sh.wasOut(rec), rec.Deliveries, rec.Expires})
+			g.list = append(g.list, Found{m, Place{level, rec.Seq}, ls.wasDelivered(rec), rec.Deliveries, rec.Expires})
 		}
 		store.Recycle(list)
 		read <- g
@@ -241,13 +241,13 @@ func (f *fifo) nth(n int) *item {
 
 // nth returns the number of the message that has n others before it in the cold part of a level. It counts the log up
 // to about twice that distance.
-func (sh *shelf) nth(level uint8, c *cold, n int) uint64 {
-	sh.flushSettled()
+func (ls *logState) nth(level uint8, c *cold, n int) uint64 {
+	ls.flushSettled()
 	// Exponential search, then bisection. The message has n others before it, counted from at. After the first loop it
 	// is among the next size numbers.
 	at, size := c.first, uint64(n)+1
 	for at+size-1 < c.last {
-		k := sh.live(level, c, at, at+size-1)
+		k := ls.live(level, c, at, at+size-1)
 		if k > n {
 			break
 		}
@@ -257,7 +257,7 @@ func (sh *shelf) nth(level uint8, c *cold, n int) uint64 {
 	}
 	for size > 1 {
 		half := size / 2
-		if k := sh.live(level, c, at, at+half-1); k > n {
+		if k := ls.live(level, c, at, at+half-1); k > n {
 			size = half
 		} else {
 			n -= k

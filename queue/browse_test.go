@@ -40,7 +40,7 @@ func TestBrowse(t *testing.T) {
 					line += "+"
 				}
 				all = append(all, fmt.Sprint(line, "/", len(rest)-1))
-				Forget(rest)
+				ReleaseFound(rest)
 			}
 		}
 		s.want("an empty queue", look(), "")
@@ -86,14 +86,14 @@ func TestFifoNth(t *testing.T) {
 }
 
 // Settled and detached numbers do not count.
-func TestShelfNth(t *testing.T) {
+func TestColdNth(t *testing.T) {
 	for gone := range 1 << 10 { // a bit for each removed message, and one for a queue with priorities
 		priorities := gone>>9 == 1
 		gone &= 1<<9 - 1
 		log := newFakeLog(t)
-		sh, c := &shelf{log: log}, &cold{detached: map[uint64]int{}}
+		ls, c := &logState{log: log}, &cold{detached: map[uint64]int{}}
 		if priorities {
-			sh.levels = levels{}
+			ls.levels = levels{}
 		}
 		var want []uint64
 		for seq := uint64(1); seq <= 10; seq++ {
@@ -101,8 +101,8 @@ func TestShelfNth(t *testing.T) {
 				continue
 			}
 			log.Live = append(log.Live, store.Message{Seq: seq})
-			if sh.levels != nil {
-				sh.levels.put(seq, 3)
+			if ls.levels != nil {
+				ls.levels.put(seq, 3)
 			}
 			if gone>>(seq-1)&1 == 1 {
 				c.detached[seq] = 1
@@ -112,7 +112,7 @@ func TestShelfNth(t *testing.T) {
 		}
 		c.extent = extent{1, 10, amount{n: len(want)}}
 		for n := range want {
-			if got := sh.nth(3, c, n); got != want[n] {
+			if got := ls.nth(3, c, n); got != want[n] {
 				t.Fatalf("with %09b gone, priorities: %v, message %d is %d, want %d", gone, priorities, n, got, want[n])
 			}
 		}
@@ -136,7 +136,7 @@ func (l *lateLog) Submit() <-chan struct{} {
 }
 
 // Two concurrent moves of the same message do not both get it.
-func TestLentOnce(t *testing.T) {
+func TestReservedOnce(t *testing.T) {
 	tiny(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, NoSettings(), func(l *fakeLog) Storage {
@@ -150,15 +150,15 @@ func TestLentOnce(t *testing.T) {
 		if err != nil || len(found) != 9 {
 			t.Fatal(len(found), err)
 		}
-		defer Forget(found)
-		first, _ := s.q.Lend(found[6:7])
-		var second []Loan
-		goOn := make(chan struct{})
-		s.q.post(atOnce, func(int64) { <-goOn }, nil)
+		defer ReleaseFound(found)
+		first, _ := s.q.Reserve(found[6:7])
+		var second []Reservation
+		proceed := make(chan struct{})
+		s.q.post(atOnce, func(int64) { <-proceed }, nil)
 		s.q.Submit([]Event{Moved(first[0].Handle)})
-		go func() { second, _ = s.q.Lend(found[6:7]) }()
+		go func() { second, _ = s.q.Reserve(found[6:7]) }()
 		synctest.Wait()
-		close(goOn)
+		close(proceed)
 		synctest.Wait()
 		if len(second) != 1 || second[0].Handle != (Handle{}) {
 			t.Errorf("a message that was moved is lent again: %v", second)
@@ -175,17 +175,17 @@ func TestKeptDuringRead(t *testing.T) {
 			s.log.Prompt = true
 			s.publish(names(20)...)
 			found, _ := s.q.Browse(Front, math.MaxUint64, 20, math.MaxInt)
-			loans, _ := s.q.Lend(append(found[:2:2], found[10:]...))
-			Forget(found)
+			reservations, _ := s.q.Reserve(append(found[:2:2], found[10:]...))
+			ReleaseFound(found)
 			s.log.Prompt = false
 			s.consume(1)
 			synctest.Wait()
-			for _, l := range loans[2:] {
+			for _, l := range reservations[2:] {
 				s.q.Submit([]Event{Kept(l.Handle)})
 			}
 			s.log.Answer()
 			synctest.Wait()
-			if n := len(s.q.state.ready.levels[0].cold.picks.items); n > 0 {
+			if n := len(s.q.state.ready.levels[0].cold.readAhead.items); n > 0 {
 				t.Errorf("%s: %d messages stay in memory", name, n)
 			}
 		})
@@ -193,7 +193,7 @@ func TestKeptDuringRead(t *testing.T) {
 }
 
 // If a message is out when its write fails, it is not subtracted from the messages that were written.
-func TestLentAndLost(t *testing.T) {
+func TestReservedAndLost(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		s.log.Prompt = true
 		s.publish(names(5)...)
@@ -203,14 +203,14 @@ func TestLentAndLost(t *testing.T) {
 		if err != nil || len(found) != 9 {
 			t.Fatal(len(found), err)
 		}
-		loans, _ := s.q.Lend(found[6:7])
-		Forget(found)
+		reservations, _ := s.q.Reserve(found[6:7])
+		ReleaseFound(found)
 		s.log.Fail()
 		synctest.Wait()
 		if n := s.ready(); n != 5 {
 			t.Errorf("%d messages are ready, want 5", n)
 		}
-		s.q.Submit([]Event{Moved(loans[0].Handle)})
+		s.q.Submit([]Event{Moved(reservations[0].Handle)})
 		s.consume(0)
 		s.want("delivered", s.drain(), strings.Join(names(5), " "))
 	})

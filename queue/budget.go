@@ -83,15 +83,15 @@ func (s *state) lookAhead() int64 {
 	return bytes
 }
 
-// readAhead returns the approximate memory of the cold parts, in bytes. A read counts from its start. Otherwise a
+// readAheadBytes returns the approximate memory of the cold parts, in bytes. A read counts from its start. Otherwise a
 // thousand queues could begin to read before any is charged.
-func (r *ready) readAhead() (bytes int64) {
+func (r *ready) readAheadBytes() (bytes int64) {
 	for l := r.top(); l >= 0; l = r.below(l) {
 		c := r.levels[l].cold
 		if c == nil {
 			continue
 		}
-		bytes += c.picks.bytes
+		bytes += c.readAhead.bytes
 		if c.reading != nil {
 			bytes += c.reading.memory
 		}
@@ -139,19 +139,19 @@ func (o *order) mayLookFurther() bool {
 func (s *state) chargeMessages() {
 	bytes := s.hot() + s.ready.slack + s.delivered() + int64(s.arena.Footprint()) + s.spareSlots()
 	if s.disk.n > 0 {
-		bytes += s.ready.readAhead()
+		bytes += s.ready.readAheadBytes()
 	}
 	if s.overtaking() {
 		bytes += s.lookAhead()
 	}
-	s.depot.memory.Messages.Add(bytes - s.disk.messagesCharged)
+	s.storage.memory.Messages.Add(bytes - s.disk.messagesCharged)
 	s.disk.messagesCharged = bytes
 }
 
 // chargeTimers brings the queue's charge for timing wheels up to date. n is the number of their entries.
 func (s *state) chargeTimers(n int) {
 	bytes := int64(n) * timerOverhead
-	s.depot.memory.Timers.Add(bytes - s.disk.timersCharged)
+	s.storage.memory.Timers.Add(bytes - s.disk.timersCharged)
 	s.disk.timersCharged = bytes
 }
 
@@ -165,7 +165,7 @@ func (s *state) timers() int {
 
 // discharge releases the queue's charges.
 func (s *state) discharge() {
-	s.depot.memory.Messages.Add(-s.disk.messagesCharged)
+	s.storage.memory.Messages.Add(-s.disk.messagesCharged)
 	s.disk.messagesCharged = 0
 	s.disk.spill.Shrink()
 	s.chargeTimers(0)
@@ -173,7 +173,7 @@ func (s *state) discharge() {
 
 // roomForTimer reports whether the vhost has room for another entry in a timing wheel. If not, it logs the consequence.
 func (s *state) roomForTimer(consequence string) bool {
-	account := s.depot.memory.Timers
+	account := s.storage.memory.Timers
 	if account.Used() < budget.Minimum || account.Room() > 0 {
 		return true
 	}
@@ -183,7 +183,7 @@ func (s *state) roomForTimer(consequence string) bool {
 
 // checkBudget compares the queue with its budget.
 func (s *state) checkBudget() {
-	account, p := s.depot.memory.Messages, &s.disk.pressure
+	account, p := s.storage.memory.Messages, &s.disk.pressure
 	used := account.Used()
 	if used < budget.Minimum {
 		*p = pressure{retryAt: p.retryAt}
@@ -216,7 +216,7 @@ func (s *state) waitForBudget() {
 	p := &s.disk.pressure
 	if p.retryAt == 0 {
 		p.retryAt = clock.Millis() + budgetRetry
-		s.depot.memory.Messages.Report("deliveries and expiry wait until other messages have left memory",
+		s.storage.memory.Messages.Report("deliveries and expiry wait until other messages have left memory",
 			"queue", s.cfg.Name)
 	}
 }
@@ -232,7 +232,7 @@ func (s *state) mayGet(sess Session, noAck bool) error {
 	if noAck || s.total() == 0 || !s.overBudget(unacked) && !unreadable {
 		return nil
 	}
-	s.depot.memory.Messages.Report("basic.get is refused until earlier deliveries are acknowledged")
+	s.storage.memory.Messages.Report("basic.get is refused until earlier deliveries are acknowledged")
 	return amqp.Errorf(amqp.PreconditionFailed,
 		"unacknowledged messages have used up the memory budget (warren.budget.messages): cannot get from %s", s.cfg)
 }

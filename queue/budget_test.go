@@ -28,7 +28,7 @@ func onBudget(t *testing.T, set Settings, f func(s *stage, account *budget.Accou
 	t.Helper()
 	account := newAccount(24_000)
 	onStage(t, set, func(s *stage) {
-		s.q.state.depot.memory.Messages = account
+		s.q.state.storage.memory.Messages = account
 		f(s, account)
 	})
 	if left := account.Used() - budget.Minimum; left != 0 {
@@ -172,7 +172,7 @@ func TestReadIsChargedFromItsStart(t *testing.T) {
 func TestSpareSlotsAreCharged(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		account := newAccount(4 << 20)
-		s.q.state.depot.memory.Messages = account
+		s.q.state.storage.memory.Messages = account
 		s.consume(0)
 		s.publish(names(1000)...)
 		s.log.Commit()

@@ -8,37 +8,37 @@ import (
 
 // A call is a function for the queue's runner.
 type call struct {
-	f        func(now int64)
-	gone     func()      // called in place of f if the queue is deleted or stopped; may be nil
-	done     chan ending // capacity 1; nil if the caller does not wait
-	question *question   // replaces f while another node serves the queue; nil: f always runs here
+	f       func(now int64)
+	gone    func()          // called in place of f if the queue is deleted or stopped; may be nil
+	done    chan callResult // capacity 1; nil if the caller does not wait
+	request *request        // replaces f while another node leads the queue; nil: f always runs here
 }
 
-// An ending is the result of a call.
-type ending uint8
+// A callResult is the result of a call.
+type callResult uint8
 
 const (
-	callGone      ending = iota // the queue is deleted or stopped
-	callRan                     // f has run
-	callAnswered                // the question was answered by another node, or failed because none can answer
-	callPostponed               // the call has to be repeated, see question.later
+	callGone      callResult = iota // the queue is deleted or stopped
+	callRan                         // f has run
+	callAnswered                    // the request was answered by another node, or failed because none can answer
+	callPostponed                   // the call has to be repeated, see request.later
 )
 
-// A question is the remote form of a call: it is sent to the serving node instead of running the call's function.
-type question struct {
+// A request is the remote form of a call: it is sent to the leader instead of running the call's function.
+type request struct {
 	kind     rpc.Kind
 	flags    rpc.Flags
 	session  Session
 	consumer *Consumer
 	started  func()
-	query    *rpc.Note       // the fields of an rpc.Query, see Host.Query
+	query    *rpc.Message    // the fields of an rpc.Query, see Host.Query
 	number   uint64          // identifies it between the nodes
 	later    <-chan struct{} // closed when earlier publishes are committed; nil: the call need not wait
-	answer
+	response
 }
 
-// An answer is the result of a question. Either the call's function or the serving node's note fills it in.
-type answer struct {
+// A response is the result of a request. Either the call's function or the leader's RPC message fills it in.
+type response struct {
 	err    error  // for the client
 	last   bool   // Cancel, Leave: the queue's last consumer is gone
 	got    bool   // Get: there was a message. Query: there is a value
@@ -54,25 +54,25 @@ func (c *call) run(now int64) {
 }
 
 // end wakes the caller, if it waits.
-func (c *call) end(how ending) {
+func (c *call) end(how callResult) {
 	if c.done != nil {
 		c.done <- how
 	}
 }
 
-// fail answers a question with an error for the client.
+// fail answers a request with an error for the client.
 func (c *call) fail(err error) {
-	c.question.err = err
+	c.request.err = err
 	c.end(callAnswered)
 }
 
-// putsOff reports whether c has to wait until earlier publishes are committed. If so, it ends c as postponed.
-func (s *state) putsOff(c *call) bool {
-	w := c.question
+// postpones reports whether c has to wait until earlier publishes are committed. If so, it ends c as postponed.
+func (s *state) postpones(c *call) bool {
+	w := c.request
 	if w == nil || !w.kind.Waits() || w.later != nil {
 		return false
 	}
-	w.later = s.incoming.look()
+	w.later = s.uncommitted.barrier()
 	if w.later != nil {
 		c.end(callPostponed)
 	}
@@ -91,7 +91,7 @@ const (
 // stopped.
 func (q *Queue) do(when turn, f func(now int64)) bool {
 	if when == inTurn {
-		return q.ask(nil, f) == callRan
+		return q.doOrForward(nil, f) == callRan
 	}
 	done := make(chan struct{})
 	q.post(atOnce, func(now int64) { f(now); close(done) }, nil)
@@ -111,7 +111,7 @@ func (q *Queue) post(when turn, f func(now int64), gone func()) {
 	if q.work == nil {
 		q.begin()
 	}
-	q.work.aside = append(q.work.aside, f)
+	q.work.urgent = append(q.work.urgent, f)
 	q.phase = running
 	q.mu.Unlock()
 	if start {
@@ -119,10 +119,10 @@ func (q *Queue) post(when turn, f func(now int64), gone func()) {
 	}
 }
 
-// ask runs f on the runner after the events submitted before, or sends w to the serving node if that is another one. It
-// waits for the result. If w is nil, f always runs here.
-func (q *Queue) ask(w *question, f func(now int64)) ending {
-	c := &call{f: f, question: w, done: make(chan ending, 1)}
+// doOrForward runs f on the runner after the events submitted before, or sends w to the leader if that is another
+// one. It waits for the result. If w is nil, f always runs here.
+func (q *Queue) doOrForward(w *request, f func(now int64)) callResult {
+	c := &call{f: f, request: w, done: make(chan callResult, 1)}
 	for {
 		q.Submit([]Event{{kind: kindCall, call: c}})
 		if how := <-c.done; how != callPostponed {

@@ -23,31 +23,31 @@ func (c classic) Committed(now int64, upTo uint64, ok bool, out *Effects) {
 func (c classic) EndBatch(now int64, out *Effects) {
 	q, s := c.q, &c.q.state
 	s.finish(now, q, out)
-	s.storeStrays(now)
+	s.storeUndelivered(now)
 	if s.dedup != nil {
 		s.dedup.endBatch(now)
 	}
-	s.cameIn(q.work.newest, now)
+	s.recordArrivals(q.work.newest, now)
 	s.trackOpen(now)
 	q.slowBy(s.submit(now, out))
-	q.slowBy(s.incoming.slow())
+	q.slowBy(s.uncommitted.slow())
 }
 
 func (c classic) Publish(now int64, p *Publication, out *Effects) {
 	s, ev := &c.q.state, (*Event)(p)
 	identified := dedup.MayHaveIDs(ev.msg)
-	if identified && s.screen(now, ev, out) {
+	if identified && s.filterDuplicate(now, ev, out) {
 		s.ids = dedup.IDs{}
 		return
 	}
-	if ev.role != plain {
+	if ev.role != rolePlain {
 		s.from = ev.origin()
 	}
-	s.redone, s.stays, s.mayWait = ev.again, ev.role == carried || ev.role == retained, ev.mayWait
-	var result outcome
+	s.repeated, s.stays, s.mayWait = ev.again, ev.role == roleMoved || ev.role == roleAtLeastOnce, ev.mayWait
+	var result publishResult
 	if s.ids.Key.Kind == dedup.Abandoned {
 		out.Trace(ev.msg, trace.Undecided)
-		result = s.turnAway(ev.msg, Undecided, out)
+		result = s.deadLetterNew(ev.msg, Undecided, out)
 	} else {
 		result = s.publish(now, ev.msg, out)
 	}
@@ -55,17 +55,17 @@ func (c classic) Publish(now int64, p *Publication, out *Effects) {
 	s.from = nil
 	switch {
 	case ev.from == nil:
-	case result == passed && ev.role == lettered: // its source keeps it until it is safe at the next destination
+	case result == deadLettered && ev.role == roleLetter: // its source keeps it until it is safe at the next destination
 		d := &out.dead[len(out.dead)-1]
 		d.from, d.arrived = from, c.passedOn(ev.from, ev.seq)
-	case result == coming:
-		s.incoming.answer(ev.from, ev.seq)
-	case result == pending:
-		s.shelf.pending.add(s.seq, ev.from, ev.seq)
-	case result == refused && (ev.role.isLetter() || ev.role == unkept) && s.ids.Key.Kind != dedup.Abandoned:
+	case result == awaitsCommit:
+		s.uncommitted.answer(ev.from, ev.seq)
+	case result == awaitsDisk:
+		s.logState.pending.add(s.seq, ev.from, ev.seq)
+	case result == refused && (ev.role.isLetter() || ev.role == roleAtMostOnce) && s.ids.Key.Kind != dedup.Abandoned:
 		out.refuseLetter(ev, Full)
 	default:
-		ok := result == accepted || ev.role == lettered || ev.role == unkept
+		ok := result == accepted || ev.role == roleLetter || ev.role == roleAtMostOnce
 		out.confirms = append(out.confirms, confirm{ev.from, ev.seq, ok})
 	}
 	if identified {
@@ -83,7 +83,7 @@ func (c classic) passedOn(to Publisher, seq uint64) func(ok bool) {
 	return func(ok bool) {
 		q.post(inTurn, func(int64) { q.work.out.confirms = append(q.work.out.confirms, confirm{to, seq, ok}) },
 			func() {
-				if _, peer := to.(*memory); !peer { // a peer's node is notified of the deletion anyway
+				if _, peer := to.(*publishLog); !peer { // a peer's node is notified of the deletion anyway
 					to.Confirmed([]uint64{seq}, ok)
 				}
 			})
@@ -92,7 +92,7 @@ func (c classic) passedOn(to Publisher, seq uint64) func(ok bool) {
 
 func (c classic) Deadline() int64  { return c.q.state.deadline() }
 func (c classic) Recover()         { c.q.lost(c.q.state.recover()) }
-func (c classic) NeedsStart() bool { return c.q.state.shelf != nil }
+func (c classic) NeedsStart() bool { return c.q.state.logState != nil }
 
 func (c classic) Purge(done func(error)) int {
 	n := c.q.state.purge()

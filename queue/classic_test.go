@@ -17,7 +17,7 @@ func TestEngineReplacesPublish(t *testing.T) {
 	events, release := benchEvents(10)
 	defer release()
 	q.Submit(events[:3])
-	if n := q.Look().Ready; n != 1 {
+	if n := q.StatsSnapshot().Ready; n != 1 {
 		t.Errorf("%d messages are ready, want 1", n)
 	}
 }

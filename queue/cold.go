@@ -17,21 +17,21 @@ var (
 // MessageOverhead is the approximate memory that a waiting message needs besides its data, in bytes.
 const MessageOverhead = 192
 
-// A depot is the part of a Storage that a queue keeps.
-type depot struct {
-	open    func() Log // nil if there is nothing to open
-	cache   *Cache
-	account *Account
-	mode    func() Mode               // may be nil
-	claim   func(upTo uint64) uint64  // may be nil
-	sync    func(uint64, func(error)) // likewise
+// A storage is the part of a Storage that a queue keeps.
+type storage struct {
+	open           func() Log // nil if there is nothing to open
+	cache          *Cache
+	account        *Account
+	mode           func() Mode               // may be nil
+	raiseWatermark func(upTo uint64) uint64  // may be nil
+	sync           func(uint64, func(error)) // likewise
 
 	memory Memory // of account
 	onDisk bool   // see Storage.OnDisk
 }
 
-// nowhere is the depot of queues without a Storage. A depot is replaced, never changed.
-var nowhere depot
+// noStorage is the storage of queues without a Storage. A storage is replaced, never changed.
+var noStorage storage
 
 // disk is the state of the messages that are on disk only.
 type disk struct {
@@ -43,13 +43,13 @@ type disk struct {
 	pressure        pressure
 	spill           amqp.Arena // for the messages that one batch writes because of the pressure
 
-	committed bool          // the current mode is Committed
-	gets      bool          // clients use basic.get
-	barred    bool          // a message waits for its claim
-	claimed   uint64        // highest number that is claimed
-	granted   uint64        // highest number that may be delivered
-	overdue   bool          // expired messages are being read; no tick is needed for times until then
-	loaded    chan struct{} // made by a get that waits for the head, closed when it may try again
+	committed          bool          // the current mode is Committed
+	gets               bool          // clients use basic.get
+	awaitsWatermark    bool          // a message waits for its claim
+	watermark          uint64        // highest number that is claimed
+	committedWatermark uint64        // highest number that may be delivered
+	overdue            bool          // expired messages are being read; no tick is needed for times until then
+	loaded             chan struct{} // made by a get that waits for the head, closed when it may try again
 }
 
 // total and totalBytes count all ready messages, in memory and on disk.
@@ -61,24 +61,24 @@ func (s *state) totalBytes() int64 { return s.ready.bytes + s.disk.bytes }
 func (s *state) hot() int64 { return s.ready.memory + int64(s.ready.n)*MessageOverhead }
 
 // adopt returns the borrowed message m, or a copy of it, with a reference that the queue may keep.
-func (s *state) adopt(m *amqp.Message) *amqp.Message { return s.arena.Adopt(m, s.depot.cache) }
+func (s *state) adopt(m *amqp.Message) *amqp.Message { return s.arena.Adopt(m, s.storage.cache) }
 
 // keeps reports whether m must be in the log before it is confirmed.
 func (s *state) keeps(m *amqp.Message) bool {
-	return ((m.Persistent || s.commitFirst) && s.cfg.Durable || s.set.KeepAcked > 0) && s.depot.open != nil
+	return ((m.Persistent || s.commitFirst) && s.cfg.Durable || s.set.KeepAcked > 0) && s.storage.open != nil
 }
 
-// freezes reports whether a new message of the given level goes to the cold part.
-func (s *state) freezes(m *amqp.Message, level uint8) bool {
+// pagesOut reports whether a new message of the given level goes to the cold part.
+func (s *state) pagesOut(m *amqp.Message, level uint8) bool {
 	l := &s.ready.levels[level]
 	if l.cold != nil {
 		return true
 	}
-	if s.depot.open == nil {
+	if s.storage.open == nil {
 		return false
 	}
 	// Leaving a message on disk is free if it is in the log anyway; others would have to be written.
-	keeps, full := s.keeps(m) || s.disk.committed, s.depot.cache.Full()
+	keeps, full := s.keeps(m) || s.disk.committed, s.storage.cache.Full()
 	if s.disk.pressure.spills {
 		return true
 	}
@@ -89,32 +89,32 @@ func (s *state) freezes(m *amqp.Message, level uint8) bool {
 	return l.hot() >= hotMin/int64(len(s.ready.levels)) && (hot >= hotMax && keeps || hot >= hotMin && full)
 }
 
-// openShelf returns the shelf, and creates it on first use.
-func (s *state) openShelf() *shelf {
-	if s.shelf == nil {
-		s.shelf = &shelf{log: s.depot.open()}
+// openLog returns the logState, and creates it on first use.
+func (s *state) openLog() *logState {
+	if s.logState == nil {
+		s.logState = &logState{log: s.storage.open()}
 		if s.cfg.MaxPriority > 0 {
-			s.shelf.levels = make(levels)
+			s.logState.levels = make(levels)
 		}
 	}
-	return s.shelf
+	return s.logState
 }
 
 // record appends m to the log, which takes over one of the caller's references.
 func (s *state) record(m *amqp.Message, it *item, flags uint8) {
-	sh := s.openShelf()
+	ls := s.openLog()
 	rec := &s.rec
 	*rec = recordOf(m, it.seq, it.expires)
 	rec.Flags |= flags
-	rec.NoLinger = s.entersLater()
+	rec.NoLinger = s.waitsForCommit()
 	rec.MayWait = s.mayWait && !rec.NoLinger // or the consumers wait for the log too
-	rec.NoLinger = rec.NoLinger || sh.archive != nil
+	rec.NoLinger = rec.NoLinger || ls.retained != nil
 	if it.redeliver {
-		rec.Flags |= flagOut // another node may have delivered it
+		rec.Flags |= flagDelivered // another node may have delivered it
 	}
 	if s.commitFirst {
 		rec.Flags |= flagCommitFirst
-	} else if !m.Persistent && sh.archive == nil || !s.cfg.Durable {
+	} else if !m.Persistent && ls.retained == nil || !s.cfg.Durable {
 		rec.Flags |= store.FlagTransient // it is on disk only to save memory
 	}
 	if it.expires != 0 && s.set.ExpireAnywhere {
@@ -123,29 +123,29 @@ func (s *state) record(m *amqp.Message, it *item, flags uint8) {
 	if s.from != nil {
 		rec.Origin = *s.from
 	}
-	sh.log.Message(rec)
+	ls.log.Message(rec)
 	*rec = store.Message{}
-	sh.appended = true
+	ls.appended = true
 	s.count().DiskWrites++
 	it.logged = true
 }
 
-// wentOut records that a message which had to wait is now delivered and not yet settled, so that it is marked as
+// markDelivered records that a message which had to wait is now delivered and not yet settled, so that it is marked as
 // redelivered after a restart.
 //
 // Usually one position in the log covers all such messages. But it would also cover older messages that still wait, for
 // their lower priority or because no consumer selects them, so a message that may overtake any gets a delivery count
 // instead. Queues with mirrors or a delivery limit always use the position, because claims and ended depend on it.
-func (s *state) wentOut(it *item) {
+func (s *state) markDelivered(it *item) {
 	switch {
 	case !it.logged:
-	case (s.selecting() || s.shelf.levels != nil && s.ready.below(int(it.level)) >= 0) &&
+	case (s.selecting() || s.logState.levels != nil && s.ready.below(int(it.level)) >= 0) &&
 		!s.disk.committed && s.set.DeliveryLimit < 0:
 		if it.deliveries == 0 {
 			s.setDeliveries(it, 1)
 		}
 	default:
-		s.shelf.out = max(s.shelf.out, it.seq)
+		s.logState.delivered = max(s.logState.delivered, it.seq)
 	}
 }
 
@@ -157,7 +157,7 @@ func (s *state) done(it *item) {
 			s.dedup.ForgetRemaining(it.seq)
 		}
 		s.ready.levels[it.level].cold.settled(it.seq)
-		s.shelf.done(it.seq)
+		s.logState.done(it.seq)
 	}
 }
 
@@ -165,7 +165,7 @@ func (s *state) done(it *item) {
 func (s *state) doneWith(seq uint64) {
 	level, _ := s.coldLevel(seq) // it may be detached from a cold part
 	s.done(&item{seq: seq, level: level, logged: true})
-	delete(s.shelf.letters, seq)
+	delete(s.logState.letters, seq)
 }
 
 // coldLevel returns the level whose cold part covers message seq; ok is false if none does. It does not check that the
@@ -174,8 +174,8 @@ func (s *state) coldLevel(seq uint64) (level uint8, ok bool) {
 	switch {
 	case s.disk.n == 0:
 		return 0, false
-	case s.shelf.levels != nil:
-		level, ok = s.shelf.levels.find(seq)
+	case s.logState.levels != nil:
+		level, ok = s.logState.levels.find(seq)
 		if !ok {
 			return 0, false
 		}
@@ -186,18 +186,18 @@ func (s *state) coldLevel(seq uint64) (level uint8, ok bool) {
 // isCold reports whether message seq is ready in a cold part. The log must have got all settlements.
 func (s *state) isCold(seq uint64) bool {
 	level, covered := s.coldLevel(seq)
-	if !covered || s.shelf.hides(seq) {
+	if !covered || s.logState.isMasked(seq) {
 		return false
 	}
 	_, detached := s.ready.levels[level].cold.detached[seq]
-	n, _ := s.shelf.log.Count(seq, seq)
+	n, _ := s.logState.log.Count(seq, seq)
 	return n > 0 && !detached
 }
 
-// freeze writes a borrowed message to the log and appends it to the cold part of its level. A log on disk needs
+// pageOut writes a borrowed message to the log and appends it to the cold part of its level. A log on disk needs
 // the message only until the next commit, so it gets no copy while the cache has room for the buffer that it came in.
-func (s *state) freeze(now int64, m *amqp.Message, it item) {
-	if d := s.depot; d.onDisk && !d.cache.Full() {
+func (s *state) pageOut(now int64, m *amqp.Message, it item) {
+	if d := s.storage; d.onDisk && !d.cache.Full() {
 		m.Retain(1)
 		m.Charge(d.cache)
 		s.record(m, &it, 0)
@@ -206,24 +206,24 @@ func (s *state) freeze(now int64, m *amqp.Message, it item) {
 	} else {
 		s.record(s.adopt(m), &it, 0)
 	}
-	s.leaveCold(now, m, &it)
+	s.appendCold(now, m, &it)
 }
 
-// leaveCold appends a message that is already in the log to the cold part of its level.
-func (s *state) leaveCold(now int64, m *amqp.Message, it *item) {
-	selected := s.selecting() && s.order == nil && s.siftCold(m, *it)
+// appendCold appends a message that is already in the log to the cold part of its level.
+func (s *state) appendCold(now int64, m *amqp.Message, it *item) {
+	selected := s.selecting() && s.order == nil && s.scanCold(m, *it)
 	c := s.coldFrom(it.level, it.seq)
 	c.last = it.seq
-	if selected && (c.picks.bytes < hotMin || c.picks.bytes < hotMax && !s.depot.cache.Full()) {
-		pick := *it
-		pick.msg = s.adopt(m)
-		c.picks.put(pick)
+	if selected && (c.readAhead.bytes < hotMin || c.readAhead.bytes < hotMax && !s.storage.cache.Full()) {
+		ahead := *it
+		ahead.msg = s.adopt(m)
+		c.readAhead.put(ahead)
 	}
 	c.count(it, m, 1)
-	if v := s.shelf.levels; v != nil {
+	if v := s.logState.levels; v != nil {
 		v.put(it.seq, it.level)
 	}
-	s.tally(it.level)
+	s.updateTotals(it.level)
 	s.willExpire(now, it)
 }
 
@@ -238,58 +238,59 @@ func (s *state) coldFrom(level uint8, first uint64) *cold {
 	return l.cold
 }
 
-// tally updates the queue's totals after a change to the cold part of a level, and removes that part if it is empty.
-func (s *state) tally(level uint8) {
+// updateTotals updates the queue's totals after a change to the cold part of a level, and removes that part if it is
+// empty.
+func (s *state) updateTotals(level uint8) {
 	l := &s.ready.levels[level]
 	c := l.cold
 	if c.n <= 0 {
 		c.amount, l.cold = amount{}, nil
-		c.picks.clear()
+		c.readAhead.clear()
 	}
-	s.disk.change(c.tallied, c.amount)
-	c.tallied = c.amount
+	s.disk.change(c.counted, c.amount)
+	c.counted = c.amount
 	s.ready.mark(int(level))
 }
 
 // submit submits the batch's changes to the log. If the disk is behind, it returns a channel for publishers to wait
 // for.
 func (s *state) submit(now int64, out *Effects) (slow <-chan struct{}) {
-	s.claim()
+	s.raiseWatermark()
 	d := &s.disk
 	// The messages' own memory is counted elsewhere.
 	if items := int64(s.ready.n) * MessageOverhead; items != d.counted {
-		s.depot.cache.Add(items - d.counted)
+		s.storage.cache.Add(items - d.counted)
 		d.counted = items
 	}
 	d.spill.Shrink()
 	s.chargeMessages()
 	s.chargeTimers(s.timers())
-	sh := s.shelf
-	if sh == nil {
+	ls := s.logState
+	if ls == nil {
 		return nil
 	}
-	sh.flushSettled()
-	sh.pending.flush(out)
-	if sh.out > sh.outLogged {
-		sh.log.Delivered(sh.out)
-		sh.outLogged, sh.appended = sh.out, true
+	ls.flushSettled()
+	ls.pending.flush(out)
+	if ls.delivered > ls.deliveredLogged {
+		ls.log.Delivered(ls.delivered)
+		ls.deliveredLogged, ls.appended = ls.delivered, true
 	}
-	if sh.archive != nil && !s.halted {
-		sh.archive.tend(now)
+	if ls.retained != nil && !s.halted {
+		ls.retained.trim(now)
 	}
-	if sh.progress != nil {
-		sh.progress.flush(now, s.halted)
+	if ls.progress != nil {
+		ls.progress.flush(now, s.halted)
 	}
-	return sh.submit()
+	return ls.submit()
 }
 
 // durable confirms the publishes up to upTo if ok, which means that their messages are on disk. Otherwise it refuses
 // them.
 func (s *state) durable(now int64, upTo uint64, ok bool, q *Queue, out *Effects) {
-	if s.shelf.progress != nil {
-		s.shelf.progress.resolve(now, upTo, ok)
+	if s.logState.progress != nil {
+		s.logState.progress.resolve(now, upTo, ok)
 		if s.cfg.Subscribed != nil { // the numbers are those of records alone
-			s.learnGranted()
+			s.refreshWatermark()
 			return
 		}
 	}
@@ -302,32 +303,32 @@ func (s *state) durable(now int64, upTo uint64, ok bool, q *Queue, out *Effects)
 
 // resolve implements durable, apart from deduplication.
 func (s *state) resolve(now int64, upTo uint64, ok bool, out *Effects) {
-	s.takeIn(now, upTo, ok, out)
-	s.strays.written(upTo, ok)
-	sh := s.shelf
+	s.applyCommit(now, upTo, ok, out)
+	s.undelivered.written(upTo, ok)
+	ls := s.logState
 	if !ok {
-		if sh.archive != nil {
-			sh.archive.failed(upTo)
+		if ls.retained != nil {
+			ls.retained.failed(upTo)
 		}
 		for l := range s.ready.levels {
-			if c := s.ready.levels[l].cold; c != nil && c.last > sh.pending.safe {
-				sh.recount(uint8(l), c)
-				s.tally(uint8(l))
+			if c := s.ready.levels[l].cold; c != nil && c.last > ls.pending.safe {
+				ls.recount(uint8(l), c)
+				s.updateTotals(uint8(l))
 			}
 		}
 		s.order.reconsider()
 		s.wake()
 	}
-	sh.pending.answer(upTo, ok, out)
+	ls.pending.answer(upTo, ok, out)
 }
 
 // gone confirms all publishes that wait for the disk. The queue is being deleted, so their messages count as consumed.
 func (s *state) gone(out *Effects) {
-	if sh := s.shelf; sh != nil {
-		sh.pending.flush(out)
-		sh.pending.answer(math.MaxUint64, true, out)
+	if ls := s.logState; ls != nil {
+		ls.pending.flush(out)
+		ls.pending.answer(math.MaxUint64, true, out)
 	}
-	s.incoming.each(func(c *arriving) {
+	s.uncommitted.each(func(c *uncommittedMessage) {
 		if c.from != nil {
 			out.confirms = append(out.confirms, confirm{c.from, c.pub, true})
 		}
@@ -350,7 +351,7 @@ func (s *state) wake() {
 // that can take a message now.
 func (s *state) refill(q *Queue) {
 	before, load, wanted := int64(0), loadBytes, len(s.consumers.all) > 0
-	full := s.depot.cache.Full()
+	full := s.storage.cache.Full()
 	if full {
 		load, wanted = min(load, int(hotMin)), s.consumers.open(s.cfg.SingleActive)
 	}
@@ -391,9 +392,9 @@ func (s *state) excess(c *cold) (bytes int64) {
 
 // read starts an asynchronous read from the cold part of a level.
 func (s *state) read(level uint8, r *read, maxBytes int, q *Queue) {
-	c, sh := s.ready.levels[level].cold, s.shelf
+	c, ls := s.ready.levels[level].cold, s.logState
 	c.reading, r.memory = r, c.memoryOfRead(r, maxBytes)
-	sh.flushSettled() // or settled messages would be read
+	ls.flushSettled() // or settled messages would be read
 	done := func(list []store.Message, next uint64, err error) {
 		if err != nil {
 			return // the node stops
@@ -401,9 +402,9 @@ func (s *state) read(level uint8, r *read, maxBytes int, q *Queue) {
 		q.post(inTurn, func(now int64) { s.haveRead(now, level, r, list, next, q) }, func() { release(list) })
 	}
 	if r.seqs == nil {
-		sh.read(level, c, max(c.first, r.from), c.last, maxBytes, done)
+		ls.read(level, c, max(c.first, r.from), c.last, maxBytes, done)
 	} else {
-		sh.log.ReadEach(sh.unhidden(r.seqs), maxBytes, func(list []store.Message, err error) { done(list, 0, err) })
+		ls.log.ReadEach(ls.unmasked(r.seqs), maxBytes, func(list []store.Message, err error) { done(list, 0, err) })
 	}
 }
 
@@ -417,31 +418,31 @@ func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, 
 		if r.purpose == toExpire {
 			s.stillDue(now, r.seqs)
 		}
-	case r.purpose == toThaw:
-		s.thaw(now, c, list, next, q)
+	case r.purpose == toPageIn:
+		s.pageIn(now, c, list, next, q)
 	case r.purpose == toExpire:
 		s.expired(now, c, r.seqs, list, q)
 	case r.purpose == toScan:
 		s.order.scanned(level, c, r, list, next, q)
-	case r.purpose == toSift:
-		s.sifted(level, c, r, list, next, q)
+	case r.purpose == toSelect:
+		s.scanned(level, c, r, list, next, q)
 	default:
-		s.picked(c, r, list, q, func(*item) bool { return true })
+		s.applyReadAhead(c, r, list, q, func(*item) bool { return true })
 	}
 	store.Recycle(list)
 	if fresh {
 		c.unread()
 		// Messages that came back during the read were copied. Reads for picks limit the copies when they begin.
-		if !s.overtaking() || r.purpose == toThaw && c.picks.bytes > hotMax {
-			c.picks.clear()
+		if !s.overtaking() || r.purpose == toPageIn && c.readAhead.bytes > hotMax {
+			c.readAhead.clear()
 		}
-		s.tally(level)
+		s.updateTotals(level)
 	}
 	s.wake()
 }
 
-// thaw moves messages from the beginning of a cold part to the hot one. The rest begins at next.
-func (s *state) thaw(now int64, c *cold, list []store.Message, next uint64, q *Queue) {
+// pageIn moves messages from the beginning of a cold part to the hot one. The rest begins at next.
+func (s *state) pageIn(now int64, c *cold, list []store.Message, next uint64, q *Queue) {
 	lost := 0
 	c.first = next
 	for i := range list {
@@ -469,9 +470,9 @@ func (s *state) takeCold(c *cold, rec *store.Message, it *item) (ok bool) {
 		s.loseCold(c, rec.Seq)
 		return false
 	}
-	if pick := c.picks.take(rec.Seq); pick.msg != nil { // it may have been requeued during the read
-		it.deliveries, it.redeliver = pick.deliveries, pick.redeliver
-		pick.msg.Release(1)
+	if ahead := c.readAhead.take(rec.Seq); ahead.msg != nil { // it may have been requeued during the read
+		it.deliveries, it.redeliver = ahead.deliveries, ahead.redeliver
+		ahead.msg.Release(1)
 	}
 	c.count(it, it.msg, -1)
 	return true
@@ -479,11 +480,11 @@ func (s *state) takeCold(c *cold, rec *store.Message, it *item) (ok bool) {
 
 // loseCold removes a message whose record is damaged from the cold part.
 func (s *state) loseCold(c *cold, seq uint64) {
-	_, size := s.shelf.log.Count(seq, seq)
+	_, size := s.logState.log.Count(seq, seq)
 	c.n--
 	c.bytes -= size
 	c.persistent.atMost(c.n, c.bytes)
-	c.picks.drop(seq)
+	c.readAhead.drop(seq)
 	s.doneWith(seq)
 }
 
@@ -492,7 +493,7 @@ func (s *state) loseCold(c *cold, seq uint64) {
 func (s *state) itemOf(rec *store.Message, it *item) (ok bool) {
 	it.seq, it.expires, it.deliveries, it.logged = rec.Seq, rec.Expires, rec.Deliveries, true
 	it.level = s.ready.level(rec.Priority)
-	it.redeliver = s.shelf.wasOut(rec)
+	it.redeliver = s.logState.wasDelivered(rec)
 	s.count().DiskReads++
 	var err error
 	it.msg, err = restored(rec)
@@ -502,13 +503,13 @@ func (s *state) itemOf(rec *store.Message, it *item) (ok bool) {
 		}
 		return false
 	}
-	it.msg.Charge(s.depot.cache)
+	it.msg.Charge(s.storage.cache)
 	return true
 }
 
-// wasOut reports whether a message that was read may have been delivered before.
-func (sh *shelf) wasOut(rec *store.Message) bool {
-	return rec.Deliveries > 0 || rec.Seq <= sh.seen || rec.Flags&flagOut != 0
+// wasDelivered reports whether a message that was read may have been delivered before.
+func (ls *logState) wasDelivered(rec *store.Message) bool {
+	return rec.Deliveries > 0 || rec.Seq <= ls.maybeDelivered || rec.Flags&flagDelivered != 0
 }
 
 // lost reports n messages that could not be read, if there are any.

@@ -113,7 +113,7 @@ func (cs *consumers) open(single bool) bool {
 }
 
 // local reports whether there are consumers of priority 0 or more, and whether one of them can take a message.
-func (cs *consumers) local(single bool) (any, hungry bool) {
+func (cs *consumers) local(single bool) (any, open bool) {
 	if single {
 		any = cs.active != nil && cs.active.Priority >= 0
 		return any, any && cs.active.ready
@@ -122,9 +122,9 @@ func (cs *consumers) local(single bool) (any, hungry bool) {
 		if g.priority < 0 {
 			break
 		}
-		any, hungry = true, hungry || g.first != nil
+		any, open = true, open || g.first != nil
 	}
-	return any, hungry
+	return any, open
 }
 
 // starve blocks c, which is not in its group's list, until its session resumes the queue.
@@ -211,8 +211,8 @@ func (s *state) resume() {
 	s.consumers.starved = starved[:0]
 }
 
-// feed retries a single starved consumer.
-func (s *state) feed(c *Consumer) {
+// retryStarved retries a single starved consumer.
+func (s *state) retryStarved(c *Consumer) {
 	if c.starved {
 		c.starved = false
 		s.consumers.starved = slices.DeleteFunc(s.consumers.starved, func(o *Consumer) bool { return o == c })
@@ -225,15 +225,15 @@ func (s *state) consume(c *Consumer) error {
 	if len(s.consumers.all) > 0 && (c.Exclusive || s.consumers.all[0].Exclusive) || c.Exclusive && s.cfg.SingleActive {
 		return amqp.Errorf(amqp.AccessRefused, "%s in exclusive use", s.cfg)
 	}
-	s.enlist(c)
+	s.addConsumer(c)
 	s.openSelection(c)
 	s.consumers.enter(c)
 	s.dirty = true
 	return nil
 }
 
-// enlist registers c as a consumer, without adding it to its group's list.
-func (s *state) enlist(c *Consumer) {
+// addConsumer registers c as a consumer, without adding it to its group's list.
+func (s *state) addConsumer(c *Consumer) {
 	c.member = s.member(c.Session)
 	c.member.consumers++
 	c.group = s.consumers.group(c.Priority)

@@ -16,10 +16,10 @@ import (
 // Contents are the messages in a log that no queue has opened. They are not the same as the log's records: a chunk of a
 // stream has many messages, and changelogs and archives have none that a consumer would get.
 type Contents struct {
-	log     Records
-	others  seqset.Bitmap // records without messages
-	ids     []uint64      // numbers of the records of the changelog of ids
-	archive bool          // the changelog lists acknowledged messages
+	log           Records
+	others        seqset.Bitmap // records without messages
+	ids           []uint64      // numbers of the records of the changelog of ids
+	listsRetained bool          // the changelog lists acknowledged messages
 }
 
 // Records is the part of a log that Contents read.
@@ -45,7 +45,7 @@ func Inspect(log Records, l Layout) *Contents {
 	for _, r := range l.Skip {
 		c.others.Add(r.From, r.To)
 	}
-	var kept archive
+	var kept retainedMessages
 	var progress []uint64
 	for _, t := range l.Timed {
 		if t.Kind == store.KindProgress && !c.others.Has(t.Seq) {
@@ -70,7 +70,7 @@ func Inspect(log Records, l Layout) *Contents {
 	}
 	for i := range kept.periods {
 		for from, to := range kept.periods[i].messages.All() {
-			c.archive = true
+			c.listsRetained = true
 			if l.Numbers != nil {
 				l.Numbers(from, to, c.others.Add)
 			} else {
@@ -88,7 +88,7 @@ func (c *Contents) ListsMessages() bool {
 	for _, seq := range c.ids {
 		c.visit(seq, func(rec *store.Message) { index.Replay(0, rec.Body) })
 	}
-	return c.archive || index.HasRemaining() || len(attachedStrays(&index)) > 0
+	return c.listsRetained || index.HasRemaining() || len(attachedUndelivered(&index)) > 0
 }
 
 // records returns the number of live records that have messages.

@@ -17,12 +17,12 @@ type lettersInFlight struct {
 const letterTimeout = time.Second
 
 // beginLetter counts a dead letter, and returns the counter on which to call end.
-func (sh *shelf) beginLetter() *lettersInFlight {
-	if sh.inFlight == nil {
-		sh.inFlight = &lettersInFlight{none: make(chan struct{}, 1)}
+func (ls *logState) beginLetter() *lettersInFlight {
+	if ls.inFlight == nil {
+		ls.inFlight = &lettersInFlight{none: make(chan struct{}, 1)}
 	}
-	sh.inFlight.n.Add(1)
-	return sh.inFlight
+	ls.inFlight.n.Add(1)
+	return ls.inFlight
 }
 
 // end is called when the outcome of a letter is in the queue's inbox. Any goroutine may call it. f may be nil.
@@ -53,20 +53,20 @@ func (f *lettersInFlight) wait() {
 // wait here: the broker waits for the dead letters of all queues together.
 func (c classic) Drain(_ int64, handOver bool) (wait func()) {
 	q, s := c.q, &c.q.state
-	if !handOver || s.shelf == nil || s.shelf.inFlight == nil {
+	if !handOver || s.logState == nil || s.logState.inFlight == nil {
 		return nil
 	}
-	letters := s.shelf.inFlight
+	letters := s.logState.inFlight
 	return func() {
 		letters.wait()
 		q.do(atOnce, func(now int64) {
-			if s.closed() || s.shelf == nil {
+			if s.closed() || s.logState == nil {
 				return
 			}
 			q.applyOutcomes(now, kindArrived)
-			s.shelf.flushSettled()
-			s.shelf.progress.flush(now, true)
-			s.shelf.log.Submit()
+			s.logState.flushSettled()
+			s.logState.progress.flush(now, true)
+			s.logState.log.Submit()
 		})
 	}
 }

@@ -51,14 +51,14 @@ const duplicatesMax = 16 << 20
 
 // keepsChangelog reports whether the queue's messages can outlive this node's process.
 func (s *state) keepsChangelog() bool {
-	return s.disk.committed || s.cfg.Durable && s.depot.open != nil
+	return s.disk.committed || s.cfg.Durable && s.storage.open != nil
 }
 
 // openDedup returns the deduplicator, and creates it if necessary.
 func (s *state) openDedup() *deduplicator {
 	if s.dedup == nil {
 		s.dedup = &deduplicator{Store: newDedupStore(s), s: s}
-		s.dedup.Attachment = func() []byte { return s.draftStrays(true) }
+		s.dedup.Attachment = func() []byte { return s.encodeUndelivered(true) }
 	}
 	return s.dedup
 }
@@ -71,10 +71,10 @@ func (d *deduplicator) parser() *dedup.Parser {
 	return &d.Parser
 }
 
-// screen identifies a new message, and reports whether it has dealt with the message as a duplicate. Otherwise s.ids is
-// set for publish. Moved messages always pass.
-func (s *state) screen(now int64, ev *Event, out *Effects) (isDuplicate bool) {
-	if ev.role == carried {
+// filterDuplicate identifies a new message, and reports whether it has dealt with the message as a duplicate. Otherwise
+// s.ids is set for publish. Moved messages always pass.
+func (s *state) filterDuplicate(now int64, ev *Event, out *Effects) (isDuplicate bool) {
+	if ev.role == roleMoved {
 		return false
 	}
 	s.dedup.parser().Identify(now, ev.msg, &s.set.Dedup, s.expiry(now, ev.msg), &s.ids)
@@ -129,7 +129,7 @@ func (d *deduplicator) accept(now int64, m *amqp.Message) {
 	}
 	seq := s.seq + 1
 	d.Add(now, &s.ids, &s.set.Dedup, seq, durable)
-	if s.entersLater() || s.keeps(m) {
+	if s.waitsForCommit() || s.keeps(m) {
 		d.uncommitted = append(d.uncommitted, identified{seq, s.ids})
 	}
 }
@@ -140,7 +140,7 @@ func (d *deduplicator) durable(now int64, upTo uint64, ok bool, q *Queue, out *E
 	if ok {
 		d.committed = upTo
 		upTo = d.Covered(upTo)
-	} else if d.committed > d.s.shelf.pending.safe { // these messages have waited for their ids only
+	} else if d.committed > d.s.logState.pending.safe { // these messages have waited for their ids only
 		d.resolve(now, d.committed, true, q, out)
 	}
 	d.resolve(now, upTo, ok, q, out)
@@ -221,7 +221,7 @@ func (d *deduplicator) dequeuePurged() {
 			stays[delivery.seq] = true
 		}
 	}
-	d.s.incoming.each(func(c *arriving) { stays[c.seq] = true })
+	d.s.uncommitted.each(func(c *uncommittedMessage) { stays[c.seq] = true })
 	d.DequeueExcept(stays)
 }
 
@@ -229,7 +229,7 @@ func (d *deduplicator) dequeuePurged() {
 func (d *deduplicator) endBatch(now int64) {
 	s := d.s
 	d.EndBatch(now, s.keepsChangelog() && !s.closed())
-	letters := s.strays != nil || s.firstAttempts != nil
+	letters := s.undelivered != nil || s.firstAttempts != nil
 	if len(d.uncommitted)+len(s.members) == 0 && !letters && d.CloseIfEmpty() {
 		s.dedup = nil
 	}
@@ -238,7 +238,7 @@ func (d *deduplicator) endBatch(now int64) {
 // detachRecords keeps the changelog's records from a number on out of the new cold part c. With priorities that is not
 // needed, because a record has no level. d may be nil.
 func (d *deduplicator) detachRecords(c *cold, from uint64) {
-	if d != nil && d.s.shelf.levels == nil {
+	if d != nil && d.s.logState.levels == nil {
 		for _, r := range d.Changelog.RecordsFrom(from) {
 			c.detach(r.Seq, r.Size)
 		}
@@ -248,7 +248,7 @@ func (d *deduplicator) detachRecords(c *cold, from uint64) {
 // load reads the ids from the records that found lists, and removes these records from found. It waits for the disk.
 func (d *deduplicator) load(now int64, found *store.Found) {
 	s := d.s
-	s.scan(d.Load(now, s.shelf.log, found, s.seq), func(rec *store.Message, m *amqp.Message) {
+	s.scan(d.Load(now, s.logState.log, found, s.seq), func(rec *store.Message, m *amqp.Message) {
 		if CommitsFirst(rec) {
 			var ids dedup.IDs
 			d.Parser.Identify(now, m, &s.set.Dedup, rec.Expires, &ids)
@@ -265,7 +265,7 @@ func (s *state) loadQueued(now int64) {
 	s.scan(1, func(rec *store.Message, m *amqp.Message) {
 		var ids dedup.IDs
 		s.dedup.parser().Identify(now, m, &s.set.Dedup, rec.Expires, &ids)
-		if ids.Queued() && !s.shelf.hides(rec.Seq) {
+		if ids.Queued() && !s.logState.isMasked(rec.Seq) {
 			s.openDedup().AddQueued(now, &ids, rec.Seq)
 		}
 	})
@@ -275,7 +275,7 @@ func (s *state) loadQueued(now int64) {
 // many producers it has deleted. This node must lead the queue, which must not be a stream. ForgetProducers does not
 // wait for the log, so a crash may undo it. The error is for the client.
 func (q *Queue) ForgetProducers(keep int) (n int, err error) {
-	err = q.here(func(int64) {
+	err = q.doAsLeader(func(int64) {
 		if s := &q.state; s.dedup != nil {
 			n = s.dedup.ForgetProducers(keep, s.keepsChangelog())
 		}
@@ -289,17 +289,17 @@ type dedupBackend struct {
 	s *state
 }
 
-func newDedupStore(s *state) *dedup.Store { return dedup.NewStore(dedupBackend{s.depot.account, s}) }
+func newDedupStore(s *state) *dedup.Store { return dedup.NewStore(dedupBackend{s.storage.account, s}) }
 
 func (b dedupBackend) Write(body []byte) uint64 {
-	s, sh := b.s, b.s.openShelf()
-	buf, kept := s.arena.Take(len(body), s.depot.cache)
+	s, ls := b.s, b.s.openLog()
+	buf, kept := s.arena.Take(len(body), s.storage.cache)
 	copy(kept, body)
 	s.seq++
 	s.rec = store.Message{Seq: s.seq, Kind: store.KindDedup, NoLinger: true, Body: kept, Memory: buf}
-	sh.log.Message(&s.rec)
-	s.rec, sh.appended = store.Message{}, true
-	if c := s.ready.levels[0].cold; c != nil && sh.levels == nil {
+	ls.log.Message(&s.rec)
+	s.rec, ls.appended = store.Message{}, true
+	if c := s.ready.levels[0].cold; c != nil && ls.levels == nil {
 		c.detach(s.seq, len(body))
 	}
 	return s.seq

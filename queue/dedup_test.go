@@ -100,7 +100,7 @@ func (s *idStage) get(noAck bool) string {
 // browse returns the names of the ready messages, and checks their places.
 func (s *idStage) browse() string {
 	list, _ := s.q.Browse(Front, 1<<62, 100, 1<<20)
-	defer Forget(list)
+	defer ReleaseFound(list)
 	var names []string
 	for i, f := range list {
 		names = append(names, strings.TrimRight(string(f.Message.AppendBody(nil)), "."))
@@ -162,7 +162,7 @@ func (s *idStage) play(script string) {
 			s.want(step, strings.Join(s.fates, " "), rest)
 			s.fates = nil
 		case "duplicates":
-			s.want(step, fmt.Sprint(s.q.Look().Counters.Duplicates), rest)
+			s.want(step, fmt.Sprint(s.q.StatsSnapshot().Counters.Duplicates), rest)
 		default:
 			s.Fatalf("unknown step %q", step)
 		}
@@ -291,17 +291,17 @@ func TestChangelogTornWrite(t *testing.T) {
 		disk := storetest.New(1)
 		s := onDisk(t, disk)
 		sendIDs(s.q, s.stage, "0")
-		goOn := make(chan bool)
+		proceed := make(chan bool)
 		disk.Hook(func(op storetest.Op) error {
 			if op.Kind == "sync" {
-				<-goOn
+				<-proceed
 			}
 			return nil
 		})
 		s.publish("x") // the next two batches share a write
 		sendIDs(s.q, s.stage, early)
 		sendIDs(s.q, s.stage, late)
-		goOn <- true
+		proceed <- true
 		synctest.Wait()
 		want := strings.Fields("x 0 " + early + " " + late)
 		slices.Sort(want)
@@ -319,7 +319,7 @@ func TestChangelogTornWrite(t *testing.T) {
 			}
 			r.stop()
 		}
-		close(goOn)
+		close(proceed)
 		s.stop()
 	})
 }

@@ -40,7 +40,7 @@ func TestPublishToDeletedQueue(t *testing.T) {
 }
 
 // An uncommitted message prevents a deletion with if-empty.
-func TestNotEmptyWithIncoming(t *testing.T) {
+func TestNotEmptyWithUncommitted(t *testing.T) {
 	onMirrors(t, NoSettings(), func(s *stage, _ *atomic.Uint32) {
 		if err := s.q.Consume(&Consumer{Session: s.sess, Tag: "c", NoAck: true}, func() {}); err != nil {
 			t.Fatal(err)

@@ -7,11 +7,11 @@ import (
 
 // Discard drops messages that Browse has found, as Purge does, and returns the number of those that were still ready.
 // It waits until no crash can bring them back; after an error they may come back. list must be in order, and the caller
-// keeps its references. The queue must be served by this node.
+// keeps its references. This node must lead the queue.
 func (q *Queue) Discard(list []Found) (n int, err error) {
 	safe := make(chan error, 1)
-	err = q.here(func(now int64) {
-		for i, l := range q.state.lend(now, list) {
+	err = q.doAsLeader(func(now int64) {
+		for i, l := range q.state.reserve(now, list) {
 			if l.Handle != (Handle{}) {
 				q.owner.TraceStep(q, list[i].Message, trace.Purged)
 				q.state.settle(now, l.Handle, moved, nil) // this verdict has no effects
@@ -24,7 +24,7 @@ func (q *Queue) Discard(list []Found) (n int, err error) {
 		return 0, err
 	}
 	err = <-safe
-	if err == ErrCeased {
+	if err == ErrNotLeader {
 		err = amqp.Errorf(amqp.InternalError, "another node serves %s now: ask again", &q.cfg)
 	}
 	return n, err

@@ -10,15 +10,15 @@ import (
 // Effects are the outputs of a batch of events: deliveries, confirms and dead letters. An Engine adds to them, and the
 // actor hands them over at the end of the batch.
 type Effects struct {
-	queue    *Queue      // their source
-	flusher  *Flusher    // holds the outboxes that they fill; nil between batches
-	touched  []*Consumer // consumers with deliveries in their batch
-	confirms []confirm
-	dead     []deadLetter
-	gone     []*Consumer // consumers to notify of their cancellation
-	deserted []*Peer     // peers to notify of the queue's deletion
-	expired  bool        // the queue has been unused for the time of x-expires
-	seqs     []uint64    // scratch
+	queue         *Queue      // their source
+	flusher       *Flusher    // holds the outboxes that they fill; nil between batches
+	touched       []*Consumer // consumers with deliveries in their batch
+	confirms      []confirm
+	dead          []deadLetter
+	gone          []*Consumer // consumers to notify of their cancellation
+	peersToNotify []*Peer     // peers to notify of the queue's deletion
+	expired       bool        // the queue has been unused for the time of x-expires
+	seqs          []uint64    // scratch
 }
 
 // Trace reports a step of m to the owner, if m is one of the few traced messages.
@@ -47,17 +47,17 @@ func (out *Effects) Cancel(c *Consumer) { out.gone = append(out.gone, c) }
 // depends on how the queue is stored:
 //
 //   - A message that need not survive a restart is confirmed in the batch that publishes it.
-//   - On one node (Direct) a persistent message is delivered at once, but its publish waits in shelf.pending until the
+//   - On one node (Direct) a persistent message is delivered at once, but its publish waits in logState.pending until the
 //     log reports it as durable. If it is acknowledged first there is nothing left to lose, and it is confirmed then.
 //     A message whose ids go into the changelog is an exception: it waits as with mirrors.
-//   - With mirrors (Committed) the message itself waits in state.incoming until enough nodes have it: a client must not
+//   - With mirrors (Committed) the message itself waits in state.uncommitted until enough nodes have it: a client must not
 //     see a message that the next leader may lack. Then the queue accepts and confirms it in one step.
-//   - If another node serves the queue, the publish waits in Proxy.sent, and is sent again if that node changes. On the
-//     serving node the Peer's memory receives the answer. It records the numbers of the publishes, so none is accepted
+//   - If another node leads the queue, the publish waits in Proxy.sent, and is sent again if that node changes. On the
+//     leader the Peer's publishLog receives the answer. It records the numbers of the publishes, so none is accepted
 //     twice.
 //
-// When another node begins to serve the queue, unanswered publishes are sent to that node, marked as possible
-// duplicates: see Queue.Answer and state.unanswered.
+// When another node begins to lead the queue, unanswered publishes are sent to that node, marked as possible
+// duplicates: see Queue.FlushConfirms and state.unanswered.
 type confirm struct {
 	to  Publisher
 	seq uint64
@@ -82,7 +82,7 @@ func (out *Effects) refuse(ev *Event) {
 // forwards for one, learn that. For other publishers of letters a refusal means that the letter has to be sent again.
 func (out *Effects) refuseLetter(ev *Event, why Refusal) {
 	switch ev.from.(type) {
-	case LetterSource, *memory:
+	case LetterSource, *publishLog:
 		out.refuseFor(ev, why)
 	default:
 		out.answer(ev)
@@ -95,7 +95,7 @@ type deadLetter struct {
 	settings Settings // of the queue when the message died
 	logged   bool     // message seq stays in the log until the letter is safe at its destination
 	seq      uint64
-	group    *strayGroup // nil unless the letter was sent before
+	group    *undeliveredGroup // nil unless the letter was sent before
 
 	// for a letter from another queue that this queue has refused
 	from    *store.Origin // the message that it replaces on disk
@@ -141,7 +141,7 @@ func trimmed[T any](s []T) []T {
 	return s[:0]
 }
 
-// empty reports whether there is nothing to flush. A paused queue may have effects left from giveUp.
+// empty reports whether there is nothing to flush. A paused queue may have effects left from failPending.
 func (out *Effects) empty() bool { return len(out.confirms)+len(out.dead)+len(out.gone) == 0 }
 
 func (out *Effects) flush(q *Queue) {
@@ -163,11 +163,11 @@ func (out *Effects) flush(q *Queue) {
 		c.Session.Cancelled(c)
 	}
 	out.gone = nil
-	for _, g := range out.deserted {
-		g.Send(rpc.Note{Kind: rpc.Gone})
+	for _, g := range out.peersToNotify {
+		g.Send(rpc.Message{Kind: rpc.Gone})
 		g.flush()
 	}
-	out.deserted = nil
+	out.peersToNotify = nil
 	if out.expired {
 		out.expired = false
 		q.owner.Expired(q)

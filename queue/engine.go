@@ -110,10 +110,10 @@ type Clustered interface {
 	// Interested reports whether the Proxy has to keep an RPC session with the leader even without requests.
 	Interested() bool
 	// FromLeader handles an rpc.Tail, First, Newest or Elected while another node leads.
-	FromLeader(n *rpc.Note, out *Effects)
+	FromLeader(n *rpc.Message, out *Effects)
 
 	// FromPeer handles an rpc.Known, Report, Query, Join, Yield or Quit while this node leads.
-	FromPeer(p *Peer, n *rpc.Note)
+	FromPeer(p *Peer, n *rpc.Message)
 	// FlushPeer lets the engine send RPC messages to p after each batch. They follow the batch's confirms.
 	FlushPeer(p *Peer)
 	// PeerLeft reports that p has no RPC session any more. It may be called for a peer that the engine does not know.

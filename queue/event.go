@@ -30,13 +30,13 @@ func (ev *Event) MayWait() { ev.mayWait = true }
 type role uint8
 
 const (
-	plain    role = iota // confirmed as if consumed if the queue is deleted before the message arrives
-	needed               // refused in that case
-	lettered             // a dead letter: refused only if it is lost; for a length limit see Effects.refuseLetter
-	retained             // a dead letter with ResendsAlways; like needed
-	unkept               // a dead letter with ResendsNever; like plain
-	carried              // moved by an operator; like needed. The source keeps it if the queue refuses it
-	command              // see PublishCommand; like needed
+	rolePlain       role = iota // confirmed as if consumed if the queue is deleted before the message arrives
+	roleNeeded                  // refused in that case
+	roleLetter                  // a dead letter: refused only if it is lost; for a length limit see Effects.refuseLetter
+	roleAtLeastOnce             // a dead letter with ResendsAlways; like needed
+	roleAtMostOnce              // a dead letter with ResendsNever; like plain
+	roleMoved                   // moved by an operator; like needed. The source keeps it if the queue refuses it
+	roleCommand                 // see PublishCommand; like needed
 )
 
 type kind uint8
@@ -46,25 +46,25 @@ const (
 	kindSettle
 	kindResume
 	kindTick
-	kindDurable // messages up to seq are on disk
-	kindFailed  // messages up to seq could not be written
-	kindArrived // an attempt to pass a message on to other queues has ended
-	kindLent    // the end of a loan
+	kindDurable   // messages up to seq are on disk
+	kindFailed    // messages up to seq could not be written
+	kindArrived   // an attempt to pass a message on to other queues has ended
+	kindUnreserve // the end of a reservation
 	kindCall
 )
 
 // mustKnow reports whether the publish is refused if the queue is deleted before the message arrives.
-func (r role) mustKnow() bool { return r != plain && r != lettered && r != unkept }
+func (r role) mustKnow() bool { return r != rolePlain && r != roleLetter && r != roleAtMostOnce }
 
 // isLetter reports whether the publish is that of a dead letter which its source can send again.
-func (r role) isLetter() bool { return r == lettered || r == retained }
+func (r role) isLetter() bool { return r == roleLetter || r == roleAtLeastOnce }
 
 // letterRole returns the role of a dead letter. from may be nil.
-func letterRole(from Mover) role {
+func letterRole(from OriginPublisher) role {
 	if source, ok := from.(LetterSource); ok {
-		return [...]role{ResendsNever: unkept, ResendsUnlessFull: lettered, ResendsAlways: retained}[source.Resends()]
+		return [...]role{ResendsNever: roleAtMostOnce, ResendsUnlessFull: roleLetter, ResendsAlways: roleAtLeastOnce}[source.Resends()]
 	}
-	return lettered
+	return roleLetter
 }
 
 // Publish returns the event for a published message. m is borrowed until Submit returns. If from is not nil, it
@@ -76,44 +76,44 @@ func Publish(m *amqp.Message, from Publisher, seq uint64) Event {
 // PublishNeeded is like Publish, for a publisher that must find out if no queue got the message. If the queue is
 // deleted before the message arrives, the publish is refused, whereas Publish would confirm it.
 func PublishNeeded(m *amqp.Message, from Publisher, seq uint64) Event {
-	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: needed}
+	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: roleNeeded}
 }
 
 // PublishLetter returns the event for a dead letter. It is refused only if the queue should have stored the message and
 // could not, unless from is a LetterSource. from may be nil.
-func PublishLetter(m *amqp.Message, from Mover) Event {
+func PublishLetter(m *amqp.Message, from OriginPublisher) Event {
 	return Event{kind: kindPublish, msg: m, from: from, role: letterRole(from)}
 }
 
 // PublishAsLetter returns the event for a message from a system queue that is answered like a dead letter, as with
 // ResendsUnlessFull. from receives the outcome under the number seq.
 func PublishAsLetter(m *amqp.Message, from Publisher, seq uint64) Event {
-	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: lettered}
+	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: roleLetter}
 }
 
 // PublishMoved returns the event for a message that an operator moves from another queue. It is like PublishNeeded,
 // except that the message replaces its original on disk, and is not dead-lettered if the queue refuses it: the source
 // still has it.
-func PublishMoved(m *amqp.Message, from Carrier, seq uint64) Event {
-	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: carried}
+func PublishMoved(m *amqp.Message, from MovePublisher, seq uint64) Event {
+	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: roleMoved}
 }
 
 // PublishCommand returns the event for a command to the queue's engine, which m encodes. A command travels like a
 // publish: it is forwarded to the leader, and repeated to the next leader. It is answered as with PublishNeeded. Only
 // the engine of a stream knows commands.
 func PublishCommand(m *amqp.Message, from Publisher, seq uint64) Event {
-	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: command}
+	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: roleCommand}
 }
 
 // origin returns the record on disk that the event's message replaces; nil if there is none.
 func (ev *Event) origin() *store.Origin {
 	switch ev.role {
-	case lettered, retained:
-		if m, ok := ev.from.(Mover); ok {
+	case roleLetter, roleAtLeastOnce:
+		if m, ok := ev.from.(OriginPublisher); ok {
 			return m.Origin()
 		}
-	case carried:
-		if c, ok := ev.from.(Carrier); ok { // else it comes from another node
+	case roleMoved:
+		if c, ok := ev.from.(MovePublisher); ok { // else it comes from another node
 			return c.OriginOf(ev.seq)
 		}
 	}
@@ -152,7 +152,7 @@ func (ev *Event) Absorb(next *Event) bool {
 	return true
 }
 
-// Resumed returns the event by which a session reports that it has room or prefetch places again for consumers that it
+// Resumed returns the event by which a session reports that it has room or prefetch slots again for consumers that it
 // had refused, see Session. If from is not nil, it receives a confirm with the number turn when the queue has delivered
 // all it can.
 func Resumed(from Publisher, turn uint64) Event {

@@ -75,16 +75,16 @@ func (s *state) deadline() int64 {
 	if s.dedup != nil {
 		sooner(s.dedup.Deadline())
 	}
-	if s.strays != nil {
-		sooner(s.strays.at)
+	if s.undelivered != nil {
+		sooner(s.undelivered.at)
 	}
 	if s.firstAttempts != nil {
 		sooner(s.firstAttempts.storeAt)
 	}
-	if sh := s.shelf; sh != nil && sh.progress != nil {
-		sooner(sh.progress.dueAt)
-		if sh.archive != nil {
-			sooner(sh.archive.deadline())
+	if ls := s.logState; ls != nil && ls.progress != nil {
+		sooner(ls.progress.dueAt)
+		if ls.retained != nil {
+			sooner(ls.retained.deadline())
 		}
 	}
 	if s.set.Expires > 0 && len(s.consumers.all) == 0 {
@@ -132,9 +132,9 @@ func (s *state) indexTimes(now int64, old *timewheel.Wheel) {
 	if old == nil || s.disk.n == 0 {
 		return
 	}
-	s.shelf.flushSettled()
-	if s.shelf.appended {
-		s.shelf.log.Submit() // or Count would include the messages that were just settled
+	s.logState.flushSettled()
+	if s.logState.appended {
+		s.logState.log.Submit() // or Count would include the messages that were just settled
 	}
 	var added seqset.Bitmap // a message that was requeued has several entries
 	old.Each(func(d timewheel.Timer) {
@@ -151,7 +151,7 @@ func (s *state) learnTimes(q *Queue) {
 	if !s.set.ExpireAnywhere || !slices.ContainsFunc(s.ready.levels, expires) {
 		return
 	}
-	log := s.shelf.log
+	log := s.logState.log
 	go func() { // ends when the log has been scanned
 		times := log.Times()
 		q.post(inTurn, func(now int64) {

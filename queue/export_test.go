@@ -11,8 +11,8 @@ import (
 const (
 	ProgressEvery                = progressEvery
 	SelectorArgument             = selectorArgument
-	StrayBatchMin, StrayBatchMax = strayBatchMin, strayBatchMax
-	StrayFirst, StrayLast        = strayFirst, strayLast
+	StrayBatchMin, StrayBatchMax = resendBatchMin, resendBatchMax
+	StrayFirst, StrayLast        = resendPauseMin, resendPauseMax
 	UncheckedMax                 = uncheckedMax
 )
 

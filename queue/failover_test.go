@@ -15,7 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/trace"
 )
 
-// TestFailover runs clients of one queue on three nodes while links break, frames are late, and the serving node
+// TestFailover runs clients of one queue on three nodes while links break, frames are late, and the leader
 // changes. It checks that no confirmed message is missing in the end; at most one delivery of a message is not marked
 // as redelivered; unmarked deliveries are in publish order; no consumer exceeds its prefetch; and every request is
 // answered.
@@ -46,7 +46,7 @@ type mourner struct {
 
 func (m *mourner) Deleted(*Queue) { m.deleted.Add(1) }
 
-// When a client of another node deletes a queue, the serving node and the nodes that use the queue are notified.
+// When a client of another node deletes a queue, the leader and the nodes that use the queue are notified.
 func TestDeletedFromElsewhere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := new(mourner)
@@ -57,7 +57,7 @@ func TestDeletedFromElsewhere(t *testing.T) {
 				nodes[i].Follow(connect(t, nodes[i], nodes[0]).Ends[0])
 			}
 		}
-		nodes[0].Serve(Storage{})
+		nodes[0].Lead(Storage{})
 		nodes[2].Stats() // uses it
 		if _, err := nodes[1].Delete(false, false); err != nil {
 			t.Error(err)
@@ -69,7 +69,7 @@ func TestDeletedFromElsewhere(t *testing.T) {
 	})
 }
 
-// A consumer starts although its session had no room when it asked the serving node, whenever the room comes back and
+// A consumer starts although its session had no room when it asked the leader, whenever the room comes back and
 // whichever node answers.
 func TestConsumerWithoutRoomStarts(t *testing.T) {
 	for _, takesOver := range []bool{false, true} {
@@ -77,9 +77,9 @@ func TestConsumerWithoutRoomStarts(t *testing.T) {
 			here := NewProxy(Config{VHost: "/", Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax)
 			there := NewProxy(Config{VHost: "/", Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax)
 			l := connect(t, here, there)
-			there.Serve(Storage{})
+			there.Lead(Storage{})
 			here.Follow(l.Ends[0])
-			here.Stats() // opens the conversation
+			here.Stats() // opens the RPC session
 			l.Delay()
 			w := newWorld(t)
 			s := w.session("s")
@@ -87,7 +87,7 @@ func TestConsumerWithoutRoomStarts(t *testing.T) {
 			go here.Consume(&Consumer{Session: s, Tag: "c", NoAck: true}, func() {}) // ends with the answer
 			synctest.Wait()
 			if takesOver {
-				here.Serve(Storage{})
+				here.Lead(Storage{})
 				synctest.Wait()
 			}
 			s.change(func(s *fakeSession) { s.full = false })
@@ -119,7 +119,7 @@ func TestAutoDeleteWaitsForSilentNode(t *testing.T) {
 		cfg, owner := Config{VHost: "/", Name: "q", AutoDelete: true}, new(expirer)
 		here, there := NewProxy(cfg, NoSettings(), nobody{}, 0), NewProxy(cfg, NoSettings(), owner, 0)
 		l := connect(t, here, there)
-		there.Serve(Storage{})
+		there.Lead(Storage{})
 		here.Follow(l.Ends[0])
 		if err := here.Consume(&Consumer{Session: newWorld(t).session("s"), Tag: "c"}, func() {}); err != nil {
 			t.Fatal(err)
@@ -144,7 +144,7 @@ type failover struct {
 	log     *fakeLog
 	nodes   [failoverNodes]*Queue
 	lines   [failoverNodes][failoverNodes]*link // from a proxy to a peer
-	leader  int                                 // the node that should serve the queue
+	leader  int                                 // the node that should lead the queue
 	serves  bool
 	mode    Mode                // Direct or Committed
 	lease   *atomic.Bool        // of the current leader: without it the queue is paused
@@ -226,7 +226,7 @@ func (f *failover) pick(n int) int {
 	return f.r.IntN(n)
 }
 
-// consume starts a consumer of c, and retries if no node served the queue for too long.
+// consume starts a consumer of c, and retries if no node led the queue for too long.
 func (f *failover) consume(c *failoverClient) {
 	f.mu.Lock()
 	c.c = &Consumer{Session: c, Tag: "c", Prefetch: f.pick(6)}
@@ -242,7 +242,7 @@ func (f *failover) consume(c *failoverClient) {
 // call runs a function that may block.
 func (f *failover) call(do func()) { f.calls.Go(do) }
 
-// lead makes another node serve the queue. Uncommitted messages are lost.
+// lead makes another node lead the queue. Uncommitted messages are lost.
 func (f *failover) lead() {
 	if f.serves {
 		f.nodes[f.leader].Follow(nil)
@@ -257,7 +257,7 @@ func (f *failover) lead() {
 	}
 }
 
-// serve makes the leader serve the queue.
+// serve makes the leader lead the queue.
 func (f *failover) serve() {
 	lease, st := new(atomic.Bool), f.log.again()
 	lease.Store(f.pick(3) > 0) // a leader may begin without a lease, or while it hands over
@@ -268,7 +268,7 @@ func (f *failover) serve() {
 		return f.mode
 	}
 	f.serves, f.lease = true, lease
-	f.nodes[f.leader].Serve(st)
+	f.nodes[f.leader].Lead(st)
 }
 
 func (f *failover) step() {
@@ -359,7 +359,7 @@ func (f *failover) end() {
 		for i, q := range f.nodes {
 			if a := q.proxy; a != nil {
 				f.t.Logf("node %d: open=%v conversation=%d down=%v sent=%d/%dB first=%d calls=%d",
-					i, a.open, a.conversation, a.down, a.sent.len(), a.sent.bytes, a.sent.first, len(a.calls))
+					i, a.open, a.rpcSession, a.down, a.sent.len(), a.sent.bytes, a.sent.first, len(a.calls))
 			}
 		}
 		f.t.Errorf("a call waits for ever; node %d serves", f.leader)
@@ -544,9 +544,9 @@ func (c *failoverClient) Acquire(*Consumer) bool {
 	return true
 }
 
-func (c *failoverClient) Release(_ *Consumer, places int) {
+func (c *failoverClient) Release(_ *Consumer, slots int) {
 	c.f.mu.Lock()
-	c.placed -= places
+	c.placed -= slots
 	starved := c.starved
 	c.starved = false
 	c.f.mu.Unlock()
@@ -567,7 +567,7 @@ func (*failover) Active(*Queue)                               {}
 func (*failover) TraceStep(*Queue, *amqp.Message, trace.What) {}
 func (*failover) Deleted(*Queue)                              {}
 
-// A purge that is under way when another node begins to serve the queue goes on there, for clients of each node.
+// A purge that is under way when another node begins to lead the queue goes on there, for clients of each node.
 func TestPurgeGoesOnElsewhere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var nodes [3]*Queue
@@ -586,7 +586,7 @@ func TestPurgeGoesOnElsewhere(t *testing.T) {
 			return Committed
 		}
 		st.Sync = func(_ uint64, done func(error)) { waits = append(waits, done) }
-		nodes[0].Serve(st)
+		nodes[0].Lead(st)
 		nodes[1].Follow(connect(t, nodes[1], nodes[0]).Ends[0])
 		m := amqp.Compose("", "q", &amqp.Properties{Flags: amqp.FlagDeliveryMode, DeliveryMode: 2}, []byte("m"))
 		nodes[0].Submit([]Event{Publish(m, nil, 0)})
@@ -607,9 +607,9 @@ func TestPurgeGoesOnElsewhere(t *testing.T) {
 		}
 		over.Store(true)
 		for _, done := range waits {
-			done(ErrCeased)
+			done(ErrNotLeader)
 		}
-		nodes[2].Serve(Storage{})
+		nodes[2].Lead(Storage{})
 		for _, q := range nodes[:2] {
 			q.Follow(connect(t, q, nodes[2]).Ends[0])
 		}

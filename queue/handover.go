@@ -22,8 +22,8 @@ const pingTimeout = time.Second
 // until the messages that it has released are safe at their destinations.
 func (q *Queue) Hold() {
 	q.do(atOnce, func(now int64) {
-		q.state.takeBackTries(now)
-		q.state.shelf.submitProgress(now)
+		q.state.uncountAttempts(now)
+		q.state.logState.submitProgress(now)
 	})
 	q.drainEngine(true)
 }
@@ -52,13 +52,13 @@ func (q *Queue) drainEngine(handOver bool) {
 	})
 }
 
-// Answer confirms or refuses the publishes whose outcome the log has reported while the queue is paused. Their messages
-// enter the queue only when it continues. Call it before another node takes over the queue: unanswered publishes are
-// sent to that node, and these would be duplicates there. Only a node with a valid lease may call it.
+// FlushConfirms confirms or refuses the publishes whose outcome the log has reported while the queue is paused. Their
+// messages enter the queue only when it continues. Call it before another node takes over the queue: unanswered
+// publishes are sent to that node, and these would be duplicates there. Only a node with a valid lease may call it.
 //
 // Answer returns when the other nodes have applied all confirms and deliveries, or after pingTimeout. A node ignores
-// the notes of a former leader, and the news of the next leader could overtake them.
-func (q *Queue) Answer() {
+// the RPC messages of a former leader, and the news of the next leader could overtake them.
+func (q *Queue) FlushConfirms() {
 	q.drain(func(int64) func() {
 		q.answerPaused()
 		return q.state.peers.ping()
@@ -82,34 +82,34 @@ func (q *Queue) answerPaused() {
 
 // answer confirms or refuses the publishes of messages up to upTo that have no answer yet.
 func (s *state) answer(upTo uint64, ok bool, out *Effects) {
-	s.incoming.known = max(s.incoming.known, upTo)
-	s.incoming.each(func(c *arriving) {
+	s.uncommitted.known = max(s.uncommitted.known, upTo)
+	s.uncommitted.each(func(c *uncommittedMessage) {
 		if c.seq <= upTo && c.from != nil {
 			out.confirms = append(out.confirms, confirm{c.from, c.pub, ok})
 			c.from = nil
 		}
 	})
-	if sh := s.shelf; sh != nil {
-		sh.pending.answer(upTo, ok, out)
+	if ls := s.logState; ls != nil {
+		ls.pending.answer(upTo, ok, out)
 	}
 }
 
-// ping returns a channel that is closed when the other node has applied all notes so far. The channel is also
-// closed if the conversation ends after this call.
+// ping returns a channel that is closed when the other node has applied all RPC messages so far. The channel is also
+// closed if the RPC session ends after this call.
 func (p *Peer) ping() <-chan struct{} {
 	pong := make(chan struct{})
 	p.pong.Store(&pong)
-	p.Send(rpc.Note{Kind: rpc.Ping})
+	p.Send(rpc.Message{Kind: rpc.Ping})
 	p.flush()
 	p.unpinged = false
 	return pong
 }
 
-// watchForPong ends a ping if notes answer it, or end the conversation. The runner cannot do that: the queue is paused,
-// and the notes stay in its inbox.
-func (p *Peer) watchForPong(notes []rpc.Note) {
-	answers := func(n rpc.Note) bool { return n.Kind == rpc.Pong || n.Kind == rpc.Close }
-	if p.pong.Load() != nil && slices.ContainsFunc(notes, answers) {
+// watchForPong ends a ping if RPC messages answer it, or end the RPC session. The runner cannot do that: the queue is paused,
+// and the RPC messages stay in its inbox.
+func (p *Peer) watchForPong(messages []rpc.Message) {
+	answers := func(n rpc.Message) bool { return n.Kind == rpc.Pong || n.Kind == rpc.Close }
+	if p.pong.Load() != nil && slices.ContainsFunc(messages, answers) {
 		p.endPing()
 	}
 }

@@ -101,14 +101,14 @@ func (h Host) Proxy() *Proxy { return h.q.proxy }
 func (h Host) Peers() []*Peer { return h.q.state.peers }
 
 // HasStorage reports whether OpenLog may be called. It is false while the queue has a Proxy.
-func (h Host) HasStorage() bool { return h.q.state.depot.open != nil }
+func (h Host) HasStorage() bool { return h.q.state.storage.open != nil }
 
 // MayFailOver reports whether another node may become the leader, and continue with a copy of the log.
-func (h Host) MayFailOver() bool { return h.q.state.depot.mode != nil }
+func (h Host) MayFailOver() bool { return h.q.state.storage.mode != nil }
 
 // Mode returns the present result of Storage.Mode.
 func (h Host) Mode() Mode {
-	if mode := h.q.state.depot.mode; mode != nil {
+	if mode := h.q.state.storage.mode; mode != nil {
 		return mode()
 	}
 	return Direct
@@ -116,18 +116,18 @@ func (h Host) Mode() Mode {
 
 // Log returns the queue's log; nil unless it was opened in this term. Engine.NeedsStart may call Log too.
 func (h Host) Log() Log {
-	if sh := h.q.state.shelf; sh != nil {
-		return sh.log
+	if ls := h.q.state.logState; ls != nil {
+		return ls.log
 	}
 	return nil
 }
 
 // OpenLog returns the queue's log, and opens it on first use. The log's reports come to Engine.Committed. The engine
 // numbers its records, and calls Log.Submit.
-func (h Host) OpenLog() Log { return h.q.state.openShelf().log }
+func (h Host) OpenLog() Log { return h.q.state.openLog().log }
 
 // Cache returns the node's cache from the queue's Storage; nil if there is no Storage.
-func (h Host) Cache() *Cache { return h.q.state.depot.cache }
+func (h Host) Cache() *Cache { return h.q.state.storage.cache }
 
 // Keep returns the borrowed message m, or a copy of m, with a reference that the engine must release. A copy is in the
 // queue's arena, so a small message does not retain a large read buffer.
@@ -144,7 +144,7 @@ func (h Host) RoomForTimer(consequence string) bool { return h.q.state.roomForTi
 
 // ChargeTimers charges the vhost for n more timers; n is negative for timers that are gone. The engine must release all
 // its timers in StepDown and in Drop.
-func (h Host) ChargeTimers(n int) { h.q.state.depot.memory.Timers.Add(int64(n) * timerOverhead) }
+func (h Host) ChargeTimers(n int) { h.q.state.storage.memory.Timers.Add(int64(n) * timerOverhead) }
 
 // Throttle makes publishers wait until room is closed. A nil channel changes nothing.
 func (h Host) Throttle(room <-chan struct{}) { h.q.slowBy(room) }
@@ -181,14 +181,14 @@ func (h Host) Do(f func(now int64)) bool { return h.q.do(inTurn, f) }
 func (h Host) DoFirst(f func(now int64)) { h.q.do(atOnce, f) }
 
 // DoAsLeader is like Do, but calls f only if this node leads. Otherwise it returns an error for the client.
-func (h Host) DoAsLeader(f func(now int64)) error { return h.q.here(f) }
+func (h Host) DoAsLeader(f func(now int64)) error { return h.q.doAsLeader(f) }
 
 // Query asks the leader for a number. If this node leads, the runner calls local for the answer. Otherwise the Proxy
 // sends an rpc.Query with the Consumer and More of request, and repeats it to a new leader. The error is for the
 // client.
-func (h Host) Query(request rpc.Note, local func() (uint64, bool)) (value uint64, ok bool, err error) {
-	w := question{kind: rpc.Query, query: &request}
-	if h.q.ask(&w, func(int64) { w.value, w.got = local() }) == callGone {
+func (h Host) Query(query rpc.Message, local func() (uint64, bool)) (value uint64, ok bool, err error) {
+	w := request{kind: rpc.Query, query: &query}
+	if h.q.doOrForward(&w, func(int64) { w.value, w.got = local() }) == callGone {
 		return 0, false, h.q.cfg.errGone()
 	}
 	return w.value, w.got, w.err
@@ -198,8 +198,8 @@ func (h Host) Query(request rpc.Note, local func() (uint64, bool)) (value uint64
 // is closed. timeout may be nil. The error is for the client. Only an engine with LocalConsumers may call LeaderStats,
 // because other queues may postpone the request.
 func (h Host) LeaderStats(timeout <-chan time.Time) (*Stats, error) {
-	w := &question{kind: rpc.Look}
-	c := &call{question: w, done: make(chan ending, 1), f: func(int64) { w.stats = new(h.q.stats()) }}
+	w := &request{kind: rpc.GetStats}
+	c := &call{request: w, done: make(chan callResult, 1), f: func(int64) { w.stats = new(h.q.stats()) }}
 	h.q.Submit([]Event{{kind: kindCall, call: c}})
 	select {
 	case <-c.done:

@@ -8,9 +8,9 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// Serve makes this node serve the queue, with the messages in st. It does not wait, but takes effect before any event
+// Lead makes this node lead the queue, with the messages in st. It does not wait, but takes effect before any event
 // that is submitted later.
-func (q *Queue) Serve(st Storage) {
+func (q *Queue) Lead(st Storage) {
 	q.post(atOnce, func(now int64) {
 		if q.state.closed() {
 			return
@@ -22,7 +22,7 @@ func (q *Queue) Serve(st Storage) {
 	}, nil)
 }
 
-// Follow makes r's node the serving node; nil: none is known. When it returns, this node no longer serves the queue,
+// Follow makes r's node the leader; nil: none is known. When it returns, this node no longer leads the queue,
 // and does not use its storage again.
 func (q *Queue) Follow(r Remote) {
 	q.do(atOnce, func(now int64) {
@@ -36,7 +36,7 @@ func (q *Queue) Follow(r Remote) {
 	})
 }
 
-// Remove ends the queue on this node because its definition is gone, no matter which node serves it. Consumers are
+// Remove ends the queue on this node because its definition is gone, no matter which node leads it. Consumers are
 // notified through their sessions.
 func (q *Queue) Remove() {
 	q.do(atOnce, func(now int64) {
@@ -52,10 +52,10 @@ func (q *Queue) Remove() {
 }
 
 // lead switches the queue from its Proxy to its engine. Earlier deliveries still count for their consumers' prefetch,
-// but have no other effect. Requests that were waiting for a serving node go to the head of the inbox.
+// but have no other effect. Requests that were waiting for a leader go to the head of the inbox.
 func (q *Queue) lead(now int64, st Storage) {
 	s, out, px := &q.state, &q.work.out, q.proxy
-	moved := px.memory != 0 && px.memory != servedHere
+	moved := px.publishLogID != 0 && px.publishLogID != ledLocally
 	px.follow(now, nil)
 	q.proxy = nil
 	s.term++
@@ -71,7 +71,7 @@ func (q *Queue) lead(now int64, st Storage) {
 			out.gone = append(out.gone, c)
 			continue
 		}
-		c.far, c.room, c.starved = nil, 0, false
+		c.remote, c.room, c.starved = nil, 0, false
 		s.openSelection(c)
 		c.blocked = c.Prefetch > 0 && c.unacked >= c.Prefetch
 		s.consumers.enter(c)
@@ -82,7 +82,7 @@ func (q *Queue) lead(now int64, st Storage) {
 		s.order.suspend(now)
 	}
 	for _, g := range px.peers {
-		g.admit(now)
+		g.accept(now)
 		g.flush()
 	}
 	if px.unused && len(s.consumers.all) == 0 {
@@ -103,14 +103,14 @@ func (q *Queue) lead(now int64, st Storage) {
 func (px *Proxy) waiting() (events []Event) {
 	for _, p := range px.sent.list.Items() {
 		if p.msg != nil {
-			again := p.again || p.memory != 0
+			again := p.again || p.publishLogID != 0
 			ev := Event{kind: kindPublish, msg: p.msg, from: p.from, seq: p.seq, role: p.role, again: again}
 			events = append(events, ev)
 		}
 	}
 	for _, c := range px.calls {
-		if consumer := c.question.consumer; consumer != nil {
-			consumer.far, consumer.starved, consumer.blocked = nil, false, false // see Proxy.begin
+		if consumer := c.request.consumer; consumer != nil {
+			consumer.remote, consumer.starved, consumer.blocked = nil, false, false // see Proxy.begin
 		}
 		events = append(events, Event{kind: kindCall, call: c})
 	}
@@ -118,27 +118,27 @@ func (px *Proxy) waiting() (events []Event) {
 	return events
 }
 
-// stepDown switches the queue from its engine to a Proxy. The messages stay in the log for the next serving node.
+// stepDown switches the queue from its engine to a Proxy. The messages stay in the log for the next leader.
 // Unanswered publishes are kept, and sent to that node.
 func (q *Queue) stepDown(now int64) {
 	s, out := &q.state, &q.work.out
 	px := newProxy(q)
-	px.memory = servedHere
+	px.publishLogID = ledLocally
 	q.engine.StepDown(now, px, out)
 	out.flush(q) // dead letters still need the log
-	s.shelf.submitProgress(now)
+	s.logState.submitProgress(now)
 	s.submit(now, out) // records in the log what was delivered
 	s.unanswered(px, out)
-	s.incoming.drop()
+	s.uncommitted.drop()
 	s.dropRetries()
-	s.strays.drop()
+	s.undelivered.drop()
 	s.firstAttempts = nil
 	peers := s.peers
 	s.leaveLog()
 	s.unacked.void()
 	s.empty(func(*item) {})
 	s.clear()
-	s.incoming = incoming{}
+	s.uncommitted = uncommitted{}
 	s.dirty = false
 	if s.history != nil {
 		s.history.arrivals = nil
@@ -175,21 +175,21 @@ func (s *state) unanswered(px *Proxy, out *Effects) {
 	var all []late
 	add := func(m *amqp.Message, seq uint64, to Publisher, pub uint64) {
 		m.Retain(1)
-		r := plain
+		r := rolePlain
 		switch to := to.(type) {
-		case Mover:
+		case OriginPublisher:
 			r = letterRole(to)
-		case Carrier:
-			r = carried
+		case MovePublisher:
+			r = roleMoved
 		}
-		all = append(all, late{publish{msg: m, from: to, seq: pub, memory: servedHere, role: r}, seq})
+		all = append(all, late{publish{msg: m, from: to, seq: pub, publishLogID: ledLocally, role: r}, seq})
 	}
-	s.incoming.each(func(c *arriving) {
-		if _, peer := c.from.(*memory); !peer && c.seq > s.incoming.known { // a peer's node repeats it itself
+	s.uncommitted.each(func(c *uncommittedMessage) {
+		if _, peer := c.from.(*publishLog); !peer && c.seq > s.uncommitted.known { // a peer's node repeats it itself
 			add(c.msg, c.seq, c.from, c.pub)
 		}
 	})
-	if s.shelf != nil && s.shelf.pending.list.Len() > 0 {
+	if s.logState != nil && s.logState.pending.list.Len() > 0 {
 		messages := map[uint64]*amqp.Message{}
 		for l := range s.ready.levels {
 			s.ready.levels[l].each(func(it *item) { messages[it.seq] = it.msg })
@@ -199,8 +199,8 @@ func (s *state) unanswered(px *Proxy, out *Effects) {
 				messages[d.seq] = d.msg
 			}
 		}
-		for _, p := range s.shelf.pending.list.Items() {
-			if _, peer := p.to.(*memory); peer || p.to == nil { // nil: already settled and confirmed
+		for _, p := range s.logState.pending.list.Items() {
+			if _, peer := p.to.(*publishLog); peer || p.to == nil { // nil: already settled and confirmed
 				continue
 			}
 			if m := messages[p.seq]; m != nil {
@@ -223,7 +223,7 @@ func (s *state) unanswered(px *Proxy, out *Effects) {
 	})
 }
 
-// endsWithLeader reports whether c has asked to be cancelled when another node begins to serve the queue.
+// endsWithLeader reports whether c has asked to be cancelled when another node begins to lead the queue.
 func (c *Consumer) endsWithLeader() bool {
 	v, _ := c.Args.Lookup("x-cancel-on-ha-failover")
 	return v == true

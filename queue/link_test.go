@@ -18,8 +18,8 @@ func connect(t *testing.T, proxy, leader *Queue) *link {
 	l := rpctest.NewLink(t)
 	peer := NewPeer(leader, l.Ends[1])
 	l.Receive[0] = peer.Receive
-	l.Receive[1] = func(session uint64, notes []rpc.Note, done func()) {
-		proxy.Receive(l.Ends[0], session, notes, done)
+	l.Receive[1] = func(session uint64, messages []rpc.Message, done func()) {
+		proxy.Receive(l.Ends[0], session, messages, done)
 	}
 	l.Broken = func() {
 		peer.Unlinked()

@@ -12,19 +12,19 @@ import (
 // live is the part of a queue's state that is needed only while the queue has messages or clients. A broker may have
 // very many queues with neither; these share one empty instance.
 type live struct {
-	ready    ready
-	unacked  unacked
-	arena    amqp.Arena       // memory of waiting and unsettled messages
-	times    *timewheel.Wheel // when messages expire, only with Settings.ExpireAnywhere
-	retries  *retries         // nil if no message waits for a retry
-	strays   *strays          // nil if no dead letter has to be sent again
-	order    *order           // nil without order by key
-	dedup    *deduplicator    // nil if the queue knows no ids
-	disk     disk
-	incoming incoming      // messages that wait to be committed
-	rec      store.Message // scratch: the record being passed to the log
-	from     *store.Origin // record on disk that the current message replaces, if it came from another queue
-	ids      dedup.IDs     // of the current message
+	ready       ready
+	unacked     unacked
+	arena       amqp.Arena       // memory of waiting and unsettled messages
+	times       *timewheel.Wheel // when messages expire, only with Settings.ExpireAnywhere
+	retries     *retries         // nil if no message waits for a retry
+	undelivered *undelivered     // nil if no dead letter has to be sent again
+	order       *order           // nil without order by key
+	dedup       *deduplicator    // nil if the queue knows no ids
+	disk        disk
+	uncommitted uncommitted   // messages that wait to be committed
+	rec         store.Message // scratch: the record being passed to the log
+	from        *store.Origin // record on disk that the current message replaces, if it came from another queue
+	ids         dedup.IDs     // of the current message
 
 	firstAttempts *firstAttempts // nil if there are none
 
@@ -33,10 +33,10 @@ type live struct {
 	steps      stepBudget
 	members    map[Session]*member
 
-	dirty   bool // deliveries may have become possible: call pump
-	redone  bool // another node may have delivered the current message
-	stays   bool // the source of the current message keeps it if it is refused
-	mayWait bool // see Event.MayWait
+	dirty    bool // deliveries may have become possible: call pump
+	repeated bool // another node may have delivered the current message
+	stays    bool // the source of the current message keeps it if it is refused
+	mayWait  bool // see Event.MayWait
 
 	// The current message is stored whatever its delivery mode, and is delivered only when it is committed. That is so
 	// if its ids go into the changelog.
@@ -45,8 +45,8 @@ type live struct {
 	one [1]level // the ready messages of a queue without priorities
 }
 
-// nothing is shared by all idle queues, and never changed.
-var nothing = newLive(0)
+// idleLive is shared by all idle queues, and never changed.
+var idleLive = newLive(0)
 
 var lives sync.Pool
 
@@ -64,25 +64,25 @@ func newLive(maxPriority uint8) *live {
 
 // begin gives an idle queue its own live state. The caller is the runner, as for end.
 func (s *state) begin() {
-	if s.live != nothing {
+	if s.live != idleLive {
 		return
 	}
 	s.live = newLive(s.cfg.MaxPriority)
-	s.unacked.gen, s.incoming.entered, s.order = s.gen, s.seq, s.newOrder()
+	s.unacked.gen, s.uncommitted.entered, s.order = s.gen, s.seq, s.newOrder()
 }
 
 // end returns the live state to the pool if the queue no longer needs it, and reports whether it did.
 func (s *state) end() bool {
 	l := s.live
-	if l == nothing || len(l.members) > 0 || len(l.consumers.all)+len(l.consumers.starved) > 0 ||
-		l.ready.n > 0 || l.disk.n > 0 || l.disk.counted != 0 || l.unacked.n > 0 || l.incoming.len() > 0 ||
-		l.retries != nil || l.strays != nil || l.firstAttempts != nil || l.dedup != nil || !l.arena.Empty() ||
-		l.incoming.opening != nil || l.disk.messagesCharged != 0 ||
+	if l == idleLive || len(l.members) > 0 || len(l.consumers.all)+len(l.consumers.starved) > 0 ||
+		l.ready.n > 0 || l.disk.n > 0 || l.disk.counted != 0 || l.unacked.n > 0 || l.uncommitted.len() > 0 ||
+		l.retries != nil || l.undelivered != nil || l.firstAttempts != nil || l.dedup != nil || !l.arena.Empty() ||
+		l.uncommitted.opening != nil || l.disk.messagesCharged != 0 ||
 		l.order != nil && (len(l.order.keys) > 0 || l.order.until != 0) {
 		return false
 	}
 	s.chargeTimers(0)
-	s.gen, s.live = l.unacked.gen, nothing
+	s.gen, s.live = l.unacked.gen, idleLive
 	ring, slots := l.one[0].ring, l.unacked.slots // kept for the next queue's first messages
 	*l = live{}
 	if len(ring) <= fifoFirst {

@@ -21,7 +21,7 @@ type Log interface {
 	Message(m *store.Message)
 	Settle(from, to uint64)
 	// SetDeliveries sets how often a message was requeued. While a client has the message the count may be one higher,
-	// see state.try.
+	// see state.countAttempt.
 	SetDeliveries(seq uint64, deliveries uint32)
 	// Delivered records that messages up to upTo have been delivered to a client.
 	Delivered(upTo uint64)
@@ -62,7 +62,7 @@ var _ TenantLog = (*store.Queue)(nil)
 // Flags of a message in the log.
 const (
 	flagLegacyAnnotations = 1 // like flagAnnotations, in the form that earlier versions wrote
-	flagOut               = 2 // it was delivered on arrival, or another node may have delivered it
+	flagDelivered         = 2 // it was delivered on arrival, or another node may have delivered it
 	flagCommitFirst       = 4 // see live.commitFirst
 	flagAnnotations       = 8 // the message's annotations follow its address
 )
@@ -85,18 +85,18 @@ type Storage struct {
 	// Mode is called by the queue's runner before each batch of events, and must not wait for the queue. nil means
 	// Direct.
 	Mode func() Mode
-	// Claim announces that messages up to upTo may be delivered soon, and returns the highest number that may be
-	// delivered now. It is used only while Mode is Committed; if it is nil, all messages may be delivered. A claim
+	// RaiseWatermark announces that messages up to upTo may be delivered soon, and returns the highest number that may
+	// be delivered now. It is used only while Mode is Committed; if it is nil, all messages may be delivered. A claim
 	// takes effect with the log's next Submit. The log calls Durable when more is granted.
-	Claim func(upTo uint64) (granted uint64)
+	RaiseWatermark func(upTo uint64) (committed uint64)
 	// Sync, if not nil, replaces Log.Sync while Mode is Committed. It calls done when earlier settlements are as safe
-	// as a committed message: every node that may serve the queue next has them. The error may be ErrCeased. seq is
+	// as a committed message: every node that may lead the queue next has them. The error may be ErrNotLeader. seq is
 	// higher than the numbers of all earlier messages, and no message uses it.
 	Sync func(seq uint64, done func(error))
 }
 
-// ErrCeased means that a Storage cannot report an outcome, because another node serves the queue by now.
-var ErrCeased = errors.New("queue: this node does not serve the queue any more")
+// ErrNotLeader means that a Storage cannot report an outcome, because another node leads the queue by now.
+var ErrNotLeader = errors.New("queue: this node does not serve the queue any more")
 
 // A Mode determines how a queue processes events.
 type Mode uint8

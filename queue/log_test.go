@@ -195,7 +195,7 @@ func onStage(t *testing.T, set Settings, f func(s *stage)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, set, nil)
 		f(s)
-		cache := s.q.state.depot.cache
+		cache := s.q.state.storage.cache
 		s.q.Delete(false, false)
 		synctest.Wait()
 		s.log.Answer()
@@ -260,9 +260,9 @@ func TestConfirmOnceConsumed(t *testing.T) {
 		s.consume(0)
 		s.publish(names(3)...)
 		s.q.Submit([]Event{Ack(s.sess.all[1].Handle)})
-		s.q.Follow(nil) // the other two wait for the next serving node
+		s.q.Follow(nil) // the other two wait for the next leader
 		s.want("without a leader", strings.Join(s.fates, " "), "ack")
-		s.q.Serve(s.log.again())
+		s.q.Lead(s.log.again())
 		synctest.Wait()
 	})
 }
@@ -387,7 +387,7 @@ func TestDeadLetterIsSettledOnArrival(t *testing.T) {
 	})
 }
 
-// A message whose dead letter is on its way when the queue is not served here any more is in neither place for sure.
+// A message whose dead letter is on its way when the queue is not led here any more is in neither place for sure.
 func TestUnsafeLetterIsNotConfirmed(t *testing.T) {
 	set := NoSettings()
 	set.DeadLetter, set.DLX = true, "dlx"
@@ -398,7 +398,7 @@ func TestUnsafeLetterIsNotConfirmed(t *testing.T) {
 		s.q.Follow(nil)
 		synctest.Wait()
 		s.want("fates", strings.Join(s.fates, " "), "nack")
-		s.q.Serve(s.log.again())
+		s.q.Lead(s.log.again())
 		synctest.Wait()
 	})
 }
@@ -470,7 +470,7 @@ func TestCountsAfterLostRetry(t *testing.T) {
 	}
 }
 
-// A damaged retry does not make the queue ask the log about all others: for a mirrored log each question is a wait.
+// A damaged retry does not make the queue ask the log about all others: for a mirrored log each request is a wait.
 func TestDamagedRetriesAreNotRecounted(t *testing.T) {
 	const n = 50
 	set := NoSettings()
@@ -554,7 +554,7 @@ func TestRestart(t *testing.T) {
 		s.sess.all, s.sess.got = nil, nil
 		s.restart(*s.q.Config())
 		s.q.Touch()
-		if s.q.Look().Oldest == 0 {
+		if s.q.StatsSnapshot().Oldest == 0 {
 			t.Error("after a restart nothing waits")
 		}
 		if n := s.ready(); n != 4 {
@@ -566,7 +566,7 @@ func TestRestart(t *testing.T) {
 	})
 }
 
-// A message that crashes the serving node is tried as often as the delivery limit allows. An orderly stop does not
+// A message that crashes the leader is tried as often as the delivery limit allows. An orderly stop does not
 // count as an attempt.
 func TestDeliveryLimitAcrossCrashes(t *testing.T) {
 	set := NoSettings()
@@ -599,9 +599,9 @@ func TestDeliveryLimitAcrossCrashes(t *testing.T) {
 // When the cache is full, a queue that nobody consumes from keeps nothing in memory that is on disk anyway.
 func TestFullCache(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
-		s.q.state.depot.cache.Limit = 0
+		s.q.state.storage.cache.Limit = 0
 		s.publish("m1")
-		if st := s.q.Look(); st.InMemory != 0 || !s.q.state.arena.Empty() {
+		if st := s.q.StatsSnapshot(); st.InMemory != 0 || !s.q.state.arena.Empty() {
 			t.Errorf("%d messages are in memory, and a buffer: %v", st.InMemory, !s.q.state.arena.Empty())
 		}
 		s.consume(0)
@@ -665,7 +665,7 @@ func TestLimitAndPriorities(t *testing.T) {
 // Transient messages that were moved to disk do not survive a restart.
 func TestRestartDropsTransient(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
-		s.q.state.depot.cache.Limit = 0
+		s.q.state.storage.cache.Limit = 0
 		s.publish(names(2)...)
 		m := letter{body: "t", key: "q", size: 1000}.message()
 		s.q.Submit([]Event{Publish(m, nil, 0)})

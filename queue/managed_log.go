@@ -26,7 +26,7 @@ type LogEntry struct {
 // Recover opens the log, and describes its contents. It is for Engine.Recover.
 func (l ManagedLog) Recover() store.Found {
 	s := &l.q.state
-	log := s.openShelf().log
+	log := s.openLog().log
 	s.seq = max(s.seq, log.Last())
 	return log.Recovered()
 }
@@ -55,9 +55,9 @@ func (l ManagedLog) Append(m *amqp.Message, expires int64, r Reply) (seq uint64)
 	s := &l.q.state
 	s.seq++
 	s.commitFirst = true
-	s.receive(item{msg: m, seq: s.seq, expires: expires})
+	s.appendUncommitted(item{msg: m, seq: s.seq, expires: expires})
 	s.commitFirst = false
-	s.incoming.answer(r.to, r.seq)
+	s.uncommitted.answer(r.to, r.seq)
 	return s.seq
 }
 
@@ -68,8 +68,8 @@ func (l ManagedLog) AppendTimed(p *Publication, expires int64) {
 	it := item{msg: s.adopt(p.msg), seq: l.Reserve(), expires: expires, logged: true}
 	it.msg.Retain(1)
 	l.writeTimed(&it, (*Event)(p).origin())
-	s.incoming.add(it)
-	s.incoming.answer(p.from, p.seq)
+	s.uncommitted.add(it)
+	s.uncommitted.answer(p.from, p.seq)
 }
 
 // Reserve returns a new number for a message that need not be in the log.
@@ -86,19 +86,19 @@ func (l ManagedLog) PageOut(e *LogEntry) {
 
 // writeTimed passes a message to the log, which takes over one reference. replaces may be nil.
 func (l ManagedLog) writeTimed(it *item, replaces *store.Origin) {
-	sh := l.q.state.openShelf()
+	ls := l.q.state.openLog()
 	rec := recordOf(it.msg, it.seq, it.expires)
 	rec.Flags |= store.FlagTimed
 	if replaces != nil {
 		rec.Origin = *replaces
 	}
-	sh.log.Message(&rec)
-	sh.appended = true
+	ls.log.Message(&rec)
+	ls.appended = true
 }
 
 // FirstUncommitted returns the number of the next result of TakeUncommitted; 0 if there is none.
 func (l ManagedLog) FirstUncommitted() uint64 {
-	if in := &l.q.state.incoming; in.len() > 0 {
+	if in := &l.q.state.uncommitted; in.len() > 0 {
 		return in.list.Front().seq
 	}
 	return 0
@@ -107,21 +107,21 @@ func (l ManagedLog) FirstUncommitted() uint64 {
 // TakeUncommitted removes the first appended message that has had no outcome, if its number is at most upTo. It is for
 // Engine.Committed. The engine has to release the message, and to answer its publish.
 func (l ManagedLog) TakeUncommitted(upTo uint64) (e LogEntry, ok bool) {
-	c, ok := l.q.state.incoming.take(upTo)
+	c, ok := l.q.state.uncommitted.take(upTo)
 	return LogEntry{Seq: c.seq, Expires: c.expires, Message: c.msg, Reply: Reply{to: c.from, seq: c.pub}}, ok
 }
 
-// Answered reports whether Queue.Answer has told a publisher the outcome of the record seq ahead of Engine.Committed.
-func (l ManagedLog) Answered(seq uint64) bool { return seq <= l.q.state.incoming.known }
+// Answered reports whether Queue.FlushConfirms has told a publisher the outcome of the record seq ahead of Engine.Committed.
+func (l ManagedLog) Answered(seq uint64) bool { return seq <= l.q.state.uncommitted.known }
 
 // Settle removes the records in [from, to]. The range may be empty, and the log need not be open.
 func (l ManagedLog) Settle(from, to uint64) {
-	switch sh := l.q.state.shelf; {
-	case sh == nil:
+	switch ls := l.q.state.logState; {
+	case ls == nil:
 	case from == to:
-		sh.done(from)
+		ls.done(from)
 	case from < to:
-		sh.settle(from, to)
+		ls.settle(from, to)
 	}
 }
 
@@ -136,11 +136,11 @@ func (l ManagedLog) Sync(done func(error)) { l.q.state.sync(done) }
 // Submit submits the changes so far, and throttles publishers while the disk or the mirrors are behind.
 func (l ManagedLog) Submit() {
 	s := &l.q.state
-	if sh := s.shelf; sh != nil {
-		sh.flushSettled()
-		l.q.slowBy(sh.submit())
+	if ls := s.logState; ls != nil {
+		ls.flushSettled()
+		l.q.slowBy(ls.submit())
 	}
-	l.q.slowBy(s.incoming.slow())
+	l.q.slowBy(s.uncommitted.slow())
 }
 
 // Read starts reading the messages seqs from the open log, and sorts seqs. The runner calls done in a later batch,

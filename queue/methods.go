@@ -20,8 +20,8 @@ func (c *Config) errUnsupported(operation string) error {
 
 // Stats waits for the events submitted before, and returns the queue's statistics. ok is false if it is deleted.
 func (q *Queue) Stats() (st Stats, ok bool) {
-	w := question{kind: rpc.Look}
-	ok = q.ask(&w, func(int64) { st = q.stats() }) != callGone
+	w := request{kind: rpc.GetStats}
+	ok = q.doOrForward(&w, func(int64) { st = q.stats() }) != callGone
 	if w.stats != nil {
 		st = *w.stats
 	}
@@ -29,7 +29,7 @@ func (q *Queue) Stats() (st Stats, ok bool) {
 }
 
 // Touch is like Stats, and also records a redeclaration, which counts as use for x-expires. ok is false if the queue is
-// deleted. The error is for the client, and means that no node serves the queue.
+// deleted. The error is for the client, and means that no node leads the queue.
 func (q *Queue) Touch() (st Stats, ok bool, err error) {
 	if local := q.localConsumers(); local != nil { // consumers declare the queue, and can read without a leader
 		st, err = local.Describe()
@@ -38,8 +38,8 @@ func (q *Queue) Touch() (st Stats, ok bool, err error) {
 		}
 		return st, true, err
 	}
-	w := question{kind: rpc.Touch}
-	ok = q.ask(&w, func(now int64) {
+	w := request{kind: rpc.Touch}
+	ok = q.doOrForward(&w, func(now int64) {
 		q.state.lastUsed = now
 		st = q.stats()
 	}) != callGone
@@ -64,8 +64,8 @@ func (q *Queue) Consume(c *Consumer, started func()) error {
 	if err := q.cfg.checkArguments(c.Args); err != nil {
 		return err
 	}
-	w := question{kind: rpc.Consume, consumer: c, started: started}
-	if q.ask(&w, func(int64) {
+	w := request{kind: rpc.Consume, consumer: c, started: started}
+	if q.doOrForward(&w, func(int64) {
 		w.err = q.state.consume(c)
 		if w.err == nil {
 			started()
@@ -83,8 +83,8 @@ func (q *Queue) Cancel(c *Consumer) (last bool) {
 		q.do(inTurn, func(int64) { local.Cancel(func(o *Consumer) bool { return o == c }) })
 		return false
 	}
-	w := question{kind: rpc.Cancel, consumer: c}
-	q.ask(&w, func(now int64) { w.last = q.state.cancel(now, c) })
+	w := request{kind: rpc.Cancel, consumer: c}
+	q.doOrForward(&w, func(now int64) { w.last = q.state.cancel(now, c) })
 	return w.last
 }
 
@@ -101,8 +101,8 @@ func (q *Queue) leaveAs(sess Session, v Verdict) (last bool) {
 		q.do(inTurn, func(int64) { local.Cancel(func(c *Consumer) bool { return c.Session == sess }) })
 		return false
 	}
-	w := question{kind: rpc.Close, session: sess, flags: rpc.Released.If(v == released)}
-	q.ask(&w, func(now int64) { w.last = q.state.leaveAs(now, sess, v, &q.work.out) })
+	w := request{kind: rpc.Close, session: sess, flags: rpc.Released.If(v == released)}
+	q.doOrForward(&w, func(now int64) { w.last = q.state.leaveAs(now, sess, v, &q.work.out) })
 	return w.last
 }
 
@@ -112,7 +112,7 @@ func (q *Queue) Recover(sess Session) {
 		q.do(inTurn, func(now int64) { local.Requeue(now, sess) })
 		return
 	}
-	q.ask(&question{kind: rpc.Return, session: sess}, func(now int64) {
+	q.doOrForward(&request{kind: rpc.Return, session: sess}, func(now int64) {
 		s := &q.state
 		m := s.members[sess]
 		if m == nil {
@@ -132,14 +132,14 @@ func (q *Queue) Get(sess Session, noAck bool) (got bool, err error) {
 	}
 	for {
 		var later <-chan struct{}
-		w := question{kind: rpc.Get, session: sess, flags: rpc.NoAck.If(noAck)}
+		w := request{kind: rpc.Get, session: sess, flags: rpc.NoAck.If(noAck)}
 		get := func(now int64) {
 			w.err = q.state.mayGet(sess, noAck)
 			if w.err == nil {
 				w.got, later = q.state.get(now, sess, noAck, q, &q.work.out)
 			}
 		}
-		if q.ask(&w, get) == callGone {
+		if q.doOrForward(&w, get) == callGone {
 			return false, q.cfg.errGone()
 		}
 		if later == nil {
@@ -156,38 +156,38 @@ func (q *Queue) Purge() (n int, err error) {
 	}
 	for {
 		safe := make(chan error, 1)
-		w := question{kind: rpc.Purge}
-		switch q.ask(&w, func(int64) { n = max(n, q.engine.Purge(func(err error) { safe <- err })) }) {
+		w := request{kind: rpc.Purge}
+		switch q.doOrForward(&w, func(int64) { n = max(n, q.engine.Purge(func(err error) { safe <- err })) }) {
 		case callGone:
 			return 0, q.cfg.errGone()
 		case callAnswered:
 			return max(n, w.amount), w.err
 		}
-		if err := <-safe; err != ErrCeased {
+		if err := <-safe; err != ErrNotLeader {
 			return n, err
 		}
-		// The node that serves the queue now may have some of the messages.
+		// The leader now may have some of the messages.
 	}
 }
 
 // sync calls done, on any goroutine, when all settlements so far are on disk. The error is for the client.
 func (s *state) sync(done func(error)) {
-	if s.shelf == nil {
+	if s.logState == nil {
 		done(nil)
 		return
 	}
-	s.shelf.flushSettled()
+	s.logState.flushSettled()
 	synced := func(err error) {
-		if err != nil && err != ErrCeased {
+		if err != nil && err != ErrNotLeader {
 			err = amqp.Errorf(amqp.InternalError, "%s: settled messages not on disk: %v", s.cfg, err)
 		}
 		done(err)
 	}
-	if s.disk.committed && s.depot.sync != nil {
+	if s.disk.committed && s.storage.sync != nil {
 		s.seq++
-		s.depot.sync(s.seq, synced)
+		s.storage.sync(s.seq, synced)
 	} else {
-		s.shelf.log.Sync(synced)
+		s.logState.log.Sync(synced)
 	}
 }
 
@@ -205,8 +205,8 @@ func (q *Queue) set(now int64, set Settings) {
 	if set.Expires != s.set.Expires {
 		s.lastUsed = now
 	}
-	if set.Flush != s.set.Flush && s.shelf != nil {
-		s.shelf.log.Handle(q.handler(), set.Flush)
+	if set.Flush != s.set.Flush && s.logState != nil {
+		s.logState.log.Handle(q.handler(), set.Flush)
 	}
 	anywhere, group, unlimited := s.set.ExpireAnywhere, s.set.Group, s.set.MaxBytes < 0
 	s.set = set.keep()
@@ -217,17 +217,17 @@ func (q *Queue) set(now int64, set Settings) {
 		s.indexTimes(now, nil)
 		s.learnTimes(q)
 	}
-	switch sh := s.shelf; {
-	case sh == nil:
-	case s.archives():
-		s.openArchive(now)
-	case sh.archive != nil && !s.halted:
-		sh.archive.tend(now) // it must not continue after messages that are not in the log
+	switch ls := s.logState; {
+	case ls == nil:
+	case s.retainsAcked():
+		s.openRetained(now)
+	case ls.retained != nil && !s.halted:
+		ls.retained.trim(now) // it must not continue after messages that are not in the log
 	}
 	if c := s.ready.levels[0].cold; c != nil && q.subscription() != nil {
 		c.expires = c.expires || set.TTL >= 0
 		if unlimited {
-			q.subscription().reweigh()
+			q.subscription().remeasure()
 		}
 	}
 	s.trim(&q.work.out)
@@ -239,8 +239,8 @@ func (q *Queue) Resume() { q.Submit([]Event{Resumed(nil, 0)}) }
 // Delete deletes the queue, and returns the number of dropped messages that no consumer had. Consumers are notified
 // through their sessions. If a condition is not met, nothing changes, and the error is for the client.
 func (q *Queue) Delete(ifUnused, ifEmpty bool) (n int, err error) {
-	w := question{kind: rpc.Delete, flags: rpc.IfUnused.If(ifUnused) | rpc.IfEmpty.If(ifEmpty)}
-	if q.ask(&w, func(int64) { w.amount, w.err = q.destroy(ifUnused, ifEmpty) }) == callGone {
+	w := request{kind: rpc.Delete, flags: rpc.IfUnused.If(ifUnused) | rpc.IfEmpty.If(ifEmpty)}
+	if q.doOrForward(&w, func(int64) { w.amount, w.err = q.destroy(ifUnused, ifEmpty) }) == callGone {
 		return 0, q.cfg.errGone()
 	}
 	return w.amount, w.err
@@ -251,7 +251,7 @@ func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 	s, out := &q.state, &q.work.out
 	used := len(s.consumers.all) > 0
 	// All these are or will be confirmed.
-	empty := s.total()+s.retries.len()+s.incoming.len() == 0 && s.strays == nil && s.firstAttempts == nil
+	empty := s.total()+s.retries.len()+s.uncommitted.len() == 0 && s.undelivered == nil && s.firstAttempts == nil
 	if local := q.localConsumers(); local != nil {
 		used, empty = local.Usage()
 	}
@@ -264,7 +264,7 @@ func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 	n = s.total() + s.retries.len()
 	out.flush(q) // dead letters still need the log
 	s.gone(out)
-	out.deserted, s.peers = s.peers, nil
+	out.peersToNotify, s.peers = s.peers, nil
 	q.engine.Drop(out)
 	out.gone = s.close()
 	q.shut()
@@ -290,8 +290,8 @@ func (q *Queue) shutdownTurn() turn {
 // and dead letters on their way to another queue, still get their answers.
 func (q *Queue) Halt() {
 	q.do(q.shutdownTurn(), func(now int64) {
-		q.state.takeBackTries(now)
-		q.state.shelf.submitProgress(now)
+		q.state.uncountAttempts(now)
+		q.state.logState.submitProgress(now)
 		q.state.halted = true
 	})
 	q.do(q.shutdownTurn(), func(int64) {}) // waits until the effects of earlier events are flushed
@@ -303,10 +303,10 @@ func (q *Queue) Halt() {
 func (q *Queue) Stop() {
 	q.do(q.shutdownTurn(), func(int64) {
 		q.state.final = stopped
-		q.state.incoming.drop()
-		q.state.incoming.open()
-		if sh := q.state.shelf; sh != nil {
-			sh.progress.end(q.cfg.errGone())
+		q.state.uncommitted.drop()
+		q.state.uncommitted.open()
+		if ls := q.state.logState; ls != nil {
+			ls.progress.end(q.cfg.errGone())
 		}
 		if sub := q.subscription(); sub != nil {
 			sub.detach()

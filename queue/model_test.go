@@ -74,7 +74,7 @@ type model struct {
 	ops    []byte // to come
 	op     string // at hand
 	q      *Queue
-	served *Queue   // q, or the queue that serves it on another node
+	served *Queue   // q, or the queue that leads it on another node
 	log    *fakeLog // nil if the queue has none
 
 	set       Settings
@@ -287,7 +287,7 @@ func (m *model) step() {
 		m.q.Recover(s)
 	case k < 26 && m.q == m.served && m.pick(2) == 0:
 		m.op = "lend"
-		m.lend()
+		m.reserve()
 	case k < 26:
 		m.op = "full or not"
 		s := &m.sessions[m.pick(3)]
@@ -433,7 +433,7 @@ func (m *model) settle(v Verdict) (Event, bool) {
 	}
 	msg := m.unacked[m.pick(len(m.unacked))]
 	if msg.lent {
-		return m.endLoan(msg, v == acked), true
+		return m.endReservation(msg, v == acked), true
 	}
 	m.settled(msg, v)
 	switch v {
@@ -446,8 +446,8 @@ func (m *model) settle(v Verdict) (Event, bool) {
 	}
 }
 
-// lend looks through the queue and takes some of its messages out.
-func (m *model) lend() {
+// reserve looks through the queue and takes some of its messages out.
+func (m *model) reserve() {
 	m.fullness() // drops messages that have just expired
 	m.settleDown()
 	m.comeBacks()
@@ -461,7 +461,7 @@ func (m *model) lend() {
 			m.errorf("%v", err)
 		}
 	})
-	defer Forget(found)
+	defer ReleaseFound(found)
 	var some []Found
 	var msgs []*modelMessage
 	want := m.sorted(m.ready)
@@ -477,24 +477,24 @@ func (m *model) lend() {
 	if len(found) != len(want) {
 		m.errorf("%d messages are found, want %d", len(found), len(want))
 	}
-	loans, err := m.q.Lend(some)
-	granted := func(l Loan) bool { return l.Handle != (Handle{}) }
-	if again, _ := m.q.Lend(some); err != nil || slices.ContainsFunc(again, granted) {
+	reservations, err := m.q.Reserve(some)
+	committed := func(l Reservation) bool { return l.Handle != (Handle{}) }
+	if again, _ := m.q.Reserve(some); err != nil || slices.ContainsFunc(again, committed) {
 		m.errorf("%v, and lent twice: %v", err, again)
 	}
 	synctest.Wait() // a timer may have run the queue
 	for i, msg := range msgs {
-		if loans[i].Handle == (Handle{}) {
+		if reservations[i].Handle == (Handle{}) {
 			m.errorf("message %d is not there", msg.n)
 		}
 		m.ready = slices.DeleteFunc(m.ready, func(o *modelMessage) bool { return o == msg })
-		msg.where, msg.lent, msg.handle, msg.consumer, msg.session = out, true, loans[i].Handle, nil, nil
+		msg.where, msg.lent, msg.handle, msg.consumer, msg.session = out, true, reservations[i].Handle, nil, nil
 		m.unacked = append(m.unacked, msg)
 	}
 }
 
-// endLoan returns the event that ends a loan: the message is elsewhere, or as before.
-func (m *model) endLoan(msg *modelMessage, elsewhere bool) Event {
+// endReservation returns the event that ends a reservation: the message is elsewhere, or as before.
+func (m *model) endReservation(msg *modelMessage, elsewhere bool) Event {
 	m.unacked = slices.DeleteFunc(m.unacked, func(o *modelMessage) bool { return o == msg })
 	msg.lent = false
 	if elsewhere {
@@ -636,7 +636,7 @@ func (m *model) check() {
 		m.errorf("%d ready, more than %d", len(ready), m.set.MaxLength)
 	}
 	for i, c := range m.consumers {
-		if m.q.cfg.SingleActive && m.q.Serves(c) != m.active(c) {
+		if m.q.cfg.SingleActive && m.q.IsActive(c) != m.active(c) {
 			m.errorf("consumer %d is active: %v, says the queue", i, !m.active(c))
 		}
 	}
@@ -712,7 +712,7 @@ func (m *model) count(ready []*modelMessage) {
 }
 
 // returns reports whether deliveries may bounce off a shared prefetch and be overtaken. That happens only if another
-// node serves the queue.
+// node leads the queue.
 func (m *model) returns() bool {
 	return m.q != m.served && slices.ContainsFunc(m.sessions[:], func(s modelSession) bool { return s.limit > 0 })
 }
@@ -720,7 +720,7 @@ func (m *model) returns() bool {
 // active reports whether c is the queue's single active consumer.
 func (m *model) active(c *Consumer) bool {
 	a := m.served.state.consumers.active
-	return a == c || m.q != m.served && a.far.number == c.far.number
+	return a == c || m.q != m.served && a.remote.number == c.remote.number
 }
 
 // capable reports whether c could take a message.
@@ -776,7 +776,7 @@ func (m *model) end() {
 	if m.log != nil {
 		m.log.Answer() // nobody wants it any more
 		synctest.Wait()
-		if used := m.served.state.depot.cache; used != nil {
+		if used := m.served.state.storage.cache; used != nil {
 			m.errorf("a deleted queue has a cache")
 		}
 		if m.log != nil && len(m.log.Live) > 0 {
@@ -898,7 +898,7 @@ func (s *modelSession) Acquire(c *Consumer) bool {
 }
 
 // Release implements Session.
-func (s *modelSession) Release(_ *Consumer, places int) { s.placed -= places }
+func (s *modelSession) Release(_ *Consumer, slots int) { s.placed -= slots }
 
 // Cancelled implements Session.
 func (s *modelSession) Cancelled(c *Consumer) {

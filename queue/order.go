@@ -30,7 +30,7 @@ type order struct {
 	wanted  Place // of a message that has to be read; Seq is 0 if there is none
 	lacking bool  // a client has found no message since the last retry was due
 
-	until    int64 // end of the grace after a change of the serving node, Unix milliseconds; 0: there is none
+	until    int64 // end of the grace after a change of the leader, Unix milliseconds; 0: there is none
 	absences []absence
 
 	unused  *key
@@ -50,7 +50,7 @@ func (s *state) newOrder() *order {
 	return &order{Grouping: s.set.Group, s: s, cursors: make([]uint64, len(s.ready.levels))}
 }
 
-// regroup starts order by key anew, after a change of the settings or of the serving node. All unsettled deliveries
+// regroup starts order by key anew, after a change of the settings or of the leader. All unsettled deliveries
 // hold their keys until they are settled.
 func (s *state) regroup() {
 	old, o := s.order, s.newOrder()
@@ -184,15 +184,15 @@ func (s *state) holdKey(d *delivery, id keyID, owner *Consumer) {
 	}
 }
 
-// letGo undoes hold. If the message has come back, its key waits until the others are settled too, and then begins
+// releaseKey undoes hold. If the message has come back, its key waits until the others are settled too, and then begins
 // with the oldest one. o may be nil.
-func (o *order) letGo(id keyID, back bool) {
+func (o *order) releaseKey(id keyID, back bool) {
 	if o == nil || id == 0 {
 		return
 	}
 	k := o.keys[id]
 	if k == nil {
-		return // the node has ceased to serve the queue
+		return // the node has stepped down
 	}
 	k.unsettled--
 	if k.unsettled == 0 || back {
@@ -209,8 +209,8 @@ func (o *order) admits(m *amqp.Message, id *keyID) bool {
 	return o.until == 0 && o.keys[*id] == nil
 }
 
-// lineUp puts a ready message into the backlog of its key, and returns the length of that backlog.
-func (o *order) lineUp(it *item) int {
+// addToBacklog puts a ready message into the backlog of its key, and returns the length of that backlog.
+func (o *order) addToBacklog(it *item) int {
 	k := o.key(o.idOf(it.msg))
 	l := k.backlog(it.level)
 	l.Add(it.seq)
@@ -353,9 +353,9 @@ func (o *order) choose(now int64, owned bool, it *item, out *Effects) (k *key, w
 		case found == absent:
 			k.pop()
 			o.waiting--
-		case s.spoilt(now, it) != "":
+		case s.dropReason(now, it) != "":
 			o.takeFirst(k, it)
-			s.drop(*it, s.spoilt(now, it), out)
+			s.drop(*it, s.dropReason(now, it), out)
 		case s.mayDeliver(it):
 			return k, false
 		default:
@@ -392,7 +392,7 @@ func (o *order) advance(above int) presence {
 		level := &s.ready.levels[l]
 		if it := level.seek(o.cursors[l]); it != nil {
 			o.cursors[l] = it.seq + 1
-			o.lineUp(it)
+			o.addToBacklog(it)
 			return present
 		}
 		if c := level.cold; c != nil && c.last >= o.cursors[l] {
@@ -415,12 +415,12 @@ func (o *order) readWanted(q *Queue) {
 	case !c.holds(p.Seq):
 		s.wake()
 	case c.reading != nil: // its result makes the queue try again
-	case p.Seq == c.first && !s.crowded():
+	case p.Seq == c.first && !s.memoryFull():
 		s.read(p.Level, &read{}, loadBytes, q)
 	case p.Seq >= o.cursors[p.Level]:
-		s.readPicks(p.Level, &read{purpose: toScan, from: p.Seq}, q)
+		s.startReadAhead(p.Level, &read{purpose: toScan, from: p.Seq}, q)
 	default:
-		s.readPicks(p.Level, &read{purpose: toPick, seqs: o.nextOf(p, c)}, q)
+		s.startReadAhead(p.Level, &read{purpose: toReadAhead, seqs: o.nextOf(p, c)}, q)
 	}
 }
 
@@ -434,7 +434,7 @@ func (o *order) nextOf(p Place, c *cold) []uint64 {
 				continue
 			}
 			k.backlogs[0].Upcoming(keyReadAhead, func(seq uint64) {
-				if _, known := c.picks.items[seq]; !known && seq > p.Seq {
+				if _, known := c.readAhead.items[seq]; !known && seq > p.Seq {
 					seqs = append(seqs, seq)
 				}
 			})
@@ -453,12 +453,12 @@ func (o *order) scanned(level uint8, c *cold, r *read, list []store.Message, nex
 		release(list) // the cursor has been reset
 		return
 	}
-	o.s.picked(c, r, list, q, func(it *item) bool { return o.lineUp(it) <= keyReadAhead })
+	o.s.applyReadAhead(c, r, list, q, func(it *item) bool { return o.addToBacklog(it) <= keyReadAhead })
 	o.cursors[level] = next
 }
 
-// tidy forgets the backlogs of a queue without ready messages, and frees the memory of a past burst.
-func (o *order) tidy() {
+// compact forgets the backlogs of a queue without ready messages, and frees the memory of a past burst.
+func (o *order) compact() {
 	if o.waiting > 0 {
 		o.forgetBacklogs()
 	}
@@ -477,9 +477,9 @@ type HeldKey struct {
 }
 
 // HeldKeys returns the n held keys with the most waiting messages. It leaves out those that are held only for
-// deliveries from before a change of the serving node or a broken link. The queue must be served by this node.
+// deliveries from before a change of the leader or a broken link. This node must lead the queue.
 func (q *Queue) HeldKeys(n int) (list []HeldKey, err error) {
-	err = q.here(func(int64) {
+	err = q.doAsLeader(func(int64) {
 		o := q.state.order
 		if o == nil {
 			return

@@ -3,11 +3,11 @@ package queue
 import "slices"
 
 // grace is the time, in milliseconds, that other nodes get to report the keys of deliveries which their clients still
-// have: note.Hold. A node that begins to serve the queue does not know these keys, so it delivers nothing meanwhile.
+// have: note.Hold. A node that begins to lead the queue does not know these keys, so it delivers nothing meanwhile.
 // After a broken link it does, and only these keys wait.
 const grace = 1000
 
-// An absence holds the keys of a peer whose conversation has ended, until its node has had time to report them.
+// An absence holds the keys of a peer whose RPC session has ended, until its node has had time to report them.
 type absence struct {
 	peer    *Peer
 	keys    []keyID // one for each hold
@@ -77,7 +77,7 @@ func (o *order) endGrace(now int64) {
 			return false
 		}
 		for _, id := range a.keys {
-			o.letGo(id, false)
+			o.releaseKey(id, false)
 		}
 		return true
 	})

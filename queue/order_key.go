@@ -57,7 +57,7 @@ func (g *Grouping) idOf(m *amqp.Message) keyID {
 // over.
 type key struct {
 	id        keyID
-	unsettled int       // deliveries and loans, including those that an earlier leader has made
+	unsettled int       // deliveries and reservations, including those that an earlier leader has made
 	owner     *Consumer // has all of these and may get more; nil: no consumer may until they are settled
 	delayed   int       // messages that hold the key while they wait for a retry
 	name      string    // set only if there were any

@@ -84,7 +84,7 @@ func (s *keySim) checkKey(n int, qc *Consumer, g Grouping) {
 	}
 }
 
-// settleSome settles a few deliveries or loans of one node, in one batch.
+// settleSome settles a few deliveries or reservations of one node, in one batch.
 func (s *keySim) settleSome() {
 	if len(s.held) > 0 {
 		node, n := anyOf(s, s.held...).node, 1+s.r.IntN(3)
@@ -212,8 +212,8 @@ func (c *keyClient) Acquire(*Consumer) (ok bool) {
 	return ok
 }
 
-func (c *keyClient) Release(qc *Consumer, places int) {
-	c.s.locked(func() { c.placed -= places })
+func (c *keyClient) Release(qc *Consumer, slots int) {
+	c.s.locked(func() { c.placed -= slots })
 	qc.queue.Post(Resumed(nil, 0))
 }
 

@@ -76,7 +76,7 @@ type keySim struct {
 	set      Settings
 	clients  []*keyClient
 	messages []*keyMessage
-	held     []*keyDelivery // the unsettled deliveries and loans, as the clients see them
+	held     []*keyDelivery // the unsettled deliveries and reservations, as the clients see them
 	kept     memories
 }
 
@@ -97,8 +97,8 @@ type keyDelivery struct {
 	*keyMessage
 	handle   Handle
 	node     int
-	client   *keyClient // nil for a loan
-	consumer *Consumer  // nil for a get or a loan
+	client   *keyClient // nil for a reservation
+	consumer *Consumer  // nil for a get or a reservation
 	lapsed   bool       // its node could not report it in time, so it does not hold its key
 }
 
@@ -202,7 +202,7 @@ func (s *keySim) storage() Storage {
 			}
 			return s.mode
 		}
-		st.Claim = func(upTo uint64) uint64 {
+		st.RaiseWatermark = func(upTo uint64) uint64 {
 			s.claimed.Store(max(s.claimed.Load(), upTo))
 			return s.granted.Load()
 		}
@@ -251,7 +251,7 @@ func (s *keySim) step() {
 	case k < 150:
 		s.audit()
 	case k < 153:
-		s.lend()
+		s.reserve()
 	case k < 154:
 		s.purge()
 	case k < 156:
@@ -313,13 +313,13 @@ func (s *keySim) browse(from Place, n int) (list []Found) {
 	return list
 }
 
-// lend lends some messages from anywhere in the queue.
-func (s *keySim) lend() {
+// reserve lends some messages from anywhere in the queue.
+func (s *keySim) reserve() {
 	list := s.browse(Place{uint8(s.r.IntN(3)), s.r.Uint64N(s.log.Last() + 1)}, 3)
-	defer Forget(list)
-	loans, _ := s.nodes[s.leader].Lend(list)
+	defer ReleaseFound(list)
+	reservations, _ := s.nodes[s.leader].Reserve(list)
 	s.locked(func() {
-		for i, l := range loans {
+		for i, l := range reservations {
 			if n, m := s.model(list[i].Message); l.Handle != (Handle{}) {
 				s.say("lend %d", n)
 				// Later messages of its key may be on their way to a consumer of another node.
@@ -461,7 +461,7 @@ func (s *keySim) lead() {
 	}
 	s.claimed.Store(0)
 	s.granted.Store(0)
-	s.nodes[s.leader].Serve(s.storage())
+	s.nodes[s.leader].Lead(s.storage())
 	synctest.Wait()
 }
 
@@ -483,9 +483,9 @@ func (s *keySim) rest() {
 func (s *keySim) audit() {
 	s.rest()
 	ready := s.browse(Front, 1<<20)
-	defer Forget(ready)
+	defer ReleaseFound(ready)
 	q := s.nodes[s.leader]
-	q.here(func(int64) {
+	q.doAsLeader(func(int64) {
 		st, o := &q.state, q.state.order
 		if st.total() != len(ready) {
 			s.t.Errorf("lost: %d messages are ready, and %d can be browsed", st.total(), len(ready))

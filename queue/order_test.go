@@ -44,11 +44,11 @@ func always(key string) func(int) string { return func(int) string { return key 
 // footprint returns the approximate bytes of the ready messages in memory, of the copies of cold ones, and of the
 // backlogs.
 func footprint(q *Queue) (n int64) {
-	q.here(func(int64) {
+	q.doAsLeader(func(int64) {
 		s := &q.state
 		n = s.hot()
 		if c := s.ready.levels[0].cold; c != nil {
-			n += c.picks.bytes
+			n += c.readAhead.bytes
 		}
 		for _, k := range s.order.keys {
 			for _, b := range k.backlogs {
@@ -76,7 +76,7 @@ func TestKeyPassesBacklog(t *testing.T) {
 			s.consume(0)
 			peak := int64(0)
 			for synctest.Wait(); s.log.Answer() > 0; synctest.Wait() {
-				peak = max(peak, footprint(s.q), s.q.state.depot.cache.Used())
+				peak = max(peak, footprint(s.q), s.q.state.storage.cache.Used())
 			}
 			if got := s.sess.got; len(got) > 3 || !strings.HasPrefix(got[len(got)-1], "y") {
 				t.Errorf("%s: %v are delivered", name, got)
@@ -242,9 +242,9 @@ func TestOrderAfterRestart(t *testing.T) {
 	})
 }
 
-// A pair is a queue on two nodes with a client each. The client of the node that does not serve it holds the key x.
+// A pair is a queue on two nodes with a client each. The client of the node that does not lead it holds the key x.
 type pair struct {
-	*stage // of the serving node
+	*stage // of the leader
 	far    *stage
 	line   *link
 	paused atomic.Bool
@@ -273,7 +273,7 @@ func (p *pair) serve() {
 		}
 		return Direct
 	}
-	p.q.Serve(st)
+	p.q.Lead(st)
 	synctest.Wait()
 }
 
@@ -360,7 +360,7 @@ func TestKeysWhileLinkFlaps(t *testing.T) {
 		"the client has settled meanwhile": {func(p *pair) {
 			p.line.Sever(true)
 			p.far.settle(Ack)
-			go p.far.q.Consume(&Consumer{Session: new(borrower)}, func() {}) // a reason to reconnect; ends with that
+			go p.far.q.Consume(&Consumer{Session: new(reservationHolder)}, func() {}) // a reason to reconnect; ends with that
 		}, 10, "[y x+]"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -10,51 +10,51 @@ import (
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
-// A Peer represents all clients of another node at a queue that this node serves, or is assumed to serve. It acts as
+// A Peer represents all clients of another node at a queue that this node leads, or is assumed to serve. It acts as
 // their Session and their Publisher, and lives as long as the other node's process. The queue's runner owns it.
 type Peer struct {
 	q      *Queue
 	remote Remote
 
-	conversation uint64 // 0: none
-	producerID   uint64 // identifies the source of the publishes, see rpc.Open
-	open         bool   // the queue is served here, and rpc.Opened was sent
-	memory       *memory
-	consumers    map[uint32]*Consumer
-	active       uint32        // single active consumer last reported to the other node; 0: none of its own
-	getting      uint64        // number of the call that Got answers
-	used         bool          // it had consumers when its conversation ended
-	unflushed    bool          // notes were sent since the last flush
-	unpinged     bool          // notes were flushed since the last ping
-	asked        []*Consumer   // consumers for which rpc.Next arrived in this batch
-	holds        map[keyID]int // deliveries from earlier conversations that its clients have not settled, by key
-	one          [1]rpc.Note
+	rpcSession uint64 // 0: none
+	producerID uint64 // identifies the source of the publishes, see rpc.Open
+	open       bool   // the queue is led here, and rpc.Opened was sent
+	publishLog *publishLog
+	consumers  map[uint32]*Consumer
+	active     uint32        // single active consumer last reported to the other node; 0: none of its own
+	getting    uint64        // number of the call that Got answers
+	used       bool          // it had consumers when its RPC session ended
+	unflushed  bool          // RPC messages were sent since the last flush
+	unpinged   bool          // RPC messages were flushed since the last ping
+	asked      []*Consumer   // consumers for which rpc.Next arrived in this batch
+	holds      map[keyID]int // deliveries from earlier RPC sessions that its clients have not settled, by key
+	one        [1]rpc.Message
 
 	pong atomic.Pointer[chan struct{}] // see ping; nil while no answer is awaited. Any goroutine may use it
 }
 
-// A memory is a Peer's record of its node's publishes. It ensures that a publish which is sent again after a broken
-// link is accepted only once. It is replaced if this node has not served the queue continuously.
-type memory struct {
+// A publishLog is a Peer's record of its node's publishes. It ensures that a publish which is sent again after a broken
+// link is accepted only once. It is replaced if this node has not led the queue continuously.
+type publishLog struct {
 	peer       *Peer
 	producerID uint64
-	term       uint32 // state.term when the memory was created
-	number     uint64 // identifies the memory, see rpc.Opened
-	first      uint64 // publishes up to this one are answered, and the other node has the answers
-	fates      []fate // outcomes of the publishes after first
+	term       uint32    // state.term when the memory was created
+	number     uint64    // identifies the memory, see rpc.Opened
+	first      uint64    // publishes up to this one are answered, and the other node has the answers
+	outcomes   []outcome // outcomes of the publishes after first
 }
 
 var (
-	_ Appellant = (*memory)(nil)
-	_ Mover     = (*memory)(nil)
+	_ RefusalHandler  = (*publishLog)(nil)
+	_ OriginPublisher = (*publishLog)(nil)
 )
 
-type fate uint8
+type outcome uint8
 
 const (
-	waits fate = iota
-	kept
-	lost // plus the Refusal, if there is one
+	outcomePending outcome = iota
+	outcomeAccepted
+	outcomeRefused // plus the Refusal, if there is one
 )
 
 // NewPeer creates the Peer for r's node.
@@ -66,12 +66,12 @@ func (p *Peer) Node() string { return p.remote.Node() }
 // ProducerID identifies the publishes of the other node, see Publication.Producer. Only the runner may call it.
 func (p *Peer) ProducerID() uint64 { return p.producerID }
 
-// Receive applies notes from the other node. done is called when the notes and their messages are no longer
+// Receive applies RPC messages from the other node. done is called when the RPC messages and their messages are no longer
 // needed.
-func (p *Peer) Receive(conversation uint64, notes []rpc.Note, done func()) {
-	p.watchForPong(notes)
+func (p *Peer) Receive(rpcSession uint64, messages []rpc.Message, done func()) {
+	p.watchForPong(messages)
 	p.q.post(inTurn, func(now int64) {
-		p.receive(now, conversation, notes)
+		p.receive(now, rpcSession, messages)
 		p.q.work.out.flushDeliveries() // messages that were delivered at once use memory that done releases
 		p.flush()
 		done()
@@ -84,13 +84,13 @@ func (p *Peer) Unlinked() {
 	p.q.post(inTurn, p.leave, nil)
 }
 
-// Interrupt ends the conversation because the other node is silent. Its clients' unacknowledged deliveries are
-// requeued. If the node continues, it opens a new conversation; an auto-delete queue waits for that, or for End.
+// Interrupt ends the RPC session because the other node is silent. Its clients' unacknowledged deliveries are
+// requeued. If the node continues, it opens a new RPC session; an auto-delete queue waits for that, or for End.
 func (p *Peer) Interrupt() { p.q.post(inTurn, p.interrupt, nil) }
 
 func (p *Peer) interrupt(now int64) {
-	if p.conversation != 0 {
-		p.Send(rpc.Note{Kind: rpc.Ceased})
+	if p.rpcSession != 0 {
+		p.Send(rpc.Message{Kind: rpc.SteppedDown})
 	}
 	p.leave(now)
 }
@@ -103,40 +103,40 @@ func (p *Peer) End() {
 		if q := p.q; p.used && q.proxy == nil && q.cfg.AutoDelete && len(q.state.consumers.all) == 0 {
 			q.owner.Expired(q)
 		}
-		p.used, p.memory = false, nil
+		p.used, p.publishLog = false, nil
 	}, nil)
 }
 
 // Send sends an RPC message to the other node, at the end of the batch at the latest. Only the runner may call it.
-func (p *Peer) Send(n rpc.Note) {
+func (p *Peer) Send(n rpc.Message) {
 	p.one[0] = n
-	p.remote.Send(p.conversation, p.one[:])
-	p.one[0] = rpc.Note{}
+	p.remote.Send(p.rpcSession, p.one[:])
+	p.one[0] = rpc.Message{}
 	p.unflushed = true
 }
 
 // reportShort reports the consumers that got fewer messages than they requested, so that other queues can use their
-// prefetch places. It is called after the batch's deliveries.
+// prefetch slots. It is called after the batch's deliveries.
 func (p *Peer) reportShort() {
 	for i, c := range p.asked {
-		if f := c.far; p.open && f.next > 0 && !f.paused && !c.gone {
-			p.Send(rpc.Note{Kind: rpc.Paused, Flags: rpc.Short, Consumer: f.number})
+		if f := c.remote; p.open && f.next > 0 && !f.paused && !c.gone {
+			p.Send(rpc.Message{Kind: rpc.Paused, Flags: rpc.Short, Consumer: f.number})
 		}
 		p.asked[i] = nil
 	}
 	p.asked = p.asked[:0]
 }
 
-// flush sends the notes of this batch, and the active consumer if it has changed.
+// flush sends the RPC messages of this batch, and the active consumer if it has changed.
 func (p *Peer) flush() {
 	if q := p.q; p.open && q.cfg.SingleActive {
 		now := uint32(0)
 		if c := q.state.consumers.active; c != nil && c.Session == p {
-			now = c.far.number
+			now = c.remote.number
 		}
 		if now != p.active {
 			p.active = now
-			p.Send(rpc.Note{Kind: rpc.Active, Consumer: now})
+			p.Send(rpc.Message{Kind: rpc.Active, Consumer: now})
 		}
 	}
 	if p.unflushed {
@@ -145,20 +145,20 @@ func (p *Peer) flush() {
 	}
 }
 
-// admit opens the conversation: the queue is served here.
-func (p *Peer) admit(now int64) {
+// accept opens the RPC session: the queue is led here.
+func (p *Peer) accept(now int64) {
 	p.open = true
-	s, m := &p.q.state, p.memory
+	s, m := &p.q.state, p.publishLog
 	first := m == nil || m.producerID != p.producerID || m.term != s.term
 	if first {
-		p.memory = &memory{peer: p, producerID: p.producerID, term: s.term, number: rand.Uint64() | 2}
+		p.publishLog = &publishLog{peer: p, producerID: p.producerID, term: s.term, number: rand.Uint64() | 2}
 	}
 	s.peers = append(s.peers, p)
 	s.order.awaitKeys(now, p, first)
-	p.Send(rpc.Note{Kind: rpc.Opened, Number: p.memory.number})
+	p.Send(rpc.Message{Kind: rpc.Opened, Number: p.publishLog.number})
 }
 
-// leave ends the conversation.
+// leave ends the RPC session.
 func (p *Peer) leave(now int64) {
 	q := p.q
 	q.state.peers.remove(p)
@@ -177,40 +177,40 @@ func (p *Peer) leave(now int64) {
 	if c := q.clustered(); c != nil {
 		c.PeerLeft(now, p)
 	}
-	p.conversation, p.open, p.consumers, p.active = 0, false, nil, 0
+	p.rpcSession, p.open, p.consumers, p.active = 0, false, nil, 0
 	p.flush()
 }
 
-// stepDown ends the conversation because the queue is not served here any more. The messages are gone already.
+// stepDown ends the RPC session because the queue is not led here any more. The messages are gone already.
 func (p *Peer) stepDown(now int64) {
 	if !p.open {
 		return
 	}
-	p.Send(rpc.Note{Kind: rpc.Ceased})
+	p.Send(rpc.Message{Kind: rpc.SteppedDown})
 	p.leave(now)
 }
 
-// receive applies notes from the other node.
-func (p *Peer) receive(now int64, conversation uint64, notes []rpc.Note) {
+// receive applies RPC messages from the other node.
+func (p *Peer) receive(now int64, rpcSession uint64, messages []rpc.Message) {
 	q := p.q
-	for i := range notes {
-		n := &notes[i]
+	for i := range messages {
+		n := &messages[i]
 		if n.Kind == rpc.Open {
 			p.leave(now)
-			p.conversation = conversation
+			p.rpcSession = rpcSession
 			p.producerID = n.Number
 			if q.proxy != nil {
 				q.proxy.peers = append(q.proxy.peers, p)
 			} else {
-				p.admit(now)
+				p.accept(now)
 			}
 			continue
 		}
-		if conversation != p.conversation || n.Kind != rpc.Close && (!p.open || q.state.halted) {
-			continue // the other node repeats it to the next serving node
+		if rpcSession != p.rpcSession || n.Kind != rpc.Close && (!p.open || q.state.halted) {
+			continue // the other node repeats it to the next leader
 		}
 		if n.Kind.Waits() {
-			if later := q.state.incoming.look(); later != nil {
+			if later := q.state.uncommitted.barrier(); later != nil {
 				p.answerLater(later, *n)
 				continue
 			}
@@ -221,12 +221,12 @@ func (p *Peer) receive(now int64, conversation uint64, notes []rpc.Note) {
 			}
 			continue
 		}
-		p.obey(now, n)
+		p.handle(now, n)
 	}
 }
 
 // answerLater answers a call once the earlier publishes are committed.
-func (p *Peer) answerLater(later <-chan struct{}, n rpc.Note) {
+func (p *Peer) answerLater(later <-chan struct{}, n rpc.Message) {
 	n.Message, n.More = nil, nil // they are borrowed; only calls of streams have a More, and those never wait
 	p.after(later, func(now int64) {
 		p.q.state.settled(now, p.q, &p.q.work.out)
@@ -234,28 +234,28 @@ func (p *Peer) answerLater(later <-chan struct{}, n rpc.Note) {
 	})
 }
 
-// after calls f on the runner once later is closed, unless the current conversation has ended by then.
+// after calls f on the runner once later is closed, unless the current RPC session has ended by then.
 func (p *Peer) after(later <-chan struct{}, f func(now int64)) {
-	conversation := p.conversation
-	go func() { // ends when later is closed, at the latest when the queue is no longer served here
+	rpcSession := p.rpcSession
+	go func() { // ends when later is closed, at the latest when the queue is no longer led here
 		<-later
-		p.inConversation(conversation, f)
+		p.inRPCSession(rpcSession, f)
 	}()
 }
 
-// inConversation posts f to the runner, and sends its notes. It skips f if the conversation has ended: the other node
+// inRPCSession posts f to the runner, and sends its RPC messages. It skips f if the RPC session has ended: the other node
 // then repeats its call. Any goroutine may call it.
-func (p *Peer) inConversation(conversation uint64, f func(now int64)) {
+func (p *Peer) inRPCSession(rpcSession uint64, f func(now int64)) {
 	p.q.post(inTurn, func(now int64) {
-		if p.open && p.conversation == conversation {
+		if p.open && p.rpcSession == rpcSession {
 			f(now)
 			p.flush()
 		}
 	}, nil)
 }
 
-// obey applies a note that needs no answer.
-func (p *Peer) obey(now int64, n *rpc.Note) {
+// handle applies an RPC message that needs no answer.
+func (p *Peer) handle(now int64, n *rpc.Message) {
 	s, out := &p.q.state, &p.q.work.out
 	c := p.consumers[n.Consumer]
 	switch n.Kind {
@@ -264,7 +264,7 @@ func (p *Peer) obey(now int64, n *rpc.Note) {
 	case rpc.Put:
 		p.put(now, n)
 	case rpc.Known:
-		p.memory.forget(n.Number)
+		p.publishLog.forget(n.Number)
 		if engine := p.q.clustered(); engine != nil {
 			engine.FromPeer(p, n)
 		}
@@ -294,20 +294,20 @@ func (p *Peer) obey(now int64, n *rpc.Note) {
 		p.release(keyID(n.Number))
 	case rpc.Credit:
 		if c != nil {
-			c.far.allowed = n.Amount
-			s.feed(c)
+			c.remote.allowed = n.Amount
+			s.retryStarved(c)
 		}
 	case rpc.Next:
 		if c != nil {
-			c.far.paused, c.far.next = false, n.Amount
+			c.remote.paused, c.remote.next = false, n.Amount
 			p.asked = append(p.asked, c)
-			s.feed(c)
+			s.retryStarved(c)
 		}
 	}
 }
 
 // verdictOf returns the verdict of an rpc.Ack, Reject, Fail or Return.
-func verdictOf(n *rpc.Note) Verdict {
+func verdictOf(n *rpc.Message) Verdict {
 	switch {
 	case n.Kind == rpc.Ack:
 		return acked
@@ -330,67 +330,69 @@ func (p *Peer) release(key keyID) bool {
 	if p.holds[key] == 0 {
 		delete(p.holds, key)
 	}
-	p.q.state.order.letGo(key, false)
+	p.q.state.order.releaseKey(key, false)
 	return true
 }
 
 // put handles a publish, unless it is a duplicate.
-func (p *Peer) put(now int64, n *rpc.Note) {
-	q, m := p.q, p.memory
-	if i := n.Number - m.first - 1; n.Number <= m.first || i < uint64(len(m.fates)) {
-		if n.Number > m.first && m.fates[i] != waits {
-			p.sendOutcome(n.Number, n.Number, m.fates[i])
+func (p *Peer) put(now int64, n *rpc.Message) {
+	q, m := p.q, p.publishLog
+	if i := n.Number - m.first - 1; n.Number <= m.first || i < uint64(len(m.outcomes)) {
+		if n.Number > m.first && m.outcomes[i] != outcomePending {
+			p.sendOutcome(n.Number, n.Number, m.outcomes[i])
 		}
 		return
 	}
-	if len(m.fates) == 0 {
+	if len(m.outcomes) == 0 {
 		m.first = n.Number - 1 // earlier ones are answered, possibly by other nodes
 	}
-	for m.first+uint64(len(m.fates)) < n.Number-1 {
-		m.fates = append(m.fates, kept) // so are those in the gap
+	for m.first+uint64(len(m.outcomes)) < n.Number-1 {
+		m.outcomes = append(m.outcomes, outcomeAccepted) // so are those in the gap
 	}
-	m.fates = append(m.fates, waits)
+	m.outcomes = append(m.outcomes, outcomePending)
 	ev := Event{msg: n.Message, from: m, seq: n.Number, again: n.Has(rpc.Again)}
 	switch {
 	case n.Has(rpc.Letter | rpc.Stays):
-		ev.role = retained
+		ev.role = roleAtLeastOnce
 	case n.Has(rpc.Letter):
-		ev.role = lettered
+		ev.role = roleLetter
 	case n.Has(rpc.Unkept):
-		ev.role = unkept
+		ev.role = roleAtMostOnce
 	case n.Has(rpc.Stays):
-		ev.role = carried
+		ev.role = roleMoved
 	case n.Has(rpc.Command):
-		ev.role = command
+		ev.role = roleCommand
 	}
 	q.engine.Publish(now, (*Publication)(&ev), &q.work.out)
 }
 
-// forget drops the fates of publishes up to number.
-func (m *memory) forget(number uint64) {
+// forget drops the outcomes of publishes up to number.
+func (m *publishLog) forget(number uint64) {
 	if number <= m.first {
 		return
 	}
-	k := int(min(number-m.first, uint64(len(m.fates))))
-	m.fates = m.fates[:copy(m.fates, m.fates[k:])]
+	k := int(min(number-m.first, uint64(len(m.outcomes))))
+	m.outcomes = m.outcomes[:copy(m.outcomes, m.outcomes[k:])]
 	m.first += uint64(k)
 }
 
 // Confirmed implements Publisher.
-func (m *memory) Confirmed(seqs []uint64, ok bool) {
+func (m *publishLog) Confirmed(seqs []uint64, ok bool) {
 	if ok {
-		m.answer(seqs, kept)
+		m.answer(seqs, outcomeAccepted)
 	} else {
-		m.answer(seqs, lost)
+		m.answer(seqs, outcomeRefused)
 	}
 }
 
-// Refused implements Appellant.
-func (m *memory) Refused(seq uint64, why Refusal) { m.answer([]uint64{seq}, lost+fate(why)) }
+// Refused implements RefusalHandler.
+func (m *publishLog) Refused(seq uint64, why Refusal) {
+	m.answer([]uint64{seq}, outcomeRefused+outcome(why))
+}
 
-func (m *memory) answer(seqs []uint64, f fate) {
+func (m *publishLog) answer(seqs []uint64, f outcome) {
 	g := m.peer
-	if g.memory != m {
+	if g.publishLog != m {
 		return
 	}
 	for i := 0; i < len(seqs); {
@@ -401,32 +403,32 @@ func (m *memory) answer(seqs []uint64, f fate) {
 		}
 		for k := from; k <= to; k++ {
 			if k > m.first {
-				m.fates[k-m.first-1] = f
+				m.outcomes[k-m.first-1] = f
 			}
 		}
 		g.sendOutcome(from, to, f)
 	}
 }
 
-// Origin implements Mover. It returns nil, because the original is on the other node.
-func (*memory) Origin() *store.Origin { return nil }
+// Origin implements OriginPublisher. It returns nil, because the original is on the other node.
+func (*publishLog) Origin() *store.Origin { return nil }
 
-func (p *Peer) sendOutcome(from, to uint64, f fate) {
+func (p *Peer) sendOutcome(from, to uint64, f outcome) {
 	if p.open {
-		n := rpc.NewOutcome(from, to, rpc.Accepted.If(f == kept))
-		n.Consumer = uint32(max(f, lost) - lost)
+		n := rpc.NewOutcome(from, to, rpc.Accepted.If(f == outcomeAccepted))
+		n.Consumer = uint32(max(f, outcomeRefused) - outcomeRefused)
 		p.Send(n)
 	}
 }
 
-func (p *Peer) consume(n *rpc.Note) {
+func (p *Peer) consume(n *rpc.Message) {
 	more := n.More
 	if more == nil {
 		more = new(rpc.More)
 	}
 	c := &Consumer{
 		Session: p, Tag: more.Tag, NoAck: n.Has(rpc.NoAck), Exclusive: n.Has(rpc.Exclusive), Prefetch: int(n.Amount),
-		Priority: more.Priority, queue: p.q, far: &far{number: n.Consumer, allowed: more.Credit}, unacked: more.Held,
+		Priority: more.Priority, queue: p.q, remote: &remoteConsumer{number: n.Consumer, allowed: more.Credit}, unacked: more.Held,
 	}
 	c.blocked = c.Prefetch > 0 && c.unacked >= c.Prefetch
 	sel, err := p.q.cfg.parseSelector(amqp.Table{{Name: selectorArgument, Value: string(more.Selector)}})
@@ -444,7 +446,7 @@ func (p *Peer) consume(n *rpc.Note) {
 	case n.Number != 0:
 		p.reply(n.Number, 0, err)
 	case err != nil:
-		p.Send(rpc.Note{Kind: rpc.Ended, Consumer: n.Consumer})
+		p.Send(rpc.Message{Kind: rpc.Ended, Consumer: n.Consumer})
 	}
 }
 
@@ -456,11 +458,11 @@ func (p *Peer) bounced(now int64, h Handle) {
 		return
 	}
 	s.restore(now, d.item)
-	s.order.letGo(d.key, true)
+	s.order.releaseKey(d.key, true)
 	if c := d.consumer; c != nil {
-		if f := c.far; !f.paused {
-			f.careful, f.paused, f.next = true, true, 0
-			p.Send(rpc.Note{Kind: rpc.Paused, Consumer: f.number})
+		if f := c.remote; !f.paused {
+			f.onRequest, f.paused, f.next = true, true, 0
+			p.Send(rpc.Message{Kind: rpc.Paused, Consumer: f.number})
 		}
 		c.unacked--
 		s.unblock(c)
@@ -469,20 +471,20 @@ func (p *Peer) bounced(now int64, h Handle) {
 }
 
 // answer carries out a call and answers it.
-func (p *Peer) answer(now int64, n *rpc.Note) {
+func (p *Peer) answer(now int64, n *rpc.Message) {
 	q, s := p.q, &p.q.state
 	switch n.Kind {
 	case rpc.Sync:
-		p.Send(rpc.Note{Kind: rpc.Answer, Number: n.Number, Flags: rpc.Unused.If(len(s.consumers.all) == 0)})
+		p.Send(rpc.Message{Kind: rpc.Answer, Number: n.Number, Flags: rpc.Unused.If(len(s.consumers.all) == 0)})
 	case rpc.Get:
 		p.get(now, n.Number, n.Has(rpc.NoAck))
 	case rpc.Purge:
-		conversation, call, amount := p.conversation, n.Number, 0
+		rpcSession, call, amount := p.rpcSession, n.Number, 0
 		amount = q.engine.Purge(func(err error) {
-			if err == ErrCeased {
-				return // the other node repeats the call to the new serving node
+			if err == ErrNotLeader {
+				return // the other node repeats the call to the new leader
 			}
-			p.inConversation(conversation, func(int64) { p.reply(call, amount, err) })
+			p.inRPCSession(rpcSession, func(int64) { p.reply(call, amount, err) })
 		})
 	case rpc.Delete:
 		ready, err := q.destroy(n.Has(rpc.IfUnused), n.Has(rpc.IfEmpty))
@@ -494,18 +496,18 @@ func (p *Peer) answer(now int64, n *rpc.Note) {
 		if c := q.clustered(); c != nil {
 			c.FromPeer(p, n)
 		}
-	case rpc.Look, rpc.Touch:
+	case rpc.GetStats, rpc.Touch:
 		if n.Kind == rpc.Touch {
 			s.lastUsed = now
 		}
 		data, _ := json.Marshal(q.stats()) // cannot fail: only numbers and strings
-		p.Send(rpc.Note{Kind: rpc.Answer, Number: n.Number, More: &rpc.More{Stats: data}})
+		p.Send(rpc.Message{Kind: rpc.Answer, Number: n.Number, More: &rpc.More{Stats: data}})
 	}
 }
 
 // reply answers a call with a number, or an error.
 func (p *Peer) reply(call uint64, amount int, err error) {
-	n := rpc.Note{Kind: rpc.Answer, Number: call, Amount: uint64(amount)}
+	n := rpc.Message{Kind: rpc.Answer, Number: call, Amount: uint64(amount)}
 	if e, ok := err.(*amqp.Error); ok {
 		n.More = &rpc.More{Code: e.Code, Text: e.Text}
 	}
@@ -524,7 +526,7 @@ func (p *Peer) get(now int64, call uint64, noAck bool) {
 	case later != nil:
 		p.after(later, func(now int64) { p.get(now, call, noAck) })
 	case !got:
-		p.Send(rpc.Note{Kind: rpc.Answer, Number: call})
+		p.Send(rpc.Message{Kind: rpc.Answer, Number: call})
 	}
 }
 
@@ -540,21 +542,21 @@ func charge(m *amqp.Message) uint64 { return uint64(m.Footprint() + DeliveryOver
 func (p *Peer) Deliver(c *Consumer, batch []Delivery) {
 	w := p.q.work
 	for len(batch) > 0 {
-		some := batch[:min(len(batch), notesMax)]
+		some := batch[:min(len(batch), outgoingMax)]
 		batch = batch[len(some):]
 		for i := range some {
 			d := &some[i]
-			n := rpc.Note{Kind: rpc.Deliver, Consumer: c.far.number, Message: d.Message}
+			n := rpc.Message{Kind: rpc.Deliver, Consumer: c.remote.number, Message: d.Message}
 			if !c.NoAck {
 				n.Number = d.Handle.number()
 			}
 			n.Flags = rpc.Redelivered.If(d.Redelivered)
-			c.far.moved += charge(d.Message)
-			w.notes = append(w.notes, n)
+			c.remote.moved += charge(d.Message)
+			w.outgoing = append(w.outgoing, n)
 		}
-		p.remote.Send(p.conversation, w.notes)
-		clear(w.notes)
-		w.notes = w.notes[:0]
+		p.remote.Send(p.rpcSession, w.outgoing)
+		clear(w.outgoing)
+		w.outgoing = w.outgoing[:0]
 	}
 	p.unflushed = true
 }
@@ -569,12 +571,12 @@ func (p *Peer) Got(d Delivery, noAck bool, ready int) {
 }
 
 // Room implements Session.
-func (p *Peer) Room(c *Consumer) int { return int(int64(c.far.allowed - c.far.moved)) }
+func (p *Peer) Room(c *Consumer) int { return int(int64(c.remote.allowed - c.remote.moved)) }
 
 // Acquire implements Session.
 func (p *Peer) Acquire(c *Consumer) bool {
-	f := c.far
-	if f.careful {
+	f := c.remote
+	if f.onRequest {
 		if f.next == 0 {
 			return false
 		}

@@ -20,8 +20,8 @@ type progressLog struct {
 
 // progress is the state that a progressLog stores. The queue's runner calls its methods.
 type progress interface {
-	// draft appends the changes since the last call to b, or with snapshot the whole state.
-	draft(b []byte, now int64, snapshot bool) []byte
+	// encode appends the changes since the last call to b, or with snapshot the whole state.
+	encode(b []byte, now int64, snapshot bool) []byte
 	// replay applies the result of draft.
 	replay(r *amqp.Cursor, snapshot bool)
 	// number returns the number for the next record.
@@ -52,12 +52,12 @@ func (p *progressLog) changed(now int64) {
 // invalidate plans a snapshot, after a change that no delta describes.
 func (p *progressLog) invalidate() {
 	p.RequestSnapshot()
-	p.s.shelf.changed = true
+	p.s.logState.changed = true
 }
 
-// hurry makes the next record due at the end of the batch. done, if not nil, is called by the runner when that record
-// is durable or has failed.
-func (p *progressLog) hurry(done func(error)) {
+// flushSoon makes the next record due at the end of the batch. done, if not nil, is called by the runner when that
+// record is durable or has failed.
+func (p *progressLog) flushSoon(done func(error)) {
 	p.dueAt = dueNow
 	if done != nil {
 		p.Await(done)
@@ -70,10 +70,10 @@ func (p *progressLog) flush(now int64, all bool) {
 	if p == nil {
 		return
 	}
-	sh := p.s.shelf
-	sh.flushSettled()
-	if sh.changed {
-		sh.changed = false
+	ls := p.s.logState
+	ls.flushSettled()
+	if ls.changed {
+		ls.changed = false
 		p.changed(now)
 	}
 	if p.dueAt == 0 || !all && !clock.Elapsed(now, p.dueAt, progressRetry) {
@@ -88,25 +88,25 @@ func (p *progressLog) flush(now int64, all bool) {
 }
 
 // submitProgress submits all changes at once, because the node is about to stop leading the queue. sh may be nil.
-func (sh *shelf) submitProgress(now int64) {
-	if sh != nil && sh.progress != nil {
-		sh.progress.flush(now, true)
-		sh.log.Submit()
+func (ls *logState) submitProgress(now int64) {
+	if ls != nil && ls.progress != nil {
+		ls.progress.flush(now, true)
+		ls.log.Submit()
 	}
 }
 
-// StoreProgress stores the progress of a subscription or of a queue with an archive now, if it has changed. It calls
+// StoreProgress stores the progress of a subscription or of a queue with retained messages now, if it has changed. It calls
 // done when that has succeeded or failed, which may be never for a paused queue. Neither may block.
 func (q *Queue) StoreProgress(done func()) {
 	q.post(inTurn, func(int64) {
-		sh := q.state.shelf
-		if sh == nil || sh.progress == nil || q.state.halted {
+		ls := q.state.logState
+		if ls == nil || ls.progress == nil || q.state.halted {
 			done()
 			return
 		}
-		sh.flushSettled()
-		if p := sh.progress; sh.changed || p.dueAt != 0 || p.Uncommitted() > 0 {
-			p.hurry(func(error) { done() })
+		ls.flushSettled()
+		if p := ls.progress; ls.changed || p.dueAt != 0 || p.Uncommitted() > 0 {
+			p.flushSoon(func(error) { done() })
 		} else {
 			done()
 		}
@@ -143,7 +143,7 @@ func (p *progressLog) Changes(now int64, snapshot bool) []byte {
 	if snapshot {
 		kind = progressSnapshot
 	}
-	return p.subject.draft([]byte{kind}, now, snapshot)
+	return p.subject.encode([]byte{kind}, now, snapshot)
 }
 
 func (p *progressLog) Replay(_ int64, body []byte) {
@@ -160,13 +160,13 @@ func (p *progressLog) Write(body []byte) uint64 {
 		Seq: seq, Kind: store.KindProgress, NoLinger: true, MayWait: p.dueAt != dueNow,
 		Body: append(buf.Bytes()[:0], body...), Memory: buf,
 	})
-	p.s.shelf.appended = true
+	p.s.logState.appended = true
 	return seq
 }
 
 func (p *progressLog) Settle(seq uint64) {
 	p.subject.retire(seq)
-	p.s.shelf.appended = true
+	p.s.logState.appended = true
 }
 
 func (*progressLog) Lost(uint64) {}

@@ -6,40 +6,41 @@ import (
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
-// far is the additional state of a Consumer whose client and queue are on different nodes. Both nodes have one.
-type far struct {
+// remoteConsumer is the additional state of a Consumer whose client and queue are on different nodes. Both nodes have
+// one.
+type remoteConsumer struct {
 	number uint32 // identifies the consumer between the nodes
 
-	// Credit: bytes of deliveries allowed and transferred since the consumer's rpc.Consume in this conversation.
+	// Credit: bytes of deliveries allowed and transferred since the consumer's rpc.Consume in this RPC session.
 	allowed, moved uint64
 
 	// At first the clients' node checks the session's shared prefetch only when a delivery arrives. If there is no free
-	// place, that delivery and all later ones are bounced until the serving node has paused. From then on the consumer
+	// place, that delivery and all later ones are bounced until the leader has paused. From then on the consumer
 	// is careful: the clients' node reserves places first, and requests that many deliveries. This gives a queue on
 	// another node the same share of the places as local queues.
-	careful bool
-	refused bool   // on the clients' node: arriving deliveries are bounced
-	paused  bool   // no deliveries are sent until rpc.Next
-	places  int    // on the clients' node: places reserved for expected deliveries
-	short   bool   // on the clients' node: the queue had fewer messages than requested
-	next    uint64 // requested deliveries that are still outstanding
+	onRequest bool
+	refused   bool   // on the clients' node: arriving deliveries are bounced
+	paused    bool   // no deliveries are sent until rpc.Next
+	slots     int    // on the clients' node: places reserved for expected deliveries
+	short     bool   // on the clients' node: the queue had fewer messages than requested
+	next      uint64 // requested deliveries that are still outstanding
 }
 
-// enlist makes c one of the queue's consumers on this node.
-func (px *Proxy) enlist(c *Consumer) {
+// addConsumer makes c one of the queue's consumers on this node.
+func (px *Proxy) addConsumer(c *Consumer) {
 	s := &px.q.state
 	px.name(c)
-	s.enlist(c)
+	s.addConsumer(c)
 	px.register(c)
 	px.activate(px.active)
 }
 
-// register makes c findable by the number in the other node's notes.
+// register makes c findable by the number in the other node's RPC messages.
 func (px *Proxy) register(c *Consumer) {
 	if px.consumers == nil {
 		px.consumers = map[uint32]*Consumer{}
 	}
-	px.consumers[c.far.number] = c
+	px.consumers[c.remote.number] = c
 }
 
 // activate records the single active consumer that the other node has chosen; 0 if it is not on this node.
@@ -50,22 +51,22 @@ func (px *Proxy) activate(number uint32) {
 
 // name gives c a number, if it has none.
 func (px *Proxy) name(c *Consumer) {
-	if c.far == nil {
+	if c.remote == nil {
 		px.named++
-		c.far = &far{number: px.named}
+		c.remote = &remoteConsumer{number: px.named}
 	}
 }
 
 // begin asks the other node to deliver to c. number identifies the call that waits for the answer; 0 if there is none.
 func (px *Proxy) begin(c *Consumer, number uint64) {
-	f := c.far
-	*f = far{number: f.number}
+	f := c.remote
+	*f = remoteConsumer{number: f.number}
 	if c.Session.Room(c) > 0 {
 		f.allowed = creditMax
 	} else {
 		px.starve(c)
 	}
-	px.Send(rpc.Note{
+	px.Send(rpc.Message{
 		Kind:     rpc.Consume,
 		Flags:    rpc.NoAck.If(c.NoAck) | rpc.Exclusive.If(c.Exclusive),
 		Consumer: f.number,
@@ -85,7 +86,7 @@ func (px *Proxy) starve(c *Consumer) {
 	}
 }
 
-// resume retries the consumers whose sessions had no room or no prefetch place.
+// resume retries the consumers whose sessions had no room or no prefetch slot.
 func (px *Proxy) resume() {
 	cs := &px.q.state.consumers
 	starved := cs.starved
@@ -93,44 +94,46 @@ func (px *Proxy) resume() {
 	for _, c := range starved {
 		c.starved = false
 	}
-	px.sharePlaces(starved)
+	px.shareSlots(starved)
 	for _, c := range starved {
-		px.invite(c)
+		px.replenish(c)
 	}
 }
 
-// sharePlaces reserves prefetch places round-robin for consumers that request their deliveries, so that no single one
+// shareSlots reserves prefetch slots round-robin for consumers that request their deliveries, so that no single one
 // gets them all.
-func (px *Proxy) sharePlaces(list []*Consumer) {
+func (px *Proxy) shareSlots(list []*Consumer) {
 	for more := len(list) > 1; more; {
 		more = false
 		for _, c := range list {
-			if px.open && px.has(c) && c.asks() && c.far.places < c.placesMax() && c.Session.Acquire(c) {
-				c.far.places++
+			if px.open && px.has(c) && c.mayRequest() && c.remote.slots < c.slotsMax() && c.Session.Acquire(c) {
+				c.remote.slots++
 				more = true
 			}
 		}
 	}
 }
 
-// asks reports whether c gets deliveries only on request, and may request more.
-func (c *Consumer) asks() bool { return c.far.refused || c.far.careful && !c.far.short }
+// mayRequest reports whether c gets deliveries only on request, and may request more.
+func (c *Consumer) mayRequest() bool {
+	return c.remote.refused || c.remote.onRequest && !c.remote.short
+}
 
-// placesMax returns how many deliveries may be requested at a time.
-func (c *Consumer) placesMax() int {
+// slotsMax returns how many deliveries may be requested at a time.
+func (c *Consumer) slotsMax() int {
 	if c.Prefetch > 0 {
 		return max(1, min(nextMax, c.Prefetch-c.unacked))
 	}
 	return nextMax
 }
 
-// invite requests more deliveries for c if it needs to, and renews its credit when more than half is used up.
-func (px *Proxy) invite(c *Consumer) {
-	f := c.far
+// replenish requests more deliveries for c if it needs to, and renews its credit when more than half is used up.
+func (px *Proxy) replenish(c *Consumer) {
+	f := c.remote
 	if !px.open || !px.has(c) {
 		return
 	}
-	if c.asks() {
+	if c.mayRequest() {
 		px.next(c)
 	}
 	if int64(f.allowed-f.moved) >= creditMax/2 {
@@ -141,56 +144,56 @@ func (px *Proxy) invite(c *Consumer) {
 		return
 	}
 	f.allowed = f.moved + creditMax
-	px.Send(rpc.Note{Kind: rpc.Credit, Consumer: f.number, Amount: f.allowed})
+	px.Send(rpc.Message{Kind: rpc.Credit, Consumer: f.number, Amount: f.allowed})
 }
 
-// next reserves prefetch places for a consumer that gets deliveries only on request. Once the earlier request is
+// next reserves prefetch slots for a consumer that gets deliveries only on request. Once the earlier request is
 // complete, it requests one delivery for each place.
 func (px *Proxy) next(c *Consumer) {
-	f, most := c.far, c.placesMax()
-	for f.places < most && c.Session.Acquire(c) {
-		f.places++
+	f, most := c.remote, c.slotsMax()
+	for f.slots < most && c.Session.Acquire(c) {
+		f.slots++
 	}
-	if f.places < most {
+	if f.slots < most {
 		px.starve(c)
 	}
-	if f.paused && f.places > 0 {
-		f.careful, f.refused, f.paused, f.short, f.next = true, false, false, false, uint64(f.places)
-		px.Send(rpc.Note{Kind: rpc.Next, Consumer: f.number, Amount: f.next})
+	if f.paused && f.slots > 0 {
+		f.onRequest, f.refused, f.paused, f.short, f.next = true, false, false, false, uint64(f.slots)
+		px.Send(rpc.Message{Kind: rpc.Next, Consumer: f.number, Amount: f.next})
 	}
 }
 
-// vacate releases the places reserved for deliveries that will not arrive.
-func (c *Consumer) vacate() {
-	if f := c.far; f != nil && f.places > 0 {
-		c.Session.Release(c, f.places)
-		f.places = 0
+// releaseSlots releases the places reserved for deliveries that will not arrive.
+func (c *Consumer) releaseSlots() {
+	if f := c.remote; f != nil && f.slots > 0 {
+		c.Session.Release(c, f.slots)
+		f.slots = 0
 	}
 }
 
 // deliver puts a delivery into its consumer's batch.
-func (px *Proxy) deliver(n *rpc.Note, out *Effects) {
+func (px *Proxy) deliver(n *rpc.Message, out *Effects) {
 	c := px.consumers[n.Consumer]
 	if c == nil {
 		if n.Number != 0 { // the consumer has left meanwhile
-			px.Send(rpc.Note{Kind: rpc.Fail, Number: n.Number})
+			px.Send(rpc.Message{Kind: rpc.Fail, Number: n.Number})
 		}
 		return
 	}
-	f := c.far
+	f := c.remote
 	f.moved += charge(n.Message)
 	d := Delivery{Message: n.Message, Queue: px.q, Redelivered: n.Has(rpc.Redelivered)}
 	if !c.NoAck {
 		switch {
 		case f.refused:
-		case f.places > 0:
-			f.places--
+		case f.slots > 0:
+			f.slots--
 		case !c.Session.Acquire(c):
 			f.refused = true
 			px.starve(c)
 		}
 		if f.refused {
-			px.Send(rpc.Note{Kind: rpc.Bounce, Number: n.Number})
+			px.Send(rpc.Message{Kind: rpc.Bounce, Number: n.Number})
 			return
 		}
 		d.Handle = px.q.state.unacked.add(&item{seq: n.Number}, c.member, c)
@@ -201,7 +204,7 @@ func (px *Proxy) deliver(n *rpc.Note, out *Effects) {
 		out.touched = append(out.touched, c)
 	}
 	c.batch = append(c.batch, d)
-	if f.careful && !c.NoAck {
+	if f.onRequest && !c.NoAck {
 		f.next--
 		if f.next == 0 {
 			f.paused, f.short = true, false
@@ -210,13 +213,13 @@ func (px *Proxy) deliver(n *rpc.Note, out *Effects) {
 	}
 }
 
-// passOn hands the collected deliveries to their sessions.
-func (px *Proxy) passOn(out *Effects) {
+// flushDeliveries hands the collected deliveries to their sessions.
+func (px *Proxy) flushDeliveries(out *Effects) {
 	for i := range out.touched {
 		c := out.touched[i]
 		out.touched[i] = nil
 		out.flushConsumer(c)
-		px.invite(c)
+		px.replenish(c)
 	}
 	out.touched = out.touched[:0]
 }
@@ -231,12 +234,12 @@ func (px *Proxy) settle(h Handle, v Verdict) {
 	c := d.consumer
 	switch {
 	case d.seq != 0:
-		px.Send(rpc.Note{Kind: verdictKinds[v], Flags: rpc.Released.If(v == released), Number: d.seq})
-	case px.open && c != nil && !c.gone: // the delivery is from an earlier conversation
-		px.Send(rpc.Note{Kind: rpc.Free, Consumer: c.far.number})
+		px.Send(rpc.Message{Kind: verdictKinds[v], Flags: rpc.Released.If(v == released), Number: d.seq})
+	case px.open && c != nil && !c.gone: // the delivery is from an earlier RPC session
+		px.Send(rpc.Message{Kind: rpc.Free, Consumer: c.remote.number})
 	}
 	if px.open && d.seq == 0 && d.key != 0 {
-		px.Send(rpc.Note{Kind: rpc.Release, Number: uint64(d.key)})
+		px.Send(rpc.Message{Kind: rpc.Release, Number: uint64(d.key)})
 	}
 	if c != nil {
 		c.unacked--
@@ -255,15 +258,15 @@ func (px *Proxy) drop(now int64, c *Consumer, out *Effects) {
 }
 
 func (px *Proxy) remove(now int64, c *Consumer) {
-	c.vacate()
-	delete(px.consumers, c.far.number)
+	c.releaseSlots()
+	delete(px.consumers, c.remote.number)
 	px.q.state.cancel(now, c)
 	px.activate(px.active)
 }
 
 // call begins a call.
 func (px *Proxy) call(now int64, c *call) {
-	w := c.question
+	w := c.request
 	if w.withdraws() && !px.withdraw(now, w) {
 		px.withdrawn(now, c, nil)
 		return
@@ -279,17 +282,17 @@ func (px *Proxy) call(now int64, c *call) {
 		px.name(w.consumer)
 	}
 	if px.open {
-		px.ask(w)
+		px.sendRequest(w)
 	}
 }
 
-// ask sends a question to the other node.
-func (px *Proxy) ask(w *question) {
+// sendRequest sends a request to the other node.
+func (px *Proxy) sendRequest(w *request) {
 	if w.kind == rpc.Consume {
 		px.begin(w.consumer, w.number)
 		return
 	}
-	n := rpc.Note{Kind: w.kind, Flags: w.flags, Number: w.number}
+	n := rpc.Message{Kind: w.kind, Flags: w.flags, Number: w.number}
 	if w.withdraws() {
 		n.Kind = rpc.Sync
 	}
@@ -300,14 +303,14 @@ func (px *Proxy) ask(w *question) {
 }
 
 // answered ends a call.
-func (px *Proxy) answered(now int64, n *rpc.Note) {
+func (px *Proxy) answered(now int64, n *rpc.Message) {
 	s := &px.q.state
-	i := slices.IndexFunc(px.calls, func(c *call) bool { return c.question.number == n.Number })
+	i := slices.IndexFunc(px.calls, func(c *call) bool { return c.request.number == n.Number })
 	if i < 0 {
 		return
 	}
 	c := px.calls[i]
-	w := c.question
+	w := c.request
 	px.calls = slices.Delete(px.calls, i, i+1)
 	if w.withdraws() {
 		px.withdrawn(now, c, n)
@@ -316,9 +319,9 @@ func (px *Proxy) answered(now int64, n *rpc.Note) {
 	w.amount, w.err = int(n.Amount), n.Err()
 	switch {
 	case w.kind == rpc.Consume && w.err == nil:
-		px.enlist(w.consumer)
+		px.addConsumer(w.consumer)
 		w.started()
-		px.invite(w.consumer) // its session may have resumed the queue while the answer was on its way
+		px.replenish(w.consumer) // its session may have resumed the queue while the answer was on its way
 	case w.kind == rpc.Get && n.Kind == rpc.Got:
 		d := Delivery{Message: n.Message, Queue: px.q, Redelivered: n.Has(rpc.Redelivered)}
 		delivery, ready := n.Got()
@@ -342,21 +345,21 @@ func (px *Proxy) answered(now int64, n *rpc.Note) {
 	c.end(callAnswered)
 }
 
-// withdraws reports whether w cancels consumers or returns deliveries. These end with the conversation anyway, so such
-// a call never waits for a conversation.
-func (w *question) withdraws() bool {
+// withdraws reports whether w cancels consumers or returns deliveries. These end with the RPC session anyway, so such
+// a call never waits for an RPC session.
+func (w *request) withdraws() bool {
 	return w != nil && (w.kind == rpc.Cancel || w.kind == rpc.Close || w.kind == rpc.Return)
 }
 
 // withdraw sends the cancellations and settlements of w to the other node, and reports whether the call has to wait for
 // that node's answer.
-func (px *Proxy) withdraw(now int64, w *question) (notified bool) {
+func (px *Proxy) withdraw(now int64, w *request) (notified bool) {
 	s := &px.q.state
 	if w.kind == rpc.Cancel {
 		// The consumer stays until the other node has answered, so that deliveries in flight reach the client.
 		notified = px.open && px.has(w.consumer)
 		if notified {
-			px.Send(rpc.Note{Kind: rpc.Cancel, Consumer: w.consumer.far.number})
+			px.Send(rpc.Message{Kind: rpc.Cancel, Consumer: w.consumer.remote.number})
 		}
 		return notified
 	}
@@ -368,7 +371,7 @@ func (px *Proxy) withdraw(now int64, w *question) (notified bool) {
 		w.last = true
 		for _, o := range slices.Clone(s.consumers.all) {
 			if o.member == m {
-				px.Send(rpc.Note{Kind: rpc.Cancel, Consumer: o.far.number})
+				px.Send(rpc.Message{Kind: rpc.Cancel, Consumer: o.remote.number})
 				px.remove(now, o)
 			}
 		}
@@ -387,8 +390,8 @@ func (px *Proxy) withdraw(now int64, w *question) (notified bool) {
 }
 
 // withdrawn ends a call that withdraws. n is the answer; nil if there is none.
-func (px *Proxy) withdrawn(now int64, c *call, n *rpc.Note) {
-	w := c.question
+func (px *Proxy) withdrawn(now int64, c *call, n *rpc.Message) {
+	w := c.request
 	if w.kind == rpc.Cancel && px.has(w.consumer) {
 		w.last = true
 		px.remove(now, w.consumer)
@@ -399,4 +402,4 @@ func (px *Proxy) withdrawn(now int64, c *call, n *rpc.Note) {
 }
 
 // has reports whether c is one of the queue's consumers on this node.
-func (px *Proxy) has(c *Consumer) bool { return c.far != nil && px.consumers[c.far.number] == c }
+func (px *Proxy) has(c *Consumer) bool { return c.remote != nil && px.consumers[c.remote.number] == c }

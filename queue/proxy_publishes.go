@@ -6,14 +6,14 @@ import (
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
-// A publish is a message that waits for the serving node's answer.
+// A publish is a message that waits for the leader's answer.
 type publish struct {
-	msg    *amqp.Message // with a reference; nil once it is answered
-	from   Publisher     // may be nil
-	seq    uint64        // from's number
-	memory uint64        // of the node that it was last sent to, see rpc.Opened; 0: not sent yet
-	again  bool          // another node may have it
-	role   role
+	msg          *amqp.Message // with a reference; nil once it is answered
+	from         Publisher     // may be nil
+	seq          uint64        // from's number
+	publishLogID uint64        // of the node that it was last sent to, see rpc.Opened; 0: not sent yet
+	again        bool          // another node may have it
+	role         role
 }
 
 // publishes holds the unanswered publishes, numbered without gaps.
@@ -58,11 +58,11 @@ func (p *publishes) trim() {
 
 // publish forwards a borrowed message, and keeps it until it is answered.
 func (px *Proxy) publish(ev *Event, out *Effects) {
-	if px.down && (!px.patient() || ev.role.isLetter()) || px.q.state.halted {
+	if px.down && (!px.waitsUnlimited() || ev.role.isLetter()) || px.q.state.halted {
 		out.refuse(ev)
 		return
 	}
-	// The event is a repeat if this node began to serve the queue, and ceased before it took the message: see waiting.
+	// The event is a repeat if this node began to lead the queue, and ceased before it took the message: see waiting.
 	k := px.sent.add(publish{msg: px.q.state.adopt(ev.msg), from: ev.from, seq: ev.seq, again: ev.again, role: ev.role})
 	if px.open {
 		px.put(k, px.sent.at(k))
@@ -70,27 +70,27 @@ func (px *Proxy) publish(ev *Event, out *Effects) {
 }
 
 func (px *Proxy) put(number uint64, p *publish) {
-	p.again = p.again || p.memory != 0 && p.memory != px.memory
-	p.memory = px.memory
-	n := rpc.Note{Kind: rpc.Put, Number: number, Message: p.msg, Flags: rpc.Again.If(p.again)}
+	p.again = p.again || p.publishLogID != 0 && p.publishLogID != px.publishLogID
+	p.publishLogID = px.publishLogID
+	n := rpc.Message{Kind: rpc.Put, Number: number, Message: p.msg, Flags: rpc.Again.If(p.again)}
 	switch p.role {
-	case lettered:
+	case roleLetter:
 		n.Flags |= rpc.Letter
-	case retained:
+	case roleAtLeastOnce:
 		n.Flags |= rpc.Letter | rpc.Stays
-	case unkept:
+	case roleAtMostOnce:
 		n.Flags |= rpc.Unkept
-	case carried:
+	case roleMoved:
 		n.Flags |= rpc.Stays
-	case command:
+	case roleCommand:
 		n.Flags |= rpc.Command
 	}
 	px.Send(n)
 }
 
 // applyOutcome answers the publishes that an rpc.Outcome covers.
-func (px *Proxy) applyOutcome(n *rpc.Note, out *Effects) {
-	px.flushNotes() // unsent notes may refer to the messages
+func (px *Proxy) applyOutcome(n *rpc.Message, out *Effects) {
+	px.flushOutgoing() // unsent RPC messages may refer to the messages
 	from, to := n.Outcome()
 	for k := max(from, px.sent.first+1); k <= min(to, px.sent.last()); k++ {
 		if p := px.sent.at(k); n.Consumer != 0 && p.msg != nil {
@@ -145,15 +145,15 @@ func (px *Proxy) TakeUnanswered(take func(number uint64, m *amqp.Message, r Repl
 // numbers must ascend. Resend takes over a reference to m. It is for the StepDown of an engine that is Clustered.
 func (px *Proxy) Resend(number uint64, m *amqp.Message, r Reply) {
 	px.sent.skipTo(number - 1)
-	px.sent.add(publish{msg: m, from: r.to, seq: r.seq, memory: servedHere, role: r.role})
+	px.sent.add(publish{msg: m, from: r.to, seq: r.seq, publishLogID: ledLocally, role: r.role})
 }
 
 // Adopt adds an unanswered publish for the next leader, unless it is from a peer, whose node repeats it itself. m is
 // borrowed. Adopt is for the StepDown of an engine that is not Clustered.
 func (px *Proxy) Adopt(m *amqp.Message, r Reply) {
-	if _, peer := r.to.(*memory); !peer {
+	if _, peer := r.to.(*publishLog); !peer {
 		m.Retain(1)
-		px.sent.add(publish{msg: m, from: r.to, seq: r.seq, memory: servedHere, role: r.role})
+		px.sent.add(publish{msg: m, from: r.to, seq: r.seq, publishLogID: ledLocally, role: r.role})
 	}
 }
 

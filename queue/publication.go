@@ -18,7 +18,7 @@ func (p *Publication) Repeated() bool { return p.again }
 // The peer repeats an unanswered publish to the next leader with the same two values. ok is false for a publish from
 // this node.
 func (p *Publication) Producer() (id, number uint64, ok bool) {
-	if m, fromPeer := p.from.(*memory); fromPeer {
+	if m, fromPeer := p.from.(*publishLog); fromPeer {
 		return m.producerID, p.seq, true
 	}
 	return 0, 0, false
@@ -47,7 +47,7 @@ func (r Reply) Follows(first Reply, n uint64) bool {
 func (r Reply) Answered() Reply { return Reply{nil, r.seq, r.role} }
 
 // IsCommand reports whether the publish is from PublishCommand.
-func (r Reply) IsCommand() bool { return r.role == command }
+func (r Reply) IsCommand() bool { return r.role == roleCommand }
 
 // IsLetter reports whether the publish is a dead letter that its source sends again after a refusal. Such a source
 // cannot be throttled.
@@ -68,7 +68,7 @@ func (out *Effects) Confirm(first Reply, n uint64, ok bool) {
 	}
 }
 
-// Refuse refuses one publish. An Appellant learns the reason at once, ahead of the batch's confirms.
+// Refuse refuses one publish. A RefusalHandler learns the reason at once, ahead of the batch's confirms.
 func (out *Effects) Refuse(r Reply, why Refusal) { out.refuseFor(&Event{from: r.to, seq: r.seq}, why) }
 
 // RefuseLetter answers a publish for which IsLetter is true, and whose message is dropped as Full or Unroutable. A

@@ -40,14 +40,14 @@ type Queue struct {
 	inboxMax int // bytes
 
 	// guarded by mu, which is held for a few instructions
-	mu       sync.Mutex
-	phase    phase
-	hopeless bool            // paused for too long: new requests fail at once, see giveUp
-	mirrors  bool            // Storage.Mode is set, so the queue may be paused
-	reported bool            // Owner.Active was called since the last Collect
-	slow     <-chan struct{} // publishers wait for it while the disk is behind; else nil
-	timer    *time.Timer
-	timerAt  int64 // Unix milliseconds when timer fires, 0 if it is not armed
+	mu          sync.Mutex
+	phase       phase
+	unavailable bool            // paused for too long: new requests fail at once, see failPending
+	mirrors     bool            // Storage.Mode is set, so the queue may be paused
+	reported    bool            // Owner.Active was called since the last Collect
+	slow        <-chan struct{} // publishers wait for it while the disk is behind; else nil
+	timer       *time.Timer
+	timerAt     int64 // Unix milliseconds when timer fires, 0 if it is not armed
 
 	// owned by the runner
 	proxy  *Proxy // takes the events while another node leads; else nil
@@ -77,19 +77,19 @@ const (
 // work is the memory that a queue needs only while it is running or paused.
 type work struct {
 	// owned by the runner
-	out    Effects
-	notes  []rpc.Note // to be sent to another node
-	newest uint64     // state.newest before the batch, see classic.beginBatch
+	out      Effects
+	outgoing []rpc.Message // to be sent to another node
+	newest   uint64        // state.newest before the batch, see classic.beginBatch
 
 	upcoming [dedup.PrefetchMax]*amqp.Message // scratch for prefetch
 
 	// guarded by the queue's mu
-	inbox   []Event
-	bytes   int               // memory of the messages in inbox
-	aside   []func(now int64) // functions that the runner calls before the next batch
-	drained chan struct{}     // made by a waiting publisher, closed when the runner takes the inbox
-	spare   []Event           // empty slice for the next inbox
-	seen    glance            // snapshot of the state before the current batch
+	inbox    []Event
+	bytes    int               // memory of the messages in inbox
+	urgent   []func(now int64) // functions that the runner calls before the next batch
+	drained  chan struct{}     // made by a waiting publisher, closed when the runner takes the inbox
+	spare    []Event           // empty slice for the next inbox
+	snapshot statsSnapshot     // snapshot of the state before the current batch
 }
 
 var works = sync.Pool{New: func() any { return new(work) }}
@@ -146,12 +146,12 @@ func (q *Queue) use(st Storage) {
 	q.mirrors = st.Mode != nil
 	q.mu.Unlock()
 	open := st.Open // so that the closure does not retain all of st
-	q.state.depot = &depot{cache: st.Cache, onDisk: st.OnDisk, mode: st.Mode, claim: st.Claim, sync: st.Sync}
-	q.state.depot.account = accountOf(q.owner)
-	if a := q.state.depot.account; a != nil {
-		q.state.depot.memory = a.memory
+	q.state.storage = &storage{cache: st.Cache, onDisk: st.OnDisk, mode: st.Mode, raiseWatermark: st.RaiseWatermark, sync: st.Sync}
+	q.state.storage.account = accountOf(q.owner)
+	if a := q.state.storage.account; a != nil {
+		q.state.storage.memory = a.memory
 	}
-	q.state.depot.open = func() Log {
+	q.state.storage.open = func() Log {
 		log := open()
 		accountOf(q.owner).addLog(log)
 		log.Handle(q.handler(), q.state.set.Flush)
@@ -193,7 +193,7 @@ func (q *Queue) submit(events []Event, f *Flusher) (wait <-chan struct{}) {
 	if q.phase == idle {
 		q.begin()
 		q.mu.Unlock()
-		if q.mayGoOn() {
+		if q.mayContinue() {
 			q.step(events, f)
 			q.run(f, runRounds)
 			return q.diskBehind(events)
@@ -212,33 +212,33 @@ func (q *Queue) submit(events []Event, f *Flusher) (wait <-chan struct{}) {
 			wait = q.work.full()
 		}
 	}
-	hopeless := q.hopeless
+	unavailable := q.unavailable
 	q.mu.Unlock()
 	if isPaused {
 		q.run(f, runRounds)
 	}
-	if hopeless {
-		q.post(atOnce, q.giveUp, nil)
+	if unavailable {
+		q.post(atOnce, q.failPending, nil)
 	}
 	return wait
 }
 
-// mayGoOn applies the current Storage.Mode, and reports whether the next batch may be processed now. The caller is the
-// runner.
-func (q *Queue) mayGoOn() bool {
+// mayContinue applies the current Storage.Mode, and reports whether the next batch may be processed now. The caller is
+// the runner.
+func (q *Queue) mayContinue() bool {
 	s := &q.state
-	if s.depot.mode == nil || s.closed() || s.halted || q.localConsumers() != nil {
+	if s.storage.mode == nil || s.closed() || s.halted || q.localConsumers() != nil {
 		return true
 	}
-	switch mode := s.depot.mode(); {
+	switch mode := s.storage.mode(); {
 	case mode == Paused:
 		return false
 	case (mode == Committed) != s.disk.committed:
 		s.disk.committed = mode == Committed
-		s.incoming.entered = s.seq
+		s.uncommitted.entered = s.seq
 	}
 	s.mirrored = s.disk.committed
-	s.learnGranted()
+	s.refreshWatermark()
 	return true
 }
 
@@ -312,7 +312,7 @@ func (q *Queue) begin() {
 	q.work = works.Get().(*work)
 	q.work.out.queue = q
 	q.state.begin()
-	q.glance(&q.work.seen)
+	q.takeSnapshot(&q.work.snapshot)
 }
 
 // end ends the caller's role as the runner. The inbox is empty, and q.mu is held.
@@ -320,7 +320,7 @@ func (q *Queue) end() {
 	if w := q.work; w.inbox != nil {
 		w.spare, w.inbox = w.inbox, nil
 	}
-	q.work.seen.forget()
+	q.work.snapshot.forget()
 	q.work.out.queue = nil
 	if q.state.end() && q.timerAt == 0 && q.timer != nil {
 		q.timer.Stop()
@@ -399,17 +399,17 @@ func (q *Queue) run(f *Flusher, rounds int) {
 	w := q.work
 	var used []Event
 	for round := 0; ; round++ {
-		goOn := q.mayGoOn()
+		proceed := q.mayContinue()
 		q.mu.Lock()
-		q.hopeless = q.hopeless && !goOn
+		q.unavailable = q.unavailable && !proceed
 		news := !q.reported
 		if used != nil {
 			w.spare = used[:0]
 		}
-		if aside := w.aside; aside != nil {
-			w.aside, used = nil, nil
+		if urgent := w.urgent; urgent != nil {
+			w.urgent, used = nil, nil
 			q.mu.Unlock()
-			q.runAside(aside, f)
+			q.runUrgent(urgent, f)
 			continue
 		}
 		if len(w.inbox) == 0 && w.out.empty() {
@@ -421,8 +421,8 @@ func (q *Queue) run(f *Flusher, rounds int) {
 			}
 			return
 		}
-		if !goOn {
-			q.park()
+		if !proceed {
+			q.pause()
 			q.mu.Unlock()
 			return
 		}
@@ -432,7 +432,7 @@ func (q *Queue) run(f *Flusher, rounds int) {
 			return
 		}
 		q.reported = true
-		q.glance(&w.seen)
+		q.takeSnapshot(&w.snapshot)
 		batch := w.inbox
 		w.inbox, w.spare = w.spare, nil
 		w.emptied()
@@ -446,13 +446,13 @@ func (q *Queue) run(f *Flusher, rounds int) {
 	}
 }
 
-// runAside calls the functions that were posted with atOnce. The caller is the runner, between two batches.
-func (q *Queue) runAside(aside []func(now int64), f *Flusher) {
+// runUrgent calls the functions that were posted with atOnce. The caller is the runner, between two batches.
+func (q *Queue) runUrgent(urgent []func(now int64), f *Flusher) {
 	f.end(Outbox.Release)
-	for _, do := range aside {
+	for _, do := range urgent {
 		do(clock.Millis())
 	}
-	if q.mayGoOn() {
+	if q.mayContinue() {
 		q.step(nil, f) // the changes may have effects
 	}
 }
@@ -539,7 +539,7 @@ func (q *Queue) tick() {
 	isPaused := q.phase == paused
 	q.mu.Unlock()
 	if isPaused {
-		q.post(atOnce, q.giveUp, nil)
+		q.post(atOnce, q.failPending, nil)
 		return
 	}
 	q.Submit([]Event{{kind: kindTick}})

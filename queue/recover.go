@@ -9,28 +9,28 @@ import (
 // recover puts all messages that the log had at the start into cold parts. It returns the number of messages whose
 // priority could not be read: they stay in the log, for the next start.
 func (s *state) recover() (unread int) {
-	now, sh := s.lastUsed, s.openShelf()
-	last := sh.log.Last()
+	now, ls := s.lastUsed, s.openLog()
+	last := ls.log.Last()
 	s.seq = max(s.seq, last)
-	sh.pending.safe = last
-	found := sh.log.Recovered()
+	ls.pending.safe = last
+	found := ls.log.Recovered()
 	if changelog.Listed(&found, store.KindDedup) {
 		s.openDedup().load(now, &found)
 	}
-	if s.archives() || changelog.Listed(&found, store.KindProgress) {
-		s.openArchive(now).load(now, &found)
+	if s.retainsAcked() || changelog.Listed(&found, store.KindProgress) {
+		s.openRetained(now).load(now, &found)
 	}
 	if d := s.dedup; d != nil {
-		s.restoreStrays(attachedStrays(&d.Index), last)
+		s.restoreUndelivered(attachedUndelivered(&d.Index), last)
 	}
-	if x := s.strays; x != nil {
+	if x := s.undelivered; x != nil {
 		found.Messages -= x.stats.Waiting
 		found.Bytes -= x.stats.Bytes
 	}
 	if found.Messages == 0 {
 		return 0
 	}
-	sh.seen = found.Delivered
+	ls.maybeDelivered = found.Delivered
 	unread = s.recoverCold(&found, last)
 	if s.set.Dedup.Queued {
 		s.loadQueued(now)
@@ -46,7 +46,7 @@ func (s *state) recover() (unread int) {
 
 // recoverCold creates the cold parts for the messages that found counts. last is the highest number in the log.
 func (s *state) recoverCold(found *store.Found, last uint64) (unread int) {
-	sh := s.shelf
+	ls := s.logState
 	unread = found.Messages
 	add := func(level uint8, n int, bytes int64) {
 		unread -= n
@@ -56,19 +56,19 @@ func (s *state) recoverCold(found *store.Found, last uint64) (unread int) {
 		c.bytes += bytes
 		c.persistent = share{c.n, c.bytes}
 	}
-	if sh.levels == nil {
+	if ls.levels == nil {
 		add(0, found.Messages, found.Bytes)
 	} else {
-		sh.log.Priorities(func(seq uint64, priority uint8, bytes int64) {
+		ls.log.Priorities(func(seq uint64, priority uint8, bytes int64) {
 			level, isMessage := s.ready.level(priority), s.dedup == nil || !s.dedup.Changelog.Has(seq)
-			if isMessage && !sh.hides(seq) && sh.levels.put(seq, level) {
+			if isMessage && !ls.isMasked(seq) && ls.levels.put(seq, level) {
 				add(level, 1, bytes)
 			}
 		})
 	}
 	for l := range s.ready.levels {
 		if s.ready.levels[l].cold != nil {
-			s.tally(uint8(l))
+			s.updateTotals(uint8(l))
 		}
 	}
 	return unread
@@ -79,7 +79,7 @@ func (s *state) recoverCold(found *store.Found, last uint64) (unread int) {
 func (s *state) scan(from uint64, f func(*store.Message, *amqp.Message)) (damaged []uint64) {
 	result := make(chan []store.Message, 1)
 	for from <= s.seq {
-		s.shelf.log.Read(from, s.seq, loadBytes, func(list []store.Message, _ error) { result <- list })
+		s.logState.log.Read(from, s.seq, loadBytes, func(list []store.Message, _ error) { result <- list })
 		list := <-result
 		if len(list) == 0 { // the log has no more, or the node stops
 			break

@@ -19,8 +19,8 @@ const (
 	Unroutable Refusal = 65 // by a deduplicating exchange that has no queue for the message
 )
 
-// An Appellant is a Publisher that wants to know the reason for a refusal.
-type Appellant interface {
+// A RefusalHandler is a Publisher that wants to know the reason for a refusal.
+type RefusalHandler interface {
 	Publisher
 	// Refused replaces Confirmed for a publish that is refused with a reason.
 	Refused(seq uint64, why Refusal)
@@ -28,7 +28,7 @@ type Appellant interface {
 
 // refuseFor refuses a publish with a reason.
 func (out *Effects) refuseFor(ev *Event, why Refusal) {
-	if a, ok := ev.from.(Appellant); ok {
+	if a, ok := ev.from.(RefusalHandler); ok {
 		a.Refused(ev.seq, why)
 	} else {
 		out.refuse(ev)

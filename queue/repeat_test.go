@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 )
 
-// A publish that is repeated after a failover stays marked if its own node begins to serve the queue, and hands it over
+// A publish that is repeated after a failover stays marked if its own node begins to lead the queue, and hands it over
 // before it has taken the message. That happens when leaders are balanced right after the failover.
 func TestRepeatOutlastsPausedLeader(t *testing.T) {
 	for name, last := range map[string]int{"another node serves next": 2, "the same node serves again": 1} {
@@ -19,11 +19,11 @@ func TestRepeatOutlastsPausedLeader(t *testing.T) {
 					nodes[i] = s
 				}
 				first, own, next := nodes[0], nodes[1], nodes[last]
-				first.q.Serve(Storage{})
+				first.q.Lead(Storage{})
 				first.consume(0)
 				l := connect(t, own.q, first.q)
 				own.q.Follow(l.Ends[0])
-				own.ready() // opens the conversation
+				own.ready() // opens the RPC session
 				l.Delay()
 				own.publish("m1")
 				l.Move(0, 1)
@@ -32,12 +32,12 @@ func TestRepeatOutlastsPausedLeader(t *testing.T) {
 
 				paused := own.log.storage()
 				paused.Mode = func() Mode { return Paused }
-				own.q.Serve(paused)
+				own.q.Lead(paused)
 				own.publish("m2") // no leader has had it
 				own.q.Follow(nil)
 				synctest.Wait()
 
-				next.q.Serve(Storage{})
+				next.q.Lead(Storage{})
 				if next != own {
 					own.q.Follow(connect(t, own.q, next.q).Ends[0])
 				}

@@ -51,8 +51,8 @@ type retries struct {
 	full       bool            // there is no room in memory for the due messages
 }
 
-// putOff delays an item by wait milliseconds.
-func (s *state) putOff(now int64, it item, wait int64) {
+// delayRetry delays an item by wait milliseconds.
+func (s *state) delayRetry(now int64, it item, wait int64) {
 	r := s.retries
 	if r == nil {
 		r = &retries{s: s}
@@ -90,7 +90,7 @@ func (r *retries) restoreDue(now int64, q *Queue) (some bool) {
 			break
 		}
 		it, kept := r.kept[d.Seq]
-		r.full = !kept && s.crowded() && !r.neededNow()
+		r.full = !kept && s.memoryFull() && !r.neededNow()
 		if r.full {
 			break
 		}
@@ -119,10 +119,10 @@ func (r *retries) restoreDue(now int64, q *Queue) (some bool) {
 	return some
 }
 
-// crowded reports whether enough messages are in memory for now, and hotMax or the cache allows no more.
-func (s *state) crowded() bool {
+// memoryFull reports whether enough messages are in memory for now, and hotMax or the cache allows no more.
+func (s *state) memoryFull() bool {
 	hot := s.hot()
-	return hot > int64(loadBytes) && (hot >= hotMax || s.depot.cache.Full())
+	return hot > int64(loadBytes) && (hot >= hotMax || s.storage.cache.Full())
 }
 
 // neededNow reports whether due messages are needed although memory is crowded: with order by key the messages there
@@ -133,7 +133,7 @@ func (s *state) crowded() bool {
 func (r *retries) neededNow() bool {
 	s, o := r.s, r.s.order
 	return s.overtaking() && s.hot() < 2*hotMax || o != nil && o.lacking && !o.RetryPass ||
-		s.selecting() && !s.depot.cache.Full()
+		s.selecting() && !s.storage.cache.Full()
 }
 
 // restoreRead makes the messages that were read ready. A requested number that is missing before the end of list
@@ -156,7 +156,7 @@ func (r *retries) restoreRead(now int64, list []store.Message, q *Queue) {
 			r.restore(now, it)
 			continue
 		}
-		_, size := s.shelf.log.Count(list[i].Seq, list[i].Seq)
+		_, size := s.logState.log.Count(list[i].Seq, list[i].Seq)
 		r.n--
 		r.bytes -= size
 		s.doneWith(list[i].Seq)
@@ -168,7 +168,7 @@ func (r *retries) restoreRead(now int64, list []store.Message, q *Queue) {
 	}
 	if unwritten := len(asked) - len(list); unwritten > 0 {
 		r.n -= unwritten
-		r.recount(s.shelf.log)
+		r.recount(s.logState.log)
 	}
 	if lost > 0 || len(asked) > len(list) {
 		r.persistent.atMost(r.n-len(r.kept), r.bytes-r.keptBytes())
@@ -242,7 +242,7 @@ func (r *retries) purge() int {
 	})
 	slices.Sort(gone)
 	for _, seq := range gone {
-		r.s.shelf.done(seq)
+		r.s.logState.done(seq)
 	}
 	return r.n
 }

@@ -32,7 +32,7 @@ type Rewound struct {
 // Messages that are ready or unacknowledged stay so. It works for a subscription, and for a queue with
 // Settings.KeepAcked. With dry nothing changes.
 //
-// Rewind waits until no crash can undo it. The queue must be served by this node. The error is for the client; the
+// Rewind waits until no crash can undo it. This node must lead the queue. The error is for the client; the
 // messages may come again all the same.
 func (q *Queue) Rewind(ctx context.Context, to Target, dry bool) (r Rewound, err error) {
 	if sub := q.subscription(); sub != nil {
@@ -40,11 +40,11 @@ func (q *Queue) Rewind(ctx context.Context, to Target, dry bool) (r Rewound, err
 	}
 	err = q.rewindWith(dry, func(now int64) error {
 		s := &q.state
-		if !s.archives() {
+		if !s.retainsAcked() {
 			return amqp.Errorf(amqp.PreconditionFailed,
 				"%s cannot be rewound: it is no subscription, and has no policy keep-acked", &q.cfg)
 		}
-		r.Messages = s.openArchive(now).rewind(now, to, dry, q)
+		r.Messages = s.openRetained(now).rewind(now, to, dry, q)
 		return nil
 	})
 	return r, err
@@ -53,26 +53,26 @@ func (q *Queue) Rewind(ctx context.Context, to Target, dry bool) (r Rewound, err
 // rewindWith calls rewind on the runner. Unless dry is set, it then waits for a snapshot of the queue's changelog.
 func (q *Queue) rewindWith(dry bool, rewind func(now int64) error) error {
 	result := make(chan error, 1)
-	if err := q.here(func(now int64) {
+	if err := q.doAsLeader(func(now int64) {
 		if err := rewind(now); err != nil || dry {
 			result <- err
 			return
 		}
-		progress := q.state.shelf.progress
+		progress := q.state.logState.progress
 		progress.RequestSnapshot()
-		progress.hurry(func(err error) { result <- err })
+		progress.flushSoon(func(err error) { result <- err })
 	}); err != nil {
 		return err
 	}
-	if err := <-result; err != ErrCeased {
+	if err := <-result; err != ErrNotLeader {
 		return err
 	}
 	return amqp.Errorf(amqp.InternalError, "another node serves %s now, which may lack the rewind: ask again", &q.cfg)
 }
 
-// rewind implements Queue.Rewind for a queue with an archive, and returns the number of messages.
-func (a *archive) rewind(now int64, to Target, dry bool, q *Queue) int {
-	s, sh := a.s, a.s.shelf
+// rewind implements Queue.Rewind for a queue with retained messages, and returns the number of messages.
+func (a *retainedMessages) rewind(now int64, to Target, dry bool, q *Queue) int {
+	s, ls := a.s, a.s.logState
 	keptFrom := func(seq uint64) int { return a.amountFrom(seq).n }
 	var from uint64
 	if !to.Time.IsZero() {
@@ -99,19 +99,19 @@ func (a *archive) rewind(now int64, to Target, dry bool, q *Queue) int {
 		}
 		for seq := from; seq <= to && a.levels != nil; seq++ {
 			if level, ok := a.levels.find(seq); ok {
-				sh.levels.put(seq, level)
+				ls.levels.put(seq, level)
 				if first[level] == 0 {
 					first[level] = seq
 				}
 			}
 		}
 		a.levels.clear(from, to)
-		sh.seen = max(sh.seen, to)
+		ls.maybeDelivered = max(ls.maybeDelivered, to)
 	}
-	sh.out = max(sh.out, sh.seen)
+	ls.delivered = max(ls.delivered, ls.maybeDelivered)
 	for level, seq := range first {
 		if seq != 0 {
-			s.revive(uint8(level), seq)
+			s.extendCold(uint8(level), seq)
 		}
 	}
 	s.indexTimes(now, nil)
@@ -119,10 +119,10 @@ func (a *archive) rewind(now int64, to Target, dry bool, q *Queue) int {
 	return n
 }
 
-// revive extends the cold part of a level back to message first, after messages from there on have ceased to be hidden.
-// Later messages in memory return to the cold part, or they would be delivered out of order.
-func (s *state) revive(level uint8, first uint64) {
-	sh, l := s.shelf, &s.ready.levels[level]
+// extendCold extends the cold part of a level back to message first, after messages from there on have ceased to be
+// hidden. Later messages in memory return to the cold part, or they would be delivered out of order.
+func (s *state) extendCold(level uint8, first uint64) {
+	ls, l := s.logState, &s.ready.levels[level]
 	c := s.coldFrom(level, first)
 	c.unread()
 	c.first, c.last, c.expires, c.detached = min(c.first, first), max(c.last, s.newest()), true, nil
@@ -135,14 +135,14 @@ func (s *state) revive(level uint8, first uint64) {
 		it, _ := l.remove(seq)
 		s.ready.removed(&it)
 		it.msg.Release(1)
-		if sh.levels != nil {
-			sh.levels.put(seq, level)
+		if ls.levels != nil {
+			ls.levels.put(seq, level)
 		}
 	}
 	// A message that is out would be read as a ready one. With priorities only those that have a level there would.
 	detach := func(seq uint64) {
-		if at, ok := sh.levels.find(seq); seq >= c.first && (sh.levels == nil || ok && at == level) {
-			_, size := sh.log.Count(seq, seq)
+		if at, ok := ls.levels.find(seq); seq >= c.first && (ls.levels == nil || ok && at == level) {
+			_, size := ls.log.Count(seq, seq)
 			c.detach(seq, int(size))
 		}
 	}
@@ -157,16 +157,16 @@ func (s *state) revive(level uint8, first uint64) {
 			detach(seq)
 		}
 	}
-	for seq := range sh.letters {
+	for seq := range ls.letters {
 		detach(seq)
 	}
 	s.dedup.detachRecords(c, c.first)
-	if a := sh.archive; a != nil {
-		sh.forgetUnwritten(level, max(c.first, a.failedFrom), min(c.last, a.failedTo))
+	if a := ls.retained; a != nil {
+		ls.forgetUnwritten(level, max(c.first, a.failedFrom), min(c.last, a.failedTo))
 	}
-	sh.recount(level, c)
+	ls.recount(level, c)
 	c.persistent = share{c.n, c.bytes}
-	s.tally(level)
+	s.updateTotals(level)
 	s.startOver()
 }
 
@@ -194,11 +194,11 @@ func (sub *subscription) rewind(ctx context.Context, to Target, dry bool) (r Rew
 	var back seqset.Bitmap
 	var only *selector.Selector
 	err = q.rewindWith(dry, func(int64) error {
-		s, v := &q.state, sub.view
+		s, v := &q.state, sub.log
 		if v == nil || !v.attached {
 			return sub.errUnattached()
 		}
-		s.shelf.flushSettled()
+		s.logState.flushSettled()
 		r.From, only = min(max(r.From, v.first), v.tail.State().Next), s.set.Selector
 		back.Include(&v.settled, r.From+1)
 		if !dry {

@@ -39,7 +39,7 @@ func TestScripts(t *testing.T) { runScripts(t, false) }
 // The same with every queue served by another node. What two nodes do at the same time has no order.
 func TestScriptsFromElsewhere(t *testing.T) { runScripts(t, true) }
 
-// otherwise lists the scenarios whose result differs if another node serves the queue: some deliveries are in flight
+// otherwise lists the scenarios whose result differs if another node leads the queue: some deliveries are in flight
 // when a client becomes slow, or a shared prefetch is used up.
 var otherwise = []string{
 	"A slow client goes on where it stood.",

@@ -15,15 +15,15 @@ const selectorArgument = "x-selector"
 
 // A selection is the state that the consumers with one selector share. Its cursors run over the ready messages, but
 // only as far as these consumers have room, so it looks at each message once. The messages that it passes stay where
-// they are, see pick.go. With order by key it has no cursors of its own: see selection_order.go.
+// they are, see readahead.go. With order by key it has no cursors of its own: see selection_order.go.
 type selection struct {
 	s *state
 
 	selector  *selector.Selector
 	text      string // canonical
 	consumers int
-	sieves    []sieve // by level
-	examined  uint64  // messages that it has looked at
+	cursors   []filterCursor // by level
+	examined  uint64         // messages that it has looked at
 
 	wants  bool // a read from the cold part of level wanted
 	wanted uint8
@@ -34,13 +34,13 @@ type selection struct {
 	matched bool // the result for last
 }
 
-// A sieve is a selection's progress in one level.
-type sieve struct {
-	cursor  uint64          // lowest number that it has not looked at
+// A filterCursor is a selection's progress in one level.
+type filterCursor struct {
+	next    uint64          // lowest number that it has not looked at
 	matches seqset.MinQueue // selected messages below cursor. Some may have left the queue meanwhile
 }
 
-// selections holds the selections of a queue that this node serves.
+// selections holds the selections of a queue that this node leads.
 type selections struct {
 	used  []*selection // have consumers
 	idle  []*selection // wait for a consumer to come back, oldest first
@@ -49,7 +49,7 @@ type selections struct {
 	round   uint64      // counts the pumps
 	matches int         // of all selections together, as of the last batch
 	spent   int         // messages that were looked at in this batch
-	aside   []*Consumer // scratch: consumers that have left their lists for a moment
+	skipped []*Consumer // scratch: consumers that have left their lists for a moment
 }
 
 const (
@@ -86,7 +86,7 @@ func (s *state) selecting() bool { return len(s.selections.used) > 0 }
 func (s *state) overtaking() bool { return s.order != nil || s.selecting() }
 
 func (s *state) newSelection(sel *selector.Selector) *selection {
-	return &selection{s: s, selector: sel, text: sel.String(), sieves: make([]sieve, len(s.ready.levels))}
+	return &selection{s: s, selector: sel, text: sel.String(), cursors: make([]filterCursor, len(s.ready.levels))}
 }
 
 // openSelection gives c the selection for its selector, if it has one.
@@ -135,7 +135,7 @@ func (s *state) closeSelection(c *Consumer) {
 func (all *selections) reset() {
 	all.idle, all.plain = nil, nil
 	for _, sel := range all.used {
-		clear(sel.sieves)
+		clear(sel.cursors)
 		sel.wants, sel.last = false, item{}
 	}
 }
@@ -171,7 +171,7 @@ func (s *state) consumerFor(it *item, out *Effects) *Consumer {
 		case c == nil:
 			return nil
 		case s.defers(c.selection, it) || !s.selects(c.selection, it):
-			s.selections.aside = append(s.selections.aside, c)
+			s.selections.skipped = append(s.selections.skipped, c)
 		case s.hasRoom(c, out):
 			return c
 		}
@@ -180,11 +180,11 @@ func (s *state) consumerFor(it *item, out *Effects) *Consumer {
 
 // putBack returns the consumers that were set aside to their lists. They have got nothing, so they keep their turns.
 func (all *selections) putBack(cs *consumers) {
-	for _, c := range slices.Backward(all.aside) {
+	for _, c := range slices.Backward(all.skipped) {
 		cs.enterFirst(c)
 	}
-	clear(all.aside)
-	all.aside = all.aside[:0]
+	clear(all.skipped)
+	all.skipped = all.skipped[:0]
 }
 
 // pumpSelected is pump for a queue with selecting consumers. Each consumer in turn gets the first message that it
@@ -196,7 +196,7 @@ func (s *state) pumpSelected(now int64, out *Effects) {
 	for c := s.consumers.turn(s.cfg.SingleActive); c != nil; c = s.consumers.turn(s.cfg.SingleActive) {
 		sel := cmp.Or(c.selection, all.plain)
 		if s.nextFor(now, sel, &it, out) != present {
-			all.aside = append(all.aside, c)
+			all.skipped = append(all.skipped, c)
 		} else if s.hasRoom(c, out) {
 			key := s.takeSelected(sel, &it)
 			s.holdKey(s.send(c, &it, true, out), key, c)
@@ -233,7 +233,7 @@ func (s *state) nextFor(now int64, sel *selection, it *item, out *Effects) prese
 // first is nextFor for the head of the queue.
 func (s *state) first(now int64, it *item, out *Effects) presence {
 	for p := s.ready.peek(); p != nil && !s.pausesSubscription(); p = s.ready.peek() {
-		if why := s.spoilt(now, p); why != "" {
+		if why := s.dropReason(now, p); why != "" {
 			s.ready.pop(it)
 			s.drop(*it, why, out)
 			continue
@@ -253,10 +253,10 @@ func (s *state) first(now int64, it *item, out *Effects) presence {
 // nextIn is nextFor for one level.
 func (sel *selection) nextIn(now int64, level uint8, it *item, out *Effects) presence {
 	s := sel.s
-	v := &sel.sieves[level]
+	v := &sel.cursors[level]
 	for !s.pausesSubscription() {
 		if v.matches.Len() == 0 {
-			if found := sel.sift(level); found != present {
+			if found := sel.scan(level); found != present {
 				return found
 			}
 		}
@@ -266,9 +266,9 @@ func (sel *selection) nextIn(now int64, level uint8, it *item, out *Effects) pre
 			sel.wants, sel.wanted = true, level
 			return unread
 		case found == absent || sel.selector.UsesDeliveryState() && !s.selects(sel, it) || !s.order.offers(it):
-		case s.spoilt(now, it) != "":
+		case s.dropReason(now, it) != "":
 			s.extract(it)
-			s.drop(*it, s.spoilt(now, it), out)
+			s.drop(*it, s.dropReason(now, it), out)
 		default:
 			return present
 		}
@@ -277,25 +277,25 @@ func (sel *selection) nextIn(now int64, level uint8, it *item, out *Effects) pre
 	return unread
 }
 
-// sift moves a selection's cursor past the next match in memory.
-func (sel *selection) sift(level uint8) presence {
+// scan moves a selection's cursor past the next match in memory.
+func (sel *selection) scan(level uint8) presence {
 	s := sel.s
 	if s.order != nil {
 		return absent
 	}
-	v, l := &sel.sieves[level], &s.ready.levels[level]
-	for it := l.seek(v.cursor); it != nil; it = l.seek(v.cursor) {
+	v, l := &sel.cursors[level], &s.ready.levels[level]
+	for it := l.seek(v.next); it != nil; it = l.seek(v.next) {
 		if s.selections.spent >= examineMax || s.defers(sel, it) {
 			return unread
 		}
-		v.cursor = it.seq + 1
+		v.next = it.seq + 1
 		if s.selects(sel, it) {
 			v.matches.Add(it.seq)
 			return present
 		}
 		s.selections.spent++
 	}
-	if c := l.cold; c != nil && c.last >= v.cursor {
+	if c := l.cold; c != nil && c.last >= v.next {
 		sel.wants, sel.wanted = true, level
 		return unread
 	}
@@ -309,25 +309,25 @@ func (s *state) takeSelected(sel *selection, it *item) keyID {
 		s.ready.pop(it)
 		return 0
 	}
-	sel.sieves[it.level].matches.Pop()
+	sel.cursors[it.level].matches.Pop()
 	s.extract(it)
 	return s.order.unpark(it)
 }
 
-// siftCold lets the selections that have seen all ready messages of a level look at a borrowed one that is about to
+// scanCold lets the selections that have seen all ready messages of a level look at a borrowed one that is about to
 // join its cold part. That saves reading it back.
-func (s *state) siftCold(m *amqp.Message, it item) (selected bool) {
+func (s *state) scanCold(m *amqp.Message, it item) (selected bool) {
 	if s.disk.pressure.spills {
 		return false // a selection looks at the message when a consumer has room, and needs no memory until then
 	}
 	l := &s.ready.levels[it.level]
 	it.msg = m
 	for _, sel := range s.selections.used {
-		v := &sel.sieves[it.level]
-		if l.cold != nil && l.cold.last >= v.cursor || l.seek(v.cursor) != nil || s.defers(sel, &it) {
+		v := &sel.cursors[it.level]
+		if l.cold != nil && l.cold.last >= v.next || l.seek(v.next) != nil || s.defers(sel, &it) {
 			continue
 		}
-		v.cursor = it.seq + 1
+		v.next = it.seq + 1
 		if s.selects(sel, &it) {
 			v.matches.Add(it.seq)
 			selected = true
@@ -336,19 +336,19 @@ func (s *state) siftCold(m *amqp.Message, it item) (selected bool) {
 	return selected
 }
 
-// siftAgain offers a message that has become ready again to the selections that have passed its place.
-func (s *state) siftAgain(it *item) {
+// rescan offers a message that has become ready again to the selections that have passed its place.
+func (s *state) rescan(it *item) {
 	for _, list := range [...][]*selection{s.selections.used, s.selections.idle} {
 		for _, sel := range list {
-			if v := &sel.sieves[it.level]; it.seq < v.cursor && s.selects(sel, it) {
+			if v := &sel.cursors[it.level]; it.seq < v.next && s.selects(sel, it) {
 				v.matches.Add(it.seq)
 			}
 		}
 	}
 }
 
-// tendSelections is called after each batch. It starts the reads that selections wait for, and limits their memory.
-func (s *state) tendSelections(q *Queue) {
+// maintainSelections is called after each batch. It starts the reads that selections wait for, and limits their memory.
+func (s *state) maintainSelections(q *Queue) {
 	all := &s.selections
 	if s.total() == 0 {
 		all.idle = nil
@@ -358,11 +358,11 @@ func (s *state) tendSelections(q *Queue) {
 	}
 	all.spent, all.matches = 0, 0
 	var next *selection // the one that has waited longest for a read
-	tend := func(sel *selection) {
+	maintain := func(sel *selection) {
 		waiting := sel.waiting()
 		all.matches += waiting
 		if waiting > 2*s.total()+1024 { // most of its matches have gone to other consumers
-			clear(sel.sieves)
+			clear(sel.cursors)
 			s.order.reconsider()
 			q.post(inTurn, func(int64) { s.wake() }, nil) // the batch is over, and the others have to ask again
 		}
@@ -371,10 +371,10 @@ func (s *state) tendSelections(q *Queue) {
 		}
 	}
 	for _, sel := range all.used {
-		tend(sel)
+		maintain(sel)
 	}
 	if all.plain != nil {
-		tend(all.plain)
+		maintain(all.plain)
 	}
 	all.idle = slices.DeleteFunc(all.idle, func(sel *selection) bool { return sel.waiting() > 2*s.total()+1024 })
 	if next != nil {
@@ -384,8 +384,8 @@ func (s *state) tendSelections(q *Queue) {
 
 // waiting returns the number of matches that the selection knows.
 func (sel *selection) waiting() (n int) {
-	for i := range sel.sieves {
-		n += sel.sieves[i].matches.Len()
+	for i := range sel.cursors {
+		n += sel.cursors[i].matches.Len()
 	}
 	return n
 }
@@ -394,7 +394,7 @@ func (sel *selection) waiting() (n int) {
 func (sel *selection) readSelected(q *Queue) {
 	s := sel.s
 	level := sel.wanted
-	v, c := &sel.sieves[level], s.ready.levels[level].cold
+	v, c := &sel.cursors[level], s.ready.levels[level].cold
 	if c != nil && c.reading != nil {
 		return // its result makes the queue try again
 	}
@@ -403,42 +403,42 @@ func (sel *selection) readSelected(q *Queue) {
 	if !scans {
 		seq = v.matches.Peek()
 	} else if c != nil && s.order == nil {
-		seq = max(c.first, v.cursor)
+		seq = max(c.first, v.next)
 	}
 	switch {
-	case !c.holds(seq), !scans && c.picks.items[seq].seq != 0: // a new read might drop the copy unused
+	case !c.holds(seq), !scans && c.readAhead.items[seq].seq != 0: // a new read might drop the copy unused
 		q.post(inTurn, func(int64) { s.wake() }, nil) // other selections may be waiting for their turn
-	case seq == c.first && !s.crowded():
+	case seq == c.first && !s.memoryFull():
 		s.read(level, &read{}, loadBytes, q)
 	case scans:
-		s.readPicks(level, &read{purpose: toSift, from: seq}, q)
+		s.startReadAhead(level, &read{purpose: toSelect, from: seq}, q)
 	default:
 		seqs := []uint64{seq}
 		v.matches.Upcoming(fetchMax/4, func(later uint64) {
-			if _, known := c.picks.items[later]; !known && later > seq {
+			if _, known := c.readAhead.items[later]; !known && later > seq {
 				seqs = append(seqs, later)
 			}
 		})
-		s.readPicks(level, &read{purpose: toPick, seqs: seqs}, q)
+		s.startReadAhead(level, &read{purpose: toReadAhead, seqs: seqs}, q)
 	}
 }
 
-// sifted moves cursors past the messages that were read from a level's cold part, up to next. One read serves all
+// scanned moves cursors past the messages that were read from a level's cold part, up to next. One read serves all
 // selections that have got as far as its beginning.
-func (s *state) sifted(level uint8, c *cold, r *read, list []store.Message, next uint64, q *Queue) {
+func (s *state) scanned(level uint8, c *cold, r *read, list []store.Message, next uint64, q *Queue) {
 	var there []*selection
 	for _, sel := range s.selections.used {
-		at := sel.sieves[level].cursor
+		at := sel.cursors[level].next
 		if max(at, c.first) >= r.from && at < next && s.ready.levels[level].seek(at) == nil && s.order == nil {
 			there = append(there, sel)
 		}
 	}
-	s.picked(c, r, list, q, func(it *item) (selected bool) {
+	s.applyReadAhead(c, r, list, q, func(it *item) (selected bool) {
 		there = slices.DeleteFunc(there, func(sel *selection) (stops bool) {
-			switch v := &sel.sieves[level]; {
-			case it.seq < v.cursor:
+			switch v := &sel.cursors[level]; {
+			case it.seq < v.next:
 			case s.defers(sel, it):
-				v.cursor = it.seq // a later read begins here
+				v.next = it.seq // a later read begins here
 				return true
 			case s.selects(sel, it):
 				v.matches.Add(it.seq)
@@ -449,15 +449,15 @@ func (s *state) sifted(level uint8, c *cold, r *read, list []store.Message, next
 		return selected
 	})
 	for _, sel := range there {
-		sel.sieves[level].cursor = next
+		sel.cursors[level].next = next
 	}
 }
 
 // furthest returns the highest number that a selection has looked at, plus one.
 func (all *selections) furthest() (seq uint64) {
 	for _, sel := range all.used {
-		for i := range sel.sieves {
-			seq = max(seq, sel.sieves[i].cursor)
+		for i := range sel.cursors {
+			seq = max(seq, sel.cursors[i].next)
 		}
 	}
 	return seq
@@ -475,12 +475,12 @@ type Selection struct {
 // Selections returns the selectors in use, in the order of their first consumers. The queue must be served by this
 // node. The result is empty for a stream, whose consumers do not share their work.
 func (q *Queue) Selections() (list []Selection, err error) {
-	err = q.here(func(int64) {
+	err = q.doAsLeader(func(int64) {
 		s := &q.state
 		for _, sel := range s.selections.used {
 			one := Selection{sel.text, sel.consumers, sel.examined, min(sel.waiting(), s.total()), 0}
 			for i := range s.ready.levels {
-				l, cursor := &s.ready.levels[i], sel.sieves[i].cursor
+				l, cursor := &s.ready.levels[i], sel.cursors[i].next
 				if s.order != nil {
 					cursor = s.order.cursors[i]
 				}

@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// selecting adds a consumer with a selector, and one prefetch place.
+// selecting adds a consumer with a selector, and one prefetch slot.
 func (s *stage) selecting(text string) *Consumer {
 	c := &Consumer{Session: s.sess, Prefetch: 1, Args: amqp.Table{{Name: selectorArgument, Value: text}}}
 	if err := s.q.Consume(c, func() {}); err != nil {
@@ -26,7 +26,7 @@ func TestSelectionPassesItsReadOn(t *testing.T) {
 		s.selecting("JMSPriority = 1")
 		s.settleDown()
 		s.selecting("JMSPriority = 2")
-		for s.q.state.selections.used[1].sieves[0].cursor < 5 { // until its read of a2 is in flight
+		for s.q.state.selections.used[1].cursors[0].next < 5 { // until its read of a2 is in flight
 			s.log.Answer()
 			synctest.Wait()
 		}

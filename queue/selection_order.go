@@ -19,10 +19,10 @@ func (o *order) passOver(k *key, it *item) bool {
 	if all.plain == nil {
 		all.plain = s.newSelection(nil)
 	}
-	all.plain.sieves[it.level].matches.Add(it.seq)
+	all.plain.cursors[it.level].matches.Add(it.seq)
 	for _, sel := range all.used {
 		if s.selects(sel, it) {
-			sel.sieves[it.level].matches.Add(it.seq)
+			sel.cursors[it.level].matches.Add(it.seq)
 		}
 	}
 	if k.id == 0 { // nothing has to wait for a message without a key

@@ -21,7 +21,7 @@ import (
 )
 
 // A pickSim runs random steps on one queue of a single node, and compares every delivery and all counts with a model.
-// The seed also chooses the queue: ordinary, with an archive, or a subscription; with priorities, order by key,
+// The seed also chooses the queue: ordinary, with retained messages, or a subscription; with priorities, order by key,
 // retries, a changelog, expiry or a length limit. Reads take time, so steps happen while they are in flight.
 type pickSim struct {
 	queuetest.NopOwner
@@ -37,12 +37,12 @@ type pickSim struct {
 	expiring  bool // some messages have an expiration
 	stream, q *Queue
 
-	messages []pickMessage // by number
-	clients  []*pickClient
-	letters  []func(ok bool) // dead letters in flight
-	loans    []pickDelivery
-	story    []string
-	racing   bool // the deliveries at hand may be from before the last step, which had to read the stream first
+	messages     []pickMessage // by number
+	clients      []*pickClient
+	letters      []func(ok bool) // dead letters in flight
+	reservations []pickDelivery
+	story        []string
+	racing       bool // the deliveries at hand may be from before the last step, which had to read the stream first
 
 	mu      sync.Mutex // guards the fields below
 	delays  *rand.Rand
@@ -179,7 +179,7 @@ func (s *pickSim) stop() {
 	for len(s.clients) > 0 {
 		s.leave(s.clients[0])
 	}
-	s.endLoans()
+	s.endReservations()
 	s.rest()
 	s.land()
 	s.q.Halt()
@@ -284,9 +284,9 @@ func (s *pickSim) check() {
 	}
 }
 
-func (s *pickSim) count(places ...pickPlace) (n int) {
+func (s *pickSim) count(slots ...pickPlace) (n int) {
 	for i := range s.messages {
-		if slices.Contains(places, s.messages[i].place) {
+		if slices.Contains(slots, s.messages[i].place) {
 			n++
 		}
 	}
@@ -483,35 +483,35 @@ func (s *pickSim) rewind() {
 	}
 }
 
-// lend begins to move some messages from the middle of the queue.
-func (s *pickSim) lend() {
+// reserve begins to move some messages from the middle of the queue.
+func (s *pickSim) reserve() {
 	_, last, _, _ := s.q.At(0)
 	from := Place{Level: uint8(s.rnd.IntN(int(s.cfg.MaxPriority) + 1)), Seq: s.rnd.Uint64N(last + 1)}
 	list, _ := s.q.Browse(from, last, 1+s.rnd.IntN(5), 1<<20)
-	defer Forget(list)
+	defer ReleaseFound(list)
 	s.check()
-	loans, _ := s.q.Lend(list)
-	for i, l := range loans {
+	reservations, _ := s.q.Reserve(list)
+	for i, l := range reservations {
 		n, _ := strconv.Atoi(string(list[i].Message.Body))
 		if m := &s.messages[n]; l.Handle != (Handle{}) {
 			if m.place != isReady && m.place != isRetrying {
 				s.fail("message %d was lent from place %d", n, m.place)
 			}
-			m.place, m.holder, s.loans = isOut, nil, append(s.loans, pickDelivery{number: n, handle: l.Handle})
+			m.place, m.holder, s.reservations = isOut, nil, append(s.reservations, pickDelivery{number: n, handle: l.Handle})
 		}
 	}
 }
 
-func (s *pickSim) endLoans() {
+func (s *pickSim) endReservations() {
 	var events []Event
-	for _, l := range s.loans {
+	for _, l := range s.reservations {
 		if m := &s.messages[l.number]; s.rnd.IntN(2) == 0 {
 			events, m.place = append(events, Moved(l.handle)), s.settled(false)
 		} else {
 			events, m.place = append(events, Kept(l.handle)), isReady
 		}
 	}
-	s.loans = nil
+	s.reservations = nil
 	s.q.Submit(events)
 }
 
@@ -581,10 +581,10 @@ func (s *pickSim) step() string {
 		s.start()
 		return "restart"
 	case n == 85 || n == 86:
-		s.lend()
+		s.reserve()
 		return "lend"
 	case n == 87 || n == 88:
-		s.endLoans()
+		s.endReservations()
 		return "end loans"
 	case n == 89 && !s.set.Retry.Failed: // the keys of messages that wait for a retry would be unknown
 		s.regroup()

@@ -11,9 +11,9 @@ var batchSteps int32 = selector.MaxSteps
 
 // A SelectorOwner is an Owner that hears of selectors that need more than selector.MaxSteps for one message.
 type SelectorOwner interface {
-	// SelectorGivenUp reports such a message. The message passes a selector that would skip it for good: that of a
+	// SelectorStepLimit reports such a message. The message passes a selector that would skip it for good: that of a
 	// subscription, or of a stream's consumer. Otherwise the message stays in the queue. It must not block.
-	SelectorGivenUp(q *Queue, passes bool)
+	SelectorStepLimit(q *Queue, passes bool)
 }
 
 // A stepBudget holds the costs of selectors in the current batch.
@@ -27,14 +27,14 @@ type stepBudget struct {
 func (b *stepBudget) exhausted() bool { return b.spent >= batchSteps }
 
 // evaluate reports whether sel selects m, whatever the batch has spent. doubt is the answer if sel is given up.
-func (b *stepBudget) evaluate(sel *selector.Selector, m *selector.Message, doubt bool) bool {
+func (b *stepBudget) evaluate(sel *selector.Selector, m *selector.Message, fallback bool) bool {
 	result, steps := sel.Evaluate(m, selector.MaxSteps+selector.FreeSteps)
 	b.spent = min(b.spent+int32(max(steps-selector.FreeSteps, 0)), batchSteps)
 	if result != selector.StepLimit {
 		return result == selector.Selected
 	}
-	b.passed, b.stayed = b.passed || doubt, b.stayed || !doubt
-	return doubt
+	b.passed, b.stayed = b.passed || fallback, b.stayed || !fallback
+	return fallback
 }
 
 // defers reports whether the evaluation of sel for m has to wait for the next batch.
@@ -53,10 +53,10 @@ func (b *stepBudget) renew(q *Queue) {
 	}
 	owner, ok := q.owner.(SelectorOwner)
 	if ok && b.stayed {
-		owner.SelectorGivenUp(q, false)
+		owner.SelectorStepLimit(q, false)
 	}
 	if ok && b.passed {
-		owner.SelectorGivenUp(q, true)
+		owner.SelectorStepLimit(q, true)
 	}
 	*b = stepBudget{overran: b.exhausted()}
 }

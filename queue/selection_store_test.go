@@ -46,7 +46,7 @@ func TestSelectorLooksOnce(t *testing.T) {
 
 // Messages that have left the middle of a cold part leave the expiry timeline too. Otherwise it would grow, and be
 // rebuilt for each new message.
-func TestTimelineForgetsSelectedMessages(t *testing.T) {
+func TestTimingWheelForgetsSelectedMessages(t *testing.T) {
 	Tiny(t)
 	queuetest.Run(t, func(r *queuetest.Rig) {
 		set := NoSettings()

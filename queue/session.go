@@ -23,7 +23,7 @@ type Session interface {
 	// false, and the session resumes the queue when there is one.
 	Acquire(c *Consumer) bool
 	// Release frees reserved places that no delivery has used.
-	Release(c *Consumer, places int)
+	Release(c *Consumer, slots int)
 	// Cancelled reports that the queue has cancelled c, for example because it was deleted.
 	Cancelled(c *Consumer)
 }
@@ -35,18 +35,18 @@ type Publisher interface {
 	Confirmed(seqs []uint64, ok bool)
 }
 
-// A Mover is the Publisher of a message that comes from another queue.
-type Mover interface {
+// An OriginPublisher is the Publisher of a message that comes from another queue.
+type OriginPublisher interface {
 	Publisher
 	// Origin returns the record on disk that the message replaces; nil if there is none, or if the message goes to
 	// several queues.
 	Origin() *store.Origin
 }
 
-// A LetterSource is a Mover of dead letters that wants to know if a length limit refuses one. It gets the Refusal Full.
+// A LetterSource is an OriginPublisher of dead letters that wants to know if a length limit refuses one. It gets the Refusal Full.
 type LetterSource interface {
-	Mover
-	Appellant
+	OriginPublisher
+	RefusalHandler
 	// Resends returns after which refusals the source sends a letter again.
 	Resends() Resends
 }
@@ -64,8 +64,8 @@ const (
 	ResendsAlways
 )
 
-// A Carrier is the Publisher of messages that an operator moves.
-type Carrier interface {
+// A MovePublisher is the Publisher of messages that an operator moves.
+type MovePublisher interface {
 	Publisher
 	// OriginOf returns the record on disk that publish seq replaces; nil if there is none, or if the message goes to
 	// several queues.
@@ -121,16 +121,16 @@ type Consumer struct {
 	room      int // bytes that this batch may still deliver without asking the session
 	batch     []Delivery
 	blocked   bool // gets no turns: its prefetch is used up, or it is starved
-	starved   bool // its session had no room or no prefetch place for it
+	starved   bool // its session had no room or no prefetch slot for it
 	gone      bool // it was cancelled
 	ready     bool // it is in its group's list of ready consumers
 	offered   bool // it is in order.owners
 	next      *Consumer
 	keys      keyHeap            // keys that it owns and that have another message for it
 	selector  *selector.Selector // nil: it takes any message
-	selection *selection         // nil without a selector, or unless this node serves the queue
+	selection *selection         // nil without a selector, or unless this node leads the queue
 	reader    Reader             // nil unless the engine has LocalConsumers
-	far       *far               // nil unless c's client and the queue are on different nodes
+	remote    *remoteConsumer    // nil unless c's client and the queue are on different nodes
 }
 
 // Queue returns the queue that c consumes from.

@@ -25,18 +25,18 @@ func TestIdleQueuesShareOne(t *testing.T) {
 		}
 		events, release := benchEvents(10)
 		q.Submit(events[:5])
-		if q.state.live == nothing {
+		if q.state.live == idleLive {
 			t.Error("a queue in use has nothing")
 		}
 		s.settle()
 		q.Leave(s)
 		release()
-		if q.state.live != nothing || q.timer != nil {
+		if q.state.live != idleLive || q.timer != nil {
 			t.Error("an idle queue has more than it needs")
 		}
 	}
-	levelsAreEmpty := reflect.DeepEqual(nothing.ready.levels, new(live).one[:])
-	if !levelsAreEmpty || nothing.unacked.gen != 0 || nothing.dirty || nothing.members != nil {
-		t.Errorf("somebody has written to what all idle queues share: %+v", nothing)
+	levelsAreEmpty := reflect.DeepEqual(idleLive.ready.levels, new(live).one[:])
+	if !levelsAreEmpty || idleLive.unacked.gen != 0 || idleLive.dirty || idleLive.members != nil {
+		t.Errorf("somebody has written to what all idle queues share: %+v", idleLive)
 	}
 }

@@ -13,18 +13,18 @@ import (
 // state is a queue's data, and its methods implement the classic engine. They are pure, except that they ask sessions
 // for room. Times are Unix milliseconds by package clock, here and in the whole package.
 type state struct {
-	cfg     *Config
-	set     *Settings // replaced, never changed; shared by queues that have none
-	history *history  // nil until the queue is used
-	depot   *depot
-	shelf   *shelf   // nil until the queue has used its log
-	peers   peerList // other nodes that use the queue
+	cfg      *Config
+	set      *Settings // replaced, never changed; shared by queues that have none
+	history  *history  // nil until the queue is used
+	storage  *storage
+	logState *logState // nil until the queue has used its log
+	peers    peerList  // other nodes that use the queue
 	*live
 
 	seq      uint64
 	lastUsed int64  // time of the last cancel, get or declare
 	gen      uint32 // saves unacked.gen while live is the shared nothing
-	term     uint32 // changes whenever the node begins to serve the queue, and see subscription.restart
+	term     uint32 // changes whenever the node begins to lead the queue, and see subscription.restart
 	final    phase  // deleted or stopped once the queue has ended; idle before
 	halted   bool   // no more messages are accepted or delivered, see Queue.Halt
 	mirrored bool   // saves disk.committed for a ManagedLog, whose engine has no live state between its messages
@@ -35,7 +35,7 @@ func (s *state) closed() bool { return s.final != idle }
 
 // fresh returns the state of an empty, unused queue.
 func fresh(cfg *Config, set Settings) state {
-	return state{cfg: cfg, set: set.keep(), depot: &nowhere, live: nothing, lastUsed: clock.Millis()}
+	return state{cfg: cfg, set: set.keep(), storage: &noStorage, live: idleLive, lastUsed: clock.Millis()}
 }
 
 // history is the data behind a queue's statistics.
@@ -50,19 +50,19 @@ type history struct {
 // String returns the queue's name in the form used in reply texts.
 func (c *Config) String() string { return fmt.Sprintf("queue '%s' in vhost '%s'", c.Name, c.VHost) }
 
-// An outcome is the immediate result of a publish.
-type outcome uint8
+// An publishResult is the immediate result of a publish.
+type publishResult uint8
 
 const (
-	accepted outcome = iota
-	refused          // the queue is full
-	pending          // accepted; confirmed when the message is on disk
-	coming           // in the log; accepted and confirmed when it is committed
-	passed           // refused, and appended to Effects.dead as a dead letter
+	accepted     publishResult = iota
+	refused                    // the queue is full
+	awaitsDisk                 // accepted; confirmed when the message is on disk
+	awaitsCommit               // in the log; accepted and confirmed when it is committed
+	deadLettered               // refused, and appended to Effects.dead as a dead letter
 )
 
 // publish handles a new message. m is borrowed from the publisher.
-func (s *state) publish(now int64, m *amqp.Message, out *Effects) outcome {
+func (s *state) publish(now int64, m *amqp.Message, out *Effects) publishResult {
 	s.count().Published++
 	if s.dirty {
 		s.pump(now, out) // earlier events may have made room for m
@@ -75,15 +75,15 @@ func (s *state) publish(now int64, m *amqp.Message, out *Effects) outcome {
 	}
 	s.seq++
 	it := item{msg: m, seq: s.seq, expires: s.expiry(now, m), level: s.ready.level(m.Priority)}
-	if s.archives() {
-		s.openArchive(now).arrived(now, s.seq)
+	if s.retainsAcked() {
+		s.openRetained(now).arrived(now, s.seq)
 	}
-	if s.redone { // a branch is cheaper than an unconditional store
+	if s.repeated { // a branch is cheaper than an unconditional store
 		it.redeliver = true
 	}
-	if s.entersLater() {
-		s.receive(it)
-		return coming
+	if s.waitsForCommit() {
+		s.appendUncommitted(it)
+		return awaitsCommit
 	}
 	out.Trace(m, trace.Queued)
 	if key := keyID(0); s.total() == 0 && !s.disk.pressure.overdrawn && (s.order == nil || s.order.admits(m, &key)) {
@@ -94,15 +94,15 @@ func (s *state) publish(now int64, m *amqp.Message, out *Effects) outcome {
 	s.dirty = s.dirty || s.overtaking() // it may pass other messages
 	result := accepted
 	if s.keeps(m) {
-		result = pending
+		result = awaitsDisk
 	}
-	if s.freezes(m, it.level) {
-		s.freeze(now, m, it)
+	if s.pagesOut(m, it.level) {
+		s.pageOut(now, m, it)
 		s.trim(out)
 		return result
 	}
 	it.msg = s.adopt(m)
-	if result == pending {
+	if result == awaitsDisk {
 		it.msg.Retain(1)
 		s.record(it.msg, &it, 0)
 	}
@@ -116,41 +116,41 @@ func (s *state) publish(now int64, m *amqp.Message, out *Effects) outcome {
 }
 
 // refuseOverflow refuses a borrowed message that would exceed a length limit.
-func (s *state) refuseOverflow(m *amqp.Message, out *Effects) outcome {
+func (s *state) refuseOverflow(m *amqp.Message, out *Effects) publishResult {
 	out.Trace(m, trace.Refused)
 	if s.ids.Sequenced() {
 		s.openDedup().Refuse(&s.ids, s.keepsChangelog())
 	}
 	if s.set.Overflow == RejectPublishDLX && s.set.DeadLetter && !s.stays {
-		return s.turnAway(m, MaxLen, out)
+		return s.deadLetterNew(m, MaxLen, out)
 	}
 	return refused
 }
 
 // sendAtOnce delivers a new message, which is borrowed, to a consumer that waits for it.
-func (s *state) sendAtOnce(c *Consumer, it *item, key keyID, out *Effects) outcome {
+func (s *state) sendAtOnce(c *Consumer, it *item, key keyID, out *Effects) publishResult {
 	m, result := it.msg, accepted
-	kept := c.NoAck && s.archives()
+	kept := c.NoAck && s.retainsAcked()
 	if !c.NoAck || kept {
 		it.msg = s.adopt(m)
 		if s.keeps(m) {
 			it.msg.Retain(1)
-			s.record(it.msg, it, flagOut)
-			result = pending
+			s.record(it.msg, it, flagDelivered)
+			result = awaitsDisk
 		}
 	}
 	s.holdKey(s.send(c, it, kept, out), key, c)
 	return result
 }
 
-// turnAway dead-letters a borrowed message that does not enter the queue.
-func (s *state) turnAway(m *amqp.Message, why Reason, out *Effects) outcome {
+// deadLetterNew dead-letters a borrowed message that does not enter the queue.
+func (s *state) deadLetterNew(m *amqp.Message, why Reason, out *Effects) publishResult {
 	s.died(why)
 	if !s.set.DeadLetter {
 		return refused
 	}
 	out.dead = append(out.dead, deadLetter{msg: s.adopt(m), reason: why, settings: *s.set})
-	return passed
+	return deadLettered
 }
 
 func (s *state) enqueue(now int64, it *item) {
@@ -175,9 +175,9 @@ func (s *state) send(c *Consumer, it *item, held bool, out *Effects) (unsettled 
 	} else {
 		s.count().Delivered++
 		if held {
-			s.wentOut(it)
+			s.markDelivered(it)
 		}
-		s.try(it)
+		s.countAttempt(it)
 		d.Handle = s.unacked.add(it, c.member, c)
 		unsettled = s.unacked.at(d.Handle)
 		c.unacked++
@@ -218,7 +218,7 @@ func (s *state) pump(now int64, out *Effects) {
 		if s.pausesSubscription() {
 			return
 		}
-		if why := s.spoilt(now, p); why == unselected && !s.consumers.open(s.cfg.SingleActive) {
+		if why := s.dropReason(now, p); why == unselected && !s.consumers.open(s.cfg.SingleActive) {
 			return // the next consumer may come with another selector
 		} else if why != "" {
 			s.ready.pop(&it)
@@ -254,16 +254,16 @@ func (s *state) pumpOvertaking(now int64, out *Effects) {
 	}
 }
 
-// spoilt returns why a ready message has to be dropped instead of delivered; "" if it need not.
-func (s *state) spoilt(now int64, it *item) Reason {
+// dropReason returns why a ready message has to be dropped instead of delivered; "" if it need not.
+func (s *state) dropReason(now int64, it *item) Reason {
 	switch {
 	case it.expires != 0 && it.expires <= now:
 		return Expired
-	case s.ended(it):
+	case s.recoveredOverLimit(it):
 		return DeliveryLimits
 	case s.set.Selector != nil && s.excludes(it):
 		return unselected
-	case it.msg.Annotated() && dedup.KeyOf(it.msg).Kind == dedup.Abandoned: // the changelog has lost this stray
+	case it.msg.Annotated() && dedup.KeyOf(it.msg).Kind == dedup.Abandoned: // the changelog has lost this undelivered letter
 		return Undecided
 	}
 	return ""
@@ -271,13 +271,13 @@ func (s *state) spoilt(now int64, it *item) Reason {
 
 // overflows reports whether adding m would exceed a length limit.
 func (s *state) overflows(m *amqp.Message) bool {
-	return s.exceeds(1, int64(m.Size)) || s.strays != nil && s.strays.overflows(m)
+	return s.exceeds(1, int64(m.Size)) || s.undelivered != nil && s.undelivered.overflows(m)
 }
 
 // exceeds reports whether n further messages, whose bodies have the given bytes, would exceed a length limit.
 func (s *state) exceeds(n int, bytes int64) bool {
-	return s.set.MaxLength >= 0 && int64(s.total()+s.incoming.len()+n) > s.set.MaxLength ||
-		s.set.MaxBytes >= 0 && s.totalBytes()+s.incoming.bytes+bytes > s.set.MaxBytes
+	return s.set.MaxLength >= 0 && int64(s.total()+s.uncommitted.len()+n) > s.set.MaxLength ||
+		s.set.MaxBytes >= 0 && s.totalBytes()+s.uncommitted.bytes+bytes > s.set.MaxBytes
 }
 
 // over reports whether the queue exceeds a length limit and has to drop messages from its head.
@@ -319,7 +319,7 @@ func (s *state) drop(it item, why Reason, out *Effects) {
 	}
 	s.dedup.dequeue(it.seq)
 	if it.logged {
-		s.shelf.leaves(it.seq)
+		s.logState.addLetter(it.seq)
 	}
 	out.dead = append(out.dead, deadLetter{msg: it.msg, reason: why, settings: *s.set, seq: it.seq, logged: it.logged})
 }
@@ -333,9 +333,9 @@ const (
 	failed   // requeue: a consumer failed to process it
 	returned // requeue, without an indication of failure
 	released // requeue, and the delivery does not count: see Queue.Release
-	moved    // lent, and now in another queue, see Loan
+	moved    // lent, and now in another queue, see Reservation
 	unmoved  // lent and put back; no client has had it
-	void     // no effect: the delivery is from before this node served the queue
+	void     // no effect: the delivery is from before this node led the queue
 )
 
 // IsAck reports whether v is an acknowledgement.
@@ -351,7 +351,7 @@ func (s *state) settle(now int64, h Handle, v Verdict, out *Effects) {
 		return
 	}
 	if d.msg == nil {
-		v = void // it is from before the node served the queue
+		v = void // it is from before the node led the queue
 	}
 	switch v {
 	case acked:
@@ -362,12 +362,12 @@ func (s *state) settle(now int64, h Handle, v Verdict, out *Effects) {
 	case rejected:
 		s.drop(d.item, Rejected, out)
 	case failed, returned:
-		if s.tooOften(d.deliveries + 1) {
+		if s.overDeliveryLimit(d.deliveries + 1) {
 			s.drop(d.item, DeliveryLimits, out)
 			break
 		}
 		out.Trace(d.msg, trace.Requeued)
-		s.giveBack(now, d.item, v)
+		s.requeue(now, d.item, v)
 	case released:
 		s.release(now, d.item)
 	case moved:
@@ -377,7 +377,7 @@ func (s *state) settle(now int64, h Handle, v Verdict, out *Effects) {
 		s.restore(now, d.item)
 	}
 	if d.key != 0 {
-		s.order.letGo(d.key, v == failed || v == returned || v == released)
+		s.order.releaseKey(d.key, v == failed || v == returned || v == released)
 	}
 	if c := d.consumer; c != nil {
 		c.unacked--
@@ -386,28 +386,28 @@ func (s *state) settle(now int64, h Handle, v Verdict, out *Effects) {
 	s.forget(d.member)
 }
 
-// tooOften reports whether a message that was requeued n times exceeds the delivery limit.
-func (s *state) tooOften(n uint32) bool {
+// overDeliveryLimit reports whether a message that was requeued n times exceeds the delivery limit.
+func (s *state) overDeliveryLimit(n uint32) bool {
 	return s.set.DeliveryLimit >= 0 && int64(n) > s.set.DeliveryLimit
 }
 
-// ended reports whether a recovered message has exceeded the delivery limit. That happens if a node failed during the
-// last attempt, and so could not drop the message.
-func (s *state) ended(it *item) bool {
-	return s.tooOften(it.deliveries) && it.logged && it.seq <= s.shelf.seen
+// recoveredOverLimit reports whether a recovered message has exceeded the delivery limit. That happens if a node failed
+// during the last attempt, and so could not drop the message.
+func (s *state) recoveredOverLimit(it *item) bool {
+	return s.overDeliveryLimit(it.deliveries) && it.logged && it.seq <= s.logState.maybeDelivered
 }
 
-// try counts a delivery as failed in the log as soon as it starts, if the queue has a delivery limit. A message that
-// crashes the node is never requeued, and would otherwise be tried forever.
-func (s *state) try(it *item) {
+// countAttempt counts a delivery as failed in the log as soon as it starts, if the queue has a delivery limit. A
+// message that crashes the node is never requeued, and would otherwise be tried forever.
+func (s *state) countAttempt(it *item) {
 	if s.set.DeliveryLimit >= 0 {
 		s.setDeliveries(it, it.deliveries+1)
 	}
 }
 
-// takeBackTries undoes try for all unacknowledged deliveries. They end because the node stops or another one takes over
-// the queue, which is not the fault of the messages.
-func (s *state) takeBackTries(int64) {
+// uncountAttempts undoes countAttempt for all unacknowledged deliveries. They end because the node stops or another one takes
+// over the queue, which is not the fault of the messages.
+func (s *state) uncountAttempts(int64) {
 	if s.set.DeliveryLimit < 0 {
 		return
 	}
@@ -416,26 +416,26 @@ func (s *state) takeBackTries(int64) {
 			s.setDeliveries(&d.item, d.deliveries)
 		}
 	}
-	if s.shelf != nil {
-		s.shelf.submit()
+	if s.logState != nil {
+		s.logState.submit()
 	}
 }
 
 // setDeliveries records in the log how often a message was requeued.
 func (s *state) setDeliveries(it *item, n uint32) {
 	if it.logged {
-		s.shelf.log.SetDeliveries(it.seq, n)
-		s.shelf.appended = true
+		s.logState.log.SetDeliveries(it.seq, n)
+		s.logState.appended = true
 	}
 }
 
-// giveBack requeues an item at its old position, at once or after the retry delay.
-func (s *state) giveBack(now int64, it item, why Verdict) {
+// requeue requeues an item at its old position, at once or after the retry delay.
+func (s *state) requeue(now int64, it item, why Verdict) {
 	it.deliveries++
 	it.redeliver = true
 	s.setDeliveries(&it, it.deliveries)
 	if wait := s.set.Retry.wait(it.deliveries, why); wait > 0 {
-		s.putOff(now, it, wait)
+		s.delayRetry(now, it, wait)
 		return
 	}
 	s.restore(now, it)
@@ -445,10 +445,10 @@ func (s *state) giveBack(now int64, it item, why Verdict) {
 func (s *state) release(now int64, it item) {
 	it.redeliver = true
 	if s.set.DeliveryLimit >= 0 {
-		s.setDeliveries(&it, it.deliveries) // undoes try
+		s.setDeliveries(&it, it.deliveries) // undoes countAttempt
 	}
 	if it.logged && s.ready.levels[it.level].cold.holds(it.seq) {
-		s.shelf.seen = max(s.shelf.seen, it.seq) // it leaves memory, and no count marks it as redelivered
+		s.logState.maybeDelivered = max(s.logState.maybeDelivered, it.seq) // it leaves memory, and no count marks it as redelivered
 	}
 	s.restore(now, it)
 }
@@ -456,21 +456,21 @@ func (s *state) release(now int64, it item) {
 // restore makes an item ready at its old position, which may be in the cold part.
 func (s *state) restore(now int64, it item) {
 	if o := s.order; o != nil && it.seq < o.cursors[it.level] {
-		s.order.lineUp(&it)
+		s.order.addToBacklog(&it)
 	}
-	s.siftAgain(&it)
+	s.rescan(&it)
 	if c := s.ready.levels[it.level].cold; it.logged && c.holds(it.seq) {
 		delete(c.detached, it.seq)
 		c.count(&it, it.msg, 1)
-		if v := s.shelf.levels; v != nil && v.put(it.seq, it.level) {
+		if v := s.logState.levels; v != nil && v.put(it.seq, it.level) {
 			c.unread() // a rewind has put the cold part around it, so a read would miss it
 		}
-		s.tally(it.level)
+		s.updateTotals(it.level)
 		if s.overtaking() || c.reading != nil { // that read may miss the new delivery count
-			if c.reading == nil && c.picks.bytes > hotMax {
-				c.picks.clear()
+			if c.reading == nil && c.readAhead.bytes > hotMax {
+				c.readAhead.clear()
 			}
-			c.picks.put(it)
+			c.readAhead.put(it)
 		} else {
 			it.msg.Release(1)
 		}
@@ -493,13 +493,13 @@ func (s *state) finish(now int64, q *Queue, out *Effects) {
 		s.pump(now, out)
 		s.expire(now, out)
 		// A burst reaches a subscription at once, so its consumers get their share first, if need be after a claim.
-		later := s.disk.barred || s.steps.exhausted()
+		later := s.disk.awaitsWatermark || s.steps.exhausted()
 		if s.cfg.Subscribed != nil && !(later && s.consumers.open(s.cfg.SingleActive)) {
 			s.trim(out)
 		}
 	}
-	if s.strays != nil {
-		s.strays.resend(now, q)
+	if s.undelivered != nil {
+		s.undelivered.resend(now, q)
 	}
 	if s.disk.n > 0 {
 		s.refill(q)
@@ -508,7 +508,7 @@ func (s *state) finish(now int64, q *Queue, out *Effects) {
 		}
 	}
 	if s.selecting() || s.selections.idle != nil {
-		s.tendSelections(q)
+		s.maintainSelections(q)
 	}
 	s.steps.renew(q)
 	if s.steps.overran {
@@ -517,7 +517,7 @@ func (s *state) finish(now int64, q *Queue, out *Effects) {
 	if s.order != nil {
 		s.order.readWanted(q)
 		if s.total() == 0 {
-			s.order.tidy()
+			s.order.compact()
 		}
 	}
 	if s.disk.pressure.spills {
@@ -528,8 +528,8 @@ func (s *state) finish(now int64, q *Queue, out *Effects) {
 		if len(s.members) == 0 {
 			s.ready.shrink()
 			s.unacked.shrink()
-			if s.shelf != nil {
-				s.shelf.pending.shrink()
+			if s.logState != nil {
+				s.logState.pending.shrink()
 			}
 			if s.history != nil && s.disk.n == 0 {
 				s.history.arrivals = nil
@@ -556,8 +556,8 @@ func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *Effects)
 			s.count().GotNoAck++
 		} else {
 			s.count().Got++
-			s.wentOut(&it)
-			s.try(&it)
+			s.markDelivered(&it)
+			s.countAttempt(&it)
 			d.Handle = s.unacked.add(&it, s.member(sess), nil)
 			s.holdKey(s.unacked.at(d.Handle), k, nil)
 		}
@@ -609,9 +609,9 @@ func (s *state) purge() int {
 	n := s.total() + s.dropRetries().purge()
 	for l := range s.ready.levels {
 		if c := s.ready.levels[l].cold; c != nil {
-			s.shelf.discard(uint8(l), c, c.last)
+			s.logState.discard(uint8(l), c, c.last)
 			c.n = 0
-			s.tally(uint8(l))
+			s.updateTotals(uint8(l))
 		}
 	}
 	s.empty(func(it *item) { s.done(it) })
@@ -636,39 +636,39 @@ func (s *state) leaveLog() {
 	for l := range s.ready.levels {
 		if c := s.ready.levels[l].cold; c != nil {
 			c.n = 0
-			s.tally(uint8(l))
+			s.updateTotals(uint8(l))
 		}
 	}
 }
 
 // clear detaches the queue from its log, which has been dropped or handed over.
 func (s *state) clear() {
-	s.depot.cache.Add(-s.disk.counted)
+	s.storage.cache.Add(-s.disk.counted)
 	s.discharge()
 	s.wake()
-	s.incoming.open()
-	if s.shelf != nil {
-		s.shelf.progress.end(ErrCeased)
+	s.uncommitted.open()
+	if s.logState != nil {
+		s.logState.progress.end(ErrNotLeader)
 	}
 	if s.dedup != nil {
 		s.dedup.Release()
 	}
 	s.mirrored = false
-	s.disk, s.depot, s.shelf, s.dedup = disk{}, &nowhere, nil, nil
+	s.disk, s.storage, s.logState, s.dedup = disk{}, &noStorage, nil, nil
 }
 
 // close drops everything, and returns the consumers for the caller to notify. The log is dropped as a whole, so a deep
 // queue takes no longer.
 func (s *state) close() []*Consumer {
 	s.dropRetries()
-	s.strays.drop()
+	s.undelivered.drop()
 	s.firstAttempts = nil
 	s.leaveLog()
-	if s.shelf != nil {
-		s.shelf.log.Drop()
+	if s.logState != nil {
+		s.logState.log.Drop()
 	}
 	s.empty(func(*item) {})
-	s.incoming.drop()
+	s.uncommitted.drop()
 	s.clear()
 	for _, m := range s.members {
 		for _, h := range s.unacked.handles(m) {

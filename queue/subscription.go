@@ -24,7 +24,7 @@ type subscription struct {
 	stream atomic.Pointer[Queue] // nil until UseStream
 
 	// owned by the runner
-	view *view // nil while another node serves the queue
+	log *subscriptionLog // nil while another node leads the queue
 }
 
 // A SubscriptionOwner is the Owner that a subscription needs.
@@ -56,8 +56,8 @@ func (s *SubscriptionStats) Lag() uint64 { return s.Next - min(s.Next, s.Offset)
 // unselected is the Reason for leaving out a message that a subscription's selector excludes. It never dies of that.
 const unselected Reason = "unselected"
 
-// restEvery is how often a subscription that no consumer waits at looks for new messages, in milliseconds.
-const restEvery = 1000
+// pollEvery is how often a subscription that no consumer waits at looks for new messages, in milliseconds.
+const pollEvery = 1000
 
 // nearMessages is the backlog up to which a subscription counts as keeping up.
 const nearMessages = 1 << 16
@@ -93,25 +93,25 @@ func (sub *subscription) errUnattached() error {
 
 // wrap returns the Storage for the classic engine, whose log is a view of the stream. The log in st takes the progress.
 func (sub *subscription) wrap(st Storage) Storage {
-	v := newView(sub.q, st)
-	sub.view = v
-	return Storage{Open: func() Log { return v }, Recovered: true, Cache: st.Cache, Mode: st.Mode, Claim: v.claim}
+	v := newSubscriptionLog(sub.q, st)
+	sub.log = v
+	return Storage{Open: func() Log { return v }, Recovered: true, Cache: st.Cache, Mode: st.Mode, RaiseWatermark: v.raiseWatermark}
 }
 
 func (sub *subscription) Recover() {
-	s, v := &sub.q.state, sub.view
-	sh := s.openShelf()
-	sh.progress, sh.hidden = &v.progress, &v.settled
+	s, v := &sub.q.state, sub.log
+	ls := s.openLog()
+	ls.progress, ls.acked = &v.progress, &v.settled
 	v.load()
-	s.restoreStrays(v.strays, seqset.Max)
-	v.strays = nil
-	s.incoming.opening = make(chan struct{})
+	s.restoreUndelivered(v.undelivered, seqset.Max)
+	v.undelivered = nil
+	s.uncommitted.opening = make(chan struct{})
 	sub.attach()
 }
 
 // attach makes the subscription follow its stream, once that is known.
 func (sub *subscription) attach() {
-	q, v, stream := sub.q, sub.view, sub.upstream()
+	q, v, stream := sub.q, sub.log, sub.upstream()
 	if v == nil || v.tail != nil || stream == nil || q.state.closed() {
 		return
 	}
@@ -124,10 +124,10 @@ func (sub *subscription) attach() {
 		for ; !tail.Closed(); time.Sleep(primeRetry) {
 			sure, err := tail.Prime(seen)
 			q.post(inTurn, func(now int64) {
-				if sub.view != v || v.tail != tail {
+				if sub.log != v || v.tail != tail {
 					return
 				}
-				q.state.incoming.open()
+				q.state.uncommitted.open()
 				if err == nil { // calls wait for the first attempt only
 					sub.begin(now, sure)
 				}
@@ -141,7 +141,7 @@ func (sub *subscription) attach() {
 
 // begin starts the subscription. sure is as for TailReader.Prime.
 func (sub *subscription) begin(now int64, sure bool) {
-	s, v := &sub.q.state, sub.view
+	s, v := &sub.q.state, sub.log
 	e := v.tail.State()
 	if !v.attached {
 		v.attached, v.leaders = true, e.LeaderChanges
@@ -149,10 +149,10 @@ func (sub *subscription) begin(now int64, sure bool) {
 	v.epoch = e.Epoch
 	// The messages before its start need a stored watermark too.
 	if v.settled.Next(v.newest.Next+1, true) != seqset.None {
-		v.progress.hurry(nil)
+		v.progress.flushSoon(nil)
 	}
 	v.forgetFrom(e.Next)
-	v.doubt(v.newest)
+	v.scheduleCheck(v.newest)
 	if v.settled.Next(e.Next+1, true) != seqset.None { // the stream has lost its end, and will use these offsets again
 		v.settled.Remove(e.Next+1, seqset.Max)
 		v.progress.invalidate()
@@ -164,29 +164,29 @@ func (sub *subscription) begin(now int64, sure bool) {
 			v.progress.invalidate()
 		}
 	}
-	if s.shelf.strays != nil && s.shelf.strays.Next(e.Next+1, true) != seqset.None {
-		sub.cutStrays(e.Next)
+	if s.logState.undelivered != nil && s.logState.undelivered.Next(e.Next+1, true) != seqset.None {
+		sub.truncateUndelivered(e.Next)
 		v.progress.invalidate()
 	}
 	if sure { // claims reach beyond the end
 		v.delivered = min(v.delivered, e.Next)
 	}
-	s.shelf.seen, s.seq = v.delivered, v.settled.Next(1, false)-1
-	s.incoming.entered = s.seq
-	if s.shelf.seen > 0 && s.disk.committed {
+	s.logState.maybeDelivered, s.seq = v.delivered, v.settled.Next(1, false)-1
+	s.uncommitted.entered = s.seq
+	if s.logState.maybeDelivered > 0 && s.disk.committed {
 		s.order.suspend(now)
 	}
 	sub.catchUp(now)
-	s.strays.recount() // the average size is known now
+	s.undelivered.recount() // the average size is known now
 }
 
 // detach ends the use of the stream and of the storage.
 func (sub *subscription) detach() {
-	if v := sub.view; v != nil && v.tail != nil {
+	if v := sub.log; v != nil && v.tail != nil {
 		v.tail.Close()
-		sub.turnAwayHomecomings()
+		sub.refuseReturned()
 	}
-	sub.view = nil
+	sub.log = nil
 }
 
 func (sub *subscription) beginBatch(now int64) {
@@ -196,7 +196,7 @@ func (sub *subscription) beginBatch(now int64) {
 
 func (sub *subscription) EndBatch(now int64, out *Effects) {
 	sub.classic.EndBatch(now, out)
-	s, v := &sub.q.state, sub.view
+	s, v := &sub.q.state, sub.log
 	if v == nil || !v.attached || s.halted {
 		return
 	}
@@ -204,30 +204,30 @@ func (sub *subscription) EndBatch(now int64, out *Effects) {
 		sub.detach()
 		return
 	}
-	sub.welcome()
+	sub.readReturned()
 	sub.check(now)
 	// Each commit of the stream wakes only the subscriptions that need it now.
 	consumed := len(s.consumers.all) > 0
 	v.tail.SetNear(consumed && s.disk.n < nearMessages)
-	v.restUntil = 0
-	if consumed && (s.disk.n == 0 || s.overtaking()) || clock.Elapsed(now, v.grownAt+restEvery, restEvery) {
+	v.pollAt = 0
+	if consumed && (s.disk.n == 0 || s.overtaking()) || clock.Elapsed(now, v.grownAt+pollEvery, pollEvery) {
 		v.tail.Await(v.version)
 	} else {
-		v.restUntil = (v.grownAt/restEvery + 2) * restEvery
+		v.pollAt = (v.grownAt/pollEvery + 2) * pollEvery
 	}
 }
 
 // catchUp applies the changes of the stream.
 func (sub *subscription) catchUp(now int64) {
-	s, v := &sub.q.state, sub.view
+	s, v := &sub.q.state, sub.log
 	if v == nil || !v.attached || s.halted || s.closed() {
 		return
 	}
 	e := v.tail.State()
 	if e.LeaderChanges != v.leaders {
 		v.leaders = e.LeaderChanges
-		v.doubt(v.newest)
-		v.doubt(e.Former)
+		v.scheduleCheck(v.newest)
+		v.scheduleCheck(e.Former)
 	}
 	if e.Epoch != v.epoch {
 		sub.restart(now, e.Kept)
@@ -248,10 +248,10 @@ func (sub *subscription) catchUp(now int64) {
 		sub.skipGone()
 	}
 	if s.set.MaxBytes >= 0 {
-		sub.weigh(e.Next)
+		sub.measure(e.Next)
 	} else if c := s.ready.levels[0].cold; c != nil {
 		c.bytes = int64(c.n) * v.average
-		s.tally(0)
+		s.updateTotals(0)
 	}
 }
 
@@ -262,33 +262,33 @@ func (sub *subscription) grow(now int64, last uint64, bytes int64) {
 		return
 	}
 	n := 0
-	s.shelf.shown(s.seq+1, last, func(from, to uint64) { n += int(to - from + 1) })
+	s.logState.eachUnmasked(s.seq+1, last, func(from, to uint64) { n += int(to - from + 1) })
 	if n > 0 {
 		c := s.coldFrom(0, s.seq+1)
 		c.last, c.n, c.bytes, c.expires = last, c.n+n, c.bytes+bytes, c.expires || s.set.TTL >= 0
-		s.tally(0)
+		s.updateTotals(0)
 		s.arrived(s.seq+1, now)
 		s.dirty = true
 	}
-	s.seq, s.incoming.entered = last, last
+	s.seq, s.uncommitted.entered = last, last
 }
 
 // skipGone settles the cold messages that retention has removed from the stream.
 func (sub *subscription) skipGone() {
-	s, v := &sub.q.state, sub.view
+	s, v := &sub.q.state, sub.log
 	c := s.ready.levels[0].cold
 	if c == nil || c.first > v.first {
 		return
 	}
 	last := min(v.first, c.last)
-	s.shelf.flushSettled()
+	s.logState.flushSettled()
 	c.unread()
-	c.picks.clear()
-	n := s.shelf.live(0, c, c.first, last)
-	s.shelf.discard(0, c, last)
+	c.readAhead.clear()
+	n := s.logState.live(0, c, c.first, last)
+	s.logState.discard(0, c, last)
 	c.bytes -= int64(float64(c.bytes) * float64(n) / float64(c.n))
 	c.first, c.n = last+1, c.n-n
-	s.tally(0)
+	s.updateTotals(0)
 	sub.skipped(n)
 	s.wake()
 }
@@ -296,35 +296,35 @@ func (sub *subscription) skipGone() {
 // skipped counts messages that the subscription can no longer get.
 func (sub *subscription) skipped(n int) {
 	s := &sub.q.state
-	sub.view.skipped += uint64(n)
+	sub.log.skipped += uint64(n)
 	s.count().Overtaken += uint64(n)
 	s.order.reconsider()
 }
 
 // unsettle makes settled messages ready again.
 func (sub *subscription) unsettle(back *seqset.Bitmap) {
-	s, v := &sub.q.state, sub.view
+	s, v := &sub.q.state, sub.log
 	for from, to := range back.All() {
 		v.settled.Remove(from, to)
 		v.delivered = max(v.delivered, to)
-		s.shelf.seen = max(s.shelf.seen, to)
+		s.logState.maybeDelivered = max(s.logState.maybeDelivered, to)
 	}
 	v.rewinds++
 	if first := back.Next(0, true); first <= s.seq {
 		v.stored = min(v.stored, first-1)
-		s.revive(0, first)
-		sub.reweigh()
+		s.extendCold(0, first)
+		sub.remeasure()
 	}
 }
 
 // restart forgets all messages, because the stream has lost those from the offset kept on, and reuses their offsets.
 func (sub *subscription) restart(now int64, kept uint64) {
-	s, v := &sub.q.state, sub.view
-	s.shelf.flushSettled()
+	s, v := &sub.q.state, sub.log
+	s.logState.flushSettled()
 	s.dropRetries()
 	s.term++ // dead letters in flight must not settle the new messages
-	s.shelf.letters, v.remaining, s.firstAttempts = nil, nil, nil
-	sub.cutStrays(kept)
+	s.logState.letters, v.remaining, s.firstAttempts = nil, nil, nil
+	sub.truncateUndelivered(kept)
 	v.Handle(sub.q.handler(), s.set.Flush)
 	s.leaveLog()
 	s.unacked.void()
@@ -334,7 +334,7 @@ func (sub *subscription) restart(now int64, kept uint64) {
 	v.forgetFrom(kept)
 	v.progress.invalidate()
 	v.counts, v.first = nil, 0
-	v.lightTo = 0
+	v.unmeasuredTo = 0
 	v.rewinds++
 	sub.begin(now, true)
 }
@@ -348,14 +348,14 @@ func (s *state) excludes(it *item) bool {
 
 func (sub *subscription) Deadline() int64 {
 	at := sub.classic.Deadline()
-	if v := sub.view; v != nil && !sub.q.state.halted {
-		at = clock.Sooner(at, clock.Sooner(v.restUntil, v.checkAt))
+	if v := sub.log; v != nil && !sub.q.state.halted {
+		at = clock.Sooner(at, clock.Sooner(v.pollAt, v.checkAt))
 	}
 	return at
 }
 
 func (sub *subscription) Stats(st *Stats) {
-	v := sub.view
+	v := sub.log
 	if v == nil {
 		return
 	}

@@ -29,7 +29,7 @@ func (m *markTaker) Deliver(_ *Consumer, batch []Delivery) {
 	}
 }
 
-// A node may begin to serve a subscription while no node serves the stream. Its copy does not know the stream's end for
+// A node may begin to serve a subscription while no node leads the stream. Its copy does not know the stream's end for
 // sure, so the progress beyond it stays valid.
 func TestSubscriptionAheadOfCopy(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -68,7 +68,7 @@ func TestSubscriptionAheadOfCopy(t *testing.T) {
 			q, m := subscribe(stream)
 			defer q.Stop()
 			time.Sleep(time.Minute)
-			stream.Serve(Storage{Open: r.Log, Recovered: true, Cache: cache})
+			stream.Lead(Storage{Open: r.Log, Recovered: true, Cache: cache})
 			time.Sleep(time.Minute)
 			synctest.Wait()
 			r.Want("marks of the "+name+" messages", m.marks, c.want)
@@ -76,7 +76,7 @@ func TestSubscriptionAheadOfCopy(t *testing.T) {
 	}
 }
 
-// A stream that stops on its serving node forgets its chunks. Other nodes must not take that for retention.
+// A stream that stops on its leader forgets its chunks. Other nodes must not take that for retention.
 func TestSubscriptionOutlastsLeaderOfStream(t *testing.T) {
 	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
 		n.Queue = n.Nodes[1]

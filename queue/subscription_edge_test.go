@@ -62,7 +62,7 @@ func TestRewindToExtremeOffsets(t *testing.T) {
 	queuetest.Run(t, func(rig *queuetest.Rig) {
 		r := &queuetest.LetterRig{Rig: rig}
 		kept, sub := r.Open(Config{Name: "q", Durable: true}), r.Subscribe(3, 0, nil)
-		kept.Set(queuetest.Lettering(time.Hour))
+		kept.Set(queuetest.DeadLetterSettings(time.Hour))
 		r.Submit(kept, 1, 20)
 		queuetest.Apply(kept, Ack(r.Get(kept)))
 		r.Publish(1, 1, 20)
@@ -77,7 +77,7 @@ func TestRewindToExtremeOffsets(t *testing.T) {
 }
 
 // The size of a backlog is an estimate from the newest messages. A limit on bytes must not drop messages for that.
-func TestByteLimitWeighsTheBacklog(t *testing.T) {
+func TestByteLimitMeasuresTheBacklog(t *testing.T) {
 	Tiny(t)
 	for _, rewound := range []bool{false, true} {
 		for limit, want := range map[int64]string{200_000: "0-100", 100_500: "50-100"} {

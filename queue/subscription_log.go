@@ -11,40 +11,41 @@ import (
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
-// A view is the Log of a subscription, for one time of serving it. Reads go to the stream. Settlements, delivery counts
-// and claims are its progress, which a changelog stores in the subscription's own log. The runner owns it.
-type view struct {
+// A subscriptionLog is the Log of a subscription, for one time of serving it. Reads go to the stream. Settlements,
+// delivery counts and claims are its progress, which a changelog stores in the subscription's own log. The runner owns
+// it.
+type subscriptionLog struct {
 	// immutable
 	q         *Queue
 	own       Log
 	recovered bool // own may have records
 
 	// The progress.
-	settled   seqset.Bitmap
-	counts    map[uint64]uint32 // delivery counts of unsettled messages
-	remaining map[uint64]string // Attempt.Remaining of unsettled messages, see state.attempt
-	strays    []storedStrays    // from load until the subscription restores them
-	delivered uint64            // messages up to this number may have been delivered
-	skipped   uint64            // see SubscriptionStats
+	settled     seqset.Bitmap
+	counts      map[uint64]uint32   // delivery counts of unsettled messages
+	remaining   map[uint64]string   // Attempt.Remaining of unsettled messages, see state.attempt
+	undelivered []storedUndelivered // from load until the subscription restores them
+	delivered   uint64              // messages up to this number may have been delivered
+	skipped     uint64              // see SubscriptionStats
 
-	progress  progressLog
-	last      uint64        // number of the last record
-	recent    seqset.Bitmap // settled since that record
-	recounted []uint64      // messages whose counts have changed since then
-	stored    uint64        // see SubscriptionStats
-	claimed   uint64        // highest number in a claim
-	granted   uint64        // highest number whose claim is committed
+	progress           progressLog
+	last               uint64        // number of the last record
+	recent             seqset.Bitmap // settled since that record
+	recounted          []uint64      // messages whose counts have changed since then
+	stored             uint64        // see SubscriptionStats
+	watermark          uint64        // highest number in a claim
+	committedWatermark uint64        // highest number whose claim is committed
 
 	// The stream.
-	tail      TailReader // nil until the stream is known
-	attached  bool       // the stream has answered
-	first     uint64     // offset of its oldest message
-	average   int64      // size of its bodies, in bytes
-	epoch     uint32     // as in TailState, like version
-	version   uint64
-	grownAt   int64  // when version last changed, Unix milliseconds
-	restUntil int64  // when to look at the stream again; 0: the tail cache wakes the queue
-	rewinds   uint32 // counts the times that settled messages became ready again
+	tail     TailReader // nil until the stream is known
+	attached bool       // the stream has answered
+	first    uint64     // offset of its oldest message
+	average  int64      // size of its bodies, in bytes
+	epoch    uint32     // as in TailState, like version
+	version  uint64
+	grownAt  int64  // when version last changed, Unix milliseconds
+	pollAt   int64  // when to look at the stream again; 0: the tail cache wakes the queue
+	rewinds  uint32 // counts the times that settled messages became ready again
 
 	// Reused offsets, see subscription_reuse.go. The watermarks are part of the progress.
 	newest    Watermark   // end of the stream
@@ -54,25 +55,25 @@ type view struct {
 	checkedAt int64       // when the last one began, Unix milliseconds
 	checkAt   int64       // when the next one is due; 0: none waits
 
-	weighing           bool   // a read of subscription.weigh is in flight
-	lightFrom, lightTo uint64 // range of the cold messages that still count as empty
+	measuring                    bool   // a read of subscription.weigh is in flight
+	unmeasuredFrom, unmeasuredTo uint64 // range of the cold messages that still count as empty
 
-	homecomings []homecoming
-	welcomed    int // of these whose originals are being read
+	returns       []returnedMessage
+	returnsInRead int // of these whose originals are being read
 }
 
 // errMissing is the store.Message.Err of a message that the stream does not have.
 var errMissing = errors.New("queue: the stream does not have the message")
 
-func newView(q *Queue, st Storage) *view {
-	v := &view{q: q, own: st.Open(), recovered: st.Recovered}
+func newSubscriptionLog(q *Queue, st Storage) *subscriptionLog {
+	v := &subscriptionLog{q: q, own: st.Open(), recovered: st.Recovered}
 	accountOf(q.owner).addLog(v.own)
 	v.progress = progressLog{s: &q.state, records: v.own, subject: v}
 	return v
 }
 
 // load reads the progress. It waits for the disk.
-func (v *view) load() {
+func (v *subscriptionLog) load() {
 	v.settled.Add(1, v.q.cfg.Subscribed.Start)
 	if v.recovered {
 		v.last = v.own.Last()
@@ -82,21 +83,21 @@ func (v *view) load() {
 }
 
 // offset returns the offset of the oldest unsettled message.
-func (v *view) offset() uint64 { return v.settled.Next(1, false) - 1 }
+func (v *subscriptionLog) offset() uint64 { return v.settled.Next(1, false) - 1 }
 
-// claim is the Storage.Claim. It claims beyond the end of the stream, so that new messages wait for no commit.
-func (v *view) claim(upTo uint64) (granted uint64) {
-	if upTo > 0 && upTo+claimAhead/2 > v.claimed {
-		v.claimed = upTo + claimAhead
-		v.progress.hurry(nil)
+// raiseWatermark is the Storage.RaiseWatermark. It claims beyond the end of the stream, so that new messages wait for no commit.
+func (v *subscriptionLog) raiseWatermark(upTo uint64) (committed uint64) {
+	if upTo > 0 && upTo+watermarkAhead/2 > v.watermark {
+		v.watermark = upTo + watermarkAhead
+		v.progress.flushSoon(nil)
 	}
-	return v.granted
+	return v.committedWatermark
 }
 
-// draft implements progress, like the next three. A record has settled, delivered, skipped, and then counts.
+// encode implements progress, like the next three. A record has settled, delivered, skipped, and then counts.
 // After a 0, with which no count begins, follow the watermarks (not from earlier versions) and the entries of
-// remaining. The strays are last, in the form of an entry of remaining for seqset.None.
-func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
+// remaining. The undelivered letters are last, in the form of an entry of remaining for seqset.None.
+func (v *subscriptionLog) encode(b []byte, _ int64, snapshot bool) []byte {
 	var remaining []uint64
 	settled, counted := &v.recent, v.recounted
 	if snapshot {
@@ -104,7 +105,7 @@ func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
 		remaining = slices.Sorted(maps.Keys(v.remaining))
 	}
 	b = settled.Append(b)
-	b = binary.AppendUvarint(binary.AppendUvarint(b, max(v.delivered, v.claimed)), v.skipped)
+	b = binary.AppendUvarint(binary.AppendUvarint(b, max(v.delivered, v.watermark)), v.skipped)
 	slices.Sort(counted)
 	var before uint64
 	for _, seq := range slices.Compact(counted) {
@@ -118,16 +119,16 @@ func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
 		queues := v.remaining[seq]
 		b = append(binary.AppendUvarint(binary.AppendUvarint(b, seq), uint64(len(queues))), queues...)
 	}
-	if data := v.q.state.draftStrays(snapshot); len(data) > 0 {
+	if data := v.q.state.encodeUndelivered(snapshot); len(data) > 0 {
 		b = append(binary.AppendUvarint(binary.AppendUvarint(b, seqset.None), uint64(len(data))), data...)
 	}
 	v.recent, v.recounted = seqset.Bitmap{}, nil
-	claimed, offset, rewinds := v.claimed, v.offset(), v.rewinds
+	watermark, offset, rewinds := v.watermark, v.offset(), v.rewinds
 	v.progress.Await(func(err error) {
 		if err != nil {
 			return
 		}
-		v.granted = claimed
+		v.committedWatermark = watermark
 		if v.rewinds == rewinds && !v.progress.SnapshotRequested() {
 			v.stored = offset
 		}
@@ -135,9 +136,9 @@ func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
 	return b
 }
 
-func (v *view) replay(r *amqp.Cursor, snapshot bool) {
+func (v *subscriptionLog) replay(r *amqp.Cursor, snapshot bool) {
 	if snapshot {
-		v.settled, v.counts, v.remaining, v.strays = seqset.Bitmap{}, nil, nil, nil
+		v.settled, v.counts, v.remaining, v.undelivered = seqset.Bitmap{}, nil, nil, nil
 	}
 	var settled seqset.Bitmap
 	settled.Read(r)
@@ -160,21 +161,21 @@ func (v *view) replay(r *amqp.Cursor, snapshot bool) {
 		case seq == 0:
 			v.readWatermarks(data)
 		case seq == seqset.None:
-			v.strays = parseStrays(v.strays, data)
+			v.undelivered = parseUndelivered(v.undelivered, data)
 		default:
 			v.setRemaining(seq, string(data))
 		}
 	}
 }
 
-func (v *view) number() uint64 {
+func (v *subscriptionLog) number() uint64 {
 	v.last++
 	return v.last
 }
 
-func (v *view) retire(seq uint64) { v.own.Settle(seq, seq) }
+func (v *subscriptionLog) retire(seq uint64) { v.own.Settle(seq, seq) }
 
-func (v *view) settle(from, to uint64) {
+func (v *subscriptionLog) settle(from, to uint64) {
 	v.settled.Add(from, to)
 	deleteRange(v.counts, from, to)
 	deleteRange(v.remaining, from, to)
@@ -191,75 +192,75 @@ func deleteRange[V any](m map[uint64]V, from, to uint64) {
 	}
 }
 
-func (v *view) count(seq uint64, deliveries uint32) {
+func (v *subscriptionLog) count(seq uint64, deliveries uint32) {
 	if v.counts == nil {
 		v.counts = map[uint64]uint32{}
 	}
 	v.counts[seq] = deliveries
 }
 
-// changed plans the next record. The view may have lost its shelf, if the node has just ceased to serve the queue.
-func (v *view) changed() {
-	if sh := v.q.state.shelf; sh != nil {
-		sh.changed = true
+// changed plans the next record. The view may have lost its logState, if the node has just stepped down.
+func (v *subscriptionLog) changed() {
+	if ls := v.q.state.logState; ls != nil {
+		ls.changed = true
 	}
 }
 
 // Settle implements Log, like all exported methods.
-func (v *view) Settle(from, to uint64) {
+func (v *subscriptionLog) Settle(from, to uint64) {
 	v.settle(from, to)
 	v.recent.Add(from, to)
 	v.changed()
 }
 
-func (v *view) SetDeliveries(seq uint64, deliveries uint32) {
+func (v *subscriptionLog) SetDeliveries(seq uint64, deliveries uint32) {
 	v.count(seq, deliveries)
 	v.recounted = append(v.recounted, seq)
 	v.changed()
 }
 
-func (v *view) Delivered(upTo uint64) {
+func (v *subscriptionLog) Delivered(upTo uint64) {
 	v.delivered = max(v.delivered, upTo)
 	v.changed()
 }
 
-func (v *view) Sync(done func(error))                 { v.progress.hurry(done) }
-func (v *view) Handle(h store.Handler, f store.Flush) { v.own.Handle(h, f) }
-func (v *view) Bytes() int64                          { return v.own.Bytes() }
-func (v *view) Drop()                                 { v.own.Drop() }
+func (v *subscriptionLog) Sync(done func(error))                 { v.progress.flushSoon(done) }
+func (v *subscriptionLog) Handle(h store.Handler, f store.Flush) { v.own.Handle(h, f) }
+func (v *subscriptionLog) Bytes() int64                          { return v.own.Bytes() }
+func (v *subscriptionLog) Drop()                                 { v.own.Drop() }
 
 // Submit slows nobody down: a subscription has no publishers.
-func (v *view) Submit() <-chan struct{} {
+func (v *subscriptionLog) Submit() <-chan struct{} {
 	v.own.Submit()
 	return nil
 }
 
-// Count estimates the bytes. Settled messages count too, because the shelf hides them.
-func (v *view) Count(from, to uint64) (n int, bytes int64) {
+// Count estimates the bytes. Settled messages count too, because the logState hides them.
+func (v *subscriptionLog) Count(from, to uint64) (n int, bytes int64) {
 	n = int(max(to+1, from) - from)
 	return n, int64(n) * v.average
 }
 
 // These have nothing to do: a subscription takes no messages, and has neither priorities nor Settings.ExpireAnywhere.
-func (*view) Message(*store.Message)                {}
-func (*view) Last() uint64                          { return 0 }
-func (*view) Recovered() store.Found                { return store.Found{} }
-func (*view) Times() []store.Timed                  { return nil }
-func (*view) Priorities(func(uint64, uint8, int64)) {}
-func (*view) Origin(uint64) store.Origin            { return store.Origin{} }
+func (*subscriptionLog) Message(*store.Message)                {}
+func (*subscriptionLog) Last() uint64                          { return 0 }
+func (*subscriptionLog) Recovered() store.Found                { return store.Found{} }
+func (*subscriptionLog) Times() []store.Timed                  { return nil }
+func (*subscriptionLog) Priorities(func(uint64, uint8, int64)) {}
+func (*subscriptionLog) Origin(uint64) store.Origin            { return store.Origin{} }
 
-func (v *view) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+func (v *subscriptionLog) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
 	n := int(min(to-from+1, fetchMax))
 	v.read(n, func(i int) uint64 { return from + uint64(i) }, maxBytes, nil, done)
 }
 
-func (v *view) ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, error)) {
+func (v *subscriptionLog) ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, error)) {
 	v.read(len(seqs), func(i int) uint64 { return seqs[i] }, maxBytes, nil, done)
 }
 
 // read reads the first of n messages whose numbers seq returns: as many as the tail cache has in memory, and at least
 // one. It takes over a reference to p, which is the page of the first one, or nil. done may be called at once.
-func (v *view) read(n int, seq func(int) uint64, maxBytes int, p *Page, done func([]store.Message, error)) {
+func (v *subscriptionLog) read(n int, seq func(int) uint64, maxBytes int, p *Page, done func([]store.Message, error)) {
 	tail, s := v.tail, &v.q.state
 	if p == nil && n > 0 {
 		p = tail.Cached(seq(0) - 1)

@@ -33,9 +33,9 @@ const checkEvery = 1000
 // uncheckedMax limits the watermarks that wait for a check.
 const uncheckedMax = 8
 
-// doubt asks for a check of a watermark. The watermark is kept until then, because the newest one follows the stream,
-// and so moves past the evidence.
-func (v *view) doubt(w Watermark) {
+// scheduleCheck asks for a check of a watermark. The watermark is kept until then, because the newest one follows the
+// stream, and so moves past the evidence.
+func (v *subscriptionLog) scheduleCheck(w Watermark) {
 	v.checkedAt = 0
 	if w.Next == 0 || slices.Contains(v.unchecked, w) {
 		return
@@ -48,7 +48,7 @@ func (v *view) doubt(w Watermark) {
 }
 
 // trustedTime returns the SubscriptionStats.Watermark.
-func (v *view) trustedTime() int64 {
+func (v *subscriptionLog) trustedTime() int64 {
 	at := v.newest.Time
 	for _, w := range v.unchecked {
 		at = min(at, w.Time)
@@ -57,7 +57,7 @@ func (v *view) trustedTime() int64 {
 }
 
 // forgetFrom limits the watermarks to the offsets below next, because the progress beyond is gone.
-func (v *view) forgetFrom(next uint64) {
+func (v *subscriptionLog) forgetFrom(next uint64) {
 	v.newest.Next = min(v.newest.Next, next)
 	for i := range v.unchecked {
 		v.unchecked[i].Next = min(v.unchecked[i].Next, next)
@@ -66,7 +66,7 @@ func (v *view) forgetFrom(next uint64) {
 
 // appendWatermarks appends them to a record, the newest last, in the form of an entry of remaining for the number 0. No
 // message has that number, so earlier versions can read the record.
-func (v *view) appendWatermarks(b []byte) []byte {
+func (v *subscriptionLog) appendWatermarks(b []byte) []byte {
 	var data []byte
 	for _, w := range append(slices.Clip(v.unchecked), v.newest) {
 		data = binary.AppendUvarint(binary.AppendUvarint(data, w.Next), uint64(w.Time))
@@ -74,7 +74,7 @@ func (v *view) appendWatermarks(b []byte) []byte {
 	return append(binary.AppendUvarint(append(b, 0), uint64(len(data))), data...)
 }
 
-func (v *view) readWatermarks(data []byte) {
+func (v *subscriptionLog) readWatermarks(data []byte) {
 	var all []Watermark
 	r := amqp.Cursor{Rest: data}
 	for len(r.Rest) > 0 && !r.Bad {
@@ -87,7 +87,7 @@ func (v *view) readWatermarks(data []byte) {
 
 // check starts a check of the watermarks if one is due.
 func (sub *subscription) check(now int64) {
-	q, v := sub.q, sub.view
+	q, v := sub.q, sub.log
 	v.checkAt = 0
 	if v.checking || len(v.unchecked) == 0 {
 		return
@@ -103,7 +103,7 @@ func (sub *subscription) check(now int64) {
 		reuse := tail.FindReuse(watermarks, before)
 		q.post(inTurn, func(now int64) {
 			v.checking = false
-			if sub.view == v && !q.state.halted && !q.state.closed() {
+			if sub.log == v && !q.state.halted && !q.state.closed() {
 				sub.checked(now, watermarks, &before, reuse)
 			}
 		}, func() {})
@@ -112,7 +112,7 @@ func (sub *subscription) check(now int64) {
 
 // checked applies the result of a check of watermarks. before is the state of the tail cache at the beginning.
 func (sub *subscription) checked(now int64, watermarks []Watermark, before *TailState, reuse Reuse) {
-	v := sub.view
+	v := sub.log
 	e := v.tail.State()
 	switch {
 	case reuse.Found:

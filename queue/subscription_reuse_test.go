@@ -17,7 +17,7 @@ func reuseUnheard(n *queuetest.Cluster, kept uint64) {
 	n.Nodes[0].Follow(nil)
 	synctest.Wait()
 	n.LoseEnd(kept)
-	n.Nodes[2].Serve(Storage{Open: n.Log, Recovered: true, Cache: &n.Cache, Mode: n.Mode})
+	n.Nodes[2].Lead(Storage{Open: n.Log, Recovered: true, Cache: &n.Cache, Mode: n.Mode})
 	for range 8 {
 		n.Submit(n.Nodes[2], 1, 20)
 		synctest.Wait()
@@ -31,7 +31,7 @@ func reuseFrom(n *queuetest.Cluster, kept uint64) {
 	synctest.Wait()
 }
 
-// The stream loses the offsets from 4 on, and uses them again while no node serves the subscription.
+// The stream loses the offsets from 4 on, and uses them again while no node leads the subscription.
 func TestSubscriptionNoticesReusedOffsets(t *testing.T) {
 	consume := func(r *queuetest.Rig, q *Queue) { r.Take(q, 8) }
 	for name, tt := range map[string]struct {

@@ -22,7 +22,7 @@ type world struct {
 	owner  fakeOwner
 	sender fakePublisher
 
-	away   bool              // other nodes serve the queues
+	away   bool              // other nodes lead the queues
 	served map[string]*Queue // there
 
 	sessions map[string]*fakeSession
@@ -243,8 +243,8 @@ func (s *fakeSession) Acquire(c *Consumer) bool {
 	return true
 }
 
-func (s *fakeSession) Release(c *Consumer, places int) {
-	for _, q := range s.freed(places) {
+func (s *fakeSession) Release(c *Consumer, slots int) {
+	for _, q := range s.freed(slots) {
 		q.Post(Resumed(nil, 0))
 	}
 }

@@ -70,7 +70,7 @@ func testDeadLetterRepeats(t *testing.T, a *queue.Attempt, copies, recorded int)
 				t.Errorf("the other one has %d of them", st.Ready)
 			}
 		}
-		down.Serve(queue.Storage{})
+		down.Lead(queue.Storage{})
 		synctest.Wait()
 		if !send(true) {
 			t.Error("it is served again, and has not kept the message")

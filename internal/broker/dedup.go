@@ -71,6 +71,6 @@ func (v *VHost) Deduplicated(name string) (ids int, duplicates uint64, ok bool) 
 	if x == nil || x.Type != exchange.DeduplicationType {
 		return 0, 0, false
 	}
-	st := systemQueueOf(x).Look()
+	st := systemQueueOf(x).StatsSnapshot()
 	return st.IDs, st.Counters.Duplicates, true
 }

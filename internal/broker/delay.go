@@ -15,7 +15,7 @@ func (v *VHost) Delayed(name string) (n int, ok bool) {
 	if x == nil || !x.Delays() {
 		return 0, false
 	}
-	return systemQueueOf(x).Look().Waiting, true
+	return systemQueueOf(x).StatsSnapshot().Waiting, true
 }
 
 // PurgeDelayed deletes the messages that an x-delayed-message exchange is delaying, and returns their number.

@@ -99,7 +99,7 @@ func TestLogWithUnmirroredDelayedExchange(t *testing.T) {
 	if _, err := m.Propose([]byte(op)); err != nil {
 		t.Fatal(err)
 	}
-	if x, _ := v.Exchange("later"); m.decided("later") != nil || !systemQueueOf(x).Look().Away {
+	if x, _ := v.Exchange("later"); m.decided("later") != nil || !systemQueueOf(x).StatsSnapshot().Proxied {
 		t.Error("the exchange takes messages that it cannot store")
 	}
 	if _, err := m.Propose(asUnnumbered(encode(&mirrorDelayed{v: v, exchange: "later"}, 0))); err != nil {
@@ -139,7 +139,7 @@ func TestStopWithDelayedMessageForStream(t *testing.T) {
 		}
 		stream.Follow(nil)
 		x, _ := v.Exchange("x")
-		systemQueueOf(x).Serve(queue.Storage{})
+		systemQueueOf(x).Lead(queue.Storage{})
 		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: amqp.DelayHeader, Value: int32(5)}}}
 		m := amqp.Compose("x", "", &p, nil)
 		systemQueueOf(x).Submit([]queue.Event{queue.Publish(m, nil, 0)})

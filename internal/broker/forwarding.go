@@ -15,7 +15,7 @@ import (
 // A forwarding waits until a dead letter or a delayed message is safe in all of its destinations.
 type forwarding struct {
 	done    func(ok bool)  // ok is false if the message is to be sent again; nil if the source cannot resend
-	from    *store.Origin  // see queue.Mover
+	from    *store.Origin  // see queue.OriginPublisher
 	attempt *queue.Attempt // may be nil
 	source  forwardSource
 
@@ -165,7 +165,7 @@ type destination struct {
 	queue *Queue
 }
 
-// Origin implements queue.Mover.
+// Origin implements queue.OriginPublisher.
 func (d *destination) Origin() *store.Origin { return d.of.from }
 
 // Confirmed implements queue.Publisher.
@@ -181,7 +181,7 @@ func (d *destination) Confirmed(_ []uint64, ok bool) {
 	d.of.answered()
 }
 
-// Refused implements queue.Appellant.
+// Refused implements queue.RefusalHandler.
 func (d *destination) Refused(_ uint64, why queue.Refusal) {
 	cause := queue.Unavailable
 	switch why {

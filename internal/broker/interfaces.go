@@ -14,10 +14,10 @@ var (
 	_ queue.AccountOwner = delayOwner{}
 	_ queue.AccountOwner = transactionOwner{}
 
-	_ queue.Appellant    = (*destination)(nil)
-	_ queue.LetterSource = (*destination)(nil)
-	_ queue.Mover        = (*destination)(nil)
-	_ queue.Appellant    = (*returnablePublish)(nil)
+	_ queue.RefusalHandler  = (*destination)(nil)
+	_ queue.LetterSource    = (*destination)(nil)
+	_ queue.OriginPublisher = (*destination)(nil)
+	_ queue.RefusalHandler  = (*returnablePublish)(nil)
 
 	_ Standalone                 = (*memoryLog)(nil)
 	_ interface{ User() string } = actor("")

@@ -81,7 +81,7 @@ type placing struct {
 
 func (p placing) Create(q mirror.GroupID, r *mirror.Policy, near mirror.NodeID) {
 	p.Table.Create(q, r, near)
-	p.b.QueueNumbered(q).Serve(queue.Storage{})
+	p.b.QueueNumbered(q).Lead(queue.Storage{})
 }
 func (p placing) SetPolicy(q mirror.GroupID, r *mirror.Policy) { p.Table.SetPolicy(q, r) }
 func (p placing) Delete(q mirror.GroupID)                      { p.Table.Delete(q) }
@@ -391,7 +391,7 @@ func TestSameOnAllNodes(t *testing.T) {
 			if err := late.b.StateMachine().Restore(0, bytes.NewReader(middle)); err != nil {
 				t.Fatal(err)
 			}
-			late.b.eachQueue(func(q *Queue) { q.Serve(queue.Storage{}) })
+			late.b.eachQueue(func(q *Queue) { q.Lead(queue.Storage{}) })
 			apply(again, w.log[len(w.log)/2:])
 			apply(late, w.log[len(w.log)/2:])
 			check("a node that applies the log again", again)

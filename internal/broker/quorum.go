@@ -83,7 +83,7 @@ func (b *Broker) FailPending() {
 	if end != nil {
 		end()
 	}
-	b.eachQueue(func(q *Queue) { q.GiveUp() })
+	b.eachQueue(func(q *Queue) { q.FailPending() })
 }
 
 // MayNeverConfirm reports whether a publish to q may go unanswered: in a cluster, a publish to a stream waits for a

@@ -188,8 +188,8 @@ func (q *Queue) leaveStatistics() {
 	if m := q.stats.Load(); m != nil {
 		q.vhost.broker.stats.Gone(m)
 		// A subscription that is deleted with its stream still has messages and consumers, which must leave the totals.
-		st := q.Look()
-		st.Away = true
+		st := q.StatsSnapshot()
+		st.Proxied = true
 		q.record(&st)
 	}
 }
@@ -247,7 +247,7 @@ func (q *Queue) record(st *queue.Stats) {
 
 // Statistics returns the present statistics of the queue. It does not wait for the queue.
 func (q *Queue) Statistics() stats.Snapshot {
-	st := q.Look()
+	st := q.StatsSnapshot()
 	return q.StatisticsFrom(&st)
 }
 
@@ -290,7 +290,7 @@ func QueueValues(st *queue.Stats) stats.Values {
 		stats.OpenTime: st.OpenFor.Milliseconds(),
 	}
 	v[stats.ReadyBytes] -= st.Stream.Bytes // as in RabbitMQ, streams do not count as ready bytes
-	if st.Away {                           // counted by the node that leads the queue
+	if st.Proxied {                        // counted by the node that leads the queue
 		v[stats.Ready], v[stats.Unacked], v[stats.Consumers], v[stats.ReadyBytes], v[stats.UnackedBytes] = 0, 0, 0, 0, 0
 		v[stats.InMemory], v[stats.InMemoryBytes], v[stats.DiskBytes] = 0, 0, 0
 	}

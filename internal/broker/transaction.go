@@ -210,7 +210,7 @@ func (a *returnablePublish) Confirmed(seqs []uint64, ok bool) {
 	}
 }
 
-// Refused implements queue.Appellant.
+// Refused implements queue.RefusalHandler.
 func (a *returnablePublish) Refused(seq uint64, why queue.Refusal) {
 	if a.back != nil {
 		a.back.Return(a.m, system.RefusalError(why, string(amqp.Headers(a.m.Header).Text(amqp.TransactionHeader, nil))))
@@ -287,7 +287,7 @@ func (q *Queue) decideEach(ctx context.Context, list []system.Transaction, commi
 // user's. The result is empty on all nodes except the leader of the queue of transactions.
 func (v *VHost) Undecided(owner string, n int) ([]system.Transaction, error) {
 	q := v.transactions()
-	if q == nil || q.Look().Away {
+	if q == nil || q.StatsSnapshot().Proxied {
 		return nil, nil
 	}
 	return system.TransactionsOf(q.Queue).Undecided(system.TransactionFilter{Owner: system.OwnerName(owner)}, n)
@@ -296,7 +296,7 @@ func (v *VHost) Undecided(owner string, n int) ([]system.Transaction, error) {
 // TransactionStats returns this node's statistics of the vhost's transactions. The statistics of all nodes add up.
 func (v *VHost) TransactionStats() queue.TransactionStats {
 	if q := v.transactions(); q != nil {
-		return q.Look().Transactions
+		return q.StatsSnapshot().Transactions
 	}
 	return queue.TransactionStats{}
 }

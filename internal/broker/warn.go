@@ -22,8 +22,8 @@ func (v *VHost) warnOfRoute(r *exchange.Router) {
 	}
 }
 
-// SelectorGivenUp implements queue.SelectorOwner.
-func (v *VHost) SelectorGivenUp(q *queue.Queue, passes bool) {
+// SelectorStepLimit implements queue.SelectorOwner.
+func (v *VHost) SelectorStepLimit(q *queue.Queue, passes bool) {
 	text := "selector takes too many steps: the message stays in its queue"
 	if passes {
 		text = "selector takes too many steps: the message passes"

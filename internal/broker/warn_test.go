@@ -109,7 +109,7 @@ func TestSelectorIsGivenUp(t *testing.T) {
 				}
 				time.Sleep(time.Second)
 				synctest.Wait()
-				if got, left := fmt.Sprint(session.bodies), q.Look().Ready; got != tt.got || left != tt.left {
+				if got, left := fmt.Sprint(session.bodies), q.StatsSnapshot().Ready; got != tt.got || left != tt.left {
 					t.Errorf("delivered %s and left %d, want %s and %d", got, left, tt.got, tt.left)
 				}
 				log.want(t, tt.warning)

@@ -147,9 +147,9 @@ func (h *Handler) objects(of object, families []*family, in filter) *matrix {
 		for _, v := range h.vhosts(in) {
 			for t := range v.Table().Queues() {
 				q := broker.QueueOf(t)
-				st := q.Look()
+				st := q.StatsSnapshot()
 				m.streamConsumers = m.streamConsumers || st.Consumers > 0 && q.IsStream()
-				if st.Away {
+				if st.Proxied {
 					continue // exported by the node that leads the queue
 				}
 				m.label("vhost", v.Name)

@@ -74,7 +74,7 @@ func (l *leaderships) HandOver(q group, to mirror.NodeID, must bool) {
 
 // inUse reports whether a move of the leader would disturb clients: unacknowledged messages are redelivered, and
 // publishers of the stream protocol reconnect, which takes the official clients many seconds.
-func inUse(q *broker.Queue) bool { return q.Look().Unacked > 0 || q.Publishers.Load() > 0 }
+func inUse(q *broker.Queue) bool { return q.StatsSnapshot().Unacked > 0 || q.Publishers.Load() > 0 }
 
 // follow points a queue that is not served here to the node that serves it.
 func (l *leaderships) follow(q group) {
@@ -95,8 +95,8 @@ func (l *leaderships) follow(q group) {
 	l.m.hub.Follow(uint64(q), id, l.m.nodes.name(leader))
 }
 
-// Serve implements replica.Host.
-func (l *leaderships) Serve(q group, st queue.Storage) {
+// Lead implements replica.Host.
+func (l *leaderships) Lead(q group, st queue.Storage) {
 	p := l.of(q)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -105,7 +105,7 @@ func (l *leaderships) Serve(q group, st queue.Storage) {
 			p.serves = map[group]served{}
 		}
 		p.serves[q] = served{one.Queue}
-		one.Serve(st)
+		one.Lead(st)
 		l.m.node.definitionsChanged() // it may have links to run
 	}
 }
@@ -155,6 +155,6 @@ func (l *leaderships) FlushConfirms(q group) {
 	one, here := p.serves[q]
 	p.mu.Unlock()
 	if here {
-		one.Answer()
+		one.FlushConfirms()
 	}
 }

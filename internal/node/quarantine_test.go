@@ -185,7 +185,7 @@ func TestQuarantineEndsByName(t *testing.T) {
 		t.Helper()
 		wait.Until(t, "the delayed message waits", func() bool {
 			v, _ := s.broker.VHost("/")
-			return len(v.SystemQueues()) == 1 && v.SystemQueues()[0].Look().Waiting == 1
+			return len(v.SystemQueues()) == 1 && v.SystemQueues()[0].StatsSnapshot().Waiting == 1
 		})
 	}
 

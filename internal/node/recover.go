@@ -32,7 +32,7 @@ const (
 func (n *Node) PreviewRecovery(ctx context.Context) (*control.RecoveryPreview, error) {
 	if m := n.lockRAMNode(); m != nil {
 		defer n.change.Unlock()
-		left, err := m.remains(ctx)
+		left, err := m.previewRecovery(ctx)
 		if err == nil {
 			err = n.checkNoMajority(left)
 		}
@@ -43,7 +43,7 @@ func (n *Node) PreviewRecovery(ctx context.Context) (*control.RecoveryPreview, e
 		return nil, err
 	}
 	defer resume()
-	left, err := n.remains(ctx)
+	left, err := n.previewRecovery(ctx)
 	if err == nil {
 		err = n.checkNoMajority(left)
 	}
@@ -61,7 +61,7 @@ func (n *Node) Recover(ctx context.Context, lost string) (*control.Recovery, err
 		return nil, err
 	}
 	defer resume()
-	left, err := n.remains(ctx)
+	left, err := n.previewRecovery(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -242,8 +242,8 @@ func (n *Node) offlineBroker() *broker.Broker {
 	})
 }
 
-// remains reads the nodes and queues recorded in the data folder. The application's files must be closed.
-func (n *Node) remains(ctx context.Context) (*control.RecoveryPreview, error) {
+// previewRecovery reads the nodes and queues recorded in the data folder. The application's files must be closed.
+func (n *Node) previewRecovery(ctx context.Context) (*control.RecoveryPreview, error) {
 	cfg := n.Settings()
 	saved, err := readMembership(cfg.DataDir)
 	if err != nil {

@@ -41,8 +41,8 @@ func (n *Node) lockRAMNode() *member {
 	return nil
 }
 
-// remains is Node.remains for a running RAM node.
-func (m *member) remains(ctx context.Context) (*control.RecoveryPreview, error) {
+// previewRecovery is Node.remains for a running RAM node.
+func (m *member) previewRecovery(ctx context.Context) (*control.RecoveryPreview, error) {
 	if m.keepsLease(ctx) {
 		return nil, errHasMajority
 	}
@@ -66,7 +66,7 @@ func (m *member) remains(ctx context.Context) (*control.RecoveryPreview, error) 
 // recoverFromMemory is Node.Recover for a running RAM node. Node.change is held.
 func (m *member) recoverFromMemory(ctx context.Context, lost string) (*control.Recovery, error) {
 	n := m.node
-	left, err := m.remains(ctx)
+	left, err := m.previewRecovery(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -50,7 +50,7 @@ func TestSuperStreamInCluster(t *testing.T) {
 	wait.Until(t, "each node leads two partitions", func() bool {
 		led := 0
 		for _, name := range streams {
-			if q, err := v.Queue(name, nil); err == nil && !q.Look().Away {
+			if q, err := v.Queue(name, nil); err == nil && !q.StatsSnapshot().Proxied {
 				led++
 			}
 		}

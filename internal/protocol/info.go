@@ -77,7 +77,7 @@ func (s *Session) Channels() []broker.ChannelInfo {
 	for _, info := range all {
 		for i := range info.Consumers {
 			to, c := &info.Consumers[i], consumers[0]
-			to.Active = c.queue.Serves(&c.inQueue)
+			to.Active = c.queue.IsActive(&c.inQueue)
 			to.Position.Offset, to.Position.Lag, to.Stream = c.inQueue.Position()
 			consumers = consumers[1:]
 		}

@@ -12,10 +12,10 @@ import (
 
 // A store's queues pass the tests for every queue.Log.
 func TestLog(t *testing.T) {
-	logtest.Run(t, func(t *testing.T) logtest.Place { return place(t, storetest.New(1)) })
+	logtest.Run(t, func(t *testing.T) logtest.Backend { return place(t, storetest.New(1)) })
 }
 
-func place(t *testing.T, disk *storetest.Disk) logtest.Place {
+func place(t *testing.T, disk *storetest.Disk) logtest.Backend {
 	opt := small()
 	opt.SegmentSize, opt.LogMax, opt.PendingMax = 1<<20, 4<<20, 4<<20
 	opt.NewBuffer = func(size int) store.Buffer { return amqp.NewBuffer(size) }
@@ -24,9 +24,9 @@ func place(t *testing.T, disk *storetest.Disk) logtest.Place {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { s.Close() })
-	return logtest.Place{
+	return logtest.Backend{
 		Open: func(id uint64) queue.Log { return s.Queue(id) },
-		Restart: func() logtest.Place {
+		Restart: func() logtest.Backend {
 			after := disk.Crash(1)
 			if err := s.Close(); err != nil {
 				t.Error(err)

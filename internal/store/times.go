@@ -56,21 +56,21 @@ func (q *Queue) WithoutMetadata() []uint64 {
 // addWithoutMetadata records the live messages that are not in listed.
 func (q *Queue) addWithoutMetadata(listed []uint64) {
 	slices.Sort(listed)
-	var unlisted []uint64
+	var bare []uint64
 	for _, r := range q.Live() {
 		for seq := r.From; seq <= r.To; seq++ {
 			if _, ok := slices.BinarySearch(listed, seq); !ok {
-				unlisted = append(unlisted, seq)
+				bare = append(bare, seq)
 			}
 		}
 	}
-	if len(unlisted) == 0 {
+	if len(bare) == 0 {
 		return
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	f := q.ensureRecovered()
-	f.withoutMetadata = append(f.withoutMetadata, unlisted...)
+	f.withoutMetadata = append(f.withoutMetadata, bare...)
 	slices.Sort(f.withoutMetadata)
 	f.withoutMetadata = slices.Compact(f.withoutMetadata)
 }

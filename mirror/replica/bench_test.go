@@ -142,8 +142,8 @@ func (n *benchNode) Received(from cluster.ID, _ cluster.Kind, body []byte, b *am
 }
 func (n *benchNode) Called(context.Context, cluster.ID, []byte) ([]byte, error) { return nil, nil }
 
-// Serve implements Host, like the methods that follow.
-func (n *benchNode) Serve(id mirror.GroupID, st queue.Storage) {
+// Lead implements Host, like the methods that follow.
+func (n *benchNode) Lead(id mirror.GroupID, st queue.Storage) {
 	q := queue.New(queue.Config{Name: "q", Durable: true}, queue.NoSettings(), n, queue.DefaultInboxMax, st)
 	n.mu.Lock()
 	n.queues[id] = q

@@ -83,7 +83,7 @@ type fetchResponse struct {
 type fetchRequest struct {
 	from, to uint64
 	maxBytes int
-	lend     bool // see stream.RegionSource
+	regions  bool // see stream.RegionSource
 }
 
 // readCommitted reads committed entries from this node's log, and calls done on any goroutine.
@@ -112,7 +112,7 @@ func (r *Replicas) tryReadCommitted(id mirror.GroupID, req fetchRequest, done fu
 			return
 		}
 		x, source := fetchResponse{first: from, last: to}, stream.Source(p.local.base)
-		if req.lend {
+		if req.regions {
 			source = stream.RegionSource(source)
 		}
 		have := func(list []store.Message, err error) {

@@ -124,7 +124,7 @@ func (p *replica) stepDown() {
 		sq.clear()
 	}
 	p.sendQueues = nil
-	l.failWaiters(queue.ErrCeased)
+	l.failWaiters(queue.ErrNotLeader)
 	p.deferring = p.deferring || l.direct != nil
 	p.callHost(func() {
 		if l.asked {

@@ -127,7 +127,7 @@ func (p *replica) discard(ev *event) {
 	case readTurn:
 		p.r.reads.done(0)
 	case syncs:
-		ev.done(queue.ErrCeased)
+		ev.done(queue.ErrNotLeader)
 		return
 	}
 	ev.release()

@@ -148,7 +148,7 @@ func TestFollowerReclaims(t *testing.T) {
 // A mirror that was killed continues from where it was.
 func TestFollowerComesBack(t *testing.T) {
 	inDeep(t, func(d *deep) {
-		d.freeze()
+		d.pauseConsumers()
 		d.put(2000)
 		d.nodes[1].stop(false)
 		d.put(100)
@@ -159,14 +159,14 @@ func TestFollowerComesBack(t *testing.T) {
 			t.Errorf("%d bytes came to a mirror that lacked 400 KB", n)
 		}
 		d.compare(1)
-		d.thaw()
+		d.resumeConsumers()
 	})
 }
 
 // A mirror whose disk is full delays the queue only for a moment, and comes back by itself when there is room.
 func TestFollowerIsFull(t *testing.T) {
 	inDeep(t, func(d *deep) {
-		d.freeze()
+		d.pauseConsumers()
 		d.put(100)
 		d.nodes[1].disk.Limit(1)
 		d.put(2000)
@@ -194,14 +194,14 @@ func TestFollowerIsFull(t *testing.T) {
 			t.Errorf("a mirror that is in sync lacks %v", lacks)
 		}
 		d.compare(1)
-		d.thaw()
+		d.resumeConsumers()
 	})
 }
 
 // A queue that is deleted while it is copied does not keep others from being copied.
 func TestDeletedWhileCopied(t *testing.T) {
 	inDeep(t, func(d *deep) {
-		d.freeze()
+		d.pauseConsumers()
 		d.nodes[1].stop(false)
 		d.put(1000)
 		d.nodes[1].start()

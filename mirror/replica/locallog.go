@@ -385,7 +385,7 @@ func (p *replica) settled(top, last uint64, w *work) {
 func (p *replica) sync(ev *event, w *work) {
 	switch l := p.log; {
 	case ev.log != l:
-		ev.done(queue.ErrCeased)
+		ev.done(queue.ErrNotLeader)
 	case l.phase.Load() == phaseEnded:
 		ev.done(errClosed)
 	case !p.decision.CanConfirm:

@@ -99,11 +99,11 @@ func (l *log) serve() {
 	if l.phase.Load() == phaseEnded {
 		return
 	}
-	st := queue.Storage{Cache: l.p.r.opt.Cache, Mode: l.mode, Claim: l.raiseWatermark, Sync: l.sync}
+	st := queue.Storage{Cache: l.p.r.opt.Cache, Mode: l.mode, RaiseWatermark: l.raiseWatermark, Sync: l.sync}
 	st.Open = func() queue.Log { return l }
 	_, direct := l.appender.(*directLog)
 	st.Recovered = direct || l.epochStart > 0 // an empty log is opened for the first message
-	l.p.r.opt.Host.Serve(l.p.id, st)
+	l.p.r.opt.Host.Lead(l.p.id, st)
 }
 
 // SetTenant implements queue.TenantLog.

@@ -22,10 +22,10 @@ type served struct {
 	st queue.Storage
 }
 
-func (o opener) Serve(q mirror.GroupID, st queue.Storage) { o.served <- served{q, st} }
-func (o opener) StepDown(mirror.GroupID)                  {}
-func (o opener) Pause(mirror.GroupID, bool)               {}
-func (o opener) FlushConfirms(mirror.GroupID)             {}
+func (o opener) Lead(q mirror.GroupID, st queue.Storage) { o.served <- served{q, st} }
+func (o opener) StepDown(mirror.GroupID)                 {}
+func (o opener) Pause(mirror.GroupID, bool)              {}
+func (o opener) FlushConfirms(mirror.GroupID)            {}
 
 // The log passes the suite of every queue.Log, whether the queue is on one node or on several, on disk or in memory.
 func TestLog(t *testing.T) {
@@ -40,12 +40,12 @@ func TestLog(t *testing.T) {
 		{"disk and memory", []mirror.Role{mirror.Disk, mirror.RAM}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			logtest.Run(t, func(t *testing.T) logtest.Place { return place(t, tt.roles) })
+			logtest.Run(t, func(t *testing.T) logtest.Backend { return place(t, tt.roles) })
 		})
 	}
 }
 
-func place(t *testing.T, roles []mirror.Role) logtest.Place {
+func place(t *testing.T, roles []mirror.Role) logtest.Backend {
 	w := newWorld(t, 1, roles...)
 	// Time is not virtual here. On a busy machine a mirror would be left behind, a leader with a slow disk hand its
 	// queue over, and a node that takes long to restart lose it, which the suite knows nothing of.
@@ -67,10 +67,10 @@ func place(t *testing.T, roles []mirror.Role) logtest.Place {
 		}
 		return logs[id].Open()
 	}
-	p := logtest.Place{Mirrored: len(roles) > 1}
+	p := logtest.Backend{Mirrored: len(roles) > 1}
 	p.Open = func(id uint64) queue.Log { return open(mirror.GroupID(id)) }
 	if roles[0] == mirror.Disk && roles[len(roles)-1] == mirror.Disk {
-		p.Restart = func() logtest.Place {
+		p.Restart = func() logtest.Backend {
 			for _, n := range w.nodes {
 				n.stop(false)
 			}

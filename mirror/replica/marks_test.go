@@ -19,7 +19,7 @@ func TestMarksAfterFailover(t *testing.T) {
 		min, max int // messages that are marked though no client has had them
 	}{
 		{"a consumer is at the beginning of a backlog", func(d *deep) {
-			d.freeze()
+			d.pauseConsumers()
 			d.put(6000)
 		}, (*deep).cutPower, 1, ahead},
 		{"nobody has consumed", func(d *deep) {
@@ -28,7 +28,7 @@ func TestMarksAfterFailover(t *testing.T) {
 			d.put(6000)
 		}, (*deep).cutPower, 0, 0},
 		{"all nodes restart", func(d *deep) {
-			d.freeze()
+			d.pauseConsumers()
 			d.put(6000)
 		}, (*deep).restartAll, 5900, 6000},
 	} {
@@ -38,7 +38,7 @@ func TestMarksAfterFailover(t *testing.T) {
 				time.Sleep(time.Second)
 				d.absent.Store(false)
 				tt.fail(d)
-				d.thaw()
+				d.resumeConsumers()
 				d.until("all is consumed", d.consumed)
 				early := 0
 				for _, m := range d.messages {
@@ -73,11 +73,11 @@ func TestWatermarkKeepsNobodyWaiting(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			inDeep(t, func(d *deep) {
-				d.freeze()
+				d.pauseConsumers()
 				d.put(6000)
 				tt.harm(d)
 				begun := time.Now()
-				d.thaw()
+				d.resumeConsumers()
 				d.until("all is consumed", d.consumed)
 				if took := time.Since(begun); took > 30*time.Second { // of virtual time
 					t.Errorf("consumers had to wait: it took them %v", took)
@@ -120,10 +120,10 @@ func TestConsumedWithoutMirror(t *testing.T) {
 				return t.SetPolicy(1, &mirror.Policy{Mode: mirror.Nodes, Nodes: []mirror.NodeID{1, 2}})
 			})
 			d.until("the third node has no part in the queue", func() bool { return !d.inSync(3) })
-			d.freeze()
+			d.pauseConsumers()
 			d.put(100)
 			d.nodes[1].stop(true) // after a crash its copy would have to be compared with that of the leader
-			d.thaw()
+			d.resumeConsumers()
 			d.until("all is consumed", d.consumed)
 			time.Sleep(tt.downtime)
 			before := d.counts.again

@@ -73,7 +73,7 @@ func newLogClusterOf(t testing.TB, seed uint64, policy *mirror.Policy) *logClust
 	return c
 }
 
-func (c *logCluster) Serve(_ mirror.GroupID, st queue.Storage) {
+func (c *logCluster) Lead(_ mirror.GroupID, st queue.Storage) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.storage, c.log = st, st.Open()

@@ -26,8 +26,8 @@ type poisoned struct {
 	p *poison
 }
 
-// Serve implements Host.
-func (h *poisoned) Serve(id mirror.GroupID, st queue.Storage) {
+// Lead implements Host.
+func (h *poisoned) Lead(id mirror.GroupID, st queue.Storage) {
 	set := queue.NoSettings()
 	set.DeliveryLimit, set.DeadLetter = 2, true
 	q := queue.New(queue.Config{Name: "q", Durable: true}, set, h, queue.DefaultInboxMax, st)

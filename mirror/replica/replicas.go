@@ -52,8 +52,8 @@ type Net interface {
 
 // A Host has the queues. Calls for one queue come one after the other, on a goroutine that may wait.
 type Host interface {
-	// Serve is called when this node leads: it serves the queue from now on, with the messages in st.
-	Serve(q mirror.GroupID, st queue.Storage)
+	// Lead is called when this node leads: it serves the queue from now on, with the messages in st.
+	Lead(q mirror.GroupID, st queue.Storage)
 	// StepDown is called when the leadership has ended. Afterwards the queue's runner must not use the storage.
 	StepDown(q mirror.GroupID)
 	// Pause makes the queue read its storage's mode again. With on, Pause returns when the current batch is over.

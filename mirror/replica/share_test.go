@@ -14,22 +14,22 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// fates are the outcomes that a queue is told.
-type fates struct {
+// reports are the outcomes that a queue is told.
+type reports struct {
 	mu  sync.Mutex // guards all
 	all []string
 }
 
-func (f *fates) add(what string, upTo uint64) {
+func (f *reports) add(what string, upTo uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.all = append(f.all, fmt.Sprint(what, " ", upTo))
 }
 
-func (f *fates) Durable(upTo uint64)         { f.add("durable", upTo) }
-func (f *fates) Failed(upTo uint64, _ error) { f.add("failed", upTo) }
+func (f *reports) Durable(upTo uint64)         { f.add("durable", upTo) }
+func (f *reports) Failed(upTo uint64, _ error) { f.add("failed", upTo) }
 
-func (f *fates) String() string {
+func (f *reports) String() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return strings.Join(f.all, ", ")
@@ -70,7 +70,7 @@ func TestSharedWhileWriting(t *testing.T) {
 				if m := st.Mode(); m != queue.Direct {
 					t.Fatalf("a queue on one node has the mode %d", m)
 				}
-				log, told := st.Open(), new(fates)
+				log, told := st.Open(), new(reports)
 				log.Handle(told, store.FlushSync)
 				hangs := make(chan struct{})
 				w.nodes[0].disk.Hook(func(op storetest.Op) error {
@@ -115,7 +115,7 @@ func TestConfirmedAloneIsNotRefused(t *testing.T) {
 		w.create(1, &mirror.Policy{Mode: mirror.Exactly, Count: 1}, 1)
 		st := (<-ready).st
 		synctest.Wait()
-		log, told := st.Open(), new(fates)
+		log, told := st.Open(), new(reports)
 		log.Handle(told, store.FlushSync)
 		log.Message(&store.Message{Seq: 1, Body: []byte("m")})
 		log.Submit()
@@ -150,7 +150,7 @@ func TestAloneObeysPolicy(t *testing.T) {
 		}
 		w.create(1, &mirror.Policy{Mode: mirror.All}, 1)
 		st := (<-ready).st
-		log, told := st.Open(), new(fates)
+		log, told := st.Open(), new(reports)
 		log.Handle(told, store.FlushSync)
 		log.Message(&store.Message{Seq: 1, Body: []byte("confirmed")})
 		log.Submit()
@@ -188,7 +188,7 @@ func TestTimesSurviveSharing(t *testing.T) {
 		st := (<-ready).st
 		synctest.Wait() // until the node's lease covers the decision that created the queue
 		log := st.Open()
-		log.Handle(new(fates), store.FlushSync)
+		log.Handle(new(reports), store.FlushSync)
 		if m := st.Mode(); m != queue.Direct {
 			t.Fatalf("a queue on one node has the mode %d", m)
 		}
@@ -201,7 +201,7 @@ func TestTimesSurviveSharing(t *testing.T) {
 			time.Sleep(time.Minute) // until the other node has everything
 			w.nodes[2-to].run.r.HandOver(1, to)
 			next := (<-ready).st.Open()
-			next.Handle(new(fates), store.FlushSync)
+			next.Handle(new(reports), store.FlushSync)
 			if found := next.Recovered(); len(found.Timed) != 1 || found.Timed[0] != (store.Timed{Seq: 1, Expires: 5}) {
 				t.Errorf("node %d finds the times %v", to, found.Timed)
 			}
@@ -215,7 +215,7 @@ func TestBackfillFromFailingLog(t *testing.T) {
 	inShare(t, 3, func(w *world, ready chan served) {
 		w.create(1, &mirror.Policy{Mode: mirror.All}, 1)
 		log := (<-ready).st.Open()
-		log.Handle(new(fates), store.FlushSync)
+		log.Handle(new(reports), store.FlushSync)
 		time.Sleep(time.Second) // until the mirrors are in sync
 		leader, fed, hangs := w.nodes[0], w.nodes[2], make(chan struct{})
 		leader.disk.Hook(func(storetest.Op) error {
@@ -250,7 +250,7 @@ func TestOnlyCopyOutlastsLease(t *testing.T) {
 	inShare(t, 3, func(w *world, ready chan served) {
 		w.create(1, &mirror.Policy{}, 1)
 		st := (<-ready).st
-		log, told := st.Open(), new(fates)
+		log, told := st.Open(), new(reports)
 		log.Handle(told, store.FlushSync)
 		log.Message(&store.Message{Seq: 1, Body: []byte("m")})
 		log.Submit()

@@ -94,15 +94,15 @@ type crowd struct {
 	calm   bool       // nothing is published any more
 	frozen bool       // consumers settle nothing
 	held   []func()   // calls that are due then
-	seen   []loan
+	seen   []trackedMemory
 	counts counts
 
 	diskFailed  bool      // a disk has returned an error, or is about to
 	partedUntil time.Time // when the last partition has ended and the nodes have met again
 }
 
-// A loan is memory that a process was given, with a reference of the test's.
-type loan struct {
+// A trackedMemory is memory that a process was given, with a reference of the test's.
+type trackedMemory struct {
 	to *process
 	retainer
 }
@@ -112,20 +112,20 @@ type retainer interface {
 	Release(n int32)
 }
 
-// lend notes some of the memory that processes are given, to see whether they give it back. A process that is ending
-// may be nil.
-func (c *crowd) lend(to *process, r retainer) {
+// trackMemory notes some of the memory that processes are given, to see whether they give it back. A process that is
+// ending may be nil.
+func (c *crowd) trackMemory(to *process, r retainer) {
 	if to != nil && c.intn(4) == 0 {
 		r.Retain(1)
 		c.mu.Lock()
-		c.seen = append(c.seen, loan{to, r})
+		c.seen = append(c.seen, trackedMemory{to, r})
 		c.mu.Unlock()
 	}
 }
 
 // kept gives the test's reference back and reports whether there is another. No other goroutine may take a buffer
 // meanwhile.
-func (l loan) kept() (is bool) {
+func (l trackedMemory) kept() (is bool) {
 	l.Release(1)
 	defer func() { is = recover() == nil }()
 	l.Retain(1) // panics if that was the last
@@ -171,7 +171,7 @@ func anyCrowd(t testing.TB, seed uint64) *crowd {
 	if damaged {
 		c.breakDisk()
 	}
-	c.received = func(to *process, b *amqp.Buffer) { c.lend(to, b) }
+	c.received = func(to *process, b *amqp.Buffer) { c.trackMemory(to, b) }
 	if seed%3 == 0 {
 		c.cache = 50_000
 	}
@@ -266,7 +266,7 @@ func (c *crowd) finish() {
 	for id := range c.queues {
 		c.compare(id)
 	}
-	c.thaw()
+	c.resumeConsumers()
 	time.Sleep(15 * time.Second)
 	synctest.Wait()
 	for id, q := range c.queues {

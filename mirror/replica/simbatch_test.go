@@ -13,8 +13,8 @@ import (
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
-// A simMark is a publisher's highest id or a stored offset. It only grows. The crowd's mu guards it.
-type simMark struct {
+// A simTrackingRecord is a publisher's highest id or a stored offset. It only grows. The crowd's mu guards it.
+type simTrackingRecord struct {
 	chunk.Key
 	sent  uint64    // highest value that was submitted
 	sure  uint64    // highest value that the stream has vouched for
@@ -65,7 +65,7 @@ func (s *simStream) submit(p *process, b stream.Batch, items []simItem, answered
 	c.mu.Unlock()
 	buf := amqp.NewBuffer(len(b.Items))
 	defer buf.Release(1)
-	c.lend(p, buf)
+	c.trackMemory(p, buf)
 	b.Items = append(buf.Bytes()[:0], b.Items...)
 	answers := 0
 	from := &answerFunc{func(ok bool) {
@@ -95,17 +95,17 @@ func (s *simStream) settle(items []simItem, ok bool) {
 	}
 }
 
-// newMark adds a mark to those that are queried.
-func (s *simStream) newMark(kind chunk.Kind) *simMark {
+// newRecord adds a mark to those that are queried.
+func (s *simStream) newRecord(kind chunk.Kind) *simTrackingRecord {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	m := &simMark{Key: chunk.Key{Kind: kind, Reference: fmt.Sprint("mark", len(s.marks))}, items: make([]simItem, 1)}
-	s.marks = append(s.marks, m)
+	m := &simTrackingRecord{Key: chunk.Key{Kind: kind, Reference: fmt.Sprint("mark", len(s.records))}, items: make([]simItem, 1)}
+	s.records = append(s.records, m)
 	return m
 }
 
 // vouch records that the stream has m up to a value. c.mu is held.
-func (s *simStream) vouch(m *simMark, value uint64) {
+func (s *simStream) vouch(m *simTrackingRecord, value uint64) {
 	if value > m.sure && m.Kind == chunk.Sequence {
 		s.settle(m.items[m.sure+1:value+1], true)
 	}
@@ -115,7 +115,7 @@ func (s *simStream) vouch(m *simMark, value uint64) {
 // track publishes batches without a name, and stores offsets between them. A stored offset has no answer, but unless a
 // disk fails it is safe when a later batch is confirmed, and a later query on its node finds it.
 func (s *simStream) track(p *process, q *queue.Queue) {
-	c, m := s.c, s.newMark(chunk.Offset)
+	c, m := s.c, s.newRecord(chunk.Offset)
 	var e stream.CommandEncoder
 	for stored := uint64(1); p.pause([]int{2, 300}[c.intn(2)]) && !c.isCalm(); stored++ {
 		c.mu.Lock()
@@ -142,7 +142,7 @@ func (s *simStream) track(p *process, q *queue.Queue) {
 }
 
 // query checks a mark on a process, and reports whether it got an answer. The process has submitted the value own.
-func (s *simStream) query(p *process, m *simMark, own uint64) bool {
+func (s *simStream) query(p *process, m *simTrackingRecord, own uint64) bool {
 	c := s.c
 	c.mu.Lock()
 	least := m.sure
@@ -171,7 +171,7 @@ func (s *simStream) query(p *process, m *simMark, own uint64) bool {
 func (s *simStream) inquire(p *process) {
 	for c := s.c; p.pause(300) && !c.isCalm(); {
 		c.mu.Lock()
-		m := s.marks[c.intn(len(s.marks))]
+		m := s.records[c.intn(len(s.records))]
 		c.mu.Unlock()
 		s.query(p, m, 0)
 	}
@@ -179,7 +179,7 @@ func (s *simStream) inquire(p *process) {
 
 // checkMarks queries all marks on all nodes.
 func (s *simStream) checkMarks() {
-	for _, m := range s.marks {
+	for _, m := range s.records {
 		for _, n := range s.c.nodes {
 			if !s.query(n.run, m, 0) {
 				s.c.fail("%+v of stream %d cannot be queried on node %d", m.Key, s.id, n.id)
@@ -189,7 +189,7 @@ func (s *simStream) checkMarks() {
 }
 
 // publishNamed is a publisher with a name, which outlives processes. It ends when all is calm and confirmed.
-func (s *simStream) publishNamed(m *simMark) {
+func (s *simStream) publishNamed(m *simTrackingRecord) {
 	c := s.c
 	for {
 		time.Sleep(time.Duration(1+c.intn(100)) * time.Millisecond)
@@ -212,7 +212,7 @@ func (s *simStream) publishNamed(m *simMark) {
 // connect is one connection of a named publisher, as in package stream. It repeats the unconfirmed ids and perhaps some
 // more, and continues with new ones. It ends some time after a refusal, with the process, or at any time: then its
 // batches may still arrive, among those of the next connection.
-func (s *simStream) connect(p *process, m *simMark) {
+func (s *simStream) connect(p *process, m *simTrackingRecord) {
 	c := s.c
 	c.mu.Lock()
 	last := m.sure - min(m.sure, uint64(c.intn(3)))

@@ -59,7 +59,7 @@ func (s *simStream) publish(p *process, q *queue.Queue) {
 			body := s.newMessage(p, p)
 			c.mu.Unlock()
 			m := amqp.Compose("", "q", &amqp.Properties{}, body)
-			c.lend(p, m)
+			c.trackMemory(p, m)
 			messages, events = append(messages, m), append(events, queue.Publish(m, s, n))
 		}
 		q.Submit(events)

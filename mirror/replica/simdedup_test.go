@@ -55,7 +55,7 @@ func TestSimDeduplication(t *testing.T) {
 	}
 }
 
-const firstQueue, gateQueue, secondQueue mirror.GroupID = 1, 2, 3
+const firstQueue, exchangeQueue, secondQueue mirror.GroupID = 1, 2, 3
 
 // A repeatSim is the publishers' messages and their fates.
 type repeatSim struct {
@@ -112,7 +112,7 @@ func (s *repeatSim) fill(f *front) {
 		f.queues[id] = queue.NewProxy(cfg, set, owner, queue.DefaultInboxMax)
 	}
 	rule := func() queue.Deduplication { return queue.Deduplication{Size: 1 << 20} }
-	f.queues[gateQueue] = queue.NewProxyWithEngine(system.Deduplicate(owner, rule, 1),
+	f.queues[exchangeQueue] = queue.NewProxyWithEngine(system.Deduplicate(owner, rule, 1),
 		queue.Config{Name: "x", Durable: true}, set, owner, queue.DefaultInboxMax)
 	cl := &repeatClient{s: s, f: f}
 	go cl.publish() // ends with the process, like the consumers
@@ -160,7 +160,7 @@ func (cl *repeatClient) publish() {
 			events[n%2] = append(events[n%2], queue.Publish(m, cl, n))
 		}
 		cl.f.queues[firstQueue].Submit(events[0])
-		cl.f.queues[gateQueue].Submit(events[1])
+		cl.f.queues[exchangeQueue].Submit(events[1])
 		for _, m := range messages {
 			m.Release(1)
 		}
@@ -294,7 +294,7 @@ func (s *repeatSim) check(id mirror.GroupID) {
 	for _, n := range copies {
 		total += n
 	}
-	if ready := p.front.queues[id].Look().Ready; ready != total || s.consumed && total > 0 {
+	if ready := p.front.queues[id].StatsSnapshot().Ready; ready != total || s.consumed && total > 0 {
 		c.fail("queue %d counts %d messages, and its log has %d", id, ready, total)
 	}
 	for _, n := range c.nodes {

@@ -127,13 +127,13 @@ func (c *crowd) harm() {
 	case 14, 15:
 		if c.nodes[1].role == mirror.RAM {
 			c.logf("the disk node is away with messages that wait, and meanwhile the RAM nodes lose their power")
-			c.freeze()
+			c.pauseConsumers()
 			time.Sleep(500 * time.Millisecond)
 			c.nodes[0].stop(false)
 			time.AfterFunc(4*time.Second+length/2, func() {
 				c.nodes[0].startAgain()
 				if time.Since(c.begun) < troubled {
-					c.thaw()
+					c.resumeConsumers()
 				}
 			})
 			for _, n := range c.nodes[1:] {
@@ -225,7 +225,7 @@ func (c *crowd) heal() {
 			}
 		}
 	}
-	c.freeze()
+	c.pauseConsumers()
 	time.Sleep(3 * time.Second) // until all that ends by itself has ended
 	c.mu.Lock()
 	c.calm = true

@@ -106,15 +106,15 @@ func (f *front) change(id mirror.GroupID, do func(*lead)) {
 	}
 }
 
-// Serve implements Host, like the next three.
-func (f *front) Serve(id mirror.GroupID, st queue.Storage) {
+// Lead implements Host, like the next three.
+func (f *front) Lead(id mirror.GroupID, st queue.Storage) {
 	f.c.logf("node %d serves stream %d", f.n.id, id)
 	f.c.mu.Lock()
 	f.c.counts.elections++
 	f.c.mu.Unlock()
 	f.change(id, func(l *lead) {
 		l.serves = true
-		f.queues[id].Serve(st)
+		f.queues[id].Lead(st)
 	})
 }
 
@@ -132,7 +132,7 @@ func (f *front) Pause(id mirror.GroupID, on bool) {
 	}
 }
 
-func (f *front) FlushConfirms(id mirror.GroupID) { f.queues[id].Answer() }
+func (f *front) FlushConfirms(id mirror.GroupID) { f.queues[id].FlushConfirms() }
 
 // stop ends the streams with the process.
 func (f *front) stop() {
@@ -149,9 +149,9 @@ func (f *front) received(from mirror.NodeID, it *item) {
 		f.hub.Linked(who)
 	case it.unlinked.Node != 0:
 		f.hub.Unlinked(who)
-	case it.notes:
+	case it.isRPC:
 		b := amqp.NewBuffer(len(it.frame))
-		f.c.lend(f.p, b)
+		f.c.trackMemory(f.p, b)
 		f.hub.Received(who.Node, b.Bytes()[:copy(b.Bytes(), it.frame)], b)
 		b.Release(1)
 	}

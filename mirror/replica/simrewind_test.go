@@ -31,7 +31,7 @@ func (s *subSim) anyTarget(g *subGroup) (to queue.Target, p promise) {
 		to = queue.Target{Offset: int64(from.offset)}
 	}
 	p = promise{}
-	for m, f := range g.fates {
+	for m, f := range g.histories {
 		within := byOffset && m.offset >= from.offset || !byOffset && !m.sent.Before(from.sent)
 		rests := f.deliveries > 0 && !f.rejected && time.Since(f.touched) > atRest
 		if within && g.set.KeepAcked != briefly && m.confirmed && rests {
@@ -46,10 +46,10 @@ func (s *subSim) owe(g *subGroup, p promise) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	for m, before := range p {
-		g.fate(m).owed = max(g.fate(m).owed, before+1)
+		g.history(m).minDeliveries = max(g.history(m).minDeliveries, before+1)
 	}
 	s.counts.rewinds++
-	s.counts.owed += len(p)
+	s.counts.rewound += len(p)
 }
 
 // rewind rewinds groups that the process serves, until all is calm. Sometimes the node crashes right afterwards.
@@ -80,7 +80,7 @@ func (s *subSim) deliveries(g *subGroup) map[*subMessage]int {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	all := map[*subMessage]int{}
-	for m, f := range g.fates {
+	for m, f := range g.histories {
 		all[m] = f.deliveries
 	}
 	return all
@@ -114,7 +114,7 @@ func (s *subSim) rewindQuietly() {
 			for m, n := range s.deliveries(g) {
 				came += n - before[m]
 			}
-			skipped := s.leader(g.id).front.queues[g.id].Look().Subscription.Skipped
+			skipped := s.leader(g.id).front.queues[g.id].StatsSnapshot().Subscription.Skipped
 			s.c.mu.Lock()
 			defer s.c.mu.Unlock()
 			if came != announced && (!s.gaps || skipped == 0) { // unused offsets count as messages

@@ -46,7 +46,7 @@ type simStream struct {
 	gaps     bool       // offsets may be unused
 	largest  int        // bytes of the largest batch, which is never split into chunks
 	users    []*process // that have the stream
-	marks    []*simMark
+	records  []*simTrackingRecord
 	members  []*simMember // in order of joining
 }
 
@@ -70,7 +70,7 @@ func (s *simStream) allowGaps() {
 
 // mayDouble reports whether m may be stored twice: its named publisher repeats the whole of such a write. c.mu is held.
 func (s *simStream) mayDouble(m *streamMessage) bool {
-	mark, ok := m.publisher.(*simMark)
+	mark, ok := m.publisher.(*simTrackingRecord)
 	return s.gaps && ok && mark.Kind == chunk.Sequence
 }
 
@@ -96,7 +96,7 @@ func simulateStreams(t testing.TB, seed uint64) counts {
 	}
 	for _, s := range streams {
 		for range 2 {
-			go s.publishNamed(s.newMark(chunk.Sequence))
+			go s.publishNamed(s.newRecord(chunk.Sequence))
 		}
 	}
 	c.begin()
@@ -157,7 +157,7 @@ func (s *simStream) finish() {
 		c.fail("stream %d is not whole again: %+v", s.id, d)
 		return
 	}
-	e := c.nodes[d.Leader.Node-1].run.front.queues[s.id].Look().Stream
+	e := c.nodes[d.Leader.Node-1].run.front.queues[s.id].StatsSnapshot().Stream
 	c.mu.Lock()
 	readers := slices.Clone(s.readers)
 	s.checkMessages(e)

@@ -28,12 +28,12 @@ func TestSimSubscriptions(t *testing.T) {
 	}
 	t.Logf("%+v", total)
 	if n := int(last - first + 1); (n >= 3 || last == 1) && !t.Failed() &&
-		min(total.confirmed/20, total.delivered/100, total.owed/10, total.rewinds, total.elections/3) < 3*n {
+		min(total.confirmed/20, total.delivered/100, total.rewound/10, total.rewinds, total.elections/3) < 3*n {
 		t.Error("the simulation has hardly seen anything")
 	}
 }
 
-type subCounts struct{ confirmed, delivered, skipped, rewinds, owed, elections int }
+type subCounts struct{ confirmed, delivered, skipped, rewinds, rewound, elections int }
 
 // subStream is the stream. The groups have the following numbers, in an order that depends on the seed, because most
 // faults aim at the first two queues.
@@ -62,7 +62,7 @@ type subGroup struct {
 	selectors []string // of its consumers; together they select all
 	rewound   bool     // it is rewound during the faults too
 
-	fates map[*subMessage]*subFate // guarded by the crowd's mu
+	histories map[*subMessage]*subHistory // guarded by the crowd's mu
 }
 
 type subMessage struct {
@@ -77,10 +77,10 @@ type subMessage struct {
 func (m *subMessage) key() int    { return m.number % 7 }
 func (m *subMessage) colour() int { return m.number % 3 }
 
-// A subFate is the history of a message in a group.
-type subFate struct {
+// A subHistory is the history of a message in a group.
+type subHistory struct {
 	deliveries, unmarked int
-	owed                 int       // deliveries that it must reach, because of rewinds
+	minDeliveries        int       // deliveries that it must reach, because of rewinds
 	came, acked          int       // clock at the first delivery, and acknowledgement or dead letter; 0: never
 	rejected             bool      // its dead letter may be under way, and a rewind leaves it alone then
 	touched              time.Time // of the last delivery or settlement; may be in the future
@@ -93,12 +93,12 @@ func (g *subGroup) wants(m *subMessage) bool {
 	return m.kept == g.keeps() && (g.set.Selector == nil || m.colour() != 0)
 }
 
-// fate returns the history of m. The crowd's mu is held.
-func (g *subGroup) fate(m *subMessage) *subFate {
-	if g.fates[m] == nil {
-		g.fates[m] = new(subFate)
+// history returns the history of m. The crowd's mu is held.
+func (g *subGroup) history(m *subMessage) *subHistory {
+	if g.histories[m] == nil {
+		g.histories[m] = new(subHistory)
 	}
-	return g.fates[m]
+	return g.histories[m]
 }
 
 // briefly is a KeepAcked that ends during the faults. Rewinds promise nothing then.
@@ -114,7 +114,7 @@ func newSubSim(c *crowd, counts *subCounts) *subSim {
 	}
 	add := func(name string) *subGroup {
 		s.groups = append(s.groups, &subGroup{name: name, set: queue.NoSettings(), selectors: []string{""},
-			rewound: c.intn(2) == 0, fates: map[*subMessage]*subFate{}})
+			rewound: c.intn(2) == 0, histories: map[*subMessage]*subHistory{}})
 		return s.groups[len(s.groups)-1]
 	}
 	retry := queue.Retry{Failed: true, Returned: true, First: 30 * time.Millisecond, Longest: 200 * time.Millisecond}
@@ -212,7 +212,7 @@ func (o *subOwner) DeadLetter(q *queue.Queue, d *queue.Dropped) {
 	time.AfterFunc(time.Duration(1+c.intn(300))*time.Millisecond, func() {
 		c.mu.Lock()
 		ok := !o.f.p.dead.Load() && (c.calm || c.intn(5) > 0)
-		if f := g.fate(s.messages[n]); ok && f.acked == 0 {
+		if f := g.history(s.messages[n]); ok && f.acked == 0 {
 			s.clock++
 			f.acked = s.clock
 		}
@@ -330,7 +330,7 @@ func (s *subSim) checkGroup(g *subGroup, st queue.Stats, e queue.Extent) {
 	}
 	var missed uint64
 	for _, m := range s.messages {
-		f := g.fate(m)
+		f := g.history(m)
 		cut := !m.kept && s.set.MaxBytes >= 0 && (!m.placed || m.offset < e.First)
 		switch {
 		case c.Failed():
@@ -341,7 +341,7 @@ func (s *subSim) checkGroup(g *subGroup, st queue.Stats, e queue.Extent) {
 			missed++
 		case f.acked == 0:
 			c.fail("%s has lost message %s: %+v", g.name, m, *f)
-		case f.deliveries < f.owed && !cut:
+		case f.deliveries < f.minDeliveries && !cut:
 			c.fail("%s has forgotten a rewind for message %s: %+v", g.name, m, *f)
 		}
 	}
@@ -356,11 +356,11 @@ func (m *subMessage) String() string { return fmt.Sprintf("%d (offset %d)", m.nu
 // checkOrder checks that no message came before its key's previous one was acknowledged. That cannot be required if
 // some were skipped: a client may have had the previous one then.
 func (s *subSim) checkOrder(g *subGroup, skipped bool) {
-	list := slices.DeleteFunc(slices.Clone(s.messages), func(m *subMessage) bool { return g.fate(m).came == 0 })
+	list := slices.DeleteFunc(slices.Clone(s.messages), func(m *subMessage) bool { return g.history(m).came == 0 })
 	slices.SortFunc(list, func(a, b *subMessage) int { return int(a.offset) - int(b.offset) })
 	before := map[int]*subMessage{}
 	for _, m := range list {
-		if b := before[m.key()]; b != nil && !skipped && g.fate(m).came < g.fate(b).acked && !s.c.Failed() {
+		if b := before[m.key()]; b != nil && !skipped && g.history(m).came < g.history(b).acked && !s.c.Failed() {
 			s.c.fail("%s gets message %s out of order, before %s is acknowledged", g.name, m, b)
 		}
 		before[m.key()] = m

@@ -45,7 +45,7 @@ func (cl *subClient) publish() {
 			body := make([]byte, 8+c.intn(300))
 			binary.BigEndian.PutUint64(body, uint64(m.number))
 			msg := amqp.Compose("", "q", &p, body)
-			c.lend(cl.f.p, msg)
+			c.trackMemory(cl.f.p, msg)
 			messages, events = append(messages, msg), append(events, queue.Publish(msg, cl, uint64(m.number)))
 		}
 		cl.f.queues[to].Submit(events)
@@ -129,14 +129,14 @@ func (t *subTaker) Cancelled(*queue.Consumer) {
 }
 
 // see checks a delivery of m. The crowd's mu is held.
-func (t *subTaker) see(m *subMessage, d *queue.Delivery) *subFate {
+func (t *subTaker) see(m *subMessage, d *queue.Delivery) *subHistory {
 	s, c, g := t.s, t.s.c, t.g
 	if !m.kept {
 		_, offset, _ := amqp.Headers(d.Message.Header).Lookup("x-stream-offset")
 		s.place(m, binary.BigEndian.Uint64(offset))
 	}
 	c.logf("%s on node %d gets message %s, marked: %v", g.name, t.f.n.id, m, d.Redelivered)
-	f := g.fate(m)
+	f := g.history(m)
 	s.clock++
 	s.counts.delivered++
 	f.deliveries++
@@ -156,7 +156,7 @@ func (t *subTaker) see(m *subMessage, d *queue.Delivery) *subFate {
 	return f
 }
 
-func (t *subTaker) settle(f *subFate, h queue.Handle, ack bool) {
+func (t *subTaker) settle(f *subHistory, h queue.Handle, ack bool) {
 	s := t.s
 	s.c.mu.Lock()
 	gone := t.left || t.f.p.dead.Load()

@@ -43,36 +43,36 @@ type txSim struct {
 	c *crowd
 
 	// guarded by the crowd's mu
-	all     []*simTx
-	halves  []*simHalf
-	clock   int // orders events across goroutines
-	arrived map[mirror.GroupID][]*simHalf
-	counts  *txCounts
+	all      []*simTx
+	prepared []*simPrepared
+	clock    int // orders events across goroutines
+	arrived  map[mirror.GroupID][]*simPrepared
+	counts   *txCounts
 }
 
-// A verdict is a set of ways in which a transaction ends.
-type verdict uint8
+// A decisionSet is a set of ways in which a transaction ends.
+type decisionSet uint8
 
 const (
-	commit verdict = 1 << iota
+	commit decisionSet = 1 << iota
 	rollback
 	giveUp
 )
 
 type simTx struct {
-	id     string
-	limit  int
-	halves []*simHalf
-	answer verdict // to checks; 0: none
+	id       string
+	limit    int
+	prepared []*simPrepared
+	answer   decisionSet // to checks; 0: none
 
-	sent      verdict // decisions that clients have published
-	told      verdict // outcomes that the broker has reported
+	sent      decisionSet // decisions that clients have published
+	told      decisionSet // outcomes that the broker has reported
 	checks    map[int64]bool
 	asked     int // clock when the first commit was published
 	confirmed int // clock when a commit was first confirmed; 0: never
 }
 
-type simHalf struct {
+type simPrepared struct {
 	of        *simTx
 	number    int
 	to        []mirror.GroupID
@@ -87,7 +87,7 @@ func simulateTransactions(t testing.TB, seed uint64, counts *txCounts) {
 		n.role = mirror.Disk // RAM nodes may forget confirmed messages
 	}
 	defer func() { trace = nil }()
-	s := &txSim{c: c, counts: counts, arrived: map[mirror.GroupID][]*simHalf{}}
+	s := &txSim{c: c, counts: counts, arrived: map[mirror.GroupID][]*simPrepared{}}
 	c.host = func(n *node) Host { return &front{keeper: &keeper{c, n}, fill: s.open} }
 	c.begin()
 	go c.relink()
@@ -122,7 +122,7 @@ func (s *txSim) await(what string, done func(queue.TransactionStats) bool) {
 		served := 0
 		for _, n := range s.c.nodes {
 			for id := txQueue; id <= txChecks && n.run != nil; id++ {
-				if look := n.run.front.queues[id].Look(); !look.Away {
+				if look := n.run.front.queues[id].StatsSnapshot(); !look.Proxied {
 					served++
 					if id == txQueue {
 						st = look.Transactions
@@ -143,7 +143,7 @@ func (s *txSim) await(what string, done func(queue.TransactionStats) bool) {
 func (s *txSim) checkOutcomes() {
 	for _, tx := range s.all {
 		outcome, stored := tx.told, false
-		for _, h := range tx.halves {
+		for _, h := range tx.prepared {
 			stored = stored || h.confirmed
 			if len(h.copies) > 0 {
 				outcome |= commit
@@ -172,7 +172,7 @@ func (s *txSim) checkOutcomes() {
 		if outcome&^giveUp&^tx.sent != 0 {
 			s.c.fail("not decided together: %v has the outcome %03b, which no client wanted", tx, outcome)
 		}
-		for _, h := range tx.halves {
+		for _, h := range tx.prepared {
 			for _, to := range h.to {
 				switch {
 				case h.copies[to] > 1:
@@ -192,7 +192,7 @@ func (s *txSim) checkOutcomes() {
 func (s *txSim) checkOrder() {
 	for id, list := range s.arrived {
 		for i, h := range list {
-			overtakes := func(o *simHalf) bool {
+			overtakes := func(o *simPrepared) bool {
 				return o.of == h.of && o.number > h.number || h.of.confirmed != 0 && o.of.asked > h.of.confirmed
 			}
 			switch k := slices.IndexFunc(list[:i], overtakes); {

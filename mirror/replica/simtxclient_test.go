@@ -68,7 +68,7 @@ func (x *txProcess) DeadLetter(q *queue.Queue, d *queue.Dropped) {
 	alive := !x.p.dead.Load()
 	if alive {
 		x.c.mu.Lock()
-		x.s.halfOf(d.Message).letters[groupOf(q)]++
+		x.s.preparedOf(d.Message).letters[groupOf(q)]++
 		x.c.mu.Unlock()
 	}
 	d.Arrived(alive)
@@ -85,8 +85,10 @@ func groupOf(q *queue.Queue) mirror.GroupID {
 	return mirror.GroupID(id)
 }
 
-// halfOf returns the record of a message. c.mu is held.
-func (s *txSim) halfOf(m *amqp.Message) *simHalf { return s.halves[binary.BigEndian.Uint64(m.Body)] }
+// preparedOf returns the record of a message. c.mu is held.
+func (s *txSim) preparedOf(m *amqp.Message) *simPrepared {
+	return s.prepared[binary.BigEndian.Uint64(m.Body)]
+}
 
 // publish begins transactions until all is calm.
 func (x *txProcess) publish() {
@@ -100,13 +102,13 @@ func (x *txProcess) transact() {
 	c, s := x.c, x.s
 	c.mu.Lock()
 	tx := &simTx{id: fmt.Sprint(len(s.all)), limit: 1 + c.intn(3), checks: map[int64]bool{},
-		answer: []verdict{commit, commit, commit, rollback, 0}[c.intn(5)]}
+		answer: []decisionSet{commit, commit, commit, rollback, 0}[c.intn(5)]}
 	s.all = append(s.all, tx)
 	c.mu.Unlock()
 	n, after := 1+c.intn(4), int64(20+c.intn(400))
 	answers := make(chan bool, n)
 	for range n {
-		x.publishHalf(tx, after, answers)
+		x.publishPrepared(tx, after, answers)
 	}
 	if tx.answer == 0 {
 		return
@@ -132,25 +134,25 @@ func (x *txProcess) transact() {
 		x.decide(tx, other)
 	case 2: // its next message is late
 		x.decide(tx, decision)
-		x.publishHalf(tx, after, make(chan bool, 1))
+		x.publishPrepared(tx, after, make(chan bool, 1))
 	default:
 		x.decide(tx, decision)
 		if c.intn(3) == 0 && x.p.pause(1000) {
-			x.decide(tx, []verdict{decision, other}[c.intn(2)])
+			x.decide(tx, []decisionSet{decision, other}[c.intn(2)])
 		}
 	}
 }
 
-func (x *txProcess) publishHalf(tx *simTx, after int64, answers chan<- bool) {
+func (x *txProcess) publishPrepared(tx *simTx, after int64, answers chan<- bool) {
 	c, s := x.c, x.s
 	key, body := []string{"left", "right", "both"}[c.intn(3)], make([]byte, 8+c.intn(300))
 	if c.intn(30) == 0 {
 		body = make([]byte, 30_000) // fills a small cache, so that messages are read back
 	}
 	c.mu.Lock()
-	h := &simHalf{of: tx, number: len(s.halves), to: txRoutes[key],
+	h := &simPrepared{of: tx, number: len(s.prepared), to: txRoutes[key],
 		letters: map[mirror.GroupID]int{}, copies: map[mirror.GroupID]int{}}
-	s.halves, tx.halves = append(s.halves, h), append(tx.halves, h)
+	s.prepared, tx.prepared = append(s.prepared, h), append(tx.prepared, h)
 	c.mu.Unlock()
 	binary.BigEndian.PutUint64(body, uint64(h.number))
 	m := amqp.Compose("", key, &amqp.Properties{
@@ -166,7 +168,7 @@ func (x *txProcess) publishHalf(tx *simTx, after int64, answers chan<- bool) {
 }
 
 // decide publishes a decision, and does not wait for the answer.
-func (x *txProcess) decide(tx *simTx, v verdict) {
+func (x *txProcess) decide(tx *simTx, v decisionSet) {
 	s := x.s
 	x.c.mu.Lock()
 	s.clock++
@@ -174,7 +176,7 @@ func (x *txProcess) decide(tx *simTx, v verdict) {
 		tx.asked = s.clock
 	}
 	tx.sent |= v
-	known := tx.halves[0].confirmed
+	known := tx.prepared[0].confirmed
 	x.c.mu.Unlock()
 	d := system.Decision{TransactionName: system.TransactionName{Owner: tx.owner(), ID: tx.id}, Commit: v == commit}
 	x.send(tx, system.NewDecision(d), func(ok bool, why queue.Refusal) {
@@ -194,12 +196,12 @@ func (x *txProcess) decide(tx *simTx, v verdict) {
 
 // send publishes m to the queue of transactions and releases it. c.mu is held while answered runs.
 func (x *txProcess) send(tx *simTx, m *amqp.Message, answered func(ok bool, why queue.Refusal)) {
-	x.c.lend(x.p, m)
+	x.c.trackMemory(x.p, m)
 	x.queues[txQueue].Submit([]queue.Event{queue.PublishNeeded(m, &txPublish{x, tx, answered}, 1)})
 	m.Release(1)
 }
 
-// A txPublish is the queue.Appellant for one publish.
+// A txPublish is the queue.RefusalHandler for one publish.
 type txPublish struct {
 	x        *txProcess
 	tx       *simTx
@@ -268,7 +270,7 @@ func (r *txReader) Deliver(_ *queue.Consumer, batch []queue.Delivery) {
 	defer x.c.mu.Unlock()
 	for _, d := range batch {
 		if r.id != txChecks {
-			h := s.halfOf(d.Message)
+			h := s.preparedOf(d.Message)
 			h.copies[r.id]++
 			s.arrived[r.id] = append(s.arrived[r.id], h)
 			continue

@@ -85,7 +85,7 @@ func (q *simQueue) publish() {
 			body := make([]byte, 8+c.intn(300))
 			binary.BigEndian.PutUint64(body, uint64(first+i))
 			m := amqp.Compose("", "q", &p, body)
-			c.lend(run, m)
+			c.trackMemory(run, m)
 			messages = append(messages, m)
 			events = append(events, queue.Publish(m, q, uint64(first+i)))
 		}
@@ -164,8 +164,8 @@ type keeper struct {
 	n *node
 }
 
-// Serve implements Host.
-func (k *keeper) Serve(id mirror.GroupID, st queue.Storage) {
+// Lead implements Host.
+func (k *keeper) Lead(id mirror.GroupID, st queue.Storage) {
 	c := k.c
 	cfg := queue.Config{Name: "q", Durable: true, MaxPriority: c.queues[id].top()}
 	q := queue.New(cfg, queue.NoSettings(), k, queue.DefaultInboxMax, st)
@@ -225,7 +225,7 @@ func (k *keeper) FlushConfirms(id mirror.GroupID) {
 	q := k.c.queues[id].serving[k]
 	k.c.mu.Unlock()
 	if q != nil {
-		q.Answer()
+		q.FlushConfirms()
 	}
 }
 
@@ -306,15 +306,15 @@ func (t *taker) Acquire(*queue.Consumer) bool  { return true }
 func (t *taker) Release(*queue.Consumer, int)  {}
 func (t *taker) Cancelled(*queue.Consumer)     {}
 
-// freeze has the consumers settle nothing until thaw.
-func (c *crowd) freeze() {
+// pauseConsumers has the consumers settle nothing until thaw.
+func (c *crowd) pauseConsumers() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.frozen = true
 }
 
-// thaw has the consumers continue.
-func (c *crowd) thaw() {
+// resumeConsumers has the consumers continue.
+func (c *crowd) resumeConsumers() {
 	c.mu.Lock()
 	held := c.held
 	c.frozen, c.held = false, nil

@@ -478,7 +478,7 @@ type wire struct {
 type item struct {
 	linked, unlinked mirror.Member
 	frame            []byte
-	notes            bool // the frame is for the front
+	isRPC            bool // the frame is for the front
 	at               *process
 }
 
@@ -511,7 +511,7 @@ func (l *wire) run() {
 			f.received(l.from.id, &it)
 		}
 		switch {
-		case it.notes:
+		case it.isRPC:
 		case it.linked.Node != 0:
 			r.Linked(it.linked)
 		case it.unlinked.Node != 0:
@@ -602,7 +602,7 @@ func (s sender) Send(to mirror.NodeID, parts [][]byte, _ ...*amqp.Buffer) error 
 }
 
 // send sends a frame. There is always room for notes.
-func (s sender) send(to mirror.NodeID, parts [][]byte, notes bool) error {
+func (s sender) send(to mirror.NodeID, parts [][]byte, isRPC bool) error {
 	l := s.p.n.w.wires[[2]mirror.NodeID{s.p.n.id, to}]
 	s.p.n.w.mu.Lock()
 	at := l.to.run
@@ -612,11 +612,11 @@ func (s sender) send(to mirror.NodeID, parts [][]byte, notes bool) error {
 	if !l.open || at == nil || s.p.dead.Load() {
 		return errNoLink
 	}
-	if l.waiting > s.p.n.w.limit && !notes {
+	if l.waiting > s.p.n.w.limit && !isRPC {
 		return errors.New("behind")
 	}
 	frame := slices.Concat(parts...)
-	l.items = append(l.items, item{frame: frame, notes: notes, at: at})
+	l.items = append(l.items, item{frame: frame, isRPC: isRPC, at: at})
 	l.waiting += len(frame)
 	l.wake.Signal()
 	return nil

@@ -16,19 +16,19 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A Place is where a test opens logs.
-type Place struct {
+// A Backend is where a test opens logs.
+type Backend struct {
 	// Open opens the log with the given number, for one queue.
 	Open func(id uint64) queue.Log
 	// Restart closes all logs and returns a place to reopen them; nil if they do not survive a restart.
-	Restart func() Place
+	Restart func() Backend
 	// Mirrored is true if other nodes have the log too. Such a log keeps transient messages, and after a restart all
 	// messages may count as delivered.
 	Mirrored bool
 }
 
 // Run runs the suite. It calls place for each test to create an empty Place, which is cleaned up when that test ends.
-func Run(t *testing.T, place func(t *testing.T) Place) {
+func Run(t *testing.T, backend func(t *testing.T) Backend) {
 	for _, test := range []struct {
 		name string
 		run  func(*rig)
@@ -38,8 +38,8 @@ func Run(t *testing.T, place func(t *testing.T) Place) {
 		{"Queue", testQueue},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			p := place(t)
-			test.run(&rig{T: t, place: p, log: p.Open(1), fates: newFates(), kept: map[uint64]*memory{}})
+			p := backend(t)
+			test.run(&rig{T: t, backend: p, log: p.Open(1), outcomes: newOutcomes(), kept: map[uint64]*buffer{}})
 		})
 	}
 }
@@ -47,39 +47,39 @@ func Run(t *testing.T, place func(t *testing.T) Place) {
 // A rig is a log under test with its expected state.
 type rig struct {
 	*testing.T
-	place Place
-	log   queue.Log
-	last  uint64
-	fates *fates
-	kept  map[uint64]*memory // by number
+	backend  Backend
+	log      queue.Log
+	last     uint64
+	outcomes *outcomes
+	kept     map[uint64]*buffer // by number
 }
 
-// fates is the log's handler. It records the reported outcomes.
-type fates struct {
+// outcomes is the log's handler. It records the reported outcomes.
+type outcomes struct {
 	mu      sync.Mutex
 	changed *sync.Cond
 	upTo    uint64
 	failed  bool
 }
 
-func newFates() *fates {
-	f := &fates{}
+func newOutcomes() *outcomes {
+	f := &outcomes{}
 	f.changed = sync.NewCond(&f.mu)
 	return f
 }
 
-func (f *fates) record(upTo uint64, failed bool) {
+func (f *outcomes) record(upTo uint64, failed bool) {
 	f.mu.Lock()
 	f.upTo, f.failed = max(f.upTo, upTo), f.failed || failed
 	f.mu.Unlock()
 	f.changed.Broadcast()
 }
 
-func (f *fates) Durable(upTo uint64)         { f.record(upTo, false) }
-func (f *fates) Failed(upTo uint64, _ error) { f.record(upTo, true) }
+func (f *outcomes) Durable(upTo uint64)         { f.record(upTo, false) }
+func (f *outcomes) Failed(upTo uint64, _ error) { f.record(upTo, true) }
 
 // wait waits until the log has reported the outcome of the messages up to upTo. ok is false if any message has failed.
-func (f *fates) wait(upTo uint64) (ok bool) {
+func (f *outcomes) wait(upTo uint64) (ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for f.upTo < upTo {
@@ -88,14 +88,14 @@ func (f *fates) wait(upTo uint64) (ok bool) {
 	return !f.failed
 }
 
-// A memory holds the bytes of one message. It counts references, and clears the bytes when the last one is released.
-type memory struct {
+// A buffer holds the bytes of one message. It counts references, and clears the bytes when the last one is released.
+type buffer struct {
 	mu   sync.Mutex
 	refs int32
 	b    []byte
 }
 
-func (m *memory) Retain(n int32) {
+func (m *buffer) Retain(n int32) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.refs <= 0 {
@@ -104,7 +104,7 @@ func (m *memory) Retain(n int32) {
 	m.refs += n
 }
 
-func (m *memory) Release(n int32) {
+func (m *buffer) Release(n int32) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.refs -= n
@@ -116,7 +116,7 @@ func (m *memory) Release(n int32) {
 	}
 }
 
-func (m *memory) released() bool {
+func (m *buffer) released() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.refs == 0
@@ -148,7 +148,7 @@ func (r *rig) add() uint64 {
 	seq := r.last
 	body := content(seq)
 	all := append([]byte("addressprops"), body...)
-	h := &memory{refs: 1, b: all}
+	h := &buffer{refs: 1, b: all}
 	r.kept[seq] = h
 	m := store.Message{Seq: seq, Expires: expires(seq), Flags: uint8(seq % 8), Memory: h}
 	m.Address, m.Props = all[:7], all[7:12]

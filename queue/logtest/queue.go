@@ -16,7 +16,7 @@ func testQueue(r *rig) {
 	c := &client{rig: r}
 	c.changed = sync.NewCond(&c.mu)
 	cfg := queue.Config{VHost: "/", Name: "q", Durable: true, MaxPriority: 1}
-	q := queue.New(cfg, queue.NoSettings(), c, queue.DefaultInboxMax, c.storage(r.place, false))
+	q := queue.New(cfg, queue.NoSettings(), c, queue.DefaultInboxMax, c.storage(r.backend, false))
 	for i := range uint64(count) {
 		p := amqp.Properties{Flags: amqp.FlagDeliveryMode | amqp.FlagPriority, DeliveryMode: 2, Priority: uint8(i % 2)}
 		m := amqp.Compose("", "q", &p, binary.BigEndian.AppendUint64(make([]byte, 1500), i))
@@ -24,9 +24,9 @@ func testQueue(r *rig) {
 		m.Release(1)
 	}
 	c.wait(func() bool { return c.confirmed == count })
-	if r.place.Restart != nil {
+	if r.backend.Restart != nil {
 		q.Stop()
-		q = queue.New(cfg, queue.NoSettings(), c, queue.DefaultInboxMax, c.storage(r.place.Restart(), true))
+		q = queue.New(cfg, queue.NoSettings(), c, queue.DefaultInboxMax, c.storage(r.backend.Restart(), true))
 		q.Start()
 	}
 	if err := q.Consume(&queue.Consumer{Session: c, Tag: "c", Prefetch: 100}, func() {}); err != nil {
@@ -70,7 +70,7 @@ type delivery struct {
 	handle queue.Handle
 }
 
-func (c *client) storage(p Place, recovered bool) queue.Storage {
+func (c *client) storage(p Backend, recovered bool) queue.Storage {
 	return queue.Storage{
 		Open:      func() queue.Log { return p.Open(10) },
 		Recovered: recovered,

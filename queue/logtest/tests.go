@@ -10,29 +10,29 @@ import (
 
 // Every message's outcome is reported, whether it is submitted with others, settled before, or both.
 func testDurable(r *rig) {
-	r.log.Handle(r.fates, store.FlushSync)
+	r.log.Handle(r.outcomes, store.FlushSync)
 	if r.log.Last() != 0 || r.log.Recovered().Messages != 0 {
 		r.Errorf("a new log has %d, %+v", r.log.Last(), r.log.Recovered())
 	}
 	seqs := r.addMany(100)
-	if !r.fates.wait(seqs[99]) || r.log.Last() != seqs[99] {
+	if !r.outcomes.wait(seqs[99]) || r.log.Last() != seqs[99] {
 		r.Errorf("messages fail, or the last is %d and not %d", r.log.Last(), seqs[99])
 	}
 	seq := r.add()
 	r.log.Settle(seq, seq)
 	r.submit()
-	r.fates.wait(seq)
+	r.outcomes.wait(seq)
 	r.want(seqs)
-	r.log.Handle(r.fates, store.FlushNone)
-	r.fates.wait(r.addMany(3)[2])
+	r.log.Handle(r.outcomes, store.FlushNone)
+	r.outcomes.wait(r.addMany(3)[2])
 }
 
 // A read returns the requested messages in order: at least one, and no more than fit.
 func testRead(r *rig) {
-	r.log.Handle(r.fates, store.FlushSync)
+	r.log.Handle(r.outcomes, store.FlushSync)
 	seqs := r.addMany(200)
 	r.want(seqs) // whether or not they are durable yet
-	r.fates.wait(r.last)
+	r.outcomes.wait(r.last)
 	if got := r.live(seqs[50], seqs[60]); !slices.Equal(got, seqs[50:61]) {
 		r.Errorf("%v are read, want %v", got, seqs[50:61])
 	}
@@ -76,9 +76,9 @@ func testRead(r *rig) {
 
 // Settled messages are gone, and may be settled again. Numbers that were never used are ignored.
 func testSettle(r *rig) {
-	r.log.Handle(r.fates, store.FlushSync)
+	r.log.Handle(r.outcomes, store.FlushSync)
 	seqs := r.addMany(300)
-	r.fates.wait(r.last)
+	r.outcomes.wait(r.last)
 	full := r.log.Bytes()
 	r.log.Settle(seqs[0], seqs[9])
 	r.log.Settle(seqs[5], seqs[20])
@@ -89,7 +89,7 @@ func testSettle(r *rig) {
 	r.submit()
 	seqs = slices.Concat(seqs[21:100], seqs[101:200], r.addMany(10))
 	r.want(seqs)
-	r.fates.wait(r.last)
+	r.outcomes.wait(r.last)
 	r.log.Settle(1, r.last)
 	r.submit()
 	r.want(nil)
@@ -100,11 +100,11 @@ func testSettle(r *rig) {
 
 // The log keeps a message's delivery count, even one that is set before the message is durable.
 func testDeliveries(r *rig) {
-	r.log.Handle(r.fates, store.FlushSync)
+	r.log.Handle(r.outcomes, store.FlushSync)
 	early := r.add()
 	r.log.SetDeliveries(early, 2)
 	seqs := r.addMany(50)
-	r.fates.wait(r.last)
+	r.outcomes.wait(r.last)
 	r.log.SetDeliveries(seqs[10], 1)
 	r.log.SetDeliveries(seqs[10], 3)
 	r.submit()
@@ -118,9 +118,9 @@ func testDeliveries(r *rig) {
 
 // The log releases the memory of each message, at the latest when it is settled.
 func testReferences(r *rig) {
-	r.log.Handle(r.fates, store.FlushSync)
+	r.log.Handle(r.outcomes, store.FlushSync)
 	r.addMany(200)
-	r.fates.wait(r.last)
+	r.outcomes.wait(r.last)
 	r.live(0, r.last)
 	r.log.Settle(1, r.last)
 	r.submit()
@@ -133,10 +133,10 @@ func testReferences(r *rig) {
 
 // A dropped log is empty, and other logs are not affected.
 func testDrop(r *rig) {
-	r.log.Handle(r.fates, store.FlushSync)
+	r.log.Handle(r.outcomes, store.FlushSync)
 	other := *r
-	other.log, other.fates, other.kept = r.place.Open(2), newFates(), map[uint64]*memory{}
-	other.log.Handle(other.fates, store.FlushSync)
+	other.log, other.outcomes, other.kept = r.backend.Open(2), newOutcomes(), map[uint64]*buffer{}
+	other.log.Handle(other.outcomes, store.FlushSync)
 	seqs := other.addMany(50)
 	r.addMany(100)
 	r.log.Drop()
@@ -153,7 +153,7 @@ func testDrop(r *rig) {
 
 // Under random operations a log has the same contents as a plain list.
 func testRandom(r *rig) {
-	r.log.Handle(r.fates, store.FlushSync)
+	r.log.Handle(r.outcomes, store.FlushSync)
 	rng := rand.New(rand.NewPCG(1, 1))
 	var live []uint64
 	for range 400 {
@@ -182,28 +182,28 @@ func testRandom(r *rig) {
 
 // Durable messages survive a restart, except for transient ones, and numbering continues after them.
 func testRestart(r *rig) {
-	if r.place.Restart == nil {
+	if r.backend.Restart == nil {
 		r.Skip("a restart forgets everything")
 	}
-	r.log.Handle(r.fates, store.FlushSync)
+	r.log.Handle(r.outcomes, store.FlushSync)
 	seqs := r.addMany(100)
-	r.fates.wait(r.last)
+	r.outcomes.wait(r.last)
 	r.log.Settle(seqs[10], seqs[19])
 	r.log.SetDeliveries(seqs[30], 7)
 	r.log.Delivered(seqs[50])
 	r.submit()
 	seqs = append(seqs, r.add()) // once this is durable, so are all earlier changes
-	if !r.place.Mirrored {
+	if !r.backend.Mirrored {
 		r.last++
 		r.log.Message(&store.Message{Seq: r.last, Flags: store.FlagTransient, Body: content(r.last)})
 	}
 	r.submit()
-	r.fates.wait(r.last)
-	r.place = r.place.Restart()
-	r.log = r.place.Open(1)
+	r.outcomes.wait(r.last)
+	r.backend = r.backend.Restart()
+	r.log = r.backend.Open(1)
 	found := r.log.Recovered()
-	r.log.Handle(r.fates, store.FlushSync)
-	if r.place.Mirrored && found.Delivered == r.last {
+	r.log.Handle(r.outcomes, store.FlushSync)
+	if r.backend.Mirrored && found.Delivered == r.last {
 		found.Delivered = seqs[50]
 	}
 	if r.log.Last() != r.last || found.Messages != 91 || !found.Expires || found.Delivered != seqs[50] {

@@ -11,7 +11,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A Client is a session with one consumer of a stream or a subscription. It has any number of prefetch places.
+// A Client is a session with one consumer of a stream or a subscription. It has any number of prefetch slots.
 type Client struct {
 	NopSession
 	queue.Consumer

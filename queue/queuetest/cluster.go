@@ -52,8 +52,8 @@ func Connect(t *testing.T, proxy, leader *queue.Queue) *Link {
 	l := rpctest.NewLink(t)
 	peer := queue.NewPeer(leader, l.Ends[1])
 	l.Receive[0] = peer.Receive
-	l.Receive[1] = func(session uint64, notes []rpc.Note, done func()) {
-		proxy.Receive(l.Ends[0], session, notes, done)
+	l.Receive[1] = func(session uint64, messages []rpc.Message, done func()) {
+		proxy.Receive(l.Ends[0], session, messages, done)
 	}
 	l.Broken = func() {
 		peer.Unlinked()
@@ -114,7 +114,7 @@ func (n *Cluster) Lead(k int) {
 	n.leader = k
 	n.Disk.Hook(nil)
 	synctest.Wait()
-	n.Nodes[k].Serve(queue.Storage{Open: n.Log, Recovered: true, Cache: &n.Cache, Mode: n.Mode})
+	n.Nodes[k].Lead(queue.Storage{Open: n.Log, Recovered: true, Cache: &n.Cache, Mode: n.Mode})
 	for i, q := range n.Nodes {
 		if i != k {
 			q.Follow(n.Links[i][k].Ends[0])

@@ -55,8 +55,9 @@ type LetterRig struct {
 	handles []queue.Handle  // of basic.get
 }
 
-// Lettering returns the settings of a queue with a dead-letter exchange, which keeps acknowledged messages for a time.
-func Lettering(keep time.Duration) queue.Settings {
+// DeadLetterSettings returns the settings of a queue with a dead-letter exchange, which keeps acknowledged messages for
+// a time.
+func DeadLetterSettings(keep time.Duration) queue.Settings {
 	set := queue.NoSettings()
 	set.DeadLetter, set.KeepAcked = true, keep
 	return set
@@ -74,7 +75,7 @@ func (r *LetterRig) Got(d queue.Delivery, _ bool, _ int) { r.handles = append(r.
 func (r *LetterRig) Open(cfg queue.Config) *queue.Queue {
 	open := func() queue.Log { return r.Store.Queue(2) }
 	st := queue.Storage{Open: open, Recovered: true, Cache: &r.Cache}
-	q := queue.New(cfg, Lettering(0), r, queue.DefaultInboxMax, st)
+	q := queue.New(cfg, DeadLetterSettings(0), r, queue.DefaultInboxMax, st)
 	r.Adopt(q)
 	if cfg.Subscribed != nil {
 		q.UseStream(r.Queue)

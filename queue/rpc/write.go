@@ -8,52 +8,52 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A Conversation identifies the notes about one queue in one direction.
-type Conversation struct {
-	Queue  uint64 // number of the queue; 0: the notes are direct replies (Puts) outside any conversation
-	Number uint64 // unique among the conversations of the node that opened it
-	Back   bool   // from the node that serves the queue
+// A Session identifies the RPC messages about one queue in one direction.
+type Session struct {
+	Queue  uint64 // number of the queue; 0: the RPC messages are direct replies (Puts) outside any RPC session
+	Number uint64 // unique among the RPC sessions of the node that opened it
+	Back   bool   // from the leader
 }
 
-// A frame is a Conversation followed by notes. A note is its kind, its flags, Number in eight octets, and Consumer and
-// Amount as uvarints. A note with a message continues with the lengths of its address, header, body and annotations,
-// and then the address, header, annotations and body. A note that may have a More continues with its length, and More
+// A frame is a Conversation followed by RPC messages. An RPC message is its kind, its flags, Number in eight octets, and Consumer and
+// Amount as uvarints. An RPC message with a message continues with the lengths of its address, header, body and annotations,
+// and then the address, header, annotations and body. An RPC message that may have a More continues with its length, and More
 // as JSON.
 const (
-	headSize = 1 + 8 + 8
-	noteMax  = 1 + 1 + 8 + 5 + 10 + 4*10 // maximum size of a note without its message's data, in bytes
+	headSize   = 1 + 8 + 8
+	messageMax = 1 + 1 + 8 + 5 + 10 + 4*10 // maximum size of an RPC message without its message's data, in bytes
 
 	frameMin   = 4 << 10   // size of a frame's first buffer, in bytes
 	frameMax   = 256 << 10 // size in bytes at which a frame is complete
 	spliceFrom = 4 << 10   // size in bytes from which a body is referenced instead of copied
 )
 
-// A Writer writes notes into frames. The zero Writer is ready for use. Between frames it holds no memory but a few
+// A Writer writes RPC messages into frames. The zero Writer is ready for use. Between frames it holds no memory but a few
 // slices.
 type Writer struct {
 	// Send is called with each frame. The bytes of the parts no longer change. To keep them, Send must retain the
 	// buffers in held.
 	Send func(parts [][]byte, held []*amqp.Buffer)
 
-	conversation Conversation
-	buf          *amqp.Buffer // being filled; nil between frames
-	from         int          // offset in buf: the bytes before it are in parts
-	at           int          // offset in buf: the bytes before it are written
-	size         int          // approximate size of the frame, in bytes
-	parts        [][]byte
-	held         []*amqp.Buffer // buffers of parts; the Writer holds a reference to each
+	session Session
+	buf     *amqp.Buffer // being filled; nil between frames
+	from    int          // offset in buf: the bytes before it are in parts
+	at      int          // offset in buf: the bytes before it are written
+	size    int          // approximate size of the frame, in bytes
+	parts   [][]byte
+	held    []*amqp.Buffer // buffers of parts; the Writer holds a reference to each
 }
 
-// Write adds notes to the frame. A frame of another conversation, or a complete one, is sent first.
-func (w *Writer) Write(s Conversation, notes []Note) {
-	for i := range notes {
-		if w.buf != nil && (w.conversation != s || w.size >= frameMax) {
+// Write adds RPC messages to the frame. A frame of another RPC session, or a complete one, is sent first.
+func (w *Writer) Write(s Session, messages []Message) {
+	for i := range messages {
+		if w.buf != nil && (w.session != s || w.size >= frameMax) {
 			w.Flush()
 		}
 		if w.buf == nil {
 			w.begin(s)
 		}
-		w.note(&notes[i])
+		w.encode(&messages[i])
 	}
 }
 
@@ -74,8 +74,8 @@ func (w *Writer) Flush() {
 	w.held, w.parts = w.held[:0], w.parts[:0]
 }
 
-func (w *Writer) begin(s Conversation) {
-	w.conversation = s
+func (w *Writer) begin(s Session) {
+	w.session = s
 	w.buf = amqp.NewBuffer(frameMin)
 	w.from, w.at, w.size = 0, headSize, headSize
 	head := w.buf.Bytes()
@@ -106,15 +106,15 @@ func (w *Writer) room(n int) []byte {
 	return w.buf.Bytes()[w.at:][:0]
 }
 
-func (w *Writer) note(n *Note) {
-	b := w.room(noteMax)
+func (w *Writer) encode(n *Message) {
+	b := w.room(messageMax)
 	b = append(b, byte(n.Kind), byte(n.Flags))
 	b = binary.BigEndian.AppendUint64(b, n.Number)
 	b = binary.AppendUvarint(b, uint64(n.Consumer))
 	b = binary.AppendUvarint(b, n.Amount)
 	switch message, more := n.Kind.content(); {
 	case message:
-		w.message(b, n.Message)
+		w.content(b, n.Message)
 	case more:
 		w.more(b, n.More)
 	default:
@@ -141,7 +141,7 @@ func (w *Writer) more(b []byte, m *More) {
 	w.add(data)
 }
 
-func (w *Writer) message(b []byte, m *amqp.Message) {
+func (w *Writer) content(b []byte, m *amqp.Message) {
 	annotations := m.Annotations()
 	for _, n := range [...]int{len(m.Address), len(m.Header), m.Size, annotations.Size()} {
 		b = binary.AppendUvarint(b, uint64(n))
@@ -165,8 +165,8 @@ func (w *Writer) message(b []byte, m *amqp.Message) {
 	}
 }
 
-// ParseConversation returns the conversation of a frame, and the rest of the frame for Parse.
-func ParseConversation(frame []byte) (s Conversation, rest []byte, err error) {
+// ParseSession returns the RPC session of a frame, and the rest of the frame for Parse.
+func ParseSession(frame []byte) (s Session, rest []byte, err error) {
 	if len(frame) < headSize || frame[0] > 1 {
 		return s, nil, fmt.Errorf("malformed head %x", frame[:min(len(frame), headSize)])
 	}
@@ -175,12 +175,12 @@ func ParseConversation(frame []byte) (s Conversation, rest []byte, err error) {
 	return s, frame[headSize:], nil
 }
 
-// Parse appends the notes in rest to list. rest is a slice of the caller's buffer b, and the notes' messages live as
+// Parse appends the RPC messages in rest to list. rest is a slice of the caller's buffer b, and the RPC messages' messages live as
 // long as b.
-func Parse(rest []byte, b *amqp.Buffer, list []Note) ([]Note, error) {
+func Parse(rest []byte, b *amqp.Buffer, list []Message) ([]Message, error) {
 	r := amqp.Cursor{Rest: rest}
 	for len(r.Rest) > 0 {
-		n := Note{Kind: Kind(r.Octet()), Flags: Flags(r.Octet())}
+		n := Message{Kind: Kind(r.Octet()), Flags: Flags(r.Octet())}
 		if b := r.Take(8); b != nil {
 			n.Number = binary.BigEndian.Uint64(b)
 		}
@@ -201,10 +201,10 @@ func Parse(rest []byte, b *amqp.Buffer, list []Note) ([]Note, error) {
 			}
 		}
 		if r.Bad {
-			return list, fmt.Errorf("malformed note of kind %d", n.Kind)
+			return list, fmt.Errorf("malformed RPC message of kind %d", n.Kind)
 		}
 		if err != nil {
-			return list, fmt.Errorf("malformed note of kind %d: %w", n.Kind, err)
+			return list, fmt.Errorf("malformed RPC message of kind %d: %w", n.Kind, err)
 		}
 		list = append(list, n)
 	}

@@ -58,7 +58,7 @@ func TestNoAllocationInStream(t *testing.T) {
 		q.Submit(client.acks)
 		client.acks = client.acks[:0]
 	})
-	if n > 8 || q.Look().Counters.Acked != 1001*batch {
-		t.Errorf("%v allocations for %d messages; %+v", n, batch, q.Look().Counters)
+	if n > 8 || q.StatsSnapshot().Counters.Acked != 1001*batch {
+		t.Errorf("%v allocations for %d messages; %+v", n, batch, q.StatsSnapshot().Counters)
 	}
 }

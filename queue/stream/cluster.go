@@ -66,7 +66,7 @@ func (st engine) ProducerID() uint64 { return st.producerID }
 
 func (st engine) Interested() bool { return st.readers.n+st.subscriptions() > 0 || st.groups != nil }
 
-func (st engine) FromPeer(p *queue.Peer, n *rpc.Note) {
+func (st engine) FromPeer(p *queue.Peer, n *rpc.Message) {
 	switch n.Kind {
 	case rpc.Known:
 		st.writer.producers.forget(p.ProducerID(), n.Number)
@@ -80,7 +80,7 @@ func (st engine) FromPeer(p *queue.Peer, n *rpc.Note) {
 }
 
 // handleReport handles an rpc.Report.
-func (st *Stream) handleReport(p *queue.Peer, n *rpc.Note) {
+func (st *Stream) handleReport(p *queue.Peer, n *rpc.Message) {
 	var c consumerCounters
 	if n.More == nil || json.Unmarshal(n.More.Stats, &c) != nil {
 		return
@@ -108,12 +108,12 @@ func (st engine) FlushPeer(p *queue.Peer) {
 	if info.subscribed && !st.host.Closed() {
 		if first := st.extent().First; first != info.sentFirst {
 			info.sentFirst = first
-			p.Send(rpc.Note{Kind: rpc.First, Number: first})
+			p.Send(rpc.Message{Kind: rpc.First, Number: first})
 		}
 	}
 	if info.consumers > 0 && info.sentLast != st.last+1 {
 		info.sentLast = st.last + 1
-		p.Send(rpc.Note{Kind: rpc.Newest, Number: uint64(st.writer.newest.Time)})
+		p.Send(rpc.Message{Kind: rpc.Newest, Number: uint64(st.writer.newest.Time)})
 		p.Send(rpc.NewTail(st.last, st.tail, st.next.Load()))
 	}
 }
@@ -151,7 +151,7 @@ func (st *Stream) Readers() (here int, others map[string]int) {
 	return here, others
 }
 
-func (st engine) FromLeader(n *rpc.Note, out *queue.Effects) {
+func (st engine) FromLeader(n *rpc.Message, out *queue.Effects) {
 	switch n.Kind {
 	case rpc.Elected:
 		st.handleElected(n.Consumer, n.Has(rpc.Accepted))
@@ -165,7 +165,7 @@ func (st engine) FromLeader(n *rpc.Note, out *queue.Effects) {
 }
 
 // handleTail handles an rpc.Tail.
-func (st *Stream) handleTail(n *rpc.Note, out *queue.Effects) {
+func (st *Stream) handleTail(n *rpc.Message, out *queue.Effects) {
 	c := &st.leaderInfo
 	last, tail, next := n.Tail()
 	local, copied := st.committedHere()
@@ -215,6 +215,6 @@ func (st *Stream) report(now int64, px *queue.Proxy) {
 	}
 	st.counters.Consumers, st.counters.Subscriptions = n, st.subscriptions()
 	data, _ := json.Marshal(&st.counters) // cannot fail: only numbers
-	px.Send(rpc.Note{Kind: rpc.Report, More: &rpc.More{Stats: data}})
+	px.Send(rpc.Message{Kind: rpc.Report, More: &rpc.More{Stats: data}})
 	c.consumers, c.subscriptions, c.reportAt, st.counters = n, st.subscriptions(), 0, consumerCounters{}
 }

@@ -76,7 +76,7 @@ const (
 
 // Publish returns the event for b, whose Items lie in buf. The caller must be buf's maker, and must keep buf until the
 // event is submitted. from gets the answer under the number seq; a deleted stream refuses the batch. If the stream has
-// no room for a new Reference, a queue.Appellant is told NoRoomForName.
+// no room for a new Reference, a queue.RefusalHandler is told NoRoomForName.
 func (e *CommandEncoder) Publish(buf *amqp.Buffer, b *Batch, from queue.Publisher, seq uint64) queue.Event {
 	var op operation
 	if b.Filtered {

@@ -43,7 +43,7 @@ func (st *Stream) describe(toEnd bool) (stats queue.Stats, sk seeker, err error)
 	}
 	oldest, newest, tail, err := sk.ends(last)
 	stats.Stream = extentOf(oldest.chunkHeader, newest.chunkHeader, last, tail, newest.End())
-	stats.Away, stats.Consumers = true, st.host.Queue().Look().Consumers
+	stats.Proxied, stats.Consumers = true, st.host.Queue().StatsSnapshot().Consumers
 	stats.Ready, stats.ReadyBytes = int(stats.Stream.Next-stats.Stream.First), stats.Stream.Bytes
 	return stats, sk, st.errUnreadable(err)
 }

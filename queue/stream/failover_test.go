@@ -20,7 +20,7 @@ func TestStreamRecognisesRepeats(t *testing.T) {
 			for _, q := range n.Nodes {
 				clients = append(clients, n.Consume(q, 100))
 			}
-			n.Want("consumers", n.Nodes[0].Look().Consumers, "3")
+			n.Want("consumers", n.Nodes[0].StatsSnapshot().Consumers, "3")
 			n.Unanswered(1, 5)
 			n.Unanswered(2, 5)
 			hangs := make(chan struct{})
@@ -43,7 +43,7 @@ func TestStreamRecognisesRepeats(t *testing.T) {
 			}
 			time.Sleep(2 * stream.ReportEvery * time.Millisecond)
 			synctest.Wait()
-			n.Want("consumers", n.Nodes[next].Look().Consumers, "3")
+			n.Want("consumers", n.Nodes[next].StatsSnapshot().Consumers, "3")
 			n.Want("producers that are still listed", stream.Of(n.Nodes[next]).Producers(), "[]")
 		})
 	}

@@ -188,7 +188,7 @@ func TestStreamRecognisesRepeatsAfterTruncation(t *testing.T) {
 		n.Links[1][0].Sever(true)
 		n.Lead(2)
 		n.Want("confirmed", n.Acks, "0-100")
-		n.Want("next offset", n.Nodes[2].Look().Stream.Next, "101")
+		n.Want("next offset", n.Nodes[2].StatsSnapshot().Stream.Next, "101")
 	})
 }
 

@@ -124,7 +124,7 @@ func (st *Stream) openGroups() *groups {
 
 // announce tells the leader of a change of m, unless the leader will hear of all members anyway.
 func (st *Stream) announce(kind rpc.Kind, m *Member) {
-	n := rpc.Note{Kind: kind, Consumer: m.id}
+	n := rpc.Message{Kind: kind, Consumer: m.id}
 	if kind == rpc.Join {
 		n.Number, n.Amount, n.Flags = uint64(m.state), uint64(m.joined), rpc.Reads.If(m.reads)
 		n.More = &rpc.More{Name: []byte(m.Group), Partition: m.Partition}
@@ -137,7 +137,7 @@ func (st *Stream) announce(kind rpc.Kind, m *Member) {
 }
 
 // handleMember handles an rpc.Join, Yield or Quit on the leader. from is nil for a member of this node.
-func (st *Stream) handleMember(from *queue.Peer, n *rpc.Note) {
+func (st *Stream) handleMember(from *queue.Peer, n *rpc.Message) {
 	g, id := st.openGroups(), memberID{from, n.Consumer}
 	switch gm := g.members[id]; {
 	case n.Kind == rpc.Join && gm == nil && n.More != nil:
@@ -311,7 +311,7 @@ func (st *Stream) notify(gm *groupMember, to memberState) {
 	if gm.peer == nil {
 		st.handleElected(gm.id, to == active)
 	} else {
-		gm.peer.Send(rpc.Note{Kind: rpc.Elected, Consumer: gm.id, Flags: rpc.Accepted.If(to == active)})
+		gm.peer.Send(rpc.Message{Kind: rpc.Elected, Consumer: gm.id, Flags: rpc.Accepted.If(to == active)})
 	}
 }
 

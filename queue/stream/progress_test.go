@@ -38,7 +38,7 @@ func TestGroupConsumerContinuesAtTheOldestUnsettled(t *testing.T) {
 		rest()
 		n.Want("the active one", a.Offsets, "2-6")
 		n.Want("the other", b.Offsets, "")
-		n.Want("served", []bool{a.Queue().Serves(&a.Consumer), b.Queue().Serves(&b.Consumer)}, "[true false]")
+		n.Want("served", []bool{a.Queue().IsActive(&a.Consumer), b.Queue().IsActive(&b.Consumer)}, "[true false]")
 		n.Want("stored", tracked(n.Nodes[0], chunk.Offset, "g"), "2")
 		a.Unacked = nil
 		n.Nodes[1].Recover(a)

@@ -131,7 +131,7 @@ func TestStreamRetainsBytes(t *testing.T) {
 		for _, limit := range []int64{500_000, 20_000, 0} {
 			r.Change(func(set *queue.Settings) { set.MaxBytes = limit })
 			r.Publish(3, 100, 1000) // each batch alone exceeds the small limits
-			e := r.Queue.Look().Stream
+			e := r.Queue.StatsSnapshot().Stream
 			if e.Bytes > max(limit, 1200) || e.Bytes < limit/2 || e.Next != r.Sent || e.First == e.Next {
 				t.Errorf("limit %d: %+v", limit, e)
 			}
@@ -145,7 +145,7 @@ func TestStreamRetainsBytes(t *testing.T) {
 		time.Sleep(2 * stream.CacheLife * time.Millisecond)
 		slow.Drain()
 		r.Want("a consumer that retention has overtaken", slow.Offsets, "0-4 1899")
-		r.Want("messages that it has missed", r.Queue.Look().Counters.Overtaken, "1894")
+		r.Want("messages that it has missed", r.Queue.StatsSnapshot().Counters.Overtaken, "1894")
 		r.Want("reported as unreadable", r.SkippedRanges, "[]")
 	})
 }
@@ -162,7 +162,7 @@ func TestStreamRetainsAge(t *testing.T) {
 	queuetest.Run(t, func(r *queuetest.Rig) {
 		retained := func() string {
 			synctest.Wait()
-			e := r.Queue.Look().Stream
+			e := r.Queue.StatsSnapshot().Stream
 			return fmt.Sprint(e.First, " to ", e.Next)
 		}
 		for range 6 {
@@ -181,7 +181,7 @@ func TestStreamRetainsAge(t *testing.T) {
 		c := r.Consume(r.Queue, 100, queue.OffsetHeader, "last")
 		r.Publish(1, 3, 20)
 		r.Want("offsets after a restart", c.Offsets, "60-62")
-		r.Want("age of the oldest", time.Since(time.UnixMilli(r.Queue.Look().Stream.Oldest)), "0s")
+		r.Want("age of the oldest", time.Since(time.UnixMilli(r.Queue.StatsSnapshot().Stream.Oldest)), "0s")
 	})
 }
 

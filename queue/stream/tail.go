@@ -72,7 +72,7 @@ func (r *tailReader) Prime(seen uint64) (sure bool, err error) {
 		return false, err
 	}
 	e := &stats.Stream
-	if stats.Away && e.Next < seen {
+	if stats.Proxied && e.Next < seen {
 		return false, errCopyBehind
 	}
 	if !st.host.Do(func(int64) {
@@ -81,7 +81,7 @@ func (r *tailReader) Prime(seen uint64) (sure bool, err error) {
 	}) {
 		return false, st.host.ErrGone()
 	}
-	return !stats.Away, nil
+	return !stats.Proxied, nil
 }
 
 func (r *tailReader) Close() {
@@ -128,7 +128,7 @@ func (st *Stream) findReuse(watermarks []queue.Watermark) (r queue.Reuse, end qu
 		current = st.host.Proxy() == nil || !copied || st.copies.Current()
 	})
 	stats, sk, err := st.describe(true)
-	if err != nil || stats.Away {
+	if err != nil || stats.Proxied {
 		return r, end
 	}
 	end, r.Sure = stats.Stream, current

@@ -19,19 +19,19 @@ func (st *Stream) QueryTracking(ctx context.Context, key chunk.Key) (value uint6
 		return 0, false, err
 	}
 	more := &rpc.More{Name: []byte(key.Reference), User: []byte(key.Owner)}
-	return st.host.Query(rpc.Note{Consumer: uint32(key.Kind), More: more}, func() (uint64, bool) {
+	return st.host.Query(rpc.Message{Consumer: uint32(key.Kind), More: more}, func() (uint64, bool) {
 		return st.lookup(key)
 	})
 }
 
 // handleQuery answers the rpc.Query of a peer's QueryTracking.
-func (st *Stream) handleQuery(p *queue.Peer, n *rpc.Note) {
+func (st *Stream) handleQuery(p *queue.Peer, n *rpc.Message) {
 	if n.More == nil {
 		return
 	}
 	key := chunk.Key{Kind: chunk.Kind(n.Consumer), Reference: string(n.More.Name), Owner: string(n.More.User)}
 	value, ok := st.lookup(key)
-	p.Send(rpc.Note{Kind: rpc.Answer, Number: n.Number, Amount: value, Flags: rpc.Accepted.If(ok)})
+	p.Send(rpc.Message{Kind: rpc.Answer, Number: n.Number, Amount: value, Flags: rpc.Accepted.If(ok)})
 }
 
 // awaitCommit waits until everything that was submitted to the stream has an outcome, and reports whether the last

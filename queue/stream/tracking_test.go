@@ -127,7 +127,7 @@ func TestAnotherUsersPublishingIDDropsNoMessage(t *testing.T) {
 func TestOffsetsDuringDiskAlarm(t *testing.T) {
 	queuetest.Run(t, func(r *queuetest.Rig) {
 		offset := func(n int) string { return seenBy(r.Queue, "", chunk.Offset, longName(n)) }
-		chunks := func() uint64 { return r.Queue.Look().Stream.LastChunk }
+		chunks := func() uint64 { return r.Queue.StatsSnapshot().Stream.LastChunk }
 		storeOffsets(r.Queue, queue.Tracker{}, 0, 2, 1)
 		before := chunks()
 		r.DiskAlarm.Store(true)
@@ -148,7 +148,7 @@ func TestStoredOffsetsDisplaceNoMessage(t *testing.T) {
 	queuetest.Run(t, func(r *queuetest.Rig) {
 		r.Change(func(set *queue.Settings) { set.MaxBytes = 4000 })
 		r.Publish(10, 1, 100)
-		chunks := func() uint64 { return r.Queue.Look().Stream.LastChunk }
+		chunks := func() uint64 { return r.Queue.StatsSnapshot().Stream.LastChunk }
 		const names, rounds = 1000, 70 // a round is a chunk of about 270 KB
 		for i := range uint64(rounds) {
 			storeOffsets(r.Queue, queue.Tracker{}, 0, names, i)
@@ -181,7 +181,7 @@ func TestStreamStoresOffsets(t *testing.T) {
 		r.Restart()
 		got := tracked(r.Queue, chunk.Offset, "c") + tracked(r.Queue, chunk.Offset, "before any message")
 		r.Want("after a restart", got, "23")
-		e := r.Queue.Look().Stream
+		e := r.Queue.StatsSnapshot().Stream
 		r.Want("first, tail, next", []any{e.First, e.Tail, e.Next, e.Newest == stored}, "[0 5 10 true]")
 		last := subscribe(r, r.Queue, &stream.ChunkSubscription{Start: queue.AtLast(), Credit: 10})
 		r.Publish(1, 1, 20)
@@ -225,7 +225,7 @@ func TestStreamSnapshotsTracking(t *testing.T) {
 			storeOffset(r.Queue, fmt.Sprintf("%020d", i), uint64(i))
 		}
 		r.Publish(1000, 1, 500)
-		if e, used := r.Queue.Look().Stream, r.Log().Bytes(); used > e.Bytes+e.Bytes/8 {
+		if e, used := r.Queue.StatsSnapshot().Stream, r.Log().Bytes(); used > e.Bytes+e.Bytes/8 {
 			t.Errorf("%d bytes in the log for %d of the stream", used, e.Bytes)
 		}
 		r.Reads.Store(0)

@@ -142,7 +142,7 @@ func TestDelayed(t *testing.T) {
 		r.want("nothing is early", r.after(100*time.Millisecond), "")
 		r.want("in order of time, then of arrival", r.after(500*time.Millisecond), "b@101 d@101 c@301 a@501")
 		r.want("what has gone is off the disk", r.log.Bodies(), "far")
-		if n := r.h.Look().Waiting; n != 1 {
+		if n := r.h.StatsSnapshot().Waiting; n != 1 {
 			t.Errorf("%d wait, want 1", n)
 		}
 		r.want("what is far is read back", r.after(time.Hour), "far@3600001")
@@ -306,7 +306,7 @@ func TestDelayedHandedOver(t *testing.T) {
 		r.h = newProxy(Delay(r), *r.h.Config(), r)
 		r.publish("a", 100, "b", 300)
 		r.want("nobody serves the queue", r.after(time.Second)+strings.Join(r.fates, " "), "")
-		r.h.Serve(mirrored())
+		r.h.Lead(mirrored())
 		synctest.Wait()
 		r.want("waiting publishes are accepted, and keep their delays", strings.Join(r.fates, " "), "1 true 2 true")
 		r.passing(false)
@@ -330,7 +330,7 @@ func TestDelayedHandedOver(t *testing.T) {
 		r.passing(true)
 		r.publish("c", 100)
 		r.want("nothing comes from a node that does not serve the queue", r.after(time.Second), "")
-		r.h.Serve(mirrored())
+		r.h.Lead(mirrored())
 		r.want("whoever serves it next has all", r.after(time.Second), "b@3200 c@3301")
 		r.want("and leaves nothing", r.log.Bodies(), "")
 		r.h.Remove()
@@ -344,7 +344,7 @@ func TestDelayedStartsWhileServed(t *testing.T) {
 		r.h.Remove()
 		r.log.Dropped = false
 		r.h = newProxy(Delay(r), *r.h.Config(), r)
-		r.h.Serve(recovering(r.log))
+		r.h.Lead(recovering(r.log))
 		r.h.Start()
 		synctest.Wait()
 		r.h.Remove()

@@ -268,7 +268,7 @@ var _ queue.LetterSource = delayedChannel{} // includes queue.Mover and queue.Ap
 // Resends implements queue.LetterSource.
 func (delayedChannel) Resends() queue.Resends { return queue.ResendsUnlessFull }
 
-// Refused implements queue.Appellant.
+// Refused implements queue.RefusalHandler.
 func (c delayedChannel) Refused(number uint64, why queue.Refusal) {
 	c.onRunner(1, func(now int64) {
 		c.exchange.message(number).dropped = why

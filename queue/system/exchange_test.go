@@ -126,14 +126,14 @@ func TestDeduplicatingExchange(t *testing.T) {
 		"a repeat replaces a copy that fails, where it has failed": func(g *exchangeRig) {
 			good, bad := g.add(), g.add()
 			g.send("a a a")
-			g.want("duplicates so far", fmt.Sprint(g.q.Look().Counters.Duplicates), "0")
+			g.want("duplicates so far", fmt.Sprint(g.q.StatsSnapshot().Counters.Duplicates), "0")
 			good.log.Commit()
 			bad.log.Fail()
 			g.answers("nack")
 			bad.log.Commit()
 			g.answers("ack ack")
 			g.want("messages", good.get()+" "+bad.get(), "a a")
-			g.want("duplicates", fmt.Sprint(g.q.Look().Counters.Duplicates), "1")
+			g.want("duplicates", fmt.Sprint(g.q.StatsSnapshot().Counters.Duplicates), "1")
 		},
 		"ids survive a restart, unless their messages were on the way": func(g *exchangeRig) {
 			s := g.add()

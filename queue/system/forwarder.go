@@ -83,12 +83,12 @@ func (f *forwarder) newChannel(to *queue.Queue, answered func(now int64, numbers
 	return &channel{host: f.host, term: f.host.Term(), to: to, answered: answered}
 }
 
-// letterChannel is a channel in the role of a queue.Mover.
+// letterChannel is a channel in the role of a queue.OriginPublisher.
 type letterChannel struct{ *channel }
 
-var _ queue.Mover = letterChannel{}
+var _ queue.OriginPublisher = letterChannel{}
 
-// Origin implements queue.Mover. No origin is needed, because an idempotency key prevents duplicates for any number of
+// Origin implements queue.OriginPublisher. No origin is needed, because an idempotency key prevents duplicates for any number of
 // queues and nodes.
 func (letterChannel) Origin() *store.Origin { return nil }
 
@@ -102,7 +102,7 @@ func (c *channel) add(m *amqp.Message, number uint64) {
 }
 
 // addLetter is like add, for a publish that is answered like a dead letter. from has to pass the answers on to c.
-func (c *channel) addLetter(m *amqp.Message, number uint64, from queue.Mover) {
+func (c *channel) addLetter(m *amqp.Message, number uint64, from queue.OriginPublisher) {
 	c.addEvent(m, queue.PublishAsLetter(m, from, number))
 }
 

@@ -84,7 +84,7 @@ func Abandon(m *amqp.Message) { dedup.Key{Kind: dedup.Abandoned}.Put(m, nil) }
 
 // PublishRecord returns the event that passes a record of a queue of transactions on to a queue. Unlike with
 // PublishMoved, a queue that remembers the message's idempotency key leaves the message out.
-func PublishRecord(m *amqp.Message, to *queue.Queue, from queue.Carrier, seq uint64) queue.Event {
+func PublishRecord(m *amqp.Message, to *queue.Queue, from queue.MovePublisher, seq uint64) queue.Event {
 	switch {
 	case dedup.KeyOf(m).Kind == dedup.Abandoned:
 		return queue.PublishAsLetter(m, from, seq)

@@ -49,7 +49,7 @@ func newTxRig(t *testing.T) *txRig {
 	r.to = queue.New(queue.Config{Name: "to", Durable: true}, set, r, queue.DefaultInboxMax, newStorage(r.toLog))
 	r.ask = queue.New(queue.Config{Name: "ask"}, queue.NoSettings(), r, queue.DefaultInboxMax, queue.Storage{})
 	r.tx = newProxy(Transact(r, &r.limits), queue.Config{Durable: true}, r)
-	r.tx.Serve(recovering(r.log))
+	r.tx.Lead(recovering(r.log))
 	return r
 }
 
@@ -108,7 +108,7 @@ func (a *txAnswer) Refused(_ uint64, why queue.Refusal) {
 }
 
 // Send implements queue.Remote, like Node and Flush.
-func (a *txAnswer) Send(_ uint64, notes []rpc.Note) {
+func (a *txAnswer) Send(_ uint64, notes []rpc.Message) {
 	for i := range notes {
 		if notes[i].Kind == rpc.Outcome {
 			a.Confirmed(nil, notes[i].Has(rpc.Accepted))
@@ -161,7 +161,7 @@ func (r *txRig) do(word string) {
 	case "prep":
 		r.tx.Submit([]queue.Event{queue.Publish(r.prepared(arg), &txAnswer{r, arg}, 1)})
 	case "again": // another node repeats the message after a change of the leader
-		notes := []rpc.Note{{Kind: rpc.Open}, {Kind: rpc.Put, Flags: rpc.Again, Number: 1, Message: r.prepared(arg)}}
+		notes := []rpc.Message{{Kind: rpc.Open}, {Kind: rpc.Put, Flags: rpc.Again, Number: 1, Message: r.prepared(arg)}}
 		queue.NewPeer(r.tx, &txAnswer{r, arg}).Receive(1, notes, func() {})
 	case "as":
 		r.user = arg
@@ -189,7 +189,7 @@ func (r *txRig) do(word string) {
 	case "restart":
 		r.log.Live = slices.DeleteFunc(r.log.Live, func(m store.Message) bool { return m.Seq > r.log.Safe })
 		r.tx.Follow(nil)
-		r.tx.Serve(recovering(r.log))
+		r.tx.Lead(recovering(r.log))
 	case "sync-queue":
 		r.toLog.Commit()
 	case "fail-queue":
@@ -198,7 +198,7 @@ func (r *txRig) do(word string) {
 		cfg := queue.Config{Name: arg}
 		r.others = append(r.others, queue.NewProxy(cfg, queue.NoSettings(), r, queue.DefaultInboxMax))
 	case "up":
-		r.others[0].Serve(queue.Storage{})
+		r.others[0].Lead(queue.Storage{})
 	case "rebind": // the messages go to another queue instead of the first of these
 		r.t.Cleanup(r.others[0].Remove)
 		r.others[0] = queue.New(queue.Config{Name: arg}, queue.NoSettings(), r, queue.DefaultInboxMax, queue.Storage{})
@@ -388,8 +388,8 @@ func TestCommittedBytesInFlight(t *testing.T) {
 			want uint64
 		}{{"sync", 2}, {"sync-queue", 3}} {
 			r.do(step.word)
-			if r.to.Look().Counters.Published != step.want {
-				t.Errorf("after %s the queue has %d messages", step.word, r.to.Look().Counters.Published)
+			if r.to.StatsSnapshot().Counters.Published != step.want {
+				t.Errorf("after %s the queue has %d messages", step.word, r.to.StatsSnapshot().Counters.Published)
 			}
 		}
 	})
@@ -412,7 +412,7 @@ func TestCheckpointsLimitSending(t *testing.T) {
 		for _, word := range strings.Fields("commit:A sync restart sync sync sync restart sync sync") {
 			r.do(word)
 		}
-		if got := r.to.Look().Ready; got != len(events) {
+		if got := r.to.StatsSnapshot().Ready; got != len(events) {
 			t.Errorf("the queue has %d messages, want %d", got, len(events))
 		}
 	})
@@ -481,14 +481,14 @@ func TestStalledCommitHoldsUpNoOtherUser(t *testing.T) {
 			r.do(word)
 		}
 		for _, q := range r.others {
-			q.Serve(queue.Storage{})
+			q.Lead(queue.Storage{})
 		}
 		for range messages {
 			for word := range strings.FieldsSeq("wait:1000 sync sync-queue") {
 				r.do(word)
 			}
 		}
-		if near, far := r.to.Look().Ready, r.others[0].Look().Ready; near != messages+2 || far != messages+1 {
+		if near, far := r.to.StatsSnapshot().Ready, r.others[0].StatsSnapshot().Ready; near != messages+2 || far != messages+1 {
 			t.Errorf("the queues have %d and %d messages", near, far)
 		}
 	})
@@ -520,7 +520,7 @@ func TestCheckpointWithoutOwners(t *testing.T) {
 // flood publishes a message for each of n transactions of the rig's user, and returns the number that is taken.
 func (r *txRig) flood(n int) (taken int) {
 	synctest.Wait() // or the messages may wait in the inbox until after the sync
-	before := r.tx.Look().Transactions.Undecided
+	before := r.tx.StatsSnapshot().Transactions.Undecided
 	for i := range n {
 		id := amqp.Table{{Name: amqp.TransactionHeader, Value: int64(i)}}
 		m := amqp.Compose("", "to", &amqp.Properties{Flags: amqp.FlagHeaders, Headers: id}, []byte("m"))
@@ -530,7 +530,7 @@ func (r *txRig) flood(n int) (taken int) {
 		prepared.Release(1)
 	}
 	r.do("sync")
-	return r.tx.Look().Transactions.Undecided - before
+	return r.tx.StatsSnapshot().Transactions.Undecided - before
 }
 
 // Users and vhosts share the memory for transactions, and get it back. Refusals and timeouts are reported in few lines.
@@ -543,7 +543,7 @@ func TestTransactionsAreBounded(t *testing.T) {
 		r.limits.Memory = soleAccount(limit)
 		other.tx.Remove()
 		other.tx = newProxy(Transact(other, &r.limits), queue.Config{Durable: true}, other)
-		other.tx.Serve(recovering(other.log))
+		other.tx.Lead(recovering(other.log))
 		got := []int{r.flood(100), 0, 0}
 		r.do("as:bob")
 		got[1], got[2] = r.flood(100), other.flood(100)
@@ -566,7 +566,7 @@ func TestTransactionsAreBounded(t *testing.T) {
 			t.Errorf("got %v", reports)
 		}
 		r.do("wait:60000")
-		if st := r.tx.Look().Transactions; st.Charged != 0 || st.GivenUp != 39 {
+		if st := r.tx.StatsSnapshot().Transactions; st.Charged != 0 || st.GivenUp != 39 {
 			t.Errorf("in the end: %+v", st)
 		}
 	})
@@ -590,11 +590,11 @@ func TestRoutingIsBounded(t *testing.T) {
 		for _, word := range strings.Fields("sync commit:A sync sync-queue") {
 			r.do(word)
 		}
-		if got := r.tx.Look().Transactions.Charged; got > limit/2+(queues+1)*destinationCost {
+		if got := r.tx.StatsSnapshot().Transactions.Charged; got > limit/2+(queues+1)*destinationCost {
 			t.Errorf("%d bytes are charged", got)
 		}
 		for _, q := range r.others {
-			q.Serve(queue.Storage{})
+			q.Lead(queue.Storage{})
 		}
 		for range messages {
 			for _, word := range strings.Fields("wait:1000 sync sync-queue") {
@@ -602,7 +602,7 @@ func TestRoutingIsBounded(t *testing.T) {
 			}
 		}
 		for _, q := range append(r.others, r.to) {
-			if got := q.Look().Ready; got != messages {
+			if got := q.StatsSnapshot().Ready; got != messages {
 				t.Errorf("queue %s has %d messages", q.Config().Name, got)
 			}
 		}
@@ -647,7 +647,7 @@ func TestCheckLostBetweenNodes(t *testing.T) {
 			r.do(word)
 		}
 		for want := range uint64(2) {
-			if got := r.tx.Look().Transactions.Checks; got != want {
+			if got := r.tx.StatsSnapshot().Transactions.Checks; got != want {
 				t.Errorf("%d checks count, want %d", got, want)
 			}
 			l.Move(1, 100)
@@ -678,7 +678,7 @@ func TestKeysInsideNewColdPart(t *testing.T) {
 		for _, word := range strings.Fields("prep:A1 prep:B1 commit:A sync commit:B sync sync-queue get") {
 			r.do(word)
 		}
-		if got, want := len(r.toLog.Live), r.to.Look().ChangelogRecords; got != want {
+		if got, want := len(r.toLog.Live), r.to.StatsSnapshot().ChangelogRecords; got != want {
 			t.Errorf("the log has %d of %d records", got, want)
 		}
 		if got := strings.Join(r.heard, " "); got != "+A1 +B1 +commit +commit A1 B1" {

@@ -106,22 +106,22 @@ func (b *Batch) Confirmed(items []uint64, ok bool) {
 	}
 }
 
-// OriginOf implements queue.Carrier.
+// OriginOf implements queue.MovePublisher.
 func (b *Batch) OriginOf(item uint64) *store.Origin { return b.origins[item] }
 
 // WithReasons returns a publisher like b that also asks queues for the reasons of their refusals.
-func (b *Batch) WithReasons() queue.Carrier { return withReasons{b} }
+func (b *Batch) WithReasons() queue.MovePublisher { return withReasons{b} }
 
 type withReasons struct{ *Batch }
 
 // The queue finds these interfaces of a publisher by type assertions.
 var (
-	_ queue.Carrier   = (*Batch)(nil)
-	_ queue.Carrier   = withReasons{}
-	_ queue.Appellant = withReasons{}
+	_ queue.MovePublisher  = (*Batch)(nil)
+	_ queue.MovePublisher  = withReasons{}
+	_ queue.RefusalHandler = withReasons{}
 )
 
-// Refused implements queue.Appellant.
+// Refused implements queue.RefusalHandler.
 func (b withReasons) Refused(item uint64, why queue.Refusal) {
 	b.mu.Lock()
 	b.results[item].Reason = why

@@ -31,7 +31,7 @@ func Browse(
 		batchSize = min(n, batchSize)
 	}
 	end, err = c.search(ctx, q, f, batchSize, time.Now().Add(searchTime), func(m *hit) bool {
-		shown := Fetched{Message: q.Shown(&m.Found), Redelivered: m.Redelivered}
+		shown := Fetched{Message: q.AsDelivered(&m.Found), Redelivered: m.Redelivered}
 		list = append(list, Browsed{shown, idOf(m), c.Position - 1, m.streamPosition()})
 		most -= int64(m.Message.Footprint())
 		return len(list) < n && most > 0
@@ -56,7 +56,7 @@ func Peek(ctx context.Context, a broker.Access, q *broker.Queue, position int) (
 		return Fetched{}, err
 	}
 	t := list[0].Fetched
-	t.Left = max(0, q.Look().Ready-position)
+	t.Left = max(0, q.StatsSnapshot().Ready-position)
 	if q.IsStream() { // only its leader counts the messages
 		t.Left = int(c.Last + 1 - c.At.Seq)
 	}

@@ -133,11 +133,11 @@ func (c *Cursor) search(
 			}
 			h.Found = list[i]
 			if !f(&h) {
-				queue.Forget(list)
+				queue.ReleaseFound(list)
 				return false, nil
 			}
 		}
-		queue.Forget(list)
+		queue.ReleaseFound(list)
 		if time.Now().After(deadline) {
 			break
 		}

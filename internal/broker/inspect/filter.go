@@ -34,7 +34,7 @@ func (f *Filter) selects(q *broker.Queue, found *queue.Found) bool {
 		Address: m.Address, Header: m.Header, Redelivered: found.Redelivered, Deliveries: found.Deliveries,
 	}, selector.MaxSteps)
 	if result == selector.StepLimit {
-		q.VHost().SelectorGivenUp(q.Queue, false)
+		q.VHost().SelectorStepLimit(q.Queue, false)
 	}
 	if result != selector.Selected {
 		return false

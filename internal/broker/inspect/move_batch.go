@@ -29,7 +29,7 @@ type moveItem struct {
 	found       hit // retained
 	m           *amqp.Message
 	to          []*broker.Queue
-	reservation queue.Loan
+	reservation queue.Reservation
 
 	refused     bool // a queue could not store it
 	unconfirmed bool // a stream has not answered in time, and may still store it
@@ -129,7 +129,7 @@ func (s *moveBatch) reserve() error {
 			found = append(found, p.found.Found)
 		}
 	}
-	reservations, err := s.q.Lend(found)
+	reservations, err := s.q.Reserve(found)
 	for i := range s.items {
 		if p := &s.items[i]; err == nil && len(p.to) > 0 {
 			p.reservation, reservations = reservations[0], reservations[1:]

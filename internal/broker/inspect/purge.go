@@ -32,7 +32,7 @@ func Purge(
 		if failure == nil {
 			n += some
 		}
-		queue.Forget(batch)
+		queue.ReleaseFound(batch)
 		batch, bytes = batch[:0], 0
 		return failure == nil
 	}

@@ -274,7 +274,7 @@ func TestLease(t *testing.T) {
 	cut.defs.mu.Lock()
 	defer cut.defs.mu.Unlock()
 	// A disk that hangs for seconds costs any node its lease, at any time. So there may be further silences.
-	fates := cut.defs.fates
+	fates := cut.defs.nodeEvents
 	want := []string{"restarted 1.1", "restarted 2.1", "restarted 3.1", fmt.Sprintf("restarted %d.2", number)}
 	got := slices.DeleteFunc(slices.Clone(fates), func(s string) bool { return strings.HasPrefix(s, "silent") })
 	if !slices.Equal(got, want) {
@@ -297,7 +297,7 @@ func TestSilentNodeStops(t *testing.T) {
 	for _, want := range []string{"silent 1", "silent 1", "down 1"} {
 		c.checkNodes()
 		n.defs.mu.Lock()
-		if got := n.defs.fates[len(n.defs.fates)-1]; got != want {
+		if got := n.defs.nodeEvents[len(n.defs.nodeEvents)-1]; got != want {
 			t.Errorf("definitions were told %q, want %q", got, want)
 		}
 		n.defs.mu.Unlock()
@@ -354,23 +354,23 @@ func TestPartitioned(t *testing.T) {
 		b.cut.Store(&a.id)
 		a.net.Unlink(b.id)
 		b.net.Unlink(a.id)
-		var aside *node
+		var isolated *node
 		w.until(third, func() bool {
 			// On a slow machine b may lead the group by now, and the leader ranks first.
-			aside = b
+			isolated = b
 			if g.raft.CurrentTerm() != term && !g.Up(number(a)) {
-				aside = a
+				isolated = a
 			}
-			return !g.Up(number(aside))
+			return !g.Up(number(isolated))
 		})
-		if aside.group.Load().Valid() || g.Decision(1).Leader.Node == number(aside) {
+		if isolated.group.Load().Valid() || g.Decision(1).Leader.Node == number(isolated) {
 			t.Error("the node that is aside may serve a queue")
 		}
 		a.cut.Store(nil)
 		b.cut.Store(nil)
 		a.net.Link(b.id, b.net.Addr().String())
 		b.net.Link(a.id, a.net.Addr().String())
-		w.until(third, func() bool { return g.Up(number(aside)) && aside.group.Load().Valid() })
+		w.until(third, func() bool { return g.Up(number(isolated)) && isolated.group.Load().Valid() })
 	}
 }
 

@@ -27,11 +27,11 @@ func TestMain(m *testing.M) { leak.Main(m) }
 // A list implements Definitions and records its entries. The entry "no" is refused, and an entry from create places a
 // queue.
 type list struct {
-	mu       sync.Mutex
-	entries  []string
-	restored int
-	fates    []string // of nodes
-	unknown  string   // an entry that cannot be decoded
+	mu         sync.Mutex
+	entries    []string
+	restored   int
+	nodeEvents []string // of nodes
+	unknown    string   // an entry that cannot be decoded
 }
 
 func create(q mirror.GroupID, m mirror.Mode, near mirror.NodeID) Command {
@@ -69,19 +69,19 @@ func (l *list) Assign(entries [][]byte) {
 	}
 }
 
-func (l *list) fate(text string) {
+func (l *list) addNodeEvent(text string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.fates = append(l.fates, text)
+	l.nodeEvents = append(l.nodeEvents, text)
 }
 
-func (l *list) Restarted(m mirror.Member, _ Placement) { l.fate("restarted " + m.String()) }
-func (l *list) Silent(n mirror.NodeID)                 { l.fate(fmt.Sprint("silent ", n)) }
-func (l *list) Down(n mirror.NodeID, _ Placement)      { l.fate(fmt.Sprint("down ", n)) }
+func (l *list) Restarted(m mirror.Member, _ Placement) { l.addNodeEvent("restarted " + m.String()) }
+func (l *list) Silent(n mirror.NodeID)                 { l.addNodeEvent(fmt.Sprint("silent ", n)) }
+func (l *list) Down(n mirror.NodeID, _ Placement)      { l.addNodeEvent(fmt.Sprint("down ", n)) }
 
 func (*list) Founded(mirror.NodeID, Placement) {}
 
-func (l *list) Recovered() { l.fate("recovered") }
+func (l *list) Recovered() { l.addNodeEvent("recovered") }
 
 func (l *list) all() []string {
 	l.mu.Lock()

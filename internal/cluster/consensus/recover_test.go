@@ -60,7 +60,7 @@ func testRecover(t *testing.T, compact bool) {
 	}
 	survivor.defs.mu.Lock()
 	fates := []string{"restarted 2.0", "restarted 3.0", "recovered", "recovered", "restarted 1.2"}
-	if got := survivor.defs.fates; len(got) < len(fates) || !slices.Equal(got[len(got)-len(fates):], fates) {
+	if got := survivor.defs.nodeEvents; len(got) < len(fates) || !slices.Equal(got[len(got)-len(fates):], fates) {
 		t.Errorf("definitions were told %q, want %q", got, fates)
 	}
 

@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// BenchmarkQueue has messages published with confirms, delivered and acknowledged: at the node that serves the queue,
+// BenchmarkQueue has messages published with confirms, delivered and acknowledged: at the leader,
 // and at another one. The processor time is that of all nodes together.
 func BenchmarkQueue(b *testing.B) {
 	for _, size := range []int{16, 1024} {
@@ -22,7 +22,7 @@ func BenchmarkQueue(b *testing.B) {
 func bench(b *testing.B, q *queue.Queue, size int) {
 	c := consume(b, q, b.N, 1000)
 	defer close(c.acks)
-	if _, ok := q.Stats(); !ok { // the other node serves the queue by now
+	if _, ok := q.Stats(); !ok { // the other node leads the queue by now
 		b.Fatal("there is no queue")
 	}
 	b.SetBytes(int64(size))

@@ -39,7 +39,7 @@ type Hub struct {
 // An entry is the Hub's record of a queue.
 type entry struct {
 	queue   *queue.Queue
-	server  *route // to the node that served it last
+	leader  *route // to the node that served it last
 	proxies []*remoteProxy
 }
 
@@ -53,7 +53,7 @@ type remoteProxy struct {
 type pendingOpen struct {
 	peer    *peer
 	session uint64
-	open    rpc.Note
+	open    rpc.Message
 }
 
 // New returns a Hub without queues.
@@ -73,7 +73,7 @@ func (h *Hub) Add(number uint64, q *queue.Queue) {
 	e := &entry{queue: q}
 	h.entries[number] = e
 	for _, k := range h.pendingOpens[number] {
-		h.proxyOf(number, e, k.peer).Receive(k.session, []rpc.Note{k.open}, func() {})
+		h.proxyOf(number, e, k.peer).Receive(k.session, []rpc.Message{k.open}, func() {})
 	}
 	delete(h.pendingOpens, number)
 }
@@ -86,38 +86,38 @@ func (h *Hub) Remove(number uint64) {
 	delete(h.pendingOpens, number)
 }
 
-// Follow sets the other node that serves a queue from now on. The zero ID means that no such node is known. name is the
-// node's name in texts. The queue must have been added. When Follow returns, this node no longer serves the queue: see
+// Follow sets the other node that leads a queue from now on. The zero ID means that no such node is known. name is the
+// node's name in texts. The queue must have been added. When Follow returns, this node no longer leads the queue: see
 // queue.Queue.Follow.
-func (h *Hub) Follow(number uint64, server cluster.ID, name string) {
-	if q, r := h.lead(number, server, name); r != nil {
+func (h *Hub) Follow(number uint64, leader cluster.ID, name string) {
+	if q, r := h.setLeader(number, leader, name); r != nil {
 		q.Follow(r)
 	} else if q != nil {
 		q.Follow(nil)
 	}
 }
 
-// lead records the node that serves a queue, and returns the route to it.
-func (h *Hub) lead(number uint64, server cluster.ID, name string) (*queue.Queue, *route) {
+// setLeader records the node that leads a queue, and returns the route to it.
+func (h *Hub) setLeader(number uint64, leader cluster.ID, name string) (*queue.Queue, *route) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	e := h.entries[number]
 	switch {
 	case e == nil:
 		return nil, nil
-	case server == cluster.ID{}:
-		e.server = nil
+	case leader == cluster.ID{}:
+		e.leader = nil
 	default:
-		p := h.peer(server)
+		p := h.peer(leader)
 		p.rename(name)
-		if e.server == nil || e.server.peer != p {
-			e.server = newRoute(p, number, false)
+		if e.leader == nil || e.leader.peer != p {
+			e.leader = newRoute(p, number, false)
 		}
 	}
-	return e.queue, e.server
+	return e.queue, e.leader
 }
 
-// Name sets a node's name, for texts and statistics. Follow does so only for nodes that serve a queue.
+// Name sets a node's name, for texts and statistics. Follow does so only for nodes that lead a queue.
 func (h *Hub) Name(node cluster.ID, name string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -198,7 +198,7 @@ func (h *Hub) end(p *peer) {
 // relinked begins new RPC sessions about the queues that p serves. h.mu is held.
 func (h *Hub) relinked(p *peer) {
 	for _, e := range h.entries {
-		if r := e.server; r != nil && r.peer == p && r.used.Load() {
+		if r := e.leader; r != nil && r.peer == p && r.used.Load() {
 			e.queue.Relinked(r)
 		}
 	}
@@ -206,7 +206,7 @@ func (h *Hub) relinked(p *peer) {
 
 // Received takes a frame of cluster.Queue from another node. body lies in b; the caller is b's maker.
 func (h *Hub) Received(from cluster.ID, body []byte, b *amqp.Buffer) {
-	s, rest, err := rpc.ParseConversation(body)
+	s, rest, err := rpc.ParseSession(body)
 	if err != nil {
 		h.fault(from, err)
 		return
@@ -235,11 +235,11 @@ func (h *Hub) Received(from cluster.ID, body []byte, b *amqp.Buffer) {
 	p := h.peer(from)
 	e := h.entries[s.Queue]
 	if s.Back {
-		if e == nil || e.server == nil || e.server.peer != p {
+		if e == nil || e.leader == nil || e.leader.peer != p {
 			t.done()
 			return
 		}
-		e.queue.Receive(e.server, s.Number, t.messages, t.done)
+		e.queue.Receive(e.leader, s.Number, t.messages, t.done)
 		return
 	}
 	if e == nil {
@@ -257,7 +257,7 @@ func (h *Hub) Reply(to cluster.ID, m *amqp.Message) (sent bool) {
 	w.Send = func(parts [][]byte, held []*amqp.Buffer) {
 		sent = h.opt.Net.Send(to, cluster.Queue, parts, held...) == nil
 	}
-	w.Write(rpc.Conversation{}, []rpc.Note{{Kind: rpc.Put, Message: m}})
+	w.Write(rpc.Session{}, []rpc.Message{{Kind: rpc.Put, Message: m}})
 	w.Flush()
 	writers.Put(w)
 	return sent
@@ -270,7 +270,7 @@ func (h *Hub) fault(from cluster.ID, err error) {
 }
 
 // deferOpen remembers that a node wants to use a queue that is not known yet. h.mu is held.
-func (h *Hub) deferOpen(s rpc.Conversation, p *peer, messages []rpc.Note) {
+func (h *Hub) deferOpen(s rpc.Session, p *peer, messages []rpc.Message) {
 	switch first := messages[0]; first.Kind {
 	case rpc.Open:
 		h.dropPendingOpen(s.Queue, p)
@@ -314,7 +314,7 @@ func (h *Hub) proxyOf(number uint64, e *entry, p *peer) *remoteProxy {
 
 // A batch is the RPC messages of one frame, with the buffer that they lie in.
 type batch struct {
-	messages []rpc.Note
+	messages []rpc.Message
 	buf      *amqp.Buffer
 	done     func() // returns both to their pools
 }

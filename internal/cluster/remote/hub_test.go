@@ -38,7 +38,7 @@ func (n *node) Received(from cluster.ID, _ cluster.Kind, body []byte, b *amqp.Bu
 }
 func (n *node) Called(context.Context, cluster.ID, []byte) ([]byte, error) { return nil, nil }
 
-// nodes makes nodes that are linked. The first serves the queue, and the others know.
+// nodes makes nodes that are linked. The first leads the queue, and the others know.
 func nodes(t testing.TB, count int) []*node {
 	var all []*node
 	for range count {
@@ -70,7 +70,7 @@ func nodes(t testing.TB, count int) []*node {
 			}
 		}
 	}
-	all[0].queue.Serve(queue.Storage{})
+	all[0].queue.Lead(queue.Storage{})
 	for _, n := range all[1:] {
 		n.hub.Follow(theQueue, all[0].Self().Node, "rabbit@first")
 	}
@@ -204,7 +204,7 @@ func await(t testing.TB, what string, done <-chan struct{}) {
 	}
 }
 
-// A client of one node publishes, one of another consumes, and a third serves the queue, while the links between them
+// A client of one node publishes, one of another consumes, and a third leads the queue, while the links between them
 // break. All messages arrive, in order, and repeated ones are marked.
 func TestBreaks(t *testing.T) {
 	all := nodes(t, 3)
@@ -227,7 +227,7 @@ func TestBreaks(t *testing.T) {
 	c.q.Leave(c)
 }
 
-// Requests of clients are answered by the node that serves the queue, and all nodes learn of the queue's end.
+// Requests of clients are answered by the leader, and all nodes learn of the queue's end.
 func TestCalls(t *testing.T) {
 	all := nodes(t, 2)
 	near := all[1].queue
@@ -254,7 +254,7 @@ func TestCalls(t *testing.T) {
 	}
 }
 
-// Clients may use a queue of which the node that serves it has yet to hear. It remembers them until it does, or they
+// Clients may use a queue of which the node that leads it has yet to hear. It remembers them until it does, or they
 // are gone.
 func TestPendingOpens(t *testing.T) {
 	all := nodes(t, 2)
@@ -287,7 +287,7 @@ func TestPendingOpens(t *testing.T) {
 	near, short := use(comes), use(goes)
 	use(never)
 	wait.Until(t, "three unknown queues are to be used", pending(3))
-	add(serves, comes).Serve(queue.Storage{})
+	add(serves, comes).Lead(queue.Storage{})
 	wait.Until(t, "one is served", answers(near))
 	short.Remove()
 	wait.Until(t, "one is given up", pending(1))

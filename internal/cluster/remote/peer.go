@@ -15,7 +15,7 @@ import (
 type route struct {
 	peer   *peer
 	number uint64      // of the queue
-	back   bool        // this node serves the queue
+	back   bool        // this node leads the queue
 	used   atomic.Bool // messages were sent
 
 	w *rpc.Writer // owned by the queue's runner; nil when all is sent
@@ -31,7 +31,7 @@ func newRoute(p *peer, number uint64, back bool) *route {
 func (r *route) Node() string { return *r.peer.name.Load() }
 
 // Send implements queue.Remote.
-func (r *route) Send(session uint64, messages []rpc.Note) {
+func (r *route) Send(session uint64, messages []rpc.Message) {
 	if !r.used.Load() {
 		r.used.Store(true)
 	}
@@ -39,7 +39,7 @@ func (r *route) Send(session uint64, messages []rpc.Note) {
 		r.w = writers.Get().(*rpc.Writer)
 		r.w.Send = r.peer.out
 	}
-	r.w.Write(rpc.Conversation{Queue: r.number, Number: session, Back: r.back}, messages)
+	r.w.Write(rpc.Session{Queue: r.number, Number: session, Back: r.back}, messages)
 }
 
 // Flush implements queue.Remote.

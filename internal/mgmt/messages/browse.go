@@ -111,7 +111,7 @@ func browse(r *rest.Request, q *broker.Queue) error {
 	}()
 	return r.WriteObject(func(e *view.Encoder) {
 		if !q.IsStream() {
-			e.Int("messages_ready", int64(q.Look().Ready))
+			e.Int("messages_ready", int64(q.StatsSnapshot().Ready))
 		} else if one == "" {
 			writeRanges(e, &whole, c)
 		}

@@ -99,7 +99,7 @@ func deleteTracking(r *rest.Request, q *broker.Queue) error {
 	switch {
 	case !q.IsStream():
 		n, err = q.ForgetProducers(keep)
-	case q.Look().Away:
+	case q.StatsSnapshot().Proxied:
 		return forwardToStreamLeader(r, q)
 	default:
 		untilStopped, done := r.UntilStopped()

@@ -30,7 +30,7 @@ func onTransactionLeader(do rest.Handler) rest.Handler {
 			return do(r)
 		}
 		switch leader := r.Copies(q).Leader; {
-		case !q.Look().Away:
+		case !q.StatsSnapshot().Proxied:
 			return do(r)
 		case leader != "" && leader != r.Node() && !r.Forwarded():
 			return r.Forward(leader)

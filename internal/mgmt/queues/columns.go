@@ -84,7 +84,7 @@ func writeQueue(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 		if rules.User != nil {
 			e.String("policy", rules.User.Name)
 		}
-		if st := q.Look(); r.Stats.QueueTotals && !st.Away {
+		if st := q.StatsSnapshot(); r.Stats.QueueTotals && !st.Proxied {
 			e.Int("messages", int64(st.Ready+st.Unacked))
 			e.Int("messages_ready", int64(st.Ready))
 			e.Int("messages_unacknowledged", int64(st.Unacked))
@@ -126,8 +126,8 @@ func writeMirrorState(e *view.Encoder, kind queue.Type, at rest.Copies) {
 
 // writeQueueStats writes the columns that only the queue's leader knows.
 func writeQueueStats(r *rest.Request, e *view.Encoder, q *broker.Queue) {
-	st := q.Look()
-	if st.Away { // the leader does not answer
+	st := q.StatsSnapshot()
+	if st.Proxied { // the leader does not answer
 		return
 	}
 	e.Int("consumers", int64(st.Consumers))
@@ -208,8 +208,8 @@ func writeDeadLetters(e *view.Encoder, q *broker.Queue, letters *queue.LetterSta
 // writeSortColumns writes the columns that lists are usually sorted and filtered by. This is a fast path for lists of
 // ten thousand queues. Values that are 0 may be omitted, since a missing value counts as 0.
 func writeSortColumns(r *rest.Request, e *view.Encoder, q *broker.Queue) {
-	st := q.Look()
-	if !st.Away {
+	st := q.StatsSnapshot()
+	if !st.Proxied {
 		e.Int("messages", int64(st.Ready+st.Unacked))
 		e.Int("messages_ready", int64(st.Ready))
 		e.Int("messages_unacknowledged", int64(st.Unacked))
@@ -227,7 +227,7 @@ func writeSortColumns(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 	} else {
 		e.Int("policy", 0)
 	}
-	if !e.Found() && !st.Away && e.Object("message_stats") { // compute the statistics only on request
+	if !e.Found() && !st.Proxied && e.Object("message_stats") { // compute the statistics only on request
 		e.End()
 		l := q.StatisticsFrom(&st)
 		r.Stats.WriteMessageStats(e, &l, messageStats...)

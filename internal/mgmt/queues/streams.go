@@ -61,8 +61,8 @@ func countReaders(r *rest.Request, q *broker.Queue, st *queue.Stats) map[string]
 // writeStreamMirrors writes how far each mirror of a stream has got, if this node leads the stream. These members are
 // Warren's own.
 func writeStreamMirrors(r *rest.Request, e *view.Encoder, q *broker.Queue) {
-	st := q.Look()
-	if st.Away {
+	st := q.StatsSnapshot()
+	if st.Proxied {
 		return
 	}
 	e.Int("leader_epoch", int64(r.Copies(q).Epoch))

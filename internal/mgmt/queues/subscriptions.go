@@ -22,7 +22,7 @@ func writeSubscription(e *view.Encoder, q *broker.Queue) {
 	e.String("stream", of.Stream)
 	e.StringOrNull("selector", q.SelectorText())
 	e.Int("start_offset", int64(of.Start))
-	if s := q.Look().Subscription; s.Known {
+	if s := q.StatsSnapshot().Subscription; s.Known {
 		e.Int("offset", int64(s.Offset))
 		e.Int("lag", int64(s.Lag()))
 		e.Int("skipped", int64(s.Skipped))

@@ -35,7 +35,7 @@ func (s *single) Decision(q mirror.GroupID) *mirror.Decision { return s.table.De
 
 func (s *single) Create(q mirror.GroupID, p *mirror.Policy, near mirror.NodeID) {
 	s.table.Create(q, p, near)
-	s.b.QueueNumbered(q).Serve(queue.Storage{})
+	s.b.QueueNumbered(q).Lead(queue.Storage{})
 }
 
 func (s *single) Propose(ops ...[]byte) (results []any, err error) {

@@ -142,7 +142,7 @@ func TestDeduplicationWindow(t *testing.T) {
 			if atQueue {
 				q, err := mustVHost(r, r.h).Queue("q", nil)
 				must(r, err)
-				n = q.Look().Counters.Duplicates
+				n = q.StatsSnapshot().Counters.Duplicates
 			}
 			if n != 1 {
 				r.Errorf("%d duplicates are counted", n)

@@ -145,7 +145,7 @@ func TestCapacity(t *testing.T) {
 		must(t, err)
 		q, err := v.Queue("q", nil)
 		must(t, err)
-		st := q.Look()
+		st := q.StatsSnapshot()
 		l := q.StatisticsFrom(&st)
 		return broker.Capacity(&l, &st)
 	}

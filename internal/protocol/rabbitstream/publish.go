@@ -33,8 +33,8 @@ type publisher struct {
 
 // The queue finds these interfaces by type assertions.
 var (
-	_ queue.Appellant = (*publisher)(nil)
-	_ queue.Buffered  = (*publisher)(nil)
+	_ queue.RefusalHandler = (*publisher)(nil)
+	_ queue.Buffered       = (*publisher)(nil)
 )
 
 func (c *conn) declarePublisher(cmd *wire.Command) {

@@ -21,9 +21,9 @@ func TestLog(t *testing.T) {
 		limit int64
 	}{{"in memory", 1 << 40}, {"in files", 0}, {"in both", 30 << 10}} {
 		t.Run(tt.name, func(t *testing.T) {
-			logtest.Run(t, func(t *testing.T) logtest.Place {
+			logtest.Run(t, func(t *testing.T) logtest.Backend {
 				s := open(t, storetest.New(1), tt.limit)
-				return logtest.Place{Open: func(id uint64) queue.Log { return s.Log(id) }}
+				return logtest.Backend{Open: func(id uint64) queue.Log { return s.Log(id) }}
 			})
 		})
 	}
@@ -103,27 +103,27 @@ func TestDiskFails(t *testing.T) {
 	}
 	defer s.Close() // returns the disk's error again
 	l := s.Log(1)
-	told := make(fates, 9)
+	told := make(outcomes, 9)
 	l.Handle(told, store.FlushNone)
 	disk.Hook(func(storetest.Op) error { return storetest.ErrInjected })
 	for seq := range uint64(2) { // the second finds memory full
 		l.Message(&store.Message{Seq: seq + 1, Body: make([]byte, 1000)})
 	}
 	l.Submit()
-	for _, want := range []fate{{1, false}, {2, true}} {
+	for _, want := range []outcome{{1, false}, {2, true}} {
 		if got := <-told; got != want {
 			t.Fatalf("told %+v, want %+v", got, want)
 		}
 	}
 }
 
-type fate struct {
+type outcome struct {
 	upTo   uint64
 	failed bool
 }
 
-// fates is a handler that sends the outcomes to a channel.
-type fates chan fate
+// outcomes is a handler that sends the outcomes to a channel.
+type outcomes chan outcome
 
-func (f fates) Durable(upTo uint64)         { f <- fate{upTo, false} }
-func (f fates) Failed(upTo uint64, _ error) { f <- fate{upTo, true} }
+func (f outcomes) Durable(upTo uint64)         { f <- outcome{upTo, false} }
+func (f outcomes) Failed(upTo uint64, _ error) { f <- outcome{upTo, true} }

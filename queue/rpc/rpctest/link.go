@@ -17,7 +17,7 @@ type Link struct {
 	Ends [2]*End // by the direction in which they send
 
 	// Receive gets the frames of each direction, and Broken is called by Sever. Set both before the first frame.
-	Receive [2]func(session uint64, notes []rpc.Note, done func())
+	Receive [2]func(session uint64, messages []rpc.Message, done func())
 	Broken  func()
 
 	t *testing.T
@@ -38,18 +38,18 @@ type frame struct {
 type End struct {
 	Name string // of the other node
 
-	link *Link
-	way  int
-	w    rpc.Writer
+	link      *Link
+	direction int
+	w         rpc.Writer
 }
 
 // NewLink returns a link that delivers frames at once.
 func NewLink(t *testing.T) *Link {
 	l := &Link{t: t}
-	for way := range l.Ends {
-		e := &End{Name: "rabbit@other", link: l, way: way}
+	for direction := range l.Ends {
+		e := &End{Name: "rabbit@other", link: l, direction: direction}
 		e.w.Send = e.send
-		l.Ends[way] = e
+		l.Ends[direction] = e
 	}
 	return l
 }
@@ -57,8 +57,8 @@ func NewLink(t *testing.T) *Link {
 // Node implements queue.Remote, like Send and Flush.
 func (e *End) Node() string { return e.Name }
 
-func (e *End) Send(session uint64, notes []rpc.Note) {
-	e.w.Write(rpc.Conversation{Queue: 1, Number: session, Back: e.way == 1}, notes)
+func (e *End) Send(session uint64, messages []rpc.Message) {
+	e.w.Write(rpc.Session{Queue: 1, Number: session, Back: e.direction == 1}, messages)
 }
 
 func (e *End) Flush() { e.w.Flush() }
@@ -75,38 +75,38 @@ func (e *End) send(parts [][]byte, _ []*amqp.Buffer) {
 	for _, p := range parts {
 		at += copy(b.Bytes()[at:], p)
 	}
-	s, rest, err := rpc.ParseConversation(b.Bytes()[:size])
+	s, rest, err := rpc.ParseSession(b.Bytes()[:size])
 	if err != nil {
 		l.t.Error(err)
 		return
 	}
-	notes, err := rpc.Parse(rest, b, nil)
+	messages, err := rpc.Parse(rest, b, nil)
 	if err != nil {
 		l.t.Error(err)
 		return
 	}
-	arrive := func() { l.Receive[e.way](s.Number, notes, func() { b.Release(1) }) }
+	arrive := func() { l.Receive[e.direction](s.Number, messages, func() { b.Release(1) }) }
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
 	case l.Cut:
 		b.Release(1)
 	case l.Slow:
-		l.frames[e.way] = append(l.frames[e.way], frame{arrive, b})
+		l.frames[e.direction] = append(l.frames[e.direction], frame{arrive, b})
 	default:
 		arrive()
 	}
 }
 
 // Move delivers up to n frames in one direction.
-func (l *Link) Move(way, n int) (moved int) {
+func (l *Link) Move(direction, n int) (moved int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n = min(n, len(l.frames[way]))
-	for _, f := range l.frames[way][:n] {
+	n = min(n, len(l.frames[direction]))
+	for _, f := range l.frames[direction][:n] {
 		f.arrive()
 	}
-	l.frames[way] = l.frames[way][n:]
+	l.frames[direction] = l.frames[direction][n:]
 	return n
 }
 

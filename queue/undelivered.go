@@ -7,50 +7,50 @@ import (
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
-// strays are dead messages whose letters have not reached all their destinations, and wait to be sent again. The
+// undelivered are dead messages whose letters have not reached all their destinations, and wait to be sent again. The
 // messages are in the log, hidden from the cold parts. Only their numbers are in memory, at about two bits each.
 //
 // The changelog of ids, or that of a subscription, stores the numbers from the first failure of a letter on
-// (strays_store.go). A crash before that makes the message ready again, but see firstAttempts.
-type strays struct {
+// (undelivered_store.go). A crash before that makes the message ready again, but see firstAttempts.
+type undelivered struct {
 	s *state
 
 	all    seqset.Bitmap
 	stats  LetterStats
-	groups []*strayGroup // in order of creation; empty groups are removed between two rounds
-	byKey  map[strayKey]*strayGroup
+	groups []*undeliveredGroup // in order of creation; empty groups are removed between two rounds
+	byKey  map[undeliveredKey]*undeliveredGroup
 
-	writing  []strayWrite             // ascending
+	writing  []undeliveredWrite       // ascending
 	inMemory map[uint64]*amqp.Message // messages that the log could not store, with a reference each
-	changed  []*strayGroup            // groups with unstored numbers
+	changed  []*undeliveredGroup      // groups with unstored numbers
 
 	round round
 	at    int64 // start of the next round, Unix milliseconds; 0: not scheduled until this round is over
 	pause int64 // milliseconds before the next round
 }
 
-// A strayGroup is the strays whose last attempts have failed in the same way. They will probably fail or succeed
+// An undeliveredGroup is the undelivered letters whose last attempts have failed in the same way. They will probably fail or succeed
 // together, so a round need not try all of them.
-type strayGroup struct {
-	strayKey
+type undeliveredGroup struct {
+	undeliveredKey
 	seqs     seqset.Bitmap
 	unstored seqset.Bitmap // numbers that have joined since the last record
 	sweep    uint64        // number at which the next round continues its sweep, see round
 }
 
-// A strayKey is the reason of a death, and the outcome of the letter's last attempt.
-type strayKey struct {
+// An undeliveredKey is the reason of a death, and the outcome of the letter's last attempt.
+type undeliveredKey struct {
 	reason    uint8 // as Reason.Index
 	cause     Cause
 	failed    string // Attempt.Failed
 	remaining string // Attempt.Remaining
 }
 
-// A strayWrite is a message that was in memory only when its letter failed, and that the log is writing now.
-type strayWrite struct {
+// An undeliveredWrite is a message that was in memory only when its letter failed, and that the log is writing now.
+type undeliveredWrite struct {
 	seq   uint64
 	msg   *amqp.Message // with a reference
-	group *strayGroup
+	group *undeliveredGroup
 	done  func(ok bool) // deadLetter.arrived; may be nil
 }
 
@@ -61,19 +61,19 @@ type LetterStats struct {
 	ByCause [Causes]int // parts of Waiting, by the outcome of the last attempt
 }
 
-// openStrays returns the strays, and creates them if necessary.
-func (s *state) openStrays() *strays {
-	if s.strays == nil {
-		s.strays = &strays{s: s, byKey: map[strayKey]*strayGroup{}, pause: strayFirst}
-		if s.depot.open != nil {
-			s.openShelf().strays = &s.strays.all
+// openUndelivered returns the undelivered letters, and creates them if necessary.
+func (s *state) openUndelivered() *undelivered {
+	if s.undelivered == nil {
+		s.undelivered = &undelivered{s: s, byKey: map[undeliveredKey]*undeliveredGroup{}, pause: resendPauseMin}
+		if s.storage.open != nil {
+			s.openLog().undelivered = &s.undelivered.all
 		}
 	}
-	return s.strays
+	return s.undelivered
 }
 
-// drop forgets the strays, and releases their messages in memory. The messages in the log stay there. x may be nil.
-func (x *strays) drop() {
+// drop forgets the undelivered letters, and releases their messages in memory. The messages in the log stay there. x may be nil.
+func (x *undelivered) drop() {
 	if x == nil {
 		return
 	}
@@ -86,17 +86,17 @@ func (x *strays) drop() {
 	for _, m := range x.inMemory {
 		m.Release(1)
 	}
-	x.s.strays = nil
-	if sh := x.s.shelf; sh != nil {
-		sh.strays = nil
+	x.s.undelivered = nil
+	if ls := x.s.logState; ls != nil {
+		ls.undelivered = nil
 	}
 }
 
 // group returns the group for a key, and creates the group if necessary.
-func (x *strays) group(key strayKey) *strayGroup {
+func (x *undelivered) group(key undeliveredKey) *undeliveredGroup {
 	g := x.byKey[key]
 	if g == nil {
-		g = &strayGroup{strayKey: key}
+		g = &undeliveredGroup{undeliveredKey: key}
 		x.byKey[key] = g
 		x.groups = append(x.groups, g)
 	}
@@ -104,7 +104,7 @@ func (x *strays) group(key strayKey) *strayGroup {
 }
 
 // add adds message seq, whose body has size bytes, to the group for a key.
-func (x *strays) add(key strayKey, seq uint64, size int) *strayGroup {
+func (x *undelivered) add(key undeliveredKey, seq uint64, size int) *undeliveredGroup {
 	g := x.group(key)
 	if g.unstored.Empty() {
 		x.changed = append(x.changed, g)
@@ -117,13 +117,13 @@ func (x *strays) add(key strayKey, seq uint64, size int) *strayGroup {
 }
 
 // remove is the reverse of add. A message in inMemory stays there.
-func (x *strays) remove(g *strayGroup, seq uint64, size int) {
+func (x *undelivered) remove(g *undeliveredGroup, seq uint64, size int) {
 	g.seqs.Remove(seq, seq)
 	x.all.Remove(seq, seq)
 	x.count(g, -1, -int64(size))
 }
 
-func (x *strays) count(g *strayGroup, n int, bytes int64) {
+func (x *undelivered) count(g *undeliveredGroup, n int, bytes int64) {
 	x.stats.Waiting += n
 	x.stats.ByCause[g.cause] += n
 	x.stats.Bytes = max(x.stats.Bytes+bytes, 0) // some sizes are estimates
@@ -134,7 +134,7 @@ func (d *deadLetter) dropped(q *Queue) *Dropped {
 	s := &q.state
 	out := &Dropped{Message: d.msg, Reason: d.reason, Settings: &d.settings, From: d.from, Arrived: d.arrived}
 	if d.logged {
-		out.From = s.shelf.origin(d.seq)
+		out.From = s.logState.origin(d.seq)
 	}
 	switch {
 	case d.group != nil:
@@ -153,7 +153,7 @@ func (d *deadLetter) dropped(q *Queue) *Dropped {
 		l.msg, l.done = d.msg, d.arrived
 	}
 	if d.logged {
-		l.inFlight = s.shelf.beginLetter()
+		l.inFlight = s.logState.beginLetter()
 	}
 	if l.counted {
 		l.beginFirstAttempt()
@@ -170,8 +170,8 @@ type letterInFlight struct {
 	size    int
 	reason  uint8 // as Reason.Index
 	attempt *Attempt
-	group   *strayGroup // nil for the first attempt
-	counted bool        // in live.firstAttempts
+	group   *undeliveredGroup // nil for the first attempt
+	counted bool              // in live.firstAttempts
 
 	inFlight *lettersInFlight // nil if the message is not in the log
 
@@ -204,14 +204,14 @@ func (l *letterInFlight) report(ok bool) {
 		if ok {
 			end()
 		} else {
-			s.openStrays().write(l)
+			s.openUndelivered().write(l)
 		}
 	}, end)
 }
 
 // key returns the group for a letter whose attempt has failed.
-func (l *letterInFlight) key() strayKey {
-	return strayKey{l.reason, l.attempt.Cause, l.attempt.Failed, l.attempt.Remaining}
+func (l *letterInFlight) key() undeliveredKey {
+	return undeliveredKey{l.reason, l.attempt.Cause, l.attempt.Failed, l.attempt.Remaining}
 }
 
 // resolve handles the outcome of a dead letter whose message has a number in the log.
@@ -222,24 +222,24 @@ func (l *letterInFlight) resolve(ok bool) {
 	}
 	switch {
 	case l.group != nil:
-		s.strays.resolve(l, ok)
+		s.undelivered.resolve(l, ok)
 	case ok:
 		s.doneWith(l.seq)
 	default:
-		s.openStrays().add(l.key(), l.seq, l.size)
+		s.openUndelivered().add(l.key(), l.seq, l.size)
 		level, _ := s.coldLevel(l.seq) // the message is hidden now, and so no longer detached
 		s.ready.levels[level].cold.settled(l.seq)
-		s.shelf.levels.clear(l.seq, l.seq)
-		delete(s.shelf.letters, l.seq)
+		s.logState.levels.clear(l.seq, l.seq)
+		delete(s.logState.letters, l.seq)
 	}
 }
 
 // write appends the message of a failed letter to the log under a new number, so that it leaves memory.
-func (x *strays) write(l *letterInFlight) {
+func (x *undelivered) write(l *letterInFlight) {
 	s := x.s
 	s.seq++
-	w := strayWrite{s.seq, l.msg, x.add(l.key(), s.seq, l.size), l.done}
-	if s.depot.open == nil {
+	w := undeliveredWrite{s.seq, l.msg, x.add(l.key(), s.seq, l.size), l.done}
+	if s.storage.open == nil {
 		x.keepInMemory(w)
 		return
 	}
@@ -248,8 +248,8 @@ func (x *strays) write(l *letterInFlight) {
 	x.writing = append(x.writing, w)
 }
 
-// keepInMemory handles a stray that the log cannot store. If another queue still has the message, that queue keeps it.
-func (x *strays) keepInMemory(w strayWrite) {
+// keepInMemory handles an undelivered letter that the log cannot store. If another queue still has the message, that queue keeps it.
+func (x *undelivered) keepInMemory(w undeliveredWrite) {
 	if w.done != nil {
 		x.remove(w.group, w.seq, w.msg.Size)
 		w.msg.Release(1)
@@ -263,7 +263,7 @@ func (x *strays) keepInMemory(w strayWrite) {
 }
 
 // written applies the outcome of the log's records up to upTo. x may be nil.
-func (x *strays) written(upTo uint64, ok bool) {
+func (x *undelivered) written(upTo uint64, ok bool) {
 	if x == nil {
 		return
 	}
@@ -290,7 +290,7 @@ func (x *strays) written(upTo uint64, ok bool) {
 //
 // A message that has died in this queue before is exempt. Otherwise two queues that dead-letter to each other could
 // both be full of letters for the other queue, for ever.
-func (x *strays) overflows(m *amqp.Message) bool {
+func (x *undelivered) overflows(m *amqp.Message) bool {
 	s := x.s
 	return s.set.AtLeastOnce && s.set.Overflow == RejectPublish &&
 		s.exceeds(x.stats.Waiting+1, x.stats.Bytes+int64(m.Size)) && !diedIn(m, s.cfg.Name)

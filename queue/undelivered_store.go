@@ -10,18 +10,18 @@ import (
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
-// Records list the numbers that have joined each group of strays. They do not list the numbers that have left: a later
-// entry for a number overrides an earlier one, and a settled message is no stray. If a record is lost, its messages are
+// Records list the numbers that have joined each group of undelivered letters. They do not list the numbers that have left: a later
+// entry for a number overrides an earlier one, and a settled message is no undelivered letter. If a record is lost, its messages are
 // ready again.
 
-// storedStrays is the entry of a record for one group.
-type storedStrays struct {
-	key  strayKey
+// storedUndelivered is the entry of a record for one group.
+type storedUndelivered struct {
+	key  undeliveredKey
 	seqs seqset.Bitmap
 }
 
 // firstAttempts are the dead letters with Settings.AtLeastOnce that are in flight and have not failed yet. A
-// destination without a leader takes many seconds to fail, so the records list slow letters as strays too. Most letters
+// destination without a leader takes many seconds to fail, so the records list slow letters as undelivered letters too. Most letters
 // arrive sooner, and cost no record.
 type firstAttempts struct {
 	n              int
@@ -61,9 +61,9 @@ func (l *letterInFlight) endFirstAttempt() {
 	f.unstored[l.reason].Remove(l.seq, l.seq)
 }
 
-// storeStrays passes the changes of a batch of events to the changelog of ids, or to that of a subscription.
-func (s *state) storeStrays(now int64) {
-	x, f := s.strays, s.firstAttempts
+// storeUndelivered passes the changes of a batch of events to the changelog of ids, or to that of a subscription.
+func (s *state) storeUndelivered(now int64) {
+	x, f := s.undelivered, s.firstAttempts
 	slow := f != nil && f.storeAt != 0 && f.storeAt <= now
 	if slow {
 		f.storeAt = 0
@@ -71,46 +71,46 @@ func (s *state) storeStrays(now int64) {
 	if !slow && (x == nil || len(x.changed) == 0) {
 		return
 	}
-	if v := s.view(); v != nil {
-		v.progress.hurry(nil) // or a crash soon after the failure would make the messages ready again
+	if v := s.subscriptionLog(); v != nil {
+		v.progress.flushSoon(nil) // or a crash soon after the failure would make the messages ready again
 		return
 	}
-	s.openDedup().Attach(s.draftStrays(false), s.keepsChangelog())
+	s.openDedup().Attach(s.encodeUndelivered(false), s.keepsChangelog())
 }
 
-// draftStrays returns the entries for the changes since the last call, or with snapshot for all strays.
-func (s *state) draftStrays(snapshot bool) (b []byte) {
+// encodeUndelivered returns the entries for the changes since the last call, or with snapshot for all undelivered letters.
+func (s *state) encodeUndelivered(snapshot bool) (b []byte) {
 	if f := s.firstAttempts; f != nil {
 		seqs := &f.unstored
 		if snapshot {
 			seqs = &f.seqs
 		}
 		for reason := range seqs {
-			b = appendStrays(b, strayKey{reason: uint8(reason), cause: Unavailable}, &seqs[reason])
+			b = appendUndelivered(b, undeliveredKey{reason: uint8(reason), cause: Unavailable}, &seqs[reason])
 		}
 		f.unstored = [Reasons]seqset.Bitmap{}
 	}
-	x := s.strays
+	x := s.undelivered
 	if x == nil {
 		return b
 	}
 	for _, g := range x.changed {
 		if !snapshot {
-			b = appendStrays(b, g.strayKey, &g.unstored)
+			b = appendUndelivered(b, g.undeliveredKey, &g.unstored)
 		}
 		g.unstored = seqset.Bitmap{}
 	}
 	x.changed = nil
 	if snapshot {
 		for _, g := range x.groups {
-			b = appendStrays(b, g.strayKey, &g.seqs)
+			b = appendUndelivered(b, g.undeliveredKey, &g.seqs)
 		}
 	}
 	return b
 }
 
-// appendStrays appends an entry, unless seqs is empty.
-func appendStrays(b []byte, key strayKey, seqs *seqset.Bitmap) []byte {
+// appendUndelivered appends an entry, unless seqs is empty.
+func appendUndelivered(b []byte, key undeliveredKey, seqs *seqset.Bitmap) []byte {
 	if seqs.Empty() {
 		return b
 	}
@@ -120,18 +120,18 @@ func appendStrays(b []byte, key strayKey, seqs *seqset.Bitmap) []byte {
 	return seqs.Append(b)
 }
 
-// attachedStrays takes the entries that the changelog of ids has replayed into index.
-func attachedStrays(index *dedup.Index) (list []storedStrays) {
+// attachedUndelivered takes the entries that the changelog of ids has replayed into index.
+func attachedUndelivered(index *dedup.Index) (list []storedUndelivered) {
 	for _, data := range index.TakeAttachments() {
-		list = parseStrays(list, data)
+		list = parseUndelivered(list, data)
 	}
 	return list
 }
 
-// parseStrays appends the entries in a result of draftStrays to list.
-func parseStrays(list []storedStrays, data []byte) []storedStrays {
+// parseUndelivered appends the entries in a result of encodeUndelivered to list.
+func parseUndelivered(list []storedUndelivered, data []byte) []storedUndelivered {
 	for r := (amqp.Cursor{Rest: data}); len(r.Rest) > 0; {
-		var e storedStrays
+		var e storedUndelivered
 		e.key.reason, e.key.cause = r.Octet(), Cause(r.Octet())
 		e.key.failed = string(r.Take(r.Uvarint()))
 		e.key.remaining = string(r.Take(r.Uvarint()))
@@ -144,17 +144,17 @@ func parseStrays(list []storedStrays, data []byte) []storedStrays {
 	return list
 }
 
-// restoreStrays creates the strays from the entries of records, which are in the order of the log. It leaves out
+// restoreUndelivered creates the undelivered letters from the entries of records, which are in the order of the log. It leaves out
 // settled messages and those after the number last. No cold part may exist yet.
-func (s *state) restoreStrays(list []storedStrays, last uint64) {
+func (s *state) restoreUndelivered(list []storedUndelivered, last uint64) {
 	if len(list) == 0 {
 		return
 	}
-	x, sh := s.openStrays(), s.shelf
+	x, ls := s.openUndelivered(), s.logState
 	for _, e := range slices.Backward(list) {
 		for from, to := range e.seqs.Runs(1, last, true) {
-			sh.shown(from, to, func(from, to uint64) { // not those of later entries, which are hidden by now
-				sh.stored(from, to, func(from, to uint64) {
+			ls.eachUnmasked(from, to, func(from, to uint64) { // not those of later entries, which are hidden by now
+				ls.stored(from, to, func(from, to uint64) {
 					g := x.group(e.key)
 					g.seqs.Add(from, to)
 					x.all.Add(from, to)
@@ -166,34 +166,34 @@ func (s *state) restoreStrays(list []storedStrays, last uint64) {
 	slices.Reverse(x.groups)
 	x.recount()
 	if x.stats.Waiting == 0 {
-		s.strays.drop()
+		s.undelivered.drop()
 	}
 }
 
-// recount computes the bytes of strays that were restored. x may be nil.
-func (x *strays) recount() {
+// recount computes the bytes of undelivered letters that were restored. x may be nil.
+func (x *undelivered) recount() {
 	if x != nil {
-		x.stats.Bytes = x.s.shelf.amountOf(&x.all).bytes
+		x.stats.Bytes = x.s.logState.amountOf(&x.all).bytes
 	}
 }
 
 // stored calls yield for ranges that together have the numbers within [from, to] whose messages are in the log.
-func (sh *shelf) stored(from, to uint64, yield func(from, to uint64)) {
-	switch n, _ := sh.log.Count(from, to); {
+func (ls *logState) stored(from, to uint64, yield func(from, to uint64)) {
+	switch n, _ := ls.log.Count(from, to); {
 	case uint64(n) > to-from:
 		yield(from, to)
 	case n > 0:
 		middle := from + (to-from)/2
-		sh.stored(from, middle, yield)
-		sh.stored(middle+1, to, yield)
+		ls.stored(from, middle, yield)
+		ls.stored(middle+1, to, yield)
 	}
 }
 
-// cutStrays forgets the strays of a subscription after the number last, because the stream has lost these messages. It
-// also ends the round, so no outcome of an earlier attempt may be applied afterwards.
-func (sub *subscription) cutStrays(last uint64) {
+// truncateUndelivered forgets the undelivered letters of a subscription after the number last, because the stream has lost these
+// messages. It also ends the round, so no outcome of an earlier attempt may be applied afterwards.
+func (sub *subscription) truncateUndelivered(last uint64) {
 	s := &sub.q.state
-	list := parseStrays(nil, s.draftStrays(true))
-	s.strays.drop()
-	s.restoreStrays(list, last)
+	list := parseUndelivered(nil, s.encodeUndelivered(true))
+	s.undelivered.drop()
+	s.restoreUndelivered(list, last)
 }

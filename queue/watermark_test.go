@@ -9,28 +9,28 @@ import (
 )
 
 // A client gets only messages that are claimed and granted, and messages are claimed only if they may be needed soon.
-func TestClaims(t *testing.T) {
+func TestWatermark(t *testing.T) {
 	tiny(t)
 	synctest.Test(t, func(t *testing.T) {
-		var claimed, granted atomic.Uint64
+		var watermark, committed atomic.Uint64
 		s := newStage(t, NoSettings(), func(l *fakeLog) Storage {
 			st := l.storage()
 			st.Mode = func() Mode { return Committed }
-			st.Claim = func(upTo uint64) uint64 {
-				claimed.Store(max(claimed.Load(), upTo))
-				return granted.Load()
+			st.RaiseWatermark = func(upTo uint64) uint64 {
+				watermark.Store(max(watermark.Load(), upTo))
+				return committed.Load()
 			}
 			return st
 		})
 		want := func(delivered string, upTo uint64) {
 			t.Helper()
 			s.want("delivered", s.drain(), delivered)
-			if n := claimed.Load(); n != upTo {
+			if n := watermark.Load(); n != upTo {
 				t.Errorf("messages up to %d are claimed, want %d", n, upTo)
 			}
 		}
 		grant := func(upTo uint64) {
-			granted.Store(upTo)
+			committed.Store(upTo)
 			s.log.Commit() // the queue looks again
 		}
 		s.publish(names(5)...)
@@ -66,10 +66,10 @@ func TestClaims(t *testing.T) {
 }
 
 // Messages that were in memory only before the queue got mirrors do not wait for the mirrors.
-func TestClaimsOfTransient(t *testing.T) {
+func TestWatermarkOfTransient(t *testing.T) {
 	onMirrors(t, NoSettings(), func(s *stage, mode *atomic.Uint32) {
 		mode.Store(uint32(Direct))
-		s.q.state.depot.claim = func(uint64) uint64 { return 0 }
+		s.q.state.storage.raiseWatermark = func(uint64) uint64 { return 0 }
 		m := amqp.Compose("", "q", &amqp.Properties{}, []byte("m1"))
 		s.q.Submit([]Event{Publish(m, nil, 0)})
 		m.Release(1)
@@ -80,15 +80,15 @@ func TestClaimsOfTransient(t *testing.T) {
 }
 
 // In a long backlog the claims run ahead of the deliveries.
-func TestClaimAhead(t *testing.T) {
-	const last = 10 * claimAhead
+func TestWatermarkAhead(t *testing.T) {
+	const last = 10 * watermarkAhead
 	for _, tt := range []struct{ first, claimed, want uint64 }{
-		{1, 0, 1 + claimAhead},
-		{claimAhead / 2, 1 + claimAhead, 1 + claimAhead},
-		{2 + claimAhead/2, 1 + claimAhead, 2 + claimAhead + claimAhead/2},
+		{1, 0, 1 + watermarkAhead},
+		{watermarkAhead / 2, 1 + watermarkAhead, 1 + watermarkAhead},
+		{2 + watermarkAhead/2, 1 + watermarkAhead, 2 + watermarkAhead + watermarkAhead/2},
 		{last - 1, last - 1, last},
 	} {
-		if got := ahead(tt.first, last, tt.claimed); got != tt.want {
+		if got := nextWatermark(tt.first, last, tt.claimed); got != tt.want {
 			t.Errorf("next is %d and %d are claimed: %d, want %d", tt.first, tt.claimed, got, tt.want)
 		}
 	}

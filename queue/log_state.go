@@ -10,9 +10,9 @@ import (
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
-// A shelf is a queue's log, which has the messages of all priorities, together with the confirms and settlements that
-// depend on it.
-type shelf struct {
+// A logState is a queue's log, which has the messages of all priorities, together with the confirms and settlements
+// that depend on it.
+type logState struct {
 	log      Log
 	levels   levels // of the messages in cold parts; nil if the queue has no priorities
 	pending  pendingConfirms
@@ -20,55 +20,56 @@ type shelf struct {
 
 	settleFrom, settleTo uint64 // range of settled messages not yet passed to the log; none if settleTo is 0
 
-	out, outLogged uint64 // highest number delivered after a wait, and the highest passed to the log
-	seen           uint64 // highest number that may have been delivered before a restart
+	delivered, deliveredLogged uint64 // highest number delivered after a wait, and the highest passed to the log
+	maybeDelivered             uint64 // highest number that may have been delivered before a restart
 
-	strays   *seqset.Bitmap   // strays.all, which are hidden like the numbers in hidden; nil if there are none
-	inFlight *lettersInFlight // nil until the first dead letter
+	undelivered *seqset.Bitmap   // undelivered.all, which are hidden like the numbers in hidden; nil if there are none
+	inFlight    *lettersInFlight // nil until the first dead letter
 
 	// These are set if the log keeps settled messages, so that the queue can be rewound.
 
-	hidden   *seqset.Bitmap // numbers that the log may have, but that are no messages of the queue
+	acked    *seqset.Bitmap // numbers that the log may have, but that are no messages of the queue
 	progress *progressLog
-	archive  *archive            // nil in a subscription
+	retained *retainedMessages   // nil in a subscription
 	changed  bool                // the subject of progress has changed in this batch
 	letters  map[uint64]struct{} // messages whose dead letters are on their first attempt
 }
 
-// leaves records that a message stays in the log until its dead letter is safe.
-func (sh *shelf) leaves(seq uint64) {
-	if sh.hidden == nil {
+// addLetter records that a message stays in the log until its dead letter is safe.
+func (ls *logState) addLetter(seq uint64) {
+	if ls.acked == nil {
 		return
 	}
-	if sh.letters == nil {
-		sh.letters = map[uint64]struct{}{}
+	if ls.letters == nil {
+		ls.letters = map[uint64]struct{}{}
 	}
-	sh.letters[seq] = struct{}{}
+	ls.letters[seq] = struct{}{}
 }
 
-// hides reports whether a number is hidden, or that of a stray.
-func (sh *shelf) hides(seq uint64) bool { return sh.hidden.Has(seq) || sh.strays.Has(seq) }
+// isMasked reports whether a number is hidden, or that of an undelivered letter.
+func (ls *logState) isMasked(seq uint64) bool { return ls.acked.Has(seq) || ls.undelivered.Has(seq) }
 
-// hidesAny reports whether hides may be true for any number.
-func (sh *shelf) hidesAny() bool { return sh.hidden != nil || sh.strays != nil }
+// masksAny reports whether hides may be true for any number.
+func (ls *logState) masksAny() bool { return ls.acked != nil || ls.undelivered != nil }
 
-// nextShown returns the first run of numbers from n on for which hides is false. first is seqset.None if there is none.
-func (sh *shelf) nextShown(n uint64) (first, last uint64) {
+// nextUnmasked returns the first run of numbers from n on for which hides is false. first is seqset.None if there is
+// none.
+func (ls *logState) nextUnmasked(n uint64) (first, last uint64) {
 	for {
-		first = sh.hidden.Next(n, false)
-		n = sh.strays.Next(first, false)
+		first = ls.acked.Next(n, false)
+		n = ls.undelivered.Next(first, false)
 		if n == first {
-			return first, min(sh.hidden.Next(n, true), sh.strays.Next(n, true)) - 1
+			return first, min(ls.acked.Next(n, true), ls.undelivered.Next(n, true)) - 1
 		}
 	}
 }
 
-// shownRuns yields each run of numbers within [from, to] for which hides is false. The loop's body may hide the numbers
-// that it gets.
-func (sh *shelf) shownRuns(from, to uint64) iter.Seq2[uint64, uint64] {
+// unmaskedRuns yields each run of numbers within [from, to] for which hides is false. The loop's body may hide the
+// numbers that it gets.
+func (ls *logState) unmaskedRuns(from, to uint64) iter.Seq2[uint64, uint64] {
 	return func(yield func(from, to uint64) bool) {
 		to := min(to, seqset.Max)
-		for first, last := sh.nextShown(from); first <= to; first, last = sh.nextShown(last + 1) {
+		for first, last := ls.nextUnmasked(from); first <= to; first, last = ls.nextUnmasked(last + 1) {
 			if !yield(first, min(last, to)) {
 				return
 			}
@@ -76,65 +77,65 @@ func (sh *shelf) shownRuns(from, to uint64) iter.Seq2[uint64, uint64] {
 	}
 }
 
-// shown calls yield for each of the shownRuns.
-func (sh *shelf) shown(from, to uint64, yield func(from, to uint64)) {
-	if !sh.hidesAny() {
+// eachUnmasked calls yield for each of the shownRuns.
+func (ls *logState) eachUnmasked(from, to uint64, yield func(from, to uint64)) {
+	if !ls.masksAny() {
 		yield(from, to)
 		return
 	}
-	for from, to := range sh.shownRuns(from, to) {
+	for from, to := range ls.unmaskedRuns(from, to) {
 		yield(from, to)
 	}
 }
 
-// unhidden returns those of seqs that are not hidden.
-func (sh *shelf) unhidden(seqs []uint64) []uint64 {
-	if !sh.hidesAny() {
+// unmasked returns those of seqs that are not hidden.
+func (ls *logState) unmasked(seqs []uint64) []uint64 {
+	if !ls.masksAny() {
 		return seqs
 	}
-	return slices.DeleteFunc(slices.Clone(seqs), sh.hides)
+	return slices.DeleteFunc(slices.Clone(seqs), ls.isMasked)
 }
 
 // done settles message seq. Consecutive numbers are collected and passed to the log as one range, see flushSettled.
-func (sh *shelf) done(seq uint64) {
-	if sh.settleTo != 0 && seq == sh.settleTo+1 {
-		sh.settleTo = seq
+func (ls *logState) done(seq uint64) {
+	if ls.settleTo != 0 && seq == ls.settleTo+1 {
+		ls.settleTo = seq
 		return
 	}
-	sh.flushSettled()
-	sh.settleFrom, sh.settleTo = seq, seq
+	ls.flushSettled()
+	ls.settleFrom, ls.settleTo = seq, seq
 }
 
-func (sh *shelf) flushSettled() {
-	if sh.settleTo != 0 {
-		sh.settle(sh.settleFrom, sh.settleTo)
-		sh.settleTo = 0
+func (ls *logState) flushSettled() {
+	if ls.settleTo != 0 {
+		ls.settle(ls.settleFrom, ls.settleTo)
+		ls.settleTo = 0
 	}
 }
 
-func (sh *shelf) settle(from, to uint64) {
-	sh.log.Settle(from, to)
-	sh.levels.clear(from, to)
-	sh.pending.settled(from, to)
-	sh.appended = true
+func (ls *logState) settle(from, to uint64) {
+	ls.log.Settle(from, to)
+	ls.levels.clear(from, to)
+	ls.pending.settled(from, to)
+	ls.appended = true
 }
 
 // submit submits the log if it has changed. If the disk is behind, the result is a channel for publishers to wait for.
-func (sh *shelf) submit() (slow <-chan struct{}) {
-	if !sh.appended {
+func (ls *logState) submit() (slow <-chan struct{}) {
+	if !ls.appended {
 		return nil
 	}
-	sh.appended = false
-	return sh.log.Submit()
+	ls.appended = false
+	return ls.log.Submit()
 }
 
 // origin returns a reference to a message in the log, for a message in another queue that replaces it. It returns nil
 // if the message may not be on disk yet.
-func (sh *shelf) origin(seq uint64) *store.Origin {
-	if seq > sh.pending.safe {
+func (ls *logState) origin(seq uint64) *store.Origin {
+	if seq > ls.pending.safe {
 		return nil
 	}
-	o := sh.log.Origin(seq)
+	o := ls.log.Origin(seq)
 	return &o
 }
 
@@ -143,16 +144,16 @@ func (sh *shelf) origin(seq uint64) *store.Origin {
 // runs low, the beginning of the cold part is read.
 type cold struct {
 	extent
-	tallied amount // the amount that the queue's totals include
-	expires bool   // some of its messages may expire
-	reading *read  // the read in progress; nil if there is none, or if its result is obsolete
-	picks   picks
+	counted   amount // the amount that the queue's totals include
+	expires   bool   // some of its messages may expire
+	reading   *read  // the read in progress; nil if there is none, or if its result is obsolete
+	readAhead readAhead
 
 	// detached holds the body sizes of messages that have left the middle of the cold part but are still in the log:
-	// they are lent, delivered out of turn, or their dead letters are in flight. The extent may have moved past them
+	// they are reserved, delivered out of turn, or their dead letters are in flight. The extent may have moved past them
 	// since. A message that is settled during a read is listed in landed, and removed from detached after the read.
-	detached map[uint64]int
-	landed   []uint64
+	detached      map[uint64]int
+	settledInRead []uint64
 }
 
 type extent struct {
@@ -186,11 +187,11 @@ type read struct {
 type purpose uint8
 
 const (
-	toThaw   purpose = iota // move the beginning to the hot part
-	toExpire                // drop the messages
-	toScan                  // find their keys
-	toSift                  // find those that consumers select
-	toPick                  // deliver them out of turn
+	toPageIn    purpose = iota // move the beginning to the hot part
+	toExpire                   // drop the messages
+	toScan                     // find their keys
+	toSelect                   // find those that consumers select
+	toReadAhead                // deliver them out of turn
 )
 
 // holds reports whether seq is within the extent. A ready message of the same level is then in the cold part.
@@ -210,7 +211,7 @@ func (c *cold) detach(seq uint64, size int) {
 		c.detached = make(map[uint64]int)
 	}
 	c.detached[seq] = size
-	c.picks.drop(seq)
+	c.readAhead.drop(seq)
 }
 
 // settled records that message seq, which may be detached, is settled.
@@ -219,7 +220,7 @@ func (c *cold) settled(seq uint64) {
 		return
 	}
 	if _, detached := c.detached[seq]; detached && c.reading != nil {
-		c.landed = append(c.landed, seq)
+		c.settledInRead = append(c.settledInRead, seq)
 	} else {
 		delete(c.detached, seq)
 	}
@@ -228,36 +229,36 @@ func (c *cold) settled(seq uint64) {
 // unread ends the read in progress. A result that arrives later is discarded.
 func (c *cold) unread() {
 	c.reading = nil
-	for _, seq := range c.landed {
+	for _, seq := range c.settledInRead {
 		delete(c.detached, seq)
 	}
-	c.landed = nil
+	c.settledInRead = nil
 }
 
 // runs calls yield for each range of a level's message numbers within [from, to]. A range may include detached or
 // settled messages, but no hidden ones.
-func (sh *shelf) runs(level uint8, from, to uint64, yield func(from, to uint64)) {
-	if sh.levels == nil {
-		sh.shown(from, to, yield)
+func (ls *logState) runs(level uint8, from, to uint64, yield func(from, to uint64)) {
+	if ls.levels == nil {
+		ls.eachUnmasked(from, to, yield)
 		return
 	}
-	sh.levels.runs(level, from, to, func(from, to uint64) bool {
+	ls.levels.runs(level, from, to, func(from, to uint64) bool {
 		yield(from, to)
 		return true
 	})
 }
 
 // live returns how many messages the cold part of a level has in the range [from, to].
-func (sh *shelf) live(level uint8, c *cold, from, to uint64) (n int) {
-	sh.runs(level, from, to, func(from, to uint64) {
+func (ls *logState) live(level uint8, c *cold, from, to uint64) (n int) {
+	ls.runs(level, from, to, func(from, to uint64) {
 		there := int(to - from + 1)
-		if sh.levels == nil {
-			there, _ = sh.log.Count(from, to)
+		if ls.levels == nil {
+			there, _ = ls.log.Count(from, to)
 		}
 		n += there
 	})
 	for seq := range c.detached {
-		if seq >= from && seq <= to && !slices.Contains(c.landed, seq) {
+		if seq >= from && seq <= to && !slices.Contains(c.settledInRead, seq) {
 			n--
 		}
 	}
@@ -265,11 +266,11 @@ func (sh *shelf) live(level uint8, c *cold, from, to uint64) (n int) {
 }
 
 // forgetUnwritten removes the messages of a level within [from, to] from levels, if the log does not have them.
-func (sh *shelf) forgetUnwritten(level uint8, from, to uint64) {
-	sh.levels.runs(level, from, to, func(from, to uint64) bool {
+func (ls *logState) forgetUnwritten(level uint8, from, to uint64) {
+	ls.levels.runs(level, from, to, func(from, to uint64) bool {
 		for ; from <= to; from++ {
-			if there, _ := sh.log.Count(from, from); there == 0 {
-				sh.levels.clear(from, from)
+			if there, _ := ls.log.Count(from, from); there == 0 {
+				ls.levels.clear(from, from)
 			}
 		}
 		return true
@@ -277,42 +278,42 @@ func (sh *shelf) forgetUnwritten(level uint8, from, to uint64) {
 }
 
 // recount recomputes the amount of a level's cold part after some of its messages could not be written.
-func (sh *shelf) recount(level uint8, c *cold) {
-	sh.flushSettled()
+func (ls *logState) recount(level uint8, c *cold) {
+	ls.flushSettled()
 	c.unread()
-	c.picks.clear()
-	sh.forgetUnwritten(level, max(c.first, sh.pending.safe+1), c.last)
+	c.readAhead.clear()
+	ls.forgetUnwritten(level, max(c.first, ls.pending.safe+1), c.last)
 	c.bytes = 0
-	sh.runs(level, c.first, c.last, func(from, to uint64) {
-		_, bytes := sh.log.Count(from, to)
+	ls.runs(level, c.first, c.last, func(from, to uint64) {
+		_, bytes := ls.log.Count(from, to)
 		c.bytes += bytes
 	})
 	for seq, size := range c.detached {
-		if there, _ := sh.log.Count(seq, seq); there == 0 {
+		if there, _ := ls.log.Count(seq, seq); there == 0 {
 			delete(c.detached, seq)
 		} else if c.holds(seq) {
 			c.bytes -= int64(size)
 		}
 	}
-	c.n = sh.live(level, c, c.first, c.last)
+	c.n = ls.live(level, c, c.first, c.last)
 	c.persistent.atMost(c.n, c.bytes)
 }
 
 // discard settles the messages in the cold part of a level up to number last. The caller must update the amount.
-func (sh *shelf) discard(level uint8, c *cold, last uint64) {
-	sh.flushSettled()
+func (ls *logState) discard(level uint8, c *cold, last uint64) {
+	ls.flushSettled()
 	detached := slices.Sorted(maps.Keys(c.detached))
-	sh.runs(level, c.first, last, func(from, to uint64) {
+	ls.runs(level, c.first, last, func(from, to uint64) {
 		for ; len(detached) > 0 && detached[0] <= to; detached = detached[1:] {
 			if seq := detached[0]; seq >= from {
 				if seq > from {
-					sh.settle(from, seq-1)
+					ls.settle(from, seq-1)
 				}
 				from = seq + 1
 			}
 		}
 		if from <= to {
-			sh.settle(from, to)
+			ls.settle(from, to)
 		}
 	})
 }
@@ -320,7 +321,7 @@ func (sh *shelf) discard(level uint8, c *cold, last uint64) {
 // read reads the first messages of a level's cold part in the range [from, to], as Log.Read does. It may request only
 // some of them, and those may be settled before they are read. So an empty list does not mean the end: next is the
 // number at which the following read begins.
-func (sh *shelf) read(level uint8, c *cold, from, to uint64, maxBytes int,
+func (ls *logState) read(level uint8, c *cold, from, to uint64, maxBytes int,
 	done func(list []store.Message, next uint64, err error),
 ) {
 	answer := func(list []store.Message, err error) {
@@ -329,20 +330,20 @@ func (sh *shelf) read(level uint8, c *cold, from, to uint64, maxBytes int,
 		}
 		done(list, to+1, err)
 	}
-	most, runs := fetchMax, func(yield func(from, to uint64) bool) { sh.shownRuns(from, to)(yield) }
+	most, runs := fetchMax, func(yield func(from, to uint64) bool) { ls.unmaskedRuns(from, to)(yield) }
 	switch {
-	case sh.levels != nil:
+	case ls.levels != nil:
 		most = min(most, 16+int(int64(maxBytes)*int64(c.n)/max(c.bytes, 1))) // about as many as fit in maxBytes
-		runs = func(yield func(from, to uint64) bool) { sh.levels.runs(level, from, to, yield) }
-	case !sh.hidesAny():
-		sh.log.Read(from, to, maxBytes, answer)
+		runs = func(yield func(from, to uint64) bool) { ls.levels.runs(level, from, to, yield) }
+	case !ls.masksAny():
+		ls.log.Read(from, to, maxBytes, answer)
 		return
 	default:
 		var last uint64
-		from, last = sh.nextShown(from)
+		from, last = ls.nextUnmasked(from)
 		if end := min(to, last); from <= to && (end == to || end-from >= fetchMax) {
 			to = end
-			sh.log.Read(from, to, maxBytes, answer)
+			ls.log.Read(from, to, maxBytes, answer)
 			return
 		}
 	}
@@ -356,5 +357,5 @@ func (sh *shelf) read(level uint8, c *cold, from, to uint64, maxBytes int,
 	if len(seqs) == most {
 		to = seqs[most-1]
 	}
-	sh.log.ReadEach(seqs, maxBytes, answer)
+	ls.log.ReadEach(seqs, maxBytes, answer)
 }

@@ -14,18 +14,18 @@ type presence uint8
 
 const (
 	absent  presence = iota // it is not ready any more
-	unread                  // it may be in the cold part, and has to be read: see readPicks
+	unread                  // it may be in the cold part, and has to be read: see startReadAhead
 	present                 // it is in memory
 )
 
-// picks holds copies of messages of a cold part that were read ahead of their turn. They still count as cold. An item
-// without a message stands for a number that the log does not have.
-type picks struct {
+// readAhead holds copies of messages of a cold part that were read ahead of their turn. They still count as cold. An
+// item without a message stands for a number that the log does not have.
+type readAhead struct {
 	items map[uint64]item
 	bytes int64 // approximate memory of items
 }
 
-func (it *item) weight() int64 {
+func (it *item) footprint() int64 {
 	if it.msg == nil {
 		return MessageOverhead
 	}
@@ -33,32 +33,32 @@ func (it *item) weight() int64 {
 }
 
 // put adds an item, and takes over its reference.
-func (p *picks) put(it item) {
+func (p *readAhead) put(it item) {
 	p.drop(it.seq)
 	if p.items == nil {
 		p.items = make(map[uint64]item)
 	}
 	p.items[it.seq] = it
-	p.bytes += it.weight()
+	p.bytes += it.footprint()
 }
 
 // take removes an item, whose reference becomes the caller's.
-func (p *picks) take(seq uint64) (it item) {
+func (p *readAhead) take(seq uint64) (it item) {
 	it, ok := p.items[seq]
 	if ok {
 		delete(p.items, seq)
-		p.bytes -= it.weight()
+		p.bytes -= it.footprint()
 	}
 	return it
 }
 
-func (p *picks) drop(seq uint64) {
+func (p *readAhead) drop(seq uint64) {
 	if it := p.take(seq); it.msg != nil {
 		it.msg.Release(1)
 	}
 }
 
-func (p *picks) clear() {
+func (p *readAhead) clear() {
 	for seq := range p.items {
 		p.drop(seq)
 	}
@@ -80,12 +80,12 @@ func (r *ready) locate(p Place, it *item) presence {
 		return absent
 	}
 	var known bool
-	*it, known = c.picks.items[p.Seq]
+	*it, known = c.readAhead.items[p.Seq]
 	switch {
 	case !known:
 		return unread
 	case it.msg == nil:
-		c.picks.drop(p.Seq)
+		c.readAhead.drop(p.Seq)
 		return absent
 	}
 	return present
@@ -100,36 +100,36 @@ func (s *state) extract(it *item) {
 		s.ready.removed(it)
 		return
 	}
-	c.picks.take(it.seq)
+	c.readAhead.take(it.seq)
 	c.count(it, it.msg, -1)
 	c.detach(it.seq, it.msg.Size)
-	s.tally(it.level)
+	s.updateTotals(it.level)
 }
 
-// readPicks starts reading messages of a level's cold part without removing them from it: those in seqs, or else all
-// from r.from on. No other read of that part may be in progress.
-func (s *state) readPicks(level uint8, r *read, q *Queue) {
+// startReadAhead starts reading messages of a level's cold part without removing them from it: those in seqs, or else
+// all from r.from on. No other read of that part may be in progress.
+func (s *state) startReadAhead(level uint8, r *read, q *Queue) {
 	load, most := loadBytes, hotMax
-	if s.depot.cache.Full() || s.disk.pressure.spills {
+	if s.storage.cache.Full() || s.disk.pressure.spills {
 		load, most = min(load, int(hotMin)), hotMin
 	}
 	if s.disk.pressure.exhausted {
 		load, most = min(load, exhaustedLoad), exhaustedLoad
 	}
-	if c := s.ready.levels[level].cold; c.picks.bytes > most {
-		c.picks.clear()
+	if c := s.ready.levels[level].cold; c.readAhead.bytes > most {
+		c.readAhead.clear()
 	}
 	slices.Sort(r.seqs)
 	r.seqs = slices.Compact(r.seqs)
 	s.read(level, r, load, q)
 }
 
-// picked applies the result of readPicks. It calls wanted for each ready message, in order, and keeps a copy of those
-// for which that returns true.
-func (s *state) picked(c *cold, r *read, list []store.Message, q *Queue, wanted func(*item) bool) {
+// applyReadAhead applies the result of startReadAhead. It calls wanted for each ready message, in order, and keeps a copy of
+// those for which that returns true.
+func (s *state) applyReadAhead(c *cold, r *read, list []store.Message, q *Queue, wanted func(*item) bool) {
 	for _, seq := range r.seqs {
 		if i, found := find(list, seq); !found && (i < len(list) || i == 0) { // else it did not fit in the read
-			c.picks.put(item{seq: seq})
+			c.readAhead.put(item{seq: seq})
 		}
 	}
 	lost := 0
@@ -146,12 +146,12 @@ func (s *state) picked(c *cold, r *read, list []store.Message, q *Queue, wanted 
 			continue
 		}
 		read := it.msg
-		if known := c.picks.items[it.seq]; known.msg != nil { // a requeued copy has the newer delivery count
+		if known := c.readAhead.items[it.seq]; known.msg != nil { // a requeued copy has the newer delivery count
 			it = known
 			wanted(&it)
 		} else if wanted(&it) {
 			it.msg = s.adopt(read) // or a few messages would retain the memory of the whole read
-			c.picks.put(it)
+			c.readAhead.put(it)
 		}
 		read.Release(1)
 	}

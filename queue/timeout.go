@@ -8,46 +8,46 @@ import (
 )
 
 // LeaderTimeout is how long, in milliseconds, publishes and calls wait for a queue that is paused or has no known
-// serving node. Then they fail, so that clients get an answer and a node that is cut off from its cluster can be
+// leader. Then they fail, so that clients get an answer and a node that is cut off from its cluster can be
 // stopped.
 const LeaderTimeout = 10_000
 
 // HaltTimeout is how long, in milliseconds, requests wait for their answers once this node stops.
 const HaltTimeout = 1_000
 
-// park pauses the queue, and leaves its inbox unprocessed. q.mu is held.
-func (q *Queue) park() {
+// pause pauses the queue, and leaves its inbox unprocessed. q.mu is held.
+func (q *Queue) pause() {
 	q.phase = paused
 	q.wakeAt(clock.Millis() + LeaderTimeout)
 }
 
-// GiveUp ends the patience of a queue that is paused or has no serving node: requests that wait for it fail now. It
-// does not wait. Publishes to a stream keep waiting.
-func (q *Queue) GiveUp() {
+// FailPending ends the patience of a queue that is paused or has no leader: requests that wait for it fail now.
+// It does not wait. Publishes to a stream keep waiting.
+func (q *Queue) FailPending() {
 	q.post(atOnce, func(now int64) {
 		if a := q.proxy; a == nil {
-			q.giveUp(now)
+			q.failPending(now)
 		} else if a.deadline() != 0 {
 			a.tick(a.deadline(), &q.work.out)
 		}
 	}, nil)
 }
 
-// giveUp fails waiting and future requests if the queue is still paused. Only settlements and calls that withdraw
+// failPending fails waiting and future requests if the queue is still paused. Only settlements and calls that withdraw
 // something are carried out; no message is delivered or accepted. The caller is the runner, between two batches.
-func (q *Queue) giveUp(now int64) {
-	if q.proxy != nil || q.mayGoOn() {
+func (q *Queue) failPending(now int64) {
+	if q.proxy != nil || q.mayContinue() {
 		return
 	}
 	s, out := &q.state, &q.work.out
 	s.wake() // gets that wait for the log try again, and fail
-	s.incoming.letLook()
+	s.uncommitted.wakeAll()
 	for _, g := range slices.Clone(s.peers) {
 		g.stepDown(now)
 	}
 	q.mu.Lock()
 	waits := q.work.inbox
-	q.work.inbox, q.hopeless = nil, true
+	q.work.inbox, q.unavailable = nil, true
 	q.work.emptied()
 	q.mu.Unlock()
 	var rest []Event
@@ -63,9 +63,9 @@ func (q *Queue) giveUp(now int64) {
 			out.answer(ev)
 		case ev.kind == kindSettle:
 			s.settle(now, ev.handle, ev.verdict, out)
-		case ev.kind == kindCall && ev.call.question.withdraws():
+		case ev.kind == kindCall && ev.call.request.withdraws():
 			ev.call.run(now)
-		case ev.kind == kindCall && ev.call.question != nil:
+		case ev.kind == kindCall && ev.call.request != nil:
 			const why = "%s cannot be used now: this node is cut off from its cluster"
 			ev.call.fail(amqp.Errorf(amqp.NotFound, why, &q.cfg))
 		default:

@@ -52,7 +52,7 @@ func TestRewindAfterFailedWrites(t *testing.T) {
 			}
 			synctest.Wait()
 			r.Want("refused", r.Nacks, "3-5")
-			r.Want("kept", q.Look().Kept, "6")
+			r.Want("kept", q.StatsSnapshot().Kept, "6")
 			rewound, err := q.Rewind(t.Context(), Target{}, false)
 			synctest.Wait()
 			got := []any{err, rewound.Messages, r.came - 9, r.lost}
@@ -61,8 +61,8 @@ func TestRewindAfterFailedWrites(t *testing.T) {
 	}
 }
 
-// The changelog's records leave the archive like messages, but their end must not cause further records for ever.
-func TestArchiveComesToRest(t *testing.T) {
+// The changelog's records leave the retained set like messages, but their end must not cause further records for ever.
+func TestRetainedComesToRest(t *testing.T) {
 	queuetest.Run(t, func(rig *queuetest.Rig) {
 		r := &keptRig{Rig: rig}
 		q := r.open(r.Store.Queue(2), 0, time.Second)
@@ -76,7 +76,7 @@ func TestArchiveComesToRest(t *testing.T) {
 		last := r.Store.Queue(2).Last()
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		r.Want("kept messages and further records", []any{q.Look().Kept, r.Store.Queue(2).Last() - last}, "[0 0]")
+		r.Want("kept messages and further records", []any{q.StatsSnapshot().Kept, r.Store.Queue(2).Last() - last}, "[0 0]")
 	})
 }
 
@@ -86,7 +86,7 @@ type unsettledLog struct{ Log }
 func (unsettledLog) Settle(uint64, uint64) {}
 
 // A record may still be in the log although a later one lists it as retired. It counts as no message of any kind.
-func TestArchiveWithRetiredRecords(t *testing.T) {
+func TestRetainedWithRetiredRecords(t *testing.T) {
 	queuetest.Run(t, func(rig *queuetest.Rig) {
 		r := &keptRig{Rig: rig}
 		q := r.open(unsettledLog{r.Store.Queue(2)}, 0, time.Hour)
@@ -108,7 +108,7 @@ func TestArchiveWithRetiredRecords(t *testing.T) {
 		q = r.open(r.Store.Queue(2), 0, time.Hour)
 		defer q.Delete(false, false)
 		synctest.Wait()
-		r.Want("delivered and kept", []int{r.came, q.Look().Kept}, "[2 8]")
+		r.Want("delivered and kept", []int{r.came, q.StatsSnapshot().Kept}, "[2 8]")
 		rewound, err := q.Rewind(t.Context(), Target{}, false)
 		synctest.Wait()
 		got := []any{err, rewound.Messages, r.came - 2, r.lost}
@@ -116,7 +116,7 @@ func TestArchiveWithRetiredRecords(t *testing.T) {
 	})
 }
 
-func TestArchive(t *testing.T) {
+func TestRetained(t *testing.T) {
 	queuetest.Run(t, func(r *queuetest.Rig) {
 		set := NoSettings()
 		set.KeepAcked = time.Hour
@@ -162,7 +162,7 @@ func TestArchive(t *testing.T) {
 }
 
 // A message whose dead letter has to be sent again is in the log, but neither ready nor kept.
-func TestRewindPassesEarlierStrays(t *testing.T) {
+func TestRewindPassesEarlierUndeliveredLetters(t *testing.T) {
 	for _, failsFirst := range []bool{true, false} {
 		queuetest.Run(t, func(rig *queuetest.Rig) {
 			r := &queuetest.LetterRig{Rig: rig}
@@ -175,7 +175,7 @@ func TestRewindPassesEarlierStrays(t *testing.T) {
 			if failsFirst {
 				r.Arrived[0](false)
 			}
-			q.Set(queuetest.Lettering(time.Hour))
+			q.Set(queuetest.DeadLetterSettings(time.Hour))
 			if !failsFirst {
 				r.Arrived[0](false)
 			}
@@ -192,13 +192,13 @@ func TestRewindAfterBriefLossOfSetting(t *testing.T) {
 	queuetest.Run(t, func(rig *queuetest.Rig) {
 		r := &queuetest.LetterRig{Rig: rig}
 		q := r.Open(Config{Name: "q", Durable: true})
-		q.Set(queuetest.Lettering(time.Hour))
+		q.Set(queuetest.DeadLetterSettings(time.Hour))
 		r.Submit(q, 1, 20)
 		queuetest.Apply(q, Ack(r.Get(q)))
 		HostOf(q).Do(func(int64) { // so that these share the next batch
-			q.SetSoon(queuetest.Lettering(0))
+			q.SetSoon(queuetest.DeadLetterSettings(0))
 			r.Submit(q, 1, 20)
-			q.SetSoon(queuetest.Lettering(time.Hour))
+			q.SetSoon(queuetest.DeadLetterSettings(time.Hour))
 		})
 		again, err := q.Rewind(t.Context(), Target{}, false)
 		st, _ := q.Stats()

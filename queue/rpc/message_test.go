@@ -9,36 +9,36 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// frames writes notes and returns the frames, each with a buffer that has nothing else.
-func frames(s Conversation, notes []Note) (all [][]byte) {
+// frames writes RPC messages and returns the frames, each with a buffer that has nothing else.
+func frames(s Session, messages []Message) (all [][]byte) {
 	w := Writer{Send: func(parts [][]byte, _ []*amqp.Buffer) { all = append(all, bytes.Join(parts, nil)) }}
-	w.Write(s, notes)
+	w.Write(s, messages)
 	w.Flush()
 	return all
 }
 
 // parse reads frames as a link does: out of buffers.
-func parse(t *testing.T, all [][]byte) (s Conversation, notes []Note) {
+func parse(t *testing.T, all [][]byte) (s Session, messages []Message) {
 	t.Helper()
 	for _, f := range all {
 		b := amqp.NewBuffer(len(f))
 		copy(b.Bytes(), f)
 		var rest []byte
 		var err error
-		s, rest, err = ParseConversation(b.Bytes()[:len(f)])
+		s, rest, err = ParseSession(b.Bytes()[:len(f)])
 		if err != nil {
 			t.Fatal(err)
 		}
-		notes, err = Parse(rest, b, notes)
+		messages, err = Parse(rest, b, messages)
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	return s, notes
+	return s, messages
 }
 
-// plain splits a note into parts that can be compared.
-func plain(n Note) (Note, string) {
+// plain splits an RPC message into parts that can be compared.
+func plain(n Message) (Message, string) {
 	m := n.Message
 	n.Message = nil
 	if m == nil {
@@ -47,7 +47,7 @@ func plain(n Note) (Note, string) {
 	return n, fmt.Sprintf("%s|%s|%s|%s", m.Address, m.Header, m.AppendBody(nil), m.Annotations().BCC())
 }
 
-func same(t *testing.T, got, want []Note) {
+func same(t *testing.T, got, want []Message) {
 	t.Helper()
 	if len(got) != len(want) {
 		t.Fatalf("%d notes, want %d", len(got), len(want))
@@ -69,7 +69,7 @@ func message(size int, bcc ...string) *amqp.Message {
 }
 
 func TestWhatIsWrittenIsRead(t *testing.T) {
-	notes := []Note{
+	messages := []Message{
 		{Kind: Open, Number: 1<<64 - 1},
 		{Kind: Put, Flags: Again | Letter, Number: 7, Message: message(0)},
 		{Kind: Put, Number: 8, Message: message(spliceFrom - 1)},
@@ -82,10 +82,10 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 		{Kind: Answer, Number: 4},
 	}
 	for range 2000 {
-		notes = append(notes, Note{Kind: Ack, Number: 12345}, Note{Kind: Got, Number: 1, Message: message(200)})
+		messages = append(messages, Message{Kind: Ack, Number: 12345}, Message{Kind: Got, Number: 1, Message: message(200)})
 	}
-	s := Conversation{Queue: 5, Number: 6, Back: true}
-	all := frames(s, notes)
+	s := Session{Queue: 5, Number: 6, Back: true}
+	all := frames(s, messages)
 	if len(all) < 3 {
 		t.Errorf("%d frames: they should be cut", len(all))
 	}
@@ -93,13 +93,13 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 	if gotConversation != s {
 		t.Errorf("conversation %+v, want %+v", gotConversation, s)
 	}
-	same(t, got, notes)
+	same(t, got, messages)
 }
 
 // Nodes of different versions must agree on where a kind has its fields.
 func TestLayout(t *testing.T) {
 	m := message(0)
-	for want, n := range map[string]Note{ // kind, flags, Number, Consumer, Amount
+	for want, n := range map[string]Message{ // kind, flags, Number, Consumer, Amount
 		"43 01 0000000000000002 00 03": NewOutcome(2, 3, Accepted),
 		"45 80 0000000000000002 04 03": NewGot(2, m, 3, 4, Redelivered),
 		"03 07 0000000000000002 00 00": {Kind: Put, Flags: Stays | Again | Letter, Number: 2, Message: m},
@@ -108,21 +108,21 @@ func TestLayout(t *testing.T) {
 		"46 01 0000000000000000 04 00": {Kind: Paused, Flags: Short, Consumer: 4},
 		"49 01 0000000000000002 00 00": {Kind: Answer, Flags: Unused, Number: 2},
 	} {
-		b := frames(Conversation{}, []Note{n})[0][headSize:]
+		b := frames(Session{}, []Message{n})[0][headSize:]
 		if got := fmt.Sprintf("% x %x % x", b[:2], b[2:10], b[10:12]); got != want {
 			t.Errorf("%s, want %s", got, want)
 		}
 	}
 }
 
-// A Writer makes a frame for each conversation, and sends nothing twice.
+// A Writer makes a frame for each RPC session, and sends nothing twice.
 func TestConversationsHaveTheirOwnFrames(t *testing.T) {
 	sent := 0
 	w := Writer{Send: func([][]byte, []*amqp.Buffer) { sent++ }}
 	w.Flush()
-	w.Write(Conversation{Queue: 1, Number: 1}, []Note{{Kind: Sync}})
-	w.Write(Conversation{Queue: 1, Number: 1}, []Note{{Kind: Sync}})
-	w.Write(Conversation{Queue: 1, Number: 2}, []Note{{Kind: Sync}})
+	w.Write(Session{Queue: 1, Number: 1}, []Message{{Kind: Sync}})
+	w.Write(Session{Queue: 1, Number: 1}, []Message{{Kind: Sync}})
+	w.Write(Session{Queue: 1, Number: 2}, []Message{{Kind: Sync}})
 	w.Flush()
 	w.Flush()
 	if sent != 2 {
@@ -132,28 +132,28 @@ func TestConversationsHaveTheirOwnFrames(t *testing.T) {
 
 // FuzzParse: no frame makes Parse panic, and a valid one is written and parsed the same again.
 func FuzzParse(f *testing.F) {
-	for _, notes := range [][]Note{
+	for _, messages := range [][]Message{
 		{{Kind: Open, Number: 3}, {Kind: Put, Number: 1, Message: message(10, "bcc")}},
 		{{Kind: Consume, Consumer: 1, More: &More{Tag: "c"}}, {Kind: Credit, Consumer: 1, Amount: 5}},
 		{{Kind: Got, Number: 3, Message: message(5)}, {Kind: Answer, Number: 4, More: &More{Stats: []byte("{}")}}},
 	} {
-		f.Add(frames(Conversation{Queue: 1, Number: 2}, notes)[0])
+		f.Add(frames(Session{Queue: 1, Number: 2}, messages)[0])
 	}
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		b := amqp.NewBuffer(len(frame))
 		copy(b.Bytes(), frame)
-		s, rest, err := ParseConversation(b.Bytes()[:len(frame)])
+		s, rest, err := ParseSession(b.Bytes()[:len(frame)])
 		if err != nil {
 			return
 		}
-		notes, err := Parse(rest, b, nil)
-		if err != nil || len(notes) == 0 {
+		messages, err := Parse(rest, b, nil)
+		if err != nil || len(messages) == 0 {
 			return
 		}
-		again, got := parse(t, frames(s, notes))
+		again, got := parse(t, frames(s, messages))
 		if again != s {
 			t.Errorf("conversation %+v, want %+v", again, s)
 		}
-		same(t, got, notes)
+		same(t, got, messages)
 	})
 }

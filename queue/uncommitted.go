@@ -6,137 +6,137 @@ import (
 	"github.com/warrenmq/warren/queue/internal/container"
 )
 
-// incoming holds the messages that are in the log but not committed yet, in order of their numbers. They enter the
+// uncommitted holds the messages that are in the log but not committed yet, in order of their numbers. They enter the
 // queue only when they are committed, because a new leader may not have them. Until then they push no other message out
 // and reach no consumer. They count for a length limit only in a queue that rejects publishes, because a refusal cannot
 // wait.
-type incoming struct {
-	list    container.Deque[arriving]
+type uncommitted struct {
+	list    container.Deque[uncommittedMessage]
 	entered uint64              // highest committed number that has entered the queue
-	known   uint64              // highest number whose publisher already has an answer, see Queue.Answer
+	known   uint64              // highest number whose publisher already has an answer, see Queue.FlushConfirms
 	bytes   int64               // size of the bodies
 	held    int64               // memory in use, bytes
 	room    backpressure.Signal // on while held is too high
-	looks   looks               // calls that wait for these messages
+	waiters waiters             // calls that wait for these messages
 	opening chan struct{}       // closed when a subscription has heard of its stream; else nil
 }
 
-// looks holds the channels of waiting calls, keyed by the last message published before the call. Each is closed when
+// waiters holds the channels of waiting calls, keyed by the last message published before the call. Each is closed when
 // its calls may proceed. Calls about the queue's messages wait because a client that has just published expects to find
 // its message, as in a queue without mirrors.
-type looks map[uint64]chan struct{}
+type waiters map[uint64]chan struct{}
 
-// look returns a channel that a call has to wait for; nil if all publishes are committed.
-func (in *incoming) look() <-chan struct{} {
+// barrier returns a channel that a call has to wait for; nil if all publishes are committed.
+func (in *uncommitted) barrier() <-chan struct{} {
 	if in.len() == 0 {
 		return in.opening
 	}
 	last := in.list.Back().seq
-	may := in.looks[last]
-	if may == nil {
-		if in.looks == nil {
-			in.looks = make(looks)
+	wake := in.waiters[last]
+	if wake == nil {
+		if in.waiters == nil {
+			in.waiters = make(waiters)
 		}
-		may = make(chan struct{})
-		in.looks[last] = may
+		wake = make(chan struct{})
+		in.waiters[last] = wake
 	}
-	return may
+	return wake
 }
 
-// letLook wakes all waiting calls.
-func (in *incoming) letLook() {
-	for _, may := range in.looks {
-		close(may)
+// wakeAll wakes all waiting calls.
+func (in *uncommitted) wakeAll() {
+	for _, wake := range in.waiters {
+		close(wake)
 	}
-	in.looks = nil
+	in.waiters = nil
 	in.open()
 }
 
 // open wakes the calls that wait for a subscription's stream.
-func (in *incoming) open() {
+func (in *uncommitted) open() {
 	if in.opening != nil {
 		close(in.opening)
 		in.opening = nil
 	}
 }
 
-type arriving struct {
+type uncommittedMessage struct {
 	item
 	from Publisher // nil if no confirm is wanted
 	pub  uint64    // the publisher's number
 }
 
-// incomingMax is the size of uncommitted messages, in bytes, beyond which publishers wait.
-const incomingMax = 16 << 20
+// uncommittedMax is the size of uncommitted messages, in bytes, beyond which publishers wait.
+const uncommittedMax = 16 << 20
 
-func (in *incoming) len() int { return in.list.Len() }
+func (in *uncommitted) len() int { return in.list.Len() }
 
-func (in *incoming) add(it item) {
-	in.list.PushBack(arriving{item: it})
+func (in *uncommitted) add(it item) {
+	in.list.PushBack(uncommittedMessage{item: it})
 	in.bytes += int64(it.msg.Size)
 	in.held += int64(it.msg.Footprint()) + MessageOverhead
 }
 
 // answer sets the publisher of the last message.
-func (in *incoming) answer(from Publisher, pub uint64) {
+func (in *uncommitted) answer(from Publisher, pub uint64) {
 	c := in.list.Back()
 	c.from, c.pub = from, pub
 }
 
 // take removes and returns the first message, if its number is at most upTo.
-func (in *incoming) take(upTo uint64) (c arriving, ok bool) {
+func (in *uncommitted) take(upTo uint64) (c uncommittedMessage, ok bool) {
 	if in.list.Len() == 0 || in.list.Front().seq > upTo {
 		return c, false
 	}
 	c = in.list.PopFront()
 	in.bytes -= int64(c.msg.Size)
 	in.held -= int64(c.msg.Footprint()) + MessageOverhead
-	if may := in.looks[c.seq]; may != nil {
-		close(may)
-		delete(in.looks, c.seq)
-		if len(in.looks) == 0 {
-			in.looks = nil
+	if wake := in.waiters[c.seq]; wake != nil {
+		close(wake)
+		delete(in.waiters, c.seq)
+		if len(in.waiters) == 0 {
+			in.waiters = nil
 		}
 	}
-	in.room.Relieve(in.held, incomingMax)
+	in.room.Relieve(in.held, uncommittedMax)
 	return c, true
 }
 
-func (in *incoming) each(f func(*arriving)) {
+func (in *uncommitted) each(f func(*uncommittedMessage)) {
 	for i := range in.list.Len() {
 		f(in.list.At(i))
 	}
 }
 
 // drop releases all messages without answering their publishers.
-func (in *incoming) drop() {
+func (in *uncommitted) drop() {
 	for c, ok := in.take(^uint64(0)); ok; c, ok = in.take(^uint64(0)) {
 		c.msg.Release(1)
 	}
 }
 
 // slow returns a channel that publishers have to wait for; nil if there is room.
-func (in *incoming) slow() <-chan struct{} { return in.room.Check(in.held, incomingMax) }
+func (in *uncommitted) slow() <-chan struct{} { return in.room.Check(in.held, uncommittedMax) }
 
-// entersLater reports whether the message at hand has to wait in incoming. Without mirrors that is so for a message
+// waitsForCommit reports whether the message at hand has to wait in incoming. Without mirrors that is so for a message
 // with commitFirst, and for those behind it. It is sent again until it is stored, so a copy that may still fail must
 // not be delivered.
-func (s *state) entersLater() bool {
-	return s.disk.committed || s.incoming.len() > 0 || s.commitFirst
+func (s *state) waitsForCommit() bool {
+	return s.disk.committed || s.uncommitted.len() > 0 || s.commitFirst
 }
 
-// receive appends a borrowed message to the log, and keeps it in incoming until it is committed.
-func (s *state) receive(it item) {
+// appendUncommitted appends a borrowed message to the log, and keeps it in incoming until it is committed.
+func (s *state) appendUncommitted(it item) {
 	it.msg = s.adopt(it.msg)
 	it.msg.Retain(1)
 	s.record(it.msg, &it, 0)
-	s.incoming.add(it)
+	s.uncommitted.add(it)
 }
 
-// takeIn accepts the incoming messages up to upTo if ok, which means that they are committed. Otherwise it refuses
+// applyCommit accepts the incoming messages up to upTo if ok, which means that they are committed. Otherwise it refuses
 // them.
-func (s *state) takeIn(now int64, upTo uint64, ok bool, out *Effects) {
-	for c, more := s.incoming.take(upTo); more; c, more = s.incoming.take(upTo) {
+func (s *state) applyCommit(now int64, upTo uint64, ok bool, out *Effects) {
+	for c, more := s.uncommitted.take(upTo); more; c, more = s.uncommitted.take(upTo) {
 		if c.from != nil {
 			out.confirms = append(out.confirms, confirm{c.from, c.pub, ok})
 		}
@@ -144,10 +144,10 @@ func (s *state) takeIn(now int64, upTo uint64, ok bool, out *Effects) {
 			out.Trace(c.msg, trace.Refused)
 		}
 		if !ok || s.halted {
-			c.msg.Release(1) // the log settles it, or keeps it for the next node that serves the queue
+			c.msg.Release(1) // the log settles it, or keeps it for the next leader
 			continue
 		}
-		s.incoming.entered = c.seq
+		s.uncommitted.entered = c.seq
 		s.enter(now, c.item, out)
 	}
 }
@@ -165,8 +165,8 @@ func (s *state) enter(now int64, it item, out *Effects) {
 		}
 	}
 	s.dirty = s.dirty || s.overtaking() // it may pass other messages
-	if s.freezes(it.msg, it.level) {
-		s.leaveCold(now, it.msg, &it)
+	if s.pagesOut(it.msg, it.level) {
+		s.appendCold(now, it.msg, &it)
 		it.msg.Release(1)
 	} else {
 		s.enqueue(now, &it)

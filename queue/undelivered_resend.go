@@ -6,14 +6,14 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A round sends strays again, one group after the other, in batches that begin with the group's oldest message. The
+// A round sends undelivered letters again, one group after the other, in batches that begin with the group's oldest message. The
 // round stays with a group for as long as batches make progress. After the first batch without progress it *sweeps*:
 // it continues where the last round has given up. The next batch without progress ends the group's turn. So letters
 // that cannot be delivered cost two batches a round, however many they are, and the letters behind them get their turn.
 type round struct {
-	groups []*strayGroup // that have not had their turn; the first has it now
-	last   uint64        // later messages wait for the next round
-	hurry  bool          // the next round follows after the shortest pause
+	groups []*undeliveredGroup // that have not had their turn; the first has it now
+	last   uint64              // later messages wait for the next round
+	soon   bool                // the next round follows after the shortest pause
 
 	next     uint64 // lowest number for the next batch
 	size     int    // of the next batch
@@ -21,26 +21,26 @@ type round struct {
 
 	sent     bool // a batch has begun, and its result is not evaluated yet
 	reading  bool
-	flying   int // letters of the batch without an outcome
+	inFlight int // letters of the batch without an outcome
 	progress int // letters of the batch that have arrived, or have failed for another cause than before
 }
 
 const (
-	strayFirst = 1_000 // milliseconds before the first round; each later pause doubles, up to strayLast
-	strayLast  = 32_000
+	resendPauseMin = 1_000 // milliseconds before the first round; each later pause doubles, up to resendPauseMax
+	resendPauseMax = 32_000
 
-	strayBatchMin = 16 // letters
-	strayBatchMax = 1024
+	resendBatchMin = 16 // letters
+	resendBatchMax = 1024
 )
 
-// resend starts sending the next batch of strays, if one is due and none is in flight. The second condition limits how
+// resend starts sending the next batch of undelivered letters, if one is due and none is in flight. The second condition limits how
 // many are in memory at once.
-func (x *strays) resend(now int64, q *Queue) {
+func (x *undelivered) resend(now int64, q *Queue) {
 	s := x.s
-	if s.view() != nil && !s.view().attached {
+	if s.subscriptionLog() != nil && !s.subscriptionLog().attached {
 		return
 	}
-	for r := &x.round; !r.reading && r.flying == 0; {
+	for r := &x.round; !r.reading && r.inFlight == 0; {
 		if x.stats.Waiting == 0 {
 			x.drop()
 			return
@@ -65,27 +65,27 @@ func (x *strays) resend(now int64, q *Queue) {
 
 // beginRound begins the next round and returns true if that round is due. Otherwise it makes sure that the round is
 // scheduled. newest is the highest number in use.
-func (x *strays) beginRound(now int64, newest uint64) bool {
+func (x *undelivered) beginRound(now int64, newest uint64) bool {
 	if x.at == 0 {
-		if x.round.hurry {
-			x.pause = strayFirst
+		if x.round.soon {
+			x.pause = resendPauseMin
 		}
 		x.at = now + x.pause
-		x.pause = min(2*x.pause, strayLast)
+		x.pause = min(2*x.pause, resendPauseMax)
 	}
 	if now < x.at {
 		return false
 	}
-	x.groups = slices.DeleteFunc(x.groups, func(g *strayGroup) bool {
+	x.groups = slices.DeleteFunc(x.groups, func(g *undeliveredGroup) bool {
 		if g.seqs.Empty() {
-			delete(x.byKey, g.strayKey)
+			delete(x.byKey, g.undeliveredKey)
 		}
 		return g.seqs.Empty()
 	})
 	if len(x.writing) > 0 {
 		newest = x.writing[0].seq - 1
 	}
-	x.round, x.at = round{groups: slices.Clone(x.groups), last: newest, size: strayBatchMin}, 0
+	x.round, x.at = round{groups: slices.Clone(x.groups), last: newest, size: resendBatchMin}, 0
 	return true
 }
 
@@ -107,14 +107,14 @@ func (r *round) evaluate() {
 	g := r.groups[0]
 	switch {
 	case r.progress > 0:
-		r.size = min(max(2*r.progress, strayBatchMin), strayBatchMax)
+		r.size = min(max(2*r.progress, resendBatchMin), resendBatchMax)
 	case !r.sweeping:
-		r.sweeping, r.next, r.size = true, max(r.next, g.sweep), strayBatchMax
+		r.sweeping, r.next, r.size = true, max(r.next, g.sweep), resendBatchMax
 	case g.seqs.Next(r.next, true) > r.last:
 		r.endTurn(0)
 	default:
 		// Routes depend on the message, so the batches say nothing about the rest of the group.
-		r.hurry = r.hurry || g.cause == NoRoute || g.cause == Cycle
+		r.soon = r.soon || g.cause == NoRoute || g.cause == Cycle
 		r.endTurn(r.next)
 	}
 	r.sent, r.progress = false, 0
@@ -123,11 +123,11 @@ func (r *round) evaluate() {
 // endTurn ends the turn of the first group. The group's next sweep begins at the number sweep.
 func (r *round) endTurn(sweep uint64) {
 	r.groups[0].sweep = sweep
-	r.groups, r.next, r.size, r.sweeping = r.groups[1:], 0, strayBatchMin, false
+	r.groups, r.next, r.size, r.sweeping = r.groups[1:], 0, resendBatchMin, false
 }
 
 // read begins a batch with the messages seqs.
-func (x *strays) read(seqs []uint64, q *Queue) {
+func (x *undelivered) read(seqs []uint64, q *Queue) {
 	s := x.s
 	x.round.sent = true
 	logged := slices.DeleteFunc(slices.Clone(seqs), func(seq uint64) bool { return x.inMemory[seq] != nil })
@@ -137,7 +137,7 @@ func (x *strays) read(seqs []uint64, q *Queue) {
 	}
 	x.round.reading = true
 	s.readBack(logged, q, func(_ int64, list []store.Message) bool {
-		if s.strays != x || s.halted {
+		if s.undelivered != x || s.halted {
 			return false
 		}
 		x.round.reading = false
@@ -150,8 +150,8 @@ func (x *strays) read(seqs []uint64, q *Queue) {
 // takes over the messages' references, or returns false if they are no longer needed.
 func (s *state) readBack(seqs []uint64, q *Queue, use func(now int64, list []store.Message) bool) {
 	slices.Sort(seqs)
-	s.shelf.flushSettled() // or settled messages would be read
-	s.shelf.log.ReadEach(seqs, loadBytes, func(list []store.Message, err error) {
+	s.logState.flushSettled() // or settled messages would be read
+	s.logState.log.ReadEach(seqs, loadBytes, func(list []store.Message, err error) {
 		if err != nil {
 			return // the node stops
 		}
@@ -166,7 +166,7 @@ func (s *state) readBack(seqs []uint64, q *Queue, use func(now int64, list []sto
 
 // send sends the dead letters of the messages seqs, as far as they have fitted in the read that returned list. A
 // number that is missing before the end of list belongs to a message that could not be written.
-func (x *strays) send(seqs []uint64, list []store.Message, q *Queue) {
+func (x *undelivered) send(seqs []uint64, list []store.Message, q *Queue) {
 	s, out := x.s, &q.work.out
 	r, g := &x.round, x.round.groups[0]
 	lost := 0
@@ -192,18 +192,18 @@ func (x *strays) send(seqs []uint64, list []store.Message, q *Queue) {
 			}
 			continue
 		}
-		r.flying++
+		r.inFlight++
 		out.dead = append(out.dead, d)
 	}
 	q.lost(lost)
 }
 
-// resolve handles the outcome of a stray's letter.
-func (x *strays) resolve(l *letterInFlight, ok bool) {
+// resolve handles the outcome of an undelivered letter's letter.
+func (x *undelivered) resolve(l *letterInFlight, ok bool) {
 	r := &x.round
-	r.flying--
+	r.inFlight--
 	if !ok {
-		if key := l.key(); key != l.group.strayKey {
+		if key := l.key(); key != l.group.undeliveredKey {
 			x.remove(l.group, l.seq, l.size)
 			x.add(key, l.seq, l.size)
 		}
@@ -213,7 +213,7 @@ func (x *strays) resolve(l *letterInFlight, ok bool) {
 		return
 	}
 	r.progress++
-	r.hurry = true
+	r.soon = true
 	x.remove(l.group, l.seq, l.size)
 	if m := x.inMemory[l.seq]; m != nil {
 		m.Release(1)

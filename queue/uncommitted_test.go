@@ -157,9 +157,9 @@ func TestPausedForLong(t *testing.T) {
 	})
 }
 
-// Requests have failed because no node served the queue. When this node begins to serve it, paused at first, they wait
+// Requests have failed because no node led the queue. When this node begins to lead it, paused at first, they wait
 // again.
-func TestPausedWhenServed(t *testing.T) {
+func TestPausedWhenLeading(t *testing.T) {
 	onMirrors(t, NoSettings(), func(s *stage, mode *atomic.Uint32) {
 		s.q.inboxMax = DefaultInboxMax // nobody waits for room
 		s.q.Follow(nil)
@@ -172,9 +172,9 @@ func TestPausedWhenServed(t *testing.T) {
 		mode.Store(uint32(Paused))
 		st := s.log.again()
 		st.Mode = func() Mode { return Mode(mode.Load()) }
-		s.q.Serve(st)
+		s.q.Lead(st)
 		synctest.Wait()
-		if s.q.hopeless {
+		if s.q.unavailable {
 			t.Error("the queue is down, though it has just begun to rest")
 		}
 		s.publish("m2")
@@ -222,12 +222,12 @@ func TestDiesWhilePaused(t *testing.T) {
 // A message that is rejected right before the queue is deleted, while another goroutine runs it, is dead-lettered.
 func TestDiesBeforeDelete(t *testing.T) {
 	withDying(t, func(s *stage, _ *atomic.Uint32) {
-		goOn := make(chan struct{})
-		s.q.post(atOnce, func(int64) { <-goOn }, nil)
+		proceed := make(chan struct{})
+		s.q.post(atOnce, func(int64) { <-proceed }, nil)
 		s.q.Submit([]Event{Reject(s.sess.all[0].Handle, false)})
 		go s.q.Delete(false, false)
 		synctest.Wait()
-		close(goOn)
+		close(proceed)
 		synctest.Wait()
 		s.want("dead", strings.Join(s.dead, " "), "m1:rejected")
 	})
@@ -299,11 +299,11 @@ func TestAnsweredBeforeItMoves(t *testing.T) {
 			s.log.Commit()
 			synctest.Wait()
 			s.want("fates", strings.Join(s.fates, " "), "")
-			s.q.Answer()
+			s.q.FlushConfirms()
 			s.want("fates", strings.Join(s.fates, " "), "ack ack")
 			if moves {
 				s.q.Follow(nil)
-				s.q.Serve(s.log.again())
+				s.q.Lead(s.log.again())
 			} else {
 				mode.Store(uint32(Committed))
 				s.q.Wake()

@@ -9,46 +9,46 @@ import (
 // good enough for a limit on bytes: an estimate that is too high would drop the whole backlog. With such a limit the
 // subscription reads each message once to weigh it.
 
-// reweigh replaces the estimate for the cold part, if there is a limit on bytes. Its messages count as empty until they
-// are weighed, so the limit may be late but is never too strict.
-func (sub *subscription) reweigh() {
-	s, v := &sub.q.state, sub.view
+// remeasure replaces the estimate for the cold part, if there is a limit on bytes. Its messages count as empty until
+// they are weighed, so the limit may be late but is never too strict.
+func (sub *subscription) remeasure() {
+	s, v := &sub.q.state, sub.log
 	if c := s.ready.levels[0].cold; c != nil && s.set.MaxBytes >= 0 {
-		v.lightFrom, v.lightTo, c.bytes = c.first, c.last, 0
-		s.tally(0)
-		sub.weigh(s.seq)
+		v.unmeasuredFrom, v.unmeasuredTo, c.bytes = c.first, c.last, 0
+		s.updateTotals(0)
+		sub.measure(s.seq)
 	}
 }
 
-// weigh reads the next messages whose sizes are unknown: those that reweigh has left, and then those up to the number
+// measure reads the next messages whose sizes are unknown: those that reweigh has left, and then those up to the number
 // last, which join the cold part only then.
-func (sub *subscription) weigh(last uint64) {
-	q, s, v := sub.q, &sub.q.state, sub.view
+func (sub *subscription) measure(last uint64) {
+	q, s, v := sub.q, &sub.q.state, sub.log
 	c, from := s.ready.levels[0].cold, s.seq+1
-	light := c != nil && max(v.lightFrom, c.first) <= v.lightTo
-	if light {
-		v.lightFrom = max(v.lightFrom, c.first)
-		from, last = v.lightFrom, v.lightTo
+	unmeasured := c != nil && max(v.unmeasuredFrom, c.first) <= v.unmeasuredTo
+	if unmeasured {
+		v.unmeasuredFrom = max(v.unmeasuredFrom, c.first)
+		from, last = v.unmeasuredFrom, v.unmeasuredTo
 	}
-	if v.weighing || last < from {
+	if v.measuring || last < from {
 		return
 	}
-	v.weighing = true
+	v.measuring = true
 	rewinds := v.rewinds
-	s.shelf.read(0, nil, from, last, loadBytes, func(list []store.Message, next uint64, err error) {
+	s.logState.read(0, nil, from, last, loadBytes, func(list []store.Message, next uint64, err error) {
 		q.post(inTurn, func(now int64) {
 			defer store.Recycle(list)
 			defer release(list)
-			v.weighing = false
-			if err != nil || sub.view != v {
+			v.measuring = false
+			if err != nil || sub.log != v {
 				return
 			}
 			switch {
 			case v.rewinds != rewinds:
-			case light && v.lightFrom == from:
-				sub.weighed(list)
-				v.lightFrom = next
-			case !light && s.seq+1 == from:
+			case unmeasured && v.unmeasuredFrom == from:
+				sub.measured(list)
+				v.unmeasuredFrom = next
+			case !unmeasured && s.seq+1 == from:
 				sub.grow(now, next-1, bodyBytes(list))
 			}
 			sub.catchUp(now)
@@ -56,22 +56,22 @@ func (sub *subscription) weigh(last uint64) {
 	})
 }
 
-// weighed adds the sizes of those messages in list that are still in the cold part. The others have taken their sizes
+// measured adds the sizes of those messages in list that are still in the cold part. The others have taken their sizes
 // from it all the same, so it may stay too light until it is empty.
-func (sub *subscription) weighed(list []store.Message) {
+func (sub *subscription) measured(list []store.Message) {
 	s := &sub.q.state
 	c := s.ready.levels[0].cold
 	if c == nil {
 		return
 	}
-	s.shelf.flushSettled()
+	s.logState.flushSettled()
 	for i := range list {
 		if s.isCold(list[i].Seq) {
 			c.bytes += bodyBytes(list[i : i+1])
 		}
 	}
 	c.bytes, s.dirty = max(c.bytes, 0), true
-	s.tally(0)
+	s.updateTotals(0)
 }
 
 // bodyBytes returns the size of the bodies that a view has read.

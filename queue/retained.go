@@ -12,10 +12,10 @@ import (
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
-// An archive keeps acknowledged messages for Settings.KeepAcked, so that the queue can be rewound. They simply stay in
-// the log: an acknowledgement hides a message instead of settling it, and a changelog in the same log stores which are
-// hidden. Messages that leave the queue in any other way are settled as usual.
-type archive struct {
+// A retainedMessages keeps acknowledged messages for Settings.KeepAcked, so that the queue can be rewound. They simply
+// stay in the log: an acknowledgement hides a message instead of settling it, and a changelog in the same log stores
+// which are hidden. Messages that leave the queue in any other way are settled as usual.
+type retainedMessages struct {
 	s *state
 
 	periods []period      // ascending
@@ -24,7 +24,7 @@ type archive struct {
 	kept    share         // all these messages
 	levels  levels        // of the same; nil if the queue has no priorities
 
-	// The messages up to this number are not kept. Some of them were in memory only when the archive began, and a cold
+	// The messages up to this number are not kept. Some of them were in memory only when the retained set began, and a cold
 	// part can only be put behind those.
 	floor uint64
 	// Writes have failed within this range. Without mirrors these messages may be delivered all the same.
@@ -52,17 +52,17 @@ const (
 	timeShare      = 1024 // later it covers this fraction of its age
 )
 
-// archives reports whether acknowledged messages stay in the log.
-func (s *state) archives() bool { return s.set.KeepAcked > 0 && s.depot.open != nil }
+// retainsAcked reports whether acknowledged messages stay in the log.
+func (s *state) retainsAcked() bool { return s.set.KeepAcked > 0 && s.storage.open != nil }
 
-// openArchive returns the archive, and creates it if necessary.
-func (s *state) openArchive(now int64) *archive {
-	sh := s.openShelf()
-	if sh.archive != nil {
-		return sh.archive
+// openRetained returns the retained set, and creates it if necessary.
+func (s *state) openRetained(now int64) *retainedMessages {
+	ls := s.openLog()
+	if ls.retained != nil {
+		return ls.retained
 	}
-	a := &archive{s: s, times: []arrivalTime{{0, now}}}
-	if sh.levels != nil {
+	a := &retainedMessages{s: s, times: []arrivalTime{{0, now}}}
+	if ls.levels != nil {
 		a.levels = make(levels)
 	}
 	unlogged := func(it *item) {
@@ -81,57 +81,57 @@ func (s *state) openArchive(now int64) *archive {
 			unlogged(&it)
 		}
 	}
-	sh.archive, sh.hidden, sh.progress = a, new(seqset.Bitmap), &progressLog{s: s, records: sh.log, subject: a}
+	ls.retained, ls.acked, ls.progress = a, new(seqset.Bitmap), &progressLog{s: s, records: ls.log, subject: a}
 	return a
 }
 
 // acked settles a message that a client has acknowledged, or that needed no acknowledgement.
 func (s *state) acked(it *item, size int) {
-	if !s.archives() || !it.logged {
+	if !s.retainsAcked() || !it.logged {
 		s.done(it)
 		return
 	}
-	sh := s.shelf
-	a := sh.archive
+	ls := s.logState
+	a := ls.retained
 	if a == nil || it.seq <= a.floor || a.lacks(it.seq) {
 		s.done(it)
 		return
 	}
-	if it.deliveries > 0 || s.set.DeliveryLimit >= 0 || sh.levels != nil || s.selecting() { // see try and wentOut
+	if it.deliveries > 0 || s.set.DeliveryLimit >= 0 || ls.levels != nil || s.selecting() { // see countAttempt and markDelivered
 		s.setDeliveries(it, 0)
 	}
 	s.dedup.dequeue(it.seq)
 	s.ready.levels[it.level].cold.settled(it.seq)
 	if a.levels != nil {
-		sh.levels.clear(it.seq, it.seq)
+		ls.levels.clear(it.seq, it.seq)
 		a.levels.put(it.seq, it.level)
 	}
 	a.recent.Add(it.seq, it.seq)
 	a.fresh = true
-	sh.hidden.Add(it.seq, it.seq)
-	a.kept.n, a.kept.bytes, sh.changed = a.kept.n+1, a.kept.bytes+int64(size), true
+	ls.acked.Add(it.seq, it.seq)
+	a.kept.n, a.kept.bytes, ls.changed = a.kept.n+1, a.kept.bytes+int64(size), true
 }
 
 // lacks reports whether a message is not in the log, because it could not be written.
-func (a *archive) lacks(seq uint64) bool {
+func (a *retainedMessages) lacks(seq uint64) bool {
 	if seq < a.failedFrom || seq > a.failedTo {
 		return false
 	}
-	n, _ := a.s.shelf.log.Count(seq, seq)
+	n, _ := a.s.logState.log.Count(seq, seq)
 	return n == 0
 }
 
 // failed handles the failure of the writes up to a number. Some of these messages may be acknowledged already.
-func (a *archive) failed(upTo uint64) {
-	sh := a.s.shelf
-	a.failedFrom, a.failedTo = cmp.Or(a.failedFrom, sh.pending.safe+1), upTo
-	if sh.hidden.Count(sh.pending.safe+1, upTo) > 0 {
+func (a *retainedMessages) failed(upTo uint64) {
+	ls := a.s.logState
+	a.failedFrom, a.failedTo = cmp.Or(a.failedFrom, ls.pending.safe+1), upTo
+	if ls.acked.Count(ls.pending.safe+1, upTo) > 0 {
 		a.kept = a.amountFrom(0)
 	}
 }
 
-// sets returns the parts of the archive. They have the numbers of some records too, which the log no longer has.
-func (a *archive) sets() []*seqset.Bitmap {
+// sets returns the parts of the retained set. They have the numbers of some records too, which the log no longer has.
+func (a *retainedMessages) sets() []*seqset.Bitmap {
 	sets := []*seqset.Bitmap{&a.recent}
 	for i := range a.periods {
 		sets = append(sets, &a.periods[i].messages)
@@ -140,30 +140,30 @@ func (a *archive) sets() []*seqset.Bitmap {
 }
 
 // amountFrom returns the kept messages from a number on.
-func (a *archive) amountFrom(seq uint64) share {
-	sh := a.s.shelf
-	sh.flushSettled()
-	sh.log.Submit() // or Count would include the records that were just retired
+func (a *retainedMessages) amountFrom(seq uint64) share {
+	ls := a.s.logState
+	ls.flushSettled()
+	ls.log.Submit() // or Count would include the records that were just retired
 	var all seqset.Bitmap
 	for _, set := range a.sets() {
 		all.Include(set, seq)
 	}
-	return sh.amountOf(&all)
+	return ls.amountOf(&all)
 }
 
 // arrived records the arrival of the newest message.
-func (a *archive) arrived(now int64, seq uint64) {
+func (a *retainedMessages) arrived(now int64, seq uint64) {
 	last := len(a.times) - 1
 	if t := &a.times[last]; t.seq != 0 && now/timeResolution <= t.until/timeResolution {
 		t.until, a.stored = max(t.until, now), min(a.stored, last)
 	} else {
 		a.times = append(a.times, arrivalTime{seq, max(t.until, now)})
 	}
-	a.s.shelf.changed = true
+	a.s.logState.changed = true
 }
 
 // firstSince returns a number that no message which arrived at a time or later is below.
-func (a *archive) firstSince(at int64) uint64 {
+func (a *retainedMessages) firstSince(at int64) uint64 {
 	if i := sort.Search(len(a.times), func(i int) bool { return a.times[i].until >= at }); i < len(a.times) {
 		return a.times[i].seq
 	}
@@ -171,7 +171,7 @@ func (a *archive) firstSince(at int64) uint64 {
 }
 
 // thinTimes merges the arrival times that are close for their age.
-func (a *archive) thinTimes(now int64) {
+func (a *retainedMessages) thinTimes(now int64) {
 	out, begun := a.times[:1], int64(math.MinInt64)
 	for _, t := range a.times[1:] {
 		if last := &out[len(out)-1]; begun >= t.until-(now-t.until)/timeShare {
@@ -183,16 +183,16 @@ func (a *archive) thinTimes(now int64) {
 	a.times = out
 }
 
-// file moves the recent messages to the period of a time. Retired records alone neither begin nor prolong a period: its
-// end causes another record, so an idle queue would write for ever.
-func (a *archive) file(now int64) {
+// addToPeriod moves the recent messages to the period of a time. Retired records alone neither begin nor prolong a
+// period: its end causes another record, so an idle queue would write for ever.
+func (a *retainedMessages) addToPeriod(now int64) {
 	n, length := len(a.periods), a.s.set.KeepAcked.Milliseconds()/periodsMax
 	if a.fresh && (n == 0 || now-a.periods[n-1].begun > length) {
 		a.periods, n = append(a.periods, period{begun: now}), n+1
 	}
 	if n == 0 {
 		for from, to := range a.recent.All() {
-			a.s.shelf.hidden.Remove(from, to)
+			a.s.logState.acked.Remove(from, to)
 		}
 	} else {
 		p := &a.periods[n-1]
@@ -205,64 +205,64 @@ func (a *archive) file(now int64) {
 }
 
 // deadline returns when the oldest period has to be settled; 0: never.
-func (a *archive) deadline() int64 {
+func (a *retainedMessages) deadline() int64 {
 	if len(a.periods) == 0 {
 		return 0
 	}
 	return a.periods[0].ended + a.s.set.KeepAcked.Milliseconds()
 }
 
-// tend settles the messages that were kept long enough, and ends the archive if the queue keeps none any more.
+// trim settles the messages that were kept long enough, and ends the retained set if the queue keeps none any more.
 // It is called after each batch.
-func (a *archive) tend(now int64) {
-	s, sh := a.s, a.s.shelf
-	if !s.archives() {
-		a.file(now)
+func (a *retainedMessages) trim(now int64) {
+	s, ls := a.s, a.s.logState
+	if !s.retainsAcked() {
+		a.addToPeriod(now)
 	}
-	for len(a.periods) > 0 && (!s.archives() || a.deadline() <= now) {
+	for len(a.periods) > 0 && (!s.retainsAcked() || a.deadline() <= now) {
 		gone := a.take(&a.periods[0].messages, 0)
 		for from, to := range gone.All() {
-			sh.log.Settle(from, to)
+			ls.log.Settle(from, to)
 			a.levels.clear(from, to)
 		}
 		a.periods = slices.Delete(a.periods, 0, 1)
-		sh.progress.invalidate()
-		sh.appended = true
+		ls.progress.invalidate()
+		ls.appended = true
 	}
-	if !s.archives() {
-		sh.progress.SettleAll(sh.progress) // after the messages: without the records they would be ready again
-		sh.progress.end(nil)
-		sh.archive, sh.hidden, sh.progress, sh.letters, sh.appended = nil, nil, nil, nil, true
+	if !s.retainsAcked() {
+		ls.progress.SettleAll(ls.progress) // after the messages: without the records they would be ready again
+		ls.progress.end(nil)
+		ls.retained, ls.acked, ls.progress, ls.letters, ls.appended = nil, nil, nil, nil, true
 	}
 }
 
-// take removes the members of set from a number on from it and from the archive, and returns them. They are no longer
+// take removes the members of set from a number on from it and from the retained set, and returns them. They are no longer
 // hidden.
-func (a *archive) take(set *seqset.Bitmap, from uint64) (taken seqset.Bitmap) {
-	sh := a.s.shelf
+func (a *retainedMessages) take(set *seqset.Bitmap, from uint64) (taken seqset.Bitmap) {
+	ls := a.s.logState
 	taken.Include(set, from)
 	set.Remove(from, seqset.Max)
-	less := sh.amountOf(&taken)
+	less := ls.amountOf(&taken)
 	a.kept.n, a.kept.bytes = max(a.kept.n-less.n, 0), max(a.kept.bytes-less.bytes, 0)
 	for from, to := range taken.All() {
-		sh.hidden.Remove(from, to)
+		ls.acked.Remove(from, to)
 	}
 	return taken
 }
 
 // amountOf returns the messages in the log whose numbers are in set.
-func (sh *shelf) amountOf(set *seqset.Bitmap) (sum share) {
+func (ls *logState) amountOf(set *seqset.Bitmap) (sum share) {
 	for from, to := range set.All() {
-		n, bytes := sh.log.Count(from, to)
+		n, bytes := ls.log.Count(from, to)
 		sum.n, sum.bytes = sum.n+n, sum.bytes+bytes
 	}
 	return sum
 }
 
-// draft implements progress, like the next three. A record has periods, and then arrival times.
-func (a *archive) draft(b []byte, now int64, snapshot bool) []byte {
+// encode implements progress, like the next three. A record has periods, and then arrival times.
+func (a *retainedMessages) encode(b []byte, now int64, snapshot bool) []byte {
 	recent := a.recent
-	a.file(now)
+	a.addToPeriod(now)
 	periods := a.periods
 	switch {
 	case snapshot:
@@ -288,7 +288,7 @@ func (a *archive) draft(b []byte, now int64, snapshot bool) []byte {
 	return b
 }
 
-func (a *archive) replay(r *amqp.Cursor, snapshot bool) {
+func (a *retainedMessages) replay(r *amqp.Cursor, snapshot bool) {
 	if snapshot {
 		a.periods, a.times = nil, nil
 	}
@@ -310,40 +310,40 @@ func (a *archive) replay(r *amqp.Cursor, snapshot bool) {
 	}
 }
 
-func (a *archive) number() uint64 {
+func (a *retainedMessages) number() uint64 {
 	a.s.seq++
-	a.s.shelf.hidden.Add(a.s.seq, a.s.seq)
+	a.s.logState.acked.Add(a.s.seq, a.s.seq)
 	return a.s.seq
 }
 
 // A record that is gone counts as acknowledged, so that it leaves no hole in the bitmaps.
-func (a *archive) retire(seq uint64) {
-	a.s.shelf.log.Settle(seq, seq)
+func (a *retainedMessages) retire(seq uint64) {
+	a.s.logState.log.Settle(seq, seq)
 	a.recent.Add(seq, seq)
 }
 
-// load restores the archive from the records that found lists, and removes these and the kept messages from its
+// load restores the retained set from the records that found lists, and removes these and the kept messages from its
 // counts. It waits for the disk.
-func (a *archive) load(now int64, found *store.Found) {
-	s, sh, unrecorded := a.s, a.s.shelf, uint64(0)
+func (a *retainedMessages) load(now int64, found *store.Found) {
+	s, ls, unrecorded := a.s, a.s.logState, uint64(0)
 	a.times = nil
-	sh.progress.load(found)
+	ls.progress.load(found)
 	for i := range a.periods {
-		for _, r := range sh.progress.Records() { // it was retired, but this copy of the log has missed that
+		for _, r := range ls.progress.Records() { // it was retired, but this copy of the log has missed that
 			a.periods[i].messages.Remove(r.Seq, r.Seq)
 		}
-		sh.hidden.Include(&a.periods[i].messages, 0)
+		ls.acked.Include(&a.periods[i].messages, 0)
 	}
-	a.kept = sh.amountOf(sh.hidden)
+	a.kept = ls.amountOf(ls.acked)
 	if a.levels != nil {
-		sh.log.Priorities(func(seq uint64, priority uint8, _ int64) {
-			if sh.hidden.Has(seq) {
+		ls.log.Priorities(func(seq uint64, priority uint8, _ int64) {
+			if ls.acked.Has(seq) {
 				a.levels.put(seq, s.ready.level(priority))
 			}
 		})
 	}
-	for _, r := range sh.progress.Records() {
-		sh.hidden.Add(r.Seq, r.Seq)
+	for _, r := range ls.progress.Records() {
+		ls.acked.Add(r.Seq, r.Seq)
 		unrecorded = r.Seq + 1
 	}
 	if len(a.times) == 0 {

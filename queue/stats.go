@@ -54,7 +54,7 @@ func (s *state) died(why Reason) {
 
 // Stats is a snapshot of a queue's state.
 type Stats struct {
-	Away                      bool // another node serves the queue: other fields cover this node's clients only
+	Proxied                   bool `json:"Away"` // another node leads the queue: other fields cover this node's clients only
 	Ready, Unacked, Consumers int
 	ReadyBytes, UnackedBytes  int64 // of bodies
 	Waiting                   int   // part of Unacked: messages that wait for a Retry, mostly on disk
@@ -70,7 +70,7 @@ type Stats struct {
 	Open                      bool             // a consumer could take a message now
 	OpenFor                   time.Duration    // total time for which Open was true
 	Local                     bool             // it has consumers of priority 0 or more: clients, not brokers' links
-	Hungry                    bool             // one of those could take a message now
+	LocalOpen                 bool             `json:"Hungry"` // one of those could take a message now
 	ActiveTag                 string           // of the single active consumer, if the queue has one
 	ExclusiveTag              string           // of the exclusive consumer
 	DiskBytes                 int64            // size of the queue's messages in the log
@@ -101,18 +101,18 @@ type TransactionStats struct {
 	Refused                                uint64 // messages for which there was no memory, since this node's start
 }
 
-// A glance is a snapshot of the state that Stats is computed from. The runner takes one before each batch, for other
-// goroutines to read, so it holds nothing that changes.
-type glance struct {
+// A statsSnapshot is a snapshot of the state that Stats is computed from. The runner takes one before each batch, for
+// other goroutines to read, so it holds nothing that changes.
+type statsSnapshot struct {
 	Stats
 	active, first *Consumer
 	openSince     int64
-	shelf         *shelf
-	hides         bool // see shelf.hidden
+	logState      *logState
+	hasAcked      bool // see logState.acked
 }
 
 // countMessages sets the numbers of ready and unacknowledged messages.
-func (g *glance) countMessages(s *state) {
+func (g *statsSnapshot) countMessages(s *state) {
 	g.Ready, g.ReadyBytes = s.total(), s.totalBytes()
 	g.InMemory, g.InMemoryBytes = s.ready.n, s.ready.bytes
 	g.Waiting, g.WaitingBytes = 0, 0
@@ -121,8 +121,8 @@ func (g *glance) countMessages(s *state) {
 	}
 	g.Unacked, g.UnackedBytes = s.unacked.n-s.unacked.bare+g.Waiting, s.unacked.bytes+g.WaitingBytes
 	g.Letters = LetterStats{}
-	if s.strays != nil {
-		g.Letters = s.strays.stats
+	if s.undelivered != nil {
+		g.Letters = s.undelivered.stats
 	}
 	g.Persistent, g.PersistentBytes = 0, 0
 	if s.cfg.Durable {
@@ -136,14 +136,14 @@ func (g *glance) countMessages(s *state) {
 }
 
 // take overwrites g with a snapshot of s.
-func (g *glance) take(s *state) {
+func (g *statsSnapshot) take(s *state) {
 	g.countMessages(s)
 	g.Consumers = len(s.consumers.all)
 	g.active, g.first = nil, nil
-	g.Local, g.Hungry = false, false
+	g.Local, g.LocalOpen = false, false
 	if g.Consumers > 0 {
 		g.active, g.first = s.consumers.active, s.consumers.all[0]
-		g.Local, g.Hungry = s.consumers.local(s.cfg.SingleActive)
+		g.Local, g.LocalOpen = s.consumers.local(s.cfg.SingleActive)
 	}
 	if n := s.history; n != nil {
 		g.Counters = n.counters
@@ -161,32 +161,32 @@ func (g *glance) take(s *state) {
 		g.ChangelogRecords, g.ChangelogBytes = len(d.Changelog.Records()), d.Changelog.Bytes()
 	}
 	g.Kept, g.KeptBytes = 0, 0
-	if sh := s.shelf; sh != nil && sh.archive != nil {
-		g.Kept, g.KeptBytes = sh.archive.kept.n, sh.archive.kept.bytes
+	if ls := s.logState; ls != nil && ls.retained != nil {
+		g.Kept, g.KeptBytes = ls.retained.kept.n, ls.retained.kept.bytes
 		if s.cfg.Durable {
 			g.Persistent, g.PersistentBytes = g.Ready+g.Unacked, g.ReadyBytes+g.UnackedBytes
 		}
 	}
-	g.hides = s.shelf != nil && s.shelf.hidden != nil
+	g.hasAcked = s.logState != nil && s.logState.acked != nil
 	g.Oldest = s.oldest()
 	g.Timestamp = 0
 	if next := s.ready.peek(); next != nil {
 		g.Timestamp = uint64(next.msg.Timestamp())
 	}
-	g.shelf = s.shelf
+	g.logState = s.logState
 }
 
-// forget clears the glance's pointers, so that it retains no memory.
-func (g *glance) forget() { g.active, g.first, g.shelf = nil, nil, nil }
+// forget clears the snapshot's pointers, so that it retains no memory.
+func (g *statsSnapshot) forget() { g.active, g.first, g.logState = nil, nil, nil }
 
-// stats completes a glance with the values that need not be computed for each batch.
-func (g *glance) stats(cfg *Config) Stats {
+// stats completes a snapshot with the values that need not be computed for each batch.
+func (g *statsSnapshot) stats(cfg *Config) Stats {
 	st := g.Stats
 	if g.openSince != 0 {
 		st.OpenFor += clock.Since(time.UnixMilli(g.openSince))
 	}
-	if g.shelf != nil {
-		st.DiskBytes = g.shelf.log.Bytes()
+	if g.logState != nil {
+		st.DiskBytes = g.logState.log.Bytes()
 	}
 	if g.active != nil && cfg.SingleActive {
 		st.ActiveTag = g.active.Tag
@@ -199,33 +199,34 @@ func (g *glance) stats(cfg *Config) Stats {
 
 // stats returns the present statistics. The caller is the runner.
 func (q *Queue) stats() Stats {
-	var g glance
-	q.glance(&g)
+	var g statsSnapshot
+	q.takeSnapshot(&g)
 	return g.stats(&q.cfg)
 }
 
-// Look returns the queue's statistics without waiting. For a busy queue they show the state before the current batch.
-func (q *Queue) Look() Stats { return q.look(false) }
+// StatsSnapshot returns the queue's statistics without waiting. For a busy queue they show the state before the current
+// batch.
+func (q *Queue) StatsSnapshot() Stats { return q.readSnapshot(false) }
 
 // Collect is like Look, for the receiver of Owner.Active. After it, the next change calls Owner.Active again.
-func (q *Queue) Collect() Stats { return q.look(true) }
+func (q *Queue) Collect() Stats { return q.readSnapshot(true) }
 
-// glance takes a snapshot of the queue, whether or not this node serves it. The caller is the runner, or there is none
-// and q.mu is held.
-func (q *Queue) glance(g *glance) {
+// takeSnapshot takes a snapshot of the queue, whether or not this node leads it. The caller is the runner, or there is
+// none and q.mu is held.
+func (q *Queue) takeSnapshot(g *statsSnapshot) {
 	g.take(&q.state)
-	g.Away, g.Stream, g.Transactions = q.proxy != nil, Extent{}, TransactionStats{}
+	g.Proxied, g.Stream, g.Transactions = q.proxy != nil, Extent{}, TransactionStats{}
 	g.Subscription = SubscriptionStats{}
 	q.engine.Stats(&g.Stats)
 }
 
-func (q *Queue) look(collect bool) Stats {
-	var g glance
+func (q *Queue) readSnapshot(collect bool) Stats {
+	var g statsSnapshot
 	q.mu.Lock()
 	if q.work != nil {
-		g = q.work.seen
+		g = q.work.snapshot
 	} else {
-		q.glance(&g)
+		q.takeSnapshot(&g)
 	}
 	if collect {
 		q.reported = false
@@ -242,36 +243,36 @@ func (q *Queue) Persistent() (n int, bytes int64) {
 		return 0, 0
 	}
 	if q.localConsumers() != nil { // the records of its log are not single messages
-		st := q.Look()
+		st := q.StatsSnapshot()
 		return st.Persistent, st.PersistentBytes
 	}
-	var g glance
+	var g statsSnapshot
 	q.mu.Lock()
 	if q.work != nil {
-		g = q.work.seen
+		g = q.work.snapshot
 	} else {
-		q.glance(&g)
+		q.takeSnapshot(&g)
 	}
 	q.mu.Unlock()
-	if g.shelf == nil {
+	if g.logState == nil {
 		return 0, 0
 	}
-	if g.hides {
+	if g.hasAcked {
 		return g.Persistent, g.PersistentBytes
 	}
-	n, bytes = g.shelf.log.Count(0, math.MaxUint64)
+	n, bytes = g.logState.log.Count(0, math.MaxUint64)
 	return max(n-g.ChangelogRecords, 0), max(bytes-g.ChangelogBytes, 0)
 }
 
-// Serves reports whether c gets messages: in a queue with a single active consumer only that one does.
-func (q *Queue) Serves(c *Consumer) bool {
+// IsActive reports whether c gets messages: in a queue with a single active consumer only that one does.
+func (q *Queue) IsActive(c *Consumer) bool {
 	if !q.cfg.SingleActive {
 		return c.reader == nil || c.reader.Active()
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.work != nil {
-		return q.work.seen.active == c
+		return q.work.snapshot.active == c
 	}
 	return q.state.consumers.active == c
 }
@@ -302,8 +303,8 @@ const (
 	arrivalsMax  = 64
 )
 
-// cameIn updates the arrivals after a batch. before is the number of the newest message before the batch.
-func (s *state) cameIn(before uint64, now int64) {
+// recordArrivals updates the arrivals after a batch. before is the number of the newest message before the batch.
+func (s *state) recordArrivals(before uint64, now int64) {
 	if s.total() > 0 {
 		if s.newest() != before {
 			s.arrived(before+1, now)
@@ -316,9 +317,9 @@ func (s *state) cameIn(before uint64, now int64) {
 // newest returns the number of the last message that entered the queue.
 func (s *state) newest() uint64 {
 	if s.disk.committed {
-		return s.incoming.entered
+		return s.uncommitted.entered
 	}
-	if in := &s.incoming; in.len() > 0 {
+	if in := &s.uncommitted; in.len() > 0 {
 		return in.list.Front().seq - 1
 	}
 	return s.seq

@@ -43,7 +43,7 @@ const (
 func withKeeper(t *testing.T, cfg Config, change func(*Settings), f func(*keepRig)) {
 	queuetest.Run(t, func(rig *queuetest.Rig) {
 		cfg.Name, cfg.Durable = "q", true
-		r := &keepRig{Rig: rig, cfg: cfg, settings: queuetest.Lettering(0)}
+		r := &keepRig{Rig: rig, cfg: cfg, settings: queuetest.DeadLetterSettings(0)}
 		r.settings.AtLeastOnce = true
 		if change != nil {
 			change(&r.settings)
@@ -234,7 +234,7 @@ func TestManyWaitingLetters(t *testing.T) {
 		}
 		r.failWith(func(int) Cause { return NoRoute })
 		r.wait(2 * StrayLast / 1000)
-		r.Want("without a route", r.source.Look().Letters.ByCause[NoRoute], fmt.Sprint(many))
+		r.Want("without a route", r.source.StatsSnapshot().Letters.ByCause[NoRoute], fmt.Sprint(many))
 		r.failWith(func(n int) Cause {
 			if n == many-1 {
 				return Causes
@@ -256,7 +256,7 @@ func TestWaitingLettersOutlastTheirPolicy(t *testing.T) {
 		r.wait(1)
 		r.source.Set(NoSettings())
 		_, attempts := r.wait(100)
-		r.Want("attempts and letters", []int{attempts, r.source.Look().Letters.Waiting}, "[0 3]")
+		r.Want("attempts and letters", []int{attempts, r.source.StatsSnapshot().Letters.Waiting}, "[0 3]")
 		r.failWith(func(int) Cause { return Causes })
 		r.source.Set(r.settings)
 		arrived, _ := r.wait(100)
@@ -283,7 +283,7 @@ func TestWaitingLettersCountForLimits(t *testing.T) {
 			r.wait(1)
 			r.Restart()
 			r.open()
-			st := r.source.Look()
+			st := r.source.StatsSnapshot()
 			r.Want(tt.name, []int{st.Letters.Waiting, st.Ready, len(r.Nacks)}, tt.want)
 		})
 	}
@@ -299,7 +299,7 @@ func TestReturningLetterPassesWaitingLetters(t *testing.T) {
 			m := amqp.Compose("", "q", &amqp.Properties{Flags: amqp.FlagHeaders, Headers: deaths}, nil)
 			queuetest.Apply(r.source, PublishLetter(m, nil))
 			m.Release(1)
-			r.Want("ready after a letter from "+died, r.source.Look().Ready, fmt.Sprint(ready))
+			r.Want("ready after a letter from "+died, r.source.StatsSnapshot().Ready, fmt.Sprint(ready))
 		}
 	})
 }
@@ -317,7 +317,7 @@ func TestUndecidedLetterWaits(t *testing.T) {
 		r.open()
 		r.failWith(func(int) Cause { return Causes })
 		arrived, _ := r.wait(2)
-		r.Want("letters and ready messages", []any{arrived, r.source.Look().Ready}, "[[7] 0]")
+		r.Want("letters and ready messages", []any{arrived, r.source.StatsSnapshot().Ready}, "[[7] 0]")
 	})
 }
 
@@ -334,7 +334,7 @@ func TestLetterInFlightSurvivesRestart(t *testing.T) {
 			r.open()
 			r.failWith(func(int) Cause { return Causes })
 			arrived, _ := r.wait(2)
-			r.Want("letters and ready messages", []any{len(arrived), r.source.Look().Ready}, "[1 0]")
+			r.Want("letters and ready messages", []any{len(arrived), r.source.StatsSnapshot().Ready}, "[1 0]")
 		})
 	}
 }
@@ -351,7 +351,7 @@ func TestHoldStoresProgressOfDeadLetters(t *testing.T) {
 		r.answer(true)
 		time.Sleep(10 * time.Millisecond) // for the commit of the log
 		synctest.Wait()
-		if stored := r.source.Look().Subscription.Stored; stored != 1 {
+		if stored := r.source.StatsSnapshot().Subscription.Stored; stored != 1 {
 			t.Errorf("the stored offset is %d, want 1", stored)
 		}
 	})

@@ -17,14 +17,14 @@ func (s *state) pass(in, out int, now int64) {
 	for range out {
 		s.ready.pop(new(item))
 	}
-	s.cameIn(before, now)
+	s.recordArrivals(before, now)
 }
 
 // However long messages have been waiting, and however many came and went, it is known how old the oldest is:
 // to a second while it is young, to a fifth of its age later.
 func TestOldest(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
-	s := &state{cfg: new(Config), set: NoSettings().keep(), depot: &nowhere, live: newLive(0)}
+	s := &state{cfg: new(Config), set: NoSettings().keep(), storage: &noStorage, live: newLive(0)}
 	if s.oldest() != 0 {
 		t.Error("an empty queue has an oldest message")
 	}
@@ -57,7 +57,7 @@ func TestOldest(t *testing.T) {
 }
 
 // Looking at a queue does not wait for it, and does not make it busy.
-func TestLook(t *testing.T) {
+func TestStatsSnapshot(t *testing.T) {
 	inside, outside := make(chan struct{}), make(chan struct{})
 	q := New(Config{Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax, Storage{})
 	m := amqp.Compose("", "q", &amqp.Properties{
@@ -81,13 +81,13 @@ func TestLook(t *testing.T) {
 		})
 	}()
 	<-inside
-	if st := q.Look(); st.Ready != 1 || st.ReadyBytes != 4 || st.InMemory != 1 ||
+	if st := q.StatsSnapshot(); st.Ready != 1 || st.ReadyBytes != 4 || st.InMemory != 1 ||
 		st.Counters.Published != 1 || st.Counters.Acked != 0 || st.Oldest == 0 || st.Timestamp != 1_700_000_000 {
 		t.Errorf("while the queue is busy: %+v", st)
 	}
 	close(outside)
 	<-done
-	if st := q.Look(); st.Counters.Acked != 7 {
+	if st := q.StatsSnapshot(); st.Counters.Acked != 7 {
 		t.Errorf("afterwards: %+v", st)
 	}
 }
@@ -104,9 +104,9 @@ func TestActive(t *testing.T) {
 			t.Errorf("told %d times, want %d", o.times, want)
 		}
 	}
-	q.Look()
+	q.StatsSnapshot()
 	touch(1)
-	q.Look()
+	q.StatsSnapshot()
 	touch(1)
 	q.Collect()
 	q.Collect()

@@ -112,8 +112,8 @@ func TestFifoIsNotCopiedForRequeues(t *testing.T) {
 }
 
 // picks accounts for its items, and releases those that it replaces or drops.
-func TestPicks(t *testing.T) {
-	var p picks
+func TestReadAhead(t *testing.T) {
+	var p readAhead
 	var kept memories
 	for _, seq := range []uint64{1, 2, 2, 3} {
 		m := letter{body: "m", size: 100}.message()
@@ -122,7 +122,7 @@ func TestPicks(t *testing.T) {
 	}
 	p.put(item{seq: 4})
 	it := p.take(1)
-	if want := 2*it.weight() + MessageOverhead; p.bytes != want || p.take(1).msg != nil {
+	if want := 2*it.footprint() + MessageOverhead; p.bytes != want || p.take(1).msg != nil {
 		t.Errorf("%d bytes, want %d", p.bytes, want)
 	}
 	p.clear()
@@ -133,7 +133,7 @@ func TestPicks(t *testing.T) {
 }
 
 // A number that a read does not return is absent, unless the read may have ended before it.
-func TestPicked(t *testing.T) {
+func TestApplyReadAhead(t *testing.T) {
 	const a, u, p = absent, unread, present
 	for name, c := range map[string]struct {
 		read     []uint64
@@ -145,9 +145,9 @@ func TestPicked(t *testing.T) {
 		"one has left":       {[]uint64{2, 3, 4}, 3, []presence{a, p, a, p}},
 	} {
 		q := newStage(t, byKey(1), nil).q
-		q.here(func(int64) {
+		q.doAsLeader(func(int64) {
 			s := &q.state
-			s.openShelf()
+			s.openLog()
 			part := s.coldFrom(0, 1)
 			part.last = 4
 			part.detach(c.detached, 1)
@@ -157,13 +157,13 @@ func TestPicked(t *testing.T) {
 				list = append(list, fakelog.ReadBack(recordOf(m, seq, 0)))
 				m.Release(1)
 			}
-			s.picked(part, &read{seqs: []uint64{1, 2, 3, 4}}, list, q, func(*item) bool { return true })
+			s.applyReadAhead(part, &read{seqs: []uint64{1, 2, 3, 4}}, list, q, func(*item) bool { return true })
 			for i, want := range c.want {
 				if got := s.ready.locate(Place{Seq: uint64(i + 1)}, new(item)); got != want {
 					t.Errorf("%s: presence of message %d is %d, want %d", name, i+1, got, want)
 				}
 			}
-			s.tally(0)
+			s.updateTotals(0)
 		})
 	}
 }

@@ -35,10 +35,10 @@ func TestDeadLetterIsSentAgain(t *testing.T) {
 			s.settle(func(h Handle) Event { return Reject(h, false) })
 		}
 		s.want("at first", sent(0, "m1 m2 m4"), "m1:rejected m2:rejected m3:rejected m4:rejected")
-		s.want("before the pause is over", sent(strayFirst-1, ""), "")
+		s.want("before the pause is over", sent(resendPauseMin-1, ""), "")
 		s.want("in the first round", sent(1, "m2 m4"), "m1:rejected m2:rejected m4:rejected")
-		s.want("after a round with progress", sent(strayFirst, "m2 m4"), "m2:rejected m4:rejected")
-		s.want("before the next pause is over", sent(2*strayFirst-1, ""), "")
+		s.want("after a round with progress", sent(resendPauseMin, "m2 m4"), "m2:rejected m4:rejected")
+		s.want("before the next pause is over", sent(2*resendPauseMin-1, ""), "")
 		if _, err := s.q.Purge(); err != nil { // they are not of the queue any more
 			s.Error(err)
 		}
@@ -46,13 +46,13 @@ func TestDeadLetterIsSentAgain(t *testing.T) {
 			s.Error("the queue is empty for who deletes it")
 		}
 		s.want("in the next round", sent(1, ""), "m2:rejected m4:rejected")
-		s.want("when all are safe", sent(100*strayLast, ""), "")
+		s.want("when all are safe", sent(100*resendPauseMax, ""), "")
 		s.settle(Ack)
 		s.log.Commit()
 		s.q.Leave(s.sess)
 		synctest.Wait() // the changelog ends after the answer
 		s.want("in the log", s.log.Bodies(), "")
-		if s.q.state.strays != nil {
+		if s.q.state.undelivered != nil {
 			t.Error("the queue still has something to send")
 		}
 	})
@@ -77,10 +77,10 @@ func TestDeadLetterIsSentForever(t *testing.T) {
 				arrived(false)
 			}
 			s.ready() // the queue's timer fires after what was done before
-			time.Sleep(time.Millisecond * strayFirst)
+			time.Sleep(time.Millisecond * resendPauseMin)
 		}
 		synctest.Wait()
-		if n := len(s.dead); n < int(hour/strayLast)-2 || n > int(hour/strayLast)+10 {
+		if n := len(s.dead); n < int(hour/resendPauseMax)-2 || n > int(hour/resendPauseMax)+10 {
 			t.Errorf("%d times in an hour", n)
 		}
 	})
@@ -100,7 +100,7 @@ func TestWaitingLetterSurvivesFailedWrite(t *testing.T) {
 		s.arrived[0](false)
 		synctest.Wait()
 		s.log.Fail()
-		time.Sleep(2 * strayFirst * time.Millisecond)
+		time.Sleep(2 * resendPauseMin * time.Millisecond)
 		s.settleDown()
 		s.want("letters", strings.Join(s.dead, " "), "m:expired m:expired")
 		s.arrived[1](true)
