@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// A simQueueState is a queue as its users see it: the promises made to them, and the fate of each message.
+// A simQueueState is a queue as its users see it: the promises made to them, and the outcome of each message.
 type simQueueState struct {
 	w        *simWorld
 	n        int

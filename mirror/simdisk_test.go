@@ -122,7 +122,7 @@ func (l *simLog) lose(rng *rand.Rand) {
 	l.recs = slices.Delete(l.recs, from, to)
 }
 
-// indexMap returns the journal that a start makes of the log.
+// indexMap returns the IndexMap that a start makes of the log.
 func (l *simLog) indexMap() *IndexMap {
 	var marks []Mark
 	first := l.top + 1

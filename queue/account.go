@@ -37,8 +37,8 @@ type Memory struct {
 	Tracking *budget.Account // stored offsets, publishing ids, and ids for deduplication; not nil in an Account
 }
 
-// An Account has all that a vhost's queues are charged to. Any goroutine may use it. A nil Account counts nothing and
-// allows all.
+// An Account has all that a vhost's queues are charged to. Any goroutine may use an Account. A nil Account counts
+// nothing and allows all.
 type Account struct {
 	node      *NodeBudget
 	report    func(*Config, Shortage)
@@ -136,8 +136,9 @@ func (a *Account) Report(cfg *Config, s Shortage) {
 	a.report(cfg, s)
 }
 
-// Limits of the caches of streams, in bytes. Up to readingMax on the node each cache has its own limits only. Up to
-// twice as much it may keep smallReading. Beyond that it keeps nothing, and its readers go to the log for each turn.
+// Limits of the caches of streams, in bytes. While the node caches at most readingMax, each cache has its own limits
+// only. Up to twice as much, a cache may keep smallReading. Beyond that a cache keeps nothing, and its readers go to
+// the log for each turn.
 const (
 	readingMax   = 64 << 20
 	smallReading = 1 << 20
@@ -159,9 +160,9 @@ func (a *Account) MayCache(held int64) bool {
 	return used <= readingMax || used <= 2*readingMax && held <= smallReading
 }
 
-// Unpack calls f, which unpacks a part of a large chunk, when it is its turn. That bounds the memory and the cores that
-// such work takes. A vhost has one turn at a time, so its backlog does not delay the other vhosts. The caller must not
-// be a runner.
+// Unpack waits for a turn and calls f, which unpacks a part of a large chunk. The turns bound the memory and the cores
+// that such work takes. A vhost has one turn at a time, so its backlog does not delay the other vhosts. The caller must
+// not be a runner.
 func (a *Account) Unpack(f func()) {
 	if a != nil {
 		a.unpacking <- struct{}{}

@@ -4,8 +4,8 @@ import (
 	"unique"
 )
 
-// An Attempt is one try to pass on a dead letter or a delayed message. The queue's owner may change it before it
-// reports a failure, and gets the changed value with the next try.
+// An Attempt is one try to pass on a dead letter or a delayed message. The queue's owner may change the Attempt before
+// reporting a failure, and gets the changed value with the next try.
 type Attempt struct {
 	// Again is true if an earlier attempt has failed.
 	Again bool
@@ -39,8 +39,8 @@ func (c Cause) String() string {
 	return [Causes]string{"target_unavailable", "no_exchange", "no_route", "target_full", "cycle", "invalid"}[c]
 }
 
-// attempt returns the first Attempt for the dead letter of message seq. It has remaining queues only if an earlier
-// version has stored them: now they are part of a undeliveredGroup.
+// attempt returns the first Attempt for the dead letter of message seq. The Attempt has remaining queues only if an
+// earlier version has stored them. This version keeps them in an undeliveredGroup.
 func (s *state) attempt(seq uint64) *Attempt {
 	a := new(Attempt)
 	if v := s.subscriptionLog(); v != nil {

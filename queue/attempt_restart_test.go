@@ -40,7 +40,7 @@ func TestDeadLetterHasRemainingQueues(t *testing.T) {
 				q, r.Attempt = r.Open(cfg), new(Attempt)
 				q.Start()
 				r.Want("ready after a restart", q.StatsSnapshot().Ready, "0")
-				time.Sleep(StrayFirst * time.Millisecond)
+				time.Sleep(ResendPauseMin * time.Millisecond)
 				synctest.Wait()
 				r.Want("after a restart the letter is for", r.Attempt.Remaining, "strict")
 				answer(ok)

@@ -52,8 +52,8 @@ func (q *Queue) step(events []Event, f *Flusher) {
 	out.flusher = nil
 }
 
-// prefetch announces the next messages with x-deduplication-header: to the engine p, or to d if p is nil. It returns
-// how many events it has looked at.
+// prefetch announces the next messages with x-deduplication-header: to the engine p, or to d if p is nil. The result is
+// the number of events examined.
 func (w *work) prefetch(events []Event, d *deduplicator, p Prefetcher) int {
 	events = events[:min(len(events), len(w.upcoming))]
 	messages := w.upcoming[:0]

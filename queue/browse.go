@@ -10,7 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A Place is the position of a ready message. It is unique within a queue, but may be reused after the queue is
+// A Place is the position of a ready message. A Place is unique within a queue, but may be reused after the queue is
 // declared anew, or after a restart that drops transient messages.
 type Place struct {
 	Level uint8  // effective priority; higher ones come first
@@ -48,7 +48,7 @@ func (q *Queue) At(n int) (p Place, last uint64, ok bool, err error) {
 	return p, last, ok, err
 }
 
-// doAsLeader runs f on the runner and waits for it. It returns an error unless this node leads the queue.
+// doAsLeader runs f on the runner and waits for f. The result is an error unless this node leads the queue.
 func (q *Queue) doAsLeader(f func(now int64)) (err error) {
 	if !q.do(inTurn, func(now int64) {
 		if q.proxy != nil {
@@ -62,15 +62,16 @@ func (q *Queue) doAsLeader(f func(now int64)) (err error) {
 	return err
 }
 
-// Browse returns ready messages in delivery order, without changing the queue. It starts at the place from, which need
-// not hold a message, and skips messages newer than last. It returns at most n messages, and stops once their size
-// reaches maxBytes. An empty result means that there are no more. Browse waits for the disk. The queue must be served
-// by this node.
+// Browse returns ready messages in delivery order, without changing the queue. Browse starts at the place from, which
+// need not hold a message, and skips messages newer than last. The result has at most n messages, and ends once their
+// size reaches maxBytes. An empty result means that there are no more messages. Browse waits for the disk. This node
+// must lead the queue.
 func (q *Queue) Browse(from Place, last uint64, n, maxBytes int) (list []Found, err error) {
 	for len(list) < n && maxBytes > 0 {
 		var some []Found
 		var read chan browseResult
-		if err := q.doAsLeader(func(int64) { some, read = q.state.browse(&from, last, n-len(list), maxBytes) }); err != nil {
+		err := q.doAsLeader(func(int64) { some, read = q.state.browse(&from, last, n-len(list), maxBytes) })
+		if err != nil {
 			ReleaseFound(list)
 			return nil, err
 		}
@@ -140,8 +141,8 @@ type browseResult struct {
 	err  error
 }
 
-// browse finds the next messages of one level. If they are in memory, it returns them and advances from past them. If
-// they are cold, it returns a channel for the result of reading them. If there are none, both results are nil.
+// browse finds the next messages of one level. Messages in memory are returned in list, and from advances past them.
+// For cold messages browse returns a channel for the result of the read. Without messages both results are nil.
 func (s *state) browse(from *Place, last uint64, n, maxBytes int) (list []Found, read chan browseResult) {
 	for l := s.ready.below(int(from.Level) + 1); l >= 0; l = s.ready.below(l) {
 		if l < int(from.Level) {
@@ -170,7 +171,7 @@ func (s *state) browse(from *Place, last uint64, n, maxBytes int) (list []Found,
 	return nil, nil
 }
 
-// browse starts reading messages of the cold part, without removing them from it.
+// browse starts reading messages of the cold part. The messages stay cold.
 func (ls *logState) browse(level uint8, c *cold, first, last uint64, maxBytes int) chan browseResult {
 	ls.flushSettled()
 	detached := maps.Clone(c.detached)
@@ -205,7 +206,7 @@ func (f *fifo) returned(from uint64) (back []item) {
 	return back
 }
 
-// from calls g with the items from number seq on, in order, until it returns false.
+// from calls g with the items from number seq on, in order, until g returns false.
 func (f *fifo) from(seq uint64, g func(*item) bool) {
 	back := f.returned(seq)
 	for i := f.search(seq); i < f.n || len(back) > 0; {
@@ -239,12 +240,12 @@ func (f *fifo) nth(n int) *item {
 	return f.at(n - len(back))
 }
 
-// nth returns the number of the message that has n others before it in the cold part of a level. It counts the log up
+// nth returns the number of the message that has n others before it in the cold part of a level. nth counts the log up
 // to about twice that distance.
 func (ls *logState) nth(level uint8, c *cold, n int) uint64 {
 	ls.flushSettled()
-	// Exponential search, then bisection. The message has n others before it, counted from at. After the first loop it
-	// is among the next size numbers.
+	// Exponential search, then bisection. The message has n others before it, counted from at. After the first loop the
+	// message is among the next size numbers.
 	at, size := c.first, uint64(n)+1
 	for at+size-1 < c.last {
 		k := ls.live(level, c, at, at+size-1)

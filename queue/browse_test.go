@@ -161,7 +161,7 @@ func TestReservedOnce(t *testing.T) {
 		close(proceed)
 		synctest.Wait()
 		if len(second) != 1 || second[0].Handle != (Handle{}) {
-			t.Errorf("a message that was moved is lent again: %v", second)
+			t.Errorf("a message that was moved is reserved again: %v", second)
 		}
 		s.q.Delete(false, false)
 		synctest.Wait()

@@ -8,9 +8,10 @@ import (
 	"github.com/warrenmq/warren/internal/clock"
 )
 
-// The Cache bounds waiting messages, except for a head in each queue. It does not bound deliveries: a consumer without
-// a prefetch limit would load a whole backlog into memory. So a queue also charges its messages to its vhost, and
-// needs less memory as the vhost's room shrinks. No message is refused or dropped for that. In the order of severity:
+// The Cache bounds waiting messages, except for a head in each queue. The Cache does not bound deliveries: a consumer
+// without a prefetch limit would load a whole backlog into memory. So a queue also charges its messages to its vhost,
+// and needs less memory as the vhost's room shrinks. No message is refused or dropped for that. In the order of
+// severity:
 //
 //  1. The vhost uses half of its share. New messages go to the disk, without a head in memory.
 //     With order by key, the queue looks no further for messages that may overtake others.
@@ -113,7 +114,7 @@ func (c *cold) memoryOfRead(r *read, maxBytes int) int64 {
 }
 
 // mayRead reports whether the budget allows reading the head of a cold part. consumed is true if a consumer waits for
-// it. A head that is read only for its expiry may stay in memory for long, so such reads stop first.
+// the head. A head that is read only for its expiry may stay in memory for long, so such reads stop first.
 func (s *state) mayRead(c *cold, consumed bool) bool {
 	p := &s.disk.pressure
 	forExpiry := !consumed && !s.over()
@@ -171,7 +172,8 @@ func (s *state) discharge() {
 	s.chargeTimers(0)
 }
 
-// roomForTimer reports whether the vhost has room for another entry in a timing wheel. If not, it logs the consequence.
+// roomForTimer reports whether the vhost has room for another entry in a timing wheel. If not, the consequence is
+// logged.
 func (s *state) roomForTimer(consequence string) bool {
 	account := s.storage.memory.Timers
 	if account.Used() < budget.Minimum || account.Room() > 0 {

@@ -24,7 +24,8 @@ const (
 	callPostponed                   // the call has to be repeated, see request.later
 )
 
-// A request is the remote form of a call: it is sent to the leader instead of running the call's function.
+// A request is the remote form of a call. A Proxy sends the request to the leader instead of running the call's
+// function.
 type request struct {
 	kind     rpc.Kind
 	flags    rpc.Flags
@@ -37,7 +38,7 @@ type request struct {
 	response
 }
 
-// A response is the result of a request. Either the call's function or the leader's RPC message fills it in.
+// A response is the result of a request. Either the call's function or the leader's RPC message fills the response in.
 type response struct {
 	err    error  // for the client
 	last   bool   // Cancel, Leave: the queue's last consumer is gone
@@ -66,7 +67,7 @@ func (c *call) fail(err error) {
 	c.end(callAnswered)
 }
 
-// postpones reports whether c has to wait until earlier publishes are committed. If so, it ends c as postponed.
+// postpones reports whether c has to wait until earlier publishes are committed. If so, postpones ends c as postponed.
 func (s *state) postpones(c *call) bool {
 	w := c.request
 	if w == nil || !w.kind.Waits() || w.later != nil {
@@ -87,7 +88,7 @@ const (
 	atOnce turn = true  // after the current batch, even if the queue is paused; Storage.Mode is then called again
 )
 
-// do runs f on the runner, and waits for it. With inTurn it returns false without calling f if the queue is deleted or
+// do runs f on the runner, and waits for f. With inTurn, do returns false without calling f if the queue is deleted or
 // stopped.
 func (q *Queue) do(when turn, f func(now int64)) bool {
 	if when == inTurn {
@@ -119,8 +120,8 @@ func (q *Queue) post(when turn, f func(now int64), gone func()) {
 	}
 }
 
-// doOrForward runs f on the runner after the events submitted before, or sends w to the leader if that is another
-// one. It waits for the result. If w is nil, f always runs here.
+// doOrForward runs f on the runner after the events submitted before. If another node leads, w is sent to that node
+// instead. doOrForward waits for the result. If w is nil, f always runs on this node.
 func (q *Queue) doOrForward(w *request, f func(now int64)) callResult {
 	c := &call{f: f, request: w, done: make(chan callResult, 1)}
 	for {

@@ -55,7 +55,7 @@ func (c classic) Publish(now int64, p *Publication, out *Effects) {
 	s.from = nil
 	switch {
 	case ev.from == nil:
-	case result == deadLettered && ev.role == roleLetter: // its source keeps it until it is safe at the next destination
+	case result == deadLettered && ev.role == roleLetter: // the source keeps the letter until it has arrived
 		d := &out.dead[len(out.dead)-1]
 		d.from, d.arrived = from, c.passedOn(ev.from, ev.seq)
 	case result == awaitsCommit:
@@ -76,8 +76,8 @@ func (c classic) Publish(now int64, p *Publication, out *Effects) {
 	}
 }
 
-// passedOn returns the callback for a dead letter that this queue has refused and dead-lettered again. It reports to
-// the letter's publisher whether the next destination has stored it.
+// passedOn returns the callback for a dead letter that this queue has refused and dead-lettered again. The callback
+// reports to the letter's publisher whether the next destination has stored the letter.
 func (c classic) passedOn(to Publisher, seq uint64) func(ok bool) {
 	q := c.q
 	return func(ok bool) {

@@ -7,7 +7,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// Tests make these small; nothing else changes them.
+// Limits of the messages in memory. These are variables only so that tests can make them small.
 var (
 	hotMin    int64 = 64 << 10  // bytes at the head of a queue in use that stay in memory even if the cache is full
 	hotMax    int64 = 4 << 20   // bytes at a queue's head beyond which persistent messages are on disk only
@@ -45,11 +45,11 @@ type disk struct {
 
 	committed          bool          // the current mode is Committed
 	gets               bool          // clients use basic.get
-	awaitsWatermark    bool          // a message waits for its claim
-	watermark          uint64        // highest number that is claimed
+	awaitsWatermark    bool          // a message waits for a higher committedWatermark
+	watermark          uint64        // delivery watermark, see watermark.go
 	committedWatermark uint64        // highest number that may be delivered
 	overdue            bool          // expired messages are being read; no tick is needed for times until then
-	loaded             chan struct{} // made by a get that waits for the head, closed when it may try again
+	loaded             chan struct{} // made by a get that waits for the head; closed when the get may try again
 }
 
 // total and totalBytes count all ready messages, in memory and on disk.
@@ -63,7 +63,7 @@ func (s *state) hot() int64 { return s.ready.memory + int64(s.ready.n)*MessageOv
 // adopt returns the borrowed message m, or a copy of it, with a reference that the queue may keep.
 func (s *state) adopt(m *amqp.Message) *amqp.Message { return s.arena.Adopt(m, s.storage.cache) }
 
-// keeps reports whether m must be in the log before it is confirmed.
+// keeps reports whether m must be in the log before its publish is confirmed.
 func (s *state) keeps(m *amqp.Message) bool {
 	return ((m.Persistent || s.commitFirst) && s.cfg.Durable || s.set.KeepAcked > 0) && s.storage.open != nil
 }
@@ -77,7 +77,7 @@ func (s *state) pagesOut(m *amqp.Message, level uint8) bool {
 	if s.storage.open == nil {
 		return false
 	}
-	// Leaving a message on disk is free if it is in the log anyway; others would have to be written.
+	// Paging a message out is free if the message is in the log anyway. Other messages would have to be written.
 	keeps, full := s.keeps(m) || s.disk.committed, s.storage.cache.Full()
 	if s.disk.pressure.spills {
 		return true
@@ -130,12 +130,13 @@ func (s *state) record(m *amqp.Message, it *item, flags uint8) {
 	it.logged = true
 }
 
-// markDelivered records that a message which had to wait is now delivered and not yet settled, so that it is marked as
-// redelivered after a restart.
+// markDelivered records the delivery of a message that had to wait. After a restart the message is then marked as
+// redelivered, unless it is settled.
 //
-// Usually one position in the log covers all such messages. But it would also cover older messages that still wait, for
-// their lower priority or because no consumer selects them, so a message that may overtake any gets a delivery count
-// instead. Queues with mirrors or a delivery limit always use the position, because claims and ended depend on it.
+// Usually one position in the log covers all such messages. But the position would also cover older messages that still
+// wait, for their lower priority or because no consumer selects them. So a message that may overtake others gets a
+// delivery count instead. Queues with mirrors or a delivery limit always use the position, because the delivery
+// watermark and recoveredOverLimit depend on the position.
 func (s *state) markDelivered(it *item) {
 	switch {
 	case !it.logged:
@@ -149,7 +150,7 @@ func (s *state) markDelivered(it *item) {
 	}
 }
 
-// done settles a message in the log, if it is there.
+// done settles a message. The log is told only if it has the message.
 func (s *state) done(it *item) {
 	s.dedup.dequeue(it.seq)
 	if it.logged {
@@ -168,8 +169,8 @@ func (s *state) doneWith(seq uint64) {
 	delete(s.logState.letters, seq)
 }
 
-// coldLevel returns the level whose cold part covers message seq; ok is false if none does. It does not check that the
-// message is still ready.
+// coldLevel returns the level whose cold part covers message seq; ok is false if none does. coldLevel does not check
+// that the message is still ready.
 func (s *state) coldLevel(seq uint64) (level uint8, ok bool) {
 	switch {
 	case s.disk.n == 0:
@@ -194,8 +195,9 @@ func (s *state) isCold(seq uint64) bool {
 	return n > 0 && !detached
 }
 
-// pageOut writes a borrowed message to the log and appends it to the cold part of its level. A log on disk needs
-// the message only until the next commit, so it gets no copy while the cache has room for the buffer that it came in.
+// pageOut writes a borrowed message to the log and appends the message to the cold part of its level. A log on disk
+// needs the message only until the next commit. So the message is not copied while the cache has room for the message's
+// read buffer.
 func (s *state) pageOut(now int64, m *amqp.Message, it item) {
 	if d := s.storage; d.onDisk && !d.cache.Full() {
 		m.Retain(1)
@@ -227,8 +229,8 @@ func (s *state) appendCold(now int64, m *amqp.Message, it *item) {
 	s.willExpire(now, it)
 }
 
-// coldFrom returns the cold part of a level. If there is none, it creates one that starts at message first, and the
-// caller must add a message to it.
+// coldFrom returns the cold part of a level. A missing cold part is created, and starts at message first. The caller
+// must then add a message to the cold part.
 func (s *state) coldFrom(level uint8, first uint64) *cold {
 	l := &s.ready.levels[level]
 	if l.cold == nil {
@@ -252,7 +254,7 @@ func (s *state) updateTotals(level uint8) {
 	s.ready.mark(int(level))
 }
 
-// submit submits the batch's changes to the log. If the disk is behind, it returns a channel for publishers to wait
+// submit submits the batch's changes to the log. If the disk is behind, the result is a channel for publishers to wait
 // for.
 func (s *state) submit(now int64, out *Effects) (slow <-chan struct{}) {
 	s.raiseWatermark()
@@ -284,8 +286,8 @@ func (s *state) submit(now int64, out *Effects) (slow <-chan struct{}) {
 	return ls.submit()
 }
 
-// durable confirms the publishes up to upTo if ok, which means that their messages are on disk. Otherwise it refuses
-// them.
+// durable applies the log's outcome for the messages up to upTo. If ok is true the messages are committed, and their
+// publishes are confirmed. Otherwise the publishes are refused.
 func (s *state) durable(now int64, upTo uint64, ok bool, q *Queue, out *Effects) {
 	if s.logState.progress != nil {
 		s.logState.progress.resolve(now, upTo, ok)
@@ -346,9 +348,9 @@ func (s *state) wake() {
 	s.dirty = true
 }
 
-// refill starts reading the beginning of a cold part if it may be needed soon. It picks the highest level that has one,
-// unless enough messages in memory come before it. While the cache is full it reads less, and only counts consumers
-// that can take a message now.
+// refill starts reading the beginning of a cold part that may be needed soon. refill chooses the highest level with a
+// cold part, unless enough messages in memory come first. While the cache is full the read is smaller, and only
+// consumers that can take a message now count.
 func (s *state) refill(q *Queue) {
 	before, load, wanted := int64(0), loadBytes, len(s.consumers.all) > 0
 	full := s.storage.cache.Full()
@@ -408,7 +410,8 @@ func (s *state) read(level uint8, r *read, maxBytes int, q *Queue) {
 	}
 }
 
-// haveRead applies the result of a read from a cold part, or discards it if that part has changed meanwhile.
+// haveRead applies the result of a read from a cold part. The result is discarded if the cold part has changed
+// meanwhile.
 func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, next uint64, q *Queue) {
 	c := s.ready.levels[level].cold
 	fresh := c != nil && c.reading == r
@@ -432,7 +435,7 @@ func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, 
 	store.Recycle(list)
 	if fresh {
 		c.unread()
-		// Messages that came back during the read were copied. Reads for picks limit the copies when they begin.
+		// Messages that came back during the read were copied. startReadAhead limits the copies before its own reads.
 		if !s.overtaking() || r.purpose == toPageIn && c.readAhead.bytes > hotMax {
 			c.readAhead.clear()
 		}
@@ -441,7 +444,7 @@ func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, 
 	s.wake()
 }
 
-// pageIn moves messages from the beginning of a cold part to the hot one. The rest begins at next.
+// pageIn moves messages from the beginning of a cold part to the hot part. The rest begins at next.
 func (s *state) pageIn(now int64, c *cold, list []store.Message, next uint64, q *Queue) {
 	lost := 0
 	c.first = next
@@ -463,8 +466,8 @@ func (s *state) pageIn(now int64, c *cold, list []store.Message, next uint64, q 
 	q.lost(lost)
 }
 
-// takeCold removes a message that was read from the cold part, and fills the item from it. ok is false if the record is
-// damaged.
+// takeCold removes a message that was read from the cold part, and fills the item from the record. ok is false if the
+// record is damaged.
 func (s *state) takeCold(c *cold, rec *store.Message, it *item) (ok bool) {
 	if !s.itemOf(rec, it) {
 		s.loseCold(c, rec.Seq)
@@ -488,8 +491,8 @@ func (s *state) loseCold(c *cold, seq uint64) {
 	s.doneWith(seq)
 }
 
-// itemOf fills an item from a record that was read. If the record is damaged, it returns false, and the caller must
-// settle the message.
+// itemOf fills an item from a record that was read. If the record is damaged, ok is false, and the caller must settle
+// the message.
 func (s *state) itemOf(rec *store.Message, it *item) (ok bool) {
 	it.seq, it.expires, it.deliveries, it.logged = rec.Seq, rec.Expires, rec.Deliveries, true
 	it.level = s.ready.level(rec.Priority)

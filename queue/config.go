@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/selector"
 )
 
-// Config is a queue's declaration. It is immutable.
+// Config is a queue's declaration. A Config is immutable.
 type Config struct {
 	VHost, Name string
 	Durable     bool
@@ -32,7 +32,8 @@ const (
 	RejectPublishDLX
 )
 
-// Settings are the properties of a queue that result from its arguments and policies. They can change while it runs.
+// Settings are the properties of a queue that result from its arguments and policies. Settings can change while the
+// queue runs.
 type Settings struct {
 	TTL       time.Duration // of every message; negative: none
 	Expires   time.Duration // of the unused queue; 0: never
@@ -44,19 +45,19 @@ type Settings struct {
 	DLX        string
 	DLKey      string // replaces the routing keys if HasDLKey
 	HasDLKey   bool
-	// AtLeastOnce keeps a dead letter until all its destinations have confirmed it, and there is at least one.
-	// Otherwise a letter is kept only if its message is in the log and a destination is Unavailable.
+	// AtLeastOnce keeps a dead letter until all its destinations have confirmed the letter. There must be at least one
+	// destination. Otherwise a letter is kept only if its message is in the log and a destination is Unavailable.
 	AtLeastOnce   bool
 	Flush         store.Flush // when a message counts as being on disk
 	DeliveryLimit int64       // redeliveries of one message; negative: no limit
 	Retry         Retry
-	// ExpireAnywhere drops an expired message at any position in the queue. Otherwise it is dropped only when it
-	// reaches the head, as in RabbitMQ.
+	// ExpireAnywhere drops an expired message at any position in the queue. Otherwise the message is dropped only when
+	// it reaches the head, as in RabbitMQ.
 	ExpireAnywhere bool
 	Group          Grouping      // must be zero for a queue with a single active consumer
 	Dedup          Deduplication // must not change
 	// KeepAcked is how long acknowledged messages stay in the log, for Rewind; 0: not at all. All messages are then
-	// stored like persistent ones. It must be 0 for a subscription, like Overflow, ExpireAnywhere and Dedup.
+	// stored like persistent messages. KeepAcked must be 0 for a subscription, like Overflow, ExpireAnywhere and Dedup.
 	KeepAcked time.Duration
 	Selector  *selector.Selector // of a subscription: it leaves out the other messages
 

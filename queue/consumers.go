@@ -32,7 +32,7 @@ func (cs *consumers) group(priority int32) *group {
 	return cs.groups[i]
 }
 
-// enter appends c to its group's list, unless it is blocked or already there.
+// enter appends c to its group's list, unless c is blocked or already there.
 func (cs *consumers) enter(c *Consumer) {
 	if c.ready || c.blocked {
 		return
@@ -160,7 +160,7 @@ func (cs *consumers) elect() {
 }
 
 // nextConsumer returns a consumer that can take a message now; nil if there is none. If the consumer acknowledges, a
-// place in its session's prefetch has been reserved.
+// slot in its session's prefetch has been reserved.
 func (s *state) nextConsumer(out *Effects) *Consumer {
 	for {
 		c := s.consumers.turn(s.cfg.SingleActive)

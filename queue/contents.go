@@ -13,8 +13,8 @@ import (
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
-// Contents are the messages in a log that no queue has opened. They are not the same as the log's records: a chunk of a
-// stream has many messages, and changelogs and archives have none that a consumer would get.
+// Contents are the messages in a log that no queue has opened. Messages are not the same as the log's records. A chunk
+// of a stream has many messages. A consumer would get neither the records of changelogs nor retained messages.
 type Contents struct {
 	log           Records
 	others        seqset.Bitmap // records without messages
@@ -34,11 +34,11 @@ type Layout struct {
 	Timed []store.Timed // see store.Found
 	Skip  []store.Range // those that are not the queue's
 	// Numbers calls yield for the numbers in the log of the messages that the queue has numbered from to to. Mirrors
-	// make the two differ. It may be nil if they do not.
+	// make the two differ. Numbers may be nil if the numbers are the same.
 	Numbers func(from, to uint64, yield func(from, to uint64))
 }
 
-// Inspect returns the contents of a log. It waits for the disk. It leaves the log as it is, so that a queue can still
+// Inspect returns the contents of a log. Inspect waits for the disk. The log is not changed, so that a queue can still
 // open the log afterwards.
 func Inspect(log Records, l Layout) *Contents {
 	c := &Contents{log: log}
@@ -81,8 +81,8 @@ func Inspect(log Records, l Layout) *Contents {
 	return c
 }
 
-// ListsMessages reports whether records refer to messages by their numbers: to acknowledged ones that are kept, or to
-// those that wait to be passed on. A queue must not open such a log if the numbers have changed. It waits for the disk.
+// ListsMessages reports whether records refer to messages by their numbers: to retained messages, or to messages that
+// wait to be passed on. A queue must not open such a log if the numbers have changed. ListsMessages waits for the disk.
 func (c *Contents) ListsMessages() bool {
 	index := dedup.NewIndex(nil)
 	for _, seq := range c.ids {
@@ -101,7 +101,7 @@ func (c *Contents) records() int {
 	return n
 }
 
-// Len returns the number of messages. It waits for the disk, but reads only the first and the last chunk of a stream.
+// Len returns the number of messages. Len waits for the disk, but reads only the first and the last chunk of a stream.
 func (c *Contents) Len() int {
 	var live []store.Range
 	for _, r := range c.log.Live() {
@@ -190,8 +190,8 @@ type DecodedRecord struct {
 	Unreadable bool            // its messages are missing from Messages
 }
 
-// Read returns the next records, beginning with the number from; none at the end. It waits for the disk. stream is the
-// routing key for a stream's messages that have none.
+// Read returns the next records, beginning with the number from; none at the end. Read waits for the disk. stream is
+// the routing key for a stream's messages that have none.
 func (c *Contents) Read(from uint64, stream string) ([]DecodedRecord, error) {
 	list, err := c.read(from, math.MaxUint64)
 	weight := 0

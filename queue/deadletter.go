@@ -18,9 +18,9 @@ type Dropped struct {
 	From     *store.Origin // the message's record on disk; nil if it has none
 	Attempt  *Attempt      // nil if the queue does not keep the message
 
-	// Arrived may be called by any goroutine: with true when the letter is safe in all its destination queues, or the
-	// owner has dropped it; with false if the letter is to be sent again later. Arrived is nil if the outcome is not
-	// needed.
+	// Arrived reports the outcome, and may be called by any goroutine. ok is true when the letter is safe in all its
+	// destination queues, or when the owner has dropped the letter. ok is false if the letter is to be sent again
+	// later. Arrived is nil if the outcome is not needed.
 	Arrived func(ok bool)
 }
 
@@ -72,8 +72,8 @@ func NewLetter(m *amqp.Message, name string, s *Settings, why Reason, now time.T
 	return l, nil
 }
 
-// addDeath puts death at the front of the x-death header. If there is an entry with the same queue and reason, it moves
-// that entry to the front instead and increments its count.
+// addDeath puts death at the front of the x-death header. If there is an entry with the same queue and reason, that
+// entry moves to the front instead, and its count is incremented.
 func addDeath(headers, death amqp.Table) (amqp.Table, amqp.Array) {
 	text := func(name string) any { v, _ := death.Lookup(name); return v }
 	old, _ := headers.Lookup("x-death")
@@ -196,8 +196,8 @@ func KeyArray(keys []string) amqp.Array {
 	return a
 }
 
-// countDelivery returns a copy of m with the header x-delivery-count set to n. The caller must release the copy. It
-// returns nil if n is 0 or m's header is damaged. It is not called for messages of ordinary queues.
+// countDelivery returns a copy of m with the header x-delivery-count set to n. The caller must release the copy. The
+// result is nil if n is 0 or m's header is damaged. countDelivery is not called for messages of ordinary queues.
 func countDelivery(m *amqp.Message, n uint32) *amqp.Message {
 	if n == 0 {
 		return nil

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// lettersInFlight counts the dead letters without an outcome whose messages are in the log. The next node that serves
-// the queue would dead-letter these messages again, so a planned hand-over waits for the outcomes.
+// lettersInFlight counts the dead letters without an outcome whose messages are in the log. The next leader would
+// dead-letter these messages again, so a planned hand-over waits for the outcomes.
 type lettersInFlight struct {
 	n    atomic.Int64
 	none chan struct{} // gets a signal when n falls to 0
@@ -25,7 +25,7 @@ func (ls *logState) beginLetter() *lettersInFlight {
 	return ls.inFlight
 }
 
-// end is called when the outcome of a letter is in the queue's inbox. Any goroutine may call it. f may be nil.
+// end is called when the outcome of a letter is in the queue's inbox. Any goroutine may call end. f may be nil.
 func (f *lettersInFlight) end() {
 	if f == nil || f.n.Add(-1) > 0 {
 		return
@@ -49,8 +49,8 @@ func (f *lettersInFlight) wait() {
 	}
 }
 
-// Drain waits for the dead letters in flight, and settles the messages of those that have arrived. A shutdown does not
-// wait here: the broker waits for the dead letters of all queues together.
+// Drain waits for the dead letters in flight, and settles the messages of the letters that have arrived. A shutdown
+// does not wait here: the broker waits for the dead letters of all queues together.
 func (c classic) Drain(_ int64, handOver bool) (wait func()) {
 	q, s := c.q, &c.q.state
 	if !handOver || s.logState == nil || s.logState.inFlight == nil {

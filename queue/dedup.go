@@ -21,8 +21,9 @@ type Deduplication = dedup.Rule
 const WindowMax = dedup.WindowMax
 
 // A deduplicator is the part of the classic engine that leaves out repeated messages. Package dedup has the ids and
-// their changelog. The deduplicator ties them to the outcomes of the log, and holds a duplicate back until its first
-// copy is safe. The records of the changelog have numbers like messages. Within a cold part they count as detached.
+// their changelog. The deduplicator ties the ids to the outcomes of the log, and holds a duplicate back until its first
+// copy is safe. The records of the changelog have numbers like messages. Within a cold part the records count as
+// detached.
 type deduplicator struct {
 	*dedup.Store
 	s *state
@@ -71,8 +72,8 @@ func (d *deduplicator) parser() *dedup.Parser {
 	return &d.Parser
 }
 
-// filterDuplicate identifies a new message, and reports whether it has dealt with the message as a duplicate. Otherwise
-// s.ids is set for publish. Moved messages always pass.
+// filterDuplicate identifies a new message, and reports whether the message was handled as a duplicate. Otherwise s.ids
+// is set for publish. Moved messages always pass.
 func (s *state) filterDuplicate(now int64, ev *Event, out *Effects) (isDuplicate bool) {
 	if ev.role == roleMoved {
 		return false
@@ -225,7 +226,7 @@ func (d *deduplicator) dequeuePurged() {
 	d.DequeueExcept(stays)
 }
 
-// endBatch stores the ids of a batch, and removes the deduplicator from a queue that no longer needs it.
+// endBatch stores the ids of a batch, and removes the deduplicator from a queue that no longer needs ids.
 func (d *deduplicator) endBatch(now int64) {
 	s := d.s
 	d.EndBatch(now, s.keepsChangelog() && !s.closed())
@@ -245,7 +246,7 @@ func (d *deduplicator) detachRecords(c *cold, from uint64) {
 	}
 }
 
-// load reads the ids from the records that found lists, and removes these records from found. It waits for the disk.
+// load reads the ids from the records that found lists, and removes these records from found. load waits for the disk.
 func (d *deduplicator) load(now int64, found *store.Found) {
 	s := d.s
 	s.scan(d.Load(now, s.logState.log, found, s.seq), func(rec *store.Message, m *amqp.Message) {

@@ -5,9 +5,9 @@ import (
 	"github.com/warrenmq/warren/internal/trace"
 )
 
-// Discard drops messages that Browse has found, as Purge does, and returns the number of those that were still ready.
-// It waits until no crash can bring them back; after an error they may come back. list must be in order, and the caller
-// keeps its references. This node must lead the queue.
+// Discard drops messages that Browse has found, as Purge does. The result counts the messages that were still ready.
+// Discard waits until no crash can bring the messages back. After an error the messages may come back. list must be in
+// order, and the caller keeps its references. This node must lead the queue.
 func (q *Queue) Discard(list []Found) (n int, err error) {
 	safe := make(chan error, 1)
 	err = q.doAsLeader(func(now int64) {

@@ -7,8 +7,8 @@ import (
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
-// Effects are the outputs of a batch of events: deliveries, confirms and dead letters. An Engine adds to them, and the
-// actor hands them over at the end of the batch.
+// Effects are the outputs of a batch of events: deliveries, confirms and dead letters. An Engine adds effects, and the
+// actor hands the effects over at the end of the batch.
 type Effects struct {
 	queue         *Queue      // their source
 	flusher       *Flusher    // holds the outboxes that they fill; nil between batches
@@ -42,22 +42,9 @@ func (out *Effects) Hold(client any) { out.flusher.hold(client) }
 // Cancel tells the session of c that the engine has cancelled c.
 func (out *Effects) Cancel(c *Consumer) { out.gone = append(out.gone, c) }
 
-// A confirm is the answer to a publish. ok means that the queue has accepted the message, or already settled it, and
-// that no failure which the queue is meant to survive can lose it. So the answer may have to wait. Where it waits
-// depends on how the queue is stored:
-//
-//   - A message that need not survive a restart is confirmed in the batch that publishes it.
-//   - On one node (Direct) a persistent message is delivered at once, but its publish waits in logState.pending until the
-//     log reports it as durable. If it is acknowledged first there is nothing left to lose, and it is confirmed then.
-//     A message whose ids go into the changelog is an exception: it waits as with mirrors.
-//   - With mirrors (Committed) the message itself waits in state.uncommitted until enough nodes have it: a client must not
-//     see a message that the next leader may lack. Then the queue accepts and confirms it in one step.
-//   - If another node leads the queue, the publish waits in Proxy.sent, and is sent again if that node changes. On the
-//     leader the Peer's publishLog receives the answer. It records the numbers of the publishes, so none is accepted
-//     twice.
-//
-// When another node begins to lead the queue, unanswered publishes are sent to that node, marked as possible
-// duplicates: see Queue.FlushConfirms and state.unanswered.
+// A confirm is the answer to a publish. ok means that the queue has accepted or already settled the message, and that
+// no failure which the queue is meant to survive can lose the message. So a confirm may have to wait. The package
+// comment lists where confirms are held and released.
 type confirm struct {
 	to  Publisher
 	seq uint64
@@ -78,8 +65,8 @@ func (out *Effects) refuse(ev *Event) {
 	}
 }
 
-// refuseLetter answers a dead letter that is refused as Full or Unroutable. Only a LetterSource, and the node that
-// forwards for one, learn that. For other publishers of letters a refusal means that the letter has to be sent again.
+// refuseLetter answers a dead letter that is refused as Full or Unroutable. Only a LetterSource learns the reason, also
+// through a Peer. For other publishers of letters a refusal means that the letter has to be sent again.
 func (out *Effects) refuseLetter(ev *Event, why Refusal) {
 	switch ev.from.(type) {
 	case LetterSource, *publishLog:

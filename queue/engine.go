@@ -5,9 +5,9 @@ import (
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
-// An Engine decides what becomes of a queue's messages. The Queue around an engine is the actor: it has the inbox, the
-// timer, the pause, the peers and the Proxy, and it turns events into calls of the engine. The engine reaches the actor
-// through its Host. A queue never changes its engine.
+// An Engine decides what becomes of a queue's messages. The Queue around an engine is the actor. The actor has the
+// inbox, the timer, the pause, the peers and the Proxy, and turns events into calls of the engine. The engine reaches
+// the actor through its Host. A queue never changes its engine.
 //
 // The queue's runner calls the methods, one at a time, unless a method's comment says otherwise. So an engine needs no
 // lock. The runner may be any client's goroutine, so only Recover may block. Times are Unix milliseconds by package
@@ -24,8 +24,8 @@ import (
 // A queue that starts with a Proxy begins at the right end. A queue that is paused has no batches. Stats is called in
 // all these states, and so is the EndBatch of an engine with LocalConsumers.
 type Engine interface {
-	// Recover loads the state of the messages that are already in the log. It is called when this node begins to lead
-	// with a Storage that is Recovered. It may wait for the disk and for other nodes, but not for a queue.
+	// Recover loads the state of the messages that are already in the log. Recover is called when this node begins to
+	// lead with a Storage that is Recovered. Recover may wait for the disk and for other nodes, but not for a queue.
 	Recover()
 	// NeedsStart reports whether Queue.Start has to cause a batch, because the log may have messages that are due. The
 	// caller is the goroutine of Queue.Start, not the runner.
@@ -52,10 +52,10 @@ type Engine interface {
 	// can bring the messages back. The error is for the client.
 	Purge(done func(error)) (n int)
 
-	// Drain prepares the end of this node's leadership: a hand-over to another node, or else a shutdown. It is called
-	// between two batches, also while the queue is paused. The result is nil if there is nothing to wait for. Otherwise
-	// a goroutine other than the runner calls wait, which blocks until the messages that the engine has passed on to
-	// other queues are settled in the log. The next leader would pass unsettled messages on again.
+	// Drain prepares the end of this node's leadership: a hand-over to another node, or else a shutdown. Drain is
+	// called between two batches, also while the queue is paused. The result is nil if there is nothing to wait for.
+	// Otherwise a goroutine other than the runner calls wait, which blocks until the messages that the engine has
+	// passed on to other queues are settled in the log. The next leader would pass unsettled messages on again.
 	Drain(now int64, handOver bool) (wait func())
 	// StepDown releases the engine's memory, because this node no longer leads. The log is still open during the call,
 	// and is kept for the next leader. The engine leaves its unanswered publishes to px, which repeats them to that
@@ -65,7 +65,7 @@ type Engine interface {
 	Drop(out *Effects)
 }
 
-// An EngineFactory creates the engine of a queue. Until it returns, it may call only group 1 of the Host.
+// An EngineFactory creates the engine of a queue. The factory may call only group 1 of the Host.
 type EngineFactory func(Host) Engine
 
 // LocalConsumers is implemented by an Engine that serves consumers on every node, not only on the leader. Such an
@@ -76,11 +76,11 @@ type EngineFactory func(Host) Engine
 //   - EndBatch and Deadline are also called while another node leads. The Proxy still takes publishes and requests.
 //   - The queue is never paused. So the engine must check Host.Mode before it changes the log.
 type LocalConsumers interface {
-	// Consume implements Queue.Consume, and runs on the goroutine of its caller. It may block. It calls
+	// Consume implements Queue.Consume, and runs on the goroutine of its caller. Consume may block. Consume calls
 	// Consumer.SetReader and then started, both on the runner and before the first delivery.
 	Consume(c *Consumer, started func()) error
-	// Describe returns statistics that cover all confirmed messages, if the leader answers. It runs on the goroutine of
-	// its caller, and may block. The error is for the client.
+	// Describe returns statistics that cover all confirmed messages, if the leader answers. Describe runs on the
+	// goroutine of its caller, and may block. The error is for the client.
 	Describe() (Stats, error)
 
 	// Cancel removes the consumers that satisfy which. No delivery to them begins afterwards.
@@ -92,7 +92,7 @@ type LocalConsumers interface {
 	// Resume retries the consumers whose sessions had no room.
 	Resume()
 	// Usage reports whether the queue has consumers on any node, and whether it has no messages, not even uncommitted
-	// ones. It is called on the leader, for the conditions of Queue.Delete.
+	// messages. Usage is called on the leader, for the conditions of Queue.Delete.
 	Usage() (used, empty bool)
 }
 
@@ -100,8 +100,8 @@ type LocalConsumers interface {
 // Such an engine also recognises repeated publishes by their producer's ID and number. So the Proxy lets its publishes
 // wait for a leader without a limit. All RPC messages are borrowed.
 type Clustered interface {
-	// ProducerID identifies this node's publishes, whichever node leads. It is not 0, and never changes. It may be
-	// called before the queue has a runner.
+	// ProducerID identifies this node's publishes, whichever node leads. The ID is not 0, and never changes. ProducerID
+	// may be called before the queue has a runner.
 	ProducerID() uint64
 	// Lead is called when this node replaces its Proxy as the leader, after Recover. The engine takes over the
 	// unanswered publishes of px.
@@ -116,7 +116,8 @@ type Clustered interface {
 	FromPeer(p *Peer, n *rpc.Message)
 	// FlushPeer lets the engine send RPC messages to p after each batch. They follow the batch's confirms.
 	FlushPeer(p *Peer)
-	// PeerLeft reports that p has no RPC session any more. It may be called for a peer that the engine does not know.
+	// PeerLeft reports that p has no RPC session any more. PeerLeft may be called for a peer that the engine does not
+	// know.
 	PeerLeft(now int64, p *Peer)
 }
 
@@ -145,7 +146,7 @@ type Prefetcher interface {
 }
 
 // Engine returns the queue's engine. Only the engine's own package may call its methods, see stream.Of. Other packages
-// may test it for the optional interfaces.
+// may test the engine for the optional interfaces.
 func (q *Queue) Engine() Engine { return q.engine }
 
 // localConsumers returns the engine if it has LocalConsumers, and otherwise nil. Any goroutine may call it.

@@ -26,17 +26,17 @@ type Event struct {
 // store.Options.CommitDelay.
 func (ev *Event) MayWait() { ev.mayWait = true }
 
-// A role is the purpose of a publish. It determines which outcomes are confirmed to Event.from.
+// A role is the purpose of a publish. The role determines which outcomes are confirmed to Event.from.
 type role uint8
 
 const (
 	rolePlain       role = iota // confirmed as if consumed if the queue is deleted before the message arrives
-	roleNeeded                  // refused in that case
-	roleLetter                  // a dead letter: refused only if it is lost; for a length limit see Effects.refuseLetter
-	roleAtLeastOnce             // a dead letter with ResendsAlways; like needed
-	roleAtMostOnce              // a dead letter with ResendsNever; like plain
-	roleMoved                   // moved by an operator; like needed. The source keeps it if the queue refuses it
-	roleCommand                 // see PublishCommand; like needed
+	roleNeeded                  // refused if the queue is deleted before the message arrives
+	roleLetter                  // a dead letter: refused only if lost; see also Effects.refuseLetter
+	roleAtLeastOnce             // a dead letter with ResendsAlways; like roleNeeded
+	roleAtMostOnce              // a dead letter with ResendsNever; like rolePlain
+	roleMoved                   // moved by an operator; like roleNeeded. The source keeps it if the queue refuses it
+	roleCommand                 // see PublishCommand; like roleNeeded
 )
 
 type kind uint8
@@ -62,12 +62,14 @@ func (r role) isLetter() bool { return r == roleLetter || r == roleAtLeastOnce }
 // letterRole returns the role of a dead letter. from may be nil.
 func letterRole(from OriginPublisher) role {
 	if source, ok := from.(LetterSource); ok {
-		return [...]role{ResendsNever: roleAtMostOnce, ResendsUnlessFull: roleLetter, ResendsAlways: roleAtLeastOnce}[source.Resends()]
+		return [...]role{
+			ResendsNever: roleAtMostOnce, ResendsUnlessFull: roleLetter, ResendsAlways: roleAtLeastOnce,
+		}[source.Resends()]
 	}
 	return roleLetter
 }
 
-// Publish returns the event for a published message. m is borrowed until Submit returns. If from is not nil, it
+// Publish returns the event for a published message. m is borrowed until Submit returns. If from is not nil, from
 // receives the outcome under the number seq.
 func Publish(m *amqp.Message, from Publisher, seq uint64) Event {
 	return Event{kind: kindPublish, msg: m, from: from, seq: seq}
@@ -79,8 +81,8 @@ func PublishNeeded(m *amqp.Message, from Publisher, seq uint64) Event {
 	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: roleNeeded}
 }
 
-// PublishLetter returns the event for a dead letter. It is refused only if the queue should have stored the message and
-// could not, unless from is a LetterSource. from may be nil.
+// PublishLetter returns the event for a dead letter. The letter is refused only if the queue should have stored the
+// message and could not, unless from is a LetterSource. from may be nil.
 func PublishLetter(m *amqp.Message, from OriginPublisher) Event {
 	return Event{kind: kindPublish, msg: m, from: from, role: letterRole(from)}
 }
@@ -91,16 +93,16 @@ func PublishAsLetter(m *amqp.Message, from Publisher, seq uint64) Event {
 	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: roleLetter}
 }
 
-// PublishMoved returns the event for a message that an operator moves from another queue. It is like PublishNeeded,
-// except that the message replaces its original on disk, and is not dead-lettered if the queue refuses it: the source
-// still has it.
+// PublishMoved returns the event for a message that an operator moves from another queue. The publish is answered as
+// with PublishNeeded. The message replaces its original on disk. A refused message is not dead-lettered, because the
+// source still has the original.
 func PublishMoved(m *amqp.Message, from MovePublisher, seq uint64) Event {
 	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: roleMoved}
 }
 
 // PublishCommand returns the event for a command to the queue's engine, which m encodes. A command travels like a
-// publish: it is forwarded to the leader, and repeated to the next leader. It is answered as with PublishNeeded. Only
-// the engine of a stream knows commands.
+// publish: it is forwarded to the leader, and repeated to the next leader. A command is answered as with PublishNeeded.
+// Only the engine of a stream knows commands.
 func PublishCommand(m *amqp.Message, from Publisher, seq uint64) Event {
 	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: roleCommand}
 }
@@ -153,8 +155,8 @@ func (ev *Event) Absorb(next *Event) bool {
 }
 
 // Resumed returns the event by which a session reports that it has room or prefetch slots again for consumers that it
-// had refused, see Session. If from is not nil, it receives a confirm with the number turn when the queue has delivered
-// all it can.
+// had refused, see Session. If from is not nil, from receives a confirm with the number turn when the queue has
+// delivered all it can.
 func Resumed(from Publisher, turn uint64) Event {
 	return Event{kind: kindResume, from: from, seq: turn}
 }

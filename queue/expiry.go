@@ -104,8 +104,8 @@ func (s *state) tick(now int64, out *Effects) {
 }
 
 // willExpire adds a message that has become ready to the expiry timing wheel, if Settings.ExpireAnywhere is set.
-// Entries may become stale: an entry is ignored if its message is not ready when it is due, and a requeued message gets
-// a new one. When most entries are stale the timing wheel is rebuilt.
+// Entries may become stale. An entry is ignored if its message is not ready when it is due. A requeued message gets a
+// new entry. When most entries are stale the timing wheel is rebuilt.
 func (s *state) willExpire(now int64, it *item) {
 	if it.expires == 0 || !s.set.ExpireAnywhere ||
 		!s.roomForTimer("further messages expire only at the head of their queue") {

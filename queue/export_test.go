@@ -9,11 +9,11 @@ import (
 // What the external tests need of the package's inside. They are external because they use package queuetest.
 
 const (
-	ProgressEvery                = progressEvery
-	SelectorArgument             = selectorArgument
-	StrayBatchMin, StrayBatchMax = resendBatchMin, resendBatchMax
-	StrayFirst, StrayLast        = resendPauseMin, resendPauseMax
-	UncheckedMax                 = uncheckedMax
+	ProgressEvery                  = progressEvery
+	SelectorArgument               = selectorArgument
+	ResendBatchMin, ResendBatchMax = resendBatchMin, resendBatchMax
+	ResendPauseMin, ResendPauseMax = resendPauseMin, resendPauseMax
+	UncheckedMax                   = uncheckedMax
 )
 
 var (

@@ -305,7 +305,7 @@ func (f *failover) step() {
 			f.nodes[i].Follow(f.lines[i][f.leader].Ends[0])
 		}
 	case k < 99:
-		time.Sleep(time.Duration(f.pick(6)) * time.Second) // patience may come to an end
+		time.Sleep(time.Duration(f.pick(6)) * time.Second) // the timeout may pass
 	default:
 		c := f.clients[f.pick(failoverNodes)]
 		f.call(c.use)

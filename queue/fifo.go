@@ -65,7 +65,7 @@ func (f *fifo) resize(size int) {
 	f.ring, f.head = ring, 0
 }
 
-// peek returns the first item, nil if there is none. It is valid until the next change.
+// peek returns the first item, nil if there is none. The result is valid until the next change.
 func (f *fifo) peek() *item {
 	switch {
 	case len(f.back) > 0 && (f.n == 0 || f.back[0].seq < f.at(0).seq):
@@ -181,8 +181,8 @@ func (f *fifo) search(seq uint64) int {
 	return low + sort.Search(high-low, func(i int) bool { return f.at(low+i).seq >= seq })
 }
 
-// seek returns the first item with that number or a higher one; nil if there is none. It is valid until the next
-// change, seek or find.
+// seek returns the first item with that number or a higher one; nil if there is none. The result is valid until the
+// next change, seek or find.
 func (f *fifo) seek(seq uint64) (first *item) {
 	f.limitBack()
 	for i := range f.back {
@@ -198,8 +198,8 @@ func (f *fifo) seek(seq uint64) (first *item) {
 	return first
 }
 
-// find returns the item with that number; nil if there is none. It is valid as long as a result of seek. inBack is its
-// index in back, or -1.
+// find returns the item with that number; nil if there is none. The item is valid as long as a result of seek. inBack
+// is its index in back, or -1.
 func (f *fifo) find(seq uint64) (it *item, inBack int) {
 	f.limitBack()
 	if i := f.search(seq); i < f.n {
@@ -215,8 +215,8 @@ func (f *fifo) find(seq uint64) (it *item, inBack int) {
 	return nil, -1
 }
 
-// limitBack merges the requeued items into the ring if they are too many to search one by one. That copies the ring, so
-// the limit grows with the square root of its length, which keeps both costs low.
+// limitBack merges the requeued items into the ring if they are too many to search one by one. A merge copies the ring,
+// so the limit grows with the square root of its length, which keeps both costs low.
 func (f *fifo) limitBack() {
 	if n := len(f.back); n > backMax && n > 4*f.n/n {
 		f.merge()

@@ -2,12 +2,12 @@ package queue
 
 import "sync"
 
-// An Outbox buffers a client's output. Normally a goroutine is started to write it, which at low rates costs more CPU
-// than everything else that happens to a message. A held outbox leaves a small amount of output to its holder instead.
-// No method blocks or calls a queue.
+// An Outbox buffers a client's output. Normally a goroutine is started to write the output. At low rates that goroutine
+// costs more CPU than everything else that happens to a message. A held outbox leaves a small amount of output to its
+// holder instead. No method blocks or calls a queue.
 type Outbox interface {
-	// Hold reports whether the caller has become the holder. It must then call Flush or Release soon, and must not
-	// block before that.
+	// Hold reports whether the caller has become the holder. The holder must then call Flush or Release soon, and must
+	// not block before that.
 	Hold() bool
 	// Flush ends the hold, and writes the output on the calling goroutine, as far as the socket takes it at once.
 	Flush()
@@ -21,7 +21,7 @@ type Buffered interface{ Outbox() Outbox }
 // A Flusher holds the outboxes that a goroutine fills as a runner, and writes them after it has given the queues back.
 // So no queue is kept busy by a system call, and the output of several queues for one client shares one write.
 type Flusher struct {
-	// Stop, if it is not nil, ends the waits of Submit for a full queue when it is closed. The events stay submitted.
+	// Closing Stop ends the waits of Submit for a full queue. Stop may be nil. The events stay submitted.
 	Stop <-chan struct{}
 
 	held   [holdMax]Outbox
@@ -29,7 +29,8 @@ type Flusher struct {
 	events int // submitted so far
 }
 
-// holdMax is the most outboxes that one goroutine writes in a row. Further ones get goroutines, which run in parallel.
+// holdMax is the most outboxes that one goroutine writes in a row. Further outboxes get goroutines, which run in
+// parallel.
 const holdMax = 16
 
 // holdEvents is the most events that held output waits for. A hold also delays the client's output from other sources.

@@ -12,12 +12,12 @@ import (
 //
 //  1. The storage pauses the queue, and calls Hold. The queue completes its work on dead letters and due messages.
 //  2. The storage commits the queue's last entries, and waits until the mirrors have all settlements.
-//  3. The storage calls Answer. The publishers on all nodes get their confirms.
+//  3. The storage calls FlushConfirms. The publishers on all nodes get their confirms.
 
-// pingTimeout limits the wait for the other nodes in Answer. A node may have failed without closing its link.
+// pingTimeout limits the wait for the other nodes in FlushConfirms. A node may have failed without closing its link.
 const pingTimeout = time.Second
 
-// Hold prepares the queue for being served by another node. It returns when the current batch is finished; later
+// Hold prepares the queue for a hand-over to another node. Hold returns when the current batch is finished. Later
 // batches depend on Storage.Mode. Hold also waits for dead letters in flight, for a limited time. A delayed queue waits
 // until the messages that it has released are safe at their destinations.
 func (q *Queue) Hold() {
@@ -28,8 +28,8 @@ func (q *Queue) Hold() {
 	q.drainEngine(true)
 }
 
-// drain calls begin on the runner between two batches, if this node leads. It then calls the result of begin, unless
-// that is nil, on the caller's goroutine. drain also works while the queue is paused.
+// drain calls begin on the runner between two batches, if this node leads. If begin returns a function, the caller's
+// goroutine then calls that function. drain also works while the queue is paused.
 func (q *Queue) drain(begin func(now int64) (wait func())) {
 	var wait func()
 	q.do(atOnce, func(now int64) {
@@ -53,11 +53,12 @@ func (q *Queue) drainEngine(handOver bool) {
 }
 
 // FlushConfirms confirms or refuses the publishes whose outcome the log has reported while the queue is paused. Their
-// messages enter the queue only when it continues. Call it before another node takes over the queue: unanswered
-// publishes are sent to that node, and these would be duplicates there. Only a node with a valid lease may call it.
+// messages enter the queue only when the queue continues. Call FlushConfirms before another node takes over the queue.
+// Unanswered publishes are sent to that node, where committed messages would become duplicates. Only a node with a
+// valid lease may call FlushConfirms.
 //
-// Answer returns when the other nodes have applied all confirms and deliveries, or after pingTimeout. A node ignores
-// the RPC messages of a former leader, and the news of the next leader could overtake them.
+// FlushConfirms returns when the other nodes have applied all confirms and deliveries, or after pingTimeout. A node
+// ignores the RPC messages of a former leader, and the news of the next leader could overtake them.
 func (q *Queue) FlushConfirms() {
 	q.drain(func(int64) func() {
 		q.answerPaused()
@@ -105,8 +106,8 @@ func (p *Peer) ping() <-chan struct{} {
 	return pong
 }
 
-// watchForPong ends a ping if RPC messages answer it, or end the RPC session. The runner cannot do that: the queue is paused,
-// and the RPC messages stay in its inbox.
+// watchForPong ends a ping if RPC messages answer the ping, or end the RPC session. The runner cannot do that: the
+// queue is paused, and the RPC messages stay in its inbox.
 func (p *Peer) watchForPong(messages []rpc.Message) {
 	answers := func(n rpc.Message) bool { return n.Kind == rpc.Pong || n.Kind == rpc.Close }
 	if p.pong.Load() != nil && slices.ContainsFunc(messages, answers) {

@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/selector"
 )
 
-// A Host is the actor as its Engine sees it. It is a concrete type, so that its small methods are inlined.
+// A Host is the actor as its Engine sees it. Host is a concrete type, so that its small methods are inlined.
 //
 // The methods form three groups, which follow each other in this file:
 //
@@ -42,7 +42,8 @@ func (h Host) Post(f func(now int64), gone func()) { h.q.post(inTurn, f, gone) }
 func (h Host) PostFirst(f func(now int64)) { h.q.post(atOnce, f, nil) }
 
 // PostOutcome reports the outcome of the message seq, which a Forwarder has passed on in the given Term. The runner
-// calls failure, or Forwarder.Forwarded if failure is nil. It calls neither if this node has stepped down since.
+// calls failure, or Forwarder.Forwarded if failure is nil. The runner calls neither if this node has stepped down
+// since.
 func (h Host) PostOutcome(term uint32, seq uint64, failure func(now int64)) {
 	ev := Event{kind: kindArrived, term: term, seq: seq}
 	if failure != nil {
@@ -75,7 +76,7 @@ func (h Host) Counters() *Counters { return h.q.state.count() }
 func (h Host) Effects() *Effects { return &h.q.work.out }
 
 // ApplyOutcomes applies the reports of the log and of PostOutcome that are in the inbox, where they would stay while
-// the queue is paused. It must be called between two batches: in Drain, in StepDown, or through PostFirst.
+// the queue is paused. ApplyOutcomes must be called between two batches: in Drain, in StepDown, or through PostFirst.
 func (h Host) ApplyOutcomes(now int64) { h.q.applyOutcomes(now, kindDurable) }
 
 // ReportLost tells the queue's owner that n messages could not be read back from the log, unless n is 0.
@@ -100,7 +101,7 @@ func (h Host) Proxy() *Proxy { return h.q.proxy }
 // Peers returns the other nodes that have an RPC session with this leader. The caller must not change or keep the list.
 func (h Host) Peers() []*Peer { return h.q.state.peers }
 
-// HasStorage reports whether OpenLog may be called. It is false while the queue has a Proxy.
+// HasStorage reports whether OpenLog may be called. The result is false while the queue has a Proxy.
 func (h Host) HasStorage() bool { return h.q.state.storage.open != nil }
 
 // MayFailOver reports whether another node may become the leader, and continue with a copy of the log.
@@ -184,7 +185,7 @@ func (h Host) DoFirst(f func(now int64)) { h.q.do(atOnce, f) }
 func (h Host) DoAsLeader(f func(now int64)) error { return h.q.doAsLeader(f) }
 
 // Query asks the leader for a number. If this node leads, the runner calls local for the answer. Otherwise the Proxy
-// sends an rpc.Query with the Consumer and More of request, and repeats it to a new leader. The error is for the
+// sends an rpc.Query with the Consumer and More of query, and repeats the request to a new leader. The error is for the
 // client.
 func (h Host) Query(query rpc.Message, local func() (uint64, bool)) (value uint64, ok bool, err error) {
 	w := request{kind: rpc.Query, query: &query}

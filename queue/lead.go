@@ -8,8 +8,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// Lead makes this node lead the queue, with the messages in st. It does not wait, but takes effect before any event
-// that is submitted later.
+// Lead makes this node the queue's leader, with the messages in st. Lead does not wait, but takes effect before any
+// event that is submitted later.
 func (q *Queue) Lead(st Storage) {
 	q.post(atOnce, func(now int64) {
 		if q.state.closed() {
@@ -22,8 +22,8 @@ func (q *Queue) Lead(st Storage) {
 	}, nil)
 }
 
-// Follow makes r's node the leader; nil: none is known. When it returns, this node no longer leads the queue,
-// and does not use its storage again.
+// Follow makes r's node the leader; nil: none is known. When Follow returns, this node no longer leads the queue, and
+// does not use its storage again.
 func (q *Queue) Follow(r Remote) {
 	q.do(atOnce, func(now int64) {
 		if q.state.closed() {

@@ -1,8 +1,8 @@
 package queue
 
-// levels maps message numbers to priority levels. It is needed because all priorities of a queue share one log, which
-// gives them the same order on all nodes. The alternative, a log for each priority, would need a group of mirrors for
-// each.
+// levels maps message numbers to priority levels. The map is needed because all priorities of a queue share one log.
+// One log gives the messages the same order on all nodes. The alternative, a log for each priority, would need a group
+// of mirrors for each.
 //
 // Only messages that were in a cold part have an entry, of one byte, until they are settled. An item in memory has its
 // own level field.

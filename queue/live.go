@@ -10,7 +10,7 @@ import (
 )
 
 // live is the part of a queue's state that is needed only while the queue has messages or clients. A broker may have
-// very many queues with neither; these share one empty instance.
+// very many queues with neither. Such queues share one empty instance.
 type live struct {
 	ready       ready
 	unacked     unacked
@@ -38,8 +38,8 @@ type live struct {
 	stays    bool // the source of the current message keeps it if it is refused
 	mayWait  bool // see Event.MayWait
 
-	// The current message is stored whatever its delivery mode, and is delivered only when it is committed. That is so
-	// if its ids go into the changelog.
+	// The current message is stored whatever its delivery mode, and is delivered only when it is committed. commitFirst
+	// is true if its ids go into the changelog.
 	commitFirst bool
 
 	one [1]level // the ready messages of a queue without priorities

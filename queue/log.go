@@ -29,21 +29,21 @@ type Log interface {
 	// Sync calls done, on another goroutine, when earlier settlements are durable, or with an error if that fails.
 	Sync(done func(error))
 
-	// Read calls done, on another goroutine, with the live messages in the range [from, to], in order. It reads as many
-	// as fit in maxBytes, and at least one if any is live. ReadEach does the same for the numbers in seqs, which are
-	// ascending.
+	// Read calls done, on another goroutine, with the live messages in the range [from, to], in order. Read reads as
+	// many messages as fit in maxBytes, and at least one if any is live. ReadEach does the same for the numbers in
+	// seqs, which are ascending.
 	Read(from, to uint64, maxBytes int, done func([]store.Message, error))
 	ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, error))
 	// Count returns the number of messages in the range [from, to] that are live or still being written, and the size
 	// of their content in bytes.
 	Count(from, to uint64) (n int, bytes int64)
-	// Times returns the expiry times of the live messages that have one, in order of their numbers. It may be slow, so
-	// the runner must not call it.
+	// Times returns the expiry times of the live messages that have one, in order of their numbers. Times may be slow,
+	// so the runner must not call Times.
 	Times() []store.Timed
 	// Priorities calls yield for each live message, with the size of its content, in any order; a message may be
-	// reported twice. It is as slow as Times.
+	// reported twice. Priorities is as slow as Times.
 	Priorities(yield func(seq uint64, priority uint8, bytes int64))
-	// Origin returns a reference to a message, for a message in another queue that replaces it. It returns the zero
+	// Origin returns a reference to a message, for a message in another queue that replaces it. The result is the zero
 	// Origin if the log does not survive a restart of the node.
 	Origin(seq uint64) store.Origin
 	// Bytes returns the disk space used by the live messages.
@@ -77,7 +77,7 @@ func MayListMessages(m *store.Message) bool { return m.Kind != store.KindMessage
 
 // Storage describes where a queue can store messages. With the zero value all messages stay in memory.
 type Storage struct {
-	// Open opens the queue's log. It is called once, when the log is first needed.
+	// Open opens the queue's log. Open is called once, when the log is first needed.
 	Open      func() Log
 	Recovered bool // the log may already have messages
 	OnDisk    bool // the log releases the memory of a message when it has written it
@@ -85,11 +85,12 @@ type Storage struct {
 	// Mode is called by the queue's runner before each batch of events, and must not wait for the queue. nil means
 	// Direct.
 	Mode func() Mode
-	// RaiseWatermark announces that messages up to upTo may be delivered soon, and returns the highest number that may
-	// be delivered now. It is used only while Mode is Committed; if it is nil, all messages may be delivered. A claim
-	// takes effect with the log's next Submit. The log calls Durable when more is granted.
+	// RaiseWatermark raises the delivery watermark: the messages up to upTo may be delivered soon. The result is the
+	// committed watermark, which is the highest number that may be delivered now. A new watermark takes effect with the
+	// log's next Submit, and the log calls Durable when the watermark is committed. RaiseWatermark is used only while
+	// Mode is Committed. If RaiseWatermark is nil, all messages may be delivered.
 	RaiseWatermark func(upTo uint64) (committed uint64)
-	// Sync, if not nil, replaces Log.Sync while Mode is Committed. It calls done when earlier settlements are as safe
+	// Sync, if not nil, replaces Log.Sync while Mode is Committed. Sync calls done when earlier settlements are as safe
 	// as a committed message: every node that may lead the queue next has them. The error may be ErrNotLeader. seq is
 	// higher than the numbers of all earlier messages, and no message uses it.
 	Sync func(seq uint64, done func(error))
@@ -108,11 +109,11 @@ const (
 	// Committed is for a queue with mirrors: every message goes through the log, and enters the queue when the log
 	// calls Durable.
 	Committed
-	// Paused: events wait in the inbox until Wake makes it call Storage.Mode again.
+	// Paused: events wait in the inbox until Wake makes the queue call Storage.Mode again.
 	Paused
 )
 
-// A Cache limits the total memory of the waiting messages of all queues. When it is full, a queue keeps only the
+// A Cache limits the total memory of the waiting messages of all queues. When the Cache is full, a queue keeps only the
 // messages at its head in memory.
 type Cache = amqp.Budget
 
@@ -121,7 +122,7 @@ func find(list []store.Message, seq uint64) (i int, ok bool) {
 	return slices.BinarySearchFunc(list, seq, func(m store.Message, seq uint64) int { return cmp.Compare(m.Seq, seq) })
 }
 
-// recordOf returns the log record for m. It takes over the caller's reference.
+// recordOf returns the log record for m. The record takes over the caller's reference.
 func recordOf(m *amqp.Message, seq uint64, expires int64) store.Message {
 	rec := store.Message{Seq: seq, Expires: expires, Priority: m.Priority, Address: m.Address, Props: m.Header,
 		Body: m.Body, More: m.More(), Memory: m}
@@ -151,7 +152,7 @@ func restored(rec *store.Message) (*amqp.Message, error) {
 	return m, err
 }
 
-// handler posts the log's reports to the queue's inbox. It is called by the log's committer.
+// handler posts the log's reports to the queue's inbox. The log's committer calls the handler.
 type handler struct {
 	q    *Queue
 	term uint32

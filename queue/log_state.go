@@ -10,8 +10,8 @@ import (
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
-// A logState is a queue's log, which has the messages of all priorities, together with the confirms and settlements
-// that depend on it.
+// A logState has a queue's log, together with the confirms and settlements that depend on the log. All priorities share
+// the log.
 type logState struct {
 	log      Log
 	levels   levels // of the messages in cold parts; nil if the queue has no priorities
@@ -23,12 +23,12 @@ type logState struct {
 	delivered, deliveredLogged uint64 // highest number delivered after a wait, and the highest passed to the log
 	maybeDelivered             uint64 // highest number that may have been delivered before a restart
 
-	undelivered *seqset.Bitmap   // undelivered.all, which are hidden like the numbers in hidden; nil if there are none
+	undelivered *seqset.Bitmap   // undelivered.all; nil if there are no undelivered letters
 	inFlight    *lettersInFlight // nil until the first dead letter
 
 	// These are set if the log keeps settled messages, so that the queue can be rewound.
 
-	acked    *seqset.Bitmap // numbers that the log may have, but that are no messages of the queue
+	acked    *seqset.Bitmap // the acknowledged set: the log may have these numbers, but the queue does not
 	progress *progressLog
 	retained *retainedMessages   // nil in a subscription
 	changed  bool                // the subject of progress has changed in this batch
@@ -46,14 +46,14 @@ func (ls *logState) addLetter(seq uint64) {
 	ls.letters[seq] = struct{}{}
 }
 
-// isMasked reports whether a number is hidden, or that of an undelivered letter.
+// isMasked reports whether a number is acknowledged, or belongs to an undelivered letter. The log may have a masked
+// number, but cold parts skip the number.
 func (ls *logState) isMasked(seq uint64) bool { return ls.acked.Has(seq) || ls.undelivered.Has(seq) }
 
-// masksAny reports whether hides may be true for any number.
+// masksAny reports whether any number may be masked.
 func (ls *logState) masksAny() bool { return ls.acked != nil || ls.undelivered != nil }
 
-// nextUnmasked returns the first run of numbers from n on for which hides is false. first is seqset.None if there is
-// none.
+// nextUnmasked returns the first run of unmasked numbers from n on. first is seqset.None if there is no such run.
 func (ls *logState) nextUnmasked(n uint64) (first, last uint64) {
 	for {
 		first = ls.acked.Next(n, false)
@@ -64,8 +64,8 @@ func (ls *logState) nextUnmasked(n uint64) (first, last uint64) {
 	}
 }
 
-// unmaskedRuns yields each run of numbers within [from, to] for which hides is false. The loop's body may hide the
-// numbers that it gets.
+// unmaskedRuns yields each run of unmasked numbers within [from, to]. The loop's body may mask the numbers that it
+// gets.
 func (ls *logState) unmaskedRuns(from, to uint64) iter.Seq2[uint64, uint64] {
 	return func(yield func(from, to uint64) bool) {
 		to := min(to, seqset.Max)
@@ -88,7 +88,7 @@ func (ls *logState) eachUnmasked(from, to uint64, yield func(from, to uint64)) {
 	}
 }
 
-// unmasked returns those of seqs that are not hidden.
+// unmasked returns the numbers in seqs that are not masked.
 func (ls *logState) unmasked(seqs []uint64) []uint64 {
 	if !ls.masksAny() {
 		return seqs
@@ -129,8 +129,8 @@ func (ls *logState) submit() (slow <-chan struct{}) {
 	return ls.log.Submit()
 }
 
-// origin returns a reference to a message in the log, for a message in another queue that replaces it. It returns nil
-// if the message may not be on disk yet.
+// origin returns a reference to a message in the log, for a message in another queue that replaces it. The result is
+// nil if the message may not be on disk yet.
 func (ls *logState) origin(seq uint64) *store.Origin {
 	if seq > ls.pending.safe {
 		return nil
@@ -139,9 +139,9 @@ func (ls *logState) origin(seq uint64) *store.Origin {
 	return &o
 }
 
-// A cold part is the tail of a level's ready messages that is on disk only. The queue keeps only its extent; the
-// messages are in the log, in order. While there is a cold part, new messages are appended to it. When the hot part
-// runs low, the beginning of the cold part is read.
+// A cold part is the tail of a level's ready messages that is on disk only. The queue keeps only its extent. The
+// messages are in the log, in order. While there is a cold part, new messages are appended to the cold part. When the
+// hot part runs low, the beginning of the cold part is read.
 type cold struct {
 	extent
 	counted   amount // the amount that the queue's totals include
@@ -149,9 +149,10 @@ type cold struct {
 	reading   *read  // the read in progress; nil if there is none, or if its result is obsolete
 	readAhead readAhead
 
-	// detached holds the body sizes of messages that have left the middle of the cold part but are still in the log:
-	// they are reserved, delivered out of turn, or their dead letters are in flight. The extent may have moved past them
-	// since. A message that is settled during a read is listed in landed, and removed from detached after the read.
+	// detached holds the body sizes of messages that have left the middle of the cold part but are still in the log.
+	// Such a message is reserved, or delivered out of turn, or its dead letter is in flight. The extent may have moved
+	// past the message since. A message that is settled during a read is listed in settledInRead, and removed from
+	// detached after the read.
 	detached      map[uint64]int
 	settledInRead []uint64
 }
@@ -236,7 +237,7 @@ func (c *cold) unread() {
 }
 
 // runs calls yield for each range of a level's message numbers within [from, to]. A range may include detached or
-// settled messages, but no hidden ones.
+// settled messages, but no masked numbers.
 func (ls *logState) runs(level uint8, from, to uint64, yield func(from, to uint64)) {
 	if ls.levels == nil {
 		ls.eachUnmasked(from, to, yield)
@@ -318,9 +319,9 @@ func (ls *logState) discard(level uint8, c *cold, last uint64) {
 	})
 }
 
-// read reads the first messages of a level's cold part in the range [from, to], as Log.Read does. It may request only
-// some of them, and those may be settled before they are read. So an empty list does not mean the end: next is the
-// number at which the following read begins.
+// read reads the first messages of a level's cold part in the range [from, to], as Log.Read does. The read may cover
+// only some of the messages, which may be settled before they are read. So an empty list does not mean the end: next is
+// the number at which the following read begins.
 func (ls *logState) read(level uint8, c *cold, from, to uint64, maxBytes int,
 	done func(list []store.Message, next uint64, err error),
 ) {

@@ -8,8 +8,8 @@ import (
 
 // A ManagedLog is the queue's log for an Engine that stores each message in a record of its own. The actor numbers the
 // records, and keeps each publish until the log has reported its outcome. So the actor treats these publishes like
-// those of a classic queue: it answers them in a hand-over, repeats them to the next leader, and confirms them if the
-// queue is deleted.
+// those of a classic queue. The actor answers them in a hand-over, repeats them to the next leader, and confirms them
+// if the queue is deleted.
 //
 // Only the runner may call the methods. An engine that uses a ManagedLog must not change the log through Host.Log.
 type ManagedLog struct{ q *Queue }
@@ -31,8 +31,8 @@ func (l ManagedLog) Recover() store.Found {
 	return log.Recovered()
 }
 
-// Scan lends each readable message in the log to f, in order, and returns the numbers of the damaged messages. It waits
-// for the disk, so it is only for Engine.Recover.
+// Scan calls f for each readable message in the log, in order. The messages are borrowed. The result has the numbers of
+// the damaged messages. Scan waits for the disk, and so is only for Engine.Recover.
 func (l ManagedLog) Scan(f func(*LogEntry)) (damaged []uint64) {
 	return l.q.state.scan(1, func(rec *store.Message, m *amqp.Message) {
 		f(&LogEntry{Seq: rec.Seq, Expires: rec.Expires, Deliveries: rec.Deliveries, Message: m})
@@ -111,7 +111,8 @@ func (l ManagedLog) TakeUncommitted(upTo uint64) (e LogEntry, ok bool) {
 	return LogEntry{Seq: c.seq, Expires: c.expires, Message: c.msg, Reply: Reply{to: c.from, seq: c.pub}}, ok
 }
 
-// Answered reports whether Queue.FlushConfirms has told a publisher the outcome of the record seq ahead of Engine.Committed.
+// Answered reports whether Queue.FlushConfirms has told a publisher the outcome of the record seq ahead of
+// Engine.Committed.
 func (l ManagedLog) Answered(seq uint64) bool { return seq <= l.q.state.uncommitted.known }
 
 // Settle removes the records in [from, to]. The range may be empty, and the log need not be open.
@@ -152,7 +153,8 @@ func (l ManagedLog) Read(seqs []uint64, done func(now int64, r ReadResult)) {
 	})
 }
 
-// A ReadResult has the first messages that ManagedLog.Read was asked for. It is valid during the call of done.
+// A ReadResult has the first messages that ManagedLog.Read was asked for. A ReadResult is valid during the call of
+// done.
 type ReadResult struct{ list []store.Message }
 
 // A ReadStatus tells what a read has found for one number.

@@ -18,7 +18,7 @@ func (c *Config) errUnsupported(operation string) error {
 	return amqp.Errorf(amqp.NotImplemented, "%s not supported by %s queues %s", operation, c.Type, c)
 }
 
-// Stats waits for the events submitted before, and returns the queue's statistics. ok is false if it is deleted.
+// Stats waits for the events submitted before, and returns the queue's statistics. ok is false if the queue is deleted.
 func (q *Queue) Stats() (st Stats, ok bool) {
 	w := request{kind: rpc.GetStats}
 	ok = q.doOrForward(&w, func(int64) { st = q.stats() }) != callGone
@@ -49,8 +49,8 @@ func (q *Queue) Touch() (st Stats, ok bool, err error) {
 	return st, ok, w.err
 }
 
-// Consume adds c. It calls started before the first delivery, so anything that started sends to the client precedes the
-// deliveries. The error is for the client.
+// Consume adds c, and calls started before the first delivery, so anything that started sends to the client precedes
+// the deliveries. The error is for the client.
 func (q *Queue) Consume(c *Consumer, started func()) error {
 	var err error
 	c.selector, err = q.cfg.parseSelector(c.Args)
@@ -76,8 +76,8 @@ func (q *Queue) Consume(c *Consumer, started func()) error {
 	return w.err
 }
 
-// Cancel removes c; no delivery to it begins afterwards. last reports whether it was the queue's last consumer; it
-// is false for a stream, which is never deleted for that.
+// Cancel removes c. No delivery to c begins afterwards. last reports whether c was the queue's last consumer. last is
+// false for a stream, which is never deleted for lack of consumers.
 func (q *Queue) Cancel(c *Consumer) (last bool) {
 	if local := q.localConsumers(); local != nil {
 		q.do(inTurn, func(int64) { local.Cancel(func(o *Consumer) bool { return o == c }) })
@@ -88,8 +88,8 @@ func (q *Queue) Cancel(c *Consumer) (last bool) {
 	return w.last
 }
 
-// Leave ends a session's use of the queue: it removes the session's consumers and requeues its unsettled deliveries.
-// last reports whether that removed the queue's last consumer.
+// Leave ends a session's use of the queue. The session's consumers are removed, and its unsettled deliveries are
+// requeued. last reports whether the queue has thereby lost its last consumer.
 func (q *Queue) Leave(sess Session) (last bool) { return q.leaveAs(sess, failed) }
 
 // Release is Leave for a session whose end says nothing about its messages, such as one that the node's shutdown ends.
@@ -149,7 +149,8 @@ func (q *Queue) Get(sess Session, noAck bool) (got bool, err error) {
 	}
 }
 
-// Purge drops the messages that no consumer has, and returns their number. It waits until no crash can bring them back.
+// Purge drops the messages that no consumer has, and returns their number. Purge waits until no crash can bring the
+// messages back.
 func (q *Queue) Purge() (n int, err error) {
 	if q.localConsumers() != nil {
 		return 0, q.cfg.errUnsupported("queue.purge")
@@ -191,9 +192,9 @@ func (s *state) sync(done func(error)) {
 	}
 }
 
-// Set changes the settings of the running queue. A new TTL applies to future messages only, in a subscription to all
-// that it has not read yet. A new Expires counts from now. All other settings take effect at once, also for the
-// messages in the queue.
+// Set changes the settings of the running queue. A new TTL applies to future messages only. In a subscription the TTL
+// applies to all messages that are not read yet. A new Expires counts from now. All other settings take effect at once,
+// also for the messages in the queue.
 func (q *Queue) Set(set Settings) { q.do(inTurn, func(now int64) { q.set(now, set) }) }
 
 // SetSoon is like Set, but does not wait. Events that are submitted later see the new settings.
@@ -222,7 +223,7 @@ func (q *Queue) set(now int64, set Settings) {
 	case s.retainsAcked():
 		s.openRetained(now)
 	case ls.retained != nil && !s.halted:
-		ls.retained.trim(now) // it must not continue after messages that are not in the log
+		ls.retained.trim(now) // the retained set must end before a message that is not in the log
 	}
 	if c := s.ready.levels[0].cold; c != nil && q.subscription() != nil {
 		c.expires = c.expires || set.TTL >= 0
@@ -233,7 +234,7 @@ func (q *Queue) set(now int64, set Settings) {
 	s.trim(&q.work.out)
 }
 
-// Resume retries starved consumers. A session calls it when it has room again.
+// Resume retries starved consumers. A session calls Resume when it has room again.
 func (q *Queue) Resume() { q.Submit([]Event{Resumed(nil, 0)}) }
 
 // Delete deletes the queue, and returns the number of dropped messages that no consumer had. Consumers are notified
@@ -250,7 +251,7 @@ func (q *Queue) Delete(ifUnused, ifEmpty bool) (n int, err error) {
 func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 	s, out := &q.state, &q.work.out
 	used := len(s.consumers.all) > 0
-	// All these are or will be confirmed.
+	// Retries, uncommitted messages and dead letters count too, because their publishes are or will be confirmed.
 	empty := s.total()+s.retries.len()+s.uncommitted.len() == 0 && s.undelivered == nil && s.firstAttempts == nil
 	if local := q.localConsumers(); local != nil {
 		used, empty = local.Usage()
@@ -279,7 +280,7 @@ func (q *Queue) shutdownTurn() turn {
 	unsure := q.work != nil && !q.mirrors
 	q.mu.Unlock()
 	if unsure {
-		q.do(atOnce, func(int64) {}) // a Serve may be pending
+		q.do(atOnce, func(int64) {}) // a call of Lead may be pending
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -298,7 +299,7 @@ func (q *Queue) Halt() {
 	q.drainEngine(false)
 }
 
-// Stop completes the shutdown: it ends the queue in memory and leaves its messages on disk. Nothing is delivered or
+// Stop completes the shutdown. The queue ends in memory, and its messages stay on disk. Nothing is delivered or
 // confirmed afterwards.
 func (q *Queue) Stop() {
 	q.do(q.shutdownTurn(), func(int64) {

@@ -23,7 +23,7 @@ import (
 // message's memory is held after the queue is gone.
 func TestModel(t *testing.T) { testModel(t, false) }
 
-// The same with the queue served by another node.
+// The same with the queue led by another node.
 func TestModelFromElsewhere(t *testing.T) { testModel(t, true) }
 
 func testModel(t *testing.T, away bool) {
@@ -111,7 +111,7 @@ type modelMessage struct {
 	where      where
 	refused    bool // by an overflowing queue
 	handle     Handle
-	lent       bool // to be moved elsewhere, or not
+	reserved   bool // to be moved elsewhere, or not
 	session    *modelSession
 	consumer   *Consumer
 }
@@ -363,7 +363,7 @@ func (m *model) fullness() int {
 	return st.Ready
 }
 
-// resume does what sessions do when they have room or places again.
+// resume does what sessions do when they have room or slots again.
 func (m *model) resume() {
 	for again := true; again; {
 		again = false
@@ -432,7 +432,7 @@ func (m *model) settle(v Verdict) (Event, bool) {
 		return Event{}, false
 	}
 	msg := m.unacked[m.pick(len(m.unacked))]
-	if msg.lent {
+	if msg.reserved {
 		return m.endReservation(msg, v == acked), true
 	}
 	m.settled(msg, v)
@@ -480,7 +480,7 @@ func (m *model) reserve() {
 	reservations, err := m.q.Reserve(some)
 	committed := func(l Reservation) bool { return l.Handle != (Handle{}) }
 	if again, _ := m.q.Reserve(some); err != nil || slices.ContainsFunc(again, committed) {
-		m.errorf("%v, and lent twice: %v", err, again)
+		m.errorf("%v, and reserved twice: %v", err, again)
 	}
 	synctest.Wait() // a timer may have run the queue
 	for i, msg := range msgs {
@@ -488,7 +488,7 @@ func (m *model) reserve() {
 			m.errorf("message %d is not there", msg.n)
 		}
 		m.ready = slices.DeleteFunc(m.ready, func(o *modelMessage) bool { return o == msg })
-		msg.where, msg.lent, msg.handle, msg.consumer, msg.session = out, true, reservations[i].Handle, nil, nil
+		msg.where, msg.reserved, msg.handle, msg.consumer, msg.session = out, true, reservations[i].Handle, nil, nil
 		m.unacked = append(m.unacked, msg)
 	}
 }
@@ -496,7 +496,7 @@ func (m *model) reserve() {
 // endReservation returns the event that ends a reservation: the message is elsewhere, or as before.
 func (m *model) endReservation(msg *modelMessage, elsewhere bool) Event {
 	m.unacked = slices.DeleteFunc(m.unacked, func(o *modelMessage) bool { return o == msg })
-	msg.lent = false
+	msg.reserved = false
 	if elsewhere {
 		msg.where = gone
 		return Moved(msg.handle)

@@ -9,9 +9,9 @@ import (
 )
 
 // order is the state of a queue that keeps order by key. A cursor runs over the ready messages, but only as far as
-// consumers have room, and puts each into the backlog of its key. A key's first message is delivered when the key is
-// free, or when its owner may have more. So messages beyond the cursor cost nothing, whatever their keys. Nothing of
-// this is stored: after a restart the order follows from the messages that are left.
+// consumers have room. The cursor puts each message into the backlog of its key. A key's first message is delivered
+// when the key is free, or when the key's owner may have more. So messages beyond the cursor cost nothing, whatever
+// their keys. Nothing of this is stored: after a restart the order follows from the messages that are left.
 type order struct {
 	Grouping
 	s *state
@@ -83,7 +83,7 @@ func (s *state) regroup() {
 }
 
 // inherit takes over the grace, the absences, and the keys that wait for a retry if they still have their meaning. The
-// messages of these are on disk only, so their keys cannot be computed again.
+// messages that wait for a retry are on disk only, so their keys cannot be computed again.
 func (o *order) inherit(old *order) {
 	o.until, o.absences = old.until, old.absences
 	for _, a := range o.absences {
@@ -152,7 +152,7 @@ func (o *order) schedule(k *key) {
 	}
 }
 
-// offer notes that c has got room, or a key with a message for it.
+// offer records that c has got room, or a key with a message for c.
 func (o *order) offer(c *Consumer) {
 	if c.ready && len(c.keys) > 0 && !c.offered {
 		c.offered = true
@@ -160,7 +160,7 @@ func (o *order) offer(c *Consumer) {
 	}
 }
 
-// occupy counts an unsettled message of k. Further ones may go to owner, if that is not nil.
+// occupy counts an unsettled message of k. Further messages of k may go to owner, which may be nil.
 func (o *order) occupy(k *key, owner *Consumer) {
 	if k.id != 0 {
 		k.unsettled++
@@ -184,8 +184,9 @@ func (s *state) holdKey(d *delivery, id keyID, owner *Consumer) {
 	}
 }
 
-// releaseKey undoes hold. If the message has come back, its key waits until the others are settled too, and then begins
-// with the oldest one. o may be nil.
+// releaseKey undoes hold. back is true if the message is requeued. The key then waits until its other messages are
+// settled too, and begins again with the oldest message. Otherwise later messages would overtake the requeued message.
+// o may be nil.
 func (o *order) releaseKey(id keyID, back bool) {
 	if o == nil || id == 0 {
 		return
@@ -203,7 +204,7 @@ func (o *order) releaseKey(id keyID, back bool) {
 }
 
 // admits sets *id to the ID of a new message's key, and reports whether the message may go to any consumer if no other
-// one is ready.
+// message is ready.
 func (o *order) admits(m *amqp.Message, id *keyID) bool {
 	*id = o.idOf(m)
 	return o.until == 0 && o.keys[*id] == nil
@@ -228,7 +229,7 @@ func (o *order) addToBacklog(it *item) int {
 	return n
 }
 
-// delay makes a message that waits for a retry hold its key, unless later ones may pass it.
+// delay makes a message that waits for a retry hold its key, unless later messages may overtake.
 func (o *order) delay(it *item) {
 	if o == nil || o.RetryPass {
 		return
@@ -322,9 +323,9 @@ func (o *order) takeFirst(k *key, it *item) {
 	o.waiting--
 }
 
-// choose finds the message to deliver next, and returns its key. That is free, unless owned is true: then it may have
-// an owner with room. If there is no such message k is nil, and waits reports whether one may turn up by itself, after
-// a read, a claim or the grace.
+// choose finds the message to deliver next, and returns its key. The key is free or, if owned is true, may have an
+// owner with room. k is nil if there is no such message. waits then reports whether a message may become available
+// without a client's action: after a read, a higher watermark or the grace.
 func (o *order) choose(now int64, owned bool, it *item, out *Effects) (k *key, waits bool) {
 	s := o.s
 	for o.until == 0 && !s.pausesSubscription() {
@@ -385,7 +386,8 @@ func (o *order) best(owned bool) (k *key) {
 	return k
 }
 
-// advance moves a cursor past one message, in the highest level that has one and is above the given one.
+// advance moves a cursor past one message. The level is the highest that has such a message, and must be higher than
+// above.
 func (o *order) advance(above int) presence {
 	s := o.s
 	for l := s.ready.top(); l > above; l = s.ready.below(l) {
@@ -424,8 +426,8 @@ func (o *order) readWanted(q *Queue) {
 	}
 }
 
-// nextOf returns the number of the message at p, and those of later unread ones in c that are near the heads of the
-// backlogs which may move now.
+// nextOf returns the number of the message at p, and the numbers of later messages in c that will be needed soon. These
+// are the unread messages near the heads of the backlogs that may move now.
 func (o *order) nextOf(p Place, c *cold) []uint64 {
 	seqs := []uint64{p.Seq}
 	add := func(keys keyHeap) {
@@ -467,7 +469,7 @@ func (o *order) compact() {
 	}
 }
 
-// A HeldKey is a key whose messages wait, because an earlier one is unsettled or waits for a retry.
+// A HeldKey is a key whose messages wait, because an earlier message is unsettled or waits for a retry.
 type HeldKey struct {
 	Key       string // its first keyNameMax bytes
 	Unsettled int    // messages that are delivered or being moved
@@ -476,7 +478,7 @@ type HeldKey struct {
 	Consumer  string // tag of a consumer that has the unsettled ones; "" after basic.get, or if there are none
 }
 
-// HeldKeys returns the n held keys with the most waiting messages. It leaves out those that are held only for
+// HeldKeys returns the n held keys with the most waiting messages. The result leaves out keys that are held only for
 // deliveries from before a change of the leader or a broken link. This node must lead the queue.
 func (q *Queue) HeldKeys(n int) (list []HeldKey, err error) {
 	err = q.doAsLeader(func(int64) {

@@ -3,8 +3,8 @@ package queue
 import "slices"
 
 // grace is the time, in milliseconds, that other nodes get to report the keys of deliveries which their clients still
-// have: note.Hold. A node that begins to lead the queue does not know these keys, so it delivers nothing meanwhile.
-// After a broken link it does, and only these keys wait.
+// have: see rpc.Hold. A new leader does not know these keys, and so delivers nothing meanwhile. After a broken link the
+// leader knows the keys, and only these keys wait.
 const grace = 1000
 
 // An absence holds the keys of a peer whose RPC session has ended, until its node has had time to report them.

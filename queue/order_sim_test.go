@@ -70,7 +70,7 @@ type keySim struct {
 	mode   Mode
 	paused atomic.Bool
 
-	claimed, granted atomic.Uint64
+	watermark, committedWatermark atomic.Uint64
 
 	mu       sync.Mutex // guards the fields below, and those of clients and messages
 	set      Settings
@@ -203,8 +203,8 @@ func (s *keySim) storage() Storage {
 			return s.mode
 		}
 		st.RaiseWatermark = func(upTo uint64) uint64 {
-			s.claimed.Store(max(s.claimed.Load(), upTo))
-			return s.granted.Load()
+			s.watermark.Store(max(s.watermark.Load(), upTo))
+			return s.committedWatermark.Load()
 		}
 	}
 	return st
@@ -313,7 +313,7 @@ func (s *keySim) browse(from Place, n int) (list []Found) {
 	return list
 }
 
-// reserve lends some messages from anywhere in the queue.
+// reserve reserves some messages from anywhere in the queue.
 func (s *keySim) reserve() {
 	list := s.browse(Place{uint8(s.r.IntN(3)), s.r.Uint64N(s.log.Last() + 1)}, 3)
 	defer ReleaseFound(list)
@@ -343,7 +343,7 @@ func (s *keySim) purge() {
 }
 
 func (s *keySim) commit() {
-	s.granted.Store(s.claimed.Load())
+	s.committedWatermark.Store(s.watermark.Load())
 	s.log.Commit()
 	synctest.Wait()
 }
@@ -459,8 +459,8 @@ func (s *keySim) lead() {
 	for i := range s.behind {
 		s.behind[i] = i != s.leader
 	}
-	s.claimed.Store(0)
-	s.granted.Store(0)
+	s.watermark.Store(0)
+	s.committedWatermark.Store(0)
 	s.nodes[s.leader].Lead(s.storage())
 	synctest.Wait()
 }
@@ -475,7 +475,7 @@ func (s *keySim) rest() {
 		s.commit()
 		more = s.flow()
 		s.log.Answer()
-		more = s.log.land() || more || s.granted.Load() < s.claimed.Load()
+		more = s.log.land() || more || s.committedWatermark.Load() < s.watermark.Load()
 	}
 }
 

@@ -360,7 +360,8 @@ func TestKeysWhileLinkFlaps(t *testing.T) {
 		"the client has settled meanwhile": {func(p *pair) {
 			p.line.Sever(true)
 			p.far.settle(Ack)
-			go p.far.q.Consume(&Consumer{Session: new(reservationHolder)}, func() {}) // a reason to reconnect; ends with that
+			// The consumer is a reason to reconnect, and the goroutine ends with that.
+			go p.far.q.Consume(&Consumer{Session: new(reservationHolder)}, func() {})
 		}, 10, "[y x+]"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -10,8 +10,9 @@ import (
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
-// A Peer represents all clients of another node at a queue that this node leads, or is assumed to serve. It acts as
-// their Session and their Publisher, and lives as long as the other node's process. The queue's runner owns it.
+// A Peer represents all clients of another node at a queue's leader. The other node may be mistaken about the leader,
+// and then waits for this node to lead. The Peer acts as the clients' Session and Publisher, and lives as long as the
+// other node's process. The queue's runner owns the Peer.
 type Peer struct {
 	q      *Queue
 	remote Remote
@@ -33,8 +34,9 @@ type Peer struct {
 	pong atomic.Pointer[chan struct{}] // see ping; nil while no answer is awaited. Any goroutine may use it
 }
 
-// A publishLog is a Peer's record of its node's publishes. It ensures that a publish which is sent again after a broken
-// link is accepted only once. It is replaced if this node has not led the queue continuously.
+// A publishLog is a Peer's record of its node's publishes and their outcomes. After a broken link that node repeats its
+// unanswered publishes, and the publishLog keeps the queue from accepting them twice. A new term gets a new publishLog,
+// because the messages of the old term may be gone.
 type publishLog struct {
 	peer       *Peer
 	producerID uint64
@@ -66,8 +68,8 @@ func (p *Peer) Node() string { return p.remote.Node() }
 // ProducerID identifies the publishes of the other node, see Publication.Producer. Only the runner may call it.
 func (p *Peer) ProducerID() uint64 { return p.producerID }
 
-// Receive applies RPC messages from the other node. done is called when the RPC messages and their messages are no longer
-// needed.
+// Receive applies RPC messages from the other node. done is called when the RPC messages and their messages are no
+// longer needed.
 func (p *Peer) Receive(rpcSession uint64, messages []rpc.Message, done func()) {
 	p.watchForPong(messages)
 	p.q.post(inTurn, func(now int64) {
@@ -116,7 +118,7 @@ func (p *Peer) Send(n rpc.Message) {
 }
 
 // reportShort reports the consumers that got fewer messages than they requested, so that other queues can use their
-// prefetch slots. It is called after the batch's deliveries.
+// prefetch slots. reportShort is called after the batch's deliveries.
 func (p *Peer) reportShort() {
 	for i, c := range p.asked {
 		if f := c.remote; p.open && f.next > 0 && !f.paused && !c.gone {
@@ -243,8 +245,8 @@ func (p *Peer) after(later <-chan struct{}, f func(now int64)) {
 	}()
 }
 
-// inRPCSession posts f to the runner, and sends its RPC messages. It skips f if the RPC session has ended: the other node
-// then repeats its call. Any goroutine may call it.
+// inRPCSession posts f to the runner, and sends its RPC messages. f is skipped if the RPC session has ended. The other
+// node then repeats its call. Any goroutine may call inRPCSession.
 func (p *Peer) inRPCSession(rpcSession uint64, f func(now int64)) {
 	p.q.post(inTurn, func(now int64) {
 		if p.open && p.rpcSession == rpcSession {
@@ -428,7 +430,8 @@ func (p *Peer) consume(n *rpc.Message) {
 	}
 	c := &Consumer{
 		Session: p, Tag: more.Tag, NoAck: n.Has(rpc.NoAck), Exclusive: n.Has(rpc.Exclusive), Prefetch: int(n.Amount),
-		Priority: more.Priority, queue: p.q, remote: &remoteConsumer{number: n.Consumer, allowed: more.Credit}, unacked: more.Held,
+		Priority: more.Priority, queue: p.q, unacked: more.Held,
+		remote: &remoteConsumer{number: n.Consumer, allowed: more.Credit},
 	}
 	c.blocked = c.Prefetch > 0 && c.unacked >= c.Prefetch
 	sel, err := p.q.cfg.parseSelector(amqp.Table{{Name: selectorArgument, Value: string(more.Selector)}})
@@ -585,7 +588,7 @@ func (p *Peer) Acquire(c *Consumer) bool {
 	return true
 }
 
-// Release implements Session. It does nothing: places are released on the clients' node.
+// Release implements Session. Nothing is to do, because prefetch slots are released on the clients' node.
 func (p *Peer) Release(*Consumer, int) {}
 
 // Cancelled implements Session. It does nothing: rpc.Gone notifies the other node of the deletion.

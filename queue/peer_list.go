@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A peerList has the peers of the other nodes that use a queue. The runner owns it.
+// A peerList has the peers of the other nodes that use a queue. The runner owns the list.
 type peerList []*Peer
 
 // remove forgets a peer.
@@ -22,7 +22,7 @@ func (l peerList) flush() {
 	}
 }
 
-// ping pings the peers that have got RPC messages since their last ping. It returns the function that waits for
+// ping pings the peers that have got RPC messages since their last ping. The result is the function that waits for
 // their answers; nil if there are no such peers. The caller is the runner.
 func (l peerList) ping() (wait func()) {
 	var pongs []<-chan struct{}

@@ -7,9 +7,9 @@ import (
 	"github.com/warrenmq/warren/queue/internal/changelog"
 )
 
-// A progressLog is the changelog of a queue whose log keeps settled messages: a subscription, or a queue with an
-// archive. Changes wait for a moment, so that many changes share a record and many queues share a commit. A record that
-// is lost only makes messages come again.
+// A progressLog is the changelog of a queue whose log keeps settled messages: a subscription, or a queue with retained
+// messages. Changes wait for a moment, so that many changes share a record and many queues share a commit. A record
+// that is lost only makes messages come again.
 type progressLog struct {
 	changelog.Log
 	s       *state
@@ -22,7 +22,7 @@ type progressLog struct {
 type progress interface {
 	// encode appends the changes since the last call to b, or with snapshot the whole state.
 	encode(b []byte, now int64, snapshot bool) []byte
-	// replay applies the result of draft.
+	// replay applies the result of encode.
 	replay(r *amqp.Cursor, snapshot bool)
 	// number returns the number for the next record.
 	number() uint64
@@ -95,8 +95,9 @@ func (ls *logState) submitProgress(now int64) {
 	}
 }
 
-// StoreProgress stores the progress of a subscription or of a queue with retained messages now, if it has changed. It calls
-// done when that has succeeded or failed, which may be never for a paused queue. Neither may block.
+// StoreProgress stores the progress of a subscription or of a queue with retained messages now, if it has changed. done
+// is called when the write has succeeded or failed, which may be never for a paused queue. StoreProgress does not
+// block, and done must not block.
 func (q *Queue) StoreProgress(done func()) {
 	q.post(inTurn, func(int64) {
 		ls := q.state.logState
@@ -131,7 +132,7 @@ func (p *progressLog) end(err error) {
 	}
 }
 
-// load replays the records that found lists, and removes them from found. It waits for the disk.
+// load replays the records that found lists, and removes them from found. load waits for the disk.
 func (p *progressLog) load(found *store.Found) {
 	changelog.ReplayInto(0, p, p.records, p.Load(p.records, store.KindProgress, found))
 	p.RequestSnapshot()

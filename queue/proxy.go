@@ -10,24 +10,25 @@ import (
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
-// A Remote sends the RPC messages about one queue to another node. Its methods are called by the queue's runner and never
-// block. While there is no link, RPC messages are dropped; Relinked is called for the queue as soon as there is one.
+// A Remote sends the RPC messages about one queue to another node. Its methods are called by the queue's runner and
+// never block. While there is no link, RPC messages are dropped. Relinked is called for the queue as soon as there is a
+// link.
 type Remote interface {
 	// Node returns the other node's name, for error texts and statistics.
 	Node() string
-	// Send sends RPC messages of an RPC session, at the next Flush at the latest. It retains or copies the parts of their
-	// messages that it needs.
+	// Send sends messages of an RPC session, at the next Flush at the latest. Send retains or copies the parts of their
+	// AMQP messages that it needs.
 	Send(rpcSession uint64, messages []rpc.Message)
 	Flush()
 }
 
-// A Proxy takes a queue's events in place of its Engine while another node, or no node, leads. It forwards the requests
-// of this node's sessions and publishers to the leader, where one Peer represents them all, and passes that
-// node's RPC messages back to them.
+// A Proxy takes a queue's events in place of its Engine while another node, or no node, leads. The Proxy forwards the
+// requests of this node's sessions and publishers to the leader, where one Peer represents them all. The Proxy passes
+// the leader's RPC messages back to these clients.
 //
-// Consumers and unacknowledged deliveries are kept in state, so they survive a change of the leader. A delivery
-// keeps its Handle and counts for its consumer's prefetch until the client settles it, even if the settlement has no
-// other effect by then. Publishes are kept until they are answered, and are sent again to the next leader.
+// Consumers and unacknowledged deliveries are kept in state, and so survive a change of the leader. A delivery keeps
+// its Handle and counts for its consumer's prefetch until the client settles it, even if the settlement has no other
+// effect by then. Publishes are kept until they are answered, and are sent again to the next leader.
 //
 // The runner owns the Proxy. The exported methods are for engines.
 type Proxy struct {
@@ -50,22 +51,22 @@ type Proxy struct {
 	peers peerList // peers of nodes that assume that this node leads the queue
 
 	open   bool // the other node has answered rpc.Open
-	down   bool // patience has run out: new requests fail at once
+	down   bool // the timeout has passed: new requests fail at once
 	unused bool // the last consumer may have left while no node could be notified
 }
 
 const (
 	creditMax   = 128 << 10 // bytes that may be in flight to a consumer
 	nextMax     = 64        // deliveries that may be in flight to a consumer whose session has refused one
-	outgoingMax = 512       // notes that are collected before they are passed to the Remote
+	outgoingMax = 512       // RPC messages that are collected before a call of Remote.Send
 	ledLocally  = uint64(1) // stands for a Peer's publishLog if this node led the queue itself
 )
 
 // rpcSessions numbers the RPC sessions and the producer IDs of this process.
 var rpcSessions atomic.Uint64
 
-// NewProxy creates a queue whose leader is not known yet. Until Serve or Follow is called, publishes and calls
-// wait for a limited time.
+// NewProxy creates a queue whose leader is not known yet. Until Lead or Follow is called, publishes and calls wait for
+// a limited time.
 func NewProxy(cfg Config, set Settings, owner Owner, inboxMax int) *Queue {
 	return NewProxyWithEngine(nil, cfg, set, owner, inboxMax)
 }
@@ -84,7 +85,7 @@ func newProxy(q *Queue) *Proxy {
 	return &Proxy{q: q, producerID: rpcSessions.Add(1)}
 }
 
-// Relinked reports that there is a new link with r's node, or that the old one broke.
+// Relinked reports that there is a new link with r's node, or that the old link broke.
 func (q *Queue) Relinked(r Remote) {
 	q.post(inTurn, func(now int64) {
 		if a := q.proxy; a != nil && a.remote == r {
@@ -94,7 +95,8 @@ func (q *Queue) Relinked(r Remote) {
 	}, nil)
 }
 
-// Receive applies RPC messages from r's node. done is called when the RPC messages and their messages are no longer needed.
+// Receive applies RPC messages from r's node. done is called when the RPC messages and their messages are no longer
+// needed.
 func (q *Queue) Receive(r Remote, rpcSession uint64, messages []rpc.Message, done func()) {
 	q.post(inTurn, func(now int64) {
 		if a := q.proxy; a != nil && a.remote == r && a.rpcSession == rpcSession {
@@ -172,7 +174,7 @@ func (px *Proxy) holdsKeys() bool {
 // waitsUnlimited reports whether publishes wait for a leader without a limit.
 func (px *Proxy) waitsUnlimited() bool { return px.q.waitsForLeader() && !px.q.state.halted }
 
-// Send sends an RPC message to the leader after the batch. Without an RPC session it drops the message.
+// Send sends an RPC message to the leader after the batch. Without an RPC session the message is dropped.
 func (px *Proxy) Send(n rpc.Message) {
 	if px.rpcSession == 0 {
 		return
@@ -212,7 +214,7 @@ func (px *Proxy) flushOutgoing() {
 	px.dropOutgoing()
 }
 
-// dropOutgoing drops the notes that were to be sent.
+// dropOutgoing drops the RPC messages that were to be sent.
 func (px *Proxy) dropOutgoing() {
 	w := px.q.work
 	clear(w.outgoing)
@@ -302,7 +304,7 @@ func (px *Proxy) receive(now int64, messages []rpc.Message, out *Effects) {
 }
 
 // opened sends the current consumers, unanswered publishes and calls to a node that has accepted the RPC session. If
-// memory is unchanged, that node received the earlier publishes and still has their outcomes.
+// publishLogID is unchanged, that node received the earlier publishes and still has their outcomes.
 func (px *Proxy) opened(now int64, publishLogID uint64, out *Effects) {
 	moved := px.publishLogID != 0 && px.publishLogID != publishLogID
 	px.open, px.since, px.down, px.publishLogID = true, 0, false, publishLogID

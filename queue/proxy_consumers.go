@@ -14,14 +14,14 @@ type remoteConsumer struct {
 	// Credit: bytes of deliveries allowed and transferred since the consumer's rpc.Consume in this RPC session.
 	allowed, moved uint64
 
-	// At first the clients' node checks the session's shared prefetch only when a delivery arrives. If there is no free
-	// place, that delivery and all later ones are bounced until the leader has paused. From then on the consumer
-	// is careful: the clients' node reserves places first, and requests that many deliveries. This gives a queue on
-	// another node the same share of the places as local queues.
+	// At first the clients' node checks the session's shared prefetch only when a delivery arrives. If no slot is free,
+	// that delivery and all later deliveries are bounced until the leader has paused. From then on onRequest is true:
+	// the clients' node reserves slots first, and requests that many deliveries. So a queue on another node gets the
+	// same share of the slots as a local queue.
 	onRequest bool
 	refused   bool   // on the clients' node: arriving deliveries are bounced
 	paused    bool   // no deliveries are sent until rpc.Next
-	slots     int    // on the clients' node: places reserved for expected deliveries
+	slots     int    // on the clients' node: prefetch slots for expected deliveries
 	short     bool   // on the clients' node: the queue had fewer messages than requested
 	next      uint64 // requested deliveries that are still outstanding
 }
@@ -100,8 +100,8 @@ func (px *Proxy) resume() {
 	}
 }
 
-// shareSlots reserves prefetch slots round-robin for consumers that request their deliveries, so that no single one
-// gets them all.
+// shareSlots reserves prefetch slots round-robin for consumers that request their deliveries, so that no consumer gets
+// all slots.
 func (px *Proxy) shareSlots(list []*Consumer) {
 	for more := len(list) > 1; more; {
 		more = false
@@ -148,7 +148,7 @@ func (px *Proxy) replenish(c *Consumer) {
 }
 
 // next reserves prefetch slots for a consumer that gets deliveries only on request. Once the earlier request is
-// complete, it requests one delivery for each place.
+// complete, next requests one delivery for each slot.
 func (px *Proxy) next(c *Consumer) {
 	f, most := c.remote, c.slotsMax()
 	for f.slots < most && c.Session.Acquire(c) {
@@ -163,7 +163,7 @@ func (px *Proxy) next(c *Consumer) {
 	}
 }
 
-// releaseSlots releases the places reserved for deliveries that will not arrive.
+// releaseSlots releases the prefetch slots reserved for deliveries that will not arrive.
 func (c *Consumer) releaseSlots() {
 	if f := c.remote; f != nil && f.slots > 0 {
 		c.Session.Release(c, f.slots)

@@ -11,7 +11,7 @@ type publish struct {
 	msg          *amqp.Message // with a reference; nil once it is answered
 	from         Publisher     // may be nil
 	seq          uint64        // from's number
-	publishLogID uint64        // of the node that it was last sent to, see rpc.Opened; 0: not sent yet
+	publishLogID uint64        // of the leader that last got the publish, see rpc.Opened; 0: not sent yet
 	again        bool          // another node may have it
 	role         role
 }
@@ -62,7 +62,8 @@ func (px *Proxy) publish(ev *Event, out *Effects) {
 		out.refuse(ev)
 		return
 	}
-	// The event is a repeat if this node began to lead the queue, and ceased before it took the message: see waiting.
+	// The event is a repeat if this node began to lead the queue, and stepped down before it took the message: see
+	// waiting.
 	k := px.sent.add(publish{msg: px.q.state.adopt(ev.msg), from: ev.from, seq: ev.seq, again: ev.again, role: ev.role})
 	if px.open {
 		px.put(k, px.sent.at(k))
@@ -129,8 +130,8 @@ func (px *Proxy) drain() { px.full.Relieve(int64(px.sent.bytes), int64(px.q.inbo
 // the newest.
 func (px *Proxy) Numbers() (answered, last uint64) { return px.sent.first, px.sent.last() }
 
-// TakeUnanswered calls take for each unanswered publish, in order, and forgets the publish. The message is borrowed. It
-// is for Clustered.Lead.
+// TakeUnanswered calls take for each unanswered publish, in order, and forgets the publish. The message is borrowed.
+// TakeUnanswered is for Clustered.Lead.
 func (px *Proxy) TakeUnanswered(take func(number uint64, m *amqp.Message, r Reply)) {
 	for k := px.sent.first + 1; k <= px.sent.last(); k++ {
 		if p := px.sent.at(k); p.msg != nil {
@@ -142,14 +143,14 @@ func (px *Proxy) TakeUnanswered(take func(number uint64, m *amqp.Message, r Repl
 }
 
 // Resend adds an unanswered publish for the next leader, under the producer's number that the publish had before. The
-// numbers must ascend. Resend takes over a reference to m. It is for the StepDown of an engine that is Clustered.
+// numbers must ascend. Resend takes over a reference to m. Resend is for the StepDown of an engine that is Clustered.
 func (px *Proxy) Resend(number uint64, m *amqp.Message, r Reply) {
 	px.sent.skipTo(number - 1)
 	px.sent.add(publish{msg: m, from: r.to, seq: r.seq, publishLogID: ledLocally, role: r.role})
 }
 
-// Adopt adds an unanswered publish for the next leader, unless it is from a peer, whose node repeats it itself. m is
-// borrowed. Adopt is for the StepDown of an engine that is not Clustered.
+// Adopt adds an unanswered publish for the next leader. A peer's publish is left out, because the peer's node repeats
+// it. m is borrowed. Adopt is for the StepDown of an engine that is not Clustered.
 func (px *Proxy) Adopt(m *amqp.Message, r Reply) {
 	if _, peer := r.to.(*publishLog); !peer {
 		m.Retain(1)

@@ -5,7 +5,7 @@ import "github.com/warrenmq/warren/amqp"
 // A Publication is the event of a publish, as an Engine sees it.
 type Publication Event
 
-// Message returns the published message. It is borrowed: see Host.Keep.
+// Message returns the published message. The message is borrowed: see Host.Keep.
 func (p *Publication) Message() *amqp.Message { return p.msg }
 
 // Reply returns the answer that the publisher is owed.
@@ -24,8 +24,8 @@ func (p *Publication) Producer() (id, number uint64, ok bool) {
 	return 0, 0, false
 }
 
-// A Reply is the answer that a publisher is owed for one publish. An Engine keeps it until the outcome is known, and
-// then passes it to Effects.Confirm. If the publisher wants no answer, that call does nothing.
+// A Reply is the answer that a publisher is owed for one publish. An Engine keeps the Reply until the outcome is known,
+// and then passes the Reply to Effects.Confirm. If the publisher wants no answer, that call does nothing.
 type Reply struct {
 	to   Publisher // may be nil
 	seq  uint64

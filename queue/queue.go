@@ -21,7 +21,7 @@ type Owner interface {
 	// Lost reports that n messages could not be read back from disk.
 	Lost(q *Queue, n int)
 	// Expired reports that the queue has been unused for Settings.Expires, or that it is an auto-delete queue whose
-	// last consumer was lost with a link or a node. The owner deletes it, from another goroutine.
+	// last consumer was lost with a link or a node. The owner deletes the queue, from another goroutine.
 	Expired(q *Queue)
 	// Deleted reports that a client of another node has deleted the queue. That node removes the queue's definition.
 	Deleted(q *Queue)
@@ -97,8 +97,8 @@ var works = sync.Pool{New: func() any { return new(work) }}
 // DefaultInboxMax is the default size limit of an inbox, in bytes of messages. Beyond it publishers wait.
 const DefaultInboxMax = 16 << 20
 
-// eventOverhead is the approximate memory that a message in an inbox needs besides its data, in bytes. It includes the
-// effects of its batch. Without it an inbox would take a million empty messages.
+// eventOverhead is the approximate memory that a message in an inbox needs besides its data, in bytes. The effects of
+// the message's batch are included. Without this overhead an inbox would take a million empty messages.
 const eventOverhead = 512
 
 // New creates a queue that this node leads. A durable queue keeps its persistent messages in st, and starts with those
@@ -146,7 +146,9 @@ func (q *Queue) use(st Storage) {
 	q.mirrors = st.Mode != nil
 	q.mu.Unlock()
 	open := st.Open // so that the closure does not retain all of st
-	q.state.storage = &storage{cache: st.Cache, onDisk: st.OnDisk, mode: st.Mode, raiseWatermark: st.RaiseWatermark, sync: st.Sync}
+	q.state.storage = &storage{
+		cache: st.Cache, onDisk: st.OnDisk, mode: st.Mode, raiseWatermark: st.RaiseWatermark, sync: st.Sync,
+	}
 	q.state.storage.account = accountOf(q.owner)
 	if a := q.state.storage.account; a != nil {
 		q.state.storage.memory = a.memory
@@ -166,7 +168,7 @@ func (q *Queue) use(st Storage) {
 }
 
 // Start checks the messages that the queue has recovered from disk: some may have expired, or exceed a limit. The owner
-// calls it once the exchanges and queues for their dead letters exist.
+// calls Start once the exchanges and queues for their dead letters exist.
 func (q *Queue) Start() {
 	if q.engine.NeedsStart() {
 		q.Resume()
@@ -178,8 +180,8 @@ func (q *Queue) Config() *Config { return &q.cfg }
 
 // Submit passes events to the queue, in order. If the queue is idle, the caller becomes its runner and also processes
 // events that arrive meanwhile. Otherwise the events are left in the inbox. A caller that publishes waits while the
-// inbox is over its limit or the disk is behind: that is how a queue slows its publishers. events and the messages in
-// it are borrowed.
+// inbox is over its limit or the disk is behind. That is how a queue slows its publishers. The events and their
+// messages are borrowed.
 func (q *Queue) Submit(events []Event) {
 	f := NewFlusher()
 	f.Submit(q, events)
@@ -260,7 +262,7 @@ func (q *Queue) takeEvents(first, last kind) (events []Event) {
 	return events
 }
 
-// Post submits events without running the queue and without waiting. It is for callers that run another queue. The
+// Post submits events without running the queue and without waiting. Post is for callers that run another queue. The
 // events and their messages are borrowed.
 func (q *Queue) Post(events ...Event) {
 	if q.enter(events...) {
@@ -332,8 +334,8 @@ func (q *Queue) end() {
 	q.reported = true
 }
 
-// enqueue appends events to the inbox and retains their messages. It reports whether there are any messages. q.mu is
-// held.
+// enqueue appends events to the inbox and retains their messages. The result reports whether there are any messages.
+// q.mu is held.
 func (w *work) enqueue(events []Event) (publishes bool) {
 	for i := range events {
 		if m := events[i].msg; m != nil {
@@ -393,8 +395,8 @@ func (q *Queue) runFor(rounds int) {
 	f.Close()
 }
 
-// run processes the inbox until it is empty or the queue pauses. The caller is the runner, and no longer is when run
-// returns. After the given number of rounds, or when selectors are costly, a new goroutine takes over.
+// run processes the inbox until it is empty or the queue pauses. The caller is the runner until run returns. After the
+// given number of rounds, or when selectors are costly, a new goroutine takes over.
 func (q *Queue) run(f *Flusher, rounds int) {
 	w := q.work
 	var used []Event
@@ -457,7 +459,8 @@ func (q *Queue) runUrgent(urgent []func(now int64), f *Flusher) {
 	}
 }
 
-// releaseEvents releases the messages of a batch from the inbox. It returns the slice for reuse, or nil if it is large.
+// releaseEvents releases the messages of a batch from the inbox. The result is the slice for reuse, or nil if the slice
+// is large.
 func releaseEvents(batch []Event) []Event {
 	for i := range batch {
 		if m := batch[i].msg; m != nil {

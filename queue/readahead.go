@@ -7,7 +7,7 @@ import (
 )
 
 // This file takes ready messages from any place in the queue, not only from its head. A message that is passed over
-// stays where it is, so limits, expiry, browsing and purging need not know about it.
+// stays where it is, so limits, expiry, browsing and purging need no special case.
 
 // A presence is the result of looking for a ready message.
 type presence uint8
@@ -18,8 +18,8 @@ const (
 	present                 // it is in memory
 )
 
-// readAhead holds copies of messages of a cold part that were read ahead of their turn. They still count as cold. An
-// item without a message stands for a number that the log does not have.
+// readAhead holds copies of messages of a cold part that were read ahead of their turn. The messages still count as
+// cold. An item without a message stands for a number that the log does not have.
 type readAhead struct {
 	items map[uint64]item
 	bytes int64 // approximate memory of items
@@ -64,7 +64,8 @@ func (p *readAhead) clear() {
 	}
 }
 
-// locate looks for the ready message at a place. If it is present, *it is a copy of its item, without a reference.
+// locate looks for the ready message at a place. If the message is present, *it is a copy of its item, without a
+// reference.
 func (r *ready) locate(p Place, it *item) presence {
 	l := &r.levels[p.Level]
 	c := l.cold
@@ -91,7 +92,7 @@ func (r *ready) locate(p Place, it *item) presence {
 	return present
 }
 
-// extract removes a message that locate has just found from the ready ones. *it gets the queue's reference.
+// extract removes a message that locate has just found from the ready messages. *it gets the queue's reference.
 func (s *state) extract(it *item) {
 	l := &s.ready.levels[it.level]
 	c := l.cold
@@ -106,8 +107,8 @@ func (s *state) extract(it *item) {
 	s.updateTotals(it.level)
 }
 
-// startReadAhead starts reading messages of a level's cold part without removing them from it: those in seqs, or else
-// all from r.from on. No other read of that part may be in progress.
+// startReadAhead starts reading messages of a level's cold part ahead of their turn. The messages stay cold. The read
+// covers r.seqs, or else all numbers from r.from on. No other read of that part may be in progress.
 func (s *state) startReadAhead(level uint8, r *read, q *Queue) {
 	load, most := loadBytes, hotMax
 	if s.storage.cache.Full() || s.disk.pressure.spills {
@@ -124,8 +125,8 @@ func (s *state) startReadAhead(level uint8, r *read, q *Queue) {
 	s.read(level, r, load, q)
 }
 
-// applyReadAhead applies the result of startReadAhead. It calls wanted for each ready message, in order, and keeps a copy of
-// those for which that returns true.
+// applyReadAhead applies the result of startReadAhead. wanted is called for each ready message, in order. A copy of the
+// message is kept if wanted returns true.
 func (s *state) applyReadAhead(c *cold, r *read, list []store.Message, q *Queue, wanted func(*item) bool) {
 	for _, seq := range r.seqs {
 		if i, found := find(list, seq); !found && (i < len(list) || i == 0) { // else it did not fit in the read

@@ -111,7 +111,7 @@ func TestFifoIsNotCopiedForRequeues(t *testing.T) {
 	}
 }
 
-// picks accounts for its items, and releases those that it replaces or drops.
+// readAhead accounts for its items, and releases those that it replaces or drops.
 func TestReadAhead(t *testing.T) {
 	var p readAhead
 	var kept memories

@@ -6,8 +6,8 @@ import (
 	"github.com/warrenmq/warren/queue/internal/changelog"
 )
 
-// recover puts all messages that the log had at the start into cold parts. It returns the number of messages whose
-// priority could not be read: they stay in the log, for the next start.
+// recover puts all messages that the log had at the start into cold parts. The result counts the messages whose
+// priority could not be read. These messages stay in the log, for the next start.
 func (s *state) recover() (unread int) {
 	now, ls := s.lastUsed, s.openLog()
 	last := ls.log.Last()
@@ -74,8 +74,8 @@ func (s *state) recoverCold(found *store.Found, last uint64) (unread int) {
 	return unread
 }
 
-// scan lends each readable message in the log from a number on to f, and returns the numbers of the damaged messages.
-// It waits for the disk, so it is only for the start of a queue.
+// scan calls f for each readable message in the log from a number on. The messages are borrowed. The result has the
+// numbers of the damaged messages. scan waits for the disk, and so is only for recovery.
 func (s *state) scan(from uint64, f func(*store.Message, *amqp.Message)) (damaged []uint64) {
 	result := make(chan []store.Message, 1)
 	for from <= s.seq {

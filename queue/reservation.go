@@ -2,9 +2,9 @@ package queue
 
 import "github.com/warrenmq/warren/internal/store"
 
-// A Reservation is a message that is being moved to another queue. It counts as unacknowledged until a Moved or Kept
-// event ends the reservation. Without either, the message is ready again after a restart of the node or a change of the
-// leader.
+// A Reservation is a message that is being moved to another queue. The message counts as unacknowledged until a Moved
+// or Kept event ends the reservation. Without such an event, the message is ready again after a restart of the node or
+// a change of the leader.
 type Reservation struct {
 	Handle Handle        // the zero Handle if the message was no longer there
 	Origin *store.Origin // its record on disk, for the message that replaces it; nil if it has none
@@ -13,17 +13,18 @@ type Reservation struct {
 // Moved returns the event that ends a reservation whose message is now in one or more other queues.
 func Moved(h Handle) Event { return Event{kind: kindUnreserve, handle: h, verdict: moved} }
 
-// Kept returns the event that ends a reservation whose message stays. It is ready at its old position, as if never reserved.
+// Kept returns the event that ends a reservation whose message stays. The message is ready at its old position, as if
+// never reserved.
 func Kept(h Handle) Event { return Event{kind: kindUnreserve, handle: h, verdict: unmoved} }
 
-// Reserve lends messages that Browse has found, and returns one Reservation for each. No consumer gets them while they are
-// lent. list must be in order, and the caller keeps its references. This node must lead the queue.
+// Reserve reserves messages that Browse has found, and returns one Reservation for each message. No consumer gets a
+// reserved message. list must be in order, and the caller keeps its references. This node must lead the queue.
 func (q *Queue) Reserve(list []Found) (reservations []Reservation, err error) {
 	err = q.doAsLeader(func(now int64) { reservations = q.state.reserve(now, list) })
 	return reservations, err
 }
 
-// reservationHolder is the Session that holds all reservations. It gets no deliveries.
+// reservationHolder is the Session that holds all reservations. The holder gets no deliveries.
 type reservationHolder struct{}
 
 func (reservationHolder) Deliver(*Consumer, []Delivery) {}
@@ -52,7 +53,7 @@ func (s *state) reserve(now int64, list []Found) []Reservation {
 	return reservations
 }
 
-// reserveIn lends messages of one level.
+// reserveIn reserves messages of one level.
 func (s *state) reserveIn(level uint8, list []Found, reservations []Reservation, m *member) {
 	for i := range list {
 		if it, ok := s.ready.levels[level].remove(list[i].Place.Seq); ok {

@@ -12,9 +12,10 @@ import (
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
-// A retainedMessages keeps acknowledged messages for Settings.KeepAcked, so that the queue can be rewound. They simply
-// stay in the log: an acknowledgement hides a message instead of settling it, and a changelog in the same log stores
-// which are hidden. Messages that leave the queue in any other way are settled as usual.
+// retainedMessages, the retained set, keeps acknowledged messages for Settings.KeepAcked, so that the queue can be
+// rewound. The messages stay in the log. An acknowledgement adds a message to logState.acked instead of settling the
+// message. A changelog in the same log stores that set. Messages that leave the queue in any other way are settled as
+// usual.
 type retainedMessages struct {
 	s *state
 
@@ -24,8 +25,8 @@ type retainedMessages struct {
 	kept    share         // all these messages
 	levels  levels        // of the same; nil if the queue has no priorities
 
-	// The messages up to this number are not kept. Some of them were in memory only when the retained set began, and a cold
-	// part can only be put behind those.
+	// The messages up to this number are not retained. Some of these messages were in memory only when the retained set
+	// began, and a cold part can only follow such messages.
 	floor uint64
 	// Writes have failed within this range. Without mirrors these messages may be delivered all the same.
 	failedFrom, failedTo uint64
@@ -97,7 +98,8 @@ func (s *state) acked(it *item, size int) {
 		s.done(it)
 		return
 	}
-	if it.deliveries > 0 || s.set.DeliveryLimit >= 0 || ls.levels != nil || s.selecting() { // see countAttempt and markDelivered
+	// See countAttempt and markDelivered for the cases in which the log has a count.
+	if it.deliveries > 0 || s.set.DeliveryLimit >= 0 || ls.levels != nil || s.selecting() {
 		s.setDeliveries(it, 0)
 	}
 	s.dedup.dequeue(it.seq)
@@ -130,7 +132,8 @@ func (a *retainedMessages) failed(upTo uint64) {
 	}
 }
 
-// sets returns the parts of the retained set. They have the numbers of some records too, which the log no longer has.
+// sets returns the parts of the retained set. The parts have the numbers of some records too, which the log no longer
+// has.
 func (a *retainedMessages) sets() []*seqset.Bitmap {
 	sets := []*seqset.Bitmap{&a.recent}
 	for i := range a.periods {
@@ -212,8 +215,8 @@ func (a *retainedMessages) deadline() int64 {
 	return a.periods[0].ended + a.s.set.KeepAcked.Milliseconds()
 }
 
-// trim settles the messages that were kept long enough, and ends the retained set if the queue keeps none any more.
-// It is called after each batch.
+// trim settles the messages that were retained long enough, and ends the retained set if the queue keeps none any more.
+// trim is called after each batch.
 func (a *retainedMessages) trim(now int64) {
 	s, ls := a.s, a.s.logState
 	if !s.retainsAcked() {
@@ -236,8 +239,8 @@ func (a *retainedMessages) trim(now int64) {
 	}
 }
 
-// take removes the members of set from a number on from it and from the retained set, and returns them. They are no longer
-// hidden.
+// take removes the numbers of set that are at least from, and returns these numbers. The numbers also leave the
+// retained set and logState.acked.
 func (a *retainedMessages) take(set *seqset.Bitmap, from uint64) (taken seqset.Bitmap) {
 	ls := a.s.logState
 	taken.Include(set, from)
@@ -322,14 +325,14 @@ func (a *retainedMessages) retire(seq uint64) {
 	a.recent.Add(seq, seq)
 }
 
-// load restores the retained set from the records that found lists, and removes these and the kept messages from its
-// counts. It waits for the disk.
+// load restores the retained set from the records that found lists, and removes these records and the retained messages
+// from the counts in found. load waits for the disk.
 func (a *retainedMessages) load(now int64, found *store.Found) {
 	s, ls, unrecorded := a.s, a.s.logState, uint64(0)
 	a.times = nil
 	ls.progress.load(found)
 	for i := range a.periods {
-		for _, r := range ls.progress.Records() { // it was retired, but this copy of the log has missed that
+		for _, r := range ls.progress.Records() { // retired, but this copy of the log has missed that
 			a.periods[i].messages.Remove(r.Seq, r.Seq)
 		}
 		ls.acked.Include(&a.periods[i].messages, 0)

@@ -76,7 +76,8 @@ func TestRetainedComesToRest(t *testing.T) {
 		last := r.Store.Queue(2).Last()
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		r.Want("kept messages and further records", []any{q.StatsSnapshot().Kept, r.Store.Queue(2).Last() - last}, "[0 0]")
+		r.Want("kept messages and further records",
+			[]any{q.StatsSnapshot().Kept, r.Store.Queue(2).Last() - last}, "[0 0]")
 	})
 }
 

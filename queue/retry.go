@@ -37,7 +37,7 @@ func (r *Retry) wait(n uint32, why Verdict) int64 {
 }
 
 // retries holds the requeued messages that wait for their retry delay. For a message in the log only the due time and
-// the number are kept, and it is read back when it is due. A restart of the node ends the delay.
+// the number are kept. The message is read back when it is due. A restart of the node ends the delay.
 type retries struct {
 	s *state
 
@@ -78,7 +78,7 @@ func (s *state) delayRetry(now int64, it item, wait int64) {
 	r.memory += memoryOf(it.msg)
 }
 
-// restoreDue makes the due messages ready, or starts reading them. It reports whether any message became ready.
+// restoreDue makes the due messages ready, or starts reading them. The result reports whether any message became ready.
 func (r *retries) restoreDue(now int64, q *Queue) (some bool) {
 	s := r.s
 	if r.asked != nil {
@@ -125,11 +125,11 @@ func (s *state) memoryFull() bool {
 	return hot > int64(loadBytes) && (hot >= hotMax || s.storage.cache.Full())
 }
 
-// neededNow reports whether due messages are needed although memory is crowded: with order by key the messages there
-// may all be waiting for their keys, and with selectors no consumer may want them. Due messages get as much room again.
-// Beyond that they are read for selecting consumers while the cache has room. With order by key they are read only for
-// a client that has found nothing else, and only if they hold their keys: others may all belong to one key that is
-// busy.
+// neededNow reports whether due messages are needed although memoryFull is true. With order by key, the messages in
+// memory may all be waiting for their keys. With selectors, no consumer may want the messages in memory. In both cases
+// due messages get as much room again. Beyond that, due messages are read for selecting consumers while the cache has
+// room. With order by key they are read only for a client that has found nothing else, and only if they hold their
+// keys. Due messages that do not hold their keys may all belong to one busy key.
 func (r *retries) neededNow() bool {
 	s, o := r.s, r.s.order
 	return s.overtaking() && s.hot() < 2*hotMax || o != nil && o.lacking && !o.RetryPass ||
@@ -177,8 +177,8 @@ func (r *retries) restoreRead(now int64, list []store.Message, q *Queue) {
 	q.lost(lost)
 }
 
-// recount recomputes the bytes after messages could not be written, whose sizes are unknown. It asks the log about each
-// message. No read may be in progress.
+// recount recomputes the bytes after messages could not be written, whose sizes are unknown. recount asks the log about
+// each message. No read may be in progress.
 func (r *retries) recount(log Log) {
 	r.bytes = r.keptBytes()
 	r.times.Each(func(d timewheel.Timer) {

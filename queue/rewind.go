@@ -16,8 +16,8 @@ import (
 type Target struct {
 	// Time, unless it is zero, selects the messages that arrived then or later.
 	Time time.Time
-	// Offset is one of a subscription's stream. In another queue it counts the kept messages, from 0. A negative
-	// one counts back from the end: -1 is the newest message.
+	// In a subscription, Offset is an offset of the stream. In another queue, Offset counts the retained messages from
+	// 0. A negative Offset counts back from the end: -1 is the newest message.
 	Offset int64
 }
 
@@ -29,11 +29,11 @@ type Rewound struct {
 }
 
 // Rewind makes the settled messages from a target on ready again, at their old places and marked as redelivered.
-// Messages that are ready or unacknowledged stay so. It works for a subscription, and for a queue with
+// Messages that are ready or unacknowledged stay so. Rewind works for a subscription, and for a queue with
 // Settings.KeepAcked. With dry nothing changes.
 //
-// Rewind waits until no crash can undo it. This node must lead the queue. The error is for the client; the
-// messages may come again all the same.
+// Rewind waits until no crash can undo the change. This node must lead the queue. The error is for the client. After an
+// error the messages may come again all the same.
 func (q *Queue) Rewind(ctx context.Context, to Target, dry bool) (r Rewound, err error) {
 	if sub := q.subscription(); sub != nil {
 		return sub.rewind(ctx, to, dry)
@@ -50,7 +50,8 @@ func (q *Queue) Rewind(ctx context.Context, to Target, dry bool) (r Rewound, err
 	return r, err
 }
 
-// rewindWith calls rewind on the runner. Unless dry is set, it then waits for a snapshot of the queue's changelog.
+// rewindWith calls rewind on the runner. Unless dry is set, rewindWith then waits for a snapshot of the queue's
+// changelog.
 func (q *Queue) rewindWith(dry bool, rewind func(now int64) error) error {
 	result := make(chan error, 1)
 	if err := q.doAsLeader(func(now int64) {
@@ -119,8 +120,8 @@ func (a *retainedMessages) rewind(now int64, to Target, dry bool, q *Queue) int 
 	return n
 }
 
-// extendCold extends the cold part of a level back to message first, after messages from there on have ceased to be
-// hidden. Later messages in memory return to the cold part, or they would be delivered out of order.
+// extendCold extends the cold part of a level back to message first, after messages from there on have left the
+// acknowledged set. Later messages in memory return to the cold part, or they would be delivered out of order.
 func (s *state) extendCold(level uint8, first uint64) {
 	ls, l := s.logState, &s.ready.levels[level]
 	c := s.coldFrom(level, first)
@@ -139,7 +140,8 @@ func (s *state) extendCold(level uint8, first uint64) {
 			ls.levels.put(seq, level)
 		}
 	}
-	// A message that is out would be read as a ready one. With priorities only those that have a level there would.
+	// A delivered or delayed message would be read as a ready message. With priorities that holds only for a message
+	// that has an entry in levels.
 	detach := func(seq uint64) {
 		if at, ok := ls.levels.find(seq); seq >= c.first && (ls.levels == nil || ok && at == level) {
 			_, size := ls.log.Count(seq, seq)

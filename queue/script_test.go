@@ -36,7 +36,7 @@ import (
 //	advance 10ms
 func TestScripts(t *testing.T) { runScripts(t, false) }
 
-// The same with every queue served by another node. What two nodes do at the same time has no order.
+// The same with every queue led by another node. What two nodes do at the same time has no order.
 func TestScriptsFromElsewhere(t *testing.T) { runScripts(t, true) }
 
 // otherwise lists the scenarios whose result differs if another node leads the queue: some deliveries are in flight

@@ -14,8 +14,9 @@ import (
 const selectorArgument = "x-selector"
 
 // A selection is the state that the consumers with one selector share. Its cursors run over the ready messages, but
-// only as far as these consumers have room, so it looks at each message once. The messages that it passes stay where
-// they are, see readahead.go. With order by key it has no cursors of its own: see selection_order.go.
+// only as far as these consumers have room. So a selection examines each message once. The messages that a cursor
+// passes stay where they are, see readahead.go. With order by key a selection has no cursors of its own: see
+// selection_order.go.
 type selection struct {
 	s *state
 
@@ -178,7 +179,8 @@ func (s *state) consumerFor(it *item, out *Effects) *Consumer {
 	}
 }
 
-// putBack returns the consumers that were set aside to their lists. They have got nothing, so they keep their turns.
+// putBack returns the consumers that were skipped to their lists. These consumers have got nothing, so they keep their
+// turns.
 func (all *selections) putBack(cs *consumers) {
 	for _, c := range slices.Backward(all.skipped) {
 		cs.enterFirst(c)
@@ -205,8 +207,9 @@ func (s *state) pumpSelected(now int64, out *Effects) {
 	s.selections.putBack(&s.consumers)
 }
 
-// nextFor finds the message to deliver next to a selection's consumers; sel is nil for those without a selector. If
-// it is present, *it is as for locate. unread means that one may turn up by itself, after a read or a claim.
+// nextFor finds the message to deliver next to a selection's consumers. sel is nil for the consumers without a
+// selector. If the result is present, *it is as for locate. unread means that a message may become available after a
+// read or a higher watermark.
 func (s *state) nextFor(now int64, sel *selection, it *item, out *Effects) presence {
 	switch {
 	case sel == nil && s.order != nil:
@@ -314,8 +317,8 @@ func (s *state) takeSelected(sel *selection, it *item) keyID {
 	return s.order.unpark(it)
 }
 
-// scanCold lets the selections that have seen all ready messages of a level look at a borrowed one that is about to
-// join its cold part. That saves reading it back.
+// scanCold lets the selections that have seen all ready messages of a level look at a borrowed message that is about to
+// join its cold part. That saves reading the message back.
 func (s *state) scanCold(m *amqp.Message, it item) (selected bool) {
 	if s.disk.pressure.spills {
 		return false // a selection looks at the message when a consumer has room, and needs no memory until then
@@ -347,7 +350,8 @@ func (s *state) rescan(it *item) {
 	}
 }
 
-// maintainSelections is called after each batch. It starts the reads that selections wait for, and limits their memory.
+// maintainSelections is called after each batch. The method starts the reads that selections wait for, and limits their
+// memory.
 func (s *state) maintainSelections(q *Queue) {
 	all := &s.selections
 	if s.total() == 0 {
@@ -357,7 +361,7 @@ func (s *state) maintainSelections(q *Queue) {
 		q.post(inTurn, func(int64) { s.dirty = true }, nil)
 	}
 	all.spent, all.matches = 0, 0
-	var next *selection // the one that has waited longest for a read
+	var next *selection // the selection that has waited longest for a read
 	maintain := func(sel *selection) {
 		waiting := sel.waiting()
 		all.matches += waiting
@@ -472,8 +476,8 @@ type Selection struct {
 	Ahead     int    // ready messages that it has not looked at yet, at most
 }
 
-// Selections returns the selectors in use, in the order of their first consumers. The queue must be served by this
-// node. The result is empty for a stream, whose consumers do not share their work.
+// Selections returns the selectors in use, in the order of their first consumers. This node must lead the queue. The
+// result is empty for a stream, whose consumers do not share their work.
 func (q *Queue) Selections() (list []Selection, err error) {
 	err = q.doAsLeader(func(int64) {
 		s := &q.state

@@ -45,8 +45,8 @@ func (o *order) offers(it *item) bool {
 	return id == 0 || o.keys[id] != nil && o.keys[id].parked.Seq == it.seq
 }
 
-// unpark frees the key of a message that has left the ready ones, if it was parked for it, and returns its ID. o may
-// be nil.
+// unpark frees the key of a message that has left the ready messages, if the key was parked for that message. The
+// result is the key's ID. o may be nil.
 func (o *order) unpark(it *item) keyID {
 	if o == nil || o.parked == 0 {
 		return 0

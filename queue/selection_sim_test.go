@@ -495,9 +495,10 @@ func (s *pickSim) reserve() {
 		n, _ := strconv.Atoi(string(list[i].Message.Body))
 		if m := &s.messages[n]; l.Handle != (Handle{}) {
 			if m.place != isReady && m.place != isRetrying {
-				s.fail("message %d was lent from place %d", n, m.place)
+				s.fail("message %d was reserved from place %d", n, m.place)
 			}
-			m.place, m.holder, s.reservations = isOut, nil, append(s.reservations, pickDelivery{number: n, handle: l.Handle})
+			m.place, m.holder = isOut, nil
+			s.reservations = append(s.reservations, pickDelivery{number: n, handle: l.Handle})
 		}
 	}
 }
@@ -585,7 +586,7 @@ func (s *pickSim) step() string {
 		return "lend"
 	case n == 87 || n == 88:
 		s.endReservations()
-		return "end loans"
+		return "end reservations"
 	case n == 89 && !s.set.Retry.Failed: // the keys of messages that wait for a retry would be unknown
 		s.regroup()
 		return "regroup"

@@ -3,16 +3,17 @@ package queue
 import "github.com/warrenmq/warren/selector"
 
 // This file limits the time that selectors take from a queue's runner, which may be the reader of any publisher. The
-// selectors of one batch share batchSteps, beyond the free steps of each evaluation. When these are spent, costly
-// evaluations wait for the next batch, which a goroutine of the queue's own runs. Ordinary ones go on.
+// selectors of one batch share batchSteps, beyond the free steps of each evaluation. When these steps are spent, costly
+// evaluations wait for the next batch, which a goroutine of the queue's own runs. Cheap evaluations continue.
 
 // batchSteps is a variable for tests.
 var batchSteps int32 = selector.MaxSteps
 
-// A SelectorOwner is an Owner that hears of selectors that need more than selector.MaxSteps for one message.
+// A SelectorOwner is an Owner that is told of selectors that need more than selector.MaxSteps for one message.
 type SelectorOwner interface {
 	// SelectorStepLimit reports such a message. The message passes a selector that would skip it for good: that of a
-	// subscription, or of a stream's consumer. Otherwise the message stays in the queue. It must not block.
+	// subscription, or of a stream's consumer. Otherwise the message stays in the queue. SelectorStepLimit must not
+	// block.
 	SelectorStepLimit(q *Queue, passes bool)
 }
 
@@ -46,9 +47,9 @@ func (b *stepBudget) defers(sel *selector.Selector, m *selector.Message) bool {
 	return result == selector.StepLimit
 }
 
-// renew ends a batch of q. If it sets overran, the caller must post an event that resumes the deferred work.
+// renew ends a batch of q. If renew sets overran, the caller must post an event that resumes the deferred work.
 func (b *stepBudget) renew(q *Queue) {
-	if *b == (stepBudget{}) { // it may be that of all idle queues, which must not be written
+	if *b == (stepBudget{}) { // b may belong to idleLive, which must not be written
 		return
 	}
 	owner, ok := q.owner.(SelectorOwner)
@@ -69,7 +70,7 @@ func (s *state) defers(sel *selection, it *item) bool {
 // pausesSubscription reports whether a subscription has to wait for the next batch to apply its own selector.
 func (s *state) pausesSubscription() bool { return s.steps.exhausted() && s.set.Selector != nil }
 
-// selectable returns what a consumer's selector sees of it.
+// selectable returns what a consumer's selector sees of the item.
 func (it *item) selectable() *selector.Message {
 	return &selector.Message{
 		Address: it.msg.Address, Header: it.msg.Header, Redelivered: it.redeliver, Deliveries: it.deliveries,

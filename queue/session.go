@@ -8,21 +8,21 @@ import (
 	"github.com/warrenmq/warren/selector"
 )
 
-// A Session is a queue's interface to a channel. The queue's runner calls its methods. They hold a lock only briefly,
-// never block, and never call back into the queue.
+// A Session is a queue's interface to a channel. The queue's runner calls its methods. The methods hold a lock only
+// briefly, never block, and never call back into the queue.
 type Session interface {
-	// Deliver sends a batch to c's client. The messages are borrowed, and those of a stream are views: Deliver must
-	// copy or Hold those that it keeps.
+	// Deliver sends a batch to c's client. The messages are borrowed, and a stream's messages are views
+	// (amqp.Message.View). Deliver must copy the messages that it keeps, or retain their bodies.
 	Deliver(c *Consumer, batch []Delivery)
 	// Got sends the answer to a basic.get; ready is the number of messages that remain.
 	Got(d Delivery, noAck bool, ready int)
-	// Room returns how many bytes may be delivered to c in this batch before the next call of Room. If it returns zero,
-	// the session resumes the queue when there is room again.
+	// Room returns how many bytes may be delivered to c in this batch before the next call of Room. If the result is
+	// zero, the session resumes the queue when there is room again.
 	Room(c *Consumer) int
-	// Acquire reserves one place in the prefetch limit that the session's consumers share. If none is free it returns
-	// false, and the session resumes the queue when there is one.
+	// Acquire reserves one slot in the prefetch limit that the session's consumers share. If no slot is free the result
+	// is false, and the session resumes the queue when a slot becomes free.
 	Acquire(c *Consumer) bool
-	// Release frees reserved places that no delivery has used.
+	// Release frees reserved slots that no delivery has used.
 	Release(c *Consumer, slots int)
 	// Cancelled reports that the queue has cancelled c, for example because it was deleted.
 	Cancelled(c *Consumer)
@@ -43,7 +43,8 @@ type OriginPublisher interface {
 	Origin() *store.Origin
 }
 
-// A LetterSource is an OriginPublisher of dead letters that wants to know if a length limit refuses one. It gets the Refusal Full.
+// A LetterSource is an OriginPublisher of dead letters that wants to know if a length limit refuses a letter. The
+// source gets the Refusal Full.
 type LetterSource interface {
 	OriginPublisher
 	RefusalHandler
@@ -97,7 +98,8 @@ type Delivery struct {
 	release bool // the queue releases Message after passing it to the session
 }
 
-// A Consumer receives deliveries from one queue. The session creates it; the unexported fields belong to the queue.
+// A Consumer receives deliveries from one queue. The session creates the Consumer. The unexported fields belong to the
+// queue.
 type Consumer struct {
 	Session   Session
 	Tag       string
@@ -106,7 +108,7 @@ type Consumer struct {
 	Priority  int32 // x-priority: higher ones are served first
 	Prefetch  int   // limit on unacknowledged deliveries; 0: none
 	Args      amqp.Table
-	// Tracker returns on whose behalf a stream stores the offset of the consumer's group. Consume calls it, if the
+	// Tracker returns on whose behalf a stream stores the offset of the consumer's group. Consume calls Tracker if the
 	// consumer is in a group. nil means the zero Tracker.
 	Tracker func() Tracker
 	// Data is for the session's own use.
@@ -144,8 +146,8 @@ func (c *Consumer) Selector() *selector.Selector { return c.selector }
 //
 // In RabbitMQ a name has one value, which any reader or writer of the stream can replace. Here a user changes only a
 // record of its own, unless the user is trusted with the shared record. A user sees its own record and the shared
-// record. It does not see the record of another user, who could otherwise make it skip messages by using the name
-// first.
+// record. A user does not see the record of another user, who could otherwise make the user skip messages by using the
+// name first.
 type Tracker struct {
 	User   string // see stream.TrackingOwner
 	Shares bool   // the user changes the shared records

@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/term"
 )
 
-// An Extent describes the messages that a stream retains. It has none if First equals Next.
+// An Extent describes the messages that a stream retains. The stream has no messages if First equals Next.
 type Extent struct {
 	First, Next    uint64 // offset of the oldest message, and of the next one to be published
 	Tail           uint64 // offset of the last chunk with messages; Next if there is none
@@ -68,14 +68,14 @@ func ParseStart(v any, now time.Time) (s Start, ok bool) {
 	return AtOffset(uint64(max(n, 0))), ok
 }
 
-// A Record is a message of a stream, as Upstream.Scan finds it. It is valid until the next Record.
+// A Record is a message of a stream, as Upstream.Scan finds it. A Record is valid until the next Record.
 type Record struct {
 	Offset  uint64
 	Time    int64        // when it was stored, Unix milliseconds
 	Message amqp.Message // a view (see amqp.Message.View) of the message as it was published
 }
 
-// Copy returns the message as a consumer gets it, with x-stream-offset. The caller must release it.
+// Copy returns the message as a consumer gets it, with x-stream-offset. The caller must release the copy.
 func (r *Record) Copy() *amqp.Message {
 	m := r.Message
 	m.Header = amqp.AppendHeaderWith(nil, m.Header, OffsetHeader, int64(r.Offset))

@@ -10,8 +10,8 @@ import (
 	"github.com/warrenmq/warren/queue/internal/dedup"
 )
 
-// state is a queue's data, and its methods implement the classic engine. They are pure, except that they ask sessions
-// for room. Times are Unix milliseconds by package clock, here and in the whole package.
+// state is a queue's data, and its methods implement the classic engine. The methods take the time as an argument, and
+// wait for the disk only in recovery. Times are Unix milliseconds by package clock, here and in the whole package.
 type state struct {
 	cfg      *Config
 	set      *Settings // replaced, never changed; shared by queues that have none
@@ -23,7 +23,7 @@ type state struct {
 
 	seq      uint64
 	lastUsed int64  // time of the last cancel, get or declare
-	gen      uint32 // saves unacked.gen while live is the shared nothing
+	gen      uint32 // saves unacked.gen while live is idleLive
 	term     uint32 // changes whenever the node begins to lead the queue, and see subscription.restart
 	final    phase  // deleted or stopped once the queue has ended; idle before
 	halted   bool   // no more messages are accepted or delivered, see Queue.Halt
@@ -263,7 +263,8 @@ func (s *state) dropReason(now int64, it *item) Reason {
 		return DeliveryLimits
 	case s.set.Selector != nil && s.excludes(it):
 		return unselected
-	case it.msg.Annotated() && dedup.KeyOf(it.msg).Kind == dedup.Abandoned: // the changelog has lost this undelivered letter
+	case it.msg.Annotated() && dedup.KeyOf(it.msg).Kind == dedup.Abandoned:
+		// The changelog has lost this undelivered letter.
 		return Undecided
 	}
 	return ""
@@ -333,8 +334,8 @@ const (
 	failed   // requeue: a consumer failed to process it
 	returned // requeue, without an indication of failure
 	released // requeue, and the delivery does not count: see Queue.Release
-	moved    // lent, and now in another queue, see Reservation
-	unmoved  // lent and put back; no client has had it
+	moved    // reserved, and now in another queue, see Reservation
+	unmoved  // reserved and put back; no client has had the message
 	void     // no effect: the delivery is from before this node led the queue
 )
 
@@ -344,7 +345,7 @@ func (v Verdict) IsAck() bool { return v == acked }
 // IsRequeue reports whether the client wants the message to be delivered again.
 func (v Verdict) IsRequeue() bool { return v == failed || v == returned || v == released }
 
-// settle ends a delivery. It does nothing if h was settled before.
+// settle ends a delivery. Nothing happens if h was settled before.
 func (s *state) settle(now int64, h Handle, v Verdict, out *Effects) {
 	d, ok := s.unacked.take(h)
 	if !ok {
@@ -405,8 +406,8 @@ func (s *state) countAttempt(it *item) {
 	}
 }
 
-// uncountAttempts undoes countAttempt for all unacknowledged deliveries. They end because the node stops or another one takes
-// over the queue, which is not the fault of the messages.
+// uncountAttempts undoes countAttempt for all unacknowledged deliveries. The deliveries end because the node stops or
+// another node takes over the queue, which is not the fault of the messages.
 func (s *state) uncountAttempts(int64) {
 	if s.set.DeliveryLimit < 0 {
 		return
@@ -448,7 +449,8 @@ func (s *state) release(now int64, it item) {
 		s.setDeliveries(&it, it.deliveries) // undoes countAttempt
 	}
 	if it.logged && s.ready.levels[it.level].cold.holds(it.seq) {
-		s.logState.maybeDelivered = max(s.logState.maybeDelivered, it.seq) // it leaves memory, and no count marks it as redelivered
+		// The message leaves memory, and no count marks it as redelivered.
+		s.logState.maybeDelivered = max(s.logState.maybeDelivered, it.seq)
 	}
 	s.restore(now, it)
 }
@@ -481,7 +483,7 @@ func (s *state) restore(now int64, it item) {
 	s.dirty = true
 }
 
-// finish completes the work that the events of a batch have left. It is called after each batch.
+// finish completes the work that the events of a batch have left. finish is called after each batch.
 func (s *state) finish(now int64, q *Queue, out *Effects) {
 	if s.halted {
 		return
@@ -492,7 +494,8 @@ func (s *state) finish(now int64, q *Queue, out *Effects) {
 	for s.dirty || s.retries != nil && s.retries.restoreDue(now, q) {
 		s.pump(now, out)
 		s.expire(now, out)
-		// A burst reaches a subscription at once, so its consumers get their share first, if need be after a claim.
+		// A burst reaches a subscription at once, so its consumers get their share first, even if they have to wait for
+		// the watermark.
 		later := s.disk.awaitsWatermark || s.steps.exhausted()
 		if s.cfg.Subscribed != nil && !(later && s.consumers.open(s.cfg.SingleActive)) {
 			s.trim(out)
@@ -538,8 +541,8 @@ func (s *state) finish(now int64, q *Queue, out *Effects) {
 	}
 }
 
-// get delivers the first message for basic.get. If that message has to be read or claimed first, get returns a channel
-// to wait for before trying again.
+// get delivers the first message for basic.get. If that message waits for a read or for the watermark, get returns a
+// channel to wait for before trying again.
 func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *Effects) (got bool, later <-chan struct{}) {
 	s.lastUsed, s.disk.gets = now, true
 	s.pump(now, out)
@@ -582,8 +585,8 @@ func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *Effects)
 	return false, nil
 }
 
-// takeNext removes the message for a basic.get, and returns the ID of its key. If there is none, waits reports whether
-// one has to be read or claimed first.
+// takeNext removes the message for a basic.get, and returns the ID of its key. Without such a message, waits reports
+// whether a message waits for a read or for the watermark.
 func (s *state) takeNext(now int64, it *item, out *Effects) (key keyID, ok, waits bool) {
 	s.selections.round++
 	plain := s.selections.plain

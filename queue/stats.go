@@ -54,7 +54,7 @@ func (s *state) died(why Reason) {
 
 // Stats is a snapshot of a queue's state.
 type Stats struct {
-	Proxied                   bool `json:"Away"` // another node leads the queue: other fields cover this node's clients only
+	Proxied                   bool `json:"Away"` // another node leads; the rest covers local clients only
 	Ready, Unacked, Consumers int
 	ReadyBytes, UnackedBytes  int64 // of bodies
 	Waiting                   int   // part of Unacked: messages that wait for a Retry, mostly on disk
@@ -70,7 +70,7 @@ type Stats struct {
 	Open                      bool             // a consumer could take a message now
 	OpenFor                   time.Duration    // total time for which Open was true
 	Local                     bool             // it has consumers of priority 0 or more: clients, not brokers' links
-	LocalOpen                 bool             `json:"Hungry"` // one of those could take a message now
+	LocalOpen                 bool             `json:"Hungry"` // one of these consumers could take a message now
 	ActiveTag                 string           // of the single active consumer, if the queue has one
 	ExclusiveTag              string           // of the exclusive consumer
 	DiskBytes                 int64            // size of the queue's messages in the log
@@ -101,8 +101,8 @@ type TransactionStats struct {
 	Refused                                uint64 // messages for which there was no memory, since this node's start
 }
 
-// A statsSnapshot is a snapshot of the state that Stats is computed from. The runner takes one before each batch, for
-// other goroutines to read, so it holds nothing that changes.
+// A statsSnapshot has the values that Stats is computed from. The runner takes a snapshot before each batch. Other
+// goroutines read the snapshot, so they must not follow its pointers to fields that change.
 type statsSnapshot struct {
 	Stats
 	active, first *Consumer
@@ -208,7 +208,7 @@ func (q *Queue) stats() Stats {
 // batch.
 func (q *Queue) StatsSnapshot() Stats { return q.readSnapshot(false) }
 
-// Collect is like Look, for the receiver of Owner.Active. After it, the next change calls Owner.Active again.
+// Collect is like StatsSnapshot, for the receiver of Owner.Active. Afterwards the next change calls Owner.Active again.
 func (q *Queue) Collect() Stats { return q.readSnapshot(true) }
 
 // takeSnapshot takes a snapshot of the queue, whether or not this node leads it. The caller is the runner, or there is
@@ -236,8 +236,8 @@ func (q *Queue) readSnapshot(collect bool) Stats {
 }
 
 // Persistent returns the approximate number of messages that a durable queue has on disk or is writing, and the size of
-// their bodies in bytes. These are the persistent messages, and also transient ones while the cache is full. It does
-// not wait for the queue.
+// their bodies in bytes. These are the persistent messages, and also transient messages while the cache is full.
+// Persistent does not wait for the queue.
 func (q *Queue) Persistent() (n int, bytes int64) {
 	if !q.cfg.Durable {
 		return 0, 0
@@ -264,7 +264,8 @@ func (q *Queue) Persistent() (n int, bytes int64) {
 	return max(n-g.ChangelogRecords, 0), max(bytes-g.ChangelogBytes, 0)
 }
 
-// IsActive reports whether c gets messages: in a queue with a single active consumer only that one does.
+// IsActive reports whether c gets messages. In a queue with a single active consumer, or in a stream's group, only one
+// consumer does.
 func (q *Queue) IsActive(c *Consumer) bool {
 	if !q.cfg.SingleActive {
 		return c.reader == nil || c.reader.Active()

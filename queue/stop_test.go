@@ -24,7 +24,7 @@ func TestStopDropsRPCMessages(t *testing.T) {
 			synctest.Wait() // all three are in the next batch
 			q.post(inTurn, func(int64) {}, func() {
 				if n := len(q.work.outgoing); n > 0 {
-					t.Errorf("%d notes are left", n)
+					t.Errorf("%d RPC messages are left", n)
 				}
 			})
 		})
@@ -32,7 +32,7 @@ func TestStopDropsRPCMessages(t *testing.T) {
 	})
 }
 
-// Serve does not wait. If it has not taken effect when the node stops, the queue may be paused a moment later.
+// Lead does not wait. If it has not taken effect when the node stops, the queue may be paused a moment later.
 func TestStopWhileLeadIsPending(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := NewProxy(Config{Name: "q", Durable: true}, NoSettings(), nobody{}, DefaultInboxMax)

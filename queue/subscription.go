@@ -16,9 +16,10 @@ type Subscribed struct {
 	Start  uint64 // offset of the subscription's first message
 }
 
-// subscription is the Engine of a queue that holds no messages of its own, but is a view of a stream. It is the
-// classic engine, on a log that reads the stream (subscription_log.go). A message's number is its offset plus one.
-// New messages of the stream just extend the cold part, so a subscription without consumers costs nothing for them.
+// subscription is the Engine of a queue that holds no messages of its own, but delivers those of a stream. A
+// subscription is the classic engine, on a log that reads the stream (subscription_log.go). A message's number is its
+// offset plus one. New messages of the stream just extend the cold part, so a subscription without consumers costs
+// nothing for them.
 type subscription struct {
 	classic
 	stream atomic.Pointer[Queue] // nil until UseStream
@@ -53,7 +54,8 @@ type SubscriptionStats struct {
 // Lag returns the number of messages from Offset to the end of the stream, including settled ones in between.
 func (s *SubscriptionStats) Lag() uint64 { return s.Next - min(s.Next, s.Offset) }
 
-// unselected is the Reason for leaving out a message that a subscription's selector excludes. It never dies of that.
+// unselected is the Reason for leaving out a message that a subscription's selector excludes. Such a message is never
+// dead-lettered.
 const unselected Reason = "unselected"
 
 // pollEvery is how often a subscription that no consumer waits at looks for new messages, in milliseconds.
@@ -91,11 +93,14 @@ func (sub *subscription) errUnattached() error {
 	return amqp.Errorf(amqp.NotFound, "the stream of %s cannot be read now", &sub.q.cfg)
 }
 
-// wrap returns the Storage for the classic engine, whose log is a view of the stream. The log in st takes the progress.
+// wrap returns the Storage for the classic engine, whose log reads the stream. The log in st takes the progress.
 func (sub *subscription) wrap(st Storage) Storage {
 	v := newSubscriptionLog(sub.q, st)
 	sub.log = v
-	return Storage{Open: func() Log { return v }, Recovered: true, Cache: st.Cache, Mode: st.Mode, RaiseWatermark: v.raiseWatermark}
+	return Storage{
+		Open: func() Log { return v }, Recovered: true, Cache: st.Cache, Mode: st.Mode,
+		RaiseWatermark: v.raiseWatermark,
+	}
 }
 
 func (sub *subscription) Recover() {
@@ -168,7 +173,7 @@ func (sub *subscription) begin(now int64, sure bool) {
 		sub.truncateUndelivered(e.Next)
 		v.progress.invalidate()
 	}
-	if sure { // claims reach beyond the end
+	if sure { // the delivery watermark reaches beyond the end
 		v.delivered = min(v.delivered, e.Next)
 	}
 	s.logState.maybeDelivered, s.seq = v.delivered, v.settled.Next(1, false)-1
@@ -339,8 +344,8 @@ func (sub *subscription) restart(now int64, kept uint64) {
 	sub.begin(now, true)
 }
 
-// excludes reports whether the selector of a subscription excludes a message. Like that of a binding it knows nothing
-// of deliveries.
+// excludes reports whether the selector of a subscription excludes a message. Like the selector of a binding, this
+// selector knows nothing of deliveries.
 func (s *state) excludes(it *item) bool {
 	sel := s.set.Selector
 	return sel != nil && !s.steps.evaluate(sel, &selector.Message{Address: it.msg.Address, Header: it.msg.Header}, true)

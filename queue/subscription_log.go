@@ -11,9 +11,9 @@ import (
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
-// A subscriptionLog is the Log of a subscription, for one time of serving it. Reads go to the stream. Settlements,
-// delivery counts and claims are its progress, which a changelog stores in the subscription's own log. The runner owns
-// it.
+// A subscriptionLog is the Log of a subscription, for one leadership. Reads go to the stream. Settlements, delivery
+// counts and the delivery watermark are the subscription's progress. A changelog stores the progress in the
+// subscription's own log. The runner owns the subscriptionLog.
 type subscriptionLog struct {
 	// immutable
 	q         *Queue
@@ -33,8 +33,8 @@ type subscriptionLog struct {
 	recent             seqset.Bitmap // settled since that record
 	recounted          []uint64      // messages whose counts have changed since then
 	stored             uint64        // see SubscriptionStats
-	watermark          uint64        // highest number in a claim
-	committedWatermark uint64        // highest number whose claim is committed
+	watermark          uint64        // delivery watermark, see watermark.go
+	committedWatermark uint64        // highest number that may be delivered
 
 	// The stream.
 	tail     TailReader // nil until the stream is known
@@ -55,7 +55,7 @@ type subscriptionLog struct {
 	checkedAt int64       // when the last one began, Unix milliseconds
 	checkAt   int64       // when the next one is due; 0: none waits
 
-	measuring                    bool   // a read of subscription.weigh is in flight
+	measuring                    bool   // a read of subscription.measure is in flight
 	unmeasuredFrom, unmeasuredTo uint64 // range of the cold messages that still count as empty
 
 	returns       []returnedMessage
@@ -72,7 +72,7 @@ func newSubscriptionLog(q *Queue, st Storage) *subscriptionLog {
 	return v
 }
 
-// load reads the progress. It waits for the disk.
+// load reads the progress. load waits for the disk.
 func (v *subscriptionLog) load() {
 	v.settled.Add(1, v.q.cfg.Subscribed.Start)
 	if v.recovered {
@@ -85,7 +85,8 @@ func (v *subscriptionLog) load() {
 // offset returns the offset of the oldest unsettled message.
 func (v *subscriptionLog) offset() uint64 { return v.settled.Next(1, false) - 1 }
 
-// raiseWatermark is the Storage.RaiseWatermark. It claims beyond the end of the stream, so that new messages wait for no commit.
+// raiseWatermark implements Storage.RaiseWatermark. The watermark reaches beyond the end of the stream, so that new
+// messages wait for no commit.
 func (v *subscriptionLog) raiseWatermark(upTo uint64) (committed uint64) {
 	if upTo > 0 && upTo+watermarkAhead/2 > v.watermark {
 		v.watermark = upTo + watermarkAhead
@@ -199,7 +200,7 @@ func (v *subscriptionLog) count(seq uint64, deliveries uint32) {
 	v.counts[seq] = deliveries
 }
 
-// changed plans the next record. The view may have lost its logState, if the node has just stepped down.
+// changed plans the next record. The logState is nil if the node has just stepped down.
 func (v *subscriptionLog) changed() {
 	if ls := v.q.state.logState; ls != nil {
 		ls.changed = true
@@ -235,7 +236,7 @@ func (v *subscriptionLog) Submit() <-chan struct{} {
 	return nil
 }
 
-// Count estimates the bytes. Settled messages count too, because the logState hides them.
+// Count estimates the bytes. Settled messages count too, because the logState masks them.
 func (v *subscriptionLog) Count(from, to uint64) (n int, bytes int64) {
 	n = int(max(to+1, from) - from)
 	return n, int64(n) * v.average
@@ -259,7 +260,7 @@ func (v *subscriptionLog) ReadEach(seqs []uint64, maxBytes int, done func([]stor
 }
 
 // read reads the first of n messages whose numbers seq returns: as many as the tail cache has in memory, and at least
-// one. It takes over a reference to p, which is the page of the first one, or nil. done may be called at once.
+// one. read takes over a reference to p, which is the page of the first message, or nil. done may be called at once.
 func (v *subscriptionLog) read(n int, seq func(int) uint64, maxBytes int, p *Page, done func([]store.Message, error)) {
 	tail, s := v.tail, &v.q.state
 	if p == nil && n > 0 {

@@ -7,10 +7,10 @@ import (
 
 // A stream does not know the sizes of its messages, so a subscription estimates the size of its backlog. That is not
 // good enough for a limit on bytes: an estimate that is too high would drop the whole backlog. With such a limit the
-// subscription reads each message once to weigh it.
+// subscription reads each message once to measure it.
 
 // remeasure replaces the estimate for the cold part, if there is a limit on bytes. Its messages count as empty until
-// they are weighed, so the limit may be late but is never too strict.
+// they are measured, so the limit may be late but is never too strict.
 func (sub *subscription) remeasure() {
 	s, v := &sub.q.state, sub.log
 	if c := s.ready.levels[0].cold; c != nil && s.set.MaxBytes >= 0 {
@@ -20,8 +20,8 @@ func (sub *subscription) remeasure() {
 	}
 }
 
-// measure reads the next messages whose sizes are unknown: those that reweigh has left, and then those up to the number
-// last, which join the cold part only then.
+// measure reads the next messages whose sizes are unknown. The messages that remeasure has left come first. Then follow
+// the messages up to the number last, which join the cold part only when they are measured.
 func (sub *subscription) measure(last uint64) {
 	q, s, v := sub.q, &sub.q.state, sub.log
 	c, from := s.ready.levels[0].cold, s.seq+1
@@ -56,8 +56,8 @@ func (sub *subscription) measure(last uint64) {
 	})
 }
 
-// measured adds the sizes of those messages in list that are still in the cold part. The others have taken their sizes
-// from it all the same, so it may stay too light until it is empty.
+// measured adds the sizes of the messages in list that are still in the cold part. A message that has left the cold
+// part has subtracted its size all the same. So the bytes of the cold part may stay too low until the part is empty.
 func (sub *subscription) measured(list []store.Message) {
 	s := &sub.q.state
 	c := s.ready.levels[0].cold
@@ -74,7 +74,7 @@ func (sub *subscription) measured(list []store.Message) {
 	s.updateTotals(0)
 }
 
-// bodyBytes returns the size of the bodies that a view has read.
+// bodyBytes returns the size of the bodies that a subscriptionLog has read.
 func bodyBytes(list []store.Message) (n int64) {
 	for i := range list {
 		if m, ok := list[i].Memory.(*amqp.Message); ok {

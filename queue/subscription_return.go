@@ -40,7 +40,7 @@ func (sub *subscription) Publish(_ int64, p *Publication, out *Effects) {
 	v.returns = append(v.returns, h)
 }
 
-// readReturned starts reading the originals of the messages that are moved back, unless it is doing so.
+// readReturned starts reading the originals of the messages that are moved back, unless such a read is in progress.
 func (sub *subscription) readReturned() {
 	q, v := sub.q, sub.log
 	if len(v.returns) == 0 || v.returnsInRead > 0 {

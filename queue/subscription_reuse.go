@@ -9,14 +9,14 @@ import (
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
-// A stream that has lost its end uses the offsets again. If it has grown back before a subscription looks, its length
-// tells nothing, and the progress would settle messages that nobody has had. But these are younger than the lost ones.
-// So the progress has a watermark, which covers all offsets that the subscription knows of, read or not. Only a new
-// leader can lack messages, so the watermark is checked whenever the subscription starts or the leader changes.
-// The subscription does not wait for that: a late answer only repeats more messages.
+// A stream that has lost its end uses the offsets again. If the stream has grown back before a subscription looks, its
+// length tells nothing, and the progress would settle messages that nobody has had. But the new messages are younger
+// than the lost messages. So the progress has a watermark, which covers all offsets that the subscription knows of,
+// read or not. Only a new leader can lack messages, so the watermark is checked whenever the subscription starts or the
+// leader changes. The subscription does not wait for the check, because a late answer only repeats more messages.
 
-// A Watermark says that the messages of a stream below an offset were stored at a time or earlier. The zero watermark
-// says nothing.
+// A Watermark says that the messages of a stream below an offset were stored at a time or earlier. The zero Watermark
+// says nothing. A Watermark has nothing to do with the delivery watermark.
 type Watermark struct {
 	Next uint64
 	Time int64 // as in chunk.Header
@@ -33,8 +33,8 @@ const checkEvery = 1000
 // uncheckedMax limits the watermarks that wait for a check.
 const uncheckedMax = 8
 
-// scheduleCheck asks for a check of a watermark. The watermark is kept until then, because the newest one follows the
-// stream, and so moves past the evidence.
+// scheduleCheck asks for a check of a watermark. The watermark is kept until then, because the newest watermark follows
+// the stream, and so moves past the evidence.
 func (v *subscriptionLog) scheduleCheck(w Watermark) {
 	v.checkedAt = 0
 	if w.Next == 0 || slices.Contains(v.unchecked, w) {
@@ -64,8 +64,8 @@ func (v *subscriptionLog) forgetFrom(next uint64) {
 	}
 }
 
-// appendWatermarks appends them to a record, the newest last, in the form of an entry of remaining for the number 0. No
-// message has that number, so earlier versions can read the record.
+// appendWatermarks appends the watermarks to a record, the newest last, in the form of an entry of remaining for the
+// number 0. No message has that number, so earlier versions can read the record.
 func (v *subscriptionLog) appendWatermarks(b []byte) []byte {
 	var data []byte
 	for _, w := range append(slices.Clip(v.unchecked), v.newest) {

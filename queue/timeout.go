@@ -21,8 +21,8 @@ func (q *Queue) pause() {
 	q.wakeAt(clock.Millis() + LeaderTimeout)
 }
 
-// FailPending ends the patience of a queue that is paused or has no leader: requests that wait for it fail now.
-// It does not wait. Publishes to a stream keep waiting.
+// FailPending ends the timeout of a queue that is paused or has no leader. The requests that wait for the queue fail
+// now. Publishes to a stream keep waiting. FailPending does not wait.
 func (q *Queue) FailPending() {
 	q.post(atOnce, func(now int64) {
 		if a := q.proxy; a == nil {

@@ -1,7 +1,7 @@
 package queue
 
-// A Type is a queue's x-queue-type. Code that depends on it uses the table types, or tests for a particular type by its
-// name.
+// A Type is a queue's x-queue-type. Code that depends on the type uses the table types, or tests for a particular type
+// by its name.
 type Type uint8
 
 // The types of queues.
@@ -55,6 +55,6 @@ func (t Type) String() string { return types[t].name }
 // Module returns the type's name in events, metrics and error texts: that of RabbitMQ's module for it.
 func (t Type) Module() string { return "rabbit_" + types[t].name + "_queue" }
 
-// Replicated reports whether queues of the type have mirrors without any policy. They are durable, and never
+// Replicated reports whether queues of the type have mirrors without any policy. Such queues are durable, and never
 // exclusive or auto-delete.
 func (t Type) Replicated() bool { return types[t].replicated }

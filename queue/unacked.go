@@ -1,8 +1,8 @@
 package queue
 
 // unacked holds the unacknowledged deliveries in reusable slots. A Handle is a slot's number and a generation, which
-// distinguishes the uses of the slot. The deliveries of one session form a list, so that they can be found when it
-// ends.
+// distinguishes the uses of the slot. The deliveries of one session form a list, so that they can be found when the
+// session ends.
 type unacked struct {
 	slots []delivery
 	free  uint32 // 1 + the first unused slot, 0 if there is none
@@ -66,7 +66,7 @@ func (u *unacked) add(it *item, m *member, c *Consumer) Handle {
 	return Handle{slot, gen}
 }
 
-// at returns an unsettled delivery. It is valid until the next change.
+// at returns an unsettled delivery. The result is valid until the next change.
 func (u *unacked) at(h Handle) *delivery { return &u.slots[h.slot-1] }
 
 const slotsFirst = 8 // slots that an unused queue keeps
@@ -129,8 +129,8 @@ func (h Handle) number() uint64 { return uint64(h.gen)<<32 | uint64(h.slot) }
 
 func handleOf(number uint64) Handle { return Handle{slot: uint32(number), gen: uint32(number >> 32)} }
 
-// void invalidates all deliveries and releases their messages. They still count for their consumers' prefetch until
-// they are settled.
+// void invalidates all deliveries and releases their messages. The deliveries still count for their consumers' prefetch
+// until they are settled.
 func (u *unacked) void() {
 	for i := range u.slots {
 		d := &u.slots[i]

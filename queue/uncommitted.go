@@ -6,10 +6,10 @@ import (
 	"github.com/warrenmq/warren/queue/internal/container"
 )
 
-// uncommitted holds the messages that are in the log but not committed yet, in order of their numbers. They enter the
-// queue only when they are committed, because a new leader may not have them. Until then they push no other message out
-// and reach no consumer. They count for a length limit only in a queue that rejects publishes, because a refusal cannot
-// wait.
+// uncommitted holds the messages that are in the log but not committed yet, in order of their numbers. A message enters
+// the queue only when it is committed, because a new leader may lack the message. Until then the message pushes no
+// other message out, and reaches no consumer. The message counts for a length limit only in a queue that rejects
+// publishes, because a refusal cannot wait.
 type uncommitted struct {
 	list    container.Deque[uncommittedMessage]
 	entered uint64              // highest committed number that has entered the queue
@@ -118,14 +118,14 @@ func (in *uncommitted) drop() {
 // slow returns a channel that publishers have to wait for; nil if there is room.
 func (in *uncommitted) slow() <-chan struct{} { return in.room.Check(in.held, uncommittedMax) }
 
-// waitsForCommit reports whether the message at hand has to wait in incoming. Without mirrors that is so for a message
-// with commitFirst, and for those behind it. It is sent again until it is stored, so a copy that may still fail must
-// not be delivered.
+// waitsForCommit reports whether the current message has to wait in uncommitted. With mirrors every message waits.
+// Without mirrors a message with commitFirst waits: its sender repeats the message until it is stored, so a copy that
+// may still fail must not be delivered. The messages behind a waiting message wait too, to keep their order.
 func (s *state) waitsForCommit() bool {
 	return s.disk.committed || s.uncommitted.len() > 0 || s.commitFirst
 }
 
-// appendUncommitted appends a borrowed message to the log, and keeps it in incoming until it is committed.
+// appendUncommitted appends a borrowed message to the log, and keeps the message in uncommitted until it is committed.
 func (s *state) appendUncommitted(it item) {
 	it.msg = s.adopt(it.msg)
 	it.msg.Retain(1)
@@ -133,8 +133,8 @@ func (s *state) appendUncommitted(it item) {
 	s.uncommitted.add(it)
 }
 
-// applyCommit accepts the incoming messages up to upTo if ok, which means that they are committed. Otherwise it refuses
-// them.
+// applyCommit applies the log's outcome to the uncommitted messages up to upTo. If ok is true their publishes are
+// confirmed, and the messages enter the queue. Otherwise the publishes are refused.
 func (s *state) applyCommit(now int64, upTo uint64, ok bool, out *Effects) {
 	for c, more := s.uncommitted.take(upTo); more; c, more = s.uncommitted.take(upTo) {
 		if c.from != nil {

@@ -7,8 +7,9 @@ import (
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
-// undelivered are dead messages whose letters have not reached all their destinations, and wait to be sent again. The
-// messages are in the log, hidden from the cold parts. Only their numbers are in memory, at about two bits each.
+// undelivered holds the dead letters that have not reached all their destinations, and wait to be sent again. Their
+// messages are in the log, and are masked so that the cold parts skip them. Only their numbers are in memory, at about
+// two bits each.
 //
 // The changelog of ids, or that of a subscription, stores the numbers from the first failure of a letter on
 // (undelivered_store.go). A crash before that makes the message ready again, but see firstAttempts.
@@ -29,8 +30,8 @@ type undelivered struct {
 	pause int64 // milliseconds before the next round
 }
 
-// An undeliveredGroup is the undelivered letters whose last attempts have failed in the same way. They will probably fail or succeed
-// together, so a round need not try all of them.
+// An undeliveredGroup is the undelivered letters whose last attempts have failed in the same way. These letters will
+// probably fail or succeed together, so a round need not try all of them.
 type undeliveredGroup struct {
 	undeliveredKey
 	seqs     seqset.Bitmap
@@ -72,7 +73,8 @@ func (s *state) openUndelivered() *undelivered {
 	return s.undelivered
 }
 
-// drop forgets the undelivered letters, and releases their messages in memory. The messages in the log stay there. x may be nil.
+// drop forgets the undelivered letters, and releases their messages in memory. The messages in the log stay there. x
+// may be nil.
 func (x *undelivered) drop() {
 	if x == nil {
 		return
@@ -162,7 +164,8 @@ func (d *deadLetter) dropped(q *Queue) *Dropped {
 	return out
 }
 
-// A letterInFlight is a dead letter whose message the queue keeps until the attempt has ended. It is immutable.
+// A letterInFlight is a dead letter whose message the queue keeps until the attempt has ended. A letterInFlight is
+// immutable.
 type letterInFlight struct {
 	q       *Queue
 	term    uint32
@@ -227,14 +230,14 @@ func (l *letterInFlight) resolve(ok bool) {
 		s.doneWith(l.seq)
 	default:
 		s.openUndelivered().add(l.key(), l.seq, l.size)
-		level, _ := s.coldLevel(l.seq) // the message is hidden now, and so no longer detached
+		level, _ := s.coldLevel(l.seq) // the message is masked now, and so no longer detached
 		s.ready.levels[level].cold.settled(l.seq)
 		s.logState.levels.clear(l.seq, l.seq)
 		delete(s.logState.letters, l.seq)
 	}
 }
 
-// write appends the message of a failed letter to the log under a new number, so that it leaves memory.
+// write appends the message of a failed letter to the log under a new number, so that the message leaves memory.
 func (x *undelivered) write(l *letterInFlight) {
 	s := x.s
 	s.seq++
@@ -248,7 +251,8 @@ func (x *undelivered) write(l *letterInFlight) {
 	x.writing = append(x.writing, w)
 }
 
-// keepInMemory handles an undelivered letter that the log cannot store. If another queue still has the message, that queue keeps it.
+// keepInMemory handles an undelivered letter that the log cannot store. If another queue still has the message, that
+// queue keeps it.
 func (x *undelivered) keepInMemory(w undeliveredWrite) {
 	if w.done != nil {
 		x.remove(w.group, w.seq, w.msg.Size)

@@ -214,7 +214,7 @@ func (r *keepRig) atRandom(random *rand.Rand, transient bool) {
 	}
 	r.failWith(func(int) Cause { return Causes })
 	slices.Sort(dead)
-	if arrived, _ := r.wait(2 * StrayLast / 1000); !slices.Equal(arrived, dead) {
+	if arrived, _ := r.wait(2 * ResendPauseMax / 1000); !slices.Equal(arrived, dead) {
 		r.T.Errorf("the letters %v have arrived, want %v", arrived, dead)
 	}
 	check(-1)
@@ -222,18 +222,18 @@ func (r *keepRig) atRandom(random *rand.Rand, transient bool) {
 
 // Waiting letters leave memory, even transient ones. Those that are stuck cost little, and block no others.
 func TestManyWaitingLetters(t *testing.T) {
-	const many = 3 * StrayBatchMax
+	const many = 3 * ResendBatchMax
 	withKeeper(t, Config{}, func(set *Settings) { set.TTL = 0 }, func(r *keepRig) {
 		r.send(0, many, queuetest.Message{})
-		r.wait(2 * StrayLast / 1000)
+		r.wait(2 * ResendPauseMax / 1000)
 		if used := r.Cache.Used(); used > many*keepSize/10 {
 			t.Errorf("%d bytes are in memory", used)
 		}
-		if _, attempts := r.wait(StrayLast / 1000); attempts > StrayBatchMin+StrayBatchMax {
+		if _, attempts := r.wait(ResendPauseMax / 1000); attempts > ResendBatchMin+ResendBatchMax {
 			t.Errorf("%d attempts in one round", attempts)
 		}
 		r.failWith(func(int) Cause { return NoRoute })
-		r.wait(2 * StrayLast / 1000)
+		r.wait(2 * ResendPauseMax / 1000)
 		r.Want("without a route", r.source.StatsSnapshot().Letters.ByCause[NoRoute], fmt.Sprint(many))
 		r.failWith(func(n int) Cause {
 			if n == many-1 {

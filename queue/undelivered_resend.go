@@ -6,10 +6,11 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A round sends undelivered letters again, one group after the other, in batches that begin with the group's oldest message. The
-// round stays with a group for as long as batches make progress. After the first batch without progress it *sweeps*:
-// it continues where the last round has given up. The next batch without progress ends the group's turn. So letters
-// that cannot be delivered cost two batches a round, however many they are, and the letters behind them get their turn.
+// A round sends undelivered letters again, one group after the other, in batches that begin with the group's oldest
+// message. The round stays with a group for as long as batches make progress. After the first batch without progress
+// the round sweeps: the round continues where the last round has given up. The next batch without progress ends the
+// group's turn. So letters that cannot be delivered cost two batches a round, however many they are, and the letters
+// behind them get their turn.
 type round struct {
 	groups []*undeliveredGroup // that have not had their turn; the first has it now
 	last   uint64              // later messages wait for the next round
@@ -33,8 +34,8 @@ const (
 	resendBatchMax = 1024
 )
 
-// resend starts sending the next batch of undelivered letters, if one is due and none is in flight. The second condition limits how
-// many are in memory at once.
+// resend starts sending the next batch of undelivered letters, if one is due and none is in flight. The second
+// condition limits how many are in memory at once.
 func (x *undelivered) resend(now int64, q *Queue) {
 	s := x.s
 	if s.subscriptionLog() != nil && !s.subscriptionLog().attached {
@@ -63,8 +64,8 @@ func (x *undelivered) resend(now int64, q *Queue) {
 	}
 }
 
-// beginRound begins the next round and returns true if that round is due. Otherwise it makes sure that the round is
-// scheduled. newest is the highest number in use.
+// beginRound begins the next round and returns true if that round is due. Otherwise beginRound makes sure that the
+// round is scheduled. newest is the highest number in use.
 func (x *undelivered) beginRound(now int64, newest uint64) bool {
 	if x.at == 0 {
 		if x.round.soon {
@@ -146,8 +147,8 @@ func (x *undelivered) read(seqs []uint64, q *Queue) {
 	})
 }
 
-// readBack starts reading messages that are in the log but not ready. It sorts seqs. use is called on the runner; it
-// takes over the messages' references, or returns false if they are no longer needed.
+// readBack starts reading messages that are in the log but not ready. seqs is sorted in place. The runner calls use,
+// which takes over the messages' references, or returns false if they are no longer needed.
 func (s *state) readBack(seqs []uint64, q *Queue, use func(now int64, list []store.Message) bool) {
 	slices.Sort(seqs)
 	s.logState.flushSettled() // or settled messages would be read

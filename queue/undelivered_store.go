@@ -10,9 +10,9 @@ import (
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
-// Records list the numbers that have joined each group of undelivered letters. They do not list the numbers that have left: a later
-// entry for a number overrides an earlier one, and a settled message is no undelivered letter. If a record is lost, its messages are
-// ready again.
+// Records list the numbers that have joined each group of undelivered letters. Records do not list the numbers that
+// have left: a later entry for a number overrides an earlier entry, and a settled message is no undelivered letter. If
+// a record is lost, its messages are ready again.
 
 // storedUndelivered is the entry of a record for one group.
 type storedUndelivered struct {
@@ -21,8 +21,8 @@ type storedUndelivered struct {
 }
 
 // firstAttempts are the dead letters with Settings.AtLeastOnce that are in flight and have not failed yet. A
-// destination without a leader takes many seconds to fail, so the records list slow letters as undelivered letters too. Most letters
-// arrive sooner, and cost no record.
+// destination without a leader takes many seconds to fail, so the records list slow letters as undelivered letters too.
+// Most letters arrive sooner, and cost no record.
 type firstAttempts struct {
 	n              int
 	seqs, unstored [Reasons]seqset.Bitmap // of the messages that are in the log, by Reason.Index
@@ -78,7 +78,8 @@ func (s *state) storeUndelivered(now int64) {
 	s.openDedup().Attach(s.encodeUndelivered(false), s.keepsChangelog())
 }
 
-// encodeUndelivered returns the entries for the changes since the last call, or with snapshot for all undelivered letters.
+// encodeUndelivered returns the entries for the changes since the last call, or with snapshot for all undelivered
+// letters.
 func (s *state) encodeUndelivered(snapshot bool) (b []byte) {
 	if f := s.firstAttempts; f != nil {
 		seqs := &f.unstored
@@ -144,8 +145,8 @@ func parseUndelivered(list []storedUndelivered, data []byte) []storedUndelivered
 	return list
 }
 
-// restoreUndelivered creates the undelivered letters from the entries of records, which are in the order of the log. It leaves out
-// settled messages and those after the number last. No cold part may exist yet.
+// restoreUndelivered creates the undelivered letters from the entries of records, which are in the order of the log.
+// Settled messages and messages after the number last are left out. No cold part may exist yet.
 func (s *state) restoreUndelivered(list []storedUndelivered, last uint64) {
 	if len(list) == 0 {
 		return
@@ -153,7 +154,7 @@ func (s *state) restoreUndelivered(list []storedUndelivered, last uint64) {
 	x, ls := s.openUndelivered(), s.logState
 	for _, e := range slices.Backward(list) {
 		for from, to := range e.seqs.Runs(1, last, true) {
-			ls.eachUnmasked(from, to, func(from, to uint64) { // not those of later entries, which are hidden by now
+			ls.eachUnmasked(from, to, func(from, to uint64) { // the numbers of later entries are masked by now
 				ls.stored(from, to, func(from, to uint64) {
 					g := x.group(e.key)
 					g.seqs.Add(from, to)
@@ -189,8 +190,8 @@ func (ls *logState) stored(from, to uint64, yield func(from, to uint64)) {
 	}
 }
 
-// truncateUndelivered forgets the undelivered letters of a subscription after the number last, because the stream has lost these
-// messages. It also ends the round, so no outcome of an earlier attempt may be applied afterwards.
+// truncateUndelivered forgets the undelivered letters of a subscription after the number last, because the stream has
+// lost these messages. The round ends too, so no outcome of an earlier attempt may be applied afterwards.
 func (sub *subscription) truncateUndelivered(last uint64) {
 	s := &sub.q.state
 	list := parseUndelivered(nil, s.encodeUndelivered(true))

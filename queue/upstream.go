@@ -16,13 +16,13 @@ const GroupArgument = "x-stream-group"
 // Upstream is implemented by an Engine that subscriptions can read: that of a stream. Any goroutine may call the
 // methods, on any node.
 type Upstream interface {
-	// OpenTail returns a reader for a subscription, which counts as a consumer of the stream from then on. It does not
-	// block.
+	// OpenTail returns a reader for a subscription, which counts as a consumer of the stream from then on. OpenTail
+	// does not block.
 	OpenTail(subscription *Queue) TailReader
-	// Offset returns the offset at which a consumer would begin with s. It waits for the disk and for other nodes. The
-	// error is for the client.
+	// Offset returns the offset at which a consumer would begin with s. Offset waits for the disk and for other nodes.
+	// The error is for the client.
 	Offset(s Start) (uint64, error)
-	// Scan calls yield for the messages from s on, until yield returns false. It blocks like Offset.
+	// Scan calls yield for the messages from s on, until yield returns false. Scan blocks like Offset.
 	Scan(ctx context.Context, s Start, yield func(*Record) bool) error
 }
 
@@ -30,7 +30,7 @@ type Upstream interface {
 // methods on its own runner, so many subscriptions do not queue up at the stream's runner. Only Prime and FindReuse
 // block, and need another goroutine. Before Prime has succeeded, only Close and Closed may be called.
 type TailReader interface {
-	// Prime makes State cover all messages that were confirmed so far. It waits for the stream's leader. Without a
+	// Prime makes State cover all messages that were confirmed so far. Prime waits for the stream's leader. Without a
 	// leader sure is false, because a copy may not know that its last chunks are committed. Prime then fails unless the
 	// copy reaches the offset seen.
 	Prime(seen uint64) (sure bool, err error)

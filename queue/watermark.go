@@ -5,17 +5,18 @@ import (
 	"slices"
 )
 
-// A mirrored queue claims messages before it delivers them, so that the next leader can mark them as redelivered.
-// New messages that clients are waiting for are claimed in the batch that appends them to the log, and can be delivered
-// as soon as they are committed. With a backlog, a consumer waits for the mirrors only once, at the beginning; after
-// that the claims run ahead of the deliveries.
+// A mirrored queue delivers only messages up to its committed delivery watermark. The mirrors have stored that
+// watermark, so the next leader marks all messages up to the watermark as redelivered. If clients wait for new
+// messages, the watermark is raised in the batch that appends the messages to the log. Such messages can be delivered
+// as soon as they are committed. With a backlog, a consumer waits for the mirrors only once, at the beginning. After
+// that the watermark runs ahead of the deliveries.
 
-// watermarkAhead is how many messages are claimed in advance. After a failover at most that many are marked as
-// redelivered although no client had them.
+// watermarkAhead is how many messages the watermark runs ahead of the deliveries. After a failover about that many
+// messages may be marked as redelivered although no client had them.
 const watermarkAhead = 4096
 
-// mayDeliver reports whether an item may be delivered now. If not, the queue tries again when more is granted. A
-// message that is not in the log needs no claim, because no other node has it.
+// mayDeliver reports whether an item may be delivered now. If not, the queue tries again when a higher watermark is
+// committed. A message that is not in the log needs no watermark, because no other node has the message.
 func (s *state) mayDeliver(it *item) bool {
 	if !s.disk.committed || it.seq <= s.disk.committedWatermark || !it.logged {
 		return true
@@ -41,7 +42,7 @@ func (s *state) refreshWatermark() {
 	d.committedWatermark = committed
 }
 
-// raiseWatermark claims messages that may be delivered soon.
+// raiseWatermark raises the watermark over the messages that may be delivered soon.
 func (s *state) raiseWatermark() {
 	d := &s.disk
 	if !d.committed || s.storage.raiseWatermark == nil || s.logState == nil || len(s.consumers.all) == 0 && !d.gets {
@@ -63,12 +64,12 @@ func (s *state) raiseWatermark() {
 	if upTo := nextWatermark(next, s.seq, d.watermark); upTo > d.watermark {
 		d.watermark = upTo
 		s.storage.raiseWatermark(upTo)
-		s.logState.appended = true // the claim takes effect with the next Submit
+		s.logState.appended = true // the watermark takes effect with the next Submit
 	}
 }
 
-// nextWatermark returns the highest number to claim, given the next message to deliver, the last message, and the
-// highest number claimed so far. In a backlog the result rises in large steps, not with each message.
+// nextWatermark returns the new watermark, given the next message to deliver, the last message, and the present
+// watermark. In a backlog the result rises in large steps, not with each message.
 func nextWatermark(next, last, watermark uint64) uint64 {
 	if watermark >= min(next+watermarkAhead/2, last) {
 		return watermark

@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A client gets only messages that are claimed and granted, and messages are claimed only if they may be needed soon.
+// A client gets only messages up to the committed watermark, which covers only messages that may be needed soon.
 func TestWatermark(t *testing.T) {
 	tiny(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -26,7 +26,7 @@ func TestWatermark(t *testing.T) {
 			t.Helper()
 			s.want("delivered", s.drain(), delivered)
 			if n := watermark.Load(); n != upTo {
-				t.Errorf("messages up to %d are claimed, want %d", n, upTo)
+				t.Errorf("the watermark is %d, want %d", n, upTo)
 			}
 		}
 		grant := func(upTo uint64) {
@@ -42,7 +42,7 @@ func TestWatermark(t *testing.T) {
 		want("m1 m2", 5)
 		grant(5)
 		want("m3 m4 m5", 5)
-		s.publish("m6") // claimed in the batch that appends it to the log
+		s.publish("m6") // the watermark rises in the batch that appends m6 to the log
 		want("", 6)
 		grant(6)
 		want("m6", 6)
@@ -79,17 +79,17 @@ func TestWatermarkOfTransient(t *testing.T) {
 	})
 }
 
-// In a long backlog the claims run ahead of the deliveries.
+// In a long backlog the watermark runs ahead of the deliveries.
 func TestWatermarkAhead(t *testing.T) {
 	const last = 10 * watermarkAhead
-	for _, tt := range []struct{ first, claimed, want uint64 }{
+	for _, tt := range []struct{ first, watermark, want uint64 }{
 		{1, 0, 1 + watermarkAhead},
 		{watermarkAhead / 2, 1 + watermarkAhead, 1 + watermarkAhead},
 		{2 + watermarkAhead/2, 1 + watermarkAhead, 2 + watermarkAhead + watermarkAhead/2},
 		{last - 1, last - 1, last},
 	} {
-		if got := nextWatermark(tt.first, last, tt.claimed); got != tt.want {
-			t.Errorf("next is %d and %d are claimed: %d, want %d", tt.first, tt.claimed, got, tt.want)
+		if got := nextWatermark(tt.first, last, tt.watermark); got != tt.want {
+			t.Errorf("next is %d and the watermark is %d: %d, want %d", tt.first, tt.watermark, got, tt.want)
 		}
 	}
 }

@@ -44,7 +44,7 @@ type given struct {
 	queue   *Queue
 	handle  Handle
 	session *fakeSession
-	shared  bool // it took a place of the shared prefetch
+	shared  bool // it took a slot of the shared prefetch
 }
 
 func newWorld(t *testing.T) *world {
@@ -265,7 +265,7 @@ func (s *fakeSession) starve(q *Queue) {
 	}
 }
 
-// freed gives n places of the shared prefetch back and returns the queues to be resumed.
+// freed gives n slots of the shared prefetch back and returns the queues to be resumed.
 func (s *fakeSession) freed(n int) []*Queue {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -95,7 +95,9 @@ func TestDeadLetterWaitsForOneOfTwoTargets(t *testing.T) {
 		for waiting := 2; waiting >= 0; waiting-- {
 			time.Sleep(time.Minute)
 			synctest.Wait()
-			got := [3]int{source.StatsSnapshot().Letters.Waiting, small.StatsSnapshot().Ready, large.StatsSnapshot().Ready}
+			got := [3]int{
+				source.StatsSnapshot().Letters.Waiting, small.StatsSnapshot().Ready, large.StatsSnapshot().Ready,
+			}
 			if want := [3]int{waiting, 1, 3}; got != want {
 				t.Errorf("the queues have %v, want %v", got, want)
 			}

@@ -38,13 +38,13 @@ type replayed struct {
 	Stopped, Next     string
 }
 
-func (s *shelf) page(query string) streamPage {
+func (s *streamRig) page(query string) streamPage {
 	s.t.Helper()
 	return parse[streamPage](s.t, s.must(200, "GET", "/api/queues/%2F/log/messages?"+query, "").body)
 }
 
 // payloads returns the bodies of the messages that a query finds in the stream log, on pages of two.
-func (s *shelf) payloads(query string) (all string) {
+func (s *streamRig) payloads(query string) (all string) {
 	s.t.Helper()
 	for _, m := range s.browse("log", "count=2&"+query) {
 		all += m.Payload
@@ -53,13 +53,13 @@ func (s *shelf) payloads(query string) (all string) {
 }
 
 // replay sends one request to copy from the stream log. what is JSON without its braces.
-func (s *shelf) replay(what string) replayed {
+func (s *streamRig) replay(what string) replayed {
 	s.t.Helper()
 	return parse[replayed](s.t, s.must(200, "POST", "/api/queues/%2F/log/copy", "{"+what+"}").body)
 }
 
 // burst publishes n messages to the stream log, and waits for their confirms.
-func (s *shelf) burst(n, size int) {
+func (s *streamRig) burst(n, size int) {
 	s.t.Helper()
 	for range n - 1 {
 		if err := s.ch.Publish("", "log", false, false, amqp.Publishing{Body: make([]byte, size)}); err != nil {
@@ -71,8 +71,8 @@ func (s *shelf) burst(n, size int) {
 
 // newLog returns a node with the queue to, and the stream log with the messages 0 to 9. The routing key of the odd
 // ones is orders.odd. No two have the same timestamp.
-func newLog(t *testing.T) *shelf {
-	s := newShelf(t, "to")
+func newLog(t *testing.T) *streamRig {
+	s := newStreamRig(t, "to")
 	s.declare("log", asStream)
 	if err := s.ch.QueueBind("log", "#", "amq.topic", false, nil); err != nil {
 		t.Fatal(err)
@@ -144,7 +144,7 @@ func TestReplay(t *testing.T) {
 
 // TestReplayAfterRetention checks that messages that retention has removed are reported if the range names them.
 func TestReplayAfterRetention(t *testing.T) {
-	s := newShelf(t, "to")
+	s := newStreamRig(t, "to")
 	s.declare("log", amqp.Table{"x-queue-type": "stream", "x-max-length-bytes": 5000})
 	for range 20 {
 		s.burst(1, 1000)
@@ -165,7 +165,7 @@ func TestReplayAfterRetention(t *testing.T) {
 
 // TestDeadLettersInStream finds dead letters in a stream, and returns copies.
 func TestDeadLettersInStream(t *testing.T) {
-	s := newShelf(t)
+	s := newStreamRig(t)
 	s.declare("log", asStream)
 	s.declare("q", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "log"})
 	s.publish("", "log", "alive", nil)
@@ -228,7 +228,7 @@ func TestReplayDuringAlarm(t *testing.T) {
 	dir := s.node.Settings().DataDir
 	s.ch.Close()
 	s.node.Close()
-	s = &shelf{host: start(t, func(c *config.Config) { c.DataDir, c.DiskFreeLimit = dir, 1<<60 })}
+	s = &streamRig{host: start(t, func(c *config.Config) { c.DataDir, c.DiskFreeLimit = dir, 1<<60 })}
 	wait.UntilNil(t, "the expected response", func() error {
 		if a := s.do("GET", "/api/health/checks/alarms", ""); a.status == 200 {
 			return errors.New("no alarm")
@@ -241,13 +241,13 @@ func TestReplayDuringAlarm(t *testing.T) {
 
 // replayInCluster browses and copies through the leader of a stream, and through the other nodes.
 func replayInCluster(t *testing.T, hosts [3]*host) {
-	s := &shelf{hosts[0], dial(t, hosts[0].amqp)}
+	s := &streamRig{hosts[0], dial(t, hosts[0].amqp)}
 	if err := s.ch.Confirm(false); err != nil {
 		t.Fatal(err)
 	}
 	s.declare("log", amqp.Table{"x-queue-type": "stream", "x-initial-cluster-size": 2})
 	for i, h := range hosts {
-		other := &shelf{h, dial(t, h.amqp)}
+		other := &streamRig{h, dial(t, h.amqp)}
 		from, to := fmt.Sprint("from", i), fmt.Sprint("to", i)
 		other.declare(from, nil)
 		s.declare(to, nil)

@@ -14,7 +14,7 @@ import (
 func selecting(text string) string { return "selector=" + url.QueryEscape(text) }
 
 // numbered publishes messages with the numbers below n as their bodies, and in the header n.
-func (s *shelf) numbered(queue string, n int) {
+func (s *streamRig) numbered(queue string, n int) {
 	s.t.Helper()
 	for i := range n {
 		s.publish("", queue, fmt.Sprint(i), amqp.Table{"n": int32(i), "odd": i%2 == 1})
@@ -22,7 +22,7 @@ func (s *shelf) numbered(queue string, n int) {
 }
 
 // bodies returns the bodies of the messages that a query finds.
-func (s *shelf) bodies(queue, query string) string {
+func (s *streamRig) bodies(queue, query string) string {
 	s.t.Helper()
 	var all []string
 	for _, m := range s.browse(queue, query) {
@@ -32,7 +32,7 @@ func (s *shelf) bodies(queue, query string) string {
 }
 
 // purge purges with a selector, and returns the number in the answer.
-func (s *shelf) purge(queue, selector string) int {
+func (s *streamRig) purge(queue, selector string) int {
 	s.t.Helper()
 	a := s.must(200, "DELETE", "/api/queues/%2F/"+queue+"/contents?"+selecting(selector), "")
 	return parse[struct{ Purged int }](s.t, a.body).Purged
@@ -40,7 +40,7 @@ func (s *shelf) purge(queue, selector string) int {
 
 // TestSelectors checks each tool with a selector, for each type of queue.
 func TestSelectors(t *testing.T) {
-	s := newShelf(t, "to")
+	s := newStreamRig(t, "to")
 	for _, kind := range []string{"classic", "quorum", "stream"} {
 		s.declare(kind, amqp.Table{"x-queue-type": kind})
 		s.numbered(kind, 8)
@@ -80,7 +80,7 @@ func TestSelectors(t *testing.T) {
 }
 
 func TestSelectedDeadLetters(t *testing.T) {
-	s := newShelf(t, "dead")
+	s := newStreamRig(t, "dead")
 	s.declare("work", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
 	s.numbered("work", 6)
 	s.must(200, "POST", "/api/queues/%2F/work/get",
@@ -98,7 +98,7 @@ func TestSelectedDeadLetters(t *testing.T) {
 
 // TestSelectorRefused checks that no message leaves its queue because of a selector that is wrong, empty or misplaced.
 func TestSelectorRefused(t *testing.T) {
-	s := newShelf(t, "q", "to")
+	s := newStreamRig(t, "q", "to")
 	s.declare("log", asStream)
 	s.numbered("q", 3)
 	const (
@@ -149,7 +149,7 @@ func TestSelectorRefused(t *testing.T) {
 // TestPurgeBacklog purges several batches from queues that are mostly on disk, and consumes the rest.
 func TestPurgeBacklog(t *testing.T) {
 	h := start(t, func(c *config.Config) { c.CacheBytes = 1 << 20 })
-	s := &shelf{h, dial(t, h.amqp)}
+	s := &streamRig{h, dial(t, h.amqp)}
 	const n = 3000
 	for name, args := range map[string]amqp.Table{
 		"plain": nil, "priorities": {"x-max-priority": 1}, "keys": {"x-message-group": "key"},
@@ -178,7 +178,7 @@ func TestPurgeBacklog(t *testing.T) {
 
 // purgeInCluster checks that any node purges with a selector, whichever leads the queue.
 func purgeInCluster(t *testing.T, hosts [3]*host) {
-	s := &shelf{hosts[0], dial(t, hosts[0].amqp)}
+	s := &streamRig{hosts[0], dial(t, hosts[0].amqp)}
 	s.want("confirm mode", s.ch.Confirm(false), nil)
 	for _, name := range []string{"single/ü", "mirrored too"} {
 		s.declare(name, nil)
@@ -191,7 +191,7 @@ func purgeInCluster(t *testing.T, hosts [3]*host) {
 			}
 		}
 		for i, h := range hosts {
-			other := &shelf{host: h}
+			other := &streamRig{host: h}
 			count(other.purge(queue, fmt.Sprint("n = ", i)))
 			a := h.must(200, "DELETE", "/api/queues/%2F/"+queue+"/messages?"+selecting(fmt.Sprint("n = ", i+3)), "")
 			count(parse[struct{ Purged int }](t, a.body).Purged)

@@ -281,7 +281,7 @@ func TestWhoMayTrace(t *testing.T) {
 
 // TestTraceOfMoved checks the places of a message that was moved through the API.
 func TestTraceOfMoved(t *testing.T) {
-	s := newShelf(t, "from", "to")
+	s := newStreamRig(t, "from", "to")
 	s.must(201, "PUT", "/api/traces/%2F/all", `{}`)
 	s.declare("small", amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
 	for _, tt := range []struct {

@@ -11,14 +11,14 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// A shelf is a node with a client, which examines the queues.
-type shelf struct {
+// A streamRig is a node with a client, which examines the queues.
+type streamRig struct {
 	*host
 	ch *amqp.Channel
 }
 
-func newShelf(t *testing.T, queues ...string) *shelf {
-	s := &shelf{host: start(t, nil)}
+func newStreamRig(t *testing.T, queues ...string) *streamRig {
+	s := &streamRig{host: start(t, nil)}
 	s.ch = dial(t, s.amqp)
 	if err := s.ch.Confirm(false); err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func newShelf(t *testing.T, queues ...string) *shelf {
 	return s
 }
 
-func (s *shelf) declare(name string, args amqp.Table) {
+func (s *streamRig) declare(name string, args amqp.Table) {
 	s.t.Helper()
 	if _, err := s.ch.QueueDeclare(name, true, false, false, false, args); err != nil {
 		s.t.Fatal(err)
@@ -37,7 +37,7 @@ func (s *shelf) declare(name string, args amqp.Table) {
 }
 
 // publish publishes a message and waits for its confirm.
-func (s *shelf) publish(exchange, key, body string, headers amqp.Table) {
+func (s *streamRig) publish(exchange, key, body string, headers amqp.Table) {
 	s.t.Helper()
 	d, err := s.ch.PublishWithDeferredConfirm(exchange, key, false, false,
 		amqp.Publishing{DeliveryMode: amqp.Persistent, Headers: headers, Body: []byte(body)})
@@ -48,7 +48,7 @@ func (s *shelf) publish(exchange, key, body string, headers amqp.Table) {
 
 // drain consumes all messages of a queue, and returns the routing key and the body of each, with a + if it was
 // redelivered.
-func (s *shelf) drain(queue string) string {
+func (s *streamRig) drain(queue string) string {
 	s.t.Helper()
 	var all []string
 	for {
@@ -71,7 +71,7 @@ func btoi(b bool) int {
 }
 
 // await waits until a queue has this number of ready messages.
-func (s *shelf) await(queue string, ready int) {
+func (s *streamRig) await(queue string, ready int) {
 	s.t.Helper()
 	for end := time.Now().Add(5 * time.Minute); ; time.Sleep(5 * time.Millisecond) {
 		q, err := s.ch.QueueDeclarePassive(queue, true, false, false, false, nil)
@@ -99,7 +99,7 @@ type seen struct {
 }
 
 // browse returns the messages of all pages of a list. query may be "".
-func (s *shelf) browse(queue, query string) (all []seen) {
+func (s *streamRig) browse(queue, query string) (all []seen) {
 	s.t.Helper()
 	for next := ""; ; {
 		a := parse[struct {
@@ -123,7 +123,7 @@ type outcome struct {
 }
 
 // transfer repeats a request until the transfer is complete. what is JSON without its braces.
-func (s *shelf) transfer(path, what string) (all outcome) {
+func (s *streamRig) transfer(path, what string) (all outcome) {
 	s.t.Helper()
 	all.Queues = map[string]int{}
 	for next := ""; ; {
@@ -144,7 +144,7 @@ func (s *shelf) transfer(path, what string) (all outcome) {
 	}
 }
 
-func (s *shelf) want(what string, got, want any) {
+func (s *streamRig) want(what string, got, want any) {
 	s.t.Helper()
 	if g, w := fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want); g != w {
 		s.t.Errorf("%s: %s, want %s", what, g, w)
@@ -153,7 +153,7 @@ func (s *shelf) want(what string, got, want any) {
 
 // TestBrowse checks that browsing changes no message, regardless of their number and of where they are stored.
 func TestBrowse(t *testing.T) {
-	s := newShelf(t, "q")
+	s := newStreamRig(t, "q")
 	for i := range 30 {
 		s.publish("", "q", fmt.Sprint("m", i), amqp.Table{"odd": i%2 == 1, "n": int32(i)})
 	}
@@ -205,7 +205,7 @@ func TestBrowse(t *testing.T) {
 }
 
 func TestMove(t *testing.T) {
-	s := newShelf(t, "from", "to")
+	s := newStreamRig(t, "from", "to")
 	if err := s.ch.QueueBind("from", "k.#", "amq.topic", false, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -274,7 +274,7 @@ func TestMove(t *testing.T) {
 }
 
 // refill empties the queues from and to, and publishes the words of bodies to the first. It returns their IDs.
-func (s *shelf) refill(bodies string) (ids map[string]string) {
+func (s *streamRig) refill(bodies string) (ids map[string]string) {
 	s.t.Helper()
 	s.drain("from")
 	s.drain("to")
@@ -289,7 +289,7 @@ func (s *shelf) refill(bodies string) (ids map[string]string) {
 }
 
 // drainBoth checks the contents of the queues from and to, and empties them.
-func (s *shelf) drainBoth(what, from, to string) {
+func (s *streamRig) drainBoth(what, from, to string) {
 	s.t.Helper()
 	s.want(what+": from", s.drain("from"), from)
 	s.want(what+": to", s.drain("to"), to)
@@ -297,7 +297,7 @@ func (s *shelf) drainBoth(what, from, to string) {
 
 // TestMoveUnderTopicPermission checks that the key of each message counts, or the one that replaces it.
 func TestMoveUnderTopicPermission(t *testing.T) {
-	s := newShelf(t, "app.a", "other.a", "to")
+	s := newStreamRig(t, "app.a", "other.a", "to")
 	s.must(201, "POST", "/api/bindings/%2F/e/amq.topic/q/to", `{"routing_key": "#"}`)
 	s.publish("", "app.a", "m", nil)
 	s.publish("", "other.a", "m", nil)
@@ -321,7 +321,7 @@ func TestMoveUnderTopicPermission(t *testing.T) {
 // TestMoveRefused checks that nothing is moved without read permission for the source and write permission for the
 // destination, or by an invalid request.
 func TestMoveRefused(t *testing.T) {
-	s := newShelf(t, "from", "to")
+	s := newStreamRig(t, "from", "to")
 	s.publish("", "from", "m", nil)
 	for name, p := range map[string]string{
 		"reader": `{"configure": "", "read": ".*", "write": ""}`,
@@ -371,7 +371,7 @@ var fullQueue = amqp.Table{
 
 // toFull moves and copies messages to the queue full, which has the arguments fullQueue. Messages that it refuses must
 // stay in their queue, and be in no other.
-func (s *shelf) toFull() {
+func (s *streamRig) toFull() {
 	s.t.Helper()
 	for i := range 3 {
 		s.publish("", "from", fmt.Sprint(i), nil)
@@ -384,7 +384,7 @@ func (s *shelf) toFull() {
 }
 
 func TestMoveToFullQueue(t *testing.T) {
-	s := newShelf(t, "from", "dead")
+	s := newStreamRig(t, "from", "dead")
 	s.declare("full", fullQueue)
 	s.toFull()
 }
@@ -392,7 +392,7 @@ func TestMoveToFullQueue(t *testing.T) {
 // TestDeadLetters checks that dead letters can be found by the queue and the reason of their death, and returned to
 // that queue, edited or not.
 func TestDeadLetters(t *testing.T) {
-	s := newShelf(t, "dead")
+	s := newStreamRig(t, "dead")
 	for _, name := range []string{"orders", "bills"} {
 		s.declare(name, amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
 		if err := s.ch.QueueBind(name, name+".*", "amq.topic", false, nil); err != nil {
@@ -465,14 +465,14 @@ func TestMoveInCluster(t *testing.T) {
 	hosts := three(t)
 	hosts[0].must(201, "PUT", "/api/policies/%2F/ha", `{"pattern": "^mirrored", "definition": {"ha-mode": "all"}}`)
 	for i, name := range []string{"from", "to", "mirrored"} {
-		s := &shelf{hosts[i], dial(t, hosts[i].amqp)}
+		s := &streamRig{hosts[i], dial(t, hosts[i].amqp)}
 		s.declare(name, nil)
 		if name == "to" {
 			s.declare("dead", nil)
 			s.declare("full", fullQueue)
 		}
 	}
-	s := &shelf{hosts[2], dial(t, hosts[2].amqp)}
+	s := &streamRig{hosts[2], dial(t, hosts[2].amqp)}
 	if err := s.ch.Confirm(false); err != nil {
 		t.Fatal(err)
 	}

@@ -179,7 +179,7 @@ func recordsOf(messages ...*amqp.Message) (records []store.Message) {
 	return records
 }
 
-// salvage quarantines records as those of the node's only unlisted queue.
+// salvage quarantines records as those of the node's only system queue.
 func salvage(t *testing.T, n *Node, records []store.Message) {
 	v, err := n.broker.VHost("/")
 	must(t, err)

@@ -324,7 +324,7 @@ func (n *Node) describeRemains(ctx context.Context, b *broker.Broker, nodes []co
 	return out, nil
 }
 
-// durableQueues returns the queues of a vhost that survive the restart of a recovery, including the unlisted ones.
+// durableQueues returns the queues of a vhost that survive the restart of a recovery, including the system queues.
 func durableQueues(v *broker.VHost) []*broker.Queue {
 	queues := v.SystemQueues()
 	for q := range v.Table().Queues() {

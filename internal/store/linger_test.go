@@ -114,14 +114,14 @@ func TestNoLinger(t *testing.T) {
 	})
 }
 
-// A tally is a handler that counts how it is called.
-type tally struct {
+// A callCounter is a handler that counts how it is called.
+type callCounter struct {
 	*recorder
 	busy, idle int
 }
 
-func (c *tally) Durable(upTo uint64)     { c.set(func() { c.upTo, c.busy = upTo, c.busy+1 }) }
-func (c *tally) DurableIdle(upTo uint64) { c.set(func() { c.upTo, c.idle = upTo, c.idle+1 }) }
+func (c *callCounter) Durable(upTo uint64)     { c.set(func() { c.upTo, c.busy = upTo, c.busy+1 }) }
+func (c *callCounter) DurableIdle(upTo uint64) { c.set(func() { c.upTo, c.idle = upTo, c.idle+1 }) }
 
 // While a consumer keeps up, the committer polls once in Linger, not once for each message.
 func TestLingerLetsTheCommitterSleep(t *testing.T) {
@@ -129,7 +129,7 @@ func TestLingerLetsTheCommitterSleep(t *testing.T) {
 		r := newRig(t)
 		r.opt.Linger, r.opt.SettleDelay = 10*time.Millisecond, time.Hour
 		r.open()
-		q, h := r.st.Queue(1), &tally{recorder: r.events}
+		q, h := r.st.Queue(1), &callCounter{recorder: r.events}
 		q.Handle(h, store.FlushSync)
 		for seq := range uint64(1000) {
 			m := message(1, seq+1)
@@ -215,7 +215,7 @@ func TestEagerHandler(t *testing.T) {
 			r := newRig(t)
 			r.opt.SegmentSize, r.opt.LogMax, r.opt.CommitMax = 8<<20, 0, 0
 			r.open()
-			q, h := r.st.Queue(1), &tally{recorder: r.events}
+			q, h := r.st.Queue(1), &callCounter{recorder: r.events}
 			q.Handle(h, store.FlushSync)
 			for seq := range messages {
 				m := message(1, seq+1)
@@ -244,7 +244,7 @@ func TestCommitDelayOnFailedDisk(t *testing.T) {
 			m.MayWait = true
 			q.Message(&m)
 			q.Submit()
-			r.events.fate(seq)
+			r.events.outcome(seq)
 			if took := time.Since(begin); took > r.opt.CommitDelay {
 				t.Errorf("message %d had no answer for %v", seq, took)
 			}

@@ -15,8 +15,8 @@ import (
 	"github.com/warrenmq/warren/internal/store/storetest"
 )
 
-// fates returns for each live message of q whether it is readable.
-func fates(t *testing.T, q *store.Queue) map[uint64]bool {
+// readability returns for each live message of q whether it is readable.
+func readability(t *testing.T, q *store.Queue) map[uint64]bool {
 	all := map[uint64]bool{}
 	for from := uint64(1); ; {
 		got := make(chan []store.Message, 1)
@@ -103,7 +103,7 @@ func damageStore(t *testing.T, seed uint64) {
 			if start == 0 {
 				whole[id] = q.IntactUpTo() // a replicated queue truncates its log there
 			}
-			there, missing := fates(t, q), q.Missing()
+			there, missing := readability(t, q), q.Missing()
 			for _, seq := range seqs {
 				if _, ok := there[seq]; !ok && (seq <= whole[id] && !within(missing, seq) || report.ClosedBy != 0) {
 					t.Errorf("seed %d, start %d, after %q: message %d of queue %d is gone; missing %v, report %+v",

@@ -65,8 +65,8 @@ func (h *recorder) alarmed(kind store.AlarmKind, on bool) {
 	})
 }
 
-// fate waits for the outcome of message seq. It returns the highest durable number, and the error if seq failed.
-func (h *recorder) fate(seq uint64) (upTo uint64, err error) {
+// outcome waits for the outcome of message seq. It returns the highest durable number, and the error if seq failed.
+func (h *recorder) outcome(seq uint64) (upTo uint64, err error) {
 	h.until(func() bool { return h.upTo >= seq || h.failed >= seq })
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -243,7 +243,7 @@ func TestFailedDisk(t *testing.T) {
 	q.Message(&m)
 	q.Settle(5, 6)
 	q.Submit()
-	if _, err := r.events.fate(21); !errors.Is(err, syscall.EIO) {
+	if _, err := r.events.outcome(21); !errors.Is(err, syscall.EIO) {
 		t.Errorf("told of %v", err)
 	}
 	r.events.alarmed(store.AlarmFailed, true)
@@ -275,7 +275,7 @@ func TestFullDisk(t *testing.T) {
 			q.Message(&m)
 		}
 		q.Submit()
-		stored, err = r.events.fate(last)
+		stored, err = r.events.outcome(last)
 	}
 	if !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("told of %v", err)
@@ -609,7 +609,7 @@ func TestSettlementAfterFailureKeepsLast(t *testing.T) {
 	})
 	q.Message(new(message(1, 21)))
 	q.Submit()
-	if _, err := r.events.fate(21); !errors.Is(err, syscall.EIO) {
+	if _, err := r.events.outcome(21); !errors.Is(err, syscall.EIO) {
 		t.Errorf("told of %v", err)
 	}
 	r.events.alarmed(store.AlarmFailed, true)

@@ -112,7 +112,7 @@ type retainer interface {
 	Release(n int32)
 }
 
-// trackMemory notes some of the memory that processes are given, to see whether they give it back. A process that is
+// trackMemory records some of the memory that processes are given, to see whether they give it back. A process that is
 // ending may be nil.
 func (c *crowd) trackMemory(to *process, r retainer) {
 	if to != nil && c.intn(4) == 0 {

@@ -99,7 +99,8 @@ func (s *simStream) settle(items []simItem, ok bool) {
 func (s *simStream) newRecord(kind chunk.Kind) *simTrackingRecord {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	m := &simTrackingRecord{Key: chunk.Key{Kind: kind, Reference: fmt.Sprint("mark", len(s.records))}, items: make([]simItem, 1)}
+	key := chunk.Key{Kind: kind, Reference: fmt.Sprint("mark", len(s.records))}
+	m := &simTrackingRecord{Key: key, items: make([]simItem, 1)}
 	s.records = append(s.records, m)
 	return m
 }

@@ -57,10 +57,10 @@ func TestSimDeduplication(t *testing.T) {
 
 const firstQueue, exchangeQueue, secondQueue mirror.GroupID = 1, 2, 3
 
-// A repeatSim is the publishers' messages and their fates.
+// A repeatSim is the publishers' messages and their outcomes.
 type repeatSim struct {
 	c        *crowd
-	consumed bool // the queues have consumers, so their ledgers outlive the messages
+	consumed bool // the queues have consumers, so their changelogs outlive the messages
 
 	// guarded by the crowd's mu
 	messages []repeatMessage // by number; the odd ones go through the exchange

@@ -170,7 +170,7 @@ func (s *simStream) finish() {
 	}
 }
 
-// checkMessages checks the fate of each message in a stream with the extent e. c.mu is held, as for the next.
+// checkMessages checks the outcome of each message in a stream with the extent e. c.mu is held, as for the next.
 func (s *simStream) checkMessages(e queue.Extent) {
 	c := s.c
 	before := map[any]streamMessage{} // a publisher's last message that was seen

@@ -10,7 +10,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A simQueue is a queue with a publisher, and the fate of each message.
+// A simQueue is a queue with a publisher, and the outcome of each message.
 type simQueue struct {
 	c      *crowd
 	id     mirror.GroupID
@@ -306,7 +306,7 @@ func (t *taker) Acquire(*queue.Consumer) bool  { return true }
 func (t *taker) Release(*queue.Consumer, int)  {}
 func (t *taker) Cancelled(*queue.Consumer)     {}
 
-// pauseConsumers has the consumers settle nothing until thaw.
+// pauseConsumers has the consumers settle nothing until resumeConsumers.
 func (c *crowd) pauseConsumers() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

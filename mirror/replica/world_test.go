@@ -44,7 +44,7 @@ type world struct {
 	changes []mirror.Change
 	grants  *mirror.LeaseTable
 	up      map[[2]mirror.NodeID]bool // links, the lower node first
-	cut     map[[2]mirror.NodeID]bool // directions without passage, from and to
+	cut     map[[2]mirror.NodeID]bool // directions that lose all frames, from and to
 	ended   bool
 }
 
@@ -601,7 +601,7 @@ func (s sender) Send(to mirror.NodeID, parts [][]byte, _ ...*amqp.Buffer) error 
 	return s.send(to, parts, false)
 }
 
-// send sends a frame. There is always room for notes.
+// send sends a frame. There is always room for RPC messages.
 func (s sender) send(to mirror.NodeID, parts [][]byte, isRPC bool) error {
 	l := s.p.n.w.wires[[2]mirror.NodeID{s.p.n.id, to}]
 	s.p.n.w.mu.Lock()

@@ -1,10 +1,10 @@
-// Package rpc is the protocol between the node that leads a queue and another node whose clients use that queue. It
-// defines the RPC messages and their encoding. Package queue interprets them at both ends, and internal/cluster/remote carries
-// them over the links between nodes.
+// Package rpc is the protocol between the node that leads a queue and another node whose clients use that queue. The
+// package defines the RPC messages and their encoding. Package queue interprets them at both ends, and
+// internal/cluster/remote carries them over the links between nodes.
 //
-// The RPC messages about one queue in one direction form an RPC session, in order and without gaps. An RPC session ends when
-// the link breaks or the leader changes. Then a new RPC session begins with Open, and both ends repeat the state
-// that is still valid.
+// The RPC messages about one queue in one direction form an RPC session, in order and without gaps. A session ends when
+// the link breaks or the leader changes. Then a new session begins with Open, and both ends repeat the state that is
+// still valid.
 package rpc
 
 import (
@@ -15,7 +15,7 @@ import (
 
 // A Message is one message of an RPC session. Each Kind lists the fields that it uses. Some kinds need other fields
 // than these, and are made and read by functions, such as NewOutcome. All kinds share one small struct, because every
-// message takes several RPC messages, which lie in reused slices.
+// AMQP message takes several RPC messages, which lie in reused slices.
 type Message struct {
 	Kind     Kind
 	Flags    Flags
@@ -67,17 +67,17 @@ const (
 	Opened      Kind = iota + 64 // Number: identifies its record of publishes; a new record lacks earlier outcomes
 	SteppedDown                  // the node does not lead the queue any more, and the RPC session ends
 	Gone                         // the queue is deleted
-	Outcome                      // outcome of a range of publishes, see NewOutcome. Flags: Accepted. Consumer: a Refusal
+	Outcome                      // of a range of publishes, see NewOutcome. Flags: Accepted. Consumer: a Refusal
 	Deliver                      // Number: the delivery, 0 if it needs no acknowledgement. Flags: Redelivered
 	Got                          // answer to a Get that has found a message, see NewGot. Flags: Redelivered
 	Paused                       // no more deliveries before Next; usually after a Bounce. Flags: Short
-	Active                       // the consumer is the queue's single active one; 0: that is on another node
+	Active                       // the consumer is the single active consumer; 0: it is on another node
 	Ended                        // the consumer is cancelled
 	Answer                       // answer to call Number
 	Tail                         // end of a stream, see NewTail
 	Elected                      // a member of a group is active if Accepted, and else has to yield
 	First                        // Number: a stream's first offset; only for a node whose Report has subscriptions
-	Newest                       // Number: when a stream's newest message was stored, Unix milliseconds; precedes each Tail
+	Newest                       // Number: time of a stream's newest message, Unix milliseconds; precedes each Tail
 	Ping                         // the other node answers with Pong when it has applied all earlier RPC messages
 	endOfLeaderKinds
 )
@@ -181,8 +181,8 @@ func (n *Message) Err() error {
 	return &amqp.Error{Code: n.More.Code, Text: n.More.Text}
 }
 
-// Waits reports whether k is a call that has to wait until earlier publishes are committed. It is also true for the
-// notes that only streams have, but a stream answers at once.
+// Waits reports whether k is a call that has to wait until earlier publishes are committed. The result is also true for
+// the kinds that only streams have, but a stream answers at once.
 func (k Kind) Waits() bool { return k >= Sync && k <= Quit }
 
 // valid reports whether k is a defined kind.

@@ -50,7 +50,7 @@ func plain(n Message) (Message, string) {
 func same(t *testing.T, got, want []Message) {
 	t.Helper()
 	if len(got) != len(want) {
-		t.Fatalf("%d notes, want %d", len(got), len(want))
+		t.Fatalf("%d RPC messages, want %d", len(got), len(want))
 	}
 	for i := range got {
 		g, gm := plain(got[i])
@@ -82,7 +82,8 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 		{Kind: Answer, Number: 4},
 	}
 	for range 2000 {
-		messages = append(messages, Message{Kind: Ack, Number: 12345}, Message{Kind: Got, Number: 1, Message: message(200)})
+		messages = append(messages,
+			Message{Kind: Ack, Number: 12345}, Message{Kind: Got, Number: 1, Message: message(200)})
 	}
 	s := Session{Queue: 5, Number: 6, Back: true}
 	all := frames(s, messages)

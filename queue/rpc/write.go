@@ -15,10 +15,10 @@ type Session struct {
 	Back   bool   // from the leader
 }
 
-// A frame is a Conversation followed by RPC messages. An RPC message is its kind, its flags, Number in eight octets, and Consumer and
-// Amount as uvarints. An RPC message with a message continues with the lengths of its address, header, body and annotations,
-// and then the address, header, annotations and body. An RPC message that may have a More continues with its length, and More
-// as JSON.
+// A frame is a Conversation followed by RPC messages. An RPC message is its kind, its flags, Number in eight octets,
+// and Consumer and Amount as uvarints. An RPC message with a message continues with the lengths of its address, header,
+// body and annotations, and then the address, header, annotations and body. An RPC message that may have a More
+// continues with its length, and More as JSON.
 const (
 	headSize   = 1 + 8 + 8
 	messageMax = 1 + 1 + 8 + 5 + 10 + 4*10 // maximum size of an RPC message without its message's data, in bytes
@@ -28,8 +28,8 @@ const (
 	spliceFrom = 4 << 10   // size in bytes from which a body is referenced instead of copied
 )
 
-// A Writer writes RPC messages into frames. The zero Writer is ready for use. Between frames it holds no memory but a few
-// slices.
+// A Writer writes RPC messages into frames. The zero Writer is ready for use. Between frames a Writer holds no memory
+// but a few slices.
 type Writer struct {
 	// Send is called with each frame. The bytes of the parts no longer change. To keep them, Send must retain the
 	// buffers in held.
@@ -44,7 +44,7 @@ type Writer struct {
 	held    []*amqp.Buffer // buffers of parts; the Writer holds a reference to each
 }
 
-// Write adds RPC messages to the frame. A frame of another RPC session, or a complete one, is sent first.
+// Write adds RPC messages to the frame. A frame of another RPC session, or a complete frame, is sent first.
 func (w *Writer) Write(s Session, messages []Message) {
 	for i := range messages {
 		if w.buf != nil && (w.session != s || w.size >= frameMax) {
@@ -175,8 +175,8 @@ func ParseSession(frame []byte) (s Session, rest []byte, err error) {
 	return s, frame[headSize:], nil
 }
 
-// Parse appends the RPC messages in rest to list. rest is a slice of the caller's buffer b, and the RPC messages' messages live as
-// long as b.
+// Parse appends the RPC messages in rest to list. rest is a slice of the caller's buffer b, and the RPC messages'
+// messages live as long as b.
 func Parse(rest []byte, b *amqp.Buffer, list []Message) ([]Message, error) {
 	r := amqp.Cursor{Rest: rest}
 	for len(r.Rest) > 0 {

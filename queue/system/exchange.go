@@ -263,7 +263,7 @@ type delayedChannel struct {
 	exchange *exchange
 }
 
-var _ queue.LetterSource = delayedChannel{} // includes queue.Mover and queue.Appellant
+var _ queue.LetterSource = delayedChannel{} // includes queue.OriginPublisher and queue.RefusalHandler
 
 // Resends implements queue.LetterSource.
 func (delayedChannel) Resends() queue.Resends { return queue.ResendsUnlessFull }

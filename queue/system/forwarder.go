@@ -88,8 +88,8 @@ type letterChannel struct{ *channel }
 
 var _ queue.OriginPublisher = letterChannel{}
 
-// Origin implements queue.OriginPublisher. No origin is needed, because an idempotency key prevents duplicates for any number of
-// queues and nodes.
+// Origin implements queue.OriginPublisher. No origin is needed, because an idempotency key prevents duplicates for any
+// number of queues and nodes.
 func (letterChannel) Origin() *store.Origin { return nil }
 
 // add adds a publish of the borrowed message m to the next flush.

@@ -108,10 +108,10 @@ func (a *txAnswer) Refused(_ uint64, why queue.Refusal) {
 }
 
 // Send implements queue.Remote, like Node and Flush.
-func (a *txAnswer) Send(_ uint64, notes []rpc.Message) {
-	for i := range notes {
-		if notes[i].Kind == rpc.Outcome {
-			a.Confirmed(nil, notes[i].Has(rpc.Accepted))
+func (a *txAnswer) Send(_ uint64, messages []rpc.Message) {
+	for i := range messages {
+		if messages[i].Kind == rpc.Outcome {
+			a.Confirmed(nil, messages[i].Has(rpc.Accepted))
 		}
 	}
 }
@@ -161,8 +161,10 @@ func (r *txRig) do(word string) {
 	case "prep":
 		r.tx.Submit([]queue.Event{queue.Publish(r.prepared(arg), &txAnswer{r, arg}, 1)})
 	case "again": // another node repeats the message after a change of the leader
-		notes := []rpc.Message{{Kind: rpc.Open}, {Kind: rpc.Put, Flags: rpc.Again, Number: 1, Message: r.prepared(arg)}}
-		queue.NewPeer(r.tx, &txAnswer{r, arg}).Receive(1, notes, func() {})
+		messages := []rpc.Message{
+			{Kind: rpc.Open}, {Kind: rpc.Put, Flags: rpc.Again, Number: 1, Message: r.prepared(arg)},
+		}
+		queue.NewPeer(r.tx, &txAnswer{r, arg}).Receive(1, messages, func() {})
 	case "as":
 		r.user = arg
 	case "commit", "rollback": // of an id, or of id@owner
@@ -488,7 +490,8 @@ func TestStalledCommitHoldsUpNoOtherUser(t *testing.T) {
 				r.do(word)
 			}
 		}
-		if near, far := r.to.StatsSnapshot().Ready, r.others[0].StatsSnapshot().Ready; near != messages+2 || far != messages+1 {
+		near, far := r.to.StatsSnapshot().Ready, r.others[0].StatsSnapshot().Ready
+		if near != messages+2 || far != messages+1 {
 			t.Errorf("the queues have %d and %d messages", near, far)
 		}
 	})

@@ -364,7 +364,7 @@ func TestPartitioned(t *testing.T) {
 			return !g.Up(number(isolated))
 		})
 		if isolated.group.Load().Valid() || g.Decision(1).Leader.Node == number(isolated) {
-			t.Error("the node that is aside may serve a queue")
+			t.Error("the node that is isolated may serve a queue")
 		}
 		a.cut.Store(nil)
 		b.cut.Store(nil)

@@ -21,7 +21,7 @@ type Net interface {
 type Options struct {
 	Net Net
 	Log *slog.Logger
-	// Reply delivers a direct reply to a channel of this node. It must not block, or keep the message.
+	// Reply delivers a direct reply to a channel of this node. Reply must not block, or keep the message.
 	Reply func(*amqp.Message)
 }
 
@@ -39,7 +39,7 @@ type Hub struct {
 // An entry is the Hub's record of a queue.
 type entry struct {
 	queue   *queue.Queue
-	leader  *route // to the node that served it last
+	leader  *route // to the last known leader; may be nil
 	proxies []*remoteProxy
 }
 
@@ -131,7 +131,7 @@ func (p *peer) rename(name string) {
 	}
 }
 
-// Linked reports a new link with another node. Received must not be called for it before.
+// Linked reports a new link with another node. Received must not be called for that node before.
 func (h *Hub) Linked(who cluster.Identity) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -195,7 +195,7 @@ func (h *Hub) end(p *peer) {
 	}
 }
 
-// relinked begins new RPC sessions about the queues that p serves. h.mu is held.
+// relinked begins new RPC sessions about the queues that p leads. h.mu is held.
 func (h *Hub) relinked(p *peer) {
 	for _, e := range h.entries {
 		if r := e.leader; r != nil && r.peer == p && r.used.Load() {
@@ -250,8 +250,8 @@ func (h *Hub) Received(from cluster.ID, body []byte, b *amqp.Buffer) {
 	h.proxyOf(s.Queue, e, p).Receive(s.Number, t.messages, t.done)
 }
 
-// Reply sends m, a direct reply, to the node whose channel waits for it, without keeping it. It returns false if there
-// is no link with the node, or no room. It does not block.
+// Reply sends the borrowed direct reply m to the node whose channel waits for m. The result is false if there is no
+// link with the node, or no room. Reply does not block.
 func (h *Hub) Reply(to cluster.ID, m *amqp.Message) (sent bool) {
 	w := writers.Get().(*rpc.Writer)
 	w.Send = func(parts [][]byte, held []*amqp.Buffer) {

@@ -71,7 +71,7 @@ type frame struct {
 	held  []*amqp.Buffer // with a reference each
 }
 
-// send is rpc.Writer.Send. Without a link it drops the frame: all RPC sessions restart with the next link.
+// send is rpc.Writer.Send. Without a link send drops the frame: all RPC sessions restart with the next link.
 func (p *peer) send(parts [][]byte, held []*amqp.Buffer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -88,7 +88,7 @@ func (p *peer) send(parts [][]byte, held []*amqp.Buffer) {
 	}
 }
 
-// try sends a frame, or drops it, unless the link has no room. p.mu is held.
+// try sends a frame, or drops the frame after an error. The result is false if the link has no room. p.mu is held.
 func (p *peer) try(f frame) bool {
 	err := p.hub.opt.Net.Send(p.id, cluster.Queue, f.parts, f.held...)
 	if errors.Is(err, cluster.ErrBehind) {

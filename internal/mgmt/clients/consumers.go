@@ -20,7 +20,8 @@ func listConsumers(r *rest.Request) error {
 // ConsumersOf returns the consumers of a queue that are connected to this node, whoever their users are.
 func ConsumersOf(r *rest.Request, q *broker.Queue) (out []broker.ConsumerInfo) {
 	cfg := q.Config()
-	if q.StatsSnapshot().Consumers == 0 && !q.IsStream() { // a stream counts only the consumers that wait on the serving node
+	// A stream counts only the consumers that wait on the leader.
+	if q.StatsSnapshot().Consumers == 0 && !q.IsStream() {
 		return nil
 	}
 	for _, c := range r.Broker().Clients() {
