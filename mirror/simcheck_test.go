@@ -40,7 +40,7 @@ type simMessage struct {
 	owed                      bool  // it was given up with a faulty leader, and an intact disk has to bring it back
 	early                     bool  // it came while a disk node was in sync
 	between                   bool  // and none was any more when it was confirmed: one may have it or not
-	unlisted                  bool  // no disk node was in sync, and a node stored it that counted as down
+	storedWhileDown           bool  // no disk node was in sync, and a node stored it that counted as down
 }
 
 func (w *simWorld) addQueue(i int) {
@@ -337,7 +337,7 @@ func (q *simQueueState) compare(leader *simNode, there []int) {
 		}
 		ids := q.holds(n)
 		for _, id := range q.promised {
-			unknown := q.messages[id].between || q.messages[id].unlisted
+			unknown := q.messages[id].between || q.messages[id].storedWhileDown
 			if !q.done(id) && !unknown && slices.Contains(ids, id) && !slices.Contains(there, id) {
 				q.w.fail("message %d is given up because %v leads, and %v has it on disk", id, leader.member(),
 					n.member())

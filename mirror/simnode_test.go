@@ -303,7 +303,7 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 		for _, x := range payload {
 			p.log.append(simRec{number: p.j.Number(x.i), id: x.id})
 			if !known.Up && d != nil && !d.OnDisk {
-				p.q.messages[x.id].unlisted = true
+				p.q.messages[x.id].storedWhileDown = true
 			}
 		}
 		p.store()

@@ -159,8 +159,8 @@ func (s *idStage) play(script string) {
 				s.Errorf("%s: %d messages with %d bytes on disk", step, n, bytes)
 			}
 		case "answers":
-			s.want(step, strings.Join(s.fates, " "), rest)
-			s.fates = nil
+			s.want(step, strings.Join(s.outcomes, " "), rest)
+			s.outcomes = nil
 		case "duplicates":
 			s.want(step, fmt.Sprint(s.q.StatsSnapshot().Counters.Duplicates), rest)
 		default:

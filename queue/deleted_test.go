@@ -21,7 +21,7 @@ func TestPublishToDeletedQueue(t *testing.T) {
 			end(s.q)
 			s.q.Submit([]Event{Publish(m, s, 1), PublishNeeded(m, s, 2)})
 			synctest.Wait() // the runner of the deletion may still be active, and then takes the publishes
-			s.want(name, strings.Join(s.fates, " "), "ack nack")
+			s.want(name, strings.Join(s.outcomes, " "), "ack nack")
 		})
 	}
 	synctest.Test(t, func(t *testing.T) {
@@ -32,10 +32,10 @@ func TestPublishToDeletedQueue(t *testing.T) {
 		s.q.Post(Publish(m, s, 1)) // which does not wait for room
 		s.q.Post(PublishNeeded(m, s, 2))
 		synctest.Wait()
-		s.want("while it waits for a leader", strings.Join(s.fates, " "), "")
+		s.want("while it waits for a leader", strings.Join(s.outcomes, " "), "")
 		s.q.Remove()
 		synctest.Wait()
-		s.want("deleted meanwhile", strings.Join(s.fates, " "), "ack nack")
+		s.want("deleted meanwhile", strings.Join(s.outcomes, " "), "ack nack")
 	})
 }
 

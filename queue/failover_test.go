@@ -358,7 +358,7 @@ func (f *failover) end() {
 	default:
 		for i, q := range f.nodes {
 			if a := q.proxy; a != nil {
-				f.t.Logf("node %d: open=%v conversation=%d down=%v sent=%d/%dB first=%d calls=%d",
+				f.t.Logf("node %d: open=%v session=%d down=%v sent=%d/%dB first=%d calls=%d",
 					i, a.open, a.rpcSession, a.down, a.sent.len(), a.sent.bytes, a.sent.first, len(a.calls))
 			}
 		}

@@ -26,11 +26,11 @@ type stage struct {
 	q    *Queue
 	sess *stageSession
 
-	dead    []string
-	arrived []func(ok bool)
-	attempt *Attempt // of the last dead letter
-	lost    int
-	fates   []string
+	dead     []string
+	arrived  []func(ok bool)
+	attempt  *Attempt // of the last dead letter
+	lost     int
+	outcomes []string
 }
 
 type stageSession struct {
@@ -165,7 +165,7 @@ func (s *stageSession) Cancelled(*Consumer)               {}
 
 func (s *stage) Confirmed(seqs []uint64, ok bool) {
 	for range seqs {
-		s.fates = append(s.fates, map[bool]string{true: "ack", false: "nack"}[ok])
+		s.outcomes = append(s.outcomes, map[bool]string{true: "ack", false: "nack"}[ok])
 	}
 }
 
@@ -223,10 +223,10 @@ func TestColdOrder(t *testing.T) {
 func TestConfirmAfterCommit(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		s.publish(names(4)...)
-		s.want("before the commit", strings.Join(s.fates, " "), "")
+		s.want("before the commit", strings.Join(s.outcomes, " "), "")
 		s.log.Commit()
 		synctest.Wait()
-		s.want("after it", strings.Join(s.fates, " "), "ack ack ack ack")
+		s.want("after it", strings.Join(s.outcomes, " "), "ack ack ack ack")
 	})
 }
 
@@ -237,31 +237,31 @@ func TestConfirmOnceConsumed(t *testing.T) {
 		s.publish(names(3)...)
 		second := s.sess.all[1]
 		s.q.Submit([]Event{Ack(second.Handle)})
-		s.want("after an ack", strings.Join(s.fates, " "), "ack")
+		s.want("after an ack", strings.Join(s.outcomes, " "), "ack")
 		s.settle(Ack)
-		s.want("after another", strings.Join(s.fates, " "), "ack ack")
+		s.want("after another", strings.Join(s.outcomes, " "), "ack ack")
 		s.log.Commit()
 		synctest.Wait()
-		s.want("after the commit", strings.Join(s.fates, " "), "ack ack ack")
+		s.want("after the commit", strings.Join(s.outcomes, " "), "ack ack ack")
 		s.publish("m4")
 		if _, err := s.q.Purge(); err != nil {
 			s.Error(err)
 		}
-		s.want("before m4 is settled", strings.Join(s.fates, " "), "ack ack ack")
+		s.want("before m4 is settled", strings.Join(s.outcomes, " "), "ack ack ack")
 	})
 	onStage(t, NoSettings(), func(s *stage) {
 		s.publish(names(5)...) // some in memory, some not
 		if _, err := s.q.Purge(); err != nil {
 			s.Error(err)
 		}
-		s.want("after a purge", strings.Join(s.fates, " "), "ack ack ack ack ack")
+		s.want("after a purge", strings.Join(s.outcomes, " "), "ack ack ack ack ack")
 	})
 	onStage(t, NoSettings(), func(s *stage) {
 		s.consume(0)
 		s.publish(names(3)...)
 		s.q.Submit([]Event{Ack(s.sess.all[1].Handle)})
 		s.q.Follow(nil) // the other two wait for the next leader
-		s.want("without a leader", strings.Join(s.fates, " "), "ack")
+		s.want("without a leader", strings.Join(s.outcomes, " "), "ack")
 		s.q.Lead(s.log.again())
 		synctest.Wait()
 	})
@@ -272,7 +272,7 @@ func TestTransientIsConfirmedAtOnce(t *testing.T) {
 		m := letter{body: "t", key: "q"}.message()
 		s.q.Submit([]Event{Publish(m, s, 1)})
 		m.Release(1)
-		s.want("fate", strings.Join(s.fates, " "), "ack")
+		s.want("outcome", strings.Join(s.outcomes, " "), "ack")
 		s.want("in the log", s.log.Bodies(), "")
 	})
 }
@@ -286,7 +286,7 @@ func TestFailedAppend(t *testing.T) {
 		s.publish("lost1", "lost2")
 		s.log.Fail()
 		synctest.Wait()
-		s.want("fates", strings.Join(s.fates, " "), "ack ack ack ack nack nack")
+		s.want("outcomes", strings.Join(s.outcomes, " "), "ack ack ack ack nack nack")
 		if n := s.ready(); n != 4 {
 			t.Errorf("%d ready, want 4", n)
 		}
@@ -397,7 +397,7 @@ func TestUnsafeLetterIsNotConfirmed(t *testing.T) {
 		s.settle(func(h Handle) Event { return Reject(h, false) })
 		s.q.Follow(nil)
 		synctest.Wait()
-		s.want("fates", strings.Join(s.fates, " "), "nack")
+		s.want("outcomes", strings.Join(s.outcomes, " "), "nack")
 		s.q.Lead(s.log.again())
 		synctest.Wait()
 	})
@@ -695,7 +695,7 @@ func TestHaltAndStop(t *testing.T) {
 		s.want("in the log", s.log.Bodies(), "m2")
 		s.q.Stop()
 		s.publish("m4")
-		s.want("fates", strings.Join(s.fates, " "), "ack ack nack nack")
+		s.want("outcomes", strings.Join(s.outcomes, " "), "ack ack nack nack")
 		s.want("in the log", s.log.Bodies(), "m2")
 	})
 }

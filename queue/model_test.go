@@ -286,7 +286,7 @@ func (m *model) step() {
 		m.giveBack(s, returned)
 		m.q.Recover(s)
 	case k < 26 && m.q == m.served && m.pick(2) == 0:
-		m.op = "lend"
+		m.op = "reserve"
 		m.reserve()
 	case k < 26:
 		m.op = "full or not"

@@ -140,8 +140,8 @@ func (l *tardyLog) ReadEach(seqs []uint64, maxBytes int, done func([]store.Messa
 	l.fakeLog.ReadEach(seqs, maxBytes, l.late(done))
 }
 
-// land passes on the results, and reports whether there were any.
-func (l *tardyLog) land() bool {
+// deliverResults passes on the results, and reports whether there were any.
+func (l *tardyLog) deliverResults() bool {
 	results := l.results
 	l.results = nil
 	for _, f := range results {
@@ -243,7 +243,7 @@ func (s *keySim) step() {
 	case k < 115:
 		s.log.Answer()
 	case k < 130:
-		s.log.land()
+		s.log.deliverResults()
 	case k < 138:
 		s.commit()
 	case k < 146:
@@ -308,7 +308,7 @@ func (s *keySim) browse(from Place, n int) (list []Found) {
 	})
 	for !done.Load() {
 		s.log.Answer()
-		s.log.land()
+		s.log.deliverResults()
 	}
 	return list
 }
@@ -321,7 +321,7 @@ func (s *keySim) reserve() {
 	s.locked(func() {
 		for i, l := range reservations {
 			if n, m := s.model(list[i].Message); l.Handle != (Handle{}) {
-				s.say("lend %d", n)
+				s.say("reserve %d", n)
 				// Later messages of its key may be on their way to a consumer of another node.
 				h := &keyDelivery{keyMessage: m, handle: l.Handle, node: s.leader, lapsed: s.cluster()}
 				s.held = append(s.held, h)
@@ -475,7 +475,7 @@ func (s *keySim) rest() {
 		s.commit()
 		more = s.flow()
 		s.log.Answer()
-		more = s.log.land() || more || s.committedWatermark.Load() < s.watermark.Load()
+		more = s.log.deliverResults() || more || s.committedWatermark.Load() < s.watermark.Load()
 	}
 }
 
@@ -592,7 +592,7 @@ func (s *keySim) remove() {
 	}
 	synctest.Wait()
 	s.log.Answer()
-	s.log.land()
+	s.log.deliverResults()
 	for i := 0; i < 9 && s.cluster(); i++ {
 		s.lines[i/3][i%3].Sever(true)
 	}

@@ -181,7 +181,7 @@ func (s *pickSim) stop() {
 	}
 	s.endReservations()
 	s.rest()
-	s.land()
+	s.deliverResults()
 	s.q.Halt()
 	s.q.Stop()
 	if s.stream != nil {
@@ -434,8 +434,8 @@ func (s *pickSim) settle(c *pickClient) {
 	s.q.Submit(events)
 }
 
-// land lets all dead letters arrive.
-func (s *pickSim) land() {
+// deliverResults lets all dead letters arrive.
+func (s *pickSim) deliverResults() {
 	for _, arrived := range s.letters {
 		arrived(true)
 	}
@@ -569,8 +569,8 @@ func (s *pickSim) step() string {
 		s.rewind()
 		return "rewind"
 	case n < 78:
-		s.land()
-		return "land"
+		s.deliverResults()
+		return "deliverResults"
 	case n < 83:
 		s.rest()
 		return "rest"
@@ -583,7 +583,7 @@ func (s *pickSim) step() string {
 		return "restart"
 	case n == 85 || n == 86:
 		s.reserve()
-		return "lend"
+		return "reserve"
 	case n == 87 || n == 88:
 		s.endReservations()
 		return "end reservations"

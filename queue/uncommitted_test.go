@@ -37,7 +37,7 @@ func TestCommitted(t *testing.T) {
 		s.publish(names(3)...)
 		s.log.Commit()
 		s.publish("m4", "m5")
-		s.want("fates", strings.Join(s.fates, " "), "ack ack ack")
+		s.want("outcomes", strings.Join(s.outcomes, " "), "ack ack ack")
 		s.want("left in the log", s.log.Bodies(), "m1 m2 m3 m4 m5")
 		s.log.Commit()
 		synctest.Wait()
@@ -46,7 +46,7 @@ func TestCommitted(t *testing.T) {
 		s.publish("m6")
 		s.log.Fail()
 		synctest.Wait()
-		s.want("fates", strings.Join(s.fates, " "), "ack ack ack ack ack nack")
+		s.want("outcomes", strings.Join(s.outcomes, " "), "ack ack ack ack ack nack")
 		s.consume(0)
 		s.want("delivered", s.drain(), "m3 m4 m5")
 		s.publish("m7", "m8")
@@ -81,7 +81,7 @@ func TestCommittedRefuses(t *testing.T) {
 		s.publish(names(4)...)
 		s.log.Commit()
 		synctest.Wait()
-		s.want("fates", strings.Join(s.fates, " "), "nack nack ack ack")
+		s.want("outcomes", strings.Join(s.outcomes, " "), "nack nack ack ack")
 	})
 }
 
@@ -129,7 +129,7 @@ func TestPausedForLong(t *testing.T) {
 		if err == nil || err.Error() != want {
 			t.Errorf("a purge: %v", err)
 		}
-		s.want("fates", strings.Join(s.fates, " "), "ack nack")
+		s.want("outcomes", strings.Join(s.outcomes, " "), "ack nack")
 		began := time.Now()
 		if _, err := s.q.Get(s.sess, true); err == nil || time.Since(began) > 0 {
 			t.Errorf("who comes later waits for %v: %v", time.Since(began), err)
@@ -140,7 +140,7 @@ func TestPausedForLong(t *testing.T) {
 		s.publish("m3")
 		s.log.Commit()
 		synctest.Wait()
-		s.want("fates", strings.Join(s.fates, " "), "ack nack ack")
+		s.want("outcomes", strings.Join(s.outcomes, " "), "ack nack ack")
 		mode.Store(uint32(Paused))
 		s.q.Purge()
 		if time.Since(began) != LeaderTimeout*time.Millisecond {
@@ -179,13 +179,13 @@ func TestPausedWhenLeading(t *testing.T) {
 		}
 		s.publish("m2")
 		synctest.Wait()
-		s.want("fates", strings.Join(s.fates, " "), "nack")
+		s.want("outcomes", strings.Join(s.outcomes, " "), "nack")
 		mode.Store(uint32(Committed))
 		s.q.Wake()
 		synctest.Wait()
 		s.log.Commit()
 		synctest.Wait()
-		s.want("fates", strings.Join(s.fates, " "), "nack ack")
+		s.want("outcomes", strings.Join(s.outcomes, " "), "nack ack")
 	})
 }
 
@@ -284,7 +284,7 @@ func TestBecomesMirrored(t *testing.T) {
 		s.want("delivered", s.drain(), "m1 m2")
 		s.log.Commit()
 		s.want("delivered", s.drain(), "m3")
-		s.want("fates", strings.Join(s.fates, " "), "ack ack ack")
+		s.want("outcomes", strings.Join(s.outcomes, " "), "ack ack ack")
 	})
 }
 
@@ -298,9 +298,9 @@ func TestAnsweredBeforeItMoves(t *testing.T) {
 			s.q.Hold()
 			s.log.Commit()
 			synctest.Wait()
-			s.want("fates", strings.Join(s.fates, " "), "")
+			s.want("outcomes", strings.Join(s.outcomes, " "), "")
 			s.q.FlushConfirms()
-			s.want("fates", strings.Join(s.fates, " "), "ack ack")
+			s.want("outcomes", strings.Join(s.outcomes, " "), "ack ack")
 			if moves {
 				s.q.Follow(nil)
 				s.q.Lead(s.log.again())
@@ -312,7 +312,7 @@ func TestAnsweredBeforeItMoves(t *testing.T) {
 			if st, _ := s.q.Stats(); st.Ready != 2 {
 				t.Errorf("moves: %v. There are %d messages, want 2", moves, st.Ready)
 			}
-			s.want("fates", strings.Join(s.fates, " "), "ack ack")
+			s.want("outcomes", strings.Join(s.outcomes, " "), "ack ack")
 		})
 	}
 }

@@ -20,7 +20,7 @@ import (
 //
 //	D → A  hello: magic, version, oldest supported version, purpose, nonce
 //	A → D  hello
-//	D → A  introduction: D's identity, and an HMAC of the conversation so far and the TLS session
+//	D → A  introduction: D's identity, and an HMAC of the handshake so far and the TLS session
 //	A → D  zero and A's introduction, or the length of a refusal and its text
 //
 // So a dialing end that does not know the secret receives nothing derived from it, and neither proof can be replayed on

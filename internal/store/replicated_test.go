@@ -58,8 +58,8 @@ func TestIntactUpTo(t *testing.T) {
 		disk := storetest.New(seed)
 		s := reopen(t, disk)
 		q, other := s.Queue(1), s.Queue(2)
-		fates := newListener()
-		q.Handle(fates, store.FlushSync)
+		outcomes := newListener()
+		q.Handle(outcomes, store.FlushSync)
 		var after *storetest.Disk
 		var promised uint64
 		cut := 1 + int(seed%7)
@@ -69,9 +69,9 @@ func TestIntactUpTo(t *testing.T) {
 			}
 			cut--
 			if cut == 0 {
-				fates.mu.Lock()
-				promised = fates.durable
-				fates.mu.Unlock()
+				outcomes.mu.Lock()
+				promised = outcomes.durable
+				outcomes.mu.Unlock()
 				after = disk.Crash(seed)
 			}
 			return nil
@@ -87,7 +87,7 @@ func TestIntactUpTo(t *testing.T) {
 			}
 			other.Submit()
 			q.Submit()
-			fates.wait(seq)
+			outcomes.wait(seq)
 		}
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
@@ -126,8 +126,8 @@ func TestStickyFailure(t *testing.T) {
 	disk := storetest.New(1)
 	s := reopen(t, disk)
 	q := s.Queue(1)
-	fates := newListener()
-	q.Handle(fates, store.FlushSync)
+	outcomes := newListener()
+	q.Handle(outcomes, store.FlushSync)
 	q.SetStickyFailure()
 	add := func(seqs ...uint64) {
 		for _, seq := range seqs {
@@ -135,7 +135,7 @@ func TestStickyFailure(t *testing.T) {
 			q.Message(&m)
 		}
 		q.Submit()
-		fates.wait(seqs[len(seqs)-1])
+		outcomes.wait(seqs[len(seqs)-1])
 	}
 	add(1, 2)
 	disk.Hook(func(op storetest.Op) error {
@@ -155,8 +155,8 @@ func TestStickyFailure(t *testing.T) {
 	q.Message(&m)
 	add(6)
 	want := []store.Range{{From: 1, To: 2}, {From: 5, To: 6}}
-	if got := q.Live(); !slices.Equal(got, want) || fates.failed != 4 {
-		t.Errorf("%v is stored, and up to %d failed; want %v and 4", got, fates.failed, want)
+	if got := q.Live(); !slices.Equal(got, want) || outcomes.failed != 4 {
+		t.Errorf("%v is stored, and up to %d failed; want %v and 4", got, outcomes.failed, want)
 	}
 	if seq, ok := q.First(3); seq != 5 || !ok {
 		t.Errorf("behind 3 the first is %d", seq)

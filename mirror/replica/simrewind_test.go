@@ -12,7 +12,7 @@ import (
 // A promise is the messages that have to come again if a rewind succeeds, with their deliveries before it.
 type promise map[*subMessage]int
 
-// atRest is the time after which a settlement has either reached the serving node, or is lost with its link.
+// atRest is the time after which a settlement has either reached the leader, or is lost with its link.
 const atRest = 1500 * time.Millisecond
 
 // anyTarget returns a target among the last messages, and its promise. A message that a client may still have is not

@@ -90,9 +90,9 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 	if len(all) < 3 {
 		t.Errorf("%d frames: they should be cut", len(all))
 	}
-	gotConversation, got := parse(t, all)
-	if gotConversation != s {
-		t.Errorf("conversation %+v, want %+v", gotConversation, s)
+	gotSession, got := parse(t, all)
+	if gotSession != s {
+		t.Errorf("session %+v, want %+v", gotSession, s)
 	}
 	same(t, got, messages)
 }
@@ -153,7 +153,7 @@ func FuzzParse(f *testing.F) {
 		}
 		again, got := parse(t, frames(s, messages))
 		if again != s {
-			t.Errorf("conversation %+v, want %+v", again, s)
+			t.Errorf("session %+v, want %+v", again, s)
 		}
 		same(t, got, messages)
 	})

@@ -15,7 +15,7 @@ type Session struct {
 	Back   bool   // from the leader
 }
 
-// A frame is a Conversation followed by RPC messages. An RPC message is its kind, its flags, Number in eight octets,
+// A frame is a Session followed by RPC messages. An RPC message is its kind, its flags, Number in eight octets,
 // and Consumer and Amount as uvarints. An RPC message with a message continues with the lengths of its address, header,
 // body and annotations, and then the address, header, annotations and body. An RPC message that may have a More
 // continues with its length, and More as JSON.

@@ -28,12 +28,12 @@ type waitingRoom struct {
 	h       *queue.Queue
 	begin   time.Time
 
-	mu    sync.Mutex // guards the fields below
-	out   []string
-	hold  bool // done is not called, but kept
-	done  []func(bool)
-	fates []string
-	lost  int
+	mu       sync.Mutex // guards the fields below
+	out      []string
+	hold     bool // done is not called, but kept
+	done     []func(bool)
+	outcomes []string
+	lost     int
 
 	attempts []*queue.Attempt
 }
@@ -92,7 +92,7 @@ func (r *waitingRoom) Confirmed(seqs []uint64, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, s := range seqs {
-		r.fates = append(r.fates, fmt.Sprint(s, ok))
+		r.outcomes = append(r.outcomes, fmt.Sprint(s, ok))
 	}
 }
 
@@ -138,7 +138,7 @@ func TestDelayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newWaitingRoom(t)
 		r.publish("a", 500, "b", 100, "c", 300, "d", 100, "far", 3600_000)
-		r.want("confirmed once on disk", strings.Join(r.fates, " "), "1 true 2 true 3 true 4 true 5 true")
+		r.want("confirmed once on disk", strings.Join(r.outcomes, " "), "1 true 2 true 3 true 4 true 5 true")
 		r.want("nothing is early", r.after(100*time.Millisecond), "")
 		r.want("in order of time, then of arrival", r.after(500*time.Millisecond), "b@101 d@101 c@301 a@501")
 		r.want("what has gone is off the disk", r.log.Bodies(), "far")
@@ -198,9 +198,9 @@ func TestDelayedHalts(t *testing.T) {
 		if !rested {
 			t.Error("it does not rest")
 		}
-		r.fates = nil
+		r.outcomes = nil
 		r.publish("late", 100)
-		r.want("no message is taken", strings.Join(r.fates, " "), "1 false")
+		r.want("no message is taken", strings.Join(r.outcomes, " "), "1 false")
 		r.want("none goes", r.after(time.Second), "")
 		r.h.Stop()
 		r.want("and what waits stays on disk", r.log.Bodies(), "b")
@@ -305,10 +305,10 @@ func TestDelayedHandedOver(t *testing.T) {
 		r.log.Dropped = false
 		r.h = newProxy(Delay(r), *r.h.Config(), r)
 		r.publish("a", 100, "b", 300)
-		r.want("nobody serves the queue", r.after(time.Second)+strings.Join(r.fates, " "), "")
+		r.want("nobody serves the queue", r.after(time.Second)+strings.Join(r.outcomes, " "), "")
 		r.h.Lead(mirrored())
 		synctest.Wait()
-		r.want("waiting publishes are accepted, and keep their delays", strings.Join(r.fates, " "), "1 true 2 true")
+		r.want("waiting publishes are accepted, and keep their delays", strings.Join(r.outcomes, " "), "1 true 2 true")
 		r.passing(false)
 		r.want("one goes", r.after(200*time.Millisecond), "a@1101")
 
@@ -357,13 +357,13 @@ func TestDelayedFails(t *testing.T) {
 		r := newWaitingRoom(t)
 		r.log.Eager = false
 		r.publish("lost", 100)
-		r.want("it waits for the log", r.after(time.Second)+strings.Join(r.fates, " "), "")
+		r.want("it waits for the log", r.after(time.Second)+strings.Join(r.outcomes, " "), "")
 		r.log.Fail()
 		r.want("nothing comes", r.after(time.Second), "")
 		r.publish("kept", 100)
 		r.log.Commit()
 		r.want("it goes on", r.after(time.Second), "kept@2101")
-		r.want("who is told", strings.Join(r.fates, " "), "1 false 1 true")
+		r.want("who is told", strings.Join(r.outcomes, " "), "1 false 1 true")
 		r.h.Remove()
 	})
 }
@@ -405,7 +405,7 @@ func TestDelayedMessagesAreRefusedAtTheBudget(t *testing.T) {
 			r.publish(body, 100)
 			synctest.Wait()
 		}
-		r.want("confirms", strings.Join(r.fates, ", "), "1 true, 1 true, 1 false")
+		r.want("confirms", strings.Join(r.outcomes, ", "), "1 true, 1 true, 1 false")
 		r.want("released", r.after(time.Second), "a@101 b@101")
 		if left := account.Used() - budget.Minimum; left != 0 {
 			t.Errorf("%d bytes are still charged", left)
@@ -425,7 +425,7 @@ func TestForwardedDelayedMessagesAreRefusedAtTheBudget(t *testing.T) {
 			r.publish(body, 100)
 			synctest.Wait()
 		}
-		r.want("confirms", strings.Join(r.fates, ", "), "1 true, 1 true, 1 false")
+		r.want("confirms", strings.Join(r.outcomes, ", "), "1 true, 1 true, 1 false")
 		r.h.Remove()
 		leader.Remove()
 	})
@@ -440,7 +440,7 @@ func TestIdleQueueKeepsItsTimersCharged(t *testing.T) {
 			r.publish(body, 3600_000)
 			synctest.Wait()
 		}
-		r.want("confirms", strings.Join(r.fates, ", "), "1 true, 1 true, 1 false")
+		r.want("confirms", strings.Join(r.outcomes, ", "), "1 true, 1 true, 1 false")
 		r.h.Remove()
 		if left := account.Used() - budget.Minimum; left != 0 {
 			t.Errorf("%d bytes are still charged", left)

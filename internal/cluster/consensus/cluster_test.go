@@ -274,15 +274,15 @@ func TestLease(t *testing.T) {
 	cut.defs.mu.Lock()
 	defer cut.defs.mu.Unlock()
 	// A disk that hangs for seconds costs any node its lease, at any time. So there may be further silences.
-	fates := cut.defs.nodeEvents
+	nodeEvents := cut.defs.nodeEvents
 	want := []string{"restarted 1.1", "restarted 2.1", "restarted 3.1", fmt.Sprintf("restarted %d.2", number)}
-	got := slices.DeleteFunc(slices.Clone(fates), func(s string) bool { return strings.HasPrefix(s, "silent") })
+	got := slices.DeleteFunc(slices.Clone(nodeEvents), func(s string) bool { return strings.HasPrefix(s, "silent") })
 	if !slices.Equal(got, want) {
-		t.Fatalf("definitions were told %q, want %q and silences", fates, want)
+		t.Fatalf("definitions were told %q, want %q and silences", nodeEvents, want)
 	}
-	between := fates[slices.Index(fates, want[2]):slices.Index(fates, want[3])]
+	between := nodeEvents[slices.Index(nodeEvents, want[2]):slices.Index(nodeEvents, want[3])]
 	if !slices.Contains(between, fmt.Sprint("silent ", number)) {
-		t.Errorf("definitions were told %q, and not that node %d was silent before its restart", fates, number)
+		t.Errorf("definitions were told %q, and not that node %d was silent before its restart", nodeEvents, number)
 	}
 }
 

@@ -59,9 +59,10 @@ func testRecover(t *testing.T, compact bool) {
 		t.Errorf("after the recovery the definitions are %q", got)
 	}
 	survivor.defs.mu.Lock()
-	fates := []string{"restarted 2.0", "restarted 3.0", "recovered", "recovered", "restarted 1.2"}
-	if got := survivor.defs.nodeEvents; len(got) < len(fates) || !slices.Equal(got[len(got)-len(fates):], fates) {
-		t.Errorf("definitions were told %q, want %q", got, fates)
+	wantEvents := []string{"restarted 2.0", "restarted 3.0", "recovered", "recovered", "restarted 1.2"}
+	got := survivor.defs.nodeEvents
+	if len(got) < len(wantEvents) || !slices.Equal(got[len(got)-len(wantEvents):], wantEvents) {
+		t.Errorf("definitions were told %q, want %q", got, wantEvents)
 	}
 
 	survivor.defs.mu.Unlock()
