@@ -238,7 +238,7 @@ func (n *simNode) crash() {
 	for _, q := range n.w.queues {
 		q.dirty = true
 		if d := n.w.table.Decision(q.id); d != nil && !d.Shared && d.Has(n.id()) && (n.role == RAM || q.volatil) {
-			q.giveUp(q.holds(n))
+			q.acceptLoss(q.holds(n))
 		}
 	}
 }
@@ -397,7 +397,7 @@ func (w *simWorld) promote(q *simQueueState, d *Decision) {
 			q.compare(best, there)
 		}
 		if unclean {
-			q.giveUp(best.part(q).storedMessages()) // its disk may still fail to store the others
+			q.acceptLoss(best.part(q).storedMessages()) // its disk may still fail to store the others
 		} else {
 			q.owe(d, there)
 		}

@@ -286,8 +286,8 @@ func (q *simQueueState) done(id int) bool {
 	return m.acked || m.refused || m.given || m.dropped
 }
 
-// giveUp takes back the promises of all messages except those in there.
-func (q *simQueueState) giveUp(there []int) {
+// acceptLoss takes back the promises of all messages except those in there.
+func (q *simQueueState) acceptLoss(there []int) {
 	q.forgets = true
 	for _, id := range q.promised {
 		if !q.done(id) && !slices.Contains(there, id) {
@@ -300,7 +300,7 @@ func (q *simQueueState) giveUp(there []int) {
 // goOnWith accepts that the next leader has only the messages in there. unnoticed means that the cluster takes the
 // leader's copy for complete.
 func (q *simQueueState) goOnWith(there []int, unnoticed bool) {
-	q.giveUp(there)
+	q.acceptLoss(there)
 	q.mayDiverge = q.mayDiverge || unnoticed
 	for _, id := range there { // nothing else was promised: mirrors may have settled entries with the same indexes
 		m := &q.messages[id]

@@ -176,7 +176,7 @@ func (n *simNode) damage() {
 		}
 		n.harmedUpTo[q.id], q.damaged = n.boot-1, true
 		if d := w.table.Decision(q.id); d != nil && !d.Shared && d.Has(n.id()) {
-			q.giveUp(q.holds(n))
+			q.acceptLoss(q.holds(n))
 		}
 	}
 }

@@ -38,18 +38,18 @@ func TestFailover(t *testing.T) {
 	}
 }
 
-// A mourner counts how often a queue was deleted by another node.
-type mourner struct {
+// A deletionCounter counts how often a queue was deleted by another node.
+type deletionCounter struct {
 	nobody
 	deleted atomic.Int32
 }
 
-func (m *mourner) Deleted(*Queue) { m.deleted.Add(1) }
+func (m *deletionCounter) Deleted(*Queue) { m.deleted.Add(1) }
 
 // When a client of another node deletes a queue, the leader and the nodes that use the queue are notified.
 func TestDeletedFromElsewhere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := new(mourner)
+		m := new(deletionCounter)
 		var nodes [3]*Queue
 		for i := range nodes {
 			nodes[i] = NewProxy(Config{VHost: "/", Name: "q"}, NoSettings(), m, 0)

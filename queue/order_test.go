@@ -245,22 +245,22 @@ func TestOrderAfterRestart(t *testing.T) {
 // A pair is a queue on two nodes with a client each. The client of the node that does not lead it holds the key x.
 type pair struct {
 	*stage // of the leader
-	far    *stage
+	remote *stage
 	line   *link
 	paused atomic.Bool
 }
 
 func newPair(t *testing.T) *pair {
-	p := &pair{stage: newStage(t, byKey(1), nil), far: newStage(t, byKey(1), nil)}
+	p := &pair{stage: newStage(t, byKey(1), nil), remote: newStage(t, byKey(1), nil)}
 	p.log.Eager, p.log.Prompt = true, true
 	p.q.Follow(nil)
-	p.far.q.Follow(nil)
+	p.remote.q.Follow(nil)
 	p.serve()
-	p.line = connect(t, p.far.q, p.q)
-	p.far.q.Follow(p.line.Ends[0])
-	c := p.far.consume(0)
+	p.line = connect(t, p.remote.q, p.q)
+	p.remote.q.Follow(p.line.Ends[0])
+	c := p.remote.consume(0)
 	publishKeys(p.q, 1, 0, always("x"))
-	p.far.q.Cancel(c)
+	p.remote.q.Cancel(c)
 	p.consume(0)
 	return p
 }
@@ -338,7 +338,7 @@ func TestKeyIsHeldElsewhere(t *testing.T) {
 			if held := len(p.sess.got) == 0; held != c.held {
 				t.Errorf("%s: the key is held: %v", name, held)
 			}
-			p.far.settle(Ack)
+			p.remote.settle(Ack)
 			flow()
 			if len(p.sess.got) != 1 {
 				t.Errorf("%s: %v are delivered in the end", name, p.sess.got)
@@ -359,9 +359,9 @@ func TestKeysWhileLinkFlaps(t *testing.T) {
 		"after a change of term": {(*pair).serve, 10, "[y]"},
 		"the client has settled meanwhile": {func(p *pair) {
 			p.line.Sever(true)
-			p.far.settle(Ack)
+			p.remote.settle(Ack)
 			// The consumer is a reason to reconnect, and the goroutine ends with that.
-			go p.far.q.Consume(&Consumer{Session: new(reservationHolder)}, func() {})
+			go p.remote.q.Consume(&Consumer{Session: new(reservationHolder)}, func() {})
 		}, 10, "[y x+]"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

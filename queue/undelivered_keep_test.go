@@ -40,7 +40,7 @@ const (
 	noAnswer = Causes + 1 // a result of keepRig.fails
 )
 
-func withKeeper(t *testing.T, cfg Config, change func(*Settings), f func(*keepRig)) {
+func withKeepRig(t *testing.T, cfg Config, change func(*Settings), f func(*keepRig)) {
 	queuetest.Run(t, func(rig *queuetest.Rig) {
 		cfg.Name, cfg.Durable = "q", true
 		r := &keepRig{Rig: rig, cfg: cfg, settings: queuetest.DeadLetterSettings(0)}
@@ -140,7 +140,7 @@ func TestWaitingLettersAtRandom(t *testing.T) {
 	} {
 		for seed := range uint64(3) {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
-				withKeeper(t, kind.cfg, func(set *Settings) { set.KeepAcked = kind.keep }, func(r *keepRig) {
+				withKeepRig(t, kind.cfg, func(set *Settings) { set.KeepAcked = kind.keep }, func(r *keepRig) {
 					r.atRandom(rand.New(rand.NewPCG(seed, 0)), kind.transient)
 				})
 			})
@@ -223,7 +223,7 @@ func (r *keepRig) atRandom(random *rand.Rand, transient bool) {
 // Waiting letters leave memory, even transient ones. Those that are stuck cost little, and block no others.
 func TestManyWaitingLetters(t *testing.T) {
 	const many = 3 * ResendBatchMax
-	withKeeper(t, Config{}, func(set *Settings) { set.TTL = 0 }, func(r *keepRig) {
+	withKeepRig(t, Config{}, func(set *Settings) { set.TTL = 0 }, func(r *keepRig) {
 		r.send(0, many, queuetest.Message{})
 		r.wait(2 * ResendPauseMax / 1000)
 		if used := r.Cache.Used(); used > many*keepSize/10 {
@@ -251,7 +251,7 @@ func TestManyWaitingLetters(t *testing.T) {
 
 // A policy of higher priority takes the dead-letter exchange away for a while.
 func TestWaitingLettersOutlastTheirPolicy(t *testing.T) {
-	withKeeper(t, Config{}, func(*Settings) {}, func(r *keepRig) {
+	withKeepRig(t, Config{}, func(*Settings) {}, func(r *keepRig) {
 		r.send(0, 3, queuetest.Message{Persistent: true, Expiration: "0"})
 		r.wait(1)
 		r.source.Set(NoSettings())
@@ -277,7 +277,7 @@ func TestWaitingLettersCountForLimits(t *testing.T) {
 		{"reject-publish-dlx", RejectPublishDLX, 3, -1, "[3 3 1]"},
 	} {
 		limit := func(set *Settings) { set.Overflow, set.MaxLength, set.MaxBytes = tt.overflow, tt.length, tt.bytes }
-		withKeeper(t, Config{}, limit, func(r *keepRig) {
+		withKeepRig(t, Config{}, limit, func(r *keepRig) {
 			r.send(0, 2, queuetest.Message{Persistent: true, Expiration: "0"})
 			r.send(2, 6, queuetest.Message{Persistent: true})
 			r.wait(1)
@@ -292,7 +292,7 @@ func TestWaitingLettersCountForLimits(t *testing.T) {
 // Two queues that dead-letter to each other cannot block each other with their waiting letters.
 func TestReturningLetterPassesWaitingLetters(t *testing.T) {
 	limit := func(set *Settings) { set.Overflow, set.MaxLength = RejectPublish, 1 }
-	withKeeper(t, Config{}, limit, func(r *keepRig) {
+	withKeepRig(t, Config{}, limit, func(r *keepRig) {
 		r.send(0, 1, queuetest.Message{Expiration: "0"})
 		for ready, died := range []string{"other", "q"} {
 			deaths := amqp.Table{{Name: "x-death", Value: amqp.Array{amqp.Table{{Name: "queue", Value: died}}}}}
@@ -306,7 +306,7 @@ func TestReturningLetterPassesWaitingLetters(t *testing.T) {
 
 // The message of a given-up transaction is confirmed when the queue has stored it as a waiting letter.
 func TestUndecidedLetterWaits(t *testing.T) {
-	withKeeper(t, Config{}, nil, func(r *keepRig) {
+	withKeepRig(t, Config{}, nil, func(r *keepRig) {
 		m := queuetest.Message{Body: "7", Persistent: true}.Compose()
 		system.Abandon(m)
 		queuetest.Apply(r.source, system.PublishRecord(m, r.source, mover{r.Rig}, 0))
@@ -324,7 +324,7 @@ func TestUndecidedLetterWaits(t *testing.T) {
 // A letter whose destination does not answer remains a letter too, although no attempt has failed.
 func TestLetterInFlightSurvivesRestart(t *testing.T) {
 	for _, subscribed := range []*Subscribed{nil, {Stream: "s"}} {
-		withKeeper(t, Config{Subscribed: subscribed}, nil, func(r *keepRig) {
+		withKeepRig(t, Config{Subscribed: subscribed}, nil, func(r *keepRig) {
 			r.failWith(func(int) Cause { return noAnswer })
 			r.send(0, 1, queuetest.Message{Persistent: true})
 			r.source.Get(r, false)
@@ -342,7 +342,7 @@ func TestLetterInFlightSurvivesRestart(t *testing.T) {
 // A subscription stores its progress only now and then. Hold stores the progress that a late dead letter has made.
 func TestHoldStoresProgressOfDeadLetters(t *testing.T) {
 	cfg := Config{Subscribed: &Subscribed{Stream: "s"}}
-	withKeeper(t, cfg, func(set *Settings) { set.MaxLength, set.AtLeastOnce = 0, false }, func(r *keepRig) {
+	withKeepRig(t, cfg, func(set *Settings) { set.MaxLength, set.AtLeastOnce = 0, false }, func(r *keepRig) {
 		r.failWith(func(int) Cause { return noAnswer })
 		r.send(0, 1, queuetest.Message{})
 		r.wait(3)

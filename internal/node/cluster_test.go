@@ -241,17 +241,17 @@ func TestSharedPrefetchAcrossNodes(t *testing.T) {
 				}
 			})
 		}
-		for near, far := 0, 0; far < each; {
+		for local, remote := 0, 0; remote < each; {
 			d := <-all
 			if d.ConsumerTag == fmt.Sprintf("0 of %d", prefetch) {
-				near++
+				local++
 				must(t, publishers[0].Publish("", d.ConsumerTag, false, false, client.Publishing{}))
 			} else {
-				far++
+				remote++
 			}
-			if near > most {
+			if local > most {
 				t.Fatalf("prefetch %d: %d deliveries from this node's queue, and %d from the other's",
-					prefetch, near, far)
+					prefetch, local, remote)
 			}
 			must(t, d.Ack(false))
 		}

@@ -49,7 +49,7 @@ type movedMessage struct {
 func simulateHandOvers(t *testing.T, seed uint64) {
 	c := newCrowd(t, seed, mirror.Disk, mirror.Disk, mirror.Disk)
 	s := &handOverSim{c: c}
-	c.host = func(n *node) Host { return &front{keeper: &keeper{c, n}, fill: s.fill} }
+	c.host = func(n *node) Host { return &proxyHost{simHost: &simHost{c, n}, fill: s.fill} }
 	c.begin()
 	for id := movedClassic; id <= movedSubscription; id++ {
 		c.create(id, &mirror.Policy{Mode: mirror.All, Stream: id == movedStream}, 1)
@@ -58,7 +58,7 @@ func simulateHandOvers(t *testing.T, seed uint64) {
 	for i, n := range c.nodes {
 		n.disk.Hook(s.delaySync)
 		if i == 0 || seed%2 == 0 { // the wait for a node's clients would hide a missing wait for its mirror
-			(&handOverClient{s: s, f: n.run.front}).start()
+			(&handOverClient{s: s, f: n.run.proxyHost}).start()
 		}
 	}
 	const moves = 60
@@ -117,8 +117,8 @@ func (s *handOverSim) move() {
 }
 
 // fill makes a process's queues.
-func (s *handOverSim) fill(f *front) {
-	owner := &handOverOwner{subOwner{repeatOwner: repeatOwner{f.keeper, f}}}
+func (s *handOverSim) fill(f *proxyHost) {
+	owner := &handOverOwner{subOwner{repeatOwner: repeatOwner{f.simHost, f}}}
 	add := func(id mirror.GroupID, cfg queue.Config, set queue.Settings) {
 		cfg.Name, cfg.Durable = fmt.Sprint(id), true
 		var engine queue.EngineFactory
@@ -165,7 +165,7 @@ func (f *confirmFunc) Confirmed(_ []uint64, ok bool) { (*f)(ok) }
 type handOverClient struct {
 	taker // for the methods that do nothing
 	s     *handOverSim
-	f     *front
+	f     *proxyHost
 }
 
 func (cl *handOverClient) start() {

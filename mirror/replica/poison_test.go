@@ -22,7 +22,7 @@ type poison struct {
 
 // A poisoned is the Host of one process.
 type poisoned struct {
-	*keeper
+	*simHost
 	p *poison
 }
 
@@ -33,7 +33,7 @@ func (h *poisoned) Lead(id mirror.GroupID, st queue.Storage) {
 	q := queue.New(queue.Config{Name: "q", Durable: true}, set, h, queue.DefaultInboxMax, st)
 	q.Start()
 	h.c.mu.Lock()
-	h.c.queues[id].serving[h.keeper] = q
+	h.c.queues[id].serving[h.simHost] = q
 	h.c.mu.Unlock()
 	go q.Consume(&queue.Consumer{Session: &poisonTaker{taker{at: q}, h.p}, Tag: "c", Prefetch: 1},
 		func() {}) // may have to wait
@@ -111,7 +111,7 @@ func TestDeliveryLimitAcrossLeaders(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				p := &poison{deep: &deep{crowd: newCrowd(t, 1, mirror.Disk, mirror.Disk, mirror.Disk)}, harm: tt.harm}
 				p.simQueue = p.queues[1]
-				p.host = func(n *node) Host { return &poisoned{&keeper{p.crowd, n}, p} }
+				p.host = func(n *node) Host { return &poisoned{&simHost{p.crowd, n}, p} }
 				p.begin()
 				go p.relink()
 				p.create(1, &mirror.Policy{Mode: mirror.All}, 1)

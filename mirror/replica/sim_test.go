@@ -146,10 +146,10 @@ func newCrowd(t testing.TB, seed uint64, roles ...mirror.Role) *crowd {
 	c := &crowd{world: newWorld(t, seed, roles...), seed: seed, begun: time.Now(),
 		queues: map[mirror.GroupID]*simQueue{}}
 	c.late = true
-	c.host = func(n *node) Host { return &keeper{c, n} }
+	c.host = func(n *node) Host { return &simHost{c, n} }
 	for id := range mirror.GroupID(2) {
 		c.queues[id+1] = &simQueue{c: c, id: id + 1, messages: make([]simMessage, 1),
-			serving: map[*keeper]*queue.Queue{}}
+			serving: map[*simHost]*queue.Queue{}}
 	}
 	return c
 }

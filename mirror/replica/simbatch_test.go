@@ -83,7 +83,7 @@ func (s *simStream) submit(p *process, b stream.Batch, items []simItem, answered
 			answered(ok)
 		}
 	}}
-	p.front.queues[s.id].Submit([]queue.Event{new(stream.CommandEncoder).Publish(buf, &b, from, 0)})
+	p.proxyHost.queues[s.id].Submit([]queue.Event{new(stream.CommandEncoder).Publish(buf, &b, from, 0)})
 }
 
 // settle records the answer for the messages of some items. c.mu is held.
@@ -150,7 +150,7 @@ func (s *simStream) query(p *process, m *simTrackingRecord, own uint64) bool {
 	c.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Second)
 	defer cancel()
-	value, _, err := stream.Of(p.front.queues[s.id]).QueryTracking(ctx, m.Key)
+	value, _, err := stream.Of(p.proxyHost.queues[s.id]).QueryTracking(ctx, m.Key)
 	if err != nil || p.dead.Load() {
 		return false
 	}

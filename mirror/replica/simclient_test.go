@@ -236,7 +236,7 @@ func (r *simReader) see(offset, n uint64) {
 
 // A streamOwner is the stream.Owner of a stream on one process.
 type streamOwner struct {
-	*keeper
+	*simHost
 	s *simStream
 	p *process
 }

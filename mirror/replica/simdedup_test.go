@@ -79,7 +79,7 @@ func simulateRepeats(t testing.TB, seed uint64, trouble func(*crowd)) counts {
 	c := anyCrowd(t, seed)
 	c.queues[secondQueue] = &simQueue{c: c, id: secondQueue}
 	s := &repeatSim{c: c, consumed: seed%2 == 1}
-	c.host = func(n *node) Host { return &front{keeper: &keeper{c, n}, fill: s.fill} }
+	c.host = func(n *node) Host { return &proxyHost{simHost: &simHost{c, n}, fill: s.fill} }
 	c.begin()
 	go c.relink()
 	for id := firstQueue; id <= secondQueue; id++ {
@@ -105,8 +105,8 @@ func simulateRepeats(t testing.TB, seed uint64, trouble func(*crowd)) counts {
 }
 
 // fill makes a process's queues, and starts its clients.
-func (s *repeatSim) fill(f *front) {
-	owner, set := &repeatOwner{f.keeper, f}, queue.NoSettings()
+func (s *repeatSim) fill(f *proxyHost) {
+	owner, set := &repeatOwner{f.simHost, f}, queue.NoSettings()
 	for _, id := range []mirror.GroupID{firstQueue, secondQueue} {
 		cfg := queue.Config{Name: fmt.Sprint(id), Durable: true, MaxPriority: uint8(id - 1)}
 		f.queues[id] = queue.NewProxy(cfg, set, owner, queue.DefaultInboxMax)
@@ -124,8 +124,8 @@ func (s *repeatSim) fill(f *front) {
 
 // A repeatOwner is the owner of a process's queues.
 type repeatOwner struct {
-	*keeper
-	f *front
+	*simHost
+	f *proxyHost
 }
 
 // Route implements system.Router.
@@ -136,14 +136,14 @@ func (o *repeatOwner) Route(_ *amqp.Message, list []*queue.Queue) []*queue.Queue
 // Lost implements queue.Owner.
 func (o *repeatOwner) Lost(q *queue.Queue, n int) {
 	if !o.f.p.dead.Load() { // the disk of a process that was killed cannot be read
-		o.keeper.Lost(q, n)
+		o.simHost.Lost(q, n)
 	}
 }
 
 // A repeatClient is the clients of one process.
 type repeatClient struct {
 	s *repeatSim
-	f *front
+	f *proxyHost
 }
 
 // publish publishes new messages, and repeats those of all nodes.
@@ -294,7 +294,7 @@ func (s *repeatSim) check(id mirror.GroupID) {
 	for _, n := range copies {
 		total += n
 	}
-	if ready := p.front.queues[id].StatsSnapshot().Ready; ready != total || s.consumed && total > 0 {
+	if ready := p.proxyHost.queues[id].StatsSnapshot().Ready; ready != total || s.consumed && total > 0 {
 		c.fail("queue %d counts %d messages, and its log has %d", id, ready, total)
 	}
 	for _, n := range c.nodes {

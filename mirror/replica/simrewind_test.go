@@ -88,7 +88,7 @@ func (s *subSim) deliveries(g *subGroup) map[*subMessage]int {
 
 // rewindIdle rewinds an idle group after a dry run, and returns the number of messages that have to come.
 func (s *subSim) rewindIdle(g *subGroup) (n int) {
-	q := s.leader(g.id).front.queues[g.id]
+	q := s.leader(g.id).proxyHost.queues[g.id]
 	to, promised := s.anyTarget(g)
 	dry, errDry := q.Rewind(context.Background(), to, true)
 	r, err := q.Rewind(context.Background(), to, false)
@@ -114,7 +114,7 @@ func (s *subSim) rewindQuietly() {
 			for m, n := range s.deliveries(g) {
 				came += n - before[m]
 			}
-			skipped := s.leader(g.id).front.queues[g.id].StatsSnapshot().Subscription.Skipped
+			skipped := s.leader(g.id).proxyHost.queues[g.id].StatsSnapshot().Subscription.Skipped
 			s.c.mu.Lock()
 			defer s.c.mu.Unlock()
 			if came != announced && (!s.gaps || skipped == 0) { // unused offsets count as messages

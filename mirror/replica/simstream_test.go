@@ -89,7 +89,7 @@ func simulateStreams(t testing.TB, seed uint64) counts {
 	if seed%5 == 0 {
 		streams[2].set.MaxAge = time.Second
 	}
-	c.host = func(n *node) Host { return &front{keeper: &keeper{c, n}, streams: streams} }
+	c.host = func(n *node) Host { return &proxyHost{simHost: &simHost{c, n}, streams: streams} }
 	if *simSeed != 0 {
 		trace = c.show
 		defer func() { trace = nil }()
@@ -141,7 +141,7 @@ func (s *simStream) handOver() {
 func (s *simStream) finish() {
 	c := s.c
 	for _, n := range c.nodes {
-		if _, err := s.read(n.run, n.run.front.queues[s.id], 0); err != nil {
+		if _, err := s.read(n.run, n.run.proxyHost.queues[s.id], 0); err != nil {
 			c.fail("stream %d cannot be read on node %d: %v", s.id, n.id, err)
 			return
 		}
@@ -157,7 +157,7 @@ func (s *simStream) finish() {
 		c.fail("stream %d is not whole again: %+v", s.id, d)
 		return
 	}
-	e := c.nodes[d.Leader.Node-1].run.front.queues[s.id].StatsSnapshot().Stream
+	e := c.nodes[d.Leader.Node-1].run.proxyHost.queues[s.id].StatsSnapshot().Stream
 	c.mu.Lock()
 	readers := slices.Clone(s.readers)
 	s.checkMessages(e)

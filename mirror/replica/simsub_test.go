@@ -150,7 +150,7 @@ func simulateSubscriptions(t testing.TB, seed uint64, counts *subCounts) {
 	c := anyCrowd(t, seed)
 	defer func() { trace = nil }()
 	s := newSubSim(c, counts)
-	c.host = func(n *node) Host { return &front{keeper: &keeper{c, n}, fill: s.fill} }
+	c.host = func(n *node) Host { return &proxyHost{simHost: &simHost{c, n}, fill: s.fill} }
 	c.begin()
 	go c.relink()
 	for id, q := range c.queues {
@@ -177,8 +177,8 @@ func simulateSubscriptions(t testing.TB, seed uint64, counts *subCounts) {
 }
 
 // fill makes a process's queues, and starts its clients.
-func (s *subSim) fill(f *front) {
-	owner := &subOwner{repeatOwner{f.keeper, f}, s}
+func (s *subSim) fill(f *proxyHost) {
+	owner := &subOwner{repeatOwner{f.simHost, f}, s}
 	cfg := queue.Config{Name: "stream", Durable: true, Type: queue.Stream}
 	upstream := queue.NewProxyWithEngine(stream.Engine(owner), cfg, s.set, owner, queue.DefaultInboxMax)
 	f.queues[subStream] = upstream
@@ -285,9 +285,9 @@ func (s *subSim) check() {
 			c.fail("queue %d has no leader", id)
 			return
 		}
-		stats[id], _ = p.front.queues[id].Stats()
+		stats[id], _ = p.proxyHost.queues[id].Stats()
 	}
-	err := stream.Of(s.leader(subStream).front.queues[subStream]).Scan(context.Background(), queue.AtOffset(0),
+	err := stream.Of(s.leader(subStream).proxyHost.queues[subStream]).Scan(context.Background(), queue.AtOffset(0),
 		func(r *queue.Record) bool {
 			c.mu.Lock()
 			defer c.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 // A subClient is the clients of one process.
 type subClient struct {
 	s *subSim
-	f *front
+	f *proxyHost
 }
 
 // start starts the clients. They end with the process, or when all is calm; some consumers stay.

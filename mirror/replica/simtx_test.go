@@ -88,7 +88,7 @@ func simulateTransactions(t testing.TB, seed uint64, counts *txCounts) {
 	}
 	defer func() { trace = nil }()
 	s := &txSim{c: c, counts: counts, arrived: map[mirror.GroupID][]*simPrepared{}}
-	c.host = func(n *node) Host { return &front{keeper: &keeper{c, n}, fill: s.open} }
+	c.host = func(n *node) Host { return &proxyHost{simHost: &simHost{c, n}, fill: s.open} }
 	c.begin()
 	go c.relink()
 	for id := txQueue; id <= txChecks; id++ {
@@ -122,7 +122,7 @@ func (s *txSim) await(what string, done func(queue.TransactionStats) bool) {
 		served := 0
 		for _, n := range s.c.nodes {
 			for id := txQueue; id <= txChecks && n.run != nil; id++ {
-				if look := n.run.front.queues[id].StatsSnapshot(); !look.Proxied {
+				if look := n.run.proxyHost.queues[id].StatsSnapshot(); !look.Proxied {
 					served++
 					if id == txQueue {
 						st = look.Transactions

@@ -15,7 +15,7 @@ import (
 
 // A txProcess is the owner of the queues of one process, and their clients there.
 type txProcess struct {
-	*front
+	*proxyHost
 	s *txSim
 }
 
@@ -25,7 +25,7 @@ var txRoutes = map[string][]mirror.GroupID{
 }
 
 // open makes the queues of a process, and starts their clients. They end with the process.
-func (s *txSim) open(f *front) {
+func (s *txSim) open(f *proxyHost) {
 	x := &txProcess{f, s}
 	set := queue.NoSettings()
 	set.DeadLetter = true
@@ -244,7 +244,7 @@ func (x *txProcess) attend() {
 
 // drain takes all messages from a queue.
 func (s *txSim) drain(id mirror.GroupID) {
-	x := &txProcess{s.c.nodes[0].run.front, s}
+	x := &txProcess{s.c.nodes[0].run.proxyHost, s}
 	consumer := &queue.Consumer{Session: &txReader{x: x, id: id}, Tag: "c", NoAck: true}
 	if err := x.queues[id].Consume(consumer, func() {}); err != nil {
 		s.c.fail("queue %d: %v", id, err)

@@ -23,7 +23,7 @@ type simQueue struct {
 	allowed  bool               // one of its policies so far can be met
 	messages []simMessage       // by number, the first is none
 	newest   [simTop + 1]uint64 // that came without being marked, of each priority
-	serving  map[*keeper]*queue.Queue
+	serving  map[*simHost]*queue.Queue
 }
 
 // simTop is the highest priority that the second queue tells apart. The first has none.
@@ -104,7 +104,7 @@ func (q *simQueue) purge() *node {
 	before := *c.table.Decision(q.id)
 	c.world.mu.Unlock()
 	c.mu.Lock()
-	var k *keeper
+	var k *simHost
 	var at *queue.Queue
 	for k, at = range q.serving {
 	}
@@ -158,14 +158,14 @@ func (q *simQueue) Confirmed(seqs []uint64, ok bool) {
 	}
 }
 
-// A keeper is the Host of one process, and the owner of its queues.
-type keeper struct {
+// A simHost is the Host of one process, and the owner of its queues.
+type simHost struct {
 	c *crowd
 	n *node
 }
 
 // Lead implements Host.
-func (k *keeper) Lead(id mirror.GroupID, st queue.Storage) {
+func (k *simHost) Lead(id mirror.GroupID, st queue.Storage) {
 	c := k.c
 	cfg := queue.Config{Name: "q", Durable: true, MaxPriority: c.queues[id].top()}
 	q := queue.New(cfg, queue.NoSettings(), k, queue.DefaultInboxMax, st)
@@ -186,7 +186,7 @@ func (k *keeper) Lead(id mirror.GroupID, st queue.Storage) {
 }
 
 // StepDown implements Host.
-func (k *keeper) StepDown(id mirror.GroupID) {
+func (k *simHost) StepDown(id mirror.GroupID) {
 	c := k.c
 	c.mu.Lock()
 	q := c.queues[id].serving[k]
@@ -199,14 +199,14 @@ func (k *keeper) StepDown(id mirror.GroupID) {
 }
 
 // stop ends all queues: the process does.
-func (k *keeper) stop() {
+func (k *simHost) stop() {
 	for id := range k.c.queues {
 		k.StepDown(id)
 	}
 }
 
 // Pause implements Host.
-func (k *keeper) Pause(id mirror.GroupID, on bool) {
+func (k *simHost) Pause(id mirror.GroupID, on bool) {
 	k.c.mu.Lock()
 	q := k.c.queues[id].serving[k]
 	k.c.mu.Unlock()
@@ -220,7 +220,7 @@ func (k *keeper) Pause(id mirror.GroupID, on bool) {
 }
 
 // FlushConfirms implements Host.
-func (k *keeper) FlushConfirms(id mirror.GroupID) {
+func (k *simHost) FlushConfirms(id mirror.GroupID) {
 	k.c.mu.Lock()
 	q := k.c.queues[id].serving[k]
 	k.c.mu.Unlock()
@@ -230,17 +230,17 @@ func (k *keeper) FlushConfirms(id mirror.GroupID) {
 }
 
 // DeadLetter implements queue.Owner, like the methods that follow.
-func (k *keeper) DeadLetter(*queue.Queue, *queue.Dropped) {
+func (k *simHost) DeadLetter(*queue.Queue, *queue.Dropped) {
 }
-func (k *keeper) Lost(_ *queue.Queue, n int) {
+func (k *simHost) Lost(_ *queue.Queue, n int) {
 	if !k.c.mayLose(k.n.id) {
 		k.c.fail("node %d has lost %d messages", k.n.id, n)
 	}
 }
-func (k *keeper) Expired(*queue.Queue)                            {}
-func (k *keeper) Active(*queue.Queue)                             {}
-func (*keeper) TraceStep(*queue.Queue, *amqp.Message, steps.What) {}
-func (k *keeper) Deleted(*queue.Queue)                            {}
+func (k *simHost) Expired(*queue.Queue)                            {}
+func (k *simHost) Active(*queue.Queue)                             {}
+func (*simHost) TraceStep(*queue.Queue, *amqp.Message, steps.What) {}
+func (k *simHost) Deleted(*queue.Queue)                            {}
 
 // A taker consumes from a queue for one time of leadership.
 type taker struct {

@@ -70,22 +70,22 @@ func (n *node) changed() {
 
 // A process is one start of a node.
 type process struct {
-	n       *node
-	self    mirror.Member
-	disk    *storetest.Disk
-	store   *store.Store
-	ram     *ram.Store
-	r       *Replicas
-	host    Host
-	front   *front // the host, if clients use the node whichever one leads; else nil
-	begun   time.Time
-	past    mirror.BootInfo
-	torn    bool // the store has found a torn write
-	dead    atomic.Bool
-	decided chan struct{} // there is news; capacity 1
-	done    chan struct{}
-	applied int
-	first   bool
+	n         *node
+	self      mirror.Member
+	disk      *storetest.Disk
+	store     *store.Store
+	ram       *ram.Store
+	r         *Replicas
+	host      Host
+	proxyHost *proxyHost // the host, if clients use the node whichever one leads; else nil
+	begun     time.Time
+	past      mirror.BootInfo
+	torn      bool // the store has found a torn write
+	dead      atomic.Bool
+	decided   chan struct{} // there is news; capacity 1
+	done      chan struct{}
+	applied   int
+	first     bool
 
 	mu    sync.Mutex // guards lease
 	lease mirror.Lease
@@ -197,9 +197,9 @@ func (n *node) open() *process {
 		w.Fatal(err)
 	}
 	p.r, p.host = New(opt), opt.Host
-	p.front, _ = p.host.(*front)
-	if p.front != nil {
-		p.front.open(p)
+	p.proxyHost, _ = p.host.(*proxyHost)
+	if p.proxyHost != nil {
+		p.proxyHost.open(p)
 	}
 	w.mu.Lock()
 	n.run = p
@@ -310,8 +310,8 @@ func (p *process) apply() {
 		w.mu.Unlock()
 		switch {
 		case len(changes) == 0 && !all:
-		case p.front != nil:
-			p.front.decided(index, changes, all)
+		case p.proxyHost != nil:
+			p.proxyHost.decided(index, changes, all)
 		default:
 			p.r.Decided(index, changes, all)
 		}
@@ -478,7 +478,7 @@ type wire struct {
 type item struct {
 	linked, unlinked mirror.Member
 	frame            []byte
-	isRPC            bool // the frame is for the front
+	isRPC            bool // the frame is for the proxyHost
 	at               *process
 }
 
@@ -507,7 +507,7 @@ func (l *wire) run() {
 			l.w.pass()
 		}
 		r := it.at.r
-		if f := it.at.front; f != nil {
+		if f := it.at.proxyHost; f != nil {
 			f.received(l.from.id, &it)
 		}
 		switch {

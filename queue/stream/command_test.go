@@ -257,16 +257,16 @@ func TestBatchesSurviveFailover(t *testing.T) {
 	for next := 1; next < 3; next++ {
 		queuetest.RunCluster(t, func(n *queuetest.Cluster) {
 			readers := []*chunkClient{everything(n.Rig, n.Nodes[0]), everything(n.Rig, n.Nodes[1])}
-			far, near := publisher(n.Rig, n.Nodes[1], ""), publisher(n.Rig, n.Nodes[0], "near")
+			remote, local := publisher(n.Rig, n.Nodes[1], ""), publisher(n.Rig, n.Nodes[0], "near")
 			l := n.Links[1][0]
 			l.Delay()
-			far.send(1, 2)
+			remote.send(1, 2)
 			l.Move(0, 100)
 			synctest.Wait()
 			hangs := make(chan struct{})
 			n.Disk.Hook(func(storetest.Op) error { <-hangs; return nil })
-			near.send(3, 4) // appended
-			near.send(5, 6) // waiting
+			local.send(3, 4) // appended
+			local.send(5, 6) // waiting
 			storeOffset(n.Nodes[0], "c", 77)
 			n.Nodes[0].Follow(nil)
 			close(hangs)

@@ -217,7 +217,7 @@ func (r *record) judge(node int) {
 	r.cutOff[node] = marks
 }
 
-func (r *record) acquit() {
+func (r *record) clearCutOff() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	clear(r.cutOff)

@@ -236,7 +236,7 @@ func (s *scene) ill(nodes ...int) {
 
 // heal records the end of the fault. The cluster has to recover by itself.
 func (s *scene) heal() {
-	s.crowd.record.acquit()
+	s.crowd.record.clearCutOff()
 	s.healed = time.Now()
 }
 

@@ -13,16 +13,16 @@ import (
 	"github.com/warrenmq/warren/queue/stream"
 )
 
-// A front is the Host of a process that has each stream all the time, and forwards to the node that serves it. It wires
+// A proxyHost is the Host of a process that has each stream all the time, and forwards to the node that serves it. It wires
 // a remote.Hub as package node does.
-type front struct {
+type proxyHost struct {
 	// immutable after open
-	*keeper
+	*simHost
 	p       *process
 	hub     *remote.Hub
 	streams map[mirror.GroupID]*simStream
 	queues  map[mirror.GroupID]*queue.Queue
-	fill    func(*front) // adds other queues; may be nil
+	fill    func(*proxyHost) // adds other queues; may be nil
 
 	// turns are the locks of the streams' leads. They are channels because their holders wait, and synctest
 	// does not advance the time while a goroutine waits for a mutex.
@@ -30,7 +30,7 @@ type front struct {
 	down  map[mirror.NodeID]bool // nodes that the hub was told are gone; owned by decided
 }
 
-// lead is a front's knowledge of a stream's leader.
+// lead is a proxyHost's knowledge of a stream's leader.
 type lead struct {
 	node   mirror.NodeID // by the last decision
 	serves bool
@@ -39,13 +39,13 @@ type lead struct {
 func idOf(n mirror.NodeID) cluster.ID { return cluster.ID{byte(n)} }
 
 // open makes the process's streams.
-func (f *front) open(p *process) {
+func (f *proxyHost) open(p *process) {
 	f.p, f.hub = p, remote.New(remote.Options{Net: noteSender{p}, Log: slog.New(slog.DiscardHandler)})
 	f.queues, f.turns = map[mirror.GroupID]*queue.Queue{}, map[mirror.GroupID]chan *lead{}
 	f.down = map[mirror.NodeID]bool{}
 	for id, s := range f.streams {
 		cfg := queue.Config{Name: fmt.Sprint(id), Durable: true, Type: queue.Stream}
-		owner := &streamOwner{f.keeper, s, p}
+		owner := &streamOwner{f.simHost, s, p}
 		f.queues[id] = queue.NewProxyWithEngine(stream.Engine(owner), cfg, s.set, owner, queue.DefaultInboxMax)
 	}
 	if f.fill != nil {
@@ -58,7 +58,7 @@ func (f *front) open(p *process) {
 }
 
 // decided applies decisions, and starts the clients of new streams.
-func (f *front) decided(index uint64, changes []mirror.Change, all bool) {
+func (f *proxyHost) decided(index uint64, changes []mirror.Change, all bool) {
 	for _, c := range changes {
 		q := f.queues[c.Group]
 		f.hub.Add(uint64(c.Group), q)
@@ -93,7 +93,7 @@ func (f *front) decided(index uint64, changes []mirror.Change, all bool) {
 }
 
 // change calls do with the stream's turn, and then points a stream that is not served here to its leader.
-func (f *front) change(id mirror.GroupID, do func(*lead)) {
+func (f *proxyHost) change(id mirror.GroupID, do func(*lead)) {
 	l := <-f.turns[id]
 	defer func() { f.turns[id] <- l }()
 	do(l)
@@ -107,7 +107,7 @@ func (f *front) change(id mirror.GroupID, do func(*lead)) {
 }
 
 // Lead implements Host, like the next three.
-func (f *front) Lead(id mirror.GroupID, st queue.Storage) {
+func (f *proxyHost) Lead(id mirror.GroupID, st queue.Storage) {
 	f.c.logf("node %d serves stream %d", f.n.id, id)
 	f.c.mu.Lock()
 	f.c.counts.elections++
@@ -118,13 +118,13 @@ func (f *front) Lead(id mirror.GroupID, st queue.Storage) {
 	})
 }
 
-func (f *front) StepDown(id mirror.GroupID) {
+func (f *proxyHost) StepDown(id mirror.GroupID) {
 	f.c.logf("node %d does not serve stream %d any more", f.n.id, id)
 	f.queues[id].Follow(nil)
 	f.change(id, func(l *lead) { l.serves = false })
 }
 
-func (f *front) Pause(id mirror.GroupID, on bool) {
+func (f *proxyHost) Pause(id mirror.GroupID, on bool) {
 	if on {
 		f.queues[id].Hold()
 	} else {
@@ -132,17 +132,17 @@ func (f *front) Pause(id mirror.GroupID, on bool) {
 	}
 }
 
-func (f *front) FlushConfirms(id mirror.GroupID) { f.queues[id].FlushConfirms() }
+func (f *proxyHost) FlushConfirms(id mirror.GroupID) { f.queues[id].FlushConfirms() }
 
 // stop ends the streams with the process.
-func (f *front) stop() {
+func (f *proxyHost) stop() {
 	for _, q := range f.queues {
 		q.Stop()
 	}
 }
 
 // received passes an item of a wire to the hub.
-func (f *front) received(from mirror.NodeID, it *item) {
+func (f *proxyHost) received(from mirror.NodeID, it *item) {
 	who := cluster.Identity{Node: idOf(from), Start: it.linked.Boot}
 	switch {
 	case it.linked.Node != 0:

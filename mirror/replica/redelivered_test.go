@@ -10,7 +10,7 @@ import (
 
 // After a failover all messages that clients may have had are marked as redelivered, and of the others no more than
 // were below the watermark.
-func TestMarksAfterFailover(t *testing.T) {
+func TestRedeliveredAfterFailover(t *testing.T) {
 	const ahead = 4096 // of the watermark
 	for _, tt := range []struct {
 		name     string
