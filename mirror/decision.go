@@ -99,7 +99,7 @@ func (d *Decision) partial(n NodeID) Copy {
 }
 
 // addPartial records the incomplete copy on a node's disk. all is the last decision up to which the copy has all
-// confirmed messages, or 0. A queue that is transient, or was never served, has no partial copies.
+// confirmed messages, or 0. A queue that is transient, or never had an active leader, has no partial copies.
 func (d *Decision) addPartial(n NodeID, all uint64) {
 	d.dropPartial(func(c Copy) bool { return c.Node == n })
 	if d.Served > 0 && !d.Policy.Transient {

@@ -49,7 +49,7 @@ func NewGroup(self Member, opt *Options, runs []Run, last Index) *Group {
 		last: last, stored: last, watermark: last}
 }
 
-// Leads reports whether this node serves the queue, as far as it knows.
+// Leads reports whether this node leads the queue, as far as it knows.
 func (g *Group) Leads() bool { return g.lead != nil }
 
 // Last returns the last entry of the node's log.

@@ -12,7 +12,7 @@ const (
 
 // A Lease is a node's right to deliver and confirm messages. Confirms would be safe without a lease, since mirrors of a
 // newer epoch fence a deposed leader. But a delivery needs no other node. So a node that was cut off or suspended must
-// find out by itself that other nodes may serve its queues by now. A queue checks the lease before each batch. Times
+// find out by itself that other nodes may lead its queues by now. A queue checks the lease before each batch. Times
 // are by a clock that keeps running while the machine is suspended.
 //
 // After a suspension the node gets the latest decisions and a new lease in any order. So a lease counts only when the
@@ -61,7 +61,7 @@ func NewLeaseTable(now time.Duration) *LeaseTable {
 // Otherwise a deposed leader would renew leases that its successor regards as expired.
 func (g *LeaseTable) Renew(n NodeID, now time.Duration) { g.last[n] = now }
 
-// Expired reports whether a node's lease has ended, so that others may serve its queues.
+// Expired reports whether a node's lease has ended, so that others may lead its queues.
 func (g *LeaseTable) Expired(n NodeID, now time.Duration) bool { return now >= g.End(n) }
 
 // End returns the time at which a node's lease ends unless it is renewed.

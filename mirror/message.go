@@ -68,10 +68,10 @@ type Action uint8
 // Actions, with the fields that each has.
 const (
 	Send            Action = iota // Message to To. A Ship that has to be read delays the later messages
-	Lead                          // Last, Watermark: serve from the log. Clients may have had up to Watermark
+	Lead                          // Last, Watermark: lead, with the log. Clients may have had up to Watermark
 	Pause                         // append and deliver nothing until Resume. Call Paused
-	Resume                        // serve again
-	StepDown                      // stop serving: another node leads
+	Resume                        // continue as the leader
+	StepDown                      // stop leading: another node leads
 	Commit                        // Last: confirm and deliver the entries up to it
 	CommitWatermark               // Watermark: committed entries up to it may go to clients
 	Fail                          // Last: refuse the entries up to it to their publishers

@@ -7,6 +7,12 @@
 // from the Store until the snapshot changes, and results from other back ends for some seconds. So a publish never
 // takes a lock.
 //
+// A login asks the back ends of the chain in turn, on the connection's reader (chain.go). The back end that accepts the
+// login returns an account, whose Rights answer later questions. A Session keeps each positive answer as a cached
+// grant, which is renewed in the background (grants.go). Each request to a directory, a service or an issuer passes its
+// Provider, a circuit breaker. All passwords pass one throttle, which delays logins after wrong passwords
+// (throttle.go).
+//
 // internal/node creates the Store and opens its back ends. The protocols authenticate connections, and check
 // permissions with their Sessions. Callers that manage users use the Store's Put, Set and Delete methods. Changes take
 // effect through the log of definitions (see SetProposer). The package stores nothing on disk, and does not know which

@@ -15,6 +15,13 @@
 //	  → StateMachine.Apply on every node, in the order of the log, and again at each start
 //	  → change.do          publishes a new exchange.Table, and opens and places the queue
 //
+// The node that appends a change to the log writes the numbers of its new queues into the change (encoding.go). Each
+// queue and exchange remembers its policies, so a change matches only the patterns that can alter the result
+// (policy_match.go). Patterns and selectors count steps, never time, so all nodes refuse the same changes.
+//
+// A start matches the logs in the store with the definitions, by the catalog of the logs' owners (reconcile.go). A
+// quarantined log waits until a queue of its name is defined, or the operator discards the log (quarantine.go).
+//
 // # Messages
 //
 //	Sender.Route → exchange.Router, or the cached route → Sender.Send → Sender.Flush → queue.Queue
@@ -22,6 +29,23 @@
 // Each connection has a Sender. Dead letters, delayed messages and committed transactions come back from their queues
 // through the VHost, which routes them again. Three types of exchange own a system queue, which has no name in the
 // table: see system_queue.go.
+//
+// A Sender caches the destinations of an exchange and routing key for as long as the vhost's table stays the same.
+// Publishes and settlements share the Sender's list for each queue, so their order is kept. A Sender checks the lease
+// once for each read. Without a lease the connection holds its publishes, as during an alarm (lease.go). Without a
+// majority, requests that need one fail after some seconds (quorum.go). Only connections' publishes to streams wait
+// without a limit.
+//
+// When a dead letter or a delayed message cannot be delivered, forwarding.go decides between waiting and dropping.
+// undelivered.go counts and logs the dropped messages.
+//
+// # Budgets
+//
+// Memory that grows with what clients do is charged to an account of the vhost or the user. The accounts share seven
+// pools, which are sized by the memory watermark (budget.go). Tables and configurations know their own footprint, and a
+// declaration is checked before it is proposed. A connection reserves memory for its channels and consumers, and
+// charges its buffers before each read and write. A queue charges its messages once a batch. docs/limits.md has every
+// cost.
 //
 // # Invariants
 //

@@ -8,5 +8,12 @@
 // state to preserve over a restart, or for another node: messages in transit are still in the source's queue,
 // unacknowledged. A Source bounds their memory, and how often failures return them.
 //
+// A link that no administrator has defined has its author in its stored value. The link acts as that user, and may not
+// use the node's own addresses and files (restrict.go).
+//
+// The messages in a link are charged to a vhost. If the source is this node, the link's channel charges the deliveries
+// (internal/protocol). If the source is another broker, each delivery is charged before the client library reads it,
+// and the link stops reading while there is no room (limiter.go).
+//
 // The package does not depend on vhosts, policies or parameters. Both ends use the client library amqp091-go.
 package link

@@ -39,7 +39,7 @@ const (
 )
 
 // A member is the cluster part of a node. It connects the links to other nodes (cluster), the group's decisions
-// (consensus), mirrored queues (replica), and queues served by other nodes (remote). A standalone node has none.
+// (consensus), mirrored queues (replica), and queues led by other nodes (remote). A standalone node has none.
 type member struct {
 	node       *Node
 	log        *slog.Logger

@@ -226,7 +226,7 @@ func TestSharedPrefetchAcrossNodes(t *testing.T) {
 		var consumers sync.WaitGroup
 		for i, n := range nodes {
 			name := fmt.Sprintf("%d of %d", i, prefetch)
-			p := dial(t, n) // whose node serves the queue
+			p := dial(t, n) // whose node leads the queue
 			publishers[i] = p
 			_, err := p.QueueDeclare(name, false, false, false, false, nil)
 			must(t, err)

@@ -6,5 +6,15 @@
 // the traffic from the links. membership.go and operators.go implement the operators' commands, and split.go detects a
 // second cluster. A standalone node uses only propose.go.
 //
+// leaderships.go switches each queue between leading and being a proxy. A node without a majority fails its waiting
+// requests at once when it stops, or when pause_minority pauses it (minority.go).
+//
+// When most nodes are lost, one node can continue alone (recover.go). Two entries at the end of its log make the node
+// the only voter, and give the cluster a new ID. Former members notice the new ID, quarantine their data
+// (quarantine_folder.go), and join as new nodes. A RAM node first writes its copies to disk (recover_ram.go).
+//
+// The entry that removes a node first checks that no queue depends on the node's copy. A reset deletes only what that
+// check has covered, and quarantines everything else (reset.go).
+//
 // The version that clients see is a RabbitMQ version, because client libraries enable features depending on it.
 package node

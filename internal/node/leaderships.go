@@ -11,7 +11,7 @@ import (
 
 type group = mirror.GroupID
 
-// leaderships tell each queue which node serves it. They implement replica.Host, and consensus.Queues on behalf of the
+// leaderships tell each queue which node leads it. They implement replica.Host, and consensus.Queues on behalf of the
 // replicas.
 type leaderships struct {
 	m      *member
@@ -23,15 +23,15 @@ type leaderships struct {
 const leadershipShards = 64
 
 type leaderShard struct {
-	mu     sync.Mutex // held while a queue is notified of its server, so that the newest notice comes last
-	serves map[group]served
+	mu  sync.Mutex // held while a queue is notified of its leader, so that the newest notice comes last
+	led map[group]ledQueue
 }
 
 // of returns the shard that a queue belongs to.
 func (l *leaderships) of(q group) *leaderShard { return &l.shards[q%leadershipShards] }
 
-// served is a queue that this node serves. It stays reachable here after its definition is deleted.
-type served struct{ *queue.Queue }
+// ledQueue is a queue that this node leads. It stays reachable here after its definition is deleted.
+type ledQueue struct{ *queue.Queue }
 
 // Decided implements consensus.Queues.
 func (l *leaderships) Decided(index uint64, changes []mirror.Change, all bool) {
@@ -76,12 +76,12 @@ func (l *leaderships) HandOver(q group, to mirror.NodeID, must bool) {
 // publishers of the stream protocol reconnect, which takes the official clients many seconds.
 func inUse(q *broker.Queue) bool { return q.StatsSnapshot().Unacked > 0 || q.Publishers.Load() > 0 }
 
-// follow points a queue that is not served here to the node that serves it.
+// follow points a queue that is not led here to its leader.
 func (l *leaderships) follow(q group) {
 	p := l.of(q)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if _, here := p.serves[q]; here {
+	if _, here := p.led[q]; here {
 		return // until StepDown
 	}
 	var leader mirror.NodeID
@@ -89,7 +89,7 @@ func (l *leaderships) follow(q group) {
 		leader = d.Leader.Node
 	}
 	id := cluster.ID{}
-	if leader != l.m.Self() { // otherwise Serve will be called
+	if leader != l.m.Self() { // otherwise Lead will be called
 		id = l.m.nodes.id(leader)
 	}
 	l.m.hub.Follow(uint64(q), id, l.m.nodes.name(leader))
@@ -101,10 +101,10 @@ func (l *leaderships) Lead(q group, st queue.Storage) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if one := l.m.broker.QueueNumbered(q); one != nil {
-		if p.serves == nil {
-			p.serves = map[group]served{}
+		if p.led == nil {
+			p.led = map[group]ledQueue{}
 		}
-		p.serves[q] = served{one.Queue}
+		p.led[q] = ledQueue{one.Queue}
 		one.Lead(st)
 		l.m.node.definitionsChanged() // it may have links to run
 	}
@@ -114,8 +114,8 @@ func (l *leaderships) Lead(q group, st queue.Storage) {
 func (l *leaderships) StepDown(q group) {
 	p := l.of(q)
 	p.mu.Lock()
-	one, here := p.serves[q]
-	delete(p.serves, q)
+	one, here := p.led[q]
+	delete(p.led, q)
 	p.mu.Unlock()
 	if here {
 		l.m.node.definitionsChanged()
@@ -124,12 +124,12 @@ func (l *leaderships) StepDown(q group) {
 	}
 }
 
-// here reports whether this node serves a queue.
+// here reports whether this node leads a queue.
 func (l *leaderships) here(q group) bool {
 	p := l.of(q)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	_, here := p.serves[q]
+	_, here := p.led[q]
 	return here
 }
 
@@ -137,7 +137,7 @@ func (l *leaderships) here(q group) bool {
 func (l *leaderships) Pause(q group, on bool) {
 	p := l.of(q)
 	p.mu.Lock()
-	one, here := p.serves[q]
+	one, here := p.led[q]
 	p.mu.Unlock()
 	switch {
 	case !here:
@@ -152,7 +152,7 @@ func (l *leaderships) Pause(q group, on bool) {
 func (l *leaderships) FlushConfirms(q group) {
 	p := l.of(q)
 	p.mu.Lock()
-	one, here := p.serves[q]
+	one, here := p.led[q]
 	p.mu.Unlock()
 	if here {
 		one.FlushConfirms()

@@ -36,7 +36,7 @@ func (n *Node) startLinks(users *auth.Store, static []shovel.Static) {
 	l := &links{
 		dial: dial,
 		federation: federation.New(federation.Options{
-			Broker: n.broker, Dial: dial, Log: n.log, RunsHere: n.runsLink, Serves: n.servesQueue,
+			Broker: n.broker, Dial: dial, Log: n.log, RunsHere: n.runsLink, Serves: n.leadsQueue,
 		}),
 		shovels: shovel.New(shovel.Options{
 			Broker: n.broker, Dial: dial, Log: n.log, RunsHere: n.runsLink, Static: static,
@@ -53,8 +53,8 @@ func (n *Node) runsLink(key string) bool {
 	return m == nil || m.runs(key)
 }
 
-// servesQueue reports whether this node, rather than another one in its cluster, serves a queue.
-func (n *Node) servesQueue(q *broker.Queue) bool {
+// leadsQueue reports whether this node, rather than another one in its cluster, leads a queue.
+func (n *Node) leadsQueue(q *broker.Queue) bool {
 	m := n.member.Load()
 	return m == nil || m.queues.here(group(q.Number()))
 }

@@ -188,7 +188,7 @@ func (m *member) Rebalance(ctx context.Context) { m.group.Rebalance(ctx) }
 
 // Requests between members other than those of the consensus group, identified by the first byte of a call.
 const (
-	callSync           = 'S' // start synchronising a queue that the receiver serves; followed by its number
+	callSync           = 'S' // start synchronising a queue that the receiver leads; followed by its number
 	callNoSync         = 's' // stop synchronising it
 	callRemoveNamesake = 'p' // remove the node whose name the sender has taken over; followed by the name
 	callReplier        = 'r' // check that a channel waits for direct replies; followed by its name for replies

@@ -232,7 +232,7 @@ func (m *member) isEmpty(id mirror.GroupID) bool {
 	if records, _ := m.node.store.Queue(uint64(id)).Count(1, math.MaxUint64); records == 0 {
 		return m.role() == config.DiskNode
 	}
-	// The records may all be marks, or ids. Only a queue that this node serves can tell.
+	// The records may all be marks, or ids. Only a queue that this node leads can tell.
 	q, d := m.broker.QueueNumbered(id), m.group.Decision(id)
 	if q == nil || q.IsSystem() || d == nil || d.Leader.Node != m.Self() || !d.CanConfirm {
 		return false

@@ -6,6 +6,9 @@
 // There is no limit for each address, because thousands of honest clients may share a load balancer's. A full Pool does
 // not refuse new clients either: they wait in the system's backlog, while the Pool closes sockets that have stalled.
 // So clients that do their part get in, and idle sockets hold their place only while nobody else needs it.
+//
+// The memory of all these sockets is charged to one budget. A full Pool also closes the sockets whose logins are being
+// delayed after wrong passwords. An HTTP request leaves the Pool when its user has a free slot (internal/mgmt/rest).
 package preauth
 
 import (

@@ -3,6 +3,9 @@
 //
 // The moments are multiples of the interval by the wall clock, so the heartbeats of other nodes tend to arrive at them
 // too. Nothing but CPU depends on that clock: when it is set, one wait is shorter.
+//
+// Heartbeats between nodes, leases, sweeps and alarms run at multiples of a quarter of a second. A failover waits for
+// none of them if it learns of the failure sooner.
 package pulse
 
 import "time"

@@ -51,6 +51,9 @@
 // Handler.Failed, and the settlements wait in memory for the next attempt. While a queue's consumers keep up, its
 // messages linger for a few milliseconds, and most are settled without a write.
 //
+// The logs of a vhost's queues belong to one Tenant. A tenant with little to write goes first in a commit: see
+// tenant.go. After a small commit of one queue, the committer itself becomes that queue's runner.
+//
 // Reader goroutines serve Queue.Read and Queue.Rewrite. The slow methods Times, Timed, Priorities, Verify and
 // CheckFiles do I/O on the caller's goroutine. All file access goes through an FS, so that tests can cut the power.
 //

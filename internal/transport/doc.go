@@ -17,6 +17,13 @@
 //     Conn.SetBudget to its user. A full Outbox stops the queues that deliver to it, and then the reader.
 //   - Locks are taken in this order: the Outbox, the connection's interrupts. Server.mu is never held with either.
 //
+// # Output
+//
+// Deliveries are encoded into the Outbox at most RoomStep bytes at a time. Bodies of 4 KiB and more are referenced, not
+// copied, as long as the client keeps up. A reader that runs queues holds the outboxes that they fill (queue.Flusher).
+// After leaving the queues, the reader writes up to 16 KiB itself, without waiting. More output, a full socket or a
+// busy queue get a writer goroutine, which ends when the Outbox is empty.
+//
 // # Goroutines
 //
 //	acceptor ──► PROXY header ──► TLS ──► ByPrefix ──► Handler.Start

@@ -181,7 +181,7 @@ func (n *benchNode) Active(*queue.Queue)                             {}
 func (*benchNode) TraceStep(*queue.Queue, *amqp.Message, steps.What) {}
 func (n *benchNode) Deleted(*queue.Queue)                            {}
 
-// queue declares a queue and returns it once it is served and all nodes are in sync.
+// queue declares a queue and returns it once it has a leader and all nodes are in sync.
 func (b *bench) queue(id mirror.GroupID, p *mirror.Policy, near mirror.NodeID) *queue.Queue {
 	b.commands <- func(t *mirror.Table) []mirror.Change { return t.Create(id, p, near) }
 	return <-b.served

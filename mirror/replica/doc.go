@@ -26,6 +26,9 @@
 // So the confirm of a mirrored queue is released on the leader, by replica.finish. A mirror only acknowledges entries.
 // A queue that has never had a mirror bypasses the replica, and gets Durable from the store: see log.
 //
+// A queue on one node stops that bypass for good when it gets a mirror, or when its policy forbids it to confirm. Only
+// the replica can hold and refuse messages (mirror.Decision.Shared).
+//
 // # Invariants
 //
 //  1. One goroutine at a time runs a replica (replica.post). The runner never waits for the Host, the disk or another
@@ -35,7 +38,7 @@
 //  3. A mirror acknowledges an entry only when its store has reported the entry as durable (replica.stored).
 //  4. The store writes nothing after a failed write until the replica has learned of the gap (setStickyFailure,
 //     replica.writeFailed). Otherwise a restart would mistake the gap for settled entries.
-//  5. The new leader of a shared queue serves only when the entries that it has inherited are committed
+//  5. The new leader of a shared queue starts only when the entries that it has inherited are committed
 //     (replica.finish).
 //  6. The queue is paused while the node has no lease, during a hand-over, and after the leadership (log.mode).
 //  7. A mirror gets the messages of a round in order, even while entries are read from disk. Only a watermark may

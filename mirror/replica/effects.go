@@ -155,7 +155,7 @@ func (p *replica) share(delivered uint64, w *work) {
 	p.handleDeferred(w)
 }
 
-// takeOverDirect takes over the directLog of a queue that is not served any more.
+// takeOverDirect takes over the directLog of a queue that this node does not lead any more.
 func (p *replica) takeOverDirect(w *work) {
 	p.local.handle(p)
 	p.local.adopt()

@@ -49,7 +49,7 @@ const (
 	syncs       // log, number, done: the queue waits until its settlements are safe. No message has the number
 	shared      // log, number: the queue uses the sharedLog from now on, and has delivered messages up to number
 	paused      // log: the queue has paused for a hand-over, and has submitted its last batch
-	steppedDown // the queue, which had used the directLog, is no longer served
+	steppedDown // the queue, which had used the directLog, is no longer led here
 	readTurn    // sendQueue: its turn to read
 	readDone    // sendQueue, list: the messages that were read
 	hasRoom     // node: it has room for frames again

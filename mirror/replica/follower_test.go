@@ -53,7 +53,7 @@ func (d *deep) inSync(n mirror.NodeID) bool {
 	return is != nil && slices.ContainsFunc(is.InSync, func(m mirror.Member) bool { return m.Node == n })
 }
 
-// leader returns the node that serves the queue, once all nodes are in sync.
+// leader returns the node that leads the queue, once all nodes are in sync.
 func (d *deep) leader() *node {
 	var n mirror.NodeID
 	d.until("all nodes are in sync", func() bool {
@@ -66,7 +66,7 @@ func (d *deep) leader() *node {
 	return d.nodes[n-1]
 }
 
-// move has another node serve the queue, to if it can.
+// move has another node lead the queue, to if it can.
 func (d *deep) move(to mirror.NodeID) {
 	from := d.leader()
 	d.until("the queue moves", func() bool {

@@ -44,7 +44,7 @@ type log struct {
 
 	// owned by the replica's runner
 	direct   *directLog   // nil once the replica has taken over
-	asked    bool         // the Host was told to serve the queue
+	asked    bool         // the Host was told to lead the queue
 	waiters  []syncWaiter // in the order of their entries
 	reported mirror.Index // last entry of reportHoles
 }
@@ -94,7 +94,7 @@ func newLog(p *replica, begun, delivered mirror.Index, alone bool) *log {
 	return l
 }
 
-// serve makes the Host serve the queue from the log. The Host's goroutine calls it.
+// serve makes the Host lead the queue, with the log. The Host's goroutine calls it.
 func (l *log) serve() {
 	if l.phase.Load() == phaseEnded {
 		return

@@ -67,7 +67,7 @@ func (t *poisonTaker) Deliver(_ *queue.Consumer, batch []queue.Delivery) {
 	}
 }
 
-// A message that no consumer can process is tried as often as its queue allows, though another node serves the queue
+// A message that no consumer can process is tried as often as its queue allows, though another node leads the queue
 // each time.
 func TestDeliveryLimitAcrossLeaders(t *testing.T) {
 	for _, tt := range []struct {

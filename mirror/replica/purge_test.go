@@ -53,7 +53,7 @@ func TestPurgeIsSafe(t *testing.T) {
 	}
 }
 
-// served returns the queue, once a node serves it.
+// served returns the queue, once a node leads it.
 func (d *deep) served() (q *queue.Queue) {
 	d.until("the queue is served", func() bool {
 		d.crowd.mu.Lock()

@@ -97,7 +97,7 @@ func (d *deep) consumed() bool {
 	return !slices.ContainsFunc(d.messages[1:], func(m simMessage) bool { return !m.acked })
 }
 
-// cutPower ends the node that serves the queue.
+// cutPower ends the node that leads the queue.
 func (d *deep) cutPower() { d.leader().stop(false) }
 
 // restartAll cuts the power of all nodes, and starts them again.

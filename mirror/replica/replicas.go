@@ -52,14 +52,14 @@ type Net interface {
 
 // A Host has the queues. Calls for one queue come one after the other, on a goroutine that may wait.
 type Host interface {
-	// Lead is called when this node leads: it serves the queue from now on, with the messages in st.
+	// Lead is called when this node leads the queue from now on, with the messages in st.
 	Lead(q mirror.GroupID, st queue.Storage)
 	// StepDown is called when the leadership has ended. Afterwards the queue's runner must not use the storage.
 	StepDown(q mirror.GroupID)
 	// Pause makes the queue read its storage's mode again. With on, Pause returns when the current batch is over.
 	Pause(q mirror.GroupID, on bool)
 	// FlushConfirms makes a paused queue confirm the messages that its log has kept, because another node is about to
-	// serve it. FlushConfirms waits, for a limited time, until the other nodes have received these confirms.
+	// lead it. FlushConfirms waits, for a limited time, until the other nodes have received these confirms.
 	FlushConfirms(q mirror.GroupID)
 }
 
@@ -99,7 +99,7 @@ type peer struct {
 	ready bool // the decisions include its start
 }
 
-// New returns a Replicas that serves nothing before the first call of Decided.
+// New returns a Replicas that leads nothing before the first call of Decided.
 func New(o Options) *Replicas {
 	r := &Replicas{opt: o, begun: time.Now(), replicas: map[mirror.GroupID]*replica{}, known: map[mirror.GroupID]bool{},
 		decisions: map[mirror.GroupID]*mirror.Decision{}, peers: map[mirror.NodeID]*peer{},

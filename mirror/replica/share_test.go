@@ -244,7 +244,7 @@ func TestBackfillFromFailingLog(t *testing.T) {
 	})
 }
 
-// A queue without mirrors is served without a break although its node loses and regains the lease, so it keeps the
+// A queue without mirrors keeps its leader although its node loses and regains the lease, so it keeps the
 // messages that it has only in memory. It can get mirrors afterwards.
 func TestOnlyCopyOutlastsLease(t *testing.T) {
 	inShare(t, 3, func(w *world, ready chan served) {

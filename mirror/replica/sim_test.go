@@ -88,7 +88,7 @@ type crowd struct {
 	queues map[mirror.GroupID]*simQueue // immutable
 	stream bool                         // the policies are those of streams
 	faulty *faultyDisk                  // nil if no disk loses stored data
-	absent atomic.Bool                  // queues that are served from now on have no consumers
+	absent atomic.Bool                  // queues that get a leader from now on have no consumers
 
 	mu     sync.Mutex // guards the fields below
 	calm   bool       // nothing is published any more

@@ -240,7 +240,7 @@ func (cl *repeatClient) Confirmed(numbers []uint64, ok bool) {
 	}
 }
 
-// consume starts a consumer as soon as some node serves the queue.
+// consume starts a consumer as soon as some node leads the queue.
 func (cl *repeatClient) consume(id mirror.GroupID) {
 	t := &repeatTaker{repeatClient: cl, id: id}
 	for cl.f.p.pause(500) && cl.f.queues[id].Consume(&queue.Consumer{Session: t, Prefetch: 20}, func() {}) != nil {

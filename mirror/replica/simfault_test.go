@@ -117,7 +117,7 @@ func (c *crowd) harm() {
 			run.r.Synchronise(q, c.intn(3) > 0)
 		}
 	case 16:
-		go func() { // ends with the process that serves the queue, at the latest
+		go func() { // ends with the process that leads the queue, at the latest
 			if n := c.queues[mirror.GroupID(1+c.intn(2))].purge(); n != nil {
 				c.logf("node %d crashes", n.id)
 				n.stop(false)

@@ -13,7 +13,7 @@ import (
 	"github.com/warrenmq/warren/queue/stream"
 )
 
-// A proxyHost is the Host of a process that has each stream all the time, and forwards to the node that serves it. It wires
+// A proxyHost is the Host of a process that has each stream all the time, and forwards to its leader. It wires
 // a remote.Hub as package node does.
 type proxyHost struct {
 	// immutable after open
@@ -92,7 +92,7 @@ func (f *proxyHost) decided(index uint64, changes []mirror.Change, all bool) {
 	}
 }
 
-// change calls do with the stream's turn, and then points a stream that is not served here to its leader.
+// change calls do with the stream's turn, and then points a stream that is not led here to its leader.
 func (f *proxyHost) change(id mirror.GroupID, do func(*lead)) {
 	l := <-f.turns[id]
 	defer func() { f.turns[id] <- l }()
@@ -119,7 +119,7 @@ func (f *proxyHost) Lead(id mirror.GroupID, st queue.Storage) {
 }
 
 func (f *proxyHost) StepDown(id mirror.GroupID) {
-	f.c.logf("node %d does not serve stream %d any more", f.n.id, id)
+	f.c.logf("node %d does not lead stream %d any more", f.n.id, id)
 	f.queues[id].Follow(nil)
 	f.change(id, func(l *lead) { l.serves = false })
 }

@@ -52,7 +52,7 @@ func (s *subSim) owe(g *subGroup, p promise) {
 	s.counts.rewound += len(p)
 }
 
-// rewind rewinds groups that the process serves, until all is calm. Sometimes the node crashes right afterwards.
+// rewind rewinds groups that the process leads, until all is calm. Sometimes the node crashes right afterwards.
 func (cl *subClient) rewind() {
 	s, c, p := cl.s, cl.s.c, cl.f.p
 	for p.pause(600) && !c.isCalm() {

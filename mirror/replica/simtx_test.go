@@ -113,7 +113,7 @@ func simulateTransactions(t testing.TB, seed uint64, counts *txCounts) {
 	time.Sleep(10 * time.Second) // until all timers have fired
 }
 
-// await waits until all queues are served, and the statistics of transactions are as wanted.
+// await waits until all queues have a leader, and the statistics of transactions are as wanted.
 func (s *txSim) await(what string, done func(queue.TransactionStats) bool) {
 	var st queue.TransactionStats
 	for try := 0; try < 100 && !s.c.Failed(); try++ {

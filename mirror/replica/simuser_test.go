@@ -46,7 +46,7 @@ func (q *simQueue) top() uint8 {
 	return 0
 }
 
-// publish publishes to the node that serves the queue, until all is calm.
+// publish publishes to the node that leads the queue, until all is calm.
 func (q *simQueue) publish() {
 	c := q.c
 	for {
@@ -96,7 +96,7 @@ func (q *simQueue) publish() {
 	}
 }
 
-// purge purges the queue where it is served. It returns that node, nil if it is not known whether the messages are
+// purge purges the queue at its leader. It returns that node, nil if it is not known whether the messages are
 // gone.
 func (q *simQueue) purge() *node {
 	c := q.c
@@ -192,7 +192,7 @@ func (k *simHost) StepDown(id mirror.GroupID) {
 	q := c.queues[id].serving[k]
 	delete(c.queues[id].serving, k)
 	c.mu.Unlock()
-	c.logf("node %d does not serve queue %d any more", k.n.id, id)
+	c.logf("node %d does not lead queue %d any more", k.n.id, id)
 	if q != nil {
 		q.Stop()
 	}

@@ -43,6 +43,18 @@
 //	                                        ▼                        ▼
 //	                    queue.Consumer, ChunkSubscription     subscriptions (queue.TailReader)
 //
+// # Consumers and the stream protocol
+//
+// A consumer is a cursor with credit. Its deliveries are views of a chunk, in a cache that the stream's consumers
+// share. A chunk is converted once, in that cache, for the readers of the other protocol.
+//
+// A Publish frame of the stream protocol is cut into batches that fit a chunk, and each batch travels as one command.
+// The leader drops duplicates, and copies the entries into a chunk as they are. Publishing ids and stored offsets are
+// tracking records in the chunks' trailers. A tracking record is shared, or belongs to one user.
+//
+// A ChunkSubscription gets whole chunks. Of a large chunk on disk the store reads only the header. The rest is a
+// store.FileRegion, which the connection's writer sends with sendfile.
+//
 // # Files
 //
 //	stream.go       the Stream, and its life as an engine

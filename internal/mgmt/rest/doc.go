@@ -23,4 +23,6 @@
 // handler forwards its request to the other nodes (forward.go), and merges their responses (merge.go). A forwarded
 // request runs in the name of the same user, and passes the same access check. A forwarded request is never forwarded
 // again: its node answers only for itself.
+//
+// Of a page of queues, only the rows on that page are transferred between the nodes.
 package rest
