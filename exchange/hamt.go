@@ -42,8 +42,10 @@ const (
 	hamtEnd  = 65 // the first shift with no bits of the hash left
 )
 
+// slot returns the bit that stands for the slot of hash, in a node at the depth shift/hamtBits.
 func slot(hash uint64, shift uint) uint32 { return 1 << (hash >> shift & (1<<hamtBits - 1)) }
 
+// rank returns the number of used slots before bit. That is the slot's index in entries or children.
 func rank(bitmap, bit uint32) int { return bits.OnesCount32(bitmap & (bit - 1)) }
 
 func (m hamt[V]) get(hash uint64, key string) (v V, ok bool) {

@@ -23,8 +23,9 @@
 //	  |--- Settled ---->|-------- Settle --------->| SettleRanges           |
 //	  |                 |------------- Request: another in-sync set ------->|
 //
-// Group.commit releases the confirm of a mirrored queue. It runs whenever the leader or a mirror has stored entries,
-// and emits the effect Commit. The documentation of mirror/replica follows that effect to the queue.
+// Group.commit decides when a message may be confirmed. It runs on the leader, whenever the leader or a mirror has
+// stored entries. It emits the effect Commit. The documentation of mirror/replica follows that effect to the queue,
+// which releases the confirm.
 //
 // An entry is one message in a queue's log. Unlike a Raft log, the log has gaps: an entry is removed when its message
 // is settled, which means acknowledged, expired or dropped. The remaining entries are live.

@@ -18,7 +18,7 @@ import (
 // A returnedMessage is a message that is being moved back to a subscription.
 type returnedMessage struct {
 	seq  uint64 // of the original
-	body uint64 // hash
+	body uint64 // hash of the body
 	to   confirm
 }
 

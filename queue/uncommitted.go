@@ -77,7 +77,7 @@ func (in *uncommitted) add(it item) {
 	in.held += int64(it.msg.Footprint()) + MessageOverhead
 }
 
-// answer sets the publisher of the last message.
+// answer notes the publisher that is to get the confirm of the last message. It sends nothing: see state.applyCommit.
 func (in *uncommitted) answer(from Publisher, pub uint64) {
 	c := in.list.Back()
 	c.from, c.pub = from, pub

@@ -69,7 +69,7 @@ func (t *transfer) move(ctx context.Context, q *queue) (uint64, error) {
 	return moved + more, err
 }
 
-// attempt does the work of move, until the first error. The first singles messages go one by one.
+// attempt does the work of move, until the first error. singles is the number of messages that go one by one at first.
 func (t *transfer) attempt(ctx context.Context, q *queue, singles int) (moved uint64, err error) {
 	s, err := t.sessionFor(ctx, q.VHost)
 	if err != nil {

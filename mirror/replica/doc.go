@@ -23,11 +23,11 @@
 //	  v
 //	replica.finish -> log.reportOutcome -> the queue's Durable: it accepts the message, and confirms it
 //
-// So the confirm of a mirrored queue is released on the leader, by replica.finish. A mirror only acknowledges entries.
-// A queue that has never had a mirror bypasses the replica, and gets Durable from the store: see log.
+// So the leader's queue releases the confirm, in state.applyCommit of package queue. A mirror only acknowledges.
 //
-// A queue on one node stops that bypass for good when it gets a mirror, or when its policy forbids it to confirm. Only
-// the replica can hold and refuse messages (mirror.Decision.Shared).
+// A queue is shared if its messages go through the replica (mirror.Decision.Shared). Any other queue bypasses the
+// replica, and gets Durable from the store: see log.go. A queue becomes shared for good when it gets a mirror. It also
+// becomes shared when its policy forbids it to confirm, because only the replica can hold and refuse messages.
 //
 // # Invariants
 //

@@ -169,7 +169,7 @@ func (p *replica) takeOverDirect(w *work) {
 }
 
 // finish is called after each event. It submits to the log, and then reports outcomes to the queue, which releases the
-// confirms. In this order, refused messages are already settled when the queue hears of them.
+// confirms. The submission comes first, so that refused messages are already settled when the queue hears of them.
 func (p *replica) finish(w *work) {
 	if p.gone {
 		w.handOver = nil

@@ -335,7 +335,7 @@ func (lo *localLog) submit() {
 	}
 }
 
-// stored is called when the base has stored all up to number.
+// stored is called when this node's log has stored all records up to number. On a mirror the group then sends the Ack.
 func (p *replica) stored(number uint64, w *work) {
 	lo := &p.local
 	lo.safe = max(lo.safe, number)

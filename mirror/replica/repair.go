@@ -41,7 +41,7 @@ func (r *Replicas) Repair(id mirror.GroupID, entries []mirror.Index, done func(p
 	go func() { done(p.repair(entries, 0)) }() // ends after a round for each entry, at the latest
 }
 
-// repair is Repair, and waits for the outcome. also is as in replace.
+// repair does the work of Repair, and waits for the outcome. The parameter also is a further node to ask, or 0.
 func (p *replica) repair(entries []mirror.Index, also mirror.NodeID) (pending int) {
 	for rest := entries; len(rest) > 0; {
 		round := p.replace(rest, also)
@@ -162,8 +162,8 @@ type repairRound struct {
 	conclusive bool            // every node that may have the remaining entries has answered
 }
 
-// replace asks the other nodes for a prefix of entries, and writes what they send to this node's log. also is a node
-// with a copy that the decision may not list, or 0.
+// replace asks the other nodes for a prefix of entries, and writes what they send to this node's log. The parameter
+// also is a node with a copy that the decision may not list, or 0.
 func (p *replica) replace(entries []mirror.Index, also mirror.NodeID) repairRound {
 	entries = entries[:min(len(entries), repairMax)]
 	var d *mirror.Decision

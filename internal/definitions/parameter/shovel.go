@@ -178,7 +178,7 @@ func properties(key string, v any) []string {
 	return Object(key, propertyRules, m)
 }
 
-// queueArguments are the arguments that RabbitMQ supports.
+// queueArguments are the arguments that RabbitMQ supports, and Warren's x-expire-anywhere and x-flush.
 var queueArguments = strings.Fields(`
 	x-expires x-message-ttl x-dead-letter-exchange x-dead-letter-routing-key x-dead-letter-strategy
 	x-max-length x-max-length-bytes x-max-in-memory-length x-max-in-memory-bytes x-max-priority

@@ -16,8 +16,10 @@ type key struct {
 	operator bool   // allowed in operator policies too
 }
 
-// keys are the settings that are validated independently. The keys of federation and of mirrors depend on each other,
-// see below.
+// keys are the settings that are validated independently. Those that depend on each other are in federationKeys and
+// mirrorKeys.
+//
+// A policy with a new key does not apply to streams, unless the key is in streamKeys or toleratedKeys too.
 var keys = map[string]key{
 	"alternate-exchange":      {text, "is not a valid alternate exchange name", false},
 	"dead-letter-exchange":    {text, "is not a valid dead letter exchange name", false},
@@ -27,7 +29,7 @@ var keys = map[string]key{
 	"expires":                 {atLeast(1), "is not a valid queue expiry", true},
 	"max-length":              {atLeast(0), "is not a valid maximum length", true},
 	"max-length-bytes":        {atLeast(0), "is not a valid maximum length in bytes", true},
-	// RabbitMQ's text
+	// A quirk of RabbitMQ: the error for a length speaks of bytes.
 	"max-in-memory-length": {atLeast(0), "is not a valid maximum memory in bytes", true},
 	"max-in-memory-bytes":  {atLeast(0), "is not a valid maximum memory in bytes", true},
 	"overflow": {word("drop-head", "reject-publish", "reject-publish-dlx"),
