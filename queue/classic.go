@@ -9,7 +9,7 @@ import (
 // state. The engine of another type can embed classic, and replace the methods that differ.
 type classic struct{ q *Queue }
 
-func newClassic(h Host) Engine { return classic{h.q} }
+func newClassic(h Host) Engine { return classic(h) }
 
 func (c classic) beginBatch(int64) {
 	c.q.work.newest = c.q.state.newest()

@@ -12,7 +12,7 @@ func (l latest) Publish(now int64, p *Publication, out *Effects) {
 
 // An engine that embeds classic gets the publishes of this node's clients, not only those of other nodes.
 func TestEngineReplacesPublish(t *testing.T) {
-	newLatest := func(h Host) Engine { return latest{classic{h.q}} }
+	newLatest := func(h Host) Engine { return latest{classic(h)} }
 	q := NewWithEngine(newLatest, Config{Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax, Storage{})
 	events, release := benchEvents(10)
 	defer release()

@@ -31,7 +31,7 @@ func (h Host) Config() *Config { return &h.q.cfg }
 func (h Host) Account() *Account { return accountOf(h.q.owner) }
 
 // ManagedLog returns the queue's log for an engine that lets the actor keep its uncommitted messages.
-func (h Host) ManagedLog() ManagedLog { return ManagedLog{h.q} }
+func (h Host) ManagedLog() ManagedLog { return ManagedLog(h) }
 
 // Post makes the runner call f inside a batch, after the events submitted before. If the queue is closed by then, gone
 // is called instead, on any goroutine. gone may be nil.

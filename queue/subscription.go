@@ -36,7 +36,7 @@ type SubscriptionOwner interface {
 	Reused(q *Queue, from uint64)
 }
 
-func newSubscription(h Host) Engine { return &subscription{classic: classic{h.q}} }
+func newSubscription(h Host) Engine { return &subscription{classic: classic(h)} }
 
 // SubscriptionStats describe the place of a subscription in its stream.
 type SubscriptionStats struct {

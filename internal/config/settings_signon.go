@@ -23,9 +23,9 @@ type SignOnClient struct {
 	Label        string            // of the button
 	ID, Secret   string            // of the client; Secret is "" for a public client
 	Scopes       string            // requested, separated by spaces
-	ProviderURL  string            // the issuer; with IdPInitiated, the page at which logins begin
+	ProviderURL  string            // the issuer; with IDPInitiated, the page at which logins begin
 	MetadataURL  string            // "": below ProviderURL
-	IdPInitiated bool              // the provider posts a token to /login (idp_initiated)
+	IDPInitiated bool              // the provider posts a token to /login (idp_initiated)
 	LoginParams  map[string]string // for the authorization endpoint
 	TokenParams  map[string]string // for the token endpoint
 
@@ -38,9 +38,9 @@ func (c *SignOnClient) missingSetting() string {
 	p := c.Server.Provider
 	endpoints := c.MetadataURL != "" || p.AuthorizationURL != "" && p.TokenURL != ""
 	switch {
-	case c.ID == "" && !c.IdPInitiated:
+	case c.ID == "" && !c.IDPInitiated:
 		return "management.oauth_client_id"
-	case c.ProviderURL == "" && (c.IdPInitiated || !endpoints):
+	case c.ProviderURL == "" && (c.IDPInitiated || !endpoints):
 		return "management.oauth_provider_url"
 	}
 	return ""
@@ -87,7 +87,7 @@ func (c *Config) allSignOnClients() (out []SignOnClient) {
 		own.Scopes = cmp.Or(own.Scopes, root.Scopes, "openid profile")
 		own.ProviderURL = cmp.Or(own.ProviderURL, root.ProviderURL, server.Provider.Issuer)
 		own.MetadataURL = cmp.Or(own.MetadataURL, root.MetadataURL)
-		own.IdPInitiated = cmp.Or(own.logon, root.logon) == "idp_initiated"
+		own.IDPInitiated = cmp.Or(own.logon, root.logon) == "idp_initiated"
 		out = append(out, own)
 	}
 	return out

@@ -90,15 +90,15 @@ func (s *pcreState) release() {
 	idle.states = append(idle.states, s)
 }
 
-// put copies s to the library's memory, where it stays until the next call.
-func (st *pcreState) put(s string) (at uintptr, size lib.Tsize_t) {
-	if len(s) >= st.textSize {
-		libc.Xfree(st.thread, st.text)
-		st.textSize = max(2*len(s), messageMax)
-		st.text = libc.Xmalloc(st.thread, types.Size_t(st.textSize))
+// put copies text to the library's memory, where it stays until the next call.
+func (s *pcreState) put(text string) (at uintptr, size lib.Tsize_t) {
+	if len(text) >= s.textSize {
+		libc.Xfree(s.thread, s.text)
+		s.textSize = max(2*len(text), messageMax)
+		s.text = libc.Xmalloc(s.thread, types.Size_t(s.textSize))
 	}
-	copy(libc.GoBytes(st.text, len(s)), s)
-	return st.text, lib.Tsize_t(len(s))
+	copy(libc.GoBytes(s.text, len(text)), text)
+	return s.text, lib.Tsize_t(len(text))
 }
 
 // compile returns a compiled expression. Release it with free.

@@ -137,7 +137,7 @@ func (r *request) beginSSO() error {
 	if c == nil {
 		return ssoNotPending
 	}
-	if c.IdPInitiated {
+	if c.IDPInitiated {
 		r.redirect(c.ProviderURL)
 		return nil
 	}
@@ -181,7 +181,7 @@ func (r *request) finishSSO() (fragment string, err error) {
 
 // acceptPostedToken opens a session for a provider that begins logins itself, and posts the token.
 func (r *request) acceptPostedToken() error {
-	if !slices.ContainsFunc(r.auth.opt.SSO, func(c *oauth.Client) bool { return c.IdPInitiated }) {
+	if !slices.ContainsFunc(r.auth.opt.SSO, func(c *oauth.Client) bool { return c.IDPInitiated }) {
 		return r.ssoFailed(ssoNotPending, "a token was posted, but oauth_initiated_logon_type is not idp_initiated")
 	}
 	r.Body = http.MaxBytesReader(r.out, r.Body, maxForm)
