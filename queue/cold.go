@@ -324,8 +324,9 @@ func (s *state) resolve(now int64, upTo uint64, ok bool, out *Effects) {
 	ls.pending.answer(upTo, ok, out)
 }
 
-// gone confirms all publishes that wait for the disk. The queue is being deleted, so their messages count as consumed.
-func (s *state) gone(out *Effects) {
+// confirmOnDelete confirms all publishes that wait for the disk. The queue is being deleted, so their messages count as
+// consumed.
+func (s *state) confirmOnDelete(out *Effects) {
 	if ls := s.logState; ls != nil {
 		ls.pending.flush(out)
 		ls.pending.answer(math.MaxUint64, true, out)

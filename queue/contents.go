@@ -164,7 +164,7 @@ func (c *Contents) visit(seq uint64, f func(*store.Message)) (readable bool) {
 // contentsBytes is the size of the records that Contents read at once.
 const contentsBytes = 1 << 20
 
-// decodedBytes is the chunk.Weight after which Contents.Read decodes no further chunk.
+// decodedBytes is the chunk.ConvertedSize after which Contents.Read decodes no further chunk.
 const decodedBytes = 4 << 20
 
 func (c *Contents) read(from, to uint64) (list []store.Message, err error) {
@@ -202,7 +202,7 @@ func (c *Contents) Read(from uint64, stream string) ([]DecodedRecord, error) {
 			break
 		}
 		if head, isChunk := headOf(&list[i]); isChunk && head.Format == chunk.Stream {
-			weight += chunk.Weight(list[i].Body)
+			weight += chunk.ConvertedSize(list[i].Body)
 		}
 	}
 	out := make([]DecodedRecord, len(list))

@@ -52,8 +52,9 @@
 //
 // Without mirrors a persistent message may be delivered before it is on disk. If the message is settled first, nothing
 // is left to lose, and pendingConfirms.settled releases the confirm. A hand-over releases the confirms of committed
-// messages while the queue is paused (Queue.FlushConfirms). A deletion releases the held confirms (state.gone). A
-// released confirm goes into Effects, and Effects.flush passes the confirm to Publisher.Confirmed.
+// messages while the queue is paused (Queue.FlushConfirms). A deletion releases the held confirms
+// (state.confirmOnDelete). A released confirm goes into Effects, and Effects.flush passes the confirm to
+// Publisher.Confirmed.
 //
 // # Features of the classic engine
 //

@@ -39,8 +39,8 @@ func (l ManagedLog) Scan(f func(*LogEntry)) (damaged []uint64) {
 	})
 }
 
-// Durable reports whether the records can outlive this node's process at present: on its disk, or on mirrors.
-func (l ManagedLog) Durable() bool { return l.q.state.mirrored || l.q.state.keepsChangelog() }
+// IsPersistent reports whether the records can outlive this node's process at present: on its disk, or on mirrors.
+func (l ManagedLog) IsPersistent() bool { return l.q.state.mirrored || l.q.state.keepsChangelog() }
 
 // NewDedupStore returns an empty store of ids whose changelog is in this log. The store is valid until the engine steps
 // down. The engine has to pass the outcomes of the log on to the store.

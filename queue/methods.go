@@ -264,7 +264,7 @@ func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 	}
 	n = s.total() + s.retries.len()
 	out.flush(q) // dead letters still need the log
-	s.gone(out)
+	s.confirmOnDelete(out)
 	out.peersToNotify, s.peers = s.peers, nil
 	q.engine.Drop(out)
 	out.gone = s.close()

@@ -208,8 +208,8 @@ func (m *importer) document(doc *definitions.Document, f func(*definitions.Docum
 	return f(doc)
 }
 
-// entry adds the description of an entry to err.
-func entry(err error, format string, args ...any) error {
+// entryError adds the description of an entry to err.
+func entryError(err error, format string, args ...any) error {
 	if err == nil {
 		return nil
 	}

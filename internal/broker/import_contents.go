@@ -23,19 +23,19 @@ func (m *importer) contents(doc *definitions.Document) error {
 	}
 	for _, p := range doc.Policies {
 		err := m.in(p.VHost, func(d *stagedVHost) error { return m.policy(d, &p) })
-		if err := m.skip(entry(err, "policy '%s' in vhost '%s'", p.Name, p.VHost)); err != nil {
+		if err := m.skip(entryError(err, "policy '%s' in vhost '%s'", p.Name, p.VHost)); err != nil {
 			return err
 		}
 	}
 	for _, x := range doc.Exchanges {
 		err := m.in(x.VHost, func(d *stagedVHost) error { return m.exchange(d, &x) })
-		if err := m.skip(entry(err, "exchange '%s' in vhost '%s'", x.Name, x.VHost)); err != nil {
+		if err := m.skip(entryError(err, "exchange '%s' in vhost '%s'", x.Name, x.VHost)); err != nil {
 			return err
 		}
 	}
 	for _, q := range streamsFirst(doc.Queues) {
 		err := m.in(q.VHost, func(d *stagedVHost) error { return m.queue(d, q) })
-		if err := m.skip(entry(err, "queue '%s' in vhost '%s'", q.Name, q.VHost)); err != nil {
+		if err := m.skip(entryError(err, "queue '%s' in vhost '%s'", q.Name, q.VHost)); err != nil {
 			return err
 		}
 	}
@@ -120,7 +120,7 @@ func (m *importer) bind(d *stagedVHost, list []exchange.Binding, of []*definitio
 }
 
 func aboutBinding(x *definitions.Binding, err error) error {
-	return entry(err, "binding from exchange '%s' to %s '%s' in vhost '%s'",
+	return entryError(err, "binding from exchange '%s' to %s '%s' in vhost '%s'",
 		x.Source, x.DestinationType, x.Destination, x.VHost)
 }
 
@@ -192,7 +192,7 @@ func (m *importer) parameter(p *definitions.Parameter) error {
 		}
 		return d.parameter(r)
 	})
-	return entry(err, "parameter '%s' of component '%s' in vhost '%s'", p.Name, p.Component, p.VHost)
+	return entryError(err, "parameter '%s' of component '%s' in vhost '%s'", p.Name, p.Component, p.VHost)
 }
 
 // streamsFirst returns the queues of a document with the subscriptions at the end, behind their streams.

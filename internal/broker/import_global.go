@@ -18,7 +18,7 @@ import (
 
 func (m *importer) all(doc *definitions.Document) error {
 	for i := range doc.Users {
-		if err := m.skip(entry(m.user(doc, &doc.Users[i]), "user '%s'", doc.Users[i].Name)); err != nil {
+		if err := m.skip(entryError(m.user(doc, &doc.Users[i]), "user '%s'", doc.Users[i].Name)); err != nil {
 			return err
 		}
 	}
@@ -46,7 +46,8 @@ func (m *importer) all(doc *definitions.Document) error {
 			err = m.put(auth.TopicPermissionEntry{User: p.User, Vhost: p.VHost, Exchange: p.Exchange,
 				TopicPermission: auth.TopicPermission{Write: p.Write, Read: p.Read}})
 		}
-		err = entry(err, "topic permission of user '%s' for exchange '%s' in vhost '%s'", p.User, p.Exchange, p.VHost)
+		err = entryError(err, "topic permission of user '%s' for exchange '%s' in vhost '%s'",
+			p.User, p.Exchange, p.VHost)
 		if err := m.skip(err); err != nil {
 			return err
 		}
@@ -56,7 +57,7 @@ func (m *importer) all(doc *definitions.Document) error {
 			continue
 		}
 		err := m.setGlobal(globalRecord{Name: p.Name, Value: term.JSON(p.Value.Any)})
-		if err := m.skip(entry(err, "global parameter '%s'", p.Name)); err != nil {
+		if err := m.skip(entryError(err, "global parameter '%s'", p.Name)); err != nil {
 			return err
 		}
 	}
@@ -126,7 +127,7 @@ func (m *importer) permission(p *definitions.Permission) error {
 		err = m.put(auth.PermissionEntry{User: p.User, Vhost: p.VHost,
 			Permission: auth.Permission{Configure: p.Configure, Write: p.Write, Read: p.Read}})
 	}
-	return entry(err, "permission of user '%s' in vhost '%s'", p.User, p.VHost)
+	return entryError(err, "permission of user '%s' in vhost '%s'", p.User, p.VHost)
 }
 
 // open returns the staged version of a vhost, which it creates if it does not exist.
@@ -177,7 +178,7 @@ func (m *importer) open(name string) (d *stagedVHost, fresh bool, err error) {
 func (m *importer) metadata(in *definitions.VHost) error {
 	d, _, err := m.open(in.Name)
 	if err != nil {
-		return m.skip(entry(err, "vhost '%s'", in.Name))
+		return m.skip(entryError(err, "vhost '%s'", in.Name))
 	}
 	r := d.config.metadata
 	in.Fill(&r.Description, &r.Tags, &r.DefaultQueueType, &r.Tracing, &r.Protected)
@@ -186,12 +187,12 @@ func (m *importer) metadata(in *definitions.VHost) error {
 	if _, known := queue.TypeNamed(typ); typ != "" && typ != old && !known {
 		r.DefaultQueueType = old
 		unknown := fmt.Errorf("there is no queue type '%s'", typ)
-		if err := m.skip(entry(unknown, "default queue type of vhost '%s'", in.Name)); err != nil {
+		if err := m.skip(entryError(unknown, "default queue type of vhost '%s'", in.Name)); err != nil {
 			return err
 		}
 	}
 	if err := fits(r.code); err != nil {
-		return m.skip(entry(err, "vhost '%s'", in.Name))
+		return m.skip(entryError(err, "vhost '%s'", in.Name))
 	}
 	if !sameVHost(&r, &d.config.metadata) {
 		d.setMetadata(r)
@@ -203,7 +204,7 @@ func (m *importer) metadata(in *definitions.VHost) error {
 	if err == nil {
 		err = d.parameter(limit)
 	}
-	return m.skip(entry(err, "limits of vhost '%s'", in.Name))
+	return m.skip(entryError(err, "limits of vhost '%s'", in.Name))
 }
 
 func sameVHost(a, b *vhostRecord) bool {

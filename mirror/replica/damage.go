@@ -96,9 +96,9 @@ func (p *replica) reportHoles(entries []mirror.Index) {
 	}
 }
 
-// refilled is called when a mirror has caught up with its leader. If the mirror's log was damaged, its repair is
+// reportRebuilt is called when a mirror has caught up with its leader. If the mirror's log was damaged, its repair is
 // complete.
-func (p *replica) refilled() {
+func (p *replica) reportRebuilt() {
 	if p.refills {
 		p.refills = false
 		n, _ := p.local.count(1, uint64(p.group.Last()))

@@ -44,7 +44,7 @@
 //  7. A mirror gets the messages of a round in order, even while entries are read from disk. Only a watermark may
 //     overtake (replica.send).
 //  8. An unreadable entry reaches the queue or a backfill as lost only after every node that may have a copy has
-//     answered (replica.complete).
+//     answered (replica.repairRead).
 //  9. A copy with live entries is discarded only after another node has read and repaired its own (replica.verify).
 //  10. The report of missing entries is durable before their trace is removed (replica.reportMissing).
 //
@@ -53,8 +53,8 @@
 // The store detects two kinds of damage.
 //
 // An unreadable record has a wrong checksum, but its number is known. The read that meets the record waits
-// (replica.complete). The replica fetches the entry with the same index and epoch from another node, and writes it over
-// the record (replica.replace). If no node has the entry, the damaged copies are searched by their contents
+// (replica.repairRead). The replica fetches the entry with the same index and epoch from another node, and writes it
+// over the record (replica.replace). If no node has the entry, the damaged copies are searched by their contents
 // (replica.mergeUnreadable). Only if that search fails too does the queue get the error. The queue then drops the
 // message, and reports the loss. A queue without mirrors gets the error at once.
 //

@@ -77,7 +77,7 @@ func (p *replica) applyEffect(e *mirror.Effect, w *work) {
 		p.local.forget()
 	case mirror.CaughtUp:
 		p.local.caughtUp(e.Of)
-		p.refilled()
+		p.reportRebuilt()
 		p.repairKnown()
 	case mirror.AcceptLoss:
 		p.local.settleMissing()

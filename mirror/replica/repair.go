@@ -73,10 +73,10 @@ func (p *replica) repairKnown() {
 	}
 }
 
-// complete takes ownership of entries that were read, replaces the unreadable entries, and calls done with a prefix of
-// at least one entry. An entry keeps its error only if no node can read it. While a silent node may have the first
-// entry, complete waits for as long as wanted reports true.
-func (p *replica) complete(list []store.Message, wanted func() bool, done func([]store.Message, error)) {
+// repairRead takes ownership of entries that were read, replaces the unreadable entries, and calls done with a prefix
+// of at least one entry. An entry keeps its error only if no node can read it. While a silent node may have the first
+// entry, repairRead waits for as long as wanted reports true.
+func (p *replica) repairRead(list []store.Message, wanted func() bool, done func([]store.Message, error)) {
 	bad := unreadable(list)
 	if len(bad) == 0 {
 		done(list, nil)

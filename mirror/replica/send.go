@@ -245,7 +245,7 @@ func (p *replica) readInTurn(sq *sendQueue) {
 				p.call(func() { is = slices.Contains(p.sendQueues, sq) })
 				return is
 			}
-			p.complete(list, wanted, func(list []store.Message, err error) {
+			p.repairRead(list, wanted, func(list []store.Message, err error) {
 				if err == nil {
 					p.post(event{kind: readDone, sendQueue: sq, list: list})
 				}

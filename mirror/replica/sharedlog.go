@@ -138,7 +138,7 @@ func (l *log) read(done func([]store.Message, error), f func(lo *localLog, have 
 			done(list, err)
 			return
 		}
-		l.p.complete(list, func() bool { return l.phase.Load() != phaseEnded }, done)
+		l.p.repairRead(list, func() bool { return l.phase.Load() != phaseEnded }, done)
 	}
 	if !l.p.call(func() { f(&l.p.local, have) }) {
 		l.ended(done)

@@ -10,14 +10,14 @@ import (
 // as a whole, nor by a runner. A reader gets the part that begins at its offset, and the batch is unpacked again for
 // the next part.
 
-// partBytes is the chunk.Weight of a part, of the largest chunk that is converted as a whole, and of the chunks that a
-// runner converts before it looks at its inbox again. Tests make it small; nothing else changes it.
+// partBytes is the chunk.ConvertedSize of a part, of the largest chunk that is converted as a whole, and of the chunks
+// that a runner converts before it looks at its inbox again. Tests make it small; nothing else changes it.
 var partBytes = 4 << 20
 
 // weight returns the approximate memory of the messages of c in Format AMQP091, in bytes.
 func (c *cachedChunk) weight() int {
 	if c.Format == chunk.Stream {
-		return chunk.Weight(c.data)
+		return chunk.ConvertedSize(c.data)
 	}
 	return len(c.data) + int(c.Count)*chunk.MessageOverhead
 }

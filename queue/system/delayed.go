@@ -198,7 +198,7 @@ func (d *delayed) retryLater(now int64, seq uint64, remaining string) {
 	d.inFlight--
 	if remaining != "" {
 		d.remaining.open(d.log)
-		d.remaining.SetRemaining(seq, remaining, d.log.Durable())
+		d.remaining.SetRemaining(seq, remaining, d.log.IsPersistent())
 	}
 	if d.failed == nil {
 		d.failed = make(map[uint64]bool)

@@ -302,7 +302,7 @@ func (x *exchange) end(now int64, number uint64, arrived bool, out *queue.Effect
 	case !m.hasID || x.ids.Store == nil:
 	case !arrived:
 		x.ids.Withdraw(m.id, number)
-	case x.log.Durable():
+	case x.log.IsPersistent():
 		x.ids.Keep(m.id, m.expires, x.rule().Size, x.ended+1)
 	}
 	duplicates := m.duplicates

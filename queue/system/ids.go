@@ -42,7 +42,7 @@ func (s *idStore) endBatch(now int64, h queue.Host) {
 	if s.Store == nil {
 		return
 	}
-	s.EndBatch(now, h.ManagedLog().Durable() && !h.Closed())
+	s.EndBatch(now, h.ManagedLog().IsPersistent() && !h.Closed())
 	if s.CloseIfEmpty() {
 		s.Store = nil
 	}

@@ -127,7 +127,7 @@ func (s *Server) acceptable(e *chunk.StreamEntry) bool {
 	if !e.Batch {
 		return int64(len(e.Data)) <= s.service.MaxMessageSize
 	}
-	return e.Unpacked <= unpackedMax && int64(len(e.Data)) <= s.service.MaxMessageSize && e.Sound()
+	return e.Unpacked <= unpackedMax && int64(len(e.Data)) <= s.service.MaxMessageSize && e.Valid()
 }
 
 // submit collects the well-formed items of a Publish for the stream, in batches that fit a chunk. They lie in buf.

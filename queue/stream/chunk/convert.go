@@ -22,9 +22,9 @@ func ToStream(dst, entries []byte) []byte {
 // MessageOverhead is the approximate memory that a converted message needs besides its own bytes.
 const MessageOverhead = 256
 
-// Weight returns the approximate memory that entries of Format Stream need in Format AMQP091, in bytes. It can be
-// thousands of times their own size.
-func Weight(entries []byte) (n int) {
+// ConvertedSize returns the approximate memory that entries of Format Stream need in Format AMQP091, in bytes. It can
+// be thousands of times their own size.
+func ConvertedSize(entries []byte) (n int) {
 	var e StreamEntry
 	for rest, ok := e.Parse(entries); ok; rest, ok = e.Parse(rest) {
 		n += max(e.Unpacked, len(e.Data)) + e.Count*MessageOverhead
@@ -36,7 +36,7 @@ func Weight(entries []byte) (n int) {
 // one. The messages of a batch that cannot be unpacked, or is not as declared, are all Absent. stream is the routing
 // key of messages that have none.
 //
-// The output grows with the Weight of the entries. PartToAMQP091 bounds it.
+// The output grows with the ConvertedSize of the entries. PartToAMQP091 bounds it.
 func ToAMQP091(dst, entries []byte, stream string) []byte {
 	dst, _ = PartToAMQP091(dst, entries, stream, 0, math.MaxInt)
 	return dst
@@ -84,7 +84,7 @@ func (p *part) addEntries(entries []byte) {
 			p.skip -= e.Count
 		case !e.Batch:
 			p.add(e.Data)
-		case e.Compression == None && e.Sound():
+		case e.Compression == None && e.Valid():
 			p.addEntries(e.Data)
 		case e.Compression == None || !p.addCompressed(&e):
 			*p = before

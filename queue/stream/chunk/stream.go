@@ -52,8 +52,8 @@ func (e *StreamEntry) Parse(b []byte) (rest []byte, ok bool) {
 	return b[size:], true
 }
 
-// Sound reports whether e has the messages that it declares, and at least one. A compressed batch is not unpacked.
-func (e *StreamEntry) Sound() bool {
+// Valid reports whether e has the messages that it declares, and at least one. A compressed batch is not unpacked.
+func (e *StreamEntry) Valid() bool {
 	if !e.Batch || e.Compression != None {
 		return e.Count > 0
 	}

@@ -62,7 +62,7 @@ func TestSound(t *testing.T) {
 		{"compressed and empty", Gzip, 0, two, false},
 	} {
 		e := StreamEntry{Batch: true, Compression: tt.codec, Count: tt.count, Data: tt.data}
-		if got := e.Sound(); got != tt.want {
+		if got := e.Valid(); got != tt.want {
 			t.Errorf("%s: got %t", tt.name, got)
 		}
 	}
@@ -87,7 +87,7 @@ func FuzzItem(f *testing.F) {
 			again[0] |= it.Raw[0] & 0x0f // reserved
 		}
 		if !bytes.Equal(b[before:], slices.Concat(it.Raw, rest)) || !bytes.Equal(again, it.Raw) ||
-			it.Sound() && it.Count == 0 {
+			it.Valid() && it.Count == 0 {
 			t.Fatalf("%+v, rest %q", it, rest)
 		}
 	})

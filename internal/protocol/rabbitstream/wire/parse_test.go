@@ -41,7 +41,7 @@ func TestRecordedFrames(t *testing.T) {
 		var item chunk.Item
 		for rest, ok := c.Data, true; c.Key == Publish && (c.Count > 0 || len(rest) > 0); c.Count-- {
 			rest, ok = item.Parse(rest, c.Version == 2)
-			if !ok || item.Batch && !item.Sound() {
+			if !ok || item.Batch && !item.Valid() {
 				t.Fatalf("%s has a bad item: %x", r.title, r.frame)
 			}
 		}
