@@ -49,16 +49,20 @@ func (v *VHost) newSystemQueue(s *exchange.Spec, number uint64) *Queue {
 	return q
 }
 
-// systemEngine returns the engine of a system queue.
-func (q *Queue) systemEngine(o systemOwner) queue.EngineFactory {
+// systemEngine returns the engine and the owner of a system queue.
+func (q *Queue) systemEngine() (queue.EngineFactory, queue.Owner) {
 	s := &q.system.spec
+	base := systemOwner{q.vhost, s.Name}
 	switch s.Type {
 	case exchange.DeduplicationType:
-		return dedupOwner{o}.engine(s, q.number)
+		owner := dedupOwner{base}
+		return owner.engine(s, q.number), owner
 	case exchange.TransactionsType:
-		return system.Transact(transactionOwner{o}, &q.vhost.broker.transactionLimits)
+		owner := transactionOwner{base}
+		return system.Transact(owner, &q.vhost.broker.transactionLimits), owner
 	default:
-		return system.Delay(delayOwner{o})
+		owner := delayOwner{base}
+		return system.Delay(owner), owner
 	}
 }
 
@@ -66,8 +70,8 @@ func (q *Queue) systemEngine(o systemOwner) queue.EngineFactory {
 func (q *Queue) openSystem(cfg queue.Config) {
 	b := q.vhost.broker
 	b.opt.Messages.define(q)
-	owner := systemOwner{q.vhost, q.system.spec.Name}
-	engine, set := q.systemEngine(owner), queue.NoSettings()
+	engine, owner := q.systemEngine()
+	set := queue.NoSettings()
 	if b.serving || q.number == 0 && b.standalone != nil {
 		q.Queue = queue.NewWithEngine(engine, cfg, set, owner, b.opt.InboxMax, b.opt.Messages.storage(q.number))
 	} else {
