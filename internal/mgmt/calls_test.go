@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // A call is a request of testdata/management/calls.txt with RabbitMQ's response:
@@ -21,8 +22,8 @@ import (
 //	    arguments.x-max-length number
 //
 // A successful response is reduced to the fields and their types; a refusal is kept completely, as is any response with
-// the option exact. The option until repeats the request until the field is present, because RabbitMQ's statistics come
-// late; the option as names another user.
+// the option exact. The option until repeats the request until its fields, separated by commas, are present, because
+// RabbitMQ's statistics come late. The option as names another user.
 type call struct {
 	comments     []string
 	method, path string
@@ -99,6 +100,10 @@ func (s *side) prepare(t *testing.T) {
 	t.Helper()
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	ask := func(method, path, body string) answer { return send(t, s.url, "guest", method, path, body, nil) }
+	// A busy RabbitMQ answers before it lists itself as running.
+	wait.Until(t, "the node runs", func() bool {
+		return strings.Contains(ask("GET", "/api/vhosts/%2F?columns=cluster_state", "").body, `"running"`)
+	})
 	ask("DELETE", "/api/vhosts/cmp", "")
 	for _, r := range [][3]string{
 		{"PUT", "/api/vhosts/cmp", "{}"},
@@ -175,8 +180,7 @@ func (s *side) make(t *testing.T, c *call) []string {
 			return []string{status + " " + strings.ReplaceAll(term.JSON(v), s.node, "{node}")}
 		}
 		fields := shape(v)
-		there := slices.ContainsFunc(fields, func(f string) bool { return strings.HasPrefix(f, until+" ") })
-		if !waits || there || time.Now().After(deadline) {
+		if !waits || hasFields(fields, until) || time.Now().After(deadline) {
 			out := []string{status}
 			for _, f := range fields {
 				out = append(out, "    "+strings.ReplaceAll(f, s.node, "{node}"))
@@ -185,4 +189,14 @@ func (s *side) make(t *testing.T, c *call) []string {
 		}
 		<-time.After(pollEvery)
 	}
+}
+
+// hasFields reports whether a result of shape has all the names of a list with commas.
+func hasFields(fields []string, names string) bool {
+	for name := range strings.SplitSeq(names, ",") {
+		if !slices.ContainsFunc(fields, func(f string) bool { return strings.HasPrefix(f, name+" ") }) {
+			return false
+		}
+	}
+	return true
 }
