@@ -2,6 +2,7 @@ package broker
 
 import (
 	"errors"
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/budget"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
@@ -94,9 +96,7 @@ func TestLogWithUnmirroredDelayedExchange(t *testing.T) {
 		t.Fatal(err)
 	}
 	next := m.b.logState.next.Load()
-	// The change as the early build encoded it.
-	op := "\x01\x03\x00\x01/\x05later\x11x-delayed-message\x01\x00\x00\x00\x1a\x0ex-delayed-typeS\x00\x00\x00\x06fanout"
-	if _, err := m.Propose([]byte(op)); err != nil {
+	if _, err := m.Propose([]byte(unmirroredExchange)); err != nil {
 		t.Fatal(err)
 	}
 	if x, _ := v.Exchange("later"); m.decided("later") != nil || !systemQueueOf(x).StatsSnapshot().Proxied {
@@ -147,4 +147,79 @@ func TestStopWithDelayedMessageForStream(t *testing.T) {
 		time.Sleep(time.Minute)
 		b.Stop() // or the bubble reports a deadlock
 	})
+}
+
+// delayedBy returns the properties of a message with a delay of ms milliseconds.
+func delayedBy(ms int32, deliveryMode uint8) *amqp.Properties {
+	return &amqp.Properties{
+		Flags: amqp.FlagHeaders | amqp.FlagDeliveryMode, DeliveryMode: deliveryMode,
+		Headers: amqp.Table{{Name: amqp.DelayHeader, Value: ms}},
+	}
+}
+
+// A delayed exchange refuses dead letters while the budget for timers is used up. A letter that is on disk or
+// at-least-once waits in its queue, and arrives later. Any other letter is dropped, counted and logged.
+func TestDeadLetterAtTheBudgetForTimers(t *testing.T) {
+	const waits, dropped = "dead letters wait in their queue", "dead letters dropped"
+	for _, tt := range []struct {
+		name, strategy string
+		deliveryMode   uint8
+		kept           int
+		warning        string
+	}{
+		{"persistent", "at-most-once", 2, 1, waits},
+		{"persistent, at least once", "at-least-once", 2, 1, waits},
+		{"transient, at least once", "at-least-once", 1, 1, waits},
+		{"transient", "at-most-once", 1, 0, dropped},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				v, log := loggingVHost(t)
+				timers := exhaustTimers(v)
+				must(t, v.DeclareExchange(later("x"), nil, func() error { return nil }))
+				target := declareWith(t, v, "target")
+				must(t, v.Bind(exchange.Binding{Source: "x", Destination: "target"}, nil))
+				source, _, err := v.DeclareQueue(QueueSpec{Name: "source", Durable: true, Args: amqp.Table{
+					{Name: "x-message-ttl", Value: int32(1000)},
+					{Name: "x-dead-letter-exchange", Value: "x"},
+					{Name: "x-dead-letter-strategy", Value: tt.strategy},
+				}}, nil, nil)
+				must(t, err)
+				check := func(waiting, arrived int) {
+					t.Helper()
+					time.Sleep(30 * time.Second)
+					synctest.Wait()
+					got := [3]int{
+						source.StatsSnapshot().Letters.Waiting, target.StatsSnapshot().Ready,
+						int(source.DeadLettersDropped()),
+					}
+					if want := [3]int{waiting, arrived, 1 - tt.kept}; got != want {
+						t.Errorf("waiting, arrived and dropped are %v, want %v", got, want)
+					}
+				}
+				a := Access{VHost: v, User: v.broker.Users().Root("operator")}
+				_, err = a.Publish("", "source", delayedBy(100, tt.deliveryMode), nil, "test")
+				must(t, err)
+				check(tt.kept, 0)
+				log.want(t, tt.warning)
+				timers.Add(-budget.Minimum)
+				check(0, tt.kept)
+			})
+		})
+	}
+}
+
+// exhaustTimers gives v, which has no queues yet, an account for timers that has used budget.Minimum and has no room.
+func exhaustTimers(v *VHost) *budget.Account {
+	pool := budget.NewPool("timers", slog.New(slog.DiscardHandler))
+	pool.SetLimit(1)
+	p := &v.broker.budgets
+	memory := queue.Memory{
+		Messages: p.messages.NewAccount("vhost", v.Name),
+		Timers:   pool.NewAccount("vhost", v.Name),
+		Tracking: p.tracking.NewAccount("vhost", v.Name),
+	}
+	memory.Timers.Add(budget.Minimum)
+	v.account = p.streams.NewAccount(memory, v.logShortage)
+	return memory.Timers
 }
