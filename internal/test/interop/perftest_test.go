@@ -7,13 +7,14 @@ import (
 )
 
 // perfRuns are short runs of RabbitMQ's own load generator. -C is the number of messages of each producer, -D that of
-// each consumer; a run with both ends only after all deliveries.
+// each consumer; a run with both ends only after all deliveries. Keep the prefetch limits (-q): on a busy machine the
+// Java client 5.23.0 has hung in a run without a limit.
 var perfRuns = []struct{ name, args string }{
 	{"confirms", "-x 1 -y 1 -C 20000 -D 20000 -c 200 -f persistent -q 100"},
 	{"multi-ack", "-x 1 -y 1 -C 20000 -D 20000 -q 200 -A 50"},
 	{"two-to-two", "-x 2 -y 2 -C 5000 --exit-when empty -q 50 -f persistent"},
 	{"two-queues", "-x 2 -y 2 -C 5000 -D 5000 -qp PREFIX.%d -qpf 1 -qpt 2 -q 50 -A 10 -s 4096"},
-	{"transactions", "-x 1 -y 1 -C 2000 -D 2000 -m 50 -n 50"},
+	{"transactions", "-x 1 -y 1 -C 2000 -D 2000 -m 50 -n 50 -q 200"},
 	{"fanout", "-x 1 -y 2 -C 5000 -D 5000 -t fanout -e PREFIX.fanout -c 10 -q 50 --exclusive"},
 	{"polling", "-x 1 -y 1 -C 1000 -D 1000 --polling"},
 	{"time", "-x 1 -y 1 -z 8 -a"},
