@@ -1,4 +1,4 @@
-// The Go client of RabbitMQ's stream protocol. Usage:
+// Command stream-go tests Warren with the Go client of RabbitMQ's stream protocol. Usage:
 //
 //	stream-go checks PREFIX HOST PORT TLS_PORT AMQP_PORT CA_FILE
 //	stream-go failover STREAM HOST PORT...
