@@ -171,6 +171,6 @@ func (l *lab) say(format string, args ...any) {
 }
 
 func TestMain(m *testing.M) {
-	long.SkipIfShort()
+	long.ExitIfShort()
 	m.Run()
 }

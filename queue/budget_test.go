@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/budget"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // soleAccount returns the only account of a pool that has the given size, in bytes.
@@ -129,6 +130,7 @@ func TestGetIsRefusedAtTheBudget(t *testing.T) {
 
 // The cursor stops behind a held key, and no message is left behind.
 func TestOrderByKeyLooksNoFurtherThanTheBudget(t *testing.T) {
+	long.SkipIfShort(t)
 	set := NoSettings()
 	set.Group = Grouping{RoutingKey: true, InFlight: 1}
 	onBudget(t, set, func(s *stage, _ *budget.Account) {

@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
+	"github.com/warrenmq/warren/internal/test/long"
 	. "github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
 	"github.com/warrenmq/warren/queue/stream"
@@ -634,7 +635,7 @@ func TestSelectionSim(t *testing.T) {
 	Tiny(t)
 	defer func(was int32) { *BatchSteps = was }(*BatchSteps)
 	*BatchSteps = 1000
-	first, end := 0, *OrderSeeds
+	first, end := 0, long.Rounds(*OrderSeeds)
 	if *OrderSeed >= 0 {
 		first, end = *OrderSeed, *OrderSeed+1
 	}

@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // Each handle settles its delivery once; those of a session are found in order; counts are right.
@@ -12,7 +14,7 @@ func TestUnacked(t *testing.T) {
 		h   Handle
 		seq uint64
 	}
-	for seed := range uint64(10) {
+	for seed := range long.Rounds[uint64](10) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		var u unacked
 		members := [3]member{}

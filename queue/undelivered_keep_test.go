@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/test/long"
 	. "github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
 	"github.com/warrenmq/warren/queue/system"
@@ -138,7 +139,7 @@ func TestWaitingLettersAtRandom(t *testing.T) {
 		"subscription": {cfg: Config{Subscribed: &Subscribed{Stream: "s"}}},
 		"transient":    {transient: true},
 	} {
-		for seed := range uint64(3) {
+		for seed := range long.Rounds[uint64](3) {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
 				withKeepRig(t, kind.cfg, func(set *Settings) { set.KeepAcked = kind.keep }, func(r *keepRig) {
 					r.atRandom(rand.New(rand.NewPCG(seed, 0)), kind.transient)

@@ -17,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/streamclient"
 )
 
@@ -34,6 +35,9 @@ func TestScripts(t *testing.T) {
 	}
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
+			if strings.HasSuffix(file, "stream-clients.txt") { // it waits for statistics
+				long.SkipIfShort(t)
+			}
 			want, err := os.ReadFile(file)
 			if err != nil {
 				t.Fatal(err)

@@ -7,6 +7,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	long.SkipIfShort()
+	long.ExitIfShort()
 	m.Run()
 }

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 	if names := os.Getenv(familiesVariable); names != "" {
 		restrictAddressFamilies(strings.Fields(names))
 	}
-	long.SkipIfShort()
+	long.ExitIfShort()
 	linktest.Main(m)
 }
 

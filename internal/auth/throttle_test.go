@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 func address(n int) netip.Addr { return netip.AddrFrom4([4]byte{192, 0, byte(n >> 8), byte(n)}) }
@@ -44,6 +46,7 @@ func attack(s *Store, guess func(n int) trial, meanwhile func()) {
 }
 
 func TestThrottle(t *testing.T) {
+	long.SkipIfShort(t)
 	const (
 		seconds    = int32((attackTime + guessDelayMax) / time.Second)
 		slots      = seconds * int32(time.Second/slotInterval)

@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/alarm"
 	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 func heapInUse() int64 {
@@ -24,6 +25,7 @@ func definitionsUsed(b *Broker) int64 { return b.Budgets()[0].Used }
 
 // The charge for each kind of definition covers its memory, and ends with the definition.
 func TestFootprint(t *testing.T) {
+	long.SkipIfShort(t)
 	queue := func(args ...amqp.Field) func(*VHost, string) error {
 		return func(v *VHost, name string) error {
 			_, _, err := v.DeclareQueue(QueueSpec{Name: name, Args: args}, nil, nil)

@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -107,7 +108,7 @@ func TestRestartKeepsWhatIsDurable(t *testing.T) {
 		return amqp.Table{{Name: "x-max-length", Value: int32(rng.IntN(3))}}
 	}
 	numbers := map[uint64]string{}
-	for round := range 20 {
+	for round := range long.Rounds(20) {
 		v, err := b.VHost("v")
 		if err != nil {
 			t.Fatal(err)

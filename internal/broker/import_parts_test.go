@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // A tired Cluster commits a few more changes, and then none.
@@ -31,6 +32,7 @@ func (c *tired) Propose(ops ...[]byte) ([]any, error) {
 // A large import is proposed in parts, and what others declare comes in between. If it ends in the middle, its error
 // says so, and whoever imports the same again gets the rest.
 func TestLargeImport(t *testing.T) {
+	long.SkipIfShort(t)
 	const queues, bindings = 2*partQueues + 10, partBindings + 100
 	limits := definitions.Limits{"max-queues": int64(1)} // which is for others, later
 	doc := &definitions.Document{VHosts: []definitions.VHost{{Name: "/", Limits: limits}}}

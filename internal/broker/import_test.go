@@ -11,6 +11,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -370,6 +371,7 @@ func TestImportLeavesOut(t *testing.T) {
 
 // TestImportLeavesOutTheLarge checks that a definition that is too large is skipped like other invalid ones.
 func TestImportLeavesOutTheLarge(t *testing.T) {
+	long.SkipIfShort(t)
 	const text = `{"users": [{"name": "u", "tags": []}, {"name": "large", "tags": ["?"]}],
 		"vhosts": [{"name": "v"}, {"name": "?"}, {"name": "w", "description": "?"}],
 		"permissions": [{"user": "u", "vhost": "v", "configure": "", "write": "", "read": ""},

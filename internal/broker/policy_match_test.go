@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 const (
@@ -40,6 +41,7 @@ func wantTooMany(t *testing.T, what string, err any) {
 
 // A name is refused, and so cannot evade a policy by making its pattern backtrack.
 func TestCostlyNameIsRefused(t *testing.T) {
+	long.SkipIfShort(t)
 	v := newTestVHost()
 	must(t, v.SetPolicy(limiting("p", backtracks, 0), true))
 	_, _, err := v.DeclareQueue(QueueSpec{Name: costlyName}, nil, nil)
@@ -82,6 +84,7 @@ func TestCostlyPolicyIsRefused(t *testing.T) {
 
 // A change that has passed its proposer is counted again when it is applied. One of an earlier version is not.
 func TestStepsAreCountedWhenApplied(t *testing.T) {
+	long.SkipIfShort(t)
 	withFewSteps(t)
 	v := newTestVHost()
 	cfg := configOf("/", QueueSpec{Name: costlyName})

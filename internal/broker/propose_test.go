@@ -20,6 +20,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
@@ -324,7 +325,7 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 // Whatever is changed on whichever nodes at the same time, all nodes come to have the same. So do a node that begins
 // with a snapshot of the middle, and one that is restarted and applies the whole log again.
 func TestSameOnAllNodes(t *testing.T) {
-	for seed := range uint64(3) {
+	for seed := range long.Rounds[uint64](3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newWorld(t)
 			if _, err := w.nodes[0].b.PutVHost("/", nil, ""); err != nil {

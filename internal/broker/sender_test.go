@@ -12,6 +12,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -83,7 +84,7 @@ func (c *counted) Confirmed(seqs []uint64, _ bool) {
 
 // However many queues are used in whatever order, each gets its messages once and in order, and answers once for each.
 func TestSenderAgainstModel(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range long.Rounds[uint64](20) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		v := newTestVHost()
 		queues := make([]*Queue, 1+rnd.IntN(150))

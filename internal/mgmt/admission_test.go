@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // begin sends a POST as guest, with more headers and the beginning of the body in rest. It reads nothing.
@@ -76,6 +77,7 @@ func TestLargeRequestsTakeTurns(t *testing.T) {
 
 // The answer is larger than the buffers of a socket. Its escapes and characters cross the parts in which it is written.
 func TestUnreadGetLosesNothing(t *testing.T) {
+	long.SkipIfShort(t)
 	h := startSmall(t)
 	payload := strings.Repeat("\x00\x00\x00\x00€", 500_000)
 	h.must(200, "POST", publishPath, publication("", strings.ReplaceAll(payload, "\x00", `\u0000`)))

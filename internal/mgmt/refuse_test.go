@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // TestRefusals checks that invalid requests are refused with the right status and a reason, and change nothing.
@@ -123,6 +124,7 @@ func TestRefusals(t *testing.T) {
 
 // TestRawRequests checks that invalid HTTP requests do not affect others.
 func TestRawRequests(t *testing.T) {
+	long.SkipIfShort(t)
 	h := start(t, nil)
 	for _, raw := range []string{
 		"GET /api/queues/%zz HTTP/1.1\r\nHost: x\r\n\r\n",

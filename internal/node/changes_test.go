@@ -17,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // runChanges is an environment variable with a data directory. It makes the test binary change the definitions of a
@@ -122,10 +123,8 @@ func exported(t *testing.T, b *broker.Broker) string {
 // A node that is killed at any moment during 1,000 changes of definitions keeps all completed changes, and all or
 // nothing of the one in progress.
 func TestKillDuringChanges(t *testing.T) {
-	kills := 2
-	if testing.Short() {
-		kills = 1
-	}
+	long.SkipIfShort(t)
+	const kills = 2
 	seed := rand.Uint64()
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range kills {

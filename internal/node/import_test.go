@@ -15,11 +15,13 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // A definitions file from RabbitMQ gives a new node that broker's definitions: its users log in with their passwords,
 // and the default user is not created.
 func TestStartWithRabbitMQsDefinitions(t *testing.T) {
+	long.SkipIfShort(t)
 	t.Parallel()
 	cfg := local(t.TempDir())
 	cfg.Definitions.Path = "../../testdata/definitions/rabbitmq-3.10.8.json"

@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
@@ -350,6 +351,7 @@ func TestProgressReturnsOnlyWithItsStream(t *testing.T) {
 // Messages in doubt may be refused or acknowledged ones. Neither a start nor a declaration returns them, and they
 // survive the loss of the catalog, which has their queue's name.
 func TestMessagesInDoubtWaitForOperator(t *testing.T) {
+	long.SkipIfShort(t)
 	t.Parallel()
 	s := &restartable{t: t, cfg: settings(t), stop: func() {}}
 	clustered(s.cfg)

@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
@@ -111,6 +112,7 @@ func damagingMarks(damage func(record []byte, epoch uint32) bool) func(dir strin
 // Behind a lost mark the entries seem to have higher indexes, so that the next mark seems to truncate the last one. The
 // entries that other marks truncate stay away.
 func TestQuarantineWithLostMark(t *testing.T) {
+	long.SkipIfShort(t)
 	t.Parallel()
 	ways := map[string]func([]byte){
 		"damaged": func(r []byte) { r[markBody] ^= 1 },
@@ -185,6 +187,7 @@ var clearingSecondMark = damagingMarks(func(r []byte, epoch uint32) bool {
 })
 
 func TestQuarantineOfStreamWithLostMark(t *testing.T) {
+	long.SkipIfShort(t)
 	s := newRestartable(t)
 	saveTruncatedStream(t, declaredWith(t, s.Node, "events", asStream))
 	s.restart(removing(consensus.Folder), clearingSecondMark)

@@ -13,6 +13,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/streamclient"
 )
 
@@ -100,6 +101,7 @@ func TestStreamMetrics(t *testing.T) {
 
 // TestMetricsOfStreamProtocol checks that the traffic of each protocol is in its own series.
 func TestMetricsOfStreamProtocol(t *testing.T) {
+	long.SkipIfShort(t)
 	t.Parallel()
 	cfg := monitored(t)
 	streamclient.Listen(cfg)

@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // oldNode returns the address of a node that has version 2 of the protocol between nodes.
@@ -49,6 +50,7 @@ func filesIn(t *testing.T, dir string) map[string]string {
 
 // A node that meets another version refuses to start, and leaves its data folder as it was.
 func TestOtherVersionConvertsNothing(t *testing.T) {
+	long.SkipIfShort(t)
 	t.Parallel()
 	for want, prepare := range map[string]func(*config.Config){
 		"the other node version 2": func(cfg *config.Config) { cfg.Cluster.Seeds = []string{oldNode(t)} },
@@ -91,6 +93,7 @@ func TestOtherVersionIsNoRemoval(t *testing.T) {
 // The folders in testdata are of early builds: a killed single node with a record for each definition, a cluster of one
 // with its log in bbolt, and a single node with a message log for each priority of a queue.
 func TestObsoleteFolderIsRefused(t *testing.T) {
+	long.SkipIfShort(t)
 	t.Parallel()
 	for _, folder := range []string{"single", "member", "priorities"} {
 		old, err := zip.OpenReader("testdata/" + folder + ".zip")

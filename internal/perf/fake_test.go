@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // A fakeBroker supports the methods that Run uses, stores nothing, and delivers each publish to the consumers of the
@@ -159,6 +160,7 @@ func (b *fakeBroker) publish(queue string, body []byte) {
 
 // TestExactness checks that the Result counts each kind of mistake of the broker.
 func TestExactness(t *testing.T) {
+	long.SkipIfShort(t)
 	for _, tt := range []struct {
 		name                            string
 		fault                           func(n int) (int, string)

@@ -4,12 +4,14 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // TestSeriesAgainstModel compares a track's samples with a list of all changes, within the resolution of the samples'
 // tier.
 func TestSeriesAgainstModel(t *testing.T) {
-	for seed := range uint64(5) {
+	for seed := range long.Rounds[uint64](5) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		var track Series
 		history := map[Tick]Values{} // values at the beginning of each tick

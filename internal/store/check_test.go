@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // onDisk returns a rig whose store has real files, and their directory.
@@ -84,6 +85,7 @@ func overwrite(name string, at int64, b []byte) error {
 // Whatever happens to a file of a running store is found, and healed with what the process has and with messages from
 // another copy. The next start finds nothing missing.
 func TestCheckFiles(t *testing.T) {
+	long.SkipIfShort(t)
 	const last = 400 // fills the log beyond its limit
 	junk := bytes.Repeat([]byte{0xa5}, 24)
 	harms := map[string]func(name string, at int64) error{

@@ -3,11 +3,13 @@ package store
 import (
 	"math/rand/v2"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // The index agrees with a map, whatever is inserted and settled.
 func TestIndex(t *testing.T) {
-	for seed := range uint64(300) {
+	for seed := range long.Rounds[uint64](300) {
 		rng := rand.New(rand.NewPCG(seed, 3))
 		var x index
 		model := map[uint64]uint32{}

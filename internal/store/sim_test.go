@@ -16,6 +16,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 var (
@@ -29,10 +30,7 @@ func each(t *testing.T, f func(t *testing.T, seed uint64)) {
 		f(t, *seed)
 		return
 	}
-	n := *seeds
-	if testing.Short() {
-		n = min(n, 20)
-	}
+	n := long.Rounds(*seeds)
 	for s := uint64(1); s <= uint64(n) && !t.Failed(); s++ {
 		f(t, s)
 	}
@@ -506,6 +504,7 @@ func TestFaults(t *testing.T) {
 
 // The same when most failures are writes of the manifest, while the log keeps working.
 func TestManifestFaults(t *testing.T) {
+	long.SkipIfShort(t)
 	each(t, func(t *testing.T, seed uint64) {
 		s := newSim(t, seed)
 		rng := rand.New(rand.NewPCG(seed, 3))

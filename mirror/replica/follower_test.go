@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
@@ -134,6 +135,7 @@ func (d *deep) used(n *node) (bytes int64) {
 
 // Consumed messages take no room, on any of the nodes.
 func TestFollowerReclaims(t *testing.T) {
+	long.SkipIfShort(t)
 	inDeep(t, func(d *deep) {
 		d.put(8000)
 		time.Sleep(time.Minute)

@@ -1,10 +1,12 @@
 package replica
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/warrenmq/warren/internal/test/leak"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/logtest"
@@ -40,6 +42,9 @@ func TestLog(t *testing.T) {
 		{"disk and memory", []mirror.Role{mirror.Disk, mirror.RAM}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			if !slices.Equal(tt.roles, []mirror.Role{mirror.Disk, mirror.RAM}) { // which covers both kinds of node
+				long.SkipIfShort(t)
+			}
 			logtest.Run(t, func(t *testing.T) logtest.Backend { return place(t, tt.roles) })
 		})
 	}

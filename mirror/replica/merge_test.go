@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream"
@@ -367,6 +368,7 @@ func TestMerge(t *testing.T) {
 // A damaged leader drops the records that may refer to messages by their indexes, whichever copy can read them. The
 // references are 5 and 15. They are in a sealed segment, because a start finds a damaged one missing in the active one.
 func TestMergeDropsReferences(t *testing.T) {
+	long.SkipIfShort(t)
 	for name, unreadable := range map[string][]int{
 		"readable":              nil,
 		"repaired by the merge": {15},

@@ -5,12 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/mirror"
 )
 
 // After a failover all messages that clients may have had are marked as redelivered, and of the others no more than
 // were below the watermark.
 func TestRedeliveredAfterFailover(t *testing.T) {
+	long.SkipIfShort(t)
 	const ahead = 4096 // of the watermark
 	for _, tt := range []struct {
 		name     string
@@ -56,6 +58,7 @@ func TestRedeliveredAfterFailover(t *testing.T) {
 
 // Consumers of a backlog wait for no mirror whose disk fails, and for one that hangs no longer than publishers do.
 func TestWatermarkKeepsNobodyWaiting(t *testing.T) {
+	long.SkipIfShort(t)
 	for _, tt := range []struct {
 		name string
 		harm func(*deep)

@@ -15,7 +15,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	long.SkipIfShort()
+	long.ExitIfShort()
 	m.Run()
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // A flow is a publisher and a consumer over TCP that allocate nothing themselves. Publishes are encoded in advance.
@@ -104,6 +105,7 @@ func flowName(size int, ack, confirm bool) string {
 // The path of a message from the publisher's socket to the consumer's allocates nothing; the remaining allocations are
 // per batch.
 func TestMessagesAllocateNothing(t *testing.T) {
+	long.SkipIfShort(t)
 	if raceEnabled {
 		t.Skip("the race detector makes pools forget")
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/test/leak"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -190,17 +191,17 @@ func TestAttacks(t *testing.T) {
 		for k := range at {
 			attackers.Go(func() {
 				rnd := rand.New(rand.NewPCG(uint64(i), uint64(k)))
-				times := a.times
+				times := long.Rounds(a.times / at)
 				if a.name == "slow handshake" { // all at a time
 					var slow sync.WaitGroup
-					for range times / at {
+					for range times {
 						rnd := rand.New(rand.NewPCG(rnd.Uint64(), 0))
 						slow.Go(func() { strike(t, h, a, rnd) })
 					}
 					slow.Wait()
 					return
 				}
-				for range times / at {
+				for range times {
 					strike(t, h, a, rnd)
 				}
 			})

@@ -12,13 +12,15 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // Consumers of every kind start and stop, requeue messages and lose their connections, with little room in every
 // outbox. In the end each message is acknowledged, and no queue, consumer or publisher is left waiting for a wake-up.
 func TestNothingIsLost(t *testing.T) {
-	const publishers, each = 3, 1500
+	const publishers = 3
+	each := 100 * long.Rounds(15)
 	h := start(t, func(o *options) { o.OutboxMax = 8 << 10 })
 	declare(t, h.channel(), "q", nil)
 
@@ -166,10 +168,7 @@ func (h *host) tryDial() *client.Connection {
 // permitted errors, and still works afterwards.
 func TestChurn(t *testing.T) {
 	h := start(t, func(o *options) { o.OutboxMax = 8 << 10 })
-	times := 1500
-	if raceEnabled {
-		times = 500
-	}
+	times := long.Rounds(1500)
 	var clients sync.WaitGroup
 	for k := range 6 {
 		clients.Go(func() {

@@ -6,12 +6,13 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/protocol"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // Whatever the order in which queues answer, the client sees each publish settled exactly once, none before all of its
 // queues have answered, and a nack if and only if one of them refused.
 func TestConfirmsAgainstModel(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range long.Rounds[uint64](60) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		type publish struct {
 			left             int

@@ -6,10 +6,12 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // A client that reads more slowly than two queues fill gets messages of both, though one of them never gets empty.
 func TestBusyQueueStarvesNone(t *testing.T) {
+	long.SkipIfShort(t)
 	for _, channels := range []amqp.ChannelID{1, 2} {
 		for _, noAck := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%d channels, no-ack %v", channels, noAck), func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // A record collects a server's log lines, without times, and with all pids and ports replaced by fixed numbers.
@@ -174,6 +175,7 @@ func (h *host) refused(user, password string) {
 
 // A client that is refused again and again is logged a few times.
 func TestRepeatedErrorsAreSuppressed(t *testing.T) {
+	long.SkipIfShort(t)
 	r := newRecord()
 	h := start(t, func(o *options) { o.Options.Log = r.log.Logger() })
 	for range 20 {

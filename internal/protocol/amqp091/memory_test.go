@@ -14,6 +14,7 @@ import (
 	"weak"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/internal/transport"
 )
@@ -85,6 +86,7 @@ func TestConsumerThatDoesNotRead(t *testing.T) {
 
 // The server stops reading from a client that sends requests and does not read the answers.
 func TestRequestsWithoutReading(t *testing.T) {
+	long.SkipIfShort(t)
 	const outboxMax = 64 << 10
 	for _, tt := range []struct {
 		name  string

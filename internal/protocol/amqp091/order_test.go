@@ -7,6 +7,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // queue.delete-ok precedes the basic.cancel for consumers of the same connection, on any channel.
@@ -87,7 +88,7 @@ func TestAnswerComesAfterItsEffect(t *testing.T) {
 				must(t, other.Tx())
 			}
 			publish(t, ch, "", q, "m")
-			for round := range 2000 {
+			for round := range long.Rounds(2000) {
 				// publish and nack have no answer; this one comes after them
 				if _, err := ch.QueueDeclarePassive(q, false, false, false, false, nil); err != nil {
 					t.Fatal(err)

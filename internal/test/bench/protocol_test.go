@@ -15,7 +15,7 @@ func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == sendfileName {
 		main()
 	}
-	long.SkipIfShort()
+	long.ExitIfShort()
 	m.Run()
 }
 

@@ -71,7 +71,7 @@ func (o *output) String() string {
 
 func TestMain(m *testing.M) {
 	wait.RaiseParallelism()
-	long.SkipIfShort()
+	long.ExitIfShort()
 	m.Run()
 }
 

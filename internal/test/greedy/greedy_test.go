@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 	if order := os.Getenv(tenantVariable); order != "" {
 		runTenant(order)
 	}
-	long.SkipIfShort()
+	long.ExitIfShort()
 	m.Run()
 }
 

@@ -51,7 +51,7 @@ func startAt(t *testing.T, data, addr string, settings ...string) (kill func()) 
 }
 
 func TestMain(m *testing.M) {
-	long.SkipIfShort()
+	long.ExitIfShort()
 	m.Run()
 }
 

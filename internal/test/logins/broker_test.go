@@ -28,7 +28,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	long.SkipIfShort()
+	long.ExitIfShort()
 	leak.Main(m)
 }
 

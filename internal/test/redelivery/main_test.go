@@ -16,7 +16,7 @@ import (
 var version = flag.String("source", conformance.Version4, "version of the RabbitMQ that is the source")
 
 func TestMain(m *testing.M) {
-	long.SkipIfShort()
+	long.ExitIfShort()
 	linktest.Main(m)
 }
 

@@ -28,7 +28,7 @@ func onlyFull(t testing.TB) {
 }
 
 func TestMain(m *testing.M) {
-	long.SkipIfShort()
+	long.ExitIfShort()
 	leak.Main(m)
 }
 

@@ -81,7 +81,7 @@ func TestFaults(t *testing.T) {
 }
 
 func TestMain(m *testing.M) {
-	long.SkipIfShort()
+	long.ExitIfShort()
 	if *seed == 0 {
 		*seed = rand.Uint64N(1_000_000) + 1
 	}

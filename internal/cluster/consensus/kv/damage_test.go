@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // filled creates a store with records in every kind of file: merged tables, unmerged tables and, if it is not closed,
@@ -109,6 +111,7 @@ func damaged(t *testing.T, dir, fault string, want map[string]string) (refused b
 
 // After a flipped bit anywhere, or a truncated or missing file, the store is either rejected or unaffected.
 func TestDamage(t *testing.T) {
+	long.SkipIfShort(t)
 	for _, close := range []bool{true, false} {
 		dir, want := filled(t, close)
 		files, err := os.ReadDir(dir)
@@ -133,9 +136,6 @@ func TestDamage(t *testing.T) {
 			}
 			used := len(bytes.TrimRight(data, "\x00"))
 			step := max(1, used/6)
-			if testing.Short() {
-				step = max(1, used/3)
-			}
 			for at := 0; at < used; at += step {
 				try(f.Name(), fmt.Sprintf("with a bit flipped at %d", at), func(path string) error {
 					flipped := bytes.Clone(data)

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	badger "github.com/dgraph-io/badger/v4"
+
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 func open(t testing.TB, dir string) *Store {
@@ -80,6 +82,7 @@ func count(s *Store) (n int) {
 // Values of any size, and more of them than fit into a transaction, survive a restart, and leave nothing when they are
 // deleted.
 func TestRestart(t *testing.T) {
+	long.SkipIfShort(t)
 	s := open(t, t.TempDir())
 	empty := count(s)
 	want := map[string]string{}
@@ -183,6 +186,7 @@ func TestFailure(t *testing.T) {
 
 // As long as there is spare room, Badger needs no new file. After its next one there is room again.
 func TestFitsAllocated(t *testing.T) {
+	long.SkipIfShort(t)
 	for _, size := range []int{1, 100, 20 << 10} {
 		s, err := Open(t.TempDir(), Options{})
 		if err != nil {
