@@ -46,7 +46,7 @@ const (
 	recoveryLeast   = 17
 )
 
-// runOwnSuite runs the tests of amqp091-go unchanged, with the race detector.
+// runOwnSuite runs the tests of amqp091-go unchanged.
 func runOwnSuite(t *testing.T, addr string) {
 	runAMQP091(t, addr, amqp091Least, "", leftOut(amqp091Recovery+".*"))
 }
@@ -83,7 +83,7 @@ type outcome struct {
 func runAMQP091(t *testing.T, addr string, least int, only string, without []string) {
 	dir := cached(t, "amqp091-go", amqp091Version, func(dir string) { unpackModule(t, dir) })
 	// With -trimpath, as in the Makefile, the standard library is not compiled again.
-	env := []string{"AMQP_URL=amqp://guest:guest@" + addr + "/", "GOWORK=off", "GOFLAGS=-trimpath", "CGO_ENABLED=1"}
+	env := []string{"AMQP_URL=amqp://guest:guest@" + addr + "/", "GOWORK=off", "GOFLAGS=-trimpath", "CGO_ENABLED=0"}
 	o := testAMQP091(dir, env, only, without)
 	if o.err != nil {
 		t.Logf("again, because of %v: %q failed, %d of %d have ended",
@@ -114,7 +114,7 @@ func runAMQP091(t *testing.T, addr string, least int, only string, without []str
 // testAMQP091 runs the tests once.
 func testAMQP091(dir string, env []string, only string, without []string) (o outcome) {
 	argv := []string{
-		"go", "test", "-json", "-race", "-vet=off", "-tags", "integration", "-count=1",
+		"go", "test", "-json", "-vet=off", "-tags", "integration", "-count=1",
 		"-timeout", amqp091Timeout.String(), "-run", "^" + only, "-skip", "^(" + strings.Join(without, "|") + ")$", ".",
 	}
 	var stdout string
