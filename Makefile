@@ -17,7 +17,7 @@ TEST_FLAGS = -vet=off -tags checked -ldflags=-w
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help go fetch check build image lock run cluster quick test long race c-compiler fuzz sim spec bench bench-streams bench-check interop rabbitmqadmin conformance links crash soak greedy torture deployments generate lint clean
+.PHONY: help go fetch check build image lock run cluster quick test long race c-compiler fuzz sim spec spec-changed bench bench-streams bench-check interop rabbitmqadmin conformance oracle links crash soak greedy torture deployments generate lint clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' Makefile
@@ -80,8 +80,8 @@ quick: go ## the short tests: no race detector, no network, no other language
 # SUITE runs commands of go test, two at a time, and reports them as one run. Each has a name for the report.
 SUITE   = go run ./internal/test/suite
 GO_TEST = go test $(1) -json -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT)
-# No program needs to sleep for a second before it exits.
-RACE    = CGO_ENABLED=1 GORACE="$${GORACE:-atexit_sleep_ms=0}" $(GO_TEST) -race
+# No program needs to sleep for a second before it exits. Clearing shadow memory costs less than mapping it again.
+RACE    = CGO_ENABLED=1 GORACE="$${GORACE:-atexit_sleep_ms=0 clear_shadow_mmap_threshold=16777216}" $(GO_TEST) -race
 
 # go test starts packages in the order of its arguments. These take longest: begun last, they would end alone.
 LONGEST = ./internal/test/interop ./internal/test/crash ./internal/node ./internal/test/conformance ./mirror/replica
@@ -90,9 +90,9 @@ LONGEST = ./internal/test/interop ./internal/test/crash ./internal/node ./intern
 ALWAYS_RACE = ./federation ./shovel ./internal/cluster/consensus ./internal/test/streamwire ./internal/test/linktest
 WITHOUT_RACE = $(filter-out $(addprefix %,$(ALWAYS_RACE:.%=%)),$(shell go list ./...))
 
-# The other packages with goroutines of their own: they import sync, or their tests import synctest.
-CONCURRENT = $(filter $(WITHOUT_RACE),$(shell go list -f '{{.ImportPath}} {{.Imports}} {{.TestImports}} {{.XTestImports}}' ./... | \
-  awk '$$1 !~ "/(examples|internal/test)(/|$$)" && /[[ ](sync|testing\/synctest)[] ]/ { print $$1 }'))
+# The other packages that start goroutines, in their code or in their tests. The short tests of migrate start none.
+CONCURRENT = $(filter-out $(ALWAYS_RACE) ./internal/migrate,$(sort $(patsubst %/,./%,$(dir $(shell \
+  git grep --untracked -lE '^[[:space:]]*go [a-z]|[.]Go[^A-Za-z]' -- '*.go' ':!examples' ':!internal/test' ':!testdata' ':!tools')))))
 
 c-compiler: go
 	@command -v "$$(go env CC | cut -d ' ' -f 1)" >/dev/null || { echo "The race detector needs a C compiler ($$(go env CC)), and there is none in the PATH."; exit 1; }
@@ -173,6 +173,9 @@ fetch: go $(TLC) $(STATICCHECK) $(RABBITMQ)/complete $(RABBITMQ4)/complete ## wh
 	go mod download -C tools
 	go mod tidy -C tools -diff
 
+SPEC_SUM      = { echo $(notdir $(TLC)); cat $(sort $(wildcard docs/spec/*.tla docs/spec/*.cfg)); } | git hash-object --stdin
+SPEC_VERIFIED = docs/spec/verified.sum
+
 spec: $(TLC) ## try all that can happen in the small models of docs/spec; MODEL=Mirror-ram: one of them
 	@set -e; cd docs/spec; for c in $(or $(MODEL:=.cfg),*.cfg); do \
 	  echo "$$c: $$(sed -n '1s/^[^ ]* //p' $$c)"; \
@@ -180,6 +183,11 @@ spec: $(TLC) ## try all that can happen in the small models of docs/spec; MODEL=
 	    -config $$c $${c%%-*}.tla >$(CURDIR)/.cache/tla/log || { cat $(CURDIR)/.cache/tla/log; exit 1; }; \
 	  grep 'distinct states found, 0' $(CURDIR)/.cache/tla/log; \
 	done
+	@$(if $(MODEL),,$(SPEC_SUM) >$(SPEC_VERIFIED))
+
+# The checker is pinned, so its result changes only with the models.
+spec-changed: ## the same, unless make spec has passed with these very models
+	@$(SPEC_SUM) | cmp -s - $(SPEC_VERIFIED) && echo "The models have not changed since make spec verified them." || $(MAKE) spec
 
 RABBITMQADMIN = 2.35.0
 
@@ -219,6 +227,10 @@ conformance: go ## the wire scripts and random scenarios, against Warren and Rab
 	LONG_TESTS=1 go test -count=1 -timeout $(TIMEOUT) ./internal/test/conformance \
 	  $(if $(SEED),-run '^TestRandom$$' -seed $(SEED) -seeds 1,$(if $(SEEDS),-run '^TestRandom$$' -seeds $(SEEDS)))
 	$(if $(SEED)$(SEEDS),,go test -count=1 -timeout $(TIMEOUT) -parallel 3 ./internal/test/streamwire -full)
+
+oracle: go $(RABBITMQ)/complete ## check the golden files against RabbitMQ, and record their checksums: make test repeats the check only if they change
+	WARREN_RECORD_VERIFIED=1 go test -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT) \
+	  -run '^TestRabbitMQ(Answers|KindsOfDefinitions|Rights)?$$' ./internal/test/conformance ./internal/mgmt
 
 links: go $(RABBITMQ)/complete $(RABBITMQ4)/complete ## all tests of shovels, federation and migration that have a RabbitMQ at the other end, with 3.13.7 and 4.2.5
 	@set -e; for version in $(patsubst .cache/rabbitmq-%,%,$(RABBITMQ) $(RABBITMQ4)); do \

@@ -12,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/conformance"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 var rewrite = flag.Bool("rewrite", false, "TestRabbitMQAnswers writes calls.txt")
@@ -249,8 +250,9 @@ var escapePattern = strings.NewReplacer("[", `\[`, "]", `\]`, "?", `\?`)
 
 // TestRabbitMQAnswers checks that the answers in calls.txt are RabbitMQ's.
 func TestRabbitMQAnswers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes half a minute")
+	long.SkipIfShort(t)
+	if !*rewrite {
+		conformance.SkipIfVerified(t, callsFile+".sum", callsFile, "calls_test.go", "compare_test.go")
 	}
 	t.Parallel() // it waits most of the time
 	s := &side{url: os.Getenv(rabbitAPI), amqp: "amqp://guest:guest@" + os.Getenv(rabbitAddr) + "/"}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/conformance"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // The files in testdata/definitions/kinds are typical imports, one kind in each. kinds.txt lists the result below a
@@ -173,8 +174,9 @@ func TestKindsOfDefinitions(t *testing.T) {
 
 // TestRabbitMQKindsOfDefinitions checks RabbitMQ's results in kinds.txt.
 func TestRabbitMQKindsOfDefinitions(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a RabbitMQ")
+	long.SkipIfShort(t)
+	if !*rewrite {
+		conformance.SkipIfVerified(t, kindsFile+".sum", kindsFile, kindsDir+"/*", "kinds_test.go")
 	}
 	t.Parallel() // it waits most of the time
 	b := conformance.StartRabbitMQ(t)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/test/conformance"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // rightsFile contains requests with RabbitMQ's responses for users with every tag. The beginning of the file describes
@@ -146,6 +147,7 @@ func sameRights(t *testing.T, got, want string) {
 
 // TestRightsAsRabbitMQ checks that the permissions for each request are the same as in RabbitMQ.
 func TestRightsAsRabbitMQ(t *testing.T) {
+	long.SkipIfShort(t)
 	h := start(t, nil)
 	want := readRights(t)
 	sameRights(t, newRightsBroker(t, h.url, h.amqp).play(want), want)
@@ -153,8 +155,9 @@ func TestRightsAsRabbitMQ(t *testing.T) {
 
 // TestRabbitMQRights checks that the responses in rights.txt are RabbitMQ's.
 func TestRabbitMQRights(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes half a minute")
+	long.SkipIfShort(t)
+	if !*rewrite {
+		conformance.SkipIfVerified(t, rightsFile+".sum", rightsFile, "rights_test.go")
 	}
 	t.Parallel() // it waits most of the time
 	r := conformance.StartRabbitMQ(t)

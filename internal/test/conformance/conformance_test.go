@@ -185,6 +185,9 @@ func judge(t *testing.T, s *Script, b *Block, d *Difference, golden []string, li
 
 // TestRabbitMQ checks that the golden answers are RabbitMQ's.
 func TestRabbitMQ(t *testing.T) {
+	if !*rewrite && *only == "" {
+		SkipIfVerified(t, folder+".sum", folder+"/*.txt", "*.go")
+	}
 	t.Parallel()
 	r, spares := rabbitMQ(t), oracleSpares
 	replace := func() {
