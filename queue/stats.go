@@ -220,14 +220,19 @@ func (q *Queue) takeSnapshot(g *statsSnapshot) {
 	q.engine.Stats(&g.Stats)
 }
 
+// latestSnapshot sets g to the runner's snapshot, or to a new one if the queue is idle. q.mu is held.
+func (q *Queue) latestSnapshot(g *statsSnapshot) {
+	if q.work != nil {
+		*g = q.work.snapshot
+	} else {
+		q.takeSnapshot(g)
+	}
+}
+
 func (q *Queue) readSnapshot(collect bool) Stats {
 	var g statsSnapshot
 	q.mu.Lock()
-	if q.work != nil {
-		g = q.work.snapshot
-	} else {
-		q.takeSnapshot(&g)
-	}
+	q.latestSnapshot(&g)
 	if collect {
 		q.reported = false
 	}
@@ -248,11 +253,7 @@ func (q *Queue) Persistent() (n int, bytes int64) {
 	}
 	var g statsSnapshot
 	q.mu.Lock()
-	if q.work != nil {
-		g = q.work.snapshot
-	} else {
-		q.takeSnapshot(&g)
-	}
+	q.latestSnapshot(&g)
 	q.mu.Unlock()
 	if g.logState == nil {
 		return 0, 0

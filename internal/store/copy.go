@@ -36,11 +36,7 @@ func (s *Store) copyLive(files []*file, unthrottled bool) (*file, error) {
 			if e.typ != typeMessage {
 				return
 			}
-			if q == nil || q.id != e.queue {
-				s.mu.Lock()
-				q = s.queues[e.queue]
-				s.mu.Unlock()
-			}
+			q = s.ownerOf(e, q)
 			if q == nil || !q.isLiveIn(e.seq, f) {
 				return
 			}
@@ -80,6 +76,17 @@ func (s *Store) copyLive(files []*file, unthrottled bool) (*file, error) {
 	s.relocate(to, moves)
 	markStuck(files)
 	return to, nil
+}
+
+// ownerOf returns the queue of an entry; nil if the queue was dropped. previous is the result for the entry before,
+// which saves the lock within a run of one queue's entries.
+func (s *Store) ownerOf(e *entry, previous *Queue) *Queue {
+	if previous != nil && previous.id == e.queue {
+		return previous
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.queues[e.queue]
 }
 
 // markStuck marks the files that still have live messages after a copy. The indexes point to these files, so the files

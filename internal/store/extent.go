@@ -44,11 +44,7 @@ func (s *Store) computeExtentState(f *file) (extentState, error) {
 		if e.typ != typeMessage {
 			return
 		}
-		if q == nil || q.id != e.queue {
-			s.mu.Lock()
-			q = s.queues[e.queue]
-			s.mu.Unlock()
-		}
+		q = s.ownerOf(e, q)
 		at := uint64(e.off) / recordAlign
 		lives, was, count := q.status(e.seq, f)
 		live.next(at, lives)
