@@ -30,6 +30,25 @@ type Field struct {
 // An Array is a field array: values of any of a Table's types.
 type Array []any
 
+// StringArray returns an Array of the strings in list.
+func StringArray(list []string) Array {
+	a := make(Array, len(list))
+	for i, s := range list {
+		a[i] = s
+	}
+	return a
+}
+
+// Strings returns the strings in a, and ignores other elements. The result is nil if there are none.
+func (a Array) Strings() (list []string) {
+	for _, e := range a {
+		if s, ok := e.(string); ok {
+			list = append(list, s)
+		}
+	}
+	return list
+}
+
 // A Timestamp is seconds since the Unix epoch. Spec: 4.2.5.4.
 type Timestamp uint64
 
@@ -98,6 +117,14 @@ func (t Table) Without(name string) Table {
 		}
 	}
 	return out
+}
+
+// Strings returns the strings in the array called name, such as the routing keys in the header CC. The result is nil if
+// the field is missing or is not an array.
+func (t Table) Strings(name string) []string {
+	v, _ := t.Lookup(name)
+	a, _ := v.(Array)
+	return a.Strings()
 }
 
 // Unique returns t with only the first field of each name, which is the field that Lookup finds. Without repeated names

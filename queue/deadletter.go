@@ -41,13 +41,13 @@ func NewLetter(m *amqp.Message, name string, s *Settings, why Reason, now time.T
 		return nil, err
 	}
 	l := &Letter{Key: string(m.RoutingKey()), reason: why}
-	cc := Keys(p.Headers, "CC")
+	cc := p.Headers.Strings("CC")
 	death := amqp.Table{
 		{Name: "reason", Value: string(why)},
 		{Name: "queue", Value: name},
 		{Name: "time", Value: amqp.Timestamp(now.Unix())},
 		{Name: "exchange", Value: string(m.Exchange())},
-		{Name: "routing-keys", Value: KeyArray(append([]string{l.Key}, cc...))},
+		{Name: "routing-keys", Value: amqp.StringArray(append([]string{l.Key}, cc...))},
 	}
 	if p.Flags&amqp.FlagExpiration != 0 {
 		death = append(death, amqp.Field{Name: "original-expiration", Value: p.Expiration})
@@ -173,29 +173,6 @@ func diedIn(m *amqp.Message, name string) bool {
 	})
 }
 
-// Keys returns the routing keys in the header called name, CC or BCC: the strings in its array, or nil if it is not an
-// array.
-func Keys(headers amqp.Table, name string) []string {
-	v, _ := headers.Lookup(name)
-	a, _ := v.(amqp.Array)
-	var keys []string
-	for _, k := range a {
-		if s, ok := k.(string); ok {
-			keys = append(keys, s)
-		}
-	}
-	return keys
-}
-
-// KeyArray is the reverse of Keys.
-func KeyArray(keys []string) amqp.Array {
-	a := make(amqp.Array, len(keys))
-	for i, k := range keys {
-		a[i] = k
-	}
-	return a
-}
-
 // countDelivery returns a copy of m with the header x-delivery-count set to n. The caller must release the copy. The
 // result is nil if n is 0 or m's header is damaged. countDelivery is not called for messages of ordinary queues.
 func countDelivery(m *amqp.Message, n uint32) *amqp.Message {
@@ -240,7 +217,7 @@ func LastDeath(headers amqp.Table) (d Death, ok bool) {
 		return s
 	}
 	d.Queue, d.Reason, d.Exchange = text("queue"), Reason(text("reason")), text("exchange")
-	d.Keys = Keys(t, "routing-keys")
+	d.Keys = t.Strings("routing-keys")
 	count, _ := t.Lookup("count")
 	d.Count, _ = amqp.Int(count)
 	at, _ := t.Lookup("time")

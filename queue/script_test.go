@@ -244,7 +244,7 @@ func (w *world) publish(a *args) {
 		size:       int(number(a.value("size", "0"))),
 	}
 	if cc := a.value("cc", ""); cc != "" {
-		l.headers = append(l.headers, amqp.Field{Name: "CC", Value: KeyArray(strings.Split(cc, ","))})
+		l.headers = append(l.headers, amqp.Field{Name: "CC", Value: amqp.StringArray(strings.Split(cc, ","))})
 	}
 	if bcc := a.value("bcc", ""); bcc != "" {
 		l.bcc = strings.Split(bcc, ",")

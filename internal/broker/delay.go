@@ -56,7 +56,7 @@ func (o delayOwner) Due(m *amqp.Message, from *store.Origin, a *queue.Attempt, d
 		return
 	}
 	due.SetAnnotations(m.Annotations())
-	extra := append(queue.Keys(p.Headers, "CC"), m.Annotations().BCC()...)
+	extra := append(p.Headers.Strings("CC"), m.Annotations().BCC()...)
 	o.vhost.post(o.exchange, due, string(m.RoutingKey()), extra, nil, w)
 	due.Release(1)
 }

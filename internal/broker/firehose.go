@@ -5,7 +5,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/queue"
 )
 
 // TraceExchange is the exchange for the firehose. While a vhost is traced, this exchange gets a copy of every message.
@@ -63,16 +62,12 @@ func (v *VHost) trace(key string, who Tap, m *amqp.Message, keys []string, more 
 		return // cannot happen: it was valid when it was published
 	}
 	if keys == nil {
-		keys = append([]string{string(m.RoutingKey())}, queue.Keys(p.Headers, "CC")...)
+		keys = append([]string{string(m.RoutingKey())}, p.Headers.Strings("CC")...)
 		keys = append(keys, m.Annotations().BCC()...)
-	}
-	routing := make(amqp.Array, len(keys))
-	for i, k := range keys {
-		routing[i] = k
 	}
 	copied := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{
 		{Name: "exchange_name", Value: string(m.Exchange())},
-		{Name: "routing_keys", Value: routing},
+		{Name: "routing_keys", Value: amqp.StringArray(keys)},
 		{Name: "properties", Value: propertyTable(&p)},
 		{Name: "node", Value: v.broker.opt.Node},
 		{Name: "vhost", Value: v.Name},

@@ -103,11 +103,12 @@ func (a Access) checkProperties(m *amqp.Message, f *amqp.RawProperties, msg *exc
 		if !ok {
 			continue
 		}
-		keys, bad := longstrs(v)
-		if bad != "" {
+		array, ok := v.(amqp.Array)
+		if !ok {
 			return nil, amqp.Errorf(amqp.PreconditionFailed,
-				"invalid message: {unacceptable_type_in_header,%q,%s}", name, bad)
+				"invalid message: {unacceptable_type_in_header,%q,%s}", name, amqp.TypeName(v))
 		}
+		keys := array.Strings()
 		msg.ExtraKeys = append(msg.ExtraKeys, keys...)
 		if name == "BCC" {
 			bcc = append([]string{}, keys...) // not nil, also without keys
@@ -132,18 +133,4 @@ func expirationFault(s string) string {
 		return "no_integer"
 	}
 	return fmt.Sprintf("{leftover_string,%q}", s[digits:])
-}
-
-// longstrs returns the strings in an array, ignoring other elements. If v is not an array, bad is the name of its type.
-func longstrs(v any) (keys []string, bad string) {
-	a, ok := v.(amqp.Array)
-	if !ok {
-		return nil, amqp.TypeName(v)
-	}
-	for _, e := range a {
-		if s, ok := e.(string); ok {
-			keys = append(keys, s)
-		}
-	}
-	return keys, ""
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/stats"
-	"github.com/warrenmq/warren/queue"
 )
 
 // answers is a client that waits for direct replies.
@@ -32,7 +31,8 @@ func TestPublishAsClient(t *testing.T) {
 		{"none", []string{name, "q"}, true},
 		{"none", nil, false},
 	} {
-		p := &amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: "BCC", Value: queue.KeyArray(tt.cc)}}}
+		bcc := amqp.StringArray(tt.cc)
+		p := &amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: "BCC", Value: bcc}}}
 		routed, err := a.Publish("", tt.key, p, []byte(tt.key), "HTTP")
 		if err != nil || routed != tt.routed {
 			t.Errorf("%s with %q: routed %v, %v", tt.key, tt.cc, routed, err)

@@ -132,8 +132,8 @@ func storedMsg(m *amqp.Message) exchange.Msg {
 		Timestamp: f.Timestamp, HasTimestamp: f.Flags&amqp.FlagTimestamp != 0,
 	}
 	if cc, ok := f.Headers.Value("CC"); ok {
-		keys, _ := longstrs(cc)
-		msg.ExtraKeys = append(keys, msg.ExtraKeys...)
+		keys, _ := cc.(amqp.Array)
+		msg.ExtraKeys = append(keys.Strings(), msg.ExtraKeys...)
 	}
 	return msg
 }

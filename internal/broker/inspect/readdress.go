@@ -28,7 +28,7 @@ func (d *Destination) newAddress(m *amqp.Message, props *amqp.Properties) (l add
 		}
 		l.exchange, l.key = death.Exchange, death.Keys[0]
 		if _, has := props.Headers.Lookup("CC"); !has && len(death.Keys) > 1 {
-			props.Headers = props.Headers.With("CC", queue.KeyArray(death.Keys[1:]))
+			props.Headers = props.Headers.With("CC", amqp.StringArray(death.Keys[1:]))
 		}
 		if d.Back == ToQueue {
 			l.queue = death.Queue
@@ -106,7 +106,7 @@ func (s *moveBatch) readdress(
 	// The message is published anew, so no queue may mistake it for a duplicate.
 	m.SetAnnotations(old.Annotations().Without(amqp.AnnotationUser, amqp.AnnotationIdempotencyKey).WithBCC(l.bcc))
 	f, err := amqp.ParseRawProperties(m.Header)
-	return m, exchange.NewMsg(m, f, l.key, append(queue.Keys(props.Headers, "CC"), l.bcc...)), err
+	return m, exchange.NewMsg(m, f, l.key, append(props.Headers.Strings("CC"), l.bcc...)), err
 }
 
 // rewrite creates the replacement for an edited message, as published by the user.
