@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
@@ -90,27 +89,6 @@ func TestLegacyAnnotations(t *testing.T) {
 	want.PutOwned(same, "bob:é")
 	if m.Annotations() != same.Annotations() || dedup.KeyOf(m) != want || dedup.OwnerOf(m) != "bob:é" {
 		t.Errorf("got %q, want %q", m.Annotations(), same.Annotations())
-	}
-}
-
-// A dead letter keeps the annotations that the queue does not know.
-func TestAnnotationsOfDeadLetter(t *testing.T) {
-	m := amqp.Compose("x", "k", &amqp.Properties{}, nil)
-	defer m.Release(1)
-	always := amqp.Annotations{}.With(200, "unknown").With(amqp.AnnotationTrace, "t1")
-	m.SetAnnotations(always.WithBCC([]string{"a"}))
-	m.SetUser(amqp.NewUserID("ann"))
-	withSameKeys := m.Annotations()
-	dedup.Key{Kind: dedup.Forwarded}.Put(m, nil)
-	for hasKey, want := range map[bool]amqp.Annotations{false: withSameKeys, true: always} {
-		l, err := NewLetter(m, "q", &Settings{HasDLKey: hasKey}, "rejected", time.Now())
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := l.Message.Annotations(); got != want {
-			t.Errorf("with a new routing key: %v; got %q, want %q", hasKey, got, want)
-		}
-		l.Message.Release(1)
 	}
 }
 

@@ -28,7 +28,7 @@ const (
 	NoExchange               // the exchange does not exist
 	NoRoute                  // the exchange has no queue for the message
 	TargetFull               // a destination is at its length limit
-	Cycle                    // all destinations are left out, see Letter.Cycles
+	Cycle                    // all destinations are left out, see deadletter.Letter.Cycles
 	Invalid                  // the message cannot be published, for instance because its headers have grown too large
 
 	Causes = iota // number of causes

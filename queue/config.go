@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/deadletter"
 	"github.com/warrenmq/warren/selector"
 )
 
@@ -92,7 +93,7 @@ type Reason string
 
 // The reasons.
 const (
-	Rejected       Reason = "rejected"
+	Rejected       Reason = deadletter.Rejected
 	Expired        Reason = "expired"
 	MaxLen         Reason = "maxlen"
 	DeliveryLimits Reason = "delivery_limit"

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue/deadletter"
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
@@ -297,5 +298,5 @@ func (x *undelivered) written(upTo uint64, ok bool) {
 func (x *undelivered) overflows(m *amqp.Message) bool {
 	s := x.s
 	return s.set.AtLeastOnce && s.set.Overflow == RejectPublish &&
-		s.exceeds(x.stats.Waiting+1, x.stats.Bytes+int64(m.Size)) && !diedIn(m, s.cfg.Name)
+		s.exceeds(x.stats.Waiting+1, x.stats.Bytes+int64(m.Size)) && !deadletter.DiedIn(m, s.cfg.Name)
 }

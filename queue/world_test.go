@@ -87,7 +87,7 @@ type fakeOwner struct{ w *world }
 
 func (o *fakeOwner) DeadLetter(q *Queue, d *Dropped) {
 	o.w.see(d.Message)
-	l, err := NewLetter(d.Message, q.cfg.Name, d.Settings, d.Reason, time.Now())
+	l, err := d.Letter(q.cfg.Name, time.Now())
 	if err != nil {
 		o.w.say("%s cannot dead-letter: %v", q.cfg.Name, err)
 		return

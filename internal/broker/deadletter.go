@@ -54,7 +54,7 @@ func (v *VHost) deadLetter(q *queue.Queue, d *queue.Dropped) {
 		w.fail(queue.NoExchange, nil)
 		return
 	}
-	l, err := queue.NewLetter(d.Message, q.Config().Name, d.Settings, d.Reason, time.Now())
+	l, err := d.Letter(q.Config().Name, time.Now())
 	if err != nil {
 		w.fail(queue.Invalid, nil)
 		return

@@ -7,6 +7,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/deadletter"
 )
 
 // Browsed is a message returned by Browse.
@@ -89,7 +90,7 @@ func CountDeaths(
 	}
 	known := map[kind]int{}
 	end, err = c.search(ctx, q, f, searchCount, time.Now().Add(searchTime), func(m *hit) bool {
-		var d queue.Death
+		var d deadletter.Death
 		facts, err := amqp.ParseRawProperties(m.Message.Header)
 		ok := err == nil
 		if ok {
@@ -99,12 +100,12 @@ func CountDeaths(
 			others++
 			return true
 		}
-		k := kind{d.Queue, d.Reason}
+		k := kind{d.Queue, queue.Reason(d.Reason)}
 		i, there := known[k]
 		if !there {
 			i = len(list)
 			known[k] = i
-			list = append(list, Deaths{Queue: d.Queue, Reason: d.Reason, Oldest: d.At, Newest: d.At})
+			list = append(list, Deaths{Queue: d.Queue, Reason: k.reason, Oldest: d.At, Newest: d.At})
 		}
 		g := &list[i]
 		g.Messages++

@@ -7,6 +7,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/deadletter"
 	"github.com/warrenmq/warren/selector"
 )
 
@@ -59,7 +60,7 @@ func (f *Filter) selects(q *broker.Queue, found *queue.Found) bool {
 		return true
 	}
 	d, ok := lastDeath(&facts)
-	return ok && (f.Queue == "" || f.Queue == d.Queue) && (f.Reason == "" || f.Reason == d.Reason)
+	return ok && (f.Queue == "" || f.Queue == d.Queue) && (f.Reason == "" || string(f.Reason) == d.Reason)
 }
 
 func (f *Filter) matchesKey(key []byte) bool {
@@ -69,10 +70,10 @@ func (f *Filter) matchesKey(key []byte) bool {
 	return f.pattern.Matches(string(key))
 }
 
-func lastDeath(facts *amqp.RawProperties) (queue.Death, bool) {
+func lastDeath(facts *amqp.RawProperties) (deadletter.Death, bool) {
 	v, ok := facts.Headers.Value("x-death")
 	if !ok {
-		return queue.Death{}, false
+		return deadletter.Death{}, false
 	}
-	return queue.LastDeath(amqp.Table{{Name: "x-death", Value: v}})
+	return deadletter.LastDeath(amqp.Table{{Name: "x-death", Value: v}})
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/deadletter"
 )
 
 // An address says where a moved message goes.
@@ -22,7 +22,7 @@ type address struct {
 func (d *Destination) newAddress(m *amqp.Message, props *amqp.Properties) (l address, ok bool) {
 	l = address{queue: d.Queue, exchange: string(m.Exchange()), key: string(m.RoutingKey()), bcc: m.Annotations().BCC()}
 	if d.Back != 0 {
-		death, ok := queue.LastDeath(props.Headers)
+		death, ok := deadletter.LastDeath(props.Headers)
 		if !ok {
 			return l, false
 		}
@@ -94,7 +94,7 @@ func (s *moveBatch) readdress(
 	old *amqp.Message, props *amqp.Properties, l address,
 ) (*amqp.Message, *exchange.Msg, error) {
 	if s.t.ResetDeaths {
-		props.Headers = queue.WithoutDeaths(props.Headers)
+		props.Headers = deadletter.WithoutDeaths(props.Headers)
 	}
 	if len(props.Headers) == 0 {
 		props.Flags &^= amqp.FlagHeaders
@@ -113,7 +113,7 @@ func (s *moveBatch) readdress(
 func (s *moveBatch) rewrite(x, key string) (*amqp.Message, *exchange.Msg, error) {
 	props := *s.t.Edit.Properties
 	if s.t.ResetDeaths {
-		props.Headers = queue.WithoutDeaths(props.Headers)
+		props.Headers = deadletter.WithoutDeaths(props.Headers)
 	}
 	return s.Compose(x, key, &props, s.t.Edit.Body)
 }

@@ -75,7 +75,7 @@ internal/mgmt/socket:
 internal/mgmt/client: internal/mgmt/socket
 
 internal/broker/inspect: amqp selector exchange queue internal/store internal/term internal/trace internal/broker
-    internal/broker/dispatch
+    internal/broker/dispatch queue/deadletter
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
     internal/broker/catalog internal/broker/rawlog queue/stream queue/system
 internal/broker/catalog: internal/integrity
@@ -91,7 +91,7 @@ internal/cluster/remote: $leaves queue internal/cluster
 
 exchange: $leaves
 queue: $leaves queue/stream/chunk queue/internal/container queue/internal/seqset queue/internal/timewheel
-    queue/internal/changelog queue/internal/dedup
+    queue/internal/changelog queue/internal/dedup queue/deadletter
 mirror: $leaves
 internal/cluster: $leaves
 internal/auth: $leaves
@@ -114,6 +114,7 @@ mirror/replica: amqp internal/store internal/store/ram mirror queue queue/stream
 queue/logtest: amqp internal/store internal/trace queue
 queue/queuetest: amqp internal/budget internal/store internal/store/storetest internal/trace queue queue/rpc
     queue/rpc/rpctest queue/stream
+queue/deadletter: amqp
 queue/rpc: amqp
 queue/rpc/rpctest: amqp queue/rpc
 queue/stream: amqp selector internal/backpressure internal/clock internal/store internal/term internal/trace queue
