@@ -8,6 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/record"
 )
 
 // A Place is the position of a ready message. A Place is unique within a queue, but may be reused after the queue is
@@ -180,7 +181,7 @@ func (ls *logState) browse(level uint8, c *cold, first, last uint64, maxBytes in
 		g := browseResult{next: next, err: err}
 		for i := range list {
 			rec := &list[i]
-			m, err := restored(rec)
+			m, err := record.Restore(rec)
 			if _, gone := detached[rec.Seq]; gone || err != nil {
 				if rec.Memory != nil {
 					rec.Memory.Release(1)

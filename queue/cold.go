@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/record"
 )
 
 // Limits of the messages in memory. These are variables only so that tests can make them small.
@@ -104,16 +105,16 @@ func (s *state) openLog() *logState {
 func (s *state) record(m *amqp.Message, it *item, flags uint8) {
 	ls := s.openLog()
 	rec := &s.rec
-	*rec = recordOf(m, it.seq, it.expires)
+	*rec = record.Of(m, it.seq, it.expires)
 	rec.Flags |= flags
 	rec.NoLinger = s.waitsForCommit()
 	rec.MayWait = s.mayWait && !rec.NoLinger // or the consumers wait for the log too
 	rec.NoLinger = rec.NoLinger || ls.retained != nil
 	if it.redeliver {
-		rec.Flags |= flagDelivered // another node may have delivered it
+		rec.Flags |= record.FlagDelivered // another node may have delivered it
 	}
 	if s.commitFirst {
-		rec.Flags |= flagCommitFirst
+		rec.Flags |= record.FlagCommitFirst
 	} else if !m.Persistent && ls.retained == nil || !s.cfg.Durable {
 		rec.Flags |= store.FlagTransient // it is on disk only to save memory
 	}
@@ -402,7 +403,7 @@ func (s *state) read(level uint8, r *read, maxBytes int, q *Queue) {
 		if err != nil {
 			return // the node stops
 		}
-		q.post(inTurn, func(now int64) { s.haveRead(now, level, r, list, next, q) }, func() { release(list) })
+		q.post(inTurn, func(now int64) { s.haveRead(now, level, r, list, next, q) }, func() { record.ReleaseAll(list) })
 	}
 	if r.seqs == nil {
 		ls.read(level, c, max(c.first, r.from), c.last, maxBytes, done)
@@ -418,7 +419,7 @@ func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, 
 	fresh := c != nil && c.reading == r
 	switch {
 	case !fresh:
-		release(list)
+		record.ReleaseAll(list)
 		if r.purpose == toExpire {
 			s.stillDue(now, r.seqs)
 		}
@@ -453,7 +454,7 @@ func (s *state) pageIn(now int64, c *cold, list []store.Message, next uint64, q 
 		rec := &list[i]
 		var it item
 		if _, detached := c.detached[rec.Seq]; detached {
-			release(list[i : i+1])
+			record.ReleaseAll(list[i : i+1])
 		} else if s.takeCold(c, rec, &it) {
 			s.enqueue(now, &it)
 		} else {
@@ -500,7 +501,7 @@ func (s *state) itemOf(rec *store.Message, it *item) (ok bool) {
 	it.redeliver = s.logState.wasDelivered(rec)
 	s.count().DiskReads++
 	var err error
-	it.msg, err = restored(rec)
+	it.msg, err = record.Restore(rec)
 	if err != nil {
 		if rec.Memory != nil {
 			rec.Memory.Release(1)
@@ -513,7 +514,7 @@ func (s *state) itemOf(rec *store.Message, it *item) (ok bool) {
 
 // wasDelivered reports whether a message that was read may have been delivered before.
 func (ls *logState) wasDelivered(rec *store.Message) bool {
-	return rec.Deliveries > 0 || rec.Seq <= ls.maybeDelivered || rec.Flags&flagDelivered != 0
+	return rec.Deliveries > 0 || rec.Seq <= ls.maybeDelivered || rec.Flags&record.FlagDelivered != 0
 }
 
 // lost reports n messages that could not be read, if there are any.
@@ -525,14 +526,5 @@ func (q *Queue) lost(n int) {
 	default:
 		q.state.order.reconsider()
 		q.owner.Lost(q, n)
-	}
-}
-
-// release releases the references of records that were read.
-func release(list []store.Message) {
-	for i := range list {
-		if h := list[i].Memory; h != nil {
-			h.Release(1)
-		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/internal/dedup"
 	"github.com/warrenmq/warren/queue/internal/seqset"
+	"github.com/warrenmq/warren/queue/record"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
@@ -156,7 +157,7 @@ func (c *Contents) visit(seq uint64, f func(*store.Message)) (readable bool) {
 		if readable {
 			f(&list[i])
 		}
-		releaseRecord(&list[i])
+		record.Release(&list[i])
 	}
 	return readable
 }
@@ -177,12 +178,6 @@ func (c *Contents) read(from, to uint64) (list []store.Message, err error) {
 	return list, err
 }
 
-func releaseRecord(rec *store.Message) {
-	if rec.Memory != nil {
-		rec.Memory.Release(1)
-	}
-}
-
 // A DecodedRecord is a record of a log with its messages.
 type DecodedRecord struct {
 	Seq        uint64
@@ -197,7 +192,7 @@ func (c *Contents) Read(from uint64, stream string) ([]DecodedRecord, error) {
 	weight := 0
 	for i := range list { // compressed batches may be far larger than their records
 		if weight > decodedBytes {
-			release(list[i:])
+			record.ReleaseAll(list[i:])
 			list = list[:i]
 			break
 		}
@@ -216,14 +211,14 @@ func (c *Contents) Read(from uint64, stream string) ([]DecodedRecord, error) {
 		case isChunk:
 			r.Messages, r.Unreadable = unpackChunk(&head, rec.Body, stream)
 		default:
-			m, err := restored(rec)
+			m, err := record.Restore(rec)
 			r.Unreadable = err != nil
 			if err == nil {
 				r.Messages = []*amqp.Message{m}
 				continue // the message has the record's reference
 			}
 		}
-		releaseRecord(rec)
+		record.Release(rec)
 	}
 	return out, err
 }

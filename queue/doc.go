@@ -95,7 +95,7 @@
 //	engines           engine, host, publication, managed_log, type; upstream and start for streams
 //	other nodes       lead, handover, proxy*, peer*
 //	classic engine    classic, state, ready, fifo, unacked, consumers, expiry, retry
-//	log               log, log_state, cold, levels, pending, uncommitted, watermark, recover, annotations, contents
+//	log               log, log_state, cold, levels, pending, uncommitted, watermark, recover, contents
 //	dead letters      deadletter*, undelivered*, attempt, refusal
 //	out of order      order*, selection*, readahead
 //	duplicates        dedup; checks for transactions

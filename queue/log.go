@@ -1,12 +1,11 @@
 package queue
 
 import (
-	"cmp"
 	"errors"
-	"slices"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/record"
 )
 
 // A Log stores a queue's messages: a *store.Queue on disk, or a log in memory or with mirrors. Message, Settle,
@@ -59,17 +58,9 @@ type TenantLog interface {
 
 var _ TenantLog = (*store.Queue)(nil)
 
-// Flags of a message in the log.
-const (
-	flagLegacyAnnotations = 1 // like flagAnnotations, in the form that earlier versions wrote
-	flagDelivered         = 2 // it was delivered on arrival, or another node may have delivered it
-	flagCommitFirst       = 4 // see live.commitFirst
-	flagAnnotations       = 8 // the message's annotations follow its address
-)
-
 // CommitsFirst reports whether a record's message is committed before its delivery. The next leader may confirm such a
 // record if it finds the record in the log.
-func CommitsFirst(m *store.Message) bool { return m.Flags&flagCommitFirst != 0 }
+func CommitsFirst(m *store.Message) bool { return m.Flags&record.FlagCommitFirst != 0 }
 
 // MayListMessages reports whether a record belongs to a changelog. Such a record may refer to the messages of its
 // log by their numbers. A queue that lacks the record may repeat messages, and loses none.
@@ -116,41 +107,6 @@ const (
 // A Cache limits the total memory of the waiting messages of all queues. When the Cache is full, a queue keeps only the
 // messages at its head in memory.
 type Cache = amqp.Budget
-
-// find returns the index of message seq in the sorted list; ok is false if it is not there.
-func find(list []store.Message, seq uint64) (i int, ok bool) {
-	return slices.BinarySearchFunc(list, seq, func(m store.Message, seq uint64) int { return cmp.Compare(m.Seq, seq) })
-}
-
-// recordOf returns the log record for m. The record takes over the caller's reference.
-func recordOf(m *amqp.Message, seq uint64, expires int64) store.Message {
-	rec := store.Message{Seq: seq, Expires: expires, Priority: m.Priority, Address: m.Address, Props: m.Header,
-		Body: m.Body, More: m.More(), Memory: m}
-	if m.Annotated() {
-		rec.Address, rec.Flags = annotatedAddress(m), flagAnnotations
-	}
-	return rec
-}
-
-// restored returns the message of a record that was read from the log. The message takes over the record's reference,
-// unless there is an error.
-func restored(rec *store.Message) (*amqp.Message, error) {
-	if rec.Err != nil {
-		return nil, rec.Err
-	}
-	if m, ok := rec.Memory.(*amqp.Message); ok {
-		return m, nil // the log is in memory and has kept the message itself
-	}
-	address, annotations, err := splitAnnotations(rec)
-	if err != nil {
-		return nil, err
-	}
-	m, err := amqp.Restore(rec.Memory.(*amqp.Buffer), address, rec.Props, rec.Body)
-	if err == nil {
-		m.SetAnnotations(annotations)
-	}
-	return m, err
-}
 
 // handler posts the log's reports to the queue's inbox. The log's committer calls the handler.
 type handler struct {

@@ -4,6 +4,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/record"
 )
 
 // A ManagedLog is the queue's log for an Engine that stores each message in a record of its own. The actor numbers the
@@ -87,7 +88,7 @@ func (l ManagedLog) PageOut(e *LogEntry) {
 // writeTimed passes a message to the log, which takes over one reference. replaces may be nil.
 func (l ManagedLog) writeTimed(it *item, replaces *store.Origin) {
 	ls := l.q.state.openLog()
-	rec := recordOf(it.msg, it.seq, it.expires)
+	rec := record.Of(it.msg, it.seq, it.expires)
 	rec.Flags |= store.FlagTimed
 	if replaces != nil {
 		rec.Origin = *replaces
@@ -170,14 +171,14 @@ const (
 
 // Message returns the message seq, which is borrowed; nil unless the status is ReadOK.
 func (r ReadResult) Message(seq uint64) (*amqp.Message, ReadStatus) {
-	i, found := find(r.list, seq)
+	i, found := record.Find(r.list, seq)
 	switch {
 	case !found && i == len(r.list) && i > 0:
 		return nil, ReadSkipped
 	case !found:
 		return nil, ReadMissing
 	}
-	m, err := restored(&r.list[i])
+	m, err := record.Restore(&r.list[i])
 	if err != nil {
 		return nil, ReadDamaged
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/record"
 )
 
 // This file takes ready messages from any place in the queue, not only from its head. A message that is passed over
@@ -129,7 +130,7 @@ func (s *state) startReadAhead(level uint8, r *read, q *Queue) {
 // message is kept if wanted returns true.
 func (s *state) applyReadAhead(c *cold, r *read, list []store.Message, q *Queue, wanted func(*item) bool) {
 	for _, seq := range r.seqs {
-		if i, found := find(list, seq); !found && (i < len(list) || i == 0) { // else it did not fit in the read
+		if i, found := record.Find(list, seq); !found && (i < len(list) || i == 0) { // else it did not fit in the read
 			c.readAhead.put(item{seq: seq})
 		}
 	}
@@ -138,7 +139,7 @@ func (s *state) applyReadAhead(c *cold, r *read, list []store.Message, q *Queue,
 	for i := range list {
 		rec := &list[i]
 		if _, detached := c.detached[rec.Seq]; detached {
-			release(list[i : i+1])
+			record.ReleaseAll(list[i : i+1])
 			continue
 		}
 		if !s.itemOf(rec, &it) {

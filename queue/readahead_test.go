@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/internal/fakelog"
+	"github.com/warrenmq/warren/queue/record"
 )
 
 // A fifo behaves like a sorted slice when items leave from anywhere and come back, and its holes are bounded.
@@ -154,7 +155,7 @@ func TestApplyReadAhead(t *testing.T) {
 			var list []store.Message
 			for _, seq := range c.read {
 				m := letter{body: "m"}.message()
-				list = append(list, fakelog.ReadBack(recordOf(m, seq, 0)))
+				list = append(list, fakelog.ReadBack(record.Of(m, seq, 0)))
 				m.Release(1)
 			}
 			s.applyReadAhead(part, &read{seqs: []uint64{1, 2, 3, 4}}, list, q, func(*item) bool { return true })

@@ -4,6 +4,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/internal/changelog"
+	"github.com/warrenmq/warren/queue/record"
 )
 
 // recover puts all messages that the log had at the start into cold parts. The result counts the messages whose
@@ -90,13 +91,13 @@ func (s *state) scan(from uint64, f func(*store.Message, *amqp.Message)) (damage
 			if rec.Kind != store.KindMessage {
 				continue
 			}
-			if m, err := restored(rec); err == nil {
+			if m, err := record.Restore(rec); err == nil {
 				f(rec, m)
 			} else {
 				damaged = append(damaged, rec.Seq)
 			}
 		}
-		release(list)
+		record.ReleaseAll(list)
 		store.Recycle(list)
 	}
 	return damaged

@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/record"
 )
 
 // state is a queue's data, and its methods implement the classic engine. The methods take the time as an argument, and
@@ -135,7 +136,7 @@ func (s *state) sendAtOnce(c *Consumer, it *item, key keyID, out *Effects) publi
 		it.msg = s.adopt(m)
 		if s.keeps(m) {
 			it.msg.Retain(1)
-			s.record(it.msg, it, flagDelivered)
+			s.record(it.msg, it, record.FlagDelivered)
 			result = awaitsDisk
 		}
 	}

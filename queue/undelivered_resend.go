@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/record"
 )
 
 // A round sends undelivered letters again, one group after the other, in batches that begin with the group's oldest
@@ -158,10 +159,10 @@ func (s *state) readBack(seqs []uint64, q *Queue, use func(now int64, list []sto
 		}
 		q.post(inTurn, func(now int64) {
 			if !use(now, list) {
-				release(list)
+				record.ReleaseAll(list)
 			}
 			store.Recycle(list)
-		}, func() { release(list) })
+		}, func() { record.ReleaseAll(list) })
 	})
 }
 
@@ -173,7 +174,7 @@ func (x *undelivered) send(seqs []uint64, list []store.Message, q *Queue) {
 	lost := 0
 	for _, seq := range seqs {
 		d := deadLetter{msg: x.inMemory[seq], reason: reasons[g.reason], settings: *s.set, seq: seq, group: g}
-		i, found := find(list, seq)
+		i, found := record.Find(list, seq)
 		if d.msg == nil && i == len(list) && i > 0 {
 			break
 		}

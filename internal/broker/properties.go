@@ -8,7 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/record"
 	"github.com/warrenmq/warren/queue/system"
 )
 
@@ -40,9 +40,9 @@ func (a Access) accept(
 	if asks && replyTo == "" {
 		return nil, amqp.Errorf(amqp.PreconditionFailed, "fast reply consumer does not exist")
 	}
-	if !queue.KeysFit(bcc) && routedLater(a.VHost, m) {
+	if !record.KeysFit(bcc) && routedLater(a.VHost, m) {
 		return nil, amqp.Errorf(amqp.PreconditionFailed,
-			"invalid header 'BCC': a message that is routed later may have %d bytes of keys", queue.KeysMax)
+			"invalid header 'BCC': a message that is routed later may have %d bytes of keys", record.KeysMax)
 	}
 	if !asks && bcc == nil {
 		return m, nil

@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/record"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
@@ -85,13 +86,13 @@ func blockOf(from, to uint64, list []store.Message) *block {
 		good := rec.Err == nil && err == nil && terr == nil
 		ended = ended || len(b.chunks) > 0 && (!good || rec.Seq != b.to+1)
 		if ended {
-			releaseRecord(rec)
+			record.Release(rec)
 			continue
 		}
 		b.to = rec.Seq
 		if !good {
 			b.lost++
-			releaseRecord(rec)
+			record.Release(rec)
 			continue
 		}
 		if len(b.chunks) == 0 {
@@ -106,12 +107,6 @@ func blockOf(from, to uint64, list []store.Message) *block {
 	}
 	store.Recycle(list)
 	return b
-}
-
-func releaseRecord(rec *store.Message) {
-	if rec.Memory != nil {
-		rec.Memory.Release(1)
-	}
 }
 
 // wholeBlock returns the block for chunks with consecutive numbers, and takes over the chunks.

@@ -77,7 +77,7 @@ internal/mgmt/client: internal/mgmt/socket
 internal/broker/inspect: amqp selector exchange queue internal/store internal/term internal/trace internal/broker
     internal/broker/dispatch queue/deadletter
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
-    internal/broker/catalog internal/broker/rawlog queue/stream queue/system
+    internal/broker/catalog internal/broker/rawlog queue/record queue/stream queue/system
 internal/broker/catalog: internal/integrity
 internal/broker/rawlog: queue mirror internal/store
 internal/broker/alarm: amqp
@@ -91,7 +91,7 @@ internal/cluster/remote: $leaves queue internal/cluster
 
 exchange: $leaves
 queue: $leaves queue/stream/chunk queue/internal/container queue/internal/seqset queue/internal/timewheel
-    queue/internal/changelog queue/internal/dedup queue/deadletter
+    queue/internal/changelog queue/internal/dedup queue/deadletter queue/record
 mirror: $leaves
 internal/cluster: $leaves
 internal/auth: $leaves
@@ -115,10 +115,11 @@ queue/logtest: amqp internal/store internal/trace queue
 queue/queuetest: amqp internal/budget internal/store internal/store/storetest internal/trace queue queue/rpc
     queue/rpc/rpctest queue/stream
 queue/deadletter: amqp
+queue/record: amqp internal/store
 queue/rpc: amqp
 queue/rpc/rpctest: amqp queue/rpc
 queue/stream: amqp selector internal/backpressure internal/clock internal/store internal/term internal/trace queue
-    queue/rpc queue/stream/chunk
+    queue/record queue/rpc queue/stream/chunk
 queue/stream/chunk: amqp amqp/amqp10 queue/internal/seqset
 queue/system: amqp internal/backpressure internal/budget internal/clock internal/store internal/trace queue
     queue/internal/changelog queue/internal/container queue/internal/dedup queue/internal/timewheel

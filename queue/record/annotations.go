@@ -1,4 +1,4 @@
-package queue
+package record
 
 import (
 	"github.com/warrenmq/warren/amqp"

@@ -1,4 +1,4 @@
-package queue
+package record
 
 import (
 	"slices"
@@ -14,7 +14,7 @@ import (
 func restoredFrom(t *testing.T, address []byte, flags uint8) *amqp.Message {
 	t.Helper()
 	header := amqp.AppendHeader(nil, &amqp.Properties{}, 0)
-	m, err := restored(&store.Message{Flags: flags, Address: address, Props: header, Memory: amqp.NewBuffer(1)})
+	m, err := Restore(&store.Message{Flags: flags, Address: address, Props: header, Memory: amqp.NewBuffer(1)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func TestStoredBCC(t *testing.T) {
 	} {
 		m := amqp.Compose("exchange", "key", &amqp.Properties{}, nil)
 		m.SetAnnotations(amqp.Annotations{}.WithBCC(tt.keys))
-		rec := recordOf(m, 1, 0)
+		rec := Of(m, 1, 0)
 		got := restoredFrom(t, rec.Address, rec.Flags)
 		if string(got.Address) != string(m.Address) || got.Annotations() != (amqp.Annotations{}).WithBCC(tt.want) ||
 			len(rec.Address) > store.AddressMax {
@@ -60,7 +60,7 @@ func TestKeysThatFitAreStored(t *testing.T) {
 	m.SetTrace(name)
 	key := dedup.Key{Kind: dedup.Transactional, Scope: 1 << 63, Size: dedup.KeyWindow, Expires: 1 << 62}
 	key.PutOwned(m, name[:160]) // the longest system.OwnerName
-	rec := recordOf(m, 1, 0)
+	rec := Of(m, 1, 0)
 	if !KeysFit(keys) || restoredFrom(t, rec.Address, rec.Flags).Annotations() != m.Annotations() {
 		t.Error("annotations are lost")
 	}
