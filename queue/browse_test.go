@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 
 	"github.com/warrenmq/warren/amqp"
 )
@@ -93,7 +94,7 @@ func TestColdNth(t *testing.T) {
 		log := newFakeLog(t)
 		ls, c := &logState{log: log}, &cold{detached: map[uint64]int{}}
 		if priorities {
-			ls.levels = levels{}
+			ls.levels = seqset.Levels{}
 		}
 		var want []uint64
 		for seq := uint64(1); seq <= 10; seq++ {
@@ -102,7 +103,7 @@ func TestColdNth(t *testing.T) {
 			}
 			log.Live = append(log.Live, store.Message{Seq: seq})
 			if ls.levels != nil {
-				ls.levels.put(seq, 3)
+				ls.levels.Put(seq, 3)
 			}
 			if gone>>(seq-1)&1 == 1 {
 				c.detached[seq] = 1

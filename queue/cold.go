@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 	"github.com/warrenmq/warren/queue/record"
 )
 
@@ -95,7 +96,7 @@ func (s *state) openLog() *logState {
 	if s.logState == nil {
 		s.logState = &logState{log: s.storage.open()}
 		if s.cfg.MaxPriority > 0 {
-			s.logState.levels = make(levels)
+			s.logState.levels = make(seqset.Levels)
 		}
 	}
 	return s.logState
@@ -177,7 +178,7 @@ func (s *state) coldLevel(seq uint64) (level uint8, ok bool) {
 	case s.disk.n == 0:
 		return 0, false
 	case s.logState.levels != nil:
-		level, ok = s.logState.levels.find(seq)
+		level, ok = s.logState.levels.Find(seq)
 		if !ok {
 			return 0, false
 		}
@@ -224,7 +225,7 @@ func (s *state) appendCold(now int64, m *amqp.Message, it *item) {
 	}
 	c.count(it, m, 1)
 	if v := s.logState.levels; v != nil {
-		v.put(it.seq, it.level)
+		v.Put(it.seq, it.level)
 	}
 	s.updateTotals(it.level)
 	s.willExpire(now, it)

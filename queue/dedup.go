@@ -163,7 +163,7 @@ func (d *deduplicator) resolve(now int64, upTo uint64, ok bool, q *Queue, out *E
 	}
 	d.uncommitted = d.uncommitted[:copy(d.uncommitted, d.uncommitted[n:])]
 	if len(d.uncommitted) == 0 {
-		d.uncommitted = trimmed(d.uncommitted)
+		d.uncommitted = container.Trimmed(d.uncommitted)
 	}
 	n = 0
 	for n < d.duplicates.Len() && (!ok || d.duplicates.At(n).after <= upTo) {

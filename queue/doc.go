@@ -64,7 +64,7 @@
 //
 // Backlogs. Of its cold part a queue knows only the range of numbers. When the hot part exceeds its share of the Cache,
 // new messages go to the log only. The start of the cold part is paged in when the hot part runs low (cold.go). A queue
-// with priorities has both parts for each priority, in one log (levels.go).
+// with priorities has both parts for each priority, in one log (seqset.Levels).
 //
 // Retries and dead letters. A returned message waits for its next attempt in a timing wheel (retry.go). A dead letter
 // that has not reached its destinations stays in the log. Such letters are sets of numbers, one set for each cause of
@@ -95,7 +95,7 @@
 //	engines           engine, host, publication, managed_log, type; upstream and start for streams
 //	other nodes       lead, handover, proxy*, peer*
 //	classic engine    classic, state, ready, fifo, unacked, consumers, expiry, retry
-//	log               log, log_state, cold, levels, pending, uncommitted, watermark, recover, contents
+//	log               log, log_state, cold, pending, uncommitted, watermark, recover, contents
 //	dead letters      deadletter*, undelivered*, attempt, refusal
 //	out of order      order*, selection*, readahead
 //	duplicates        dedup; checks for transactions

@@ -4,6 +4,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/queue/internal/container"
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
@@ -119,15 +120,6 @@ func (out *Effects) flushDeliveries() {
 	out.touched = out.touched[:0]
 }
 
-// trimmed returns s emptied, or nil if its array is large. A rare batch expires or confirms very many messages, and its
-// memory should not be retained.
-func trimmed[T any](s []T) []T {
-	if cap(s) > 1<<14 {
-		return nil
-	}
-	return s[:0]
-}
-
 // empty reports whether there is nothing to flush. A paused queue may have effects left from failPending.
 func (out *Effects) empty() bool { return len(out.confirms)+len(out.dead)+len(out.gone) == 0 }
 
@@ -144,7 +136,7 @@ func (out *Effects) flush(q *Queue) {
 		out.flusher.hold(first.to)
 		first.to.Confirmed(out.seqs, first.ok)
 	}
-	out.confirms = trimmed(out.confirms)
+	out.confirms = container.Trimmed(out.confirms)
 	out.flushDead(q)
 	for _, c := range out.gone {
 		c.Session.Cancelled(c)
@@ -169,5 +161,5 @@ func (out *Effects) flushDead(q *Queue) {
 		d.msg.Release(1)
 		*d = deadLetter{}
 	}
-	out.dead = trimmed(out.dead)
+	out.dead = container.Trimmed(out.dead)
 }

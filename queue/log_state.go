@@ -14,7 +14,7 @@ import (
 // the log.
 type logState struct {
 	log      Log
-	levels   levels // of the messages in cold parts; nil if the queue has no priorities
+	levels   seqset.Levels // of the messages in cold parts; nil if the queue has no priorities
 	pending  pendingConfirms
 	appended bool // the log has something to submit
 
@@ -115,7 +115,7 @@ func (ls *logState) flushSettled() {
 
 func (ls *logState) settle(from, to uint64) {
 	ls.log.Settle(from, to)
-	ls.levels.clear(from, to)
+	ls.levels.Clear(from, to)
 	ls.pending.settled(from, to)
 	ls.appended = true
 }
@@ -243,7 +243,7 @@ func (ls *logState) runs(level uint8, from, to uint64, yield func(from, to uint6
 		ls.eachUnmasked(from, to, yield)
 		return
 	}
-	ls.levels.runs(level, from, to, func(from, to uint64) bool {
+	ls.levels.Runs(level, from, to, func(from, to uint64) bool {
 		yield(from, to)
 		return true
 	})
@@ -268,10 +268,10 @@ func (ls *logState) live(level uint8, c *cold, from, to uint64) (n int) {
 
 // forgetUnwritten removes the messages of a level within [from, to] from levels, if the log does not have them.
 func (ls *logState) forgetUnwritten(level uint8, from, to uint64) {
-	ls.levels.runs(level, from, to, func(from, to uint64) bool {
+	ls.levels.Runs(level, from, to, func(from, to uint64) bool {
 		for ; from <= to; from++ {
 			if there, _ := ls.log.Count(from, from); there == 0 {
-				ls.levels.clear(from, from)
+				ls.levels.Clear(from, from)
 			}
 		}
 		return true
@@ -335,7 +335,7 @@ func (ls *logState) read(level uint8, c *cold, from, to uint64, maxBytes int,
 	switch {
 	case ls.levels != nil:
 		most = min(most, 16+int(int64(maxBytes)*int64(c.n)/max(c.bytes, 1))) // about as many as fit in maxBytes
-		runs = func(yield func(from, to uint64) bool) { ls.levels.runs(level, from, to, yield) }
+		runs = func(yield func(from, to uint64) bool) { ls.levels.Runs(level, from, to, yield) }
 	case !ls.masksAny():
 		ls.log.Read(from, to, maxBytes, answer)
 		return

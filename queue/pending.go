@@ -51,7 +51,7 @@ func (p *pendingConfirms) flush(out *Effects) {
 	if len(p.due) > 0 {
 		out.confirms = append(out.confirms, p.due...)
 		clear(p.due)
-		p.due = trimmed(p.due)
+		p.due = container.Trimmed(p.due)
 	}
 }
 

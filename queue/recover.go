@@ -4,6 +4,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/internal/changelog"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 	"github.com/warrenmq/warren/queue/record"
 )
 
@@ -36,7 +37,7 @@ func (s *state) recover() (unread int) {
 	if s.set.Dedup.Queued {
 		s.loadQueued(now)
 	}
-	s.openHistory().arrivals = []arrival{{1, now}} // their real age is unknown
+	s.openHistory().arrivals = seqset.AllArrivedAt(now) // their real age is unknown
 	if s.set.ExpireAnywhere {
 		for _, t := range found.Timed {
 			s.willExpire(now, &item{seq: t.Seq, expires: t.Expires})
@@ -62,7 +63,7 @@ func (s *state) recoverCold(found *store.Found, last uint64) (unread int) {
 	} else {
 		ls.log.Priorities(func(seq uint64, priority uint8, bytes int64) {
 			level, isMessage := s.ready.level(priority), s.dedup == nil || !s.dedup.Changelog.Has(seq)
-			if isMessage && !ls.isMasked(seq) && ls.levels.put(seq, level) {
+			if isMessage && !ls.isMasked(seq) && ls.levels.Put(seq, level) {
 				add(level, 1, bytes)
 			}
 		})

@@ -23,7 +23,7 @@ type retainedMessages struct {
 	recent  seqset.Bitmap // acknowledged since the last record; in no period yet
 	fresh   bool          // recent has messages, not only retired records
 	kept    share         // all these messages
-	levels  levels        // of the same; nil if the queue has no priorities
+	levels  seqset.Levels // of the same; nil if the queue has no priorities
 
 	// The messages up to this number are not retained. Some of these messages were in memory only when the retained set
 	// began, and a cold part can only follow such messages.
@@ -64,7 +64,7 @@ func (s *state) openRetained(now int64) *retainedMessages {
 	}
 	a := &retainedMessages{s: s, times: []arrivalTime{{0, now}}}
 	if ls.levels != nil {
-		a.levels = make(levels)
+		a.levels = make(seqset.Levels)
 	}
 	unlogged := func(it *item) {
 		if it.msg != nil && !it.logged {
@@ -105,8 +105,8 @@ func (s *state) acked(it *item, size int) {
 	s.dedup.dequeue(it.seq)
 	s.ready.levels[it.level].cold.settled(it.seq)
 	if a.levels != nil {
-		ls.levels.clear(it.seq, it.seq)
-		a.levels.put(it.seq, it.level)
+		ls.levels.Clear(it.seq, it.seq)
+		a.levels.Put(it.seq, it.level)
 	}
 	a.recent.Add(it.seq, it.seq)
 	a.fresh = true
@@ -226,7 +226,7 @@ func (a *retainedMessages) trim(now int64) {
 		gone := a.take(&a.periods[0].messages, 0)
 		for from, to := range gone.All() {
 			ls.log.Settle(from, to)
-			a.levels.clear(from, to)
+			a.levels.Clear(from, to)
 		}
 		a.periods = slices.Delete(a.periods, 0, 1)
 		ls.progress.invalidate()
@@ -341,7 +341,7 @@ func (a *retainedMessages) load(now int64, found *store.Found) {
 	if a.levels != nil {
 		ls.log.Priorities(func(seq uint64, priority uint8, _ int64) {
 			if ls.acked.Has(seq) {
-				a.levels.put(seq, s.ready.level(priority))
+				a.levels.Put(seq, s.ready.level(priority))
 			}
 		})
 	}

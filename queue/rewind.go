@@ -99,14 +99,14 @@ func (a *retainedMessages) rewind(now int64, to Target, dry bool, q *Queue) int 
 			first[0] = from
 		}
 		for seq := from; seq <= to && a.levels != nil; seq++ {
-			if level, ok := a.levels.find(seq); ok {
-				ls.levels.put(seq, level)
+			if level, ok := a.levels.Find(seq); ok {
+				ls.levels.Put(seq, level)
 				if first[level] == 0 {
 					first[level] = seq
 				}
 			}
 		}
-		a.levels.clear(from, to)
+		a.levels.Clear(from, to)
 		ls.maybeDelivered = max(ls.maybeDelivered, to)
 	}
 	ls.delivered = max(ls.delivered, ls.maybeDelivered)
@@ -137,13 +137,13 @@ func (s *state) extendCold(level uint8, first uint64) {
 		s.ready.removed(&it)
 		it.msg.Release(1)
 		if ls.levels != nil {
-			ls.levels.put(seq, level)
+			ls.levels.Put(seq, level)
 		}
 	}
 	// A delivered or delayed message would be read as a ready message. With priorities that holds only for a message
 	// that has an entry in levels.
 	detach := func(seq uint64) {
-		if at, ok := ls.levels.find(seq); seq >= c.first && (ls.levels == nil || ok && at == level) {
+		if at, ok := ls.levels.Find(seq); seq >= c.first && (ls.levels == nil || ok && at == level) {
 			_, size := ls.log.Count(seq, seq)
 			c.detach(seq, int(size))
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 	"github.com/warrenmq/warren/queue/record"
 )
 
@@ -42,7 +43,7 @@ func fresh(cfg *Config, set Settings) state {
 // history is the data behind a queue's statistics.
 type history struct {
 	counters Counters
-	arrivals []arrival
+	arrivals seqset.Arrivals
 
 	openSince int64         // Unix milliseconds since when some consumer can take a message; 0: none can
 	openFor   time.Duration // total length of earlier such periods
@@ -465,7 +466,7 @@ func (s *state) restore(now int64, it item) {
 	if c := s.ready.levels[it.level].cold; it.logged && c.holds(it.seq) {
 		delete(c.detached, it.seq)
 		c.count(&it, it.msg, 1)
-		if v := s.logState.levels; v != nil && v.put(it.seq, it.level) {
+		if v := s.logState.levels; v != nil && v.Put(it.seq, it.level) {
 			c.unread() // a rewind has put the cold part around it, so a read would miss it
 		}
 		s.updateTotals(it.level)

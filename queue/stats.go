@@ -3,7 +3,6 @@ package queue
 import (
 	"math"
 	"slices"
-	"sort"
 	"time"
 
 	"github.com/warrenmq/warren/internal/clock"
@@ -294,22 +293,11 @@ func (s *state) trackOpen(now int64) {
 	}
 }
 
-// An arrival records the arrival time of the messages from seq up to the next arrival's seq.
-type arrival struct {
-	seq uint64
-	at  int64 // Unix milliseconds
-}
-
-const (
-	arrivalEvery = 1000 // milliseconds that one arrival covers
-	arrivalsMax  = 64
-)
-
 // recordArrivals updates the arrivals after a batch. before is the number of the newest message before the batch.
 func (s *state) recordArrivals(before uint64, now int64) {
 	if s.total() > 0 {
 		if s.newest() != before {
-			s.arrived(before+1, now)
+			s.openHistory().arrivals.Add(before+1, now, s.ready.head)
 		}
 	} else if s.history != nil {
 		s.history.arrivals = s.history.arrivals[:0]
@@ -325,40 +313,6 @@ func (s *state) newest() uint64 {
 		return in.list.Front().seq - 1
 	}
 	return s.seq
-}
-
-// arrived records the arrival time of the messages from seq on.
-func (s *state) arrived(seq uint64, now int64) {
-	h := s.openHistory()
-	a := h.arrivals
-	if n := len(a); n > 0 && now-a[n-1].at < arrivalEvery {
-		return
-	}
-	if len(a) == arrivalsMax {
-		if i := arrivalOf(a, s.ready.head()); i > 0 {
-			a = a[:copy(a, a[i:])]
-		} else {
-			a = thin(a, now)
-		}
-	}
-	h.arrivals = append(a, arrival{seq, now})
-}
-
-// thin merges the two neighbouring arrivals that cause the smallest error relative to their age. The error in a
-// message's age is at most a fifth.
-func thin(a []arrival, now int64) []arrival {
-	best, least := 1, math.Inf(1)
-	for i := 1; i < len(a)-1; i++ {
-		if error := float64(a[i+1].at-a[i-1].at) / float64(now-a[i-1].at); error < least {
-			best, least = i, error
-		}
-	}
-	return slices.Delete(a, best, best+1)
-}
-
-// arrivalOf returns the index of the arrival that covers message seq.
-func arrivalOf(a []arrival, seq uint64) int {
-	return max(0, sort.Search(len(a), func(i int) bool { return a[i].seq > seq })-1)
 }
 
 // head returns the number of the oldest ready message. There must be one.
@@ -387,6 +341,5 @@ func (s *state) oldest() int64 {
 	if s.total() == 0 || s.history == nil || len(s.history.arrivals) == 0 {
 		return 0
 	}
-	a := s.history.arrivals
-	return a[arrivalOf(a, s.ready.head())].at
+	return s.history.arrivals.Time(s.ready.head())
 }

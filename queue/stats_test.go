@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
 // pass adds in messages to the state at the time now, and removes out messages.
@@ -46,10 +47,10 @@ func TestOldest(t *testing.T) {
 			if got != 0 {
 				t.Fatal("an empty queue has an oldest message")
 			}
-		} else if age := now - came[0]; now-got < age || now-got > age+arrivalEvery+age/5 {
+		} else if age := now - came[0]; now-got < age || now-got > age+seqset.ArrivalEvery+age/5 {
 			t.Fatalf("round %d: the oldest message is %d ms old, said to be %d", round, age, now-got)
 		}
-		if n := len(s.history.arrivals); n > arrivalsMax {
+		if n := len(s.history.arrivals); n > seqset.ArrivalsMax {
 			t.Fatalf("%d arrivals are kept", n)
 		}
 		now += rnd.Int64N(400)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/queue/internal/container"
 	"github.com/warrenmq/warren/queue/internal/seqset"
 	"github.com/warrenmq/warren/selector"
 )
@@ -164,7 +165,7 @@ func (sub *subscription) begin(now int64, sure bool) {
 	}
 	v.stored = min(v.stored, v.offset())
 	if n := len(v.remaining); n > 0 { // likewise: the letter of a new message must be routed
-		deleteRange(v.remaining, e.Next+1, seqset.Max)
+		container.DeleteRange(v.remaining, e.Next+1, seqset.Max)
 		if len(v.remaining) < n {
 			v.progress.invalidate()
 		}
@@ -272,7 +273,7 @@ func (sub *subscription) grow(now int64, last uint64, bytes int64) {
 		c := s.coldFrom(0, s.seq+1)
 		c.last, c.n, c.bytes, c.expires = last, c.n+n, c.bytes+bytes, c.expires || s.set.TTL >= 0
 		s.updateTotals(0)
-		s.arrived(s.seq+1, now)
+		s.openHistory().arrivals.Add(s.seq+1, now, s.ready.head)
 		s.dirty = true
 	}
 	s.seq, s.uncommitted.entered = last, last

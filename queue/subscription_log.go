@@ -8,6 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/internal/container"
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
@@ -178,19 +179,8 @@ func (v *subscriptionLog) retire(seq uint64) { v.own.Settle(seq, seq) }
 
 func (v *subscriptionLog) settle(from, to uint64) {
 	v.settled.Add(from, to)
-	deleteRange(v.counts, from, to)
-	deleteRange(v.remaining, from, to)
-}
-
-// deleteRange deletes the keys in [from, to].
-func deleteRange[V any](m map[uint64]V, from, to uint64) {
-	if to-from >= uint64(len(m)) {
-		maps.DeleteFunc(m, func(seq uint64, _ V) bool { return seq >= from && seq <= to })
-		return
-	}
-	for ; from <= to; from++ {
-		delete(m, from)
-	}
+	container.DeleteRange(v.counts, from, to)
+	container.DeleteRange(v.remaining, from, to)
 }
 
 func (v *subscriptionLog) count(seq uint64, deliveries uint32) {

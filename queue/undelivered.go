@@ -233,7 +233,7 @@ func (l *letterInFlight) resolve(ok bool) {
 		s.openUndelivered().add(l.key(), l.seq, l.size)
 		level, _ := s.coldLevel(l.seq) // the message is masked now, and so no longer detached
 		s.ready.levels[level].cold.settled(l.seq)
-		s.logState.levels.clear(l.seq, l.seq)
+		s.logState.levels.Clear(l.seq, l.seq)
 		delete(s.logState.letters, l.seq)
 	}
 }

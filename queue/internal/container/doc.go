@@ -1,4 +1,5 @@
-// Package container has the generic containers that package queue and its engines share: a min-heap and a deque.
+// Package container has the generic containers that package queue and its engines share: a min-heap and a deque. It
+// also has their helpers for slices and maps.
 //
 // # Invariants
 //

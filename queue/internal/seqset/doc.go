@@ -5,6 +5,8 @@
 //	Bitmap    any numbers, such as the acknowledged ones    a bit for each number, on mixed pages only
 //	Ranges    few runs, such as the numbers of a producer   16 bytes for each run
 //	MinQueue  numbers that leave in ascending order         1 or 2 bytes for each number; nothing within a run
+//	Levels    numbers with their priorities                 a byte and a bit for each number, on pages in use
+//	Arrivals  numbers with their rough arrival times        16 bytes for each of at most 64 runs
 //
 // # Invariants
 //

@@ -1,12 +1,12 @@
-package queue
+package seqset
 
-// levels maps message numbers to priority levels. The map is needed because all priorities of a queue share one log.
+// Levels maps message numbers to priority levels. The map is needed because all priorities of a queue share one log.
 // One log gives the messages the same order on all nodes. The alternative, a log for each priority, would need a group
 // of mirrors for each.
 //
 // Only messages that were in a cold part have an entry, of one byte, until they are settled. An item in memory has its
-// own level field.
-type levels map[uint64]*levelPage
+// own level field. Put needs a map that is not nil.
+type Levels map[uint64]*levelPage
 
 // A levelPage holds the levels of messages with consecutive numbers.
 type levelPage struct {
@@ -18,8 +18,8 @@ const levelPageSize = 512
 
 func (p *levelPage) has(i uint64) bool { return p.there[i/64]&(1<<(i%64)) != 0 }
 
-// put records the level of a message, and reports whether the entry is new.
-func (v levels) put(seq uint64, level uint8) bool {
+// Put records the level of a message, and reports whether the entry is new.
+func (v Levels) Put(seq uint64, level uint8) bool {
 	p, i := v[seq/levelPageSize], seq%levelPageSize
 	if p == nil {
 		p = new(levelPage)
@@ -33,16 +33,16 @@ func (v levels) put(seq uint64, level uint8) bool {
 	return true
 }
 
-// find returns the level of a message; ok is false if it is not there.
-func (v levels) find(seq uint64) (level uint8, ok bool) {
+// Find returns the level of a message; ok is false if it is not there.
+func (v Levels) Find(seq uint64) (level uint8, ok bool) {
 	if p := v[seq/levelPageSize]; p != nil && p.has(seq%levelPageSize) {
 		return p.of[seq%levelPageSize], true
 	}
 	return 0, false
 }
 
-// clear removes the messages in the range [from, to].
-func (v levels) clear(from, to uint64) {
+// Clear removes the messages in the range [from, to].
+func (v Levels) Clear(from, to uint64) {
 	for seq := from; seq <= to && len(v) > 0; seq++ {
 		p, i := v[seq/levelPageSize], seq%levelPageSize
 		if p == nil {
@@ -56,9 +56,9 @@ func (v levels) clear(from, to uint64) {
 	}
 }
 
-// runs calls yield for each run of consecutive messages of a level within [from, to], in order, until yield returns
+// Runs calls yield for each run of consecutive messages of a level within [from, to], in order, until yield returns
 // false. yield may clear the messages.
-func (v levels) runs(level uint8, from, to uint64, yield func(from, to uint64) bool) {
+func (v Levels) Runs(level uint8, from, to uint64, yield func(from, to uint64) bool) {
 	begun := uint64(0) // start of the current run; 0 if there is none
 	for seq := from; seq <= to; {
 		p, end := v[seq/levelPageSize], min(to, seq|(levelPageSize-1))

@@ -1,0 +1,23 @@
+package container
+
+import "maps"
+
+// Trimmed returns s emptied, or nil if its array is large. A rare batch expires or confirms very many messages, and its
+// memory should not be retained.
+func Trimmed[T any](s []T) []T {
+	if cap(s) > 1<<14 {
+		return nil
+	}
+	return s[:0]
+}
+
+// DeleteRange deletes the keys in [from, to].
+func DeleteRange[V any](m map[uint64]V, from, to uint64) {
+	if to-from >= uint64(len(m)) {
+		maps.DeleteFunc(m, func(seq uint64, _ V) bool { return seq >= from && seq <= to })
+		return
+	}
+	for ; from <= to; from++ {
+		delete(m, from)
+	}
+}
