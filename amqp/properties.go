@@ -1,6 +1,9 @@
 package amqp
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"math"
+)
 
 // The property flags of a content header. Spec: 2.3.5.2 and 1.8.
 const (
@@ -257,4 +260,33 @@ func AppendHeader(b []byte, p *Properties, size uint64) []byte {
 	str(FlagAppID, p.AppID)
 	str(FlagClusterID, p.ClusterID)
 	return b
+}
+
+// Table returns the properties that are present, with RabbitMQ's names and types.
+func (p *Properties) Table() Table {
+	t := Table{}
+	add := func(flag uint16, name string, v any) {
+		if p.Flags&flag != 0 {
+			t = append(t, Field{Name: name, Value: v})
+		}
+	}
+	add(FlagContentType, "content_type", p.ContentType)
+	add(FlagContentEncoding, "content_encoding", p.ContentEncoding)
+	add(FlagHeaders, "headers", p.Headers)
+	add(FlagDeliveryMode, "delivery_mode", int32(p.DeliveryMode))
+	add(FlagPriority, "priority", int32(p.Priority))
+	add(FlagCorrelationID, "correlation_id", p.CorrelationID)
+	add(FlagReplyTo, "reply_to", p.ReplyTo)
+	add(FlagExpiration, "expiration", p.Expiration)
+	add(FlagMessageID, "message_id", p.MessageID)
+	if p.Timestamp <= math.MaxInt32 {
+		add(FlagTimestamp, "timestamp", int32(p.Timestamp))
+	} else {
+		add(FlagTimestamp, "timestamp", int64(p.Timestamp)) // RabbitMQ would truncate to 32 bits
+	}
+	add(FlagType, "type", p.Type)
+	add(FlagUserID, "user_id", p.UserID)
+	add(FlagAppID, "app_id", p.AppID)
+	add(FlagClusterID, "cluster_id", p.ClusterID)
+	return t
 }

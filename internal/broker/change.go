@@ -3,6 +3,7 @@ package broker
 import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/fields"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -52,32 +53,32 @@ func init() {
 
 // exchange codes an exchange. unmirrored is true for a delayed exchange of an early build: see mirrorDelayed.
 func (c *codec) exchange(s *exchange.Spec, unmirrored *bool) {
-	c.strings(&s.Name, &s.Type)
+	c.Strings(&s.Name, &s.Type)
 	mirrored := s.Delays() && !*unmirrored
-	c.flags(&s.Durable, &s.AutoDelete, &s.Internal, &mirrored)
+	c.Flags(&s.Durable, &s.AutoDelete, &s.Internal, &mirrored)
 	*unmirrored = s.Delays() && !mirrored
-	c.table(&s.Args)
+	c.Table(&s.Args)
 }
 
 func (c *codec) binding(b *exchange.Binding) {
-	c.strings(&b.Source, &b.Destination, &b.Key)
-	c.flags(&b.ToExchange)
-	c.table(&b.Args)
+	c.Strings(&b.Source, &b.Destination, &b.Key)
+	c.Flags(&b.ToExchange)
+	c.Table(&b.Args)
 }
 
 func (c *codec) queueSpec(s *QueueSpec) {
-	c.string(&s.Name)
-	c.flags(&s.Durable, &s.Exclusive, &s.AutoDelete, &s.Used, &s.Subscribes)
-	c.table(&s.Args)
+	c.String(&s.Name)
+	c.Flags(&s.Durable, &s.Exclusive, &s.AutoDelete, &s.Used, &s.Subscribes)
+	c.Table(&s.Args)
 	if s.Subscribes {
-		c.number(&s.Start)
+		c.Number(&s.Start)
 	}
 }
 
 func (c *codec) queue(cfg *queue.Config) {
 	s := specOf(cfg)
 	c.queueSpec(&s)
-	if c.reading {
+	if c.Reading {
 		*cfg = configOf(cfg.VHost, s)
 	}
 }
@@ -91,24 +92,24 @@ func specOf(c *queue.Config) QueueSpec {
 }
 
 func (r *vhostRecord) code(c *codec) {
-	c.strings(&r.Name, &r.Description, &r.DefaultQueueType)
-	items(c, &r.Tags, (*codec).string)
-	c.flags(&r.Tracing, &r.Protected)
+	c.Strings(&r.Name, &r.Description, &r.DefaultQueueType)
+	fields.List(c, &r.Tags, (*codec).String)
+	c.Flags(&r.Tracing, &r.Protected)
 }
 
-func (r *globalRecord) code(c *codec) { c.strings(&r.Name, &r.Value) }
+func (r *globalRecord) code(c *codec) { c.Strings(&r.Name, &r.Value) }
 
 // existing codes a reference to a queue. It decodes to nil if the queue no longer exists.
 func (c *codec) existing(v **VHost, q **Queue) {
 	var name string
 	var number uint64
-	if !c.reading {
+	if !c.Reading {
 		name, number = (*q).target.Name, (*q).number
 	}
 	c.vhost(v)
-	c.string(&name)
-	c.number(&number)
-	if c.reading && *v != nil {
+	c.String(&name)
+	c.Number(&number)
+	if c.Reading && *v != nil {
 		if t, ok := (*v).Table().Queue(name); ok && QueueOf(t).number == number {
 			*q = QueueOf(t)
 		}
@@ -116,7 +117,7 @@ func (c *codec) existing(v **VHost, q **Queue) {
 }
 
 // parameter codes a parameter without its vhost.
-func (c *codec) parameter(r *parameterRecord) { c.strings(&r.Component, &r.Name, &r.Value) }
+func (c *codec) parameter(r *parameterRecord) { c.Strings(&r.Component, &r.Name, &r.Value) }
 
 // entry codes a user or a permission.
 func (c *codec) entry(e *auth.Entry) {
@@ -127,24 +128,24 @@ func (c *codec) entry(e *auth.Entry) {
 	case auth.TopicPermissionEntry:
 		kind = 2
 	}
-	c.number(&kind)
+	c.Number(&kind)
 	switch kind {
 	case 0:
 		u, _ := (*e).(auth.User)
 		hashing := uint64(u.Hashing)
-		c.strings(&u.Name, &u.PasswordHash)
-		c.number(&hashing)
-		items(c, &u.Tags, (*codec).string)
-		c.limits(&u.Limits)
+		c.Strings(&u.Name, &u.PasswordHash)
+		c.Number(&hashing)
+		fields.List(c, &u.Tags, (*codec).String)
+		c.Limits(&u.Limits)
 		u.Hashing = auth.Hashing(hashing)
 		*e = u
 	case 1:
 		p, _ := (*e).(auth.PermissionEntry)
-		c.strings(&p.User, &p.Vhost, &p.Configure, &p.Write, &p.Read)
+		c.Strings(&p.User, &p.Vhost, &p.Configure, &p.Write, &p.Read)
 		*e = p
 	case 2:
 		p, _ := (*e).(auth.TopicPermissionEntry)
-		c.strings(&p.User, &p.Vhost, &p.Exchange, &p.Write, &p.Read)
+		c.Strings(&p.User, &p.Vhost, &p.Exchange, &p.Write, &p.Read)
 		*e = p
 	default:
 		c.Bad = true

@@ -28,7 +28,7 @@ const maxDefinition = 256 << 10
 func fits(code func(*codec)) error {
 	var c codec
 	code(&c)
-	return fitsBytes(len(c.b))
+	return fitsBytes(len(c.Out))
 }
 
 func fitsBytes(n int) error {

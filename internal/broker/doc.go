@@ -66,6 +66,6 @@
 // # Neighbours
 //
 // The packages below this one know no Broker: alarm (memory and disk), args (queue arguments and settings), catalog
-// (the owners of logs), rawlog (logs that no queue has opened) and dispatch (publishing a batch with confirms). Package
-// inspect is above it, and has the operator's tools for messages.
+// (the owners of logs), rawlog (logs that no queue has opened), fields (the encoding of a change's fields) and dispatch
+// (publishing a batch with confirms). Package inspect is above it, and has the operator's tools for messages.
 package broker

@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/args"
+	"github.com/warrenmq/warren/internal/broker/fields"
 )
 
 // An encoded change consists of its version, its index in changeKinds, its numberRange, the proposer's token and its
@@ -58,12 +59,12 @@ func numbersFor(o change) int {
 
 func encode(o change, token uint64) []byte {
 	kind := slices.IndexFunc(changeKinds, func(k changeKind) bool { return k.is(o) })
-	c := codec{b: make([]byte, headSize, 112)}
-	c.b[0], c.b[1] = version, byte(kind)
-	binary.BigEndian.PutUint32(c.b[countAt:], uint32(numbersFor(o)))
-	c.number(&token)
+	c := codec{Codec: fields.Codec{Out: make([]byte, headSize, 112)}}
+	c.Out[0], c.Out[1] = version, byte(kind)
+	binary.BigEndian.PutUint32(c.Out[countAt:], uint32(numbersFor(o)))
+	c.Number(&token)
 	o.code(&c)
-	return c.b
+	return c.Out
 }
 
 // decode is the inverse of encode. lost is set if the change's vhost does not exist any more.
@@ -80,10 +81,10 @@ func decode(op []byte, vhosts func(string) *VHost) (o change, token uint64, lost
 		return nil, 0, nil, errDamaged
 	}
 	c.vhosts = vhosts
-	c.number(&token)
+	c.Number(&token)
 	o = changeKinds[op[1]].make()
 	o.code(c)
-	if !c.complete() {
+	if !c.Complete() {
 		return nil, 0, nil, errDamaged
 	}
 	return o, token, c.lost, nil

@@ -106,8 +106,8 @@ type deleteExchange struct {
 
 func (o *deleteExchange) code(c *codec) {
 	c.vhost(&o.v)
-	c.string(&o.name)
-	c.flags(&o.ifUnused)
+	c.String(&o.name)
+	c.Flags(&o.ifUnused)
 }
 
 func (o *deleteExchange) do(_ *Broker, env changeEnv) error {

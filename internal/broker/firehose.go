@@ -1,8 +1,6 @@
 package broker
 
 import (
-	"math"
-
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 )
@@ -68,7 +66,7 @@ func (v *VHost) trace(key string, who Tap, m *amqp.Message, keys []string, more 
 	copied := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{
 		{Name: "exchange_name", Value: string(m.Exchange())},
 		{Name: "routing_keys", Value: amqp.StringArray(keys)},
-		{Name: "properties", Value: propertyTable(&p)},
+		{Name: "properties", Value: p.Table()},
 		{Name: "node", Value: v.broker.opt.Node},
 		{Name: "vhost", Value: v.Name},
 		{Name: "connection", Value: who.Connection},
@@ -83,33 +81,4 @@ func (v *VHost) trace(key string, who Tap, m *amqp.Message, keys []string, more 
 	}
 	v.post(TraceExchange, c, key, nil, nil, nil)
 	c.Release(1)
-}
-
-// propertyTable returns the properties that are present, with RabbitMQ's names and types.
-func propertyTable(p *amqp.Properties) amqp.Table {
-	t := amqp.Table{}
-	add := func(flag uint16, name string, v any) {
-		if p.Flags&flag != 0 {
-			t = append(t, amqp.Field{Name: name, Value: v})
-		}
-	}
-	add(amqp.FlagContentType, "content_type", p.ContentType)
-	add(amqp.FlagContentEncoding, "content_encoding", p.ContentEncoding)
-	add(amqp.FlagHeaders, "headers", p.Headers)
-	add(amqp.FlagDeliveryMode, "delivery_mode", int32(p.DeliveryMode))
-	add(amqp.FlagPriority, "priority", int32(p.Priority))
-	add(amqp.FlagCorrelationID, "correlation_id", p.CorrelationID)
-	add(amqp.FlagReplyTo, "reply_to", p.ReplyTo)
-	add(amqp.FlagExpiration, "expiration", p.Expiration)
-	add(amqp.FlagMessageID, "message_id", p.MessageID)
-	if p.Timestamp <= math.MaxInt32 {
-		add(amqp.FlagTimestamp, "timestamp", int32(p.Timestamp))
-	} else {
-		add(amqp.FlagTimestamp, "timestamp", int64(p.Timestamp)) // RabbitMQ would truncate to 32 bits
-	}
-	add(amqp.FlagType, "type", p.Type)
-	add(amqp.FlagUserID, "user_id", p.UserID)
-	add(amqp.FlagAppID, "app_id", p.AppID)
-	add(amqp.FlagClusterID, "cluster_id", p.ClusterID)
-	return t
 }

@@ -13,7 +13,7 @@ type mirrorDelayed struct {
 
 func (o *mirrorDelayed) code(c *codec) {
 	c.vhost(&o.v)
-	c.string(&o.exchange)
+	c.String(&o.exchange)
 }
 
 func (o *mirrorDelayed) do(b *Broker, env changeEnv) error {

@@ -58,9 +58,9 @@ type setLimit struct {
 
 func (o *setLimit) code(c *codec) {
 	c.vhost(&o.v)
-	c.string(&o.name)
-	c.integer(&o.n)
-	c.flags(&o.clear)
+	c.String(&o.name)
+	c.Integer(&o.n)
+	c.Flags(&o.clear)
 }
 
 func (o *setLimit) do(_ *Broker, env changeEnv) error {

@@ -138,8 +138,8 @@ type setGlobal struct {
 }
 
 func (o *setGlobal) code(c *codec) {
-	c.strings(&o.name, &o.value)
-	c.flags(&o.gone)
+	c.Strings(&o.name, &o.value)
+	c.Flags(&o.gone)
 }
 
 func (o *setGlobal) do(b *Broker, _ changeEnv) error {

@@ -142,7 +142,7 @@ type setParameter struct {
 func (o *setParameter) code(c *codec) {
 	c.vhost(&o.v)
 	c.parameter(&o.r)
-	if c.reading && o.v != nil {
+	if c.Reading && o.v != nil {
 		o.r.VHost = o.v.Name
 	}
 }
@@ -159,7 +159,7 @@ type dropParameter struct {
 
 func (o *dropParameter) code(c *codec) {
 	c.vhost(&o.v)
-	c.strings(&o.id.component, &o.id.name)
+	c.Strings(&o.id.component, &o.id.name)
 }
 
 func (o *dropParameter) do(_ *Broker, env changeEnv) error { return o.v.changeConfig(env, o.edit) }

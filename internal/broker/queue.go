@@ -165,9 +165,9 @@ func (o *newQueue) code(c *codec) {
 	c.vhost(&o.v)
 	c.queue(&o.cfg)
 	if o.cfg.Exclusive {
-		c.string(&o.client)
+		c.String(&o.client)
 	}
-	if c.reading && o.v != nil {
+	if c.Reading && o.v != nil {
 		o.cfg.VHost = o.v.Name
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/catalog"
+	"github.com/warrenmq/warren/internal/broker/fields"
 	"github.com/warrenmq/warren/internal/broker/rawlog"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
@@ -253,11 +254,11 @@ type renumbered struct {
 }
 
 func (o *renumber) code(c *codec) {
-	c.number(&o.next)
-	items(c, &o.queues, func(c *codec, r *renumbered) {
-		c.strings(&r.vhost, &r.name)
-		c.flags(&r.system)
-		c.number(&r.number)
+	c.Number(&o.next)
+	fields.List(c, &o.queues, func(c *codec, r *renumbered) {
+		c.Strings(&r.vhost, &r.name)
+		c.Flags(&r.system)
+		c.Number(&r.number)
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/fields"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -134,37 +135,37 @@ func (x *snapshot) bind(in func(vhost string) (*stagedVHost, error)) error {
 }
 
 func (x *snapshot) code(c *codec) {
-	c.number(&x.next)
-	items(c, &x.users, (*codec).entry)
-	items(c, &x.vhosts, func(c *codec, r *vhostRecord) { r.code(c) })
-	items(c, &x.globals, func(c *codec, r *globalRecord) { r.code(c) })
-	items(c, &x.parameters, func(c *codec, r *parameterRecord) {
-		c.string(&r.VHost)
+	c.Number(&x.next)
+	fields.List(c, &x.users, (*codec).entry)
+	fields.List(c, &x.vhosts, func(c *codec, r *vhostRecord) { r.code(c) })
+	fields.List(c, &x.globals, func(c *codec, r *globalRecord) { r.code(c) })
+	fields.List(c, &x.parameters, func(c *codec, r *parameterRecord) {
+		c.String(&r.VHost)
 		c.parameter(r)
 	})
-	items(c, &x.exchanges, func(c *codec, r *exchangeItem) {
-		c.string(&r.vhost)
+	fields.List(c, &x.exchanges, func(c *codec, r *exchangeItem) {
+		c.String(&r.vhost)
 		c.exchange(&r.spec, &r.unmirrored)
 		if !r.unmirrored {
-			c.number(&r.number)
+			c.Number(&r.number)
 		}
 		if r.spec.Delays() {
-			c.number(new(uint64)) // the log of an early build; a start quarantines what is left in it
+			c.Number(new(uint64)) // the log of an early build; a start quarantines what is left in it
 		}
 	})
-	items(c, &x.queues, func(c *codec, r *queueItem) {
-		c.repeated(&r.vhost)
+	fields.List(c, &x.queues, func(c *codec, r *queueItem) {
+		c.Repeated(&r.vhost)
 		c.queueSpec(&r.spec)
-		c.number(&r.number)
+		c.Number(&r.number)
 		if r.spec.Exclusive {
 			node := uint64(r.owner.node)
-			c.number(&node)
+			c.Number(&node)
 			r.owner.node = mirror.NodeID(node)
-			c.string(&r.owner.name)
+			c.String(&r.owner.name)
 		}
 	})
-	items(c, &x.bindings, func(c *codec, r *bindingItem) {
-		c.repeated(&r.vhost)
+	fields.List(c, &x.bindings, func(c *codec, r *bindingItem) {
+		c.Repeated(&r.vhost)
 		c.binding(&r.binding)
 	})
 }

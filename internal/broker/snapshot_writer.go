@@ -66,10 +66,10 @@ func (b *Broker) entries() (out []auth.Entry) {
 func (x *snapshot) writeTo(w io.Writer) error {
 	var c codec
 	x.code(&c)
-	if _, err := w.Write(binary.AppendUvarint(nil, uint64(len(c.b)))); err != nil {
+	if _, err := w.Write(binary.AppendUvarint(nil, uint64(len(c.Out)))); err != nil {
 		return err
 	}
-	_, err := w.Write(c.b)
+	_, err := w.Write(c.Out)
 	return err
 }
 
@@ -179,7 +179,7 @@ func (a StateMachine) Restore(_ uint64, from io.Reader) error {
 		var x snapshot
 		c := decoder(in.Take(n))
 		x.code(c)
-		if !c.complete() {
+		if !c.Complete() {
 			return errDamaged
 		}
 		all.append(&x)

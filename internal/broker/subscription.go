@@ -171,7 +171,7 @@ type setSelector struct {
 
 func (o *setSelector) code(c *codec) {
 	c.existing(&o.v, &o.queue)
-	c.string(&o.text)
+	c.String(&o.text)
 }
 
 func (o *setSelector) do(b *Broker, _ changeEnv) error {

@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/fields"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -122,9 +123,9 @@ type newSuperStream struct {
 
 func (o *newSuperStream) code(c *codec) {
 	c.vhost(&o.v)
-	c.strings(&o.spec.Name, &o.spec.Routing)
-	items(c, &o.spec.Partitions, func(c *codec, p *PartitionSpec) { c.strings(&p.Stream, &p.Key) })
-	c.table(&o.spec.Args)
+	c.Strings(&o.spec.Name, &o.spec.Routing)
+	fields.List(c, &o.spec.Partitions, func(c *codec, p *PartitionSpec) { c.Strings(&p.Stream, &p.Key) })
+	c.Table(&o.spec.Args)
 }
 
 func (o *newSuperStream) stream(p PartitionSpec) QueueSpec {
@@ -229,8 +230,8 @@ type deleteSuperStream struct {
 
 func (o *deleteSuperStream) code(c *codec) {
 	c.vhost(&o.v)
-	c.string(&o.name)
-	items(c, &o.streams, (*codec).string)
+	c.String(&o.name)
+	fields.List(c, &o.streams, (*codec).String)
 }
 
 func (o *deleteSuperStream) do(b *Broker, env changeEnv) error {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/fields"
 )
 
 // closeUser closes the connections of a deleted user.
@@ -28,9 +29,9 @@ func (b *Broker) proposeUsers(was, put, gone []auth.Entry) error {
 type setUsers struct{ was, put, gone []auth.Entry }
 
 func (o *setUsers) code(c *codec) {
-	items(c, &o.was, (*codec).entry)
-	items(c, &o.put, (*codec).entry)
-	items(c, &o.gone, (*codec).entry)
+	fields.List(c, &o.was, (*codec).entry)
+	fields.List(c, &o.put, (*codec).entry)
+	fields.List(c, &o.gone, (*codec).entry)
 }
 
 func (o *setUsers) do(b *Broker, _ changeEnv) error {

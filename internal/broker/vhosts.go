@@ -113,7 +113,7 @@ type deleteVHost struct {
 	found bool
 }
 
-func (o *deleteVHost) code(c *codec) { c.string(&o.name) }
+func (o *deleteVHost) code(c *codec) { c.String(&o.name) }
 
 func (o *deleteVHost) do(b *Broker, env changeEnv) error {
 	var v *VHost

@@ -77,10 +77,11 @@ internal/mgmt/client: internal/mgmt/socket
 internal/broker/inspect: amqp selector exchange queue internal/store internal/term internal/trace internal/broker
     internal/broker/dispatch queue/deadletter
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
-    internal/broker/catalog internal/broker/rawlog queue/record queue/stream queue/system
+    internal/broker/catalog internal/broker/fields internal/broker/rawlog queue/record queue/stream queue/system
 internal/broker/catalog: internal/integrity
 internal/broker/rawlog: queue mirror internal/store
 internal/broker/alarm: amqp
+internal/broker/fields: amqp
 internal/broker/args: amqp selector queue mirror internal/store internal/term internal/definitions/policy
 internal/broker/dispatch: amqp queue internal/store
 internal/transport: amqp queue internal/auth internal/logging internal/pulse internal/socket internal/store
