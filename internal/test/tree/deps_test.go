@@ -162,7 +162,7 @@ examples/patterns:
 internal/perf: amqp internal/protocol/rabbitstream/wire
 internal/migrate: internal/definitions/ignored internal/link internal/mgmt/client
 internal/test/bench: amqp internal/perf
-internal/test/conformance: amqp internal/test/freeport internal/test/program internal/term
+internal/test/conformance: amqp internal/test/freeport internal/test/long internal/test/program internal/term
 internal/test/interop: amqp
 internal/test/script:
 internal/test/leak:
