@@ -94,7 +94,8 @@ func (x *exchangeLink) run(ctx context.Context, l *link.Link) error {
 	if err != nil {
 		return err
 	}
-	pump := link.Pump{Ack: x.Up.Ack, Link: l, Moved: &l.Moved, Make: x.transform(remote), Filter: remote.Filter(sel)}
+	pump := link.Pump{Ack: x.Up.Ack, Link: l, Moved: &l.Moved, Transform: x.transform(remote),
+		Filter: remote.Filter(sel)}
 	pump.From, pump.To, err = openChannels(remote, local, openHere)
 	if err != nil {
 		return err

@@ -93,7 +93,7 @@ func (q *queueLink) run(ctx context.Context, l *link.Link) error {
 	if err != nil {
 		return link.At(atUpstream, err)
 	}
-	pump := link.Pump{Ack: q.Up.Ack, Link: l, Moved: &l.Moved, Make: q.transform(remote),
+	pump := link.Pump{Ack: q.Up.Ack, Link: l, Moved: &l.Moved, Transform: q.transform(remote),
 		FromConn: remote, Queue: q.Up.Queue}
 	pump.From, pump.To, err = openChannels(remote, local, openHere)
 	if err != nil {

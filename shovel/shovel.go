@@ -66,7 +66,7 @@ func (s *shovel) run(ctx context.Context, l *link.Link) error {
 		return link.At(atSource, err)
 	}
 	pump := link.Pump{
-		Ack: s.Definition.ack(), Moved: &l.Moved, Make: s.transform(from.URI.Safe, to.URI.Safe),
+		Ack: s.Definition.ack(), Moved: &l.Moved, Transform: s.transform(from.URI.Safe, to.URI.Safe),
 		Filter: from.Filter(selected.own), Link: l, FromConn: from,
 		To: &link.Destination{
 			End: atDestination, Conn: to, Dial: s.dialDestination, Declare: s.destination, Adapt: s.adapt,

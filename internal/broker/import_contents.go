@@ -22,19 +22,19 @@ func (m *importer) contents(doc *definitions.Document) error {
 		}
 	}
 	for _, p := range doc.Policies {
-		err := m.in(p.VHost, func(d *stagedVHost) error { return m.policy(d, &p) })
+		err := m.withVHost(p.VHost, func(d *stagedVHost) error { return m.policy(d, &p) })
 		if err := m.skip(entryError(err, "policy '%s' in vhost '%s'", p.Name, p.VHost)); err != nil {
 			return err
 		}
 	}
 	for _, x := range doc.Exchanges {
-		err := m.in(x.VHost, func(d *stagedVHost) error { return m.exchange(d, &x) })
+		err := m.withVHost(x.VHost, func(d *stagedVHost) error { return m.exchange(d, &x) })
 		if err := m.skip(entryError(err, "exchange '%s' in vhost '%s'", x.Name, x.VHost)); err != nil {
 			return err
 		}
 	}
 	for _, q := range streamsFirst(doc.Queues) {
-		err := m.in(q.VHost, func(d *stagedVHost) error { return m.queue(d, q) })
+		err := m.withVHost(q.VHost, func(d *stagedVHost) error { return m.queue(d, q) })
 		if err := m.skip(entryError(err, "queue '%s' in vhost '%s'", q.Name, q.VHost)); err != nil {
 			return err
 		}
@@ -91,7 +91,7 @@ func (m *importer) bindings(all []definitions.Binding) error {
 		if b != nil {
 			list, of = append(list, *b), append(of, x)
 		}
-		if len(list) == 0 || i+1 < len(all) && all[i+1].VHost == x.VHost && len(list) < bindTogether {
+		if len(list) == 0 || i+1 < len(all) && all[i+1].VHost == x.VHost && len(list) < bindingBatchSize {
 			continue
 		}
 		if err := m.bind(d, list, of); err != nil {
@@ -175,8 +175,8 @@ func priorityOf(v any) (int64, error) {
 	return 0, fmt.Errorf("its priority is %s, which is not an integer", term.JSON(v))
 }
 
-// in calls f with the staged version of a vhost.
-func (m *importer) in(vhost string, f func(*stagedVHost) error) error {
+// withVHost calls f with the staged version of a vhost.
+func (m *importer) withVHost(vhost string, f func(*stagedVHost) error) error {
 	d, err := m.vhost(vhost)
 	if err != nil {
 		return err
@@ -185,7 +185,7 @@ func (m *importer) in(vhost string, f func(*stagedVHost) error) error {
 }
 
 func (m *importer) parameter(p *definitions.Parameter) error {
-	err := m.in(p.VHost, func(d *stagedVHost) error {
+	err := m.withVHost(p.VHost, func(d *stagedVHost) error {
 		r, err := checkedParameter(p.VHost, p.Component, p.Name, p.Value.Any, p.Author)
 		if err != nil {
 			return err

@@ -14,10 +14,10 @@ import (
 
 // A Review describes the effect of an import without executing it.
 type Review struct {
-	Refused []error // errors of entries that would be left out
-	Changed []Difference
-	Kept    []Difference // existing exchanges and queues that differ from the document, and would not be changed
-	New     []Difference
+	Refused     []error // errors of entries that would be left out
+	Changed     []Difference
+	Conflicting []Difference // existing exchanges and queues that differ from the document, and would not be changed
+	New         []Difference
 }
 
 // A Difference is an entry of a document that differs from the broker's definitions.
@@ -170,7 +170,7 @@ func (r *Review) add(kind, vhost, name string, from, to map[string]any) {
 
 func (r *Review) keep(kind, vhost, name string, is, said map[string]any) {
 	if m := members(is, said); len(m) > 0 {
-		r.Kept = append(r.Kept, Difference{kind, vhost, name, m})
+		r.Conflicting = append(r.Conflicting, Difference{kind, vhost, name, m})
 	}
 }
 

@@ -535,7 +535,7 @@ new queue v/b: durable <nil> true`},
 		for _, l := range []struct {
 			name string
 			all  []Difference
-		}{{"changed", r.Changed}, {"kept", r.Kept}, {"new", r.New}} {
+		}{{"changed", r.Changed}, {"kept", r.Conflicting}, {"new", r.New}} {
 			for _, d := range l.all {
 				var all []string
 				for _, m := range d.Members {

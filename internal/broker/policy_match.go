@@ -63,9 +63,9 @@ func (m *matcher) match(was *Effective, name string, k policy.Kind) *Effective {
 		return e.(*Effective)
 	}
 	e := &Effective{
-		User: found[0].Applying, Operator: found[1].Applying, sets: sets, found: found,
-		user:     policy.Placed(found[0].Applying, found[0].Placing),
-		operator: policy.Placed(found[1].Applying, found[1].Placing),
+		User: found[0].Effective, Operator: found[1].Effective, sets: sets, found: found,
+		user:     policy.Placed(found[0].Effective, found[0].Placement),
+		operator: policy.Placed(found[1].Effective, found[1].Placement),
 	}
 	e.Definition = policy.Merge(e.user, e.operator)
 	shared, _ := m.config.merged.LoadOrStore(found, e)

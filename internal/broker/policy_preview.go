@@ -34,14 +34,14 @@ func (v *VHost) Preview(ctx context.Context, p policy.Policy, operator bool) (ou
 	}
 	budget := policy.NewBudget(previewFactor * v.changeSteps())
 	look := func(name string, k policy.Kind) {
-		if ctx.Err() != nil || alone.Match(name, k, budget).Applying == nil {
+		if ctx.Err() != nil || alone.Match(name, k, budget).Effective == nil {
 			return
 		}
 		r := PolicyMatch{Name: name, Exchange: k == policy.Exchange}
-		if won := next.Match(name, k, budget).Applying; won != nil {
+		if won := next.Match(name, k, budget).Effective; won != nil {
 			r.Applies = won.Name == p.Name
 		}
-		if was := now.Match(name, k, budget).Applying; was != nil {
+		if was := now.Match(name, k, budget).Effective; was != nil {
 			r.Current = was.Name
 		}
 		out = append(out, r)

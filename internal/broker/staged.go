@@ -148,9 +148,9 @@ func (d *stagedVHost) queue(s QueueSpec, number uint64, owner Owner) error {
 	return nil
 }
 
-// bindTogether is the number of bindings that are added to a table at once. A larger number would take more memory, and
-// save little time.
-const bindTogether = 1 << 16
+// bindingBatchSize is the number of bindings that are added to a table at once. A larger number would take more
+// memory, and save little time.
+const bindingBatchSize = 1 << 16
 
 // bind adds bindings. An error is about list[at].
 func (d *stagedVHost) bind(list []exchange.Binding) (at int, err error) {

@@ -38,12 +38,12 @@ type Message struct {
 //
 // One goroutine uses a Pump.
 type Pump struct {
-	From  *client.Channel // channel of the consumer
-	To    *Destination
-	Ack   AckMode
-	Make  func(*client.Delivery, *Message) bool // prepares a message; may change its headers; false: drop it
-	Moved *atomic.Uint64                        // settled messages
-	Limit int64                                 // number of messages to move; 0: no limit
+	From      *client.Channel // channel of the consumer
+	To        *Destination
+	Ack       AckMode
+	Transform func(*client.Delivery, *Message) bool // prepares a message; may change its headers; false: drop it
+	Moved     *atomic.Uint64                        // settled messages
+	Limit     int64                                 // number of messages to move; 0: no limit
 	// Filter, if not nil, excludes messages. They are acknowledged, and count neither as Moved nor for the Limit.
 	Filter *Filter
 	// Position, if not nil, follows the confirms. It is for a source that is a stream.
@@ -75,7 +75,7 @@ type Pump struct {
 	refusedSince time.Time // time of the first refusal
 	failures     int       // attempts to open the destination again
 
-	// The arguments of Make are here, because as local variables they would be allocated for each message.
+	// The arguments of Transform are here, because as local variables they would be allocated for each message.
 	delivery client.Delivery
 	message  Message
 }
@@ -264,7 +264,7 @@ func (p *Pump) take(d client.Delivery) error {
 	if passes {
 		p.taken++
 	}
-	if passes && p.Make(&p.delivery, &p.message) {
+	if passes && p.Transform(&p.delivery, &p.message) {
 		t.message = p.message
 		p.publish(t)
 	} else {

@@ -14,7 +14,7 @@ import (
 var errStuck = errors.New("its messages do not come: another consumer is its only active one. " +
 	"They can be moved when that is gone")
 
-// A interruptedBatch error says that the connection to the source has ended during the delivery of a batch.
+// An interruptedBatch error says that the connection to the source has ended during the delivery of a batch.
 type interruptedBatch struct {
 	size  int // messages that were asked for
 	ready int // messages that were ready before
@@ -55,8 +55,8 @@ func (j *job) moveBatches(l *limits, singles int) error {
 		}
 		batch, err := j.receive(size)
 		if err != nil && j.src.IsClosed() {
-			<-j.during.Done() // for the broker's reason
-			return &interruptedBatch{size, ready, context.Cause(j.during)}
+			<-j.ctx.Done() // for the broker's reason
+			return &interruptedBatch{size, ready, context.Cause(j.ctx)}
 		}
 		if err != nil || len(batch) == 0 {
 			return err
@@ -110,14 +110,14 @@ func (j *job) receive(n int) (<-chan amqp.Delivery, error) {
 
 // get fills batch by basic.get, until the queue is empty.
 func (j *job) get(batch chan<- amqp.Delivery) error {
-	for len(batch) < cap(batch) && j.during.Err() == nil {
+	for len(batch) < cap(batch) && j.ctx.Err() == nil {
 		d, ok, err := j.source.Get(j.queue.Name, false)
 		if err != nil || !ok {
 			return err
 		}
 		batch <- d
 	}
-	return context.Cause(j.during)
+	return context.Cause(j.ctx)
 }
 
 // fill fills batch from in, until the queue is empty or no message arrives any more.
@@ -140,8 +140,8 @@ func (j *job) fill(batch chan<- amqp.Delivery, in <-chan amqp.Delivery) error {
 			if time.Since(since) > stuckAfter {
 				return errStuck
 			}
-		case <-j.during.Done():
-			return context.Cause(j.during)
+		case <-j.ctx.Done():
+			return context.Cause(j.ctx)
 		}
 	}
 	return nil

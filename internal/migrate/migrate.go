@@ -217,7 +217,7 @@ func (m *Migration) restoreOrder(ctx context.Context, way string, from, to *Brok
 	}
 	if len(other) > 0 {
 		t := m.newTransfer(to, from)
-		t.reordering = true
+		t.restoringOrder = true
 		_, err = t.all(ctx, other)
 		t.close()
 		if err != nil {

@@ -33,7 +33,7 @@ type job struct {
 
 	source *amqp.Channel
 	pump   link.Pump
-	during context.Context // ends when source is closed, or with the migration
+	ctx    context.Context // ends when source is closed, or with the migration
 	cancel context.CancelCauseFunc
 
 	// The numbers of the present pass:
@@ -87,14 +87,14 @@ func (t *transfer) attempt(ctx context.Context, q *queue, singles int) (moved ui
 		return 0, unlessDeleted(err)
 	}
 	before, err := j.destination(n)
-	if err != nil || t.reordering && before.Messages == 0 {
+	if err != nil || t.restoringOrder && before.Messages == 0 {
 		return 0, err
 	}
 	limits, err := j.limits(ctx)
 	if err != nil {
 		return 0, err
 	}
-	if t.reordering {
+	if t.restoringOrder {
 		t.Say("%s: went the other way last time. What is left there comes first, so that the order stays", q)
 	}
 	j.total, j.bytes, j.redelivered, j.encoded = uint64(n), 0, 0, 0
@@ -117,7 +117,7 @@ func (t *transfer) attempt(ctx context.Context, q *queue, singles int) (moved ui
 		j.close()
 	default:
 		j.close()
-		err = &returned{err}
+		err = &requeuedError{err}
 	}
 	if moved == 0 {
 		return 0, err
@@ -135,11 +135,11 @@ func (b blocked) Error() string {
 	return "blocked: " + string(b) + "; the messages stay until there is room"
 }
 
-// A returned error has ended a job that may have had deliveries. The deliveries are requeued, which may count against a
-// delivery limit.
-type returned struct{ error }
+// A requeuedError has ended a job that may have had deliveries. The deliveries are requeued, which may count against
+// a delivery limit.
+type requeuedError struct{ error }
 
-func (r *returned) Unwrap() error { return r.error }
+func (r *requeuedError) Unwrap() error { return r.error }
 
 // timeout returns how long a job waits for room in a queue with the given number of consumers. Meanwhile all other
 // queues wait too.
@@ -171,7 +171,7 @@ func (j *job) destination(n int) (amqp.Queue, error) {
 	return there, err
 }
 
-// open opens the job's channels. prepare is link.Pump.Make.
+// open opens the job's channels. prepare is link.Pump.Transform.
 func (j *job) open(ctx context.Context, prepare func(*amqp.Delivery, *link.Message) bool) (err error) {
 	j.source, err = j.src.Channel()
 	if err != nil {
@@ -182,11 +182,11 @@ func (j *job) open(ctx context.Context, prepare func(*amqp.Delivery, *link.Messa
 		j.source.Close()
 		return err
 	}
-	j.during, j.cancel = link.Until(ctx, j.from.Name, j.source)
+	j.ctx, j.cancel = link.Until(ctx, j.from.Name, j.source)
 	p := &j.pump
 	p.From, p.To = j.source, &link.Destination{End: j.to.Name, Conn: j.dst, Channel: to}
-	p.Ack, p.Make, p.Moved = link.OnConfirm, prepare, &j.moved
-	err = p.Start(j.during, j.batchSize())
+	p.Ack, p.Transform, p.Moved = link.OnConfirm, prepare, &j.moved
+	err = p.Start(j.ctx, j.batchSize())
 	if err != nil {
 		j.close()
 	}
@@ -216,7 +216,7 @@ func (j *job) withBinding(publish func() error) error {
 
 // forward moves the messages that the pump keeps, and then those from in until it is closed.
 func (j *job) forward(in <-chan amqp.Delivery) error {
-	if err := j.pump.Run(j.during, in); err != link.ErrNoConsumer {
+	if err := j.pump.Run(j.ctx, in); err != link.ErrNoConsumer {
 		return err
 	}
 	return nil

@@ -115,8 +115,8 @@ func (j *job) awaitRoom(l *limits) (int, error) {
 		}
 		select {
 		case <-time.After(wait):
-		case <-j.during.Done():
-			return 0, context.Cause(j.during)
+		case <-j.ctx.Done():
+			return 0, context.Cause(j.ctx)
 		}
 	}
 }

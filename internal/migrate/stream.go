@@ -141,7 +141,7 @@ func (j *streamJob) copy() error {
 		return err
 	}
 	out := make(chan amqp.Delivery)
-	j.passing.Go(func() { j.forwardRange(j.during, in, out, next) }) // ends behind the last chunk, or with the job
+	j.passing.Go(func() { j.forwardRange(j.ctx, in, out, next) }) // ends behind the last chunk, or with the job
 	return j.forward(out)
 }
 

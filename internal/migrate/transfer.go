@@ -13,8 +13,8 @@ import (
 // A transfer moves messages in one direction, queue by queue and vhost by vhost.
 type transfer struct {
 	*Migration
-	from, to   *Broker
-	reordering bool // only queues with messages at both ends
+	from, to       *Broker
+	restoringOrder bool // only queues with messages at both ends
 
 	sessions map[string]*session // by vhost: the current one, and those of blocked jobs
 	blocked  map[queueID]*job    // jobs that keep messages which the destination has refused
@@ -22,7 +22,7 @@ type transfer struct {
 	touched      map[queueID]bool   // queues from which messages were moved
 	latest       map[queueID]bool   // the same, in the latest pass
 	reported     map[queueID]string // reported faults
-	failures     map[queueID]int    // jobs in a row that have returned messages
+	failures     map[queueID]int    // jobs in a row that have ended with a requeuedError
 	vhosts       map[string]bool    // whether the vhost exists at the destination
 	down         map[string]error   // why a vhost cannot be opened, in the latest pass
 	reportedDown map[string]string  // such reasons that were reported
@@ -103,7 +103,7 @@ func (t *transfer) failed(at queueID, err error) {
 		return
 	}
 	t.fault(at, link.Reason(err))
-	if !errors.As(err, new(*returned)) {
+	if !errors.As(err, new(*requeuedError)) {
 		return
 	}
 	t.failures[at]++
@@ -128,7 +128,7 @@ func (t *transfer) release(at queueID) {
 
 // copiesStreams reports whether t copies the messages of streams. Streams are not copied back: the old broker still has
 // the original messages, and would get them twice.
-func (t *transfer) copiesStreams() bool { return t.from == t.Old && !t.reordering }
+func (t *transfer) copiesStreams() bool { return t.from == t.Old && !t.restoringOrder }
 
 // fault reports the fault of a queue, once.
 func (t *transfer) fault(at queueID, what string) {

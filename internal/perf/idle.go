@@ -79,12 +79,12 @@ func (c *conn) declareIdle(n int, durable bool, first, step int) error {
 
 // A ChurnResult is the cost of short-lived connections.
 type ChurnResult struct {
-	Window    time.Duration
-	Pairs     int64 // connections with one channel, opened and closed
-	BrokerCPU time.Duration
-	ClientCPU time.Duration
-	OtherCPU  time.Duration
-	Latency   Histogram // of opening and closing a pair, in nanoseconds
+	Window      time.Duration
+	Connections int64 // opened and closed, each with one channel
+	BrokerCPU   time.Duration
+	ClientCPU   time.Duration
+	OtherCPU    time.Duration
+	Latency     Histogram // of opening and closing a connection, in nanoseconds
 }
 
 // Churn repeatedly opens a connection with a channel and closes both, in several goroutines. It measures the broker's
@@ -92,7 +92,7 @@ type ChurnResult struct {
 func Churn(ctx context.Context, e Endpoint, atSameTime int, warmup, d time.Duration, pids []int) (ChurnResult, error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	var pairs atomic.Int64
+	var connections atomic.Int64
 	var measuring, stop atomic.Bool
 	var workers sync.WaitGroup
 	shares := make([]ChurnResult, atSameTime) // one for each worker, so that they need no lock
@@ -104,7 +104,7 @@ func Churn(ctx context.Context, e Endpoint, atSameTime int, warmup, d time.Durat
 					fail(err)
 					return
 				}
-				pairs.Add(1)
+				connections.Add(1)
 				if measuring.Load() {
 					shares[i].Latency.Add(now() - begin)
 				}
@@ -116,7 +116,7 @@ func Churn(ctx context.Context, e Endpoint, atSameTime int, warmup, d time.Durat
 		if err := sleep(ctx, warmup); err != nil {
 			return err
 		}
-		from := pairs.Load()
+		from := connections.Load()
 		before, err := readUsage(pids)
 		if err != nil {
 			return err
@@ -126,7 +126,7 @@ func Churn(ctx context.Context, e Endpoint, atSameTime int, warmup, d time.Durat
 			return err
 		}
 		measuring.Store(false)
-		res.Pairs = pairs.Load() - from
+		res.Connections = connections.Load() - from
 		after, err := readUsage(pids)
 		res.Window = after.at.Sub(before.at)
 		res.BrokerCPU = after.broker - before.broker

@@ -111,7 +111,7 @@ func (r *Replicas) tryReadCommitted(id mirror.GroupID, req fetchRequest, done fu
 			done(fetchResponse{})
 			return
 		}
-		x, source := fetchResponse{first: from, last: to}, stream.Source(p.local.base)
+		x, source := fetchResponse{first: from, last: to}, stream.Source(p.local.storage)
 		if req.regions {
 			source = stream.RegionSource(source)
 		}
@@ -123,7 +123,7 @@ func (r *Replicas) tryReadCommitted(id mirror.GroupID, req fetchRequest, done fu
 			done(x)
 		}
 		if p.log != nil && p.log.direct != nil { // the only copy has all committed entries
-			oldest, _ := p.local.base.First(1)
+			oldest, _ := p.local.storage.First(1)
 			x.first = max(from, oldest)
 			source.Read(from, to, req.maxBytes, have)
 			return

@@ -81,9 +81,9 @@ func (p *replica) reportMissing(prev mirror.Index, filled int) {
 // settleMissing settles the missing numbers, so that the log counts as intact again.
 func (lo *localLog) settleMissing() {
 	for _, r := range lo.missing() {
-		lo.base.Settle(r.From, r.To)
+		lo.storage.Settle(r.From, r.To)
 	}
-	lo.base.Submit()
+	lo.storage.Submit()
 }
 
 // reportHoles reports entries that no node can read, and that a backfill therefore leaves out. The mirror treats these

@@ -10,7 +10,7 @@ import (
 // A directLog is the form of a log without mirrors. The queue's runner appends to this node's log by itself, and a
 // number in that log is an index. See log for the switch to a sharedLog.
 type directLog struct {
-	base
+	logStorage
 	l         *log
 	delivered uint64      // last message that the queue has delivered; owned by the queue's runner
 	ended     atomic.Bool // the queue is about to be shared
@@ -76,11 +76,11 @@ func (d *directLog) Recovered() (found store.Found) {
 // Message appends a message.
 func (d *directLog) Message(m *store.Message) {
 	d.l.p.local.notice(m)
-	d.base.Message(m)
+	d.logStorage.Message(m)
 }
 
 // Delivered notes that messages up to upTo were at a client.
 func (d *directLog) Delivered(upTo uint64) {
 	d.delivered = max(d.delivered, upTo)
-	d.base.Delivered(upTo)
+	d.logStorage.Delivered(upTo)
 }

@@ -127,7 +127,7 @@ func (p *replica) stepDown() {
 	l.failWaiters(queue.ErrNotLeader)
 	p.deferring = p.deferring || l.direct != nil
 	p.callHost(func() {
-		if l.asked {
+		if l.leadRequested {
 			p.r.opt.Host.StepDown(p.id)
 		}
 		if l.direct != nil {
@@ -187,9 +187,10 @@ func (p *replica) finish(w *work) {
 			l.reportOutcome(f)
 		}
 		l.releaseWaiters()
-		if !l.asked && (l.direct != nil || p.group.Committed() >= l.epochStart) { // without mirrors all is committed
-			l.asked = true
-			p.callHost(l.serve)
+		// Without mirrors all is committed.
+		if !l.leadRequested && (l.direct != nil || p.group.Committed() >= l.epochStart) {
+			l.leadRequested = true
+			p.callHost(l.lead)
 			p.repairKnown()
 		}
 	}

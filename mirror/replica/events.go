@@ -42,8 +42,8 @@ const (
 	// The events above wait while the replica is deferring.
 
 	appended    // log, batch: the queue has appended and settled messages
-	stored      // number: the base has stored all records up to it
-	failed      // number: the base has forgotten all up to it that was not stored
+	stored      // number: the storage has stored all records up to it
+	failed      // number: the storage has forgotten all up to it that was not stored
 	settled     // top, number: the settlements before the empty entries in (top, number] are stored
 	unsettled   // these settlements could not be stored
 	syncs       // log, number, done: the queue waits until its settlements are safe. No message has the number

@@ -10,8 +10,8 @@ import (
 	"github.com/warrenmq/warren/queue/stream"
 )
 
-// A base is the log of one queue on this node: a *store.Queue or a *ram.Log.
-type base interface {
+// A logStorage is the log of one queue on this node: a *store.Queue or a *ram.Log.
+type logStorage interface {
 	queue.Log
 	Live() []store.Range
 	First(from uint64) (seq uint64, ok bool)
@@ -20,20 +20,20 @@ type base interface {
 }
 
 // A localLog has the entries of a queue in this node's message log. The replica's runner owns the localLog. While the
-// queue uses the directLog, the queue's runner owns base, timed and deduplicates.
+// queue uses the directLog, the queue's runner owns storage, timed and deduplicates.
 type localLog struct {
-	base     base
-	disk     *store.Queue // the base, if it is on disk
+	storage  logStorage
+	disk     *store.Queue // the storage, if it is on disk
 	indexMap mirror.IndexMap
 
-	top        uint64 // highest number that the base was given
+	top        uint64 // highest number that the storage was given
 	safe       uint64 // last number with a known outcome
 	failedUpTo uint64 // last number that has failed, or will
-	after      uint64 // the entries in (after, upTo] are empty, and earlier settlements are stored
-	upTo       uint64
+	emptyAfter uint64 // the entries in (emptyAfter, emptyUpTo] are empty, and earlier settlements are stored
+	emptyUpTo  uint64
 
-	dirty         bool // the base has something to submit
-	emptyTail     bool // the last entries have no messages, so the base reports nothing for them
+	dirty         bool // the storage has something to submit
+	emptyTail     bool // the last entries have no messages, so the storage reports nothing for them
 	volatile      bool
 	stickyFailure bool
 	expires       bool // some messages may expire
@@ -48,10 +48,10 @@ func (p *replica) open(w *work) {
 	lo, r, alone := &p.local, p.r, false
 	var committed, recent mirror.Index
 	if r.opt.Store == nil {
-		lo.base, lo.indexMap = r.opt.RAM.Log(uint64(p.id)), *mirror.OpenIndexMap(nil, 0, 0)
+		lo.storage, lo.indexMap = r.opt.RAM.Log(uint64(p.id)), *mirror.OpenIndexMap(nil, 0, 0)
 	} else {
 		q := r.opt.Store.Queue(uint64(p.id))
-		lo.base, lo.disk = q, q
+		lo.storage, lo.disk = q, q
 		var marks []mirror.Mark
 		for _, m := range q.Marks() {
 			run := mirror.Run{Epoch: mirror.Epoch(m.Count), First: mirror.Index(m.Value)}
@@ -97,13 +97,13 @@ func (p *replica) open(w *work) {
 	p.group.Inherit(lo.oldest(), committed, recent)
 }
 
-// handle makes the base report to h.
+// handle makes the storage report to h.
 func (lo *localLog) handle(h store.Handler) {
 	f := store.FlushSync
 	if lo.volatile {
 		f = store.FlushInterval
 	}
-	lo.base.Handle(h, f)
+	lo.storage.Handle(h, f)
 }
 
 // setStickyFailure makes the disk store nothing after a gap. Only then does the log know up to where it is complete.
@@ -187,7 +187,7 @@ func (p *replica) append(e mirror.Epoch, last mirror.Index, entries []store.Mess
 		m.Flags &^= store.FlagTransient // a mirror keeps what its leader keeps
 		lo.expires = lo.expires || m.Expires != 0
 		lo.notice(m)
-		lo.base.Message(m)
+		lo.storage.Message(m)
 		lo.top = m.Seq
 	}
 	lo.dirty = true
@@ -209,7 +209,7 @@ func (lo *localLog) notice(m *store.Message) {
 
 // settle settles the entries in r.
 func (lo *localLog) settle(r mirror.Range) {
-	lo.indexMap.Numbers(r, lo.base.Settle)
+	lo.indexMap.Numbers(r, lo.storage.Settle)
 	lo.dirty = true
 }
 
@@ -217,7 +217,7 @@ func (lo *localLog) settle(r mirror.Range) {
 func (lo *localLog) setCounts(list []mirror.DeliveryCount) {
 	for _, t := range list {
 		lo.indexMap.Numbers(mirror.Range{From: t.Entry, To: t.Entry}, func(number, _ uint64) {
-			lo.base.SetDeliveries(number, t.Count)
+			lo.storage.SetDeliveries(number, t.Count)
 			lo.dirty = true
 		})
 	}
@@ -244,7 +244,7 @@ func (lo *localLog) replaceCounts(last mirror.Index, list []mirror.DeliveryCount
 
 // counts returns the delivery counts of the entries up to last.
 func (lo *localLog) counts(last mirror.Index) (out []mirror.DeliveryCount) {
-	lo.base.Deliveries(func(number uint64, n uint32) {
+	lo.storage.Deliveries(func(number uint64, n uint32) {
 		if i, ok := lo.indexMap.Entry(number); ok && i <= last && n > 0 {
 			out = append(out, mirror.DeliveryCount{Entry: i, Count: n})
 		}
@@ -268,7 +268,7 @@ func (lo *localLog) keepOnly(last mirror.Index, ranges []mirror.Range) {
 
 // live returns the live entries up to last.
 func (lo *localLog) live(last mirror.Index) (out []mirror.Range) {
-	for _, r := range lo.base.Live() {
+	for _, r := range lo.storage.Live() {
 		for from := r.From; from <= r.To; {
 			i, n := lo.indexMap.Span(from, r.To)
 			if n > 0 && i <= last {
@@ -292,7 +292,7 @@ func (lo *localLog) forget() {
 		return
 	}
 	if lo.disk == nil {
-		lo.base.Settle(1, lo.top)
+		lo.storage.Settle(1, lo.top)
 	}
 	lo.setStickyFailure()
 	lo.mark(lo.indexMap.Reset())
@@ -301,7 +301,7 @@ func (lo *localLog) forget() {
 
 // adopt takes over the entries of a directLog, and returns the last one.
 func (lo *localLog) adopt() mirror.Index {
-	lo.top = lo.base.Last()
+	lo.top = lo.storage.Last()
 	if last := mirror.Index(lo.top); last > lo.indexMap.Last() {
 		lo.indexMap.Extend(lo.indexMap.Epoch(), last)
 	}
@@ -312,7 +312,7 @@ func (lo *localLog) adopt() mirror.Index {
 // oldest returns the first entry that is not settled.
 func (lo *localLog) oldest() mirror.Index {
 	for from := uint64(1); ; from++ {
-		n, ok := lo.base.First(from)
+		n, ok := lo.storage.First(from)
 		if !ok {
 			return lo.indexMap.Last()
 		}
@@ -326,9 +326,9 @@ func (lo *localLog) oldest() mirror.Index {
 func (lo *localLog) submit() {
 	if lo.dirty {
 		lo.dirty = false
-		lo.base.Submit()
+		lo.storage.Submit()
 		if !lo.arena.Empty() {
-			if _, some := lo.base.First(1); !some {
+			if _, some := lo.storage.First(1); !some {
 				lo.arena.Shrink()
 			}
 		}
@@ -339,8 +339,8 @@ func (lo *localLog) submit() {
 func (p *replica) stored(number uint64, w *work) {
 	lo := &p.local
 	lo.safe = max(lo.safe, number)
-	if lo.safe >= lo.after {
-		lo.safe = max(lo.safe, lo.upTo)
+	if lo.safe >= lo.emptyAfter {
+		lo.safe = max(lo.safe, lo.emptyUpTo)
 	}
 	number = lo.safe
 	last, oldest := lo.indexMap.Index(number), mirror.Index(0)
@@ -348,7 +348,7 @@ func (p *replica) stored(number uint64, w *work) {
 	if _, damaged := p.group.Damage(); !damaged && !lo.indexMap.Plain() {
 		oldest = lo.oldest()
 		for _, v := range lo.indexMap.Stored(number, oldest) {
-			lo.base.Settle(v.From, v.To)
+			lo.storage.Settle(v.From, v.To)
 			lo.dirty = true
 		}
 	}
@@ -357,8 +357,8 @@ func (p *replica) stored(number uint64, w *work) {
 	p.readStored(w)
 }
 
-// awaitSettled handles last entries that have no messages. The base reports nothing for such entries, so a sync brings
-// the event. They count as stored when the settlements before them are stored.
+// awaitSettled handles last entries that have no messages. The storage reports nothing for such entries, so a sync
+// brings the event. They count as stored when the settlements before them are stored.
 func (p *replica) awaitSettled() {
 	lo := &p.local
 	if !lo.emptyTail {
@@ -366,7 +366,7 @@ func (p *replica) awaitSettled() {
 	}
 	lo.emptyTail = false
 	top, last := lo.top, lo.indexMap.Number(lo.indexMap.Last())
-	lo.base.Sync(func(err error) {
+	lo.storage.Sync(func(err error) {
 		kind := settled
 		if err != nil {
 			kind = unsettled
@@ -376,7 +376,7 @@ func (p *replica) awaitSettled() {
 }
 
 func (p *replica) settled(top, last uint64, w *work) {
-	p.local.after, p.local.upTo = top, last
+	p.local.emptyAfter, p.local.emptyUpTo = top, last
 	p.stored(p.local.safe, w)
 }
 
@@ -389,7 +389,7 @@ func (p *replica) sync(ev *event, w *work) {
 	case l.phase.Load() == phaseEnded:
 		ev.done(errClosed)
 	case !p.decision.CanConfirm:
-		p.local.base.Sync(ev.done) // see log.syncLocally
+		p.local.storage.Sync(ev.done) // see log.syncLocally
 	default:
 		last := mirror.Index(ev.number)
 		l.waiters = append(l.waiters, syncWaiter{last, ev.done})
@@ -399,7 +399,7 @@ func (p *replica) sync(ev *event, w *work) {
 	}
 }
 
-// failed is called when the base has forgotten all up to number that was not stored. Later entries fail too.
+// failed is called when the storage has forgotten all up to number that was not stored. Later entries fail too.
 func (p *replica) failed(number uint64, w *work) {
 	if number > p.local.failedUpTo {
 		p.writeFailed(w)
@@ -438,7 +438,7 @@ func (lo *localLog) recovered(delivered mirror.Index) (found store.Found) {
 	if found.Messages > 0 {
 		found.Expires = lo.expires
 		if lo.timed {
-			found.Timed = lo.entries(lo.base.Timed())
+			found.Timed = lo.entries(lo.storage.Timed())
 		}
 	}
 	return found
@@ -447,7 +447,7 @@ func (lo *localLog) recovered(delivered mirror.Index) (found store.Found) {
 // count returns the number of live entries from from to to, and the bytes of their content.
 func (lo *localLog) count(from, to uint64) (n int, bytes int64) {
 	lo.indexMap.Numbers(mirror.Range{From: mirror.Index(max(from, 1)), To: mirror.Index(to)}, func(from, to uint64) {
-		k, b := lo.base.Count(from, to)
+		k, b := lo.storage.Count(from, to)
 		n, bytes = n+k, bytes+b
 	})
 	return n, bytes
@@ -467,10 +467,10 @@ func (lo *localLog) entries(times []store.Timed) []store.Timed {
 
 // read reads the live entries in r, lowest first, and at least one if there is any. The Seq of each is its index.
 func (lo *localLog) read(r mirror.Range, maxBytes int, done func([]store.Message, error)) {
-	lo.readFrom(lo.base, r, maxBytes, done)
+	lo.readFrom(lo.storage, r, maxBytes, done)
 }
 
-// readFrom is read through a source that stands for the base.
+// readFrom is read through a source that stands for the storage.
 func (lo *localLog) readFrom(source stream.Source, r mirror.Range, maxBytes int, done func([]store.Message, error)) {
 	type stretch struct {
 		from, to uint64
@@ -478,7 +478,7 @@ func (lo *localLog) readFrom(source stream.Source, r mirror.Range, maxBytes int,
 	}
 	var all []stretch
 	lo.indexMap.Numbers(r, func(from, to uint64) {
-		if _, some := lo.base.First(from); some {
+		if _, some := lo.storage.First(from); some {
 			i, _ := lo.indexMap.Entry(from)
 			all = append(all, stretch{from, to, i})
 		}
@@ -513,7 +513,7 @@ func (lo *localLog) readEach(indexes []uint64, maxBytes int, done func([]store.M
 			numbers, there = append(numbers, number), append(there, i)
 		})
 	}
-	lo.base.ReadEach(numbers, maxBytes, func(list []store.Message, err error) {
+	lo.storage.ReadEach(numbers, maxBytes, func(list []store.Message, err error) {
 		k := 0
 		for i := range list {
 			for numbers[k] != list[i].Seq {

@@ -43,10 +43,10 @@ type log struct {
 	queue              atomic.Pointer[store.Handler] // nil until the queue has opened the log
 
 	// owned by the replica's runner
-	direct   *directLog   // nil once the replica has taken over
-	asked    bool         // the Host was told to lead the queue
-	waiters  []syncWaiter // in the order of their entries
-	reported mirror.Index // last entry of reportHoles
+	direct        *directLog   // nil once the replica has taken over
+	leadRequested bool         // the Host was told to lead the queue
+	waiters       []syncWaiter // in the order of their entries
+	reported      mirror.Index // last entry of reportHoles
 }
 
 // The queue finds these interfaces of its log by type assertions.
@@ -88,14 +88,14 @@ func newLog(p *replica, begun, delivered mirror.Index, alone bool) *log {
 	l.shared.l = l
 	l.appender = &l.shared
 	if alone {
-		l.direct = &directLog{base: p.local.base, l: l}
+		l.direct = &directLog{logStorage: p.local.storage, l: l}
 		l.appender = l.direct
 	}
 	return l
 }
 
-// serve makes the Host lead the queue, with the log. The Host's goroutine calls it.
-func (l *log) serve() {
+// lead makes the Host lead the queue, with the log. The Host's goroutine calls it.
+func (l *log) lead() {
 	if l.phase.Load() == phaseEnded {
 		return
 	}
@@ -182,7 +182,7 @@ func (l *log) releaseWaiters() {
 // waiters would wait without end, and settlements cannot be taken back.
 func (l *log) syncLocally() {
 	for _, w := range l.waiters {
-		l.p.local.base.Sync(w.done)
+		l.p.local.storage.Sync(w.done)
 	}
 	l.waiters = nil
 }
@@ -214,14 +214,14 @@ func (l *log) ClearFailure()     { l.onDisk((*store.Queue).ClearFailure) }
 
 func (l *log) onDisk(f func(*store.Queue)) {
 	if d, direct := l.appender.(*directLog); direct {
-		if disk, ok := d.base.(*store.Queue); ok {
+		if disk, ok := d.logStorage.(*store.Queue); ok {
 			f(disk)
 		}
 	}
 }
 
 // Sync is for a queue without mirrors. Others use Storage.Sync.
-func (l *log) Sync(done func(error)) { l.p.local.base.Sync(done) }
+func (l *log) Sync(done func(error)) { l.p.local.storage.Sync(done) }
 
 // Drop deletes the log on this node. The other nodes learn of the deletion from a decision.
 func (l *log) Drop() {
@@ -247,7 +247,7 @@ func (l *log) sum(from, to uint64) (n int, bytes int64) {
 
 // Times returns when messages expire.
 func (l *log) Times() (out []store.Timed) {
-	out = l.p.local.base.Times() // may take long
+	out = l.p.local.storage.Times() // may take long
 	l.p.call(func() {
 		if l.direct == nil {
 			out = l.p.local.entries(out)
@@ -273,7 +273,7 @@ func (l *log) addMissingTimes(
 
 // Bytes returns about how much of the disk the messages take.
 func (l *log) Bytes() int64 {
-	n := l.p.local.base.Bytes()
+	n := l.p.local.storage.Bytes()
 	if n > 0 && n < 4096 { // perhaps there are only marks
 		if left, _ := l.Count(0, ^uint64(0)); left == 0 {
 			return 0
@@ -305,7 +305,7 @@ func (l *log) Priorities(yield func(seq uint64, priority uint8, bytes int64)) {
 		})
 		list = list[:0]
 	}
-	l.p.local.base.Priorities(func(seq uint64, priority uint8, bytes int64) {
+	l.p.local.storage.Priorities(func(seq uint64, priority uint8, bytes int64) {
 		list = append(list, message{seq, priority, bytes})
 		if len(list) == cap(list) {
 			pass()

@@ -31,7 +31,7 @@ type memoryRun struct {
 func (r *Replicas) MemoryCopy(id mirror.GroupID) *MemoryCopy {
 	p := r.find(id)
 	m := new(MemoryCopy)
-	if p == nil || !p.call(func() { m.log, _ = p.local.base.(*ram.Log) }) || m.log == nil {
+	if p == nil || !p.call(func() { m.log, _ = p.local.storage.(*ram.Log) }) || m.log == nil {
 		return nil
 	}
 	m.Shared = r.withShared(id, func(p *replica) {

@@ -193,7 +193,7 @@ func (p *replica) delete() {
 		p.stepDown()
 	}
 	p.gone = true
-	p.local.base.Drop()
+	p.local.storage.Drop()
 	for i := range p.deferred {
 		p.deferred[i].release()
 	}

@@ -302,7 +302,7 @@ func (p *replica) ship(sq *sendQueue, last mirror.Index, list []store.Message, w
 // Live implements mirror.Log.
 func (lo *localLog) Live(from, to mirror.Index) (some bool) {
 	lo.indexMap.Numbers(mirror.Range{From: from, To: to}, func(from, to uint64) {
-		n, ok := lo.base.First(from)
+		n, ok := lo.storage.First(from)
 		some = some || ok && n <= to
 	})
 	return some

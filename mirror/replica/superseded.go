@@ -102,7 +102,7 @@ func (p *replica) settleNow(l *log, entries []mirror.Index) error {
 			p.local.settle(mirror.Range{From: i, To: i})
 		}
 		p.local.submit()
-		p.local.base.Sync(func(err error) { synced <- err })
+		p.local.storage.Sync(func(err error) { synced <- err })
 	})
 	if !leads {
 		return errClosed

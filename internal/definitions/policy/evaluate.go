@@ -16,7 +16,7 @@ type Evaluation struct {
 // Evaluate returns an Evaluation of each policy for the object called name, in order of precedence.
 func (s *Set) Evaluate(name string, k Kind) (out []Evaluation) {
 	var winner *Policy
-	placing := s.Match(name, k, NewBudget(pattern.MaxSteps)).Placing
+	placement := s.Match(name, k, NewBudget(pattern.MaxSteps)).Placement
 	for _, c := range s.list {
 		v := Evaluation{Policy: &c.Policy}
 		switch {
@@ -36,7 +36,7 @@ func (s *Set) Evaluate(name string, k Kind) (out []Evaluation) {
 		default:
 			v.Reason = fmt.Sprintf("%s has the same priority and comes first by name", winner.Name)
 		}
-		if v.Policy == placing && !v.Applies {
+		if v.Policy == placement && !v.Applies {
 			v.Reason += "; it only places the stream's replicas"
 		}
 		out = append(out, v)

@@ -4,12 +4,12 @@ import "github.com/warrenmq/warren/internal/definitions/pattern"
 
 // A Match holds the policies of a Set that affect an object. Either field may be nil.
 type Match struct {
-	// Applying is the policy with the highest priority, and for equal priorities the first by name. For a stream,
+	// Effective is the policy with the highest priority, and for equal priorities the first by name. For a stream,
 	// policies with keys for other types of queue are skipped.
-	Applying *Policy
-	// Placing places the replicas of a stream: it is the first matching policy with ha-mode, even if that policy does
-	// not apply. Placing is nil for other kinds.
-	Placing *Policy
+	Effective *Policy
+	// Placement places the replicas of a stream: it is the first matching policy with ha-mode, even if that policy does
+	// not apply. Placement is nil for other kinds.
+	Placement *Policy
 }
 
 // A Budget limits the steps for matching patterns. A nil Budget is no limit. After a Budget is spent, results are
@@ -86,9 +86,9 @@ func (s *Set) Since(old *Set) *Change {
 
 // Match returns the result of Set.Match for the new version, given was, the result for the old version.
 func (c *Change) Match(was Match, name string, k Kind, b *Budget) (m Match) {
-	m.Applying = c.first(was.Applying, applies, name, k, b)
+	m.Effective = c.first(was.Effective, applies, name, k, b)
 	if k == Stream {
-		m.Placing = c.first(was.Placing, places, name, k, b)
+		m.Placement = c.first(was.Placement, places, name, k, b)
 	}
 	return m
 }

@@ -144,7 +144,7 @@ func TestFind(t *testing.T) {
 		{"c", Exchange, "exchange"},
 	} {
 		got := ""
-		if p := s.Match(tt.name, tt.kind, nil).Applying; p != nil {
+		if p := s.Match(tt.name, tt.kind, nil).Effective; p != nil {
 			got = p.Name
 		}
 		if got != tt.want {
@@ -152,7 +152,7 @@ func TestFind(t *testing.T) {
 		}
 	}
 	s = s.Without("a")
-	if s.Match("x", Classic, nil).Applying.Name != "b" ||
+	if s.Match("x", Classic, nil).Effective.Name != "b" ||
 		len(s.All()) != 6 || s.Named("a") != nil {
 		t.Errorf("without a: %v", s.All())
 	}

@@ -23,7 +23,7 @@ func setOf(t *testing.T, all ...Policy) *Set {
 func TestKeysOfStreams(t *testing.T) {
 	applies := func(key, to string) bool {
 		s := setOf(t, Policy{ApplyTo: to, Definition: map[string]any{"max-age": "1D", key: true}})
-		found := s.Match("s", Stream, nil).Applying != nil
+		found := s.Match("s", Stream, nil).Effective != nil
 		if v := s.Evaluate("s", Stream)[0]; v.Applies != found {
 			t.Errorf("%s for %s: found is %t, but %s", key, to, found, v.Reason)
 		}
@@ -76,7 +76,7 @@ func TestPlaced(t *testing.T) {
 	} {
 		s := setOf(t, tt.set...)
 		m := s.Match("s", tt.kind, nil)
-		if got := term.JSON(Placed(m.Applying, m.Placing).Definition); got != tt.want {
+		if got := term.JSON(Placed(m.Effective, m.Placement).Definition); got != tt.want {
 			t.Errorf("%s: %s, want %s", tt.name, got, tt.want)
 		}
 	}

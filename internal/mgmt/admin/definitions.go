@@ -121,7 +121,7 @@ func writeDiff(e *view.Encoder, found *broker.Review) {
 	lists := []struct {
 		name string
 		all  []broker.Difference
-	}{{"changed", found.Changed}, {"kept", found.Kept}, {"new", found.New}}
+	}{{"changed", found.Changed}, {"kept", found.Conflicting}, {"new", found.New}}
 	for _, l := range lists {
 		e.Int(l.name, int64(len(l.all)))
 	}

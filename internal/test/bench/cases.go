@@ -259,8 +259,8 @@ func churn(ctx context.Context, b *broker, opt options) ([]figure, error) {
 		return nil, err
 	}
 	return []figure{{
-		value: res.BrokerCPU.Seconds() * 1e3 / float64(max(res.Pairs, 1)),
-		rate:  float64(res.Pairs) / res.Window.Seconds(),
+		value: res.BrokerCPU.Seconds() * 1e3 / float64(max(res.Connections, 1)),
+		rate:  float64(res.Connections) / res.Window.Seconds(),
 		other: res.OtherCPU.Seconds() / res.Window.Seconds(),
 	}}, nil
 }
