@@ -178,14 +178,19 @@ func properties(key string, v any) []string {
 	return Object(key, propertyRules, m)
 }
 
-// queueArguments are the arguments that RabbitMQ supports, and Warren's x-expire-anywhere and x-flush.
+// queueArguments are the arguments that RabbitMQ or Warren supports. Package broker/args knows Warren's, but cannot be
+// imported here; its TestShovelsAcceptAllArguments keeps this list complete.
 var queueArguments = strings.Fields(`
 	x-expires x-message-ttl x-dead-letter-exchange x-dead-letter-routing-key x-dead-letter-strategy
 	x-max-length x-max-length-bytes x-max-in-memory-length x-max-in-memory-bytes x-max-priority
 	x-overflow x-queue-mode x-queue-version x-single-active-consumer x-queue-type
 	x-quorum-initial-group-size x-delivery-limit x-queue-master-locator x-queue-leader-locator
 	x-max-age x-stream-max-segment-size-bytes x-stream-filter-size-bytes x-initial-cluster-size
-	x-consumer-timeout x-expire-anywhere x-flush`)
+	x-consumer-timeout x-expire-anywhere x-flush x-keep-acked
+	x-delayed-retry-type x-delayed-retry-min x-delayed-retry-max x-delayed-retry-multiplier
+	x-message-group x-group-in-flight x-group-retry
+	x-message-deduplication x-deduplication-window-size x-deduplication-window-ttl
+	x-subscribe x-stream-offset x-selector x-subscription-hold-bytes`)
 
 // known accepts an object with members of the given names. Their values are checked by the other broker.
 func known(names []string) func(string, any) []string {
