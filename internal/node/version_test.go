@@ -8,11 +8,14 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/test/long"
@@ -117,4 +120,43 @@ func TestObsoleteFolderIsRefused(t *testing.T) {
 			t.Errorf("%s: the data folder has changed", folder)
 		}
 	}
+}
+
+// If the store of definitions cannot be copied, as on a nearly full disk, an obsolete folder still gets no mark, which
+// would make the converting build refuse it. An unmarked folder of the current format still starts.
+func TestFormatCheckWithoutCopy(t *testing.T) {
+	long.SkipIfShort(t)
+	t.Parallel()
+	preventCopy := func(dir string) { must(t, syscall.Mkfifo(filepath.Join(dir, consensus.Folder, "pipe"), 0o600)) }
+
+	old, err := zip.OpenReader("testdata/priorities.zip")
+	must(t, err)
+	cfg := local(t.TempDir())
+	must(t, os.CopyFS(cfg.DataDir, old), old.Close())
+	preventCopy(cfg.DataDir)
+	before := filesIn(t, cfg.DataDir)
+	for range 2 {
+		n, err := Start(t.Context(), cfg, logging.New())
+		if err == nil {
+			n.Close()
+		}
+		if err == nil || !strings.Contains(err.Error(), "start the Warren of commit b6d9b95d") {
+			t.Errorf("the start ends with %v", err)
+		}
+	}
+	after := filesIn(t, cfg.DataDir)
+	ofStore := func(name, _ string) bool { return filepath.Base(filepath.Dir(name)) == consensus.Folder }
+	maps.DeleteFunc(before, ofStore) // Badger rewrites the files of a store that it opens
+	maps.DeleteFunc(after, ofStore)
+	if !maps.Equal(before, after) {
+		t.Errorf("the data folder has changed: %v", slices.Sorted(maps.Keys(after)))
+	}
+
+	cfg = local(t.TempDir())
+	_, stop := begin(t, cfg)
+	stop()
+	must(t, os.Remove(filepath.Join(cfg.DataDir, versionMark+strconv.Itoa(cluster.Version))))
+	preventCopy(cfg.DataDir)
+	_, stop = begin(t, cfg)
+	stop()
 }

@@ -29,10 +29,14 @@ func checkNoBoltLog(dir string) error {
 }
 
 // CheckFormat returns an error for the operator if the definitions in a data folder are too old for this version. It
-// leaves the folder as it is, at the price of a temporary copy of the store.
+// leaves the folder as it is, at the price of a temporary copy of the store. See kv.CheckSchema for a full disk.
 func CheckFormat(dir string) error {
-	if kv.IsObsolete(filepath.Join(dir, Folder)) {
+	if err := checkNoBoltLog(dir); err != nil {
+		return err
+	}
+	err := kv.CheckSchema(filepath.Join(dir, Folder))
+	if err == kv.ErrObsolete {
 		return errObsolete(dir)
 	}
-	return checkNoBoltLog(dir)
+	return err
 }

@@ -125,14 +125,14 @@ func TestInterruptedValue(t *testing.T) {
 func TestObsoleteSchema(t *testing.T) {
 	s := open(t, t.TempDir())
 	closed(t, s)
-	if IsObsolete(s.dir) || IsObsolete(s.dir+"-missing") {
+	if CheckSchema(s.dir) != nil || CheckSchema(s.dir+"-missing") != nil {
 		t.Error("a current or a missing store counts as obsolete")
 	}
 	s = open(t, s.dir)
 	raw(t, s, sealed(schemaKey, []byte{0, 0, 0, obsoleteSchema}), sealed([]byte("\x01kept"), []byte("k")))
 	closed(t, s)
-	if _, err := Open(s.dir, Options{}); err != ErrObsolete || !IsObsolete(s.dir) {
-		t.Errorf("Open returns %v, and IsObsolete %v", err, IsObsolete(s.dir))
+	if _, err := Open(s.dir, Options{}); err != ErrObsolete || CheckSchema(s.dir) != ErrObsolete {
+		t.Errorf("Open returns %v, and CheckSchema %v", err, CheckSchema(s.dir))
 	}
 }
 

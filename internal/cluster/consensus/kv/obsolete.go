@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
 )
 
 // obsoleteSchema is the layout in which a single node kept one record for each definition. This package cannot read it.
@@ -12,25 +13,50 @@ const obsoleteSchema = 1
 // ErrObsolete is returned by Open for a store of schema 1.
 var ErrObsolete = errors.New("the definitions are in a format that this version no longer reads")
 
-// probeSuffix ends the name of the temporary copy that IsObsolete opens.
+// probeSuffix ends the name of the temporary copy that CheckSchema opens.
 const probeSuffix = ".probe"
 
-// IsObsolete reports whether dir has a store of schema 1. It does not change the store: Badger writes to every store
-// that it opens, so IsObsolete opens a temporary copy. The result is false if the store is missing or cannot be read;
-// Open then reports the reason.
-func IsObsolete(dir string) bool {
+// CheckSchema returns ErrObsolete if dir has a store of schema 1. Badger writes to every store that it opens, so
+// CheckSchema opens a temporary copy. The result is nil if the store is missing or the copy is damaged; Open then
+// reports the reason.
+//
+// If the copy cannot be made or opened, as on a nearly full disk, CheckSchema opens the store itself, and returns any
+// error of Open. The files of an obsolete store may then change, but its records do not.
+func CheckSchema(dir string) error {
+	if _, err := os.Stat(dir); err != nil {
+		return nil
+	}
+	switch obsolete, err := probeCopy(dir); {
+	case obsolete:
+		return ErrObsolete
+	case err == nil:
+		return nil
+	}
+	s, err := Open(dir, Options{})
+	if err != nil {
+		return err
+	}
+	return s.Close()
+}
+
+// probeCopy reports whether a temporary copy of the store in dir has schema 1. An error means that the system has
+// prevented the answer.
+func probeCopy(dir string) (obsolete bool, err error) {
 	probe := &Store{dir: filepath.Clean(dir) + probeSuffix}
-	if _, err := os.Stat(dir); err != nil || os.RemoveAll(probe.dir) != nil || os.Mkdir(probe.dir, 0o700) != nil {
-		return false
+	if err := errors.Join(os.RemoveAll(probe.dir), os.Mkdir(probe.dir, 0o700)); err != nil {
+		return false, err
 	}
 	defer os.RemoveAll(probe.dir)
-	if os.CopyFS(probe.dir, os.DirFS(dir)) != nil || probe.room(roomToOpen) != nil {
-		return false
+	if err := errors.Join(os.CopyFS(probe.dir, os.DirFS(dir)), probe.room(roomToOpen)); err != nil {
+		return false, err
 	}
 	defer probe.shut()
-	err := catchPanic(func() error {
+	err = catchPanic(func() error {
 		_, err := probe.openDatabase()
 		return err
 	})
-	return err == ErrObsolete
+	if errors.As(err, new(syscall.Errno)) {
+		return false, err
+	}
+	return err == ErrObsolete, nil
 }
