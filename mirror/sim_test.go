@@ -388,7 +388,7 @@ func (w *simWorld) promote(q *simQueueState, d *Decision) {
 	m := chosen.Member
 	best := w.nodes[m.Node-1]
 	w.logf("promote %v of %+v", m, infos)
-	intact := func(m Member) bool { n := w.nodes[m.Node-1]; return n.role == Disk && !n.harmed(q, m) }
+	intact := func(m Member) bool { n := w.nodes[m.Node-1]; return n.role == Disk && !n.lostData(q, m) }
 	if unclean := w.table.Unclean(d); !unclean && slices.ContainsFunc(d.complete(), intact) {
 		w.counts.Compared++
 	} else {

@@ -392,7 +392,7 @@ func (q *simQueueState) check() {
 		for _, m := range list {
 			n := q.w.nodes[m.Node-1]
 			if n.boot != m.Boot && (n.role == RAM || q.volatil) || !n.up && (n.role == RAM || q.volatil) ||
-				n.harmed(q, m) {
+				n.lostData(q, m) {
 				continue // that one is no more
 			}
 			ids := q.holds(n)

@@ -14,12 +14,12 @@ func (w *simWorld) trouble() {
 		if w.calm {
 			return
 		}
-		w.harm()
+		w.injectFault()
 		w.trouble()
 	})
 }
 
-func (w *simWorld) harm() {
+func (w *simWorld) injectFault() {
 	n := pick(w.rng, w.nodes)
 	if w.rng.IntN(2) == 0 { // preferably a leader
 		if d := w.table.Decision(pick(w.rng, w.queues).id); d != nil && d.Leader.Node != 0 {
@@ -171,10 +171,10 @@ func (n *simNode) damage() {
 		}
 		w.logf("the disk of %v has lost data of queue %d: it has %v, and misses %v", n.member(), q.id, q.holds(n),
 			n.logs[i].missing)
-		if n.harmedUpTo == nil {
-			n.harmedUpTo = map[GroupID]uint32{}
+		if n.lostDataUpTo == nil {
+			n.lostDataUpTo = map[GroupID]uint32{}
 		}
-		n.harmedUpTo[q.id], q.damaged = n.boot-1, true
+		n.lostDataUpTo[q.id], q.damaged = n.boot-1, true
 		if d := w.table.Decision(q.id); d != nil && !d.Shared && d.Has(n.id()) {
 			q.acceptLoss(q.holds(n))
 		}
@@ -186,16 +186,16 @@ func (n *simNode) damage() {
 func (n *simNode) loseOnlyCopies() {
 	for _, q := range n.w.queues {
 		d := n.w.table.Decision(q.id)
-		harmed := func(m Member) bool { return m.Node == n.id() && n.harmed(q, m) }
+		lostData := func(m Member) bool { return m.Node == n.id() && n.lostData(q, m) }
 		rival := func(o *simNode) bool { return o != n && d.Has(o.id()) }
-		if d != nil && slices.ContainsFunc(d.complete(), harmed) && !slices.ContainsFunc(n.w.nodes, rival) {
+		if d != nil && slices.ContainsFunc(d.complete(), lostData) && !slices.ContainsFunc(n.w.nodes, rival) {
 			q.goOnWith(slices.Clone(q.holds(n)), true)
 		}
 	}
 }
 
-// harmed reports whether the copy of q that the incarnation m had has lost data since.
-func (n *simNode) harmed(q *simQueueState, m Member) bool { return m.Boot <= n.harmedUpTo[q.id] }
+// lostData reports whether the copy of q that the incarnation m had has lost data since.
+func (n *simNode) lostData(q *simQueueState, m Member) bool { return m.Boot <= n.lostDataUpTo[q.id] }
 
 func (n *simNode) wake() {
 	if !n.paused {

@@ -11,22 +11,22 @@ type simNode struct {
 	i    int
 	role Role
 
-	up         bool // the process runs
-	ready      bool // it has applied its own start, and serves
-	paused     bool // it sleeps
-	boot       uint32
-	backlog    []func() // calls that reach it while it sleeps
-	rate       float64  // of its clock
-	lease      Lease
-	applied    int                // decisions
-	stuck      time.Duration      // its disk hangs until then
-	broken     time.Duration      // its disk fails until then
-	clean      bool               // its process stopped in order
-	closedBy   Member             // that process, unless the disk has lost data since
-	past       [][]*simLog        // earlier states of its disk
-	harmedUpTo map[GroupID]uint32 // the last incarnation whose copy of a queue has lost data
-	parts      []*simPart
-	logs       []*simLog
+	up           bool // the process runs
+	ready        bool // it has applied its own start, and serves
+	paused       bool // it sleeps
+	boot         uint32
+	backlog      []func() // calls that reach it while it sleeps
+	rate         float64  // of its clock
+	lease        Lease
+	applied      int                // decisions
+	stuck        time.Duration      // its disk hangs until then
+	broken       time.Duration      // its disk fails until then
+	clean        bool               // its process stopped in order
+	closedBy     Member             // that process, unless the disk has lost data since
+	past         [][]*simLog        // earlier states of its disk
+	lostDataUpTo map[GroupID]uint32 // the last incarnation whose copy of a queue has lost data
+	parts        []*simPart
+	logs         []*simLog
 }
 
 func (n *simNode) id() NodeID         { return NodeID(n.i + 1) }

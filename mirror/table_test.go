@@ -530,7 +530,7 @@ func (x *trio) batch() {
 }
 
 // Entries of a log that its leader never had, or that it could not store, do not become messages of the queue.
-func TestStrayEntries(t *testing.T) {
+func TestUnexpectedEntries(t *testing.T) {
 	opt := Options{}.WithDefaults()
 	self := Member{1, 1}
 	type step func(*Group, *Effects)

@@ -46,7 +46,7 @@ func (l *load) Expired(*Queue) { l.t.Error("the queue expired") }
 // numbered makes a publisher's n-th message.
 func numbered(publisher, n uint32, size int) *amqp.Message {
 	body := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, publisher), n)
-	return letter{body: string(body), key: "q", size: size}.message()
+	return messageSpec{body: string(body), key: "q", size: size}.message()
 }
 
 // A loadSession acknowledges its deliveries in batches, on its own goroutine.
@@ -303,7 +303,7 @@ func full(owner Owner, inboxMax int) *Queue {
 
 func submit(q *Queue, bodies ...string) {
 	for _, b := range bodies {
-		m := letter{body: b, key: "q"}.message()
+		m := messageSpec{body: b, key: "q"}.message()
 		q.Submit([]Event{Publish(m, nil, 0)})
 		m.Release(1)
 	}
@@ -368,12 +368,12 @@ func TestFullInbox(t *testing.T) {
 		run("publisher", func() { submit(q, "m2") })
 		run("ack", func() { q.Submit([]Event{Ack(Handle{1, 1})}) })
 		run("ack and publish", func() {
-			m := letter{body: "m3"}.message()
+			m := messageSpec{body: "m3"}.message()
 			q.Submit([]Event{Ack(Handle{1, 1}), Publish(m, nil, 0), Ack(Handle{1, 1})})
 			m.Release(1)
 		})
 		run("post", func() {
-			m := letter{body: "m4"}.message()
+			m := messageSpec{body: "m4"}.message()
 			q.Post(Publish(m, nil, 0))
 			m.Release(1)
 		})
@@ -438,7 +438,7 @@ func TestDeadLetterToEachOther(t *testing.T) {
 func TestDeadLettersComeBeforeAnswers(t *testing.T) {
 	died, seen := 0, 0
 	q := full(&hook{func(*Queue, *amqp.Message) { died++ }}, 1<<20)
-	m := letter{body: "m", key: "q"}.message()
+	m := messageSpec{body: "m", key: "q"}.message()
 	defer m.Release(1)
 	q.Submit([]Event{Publish(m, nil, 0), {kind: kindCall, call: &call{f: func(int64) { seen = died }}}})
 	if seen != 1 {
@@ -480,12 +480,12 @@ func (d *died) Confirmed(_ []uint64, ok bool) { d.safe <- ok }
 
 // If a queue refuses a dead letter and dead-letters it again, the source keeps it until it is safe at the next
 // destination.
-func TestRefusedLetterStaysUntilItIsSafe(t *testing.T) {
+func TestRefusedDeadLetterStaysUntilItIsSafe(t *testing.T) {
 	p, d := &passing{}, &died{store.Origin{Queue: 7, Seq: 9}, make(chan bool, 1)}
 	set := NoSettings()
 	set.MaxLength, set.Overflow, set.DeadLetter = 0, RejectPublishDLX, true
 	q := New(Config{VHost: "/", Name: "q"}, set, p, 1<<20, Storage{})
-	m := letter{body: "m", key: "q"}.message()
+	m := messageSpec{body: "m", key: "q"}.message()
 	defer m.Release(1)
 	q.Submit([]Event{PublishLetter(m, d)})
 	if len(d.safe) != 0 || p.arrived == nil || p.from == nil || *p.from != d.at {

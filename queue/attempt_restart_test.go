@@ -14,7 +14,7 @@ import (
 func TestDeadLetterHasRemainingQueues(t *testing.T) {
 	for _, subscribed := range []*Subscribed{nil, {Stream: "s"}} {
 		queuetest.Run(t, func(rig *queuetest.Rig) {
-			r := &queuetest.LetterRig{Rig: rig}
+			r := &queuetest.DeadLetterRig{Rig: rig}
 			cfg := Config{Name: "q", Durable: true, Subscribed: subscribed}
 			q := r.Open(cfg)
 			answer := func(ok bool) {

@@ -47,7 +47,7 @@ const benchBatch = 64 // messages that a reader submits at a time
 
 // benchEvents makes a batch of messages that lie in one buffer, as those that were read together do.
 func benchEvents(size int) (events []Event, release func()) {
-	m := letter{key: "some.routing.key", size: size}.message()
+	m := messageSpec{key: "some.routing.key", size: size}.message()
 	buf := amqp.NewBuffer(benchBatch * m.Footprint())
 	data := buf.Bytes()
 	for range benchBatch {

@@ -23,7 +23,7 @@ func TestColdMessageIsNotCopied(t *testing.T) {
 		log, cache := &slowLog{fakeLog: newFakeLog(t)}, &Cache{Limit: 4 * readBuffer}
 		q := New(Config{Name: "q", Durable: true}, NoSettings(), nobody{}, DefaultInboxMax,
 			Storage{Cache: cache, OnDisk: onDisk, Open: func() Log { return log }})
-		small := letter{body: "a", key: "q", size: 1000, persistent: true}.message()
+		small := messageSpec{body: "a", key: "q", size: 1000, persistent: true}.message()
 		uncopied := 0
 		for i := range 20 {
 			b := amqp.NewBuffer(readBuffer)

@@ -11,7 +11,7 @@ import (
 // The log that the next leader gets has no message whose dead letter has arrived, and every other message.
 func TestHoldWaitsForDeadLetters(t *testing.T) {
 	for name, tc := range map[string]struct {
-		before, during []bool // outcomes of the letters while the queue is paused: before Hold, and during Hold
+		before, during []bool // outcomes of the dead letters while the queue is paused: before Hold, and during Hold
 		left           string
 		waits          time.Duration
 	}{

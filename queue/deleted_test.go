@@ -16,7 +16,7 @@ func TestPublishToDeletedQueue(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newStage(t, NoSettings(), nil)
-			m := letter{body: "m", key: "q"}.message()
+			m := messageSpec{body: "m", key: "q"}.message()
 			defer m.Release(1)
 			end(s.q)
 			s.q.Submit([]Event{Publish(m, s, 1), PublishNeeded(m, s, 2)})
@@ -26,7 +26,7 @@ func TestPublishToDeletedQueue(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, NoSettings(), nil)
-		m := letter{body: "m", key: "q"}.message()
+		m := messageSpec{body: "m", key: "q"}.message()
 		defer m.Release(1)
 		s.q.Follow(nil)
 		s.q.Post(Publish(m, s, 1)) // which does not wait for room

@@ -34,7 +34,7 @@ func filled(b *testing.B, size int, priorities uint8) *Queue {
 	q := New(Config{Name: "q", Durable: true, MaxPriority: priorities - 1}, NoSettings(), nobody{}, DefaultInboxMax, st)
 	var events []Event
 	for p := range priorities {
-		m := letter{key: "q", size: size, priority: p, persistent: true}.message()
+		m := messageSpec{key: "q", size: size, priority: p, persistent: true}.message()
 		defer m.Release(1)
 		events = append(events, Publish(m, nil, 0))
 	}

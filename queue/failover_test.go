@@ -404,7 +404,7 @@ func (p *failoverPublisher) publish(n int) {
 	for range n {
 		p.sent++
 		body := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, p.number), p.sent)
-		m := letter{body: string(body), key: "q", size: 100, persistent: true}.message()
+		m := messageSpec{body: string(body), key: "q", size: 100, persistent: true}.message()
 		events = append(events, Publish(m, p, uint64(p.sent)))
 	}
 	q := p.q

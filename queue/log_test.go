@@ -70,7 +70,7 @@ func (s *stage) publish(bodies ...string) {
 	for i, b := range bodies {
 		name, priority, _ := strings.Cut(b, "/")
 		name, expiration, _ := strings.Cut(name, ":")
-		l := letter{body: name, key: "q", size: 1000, expiration: expiration, persistent: true}
+		l := messageSpec{body: name, key: "q", size: 1000, expiration: expiration, persistent: true}
 		if priority != "" {
 			l.priority = priority[0] - '0'
 		}
@@ -269,7 +269,7 @@ func TestConfirmOnceConsumed(t *testing.T) {
 
 func TestTransientIsConfirmedAtOnce(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
-		m := letter{body: "t", key: "q"}.message()
+		m := messageSpec{body: "t", key: "q"}.message()
 		s.q.Submit([]Event{Publish(m, s, 1)})
 		m.Release(1)
 		s.want("outcome", strings.Join(s.outcomes, " "), "ack")
@@ -388,7 +388,7 @@ func TestDeadLetterIsSettledOnArrival(t *testing.T) {
 }
 
 // A message whose dead letter is on its way when the queue is not led here any more is in neither place for sure.
-func TestUnsafeLetterIsNotConfirmed(t *testing.T) {
+func TestUnsafeDeadLetterIsNotConfirmed(t *testing.T) {
 	set := NoSettings()
 	set.DeadLetter, set.DLX = true, "dlx"
 	onStage(t, set, func(s *stage) {
@@ -528,7 +528,7 @@ func TestSlowDiskAfterAck(t *testing.T) {
 		s.q.post(inTurn, func(int64) { <-busy }, nil)
 		go func() { // ends when the disk has caught up
 			defer close(published)
-			m := letter{body: "m2", key: "q", persistent: true}.message()
+			m := messageSpec{body: "m2", key: "q", persistent: true}.message()
 			s.q.Submit([]Event{Publish(m, nil, 0)})
 			m.Release(1)
 		}()
@@ -667,7 +667,7 @@ func TestRestartDropsTransient(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		s.q.state.storage.cache.Limit = 0
 		s.publish(names(2)...)
-		m := letter{body: "t", key: "q", size: 1000}.message()
+		m := messageSpec{body: "t", key: "q", size: 1000}.message()
 		s.q.Submit([]Event{Publish(m, nil, 0)})
 		m.Release(1)
 		s.want("on disk", s.log.Bodies(), "m1 m2 t")

@@ -394,7 +394,7 @@ func (m *model) submit(evs ...Event) {
 
 func (m *model) publish() (*modelMessage, Event) {
 	msg := &modelMessage{n: len(m.messages), size: []int{0, 1, 100, 3000, 40_000}[m.pick(5)], where: waiting}
-	l := letter{key: strconv.Itoa(msg.n), body: string(bytes.Repeat([]byte{'x'}, msg.size))}
+	l := messageSpec{key: strconv.Itoa(msg.n), body: string(bytes.Repeat([]byte{'x'}, msg.size))}
 	if m.pick(2) == 0 {
 		msg.priority = uint8(m.pick(11))
 		l.priority = msg.priority

@@ -276,7 +276,7 @@ func (s *keySim) publish(n int) {
 	var events []Event
 	for range n {
 		m := &keyMessage{priority: uint8(s.r.IntN(int(s.cfg.MaxPriority) + 1)), transient: s.r.IntN(8) == 0}
-		l := letter{body: fmt.Sprintf("%04d", len(s.messages)), key: "q", size: anyOf(s, 10, 100, 600),
+		l := messageSpec{body: fmt.Sprintf("%04d", len(s.messages)), key: "q", size: anyOf(s, 10, 100, 600),
 			priority: m.priority, persistent: !m.transient}
 		if k := anyOf(s, 1, s.r.IntN(s.keys+1)); k > 0 { // one key has half of the messages
 			m.key = "k" + strconv.Itoa(k)

@@ -32,7 +32,7 @@ func byKey(inFlight int) Settings {
 // publishKeys publishes n persistent messages, whose bodies are their keys.
 func publishKeys(q *Queue, n, size int, key func(i int) string) {
 	for i := range n {
-		m := letter{body: key(i), key: key(i), size: size, persistent: true}.message()
+		m := messageSpec{body: key(i), key: key(i), size: size, persistent: true}.message()
 		q.Submit([]Event{Publish(m, nil, 0)})
 		m.Release(1)
 	}
@@ -145,7 +145,7 @@ func TestLongKeyIsShortened(t *testing.T) {
 	onStage(t, set, func(s *stage) {
 		s.consume(0)
 		headers := amqp.Table{{Name: "k", Value: strings.Repeat("x", 9000)}}
-		m := letter{body: "m", persistent: true, headers: headers}.message()
+		m := messageSpec{body: "m", persistent: true, headers: headers}.message()
 		s.q.Submit([]Event{Publish(m, nil, 0)})
 		m.Release(1)
 		s.settle(Return)
@@ -203,7 +203,7 @@ func TestRetryOfCrowdingKey(t *testing.T) {
 		s.consume(0)
 		publishKeys(s.q, 1, 1000, always("x"))
 		for range 20 { // transient messages stay in memory
-			m := letter{body: "x", key: "x", size: 1000}.message()
+			m := messageSpec{body: "x", key: "x", size: 1000}.message()
 			s.q.Submit([]Event{Publish(m, nil, 0)})
 			m.Release(1)
 		}
@@ -223,7 +223,7 @@ func TestOrderAfterRestart(t *testing.T) {
 		s.log.Eager = true
 		s.consume(0)
 		for _, body := range strings.Fields("x1 x2 x3 y1 y2") {
-			m := letter{body: body, key: body[:1], size: 1000, persistent: true}.message()
+			m := messageSpec{body: body, key: body[:1], size: 1000, persistent: true}.message()
 			s.q.Submit([]Event{Publish(m, nil, 0)})
 			m.Release(1)
 		}

@@ -117,7 +117,7 @@ func TestReadAhead(t *testing.T) {
 	var p readAhead
 	var kept memories
 	for _, seq := range []uint64{1, 2, 2, 3} {
-		m := letter{body: "m", size: 100}.message()
+		m := messageSpec{body: "m", size: 100}.message()
 		kept.see(m)
 		p.put(item{seq: seq, msg: m})
 	}
@@ -154,7 +154,7 @@ func TestApplyReadAhead(t *testing.T) {
 			part.detach(c.detached, 1)
 			var list []store.Message
 			for _, seq := range c.read {
-				m := letter{body: "m"}.message()
+				m := messageSpec{body: "m"}.message()
 				list = append(list, fakelog.ReadBack(record.Of(m, seq, 0)))
 				m.Release(1)
 			}

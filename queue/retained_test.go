@@ -163,10 +163,10 @@ func TestRetained(t *testing.T) {
 }
 
 // A message whose dead letter has to be sent again is in the log, but neither ready nor kept.
-func TestRewindPassesEarlierUndeliveredLetters(t *testing.T) {
+func TestRewindPassesEarlierUndeliveredDeadLetters(t *testing.T) {
 	for _, failsFirst := range []bool{true, false} {
 		queuetest.Run(t, func(rig *queuetest.Rig) {
-			r := &queuetest.LetterRig{Rig: rig}
+			r := &queuetest.DeadLetterRig{Rig: rig}
 			q := r.Open(Config{Name: "q", Durable: true})
 			m := queuetest.Message{Body: "m", Persistent: true}.Compose()
 			defer m.Release(1)
@@ -191,7 +191,7 @@ func TestRewindPassesEarlierUndeliveredLetters(t *testing.T) {
 // A busy queue may lose keep-acked and get it again in one batch. A transient message in between is not in the log.
 func TestRewindAfterBriefLossOfSetting(t *testing.T) {
 	queuetest.Run(t, func(rig *queuetest.Rig) {
-		r := &queuetest.LetterRig{Rig: rig}
+		r := &queuetest.DeadLetterRig{Rig: rig}
 		q := r.Open(Config{Name: "q", Durable: true})
 		q.Set(queuetest.DeadLetterSettings(time.Hour))
 		r.Submit(q, 1, 20)

@@ -236,7 +236,7 @@ func (w *world) consume(a *args) {
 
 func (w *world) publish(a *args) {
 	q := w.queueNamed(a.value("queue", "q"))
-	l := letter{
+	l := messageSpec{
 		exchange:   a.value("exchange", ""),
 		key:        a.value("key", q.cfg.Name),
 		expiration: a.value("expiration", ""),

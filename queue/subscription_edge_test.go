@@ -15,7 +15,7 @@ import (
 
 func TestTransientSubscriptionLetsItsStreamGoOn(t *testing.T) {
 	queuetest.Run(t, func(rig *queuetest.Rig) {
-		r := &queuetest.LetterRig{Rig: rig}
+		r := &queuetest.DeadLetterRig{Rig: rig}
 		r.Change(func(set *Settings) { set.MaxAge, set.HoldBytes = time.Minute, 1<<20 })
 		q := r.Open(Config{Name: "sub", Subscribed: &Subscribed{Stream: "s"}})
 		r.Publish(3, 5, 20)
@@ -60,7 +60,7 @@ func TestSubscriptionSkipsDamagedChunks(t *testing.T) {
 
 func TestRewindToExtremeOffsets(t *testing.T) {
 	queuetest.Run(t, func(rig *queuetest.Rig) {
-		r := &queuetest.LetterRig{Rig: rig}
+		r := &queuetest.DeadLetterRig{Rig: rig}
 		kept, sub := r.Open(Config{Name: "q", Durable: true}), r.Subscribe(3, 0, nil)
 		kept.Set(queuetest.DeadLetterSettings(time.Hour))
 		r.Submit(kept, 1, 20)

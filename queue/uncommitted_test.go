@@ -266,7 +266,7 @@ func TestCutOffMeanwhile(t *testing.T) {
 
 // leave publishes a message without waiting, even if the queue is slowing its publishers.
 func (s *stage) leave(body string) {
-	m := letter{body: body, key: "q", size: 1000, persistent: true}.message()
+	m := messageSpec{body: body, key: "q", size: 1000, persistent: true}.message()
 	go func() {
 		s.q.Submit([]Event{Publish(m, nil, 0)})
 		m.Release(1)

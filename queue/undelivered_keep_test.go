@@ -30,10 +30,10 @@ type keepRig struct {
 	number   int      // of last
 
 	letters  sync.Mutex      // guards the fields below
-	fails    func(int) Cause // Causes: the letter arrives
+	fails    func(int) Cause // Causes: the dead letter arrives
 	arrived  []int
 	attempts int
-	answer   func(ok bool) // Dropped.Arrived of the last letter with noAnswer
+	answer   func(ok bool) // Dropped.Arrived of the last dead letter with noAnswer
 }
 
 const (
@@ -113,7 +113,7 @@ func (r *keepRig) send(first, end int, l queuetest.Message) {
 	synctest.Wait()
 }
 
-// wait lets some seconds pass, and returns the letters that have arrived so far and the number of attempts meanwhile.
+// wait lets some seconds pass, and returns the dead letters that have arrived and the number of attempts meanwhile.
 func (r *keepRig) wait(seconds int) (arrived []int, attempts int) {
 	r.letters.Lock()
 	r.attempts = 0
@@ -125,8 +125,8 @@ func (r *keepRig) wait(seconds int) (arrived []int, attempts int) {
 	return slices.Sorted(slices.Values(r.arrived)), r.attempts
 }
 
-// Whatever happens to a queue, a rejected message is never ready again, and its letter arrives once.
-func TestWaitingLettersAtRandom(t *testing.T) {
+// Whatever happens to a queue, a rejected message is never ready again, and its dead letter arrives once.
+func TestWaitingDeadLettersAtRandom(t *testing.T) {
 	Tiny(t)
 	for name, kind := range map[string]struct {
 		cfg       Config
@@ -221,8 +221,8 @@ func (r *keepRig) atRandom(random *rand.Rand, transient bool) {
 	check(-1)
 }
 
-// Waiting letters leave memory, even transient ones. Those that are stuck cost little, and block no others.
-func TestManyWaitingLetters(t *testing.T) {
+// Waiting dead letters leave memory, even transient ones. Those that are stuck cost little, and block no others.
+func TestManyWaitingDeadLetters(t *testing.T) {
 	const many = 3 * ResendBatchMax
 	withKeepRig(t, Config{}, func(set *Settings) { set.TTL = 0 }, func(r *keepRig) {
 		r.send(0, many, queuetest.Message{})
@@ -251,7 +251,7 @@ func TestManyWaitingLetters(t *testing.T) {
 }
 
 // A policy of higher priority takes the dead-letter exchange away for a while.
-func TestWaitingLettersOutlastTheirPolicy(t *testing.T) {
+func TestWaitingDeadLettersOutlastTheirPolicy(t *testing.T) {
 	withKeepRig(t, Config{}, func(*Settings) {}, func(r *keepRig) {
 		r.send(0, 3, queuetest.Message{Persistent: true, Expiration: "0"})
 		r.wait(1)
@@ -265,12 +265,12 @@ func TestWaitingLettersOutlastTheirPolicy(t *testing.T) {
 	})
 }
 
-func TestWaitingLettersCountForLimits(t *testing.T) {
+func TestWaitingDeadLettersCountForLimits(t *testing.T) {
 	for _, tt := range []struct {
 		name          string
 		overflow      Overflow
 		length, bytes int64
-		want          string // waiting letters, ready messages and refusals
+		want          string // waiting dead letters, ready messages and refusals
 	}{
 		{"length", RejectPublish, 3, -1, "[2 1 3]"},
 		{"bytes", RejectPublish, -1, 3 * keepSize, "[2 1 3]"},
@@ -290,8 +290,8 @@ func TestWaitingLettersCountForLimits(t *testing.T) {
 	}
 }
 
-// Two queues that dead-letter to each other cannot block each other with their waiting letters.
-func TestReturningLetterPassesWaitingLetters(t *testing.T) {
+// Two queues that dead-letter to each other cannot block each other with their waiting dead letters.
+func TestReturningDeadLetterPassesWaitingDeadLetters(t *testing.T) {
 	limit := func(set *Settings) { set.Overflow, set.MaxLength = RejectPublish, 1 }
 	withKeepRig(t, Config{}, limit, func(r *keepRig) {
 		r.send(0, 1, queuetest.Message{Expiration: "0"})
@@ -305,8 +305,8 @@ func TestReturningLetterPassesWaitingLetters(t *testing.T) {
 	})
 }
 
-// The message of a given-up transaction is confirmed when the queue has stored it as a waiting letter.
-func TestUndecidedLetterWaits(t *testing.T) {
+// The message of a given-up transaction is confirmed when the queue has stored it as a waiting dead letter.
+func TestUndecidedDeadLetterWaits(t *testing.T) {
 	withKeepRig(t, Config{}, nil, func(r *keepRig) {
 		m := queuetest.Message{Body: "7", Persistent: true}.Compose()
 		system.Abandon(m)
@@ -322,8 +322,8 @@ func TestUndecidedLetterWaits(t *testing.T) {
 	})
 }
 
-// A letter whose destination does not answer remains a letter too, although no attempt has failed.
-func TestLetterInFlightSurvivesRestart(t *testing.T) {
+// A dead letter whose destination does not answer remains a dead letter too, although no attempt has failed.
+func TestDeadLetterInFlightSurvivesRestart(t *testing.T) {
 	for _, subscribed := range []*Subscribed{nil, {Stream: "s"}} {
 		withKeepRig(t, Config{Subscribed: subscribed}, nil, func(r *keepRig) {
 			r.failWith(func(int) Cause { return noAnswer })
@@ -347,7 +347,7 @@ func TestHoldStoresProgressOfDeadLetters(t *testing.T) {
 		r.failWith(func(int) Cause { return noAnswer })
 		r.send(0, 1, queuetest.Message{})
 		r.wait(3)
-		go r.source.Hold() // ends when the letter has arrived
+		go r.source.Hold() // ends when the dead letter has arrived
 		synctest.Wait()
 		r.answer(true)
 		time.Sleep(10 * time.Millisecond) // for the commit of the log

@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// A dead letter that its destination could not store is sent again after a while. The letters of one round keep their
+// A dead letter that its destination could not store is sent again after a while. Those of one round keep their
 // order.
 func TestDeadLetterIsSentAgain(t *testing.T) {
 	set := NoSettings()
 	set.DeadLetter, set.DLX = true, "dlx"
 	onStage(t, set, func(s *stage) {
-		// sent returns the letters that go out some milliseconds later. Those in lost cannot be kept.
+		// sent returns the dead letters that go out some milliseconds later. Those in lost cannot be kept.
 		sent := func(wait int, lost string) string {
 			s.ready()                                          // the queue's timer fires after what was done before
 			time.Sleep(time.Duration(wait) * time.Millisecond) // in a bubble
@@ -87,11 +87,11 @@ func TestDeadLetterIsSentForever(t *testing.T) {
 }
 
 // A transient message stays in memory if the log cannot store it.
-func TestWaitingLetterSurvivesFailedWrite(t *testing.T) {
+func TestWaitingDeadLetterSurvivesFailedWrite(t *testing.T) {
 	set := lettering(0)
 	set.AtLeastOnce, set.TTL = true, 0
 	onStage(t, set, func(s *stage) {
-		m := letter{body: "m"}.message()
+		m := messageSpec{body: "m"}.message()
 		apply(s.q, Publish(m, nil, 0))
 		m.Release(1)
 		if _, err := s.q.Delete(false, true); err == nil {

@@ -310,8 +310,8 @@ func (l *memories) leaked() int {
 	return n
 }
 
-// A letter describes a message to create.
-type letter struct {
+// A messageSpec describes a message to create.
+type messageSpec struct {
 	body       string
 	exchange   string
 	key        string
@@ -324,7 +324,7 @@ type letter struct {
 }
 
 // message makes a message in a buffer of its own, with one reference.
-func (l letter) message() *amqp.Message {
+func (l messageSpec) message() *amqp.Message {
 	p := amqp.Properties{Headers: l.headers, Priority: l.priority, Expiration: l.expiration}
 	if l.headers != nil {
 		p.Flags |= amqp.FlagHeaders

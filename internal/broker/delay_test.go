@@ -157,8 +157,8 @@ func delayedBy(ms int32, deliveryMode uint8) *amqp.Properties {
 	}
 }
 
-// A delayed exchange refuses dead letters while the budget for timers is used up. A letter that is on disk or
-// at-least-once waits in its queue, and arrives later. Any other letter is dropped, counted and logged.
+// A delayed exchange refuses dead letters while the budget for timers is used up. A dead letter that is on disk or
+// at-least-once waits in its queue, and arrives later. Any other dead letter is dropped, counted and logged.
 func TestDeadLetterAtTheBudgetForTimers(t *testing.T) {
 	const waits, dropped = "dead letters wait in their queue", "dead letters dropped"
 	for _, tt := range []struct {

@@ -63,13 +63,13 @@ func TestKeysIDsAndTransactions(t *testing.T) {
 	t.Run("three", func(t *testing.T) {
 		hosts := three(t)
 		run(t, hosts)
-		losesUnlisted(t, hosts)
+		losesSystemQueues(t, hosts)
 	})
 }
 
-// losesUnlisted checks that transactions without a node are not taken for none, and that health checks know the queues
-// of exchanges.
-func losesUnlisted(t *testing.T, h [3]*host) {
+// losesSystemQueues checks that transactions without a node are not taken for none, and that health checks know the
+// queues of exchanges.
+func losesSystemQueues(t *testing.T, h [3]*host) {
 	h[0].must(201, "PUT", "/api/policies/%2F/alone",
 		`{"pattern":"^amq.transactions$","definition":{"ha-mode":"nodes","ha-params":["2@test"]}}`)
 	h[0].must(201, "PUT", "/api/policies/%2F/pair",

@@ -53,7 +53,7 @@ func (m *testMember) zero(body string) {
 func TestOnlySynchronisedCopyLosesData(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		harm  func(m *testMember, past image)
+		fault func(m *testMember, past image)
 		alone []string // published before the second replica is back
 		want  []string
 	}{
@@ -81,7 +81,7 @@ func TestOnlySynchronisedCopyLosesData(t *testing.T) {
 			first.awaitInSync(1, first)
 			publish("e")
 			stopMembers(first, third)
-			c.harm(first, past)
+			c.fault(first, past)
 			wait := startMembers(first, third)
 			wait()
 			first.awaitInSync(1, first)

@@ -22,8 +22,8 @@ func rejectAll(t *testing.T, n *Node, queue string, count int) {
 	}
 }
 
-// awaitLetters waits until the management API shows that a queue has no messages but count waiting dead letters.
-func awaitLetters(t *testing.T, n *Node, queue, cause string, count int) {
+// awaitDeadLetters waits until the management API shows that a queue has no messages but count waiting dead letters.
+func awaitDeadLetters(t *testing.T, n *Node, queue, cause string, count int) {
 	t.Helper()
 	op := operator(t, n)
 	wait.Until(t, fmt.Sprintf("%d letters of %s wait with %s", count, queue, cause), func() bool {
@@ -74,23 +74,23 @@ func TestDeadLettersAtLeastOnce(t *testing.T) {
 		deposit(t, n.Node, cause, client.Table{"x-queue-type": "quorum", "x-overflow": "reject-publish",
 			"x-dead-letter-strategy": "at-least-once", "x-dead-letter-exchange": cause}, bodies...)
 		rejectAll(t, n.Node, cause, len(bodies))
-		awaitLetters(t, n.Node, cause, cause, count)
+		awaitDeadLetters(t, n.Node, cause, cause, count)
 		awaitLog(t, n.Node, "cause="+cause)
 	}
 	n.restart()
 	ch = dial(t, n.Node)
 	for cause, count := range waiting {
-		awaitLetters(t, n.Node, cause, cause, count)
+		awaitDeadLetters(t, n.Node, cause, cause, count)
 		must(t, ch.ExchangeDeclare(cause, "fanout", true, false, false, false, nil),
 			ch.QueueBind(cause+".dead", "", cause, false, nil))
 	}
 	for cause := range waiting {
 		receiveAll(t, n.Node, cause+".dead", bodies)
-		awaitLetters(t, n.Node, cause, cause, 0)
+		awaitDeadLetters(t, n.Node, cause, cause, 0)
 	}
 }
 
-// The next leader of a mirrored queue has the waiting letters, and learns that a queue on another node is full.
+// The next leader of a mirrored queue has the waiting dead letters, and learns that a queue on another node is full.
 func TestDeadLettersWaitAcrossFailover(t *testing.T) {
 	t.Parallel()
 	nodes, bodies := several(t, 3), strings.Fields("a b c d")
@@ -100,11 +100,11 @@ func TestDeadLettersWaitAcrossFailover(t *testing.T) {
 	deposit(t, nodes[0], "orders", nil, bodies...)
 	awaitInSync(t, nodes[0], 3)
 	rejectAll(t, nodes[0], "orders", len(bodies))
-	awaitLetters(t, nodes[0], "orders", "target_full", 2)
-	_, err := dial(t, nodes[0]).QueuePurge("orders", false) // it waits for the mirrors, and leaves the letters
+	awaitDeadLetters(t, nodes[0], "orders", "target_full", 2)
+	_, err := dial(t, nodes[0]).QueuePurge("orders", false) // it waits for the mirrors, and leaves the dead letters
 	must(t, err)
 	nodes[0].Close()
-	awaitLetters(t, nodes[2], "orders", "target_full", 2)
+	awaitDeadLetters(t, nodes[2], "orders", "target_full", 2)
 	receiveAll(t, nodes[2], "dead", bodies)
-	awaitLetters(t, nodes[2], "orders", "target_full", 0)
+	awaitDeadLetters(t, nodes[2], "orders", "target_full", 0)
 }

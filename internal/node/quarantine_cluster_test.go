@@ -70,16 +70,16 @@ func TestQuarantinedTransactionsOfCluster(t *testing.T) {
 	deposit(t, nodes[2], "orders", nil)
 	deposit(t, nodes[2], "gone", nil)
 	c := newTxClient(t, dial(t, nodes[0]), "")
-	c.half("orders", "a1")
-	c.half("orders", "a2")
-	c.half("gone", "g")
-	c.half("orders", "r")
-	c.half("orders", "u")
+	c.prepare("orders", "a1")
+	c.prepare("orders", "a2")
+	c.prepare("gone", "g")
+	c.prepare("orders", "r")
+	c.prepare("orders", "u")
 	nodes[2].Close()
 	c.decide("a", "commit", "ack")
 	c.decide("g", "commit", "ack")
 	c.decide("r", "rollback", "ack")
-	c.half("orders", "v") // its record makes the settlement of r durable
+	c.prepare("orders", "v") // its record makes the settlement of r durable
 	nodes[0].Close()
 
 	for i, founds := range []bool{true, false} {
@@ -138,11 +138,11 @@ func TestSalvagedTransactions(t *testing.T) {
 	c.next("checks")
 	holds(t, nodes[0], "dead", "g1")
 	for _, body := range []string{"a1", "b1", "c1", "d1"} {
-		c.half("orders", body)
+		c.prepare("orders", body)
 	}
 	c.decide("a", "commit", "ack")
 	c.decide("b", "rollback", "ack")
-	half := func(body string) *amqp.Message {
+	prepared := func(body string) *amqp.Message {
 		headers := amqp.Table{{Name: amqp.TransactionHeader, Value: body[:1]}}
 		m := amqp.Compose("", "orders", &amqp.Properties{Flags: amqp.FlagHeaders, Headers: headers}, []byte(body))
 		defer m.Release(1)
@@ -154,7 +154,8 @@ func TestSalvagedTransactions(t *testing.T) {
 	}
 	n := nodes[1]
 	holds(t, n, "orders", "a1")
-	salvage(t, n, recordsOf(half("a2"), half("b2"), half("g2"), half("e"), half("f"), decision("f", false)))
+	salvage(t, n, recordsOf(prepared("a2"), prepared("b2"), prepared("g2"), prepared("e"), prepared("f"),
+		decision("f", false)))
 	quarantines(t, n, "transactions amq.transactions 4")
 	must(t, restore(t, n, "transactions", ""))
 	salvage(t, n, recordsOf(decision("c", true), decision("d", false)))
@@ -191,7 +192,7 @@ func salvage(t *testing.T, n *Node, records []store.Message) {
 var asDelayed = client.Table{"x-delayed-type": "fanout"}
 
 // The records of a changelog among salvaged messages are no messages, also before the next start.
-func TestSalvagedLedger(t *testing.T) {
+func TestSalvagedChangelog(t *testing.T) {
 	cfg := settings(t)
 	clustered(cfg)
 	n := start(t, cfg)

@@ -54,7 +54,7 @@ func TestRecoverRAMNode(t *testing.T) {
 	}
 	c := newTxClient(t, dial(t, last), "")
 	c.next("orders")
-	c.half("orders", "t")
+	c.prepare("orders", "t")
 	must(t, c.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, asDelayed))
 	c.send("ack", "later", "", false, client.Publishing{Headers: client.Table{"x-delay": 3_600_000}})
 	awaitMirrors(t, last)

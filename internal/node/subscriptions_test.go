@@ -102,7 +102,8 @@ var subscriptionCases = map[string]func(c *txClient, op *mgmt.Client){
 		for n := range 3 {
 			c.fill("s", n)
 			for string(c.next("dead").Body) != fmt.Sprint(n) {
-				// Balancing may move the subscription's leader. A move that is not drained in time repeats a letter.
+				// Balancing may move the subscription's leader. A move that is not drained in time
+				// repeats a dead letter.
 			}
 		}
 		c.gets("other", "0", "1", "2")

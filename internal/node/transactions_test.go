@@ -80,7 +80,7 @@ func (c *txClient) message(body string, more ...any) client.Publishing {
 	return p
 }
 
-func (c *txClient) half(queue, body string, more ...any) {
+func (c *txClient) prepare(queue, body string, more ...any) {
 	c.t.Helper()
 	c.send("ack", "", c.prefix+queue, false, c.message(body, more...))
 }
@@ -106,7 +106,7 @@ func (c *txClient) next(queue string) (d client.Delivery) {
 func (c *txClient) has(queue, want string) {
 	c.t.Helper()
 	end := fmt.Sprint(c.prefix, "end", c.GetNextPublishSeqNo())
-	c.half(queue, "$", "x-transaction-id", end)
+	c.prepare(queue, "$", "x-transaction-id", end)
 	c.send("ack", "", broker.Transactions, false, c.message("$", "x-transaction-id", end, "x-transaction", "commit"))
 	var got []string
 	for d := c.next(queue); string(d.Body) != "$"; d = c.next(queue) {
@@ -130,8 +130,8 @@ var txCases = map[string]func(c *txClient, n *Node){
 	"together over all queues, in the order of the commits": func(c *txClient, _ *Node) {
 		c.declare("quorum", client.Table{"x-queue-type": "quorum"})
 		for _, body := range []string{"A1", "B1", "C1", "A2"} {
-			c.half("q", body)
-			c.half("quorum", body)
+			c.prepare("q", body)
+			c.prepare("quorum", body)
 		}
 		c.has("q", "")
 		c.decide("B", "commit", "ack")
@@ -141,7 +141,7 @@ var txCases = map[string]func(c *txClient, n *Node){
 		c.has("quorum", "B1 A1 A2")
 	},
 	"for a subscription, which takes no messages": func(c *txClient, n *Node) {
-		c.half("view", "A1")
+		c.prepare("view", "A1")
 		c.declare("stream", client.Table{"x-queue-type": "stream"})
 		c.declare("view", client.Table{"x-subscribe": c.prefix + "stream"})
 		c.send("nack", "", c.prefix+"view", false, c.message("A2"))
@@ -169,12 +169,12 @@ var txCases = map[string]func(c *txClient, n *Node){
 	},
 	"each user has ids of their own": func(c *txClient, n *Node) {
 		ann, bob := c.as(n, "ann", ""), c.as(n, strings.Repeat("bob", 80), "")
-		bob.half("q", "A0", "x-check-after", 1, "x-check-limit", 1)
-		ann.half("q", "A1")
+		bob.prepare("q", "A0", "x-check-after", 1, "x-check-limit", 1)
+		ann.prepare("q", "A1")
 		bob.decide("A", "rollback", "ack")
-		ann.half("q", "A2")
-		ann.half("q", "B1", "x-transaction-decider", c.prefix+"cat")
-		ann.half("q", "C1")
+		ann.prepare("q", "A2")
+		ann.prepare("q", "B1", "x-transaction-decider", c.prefix+"cat")
+		ann.prepare("q", "C1")
 		bob.decide("B", "rollback", isUnknown)
 		ann.decide("A", "commit", "ack")
 		cat := c.as(n, "cat", "administrator")
@@ -189,8 +189,8 @@ var txCases = map[string]func(c *txClient, n *Node){
 		c.has("q", "A1 A2 B1 C1")
 	},
 	"repeated and contradicted": func(c *txClient, _ *Node) {
-		c.half("q", "A1")
-		c.half("q", "B1")
+		c.prepare("q", "A1")
+		c.prepare("q", "B1")
 		for range 3 {
 			c.decide("A", "commit", "ack")
 			c.decide("B", "rollback", "ack")
@@ -222,7 +222,7 @@ var txCases = map[string]func(c *txClient, n *Node){
 		c.declare("mortal", client.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": c.prefix + "dead"})
 		p := c.message("A1", "x-check-after", 1, "x-check-limit", 2)
 		p.ReplyTo = c.prefix + "checks"
-		c.half("q", "A0", "x-check-after", 1, "x-check-limit", 2) // its queue drops it
+		c.prepare("q", "A0", "x-check-after", 1, "x-check-limit", 2) // its queue drops it
 		c.send("ack", "", c.prefix+"mortal", false, p)
 		for c.next("checks").Headers["x-check-count"] != int64(2) { // one may come twice
 		}
@@ -267,8 +267,8 @@ var txCases = map[string]func(c *txClient, n *Node){
 	},
 	"to a stream": func(c *txClient, _ *Node) {
 		c.declare("stream", client.Table{"x-queue-type": "stream"})
-		c.half("stream", "A1")
-		c.half("stream", "B1")
+		c.prepare("stream", "A1")
+		c.prepare("stream", "B1")
 		c.decide("B", "commit", "ack")
 		must(c.t, c.Qos(10, 0, false))
 		list, err := c.Consume(c.prefix+"stream", "", false, false, false, false, client.Table{"x-stream-offset": 0})
@@ -281,9 +281,9 @@ var txCases = map[string]func(c *txClient, n *Node){
 		c.declare("gone", nil)
 		c.declare("full", client.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
 		c.send("312 NO_ROUTE ack", "", c.prefix+"new", true, c.message("A0"))
-		c.half("new", "A1")
-		c.half("gone", "A2")
-		c.half("full", "A3")
+		c.prepare("new", "A1")
+		c.prepare("gone", "A2")
+		c.prepare("full", "A3")
 		c.declare("new", nil)
 		_, err := c.QueueDelete(c.prefix+"gone", false, false, false)
 		must(c.t, err)
@@ -292,16 +292,16 @@ var txCases = map[string]func(c *txClient, n *Node){
 		c.has("full", "A3")
 	},
 	"published again, as by a shovel": func(c *txClient, _ *Node) {
-		c.half("q", "A1")
+		c.prepare("q", "A1")
 		c.decide("A", "commit", "ack")
 		d := c.next("q")
 		c.send("ack", "", c.prefix+"q", false, client.Publishing{Headers: d.Headers, Body: d.Body})
-		c.half("q", "B1", "x-transaction-released", c.prefix+"A")
+		c.prepare("q", "B1", "x-transaction-released", c.prefix+"A")
 		c.has("q", "A1")
 	},
 	"ordinary messages behind a committed one": func(c *txClient, _ *Node) {
 		for _, id := range strings.Fields("A B C D E") {
-			c.half("q", id)
+			c.prepare("q", id)
 			c.decide(id, "commit", "ack")
 			c.send("ack", "", c.prefix+"q", false, client.Publishing{Body: []byte("-")})
 		}
@@ -340,8 +340,8 @@ var txCases = map[string]func(c *txClient, n *Node){
 		c.has("q", "A2")
 	},
 	"decided during an alarm": func(c *txClient, n *Node) {
-		c.half("q", "A1")
-		c.half("q", "B1")
+		c.prepare("q", "A1")
+		c.prepare("q", "B1")
 		n.broker.Alarms.SetMemory(true)
 		defer n.broker.Alarms.SetMemory(false)
 		c.decide("A", "rollback", "ack")
@@ -466,7 +466,7 @@ func TestTransactionsLast(t *testing.T) {
 	c := newTxClient(t, dial(t, n), "")
 	c.declare("q", nil)
 	for _, body := range []string{"A1", "B1", "C1", "D1"} {
-		c.half("q", body)
+		c.prepare("q", body)
 	}
 	c.decide("A", "rollback", "ack")
 	var export json.RawMessage

@@ -174,11 +174,11 @@ func TestReadWhileNewCopyFails(t *testing.T) {
 func TestCopies(t *testing.T) {
 	const all, unavailable = "[1 2 3 4 5]", "replica: no node with the entry answers"
 	for _, tt := range []struct {
-		name string
-		harm func(streamCluster)
-		on   mirror.NodeID
-		last uint64
-		want string
+		name  string
+		fault func(streamCluster)
+		on    mirror.NodeID
+		last  uint64
+		want  string
 	}{
 		{"a mirror needs no other node", func(s streamCluster) { s.silence(2, 1, 3) }, 2, 5, all},
 		{"a node without a copy fetches", func(streamCluster) {}, 4, 5, all},
@@ -241,7 +241,7 @@ func TestCopies(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newStreamCluster(t)
-				tt.harm(s)
+				tt.fault(s)
 				if got := fmt.Sprint(s.read(tt.on, tt.last)); got != tt.want {
 					t.Errorf("node %d reads %s, want %s", tt.on, got, tt.want)
 				}

@@ -13,7 +13,7 @@ import (
 // A poison is a message that no consumer can process, in a queue with a delivery limit.
 type poison struct {
 	*deep
-	harm func(*poison, *poisonTaker) // effect of a delivery
+	fault func(*poison, *poisonTaker) // effect of a delivery
 
 	mu     sync.Mutex // guards the fields below
 	counts int
@@ -63,7 +63,7 @@ func (t *poisonTaker) Deliver(_ *queue.Consumer, batch []queue.Delivery) {
 	enough := t.p.counts > 5 // than that it is tried for ever
 	t.p.mu.Unlock()
 	if !enough {
-		go t.p.harm(t.p, t)
+		go t.p.fault(t.p, t)
 	}
 }
 
@@ -71,8 +71,8 @@ func (t *poisonTaker) Deliver(_ *queue.Consumer, batch []queue.Delivery) {
 // each time.
 func TestDeliveryLimitAcrossLeaders(t *testing.T) {
 	for _, tt := range []struct {
-		name string
-		harm func(*poison, *poisonTaker)
+		name  string
+		fault func(*poison, *poisonTaker)
 	}{
 		{"it ends the node", func(p *poison, _ *poisonTaker) {
 			n := p.leader()
@@ -109,7 +109,7 @@ func TestDeliveryLimitAcrossLeaders(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				p := &poison{deep: &deep{crowd: newCrowd(t, 1, mirror.Disk, mirror.Disk, mirror.Disk)}, harm: tt.harm}
+				p := &poison{deep: &deep{crowd: newCrowd(t, 1, mirror.Disk, mirror.Disk, mirror.Disk)}, fault: tt.fault}
 				p.simQueue = p.queues[1]
 				p.host = func(n *node) Host { return &poisoned{&simHost{p.crowd, n}, p} }
 				p.begin()

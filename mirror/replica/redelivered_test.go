@@ -60,8 +60,8 @@ func TestRedeliveredAfterFailover(t *testing.T) {
 func TestWatermarkKeepsNobodyWaiting(t *testing.T) {
 	long.SkipIfShort(t)
 	for _, tt := range []struct {
-		name string
-		harm func(*deep)
+		name  string
+		fault func(*deep)
 	}{
 		{"a mirror's disk is full", func(d *deep) { d.nodes[1].disk.Limit(1) }},
 		{"all disks are full", func(d *deep) {
@@ -78,7 +78,7 @@ func TestWatermarkKeepsNobodyWaiting(t *testing.T) {
 			inDeep(t, func(d *deep) {
 				d.pauseConsumers()
 				d.put(6000)
-				tt.harm(d)
+				tt.fault(d)
 				begun := time.Now()
 				d.resumeConsumers()
 				d.until("all is consumed", d.consumed)

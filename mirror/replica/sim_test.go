@@ -292,11 +292,11 @@ func (c *crowd) finish() {
 			}
 		}
 	}
-	c.checkLoans()
+	c.checkReleased()
 }
 
-// checkLoans checks that the running processes have released all messages and frames.
-func (c *crowd) checkLoans() {
+// checkReleased checks that the running processes have released all messages and frames.
+func (c *crowd) checkReleased() {
 	held := 0
 	for _, l := range c.seen {
 		if l.kept() && l.to == l.to.n.run {

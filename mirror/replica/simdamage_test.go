@@ -109,8 +109,8 @@ func (c *crowd) noteDamage(what string) {
 	c.mu.Unlock()
 }
 
-// harmDisk takes a snapshot of the faulty disk, and may damage the disk while it is in use, or cut the power.
-func (c *crowd) harmDisk(restartAfter time.Duration) {
+// injectDiskFault takes a snapshot of the faulty disk, and may damage the disk while it is in use, or cut the power.
+func (c *crowd) injectDiskFault(restartAfter time.Duration) {
 	f := c.faulty
 	c.world.mu.Lock()
 	disk := f.disk

@@ -7,17 +7,17 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// trouble does harm for a while, and then heals.
+// trouble injects faults for a while, and then heals.
 func (c *crowd) trouble() {
 	for time.Since(c.begun) < troubled && !c.Failed() {
 		time.Sleep(time.Duration(c.intn(1200)) * time.Millisecond)
-		c.harm()
+		c.injectFault()
 	}
 	c.heal()
 }
 
-// harm does something bad, and has it end after a while.
-func (c *crowd) harm() {
+// injectFault starts a fault, and has it end after a while.
+func (c *crowd) injectFault() {
 	n := c.nodes[c.intn(3)]
 	if c.intn(2) == 0 { // preferably a leader
 		c.world.mu.Lock()
@@ -30,7 +30,7 @@ func (c *crowd) harm() {
 	length := time.Duration(1+c.intn(3000)) * time.Millisecond
 	after := func(f func()) { time.AfterFunc(length, f) }
 	if c.faulty != nil {
-		c.harmDisk(length)
+		c.injectDiskFault(length)
 	}
 	what := c.intn(17)
 	switch what {

@@ -118,7 +118,7 @@ func simulateStreams(t testing.TB, seed uint64) counts {
 	}
 	time.Sleep(time.Second)
 	synctest.Wait()
-	c.checkLoans()
+	c.checkReleased()
 	c.end(true)
 	time.Sleep(time.Minute) // until all reads have given up
 	c.mu.Lock()

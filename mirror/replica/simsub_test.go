@@ -204,7 +204,7 @@ type subOwner struct {
 	s *subSim
 }
 
-// DeadLetter takes a while, and sometimes fails. A letter that arrives counts as an acknowledgement.
+// DeadLetter takes a while, and sometimes fails. A dead letter that arrives counts as an acknowledgement.
 func (o *subOwner) DeadLetter(q *queue.Queue, d *queue.Dropped) {
 	s, c := o.s, o.s.c
 	n, arrived := binary.BigEndian.Uint64(d.Message.AppendBody(nil)), d.Arrived
@@ -383,7 +383,7 @@ func (s *subSim) checkIdle() {
 	if after := ends(); !slices.Equal(before, after) {
 		c.fail("the logs of idle groups grow from %v to %v", before, after)
 	}
-	c.checkLoans()
+	c.checkReleased()
 	for _, n := range c.nodes {
 		if used := n.run.r.opt.Cache.Used(); used != 0 && n.role == mirror.Disk { // a RAM node's log is there
 			c.fail("node %d is idle, and has %d bytes in its cache", n.id, used)

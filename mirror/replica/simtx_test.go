@@ -107,7 +107,7 @@ func simulateTransactions(t testing.TB, seed uint64, counts *txCounts) {
 	c.mu.Unlock()
 	if seed%3 == 1 { // a minute of idle nodes costs as much as all the rest
 		s.await("all are forgotten", func(st queue.TransactionStats) bool { return st.Remembered == 0 })
-		c.checkLoans()
+		c.checkReleased()
 	}
 	c.end(true)
 	time.Sleep(10 * time.Second) // until all timers have fired

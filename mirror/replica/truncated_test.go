@@ -13,7 +13,7 @@ import (
 
 // Entries that a mirror had to forget do not come back, whichever of the settlements on their way to the disk a crash
 // keeps.
-func TestTruncatedStaysAway(t *testing.T) {
+func TestTruncatedEntriesDoNotReturn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := storetest.New(1)
 		r, s := openMirror(t, disk)

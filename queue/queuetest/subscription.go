@@ -46,8 +46,8 @@ func (r *Rig) Position(q *queue.Queue) string {
 	return fmt.Sprintf("%d ready from %d, %d skipped", st.Ready, st.Subscription.Offset, st.Subscription.Skipped)
 }
 
-// A LetterRig owns a queue whose dead letters stay in flight until the test answers them. It is a session too.
-type LetterRig struct {
+// A DeadLetterRig owns a queue whose dead letters stay in flight until the test answers them. It is a session too.
+type DeadLetterRig struct {
 	*Rig
 	NopSession
 	Arrived []func(ok bool) // queue.Dropped.Arrived of each dead letter
@@ -64,15 +64,15 @@ func DeadLetterSettings(keep time.Duration) queue.Settings {
 }
 
 // DeadLetter implements queue.Owner.
-func (r *LetterRig) DeadLetter(_ *queue.Queue, d *queue.Dropped) {
+func (r *DeadLetterRig) DeadLetter(_ *queue.Queue, d *queue.Dropped) {
 	r.Arrived, r.Attempt = append(r.Arrived, d.Arrived), d.Attempt
 }
 
 // Got implements queue.Session.
-func (r *LetterRig) Got(d queue.Delivery, _ bool, _ int) { r.handles = append(r.handles, d.Handle) }
+func (r *DeadLetterRig) Got(d queue.Delivery, _ bool, _ int) { r.handles = append(r.handles, d.Handle) }
 
 // Open returns a queue with a dead-letter exchange, in log number 2. The queue stops with the rig.
-func (r *LetterRig) Open(cfg queue.Config) *queue.Queue {
+func (r *DeadLetterRig) Open(cfg queue.Config) *queue.Queue {
 	open := func() queue.Log { return r.Store.Queue(2) }
 	st := queue.Storage{Open: open, Recovered: true, Cache: &r.Cache}
 	q := queue.New(cfg, DeadLetterSettings(0), r, queue.DefaultInboxMax, st)
@@ -85,7 +85,7 @@ func (r *LetterRig) Open(cfg queue.Config) *queue.Queue {
 }
 
 // Get returns the handle of the next message of q.
-func (r *LetterRig) Get(q *queue.Queue) queue.Handle {
+func (r *DeadLetterRig) Get(q *queue.Queue) queue.Handle {
 	if got, err := q.Get(r, false); !got {
 		r.T.Fatalf("no message: %v", err)
 	}

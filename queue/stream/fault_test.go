@@ -197,7 +197,7 @@ type streamMover struct{ *queuetest.Rig }
 func (streamMover) Origin() *store.Origin { return nil }
 
 // A node that stops waits for the answers to its dead letters, so a leader that cannot commit has to refuse them.
-func TestStreamRefusesLettersWhenItStops(t *testing.T) {
+func TestStreamRefusesDeadLettersWhenItStops(t *testing.T) {
 	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
 		n.Paused.Store(true)
 		m := amqp.Compose("", "s", &amqp.Properties{}, nil)

@@ -14,7 +14,7 @@ import (
 func TestDeadLetterOfLostOffset(t *testing.T) {
 	for _, ok := range []bool{true, false} {
 		queuetest.Run(t, func(rig *queuetest.Rig) {
-			r := &queuetest.LetterRig{Rig: rig}
+			r := &queuetest.DeadLetterRig{Rig: rig}
 			q := r.Open(queue.Config{Name: "sub", Durable: true, Subscribed: &queue.Subscribed{Stream: "s"}})
 			r.Publish(1, 3, 20)
 			queuetest.Apply(q, queue.Reject(r.Get(q), false))

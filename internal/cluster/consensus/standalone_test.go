@@ -15,7 +15,7 @@ import (
 
 var quiet = slog.New(slog.DiscardHandler)
 
-func openSolo(t *testing.T, dir string) (*Standalone, *list) {
+func openStandalone(t *testing.T, dir string) (*Standalone, *list) {
 	t.Helper()
 	defs := &list{}
 	s, err := OpenStandalone(dir, defs, quiet)
@@ -59,7 +59,7 @@ func TestStandaloneAfterKill(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			s, defs := openSolo(t, dir)
+			s, defs := openStandalone(t, dir)
 			for _, e := range tt.entries {
 				s.define(t, tt.durable, e)
 			}
@@ -67,7 +67,7 @@ func TestStandaloneAfterKill(t *testing.T) {
 			s.define(t, true, "last")
 			want := defs.all()
 			s.define(t, false, "lost")
-			again, found := openSolo(t, killed(t, dir))
+			again, found := openStandalone(t, killed(t, dir))
 			if !slices.Equal(found.all(), want) || found.restored != tt.snapshots || again.Fresh() || !s.Fresh() {
 				t.Errorf("%d of %d entries, %d snapshots", len(found.all()), len(want), found.restored)
 			}
@@ -78,7 +78,7 @@ func TestStandaloneAfterKill(t *testing.T) {
 // Entries that could not be written are not kept in memory. A snapshot closes the gap when the disk has room again.
 func TestStandaloneGap(t *testing.T) {
 	dir := t.TempDir()
-	s, defs := openSolo(t, dir)
+	s, defs := openStandalone(t, dir)
 	s.define(t, true, "first")
 	s.gap, s.limit = true, 1<<60 // no disk has room for such a snapshot
 	for range 10 {
@@ -89,7 +89,7 @@ func TestStandaloneGap(t *testing.T) {
 	}
 	s.limit = snapshotBytes
 	s.define(t, true, "last")
-	if _, found := openSolo(t, killed(t, dir)); !slices.Equal(found.all(), defs.all()) || len(defs.all()) != 12 {
+	if _, found := openStandalone(t, killed(t, dir)); !slices.Equal(found.all(), defs.all()) || len(defs.all()) != 12 {
 		t.Errorf("%d of %d entries", len(found.all()), len(defs.all()))
 	}
 }
@@ -97,7 +97,7 @@ func TestStandaloneGap(t *testing.T) {
 // Concurrent proposals get their own results, and are in the same order after a restart.
 func TestStandaloneTogether(t *testing.T) {
 	dir := t.TempDir()
-	s, defs := openSolo(t, dir)
+	s, defs := openStandalone(t, dir)
 	var wg sync.WaitGroup
 	for i := range 100 {
 		wg.Go(func() {
@@ -110,14 +110,14 @@ func TestStandaloneTogether(t *testing.T) {
 	}
 	wg.Wait()
 	s.define(t, true, "last")
-	if _, found := openSolo(t, killed(t, dir)); !slices.Equal(found.all(), defs.all()) || len(defs.all()) != 101 {
+	if _, found := openStandalone(t, killed(t, dir)); !slices.Equal(found.all(), defs.all()) || len(defs.all()) != 101 {
 		t.Errorf("%v became %v", defs.all(), found.all())
 	}
 }
 
 // If the disk fails, durable proposals have no effect, and others still work.
 func TestStandaloneWithoutDisk(t *testing.T) {
-	s, defs := openSolo(t, t.TempDir())
+	s, defs := openStandalone(t, t.TempDir())
 	s.store.db.Write(putStable(make([]byte, 1<<16), []byte{0})) // the key is too long, which fails the store
 	if _, err := s.Propose(true, Define([]byte("durable"))); err == nil || s.Ready() == nil {
 		t.Error("a durable proposal succeeds")
@@ -130,7 +130,7 @@ func TestStandaloneWithoutDisk(t *testing.T) {
 
 // A proposer may get the turn after another has committed its proposal. It then writes nothing.
 func TestStandaloneIdleTurn(t *testing.T) {
-	s, _ := openSolo(t, t.TempDir())
+	s, _ := openStandalone(t, t.TempDir())
 	s.postponed = maxPostponed
 	s.commit(nil)
 	if s.store.last.Load() > s.state.index {
@@ -141,7 +141,7 @@ func TestStandaloneIdleTurn(t *testing.T) {
 // A node does not start with a part of its definitions: it would delete the messages of the other queues.
 func TestStandaloneRefusesUnknownEntry(t *testing.T) {
 	dir := t.TempDir()
-	s, _ := openSolo(t, dir)
+	s, _ := openStandalone(t, dir)
 	s.define(t, true, "new")
 	if _, err := OpenStandalone(killed(t, dir), &list{unknown: "new"}, quiet); !errors.Is(err, errors.ErrUnsupported) {
 		t.Errorf("opened with %v", err)
@@ -157,7 +157,7 @@ func TestStandaloneFounds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			s, _ := openSolo(t, dir)
+			s, _ := openStandalone(t, dir)
 			s.define(t, true, "alone")
 			first := &node{t: t, dir: end(s, dir), role: mirror.Disk}
 			if err := MayJoin(first.dir); err != ErrOwnDefinitions {

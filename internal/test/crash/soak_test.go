@@ -254,12 +254,12 @@ func (s *soak) declare(ch *client.Channel, i int) error {
 	if _, err := ch.QueueDeclare(soakQueue(i), i%3 != 0, false, false, false, args); err != nil {
 		return err
 	}
-	return s.bindToGate(ch, i)
+	return s.bindToDedupExchange(ch, i)
 }
 
 func (s *soak) remove(ch *client.Channel, i int) error {
-	if i%perGate == 0 {
-		if err := ch.ExchangeDelete(soakGate(i), false, false); err != nil {
+	if i%queuesPerExchange == 0 {
+		if err := ch.ExchangeDelete(soakDedupExchange(i), false, false); err != nil {
 			return err
 		}
 	}

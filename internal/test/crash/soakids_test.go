@@ -18,22 +18,22 @@ var soakFeatures = []client.Table{
 	nil,
 }
 
-// perGate is the number of queues for each deduplicating exchange. The first three of them are bound to it.
-const perGate = 20
+// queuesPerExchange is the number of queues for each deduplicating exchange. The first three of them are bound to it.
+const queuesPerExchange = 20
 
-func soakGate(i int) string { return fmt.Sprintf("soak.once.%d", i/perGate) }
+func soakDedupExchange(i int) string { return fmt.Sprintf("soak.once.%d", i/queuesPerExchange) }
 
-// bindToGate declares the exchange of queue i and binds the queue, if it has one.
-func (s *soak) bindToGate(ch *client.Channel, i int) error {
-	if i%perGate > 2 {
+// bindToDedupExchange declares the exchange of queue i and binds the queue, if it has one.
+func (s *soak) bindToDedupExchange(ch *client.Channel, i int) error {
+	if i%queuesPerExchange > 2 {
 		return nil
 	}
-	durable, args := i/perGate%2 == 0, client.Table{"x-cache-size": int32(1000)}
-	err := ch.ExchangeDeclare(soakGate(i), "x-message-deduplication", durable, false, false, false, args)
+	durable, args := i/queuesPerExchange%2 == 0, client.Table{"x-cache-size": int32(1000)}
+	err := ch.ExchangeDeclare(soakDedupExchange(i), "x-message-deduplication", durable, false, false, false, args)
 	if err != nil {
 		return err
 	}
-	return ch.QueueBind(soakQueue(i), "", soakGate(i), false, nil)
+	return ch.QueueBind(soakQueue(i), "", soakDedupExchange(i), false, nil)
 }
 
 // sendWithIDs publishes a message with a key and ids, some of them repeated, to a queue or a deduplicating exchange.
@@ -46,7 +46,7 @@ func (s *soak) sendWithIDs(ch *client.Channel, headers client.Table, replyTo str
 		headers["x-producer-id"], headers["x-producer-sequence"] = "soak", max(0, s.numbers.Add(1)-rand.Int64N(2))
 	}
 	if rand.IntN(5) == 0 {
-		return ch.Publish(soakGate(rand.IntN(s.firstStream())), "", false, false, m)
+		return ch.Publish(soakDedupExchange(rand.IntN(s.firstStream())), "", false, false, m)
 	}
 	return ch.Publish("", s.any(), false, false, m)
 }

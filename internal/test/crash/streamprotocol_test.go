@@ -17,9 +17,9 @@ import (
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
-// A ledger is a stream that has one named publisher, over all restarts. Message n has the publishing id n, so it must
-// have the offset n-1. Before each Publish its first id is stored as an offset, under the publisher's name.
-type ledger struct {
+// A numberedStream is a stream that has one named publisher, over all restarts. Message n has the publishing id n,
+// so it must have the offset n-1. Before each Publish its first id is stored as an offset, under the publisher's name.
+type numberedStream struct {
 	p    *process
 	size int // of a message, in bytes
 
@@ -27,19 +27,19 @@ type ledger struct {
 }
 
 const (
-	ledgerName  = "ledger" // of the stream and the publisher
-	ledgerBatch = 3        // messages in a Publish
+	numberedName  = "numbered" // of the stream and the publisher
+	numberedBatch = 3          // messages in a Publish
 )
 
-// newLedger starts the nodes, and creates the stream on the first, which its clients use.
-func newLedger(size int, arguments wire.Properties, nodes ...*process) *ledger {
+// newNumberedStream starts the nodes, and creates the stream on the first, which its clients use.
+func newNumberedStream(size int, arguments wire.Properties, nodes ...*process) *numberedStream {
 	p := nodes[0]
 	p.listenForStreams()
 	startAll(nodes)
 	c := p.openStream()
 	defer c.Close()
-	p.must(c.Call(streamclient.Request(wire.Create).Text(ledgerName).Properties(arguments)))
-	return &ledger{p: p, size: size}
+	p.must(c.Call(streamclient.Request(wire.Create).Text(numberedName).Properties(arguments)))
+	return &numberedStream{p: p, size: size}
 }
 
 // openStream is streamclient.Dial for a broker that has to accept.
@@ -61,7 +61,7 @@ var errEvicted = errors.New("the publisher got a MetadataUpdate")
 
 // publish declares the publisher, and publishes from the first unconfirmed id on until id last is confirmed. It stays
 // ahead of the confirms by a window of messages, and calls then before it cuts its connection.
-func (l *ledger) publish(last, window uint64, then func()) error {
+func (l *numberedStream) publish(last, window uint64, then func()) error {
 	c := l.p.openStream()
 	defer c.Close()
 	defer then()
@@ -77,26 +77,26 @@ func (l *ledger) publish(last, window uint64, then func()) error {
 		}
 		return nil
 	}
-	_, err := c.Call(streamclient.Request(wire.DeclarePublisher).U8(0).Text(ledgerName).Text(ledgerName))
-	for next := l.confirmed + 1; err == nil && l.confirmed < last; next += ledgerBatch {
+	_, err := c.Call(streamclient.Request(wire.DeclarePublisher).U8(0).Text(numberedName).Text(numberedName))
+	for next := l.confirmed + 1; err == nil && l.confirmed < last; next += numberedBatch {
 		var bodies [][]byte
-		for n := range uint64(ledgerBatch) {
+		for n := range uint64(numberedBatch) {
 			bodies = append(bodies, body(next+n, l.size))
 		}
-		c.Send(wire.Begin(nil, wire.StoreOffset).Text(ledgerName).Text(ledgerName).U64(next))
+		c.Send(wire.Begin(nil, wire.StoreOffset).Text(numberedName).Text(numberedName).U64(next))
 		c.Publish(0, next, bodies...)
-		l.sent = max(l.sent, next+ledgerBatch-1)
+		l.sent = max(l.sent, next+numberedBatch-1)
 		err = c.ReadUntil(func() bool { return l.confirmed+window > next })
 	}
 	return err
 }
 
 // mark returns a publisher's highest id or a stored offset.
-func (l *ledger) mark(key wire.Key, reference string) uint64 {
+func (l *numberedStream) mark(key wire.Key, reference string) uint64 {
 	l.p.t.Helper()
 	c := l.p.openStream()
 	defer c.Close()
-	value, code, err := c.Query(key, reference, ledgerName)
+	value, code, err := c.Query(key, reference, numberedName)
 	if err != nil || code != wire.OK {
 		l.p.t.Fatalf("query %d for %s: code %d, %v", key, reference, code, err)
 	}
@@ -105,7 +105,7 @@ func (l *ledger) mark(key wire.Key, reference string) uint64 {
 
 // read subscribes at an offset, and returns the numbers of the messages up to last. It ends before a chunk
 // with a wrong CRC.
-func (l *ledger) read(from, last uint64) (list []uint64) {
+func (l *numberedStream) read(from, last uint64) (list []uint64) {
 	p := l.p
 	p.t.Helper()
 	c := p.openStream()
@@ -131,16 +131,16 @@ func (l *ledger) read(from, last uint64) (list []uint64) {
 		}
 		return nil
 	}
-	p.must(c.Call(streamclient.Subscribe(0, ledgerName, wire.Offset{Type: wire.AtOffset, Value: from}, 10)))
+	p.must(c.Call(streamclient.Subscribe(0, numberedName, wire.Offset{Type: wire.AtOffset, Value: from}, 10)))
 	p.must(nil, c.ReadUntil(func() bool { return done }))
 	return list
 }
 
 // check checks that the publisher's highest id covers the confirms, and is that of the last message.
-func (l *ledger) check() {
+func (l *numberedStream) check() {
 	t := l.p.t
 	t.Helper()
-	highest := l.mark(wire.QueryPublisherSequence, ledgerName)
+	highest := l.mark(wire.QueryPublisherSequence, numberedName)
 	if highest < l.confirmed || highest > l.sent {
 		t.Fatalf("the highest id is %d, want %d to %d", highest, l.confirmed, l.sent)
 	}
@@ -154,16 +154,16 @@ func (l *ledger) check() {
 func TestKillNamedPublisher(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, t.TempDir(), "")
-	l := newLedger(500, wire.Properties{{Name: "max-length-bytes", Value: "100000"}}, p)
+	l := newNumberedStream(500, wire.Properties{{Name: "max-length-bytes", Value: "100000"}}, p)
 	c := p.openStream()
-	c.Send(wire.Begin(nil, wire.StoreOffset).Text("early").Text(ledgerName).U64(7))
-	p.must(c.Call(streamclient.Request(wire.QueryOffset).Text("early").Text(ledgerName)))
+	c.Send(wire.Begin(nil, wire.StoreOffset).Text("early").Text(numberedName).U64(7))
+	p.must(c.Call(streamclient.Request(wire.QueryOffset).Text("early").Text(numberedName)))
 	c.Close()
 	for range rounds(t) / 2 {
 		p.must(nil, l.publish(l.confirmed+1+rand.Uint64N(2000), 200, p.kill))
 		p.start()
 		l.check()
-		if stored := l.mark(wire.QueryOffset, ledgerName); stored+ledgerBatch <= l.confirmed || stored > l.sent {
+		if stored := l.mark(wire.QueryOffset, numberedName); stored+numberedBatch <= l.confirmed || stored > l.sent {
 			t.Fatalf("the stored offset is %d, with %d confirmed and %d sent", stored, l.confirmed, l.sent)
 		}
 		if stored := l.mark(wire.QueryOffset, "early"); stored != 7 {
@@ -174,7 +174,7 @@ func TestKillNamedPublisher(t *testing.T) {
 
 // outlast publishes up to id last, while a fault of the disk sets an alarm and then is ended by cure. The publisher may
 // be held or evicted meanwhile. No message is missing or stored twice, also after a kill.
-func (l *ledger) outlast(last uint64, cure func()) {
+func (l *numberedStream) outlast(last uint64, cure func()) {
 	p, first := l.p, make(chan error, 1)
 	go func() { first <- l.publish(last, 100, func() {}) }() // ends after the cure at the latest
 	wait.Until(p.t, "the disk alarm is set", func() bool { return strings.Contains(p.log.String(), "disk alarm set") })
@@ -192,7 +192,7 @@ func (l *ledger) outlast(last uint64, cure func()) {
 // TestNamedPublisherWhenWritesFail makes the broker's writes fail for a while, by a limit on the size of its files.
 func TestNamedPublisherWhenWritesFail(t *testing.T) {
 	p := newProcess(t, t.TempDir(), "")
-	l := newLedger(500, nil, p)
+	l := newNumberedStream(500, nil, p)
 	limit := func(bytes uint64) {
 		to := unix.Rlimit{Cur: bytes, Max: unix.RLIM_INFINITY}
 		p.must(nil, unix.Prlimit(p.cmd.Process.Pid, unix.RLIMIT_FSIZE, &to, nil))
@@ -207,14 +207,14 @@ func TestNamedPublisherOnFullDisk(t *testing.T) {
 		t.Skip("make long runs it: the alarm is the same for all types of queue")
 	}
 	p := newProcess(t, smallDisk(t, "400m"), "disk_free_limit.absolute = 1\n")
-	newLedger(50_000, nil, p).outlast(10_000, func() {
-		p.operate("set_policy", "cut", "^"+ledgerName+"$", `{"max-length-bytes":30000000}`)
+	newNumberedStream(50_000, nil, p).outlast(10_000, func() {
+		p.operate("set_policy", "cut", "^"+numberedName+"$", `{"max-length-bytes":30000000}`)
 	})
 }
 
-// TestDamagedLentChunk flips a byte in a chunk that goes out straight from its file, so that only the client notices.
+// TestDamagedSendfileChunk flips a byte in a chunk that is sent straight from its file, so only the client notices.
 // When it subscribes there again, a single node skips the chunk, and a node of a cluster gets it from another.
-func TestDamagedLentChunk(t *testing.T) {
+func TestDamagedSendfileChunk(t *testing.T) {
 	t.Parallel()
 	const size, victim, last = 200_000, 100, 110 // a chunk for each message; the victim is 20 MB into the stream
 	for name, tt := range map[string]struct {
@@ -228,7 +228,7 @@ func TestDamagedLentChunk(t *testing.T) {
 			if name == "cluster" && !long.Enabled() {
 				t.Skip("make long runs it: TestDamagedCopy gets chunks from another node too")
 			}
-			l := newLedger(size, nil, tt.nodes(t)...)
+			l := newNumberedStream(size, nil, tt.nodes(t)...)
 			p := l.p
 			p.must(nil, l.publish(last, 10, func() {}))
 			p.stop()

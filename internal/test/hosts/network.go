@@ -11,7 +11,7 @@ import (
 type Network struct {
 	Hosts []*Host
 	hub   *Host
-	far   *far // nil until Slow is called
+	wan   *wan // nil until Slow is called
 }
 
 var (
@@ -98,8 +98,8 @@ func (n *Network) filter(ways []Way, rules ...string) error {
 
 // Close ends all hosts and the processes on them.
 func (n *Network) Close() {
-	if n.far != nil {
-		n.far.close()
+	if n.wan != nil {
+		n.wan.close()
 	}
 	for _, h := range append(n.Hosts, n.hub) {
 		h.close()

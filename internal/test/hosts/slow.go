@@ -29,9 +29,9 @@ const (
 	ipv4Least = 20 // size of the header in bytes
 )
 
-// far simulates distant hosts. Each host has a TUN device, and this process forwards the packets between them, because
+// wan simulates distant hosts. Each host has a TUN device, and this process forwards the packets between them, because
 // few kernels can delay packets themselves.
-type far struct {
+type wan struct {
 	mu    sync.Mutex // guards lines
 	lines map[netip.Addr]*line
 
@@ -49,25 +49,25 @@ type line struct {
 // apply. Existing connections continue. The zero Line ends the simulation for the host. All hosts must have been added
 // before the first call.
 func (n *Network) Slow(h *Host, l Line) error {
-	if n.far == nil {
-		if err := n.openFar(); err != nil {
+	if n.wan == nil {
+		if err := n.openWAN(); err != nil {
 			return err
 		}
 	}
 	addr := netip.MustParseAddr(h.IP)
-	n.far.mu.Lock()
-	_, was := n.far.lines[addr]
-	delete(n.far.lines, addr)
+	n.wan.mu.Lock()
+	_, was := n.wan.lines[addr]
+	delete(n.wan.lines, addr)
 	if l != (Line{}) {
-		n.far.lines[addr] = &line{Line: l}
+		n.wan.lines[addr] = &line{Line: l}
 	}
-	n.far.mu.Unlock()
+	n.wan.mu.Unlock()
 	if was == (l != Line{}) {
 		return nil
 	}
 	var errs []error
 	for _, k := range n.Hosts {
-		if _, both := n.far.lines[netip.MustParseAddr(k.IP)]; k == h || both {
+		if _, both := n.wan.lines[netip.MustParseAddr(k.IP)]; k == h || both {
 			continue
 		}
 		verb := "replace"
@@ -81,9 +81,9 @@ func (n *Network) Slow(h *Host, l Line) error {
 	return errors.Join(errs...)
 }
 
-func (n *Network) openFar() error {
-	f := &far{lines: map[netip.Addr]*line{}, devices: map[netip.Addr]*os.File{}}
-	n.far = f
+func (n *Network) openWAN() error {
+	f := &wan{lines: map[netip.Addr]*line{}, devices: map[netip.Addr]*os.File{}}
+	n.wan = f
 	for _, h := range n.Hosts {
 		err := h.Do(func() error {
 			fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
@@ -121,7 +121,7 @@ type packet struct {
 }
 
 // carry forwards packets from one host to the others, in order. It ends when the device is closed.
-func (f *far) carry(from netip.Addr) {
+func (f *wan) carry(from netip.Addr) {
 	ways := map[netip.Addr]chan packet{}
 	for to, device := range f.devices {
 		way := make(chan packet, onTheWay)
@@ -154,7 +154,7 @@ func (f *far) carry(from netip.Addr) {
 }
 
 // pass returns the arrival time of a packet sent now. ok is false if it is dropped.
-func (f *far) pass(from, to netip.Addr, size int) (due time.Time, ok bool) {
+func (f *wan) pass(from, to netip.Addr, size int) (due time.Time, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	due, ok = time.Now(), true
@@ -180,7 +180,7 @@ func (f *far) pass(from, to netip.Addr, size int) (due time.Time, ok bool) {
 	return due, ok
 }
 
-func (f *far) close() {
+func (f *wan) close() {
 	for _, d := range f.devices {
 		d.Close()
 	}

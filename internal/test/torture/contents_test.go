@@ -106,33 +106,33 @@ func (c *cell) session(at int, what string, work func(*client.Channel) error) {
 	})
 }
 
-// A letter is a message with its address.
-type letter struct {
+// An addressedMessage is a message with its address.
+type addressedMessage struct {
 	exchange, key, body string
 	headers             client.Table
 }
 
-// post publishes letters, and returns when all are confirmed. After a failure it repeats the unconfirmed letters.
-func (c *cell) post(at int, letters []letter) {
+// post publishes messages, and returns when all are confirmed. After a failure it repeats the unconfirmed ones.
+func (c *cell) post(at int, messages []addressedMessage) {
 	c.t.Helper()
 	c.session(at, "messages are confirmed", func(ch *client.Channel) error {
 		if err := ch.Confirm(false); err != nil {
 			return err
 		}
 		var confirms []*client.DeferredConfirmation
-		for _, l := range letters {
+		for _, l := range messages {
 			m := client.Publishing{DeliveryMode: client.Persistent, Headers: l.headers, Body: []byte(l.body)}
 			if confirm, err := ch.PublishWithDeferredConfirm(l.exchange, l.key, false, false, m); err == nil {
 				confirms = append(confirms, confirm)
 			}
 		}
-		var rest []letter
-		for i, l := range letters {
+		var rest []addressedMessage
+		for i, l := range messages {
 			if i >= len(confirms) || !confirms[i].Wait() {
 				rest = append(rest, l)
 			}
 		}
-		letters = rest
+		messages = rest
 		if len(rest) > 0 {
 			return fmt.Errorf("%d are not, such as one for %q", len(rest), rest[0].exchange+rest[0].key)
 		}
@@ -143,9 +143,9 @@ func (c *cell) post(at int, letters []letter) {
 // publish publishes a batch at a node: messages for each queue and each delayed exchange, and two transactions.
 func (c *cell) publish(at, batch int) {
 	c.t.Helper()
-	var letters []letter
-	add := func(queue string, l letter) {
-		c.bodies[queue], letters = append(c.bodies[queue], l.body), append(letters, l)
+	var messages []addressedMessage
+	add := func(queue string, l addressedMessage) {
+		c.bodies[queue], messages = append(c.bodies[queue], l.body), append(messages, l)
 	}
 	for i := range batchSize {
 		body := func(name string) string { // one message of each batch has the mark, and is the aim of damage
@@ -156,14 +156,14 @@ func (c *cell) publish(at, batch int) {
 		}
 		for _, q := range slices.Sorted(maps.Keys(c.bodies)) {
 			if q != dueQueue && q != committedQueue && q != undecidedQueue {
-				add(q, letter{key: q, body: body(q), headers: client.Table{"x-deduplication-header": body(q)}})
+				add(q, addressedMessage{"", q, body(q), client.Table{"x-deduplication-header": body(q)}})
 			}
 		}
 		for k := range c.nodes {
 			x := fmt.Sprint("delay", k)
-			letters = append(letters, letter{x, "", body(x + " long"), client.Table{"x-delay": longDelay}})
+			messages = append(messages, addressedMessage{x, "", body(x + " long"), client.Table{"x-delay": longDelay}})
 			if batch < finalBatch {
-				add(dueQueue, letter{x, "", body(x), client.Table{"x-delay": shortDelay}})
+				add(dueQueue, addressedMessage{x, "", body(x), client.Table{"x-delay": shortDelay}})
 			}
 		}
 	}
@@ -171,17 +171,18 @@ func (c *cell) publish(at, batch int) {
 	committed, undecided := batchMark(batch)+committedQueue, batchMark(batch)+undecidedQueue
 	add(committedQueue, inTransaction(committedQueue, committed))
 	c.undecided = append(c.undecided, undecided)
-	c.post(at, append(letters, inTransaction(undecidedQueue, undecided)))
-	c.post(at, []letter{commit(committed)})
+	c.post(at, append(messages, inTransaction(undecidedQueue, undecided)))
+	c.post(at, []addressedMessage{commit(committed)})
 }
 
-func inTransaction(queue, id string) letter {
+func inTransaction(queue, id string) addressedMessage {
 	headers := client.Table{"x-transaction-id": id, "x-transaction": "prepare", "x-check-after": longDelay}
-	return letter{key: queue, body: id, headers: headers}
+	return addressedMessage{key: queue, body: id, headers: headers}
 }
 
-func commit(id string) letter {
-	return letter{key: "amq.transactions", headers: client.Table{"x-transaction-id": id, "x-transaction": "commit"}}
+func commit(id string) addressedMessage {
+	headers := client.Table{"x-transaction-id": id, "x-transaction": "commit"}
+	return addressedMessage{key: "amq.transactions", headers: headers}
 }
 
 // pad writes settled messages to the logs of all nodes.
@@ -192,7 +193,7 @@ func (c *cell) pad(kiB int) {
 		return err
 	})
 	for range kiB / 256 {
-		c.post(0, slices.Repeat([]letter{{key: queue, body: strings.Repeat("-", 64<<10)}}, 4))
+		c.post(0, slices.Repeat([]addressedMessage{{key: queue, body: strings.Repeat("-", 64<<10)}}, 4))
 		c.session(0, "the padding is purged", func(ch *client.Channel) error {
 			_, err := ch.QueuePurge(queue, false)
 			return err
@@ -247,22 +248,23 @@ func (c *cell) checkIDs() {
 			_, err := ch.QueuePurge(q, false)
 			return err
 		})
-		var letters []letter
+		var messages []addressedMessage
 		for _, body := range append(c.bodies[q], "new") {
-			letters = append(letters, letter{key: q, body: body, headers: client.Table{"x-deduplication-header": body}})
+			headers := client.Table{"x-deduplication-header": body}
+			messages = append(messages, addressedMessage{key: q, body: body, headers: headers})
 		}
-		c.post(c.victim, letters)
+		c.post(c.victim, messages)
 		c.bodies[q] = []string{"new"}
 	}
 }
 
 // commitAll commits the undecided transactions.
 func (c *cell) commitAll() {
-	var letters []letter
+	var messages []addressedMessage
 	for _, id := range c.undecided {
-		letters = append(letters, commit(id))
+		messages = append(messages, commit(id))
 	}
-	c.post(c.victim, letters)
+	c.post(c.victim, messages)
 	c.bodies[undecidedQueue] = c.undecided
 }
 

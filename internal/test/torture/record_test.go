@@ -32,11 +32,11 @@ const (
 type record struct {
 	mu      sync.Mutex // guards all fields, and those of the series
 	series  []*series
-	wrong   map[string][]string // details of each fault that has happened
-	cutOff  map[int][]int       // nodes that are a minority, with the series' lengths when that was certain
-	excused map[int]bool        // nodes whose clients have to wait because the node is dead, frozen or cut off
-	longest gap                 // of the queues that are not streams
-	ledgers map[string]*ledger  // by the name of the stream
+	wrong   map[string][]string       // details of each fault that has happened
+	cutOff  map[int][]int             // nodes that are a minority, with the series' lengths when that was certain
+	excused map[int]bool              // nodes whose clients have to wait because the node is dead, frozen or cut off
+	longest gap                       // of the queues that are not streams
+	streams map[string]*streamHistory // by the name of the stream
 }
 
 // A gap is a time without a confirm for a client whose node had no fault, or for all clients of a stream.
@@ -62,7 +62,8 @@ type message struct {
 
 func newRecord() *record {
 	return &record{
-		wrong: map[string][]string{}, cutOff: map[int][]int{}, excused: map[int]bool{}, ledgers: map[string]*ledger{},
+		wrong: map[string][]string{}, cutOff: map[int][]int{}, excused: map[int]bool{},
+		streams: map[string]*streamHistory{},
 	}
 }
 
@@ -110,7 +111,7 @@ func (r *record) answer(s, n int, ack bool, last time.Time) {
 		r.blame(minority, "%s %d of series %d confirmed by node %d", at.queue, n, s, at.node+1)
 	}
 	now := time.Now()
-	if l := r.ledgers[at.queue]; l != nil {
+	if l := r.streams[at.queue]; l != nil {
 		if !ack {
 			r.blame(refused, "%s: %d of series %d (node %d)", at.queue, n, s, at.node+1)
 			return
@@ -131,7 +132,7 @@ func (r *record) answer(s, n int, ack bool, last time.Time) {
 func (r *record) longestGaps() (ofQueues, ofStreams gap) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for name, l := range r.ledgers {
+	for name, l := range r.streams {
 		if name != lonelyStream && l.longest.Duration > ofStreams.Duration {
 			ofStreams = l.longest
 		}
@@ -144,7 +145,7 @@ func (r *record) forgetGaps() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.longest = gap{}
-	for _, l := range r.ledgers {
+	for _, l := range r.streams {
 		l.longest = gap{}
 	}
 }

@@ -29,8 +29,8 @@ const (
 	roamAfter  = 300 * time.Millisecond // time for which a roaming reader stays at a node
 )
 
-// A ledger is the contents of a stream as its readers have seen them. The record's mutex guards it.
-type ledger struct {
+// A streamHistory is the contents of a stream as its readers have seen them. The record's mutex guards it.
+type streamHistory struct {
 	entries     []entry // by offset
 	confirmedAt time.Time
 	longest     gap
@@ -48,7 +48,7 @@ func (s *scene) addStreams() {
 			args["x-initial-cluster-size"] = st.copies
 		}
 		s.declare(i, st.name, args)
-		c.record.ledgers[st.name] = &ledger{confirmedAt: time.Now()}
+		c.record.streams[st.name] = &streamHistory{confirmedAt: time.Now()}
 	}
 	for at, st := range streams {
 		r := c.newReader(st.name, "changing nodes")
@@ -110,7 +110,7 @@ func (r *record) read(node int, stream string, offset int, d *client.Delivery) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s, n, ok := r.identify(node, stream, d)
-	l := r.ledgers[stream]
+	l := r.streams[stream]
 	if !ok || offset > len(l.entries) { // the reader reports the gap
 		return
 	}
@@ -135,7 +135,7 @@ func (r *record) read(node int, stream string, offset int, d *client.Delivery) {
 func (r *record) length(stream string) int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return int64(len(r.ledgers[stream].entries))
+	return int64(len(r.streams[stream].entries))
 }
 
 // readAll starts a reader at a node that begins with the first offset.
