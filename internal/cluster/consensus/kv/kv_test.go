@@ -121,6 +121,23 @@ func TestInterruptedValue(t *testing.T) {
 	closed(t, s)
 }
 
+// CheckSchema leaves damage to the next Open, whose caller can repair it, even if the store cannot be copied.
+func TestCheckSchemaOfDamagedStore(t *testing.T) {
+	s := open(t, t.TempDir())
+	commit(t, s, put("k", "v"))
+	closed(t, s)
+	preventCopy := syscall.Mkfifo(filepath.Join(s.dir, "pipe"), 0o600)
+	if err := errors.Join(preventCopy, os.WriteFile(filepath.Join(s.dir, "MANIFEST"), nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if err := CheckSchema(s.dir); err != nil {
+		t.Errorf("CheckSchema returns %v", err)
+	}
+	if _, err := Open(s.dir, Options{}); !errors.As(err, new(*DamageError)) {
+		t.Errorf("Open returns %v", err)
+	}
+}
+
 // A store of schema 1 is recognised and refused, and is not taken for a damaged one.
 func TestObsoleteSchema(t *testing.T) {
 	s := open(t, t.TempDir())

@@ -17,11 +17,11 @@ var ErrObsolete = errors.New("the definitions are in a format that this version 
 const probeSuffix = ".probe"
 
 // CheckSchema returns ErrObsolete if dir has a store of schema 1. Badger writes to every store that it opens, so
-// CheckSchema opens a temporary copy. The result is nil if the store is missing or the copy is damaged; Open then
-// reports the reason.
+// CheckSchema opens a temporary copy. The result is nil if the store is missing or damaged; Open then reports the
+// reason.
 //
-// If the copy cannot be made or opened, as on a nearly full disk, CheckSchema opens the store itself, and returns any
-// error of Open. The files of an obsolete store may then change, but its records do not.
+// If the copy cannot be made or opened, as on a nearly full disk, CheckSchema opens the store itself, and returns
+// Open's other errors. The files of an obsolete store may then change, but its records do not.
 func CheckSchema(dir string) error {
 	if _, err := os.Stat(dir); err != nil {
 		return nil
@@ -33,6 +33,9 @@ func CheckSchema(dir string) error {
 		return nil
 	}
 	s, err := Open(dir, Options{})
+	if errors.As(err, new(*DamageError)) {
+		return nil // the next Open finds the damage again, and its caller may have a repair
+	}
 	if err != nil {
 		return err
 	}
