@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -71,18 +72,25 @@ const (
 )
 
 // logFile finds the newest file of a kind that has messages of a batch. The target has a record of each queue.
+//
+// For sealedBatch it finds the oldest segment. The batch's delayed messages are written again when they are due, maybe
+// in the last commit of the active segment. After a kill, damage to that commit looks like an interrupted write.
 func logFile(kind byte, batch int) func(string) ([]target, error) {
 	return func(dir string) ([]target, error) {
 		names, _ := filepath.Glob(filepath.Join(dir, "messages", "*.log"))
 		var found []target
-		var newest uint64
+		var best uint64
 		for _, name := range names {
 			b, _ := os.ReadFile(name)
-			if len(b) <= firstRecordAt || b[kindAt] != kind || binary.LittleEndian.Uint64(b[idAt:]) < newest {
+			if len(b) <= firstRecordAt || b[kindAt] != kind {
 				continue
 			}
-			if t := records(name, b, batchMark(batch)); len(t.bodies) > 0 {
-				found, newest = []target{t}, binary.LittleEndian.Uint64(b[idAt:])
+			rank := binary.LittleEndian.Uint64(b[idAt:])
+			if kind == segment && batch == sealedBatch {
+				rank = math.MaxUint64 - rank
+			}
+			if t := records(name, b, batchMark(batch)); len(t.bodies) > 0 && rank >= best {
+				found, best = []target{t}, rank
 			}
 		}
 		if found == nil {
