@@ -22,11 +22,16 @@ func TestRepeatsAfterLeadersDiskFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		simulateRepeats(t, 2, func(c *crowd) {
 			c.spread()
-			for range 4 {
+			for i := range 4 {
 				time.Sleep(time.Second)
 				c.world.mu.Lock()
-				disk := c.nodes[c.table.Decision(firstQueue).Leader.Node-1].disk
+				leader := c.nodes[c.table.Decision(firstQueue).Leader.Node-1]
+				disk := leader.disk
 				c.world.mu.Unlock()
+				if i%2 == 0 {
+					c.failUnheard(leader, disk)
+					continue
+				}
 				disk.Hook(func(storetest.Op) error { return storetest.ErrInjected })
 				time.Sleep(300 * time.Millisecond)
 				disk.Hook(nil)
@@ -34,6 +39,29 @@ func TestRepeatsAfterLeadersDiskFails(t *testing.T) {
 			c.heal()
 		})
 	})
+}
+
+// failUnheard fails the writes of entries that a leader has shipped, and has the leader replaced before it can tell
+// anyone. In an orderly hand-over the mirrors would learn of a refusal, and all logs would agree even if it was wrong.
+func (c *crowd) failUnheard(leader *node, disk *storetest.Disk) {
+	deafen := func(on bool) {
+		for _, n := range c.nodes {
+			if n != leader {
+				c.sever(n, leader, on)
+			}
+		}
+	}
+	// The leader still ships, but commits nothing and has no majority.
+	deafen(true)
+	failAt := time.Now().Add(650 * time.Millisecond) // after its publisher's longest pause, before the links break
+	disk.Hook(func(storetest.Op) error {
+		time.Sleep(time.Until(failAt))
+		return storetest.ErrInjected
+	})
+	time.Sleep(time.Second)
+	disk.Hook(nil)
+	time.Sleep(mirror.LeaseGiven) // until the next leader has confirmed the repeats
+	deafen(false)
 }
 
 // Publishers on all nodes repeat what was refused, what is not confirmed in time, and some of the rest, while nodes,
