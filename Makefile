@@ -235,7 +235,7 @@ oracle: go $(RABBITMQ)/complete ## check the golden files against RabbitMQ, and 
 links: go $(RABBITMQ)/complete $(RABBITMQ4)/complete ## all tests of shovels, federation and migration that have a RabbitMQ at the other end, with 3.13.7 and 4.2.5
 	@set -e; for version in $(patsubst .cache/rabbitmq-%,%,$(RABBITMQ) $(RABBITMQ4)); do \
 	  echo "RabbitMQ $$version"; \
-	  go test -count=1 -tags checked -timeout $(TIMEOUT) -run '^Test(RabbitMQ|Rename)$$' ./shovel ./federation ./internal/migrate -rabbitmq $$version; \
+	  go test -count=1 -tags checked -timeout $(TIMEOUT) -run '^TestRabbitMQ$$' ./shovel ./federation ./internal/migrate -rabbitmq $$version; \
 	  go test -count=1 -tags checked -timeout $(TIMEOUT) -run '^TestRabbitMQ$$' ./internal/test/redelivery -source $$version; \
 	done
 

@@ -184,36 +184,34 @@ func TestAddress(t *testing.T) {
 // was restarted then.
 func TestRename(t *testing.T) {
 	t.Parallel()
+	renameBoth(t, linktest.Start(t, "up"))
+}
+
+// renameBoth is TestRename with a given upstream.
+func renameBoth(t *testing.T, up *linktest.Site) {
 	rename := func(s *linktest.Site, name string) {
 		s.Must(s.API.Put(t.Context(), linktest.Path("cluster-name"), object{"name": name}))
 	}
-	for name, start := range map[string]func(*testing.T) *linktest.Site{
-		"Warren":   func(t *testing.T) *linktest.Site { return linktest.Start(t, "up") },
-		"RabbitMQ": func(t *testing.T) *linktest.Site { return linktest.RabbitMQ(t) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			up, down := start(t), linktest.Start(t, "down")
-			ch := down.Channel()
-			down.Must(ch.ExchangeDeclare("x", "topic", true, false, false, false, nil))
-			args := amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"}
-			_, err := ch.QueueDeclare("here", true, false, false, false, args)
-			down.Must(err)
-			down.Must(ch.QueueBind("here", "k", "x", false, nil))
-			upstream(down, "u", object{"uri": "amqp://guest:guest@" + up.Addr + up.Path()})
-			federate(down, "^x$", all)
-			routes(up, down, "k")
-			const n = 4
-			up.Put("x", "k", 0, n) // the queue has room for one of them
-			rename(down, "downstream")
-			rename(up, "upstream")
-			up.Put("x", "k", n, n)
-			down.Restart()
-			up.Put("x", "k", 2*n, n)
-			down.Arrived("here", 3*n)
-			separate(down)
-			left(up, 0)
-		})
-	}
+	down := linktest.Start(t, "down")
+	ch := down.Channel()
+	down.Must(ch.ExchangeDeclare("x", "topic", true, false, false, false, nil))
+	args := amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"}
+	_, err := ch.QueueDeclare("here", true, false, false, false, args)
+	down.Must(err)
+	down.Must(ch.QueueBind("here", "k", "x", false, nil))
+	upstream(down, "u", object{"uri": "amqp://guest:guest@" + up.Addr + up.Path()})
+	federate(down, "^x$", all)
+	routes(up, down, "k")
+	const n = 4
+	up.Put("x", "k", 0, n) // the queue has room for one of them
+	rename(down, "downstream")
+	rename(up, "upstream")
+	up.Put("x", "k", n, n)
+	down.Restart()
+	up.Put("x", "k", 2*n, n)
+	down.Arrived("here", 3*n)
+	separate(down)
+	left(up, 0)
 }
 
 // TestHeaders checks that a message has a header with its former brokers. Its user ID is removed unless the upstream is
@@ -565,6 +563,7 @@ func TestMissing(t *testing.T) {
 func TestRabbitMQ(t *testing.T) {
 	t.Parallel()
 	rabbit, warren := linktest.RabbitMQ(t), linktest.Start(t, "warren")
+	renameBoth(t, rabbit) // here, because RabbitMQ takes long to start
 	status := map[*linktest.Site]object{}
 	for _, pair := range []struct{ up, down *linktest.Site }{{rabbit, warren}, {warren, rabbit}} {
 		queue(pair.up, "unused", "unused")
