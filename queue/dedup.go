@@ -43,8 +43,9 @@ type identified struct {
 
 // A duplicate is a repeated publish whose confirm waits, because its first copy may not be safe yet.
 type duplicate struct {
-	Event        // msg is nil if there was no room for the message
-	after uint64 // the first copy is this message, or an earlier message
+	Event         // msg is nil if there was no room for the message
+	after  uint64 // the first copy is this message, or an earlier message
+	behind uint64 // the highest number in use when the duplicate arrived
 }
 
 // duplicatesMax is the size of the duplicates that are kept in case their first copies fail, in bytes.
@@ -95,7 +96,7 @@ func (d *deduplicator) holdBack(ev *Event, out *Effects) {
 		d.leaveOut(ev, out)
 		return
 	}
-	waiting := duplicate{*ev, d.uncommitted[len(d.uncommitted)-1].seq}
+	waiting := duplicate{*ev, d.uncommitted[len(d.uncommitted)-1].seq, d.s.seq}
 	waiting.msg = nil
 	if d.held < duplicatesMax {
 		waiting.msg = d.s.adopt(ev.msg)
@@ -202,6 +203,14 @@ func (d *deduplicator) takeDuplicates(n int, f func(*Event)) {
 	if d.duplicates.Len() == 0 {
 		d.duplicates = container.Deque[duplicate]{} // duplicates are rare
 	}
+}
+
+// duplicatesBefore returns the number of waiting duplicates that arrived before message seq. d may be nil.
+func (d *deduplicator) duplicatesBefore(seq uint64) (n int) {
+	for d != nil && n < d.duplicates.Len() && d.duplicates.At(n).behind < seq {
+		n++
+	}
+	return n
 }
 
 // dequeue ends the id of a message that leaves the queue, if the id counts only until then. d may be nil.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -342,5 +343,24 @@ func TestChangelogSnapshots(t *testing.T) {
 		defer s.stop()
 		sendIDs(s.q, nil, fmt.Sprint(0, n/2, n-1, n))
 		s.want("new", (&idStage{stage: s.stage}).get(true), fmt.Sprint(n))
+	})
+}
+
+// A leader steps down while duplicates wait for their first copies, which the next leader lacks. The duplicates take
+// their place, in the order in which they were published.
+func TestDuplicatesKeepTheirPlaceAtStepDown(t *testing.T) {
+	onMirrors(t, NoSettings(), func(s *stage, _ *atomic.Uint32) {
+		s.q.inboxMax = DefaultInboxMax
+		sendIDs(s.q, new(publishLog), "1 3 5") // from another node, which then fails
+		sendIDs(s.q, nil, "1 2 3 4 5")
+		s.q.Follow(nil)
+		s.log.Fail()
+		s.log = newFakeLog(t)
+		s.log.Prompt = true
+		s.q.Lead(s.log.storage())
+		synctest.Wait()
+		s.log.Commit()
+		synctest.Wait()
+		s.want("messages", (&idStage{stage: s}).get(true), "1 2 3 4 5")
 	})
 }

@@ -165,8 +165,8 @@ func (q *Queue) stepDown(now int64) {
 	q.mu.Unlock()
 }
 
-// unanswered moves this node's publishes that wait for the log to px.sent. A publish whose message is no longer in
-// memory is refused.
+// unanswered moves this node's publishes that wait for the log to px.sent, in the order of their arrival. A publish
+// whose message is no longer in memory is refused.
 func (s *state) unanswered(px *Proxy, out *Effects) {
 	type late struct {
 		publish
@@ -211,16 +211,18 @@ func (s *state) unanswered(px *Proxy, out *Effects) {
 		}
 	}
 	slices.SortFunc(all, func(a, b late) int { return cmp.Compare(a.seq, b.seq) })
-	for _, l := range all {
+	adopt := func(duplicate *Event) {
+		if duplicate.msg != nil {
+			px.Adopt(duplicate.msg, (*Publication)(duplicate).Reply())
+		} else {
+			out.refuse(duplicate)
+		}
+	}
+	for _, l := range all { // a duplicate keeps its place, because the next leader may lack its first copy
+		s.dedup.takeDuplicates(s.dedup.duplicatesBefore(l.seq), adopt)
 		px.sent.add(l.publish)
 	}
-	s.dedup.takeDuplicates(math.MaxInt, func(ev *Event) {
-		if ev.msg != nil {
-			px.Adopt(ev.msg, (*Publication)(ev).Reply())
-		} else {
-			out.refuse(ev)
-		}
-	})
+	s.dedup.takeDuplicates(math.MaxInt, adopt)
 }
 
 // endsWithLeader reports whether c has asked to be cancelled when another node begins to lead the queue.
