@@ -89,8 +89,11 @@ func (s *state) publish(now int64, m *amqp.Message, out *Effects) publishResult 
 	}
 	out.Trace(m, trace.Queued)
 	if key := keyID(0); s.total() == 0 && !s.disk.pressure.overdrawn && (s.order == nil || s.order.admits(m, &key)) {
-		if c := s.consumerFor(&it, out); c != nil {
-			return s.sendAtOnce(c, &it, key, out)
+		if c := s.consumerFor(&it, out); c != nil && c.NoAck && !s.retainsAcked() {
+			s.send(c, &it, false, out) // the message stays borrowed
+			return accepted
+		} else if c != nil {
+			return s.keepAndSend(c, &it, key, out)
 		}
 	}
 	s.dirty = s.dirty || s.overtaking() // it may pass other messages
@@ -129,19 +132,17 @@ func (s *state) refuseOverflow(m *amqp.Message, out *Effects) publishResult {
 	return refused
 }
 
-// sendAtOnce delivers a new message, which is borrowed, to a consumer that waits for it.
-func (s *state) sendAtOnce(c *Consumer, it *item, key keyID, out *Effects) publishResult {
+// keepAndSend delivers a new message, which is borrowed, to a consumer that waits for it. The queue keeps the message:
+// until its acknowledgement, or because the queue retains acknowledged messages.
+func (s *state) keepAndSend(c *Consumer, it *item, key keyID, out *Effects) publishResult {
 	m, result := it.msg, accepted
-	kept := c.NoAck && s.retainsAcked()
-	if !c.NoAck || kept {
-		it.msg = s.adopt(m)
-		if s.keeps(m) {
-			it.msg.Retain(1)
-			s.record(it.msg, it, record.FlagDelivered)
-			result = awaitsDisk
-		}
+	it.msg = s.adopt(m)
+	if s.keeps(m) {
+		it.msg.Retain(1)
+		s.record(it.msg, it, record.FlagDelivered)
+		result = awaitsDisk
 	}
-	s.holdKey(s.send(c, it, kept, out), key, c)
+	s.holdKey(s.send(c, it, c.NoAck, out), key, c)
 	return result
 }
 

@@ -142,7 +142,7 @@ func (s *Sender) Send(p *Publishing) (routed bool) {
 		ev.MayWait()
 	}
 	for _, q := range p.Queues {
-		s.Add(QueueOf(q).Queue, ev)
+		s.add(QueueOf(q).Queue, &ev)
 	}
 	x, key := amqp.SplitAddress(m.Address)
 	return len(x) == 0 && s.vhost.broker.replyTo(m, view(key), p.keys) || len(p.Queues) > 0

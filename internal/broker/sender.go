@@ -145,15 +145,18 @@ func (s *Sender) find(r *route, m *amqp.Message) []*exchange.Queue {
 func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // Add adds an event for q.
-func (s *Sender) Add(q *queue.Queue, ev queue.Event) {
+func (s *Sender) Add(q *queue.Queue, ev queue.Event) { s.add(q, &ev) }
+
+// add is Add with one copy of the event less, which counts in a fanout.
+func (s *Sender) add(q *queue.Queue, ev *queue.Event) {
 	if s.last >= s.used || s.slots[s.last].queue != q {
 		s.last = s.slot(q)
 	}
 	events := s.slots[s.last].events
-	if n := len(*events); n > 0 && (*events)[n-1].Absorb(&ev) {
+	if n := len(*events); n > 0 && (*events)[n-1].Absorb(ev) {
 		return
 	}
-	*events = append(*events, ev)
+	*events = append(*events, *ev)
 	s.waiting++
 	if s.waiting == manyEvents {
 		socket.WakeMonitor() // a few bytes of input can cause many more: a wide fanout, a nack of many deliveries
@@ -167,6 +170,8 @@ func (s *Sender) slot(q *queue.Queue) int {
 				return i
 			}
 		}
+	} else if next := s.last + 1; next < s.used && s.slots[next].queue == q { // a fanout repeats its order
+		return next
 	} else if i, ok := s.byName[q]; ok {
 		return i
 	}
