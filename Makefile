@@ -91,8 +91,8 @@ ALWAYS_RACE = ./federation ./shovel ./internal/cluster/consensus ./internal/test
 WITHOUT_RACE = $(filter-out $(addprefix %,$(ALWAYS_RACE:.%=%)),$(shell go list ./...))
 
 # The other packages that start goroutines, in their code or in their tests. The short tests of migrate start none.
-CONCURRENT = $(filter-out $(ALWAYS_RACE) ./internal/migrate,$(sort $(patsubst %/,./%,$(dir $(shell \
-  git grep --untracked -lE '^[[:space:]]*go [a-z]|[.]Go[^A-Za-z]' -- '*.go' ':!examples' ':!internal/test' ':!testdata' ':!tools')))))
+CONCURRENT = $(filter-out $(ALWAYS_RACE) ./internal/migrate ./examples% ./internal/test/% ./testdata/% ./tools/%, \
+  $(sort $(patsubst %/,./%,$(dir $(shell grep -rlE --include='*.go' '^[[:space:]]*go [a-z]|[.]Go[^A-Za-z]' */)))))
 
 c-compiler: go
 	@command -v "$$(go env CC | cut -d ' ' -f 1)" >/dev/null || { echo "The race detector needs a C compiler ($$(go env CC)), and there is none in the PATH."; exit 1; }
