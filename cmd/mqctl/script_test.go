@@ -245,4 +245,8 @@ func holder(t *testing.T, uri, vhost string) {
 	for range 7 {
 		<-got
 	}
+	for _, name := range []string{"q1", "excl"} { // statistics show a batch only when the queue has ended the batch
+		_, err = ch.QueueDeclarePassive(name, false, false, false, false, nil)
+		must(err)
+	}
 }
