@@ -49,7 +49,7 @@ func TestPrograms(t *testing.T) {
 			}
 		}
 		env := []string{
-			"PATH=" + bin + ":" + os.Getenv("PATH"), "HOME=" + root + "/data", "ROOT=" + root,
+			"PATH=" + bin + ":" + os.Getenv("PATH"), "HOME=" + root + "/data", "ROOT=" + root, "HOST=" + host,
 			"RABBITMQ_CONFIG_BASE=" + root + "/etc",
 			"RABBITMQ_DATA_DIR=" + root + "/data",
 			"RABBITMQ_LOG_BASE=" + root + "/log",
