@@ -72,9 +72,10 @@ run: build ## start the broker on port 5672 with its data in ./data
 cluster: build ## three nodes on this machine that are one broker, until Ctrl-C; their data are in ./data/cluster
 	@examples/cluster/cluster.sh
 
-# The packages that are left out have no short tests, and need not be linked.
+# The packages that are left out have no short tests, and need not be linked. Some tests wait for timers, so more
+# packages run at a time than a small machine has cores.
 quick: go ## the short tests: no race detector, no network, no other language
-	@go test -short $(TEST_FLAGS) -timeout $(TIMEOUT) \
+	@go test -short -p 4 $(TEST_FLAGS) -timeout $(TIMEOUT) \
 	  $$(go list ./... | grep -vE '/(examples|internal/test)(/|$$)') ./internal/test/tree ./internal/test/suite
 
 # SUITE runs commands of go test, two at a time, and reports them as one run. Each has a name for the report.
