@@ -148,17 +148,23 @@ func TestExchange(t *testing.T) {
 	left(up, 0)
 }
 
-// TestAddress checks that messages waiting at the upstream for a link arrive by the next link if the address of the
-// upstream changes, even if no broker answers at an address in between.
-func TestAddress(t *testing.T) {
-	t.Parallel()
-	up, down := linktest.Start(t, "up"), linktest.Start(t, "down")
+// queueForOne binds the queue "here" to the exchange "x" with the key "k". The queue has room for one message, so
+// further messages wait at the upstream.
+func queueForOne(down *linktest.Site) {
 	ch := down.Channel()
 	down.Must(ch.ExchangeDeclare("x", "topic", true, false, false, false, nil))
 	args := amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"}
 	_, err := ch.QueueDeclare("here", true, false, false, false, args)
 	down.Must(err)
 	down.Must(ch.QueueBind("here", "k", "x", false, nil))
+}
+
+// TestAddress checks that messages waiting at the upstream for a link arrive by the next link if the address of the
+// upstream changes, even if no broker answers at an address in between.
+func TestAddress(t *testing.T) {
+	t.Parallel()
+	up, down := linktest.Start(t, "up"), linktest.Start(t, "down")
+	queueForOne(down)
 	uri := func(uri string) { upstream(down, "u", object{"uri": uri}) }
 	uri(up.URI)
 	federate(down, "^x$", all)
@@ -193,12 +199,7 @@ func renameBoth(t *testing.T, up *linktest.Site) {
 		s.Must(s.API.Put(t.Context(), linktest.Path("cluster-name"), object{"name": name}))
 	}
 	down := linktest.Start(t, "down")
-	ch := down.Channel()
-	down.Must(ch.ExchangeDeclare("x", "topic", true, false, false, false, nil))
-	args := amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"}
-	_, err := ch.QueueDeclare("here", true, false, false, false, args)
-	down.Must(err)
-	down.Must(ch.QueueBind("here", "k", "x", false, nil))
+	queueForOne(down)
 	upstream(down, "u", object{"uri": "amqp://guest:guest@" + up.Addr + up.Path()})
 	federate(down, "^x$", all)
 	routes(up, down, "k")

@@ -35,7 +35,7 @@ func TestScripts(t *testing.T) {
 	}
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
-			if strings.HasSuffix(file, "stream-clients.txt") { // it waits for statistics
+			if strings.HasSuffix(file, "stream-clients.txt") { // it takes as long as all other scripts
 				long.SkipIfShort(t)
 			}
 			want, err := os.ReadFile(file)
