@@ -67,7 +67,8 @@
 //     counts.
 //  4. A commit fails if a message of its transaction has failed that was sent before the commit.
 //  5. A commit is confirmed when all its messages are routed, and each queue gets its messages in the order of routing.
-//     So a commit that is sent after the confirm of another commit never overtakes the other commit.
+//     So a commit that is sent after the confirm of another commit never overtakes the other commit. A hand-over or
+//     a step-down confirms commits earlier. These commits are then routed before all others.
 //  6. A message stays in the log until all its queues have the message. A decision stays in the log while the
 //     decision is remembered. A decision is remembered at least until its messages have left.
 //  7. Each queue gets a message once: the next leader skips the queues that the checkpoint names, and the others

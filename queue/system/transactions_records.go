@@ -44,6 +44,9 @@ func (x *transactions) recordStored(now int64, e *queue.LogEntry, kind dedup.Kin
 	if ok {
 		x.apply(now, t, e, kind)
 	}
+	if ok && kind == dedup.Commit && x.log.Answered(e.Seq) { // a hand-over has confirmed the commit, and has failed
+		x.prioritise(t.account)
+	}
 	if ok && kind == dedup.Commit && t.routed < len(t.prepared) && e.Reply.Wanted() {
 		t.waiting = append(t.waiting, e.Reply)
 	} else {

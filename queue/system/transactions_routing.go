@@ -16,10 +16,10 @@ import (
 type backlogs struct {
 	active []*backlog // of the owners that have anything to route
 
-	// recovered has the decided transactions that Recover has found, of all owners. This backlog comes first, because
-	// the log does not tell which of these commits were confirmed.
-	recovered backlog
-	replaying int // first steps of recovered, whose messages the previous checkpoint covers
+	// priority is routed before all other backlogs. It has the commits of all owners that may have been confirmed
+	// before their routing: those that Recover has found, and those that a hand-over has confirmed.
+	priority  backlog
+	replaying int // first steps of priority, whose messages the previous checkpoint covers
 
 	rolledBack []*transaction // with messages that are not settled yet
 	resuming   bool           // the inbox has a call that causes the next batch
@@ -52,7 +52,14 @@ func (x *transactions) enqueue(t *transaction) {
 	b.steps = append(b.steps, routingStep{t, 0, len(t.prepared)})
 }
 
-// enqueueRecovered moves all transactions to the backlog recovered. The messages that the previous checkpoint covers
+// prioritise moves the backlog of an owner to the end of the backlog priority.
+func (x *transactions) prioritise(a *account) {
+	x.priority.steps = append(x.priority.steps, a.backlog.steps...)
+	a.backlog.steps = nil
+	x.active = slices.DeleteFunc(x.active, func(b *backlog) bool { return b == &a.backlog })
+}
+
+// enqueueRecovered moves all transactions to the backlog priority. The messages that the previous checkpoint covers
 // come first. No new checkpoint can be taken until these messages are routed again.
 func (x *transactions) enqueueRecovered() {
 	var covered, rest []routingStep
@@ -69,12 +76,12 @@ func (x *transactions) enqueueRecovered() {
 		}
 		step.account.backlog.steps = nil
 	}
-	x.active, x.recovered.steps, x.replaying = nil, append(covered, rest...), len(covered)
+	x.active, x.priority.steps, x.replaying = nil, append(covered, rest...), len(covered)
 }
 
 // allSteps returns the steps of all backlogs, in the order of the decisions.
 func (x *transactions) allSteps() []routingStep {
-	all := slices.Clone(x.recovered.steps)
+	all := slices.Clone(x.priority.steps)
 	for _, b := range x.active {
 		all = append(all, b.steps...)
 	}
@@ -86,8 +93,8 @@ func (x *transactions) allSteps() []routingStep {
 // memory. The result has a list for each such backlog, with the numbers of that message and of some later messages.
 func (x *transactions) route(now int64, out *queue.Effects) (missing [][]uint64) {
 	ready := x.active
-	if len(x.recovered.steps) > 0 {
-		ready = []*backlog{&x.recovered}
+	if len(x.priority.steps) > 0 {
+		ready = []*backlog{&x.priority}
 	}
 	for _, b := range ready {
 		b.spent = 0
@@ -105,7 +112,7 @@ func (x *transactions) route(now int64, out *queue.Effects) (missing [][]uint64)
 			if len(b.steps) > 0 {
 				continue
 			}
-			if b == &x.recovered && len(x.active) > 0 {
+			if b == &x.priority && len(x.active) > 0 {
 				x.resume()
 			}
 		case stepSliced:

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -457,6 +458,47 @@ func TestLargeCommitTakesTurns(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A hand-over confirms a large commit before its messages are routed, and then fails. The next commit of another user
+// must not overtake the large commit.
+func TestCommitKeepsItsPlaceAfterFailedHandOver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const large = 3 * sliceCost / routeCost
+		r := newTxRig(t)
+		defer r.end()
+		var mode atomic.Uint32
+		mode.Store(uint32(queue.Committed))
+		storage := recovering(r.log)
+		storage.Mode = func() queue.Mode { return queue.Mode(mode.Load()) }
+		r.tx.Lead(storage)
+		r.do("as:bob")
+		r.do("prep:B0")
+		r.do("as:ann")
+		r.prepare("A", large)
+		r.heard = nil
+		r.do("commit:A")
+
+		mode.Store(uint32(queue.Paused))
+		r.tx.Hold()
+		r.do("sync")
+		r.tx.FlushConfirms()
+		if got := strings.Join(r.heard, " "); got != "+commit" {
+			t.Fatalf("got %q, want the confirm of the large commit", got)
+		}
+		r.do("as:bob")
+		r.do("commit:B")
+		r.log.Eager, r.toLog.Eager = true, true
+		mode.Store(uint32(queue.Committed))
+		r.tx.Wake()
+
+		r.do("wait:1000")
+		r.heard = nil
+		r.do("get")
+		if at := slices.Index(r.heard, "B0"); at != large {
+			t.Errorf("the later commit is at %d of %d messages", at, len(r.heard))
+		}
+	})
 }
 
 // A commit that waits for memory, because one of its queues is down, holds up no commit of another user. After a
