@@ -176,7 +176,11 @@ func TestCheck(t *testing.T) {
 		{"no row of CPU time", "µs", []float64{100}, false, ""},
 	} {
 		tab := tableOf(series{warrenName, tt.warren}, old, series{rabbitName, []float64{1}})
-		got, err := tab.check([]benchCase{{name: "a", rows: []row{{unit: tt.unit}, {name: "p99", unit: "µs"}}}})
+		chosen := []benchCase{{name: "a", rows: []row{{unit: tt.unit}, {name: "p99", unit: "µs"}}}}
+		if suspects := tab.suspects(chosen); (len(suspects) == 0) != tt.pass {
+			t.Errorf("%s: %d cases are measured again", tt.name, len(suspects))
+		}
+		got, err := tab.check(chosen)
 		if (err == nil) != tt.pass || !strings.Contains(squeezed(got), tt.want) {
 			t.Errorf("%s: %v, want %q in\n%s", tt.name, err, tt.want, got)
 		}

@@ -22,6 +22,18 @@ func forCheck(all []benchCase) (checked []benchCase) {
 	return checked
 }
 
+// suspectFactor multiplies the number of rounds for a case that fails at first. On a shared machine the ratios of a few
+// rounds scatter by more than the tolerance, so some of twenty cases would always fail.
+const suspectFactor = 5
+
+// suspects returns the cases that fail the check with their figures so far.
+func (t *table) suspects(chosen []benchCase) []benchCase {
+	return slices.DeleteFunc(slices.Clone(chosen), func(c benchCase) bool {
+		_, err := t.check([]benchCase{c})
+		return err == nil
+	})
+}
+
 // check compares Warren with each peer in the rows of CPU time. It returns a table of the ratios, and an error if a
 // median is above the tolerance or cannot be computed.
 func (t *table) check(chosen []benchCase) (string, error) {

@@ -115,13 +115,12 @@ func bench(ctx context.Context, args []string) error {
 	for _, b := range t.brokers {
 		defer b.stopAll()
 	}
-	for round := range *count {
-		for _, c := range chosen {
-			for _, b := range inTurn(t.brokers, round) {
-				if err := turn(ctx, t, round, c, b, opt); err != nil {
-					return err
-				}
-			}
+	if err := t.measure(ctx, chosen, 0, *count, opt); err != nil {
+		return err
+	}
+	if *check && len(t.faults) == 0 {
+		if err := t.measure(ctx, t.suspects(chosen), *count, *count*suspectFactor, opt); err != nil {
+			return err
 		}
 	}
 	text := t.markdown(chosen)
@@ -139,6 +138,20 @@ func bench(ctx context.Context, args []string) error {
 		err = errors.Join(err, fmt.Errorf("%d runs failed", len(t.faults)))
 	}
 	return err
+}
+
+// measure runs the cases on all brokers, in the rounds [from, to).
+func (t *table) measure(ctx context.Context, chosen []benchCase, from, to int, opt options) error {
+	for round := from; round < to; round++ {
+		for _, c := range chosen {
+			for _, b := range inTurn(t.brokers, round) {
+				if err := turn(ctx, t, round, c, b, opt); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
 }
 
 // inTurn returns the order of the brokers in a round. Every other round reverses it, because a run may gain or suffer
