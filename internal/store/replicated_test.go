@@ -116,7 +116,7 @@ func TestIntactUpTo(t *testing.T) {
 			}
 		}
 	})
-	if gaps == 0 && *seed == 0 {
+	if gaps == 0 && *seed == 0 && !testing.Short() {
 		t.Error("no crash left a gap")
 	}
 }
