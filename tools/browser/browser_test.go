@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -23,7 +22,7 @@ var (
 	only  = flag.String("only", "", "of the pages that have this in their names")
 )
 
-// A browser is a Chromium with one page open. Errors and warnings of the page fail the test.
+// A browser is a page that is open in Chromium. Errors and warnings of the page fail the test.
 type browser struct {
 	t    *testing.T
 	ctx  context.Context
@@ -38,25 +37,19 @@ const soFar = "that was all so far"
 // stepTimeout is the limit for one step, on a busy machine.
 const stepTimeout = 3 * time.Minute
 
-// open starts a Chromium, or skips the test if none is installed.
+// open opens a page with cookies and storage of its own, or skips the test if no Chromium is installed.
 func open(t *testing.T, url string) *browser {
 	t.Helper()
-	path := ""
-	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
-		if p, err := exec.LookPath(name); err == nil && path == "" {
-			path = p
-		}
-	}
-	if path == "" {
+	if chromium == nil {
 		t.Skip("needs Chromium: apt-get install chromium")
 	}
-	ctx, stop := chromedp.NewContext(context.Background(),
-		chromedp.WithAllocatorOptions(chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.DisableGPU,
-			chromedp.StartTimeout(stepTimeout), chromedp.Flag("lang", "en"),
-			chromedp.Flag("ignore-certificate-errors", true))) // of the provider for single sign-on
+	if err := chromedp.Do(chromium); err != nil { // the first call starts the program
+		t.Fatal(err)
+	}
+	ctx, stop := chromedp.NewContext(chromium, chromedp.WithNewBrowserContext())
 	t.Cleanup(stop)
 	b := &browser{t: t, ctx: ctx, url: url, far: make(chan struct{}, 1)}
-	console := chromedp.Console(ctx) // starts the browser
+	console := chromedp.Console(ctx) // opens the page
 	go func() {                      // ends with ctx
 		for m, err := range console {
 			if err != nil {
