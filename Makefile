@@ -88,7 +88,7 @@ RACE    = CGO_ENABLED=1 GORACE="$${GORACE:-atexit_sleep_ms=0 clear_shadow_mmap_t
 LONGEST = ./internal/test/interop ./internal/test/crash ./internal/node ./internal/test/conformance ./mirror/replica
 
 # The short tests of these packages leave out most of their goroutines. All their tests run with the race detector only.
-ALWAYS_RACE = ./federation ./shovel ./internal/cluster/consensus ./internal/test/streamwire ./internal/test/linktest
+ALWAYS_RACE = ./internal/cluster/consensus ./federation ./shovel ./internal/test/streamwire ./internal/test/linktest
 WITHOUT_RACE = $(filter-out $(addprefix %,$(ALWAYS_RACE:.%=%)),$(shell go list ./...))
 
 # The other packages that start goroutines, in their code or in their tests. The short tests of migrate start none.
@@ -101,8 +101,8 @@ c-compiler: go
 test: c-compiler ## every test once, and the short tests of concurrent packages again with the race detector; lists what was skipped
 	@$(SUITE) \
 	  'plain: $(GO_TEST) -p $(PACKAGES) $(LONGEST) $(WITHOUT_RACE)' \
-	  'race-short: $(RACE) -p 1 -short $(CONCURRENT)' \
-	  'race: $(RACE) -p 1 $(ALWAYS_RACE)' \
+	  'race: $(RACE) -p 2 $(ALWAYS_RACE)' \
+	  'race-short: $(RACE) -p 2 -short $(CONCURRENT)' \
 	  'tools: $(call GO_TEST,-C tools) -p 2 ./...'
 
 long: export LONG_TESTS = 1

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // entry makes an item; its message is for priority and size only.
@@ -143,7 +144,7 @@ func TestReady(t *testing.T) {
 			}
 			return 1
 		}
-		for seq := range uint64(20_000) {
+		for seq := range long.Rounds[uint64](20_000) {
 			switch k := r.IntN(10); {
 			case k < 5:
 				it := entry(seq, uint8(r.UintN(256)), r.IntN(100))

@@ -154,8 +154,13 @@ func newCrowd(t testing.TB, seed uint64, roles ...mirror.Role) *crowd {
 	return c
 }
 
-// troubled is for how long bad things happen.
-const troubled = 8 * time.Second
+// troubled returns for how long faults are injected.
+func troubled() time.Duration {
+	if testing.Short() {
+		return 2 * time.Second
+	}
+	return 8 * time.Second
+}
 
 // anyCrowd returns a crowd with the roles and limits that a seed says.
 func anyCrowd(t testing.TB, seed uint64) *crowd {

@@ -201,7 +201,7 @@ func (s *simStream) publishNamed(m *simTrackingRecord) {
 		switch {
 		case done:
 			return
-		case time.Since(c.begun) > troubled+30*time.Second:
+		case time.Since(c.begun) > troubled()+30*time.Second:
 			c.fail("%+v of stream %d never gets all its confirms", m.Key, s.id)
 			return
 		case len(users) > 0:

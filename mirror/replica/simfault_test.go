@@ -9,7 +9,7 @@ import (
 
 // trouble injects faults for a while, and then heals.
 func (c *crowd) trouble() {
-	for time.Since(c.begun) < troubled && !c.Failed() {
+	for time.Since(c.begun) < troubled() && !c.Failed() {
 		time.Sleep(time.Duration(c.intn(1200)) * time.Millisecond)
 		c.injectFault()
 	}
@@ -132,7 +132,7 @@ func (c *crowd) injectFault() {
 			c.nodes[0].stop(false)
 			time.AfterFunc(4*time.Second+length/2, func() {
 				c.nodes[0].startAgain()
-				if time.Since(c.begun) < troubled {
+				if time.Since(c.begun) < troubled() {
 					c.resumeConsumers()
 				}
 			})

@@ -67,7 +67,7 @@ func (cl *subClient) rewind() {
 		}
 		c.logf("node %d has rewound %s to %+v: %+v", p.n.id, g.name, to, r)
 		s.owe(g, promised)
-		if c.intn(4) == 0 && time.Since(c.begun) < troubled {
+		if c.intn(4) == 0 && time.Since(c.begun) < troubled() {
 			c.logf("node %d crashes", p.n.id)
 			p.n.stop(false)
 			time.AfterFunc(time.Duration(1+c.intn(1000))*time.Millisecond, p.n.startAgain)

@@ -27,7 +27,7 @@ func TestSimSubscriptions(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) { simulateSubscriptions(t, seed, &total) })
 	}
 	t.Logf("%+v", total)
-	if n := int(last - first + 1); (n >= 3 || last == 1) && !t.Failed() &&
+	if n := int(last - first + 1); (n >= 3 || last == 1) && !testing.Short() && !t.Failed() &&
 		min(total.confirmed/20, total.delivered/100, total.rewound/10, total.rewinds, total.elections/3) < 3*n {
 		t.Error("the simulation has hardly seen anything")
 	}

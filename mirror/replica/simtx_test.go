@@ -105,7 +105,7 @@ func simulateTransactions(t testing.TB, seed uint64, counts *txCounts) {
 	s.checkOrder()
 	counts.elections += c.counts.elections
 	c.mu.Unlock()
-	if seed%3 == 1 { // a minute of idle nodes costs as much as all the rest
+	if seed%3 == 1 && !testing.Short() { // a minute of idle nodes costs as much as all the rest
 		s.await("all are forgotten", func(st queue.TransactionStats) bool { return st.Remembered == 0 })
 		c.checkReleased()
 	}

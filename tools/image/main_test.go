@@ -38,14 +38,15 @@ func TestImage(t *testing.T) {
 	}
 
 	// The usual form builds for this machine only: another architecture means compiling everything again.
-	only, archs := runtime.GOARCH, []string{runtime.GOARCH}
+	// The long form also builds twice, to show that the result is reproducible.
+	only, archs, builds := runtime.GOARCH, []string{runtime.GOARCH}, []string{"first"}
 	if long.Enabled() {
-		only, archs = "", architectures
+		only, archs, builds = "", architectures, []string{"first", "second"}
 	}
 	// The build uses go run, as make image does: with the race detector, packing would take minutes.
 	out := t.TempDir()
 	var first []byte
-	for _, name := range []string{"first", "second"} {
+	for _, name := range builds {
 		build := exec.Command("go", "run", "-C", "tools", "./image", "-o", filepath.Join(out, name), "-arch", only,
 			"-version", "v1.2.3", "-created", "1800000000")
 		if err := run(build); err != nil {
