@@ -77,12 +77,14 @@ func (h *Host) Do(f func() error) error {
 	return <-done
 }
 
-// Start starts a program on the host. It is killed when the host or this process ends.
+// Start starts a program on the host. It is killed when the host or this process ends. The program gets a
+// process group of its own, so that its signals to its group cannot reach the tests.
 func (h *Host) Start(cmd *exec.Cmd) error {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
 	}
 	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
+	cmd.SysProcAttr.Setpgid = true
 	return h.Do(cmd.Start)
 }
 
