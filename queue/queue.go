@@ -536,14 +536,21 @@ func (q *Queue) shut() {
 	}
 }
 
+// tick is the function of the timer. It causes a batch, or ends the timeout of a paused queue.
 func (q *Queue) tick() {
 	q.mu.Lock()
+	at, isPaused := q.timerAt, q.phase == paused
 	q.timerAt = 0
-	isPaused := q.phase == paused
-	q.mu.Unlock()
-	if isPaused {
-		q.post(atOnce, q.failPending, nil)
-		return
+	early := isPaused && clock.Millis() < at // the timer had fired for another deadline when the pause began
+	if early {
+		q.wakeAt(at)
 	}
-	q.Submit([]Event{{kind: kindTick}})
+	q.mu.Unlock()
+	switch {
+	case early:
+	case isPaused:
+		q.post(atOnce, q.failPending, nil)
+	default:
+		q.Submit([]Event{{kind: kindTick}})
+	}
 }

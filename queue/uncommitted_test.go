@@ -288,6 +288,22 @@ func TestBecomesMirrored(t *testing.T) {
 	})
 }
 
+// The timer may fire for an ordinary deadline just as the queue pauses. That is not the timeout of the pause.
+func TestLateTickDoesNotEndPause(t *testing.T) {
+	onMirrors(t, NoSettings(), func(s *stage, mode *atomic.Uint32) {
+		s.q.inboxMax = DefaultInboxMax // nobody waits for room
+		mode.Store(uint32(Paused))
+		s.publish("m1")
+		s.q.tick()
+		time.Sleep(LeaderTimeout / 2 * time.Millisecond)
+		synctest.Wait()
+		s.want("outcomes", strings.Join(s.outcomes, " "), "")
+		time.Sleep(LeaderTimeout * time.Millisecond)
+		synctest.Wait()
+		s.want("outcomes", strings.Join(s.outcomes, " "), "nack")
+	})
+}
+
 // Messages that the log commits while the queue is paused are confirmed before another node takes over, and published
 // only once. The same holds if the queue continues on this node.
 func TestAnsweredBeforeItMoves(t *testing.T) {
