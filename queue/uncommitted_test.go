@@ -298,6 +298,7 @@ func TestLateTickDoesNotEndPause(t *testing.T) {
 		time.Sleep(LeaderTimeout / 2 * time.Millisecond)
 		synctest.Wait()
 		s.want("outcomes", strings.Join(s.outcomes, " "), "")
+		s.q.Wake() // orders this read before the timer's write
 		time.Sleep(LeaderTimeout * time.Millisecond)
 		synctest.Wait()
 		s.want("outcomes", strings.Join(s.outcomes, " "), "nack")
