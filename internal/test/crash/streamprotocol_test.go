@@ -219,10 +219,10 @@ func TestDamagedSendfileChunk(t *testing.T) {
 	const size, victim, last = 200_000, 100, 110 // a chunk for each message; the victim is 20 MB into the stream
 	for name, tt := range map[string]struct {
 		nodes func(*testing.T) []*process
-		first uint64 // message for the second subscription
+		skips bool // the victim
 	}{
-		"single":  {func(t *testing.T) []*process { return []*process{newProcess(t, t.TempDir(), "")} }, victim + 1},
-		"cluster": {func(t *testing.T) []*process { return newCluster(t, 3, "") }, victim},
+		"single":  {func(t *testing.T) []*process { return []*process{newProcess(t, t.TempDir(), "")} }, true},
+		"cluster": {func(t *testing.T) []*process { return newCluster(t, 3, "") }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name == "cluster" && !long.Enabled() {
@@ -234,11 +234,19 @@ func TestDamagedSendfileChunk(t *testing.T) {
 			p.stop()
 			flipBodies(p, 64<<20, body(victim, size))
 			p.start()
-			if list := l.read(0, last); len(list) != victim-1 {
-				t.Fatalf("the first subscription gets %v, want a wrong CRC at %d", list, victim)
+			// A Deliver joins up to five of these chunks, so the wrong CRC may begin before the victim.
+			first := l.read(0, last)
+			if len(first) >= victim || len(first) < victim-5 {
+				t.Fatalf("the first subscription gets %v, want a wrong CRC for %d", first, victim)
 			}
-			if list := l.read(victim-1, last); len(list) != int(last-tt.first+1) || list[0] != tt.first {
-				t.Errorf("the second subscription gets %v, want %d to %d", list, tt.first, last)
+			var want []uint64
+			for n := uint64(len(first)) + 1; n <= last; n++ {
+				if n != victim || !tt.skips {
+					want = append(want, n)
+				}
+			}
+			if second := l.read(uint64(len(first)), last); !slices.Equal(second, want) {
+				t.Errorf("the second subscription gets %v, want %v", second, want)
 			}
 		})
 	}
