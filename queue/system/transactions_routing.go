@@ -52,14 +52,14 @@ func (x *transactions) enqueue(t *transaction) {
 	b.steps = append(b.steps, routingStep{t, 0, len(t.prepared)})
 }
 
-// prioritise moves the backlog of an owner to the end of the backlog priority.
+// prioritise moves the backlog of an owner to the end of the priority backlog.
 func (x *transactions) prioritise(a *account) {
 	x.priority.steps = append(x.priority.steps, a.backlog.steps...)
 	a.backlog.steps = nil
 	x.active = slices.DeleteFunc(x.active, func(b *backlog) bool { return b == &a.backlog })
 }
 
-// enqueueRecovered moves all transactions to the backlog priority. The messages that the previous checkpoint covers
+// enqueueRecovered moves all transactions to the priority backlog. The messages that the previous checkpoint covers
 // come first. No new checkpoint can be taken until these messages are routed again.
 func (x *transactions) enqueueRecovered() {
 	var covered, rest []routingStep
