@@ -294,11 +294,15 @@ func TestLateTickDoesNotEndPause(t *testing.T) {
 		s.q.inboxMax = DefaultInboxMax // nobody waits for room
 		mode.Store(uint32(Paused))
 		s.publish("m1")
+		s.q.mu.Lock()
+		s.q.timer.Stop() // a timer that has fired is stopped, so the tick has to set the timer again
+		s.q.mu.Unlock()
 		s.q.tick()
 		time.Sleep(LeaderTimeout / 2 * time.Millisecond)
 		synctest.Wait()
+		s.q.mu.Lock() // orders this read before the timer's write
 		s.want("outcomes", strings.Join(s.outcomes, " "), "")
-		s.q.Wake() // orders this read before the timer's write
+		s.q.mu.Unlock()
 		time.Sleep(LeaderTimeout * time.Millisecond)
 		synctest.Wait()
 		s.want("outcomes", strings.Join(s.outcomes, " "), "nack")
