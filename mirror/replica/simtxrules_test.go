@@ -4,9 +4,11 @@ import "testing"
 
 // txRules are changes to package queue/system, each of which takes out one rule, and the complaint that has to follow.
 var txRules = []struct{ rule, file, old, new, complaint string }{
-	{"a decision is confirmed when it is stored", "transactions.go",
-		"t.deciding++", "t.deciding++; x.host.Effects().Confirm(r, 1, true); r = queue.Reply{}",
+	{"a rollback is confirmed when it is stored", "transactions.go", "t.deciding++",
+		"t.deciding++; if decision == dedup.Rollback { x.host.Effects().Confirm(r, 1, true); r = queue.Reply{} }",
 		"not decided together"},
+	{"a commit is confirmed when its messages are routed", "transactions_records.go",
+		"t.routed < len(t.prepared) && e.Reply.Wanted()", "false", "out of order"},
 	{"a contradiction is refused", "transactions.go",
 		"case t.decision != 0 && kind != t.decision:", "case false:", "not decided together"},
 	{"a message stays until its queues have it", "transactions_outbound.go",
