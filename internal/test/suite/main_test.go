@@ -36,6 +36,7 @@ func TestReport(t *testing.T) {
 		[3]string{"TestLong", "output", "    a_test.go:4: unseen reason\n"}, [3]string{"TestLong", "skip"},
 		[3]string{"TestWrong", "output", "    a_test.go:5: got 1\n"}, [3]string{"TestWrong", "fail"},
 		[3]string{"TestStuck", "output", "panic: test timed out\n"},
+		[3]string{"TestBeside", "output", "panic: of another test\n"}, [3]string{"TestBeside", "pass"},
 		[3]string{"", "output", "FAIL\tp\t2s\n"}, [3]string{"", "fail"})
 	var out strings.Builder
 	folder := t.TempDir()
@@ -45,7 +46,8 @@ func TestReport(t *testing.T) {
 	}
 	for _, want := range []string{
 		"ok  \tp\t2s\t[one]\n", "FAIL\tp\t2s\t[two]\n", "got 1\n", "panic: test timed out\n",
-		"1 passed, 1 failed, 1 skipped\n", "lacks something:\n  needs a tool\n      p TestTool\n", "  p TestWrong\n",
+		"2 passed, 1 failed, 1 skipped\n", "lacks something:\n  needs a tool\n      p TestTool\n", "  p TestWrong\n",
+		"panic: of another test\n",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the report lacks %q:\n%s", want, &out)

@@ -57,6 +57,9 @@ var (
 	progressLine = regexp.MustCompile(`^=== (RUN|PAUSE|CONT|NAME) |^PASS\n`)
 	resultLine   = regexp.MustCompile(`^(ok  |FAIL)\t`)
 	logLine      = regexp.MustCompile(`^\s+\S+\.go:\d+: (.*)`)
+
+	// The report of a race, a panic or a timeout may be among the output of a parallel test that passes.
+	crashLine = regexp.MustCompile(`(?m)WARNING: DATA RACE|^panic: |^fatal error: `)
 )
 
 // handle takes a line of the command's output.
@@ -93,8 +96,7 @@ func (r *run) endTest(e event) {
 		res.reason = lastLog(lines)
 	}
 	r.results = append(r.results, res)
-	// The race detector's report may be among the output of a parallel test that passes.
-	if text := strings.Join(lines, ""); e.Action == "fail" || strings.Contains(text, "WARNING: DATA RACE") {
+	if text := strings.Join(lines, ""); e.Action == "fail" || crashLine.MatchString(text) {
 		r.console.print("=== " + e.Package + " " + e.Test + " [" + r.name + "]\n" + text)
 	}
 }
