@@ -139,6 +139,29 @@ func (g *Group) watchRefusals(ctx context.Context, addresses []string, refuse co
 	}
 }
 
+// watchOriginal runs until this node is admitted. It calls refuse if other nodes keep a link to another process with
+// this node's identity. CatchUp takes a copy for a restored node if the original has no link at that moment. When the
+// original has its link again, the other nodes refuse the copy's links, but still answer Identify.
+func (g *Group) watchOriginal(ctx context.Context, addresses []string, refuse context.CancelCauseFunc) {
+	linked := func(address string) bool {
+		_, r, err := g.options.Stored.ask(ctx, address, inquiry{})
+		return err == nil && r.Running
+	}
+	// Only the pauses between the answers count. A node that was frozen answers late, and may still have a dead link.
+	var lasted time.Duration
+	for lasted <= copiedTimeout && ctx.Err() == nil {
+		sleep(ctx, time.Second)
+		if slices.ContainsFunc(addresses, linked) {
+			lasted += time.Second
+		} else {
+			lasted = 0
+		}
+	}
+	if ctx.Err() == nil {
+		refuse(cluster.Copied(g.self.Node))
+	}
+}
+
 // finalRefusal returns a refusal among results that makes waiting pointless, or "". The refusal by a node of another
 // cluster is not final while other nodes are silent: that node may have lost its data folder, and have founded a new
 // cluster at its old address.

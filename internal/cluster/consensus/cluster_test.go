@@ -235,6 +235,30 @@ func TestCopied(t *testing.T) {
 	}
 }
 
+// A copy passes CatchUp as a restored node if the original has no link at that moment. If the original then gets its
+// link first, the copy is refused, and does not wait for ever.
+func TestCopyThatPassedAsRestored(t *testing.T) {
+	w := newWorld(t, mirror.Disk, mirror.Disk)
+	other, original := w.nodes[0], w.nodes[1]
+	w.stop(original)
+	copied := &node{t: t, dir: killed(t, original.dir), role: mirror.Disk}
+	w.start(original)
+	if err := original.group.Load().Started(w.ctx); err != nil {
+		t.Fatal(err)
+	}
+	w.until(other, func() bool { return other.net.Reaches(original.id) })
+	if _, err := cluster.OpenIdentity(copied.dir); err != nil { // raises the number of starts, as CatchUp would
+		t.Fatal(err)
+	}
+	w.nodes[1] = copied
+	w.start(copied)
+	defer w.stop(copied)
+	if err := copied.group.Load().Started(w.ctx); !errors.Is(err, cluster.Copied(copied.id)) {
+		t.Errorf("the copy gets the answer %v", err)
+	}
+	w.propose(original)
+}
+
 // Others take over the queues of a disconnected node only when it may no longer deliver. Later it rejoins.
 func TestLease(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)

@@ -26,6 +26,7 @@ func (g *Group) keepLease() {
 		addresses = append(addresses, g.net.Address(id))
 	}
 	g.tasks.Go(func() { g.watchRefusals(ctx, addresses, stop) }) // ends with ctx
+	g.tasks.Go(func() { g.watchOriginal(ctx, addresses, stop) }) // ends with ctx
 	was := unclean
 	switch {
 	case g.options.Wiped:
