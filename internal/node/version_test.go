@@ -2,6 +2,7 @@ package node
 
 import (
 	"archive/zip"
+	"hash/crc32"
 	"io"
 	"io/fs"
 	"maps"
@@ -37,15 +38,22 @@ func oldNode(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// filesIn returns the contents of the files below dir, except the lock.
-func filesIn(t *testing.T, dir string) map[string]string {
-	files := map[string]string{}
+// filesIn returns the checksums of the files below dir, except the lock. Some files have tens of megabytes. With the
+// race detector, a copy of such a file in memory stalls the nodes of all parallel tests.
+func filesIn(t *testing.T, dir string) map[string]uint32 {
+	files := map[string]uint32{}
 	must(t, filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() || d.Name() == "lock" {
 			return err
 		}
-		data, err := os.ReadFile(name)
-		files[name] = string(data)
+		file, err := os.Open(name)
+		if err != nil {
+			return err
+		}
+		defer file.Close()
+		sum := crc32.NewIEEE()
+		_, err = io.Copy(sum, file)
+		files[name] = sum.Sum32()
 		return err
 	}))
 	return files
@@ -145,7 +153,7 @@ func TestFormatCheckWithoutCopy(t *testing.T) {
 		}
 	}
 	after := filesIn(t, cfg.DataDir)
-	ofStore := func(name, _ string) bool { return filepath.Base(filepath.Dir(name)) == consensus.Folder }
+	ofStore := func(name string, _ uint32) bool { return filepath.Base(filepath.Dir(name)) == consensus.Folder }
 	maps.DeleteFunc(before, ofStore) // Badger rewrites the files of a store that it opens
 	maps.DeleteFunc(after, ofStore)
 	if !maps.Equal(before, after) {
