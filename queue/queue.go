@@ -536,7 +536,7 @@ func (q *Queue) shut() {
 	}
 }
 
-// tick is the function of the timer. It causes a batch, or ends the timeout of a paused queue.
+// tick runs when the timer fires. It causes a batch. In a pause that has timed out, it fails the pending events.
 func (q *Queue) tick() {
 	q.mu.Lock()
 	at, isPaused := q.timerAt, q.phase == paused
