@@ -174,11 +174,11 @@ fetch: go $(TLC) $(STATICCHECK) $(RABBITMQ)/complete $(RABBITMQ4)/complete ## wh
 	go mod download -C tools
 	go mod tidy -C tools -diff
 
-SPEC_SUM      = { echo $(notdir $(TLC)); cat $(sort $(wildcard docs/spec/*.tla docs/spec/*.cfg)); } | git hash-object --stdin
-SPEC_VERIFIED = docs/spec/verified.sum
+SPEC_SUM      = { echo $(notdir $(TLC)); cat $(sort $(wildcard docs/design/spec/*.tla docs/design/spec/*.cfg)); } | git hash-object --stdin
+SPEC_VERIFIED = docs/design/spec/verified.sum
 
-spec: $(TLC) ## try all that can happen in the small models of docs/spec; MODEL=Mirror-ram: one of them
-	@set -e; cd docs/spec; for c in $(or $(MODEL:=.cfg),*.cfg); do \
+spec: $(TLC) ## try all that can happen in the small models of docs/design/spec; MODEL=Mirror-ram: one of them
+	@set -e; cd docs/design/spec; for c in $(or $(MODEL:=.cfg),*.cfg); do \
 	  echo "$$c: $$(sed -n '1s/^[^ ]* //p' $$c)"; \
 	  java -XX:+UseSerialGC -Djava.io.tmpdir=$(CURDIR)/.cache/tla -cp $(CURDIR)/$(TLC) tlc2.TLC -workers 1 -metadir $(CURDIR)/.cache/tla/states \
 	    -config $$c $${c%%-*}.tla >$(CURDIR)/.cache/tla/log || { cat $(CURDIR)/.cache/tla/log; exit 1; }; \
@@ -246,7 +246,7 @@ crash: go ## kill the broker 200 times under load, fill its disk, pile up messag
 soak: go ## mixed work on 1,000 queues for an hour, or SOAK=20m: memory, files, goroutines and disk level off and go back to what they were
 	go test -count=1 -timeout 0 -v -run '^TestSoak$$' ./internal/test/crash -soak $(or $(SOAK),1h)
 
-greedy: go ## a careless tenant creates as much as it can of each row of docs/limits.md, for a minute or GREEDY=10s each, and a table is printed: CASE=queues chooses some
+greedy: go ## a careless tenant creates as much as it can of each row of docs/reference/limits.md, for a minute or GREEDY=10s each, and a table is printed: CASE=queues chooses some
 	go test -count=1 -timeout 0 -v -run '^TestFullForm$$/$(CASE)' ./internal/test/greedy -greedy $(or $(GREEDY),1m)
 
 torture: go ## break a cluster of three in all ways, and print a table: FAULT=kill|freeze chooses some, FAULT=damage the matrix of damaged files, SEED=n replays one. It needs root
@@ -255,7 +255,7 @@ torture: go ## break a cluster of three in all ways, and print a table: FAULT=ki
 deployments: go ## start the deployments of examples/, break them in all ways, and print a table: FAULT=HAProxy chooses some. It needs root
 	go test -count=1 -timeout 60m -v ./examples -fault '$(or $(FAULT),.)'
 
-generate: go ## what is made from tables: methods, docs/config.md, the sample settings
+generate: go ## what is made from tables: methods, docs/reference/config.md, the sample settings
 	go generate ./...
 
 clean: ## remove what was built and fetched; ./data stays

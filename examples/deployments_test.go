@@ -1,7 +1,7 @@
 // Package examples_test starts the deployments of this folder unchanged: each on machines of its own, with the files at
 // the paths named in their first lines, HAProxy and keepalived from Debian, and clients that know one address. Then it
 // breaks parts of them. It contains only tests. `make test` runs a short form; `make deployments` runs everything and
-// prints the table of docs/deployments.md.
+// prints the table of docs/guides/deployments.md.
 //
 //	deployments_test.go  deployments and faults
 //	machines_test.go     machines and their programs

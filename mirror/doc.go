@@ -87,6 +87,6 @@
 //	wire.go       bytes between nodes and in the consensus log; tablewire.go: the Table in snapshots
 //
 // The same inputs always have the same effects. So sim_test.go runs whole clusters with failing networks, disks and
-// clocks from a seed, and testdata/rules.txt breaks each rule to show that the simulation notices. docs/spec has the
-// protocol in TLA+.
+// clocks from a seed, and testdata/rules.txt breaks each rule to show that the simulation notices. docs/design/spec has
+// the protocol in TLA+.
 package mirror

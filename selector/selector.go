@@ -1,6 +1,6 @@
 // Package selector decides whether a message meets a condition on its headers and properties. The language is that of
-// JMS message selectors, a subset of SQL-92's conditions: see docs/selectors.md. Bindings, consumers and the operators'
-// tools all use this package.
+// JMS message selectors, a subset of SQL-92's conditions: see docs/reference/selectors.md. Bindings, consumers and the
+// operators' tools all use this package.
 //
 // Parse reads the SQL, and ParseTerm the Erlang term into which rabbitmq-jms translates it. Both build the same tree,
 // and detect every error at parse time. Evaluate walks the tree over the bytes of a content header, within a budget of

@@ -2,7 +2,7 @@
 // stream protocol use. It has nothing else of AMQP 1.0: no frames, sessions or links.
 //
 // Both directions go from bytes to bytes, without decoding to Go values, and allocate only to grow their output. Any
-// input is safe. docs/stream-conversion.md has the mapping, which is RabbitMQ's.
+// input is safe. docs/reference/stream-conversion.md has the mapping, which is RabbitMQ's.
 //
 // Spec: OASIS AMQP 1.0, 1.6 (types) and 3.2 (message format).
 package amqp10

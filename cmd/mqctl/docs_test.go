@@ -12,9 +12,9 @@ import (
 
 //go:generate go test -count=1 -run ^TestDocsAreFresh$ . -rewrite
 
-// TestDocsAreFresh checks that docs/mqctl.md is what the table of commands generates.
+// TestDocsAreFresh checks that docs/reference/mqctl.md is what the table of commands generates.
 func TestDocsAreFresh(t *testing.T) {
-	const file = "../../docs/mqctl.md"
+	const file = "../../docs/reference/mqctl.md"
 	if *rewrite {
 		if err := os.WriteFile(file, []byte(reference()), 0o644); err != nil {
 			t.Fatal(err)
@@ -25,7 +25,7 @@ func TestDocsAreFresh(t *testing.T) {
 	}
 }
 
-// reference returns the content of docs/mqctl.md, generated from the same table as the help.
+// reference returns the content of docs/reference/mqctl.md, generated from the same table as the help.
 func reference() string {
 	var b strings.Builder
 	b.WriteString(referenceHead)
@@ -111,7 +111,7 @@ func describeFlags(b *strings.Builder, flags []cli.Flag) {
 	}
 }
 
-// referenceHead is the introduction of docs/mqctl.md.
+// referenceHead is the introduction of docs/reference/mqctl.md.
 //
 //go:embed testdata/reference-head.in
 var referenceHead string

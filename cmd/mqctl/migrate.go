@@ -32,7 +32,7 @@ var migrationVerbs = []verb{
 The URI is that of RabbitMQ's management API, with an administrator's name; without a password the command prompts for
 it. A message leaves the old broker only after this one has confirmed it. After Ctrl-C, run the same command again to
 continue. Existing definitions are not changed. The messages of streams are copied, and get new offsets. The exit status
-is 0 only if all messages have arrived, also after --follow. See docs/migrating.md.
+is 0 only if all messages have arrived, also after --follow. See docs/guides/migrating.md.
 
     $ mqctl migrate from http://admin@old.example.com:15672 --dry-run
     $ mqctl migrate from http://admin@old.example.com:15672`,

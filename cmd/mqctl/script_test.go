@@ -21,7 +21,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/streamclient"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write what the commands of testdata/*.txt print, and docs/mqctl.md")
+var rewrite = flag.Bool("rewrite", false, "write what the commands of testdata/*.txt print, and the page of mqctl")
 
 // TestScripts plays the files of testdata. Each is a session with a node of its own: "$ " and a command line, its
 // output, with "2> " in front of the lines on standard error, and "=> " with the exit status unless that is 0. The

@@ -8,7 +8,7 @@ import (
 )
 
 // A verb is a command of RabbitMQ's tools, or one of Warren's own in the same style. The program, its help, the shells'
-// completion and docs/mqctl.md are all generated from the tables that verbs returns.
+// completion and docs/reference/mqctl.md are all generated from the tables that verbs returns.
 type verb struct {
 	name  string // one word, or two for a verb in a group: "plugins list"
 	tools tool   // RabbitMQ's programs that also have this verb

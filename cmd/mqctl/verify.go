@@ -19,7 +19,8 @@ var verifyVerbs = []verb{
 		about: "Reads all stored messages on all nodes, compares the copies, and repairs them",
 		more: `
 Without a queue it checks all queues of all vhosts. The name of an exchange selects the messages that it holds. The exit
-code is 69 if something is not repaired, a node does not answer, or a loss is not dismissed yet. See docs/verify.md.`,
+code is 69 if something is not repaired, a node does not answer, or a loss is not dismissed yet.
+See docs/guides/verify.md.`,
 		run: verify},
 	{name: "list_damage", group: "Queues", args: "[<column>] ...",
 		about:    "Lists the damaged, repaired and lost messages that the nodes have recorded",

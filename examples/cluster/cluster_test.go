@@ -1,5 +1,5 @@
 // Package cluster_test runs cluster.sh, which starts a cluster of three nodes on one machine, as `make cluster` does.
-// It contains only the test: the example is the script, which docs/clustering.md explains.
+// It contains only the test: the example is the script, which docs/guides/clustering.md explains.
 package cluster_test
 
 import (

@@ -1,4 +1,5 @@
-// Command patterns shows the messaging patterns of docs/patterns.md, one in each file. It needs a running broker:
+// Command patterns shows the messaging patterns of docs/guides/patterns.md, one in each file. It needs a running
+// broker:
 //
 //	go run ./examples/patterns groups
 //

@@ -11,8 +11,8 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// Shares are the sizes of the memory budgets, as fractions of the memory watermark. 0 means no limit. docs/limits.md
-// describes each budget.
+// Shares are the sizes of the memory budgets, as fractions of the memory watermark. 0 means no limit.
+// docs/reference/limits.md describes each budget.
 type Shares struct {
 	Definitions, Connections, Buffers, Messages, Timers, Tracking, Transactions float64
 

@@ -44,8 +44,8 @@
 // Memory that grows with what clients do is charged to an account of the vhost or the user. The accounts share seven
 // pools, which are sized by the memory watermark (budget.go). Tables and configurations know their own footprint, and a
 // declaration is checked before it is proposed. A connection reserves memory for its channels and consumers, and
-// charges its buffers before each read and write. A queue charges its messages once a batch. docs/limits.md has every
-// cost.
+// charges its buffers before each read and write. A queue charges its messages once a batch. docs/reference/limits.md
+// has every cost.
 //
 // # Invariants
 //

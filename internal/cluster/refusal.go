@@ -36,7 +36,7 @@ const otherClusterAdvice = "Do not reset a node before you know which cluster is
 	"If a node has lost its data folder and founded a second cluster, reset only that node. " +
 	"Otherwise reset the node that you are adding. " +
 	"If the reset leaves a former-… folder, move the messages from there to the cluster. " +
-	"See \"A second cluster by accident\" in docs/clustering.md"
+	"See \"A second cluster by accident\" in docs/guides/clustering.md"
 
 // ErrSelf means that a node has dialed itself. That happens if all nodes are given the same list of addresses.
 var ErrSelf = errors.New("this address is the node's own")

@@ -42,12 +42,12 @@ var accepted = []ignoredKeys{
 	{"nodes reconnect automatically", "cluster_keepalive_interval cluster_partition_handling.*"},
 	{"nodes have no tags", "cluster_tags.* node_tags.*"},
 	{"leaders are placed automatically", "queue_master_locator queue_leader_locator"},
-	{"Warren's storage is different, see docs/storage.md", `
+	{"Warren's storage is different, see docs/design/storage.md", `
 		queue_index_embed_msgs_below message_store_shutdown_timeout mnesia_table_loading_retry_timeout
 		mnesia_table_loading_retry_limit msg_store_* queue_index_* lazy_queue_* fhc_*
 		quorum_commands_soft_limit classic_queue.* quorum_queue.* raft.* metadata_store.* vhost_restart_strategy
 		osiris.* stream.replication.*`},
-	{"Warren's flow control is different, see docs/memory-and-flow.md",
+	{"Warren's flow control is different, see docs/design/memory-and-flow.md",
 		"credit_flow_default_credit credit_flow_default_credit.* flow_control mirroring_flow_control"},
 	{"messages are written to disk at once, not paged out later", "vm_memory_high_watermark_paging_ratio"},
 	{"memory use is checked once a second", "memory_monitor_interval"},
@@ -101,7 +101,8 @@ var warned = []ignoredKeys{
 	{"handshake_timeout applies to the stream protocol too", "stream.connection_negotiation_step_timeout"},
 	{noDiscovery, "cluster_formation.* aws.*"},
 	{"a node that was reset starts as a new one", "prevent_startup_if_node_was_reset"},
-	{"memory use is always measured in the same way, see docs/memory-and-flow.md", "vm_memory_calculation_strategy"},
+	{"memory use is always measured in the same way, see docs/design/memory-and-flow.md",
+		"vm_memory_calculation_strategy"},
 	{"under systemd, console output goes to the journal, and from there to syslog",
 		"log.syslog.* log.syslog log.journald.* log.journald"},
 	{"new passwords are always hashed with SHA-256; imported hashes are kept", "password_hashing_module"},

@@ -3,8 +3,8 @@
 // of the Config.
 //
 // One table (settings_*.go) defines every setting: its key, default, documentation with the unit, and the function that
-// stores it. The parser, Default, docs/config.md and docs/warren.conf.sample are derived from that table. To add a
-// setting, add a field to Config and an entry to the table, and run `make generate`.
+// stores it. The parser, Default, docs/reference/config.md and docs/reference/warren.conf.sample are derived from that
+// table. To add a setting, add a field to Config and an entry to the table, and run `make generate`.
 //
 // An existing rabbitmq.conf must work as it is. So unknown keys, and values that RabbitMQ starts with, only cause a
 // warning. Other invalid values are errors with file and line. The package does not watch files: internal/node reloads

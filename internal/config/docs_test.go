@@ -15,9 +15,9 @@ var rewrite = flag.Bool("rewrite", false, "write the pages that come from the ta
 // TestDocsAreFresh checks that the pages generated from the table are up to date.
 func TestDocsAreFresh(t *testing.T) {
 	for _, page := range []struct{ file, want string }{
-		{"../../docs/config.md", reference(t)},
-		{"../../docs/differences.md", differences(t)},
-		{"../../docs/warren.conf.sample", sample()},
+		{"../../docs/reference/config.md", reference(t)},
+		{"../../docs/reference/differences.md", differences(t)},
+		{"../../docs/reference/warren.conf.sample", sample()},
 	} {
 		if *rewrite {
 			if err := os.WriteFile(page.file, []byte(page.want), 0o644); err != nil {
@@ -47,9 +47,9 @@ func TestSampleLoads(t *testing.T) {
 	}
 }
 
-// reference returns the content of docs/config.md: the existing introduction, and the settings.
+// reference returns the content of docs/reference/config.md: the existing introduction, and the settings.
 func reference(t *testing.T) string {
-	page, err := os.ReadFile("../../docs/config.md")
+	page, err := os.ReadFile("../../docs/reference/config.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,9 +86,9 @@ func rows(list []ignoredKeys) string {
 	return b.String()
 }
 
-// differences returns the content of docs/differences.md, which ends with the settings that cause a warning.
+// differences returns the content of docs/reference/differences.md, which ends with the settings that cause a warning.
 func differences(t *testing.T) string {
-	page, err := os.ReadFile("../../docs/differences.md")
+	page, err := os.ReadFile("../../docs/reference/differences.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,12 +97,12 @@ func differences(t *testing.T) string {
 	return before + head + rows(warned) + rows(warnedVariables)
 }
 
-// sample returns the content of docs/warren.conf.sample: "# " begins an explanation, "#" alone a setting that can be
-// enabled.
+// sample returns the content of docs/reference/warren.conf.sample: "# " begins an explanation, "#" alone a setting that
+// can be enabled.
 func sample() string {
 	var b strings.Builder
 	b.WriteString("# Warren's settings with their defaults. Remove the # in front of what you change.\n" +
-		"# docs/config.md says how this file is read.\n")
+		"# docs/reference/config.md says how this file is read.\n")
 	for _, g := range groups() {
 		fmt.Fprintf(&b, "\n# ---- %s ----\n", g.Title)
 		for _, s := range g.Settings {

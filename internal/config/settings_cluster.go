@@ -78,8 +78,8 @@ func clustering() []Setting {
 				"Unset, the node is not clustered, and the other settings of this group have no effect.",
 			Set: in(func(c *Cluster) *string { return &c.Secret })},
 		{Key: "warren.cluster_other_secret", Secret: true, Live: true,
-			Doc: "A second secret that other nodes may use, for [replacing the secret](security.md#between-nodes) " +
-				"while the cluster runs.",
+			Doc: "A second secret that other nodes may use, " +
+				"for [replacing the secret](../guides/security.md#between-nodes) while the cluster runs.",
 			Set: in(func(c *Cluster) *string { return &c.OtherSecret })},
 		{Key: "warren.cluster_listen", Default: fmt.Sprint(":", ClusterPort),
 			Doc: "Address for connections from other nodes, TCP and UDP.",

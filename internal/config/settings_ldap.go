@@ -54,7 +54,7 @@ func ldapBackend() []Setting {
 	}
 	out := []Setting{
 		{Key: "auth_ldap.servers.$n",
-			Doc: "Host names of the directory's servers, tried in the order of $n. See [LDAP](ldap.md).",
+			Doc: "Host names of the directory's servers, tried in the order of $n. See [LDAP](../guides/ldap.md).",
 			Set: func(c *Config, n, value string) error {
 				put(&of(c).Servers, n, value)
 				return nil
@@ -134,7 +134,7 @@ func ldapQueries(of func(*Config) *LDAP) []Setting {
 	}
 	return []Setting{
 		{Key: prefix + "tags",
-			Doc: "Tags, each with the [query](ldap.md#queries) that decides whether a user has it: " +
+			Doc: "Tags, each with the [query](../guides/ldap.md#queries) that decides whether a user has it: " +
 				"`[{TAG, QUERY}, ...]`. A value of several lines stands between two lines of `'''`. Unset, no tags.",
 			Set: func(c *Config, _, value string) (err error) {
 				of(c).Tags, err = query.ParseTags(value)

@@ -106,7 +106,7 @@ func services() []Setting {
 	out = append(out, service("prometheus", "the metrics for Prometheus", "15692", "15691", prometheus)...)
 	return append(out,
 		Setting{Key: "prometheus.path", Default: "/metrics",
-			Doc: "Path of the metrics. Metrics per object are below it: see [monitoring](monitoring.md).",
+			Doc: "Path of the metrics. Metrics per object are below it: see [monitoring](../guides/monitoring.md).",
 			Set: text(func(c *Config) *string { return &c.Metrics.Path })},
 		Setting{Key: "prometheus.return_per_object_metrics", Default: "false",
 			Doc: "Show metrics of each queue, connection and channel at `prometheus.path` instead of totals.",

@@ -140,7 +140,7 @@ func oauthBackend() []Setting {
 	providerOf := textOf(func(c *Config, name string) *string { return &server(c, name).provider })
 	return slices.Concat(
 		[]Setting{{Key: root + "resource_server_id", Set: id,
-			Doc: "Audience that tokens must have. See [OAuth 2](oauth.md)."}},
+			Doc: "Audience that tokens must have. See [OAuth 2](../guides/oauth.md)."}},
 		resourceServerSettings(root, server),
 		providerSettings(root, provider),
 		[]Setting{

@@ -102,7 +102,8 @@ func singleSignOn() []Setting {
 	}
 	return slices.Concat([]Setting{
 		{Key: root + "oauth_enabled", Default: "false",
-			Doc: "Users log in to the web pages at an OpenID provider. See [OAuth 2](oauth.md#single-sign-on).",
+			Doc: "Users log in to the web pages at an OpenID provider. " +
+				"See [OAuth 2](../guides/oauth.md#single-sign-on).",
 			Set: boolean(func(c *Config) *bool { return &c.API.SignOn.Enabled })},
 		{Key: root + "oauth_disable_basic_auth",
 			Doc: "With single sign-on: `false` keeps the form for name and password on the login page, and " +

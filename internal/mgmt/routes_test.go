@@ -12,14 +12,14 @@ import (
 
 // TestDocsNameEveryPath checks that the documentation names every path, except for those that only mqctl uses.
 func TestDocsNameEveryPath(t *testing.T) {
-	text, err := os.ReadFile("../../docs/management-api.md")
+	text, err := os.ReadFile("../../docs/reference/management-api.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, rt := range allRoutes() {
 		path := strings.TrimPrefix(rt.Path, "health/checks/")
 		if !strings.HasPrefix(path, "warren/") && !strings.Contains(string(text), "`"+path+"`") {
-			t.Errorf("docs/management-api.md does not name %s", rt.Path)
+			t.Errorf("docs/reference/management-api.md does not name %s", rt.Path)
 		}
 	}
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream"
 )
 
-// This file decides which addresses stream clients are given. docs/stream-protocol.md has the rules for operators.
+// This file decides which addresses stream clients are given. docs/reference/stream-protocol.md has the rules for
+// operators.
 //
 // A client takes a node's address from Metadata, connects to it, and compares it with the address in the answer to
 // Open. If the two differ, the client reconnects for ever. So a node may name another node only by an address that the

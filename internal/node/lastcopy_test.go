@@ -101,7 +101,7 @@ func eraseOrder(t *testing.T, n *Node, number int) {
 		defer f.Close()
 		data, _ := io.ReadAll(io.LimitReader(f, 64<<10))
 		if at := bytes.LastIndex(data, fmt.Appendf(nil, "order number %d", number)); at >= 0 {
-			begin := bytes.LastIndex(data[:at], data[32:36]) // see docs/storage.md
+			begin := bytes.LastIndex(data[:at], data[32:36]) // see docs/design/storage.md
 			_, err = f.WriteAt(make([]byte, at+1-begin), int64(begin))
 			must(t, err)
 		}

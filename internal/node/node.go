@@ -356,7 +356,7 @@ func (n *Node) startStandalone(opt broker.Options) (err error) {
 		return fmt.Errorf("%w: set warren.cluster_secret as on the other nodes, and it starts with its messages. "+
 			"A former-… folder needs that setting too. Reset the node only if it is to start empty: "+
 			"a reset deletes its definitions or, if it has messages, moves all its data to a former-… folder. "+
-			"See \"Messages in a former folder\" in docs/clustering.md", err)
+			"See \"Messages in a former folder\" in docs/guides/clustering.md", err)
 	} else if err != nil {
 		return err
 	}

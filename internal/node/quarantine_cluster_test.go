@@ -209,7 +209,7 @@ func TestSalvagedChangelog(t *testing.T) {
 	holds(t, n, "orders", "a")
 }
 
-// The ways back in docs/definitions.md for what a cluster has besides the messages of queues.
+// The ways back in docs/reference/definitions.md for what a cluster has besides the messages of queues.
 func TestQuarantineOfDelaysIDsAndProgress(t *testing.T) {
 	needsClusters(t)
 	nodes := two(t)

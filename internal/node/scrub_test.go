@@ -65,7 +65,7 @@ func alterOrder(t *testing.T, n *Node, number int, valid bool) {
 		data[at] ^= 0x20
 		le, table, salt := binary.LittleEndian, crc32.MakeTable(crc32.Castagnoli), data[32:40]
 		begin := bytes.LastIndex(data[:at], salt[:4])
-		if rec := data[begin:]; valid { // see docs/storage.md
+		if rec := data[begin:]; valid { // see docs/design/storage.md
 			le.PutUint32(rec[12:], crc32.Checksum(rec[40:][:le.Uint32(rec[8:])], table))
 			le.PutUint32(rec[4:], crc32.Update(le.Uint32(salt[4:]), table, rec[8:40]))
 		}

@@ -16,7 +16,7 @@ const splitAdvice = "Find the node that has lost its data folder and founded a s
 	"Run 'mqctl stop_app' and 'mqctl reset' on it: its messages are kept in a former-… folder. " +
 	"Run 'mqctl forget_cluster_node' with its name on another node, and then 'mqctl start_app' on it. " +
 	"Then move the messages in the former-… folder to the cluster: they do not return by themselves. " +
-	"See \"A second cluster by accident\" in docs/clustering.md"
+	"See \"A second cluster by accident\" in docs/guides/clustering.md"
 
 // splitPause is the least time between two checks. The check of one cluster causes a check in the other.
 const splitPause = time.Second

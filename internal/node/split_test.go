@@ -92,7 +92,8 @@ func TestSecondClusterOfTwoNodes(t *testing.T) {
 	cfg.Cluster.Size = 1
 	lone, _ := begin(t, cfg)
 	deposit(t, lone, "orders", nil, "a")
-	says(t, others[0].StartApp(), "two clusters cannot be merged", "Do not reset a node before", "docs/clustering.md")
+	says(t, others[0].StartApp(), "two clusters cannot be merged", "Do not reset a node before",
+		"docs/guides/clustering.md")
 	awaitLog(t, lone, "maintenance mode on")
 
 	must(t, lone.StopApp(), lone.Reset(t.Context(), false))

@@ -5,7 +5,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 )
 
-// Approximate bytes of memory, see docs/limits.md.
+// Approximate bytes of memory, see docs/reference/limits.md.
 const (
 	channelOverhead  = 1536 // with its statistics, and a consumer of direct replies
 	consumerOverhead = 1024

@@ -1,7 +1,7 @@
 // Package store keeps the messages of all durable queues of a node in one segmented log on disk. The broker opens one
 // Store, and the runner of each queue appends messages and their settlements to its Queue in that Store. The store
 // knows nothing of protocols, consumers and other nodes: a message is three byte strings and a sequence number.
-// docs/storage.md describes the formats.
+// docs/design/storage.md describes the formats.
 //
 // A message is live from its write until it is settled. An index in memory has the location of each live message.
 //

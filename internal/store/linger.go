@@ -4,7 +4,7 @@ import "time"
 
 // A linger tracks how quickly a queue's messages are settled. If settling takes only a few milliseconds, new messages
 // linger: the committer delays their write by Options.Linger. Most of these messages then never have to be written, and
-// are confirmed without a sync. docs/storage.md has the measured saving. The queue's mu guards the fields.
+// are confirmed without a sync. docs/design/storage.md has the measured saving. The queue's mu guards the fields.
 type linger struct {
 	active bool      // the queue's messages linger, at most until since plus Options.Linger
 	upTo   uint64    // last message at the start of the current delay

@@ -215,8 +215,8 @@ func ask(t *testing.T, url, method, path, body string) {
 	}
 }
 
-// TestPictures takes the pictures of docs/ui.md, and with -shots and -at pictures of other pages, for work on the
-// pages.
+// TestPictures takes the pictures of docs/guides/ui.md, and with -shots and -at pictures of other pages, for work on
+// the pages.
 func TestPictures(t *testing.T) {
 	if *shots == "" || *at == "" {
 		t.Skip("takes pictures with -shots and -at")

@@ -38,9 +38,9 @@ const answered = `new Promise(done => {
 	%s;
 })`
 
-// TestCost prints the figures of docs/ui.md for 10,000 queues, of which 1,000 are in use: the response time of the
-// table of queues, the size of the first load, and the processor time used by the page and the broker. It asserts none
-// of them.
+// TestCost prints the figures of docs/guides/ui.md for 10,000 queues, of which 1,000 are in use: the response time of
+// the table of queues, the size of the first load, and the processor time used by the page and the broker. It asserts
+// none of them.
 func TestCost(t *testing.T) {
 	if !*cost {
 		t.Skip("measures with -cost")

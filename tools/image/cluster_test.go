@@ -36,8 +36,8 @@ type object struct {
 	}
 }
 
-// TestClusterManifests checks that the objects of the cluster in docs/container.md fit together, and that they describe
-// the pods that TestContainerCluster of internal/test/crash starts.
+// TestClusterManifests checks that the objects of the cluster in docs/guides/container.md fit together, and that they
+// describe the pods that TestContainerCluster of internal/test/crash starts.
 func TestClusterManifests(t *testing.T) {
 	all := clusterObjects(t)
 	pods, service := all["StatefulSet"], all["Service"]
@@ -68,13 +68,13 @@ func TestClusterManifests(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !reflect.DeepEqual(documented, started) {
-		t.Errorf("docs/container.md has\n%#v\nand %s has\n%#v", documented, file, started)
+		t.Errorf("docs/guides/container.md has\n%#v\nand %s has\n%#v", documented, file, started)
 	}
 }
 
-// clusterObjects returns the objects of the cluster in docs/container.md, by their kinds.
+// clusterObjects returns the objects of the cluster in docs/guides/container.md, by their kinds.
 func clusterObjects(t *testing.T) map[string]object {
-	page, err := os.ReadFile("../../docs/container.md")
+	page, err := os.ReadFile("../../docs/guides/container.md")
 	if err != nil {
 		t.Fatal(err)
 	}

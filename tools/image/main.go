@@ -1,6 +1,6 @@
 // Command image builds Warren's container image, a replacement for RabbitMQ's. It is run by `make image`. It needs apt
 // and dpkg, but no container engine, no root and no machine of the image's architecture. The base is made of the Debian
-// packages listed in packages.lock. docs/container.md describes how to use the image.
+// packages listed in packages.lock. docs/guides/container.md describes how to use the image.
 package main
 
 import (

@@ -221,9 +221,9 @@ func testBroker(t *testing.T, box *container) {
 	}
 }
 
-// testExamples starts the examples of docs/container.md, and checks the users that they configure.
+// testExamples starts the examples of docs/guides/container.md, and checks the users that they configure.
 func testExamples(t *testing.T, box *container) {
-	page, err := os.ReadFile("docs/container.md")
+	page, err := os.ReadFile("docs/guides/container.md")
 	if err != nil {
 		t.Fatal(err)
 	}

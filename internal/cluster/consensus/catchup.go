@@ -34,7 +34,7 @@ import (
 //     used. So even if its log was outdated, no two different entries get the same term and index. And an absent node
 //     that returns cannot replace the later changes with its own.
 //
-// Rules 3 and 4 leave a gap: see "Damaged definitions" in docs/clustering.md.
+// Rules 3 and 4 leave a gap: see "Damaged definitions" in docs/guides/clustering.md.
 
 const (
 	stragglerTimeout = 2 * time.Second

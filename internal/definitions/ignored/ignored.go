@@ -1,6 +1,6 @@
 // Package ignored lists the arguments, policy keys and keys of links that Warren accepts although they have no effect.
 // The broker warns of the keys that promise safety, security or a limit. mqctl lists these keys before a migration.
-// docs/differences.md is checked against the same table. Settings have their own list, in internal/config.
+// docs/reference/differences.md is checked against the same table. Settings have their own list, in internal/config.
 //
 // The package does not validate anything, and does not know which keys do have an effect.
 package ignored

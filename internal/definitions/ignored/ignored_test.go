@@ -16,9 +16,9 @@ func TestPageHasTheTable(t *testing.T) {
 		keys := strings.Join(strings.Fields(r.keys), "`, `")
 		want += fmt.Sprintf("| %s | `%s` | %s | %s |\n", r.place, keys, warning, r.why)
 	}
-	page, err := os.ReadFile("../../../docs/differences.md")
+	page, err := os.ReadFile("../../../docs/reference/differences.md")
 	if err != nil || !strings.Contains(string(page), want+"\n") {
-		t.Errorf("docs/differences.md lacks this table (%v):\n%s", err, want)
+		t.Errorf("docs/reference/differences.md lacks this table (%v):\n%s", err, want)
 	}
 }
 

@@ -81,15 +81,15 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// TestKeysAreDocumented checks that docs/policies.md lists every key.
+// TestKeysAreDocumented checks that docs/reference/policies.md lists every key.
 func TestKeysAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/policies.md")
+	page, err := os.ReadFile("../../../docs/reference/policies.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, key := range slices.Concat(slices.Collect(maps.Keys(keys)), mirrorKeys, federationKeys) {
 		if !strings.Contains(string(page), "`"+key+"`") {
-			t.Errorf("docs/policies.md does not say what %s is", key)
+			t.Errorf("docs/reference/policies.md does not say what %s is", key)
 		}
 	}
 }

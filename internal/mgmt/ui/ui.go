@@ -1,5 +1,5 @@
 // Package ui serves the broker's web pages, static files in the folder web, for internal/mgmt. The pages use only the
-// management API. docs/ui.md describes the pages, and web/main.js is the entry point.
+// management API. docs/guides/ui.md describes the pages, and web/main.js is the entry point.
 package ui
 
 import (

@@ -2,7 +2,7 @@ package rabbitstream
 
 import "github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 
-// Approximate bytes of memory, see docs/limits.md.
+// Approximate bytes of memory, see docs/reference/limits.md.
 const (
 	publisherOverhead    = 1 << 10
 	subscriptionOverhead = 2 << 10

@@ -7,5 +7,6 @@
 // of the requests. The reader owns the connection's publishers and subscriptions. A stream's runner appends confirms
 // and chunks to the outbox, and interrupts the reader for everything else.
 //
-// Any node takes publishers and subscriptions of any stream, whichever node leads it: see docs/stream-protocol.md.
+// Any node takes publishers and subscriptions of any stream, whichever node leads it: see
+// docs/reference/stream-protocol.md.
 package rabbitstream

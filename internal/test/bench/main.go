@@ -68,7 +68,7 @@ func bench(ctx context.Context, args []string) error {
 	count := fs.Int("count", 1, "runs of each case; the table shows medians")
 	port := fs.Int("port", 25760, "first port on 127.0.0.1; 30 are used, and 30 more for each other build")
 	binary := fs.String("warren", "", "the warren program; built from ./cmd/warren if empty")
-	write := fs.Bool("write", false, "put the table into docs/performance.md")
+	write := fs.Bool("write", false, "put the table into docs/design/performance.md")
 	list := fs.Bool("list", false, "list the cases and do nothing")
 	if err := fs.Parse(args); err != nil {
 		return err

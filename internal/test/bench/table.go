@@ -306,13 +306,13 @@ const (
 	tableEnd   = "<!-- table of make bench: end -->\n"
 )
 
-// writeDoc writes the table to docs/performance.md.
+// writeDoc writes the table to docs/design/performance.md.
 func writeDoc(text string) error {
 	root, err := moduleRoot()
 	if err != nil {
 		return err
 	}
-	path := filepath.Join(root, "docs", "performance.md")
+	path := filepath.Join(root, "docs", "design", "performance.md")
 	doc, err := os.ReadFile(path)
 	if err != nil {
 		return err

@@ -241,7 +241,7 @@ func TestPodsNamedByAddress(t *testing.T) {
 	})
 }
 
-// TestContainerCluster checks that the pods of docs/container.md form a cluster. A test of tools/image compares
+// TestContainerCluster checks that the pods of docs/guides/container.md form a cluster. A test of tools/image compares
 // statefulset.json with the YAML on that page.
 func TestContainerCluster(t *testing.T) {
 	t.Parallel()

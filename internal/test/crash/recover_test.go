@@ -69,7 +69,7 @@ func (p *process) typed(answer string, args ...string) (string, error) {
 	return string(out), err
 }
 
-// TestMostNodesLost follows the section "When most nodes are lost" of docs/clustering.md.
+// TestMostNodesLost follows the section "When most nodes are lost" of docs/guides/clustering.md.
 func TestMostNodesLost(t *testing.T) {
 	t.Parallel()
 	const section = "When most nodes are lost"

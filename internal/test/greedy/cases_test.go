@@ -10,7 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 )
 
-// A greedyCase creates as much as possible of one row of docs/limits.md.
+// A greedyCase creates as much as possible of one row of docs/reference/limits.md.
 type greedyCase struct {
 	row  string
 	logs string // part of the log line by which the node reports the limit; "": the case is not in the short form

@@ -40,7 +40,7 @@ func TestMain(m *testing.M) {
 
 // The first column of each table under "What a client can create" names the cases.
 func TestEveryRowOfTheDocumentationHasACase(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/limits.md")
+	page, err := os.ReadFile("../../../docs/reference/limits.md")
 	must(t, err)
 	_, section, _ := strings.Cut(string(page), "\n## What a client can create\n")
 	section, _, _ = strings.Cut(section, "\n## ")

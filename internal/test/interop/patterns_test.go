@@ -13,13 +13,13 @@ import (
 	"github.com/warrenmq/warren/internal/test/program"
 )
 
-// shown matches an example in docs/patterns.md: a part of its Python code, its name and its output.
+// shown matches an example in docs/guides/patterns.md: a part of its Python code, its name and its output.
 var shown = regexp.MustCompile("```python\n([^`]*)```\n\n```console\n\\$ go run ./examples/patterns (\\w+)\n([^`]*)```")
 
-// The examples of docs/patterns.md have the code and the output that the page shows, and leave nothing behind.
+// The examples of docs/guides/patterns.md have the code and the output that the page shows, and leave nothing behind.
 func TestPatterns(t *testing.T) {
 	folder := filepath.Join(root, "examples", "patterns")
-	page := contents(t, filepath.Join(root, "docs", "patterns.md"))
+	page := contents(t, filepath.Join(root, "docs", "guides", "patterns.md"))
 	examples := shown.FindAllStringSubmatch(page, -1)
 	files, _ := filepath.Glob(filepath.Join(folder, "python", "*.py"))
 	if n := len(examples); n != len(files)-1 || n != strings.Count(page, "```python") { // common.py is no example

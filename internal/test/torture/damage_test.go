@@ -63,7 +63,7 @@ var (
 	wholeFolder = &fileKind{name: "data folder", find: folder("."), damages: folderDamage, folder: true}
 )
 
-// The layout of the message log, as in docs/storage.md.
+// The layout of the message log, as in docs/design/storage.md.
 const (
 	segment, extent = 1, 2 // kinds of files
 	kindAt, idAt    = 20, 24

@@ -1,6 +1,7 @@
 package tree
 
 import (
+	"io/fs"
 	"os"
 	"os/exec"
 	"path"
@@ -65,14 +66,14 @@ func TestListsAreComplete(t *testing.T) {
 		}
 		return string(text)
 	}
-	pages, err := os.ReadDir("docs")
+	pages, err := fs.Glob(os.DirFS("docs"), "*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	list := read("docs/README.md")
-	for _, p := range pages {
-		if strings.HasSuffix(p.Name(), ".md") && p.Name() != "README.md" && !strings.Contains(list, "]("+p.Name()+")") {
-			t.Errorf("docs/README.md does not list %s", p.Name())
+	for _, page := range pages {
+		if path.Dir(page) != "decisions" && !strings.Contains(list, "]("+page+")") {
+			t.Errorf("docs/README.md does not list %s", page)
 		}
 	}
 	list = read("CONTRIBUTING.md")

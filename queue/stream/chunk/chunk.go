@@ -2,7 +2,7 @@
 // offsets, and one record of the message log: its Header is the record's address, its Trailer takes the place of the
 // properties, and its entries are the content.
 //
-// Package stream writes and reads chunks; this package knows neither logs nor consumers. docs/storage.md has the
+// Package stream writes and reads chunks; this package knows neither logs nor consumers. docs/design/storage.md has the
 // layout.
 package chunk
 

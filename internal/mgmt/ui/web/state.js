@@ -62,7 +62,7 @@ export function showToast(text) {
 
 const has = (...tags) => tags.some(t => shared.user?.tags.includes(t));
 
-// may contains the rights that the user's tags give, as described in docs/management-api.md.
+// may contains the rights that the user's tags give, as described in docs/reference/management-api.md.
 export const may = {
   get monitor() { return has('administrator', 'monitoring'); },
   get setPolicies() { return has('administrator', 'policymaker'); },
