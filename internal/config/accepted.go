@@ -124,7 +124,7 @@ var warned = []ignoredKeys{
 	{noSwitch, "warren.transactional_messages"},
 	{otherPort, `
 		distribution.listener.interface distribution.listener.port_range.* erlang.kernel.inet_dist_use_interface`},
-	{"a client that stops reading is closed by heartbeats, not by a timeout for sending",
+	{"heartbeats, not a send timeout, disconnect a client that stops reading",
 		"tcp_listen_options.send_timeout"},
 	{"mirrors are filled as fast as possible", "mirroring_sync_max_throughput"},
 	{"a quorum queue has 3 replicas, unless x-quorum-initial-group-size or the policy key target-group-size is set", `

@@ -19,7 +19,7 @@ func logins() []Setting {
 			Set: text(func(c *Config) *string { return &c.DefaultPass })},
 		{Key: "default_user_tags.$tag", Default: "administrator = true",
 			Doc: "Tags of the default user: `true` sets the tag at the end of the key. " +
-				"The first one replaces the default.",
+				"Setting any tag replaces the default tags.",
 			Set:   names(func(c *Config) *[]string { return &c.DefaultUserTags }),
 			Clear: func(c *Config) { c.DefaultUserTags = nil }},
 		{Key: "default_vhost", Default: "/",
@@ -35,8 +35,8 @@ func logins() []Setting {
 			Doc: "Names that the default user may read from.",
 			Set: text(func(c *Config) *string { return &c.DefaultPermissions.Read })},
 		{Key: "loopback_users.$user", Default: "guest = true", Live: true,
-			Doc: "`true`: the user at the end of the key may log in from this machine only; " +
-				"`false`: from anywhere. `guest` remains `true` unless set to `false`. " +
+			Doc: "`true`: $user may log in only from this machine. `false`: $user may log in from anywhere. " +
+				"`guest` remains `true` unless set to `false`. " +
 				"Other values have no effect; in RabbitMQ they mean `false`.",
 			Set: names(func(c *Config) *[]string { return &c.LoopbackUsers })},
 		{Key: "loopback_users", Live: true,
@@ -49,7 +49,7 @@ func logins() []Setting {
 			Clear: func(c *Config) { c.Mechanisms = nil }},
 		{Key: "credential_validator.validation_backend",
 			Default: "rabbit_credential_validator_accept_everything", Live: true,
-			Doc: "Check for new passwords: `rabbit_credential_validator_min_password_length`, " +
+			Doc: "Validator for new passwords: `rabbit_credential_validator_min_password_length`, " +
 				"`rabbit_credential_validator_password_regexp`, or none.",
 			Set: oneOf(func(c *Config, v string) { c.Credentials.Validator = v },
 				ValidateNothing, ValidateLength, ValidateRegexp)},
@@ -81,20 +81,20 @@ func vhostDefaults() []Setting {
 	}
 	out := []Setting{
 		{Key: "default_users.$name.vhost_pattern", Live: true,
-			Doc: "Regular expression for new vhosts in which the user $name gets permissions. " +
-				"Unset, all. The user is created if necessary.",
+			Doc: "Regular expression for new vhosts in which the user $name gets permissions. Default: all. " +
+				"The user is created if necessary.",
 			Set: patternOf(func(c *Config, name string) *string { return &user(c, name).VhostPattern })},
 		{Key: "default_users.$name.password", Live: true, Secret: true,
-			Doc: "Password of the user. Unset, the user can log in only with a certificate.",
+			Doc: "Password of the user. If unset, the user can log in only with a certificate.",
 			Set: textOf(func(c *Config, name string) *string { return &user(c, name).Password })},
 		{Key: "default_users.$name.configure", Live: true,
-			Doc: "Regular expression for names that the user may configure. Unset, all.",
+			Doc: "Regular expression for names that the user may configure. Default: all.",
 			Set: patternOf(func(c *Config, name string) *string { return &user(c, name).Permissions.Configure })},
 		{Key: "default_users.$name.write", Live: true,
-			Doc: "Names that the user may write to. Unset, all.",
+			Doc: "Names that the user may write to. Default: all.",
 			Set: patternOf(func(c *Config, name string) *string { return &user(c, name).Permissions.Write })},
 		{Key: "default_users.$name.read", Live: true,
-			Doc: "Names that the user may read from. Unset, all.",
+			Doc: "Names that the user may read from. Default: all.",
 			Set: patternOf(func(c *Config, name string) *string { return &user(c, name).Permissions.Read })},
 		{Key: "default_users.$name.tags", Live: true,
 			Doc: "Tags of the user, separated by commas.",
@@ -103,16 +103,16 @@ func vhostDefaults() []Setting {
 				return nil
 			}},
 		{Key: "default_limits.vhosts.$id.pattern",
-			Doc: "Regular expression for new vhosts that get these limits. The first match applies. Unset, all.",
+			Doc: "Regular expression for new vhosts that get these limits. The first match applies. Default: all.",
 			Set: patternOf(func(c *Config, id string) *string { return &limits(c, id).Pattern })},
 		{Key: "default_limits.vhosts.$id.max_connections",
-			Doc: "Their `max-connections`.",
+			Doc: "The limit `max-connections` of these vhosts.",
 			Set: func(c *Config, id, value string) error {
 				field := func(c *Config) *int { return &limits(c, id).MaxConnections }
 				return limit(0, math.MaxInt32, field)(c, "", value)
 			}},
 		{Key: "default_limits.vhosts.$id.max_queues",
-			Doc: "Their `max-queues`.",
+			Doc: "The limit `max-queues` of these vhosts.",
 			Set: func(c *Config, id, value string) error {
 				return limit(0, math.MaxInt32, func(c *Config) *int { return &limits(c, id).MaxQueues })(c, "", value)
 			}},
@@ -128,13 +128,13 @@ func defaultPolicies() []Setting {
 	const prefix = "default_policies.operator.$id."
 	out := []Setting{
 		{Key: prefix + "vhost_pattern",
-			Doc: "Regular expression for new vhosts that get the operator policy $id. Unset, all.",
+			Doc: "Regular expression for new vhosts that get the operator policy $id. Default: all.",
 			Set: patternOf(func(c *Config, id string) *string { return &policy(c, id).VhostPattern })},
 		{Key: prefix + "queue_pattern",
-			Doc: "Regular expression for queues to which the policy applies. Unset, all.",
+			Doc: "Regular expression for queues to which the policy applies. Default: all.",
 			Set: patternOf(func(c *Config, id string) *string { return &policy(c, id).QueuePattern })},
 		{Key: prefix + "apply_to",
-			Doc: "Its `apply-to`: `all`, `queues`, `classic_queues`, `quorum_queues` or `streams`.",
+			Doc: "The policy's `apply-to`: `all`, `queues`, `classic_queues`, `quorum_queues` or `streams`.",
 			Set: func(c *Config, id, value string) error {
 				return oneOf(func(c *Config, v string) { policy(c, id).ApplyTo = v },
 					"all", "queues", "classic_queues", "quorum_queues", "streams")(c, "", value)
@@ -154,24 +154,24 @@ func defaultPolicies() []Setting {
 	}
 	count := func(field func(*Config) *int64) setter { return limit(1, math.MaxInt64, field) }
 	size := func(field func(*Config) *int64) setter { return bytes(1, math.MaxInt64, field) }
-	number("expires", "Its `expires`, milliseconds or a duration such as `1h`.", milliseconds)
-	number("message_ttl", "Its `message-ttl`, milliseconds or a duration.", milliseconds)
-	number("max_length", "Its `max-length`.", count)
-	number("max_length_bytes", "Its `max-length-bytes`.", size)
-	number("max_in_memory_length", "Its `max-in-memory-length`.", count)
-	number("max_in_memory_bytes", "Its `max-in-memory-bytes`.", size)
-	number("delivery_limit", "Its `delivery-limit`.", count)
-	number("classic_queues.queue_version", "Its `queue-version`.", count)
+	number("expires", "The policy's `expires`, milliseconds or a duration such as `1h`.", milliseconds)
+	number("message_ttl", "The policy's `message-ttl`, milliseconds or a duration.", milliseconds)
+	number("max_length", "The policy's `max-length`.", count)
+	number("max_length_bytes", "The policy's `max-length-bytes`.", size)
+	number("max_in_memory_length", "The policy's `max-in-memory-length`.", count)
+	number("max_in_memory_bytes", "The policy's `max-in-memory-bytes`.", size)
+	number("delivery_limit", "The policy's `delivery-limit`.", count)
+	number("classic_queues.queue_version", "The policy's `queue-version`.", count)
 	for _, key := range []string{"ha_mode", "ha_sync_mode"} {
 		dashed := strings.ReplaceAll(key, "_", "-")
-		out = append(out, Setting{Key: prefix + "classic_queues." + key, Doc: "Its `" + dashed + "`.",
+		out = append(out, Setting{Key: prefix + "classic_queues." + key, Doc: "The policy's `" + dashed + "`.",
 			Set: func(c *Config, id, value string) error {
 				policy(c, id).Definition[dashed] = value
 				return nil
 			}})
 	}
 	return append(out, Setting{Key: prefix + "classic_queues.ha_params",
-		Doc: "Its `ha-params`: a number, or names of nodes, separated by commas.",
+		Doc: "The policy's `ha-params`: a number, or names of nodes, separated by commas.",
 		Set: func(c *Config, id, value string) error {
 			var n int64
 			if limit(1, math.MaxInt32, func(*Config) *int64 { return &n })(c, "", value) == nil {

@@ -13,25 +13,26 @@ func chainAndCache() []Setting {
 	}
 	return []Setting{
 		{Key: "auth_backends.$n", Default: "1 = internal",
-			Doc: "Back ends that are asked in the order of $n until one accepts a login: " +
-				"`internal`, `ldap`, `http`, `oauth2` or `cache`. With `.authn` and `.authz` after $n, " +
-				"one back end checks the credentials and another decides the permissions. See [logins](logins.md).",
+			Doc: "Authentication back ends, tried in the order of $n until a login is accepted: `internal`, `ldap`, " +
+				"`http`, `oauth2` or `cache`. " +
+				"With `.authn` and `.authz` after $n, one back end checks the credentials and another decides the " +
+				"permissions. See [logins](logins.md).",
 			Set:   backend,
 			Clear: func(c *Config) { c.Backends.links = nil }},
 		{Key: "auth_cache.cached_backend",
-			Doc: "Back end whose answers the back end `cache` remembers. Unset, `internal`.",
+			Doc: "Back end whose answers the back end `cache` caches. Default: `internal`.",
 			Set: cached("")},
 		{Key: "auth_cache.cached_backend.authn",
-			Doc: "Instead of that: the back end that checks the credentials.",
+			Doc: "Cached back end for authentication. Use it with `.authz`, instead of `auth_cache.cached_backend`.",
 			Set: cached("authn")},
 		{Key: "auth_cache.cached_backend.authz",
-			Doc: "The back end that decides the permissions.",
+			Doc: "Cached back end for authorization.",
 			Set: cached("authz")},
 		{Key: "auth_cache.cache_ttl", Default: "15000",
-			Doc: "Milliseconds for which an answer is remembered.",
+			Doc: "Milliseconds for which an answer is cached.",
 			Set: duration(time.Millisecond, func(c *Config) *time.Duration { return &c.Backends.Cache.TTL })},
 		{Key: "auth_cache.cache_refusals", Default: "false",
-			Doc: "Remember refusals too. Failures of a back end are never remembered.",
+			Doc: "Cache refusals too. Failures of a back end are never cached.",
 			Set: boolean(func(c *Config) *bool { return &c.Backends.Cache.Refusals })},
 	}
 }
@@ -44,19 +45,22 @@ func httpBackend() []Setting {
 	}
 	return append([]Setting{
 		{Key: "auth_http.http_method", Default: "post",
-			Doc: "`post` sends questions as forms. `get`, RabbitMQ's default, sends them in the query, " +
-				"and so puts passwords into the service's access log.",
+			Doc: "`post` sends the parameters as a form. " +
+				"`get`, RabbitMQ's default, sends them in the query string, which puts passwords into the service's " +
+				"access log.",
 			Set: oneOf(func(c *Config, v string) { of(c).Post = v == "post" }, "get", "post")},
 		path("user", "URL that checks credentials.", func(h *AuthHTTP) *string { return &h.User }),
 		path("vhost", "URL that decides who may open a vhost.", func(h *AuthHTTP) *string { return &h.Vhost }),
-		path("resource", "URL that decides on queues and exchanges.", func(h *AuthHTTP) *string { return &h.Resource }),
-		path("topic", "URL that decides on keys of topic exchanges.", func(h *AuthHTTP) *string { return &h.Topic }),
+		path("resource", "URL that authorizes access to queues and "+
+			"exchanges.", func(h *AuthHTTP) *string { return &h.Resource }),
+		path("topic", "URL that authorizes routing keys of topic "+
+			"exchanges.", func(h *AuthHTTP) *string { return &h.Topic }),
 		{Key: "auth_http.request_timeout", Default: "5000",
-			Doc: "Milliseconds that an answer may take, at most 30 seconds. RabbitMQ's default is 15000.",
+			Doc: "Timeout of a request in milliseconds, at most 30 seconds. RabbitMQ's default is 15000.",
 			Set: orInfinity(duration(time.Millisecond,
 				func(c *Config) *time.Duration { return &of(c).RequestTimeout }))},
 		{Key: "auth_http.connection_timeout", Default: "5000",
-			Doc: "Milliseconds of that time that connecting may take.",
+			Doc: "Timeout for connecting in milliseconds, as part of `auth_http.request_timeout`.",
 			Set: orInfinity(duration(time.Millisecond,
 				func(c *Config) *time.Duration { return &of(c).ConnectionTimeout }))},
 	}, clientTLSOptions("auth_http.ssl_options", "the service",

@@ -75,7 +75,7 @@ func clustering() []Setting {
 	return []Setting{
 		{Key: "warren.cluster_secret", Secret: true, Live: true,
 			Doc: "Secret of the cluster: the same random text on all nodes, at least 16 characters. " +
-				"Unset, the node is not clustered, and the other settings of this group have no effect.",
+				"If unset, the node is not clustered, and the other settings of this group have no effect.",
 			Set: in(func(c *Cluster) *string { return &c.Secret })},
 		{Key: "warren.cluster_other_secret", Secret: true, Live: true,
 			Doc: "A second secret that other nodes may use, " +
@@ -91,23 +91,25 @@ func clustering() []Setting {
 				return nil
 			}},
 		{Key: "warren.cluster_address",
-			Doc: "Host name or address by which the other nodes reach this one. " +
-				"Unset, that of `warren.cluster_listen`, or the machine's first.",
+			Doc: "Host name or address by which the other nodes reach this node. " +
+				"Default: the address of `warren.cluster_listen`, or the machine's first address.",
 			Set: in(func(c *Cluster) *string { return &c.Address })},
 		{Key: "warren.cluster_tls", Default: ClusterAutoTLS,
-			Doc: "TLS between nodes. `secret` needs no certificates. `auto` is the same, but does without TLS " +
-				"towards nodes that have `none`, the default of older versions. " +
-				"`certificates` uses those of `ssl_options`, verified by both sides, and must be set on all nodes.",
+			Doc: "TLS between nodes. `secret` needs no certificates. " +
+				"`auto` is like `secret`, but uses no TLS with nodes that are set to `none`, the default of older " +
+				"versions. `certificates` uses mutual TLS with the certificates of `ssl_options`, and must be set on " +
+				"all nodes.",
 			Set: oneOf(func(c *Config, v string) { c.Cluster.TLS = v },
 				ClusterPlain, ClusterAutoTLS, ClusterSecretTLS, ClusterFileTLS)},
 		{Key: "cluster_partition_handling", Default: "ignore",
-			Doc: "What becomes of the clients of a node without a majority, which never confirms anything. " +
-				"`ignore`: they stay connected, and wait; `pause_minority`: they are disconnected within 5 seconds, " +
-				"and refused until the majority is back. `autoheal` and `pause_if_all_down` act like `ignore`.",
+			Doc: "What happens to the clients of a node that is cut off from the majority. " +
+				"Such a node never sends confirms. `ignore`: clients stay connected and wait. " +
+				"`pause_minority`: clients are disconnected within 5 seconds, and refused until the majority is " +
+				"back. `autoheal` and `pause_if_all_down` act like `ignore`.",
 			Set: setPartitionHandling},
 		{Key: "cluster_formation.peer_discovery_backend", Default: "classic_config",
-			Doc: "How a new node finds others: `classic_config` is a list, " +
-				"`dns` a name with an address for each node, `k8s` the pods of a Kubernetes service. " +
+			Doc: "How a new node finds the other nodes. `classic_config` uses a list. " +
+				"`dns` uses a name with an address for each node. `k8s` uses the pods of a Kubernetes service. " +
 				"RabbitMQ's names, `rabbit_peer_discovery_...`, are accepted too.",
 			Set: setDiscovery},
 		{Key: "cluster_formation.classic_config.nodes.$n",
@@ -124,25 +126,25 @@ func clustering() []Setting {
 				return nil
 			}},
 		{Key: "cluster_formation.dns.hostname",
-			Doc: "DNS name with an address for each node, " +
-				"such as a headless Kubernetes service with `publishNotReadyAddresses`. " +
-				"A name that starts with an underscore has SRV records.",
+			Doc: "DNS name with an address for each node, such as a headless Kubernetes service with " +
+				"`publishNotReadyAddresses`. A name that starts with an underscore is looked up as SRV records.",
 			Set: in(func(c *Cluster) *string { return &c.dns })},
 		{Key: "cluster_formation.node_type", Default: DiskNode,
-			Doc: "Type of a new node: `disc`, `ram`, which loses its messages when it stops, " +
-				"or `witness`, which votes and has no queues.",
+			Doc: "Type of a new node: `disc`, `ram` or `witness`. A `ram` node loses its messages when it stops. " +
+				"A `witness` votes, but has no queues.",
 			Set: oneOf(func(c *Config, v string) { c.Cluster.Role = strings.Replace(v, "disk", DiskNode, 1) },
 				DiskNode, "disk", RAMNode, WitnessNode)},
 		{Key: "cluster_formation.target_cluster_size_hint", Default: "1",
-			Doc: "Number of nodes that must have found each other before they create a cluster; " +
-				"with `k8s`, more than half of it.",
+			Doc: "Number of nodes that must have found each other before they create a cluster. " +
+				"With `k8s`, more than half of this number is enough.",
 			Set: limit(1, 100, func(c *Config) *int { return &c.Cluster.Size })},
 		{Key: "cluster_formation.discovery_retry_interval", Default: "1000",
 			Doc: "Milliseconds between two searches for other nodes.",
 			Set: limit(10, 3_600_000, func(c *Config) *int { return &c.Cluster.RetryInterval })},
 		{Key: "cluster_formation.discovery_retry_limit", Default: "30",
-			Doc: "Number of searches for pods after which a node exits if the API server does not list them, " +
-				"or stops waiting for others if it is the only pod.",
+			Doc: "Maximum number of searches for pods. " +
+				"After that, a node exits if the API server has not listed the pods. " +
+				"A node that is the only pod stops waiting for others.",
 			Set: limit(1, 1_000_000, func(c *Config) *int { return &c.Cluster.RetryLimit })},
 	}
 }

@@ -12,10 +12,10 @@ func definitionsFiles() []Setting {
 				"A new node then gets no default user and vhost.",
 			Set: text(path)},
 		{Key: "management.load_definitions",
-			Doc: "The same, by its older name.",
+			Doc: "Older name of `load_definitions`.",
 			Set: text(path)},
 		{Key: "definitions.local.path",
-			Doc: "The same, by its newer name.",
+			Doc: "Newer name of `load_definitions`.",
 			Set: text(path)},
 		{Key: "definitions.import_backend", Default: "local_filesystem",
 			Doc: "`https`: download the definitions from `definitions.https.url` instead.",
@@ -27,10 +27,11 @@ func definitionsFiles() []Setting {
 			Doc: "URL of the definitions for `https`.",
 			Set: text(func(c *Config) *string { return &c.Definitions.URL })},
 		{Key: "definitions.tls.cacertfile",
-			Doc: "PEM file with the certificate authorities for that server. Unset, those of the system.",
+			Doc: "PEM file with the certificate authorities for the server of `definitions.https.url`. " +
+				"Default: the system's authorities.",
 			Set: text(func(c *Config) *string { return &c.Definitions.TLS.CAFile })},
 		{Key: "definitions.tls.certfile",
-			Doc: "PEM file with the client certificate for that server.",
+			Doc: "PEM file with the client certificate for the server of `definitions.https.url`.",
 			Set: text(func(c *Config) *string { return &c.Definitions.TLS.CertFile })},
 		{Key: "definitions.tls.keyfile",
 			Doc: "PEM file with the private key of `definitions.tls.certfile`.",
@@ -44,7 +45,7 @@ func definitionsFiles() []Setting {
 			Set: boolean(func(c *Config) *bool { return &c.Definitions.SkipUnchanged })},
 		{Key: "warren.strict_definitions", Default: "false",
 			Doc: "`true`: an invalid entry in the file prevents the start. " +
-				"`false`: it is skipped, and the reason is logged.",
+				"`false`: the entry is skipped, and the reason is logged.",
 			Set: boolean(func(c *Config) *bool { return &c.Definitions.Strict })},
 	}
 }

@@ -52,7 +52,8 @@ func kubernetes() []Setting {
 			Doc: "Port of the API server.",
 			Set: ifKnown(limit(1, 65535, func(c *Config) *int { return &c.Cluster.Pods.port }))},
 		{Key: "cluster_formation.k8s.token_path", Default: account + "token",
-			Doc: "File with the token of the pod's service account, whose role must allow to `get` `endpoints`.",
+			Doc: "File with the token of the pod's service account. " +
+				"The account's role must allow `get` on `endpoints`.",
 			Set: in(func(k *Kubernetes) *string { return &k.Token })},
 		{Key: "cluster_formation.k8s.namespace_path", Default: account + "namespace",
 			Doc: "File with the namespace of the service.",
@@ -61,7 +62,7 @@ func kubernetes() []Setting {
 			Doc: "File with the certificate authority of the API server.",
 			Set: in(func(k *Kubernetes) *string { return &k.oldCA })},
 		{Key: "cluster_formation.k8s.tls.cacertfile",
-			Doc: "The same. Overrides `cert_path`.",
+			Doc: "Another name of `cluster_formation.k8s.cert_path`, which it overrides.",
 			Set: in(func(k *Kubernetes) *string { return &k.ca })},
 		{Key: "cluster_formation.k8s.tls.certfile",
 			Doc: "Client certificate for the API server, if it requires one.",

@@ -66,8 +66,9 @@ func ldapBackend() []Setting {
 			Doc: "Port of the servers. It is usually 636 with `auth_ldap.use_ssl`.",
 			Set: limit(1, math.MaxUint16, func(c *Config) *uint16 { return &of(c).Port })},
 		{Key: "auth_ldap.timeout", Default: "5000",
-			Doc: "Milliseconds for connecting, and for each answer. All answers for one question together get " +
-				"30 seconds at most, even with `infinity`, RabbitMQ's default.",
+			Doc: "Timeout in milliseconds for connecting, and for each answer. " +
+				"A whole login or permission check may take at most 30 seconds, even with `infinity`, RabbitMQ's " +
+				"default.",
 			Set: orInfinity(duration(time.Millisecond, func(c *Config) *time.Duration { return &of(c).Timeout }))},
 		{Key: "auth_ldap.connection_pool_size", Default: "64",
 			Doc: "Maximum number of connections to the directory.",
@@ -80,7 +81,7 @@ func ldapBackend() []Setting {
 				"With `auth_ldap.dn_lookup_attribute`, the value to search for.",
 			Set: text(func(c *Config) *string { return &of(c).UserDNPattern })},
 		{Key: "auth_ldap.user_bind_pattern",
-			Doc: "Name for the user's bind if it is not the DN, such as `${username}@example.org`.",
+			Doc: "Name with which the user binds, if that is not the DN, such as `${username}@example.org`.",
 			Set: optional(func(l *LDAP) *string { return &l.UserBindPattern })},
 		{Key: "auth_ldap.dn_lookup_attribute",
 			Doc: "Attribute by which the user's entry is searched for, such as `sAMAccountName`.",
@@ -89,12 +90,12 @@ func ldapBackend() []Setting {
 			Doc: "DN below which the entry is searched for.",
 			Set: optional(func(l *LDAP) *string { return &l.LookupBase })},
 		{Key: "auth_ldap.group_lookup_base",
-			Doc: "DN below which `in_group_nested` searches. Unset, `auth_ldap.dn_lookup_base`.",
+			Doc: "DN below which `in_group_nested` searches. Default: `auth_ldap.dn_lookup_base`.",
 			Set: optional(func(l *LDAP) *string { return &l.GroupBase })},
 	}
 	out = append(out, bindSettings("auth_ldap.dn_lookup_bind", "searches for the user's entry",
 		func(c *Config) *Bind { return &of(c).LookupBind })...)
-	out = append(out, bindSettings("auth_ldap.other_bind", "asks the queries",
+	out = append(out, bindSettings("auth_ldap.other_bind", "runs the queries",
 		func(c *Config) *Bind { return &of(c).OtherBind })...)
 	out = append(out, ldapQueries(of)...)
 	out = append(out, []Setting{
@@ -102,7 +103,7 @@ func ldapBackend() []Setting {
 			Doc: "Connect with TLS.",
 			Set: boolean(func(c *Config) *bool { return &of(c).UseTLS })},
 		{Key: "auth_ldap.use_starttls", Default: "false",
-			Doc: "Connect without TLS, and switch to it before anything else is sent.",
+			Doc: "Connect without TLS, and switch to TLS before anything else is sent.",
 			Set: boolean(func(c *Config) *bool { return &of(c).StartTLS })},
 	}...)
 	return append(out, clientTLSOptions("auth_ldap.ssl_options", "the directory",
@@ -112,13 +113,13 @@ func ldapBackend() []Setting {
 func bindSettings(key, task string, field func(*Config) *Bind) []Setting {
 	return []Setting{
 		{Key: key, Default: "as_user",
-			Doc: "Account that " + task + ": `as_user`, the user who logs in, or `anon`, none.",
+			Doc: "Account that " + task + ". `as_user` is the user who logs in. `anon` binds anonymously.",
 			Set: oneOf(func(c *Config, v string) { field(c).Anonymous = v == "anon" }, "as_user", "anon")},
 		{Key: key + ".user_dn",
-			Doc: "Instead of that: the DN of a service account.",
+			Doc: "DN of a service account to bind with instead.",
 			Set: text(func(c *Config) *string { return &field(c).DN })},
 		{Key: key + ".password", Secret: true,
-			Doc: "Its password.",
+			Doc: "Password of the service account.",
 			Set: text(func(c *Config) *string { return &field(c).Password })},
 	}
 }
@@ -134,17 +135,17 @@ func ldapQueries(of func(*Config) *LDAP) []Setting {
 	}
 	return []Setting{
 		{Key: prefix + "tags",
-			Doc: "Tags, each with the [query](../guides/ldap.md#queries) that decides whether a user has it: " +
-				"`[{TAG, QUERY}, ...]`. A value of several lines stands between two lines of `'''`. Unset, no tags.",
+			Doc: "Tags, each with the [query](../guides/ldap.md#queries) that decides whether a user has it: `[{TAG, " +
+				"QUERY}, ...]`. Put a value of several lines between two lines of `'''`. Default: no tags.",
 			Set: func(c *Config, _, value string) (err error) {
 				of(c).Tags, err = query.ParseTags(value)
 				return err
 			}},
 		access("vhost_access", "Query that decides whether a user may open a vhost.",
 			func(l *LDAP) **query.Query { return &l.Vhost }),
-		access("resource_access", "Query that decides on queues and exchanges.",
+		access("resource_access", "Query that authorizes access to queues and exchanges.",
 			func(l *LDAP) **query.Query { return &l.Resource }),
-		access("topic_access", "Query that decides on keys of topic exchanges.",
+		access("topic_access", "Query that authorizes routing keys of topic exchanges.",
 			func(l *LDAP) **query.Query { return &l.Topic }),
 	}
 }

@@ -13,13 +13,14 @@ func protocolLimits() []Setting {
 	return []Setting{
 		{Key: "heartbeat", Default: "60",
 			Doc: "Heartbeat interval in seconds, proposed to clients in connection.tune; 0 proposes none. " +
-				"The client's answer decides.",
+				"The value that the client returns applies.",
 			Set: seconds16(func(c *Config) *time.Duration { return &c.Heartbeat })},
 		{Key: "frame_max", Default: "131072",
 			Doc: "Maximum frame size in bytes, offered in connection.tune; at least 4096, or 0 for no limit.",
 			Set: frameMax},
 		{Key: "initial_frame_max", Default: "65536",
-			Doc: "Maximum frame size in bytes before the login; at least 4096. Tokens must fit.",
+			Doc: "Maximum frame size in bytes before the login; at least 4096. " +
+				"An OAuth 2 token must fit into one frame.",
 			Set: bytes(4096, 16<<20, func(c *Config) *int { return &c.InitialFrameMax })},
 		{Key: "channel_max", Default: "2047", Live: true,
 			Doc: "Maximum number of open channels per connection, offered in connection.tune; 0 is no limit.",
@@ -28,32 +29,35 @@ func protocolLimits() []Setting {
 			Doc: "The newer name of `channel_max`.",
 			Set: limit(0, math.MaxUint16, func(c *Config) *uint16 { return &c.ChannelMax })},
 		{Key: "max_message_size", Default: "134217728",
-			Doc: "Maximum size of a message body in bytes, up to 512 MiB. A larger one closes its channel.",
+			Doc: "Maximum size of a message body in bytes, up to 512 MiB. " +
+				"Publishing a larger message closes the channel.",
 			Set: bytes(0, 512<<20, func(c *Config) *int64 { return &c.MaxMessageSize })},
 		{Key: "consumer_timeout", Default: "1800000",
 			Doc: "Milliseconds that a delivery may stay unacknowledged before its channel is closed; " +
 				"`infinity` disables the timeout.",
 			Set: orInfinity(duration(time.Millisecond, func(c *Config) *time.Duration { return &c.ConsumerTimeout }))},
 		{Key: "warren.inbox_bytes", Default: "16MiB",
-			Doc: "Size of a queue's inbox in bytes of messages, plus 512 for each. " +
-				"While it is full, publishers to the queue are slowed down by TCP.",
+			Doc: "Bytes of published messages that may wait for a queue to process them (the queue's inbox). " +
+				"Each message counts 512 bytes extra. " +
+				"While the inbox is full, TCP backpressure slows down the queue's publishers.",
 			Set: bytes(4096, math.MaxInt64, func(c *Config) *int64 { return &c.InboxBytes })},
 		{Key: "warren.transaction_timeout", Default: fmt.Sprint(DefaultTransactionTimeout.Hours(), "h"),
-			Doc: "Time after which an undecided transaction of transactional messages is given up: " +
-				"seconds, or a duration such as `2h`. It is also the longest time for which a decision is remembered.",
+			Doc: "Timeout for undecided transactions of transactional messages: seconds, or a duration such as `2h`. " +
+				"A commit or rollback is also remembered for at most this time.",
 			Set: transactionTimeout},
 		{Key: "warren.cache_bytes", Default: "64MiB",
 			Doc: "Bytes of memory for the waiting messages of all queues. " +
-				"When it is full, queues keep only some messages at their head in memory, and the rest on disk.",
+				"When this cache is full, each queue keeps only a few messages at its head in memory, and the rest " +
+				"on disk.",
 			Set: bytes(0, math.MaxInt64, func(c *Config) *int64 { return &c.CacheBytes })},
 		{Key: "warren.outbox_bytes", Default: "1MiB",
 			Doc: "Bytes of message bodies that may wait for a connection's socket. " +
-				"Consumers without a prefetch limit receive no more until some are sent.",
+				"Consumers without a prefetch limit get no further messages while this buffer is full.",
 			Set: bytes(4096, math.MaxInt64, func(c *Config) *int64 { return &c.OutboxBytes })},
 		{Key: "warren.commit_delay", Default: "0",
 			Doc: "Milliseconds, at most 20, that persistent messages may wait in order to share a write and a sync. " +
-				"This saves CPU at low rates, and delays confirms by up to that time. " +
-				"Publishers that wait for each confirm and mirrored queues are not delayed.",
+				"This saves CPU at low rates, but delays confirms by up to that time. " +
+				"Mirrored queues are not delayed, nor are publishers that wait for each confirm.",
 			Set: limit(0, 20, func(c *Config) *int { return &c.CommitDelay })},
 	}
 }
@@ -62,14 +66,14 @@ func nodeLimits() []Setting {
 	return []Setting{
 		{Key: "connection_max", Default: "infinity", Live: true,
 			Doc: "Maximum number of AMQP connections on this node; 0 allows none. " +
-				"Further ones are refused with an error.",
+				"Further connections are refused with an error.",
 			Set: connections(func(c *Config) *int { return &c.ConnectionMax })},
 		{Key: "max_connections", Live: true,
 			Doc: "The newer name of `connection_max`.",
 			Set: connections(func(c *Config) *int { return &c.ConnectionMax })},
 		{Key: "ranch_connection_max", Default: "infinity", Live: true,
 			Doc: "Maximum number of AMQP sockets on this node, logged in or not; 0 allows none. " +
-				"Further ones are closed without an error.",
+				"Further sockets are closed without an error.",
 			Set: connections(func(c *Config) *int { return &c.SocketMax })},
 		{Key: "vhost_max", Default: "infinity", Live: true,
 			Doc: "Maximum number of vhosts.",
@@ -100,17 +104,18 @@ func budget(name, share, what string, field func(*Config) *float64) Setting {
 func resources() []Setting {
 	return []Setting{
 		{Key: "vm_memory_high_watermark.relative", Default: "0.4", Live: true,
-			Doc: "Memory use at which publishers are blocked, as a fraction of the available memory: " +
-				"the machine's, or the limit of its control group if that is lower.",
+			Doc: "Memory use at which publishers are blocked, as a fraction of the available memory. " +
+				"The available memory is the machine's memory, or the cgroup's limit if that is lower.",
 			Set: ratio(0, 1, func(c *Config) *float64 { return &c.MemoryHighWatermark })},
 		{Key: "vm_memory_high_watermark.absolute", Live: true,
-			Doc: "The same in bytes, such as `2GB`. Overrides the fraction.",
+			Doc: "Memory use in bytes at which publishers are blocked, such as `2GB`. " +
+				"Overrides the relative watermark.",
 			Set: bytes(0, math.MaxInt64, func(c *Config) *int64 { return &c.MemoryHighWatermarkAbsolute })},
 		budget("definitions", "0.2", "queues, exchanges, bindings, policies and parameters",
 			func(c *Config) *float64 { return &c.Budgets.Definitions }),
 		budget("connections", "0.25", "connections, channels, consumers and open AMQP transactions",
 			func(c *Config) *float64 { return &c.Budgets.Connections }),
-		budget("buffers", "0.15", "incomplete messages from clients and unwritten output to them",
+		budget("buffers", "0.15", "incomplete messages from clients and unsent output to clients",
 			func(c *Config) *float64 { return &c.Budgets.Buffers }),
 		budget("messages", "0.3", "unacknowledged messages, on top of `warren.cache_bytes`",
 			func(c *Config) *float64 { return &c.Budgets.Messages }),
@@ -127,14 +132,17 @@ func resources() []Setting {
 			Doc: "Free disk space of the data directory in bytes, below which publishers are blocked.",
 			Set: bytes(0, math.MaxInt64, func(c *Config) *int64 { return &c.DiskFreeLimit })},
 		{Key: "disk_free_limit.relative", Live: true,
-			Doc: "The same as a multiple of the available memory, such as `1.0`. Overrides the bytes.",
+			Doc: "The free disk space limit as a multiple of the available memory, such as `1.0`. " +
+				"Overrides `disk_free_limit.absolute`.",
 			Set: ratio(0, 100, func(c *Config) *float64 { return &c.DiskFreeLimitRelative })},
 		{Key: "warren.scrub_interval", Default: "168h",
-			Doc: "Time in which the scrubber reads all stored messages once, compares their copies and repairs them: " +
-				"seconds, or a duration such as `24h`. `0` turns the background passes off.",
+			Doc: "Duration of one pass of the scrubber: seconds, or a duration such as `24h`. " +
+				"A pass reads all stored messages, compares their copies and repairs damaged copies. " +
+				"`0` turns the background passes off.",
 			Set: duration(time.Second, func(c *Config) *time.Duration { return &c.ScrubInterval })},
 		{Key: "warren.scrub_cpu_percent", Default: "2",
-			Doc: "Percent of one core that the scrubber may use in the background. Its waits for the disk count too.",
+			Doc: "Percent of one core that the scrubber may use in the background. " +
+				"Time spent waiting for the disk counts too.",
 			Set: ratio(0.01, 100, func(c *Config) *float64 { return &c.ScrubCPUPercent })},
 	}
 }

@@ -49,7 +49,7 @@ func managementAPI() []Setting {
 			Doc: "`none` allows no origin.",
 			Set: none(func(c *Config) { c.API.Origins = nil })},
 		{Key: "management.cors.max_age", Default: "1800",
-			Doc: "Seconds for which browsers may cache this permission.",
+			Doc: "Seconds for which browsers may cache the answer to a CORS preflight request.",
 			Set: duration(time.Second, func(c *Config) *time.Duration { return &c.API.OriginMaxAge })},
 		header("management.hsts.policy", "Strict-Transport-Security", ""),
 		header("management.csp.policy", "Content-Security-Policy", " The web pages' own policy applies as well."),

@@ -29,9 +29,8 @@ func sockets() []Setting {
 				"which contains the client's address.",
 			Set: boolean(func(c *Config) *bool { return &c.ProxyProtocol })},
 		{Key: "warren.proxy_protocol.trusted.$n",
-			Doc: "Network, such as `10.0.0.0/8`, or address of load balancers " +
-				"whose connections may start with a PROXY protocol header. " +
-				"It is refused from elsewhere.",
+			Doc: "Address or network of trusted load balancers, such as `10.0.0.0/8`. " +
+				"Their connections may start with a PROXY protocol header. The header is refused from other addresses.",
 			Set: network(func(c *Config) *[]string { return &c.ProxyTrusted })},
 	}
 }
@@ -40,7 +39,7 @@ func sockets() []Setting {
 func tlsOptions(prefix, what string, field func(*Config) *TLS) []Setting {
 	own := ""
 	if prefix != "ssl_options" {
-		own = " Unset, that of `ssl_options`."
+		own = " Default: the file from `ssl_options`."
 	}
 	return []Setting{
 		{Key: prefix + ".cacertfile", Live: true,
@@ -71,11 +70,11 @@ func tlsOptions(prefix, what string, field func(*Config) *TLS) []Setting {
 			Clear: func(c *Config) { field(c).MinVersion, field(c).MaxVersion = 0, 0 }},
 		{Key: prefix + ".ciphers.$n", Live: true,
 			Doc: "Cipher suites for TLS 1.2, with OpenSSL's or IANA's names. " +
-				"Unset, the Go runtime chooses them, as it always does for TLS 1.3.",
+				"If unset, the Go runtime chooses them, as it always does for TLS 1.3.",
 			Set: cipher(field)},
 		{Key: prefix + ".crl_check", Default: "false",
-			Doc: "Revocation lists are not supported: " +
-				"`false` and `best_effort` ignore them, and all other values prevent the start.",
+			Doc: "Revocation lists are not supported. `false` and `best_effort` ignore them. " +
+				"Any other value prevents the start.",
 			Set: oneOf(func(*Config, string) {}, "false", "best_effort")},
 	}
 }
@@ -93,7 +92,7 @@ func tlsLogins() []Setting {
 			Set: oneOf(func(c *Config, v string) { c.CertLogin.SANType = v },
 				"dns", "ip", "email", "uri", "other_name")},
 		{Key: "ssl_cert_login_san_index", Default: "0",
-			Doc: "Index of the alternative name among those of its type, from 0.",
+			Doc: "Index of the alternative name among the names of that type, counted from 0.",
 			Set: limit(0, 1000, func(c *Config) *int { return &c.CertLogin.SANIndex })},
 	}
 }
@@ -106,7 +105,8 @@ func services() []Setting {
 	out = append(out, service("prometheus", "the metrics for Prometheus", "15692", "15691", prometheus)...)
 	return append(out,
 		Setting{Key: "prometheus.path", Default: "/metrics",
-			Doc: "Path of the metrics. Metrics per object are below it: see [monitoring](../guides/monitoring.md).",
+			Doc: "Path of the metrics. Metrics per object are at paths below this path: see " +
+				"[monitoring](../guides/monitoring.md).",
 			Set: text(func(c *Config) *string { return &c.Metrics.Path })},
 		Setting{Key: "prometheus.return_per_object_metrics", Default: "false",
 			Doc: "Show metrics of each queue, connection and channel at `prometheus.path` instead of totals.",
@@ -118,7 +118,7 @@ func services() []Setting {
 			Doc: "Port of `/healthz` and `/readyz`, which need no login; `none` disables them.",
 			Set: port(func(c *Config) *string { return &c.Health.Port })},
 		Setting{Key: "warren.health.ip",
-			Doc: "Address for this port. Unset, all interfaces.",
+			Doc: "Address for this port. Default: all interfaces.",
 			Set: ip(func(c *Config) *string { return &c.Health.IP })},
 	)
 }
@@ -149,17 +149,17 @@ func oldListener(field func(*Config) *HTTP) []Setting {
 func service(prefix, what, defaultPort, tlsPort string, field func(*Config) *HTTP) []Setting {
 	out := []Setting{
 		{Key: prefix + ".tcp.port", Default: defaultPort,
-			Doc: "Port of " + what + "; `none` closes it. " +
-				"If `" + prefix + ".ssl` is configured, it is open only if this or the address is set.",
+			Doc: "Port of " + what + "; `none` disables the port. " +
+				"If `" + prefix + ".ssl` is configured, the port is open only if this setting or its `ip` is set.",
 			Set: port(func(c *Config) *string { return &field(c).Port })},
 		{Key: prefix + ".tcp.ip",
-			Doc: "Address for this port. Unset, all interfaces.",
+			Doc: "Address for this port. Default: all interfaces.",
 			Set: ip(func(c *Config) *string { return &field(c).IP })},
 		{Key: prefix + ".ssl.port",
-			Doc: "Port of " + what + " over TLS. Unset, " + tlsPort + " if `" + prefix + ".ssl.certfile` is set.",
+			Doc: "Port of " + what + " over TLS. Default: " + tlsPort + " if `" + prefix + ".ssl.certfile` is set.",
 			Set: port(func(c *Config) *string { return &field(c).TLSPort })},
 		{Key: prefix + ".ssl.ip",
-			Doc: "Address for this port. Unset, all interfaces.",
+			Doc: "Address for this port. Default: all interfaces.",
 			Set: ip(func(c *Config) *string { return &field(c).TLSIP })},
 	}
 	return append(out, tlsOptions(prefix+".ssl", what, func(c *Config) *TLS { return &field(c).TLS })...)

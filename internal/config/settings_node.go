@@ -16,7 +16,7 @@ func node() []Setting {
 			Doc: "File with the process ID while the node runs, for `mqctl wait`.",
 			Set: text(func(c *Config) *string { return &c.PIDFile })},
 		{Key: "cluster_name",
-			Doc: "Name of the cluster, which clients see in the server's properties. Unset, the node's name.",
+			Doc: "Name of the cluster, which clients see in the server's properties. Default: the node's name.",
 			Set: text(func(c *Config) *string { return &c.ClusterName })},
 		{Key: "default_queue_type", Default: "classic",
 			Doc: "Type of durable queues that are declared without `x-queue-type`, " +
@@ -28,10 +28,10 @@ func node() []Setting {
 				}
 			}, "classic", "quorum", "stream", "rabbit_classic_queue", "rabbit_quorum_queue", "rabbit_stream_queue"))},
 		{Key: "event_exchange.vhost",
-			Doc: "Vhost of the exchange `amq.rabbitmq.event`. Unset, the default vhost.",
+			Doc: "Vhost of the exchange `amq.rabbitmq.event`. Default: the default vhost.",
 			Set: text(func(c *Config) *string { return &c.EventVhost })},
 		{Key: "warren.node_name",
-			Doc: "Name of the node in the management API and in metrics. Unset, `warren@` and the machine's name.",
+			Doc: "Name of the node in the management API and in metrics. Default: `warren@` and the machine's name.",
 			Set: text(func(c *Config) *string { return &c.NodeName })},
 	}
 }
@@ -48,8 +48,8 @@ func logs() []Setting {
 			Doc: "`stdout`: log to standard output instead.",
 			Set: oneOf(func(c *Config, v string) { c.Log.Stdout = v == "stdout" }, "stdout", "stderr")},
 		{Key: "log.file",
-			Doc: "Log file, in `log.dir` unless it has a path; `false` disables it. " +
-				"Unset, warren.log if `log.dir` is set.",
+			Doc: "Log file. A name without a path is in `log.dir`. `false` disables the file. " +
+				"Default: warren.log if `log.dir` is set.",
 			Set: func(c *Config, _, value string) error {
 				c.Log.FileName = value
 				return nil
@@ -76,7 +76,7 @@ func logs() []Setting {
 	} {
 		out = append(out,
 			Setting{Key: "log." + o.name + ".level", Live: true,
-				Doc: "Lowest level for this output. Unset, `log.default.level`.",
+				Doc: "Lowest level for this output. Default: `log.default.level`.",
 				Set: level(func(c *Config) *Level { return &o.field(c).Level })},
 			Setting{Key: "log." + o.name + ".formatter", Default: "plaintext",
 				Doc: "`plaintext` or `json`, with one object per line.",
@@ -93,7 +93,7 @@ func logs() []Setting {
 				return level(func(c *Config) *Level { return &category(c, part).Level })(c, "", value)
 			}},
 		Setting{Key: "log.$category.file", Words: categories,
-			Doc: "Separate file for a category, which is then not logged anywhere else.",
+			Doc: "Separate file for a category. The category is then not logged anywhere else.",
 			Set: textOf(func(c *Config, part string) *string { return &category(c, part).File })})
 	perCategory := rotation("log.$category.rotation", func(c *Config, name string) *Rotation {
 		return &category(c, name).Rotation
@@ -122,9 +122,9 @@ func rotation(prefix string, field func(c *Config, part string) *Rotation) []Set
 				return limit(0, 10000, func(c *Config) *int { return &field(c, part).Count })(c, "", value)
 			}},
 		{Key: prefix + ".date",
-			Doc: "Times at which the log is rotated too: `$D0` every day at midnight, " +
-				"`$D23` at 23:00, `$H30` every hour at half past, " +
-				"`$W5D16` on Fridays at 16:00, `$M1D0` on the first of each month.",
+			Doc: "Schedule for rotating the log, in addition to the size limit: `$D0` every day at midnight, `$D23` " +
+				"at 23:00, `$H30` every hour at half past, `$W5D16` on Fridays at 16:00, `$M1D0` on the first of " +
+				"each month.",
 			Set: func(c *Config, part, value string) error {
 				if _, err := ParseSchedule(value); err != nil {
 					return err

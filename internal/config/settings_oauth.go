@@ -145,21 +145,25 @@ func oauthBackend() []Setting {
 		providerSettings(root, provider),
 		[]Setting{
 			{Key: "warren.oauth_require_exp", Default: "false",
-				Doc: "Refuse tokens without `exp`, which are valid for ever.",
+				Doc: "Refuse tokens without `exp`. Such tokens never expire.",
 				Set: boolean(func(c *Config) *bool { return &c.Backends.OAuth.RequireExpiry })},
 			{Key: "warren.oauth_verify_iss", Default: "true",
-				Doc: "Refuse tokens whose `iss` is not their provider's `issuer`, if that is set. RabbitMQ takes them.",
+				Doc: "Refuse tokens whose `iss` is not their provider's `issuer`, if that is set. " +
+					"RabbitMQ accepts such tokens.",
 				Set: boolean(func(c *Config) *bool { return &c.Backends.OAuth.VerifyIssuer })},
 			{Key: "warren.oauth_allow_http", Default: "false",
 				Doc: "Allow `http://` in the addresses of providers and their keys. " +
-					"Whoever can change that traffic can log in as anybody, so use it only inside a private network.",
+					"An attacker who can change that traffic can log in as any user, so allow it only inside a " +
+					"private network.",
 				Set: boolean(func(c *Config) *bool { return &c.Backends.OAuth.AllowHTTP })},
 			{Key: root + "default_oauth_provider", Set: providerOf,
-				Doc: "Provider for the resource servers that name none. Unset, that of the settings above."},
-			{Key: servers + "id", Set: id, Doc: "A further audience. Unset, $name."},
-			{Key: servers + "oauth_provider_id", Set: providerOf, Doc: "Provider of its tokens."},
+				Doc: "Provider for the resource servers that do not name a provider. " +
+					"Default: the provider that the settings above describe."},
+			{Key: servers + "id", Set: id, Doc: "ID (audience) of an additional resource server. Default: $name."},
+			{Key: servers + "oauth_provider_id", Set: providerOf, Doc: "Provider of this resource server's tokens."},
 		},
-		likeRoot(resourceServerSettings(servers, server), servers, "for this audience. Unset, the same."),
+		likeRoot(resourceServerSettings(servers, server), servers, "for this resource server. Default: the value of "+
+			"that setting."),
 		likeRoot(providerSettings(providers, provider), providers, "for the provider $name."))
 }
 
@@ -187,32 +191,34 @@ func resourceServerSettings(prefix string, of func(c *Config, name string) *serv
 	scopes := entryOf(func(c *Config, name, word, v string) { put(&of(c, name).aliasScopes, word, v) })
 	return []Setting{
 		{Key: prefix + "scope_prefix",
-			Doc: "Text with which scopes begin; `''`: none. Unset, the audience and a dot.",
+			Doc: "Prefix of the scopes; `''` means no prefix. Default: the resource server's ID and a dot.",
 			Set: func(c *Config, name, value string) error {
 				of(c, name).prefix = &value
 				return nil
 			}},
 		{Key: prefix + "verify_aud",
-			Doc: "`false` accepts tokens for any audience, or for none. Unset, `true`.",
+			Doc: "`false` accepts tokens for any audience, or for none. Default: `true`.",
 			Set: booleanOf(func(c *Config, name string, b bool) { of(c, name).verifyAudience = &b })},
 		{Key: prefix + "additional_scopes_key",
-			Doc: "Further claims with scopes, separated by spaces. Dots lead into objects: `realm_access.roles`.",
+			Doc: "Further claims with scopes, separated by spaces. Use dots for nested claims: `realm_access.roles`.",
 			Set: func(c *Config, name, value string) error {
 				of(c, name).scopeClaims = strings.Fields(value)
 				return nil
 			}},
 		{Key: prefix + "resource_server_type",
-			Doc: "The `type` of the `authorization_details` that give permissions. Unset, none do.",
+			Doc: "The `type` of the `authorization_details` that give permissions. " +
+				"If unset, `authorization_details` are ignored.",
 			Set: textOf(func(c *Config, name string) *string { return &of(c, name).kind })},
 		{Key: prefix + "preferred_username_claims.$n",
-			Doc: "Claims with the user's name, in the order of $n. After them come `sub` and `client_id`.",
+			Doc: "Claims with the user's name, in the order of $n. `sub` and `client_id` are tried last.",
 			Set: entryOf(func(c *Config, name, n, v string) { put(&of(c, name).usernameClaims, n, v) })},
 		{Key: prefix + "scope_aliases.$alias", Set: scopes,
-			Doc: "Scopes, with their prefix and separated by spaces, that a token with the scope $alias gets too."},
+			Doc: "Additional scopes for a token that has the scope $alias. " +
+				"Write them with their prefix, separated by spaces."},
 		{Key: prefix + "scope_aliases.$n.alias",
-			Doc: "The same for an alias that cannot be part of a key: the alias.",
+			Doc: "Name of an alias that cannot be written as part of a key.",
 			Set: entryOf(func(c *Config, name, n, v string) { put(&of(c, name).aliasNames, n, v) })},
-		{Key: prefix + "scope_aliases.$n.scope", Set: scopes, Doc: "Its scopes."},
+		{Key: prefix + "scope_aliases.$n.scope", Set: scopes, Doc: "Scopes of the alias with the same $n."},
 	}
 }
 
@@ -224,25 +230,28 @@ func providerSettings(prefix string, of func(c *Config, name string) *Provider) 
 	tls := func(c *Config, name string) *ClientTLS { return &of(c, name).TLS }
 	out := []Setting{
 		{Key: prefix + "issuer", Set: web(func(p *Provider) *string { return &p.Issuer }),
-			Doc: "URL of the OpenID provider, below which `/.well-known/openid-configuration` describes it."},
-		{Key: prefix + "jwks_url", Set: keys, Doc: "URL of its key set. Unset, the issuer names it."},
-		{Key: prefix + "jwks_uri", Set: keys, Doc: "The same, by RabbitMQ 4's name."},
+			Doc: "URL of the OpenID provider. " +
+				"Its discovery document is at `/.well-known/openid-configuration` below this URL."},
+		{Key: prefix + "jwks_url", Set: keys, Doc: "URL of the provider's key set. " +
+			"Default: the URL in the discovery document."},
+		{Key: prefix + "jwks_uri", Set: keys, Doc: "RabbitMQ 4's name of `jwks_url`."},
 		{Key: prefix + "signing_keys.$kid", Secret: true,
 			Doc: "File with the key $kid: a public key or certificate as PEM, or a JWK. " +
-				"These keys count besides the downloaded ones.",
+				"These keys are used in addition to the downloaded keys.",
 			Set: entryOf(func(c *Config, name, kid, v string) { put(&of(c, name).Keys, kid, v) })},
 		{Key: prefix + "default_key",
-			Doc: "The `kid` for tokens without one. Unset, they are refused.",
+			Doc: "The `kid` for tokens that have no `kid`. If unset, such tokens are refused.",
 			Set: textOf(func(c *Config, name string) *string { return &of(c, name).DefaultKey })},
 		{Key: prefix + "algorithms.$n",
-			Doc: "Accepted algorithms of signatures, such as `RS256`. Unset, all that fit the key.",
+			Doc: "Accepted signature algorithms, such as `RS256`. Default: all that fit the key.",
 			Set: entryOf(func(c *Config, name, n, v string) { put(&of(c, name).Algorithms, n, v) })},
 		{Key: prefix + "authorization_endpoint", Set: web(func(p *Provider) *string { return &p.AuthorizationURL }),
-			Doc: "URL at which users of the web pages log in. Unset, the issuer names it."},
+			Doc: "URL at which users of the web pages log in. Default: the URL in the discovery document."},
 		{Key: prefix + "token_endpoint", Set: web(func(p *Provider) *string { return &p.TokenURL }),
-			Doc: "URL at which the broker gets their tokens. Unset, the issuer names it."},
+			Doc: "URL at which the broker gets the tokens of users of the web pages. " +
+				"Default: the URL in the discovery document."},
 		{Key: prefix + "end_session_endpoint", Set: web(func(p *Provider) *string { return &p.EndSessionURL }),
-			Doc: "URL at which they log out. Unset, the issuer names it."},
+			Doc: "URL at which users of the web pages log out. Default: the URL in the discovery document."},
 		{Key: prefix + "https.peer_verification", Set: verification(tls),
 			Doc: "Older name of `auth_oauth2.https.verify`."},
 	}

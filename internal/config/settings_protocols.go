@@ -16,7 +16,7 @@ var protocols = []protocol{
 		ports: func(c *Config) *Ports { return &c.Ports },
 		clear: func(c *Config) { c.Listeners = nil }},
 	{prefix: "stream.", name: "stream protocol", tlsPort: "5551",
-		unset: " Unset, [5552 if AMQP has 5672](stream-protocol.md#listeners), on the same interfaces.",
+		unset: " Default: [5552 if AMQP has 5672](stream-protocol.md#listeners), on the same interfaces.",
 		ports: func(c *Config) *Ports { return &c.StreamPorts },
 		clear: func(c *Config) { c.StreamPorts.Listeners, c.Stream.FollowsAMQP = nil, false }},
 }

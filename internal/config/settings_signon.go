@@ -98,7 +98,8 @@ func singleSignOn() []Setting {
 	const root, servers = "management.", "management.oauth_resource_servers.$name."
 	further := signOnClientSettings(servers, client)
 	for i, s := range further {
-		further[i].Doc = "Like `" + root + s.Key[len(servers):] + "`, for this resource server. Unset, the same."
+		further[i].Doc = "Like `" + root + s.Key[len(servers):] + "`, for this resource server. " +
+			"Default: the value of that setting."
 	}
 	return slices.Concat([]Setting{
 		{Key: root + "oauth_enabled", Default: "false",
@@ -106,22 +107,24 @@ func singleSignOn() []Setting {
 				"See [OAuth 2](../guides/oauth.md#single-sign-on).",
 			Set: boolean(func(c *Config) *bool { return &c.API.SignOn.Enabled })},
 		{Key: root + "oauth_disable_basic_auth",
-			Doc: "With single sign-on: `false` keeps the form for name and password on the login page, and " +
-				"`true` acts like the next setting. Unset, there is no form, but the API takes passwords.",
+			Doc: "Applies with single sign-on. `false` keeps the form for name and password on the login page. " +
+				"`true` acts like `management.disable_basic_auth`. " +
+				"If unset, there is no form, but the API accepts passwords.",
 			Set: booleanOf(func(c *Config, _ string, b bool) { c.API.SignOn.Form, c.API.SignOn.onlyTokens = !b, b })},
 		{Key: root + "disable_basic_auth", Default: "false",
-			Doc: "The management API takes only tokens, not passwords. `mqctl` on the broker's machine needs neither.",
+			Doc: "The management API accepts only tokens, not passwords. " +
+				"`mqctl` on the broker's machine needs neither.",
 			Set: boolean(func(c *Config) *bool { return &c.API.NoPasswords })},
 		{Key: "warren.management_url",
-			Doc: "URL of the web pages as browsers reach them, to which the provider sends them back. " +
-				"Unset, it is taken from the request, with `X-Forwarded-Proto` and `X-Forwarded-Host`.",
+			Doc: "Public URL of the web pages. The provider redirects browsers to this URL after a login. " +
+				"If unset, the URL is taken from the request, with `X-Forwarded-Proto` and `X-Forwarded-Host`.",
 			Set: address(func(c *Config, _ string) *string { return &c.API.SignOn.PublicURL }, "http", "https")},
 	}, signOnClientSettings(root, client), []Setting{
-		{Key: servers + "id", Doc: "Resource server to which the settings with this $name apply. Unset, $name.",
+		{Key: servers + "id", Doc: "Resource server to which the settings with this $name apply. Default: $name.",
 			Set: textOf(func(c *Config, name string) *string { return &client(c, name).server })},
-		{Key: servers + "label", Doc: "Text on its button.",
+		{Key: servers + "label", Doc: "Text on the resource server's login button.",
 			Set: textOf(func(c *Config, name string) *string { return &client(c, name).Label })},
-		{Key: servers + "disabled", Doc: "`true`: it has no button.",
+		{Key: servers + "disabled", Doc: "`true`: the resource server has no login button.",
 			Set: booleanOf(func(c *Config, name string, b bool) { client(c, name).disabled = b })},
 	}, further)
 }
@@ -131,18 +134,19 @@ func signOnClientSettings(prefix string, of func(c *Config, name string) *SignOn
 		{Key: prefix + "oauth_client_id", Doc: "ID of the web pages' client at the provider.",
 			Set: textOf(func(c *Config, name string) *string { return &of(c, name).ID })},
 		{Key: prefix + "oauth_client_secret", Secret: true,
-			Doc: "Its secret, if it has one. Unlike RabbitMQ, Warren does not give it to browsers.",
+			Doc: "Client secret, if the client has one. Unlike RabbitMQ, Warren does not send the secret to browsers.",
 			Set: textOf(func(c *Config, name string) *string { return &of(c, name).Secret })},
-		{Key: prefix + "oauth_scopes", Doc: "Scopes to request, separated by spaces. Unset, `openid profile`.",
+		{Key: prefix + "oauth_scopes", Doc: "Scopes to request, separated by spaces. Default: `openid profile`.",
 			Set: textOf(func(c *Config, name string) *string { return &of(c, name).Scopes })},
-		{Key: prefix + "oauth_provider_url", Doc: "URL of the provider. Unset, the resource server's `issuer`.",
+		{Key: prefix + "oauth_provider_url", Doc: "URL of the provider. Default: the resource server's `issuer`.",
 			Set: address(func(c *Config, name string) *string { return &of(c, name).ProviderURL }, "https", "http")},
 		{Key: prefix + "oauth_metadata_url",
-			Doc: "URL of its description. Unset, `/.well-known/openid-configuration` below that URL.",
+			Doc: "URL of the provider's discovery document. " +
+				"Default: `/.well-known/openid-configuration` below the provider's URL.",
 			Set: address(func(c *Config, name string) *string { return &of(c, name).MetadataURL }, "https", "http")},
 		{Key: prefix + "oauth_initiated_logon_type",
-			Doc: "`idp_initiated`: the button leads to the provider's URL, and the provider posts a token " +
-				"to `/login`. Unset, `sp_initiated`: the authorization code flow.",
+			Doc: "`idp_initiated`: the button leads to the provider's URL, and the provider posts a token to " +
+				"`/login`. Default: `sp_initiated`: the authorization code flow.",
 			Set: func(c *Config, name, value string) error {
 				return oneOf(func(c *Config, v string) { of(c, name).logon = v },
 					"sp_initiated", "idp_initiated")(c, name, value)

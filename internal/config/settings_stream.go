@@ -55,30 +55,31 @@ func streamProtocol() []Setting {
 	return []Setting{
 		{Key: "stream.advertised_host",
 			Doc: "Host name or address at which stream clients are told to reach this node. " +
-				"Unset, it [depends on how they connect](stream-protocol.md#addresses).",
+				"The default [depends on how the client connects](stream-protocol.md#addresses).",
 			Set: advertisedHost(func(c *Config) *string { return &c.Stream.Advertised.Host })},
 		{Key: "stream.advertised_port",
-			Doc: "Port that they are told. Unset, the listener's.",
+			Doc: "Port at which stream clients are told to reach this node. Default: the listener's port.",
 			Set: advertisedPort(func(c *Config) *int { return &c.Stream.Advertised.Port })},
 		{Key: "stream.advertised_tls_host",
-			Doc: "The host for clients with TLS. Unset, `stream.advertised_host`.",
+			Doc: "Advertised host for clients with TLS. Default: `stream.advertised_host`.",
 			Set: advertisedHost(func(c *Config) *string { return &c.Stream.AdvertisedTLS.Host })},
 		{Key: "stream.advertised_tls_port",
-			Doc: "The port for clients with TLS. Unset, that of the TLS listener.",
+			Doc: "Advertised port for clients with TLS. Default: the TLS listener's port.",
 			Set: advertisedPort(func(c *Config) *int { return &c.Stream.AdvertisedTLS.Port })},
 		{Key: "stream.frame_max", Default: "1048576",
-			Doc: "Maximum size in bytes of a client's frames, and so of its messages; " +
-				"with 0 `max_message_size` decides. A client may choose less.",
+			Doc: "Maximum size in bytes of a client's frames, which also limits its messages. " +
+				"With 0, only `max_message_size` applies. A client may choose a lower limit.",
 			Set: bytes(0, math.MaxInt32, func(c *Config) *uint32 { return &c.Stream.FrameMax })},
 		{Key: "stream.heartbeat", Default: "60",
 			Doc: "Heartbeat interval in seconds that is proposed to clients; 0 proposes none. " +
-				"The client's answer decides.",
+				"The value that the client returns applies.",
 			Set: seconds16(func(c *Config) *time.Duration { return &c.Stream.Heartbeat })},
 		{Key: "stream.initial_credits", Default: "50000",
 			Doc: "Number of unconfirmed messages at which a connection's publishers have to wait.",
 			Set: count(func(c *Config) *int { return &c.Stream.Credits })},
 		{Key: "stream.credits_required_for_unblocking", Default: "12500",
-			Doc: "They continue when this many of the messages are confirmed, or all of them.",
+			Doc: "Waiting publishers continue when this many of their messages are confirmed, or when all are " +
+				"confirmed.",
 			Set: count(func(c *Config) *int { return &c.Stream.Unblock })},
 		{Key: "stream.verify_checksums", Default: "false",
 			Doc: "`true`: the broker reads and verifies every chunk that it sends, which costs CPU. " +

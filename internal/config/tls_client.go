@@ -79,19 +79,21 @@ func VerifyChain(roots *x509.CertPool, usage x509.ExtKeyUsage) func(tls.Connecti
 func serverTrust(prefix, whom string, field func(c *Config, part string) *ClientTLS) []Setting {
 	return []Setting{
 		{Key: prefix + ".cacertfile",
-			Doc: "PEM file with the authorities for the certificate of " + whom + ". Unset, the system's.",
+			Doc: "PEM file with the authorities for the certificate of " + whom + ". Default: the system's " +
+				"authorities.",
 			Set: textOf(func(c *Config, part string) *string { return &field(c, part).CAFile })},
 		{Key: prefix + ".verify",
-			Doc: "`verify_none` accepts any certificate. Unset, `verify_peer`.",
+			Doc: "`verify_none` accepts any certificate. Default: `verify_peer`.",
 			Set: verification(field)},
 		{Key: prefix + ".crl_check",
 			Doc: "`false` or `best_effort`: revocation lists are not supported.",
 			Set: oneOf(func(*Config, string) {}, "false", "best_effort")},
 		{Key: prefix + ".hostname_verification",
-			Doc: "`wildcard` or `none`. With both, the name in the certificate is checked, and may have a wildcard.",
+			Doc: "`wildcard` or `none`. Both values check the name in the certificate, and allow a wildcard in the " +
+				"name.",
 			Set: oneOf(func(*Config, string) {}, "wildcard", "none")},
 		{Key: prefix + ".depth",
-			Doc: "Accepted for RabbitMQ's sake: the chain may have any length.",
+			Doc: "Accepted for compatibility with RabbitMQ. The chain may have any length.",
 			Set: limit(0, 255, func(*Config) *int { return new(int) })},
 	}
 }
@@ -108,7 +110,8 @@ func clientTLSOptions(prefix, whom string, field func(c *Config, part string) *C
 	of := func(c *Config) *ClientTLS { return field(c, "") }
 	return append(serverTrust(prefix, whom, field), []Setting{
 		{Key: prefix + ".sni",
-			Doc: "Name that the certificate must have; `disable`: any. Unset or `none`, the name by which " + whom +
+			Doc: "Name that the certificate must have. `disable` accepts any name. " +
+				"If unset or `none`: the name by which " + whom +
 				" is reached.",
 			Set: func(c *Config, _, value string) error {
 				of(c).ServerName = value
@@ -121,13 +124,13 @@ func clientTLSOptions(prefix, whom string, field func(c *Config, part string) *C
 			Doc: "PEM file with the broker's client certificate, if " + whom + " asks for one.",
 			Set: text(func(c *Config) *string { return &of(c).CertFile })},
 		{Key: prefix + ".keyfile",
-			Doc: "PEM file with its private key.",
+			Doc: "PEM file with the private key of the client certificate.",
 			Set: text(func(c *Config) *string { return &of(c).KeyFile })},
 		{Key: prefix + ".password", Secret: true,
-			Doc: "Password of that key, if it is encrypted.",
+			Doc: "Password of the private key, if the key is encrypted.",
 			Set: text(func(c *Config) *string { return &of(c).Password })},
 		{Key: prefix + ".versions.$n",
-			Doc: "Allowed TLS versions, `tlsv1.2` or `tlsv1.3`. Unset, both.",
+			Doc: "Allowed TLS versions, `tlsv1.2` or `tlsv1.3`. Default: both.",
 			Set: tlsVersion(func(c *Config) *TLS { return &of(c).TLS })},
 	}...)
 }
