@@ -57,7 +57,8 @@ var traceVerbs = []verb{
 	{name: "trace find", group: "Monitoring", args: "[<value>]", about: "Lists traced messages, latest first",
 		flags: traceFlags,
 		more: `
-The value is a message ID, a correlation ID or the value of a header. Without it, all traced messages are listed.
+The value is a message ID, a correlation ID, the value of a header, or the trace ID in OpenTelemetry's header
+traceparent. Without a value, all traced messages are listed.
 
     $ mqctl trace find 4711
     $ mqctl trace find acme --header tenant`,

@@ -225,7 +225,7 @@ type Query struct {
 	ID    string // compared with Message.ID
 	Trace string
 	// Value is the message-id, the correlation-id, the ID or the value of any header. If Header is set, it is the value
-	// of that header.
+	// of that header. The header traceparent also matches by its trace ID.
 	Value, Header string
 }
 
@@ -239,10 +239,21 @@ func (q *Query) matches(r *Message) bool {
 	p := r.Properties()
 	if q.Header != "" {
 		v, ok := p.Headers.Lookup(q.Header)
-		return ok && (q.Value == "" || text(v) == q.Value)
+		return ok && (q.Value == "" || q.matchesHeader(amqp.Field{Name: q.Header, Value: v}))
 	}
 	return q.Value == r.ID || p.MessageID == q.Value || p.CorrelationID == q.Value ||
-		slices.ContainsFunc(p.Headers, func(f amqp.Field) bool { return text(f.Value) == q.Value })
+		slices.ContainsFunc(p.Headers, q.matchesHeader)
+}
+
+func (q *Query) matchesHeader(f amqp.Field) bool {
+	value := text(f.Value)
+	return value == q.Value || strings.EqualFold(f.Name, "traceparent") && hasTraceID(value, q.Value)
+}
+
+// hasTraceID reports whether a traceparent of W3C Trace Context, version-traceid-parentid-flags, has the trace ID id.
+func hasTraceID(traceparent, id string) bool {
+	fields := strings.SplitN(traceparent, "-", 4)
+	return len(fields) == 4 && strings.EqualFold(fields[1], id)
 }
 
 // text formats a header's value for comparison, "" if it is a table or an array.

@@ -128,6 +128,35 @@ func TestQueries(t *testing.T) {
 	}
 }
 
+func TestQueryByTraceID(t *testing.T) {
+	const (
+		traceID     = "5f2c81d0a94b47e3b6d1c07a3e98f412"
+		parentID    = "7be1093c52d4a6f8"
+		traceparent = "00-" + traceID + "-" + parentID + "-01"
+	)
+	for _, tt := range []struct {
+		header amqp.Field
+		q      Query
+		want   int
+	}{
+		{amqp.Field{Name: "traceparent", Value: traceparent}, Query{Value: traceID}, 1},
+		{amqp.Field{Name: "traceparent", Value: traceparent}, Query{Value: traceparent}, 1},
+		{amqp.Field{Name: "traceparent", Value: traceparent}, Query{Value: traceID, Header: "traceparent"}, 1},
+		{amqp.Field{Name: "TraceParent", Value: []byte(traceparent)}, Query{Value: strings.ToUpper(traceID)}, 1},
+		{amqp.Field{Name: "traceparent", Value: traceparent}, Query{Value: traceID[:16]}, 0},
+		{amqp.Field{Name: "traceparent", Value: traceparent}, Query{Value: parentID}, 0},
+		{amqp.Field{Name: "traceparent", Value: "00"}, Query{Value: traceID}, 0},
+		{amqp.Field{Name: "order", Value: traceparent}, Query{Value: traceID}, 0},
+	} {
+		r := &Recorder{}
+		m := amqp.Compose("x", "k", &amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{tt.header}}, nil)
+		r.Record(traced(t, nil), "1", m, Step{What: Published})
+		if got := r.Find(tt.q); len(got) != tt.want {
+			t.Errorf("%+v with the header %v: %d messages, want %d", tt.q, tt.header, len(got), tt.want)
+		}
+	}
+}
+
 // TestQueueStates checks that the places of a message are derived from the records of two nodes, even if one clock is
 // slow.
 func TestQueueStates(t *testing.T) {
