@@ -31,7 +31,8 @@ _NAME() {
     found=("${(@f)$(NAME __complete "${(@)words[2,CURRENT]}" 2>/dev/null | sed 's/:/\\:/g; s/\t/:/')}")
     if [[ -n "$found" ]]; then _describe NAME found; else _files; fi
 }
-compdef _NAME NAME
+# From a file in fpath, zsh runs this script as the function itself, at the first completion.
+if [[ $funcstack[1] == _NAME ]]; then _NAME "$@"; else compdef _NAME NAME; fi
 `,
 	"fish": `complete -c NAME -f -a '(NAME __complete (commandline -opc)[2..-1] (commandline -ct) 2>/dev/null)'
 `,
