@@ -27,6 +27,7 @@ type Config struct {
 	API        API  // behaviour of the management API
 	Prometheus HTTP // metrics
 	Metrics    Metrics
+	Doctor     Doctor
 	Health     HTTP // /healthz and /readyz, without authentication
 
 	ProxyProtocol bool     // every connection begins with a PROXY protocol header

@@ -51,6 +51,7 @@ func groups() []group {
 		{"What a new vhost gets", vhostDefaults()},
 		{"Definitions", definitionsFiles()},
 		{"Management, metrics and health", append(services(), managementAPI()...)},
+		{"Diagnosis", doctor()},
 		{"Single sign-on", singleSignOn()},
 		{"Memory and disk", resources()},
 		{"Shovels", shovels()},
