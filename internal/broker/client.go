@@ -77,6 +77,7 @@ type ChannelInfo struct {
 	UncommittedMessages  int
 	UncommittedAcks      int
 	Consumers            []ConsumerInfo
+	WithoutConsumer      map[string]Unacked // by queue: deliveries by basic.get, or to consumers that have ended
 	Statistics           stats.Snapshot
 }
 
@@ -107,6 +108,13 @@ type ConsumerInfo struct {
 	Stream      bool // the queue is a stream
 	Position    Position
 	Group       Membership // of a single active consumer of a stream
+	Unacked     Unacked
+}
+
+// Unacked describes the deliveries from one queue that a client has not settled.
+type Unacked struct {
+	Count int
+	Since time.Time // of the oldest delivery, by package clock and up to two seconds early; zero if Count is 0
 }
 
 // A Membership describes a consumer's membership in a group, see stream.Member.

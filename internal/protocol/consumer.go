@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
@@ -29,6 +30,9 @@ type Consumer struct {
 	replyName string        // see broker.Broker.OpenReply
 	stream    bool          // queue is a stream
 	timeout   uint16        // for acknowledgements: 1 + an index into Deliveries.timeouts; 0: the queue's timeout
+	// number marks the consumer's deliveries in a byte that unackedDelivery has to spare. The numbers of a channel
+	// repeat after 255 consumers. Two consumers of one queue with the same number show the sum of their deliveries.
+	number uint8
 }
 
 // Tag returns the consumer's tag. Any goroutine may call it.
@@ -69,7 +73,8 @@ func (d *Deliveries) start(q *broker.Queue, o ConsumeOptions, started func(*Cons
 	if err != nil {
 		return err
 	}
-	c := &Consumer{queue: q, stream: q.IsStream()}
+	d.lastNumber = d.lastNumber%math.MaxUint8 + 1
+	c := &Consumer{queue: q, stream: q.IsStream(), number: d.lastNumber}
 	c.inQueue = queue.Consumer{
 		Session: (*queueSession)(d), Data: c,
 		Tag: o.Tag, NoAck: o.NoAck, Exclusive: o.Exclusive, Priority: priority, Args: o.Args,

@@ -16,6 +16,8 @@ type Deliveries struct {
 
 	joined queueSet // queues that may have consumers or unacknowledged deliveries of the channel; owned by the reader
 
+	lastNumber uint8 // of the newest Consumer; owned by the reader
+
 	// The reader changes these fields with Out locked, and may read them without the lock.
 	prefetch int             // for future consumers; 0: no limit
 	reply    *Consumer       // of direct replies
@@ -222,7 +224,8 @@ func (d *queueSession) Deliver(qc *queue.Consumer, batch []queue.Delivery) {
 		one, tag := &batch[i], first+uint64(i)
 		if !qc.NoAck {
 			d.unacked.add(unackedDelivery{
-				queue: one.Queue, handle: one.Handle, tag: tag, at: now, exempt: c.stream, timeout: c.timeout,
+				queue: one.Queue, handle: one.Handle, tag: tag, at: now,
+				exempt: c.stream, consumer: c.number, timeout: c.timeout,
 			})
 			if d.copies != nil {
 				(*Deliveries)(d).chargeCopy(tag, one.Message)

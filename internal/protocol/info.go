@@ -3,9 +3,11 @@ package protocol
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/transport"
+	"github.com/warrenmq/warren/queue"
 )
 
 // This file describes a session for the management API and the metrics. Any goroutine may call its exported methods
@@ -67,10 +69,14 @@ func (s *Session) Channels() []broker.ChannelInfo {
 	var consumers []*Consumer // in the order of all
 	for _, ch := range s.channels {
 		info := ch.info(peer)
+		held := ch.Deliveries.unacked.byHolder()
 		for _, c := range ch.Deliveries.consumers {
-			info.Consumers = append(info.Consumers, c.infoWithGroup(peer))
+			one := c.infoWithGroup(peer)
+			one.Unacked = held[c.holder()]
+			info.Consumers = append(info.Consumers, one)
 			consumers = append(consumers, c)
 		}
+		info.WithoutConsumer = ch.Deliveries.withoutConsumer(held)
 		all = append(all, info)
 	}
 	s.Out.Unlock()
@@ -85,6 +91,60 @@ func (s *Session) Channels() []broker.ChannelInfo {
 	}
 	slices.SortFunc(all, func(a, b broker.ChannelInfo) int { return cmp.Compare(a.Number, b.Number) })
 	return all
+}
+
+// A holder is a consumer or the caller of basic.get, with the queue from which it has deliveries.
+type holder struct {
+	queue    *queue.Queue
+	consumer uint8 // see unackedDelivery
+}
+
+func (c *Consumer) holder() holder { return holder{c.queue.Queue, c.number} }
+
+// byHolder sums up the unsettled deliveries. The result is nil if there are none.
+func (u *unacked) byHolder() map[holder]broker.Unacked {
+	if u.left == 0 {
+		return nil
+	}
+	held := map[holder]broker.Unacked{}
+	for i := 0; i < u.n; {
+		first, start := u.at(i), i
+		for i < u.n && u.at(i).queue == first.queue && u.at(i).consumer == first.consumer {
+			i++ // deliveries come in batches, so the map is needed only once for many
+		}
+		if first.queue == nil {
+			continue
+		}
+		h := holder{first.queue, first.consumer}
+		sum, known := held[h]
+		if !known {
+			sum.Since = time.Unix(int64(first.at), 0)
+		}
+		sum.Count += i - start
+		held[h] = sum
+	}
+	return held
+}
+
+// withoutConsumer returns the part of held that belongs to no present consumer. It changes held. Out is locked.
+func (d *Deliveries) withoutConsumer(held map[holder]broker.Unacked) map[string]broker.Unacked {
+	for _, c := range d.consumers {
+		delete(held, c.holder())
+	}
+	if len(held) == 0 {
+		return nil
+	}
+	byQueue := map[string]broker.Unacked{}
+	for h, u := range held {
+		name := h.queue.Config().Name
+		other, known := byQueue[name]
+		if known && other.Since.Before(u.Since) {
+			u.Since = other.Since
+		}
+		u.Count += other.Count
+		byQueue[name] = u
+	}
+	return byQueue
 }
 
 // info describes the channel without its consumers. Out is locked.

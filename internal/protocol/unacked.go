@@ -21,8 +21,9 @@ type unackedDelivery struct {
 	tag    uint64
 	at     uint32 // Unix seconds when it was delivered
 
-	exempt  bool   // from the shared prefetch: it was delivered by Get or by a stream
-	timeout uint16 // see Consumer
+	exempt   bool   // from the shared prefetch: it was delivered by Get or by a stream
+	consumer uint8  // Consumer.number; 0: it was delivered by Get
+	timeout  uint16 // see Consumer
 }
 
 func (u *unacked) at(i int) *unackedDelivery { return &u.ring[(u.head+i)&(len(u.ring)-1)] }

@@ -3,6 +3,7 @@ package clients
 import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
+	"github.com/warrenmq/warren/internal/mgmt/statistics"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
@@ -90,6 +91,12 @@ func writeConsumer(r *rest.Request, e *view.Encoder, c broker.ConsumerInfo) {
 		}
 		e.Int("offset", int64(c.Position.Offset))
 		e.Int("offset_lag", int64(c.Position.Lag))
+	}
+	if c.AckRequired { // Warren's own
+		e.Int("messages_unacknowledged", int64(c.Unacked.Count))
+	}
+	if c.Unacked.Count > 0 { // Warren's own
+		e.Int("oldest_unacknowledged_age", statistics.Age(c.Unacked.Since.UnixMilli()))
 	}
 	e.Int("prefetch_count", int64(c.Prefetch))
 	writeQueueName(e, c.VHost, c.Queue)
