@@ -477,6 +477,7 @@ type HeldKey struct {
 	Retrying  int    // messages that wait for a retry
 	Waiting   int    // ready messages that others have overtaken; there may be more further back
 	Consumer  string // tag of a consumer that has the unsettled ones; "" after basic.get, or if there are none
+	First     uint64 // number of the first waiting message, which changes when the key makes progress; 0: none waits
 }
 
 // HeldKeys returns the n held keys with the most waiting messages. The result leaves out keys that are held only for
@@ -495,6 +496,9 @@ func (q *Queue) HeldKeys(n int) (list []HeldKey, err error) {
 		}
 		for id, k := range o.keys {
 			h := HeldKey{Key: k.name, Unsettled: k.unsettled, Retrying: k.delayed, Waiting: k.waiting()}
+			if h.Waiting > 0 {
+				h.First = k.head().Seq
+			}
 			if d := holders[id]; d != nil {
 				h.Key = o.nameOf(d.msg)
 				if d.consumer != nil {

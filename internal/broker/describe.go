@@ -26,6 +26,12 @@ func (q *Queue) DeadLettersAtDeliveryLimit() bool {
 	return set.DeliveryLimit >= 0 && set.DeadLetter
 }
 
+// DeadLettersAtTTL reports whether q has a message TTL, and a dead-letter exchange for the expired messages.
+func (q *Queue) DeadLettersAtTTL() bool {
+	set := q.resolved().Settings()
+	return set.TTL >= 0 && set.DeadLetter
+}
+
 // segmentBytes is RabbitMQ's default size of a stream's segments.
 const segmentBytes = 500_000_000
 

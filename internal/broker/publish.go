@@ -29,6 +29,7 @@ type Publishing struct {
 	keys   []string          // of CC and BCC
 	needed bool              // From gets a refusal if the only queue is deleted: see queue.PublishNeeded
 	part   txPart
+	counts *traffic // of the exchange
 }
 
 // Unbounded reports whether the answer to p, which is routed, may never come, because it goes to a stream in a cluster.
@@ -100,7 +101,7 @@ func (s *Sender) Route(p *Publishing) error {
 	if len(x) == 0 && string(key) == Transactions {
 		return amqp.Errorf(amqp.PreconditionFailed, "a decision needs the header '%s'", amqp.TransactionHeader)
 	}
-	p.Queues, p.keys = s.find(r, m), s.msg.ExtraKeys
+	p.Queues, p.keys, p.counts = s.find(r, m), s.msg.ExtraKeys, r.traffic
 	s.counted(r, m, p.Queues)
 	p.needed = p.From != nil && len(p.Queues) == 1 && (p.Mandatory || r.exchange.Alternate() != "")
 	return nil
@@ -145,7 +146,11 @@ func (s *Sender) Send(p *Publishing) (routed bool) {
 		s.add(QueueOf(q).Queue, &ev)
 	}
 	x, key := amqp.SplitAddress(m.Address)
-	return len(x) == 0 && s.vhost.broker.replyTo(m, view(key), p.keys) || len(p.Queues) > 0
+	routed = len(x) == 0 && s.vhost.broker.replyTo(m, view(key), p.keys) || len(p.Queues) > 0
+	if !routed && !p.Mandatory {
+		s.countDropped(p.counts, key)
+	}
+	return routed
 }
 
 // ErrQueueFull means that a queue is full and has refused the message. Other queues may have accepted it.

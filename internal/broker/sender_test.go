@@ -92,7 +92,7 @@ func TestSenderAgainstModel(t *testing.T) {
 		for i := range queues {
 			queues[i] = declare(t, v, fmt.Sprint("q", i))
 		}
-		s := NewSender(Access{VHost: v}, nil)
+		s := NewSender(Access{VHost: v}, Tap{})
 		confirms := &counted{n: map[uint64]int{}}
 		seq := uint64(0)
 		for range 20 {
@@ -130,7 +130,7 @@ func TestSenderAgainstModel(t *testing.T) {
 // A Sender that has nothing to do holds no message, though some came with many others and some with few.
 func TestSenderLetsGo(t *testing.T) {
 	v := newTestVHost()
-	s := NewSender(Access{VHost: v}, nil)
+	s := NewSender(Access{VHost: v}, Tap{})
 	var queues []*Queue
 	for i := range 10 {
 		queues = append(queues, declare(t, v, fmt.Sprint("q", i)))
@@ -165,7 +165,7 @@ func TestSenderLetsGo(t *testing.T) {
 func TestRoutesFollowChanges(t *testing.T) {
 	v := newTestVHost()
 	a, b := declare(t, v, "a"), declare(t, v, "b")
-	s := NewSender(Access{VHost: v, User: v.broker.Users().Root("operator")}, nil)
+	s := NewSender(Access{VHost: v, User: v.broker.Users().Root("operator")}, Tap{})
 	targets := func() (names []string) {
 		t.Helper()
 		p := Publishing{Message: message("amq.direct", "k", "")}

@@ -14,6 +14,39 @@ type traffic struct {
 	out      atomic.Int64 // number of queues that they were routed to, in total
 	reported atomic.Bool  // the collector has been notified of changes
 	member   *stats.Member
+
+	dropped atomic.Int64               // messages that had no destination, and were not returned
+	sample  atomic.Pointer[Unroutable] // the first dropped message since the last call of VHost.Unroutable
+}
+
+// Unroutable describes the messages that an exchange has dropped on this node because they had no destination.
+type Unroutable struct {
+	Exchange string
+	Dropped  int64 // since the exchange was declared, or since the node's start
+
+	// One of the messages. Publisher is zero if none was dropped since the last call of VHost.Unroutable.
+	RoutingKey string
+	Publisher  Tap
+}
+
+// Unroutable returns the exchanges that have ever dropped a message, in no particular order. It takes the samples, so
+// it is for a single caller.
+func (v *VHost) Unroutable() (list []Unroutable) {
+	v.traffics.mu.Lock()
+	defer v.traffics.mu.Unlock()
+	for name, t := range v.traffics.byName {
+		dropped := t.dropped.Load()
+		if dropped == 0 {
+			continue
+		}
+		var u Unroutable
+		if sample := t.sample.Swap(nil); sample != nil {
+			u = *sample
+		}
+		u.Exchange, u.Dropped = name, dropped
+		list = append(list, u)
+	}
+	return list
 }
 
 // traffics contains the counters for the exchanges of a vhost that have received messages.
@@ -86,8 +119,8 @@ func (v *VHost) ExchangeStatistics(name string) stats.Snapshot {
 
 // exchangeCounts counts the messages that one Sender has published to an exchange since its last flush.
 type exchangeCounts struct {
-	of      *traffic
-	in, out int64
+	of               *traffic
+	in, out, dropped int64
 }
 
 // count counts a message that an exchange has routed to n queues.
@@ -98,6 +131,14 @@ func (s *Sender) count(of *traffic, n int) {
 	}
 	t.in++
 	t.out += int64(n)
+}
+
+// countDropped counts a message that an exchange has dropped as unroutable.
+func (s *Sender) countDropped(of *traffic, key []byte) {
+	s.selectCounts(of).dropped++
+	if of.sample.Load() == nil {
+		of.sample.Store(&Unroutable{RoutingKey: string(key), Publisher: s.tapped.Tap()})
+	}
 }
 
 // selectCounts selects the counts for an exchange as the current ones.
@@ -117,5 +158,8 @@ func (s *Sender) selectCounts(of *traffic) *exchangeCounts {
 
 func (t *exchangeCounts) flush() {
 	t.of.add(t.in, t.out)
+	if t.dropped > 0 {
+		t.of.dropped.Add(t.dropped)
+	}
 	*t = exchangeCounts{}
 }

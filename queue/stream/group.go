@@ -2,6 +2,7 @@ package stream
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sort"
 
@@ -85,6 +86,17 @@ func (st *Stream) Join(m *Member) { st.host.Post(func(int64) { st.join(m) }, nil
 
 // Yield reports that m has stopped reading, after Elected was called with false.
 func (st *Stream) Yield(m *Member) { st.host.Post(func(int64) { st.yield(m) }, nil) }
+
+// Groups returns the names of the groups that have members on any node, and how many of the members count as Readers.
+// Only the leader knows the groups. Groups waits for the current batch.
+func (st *Stream) Groups() (names []string, readers int) {
+	st.host.Do(func(int64) {
+		if g := st.groups; g != nil {
+			names, readers = slices.Collect(maps.Keys(g.byName)), len(g.members)-g.waiting
+		}
+	})
+	return names, readers
+}
 
 // Quit removes m from its group.
 func (st *Stream) Quit(m *Member) { st.host.Post(func(int64) { st.quit(m) }, nil) }
