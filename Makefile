@@ -17,7 +17,7 @@ TEST_FLAGS = -vet=off -tags checked -ldflags=-w
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help go fetch check build image lock run cluster quick test long race c-compiler fuzz sim spec spec-changed bench bench-streams bench-check interop rabbitmqadmin conformance oracle links crash soak greedy torture deployments generate lint clean
+.PHONY: help go fetch check build image lock run cluster quick test long race c-compiler fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop rabbitmqadmin conformance oracle links crash soak greedy torture deployments generate lint clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' Makefile
@@ -208,6 +208,9 @@ bench: go ## measure throughput, latency and CPU per message: OLD=path adds anot
 
 bench-streams: go $(RABBITMQ)/complete ## the cases of streams, beside the RabbitMQ that their goals refer to; they need 6 GB of disk
 	go run ./internal/test/bench -brokers 'warren,rabbitmq=$(RABBITMQ)' -case '$(or $(CASE),^stream)'
+
+bench-readme: build $(RABBITMQ)/complete ## the table of README.md, from one run beside RabbitMQ 3.13.7; it needs an idle machine for a quarter of an hour
+	go run ./internal/test/bench -readme -warren bin/warren -brokers 'warren,rabbitmq=$(RABBITMQ)' -count 3 -backlog 200000
 
 RELEASED = .cache/released
 

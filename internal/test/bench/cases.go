@@ -189,6 +189,20 @@ var otherCases = []benchCase{
 			BodySize: durableBody, Persistent: true, Window: 256, AckEvery: 64, Prefetch: 256,
 		})),
 	},
+	loadCase(benchCase{name: "cluster-backlog", cluster: true, fresh: true,
+		about: "three nodes, queues mirrored on all: 50,000 persistent messages of 1 KiB, at most 256 unconfirmed, " +
+			"4 producers, 4 queues, no consumer"},
+		perf.Config{
+			Queue: perf.IdlePrefix, UseExisting: true, Producers: 4, Queues: mirroredUsed, Messages: 50_000,
+			BodySize: durableBody, Persistent: true, Window: 256,
+		},
+		cpu(goal{}), reading{writtenRow, written}),
+	{
+		name:  "cluster-failover",
+		about: "three nodes, 1,000 queues mirrored on all: declared on one node, which is killed 5 s later",
+		rows:  []row{{unit: "s"}}, fresh: true, cluster: true,
+		run: failover,
+	},
 	loadCase(benchCase{name: "cluster-confirm", cluster: true,
 		about: "three nodes, queues mirrored on all: 100 B, persistent, 1,000 messages a second, " +
 			"from write to confirm"},

@@ -54,7 +54,7 @@ func (t *table) check(chosen []benchCase) (string, error) {
 		}
 	}
 	var s strings.Builder
-	writeAligned(&s, lines)
+	writeAligned(&s, lines, 2)
 	switch {
 	case len(lines) == 1:
 		return "", errors.New("nothing was compared")

@@ -136,6 +136,27 @@ func idleCluster(ctx context.Context, b *broker, opt options) ([]figure, error) 
 	return []figure{{value: percent}, {value: percent / clusterNodes}}, err
 }
 
+// failover kills the node on which the queues were declared, and measures the time until all queues confirm again.
+func failover(ctx context.Context, b *broker, _ options) ([]figure, error) {
+	if err := perf.DeclareIdleQueues(ctx, b.nodes[0].endpoint(), idleMirrored); err != nil {
+		return nil, err
+	}
+	if err := pause(ctx, calmTime); err != nil {
+		return nil, err
+	}
+	took, err := killFirst(ctx, b, idleMirrored)
+	return []figure{{value: took.Seconds()}}, err
+}
+
+// killFirst kills the first node of a cluster with n queues. It returns the time until each queue has confirmed a
+// message to a client of the second node.
+func killFirst(ctx context.Context, b *broker, n int) (time.Duration, error) {
+	b.nodes[0].kill()
+	begin := time.Now()
+	err := perf.AwaitServing(ctx, b.nodes[1].endpoint(), n)
+	return time.Since(begin), err
+}
+
 // busy returns the broker's CPU time during the next d, in percent of one CPU.
 func busy(ctx context.Context, b *broker, d time.Duration) (float64, error) {
 	from, err := perf.CPU(b.pids())
@@ -159,7 +180,7 @@ const (
 func mirroredQueues(ctx context.Context, b *broker, opt options) ([]figure, error) {
 	ctx, stop := context.WithTimeout(ctx, queuesTime)
 	defer stop()
-	n, first, second := b.part(opt.queues), b.nodes[0], b.nodes[1]
+	n, first := b.part(opt.queues), b.nodes[0]
 	before, err := rested(ctx, b, perf.AnonMemory)
 	if err != nil {
 		return nil, err
@@ -169,12 +190,10 @@ func mirroredQueues(ctx context.Context, b *broker, opt options) ([]figure, erro
 		return nil, err
 	}
 	declared := time.Since(begin)
-	first.kill()
-	begin = time.Now()
-	if err := perf.AwaitServing(ctx, second.endpoint(), n); err != nil {
+	served, err := killFirst(ctx, b, n)
+	if err != nil {
 		return nil, err
 	}
-	served := time.Since(begin)
 	if err := first.start(ctx); err != nil {
 		return nil, err
 	}

@@ -47,8 +47,16 @@ func beside(b *broker, res *perf.Result) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
+	return []figure{{value: floor / res.Rate()}, written(res)}, nil
+}
+
+// writtenRow is the row of written.
+var writtenRow = row{name: "written", unit: perPayload}
+
+// written returns the bytes that the broker has written per byte of payload, in a load with bodies of durableBody.
+func written(res *perf.Result) figure {
 	payload := max(1, res.Published) * durableBody
-	return []figure{{value: floor / res.Rate()}, {value: float64(res.BrokerWritten) / float64(payload)}}, nil
+	return figure{value: float64(res.BrokerWritten) / float64(payload)}
 }
 
 // backlog fills a queue, restarts the broker twice, and empties the queue, which verifies that no message was lost.

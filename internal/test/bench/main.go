@@ -1,5 +1,5 @@
 // Command bench compares Warren with RabbitMQ and with other builds of Warren, its peers, on this machine, and prints a
-// table. It is run by `make bench` and `make bench-check`.
+// table. It is run by `make bench`, `make bench-check` and `make bench-readme`.
 //
 // The brokers alternate case by case, so that other activity on the machine affects all of them. The main result is the
 // CPU time of a broker's processes per million deliveries, because it depends much less on other activity than rates
@@ -69,6 +69,7 @@ func bench(ctx context.Context, args []string) error {
 	port := fs.Int("port", 25760, "first port on 127.0.0.1; 30 are used, and 30 more for each other build")
 	binary := fs.String("warren", "", "the warren program; built from ./cmd/warren if empty")
 	write := fs.Bool("write", false, "put the table into docs/design/performance.md")
+	readme := fs.Bool("readme", false, "run the cases of README.md with equal loads, and put their table there")
 	list := fs.Bool("list", false, "list the cases and do nothing")
 	if err := fs.Parse(args); err != nil {
 		return err
@@ -80,6 +81,9 @@ func bench(ctx context.Context, args []string) error {
 	chosen := slices.DeleteFunc(slices.Clone(cases), func(c benchCase) bool { return !re.MatchString(c.name) })
 	if *check {
 		chosen = forCheck(chosen)
+	}
+	if *readme {
+		chosen = forSummary(cases)
 	}
 	if *list {
 		for _, c := range chosen {
@@ -103,7 +107,7 @@ func bench(ctx context.Context, args []string) error {
 	if *check && len(t.peers()) == 0 {
 		return errors.New("-check needs another build, as in -brokers warren,old=PATH")
 	}
-	if *withRelay && !*check {
+	if *withRelay && !*check && !*readme {
 		for i, name := range yardsticks {
 			b, err := newYardstick(name, filepath.Join(dir, name), *port+yardstickPort+i)
 			if err != nil {
@@ -114,6 +118,9 @@ func bench(ctx context.Context, args []string) error {
 	}
 	for _, b := range t.brokers {
 		defer b.stopAll()
+		if *readme {
+			b.slow, b.cluster.slow = 1, 1
+		}
 	}
 	if err := t.measure(ctx, chosen, 0, *count, opt); err != nil {
 		return err
@@ -126,9 +133,16 @@ func bench(ctx context.Context, args []string) error {
 	text := t.markdown(chosen)
 	fmt.Print(text)
 	if *write {
-		if err := writeDoc(text); err != nil {
+		if err := writeDoc("docs/design/performance.md", text); err != nil {
 			return err
 		}
+	}
+	if *readme && len(t.faults) == 0 {
+		text, err = t.summary(summaryRows, chosen, *count, opt)
+		if err != nil {
+			return err
+		}
+		return writeDoc("README.md", text)
 	}
 	if *check {
 		text, err = t.check(chosen)

@@ -14,13 +14,12 @@ const resident = "MiB resident"
 
 // streamCases are the cases of streams. Their goals are relative to RabbitMQ 3.13.7.
 var streamCases = []benchCase{
-	{
-		name: "stream-1K",
+	loadCase(benchCase{name: "stream-1K", fresh: true,
 		about: "1 KiB through a stream, at most 1,000 unconfirmed, manual acks of 250, prefetch 1,000, " +
-			"1 producer, 1 consumer",
-		rows: []row{{unit: cpuPerMillion, goal: goal{share: 20}}}, fresh: true,
-		run: load(streamLoad(perf.Config{Producers: 1, Consumers: 1, Lag: lag})),
-	}, {
+			"1 producer, 1 consumer"},
+		streamLoad(perf.Config{Producers: 1, Consumers: 1, Lag: lag}),
+		cpu(goal{share: 20}), reading{writtenRow, written}),
+	{
 		name:  "stream-replay",
 		about: "five times the backlog in a stream, 1 KiB: 10 consumers read its last fifth, 100 all of it",
 		rows: []row{

@@ -58,6 +58,11 @@ func (t *table) median(c cell, field func(figure) float64) float64 {
 	return median(values)
 }
 
+// value returns the median of a cell's values.
+func (t *table) value(c cell) float64 {
+	return t.median(c, func(f figure) float64 { return f.value })
+}
+
 // ratios returns Warren's value divided by another broker's, for each round in which both have one. The two ran
 // directly after each other, so their ratio depends less on the state of the machine than either value.
 func (t *table) ratios(name string, row int, other string) (all []float64) {
@@ -100,9 +105,7 @@ type column struct {
 
 // columns returns the table's columns, except those of brokers without any figure.
 func (t *table) columns() []column {
-	value := func(c *benchCase, i int, name string) float64 {
-		return t.median(cell{c.name, i, name}, func(f figure) float64 { return f.value })
-	}
+	value := func(c *benchCase, i int, name string) float64 { return t.value(cell{c.name, i, name}) }
 	all := []column{
 		{"case", func(c *benchCase, i int) string { return c.rows[i].title(c.name) }},
 		{"unit", func(c *benchCase, i int) string { return c.rows[i].unit }},
@@ -179,7 +182,7 @@ func (t *table) markdown(chosen []benchCase) string {
 			lines = append(lines, line)
 		}
 	}
-	writeAligned(&s, lines)
+	writeAligned(&s, lines, 2)
 	for _, c := range chosen {
 		for _, b := range t.brokers {
 			if n := t.median(cell{c.name, 0, b.name}, func(f figure) float64 { return f.perWrite }); n > evenPace {
@@ -195,14 +198,14 @@ func (t *table) markdown(chosen []benchCase) string {
 }
 
 // writeAligned writes lines, beginning with the heading, as a Markdown table that is also readable as plain text.
-func writeAligned(s *strings.Builder, lines [][]string) {
+// The first left columns are aligned left, and the others right.
+func writeAligned(s *strings.Builder, lines [][]string, left int) {
 	width := make([]int, len(lines[0]))
 	for _, l := range lines {
 		for i, v := range l {
 			width[i] = max(width[i], len([]rune(v)), 3)
 		}
 	}
-	const left = 2 // number of left-aligned columns
 	for n, l := range lines {
 		for i, v := range l {
 			pad := strings.Repeat(" ", width[i]-len([]rune(v)))
@@ -306,13 +309,13 @@ const (
 	tableEnd   = "<!-- table of make bench: end -->\n"
 )
 
-// writeDoc writes the table to docs/design/performance.md.
-func writeDoc(text string) error {
+// writeDoc puts a table between the marks of a page. The page's path is relative to the repository's root.
+func writeDoc(page, text string) error {
 	root, err := moduleRoot()
 	if err != nil {
 		return err
 	}
-	path := filepath.Join(root, "docs", "design", "performance.md")
+	path := filepath.Join(root, page)
 	doc, err := os.ReadFile(path)
 	if err != nil {
 		return err
