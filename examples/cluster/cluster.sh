@@ -9,6 +9,7 @@ warren=${WARREN:-bin/warren}
 data=${1:-data/cluster}
 port=${PORT:-5672}
 nodes=()
+logged=() # the lines that each log has from earlier runs
 
 stop() {
   trap - INT TERM EXIT
@@ -16,6 +17,18 @@ stop() {
   wait
   echo "All three have stopped."
 }
+
+# Another broker on one of the ports would answer in place of a node.
+for i in 0 1 2; do
+  for used in $((port + i)) $((port - 120 + i)) $((port + 10000 + i)) $((port + 20000 + i)); do
+    if (exec 3<>"/dev/tcp/127.0.0.1/$used") 2>/dev/null; then
+      echo "Port $used is in use. Stop the single broker ('make run') or the other cluster first," \
+        "or choose other ports: PORT=$((port + 1000)) make cluster" >&2
+      exit 1
+    fi
+  done
+done
+
 trap stop EXIT
 trap 'exit 0' INT TERM
 
@@ -43,15 +56,27 @@ prometheus.tcp.port = none
 default_policies.operator.mirrored.apply_to = classic_queues
 default_policies.operator.mirrored.classic_queues.ha_mode = all
 CONF
+  touch "$data/node$i.log"
+  logged+=($(wc -l <"$data/node$i.log"))
   "$warren" --config "$data/node$i.conf" --data "$data/node$i" >>"$data/node$i.log" 2>&1 &
   nodes+=($!)
 done
 
-for i in 0 1 2; do
-  until (exec 3<>"/dev/tcp/127.0.0.1/$((port + i))") 2>/dev/null; do
-    kill -0 "${nodes[i]}" 2>/dev/null || { echo "node$i does not start:"; tail -n 3 "$data/node$i.log"; exit 1; }
-    sleep 0.1
+# A node waits for the others. So each round looks at all three processes.
+for ((round = 1; ; round++)); do
+  ready=0
+  for i in 0 1 2; do
+    if ! kill -0 "${nodes[i]}" 2>/dev/null; then
+      echo "node$i does not start: $(tail -n 1 "$data/node$i.log")" >&2
+      exit 1
+    fi
+    if awk -v old="${logged[i]}" 'NR > old && /Server startup complete/ { found = 1 } END { exit !found }' "$data/node$i.log"; then
+      ready=$((ready + 1))
+    fi
   done
+  [ $ready = 3 ] && break
+  [ $round = 100 ] && echo "$ready of the 3 nodes are ready. The logs $data/node*.log say what the others wait for."
+  sleep 0.1
 done
 
 echo "Three nodes are one broker, and every queue is on all of them:"
@@ -59,6 +84,7 @@ for i in 0 1 2; do
   echo "  node$i  amqp://guest:guest@localhost:$((port + i))  rabbitmq-stream://guest:guest@localhost:$((port - 120 + i))"
   echo "         http://localhost:$((port + 10000 + i))/  process ${nodes[i]}, log $data/node$i.log"
 done
-echo "'${warren%warren}mqctl --data $data/node0 cluster_status' shows them. Kill one with 'kill -9': the others go on."
+[ "$data" = data/cluster ] && where= || where=" --data $data/node0"
+echo "'${warren%warren}mqctl$where status' shows them. Kill one with 'kill -9': the others go on."
 echo "Ctrl-C stops all three. Their data stay in $data."
 wait

@@ -83,6 +83,32 @@ func TestCluster(t *testing.T) {
 	t.Error("it does not say that all have stopped")
 }
 
+// TestObstacles checks that the script ends with the reason if the cluster cannot start.
+func TestObstacles(t *testing.T) {
+	bin := program.Warren.Plain().Path(t)
+	port := freePorts(t)
+	fails := func(data, want string) {
+		t.Helper()
+		cmd := exec.CommandContext(t.Context(), "./cluster.sh", data)
+		cmd.Env = append(os.Environ(), "WARREN="+bin, fmt.Sprint("PORT=", port))
+		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), want) {
+			t.Errorf("the script ends with %v and prints %q, want %q", err, out, want)
+		}
+	}
+	broken := t.TempDir()
+	if err := os.MkdirAll(broken+"/node2/lock", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	fails(broken, "node2 does not start: warren: open the data directory's lock")
+
+	other, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	fails(t.TempDir(), fmt.Sprintf("Port %d is in use. Stop the single broker", port))
+}
+
 // freePorts returns the first of three ports such that the ports 120 lower, and 10000 and 20000 higher, are free too.
 // No other test uses any of them, see internal/test/freeport.
 func freePorts(t *testing.T) int {
