@@ -155,9 +155,20 @@ func (ch *channel) logFault(e *amqp.Error) {
 		return
 	}
 	c.log(slog.LevelError, c.srv.channelLog, fmt.Sprintf("Channel error on connection %s, channel %d:\n"+
-		"operation %s caused a channel exception %s: %s",
+		"operation %s caused a channel exception %s: %s%s",
 		c.logName(c.logDetails()...), ch.Number(), operation(e),
-		strings.ToLower(e.Code.String()), logging.Clean(e.Text)))
+		strings.ToLower(e.Code.String()), logging.Clean(e.Text), remedy(e)))
+}
+
+// remedy returns a further line for the log that says what to do about e, or "". The client gets RabbitMQ's text
+// alone, because libraries compare that text.
+func remedy(e *amqp.Error) string {
+	if e.Code != amqp.PreconditionFailed || !strings.HasPrefix(e.Text, "inequivalent arg ") {
+		return ""
+	}
+	return "\nThis connection declared the 'received' value, but a declaration cannot change an existing queue or " +
+		"exchange. Declare the 'current' value, or use another name. Limits, TTL and dead letters can change " +
+		"later if a policy sets them instead of arguments."
 }
 
 func operation(e *amqp.Error) string {

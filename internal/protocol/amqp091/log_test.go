@@ -120,6 +120,21 @@ func TestLog(t *testing.T) {
 			"(127.0.0.1:1 -> 127.0.0.1:1, vhost: '/', user: 'guest'), channel 1:\n" +
 			"[error] <0.1.0> operation queue.declare caused a channel exception not_found: " +
 			"no queue 'nope' in vhost '/'\n[info] <0.1.0> " + closing},
+		{"another declaration", func() {
+			c, err := client.Dial(url("guest:guest"))
+			must(t, err)
+			ch, err := c.Channel()
+			must(t, err)
+			ch.ExchangeDeclare("x", "direct", false, false, false, false, nil)
+			ch.ExchangeDeclare("x", "topic", false, false, false, false, nil)
+			must(t, c.Close())
+		}, accepting + granted + "[error] <0.1.0> Channel error on connection <0.1.0> " +
+			"(127.0.0.1:1 -> 127.0.0.1:1, vhost: '/', user: 'guest'), channel 1:\n" +
+			"[error] <0.1.0> operation exchange.declare caused a channel exception precondition_failed: " +
+			"inequivalent arg 'type' for exchange 'x' in vhost '/': received 'topic' but current is 'direct'\n" +
+			"[error] <0.1.0> This connection declared the 'received' value, but a declaration cannot change an " +
+			"existing queue or exchange. Declare the 'current' value, or use another name. Limits, TTL and dead " +
+			"letters can change later if a policy sets them instead of arguments.\n[info] <0.1.0> " + closing},
 		{"a connection error", func() {
 			c := h.raw()
 			c.open(1)
