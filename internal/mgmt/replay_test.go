@@ -209,7 +209,7 @@ func TestReplayRefused(t *testing.T) {
 	refused("guest", "log/move", `"from": 0`, 400, "copy them instead")
 	refused("guest", "log/copy", `"from": 5, "until": 4`, 400, "ends before it begins")
 	refused("guest", "log/copy", `"from": "1h", "until": "2h"`, 400, "ends before it begins")
-	refused("guest", "log/copy", `"until": "14:00"`, 400, "'14:00' is neither an offset")
+	refused("guest", "log/copy", `"until": "14:00"`, 400, "'14:00' is not first, last")
 	refused("guest", "log/copy", `"from": 1.5`, 400, "from is not a string")
 	refused("guest", "log/copy", `"from": 1, "messages": []`, 400, "messages excludes from and until")
 	refused("guest", "log/messages?from=1&position=2", "", 400, "position excludes from and until")

@@ -23,11 +23,22 @@ func placeOf(offset uint64) queue.Place { return queue.Place{Seq: offset + 1} }
 type Bound struct {
 	offset *int64 // negative: counted back from the end, -1 is the newest message
 	time   *time.Time
+	first  bool // the oldest message
 }
 
-// ParseBound parses an offset, a time in RFC 3339 format, or an age as in x-max-age, which counts back from now. ""
-// is the zero Bound.
+// ParseBound parses the words of x-stream-offset (first, last, next), an offset, a time in RFC 3339 format, or an age
+// as in x-max-age, which counts back from now. last is the newest message. "" is the zero Bound.
 func ParseBound(s string, now time.Time) (Bound, error) {
+	switch s {
+	case "":
+		return Bound{}, nil
+	case "first":
+		return Bound{first: true}, nil
+	case "last":
+		return Bound{offset: new(int64(-1))}, nil
+	case "next":
+		return Bound{offset: new(int64(math.MaxInt64))}, nil
+	}
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
 		return Bound{offset: &n}, nil
 	}
@@ -37,11 +48,12 @@ func ParseBound(s string, now time.Time) (Bound, error) {
 	if age, ok := term.ParseAge(s); ok {
 		return Bound{time: new(now.Add(-age))}, nil
 	}
-	if s == "" {
-		return Bound{}, nil
-	}
-	return Bound{}, fmt.Errorf("'%s' is neither an offset, nor a time like 2026-12-25T14:00:00Z, "+
-		"nor an age like 20m (units: s, m, h, D, M, Y)", s)
+	return Bound{}, noPosition(s)
+}
+
+func noPosition(s string) error {
+	return fmt.Errorf("'%s' is not first, last, next, an offset, a time like 2026-12-25T14:00:00Z, "+
+		"or an age like 20m (units: s, m, h, D, M, Y)", s)
 }
 
 // A Range is a part of a stream. If Until is an offset, the Range includes it. If Until is a time, the Range excludes
@@ -69,6 +81,13 @@ func (r Range) Cursor(q *broker.Queue) (*Cursor, error) {
 	find := func(b Bound, after bool) (uint64, error) {
 		if b.time != nil {
 			return q.AsStream().Offset(queue.AtTime(*b.time))
+		}
+		if b.first {
+			oldest, err := q.AsStream().Offset(queue.AtFirst())
+			if after {
+				oldest++
+			}
+			return oldest, err
 		}
 		n := min(*b.offset, int64(next))
 		if n < 0 {
@@ -159,17 +178,15 @@ type StreamPosition struct {
 
 func (h *hit) streamPosition() StreamPosition { return StreamPosition{Offset(h.Place), h.stored} }
 
-// ParseTarget parses the position to which a queue is rewound: "first", or anything that ParseBound accepts except "".
+// ParseTarget parses the position to which a queue is rewound: anything that ParseBound accepts except "".
 func ParseTarget(s string, now time.Time) (to queue.Target, err error) {
-	if s == "first" {
-		return to, nil
-	}
 	switch b, err := ParseBound(s, now); {
+	case b.first:
+		return to, nil
 	case err == nil && b.time != nil && !b.time.IsZero():
 		return queue.Target{Time: *b.time}, nil
 	case err == nil && b.offset != nil:
 		return queue.Target{Offset: *b.offset}, nil
 	}
-	return to, fmt.Errorf("'%s' is not first, an offset, a time like 2026-12-25T14:00:00Z, "+
-		"or an age like 20m (units: s, m, h, D, M, Y)", s)
+	return to, noPosition(s)
 }
