@@ -34,6 +34,7 @@ func main() {
 	if filepath.Base(os.Args[0]) == rabbitmq.Server {
 		name = rabbitmq.Server
 	}
+	node.Version, node.AnnouncePlugins = version, name == rabbitmq.Server
 	err := app(name).Run(os.Args)
 	if err == nil {
 		return
@@ -52,7 +53,7 @@ func app(name string) *cli.App {
 	return &cli.App{
 		Name:            name,
 		Usage:           "an AMQP 0-9-1 message broker",
-		HideVersion:     true, // version is a command
+		HideVersion:     true, // the library would print another text than the command version
 		HideHelpCommand: true,
 		Flags: []cli.Flag{
 			&cli.StringSliceFlag{Name: "config", TakesFile: true,
@@ -66,28 +67,38 @@ func app(name string) *cli.App {
 			&cli.StringSliceFlag{Name: "listen",
 				Usage: "address to accept AMQP connections at, in place of those in the settings; may be repeated"},
 			&cli.BoolFlag{Name: "detached", Usage: "go on in the background", Hidden: name != rabbitmq.Server},
+			&cli.BoolFlag{Name: "version", Usage: "print the version", DisableDefaultText: true},
 		},
 		Action:         run,
+		OnUsageError:   usageError,
 		ExitErrHandler: func(*cli.Context, error) {}, // main prints the error and exits
 		Commands: []*cli.Command{{
-			Name:   "config",
-			Usage:  "check the settings, and print those in force with the place of each",
-			Action: printConfig,
+			Name:         "config",
+			Usage:        "check the settings, and print those in force with the place of each",
+			Action:       noArguments(printConfig),
+			OnUsageError: usageError,
 		}, {
-			Name:  "version",
-			Usage: "print the version",
-			Action: func(c *cli.Context) error {
-				_, err := fmt.Fprintf(c.App.Writer, "warren %s (compatible with RabbitMQ %s)\n",
-					version, node.CompatibleVersion)
-				return err
-			},
+			Name:         "version",
+			Usage:        "print the version",
+			Action:       printVersion,
+			OnUsageError: usageError,
 		}},
 	}
 }
 
+func printVersion(c *cli.Context) error {
+	_, err := fmt.Fprintf(c.App.Writer, "warren %s (compatible with RabbitMQ %s)\n", version, node.CompatibleVersion)
+	return err
+}
+
 func run(c *cli.Context) error {
-	if c.NArg() > 0 {
-		return fmt.Errorf("unknown command %q; see %s --help", c.Args().First(), c.App.Name)
+	switch {
+	case c.Bool("version"):
+		return printVersion(c)
+	case c.Args().First() == "help":
+		return cli.ShowAppHelp(c)
+	case c.NArg() > 0:
+		return unknownCommand(c)
 	}
 	installed, err := installation(c)
 	if err != nil {
@@ -106,7 +117,7 @@ func run(c *cli.Context) error {
 	}
 	logs, err := logging.Open(cfg.Log)
 	if err != nil {
-		return cannotStart{err}
+		return cannotStart{fmt.Errorf("%w; choose another place with log.dir or log.file", err)}
 	}
 	defer logs.Close()
 	log := logs.Logger()
@@ -152,6 +163,10 @@ func serve(cfg *config.Config, logs *logging.Log, stopped bool) error {
 		return cannotStart{err}
 	}
 	log.Info("started", "version", version, "data", cfg.DataDir)
+	// The plain line would break a log in JSON, and the output that scripts expect of rabbitmq-server.
+	if where := n.Welcome(); where != "" && !cfg.Log.Console.JSON && !node.AnnouncePlugins {
+		fmt.Fprintln(os.Stderr, "Ready:", where)
+	}
 	notify("READY=1")
 	for running := true; running; {
 		select {
@@ -208,7 +223,14 @@ func load(c *cli.Context, installed *rabbitmq.Installation) (*config.Config, []c
 	if installed != nil {
 		return loadAs(installed, s)
 	}
-	return s.Load()
+	cfg, warnings, err := s.Load()
+	if err != nil {
+		return nil, warnings, err
+	}
+	if err := checkIntent(c, cfg, warnings); err != nil {
+		return nil, nil, err
+	}
+	return cfg, warnings, nil
 }
 
 // sources returns the sources of settings: the flags, the environment, and the files named by either.

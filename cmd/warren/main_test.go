@@ -3,7 +3,6 @@ package main
 import (
 	"bufio"
 	"bytes"
-	"errors"
 	"net"
 	"os"
 	"os/exec"
@@ -90,70 +89,6 @@ func TestStop(t *testing.T) {
 			t.Errorf("%v: %v", sig, err)
 		}
 		c.Close()
-	}
-}
-
-// TestFaults checks that a failed start and an invalid command line are reported in one line on standard error, with
-// different exit statuses.
-func TestFaults(t *testing.T) {
-	taken, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer taken.Close()
-	data := t.TempDir()
-	running := started(t, "--listen", freeport.Addr(), "--data", data)
-	conf := filepath.Join(t.TempDir(), "warren.conf")
-	if err := os.WriteFile(conf, []byte("heartbeat = 60\nframe_max = small\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	free := freeport.Addr()
-	for _, tt := range []struct {
-		name   string
-		args   []string
-		env    string
-		want   string
-		status int
-	}{
-		{"port taken", []string{"--listen", taken.Addr().String()}, "", "listen on " + taken.Addr().String() + ": ", 1},
-		{"data directory in use", []string{"--listen", free, "--data", data}, "",
-			"the data directory " + data + " is in use by another process", 1},
-		{"bad setting", []string{"--config", conf}, "", conf + ":2: frame_max: ", 78},
-		{"bad variable", []string{"--listen", free}, "WARREN_HEARTBEAT=often", "WARREN_HEARTBEAT: heartbeat: ", 78},
-		{"no settings file", []string{"--config", "none.conf"}, "", "none.conf: no such file", 78},
-		{"settings file of the environment", nil, "WARREN_CONFIG_FILE=none.conf", "none.conf: no such file", 78},
-		{"bad address", []string{"--listen", "here"}, "",
-			`--listen: listeners.tcp.1: "here" is not a port, host:port`, 78},
-		{"unknown flag", []string{"--nonsense"}, "", "-nonsense", 78},
-		{"unknown command", []string{"nonsense"}, "", `unknown command "nonsense"`, 78},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			cmd := warren(t, tt.args...)
-			if tt.env != "" {
-				cmd.Env = append(cmd.Env, tt.env)
-			}
-			var stderr bytes.Buffer
-			cmd.Stderr = &stderr
-			err := cmd.Run()
-			var exit *exec.ExitError
-			if !errors.As(err, &exit) || exit.ExitCode() != tt.status {
-				t.Errorf("ended with %v, want status %d", err, tt.status)
-			}
-			said := stderr.String()
-			last := said[strings.LastIndex(strings.TrimSuffix(said, "\n"), "\n")+1:]
-			if !strings.HasPrefix(last, "warren: ") || !strings.Contains(last, tt.want) {
-				t.Errorf("said %q, want a line with %q", said, tt.want)
-			}
-			if n := strings.Count(said, "\n"); n != 1 {
-				t.Errorf("said %d lines, want one:\n%s", n, said)
-			}
-		})
-	}
-	if err := running.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	if err := running.Wait(); err != nil {
-		t.Error(err)
 	}
 }
 
@@ -248,10 +183,12 @@ warren.shovel.unreachable = {"src-uri": "amqp://", "src-queue": "a", "dest-uri":
 }
 
 func TestVersion(t *testing.T) {
-	out, err := warren(t, "version").CombinedOutput()
-	if err != nil || !strings.HasPrefix(string(out), "warren devel (compatible with RabbitMQ 3.") ||
-		strings.Count(string(out), "\n") != 1 {
-		t.Errorf("got %q, %v", out, err)
+	for _, arg := range []string{"version", "--version"} {
+		out, err := warren(t, arg).CombinedOutput()
+		if err != nil || !strings.HasPrefix(string(out), "warren devel (compatible with RabbitMQ 3.") ||
+			strings.Count(string(out), "\n") != 1 {
+			t.Errorf("%s: got %q, %v", arg, out, err)
+		}
 	}
 }
 

@@ -15,6 +15,10 @@ type Warning struct {
 	Where string // file:line, or the environment variable
 	Text  string
 	Known bool // the key is valid in RabbitMQ, and Warren does not need it: nothing is missing
+
+	// Misspelling is set for an unknown key in a file that is almost a known key. It is the text for a caller that
+	// refuses such a file.
+	Misspelling string
 }
 
 // String returns place and text, for logs.
@@ -170,7 +174,12 @@ func (l *loader) assign(a Assignment) {
 			l.ignore(a.Where, a.Key, reason, harmless)
 			return
 		}
-		l.warn(a.Where, fmt.Sprintf("unknown setting %s is ignored%s", a.Key, l.suggestion(a.Key)), false)
+		suggestion := l.suggestion(a.Key)
+		w := Warning{Where: a.Where, Text: "unknown setting " + a.Key + " is ignored" + suggestion}
+		if suggestion != "" && a.file != "" { // Kubernetes sets variables such as WARREN_PORT
+			w.Misspelling = "unknown setting " + a.Key + suggestion + " Correct or remove the line"
+		}
+		l.warnings = append(l.warnings, w)
 	case a.fault != nil:
 		l.fault(a.Where, fmt.Errorf("%s: %w", a.Key, a.fault))
 	case !l.deferEncrypted(a):
@@ -290,7 +299,7 @@ func (l *loader) checkTLS(prefix string, t TLS) {
 }
 
 func (l *loader) warn(where, text string, known bool) {
-	l.warnings = append(l.warnings, Warning{where, text, known})
+	l.warnings = append(l.warnings, Warning{Where: where, Text: text, Known: known})
 }
 
 // ignore reports a key of the list accepted or warned.

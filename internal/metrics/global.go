@@ -163,6 +163,8 @@ func (h *Handler) identity(p *page, endpoint string) {
 	p.labelled(1, "rabbitmq_version", h.opt.Version, "prometheus_plugin_version", h.opt.Version,
 		"prometheus_client_version", "",
 		"erlang_version", runtime.Version(), "product_version", h.opt.Version, "product_name", "RabbitMQ")
+	p.family("warren_build_info", gauge, "Warren's own version.")
+	p.labelled(1, "version", h.opt.WarrenVersion, "go_version", runtime.Version())
 	p.family("rabbitmq_identity_info", gauge, "Names of the node and its cluster.")
 	p.labelled(1, "rabbitmq_node", h.opt.Node, "rabbitmq_cluster", h.opt.Broker.ClusterName(),
 		"rabbitmq_cluster_permanent_id", h.opt.ClusterID, "rabbitmq_endpoint", endpoint)

@@ -29,6 +29,8 @@ type Options struct {
 	Unreachable func() int           // number of the cluster's nodes that this one cannot reach; nil: not in a cluster
 	Members     func() []Member      // the cluster's nodes, including this one; nil: not in a cluster
 
+	WarrenVersion string
+
 	Node      string // this node's name
 	ClusterID string
 	Version   string // of the compatible RabbitMQ

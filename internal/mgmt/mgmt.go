@@ -41,8 +41,9 @@ type Options struct {
 	SSO      []*oauth.Client // nil: there is no single sign-on
 	Routes   []rest.Route    // further calls, such as those of a protocol
 
-	Node    string // this node's name
-	Version string // of the compatible RabbitMQ
+	Node          string // this node's name
+	Version       string // of the compatible RabbitMQ
+	WarrenVersion string
 }
 
 // New returns a server with all calls of the API, and without listeners.
@@ -76,6 +77,7 @@ func routes(opt Options) []rest.Route {
 		Users:                 opt.Users,
 		Settings:              func() *config.Config { return withoutClusterSecrets(*opt.Host.Settings()) },
 		Version:               opt.Version,
+		WarrenVersion:         opt.WarrenVersion,
 		FixedOperatorPolicies: opt.API.FixedOperatorPolicies,
 	}
 	return slices.Concat(adminAPI.Routes(), clients.Routes(), control.Routes(), messages.Routes(),

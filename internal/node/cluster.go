@@ -229,7 +229,7 @@ func (m *member) listen(o replica.Options) error {
 		Admit: m.admit, Repair: m.serveRepair, OtherCluster: m.refusedOtherCluster, Held: true,
 	})
 	if err != nil {
-		return fmt.Errorf("%w (warren.cluster_listen moves it)", err)
+		return clusterListenError(m.settings.Listen, err)
 	}
 	o.Net, o.Host, o.Log = mirrorNet{m}, &m.queues, m.log
 	o.Self, o.Valid, o.Ask, o.Report = m.self, m.valid, m.queueRequest, m.report
@@ -241,6 +241,11 @@ func (m *member) listen(o replica.Options) error {
 	close(m.made)
 	m.log.Info("accepting cluster connections", "address", m.net.Addr().String(), "node", self.Node.String())
 	return nil
+}
+
+// clusterListenError is listenError for the port between nodes.
+func clusterListenError(addr string, err error) error {
+	return listenError(addr, "other nodes", "warren.cluster_listen", err)
 }
 
 // clusterKeys reads the certificates for TLS between nodes, or makes a new one.

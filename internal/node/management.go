@@ -2,7 +2,6 @@ package node
 
 import (
 	"crypto/tls"
-	"fmt"
 	"net"
 
 	"github.com/warrenmq/warren/internal/auth"
@@ -23,7 +22,7 @@ func (n *Node) openManagement(
 	}
 	n.mgmt = mgmt.New(mgmt.Options{
 		Broker: n.broker, Users: users, Log: n.log, Host: n, API: n.cfg.API, Node: name, Version: CompatibleVersion,
-		SSO: signOnClients(n.cfg, users), Scrubber: scrubber,
+		SSO: signOnClients(n.cfg, users), Scrubber: scrubber, WarrenVersion: Version,
 	})
 	return ports, nil
 }
@@ -60,7 +59,7 @@ func (n *Node) openServices(
 		l, err := net.Listen("tcp", addr)
 		if err != nil {
 			closeAll(ports)
-			return nil, fmt.Errorf("listen on %s for %s (%s moves it): %w", addr, key, setting, err)
+			return nil, listenError(addr, key, setting, err)
 		}
 		p.addr = l.Addr()
 		n.services = append(n.services, p)

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -30,7 +29,7 @@ func (n *Node) openMetrics(name string, scrubber *scrub.Scrubber, before []servi
 	n.metrics = n.monitor(metrics.New(metrics.Options{
 		Broker: n.broker, Log: n.store, Links: n.allLinks, Unreachable: n.unreachable, Node: name, ClusterID: id,
 		Version: CompatibleVersion, Path: n.cfg.Metrics.Path, PerObject: n.cfg.Metrics.PerObject, Members: n.members,
-		Scrubber: scrubber,
+		Scrubber: scrubber, WarrenVersion: Version,
 	}))
 	for _, l := range ports {
 		go n.metrics.Serve(l) // ends when metrics is closed
@@ -67,7 +66,7 @@ func (n *Node) openHealth(cfg config.HTTP) error {
 	}
 	l, err := net.Listen("tcp", cfg.Addr())
 	if err != nil {
-		return fmt.Errorf("listen on %s for health checks (warren.health.port moves it): %w", cfg.Addr(), err)
+		return listenError(cfg.Addr(), "health checks", "warren.health.port", err)
 	}
 	n.healthAddr = l.Addr()
 	n.health = n.monitor(health.Handler(n.Unready))

@@ -24,7 +24,6 @@ import (
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/config/rabbitmq"
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/mgmt/control"
@@ -140,20 +139,12 @@ func Start(ctx context.Context, cfg *config.Config, logs *logging.Log) (*Node, e
 		err = n.openControlSocket()
 	}
 	if err != nil {
+		n.failure.Store(&err)
 		n.Close()
 		return nil, err
 	}
 	n.announce()
 	return n, nil
-}
-
-// announce logs that the node is ready, in the words that start scripts and tests wait for.
-func (n *Node) announce() {
-	if n.api.Load() != nil {
-		plugins := strings.Join(rabbitmq.BuiltinPlugins, "\n * ")
-		n.log.Info(fmt.Sprintf("Server startup complete; %d plugins started.\n * %s",
-			len(rabbitmq.BuiltinPlugins), plugins))
-	}
 }
 
 // StartStopped creates a node whose application is stopped, as after StopApp. Only an operator on the same machine can
@@ -429,7 +420,7 @@ func (n *Node) Close() {
 		}
 		n.lock.Close() // releases the lock
 	}
-	if n.control != nil { // the node had started
+	if n.control != nil && n.Failure() == nil { // after a failure the reason is the last line
 		n.log.Info("stopped")
 	}
 }
@@ -444,19 +435,23 @@ func (n *Node) closeControlSocket() {
 	n.control.Close(ctx)
 }
 
+// otherDataDir is the remedy for a data directory that cannot be used.
+const otherDataDir = "choose another directory with --data or warren.data_dir"
+
 // lockData creates the data directory if necessary, and locks it against other processes.
 func (n *Node) lockData() error {
 	dir := n.Settings().DataDir
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("make the data directory: %w", err)
+		return fmt.Errorf("make the data directory: %w; %s", err, otherDataDir)
 	}
 	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return fmt.Errorf("open the data directory's lock: %w", err)
+		return fmt.Errorf("open the data directory's lock: %w; run as the directory's owner, or %s", err, otherDataDir)
 	}
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		f.Close()
-		return fmt.Errorf("the data directory %s is in use by another process", dir)
+		return fmt.Errorf("the data directory %s is in use by another process; stop that broker, or %s",
+			dir, otherDataDir)
 	}
 	n.lock = f
 	return nil
@@ -473,7 +468,7 @@ func (n *Node) writePID() error {
 		err = os.WriteFile(file, []byte(strconv.Itoa(os.Getpid())), 0o644)
 	}
 	if err != nil {
-		return fmt.Errorf("write the PID file: %w", err)
+		return fmt.Errorf("write the PID file: %w; choose another file with warren.pid_file", err)
 	}
 	n.pidFile = file
 	return nil

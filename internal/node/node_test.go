@@ -100,7 +100,7 @@ func TestStartFaults(t *testing.T) {
 		}, "address already in use"},
 		{"metrics' port taken", func(c *config.Config) {
 			c.Prometheus.IP, c.Prometheus.Port, _ = net.SplitHostPort(taken.Addr().String())
-		}, "prometheus.tcp.port moves it"},
+		}, "choose another port with prometheus.tcp.port"},
 		{"data directory in use", func(c *config.Config) { c.DataDir = used.DataDir }, "is in use by another process"},
 		{"data directory is a file", func(c *config.Config) { c.DataDir = certs + "ca_cert.pem" }, "not a directory"},
 		{"no certificate", func(c *config.Config) {

@@ -3,12 +3,14 @@ package node
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/transport"
@@ -17,6 +19,7 @@ import (
 // A clientProtocol is a client protocol with the ports that serve it.
 type clientProtocol struct {
 	name                string // name of its listeners in the management API
+	title, prefix       string // its name in errors, and the prefix of its settings
 	logName, tlsLogName string // RabbitMQ's words for them in the log
 	config.Ports
 	defaults []config.Listener         // without TLS; they take another port if theirs is in use
@@ -29,9 +32,9 @@ const streamProtocol = "stream"
 // protocols returns all client protocols of the node. AMQP is the first: see Addrs.
 func (n *Node) protocols() []clientProtocol {
 	return []clientProtocol{
-		{"amqp", "TCP", "TLS (SSL)", n.cfg.Ports, nil, func() transport.Protocol { return n.amqp }},
-		{streamProtocol, "Stream TCP", "Stream TLS", n.cfg.StreamPorts, n.cfg.DefaultStreamListeners(),
-			func() transport.Protocol { return n.streams }},
+		{"amqp", "AMQP", "", "TCP", "TLS (SSL)", n.cfg.Ports, nil, func() transport.Protocol { return n.amqp }},
+		{streamProtocol, "the stream protocol", "stream.", "Stream TCP", "Stream TLS", n.cfg.StreamPorts,
+			n.cfg.DefaultStreamListeners(), func() transport.Protocol { return n.streams }},
 	}
 }
 
@@ -72,21 +75,53 @@ func (n *Node) listen() (out []port, err error) {
 			if at := len(out); at < len(before) {
 				addr = stableAddr(addr, before[at].Addr())
 			}
+			overTLS := i >= len(p.Listeners) && i < len(configured)
 			nl, err := listenTCP(addr, p.TCP)
 			if err != nil && i >= len(configured) {
-				n.log.Warn("default port not available: a free one is used", "protocol", p.name, "error", err)
+				n.log.Warn("default port not available: a free one is used", "protocol", p.name,
+					"error", p.listenError(l, overTLS, err))
 				host, _, _ := net.SplitHostPort(addr)
 				nl, err = listenTCP(net.JoinHostPort(host, "0"), p.TCP)
 			}
 			if err != nil {
 				closeAll(out)
-				return nil, fmt.Errorf("listen on %s: %w", l.Addr, err)
+				return nil, p.listenError(l, overTLS, err)
 			}
-			overTLS := i >= len(p.Listeners) && i < len(configured)
 			out = append(out, port{nl, p, overTLS, n.log.With("category", "connection")})
 		}
 	}
 	return out, nil
+}
+
+// listenError returns the error for a listener of the protocol that cannot be opened.
+func (p clientProtocol) listenError(l config.Listener, overTLS bool, err error) error {
+	if overTLS {
+		return listenError(l.Addr, p.title+" with TLS", p.prefix+"listeners.ssl."+l.Name, err)
+	}
+	setting := p.prefix + "listeners.tcp." + l.Name
+	if p.prefix == "" {
+		setting = "--listen or " + setting
+	}
+	return listenError(l.Addr, p.title, setting, err)
+}
+
+// listenError says why addr cannot be opened for a purpose, and names the setting that moves the listener. Errors that
+// are not about the address are returned unchanged.
+func listenError(addr, purpose, setting string, err error) error {
+	var failed *net.OpError
+	if !errors.As(err, &failed) || failed.Op != "listen" {
+		return err
+	}
+	remedy := "choose another address"
+	switch {
+	case errors.Is(err, syscall.EADDRINUSE):
+		remedy = "stop the broker or program that has the port, or choose another port"
+	case errors.Is(err, syscall.EACCES):
+		remedy = "choose a port above 1023"
+	case errors.Is(err, syscall.EADDRNOTAVAIL):
+		remedy = "choose an address of this machine"
+	}
+	return fmt.Errorf("cannot listen on %s for %s: %w; %s with %s", addr, purpose, failed.Err, remedy, setting)
 }
 
 // listenTCP listens for clients. It switches off two defaults of package net that cost system calls for each client.

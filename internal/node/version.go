@@ -89,7 +89,7 @@ func (n *Node) checkPeers(ctx context.Context) error {
 	named, _ := cluster.Discover(ctx, net.DefaultResolver, entries, config.ClusterPort)
 	err = cluster.CheckVersions(ctx, keys, settings.Listen, named, 0)
 	if err != nil {
-		return err
+		return clusterListenError(settings.Listen, err)
 	}
 	members, _ := consensus.PeerAddresses(dir)
 	if len(members) == 0 {

@@ -87,6 +87,7 @@ func (api *API) writeNode(r *rest.Request, e *view.Encoder) {
 		}
 		e.End()
 	}
+	e.String("warren_version", api.WarrenVersion)
 	e.String("os_pid", strconv.Itoa(os.Getpid()))
 	e.Int("fd_total", int64(u.FileLimit))
 	e.Int("sockets_total", int64(u.FileLimit))

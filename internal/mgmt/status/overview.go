@@ -27,6 +27,7 @@ func (api *API) getOverview(r *rest.Request) error {
 		e.String("product_version", api.Version)
 		e.String("product_name", product)
 		e.String("rabbitmq_version", api.Version)
+		e.String("warren_version", api.WarrenVersion)
 		e.String("cluster_name", r.Broker().ClusterName())
 		e.String("erlang_version", runtime.Version())
 		e.String("erlang_full_version", runtime.Version()+" "+runtime.GOOS+"/"+runtime.GOARCH)

@@ -40,10 +40,11 @@ type Host interface {
 
 // An API has what the handlers need besides the request.
 type API struct {
-	Host     Host
-	Users    *auth.Store
-	Settings func() *config.Config // returns the current settings
-	Version  string                // of the compatible RabbitMQ
+	Host          Host
+	Users         *auth.Store
+	Settings      func() *config.Config // returns the current settings
+	Version       string                // of the compatible RabbitMQ
+	WarrenVersion string
 
 	FixedOperatorPolicies bool // operator policies may be changed only through the control socket
 
