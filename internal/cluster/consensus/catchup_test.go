@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -47,7 +48,7 @@ func TestRepairable(t *testing.T) {
 
 // storeWith returns a store whose entries have the given terms.
 func storeWith(t *testing.T, terms ...uint64) *logStore {
-	s, err := openLogStore(t.TempDir(), nil)
+	s, err := openLogStore(t.TempDir(), kv.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -189,7 +189,7 @@ var ErrOwnDefinitions = errors.New("this node has definitions of its own, which 
 // MayJoin returns ErrOwnDefinitions if a data folder has the log of a Standalone. The folder's node must not be
 // running.
 func MayJoin(dir string) error {
-	s, err := openLogStore(dir, nil)
+	s, err := openLogStore(dir, kv.Options{})
 	if err != nil {
 		return err
 	}

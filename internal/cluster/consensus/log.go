@@ -47,6 +47,8 @@ type LogOptions struct {
 	Net *cluster.Net // its Options.Repair must forward to Serve
 	Log *slog.Logger
 
+	Temporary bool // as in kv.Options
+
 	// Failed is called, at most once, when the open log proves damaged. The error wraps ErrRepair. It must not block.
 	Failed func(error)
 }
@@ -121,7 +123,7 @@ func inode(dir string) uint64 {
 
 // open opens the store and reads its history. The caller holds the mutex, or the Log is new.
 func (l *Log) open() error {
-	s, err := openLogStore(l.options.Dir, l.options.Log)
+	s, err := openLogStore(l.options.Dir, kv.Options{Log: l.options.Log, Temporary: l.options.Temporary})
 	if err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ func openOffline(dir string) (self cluster.Identity, s *logStore, err error) {
 		_, err = os.Stat(filepath.Join(dir, Folder))
 	}
 	if err == nil {
-		s, err = openLogStore(dir, nil)
+		s, err = openLogStore(dir, kv.Options{})
 	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -66,14 +67,24 @@ var ErrClustered = errors.New("this node belongs to a cluster")
 
 // OpenStandalone opens the log in a data folder, which is locked, and applies it to defs, which must be empty.
 func OpenStandalone(dir string, defs Definitions, log *slog.Logger) (*Standalone, error) {
-	store, err := openLogStore(dir, log)
+	return openStandalone(dir, defs, kv.Options{Log: log})
+}
+
+// OpenTemporaryStandalone is OpenStandalone for a data folder that is deleted before the process ends: see
+// kv.Options.Temporary.
+func OpenTemporaryStandalone(dir string, defs Definitions, log *slog.Logger) (*Standalone, error) {
+	return openStandalone(dir, defs, kv.Options{Log: log, Temporary: true})
+}
+
+func openStandalone(dir string, defs Definitions, opt kv.Options) (*Standalone, error) {
+	store, err := openLogStore(dir, opt)
 	if err != nil {
 		return nil, err
 	}
 	if store.clustered() {
 		return nil, errors.Join(ErrClustered, store.Close())
 	}
-	s := &Standalone{store: store, log: log, turn: make(chan struct{}, 1), state: offline(defs)}
+	s := &Standalone{store: store, log: opt.Log, turn: make(chan struct{}, 1), state: offline(defs)}
 	began := now()
 	s.limit, s.bytes, err = s.state.replay(store)
 	if err != nil {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -96,11 +95,11 @@ func (s *logStore) written() {
 }
 
 // openLogStore opens the store in a data folder.
-func openLogStore(dir string, log *slog.Logger) (*logStore, error) {
+func openLogStore(dir string, opt kv.Options) (*logStore, error) {
 	if err := checkNoBoltLog(dir); err != nil {
 		return nil, err
 	}
-	db, err := kv.Open(filepath.Join(dir, Folder), kv.Options{Log: log})
+	db, err := kv.Open(filepath.Join(dir, Folder), opt)
 	if err == kv.ErrObsolete {
 		return nil, errObsolete(dir)
 	}

@@ -42,6 +42,29 @@ func badgerOptions(dir string) badger.Options {
 	return o
 }
 
+// badgerOptions returns the options for this store.
+func (s *Store) badgerOptions() badger.Options {
+	o := badgerOptions(s.dir)
+	if s.temporary {
+		o.SyncWrites = false
+		o.MemTableSize = memtableBytes / temporaryScale
+		o.ValueThreshold = int64(s.partBytes()) + 1<<10
+	}
+	return o
+}
+
+// partBytes returns the size of the parts into which this store divides a long value.
+func (s *Store) partBytes() int {
+	if s.temporary {
+		return partBytes / temporaryScale
+	}
+	return partBytes
+}
+
+// temporaryScale divides the memtable of a temporary store. It also divides the parts of values, because a transaction
+// of Badger holds only a fraction of the memtable.
+const temporaryScale = 8
+
 const (
 	memtableBytes = 4 << 20
 	blockBytes    = 4 << 10 // size of a table's blocks

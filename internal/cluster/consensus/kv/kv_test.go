@@ -108,6 +108,27 @@ func TestRestart(t *testing.T) {
 	closed(t, s)
 }
 
+// A temporary store takes values that are larger than its memtable, and reserves no space.
+func TestTemporary(t *testing.T) {
+	dir, want := t.TempDir(), map[string]string{}
+	for _, size := range []int{1, partBytes, memtableBytes / 2} {
+		s, err := Open(dir, Options{Temporary: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		key := fmt.Sprint("size ", size)
+		want[key] = strings.Repeat("0123456", size)[:size]
+		commit(t, s, put(key, want[key]))
+		if !maps.Equal(contents(t, s), want) {
+			t.Errorf("the contents are wrong after a value of %d bytes", size)
+		}
+		if _, err := os.Stat(filepath.Join(dir, reserveName)); err == nil {
+			t.Error("there is a reserve")
+		}
+		closed(t, s)
+	}
+}
+
 // A large value that a crash has interrupted does not exist, and its parts are removed.
 func TestInterruptedValue(t *testing.T) {
 	s := open(t, t.TempDir())

@@ -73,8 +73,8 @@ func (s *Store) records(changes []Change) (out []record, err error) {
 			}
 			continue
 		}
-		first := c.Value[:min(len(c.Value), partBytes)]
-		for part := range slices.Chunk(c.Value[len(first):], partBytes) {
+		first := c.Value[:min(len(c.Value), s.partBytes())]
+		for part := range slices.Chunk(c.Value[len(first):], s.partBytes()) {
 			parts++
 			out = append(out, sealed(partKey(c.Key, parts), part))
 		}
@@ -93,7 +93,7 @@ func (s *Store) Get(key []byte) (value []byte, err error) {
 		if err != nil {
 			return err
 		}
-		value = slices.Grow(first, int(parts)*partBytes)
+		value = slices.Grow(first, int(parts)*s.partBytes())
 		for n := range parts {
 			part, err := read(tx, partKey(key, n+1))
 			if err != nil {

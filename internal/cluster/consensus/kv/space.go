@@ -54,6 +54,9 @@ const recordOverhead, commitOverhead = 48, 96
 
 // allocate allocates Badger's newest log file, which is sparse, and records that bytes were just written to it.
 func (s *Store) allocate(bytes int) {
+	if s.temporary {
+		return
+	}
 	var newest string
 	files, _ := os.ReadDir(s.dir)
 	for _, f := range files { // sorted
@@ -85,6 +88,9 @@ func (s *Store) FitsAllocated(changes ...Change) bool {
 }
 
 func (s *Store) makeReserve() {
+	if s.temporary {
+		return
+	}
 	if s.room(roomToWrite+4*reserveBytes) != nil || allocate(filepath.Join(s.dir, reserveName), reserveBytes) != nil {
 		s.releaseReserve() // the room is needed more urgently for messages
 	}

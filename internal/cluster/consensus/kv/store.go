@@ -16,6 +16,10 @@ import (
 // Options are a Store's settings. The zero value is valid.
 type Options struct {
 	Log *slog.Logger // nil: nothing is logged
+
+	// Temporary is for data that is deleted before the process ends. The files are small, no disk space is reserved,
+	// and commits are not synced. So the store must be closed before it is opened again.
+	Temporary bool
 }
 
 // A Store is an open database. Its methods may be called from any goroutine.
@@ -26,6 +30,8 @@ type Store struct {
 	db      *badger.DB
 	folder  *os.File // dir, opened for syncing
 	witness *witness
+
+	temporary bool // see Options.Temporary; immutable
 
 	err atomic.Pointer[error] // prevents further writes; nil: none
 
@@ -44,7 +50,7 @@ func Open(dir string, opt Options) (*Store, error) {
 	if opt.Log == nil {
 		opt.Log = slog.New(slog.DiscardHandler)
 	}
-	s := &Store{dir: filepath.Clean(dir), log: opt.Log}
+	s := &Store{dir: filepath.Clean(dir), log: opt.Log, temporary: opt.Temporary}
 	err := os.MkdirAll(s.dir, 0o700)
 	if err == nil {
 		s.releaseReserve()
@@ -74,7 +80,7 @@ func (s *Store) openDatabase() (found uint32, err error) {
 	if err != nil {
 		return 0, err
 	}
-	s.db, err = badger.Open(badgerOptions(s.dir))
+	s.db, err = badger.Open(s.badgerOptions())
 	if err != nil {
 		return 0, err
 	}
@@ -190,8 +196,10 @@ func (s *Store) commit(records []record) error {
 	}
 	s.allocate(bytes)
 	// Badger syncs a new log file, but not its directory. If the directory is unchanged, this sync costs nothing.
-	if err := s.folder.Sync(); err != nil {
-		return fmt.Errorf("sync the directory: %w", err)
+	if !s.temporary {
+		if err := s.folder.Sync(); err != nil {
+			return fmt.Errorf("sync the directory: %w", err)
+		}
 	}
 	s.progress = next
 	if err := s.witness.set(next.at); err != nil { // it only helps to detect damage: the commit is valid without it
