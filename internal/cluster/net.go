@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"maps"
 	"net"
@@ -53,6 +54,9 @@ type Options struct {
 	// block, and may be nil.
 	OtherCluster func()
 
+	// Opened is called with each socket that the Net opens: its listeners and all connections. It may be nil.
+	Opened func(socket io.Closer)
+
 	// Held makes all links wait for Release.
 	Held bool
 
@@ -100,6 +104,9 @@ func Listen(o Options) (*Net, error) {
 	if o.Waiting == 0 {
 		o.Waiting = defaultWaiting
 	}
+	if o.Opened == nil {
+		o.Opened = func(io.Closer) {}
+	}
 	if o.Preauth == nil {
 		o.Preauth = preauth.NewPool(o.Log)
 	}
@@ -121,6 +128,8 @@ func Listen(o Options) (*Net, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for other nodes: %w", err)
 	}
+	o.Opened(n.listener)
+	o.Opened(n.packets)
 	n.ctx, n.stop = context.WithCancel(context.Background())
 	n.tasks.Go(n.accept)
 	return n, nil
@@ -185,6 +194,7 @@ func (n *Net) accept() {
 			}
 			continue
 		}
+		n.options.Opened(conn)
 		pending := n.handshakes.Add(conn, n.handshaker.Load().tls != nil, n.ctx.Done())
 		if pending == nil {
 			return
@@ -298,6 +308,7 @@ func (n *Net) open(
 	defer context.AfterFunc(n.ctx, stop)()
 	g := n.handshaker.Load()
 	err = g.connect(ctx, address, func(ctx context.Context, conn net.Conn, plain bool) (err error) {
+		n.options.Opened(conn)
 		c, who, err = g.dial(ctx, conn, plain, what, fits)
 		return err
 	})

@@ -33,6 +33,8 @@ type Dialer struct {
 	// BodyMax is the size in bytes of the largest message that a link with an author takes from another broker, which
 	// may be a program of that author. 0 means no limit.
 	BodyMax uint64
+	// Opened is called with the socket of each connection to another broker. It may be nil.
+	Opened func(socket io.Closer)
 
 	author parameter.Author // see For
 }
@@ -177,6 +179,9 @@ func (d *Dialer) dial(ctx context.Context, u *URI) (net.Conn, error) {
 		}
 	}
 	nc, err := d.TCP().DialContext(ctx, "tcp", u.addr())
+	if err == nil && d.Opened != nil {
+		d.Opened(nc)
+	}
 	if err != nil || !u.Secure {
 		return nc, err
 	}

@@ -122,7 +122,7 @@ func (n *Node) stopApp() {
 	stopFailing()
 	n.stopScrubber()
 	n.tasks.Wait()
-	if m != nil {
+	if m != nil && !n.embedded.killed() {
 		m.retire()
 	}
 	n.broker.Stop()
@@ -210,7 +210,7 @@ func (n *Node) release(stopped bool) {
 			n.store.SetClosedBy(m.self().Number())
 		}
 		m.close()
-		defer m.markClean(stopped)
+		defer m.markClean(stopped && !n.embedded.killed())
 	}
 	if n.store != nil {
 		if err := n.store.Close(); err != nil {

@@ -175,6 +175,9 @@ func (m *member) openGossip() error {
 
 // checkEmpty returns an error if a node that is to join a cluster has definitions or messages of its own.
 func (m *member) checkEmpty() error {
+	if m.node.embedded != nil { // its folder was made for this cluster, and the check would open full-size files
+		return nil
+	}
 	if err := consensus.MayJoin(m.dir); errors.Is(err, consensus.ErrOwnDefinitions) {
 		return fmt.Errorf("%w: 'mqctl join_cluster' resets the node, and sets its messages aside", err)
 	} else if err != nil {
@@ -227,6 +230,7 @@ func (m *member) listen(o replica.Options) error {
 	m.net, err = cluster.Listen(cluster.Options{
 		Self: self, Keys: keys, Listen: m.settings.Listen, Handler: m, Log: m.log, Preauth: m.node.preauth,
 		Admit: m.admit, Repair: m.serveRepair, OtherCluster: m.refusedOtherCluster, Held: true,
+		Opened: m.node.embedded.track,
 	})
 	if err != nil {
 		return clusterListenError(m.settings.Listen, err)
@@ -510,7 +514,11 @@ func (m *member) close() {
 		}
 	}
 	if m.gossip != nil {
-		if err := m.gossip.Leave(); err != nil {
+		leave := m.gossip.Leave
+		if m.node.embedded.killed() {
+			leave = m.gossip.Close
+		}
+		if err := leave(); err != nil {
 			m.log.Debug("shutdown not announced to the other nodes", "error", err)
 		}
 	}

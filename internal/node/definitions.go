@@ -13,13 +13,22 @@ import (
 
 // initDefinitions imports the definitions that the settings name. If there are none, a fresh broker gets the default
 // user and vhost, in one step. They are never created again: if they are missing later, they were deleted on purpose.
+// An embedded node gets the defaults in addition to the import, because its URLs name the default user.
 func (n *Node) initDefinitions(fresh bool) error {
-	if from := n.cfg.Definitions; from.Path != "" || from.Remote {
+	imports := n.cfg.Definitions.Path != "" || n.cfg.Definitions.Remote
+	if fresh && (!imports || n.embedded != nil) {
+		if err := n.createDefaults(); err != nil {
+			return err
+		}
+	}
+	if imports {
 		return n.importDefinitions()
 	}
-	if !fresh {
-		return nil
-	}
+	return nil
+}
+
+// createDefaults creates the default user and the default vhost.
+func (n *Node) createDefaults() error {
 	c := n.cfg
 	doc := &definitions.Document{
 		Users: []definitions.User{

@@ -48,7 +48,7 @@ func (n *Node) checkDisk() {
 		fault = "there is no room for another file of messages"
 	}
 	n.broker.Alarms.CheckDisk(free, fault, n.slow.Load())
-	if free > n.broker.Alarms.Resources().DiskLimit+8*reserveSize && !n.reserved {
+	if free > n.broker.Alarms.Resources().DiskLimit+8*reserveSize && !n.reserved && n.embedded == nil {
 		n.reserved = n.makeReserve() == nil
 	}
 }

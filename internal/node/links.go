@@ -32,7 +32,8 @@ func (n *Node) startLinks(users *auth.Store, static []shovel.Static) {
 		}
 		return n.joinFor(author, users, u)
 	}
-	dial := link.Dialer{Local: near, Exempt: link.Exemptions(n.cfg.Links), BodyMax: uint64(n.cfg.MaxMessageSize)}
+	dial := link.Dialer{Local: near, Exempt: link.Exemptions(n.cfg.Links), BodyMax: uint64(n.cfg.MaxMessageSize),
+		Opened: n.embedded.track}
 	l := &links{
 		dial: dial,
 		federation: federation.New(federation.Options{

@@ -68,7 +68,7 @@ func (n *Node) openServices(
 		if p.secure {
 			secure = cert.config()
 		}
-		ports = append(ports, limits.Listener(l, secure))
+		ports = append(ports, limits.Listener(n.embedded.listener(l), secure))
 	}
 	return ports, nil
 }

@@ -16,6 +16,9 @@ import (
 // openMessages opens the message log, and also returns the damage that it found.
 func (n *Node) openMessages() (*broker.Messages, []store.Damage, error) {
 	opt := storeOptions()
+	if n.embedded != nil {
+		opt.SegmentSize = embeddedSegmentSize
+	}
 	opt.CommitDelay = time.Duration(n.cfg.CommitDelay) * time.Millisecond
 	n.owners.Store(nil)
 	opt.Alarm = n.diskAlarm

@@ -78,7 +78,8 @@ type Node struct {
 	healthAddr net.Addr
 	alarms     atomic.Pointer[alarm.Monitor] // nil while the application is stopped
 
-	disk store.FS // of the message log; nil, except in tests: store.OS
+	disk     store.FS   // of the message log; nil: store.OS
+	embedded *embedding // nil unless the node shares its process: see StartEmbedded
 
 	// The application. Each start creates all of it anew.
 
@@ -338,11 +339,15 @@ func (n *Node) openBrokerAs(name string, users *auth.Store, start func(broker.Op
 
 // startStandalone creates the broker of a standalone node.
 func (n *Node) startStandalone(opt broker.Options) (err error) {
-	a := new(standalone)
+	a := &standalone{embedded: n.embedded}
 	opt.Cluster = a
 	n.broker = broker.New(opt)
 	n.setLimits(n.cfg)
-	a.log, err = consensus.OpenStandalone(n.cfg.DataDir, n.broker.StateMachine(), n.log)
+	open := consensus.OpenStandalone
+	if n.embedded != nil {
+		open = consensus.OpenTemporaryStandalone
+	}
+	a.log, err = open(n.cfg.DataDir, n.broker.StateMachine(), n.log)
 	if errors.Is(err, consensus.ErrClustered) {
 		return fmt.Errorf("%w: set warren.cluster_secret as on the other nodes, and it starts with its messages. "+
 			"A former-… folder needs that setting too. Reset the node only if it is to start empty: "+
@@ -481,7 +486,9 @@ func (n *Node) watch() {
 	defer t.Stop()
 	turn := time.NewTimer(untilNextInterval(clock.Now()))
 	defer turn.Stop()
-	defer limitHeap(0)
+	if n.embedded == nil {
+		defer limitHeap(0)
+	}
 	for {
 		select {
 		case <-t.C:
@@ -489,9 +496,11 @@ func (n *Node) watch() {
 			n.preauth.SetMemoryLimit(n.broker.Alarms.Resources().MemoryLimit) // the operator may have changed it
 			n.checkDisk()
 			n.checkClock()
-			TuneCollector()
-			limitHeap(n.broker.Watermark())
-			n.shrink()
+			if n.embedded == nil { // otherwise the collector belongs to the program around the node
+				TuneCollector()
+				limitHeap(n.broker.Watermark())
+				n.shrink()
+			}
 			if m := n.member.Load(); m != nil {
 				m.reportLease()
 			}

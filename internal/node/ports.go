@@ -87,7 +87,7 @@ func (n *Node) listen() (out []port, err error) {
 				closeAll(out)
 				return nil, p.listenError(l, overTLS, err)
 			}
-			out = append(out, port{nl, p, overTLS, n.log.With("category", "connection")})
+			out = append(out, port{n.embedded.listener(nl), p, overTLS, n.log.With("category", "connection")})
 		}
 	}
 	return out, nil

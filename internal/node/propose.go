@@ -13,7 +13,10 @@ import (
 
 // standalone is the broker's log of definitions on a node without a cluster. The broker proposes nothing until log is
 // set.
-type standalone struct{ log *consensus.Standalone }
+type standalone struct {
+	log      *consensus.Standalone
+	embedded *embedding // may be nil
+}
 
 // The broker finds this interface by a type assertion.
 var _ broker.Standalone = (*standalone)(nil)
@@ -21,10 +24,17 @@ var _ broker.Standalone = (*standalone)(nil)
 func (*standalone) Self() mirror.NodeID { return 0 }
 func (a *standalone) Ready() error      { return a.log.Ready() }
 func (a *standalone) Propose(ops ...[]byte) ([]any, error) {
-	return a.log.Propose(true, commands(ops)...)
+	return a.propose(true, ops)
 }
 func (a *standalone) ProposeLazily(ops ...[]byte) ([]any, error) {
-	return a.log.Propose(false, commands(ops)...)
+	return a.propose(false, ops)
+}
+
+func (a *standalone) propose(durable bool, ops [][]byte) ([]any, error) {
+	if a.embedded.killed() {
+		return nil, errKilled
+	}
+	return a.log.Propose(durable, commands(ops)...)
 }
 
 func commands(ops [][]byte) []consensus.Command {

@@ -40,7 +40,7 @@ func (m *member) repairFiles() error {
 // necessary, repaired. join are the nodes through which a new node joins.
 func (m *member) openLog(join []cluster.ID) error {
 	l, err := consensus.OpenLog(consensus.LogOptions{
-		Dir: m.dir, Net: m.net, Log: m.log, Failed: m.stop,
+		Dir: m.dir, Net: m.net, Log: m.log, Failed: m.stop, Temporary: m.node.embedded != nil,
 	})
 	if err != nil {
 		return err

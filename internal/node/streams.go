@@ -25,7 +25,10 @@ func (n *Node) openStreams() {
 
 // advertiser describes the node with the stream listeners among ports.
 func (n *Node) advertiser(ports []port) *advertiser {
-	a := &advertiser{host: hostOf(nodeName(n.cfg)), container: findContainer()}
+	a := &advertiser{host: hostOf(nodeName(n.cfg))}
+	if n.embedded == nil { // an embedded node has only local clients
+		a.container = findContainer()
+	}
 	a.Plain.Advertised, a.TLS.Advertised = n.cfg.Stream.Advertised, n.cfg.Stream.AdvertisedTLS
 	a.TLS.Host = cmp.Or(a.TLS.Host, a.Plain.Host)
 	for _, p := range ports {

@@ -234,6 +234,23 @@ func (s *Server) ShutdownConns() {
 	close(shutdown)
 }
 
+// AbortConns closes the sockets of all clients without notifying them. It does not affect later clients, or those in
+// this process. ended reports whether the protocols have released all that those clients had.
+func (s *Server) AbortConns() (ended func() bool) {
+	var aborted []uint64
+	s.each(func(c *Conn) {
+		if !c.inProcess {
+			c.abort()
+			aborted = append(aborted, c.ID)
+		}
+	})
+	return func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return !slices.ContainsFunc(aborted, func(id uint64) bool { return s.conns[id] != nil })
+	}
+}
+
 // Connections returns the number of open connections.
 func (s *Server) Connections() int {
 	s.mu.Lock()
