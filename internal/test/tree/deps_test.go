@@ -27,7 +27,9 @@ $parts: exchange queue mirror internal/cluster internal/auth internal/definition
 $edges: internal/protocol internal/protocol/amqp091 internal/protocol/rabbitstream internal/metrics
     internal/metrics/health internal/mgmt federation shovel
 
-cmd/warren: internal/node internal/config internal/logging internal/config/rabbitmq
+warrentest: internal/ephemeral
+internal/ephemeral: internal/node internal/config internal/logging
+cmd/warren: internal/ephemeral internal/node internal/config internal/logging internal/config/rabbitmq
 cmd/mqctl: amqp selector internal/definitions internal/perf internal/migrate internal/mgmt/client internal/config
     internal/config/secret internal/config/rabbitmq internal/definitions/parameter
 
