@@ -2,7 +2,8 @@
 // node cleanly on SIGTERM or SIGINT. SIGHUP reloads the settings. If the node cannot start, the reason is printed as
 // one line. The exit code is 78 for errors in the command line or the settings, where a retry is useless, and 1 for all
 // other errors. systemd is notified when the node serves clients (notify.go). Under the name rabbitmq-server the
-// program starts like RabbitMQ's program of that name (rabbitmq.go), and every error has the exit code 1.
+// program starts like RabbitMQ's program of that name (rabbitmq.go), and every error has the exit code 1. With
+// --ephemeral the program is a broker for tests (ephemeral.go).
 package main
 
 import (
@@ -66,6 +67,8 @@ func app(name string) *cli.App {
 					"for 'mqctl join_cluster', 'reset' and others that need it stopped"},
 			&cli.StringSliceFlag{Name: "listen",
 				Usage: "address to accept AMQP connections at, in place of those in the settings; may be repeated"},
+			&cli.BoolFlag{Name: "ephemeral", DisableDefaultText: true,
+				Usage: "for tests: use free ports and temporary data, print the URLs as JSON, end with standard input"},
 			&cli.BoolFlag{Name: "detached", Usage: "go on in the background", Hidden: name != rabbitmq.Server},
 			&cli.BoolFlag{Name: "version", Usage: "print the version", DisableDefaultText: true},
 		},
@@ -99,6 +102,9 @@ func run(c *cli.Context) error {
 		return cli.ShowAppHelp(c)
 	case c.NArg() > 0:
 		return unknownCommand(c)
+	}
+	if c.Bool("ephemeral") {
+		return runEphemeral(c)
 	}
 	installed, err := installation(c)
 	if err != nil {

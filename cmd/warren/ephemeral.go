@@ -1,0 +1,69 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/warrenmq/warren/internal/ephemeral"
+)
+
+// ephemeralURLs is the line that an ephemeral broker prints.
+type ephemeralURLs struct {
+	URL           string `json:"url"`
+	StreamURL     string `json:"stream_url"`
+	ManagementURL string `json:"management_url"`
+}
+
+// runEphemeral runs a broker for a test in any language, until standard input ends or a signal arrives. The environment
+// gives no settings, so that a test behaves the same on every machine.
+func runEphemeral(c *cli.Context) error {
+	for _, flag := range []string{"data", "join", "listen", "stopped", "detached"} {
+		if c.IsSet(flag) {
+			return fmt.Errorf("--ephemeral starts a single node on free ports with temporary data: remove --%s", flag)
+		}
+	}
+	signal.Ignore(syscall.SIGPIPE) // the data must be deleted even if the test has died with the log's pipe
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
+	defer stop()
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+
+	dir, err := os.MkdirTemp("", "warren-")
+	if err != nil {
+		return cannotStart{fmt.Errorf("make a temporary folder (TMPDIR moves it): %w", err)}
+	}
+	defer os.RemoveAll(dir)
+	b, err := ephemeral.Start(ctx, ephemeral.Options{
+		Dir: dir, Nodes: 1, Files: c.StringSlice("config"),
+		Log: func(_ int, line string) { fmt.Fprintln(os.Stderr, line) },
+	})
+	switch {
+	case errors.As(err, new(ephemeral.SettingsError)):
+		return err
+	case err != nil && ctx.Err() != nil:
+		return nil
+	case err != nil:
+		return cannotStart{err}
+	}
+	defer b.Close()
+
+	n := b.Nodes[0]
+	if err := json.NewEncoder(os.Stdout).Encode(ephemeralURLs{n.URL(), n.StreamURL(), n.ManagementURL()}); err != nil {
+		return cannotStart{fmt.Errorf("print the URLs: %w", err)}
+	}
+	go func() { // ends with standard input, or with the process
+		io.Copy(io.Discard, os.Stdin) // an error ends the input too
+		end(errors.New("standard input has ended"))
+	}()
+	<-ctx.Done()
+	fmt.Fprintln(os.Stderr, "warren: stopping:", context.Cause(ctx))
+	return nil
+}
