@@ -294,6 +294,9 @@ func QueueValues(st *queue.Stats) stats.Values {
 		v[stats.Ready], v[stats.Unacked], v[stats.Consumers], v[stats.ReadyBytes], v[stats.UnackedBytes] = 0, 0, 0, 0, 0
 		v[stats.InMemory], v[stats.InMemoryBytes], v[stats.DiskBytes] = 0, 0, 0
 	}
+	if st.Stream.Next > 0 {
+		v[stats.Retained] = v[stats.Ready]
+	}
 	for i := range queue.Reasons { // the fields are in the order of queue.Reasons
 		v[int(stats.LetteredRejected)+i], v[int(stats.DroppedRejected)+i] = int64(c.Lettered[i]), int64(c.Dropped[i])
 	}

@@ -33,6 +33,7 @@ const (
 	InMemory      // ready messages in memory
 	InMemoryBytes // their bodies
 	DiskBytes     // disk space of messages
+	Retained      // the part of Ready that is in streams, and so is no backlog
 
 	OpenTime   // time in milliseconds during which a consumer could accept messages
 	Expecting  // the part of Publish for which the client expects a confirm

@@ -30,7 +30,7 @@ func getVHost(r *rest.Request) error {
 // vhostCounters are the columns of a vhost that each node counts separately.
 var vhostCounters = []string{
 	"messages", "messages_details", "messages_ready", "messages_ready_details",
-	"messages_unacknowledged", "messages_unacknowledged_details",
+	"messages_unacknowledged", "messages_unacknowledged_details", "messages_retained", "messages_retained_details",
 	"recv_oct", "recv_oct_details", "send_oct", "send_oct_details", "message_stats", "transactions",
 }
 
@@ -68,6 +68,7 @@ func writeVHost(r *rest.Request, e *view.Encoder, v *broker.VHost, peerSums rest
 		l := v.Statistics()
 		statistics.Write(e, &l, r.Stats.Data, statistics.Traffic)
 		statistics.Write(e, &l, r.Stats.Lengths, statistics.QueueLengths)
+		statistics.Write(e, &l, r.Stats.Lengths, statistics.Retained)
 		r.Stats.WriteMessageStats(e, &l, statistics.Publishes, statistics.Deliveries, statistics.Duplicates)
 		writeTransactionStats(e, v)
 	})

@@ -17,7 +17,8 @@ var (
 		metric("messages", stats.Messages), metric("messages_ready", stats.Ready),
 		metric("messages_unacknowledged", stats.Unacked),
 	}
-	Traffic = []Metric{metric("recv_oct", stats.ReadBytes), metric("send_oct", stats.WrittenBytes)}
+	Retained = []Metric{metric("messages_retained", stats.Retained)} // Warren's own
+	Traffic  = []Metric{metric("recv_oct", stats.ReadBytes), metric("send_oct", stats.WrittenBytes)}
 
 	Publishes = []Metric{
 		metric("publish", stats.Publish), metric("confirm", stats.Confirm),

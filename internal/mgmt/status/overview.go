@@ -144,6 +144,7 @@ func writeActivity(r *rest.Request, e *view.Encoder) {
 	}
 	if e.Object("queue_totals") {
 		statistics.Write(e, &l, r.Stats.Lengths, statistics.QueueLengths)
+		statistics.Write(e, &l, r.Stats.Lengths, statistics.Retained)
 		e.End()
 	}
 }
