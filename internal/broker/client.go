@@ -64,6 +64,7 @@ type ConnectionInfo struct {
 // ChannelInfo describes a channel at one moment.
 type ChannelInfo struct {
 	Connection           string // name of the connection
+	ClientName           string // see Peer
 	VHost, User          string
 	PeerHost             string
 	PeerPort             int
@@ -87,6 +88,7 @@ func (c *ChannelInfo) Name() string { return channelName(c.Connection, c.Number)
 // A Peer identifies the connection of a publisher or a consumer.
 type Peer struct {
 	Connection  string // name of the connection
+	ClientName  string // name that the client has given to the connection; may be ""
 	VHost, User string
 	PeerHost    string
 	PeerPort    int

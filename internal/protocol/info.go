@@ -24,7 +24,7 @@ func (s *Session) User() string { return s.user.UserName }
 
 // PeerInfo returns the part of a consumer's or a publisher's description that identifies the connection.
 func (s *Session) PeerInfo() broker.Peer {
-	p := broker.Peer{Connection: s.name, VHost: s.vhost.Name, User: s.user.UserName}
+	p := broker.Peer{Connection: s.name, ClientName: s.ClientName(), VHost: s.vhost.Name, User: s.user.UserName}
 	p.PeerHost, p.PeerPort = transport.HostPort(s.Remote)
 	return p
 }
@@ -151,7 +151,7 @@ func (d *Deliveries) withoutConsumer(held map[holder]broker.Unacked) map[string]
 func (ch *Channel) info(peer broker.Peer) broker.ChannelInfo {
 	d := &ch.Deliveries
 	info := broker.ChannelInfo{
-		Connection: peer.Connection, VHost: peer.VHost, User: peer.User,
+		Connection: peer.Connection, ClientName: peer.ClientName, VHost: peer.VHost, User: peer.User,
 		PeerHost: peer.PeerHost, PeerPort: peer.PeerPort,
 		Number: int(ch.id), State: "running",
 		Confirm: ch.mode == confirming, Transactional: ch.mode == transactional,

@@ -55,6 +55,7 @@ func WriteChannel(r *rest.Request, e *view.Encoder, c *broker.ChannelInfo) {
 	e.Int("acks_uncommitted", int64(c.UncommittedAcks))
 	e.Bool("confirm", c.Confirm)
 	if e.Object("connection_details") {
+		WriteClientName(e, c.ClientName)
 		e.String("name", c.Connection)
 		e.String("peer_host", c.PeerHost)
 		e.Int("peer_port", int64(c.PeerPort))

@@ -111,6 +111,13 @@ func writeConnection(r *rest.Request, e *view.Encoder, client broker.Client) {
 	e.String("vhost", c.VHost)
 }
 
+// WriteClientName writes the name that a client has given to its connection, if any. The member is Warren's own.
+func WriteClientName(e *view.Encoder, name string) {
+	if name != "" {
+		e.String("client_name", name)
+	}
+}
+
 // closeReason returns the reason that is sent to a client when an operator closes its connection.
 func closeReason(r *rest.Request) string {
 	if s := r.Header.Get("X-Reason"); s != "" {

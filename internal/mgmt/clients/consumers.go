@@ -62,6 +62,7 @@ func writeConsumer(r *rest.Request, e *view.Encoder, c broker.ConsumerInfo) {
 	e.Bool("active", c.Active && (!c.Stream || c.Channel == 0))
 	e.String("activity_status", activityStatus(&c))
 	if e.Object("channel_details") {
+		WriteClientName(e, c.ClientName)
 		e.String("connection_name", c.Connection)
 		if c.Channel == 0 {
 			e.String("name", "")

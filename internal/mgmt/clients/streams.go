@@ -121,6 +121,7 @@ func writeSubscription(r *rest.Request, e *view.Encoder, s broker.SubscriptionIn
 
 func writeConnectionDetails(r *rest.Request, e *view.Encoder, p *broker.Peer) {
 	if e.Object("connection_details") {
+		WriteClientName(e, p.ClientName)
 		e.String("name", p.Connection)
 		e.String("node", r.Node())
 		e.String("peer_host", p.PeerHost)
