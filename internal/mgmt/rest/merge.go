@@ -83,7 +83,10 @@ func WriteMergedList[T any](r *Request, src view.Source[T]) error {
 		q.Query.Set("page_size", strconv.Itoa(min(max(ahead, 1), math.MaxInt32)))
 	}
 	if c := q.Query.Get("columns"); c != "" {
-		columns := []string{c, "name", q.Query.Get("sort"), q.Query.Get("has"), q.Query.Get("lacks")}
+		columns := []string{c, "name"}
+		for _, parameter := range []string{"sort", "search_in", "has", "lacks"} {
+			columns = append(columns, q.Query.Get(parameter))
+		}
 		q.Query.Set("columns", strings.Join(columns, ","))
 	}
 	for _, a := range r.Ask(nodes, q) {

@@ -19,6 +19,7 @@ type Query struct {
 	page     int // from 1; 0: not paged
 	pageSize int
 	name     func(string) bool // filter; nil: all
+	searchIn []*columns        // paths of further texts that may pass the name filter in place of the name
 
 	conditions []condition
 
@@ -35,6 +36,7 @@ type condition struct {
 
 const (
 	defaultPageSize = 100
+	searchInMax     = 8 // fields; each field is a pass over the list
 	// MaxPageSize is the limit for clients.
 	MaxPageSize = 500
 )
@@ -48,7 +50,7 @@ func (e *Error) Error() string { return e.Reason }
 var errParameters = &Error{"bad_request", "Pagination parameters are invalid"}
 
 // ParseQuery parses columns, sort, sort_reverse, page, page_size up to longest, name and use_regex, and Warren's own
-// has and lacks. As in RabbitMQ filters apply only to paged lists. The error is an *Error.
+// search_in, has and lacks. As in RabbitMQ filters apply only to paged lists. The error is an *Error.
 func ParseQuery(v url.Values, longest int) (*Query, error) {
 	q := &Query{
 		columns:     parseColumns(v.Get("columns")),
@@ -80,6 +82,14 @@ func ParseQuery(v url.Values, longest int) (*Query, error) {
 	if q.page < 1 || q.pageSize < 1 || q.pageSize > longest {
 		return nil, &Error{"invalid_pagination_parameters",
 			fmt.Sprintf("Invalid pagination parameters: page number %d, page size %s", q.page, size)}
+	}
+	for path := range strings.SplitSeq(v.Get("search_in"), ",") {
+		if path != "" {
+			q.searchIn = append(q.searchIn, parseColumns(path))
+		}
+	}
+	if len(q.searchIn) > searchInMax {
+		return nil, &Error{"bad_request", fmt.Sprintf("search_in has more than %d fields", searchInMax)}
 	}
 	q.conditions = append(conditions(v.Get("has"), true), conditions(v.Get("lacks"), false)...)
 	return q, q.filter(v.Get("name"), v.Get("use_regex") == "true")
@@ -221,13 +231,7 @@ func WriteList[T any](w io.Writer, q *Query, src Source[T]) error {
 // matching returns the items that pass the name filter and the conditions of q.
 func matching[T any](q *Query, items []T, src *Source[T]) []T {
 	if q.name != nil {
-		var kept []T
-		for _, it := range items {
-			if q.name(src.Name(it)) {
-				kept = append(kept, it)
-			}
-		}
-		items = kept
+		items = named(q, items, src)
 	}
 	for i := range q.conditions {
 		c := &q.conditions[i]
@@ -237,6 +241,24 @@ func matching[T any](q *Query, items []T, src *Source[T]) []T {
 		items = meeting(items, c, src.Put)
 	}
 	return items
+}
+
+// named returns the items that pass the name filter of q, by their name or by a text at a path of q.searchIn.
+func named[T any](q *Query, items []T, src *Source[T]) (out []T) {
+	var texts []func(T) sortKey
+	for _, path := range q.searchIn {
+		texts = append(texts, values(path, src.Put))
+	}
+	for _, it := range items {
+		passes := func(text func(T) sortKey) bool {
+			k := text(it)
+			return k.kind == keyText && q.name(k.text)
+		}
+		if q.name(src.Name(it)) || slices.ContainsFunc(texts, passes) {
+			out = append(out, it)
+		}
+	}
+	return out
 }
 
 // values returns a function that returns the value at path of an item.
