@@ -49,6 +49,9 @@ func (api *API) Routes() []rest.Route {
 		rest.Put("warren/settings", rest.Admin, api.changeSettings),
 
 		rest.Delete("warren/nodes/{node}", rest.Admin, forgetNode),
+		rest.Post("warren/nodes/{node}/drain", rest.Admin, rest.OnNodeStreamed(api.drain)),
+		rest.Post("warren/nodes/{node}/revive", rest.Admin, rest.OnNode(api.revive)),
+		rest.Get("warren/nodes/{node}/log", rest.Admin, rest.OnNodeStreamed(api.tailLog)),
 		rest.Put("warren/leaders/{vhost}/{queue}", rest.Admin, moveLeader),
 	}
 }

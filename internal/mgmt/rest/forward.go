@@ -48,7 +48,7 @@ func (r *Request) AsPeerRequest() PeerRequest {
 // all.
 func (q PeerRequest) Unfiltered(columns string) PeerRequest {
 	for _, name := range []string{
-		"page", "page_size", "name", "use_regex", "sort", "sort_reverse", "columns", "has", "lacks",
+		"page", "page_size", "name", "use_regex", "search_in", "sort", "sort_reverse", "columns", "has", "lacks",
 	} {
 		q.Query.Del(name)
 	}
@@ -168,17 +168,49 @@ func (r *Request) copyResponse(status int, header http.Header, body io.Reader) e
 }
 
 // OnNode returns a handler that runs h on the node in the path.
-func OnNode(h Handler) Handler {
+func OnNode(h Handler) Handler { return onNode(h, (*Request).Forward) }
+
+// OnNodeStreamed is like OnNode, for a request that may take any time. The client gets each part of the response as
+// soon as the other node has written that part.
+func OnNodeStreamed(h Handler) Handler { return onNode(h, (*Request).forwardStreamed) }
+
+func onNode(h Handler, forward func(r *Request, node string) error) Handler {
 	return func(r *Request) error {
 		name := r.Param("node")
 		if name == r.Node() {
 			return h(r)
 		}
 		if slices.ContainsFunc(r.OtherNodes(), func(n ClusterNode) bool { return n.Name == name }) {
-			return r.Forward(name)
+			return forward(r, name)
 		}
 		return ErrNotFound
 	}
+}
+
+// forwardStreamed is Forward without a time limit and without a buffer.
+func (r *Request) forwardStreamed(node string) error {
+	ctx, stop := r.UntilStopped()
+	defer stop()
+	res, err := r.Send(ctx, node, r.AsPeerRequest(), r.Body)
+	if err != nil {
+		return ErrPeerUnreachable
+	}
+	defer res.Body.Close()
+	return r.copyResponse(res.StatusCode, res.Header, flushingReader{res.Body, r})
+}
+
+// A flushingReader sends what has been written of a response before it waits for more.
+type flushingReader struct {
+	from io.Reader
+	to   *Request
+}
+
+// Read implements io.Reader.
+func (f flushingReader) Read(b []byte) (int, error) {
+	if err := f.to.Flush(); err != nil {
+		return 0, err
+	}
+	return f.from.Read(b)
 }
 
 // OnAnyNode returns a handler that asks the other nodes if h returns ErrNotFound here. The object counts as missing
