@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"bytes"
 	"fmt"
 
 	"github.com/warrenmq/warren/amqp"
@@ -17,6 +18,7 @@ type Filter struct {
 	Selector *selector.Selector // nil: any
 	Key      string             // pattern with the wildcards of topic exchanges; "": any
 	Headers  map[string]*string // values as text; nil: any value
+	Body     []byte             // bytes that the body contains; empty: any
 	Queue    string             // queue in which the message was last dead-lettered; "": any or none
 	Reason   queue.Reason       // reason for that; "": any or none
 
@@ -24,7 +26,8 @@ type Filter struct {
 }
 
 func (f *Filter) all() bool {
-	return f.Selector == nil && f.Key == "" && len(f.Headers) == 0 && f.Queue == "" && f.Reason == ""
+	return f.Selector == nil && f.Key == "" && len(f.Headers) == 0 && len(f.Body) == 0 &&
+		f.Queue == "" && f.Reason == ""
 }
 
 // selects reports whether f selects a message of q. A selector that runs out of steps does not select the message,
@@ -41,6 +44,9 @@ func (f *Filter) selects(q *broker.Queue, found *queue.Found) bool {
 		return false
 	}
 	if f.Key != "" && !f.matchesKey(m.RoutingKey()) {
+		return false
+	}
+	if len(f.Body) > 0 && !partsContain(m.Body, m.More(), f.Body) {
 		return false
 	}
 	if len(f.Headers) == 0 && f.Queue == "" && f.Reason == "" {
@@ -68,6 +74,24 @@ func (f *Filter) matchesKey(key []byte) bool {
 		f.pattern = exchange.NewTopicPattern(f.Key)
 	}
 	return f.pattern.Matches(string(key))
+}
+
+// partsContain reports whether text is in the concatenation of first and more. A body may have hundreds of megabytes,
+// so only the bytes around the joints are copied. text must not be empty.
+func partsContain(first []byte, more [][]byte, text []byte) bool {
+	overlap := len(text) - 1
+	var joint []byte // the last bytes of the earlier parts
+	for part := first; !bytes.Contains(part, text); part, more = more[0], more[1:] {
+		if len(joint) > 0 && bytes.Contains(append(joint, part[:min(len(part), overlap)]...), text) {
+			break
+		}
+		if len(more) == 0 {
+			return false
+		}
+		joint = append(joint, part[max(0, len(part)-overlap):]...)
+		joint = joint[max(0, len(joint)-overlap):]
+	}
+	return true
 }
 
 func lastDeath(facts *amqp.RawProperties) (deadletter.Death, bool) {

@@ -245,13 +245,20 @@ func parseFilter(r *rest.Request) (*inspect.Filter, error) {
 	return &f, b.Err
 }
 
+// bodyTextMax limits the text that a filter looks for in bodies, in bytes.
+const bodyTextMax = 1024
+
 // filterMember parses the member called filter.
 func filterMember(b *rest.Body) (f inspect.Filter) {
-	in := b.Object("filter", "routing_key", "headers", "queue", "reason")
+	in := b.Object("filter", "routing_key", "headers", "body", "queue", "reason")
 	f = inspect.Filter{
 		Key:    in.ShortString("routing key", in.String("routing_key", "")),
+		Body:   []byte(in.String("body", "")),
 		Queue:  in.String("queue", ""),
 		Reason: queue.Reason(in.String("reason", "")),
+	}
+	if len(f.Body) > bodyTextMax {
+		in.Fail("body has more than %d bytes", bodyTextMax)
 	}
 	headers, ok := in.Members["headers"].(map[string]any)
 	if !ok && in.Members["headers"] != nil {
