@@ -241,6 +241,8 @@ func loseNodes(t *testing.T, hosts []*host) {
 			{"name": "mirrored", "state": "running", "messages": 0},
 			{"name": "q0", "state": "running", "messages": 2}, {"name": "q2", "state": "down"}]`,
 		"/api/queues/%2F/mirrored?columns=slave_nodes": `{"slave_nodes": ["0@test"]}`,
+		"/api/queues/%2F/mirrored?columns=mirror_details": `{
+			"mirror_details": [{"node": "0@test", "messages_behind": 0}]}`,
 		"/api/queues/%2F/mirrored?columns=recoverable_slaves": `{
 			"recoverable_slaves": ["0@test", "2@test"]}`,
 		"/api/queues/%2F/q2?columns=node,online": `{"node": "2@test", "online": []}`,

@@ -88,7 +88,11 @@ func writeMirrorLag(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 		return
 	}
 	if c := r.Cluster(); c != nil {
-		writeMirrorDetails(e, c.MirrorLag(q.Number()), func(n int) { e.Int("messages_behind", int64(n)) })
+		lag := c.MirrorLag(q.Number())
+		for _, node := range r.Copies(q).Down { // the leader keeps no messages for a mirror that is down
+			delete(lag, node)
+		}
+		writeMirrorDetails(e, lag, func(n int) { e.Int("messages_behind", int64(n)) })
 	}
 }
 
