@@ -11,11 +11,20 @@ import (
 // Delayed returns the number of messages that an x-delayed-message exchange is delaying on this node. In a cluster each
 // message is counted by one node. ok is false for exchanges of other types.
 func (v *VHost) Delayed(name string) (n int, ok bool) {
-	x, _ := v.Table().Exchange(name)
-	if x == nil || !x.Delays() {
+	q := v.DelayQueue(name)
+	if q == nil {
 		return 0, false
 	}
-	return systemQueueOf(x).StatsSnapshot().Waiting, true
+	return q.StatsSnapshot().Waiting, true
+}
+
+// DelayQueue returns the system queue of an x-delayed-message exchange; nil for any other name.
+func (v *VHost) DelayQueue(name string) *Queue {
+	x, _ := v.Table().Exchange(name)
+	if x == nil || !x.Delays() {
+		return nil
+	}
+	return systemQueueOf(x)
 }
 
 // PurgeDelayed deletes the messages that an x-delayed-message exchange is delaying, and returns their number.

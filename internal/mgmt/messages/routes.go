@@ -1,7 +1,7 @@
 // Package messages has the calls of the management API that handle single messages: publish, get, browse, purge, move,
-// copy and rewind, and traces, transactions and the tracking records of streams. internal/mgmt serves its Routes. The
-// package parses requests, and forwards requests to the queue's leader. The broker does the work. Permissions are
-// checked through the request's broker.Access.
+// copy and rewind, and traces, transactions and the tracking records and lag of streams. internal/mgmt serves its
+// Routes. The package parses requests, and forwards requests to the queue's leader. The broker does the work.
+// Permissions are checked through the request's broker.Access.
 package messages
 
 import "github.com/warrenmq/warren/internal/mgmt/rest"
@@ -18,6 +18,7 @@ func Routes() []rest.Route {
 		rest.Get("traced-messages/{vhost}/{id}", rest.VHostMonitor, getTracedMessage, rest.Large),
 
 		rest.Post("exchanges/{vhost}/{exchange}/publish", rest.VHostUser, publish, rest.Unaudited),
+		rest.Get("exchanges/{vhost}/{exchange}/messages", rest.VHostUser, browseDelayed, rest.Large),
 
 		rest.Delete("queues/{vhost}/{queue}/contents", rest.VHostUser, strictQuery(purgeQueue)),
 		rest.Post("queues/{vhost}/{queue}/get", rest.VHostUser, getMessages, rest.Large),
@@ -40,5 +41,8 @@ func Routes() []rest.Route {
 		rest.Post("transactions/{vhost}/{id}", rest.VHostUser, onTransactionLeader(decide)),
 
 		rest.Get("stream/{vhost}/{queue}/tracking", rest.VHostViewer, getTracking),
+		rest.Get("stream/lag", rest.Management, listLag),
+		rest.Get("stream/lag/{vhost}", rest.VHostReader, listLag),
+		rest.Get("stream/super-streams/{vhost}/{name}/lag", rest.VHostReader, listSuperStreamLag),
 	}
 }

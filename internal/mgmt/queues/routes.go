@@ -17,6 +17,7 @@ func Routes() []rest.Route {
 		rest.Delete("queues/{vhost}/{queue}", rest.VHostUser, deleteQueue),
 		rest.Post("queues/{vhost}/{queue}/actions", rest.Admin, queueAction),
 		rest.Get("queues/{vhost}/{queue}/subscriptions", rest.VHostReader, listSubscriptions),
+		rest.Get("stream/super-streams/{vhost}/{name}/partitions", rest.VHostReader, listPartitions),
 		rest.Get("queues/quorum/{vhost}/{queue}/status", rest.VHostReader, getQuorumStatus),
 		rest.Post("queues/quorum/{vhost}/{queue}/replicas/add", rest.Admin, refuseManualPlacement),
 		rest.Delete("queues/quorum/{vhost}/{queue}/replicas/delete", rest.Admin, refuseManualPlacement),

@@ -142,3 +142,21 @@ func (r *Request) OnlyQuery(known ...string) error {
 	}
 	return nil
 }
+
+// Partitions returns the streams of the super stream in the path's parameter name, each stream once. The error is
+// ErrNotFound for any other name.
+func (r *Request) Partitions() (streams []*broker.Queue, err error) {
+	t := r.VHost.Table()
+	x, ok := t.Exchange(r.Param("name"))
+	if !ok || !x.IsSuperStream() {
+		return nil, ErrNotFound
+	}
+	seen := map[string]bool{}
+	for _, p := range t.Partitions(x) {
+		if q, ok := t.Queue(p.Destination); ok && !seen[p.Destination] {
+			seen[p.Destination] = true
+			streams = append(streams, broker.QueueOf(q))
+		}
+	}
+	return streams, nil
+}

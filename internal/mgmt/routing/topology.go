@@ -53,7 +53,7 @@ func (api *API) getTopology(r *rest.Request) error {
 		e.Int("exchange_count", int64(t.ExchangeCount()))
 		e.Int("queue_count", int64(t.QueueCount()))
 		e.Int("left_out", int64(p.Omitted))
-		writeGraph(e, p)
+		writeGraph(e, t, p)
 		if explanation != nil && e.Object("route") {
 			writeExplanation(e, explanation)
 			e.End()
@@ -77,7 +77,7 @@ func subscriptionArcs(t *exchange.Table) (out []graph.Arc) {
 	return out
 }
 
-func writeGraph(e *view.Encoder, p *graph.Graph) {
+func writeGraph(e *view.Encoder, t *exchange.Table, p *graph.Graph) {
 	if e.Array("nodes") {
 		for _, n := range p.Nodes {
 			e.Object("")
@@ -85,6 +85,10 @@ func writeGraph(e *view.Encoder, p *graph.Graph) {
 			e.String("name", n.Name)
 			if n.Kind == graph.Exchange {
 				e.StringOrNull("type", n.Type) // null: the exchange does not exist
+			}
+			if q, ok := t.Queue(n.Name); ok && n.Kind == graph.Queue && n.Count == 0 {
+				e.String("queue_type", broker.QueueOf(q).Config().Type.String())
+				e.Bool("subscription", q.Subscription)
 			}
 			if n.Count > 0 {
 				e.Int("count", int64(n.Count))

@@ -55,7 +55,8 @@ internal/mgmt: internal/auth internal/auth/oauth internal/broker internal/config
 $handlers: $leaves $parts internal/broker internal/mgmt/rest internal/mgmt/statistics internal/mgmt/view
 internal/mgmt/admin: $handlers internal/mgmt/clients
 internal/mgmt/clients: $handlers
-internal/mgmt/messages: $handlers internal/broker/inspect queue/stream queue/stream/chunk queue/system
+internal/mgmt/messages: $handlers internal/broker/inspect internal/mgmt/clients queue/stream queue/stream/chunk
+    queue/system
 internal/mgmt/operations: $handlers internal/broker/alarm
 internal/mgmt/queues: $handlers internal/mgmt/clients
 internal/mgmt/routing: $handlers internal/mgmt/graph

@@ -24,6 +24,7 @@ package timewheel
 import (
 	"encoding/binary"
 	"math/bits"
+	"slices"
 
 	"github.com/warrenmq/warren/queue/internal/container"
 )
@@ -167,6 +168,18 @@ func (t *Wheel) Each(f func(Timer)) {
 			slots[i].each(f)
 		}
 	}
+}
+
+// Snapshot returns a function that is like Each for the present timers. Another goroutine may call the function while t
+// changes. Snapshot does not copy the entries of the slots, because t only ever appends to them.
+func (t *Wheel) Snapshot() (each func(f func(Timer))) {
+	c := &Wheel{soon: slices.Clone(t.soon)}
+	for level, slots := range t.wide {
+		if slots != nil {
+			c.wide[level] = new(*slots)
+		}
+	}
+	return c.Each
 }
 
 // Pop removes the timer that Peek has returned.

@@ -113,3 +113,23 @@ func BenchmarkWheel(b *testing.B) {
 		line.Pop()
 	}
 }
+
+// A snapshot has the timers of its moment, whatever is added and removed afterwards.
+func TestSnapshot(t *testing.T) {
+	var w Wheel
+	want := []Timer{{10, 1}, {5000, 2}, {5001, 3}, {7_200_000, 4}}
+	for _, d := range want {
+		w.Add(0, d.At, d.Seq)
+	}
+	each := w.Snapshot()
+	w.Add(0, 1, 5)
+	w.Add(0, 5002, 6)
+	for _, due := w.Peek(timeMax); due; _, due = w.Peek(timeMax) {
+		w.Pop()
+	}
+	var got []Timer
+	each(func(d Timer) { got = append(got, d) })
+	if !slices.Equal(got, want) {
+		t.Errorf("the snapshot has %v, want %v", got, want)
+	}
+}
