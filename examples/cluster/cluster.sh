@@ -39,6 +39,7 @@ for i in 0 1 2; do
   mkdir -p "$data/node$i"
   cat >"$data/node$i.conf" <<CONF
 warren.node_name = node$i@localhost
+warren.pid_file = $data/node$i.pid
 warren.cluster_secret = $(cat "$data/secret")
 warren.cluster_listen = 127.0.0.1:$((port + 20000 + i))
 cluster_formation.classic_config.nodes.0 = 127.0.0.1:$((port + 20000))

@@ -8,6 +8,8 @@
 // missing, its tests are skipped with a message. The clients of the stream protocol take other arguments, and also go
 // through a failover in a cluster: see testdata/clients/README.md.
 //
+// TestExamples runs the examples of README.md and docs/, with the libraries that those pages install.
+//
 // Environment variables:
 //
 //	WARREN_INTEROP_ADDR  host:port of the broker to test, instead of a new one built from ./cmd/warren

@@ -168,6 +168,7 @@ internal/test/bench: amqp internal/perf
 internal/test/conformance: amqp internal/test/freeport internal/test/long internal/test/program internal/term
 internal/test/interop: amqp
 internal/test/script:
+internal/test/codeblock:
 internal/test/leak:
 internal/test/redelivery:
 internal/test/program:
