@@ -77,8 +77,8 @@ func (c Command) Matches(output string) bool {
 	return regexp.MustCompile(pattern + "$").MatchString(squeezed(output))
 }
 
-// invisible matches what a terminal does not show in the end: control sequences, and overwritten text such as a progress
-// bar.
+// invisible matches what a terminal does not show in the end: control sequences, and overwritten text such as a
+// progress bar.
 var invisible = regexp.MustCompile(`\x1b\[[0-9;]*[mK]|.*\r`)
 
 // squeezed returns the visible text, without empty lines and with single spaces between the words.

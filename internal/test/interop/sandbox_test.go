@@ -40,13 +40,13 @@ func newSandbox(t *testing.T) *sandbox {
 	symlink(t, filepath.Join(root, "examples"), filepath.Join(dir, "examples"))
 	writeFile(t, filepath.Join(dir, ".curlrc"), "fail-with-body\n") // or curl ends with 0 after a refusal
 
-	// mqctl looks for a node in the hidden folders, and no example may reach a broker that is installed on this machine.
+	// The mounts hide a broker that is installed on this machine, which mqctl would find by its data folder.
 	const isolate = `PATH=$PATH:/usr/sbin; ip link set lo up
 		for d in /var/lib/warren /var/lib/rabbitmq; do [ ! -d $d ] || mount -t tmpfs none $d; done
 		echo ready; exec sleep 1d`
 	owner := start(t, dir, "ready", "unshare", "--map-root-user", "--net", "--mount", "sh", "-ec", isolate)
-	enter := []string{"nsenter", "--target", strconv.Itoa(owner), "--user", "--net", "--mount", "--preserve-credentials"}
-	enter = append(enter, "env", "--chdir", dir)
+	enter := []string{"nsenter", "--target", strconv.Itoa(owner), "--user", "--net", "--mount"}
+	enter = append(enter, "--preserve-credentials", "env", "--chdir", dir)
 	for _, v := range os.Environ() {
 		name, _, _ := strings.Cut(v, "=")
 		if len(withoutBrokerSettings([]string{v})) == 0 || strings.HasPrefix(name, "MQCTL_") {

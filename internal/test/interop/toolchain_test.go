@@ -79,7 +79,8 @@ func prepareToolchain(t *testing.T, pages []codeblock.Page, language string) too
 			for _, s := range programs {
 				writeFile(t, filepath.Join(dir, s.File), s.Source)
 			}
-			if stdout, stderr, err := run(dir, programTimeout, nil, []string{"bash", "-ec", tools.compile}); err != nil {
+			stdout, stderr, err := run(dir, programTimeout, nil, []string{"bash", "-ec", tools.compile})
+			if err != nil {
 				t.Fatalf("the programs do not compile: %v\n%s%s", err, stdout, stderr)
 			}
 		})
