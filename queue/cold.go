@@ -65,9 +65,12 @@ func (s *state) hot() int64 { return s.ready.memory + int64(s.ready.n)*MessageOv
 // adopt returns the borrowed message m, or a copy of it, with a reference that the queue may keep.
 func (s *state) adopt(m *amqp.Message) *amqp.Message { return s.arena.Adopt(m, s.storage.cache) }
 
+// persists reports whether m counts as persistent. As in RabbitMQ, a replicated type ignores the delivery mode.
+func (s *state) persists(m *amqp.Message) bool { return m.Persistent || s.cfg.Type.Replicated() }
+
 // keeps reports whether m must be in the log before its publish is confirmed.
 func (s *state) keeps(m *amqp.Message) bool {
-	return ((m.Persistent || s.commitFirst) && s.cfg.Durable || s.set.KeepAcked > 0) && s.storage.open != nil
+	return (s.cfg.Durable && (s.persists(m) || s.commitFirst) || s.set.KeepAcked > 0) && s.storage.open != nil
 }
 
 // pagesOut reports whether a new message of the given level goes to the cold part.
@@ -116,7 +119,7 @@ func (s *state) record(m *amqp.Message, it *item, flags uint8) {
 	}
 	if s.commitFirst {
 		rec.Flags |= record.FlagCommitFirst
-	} else if !m.Persistent && ls.retained == nil || !s.cfg.Durable {
+	} else if !s.persists(m) && ls.retained == nil || !s.cfg.Durable {
 		rec.Flags |= store.FlagTransient // it is on disk only to save memory
 	}
 	if it.expires != 0 && s.set.ExpireAnywhere {

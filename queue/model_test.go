@@ -413,7 +413,7 @@ func (m *model) publish() (*modelMessage, Event) {
 	m.messages = append(m.messages, msg)
 	m.ready = append(m.ready, msg)
 	l.persistent = m.log != nil && m.pick(3) > 0
-	msg.persistent = l.persistent
+	msg.persistent = l.persistent || m.q.cfg.Type == Quorum
 	am := l.message()
 	m.kept.see(am)
 	return msg, Publish(am, m, uint64(msg.n))

@@ -124,7 +124,9 @@ func (g *statsSnapshot) countMessages(s *state) {
 		g.Letters = s.undelivered.stats
 	}
 	g.Persistent, g.PersistentBytes = 0, 0
-	if s.cfg.Durable {
+	if s.cfg.Durable && s.cfg.Type.Replicated() { // see state.persists
+		g.Persistent, g.PersistentBytes = g.Ready+g.Unacked, g.ReadyBytes+g.UnackedBytes
+	} else if s.cfg.Durable {
 		g.Persistent = s.ready.persistent.n + s.disk.persistent.n + s.unacked.persistent.n
 		g.PersistentBytes = s.ready.persistent.bytes + s.disk.persistent.bytes + s.unacked.persistent.bytes
 		if r := s.retries; r != nil {
