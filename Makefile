@@ -17,7 +17,7 @@ TEST_FLAGS = -vet=off -tags checked -ldflags=-w
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help go fetch check build image lock run cluster quick test long race c-compiler fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop rabbitmqadmin conformance oracle links crash soak greedy torture deployments generate lint clean
+.PHONY: help go fetch check build image lock dist run cluster quick test long race c-compiler fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop rabbitmqadmin conformance oracle links crash soak greedy torture deployments generate lint clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' Makefile
@@ -57,7 +57,7 @@ build: go ## bin/warren, the broker, bin/mqctl, its command line, and links with
 	@for name in rabbitmqctl rabbitmq-diagnostics rabbitmq-plugins rabbitmq-queues rabbitmq-streams rabbitmq-upgrade rabbitmqadmin; do ln -sf mqctl bin/$$name; done
 
 # The same version of Go everywhere gives the same bytes.
-image lock: export GOTOOLCHAIN = go$(shell awk '$$1 == "go" { print $$2 }' go.mod)
+image lock dist: export GOTOOLCHAIN = go$(shell awk '$$1 == "go" { print $$2 }' go.mod)
 
 image: go ## bin/image, the container image that takes the place of RabbitMQ's, as an OCI layout; it needs apt
 	@mkdir -p bin
@@ -65,6 +65,9 @@ image: go ## bin/image, the container image that takes the place of RabbitMQ's, 
 
 lock: go ## have the image made of Debian's present packages
 	go run -C tools ./image -lock
+
+dist: go ## bin/dist: archives for Linux and macOS, deb, rpm and checksums; PLATFORMS=linux/amd64 chooses some
+	@go run -C tools ./dist -version $(VERSION) -created "$$(git log -1 --format=%ct)" -platforms '$(PLATFORMS)'
 
 run: build ## start the broker on port 5672 with its data in ./data
 	bin/warren --data ./data

@@ -19,6 +19,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/types"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/warrenmq/warren/tools/internal/release"
 )
 
 // architectures have the same names in Go, Debian and OCI.
@@ -126,7 +128,8 @@ func build(work, arch string, packages []string, version, revision string, creat
 	if err != nil {
 		return nil, err
 	}
-	if err := compile(work, arch, version); err != nil {
+	platform := release.Platform{OS: "linux", Arch: arch}
+	if err := platform.Compile(work, version); err != nil {
 		return nil, err
 	}
 	own, err := writeLayer(filepath.Join(work, "warren.tar.gz"), func(l *layer) error {
@@ -154,15 +157,6 @@ func build(work, arch string, packages []string, version, revision string, creat
 	config.OS, config.Architecture, config.Created = "linux", arch, v1.Time{Time: created}
 	config.Config = settings(version, revision, created)
 	return mutate.ConfigFile(img, config)
-}
-
-// compile builds the programs in a folder. The binaries are reproducible on any machine, and need no C library.
-func compile(dir, arch, version string) error {
-	c := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags", "-s -w -X main.version="+version,
-		"-o", dir+string(filepath.Separator), "./cmd/warren", "./cmd/mqctl")
-	c.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS=linux", "GOARCH="+arch,
-		"GOAMD64=v1", "GOARM64=v8.0", "GOEXPERIMENT=", "GOFLAGS=")
-	return run(c)
 }
 
 // run includes the command's output in its error.

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
+
+	"github.com/warrenmq/warren/tools/internal/release"
 )
 
 // Owner of the broker's files, as in RabbitMQ's image: security contexts refer to the number.
@@ -15,16 +17,8 @@ const rabbitmq = 999
 //go:embed all:warren
 var own embed.FS
 
-// links are names that scripts use, with their targets.
+// links are paths that scripts use, with their targets.
 var links = [][2]string{
-	{"usr/local/bin/rabbitmq-server", "warren"},
-	{"usr/local/bin/rabbitmqctl", "mqctl"},
-	{"usr/local/bin/rabbitmq-diagnostics", "mqctl"},
-	{"usr/local/bin/rabbitmq-plugins", "mqctl"},
-	{"usr/local/bin/rabbitmq-queues", "mqctl"},
-	{"usr/local/bin/rabbitmq-streams", "mqctl"},
-	{"usr/local/bin/rabbitmq-upgrade", "mqctl"},
-	{"usr/local/bin/rabbitmqadmin", "mqctl"},
 	{"opt/rabbitmq/sbin", "/usr/local/bin"},
 	{"plugins", "/opt/rabbitmq/plugins"},
 	{"root/.erlang.cookie", "/var/lib/rabbitmq/.erlang.cookie"},
@@ -44,12 +38,17 @@ func warren(l *layer, programs string, created time.Time) error {
 	if err := l.tree(own, "warren", created); err != nil {
 		return err
 	}
-	for _, name := range []string{"warren", "mqctl"} {
+	for _, name := range release.Programs {
 		program, err := os.ReadFile(filepath.Join(programs, name))
 		if err != nil {
 			return err
 		}
 		if err := l.file("usr/local/bin/"+name, 0o755, created, string(program)); err != nil {
+			return err
+		}
+	}
+	for _, a := range release.Aliases {
+		if err := l.link("usr/local/bin/"+a.Name, a.Program, created); err != nil {
 			return err
 		}
 	}
@@ -90,7 +89,7 @@ func settings(version, revision string, created time.Time) v1.Config {
 		Labels: map[string]string{
 			"org.opencontainers.image.title":              "Warren",
 			"org.opencontainers.image.description":        "AMQP 0-9-1 broker that takes the place of RabbitMQ 3.13",
-			"org.opencontainers.image.source":             "https://github.com/warrenmq/warren",
+			"org.opencontainers.image.source":             release.Homepage,
 			"org.opencontainers.image.version":            version,
 			"org.opencontainers.image.revision":           revision,
 			"org.opencontainers.image.created":            created.Format(time.RFC3339),

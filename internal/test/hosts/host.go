@@ -128,19 +128,22 @@ func (h *Host) Has(ip string) (has bool) {
 	return err == nil && has
 }
 
-// Own gives the host a writable copy of this machine's /etc, and an empty /run.
-func (h *Host) Own() error {
-	const upper, work = "/run/etc/upper", "/run/etc/work"
+// Own gives the host an empty /run, and writable copies of this machine's /etc and of further folders. The changes
+// are kept in memory.
+func (h *Host) Own(folders ...string) error {
 	return h.Do(func() error {
 		if err := unix.Mount("tmpfs", "/run", "tmpfs", 0, "mode=755"); err != nil {
 			return fmt.Errorf("mount a tmpfs on /run: %w", err)
 		}
-		if err := errors.Join(os.MkdirAll(upper, 0o755), os.Mkdir(work, 0o755)); err != nil {
-			return err
-		}
-		options := "lowerdir=/etc,upperdir=" + upper + ",workdir=" + work
-		if err := unix.Mount("overlay", "/etc", "overlay", 0, options); err != nil {
-			return fmt.Errorf("mount an overlay on /etc: %w", err)
+		for _, dir := range append([]string{"/etc"}, folders...) {
+			upper, work := "/run"+dir+"/upper", "/run"+dir+"/work"
+			if err := errors.Join(os.MkdirAll(upper, 0o755), os.Mkdir(work, 0o755)); err != nil {
+				return err
+			}
+			options := "lowerdir=" + dir + ",upperdir=" + upper + ",workdir=" + work
+			if err := unix.Mount("overlay", dir, "overlay", 0, options); err != nil {
+				return fmt.Errorf("mount an overlay on %s: %w", dir, err)
+			}
 		}
 		return nil
 	})

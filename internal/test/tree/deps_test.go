@@ -190,7 +190,9 @@ internal/test/streamwire:
 internal/test/providers: internal/config internal/test/freeport
 
 # The second module. Its tests run the programs, and do not link the broker.
-tools/image:
+tools/image: tools/internal/release
+tools/dist: tools/internal/release
+tools/internal/release:
 tools/internal/testbroker: internal/test/freeport internal/test/program internal/test/wait
 `
 

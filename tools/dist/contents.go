@@ -1,0 +1,139 @@
+package main
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/warrenmq/warren/tools/internal/release"
+)
+
+// Paths that the packages change.
+const (
+	unitFile     = "lib/systemd/system/warren.service"
+	settingsFile = "share/warren/warren.conf"
+	zshFile      = "share/zsh/site-functions/_mqctl"
+)
+
+// A file is a regular file or a symbolic link of an installation.
+type file struct {
+	name string // below the prefix, which is /usr/local for an archive and /usr for a package
+	mode fs.FileMode
+	data []byte
+	link string // the target, if the file is a link
+}
+
+// A fileList collects files, and the errors in getting them.
+type fileList struct {
+	files []file
+	err   error
+}
+
+// add adds a file whose content comes from a call that may have failed.
+func (l *fileList) add(name string, mode fs.FileMode, data []byte, err error) {
+	if err != nil {
+		l.err = errors.Join(l.err, fmt.Errorf("%s: %w", name, err))
+	}
+	l.files = append(l.files, file{name: name, mode: mode, data: data})
+}
+
+func (l *fileList) copy(name string, mode fs.FileMode, source string) {
+	data, err := os.ReadFile(source)
+	l.add(name, mode, data, err)
+}
+
+// contents returns the files of an installation, sorted by name.
+func (d distribution) contents(p release.Platform) ([]file, error) {
+	programs, err := d.programs(p)
+	if err != nil {
+		return nil, err
+	}
+	runnable, err := d.programs(thisPlatform)
+	if err != nil {
+		return nil, err
+	}
+	var l fileList
+	for _, name := range release.Programs {
+		l.copy("bin/"+name, 0o755, filepath.Join(programs, name))
+	}
+	// In bin these links would collide with an installed RabbitMQ, or hide its tools during a migration.
+	for _, a := range release.Aliases {
+		l.files = append(l.files, file{name: "lib/warren/bin/" + a.Name, mode: 0o777, link: "../../../bin/" + a.Program})
+	}
+	if p.OS == "linux" {
+		l.copy(unitFile, 0o644, "examples/service/warren.service")
+	}
+	l.copy(settingsFile, 0o644, "tools/dist/warren.conf")
+	l.addCompletions(filepath.Join(runnable, "mqctl"))
+	for _, page := range manPages {
+		data, err := page.render(d.version, d.created)
+		l.add(page.file(), 0o644, data, err)
+	}
+	l.addDocs()
+	licenses, err := thirdPartyLicenses(p)
+	l.add("share/doc/warren/THIRD-PARTY-LICENSES", 0o644, licenses, err)
+
+	slices.SortFunc(l.files, func(a, b file) int { return strings.Compare(a.name, b.name) })
+	return l.files, l.err
+}
+
+func (l *fileList) addCompletions(mqctl string) {
+	for shell, name := range map[string]string{
+		"bash": "share/bash-completion/completions/mqctl",
+		"zsh":  zshFile,
+		"fish": "share/fish/vendor_completions.d/mqctl.fish",
+	} {
+		script, err := exec.Command(mqctl, "completion", shell).Output()
+		l.add(name, 0o644, script, err)
+	}
+}
+
+// addDocs adds the documentation, in the layout of the repository so that its links work.
+func (l *fileList) addDocs() {
+	for _, root := range []string{"README.md", "CHANGELOG.md", "LICENSE", "docs"} {
+		err := fs.WalkDir(os.DirFS("."), root, func(name string, entry fs.DirEntry, err error) error {
+			if err == nil && entry.Type().IsRegular() && !strings.HasPrefix(entry.Name(), ".") {
+				l.copy("share/doc/warren/"+name, 0o644, name)
+			}
+			return err
+		})
+		l.err = errors.Join(l.err, err)
+	}
+}
+
+// thirdPartyLicenses returns the licenses and notices of Go and of the modules in the binaries. Most of these licenses
+// require that their text accompanies a binary.
+func thirdPartyLicenses(p release.Platform) ([]byte, error) {
+	const nameAndFolder = `{{if .Standard}}Go	{{.Root}}{{else if not .Module.Main}}` +
+		`{{.Module.Path}} {{.Module.Version}}	{{.Module.Dir}}{{end}}`
+	list, err := p.Go("list", "-deps", "-f", nameAndFolder)
+	if err != nil {
+		return nil, err
+	}
+	var all bytes.Buffer
+	for _, line := range slices.Compact(slices.Sorted(strings.Lines(list))) {
+		module, dir, _ := strings.Cut(strings.TrimSpace(line), "\t")
+		var names []string
+		for _, pattern := range []string{"LICENSE*", "COPYING*", "NOTICE*"} {
+			found, _ := fs.Glob(os.DirFS(dir), pattern) // the patterns are valid
+			names = append(names, found...)
+		}
+		if names == nil {
+			return nil, fmt.Errorf("%s has no license file in %s", module, dir)
+		}
+		for _, name := range names {
+			text, err := os.ReadFile(filepath.Join(dir, name))
+			if err != nil {
+				return nil, err
+			}
+			fmt.Fprintf(&all, "==== %s: %s ====\n\n%s\n", module, name, text)
+		}
+	}
+	return all.Bytes(), nil
+}
