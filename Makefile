@@ -17,7 +17,7 @@ TEST_FLAGS = -vet=off -tags checked -ldflags=-w
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help go fetch check build image lock dist run cluster quick test long race c-compiler fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop rabbitmqadmin conformance oracle links crash soak greedy torture deployments generate lint clean
+.PHONY: help go fetch check build image lock dist run cluster quick test long race c-compiler fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop rabbitmqadmin conformance oracle links crash soak greedy torture deployments chart generate lint clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' Makefile
@@ -260,6 +260,17 @@ torture: go ## break a cluster of three in all ways, and print a table: FAULT=ki
 
 deployments: go ## start the deployments of examples/, break them in all ways, and print a table: FAULT=HAProxy chooses some. It needs root
 	go test -count=1 -timeout 60m -v ./examples -fault '$(or $(FAULT),.)'
+
+KUBERNETES = .cache/kubernetes-1.34.3
+
+$(KUBERNETES)/complete:
+	@command -v micromamba >/dev/null || { echo "Helm and Kubernetes are fetched with micromamba, and it is not in the PATH."; exit 1; }
+	rm -rf $(@D)
+	micromamba create -y -q -p $(CURDIR)/$(@D) -c conda-forge kubernetes-server=$(@D:.cache/kubernetes-%=%) kubernetes-helm=4.2.0 etcd=3.4.16
+	@touch $@
+
+chart: go $(KUBERNETES)/complete ## install charts/warren on a real control plane, and run its pods in network namespaces. It needs root
+	go test -C tools -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT) -v ./chart -kubernetes $(CURDIR)/$(KUBERNETES)/bin
 
 generate: go ## what is made from tables: methods, docs/reference/config.md, the sample settings
 	go generate ./...

@@ -64,7 +64,8 @@ func (d distribution) contents(p release.Platform) ([]file, error) {
 	}
 	// In bin these links would collide with an installed RabbitMQ, or hide its tools during a migration.
 	for _, a := range release.Aliases {
-		l.files = append(l.files, file{name: "lib/warren/bin/" + a.Name, mode: 0o777, link: "../../../bin/" + a.Program})
+		link := file{name: "lib/warren/bin/" + a.Name, mode: 0o777, link: "../../../bin/" + a.Program}
+		l.files = append(l.files, link)
 	}
 	if p.OS == "linux" {
 		l.copy(unitFile, 0o644, "examples/service/warren.service")

@@ -106,7 +106,8 @@ func TestPackages(t *testing.T) {
 
 			m.expect(test.remove, "stay in /var/lib/warren")
 			m.expectSystemctl("disable --now warren.service", "daemon-reload(\ndaemon-reload)?") // a purge reloads too
-			m.expect("ls -d /usr/{bin,lib,share,share/doc,lib/systemd/system}/{warren,mqctl}* 2>/dev/null || true", "^$")
+			m.expect("ls -d /usr/{bin,lib,share,share/doc,lib/systemd/system}/{warren,mqctl}* 2>/dev/null || true",
+				"^$")
 
 			m.run(test.install + newer)
 			defer m.startService("/usr")()

@@ -123,8 +123,9 @@ func TestArtifacts(t *testing.T) {
 
 func TestDefinitionList(t *testing.T) {
 	const (
-		table = "| key | default | reload | |\n|---|---|---|---|\n| `a` | `1` | yes | First. |\n| `b` |  |  | x \\| y |\n"
-		want  = "`a`\n: First. (default: `1`; reload: yes)\n\n`b`\n: x | y\n\n"
+		table = "| key | default | reload | |\n|---|---|---|---|\n" +
+			"| `a` | `1` | yes | First. |\n| `b` |  |  | x \\| y |\n"
+		want = "`a`\n: First. (default: `1`; reload: yes)\n\n`b`\n: x | y\n\n"
 	)
 	if got := definitionList(table); got != want {
 		t.Errorf("the list is %q, want %q", got, want)

@@ -227,33 +227,20 @@ func testExamples(t *testing.T, box *container) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	type variable struct{ Name, Value string }
 	type example struct {
-		Kind     string
 		Services map[string]struct {
 			Image       string
 			Environment map[string]string
 		}
-		Spec struct {
-			Template struct {
-				Spec struct {
-					Containers []struct {
-						Image          string
-						Env            []variable
-						ReadinessProbe struct{ Exec struct{ Command []string } } `yaml:"readinessProbe"`
-					}
-				}
-			}
-		}
 	}
 	started := 0
-	start := func(env map[string]string, probe []string) {
+	start := func(env map[string]string) {
 		started++
 		var list []string
 		for name, value := range env {
 			list = append(list, name+"="+value)
 		}
-		check := strings.Join(probe, " ")
+		check := strings.Join(box.config.Healthcheck.Test[1:], " ")
 		if user := env["RABBITMQ_DEFAULT_USER"]; user != "" {
 			check += "\nrabbitmqctl -q authenticate_user " + user + " " + env["RABBITMQ_DEFAULT_PASS"]
 		}
@@ -269,18 +256,11 @@ func testExamples(t *testing.T, box *container) {
 		}
 		for _, s := range e.Services {
 			if strings.HasPrefix(s.Image, "warren") {
-				start(s.Environment, box.config.Healthcheck.Test[1:])
+				start(s.Environment)
 			}
-		}
-		for _, c := range e.Spec.Template.Spec.Containers {
-			env := map[string]string{}
-			for _, v := range c.Env {
-				env[v.Name] = v.Value
-			}
-			start(env, c.ReadinessProbe.Exec.Command)
 		}
 	}
-	if started < 2 {
-		t.Errorf("%d examples were started, want those for compose and Kubernetes", started)
+	if started == 0 {
+		t.Error("the page has no example for compose")
 	}
 }

@@ -1,7 +1,6 @@
 package crash
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -241,27 +240,21 @@ func TestPodsNamedByAddress(t *testing.T) {
 	})
 }
 
-// TestContainerCluster checks that the pods of docs/guides/container.md form a cluster. A test of tools/image compares
-// statefulset.json with the YAML on that page.
-func TestContainerCluster(t *testing.T) {
+// TestPodsWithShortNames checks the settings of docs/guides/clustering.md, with nodes that are named after their hosts.
+func TestPodsWithShortNames(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("testdata/statefulset.json")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var pods struct {
-		Name, Settings string
-		Replicas       int
-		Env            []string
-	}
-	if err := json.Unmarshal(text, &pods); err != nil {
-		t.Fatal(err)
-	}
-	set := newSet(t, pods.Name, pods.Settings, func(pod string) []string {
-		return append([]string{"RABBITMQ_NODENAME=rabbit@" + pod}, pods.Env...) // the name is made from the host's
+	const (
+		replicas = 3
+		settings = `cluster_formation.peer_discovery_backend = k8s
+cluster_formation.k8s.service_name = rabbitmq-nodes
+cluster_formation.target_cluster_size_hint = 3
+`
+	)
+	set := newSet(t, "rabbitmq", settings, func(pod string) []string {
+		return []string{"RABBITMQ_NODENAME=rabbit@" + pod, "RABBITMQ_ERLANG_COOKIE=a secret"}
 	})
 	var nodes []*process
-	for n := pods.Replicas - 1; n >= 0; n-- { // the pods may appear in Kubernetes in any order
+	for n := replicas - 1; n >= 0; n-- { // the pods may appear in Kubernetes in any order
 		nodes = append(nodes, set.pod(n))
 		nodes[len(nodes)-1].exec()
 	}
@@ -269,7 +262,7 @@ func TestContainerCluster(t *testing.T) {
 		n.await()
 	}
 	wait.UntilNil(t, "one cluster", func() error {
-		if _, _, running := nodes[0].clusterStatus(); len(running) != pods.Replicas {
+		if _, _, running := nodes[0].clusterStatus(); len(running) != replicas {
 			return fmt.Errorf("%v run together", running)
 		}
 		return nil

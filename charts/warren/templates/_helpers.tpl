@@ -1,0 +1,60 @@
+{{/* The name of all objects. A StatefulSet's name has at most 52 characters, because a label adds a hash to it. */}}
+{{- define "warren.name" -}}
+{{- $name := ternary .Release.Name (printf "%s-%s" .Release.Name .Chart.Name) (contains .Chart.Name .Release.Name) -}}
+{{- $name | trunc 52 | trimSuffix "-" -}}
+{{- end }}
+
+{{- define "warren.headlessService" -}}
+{{ include "warren.name" . }}-nodes
+{{- end }}
+
+{{- define "warren.secret" -}}
+{{ .Values.auth.existingSecret | default (include "warren.name" .) }}
+{{- end }}
+
+{{- define "warren.selector" -}}
+app.kubernetes.io/name: {{ .Chart.Name }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "warren.labels" -}}
+{{ include "warren.selector" . }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
+{{- end }}
+
+{{- define "warren.metadata" -}}
+name: {{ include "warren.name" . }}
+namespace: {{ .Release.Namespace | quote }}
+labels:
+  {{- include "warren.labels" . | nindent 2 }}
+{{- end }}
+
+{{/* The ports for clients, by name. */}}
+{{- define "warren.clientPorts" -}}
+{{- if .Values.tls.secretName -}}
+{amqps: 5671, stream-tls: 5551, management-tls: 15671}
+{{- else -}}
+{amqp: 5672, stream: 5552, management: 15672}
+{{- end -}}
+{{- end }}
+
+{{/* The settings whose change restarts the pods. */}}
+{{- define "warren.settings" -}}
+log.console = true
+warren.health.port = 15673
+cluster_name = {{ include "warren.name" . }}.{{ .Release.Namespace }}
+cluster_formation.peer_discovery_backend = k8s
+cluster_formation.k8s.host = kubernetes.default.svc
+cluster_formation.k8s.service_name = {{ include "warren.headlessService" . }}
+{{- if .Values.tls.secretName }}
+ssl_options.certfile = /etc/rabbitmq/tls/tls.crt
+ssl_options.keyfile = /etc/rabbitmq/tls/tls.key
+listeners.tcp = none
+listeners.ssl.default = 5671
+stream.listeners.tcp = none
+stream.listeners.ssl.default = 5551
+management.ssl.port = 15671
+{{- end }}
+{{ .Values.config }}
+{{- end }}

@@ -1,0 +1,79 @@
+# docs/guides/kubernetes.md explains these values.
+
+# The number of nodes. Three nodes tolerate the loss of one node. Two nodes tolerate no loss.
+replicas: 3
+
+# `make image` builds the image. Copy it to a registry of your own.
+image:
+  repository: warren
+  tag: latest
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+auth:
+  # The first user, an administrator. The chart generates the password and the cluster's cookie.
+  username: admin
+  # A Secret of your own, with the keys username, password and cookie. Required with Argo CD and `helm template`.
+  existingSecret: ""
+
+# Further settings, in the format of rabbitmq.conf. A change restarts the pods, one at a time.
+config: ""
+
+tls:
+  # A Secret with tls.crt and tls.key. AMQP, the stream protocol and the management API then accept only TLS.
+  secretName: ""
+
+# Kubernetes does not allow changes of these values after the installation.
+persistence:
+  size: 10Gi
+  storageClass: ""
+
+# The broker derives its memory alarm from the memory limit.
+resources:
+  requests:
+    cpu: 500m
+    memory: 1Gi
+  limits:
+    memory: 1Gi
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+shutdown:
+  # How long a stopping pod waits until other nodes have synchronised copies of its queues.
+  syncTimeoutSeconds: 120
+  # How long the pod then waits until its queue leaders have moved.
+  drainTimeoutSeconds: 60
+
+antiAffinity:
+  # required: no two pods share a machine. preferred: pods share a machine if there is no other place.
+  mode: required
+  topologyKey: kubernetes.io/hostname
+
+serviceMonitor:
+  # Needs the Prometheus operator.
+  enabled: false
+  interval: 30s
+  labels: {}
+  # Also scrape the metrics of each queue, which the alerts on queues and streams need.
+  queues: true
+
+# These go into the pods unchanged.
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+topologySpreadConstraints: []
+priorityClassName: ""
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 999
+  runAsGroup: 999
+  fsGroup: 999
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault

@@ -1,0 +1,15 @@
+# The optional values, for the second installation in TestChart.
+image: {repository: registry.example.org/warren, tag: "1.0", pullSecrets: [registry]}
+tls: {secretName: certificate}
+service: {type: NodePort, annotations: {example.org/team: shop}}
+antiAffinity: {mode: preferred}
+serviceMonitor: {enabled: true, labels: {release: prometheus}}
+podAnnotations: {example.org/team: shop}
+podLabels: {team: shop}
+nodeSelector: {kubernetes.io/hostname: machine-0}
+tolerations: [{key: dedicated, operator: Exists}]
+topologySpreadConstraints: [{maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: ScheduleAnyway}]
+priorityClassName: system-cluster-critical
+extraEnv: [{name: WARREN_LOG__DEFAULT__LEVEL, value: info}]
+extraVolumes: [{name: extra, emptyDir: {}}]
+extraVolumeMounts: [{name: extra, mountPath: /var/extra}]
