@@ -14,6 +14,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/link"
+	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
 	"github.com/warrenmq/warren/internal/preauth"
 	"github.com/warrenmq/warren/internal/scrub"
 	"github.com/warrenmq/warren/internal/store"
@@ -22,8 +23,9 @@ import (
 // Options are the parameters of New.
 type Options struct {
 	Broker   *broker.Broker
-	Log      *store.Store    // the message log; nil: none
-	Scrubber *scrub.Scrubber // nil: none
+	Log      *store.Store       // the message log; nil: none
+	Scrubber *scrub.Scrubber    // nil: none
+	Checker  *diagnosis.Checker // nil: none
 
 	Links       func() []link.Status // nil: none
 	Unreachable func() int           // number of the cluster's nodes that this one cannot reach; nil: not in a cluster

@@ -52,6 +52,9 @@ func (h *Handler) warrenMetrics(p *page, snap *snapshot) {
 		}
 	}
 	h.members(p)
+	if c := h.opt.Checker; c != nil {
+		findings(p, c)
+	}
 	damage(p, h.opt.Broker.Incidents().Totals())
 	if s := h.opt.Scrubber; s != nil {
 		scrubbing(p, s)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
 	"github.com/warrenmq/warren/internal/pulse"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -15,7 +16,7 @@ import (
 const (
 	compareClocksEvery = 5 * time.Second
 	// skewMax is the difference between two nodes' times that causes a warning. The warning ends at half of it.
-	skewMax = 2 * time.Second
+	skewMax = diagnosis.SkewMax
 )
 
 // checkClock lets the steady time follow the wall clock, and warns of a jump.

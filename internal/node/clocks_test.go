@@ -11,6 +11,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/mutant"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 func TestReadingAheadOf(t *testing.T) {
@@ -45,7 +46,9 @@ func TestClocksDisagree(t *testing.T) {
 			return reading{r.steady, r.wall.Add(-time.Hour - time.Minute)}
 		})
 		_, page = get(t, metrics)
-		if strings.Contains(page, `warren_clock_skew_seconds{peer="1@test"} 36`) {
+		_, findings := get(t, doctorOf(t, nodes[0]))
+		if strings.Contains(page, `warren_clock_skew_seconds{peer="1@test"} 36`) &&
+			strings.Contains(findings, "The clock of node 1@test is 6") {
 			break
 		} else if time.Now().After(late) {
 			t.Fatal(page)
@@ -53,6 +56,20 @@ func TestClocksDisagree(t *testing.T) {
 	}
 	m.compareClocks(readClocks)
 	awaitMetrics(t, nodes[0], "/metrics", `warren_clock_skew_seconds{peer="1@test"} 0`)
+	awaitFinding(t, nodes[0], "clock_skew", false)
+}
+
+func doctorOf(t *testing.T, n *Node) string {
+	return strings.Replace(n.address(t, "http"), "//", "//guest:guest@", 1) + "/api/doctor"
+}
+
+// awaitFinding waits until the diagnosis has a finding of a check, or has none.
+func awaitFinding(t *testing.T, n *Node, check string, want bool) {
+	t.Helper()
+	wait.Until(t, check, func() bool {
+		_, body := get(t, doctorOf(t, n))
+		return strings.Contains(body, `"check":"`+check+`"`) == want
+	})
 }
 
 var jumps = flag.Bool("jumps", false, "build the tests with a wall clock that can be set, and let it jump")

@@ -22,7 +22,7 @@ func (n *Node) openManagement(
 	}
 	n.mgmt = mgmt.New(mgmt.Options{
 		Broker: n.broker, Users: users, Log: n.log, Host: n, API: n.cfg.API, Node: name, Version: CompatibleVersion,
-		SSO: signOnClients(n.cfg, users), Scrubber: scrubber, WarrenVersion: Version,
+		SSO: signOnClients(n.cfg, users), Scrubber: scrubber, Routes: n.checker.Routes(), WarrenVersion: Version,
 	})
 	return ports, nil
 }

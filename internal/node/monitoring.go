@@ -29,7 +29,7 @@ func (n *Node) openMetrics(name string, scrubber *scrub.Scrubber, before []servi
 	n.metrics = n.monitor(metrics.New(metrics.Options{
 		Broker: n.broker, Log: n.store, Links: n.allLinks, Unreachable: n.unreachable, Node: name, ClusterID: id,
 		Version: CompatibleVersion, Path: n.cfg.Metrics.Path, PerObject: n.cfg.Metrics.PerObject, Members: n.members,
-		Scrubber: scrubber, WarrenVersion: Version,
+		Scrubber: scrubber, Checker: n.checker, WarrenVersion: Version,
 	}))
 	for _, l := range ports {
 		go n.metrics.Serve(l) // ends when metrics is closed
@@ -93,7 +93,7 @@ func (n *Node) Unready() string {
 	if n.closedToClients() {
 		return "the node accepts no clients: its operator has taken it out of service"
 	}
-	if m := n.member.Load(); m != nil && !m.valid() {
+	if !n.hasQuorum() {
 		return "no quorum: the node cannot reach a majority of the voters"
 	}
 	if fault := alarms.Resources().DiskFault; fault != "" {

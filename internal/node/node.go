@@ -27,6 +27,7 @@ import (
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/mgmt/control"
+	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/preauth"
 	"github.com/warrenmq/warren/internal/protocol"
@@ -110,6 +111,7 @@ type Node struct {
 	mgmt      *rest.Server // nil until the node is about to accept clients
 	services  []service    // HTTP listeners
 	metrics   *http.Server
+	checker   *diagnosis.Checker
 	links     atomic.Pointer[links] // nil while the application does not run
 	opened    atomic.Pointer[[]port]
 	stop      chan struct{}
@@ -212,6 +214,7 @@ func (n *Node) start(ctx context.Context) error {
 	before := n.services
 	n.services = nil
 	scrubber := n.newScrubber(name)
+	n.checker = n.newChecker(name)
 	web, err := n.openManagement(name, users, scrubber, before)
 	if err != nil {
 		closeAll(ports)
@@ -264,7 +267,8 @@ func (n *Node) serve(ports []port, web []net.Listener, scrubber *scrub.Scrubber)
 	n.listenMu.Unlock()
 	n.publishLog()
 	n.tasks.Add(1)
-	go n.watch() // ends when stop is closed
+	go n.watch()                                 // ends when stop is closed
+	n.tasks.Go(func() { n.checker.Run(n.stop) }) // ends when stop is closed
 	if m := n.member.Load(); m != nil && n.cfg.Cluster.PauseMinority {
 		n.tasks.Go(func() { n.watchMajority(m) }) // ends when stop is closed
 	}

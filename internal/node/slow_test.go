@@ -27,6 +27,7 @@ func TestSlowMirrorAlarm(t *testing.T) {
 		m.lag.Observe(m.replicas.Now(), slow, time.Second, time.Millisecond)
 	}
 	awaitMetrics(t, nodes[0], "/metrics", `warren_slow_mirror{peer="1@test"} 1`, `warren_slow_mirror{peer="0@test"} 0`)
+	awaitFinding(t, nodes[1], "slow_node", true)
 	api := strings.Replace(nodes[1].address(t, "http"), "//", "//guest:guest@", 1) + "/api/"
 	for path, want := range map[string]struct {
 		status int
@@ -41,4 +42,5 @@ func TestSlowMirrorAlarm(t *testing.T) {
 		}
 	}
 	awaitMetrics(t, nodes[0], "/metrics", `warren_slow_mirror{peer="1@test"} 0`)
+	awaitFinding(t, nodes[1], "slow_node", false)
 }

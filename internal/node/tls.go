@@ -13,6 +13,7 @@ import (
 // handshake uses the one that is current when it begins.
 type certificates struct {
 	clients, management, prometheus certificate
+	cluster                         certificate // only for chains: the links between nodes have their own copy
 }
 
 type certificate struct{ now atomic.Pointer[tls.Config] }
@@ -24,6 +25,7 @@ func (c *certificate) config() *tls.Config {
 
 // read reads the files that the settings name. The current certificates stay in use until use is called.
 func (c *certificates) read(cfg *config.Config) (use func(), err error) {
+	linksUseFiles := cfg.Cluster.Secret != "" && cfg.Cluster.TLS == config.ClusterFileTLS
 	uses := []struct {
 		to   *certificate
 		used bool
@@ -34,6 +36,7 @@ func (c *certificates) read(cfg *config.Config) (use func(), err error) {
 		{to: &c.clients, used: cfg.HasTLS(), as: cfg.TLS, name: "ssl_options"},
 		{to: &c.management, used: cfg.Management.TLSPort != "", as: cfg.Management.TLS, name: "management.ssl"},
 		{to: &c.prometheus, used: cfg.Prometheus.TLSPort != "", as: cfg.Prometheus.TLS, name: "prometheus.ssl"},
+		{to: &c.cluster, used: linksUseFiles, as: cfg.TLS, name: "ssl_options"},
 	}
 	for i := range uses {
 		if u := &uses[i]; u.used {
@@ -62,4 +65,19 @@ func (c *certificate) chain() (out []*x509.Certificate) {
 		}
 	}
 	return out
+}
+
+// chains returns the chains that are in use, by the prefix of their settings.
+func (c *certificates) chains() map[string][]*x509.Certificate {
+	all := map[string][]*x509.Certificate{}
+	add := func(setting string, of *certificate) {
+		if chain := of.chain(); chain != nil {
+			all[setting] = chain
+		}
+	}
+	add("ssl_options", &c.cluster)
+	add("ssl_options", &c.clients)
+	add("management.ssl", &c.management)
+	add("prometheus.ssl", &c.prometheus)
+	return all
 }

@@ -36,7 +36,7 @@ cmd/mqctl: amqp selector internal/definitions internal/perf internal/migrate int
 internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/replica internal/store/ram
     internal/cluster/remote internal/transport internal/mgmt/socket $edges internal/auth/ldap internal/auth/oauth
     internal/auth/httpauth internal/broker/alarm internal/broker/rawlog
-    internal/mgmt/control internal/mgmt/rest internal/mgmt/status
+    internal/mgmt/control internal/mgmt/diagnosis internal/mgmt/rest internal/mgmt/status
 
 internal/protocol: amqp exchange queue internal/auth internal/broker internal/budget internal/clock internal/logging
     internal/socket internal/stats internal/transport
@@ -47,7 +47,7 @@ internal/protocol/rabbitstream: $protocol
     internal/protocol/rabbitstream/wire queue/stream queue/stream/chunk
 internal/protocol/rabbitstream/wire: amqp queue/stream/chunk
 internal/metrics/health:
-internal/metrics: $leaves $parts internal/broker internal/broker/alarm
+internal/metrics: $leaves $parts internal/broker internal/broker/alarm internal/mgmt/diagnosis
 
 internal/mgmt: internal/auth internal/auth/oauth internal/broker internal/config internal/mgmt/admin
     internal/mgmt/clients internal/mgmt/control internal/mgmt/login internal/mgmt/messages internal/mgmt/operations
@@ -55,6 +55,7 @@ internal/mgmt: internal/auth internal/auth/oauth internal/broker internal/config
 $handlers: $leaves $parts internal/broker internal/mgmt/rest internal/mgmt/statistics internal/mgmt/view
 internal/mgmt/admin: $handlers internal/mgmt/clients
 internal/mgmt/clients: $handlers
+internal/mgmt/diagnosis: $handlers queue/stream/chunk queue/system
 internal/mgmt/messages: $handlers internal/broker/inspect internal/mgmt/clients queue/stream queue/stream/chunk
     queue/system
 internal/mgmt/operations: $handlers internal/broker/alarm

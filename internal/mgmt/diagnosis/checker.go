@@ -1,0 +1,215 @@
+package diagnosis
+
+import (
+	"cmp"
+	"crypto/x509"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/definitions/pattern"
+	"github.com/warrenmq/warren/internal/link"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
+	"github.com/warrenmq/warren/internal/pulse"
+)
+
+// Options are the parameters of New. Any goroutine may call the functions.
+type Options struct {
+	Broker *broker.Broker
+	Node   string // this node's name
+
+	Settings     func() *config.Config
+	Cluster      func() rest.Cluster // returns nil on a standalone node
+	HasQuorum    func() bool
+	Draining     func() bool
+	Links        func() []link.Status
+	Certificates func() map[string][]*x509.Certificate // the chains in use, by the prefix of their settings
+}
+
+// A Checker examines one node. Any goroutine may call its methods.
+type Checker struct {
+	opt    Options
+	latest atomic.Pointer[Report]
+	cost   atomic.Int64 // duration of the last pass, in nanoseconds
+	asking atomic.Bool  // a goroutine of pass.askQueues is running
+
+	mu      sync.Mutex // held during a pass; guards records
+	records map[subject]record
+}
+
+// New returns a Checker that has not made a pass yet.
+func New(opt Options) *Checker {
+	c := &Checker{opt: opt}
+	c.latest.Store(new(Report))
+	return c
+}
+
+// The cost of a pass grows with the number of queues and connections. So the pause after a pass is a multiple of the
+// cost: passes take 0.5 % of one core in the background, and 5 % however many requests come.
+const (
+	backgroundPause    = 200
+	backgroundPauseMax = 2 * time.Minute
+	requestPause       = 20
+	requestPauseMax    = 10 * time.Second
+	intervalMax        = 10 * time.Second
+)
+
+// Run makes passes until stop is closed.
+func (c *Checker) Run(stop <-chan struct{}) {
+	for {
+		c.refresh(min(backgroundPause*time.Duration(c.cost.Load()), backgroundPauseMax))
+		select {
+		case <-stop:
+			return
+		case <-time.After(pulse.Until(min(c.opt.Settings().Doctor.Threshold/3, intervalMax))):
+		}
+	}
+}
+
+// Latest returns the result of the last pass, without waiting. Before the first pass the Report is empty.
+func (c *Checker) Latest() *Report { return c.latest.Load() }
+
+// HasQuorum returns the present result of Options.HasQuorum.
+func (c *Checker) HasQuorum() bool { return c.opt.HasQuorum() }
+
+// Certificates returns the present result of Options.Certificates. No chain is empty.
+func (c *Checker) Certificates() map[string][]*x509.Certificate { return c.opt.Certificates() }
+
+// current returns the result of a new pass, unless the last pass has only just ended.
+func (c *Checker) current() *Report {
+	return c.refresh(min(requestPause*time.Duration(c.cost.Load()), requestPauseMax))
+}
+
+// refresh makes a pass if the last pass is at least as old as age.
+func (c *Checker) refresh(age time.Duration) *Report {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if last := c.Latest(); clock.Since(last.at) < age {
+		return last
+	}
+	p := c.newPass()
+	p.checkCluster()
+	for _, v := range c.opt.Broker.VHosts() {
+		p.checkQueues(v)
+		p.checkExchanges(v)
+		p.checkTransactions(v)
+	}
+	p.checkClients()
+	p.checkLinks()
+	p.checkNode()
+	c.cost.Store(int64(clock.Since(p.now)))
+	p.askQueues()
+	p.result.at = clock.Now()
+	c.records = p.next
+	c.latest.Store(p.result)
+	return p.result
+}
+
+// A pass is one examination of the node.
+type pass struct {
+	*Checker
+	now       time.Time // by package clock
+	previous  time.Time // of the pass before; for the first pass, now
+	cfg       *config.Config
+	threshold time.Duration
+	cluster   rest.Cluster // nil on a standalone node
+	hasQuorum bool
+
+	ignoredQueues, ignoredExchanges *pattern.Pattern // nil: none
+
+	result    *Report
+	next      map[subject]record
+	recorded  map[*Check]int // entries of next
+	questions []question
+
+	// for the findings about alarms
+	mostMemory, mostDisk ranking
+	blocked              []string       // descriptions of the blocked publishers
+	connections          map[string]int // by user
+}
+
+func (c *Checker) newPass() *pass {
+	cfg := c.opt.Settings()
+	now := clock.Now()
+	return &pass{
+		Checker: c, now: now, previous: cmp.Or(c.Latest().at, now), cfg: cfg, threshold: cfg.Doctor.Threshold,
+		cluster: c.opt.Cluster(), hasQuorum: c.opt.HasQuorum(),
+		ignoredQueues:    optionalPattern(cfg.Doctor.IgnoredQueues),
+		ignoredExchanges: optionalPattern(cfg.Doctor.IgnoredExchanges),
+		result:           &Report{Counts: map[*Check]int{}, QueueStates: map[string]int{}, groups: map[scope]*group{}},
+		next:             make(map[subject]record, len(c.records)),
+		recorded:         map[*Check]int{},
+		connections:      map[string]int{},
+	}
+}
+
+// optionalPattern compiles a setting, which package config has checked.
+func optionalPattern(source string) *pattern.Pattern {
+	if source == "" {
+		return nil
+	}
+	return pattern.MustCompile(source)
+}
+
+func (p *pass) ignoresQueue(name string) bool {
+	return p.ignoredQueues != nil && p.ignoredQueues.Match(name)
+}
+
+// report adds a finding. since may be zero. The finding is about this node, unless f or the check says otherwise.
+func (p *pass) report(c *Check, since time.Time, f Finding) {
+	p.result.Counts[c]++
+	g := p.result.groups[scope{c, f.VHost}]
+	if g == nil {
+		g = new(group)
+		p.result.groups[scope{c, f.VHost}] = g
+	}
+	if len(g.kept) == keptMax {
+		g.omitted++
+		return
+	}
+	f.Check, f.Severity, f.Title = c.Name, c.Severity, c.Title
+	if f.Node == "" && c.flags&clusterWide == 0 {
+		f.Node = p.opt.Node
+	}
+	if !since.IsZero() {
+		f.Since = since.UnixMilli()
+	}
+	g.kept = append(g.kept, f)
+}
+
+// A question waits for a queue's runner, and must not touch the pass. The pass calls the function that it returns.
+type question func() (evaluate func())
+
+// askTimeout limits how long a pass waits for all its questions.
+const askTimeout = time.Second
+
+// askQueues asks the questions in another goroutine. A queue may not answer for long, for example while its node is
+// cut off. The diagnosis is needed most at such a time.
+func (p *pass) askQueues() {
+	if len(p.questions) == 0 || !p.asking.CompareAndSwap(false, true) {
+		return
+	}
+	answers := make(chan func(), len(p.questions))
+	go func() { // ends when the queues have answered, or have stopped
+		defer close(answers)
+		defer p.asking.Store(false)
+		for _, ask := range p.questions {
+			answers <- ask()
+		}
+	}()
+	timeout := time.After(askTimeout)
+	for {
+		select {
+		case evaluate, more := <-answers:
+			if !more {
+				return
+			}
+			evaluate()
+		case <-timeout:
+			return
+		}
+	}
+}

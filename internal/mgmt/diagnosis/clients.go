@@ -1,0 +1,146 @@
+package diagnosis
+
+import (
+	"fmt"
+
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/stats"
+)
+
+// A client is a connection at the time of a pass.
+type client struct{ broker.ConnectionInfo }
+
+// ownName returns the name that the client has given to its connection; "" if there is none.
+func (c *client) ownName() string {
+	value, _ := c.Properties.Lookup("connection_name")
+	name, _ := value.(string)
+	return shortened(name)
+}
+
+// String names the client in a sentence.
+func (c *client) String() string { return describeClient(c.ownName(), c.User, c.Name) }
+
+// about returns f with the client as its subject.
+func (c *client) about(f Finding) Finding {
+	f.VHost, f.Connection, f.Client = c.VHost, c.Name, c.ownName()
+	return f
+}
+
+// checkClients examines the connections of this node.
+func (p *pass) checkClients() {
+	c := new(client) // reused, to avoid garbage for many connections
+	for _, conn := range p.opt.Broker.Clients() {
+		c.ConnectionInfo = conn.Connection()
+		p.connections[c.User]++
+		if c.State == "blocked" {
+			p.blocked = append(p.blocked, c.String())
+		}
+		if c.PeerPort == 0 {
+			continue // a shovel or a federation link of this node, see checkLinks
+		}
+		p.checkReading(c)
+		for _, ch := range conn.Channels() {
+			p.checkChannel(c, &ch)
+		}
+		if streams, ok := conn.(broker.StreamClient); ok {
+			for _, s := range streams.Subscriptions() {
+				if !p.ignoresQueue(s.Queue) {
+					p.checkStreamConsumer(c, &s.ConsumerInfo)
+				}
+			}
+		}
+	}
+}
+
+// checkReading looks for output that stays in the node because the client does not read its socket.
+func (p *pass) checkReading(c *client) {
+	if c.WaitingBytes == 0 {
+		return
+	}
+	written := c.Statistics.Values[stats.WrittenBytes]
+	since, long := p.lasts(subject{check: clientNotReading, name: c.Name}, uint64(written))
+	if !long {
+		return
+	}
+	p.report(clientNotReading, since, c.about(Finding{
+		Problem: fmt.Sprintf("%s has read nothing for %s, although %s wait for it.",
+			capitalised(c.String()), p.spanSince(since), size(int64(c.WaitingBytes))),
+		Cause:    "The client hangs or is suspended, or the network to it has failed.",
+		Remedy:   "Restart the client, or close its connection. Its unacknowledged messages return to their queues.",
+		Commands: []string{mqctl("close_connection", c.Name, "does not read")},
+	}))
+}
+
+func (p *pass) checkChannel(c *client, ch *broker.ChannelInfo) {
+	for i := range ch.Consumers {
+		consumer := &ch.Consumers[i]
+		switch {
+		case p.ignoresQueue(consumer.Queue):
+		case p.isStuck(ch, consumer):
+			p.reportStuck(c, ch, consumer)
+		case consumer.Stream:
+			p.checkStreamConsumer(c, consumer)
+		}
+	}
+	for name, held := range ch.WithoutConsumer {
+		if p.now.Sub(held.Since) < p.threshold || p.ignoresQueue(name) {
+			continue
+		}
+		p.report(stuckConsumer, held.Since, c.about(Finding{
+			Queue: name,
+			Problem: fmt.Sprintf("%s has %s of queue '%s' in vhost '%s', the oldest for %s.", capitalised(c.String()),
+				counted(held.Count, "unacknowledged message"), name, c.VHost, p.spanSince(held.Since)),
+			Cause:    "The client has fetched these messages with basic.get, or has cancelled its consumer since.",
+			Remedy:   stuckRemedy,
+			Commands: []string{mqctl("close_connection", c.Name, "stuck consumer")},
+		}))
+	}
+}
+
+const stuckRemedy = "If the client hangs, restart it or close its connection: its messages return to the queue. " +
+	"If its work takes this long, raise warren.doctor.threshold, or add the queue to warren.doctor.ignored_queues."
+
+// isStuck reports whether a consumer has kept a delivery for too long. In a stream an acknowledgement only returns
+// credit, so a delay matters only when the consumer has no credit left and messages wait.
+func (p *pass) isStuck(ch *broker.ChannelInfo, c *broker.ConsumerInfo) bool {
+	if c.Unacked.Count == 0 || p.now.Sub(c.Unacked.Since) < p.threshold {
+		return false
+	}
+	return !c.Stream || usedPrefetch(ch, c) > 0 && c.Position.Lag > 0
+}
+
+// usedPrefetch returns the prefetch limit that a consumer has reached; 0 if it may get more messages.
+func usedPrefetch(ch *broker.ChannelInfo, c *broker.ConsumerInfo) int {
+	switch {
+	case c.Prefetch > 0 && c.Unacked.Count >= c.Prefetch:
+		return c.Prefetch
+	case !c.Stream && ch.Unacked >= ch.GlobalPrefetch:
+		return ch.GlobalPrefetch
+	}
+	return 0
+}
+
+func (p *pass) reportStuck(client *client, ch *broker.ChannelInfo, c *broker.ConsumerInfo) {
+	why := "The client hangs, works slowly, or has forgotten to acknowledge."
+	if limit := usedPrefetch(ch, c); limit > 0 {
+		why += fmt.Sprintf(" Its prefetch of %d is used up, so it gets no further messages.", limit)
+	}
+	if c.Stream {
+		why += fmt.Sprintf(" It is %s behind the end of the stream.", counted(c.Position.Lag, "message"))
+	}
+	if client.State == "blocked" {
+		why += " An alarm blocks the connection, on which the client also publishes."
+	}
+	if left := c.Timeout - p.now.Sub(c.Unacked.Since); left > 0 {
+		why += fmt.Sprintf(" The consumer timeout closes its channel in %s.", span(left))
+	}
+	p.report(stuckConsumer, c.Unacked.Since, client.about(Finding{
+		Queue: c.Queue, ConsumerTag: c.Tag,
+		Problem: fmt.Sprintf("Queue '%s' in vhost '%s' is waiting for consumer '%s' of %s. It has %s, the oldest for %s.",
+			c.Queue, c.VHost, c.Tag, client, counted(c.Unacked.Count, "unacknowledged message"),
+			p.spanSince(c.Unacked.Since)),
+		Cause:    why,
+		Remedy:   stuckRemedy,
+		Commands: []string{mqctl("close_connection", client.Name, "stuck consumer")},
+	}))
+}

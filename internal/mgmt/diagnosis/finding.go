@@ -1,0 +1,134 @@
+package diagnosis
+
+import "time"
+
+// A Severity says how urgent a finding is.
+type Severity string
+
+// The severities.
+const (
+	Critical Severity = "critical" // messages do not flow, or are lost
+	Warning  Severity = "warning"
+)
+
+// A Check is a kind of finding.
+type Check struct {
+	Name     string // in the API and the metrics
+	Severity Severity
+	Title    string
+
+	flags checkFlags
+}
+
+type checkFlags uint8
+
+const (
+	// public findings are about a node, but concern every user.
+	public checkFlags = 1 << iota
+	// clusterWide findings come from the cluster's state, which every node knows. They are not merged.
+	clusterWide
+	// ofLink findings are only for the users who may see the status of links.
+	ofLink
+	// cause findings explain why a queue's messages wait. They replace the symptom findings of the same queue.
+	cause
+	symptom
+)
+
+// Checks lists all checks, in the order in which findings are shown: causes come before their consequences.
+var Checks []*Check
+
+func newCheck(name string, severity Severity, title string, flags checkFlags) *Check {
+	c := &Check{name, severity, title, flags}
+	Checks = append(Checks, c)
+	return c
+}
+
+var (
+	noMajority         = newCheck("no_majority", Critical, "No majority", public)
+	nodeDown           = newCheck("node_down", Critical, "Node down", public|clusterWide)
+	memoryAlarm        = newCheck("memory_alarm", Critical, "Memory alarm", public)
+	diskAlarm          = newCheck("disk_alarm", Critical, "Disk alarm", public)
+	queueDown          = newCheck("queue_down", Critical, "Queues down", clusterWide)
+	queueMinority      = newCheck("queue_minority", Critical, "Too few replicas", clusterWide)
+	messagesLost       = newCheck("messages_lost", Critical, "Messages lost", 0)
+	certificateExpired = newCheck("certificate_expired", Critical, "Certificate expired", 0)
+	loginBackendDown   = newCheck("login_backend_down", Critical, "Login back end down", 0)
+	connectionLimit    = newCheck("connection_limit", Critical, "Connection limit", 0)
+	linkDown           = newCheck("link_down", Critical, "Link down", ofLink)
+
+	maintenance         = newCheck("maintenance", Warning, "Maintenance mode", public|clusterWide)
+	underReplicated     = newCheck("under_replicated", Warning, "Under-replicated queues", clusterWide)
+	slowNode            = newCheck("slow_node", Warning, "Slow node", 0)
+	clockSkew           = newCheck("clock_skew", Warning, "Clock skew", clusterWide)
+	certificateExpiring = newCheck("certificate_expiring", Warning, "Certificate expires soon", 0)
+	fileDescriptors     = newCheck("file_descriptors", Warning, "Few file descriptors", 0)
+	budgetReached       = newCheck("budget_reached", Warning, "Memory budget reached", 0)
+	damage              = newCheck("damage", Warning, "Damage on disk", 0)
+	quarantine          = newCheck("quarantine", Warning, "Quarantined messages", 0)
+	linkBlocked         = newCheck("link_blocked", Warning, "Link blocked", ofLink)
+	stuckConsumer       = newCheck("stuck_consumer", Warning, "Stuck consumer", cause)
+	clientNotReading    = newCheck("client_not_reading", Warning, "Client does not read", 0)
+	heldKey             = newCheck("held_key", Warning, "Held key", cause)
+	redeliveryLoop      = newCheck("redelivery_loop", Warning, "Redelivery loop", cause)
+	noConsumers         = newCheck("no_consumers", Warning, "No consumers", 0)
+	backlogGrows        = newCheck("backlog_grows", Warning, "Growing backlog", symptom)
+	subscriptionLag     = newCheck("subscription_lag", Warning, "Lagging subscription", symptom)
+	streamLag           = newCheck("stream_lag", Warning, "Lagging stream consumer", 0)
+	messagesSkipped     = newCheck("messages_skipped", Warning, "Skipped messages", 0)
+	undecided           = newCheck("undecided_transactions", Warning, "Undecided transactions", 0)
+	unroutable          = newCheck("unroutable", Warning, "Unroutable messages", 0)
+	messagesDropped     = newCheck("messages_dropped", Warning, "Dropped messages", 0)
+	deadLettersWait     = newCheck("dead_letters_wait", Warning, "Waiting dead letters", 0)
+)
+
+// A Finding is one problem. The texts are whole sentences in English, and may contain names that clients have chosen.
+type Finding struct {
+	Check    string   `json:"check"`
+	Severity Severity `json:"severity"`
+	Title    string   `json:"title"`
+
+	// The subject. A field that does not apply is "".
+	Node        string `json:"node,omitempty"`
+	VHost       string `json:"vhost,omitempty"`
+	Queue       string `json:"queue,omitempty"`
+	Exchange    string `json:"exchange,omitempty"`
+	Link        string `json:"link,omitempty"`
+	Connection  string `json:"connection,omitempty"` // RabbitMQ's name for the connection
+	Client      string `json:"client,omitempty"`     // the name that the client has given to its connection
+	ConsumerTag string `json:"consumer_tag,omitempty"`
+
+	Since   int64  `json:"since,omitempty"` // Unix milliseconds; 0: unknown
+	Problem string `json:"problem"`
+	Cause   string `json:"cause"`
+	// Details continues Cause with facts that fewer users may see: parts of messages, or objects of other vhosts.
+	Details  string   `json:"details,omitempty"`
+	Remedy   string   `json:"remedy"`
+	Commands []string `json:"commands,omitempty"` // for a POSIX shell. None deletes a message
+}
+
+// A Report is the result of one pass on one node. It does not change.
+type Report struct {
+	Counts map[*Check]int // findings by check, including those that were not kept
+
+	// Queues of the whole cluster, as this node sees them:
+	QueueStates     map[string]int // by rest.Copies.State
+	UnderReplicated int            // queues that accept messages, but have a replica that is down or not in sync
+
+	at     time.Time // by package clock
+	groups map[scope]*group
+}
+
+// A scope is a check in one vhost, or outside the vhosts.
+type scope struct {
+	check *Check
+	vhost string
+}
+
+// keptMax limits the findings that a Report keeps of each scope. So one vhost cannot hide the findings of another.
+const keptMax = 100
+
+// A group holds the findings of one scope.
+type group struct {
+	kept    []Finding
+	omitted int
+}

@@ -1,0 +1,292 @@
+package diagnosis_test
+
+import (
+	"net"
+	"sync"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/wait"
+)
+
+var (
+	stream    = object{"x-queue-type": "stream"}
+	fromFirst = amqp.Table{"x-stream-offset": "first"}
+)
+
+// A fault causes a finding, waits for it, and removes the cause.
+type fault func(s *site)
+
+// run runs each fault on a node of its own, and waits until that node is healthy again.
+func run(t *testing.T, faults map[string]fault) {
+	t.Parallel()
+	for name, cause := range faults {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := start(t)
+			cause(s)
+			s.recovers()
+		})
+	}
+}
+
+// slowly returns a function that publishes three messages to a queue, and acknowledges one delivery.
+func slowly(s *site, queue string, deliveries <-chan amqp.Delivery) func() {
+	ch := s.channel()
+	return func() {
+		for range 3 {
+			s.must(ch.Publish("", queue, false, false, amqp.Publishing{}))
+		}
+		s.must((<-deliveries).Ack(false))
+	}
+}
+
+// A pausedConn is a socket from which nothing is read while reading is locked.
+type pausedConn struct {
+	net.Conn
+	reading *sync.Mutex
+}
+
+func (c pausedConn) Read(b []byte) (int, error) {
+	c.reading.Lock()
+	defer c.reading.Unlock()
+	return c.Conn.Read(b)
+}
+
+func TestConsumers(t *testing.T) {
+	run(t, map[string]fault{
+		"stuck beside a healthy consumer of the same channel": func(s *site) {
+			s.queue("orders", nil)
+			s.fill("orders", 10)
+			ch, stuck := s.consume("orders", 3, nil)
+			healthy, err := ch.Consume("orders", "healthy", false, false, false, false, nil)
+			s.must(err)
+			go acknowledge(healthy)
+			s.finds("stuck_consumer", nil, "consumer 'worker' of client 'billing'", "3 unacknowledged messages",
+				"prefetch of 3 is used up", "mqctl close_connection '127.0.0.1:")
+			wait.Until(s.t, "only one consumer has deliveries", func() bool {
+				var list []object
+				s.must(s.api.Get(s.t.Context(), "/consumers", &list))
+				_, healthyWaits := list[0]["oldest_unacknowledged_age"]
+				_, stuckWaits := list[1]["oldest_unacknowledged_age"]
+				return stuckWaits && !healthyWaits
+			})
+			go acknowledge(stuck)
+		},
+		"stuck after basic.get": func(s *site) {
+			s.queue("orders", nil)
+			s.fill("orders", 1)
+			d, _, err := s.channel().Get("orders", false)
+			s.must(err)
+			s.finds("stuck_consumer", nil, "Client 'billing'", "1 unacknowledged message of queue 'orders'")
+			s.must(d.Ack(false))
+		},
+		"stuck in a stream": func(s *site) {
+			s.queue("log", stream)
+			s.fill("log", 10)
+			_, deliveries := s.consume("log", 2, fromFirst)
+			s.finds("stuck_consumer", nil, "8 messages behind")
+			go acknowledge(deliveries)
+		},
+		"not reading": func(s *site) {
+			s.queue("orders", nil)
+			var reading sync.Mutex
+			c, err := s.dial(amqp.Config{Dial: func(network, addr string) (net.Conn, error) {
+				conn, err := net.Dial(network, addr)
+				return pausedConn{conn, &reading}, err
+			}})
+			s.must(err)
+			ch, err := c.Channel()
+			s.must(err)
+			_, err = ch.Consume("orders", "", true, false, false, false, nil)
+			s.must(err)
+			s.fill("orders", 1) // ends the read that holds the lock
+			wait.Until(s.t, "the client stops reading", func() bool { s.fill("orders", 1); return reading.TryLock() })
+			defer reading.Unlock()
+			s.publish("", "orders", 40, amqp.Publishing{Body: make([]byte, 1<<19)})
+			s.finds("client_not_reading", nil, "The client at 127.0.0.1:")
+		},
+		"no consumer": func(s *site) {
+			s.queue("orders", nil)
+			s.fill("orders", 2)
+			s.finds("no_consumers", nil, "Queue 'orders' in vhost '/' has 2 messages")
+			_, deliveries := s.consume("orders", 0, nil)
+			go acknowledge(deliveries)
+		},
+		"too slow": func(s *site) {
+			s.queue("orders", nil)
+			s.fill("orders", 500)
+			_, deliveries := s.consume("orders", 1, nil)
+			s.finds("backlog_grows", slowly(s, "orders", deliveries), "queue 'orders'", "1 consumer")
+			go acknowledge(deliveries)
+		},
+		"requeueing for ever": func(s *site) {
+			s.queue("orders", nil)
+			s.fill("orders", 1)
+			_, deliveries := s.consume("orders", 1, nil)
+			s.finds("redelivery_loop", func() { s.must((<-deliveries).Nack(false, true)) }, "Queue 'orders'")
+			go acknowledge(deliveries)
+		},
+		"holding a key": func(s *site) {
+			s.queue("orders", object{"x-message-group": "customer"})
+			s.publish("", "orders", 3, amqp.Publishing{Headers: amqp.Table{"customer": "c42"}})
+			_, deliveries := s.consume("orders", 10, nil)
+			s.finds("held_key", nil, "2 messages behind", "Consumer 'worker'", "'c42'", "mqctl list_held_keys orders")
+			go acknowledge(deliveries)
+		},
+		"a key that waits for a retry": func(s *site) {
+			s.queue("orders", object{
+				"x-message-group": "customer", "x-delayed-retry-type": "all", "x-delayed-retry-min": 3_600_000,
+			})
+			s.publish("", "orders", 3, amqp.Publishing{Headers: amqp.Table{"customer": "c42"}})
+			_, deliveries := s.consume("orders", 10, nil)
+			s.must((<-deliveries).Reject(true))
+			s.finds("held_key", nil, "waits for a retry", "'c42'")
+			s.must(s.api.Delete(s.t.Context(), "/queues/%2F/orders/contents"))
+		},
+	})
+}
+
+func TestStreams(t *testing.T) {
+	group := amqp.Table{"x-stream-group": "reports", "x-stream-offset": "first"}
+	run(t, map[string]fault{
+		"a slow group": func(s *site) {
+			s.queue("log", stream)
+			s.fill("log", 500)
+			_, deliveries := s.consume("log", 1, group)
+			s.finds("stream_lag", slowly(s, "log", deliveries), "Group 'reports'", "Client 'billing'")
+			go acknowledge(deliveries)
+		},
+		"a group that has gone": func(s *site) {
+			s.queue("log", stream)
+			s.fill("log", 1)
+			ch, deliveries := s.consume("log", 1, group)
+			s.must((<-deliveries).Ack(false))
+			s.must(ch.Close())
+			s.fill("log", 4)
+			s.finds("stream_lag", nil, "Group 'reports' is 4 messages behind", "no consumer")
+			_, deliveries = s.consume("log", 1, group)
+			go acknowledge(deliveries)
+		},
+		"a slow subscription": func(s *site) {
+			s.queue("log", stream)
+			s.queue("reports", object{"x-subscribe": "log"})
+			s.fill("log", 500)
+			_, deliveries := s.consume("reports", 1, nil)
+			s.finds("subscription_lag", slowly(s, "log", deliveries), "Subscription 'reports'", "stream 'log'")
+			go acknowledge(deliveries)
+		},
+		"overtaken by retention": func(s *site) {
+			s.queue("log", object{"x-queue-type": "stream", "x-max-length-bytes": 1000})
+			s.queue("reports", object{"x-subscribe": "log"})
+			publish := func() { s.publish("", "log", 10, amqp.Publishing{Body: make([]byte, 10_000)}) }
+			s.finds("messages_skipped", publish, "subscription 'reports'", "mqctl stream_status log")
+			_, deliveries := s.consume("reports", 0, nil)
+			go acknowledge(deliveries)
+		},
+	})
+}
+
+func TestMessages(t *testing.T) {
+	run(t, map[string]fault{
+		"unroutable": func(s *site) {
+			publish := func() { s.publish("amq.topic", "odrers.eu", 2, amqp.Publishing{}) }
+			s.finds("unroutable", publish, "Exchange 'amq.topic'", "client 'billing'", "'odrers.eu'")
+		},
+		"a full queue": func(s *site) {
+			s.queue("small", object{"x-max-length": 0})
+			s.finds("messages_dropped", func() { s.fill("small", 2) }, "Queue 'small'", "length limit")
+		},
+		"dead letters without an exchange": func(s *site) {
+			s.queue("small", object{"x-max-length": 0, "x-dead-letter-exchange": "nowhere"})
+			s.finds("messages_dropped", func() { s.fill("small", 2) }, "dead letters have reached no queue")
+		},
+		"dead letters that wait": func(s *site) {
+			s.queue("orders", object{
+				"x-message-ttl": 0, "x-dead-letter-exchange": "amq.fanout", "x-dead-letter-strategy": "at-least-once",
+				"x-overflow": "reject-publish",
+			})
+			s.fill("orders", 2)
+			s.finds("dead_letters_wait", nil, "2 dead letters", "has no queue for them")
+			s.queue("dead", object{"x-message-ttl": 0})
+			s.must(s.channel().QueueBind("dead", "", "amq.fanout", false, nil))
+		},
+		"an undecided transaction": func(s *site) {
+			s.queue("orders", object{"x-message-ttl": 0})
+			headers := amqp.Table{"x-transaction-id": "order-7", "x-transaction": "prepare"}
+			s.publish("", "orders", 1, amqp.Publishing{Headers: headers})
+			s.finds("undecided_transactions", nil, "1 undecided transaction", "'order-7' of user 'guest'")
+			headers["x-transaction"] = "rollback"
+			s.publish("", "amq.transactions", 1, amqp.Publishing{Headers: headers})
+		},
+	})
+}
+
+func TestLinks(t *testing.T) {
+	run(t, map[string]fault{
+		"a shovel": func(s *site) {
+			shovel := object{
+				"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://u:secret@127.0.0.1:1", "dest-queue": "b",
+			}
+			s.put("/parameters/shovel/%2F/to-hq", object{"value": shovel})
+			s.finds("link_down", nil, "Shovel 'to-hq'", "refused", "mqctl restart_shovel to-hq")
+			shovel["dest-uri"] = "amqp://"
+			s.put("/parameters/shovel/%2F/to-hq", object{"value": shovel})
+		},
+		"a federation link": func(s *site) {
+			s.put("/parameters/federation-upstream/%2F/hq", object{"value": object{"uri": "amqp://127.0.0.1:1"}})
+			s.put("/policies/%2F/federate", object{
+				"pattern": "^amq.topic$", "definition": object{"federation-upstream": "hq"},
+			})
+			s.finds("link_down", nil, "exchange 'amq.topic'", "upstream 'hq'", "mqctl restart_federation_link")
+			s.must(s.api.Delete(s.t.Context(), "/policies/%2F/federate"))
+		},
+		"a full destination": func(s *site) {
+			s.queue("a", nil)
+			s.queue("b", object{"x-max-length": 1, "x-overflow": "reject-publish"})
+			s.fill("a", 3)
+			s.put("/parameters/shovel/%2F/move", object{"value": object{
+				"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://", "dest-queue": "b",
+			}})
+			s.finds("link_blocked", nil, "Shovel 'move'")
+			_, deliveries := s.consume("b", 0, nil)
+			go acknowledge(deliveries)
+		},
+	})
+}
+
+// Common patterns leave messages without a consumer on purpose. Only the queue that is filled last is a finding.
+func TestIntendedBacklogs(t *testing.T) {
+	t.Parallel()
+	s := start(t, "warren.doctor.ignored_queues", "^archive", "warren.doctor.ignored_exchanges", "^amq.fanout$")
+	ch := s.channel()
+	for name, arguments := range map[string]object{
+		"by-name":   {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"},
+		"by-key":    {"x-dead-letter-exchange": "amq.direct", "x-dead-letter-routing-key": "failed"},
+		"delay":     {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work", "x-message-ttl": 3_600_000},
+		"log":       stream,
+		"dead":      nil,
+		"failed":    nil,
+		"archive-1": nil,
+		"work":      nil,
+	} {
+		s.queue(name, arguments)
+	}
+	s.must(ch.QueueBind("failed", "failed", "amq.direct", false, nil))
+	s.must(ch.QueueBind("work", "work", "amq.direct", false, nil))
+	s.must(ch.Publish("amq.topic", "returned", true, false, amqp.Publishing{}))
+	s.publish("amq.fanout", "", 1, amqp.Publishing{})
+	for _, name := range []string{"dead", "failed", "delay", "log", "archive-1", "work"} {
+		s.fill(name, 3)
+	}
+	wait.Until(t, "there is a finding", func() bool {
+		found := s.diagnose().Findings
+		for _, f := range found {
+			if f.Queue != "work" {
+				t.Fatalf("%+v", f)
+			}
+		}
+		return len(found) > 0
+	})
+}

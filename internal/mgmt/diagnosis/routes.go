@@ -1,0 +1,168 @@
+package diagnosis
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
+)
+
+// Routes returns the calls of this package.
+func (c *Checker) Routes() []rest.Route {
+	return []rest.Route{
+		rest.Get("doctor", rest.Management, c.diagnose),
+		rest.Get("doctor/{vhost}", rest.VHostViewer, c.diagnose),
+		rest.Get("doctor/{vhost}/{queue}", rest.VHostViewer, c.diagnose),
+	}
+}
+
+// A Diagnosis is the response of the API.
+type Diagnosis struct {
+	Status   string         `json:"status"` // ok, or the highest Severity
+	Findings []Finding      `json:"findings"`
+	Omitted  map[string]int `json:"omitted"` // findings beyond the limit, by check
+}
+
+// defaultLimit is the number of findings of each check that a response has.
+const defaultLimit = 10
+
+// diagnose responds with the findings of all running nodes that the user may see.
+func (c *Checker) diagnose(r *rest.Request) error {
+	if err := r.OnlyQuery("limit"); err != nil {
+		return err
+	}
+	limit, err := r.QueryInt("limit", defaultLimit, 1, keptMax)
+	if err != nil {
+		return err
+	}
+	d := Diagnosis{Status: "ok", Findings: []Finding{}, Omitted: map[string]int{}}
+	for s, g := range c.current().groups {
+		if maySee(r, s) {
+			d.addOwn(r, s.check, g)
+		}
+	}
+	d.addPeers(r)
+	d.finish(int(limit))
+	text, err := json.Marshal(d)
+	if err != nil {
+		return err
+	}
+	return r.WriteJSON(text)
+}
+
+// maySee reports whether the request is about a scope, and the user may see its findings. The rules are those of the
+// calls that show the same facts.
+func maySee(r *rest.Request, s scope) bool {
+	switch {
+	case s.check.flags&clusterWide != 0 && r.Forwarded():
+		return false
+	case s.vhost == "" && s.check.flags&public != 0:
+		return !r.HasParam("queue")
+	case r.VHost != nil && s.vhost != r.VHost.Name:
+		return false
+	case s.check == clientNotReading: // it shows a connection that may belong to any user, and consume nothing
+		return r.CanMonitor()
+	case s.check.flags&ofLink != 0 && s.vhost == "":
+		return r.User.HasTag("administrator")
+	case s.check.flags&ofLink != 0:
+		return r.CanMonitor() && r.CanRead(s.vhost)
+	}
+	return r.CanMonitor() || s.vhost != "" && r.CanRead(s.vhost)
+}
+
+// maySeeDetails reports whether the user may see the Details of a finding.
+func maySeeDetails(r *rest.Request, f *Finding) bool {
+	if f.Queue != "" {
+		return r.User.Check(auth.Read, auth.Queue, f.VHost, f.Queue) == nil
+	}
+	return r.CanMonitor() && (f.VHost == "" || r.CanRead(f.VHost))
+}
+
+// addOwn adds a group of this node's findings.
+func (d *Diagnosis) addOwn(r *rest.Request, c *Check, g *group) {
+	queue, oneQueue := r.LookupParam("queue")
+	if !oneQueue && g.omitted > 0 {
+		d.Omitted[c.Name] += g.omitted
+	}
+	for _, f := range g.kept {
+		if oneQueue && f.Queue != queue {
+			continue
+		}
+		if f.Details != "" && !maySeeDetails(r, &f) {
+			f.Details = ""
+		}
+		d.Findings = append(d.Findings, f)
+	}
+}
+
+// addPeers adds the findings of the other running nodes. A node that does not answer is a finding itself.
+func (d *Diagnosis) addPeers(r *rest.Request) {
+	silent := r.Peers()
+	request := r.AsPeerRequest()
+	request.Query.Set("limit", strconv.Itoa(keptMax))
+	for _, res := range r.Ask(silent, request) {
+		var theirs Diagnosis
+		if res.Status != http.StatusOK || json.Unmarshal(res.Body, &theirs) != nil {
+			continue
+		}
+		silent = slices.DeleteFunc(silent, func(node string) bool { return node == res.Node })
+		d.Findings = append(d.Findings, theirs.Findings...)
+		for check, n := range theirs.Omitted {
+			d.Omitted[check] += n
+		}
+	}
+	if r.HasParam("queue") {
+		return
+	}
+	for _, node := range silent {
+		d.Findings = append(d.Findings, Finding{
+			Check: nodeDown.Name, Severity: nodeDown.Severity, Title: nodeDown.Title, Node: node,
+			Problem:  fmt.Sprintf("Node %s does not answer, so its findings are missing.", node),
+			Cause:    "The node has just failed, is starting, or is overloaded.",
+			Remedy:   "Try again in a few seconds. If the node stays silent, read its log.",
+			Commands: []string{mqctl("cluster_status")},
+		})
+	}
+}
+
+// finish sorts the findings, removes those that add nothing, applies the limit, and sets the status.
+func (d *Diagnosis) finish(limit int) {
+	type queue struct{ vhost, name string }
+	rank, flags, explained := map[string]int{}, map[string]checkFlags{}, map[queue]bool{}
+	for i, c := range Checks {
+		rank[c.Name], flags[c.Name] = i, c.flags
+	}
+	for _, f := range d.Findings {
+		if flags[f.Check]&cause != 0 {
+			explained[queue{f.VHost, f.Queue}] = true
+		}
+	}
+	slices.SortFunc(d.Findings, func(a, b Finding) int {
+		return cmp.Or(cmp.Compare(rank[a.Check], rank[b.Check]), cmp.Compare(a.VHost, b.VHost),
+			cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Problem, b.Problem))
+	})
+	shown, counts := d.Findings[:0], map[string]int{}
+	for _, f := range d.Findings {
+		last := len(shown) - 1
+		switch {
+		case flags[f.Check]&symptom != 0 && explained[queue{f.VHost, f.Queue}]:
+		case f.Check == slowNode.Name && last >= 0 && shown[last].Problem == f.Problem: // several nodes have noticed
+		case counts[f.Check] == limit:
+			d.Omitted[f.Check]++
+		default:
+			counts[f.Check]++
+			shown = append(shown, f)
+		}
+	}
+	d.Findings = shown
+	for _, f := range shown {
+		if d.Status != string(Critical) {
+			d.Status = string(f.Severity)
+		}
+	}
+}

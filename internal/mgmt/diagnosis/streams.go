@@ -1,0 +1,94 @@
+package diagnosis
+
+import (
+	"fmt"
+
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/queue/stream/chunk"
+)
+
+// checkStreamConsumer examines the lag of a stream's consumer, of either protocol.
+func (p *pass) checkStreamConsumer(client *client, c *broker.ConsumerInfo) {
+	if !c.Active {
+		return
+	}
+	s := subject{streamLag, c.VHost, c.ChannelName(), c.Tag}
+	since, _, lagging := p.lags(s, c.Position.Offset+c.Position.Lag, c.Position.Lag)
+	if !lagging {
+		return
+	}
+	who := fmt.Sprintf("Consumer '%s'", c.Tag)
+	if c.Group.Name != "" {
+		who = fmt.Sprintf("Group '%s'", c.Group.Name)
+	}
+	p.report(streamLag, since, client.about(Finding{
+		Queue: c.Queue, ConsumerTag: c.Tag,
+		Problem: fmt.Sprintf("%s is %s behind the end of stream '%s' in vhost '%s'.",
+			who, counted(c.Position.Lag, "message"), c.Queue, c.VHost),
+		Cause: fmt.Sprintf("%s has not caught up in the last %s.", capitalised(client.String()), p.spanSince(since)),
+		Remedy: "Speed the client up, raise its prefetch or credit, or divide the work with a super stream. " +
+			"Retention does not wait for the client." + ignoreQueueHint,
+		Commands: []string{mqctlIn(c.VHost, "stream_status", c.Queue)},
+	}))
+}
+
+// checkStoredOffsets looks for groups of a stream whose members have all gone. Only a stored offset is left of such a
+// group.
+func (p *pass) checkStoredOffsets(q examined) {
+	if q.stats.Stream.Next == 0 {
+		return
+	}
+	p.questions = append(p.questions, func() func() {
+		offsets := abandonedOffsets(q.Queue)
+		return func() {
+			for name, offset := range offsets {
+				p.checkAbandonedOffset(&q, name, offset)
+			}
+		}
+	})
+}
+
+// abandonedOffsets returns the stored offsets that no present consumer can own, by name. It waits for the runner.
+func abandonedOffsets(q *broker.Queue) map[string]uint64 {
+	stream := q.AsStream()
+	records, _ := stream.TrackingRecords()
+	offsets := map[string]uint64{}
+	for _, r := range records {
+		if r.Kind == chunk.Offset {
+			offsets[r.Reference] = r.Value
+		}
+	}
+	if len(offsets) == 0 {
+		return nil
+	}
+	groups, members := stream.Groups()
+	readers, others := stream.Readers()
+	for _, n := range others {
+		readers += n
+	}
+	if readers > members {
+		return nil // a consumer outside the groups does not say under which name it stores its offset
+	}
+	for _, name := range groups {
+		delete(offsets, name)
+	}
+	return offsets
+}
+
+func (p *pass) checkAbandonedOffset(q *examined, name string, offset uint64) {
+	next := q.stats.Stream.Next
+	if next-1 <= offset {
+		return
+	}
+	since, long := p.lasts(q.subject(streamLag, name), offset)
+	if !long {
+		return
+	}
+	p.reportQueue(streamLag, q, since, Finding{
+		Problem: fmt.Sprintf("Group '%s' is %s behind the end of %s.", name, counted(next-1-offset, "message"), q),
+		Cause:   fmt.Sprintf("The group has a stored offset, but has had no consumer for %s.", p.spanSince(since)),
+		Remedy: "Start the group's consumers. If the group is gone for good, remove its offset with " +
+			"mqctl delete_tracking --name." + ignoreQueueHint,
+		Commands: []string{mqctlIn(q.vhost, "list_stream_tracking", q.name)},
+	})
+}
