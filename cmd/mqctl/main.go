@@ -96,7 +96,9 @@ func (p *program) end(err error) int {
 	if err == nil {
 		return 0
 	}
-	fmt.Fprintln(p.err, err.Error())
+	if text := err.Error(); text != "" { // the result of doctor is on standard output
+		fmt.Fprintln(p.err, text)
+	}
 	if f := (*failure)(nil); errors.As(err, &f) && tools[p.name] != admin {
 		return f.code
 	}

@@ -59,7 +59,7 @@ func verbs(program string) []verb {
 	all := slices.Concat(nodeVerbs, userVerbs, accessVerbs, permissionVerbs, vhostVerbs, policyVerbs, parameterVerbs,
 		linkVerbs,
 		listVerbs, routeVerbs, queueVerbs, messageVerbs, connectionVerbs, clusterVerbs, streamVerbs,
-		superStreamVerbs, healthVerbs, definitionVerbs, migrationVerbs, settingVerbs, secretVerbs, featureVerbs,
+		superStreamVerbs, doctorVerbs, healthVerbs, definitionVerbs, migrationVerbs, settingVerbs, secretVerbs, featureVerbs,
 		streamClientVerbs, diagnosticVerbs, traceVerbs, transactionVerbs, rewindVerbs, quarantineVerbs, verifyVerbs,
 		objectVerbs)
 	as, ok := tools[program]
