@@ -1,4 +1,5 @@
 # Alerts for Warren. The thresholds are a starting point: adjust them to the broker's workload.
+# The label "check" of an alert is the finding of mqctl doctor that explains it.
 groups:
   - name: warren
     rules:
@@ -11,13 +12,13 @@ groups:
 
       - alert: WarrenPublishersBlockedByMemory
         expr: rabbitmq_alarms_memory_used_watermark{job="warren"} > 0
-        labels: {severity: critical}
+        labels: {severity: critical, check: memory_alarm}
         annotations:
           summary: "{{ $labels.instance }} is short of memory: publishers wait"
 
       - alert: WarrenPublishersBlockedByDisk
         expr: rabbitmq_alarms_free_disk_space_watermark{job="warren"} > 0
-        labels: {severity: critical}
+        labels: {severity: critical, check: disk_alarm}
         annotations:
           summary: "{{ $labels.instance }} is short of disk space, or its disk fails: publishers wait"
 
@@ -29,7 +30,7 @@ groups:
 
       - alert: WarrenMessagesLost
         expr: warren_losses{job="warren"} > 0
-        labels: {severity: critical}
+        labels: {severity: critical, check: messages_lost}
         annotations:
           summary: "{{ $labels.instance }} reports lost messages: see the overview of the web UI"
 
@@ -50,7 +51,7 @@ groups:
       - alert: WarrenFileDescriptorsRunOut
         expr: rabbitmq_process_open_fds{job="warren"} / rabbitmq_process_max_fds{job="warren"} > 0.8
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: warning, check: file_descriptors}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
 
@@ -67,20 +68,6 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Publishers wait {{ $value | humanizeDuration }} for one confirm in a hundred on {{ $labels.instance }}"
-
-      - alert: WarrenMessagesLostUnroutable
-        expr: rate(rabbitmq_global_messages_unroutable_dropped_total{job="warren"}[5m]) > 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} drops messages that no queue is bound for"
-
-      - alert: WarrenFullQueuesDrop
-        expr: sum by (instance) (rate(rabbitmq_global_messages_dead_lettered_maxlen_total{job="warren",dead_letter_strategy="disabled"}[5m])) > 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "Full queues of {{ $labels.instance }} drop messages, and have no dead-letter exchange"
 
       - alert: WarrenManyRedeliveries
         expr: sum by (instance) (rate(rabbitmq_global_messages_redelivered_total{job="warren"}[5m])) / sum by (instance) (rate(rabbitmq_global_messages_delivered_total{job="warren",protocol="amqp091"}[5m])) > 0.5
@@ -106,13 +93,6 @@ groups:
   # Streams keep their messages, so they are left out of the rules about backlogs.
   - name: warren-queues
     rules:
-      - alert: WarrenQueueWithoutConsumer
-        expr: rabbitmq_detailed_queue_messages_ready > 0 and rabbitmq_detailed_queue_consumers == 0 unless on (instance, vhost, queue) warren_stream_messages
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $value }} messages wait in {{ $labels.queue }} ({{ $labels.vhost }}), and nobody consumes"
-
       - alert: WarrenOldMessages
         expr: warren_queue_oldest_message_age_seconds{job="warren-queues"} > 3600
         for: 5m
@@ -131,7 +111,7 @@ groups:
     rules:
       - alert: WarrenStreamConsumerOvertaken
         expr: increase(warren_stream_messages_overtaken_total{job="warren-queues"}[15m]) > 0
-        labels: {severity: warning}
+        labels: {severity: warning, check: messages_skipped}
         annotations:
           summary: "Consumers of {{ $labels.queue }} ({{ $labels.vhost }}) missed about {{ $value | humanize }} messages that retention had removed"
 
@@ -151,7 +131,7 @@ groups:
 
       - alert: WarrenSubscriptionSkips
         expr: increase(warren_subscription_messages_skipped_total{job="warren-queues"}[15m]) > 0
-        labels: {severity: warning}
+        labels: {severity: warning, check: messages_skipped}
         annotations:
           summary: "The subscription {{ $labels.queue }} ({{ $labels.vhost }}) missed about {{ $value | humanize }} messages that its stream no longer has"
 
@@ -160,7 +140,7 @@ groups:
       - alert: WarrenTransactionUndecided
         expr: warren_transactions_oldest_age_seconds{job="warren"} > 600
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: warning, check: undecided_transactions}
         annotations:
           summary: "A transaction in {{ $labels.vhost }} has been undecided for {{ $value | humanizeDuration }}: see mqctl list_transactions"
 
@@ -169,3 +149,212 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "About {{ $value | humanize }} transactions in {{ $labels.vhost }} were given up; their messages were dead-lettered or dropped"
+
+  # Every node knows the state of the cluster. With several clusters in one job, add their label to each "max by".
+  - name: warren-cluster
+    rules:
+      - alert: WarrenNoQuorum
+        expr: warren_cluster_has_quorum{job="warren"} == 0
+        for: 30s
+        labels: {severity: critical, check: no_majority}
+        annotations:
+          summary: "{{ $labels.instance }} has no majority: it confirms and delivers nothing"
+
+      - alert: WarrenNodeDown
+        expr: max by (job, check) (warren_doctor_findings{job="warren",check="node_down"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Nodes that are down or unreachable: {{ $value }}. Run mqctl doctor for their names"
+
+      - alert: WarrenQueuesDown
+        expr: max by (job) (warren_queues{job="warren",state="down"} and on (instance) warren_cluster_has_quorum{job="warren"} > 0) > 0
+        for: 1m
+        labels: {severity: critical, check: queue_down}
+        annotations:
+          summary: "Queues without a leader: {{ $value }}. Run mqctl doctor for their names"
+
+      - alert: WarrenQueuesInMinority
+        expr: max by (job) (warren_queues{job="warren",state="minority"} and on (instance) warren_cluster_has_quorum{job="warren"} > 0) > 0
+        for: 1m
+        labels: {severity: critical, check: queue_minority}
+        annotations:
+          summary: "Queues with too few replicas to confirm: {{ $value }}. Run mqctl doctor for their names"
+
+      - alert: WarrenQueuesUnderReplicated
+        expr: max by (job) (warren_queues_under_replicated{job="warren"}) > 0
+        for: 10m
+        labels: {severity: warning, check: under_replicated}
+        annotations:
+          summary: "Queues with fewer copies than they should have: {{ $value }}. Run mqctl doctor for their names"
+
+      - alert: WarrenNodeInMaintenance
+        expr: max by (job, check) (warren_doctor_findings{job="warren",check="maintenance"}) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "A node has been in maintenance mode for an hour: run mqctl doctor"
+
+      - alert: WarrenSlowNode
+        expr: max by (job, check) (warren_doctor_findings{job="warren",check="slow_node"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A node stores messages far more slowly than the others: run mqctl doctor"
+
+      - alert: WarrenClockSkew
+        expr: max by (job, check) (warren_doctor_findings{job="warren",check="clock_skew"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clocks of the nodes differ: run mqctl doctor"
+
+  - name: warren-certificates
+    rules:
+      - alert: WarrenCertificateExpiring
+        expr: warren_certificate_expiry_seconds{job="warren"} < 21 * 86400
+        labels: {severity: warning, check: certificate_expiring}
+        annotations:
+          summary: "The certificate of {{ $labels.setting }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+
+      - alert: WarrenCertificateExpired
+        expr: warren_doctor_findings{job="warren",check="certificate_expired"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} has expired: run mqctl doctor"
+
+  - name: warren-links
+    rules:
+      - alert: WarrenLinkDown
+        expr: warren_doctor_findings{job="warren",check="link_down"} > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "A shovel or a federation link on {{ $labels.instance }} is not running: run mqctl doctor"
+
+      - alert: WarrenLinkBlocked
+        expr: warren_doctor_findings{job="warren",check="link_blocked"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The destination of a link on {{ $labels.instance }} takes no messages: run mqctl doctor"
+
+      - alert: WarrenLinkBehind
+        expr: warren_link_seconds_behind{job="warren"} > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A {{ $labels.kind }} link on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind its source"
+
+  # These rules follow mqctl doctor, with its exemptions: see docs/guides/doctor.md.
+  - name: warren-doctor
+    rules:
+      - alert: WarrenLoginBackendDown
+        expr: warren_doctor_findings{job="warren",check="login_backend_down"} > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach a back end for logins: run mqctl doctor"
+
+      - alert: WarrenConnectionLimit
+        expr: warren_doctor_findings{job="warren",check="connection_limit"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses new connections: run mqctl doctor"
+
+      - alert: WarrenBudgetReached
+        expr: warren_doctor_findings{job="warren",check="budget_reached"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A memory budget of {{ $labels.instance }} limits a vhost or a user: run mqctl doctor"
+
+      - alert: WarrenDamage
+        expr: warren_doctor_findings{job="warren",check="damage"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found damage on its disk: run mqctl doctor"
+
+      - alert: WarrenQuarantine
+        expr: warren_doctor_findings{job="warren",check="quarantine"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps messages in quarantine: run mqctl doctor"
+
+      - alert: WarrenStuckConsumer
+        expr: warren_doctor_findings{job="warren",check="stuck_consumer"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A client of {{ $labels.instance }} does not acknowledge its messages: run mqctl doctor"
+
+      - alert: WarrenClientNotReading
+        expr: warren_doctor_findings{job="warren",check="client_not_reading"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A client of {{ $labels.instance }} does not read its socket: run mqctl doctor"
+
+      - alert: WarrenHeldKey
+        expr: warren_doctor_findings{job="warren",check="held_key"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Messages on {{ $labels.instance }} wait for a key that stays held: run mqctl doctor"
+
+      - alert: WarrenRedeliveryLoop
+        expr: warren_doctor_findings{job="warren",check="redelivery_loop"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A queue on {{ $labels.instance }} delivers the same messages again and again: run mqctl doctor"
+
+      - alert: WarrenQueueWithoutConsumer
+        expr: warren_doctor_findings{job="warren",check="no_consumers"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Messages on {{ $labels.instance }} wait in a queue without a consumer: run mqctl doctor"
+
+      - alert: WarrenBacklogGrows
+        expr: warren_doctor_findings{job="warren",check="backlog_grows"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The consumers of a queue on {{ $labels.instance }} do not keep up: run mqctl doctor"
+
+      - alert: WarrenSubscriptionLags
+        expr: warren_doctor_findings{job="warren",check="subscription_lag"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A subscription on {{ $labels.instance }} falls behind its stream: run mqctl doctor"
+
+      - alert: WarrenStreamConsumerLags
+        expr: warren_doctor_findings{job="warren",check="stream_lag"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A consumer or a group on {{ $labels.instance }} falls behind its stream: run mqctl doctor"
+
+      - alert: WarrenMessagesLostUnroutable
+        expr: warren_doctor_findings{job="warren",check="unroutable"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} drops messages that no queue is bound for: run mqctl doctor"
+
+      - alert: WarrenQueuesDrop
+        expr: warren_doctor_findings{job="warren",check="messages_dropped"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queues on {{ $labels.instance }} drop messages or dead letters: run mqctl doctor"
+
+      - alert: WarrenDeadLettersWait
+        expr: warren_doctor_findings{job="warren",check="dead_letters_wait"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A queue on {{ $labels.instance }} cannot pass on its dead letters: run mqctl doctor"

@@ -37,7 +37,11 @@ func broker(t *testing.T) (metrics string) {
 	cfg.Management.Port, cfg.Health.Port = "", ""
 	cfg.Prometheus.IP, cfg.Prometheus.Port = "127.0.0.1", "0"
 	cfg.Listeners = []config.Listener{{Addr: "127.0.0.1:0"}}
+	cfg.Management.TLSIP, cfg.Management.TLSPort = "127.0.0.1", "0" // for the metric of its certificate
+	cfg.Management.TLS.CertFile = "../../testdata/tls/server_cert.pem"
+	cfg.Management.TLS.KeyFile = "../../testdata/tls/server_key.pem"
 	cfg.ClusterName = "rabbits"
+	cfg.Doctor.Threshold = time.Second
 	n, err := node.Start(context.Background(), cfg, logging.New())
 	if err != nil {
 		t.Fatal(err)
@@ -304,8 +308,8 @@ func alerts(t *testing.T, server string) {
 	}
 	call(t, server+"/api/v1/rules", &answer)
 	raised := map[string]bool{
-		"WarrenMessagesLostUnroutable": true, "WarrenFullQueuesDrop": true, "WarrenQueueWithoutConsumer": true,
-		"WarrenStreamConsumerBehindRetention": true,
+		"WarrenMessagesLostUnroutable": true, "WarrenQueuesDrop": true, "WarrenQueueWithoutConsumer": true,
+		"WarrenStreamConsumerBehindRetention": true, "WarrenStuckConsumer": true,
 	}
 	queries, backlogs := map[string]string{}, []string{}
 	for _, g := range answer.Data.Groups {
