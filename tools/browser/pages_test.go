@@ -30,7 +30,7 @@ func TestUse(t *testing.T) {
 	b.shows("The name or the password is wrong.")
 	b.fill("password", "guest")
 	b.click("Log in")
-	b.shows("No alarms.")
+	b.shows("No problems found.")
 
 	useQueue(b)
 	useVHost(b)

@@ -2,6 +2,7 @@
 import { html } from '../dom.js';
 import { path, usePoll } from '../api.js';
 import { Chart, Spans, historyQuery, rates, times } from '../chart.js';
+import { unackedColumns } from '../findings.js';
 import { count, rate } from '../format.js';
 import { Badge, Button, Facts, Figures, List, Name, Page, Section, State, Table, ErrorMessage } from '../components.js';
 import { to } from '../route.js';
@@ -60,6 +61,7 @@ export function Channel({ name }) {
           { name: 'tag', label: t('Tag'), get: k => html`<bdi class="name">${k.consumer_tag}</bdi>` },
           { name: 'queue', label: t('Queue'), get: k => html`<${Name} href=${to('queues', k.queue.vhost, k.queue.name)}>${k.queue.name}<//>` },
           { name: 'prefetch', label: t('Prefetch'), num: true, width: 90, get: k => most(k.prefetch_count) },
+          ...unackedColumns(),
           { name: 'acks', label: t('Acknowledges'), width: 120, narrow: false, get: k => (k.ack_required ? t('yes') : t('no')) },
         ]} />
       <//>

@@ -2,50 +2,14 @@
 import { html, useState } from '../dom.js';
 import { query, usePoll } from '../api.js';
 import { Chart, Spans, nonZeroLevels, levels, historyQuery, rates, times } from '../chart.js';
-import { Damage } from '../damage.js';
+import { Findings } from '../findings.js';
 import { brief, bytes, count, rate, span as length } from '../format.js';
 import { Figures, Meter, Name, Page, Section, State, Table, ErrorMessage } from '../components.js';
 import { to } from '../route.js';
 import { may, useShared } from '../state.js';
 import { t } from '../text.js';
-import { withoutConsumers } from './queues.js';
 
 const colours = ['blue', 'teal', 'amber', 'pink', 'violet', 'grey'];
-
-// findings returns the problems that need attention, the worst first: {bad, what, todo, href}.
-function findings(nodes, alarms, stuck) {
-  const out = [];
-  for (const n of nodes || []) {
-    if (!n.running) {
-      out.push({ bad: true, what: t('Node {name} does not answer.', n), todo: t('Start it again. If it will not come back, remove it with: mqctl forget_cluster_node {name}', n) });
-      continue;
-    }
-    if (n.lease === false) {
-      out.push({ bad: true, what: t('Node {name} is cut off: it confirms and delivers nothing.', n), todo: t('It reaches no majority of the nodes. See to the network between them, or start those that are down.') });
-    }
-    if (n.mem_alarm) {
-      out.push({ bad: true, href: '#/queues?sort=message_bytes&down=1', what: t('Memory alarm on {name}: {used} of {limit} are used, and publishers wait.', { name: n.name, used: bytes(n.mem_used), limit: bytes(n.mem_limit) }),
-        todo: t('Let consumers catch up with the largest queues. If the machine has more memory, raise vm_memory_high_watermark.') });
-    }
-    if (n.disk_free_alarm) {
-      out.push({ bad: true, href: '#/queues?sort=message_bytes&down=1', what: t('Disk alarm on {name}: {free} are free, less than {limit}, and publishers wait.', { name: n.name, free: bytes(n.disk_free), limit: bytes(n.disk_free_limit) }),
-        todo: t('Make room on the disk of {dir}, or let consumers empty the largest queues.', { dir: n.db_dir }) });
-    }
-    if (n.queues_quarantined) {
-      out.push({ bad: true, what: t('Node {name} has quarantined messages. Queues: {n}.', { name: n.name, n: count(n.queues_quarantined) }),
-        todo: t('Import or declare missing queues, and their messages return. Restore or discard messages that are in doubt. To see them: mqctl quarantine list') });
-    }
-    if (nodes.some(other => other.slow_mirrors?.includes(n.name))) {
-      out.push({ bad: true, what: t('Node {name} stores messages far more slowly than the others.', n), todo: t('Check its disk and its network. Until it recovers, queues go on with fewer copies where they can.') });
-    }
-    if (n.being_drained) out.push({ what: t('Node {name} is in maintenance and takes no clients.', n), todo: t('When the work is done: mqctl revive') });
-  }
-  if (!nodes && alarms?.status === 503 && !alarms.message.includes('slow mirrors')) out.push({ bad: true, what: t('The broker is short of memory or disk, and publishers wait.'), todo: t('Whoever runs it has to make room, or consumers have to catch up.') });
-  if (stuck?.filtered_count) {
-    out.push({ href: '#/queues?only=stuck', what: t('Queues with messages but without a consumer: {n}.', { n: count(stuck.filtered_count) }), todo: t('Start their consumers, or purge what nobody needs.') });
-  }
-  return out;
-}
 
 // sortOrders returns the orders for the list of queues: the column to sort by, and the one that must not be 0.
 const sortOrders = () => [{ name: t('by backlog'), sort: 'messages', has: 'messages' }, { name: t('by rate'), sort: 'message_stats.publish_details.rate', has: 'message_stats.publish' },
@@ -53,7 +17,7 @@ const sortOrders = () => [{ name: t('by backlog'), sort: 'messages', has: 'messa
 
 // Columns that the page needs. Samples of the others would be most of the response.
 const overviewColumns = 'queue_totals,object_totals,message_stats.publish_details,message_stats.deliver_get_details,message_stats.ack_details';
-const nodeColumns = 'name,type,running,being_drained,lease,queues_led,queues_behind,queues_quarantined,uptime,mem_used,mem_limit,mem_alarm,disk_free,disk_free_limit,disk_free_alarm,db_dir,slow_mirrors,' +
+const nodeColumns = 'name,type,running,being_drained,lease,queues_led,queues_behind,uptime,mem_used,mem_limit,mem_alarm,disk_free,disk_free_limit,disk_free_alarm,' +
   'mem_used_details.samples,disk_free_details.samples,confirm_latency,disk_sync_latency';
 
 export function Overview() {
@@ -61,12 +25,10 @@ export function Overview() {
   const { sort, has } = sortOrders()[order];
   const { data: o, error } = usePoll('overview' + query({ columns: overviewColumns }) + '&' + historyQuery(span, 'msg_rates', 'lengths'));
   const { data: nodes } = usePoll(may.monitor && 'nodes' + query({ columns: nodeColumns }) + '&' + historyQuery(span, 'node_stats'));
-  const alarms = usePoll(!may.monitor && 'health/checks/alarms', 10).error;
   const { data: topQueues, old } = usePoll('queues' + query({ page: 1, page_size: 8, sort, sort_reverse: 'true', has,
     columns: 'name,vhost,oldest_message_age,messages,messages_ready,messages_unacknowledged,consumers,message_stats.publish_details.rate,message_stats.deliver_get_details.rate' }));
-  const { data: stuck } = usePoll('queues' + query({ page: 1, page_size: 1, ...withoutConsumers, columns: 'name' }), 10);
+  const { data: diagnosis } = usePoll('doctor');
   const { data: damage } = usePoll('damage', 15);
-  const found = findings(nodes, alarms, stuck);
   const m = o?.message_stats, q = o?.queue_totals, all = o?.object_totals;
   const at = times(q?.messages_details), now = name => m?.[name + '_details']?.rate;
   const line = (label, colour, name) => ({ label, colour, values: rates(m?.[name + '_details']) });
@@ -81,12 +43,7 @@ export function Overview() {
   return html`
     <${Page} title=${t('Overview')} actions=${html`<${Spans} />`}>
       <${ErrorMessage} error=${error?.status ? error : null} />
-      <ul class="findings" aria-label=${t('What needs attention')}>
-        <${Damage} entries=${damage} />
-        ${found.map(f => html`<li key=${f.what} class=${f.bad ? 'bad' : 'warn'}><b>${f.href ? html`<a href=${f.href}>${f.what}</a>` : f.what}</b> <span>${f.todo}</span></li>`)}
-        ${o && !found.length && !damage?.length && html`<li class="good"><b>${t('No alarms.')}</b> <span>${t('Publishers are let in, and every queue with messages has a consumer.')}</span></li>`}
-        ${!o && html`<li> </li>`}
-      </ul>
+      <${Findings} diagnosis=${diagnosis} damage=${damage} />
       <${Figures} items=${[
         [t('Ready'), count(q?.messages_ready), { href: '#/queues?sort=messages_ready&down=1' }],
         [t('Unacked'), count(q?.messages_unacknowledged), { href: '#/queues?sort=messages_unacknowledged&down=1' }],

@@ -4,7 +4,7 @@ import { call, path, query, usePoll } from '../api.js';
 import { openDialog, confirmField, selectorField, watchView } from '../dialog.js';
 import { Bindings, bind } from '../bindings.js';
 import { Chart, Spans, levels, historyQuery, rates, times } from '../chart.js';
-import { Damage } from '../damage.js';
+import { Findings, isStuck, unackedColumns } from '../findings.js';
 import { bytes, count, rate, span as length, value } from '../format.js';
 import { publish } from '../messages.js';
 import { Badge, Button, Figures, Name, Page, Section, State, Table, ErrorMessage } from '../components.js';
@@ -39,6 +39,7 @@ export function Queue({ vhost, name }) {
   const { data: bindings } = usePoll(own + '/bindings', 15);
   const { data: rules } = usePoll(path`warren/explain/queues/${vhost}/${name}`, 15);
   const { data: damage } = usePoll(path`damage/${vhost}/${name}`, 15);
+  const { data: diagnosis } = usePoll(path`doctor/${vhost}/${name}` + '?limit=100');
   const gone = error?.status === 404, stream = q?.type === 'stream';
   const sub = q?.subscription, keeps = q?.messages_kept != null, selects = q?.consumer_details?.some(selectorOf);
   const graph = html`<a href=${toGraph(vhost, 'queue', name)}>${t('Topology')}</a>`;
@@ -56,7 +57,7 @@ export function Queue({ vhost, name }) {
         <${Button} danger onClick=${() => remove(q)}>${t('Delete')}<//>`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such queue, or not any more.')}</p>` : html`
       <${ErrorMessage} error=${error?.status ? error : null} />
-      ${damage?.length > 0 && html`<ul class="findings" aria-label=${t('What needs attention')}><${Damage} entries=${damage} vhost=${vhost} name=${name} /></ul>`}
+      <${Findings} diagnosis=${diagnosis} damage=${damage} vhost=${vhost} name=${name} />
       ${q?.waits_for && html`<p class="trouble" role="alert">${t('It waits for {nodes}: no node that runs has all of its messages.', { nodes: q.waits_for.join(', ') })}</p>`}
       ${q?.stream?.skipped > 0 && html`<p class="trouble" role="alert">${t('Consumers have skipped {n} messages that no node can read. The log has their offsets.', { n: count(q.stream.skipped) })}</p>`}
       ${sub?.skipped > 0 && html`<p class="trouble" role="alert">${t('It has skipped {n} messages that its stream no longer had.', { n: count(sub.skipped) })}</p>`}
@@ -99,12 +100,14 @@ export function Queue({ vhost, name }) {
           { name: 'user', label: t('User'), width: 120, narrow: false, get: c => html`<bdi class="name" title=${c.channel_details.user}>${c.channel_details.user}</bdi>` },
           ...(selects ? [selectorColumn()] : []),
           { name: 'prefetch', label: t('Prefetch'), num: true, width: 76, get: c => (c.prefetch_count ? count(c.prefetch_count) : stream ? '–' : t('no limit')) },
+          ...unackedColumns(),
           ...(stream ? [
             { name: 'offset', label: t('Offset'), num: true, width: 120, narrow: false, get: c => (waits(c) ? '–' : count(c.offset)) },
             { name: 'lag', label: t('Lag'), num: true, width: 100, get: c => (waits(c) ? html`<${State}>${t('waiting')}<//>` : count(c.offset_lag)), hint: t('Messages that it has yet to get') },
           ] : [
             { name: 'acks', label: t('Acknowledges'), width: 120, narrow: false, get: c => (c.ack_required ? t('yes') : t('no')) },
-            { name: 'state', label: t('State'), width: 88, get: c => (c.active ? html`<${State} kind="good">${t('active')}<//>` : html`<${State}>${t('waiting')}<//>`) },
+            { name: 'state', label: t('State'), width: 88, get: c => (isStuck(diagnosis, c) ? html`<${State} kind="warn">${t('stuck')}<//>`
+              : c.active ? html`<${State} kind="good">${t('active')}<//>` : html`<${State}>${t('waiting')}<//>`) },
           ]),
         ]} />
       <//>

@@ -1,0 +1,47 @@
+package browser
+
+import (
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/tools/internal/testbroker"
+)
+
+// TestStuckConsumer follows a stuck consumer from the overview to its queue, and sees the finding end.
+func TestStuckConsumer(t *testing.T) {
+	n := testbroker.New(t, "warren.doctor.threshold = 1\n")
+	n.Start()
+	b := open(t, n.URL)
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	c, err := amqp.DialConfig("amqp://guest:guest@"+n.Addr,
+		amqp.Config{Properties: amqp.Table{"connection_name": "<b>billing"}})
+	must(err)
+	defer c.Close()
+	ch, err := c.Channel()
+	must(err)
+	_, err = ch.QueueDeclare("orders", true, false, false, false, nil)
+	must(err)
+	deliveries, err := ch.Consume("orders", "worker", false, false, false, false, nil)
+	must(err)
+	must(ch.Publish("", "orders", false, false, amqp.Publishing{}))
+	delivery := <-deliveries
+
+	const finding = "is waiting for consumer 'worker' of client '<b>billing'"
+	b.logIn("guest")
+	b.shows(finding)
+	b.shows("mqctl close_connection")
+	b.usable()
+	b.click("Open its page")
+	b.shows("Oldest unacked")
+	b.shows(finding)
+	b.sees("document.querySelector('td .state.warn')?.textContent === 'stuck'")
+	must(delivery.Ack(false))
+	b.sees("!document.querySelector('.findings')")
+	b.quiet()
+}
