@@ -24,7 +24,7 @@ See docs/guides/doctor.md.
     $ mqctl doctor
     $ mqctl doctor -p shop orders --formatter json`,
 		flags: []cli.Flag{
-			&cli.UintFlag{Name: "limit", Usage: "show at most this `NUMBER` of findings of each kind, up to 100", Value: 10},
+			&cli.UintFlag{Name: "limit", Usage: "greatest `NUMBER` of findings of each kind, up to 100", Value: 10},
 		},
 		run: doctor},
 }

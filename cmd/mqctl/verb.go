@@ -59,9 +59,9 @@ func verbs(program string) []verb {
 	all := slices.Concat(nodeVerbs, userVerbs, accessVerbs, permissionVerbs, vhostVerbs, policyVerbs, parameterVerbs,
 		linkVerbs,
 		listVerbs, routeVerbs, queueVerbs, messageVerbs, connectionVerbs, clusterVerbs, streamVerbs,
-		superStreamVerbs, doctorVerbs, healthVerbs, definitionVerbs, migrationVerbs, settingVerbs, secretVerbs, featureVerbs,
+		superStreamVerbs, healthVerbs, definitionVerbs, migrationVerbs, settingVerbs, secretVerbs, featureVerbs,
 		streamClientVerbs, diagnosticVerbs, traceVerbs, transactionVerbs, rewindVerbs, quarantineVerbs, verifyVerbs,
-		objectVerbs)
+		doctorVerbs, objectVerbs)
 	as, ok := tools[program]
 	if !ok {
 		return all

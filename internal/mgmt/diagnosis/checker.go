@@ -33,11 +33,12 @@ type Options struct {
 type Checker struct {
 	opt    Options
 	latest atomic.Pointer[Report]
-	cost   atomic.Int64 // duration of the last pass, in nanoseconds
-	asking atomic.Bool  // a goroutine of pass.askQueues is running
+	asking atomic.Bool // a goroutine of pass.askQueues is running
 
-	mu      sync.Mutex // held during a pass; guards records
+	mu      sync.Mutex // held during a pass; guards the fields below
 	records map[subject]record
+	cost    time.Duration // of the last pass
+	paidAt  time.Time     // end of the pauses that requests owe
 }
 
 // New returns a Checker that has not made a pass yet.
@@ -47,20 +48,24 @@ func New(opt Options) *Checker {
 	return c
 }
 
-// The cost of a pass grows with the number of queues and connections. So the pause after a pass is a multiple of the
+// The cost of a pass grows with the number of queues and connections. So a pass is followed by a multiple of its
 // cost: passes take 0.5 % of one core in the background, and 5 % however many requests come.
 const (
 	backgroundPause    = 200
 	backgroundPauseMax = 2 * time.Minute
 	requestPause       = 20
-	requestPauseMax    = 10 * time.Second
+	requestBurst       = 20 * time.Second // of pauses that requests may owe, so that a few get fresh answers at once
 	intervalMax        = 10 * time.Second
 )
 
 // Run makes passes until stop is closed.
 func (c *Checker) Run(stop <-chan struct{}) {
 	for {
-		c.refresh(min(backgroundPause*time.Duration(c.cost.Load()), backgroundPauseMax))
+		c.mu.Lock()
+		if clock.Since(c.Latest().at) >= min(backgroundPause*c.cost, backgroundPauseMax) {
+			c.examine()
+		}
+		c.mu.Unlock()
 		select {
 		case <-stop:
 			return
@@ -78,18 +83,19 @@ func (c *Checker) HasQuorum() bool { return c.opt.HasQuorum() }
 // Certificates returns the present result of Options.Certificates. No chain is empty.
 func (c *Checker) Certificates() map[string][]*x509.Certificate { return c.opt.Certificates() }
 
-// current returns the result of a new pass, unless the last pass has only just ended.
+// current returns the result of a new pass, unless requests have caused too many passes lately.
 func (c *Checker) current() *Report {
-	return c.refresh(min(requestPause*time.Duration(c.cost.Load()), requestPauseMax))
-}
-
-// refresh makes a pass if the last pass is at least as old as age.
-func (c *Checker) refresh(age time.Duration) *Report {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if last := c.Latest(); clock.Since(last.at) < age {
-		return last
+	if owed := max(clock.Until(c.paidAt), 0); owed < requestBurst {
+		c.examine()
+		c.paidAt = clock.Now().Add(owed + requestPause*c.cost)
 	}
+	return c.Latest()
+}
+
+// examine makes a pass. c.mu is held.
+func (c *Checker) examine() {
 	p := c.newPass()
 	p.checkCluster()
 	for _, v := range c.opt.Broker.VHosts() {
@@ -100,12 +106,13 @@ func (c *Checker) refresh(age time.Duration) *Report {
 	p.checkClients()
 	p.checkLinks()
 	p.checkNode()
-	c.cost.Store(int64(clock.Since(p.now)))
-	p.askQueues()
+	c.cost = clock.Since(p.now)
+	if p.askQueues() { // the time until a timeout is no work
+		c.cost = clock.Since(p.now)
+	}
 	p.result.at = clock.Now()
 	c.records = p.next
 	c.latest.Store(p.result)
-	return p.result
 }
 
 // A pass is one examination of the node.
@@ -187,10 +194,10 @@ type question func() (evaluate func())
 const askTimeout = time.Second
 
 // askQueues asks the questions in another goroutine. A queue may not answer for long, for example while its node is
-// cut off. The diagnosis is needed most at such a time.
-func (p *pass) askQueues() {
+// cut off. The diagnosis is needed most at such a time. askQueues reports whether all answers have come.
+func (p *pass) askQueues() bool {
 	if len(p.questions) == 0 || !p.asking.CompareAndSwap(false, true) {
-		return
+		return false
 	}
 	answers := make(chan func(), len(p.questions))
 	go func() { // ends when the queues have answered, or have stopped
@@ -205,11 +212,11 @@ func (p *pass) askQueues() {
 		select {
 		case evaluate, more := <-answers:
 			if !more {
-				return
+				return true
 			}
 			evaluate()
 		case <-timeout:
-			return
+			return false
 		}
 	}
 }

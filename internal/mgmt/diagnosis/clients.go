@@ -136,9 +136,9 @@ func (p *pass) reportStuck(client *client, ch *broker.ChannelInfo, c *broker.Con
 	}
 	p.report(stuckConsumer, c.Unacked.Since, client.about(Finding{
 		Queue: c.Queue, ConsumerTag: c.Tag,
-		Problem: fmt.Sprintf("Queue '%s' in vhost '%s' is waiting for consumer '%s' of %s. It has %s, the oldest for %s.",
-			c.Queue, c.VHost, c.Tag, client, counted(c.Unacked.Count, "unacknowledged message"),
-			p.spanSince(c.Unacked.Since)),
+		Problem: fmt.Sprintf("Queue '%s' in vhost '%s' is waiting for consumer '%s' of %s. "+
+			"It has %s, the oldest for %s.", c.Queue, c.VHost, c.Tag, client,
+			counted(c.Unacked.Count, "unacknowledged message"), p.spanSince(c.Unacked.Since)),
 		Cause:    why,
 		Remedy:   stuckRemedy,
 		Commands: []string{mqctl("close_connection", client.Name, "stuck consumer")},

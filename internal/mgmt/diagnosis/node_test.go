@@ -134,7 +134,8 @@ func TestFileDescriptors(t *testing.T) {
 	if process.Read().Files == 0 {
 		t.Skip("needs /proc: run it on Linux")
 	}
-	s.must(syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: uint64(process.Read().Files + 15), Max: was.Max}))
+	tight := syscall.Rlimit{Cur: uint64(process.Read().Files + 15), Max: was.Max}
+	s.must(syscall.Setrlimit(syscall.RLIMIT_NOFILE, &tight))
 	s.finds("file_descriptors", nil, "file descriptors")
 	restore()
 	s.recovers()
@@ -187,7 +188,8 @@ func TestCertificates(t *testing.T) {
 		key, err := x509.MarshalPKCS8PrivateKey(private)
 		s.must(err)
 		text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})
-		s.must(os.WriteFile(file, append(text, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...), 0o600))
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
+		s.must(os.WriteFile(file, text, 0o600))
 	}
 	const day = 24 * time.Hour
 	issue(10*day + time.Hour)

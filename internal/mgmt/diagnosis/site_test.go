@@ -180,7 +180,8 @@ func (s *site) finds(check string, meanwhile func(), parts ...string) {
 		d := s.diagnose()
 		for _, f := range d.Findings {
 			text := strings.Join(append([]string{f.Problem, f.Cause, f.Details, f.Remedy}, f.Commands...), " ")
-			if f.Check != check || slices.ContainsFunc(parts, func(p string) bool { return !strings.Contains(text, p) }) {
+			lacks := func(part string) bool { return !strings.Contains(text, part) }
+			if f.Check != check || slices.ContainsFunc(parts, lacks) {
 				continue
 			}
 			s.t.Log(text)
