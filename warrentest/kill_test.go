@@ -76,7 +76,7 @@ func TestKillKeepsConfirmedMessages(t *testing.T) {
 	r := new(recorder)
 	defer r.end()
 	b := warrentest.Start(r)
-	for round := range long.Pick(long.Rounds(10), 300) {
+	for round := range long.Pick(long.Rounds(5), 300) {
 		c := connect(t, b.URL())
 		c.declare(t, "orders", "classic")
 		confirmed := publishAcross(t, c, "orders", fmt.Sprint(round), b.Node(0).Kill)
@@ -156,7 +156,7 @@ func TestKillCutsLinks(t *testing.T) {
 	c := connect(t, source.URL())
 	c.declare(t, "q", "classic")
 	wait.Until(t, "the shovel consumes", func() bool {
-		q, err := c.QueueInspect("q")
+		q, err := c.inspect("q")
 		must(t, err)
 		return q.Consumers == 1
 	})

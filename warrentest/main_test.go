@@ -142,6 +142,11 @@ func (c client) declare(t testing.TB, queue, kind string) {
 	must(t, err)
 }
 
+// inspect declares a queue passively.
+func (c client) inspect(queue string) (amqp.Queue, error) {
+	return c.QueueDeclarePassive(queue, false, false, false, false, nil)
+}
+
 // send publishes a persistent message, and does not wait for the confirm.
 func (c client) send(queue, body string) (*amqp.DeferredConfirmation, error) {
 	m := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(body)}

@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -12,19 +13,17 @@ import (
 	"github.com/warrenmq/warren/internal/test/long"
 )
 
-const (
-	module    = "github.com/warrenmq/warren"
-	usersTest = `package user
+const module = "github.com/warrenmq/warren"
 
-import (
-	"testing"
-
-	"github.com/warrenmq/warren/warrentest"
-)
-
-func TestStart(t *testing.T) { warrentest.Start(t).Restart() }
-`
-)
+// guideTests returns the Go code of the guide, which is one file of tests.
+func guideTests(t *testing.T) (source string) {
+	guide, err := os.ReadFile("../docs/guides/testing.md")
+	must(t, err)
+	for _, block := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllSubmatch(guide, -1) {
+		source += string(block[1])
+	}
+	return source
+}
 
 // goFlags returns the flags with which this test was built, so that another build finds all packages in the cache.
 func goFlags() (flags []string) {
@@ -37,8 +36,8 @@ func goFlags() (flags []string) {
 	return flags
 }
 
-// Another module can use the package. It does not get the libraries of the module in tools, and its broker reads no
-// settings from the environment.
+// Another module can run the tests of the guide. It does not get the libraries of the module in tools, and its brokers
+// read nothing from the environment.
 func TestOtherModule(t *testing.T) {
 	long.SkipIfShort(t)
 	t.Parallel()
@@ -60,7 +59,7 @@ func TestOtherModule(t *testing.T) {
 	run("go", "mod", "init", "example.com/user")
 	run("go", "mod", "edit", "-require="+module+"@v0.0.0", "-replace="+module+"="+root)
 	write("go.sum", string(sums))
-	write("user_test.go", usersTest)
+	write("user_test.go", guideTests(t))
 
 	run("go", "list", "-mod=mod", "-deps", "-test", ".") // completes go.mod, and finds every package
 	graph := run("go", "mod", "graph")

@@ -72,7 +72,7 @@ func TestDefinitions(t *testing.T) {
 	_, err := c.QueueDelete("orders", false, false, false)
 	must(t, err)
 	b.Restart()
-	if _, err := connect(t, b.URL()).QueueInspect("orders"); err == nil {
+	if _, err := connect(t, b.URL()).inspect("orders"); err == nil {
 		t.Error("the restart has brought the deleted queue back")
 	}
 }
@@ -89,6 +89,7 @@ func TestBadInput(t *testing.T) {
 		{[]warrentest.Option{warrentest.Settings("hearbeat = 5")}, 0, "did you mean heartbeat?"},
 		{[]warrentest.Option{warrentest.Settings("cluster_formation.dns.hostname = prod"), warrentest.Nodes(3)}, 0,
 			"cannot use cluster_formation.dns.hostname: remove it"},
+		{[]warrentest.Option{warrentest.Settings("quite.unknown = 5")}, 0, "unknown setting quite.unknown"},
 		{[]warrentest.Option{warrentest.Definitions("none.json")}, 0, "none.json: no such file"},
 		{[]warrentest.Option{warrentest.Definitions("main_test.go")}, 0, "import definitions from "},
 		{[]warrentest.Option{orders, orders}, 0, "put the files into one folder"},
@@ -135,7 +136,7 @@ func TestDropConnections(t *testing.T) {
 		b.DropConnections()
 		c.expectLostSocket(t)
 	}
-	if _, err := connect(t, b.URL()).QueueInspect("transient"); err != nil {
+	if _, err := connect(t, b.URL()).inspect("transient"); err != nil {
 		t.Errorf("the node has not stayed up: %v", err)
 	}
 	var streams []any

@@ -21,7 +21,7 @@ type Options struct {
 	Dir         string   // an empty folder, for the data of all nodes
 	Nodes       int      // 1, 3 or 5
 	Files       []string // settings, as for "warren --config"
-	Strict      bool     // a setting that the broker would ignore with a warning is an error
+	Strict      bool     // every setting that would be ignored with a warning is an error, not only a misspelt one
 	Definitions string   // a file or folder that is imported once; "": none
 
 	// Log gets each entry of the nodes' logs, from any goroutine, until Close returns. line has no final newline.

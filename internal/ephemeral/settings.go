@@ -32,7 +32,9 @@ func (n *Node) loadSettings() (err error) {
 		}
 	}
 	for _, w := range n.warnings {
-		if o.Strict && !w.Known {
+		if w.Misspelling != "" {
+			faults = append(faults, errors.New(w.Where+": "+w.Misspelling))
+		} else if o.Strict && !w.Known {
 			faults = append(faults, errors.New(w.String()))
 		}
 	}
