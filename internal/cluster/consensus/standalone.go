@@ -67,16 +67,16 @@ var ErrClustered = errors.New("this node belongs to a cluster")
 
 // OpenStandalone opens the log in a data folder, which is locked, and applies it to defs, which must be empty.
 func OpenStandalone(dir string, defs Definitions, log *slog.Logger) (*Standalone, error) {
-	return openStandalone(dir, defs, kv.Options{Log: log})
+	return openStandaloneWith(dir, defs, kv.Options{Log: log})
 }
 
 // OpenTemporaryStandalone is OpenStandalone for a data folder that is deleted before the process ends: see
 // kv.Options.Temporary.
 func OpenTemporaryStandalone(dir string, defs Definitions, log *slog.Logger) (*Standalone, error) {
-	return openStandalone(dir, defs, kv.Options{Log: log, Temporary: true})
+	return openStandaloneWith(dir, defs, kv.Options{Log: log, Temporary: true})
 }
 
-func openStandalone(dir string, defs Definitions, opt kv.Options) (*Standalone, error) {
+func openStandaloneWith(dir string, defs Definitions, opt kv.Options) (*Standalone, error) {
 	store, err := openLogStore(dir, opt)
 	if err != nil {
 		return nil, err
