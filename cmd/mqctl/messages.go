@@ -28,7 +28,8 @@ var messageVerbs = append([]verb{
 		about: "Moves or copies messages from one queue to another",
 		more: `
 A message is removed only after the other queue has stored it. Unacknowledged messages stay, and so do the remaining
-ones if the other queue is full. Dead letters can return to their original queues. For streams, see replay_stream.
+ones if the other queue is full and has the overflow reject-publish. With drop-head, the default, a full queue drops its
+oldest messages instead. Dead letters can return to their original queues. For streams, see replay_stream.
 
     $ mqctl move_messages orders orders.parked --key 'order.eu.#'
     $ mqctl move_messages orders orders.parked --selector "region = 'eu' AND amount > 100"
