@@ -28,6 +28,7 @@ type call struct {
 	table []verb // all verbs
 	flags *cli.Context
 	args  []string
+	typed []string // args as they were given; some verbs shorten args
 	given []string // the original command line
 	api   *client.Client
 	in    io.Reader
@@ -41,6 +42,8 @@ type call struct {
 	format   string // "" is tab-separated text
 	quiet    bool   // results only, no messages
 	noHeader bool   // lists without a header
+
+	human bool // mqctl prints to a terminal, without --formatter: the output is for people, not for scripts
 
 	nodeName string // see node
 }
@@ -179,7 +182,17 @@ func (c *call) dataFolders() []string {
 			out = append(out, dir)
 		}
 	}
-	return append(out, "data", "/var/lib/warren", c.here.DataOf(c.flags.String("node")))
+	node := c.flags.String("node")
+	out = append(out, "data", "/var/lib/warren", c.here.DataOf(node))
+	// The nodes of `make cluster`. Any node will do unless --node names one, and some may have been killed.
+	cluster, _ := filepath.Glob("data/cluster/node[0-9]") // the pattern is valid
+	name, _, _ := strings.Cut(node, "@")
+	for _, dir := range cluster {
+		if name == "" || name == filepath.Base(dir) {
+			out = append(out, dir)
+		}
+	}
+	return out
 }
 
 // connect finds the node: at the given address, else by trying the data folders.

@@ -207,12 +207,7 @@ func spaced(v any) string {
 }
 
 func asciiTable(b *strings.Builder, columns []string, rows [][]string) {
-	width := make([]int, len(columns))
-	for _, r := range append([][]string{columns}, rows...) {
-		for i, cell := range r {
-			width[i] = max(width[i], utf8.RuneCountInString(cell))
-		}
-	}
+	width := widths(append([][]string{columns}, rows...))
 	line := "+"
 	for _, w := range width {
 		line += strings.Repeat("-", w+2) + "+"

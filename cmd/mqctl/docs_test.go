@@ -67,7 +67,7 @@ func (v *verb) describe(b *strings.Builder) {
 			also = append(also, name)
 		}
 	}
-	if also == nil {
+	if also == nil || v.warrenOnly {
 		b.WriteString(" Warren only.\n")
 	} else {
 		fmt.Fprintf(b, " As in %s.\n", strings.Join(also, ", "))

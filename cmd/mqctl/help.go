@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
-	"github.com/xrash/smetrics"
 )
 
 // groups are the headings of the help, in order.
@@ -45,6 +44,40 @@ func printHelp(w io.Writer, program string, table []verb, own []*cli.Command, fi
 		printFlags(w, options(program))
 	}
 	fmt.Fprintf(w, "\nRun '%s help <command>' for details.\n", program)
+}
+
+// commonVerbs are the commands of mqctl's short help, in order.
+var commonVerbs = []struct{ heading, names string }{
+	{"Health", "status doctor cluster_status"},
+	{"Lists", "list_queues list_exchanges list_bindings list_connections list_consumers"},
+	{"Messages", "publish peek move_messages purge_queue"},
+	{"Setting up", "set_policy list_policies add_vhost add_user set_permissions export_definitions import_definitions"},
+	{"Tools", "perf"},
+}
+
+// printShortHelp lists the common commands and options.
+func printShortHelp(w io.Writer, program string, table []verb, own []*cli.Command) {
+	fmt.Fprintf(w, "Usage\n\n    %s [options] <command> [<argument> ...] [options]\n", program)
+	about := map[string]string{}
+	for _, v := range table {
+		about[v.name] = v.about
+	}
+	for _, c := range own {
+		about[c.Name] = c.Usage
+	}
+	for _, g := range commonVerbs {
+		fmt.Fprintf(w, "\n%s\n", g.heading)
+		for name := range strings.FieldsSeq(g.names) {
+			fmt.Fprintf(w, "    %-18s  %s\n", name, about[name])
+		}
+	}
+	fmt.Fprint(w, "\nOptions\n")
+	var flags []cli.Flag
+	for _, name := range []string{"--vhost", "--data", "--url", "--username", "--formatter"} {
+		flags = append(flags, option(common, name))
+	}
+	printFlags(w, flags)
+	fmt.Fprintf(w, "\n'%s help <command>' has details. '%[1]s help all' lists all commands and options.\n", program)
 }
 
 // printVerb prints the help of one verb.
@@ -128,27 +161,6 @@ func placeholder(usage string) (value, about string) {
 	}
 	value, after, _ := strings.Cut(rest, "`")
 	return value, before + strings.ToLower(value) + after
-}
-
-// suggestion proposes verbs that are similar to an unknown verb.
-func suggestion(program string, table []verb, own []*cli.Command, word string) string {
-	var names []string
-	for _, v := range table {
-		names = append(names, v.name)
-	}
-	for _, c := range own {
-		names = append(names, c.Name)
-	}
-	best, least := "", len(word)/3+2
-	for _, n := range names {
-		if d := smetrics.WagnerFischer(word, n, 1, 1, 1); d < least {
-			best, least = n, d
-		}
-	}
-	if best != "" {
-		return "Did you mean '" + best + "'? "
-	}
-	return "'" + program + " --help' lists the commands."
 }
 
 // wrapped wraps words to the width of the help.

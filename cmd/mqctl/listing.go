@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
@@ -85,6 +86,10 @@ func (c *call) rows(head []string, rows [][]any) error {
 	case "pretty_table":
 		prettyTable(w, head, rows)
 	default:
+		if c.human {
+			c.alignedTable(w, head, rows)
+			break
+		}
 		if len(rows) > 0 && !c.noHeader {
 			w.WriteString(strings.Join(head, "\t") + "\n")
 		}
@@ -93,6 +98,56 @@ func (c *call) rows(head []string, rows [][]any) error {
 		}
 	}
 	return w.Flush()
+}
+
+// alignedTable writes a list for a terminal: text is aligned left, numbers right, and AMQP tables are in JSON.
+func (c *call) alignedTable(w io.Writer, head []string, rows [][]any) {
+	if len(rows) == 0 {
+		c.say("(none)")
+		return
+	}
+	var cells [][]string
+	if !c.noHeader {
+		cells = append(cells, head)
+	}
+	numeric := make([]bool, len(head))
+	for _, r := range rows {
+		for i, v := range r {
+			switch v := v.(type) {
+			case json.Number, int, int64:
+				numeric[i] = true
+			case arguments:
+				r[i] = erlang("{}")
+				if len(v) > 0 {
+					r[i] = object(v)
+				}
+			}
+		}
+		cells = append(cells, screenRow(r))
+	}
+	width := widths(cells)
+	for _, r := range cells {
+		line := ""
+		for i, cell := range r {
+			if numeric[i] {
+				line += fmt.Sprintf("%*s  ", width[i], cell)
+			} else {
+				line += fmt.Sprintf("%-*s  ", width[i], cell)
+			}
+		}
+		io.WriteString(w, strings.TrimRight(line, " ")+"\n")
+	}
+}
+
+// widths returns the number of characters in the longest cell of each column. There is at least one row.
+func widths(cells [][]string) []int {
+	width := make([]int, len(cells[0]))
+	for _, r := range cells {
+		for i, cell := range r {
+			width[i] = max(width[i], utf8.RuneCountInString(cell))
+		}
+	}
+	return width
 }
 
 func plainRow(r []any) []string {
@@ -175,16 +230,11 @@ func erlangRows(w io.Writer, head []string, rows [][]any) {
 
 // prettyTable draws a table with lines around its cells.
 func prettyTable(w io.Writer, head []string, rows [][]any) {
-	width := make([]int, len(head))
 	cells := [][]string{head}
 	for _, r := range rows {
 		cells = append(cells, screenRow(r))
 	}
-	for _, r := range cells {
-		for i, cell := range r {
-			width[i] = max(width[i], utf8.RuneCountInString(cell))
-		}
-	}
+	width := widths(cells)
 	bar := func(left, middle, right string) {
 		for i, n := range width {
 			if i > 0 {

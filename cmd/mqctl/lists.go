@@ -3,13 +3,10 @@ package main
 import (
 	"fmt"
 	"hash/fnv"
-	"net/http"
 	"net/url"
 	"strings"
 
 	"github.com/urfave/cli/v2"
-
-	"github.com/warrenmq/warren/internal/mgmt/client"
 )
 
 var listVerbs = []verb{
@@ -200,7 +197,7 @@ func (c *call) listOf(title, where string) error {
 	}
 	c.say("%s", title)
 	objects, err := get[[]object](c, where)
-	if err != nil && client.Refused(err) != http.StatusNotFound {
+	if err := c.emptyUnlessOwnName(err); err != nil {
 		return err
 	}
 	return c.list(columns, objects)
@@ -211,7 +208,10 @@ func listQueues(c *call) error {
 	if t := c.flags.Float64("timeout"); t > 0 {
 		timeout = t
 	}
-	title := fmt.Sprintf("Timeout: %.1f seconds ...\nListing queues for vhost %s ...", timeout, c.vhost)
+	title := "Listing queues for vhost " + c.vhost + " ..."
+	if !c.human {
+		title = fmt.Sprintf("Timeout: %.1f seconds ...\n%s", timeout, title)
+	}
 	var node string
 	if c.flags.Bool("local") {
 		var err error
@@ -249,7 +249,7 @@ func (c *call) queues(title string, keep func(object) bool) error {
 		}
 	}
 	all, err := get[[]object](c, path("queues", c.vhost)+"?columns="+url.QueryEscape(strings.Join(wanted, ",")))
-	if err != nil && client.Refused(err) != http.StatusNotFound {
+	if err := c.emptyUnlessOwnName(err); err != nil {
 		return err
 	}
 	some := all[:0]

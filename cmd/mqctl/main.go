@@ -13,6 +13,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -29,6 +30,7 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	p := program{name: filepath.Base(os.Args[0]), in: os.Stdin, out: os.Stdout, err: os.Stderr, here: here}
+	p.terminal = isTerminal(os.Stdout)
 	status := p.run(ctx, os.Args[1:])
 	stop()
 	os.Exit(status)
@@ -40,6 +42,7 @@ type program struct {
 	in       io.Reader
 	out, err io.Writer
 	here     *rabbitmq.Installation // the environment, and the paths that RabbitMQ would derive from it
+	terminal bool                   // out is a terminal
 }
 
 // run executes one command line and returns the exit code.
@@ -57,13 +60,17 @@ func (p *program) run(ctx context.Context, args []string) int {
 		fmt.Fprintln(p.out, compatibleVersion)
 		return 0
 	}
+	if slices.Equal(args, []string{"help", "all"}) {
+		printHelp(p.out, p.name, table, own, "")
+		return 0
+	}
 	if len(args) > 0 && args[0] == "help" {
 		args = append(args[1:len(args):len(args)], "--help")
 	}
 	if len(args) > 0 {
 		for _, c := range own {
 			if c.HasName(args[0]) {
-				return p.end(p.app(own).RunContext(ctx, append([]string{p.name}, args...)))
+				return p.runOwn(ctx, own, args)
 			}
 		}
 	}
@@ -74,7 +81,10 @@ func (p *program) run(ctx context.Context, args []string) int {
 		return 0
 	case l.verb != nil:
 		return p.end(p.execute(ctx, l, args))
-	case l.help || len(args) == 0 && p.name == "mqctl":
+	case hasOwnName(p.name) && (l.help || len(args) == 0):
+		printShortHelp(p.out, p.name, table, own)
+		return 0
+	case l.help:
 		printHelp(p.out, p.name, table, own, "")
 		return 0
 	case len(l.args) > 0 && isGroup(table, l.args[0]):
@@ -82,6 +92,9 @@ func (p *program) run(ctx context.Context, args []string) int {
 		return exitUsage
 	case len(l.args) > 0 && slices.ContainsFunc(own, func(c *cli.Command) bool { return c.HasName(l.args[0]) }):
 		fmt.Fprintf(p.err, "The options of '%s' stand behind it: %s %[1]s --help lists them\n", l.args[0], p.name)
+		return exitUsage
+	case hasOwnName(p.name):
+		fmt.Fprintln(p.err, "Error:", noVerb(p.name, table, own, l))
 		return exitUsage
 	case len(l.args) > 0:
 		fmt.Fprintf(p.err, "\nCommand '%s' not found. \n%s\n", l.args[0], suggestion(p.name, table, own, l.args[0]))
@@ -97,7 +110,7 @@ func (p *program) end(err error) int {
 		return 0
 	}
 	if text := err.Error(); text != "" { // the result of doctor is on standard output
-		fmt.Fprintln(p.err, text)
+		fmt.Fprintln(p.err, maskedText(text))
 	}
 	if f := (*failure)(nil); errors.As(err, &f) && tools[p.name] != admin {
 		return f.code
@@ -105,12 +118,22 @@ func (p *program) end(err error) int {
 	return 1 // the only exit code of rabbitmqadmin for errors
 }
 
-// execute parses the options with the flag package and calls the verb.
+// execute calls the verb of a command line.
 func (p *program) execute(ctx context.Context, l line, given []string) error {
 	c := &call{
 		Context: ctx, verb: l.verb, table: verbs("mqctl"), args: l.args, given: given,
 		in: p.in, out: &output{Writer: p.out}, err: p.err, program: p.name, here: p.here,
+		typed: l.args, human: p.terminal && hasOwnName(p.name),
 	}
+	err := c.parseAndRun(l)
+	if err != nil && hasOwnName(p.name) {
+		return c.plainError(ctx, err)
+	}
+	return err
+}
+
+// parseAndRun checks the arguments, parses the options with the flag package, and runs the verb.
+func (c *call) parseAndRun(l line) error {
 	if l.unknown != "" {
 		return c.badArguments(exitUsage, "Invalid options for this command:\n%s", l.unknown)
 	}
@@ -125,15 +148,15 @@ func (p *program) execute(ctx context.Context, l line, given []string) error {
 		return c.badArguments(exitData, "Bad argument: %s cannot be an empty string", name)
 	}
 	app := &cli.App{
-		Name: p.name, HideHelp: true, HideVersion: true, Writer: io.Discard, ErrWriter: io.Discard,
-		Flags:          append(append([]cli.Flag(nil), l.verb.flags...), options(p.name)...),
+		Name: c.program, HideHelp: true, HideVersion: true, Writer: io.Discard, ErrWriter: io.Discard,
+		Flags:          append(append([]cli.Flag(nil), l.verb.flags...), options(c.program)...),
 		ExitErrHandler: func(*cli.Context, error) {},
 		OnUsageError: func(_ *cli.Context, err error, _ bool) error {
 			return c.badArguments(exitUsage, "Invalid options for this command:\n%s", err)
 		},
 		Action: c.do,
 	}
-	return app.RunContext(ctx, append([]string{p.name}, l.options...))
+	return app.RunContext(c.Context, append([]string{c.program}, l.options...))
 }
 
 // do connects to the node, if the verb needs one, and runs the verb.
@@ -142,6 +165,7 @@ func (c *call) do(f *cli.Context) error {
 	c.vhost, c.format = f.String("vhost"), f.String("formatter")
 	c.noHeader = f.Bool("silent") || f.Bool("no-table-headers")
 	c.quiet = f.Bool("quiet") || f.Bool("silent")
+	c.human = c.human && c.format == ""
 	switch c.format {
 	case "table":
 		c.format = ""
@@ -169,12 +193,16 @@ func (c *call) do(f *cli.Context) error {
 		}
 		defer api.Close()
 		c.api = api
+		if err := c.checkNodeName(); err != nil {
+			return err
+		}
 	}
 	err := c.verb.run(c)
 	if err != nil {
 		err = c.asFailure(err)
 	}
-	if f := (*failure)(nil); !errors.As(err, &f) || !f.before {
+	// For a person the error alone is enough, without the announcement of the operation.
+	if f := (*failure)(nil); !errors.As(err, &f) || !f.before && !c.human {
 		c.out.flush()
 	}
 	return err
@@ -182,14 +210,32 @@ func (c *call) do(f *cli.Context) error {
 
 // own returns mqctl's commands that are not verbs of RabbitMQ's tools: they connect as AMQP clients, or not at all.
 func (p *program) own() []*cli.Command {
-	if _, ok := tools[p.name]; ok {
+	if !hasOwnName(p.name) {
 		return nil
 	}
 	return []*cli.Command{perfCommand(), completionCommand(p.name), versionCommand()}
 }
 
+// runOwn runs one of the program's own commands, and returns the exit code.
+func (p *program) runOwn(ctx context.Context, own []*cli.Command, args []string) int {
+	if err := p.app(own).RunContext(ctx, append([]string{p.name}, args...)); err != nil {
+		return p.end(&failure{code: 1, text: "Error: " + err.Error()})
+	}
+	return 0
+}
+
+// flagErrors rewords the errors of the flag package.
+var flagErrors = strings.NewReplacer("flag provided but not defined: -", "there is no option --",
+	"flag needs an argument: -", "the value is missing after --", "for flag -", "for --", ": parse error", "")
+
 // app returns an application with the program's own commands.
 func (p *program) app(own []*cli.Command) *cli.App {
+	for _, command := range own {
+		command.OnUsageError = func(c *cli.Context, err error, _ bool) error { // instead of the whole help
+			fault := flagErrors.Replace(err.Error())
+			return fmt.Errorf("%s; see '%s help %s'", fault, p.name, c.Command.Name)
+		}
+	}
 	return &cli.App{
 		Name: p.name, HideVersion: true, HideHelpCommand: true, Writer: p.out, ErrWriter: p.err,
 		ExitErrHandler: func(*cli.Context, error) {}, // run prints the error

@@ -46,9 +46,9 @@ func TestCommands(t *testing.T) {
 		{"rabbitmqctl", "--version", compatibleVersion + "\n", "", 0},
 		{"mqctl", "", "Usage\n\n    mqctl ", "", 0},
 		{"mqctl", "perf --help", "NAME:\n   mqctl perf - Generates load", "", 0},
-		{"mqctl", "perf --uri http://x", "", `"http://x" is not a URI`, 1},
+		{"mqctl", "perf --uri http://x", "", `Error: "http://x" is not a URI`, 1},
 		{"mqctl", "--quiet perf", "", "The options of 'perf' stand behind it: mqctl perf --help", exitUsage},
-		{"mqctl", "perf --producers 0 --consumers 0", "", "perf: neither producers nor consumers", 1},
+		{"mqctl", "perf --producers 0 --consumers 0", "", "Error: perf: neither producers nor consumers", 1},
 		{"rabbitmqctl", "", "", "Usage\n\n    rabbitmqctl ", exitUsage},
 		{"rabbitmqctl", "set_topic_permissions --help", "\nUsage\n\n    rabbitmqctl set_topic_permissions", "", 0},
 		{"rabbitmqctl", "list_queuez", "",
@@ -65,9 +65,9 @@ func TestCommands(t *testing.T) {
 		{"rabbitmqctl", "--data /nowhere list_queues", "", "Error: unable to perform an operation", exitUnavailable},
 		{"rabbitmqctl", "--url nonsense list_queues", "", `"nonsense" is not an address`, 1},
 		{"mqctl", "--url http://127.0.0.1:1 declare queue name=q queue_type=quorum arguments=[]", "",
-			"Error (argument validation): Argument \"arguments\" is not", exitUsage},
+			"Error: Argument \"arguments\" is not", exitUsage},
 		{"mqctl", "--url http://127.0.0.1:1 migrate from amqp://old", "",
-			"Error (argument validation): The URI is that of RabbitMQ's management API", exitData},
+			"Error: The URI is that of RabbitMQ's management API", exitData},
 		{"rabbitmq-queues", "add_user a b", "", "\nCommand 'add_user' not found.", exitUsage},
 	} {
 		out, errs, status := mqctl(t, tt.program, nil, "", strings.Fields(tt.args)...)

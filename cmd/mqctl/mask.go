@@ -2,6 +2,7 @@ package main
 
 import (
 	"reflect"
+	"regexp"
 	"strings"
 
 	parameters "github.com/warrenmq/warren/internal/definitions/parameter"
@@ -36,3 +37,8 @@ func maskedJSON(text string) string {
 	}
 	return text
 }
+
+var passwordInURI = regexp.MustCompile(`(://[^\s:/@"']*:)[^\s"']+@`)
+
+// maskedText masks the passwords of URIs in the text of an error, which may repeat the command line.
+func maskedText(text string) string { return passwordInURI.ReplaceAllString(text, "$1********@") }

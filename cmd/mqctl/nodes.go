@@ -26,8 +26,9 @@ var nodeVerbs = []verb{
 			return c.answer("Ping succeeded", object{"result": "ok"})
 		}},
 	{name: "status", tools: ctl | diagnostics, group: "Nodes",
-		about: "Shows the node's version, resources and listeners", flags: []cli.Flag{unitFlag},
-		run: status},
+		about: "Shows the node's version, alarms, resources and listeners", flags: []cli.Flag{unitFlag, fullFlag},
+		more: "On a terminal mqctl prints a summary. In a pipe, and with --full, it prints RabbitMQ's format.",
+		run:  status},
 	{name: "environment", tools: ctl | diagnostics, group: "Nodes", about: "Lists the effective settings",
 		more: "'config effective' also shows the origin of each setting.",
 		run: func(c *call) error {

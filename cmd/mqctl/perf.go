@@ -21,6 +21,7 @@ func perfCommand() *cli.Command {
 		Name:  "perf",
 		Usage: "Generates load, measures throughput and latency, and verifies that every message arrives exactly once",
 		Description: "On a terminal it prints the rates and latencies of each second.\n" +
+			"Without --rate it measures throughput: the queues fill up, and the latency includes the wait in them.\n" +
 			"Its queues are declared before the run and deleted afterwards.\n" +
 			"It fails if a message is lost, duplicated or delivered to the wrong queue.\n\n" +
 			"   $ mqctl perf                                                          " +
@@ -73,6 +74,9 @@ func perfCommand() *cli.Command {
 
 // runPerf converts the flags, runs the load, and fails unless every message arrived exactly once.
 func runPerf(c *cli.Context) error {
+	if c.NArg() > 0 {
+		return fmt.Errorf("perf takes no argument such as %q; give the broker's address with --uri", c.Args().First())
+	}
 	end, err := endpoint(c.StringSlice("uri"))
 	if err != nil {
 		return err
@@ -101,10 +105,16 @@ func runPerf(c *cli.Context) error {
 	if isTerminal(screen) {
 		fmt.Fprint(screen, clearLine)
 	}
-	if err != nil {
-		return err
+	if dial := (*net.OpError)(nil); errors.As(err, &dial) && dial.Op == "dial" {
+		return fmt.Errorf("no broker answers (%w); start the broker, or give its address with --uri", err)
+	} else if err != nil {
+		return fmt.Errorf("%w; see 'mqctl help perf'", err)
 	}
 	fmt.Fprint(c.App.Writer, result.String())
+	if cfg.Rate == 0 && result.Latency.Count() > 0 {
+		fmt.Fprintln(screen, "Without --rate the producers fill the queues, so this latency is mostly waiting in a "+
+			"queue. To measure the broker's latency, add --rate 1000.")
+	}
 	// Such runs cannot be checked: shorter bodies do not contain the message's number, and without consumers nothing
 	// arrives.
 	if cfg.BodySize >= 8 && cfg.Consumers > 0 && !result.Exact() {
@@ -181,7 +191,7 @@ func endpoint(uris []string) (e perf.Endpoint, err error) {
 	for i, s := range uris {
 		u, err := url.Parse(s)
 		if err != nil || u.Scheme != "amqp" || u.Hostname() == "" {
-			return e, fmt.Errorf("%q is not a URI such as amqp://guest:guest@127.0.0.1:5672/", s)
+			return e, fmt.Errorf("%q is not a URI such as amqp://user@localhost:5672/vhost; correct --uri", s)
 		}
 		port := u.Port()
 		if port == "" {

@@ -41,6 +41,7 @@ The ends of the range are given as for replay_stream. Without them the list begi
 		more: `
 Each end of the range is one of:
 
+    first, last, next                   the oldest message, the newest message, the end of the stream
     1500                                an offset; -10 is the tenth message from the end
     20m                                 an age, in s, m, h, D, M or Y
     '2026-12-25 14:00', 2026-12-25      a time in this machine's time zone; seconds are optional
@@ -57,7 +58,7 @@ early, it prints the options with which to continue.
 }
 
 var rangeFlags = []cli.Flag{
-	&cli.StringFlag{Name: "from", Usage: "`START` of the range: an offset, a time or an age",
+	&cli.StringFlag{Name: "from", Usage: "`START` of the range: first, last, an offset, a time or an age",
 		DefaultText: "the oldest message"},
 	&cli.StringFlag{Name: "until", Usage: "`END` of the range: the last offset, a time or an age",
 		DefaultText: "the newest message"},

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -11,22 +12,25 @@ import (
 
 var rewindVerbs = []verb{
 	{name: "rewind_queue", tools: ctl | queues, group: "Queues", args: "<queue>",
-		about: "Makes acknowledged messages come again, in a subscription or a queue with keep-acked",
+		warrenOnly: true,
+		about:      "Makes acknowledged messages come again, in a subscription or a queue with keep-acked",
 		more: `
 Consumers may stay attached. In a subscription an offset is one of its stream; in another queue it counts the kept
-messages from 0. A negative offset counts from the end: -1 is the newest message.
+messages from 0. A negative offset counts from the end: -1 is the newest message. Times are written as for
+replay_stream.
 
     $ mqctl rewind_queue billing --to 20m --dry-run
     $ mqctl rewind_queue billing --to 2026-12-25T14:00:00Z`,
 		flags: []cli.Flag{
 			&cli.StringFlag{Name: "to",
-				Usage: "`POSITION`: first, an offset, a time as in RFC 3339, or an age like 20m"},
+				Usage: "`POSITION`: first, last, an offset, a time, or an age like 20m"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only count the messages that would come again"},
 		},
 		run: rewindQueue},
 	{name: "list_selectors", tools: ctl | diagnostics, group: "Queues", args: "<queue> [<column>] ...",
-		about:   "Lists the selectors of a queue's consumers, with their cost",
-		columns: members(selectorDefaults), defaults: selectorDefaults,
+		warrenOnly: true,
+		about:      "Lists the selectors of a queue's consumers, with their cost",
+		columns:    members(selectorDefaults), defaults: selectorDefaults,
 		more: `
 A selector has looked at some messages (examined), has found some that wait for its consumers (matches), and has yet to
 look at others (unexamined). The consumers of a stream are not listed: see list_consumers.`,
@@ -45,6 +49,7 @@ func rewindQueue(c *call) error {
 	if to == "" {
 		return c.badArguments(exitUsage, "--to is missing: first, an offset, a time or an age")
 	}
+	to, _ = bounds(to, "", time.Now())
 	come := "would come"
 	if !dry {
 		c.say("Rewinding queue '%s' in vhost '%s' ...", name, c.vhost)

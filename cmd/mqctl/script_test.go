@@ -27,7 +27,7 @@ var rewrite = flag.Bool("rewrite", false, "write what the commands of testdata/*
 // output, with "2> " in front of the lines on standard error, and "=> " with the exit status unless that is 0. The
 // output was compared with that of RabbitMQ 3.13.7's tools line by line; comments give the reasons for Warren's
 // differences. A line "! " connects the client described at holder, a line "!stream " the one at streamReader, and
-// "!stream-protocol" those of streamclient.Fill.
+// "!stream-protocol" those of streamclient.Fill. A command that begins with "terminal" prints as to a terminal.
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
@@ -104,7 +104,11 @@ func play(t *testing.T, script string) string {
 		out.WriteString(line)
 		words := shellWords(variable.Replace(strings.ReplaceAll(command, "$PID", pid)))
 		var o, e bytes.Buffer
-		p := program{name: words[0], in: strings.NewReader(""), out: &o, err: &e, here: here}
+		terminal := words[0] == "terminal"
+		if terminal {
+			words = words[1:]
+		}
+		p := program{name: words[0], in: strings.NewReader(""), out: &o, err: &e, here: here, terminal: terminal}
 		status := p.run(t.Context(), words[1:])
 		if m := pids.FindString(o.String()); m != "" {
 			pid = m

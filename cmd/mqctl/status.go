@@ -14,6 +14,8 @@ import (
 
 var unitFlag = &cli.StringFlag{Name: "unit", Usage: "`UNIT` of memory and disk: bytes, mb or gb", Value: "gb"}
 
+var fullFlag = &cli.BoolFlag{Name: "full", Usage: "RabbitMQ's long format, also on a terminal"}
+
 // A page is text in sections with headings, the output of status and cluster_status.
 type page struct {
 	strings.Builder
@@ -89,6 +91,9 @@ func list(v any) (out []string) {
 }
 
 func status(c *call) error {
+	if c.human && !c.flags.Bool("full") && !c.flags.IsSet("unit") {
+		return c.summary()
+	}
 	unit, err := c.unit()
 	if err != nil {
 		return err
@@ -103,7 +108,11 @@ func status(c *call) error {
 		return err
 	}
 	if c.format == "json" {
-		return c.answer("", f.statusJSON(len(hosts)))
+		answer := f.statusJSON(len(hosts))
+		if hasOwnName(c.program) {
+			answer["warren_version"] = f.overview["warren_version"]
+		}
+		return c.answer("", answer)
 	}
 	o, n := f.overview, f.node
 	p := c.page()
@@ -113,6 +122,9 @@ func status(c *call) error {
 	p.line("Uptime (seconds): %d", number(n["uptime"])/1000)
 	p.line("Is under maintenance?: %v", n["being_drained"])
 	p.line("RabbitMQ version: %s", text(o, "rabbitmq_version"))
+	if hasOwnName(c.program) {
+		p.line("Warren version: %s", text(o, "warren_version"))
+	}
 	p.line("Node name: %s", text(n, "name"))
 	p.line("Runtime: %s", cmp.Or(text(o, "erlang_full_version"), text(o, "erlang_version")))
 	p.heading("Plugins")
@@ -322,7 +334,7 @@ func report(c *call) error {
 // runVerb runs another verb without arguments, as a part of the current verb.
 func (c *call) runVerb(name string) error {
 	other := *c
-	other.verb, other.args = find(c.table, name), nil
+	other.verb, other.args, other.human = find(c.table, name), nil, false
 	if err := other.verb.run(&other); err != nil {
 		return err
 	}

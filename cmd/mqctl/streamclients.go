@@ -66,7 +66,9 @@ A consumer of AMQP 0-9-1 has its tag as subscription_id.
 		},
 		run: withPrettyTable(listTracking)},
 	{name: "delete_tracking", tools: streamTools, group: "Queues", args: "<queue>",
-		about: "Deletes stored offsets and publishing ids of a stream, or producers that another queue deduplicates",
+		warrenOnly: true,
+		about: "Deletes stored offsets and publishing ids of a stream, " +
+			"or producers that another queue deduplicates",
 		more: `
 This frees room when the log says that a limit is reached. A consumer without its offset begins anew, and the repeats of
 a publisher without its id are stored again. A queue that is no stream takes only --keep.

@@ -12,8 +12,9 @@ import (
 
 var transactionVerbs = []verb{
 	{name: "list_held_keys", tools: ctl | diagnostics, group: "Queues", args: "<queue> [<column>] ...",
-		about:   "Lists the keys that consumers hold in a queue with order by key",
-		columns: members(heldKeyDefaults), defaults: heldKeyDefaults,
+		warrenOnly: true,
+		about:      "Lists the keys that consumers hold in a queue with order by key",
+		columns:    members(heldKeyDefaults), defaults: heldKeyDefaults,
 		more: `
 A key is held while one of its messages is unacknowledged or waits for a retry (messages_delayed). The keys with the
 most messages held back come first.
@@ -27,7 +28,8 @@ most messages held back come first.
 				path("queues", c.vhost, queue, "keys"))
 		}},
 	{name: "list_transactions", tools: ctl | diagnostics, group: "Queues", args: "[<column>] ...",
-		about: "Lists the undecided transactions of a virtual host, oldest first",
+		warrenOnly: true,
+		about:      "Lists the undecided transactions of a virtual host, oldest first",
 		columns: append(members("id owner decider messages message_bytes reply_to checks check_limit check_after node"),
 			column{"age_seconds", func(o object) any { return number(o["age"]) / 1000 }}),
 		defaults: "id owner age_seconds messages checks reply_to",
@@ -38,17 +40,21 @@ most messages held back come first.
 				fmt.Sprint(c.ofOwner(path("transactions", c.vhost)), "&count=", c.flags.Int("count")))
 		}},
 	{name: "commit_transaction", tools: ctl, group: "Queues", args: "<id>",
-		about: "Commits an undecided transaction, so that its messages are delivered",
-		more:  decisionHelp, flags: []cli.Flag{ownerFlag(whoseID)}, run: decide("commit", "Committing")},
+		warrenOnly: true,
+		about:      "Commits an undecided transaction, so that its messages are delivered",
+		more:       decisionHelp, flags: []cli.Flag{ownerFlag(whoseID)}, run: decide("commit", "Committing")},
 	{name: "rollback_transaction", tools: ctl, group: "Queues", args: "<id>",
-		about: "Rolls back an undecided transaction, so that its messages are deleted",
-		more:  decisionHelp, flags: []cli.Flag{ownerFlag(whoseID)}, run: decide("rollback", "Rolling back")},
+		warrenOnly: true,
+		about:      "Rolls back an undecided transaction, so that its messages are deleted",
+		more:       decisionHelp, flags: []cli.Flag{ownerFlag(whoseID)}, run: decide("rollback", "Rolling back")},
 	{name: "commit_all_transactions", tools: ctl, group: "Queues",
-		about: "Commits all undecided transactions of a virtual host, so that their messages are delivered",
-		more:  bulkHelp, flags: bulkFlags(), run: decideAll("commit", "Committing")},
+		warrenOnly: true,
+		about:      "Commits all undecided transactions of a virtual host, so that their messages are delivered",
+		more:       bulkHelp, flags: bulkFlags(), run: decideAll("commit", "Committing")},
 	{name: "rollback_all_transactions", tools: ctl, group: "Queues",
-		about: "Rolls back all undecided transactions of a virtual host, so that their messages are deleted",
-		more:  bulkHelp, flags: bulkFlags(), run: decideAll("rollback", "Rolling back")},
+		warrenOnly: true,
+		about:      "Rolls back all undecided transactions of a virtual host, so that their messages are deleted",
+		more:       bulkHelp, flags: bulkFlags(), run: decideAll("rollback", "Rolling back")},
 }
 
 const (

@@ -11,7 +11,7 @@ import (
 // completion and docs/reference/mqctl.md are all generated from the tables that verbs returns.
 type verb struct {
 	name  string // one word, or two for a verb in a group: "plugins list"
-	tools tool   // RabbitMQ's programs that also have this verb
+	tools tool   // RabbitMQ's programs under whose names the verb exists
 	group string // heading in the help
 	// Syntax: <required>, [<optional>], ... for any number. The names are the keys for completion.
 	args   string
@@ -20,6 +20,8 @@ type verb struct {
 	flags  []cli.Flag
 	run    func(*call) error
 	noNode bool // runs without a node
+
+	warrenOnly bool // RabbitMQ lacks the verb, although mqctl has it under the names in tools
 
 	offline func(*call) bool // reports whether the verb also works on a node that is not running; nil: never
 
@@ -53,6 +55,9 @@ var tools = map[string]tool{
 	"rabbitmq-plugins":     plugins,
 	"rabbitmqadmin":        admin,
 }
+
+// hasOwnName reports whether the program runs as mqctl, and not as one of RabbitMQ's programs.
+func hasOwnName(program string) bool { return tools[program] == 0 }
 
 // verbs returns the verbs available under the given program name: all of them for mqctl.
 func verbs(program string) []verb {

@@ -78,6 +78,11 @@ var keys = map[string]key{
 	"super-stream-routing": {word("key", "hash"), "is not a valid super-stream-routing value", false},
 }
 
+// Keys returns the sorted names of all settings that a policy's definition may contain.
+func Keys() []string {
+	return slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Keys(keys)), mirrorKeys, federationKeys)))
+}
+
 func text(v any) bool {
 	_, ok := v.(string)
 	return ok

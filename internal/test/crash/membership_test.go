@@ -141,7 +141,7 @@ func TestMembership(t *testing.T) {
 	synchronised("[second@test, third@test]")
 
 	// A node leaves and joins with new data, as a node of another cluster could.
-	third.refused("to be stopped", "reset")
+	third.refused("needs a stopped broker", "reset")
 	third.operate("stop_app")
 	third.operate("reset")
 	synchronised("[second@test]")

@@ -31,7 +31,7 @@ warrentest: internal/ephemeral
 internal/ephemeral: internal/node internal/config internal/logging
 cmd/warren: internal/ephemeral internal/node internal/config internal/logging internal/config/rabbitmq
 cmd/mqctl: amqp selector internal/definitions internal/perf internal/migrate internal/mgmt/client internal/config
-    internal/config/secret internal/config/rabbitmq internal/definitions/parameter
+    internal/config/secret internal/config/rabbitmq internal/definitions/parameter internal/definitions/policy
 
 internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/replica internal/store/ram
     internal/cluster/remote internal/transport internal/mgmt/socket $edges internal/auth/ldap internal/auth/oauth
