@@ -27,10 +27,11 @@ func newCluster(of *broker, dir string, node func(i int, dir string) *broker) *b
 	return c
 }
 
-// clusterSettings returns the settings of a node. names returns the names by which nodes find each other.
-func clusterSettings(dir string, names func(i int) string) string {
+// clusterSettings returns the settings of a node that knows the first n nodes. names returns the names by which nodes
+// find each other.
+func clusterSettings(dir string, n int, names func(i int) string) string {
 	s := fmt.Sprintf("load_definitions = %s\n", filepath.Join(dir, "definitions.json"))
-	for i := range clusterNodes {
+	for i := range n {
 		s += fmt.Sprintf("cluster_formation.classic_config.nodes.%d = %s\n", i+1, names(i))
 	}
 	return s
@@ -60,7 +61,7 @@ func warrenCluster(of *broker, dir, program string, port int) *broker {
 		b := &broker{name: of.name, title: of.title, dir: dir, addr: at(i)}
 		conf := filepath.Join(dir, "warren.conf")
 		b.prepare = func() error {
-			settings := clusterSettings(dir, between) + fmt.Sprintf(
+			settings := clusterSettings(dir, clusterNodes, between) + fmt.Sprintf(
 				"warren.cluster_secret = of the bench alone\nwarren.cluster_listen = %s\n"+
 					"warren.node_name = bench%d@localhost\n"+
 					"warren.health.port = none\nmanagement.tcp.port = none\nprometheus.tcp.port = none\n",
@@ -79,7 +80,8 @@ func rabbitCluster(of *broker, prefix, dir string, port int) *broker {
 	name := func(i int) string { return fmt.Sprintf("warrenbench%d@localhost", i+1) }
 	return newCluster(of, dir, func(i int, dir string) *broker {
 		return rabbitNode(prefix, dir, name(i), port+2*i, port+2*clusterNodes, func() (string, string, error) {
-			return "[].\n", "log.file.level = warning\n" + clusterSettings(dir, name), writeMirrored(dir)
+			// RabbitMQ 3.13 waits for all nodes that it knows, and the later nodes have not started yet.
+			return "[].\n", "log.file.level = warning\n" + clusterSettings(dir, i+1, name), writeMirrored(dir)
 		})
 	})
 }
