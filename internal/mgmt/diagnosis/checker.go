@@ -37,7 +37,8 @@ type Checker struct {
 
 	mu      sync.Mutex // held during a pass; guards the fields below
 	records map[subject]record
-	cost    time.Duration // of the last pass
+	took    time.Duration // by the last pass
+	cost    time.Duration // of the faster of the last two passes, since a busy machine may suspend any pass
 	paidAt  time.Time     // end of the pauses that requests owe
 }
 
@@ -106,10 +107,11 @@ func (c *Checker) examine() {
 	p.checkClients()
 	p.checkLinks()
 	p.checkNode()
-	c.cost = clock.Since(p.now)
+	took := clock.Since(p.now)
 	if p.askQueues() { // the time until a timeout is no work
-		c.cost = clock.Since(p.now)
+		took = clock.Since(p.now)
 	}
+	c.cost, c.took = min(took, c.took), took
 	p.result.at = clock.Now()
 	c.records = p.next
 	c.latest.Store(p.result)

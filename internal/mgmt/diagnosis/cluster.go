@@ -118,26 +118,36 @@ func (p *pass) checkReplicas(q *broker.Queue, faults replicaFaults) (works bool)
 		return true
 	}
 	c := p.cluster.Copies(q.Number())
-	members := c.Members()
-	if len(members) == 0 {
+	if len(c.Members()) == 0 {
 		return false // the queue is being declared or deleted
 	}
-	state := c.State()
-	p.result.QueueStates[state]++
-	inSync := c.Running(append(c.InSync, c.Leader))
+	p.result.QueueStates[c.State()]++
+	if !p.hasQuorum {
+		return false // this node's view is outdated, and noMajority says it all
+	}
+	fault := faultOf(&c)
+	if fault.check == nil {
+		return true
+	}
+	faults.add(fault, q)
+	if fault.check == underReplicated {
+		p.result.UnderReplicated++
+	}
+	return fault.check == underReplicated
+}
+
+// faultOf returns the fault of a queue's replicas; the zero value if there is none.
+func faultOf(c *rest.Copies) replicaFault {
+	members, inSync := c.Members(), c.Running(append(c.InSync, c.Leader))
 	lacking := slices.DeleteFunc(slices.Clone(members), func(n string) bool { return slices.Contains(inSync, n) })
 	fault := replicaFault{check: underReplicated, down: len(c.Down) > 0}
-	switch {
-	case !p.hasQuorum: // this node's view is outdated, and noMajority says it all
-		return false
+	switch state := c.State(); {
 	case state == "down":
 		fault.check = queueDown
 	case state == "minority":
 		fault.check = queueMinority
 	case len(lacking) == 0:
-		return true
-	default:
-		p.result.UnderReplicated++
+		return replicaFault{}
 	}
 	switch {
 	case len(c.Awaited) > 0:
@@ -149,8 +159,7 @@ func (p *pass) checkReplicas(q *broker.Queue, faults replicaFaults) (works bool)
 	if fault.check != queueDown {
 		fault.copies = fmt.Sprint(len(inSync), " of ", len(members))
 	}
-	faults.add(fault, q)
-	return fault.check == underReplicated
+	return fault
 }
 
 func (faults replicaFaults) add(fault replicaFault, q *broker.Queue) {
@@ -177,7 +186,7 @@ func (p *pass) reportReplicas(vhost string, faults replicaFaults) {
 			continue
 		}
 		f := fault.describe(vhost, a)
-		f.VHost = vhost
+		f.VHost, f.fault = vhost, fault
 		if a.count == 1 && !a.first[0].IsSystem() {
 			f.Queue = a.first[0].Config().Name
 		}

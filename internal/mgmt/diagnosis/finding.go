@@ -104,6 +104,8 @@ type Finding struct {
 	Details  string   `json:"details,omitempty"`
 	Remedy   string   `json:"remedy"`
 	Commands []string `json:"commands,omitempty"` // for a POSIX shell. None deletes a message
+
+	fault replicaFault // of the queues that share the finding; zero for other findings
 }
 
 // A Report is the result of one pass on one node. It does not change.

@@ -24,6 +24,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
 	"github.com/warrenmq/warren/internal/stats/process"
 	"github.com/warrenmq/warren/internal/test/freeport"
 )
@@ -240,6 +241,7 @@ func TestCluster(t *testing.T) {
 	})
 	one.queue("strict", nil)
 	one.queue("log", stream)
+	one.queue("events", stream)
 	three.queue("plain", nil)
 	one.publish("", "log", 1, precious)
 	one.fill("log", 1)
@@ -259,11 +261,16 @@ func TestCluster(t *testing.T) {
 	one.finds("node_down", nil, "three@localhost")
 	one.finds("queue_down", nil, "'plain'", "Start three@localhost")
 	one.finds("queue_minority", nil, "'strict'", "2 of 3")
-	one.finds("under_replicated", nil, "'log'", "2 of 3", "Down: three@localhost")
+	one.finds("under_replicated", nil, "2 queues", "'log' and 'events'", "2 of 3", "Down: three@localhost")
 	one.awaitMetric(`warren_queues{state="down"} 1`, `warren_queues{state="minority"} 1`,
-		"warren_queues_under_replicated 1", "warren_cluster_has_quorum 1")
+		"warren_queues_under_replicated 2", "warren_cluster_has_quorum 1")
 	if d := one.diagnose(); len(d.Findings) != 4 || d.Status != "critical" {
 		t.Errorf("two nodes know of the same faults, and report %+v", d)
+	}
+	var ofOne diagnosis.Diagnosis
+	one.must(one.api.Get(t.Context(), "/doctor/%2F/events", &ofOne))
+	if len(ofOne.Findings) != 1 || ofOne.Findings[0].Check != "under_replicated" {
+		t.Errorf("a queue that shares a finding has %+v", ofOne)
 	}
 
 	two.stop()

@@ -62,7 +62,7 @@ func maySee(r *rest.Request, s scope) bool {
 	case s.check.flags&clusterWide != 0 && r.Forwarded():
 		return false
 	case s.vhost == "" && s.check.flags&public != 0:
-		return !r.HasParam("queue")
+		return !r.HasParam("queue") || s.check.flags&clusterWide == 0 // a queue has findings about its own replicas
 	case r.VHost != nil && s.vhost != r.VHost.Name:
 		return false
 	case s.check == clientNotReading: // it shows a connection that may belong to any user, and consume nothing
@@ -85,12 +85,12 @@ func maySeeDetails(r *rest.Request, f *Finding) bool {
 
 // addOwn adds a group of this node's findings.
 func (d *Diagnosis) addOwn(r *rest.Request, c *Check, g *group) {
-	queue, oneQueue := r.LookupParam("queue")
+	oneQueue := r.HasParam("queue")
 	if !oneQueue && g.omitted > 0 {
 		d.Omitted[c.Name] += g.omitted
 	}
 	for _, f := range g.kept {
-		if oneQueue && f.Queue != queue {
+		if oneQueue && !concernsQueue(r, &f) {
 			continue
 		}
 		if f.Details != "" && !maySeeDetails(r, &f) {
@@ -98,6 +98,19 @@ func (d *Diagnosis) addOwn(r *rest.Request, c *Check, g *group) {
 		}
 		d.Findings = append(d.Findings, f)
 	}
+}
+
+// concernsQueue reports whether a finding concerns the queue in the path. The finding is in its vhost, or in none.
+func concernsQueue(r *rest.Request, f *Finding) bool {
+	if f.fault.check == nil {
+		return f.VHost == "" || f.Queue == r.Param("queue")
+	}
+	q, err := r.Queue()
+	if err != nil {
+		return false
+	}
+	copies := r.Copies(q)
+	return faultOf(&copies) == f.fault
 }
 
 // addPeers adds the findings of the other running nodes. A node that does not answer is a finding itself.
@@ -115,9 +128,6 @@ func (d *Diagnosis) addPeers(r *rest.Request) {
 		for check, n := range theirs.Omitted {
 			d.Omitted[check] += n
 		}
-	}
-	if r.HasParam("queue") {
-		return
 	}
 	for _, node := range silent {
 		d.Findings = append(d.Findings, Finding{

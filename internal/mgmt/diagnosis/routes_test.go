@@ -17,7 +17,7 @@ import (
 // Each user sees only what other calls of the API would show to that user. A + marks a finding with details.
 func TestWhoSeesWhat(t *testing.T) {
 	t.Parallel()
-	s := start(t, "connection_max", "3", "warren.doctor.ignored_queues", "^a$")
+	s := start(t, "connection_max", "3")
 	s.queue("orders", object{"x-message-group": "customer"})
 	s.publish("", "orders", 2, amqp.Publishing{Headers: amqp.Table{"customer": "c42"}})
 	s.consume("orders", 10, nil)
@@ -31,8 +31,8 @@ func TestWhoSeesWhat(t *testing.T) {
 	for i, tt := range []struct{ tag, read, path, want string }{
 		{"administrator", ".*", "", "disk_alarm+ connection_limit+ link_down stuck_consumer held_key+"},
 		{"administrator", ".*", "/%2F", "disk_alarm+ link_down stuck_consumer held_key+"},
-		{"administrator", ".*", "/%2F/orders", "stuck_consumer held_key+"},
-		{"administrator", ".*", "/%2F/other", ""},
+		{"administrator", ".*", "/%2F/orders", "disk_alarm+ stuck_consumer held_key+"},
+		{"administrator", ".*", "/%2F/other", "disk_alarm+"},
 		{"administrator", ".*", "/nowhere", "404"},
 		{"administrator", ".*", "?limit=0", "400"},
 		{"monitoring", "", "", "disk_alarm+ connection_limit+ stuck_consumer held_key"},
