@@ -8,7 +8,8 @@ import { brokerText, t } from './text.js';
 // Damage shows these findings instead, with a button that dismisses them.
 const isDamage = f => f.check === 'damage' || f.check === 'messages_lost';
 
-// shownMax limits the findings of each check, so that the charts stay in view.
+// shownMax limits the findings of each check, so that the charts stay in view. In a longer list only the first finding
+// is unfolded.
 const shownMax = 3;
 
 // pageOf returns the link to the subject of a finding, if the subject has a page.
@@ -45,7 +46,7 @@ export function Findings({ diagnosis, damage, vhost, name }) {
   const items = [...new Set(found.map(f => f.check))].flatMap(check => {
     const all = found.filter(f => f.check === check), shown = all.slice(0, shownMax);
     const more = all.length - shown.length + (diagnosis.omitted[check] ?? 0);
-    return shown.map((f, i) => html`<${Finding} key=${check + i} f=${f} linked=${!name} open=${i === 0} more=${i === shown.length - 1 && more} />`);
+    return shown.map((f, i) => html`<${Finding} key=${check + i} f=${f} linked=${!name} open=${found.length <= shownMax || f === found[0]} more=${i === shown.length - 1 && more} />`);
   });
   return html`
     <ul class="findings" aria-label=${t('What needs attention')}>
