@@ -112,6 +112,19 @@ func (b *browser) shows(text string) {
 	b.sees(fmt.Sprintf("document.body.innerText.includes(%q)", text))
 }
 
+// showsSoon is like shows, for a text that depends on the broker's statistics. It makes the page request them again
+// whenever the page has no request under way, so that the test does not wait for the page's next poll. A space in text
+// stands for any white space.
+func (b *browser) showsSoon(text string) {
+	b.t.Helper()
+	b.script(`if (window.underWay === undefined) {
+		const real = fetch;
+		underWay = 0;
+		fetch = (...all) => { underWay++; return real(...all).finally(() => setTimeout(() => underWay--, 300)); };
+	}`)
+	b.sees(fmt.Sprintf("document.body.innerText.split(/\\s+/).join(' ').includes(%q) || !underWay && !%s", text, poll))
+}
+
 // with waits for the element found by an expression, and runs a script with it as e. Both are done in one script,
 // because the page may change at any moment in between.
 func (b *browser) with(find, script string) {
@@ -237,7 +250,7 @@ func TestPictures(t *testing.T) {
 				b.click(button)
 			}
 			for _, theme := range []string{"light", "dark"} {
-				b.choose("[title=Colours]", theme)
+				b.choose("[title=Theme]", theme)
 				do(b, chromedp.Sleep(300*time.Millisecond))
 				picture := do(b, chromedp.FullScreenshot(100))
 				file := filepath.Join(*shots, fmt.Sprintf("%s-%d-%s.png", name, width, theme))

@@ -24,7 +24,7 @@ func TestLosses(t *testing.T) {
 	b.shows("Queue orders in /: Messages lost: 3.")
 	b.usable()
 	b.visit("/queues/%2F/orders")
-	b.shows("Settings in force")
+	b.shows("Effective settings")
 	b.shows("Queue orders in /: Messages lost: 3.")
 	b.click("Dismiss")
 	b.shows("It repairs nothing")

@@ -50,7 +50,7 @@ func TestLate(t *testing.T) {
 	// The session ends, and a response to an earlier request arrives after the next login.
 	b.visit("/policies")
 	b.script(hold + "'GET /api/policies/'")
-	b.click("Change")
+	b.click("Edit")
 	b.sees("held.length === 1")
 	ask(t, at, "PUT", "users/guest", `{"password":"new","tags":"administrator"}`)
 	b.script(poll)
@@ -59,19 +59,19 @@ func TestLate(t *testing.T) {
 	b.click("Log in")
 	b.sees("!document.querySelector('.login')")
 	b.script(`held[0]({status: 401, text: async () => '{"error": "not_authorized"}'})`)
-	b.shows("That did not work")
+	b.shows("The request failed")
 	b.sees("!document.querySelector('.login')")
 	b.click("Close")
 
 	// Some names cannot be requested by a browser.
 	b.visit("/queues/%2F/..")
-	b.shows("Browsers cannot ask for something called “..”.")
+	b.shows("Browsers cannot request the name “..”.")
 
 	// A failed log-out is reported. Then a proxy responds in place of a broker that is down.
 	b.script("const real = fetch; fetch = (where, how) => " +
 		"how.method === 'DELETE' ? Promise.reject(new TypeError('cut')) : real(where, how)")
 	b.click("Log out")
-	b.shows("That did not work")
+	b.shows("The request failed")
 	b.click("Close")
 	b.script(poll)
 	b.sees("!document.querySelector('.bar')")
@@ -100,8 +100,8 @@ func typeAhead(b *browser) {
 	// Two clicks open one dialog, and the text typed in it is kept.
 	b.visit("/policies")
 	b.script(hold + "'GET /api/policies/'")
-	b.click("Change")
-	b.click("Change")
+	b.click("Edit")
+	b.click("Edit")
 	b.sees("held.length === 2")
 	b.script("held[0]()")
 	b.fill("definition", `{"max-length": 20}`)

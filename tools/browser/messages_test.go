@@ -25,14 +25,14 @@ func TestMessages(t *testing.T) {
 	b.logIn("guest")
 	b.visit("/queues/%2F/dead/messages")
 	b.shows("1–50 of 63")
-	b.shows("1 other messages have not died anywhere")
+	b.shows("Other messages, which are not dead letters: 1")
 	b.script("document.querySelector('[aria-label=\"Next page\"]').click()")
 	b.shows("51–63 of 63")
 	b.shows("(bytes) ff 00 01")
 	for _, width := range []int64{390, 1280, 1920} {
 		do(b, chromedp.EmulateViewport(width, 900))
 		for _, theme := range []string{"light", "dark"} {
-			b.choose("[title=Colours]", theme)
+			b.choose("[title=Theme]", theme)
 			b.usable()
 		}
 	}
@@ -45,9 +45,9 @@ func TestMessages(t *testing.T) {
 	// One message is edited and returned.
 	b.click("Edit and send …")
 	b.fill("payload", "mended")
-	b.shows("1 messages would go")
+	b.shows("Messages to transfer: 1")
 	b.usable()
-	b.click("Go")
+	b.click("Send")
 	b.shows("1 messages moved.")
 
 	moveFound(b)
@@ -55,7 +55,7 @@ func TestMessages(t *testing.T) {
 	// The other messages return to the queue in which they died.
 	b.click("Return")
 	b.sees("document.querySelector('dialog .preview li b')?.innerText === '60'")
-	b.click("Go")
+	b.click("Move")
 	b.shows("60 messages moved.")
 	b.shows("never died")
 	b.visit("/queues/%2F/" + url.PathEscape(hostile) + "/messages")
@@ -112,6 +112,11 @@ func fillDead(t *testing.T, at string) {
 
 // moveFound searches for some messages, and moves one to another queue.
 func moveFound(b *browser) {
+	b.fill("body", `"order": 41}`)
+	b.click("Find")
+	b.shows("42–42 of 62")
+	b.click("Clear")
+	b.shows("1–50 of 62")
 	b.script("document.querySelector('input[name=header]').value = 'tenant=acme'; " +
 		"document.querySelector('input[name=position]').value = '60'")
 	b.click("Find")
@@ -124,15 +129,15 @@ func moveFound(b *browser) {
 			"s.dispatchEvent(new Event('input', {bubbles: true}))")
 	}
 	to("exchange")
-	b.click("Go")
-	b.shows("Say what the queue or exchange is called.")
+	b.click("Move")
+	b.shows("Enter the name of the queue or exchange.")
 	to("queue")
 	b.fill("target", "parked")
 	b.sees("document.querySelector('dialog .preview li')?.innerText === 'parked 1'")
-	b.click("Go")
+	b.click("Move")
 	b.sees("!document.querySelector('dialog')")
 	b.shows("Move or copy all that match …") // the selection is gone
-	b.click("Show all again")
+	b.click("Clear")
 }
 
 // useSelectors searches, moves and purges with selectors. The queue dead has one message, parked has another.
@@ -152,8 +157,8 @@ func useSelectors(b *browser) {
 	b.script("const s = document.querySelector('[name=kind]'); s.value = 'queue'; " +
 		"s.dispatchEvent(new Event('input', {bubbles: true}))")
 	b.fill("target", "dead")
-	b.shows("1 messages would go")
-	b.click("Go")
+	b.shows("Messages to transfer: 1")
+	b.click("Move")
 	b.sees("!document.querySelector('dialog')")
 
 	b.visit("/queues/%2F/dead")

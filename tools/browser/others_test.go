@@ -24,7 +24,7 @@ func TestOthers(t *testing.T) {
 	// Another user changes a policy while it is open in the dialog, and then deletes it.
 	b.logIn("guest")
 	b.visit("/policies")
-	b.click("Change")
+	b.click("Edit")
 	b.fill("definition", `{"max-length": 20}`)
 	ask(t, at, "PUT", "policies/%2F/short", `{"pattern": "^orders", "definition": {"max-length": 1}, "priority": 7}`)
 	b.click("Save")
@@ -43,7 +43,7 @@ func TestOthers(t *testing.T) {
 	b.fill("pattern", "x")
 	b.fill("definition", `{"max-length": 3}`)
 	b.click("Save")
-	b.shows("There is one of this name already")
+	b.shows("This name exists already")
 	b.click("Cancel")
 	b.click("New operator policy")
 	b.click("Cancel")
@@ -103,7 +103,7 @@ func importHostile(b *browser) {
 			input.files = files.files; input.dispatchEvent(new Event('change', {bubbles: true}))`, file))
 	}
 	b.visit("/definitions")
-	b.sees("document.querySelector('input[type=file]')")
+	b.shows("It has the passwords of shovels and federation upstreams in clear text.")
 	choose(`{"queues": [{"name": "a", "vhost": "nowhere"}, {"name": "b", "vhost": "/"}]}`)
 	b.shows("queue 'a' in vhost 'nowhere': vhost 'nowhere' does not exist")
 	b.sees("![...document.querySelectorAll('button')].find(b => b.innerText === 'Import').disabled")

@@ -73,7 +73,7 @@ func useVHost(b *browser) {
 	b.fill("name", "typed")
 	b.click("Create vhost")
 	b.with("[...document.querySelectorAll('button:enabled')]"+ // the table of limits has such buttons too
-		".find(e => e.innerText.trim() === 'Change' && !e.closest('table'))", "e.click()")
+		".find(e => e.innerText.trim() === 'Edit' && !e.closest('table'))", "e.click()")
 	b.sees(offered)
 	b.click("Save")
 	b.shows("Saved.")
@@ -112,6 +112,32 @@ func useQueue(b *browser) {
 	b.sees("location.hash === '#/queues' && !document.querySelector('main').innerText.includes('letters')")
 }
 
+// pickPolicyKeys fills in the settings of the open policy and saves them. Then it removes one setting.
+func pickPolicyKeys(b *browser) {
+	for _, key := range []string{"max-length", "ha-mode", "expire-anywhere", "dead-letter-exchange"} {
+		b.choose("[name=add]", key)
+		b.sees("document.querySelector('[name=" + key + "]')")
+	}
+	b.fill("max-length", "seven")
+	b.click("Save")
+	b.shows("max-length must be a whole number.")
+	b.fill("max-length", "9007199254740993")
+	b.fill("dead-letter-exchange", "7") // stays a string
+	b.fill("definition", `{"queue-mode": "lazy"}`)
+	b.usable()
+	b.click("Save")
+	b.shows("ha-mode all")
+	b.click("Edit")
+	b.sees("document.querySelector('[name=max-length]')?.value === '9007199254740993'")
+	b.script(`document.querySelector('[aria-label="Remove ha-mode"]').click()`)
+	b.sees("!document.querySelector('[name=ha-mode]')")
+	b.click("Save")
+	b.sees("!document.querySelector('dialog') && !document.body.innerText.includes('ha-mode')")
+	for _, setting := range []string{"dead-letter-exchange 7", "expire-anywhere true", "queue-mode lazy"} {
+		b.shows(setting)
+	}
+}
+
 // administer changes a policy, an upstream and the node's mode.
 func administer(t *testing.T, b *browser, at string) {
 	// A policy, whose matches are shown before it is saved.
@@ -119,15 +145,13 @@ func administer(t *testing.T, b *browser, at string) {
 	b.click("New policy")
 	b.fill("name", "short")
 	b.fill("pattern", "🐇")
-	b.shows("It matches 1, and holds for 1 of them")
-	b.fill("definition", `{"max-length": 7}`)
-	b.click("Save")
-	b.shows("max-length 7")
+	b.shows("The policy matches 1, and applies to 1 of them")
+	pickPolicyKeys(b)
 
 	// An upstream is changed in place, and the node is put into maintenance.
 	ask(t, at, "PUT", "parameters/federation-upstream/%2F/berlin", `{"value":{"uri":"amqp://localhost:1"}}`)
 	b.click("Federation")
-	b.click("Change")
+	b.click("Edit")
 	b.fill("value", `{"uri": "amqp://localhost:1", "max-hops": 3}`)
 	b.script("document.querySelector('[name=check]').click()") // no broker listens at the address
 	b.click("Save")
@@ -143,7 +167,7 @@ func administer(t *testing.T, b *browser, at string) {
 
 // visitAll shows every page on a small phone, in Chinese, with dark colours, and with names that contain HTML.
 func visitAll(t *testing.T, b *browser) {
-	b.choose("[title=Colours]", "dark")
+	b.choose("[title=Theme]", "dark")
 	b.choose("[title=Language]", "zh") // last: it translates the titles
 	do(b, chromedp.EmulateViewport(320, 700))
 	for _, page := range pages {
@@ -173,4 +197,5 @@ var pages = []struct{ path, title string }{
 	{"/policies", "策略"}, {"/traces", "消息跟踪"}, {"/shovels", "Shovel"}, {"/federation", "联邦"},
 	{"/users", "用户"}, {"/users/guest", "guest"}, {"/vhosts", "虚拟主机"}, {"/vhosts/%2F", "/"},
 	{"/definitions", "定义"}, {"/cluster", "集群"}, {"/log", "日志"}, {"/transactions", "事务"},
+	{"/lag", "消费滞后"},
 }

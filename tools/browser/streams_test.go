@@ -28,7 +28,7 @@ func TestStreams(t *testing.T) {
 		"e.value = 'stream'; e.dispatchEvent(new Event('input', {bubbles: true}))")
 	b.fill("age", "7D")
 	b.click("Create queue")
-	b.shows("Nobody reads this stream.")
+	b.shows("The stream has no consumers.")
 	b.shows("7D")
 	b.sees("!document.querySelector('.actions').innerText.includes('Purge')")
 	fillStream(t, n.Addr)
@@ -56,20 +56,20 @@ func TestStreams(t *testing.T) {
 
 	b.click("Copy a range …")
 	b.fill("target", "retry")
-	b.shows("30 messages would go")
+	b.shows("Messages to transfer: 30")
 	b.usable()
-	b.click("Go")
+	b.click("Copy")
 	b.shows("20 messages copied. Offsets 41 to 60 are left.")
 	ask(t, at, "DELETE", "queues/%2F/retry/contents", "")
-	b.shows("10 messages would go")
-	b.click("Go")
+	b.shows("Messages to transfer: 10")
+	b.click("Copy")
 	b.shows("10 messages copied.")
 
 	b.click("order 3")
 	b.shows("header x-stream-offset")
 	b.click("Copy …")
 	b.fill("target", "retry")
-	b.click("Go")
+	b.click("Copy")
 	b.shows("1 messages copied.")
 	checkBounds(b)
 	checkStreamClients(b, n.StreamAddr)
@@ -79,7 +79,7 @@ func TestStreams(t *testing.T) {
 // checkStreamClients replaces the stream by one that has clients of the stream protocol, and visits their pages.
 func checkStreamClients(b *browser, addr string) {
 	ask(b.t, b.url, "DELETE", "queues/%2F/log", "")
-	names := streamclient.Fill(b.t, addr)
+	streamclient.Fill(b.t, addr)
 	b.visit("/stream-connections")
 	b.shows("1–3 of 3")
 	b.click("reader")
@@ -88,9 +88,9 @@ func checkStreamClients(b *browser, addr string) {
 	b.click("log")
 	b.shows("7\t17")     // stored offset and its lag
 	b.shows("20\t20\t0") // published, confirmed and refused
-	b.shows("Publishing ids")
+	b.shows("Publishing IDs")
 	b.usable()
-	b.click(names[2])
+	b.click("standby")
 	b.shows("0\t–\t–\t10\twaiting")
 }
 

@@ -34,7 +34,7 @@ func TestSubscriptions(t *testing.T) {
 	b.fill("offset", "1")
 	b.fill("selector", "n < 9")
 	b.click("Create queue")
-	b.shows("Began at offset")
+	b.shows("Start offset")
 	b.sees("![...document.querySelectorAll('main button')].some(e => /^(Publish|Bind)$/.test(e.innerText))")
 
 	c, err := amqp.Dial("amqp://guest:guest@" + n.Addr)
@@ -64,9 +64,9 @@ func TestSubscriptions(t *testing.T) {
 	b.shows("'noon' is not first")
 	b.fill("to", "2")
 	b.click("Count the messages")
-	b.shows("Messages that would come again: 2. They begin at offset 2.")
+	b.shows("Messages to redeliver: 2. They begin at offset 2.")
 	b.click("Rewind")
-	b.shows("Messages that come again: 2.")
+	b.shows("Messages that will be redelivered: 2.")
 	if d := <-got; d.Headers["n"] != int64(2) {
 		t.Errorf("after the rewind comes %v", d.Headers)
 	}

@@ -25,7 +25,7 @@ func TestTopology(t *testing.T) {
 		theme string
 	}{{390, "dark"}, {1920, "light"}, {1280, "dark"}} {
 		do(b, chromedp.EmulateViewport(look.width, 900))
-		b.choose("[title=Colours]", look.theme)
+		b.choose("[title=Theme]", look.theme)
 		b.visit("/topology?vhost=odd")
 		b.sees(graphNode(hostile) + " && document.querySelectorAll('.node').length === 5 && " +
 			"document.querySelectorAll('.edge').length === 6")
@@ -36,20 +36,20 @@ func TestTopology(t *testing.T) {
 	}
 
 	// The answer to a question is shown as text and in the graph.
-	b.choose("[title=Colours]", "light")
+	b.choose("[title=Theme]", "light")
 	b.fill("from", hostile)
 	b.fill("key", rtl)
 	b.fill("headers", "[]")
-	b.click("Ask")
+	b.click("Show the route")
 	b.shows("this is not a JSON object")
 	b.fill("headers", `{"a": 1}`)
-	b.click("Ask")
+	b.click("Show the route")
 	b.sees("document.querySelector('.answer a')?.innerText === '" + rtl + "' && " +
 		"document.querySelectorAll('.node.on').length === 2 && document.querySelectorAll('.edge.on').length === 1")
 	b.usable()
 	b.fill("key", "nothing")
-	b.click("Ask")
-	b.shows("No queue would get it.")
+	b.click("Show the route")
+	b.shows("The message would be unroutable.")
 	b.click("Clear")
 	b.sees("!document.querySelector('.answer')")
 

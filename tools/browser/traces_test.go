@@ -48,7 +48,7 @@ func TestFollowing(t *testing.T) {
 	b.fill("value", "4711")
 	b.shows("1 found")
 	b.click("4711")
-	b.shows("What happened")
+	b.shows("History")
 	b.sees("[...document.querySelectorAll('.story .state')].map(e => e.innerText).join() === " +
 		"'published,in the queue,delivered,rejected,routed,in the queue'")
 	b.shows("<img src=x>")

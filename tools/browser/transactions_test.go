@@ -50,7 +50,7 @@ func TestKeysIDsAndTransactions(t *testing.T) {
 	figure("Duplicates", "2")
 	b.visit("/queues/%2F/orders")
 	figure("Duplicates", "1")
-	figure("Known ids", "1")
+	figure("Deduplication IDs", "1")
 
 	const prepare = `"x-transaction": "prepare", "x-transaction-id": `
 	post("amq.default", prepare+`"a/1"`)
@@ -60,7 +60,7 @@ func TestKeysIDsAndTransactions(t *testing.T) {
 	b.shows(hostileInJSON)
 	b.usable()
 	b.click("Commit")
-	b.shows("Delivers its 1 messages.")
+	b.shows("Delivers the transaction’s 1 messages.")
 	b.click("Commit")
 	b.shows("1–1 of 1")
 	b.click("Roll back")

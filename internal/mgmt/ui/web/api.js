@@ -35,7 +35,7 @@ export async function call(method, where, body, options = {}) {
   if (body !== undefined) headers['Content-Type'] = 'application/json';
   const { user } = shared;
   const name = where.split('?')[0].split('/').find(p => p === '.' || p === '..'); // it would be a step in the path
-  if (name) throw new ApiError(400, t('Browsers cannot ask for something called “{name}”. Use mqctl.', { name }));
+  if (name) throw new ApiError(400, t('Browsers cannot request the name “{name}”. Use mqctl.', { name }));
   let response, text, problem = {}, unreachable = false;
   try {
     response = await fetch(new URL(where, root), { method, headers, signal: options.signal, cache: 'no-store',

@@ -17,7 +17,7 @@ export const Bindings = ({ all, from }) => html`
   <${Table} label=${t('Bindings')} rows=${all} id=${b => [b.source, b.destination_type, b.destination, b.properties_key].join('\n')} columns=${[
     from ? { name: 'from', label: t('From exchange'), get: b => html`<${End} vhost=${b.vhost} name=${b.source} />` }
       : { name: 'to', label: t('To'), get: b => html`<${End} vhost=${b.vhost} kind=${b.destination_type} name=${b.destination} />` },
-    ...(from ? [] : [{ name: 'kind', label: t('Kind'), width: 110, narrow: false, get: b => (b.destination_type === 'queue' ? t('queue') : t('exchange')) }]),
+    ...(from ? [] : [{ name: 'kind', label: t('Type'), width: 110, narrow: false, get: b => (b.destination_type === 'queue' ? t('queue') : t('exchange')) }]),
     { name: 'key', label: t('Routing key'), get: b => html`<code><bdi>${b.routing_key}</bdi></code>` },
     { name: 'args', label: t('Arguments'), narrow: false, get: b => (Object.keys(b.arguments).length ? html`<code><bdi>${value(b.arguments)}</bdi></code>` : '') },
     { name: 'act', label: '', width: 96, act: true, get: b => b.source && html`<${Button} danger onClick=${() => unbind(b)}>${t('Unbind')}<//>` },
@@ -37,7 +37,7 @@ export function bind({ vhost, from, to: end, kind }) {
     title: t('Bind'), action: t('Bind'), done: t('Bound.'),
     fields: [
       end == null && { name: 'kind', label: t('To'), type: 'select', options: [['q', t('a queue')], ['e', t('an exchange')]], half: true },
-      end == null ? { name: 'to', label: t('Called'), required: true, half: true } : { name: 'from', label: t('From exchange'), required: true },
+      end == null ? { name: 'to', label: t('Name'), required: true, half: true } : { name: 'from', label: t('From exchange'), required: true },
       { name: 'key', label: t('Routing key'), hint: t('What it means depends on the type of the exchange') },
       { name: 'args', label: t('Arguments'), type: 'json', hint: t('For exchanges of the type headers: {"x-match": "all", "colour": "red"}') },
     ].filter(Boolean),

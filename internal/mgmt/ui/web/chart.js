@@ -12,7 +12,7 @@ const names = () => ({ 60: t('Minute'), 600: t('10 minutes'), 3600: t('Hour'), 2
 
 export const Spans = () => {
   const { span } = useShared(), called = names();
-  return html`<span class="filters spans" role="group" aria-label=${t('Charts show the last')}>${spans.map(([s]) => html`
+  return html`<span class="filters spans" role="group" aria-label=${t('Time range of the charts')}>${spans.map(([s]) => html`
     <button key=${s} type="button" aria-pressed=${s === span} onClick=${() => savePreferences({ span: s })}>${called[s]}</button>`)}</span>`;
 };
 

@@ -11,7 +11,7 @@ export function Page({ title, kind, path, actions, children }) {
   return html`
     <header class="head">
       <div class="title">
-        ${path && html`<nav class="path" aria-label=${t('Where you are')}>${path}</nav>`}
+        ${path && html`<nav class="path" aria-label=${t('Breadcrumbs')}>${path}</nav>`}
         <h1 tabindex="-1"><bdi>${title}</bdi></h1>
         ${kind}
       </div>
@@ -29,16 +29,35 @@ export const Section = ({ title, hint, actions, children, wide }) => html`
 export const Button = ({ danger, main, children, ...rest }) => html`
   <button type="button" class=${danger ? 'danger' : main ? 'main' : ''} ...${rest}>${children}</button>`;
 
-// Figures shows a row of numbers: [[label, text, hint or link]].
-export const Figures = ({ items }) => html`
-  <dl class="figures">${items.filter(Boolean).map(([label, text, more]) => html`
-    <div key=${label}><dt>${label}</dt><dd>${more?.href ? html`<a href=${more.href}>${text}</a>` : text}${more?.unit && html`<small>${more.unit}</small>`}</dd></div>`)}
-  </dl>`;
+const figureWidth = 108; // least width of a figure, in pixels
+
+// Figures shows numbers: [[label, text, unit or link]]. If they need several rows, the rows are about equally full.
+export function Figures({ items }) {
+  const box = useRef(), width = useWidth(box), all = items.filter(Boolean);
+  const rows = Math.ceil(all.length / Math.max(1, Math.floor(width / figureWidth)));
+  const fewest = Math.floor(all.length / rows), inFullerRows = (all.length % rows) * (fewest + 1);
+  return html`
+    <dl class="figures" ref=${box}>${all.map(([label, text, more], i) => html`
+      <div key=${label} style=${{ '--in-row': i < inFullerRows ? fewest + 1 : fewest }}><dt>${label}</dt><dd>${more?.href ? html`<a href=${more.href}>${text}</a>` : text}${more?.unit && html`<small>${more.unit}</small>`}</dd></div>`)}
+    </dl>`;
+}
+
+// useWidth returns the inner width of the element at ref, in pixels; 0 before the first layout.
+export function useWidth(ref) {
+  const [width, set] = useState(0);
+  useLayoutEffect(() => {
+    const measure = () => set(ref.current?.clientWidth || 0), watch = new ResizeObserver(measure);
+    measure();
+    watch.observe(ref.current);
+    return () => watch.disconnect();
+  }, []);
+  return width;
+}
 
 export const Badge = ({ kind = '', children, title }) => html`<span class="badge ${kind}" title=${title}>${children}</span>`;
 
 // State shows a state as a word with a coloured mark.
-export const State = ({ kind, children }) => html`<span class="state ${kind}">${children}</span>`;
+export const State = ({ kind, title, children }) => html`<span class="state ${kind}" title=${title}>${children}</span>`;
 
 // Time shows nothing for an invalid time, since messages may contain any value.
 export const Time = ({ at }) => !isNaN(new Date(at)) && html`<time datetime=${new Date(at).toISOString()} title=${utc(at)}>${when(at)}</time>`;
@@ -136,9 +155,9 @@ export function useTyped(name, wait) {
 const pageSize = 50;
 
 // List is a Table that is searched, sorted and paged by the broker, so its length is not limited. where(vhost) returns
-// the path. filters are [{name, label, ask}], where ask contains the query parameters. The selection is stored in the
-// address.
-export function List({ where, columns, fields, id, label, empty, filters = [], vhosts = true, first, firstDown, search }) {
+// the path. filters are [{name, label, ask}], where ask contains the query parameters. searchIn has the fields that
+// are searched besides the name. columns may be a function of the rows. The selection is stored in the address.
+export function List({ where, columns, fields, id, label, empty, filters = [], vhosts = true, first, firstDown, search, searchIn }) {
   const { query: q } = useRoute();
   const [text, type] = useTyped('name', 40); // milliseconds: the broker answers faster than people type
   const box = useSlash();
@@ -146,13 +165,13 @@ export function List({ where, columns, fields, id, label, empty, filters = [], v
   const vhost = q.get('vhost') || '', regex = q.get('regex') || '', page = Number(q.get('page')) || 1;
   const sort = q.get('sort') || first, down = q.has('sort') ? !!q.get('down') : !!firstDown;
   const filter = filters.find(f => f.name === q.get('only'));
-  const { data, error, old } = usePoll(where(vhost) + query({ page, page_size: pageSize, name: q.get('name'), use_regex: regex && 'true', sort,
+  const { data, error, old } = usePoll(where(vhost) + query({ page, page_size: pageSize, name: q.get('name'), use_regex: regex && 'true', search_in: searchIn, sort,
     sort_reverse: down ? 'true' : 'false', columns: fields, ...filter?.ask }));
   useEffect(() => { if (error?.status === 400 && page > 1) setQuery({ page: '' }); }, [error]);
   const from = data ? (data.page - 1) * data.page_size : 0;
   return html`
     <div class="tools" role="search">
-      <input ref=${box} type="search" placeholder=${search} aria-label=${search} title=${t('/ goes here')} value=${text} onInput=${e => type(e.target.value)} />
+      <input ref=${box} type="search" placeholder=${search} aria-label=${search} title=${t('Shortcut: /')} value=${text} onInput=${e => type(e.target.value)} />
       <label class="check"><input type="checkbox" checked=${!!regex} onChange=${e => setQuery({ regex: e.target.checked ? '1' : '', page: '' })} />${t('Regex')}</label>
       ${all?.length > 1 && html`<select aria-label=${t('Vhost')} value=${vhost} onChange=${e => setQuery({ vhost: e.target.value, page: '' })}>
         <option value="">${t('All vhosts')}</option>${all.map(v => html`<option key=${v.name} value=${v.name}>${v.name}</option>`)}
@@ -166,7 +185,7 @@ export function List({ where, columns, fields, id, label, empty, filters = [], v
       </span>
     </div>
     <${ErrorMessage} error=${error?.status ? error : null} />
-    <${Table} columns=${columns} rows=${data?.items} id=${id} label=${label} old=${old} sort=${sort} down=${down}
+    <${Table} columns=${typeof columns === 'function' ? columns(data?.items ?? []) : columns} rows=${data?.items} id=${id} label=${label} old=${old} sort=${sort} down=${down}
       empty=${data?.total_count ? t('Nothing matches.') : empty}
       onSort=${(s, d) => setQuery({ sort: s, down: d ? '1' : '', page: '' })} />`;
 }

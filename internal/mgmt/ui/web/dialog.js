@@ -1,10 +1,11 @@
 // Dialogs. openDialog({title, text, fields, action, run, nextPage}) opens one. run gets the values, and a function that
 // changes some of them. If it succeeds the dialog closes, and nextPage(values) is the next page. If it fails the dialog
-// shows the error.
+// shows the error. action is the text of the button, or a function of the values that returns the text.
 //
 // A field is {name, label, type, value, hint, options, required, half, when}. type is that of an input, or one of area,
 // select, check, json (an object; "" is an empty one) and confirm, which disables the action until the field contains
 // its text. hint may be a function of the values. With when(values) false a field is hidden, and run does not get it.
+// argument is the name of the argument that the field sets. input is a component that replaces the usual input.
 import { html, useLayoutEffect, useRef, useState } from './dom.js';
 import { change, showToast, shared } from './state.js';
 import { t } from './text.js';
@@ -73,7 +74,7 @@ export function Dialog({ title, text, fields = [], action, danger, run, done, ne
         <footer>
           <p class="trouble" role="alert">${error}</p>
           <button type="button" onClick=${close}>${run ? t('Cancel') : t('Close')}</button>
-          ${run && html`<button type="submit" class=${danger ? 'danger' : 'main'} disabled=${busy || !ready}>${action}</button>`}
+          ${run && html`<button type="submit" class=${danger ? 'danger' : 'main'} disabled=${busy || !ready}>${typeof action === 'function' ? action(values) : action}</button>`}
         </footer>
       </form>
     </dialog>`;
@@ -82,19 +83,21 @@ export function Dialog({ title, text, fields = [], action, danger, run, done, ne
 const pair = o => (Array.isArray(o) ? o : [o, o]);
 const first = f => pair(f.options[0] ?? '')[0];
 
-function Field({ name, label, type = 'text', options, hint, required, half, text, is, onValue }) {
+function Field({ name, label, type = 'text', options, hint, argument, required, half, text, input: Input, is, onValue }) {
   const id = 'field-' + name;
-  const common = { id, name, required, 'aria-describedby': hint && id + '-hint', onInput: e => onValue(type === 'check' ? e.target.checked : e.target.value) };
-  const input = options && type !== 'text' ? html`<select ...${common} value=${is}>${options.map(pair).map(([v, l]) => html`<option key=${v} value=${v} selected=${v === is}>${l}</option>`)}</select>`
+  const note = (argument || hint) && html`<small id=${id + '-hint'}>${argument && html`<code>${argument}</code> `}${hint}</small>`;
+  const common = { id, name, required, 'aria-describedby': note && id + '-hint', onInput: e => onValue(type === 'check' ? e.target.checked : e.target.value) };
+  const input = Input ? html`<${Input} id=${id} is=${is} onValue=${onValue} />`
+    : options && type !== 'text' ? html`<select ...${common} value=${is}>${options.map(pair).map(([v, l]) => html`<option key=${v} value=${v} selected=${v === is}>${l}</option>`)}</select>`
     : type === 'area' || type === 'json' ? html`<textarea ...${common} rows=${type === 'json' ? Math.min(14, Math.max(3, is.split('\n').length)) : 6} spellcheck="false" value=${is}></textarea>`
     : type === 'check' ? html`<input type="checkbox" ...${common} checked=${is} />`
     : html`<input type=${type === 'confirm' ? 'text' : type} ...${common} value=${is} autocomplete=${type === 'password' ? 'new-password' : 'off'} spellcheck="false" />`;
-  if (type === 'check') return html`<label class="check ${half ? 'half' : ''}">${input}${label}${hint && html`<small id=${id + '-hint'}>${hint}</small>`}</label>`;
+  if (type === 'check') return html`<label class="check ${half ? 'half' : ''}">${input}${label}${note}</label>`;
   return html`
     <div class="field ${half ? 'half' : ''}">
       <label for=${id}>${type === 'confirm' ? html`${t('To confirm, type:')} <b><bdi>${text}</bdi></b>` : label}</label>
       ${input}
-      ${hint && html`<small id=${id + '-hint'}>${hint}</small>`}
+      ${note}
     </div>`;
 }
 

@@ -12,5 +12,5 @@ const Choice = ({ label, name, options }) => {
 export const DisplaySettings = () => html`
   <div class="display">
     <${Choice} label=${t('Language')} name="language" options=${[['en', 'English'], ['zh', '简体中文']]} />
-    <${Choice} label=${t('Colours')} name="theme" options=${[['auto', t('As the system')], ['light', t('Light')], ['dark', t('Dark')]]} />
+    <${Choice} label=${t('Theme')} name="theme" options=${[['auto', t('Auto')], ['light', t('Light')], ['dark', t('Dark')]]} />
   </div>`;

@@ -27,7 +27,7 @@ export async function openEditDialog(where, build) {
   try {
     if (where) seen = await read(where);
   } catch (e) {
-    return unchanged() && openDialog({ title: t('That did not work'), text: e.message });
+    return unchanged() && openDialog({ title: t('The request failed'), text: e.message });
   }
   if (!unchanged()) return;
   const { save, before, body: Body, ...dialog } = build(seen.data);
@@ -43,8 +43,8 @@ export async function openEditDialog(where, build) {
         if (e.status !== 412) throw e;
         const now = await read(to);
         concurrent = now.data && { was: seen.data, is: now.data };
-        const why = !now.data ? t('Somebody has deleted it meanwhile. Save again to make it anew.')
-          : seen.data ? t('Somebody has changed it meanwhile, as you see above. Save again to replace that.') : t('There is one of this name already, as you see above. Save again to replace it.');
+        const why = !now.data ? t('Somebody has deleted it meanwhile. Save again to create it again.')
+          : seen.data ? t('Somebody has changed it meanwhile, as you see above. Save again to replace that.') : t('This name exists already, as you see above. Save again to replace its definition.');
         seen = now;
         throw new Error(why);
       }
@@ -59,7 +59,7 @@ function ConcurrentChanges({ was, is }) {
   const differs = Object.keys(is).filter(k => !was || JSON.stringify(was[k]) !== JSON.stringify(is[k]));
   return html`
     <div class="preview" role="status">
-      <${Table} label=${t('What it is now')} rows=${differs} id=${k => k} columns=${[
+      <${Table} label=${t('Current version')} rows=${differs} id=${k => k} columns=${[
         { name: 'name', label: t('Setting'), width: 150, get: k => html`<code>${k}</code>` },
         was && { name: 'was', label: t('Before'), get: k => html`<bdi>${shown(k, was[k])}</bdi>` },
         { name: 'is', label: t('Now'), get: k => html`<b><bdi>${shown(k, is[k])}</bdi></b>` },

@@ -1,6 +1,7 @@
 // A graph that can be moved and zoomed, with the positions from layout.js. Its nodes are a list of links, so it is
 // accessible without a mouse and with a screen reader. The edges are also listed in a table on the page.
-import { html, useEffect, useLayoutEffect, useRef, useState } from './dom.js';
+import { html, useEffect, useLayoutEffect, useRef } from './dom.js';
+import { useWidth } from './components.js';
 import { count, exchange, value } from './format.js';
 import { layout } from './layout.js';
 import { t } from './text.js';
@@ -8,7 +9,8 @@ import { t } from './text.js';
 export const kinds = () => ({ binding: t('binding'), alternate: t('alternate exchange'), 'dead-letter': t('dead letters'), federation: t('federation'), shovel: t('shovel'), subscription: t('subscription') });
 
 // headersOf formats the arguments of a binding: those for a headers exchange as a=1 & b=2, a selector as [a > 1].
-export function headersOf({ 'x-match': match = 'all', 'x-selector': selector, ...rest }) {
+// The order of a partition does not affect routing, and is left out.
+export function headersOf({ 'x-match': match = 'all', 'x-selector': selector, 'x-stream-partition-order': _, ...rest }) {
   const headers = Object.entries(rest).map(([k, v]) => (v === null ? k : `${k}=${value(v)}`)).join(value(match).startsWith('any') ? ' | ' : ' & ');
   return [headers, selector && `[${value(selector)}]`].filter(Boolean).join(' ');
 }
@@ -21,15 +23,40 @@ export function keysOf(e) {
 
 const least = 0.2, most = 2;
 
+const readable = 0.7; // least scale at which a graph opens
+
+const ruler = document.createElement('canvas').getContext('2d');
+
+// textWidth returns the width of a text in pixels, in a font of style.css.
+function textWidth(text, font) {
+  ruler.font = font;
+  return Math.ceil(ruler.measureText(text).width);
+}
+
+// measure returns the nodes and edges for layout, with the widths that their texts need, up to a limit.
+function measure(nodes, edges, narrow) {
+  const name = `600 13.5px ${getComputedStyle(document.body).fontFamily}`, key = '700 11.5px ui-monospace, Menlo, Consolas, "DejaVu Sans Mono", monospace';
+  const nodeWidth = n => Math.max(textWidth(nameOf(n), name), textWidth(kindOf(n), name) * 0.8) + 28;
+  return {
+    nodes: nodes.map(n => ({ kind: n.kind, width: Math.min(narrow ? 168 : 260, Math.max(96, nodeWidth(n))) })),
+    edges: edges.map(e => ({ from: e.from, to: e.to, label: keysOf(e) ? Math.min(narrow ? 150 : 240, textWidth(keysOf(e), key) + 10) : 0 })),
+  };
+}
+
 // Graph draws the nodes and edges of the API's topology. href(node) returns the link for a node, and around(node) the
 // link to its surroundings. open(node) is called for a node that stands for several queues.
 export function Graph({ label, nodes, edges, href, around, open, first, old }) {
   const box = useRef(), world = useRef(), view = useRef({ x: 0, y: 0, k: 1 }), cached = useRef({});
-  const [boxWidth, fit] = useState(0);
-  const narrow = boxWidth < 620, size = narrow ? { node: 132, gap: 100 } : { node: 166, gap: 124 };
-  const what = JSON.stringify([nodes.map(n => [n.kind, n.name, n.count]), edges.map(e => [e.from, e.to]), narrow, first]);
-  if (cached.current.what !== what) cached.current = { what, plan: layout(nodes, edges, size) };
-  const { plan } = cached.current;
+  const boxWidth = useWidth(box), narrow = boxWidth < 620;
+  const pad = narrow ? 10 : 24, buttons = narrow ? 0 : 40, roomWidth = boxWidth - buttons - 2 * pad; // the buttons are at the right
+  const what = JSON.stringify([nodes.map(n => [n.kind, n.name, n.count]), edges.map(e => [e.from, e.to, keysOf(e)]), boxWidth, first]);
+  if (cached.current.what !== what) {
+    const sizes = measure(nodes, edges, narrow);
+    cached.current = { what, labels: sizes.edges.map(e => e.label), plan: layout(sizes.nodes, sizes.edges, roomWidth) };
+  }
+  const { plan, labels } = cached.current;
+  // On a wide screen the frame is as high as the graph. On a phone the frame must leave room for scrolling the page.
+  const height = narrow ? '' : Math.ceil(plan.height * Math.max(readable, Math.min(1, roomWidth / plan.width))) + 2 * pad + 4 + 'px';
 
   const show = v => {
     const el = box.current, k = Math.min(most, Math.max(least, v.k));
@@ -46,20 +73,13 @@ export function Graph({ label, nodes, edges, href, around, open, first, old }) {
   // whole fits the graph into the view, but with a scale of at least small. If that is not enough, the view starts at
   // the first node, or at the node with the most edges.
   const whole = small => {
-    // Leave space for the buttons at the right.
-    const pad = narrow ? 10 : 24, w = box.current.clientWidth - (narrow ? 0 : 40), h = box.current.clientHeight;
+    const w = box.current.clientWidth - buttons, h = box.current.clientHeight;
     const k = Math.max(small, Math.min(1, (w - 2 * pad) / plan.width, (h - 2 * pad) / plan.height)), n = plan.nodes[first < 0 ? mostConnected(edges) : first] || { x: 0, y: 0, h: 0 };
-    const place = (length, room, at) => (length * k <= room - 2 * pad ? (room - length * k) / 2 : Math.min(pad, Math.max(room - pad - length * k, at)));
+    const place = (length, room, at) => (length * k <= room - 2 * pad + 1 ? (room - length * k) / 2 : Math.min(pad, Math.max(room - pad - length * k, at)));
     show({ k, x: place(plan.width, w, pad - n.x * k), y: place(plan.height, h, h / 2 - (n.y + n.h / 2) * k) });
   };
 
-  useLayoutEffect(() => {
-    const watch = new ResizeObserver(() => fit(box.current?.clientWidth || 0));
-    fit(box.current.clientWidth);
-    watch.observe(box.current);
-    return () => watch.disconnect();
-  }, []);
-  useLayoutEffect(() => whole(narrow ? 0.9 : 0.7), [what]); // names are readable at this scale
+  useLayoutEffect(() => whole(narrow ? 0.8 : readable), [what]);
 
   const act = useRef();
   act.current = { show, zoom, whole };
@@ -98,8 +118,9 @@ export function Graph({ label, nodes, edges, href, around, open, first, old }) {
         moved = false;
       },
       wheel(e) {
+        if (!e.ctrlKey && !e.metaKey) return; // the page scrolls; browsers report a pinch as the wheel with Ctrl
         e.preventDefault();
-        const { x, y } = place(e), step = e.deltaY * (e.deltaMode ? 24 : 1) * (e.ctrlKey ? 4 : 1);
+        const { x, y } = place(e), step = e.deltaY * (e.deltaMode ? 24 : 1) * 4;
         act.current.zoom(Math.exp(-Math.max(-200, Math.min(200, step)) / 500), x, y);
       },
       keydown(e) {
@@ -125,7 +146,7 @@ export function Graph({ label, nodes, edges, href, around, open, first, old }) {
 
   const asked = edges.some(e => e.on_route), px = n => n + 'px';
   return html`
-    <div ref=${box} class="graph ${old ? 'old' : ''} ${asked ? 'asked' : ''} ${narrow ? 'narrow' : ''}" tabindex="0" role="group" aria-label=${label}>
+    <div ref=${box} class="graph ${old ? 'old' : ''} ${asked ? 'asked' : ''} ${narrow ? 'narrow' : ''}" style=${{ height }} tabindex="0" role="group" aria-label=${label}>
       <div ref=${world} class="world" style=${{ width: px(plan.width), height: px(plan.height) }}>
         <svg width=${plan.width} height=${plan.height} aria-hidden="true">
           ${plan.edges.map((e, i) => html`<g key=${i} class=${`edge ${edges[i].by} ${edges[i].on_route ? 'on' : ''}`}>
@@ -133,20 +154,20 @@ export function Graph({ label, nodes, edges, href, around, open, first, old }) {
         </svg>
         ${plan.edges.map((e, i) => e.label && keysOf(edges[i]) && html`
           <span key=${'l' + i} aria-hidden="true" class=${`key ${edges[i].on_route ? 'on' : ''}`} title=${keysOf(edges[i])}
-            style=${{ left: px(e.label[0] - size.gap * 0.72), top: px(e.label[1] - 9), width: px(size.gap * 0.72) }}><bdi>${keysOf(edges[i])}</bdi></span>`)}
+            style=${{ left: px(e.label[0] - labels[i]), top: px(e.label[1] - 9), width: px(labels[i]) }}><bdi>${keysOf(edges[i])}</bdi></span>`)}
         <ul>${nodes.map((n, i) => {
           const at = plan.nodes[i], more = around(n);
           return html`
-            <li key=${n.kind + n.name} class=${`node ${n.kind} ${n.on_route ? 'on' : ''} ${i === first ? 'first' : ''} ${n.type === null ? 'missing' : ''}`} style=${{ left: px(at.x), top: px(at.y), width: px(size.node), height: px(at.h) }}>
+            <li key=${n.kind + n.name} class=${`node ${n.kind} ${n.on_route ? 'on' : ''} ${i === first ? 'first' : ''} ${n.type === null ? 'missing' : ''}`} style=${{ left: px(at.x), top: px(at.y), width: px(at.w), height: px(at.h) }}>
               <${NodeLabel} n=${n} href=${href(n)} open=${open} />
-              ${more && html`<a class="more" href=${more} title=${t('What is around {name}', { name: exchange(n.name) })} aria-label=${`+${count(n.outside)}: ${t('What is around {name}', { name: exchange(n.name) })}`} draggable=${false}>+${count(n.outside)}</a>`}
+              ${more && html`<a class="more" href=${more} title=${t('Neighbours of {name}', { name: exchange(n.name) })} aria-label=${`+${count(n.outside)}: ${t('Neighbours of {name}', { name: exchange(n.name) })}`} draggable=${false}>+${count(n.outside)}</a>`}
             </li>`;
         })}</ul>
       </div>
       <div class="zoom">
-        <button type="button" aria-label=${t('Larger')} title=${t('Larger')} onClick=${() => zoom(1.25)}>+</button>
-        <button type="button" aria-label=${t('Smaller')} title=${t('Smaller')} onClick=${() => zoom(0.8)}>−</button>
-        <button type="button" aria-label=${t('All of it')} title=${t('All of it')} onClick=${() => whole(least)}>⤢</button>
+        <button type="button" aria-label=${t('Zoom in')} title=${t('Zoom in')} onClick=${() => zoom(1.25)}>+</button>
+        <button type="button" aria-label=${t('Zoom out')} title=${t('Zoom out')} onClick=${() => zoom(0.8)}>−</button>
+        <button type="button" aria-label=${t('Fit to the frame')} title=${t('Fit to the frame')} onClick=${() => whole(least)}>⤢</button>
       </div>
     </div>`;
 }
@@ -157,10 +178,19 @@ function mostConnected(edges) {
   return Object.keys(many).reduce((best, i) => (many[i] > (many[best] || 0) ? i : best), 0);
 }
 
+const nameOf = n => (n.kind === 'exchange' ? exchange(n.name) : n.name) + (n.count ? ' …' : '');
+
+// kindOf returns the text above a node's name: its type.
+function kindOf(n) {
+  if (n.count) return t('{n} queues', { n: count(n.count) });
+  if (n.kind === 'exchange') return n.type ?? t('does not exist');
+  if (n.kind === 'elsewhere') return t('remote');
+  return n.subscription ? t('subscription') : { stream: t('stream'), quorum: t('quorum queue') }[n.queue_type] ?? t('queue');
+}
+
 // NodeLabel shows a node's type and name.
 function NodeLabel({ n, href, open }) {
-  const kind = n.count ? t('{n} queues', { n: count(n.count) }) : n.type === null ? t('does not exist') : { exchange: n.type, queue: t('queue'), elsewhere: t('elsewhere') }[n.kind];
-  const name = n.kind === 'exchange' ? exchange(n.name) : n.name, inside = html`<small>${kind}</small><bdi>${name}${n.count ? ' …' : ''}</bdi>`;
+  const name = nameOf(n), inside = html`<small>${kindOf(n)}</small><bdi>${name}</bdi>`;
   if (n.count) return html`<button type="button" title=${n.names.join('\n')} onClick=${() => open(n)}>${inside}</button>`;
   return href ? html`<a href=${href} title=${name} draggable=${false}>${inside}</a>` : html`<span title=${name}>${inside}</span>`;
 }

@@ -1,18 +1,17 @@
-// The layout of a graph in columns, from left to right along the edges. Queues are in a column to the right of all
-// exchanges. The method is Sugiyama's: first the columns, then an order within each column with few crossings, then
-// vertical positions that make the edges straight.
+// The layout of a graph in columns, from left to right along the edges. The method is Sugiyama's: first the columns,
+// then an order within each column with few crossings, then vertical positions that make the edges straight.
 
-// layout takes nodes {kind} and edges {from, to} with indexes of nodes, and returns {width, height, nodes: [{x, y, h}],
-// edges: [{path, arrow, label}]}. size is {node, gap}: the width of nodes and the space between columns. An edge's
-// label ends at its point.
-export function layout(nodes, edges, size) {
-  const column = columns(nodes, edges), items = nodes.map((_, i) => ({ column: column[i], neighbours: [], enter: 0 }));
+// layout takes nodes {kind, width} and edges {from, to, label}, with indexes of nodes and the width of a label. It
+// returns {width, height, nodes: [{x, y, w, h}], edges: [{path, arrow, label}]}. An edge's label ends at its point. The
+// space between the columns grows until the graph is as wide as room. All sizes are in pixels.
+export function layout(nodes, edges, room) {
+  const column = columns(nodes, edges), items = nodes.map((n, i) => ({ column: column[i], neighbours: [], enter: 0, width: n.width, label: 0 }));
   // An edge that spans several columns occupies a place in each, so that it does not cross their nodes.
   const chains = edges.map(e => {
     const back = column[e.from] > column[e.to], [left, right] = back ? [e.to, e.from] : [e.from, e.to];
     const chain = [items[left]];
     for (let c = column[left] + 1; c < column[right]; c++) {
-      const lane = { column: c, neighbours: [], lane: true };
+      const lane = { column: c, neighbours: [], lane: true, width: 0, label: 0 };
       items.push(lane);
       chain.push(lane);
     }
@@ -23,6 +22,7 @@ export function layout(nodes, edges, size) {
         chain[i].neighbours.push(chain[i - 1]);
       }
       items[right].enter++;
+      items[right].label = Math.max(items[right].label, e.label);
     }
     return { chain, back, same: column[left] === column[right] };
   });
@@ -31,9 +31,9 @@ export function layout(nodes, edges, size) {
   for (const it of items) (all[it.column] ||= []).push(it);
   arrange(all);
   straighten(all);
+  closeGaps(items);
 
-  const top = Math.min(...items.map(it => it.y - it.h / 2)), step = size.node + size.gap, x = it => it.column * step;
-  for (const it of items) it.y -= top;
+  const spans = columnSpans(all, room), span = it => spans[it.column];
   const ends = new Map(); // edges that end at the left side of each node, from top to bottom
   for (const w of chains) if (!w.same) ends.set(w.chain.at(-1), [...(ends.get(w.chain.at(-1)) || []), w]);
   for (const [it, list] of ends) {
@@ -41,34 +41,54 @@ export function layout(nodes, edges, size) {
     list.forEach((w, i) => { w.y = it.y + (i - (list.length - 1) / 2) * port; });
   }
   return {
-    width: (all.length - 1) * step + size.node, height: Math.max(...items.map(it => it.y + it.h / 2)),
-    nodes: nodes.map((_, i) => ({ x: x(items[i]), y: items[i].y - items[i].h / 2, h: items[i].h })),
-    edges: chains.map(w => draw(w, x, size)),
+    width: spans.at(-1).right + (chains.some(w => w.same) ? loop : 0), height: Math.max(...items.map(it => it.y + it.h / 2)),
+    nodes: nodes.map((_, i) => ({ x: span(items[i]).left, y: items[i].y - items[i].h / 2, w: span(items[i]).right - span(items[i]).left, h: items[i].h })),
+    edges: chains.map(w => draw(w, span)),
   };
 }
 
 const port = 19; // distance between edges that end at the same node: one line of text
 
-// columns determines the column of each node.
+const loop = 48; // how far an edge from a node to itself reaches beyond the node
+
+// columns determines the column of each node: the column after all nodes that lead to it. So the target of dead letters
+// or a subscription is to the right of its source. An edge that closes a cycle does not count, and points back.
 function columns(nodes, edges) {
-  const after = nodes.map(() => []), left = []; // left: length of the longest chain of exchanges after each one
-  for (const e of edges) if (nodes[e.from].kind === 'exchange' && nodes[e.to].kind === 'exchange' && e.from !== e.to) after[e.from].push(e.to);
-  const chainLength = i => {
-    if (left[i] === undefined) {
-      left[i] = -1; // ignores edges that lead back here
-      left[i] = 1 + Math.max(-1, ...after[i].map(chainLength));
-    }
-    return left[i];
-  };
-  nodes.forEach((n, i) => { if (n.kind === 'exchange') chainLength(i); });
-  const queues = left.length ? Math.max(...left.filter(n => n !== undefined)) + 1 : 0;
-  const at = nodes.map((n, i) => (n.kind === 'exchange' ? queues - 1 - left[i] : queues));
-  for (const e of edges) {
-    if (nodes[e.from].kind === 'elsewhere') at[e.from] = at[e.to] - 1;
-    else if (nodes[e.to].kind === 'elsewhere') at[e.to] = at[e.from] + 1;
+  const after = nodes.map(() => []), isTarget = nodes.map(() => false);
+  for (const e of edges.filter(e => e.from !== e.to)) {
+    after[e.from].push(e.to);
+    isTarget[e.to] = true;
   }
+  const order = [], seen = new Set(); // order has each node before its targets, except in a cycle
+  const visit = i => {
+    if (seen.has(i)) return;
+    seen.add(i);
+    after[i].forEach(visit);
+    order.unshift(i);
+  };
+  // A cycle begins at the exchange that clients most probably publish to.
+  const rank = i => (!isTarget[i] ? 0 : nodes[i].kind === 'exchange' ? 1 : 2);
+  [...nodes.keys()].sort((a, b) => rank(a) - rank(b) || after[b].length - after[a].length).forEach(visit);
+  const forward = i => after[i].filter(to => order.indexOf(to) > order.indexOf(i));
+  const at = nodes.map(n => (n.kind === 'queue' ? 1 : 0));
+  for (const i of order) for (const to of forward(i)) at[to] = Math.max(at[to], at[i] + 1);
+  for (const i of order) if (!isTarget[i] && after[i].length) at[i] = Math.min(...after[i].map(to => at[to])) - 1;
   const used = [...new Set(at)].sort((a, b) => a - b);
   return at.map(c => used.indexOf(c));
+}
+
+// columnSpans returns where the labels of each column begin, and where its nodes begin and end.
+function columnSpans(all, room) {
+  const widest = (c, name) => Math.max(...c.map(it => it[name]));
+  const labels = all.map(c => (widest(c, 'label') ? widest(c, 'label') + 16 : 0)), widths = all.map(c => widest(c, 'width'));
+  const spare = room - [...labels, ...widths].reduce((sum, n) => sum + n);
+  const curve = Math.min(240, Math.max(44, spare / Math.max(1, all.length - 1)));
+  let right = -curve;
+  return all.map((_, c) => {
+    const begin = right + curve, left = begin + labels[c];
+    right = left + widths[c];
+    return { begin, left, right };
+  });
 }
 
 // arrange repeatedly sorts each column by the positions of the neighbours, and keeps the order with the fewest
@@ -139,26 +159,32 @@ function straighten(all) {
   }
 }
 
+// closeGaps moves everything up, so that the graph begins at 0 and has no wide band that is empty in all columns.
+function closeGaps(items) {
+  const top = it => it.y - it.h / 2, gapMax = 28;
+  let bottom = null, shift = 0;
+  for (const it of items.toSorted((a, b) => top(a) - top(b))) {
+    shift += bottom === null ? top(it) : Math.max(0, top(it) - bottom - gapMax);
+    bottom = Math.max(bottom ?? -Infinity, top(it) + it.h);
+    it.y -= shift;
+  }
+}
+
 // draw returns an edge as an SVG path from left to right, with the position and the direction of its arrow.
-function draw({ chain, back, same, y }, x, { node, gap }) {
-  const first = chain[0], last = chain.at(-1);
-  if (same) { // curve around the right side
-    const from = x(first) + node, bend = from + gap * 0.4, down = first === last ? 12 : 0;
-    const a = first.y + 6 - down, b = last.y - 6 + down;
-    return { path: `M${from} ${a}C${bend} ${a} ${bend} ${b} ${from + 7} ${b}`, arrow: [from, b, -1], label: null };
+function draw({ chain, back, same, y }, span) {
+  const first = chain[0], last = chain.at(-1), from = span(first).right;
+  if (same) {
+    const a = first.y - 6, b = last.y + 6;
+    return { path: `M${from} ${a}C${from + loop} ${a} ${from + loop} ${b} ${from + 7} ${b}`, arrow: [from, b, -1], label: null };
   }
-  let px = x(first) + node, py = first.y + (back ? 8 : 0), path = `M${px + (back ? 7 : 0)} ${py}`;
-  px += back ? 7 : 0;
-  const go = (to, height) => {
+  let px = from + (back ? 7 : 0), py = first.y + (back ? 8 : 0), path = `M${px} ${py}`;
+  const go = (to, height, until) => { // a curve, and then a straight line
     const middle = (px + to) / 2;
-    path += `C${middle} ${py} ${middle} ${height} ${to} ${height}`;
-    [px, py] = [to, height];
+    path += `C${middle} ${py} ${middle} ${height} ${to} ${height}H${until}`;
+    [px, py] = [until, height];
   };
-  for (const lane of chain.slice(1, -1)) {
-    go(x(lane), lane.y);
-    path += `H${px += node}`;
-  }
-  const end = x(last);
-  go(end - (back ? 0 : 7), y);
-  return { path, arrow: back ? [x(first) + node, first.y + 8, -1] : [end, y, 1], label: [end - 12, y] };
+  for (const lane of chain.slice(1, -1)) go(span(lane).begin, lane.y, span(lane).right);
+  const end = span(last).left, tip = end - (back ? 0 : 7);
+  go(Math.min(span(last).begin, tip), y, tip);
+  return { path, arrow: back ? [from, first.y + 8, -1] : [end, y, 1], label: [end - 12, y] };
 }

@@ -57,7 +57,7 @@ export function Login({ again }) {
   const inside = html`
     <form ref=${form} class="login" onSubmit=${submit}>
       <h1><img src="ui/icon.svg" alt="" width="32" height="32" />Warren</h1>
-      ${again && html`<p>${t('The session has ended. Log in again to go on where you were.')}</p>`}
+      ${again && html`<p>${t('The session has ended. Log in again to continue.')}</p>`}
       ${providers.map(p => html`<button type="button" class="main" onClick=${() => beginSSO(p.id)}>
         ${providers.length > 1 || p.label !== p.id ? t('Log in with {provider}', { provider: p.label }) : t('Log in with single sign-on')}</button>`)}
       ${byPassword && html`

@@ -17,7 +17,7 @@ async function logOut() {
     if (ended?.next) return location.assign(ended.next); // the provider has a session too
   } catch (e) {
     // Status 401 means that the session has already ended.
-    if (e.status !== 401) return openDialog({ title: t('That did not work'), text: e.message });
+    if (e.status !== 401) return openDialog({ title: t('The request failed'), text: e.message });
   }
   change({ user: null, expired: false });
   location.hash = '';
@@ -67,12 +67,12 @@ function App() {
   if (!user) return html`<${Login} />`;
   const { draw: Draw, args } = pageFor(here.parts);
   return html`
-    <a class="skip" href="#main" onClick=${e => { e.preventDefault(); main.current.focus(); }}>${t('To the contents')}</a>
+    <a class="skip" href="#main" onClick=${e => { e.preventDefault(); main.current.focus(); }}>${t('Skip to the content')}</a>
     <${Menu} here=${here} />
     <main id="main" ref=${main} tabindex="-1">
       <div class="bars" role="status">
         ${!online && html`<p class="bar bad">${t('The broker does not answer. Trying again …')}</p>`}
-        ${scriptError && html`<p class="bar bad">${t('This page has made an error:')} <code>${scriptError}</code> <button type="button" onClick=${() => location.reload()}>${t('Load it again')}</button></p>`}
+        ${scriptError && html`<p class="bar bad">${t('This page has a script error:')} <code>${scriptError}</code> <button type="button" onClick=${() => location.reload()}>${t('Reload')}</button></p>`}
       </div>
       <${ErrorBoundary} key=${place + language}><${Draw} ...${args} /><//>
     </main>

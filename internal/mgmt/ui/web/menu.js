@@ -5,6 +5,7 @@ import { Connection, Connections, StreamConnections } from './pages/connections.
 import { Definitions } from './pages/definitions.js';
 import { Exchange } from './pages/exchange.js';
 import { Exchanges } from './pages/exchanges.js';
+import { Lag } from './pages/lag.js';
 import { Federation, Shovels } from './pages/links.js';
 import { Log } from './pages/log.js';
 import { Messages } from './pages/messages.js';
@@ -26,6 +27,7 @@ export const menu = () => [
     { path: '', title: t('Overview') },
     { path: 'queues', title: t('Queues') },
     { path: 'exchanges', title: t('Exchanges') },
+    { path: 'lag', title: t('Consumer lag') },
     { path: 'transactions', title: t('Transactions') },
     { path: 'topology', title: t('Topology') },
     { path: 'connections', title: t('Connections') },
@@ -49,6 +51,7 @@ export const menu = () => [
 const pages = {
   queues: [Queues, (vhost, name, inside) => [inside ? Messages : Queue, { vhost, name }]],
   exchanges: [Exchanges, (vhost, name) => [Exchange, { vhost, name: name === 'amq.default' ? '' : name }]],
+  lag: [Lag],
   transactions: [Transactions],
   topology: [Topology],
   connections: [Connections, name => [Connection, { name }]],

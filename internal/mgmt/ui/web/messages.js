@@ -16,7 +16,7 @@ export function publish({ vhost, exchange, key = '', fixed }) {
       !fixed && { name: 'key', label: t('Routing key'), value: key },
       { name: 'payload', label: t('Message'), type: 'area' },
       { name: 'content_type', label: t('Content type'), half: true },
-      { name: 'persistent', label: t('Persistent: it survives a restart in a durable queue'), type: 'check', value: true, half: true },
+      { name: 'persistent', label: t('Persistent (delivery mode 2)'), type: 'check', value: true, half: true },
       { name: 'headers', label: t('Headers'), type: 'json', hint: '{"tenant": "acme"}', half: true },
       { name: 'more', label: t('Other properties'), type: 'json', hint: '{"correlation_id": "7", "reply_to": "answers", "expiration": "60000"}', half: true },
     ].filter(Boolean),
@@ -26,13 +26,13 @@ export function publish({ vhost, exchange, key = '', fixed }) {
       if (Object.keys(v.headers).length) properties.headers = v.headers;
       const { routed } = await call('POST', path`exchanges/${vhost}/${exchange || 'amq.default'}/publish`,
         { routing_key: fixed ? key : v.key, payload: v.payload, payload_encoding: 'string', properties });
-      if (!routed) throw new Error(t('No queue has taken the message: nothing is bound for this routing key.'));
+      if (!routed) throw new Error(t('The message was not routed: no binding matches.'));
       return t('Published.');
     },
   });
 }
 
-const maxShownBytes = 50000; // maximum number of bytes of a message to display
+export const maxShownBytes = 50000; // maximum number of bytes of a message to display
 
 // getMessages opens the dialog for taking messages out of a queue. There is a page for viewing them without consuming.
 export const getMessages = (vhost, name) => openDialog({ title: t('Get messages from {name}', { name }), wide: true, body: () => html`<${Take} vhost=${vhost} name=${name} />` });
@@ -52,14 +52,14 @@ function Take({ vhost, name }) {
   };
   return html`
     <div class="tools">
-      <label>${t('How many')} <input type="number" min="1" max="500" value=${many} onInput=${e => setMany(e.target.value)} /></label>
-      <label>${t('and then')} <select value=${ackMode} onChange=${e => setAckMode(e.target.value)}>
-        <option value="ack_requeue_false">${t('remove them from the queue')}</option>
-        <option value="reject_requeue_false">${t('reject them: they become dead letters')}</option>
+      <label>${t('Messages')} <input type="number" min="1" max="500" value=${many} onInput=${e => setMany(e.target.value)} /></label>
+      <label>${t('Ack mode')} <select value=${ackMode} onChange=${e => setAckMode(e.target.value)}>
+        <option value="ack_requeue_false">${t('Acknowledge: remove from the queue')}</option>
+        <option value="reject_requeue_false">${t('Reject: drop or dead-letter')}</option>
       </select></label>
       <${Button} danger disabled=${busy} onClick=${go}>${t('Get and remove')}<//>
     </div>
-    <p class="soft">${t('They are gone from the queue at once. Copy what you need.')}</p>
+    <p class="soft">${t('This removes the messages from the queue. Copy what you need before you close the dialog.')}</p>
     <${ErrorMessage} error=${error} />
     <div class="messages" aria-live="polite">
       ${got && !got.length && html`<p>${t('No message is ready.')}</p>`}
@@ -70,6 +70,9 @@ function Take({ vhost, name }) {
 // open opens the dialog with one message of a queue, as found by the queue's page.
 export const open = (vhost, name, m) => openDialog({ title: t('Message {n}', { n: count(number(m)) }), wide: true, body: () => html`<${One} vhost=${vhost} name=${name} found=${m} />` });
 
+// show opens the dialog with a message whose contents are loaded already.
+export const show = (title, m) => openDialog({ title, wide: true, body: () => html`<div class="messages"><${Message} m=${m} /></div>` });
+
 // number returns the offset of a message in a stream, and the position of any other.
 export const number = m => m.offset ?? m.position;
 
@@ -77,7 +80,7 @@ function One({ vhost, name, found }) {
   const stream = 'offset' in found;
   const [m, setMessage] = useState(null), [error, setError] = useState(null);
   const load = whole => call('GET', path`queues/${vhost}/${name}/messages` + query({ id: found.id, truncate: whole ? '' : maxShownBytes }), undefined, { exact: true })
-    .then(a => a.messages[0] || Promise.reject(new Error(t('It is not there any more.'))));
+    .then(a => a.messages[0] || Promise.reject(new Error(t('The message is no longer in the queue.'))));
   useEffect(() => { load().then(setMessage, setError); }, []);
   const edit = async () => {
     const unchanged = watchView();
@@ -99,17 +102,17 @@ function One({ vhost, name, found }) {
 
 function Message({ m, n, actions }) {
   const { headers, ...rest } = Array.isArray(m.properties) ? {} : m.properties;
-  const [format, show] = useState('');
+  const [format, setFormat] = useState('');
   return html`
     <article>
-      <header><b>${count(n)}</b> <span>${t('Exchange')} <bdi>${called(m.exchange)}</bdi></span> <span>${t('Routing key')} <code><bdi>${m.routing_key}</bdi></code></span>
-        <span>${bytes(m.payload_bytes)}</span> ${m.timestamp > 0 && html`<${Time} at=${m.timestamp} />`} ${m.redelivered && html`<${Badge}>${t('redelivered')}<//>`}</header>
+      <header>${n != null && html`<b>${count(n)}</b>`} <span>${t('Exchange')} <bdi>${called(m.exchange)}</bdi></span> <span>${t('Routing key')} <code><bdi>${m.routing_key}</bdi></code></span>
+        <span>${bytes(m.payload_bytes)}</span> ${m.timestamp > 0 && html`<${Time} at=${m.timestamp} />`} ${m.due_at && html`<span>${t('Due at')} <${Time} at=${m.due_at} /></span>`} ${m.redelivered && html`<${Badge}>${t('redelivered')}<//>`}</header>
       ${[...Object.entries(rest), ...Object.entries(headers || {}).map(([k, v]) => [t('header {k}', { k }), v])].length > 0 && html`
         <dl class="facts">${Object.entries(rest).map(([k, v]) => html`<div key=${k}><dt>${k}</dt><dd><bdi>${text(v)}</bdi></dd></div>`)}
         ${Object.entries(headers || {}).map(([k, v]) => html`<div key=${'h' + k}><dt>${t('header {k}', { k })}</dt><dd><bdi>${text(v)}</bdi></dd></div>`)}</dl>`}
       <div class="tools">
-        <label>${t('Shown as')} <select value=${format} onChange=${e => show(e.target.value)}>
-          <option value="">${t('what it seems to be')}</option><option value="text">${t('text')}</option><option value="json">JSON</option><option value="hex">${t('bytes')}</option>
+        <label>${t('Format')} <select value=${format} onChange=${e => setFormat(e.target.value)}>
+          <option value="">${t('Auto')}</option><option value="text">${t('Text')}</option><option value="json">JSON</option><option value="hex">${t('Hex')}</option>
         </select></label> ${actions}
       </div>
       <pre tabindex="0">${body(m, format)}</pre>

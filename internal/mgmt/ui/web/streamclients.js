@@ -2,6 +2,7 @@
 // for them.
 import { html } from './dom.js';
 import { path, usePoll } from './api.js';
+import { Client } from './clients.js';
 import { count } from './format.js';
 import { Name, Section, State, Table } from './components.js';
 import { to } from './route.js';
@@ -11,7 +12,7 @@ const text = s => html`<bdi class="name" title=${s}>${s}</bdi>`;
 
 const streamColumn = () => ({ name: 'stream', label: t('Stream'), get: r => html`<${Name} href=${to('queues', r.queue.vhost, r.queue.name)}>${r.queue.name}<//>` });
 
-const connectionColumn = () => ({ name: 'connection', label: t('Connection'), get: r => html`<${Name} href=${to('connections', r.connection_details.name)}>${r.connection_details.name}<//>` });
+const connectionColumn = () => ({ name: 'connection', label: t('Connection'), get: r => html`<${Client} connection=${r.connection_details.name} name=${r.connection_details.client_name} />` });
 
 // PublisherTable shows the publishers of a connection or, with ofStream, those of a stream.
 export const PublisherTable = ({ rows, ofStream }) => html`
@@ -32,8 +33,8 @@ export const ConsumerTable = ({ rows }) => html`
     { name: 'reference', label: t('Name'), narrow: false, get: c => text(c.properties.name) },
     { name: 'consumed', label: t('Delivered'), num: true, width: 120, narrow: false, get: c => count(c.consumed) },
     { name: 'offset', label: t('Offset'), num: true, width: 120, narrow: false, get: c => (c.active ? count(c.offset) : '–') },
-    { name: 'lag', label: t('Lag'), num: true, width: 100, get: c => (c.active ? count(c.offset_lag) : '–'), hint: t('Messages that it has yet to get') },
-    { name: 'credits', label: t('Credit'), num: true, width: 76, narrow: false, get: c => count(c.credits), hint: t('Chunks that it has asked for') },
+    { name: 'lag', label: t('Lag'), num: true, width: 100, get: c => (c.active ? count(c.offset_lag) : '–'), hint: t('Messages that the consumer has not received yet') },
+    { name: 'credits', label: t('Credit'), num: true, width: 76, narrow: false, get: c => count(c.credits), hint: t('Chunks that the consumer has requested') },
     { name: 'state', label: t('State'), width: 88, get: c => (c.active ? html`<${State} kind="good">${t('active')}<//>` : html`<${State}>${t('waiting')}<//>`) },
   ]} />`;
 
@@ -60,7 +61,7 @@ export function StreamSections({ q }) {
       { name: 'offset', label: t('Offset'), num: true, width: 120, get: ([, offset]) => count(offset) },
       { name: 'lag', label: t('Lag'), num: true, width: 100, get: ([, offset]) => count(after(offset)), hint: t('Messages after this offset') },
     ]} />
-    <${TrackingTable} title=${t('Publishing ids')} hint=${t('The highest one of each publisher with a name')} values=${tracking?.writers} columns=${[
+    <${TrackingTable} title=${t('Publishing IDs')} hint=${t('The highest ID of each named publisher')} values=${tracking?.writers} columns=${[
       { name: 'id', label: 'ID', num: true, width: 220, get: ([, id]) => count(id) },
     ]} />`;
 }

@@ -37,3 +37,6 @@ export const extent = q => [
   [t('Oldest'), age(q.stream?.first_timestamp)],
   [t('Newest'), age(q.stream?.last_timestamp)],
 ];
+
+// backlog returns the ready messages in the totals of a vhost or of the broker, without the messages that streams retain.
+export const backlog = totals => totals && totals.messages_ready - (totals.messages_retained ?? 0);

@@ -12,7 +12,7 @@ export const selectorOf = consumer => value(consumer.arguments?.['x-selector']);
 
 const Selector = ({ text }) => (text ? html`<${Code}>${text}<//>` : '–');
 
-const lagHint = () => t('Messages from its oldest unacknowledged one to the end of the stream');
+const lagHint = () => t('Messages from the oldest unacknowledged message to the end of the stream');
 
 // selectorColumn returns the column for a table of consumers.
 export const selectorColumn = () => ({ name: 'selector', label: t('Selector'), narrow: false, get: c => html`<${Selector} text=${selectorOf(c)} />` });
@@ -26,7 +26,7 @@ export const Source = ({ q, actions }) => html`
     <${Facts} items=${[
       [t('Stream'), html`<a href=${to('queues', q.vhost, q.subscription.stream)}>${q.subscription.stream}</a>`],
       [t('Selector'), html`<${Selector} text=${q.subscription.selector} />`],
-      [t('Began at offset'), count(q.subscription.start_offset)],
+      [t('Start offset'), count(q.subscription.start_offset)],
     ]} />
   <//>`;
 
@@ -68,16 +68,16 @@ export function rewind(q) {
   const confirm = (place, found) => openDialog({
     title, action: t('Rewind'), danger: true,
     text: [
-      t('Messages that would come again: {n}.', { n: count(found.messages) }),
+      t('Messages to redeliver: {n}.', { n: count(found.messages) }),
       found.offset != null && t('They begin at offset {n}.', { n: count(found.offset) }),
       found.gone > 0 && t('The stream no longer has the {n} before them.', { n: count(found.gone) }),
     ].filter(Boolean).join(' '),
-    run: async () => t('Messages that come again: {n}.', { n: count((await send(place, false)).messages) }),
+    run: async () => t('Messages that will be redelivered: {n}.', { n: count((await send(place, false)).messages) }),
   });
   openDialog({
     title, action: t('Count the messages'),
-    text: t('Acknowledged messages come again from the place that you choose. Consumers can stay attached.'),
-    fields: [{ name: 'to', label: t('Back to'), required: true, hint: t('{places}; first for the oldest message, -10 for the last ten', { places: rangeHint() }) }],
+    text: t('Acknowledged messages are redelivered from the position that you choose. Consumers can stay attached.'),
+    fields: [{ name: 'to', label: t('Rewind to'), required: true, hint: t('{places}; first for the oldest message, -10 for the last ten', { places: rangeHint() }) }],
     async run(v) {
       const unchanged = watchView(), place = bounds(v.to).from, found = await send(place, true);
       if (unchanged()) confirm(place, found);

@@ -14,7 +14,8 @@ import { t } from './text.js';
 export function transfer({ vhost, name, what, dead, edited, stream, from, until }) {
   const own = path`queues/${vhost}/${name}`, ranged = stream && !what.messages;
   openDialog({
-    title: edited ? t('Edit and send') : stream ? t('Copy messages') : t('Move or copy messages'), wide: !!edited || ranged, action: t('Go'),
+    title: edited ? t('Edit and send') : stream ? t('Copy messages') : t('Move or copy messages'), wide: !!edited || ranged,
+    action: v => (edited ? t('Send') : stream || v.stay ? t('Copy') : t('Move')),
     fields: [
       edited && { name: 'payload', label: edited.encoding === 'base64' ? t('Message, as base64') : t('Message'), type: 'area', value: edited.payload },
       edited && { name: 'properties', label: t('Properties and headers'), type: 'json', value: JSON.stringify(edited.properties, null, 2) },
@@ -22,20 +23,20 @@ export function transfer({ vhost, name, what, dead, edited, stream, from, until 
       ranged && { name: 'until', label: t('End'), value: until, half: true, hint: t('An offset is included, a time is not. Empty: the newest message') },
       ranged && { name: 'pattern', label: t('Only with routing key'), value: what.filter?.routing_key, hint: t('* and # match words. Empty: all') },
       !what.messages && selectorField(what.selector),
-      { name: 'kind', label: t('Where to'), value: dead ? 'origin' : 'queue', options: [
-        ...(dead ? [['origin', t('the queue in which each has died')], ['again', t('the exchange that each came through before it died')]] : []),
+      { name: 'kind', label: t('Destination'), value: dead ? 'origin' : 'queue', options: [
+        ...(dead ? [['origin', t('the original queue of each message')], ['again', t('the original exchange of each message')]] : []),
         ['queue', t('a queue')], ['exchange', t('an exchange')]], type: 'select' },
-      { name: 'target', label: t('Called'), half: true, hint: dead ? t('Only for another queue or exchange') : '' },
-      { name: 'key', label: t('Routing key'), half: true, hint: t('Empty: each keeps its own') },
-      !stream && { name: 'stay', label: t('Leave them here too'), type: 'check', half: true },
-      dead && { name: 'deaths', label: t('Keep the header x-death, so that deaths are counted on'), type: 'check' },
+      { name: 'target', label: t('Name'), half: true, hint: dead ? t('Only for another queue or exchange') : '' },
+      { name: 'key', label: t('Routing key'), half: true, hint: t('Empty: the original routing key') },
+      !stream && { name: 'stay', label: t('Copy: keep the originals'), type: 'check', half: true },
+      dead && { name: 'deaths', label: t('Keep the x-death header and its counts'), type: 'check' },
     ].filter(Boolean),
     body: ({ values }) => html`<${Preview} own=${own} values=${values} stream=${stream} filter=${ranged && what.filter} order=${v => order(v, what, edited)} />`,
     async run(v, fill) {
-      if (['queue', 'exchange'].includes(v.kind) && !v.target) throw new Error(t('Say what the queue or exchange is called.'));
+      if (['queue', 'exchange'].includes(v.kind) && !v.target) throw new Error(t('Enter the name of the queue or exchange.'));
       if (ranged) return replay(own, order(v, what), fill);
       const isCopy = v.stay || stream, done = await runTransfer(own, isCopy, order(v, what, edited), sum => change({ moved: sum }));
-      if (done.stopped) throw new Error(t('{n} messages are there. The others stay: {why}', { n: count(done.done), why: done.stopped }));
+      if (done.stopped) throw new Error(t('{n} messages transferred. The others stay: {why}', { n: count(done.done), why: done.stopped }));
       return isCopy ? t('{n} messages copied.', { n: count(done.done) }) : t('{n} messages moved.', { n: count(done.done) });
     },
   });
@@ -55,7 +56,7 @@ async function replay(own, order, fill) {
     change({ moved: null });
   }
   const copied = t('{n} messages copied.', { n: count(sum.done) });
-  if (!why && !sum.rest) return sum.gone ? `${copied} ${t('{n} are not there any more', { n: count(sum.gone) })}` : copied;
+  if (!why && !sum.rest) return sum.gone ? `${copied} ${t('{n} no longer exist', { n: count(sum.gone) })}` : copied;
   const text = [copied, sum.rest && t('Offsets {from} to {until} are left.', sum.rest), why].filter(Boolean).join(' ');
   if (sum.rest) fill({ from: String(sum.rest.from), until: String(sum.rest.until) });
   if (!unchanged()) openDialog({ title: t('The copy has stopped'), text });
@@ -121,11 +122,11 @@ function Preview({ own, values, order, stream, filter }) {
   return html`
     <div class="preview" role="status">
       ${Object.keys(more).length > 0 && html`<p>${t('Only those that match')} <code><bdi>${JSON.stringify(more)}</bdi></code></p>`}
-      ${moved ? html`<p><b>${t('{n} messages are there', { n: count(moved.done) })}</b></p><${Progress} ...${moved} />`
+      ${moved ? html`<p><b>${t('{n} messages transferred', { n: count(moved.done) })}</b></p><${Progress} ...${moved} />`
         : error || sum?.stopped ? html`<p class="soft">${error || sum.stopped}</p>`
-        : !sum ? html`<p class="soft">${part ? t('Counting: {n}', { n: count(part.done) }) : t('What would happen is shown here')}</p><${Progress} ...${part} />`
+        : !sum ? html`<p class="soft">${part ? t('Counting: {n}', { n: count(part.done) }) : t('A preview appears here')}</p><${Progress} ...${part} />`
         : html`
-          <p><b>${t('{n} messages would go', { n: count(sum.done) })}</b>${sum.nowhere > 0 && ' · ' + t('{n} lead to no queue, and stay', { n: count(sum.nowhere) })}${sum.gone > 0 && ' · ' + t('{n} are not there any more', { n: count(sum.gone) })}</p>
+          <p><b>${t('Messages to transfer: {n}', { n: count(sum.done) })}</b>${sum.nowhere > 0 && ' · ' + t('{n} are unroutable, and stay', { n: count(sum.nowhere) })}${sum.gone > 0 && ' · ' + t('{n} no longer exist', { n: count(sum.gone) })}</p>
           ${sum.first && html`<p>${bytes(sum.bytes)} · ${t('Offsets {from}–{to}', { from: count(sum.first.first_offset), to: count(sum.last.last_offset) })} · ${when(sum.first.first_timestamp)} – ${when(sum.last.last_timestamp)}</p>`}
           <ul>${queues.slice(0, 8).map(([q, n]) => html`<li key=${q}><bdi>${q}</bdi> <b>${count(n)}</b></li>`)}${queues.length > 8 && html`<li>${t('and {n} more queues', { n: count(queues.length - 8) })}</li>`}</ul>`}
     </div>`;

@@ -1,6 +1,6 @@
 // The nodes of the cluster, and its name.
 import { html } from '../dom.js';
-import { call, path, usePoll } from '../api.js';
+import { call, path, query, usePoll } from '../api.js';
 import { openDialog, confirmField } from '../dialog.js';
 import { count, span as length } from '../format.js';
 import { Button, Facts, Page, Section, ErrorMessage } from '../components.js';
@@ -20,33 +20,38 @@ export function Cluster() {
         may.administer && nodes?.some(n => !n.running) && { name: 'act', label: '', width: 100, act: true, get: n => !n.running && html`<${Button} danger onClick=${() => forget(n.name)}>${t('Remove')}<//>` },
       ].filter(Boolean)} />
       ${nodes?.filter(n => n.running).map(n => html`
-        <${Section} key=${n.name} title=${n.name} hint=${n.name === o?.node && t('serves this page')} actions=${may.administer && n.name === o?.node && (n.being_drained
-          ? html`<${Button} onClick=${revive}>${t('End maintenance')}<//>` : html`<${Button} danger onClick=${() => drain(n.name, nodes.length > 1)}>${t('Begin maintenance')}<//>`)}>
-          <${Facts} items=${[[t('Data'), n.db_dir], [t('Settings'), n.config_files.join(', ') || '–'], [t('Log files'), n.log_files.join(', ') || '–'], [t('Up for'), length(n.uptime)], [t('Processors'), n.processors],
-            [t('Listens at'), o?.listeners?.filter(l => l.node === n.name).map(l => `${l.protocol} ${l.port}`).join(', ') || '–']]} />
+        <${Section} key=${n.name} title=${n.name} hint=${n.name === o?.node && t('serves this page')} actions=${may.administer && html`
+          <a href=${'#/log' + query({ node: n.name })}>${t('Log')}</a>
+          ${n.being_drained ? html`<${Button} onClick=${() => revive(n.name)}>${t('End maintenance')}<//>`
+            : html`<${Button} danger onClick=${() => drain(n.name, nodes.length > 1)}>${t('Begin maintenance')}<//>`}`}>
+          <${Facts} items=${[[t('Data directory'), n.db_dir], [t('Config files'), n.config_files.join(', ') || '–'], [t('Log files'), n.log_files.join(', ') || '–'], [t('Uptime'), length(n.uptime)], [t('Processors'), n.processors],
+            [t('Listeners'), o?.listeners?.filter(l => l.node === n.name).map(l => `${l.protocol} ${l.port}`).join(', ') || '–']]} />
         <//>`)}
     <//>`;
 }
 
 const rename = name => openDialog({
-  title: t('Rename the cluster'), action: t('Save'), done: t('Saved.'), text: t('Federation tells brokers apart by this name.'), fields: [{ name: 'name', label: t('Name'), required: true, value: name }],
+  title: t('Rename the cluster'), action: t('Save'), done: t('Saved.'), text: t('Federation identifies the cluster by this name.'), fields: [{ name: 'name', label: t('Name'), required: true, value: name }],
   run: v => call('PUT', 'cluster-name', { name: v.name }),
 });
 
 const rebalance = () => openDialog({
-  title: t('Rebalance queues'), action: t('Rebalance'), text: t('Queues that have mirrors move their leaders until each node leads about as many. Clients stay connected.'), run: () => call('POST', 'rebalance/queues'),
+  title: t('Rebalance queues'), action: t('Rebalance'), text: t('Moves the leaders of replicated queues until all nodes lead about the same number. Clients stay connected.'), run: () => call('POST', 'rebalance/queues'),
 });
 
 const drain = (name, others) => openDialog({
   title: t('Maintenance of {name}', { name }), danger: true, action: t('Begin maintenance'), fields: [confirmField(name)],
-  text: others ? t('Other nodes lead its queues, and its clients are disconnected and find another node. It takes none until the maintenance ends.')
-    : t('It is the only node: its clients are disconnected, and it takes none until the maintenance ends.'),
-  run: () => call('POST', 'warren/drain'),
+  text: others ? t('Moves the node’s queue leaders to other nodes, and closes its client connections. The node accepts no clients until the maintenance ends.')
+    : t('This is the only node. It closes its client connections, and accepts no clients until the maintenance ends.'),
+  async run() {
+    const staying = (await call('POST', path`warren/nodes/${name}/drain`))?.staying;
+    return staying && t('Queues that stay on the node, because no other node can lead them: {n}.', { n: count(staying.length) });
+  },
 });
 
-const revive = () => call('POST', 'warren/revive').catch(e => openDialog({ title: t('That did not work'), text: e.message }));
+const revive = name => call('POST', path`warren/nodes/${name}/revive`).catch(e => openDialog({ title: t('The request failed'), text: e.message }));
 
 const forget = name => openDialog({
-  title: t('Remove {name}', { name }), danger: true, action: t('Remove'), done: t('Removed.'), fields: [confirmField(name)], text: t('For a node that will not come back. What only it has is lost.'),
+  title: t('Remove {name}', { name }), danger: true, action: t('Remove'), done: t('Removed.'), fields: [confirmField(name)], text: t('Use this only for a node that will not come back. Messages that exist only on this node are lost.'),
   run: () => call('DELETE', path`warren/nodes/${name}`),
 });

@@ -2,9 +2,9 @@
 import { html } from '../dom.js';
 import { path, usePoll } from '../api.js';
 import { Chart, Spans, historyQuery, rates, times } from '../chart.js';
+import { Client } from '../clients.js';
 import { bytes, count, rate, span as length, value } from '../format.js';
-import { Badge, Button, Facts, Figures, List, Name, Page, Section, State, Time, ErrorMessage } from '../components.js';
-import { to } from '../route.js';
+import { Badge, Button, Facts, Figures, List, Page, Section, State, Time, ErrorMessage } from '../components.js';
 import { may, shared, useShared } from '../state.js';
 import { t } from '../text.js';
 import { close, closeAll } from '../close.js';
@@ -18,35 +18,41 @@ const program = c => [c.client_properties?.product, c.client_properties?.version
 
 const isStream = c => c?.protocol === 'stream';
 
+const searchIn = 'user_provided_name,user';
+
+const address = c => c.name.split(' -> ')[0];
+
 const fields = 'name,user_provided_name,vhost,user,state,ssl,node,connected_at,recv_oct_details.rate,send_oct_details.rate,client_properties';
 
 // columns returns the columns of a list of connections, with those that only this list has.
 const columns = (...own) => [
-  { name: 'name', label: t('Name'), sort: 'name', get: c => html`<${Name} href=${to('connections', c.name)}>${c.user_provided_name || c.name}<//>` },
-  { name: 'user', label: t('User'), sort: 'user', width: 110, get: c => html`<bdi class="name" title=${c.user}>${c.user}</bdi>` },
-  { name: 'vhost', label: t('Vhost'), sort: 'vhost', width: 90, narrow: false, get: c => html`<bdi class="name" title=${c.vhost}>${c.vhost}</bdi>` },
-  { name: 'client', label: t('Program'), width: 150, extra: true, get: c => html`<bdi class="name" title=${program(c)}>${program(c)}</bdi>` },
+  { name: 'name', label: t('Name'), sort: 'user_provided_name', get: c => html`<${Client} connection=${c.name} name=${c.user_provided_name || address(c)} />` },
+  { name: 'address', label: t('Address'), sort: 'name', width: 156, narrow: false, get: c => html`<bdi class="name" title=${c.name}>${address(c)}</bdi>` },
+  { name: 'node', label: t('Node'), sort: 'node', width: 136, narrow: false, get: c => html`<bdi class="name" title=${c.node}>${c.node}</bdi>` },
+  { name: 'user', label: t('User'), sort: 'user', width: 96, get: c => html`<bdi class="name" title=${c.user}>${c.user}</bdi>` },
+  { name: 'vhost', label: t('Vhost'), sort: 'vhost', width: 80, narrow: false, get: c => html`<bdi class="name" title=${c.vhost}>${c.vhost}</bdi>` },
+  { name: 'client', label: t('Client library'), width: 150, extra: true, get: c => html`<bdi class="name" title=${program(c)}>${program(c)}</bdi>` },
   { name: 'state', label: t('State'), sort: 'state', width: 100, narrow: false, get: state },
-  { name: 'tls', label: 'TLS', sort: 'ssl', width: 52, narrow: false, get: c => (c.ssl ? t('yes') : t('no')) },
+  { name: 'tls', label: 'TLS', sort: 'ssl', width: 52, extra: true, get: c => (c.ssl ? t('yes') : t('no')) },
   ...own,
-  { name: 'in', label: t('From client /s'), sort: 'recv_oct_details.rate', num: true, width: 124, narrow: false, get: c => bytes(c.recv_oct_details?.rate) },
-  { name: 'out', label: t('To client /s'), sort: 'send_oct_details.rate', num: true, width: 112, narrow: false, get: c => bytes(c.send_oct_details?.rate) },
-  { name: 'age', label: t('Since'), sort: 'connected_at', num: true, width: 100, narrow: false, get: c => length(Date.now() - c.connected_at) },
+  { name: 'in', label: t('In /s'), hint: t('From client'), sort: 'recv_oct_details.rate', num: true, width: 76, narrow: false, get: c => bytes(c.recv_oct_details?.rate) },
+  { name: 'out', label: t('Out /s'), hint: t('To client'), sort: 'send_oct_details.rate', num: true, width: 76, narrow: false, get: c => bytes(c.send_oct_details?.rate) },
+  { name: 'age', label: t('Connected for'), sort: 'connected_at', num: true, width: 112, narrow: false, extra: own.length > 1, get: c => length(Date.now() - c.connected_at) },
 ];
 
 export const Connections = () => html`
   <${Page} title=${t('Connections')}>
-    <${List} where=${vhost => (vhost ? path`vhosts/${vhost}/connections` : 'connections')} id=${c => c.node + c.name} label=${t('Connections')} search=${t('Find connections by address')}
+    <${List} where=${vhost => (vhost ? path`vhosts/${vhost}/connections` : 'connections')} id=${c => c.node + c.name} label=${t('Connections')} search=${t('Name, user or address')} searchIn=${searchIn}
       fields=${fields + ',channels,protocol'} empty=${t('No client is connected.')}
       columns=${columns({ name: 'channels', label: t('Channels'), sort: 'channels', num: true, width: 92, get: c => (isStream(c) ? html`<${Badge}>${t('stream')}<//>` : count(c.channels)) })} />
   <//>`;
 
 export const StreamConnections = () => html`
   <${Page} title=${t('Stream connections')}>
-    <${List} where=${vhost => (vhost ? path`stream/connections/${vhost}` : 'stream/connections')} id=${c => c.node + c.name} label=${t('Stream connections')} search=${t('Find connections by address')}
+    <${List} where=${vhost => (vhost ? path`stream/connections/${vhost}` : 'stream/connections')} id=${c => c.node + c.name} label=${t('Stream connections')} search=${t('Name, user or address')} searchIn=${searchIn}
       fields=${fields + ',publishers,subscriptions'} empty=${t('No client of the stream protocol is connected.')}
       columns=${columns(
-        { name: 'publishers', label: t('Publishers'), sort: 'publishers', num: true, width: 98, get: c => count(c.publishers) },
+        { name: 'publishers', label: t('Publishers'), sort: 'publishers', num: true, width: 92, narrow: false, get: c => count(c.publishers) },
         { name: 'consumers', label: t('Consumers'), sort: 'subscriptions', num: true, width: 98, get: c => count(c.subscriptions) },
       )} />
   <//>`;
@@ -69,19 +75,19 @@ export function Connection({ name }) {
     <${Page} title=${c?.user_provided_name || name} kind=${c && !gone && html`${state(c)} ${isStream(c) && html`<${Badge}>${t('stream')}<//>`} ${c.ssl && html`<${Badge}>TLS<//>`}`} path=${html`<a href="#/connections">${t('Connections')}</a>`}
       actions=${c && !gone && (may.administer || mine) && html`
         <${Button} danger onClick=${() => close(c)}>${t('Close')}<//>
-        <${Button} danger onClick=${() => closeAll(c.user)}>${t('Close all of {name}', { name: c.user })}<//>`}>
+        <${Button} danger onClick=${() => closeAll(c.user)}>${t('Close all connections of {name}', { name: c.user })}<//>`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such connection, or not any more.')}</p>` : html`
       <${ErrorMessage} error=${error?.status ? error : null} />
       <${Figures} items=${[[t('From client'), bytes(c?.recv_oct_details?.rate), { unit: t('/s') }], [t('To client'), bytes(c?.send_oct_details?.rate), { unit: t('/s') }],
         ...(isStream(c) ? [[t('Publishers'), count(c.publishers)], [t('Consumers'), count(c.subscriptions)]] : [[t('Channels'), count(c?.channels)]]),
-        [t('Heartbeat'), c ? t('{n} s', { n: c.timeout }) : '–'], [t('Since'), c ? length(Date.now() - c.connected_at) : '–']]} />
+        [t('Heartbeat'), c ? t('{n} s', { n: c.timeout }) : '–'], [t('Connected for'), c ? length(Date.now() - c.connected_at) : '–']]} />
       <div class="bar-of-charts"><${Spans} /></div>
       <div class="charts one"><${Chart} title=${t('Bytes per second')} at=${times(c?.recv_oct_details)} write=${bytes}
         lines=${[{ label: t('From client'), colour: 'blue', values: rates(c?.recv_oct_details) }, { label: t('To client'), colour: 'teal', values: rates(c?.send_oct_details) }]} /></div>
       ${isStream(c) ? html`<${StreamParts} c=${c} />` : html`<${Section} title=${t('Channels')}><${ChannelTable} rows=${channels} /><//>`}
       <${Section} title=${t('Details')}>
         ${c && html`<${Facts} items=${[[t('Address'), c.name], [t('User'), c.user], [t('Vhost'), c.vhost], [t('Node'), c.node], [t('Connected'), html`<${Time} at=${c.connected_at} />`],
-          [t('Login'), c.auth_mechanism], c.ssl && [t('Encryption'), [c.ssl_protocol, c.ssl_cipher].filter(Boolean).join(', ')], c.peer_cert_subject && [t('Certificate'), c.peer_cert_subject],
+          [t('Authentication'), c.auth_mechanism], c.ssl && [t('Encryption'), [c.ssl_protocol, c.ssl_cipher].filter(Boolean).join(', ')], c.peer_cert_subject && [t('Certificate'), c.peer_cert_subject],
           ...Object.entries(c.client_properties || {}).map(([k, v]) => [k, value(v)])]} />`}
       <//>`}
     <//>`;

@@ -9,7 +9,9 @@ import { publish } from '../messages.js';
 import { Badge, Button, Facts, Figures, Page, Section, ErrorMessage } from '../components.js';
 import { useShared } from '../state.js';
 import { t } from '../text.js';
-import { features } from './exchanges.js';
+import { DelayedMessages } from './delayed.js';
+import { features, isDelaying, isSuperStream } from './exchanges.js';
+import { SuperStream } from './superstream.js';
 import { toGraph } from './topology.js';
 
 export function Exchange({ vhost, name }) {
@@ -18,7 +20,7 @@ export function Exchange({ vhost, name }) {
   const { data: out } = usePoll(own + '/bindings/source', 15);
   const { data: into } = usePoll(name && own + '/bindings/destination', 15);
   const gone = error?.status === 404, fixed = !name || name.startsWith('amq.');
-  const m = x?.message_stats, now = n => (x ? m?.[n + '_details']?.rate ?? 0 : null);
+  const delays = isDelaying(x), m = x?.message_stats, now = n => (x ? m?.[n + '_details']?.rate ?? 0 : null);
   return html`
     <${Page} title=${exchange(name)} kind=${x && !gone && html`<${Badge} kind="on">${x.type}<//> ${features(x)}`}
       path=${html`<a href="#/exchanges">${t('Exchanges')}</a> › <a href=${'#/exchanges?vhost=' + encodeURIComponent(vhost)}><bdi>${vhost}</bdi></a>`}
@@ -27,19 +29,21 @@ export function Exchange({ vhost, name }) {
         ${!fixed && html`<${Button} danger onClick=${() => remove(x, out)}>${t('Delete')}<//>`}`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such exchange, or not any more.')}</p>` : html`
       <${ErrorMessage} error=${error?.status ? error : null} />
-      <${Figures} items=${[[t('In'), rate(now('publish_in')), { unit: t('/s') }], [t('Out'), rate(now('publish_out')), { unit: t('/s') }],
-        [t('In, altogether'), count(x && (m?.publish_in ?? 0))], [t('Out, altogether'), count(x && (m?.publish_out ?? 0))],
-        x?.messages_delayed != null && [t('Held back'), count(x.messages_delayed)],
+      <${Figures} items=${[[t('In'), rate(now('publish_in')), { unit: t('/s') }], !delays && [t('Out'), rate(now('publish_out')), { unit: t('/s') }],
+        [t('Total in'), count(x && (m?.publish_in ?? 0))], !delays && [t('Total out'), count(x && (m?.publish_out ?? 0))],
+        x?.messages_delayed != null && [t('Delayed'), count(x.messages_delayed)],
         x?.delayed_dropped > 0 && [t('Dropped when due'), count(x.delayed_dropped)],
-        x?.deduplication_ids != null && [t('Known ids'), count(x.deduplication_ids)], x?.duplicates != null && [t('Duplicates'), count(x.duplicates)]]} />
+        x?.deduplication_ids != null && [t('Deduplication IDs'), count(x.deduplication_ids)], x?.duplicates != null && [t('Duplicates'), count(x.duplicates)]]} />
       <div class="bar-of-charts"><${Spans} /></div>
       <div class="charts one">
-        <${Chart} title=${t('Messages per second')} at=${times(m?.publish_in_details)} lines=${[{ label: t('In'), colour: 'blue', values: rates(m?.publish_in_details) }, { label: t('Out'), colour: 'teal', values: rates(m?.publish_out_details) }]} />
+        <${Chart} title=${t('Messages per second')} at=${times(m?.publish_in_details)} lines=${[{ label: t('In'), colour: 'blue', values: rates(m?.publish_in_details) }, ...(delays ? [] : [{ label: t('Out'), colour: 'teal', values: rates(m?.publish_out_details) }])]} />
       </div>
+      ${delays && html`<${DelayedMessages} own=${own} />`}
+      ${isSuperStream(x) && html`<${SuperStream} vhost=${vhost} name=${name} />`}
       <${Section} title=${t('Bindings')} hint=${name ? t('Where its messages go') : t('Every queue, by its name')} actions=${html`<a href=${toGraph(vhost, 'exchange', name)}>${t('Topology')}</a> ${name && name !== 'amq.transactions' && html`<${Button} onClick=${() => bind({ vhost, from: name })}>${t('Bind')}<//>`}`}>
         <${Bindings} all=${out} />
       <//>
-      ${into?.length > 0 && html`<${Section} title=${t('Other exchanges')} hint=${t('that send their messages here')}><${Bindings} all=${into} from /><//>`}
+      ${into?.length > 0 && html`<${Section} title=${t('Source exchanges')} hint=${t('Exchanges that are bound to this exchange')}><${Bindings} all=${into} from /><//>`}
       ${x && (Object.keys(x.arguments).length > 0 || x.policy) && html`<${Section} title=${t('Settings')}>
         <${Facts} items=${[x.policy && [t('Policy'), x.policy], ...Object.entries(x.arguments).map(([k, v]) => [k, value(v)])]} /><//>`}`}
     <//>`;

@@ -42,7 +42,7 @@ export function Messages({ vhost, name }) {
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such queue, or not any more.')}</p>` : html`
       ${stream && html`<${Figures} items=${extent(queue)} />`}
       ${(stream ? q.get('dead') : queue && dead) && html`<${DeadLetters} vhost=${vhost} name=${name} own=${own} stream=${stream} range=${range} selector=${selector} />`}
-      <${Section} title=${t('Messages')} hint=${stream ? `${t('Start')}, ${t('End')}: ${rangeHint()}` : t('The next to be delivered comes first. Looking changes nothing.')}>
+      <${Section} title=${t('Messages')} hint=${stream ? `${t('Start')}, ${t('End')}: ${rangeHint()}` : t('In delivery order. Browsing does not change the queue.')}>
         <${Search} q=${q} position=${position} narrowed=${narrowed} range=${stream && range} key=${place} />
         <div class="tools">
           ${stream && html`<${Button} onClick=${() => { setQuery({ from: String(-pageSize), until: '' }); go([]); dispatchEvent(new Event('changed')); }}>${t('Show the newest')}<//>`}
@@ -58,11 +58,11 @@ export function Messages({ vhost, name }) {
         <${Table} label=${t('Messages')} rows=${messages} id=${m => m.id} old=${old} empty=${busy ? t('Searching …') : narrowed || stream ? t('Nothing matches.') : t('No message is ready.')} columns=${[
           { name: 'pick', width: 40, label: html`<input type="checkbox" aria-label=${t('All on this page')} checked=${all} onChange=${() => pick(new Set(all ? [...picked].filter(id => !here.includes(id)) : [...picked, ...here]))} />`,
             get: m => html`<input type="checkbox" aria-label=${t('Message {n}', { n: count(number(m)) })} checked=${picked.has(m.id)} onChange=${() => toggle(m.id)} />` },
-          { name: 'position', label: stream ? t('Offset') : t('No.'), num: true, width: stream ? 110 : 84, get: m => count(number(m)) },
+          { name: 'position', label: stream ? t('Offset') : t('Position'), num: true, width: stream ? 100 : 76, get: m => count(number(m)) },
           stream && { name: 'stored', label: t('Stored'), width: 212, narrow: false, get: m => html`<${Time} at=${m.timestamp} />` },
           { name: 'message', label: t('Message'), get: m => html`<button type="button" class="open" onClick=${() => open(vhost, name, m)}>${preview(m) || t('(empty)')}</button>` },
-          { name: 'key', label: t('Routing key'), get: m => html`<bdi class="name" title=${m.routing_key}>${m.routing_key}</bdi>` },
-          dead && { name: 'died', label: t('Died in'), width: 210, narrow: false, get: m => death(m) && html`<span class="name" title=${death(m).queue}><${Badge}>${death(m).reason}<//> <bdi>${death(m).queue}</bdi></span>` },
+          { name: 'key', label: t('Routing key'), narrow: false, get: m => html`<bdi class="name" title=${m.routing_key}>${m.routing_key}</bdi>` },
+          dead && { name: 'died', label: t('Original queue'), width: 210, narrow: false, get: m => death(m) && html`<span class="name" title=${death(m).queue}><${Badge}>${death(m).reason}<//> <bdi>${death(m).queue}</bdi></span>` },
           !stream && { name: 'redelivered', label: t('Redelivered'), width: 110, narrow: false, extra: true, get: m => (m.redelivered ? t('yes') : '') },
           { name: 'size', label: t('Size'), num: true, width: 84, narrow: false, get: m => bytes(m.payload_bytes) },
         ].filter(Boolean)} />
@@ -78,6 +78,7 @@ function filterOf(q) {
     const [name, ...value] = q.get('header').split('=');
     f.headers = { [name]: value.length ? value.join('=') : null };
   }
+  if (q.get('body')) f.body = q.get('body');
   if (q.get('died')) f.queue = q.get('died');
   if (q.get('reason')) f.reason = q.get('reason');
   return Object.keys(f).length ? JSON.stringify(f) : '';
@@ -117,20 +118,21 @@ function Search({ q, position, narrowed, range }) {
   const find = e => {
     e.preventDefault();
     const v = Object.fromEntries(new FormData(e.target));
-    setQuery({ key: v.key, header: v.header, selector: v.selector.trim(), from: v.from, until: v.until, position: v.position > 1 ? v.position : '' });
+    setQuery({ key: v.key, header: v.header, body: v.body, selector: v.selector.trim(), from: v.from, until: v.until, position: v.position > 1 ? v.position : '' });
   };
   return html`
-    <form class="tools" role="search" onSubmit=${find}>
+    <form class="tools search" role="search" onSubmit=${find}>
       <label>${t('Routing key')} <input name="key" defaultValue=${q.get('key') || ''} placeholder="order.*.#" /></label>
       <label>${t('Header')} <input name="header" defaultValue=${q.get('header') || ''} placeholder="tenant=acme" /></label>
-      <label>${t('Selector')} <input name="selector" size="28" spellcheck="false" defaultValue=${q.get('selector') || ''} placeholder="region = 'eu' AND amount > 100" /></label>
+      <label>${t('Body contains')} <input name="body" spellcheck="false" defaultValue=${q.get('body') || ''} placeholder=${t('case-sensitive')} /></label>
+      <label class="long">${t('Selector')} <input name="selector" size="30" spellcheck="false" defaultValue=${q.get('selector') || ''} placeholder="region = 'eu' AND amount > 100" /></label>
       ${range ? html`
         <label>${t('Start')} <input name="from" size="15" defaultValue=${range.from} placeholder=${t('yesterday 14:00')} /></label>
         <label>${t('End')} <input name="until" size="15" defaultValue=${range.until} placeholder="14:20" /></label>`
-        : html`<label>${t('From no.')} <input name="position" type="number" min="1" defaultValue=${position} /></label>`}
+        : html`<label>${t('From position')} <input name="position" type="number" min="1" defaultValue=${position} /></label>`}
       <${Button} type="submit">${t('Find')}<//>
-      ${['died', 'reason'].map(k => q.get(k) && html`<span class="filters" key=${k}><button type="button" aria-pressed="true" title=${t('Show all again')} onClick=${() => setQuery({ [k]: '' })}><bdi>${q.get(k)}</bdi> ×</button></span>`)}
-      ${(narrowed || range.from || range.until) && html`<${Button} onClick=${() => setQuery({ key: '', header: '', selector: '', died: '', reason: '', position: '', from: '', until: '' })}>${t('Show all again')}<//>`}
+      ${['died', 'reason'].map(k => q.get(k) && html`<span class="filters" key=${k}><button type="button" aria-pressed="true" title=${t('Clear the search')} onClick=${() => setQuery({ [k]: '' })}><bdi>${q.get(k)}</bdi> ×</button></span>`)}
+      ${(narrowed || range.from || range.until) && html`<${Button} onClick=${() => setQuery({ key: '', header: '', body: '', selector: '', died: '', reason: '', position: '', from: '', until: '' })}>${t('Clear')}<//>`}
     </form>`;
 }
 
@@ -165,23 +167,23 @@ function DeadLetters({ vhost, name, own, stream, range, selector }) {
     return () => { clearTimeout(later); own_.abort(); };
   }, [own, turn, selector, range.from, range.until]);
   return html`
-    <${Section} title=${t('Dead letters')} hint=${got.reached ? t('Searching, at {n}', { n: count(got.reached) }) : got.others ? t('{n} other messages have not died anywhere', { n: count(got.others) }) : ''}>
+    <${Section} title=${t('Dead letters')} hint=${got.reached ? t('Searching, at {n}', { n: count(got.reached) }) : got.others ? t('Other messages, which are not dead letters: {n}', { n: count(got.others) }) : ''}>
       <${ErrorMessage} error=${got.error} />
       <${Table} label=${t('Dead letters')} rows=${got.rows} id=${d => d.queue + '\n' + d.reason} empty=${t('No message here was dead-lettered.')} columns=${[
-        { name: 'queue', label: t('Died in'), get: d => html`<a class="name" href=${to('queues', vhost, d.queue)} title=${d.queue}><bdi>${d.queue}</bdi></a>` },
+        { name: 'queue', label: t('Original queue'), get: d => html`<a class="name" href=${to('queues', vhost, d.queue)} title=${d.queue}><bdi>${d.queue}</bdi></a>` },
         { name: 'reason', label: t('Reason'), width: 110, get: d => html`<span title=${reasons()[d.reason]}>${d.reason}</span>` },
         { name: 'messages', label: t('Messages'), num: true, width: 90, get: d => count(d.messages) },
         { name: 'size', label: t('Size'), num: true, width: 84, narrow: false, get: d => bytes(d.message_bytes) },
         { name: 'oldest', label: t('Oldest'), width: 212, narrow: false, get: d => d.oldest > 0 && html`<${Time} at=${d.oldest * 1000} />` },
         { name: 'newest', label: t('Newest'), width: 212, narrow: false, extra: true, get: d => d.newest > 0 && html`<${Time} at=${d.newest * 1000} />` },
         { name: 'act', act: true, width: 150, get: d => html`
-          <${Button} aria-label=${t('Show those of {name}', { name: d.queue })} onClick=${() => setQuery({ died: d.queue, reason: d.reason, position: '' })}>${t('Show')}<//>
-          <${Button} aria-label=${t('Return those of {name}', { name: d.queue })} onClick=${() => transfer({ vhost, name, stream, ...range, dead: true, what: { filter: { queue: d.queue, reason: d.reason }, ...(selector && { selector }) } })}>${t('Return')}<//>` },
+          <${Button} aria-label=${t('Show the dead letters of {name}', { name: d.queue })} onClick=${() => setQuery({ died: d.queue, reason: d.reason, position: '' })}>${t('Show')}<//>
+          <${Button} aria-label=${t('Return the dead letters of {name}', { name: d.queue })} onClick=${() => transfer({ vhost, name, stream, ...range, dead: true, what: { filter: { queue: d.queue, reason: d.reason }, ...(selector && { selector }) } })}>${t('Return')}<//>` },
       ]} />
     <//>`;
 }
 
 const reasons = () => ({
-  rejected: t('A consumer rejected it.'), expired: t('It waited for too long.'), maxlen: t('The queue was full.'), delivery_limit: t('It came back too often.'),
+  rejected: t('A consumer rejected it.'), expired: t('Its TTL expired.'), maxlen: t('The queue was full.'), delivery_limit: t('It reached the delivery limit.'),
   undecided: t('Its transaction was given up.'),
 });

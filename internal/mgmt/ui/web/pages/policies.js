@@ -5,23 +5,19 @@ import { openDialog, parseJSON } from '../dialog.js';
 import { openEditDialog } from '../edit.js';
 import { count, value } from '../format.js';
 import { Button, Code, Name, Page, Section, State, Table, ErrorMessage } from '../components.js';
+import { PolicyKeys, definitionOf, splitDefinition } from '../policykeys.js';
 import { to } from '../route.js';
 import { may } from '../state.js';
 import { t } from '../text.js';
 
 const kinds = () => [['all', t('queues and exchanges')], ['queues', t('queues')], ['classic_queues', t('classic queues')], ['quorum_queues', t('quorum queues')], ['streams', t('streams')], ['exchanges', t('exchanges')]];
 
-// example returns settings for the kind of objects that a policy is for.
-const example = (where, to) => (to !== 'streams' ? '{"max-length": 100000, "message-ttl": 3600000, "dead-letter-exchange": "dead"' +
-  (where === 'policies' ? ', "message-group": "order-id", "group-in-flight": 1, "group-retry": "hold", "keep-acked": "24h"}' : '}')
-  : where === 'policies' ? '{"max-age": "7D", "max-length-bytes": 20000000000, "stream-max-segment-size-bytes": 100000000, "subscription-hold-bytes": 50000000000}' : '{"max-length-bytes": 20000000000}');
-
 export function Policies() {
   const vhosts = usePoll('vhosts?columns=name', 60).data, editable = usePoll('overview?columns=is_op_policy_updating_enabled', 60).data?.is_op_policy_updating_enabled;
   return html`
     <${Page} title=${t('Policies')}>
-      <${Kind} where="policies" vhosts=${vhosts} title=${t('Policies')} hint=${t('Of those that match, the one with the highest priority holds')} change=${may.setPolicies} />
-      <${Kind} where="operator-policies" vhosts=${vhosts} title=${t('Operator policies')} hint=${t('Limits that no policy and no client exceeds')} change=${may.administer && editable} />
+      <${Kind} where="policies" vhosts=${vhosts} title=${t('Policies')} hint=${t('The matching policy with the highest priority applies')} change=${may.setPolicies} />
+      <${Kind} where="operator-policies" vhosts=${vhosts} title=${t('Operator policies')} hint=${t('Limits that policies and clients cannot exceed')} change=${may.administer && editable} />
     <//>`;
 }
 
@@ -34,42 +30,49 @@ function Kind({ where, vhosts, title, hint, change }) {
         { name: 'name', label: t('Name'), get: p => html`<bdi class="name" title=${p.name}>${p.name}</bdi>` },
         vhosts?.length > 1 && { name: 'vhost', label: t('Vhost'), width: 110, narrow: false, get: p => html`<bdi class="name" title=${p.vhost}>${p.vhost}</bdi>` },
         { name: 'pattern', label: t('Pattern'), get: p => html`<${Code}>${p.pattern}<//>` },
-        { name: 'to', label: t('For'), width: 150, narrow: false, get: p => kinds().find(([k]) => k === p['apply-to'])?.[1] || p['apply-to'] },
-        { name: 'definition', label: t('Settings'), narrow: false, get: p => Object.entries(p.definition).map(([k, v]) => html`<div key=${k}><code>${k}</code> <bdi>${value(v)}</bdi></div>`) },
+        { name: 'to', label: t('Apply to'), width: 170, narrow: false, get: p => kinds().find(([k]) => k === p['apply-to'])?.[1] || p['apply-to'] },
+        { name: 'definition', label: t('Definition'), narrow: false, get: p => Object.entries(p.definition).map(([k, v]) => html`<div key=${k}><code>${k}</code> <bdi>${value(v)}</bdi></div>`) },
         { name: 'priority', label: t('Priority'), num: true, width: 80, narrow: false, get: p => p.priority },
-        change && { name: 'act', label: '', width: 164, act: true, get: p => html`<${Button} onClick=${() => edit(where, vhosts, p)}>${t('Change')}<//> <${Button} danger onClick=${() => remove(where, p)}>${t('Delete')}<//>` },
+        change && { name: 'act', label: '', width: 164, act: true, get: p => html`<${Button} onClick=${() => edit(where, vhosts, p)}>${t('Edit')}<//> <${Button} danger onClick=${() => remove(where, p)}>${t('Delete')}<//>` },
       ].filter(Boolean)} />
     <//>`;
 }
 
 const own = (where, v) => where + path`/${v.vhost}/${v.name}`;
-const policyOf = v => ({ pattern: v.pattern, 'apply-to': v.to, priority: Number(v.priority) || 0, definition: typeof v.definition === 'string' ? parseJSON(v.definition, t('Settings')) : v.definition });
+const policyOf = (v, definition) => ({ pattern: v.pattern, 'apply-to': v.to, priority: Number(v.priority) || 0, definition });
+
+// joinDefinition returns the settings of both fields. others is the parsed JSON.
+function joinDefinition(texts, others) {
+  if (others?.constructor !== Object) throw new Error(`${t('Other settings')}: ${t('this is not a JSON object')}`);
+  return { ...definitionOf(texts), ...others };
+}
 
 const edit = (where, vhosts, old) => openEditDialog(old && own(where, old), now => {
-  const p = now || old;
+  const p = now || old, { texts, others } = splitDefinition(p?.definition ?? {});
   return {
-    title: p ? t('Change {name}', p) : where === 'policies' ? t('New policy') : t('New operator policy'), action: t('Save'), done: t('Saved.'), wide: true,
+    title: p ? t('Edit {name}', p) : where === 'policies' ? t('New policy') : t('New operator policy'), action: t('Save'), done: t('Saved.'), wide: true,
     fields: [
       p ? { name: 'name', label: t('Name'), type: 'select', options: [p.name], half: true } : { name: 'name', label: t('Name'), required: true, half: true },
       { name: 'vhost', label: t('Vhost'), type: 'select', options: p ? [p.vhost] : vhosts.map(v => v.name), half: true },
-      { name: 'pattern', label: t('Pattern'), required: true, value: p?.pattern ?? '', hint: t('A regular expression, looked for anywhere in a name unless it has ^ and $') },
-      { name: 'to', label: t('For'), type: 'select', options: kinds(), value: p?.['apply-to'] ?? 'all', half: true },
+      { name: 'pattern', label: t('Pattern'), required: true, value: p?.pattern ?? '', hint: t('A regular expression. Without ^ and $ it matches anywhere in a name') },
+      { name: 'to', label: t('Apply to'), type: 'select', options: kinds(), value: p?.['apply-to'] ?? 'all', half: true },
       { name: 'priority', label: t('Priority'), type: 'number', value: p?.priority ?? 0, half: true },
-      { name: 'definition', label: t('Settings'), type: 'json', value: p ? JSON.stringify(p.definition, null, 2) : '', hint: v => example(where, v.to) },
+      { name: 'keys', label: t('Definition'), value: texts, input: field => html`<${PolicyKeys} ...${field} forOperator=${where !== 'policies'} />` },
+      { name: 'definition', label: t('Other settings'), type: 'json', value: Object.keys(others).length ? JSON.stringify(others, null, 2) : '', hint: t('Optional: more keys, as a JSON object') },
     ],
     body: ({ values }) => html`<${Preview} where=${where} values=${values} />`,
-    save: v => [own(where, v), policyOf(v)],
+    save: v => [own(where, v), policyOf(v, joinDefinition(v.keys, v.definition))],
   };
 });
 
-// editedPolicy is the policy in the dialog, without its settings while they are no JSON object. They decide whether it
-// holds for streams.
+// editedPolicy returns the policy in the dialog, without its settings while they are incomplete. The settings decide
+// whether the policy applies to streams.
 function editedPolicy(values) {
   try {
-    const p = policyOf(values);
-    if (p.definition?.constructor === Object) return p;
-  } catch { /* still being typed */ }
-  return policyOf({ ...values, definition: {} });
+    return policyOf(values, joinDefinition(values.keys, parseJSON(values.definition)));
+  } catch {
+    return policyOf(values, {});
+  }
 }
 
 // Preview shows the objects that the policy in the dialog matches, with a short delay after each change.
@@ -87,23 +90,23 @@ function Preview({ where, values }) {
       }
     }, 300);
     return () => { stopped = true; clearTimeout(timer); };
-  }, [where, values.vhost, values.name, values.pattern, values.to, values.priority, values.definition]);
+  }, [where, values.vhost, values.name, values.pattern, values.to, values.priority, values.keys, values.definition]);
   const { data, error } = got;
   return html`
     <div class="preview" aria-live="polite">
-      <h3>${data ? t('It matches {n}, and holds for {m} of them', { n: count(data.matches), m: count(data.holds) }) : t('What it matches is shown here')}</h3>
+      <h3>${data ? t('The policy matches {n}, and applies to {m} of them', { n: count(data.matches), m: count(data.holds) }) : t('Matching queues and exchanges')}</h3>
       <${ErrorMessage} error=${error} />
-      ${data?.items.length > 0 && html`<${Table} label=${t('What it matches is shown here')} rows=${data.items} id=${i => i.kind + '\n' + i.name} columns=${[
+      ${data?.items.length > 0 && html`<${Table} label=${t('Matching queues and exchanges')} rows=${data.items} id=${i => i.kind + '\n' + i.name} columns=${[
         { name: 'name', label: t('Name'), get: i => html`<${Name} href=${to(i.kind === 'exchange' ? 'exchanges' : 'queues', values.vhost, i.name)}>${i.name}<//>` },
-        { name: 'kind', label: t('Kind'), width: 100, narrow: false, get: i => (i.kind === 'exchange' ? t('exchange') : t('queue')) },
-        { name: 'holds', label: t('Holds'), width: 80, get: i => (i.holds ? html`<${State} kind="good">${t('yes')}<//>` : html`<${State}>${t('no')}<//>`) },
-        { name: 'now', label: t('Until now'), get: i => html`<bdi>${i.now || '–'}</bdi>` },
+        { name: 'kind', label: t('Type'), width: 100, narrow: false, get: i => (i.kind === 'exchange' ? t('exchange') : t('queue')) },
+        { name: 'holds', label: t('Applies'), width: 80, get: i => (i.holds ? html`<${State} kind="good">${t('yes')}<//>` : html`<${State}>${t('no')}<//>`) },
+        { name: 'now', label: t('Current policy'), get: i => html`<bdi>${i.now || '–'}</bdi>` },
       ]} />`}
       ${data?.matches > data?.items.length && html`<p class="soft">${t('The first {n} are shown.', { n: count(data.items.length) })}</p>`}
     </div>`;
 }
 
 const remove = (where, p) => openDialog({
-  title: t('Delete {name}', p), danger: true, action: t('Delete'), done: t('Deleted.'), text: t('What it matches obeys the next policy that does, or none, at once.'),
+  title: t('Delete {name}', p), danger: true, action: t('Delete'), done: t('Deleted.'), text: t('Its queues and exchanges immediately get the next matching policy, if there is one.'),
   run: () => call('DELETE', own(where, p)),
 });

@@ -36,23 +36,23 @@ export function Topology() {
         ${all.map(v => html`<option key=${v.name} value=${v.name} selected=${v.name === vhost}>${v.name}</option>`)}</select>`}>
       <div class="tools">
         <${Find} key=${x + '\n' + queue} vhost=${vhost} />
-        ${about && html`<span>${t('Around')} <b><bdi>${about}</bdi></b></span><a href=${'#/topology' + query({ vhost })}>${t('The whole vhost')}</a>`}
+        ${about && html`<span>${t('Neighbours of')} <b><bdi>${about}</bdi></b></span><a href=${'#/topology' + query({ vhost })}>${t('The whole vhost')}</a>`}
       </div>
       <${RouteForm} key=${[q.get('vhost'), x, from, q.get('key'), q.get('headers')].join('\n')} vhost=${vhost} q=${q} />
       <${ErrorMessage} error=${error?.status === 404 ? { message: t('There is nothing of that name, or not any more.') } : error?.status ? error : null} />
       ${data?.route && html`<${RouteExplanation} route=${data.route} vhost=${vhost} />`}
       ${all && !all.length && html`<p class="empty">${t('None')}</p>`}
       ${data && html`
-        ${data.nodes.length > 0 && html`<${Graph} label=${t('What leads where')} nodes=${data.nodes} edges=${data.edges} first=${first} old=${old} href=${n => pageOf(vhost, n)}
+        ${data.nodes.length > 0 && html`<${Graph} label=${t('Routes')} nodes=${data.nodes} edges=${data.edges} first=${first} old=${old} href=${n => pageOf(vhost, n)}
           around=${n => n.outside > 0 && !n.count && n.kind !== 'elsewhere' && n.type !== null && toGraph(vhost, n.kind, n.name)} open=${n => members(vhost, n)} />`}
         <p class="below">${used.map(by => html`<span key=${by} class=${'line ' + by}>${called[by]}</span>`)}
-          ${data.left_out > 0 && html`<span>${t('There is no room for {n} more exchanges and queues. Search for one to see what is around it.', { n: count(data.left_out) })}</span>`}
+          ${data.left_out > 0 && html`<span>${t('The graph omits {n} exchanges and queues. Search for a name to see its neighbours.', { n: count(data.left_out) })}</span>`}
           ${!data.edges.length && html`<span>${t('Nothing is bound here.')}</span>`}</p>
-        <details><summary>${t('The same as a list')}</summary>
-          <${Table} label=${t('What leads where')} rows=${data.edges} id=${e => [e.from, e.to, e.by, e.on_route].join()} columns=${[
+        <details><summary>${t('Routes as a table')}</summary>
+          <${Table} label=${t('Routes')} rows=${data.edges} id=${e => [e.from, e.to, e.by, e.on_route].join()} columns=${[
             { name: 'from', label: t('From'), get: e => html`<bdi class="name">${name(e.from)}</bdi>` },
-            { name: 'by', label: t('By'), width: 92, get: e => called[e.by] },
-            { name: 'key', label: t('Key'), get: e => html`<code><bdi>${keysOf(e)}</bdi></code>` },
+            { name: 'by', label: t('Type'), width: 92, get: e => called[e.by] },
+            { name: 'key', label: t('Binding key'), get: e => html`<code><bdi>${keysOf(e)}</bdi></code>` },
             { name: 'to', label: t('To'), get: e => html`<bdi class="name">${name(e.to)}</bdi>` },
           ]} />
         </details>`}
@@ -60,7 +60,7 @@ export function Topology() {
 }
 
 // members lists the queues that share a node.
-const members = (vhost, n) => openDialog({ title: t('{n} queues', { n: count(n.count) }), text: t('They are bound alike.'), body: () => html`
+const members = (vhost, n) => openDialog({ title: t('{n} queues', { n: count(n.count) }), text: t('These queues have the same bindings.'), body: () => html`
   <ul class="plain">${n.names.map(name => html`<li key=${name}><${Name} href=${toGraph(vhost, 'queue', name)}>${name}<//></li>`)}</ul>
   ${n.count > n.names.length && html`<p class="soft">${t('and {n} more', { n: count(n.count - n.names.length) })}</p>`}` });
 
@@ -79,7 +79,7 @@ function Find({ vhost }) {
   const left = list && exchanges.data.filtered_count + queues.data.filtered_count - list.length;
   return html`
     <form class="find" role="search" onSubmit=${e => { e.preventDefault(); if (list?.[0]) location.hash = toGraph(vhost, ...list[0]); }}>
-      <input ref=${box} type="search" name="find" title=${t('/ goes here')} placeholder=${t('Find exchanges and queues')} aria-label=${t('Find exchanges and queues')} value=${text} onInput=${e => type(e.target.value)} autocomplete="off" />
+      <input ref=${box} type="search" name="find" title=${t('Shortcut: /')} placeholder=${t('Find exchanges and queues')} aria-label=${t('Find exchanges and queues')} value=${text} onInput=${e => type(e.target.value)} autocomplete="off" />
       <div role="status">${list && html`<ul>
         ${list.map(([kind, name]) => html`<li key=${kind + name}><a href=${toGraph(vhost, kind, name)}><small>${kind === 'queue' ? t('queue') : t('exchange')}</small><bdi>${exchange(name)}</bdi></a></li>`)}
         ${!list.length && html`<li class="soft">${t('Nothing matches.')}</li>`}
@@ -111,7 +111,7 @@ function RouteForm({ vhost, q }) {
       <datalist id="exchanges">${names?.map(x => html`<option key=${x.name} value=${place(x.name)}></option>`)}</datalist>
       <label>${t('Routing key')}<input name="key" defaultValue=${q.get('key') || ''} spellcheck="false" autocomplete="off" /></label>
       <label>${t('Headers')}<input name="headers" defaultValue=${q.get('headers') || ''} placeholder=${'{"a": 1}'} spellcheck="false" autocomplete="off" /></label>
-      <span><button type="submit" class="main">${t('Ask')}</button>
+      <span><button type="submit" class="main">${t('Show the route')}</button>
       ${q.has('from') && html`<${Button} onClick=${() => setQuery({ from: '', key: '', headers: '' })}>${t('Clear')}<//>`}</span>
       <${ErrorMessage} error=${error} />
     </form>`;
@@ -127,8 +127,8 @@ function RouteExplanation({ route, vhost }) {
   };
   return html`
     <div class="answer" role="status">
-      ${route.routed ? html`<p><b>${t('It would go to')}</b> ${route.queues.slice(0, maxListed).map((o, i) => html`${i > 0 && ' · '}<a key=${o.name} href=${to('queues', vhost, o.name)}><bdi>${o.name}</bdi></a>${conditions(o)}`)}
-        ${route.queue_count > maxListed && ` ${t('and {n} more', { n: count(route.queue_count - maxListed) })}`}</p>` : html`<p class="lost"><b>${t('No queue would get it.')}</b></p>`}
+      ${route.routed ? html`<p><b>${t('The message would go to')}</b> ${route.queues.slice(0, maxListed).map((o, i) => html`${i > 0 && ' · '}<a key=${o.name} href=${to('queues', vhost, o.name)}><bdi>${o.name}</bdi></a>${conditions(o)}`)}
+        ${route.queue_count > maxListed && ` ${t('and {n} more', { n: count(route.queue_count - maxListed) })}`}</p>` : html`<p class="lost"><b>${t('The message would be unroutable.')}</b></p>`}
       <ol>${route.steps.map((s, i) => html`<li key=${i}><b><bdi>${exchange(s.exchange)}</bdi></b> <${Badge}>${s.type}<//>${conditions(s)} ${stepOutcome(s)}</li>`)}</ol>
     </div>`;
 }
@@ -137,8 +137,8 @@ function stepOutcome(s) {
   const name = html`<b><bdi>${s.alternate_exchange}</bdi></b>`;
   if (s.outcome === 'alternate') return html`${t('No binding matches, so it goes to the alternate exchange')} ${name}`;
   if (s.outcome === 'unmatched') return html`${t('No binding matches.')} ${s.alternate_exchange && html`${t('This alternate exchange does not exist:')} ${name}`}`;
-  if (s.outcome === 'kept') return t('It stays here, as it has been where the bindings lead.');
-  return html`${s.picks === 'random' ? t('Any one of {n}:', { n: count(s.picks_from) }) : s.picks === 'hash' ? t('Of {n} its hash picks', { n: count(s.picks_from) }) : ''}${' '}
+  if (s.outcome === 'kept') return t('The message is not forwarded, because it has already visited the destinations.');
+  return html`${s.picks === 'random' ? t('Any one of {n}:', { n: count(s.picks_from) }) : s.picks === 'hash' ? t('Of {n} bindings, the hash selects', { n: count(s.picks_from) }) : ''}${' '}
     ${s.bindings.slice(0, maxListed).map((b, i) => html`<span key=${i} class="by"> → <bdi>${b.destination}</bdi> ${!s.picks && html`<code><bdi>${[b.routing_key, headersOf(b.arguments)].filter(Boolean).join(' ')}</bdi></code>`}</span>`)}
     ${s.bindings.length > maxListed && t('and {n} more', { n: count(Math.max(s.bindings.length, s.destination_count) - maxListed) })}`;
 }

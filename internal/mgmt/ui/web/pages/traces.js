@@ -12,9 +12,9 @@ import { t } from '../text.js';
 const eventStates = () => ({
   published: [t('published'), ''], queued: [t('in the queue'), ''], routed: [t('routed'), ''], delivered: [t('delivered'), 'good'], requeued: [t('requeued'), 'warn'],
   acked: [t('acknowledged'), 'good'], forwarded: [t('forwarded'), 'good'], ready: [t('waiting'), ''], unacked: [t('unacknowledged'), 'warn'],
-  refused: [t('not taken: the queue is full'), 'bad'], rejected: [t('rejected'), 'bad'], expired: [t('expired'), 'bad'], maxlen: [t('dropped: the queue was full'), 'bad'],
-  delivery_limit: [t('delivered too often'), 'bad'], purged: [t('purged'), 'bad'], moved: [t('moved'), ''], deleted: [t('gone with the queue'), 'bad'],
-  duplicate: [t('left out: a duplicate'), 'warn'], undecided: [t('given up with its transaction'), 'bad'],
+  refused: [t('refused: the queue is full'), 'bad'], rejected: [t('rejected'), 'bad'], expired: [t('expired'), 'bad'], maxlen: [t('dropped: the queue was full'), 'bad'],
+  delivery_limit: [t('delivery limit reached'), 'bad'], purged: [t('purged'), 'bad'], moved: [t('moved'), ''], deleted: [t('deleted with the queue'), 'bad'],
+  duplicate: [t('dropped: a duplicate'), 'warn'], undecided: [t('given up with its transaction'), 'bad'],
 });
 
 const EventState = ({ of }) => { const [word, kind] = eventStates()[of] || [of, '']; return html`<${State} kind=${kind}>${word}<//>`; };
@@ -30,15 +30,15 @@ export function Traces() {
     <${Page} title=${t('Traces')} actions=${may.administer && html`<${Button} main disabled=${!vhosts} onClick=${() => edit(vhosts)}>${t('New trace')}<//>`}>
       <${ErrorMessage} error=${traces.error?.status ? traces.error : null} />
       <${Find} vhosts=${vhosts} traceCount=${traces.data?.length} />
-      <${Section} title=${t('What is traced')} hint=${t('From when a trace is made, on all nodes, until it is deleted')}>
-        <${Table} label=${t('What is traced')} rows=${traces.data} id=${r => r.vhost + '\n' + r.name} empty=${t('Nothing. A trace follows messages through the broker.')} columns=${[
+      <${Section} title=${t('Active traces')} hint=${t('A trace runs on all nodes until it is deleted')}>
+        <${Table} label=${t('Active traces')} rows=${traces.data} id=${r => r.vhost + '\n' + r.name} empty=${t('There are no traces. A trace follows messages through the broker.')} columns=${[
           { name: 'name', label: t('Name'), get: r => html`<bdi class="name" title=${r.name}>${r.name}</bdi>` },
           vhosts?.length > 1 && { name: 'vhost', label: t('Vhost'), width: 110, narrow: false, get: r => html`<bdi class="name" title=${r.vhost}>${r.vhost}</bdi>` },
           { name: 'exchanges', label: t('Exchanges'), narrow: false, get: r => (r.exchanges ? html`<${Code}>${r.exchanges}<//>` : t('all')) },
           { name: 'queues', label: t('Queues'), narrow: false, get: r => (r.queues ? html`<${Code}>${r.queues}<//>` : t('all')) },
           { name: 'rate', label: t('Sample'), num: true, width: 80, get: r => +(r.rate * 100).toPrecision(3) + ' %' },
           { name: 'memory', label: t('Memory'), num: true, width: 90, narrow: false, get: r => bytes(r.bytes) },
-          may.administer && { name: 'act', label: '', width: 164, act: true, get: r => html`<${Button} onClick=${() => edit(vhosts, r)}>${t('Change')}<//> <${Button} danger onClick=${() => drop(r)}>${t('Delete')}<//>` },
+          may.administer && { name: 'act', label: '', width: 164, act: true, get: r => html`<${Button} onClick=${() => edit(vhosts, r)}>${t('Edit')}<//> <${Button} danger onClick=${() => drop(r)}>${t('Delete')}<//>` },
         ].filter(Boolean)} />
       <//>
     <//>`;
@@ -52,8 +52,8 @@ function Find({ vhosts, traceCount }) {
   return html`
     <${Section} title=${t('Find a message')} hint=${data && t('{n} found', { n: count(data.found) })}>
       <div class="tools" role="search">
-        <input type="search" name="value" aria-label=${t('Message id, correlation id or header')} placeholder=${t('Message id, correlation id or header')} value=${text} onInput=${e => type(e.target.value)} />
-        <input type="search" name="header" aria-label=${t('Only in the header called')} placeholder=${t('Only in the header called')} value=${header} onInput=${e => name(e.target.value)} />
+        <input type="search" name="value" aria-label=${t('Message ID, correlation ID or header')} placeholder=${t('Message ID, correlation ID or header')} value=${text} onInput=${e => type(e.target.value)} />
+        <input type="search" name="header" aria-label=${t('Header name (optional)')} placeholder=${t('Header name (optional)')} value=${header} onInput=${e => name(e.target.value)} />
         ${vhosts?.length > 1 && html`<select aria-label=${t('Vhost')} value=${vhost} onChange=${e => setQuery({ vhost: e.target.value })}>${vhosts.map(v => html`<option key=${v.name} value=${v.name}>${v.name}</option>`)}</select>`}
       </div>
       <${ErrorMessage} error=${error?.status ? error : null} />
@@ -63,7 +63,7 @@ function Find({ vhosts, traceCount }) {
         { name: 'at', label: t('Published at'), width: 210, narrow: false, get: m => html`<${Time} at=${m.at_us / 1000} />` },
         { name: 'exchange', label: t('Exchange'), narrow: false, get: m => html`<bdi class="name" title=${m.exchange}>${called(m.exchange)}</bdi>` },
         { name: 'key', label: t('Routing key'), extra: true, get: m => html`<bdi class="name" title=${m.routing_key}>${m.routing_key}</bdi>` },
-        { name: 'queues', label: t('Where it is'), get: m => (m.queues.length ? m.queues.map(p => html`<div key=${p.name}>${queueLink(vhost, p.name)} <${EventState} of=${p.state} /></div>`) : t('in no queue')) },
+        { name: 'queues', label: t('Queues'), get: m => (m.queues.length ? m.queues.map(p => html`<div key=${p.name}>${queueLink(vhost, p.name)} <${EventState} of=${p.state} /></div>`) : t('in no queue')) },
       ]} />
     <//>`;
 }
@@ -71,16 +71,16 @@ function Find({ vhosts, traceCount }) {
 function edit(vhosts, r) {
   const number = (name, label, otherwise) => ({ name, label, type: 'number', half: true, value: r?.[name] ?? otherwise });
   openDialog({
-    title: r ? t('Change {name}', r) : t('New trace'), action: t('Save'), done: t('Saved.'), wide: true,
-    text: t('It follows what clients publish from now on. What is found of a message are its properties, and where it went; on each node the oldest are forgotten first.'),
+    title: r ? t('Edit {name}', r) : t('New trace'), action: t('Save'), done: t('Saved.'), wide: true,
+    text: t('A trace records the properties and the path of the messages that clients publish from now on. At the limit, each node drops its oldest records.'),
     fields: [
       r ? { name: 'name', label: t('Name'), type: 'select', options: [r.name], half: true } : { name: 'name', label: t('Name'), required: true, half: true },
       { name: 'vhost', label: t('Vhost'), type: 'select', options: r ? [r.vhost] : vhosts.map(v => v.name), half: true },
-      { name: 'exchanges', label: t('Only what is published to these exchanges'), value: r?.exchanges ?? '', half: true, hint: t('A regular expression; empty: all') },
-      { name: 'queues', label: t('Only what reaches one of these queues'), value: r?.queues ?? '', half: true, hint: t('A regular expression; empty: all') },
-      { name: 'part', label: t('How many of them, in percent'), value: String(r ? +(r.rate * 100).toPrecision(6) : 100), half: true, hint: t('Chosen by chance') },
-      number('max_messages', t('Messages that are kept'), 1000),
-      number('max_payload_bytes', t('Bytes that are kept of each body'), 0),
+      { name: 'exchanges', label: t('Exchange pattern'), value: r?.exchanges ?? '', half: true, hint: t('A regular expression; empty: all') },
+      { name: 'queues', label: t('Queue pattern'), value: r?.queues ?? '', half: true, hint: t('A regular expression; empty: all') },
+      { name: 'part', label: t('Sample rate, in percent'), value: String(r ? +(r.rate * 100).toPrecision(6) : 100), half: true, hint: t('Messages are sampled at random') },
+      number('max_messages', t('Max messages'), 1000),
+      number('max_payload_bytes', t('Max payload bytes'), 0),
     ],
     run: ({ name, vhost, part, ...v }) => call('PUT', path`traces/${vhost}/${name}`,
       { exchanges: v.exchanges, queues: v.queues, rate: Number(part) / 100, max_messages: Number(v.max_messages), max_payload_bytes: Number(v.max_payload_bytes), ...(r && { max_bytes: r.max_bytes }) }),
@@ -88,7 +88,7 @@ function edit(vhosts, r) {
 }
 
 const drop = r => openDialog({
-  title: t('Delete {name}', r), danger: true, action: t('Delete'), done: t('Deleted.'), text: t('What it has recorded is forgotten. The messages themselves stay where they are.'),
+  title: t('Delete {name}', r), danger: true, action: t('Delete'), done: t('Deleted.'), text: t('Deletes the trace and its records. The messages are not affected.'),
   run: () => call('DELETE', path`traces/${r.vhost}/${r.name}`),
 });
 
@@ -103,29 +103,29 @@ export function Traced({ vhost, id }) {
       ${gone ? html`<p class="trouble" role="alert">${t('This message is not traced, or its trace is no longer kept.')}</p>` : html`
       <${ErrorMessage} error=${error?.status ? error : null} />
       <${UnreachableNodes} nodes=${m?.silent_nodes} />
-      <${Section} title=${t('Where it is')}>
-        <${Table} label=${t('Where it is')} rows=${m?.queues} id=${p => p.name} empty=${t('No queue had it.')} columns=${[
+      <${Section} title=${t('Queues')}>
+        <${Table} label=${t('Queues')} rows=${m?.queues} id=${p => p.name} empty=${t('The message reached no queue.')} columns=${[
           { name: 'name', label: t('Queue'), get: p => queueLink(vhost, p.name) },
           { name: 'state', label: t('State'), get: p => html`<${EventState} of=${p.state} />` },
           { name: 'since', label: t('State since'), width: 210, narrow: false, get: p => html`<${Time} at=${p.since_us / 1000} />` },
           { name: 'to', label: t('Delivered to'), narrow: false, get: p => (p.connection ? client(p) : '–') },
         ]} />
       <//>
-      <${Section} title=${t('What happened')} hint=${m?.steps_missing > 0 && t('{n} steps in between are not kept', { n: count(m.steps_missing) })}>
+      <${Section} title=${t('History')} hint=${m?.steps_missing > 0 && t('{n} steps in between are not kept', { n: count(m.steps_missing) })}>
         <ol class="story">${m?.steps.map((s, i) => html`
           <li key=${s.at_us + s.what + i}>
             <time datetime=${new Date(s.at_us / 1000).toISOString()}>${clock(s.at_us / 1000, true)}</time>
             <span class="num">+${after(s.at_us - m.steps[0].at_us)}</span>
             <${EventState} of=${s.what} />
             <div>${s.queue != null ? queueLink(vhost, s.queue) : html`${exchangeLink(vhost, s.exchange)} <code><bdi>${s.routing_key}</bdi></code> → ${
-              s.delayed ? t('held back') : s.awaits ? (s.awaits === 'decision' ? t('awaits the decision') : t('checked for duplicates')) :
+              s.delayed ? t('delayed') : s.awaits ? (s.awaits === 'decision' ? t('awaits the decision') : t('checked for duplicates')) :
               s.queues.length ? s.queues.map((name, k) => html`${k > 0 && ', '}${queueLink(vhost, name)}`) : t('no queue')}`}
               ${s.connection && html` · ${client(s)} (<bdi>${s.user}</bdi>)`} ${s.redelivered && html`<small class="soft">${t('redelivered')}</small>`}</div>
             ${nodes.size > 1 && html`<bdi class="soft">${s.node}</bdi>`}
           </li>`)}</ol>
       <//>
       ${m && html`<${Section} title=${t('Message')}>
-        <${Facts} items=${[[t('Exchange'), called(m.exchange)], [t('Routing key'), m.routing_key], [t('Size'), bytes(m.payload_bytes)], [t('Id in the trace'), m.id],
+        <${Facts} items=${[[t('Exchange'), called(m.exchange)], [t('Routing key'), m.routing_key], [t('Size'), bytes(m.payload_bytes)], [t('Trace ID'), m.id],
           ...Object.entries(rest).map(([k, v]) => [k, value(v)]), ...Object.entries(headers || {}).map(([k, v]) => [t('header {k}', { k }), value(v)])]} />
         ${m.payload != null && html`<pre tabindex="0">${m.payload}</pre>`}
       <//>`}`}

@@ -23,16 +23,16 @@ export function Transactions() {
       ]} />
       ${sum('undecided') > most && html`<p class="soft">${t('Only the oldest {n} are listed and searched.', { n: count(most) })}</p>`}
       <${List} where=${vhost => (vhost ? path`transactions/${vhost}` : 'transactions')} id=${x => [x.vhost, x.owner, x.id].join('\n')} label=${t('Transactions')}
-        search=${t('Find transactions by id')} empty=${t('No transaction waits for a decision.')} columns=${[
+        search=${t('Find transactions by ID')} empty=${t('No transaction waits for a decision.')} columns=${[
           { name: 'id', label: t('Transaction'), sort: 'id', get: x => html`<bdi class="name" title=${x.id}>${x.id}</bdi>` },
           vhosts?.length > 1 && { name: 'vhost', label: t('Vhost'), sort: 'vhost', width: 110, narrow: false, get: x => html`<bdi class="name" title=${x.vhost}>${x.vhost}</bdi>` },
           { name: 'owner', label: t('Owner'), sort: 'owner', width: 110, narrow: false, get: x => (x.owner ? html`<bdi class="name" title=${x.owner}>${x.owner}</bdi>` : '–') },
-          { name: 'age', label: t('Waits for'), sort: 'age', num: true, width: 100, get: x => span(x.age) },
+          { name: 'age', label: t('Age'), sort: 'age', num: true, width: 100, get: x => span(x.age) },
           { name: 'messages', label: t('Messages'), sort: 'messages', num: true, width: 94, narrow: false, get: x => count(x.messages) },
           { name: 'bytes', label: t('Size'), sort: 'message_bytes', num: true, width: 84, narrow: false, get: x => bytes(x.message_bytes) },
           { name: 'checks', label: t('Checks'), sort: 'checks', num: true, width: 84, narrow: false, hint: t('Checks that have reached a consumer, and their limit'),
             get: x => (x.reply_to ? `${count(x.checks)} / ${count(x.check_limit)}` : '–') },
-          { name: 'reply', label: t('Checks go to'), narrow: false, get: x => (x.reply_to ? html`<${Name} href=${to('queues', x.vhost, x.reply_to)}>${x.reply_to}<//>` : '–') },
+          { name: 'reply', label: t('Check queue'), narrow: false, get: x => (x.reply_to ? html`<${Name} href=${to('queues', x.vhost, x.reply_to)}>${x.reply_to}<//>` : '–') },
           { name: 'act', act: true, width: 180, get: x => html`
             <${Button} aria-label=${t('Commit {id}', x)} onClick=${() => commit(x)}>${t('Commit')}<//>
             <${Button} danger aria-label=${t('Roll back {id}', x)} onClick=${() => rollBack(x)}>${t('Roll back')}<//>` },
@@ -45,7 +45,7 @@ const decide = (x, decision) => call('POST', path`transactions/${x.vhost}/${x.id
 function commit(x) {
   openDialog({
     title: t('Commit {id}', x), action: t('Commit'), done: t('Committed.'),
-    text: t('Delivers its {n} messages. Its publisher can then no longer roll it back.', { n: count(x.messages) }),
+    text: t('Delivers the transaction’s {n} messages. The publisher can then no longer roll back.', { n: count(x.messages) }),
     run: () => decide(x, 'commit'),
   });
 }
@@ -53,7 +53,7 @@ function commit(x) {
 function rollBack(x) {
   openDialog({
     title: t('Roll back {id}', x), danger: true, action: t('Roll back'), done: t('Rolled back.'),
-    text: t('Deletes its {n} messages, for good. Its publisher can then no longer commit it.', { n: count(x.messages) }),
+    text: t('Permanently deletes the transaction’s {n} messages. The publisher can then no longer commit.', { n: count(x.messages) }),
     fields: [confirmField(x.id)], run: () => decide(x, 'rollback'),
   });
 }
@@ -61,11 +61,11 @@ function rollBack(x) {
 function rollBackAll(vhosts) {
   openDialog({
     title: t('Roll back many transactions'), danger: true, action: t('Roll back'),
-    text: t('Deletes the messages of all undecided transactions that match, for good. Only an administrator rolls back those of other users.'),
+    text: t('Permanently deletes the messages of all matching undecided transactions. Only an administrator can roll back other users’ transactions.'),
     fields: [
       { name: 'vhost', label: t('Vhost'), type: 'select', options: vhosts },
       { name: 'owner', label: t('Owner'), half: true, hint: t('Empty: all users') },
-      { name: 'seconds', label: t('Waiting for at least, in seconds'), type: 'number', half: true, value: '0', required: true },
+      { name: 'seconds', label: t('Minimum age, in seconds'), type: 'number', half: true, value: '0', required: true },
       confirmField('rollback'),
     ],
     run: async v => {

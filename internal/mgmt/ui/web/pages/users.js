@@ -13,7 +13,7 @@ const tags = ['administrator', 'monitoring', 'policymaker', 'management'];
 // tagFields returns a check box for each tag that has an effect, and a text field for others.
 const tagFields = (own = []) => [
   ...tags.map(name => ({ name, label: name, type: 'check', value: own.includes(name), half: true })),
-  { name: 'others', label: t('Other tags'), value: own.filter(x => !tags.includes(x)).join(', '), hint: t('With commas between them') },
+  { name: 'others', label: t('Other tags'), value: own.filter(x => !tags.includes(x)).join(', '), hint: t('Separated by commas') },
 ];
 const chosen = v => [...tags.filter(name => v[name]), ...v.others.split(',').map(s => s.trim()).filter(Boolean)];
 
@@ -26,7 +26,7 @@ export function Users() {
       <${Table} label=${t('Users')} rows=${data} id=${u => u.name} columns=${[
         { name: 'name', label: t('Name'), get: u => html`<${Name} href=${to('users', u.name)}>${u.name}<//>` },
         { name: 'tags', label: t('Tags'), get: u => u.tags.map(x => html`<${Badge} key=${x} kind=${x === 'administrator' ? 'on' : ''}>${x}<//>`) },
-        { name: 'vhosts', label: t('Vhosts'), narrow: false, get: u => (rights && !open(u.name).length ? html`<span class="soft">${t('none: it can open no vhost')}</span>` : html`<bdi class="name" title=${open(u.name).join(', ')}>${open(u.name).join(', ')}</bdi>`) },
+        { name: 'vhosts', label: t('Vhosts'), narrow: false, get: u => (rights && !open(u.name).length ? html`<span class="soft">${t('No access')}</span>` : html`<bdi class="name" title=${open(u.name).join(', ')}>${open(u.name).join(', ')}</bdi>`) },
         { name: 'password', label: t('Password'), width: 120, narrow: false, get: u => (u.password_hash ? t('yes') : t('no')) },
       ]} />
     <//>`;
@@ -51,19 +51,19 @@ export function User({ name }) {
   return html`
     <${Page} title=${name} kind=${u && !gone && u.tags.map(x => html`<${Badge} key=${x} kind=${x === 'administrator' ? 'on' : ''}>${x}<//>`)} path=${html`<a href="#/users">${t('Users')}</a>`}
       actions=${u && !gone && html`
-        <${Button} onClick=${() => changeTags(u)}>${t('Change tags')}<//>
+        <${Button} onClick=${() => changeTags(u)}>${t('Edit tags')}<//>
         <${Button} onClick=${() => password(u)}>${t('Set password')}<//>
         ${name !== shared.user.name && html`<${Button} danger onClick=${() => remove(name)}>${t('Delete')}<//>`}`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such user, or not any more.')}</p>` : html`
       <${ErrorMessage} error=${error?.status ? error : null} />
       <${Section} title=${t('Permissions')} hint=${t('Regular expressions for names; empty: none')} actions=${html`<${Button} disabled=${!vhosts} onClick=${() => setPermissions(name, vhosts)}>${t('Set permissions')}<//>`}>
-        <${Table} label=${t('Permissions')} rows=${rights} id=${p => p.vhost} empty=${t('It can open no vhost.')} columns=${[
+        <${Table} label=${t('Permissions')} rows=${rights} id=${p => p.vhost} empty=${t('The user has no access to any vhost.')} columns=${[
           { name: 'vhost', label: t('Vhost'), get: p => html`<bdi>${p.vhost}</bdi>` },
           ...['configure', 'write', 'read'].map(k => ({ name: k, label: { configure: t('Configure'), write: t('Write'), read: t('Read') }[k], get: p => html`<${Code}>${p[k]}<//>` })),
-          { name: 'act', label: '', width: 164, act: true, get: p => html`<${Button} onClick=${() => setPermissions(name, vhosts, p)}>${t('Change')}<//> <${Button} danger onClick=${() => clearPermissions(p)}>${t('Clear')}<//>` },
+          { name: 'act', label: '', width: 164, act: true, get: p => html`<${Button} onClick=${() => setPermissions(name, vhosts, p)}>${t('Edit')}<//> <${Button} danger onClick=${() => clearPermissions(p)}>${t('Clear')}<//>` },
         ]} />
       <//>
-      <${Section} title=${t('Topic permissions')} hint=${t('Which routing keys of topic exchanges')} actions=${html`<${Button} disabled=${!vhosts} onClick=${() => setTopicPermissions(name, vhosts)}>${t('Set topic permissions')}<//>`}>
+      <${Section} title=${t('Topic permissions')} hint=${t('The routing keys that the user may use with topic exchanges')} actions=${html`<${Button} disabled=${!vhosts} onClick=${() => setTopicPermissions(name, vhosts)}>${t('Set topic permissions')}<//>`}>
         <${Table} label=${t('Topic permissions')} rows=${topics} id=${p => p.vhost + '\n' + p.exchange} empty=${t('No limits: every routing key.')} columns=${[
           { name: 'vhost', label: t('Vhost'), get: p => html`<bdi>${p.vhost}</bdi>` },
           { name: 'exchange', label: t('Exchange'), get: p => html`<bdi>${p.exchange || t('all')}</bdi>` },
@@ -82,16 +82,16 @@ export const Limits = ({ where, values, names }) => html`
     <${Table} label=${t('Limits')} rows=${names} id=${n => n} columns=${[
       { name: 'limit', label: t('Limit'), get: n => html`<code>${n}</code>` },
       { name: 'value', label: t('Value'), num: true, width: 140, get: n => (values?.[n] == null ? t('no limit') : values[n]) },
-      { name: 'act', label: '', width: 164, act: true, get: n => html`<${Button} onClick=${() => limit(where, n, values?.[n])}>${t('Change')}<//>
+      { name: 'act', label: '', width: 164, act: true, get: n => html`<${Button} onClick=${() => limit(where, n, values?.[n])}>${t('Edit')}<//>
         ${values?.[n] != null && html` <${Button} danger onClick=${() => clearLimit(where, n)}>${t('Clear')}<//>`}` },
     ]} />
   <//>`;
 
 const limit = (where, name, value) => openDialog({
-  title: name, action: t('Save'), done: t('Saved.'), fields: [{ name: 'value', label: t('At most'), type: 'number', required: true, value: value ?? '', hint: t('0 allows none') }],
+  title: name, action: t('Save'), done: t('Saved.'), fields: [{ name: 'value', label: t('Maximum'), type: 'number', required: true, value: value ?? '', hint: t('0 allows none') }],
   run: v => call('PUT', where + path`/${name}`, { value: Number(v.value) }),
 });
-const clearLimit = (where, name) => openDialog({ title: name, text: t('There will be no limit any more.'), action: t('Clear'), run: () => call('DELETE', where + path`/${name}`) });
+const clearLimit = (where, name) => openDialog({ title: name, text: t('Removes the limit.'), action: t('Clear'), run: () => call('DELETE', where + path`/${name}`) });
 
 const changeTags = u => openEditDialog(path`users/${u.name}`, (now = u) => ({
   title: t('Tags of {name}', u), action: t('Save'), done: t('Saved.'), fields: tagFields(now.tags),
@@ -99,7 +99,7 @@ const changeTags = u => openEditDialog(path`users/${u.name}`, (now = u) => ({
 }));
 
 const password = u => openEditDialog(path`users/${u.name}`, () => ({
-  title: t('Password of {name}', u), action: t('Save'), done: t('Saved.'), text: t('Logins to these pages end with the old password. Connections stay.'),
+  title: t('Password of {name}', u), action: t('Save'), done: t('Saved.'), text: t('The user’s web sessions end. The user’s connections stay open.'),
   fields: [{ name: 'password', label: t('New password'), type: 'password', required: true }],
   save: (v, now = u) => [path`users/${u.name}`, { tags: now.tags, password: v.password }],
 }));
@@ -111,7 +111,7 @@ const remove = name => openDialog({
 
 const setPermissions = (user, vhosts, old) => openEditDialog(old && path`permissions/${old.vhost}/${user}`, (p = old) => ({
   title: t('Permissions of {name}', { name: user }), action: t('Save'), done: t('Saved.'),
-  text: t('What the user may declare and delete, publish and bind to, and consume and bind from. The expression is looked for anywhere in a name, unless it has ^ and $.'),
+  text: t('Regular expressions for the names of queues and exchanges. Configure allows declaring and deleting, write allows publishing, and read allows consuming. A binding needs read on its source and write on its destination.'),
   fields: [
     { name: 'vhost', label: t('Vhost'), type: 'select', options: p ? [p.vhost] : vhosts.map(v => v.name) },
     { name: 'configure', label: t('Configure'), value: p ? p.configure : '.*' }, { name: 'write', label: t('Write'), value: p ? p.write : '.*' }, { name: 'read', label: t('Read'), value: p ? p.read : '.*' },
