@@ -73,7 +73,7 @@ func (p *process) typed(answer string, args ...string) (string, error) {
 func TestMostNodesLost(t *testing.T) {
 	t.Parallel()
 	const section = "When most nodes are lost"
-	said := commands(t, "clustering.md", section)
+	said := commands(t, "guides/clustering.md", section)
 	if len(said) != 1 || said[0][0] != "mqctl" || said[0][1] != "--data" {
 		t.Fatalf("the section has other commands than this test knows: %q", said)
 	}
