@@ -111,3 +111,11 @@ func TestPerfExplainsLatency(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusSetsStreamsApart(t *testing.T) {
+	totals := object{"messages_ready": 12, "messages_unacknowledged": 1, "messages_retained": 10}
+	const want = "2 ready, 1 unacknowledged and 10 retained by streams"
+	if got := messageSummary(object{"queue_totals": totals}); got != want {
+		t.Errorf("%q, want %q", got, want)
+	}
+}

@@ -46,8 +46,7 @@ func (c *call) summary() error {
 	if o["queue_totals"] == nil { // the settings have disabled the statistics
 		row("Messages", "not counted, in %s", count("queues", "queue"))
 	} else {
-		row("Messages", "%d ready and %d unacknowledged, in %s", number(member(o, "queue_totals.messages_ready")),
-			number(member(o, "queue_totals.messages_unacknowledged")), count("queues", "queue"))
+		row("Messages", "%s, in %s", messageSummary(o), count("queues", "queue"))
 		row("Rates", "%.0f/s published, %.0f/s delivered", rateOf(o, "publish"), rateOf(o, "deliver_get"))
 	}
 	row("Listeners", "%s", listenerSummary(o))
@@ -55,6 +54,17 @@ func (c *call) summary() error {
 	p.line("'mqctl doctor' says what is wrong and what to do. 'mqctl status --full' shows the details.")
 	_, err = fmt.Fprint(c.out, p)
 	return err
+}
+
+// messageSummary counts the messages of the overview. The API counts a stream's messages as ready, but they are no
+// backlog.
+func messageSummary(overview object) string {
+	total := func(kind string) int64 { return number(member(overview, "queue_totals.messages_"+kind)) }
+	ready, unacked, retained := total("ready"), total("unacknowledged"), total("retained")
+	if retained == 0 {
+		return fmt.Sprintf("%d ready and %d unacknowledged", ready, unacked)
+	}
+	return fmt.Sprintf("%d ready, %d unacknowledged and %d retained by streams", ready-retained, unacked, retained)
 }
 
 // clusterSummary prints a row for each node.
