@@ -11,6 +11,7 @@
 //
 //	admin       users, permissions, vhosts, limits, policies, parameters, shovels, federation, definitions
 //	clients     connections, channels, consumers, publishers of streams
+//	diagnosis   what is wrong now, for mqctl doctor; internal/node passes its calls in Options.Routes
 //	messages    publish, get, browse, purge, move, rewind; traces, transactions, stored offsets
 //	operations  maintenance of a node or a cluster: drain, limits, logs, leaders, verification, quarantine
 //	queues      queues, streams and subscriptions

@@ -3,6 +3,7 @@ package browser
 import (
 	"testing"
 
+	"github.com/chromedp/chromedp"
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/tools/internal/testbroker"
@@ -33,6 +34,7 @@ func TestStuckConsumer(t *testing.T) {
 	delivery := <-deliveries
 
 	const finding = "is waiting for consumer 'worker' of client '<b>billing'"
+	do(b, chromedp.EmulateViewport(1280, 900)) // a narrow page leaves columns out
 	b.logIn("guest")
 	b.shows(finding)
 	b.shows("mqctl close_connection")
