@@ -47,11 +47,10 @@ var (
 	programFile = regexp.MustCompile(`\b\w+\.(py|go|java|js)\b`)
 )
 
-// Pages reads README.md and all pages in docs/. The tutorial comes first, because a reader begins it with an empty
-// broker and without libraries. The error lists each block that breaks the format, and the pages have the other blocks.
+// Pages reads README.md, the tutorial and the other pages in docs/, in this order, which is a new reader's order.
+// The error lists each block that breaks the format, and the pages have the other blocks.
 func Pages(root fs.FS) ([]Page, error) {
-	var tutorial []string
-	others := []string{"README.md"}
+	var tutorial, others []string
 	err := fs.WalkDir(root, "docs", func(name string, _ fs.DirEntry, err error) error {
 		if name == "docs/tutorial/README.md" {
 			tutorial = slices.Insert(tutorial, 0, name)
@@ -64,7 +63,7 @@ func Pages(root fs.FS) ([]Page, error) {
 	})
 	errs := []error{err}
 	var pages []Page
-	for _, name := range append(tutorial, others...) {
+	for _, name := range slices.Concat([]string{"README.md"}, tutorial, others) {
 		text, readErr := fs.ReadFile(root, name)
 		page, err := parse(name, string(text))
 		pages = append(pages, page)
