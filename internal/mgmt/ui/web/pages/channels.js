@@ -53,7 +53,7 @@ export function Channel({ name }) {
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such channel, or not any more.')}</p>` : html`
       <${ErrorMessage} error=${error?.status ? error : null} />
       <${Figures} items=${[[t('Published'), c ? now(c, 'publish') : '–', { unit: t('/s') }], [t('Delivered'), c ? now(c, 'deliver_get') : '–', { unit: t('/s') }], [t('Acknowledged'), c ? now(c, 'ack') : '–', { unit: t('/s') }],
-        [t('Unacknowledged'), count(c?.messages_unacknowledged)], [t('Unconfirmed'), count(c?.messages_unconfirmed)], [t('Prefetch'), most(c?.prefetch_count)]]} />
+        [t('Unacked'), count(c?.messages_unacknowledged)], [t('Unconfirmed'), count(c?.messages_unconfirmed)], [t('Prefetch'), most(c?.prefetch_count)]]} />
       <div class="bar-of-charts"><${Spans} /></div>
       <div class="charts one"><${Chart} title=${t('Messages per second')} at=${times(m?.publish_details || m?.ack_details)}
         lines=${[line(t('Published'), 'blue', 'publish'), line(t('Delivered'), 'teal', 'deliver_get'), line(t('Acknowledged'), 'amber', 'ack')]} /></div>

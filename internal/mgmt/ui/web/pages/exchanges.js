@@ -30,8 +30,8 @@ export function Exchanges() {
         filters=${[{ name: 'used', label: t('in use'), ask: { has: 'message_stats.publish_in' } }, { name: 'policy', label: t('with a policy'), ask: { has: 'policy' } }]}
         columns=${[
           { name: 'name', label: t('Name'), sort: 'name', get: x => html`<${Name} href=${to('exchanges', x.vhost, x.name || 'amq.default')}>${exchange(x.name)}<//>` },
-          { name: 'vhost', label: t('Vhost'), sort: 'vhost', width: 130, narrow: false, get: x => html`<bdi class="name" title=${x.vhost}>${x.vhost}</bdi>` },
-          { name: 'type', label: t('Type'), sort: 'type', width: 200, get: x => x.type },
+          { name: 'vhost', label: t('Vhost'), sort: 'vhost', width: 96, narrow: false, get: x => html`<bdi class="name" title=${x.vhost}>${x.vhost}</bdi>` },
+          { name: 'type', label: t('Type'), sort: 'type', get: x => x.type },
           { name: 'features', label: t('Features'), width: 180, narrow: false, get: features },
           { name: 'policy', label: t('Policy'), sort: 'policy', width: 130, narrow: false, get: x => html`<bdi class="name" title=${x.policy}>${x.policy}</bdi>` },
           { name: 'in', label: t('In /s'), sort: 'message_stats.publish_in_details.rate', num: true, width: 84, get: x => rate(x.message_stats?.publish_in_details?.rate ?? 0) },

@@ -105,7 +105,7 @@ export const Nodes = ({ nodes, more = [], wide }) => html`
         { name: 'leads', label: t('Leaders'), num: true, width: 72, narrow: false, get: n => count(n.queues_led), hint: t('Queues that the node leads') },
         { name: 'behind', label: t('Unsynchronised'), num: true, width: 122, narrow: false, get: n => count(n.queues_behind), hint: t('Queues whose copy on this node lacks messages') },
       ] : []),
-      { name: 'memory', label: t('Memory'), num: true, width: 116, get: n => n.running && html`${bytes(n.mem_used)} <${Meter} used=${n.mem_used} of=${n.mem_limit} bad=${n.mem_alarm} label=${t('of {limit}', { limit: bytes(n.mem_limit) })} />` },
+      { name: 'memory', label: t('Memory'), num: true, width: 116, narrow: false, get: n => n.running && html`${bytes(n.mem_used)} <${Meter} used=${n.mem_used} of=${n.mem_limit} bad=${n.mem_alarm} label=${t('of {limit}', { limit: bytes(n.mem_limit) })} />` },
       { name: 'disk', label: t('Free disk'), num: true, width: 80, narrow: false, get: n => n.running && bytes(n.disk_free) },
       { name: 'uptime', label: t('Uptime'), num: true, width: 88, narrow: false, get: n => n.running && length(n.uptime) },
       ...more,

@@ -125,7 +125,7 @@ export function Traced({ vhost, id }) {
           </li>`)}</ol>
       <//>
       ${m && html`<${Section} title=${t('Message')}>
-        <${Facts} items=${[[t('Exchange'), called(m.exchange)], [t('Routing key'), m.routing_key], [t('Size'), bytes(m.payload_bytes)], [t('Trace ID'), m.id],
+        <${Facts} items=${[[t('Exchange'), called(m.exchange)], [t('Routing key'), m.routing_key], [t('Size'), bytes(m.payload_bytes)], [t('Record ID'), m.id],
           ...Object.entries(rest).map(([k, v]) => [k, value(v)]), ...Object.entries(headers || {}).map(([k, v]) => [t('header {k}', { k }), value(v)])]} />
         ${m.payload != null && html`<pre tabindex="0">${m.payload}</pre>`}
       <//>`}`}
