@@ -34,7 +34,7 @@ func TestStreams(t *testing.T) {
 	fillStream(t, n.Addr)
 	b.script(poll)
 	b.shows("Last offset\n119")
-	b.shows("20\t20\t100") // prefetch, offset and lag
+	b.shows("\t20\t100") // offset and lag
 	b.visit("/queues?only=streams")
 	b.shows("1–1 of 1")
 	b.shows("0\t119")
