@@ -2,6 +2,7 @@ package diagnosis
 
 import (
 	"cmp"
+	"context"
 	"crypto/x509"
 	"sync"
 	"sync/atomic"
@@ -107,10 +108,7 @@ func (c *Checker) examine() {
 	p.checkClients()
 	p.checkLinks()
 	p.checkNode()
-	took := clock.Since(p.now)
-	if p.askQueues() { // the time until a timeout is no work
-		took = clock.Since(p.now)
-	}
+	took := p.askQueues().Sub(p.now)
 	c.cost, c.took = min(took, c.took), took
 	p.result.at = clock.Now()
 	c.records = p.next
@@ -131,7 +129,7 @@ type pass struct {
 
 	result    *Report
 	next      map[subject]record
-	recorded  map[*Check]int // entries of next
+	recorded  map[scope]int // entries of next
 	questions []question
 
 	// for the findings about alarms
@@ -150,7 +148,7 @@ func (c *Checker) newPass() *pass {
 		ignoredExchanges: optionalPattern(cfg.Doctor.IgnoredExchanges),
 		result:           &Report{Counts: map[*Check]int{}, QueueStates: map[string]int{}, groups: map[scope]*group{}},
 		next:             make(map[subject]record, len(c.records)),
-		recorded:         map[*Check]int{},
+		recorded:         map[scope]int{},
 		connections:      map[string]int{},
 	}
 }
@@ -196,29 +194,36 @@ type question func() (evaluate func())
 const askTimeout = time.Second
 
 // askQueues asks the questions in another goroutine. A queue may not answer for long, for example while its node is
-// cut off. The diagnosis is needed most at such a time. askQueues reports whether all answers have come.
-func (p *pass) askQueues() bool {
+// cut off. The diagnosis is needed most at such a time. The result is the end of the work, by package clock:
+// the wait from the last answer to a timeout is no work.
+func (p *pass) askQueues() (workedUntil time.Time) {
+	workedUntil = clock.Now()
 	if len(p.questions) == 0 || !p.asking.CompareAndSwap(false, true) {
-		return false
+		return workedUntil
 	}
+	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
+	defer cancel()
 	answers := make(chan func(), len(p.questions))
-	go func() { // ends when the queues have answered, or have stopped
+	go func() { // ends with the last answer, or with the first answer after the timeout
 		defer close(answers)
 		defer p.asking.Store(false)
 		for _, ask := range p.questions {
+			if ctx.Err() != nil {
+				return
+			}
 			answers <- ask()
 		}
 	}()
-	timeout := time.After(askTimeout)
 	for {
 		select {
 		case evaluate, more := <-answers:
 			if !more {
-				return true
+				return workedUntil
 			}
 			evaluate()
-		case <-timeout:
-			return false
+			workedUntil = clock.Now()
+		case <-ctx.Done():
+			return workedUntil
 		}
 	}
 }

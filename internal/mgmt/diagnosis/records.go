@@ -20,15 +20,16 @@ type record struct {
 	illustration string // see pass.checkExchanges
 }
 
-// recordsMax limits the records of each check. Further subjects get no finding until others have recovered.
+// recordsMax limits the records of each scope. Further subjects get no finding until others have recovered.
 const recordsMax = 10_000
 
 // remember keeps r for the next pass, and reports whether there was room.
 func (p *pass) remember(s subject, r record) bool {
-	if p.recorded[s.check] == recordsMax {
+	in := scope{s.check, s.vhost}
+	if p.recorded[in] == recordsMax {
 		return false
 	}
-	p.recorded[s.check]++
+	p.recorded[in]++
 	p.next[s] = r
 	return true
 }

@@ -1,9 +1,12 @@
 package diagnosis
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // replay calls step for a pass every ten seconds, with a threshold of 30. The result has an x for each true.
@@ -13,7 +16,7 @@ func replay(passes int, step func(p *pass, s subject, i int) bool) string {
 	for i := range passes {
 		p := &pass{
 			Checker: c, previous: now, now: now.Add(10 * time.Second), threshold: 30 * time.Second,
-			next: map[subject]record{}, recorded: map[*Check]int{},
+			next: map[subject]record{}, recorded: map[scope]int{},
 		}
 		out.WriteString(map[bool]string{true: "x", false: "."}[step(p, subject{check: backlogGrows}, i)])
 		c.records, now = p.next, p.now
@@ -70,11 +73,39 @@ func TestOutpaces(t *testing.T) {
 	}
 }
 
+func TestOneVHostCannotUseUpTheRecords(t *testing.T) {
+	got := replay(4, func(p *pass, _ subject, _ int) bool {
+		for i := range recordsMax {
+			p.lasts(subject{check: noConsumers, vhost: "crowded", name: strconv.Itoa(i)}, 0)
+		}
+		_, long := p.lasts(subject{check: noConsumers, vhost: "shop", name: "orders"}, 0)
+		return long
+	})
+	if got != "...x" {
+		t.Errorf("got %s", got)
+	}
+}
+
+// Nobody would read the answers, and a pass accounts only for the work before its timeout.
+func TestNoQuestionIsAskedAfterTheTimeout(t *testing.T) {
+	t.Parallel()
+	p, resume := &pass{Checker: new(Checker)}, make(chan struct{})
+	p.questions = []question{
+		func() func() { <-resume; return func() {} },
+		func() func() { t.Error("asked after the timeout"); return func() {} },
+	}
+	p.askQueues()
+	close(resume)
+	wait.Until(t, "the questions end", func() bool { return !p.asking.Load() })
+}
+
 func TestCommandsQuoteNames(t *testing.T) {
 	for got, want := range map[string]string{
 		mqctlIn("/", "sync_queue", "orders.eu"):   `mqctl sync_queue orders.eu`,
 		mqctlIn("a b", "sync_queue", "x'; $(id)"): `mqctl sync_queue -p 'a b' 'x'\''; $(id)'`,
 		mqctlIn("/", "sync_queue", "--url=evil"):  `mqctl sync_queue -- '--url=evil'`,
+		mqctlIn("/", "sync_queue", `\'; id; #`):   `mqctl sync_queue ''\\''\''; id; #'`,
+		mqctlIn("/", "sync_queue", "\x15id\n订单"):  `mqctl sync_queue ''$'\025''id'$'\012''订单'`,
 	} {
 		if got != want {
 			t.Errorf("got %s, want %s", got, want)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/dustin/go-humanize"
 )
@@ -82,12 +83,31 @@ var plainWord = regexp.MustCompile(`^[\w@%+:,./-]+$`)
 func mqctl(verb string, args ...string) string {
 	line := "mqctl " + verb
 	for _, arg := range args {
-		if !plainWord.MatchString(arg) {
-			arg = "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
-		}
-		line += " " + arg
+		line += " " + quoted(arg)
 	}
 	return line
+}
+
+// quoted returns a word for a shell. A backslash stands outside the quotes, because fish interprets it inside them.
+// Control characters are escaped, because a terminal would obey them in a pasted line: Ctrl-U erases the opening quote.
+func quoted(word string) string {
+	if plainWord.MatchString(word) {
+		return word
+	}
+	var b strings.Builder
+	for _, c := range word {
+		switch {
+		case c == '\'' || c == '\\':
+			fmt.Fprintf(&b, `'\%c'`, c)
+		case unicode.IsControl(c):
+			for _, octet := range []byte(string(c)) {
+				fmt.Fprintf(&b, `'$'\%03o''`, octet)
+			}
+		default:
+			b.WriteRune(c)
+		}
+	}
+	return "'" + b.String() + "'"
 }
 
 // mqctlIn returns a command line for a vhost. No name among the arguments can pass for an option.
