@@ -23,7 +23,7 @@ func TestCallsOfThePages(t *testing.T) {
 	h.must(201, "PUT", "/api/users/writer", `{"password": "writer", "tags": "management"}`)
 	h.must(201, "PUT", "/api/permissions/%2F/writer", `{"configure": ".*", "write": ".*", "read": "^$"}`)
 	ch := dialAs(t, hosts[1].amqp, "Invoices")
-	dialAs(t, hosts[2].amqp, "mailer")
+	dialAs(t, hosts[2].amqp, "mailer"+strings.Repeat("ü", 20_000))
 	fillReaders(t, h, ch)
 	agree(t, hosts[:], readersAndClients)
 	if a := h.as("outsider", "GET", "/api/stream/lag", ""); a.body != "[]" {
@@ -116,6 +116,9 @@ var readersAndClients = map[string]string{
 	"/api/channels?page=1&name=mail&search_in=connection_details.client_name&columns=node": `{
 		"filtered_count": 1, "item_count": 1, "items": [{"node": "2@test"}],
 		"page": 1, "page_count": 1, "page_size": 100, "total_count": 2}`,
+	"/api/channels?sort=node&columns=connection_details.client_name": `[
+		{"connection_details": {"client_name": "Invoices"}},
+		{"connection_details": {"client_name": "mailer` + strings.Repeat("ü", 124) + `…"}}]`,
 	"/api/consumers?columns=channel_details.client_name": `[
 		{"channel_details": {"client_name": "Invoices"}}, {"channel_details": {"client_name": "Invoices"}}]`,
 }

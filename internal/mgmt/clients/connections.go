@@ -3,6 +3,7 @@ package clients
 import (
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
@@ -111,8 +112,14 @@ func writeConnection(r *rest.Request, e *view.Encoder, client broker.Client) {
 	e.String("vhost", c.VHost)
 }
 
+// clientNameMax limits client_name, in bytes. A name may fill a frame, and each channel and consumer repeats the name.
+const clientNameMax = 255
+
 // WriteClientName writes the name that a client has given to its connection, if any. The member is Warren's own.
 func WriteClientName(e *view.Encoder, name string) {
+	if len(name) > clientNameMax {
+		name = strings.ToValidUTF8(name[:clientNameMax], "") + "…"
+	}
 	if name != "" {
 		e.String("client_name", name)
 	}
