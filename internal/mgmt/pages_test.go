@@ -22,6 +22,8 @@ func TestCallsOfThePages(t *testing.T) {
 	h.must(201, "PUT", "/api/users/outsider", `{"password": "outsider", "tags": "management"}`)
 	h.must(201, "PUT", "/api/users/writer", `{"password": "writer", "tags": "management"}`)
 	h.must(201, "PUT", "/api/permissions/%2F/writer", `{"configure": ".*", "write": ".*", "read": "^$"}`)
+	h.must(201, "PUT", "/api/users/reader", `{"password": "reader", "tags": "management"}`)
+	h.must(201, "PUT", "/api/permissions/%2F/reader", `{"configure": "^$", "write": "^$", "read": "^later$"}`)
 	ch := dialAs(t, hosts[1].amqp, "Invoices")
 	dialAs(t, hosts[2].amqp, "mailer"+strings.Repeat("ü", 20_000))
 	fillReaders(t, h, ch)
@@ -182,9 +184,9 @@ func browseDelayed(t *testing.T, h *host, due time.Time) {
 	}
 	h.must(400, "GET", path+"soon", "")
 	h.must(404, "GET", "/api/exchanges/%2F/amq.direct/messages", "")
-	for _, user := range []string{"outsider", "writer"} {
+	for _, user := range []string{"outsider", "writer", "reader"} {
 		if a := h.as(user, "GET", path, ""); a.status < 400 || !strings.Contains(a.body, "access") {
-			t.Errorf("%s may not read the exchange, and gets %d %s", user, a.status, a.body)
+			t.Errorf("%s cannot bind a queue to the exchange, and gets %d %s", user, a.status, a.body)
 		}
 	}
 }

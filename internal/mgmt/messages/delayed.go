@@ -1,6 +1,7 @@
 package messages
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/queue/system"
@@ -25,15 +27,14 @@ type delayedMessage struct {
 	message *amqp.Message
 }
 
-// browseDelayed returns the messages that an x-delayed-message exchange delays, in the order of their due times. The
-// user needs the permission that binding a queue to the exchange needs, because a bound queue would get the messages.
+// browseDelayed returns the messages that an x-delayed-message exchange delays, in the order of their due times.
 func browseDelayed(r *rest.Request) error {
 	name := r.ExchangeParam("exchange")
 	q := r.VHost.DelayQueue(name)
 	if q == nil {
 		return rest.ErrNotFound
 	}
-	if err := r.Access().MayRead(auth.Exchange, name); err != nil {
+	if err := mayReceive(r.Access(), name); err != nil {
 		return err
 	}
 	switch leader := r.Copies(q).Leader; {
@@ -43,6 +44,18 @@ func browseDelayed(r *rest.Request) error {
 		return r.Forward(leader)
 	}
 	return errDelayedUnavailable
+}
+
+// mayReceive returns an error unless the user could get the exchange's messages through a server-named queue. The
+// permission to read an exchange is not enough, because that permission alone gives a client no message.
+func mayReceive(a broker.Access, exchange string) error {
+	const queue = "amq.gen-browse"
+	return cmp.Or(
+		a.MayRead(auth.Exchange, exchange),
+		a.MayConfigure(auth.Queue, queue),
+		a.MayWrite(auth.Queue, queue),
+		a.MayRead(auth.Queue, queue),
+	)
 }
 
 func writeDelayed(r *rest.Request, delays system.Delays) error {
