@@ -155,7 +155,7 @@ func checkSecurity(c *call) error {
 		return err
 	}
 	if n := len(slices.DeleteFunc(findings, func(f object) bool { return f["severity"] != "warning" })); n > 0 {
-		return failed(exitUnavailable, "Warnings: %d", n)
+		return failed(exitUnavailable, "the check has found %s; follow the advice", counted(int64(n), "warning"))
 	}
 	c.say("No warnings")
 	return nil

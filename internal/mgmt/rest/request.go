@@ -54,7 +54,12 @@ func (r *Request) Local() bool { return r.source == fromControlSocket }
 func (r *Request) Forwarded() bool { return r.source == fromNode }
 
 // ClientName returns the client's name in the firehose and in traces.
-func (r *Request) ClientName() string { return "HTTP " + r.RemoteAddr }
+func (r *Request) ClientName() string {
+	if r.Local() {
+		return "mqctl" // a peer of the control socket has no address
+	}
+	return "HTTP " + r.RemoteAddr
+}
 
 // Stopping returns a channel that is closed when the broker begins to stop. A stop waits for all requests to end.
 func (r *Request) Stopping() <-chan struct{} { return r.srv.closing.Done() }
