@@ -51,8 +51,17 @@ type call struct {
 // An object is a response of the API, or a member of a response.
 type object = map[string]any
 
-// say prints a message for people. The message is left out with --quiet, and in JSON and CSV output.
+// say prints a message for people. The message is left out with --quiet, and in JSON and CSV output. On a
+// terminal the arguments of type string are escaped.
 func (c *call) say(format string, args ...any) {
+	if c.human {
+		args = slices.Clone(args)
+		for i, arg := range args {
+			if s, ok := arg.(string); ok {
+				args[i] = escaped(s)
+			}
+		}
+	}
 	if !c.quiet && c.format != "json" && c.format != "csv" {
 		c.out.hold(fmt.Sprintf(format+"\n", args...))
 	}

@@ -19,14 +19,14 @@ var doctorVerbs = []verb{
 		more: `
 It examines all nodes and all vhosts, or the vhost of -p, or one queue. It changes nothing. The exit code is 0 without
 findings, 1 with warnings, and 2 with a critical finding. Most conditions are reported after 30 seconds.
-See docs/guides/doctor.md.
+It waits 20 seconds for the node, unless --timeout is given. See docs/guides/doctor.md.
 
     $ mqctl doctor
     $ mqctl doctor -p shop orders --formatter json`,
 		flags: []cli.Flag{
 			&cli.UintFlag{Name: "limit", Usage: "greatest `NUMBER` of findings of each kind, up to 100", Value: 10},
 		},
-		run: doctor},
+		run: doctor, timeout: 20},
 }
 
 func doctor(c *call) error {
@@ -52,6 +52,9 @@ func doctor(c *call) error {
 	d, err := get[object](c, fmt.Sprint(where, "?limit=", limit))
 	if err != nil {
 		return err
+	}
+	if d["status"] == nil { // or any web server that answers in JSON would pass for a healthy broker
+		return failed(exitUnavailable, "%s has sent no diagnosis; check --url: %s", c.api.Where(), usualURL)
 	}
 	if err := c.answer(describeDiagnosis(d), d); err != nil {
 		return err
@@ -80,8 +83,9 @@ func describeDiagnosis(d object) string {
 		lines = append(lines, paragraph("  Why:  ", text(f, "cause")+" "+text(f, "details"))...)
 		lines = append(lines, paragraph("  Do:   ", text(f, "remedy"))...)
 		commands, _ := f["commands"].([]any)
+		// The label is in the left column, which wrapped text never reaches. So a name cannot pose as a command.
 		for _, command := range screenRow(commands) {
-			lines = append(lines, "        $ "+command)
+			lines = append(lines, "  Run:  "+command)
 		}
 		if i+1 < len(findings) && findings[i+1]["check"] == f["check"] {
 			continue
@@ -102,7 +106,7 @@ func describeDiagnosis(d object) string {
 func paragraph(label, text string) (lines []string) {
 	const width = 100
 	line := label
-	for word := range strings.FieldsSeq(screenRow([]any{text})[0]) {
+	for word := range strings.FieldsSeq(escaped(text)) {
 		if len(line) > len(label) && len(line)+len(word) > width {
 			lines = append(lines, strings.TrimRight(line, " "))
 			line = strings.Repeat(" ", len(label))

@@ -183,7 +183,7 @@ func (c *call) configurePlugins(doing string, change func(now []string) []string
 	if c.flags.Bool("all") {
 		c.say("%s ALL plugins on node %s", doing, c.here.Node)
 	} else {
-		c.say("%s plugins on node %s:\n%s", doing, c.here.Node, strings.Join(c.args, "\n"))
+		c.say("%s plugins on node %s:\n%s", doing, c.here.Node, erlang(strings.Join(c.args, "\n")))
 	}
 	now, err := c.here.EnabledPlugins()
 	if err != nil {
@@ -200,6 +200,6 @@ func (c *call) configurePlugins(doing string, change func(now []string) []string
 	if err := c.here.EnablePlugins(next); err != nil {
 		return failed(exitSoftware, "%v", err)
 	}
-	c.say("The following plugins have been configured:\n  %s", strings.Join(next, "\n  "))
+	c.say("The following plugins have been configured:\n  %s", erlang(strings.Join(next, "\n  ")))
 	return nil
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 )
 
@@ -158,25 +157,11 @@ func plainRow(r []any) []string {
 	return out
 }
 
-// screenRow is like plainRow, but writes control characters as octal escapes. Names, keys and ids come from clients,
-// and could otherwise forge columns and rows, or send commands to the terminal.
+// screenRow is like plainRow, but its cells are escaped.
 func screenRow(r []any) []string {
 	out := plainRow(r)
 	for i, cell := range out {
-		if !strings.ContainsFunc(cell, unicode.IsControl) {
-			continue
-		}
-		var b strings.Builder
-		for _, c := range cell {
-			if !unicode.IsControl(c) {
-				b.WriteRune(c)
-				continue
-			}
-			for _, octet := range []byte(string(c)) {
-				fmt.Fprintf(&b, `\%03o`, octet)
-			}
-		}
-		out[i] = b.String()
+		out[i] = escaped(cell)
 	}
 	return out
 }

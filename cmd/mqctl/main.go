@@ -13,6 +13,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -174,6 +175,9 @@ func (c *call) do(f *cli.Context) error {
 		return c.badArguments(exitUsage,
 			"There is no formatter %s; there are table, pretty_table, csv, json and erlang", c.format)
 	}
+	if c.verb.timeout > 0 && !f.IsSet("timeout") {
+		f.Set("timeout", strconv.Itoa(c.verb.timeout)) // the flag exists, and the value is valid
+	}
 	if t := f.Float64("timeout"); t > 0 {
 		var cancel context.CancelFunc
 		c.Context, cancel = context.WithTimeout(c.Context, time.Duration(t*float64(time.Second)))
@@ -188,6 +192,9 @@ func (c *call) do(f *cli.Context) error {
 	}
 	if !c.verb.noNode {
 		api, err := c.connect()
+		if err != nil && hasOwnName(c.program) && !errors.As(err, new(*failure)) { // a bad URL or file in an option
+			return failed(exitUsage, "%v", err)
+		}
 		if err != nil {
 			return err
 		}

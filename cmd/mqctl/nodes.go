@@ -28,7 +28,7 @@ var nodeVerbs = []verb{
 	{name: "status", tools: ctl | diagnostics, group: "Nodes",
 		about: "Shows the node's version, alarms, resources and listeners", flags: []cli.Flag{unitFlag, fullFlag},
 		more: "On a terminal mqctl prints a summary. In a pipe, and with --full, it prints RabbitMQ's format.",
-		run:  status},
+		run:  status, timeout: 30},
 	{name: "environment", tools: ctl | diagnostics, group: "Nodes", about: "Lists the effective settings",
 		more: "'config effective' also shows the origin of each setting.",
 		run: func(c *call) error {

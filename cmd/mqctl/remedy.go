@@ -54,8 +54,7 @@ func translations() []translation {
 			"no broker runs with its data in $1; start the broker, or name its data directory with --data, "+
 				"or its address with --url http://HOST:15672 --username USER"),
 		replacing(`^unable to perform an operation on (node '.*'): it (is not on this machine.*)`, "$1 $2"),
-		replacing(`^(.*) refuses: .* Give --username .*`, "$1 refuses the login; give --username, and the password "+
-			"in MQCTL_PASSWORD, or a valid token in MQCTL_TOKEN"),
+		computing(`^(.*) refuses: .* Give --username .*`, loginRefused),
 		replacing(`^(.*) refuses: (.*) Most commands need .*`,
 			"$1 refuses the command ($2); most commands need a user with the tag administrator"),
 		replacing(`^(".*" is not an address such as .*)`, "$1; --url needs the address of the management API"),
@@ -64,10 +63,7 @@ func translations() []translation {
 			"the broker is stopped; 'mqctl start_app' starts it"),
 		replacing(`^this command requires the 'rabbit' app to be stopped .*`,
 			"$VERB needs a stopped broker; 'mqctl stop_app' stops it, and disconnects its clients"),
-		computing(`^operation \S+ timed out\. .*`, func(c *call, _ []string) string {
-			return fmt.Sprintf("%s has not finished within %vs; allow more time with --timeout",
-				c.verb.name, c.flags.Float64("timeout"))
-		}),
+		computing(`^operation \S+ timed out\. .*`, timedOut),
 		replacing(`^(?:.*: )?open (.*): no such file or directory$`, "there is no file $1; check the path"),
 
 		// Names
@@ -92,13 +88,13 @@ func translations() []translation {
 			"there is no component '$1'; use shovel, federation-upstream or federation-upstream-set"),
 		replacing(`^\{reference_already_exists,"(.*)"\}$`, "$1; choose another name"),
 
-		// Values and states
+		// Values and states. A policy may have several faults, of which the pattern is reported first.
+		replacing(`^(?:.*pattern should be regular expression but is invalid|invalid regular expression.*): `+
+			`\{"(.*?)",(\d+)\}.*`, "the regular expression is invalid: $1 at position $2; '.*' matches every name"),
 		computing(`^(\[.*\]) are not recognised policy settings$`, (*call).unknownPolicyKeys),
 		computing(`^Unrecognised terms (\[.*\]) in \S+(.*)`, (*call).unknownKeys),
 		replacing(`^(.* is not a valid .*|no policy provided|definition is not an object)$`,
 			"$1; docs/reference/policies.md lists the keys of a policy and their values"),
-		replacing(`^(?:pattern should be regular expression but is invalid|invalid regular expression.*): `+
-			`\{"(.*)",(\d+)\}$`, "the regular expression is invalid: $1 at position $2; '.*' matches every name"),
 		replacing(`^inequivalent arg ('.*?') for (.*? in vhost '.*?'): (.*)`, "$2 exists with another $1 ($3); "+
 			"declare the current value, or use another name"),
 		replacing(`^count is no number from 1$`, "--limit must be a number above 0"),
@@ -214,4 +210,24 @@ func noAnswer(c *call, match []string) string {
 			"name its authority with --cacert, and use the host name in the certificate"
 	}
 	return where + " does not answer (" + cause + "); check that the broker runs, and check --url: " + usualURL
+}
+
+// loginRefused tells wrong credentials from missing ones.
+func loginRefused(c *call, match []string) string {
+	if user := c.api.User(); user != "" {
+		return fmt.Sprintf("%s refuses the login of user '%s' with that password; check the user and the password",
+			match[1], user)
+	}
+	return match[1] + " refuses the login; give --username, and the password in MQCTL_PASSWORD, " +
+		"or a valid token in MQCTL_TOKEN"
+}
+
+// timedOut explains a timeout. A verb with a default timeout is quick on a healthy node, so the node is suspect.
+func timedOut(c *call, _ []string) string {
+	seconds := c.flags.Float64("timeout")
+	if c.verb.timeout == 0 {
+		return fmt.Sprintf("%s has not finished within %vs; allow more time with --timeout", c.verb.name, seconds)
+	}
+	return fmt.Sprintf("%s does not answer within %vs and may hang; ask another node with --data DIRECTORY or "+
+		"--url http://HOST:15672, or allow more time with --timeout", c.api.Where(), seconds)
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
 	"math"
 	"slices"
@@ -162,7 +163,7 @@ func erlangTerm(v any) string {
 
 func binary(s string) string { return "<<" + strconv.Quote(s) + ">>" }
 
-// compact formats a value as JSON on one line, without escaping < and &.
+// compact formats a value as JSON on one line, without escaping < and &. All control characters are escaped.
 func compact(v any) string {
 	var b strings.Builder
 	e := json.NewEncoder(&b)
@@ -170,5 +171,6 @@ func compact(v any) string {
 	if err := e.Encode(v); err != nil {
 		return fmt.Sprint(v)
 	}
-	return strings.TrimSuffix(b.String(), "\n")
+	line := strings.TrimSuffix(b.String(), "\n")
+	return replaceControls(line, func(w io.Writer, r rune) { fmt.Fprintf(w, `\u%04x`, r) })
 }

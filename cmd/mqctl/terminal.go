@@ -2,10 +2,12 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"strings"
 	"time"
+	"unicode"
 
 	"golang.org/x/term"
 )
@@ -17,6 +19,37 @@ func isTerminal(w any) bool {
 	}
 	f, ok := w.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
+}
+
+// isControl reports whether r can command a terminal, break a line, or change the direction of text.
+func isControl(r rune) bool {
+	return unicode.IsControl(r) || r > unicode.MaxLatin1 && unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
+}
+
+// escaped writes the control characters of s as octal escapes. Names, keys and ids come from clients, and could
+// otherwise forge columns and rows, or send commands to the terminal.
+func escaped(s string) string {
+	return replaceControls(s, func(w io.Writer, r rune) {
+		for _, octet := range []byte(string(r)) {
+			fmt.Fprintf(w, `\%03o`, octet)
+		}
+	})
+}
+
+// replaceControls returns s with the output of write in place of each control character.
+func replaceControls(s string, write func(io.Writer, rune)) string {
+	if !strings.ContainsFunc(s, isControl) {
+		return s
+	}
+	var b strings.Builder
+	for _, r := range s {
+		if isControl(r) {
+			write(&b, r)
+		} else {
+			b.WriteRune(r)
+		}
+	}
+	return b.String()
 }
 
 // readSecret reads a line. On a terminal the input is not displayed.

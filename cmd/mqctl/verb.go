@@ -21,6 +21,10 @@ type verb struct {
 	run    func(*call) error
 	noNode bool // runs without a node
 
+	// Default of --timeout in seconds, for verbs that people run when a node may hang; 0: none. It must allow for
+	// several requests, in each of which the node may wait 5 seconds for another node.
+	timeout int
+
 	warrenOnly bool // RabbitMQ lacks the verb, although mqctl has it under the names in tools
 
 	offline func(*call) bool // reports whether the verb also works on a node that is not running; nil: never

@@ -56,13 +56,18 @@ func New(opt Options) (*Client, error) {
 			"and what is special in a user's name or password is written as %XX")
 	}
 	if u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {
-		return nil, fmt.Errorf("%q is not an address such as http://localhost:15672", u.Redacted())
+		shown := opt.URL
+		if at := strings.LastIndex(shown, "@"); at >= 0 { // u.Redacted finds no password in a URL without a scheme
+			shown = "..." + shown[at:]
+		}
+		return nil, fmt.Errorf("%q is not an address such as http://localhost:15672", shown)
 	}
 	if u.User != nil {
 		c.user = u.User.Username()
 		c.password, _ = u.User.Password()
 		u.User = nil
 	}
+	u.Fragment, u.RawQuery, u.ForceQuery = "", "", false // as in an address that is copied from a browser
 	u.Path = strings.TrimSuffix(strings.TrimSuffix(u.Path, "/"), "/api")
 	c.base = strings.TrimSuffix(u.String(), "/")
 	c.where = "the node at " + c.base
@@ -71,6 +76,14 @@ func New(opt Options) (*Client, error) {
 
 // Where returns a description of the node's address, as part of a sentence.
 func (c *Client) Where() string { return c.where }
+
+// User returns the name with which the client logs in, "" if the client sends a token or no credentials.
+func (c *Client) User() string {
+	if c.token != "" {
+		return ""
+	}
+	return c.user
+}
 
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
