@@ -15,16 +15,25 @@ import (
 func usageError(c *cli.Context, err error, inCommand bool) error {
 	help := "'" + c.App.Name + " --help' lists the options"
 	if name, ok := strings.CutPrefix(err.Error(), "flag needs an argument: -"); ok {
-		return fmt.Errorf("--%s needs a value; %s", name, help)
+		return fmt.Errorf("%s needs a value; %s", dashed(name), help)
 	}
 	name, unknown := strings.CutPrefix(err.Error(), "flag provided but not defined: -")
 	switch {
 	case !unknown:
 		return fmt.Errorf("%w; %s", err, help)
 	case inCommand:
-		return fmt.Errorf("the command %s has no option --%s; put options before the command", c.Command.Name, name)
+		return fmt.Errorf("the command %s has no option %s; put options before the command",
+			c.Command.Name, dashed(name))
 	}
-	return fmt.Errorf("unknown option --%s; %s", name, help)
+	return fmt.Errorf("unknown option %s; %s", dashed(name), help)
+}
+
+// dashed returns an option as people type it. The errors of the flag package do not keep the number of dashes.
+func dashed(name string) string {
+	if len(name) == 1 {
+		return "-" + name
+	}
+	return "--" + name
 }
 
 // noArguments returns an action that refuses arguments, and otherwise calls action.

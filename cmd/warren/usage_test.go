@@ -47,7 +47,7 @@ func TestFaults(t *testing.T) {
 	}
 	secure := "\nssl_options.certfile = " + certificates + "/server_cert.pem" +
 		"\nssl_options.keyfile = " + certificates + "/server_key.pem"
-	const inUse = "address already in use; stop the broker or program that has the port, or choose another port with "
+	const inUse = "address already in use; another broker probably runs: stop it, or choose another port with "
 	for _, tt := range []struct {
 		args, settings, env string
 		want                string
@@ -83,6 +83,7 @@ func TestFaults(t *testing.T) {
 		{"--join other", "", "", "--join needs the secret that all nodes of the cluster share: set warren.", 78},
 
 		{"--nonsense", "", "", "unknown option --nonsense; 'warren --help' lists the options", 78},
+		{"-v", "", "", "unknown option -v; ", 78},
 		{"--data", "", "", "--data needs a value", 78},
 		{"--stopped=perhaps", "", "", "'warren --help' lists the options", 78},
 		{"config --data here", "", "", "put options before the command", 78},

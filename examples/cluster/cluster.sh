@@ -87,5 +87,7 @@ for i in 0 1 2; do
 done
 [ "$data" = data/cluster ] && where= || where=" --data $data/node0"
 echo "'${warren%warren}mqctl$where status' shows them. Kill one with 'kill -9': the others go on."
+echo "To start a killed node again, for example node0, run this in another terminal, and stop it there:"
+printf '  %q --config %q --data %q\n' "$warren" "$data/node0.conf" "$data/node0"
 echo "Ctrl-C stops all three. Their data stay in $data."
 wait

@@ -23,7 +23,8 @@ import (
 func TestCluster(t *testing.T) {
 	bin := program.Warren.Plain().Path(t)
 	port := freePorts(t)
-	cmd := exec.CommandContext(t.Context(), "./cluster.sh", t.TempDir())
+	data := t.TempDir()
+	cmd := exec.CommandContext(t.Context(), "./cluster.sh", data)
 	cmd.Env = append(os.Environ(), "WARREN="+bin, fmt.Sprint("PORT=", port))
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
@@ -40,8 +41,10 @@ func TestCluster(t *testing.T) {
 	defer cmd.Wait()
 	defer cmd.Process.Signal(syscall.SIGINT)
 	var addresses []string
+	var restart string
 	lines := bufio.NewScanner(out)
 	for lines.Scan() && !strings.HasPrefix(lines.Text(), "Ctrl-C") {
+		restart = lines.Text() // the last line before that one
 		if _, rest, ok := strings.Cut(lines.Text(), "amqp://"); ok {
 			addresses = append(addresses, "amqp://"+strings.Fields(rest)[0])
 		}
@@ -74,6 +77,7 @@ func TestCluster(t *testing.T) {
 			t.Errorf("%s: %v", a, err)
 		}
 	}
+	killAndRestart(t, data, restart)
 	cmd.Process.Signal(syscall.SIGINT)
 	for lines.Scan() {
 		if lines.Text() == "All three have stopped." {
@@ -81,6 +85,27 @@ func TestCluster(t *testing.T) {
 		}
 	}
 	t.Error("it does not say that all have stopped")
+}
+
+// killAndRestart kills node0, and checks that the command makes the node ready again.
+func killAndRestart(t *testing.T, data, command string) {
+	const kill = `read -r pid <"$0/node0.pid"; kill -9 $pid; while kill -0 $pid 2>/dev/null; do sleep 0.05; done; exec `
+	cmd := exec.CommandContext(t.Context(), "bash", "-ec", kill+command+" 2>&1", data)
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer cmd.Wait()
+	defer cmd.Process.Kill()
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		if strings.HasPrefix(lines.Text(), "Ready") {
+			return
+		}
+	}
+	t.Errorf("%q does not start the node", command)
 }
 
 // TestObstacles checks that the script ends with the reason if the cluster cannot start.

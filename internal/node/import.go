@@ -34,7 +34,8 @@ func (n *Node) importDefinitions() error {
 		var err error
 		names, err = definitionFiles(from.Path)
 		if err != nil {
-			return fmt.Errorf("import definitions: %w", err)
+			return fmt.Errorf("import definitions: %w; correct the path in load_definitions or "+
+				"definitions.local.path, or remove the setting", err)
 		}
 	}
 	hash := sha256.New()

@@ -94,7 +94,8 @@ func TestWhereDefinitionsAre(t *testing.T) {
 		{config.Definitions{Path: dir}, "a", ""},
 		{config.Definitions{Remote: true, URL: server.URL + "/definitions"}, "remote", ""},
 		{config.Definitions{Path: filepath.Join(dir, "none")}, "",
-			"import definitions: stat " + dir + "/none: no such file or directory"},
+			"import definitions: stat " + dir + "/none: no such file or directory; " +
+				"correct the path in load_definitions or definitions.local.path, or remove the setting"},
 		{config.Definitions{Path: t.TempDir()}, "", "import definitions: there is no .json file in "},
 		{config.Definitions{Path: bad}, "c", ""},
 		{config.Definitions{Path: bad, Strict: true}, "",

@@ -474,7 +474,7 @@ func (n *Node) writePID() error {
 	}
 	err := os.MkdirAll(filepath.Dir(file), 0o755)
 	if err == nil {
-		err = os.WriteFile(file, []byte(strconv.Itoa(os.Getpid())), 0o644)
+		err = os.WriteFile(file, []byte(strconv.Itoa(os.Getpid())+"\n"), 0o644)
 	}
 	if err != nil {
 		return fmt.Errorf("write the PID file: %w; choose another file with warren.pid_file", err)

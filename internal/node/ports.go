@@ -115,7 +115,7 @@ func listenError(addr, purpose, setting string, err error) error {
 	remedy := "choose another address"
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		remedy = "stop the broker or program that has the port, or choose another port"
+		remedy = "another broker probably runs: stop it, or choose another port"
 	case errors.Is(err, syscall.EACCES):
 		remedy = "choose a port above 1023"
 	case errors.Is(err, syscall.EADDRNOTAVAIL):

@@ -86,7 +86,7 @@ func kill(root string) {
 	files, _ := filepath.Glob(root + "/data/mnesia/*.pid")
 	for _, file := range files {
 		b, _ := os.ReadFile(file)
-		if pid, err := strconv.Atoi(string(b)); err == nil {
+		if pid, err := strconv.Atoi(strings.TrimSpace(string(b))); err == nil {
 			syscall.Kill(pid, syscall.SIGKILL)
 		}
 	}
