@@ -34,6 +34,7 @@ func findings(p *page, c *diagnosis.Checker) {
 				end = cert.NotAfter
 			}
 		}
-		p.labelled(float64(end.Unix()-time.Now().Unix()), "setting", setting)
+		left := time.Until(end) // TLS checks a certificate by the wall clock, so package clock does not apply
+		p.labelled(float64(left/time.Second), "setting", setting)
 	}
 }
