@@ -71,8 +71,12 @@ func doctor(c *call) error {
 // describeDiagnosis returns the text for people. Its first line is a summary, which monitoring systems display.
 func describeDiagnosis(d object) string {
 	findings := objectsOf(d["findings"])
+	partial := ""
+	if d["partial"] == true {
+		partial = "; partial view: this user may not see all findings"
+	}
 	if len(findings) == 0 {
-		return "OK: no problems found"
+		return "OK: no problems found" + partial
 	}
 	var titles, lines []string
 	omitted, _ := d["omitted"].(object)
@@ -98,7 +102,7 @@ func describeDiagnosis(d object) string {
 	}
 	summary := fmt.Sprintf("%s: %s (%s)",
 		strings.ToUpper(text(d, "status")), counted(total, "finding"), strings.Join(titles, ", "))
-	return summary + "\n" + strings.Join(lines, "\n")
+	return summary + partial + "\n" + strings.Join(lines, "\n")
 }
 
 // paragraph breaks a text into lines, of which the first begins with label. Control characters are escaped, because the

@@ -31,6 +31,7 @@ func TestUse(t *testing.T) {
 	b.fill("password", "guest")
 	b.click("Log in")
 	b.shows("No problems found.")
+	b.sees("/^Cluster: ./.test(document.querySelector('.cluster').textContent)")
 
 	useQueue(b)
 	useVHost(b)

@@ -62,7 +62,9 @@ func writeConsumer(r *rest.Request, e *view.Encoder, c broker.ConsumerInfo) {
 	e.Bool("active", c.Active && (!c.Stream || c.Channel == 0))
 	e.String("activity_status", activityStatus(&c))
 	if e.Object("channel_details") {
-		WriteClientName(e, c.ClientName)
+		if r.CanSeeClientsOf(c.User) { // as in RabbitMQ, a queue shows the other members to every user of the vhost
+			WriteClientName(e, c.ClientName)
+		}
 		e.String("connection_name", c.Connection)
 		if c.Channel == 0 {
 			e.String("name", "")

@@ -184,6 +184,10 @@ func (p *pass) report(c *Check, since time.Time, f Finding) {
 	if !since.IsZero() {
 		f.Since = since.UnixMilli()
 	}
+	f.Commands = possible(f.Commands)
+	if f.anonymous != nil {
+		f.anonymous.commands = possible(f.anonymous.commands)
+	}
 	g.kept = append(g.kept, f)
 }
 

@@ -20,8 +20,9 @@ func (c *client) ownName() string {
 // String names the client in a sentence.
 func (c *client) String() string { return describeClient(c.ownName(), c.User, c.Name) }
 
-// about returns f with the client as its subject.
-func (c *client) about(f Finding) Finding {
+// about returns f with the client as its subject. Users who may not see the client get the texts of a.
+func (c *client) about(a anonymous, f Finding) Finding {
+	f.owner, f.anonymous = c.User, &a
 	f.VHost, f.Connection, f.Client = c.VHost, c.Name, c.ownName()
 	return f
 }
@@ -62,10 +63,11 @@ func (p *pass) checkReading(c *client) {
 	if !long {
 		return
 	}
-	p.report(clientNotReading, since, c.about(Finding{
+	const why = "The client hangs or is suspended, or the network to it has failed."
+	p.report(clientNotReading, since, c.about(anonymous{problem: "A client reads nothing.", cause: why}, Finding{
 		Problem: fmt.Sprintf("%s has read nothing for %s, although %s wait for it.",
 			capitalised(c.String()), p.spanSince(since), size(int64(c.WaitingBytes))),
-		Cause:    "The client hangs or is suspended, or the network to it has failed.",
+		Cause:    why,
 		Remedy:   "Restart the client, or close its connection. Its unacknowledged messages return to their queues.",
 		Commands: []string{mqctl("close_connection", c.Name, "does not read")},
 	}))
@@ -86,11 +88,13 @@ func (p *pass) checkChannel(c *client, ch *broker.ChannelInfo) {
 		if p.now.Sub(held.Since) < p.threshold || p.ignoresQueue(name) {
 			continue
 		}
-		p.report(stuckConsumer, held.Since, c.about(Finding{
-			Queue: name,
-			Problem: fmt.Sprintf("%s has %s of queue '%s' in vhost '%s', the oldest for %s.", capitalised(c.String()),
-				counted(held.Count, "unacknowledged message"), name, c.VHost, p.spanSince(held.Since)),
-			Cause:    "The client has fetched these messages with basic.get, or has cancelled its consumer since.",
+		const why = "The client has fetched these messages with basic.get, or has cancelled its consumer since."
+		holds := fmt.Sprintf(" has %s of queue '%s' in vhost '%s', the oldest for %s.",
+			counted(held.Count, "unacknowledged message"), name, c.VHost, p.spanSince(held.Since))
+		p.report(stuckConsumer, held.Since, c.about(anonymous{problem: "A client" + holds, cause: why}, Finding{
+			Queue:    name,
+			Problem:  capitalised(c.String()) + holds,
+			Cause:    why,
 			Remedy:   stuckRemedy,
 			Commands: []string{mqctl("close_connection", c.Name, "stuck consumer")},
 		}))
@@ -134,11 +138,14 @@ func (p *pass) reportStuck(client *client, ch *broker.ChannelInfo, c *broker.Con
 	if left := c.Timeout - p.now.Sub(c.Unacked.Since); left > 0 {
 		why += fmt.Sprintf(" The consumer timeout closes its channel in %s.", span(left))
 	}
-	p.report(stuckConsumer, c.Unacked.Since, client.about(Finding{
+	problem := func(consumer string) string {
+		return fmt.Sprintf("Queue '%s' in vhost '%s' is waiting for %s. It has %s, the oldest for %s.", c.Queue,
+			c.VHost, consumer, counted(c.Unacked.Count, "unacknowledged message"), p.spanSince(c.Unacked.Since))
+	}
+	unnamed := anonymous{problem: problem("a consumer of another user"), cause: why}
+	p.report(stuckConsumer, c.Unacked.Since, client.about(unnamed, Finding{
 		Queue: c.Queue, ConsumerTag: c.Tag,
-		Problem: fmt.Sprintf("Queue '%s' in vhost '%s' is waiting for consumer '%s' of %s. "+
-			"It has %s, the oldest for %s.", c.Queue, c.VHost, c.Tag, client,
-			counted(c.Unacked.Count, "unacknowledged message"), p.spanSince(c.Unacked.Since)),
+		Problem:  problem(fmt.Sprintf("consumer '%s' of %s", c.Tag, client)),
 		Cause:    why,
 		Remedy:   stuckRemedy,
 		Commands: []string{mqctl("close_connection", client.Name, "stuck consumer")},

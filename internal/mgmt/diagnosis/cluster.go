@@ -30,8 +30,9 @@ func (p *pass) checkCluster() {
 		p.report(nodeDown, since, Finding{
 			Node:    n.Name,
 			Problem: fmt.Sprintf("Node %s is down.", n.Name),
-			Cause:   fmt.Sprintf("Its process has stopped, or the network separates it from %s.", p.opt.Node),
-			Remedy: "Start the node, or repair the network. If the node does not start, its log has the reason. " +
+			Cause:   fmt.Sprintf("Its process has stopped or hangs, or the network separates it from %s.", p.opt.Node),
+			Remedy: "If the process has stopped, start it. If it runs but does not answer on its own machine, " +
+				"restart it. Otherwise repair the network. If the node does not start, its log has the reason. " +
 				"Only if the node is gone for good, remove it with mqctl forget_cluster_node.",
 			Commands: []string{mqctl("cluster_status")},
 		})

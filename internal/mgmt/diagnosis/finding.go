@@ -106,6 +106,10 @@ type Finding struct {
 	Commands []string `json:"commands,omitempty"` // for a POSIX shell. None deletes a message
 
 	fault replicaFault // of the queues that share the finding; zero for other findings
+
+	owner     string     // the user of the client that the finding names; "": unknown, or there is no such client
+	anonymous *anonymous // nil if the finding names no client outside its Details and notes
+	notes     []note     // follow Details
 }
 
 // A Report is the result of one pass on one node. It does not change.

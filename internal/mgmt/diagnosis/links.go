@@ -18,8 +18,7 @@ func (p *pass) checkLinks() {
 				continue
 			}
 			f := aboutLink(&l, "is not running", l.Error)
-			f.Remedy = "Check that the other broker runs, and check the URI, the login and the names in the " +
-				"definition. A link tries again by itself, unless its reconnect-delay is 0."
+			f.Remedy = linkRemedy(l.Error) + " A link tries again by itself, unless its reconnect-delay is 0."
 			f.Commands = append(f.Commands, restartLink(&l)...)
 			p.report(linkDown, since, f)
 		case l.Phase == link.Running && l.Blocked != "":
@@ -30,6 +29,31 @@ func (p *pass) checkLinks() {
 			}
 		}
 	}
+}
+
+// linkRemedies has the remedy for the errors that contain a text. The first match counts.
+var linkRemedies = []struct{ text, remedy string }{
+	{"username or password", loginRemedy},
+	{"Login was refused", loginRemedy},
+	{"SASL", loginRemedy},
+	{"vhost", "Check the vhost and the names in the definition, and the permissions of the link's user there."},
+	{"x509:", tlsRemedy},
+	{"tls:", tlsRemedy},
+}
+
+const (
+	loginRemedy = "Correct the user and the password in the link's URI, or add that user to the other broker."
+	tlsRemedy   = "Check the certificates and the TLS options in the link's URI, and that the port speaks TLS."
+)
+
+// linkRemedy returns the remedy for a link's error. The error may come from any broker, so only its text is known.
+func linkRemedy(reason string) string {
+	for _, known := range linkRemedies {
+		if strings.Contains(reason, known.text) {
+			return known.remedy
+		}
+	}
+	return "Check that the other broker runs, and check the URI, the login and the names in the definition."
 }
 
 // aboutLink returns a finding without its remedy. reason is "" if the link is still connecting.

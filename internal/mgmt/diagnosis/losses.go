@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -90,8 +91,7 @@ func (p *pass) checkExchanges(v *broker.VHost) {
 		n, since := p.rises(s, uint64(u.Dropped))
 		r, remembered := p.next[s]
 		if remembered && u.Publisher.Connection != "" { // a sample is taken only once
-			r.illustration = fmt.Sprintf("For example, %s has published with the routing key '%s'.",
-				describeClient(u.Publisher.Client, u.Publisher.User, u.Publisher.Connection), u.RoutingKey)
+			r.illustration = illustrate(&u)
 			p.next[s] = r
 		}
 		if n == 0 || p.ignoredExchanges != nil && p.ignoredExchanges.Match(name) {
@@ -101,8 +101,8 @@ func (p *pass) checkExchanges(v *broker.VHost) {
 			VHost: v.Name, Exchange: name,
 			Problem: fmt.Sprintf("Exchange '%s' in vhost '%s' has dropped %s as unroutable in the last %s.",
 				name, v.Name, counted(n, "message"), p.spanSince(since)),
-			Cause:   "No binding matches these messages, and their publisher has not set the flag mandatory.",
-			Details: r.illustration,
+			Cause: "No binding matches these messages, and their publisher has not set the flag mandatory.",
+			notes: slices.Concat(r.illustration, bindingKeys(v, u.Exchange)),
 			Remedy: "Bind a queue, correct the routing key, or give the exchange an alternate exchange. " +
 				"If this is intended, add the exchange to the setting warren.doctor.ignored_exchanges.",
 			Commands: []string{mqctlIn(v.Name, "list_bindings")},
@@ -115,4 +115,46 @@ func (p *pass) checkExchanges(v *broker.VHost) {
 		}
 		p.report(unroutable, since, f)
 	}
+}
+
+// illustrate describes a dropped message. No permission lets a user read such a message. So its routing key is only
+// for the publisher's user, and for administrators, who can trace messages.
+func illustrate(u *broker.Unroutable) []note {
+	owner := u.Publisher.User
+	publisher := describeClient(u.Publisher.Client, owner, u.Publisher.Connection)
+	return []note{
+		{fmt.Sprintf("For example, %s has published such a message.", publisher),
+			func(r *rest.Request) bool { return r.CanSeeClientsOf(owner) }},
+		{fmt.Sprintf("Its routing key is '%s'.", u.RoutingKey),
+			func(r *rest.Request) bool { return r.User.HasTag("administrator") || r.User.UserName == owner }},
+	}
+}
+
+// bindingKeysMax limits the bindings of an exchange that a pass reads.
+const bindingKeysMax = 100
+
+// bindingKeys lists a few binding keys of an exchange that routes by key, so that a typing error stands out.
+func bindingKeys(v *broker.VHost, exchange string) []note {
+	table := v.Table()
+	x, exists := table.Exchange(exchange)
+	if exchange == "" || !exists || x.Type != "direct" && x.Type != "topic" {
+		return nil
+	}
+	var keys []string
+	for b := range table.BindingsFrom(exchange) {
+		keys = append(keys, "'"+b.Key+"'")
+		if len(keys) == bindingKeysMax {
+			break
+		}
+	}
+	slices.Sort(keys)
+	keys = slices.Compact(keys)
+	text := "The exchange has no bindings."
+	switch {
+	case len(keys) > namesMax:
+		text = "The exchange's binding keys include " + listedAll(keys[:namesMax]) + "."
+	case len(keys) > 0:
+		text = "The exchange has bindings for " + listedAll(keys) + "."
+	}
+	return []note{{text, func(r *rest.Request) bool { return r.CanRead(v.Name) }}}
 }

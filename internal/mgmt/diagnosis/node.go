@@ -22,6 +22,9 @@ func (p *pass) checkNode() {
 	}
 }
 
+// defaultDiskLimit is the default of disk_free_limit.absolute, in bytes.
+const defaultDiskLimit = 50e6
+
 func (p *pass) checkAlarms() {
 	r := p.opt.Broker.Alarms.Resources()
 	blocked := ""
@@ -53,6 +56,14 @@ func (p *pass) checkAlarms() {
 		Remedy: "Free or add disk space, or let consumers empty the largest queues. Delete nothing in the data " +
 			"directory. If the limit is too high, lower it on that node with mqctl set_disk_free_limit.",
 		Commands: []string{mqctl("list_queues", "name", "messages", "message_bytes", "consumers")},
+	}
+	if r.DiskLimit > defaultDiskLimit && r.DiskFault == "" {
+		f.Cause += " That limit has been raised above its default of 50 MB."
+		if r.DiskFree > defaultDiskLimit && r.DiskFree < r.DiskLimit/2 {
+			f.Remedy = "The limit is far above the free space. If the limit is a mistake, lower it on that node, " +
+				"and in the node's settings. Otherwise free or add disk space. Delete nothing in the data directory."
+			f.Commands = append([]string{mqctl("set_disk_free_limit", "50MB")}, f.Commands...)
+		}
 	}
 	if r.DiskFault != "" {
 		f.Problem = fmt.Sprintf("Node %s cannot write to its disk, and blocks its publishers.", p.opt.Node)

@@ -76,7 +76,8 @@ func TestNode(t *testing.T) {
 			s.queue("log", stream)
 			s.fill("log", 5)
 			s.put("/warren/disk-free-limit", object{"absolute": "1000000GB"})
-			s.finds("disk_alarm", nil, "Most messages on disk: stream 'log'")
+			s.finds("disk_alarm", nil, "Most messages on disk: stream 'log'", "above its default",
+				"mqctl set_disk_free_limit 50MB")
 			s.put("/warren/disk-free-limit", object{"absolute": "1"})
 		},
 		"maintenance": func(s *site) {
@@ -254,11 +255,15 @@ func TestCluster(t *testing.T) {
 	if found := one.diagnose().Findings; len(found) != 1 || found[0].Node != "two@localhost" {
 		t.Errorf("another node reports %+v", found)
 	}
+	stranger := one.user("stranger", "management", "^$")
+	one.shows(stranger, "/doctor", "stuck_consumer", "!billing", "!worker", "!guest", "!127.0.0.1")
+	one.shows(stranger, "/queues/%2F/plain", "worker", "!billing")
+	one.shows(one.api, "/queues/%2F/plain", "billing")
 	one.must(ch.Ack(0, true))
 	one.recovers()
 
 	three.stop()
-	one.finds("node_down", nil, "three@localhost")
+	one.finds("node_down", nil, "three@localhost", "hangs")
 	one.finds("queue_down", nil, "'plain'", "Start three@localhost")
 	one.finds("queue_minority", nil, "'strict'", "2 of 3")
 	one.finds("under_replicated", nil, "2 queues", "'log' and 'events'", "2 of 3", "Down: three@localhost")

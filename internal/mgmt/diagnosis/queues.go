@@ -218,6 +218,7 @@ func (p *pass) reportHeldKeys(q *examined, keys []queue.HeldKey) {
 		f.ConsumerTag = worst.Consumer
 		f.Cause = "A client has taken an earlier message of the key, and has not acknowledged that message."
 		if worst.Consumer != "" {
+			f.anonymous = &anonymous{f.Problem, f.Cause, f.Commands} // the queue does not know the consumer's user
 			f.Cause = fmt.Sprintf("Consumer '%s' has not acknowledged an earlier message of the key.", worst.Consumer)
 		}
 		f.Remedy = "If that client hangs, restart it or close its connection. Another consumer then gets the key."

@@ -192,7 +192,9 @@ func TestMessages(t *testing.T) {
 	run(t, map[string]fault{
 		"unroutable": func(s *site) {
 			publish := func() { s.publish("amq.topic", "odrers.eu", 2, amqp.Publishing{}) }
-			s.finds("unroutable", publish, "Exchange 'amq.topic'", "client 'billing'", "'odrers.eu'")
+			s.queue("orders", nil)
+			s.must(s.channel().QueueBind("orders", "orders.*", "amq.topic", false, nil))
+			s.finds("unroutable", publish, "Exchange 'amq.topic'", "client 'billing'", "'odrers.eu'", "'orders.*'")
 		},
 		"a full queue": func(s *site) {
 			s.queue("small", object{"x-max-length": 0})

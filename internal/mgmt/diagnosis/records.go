@@ -17,7 +17,7 @@ type record struct {
 	mark, level  uint64
 	start        uint64
 	reported     bool
-	illustration string // see pass.checkExchanges
+	illustration []note // see pass.checkExchanges
 }
 
 // recordsMax limits the records of each scope. Further subjects get no finding until others have recovered.

@@ -103,6 +103,10 @@ func TestCommandsQuoteNames(t *testing.T) {
 	for got, want := range map[string]string{
 		mqctlIn("/", "sync_queue", "orders.eu"):   `mqctl sync_queue orders.eu`,
 		mqctlIn("a b", "sync_queue", "x'; $(id)"): `mqctl sync_queue -p 'a b' 'x'\''; $(id)'`,
+		mqctl("x", "a\u202e"):                     `mqctl x 'a'$'\342'''$'\200'''$'\256'''`,
+		mqctl("x", "\u2028"):                      `mqctl x ''$'\342'''$'\200'''$'\250'''`,
+		mqctl("x", "\u009b\xff"):                  `mqctl x ''$'\302'''$'\233'''$'\377'''`,
+		mqctl("x", "a\x00"):                       "",
 		mqctlIn("/", "sync_queue", "--url=evil"):  `mqctl sync_queue -- '--url=evil'`,
 		mqctlIn("/", "sync_queue", `\'; id; #`):   `mqctl sync_queue ''\\''\''; id; #'`,
 		mqctlIn("/", "sync_queue", "\x15id\n订单"):  `mqctl sync_queue ''$'\025''id'$'\012''订单'`,

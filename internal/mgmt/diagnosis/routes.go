@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 )
 
@@ -26,6 +25,8 @@ type Diagnosis struct {
 	Status   string         `json:"status"` // ok, or the highest Severity
 	Findings []Finding      `json:"findings"`
 	Omitted  map[string]int `json:"omitted"` // findings beyond the limit, by check
+	// Partial means that there may be findings that the user may not see. Status does not cover those findings.
+	Partial bool `json:"partial,omitempty"`
 }
 
 // defaultLimit is the number of findings of each check that a response has.
@@ -40,10 +41,13 @@ func (c *Checker) diagnose(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	d := Diagnosis{Status: "ok", Findings: []Finding{}, Omitted: map[string]int{}}
+	d := Diagnosis{Status: "ok", Findings: []Finding{}, Omitted: map[string]int{}, Partial: !r.CanMonitor()}
 	for s, g := range c.current().groups {
-		if maySee(r, s) {
+		switch {
+		case maySee(r, s):
 			d.addOwn(r, s.check, g)
+		case r.VHost == nil || s.vhost == r.VHost.Name:
+			d.Partial = d.Partial || s.check.flags&ofLink != 0 // the tag monitoring does not show every link
 		}
 	}
 	d.addPeers(r)
@@ -75,14 +79,6 @@ func maySee(r *rest.Request, s scope) bool {
 	return r.CanMonitor() || s.vhost != "" && r.CanRead(s.vhost)
 }
 
-// maySeeDetails reports whether the user may see the Details of a finding.
-func maySeeDetails(r *rest.Request, f *Finding) bool {
-	if f.Queue != "" {
-		return r.User.Check(auth.Read, auth.Queue, f.VHost, f.Queue) == nil
-	}
-	return r.CanMonitor() && (f.VHost == "" || r.CanRead(f.VHost))
-}
-
 // addOwn adds a group of this node's findings.
 func (d *Diagnosis) addOwn(r *rest.Request, c *Check, g *group) {
 	oneQueue := r.HasParam("queue")
@@ -93,10 +89,7 @@ func (d *Diagnosis) addOwn(r *rest.Request, c *Check, g *group) {
 		if oneQueue && !concernsQueue(r, &f) {
 			continue
 		}
-		if f.Details != "" && !maySeeDetails(r, &f) {
-			f.Details = ""
-		}
-		d.Findings = append(d.Findings, f)
+		d.Findings = append(d.Findings, redacted(r, f))
 	}
 }
 
@@ -125,6 +118,7 @@ func (d *Diagnosis) addPeers(r *rest.Request) {
 		}
 		silent = slices.DeleteFunc(silent, func(node string) bool { return node == res.Node })
 		d.Findings = append(d.Findings, theirs.Findings...)
+		d.Partial = d.Partial || theirs.Partial
 		for check, n := range theirs.Omitted {
 			d.Omitted[check] += n
 		}
@@ -133,8 +127,8 @@ func (d *Diagnosis) addPeers(r *rest.Request) {
 		d.Findings = append(d.Findings, Finding{
 			Check: nodeDown.Name, Severity: nodeDown.Severity, Title: nodeDown.Title, Node: node,
 			Problem:  fmt.Sprintf("Node %s does not answer, so its findings are missing.", node),
-			Cause:    "The node has just failed, is starting, or is overloaded.",
-			Remedy:   "Try again in a few seconds. If the node stays silent, read its log.",
+			Cause:    "The node has just failed, hangs, is starting, or is overloaded.",
+			Remedy:   "Try again in a few seconds. If the node stays silent, read its log, and restart the node.",
 			Commands: []string{mqctl("cluster_status")},
 		})
 	}

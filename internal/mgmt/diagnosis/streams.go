@@ -17,18 +17,22 @@ func (p *pass) checkStreamConsumer(client *client, c *broker.ConsumerInfo) {
 	if !lagging {
 		return
 	}
-	who := fmt.Sprintf("Consumer '%s'", c.Tag)
+	who, somebody := fmt.Sprintf("Consumer '%s'", c.Tag), "A consumer"
 	if c.Group.Name != "" {
 		who = fmt.Sprintf("Group '%s'", c.Group.Name)
+		somebody = who // every user of the vhost can list the groups
 	}
-	p.report(streamLag, since, client.about(Finding{
+	behind := fmt.Sprintf(" is %s behind the end of stream '%s' in vhost '%s'.",
+		counted(c.Position.Lag, "message"), c.Queue, c.VHost)
+	slow := fmt.Sprintf(" has not caught up in the last %s.", p.spanSince(since))
+	commands := []string{mqctlIn(c.VHost, "stream_status", c.Queue)}
+	p.report(streamLag, since, client.about(anonymous{somebody + behind, "The client" + slow, commands}, Finding{
 		Queue: c.Queue, ConsumerTag: c.Tag,
-		Problem: fmt.Sprintf("%s is %s behind the end of stream '%s' in vhost '%s'.",
-			who, counted(c.Position.Lag, "message"), c.Queue, c.VHost),
-		Cause: fmt.Sprintf("%s has not caught up in the last %s.", capitalised(client.String()), p.spanSince(since)),
+		Problem: who + behind,
+		Cause:   capitalised(client.String()) + slow,
 		Remedy: "Speed the client up, raise its prefetch or credit, or divide the work with a super stream. " +
 			"Retention does not wait for the client." + ignoreQueueHint,
-		Commands: []string{mqctlIn(c.VHost, "stream_status", c.Queue)},
+		Commands: commands,
 	}))
 }
 

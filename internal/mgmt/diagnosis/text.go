@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/dustin/go-humanize"
 )
@@ -80,32 +81,44 @@ func describeClient(name, user, connection string) string {
 var plainWord = regexp.MustCompile(`^[\w@%+:,./-]+$`)
 
 // mqctl returns a command line. The arguments are quoted, because a client could name a queue "a; rm -r *".
+// The result is "" if an argument contains NUL, which no shell can pass to a program.
 func mqctl(verb string, args ...string) string {
 	line := "mqctl " + verb
 	for _, arg := range args {
+		if strings.Contains(arg, "\x00") {
+			return ""
+		}
 		line += " " + quoted(arg)
 	}
 	return line
 }
 
+// possible returns the commands without those that mqctl could not write.
+func possible(commands []string) []string {
+	return slices.DeleteFunc(slices.Clone(commands), func(line string) bool { return line == "" })
+}
+
 // quoted returns a word for a shell. A backslash stands outside the quotes, because fish interprets it inside them.
 // Control characters are escaped, because a terminal would obey them in a pasted line: Ctrl-U erases the opening quote.
+// So are the other unprintable characters, which can disguise a command, and bytes that are not UTF-8.
 func quoted(word string) string {
 	if plainWord.MatchString(word) {
 		return word
 	}
 	var b strings.Builder
-	for _, c := range word {
+	for word != "" {
+		c, n := utf8.DecodeRuneInString(word)
 		switch {
 		case c == '\'' || c == '\\':
 			fmt.Fprintf(&b, `'\%c'`, c)
-		case unicode.IsControl(c):
-			for _, octet := range []byte(string(c)) {
+		case !unicode.IsPrint(c) || c == utf8.RuneError:
+			for _, octet := range []byte(word[:n]) {
 				fmt.Fprintf(&b, `'$'\%03o''`, octet)
 			}
 		default:
 			b.WriteRune(c)
 		}
+		word = word[n:]
 	}
 	return "'" + b.String() + "'"
 }

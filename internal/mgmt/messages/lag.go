@@ -114,8 +114,12 @@ func consumersOf(r *rest.Request, streams []*broker.Queue) (all []reader) {
 			if !wanted[streamName{c.VHost, c.Queue}] || !c.Active || c.Single && c.Channel != 0 {
 				continue
 			}
-			all = append(all, reader{kind: "consumer", vhost: c.VHost, stream: c.Queue, name: c.Tag, user: c.User,
-				connection: c.Connection, client: c.ClientName, position: c.Position, known: true})
+			x := reader{kind: "consumer", vhost: c.VHost, stream: c.Queue, name: c.Tag,
+				position: c.Position, known: true}
+			if r.CanSeeClientsOf(c.User) {
+				x.user, x.connection, x.client = c.User, c.Connection, c.ClientName
+			}
+			all = append(all, x)
 		}
 	}
 	return all

@@ -68,6 +68,11 @@ func (r *Request) CanMonitor() bool {
 	return r.User.HasTag("administrator") || r.User.HasTag("monitoring")
 }
 
+// CanSeeClientsOf reports whether the user may see the connections of a user. owner is "" if that user is unknown.
+func (r *Request) CanSeeClientsOf(owner string) bool {
+	return r.CanMonitor() || owner != "" && owner == r.User.UserName
+}
+
 // CanRead reports whether the user may see the contents of a vhost.
 func (r *Request) CanRead(vhost string) bool {
 	return r.User.HasTag("administrator") || r.User.MayOpen(vhost)

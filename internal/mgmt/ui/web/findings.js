@@ -17,7 +17,7 @@ function pageOf(f) {
   if (f.queue) return to('queues', f.vhost, f.queue);
   if (f.exchange) return to('exchanges', f.vhost, f.exchange);
   if (f.connection) return to('connections', f.connection);
-  if (f.link) return f.commands[0].includes('shovel_status') ? '#/shovels' : '#/federation';
+  if (f.link) return f.commands?.[0].includes('shovel_status') ? '#/shovels' : '#/federation';
   if (f.check === 'undecided_transactions') return '#/transactions';
   if (f.check.endsWith('_alarm')) return '#/queues?sort=message_bytes&down=1';
   return f.vhost ? '#/queues?vhost=' + encodeURIComponent(f.vhost) : null;
@@ -52,7 +52,8 @@ export function Findings({ diagnosis, damage, vhost, name }) {
     <ul class="findings" aria-label=${t('What needs attention')}>
       ${items}
       <${Damage} entries=${damage} vhost=${vhost} name=${name} />
-      ${healthy && (diagnosis ? html`<li class="good"><b>${t('No problems found.')}</b> <span>${t('Most problems show here within a minute.')}</span></li>` : html`<li> </li>`)}
+      ${diagnosis?.partial && !name && html`<li>${healthy && html`<b>${t('No problems found that you may see.')}</b> `}<span>${t('Your tags and permissions show only a part of the findings.')}</span></li>`}
+      ${healthy && !diagnosis?.partial && (diagnosis ? html`<li class="good"><b>${t('No problems found.')}</b> <span>${t('Most problems show here within a minute.')}</span></li>` : html`<li> </li>`)}
     </ul>`;
 }
 

@@ -35,7 +35,7 @@ function Menu({ here }) {
         <button type="button" class="plain burger" aria-expanded=${open} aria-controls="menu" onClick=${() => set(!open)}>${t('Menu')}</button>
       </div>
       <nav id="menu" aria-label=${t('Menu')}>
-        <p class="cluster" title=${t('The name of the cluster')}><bdi>${name || ' '}</bdi></p>
+        <p class="cluster" title=${t('The name of the cluster')}>${t('Cluster')}: <bdi>${name}</bdi></p>
         ${groups.map(g => html`<ul key=${g.title} aria-label=${g.title}>${g.pages.map(p => html`
           <li key=${p.path}><a href=${to(p.path)} onClick=${() => set(false)} aria-current=${(here.parts[0] || '') === p.path ? 'page' : undefined}>${p.title}</a></li>`)}</ul>`)}
         <div class="who">

@@ -289,6 +289,8 @@ const chinese = {
   'More arguments': '更多参数',
   'now': '当前',
   'No problems found.': '未发现问题。',
+  'No problems found that you may see.': '在您可见的范围内未发现问题。',
+  'Your tags and permissions show only a part of the findings.': '您的标签和权限只能显示部分诊断结果。',
   'Most problems show here within a minute.': '多数问题会在一分钟内显示在这里。',
   'More of this kind: {n}.': '同类问题还有 {n} 个。',
   'Why': '原因',
