@@ -130,6 +130,7 @@ func (c *call) plainError(ctx context.Context, err error) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
+	c = new(*c) // net/http may still use the old call as the context of a request
 	c.Context = ctx
 	if c.api != nil {
 		defer c.api.Close()
