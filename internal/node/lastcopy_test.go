@@ -54,10 +54,13 @@ func TestDeletedCopyRepairsTheOther(t *testing.T) {
 			})
 		},
 		"damage": func(t *testing.T, stays, goes *Node) {
+			id := awaitInSync(t, stays, 2)
 			must(t, goes.StopApp())
 			loseOrders(t, goes, 7)
 			must(t, goes.StartApp())
 			wait.Until(t, "the copy is refilled", func() bool { return goes.incidents.Totals().RepairedMessages > 1 })
+			// The repair is counted when the entries have arrived. The old numbers are settled only after a sync.
+			wait.Until(t, "nothing is missing", func() bool { return goes.store.Queue(id).Missing() == nil })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
