@@ -68,17 +68,31 @@ func (q *Queue) FlushConfirms() {
 
 // answerPaused hands over the confirms that would wait for the queue's next batch. The caller is the runner.
 func (q *Queue) answerPaused() {
-	s := &q.state
 	out := Effects{queue: q, confirms: q.work.out.confirms} // Hold may have left some
 	q.work.out.confirms = nil
+	for _, r := range q.pendingReports() {
+		q.state.answer(r.upTo, r.ok, &out)
+	}
+	out.flush(q)
+}
+
+// A logReport says whether the log has kept the records after the previous report, up to the number upTo.
+type logReport struct {
+	upTo uint64
+	ok   bool
+}
+
+// pendingReports returns the log's reports of this term that wait in the inbox, in order. The reports stay there. The
+// caller is the runner, between two batches.
+func (q *Queue) pendingReports() (reports []logReport) {
 	q.mu.Lock()
+	defer q.mu.Unlock()
 	for i := range q.work.inbox {
-		if ev := &q.work.inbox[i]; (ev.kind == kindDurable || ev.kind == kindFailed) && ev.term == s.term {
-			s.answer(ev.seq, ev.kind == kindDurable, &out)
+		if ev := &q.work.inbox[i]; (ev.kind == kindDurable || ev.kind == kindFailed) && ev.term == q.state.term {
+			reports = append(reports, logReport{ev.seq, ev.kind == kindDurable})
 		}
 	}
-	q.mu.Unlock()
-	out.flush(q)
+	return reports
 }
 
 // answer confirms or refuses the publishes of messages up to upTo that have no answer yet.

@@ -116,6 +116,21 @@ func (l ManagedLog) TakeUncommitted(upTo uint64) (e LogEntry, ok bool) {
 // Engine.Committed.
 func (l ManagedLog) Answered(seq uint64) bool { return seq <= l.q.state.uncommitted.known }
 
+// EachUnapplied calls f, in order, for each appended message that the log has committed without a call of
+// Engine.Committed so far. The messages are borrowed. EachUnapplied is for Engine.StepDown, after which that call never
+// comes.
+func (l ManagedLog) EachUnapplied(f func(*amqp.Message)) {
+	reports := l.q.pendingReports()
+	l.q.state.uncommitted.each(func(c *uncommittedMessage) {
+		for len(reports) > 0 && reports[0].upTo < c.seq {
+			reports = reports[1:]
+		}
+		if len(reports) > 0 && reports[0].ok {
+			f(c.msg)
+		}
+	})
+}
+
 // Settle removes the records in [from, to]. The range may be empty, and the log need not be open.
 func (l ManagedLog) Settle(from, to uint64) {
 	switch ls := l.q.state.logState; {

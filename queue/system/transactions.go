@@ -133,7 +133,10 @@ func (x *transactions) forget() {
 	x.recoveredKeys, x.used, x.backlogs, x.checkpoints = nil, false, backlogs{}, checkpoints{}
 }
 
-func (x *transactions) StepDown(_ int64, _ *queue.Proxy, out *queue.Effects) { x.Drop(out) }
+func (x *transactions) StepDown(_ int64, _ *queue.Proxy, out *queue.Effects) {
+	x.countUnapplied()
+	x.Drop(out)
+}
 
 func (x *transactions) Drop(out *queue.Effects) {
 	x.answerAll(out)

@@ -111,6 +111,17 @@ func (x *transactions) decide(now int64, t *transaction, e *queue.LogEntry, deci
 	delete(x.timed, t.prepared[0])
 	x.stats.UndecidedMessages -= len(t.prepared)
 	x.stats.Releasing += len(t.prepared)
+	x.count(decision)
+	if decision == dedup.Rollback {
+		x.rolledBack = append(x.rolledBack, t)
+		t.routed = len(t.prepared)
+		return
+	}
+	x.enqueue(t)
+}
+
+// count adds a stored decision to the statistics.
+func (x *transactions) count(decision dedup.Kind) {
 	switch decision {
 	case dedup.Commit:
 		x.stats.Committed++
@@ -118,9 +129,21 @@ func (x *transactions) decide(now int64, t *transaction, e *queue.LogEntry, deci
 		x.stats.GivenUp++
 	case dedup.Rollback:
 		x.stats.RolledBack++
-		x.rolledBack = append(x.rolledBack, t)
-		t.routed = len(t.prepared)
-		return
 	}
-	x.enqueue(t)
+}
+
+// countUnapplied counts the decisions that were stored while the queue was paused for a hand-over. The next leader
+// applies these decisions, but cannot tell them from the decisions that this node has counted.
+func (x *transactions) countUnapplied() {
+	decisions := map[dedup.Digest]dedup.Kind{} // a repeated decision has several records
+	x.log.EachUnapplied(func(m *amqp.Message) {
+		if kind := dedup.KeyOf(m).Kind; kind != dedup.Transactional && kind != dedup.Checkpoint {
+			decisions[nameOf(m).key()] = kind
+		}
+	})
+	for key, decision := range decisions {
+		if !x.isDecided(key) {
+			x.count(decision)
+		}
+	}
 }

@@ -460,6 +460,47 @@ func TestLargeCommitTakesTurns(t *testing.T) {
 	}
 }
 
+// leadWithMirrors starts a new term of the queue of transactions. The result sets its queue.Mode.
+func (r *txRig) leadWithMirrors() *atomic.Uint32 {
+	var mode atomic.Uint32
+	mode.Store(uint32(queue.Committed))
+	storage := recovering(r.log)
+	storage.Mode = func() queue.Mode { return queue.Mode(mode.Load()) }
+	r.tx.Lead(storage)
+	return &mode
+}
+
+// A decision that is stored during a hand-over is counted once, whether or not the queue then moves.
+func TestDecisionsDuringHandOverAreCounted(t *testing.T) {
+	for _, moves := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newTxRig(t)
+			defer r.end()
+			mode := r.leadWithMirrors()
+			const script = "prep:A0 prep:B0 prep:C0 sync commit:C commit:A commit:A rollback:B prep:E0"
+			for word := range strings.FieldsSeq(script) {
+				r.do(word)
+			}
+			mode.Store(uint32(queue.Paused))
+			r.tx.Hold()
+			r.do("fail-first") // the commit of C
+			r.do("sync")
+			r.tx.FlushConfirms()
+			if moves {
+				r.do("restart")
+			} else {
+				mode.Store(uint32(queue.Committed))
+				r.tx.Wake()
+				synctest.Wait()
+			}
+			got := r.tx.StatsSnapshot().Transactions
+			if got.Committed != 1 || got.RolledBack != 1 || got.Undecided != 2 {
+				t.Errorf("moves: %v. Got %+v, want 1 committed, 1 rolled back and 2 undecided", moves, got)
+			}
+		})
+	}
+}
+
 // A hand-over confirms a large commit before its messages are routed, and then fails. The next commit of another user
 // must not overtake the large commit.
 func TestCommitKeepsItsPlaceAfterFailedHandOver(t *testing.T) {
@@ -467,11 +508,7 @@ func TestCommitKeepsItsPlaceAfterFailedHandOver(t *testing.T) {
 		const large = 3 * sliceCost / routeCost
 		r := newTxRig(t)
 		defer r.end()
-		var mode atomic.Uint32
-		mode.Store(uint32(queue.Committed))
-		storage := recovering(r.log)
-		storage.Mode = func() queue.Mode { return queue.Mode(mode.Load()) }
-		r.tx.Lead(storage)
+		mode := r.leadWithMirrors()
 		r.do("as:bob")
 		r.do("prep:B0")
 		r.do("as:ann")
