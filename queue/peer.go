@@ -273,7 +273,7 @@ func (p *Peer) handle(now int64, n *rpc.Message) {
 	case rpc.Ack, rpc.Reject, rpc.Fail, rpc.Return:
 		s.settle(now, handleOf(n.Number), verdictOf(n), out)
 	case rpc.Bounce:
-		p.bounced(now, handleOf(n.Number))
+		p.bounced(now, handleOf(n.Number), n.Has(rpc.Released))
 	case rpc.Consume:
 		p.consume(n)
 	case rpc.Cancel:
@@ -453,14 +453,21 @@ func (p *Peer) consume(n *rpc.Message) {
 	}
 }
 
-// bounced restores a message that did not reach a client to its old position, and pauses its consumer.
-func (p *Peer) bounced(now int64, h Handle) {
+// bounced restores a message that did not reach a client to its old position, and pauses its consumer. closing is true
+// if the consumer's session is closing. The message is then marked as redelivered, like the session's other deliveries,
+// because other consumers may have had later messages.
+func (p *Peer) bounced(now int64, h Handle, closing bool) {
 	s := &p.q.state
 	d, ok := s.unacked.take(h)
 	if !ok {
 		return
 	}
-	s.restore(now, d.item)
+	if closing {
+		s.release(now, d.item)
+	} else {
+		s.uncountAttempt(&d.item)
+		s.restore(now, d.item)
+	}
 	s.order.releaseKey(d.key, true)
 	if c := d.consumer; c != nil {
 		if f := c.remote; !f.paused {

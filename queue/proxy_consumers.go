@@ -175,8 +175,8 @@ func (c *Consumer) releaseSlots() {
 func (px *Proxy) deliver(n *rpc.Message, out *Effects) {
 	c := px.consumers[n.Consumer]
 	if c == nil {
-		if n.Number != 0 { // the consumer has left meanwhile
-			px.Send(rpc.Message{Kind: rpc.Fail, Number: n.Number})
+		if n.Number != 0 { // the consumer has left meanwhile, so the delivery is no attempt
+			px.Send(rpc.Message{Kind: rpc.Return, Flags: rpc.Released, Number: n.Number})
 		}
 		return
 	}
@@ -193,7 +193,7 @@ func (px *Proxy) deliver(n *rpc.Message, out *Effects) {
 			px.starve(c)
 		}
 		if f.refused {
-			px.Send(rpc.Message{Kind: rpc.Bounce, Number: n.Number})
+			px.Send(rpc.Message{Kind: rpc.Bounce, Flags: rpc.Released.If(isClosing(c.Session)), Number: n.Number})
 			return
 		}
 		d.Handle = px.q.state.unacked.add(&item{seq: n.Number}, c.member, c)

@@ -28,6 +28,18 @@ type Session interface {
 	Cancelled(c *Consumer)
 }
 
+// A ClosingSession is a Session whose Acquire also fails while the session closes.
+type ClosingSession interface {
+	Session
+	// Closing reports whether the session takes no more deliveries, and is about to leave its queues.
+	Closing() bool
+}
+
+func isClosing(s Session) bool {
+	c, ok := s.(ClosingSession)
+	return ok && c.Closing()
+}
+
 // A Publisher is a queue's interface to a channel in confirm mode.
 type Publisher interface {
 	// Confirmed reports the outcome of the publishes numbered seqs. ok is true if the queue has accepted the messages

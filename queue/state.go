@@ -409,6 +409,13 @@ func (s *state) countAttempt(it *item) {
 	}
 }
 
+// uncountAttempt undoes countAttempt.
+func (s *state) uncountAttempt(it *item) {
+	if s.set.DeliveryLimit >= 0 {
+		s.setDeliveries(it, it.deliveries)
+	}
+}
+
 // uncountAttempts undoes countAttempt for all unacknowledged deliveries. The deliveries end because the node stops or
 // another node takes over the queue, which is not the fault of the messages.
 func (s *state) uncountAttempts(int64) {
@@ -417,7 +424,7 @@ func (s *state) uncountAttempts(int64) {
 	}
 	for i := range s.unacked.slots {
 		if d := &s.unacked.slots[i]; d.used && d.msg != nil {
-			s.setDeliveries(&d.item, d.deliveries)
+			s.uncountAttempt(&d.item)
 		}
 	}
 	if s.logState != nil {
@@ -448,9 +455,7 @@ func (s *state) requeue(now int64, it item, why Verdict) {
 // release requeues an item at its old position, with the count of deliveries that it had.
 func (s *state) release(now int64, it item) {
 	it.redeliver = true
-	if s.set.DeliveryLimit >= 0 {
-		s.setDeliveries(&it, it.deliveries) // undoes countAttempt
-	}
+	s.uncountAttempt(&it)
 	if it.logged && s.ready.levels[it.level].cold.holds(it.seq) {
 		// The message leaves memory, and no count marks it as redelivered.
 		s.logState.maybeDelivered = max(s.logState.maybeDelivered, it.seq)

@@ -2,6 +2,8 @@ package node
 
 import (
 	"fmt"
+	"strconv"
+	"sync"
 	"testing"
 
 	client "github.com/rabbitmq/amqp091-go"
@@ -70,5 +72,50 @@ func TestCleanShutdownUsesUpNoDelivery(t *testing.T) {
 			t.Fatalf("after %d restarts: %v, %v, %+v", round, got, err, d)
 		}
 		stop()
+	}
+}
+
+// Consumers of another node close their connections while deliveries are in transit to them. A consumer that stays gets
+// these messages late, and so must see the redelivered flag.
+func TestClosingConsumersKeepOrder(t *testing.T) {
+	t.Parallel()
+	const rounds, burst = 100, 200
+	nodes := two(t)
+	publisher := dial(t, nodes[0]) // whose node leads the queue
+	_, err := publisher.QueueDeclare("q", false, false, false, false, nil)
+	must(t, err)
+	deliveries, err := dial(t, nodes[0]).Consume("q", "", true, false, false, false, nil)
+	must(t, err)
+	newest := -1 // of the messages without the flag
+	for round := range rounds {
+		conn, err := client.Dial("amqp://guest:guest@" + nodes[1].Addrs()[0].String() + "/")
+		must(t, err)
+		var first <-chan client.Delivery
+		for range 4 { // the channels end in turn, while the others still get deliveries
+			ch, err := conn.Channel()
+			must(t, err)
+			first, err = ch.Consume("q", "", false, false, false, false, nil)
+			must(t, err)
+		}
+		var closer sync.WaitGroup
+		closer.Go(func() {
+			<-first
+			conn.Close()
+		})
+		for i := range burst {
+			must(t, publisher.Publish("", "q", false, false, client.Publishing{MessageId: fmt.Sprint(round*burst + i)}))
+		}
+		closer.Wait()
+		for range burst {
+			d := <-deliveries
+			if d.Redelivered {
+				continue
+			}
+			number, _ := strconv.Atoi(d.MessageId)
+			if number < newest {
+				t.Fatalf("message %d came after %d, without the redelivered flag", number, newest)
+			}
+			newest = number
+		}
 	}
 }

@@ -155,6 +155,9 @@ func (ch *Channel) End() {
 	s.service.Broker.EmitChannel(s.handler, int(ch.id), false)
 }
 
+// closing reports whether the channel has ended, or is about to end with its connection. Out is locked.
+func (ch *Channel) closing() bool { return ch.ended || ch.session.closingChannels }
+
 // Remove ends the channel, and frees its number and its share of the limits. Call it once, before the answer to a
 // client's close: the client may then open another channel at once, even if only one channel is allowed.
 func (ch *Channel) Remove() {

@@ -189,8 +189,8 @@ func (s *Session) endsWithoutFault() bool {
 type queueSession Deliveries
 
 var (
-	_ queue.Session  = (*queueSession)(nil)
-	_ queue.Buffered = (*queueSession)(nil)
+	_ queue.ClosingSession = (*queueSession)(nil)
+	_ queue.Buffered       = (*queueSession)(nil)
 )
 
 // Outbox implements queue.Buffered.

@@ -132,11 +132,19 @@ func (d *queueSession) Acquire(qc *queue.Consumer) bool {
 	s := d.ch.session
 	s.Out.Lock()
 	defer s.Out.Unlock()
-	if s.closingChannels || d.ch.ended || !d.shared.admits(qc.Queue()) {
+	if d.ch.closing() || !d.shared.admits(qc.Queue()) {
 		return false
 	}
 	d.shared.used++
 	return true
+}
+
+// Closing implements queue.ClosingSession.
+func (d *queueSession) Closing() bool {
+	out := &d.ch.session.Out
+	out.Lock()
+	defer out.Unlock()
+	return d.ch.closing()
 }
 
 // Release implements queue.Session.

@@ -39,7 +39,7 @@ const (
 	Reject                   //
 	Fail                     // requeue: a consumer failed to process it
 	Return                   // requeue, without an indication of failure. Flags: Released
-	Bounce                   // no client got the delivery: the session's shared prefetch was used up
+	Bounce                   // no client got the delivery: the session had no prefetch slot. Flags: Released
 	Free                     // a delivery counted in More.Held is settled
 	Consume                  // Amount: prefetch. Flags: NoAck, Exclusive. Number: a call
 	Cancel                   // no more deliveries to the consumer
@@ -95,7 +95,8 @@ const (
 	Unkept  Flags = 1 << 4 // the message is a dead letter that the sender cannot send again
 )
 
-// Released is the flag of a Return whose delivery does not count for the delivery limit.
+// Released is the flag of a Return whose delivery does not count for the delivery limit, and of a Bounce from a
+// session that is closing. Either message is marked as redelivered.
 const Released Flags = 1 << 0
 
 // Reads is the flag of a Join whose member counts as a consumer in Report even while it waits.
