@@ -103,7 +103,7 @@ type Finding struct {
 	// Details continues Cause with facts that fewer users may see: parts of messages, or objects of other vhosts.
 	Details  string   `json:"details,omitempty"`
 	Remedy   string   `json:"remedy"`
-	Commands []string `json:"commands,omitempty"` // for a POSIX shell. None deletes a message
+	Commands []string `json:"commands,omitempty"` // for a POSIX shell. None purges or deletes a queue
 
 	fault replicaFault // of the queues that share the finding; zero for other findings
 
