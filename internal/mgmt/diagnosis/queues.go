@@ -161,8 +161,8 @@ func (p *pass) checkRedeliveries(q *examined) {
 		Problem: fmt.Sprintf("%s has been delivering the same messages again and again for %s.",
 			capitalised(q.String()), p.spanSince(since)),
 		Cause: "Consumers requeue these messages, or lose their channels before they acknowledge.",
-		Remedy: "Look for the error in the consumers' logs. A policy with delivery-limit and dead-letter-exchange " +
-			"sets such messages aside, and delayed-retry-type slows the retries down.",
+		Remedy: "Look for the error in the consumers' logs. To set such messages aside, add delivery-limit and " +
+			"dead-letter-exchange to the queue's policy. The key delayed-retry-min slows the retries down.",
 		Commands: []string{mqctlIn(q.vhost, "list_consumers"), mqctlIn(q.vhost, "policy explain", q.name)},
 	})
 }
@@ -210,8 +210,8 @@ func (p *pass) reportHeldKeys(q *examined, keys []queue.HeldKey) {
 			q, p.spanSince(worstSince), counted(worst.Waiting, "message")),
 		Cause:   "An earlier message of the key has failed, and waits for a retry.",
 		Details: "Held: " + listedAll(names) + ".",
-		Remedy: "Look for the error in the consumers' logs. A policy with delivery-limit and dead-letter-exchange " +
-			"sets such a message aside, and group-retry: pass lets later messages pass.",
+		Remedy: "Look for the error in the consumers' logs. To set such a message aside, add delivery-limit and " +
+			"dead-letter-exchange to the queue's policy. With group-retry: pass, later messages do not wait.",
 		Commands: []string{mqctlIn(q.vhost, "list_held_keys", q.name)},
 	}
 	if worst.Unsettled > 0 {
