@@ -136,7 +136,7 @@ func resources() []Setting {
 				"Overrides `disk_free_limit.absolute`.",
 			Set: ratio(0, 100, func(c *Config) *float64 { return &c.DiskFreeLimitRelative })},
 		{Key: "warren.scrub_interval", Default: "168h",
-			Doc: "Duration of one pass of the scrubber: seconds, or a duration such as `24h`. " +
+			Doc: "Time between the starts of the scrubber's passes: seconds, or a duration such as `24h`. " +
 				"A pass reads all stored messages, compares their copies and repairs damaged copies. " +
 				"`0` turns the background passes off.",
 			Set: duration(time.Second, func(c *Config) *time.Duration { return &c.ScrubInterval })},
