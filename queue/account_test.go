@@ -54,7 +54,7 @@ func TestFloodOfIDsErasesNothing(t *testing.T) {
 		rule    Deduplication
 		headers func(n int) []any
 		limit   string
-		want    string // whether the first and the last id of the flood count
+		want    string // whether the first and the last id of the flood are remembered
 	}{
 		"producers": {Deduplication{}, func(n int) []any {
 			return []any{amqp.ProducerHeader, int64(n), amqp.SequenceHeader, int64(1)}

@@ -8,11 +8,11 @@ import (
 	"github.com/warrenmq/warren/queue/internal/dedup"
 )
 
-// Deduplication defines how long the id in a message's x-deduplication-header counts. With the zero value the id is
-// ignored. The fields are:
+// Deduplication defines how long the id in a message's x-deduplication-header is remembered. With the zero value the
+// id is ignored. The fields are:
 //
-//	Queued  the id counts while the message is in the queue; the other fields are 0
-//	Size    the id counts for as many later ids, at most WindowMax
+//	Queued  the id is remembered while the message is in the queue; the other fields are 0
+//	Size    the id is remembered for as many later ids, at most WindowMax
 //	TTL     and for at most that many milliseconds; 0: no limit
 //	Keeps   a full window takes no new ids, rather than forget old ids; it needs a TTL
 type Deduplication = dedup.Rule
@@ -121,7 +121,7 @@ func (d *deduplicator) leaveOut(ev *Event, out *Effects) {
 	d.s.count().Duplicates++
 }
 
-// accept makes the ids of the current message m count. The message gets the next number afterwards.
+// accept remembers the ids of the current message m. The message gets the next number afterwards.
 func (d *deduplicator) accept(now int64, m *amqp.Message) {
 	s := d.s
 	durable := s.keepsChangelog()
@@ -213,7 +213,7 @@ func (d *deduplicator) duplicatesBefore(seq uint64) (n int) {
 	return n
 }
 
-// dequeue ends the id of a message that leaves the queue, if the id counts only until then. d may be nil.
+// dequeue forgets the id of a message that leaves the queue, if the id is remembered only until then. d may be nil.
 func (d *deduplicator) dequeue(seq uint64) {
 	if d != nil {
 		d.Dequeue(seq)
@@ -270,7 +270,7 @@ func (d *deduplicator) load(now int64, found *store.Found) {
 	}
 }
 
-// loadQueued reads all messages, for the ids that count while these messages are in the queue.
+// loadQueued reads all messages, for the ids that are remembered while these messages are in the queue.
 func (s *state) loadQueued(now int64) {
 	s.scan(1, func(rec *store.Message, m *amqp.Message) {
 		var ids dedup.IDs

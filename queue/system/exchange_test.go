@@ -113,7 +113,7 @@ func (s *target) ready() int {
 
 func TestDeduplicatingExchange(t *testing.T) {
 	for name, f := range map[string]func(g *exchangeRig){
-		"an id counts once a queue has the message": func(g *exchangeRig) {
+		"an id is remembered once a queue has the message": func(g *exchangeRig) {
 			g.send("a")
 			g.answers("ack")
 			s := g.add()

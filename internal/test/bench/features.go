@@ -36,7 +36,7 @@ var features = []feature{
 		without: func(c *perf.Config) { c.Counter, c.Period = "JMSXGroupID", 1000 },
 		with:    withArguments(amqp.Field{Name: "x-message-group", Value: true}),
 	}, {
-		name: "dedup-queued", about: "ids that count while their messages are in the queue", limit: 1.2,
+		name: "dedup-queued", about: "ids that are remembered while their messages are queued", limit: 1.2,
 		without: withIDs, with: withArguments(deduplicate),
 	}, {
 		name: "dedup-window", about: "a queue that remembers 100,000 ids", limit: 1.2,

@@ -4,7 +4,7 @@
 //
 // A message has up to three ids, and is a duplicate if the Index knows any of them:
 //
-//	id                            where the Index keeps it             how long it counts
+//	id                            where the Index keeps it             how long it is remembered
 //	x-deduplication-header        the window of the queue's own scope  for Rule.Size later ids, or Rule.TTL
 //	  with Rule.Queued            the window of queued ids             while the message is in the queue
 //	x-producer-id and a sequence  the ranges of that user's producer   until ForgetProducers
@@ -18,8 +18,8 @@
 //
 // # Invariants
 //
-//  1. An id counts from Add on. The caller takes the id back with Undo if the message could not be stored. So the retry
-//     of a refused message is never taken for a duplicate.
+//  1. An id is remembered from Add on. The caller takes the id back with Undo if the message could not be stored. So
+//     the retry of a refused message is never taken for a duplicate.
 //  2. The record with a lasting id follows the message within rescanMax numbers, and the caller confirms the message
 //     only together with that record. If a crash separates the two, the caller finds the message by a rescan: see Load.
 //  3. A record never has an id whose message is known to have failed, unless a snapshot is about to replace the record.

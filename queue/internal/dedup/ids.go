@@ -4,7 +4,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A Rule defines how long the id in a message's x-deduplication-header counts. With the zero Rule the id is ignored.
+// A Rule defines how long the id in a message's x-deduplication-header is remembered. The zero Rule ignores the id.
 type Rule struct {
 	Queued bool  // while the message is in the queue; the other fields are 0
 	Size   int   // for as many later ids, at most WindowMax
@@ -12,10 +12,10 @@ type Rule struct {
 	Keeps  bool  // a full window takes no new ids, rather than forget old ones; it needs a TTL
 }
 
-// TTLHeader is the header with the milliseconds for which the id of a message counts.
+// TTLHeader is the header with the milliseconds for which the id of a message is remembered.
 const TTLHeader = "x-cache-ttl"
 
-// Expiry returns until when the id of a message with these headers counts; 0: no limit.
+// Expiry returns until when the id of a message with these headers is remembered; 0: no limit.
 func (rule *Rule) Expiry(now int64, headers amqp.RawTable) int64 {
 	ttl, ok := headers.Count(TTLHeader)
 	if !ok {
@@ -40,7 +40,7 @@ type IDs struct {
 	Key      Key // also if its kind does not make it an id
 }
 
-// An idSet tells which fields of IDs count.
+// An idSet tells which fields of IDs are set.
 type idSet uint8
 
 const (
@@ -61,7 +61,7 @@ func (id *IDs) Any() bool { return id.has != 0 }
 // Lasting reports whether the message has an id that outlives the message.
 func (id *IDs) Lasting() bool { return id.has&lasting != 0 }
 
-// Queued reports whether the message has an id that counts while the message is in the queue.
+// Queued reports whether the message has an id that is remembered while the message is in the queue.
 func (id *IDs) Queued() bool { return id.has&byQueued != 0 }
 
 // Sequenced reports whether the message has a producer's sequence number.

@@ -18,7 +18,7 @@ type Index struct {
 	Attachment func() []byte
 
 	windows   []*window // one for each scope
-	queued    window    // ids that count while their messages are in the queue; they expire with the messages
+	queued    window    // ids that are remembered while their messages are queued; they expire with the messages
 	producers map[Digest]*producer
 	latest    *producer // the producer that was updated last; it spares most messages the map
 	weight    int       // of producers
@@ -63,7 +63,7 @@ func (x *Index) hasSequence(id *IDs) bool {
 	return x.producer(id.producer).has(id.sequence) || x.producers[id.unowned].has(id.sequence)
 }
 
-// Len returns how many ids count, apart from sequence numbers and idempotency keys.
+// Len returns how many ids are remembered, apart from sequence numbers and idempotency keys.
 func (x *Index) Len() int {
 	if w := x.window(ownScope); w != nil {
 		return w.ids
@@ -74,15 +74,15 @@ func (x *Index) Len() int {
 // Producers returns the number of producers.
 func (x *Index) Producers() int { return len(x.producers) }
 
-// AddQueued adds only the id of message seq that counts while the message is in the queue, if there is such an id. The
-// numbers must ascend.
+// AddQueued adds only the id of message seq that is remembered while the message is in the queue, if there is such an
+// id. The numbers must ascend.
 func (x *Index) AddQueued(now int64, id *IDs, seq uint64) {
 	if id.Queued() {
 		x.queued.add(now, id.header, seq)
 	}
 }
 
-// Dequeue ends the id of a message that leaves the queue, if the id counts only until then.
+// Dequeue forgets the id of a message that leaves the queue, if the id is remembered only until then.
 func (x *Index) Dequeue(seq uint64) { x.queued.strikeMessage(seq) }
 
 // DequeueExcept is Dequeue for all messages but those in stays.

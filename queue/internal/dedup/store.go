@@ -57,7 +57,7 @@ func (st *Store) Prepare(now int64) {
 	}
 }
 
-// Add makes the ids of the new message seq count.
+// Add remembers the ids of the new message seq.
 func (st *Store) Add(now int64, id *IDs, rule *Rule, seq uint64, durable bool) {
 	if durable && id.Lasting() {
 		st.Changelog.Cover(seq)
@@ -94,8 +94,8 @@ func (st *Store) addLasting(now int64, id *IDs, rule *Rule, durable bool) {
 	}
 }
 
-// Refuse records the sequence number of a message that the queue refuses. So the number does not count even when its
-// gap closes. The ids must be Sequenced.
+// Refuse records the sequence number of a message that the queue refuses. So the number is not taken for a
+// duplicate even when its gap closes. The ids must be Sequenced.
 func (st *Store) Refuse(id *IDs, durable bool) {
 	n := id.sequence
 	if p := st.producer(id.producer); p != nil && p.refused.Has(n) {

@@ -8,7 +8,8 @@ import (
 // tentatively, and keeps the id only if the message reaches all its queues. The exchange numbers its messages from 1,
 // regardless of the log.
 
-// Find reports whether an id counts, and returns the number that it was added with. That number is 0 after a restart.
+// Find reports whether an id is remembered, and returns the number that the id was added with. That number is 0 after
+// a restart.
 func (st *Store) Find(now int64, id Digest) (number uint64, ok bool) {
 	if e := st.window(ownScope).find(id); e != nil && !e.expired(now) {
 		return e.seq, true
@@ -16,7 +17,7 @@ func (st *Store) Find(now int64, id Digest) (number uint64, ok bool) {
 	return 0, false
 }
 
-// AddTentative makes the id of a message count, but stores nothing: see Index.Tentative. size is that of the window.
+// AddTentative remembers the id of a message, but stores nothing: see Index.Tentative. size is that of the window.
 func (st *Store) AddTentative(now int64, id Digest, expires int64, size int, number uint64) {
 	st.addToWindow(now, ownScope, st.affordable(ownScope, size), knownID{id, expires}, number, false)
 }

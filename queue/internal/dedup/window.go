@@ -85,7 +85,7 @@ func (w *window) find(id Digest) *windowEntry {
 	return nil
 }
 
-// has reports whether id counts. w may be nil.
+// has reports whether id is remembered. w may be nil.
 func (w *window) has(now int64, id Digest) bool {
 	e := w.find(id)
 	return e != nil && !e.expired(now)
