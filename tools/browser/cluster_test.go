@@ -51,6 +51,7 @@ func TestCluster(t *testing.T) {
 	b.click("due in 2")
 	b.shows("header x-delay")
 	b.click("Close")
+	asksForName(b, "Delete", "Its delayed messages are permanently deleted too.")
 
 	b.visit("/topology")
 	b.sees(graphNode("clicks-0") + "?.innerText.startsWith('stream')")
@@ -64,6 +65,16 @@ func TestCluster(t *testing.T) {
 	b.click("orders")
 	b.showsSoon("2@test mirror – down")
 	b.quiet()
+}
+
+// asksForName checks that a button opens a dialog with a warning, whose action is disabled until a name is typed.
+func asksForName(b *browser, button, warning string) {
+	b.t.Helper()
+	b.click(button)
+	b.shows(warning)
+	b.sees("document.querySelector('[name=confirm]') && document.querySelector('dialog [type=submit]').disabled")
+	b.click("Cancel")
+	b.sees("!document.querySelector('dialog')")
 }
 
 // wholeGraphIsVisible is true if all nodes of the graph are within its frame, and no label is cut.

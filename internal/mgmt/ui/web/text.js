@@ -270,6 +270,7 @@ const chinese = {
   'Delete {name}': '删除 {name}',
   'Deleted.': '已删除。',
   'Deletes the exchange and its {n} bindings. Clients that publish to it get an error.': '删除该交换机及其 {n} 个绑定。向它发布消息的客户端会收到错误。',
+  'Its delayed messages are permanently deleted too.': '其延迟消息也将被永久删除。',
   'transient': '非持久',
   'Clients cannot publish to it. Only other exchanges can route to it.': '只接收其他交换机的消息，不接收客户端的消息。',
   'internal': '内部',

@@ -1,7 +1,7 @@
 // A single exchange: its message rates and bindings.
 import { html } from '../dom.js';
 import { call, path, usePoll } from '../api.js';
-import { openDialog } from '../dialog.js';
+import { confirmField, openDialog } from '../dialog.js';
 import { Bindings, bind } from '../bindings.js';
 import { Chart, Spans, historyQuery, rates, times } from '../chart.js';
 import { count, exchange, rate, value } from '../format.js';
@@ -50,9 +50,14 @@ export function Exchange({ vhost, name }) {
 }
 
 function remove(x, out) {
+  const delays = isDelaying(x); // even with a count of 0, which is some seconds old
   openDialog({
     title: t('Delete {name}', x), danger: true, action: t('Delete'), done: t('Deleted.'),
-    text: t('Deletes the exchange and its {n} bindings. Clients that publish to it get an error.', { n: count(out?.length ?? 0) }),
+    text: [
+      t('Deletes the exchange and its {n} bindings. Clients that publish to it get an error.', { n: count(out?.length ?? 0) }),
+      delays && t('Its delayed messages are permanently deleted too.'),
+    ].filter(Boolean).join(' '),
+    fields: delays ? [confirmField(x.name)] : [],
     run: () => call('DELETE', path`exchanges/${x.vhost}/${x.name}`), nextPage: () => '#/exchanges',
   });
 }
