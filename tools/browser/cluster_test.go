@@ -59,11 +59,17 @@ func TestCluster(t *testing.T) {
 	b.sees(wholeGraphIsVisible)
 
 	maintainLastNode(b)
+	ask(t, nodes[2].URL, "PUT", "queues/%2F/unmirrored",
+		`{"durable": true, "arguments": {"x-queue-leader-locator": "client-local"}}`)
 	nodes[2].Stop()
 	b.visit("/queues?only=behind")
 	b.showsSoon("TTLDLXOrdered degraded 2 of 3 1@test")
 	b.click("orders")
 	b.showsSoon("2@test mirror – down")
+	b.visit("/queues/%2F/unmirrored")
+	b.showsSoon("Copies: 0 of 1")
+	asksForName(b, "Delete", "an unknown number of messages")
+	asksForName(b, "Purge", "Permanently deletes")
 	b.quiet()
 }
 

@@ -347,6 +347,7 @@ const chinese = {
   'Permanently deletes the {n} ready messages. Unacknowledged messages stay.': '永久丢弃 {n} 条就绪的消息。消费者手中的消息不受影响。',
   'Permanently deletes the queue, its bindings and its {n} messages.': '永久删除该队列、其绑定和 {n} 条消息。',
   'Deletes the queue, which is empty, and its bindings.': '删除这个空队列及其绑定。',
+  'Permanently deletes the queue, its bindings and an unknown number of messages.': '永久删除该队列、其绑定和数量未知的消息。',
   'syncing': '同步中',
   'minority': '副本不足',
   'down': '不可用',

@@ -185,7 +185,7 @@ function purge(q) {
     title: t('Purge {name}', q), danger: true, action: t('Purge'), done: t('Purged.'),
     text: q.subscription ? t('Skips the {n} ready messages. They stay in the stream.', { n: count(q.messages_ready) })
       : t('Permanently deletes the {n} ready messages. Unacknowledged messages stay.', { n: count(q.messages_ready) }),
-    fields: q.messages_ready ? [selectorField(), confirmField(q.name)] : [],
+    fields: q.messages_ready === 0 ? [] : [selectorField(), confirmField(q.name)],
     run: v => (v.selector ? purgeMatching(q, v.selector) : call('DELETE', path`queues/${q.vhost}/${q.name}/contents`)),
   });
 }
@@ -207,8 +207,11 @@ async function purgeMatching(q, selector) {
 }
 
 function remove(q) {
+  const empty = q.messages === 0; // a queue whose leader does not answer has no count
   const what = q.subscription ? t('Deletes the subscription and its progress. The messages stay in the stream.')
-    : q.messages ? t('Permanently deletes the queue, its bindings and its {n} messages.', { n: count(q.messages) }) : t('Deletes the queue, which is empty, and its bindings.');
+    : empty ? t('Deletes the queue, which is empty, and its bindings.')
+    : q.messages ? t('Permanently deletes the queue, its bindings and its {n} messages.', { n: count(q.messages) })
+    : t('Permanently deletes the queue, its bindings and an unknown number of messages.');
   openDialog({
     title: t('Delete {name}', q), danger: true, action: t('Delete'), done: t('Deleted.'),
     text: [
@@ -216,7 +219,7 @@ function remove(q) {
       q.subscriptions && t('Its subscriptions are deleted with it: {n}.', { n: count(q.subscriptions) }),
       q.messages_kept && t('The acknowledged messages that it keeps are deleted too: {n}.', { n: count(q.messages_kept) }),
     ].filter(Boolean).join(' '),
-    fields: q.messages || q.subscriptions || q.messages_kept ? [confirmField(q.name)] : [],
-    run: () => call('DELETE', path`queues/${q.vhost}/${q.name}` + (q.messages ? '' : '?if-empty=true')), nextPage: () => '#/queues',
+    fields: !empty || q.subscriptions || q.messages_kept ? [confirmField(q.name)] : [],
+    run: () => call('DELETE', path`queues/${q.vhost}/${q.name}` + (empty ? '?if-empty=true' : '')), nextPage: () => '#/queues',
   });
 }
