@@ -47,3 +47,14 @@ func TestStuckConsumer(t *testing.T) {
 	b.sees("!document.querySelector('.findings')")
 	b.quiet()
 }
+
+// TestFailedDiagnosis checks that the overview does not go on calling a broker healthy that has stopped.
+func TestFailedDiagnosis(t *testing.T) {
+	n := testbroker.Start(t)
+	b := open(t, n.URL)
+	b.logIn("guest")
+	b.shows("No problems found.")
+	n.Stop()
+	b.showsSoon("The check for problems has failed.")
+	b.sees("!document.querySelector('.findings .good')")
+}

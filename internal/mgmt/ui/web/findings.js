@@ -38,10 +38,10 @@ function Finding({ f, linked, more, open }) {
 }
 
 // Findings is the list on top of the overview. With vhost and name it is the list of one queue, which is left out while
-// it is empty.
-export function Findings({ diagnosis, damage, vhost, name }) {
+// it is empty. error is the reason why there is no newer diagnosis.
+export function Findings({ diagnosis, error, damage, vhost, name }) {
   const found = diagnosis?.findings.filter(f => !isDamage(f)) ?? [];
-  const healthy = !found.length && !damage?.length;
+  const healthy = !error && !found.length && !damage?.length;
   if (healthy && name) return null;
   const items = [...new Set(found.map(f => f.check))].flatMap(check => {
     const all = found.filter(f => f.check === check), shown = all.slice(0, shownMax);
@@ -50,6 +50,7 @@ export function Findings({ diagnosis, damage, vhost, name }) {
   });
   return html`
     <ul class="findings" aria-label=${t('What needs attention')}>
+      ${error && html`<li class="warn"><b>${t('The check for problems has failed.')}</b> <span>${error.message}</span></li>`}
       ${items}
       <${Damage} entries=${damage} vhost=${vhost} name=${name} />
       ${diagnosis?.partial && !name && html`<li>${healthy && html`<b>${t('No problems found that you may see.')}</b> `}<span>${t('Your tags and permissions show only a part of the findings.')}</span></li>`}

@@ -289,6 +289,7 @@ const chinese = {
   'Gets the unroutable messages': '接收没有队列接收的消息',
   'More arguments': '更多参数',
   'now': '当前',
+  'The check for problems has failed.': '问题检查失败。',
   'No problems found.': '未发现问题。',
   'No problems found that you may see.': '在您可见的范围内未发现问题。',
   'Your tags and permissions show only a part of the findings.': '您的标签和权限只能显示部分诊断结果。',

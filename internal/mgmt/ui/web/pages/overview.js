@@ -33,7 +33,7 @@ export function Overview() {
   const lag = usePoll('stream/lag' + query({ page: 1, page_size: 1, sort: 'lag', sort_reverse: 'true', columns: 'lag' }), 10).data?.items[0];
   const { data: topQueues, old } = usePoll('queues' + query({ page: 1, page_size: 8, sort_reverse: 'true', ...ask,
     columns: 'name,vhost,type,oldest_message_age,messages,messages_ready,messages_unacknowledged,consumers,message_stats.publish_details.rate,message_stats.deliver_get_details.rate' }));
-  const { data: diagnosis } = usePoll('doctor');
+  const { data: diagnosis, error: diagnosisError } = usePoll('doctor');
   const { data: damage } = usePoll('damage', 15);
   const m = o?.message_stats, q = o?.queue_totals, all = o?.object_totals;
   const at = times(q?.messages_details), now = name => m?.[name + '_details']?.rate;
@@ -50,7 +50,7 @@ export function Overview() {
   return html`
     <${Page} title=${t('Overview')} actions=${html`<${Spans} />`}>
       <${ErrorMessage} error=${error?.status ? error : null} />
-      <${Findings} diagnosis=${diagnosis} damage=${damage} />
+      <${Findings} diagnosis=${diagnosis} error=${diagnosisError} damage=${damage} />
       <${Figures} items=${[
         [t('Ready'), count(backlog(q)), { href: '#/queues?only=backlog&sort=messages_ready&down=1' }],
         [t('Unacked'), count(q?.messages_unacknowledged), { href: '#/queues?sort=messages_unacknowledged&down=1' }],
