@@ -50,6 +50,7 @@ func TestCluster(t *testing.T) {
 	b.sees("!document.querySelector('.figures').innerText.includes('Out')")
 	b.click("due in 2")
 	b.shows("header x-delay")
+	b.shows("9007199254740993") // a number of JavaScript would round this header
 	b.click("Close")
 	asksForName(b, "Delete", "Its delayed messages are permanently deleted too.")
 
@@ -157,6 +158,7 @@ func fillCluster(t *testing.T, at, addr string) {
 	}
 	for _, hours := range []int{2, 1} {
 		m := amqp.Publishing{Headers: amqp.Table{"x-delay": hours * 3_600_000}, Body: fmt.Append(nil, "due in ", hours)}
+		m.Headers["id"] = int64(1<<53 + 1)
 		must(ch.Publish("later", "", false, false, m))
 	}
 	must(ch.TxCommit())

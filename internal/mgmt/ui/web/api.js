@@ -69,7 +69,8 @@ export function useChanged(f) {
 
 // usePoll requests a path at intervals while the page is visible, and immediately after each change. It returns the
 // latest response as data, and as error the reason why there is no newer one. With an empty path it does nothing.
-export function usePoll(where, seconds = 5) {
+// options are those of call, and must not change.
+export function usePoll(where, seconds = 5, options = {}) {
   const [result, setResult] = useState({});
   useLayoutEffect(() => { // an effect would wait for the next frame
     if (!where) return setResult({});
@@ -84,7 +85,7 @@ export function usePoll(where, seconds = 5) {
       running?.abort();
       const own = running = new AbortController();
       try {
-        const data = await call('GET', where, undefined, { signal: own.signal });
+        const data = await call('GET', where, undefined, { ...options, signal: own.signal });
         if (own.signal.aborted) return;
         setResult({ where, data });
       } catch (error) {

@@ -11,7 +11,7 @@ const pageSize = 20; // messages; each comes with as much of its body as a dialo
 // DelayedMessages lists the messages of the exchange at own, in the order of their due times.
 export function DelayedMessages({ own }) {
   const [cursors, go] = useState([]); // the value of next for each page after the first
-  const { data, error, old } = usePoll(own + '/messages' + query({ count: pageSize, truncate: maxShownBytes, next: cursors.at(-1) }), 10);
+  const { data, error, old } = usePoll(own + '/messages' + query({ count: pageSize, truncate: maxShownBytes, next: cursors.at(-1) }), 10, { exact: true });
   return html`
     <${Section} title=${t('Delayed messages')} hint=${t('The message that is due first is on top')} actions=${html`
       <span class="pager">
