@@ -58,6 +58,9 @@ func TestCluster(t *testing.T) {
 	b.sees(graphNode("clicks-0") + "?.innerText.startsWith('stream')")
 	b.sees(graphNode("dead") + ".offsetLeft > " + graphNode("orders") + ".offsetLeft")
 	b.sees(wholeGraphIsVisible)
+	do(b, chromedp.EmulateViewport(390, 400))
+	b.sees("document.querySelector('.graph.narrow') && " + allRowsAreVisible)
+	do(b, chromedp.EmulateViewport(1366, 900))
 
 	maintainLastNode(b)
 	ask(t, nodes[2].URL, "PUT", "queues/%2F/unmirrored",
@@ -89,6 +92,12 @@ const wholeGraphIsVisible = `(frame => [...document.querySelectorAll('.node')].m
 	.every(r => r.top >= frame.top && r.bottom <= frame.bottom && r.left >= frame.left && r.right <= frame.right))
 	(document.querySelector('.graph').getBoundingClientRect()) &&
 	[...document.querySelectorAll('.graph bdi')].every(e => e.scrollWidth <= e.clientWidth)`
+
+// allRowsAreVisible is true if the graph lies between its buttons and the bottom of its frame, and a finger on the
+// graph scrolls the page.
+const allRowsAreVisible = `(box => box('.zoom').bottom <= box('.world').top &&
+	box('.world').bottom <= box('.graph').bottom)(s => document.querySelector(s).getBoundingClientRect()) &&
+	getComputedStyle(document.querySelector('.graph')).touchAction === 'pan-y'`
 
 // rowWith returns an expression for a row of a table with these texts in its first and its last cell.
 func rowWith(first, last string) string {

@@ -48,15 +48,16 @@ function measure(nodes, edges, narrow) {
 export function Graph({ label, nodes, edges, href, around, open, first, old }) {
   const box = useRef(), world = useRef(), view = useRef({ x: 0, y: 0, k: 1 }), cached = useRef({});
   const boxWidth = useWidth(box), narrow = boxWidth < 620;
-  const pad = narrow ? 10 : 24, buttons = narrow ? 0 : 40, roomWidth = boxWidth - buttons - 2 * pad; // the buttons are at the right
+  const [above, beside] = narrow ? [40, 0] : [0, 40]; // room for the buttons
+  const pad = narrow ? 10 : 24, roomWidth = boxWidth - beside - 2 * pad;
   const what = JSON.stringify([nodes.map(n => [n.kind, n.name, n.count]), edges.map(e => [e.from, e.to, keysOf(e)]), boxWidth, first]);
   if (cached.current.what !== what) {
     const sizes = measure(nodes, edges, narrow);
     cached.current = { what, labels: sizes.edges.map(e => e.label), plan: layout(sizes.nodes, sizes.edges, roomWidth) };
   }
   const { plan, labels } = cached.current;
-  // On a wide screen the frame is as high as the graph. On a phone the frame must leave room for scrolling the page.
-  const height = narrow ? '' : Math.ceil(plan.height * Math.max(readable, Math.min(1, roomWidth / plan.width))) + 2 * pad + 4 + 'px';
+  // The frame is as high as the graph, so scrolling the page shows every row.
+  const height = above + Math.ceil(plan.height * Math.max(readable, Math.min(1, roomWidth / plan.width))) + 2 * pad + 4 + 'px';
 
   const show = v => {
     const el = box.current, k = Math.min(most, Math.max(least, v.k));
@@ -73,13 +74,13 @@ export function Graph({ label, nodes, edges, href, around, open, first, old }) {
   // whole fits the graph into the view, but with a scale of at least small. If that is not enough, the view starts at
   // the first node, or at the node with the most edges.
   const whole = small => {
-    const w = box.current.clientWidth - buttons, h = box.current.clientHeight;
-    const k = Math.max(small, Math.min(1, (w - 2 * pad) / plan.width, (h - 2 * pad) / plan.height)), n = plan.nodes[first < 0 ? mostConnected(edges) : first] || { x: 0, y: 0, h: 0 };
-    const place = (length, room, at) => (length * k <= room - 2 * pad + 1 ? (room - length * k) / 2 : Math.min(pad, Math.max(room - pad - length * k, at)));
-    show({ k, x: place(plan.width, w, pad - n.x * k), y: place(plan.height, h, h / 2 - (n.y + n.h / 2) * k) });
+    const w = box.current.clientWidth - beside, h = box.current.clientHeight - above;
+    const k = Math.max(small, Math.min(1, (w - 2 * pad) / plan.width, (h - 2 * pad) / plan.height)), n = plan.nodes[first < 0 ? mostConnected(edges) : first];
+    const spare = w - plan.width * k;
+    show({ k, x: spare >= 2 * pad - 1 ? spare / 2 : Math.max(spare - pad, pad - n.x * k), y: above + pad });
   };
 
-  useLayoutEffect(() => whole(narrow ? 0.8 : readable), [what]);
+  useLayoutEffect(() => whole(readable), [what]);
 
   const act = useRef();
   act.current = { show, zoom, whole };
