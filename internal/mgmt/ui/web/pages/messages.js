@@ -170,8 +170,8 @@ function DeadLetters({ vhost, name, own, stream, range, selector }) {
     <${Section} title=${t('Dead letters')} hint=${got.reached ? t('Searching, at {n}', { n: count(got.reached) }) : got.others ? t('Other messages, which are not dead letters: {n}', { n: count(got.others) }) : ''}>
       <${ErrorMessage} error=${got.error} />
       <${Table} label=${t('Dead letters')} rows=${got.rows} id=${d => d.queue + '\n' + d.reason} empty=${t('No message here was dead-lettered.')} columns=${[
-        { name: 'queue', label: t('Original queue'), get: d => html`<a class="name" href=${to('queues', vhost, d.queue)} title=${d.queue}><bdi>${d.queue}</bdi></a>` },
-        { name: 'reason', label: t('Reason'), width: 110, get: d => html`<span title=${reasons()[d.reason]}>${d.reason}</span>` },
+        { name: 'queue', label: t('Original queue'), get: d => html`<a class="name" href=${to('queues', vhost, d.queue)} title=${d.queue}><bdi>${d.queue}</bdi></a><span class="phone">${d.reason}</span>` },
+        { name: 'reason', label: t('Reason'), width: 110, narrow: false, get: d => html`<span title=${reasons()[d.reason]}>${d.reason}</span>` },
         { name: 'messages', label: t('Messages'), num: true, width: 90, get: d => count(d.messages) },
         { name: 'size', label: t('Size'), num: true, width: 84, narrow: false, get: d => bytes(d.message_bytes) },
         { name: 'oldest', label: t('Oldest'), width: 212, narrow: false, get: d => d.oldest > 0 && html`<${Time} at=${d.oldest * 1000} />` },
