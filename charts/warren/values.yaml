@@ -17,6 +17,7 @@ auth:
   existingSecret: ""
 
 # Further settings, in the format of rabbitmq.conf. A change restarts the pods, one at a time.
+# The settings go into a ConfigMap. Pass a password in extraEnv instead, from a Secret.
 config: ""
 
 tls:
