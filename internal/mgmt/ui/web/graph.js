@@ -66,8 +66,8 @@ export function Graph({ label, nodes, edges, href, around, open, first, old }) {
     view.current = { k, x: keep(v.x, plan.width, el.clientWidth), y: keep(v.y, plan.height, el.clientHeight) };
     world.current.style.transform = `translate(${view.current.x}px, ${view.current.y}px) scale(${k})`;
   };
-  // zoom changes the scale, keeping the point at x, y in place.
-  const zoom = (by, x = box.current.clientWidth / 2, y = box.current.clientHeight / 2) => {
+  // zoom changes the scale, keeping the point at x, y in place. The middle of a high frame may be off the screen.
+  const zoom = (by, x = box.current.clientWidth / 2, y = above + pad) => {
     const v = view.current, k = Math.min(most, Math.max(least, v.k * by));
     show({ k, x: x - ((x - v.x) * k) / v.k, y: y - ((y - v.y) * k) / v.k });
   };
@@ -112,7 +112,10 @@ export function Graph({ label, nodes, edges, href, around, open, first, old }) {
       pointerup(e) {
         if (pointers.delete(e.pointerId) && pointers.size) begin();
       },
-      pointercancel(e) { on.pointerup(e); },
+      pointercancel(e) { // the browser has taken the gesture to scroll the page, so its first pixels were no drag
+        if (pointers.has(e.pointerId)) act.current.show(from.v);
+        on.pointerup(e);
+      },
       dragstart(e) { e.preventDefault(); },
       click(e) { // do not follow a link after dragging it
         if (moved && !e.target.closest('.zoom')) e.preventDefault();
