@@ -182,7 +182,7 @@ func members(from, to map[string]any) (out []Member) {
 	all := maps.Clone(a)
 	maps.Copy(all, b)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if !reflect.DeepEqual(a[name], b[name]) {
+		if !reflect.DeepEqual(a[name], b[name]) && (isSet(a[name]) || isSet(b[name])) {
 			m := Member{name, parameter.Masked(a[name]), parameter.Masked(b[name])}
 			if name == "password" {
 				m.From, m.To = nil, nil
@@ -193,7 +193,10 @@ func members(from, to map[string]any) (out []Member) {
 	return out
 }
 
-// flatten adds the values in m to out, including nested ones. It omits nil, "", false and empty lists.
+// isSet reports whether a value differs from a missing member.
+func isSet(v any) bool { return v != nil && v != false }
+
+// flatten adds the values in m to out, including nested ones. It omits nil, "" and empty lists.
 func flatten(out map[string]any, prefix string, m map[string]any) {
 	for name, v := range m {
 		switch v := v.(type) {
@@ -204,7 +207,7 @@ func flatten(out map[string]any, prefix string, m map[string]any) {
 				out[prefix+name] = v
 			}
 		default:
-			if v != nil && v != "" && v != false {
+			if v != nil && v != "" {
 				out[prefix+name] = v
 			}
 		}

@@ -499,7 +499,7 @@ func TestReview(t *testing.T) {
 		{`{"vhosts": [{"name": "v", "description": "d"}, {"name": "w"}],
 			"users": [{"name": "u", "password": "other", "tags": []}, {"name": "n", "tags": ["a"]}],
 			"permissions": [{"user": "u", "vhost": "v", "configure": "", "write": ".*", "read": "^q"}],
-			"queues": [{"name": "q", "vhost": "v", "durable": true, "arguments": {"x-max-length": 8}},
+			"queues": [{"name": "q", "vhost": "v", "durable": false, "arguments": {"x-max-length": 8}},
 				{"name": "r", "vhost": "w", "durable": true}],
 			"exchanges": [{"name": "x", "vhost": "v", "type": "fanout", "durable": true}],
 			"bindings": [{"source": "x", "vhost": "v", "destination": "q", "destination_type": "queue",
@@ -513,7 +513,7 @@ changed vhost v: description <nil> d
 changed global parameter g: a 1 2
 changed policy v/p: definition.expires <nil> 9, priority 1 2
 kept exchange v/x: type topic fanout
-kept queue v/q: arguments.x-max-length 7 8
+kept queue v/q: arguments.x-max-length 7 8, durable true false
 new user n: tags <nil> [a]
 new vhost w:
 new queue w/r: durable <nil> true
