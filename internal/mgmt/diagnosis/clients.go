@@ -67,8 +67,9 @@ func (p *pass) checkReading(c *client) {
 	p.report(clientNotReading, since, c.about(anonymous{problem: "A client reads nothing.", cause: why}, Finding{
 		Problem: fmt.Sprintf("%s has read nothing for %s, although %s wait for it.",
 			capitalised(c.String()), p.spanSince(since), size(int64(c.WaitingBytes))),
-		Cause:    why,
-		Remedy:   "Restart the client, or close its connection. Its unacknowledged messages return to their queues.",
+		Cause: why,
+		Remedy: "Restart the client, or close its connection. " + disconnectEffects +
+			" Unread deliveries with automatic acknowledgement are lost.",
 		Commands: []string{mqctl("close_connection", c.Name, "does not read")},
 	}))
 }
@@ -91,18 +92,46 @@ func (p *pass) checkChannel(c *client, ch *broker.ChannelInfo) {
 		const why = "The client has fetched these messages with basic.get, or has cancelled its consumer since."
 		holds := fmt.Sprintf(" has %s of queue '%s' in vhost '%s', the oldest for %s.",
 			counted(held.Count, "unacknowledged message"), name, c.VHost, p.spanSince(held.Since))
+		remedy, command := p.stuckRemedy(c, name)
 		p.report(stuckConsumer, held.Since, c.about(anonymous{problem: "A client" + holds, cause: why}, Finding{
 			Queue:    name,
 			Problem:  capitalised(c.String()) + holds,
 			Cause:    why,
-			Remedy:   stuckRemedy,
-			Commands: []string{mqctl("close_connection", c.Name, "stuck consumer")},
+			Remedy:   remedy,
+			Commands: []string{command},
 		}))
 	}
 }
 
-const stuckRemedy = "If the client hangs, restart it or close its connection: its messages return to the queue. " +
-	"If its work takes this long, raise warren.doctor.threshold, or add the queue to warren.doctor.ignored_queues."
+// disconnectEffects follows the advice to close a connection.
+const disconnectEffects = "Its unacknowledged messages are then requeued, which counts for a delivery limit. " +
+	"Exclusive and auto-delete queues that only this client uses are deleted."
+
+// stuckRemedy returns the advice about a client that holds messages of a queue. The command never deletes that queue.
+func (p *pass) stuckRemedy(c *client, queue string) (remedy, command string) {
+	const ifSlow = " If its work takes this long, raise warren.doctor.threshold, " +
+		"or add the queue to warren.doctor.ignored_queues."
+	if p.isTemporary(c.VHost, queue) {
+		return "Find out why the client does not acknowledge. The queue is exclusive or auto-delete, so closing the " +
+			"connection may delete the queue with its messages." + ifSlow, mqctlIn(c.VHost, "list_consumers")
+	}
+	return "If the client hangs, restart it or close its connection. " + disconnectEffects + ifSlow,
+		mqctl("close_connection", c.Name, "stuck consumer")
+}
+
+// isTemporary reports whether a queue exists, and is exclusive or auto-delete.
+func (p *pass) isTemporary(vhost, queue string) bool {
+	v, err := p.opt.Broker.VHost(vhost)
+	if err != nil {
+		return false
+	}
+	entry, ok := v.Table().Queue(queue)
+	if !ok {
+		return false
+	}
+	cfg := broker.QueueOf(entry).Config()
+	return cfg.Exclusive || cfg.AutoDelete
+}
 
 // isStuck reports whether a consumer has kept a delivery for too long. In a stream an acknowledgement only returns
 // credit, so a delay matters only when the consumer has no credit left and messages wait.
@@ -143,11 +172,12 @@ func (p *pass) reportStuck(client *client, ch *broker.ChannelInfo, c *broker.Con
 			c.VHost, consumer, counted(c.Unacked.Count, "unacknowledged message"), p.spanSince(c.Unacked.Since))
 	}
 	unnamed := anonymous{problem: problem("a consumer of another user"), cause: why}
+	remedy, command := p.stuckRemedy(client, c.Queue)
 	p.report(stuckConsumer, c.Unacked.Since, client.about(unnamed, Finding{
 		Queue: c.Queue, ConsumerTag: c.Tag,
 		Problem:  problem(fmt.Sprintf("consumer '%s' of %s", c.Tag, client)),
 		Cause:    why,
-		Remedy:   stuckRemedy,
-		Commands: []string{mqctl("close_connection", client.Name, "stuck consumer")},
+		Remedy:   remedy,
+		Commands: []string{command},
 	}))
 }

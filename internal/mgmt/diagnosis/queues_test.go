@@ -56,6 +56,14 @@ func (c pausedConn) Read(b []byte) (int, error) {
 
 func TestConsumers(t *testing.T) {
 	run(t, map[string]fault{
+		"stuck on a queue that a disconnect would delete": func(s *site) {
+			s.put("/queues/%2F/replies", object{"auto_delete": true})
+			s.fill("replies", 1)
+			_, stuck := s.consume("replies", 0, nil)
+			s.finds("stuck_consumer", nil, "may delete the queue")
+			s.shows(s.api, "/doctor", "stuck_consumer", "!close_connection")
+			go acknowledge(stuck)
+		},
 		"stuck beside a healthy consumer of the same channel": func(s *site) {
 			s.queue("orders", nil)
 			s.fill("orders", 10)
