@@ -188,6 +188,13 @@ groups:
         annotations:
           summary: "Queues with fewer copies than they should have: {{ $value }}. Run mqctl doctor for their names"
 
+      - alert: WarrenUnmetHAPolicy
+        expr: sum by (job, check) (warren_doctor_findings{job="warren",check="unmet_ha_policy"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queues with fewer copies than a policy asks for: {{ $value }}. Run mqctl doctor for the cause"
+
       - alert: WarrenNodeInMaintenance
         expr: max by (job, check) (warren_doctor_findings{job="warren",check="maintenance"}) > 0
         for: 1h

@@ -20,6 +20,9 @@ func (v *VHost) Policy(name string, operator bool) (policy.Policy, bool) {
 	return policy.Policy{}, false
 }
 
+// MirroringPolicies returns the policies that have ha-mode and can apply to classic queues, without operator policies.
+func (v *VHost) MirroringPolicies() *policy.Set { return v.config.Load().policies.Mirroring() }
+
 func component(operator bool) string {
 	if operator {
 		return componentOperator

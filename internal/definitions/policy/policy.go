@@ -81,6 +81,12 @@ func (s *Set) Without(name string) *Set {
 	return &Set{slices.DeleteFunc(slices.Clone(s.list), func(c *compiled) bool { return c.Name == name })}
 }
 
+// Mirroring returns the policies of the Set that have ha-mode and can apply to classic queues.
+func (s *Set) Mirroring() *Set {
+	other := func(c *compiled) bool { return !places(c, Classic) || !Classic.matches(c.ApplyTo) }
+	return &Set{slices.DeleteFunc(slices.Clone(s.list), other)}
+}
+
 // Named returns the policy called name, or nil.
 func (s *Set) Named(name string) *Policy {
 	for _, c := range s.list {

@@ -122,7 +122,8 @@ type pass struct {
 	previous  time.Time // of the pass before; for the first pass, now
 	cfg       *config.Config
 	threshold time.Duration
-	cluster   rest.Cluster // nil on a standalone node
+	cluster   rest.Cluster       // nil on a standalone node
+	nodes     []rest.ClusterNode // set by checkCluster
 	hasQuorum bool
 
 	ignoredQueues, ignoredExchanges *pattern.Pattern // nil: none

@@ -15,12 +15,12 @@ const SkewMax = 2 * time.Second
 
 // checkCluster examines the nodes, as this node sees them.
 func (p *pass) checkCluster() {
-	nodes := []rest.ClusterNode{{Name: p.opt.Node, Running: true, Draining: p.opt.Draining()}}
+	p.nodes = []rest.ClusterNode{{Name: p.opt.Node, Running: true, Draining: p.opt.Draining()}}
 	if p.cluster != nil {
-		nodes = p.cluster.Nodes()
+		p.nodes = p.cluster.Nodes()
 	}
 	var down []string
-	for _, n := range nodes {
+	for _, n := range p.nodes {
 		if n.Running || n.Name == p.opt.Node {
 			p.checkRunningNode(&n)
 			continue
@@ -38,7 +38,7 @@ func (p *pass) checkCluster() {
 		})
 	}
 	if !p.hasQuorum {
-		p.reportNoMajority(down, len(nodes))
+		p.reportNoMajority(down, len(p.nodes))
 	}
 }
 

@@ -58,6 +58,7 @@ var (
 
 	maintenance         = newCheck("maintenance", Warning, "Maintenance mode", public|clusterWide)
 	underReplicated     = newCheck("under_replicated", Warning, "Under-replicated queues", clusterWide)
+	unmetHAPolicy       = newCheck("unmet_ha_policy", Warning, "Unmet HA policy", 0)
 	slowNode            = newCheck("slow_node", Warning, "Slow node", 0)
 	clockSkew           = newCheck("clock_skew", Warning, "Clock skew", clusterWide)
 	certificateExpiring = newCheck("certificate_expiring", Warning, "Certificate expires soon", 0)

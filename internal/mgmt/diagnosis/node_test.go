@@ -27,6 +27,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
 	"github.com/warrenmq/warren/internal/stats/process"
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 func (s *site) post(path string) {
@@ -262,6 +263,8 @@ func TestCluster(t *testing.T) {
 	one.must(ch.Ack(0, true))
 	one.recovers()
 
+	unmetPolicies(three)
+
 	three.stop()
 	one.finds("node_down", nil, "three@localhost", "hangs")
 	one.finds("queue_down", nil, "'plain'", "Start three@localhost")
@@ -287,4 +290,25 @@ func TestCluster(t *testing.T) {
 	three.finds("damage", func() { one.post("/verify") }, "queue 'log'", "Repaired")
 	one.must(one.api.Delete(t.Context(), "/damage"))
 	one.recovers()
+}
+
+// unmetPolicies gives a queue of a cluster of three fewer copies than a policy asks for, in each way.
+func unmetPolicies(s *site) {
+	setPolicy := func(name string, priority int, definition object) {
+		s.put("/policies/%2F/"+name, object{"pattern": "^orders$", "priority": priority, "definition": definition})
+	}
+	s.queue("orders", nil)
+	setPolicy("limits", 1, object{"max-length": 5})
+	s.recovers()
+	setPolicy("mirrors", 0, object{"ha-mode": "all"})
+	s.finds("unmet_ha_policy", nil, "'orders'", "policy 'limits' has no ha-mode", "'mirrors'")
+	setPolicy("limits", 1, object{"ha-mode": "nodes", "ha-params": []string{"three@localhost", "tow@localhost"}})
+	s.finds("unmet_ha_policy", nil, "'tow@localhost'")
+	setPolicy("limits", 1, object{"ha-mode": "exactly", "ha-params": 4})
+	wait.Until(s.t, "a finding of whichever node leads the queue now", func() bool {
+		return strings.Contains(fmt.Sprint(s.diagnose().Findings), "asks for 4 copies")
+	})
+	setPolicy("limits", 1, object{"ha-mode": "exactly", "ha-params": 3})
+	s.recovers()
+	s.must(s.api.Delete(s.t.Context(), "/queues/%2F/orders"))
 }

@@ -48,6 +48,7 @@ func (p *pass) checkQueues(v *broker.VHost) {
 		st := q.StatsSnapshot()
 		p.rank(q, &st)
 	}
+	policies := haPoliciesOf(v)
 	q := new(examined) // reused, to avoid garbage for many queues
 	for entry := range deadLetters.table.Queues() {
 		q.Queue, q.vhost, q.name = broker.QueueOf(entry), v.Name, entry.Name
@@ -58,11 +59,13 @@ func (p *pass) checkQueues(v *broker.VHost) {
 			continue
 		}
 		p.checkLosses(q)
-		switch {
-		case !works || q.stats.Proxied:
-		case q.IsStream():
+		if !works || q.stats.Proxied {
+			continue
+		}
+		p.checkHAPolicy(q, policies)
+		if q.IsStream() {
 			p.checkStoredOffsets(*q)
-		default:
+		} else {
 			p.checkBacklog(q, &deadLetters)
 			p.checkRedeliveries(q)
 			p.checkHeldKeys(q)

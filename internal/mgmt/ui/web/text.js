@@ -24,6 +24,7 @@ const broker = {
   'Link down': '链路中断',
   'Maintenance mode': '维护模式',
   'Under-replicated queues': '队列副本不足',
+  'Unmet HA policy': '高可用策略未满足',
   'Slow node': '节点缓慢',
   'Clock skew': '时钟偏差',
   'Certificate expires soon': '证书即将过期',
