@@ -218,7 +218,7 @@ func (fault replicaFault) describe(vhost string, a *affected) Finding {
 		f.Cause = fmt.Sprintf("Only %s copies are in sync, which is too few for a confirm.", fault.copies)
 	default:
 		f.Problem = fmt.Sprintf("Only %s copies are in sync for %s", fault.copies, queues)
-		f.Cause = "Clients are served, but a further failure may stop that."
+		f.Cause = "These copies are enough for now, but may not be enough after a further failure."
 	}
 	switch {
 	case fault.down:

@@ -229,7 +229,7 @@ func TestCluster(t *testing.T) {
 	for i, name := range []string{"one", "two", "three"} {
 		settings := []string{
 			"warren.cluster_secret", "a secret of tests only", "warren.cluster_listen", addrs[i],
-			"warren.node_name", name + "@localhost",
+			"warren.node_name", name + "@localhost", "warren.doctor.ignored_queues", "^reports$",
 		}
 		for j, addr := range addrs {
 			settings = append(settings, fmt.Sprint("cluster_formation.classic_config.nodes.", j+1), addr)
@@ -245,6 +245,9 @@ func TestCluster(t *testing.T) {
 	one.queue("log", stream)
 	one.queue("events", stream)
 	three.queue("plain", nil)
+	three.queue("solo", object{"x-queue-type": "stream", "x-initial-cluster-size": 1})
+	three.queue("reports", object{"x-subscribe": "solo"})
+	three.fill("solo", 3)
 	one.publish("", "log", 1, precious)
 	one.fill("log", 1)
 	one.recovers()
@@ -269,9 +272,10 @@ func TestCluster(t *testing.T) {
 	one.finds("node_down", nil, "three@localhost", "hangs")
 	one.finds("queue_down", nil, "'plain'", "Start three@localhost")
 	one.finds("queue_minority", nil, "'strict'", "2 of 3")
-	one.finds("under_replicated", nil, "2 queues", "'log' and 'events'", "2 of 3", "Down: three@localhost")
-	one.awaitMetric(`warren_queues{state="down"} 1`, `warren_queues{state="minority"} 1`,
-		"warren_queues_under_replicated 2", "warren_cluster_has_quorum 1")
+	one.finds("under_replicated", nil, "3 queues", "'log', 'events' and 'reports'", "2 of 3", "Down: three@localhost")
+	one.shows(one.api, "/doctor/%2F/reports", "queue_down", "'solo'")
+	one.awaitMetric(`warren_queues{state="down"} 2`, `warren_queues{state="minority"} 1`,
+		"warren_queues_under_replicated 3", "warren_cluster_has_quorum 1")
 	if d := one.diagnose(); len(d.Findings) != 4 || d.Status != "critical" {
 		t.Errorf("two nodes know of the same faults, and report %+v", d)
 	}
@@ -289,6 +293,10 @@ func TestCluster(t *testing.T) {
 	startAll(two, three)
 	three.finds("damage", func() { one.post("/verify") }, "queue 'log'", "Repaired")
 	one.must(one.api.Delete(t.Context(), "/damage"))
+	_, reports := one.consume("reports", 0, nil)
+	for range 3 { // the subscription has missed nothing while its stream was down
+		one.must((<-reports).Ack(false))
+	}
 	one.recovers()
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 )
 
@@ -98,12 +99,19 @@ func concernsQueue(r *rest.Request, f *Finding) bool {
 	if f.fault.check == nil {
 		return f.VHost == "" || f.Queue == r.Param("queue")
 	}
-	q, err := r.Queue()
-	if err != nil {
+	return hasFault(r, r.Param("queue"), f.fault)
+}
+
+// hasFault reports whether a queue of the request's vhost has a fault. A subscription has its stream's fault too,
+// because the messages are in the stream.
+func hasFault(r *rest.Request, name string, fault replicaFault) bool {
+	entry, ok := r.VHost.Table().Queue(name)
+	if !ok {
 		return false
 	}
-	copies := r.Copies(q)
-	return faultOf(&copies) == f.fault
+	q := broker.QueueOf(entry)
+	copies, of := r.Copies(q), q.Config().Subscribed
+	return faultOf(&copies) == fault || of != nil && hasFault(r, of.Stream, fault)
 }
 
 // addPeers adds the findings of the other running nodes. A node that does not answer is a finding itself.

@@ -503,7 +503,7 @@ const chinese = {
   'Client': '客户端',
   'The stream retains {n} messages.': '该流保留了 {n} 条消息。',
   'with a backlog': '有积压',
-  'lacking copies': '缺少副本',
+  'lacking mirrors': '缺少镜像',
   'Default for the vhost': '虚拟主机的默认值',
   'Number of copies': '副本数量',
   'hold: later messages wait': 'hold：后续消息等待',

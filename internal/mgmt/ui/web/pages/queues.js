@@ -37,7 +37,7 @@ export function Queues() {
         filters=${[
           { name: 'backlog', label: t('with a backlog'), ask: withBacklog },
           { name: 'stuck', label: t('no consumer'), ask: withoutConsumers },
-          { name: 'behind', label: t('lacking copies'), ask: { has: 'mirrors_behind' } },
+          { name: 'behind', label: t('lacking mirrors'), ask: { has: 'mirrors_behind' } },
           { name: 'policy', label: t('with a policy'), ask: { has: 'policy' } },
           { name: 'streams', label: t('streams'), ask: { has: 'stream' } },
           { name: 'subscriptions', label: t('subscriptions'), ask: { has: 'subscription' } },
