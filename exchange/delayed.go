@@ -51,3 +51,14 @@ func (delayedMatcher) holds(x *Exchange, m *Msg) bool {
 
 // Delays reports whether s declares an x-delayed-message exchange.
 func (s *Spec) Delays() bool { return s.Type == DelayedType }
+
+// RoutingType returns the type that matches messages with bindings: for a delayed exchange its x-delayed-type, and
+// otherwise Type.
+func (s *Spec) RoutingType() string {
+	if !s.Delays() {
+		return s.Type
+	}
+	v, _ := s.Args.Lookup(delayedTypeArg)
+	typ, _ := v.(string)
+	return typ
+}

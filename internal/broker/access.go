@@ -106,7 +106,7 @@ func (a Access) mayUseExtraKeys(x *exchange.Exchange, msg *exchange.Msg) error {
 }
 
 func (a Access) mayTopic(op auth.Operation, x *exchange.Exchange, key []byte) error {
-	if x.Type != "topic" {
+	if x.RoutingType() != "topic" {
 		return nil
 	}
 	return a.User.CheckKey(op, a.VHost.Name, x.Name, view(key))
@@ -225,6 +225,17 @@ func (a Access) Unbind(b exchange.Binding) error {
 		return err
 	}
 	return a.VHost.Unbind(b, a.actor())
+}
+
+// MayReceiveAll returns an error unless the user could get all messages of an exchange through a server-named queue.
+// The permission to read an exchange is not enough, because that permission alone gives a client no message.
+func (a Access) MayReceiveAll(source string) error {
+	const name = "amq.gen-browse"
+	return cmp.Or(
+		a.mayBind(exchange.Binding{Source: source, Destination: name, Key: "#"}),
+		a.MayConfigure(auth.Queue, name),
+		a.MayRead(auth.Queue, name),
+	)
 }
 
 func (a Access) mayBind(b exchange.Binding) error {

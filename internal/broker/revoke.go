@@ -89,7 +89,7 @@ func (v *VHost) sourcesOf(q *Queue) (sources []auth.Question) {
 			continue
 		}
 		sources = append(sources, auth.Question{Kind: auth.Exchange, Op: auth.Read, Name: b.Source})
-		if x, ok := t.Exchange(b.Source); ok && x.Type == "topic" {
+		if x, ok := t.Exchange(b.Source); ok && x.RoutingType() == "topic" {
 			sources = append(sources, auth.Question{Kind: auth.Topic, Op: auth.Read, Name: b.Source, Key: b.Key})
 		}
 	}

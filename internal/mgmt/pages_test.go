@@ -150,7 +150,10 @@ func searchBodies(t *testing.T, h *host, ch *amqp.Channel) {
 // due time that the first message can have.
 func fillDelayed(t *testing.T, h *host, ch *amqp.Channel) (due time.Time) {
 	h.must(201, "PUT", "/api/exchanges/%2F/later",
-		`{"type": "x-delayed-message", "durable": true, "arguments": {"x-delayed-type": "fanout"}}`)
+		`{"type": "x-delayed-message", "durable": true, "arguments": {"x-delayed-type": "topic"}}`)
+	h.must(201, "PUT", "/api/users/keyed", `{"password": "keyed", "tags": "management"}`)
+	h.must(201, "PUT", "/api/permissions/%2F/keyed", `{"configure": ".*", "write": ".*", "read": ".*"}`)
+	h.must(201, "PUT", "/api/topic-permissions/%2F/keyed", `{"exchange": "later", "write": "", "read": "^own$"}`)
 	due = time.Now().Add(time.Hour - time.Minute) // the broker's clock may differ a little
 	for _, rank := range []int64{3, 0, 4, 2, 1} {
 		delay := amqp.Table{"x-delay": (rank + 1) * time.Hour.Milliseconds()}
@@ -184,7 +187,7 @@ func browseDelayed(t *testing.T, h *host, due time.Time) {
 	}
 	h.must(400, "GET", path+"soon", "")
 	h.must(404, "GET", "/api/exchanges/%2F/amq.direct/messages", "")
-	for _, user := range []string{"outsider", "writer", "reader"} {
+	for _, user := range []string{"outsider", "writer", "reader", "keyed"} {
 		if a := h.as(user, "GET", path, ""); a.status < 400 || !strings.Contains(a.body, "access") {
 			t.Errorf("%s cannot bind a queue to the exchange, and gets %d %s", user, a.status, a.body)
 		}

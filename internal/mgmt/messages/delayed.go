@@ -1,15 +1,12 @@
 package messages
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/queue/system"
@@ -34,7 +31,7 @@ func browseDelayed(r *rest.Request) error {
 	if q == nil {
 		return rest.ErrNotFound
 	}
-	if err := mayReceive(r.Access(), name); err != nil {
+	if err := r.Access().MayReceiveAll(name); err != nil {
 		return err
 	}
 	switch leader := r.Copies(q).Leader; {
@@ -44,18 +41,6 @@ func browseDelayed(r *rest.Request) error {
 		return r.Forward(leader)
 	}
 	return errDelayedUnavailable
-}
-
-// mayReceive returns an error unless the user could get the exchange's messages through a server-named queue. The
-// permission to read an exchange is not enough, because that permission alone gives a client no message.
-func mayReceive(a broker.Access, exchange string) error {
-	const queue = "amq.gen-browse"
-	return cmp.Or(
-		a.MayRead(auth.Exchange, exchange),
-		a.MayConfigure(auth.Queue, queue),
-		a.MayWrite(auth.Queue, queue),
-		a.MayRead(auth.Queue, queue),
-	)
 }
 
 func writeDelayed(r *rest.Request, delays system.Delays) error {

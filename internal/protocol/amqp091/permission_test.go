@@ -143,7 +143,10 @@ func TestTopicPermissions(t *testing.T) {
 	h.user("u", auth.Permission{Configure: ".*", Write: ".*", Read: ".*"})
 	topics := auth.TopicPermission{Write: `^{username}\.`, Read: `^pub\.`}
 	must(t, h.users.SetTopicPermission("u", "/", "amq.topic", topics))
+	must(t, h.users.SetTopicPermission("u", "/", "later", topics))
 	conn := h.dial("u")
+	byTopic := client.Table{"x-delayed-type": "topic"}
+	must(t, openOn(t, conn).ExchangeDeclare("later", "x-delayed-message", false, false, false, false, byTopic))
 	for _, tt := range []struct {
 		name string
 		do   func(ch *client.Channel) error
@@ -154,6 +157,13 @@ func TestTopicPermissions(t *testing.T) {
 			"ACCESS_REFUSED - write access to topic 'v.a' in exchange 'amq.topic' in vhost '/' refused for user 'u'"},
 		{"only topic exchanges have them",
 			func(ch *client.Channel) error { return publishSync(ch, "amq.direct", "v.a") }, ""},
+		{"another's key in a delayed exchange", func(ch *client.Channel) error {
+			must(t, publishSync(ch, "later", "u.a"))
+			return publishSync(ch, "later", "v.a")
+		}, "ACCESS_REFUSED - write access to topic 'v.a' in exchange 'later' in vhost '/' refused for user 'u'"},
+		{"another binding key in a delayed exchange", func(ch *client.Channel) error {
+			return ch.QueueBind(declare(t, ch, "", nil), "#", "later", false, nil)
+		}, "ACCESS_REFUSED - read access to topic '#' in exchange 'later' in vhost '/' refused for user 'u'"},
 		{"binding key", func(ch *client.Channel) error { return bindNew(t, ch, "pub.#") }, ""},
 		{"another binding key", func(ch *client.Channel) error { return bindNew(t, ch, "#") },
 			"ACCESS_REFUSED - read access to topic '#' in exchange 'amq.topic' in vhost '/' refused for user 'u'"},
