@@ -52,7 +52,7 @@ type history struct {
 // String returns the queue's name in the form used in reply texts.
 func (c *Config) String() string { return fmt.Sprintf("queue '%s' in vhost '%s'", c.Name, c.VHost) }
 
-// An publishResult is the immediate result of a publish.
+// A publishResult is the immediate result of a publish.
 type publishResult uint8
 
 const (
@@ -128,6 +128,9 @@ func (s *state) refuseOverflow(m *amqp.Message, out *Effects) publishResult {
 	}
 	if s.set.Overflow == RejectPublishDLX && s.set.DeadLetter && !s.stays {
 		return s.deadLetterNew(m, MaxLen, out)
+	}
+	if !s.stays { // else the broker keeps the message in another queue
+		s.count().Refused++
 	}
 	return refused
 }

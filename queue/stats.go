@@ -14,6 +14,7 @@ type Counters struct {
 
 	DiskReads, DiskWrites uint64 // messages that were read from the log, or written to it
 	Duplicates            uint64 // publishes that were left out because the queue knew their ids; not part of Published
+	Refused               uint64 // publishes that a length limit has refused, without a dead letter
 	Examined              uint64 // evaluations of consumers' selectors
 
 	// Messages of a stream that consumers have missed, counted for each consumer: retention had removed them, or they

@@ -103,6 +103,7 @@ func (c *Checker) examine() {
 	for _, v := range c.opt.Broker.VHosts() {
 		p.checkQueues(v)
 		p.checkExchanges(v)
+		p.checkDelayedExchanges(v)
 		p.checkTransactions(v)
 	}
 	p.checkClients()
@@ -164,6 +165,10 @@ func optionalPattern(source string) *pattern.Pattern {
 
 func (p *pass) ignoresQueue(name string) bool {
 	return p.ignoredQueues != nil && p.ignoredQueues.Match(name)
+}
+
+func (p *pass) ignoresExchange(name string) bool {
+	return p.ignoredExchanges != nil && p.ignoredExchanges.Match(name)
 }
 
 // report adds a finding. since may be zero. The finding is about this node, unless f or the check says otherwise.

@@ -21,6 +21,8 @@ func (p *pass) checkLosses(q *examined) {
 	}{
 		{c.Dropped[queue.MaxLen.Index()], "The queue is at its length limit.",
 			"Start more consumers, or raise the limit. " + keep},
+		{c.Refused, "The queue is at its length limit, and refuses new messages. A publisher with confirms gets a " +
+			"basic.nack. Other publishers do not notice.", "Start more consumers, or raise the limit."},
 		{c.Dropped[queue.DeliveryLimits.Index()], "Consumers have returned these messages too often.",
 			"Look for the error in the consumers' logs. " + keep},
 		{uint64(q.DeadLettersDropped()), "These dead letters have reached no queue. The log has the reason.",
@@ -80,6 +82,32 @@ func (p *pass) checkWaitingDeadLetters(q *examined) {
 	})
 }
 
+const ignoreExchangeHint = " If this is intended, add the exchange to the setting warren.doctor.ignored_exchanges."
+
+// checkDelayedExchanges looks for exchanges that drop due messages. The publishers have had their confirms by then.
+func (p *pass) checkDelayedExchanges(v *broker.VHost) {
+	for x := range v.Table().Exchanges() {
+		if !x.Delays() {
+			continue
+		}
+		dropped, _ := v.DelayedDropped(x.Name)
+		n, since := p.rises(subject{unroutable, v.Name, x.Name, "due"}, uint64(dropped))
+		if n == 0 || p.ignoresExchange(x.Name) {
+			continue
+		}
+		p.report(unroutable, since, Finding{
+			VHost: v.Name, Exchange: x.Name,
+			Problem: fmt.Sprintf("Exchange '%s' in vhost '%s' has dropped %s in the last %s.",
+				x.Name, v.Name, counted(n, "delayed message"), p.spanSince(since)),
+			Cause: "When these messages were due, no binding matched or their queue was full. The log has the reason.",
+			notes: bindingKeys(v, x.Name),
+			Remedy: "Bind a queue that has room, correct the routing key, or give the exchange an alternate exchange." +
+				ignoreExchangeHint,
+			Commands: []string{mqctlIn(v.Name, "list_bindings")},
+		})
+	}
+}
+
 // checkExchanges looks for exchanges that drop unroutable messages.
 func (p *pass) checkExchanges(v *broker.VHost) {
 	for _, u := range v.Unroutable() {
@@ -94,7 +122,7 @@ func (p *pass) checkExchanges(v *broker.VHost) {
 			r.illustration = illustrate(&u)
 			p.next[s] = r
 		}
-		if n == 0 || p.ignoredExchanges != nil && p.ignoredExchanges.Match(name) {
+		if n == 0 || p.ignoresExchange(name) {
 			continue
 		}
 		f := Finding{
@@ -103,8 +131,8 @@ func (p *pass) checkExchanges(v *broker.VHost) {
 				name, v.Name, counted(n, "message"), p.spanSince(since)),
 			Cause: "No binding matches these messages, and their publisher has not set the flag mandatory.",
 			notes: slices.Concat(r.illustration, bindingKeys(v, u.Exchange)),
-			Remedy: "Bind a queue, correct the routing key, or give the exchange an alternate exchange. " +
-				"If this is intended, add the exchange to the setting warren.doctor.ignored_exchanges.",
+			Remedy: "Bind a queue, correct the routing key, or give the exchange an alternate exchange." +
+				ignoreExchangeHint,
 			Commands: []string{mqctlIn(v.Name, "list_bindings")},
 		}
 		if u.Exchange == "" {
@@ -137,7 +165,7 @@ const bindingKeysMax = 100
 func bindingKeys(v *broker.VHost, exchange string) []note {
 	table := v.Table()
 	x, exists := table.Exchange(exchange)
-	if exchange == "" || !exists || x.Type != "direct" && x.Type != "topic" {
+	if exchange == "" || !exists || x.RoutingType() != "direct" && x.RoutingType() != "topic" {
 		return nil
 	}
 	var keys []string

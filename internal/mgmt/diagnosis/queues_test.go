@@ -204,6 +204,18 @@ func TestMessages(t *testing.T) {
 			s.must(s.channel().QueueBind("orders", "orders.*", "amq.topic", false, nil))
 			s.finds("unroutable", publish, "Exchange 'amq.topic'", "client 'billing'", "'odrers.eu'", "'orders.*'")
 		},
+		"unroutable when due": func(s *site) {
+			s.put("/exchanges/%2F/later",
+				object{"type": "x-delayed-message", "durable": true, "arguments": object{"x-delayed-type": "direct"}})
+			publish := func() { s.publish("later", "typo", 2, amqp.Publishing{Headers: amqp.Table{"x-delay": 1}}) }
+			s.finds("unroutable", publish, "Exchange 'later'", "delayed messages", "no bindings")
+		},
+		"a full queue that refuses": func(s *site) {
+			s.queue("small", object{"x-max-length": 0, "x-overflow": "reject-publish"})
+			ch := s.channel()
+			publish := func() { s.must(ch.Publish("", "small", false, false, amqp.Publishing{})) }
+			s.finds("messages_dropped", publish, "Queue 'small'", "refuses new messages")
+		},
 		"a full queue": func(s *site) {
 			s.queue("small", object{"x-max-length": 0})
 			s.finds("messages_dropped", func() { s.fill("small", 2) }, "Queue 'small'", "length limit")
