@@ -133,16 +133,23 @@ func (c *call) emptyUnlessOwnName(err error) error {
 }
 
 // checkNodeName fails if --node names another node than the node that answers. Otherwise a command such as drain would
-// work on the wrong node. RabbitMQ's default name stands for any node.
+// work on the wrong node. RabbitMQ's default name stands for any node of this machine.
 func (c *call) checkNodeName() error {
 	wanted, _, _ := strings.Cut(c.flags.String("node"), "@")
-	if wanted == "" || wanted == "rabbit" || !hasOwnName(c.program) {
+	exact := c.namesRemoteNode()
+	if !exact && (wanted == "" || wanted == "rabbit") || !hasOwnName(c.program) {
 		return nil
 	}
 	name, err := c.node()
-	if err != nil || name == "" || strings.HasPrefix(name, wanted+"@") {
+	if err != nil || name == "" || name == c.flags.String("node") || !exact && strings.HasPrefix(name, wanted+"@") {
 		return nil // the verb reports a node that does not answer, or waits for it
 	}
 	return failed(exitUnavailable, "%s is %s, not %s; reach another node with --data or --url",
 		c.api.Where(), name, c.flags.String("node"))
+}
+
+// namesRemoteNode reports whether --node has the full name of the node that should answer at --url. The host in the
+// name matters then, because the nodes of a cluster often differ in nothing else.
+func (c *call) namesRemoteNode() bool {
+	return hasOwnName(c.program) && c.flags.String("url") != "" && strings.Contains(c.flags.String("node"), "@")
 }

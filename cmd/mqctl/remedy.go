@@ -229,6 +229,6 @@ func timedOut(c *call, _ []string) string {
 	if c.verb.timeout == 0 {
 		return fmt.Sprintf("%s has not finished within %vs; allow more time with --timeout", c.verb.name, seconds)
 	}
-	return fmt.Sprintf("%s does not answer within %vs and may hang; ask another node with --data DIRECTORY or "+
-		"--url http://HOST:15672, or allow more time with --timeout", c.api.Where(), seconds)
+	return fmt.Sprintf("%s does not answer within %vs and may hang; ask another node with --node NAME, "+
+		"--data DIRECTORY or --url http://HOST:PORT, or allow more time with --timeout", c.api.Where(), seconds)
 }

@@ -65,7 +65,7 @@ func (p *pass) checkRunningNode(n *rest.ClusterNode) {
 			Problem:  fmt.Sprintf("Node %s accepts no clients.", n.Name),
 			Cause:    "An operator has put the node into maintenance mode with mqctl drain.",
 			Remedy:   "When the work is done, run this command on that node.",
-			Commands: []string{mqctl("revive")},
+			Commands: []string{p.mqctlOn(n.Name, "revive")},
 		})
 	}
 	if n.Slow {

@@ -40,7 +40,7 @@ func (p *pass) checkAlarms() {
 				p.mostMemory.sentence("Most messages in memory", size), blocked),
 			Remedy: "Let consumers empty the largest queues, and give them a prefetch limit. " +
 				"If the machine has memory to spare, raise the limit on that node.",
-			Commands: []string{mqctl("memory_breakdown"), raiseWatermark(r.MemoryLimit, r.MemoryTotal)},
+			Commands: []string{p.mqctlHere("memory_breakdown"), p.raiseWatermark(r.MemoryLimit, r.MemoryTotal)},
 		})
 	}
 	if !r.DiskAlarm {
@@ -62,7 +62,7 @@ func (p *pass) checkAlarms() {
 		if r.DiskFree > defaultDiskLimit && r.DiskFree < r.DiskLimit/2 {
 			f.Remedy = "The limit is far above the free space. If the limit is a mistake, lower it on that node, " +
 				"and in the node's settings. Otherwise free or add disk space. Delete nothing in the data directory."
-			f.Commands = append([]string{mqctl("set_disk_free_limit", "50MB")}, f.Commands...)
+			f.Commands = append([]string{p.mqctlHere("set_disk_free_limit", "50MB")}, f.Commands...)
 		}
 	}
 	if r.DiskFault != "" {
@@ -74,13 +74,13 @@ func (p *pass) checkAlarms() {
 }
 
 // raiseWatermark returns a command that sets a higher memory limit: the default, or else a fifth more of the memory.
-func raiseWatermark(limit, total int64) string {
+func (p *pass) raiseWatermark(limit, total int64) string {
 	const standard, most = 0.4, 0.9
 	share := standard
 	if total > 0 && float64(limit) >= 0.99*standard*float64(total) {
 		share = min(float64(limit)/float64(total)+0.2, most)
 	}
-	return mqctl("set_vm_memory_high_watermark", fmt.Sprintf("%.1f", share))
+	return p.mqctlHere("set_vm_memory_high_watermark", fmt.Sprintf("%.1f", share))
 }
 
 // checkLimits examines the numbers of connections and of open files.
@@ -99,7 +99,7 @@ func (p *pass) checkLimits() {
 			Cause:    fmt.Sprintf("It has %s, which is its connection_max.", counted(open, "connection")),
 			Details:  most,
 			Remedy:   "Look for a client that does not close its connections. Or raise connection_max, and reload.",
-			Commands: append(listConnections, mqctl("reload")),
+			Commands: append(listConnections, p.mqctlHere("reload")),
 		})
 	}
 	if u := process.Read(); u.FileLimit > 0 && u.Files > u.FileLimit/10*9 {
@@ -130,7 +130,7 @@ func (p *pass) checkBudgets() {
 				u.Name, size(u.Limit)),
 			Remedy: fmt.Sprintf("The log names the vhost or the user. If the use is intended, raise warren.budget.%s, "+
 				"and reload.", u.Name),
-			Commands: []string{mqctl("log_tail"), mqctl("reload")},
+			Commands: []string{p.mqctlHere("log_tail"), p.mqctlHere("reload")},
 		})
 	}
 }
@@ -152,7 +152,7 @@ func (p *pass) checkCertificates() {
 				Cause:   "Clients and nodes refuse an expired certificate.",
 				Remedy: fmt.Sprintf("Replace the files that %[1]s.certfile and %[1]s.keyfile name, and reload on that "+
 					"node. Open connections stay.", setting),
-				Commands: []string{mqctl("reload")},
+				Commands: []string{p.mqctlHere("reload")},
 			}
 			if left > 0 {
 				p.report(certificateExpiring, time.Time{}, f)
@@ -175,7 +175,7 @@ func (p *pass) checkLoginBackends() {
 			Cause:   "The last request to its server has failed.",
 			Remedy: "Check that server, and the network to it. The log has the error. " +
 				"The finding ends with the next request that succeeds.",
-			Commands: []string{mqctl("log_tail")},
+			Commands: []string{p.mqctlHere("log_tail")},
 		})
 	}
 }
@@ -194,7 +194,7 @@ func (p *pass) checkQuarantine() {
 		Cause: "Their queue is missing from the definitions, or it is in doubt whether they were confirmed.",
 		Remedy: "Declare or import the missing queues, and their messages return. " +
 			"Return messages that are in doubt with mqctl quarantine restore.",
-		Commands: []string{mqctl("quarantine list")},
+		Commands: []string{p.mqctlHere("quarantine list")},
 	})
 }
 

@@ -268,6 +268,11 @@ func TestCluster(t *testing.T) {
 
 	unmetPolicies(three)
 
+	two.post("/warren/drain")
+	one.finds("maintenance", nil, "mqctl revive -n two@localhost")
+	two.post("/warren/revive")
+	one.recovers()
+
 	three.stop()
 	one.finds("node_down", nil, "three@localhost", "hangs")
 	one.finds("queue_down", nil, "'plain'", "Start three@localhost")

@@ -123,6 +123,20 @@ func quoted(word string) string {
 	return "'" + b.String() + "'"
 }
 
+// mqctlOn is like mqctl, for a command that works on one node. In a cluster the command names the node, so that mqctl
+// refuses to run the command on another node.
+func (p *pass) mqctlOn(node, verb string, args ...string) string {
+	if p.cluster != nil {
+		args = append([]string{"-n", node}, args...)
+	}
+	return mqctl(verb, args...)
+}
+
+// mqctlHere is mqctlOn for this node.
+func (p *pass) mqctlHere(verb string, args ...string) string {
+	return p.mqctlOn(p.opt.Node, verb, args...)
+}
+
 // mqctlIn returns a command line for a vhost. No name among the arguments can pass for an option.
 func mqctlIn(vhost, verb string, args ...string) string {
 	if slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "-") }) {
