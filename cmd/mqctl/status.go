@@ -295,7 +295,11 @@ type memoryPart struct {
 // breakdown returns the node's memory by use, the largest first.
 func breakdown(node object) (out []memoryPart) {
 	memory, _ := node["memory"].(object)
-	total := max(number(member(memory, "total.rss")), number(member(memory, "total.allocated")), 1)
+	var sum int64 // may exceed the totals, because some parts are not resident
+	for _, part := range memory {
+		sum += number(part)
+	}
+	total := max(number(member(memory, "total.rss")), number(member(memory, "total.allocated")), sum, 1)
 	for _, name := range slices.Sorted(maps.Keys(memory)) {
 		if n, ok := memory[name].(json.Number); ok {
 			b := number(n)

@@ -47,6 +47,9 @@ func (c *call) summary() error {
 		row("Messages", "not counted, in %s", count("queues", "queue"))
 	} else {
 		row("Messages", "%s, in %s", messageSummary(o), count("queues", "queue"))
+		if len(namesWith(nodes, "running", false)) > 0 {
+			row("", "without the messages of any queue that is down")
+		}
 		row("Rates", "%.0f/s published, %.0f/s delivered", rateOf(o, "publish"), rateOf(o, "deliver_get"))
 	}
 	row("Listeners", "%s", listenerSummary(o))
