@@ -312,7 +312,7 @@ func TestLoadRefuses(t *testing.T) {
 			`warren.conf:1: warren.proxy_protocol.trusted.1: ` +
 				`"lb" is neither a network such as 10.0.0.0/8 nor an address`},
 		{"default_users.a.read = (",
-			"warren.conf:1: default_users.a.read: \"(\" is not a regular expression: {\"missing )\",1}"},
+			"warren.conf:1: default_users.a.read: \"(\" is not a regular expression: missing ) at byte 1"},
 		{"credential_validator.validation_backend = rabbit_credential_validator_password_regexp",
 			"credential_validator.validation_backend: needs credential_validator.regexp"},
 		{"heartbeat", "warren.conf:1: expected `key = value`"},

@@ -27,7 +27,7 @@ func (l *loader) readPath(path string) {
 	}
 	f, err := os.Open(path)
 	if err != nil {
-		l.faults = append(l.faults, fmt.Errorf("open the settings: %w", err))
+		l.faults = append(l.faults, fmt.Errorf("open the settings: %w; name a readable file with --config", err))
 		return
 	}
 	defer f.Close()

@@ -1,11 +1,13 @@
 package config
 
 import (
+	"errors"
 	"fmt"
-	regular "github.com/warrenmq/warren/internal/definitions/pattern"
 	"math"
 	"slices"
 	"strings"
+
+	regular "github.com/warrenmq/warren/internal/definitions/pattern"
 )
 
 func logins() []Setting {
@@ -211,7 +213,11 @@ func pattern(field func(*Config) *string) setter {
 
 func patternOf(field func(c *Config, part string) *string) setter {
 	return func(c *Config, part, value string) error {
-		if _, err := regular.Compile(value); err != nil {
+		_, err := regular.Compile(value)
+		if fault, ok := errors.AsType[*regular.Error](err); ok { // its own text is an Erlang term
+			err = fmt.Errorf("%s at byte %d", fault.Reason, fault.Position)
+		}
+		if err != nil {
 			return fmt.Errorf("%q is not a regular expression: %w", value, err)
 		}
 		*field(c, part) = value
