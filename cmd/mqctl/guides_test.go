@@ -34,6 +34,30 @@ func TestCommandsInGuides(t *testing.T) {
 	}
 }
 
+// suggestedCommand matches the commands that package diagnosis builds, and those that its sentences name.
+var suggestedCommand = regexp.MustCompile(`\bmqctl(?:(?:In|On|Here)?\((?:[\w.]+, )?"([a-z_ ]+)"| ([a-z]+_[a-z_]+))`)
+
+// Each command that the doctor suggests must exist.
+func TestCommandsInFindings(t *testing.T) {
+	files, _ := filepath.Glob("../../internal/mgmt/diagnosis/*.go")
+	found := 0
+	for _, file := range slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") }) {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, match := range suggestedCommand.FindAllStringSubmatch(string(text), -1) {
+			found++
+			if word := unknownWord(strings.Fields(match[1] + match[2])); word != "" {
+				t.Errorf("%s: mqctl has no command %q", filepath.Base(file), word)
+			}
+		}
+	}
+	if found == 0 {
+		t.Error("the pattern matches no suggestion")
+	}
+}
+
 // unknownWord returns the first command, option or column of a command line that mqctl does not have, or "".
 func unknownWord(words []string) string {
 	table := verbs("mqctl")

@@ -48,7 +48,7 @@ func (c *call) summary() error {
 	} else {
 		row("Messages", "%s, in %s", messageSummary(o), count("queues", "queue"))
 		if len(namesWith(nodes, "running", false)) > 0 {
-			row("", "without the messages of any queue that is down")
+			row("", "(queues that have no running copy are not counted)")
 		}
 		row("Rates", "%.0f/s published, %.0f/s delivered", rateOf(o, "publish"), rateOf(o, "deliver_get"))
 	}

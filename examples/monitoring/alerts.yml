@@ -146,7 +146,7 @@ groups:
 
       - alert: WarrenTransactionsGivenUp
         expr: increase(warren_transactions_given_up_total{job="warren"}[15m]) > 0
-        labels: {severity: warning}
+        labels: {severity: warning, check: transactions_given_up}
         annotations:
           summary: "About {{ $value | humanize }} transactions in {{ $labels.vhost }} were given up; their messages were dead-lettered or dropped"
 

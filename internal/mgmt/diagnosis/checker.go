@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/x509"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -189,6 +190,9 @@ func (p *pass) report(c *Check, since time.Time, f Finding) {
 	}
 	if !since.IsZero() {
 		f.Since = since.UnixMilli()
+	}
+	if c.flags&ofEvents != 0 {
+		f.Remedy += fmt.Sprintf(" This finding ends %s after the last such event.", span(p.lately()))
 	}
 	f.Commands = possible(f.Commands)
 	if f.anonymous != nil {

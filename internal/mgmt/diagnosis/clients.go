@@ -104,12 +104,13 @@ func (p *pass) checkChannel(c *client, ch *broker.ChannelInfo) {
 }
 
 // disconnectEffects follows the advice to close a connection.
-const disconnectEffects = "Its unacknowledged messages are then requeued, which counts for a delivery limit. " +
-	"Exclusive and auto-delete queues that only this client uses are deleted."
+const disconnectEffects = "Not every client reconnects by itself. The broker requeues the unacknowledged messages, " +
+	"and counts that as a failed delivery. The broker deletes the exclusive and auto-delete queues that only this " +
+	"client uses."
 
 // stuckRemedy returns the advice about a client that holds messages of a queue. The command never deletes that queue.
 func (p *pass) stuckRemedy(c *client, queue string) (remedy, command string) {
-	const ifSlow = " If its work takes this long, raise warren.doctor.threshold, " +
+	const ifSlow = " If the client's work takes this long, raise warren.doctor.threshold, " +
 		"or add the queue to warren.doctor.ignored_queues."
 	if p.isTemporary(c.VHost, queue) {
 		return "Find out why the client does not acknowledge. The queue is exclusive or auto-delete, so closing the " +

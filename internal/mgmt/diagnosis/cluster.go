@@ -106,8 +106,9 @@ type replicaFault struct {
 
 // affected describes the queues with one replicaFault.
 type affected struct {
-	first []*broker.Queue // the namesMax oldest
-	count int
+	first  []*broker.Queue // the namesMax oldest
+	count  int
+	system int // the part of count that has no name
 }
 
 type replicaFaults map[replicaFault]*affected
@@ -170,6 +171,9 @@ func (faults replicaFaults) add(fault replicaFault, q *broker.Queue) {
 		faults[fault] = a
 	}
 	a.count++
+	if q.IsSystem() {
+		a.system++
+	}
 	at := slices.IndexFunc(a.first, func(other *broker.Queue) bool { return other.Number() > q.Number() })
 	if at < 0 {
 		at = len(a.first)
@@ -205,6 +209,9 @@ func (fault replicaFault) describe(vhost string, a *affected) Finding {
 		names = append(names, name)
 	}
 	queues := fmt.Sprintf("%s in vhost '%s': %s.", counted(a.count, "queue"), vhost, listed(names, a.count))
+	if a.system > 0 && a.count > namesMax {
+		queues += fmt.Sprintf(" That includes %s of exchanges or transactions.", counted(a.system, "internal queue"))
+	}
 	f := Finding{Commands: []string{mqctlIn(vhost, "list_queues", "name", "state", "leader", "members", "online")}}
 	switch fault.check {
 	case queueDown:

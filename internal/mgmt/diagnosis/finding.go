@@ -32,6 +32,8 @@ const (
 	// cause findings explain why a queue's messages wait. They replace the symptom findings of the same queue.
 	cause
 	symptom
+	// ofEvents findings are about recent events, so they stay for a while after their cause has gone.
+	ofEvents
 )
 
 // Checks lists all checks, in the order in which findings are shown: causes come before their consequences.
@@ -63,7 +65,7 @@ var (
 	clockSkew           = newCheck("clock_skew", Warning, "Clock skew", clusterWide)
 	certificateExpiring = newCheck("certificate_expiring", Warning, "Certificate expires soon", 0)
 	fileDescriptors     = newCheck("file_descriptors", Warning, "Few file descriptors", 0)
-	budgetReached       = newCheck("budget_reached", Warning, "Memory budget reached", 0)
+	budgetReached       = newCheck("budget_reached", Warning, "Memory budget reached", ofEvents)
 	damage              = newCheck("damage", Warning, "Damage on disk", 0)
 	quarantine          = newCheck("quarantine", Warning, "Quarantined messages", 0)
 	linkBlocked         = newCheck("link_blocked", Warning, "Link blocked", ofLink)
@@ -75,10 +77,11 @@ var (
 	backlogGrows        = newCheck("backlog_grows", Warning, "Growing backlog", symptom)
 	subscriptionLag     = newCheck("subscription_lag", Warning, "Lagging subscription", symptom)
 	streamLag           = newCheck("stream_lag", Warning, "Lagging stream consumer", 0)
-	messagesSkipped     = newCheck("messages_skipped", Warning, "Skipped messages", 0)
+	messagesSkipped     = newCheck("messages_skipped", Warning, "Skipped messages", ofEvents)
 	undecided           = newCheck("undecided_transactions", Warning, "Undecided transactions", 0)
-	unroutable          = newCheck("unroutable", Warning, "Unroutable messages", 0)
-	messagesDropped     = newCheck("messages_dropped", Warning, "Dropped messages", 0)
+	givenUp             = newCheck("transactions_given_up", Warning, "Transactions given up", ofEvents)
+	unroutable          = newCheck("unroutable", Warning, "Unroutable messages", ofEvents)
+	messagesDropped     = newCheck("messages_dropped", Warning, "Dropped messages", ofEvents)
 	deadLettersWait     = newCheck("dead_letters_wait", Warning, "Waiting dead letters", 0)
 )
 

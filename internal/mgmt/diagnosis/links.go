@@ -18,7 +18,10 @@ func (p *pass) checkLinks() {
 				continue
 			}
 			f := aboutLink(&l, "is not running", l.Error)
-			f.Remedy = linkRemedy(l.Error) + " A link tries again by itself, unless its reconnect-delay is 0."
+			f.Remedy = linkRemedy(l.Error) + " The link then tries again by itself, unless its reconnect-delay is 0."
+			if l.VHost != "" {
+				f.Remedy += " mqctl set_parameter replaces the definition. A restart alone repairs nothing."
+			}
 			f.Commands = append(f.Commands, restartLink(&l)...)
 			p.report(linkDown, since, f)
 		case l.Phase == link.Running && l.Blocked != "":
@@ -42,7 +45,7 @@ var linkRemedies = []struct{ text, remedy string }{
 }
 
 const (
-	loginRemedy = "Correct the user and the password in the link's URI, or add that user to the other broker."
+	loginRemedy = "Correct the user and the password in the link's URI, or add that user to the broker at that URI."
 	tlsRemedy   = "Check the certificates and the TLS options in the link's URI, and that the port speaks TLS."
 )
 
@@ -68,7 +71,10 @@ func aboutLink(l *link.Status, problem, reason string) Finding {
 		f.Commands = []string{mqctl("shovel_status")}
 	default:
 		f.Problem = fmt.Sprintf("Shovel '%s' in vhost '%s' %s.", l.Name, l.VHost, problem)
-		f.Commands = []string{mqctlIn(l.VHost, "shovel_status")}
+		f.Commands = []string{mqctlIn(l.VHost, "shovel_status"), mqctlIn(l.VHost, "shovel check", l.Name)}
+	}
+	if queue, ok := l.Facts.Lookup("src_queue"); ok {
+		f.Problem += fmt.Sprintf(" Its source is queue '%s'.", queue)
 	}
 	if reason != "" {
 		f.Cause = fmt.Sprintf("The error is: %s.", strings.TrimSuffix(shortened(reason), "."))

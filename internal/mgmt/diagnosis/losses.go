@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -80,109 +78,4 @@ func (p *pass) checkWaitingDeadLetters(q *examined) {
 		Remedy:   deadLetterCauses[commonest][1] + " The queue then sends the dead letters by itself.",
 		Commands: []string{mqctlIn(q.vhost, "policy explain", q.name), mqctlIn(q.vhost, "list_bindings")},
 	})
-}
-
-const ignoreExchangeHint = " If this is intended, add the exchange to the setting warren.doctor.ignored_exchanges."
-
-// checkDelayedExchanges looks for exchanges that drop due messages. The publishers have had their confirms by then.
-func (p *pass) checkDelayedExchanges(v *broker.VHost) {
-	for x := range v.Table().Exchanges() {
-		if !x.Delays() {
-			continue
-		}
-		dropped, _ := v.DelayedDropped(x.Name)
-		n, since := p.rises(subject{unroutable, v.Name, x.Name, "due"}, uint64(dropped))
-		if n == 0 || p.ignoresExchange(x.Name) {
-			continue
-		}
-		p.report(unroutable, since, Finding{
-			VHost: v.Name, Exchange: x.Name,
-			Problem: fmt.Sprintf("Exchange '%s' in vhost '%s' has dropped %s in the last %s.",
-				x.Name, v.Name, counted(n, "delayed message"), p.spanSince(since)),
-			Cause: "When these messages were due, no binding matched or their queue was full. The log has the reason.",
-			notes: bindingKeys(v, x.Name),
-			Remedy: "Bind a queue that has room, correct the routing key, or give the exchange an alternate exchange." +
-				ignoreExchangeHint,
-			Commands: []string{mqctlIn(v.Name, "list_bindings")},
-		})
-	}
-}
-
-// checkExchanges looks for exchanges that drop unroutable messages.
-func (p *pass) checkExchanges(v *broker.VHost) {
-	for _, u := range v.Unroutable() {
-		name := u.Exchange
-		if name == "" {
-			name = "amq.default"
-		}
-		s := subject{check: unroutable, vhost: v.Name, name: name}
-		n, since := p.rises(s, uint64(u.Dropped))
-		r, remembered := p.next[s]
-		if remembered && u.Publisher.Connection != "" { // a sample is taken only once
-			r.illustration = illustrate(&u)
-			p.next[s] = r
-		}
-		if n == 0 || p.ignoresExchange(name) {
-			continue
-		}
-		f := Finding{
-			VHost: v.Name, Exchange: name,
-			Problem: fmt.Sprintf("Exchange '%s' in vhost '%s' has dropped %s as unroutable in the last %s.",
-				name, v.Name, counted(n, "message"), p.spanSince(since)),
-			Cause: "No binding matches these messages, and their publisher has not set the flag mandatory.",
-			notes: slices.Concat(r.illustration, bindingKeys(v, u.Exchange)),
-			Remedy: "Bind a queue, correct the routing key, or give the exchange an alternate exchange." +
-				ignoreExchangeHint,
-			Commands: []string{mqctlIn(v.Name, "list_bindings")},
-		}
-		if u.Exchange == "" {
-			f.Cause = "No queue has the name in the routing key, and the publisher has not set the flag mandatory."
-			f.Remedy = "Declare the queue, or correct the routing key. Replies to clients that have gone end here " +
-				"too. If this is intended, add amq.default to the setting warren.doctor.ignored_exchanges."
-			f.Commands = []string{mqctlIn(v.Name, "list_queues")}
-		}
-		p.report(unroutable, since, f)
-	}
-}
-
-// illustrate describes a dropped message. No permission lets a user read such a message. So its routing key is only
-// for the publisher's user, and for administrators, who can trace messages.
-func illustrate(u *broker.Unroutable) []note {
-	owner := u.Publisher.User
-	publisher := describeClient(u.Publisher.Client, owner, u.Publisher.Connection)
-	return []note{
-		{fmt.Sprintf("For example, %s has published such a message.", publisher),
-			func(r *rest.Request) bool { return r.CanSeeClientsOf(owner) }},
-		{fmt.Sprintf("Its routing key is '%s'.", u.RoutingKey),
-			func(r *rest.Request) bool { return r.User.HasTag("administrator") || r.User.UserName == owner }},
-	}
-}
-
-// bindingKeysMax limits the bindings of an exchange that a pass reads.
-const bindingKeysMax = 100
-
-// bindingKeys lists a few binding keys of an exchange that routes by key, so that a typing error stands out.
-func bindingKeys(v *broker.VHost, exchange string) []note {
-	table := v.Table()
-	x, exists := table.Exchange(exchange)
-	if exchange == "" || !exists || x.RoutingType() != "direct" && x.RoutingType() != "topic" {
-		return nil
-	}
-	var keys []string
-	for b := range table.BindingsFrom(exchange) {
-		keys = append(keys, "'"+b.Key+"'")
-		if len(keys) == bindingKeysMax {
-			break
-		}
-	}
-	slices.Sort(keys)
-	keys = slices.Compact(keys)
-	text := "The exchange has no bindings."
-	switch {
-	case len(keys) > namesMax:
-		text = "The exchange's binding keys include " + listedAll(keys[:namesMax]) + "."
-	case len(keys) > 0:
-		text = "The exchange has bindings for " + listedAll(keys) + "."
-	}
-	return []note{{text, func(r *rest.Request) bool { return r.CanRead(v.Name) }}}
 }

@@ -145,8 +145,8 @@ func (p *pass) checkUnconsumed(q *examined, deadLetters *deadLetterTargets) {
 		Problem: fmt.Sprintf("%s has %s, and has had no consumer for %s.",
 			capitalised(q.String()), counted(q.stats.Ready, "message"), p.spanSince(since)),
 		Cause: why,
-		Remedy: "Start the application that consumes from it, and check the names of the queue and the vhost there." +
-			ignoreQueueHint,
+		Remedy: "Start or repair the application or the link that consumes from it. Check the names of the queue and " +
+			"the vhost there." + ignoreQueueHint,
 		Commands: []string{mqctlIn(q.vhost, "list_consumers")},
 	})
 }

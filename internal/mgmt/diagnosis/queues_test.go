@@ -204,6 +204,15 @@ func TestMessages(t *testing.T) {
 			s.must(s.channel().QueueBind("orders", "orders.*", "amq.topic", false, nil))
 			s.finds("unroutable", publish, "Exchange 'amq.topic'", "client 'billing'", "'odrers.eu'", "'orders.*'")
 		},
+		"a typing error among many bindings": func(s *site) {
+			s.queue("mail", nil)
+			for _, key := range []string{"order.new", "order.paid", "order.sent", "user.deleted", "user.registered"} {
+				s.must(s.channel().QueueBind("mail", key, "amq.topic", false, nil))
+			}
+			publish := func() { s.publish("amq.topic", "user.registred", 2, amqp.Publishing{}) }
+			s.finds("unroutable", publish, "closest to the routing key is 'user.registered'", "ends 2 seconds after")
+			s.showsWhile(publish, s.user("monitor", "monitoring", ".*"), "/doctor", "order.new", "!user.regist")
+		},
 		"unroutable when due": func(s *site) {
 			s.put("/exchanges/%2F/later",
 				object{"type": "x-delayed-message", "durable": true, "arguments": object{"x-delayed-type": "direct"}})
@@ -238,9 +247,22 @@ func TestMessages(t *testing.T) {
 			s.queue("orders", object{"x-message-ttl": 0})
 			headers := amqp.Table{"x-transaction-id": "order-7", "x-transaction": "prepare"}
 			s.publish("", "orders", 1, amqp.Publishing{Headers: headers})
-			s.finds("undecided_transactions", nil, "1 undecided transaction", "'order-7' of user 'guest'")
+			s.finds("undecided_transactions", nil, "1 undecided transaction", "'order-7' of user 'guest'", "23 hours")
 			headers["x-transaction"] = "rollback"
 			s.publish("", "amq.transactions", 1, amqp.Publishing{Headers: headers})
+		},
+		"checks without an answer": func(s *site) {
+			s.queue("orders", nil)
+			s.queue("checks", nil)
+			_, checks := s.consume("checks", 1, nil)
+			s.publish("", "orders", 1, amqp.Publishing{ReplyTo: "checks", Headers: amqp.Table{
+				"x-transaction-id": "order-7", "x-transaction": "prepare", "x-check-after": 500, "x-check-limit": 4,
+			}})
+			first := <-checks // the prefetch holds the further checks back
+			s.finds("undecided_transactions", nil, "received 1 of 4 checks", "in about 2 seconds", "drops them")
+			s.must(first.Ack(false))
+			go acknowledge(checks)
+			s.finds("transactions_given_up", nil, "the messages of 1 transaction", "one@localhost")
 		},
 	})
 }
@@ -252,7 +274,8 @@ func TestLinks(t *testing.T) {
 				"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://u:secret@127.0.0.1:1", "dest-queue": "b",
 			}
 			s.put("/parameters/shovel/%2F/to-hq", object{"value": shovel})
-			s.finds("link_down", nil, "Shovel 'to-hq'", "refused", "mqctl restart_shovel to-hq")
+			s.finds("link_down", nil, "Shovel 'to-hq'", "source is queue 'a'", "refused", "mqctl shovel check to-hq",
+				"mqctl restart_shovel to-hq")
 			shovel["dest-uri"] = "amqp://"
 			s.put("/parameters/shovel/%2F/to-hq", object{"value": shovel})
 		},

@@ -1,6 +1,10 @@
 package diagnosis
 
-import "time"
+import (
+	"time"
+
+	"github.com/warrenmq/warren/internal/broker"
+)
 
 // This file compares a pass with the passes before it. A record survives only if each pass asks for it again, so a
 // condition that has ended needs no clean-up.
@@ -13,11 +17,11 @@ type subject struct {
 
 // A record is what the next pass needs to know of a condition. The function that makes a record defines its numbers.
 type record struct {
-	since, at    time.Time
-	mark, level  uint64
-	start        uint64
-	reported     bool
-	illustration []note // see pass.checkExchanges
+	since, at   time.Time
+	mark, level uint64
+	start       uint64
+	reported    bool
+	sample      *broker.Unroutable // see pass.checkExchanges
 }
 
 // recordsMax limits the records of each scope. Further subjects get no finding until others have recovered.
@@ -45,8 +49,10 @@ func (p *pass) lasts(s subject, mark uint64) (since time.Time, long bool) {
 	return r.since, p.now.Sub(r.since) >= p.threshold
 }
 
-// rises returns by how much a counter has risen lately, and since when. The increase is 0 once the counter has stood
-// still for twice the threshold.
+// lately is how long a finding about an event stays after the last event.
+func (p *pass) lately() time.Duration { return 2 * p.threshold }
+
+// rises returns by how much a counter has risen lately, and since when.
 func (p *pass) rises(s subject, counter uint64) (increase uint64, since time.Time) {
 	if counter == 0 {
 		return 0, since
@@ -55,7 +61,7 @@ func (p *pass) rises(s subject, counter uint64) (increase uint64, since time.Tim
 	if counter < r.mark {
 		r = record{} // the object has been declared again
 	}
-	if p.now.Sub(r.at) > 2*p.threshold {
+	if p.now.Sub(r.at) > p.lately() {
 		r.level, r.since = r.mark, p.previous
 	}
 	if counter > r.mark {

@@ -8,9 +8,15 @@ import (
 	"github.com/warrenmq/warren/queue/system"
 )
 
-// checkTransactions looks for transactional messages that wait for their decision.
+// givenUpEffects says what becomes of the confirmed messages of a transaction that is given up.
+const givenUpEffects = "A queue dead-letters such messages if it has a dead-letter exchange, and otherwise drops them."
+
+// checkTransactions looks for transactional messages that wait for their decision, or have waited in vain.
 func (p *pass) checkTransactions(v *broker.VHost) {
 	st := v.TransactionStats()
+	if n, since := p.rises(subject{check: givenUp, vhost: v.Name}, st.GivenUp); n > 0 {
+		p.reportGivenUp(v.Name, n, since)
+	}
 	if st.Oldest == 0 || p.age(st.Oldest) < p.threshold || !p.hasQuorum {
 		return
 	}
@@ -26,18 +32,42 @@ func (p *pass) checkTransactions(v *broker.VHost) {
 
 func (p *pass) reportUndecided(vhost string, count int, oldest *system.Transaction) {
 	why := "Its publisher has neither committed nor rolled back, so no consumer gets its messages."
-	if oldest.ReplyTo != "" && oldest.Checks == 0 {
+	left := -p.age(oldest.Deadline)
+	switch {
+	case oldest.Checks > 0:
+		why += fmt.Sprintf(" A consumer has received %d of %s, without a decision.",
+			oldest.Checks, counted(oldest.CheckLimit, "check"))
+		// Only delivered checks count. The last check is followed by one more interval.
+		intervals := float64(oldest.CheckLimit - oldest.Checks + 1)
+		if millis := intervals * float64(oldest.CheckAfter); millis < float64(left.Milliseconds()) {
+			left = time.Duration(millis) * time.Millisecond
+		}
+	case oldest.ReplyTo != "":
 		why += " No check has reached a consumer yet."
 	}
+	why += fmt.Sprintf(" Unless that changes, the broker gives up its messages in about %s. ", span(left))
 	p.report(undecided, time.UnixMilli(oldest.Began), Finding{
 		VHost: vhost,
 		Problem: fmt.Sprintf("Vhost '%s' has %s. The oldest has waited for %s.",
 			vhost, counted(count, "undecided transaction"), span(p.age(oldest.Began))),
-		Cause: why,
+		Cause: why + givenUpEffects,
 		Details: fmt.Sprintf("That is transaction '%s' of user '%s', with %s.",
 			oldest.ID, oldest.Owner, counted(oldest.Messages, "message")),
-		Remedy: "Start the application that decides. If it cannot decide any more, look up the outcome in its " +
-			"database, and use mqctl commit_transaction or mqctl rollback_transaction.",
+		Remedy: "Start or repair the application that decides. If it cannot decide in time, look up the outcome in " +
+			"its database, and use mqctl commit_transaction or mqctl rollback_transaction.",
 		Commands: []string{mqctlIn(vhost, "list_transactions")},
+	})
+}
+
+func (p *pass) reportGivenUp(vhost string, count uint64, since time.Time) {
+	p.report(givenUp, since, Finding{
+		VHost: vhost,
+		Problem: fmt.Sprintf("Vhost '%s' has given up the messages of %s in the last %s.",
+			vhost, counted(count, "transaction"), p.spanSince(since)),
+		Cause: "No decision came before the end of the checks, or before the timeout. " + givenUpEffects,
+		Remedy: fmt.Sprintf("Repair the application that decides. The log of %s has the ids, under 'transaction "+
+			"given up'. Publish the messages that the application has committed in its database again, or move them "+
+			"out of the dead-letter queue.", p.opt.Node),
+		Commands: []string{p.mqctlHere("log_tail")},
 	})
 }

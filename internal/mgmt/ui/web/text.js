@@ -43,6 +43,7 @@ const broker = {
   'Lagging stream consumer': '流消费者滞后',
   'Skipped messages': '消息被跳过',
   'Undecided transactions': '未决事务',
+  'Transactions given up': '已放弃的事务',
   'Unroutable messages': '消息无法路由',
   'Dropped messages': '消息被丢弃',
   'Waiting dead letters': '死信等待投递',
