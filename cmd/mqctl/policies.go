@@ -76,9 +76,9 @@ func explain(c *call) error {
 		p.heading(list.title)
 		var lines []string
 		for _, v := range objects(x[list.member]) {
-			effect := "does not count"
+			effect := "does not apply"
 			if v["holds"] == true {
-				effect = "counts"
+				effect = "applies"
 			}
 			lines = append(lines, fmt.Sprintf("%s %s: %s", text(v, "name"), effect, text(v, "why")))
 		}
@@ -87,13 +87,20 @@ func explain(c *call) error {
 	p.heading("Settings")
 	var lines []string
 	for _, s := range objects(x["settings"]) {
-		from := ""
+		var sources []string
 		for _, source := range []string{"argument", "policy", "operator_policy"} {
 			if s[source] != nil {
-				from += fmt.Sprintf(", %s %s", strings.ReplaceAll(source, "_", " "), compact(s[source]))
+				sources = append(sources, strings.ReplaceAll(source, "_", " ")+": "+compact(s[source]))
 			}
 		}
-		line := fmt.Sprintf("%s is %s: %s (%s)", text(s, "key"), compact(s["value"]), text(s, "why"), from[2:])
+		value := "ignored"
+		if s["value"] != nil {
+			value = compact(s["value"])
+		}
+		line := fmt.Sprintf("%s is %s: %s", text(s, "key"), value, text(s, "why"))
+		if len(sources) > 0 { // an argument may be void
+			line += " (" + strings.Join(sources, ", ") + ")"
+		}
 		lines = append(lines, line)
 	}
 	p.items("", lines)
@@ -126,8 +133,17 @@ func (c *call) setPolicy(doing, kind string) error {
 	if err != nil {
 		return err
 	}
-	return c.inVHost(c.api.Put(c, path(kind, c.vhost, name),
-		object{"pattern": pattern, "definition": v, "priority": priority, "apply-to": c.flags.String("apply-to")}))
+	policy := object{"pattern": pattern, "definition": v, "priority": priority, "apply-to": c.flags.String("apply-to")}
+	if err := c.api.Put(c, path(kind, c.vhost, name), policy); err != nil {
+		return c.inVHost(err)
+	}
+	// The counts show a misspelt pattern, or a stronger policy. The policy is set even if they are not available.
+	var preview object
+	if c.human && c.api.Post(c, path("warren", "preview", kind, c.vhost, name), policy, &preview) == nil {
+		c.say("Existing queues and exchanges: the policy matches %d, and applies to %d of them.",
+			number(preview["matches"]), number(preview["holds"]))
+	}
+	return nil
 }
 
 func (c *call) listPolicies(kind string) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -29,12 +30,18 @@ var settingVerbs = []verb{
     $ mqctl set_disk_free_limit 2GB
     $ mqctl set_disk_free_limit mem_relative 1.5`,
 		run: setDiskLimit},
-	{name: "config effective", group: "Settings", about: "Lists all effective settings and their origins",
-		more: "This includes defaults. Passwords are not shown.",
+	{name: "config effective", group: "Settings", args: "[<text>]",
+		about: "Lists all effective settings and their origins, or those whose keys contain a text",
+		more: `
+This includes defaults. Passwords are not shown. Commands such as set_disk_free_limit change no setting: 'status' shows
+the limits that are in force.`,
 		run: func(c *call) error {
 			all, err := get[[]object](c, "/config/effective")
 			if err != nil {
 				return err
+			}
+			for _, part := range c.args {
+				all = slices.DeleteFunc(all, func(s object) bool { return !strings.Contains(text(s, "key"), part) })
 			}
 			return c.list(members("key value where"), all)
 		}},

@@ -3,10 +3,12 @@ package broker
 import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/definitions/ignored"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/queue"
 )
 
 // This file warns of arguments and keys that promise safety, security or a limit, and have no effect. The node that has
@@ -17,6 +19,7 @@ func (b *Broker) warnOfIgnored(o change) {
 	switch o := o.(type) {
 	case *newQueue:
 		o.v.warnOfArguments(ignored.Queue, o.cfg.Args, "queue", o.cfg.Name)
+		o.v.warnOfMisspellings(&o.cfg)
 	case *newSuperStream:
 		o.v.warnOfArguments(ignored.Queue, o.spec.Args, "exchange", o.spec.Name)
 	case *newExchange:
@@ -64,9 +67,19 @@ func (v *VHost) warnOfStored() {
 }
 
 // warnOfArguments warns of the arguments of an object, which the log line calls kind=name.
-func (v *VHost) warnOfArguments(place ignored.Place, args amqp.Table, kind, name string) {
-	if len(args) > 0 {
-		v.warnOfKeys(ignored.Warnings(ignored.Object{Place: place, Lookup: args.Lookup}), kind, name)
+func (v *VHost) warnOfArguments(place ignored.Place, table amqp.Table, kind, name string) {
+	if len(table) > 0 {
+		v.warnOfKeys(ignored.Warnings(ignored.Object{Place: place, Lookup: table.Lookup}), kind, name)
+	}
+}
+
+// warnOfMisspellings is for new queues only, because comparing the names of all queues' arguments would delay a start.
+func (v *VHost) warnOfMisspellings(cfg *queue.Config) {
+	for _, m := range args.Misspellings(cfg.Args) {
+		if "x-"+m.Name != m.Meant { // package ignored warns of the policy keys
+			v.warnLimited("unknown queue argument has no effect; did you mean "+m.Meant+"?",
+				"queue", cfg.Name, "argument", m.Name)
+		}
 	}
 }
 

@@ -20,7 +20,7 @@ type Resolution struct {
 }
 
 // Explain returns a Resolution for each key that an object of kind k has in its arguments or its policies, sorted by
-// key. user and operator may be nil.
+// key. Misspelt arguments come last, under their whole names. user and operator may be nil.
 func Explain(k policy.Kind, args amqp.Table, user, operator *policy.Policy) (keys []Resolution) {
 	byKey := map[string]*Resolution{}
 	at := func(key string) *Resolution {
@@ -29,7 +29,16 @@ func Explain(k policy.Kind, args amqp.Table, user, operator *policy.Policy) (key
 		}
 		return byKey[key]
 	}
-	for name, value := range term.Object(args) {
+	declared := term.Object(args)
+	var misspelt []Resolution
+	if k != policy.Exchange {
+		for _, m := range Misspellings(args) {
+			reason := "the argument is unknown and has no effect; did you mean " + m.Meant + "?"
+			misspelt = append(misspelt, Resolution{Key: m.Name, Argument: declared[m.Name], Reason: reason})
+			delete(declared, m.Name)
+		}
+	}
+	for name, value := range declared {
 		at(strings.TrimPrefix(name, "x-")).Argument = value
 	}
 	if user != nil {
@@ -47,7 +56,7 @@ func Explain(k policy.Kind, args amqp.Table, user, operator *policy.Policy) (key
 		byKey[key].decide(k, merged[key])
 		keys = append(keys, *byKey[key])
 	}
-	return keys
+	return append(keys, misspelt...)
 }
 
 // ExplainSubscription removes the values that a subscription ignores from the result of Explain.
@@ -73,20 +82,20 @@ func (r *Resolution) decide(k policy.Kind, merged any) {
 	limit, limited := merged.(int64)
 	switch {
 	case r.Argument == nil && r.Operator == nil:
-		r.Value, r.Reason = merged, "the policy says so"
+		r.Value, r.Reason = merged, "set by the policy"
 	case r.Argument == nil && r.Policy == nil:
-		r.Value, r.Reason = merged, "the operator policy says so"
+		r.Value, r.Reason = merged, "set by the operator policy"
 	case r.Argument == nil && reflect.DeepEqual(merged, r.Policy):
 		r.Value, r.Reason = merged, "the policy is within what the operator policy allows"
 	case r.Argument == nil:
 		r.Value, r.Reason = merged, "the operator policy limits the policy"
 	case merged == nil:
-		r.Value, r.Reason = r.Argument, "it was declared so"
+		r.Value, r.Reason = r.Argument, "set by the declaration"
 	case k.Overrides(r.Key):
-		r.Value, r.Reason = merged, "for a stream a policy goes before an argument"
+		r.Value, r.Reason = merged, "for a stream, a policy overrides an argument"
 	case isNumber && limited:
-		r.Value, r.Reason = policy.Lower(arg, limit), "of a limit that is set twice the lower one counts"
+		r.Value, r.Reason = policy.Lower(arg, limit), "the lowest of the limits applies"
 	default:
-		r.Value, r.Reason = r.Argument, "an argument goes before a policy"
+		r.Value, r.Reason = r.Argument, "an argument overrides a policy"
 	}
 }

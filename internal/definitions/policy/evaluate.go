@@ -30,7 +30,7 @@ func (s *Set) Evaluate(name string, k Kind) (out []Evaluation) {
 				v.Reason = "it has the key ha-mode, and its apply-to is not streams"
 			}
 		case winner == nil:
-			winner, v.Applies, v.Reason = v.Policy, true, "of those that match it has the highest priority"
+			winner, v.Applies, v.Reason = v.Policy, true, "it has the highest priority of the matching policies"
 		case winner.Priority > c.Priority:
 			v.Reason = fmt.Sprintf("%s has a higher priority", winner.Name)
 		default:

@@ -129,7 +129,7 @@ export function Queue({ vhost, name }) {
 }
 
 const EffectiveSettings = ({ rules }) => html`
-  <${Table} label=${t('Effective settings')} rows=${rules?.settings} id=${s => s.key} empty=${t('The queue has no arguments, and no policy matches it.')} columns=${[
+  <${Table} label=${t('Effective settings')} rows=${rules?.settings} id=${s => s.key + s.why} empty=${t('The queue has no arguments, and no policy matches it.')} columns=${[
     { name: 'key', label: t('Setting'), get: s => html`<code>${s.key}</code>` },
     { name: 'value', label: t('Effective value'), get: s => html`<b><bdi>${value(s.value)}</bdi></b>` },
     { name: 'argument', label: t('Argument'), narrow: false, get: s => html`<bdi>${value(s.argument)}</bdi>` },
