@@ -353,15 +353,16 @@ func TestLoadRefuses(t *testing.T) {
 
 func TestLoadWarns(t *testing.T) {
 	for _, tt := range []struct{ text, want string }{
-		{"heartbeat = 65536", "warren.conf:1: heartbeat: 65536 is not between 0 and 65535; 65535 counts"},
-		{"handshake_timeout = -1", "warren.conf:1: handshake_timeout: -1 is not between 0 and 9223372036854; 0 counts"},
-		{"frame_max = 4095", "warren.conf:1: frame_max: 4095 is not between 4096 and 4294967295; 4096 counts"},
+		{"heartbeat = 65536", "warren.conf:1: heartbeat: 65536 is not between 0 and 65535; 65535 is used"},
+		{"handshake_timeout = -1",
+			"warren.conf:1: handshake_timeout: -1 is not between 0 and 9223372036854; 0 is used"},
+		{"frame_max = 4095", "warren.conf:1: frame_max: 4095 is not between 4096 and 4294967295; 4096 is used"},
 		{"frame_max = 8GB",
-			"warren.conf:1: frame_max: 8000000000 is not between 4096 and 4294967295; 4294967295 counts"},
+			"warren.conf:1: frame_max: 8000000000 is not between 4096 and 4294967295; 4294967295 is used"},
 		{"disk_free_limit.absolute = -1",
-			"warren.conf:1: disk_free_limit.absolute: -1 is not between 0 and 9223372036854775807; 0 counts"},
+			"warren.conf:1: disk_free_limit.absolute: -1 is not between 0 and 9223372036854775807; 0 is used"},
 		{"vm_memory_high_watermark.relative = 1.5",
-			"warren.conf:1: vm_memory_high_watermark.relative: 1.5 is not between 0 and 1; 1 counts"},
+			"warren.conf:1: vm_memory_high_watermark.relative: 1.5 is not between 0 and 1; 1 is used"},
 		{"total_memory_available_override_value = all",
 			`warren.conf:1: total_memory_available_override_value is ignored: ` +
 				`"all" is not a size such as 4096, 50MB or 1GiB`},

@@ -86,7 +86,7 @@ func store[N integer](n, least, most int64, to *N) error {
 	fits := min(max(n, least), most)
 	*to = N(fits)
 	if fits != n {
-		return clamped(fmt.Sprintf("%d is not between %d and %d; %d counts", n, least, most, fits))
+		return clamped(fmt.Sprintf("%d is not between %d and %d; %d is used", n, least, most, fits))
 	}
 	return nil
 }
@@ -188,7 +188,7 @@ func ratio(least, most float64, field func(*Config) *float64) setter {
 		}
 		*field(c) = min(max(f, least), most)
 		if *field(c) != f {
-			return clamped(fmt.Sprintf("%s is not between %g and %g; %g counts", value, least, most, *field(c)))
+			return clamped(fmt.Sprintf("%s is not between %g and %g; %g is used", value, least, most, *field(c)))
 		}
 		return nil
 	}

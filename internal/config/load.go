@@ -322,9 +322,27 @@ func (l *loader) suggestion(key string) string {
 		}
 	}
 	if best == "" {
+		best = l.completion(key)
+	}
+	if best == "" {
 		return ""
 	}
 	return "; did you mean " + best + "?"
+}
+
+// completion returns the first known key that has one more word than key, such as management.tcp.port for
+// management.port, or "". The first word must agree.
+func (l *loader) completion(key string) string {
+	given := strings.Split(key, ".")
+	for i := range l.table {
+		known := strings.Split(l.table[i].Key, ".")
+		for at := 1; at < len(known) && !l.table[i].List(); at++ {
+			if slices.Equal(slices.Concat(known[:at], known[at+1:]), given) {
+				return l.table[i].Key
+			}
+		}
+	}
+	return ""
 }
 
 // spellings returns the keys of a setting to compare with a misspelt key. The variable word is taken from key, or is
