@@ -24,6 +24,8 @@ func usageError(c *cli.Context, err error, inCommand bool) error {
 	case inCommand:
 		return fmt.Errorf("the command %s has no option %s; put options before the command",
 			c.Command.Name, dashed(name))
+	case name == "port":
+		help = "--listen sets the port for AMQP"
 	}
 	return fmt.Errorf("unknown option %s; %s", dashed(name), help)
 }

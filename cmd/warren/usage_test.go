@@ -65,6 +65,7 @@ func TestFaults(t *testing.T) {
 		{"", "warren.health.port = " + port, "", inUse + "warren.health.port", 1},
 		{"", "warren.cluster_secret = 0123456789abcdefghij\nwarren.cluster_listen = " + taken, "",
 			inUse + "warren.cluster_listen", 1},
+		{"--listen " + taken, "prometheus.tcp.port = " + port, "", port + " (prometheus.tcp.port)", 1},
 		{"--listen 192.0.2.1:5672", "", "", "choose an address of this machine with --listen", 1},
 		{"--listen here", "", "", `--listen: listeners.tcp.1: "here" is not a port, host:port`, 78},
 
@@ -77,12 +78,15 @@ func TestFaults(t *testing.T) {
 		{"", "frame_max = small", "", `warren.conf:5: frame_max: "small" is not a size such as`, 78},
 		{"", "frame_max", "", "warren.conf:5: expected `key = value`", 78},
 		{"", "hearbeat = 5", "", "warren.conf:5: unknown setting hearbeat; did you mean heartbeat?", 78},
+		{"", "disk_free_limit = 2GB", "", "did you mean disk_free_limit.absolute?", 78},
+		{"", "management.port = 8080", "", "did you mean management.tcp.port?", 78},
 		{"config", "hearbeat = 5", "", "did you mean heartbeat?", 78},
 		{"", "", "WARREN_HEARTBEAT=often", "WARREN_HEARTBEAT: heartbeat: ", 78},
 		{"--config none.conf", "", "", "none.conf: no such file", 78},
 		{"--join other", "", "", "--join needs the secret that all nodes of the cluster share: set warren.", 78},
 
 		{"--nonsense", "", "", "unknown option --nonsense; 'warren --help' lists the options", 78},
+		{"--port 5673", "", "", "unknown option --port; --listen sets the port for AMQP", 78},
 		{"-v", "", "", "unknown option -v; ", 78},
 		{"--data", "", "", "--data needs a value", 78},
 		{"--stopped=perhaps", "", "", "'warren --help' lists the options", 78},

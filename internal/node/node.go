@@ -144,7 +144,7 @@ func Start(ctx context.Context, cfg *config.Config, logs *logging.Log) (*Node, e
 	if err != nil {
 		n.failure.Store(&err)
 		n.Close()
-		return nil, err
+		return nil, n.withBusyPorts(err)
 	}
 	n.announce()
 	return n, nil

@@ -1,9 +1,11 @@
 package preauth
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"os"
@@ -59,6 +61,7 @@ func (l *listener) Close() error {
 // An httpConn finds out why package http has ended a connection, because that package does not log its limits.
 type httpConn struct {
 	*Conn
+	began    atomic.Bool  // some input has been read
 	input    atomic.Int64 // bytes since the last request
 	timedOut atomic.Bool  // the last read has
 
@@ -72,6 +75,11 @@ var _ interface{ CloseWrite() error } = (*httpConn)(nil)
 
 func (c *httpConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
+	// After its header an AMQP client waits for the server, and package http would wait for the end of the line.
+	if n > 0 && !c.began.Swap(true) && bytes.HasPrefix(b[:n], []byte("AMQP\x00")) {
+		c.port.Warn("closed before the login: an AMQP client has connected to a port for HTTP", c.RemoteAddr())
+		return 0, io.EOF
+	}
 	c.input.Add(int64(n))
 	c.timedOut.Store(errors.Is(err, os.ErrDeadlineExceeded))
 	return n, err

@@ -139,7 +139,11 @@ func (c *conn) frameLimit() int {
 // tooLarge ends the connection because of a frame that is not read. The client's response to Close lies behind it, so
 // all input is discarded until the client hangs up: closing the socket at once could destroy the Close on its way.
 func (c *conn) tooLarge(size uint32) {
-	c.fail(wire.FrameTooLarge, "frame too large", fmt.Sprintf("frame of %d bytes, limit %d", size, c.frameLimit()))
+	detail := fmt.Sprintf("frame of %d bytes, limit %d", size, c.frameLimit())
+	if size == 'A'<<24|'M'<<16|'Q'<<8|'P' {
+		detail = "an AMQP client has connected to the port of the stream protocol"
+	}
+	c.fail(wire.FrameTooLarge, "frame too large", detail)
 	for c.phase != closed {
 		c.In.Close()
 		c.read()

@@ -62,6 +62,9 @@ func TestInputBeforeLogin(t *testing.T) {
 		io.WriteString(c, request(110<<10))
 		b.want(b.read(http.ReadResponse(answers, nil)), "431")
 		b.awaitLog("the headers of the request are too large port=" + port)
+
+		b.send(addr, "AMQP\x00\x00\x09\x01")
+		b.awaitLog("an AMQP client has connected to a port for HTTP port=" + port)
 	}
 	// Go's client would report the failure of its write if that came before the answer.
 	const guestWithWrongPassword = "Z3Vlc3Q6d3Jvbmc="
