@@ -80,7 +80,7 @@ for ((round = 1; ; round++)); do
   sleep 0.1
 done
 
-echo "Three nodes are one broker, and every queue is on all of them:"
+echo "Three nodes are one broker, and an operator policy puts every queue on all of them:"
 for i in 0 1 2; do
   echo "  node$i  amqp://guest:guest@localhost:$((port + i))  rabbitmq-stream://guest:guest@localhost:$((port - 120 + i))"
   echo "         http://localhost:$((port + 10000 + i))/  process ${nodes[i]}, log $data/node$i.log"
@@ -90,4 +90,4 @@ echo "'${warren%warren}mqctl$where status' shows them. Kill one with 'kill -9': 
 echo "To start a killed node again, for example node0, run this in another terminal, and stop it there:"
 printf '  %q --config %q --data %q\n' "$warren" "$data/node0.conf" "$data/node0"
 echo "Ctrl-C stops all three. Their data stay in $data."
-wait
+wait 2>/dev/null # without bash's report of a killed node

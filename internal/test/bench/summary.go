@@ -25,7 +25,7 @@ var summaryRows = []summaryRow{
 	{"CPU per million transient messages", "transient-1K", "s", 0},
 	{"CPU per million persistent messages, written to disk and confirmed", "backlog-1K fill", "s", 1},
 	{"the same on three nodes with `ha-mode: all`; CPU of all nodes", "cluster-backlog", "s", clusterNodes},
-	{"the same on one node at only 1,000 messages a second, and consumed", "rate-synced", "s", 1},
+	{"the same on one node at 1,000 messages a second, with a consumer", "rate-synced", "s", 1},
 	{"time until the confirm at that rate, 99th percentile", "rate-synced confirm p99", "µs", 1},
 	{"CPU per million messages through a stream, confirmed and consumed", "stream-1K", "s", 1},
 	{"peak memory while {backlog} messages pile up", "backlog-1K fill, peak", "MiB", 1},
