@@ -33,8 +33,8 @@ func (n *Node) releaseReserve() error {
 	return err
 }
 
-// checkDisk compares the free space of the data directory's disk with the limit. It also creates the reserve, if that
-// is missing and there is plenty of room.
+// checkDisk compares the free space of the data directory's disk with the limit. During an alarm it has the message log
+// reclaim space. It also creates the reserve, if that is missing and there is plenty of room.
 func (n *Node) checkDisk() {
 	free, err := freeSpace(n.cfg.DataDir)
 	if err != nil {
@@ -48,7 +48,11 @@ func (n *Node) checkDisk() {
 		fault = "there is no room for another file of messages"
 	}
 	n.broker.Alarms.CheckDisk(free, fault, n.slow.Load())
-	if free > n.broker.Alarms.Resources().DiskLimit+8*reserveSize && !n.reserved && n.embedded == nil {
+	resources := n.broker.Alarms.Resources()
+	if resources.DiskAlarm && n.store != nil {
+		n.store.Reclaim()
+	}
+	if free > resources.DiskLimit+8*reserveSize && !n.reserved && n.embedded == nil {
 		n.reserved = n.makeReserve() == nil
 	}
 }

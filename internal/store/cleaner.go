@@ -148,15 +148,28 @@ func (f *file) adoptable() bool {
 	return f.sealed && !f.faulty.Load() && 2*live >= f.end-dataStart && live >= adoptRun*int64(f.queues)
 }
 
+// deadBytes returns the part of the files' size that live messages do not use.
+func deadBytes(files []*file) (n int64) {
+	for _, f := range files {
+		n += f.size - f.live.Load()
+	}
+	return n
+}
+
 // shrinkLog removes the oldest segments while the log exceeds its limit or has a faulty file, or while the oldest
-// segment has only marks. A segment that is mostly live becomes an extent without a copy. The live messages of any
-// other segment are copied to a new extent.
+// segment has only marks. After Reclaim it also removes segments while half a segment or more can be gained. A segment
+// that is mostly live becomes an extent without a copy. The live messages of any other segment are copied to a new
+// extent.
 //
 // No file is freed before the next manifest, and the log grows meanwhile. So a call removes at most about
 // Options.LogMax bytes.
 func (s *Store) shrinkLog(p *plan, unthrottled bool) error {
 	floor := s.logBytes(p) - s.opt.LogMax
-	due := func() bool { return s.logBytes(p) > s.opt.LogMax || p.log[0].onlyMarks() || anyFaulty(p.log) }
+	reclaim := s.reclaimDue.Swap(false)
+	due := func() bool {
+		return s.logBytes(p) > s.opt.LogMax || p.log[0].onlyMarks() || anyFaulty(p.log) ||
+			reclaim && deadBytes(p.log) >= s.opt.SegmentSize/2
+	}
 	for len(p.log) > 0 && s.logBytes(p) > floor && due() {
 		from := p.log[:1]
 		if from[0].adoptable() {
@@ -167,6 +180,11 @@ func (s *Store) shrinkLog(p *plan, unthrottled bool) error {
 			switch unreadable := errors.Is(err, errUnreadable); {
 			case unreadable && len(from) > 1:
 				continue // the next run ends before the file that is stuck now
+			case err != nil && !unreadable && reclaim && from[0].sealed && !errors.Is(err, errStopped):
+				// The disk may have no room for the copy. As an extent the segment holds no later segment, and a merge
+				// copies its messages when there is room.
+				p.extents, p.log, p.changed = append(p.extents, from[0]), p.log[1:], true
+				continue
 			case err != nil && !unreadable:
 				return err
 			case created != nil:

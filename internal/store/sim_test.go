@@ -249,6 +249,9 @@ func (s *sim) step() {
 				break
 			}
 		}
+	case n == 99:
+		s.store.Reclaim()
+		s.wait(q)
 	default:
 		s.wait(q)
 	}

@@ -41,6 +41,7 @@ type Store struct {
 	sealRequest atomic.Pointer[chan struct{}] // see sealFaulty
 
 	checkpointDue atomic.Bool // the cleaner is to write the manifest, see checkpoint
+	reclaimDue    atomic.Bool // see Reclaim
 
 	// guarded by mu, which is held for a few instructions
 	mu               sync.Mutex
@@ -212,6 +213,14 @@ func (s *Store) wakeCleaner() {
 	case s.cleanerWake <- struct{}{}:
 	default:
 	}
+}
+
+// Reclaim makes the cleaner free the space of settled messages once, although the log is within Options.LogMax. The
+// call is for a disk that is short of space. One old message can otherwise hold the whole log, and the log cannot grow
+// to its limit while publishers are blocked. Reclaim does not wait.
+func (s *Store) Reclaim() {
+	s.reclaimDue.Store(true)
+	s.wakeCleaner()
 }
 
 // removeQueue removes a dropped queue, and hands its chunks to the cleaner.

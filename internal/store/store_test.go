@@ -9,6 +9,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 	"weak"
 
@@ -290,6 +291,37 @@ func TestFullDisk(t *testing.T) {
 	r.fill(q, last+1, last+20)
 	r.want(q, slices.Concat(numbers(stored/2+1, stored), numbers(last+1, last+20)))
 	r.close()
+}
+
+// One old message holds a log that has filled a small disk. The log cannot reach its limit, so only Reclaim frees it.
+func TestReclaim(t *testing.T) {
+	for name, limit := range map[string]int64{"room for a copy": 1 << 30, "no room at all": 1} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newRig(t)
+				r.opt.LogMax = 1 << 30
+				r.open()
+				q := r.queue(1)
+				r.fill(q, 1, 1)
+				r.write(q, 1000, true)
+				q.Submit()
+				time.Sleep(time.Second)
+				held := r.st.Stats()
+				r.disk.Limit(limit)
+				r.st.Reclaim()
+				time.Sleep(time.Second)
+				freed := r.st.Stats()
+				if held.Segments < 10 || freed.Segments != 1 || freed.DiskBytes > held.DiskBytes/2 {
+					t.Errorf("before: %+v\nafter: %+v", held, freed)
+				}
+				r.disk.Limit(1 << 30)
+				r.close()
+				r.open()
+				r.want(r.queue(1), numbers(1, 1))
+				r.close()
+			})
+		})
+	}
 }
 
 // A log over its limit is freed by moving live messages to extents, with or without copying. No message is lost, and no
