@@ -41,9 +41,11 @@ func runEphemeral(c *cli.Context) error {
 		return cannotStart{fmt.Errorf("make a temporary folder (TMPDIR moves it): %w", err)}
 	}
 	defer os.RemoveAll(dir)
+	log := newLossyLog(os.Stderr)
+	defer log.flush()
 	b, err := ephemeral.Start(ctx, ephemeral.Options{
 		Dir: dir, Nodes: 1, Files: c.StringSlice("config"),
-		Log: func(_ int, line string) { fmt.Fprintln(os.Stderr, line) },
+		Log: func(_ int, line string) { log.print(line) },
 	})
 	switch {
 	case errors.As(err, new(ephemeral.SettingsError)):
@@ -63,7 +65,11 @@ func runEphemeral(c *cli.Context) error {
 		io.Copy(io.Discard, os.Stdin) // an error ends the input too
 		end(errors.New("standard input has ended"))
 	}()
-	<-ctx.Done()
-	fmt.Fprintln(os.Stderr, "warren: stopping:", context.Cause(ctx))
+	select {
+	case <-ctx.Done():
+	case <-n.Ended():
+		end(errors.New("an operator has shut the broker down"))
+	}
+	log.print(fmt.Sprint("warren: stopping: ", context.Cause(ctx)))
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -69,6 +70,32 @@ func TestEphemeral(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A log that nobody reads stops neither the broker nor its end. An operator ends the broker here.
+func TestEphemeralWithUnreadLog(t *testing.T) {
+	must := func(errs ...error) {
+		t.Helper()
+		if err := errors.Join(errs...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	cmd := warren(t, "--ephemeral")
+	cmd.Env = append(cmd.Env, "TMPDIR="+t.TempDir())
+	_, errIn := cmd.StdinPipe()
+	out, errOut := cmd.StdoutPipe()
+	_, errLog := cmd.StderrPipe()
+	must(errIn, errOut, errLog, cmd.Start())
+	var urls ephemeralURLs
+	must(json.NewDecoder(out).Decode(&urls))
+	for range 400 { // their lines are more than a pipe holds
+		c, err := client.Dial(urls.URL)
+		must(err)
+		must(c.Close())
+	}
+	res, err := http.Post(urls.ManagementURL+"/api/warren/shutdown", "application/json", nil)
+	must(err)
+	must(res.Body.Close(), cmd.Wait())
 }
 
 func TestEphemeralFaults(t *testing.T) {

@@ -85,6 +85,13 @@ func (n *Node) DropConnections() { n.ifServing((*node.Embedded).DropConnections)
 // SetBlocked raises or clears the node's memory alarm. It does nothing unless the node serves.
 func (n *Node) SetBlocked(on bool) { n.ifServing(func(e *node.Embedded) { e.SetMemoryAlarm(on) }) }
 
+// Ended returns a channel that is closed when an operator has told the running node to shut down. The result is nil
+// unless the node serves.
+func (n *Node) Ended() (ended <-chan struct{}) {
+	n.ifServing(func(e *node.Embedded) { ended = e.Ended() })
+	return ended
+}
+
 func (n *Node) ifServing(do func(*node.Embedded)) {
 	n.broker.mu.Lock()
 	defer n.broker.mu.Unlock()

@@ -41,6 +41,9 @@ func StartEmbedded(ctx context.Context, cfg *config.Config, logs *logging.Log) (
 // Close stops the node as SIGTERM stops the program.
 func (e *Embedded) Close() { e.node.Close() }
 
+// Ended is Node.Ended.
+func (e *Embedded) Ended() <-chan struct{} { return e.node.Ended() }
+
 // Kill stops the node as SIGKILL stops the program. Clients, other nodes and the next start see a crash. The node's
 // goroutines still have to end, and they log errors meanwhile.
 func (e *Embedded) Kill() {
