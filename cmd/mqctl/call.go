@@ -213,7 +213,7 @@ func (c *call) connect() (*client.Client, error) {
 		return api, err
 	}
 	c.oneVHost = flags.IsSet("vhost")
-	if err := otherMachine(flags.String("node")); err != nil && !c.namesRemoteNode() {
+	if err := otherMachine(flags.String("node")); err != nil && !c.namesNodeExactly() {
 		return nil, err
 	}
 	opt := client.Options{URL: flags.String("url"), User: flags.String("username"), Password: flags.String("password")}

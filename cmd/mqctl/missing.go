@@ -136,7 +136,7 @@ func (c *call) emptyUnlessOwnName(err error) error {
 // work on the wrong node. RabbitMQ's default name stands for any node of this machine.
 func (c *call) checkNodeName() error {
 	wanted, _, _ := strings.Cut(c.flags.String("node"), "@")
-	exact := c.namesRemoteNode()
+	exact := c.namesNodeExactly()
 	if !exact && (wanted == "" || wanted == "rabbit") || !hasOwnName(c.program) {
 		return nil
 	}
@@ -148,8 +148,10 @@ func (c *call) checkNodeName() error {
 		c.api.Where(), name, c.flags.String("node"))
 }
 
-// namesRemoteNode reports whether --node has the full name of the node that should answer at --url. The host in the
-// name matters then, because the nodes of a cluster often differ in nothing else.
-func (c *call) namesRemoteNode() bool {
-	return hasOwnName(c.program) && c.flags.String("url") != "" && strings.Contains(c.flags.String("node"), "@")
+// namesNodeExactly reports whether --node has the full name of the node that should answer, with a host that need not
+// be this machine's name. The host matters then, because the nodes of a cluster often differ in nothing else.
+func (c *call) namesNodeExactly() bool {
+	node := c.flags.String("node")
+	return hasOwnName(c.program) && strings.Contains(node, "@") &&
+		(c.flags.String("url") != "" || otherMachine(node) != nil)
 }

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -136,6 +138,9 @@ func deleteQueue(c *call) error {
 var connectionVerbs = []verb{
 	{name: "close_connection", tools: ctl, group: "Connections", args: "<pid> <explanation>",
 		about: "Closes one connection",
+		flags: []cli.Flag{
+			&cli.StringFlag{Name: "on", Usage: "the connection's `NODE`, because a name is unique only on its node"},
+		},
 		more: `
 The client receives the explanation with reply code 320. Use the pid shown by list_connections, or the connection's
 name.
@@ -167,14 +172,21 @@ name.
 func closeConnection(c *call) error {
 	id, why := c.args[0], c.args[1]
 	c.say("Closing connection %s, reason: %s...", id, why)
-	var last string
-	n, err := c.closeMatching(why, func(o object) bool {
-		last = text(o, "name")
-		return last == id || connectionPID(o, last) == id
+	found, err := c.connections(func(o object) bool {
+		name, node := text(o, "name"), c.flags.String("on")
+		return (name == id || connectionPID(o, name) == id) && (node == "" || o["node"] == node)
 	})
-	if err == nil && n == 0 && !(len(id) > 2 && id[0] == '<' && id[len(id)-1] == '>') {
+	isPID := strings.HasPrefix(id, "<") && strings.HasSuffix(id, ">")
+	switch {
+	case err != nil:
+		return err
+	case len(found) > 1:
+		return failed(exitUsage, "%s and %s both have a connection %s; choose the node with --on",
+			text(found[0], "node"), text(found[1], "node"), id)
+	case len(found) == 0 && !isPID:
 		return failed(exitUnavailable, "there is no connection %s; 'list_connections pid name' shows them", id)
 	}
+	_, err = c.closeConnections(found, why)
 	return err
 }
 
@@ -198,19 +210,35 @@ func closeAllConnections(c *call) error {
 
 // closeMatching closes the connections that the function which selects, and returns their number.
 func (c *call) closeMatching(why string, which func(object) bool) (closed int, err error) {
-	all, err := get[[]object](c, "/connections?columns=name,node,user,vhost")
+	found, err := c.connections(which)
 	if err != nil {
 		return 0, err
 	}
-	gone := map[string]bool{}
+	return c.closeConnections(found, why)
+}
+
+// connections returns the connections that the function which selects.
+func (c *call) connections(which func(object) bool) ([]object, error) {
+	all, err := get[[]object](c, "/connections?columns=name,node,user,vhost")
+	return slices.DeleteFunc(all, func(o object) bool { return !which(o) }), err
+}
+
+// connectionPath returns the path of a connection in the API. A name is unique only on its node.
+func connectionPath(o object) string {
+	return path("connections", text(o, "name")) + "?node=" + url.QueryEscape(text(o, "node"))
+}
+
+// closeConnections closes connections up to the option --limit, and returns their number.
+func (c *call) closeConnections(all []object, why string) (closed int, err error) {
+	gone := map[string]bool{} // by path
 	limit, delay := c.flags.Int("limit"), c.flags.Int("per-connection-delay")
 	for _, o := range all {
-		if !which(o) || limit > 0 && closed == limit {
-			continue
+		if limit > 0 && closed == limit {
+			break
 		}
 		err := c.api.Do(c, client.Request{
 			Method: http.MethodDelete,
-			Path:   path("connections", text(o, "name")),
+			Path:   connectionPath(o),
 			Header: http.Header{"X-Reason": {why}},
 		})
 		if client.Refused(err) == http.StatusNotFound {
@@ -220,7 +248,7 @@ func (c *call) closeMatching(why string, which func(object) bool) (closed int, e
 			return closed, fmt.Errorf("closed %d connections, then: %w", closed, err)
 		}
 		closed++
-		gone[text(o, "name")] = true
+		gone[connectionPath(o)] = true
 		if err := c.pause(delay); err != nil {
 			return closed, err
 		}
@@ -231,8 +259,8 @@ func (c *call) closeMatching(why string, which func(object) bool) (closed int, e
 		if len(gone) == 0 {
 			return nil
 		}
-		left, err := get[[]object](c, "/connections?columns=name")
-		if err == nil && slices.ContainsFunc(left, func(o object) bool { return gone[text(o, "name")] }) {
+		left, err := c.connections(func(o object) bool { return gone[connectionPath(o)] })
+		if len(left) > 0 {
 			err = errors.New("clients have yet to agree")
 		}
 		return err

@@ -215,9 +215,15 @@ func (f flushingReader) Read(b []byte) (int, error) {
 
 // OnAnyNode returns a handler that asks the other nodes if h returns ErrNotFound here. The object counts as missing
 // only if all running nodes say so. The other nodes do not get the request's body.
+//
+// Connections on two nodes can have the same name, for example behind local proxies. With the query parameter node, h
+// runs only on that node.
 func OnAnyNode(h Handler) Handler {
 	return func(r *Request) error {
-		err := h(r)
+		var err error = ErrNotFound
+		if only := r.URL.Query().Get("node"); only == "" || only == r.Node() {
+			err = h(r)
+		}
 		if err != ErrNotFound {
 			return err
 		}

@@ -38,6 +38,24 @@ type noCredentials struct{ Authenticator }
 
 func (noCredentials) ForwardCredentials(*Request, http.Header) {}
 
+// Connections of two nodes can have the same name. A request for the peer's connection must leave this node's alone.
+func TestNamedNode(t *testing.T) {
+	users := auth.New(config.Default())
+	defer users.Close()
+	opt := Options{Host: pairedHost{peer: fixedPeer{status: 204}}, Log: slog.New(slog.DiscardHandler),
+		Authenticator: noCredentials{}}
+	out := httptest.NewRecorder()
+	r := &Request{Request: httptest.NewRequest("DELETE", "/?node=peer", nil), srv: &Server{opt: opt}, out: out,
+		User: users.Root("operator")}
+	err := OnAnyNode(func(*Request) error {
+		t.Error("this node has acted")
+		return nil
+	})(r)
+	if err != nil || out.Code != 204 {
+		t.Error(err, out.Code)
+	}
+}
+
 // A silent node is taken neither for a success, nor for a node without the object.
 func TestSilentPeer(t *testing.T) {
 	users := auth.New(config.Default())

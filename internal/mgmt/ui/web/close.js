@@ -13,7 +13,7 @@ export function close(c) {
     title: t('Close connection'), danger: true, action: t('Close'), done: t('Closed.'),
     fields: c.protocol === 'stream' ? [] : [why()], // that protocol's client just loses its socket
     text: t('Closes the connection of {user} from {name}. Its unacknowledged messages are requeued. Most clients reconnect.', c),
-    run: v => call('DELETE', path`connections/${c.name}`, undefined, reason(v.reason)), nextPage: () => '#/connections',
+    run: v => call('DELETE', path`connections/${c.name}?node=${c.node}`, undefined, reason(v.reason)), nextPage: () => '#/connections',
   });
 }
 
