@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"io"
 	"net"
 	"net/http"
 	"os"
@@ -73,12 +72,14 @@ type httpConn struct {
 // Package http finds this method by a type assertion.
 var _ interface{ CloseWrite() error } = (*httpConn)(nil)
 
+var errNotHTTP = errors.New("the client does not speak HTTP")
+
 func (c *httpConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	// After its header an AMQP client waits for the server, and package http would wait for the end of the line.
 	if n > 0 && !c.began.Swap(true) && bytes.HasPrefix(b[:n], []byte("AMQP\x00")) {
 		c.port.Warn("closed before the login: an AMQP client has connected to a port for HTTP", c.RemoteAddr())
-		return 0, io.EOF
+		return 0, errNotHTTP // package http answers with 400, and closes the socket
 	}
 	c.input.Add(int64(n))
 	c.timedOut.Store(errors.Is(err, os.ErrDeadlineExceeded))
