@@ -71,7 +71,7 @@ func (n *Net) IsPlain(node ID) bool {
 // key derives the key for one use of the secret. Keys for different uses reveal nothing about each other.
 func key(secret, use string) ([]byte, error) {
 	if len(secret) < minSecret {
-		return nil, fmt.Errorf("the join secret has %d bytes: it must have at least %d, and be random",
+		return nil, fmt.Errorf("warren.cluster_secret has %d bytes: it must have at least %d, and be random",
 			len(secret), minSecret)
 	}
 	return hkdf.Key(sha256.New, []byte(secret), nil, "warren "+use, sha256.Size)

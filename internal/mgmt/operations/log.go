@@ -32,7 +32,7 @@ func (api *API) tailLog(r *rest.Request) error {
 	if s := r.URL.Query().Get("lines"); s != "" {
 		n, err := strconv.Atoi(s)
 		if err != nil || n < 0 {
-			return rest.BadRequest("lines is a number")
+			return rest.BadRequest("lines must be a whole number that is not negative")
 		}
 		lines = n
 	}
