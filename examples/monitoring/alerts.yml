@@ -202,6 +202,13 @@ groups:
         annotations:
           summary: "A node has been in maintenance mode for an hour: run mqctl doctor"
 
+      - alert: WarrenListenersSuspended
+        expr: warren_doctor_findings{job="warren",check="listeners_suspended"} > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has accepted no new clients for an hour: run mqctl doctor"
+
       - alert: WarrenSlowNode
         expr: max by (job, check) (warren_doctor_findings{job="warren",check="slow_node"}) > 0
         for: 5m

@@ -1,13 +1,30 @@
 package node
 
-import "github.com/warrenmq/warren/internal/mgmt/diagnosis"
+import (
+	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
+	"github.com/warrenmq/warren/internal/store"
+)
 
 // newChecker returns the source of mqctl doctor's findings. The broker must exist.
 func (n *Node) newChecker(name string) *diagnosis.Checker {
 	return diagnosis.New(diagnosis.Options{
 		Broker: n.broker, Node: name, Settings: n.Settings, Cluster: n.Cluster, HasQuorum: n.hasQuorum,
 		Draining: n.Draining, Links: n.allLinks, Certificates: n.certificates.chains,
+		Suspended: n.closedToClients, StoredBytes: storedBytes(n.store),
 	})
+}
+
+// storedBytes returns a function for the size of a queue's messages in s, which may be nil.
+func storedBytes(s *store.Store) func(queue uint64) int64 {
+	return func(queue uint64) int64 {
+		if s == nil {
+			return 0
+		}
+		if log := s.Find(queue); log != nil {
+			return log.Bytes()
+		}
+		return 0
+	}
 }
 
 // hasQuorum reports whether the node has a lease from a majority, or needs none.

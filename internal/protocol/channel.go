@@ -49,8 +49,11 @@ type Channel struct {
 
 	// guarded by Out
 	counts      counts
-	uncommitted struct{ publishes, settlements int }
-	statistics  *stats.Member // nil until something was counted
+	uncommitted struct {
+		publishes   int
+		settlements []settlement // shares the memory of tx.settlements
+	}
+	statistics *stats.Member // nil until something was counted
 }
 
 // A mode is the way in which a channel publishes.

@@ -69,7 +69,7 @@ func (s *Session) Channels() []broker.ChannelInfo {
 	var consumers []*Consumer // in the order of all
 	for _, ch := range s.channels {
 		info := ch.info(peer)
-		held := ch.Deliveries.unacked.byHolder()
+		held := ch.withUncommitted(ch.Deliveries.unacked.byHolder())
 		for _, c := range ch.Deliveries.consumers {
 			one := c.infoWithGroup(peer)
 			one.Unacked = held[c.holder()]
@@ -126,6 +126,27 @@ func (u *unacked) byHolder() map[holder]broker.Unacked {
 	return held
 }
 
+// withUncommitted adds the deliveries that are settled only in the channel's transaction to held, which may be nil.
+// Their queues still wait for these deliveries. Out is locked.
+func (ch *Channel) withUncommitted(held map[holder]broker.Unacked) map[holder]broker.Unacked {
+	if held == nil && len(ch.uncommitted.settlements) > 0 {
+		held = map[holder]broker.Unacked{}
+	}
+	for _, one := range ch.uncommitted.settlements {
+		if one.queue == nil {
+			continue
+		}
+		h, at := holder{one.queue, one.consumer}, time.Unix(int64(one.at), 0)
+		sum, known := held[h]
+		if !known || at.Before(sum.Since) {
+			sum.Since = at
+		}
+		sum.Count++
+		held[h] = sum
+	}
+	return held
+}
+
 // withoutConsumer returns the part of held that belongs to no present consumer. It changes held. Out is locked.
 func (d *Deliveries) withoutConsumer(held map[holder]broker.Unacked) map[string]broker.Unacked {
 	for _, c := range d.consumers {
@@ -157,7 +178,7 @@ func (ch *Channel) info(peer broker.Peer) broker.ChannelInfo {
 		Confirm: ch.mode == confirming, Transactional: ch.mode == transactional,
 		Prefetch: d.prefetch, GlobalPrefetch: d.shared.limit,
 		Unacked: d.unacked.left, Unconfirmed: ch.Publisher.confirms.n,
-		UncommittedMessages: ch.uncommitted.publishes, UncommittedAcks: ch.uncommitted.settlements,
+		UncommittedMessages: ch.uncommitted.publishes, UncommittedAcks: len(ch.uncommitted.settlements),
 	}
 	if ch.ended {
 		info.State = "closing"

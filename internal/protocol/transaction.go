@@ -70,15 +70,15 @@ func (ch *Channel) deferSettlement(tag uint64, multiple bool, v Verdict) bool {
 	known := ch.Deliveries.unacked.take(tag, multiple, func(u *unackedDelivery) {
 		t.settlements = append(t.settlements, settlement{*u, v})
 	})
-	ch.uncommitted.settlements = len(t.settlements)
+	ch.uncommitted.settlements = t.settlements
 	return known
 }
 
-// countUncommitted updates the transaction's counters, which other goroutines read.
+// countUncommitted updates the transaction's figures, which other goroutines read.
 func (ch *Channel) countUncommitted() {
 	out := &ch.session.Out
 	out.Lock()
-	ch.uncommitted.publishes, ch.uncommitted.settlements = len(ch.tx.publishes), len(ch.tx.settlements)
+	ch.uncommitted.publishes, ch.uncommitted.settlements = len(ch.tx.publishes), ch.tx.settlements
 	out.Unlock()
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/alarm"
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions/pattern"
@@ -27,6 +28,8 @@ type Options struct {
 	Cluster      func() rest.Cluster // returns nil on a standalone node
 	HasQuorum    func() bool
 	Draining     func() bool
+	Suspended    func() bool              // an operator has closed the ports for clients
+	StoredBytes  func(queue uint64) int64 // of the messages in this node's copy of a queue, by its number
 	Links        func() []link.Status
 	Certificates func() map[string][]*x509.Certificate // the chains in use, by the prefix of their settings
 }
@@ -136,6 +139,7 @@ type pass struct {
 	questions []question
 
 	// for the findings about alarms
+	resources            alarm.Resources
 	mostMemory, mostDisk ranking
 	blocked              []string       // descriptions of the blocked publishers
 	connections          map[string]int // by user
@@ -146,7 +150,7 @@ func (c *Checker) newPass() *pass {
 	now := clock.Now()
 	return &pass{
 		Checker: c, now: now, previous: cmp.Or(c.Latest().at, now), cfg: cfg, threshold: cfg.Doctor.Threshold,
-		cluster: c.opt.Cluster(), hasQuorum: c.opt.HasQuorum(),
+		cluster: c.opt.Cluster(), hasQuorum: c.opt.HasQuorum(), resources: c.opt.Broker.Alarms.Resources(),
 		ignoredQueues:    optionalPattern(cfg.Doctor.IgnoredQueues),
 		ignoredExchanges: optionalPattern(cfg.Doctor.IgnoredExchanges),
 		result:           &Report{Counts: map[*Check]int{}, QueueStates: map[string]int{}, groups: map[scope]*group{}},

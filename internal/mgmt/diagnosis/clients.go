@@ -70,7 +70,7 @@ func (p *pass) checkReading(c *client) {
 		Cause: why,
 		Remedy: "Restart the client, or close its connection. " + disconnectEffects +
 			" Unread deliveries with automatic acknowledgement are lost.",
-		Commands: []string{mqctl("close_connection", c.Name, "does not read")},
+		Commands: []string{p.closeCommand(c, "does not read")},
 	}))
 }
 
@@ -117,7 +117,15 @@ func (p *pass) stuckRemedy(c *client, queue string) (remedy, command string) {
 			"connection may delete the queue with its messages." + ifSlow, mqctlIn(c.VHost, "list_consumers")
 	}
 	return "If the client hangs, restart it or close its connection. " + disconnectEffects + ifSlow,
-		mqctl("close_connection", c.Name, "stuck consumer")
+		p.closeCommand(c, "stuck consumer")
+}
+
+// closeCommand returns the command that closes a connection. Another node may have a connection of the same name.
+func (p *pass) closeCommand(c *client, reason string) string {
+	if p.cluster == nil {
+		return mqctl("close_connection", c.Name, reason)
+	}
+	return mqctl("close_connection", "--on", p.opt.Node, c.Name, reason)
 }
 
 // isTemporary reports whether a queue exists, and is exclusive or auto-delete.
@@ -161,6 +169,9 @@ func (p *pass) reportStuck(client *client, ch *broker.ChannelInfo, c *broker.Con
 	}
 	if c.Stream {
 		why += fmt.Sprintf(" It is %s behind the end of the stream.", counted(c.Position.Lag, "message"))
+	}
+	if ch.UncommittedAcks > 0 {
+		why += " It has acknowledged messages in a transaction, but has not sent tx.commit."
 	}
 	if client.State == "blocked" {
 		why += " An alarm blocks the connection, on which the client also publishes."

@@ -30,9 +30,10 @@ func (p *pass) checkCluster() {
 		p.report(nodeDown, since, Finding{
 			Node:    n.Name,
 			Problem: fmt.Sprintf("Node %s is down.", n.Name),
-			Cause:   fmt.Sprintf("Its process has stopped or hangs, or the network separates it from %s.", p.opt.Node),
+			Cause:   "Its process has stopped or hangs, or the network separates it from at least one other node.",
 			Remedy: "If the process has stopped, start it. If it runs but does not answer on its own machine, " +
-				"restart it. Otherwise repair the network. If the node does not start, its log has the reason. " +
+				"restart it. If it answers there, check its connection to each other node. " +
+				"If the node does not start, its log has the reason. " +
 				"Only if the node is gone for good, remove it with mqctl forget_cluster_node.",
 			Commands: []string{mqctl("cluster_status")},
 		})
@@ -43,10 +44,14 @@ func (p *pass) checkCluster() {
 }
 
 func (p *pass) reportNoMajority(down []string, all int) {
+	missing := listedAll(slices.Sorted(slices.Values(down)))
 	why := "The nodes are electing a leader, or some nodes cannot reach each other."
-	if len(down) > 0 {
-		why = fmt.Sprintf("It reaches %d of %d nodes, including itself. Missing: %s.",
-			all-len(down), all, listedAll(slices.Sorted(slices.Values(down))))
+	switch reached := all - len(down); {
+	case 2*reached <= all:
+		why = fmt.Sprintf("It reaches %d of %d nodes, including itself. Missing: %s.", reached, all, missing)
+	case len(down) > 0:
+		why = fmt.Sprintf("It cannot reach %s. The other nodes are electing a leader, or still follow a leader that "+
+			"this node cannot reach.", missing)
 	}
 	since, _ := p.lasts(subject{check: noMajority}, 0)
 	p.report(noMajority, since, Finding{
@@ -217,8 +222,8 @@ func (fault replicaFault) describe(vhost string, a *affected) Finding {
 	case queueDown:
 		f.Problem = "Clients cannot use " + queues
 		f.Cause = fmt.Sprintf("No running node has all the messages. They are on %s.", fault.nodes)
-		f.Remedy = fmt.Sprintf("Start %s, and the messages return. Quorum queues and queues with an ha-mode policy "+
-			"survive the loss of a node.", fault.nodes)
+		f.Remedy = fmt.Sprintf("Start %s, and the messages return. Only a queue with copies on several nodes "+
+			"stays available when a node fails.", fault.nodes)
 		return f
 	case queueMinority:
 		f.Problem = "Publishes are not confirmed by " + queues

@@ -59,6 +59,7 @@ var (
 	linkDown           = newCheck("link_down", Critical, "Link down", ofLink)
 
 	maintenance         = newCheck("maintenance", Warning, "Maintenance mode", public|clusterWide)
+	listenersSuspended  = newCheck("listeners_suspended", Warning, "Listeners suspended", public)
 	underReplicated     = newCheck("under_replicated", Warning, "Under-replicated queues", clusterWide)
 	unmetHAPolicy       = newCheck("unmet_ha_policy", Warning, "Unmet HA policy", 0)
 	slowNode            = newCheck("slow_node", Warning, "Slow node", 0)
@@ -107,7 +108,7 @@ type Finding struct {
 	// Details continues Cause with facts that fewer users may see: parts of messages, or objects of other vhosts.
 	Details  string   `json:"details,omitempty"`
 	Remedy   string   `json:"remedy"`
-	Commands []string `json:"commands,omitempty"` // for a POSIX shell. None purges or deletes a queue
+	Commands []string `json:"commands,omitempty"` // for bash or zsh. None purges or deletes a queue
 
 	fault replicaFault // of the queues that share the finding; zero for other findings
 

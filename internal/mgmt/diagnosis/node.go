@@ -12,6 +12,7 @@ import (
 // checkNode examines the node's resources. The queues and the clients have been examined before.
 func (p *pass) checkNode() {
 	p.checkAlarms()
+	p.checkListeners()
 	p.checkLimits()
 	p.checkBudgets()
 	p.checkCertificates()
@@ -26,7 +27,7 @@ func (p *pass) checkNode() {
 const defaultDiskLimit = 50e6
 
 func (p *pass) checkAlarms() {
-	r := p.opt.Broker.Alarms.Resources()
+	r := &p.resources
 	blocked := ""
 	if len(p.blocked) > 0 {
 		blocked = "Blocked now: " + listedAll(p.blocked) + "."
@@ -81,6 +82,18 @@ func (p *pass) raiseWatermark(limit, total int64) string {
 		share = min(float64(limit)/float64(total)+0.2, most)
 	}
 	return p.mqctlHere("set_vm_memory_high_watermark", fmt.Sprintf("%.1f", share))
+}
+
+func (p *pass) checkListeners() {
+	if !p.opt.Suspended() || p.opt.Draining() { // maintenance mode has its own finding
+		return
+	}
+	p.report(listenersSuspended, time.Time{}, Finding{
+		Problem:  fmt.Sprintf("Node %s accepts no new clients.", p.opt.Node),
+		Cause:    "An operator has closed its ports with mqctl suspend_listeners.",
+		Remedy:   "When the work is done, run this command on that node.",
+		Commands: []string{p.mqctlHere("resume_listeners")},
+	})
 }
 
 // checkLimits examines the numbers of connections and of open files.

@@ -86,6 +86,11 @@ func TestNode(t *testing.T) {
 			s.finds("maintenance", nil, "one@localhost", "mqctl revive")
 			s.post("/warren/revive")
 		},
+		"suspended listeners": func(s *site) {
+			s.post("/warren/suspend-listeners")
+			s.finds("listeners_suspended", nil, "one@localhost", "mqctl resume_listeners")
+			s.post("/warren/resume-listeners")
+		},
 		"lost definitions": func(s *site) {
 			s.queue("orders", nil)
 			s.fill("orders", 2)
@@ -255,7 +260,7 @@ func TestCluster(t *testing.T) {
 	// The consumer, the queue and the request are on three nodes.
 	ch, _ := two.consume("plain", 0, nil)
 	three.fill("plain", 2)
-	two.finds("stuck_consumer", nil, "client 'billing'")
+	two.finds("stuck_consumer", nil, "client 'billing'", "close_connection --on two@localhost")
 	if found := one.diagnose().Findings; len(found) != 1 || found[0].Node != "two@localhost" {
 		t.Errorf("another node reports %+v", found)
 	}
@@ -264,6 +269,12 @@ func TestCluster(t *testing.T) {
 	one.shows(stranger, "/queues/%2F/plain", "worker", "!billing")
 	one.shows(one.api, "/queues/%2F/plain", "billing")
 	one.must(ch.Ack(0, true))
+	one.recovers()
+
+	// A mirror takes as much disk space as its leader.
+	two.put("/warren/disk-free-limit", object{"absolute": "1000000GB"})
+	two.finds("disk_alarm", nil, "Most messages on disk: stream 'log'")
+	two.put("/warren/disk-free-limit", object{"absolute": "1"})
 	one.recovers()
 
 	unmetPolicies(three)
@@ -279,6 +290,7 @@ func TestCluster(t *testing.T) {
 	one.finds("queue_minority", nil, "'strict'", "2 of 3")
 	one.finds("under_replicated", nil, "3 queues", "'log', 'events' and 'reports'", "2 of 3", "Down: three@localhost")
 	one.shows(one.api, "/doctor/%2F/reports", "queue_down", "'solo'")
+	one.shows(one.api, "/queues/%2F/reports", `"stream_down":true`)
 	one.awaitMetric(`warren_queues{state="down"} 2`, `warren_queues{state="minority"} 1`,
 		"warren_queues_under_replicated 3", "warren_cluster_has_quorum 1")
 	if d := one.diagnose(); len(d.Findings) != 4 || d.Status != "critical" {

@@ -77,14 +77,18 @@ func (p *pass) checkQueues(v *broker.VHost) {
 
 // rank offers a queue to the rankings that explain an alarm.
 func (p *pass) rank(q *broker.Queue, st *queue.Stats) {
-	if st.Proxied {
-		return
+	memory, disk := st.InMemoryBytes+st.UnackedBytes-st.WaitingBytes, st.DiskBytes
+	if st.Proxied { // the statistics are the leader's, but this node may have a mirror
+		memory, disk = 0, 0
+		if p.resources.DiskAlarm {
+			disk = p.opt.StoredBytes(q.Number())
+		}
 	}
-	if bytes := st.InMemoryBytes + st.UnackedBytes - st.WaitingBytes; p.mostMemory.admits(bytes) {
-		p.mostMemory.add(describeQueue(q), bytes)
+	if p.mostMemory.admits(memory) {
+		p.mostMemory.add(describeQueue(q), memory)
 	}
-	if p.mostDisk.admits(st.DiskBytes) {
-		p.mostDisk.add(describeQueue(q), st.DiskBytes)
+	if p.mostDisk.admits(disk) {
+		p.mostDisk.add(describeQueue(q), disk)
 	}
 }
 

@@ -177,6 +177,19 @@ func TestStreams(t *testing.T) {
 			_, deliveries = s.consume("log", 1, group)
 			go acknowledge(deliveries)
 		},
+		"a group that has gone from a stream that others read": func(s *site) {
+			s.queue("log", stream)
+			s.fill("log", 1)
+			ch, deliveries := s.consume("log", 1, group)
+			s.must((<-deliveries).Ack(false))
+			s.must(ch.Close())
+			_, others := s.consume("log", 1, fromFirst)
+			go acknowledge(others)
+			s.fill("log", 4)
+			s.finds("stream_lag", nil, "Group 'reports' is 4 messages behind", "has not moved")
+			_, deliveries = s.consume("log", 1, group)
+			go acknowledge(deliveries)
+		},
 		"a slow subscription": func(s *site) {
 			s.queue("log", stream)
 			s.queue("reports", object{"x-subscribe": "log"})
@@ -203,6 +216,15 @@ func TestMessages(t *testing.T) {
 			s.queue("orders", nil)
 			s.must(s.channel().QueueBind("orders", "orders.*", "amq.topic", false, nil))
 			s.finds("unroutable", publish, "Exchange 'amq.topic'", "client 'billing'", "'odrers.eu'", "'orders.*'")
+		},
+		"acknowledgements without a commit": func(s *site) {
+			s.queue("orders", nil)
+			s.fill("orders", 1)
+			ch, deliveries := s.consume("orders", 1, nil)
+			s.must(ch.Tx())
+			s.must((<-deliveries).Ack(false))
+			s.finds("stuck_consumer", nil, "1 unacknowledged message", "has not sent tx.commit")
+			s.must(ch.TxCommit())
 		},
 		"a typing error among many bindings": func(s *site) {
 			s.queue("mail", nil)

@@ -43,54 +43,60 @@ func (p *pass) checkStoredOffsets(q examined) {
 		return
 	}
 	p.questions = append(p.questions, func() func() {
-		offsets := abandonedOffsets(q.Queue)
+		offsets, hasOthers := offsetsWithoutGroup(q.Queue)
 		return func() {
 			for name, offset := range offsets {
-				p.checkAbandonedOffset(&q, name, offset)
+				p.checkAbandonedOffset(&q, name, offset, hasOthers)
 			}
 		}
 	})
 }
 
-// abandonedOffsets returns the stored offsets that no present consumer can own, by name. It waits for the runner.
-func abandonedOffsets(q *broker.Queue) map[string]uint64 {
+// offsetsWithoutGroup returns the stored offsets of no present group, by name. hasOthers means that the stream has
+// readers outside the groups. Such a reader may own any of the offsets. offsetsWithoutGroup waits for the runner.
+func offsetsWithoutGroup(q *broker.Queue) (offsets map[string]uint64, hasOthers bool) {
 	stream := q.AsStream()
 	records, _ := stream.TrackingRecords()
-	offsets := map[string]uint64{}
+	offsets = map[string]uint64{}
 	for _, r := range records {
 		if r.Kind == chunk.Offset {
 			offsets[r.Reference] = r.Value
 		}
 	}
 	if len(offsets) == 0 {
-		return nil
+		return nil, false
 	}
 	groups, members := stream.Groups()
 	readers, others := stream.Readers()
 	for _, n := range others {
 		readers += n
 	}
-	if readers > members {
-		return nil // a consumer outside the groups does not say under which name it stores its offset
-	}
 	for _, name := range groups {
 		delete(offsets, name)
 	}
-	return offsets
+	return offsets, readers > members
 }
 
-func (p *pass) checkAbandonedOffset(q *examined, name string, offset uint64) {
+// rareStores multiplies the threshold for an offset that may have a consumer, because clients store offsets seldom.
+const rareStores = 10
+
+func (p *pass) checkAbandonedOffset(q *examined, name string, offset uint64, hasOthers bool) {
 	next := q.stats.Stream.Next
 	if next-1 <= offset {
 		return
 	}
 	since, long := p.lasts(q.subject(streamLag, name), offset)
-	if !long {
+	if !long || hasOthers && p.now.Sub(since) < rareStores*p.threshold {
 		return
+	}
+	why := fmt.Sprintf("The group has a stored offset, but has had no consumer for %s.", p.spanSince(since))
+	if hasOthers {
+		why = fmt.Sprintf("Its stored offset has not moved for %s. It has no consumer, or its consumer does not "+
+			"store the offset.", p.spanSince(since))
 	}
 	p.reportQueue(streamLag, q, since, Finding{
 		Problem: fmt.Sprintf("Group '%s' is %s behind the end of %s.", name, counted(next-1-offset, "message"), q),
-		Cause:   fmt.Sprintf("The group has a stored offset, but has had no consumer for %s.", p.spanSince(since)),
+		Cause:   why,
 		Remedy: "Start the group's consumers. If the group is gone for good, remove its offset with " +
 			"mqctl delete_tracking --name." + ignoreQueueHint,
 		Commands: []string{mqctlIn(q.vhost, "list_stream_tracking", q.name)},

@@ -55,7 +55,7 @@ internal/mgmt: internal/auth internal/auth/oauth internal/broker internal/config
 $handlers: $leaves $parts internal/broker internal/mgmt/rest internal/mgmt/statistics internal/mgmt/view
 internal/mgmt/admin: $handlers internal/mgmt/clients
 internal/mgmt/clients: $handlers
-internal/mgmt/diagnosis: $handlers queue/stream/chunk queue/system
+internal/mgmt/diagnosis: $handlers internal/broker/alarm queue/stream/chunk queue/system
 internal/mgmt/messages: $handlers internal/broker/inspect internal/mgmt/clients queue/stream queue/stream/chunk
     queue/system
 internal/mgmt/operations: $handlers internal/broker/alarm
