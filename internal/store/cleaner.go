@@ -36,6 +36,7 @@ func (s *Store) maintain() error {
 		next := plan{log: slices.Clone(s.log), extents: slices.Clone(s.extents), changed: s.manifestStale}
 		s.mu.Unlock()
 		next.changed = s.checkpointDue.Swap(false) || next.changed
+		next.reclaim = s.reclaiming.Load()
 		// Bury after copying the lists: a segment with a drop record may be freed only when the extents' counts reflect
 		// the drop.
 		if err := s.releaseDropped(); err != nil {
@@ -48,17 +49,25 @@ func (s *Store) maintain() error {
 		if err == nil {
 			err = s.copyFaultyExtent(&next, unthrottled)
 		}
-		if err == nil {
+		switch {
+		case err != nil:
+		case !next.reclaim:
 			err = s.merge(&next, unthrottled)
+		case !next.changed: // else the next round has more room for the copy
+			err = s.compactSparsest(&next, unthrottled)
 		}
 		if !next.changed {
-			return errors.Join(err, s.recycle(), s.keepSpare())
+			return errors.Join(err, s.recycle(s.opt.Spares), s.keepSpare())
+		}
+		spares := s.opt.Spares
+		if next.reclaim {
+			spares = 0 // a spare would take the room that the next copy needs
 		}
 		if perr := s.applyPlan(&next); perr != nil {
 			return errors.Join(err, perr, s.keepSpare())
 		}
 		// Recycle in each round, because the loop does not end while the disk is busy.
-		err = errors.Join(err, s.recycle())
+		err = errors.Join(err, s.recycle(spares))
 		if err != nil {
 			return errors.Join(err, s.keepSpare())
 		}
@@ -103,6 +112,7 @@ type plan struct {
 	obsolete     []*file // no longer needed
 	created      []*file // new extents
 	changed      bool
+	reclaim      bool // see Store.SetReclaim
 }
 
 // free drops files without live messages: any extent, but segments only from the oldest end of the log, so that a
@@ -157,34 +167,30 @@ func deadBytes(files []*file) (n int64) {
 }
 
 // shrinkLog removes the oldest segments while the log exceeds its limit or has a faulty file, or while the oldest
-// segment has only marks. After Reclaim it also removes segments while half a segment or more can be gained. A segment
-// that is mostly live becomes an extent without a copy. The live messages of any other segment are copied to a new
-// extent.
+// segment has only marks. A segment that is mostly live becomes an extent without a copy. The live messages of any
+// other segment are copied to a new extent.
+//
+// While the store reclaims space, shrinkLog also removes segments while half a segment or more can be gained. A sparse
+// segment then becomes an extent without a copy too, because the disk may have no room until empty segments are freed.
 //
 // No file is freed before the next manifest, and the log grows meanwhile. So a call removes at most about
 // Options.LogMax bytes.
 func (s *Store) shrinkLog(p *plan, unthrottled bool) error {
 	floor := s.logBytes(p) - s.opt.LogMax
-	reclaim := s.reclaimDue.Swap(false)
 	due := func() bool {
 		return s.logBytes(p) > s.opt.LogMax || p.log[0].onlyMarks() || anyFaulty(p.log) ||
-			reclaim && deadBytes(p.log) >= s.opt.SegmentSize/2
+			p.reclaim && deadBytes(p.log) >= s.opt.SegmentSize/2
 	}
 	for len(p.log) > 0 && s.logBytes(p) > floor && due() {
 		from := p.log[:1]
-		if from[0].adoptable() {
-			p.extents = append(p.extents, from[0])
+		if f := from[0]; f.adoptable() || p.reclaim && f.sealed && f.count.Load() > 0 {
+			p.extents = append(p.extents, f)
 		} else {
 			from = s.sparseRun(p)
 			created, err := s.copyLive(from, unthrottled)
 			switch unreadable := errors.Is(err, errUnreadable); {
 			case unreadable && len(from) > 1:
 				continue // the next run ends before the file that is stuck now
-			case err != nil && !unreadable && reclaim && from[0].sealed && !errors.Is(err, errStopped):
-				// The disk may have no room for the copy. As an extent the segment holds no later segment, and a merge
-				// copies its messages when there is room.
-				p.extents, p.log, p.changed = append(p.extents, from[0]), p.log[1:], true
-				continue
 			case err != nil && !unreadable:
 				return err
 			case created != nil:
@@ -244,6 +250,27 @@ func (s *Store) merge(p *plan, unthrottled bool) error {
 	if 2*extentSize(total) > size && len(from) < smallExtents {
 		return nil // the merge would not save much
 	}
+	return s.replaceExtents(p, from, unthrottled)
+}
+
+// compactSparsest copies the extent with the fewest live bytes, among the extents that a copy would at least halve.
+// Unlike merge it needs as little room as possible, and each copy makes room for the next.
+func (s *Store) compactSparsest(p *plan, unthrottled bool) error {
+	var sparsest *file
+	for _, f := range p.extents {
+		live := f.live.Load()
+		if !f.stuck && 2*extentSize(live) <= f.size && (sparsest == nil || live < sparsest.live.Load()) {
+			sparsest = f
+		}
+	}
+	if sparsest == nil {
+		return nil
+	}
+	return s.replaceExtents(p, []*file{sparsest}, unthrottled)
+}
+
+// replaceExtents replaces the extents in from by one new extent with their live messages.
+func (s *Store) replaceExtents(p *plan, from []*file, unthrottled bool) error {
 	created, err := s.copyLive(from, unthrottled)
 	if errors.Is(err, errUnreadable) {
 		return nil
@@ -315,9 +342,9 @@ func (s *Store) snapshot(p *plan) *manifest {
 	return m
 }
 
-// recycle turns obsolete files into spares, or removes them, once no reader is using them. A spare gets a new struct,
-// so that no state of the last use carries over.
-func (s *Store) recycle() error {
+// recycle turns obsolete files into spares until there are sparesMax, and removes the others, once no reader is using
+// them. A spare gets a new struct, so that no state of the last use carries over.
+func (s *Store) recycle(sparesMax int) error {
 	s.mu.Lock()
 	var remove []*file
 	kept := s.obsolete[:0]
@@ -325,7 +352,7 @@ func (s *Store) recycle() error {
 		switch {
 		case f.pins.Load() > 0:
 			kept = append(kept, f)
-		case f.size == s.opt.SegmentSize && f.reusable() && len(s.spares) < s.opt.Spares:
+		case f.size == s.opt.SegmentSize && f.reusable() && len(s.spares) < sparesMax:
 			s.spares = append(s.spares, &file{f: f.f, name: f.name, size: f.size})
 		default:
 			remove = append(remove, f)

@@ -35,8 +35,8 @@
 //
 // Segments are preallocated, and the records of all queues are interleaved in them. A full segment is sealed with a
 // footer, which lists its records without their content. When the log exceeds Options.LogMax, the cleaner turns the
-// oldest segment into an extent, or copies its live messages to a new extent. Reclaim asks for the same below that
-// limit. The cleaner also merges sparse extents, writes the manifest, and keeps a spare file ready.
+// oldest segment into an extent, or copies its live messages to a new extent. SetReclaim asks for the same below
+// that limit. The cleaner also merges sparse extents, writes the manifest, and keeps a spare file ready.
 //
 // # Commit
 //

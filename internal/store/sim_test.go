@@ -250,7 +250,7 @@ func (s *sim) step() {
 			}
 		}
 	case n == 99:
-		s.store.Reclaim()
+		s.store.SetReclaim(s.rng.IntN(3) > 0)
 		s.wait(q)
 	default:
 		s.wait(q)

@@ -41,7 +41,7 @@ type Store struct {
 	sealRequest atomic.Pointer[chan struct{}] // see sealFaulty
 
 	checkpointDue atomic.Bool // the cleaner is to write the manifest, see checkpoint
-	reclaimDue    atomic.Bool // see Reclaim
+	reclaiming    atomic.Bool // see SetReclaim
 
 	// guarded by mu, which is held for a few instructions
 	mu               sync.Mutex
@@ -215,12 +215,15 @@ func (s *Store) wakeCleaner() {
 	}
 }
 
-// Reclaim makes the cleaner free the space of settled messages once, although the log is within Options.LogMax. The
-// call is for a disk that is short of space. One old message can otherwise hold the whole log, and the log cannot grow
-// to its limit while publishers are blocked. Reclaim does not wait.
-func (s *Store) Reclaim() {
-	s.reclaimDue.Store(true)
-	s.wakeCleaner()
+// SetReclaim says whether the cleaner is to free the space of settled messages although the log is within
+// Options.LogMax. That is for a disk that is short of space. One old message can otherwise hold the whole log, and the
+// log cannot grow to its limit while publishers are blocked. Each call with true makes the cleaner look again.
+// SetReclaim does not wait.
+func (s *Store) SetReclaim(on bool) {
+	s.reclaiming.Store(on)
+	if on {
+		s.wakeCleaner()
+	}
 }
 
 // removeQueue removes a dropped queue, and hands its chunks to the cleaner.

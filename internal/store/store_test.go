@@ -293,7 +293,7 @@ func TestFullDisk(t *testing.T) {
 	r.close()
 }
 
-// One old message holds a log that has filled a small disk. The log cannot reach its limit, so only Reclaim frees it.
+// One old message holds a log that has filled a small disk, and that cannot reach its limit.
 func TestReclaim(t *testing.T) {
 	for name, limit := range map[string]int64{"room for a copy": 1 << 30, "no room at all": 1} {
 		t.Run(name, func(t *testing.T) {
@@ -308,7 +308,7 @@ func TestReclaim(t *testing.T) {
 				time.Sleep(time.Second)
 				held := r.st.Stats()
 				r.disk.Limit(limit)
-				r.st.Reclaim()
+				r.st.SetReclaim(true)
 				time.Sleep(time.Second)
 				freed := r.st.Stats()
 				if held.Segments < 10 || freed.Segments != 1 || freed.DiskBytes > held.DiskBytes/2 {
@@ -322,6 +322,30 @@ func TestReclaim(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Each segment has old messages, and the disk has room for the messages of one segment only.
+func TestReclaimInSteps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.opt.LogMax, r.opt.SegmentSize = 1<<30, 256<<10
+		r.open()
+		defer r.close()
+		q := r.queue(1)
+		for range 50 {
+			r.write(q, 10, false)
+			r.write(q, 40, true)
+		}
+		q.Submit()
+		time.Sleep(time.Second)
+		held := r.st.Stats()
+		r.disk.Limit(r.disk.Used() + r.opt.SegmentSize/2)
+		r.st.SetReclaim(true)
+		time.Sleep(time.Second)
+		if freed := r.st.Stats(); q.Len() != 500 || freed.DiskBytes > held.DiskBytes/2 {
+			t.Errorf("%d messages; before: %+v\nafter: %+v", q.Len(), held, freed)
+		}
+	})
 }
 
 // A log over its limit is freed by moving live messages to extents, with or without copying. No message is lost, and no

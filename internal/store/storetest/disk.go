@@ -75,6 +75,13 @@ func (d *Disk) Limit(bytes int64) {
 	d.mu.Unlock()
 }
 
+// Used returns the bytes that count towards the Limit.
+func (d *Disk) Used() int64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.used
+}
+
 // Stop makes all further operations fail, as after a power cut, so that goroutines that still run cannot change the
 // disk.
 func (d *Disk) Stop() {
