@@ -144,6 +144,7 @@ func (ch *Channel) End() {
 	ch.ended = true
 	s.service.Broker.Count(stats.ChannelsClosed, 1)
 	consumers := ch.Deliveries.end()
+	ch.uncommitted.settlements = nil
 	s.Out.Unlock()
 	if reply := ch.Deliveries.reply; reply != nil { // the field stays set, for the publishes that are still in transit
 		s.service.Broker.CloseReply(reply.replyName)

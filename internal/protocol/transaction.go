@@ -113,6 +113,7 @@ func (ch *Channel) Rollback() error {
 	out.Lock()
 	slices.SortFunc(ch.tx.settlements, func(a, b settlement) int { return cmp.Compare(a.tag, b.tag) })
 	ch.Deliveries.unacked.putBack(ch.tx.settlements)
+	ch.uncommitted.settlements = nil
 	out.Unlock()
 	ch.nextTransaction()
 	return nil
@@ -175,6 +176,7 @@ func (ch *Channel) commitSettlements() {
 		one := &ch.tx.settlements[i]
 		ch.Deliveries.settle(&one.unackedDelivery, one.verdict)
 	}
+	ch.uncommitted.settlements = nil
 }
 
 // A commitWaiter waits for the queues of a commit.

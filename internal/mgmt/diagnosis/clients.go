@@ -89,7 +89,8 @@ func (p *pass) checkChannel(c *client, ch *broker.ChannelInfo) {
 		if p.now.Sub(held.Since) < p.threshold || p.ignoresQueue(name) {
 			continue
 		}
-		const why = "The client has fetched these messages with basic.get, or has cancelled its consumer since."
+		why := "The client has fetched these messages with basic.get, or has cancelled its consumer since." +
+			uncommittedAcks(ch)
 		holds := fmt.Sprintf(" has %s of queue '%s' in vhost '%s', the oldest for %s.",
 			counted(held.Count, "unacknowledged message"), name, c.VHost, p.spanSince(held.Since))
 		remedy, command := p.stuckRemedy(c, name)
@@ -101,6 +102,15 @@ func (p *pass) checkChannel(c *client, ch *broker.ChannelInfo) {
 			Commands: []string{command},
 		}))
 	}
+}
+
+// uncommittedAcks returns a further sentence if a transaction holds acknowledgements back, and otherwise "". The
+// consumer timeout does not apply to such deliveries.
+func uncommittedAcks(ch *broker.ChannelInfo) string {
+	if ch.UncommittedAcks == 0 {
+		return ""
+	}
+	return " It has acknowledged messages in a transaction, but has not sent tx.commit."
 }
 
 // disconnectEffects follows the advice to close a connection.
@@ -170,13 +180,11 @@ func (p *pass) reportStuck(client *client, ch *broker.ChannelInfo, c *broker.Con
 	if c.Stream {
 		why += fmt.Sprintf(" It is %s behind the end of the stream.", counted(c.Position.Lag, "message"))
 	}
-	if ch.UncommittedAcks > 0 {
-		why += " It has acknowledged messages in a transaction, but has not sent tx.commit."
-	}
+	why += uncommittedAcks(ch)
 	if client.State == "blocked" {
 		why += " An alarm blocks the connection, on which the client also publishes."
 	}
-	if left := c.Timeout - p.now.Sub(c.Unacked.Since); left > 0 {
+	if left := c.Timeout - p.now.Sub(c.Unacked.Since); left > 0 && ch.UncommittedAcks == 0 {
 		why += fmt.Sprintf(" The consumer timeout closes its channel in %s.", span(left))
 	}
 	problem := func(consumer string) string {

@@ -66,8 +66,8 @@ func (p *pass) reportGivenUp(vhost string, count uint64, since time.Time) {
 			vhost, counted(count, "transaction"), p.spanSince(since)),
 		Cause: "No decision came before the end of the checks, or before the timeout. " + givenUpEffects,
 		Remedy: fmt.Sprintf("Repair the application that decides. The log of %s has the ids, under 'transaction "+
-			"given up'. Publish the messages that the application has committed in its database again, or move them "+
-			"out of the dead-letter queue.", p.opt.Node),
+			"given up'. If the application's database has such a transaction, publish its messages again, or move "+
+			"them out of the dead-letter queue.", p.opt.Node),
 		Commands: []string{p.mqctlHere("log_tail")},
 	})
 }

@@ -74,10 +74,14 @@ func (p *pass) checkExchanges(v *broker.VHost) {
 
 // illustrate describes a dropped message, which may be nil, and the binding keys that the message has missed.
 func illustrate(v *broker.VHost, exchange string, sample *broker.Unroutable) []note {
+	seesBindings := func(r *rest.Request) bool { return r.CanRead(v.Name) }
+	var bindings []note
 	keys, byKey := bindingKeys(v, exchange)
-	seesBindings := func(r *rest.Request) bool { return byKey && r.CanRead(v.Name) }
+	if byKey {
+		bindings = []note{{describeBindings(keys), seesBindings}}
+	}
 	if sample == nil {
-		return []note{{describeBindings(keys), seesBindings}}
+		return bindings
 	}
 	owner := sample.Publisher.User
 	publisher := describeClient(sample.Publisher.Client, owner, sample.Publisher.Connection)
@@ -88,8 +92,8 @@ func illustrate(v *broker.VHost, exchange string, sample *broker.Unroutable) []n
 		{fmt.Sprintf("For example, %s has published such a message.", publisher),
 			func(r *rest.Request) bool { return r.CanSeeClientsOf(owner) }},
 		{fmt.Sprintf("Its routing key is '%s'.", sample.RoutingKey), seesKey},
-		{describeBindings(keys), seesBindings},
 	}
+	notes = append(notes, bindings...)
 	if len(keys) <= namesMax {
 		return notes
 	}
