@@ -141,6 +141,9 @@ func (c *call) checkNodeName() error {
 		return nil
 	}
 	name, err := c.node()
+	if (err != nil || name == "") && c.flags.String("url") == "" {
+		return otherMachine(c.flags.String("node")) // without the node's name, only the host can tell
+	}
 	if err != nil || name == "" || name == c.flags.String("node") || !exact && strings.HasPrefix(name, wanted+"@") {
 		return nil // the verb reports a node that does not answer, or waits for it
 	}

@@ -221,13 +221,14 @@ func (f flushingReader) Read(b []byte) (int, error) {
 func OnAnyNode(h Handler) Handler {
 	return func(r *Request) error {
 		var err error = ErrNotFound
-		if only := r.URL.Query().Get("node"); only == "" || only == r.Node() {
+		only := r.URL.Query().Get("node")
+		if only == "" || only == r.Node() {
 			err = h(r)
 		}
 		if err != ErrNotFound {
 			return err
 		}
-		peers := r.Peers()
+		peers := slices.DeleteFunc(r.Peers(), func(node string) bool { return only != "" && node != only })
 		responses := r.Ask(peers, r.AsPeerRequest())
 		for _, res := range responses {
 			if res.Status != http.StatusNotFound {

@@ -45,7 +45,7 @@ func TestNamedNode(t *testing.T) {
 	opt := Options{Host: pairedHost{peer: fixedPeer{status: 204}}, Log: slog.New(slog.DiscardHandler),
 		Authenticator: noCredentials{}}
 	out := httptest.NewRecorder()
-	r := &Request{Request: httptest.NewRequest("DELETE", "/?node=peer", nil), srv: &Server{opt: opt}, out: out,
+	r := &Request{Request: httptest.NewRequest("DELETE", "/?node=other", nil), srv: &Server{opt: opt}, out: out,
 		User: users.Root("operator")}
 	err := OnAnyNode(func(*Request) error {
 		t.Error("this node has acted")
