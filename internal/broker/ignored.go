@@ -76,7 +76,8 @@ func (v *VHost) warnOfArguments(place ignored.Place, table amqp.Table, kind, nam
 // warnOfMisspellings is for new queues only, because comparing the names of all queues' arguments would delay a start.
 func (v *VHost) warnOfMisspellings(cfg *queue.Config) {
 	for _, m := range args.Misspellings(cfg.Args) {
-		if "x-"+m.Name != m.Meant { // package ignored warns of the policy keys
+		alone := ignored.Object{Place: ignored.Queue, Lookup: ignored.In(map[string]any{m.Name: nil})}
+		if len(ignored.Warnings(alone)) == 0 { // else the argument has had its warning
 			v.warnLimited("unknown queue argument has no effect; did you mean "+m.Meant+"?",
 				"queue", cfg.Name, "argument", m.Name)
 		}
