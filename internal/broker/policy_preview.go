@@ -10,10 +10,11 @@ import (
 
 // A PolicyMatch is a queue or an exchange that a policy matches.
 type PolicyMatch struct {
-	Name     string
-	Exchange bool
-	Applies  bool   // no other policy takes precedence
-	Current  string // name of the policy that applies at present, "" if none does
+	Name           string
+	Exchange       bool
+	Applies        bool   // no other policy takes precedence
+	PlacesReplicas bool   // of this stream, whether the policy applies or not
+	Current        string // name of the policy that applies at present, "" if none does
 }
 
 // previewFactor multiplies the budget of a change for its preview, which matches all policies, on its own goroutine.
@@ -34,12 +35,17 @@ func (v *VHost) Preview(ctx context.Context, p policy.Policy, operator bool) (ou
 	}
 	budget := policy.NewBudget(previewFactor * v.changeSteps())
 	look := func(name string, k policy.Kind) {
-		if ctx.Err() != nil || alone.Match(name, k, budget).Effective == nil {
+		if ctx.Err() != nil {
 			return
 		}
-		r := PolicyMatch{Name: name, Exchange: k == policy.Exchange}
-		if won := next.Match(name, k, budget).Effective; won != nil {
-			r.Applies = won.Name == p.Name
+		if own := alone.Match(name, k, budget); own.Effective == nil && own.Placement == nil {
+			return
+		}
+		won := next.Match(name, k, budget)
+		r := PolicyMatch{
+			Name: name, Exchange: k == policy.Exchange,
+			Applies:        won.Effective != nil && won.Effective.Name == p.Name,
+			PlacesReplicas: won.Placement != nil && won.Placement.Name == p.Name,
 		}
 		if was := now.Match(name, k, budget).Effective; was != nil {
 			r.Current = was.Name

@@ -16,7 +16,7 @@ func TestPoliciesOfStreams(t *testing.T) {
 	h.must(201, "PUT", stream, `{"durable":true,"arguments":{"x-queue-type":"stream","x-max-length-bytes":1500}}`)
 	foreign := `{"pattern":"^s$","priority":1,"definition":{"ha-mode":"all","max-length-bytes":1}}`
 	a := h.must(200, "POST", "/api/warren/preview/policies/%2F/ha", foreign)
-	if !strings.Contains(a.body, `"holds":0`) {
+	if !strings.Contains(a.body, `"holds":0`) || !strings.Contains(a.body, `"places_replicas":true`) {
 		t.Errorf("the preview is %s", a.body)
 	}
 	h.must(201, "PUT", "/api/policies/%2F/ha", foreign)
@@ -34,7 +34,7 @@ func TestPoliciesOfStreams(t *testing.T) {
 	}
 	retains(`{"messages":5}`)
 	why := h.must(200, "GET", "/api/warren/explain/queues/%2F/s", "").body
-	for _, want := range []string{"it only places the stream's replicas", "a policy goes before an argument"} {
+	for _, want := range []string{"it only places the stream's replicas", "a policy overrides an argument"} {
 		if !strings.Contains(why, want) {
 			t.Errorf("the explanation lacks %q: %s", want, why)
 		}

@@ -74,6 +74,13 @@ func TestCluster(t *testing.T) {
 	b.showsSoon("Copies: 0 of 1")
 	asksForName(b, "Delete", "an unknown number of messages")
 	asksForName(b, "Purge", "Permanently deletes")
+	b.showsSoon("A node is down.")
+
+	nodes[1].Stop()
+	b.visit("/queues/%2F/orders")
+	b.showsSoon("This node has no majority.")
+	b.showsSoon("Copies: –")
+	b.showsSoon("0@test leader unknown")
 	b.quiet()
 }
 

@@ -50,6 +50,9 @@ func previewPolicy(operator bool) rest.Handler {
 					e.String("kind", "queue")
 				}
 				e.Bool("holds", x.Applies)
+				if x.PlacesReplicas {
+					e.Bool("places_replicas", true)
+				}
 				e.StringOrNull("now", x.Current)
 				e.End()
 			}

@@ -305,6 +305,7 @@ func TestCluster(t *testing.T) {
 	two.stop()
 	one.finds("no_majority", nil, "1 of 3 nodes")
 	one.awaitMetric("warren_cluster_has_quorum 0")
+	one.shows(stranger, "/warren/quorum", `{"has_quorum":false,"nodes_down":2}`)
 
 	three.damage()
 	startAll(two, three)

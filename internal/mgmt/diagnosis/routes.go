@@ -18,7 +18,15 @@ func (c *Checker) Routes() []rest.Route {
 		rest.Get("doctor", rest.Management, c.diagnose),
 		rest.Get("doctor/{vhost}", rest.VHostViewer, c.diagnose),
 		rest.Get("doctor/{vhost}/{queue}", rest.VHostViewer, c.diagnose),
+		rest.Get("warren/quorum", rest.Management, c.quorum),
 	}
+}
+
+// quorum responds with the facts of the findings no_majority and node_down, as this node sees them. Every open web page
+// asks for these facts, so the call makes no pass and asks no other node.
+func (c *Checker) quorum(r *rest.Request) error {
+	down := slices.DeleteFunc(r.OtherNodes(), func(n rest.ClusterNode) bool { return n.Running })
+	return r.WriteJSON(fmt.Appendf(nil, `{"has_quorum":%t,"nodes_down":%d}`, c.HasQuorum(), len(down)))
 }
 
 // A Diagnosis is the response of the API.

@@ -101,7 +101,7 @@ func writeQueue(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 		e.Int("peer_port", int64(port))
 		e.End()
 	}
-	writeSubscription(e, q)
+	writeSubscription(r, e, q)
 	writeQueueStats(r, e, q)
 }
 

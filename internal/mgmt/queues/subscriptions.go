@@ -11,7 +11,7 @@ import (
 
 // writeSubscription writes the column subscription of a subscription, and the column subscriptions of a stream that has
 // any. Every node knows these columns, except for the progress.
-func writeSubscription(e *view.Encoder, q *broker.Queue) {
+func writeSubscription(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 	if n := len(q.Subscriptions()); n > 0 {
 		e.Int("subscriptions", int64(n))
 	}
@@ -20,6 +20,11 @@ func writeSubscription(e *view.Encoder, q *broker.Queue) {
 		return
 	}
 	e.String("stream", of.Stream)
+	if stream, ok := q.VHost().Table().Queue(of.Stream); ok {
+		if copies := r.Copies(broker.QueueOf(stream)); copies.State() == "down" {
+			e.Bool("stream_down", true)
+		}
+	}
 	e.StringOrNull("selector", q.SelectorText())
 	e.Int("start_offset", int64(of.Start))
 	if s := q.StatsSnapshot().Subscription; s.Known {

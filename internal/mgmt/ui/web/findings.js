@@ -1,5 +1,6 @@
 // The findings of the broker's diagnosis, the same as those of mqctl doctor.
-import { html } from './dom.js';
+import { html, useState } from './dom.js';
+import { usePoll } from './api.js';
 import { Damage } from './damage.js';
 import { count, span } from './format.js';
 import { to } from './route.js';
@@ -23,7 +24,7 @@ function pageOf(f) {
   return f.vhost ? '#/queues?vhost=' + encodeURIComponent(f.vhost) : null;
 }
 
-function Finding({ f, linked, more, open }) {
+function Finding({ f, linked, more, showMore, open }) {
   const href = linked && pageOf(f), title = brokerText(f.title);
   return html`
     <li class=${f.severity === 'critical' ? 'bad' : 'warn'}>
@@ -34,19 +35,22 @@ function Finding({ f, linked, more, open }) {
         ${f.commands?.map(c => html`<code key=${c}>${c}</code>`)}
         ${href && html`<p><a href=${href}>${t('Open its page')}</a></p>`}
       </details>
+      ${more > 0 && showMore && html`<button type="button" onClick=${showMore}>${t('Show more of this kind')}</button>`}
     </li>`;
 }
 
 // Findings is the list on top of the overview. With vhost and name it is the list of one queue, which is left out while
 // it is empty. error is the reason why there is no newer diagnosis.
 export function Findings({ diagnosis, error, damage, vhost, name }) {
+  const [expanded, setExpanded] = useState([]); // checks whose findings are all shown
   const found = diagnosis?.findings.filter(f => !isDamage(f)) ?? [];
   const healthy = !error && !found.length && !damage?.length;
   if (healthy && name) return null;
   const items = [...new Set(found.map(f => f.check))].flatMap(check => {
-    const all = found.filter(f => f.check === check), shown = all.slice(0, shownMax);
+    const all = found.filter(f => f.check === check), shown = expanded.includes(check) ? all : all.slice(0, shownMax);
     const more = all.length - shown.length + (diagnosis.omitted[check] ?? 0);
-    return shown.map((f, i) => html`<${Finding} key=${check + i} f=${f} linked=${!name} open=${found.length <= shownMax || f === found[0]} more=${i === shown.length - 1 && more} />`);
+    return shown.map((f, i) => html`<${Finding} key=${check + i} f=${f} linked=${!name} open=${found.length <= shownMax || f === found[0]} more=${i === shown.length - 1 && more}
+      showMore=${shown.length < all.length && (() => setExpanded([...expanded, check]))} />`);
   });
   return html`
     <ul class="findings" aria-label=${t('What needs attention')}>
@@ -56,6 +60,13 @@ export function Findings({ diagnosis, error, damage, vhost, name }) {
       ${diagnosis?.partial && !name && html`<li>${healthy && html`<b>${t('No problems found that you may see.')}</b> `}<span>${t('Your tags and permissions show only a part of the findings.')}</span></li>`}
       ${healthy && !diagnosis?.partial && (diagnosis ? html`<li class="good"><b>${t('No problems found.')}</b> <span>${t('Most problems show here within a minute.')}</span></li>` : html`<li> </li>`)}
     </ul>`;
+}
+
+// ClientFindings lists the findings about one connection. It is left out while there are none.
+export function ClientFindings({ connection, node }) {
+  const found = usePoll('doctor?limit=100', 10).data?.findings.filter(f => f.connection === connection && f.node === node) ?? [];
+  return connection && found.length > 0 && html`
+    <ul class="findings" aria-label=${t('What needs attention')}>${found.map((f, i) => html`<${Finding} key=${i} f=${f} linked open=${i === 0} />`)}</ul>`;
 }
 
 // isStuck reports whether the diagnosis names a consumer as stuck.

@@ -53,6 +53,14 @@ function ErrorBoundary({ children }) {
   return error ? null : children;
 }
 
+// ClusterBar warns on every page while the cluster's state makes lists and figures incomplete.
+function ClusterBar() {
+  const { data } = usePoll('warren/quorum'), majority = data?.has_quorum ?? true;
+  useEffect(() => change({ majority }), [majority]);
+  if (!majority) return html`<p class="bar bad">${t('This node has no majority. The pages may be outdated, and may lack links, transactions and messages that exist.')}</p>`;
+  return data?.nodes_down > 0 && html`<p class="bar warn">${t('A node is down. The pages lack its clients, its share of the charts, and the contents of queues that are down.')}</p>`;
+}
+
 function App() {
   const { user, expired, online, scriptError, dialog, notes, language } = useShared();
   const here = useRoute(), main = useRef(), place = here.parts.join('/');
@@ -72,6 +80,7 @@ function App() {
     <main id="main" ref=${main} tabindex="-1">
       <div class="bars" role="status">
         ${!online && html`<p class="bar bad">${t('The broker does not answer. Trying again …')}</p>`}
+        ${online && html`<${ClusterBar} />`}
         ${scriptError && html`<p class="bar bad">${t('This page has a script error:')} <code>${scriptError}</code> <button type="button" onClick=${() => location.reload()}>${t('Reload')}</button></p>`}
       </div>
       <${ErrorBoundary} key=${place + language}><${Draw} ...${args} /><//>

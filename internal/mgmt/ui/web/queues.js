@@ -2,19 +2,23 @@
 import { html } from './dom.js';
 import { value } from './format.js';
 import { Badge, State } from './components.js';
+import { shared } from './state.js';
 import { t } from './text.js';
 
 // stateFields are the columns of the API that queueState and replicaColumns need.
-export const stateFields = 'type,state,node,leader,members,online,mirrors_behind';
+export const stateFields = 'type,state,node,leader,members,online,mirrors_behind,subscription';
 
 // featureFields are the columns of the API that features needs.
 export const featureFields = 'type,durable,exclusive,auto_delete,arguments,effective_policy_definition,subscription,message_group,deduplication_ids';
 
 // isHealthy reports whether a queue accepts messages, and has all of its copies.
-export const isHealthy = q => q.state === 'running' && !q.mirrors_behind;
+export const isHealthy = q => q.state === 'running' && !q.mirrors_behind && !q.subscription?.stream_down;
 
 // queueState shows RabbitMQ's state of a queue. A running queue that lacks a copy is degraded.
 export function queueState(q) {
+  if (q.state === 'running' && q.subscription?.stream_down) {
+    return html`<${State} kind="bad" title=${t('The messages of the subscription are in its stream, and that stream is down.')}>${t('no stream')}<//>`;
+  }
   const [kind, word, title] = {
     running: isHealthy(q) ? ['good', t('running')] : ['warn', t('degraded'), t('The queue works, but a copy is down or unsynchronised.')],
     syncing: ['warn', t('syncing'), t('A new mirror is being synchronised.')],
@@ -26,7 +30,7 @@ export function queueState(q) {
 
 // copiesText returns "2 of 3": the copies that are running and synchronised, and all copies.
 export function copiesText(q) {
-  if (!q.members?.length) return '–';
+  if (!q.members?.length || !shared.majority) return '–';
   const leaderDown = q.leader && !q.online.includes(q.leader);
   return t('{n} of {all}', { n: q.members.length - (q.mirrors_behind ?? 0) - (leaderDown ? 1 : 0), all: q.members.length });
 }

@@ -9,6 +9,7 @@ export const shared = {
   loginOptions: {}, // how users log in: the response of /api/auth
   expired: false, // the session has ended while the page was open
   online: true,
+  majority: true, // false: the node that serves the page has an outdated view of its cluster
   scriptError: '', // error in these scripts
   dialog: null, // see dialog.js
   notes: [], // short messages that disappear after a while

@@ -3,6 +3,7 @@ import { html } from '../dom.js';
 import { path, usePoll } from '../api.js';
 import { Chart, Spans, historyQuery, rates, times } from '../chart.js';
 import { Client } from '../clients.js';
+import { ClientFindings } from '../findings.js';
 import { bytes, count, rate, span as length, value } from '../format.js';
 import { Badge, Button, Facts, Figures, List, Page, Section, State, Time, ErrorMessage } from '../components.js';
 import { may, shared, useShared } from '../state.js';
@@ -78,6 +79,7 @@ export function Connection({ name }) {
         <${Button} danger onClick=${() => closeAll(c.user)}>${t('Close all connections of {name}', { name: c.user })}<//>`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such connection, or not any more.')}</p>` : html`
       <${ErrorMessage} error=${error?.status ? error : null} />
+      <${ClientFindings} connection=${name} node=${c?.node} />
       <${Figures} items=${[[t('From client'), bytes(c?.recv_oct_details?.rate), { unit: t('/s') }], [t('To client'), bytes(c?.send_oct_details?.rate), { unit: t('/s') }],
         ...(isStream(c) ? [[t('Publishers'), count(c.publishers)], [t('Consumers'), count(c.subscriptions)]] : [[t('Channels'), count(c?.channels)]]),
         [t('Heartbeat'), !c ? '–' : c.timeout ? t('{n} s', { n: c.timeout }) : t('off')], [t('Connected for'), c ? length(Date.now() - c.connected_at) : '–']]} />

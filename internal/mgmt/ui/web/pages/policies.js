@@ -27,7 +27,7 @@ function Kind({ where, vhosts, title, hint, change }) {
     <${Section} title=${title} hint=${hint} actions=${change && html`<${Button} disabled=${!vhosts} onClick=${() => edit(where, vhosts)}>${where === 'policies' ? t('New policy') : t('New operator policy')}<//>`}>
       <${ErrorMessage} error=${error?.status ? error : null} />
       <${Table} label=${title} rows=${data} id=${p => p.vhost + '\n' + p.name} columns=${[
-        { name: 'name', label: t('Name'), get: p => html`<bdi class="name" title=${p.name}>${p.name}</bdi>` },
+        { name: 'name', label: t('Name'), get: p => html`<bdi class="name" title=${p.name}>${p.name}</bdi>${vhosts?.length > 1 && html`<span class="phone soft"><bdi>${p.vhost}</bdi></span>`}` },
         vhosts?.length > 1 && { name: 'vhost', label: t('Vhost'), width: 110, narrow: false, get: p => html`<bdi class="name" title=${p.vhost}>${p.vhost}</bdi>` },
         { name: 'pattern', label: t('Pattern'), get: p => html`<${Code}>${p.pattern}<//>` },
         { name: 'to', label: t('Apply to'), width: 170, narrow: false, get: p => kinds().find(([k]) => k === p['apply-to'])?.[1] || p['apply-to'] },
@@ -99,7 +99,8 @@ function Preview({ where, values }) {
       ${data?.items.length > 0 && html`<${Table} label=${t('Matching queues and exchanges')} rows=${data.items} id=${i => i.kind + '\n' + i.name} columns=${[
         { name: 'name', label: t('Name'), get: i => html`<${Name} href=${to(i.kind === 'exchange' ? 'exchanges' : 'queues', values.vhost, i.name)}>${i.name}<//>` },
         { name: 'kind', label: t('Type'), width: 100, narrow: false, get: i => (i.kind === 'exchange' ? t('exchange') : t('queue')) },
-        { name: 'holds', label: t('Applies'), width: 80, get: i => (i.holds ? html`<${State} kind="good">${t('yes')}<//>` : html`<${State}>${t('no')}<//>`) },
+        { name: 'holds', label: t('Applies'), width: 120, get: i => (i.holds ? html`<${State} kind="good">${t('yes')}<//>`
+          : i.places_replicas ? html`<${State} kind="warn" title=${t('The policy decides on which nodes this stream has copies.')}>${t('copies only')}<//>` : html`<${State}>${t('no')}<//>`) },
         { name: 'now', label: t('Current policy'), get: i => html`<bdi>${i.now || '–'}</bdi>` },
       ]} />`}
       ${data?.matches > data?.items.length && html`<p class="soft">${t('The first {n} are shown.', { n: count(data.items.length) })}</p>`}

@@ -66,7 +66,7 @@ export function Queue({ vhost, name }) {
       ${Object.entries(q?.messages_dlx_causes ?? {}).map(([cause, n]) => html`<p class="trouble" role="alert" key=${cause}>${t('Dead letters that wait: {n}.', { n: count(n) })} ${causes()[cause]}</p>`)}
       <${Figures} items=${[
         ...(stream ? extent(q) : [
-          [t('Ready'), count(q?.messages_ready)],
+          [t('Ready'), q?.subscription?.stream_down ? '–' : count(q?.messages_ready)],
           [t('Unacked'), count(q?.messages_unacknowledged)],
           [t('Size'), bytes(q?.message_bytes)],
           [t('Oldest'), q?.oldest_message_age == null ? '–' : length(q.oldest_message_age)],
@@ -161,6 +161,7 @@ function HeldKeys({ q, own }) {
 }
 
 function Mirrors({ q, own }) {
+  const { majority } = useShared();
   const has = n => n === q.leader || (q.synchronised_slave_nodes?.includes(n) ?? true);
   const behind = q.sync_messages == null && q.online.some(n => !has(n));
   // The API does not say which copies of a quorum queue or a stream are unsynchronised, only how many.
@@ -174,6 +175,7 @@ function Mirrors({ q, own }) {
         { name: 'role', label: t('Role'), width: 88, get: n => (n === q.leader ? html`<${Badge} kind="on">${t('leader')}<//>` : t('mirror')) },
         { name: 'behind', label: t('Messages behind'), num: true, width: 150, narrow: false, get: n => (n === q.leader ? '' : count(q.mirror_details?.find(m => m.node === n)?.messages_behind)) },
         { name: 'state', label: t('State'), width: 150, get: n => (!q.online.includes(n) ? html`<${State} kind="bad">${t('down')}<//>`
+          : !majority ? html`<${State}>${t('unknown')}<//>`
           : unsure && n !== q.leader ? html`<${State}>${t('running')}<//>`
           : has(n) ? html`<${State} kind="good">${t('synchronised')}<//>` : html`<${State} kind="warn">${t('unsynchronised')}<//>`) },
       ]} />

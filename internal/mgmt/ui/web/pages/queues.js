@@ -22,7 +22,8 @@ export const useQueueTypes = () => usePoll('overview?columns=queue_types', 3600)
 export const withBacklog = { has: 'messages', lacks: 'stream.next_offset' };
 
 // ready returns the cell for the column Ready. A stream has no ready messages.
-export const ready = q => (q.type === 'stream' ? html`<span class="soft" title=${t('The stream retains {n} messages.', { n: count(q.messages_ready) })}>–</span>` : count(q.messages_ready));
+export const ready = q => (q.type === 'stream' ? html`<span class="soft" title=${t('The stream retains {n} messages.', { n: count(q.messages_ready) })}>–</span>`
+  : q.subscription?.stream_down ? '–' : count(q.messages_ready));
 
 // rateOf formats a rate of a queue. A queue whose leader is down has no statistics.
 const rateOf = (q, name) => rate(q.consumers == null ? null : q.message_stats?.[name + '_details']?.rate ?? 0);
