@@ -3,8 +3,10 @@ package warrentest_test
 import (
 	"fmt"
 	"io/fs"
+	"net/http"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/test/leak"
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
 
@@ -43,6 +46,39 @@ func TestDiskUse(t *testing.T) {
 	if allocated, apparent := diskUse(t, r.dirs[0]); allocated > limit || apparent > limit {
 		t.Errorf("the broker takes %d bytes of the disk, and its files have %d bytes", allocated, apparent)
 	}
+}
+
+// One old message holds the log of consumed messages. A disk alarm frees their space, and keeps the old message.
+func TestDiskAlarmFreesSpace(t *testing.T) {
+	t.Parallel()
+	r := new(recorder)
+	defer r.end()
+	b := warrentest.Start(r)
+	c := connect(t, b.URL())
+	c.declare(t, "old", "classic")
+	c.declare(t, "big", "classic")
+	c.publish(t, "old", "precious")
+	const messages, size = 100, 100_000
+	body := strings.Repeat("x", size)
+	for range messages {
+		c.publish(t, "big", body)
+		c.expect(t, "big", body)
+	}
+	_, held := diskUse(t, r.dirs[0])
+	limit := strings.NewReader(`{"absolute": "1000000GB"}`)
+	request, err := http.NewRequest("PUT", b.ManagementURL()+"/api/warren/disk-free-limit", limit)
+	must(t, err)
+	request.Close = true
+	response, err := http.DefaultClient.Do(request)
+	must(t, err)
+	must(t, response.Body.Close())
+	wait.Until(t, "most of the space is free", func() bool {
+		_, now := diskUse(t, r.dirs[0])
+		return now < held-messages*size/2
+	})
+	b.Node(0).Kill()
+	b.Node(0).Start()
+	connect(t, b.URL()).expect(t, "old", "precious")
 }
 
 // Fifty brokers run at the same time. Each keeps its ports and its own message, while the others come and go.

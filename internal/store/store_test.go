@@ -330,10 +330,12 @@ func TestReclaimInSteps(t *testing.T) {
 		r := newRig(t)
 		r.opt.LogMax, r.opt.SegmentSize = 1<<30, 256<<10
 		r.open()
-		defer r.close()
 		q := r.queue(1)
+		var live []uint64
 		for range 50 {
-			r.write(q, 10, false)
+			first := q.Last() + 1
+			r.fill(q, first, first+9)
+			live = append(live, numbers(first, first+9)...)
 			r.write(q, 40, true)
 		}
 		q.Submit()
@@ -342,9 +344,14 @@ func TestReclaimInSteps(t *testing.T) {
 		r.disk.Limit(r.disk.Used() + r.opt.SegmentSize/2)
 		r.st.SetReclaim(true)
 		time.Sleep(time.Second)
-		if freed := r.st.Stats(); q.Len() != 500 || freed.DiskBytes > held.DiskBytes/2 {
-			t.Errorf("%d messages; before: %+v\nafter: %+v", q.Len(), held, freed)
+		if freed := r.st.Stats(); freed.MovedBytes == 0 || freed.DiskBytes > held.DiskBytes/2 {
+			t.Errorf("before: %+v\nafter: %+v", held, freed)
 		}
+		r.want(q, live)
+		r.close()
+		r.open()
+		r.want(r.queue(1), live)
+		r.close()
 	})
 }
 
