@@ -62,10 +62,23 @@ func TestCluster(t *testing.T) {
 	b.sees("document.querySelector('.graph.narrow') && " + allRowsAreVisible)
 	do(b, chromedp.EmulateViewport(1366, 900))
 
+	b.visit("/policies")
+	b.click("Edit")
+	b.fill("pattern", "^clicks-0$")
+	b.showsSoon("clicks-0 queue copies only")
+	b.click("Cancel")
+
 	maintainLastNode(b)
 	ask(t, nodes[2].URL, "PUT", "queues/%2F/unmirrored",
 		`{"durable": true, "arguments": {"x-queue-leader-locator": "client-local"}}`)
+	ask(t, nodes[2].URL, "PUT", "queues/%2F/solo", `{"durable": true, "arguments": {"x-queue-type": "stream",
+		"x-initial-cluster-size": 1, "x-queue-leader-locator": "client-local"}}`)
+	ask(t, b.url, "PUT", "queues/%2F/reports", `{"durable": true, "arguments": {"x-subscribe": "solo",
+		"x-queue-type": "quorum", "x-queue-leader-locator": "client-local"}}`)
 	nodes[2].Stop()
+	b.visit("/queues/%2F/reports")
+	b.showsSoon("no stream")
+	b.showsSoon("Ready –")
 	b.visit("/queues?only=behind")
 	b.showsSoon("TTLDLXOrdered degraded 2 of 3 1@test")
 	b.click("orders")

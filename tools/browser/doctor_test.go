@@ -52,6 +52,23 @@ func TestStuckConsumer(t *testing.T) {
 	b.quiet()
 }
 
+// TestManyFindings unfolds the findings that the overview leaves out.
+func TestManyFindings(t *testing.T) {
+	n := testbroker.New(t, "warren.doctor.threshold = 1\n")
+	n.Start()
+	b := open(t, n.URL)
+	for _, name := range []string{"a", "b", "c", "d"} {
+		ask(t, n.URL, "PUT", "queues/%2F/"+name, "{}")
+		ask(t, n.URL, "POST", "exchanges/%2F/amq.default/publish",
+			`{"routing_key": "`+name+`", "properties": {}, "payload": "", "payload_encoding": "string"}`)
+	}
+	b.logIn("guest")
+	b.shows("More of this kind: 1.")
+	b.click("Show more of this kind")
+	b.shows("Queue 'd'")
+	b.quiet()
+}
+
 // TestFailedDiagnosis checks that the overview does not go on calling a broker healthy that has stopped.
 func TestFailedDiagnosis(t *testing.T) {
 	n := testbroker.Start(t)
