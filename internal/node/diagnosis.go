@@ -14,12 +14,9 @@ func (n *Node) newChecker(name string) *diagnosis.Checker {
 	})
 }
 
-// storedBytes returns a function for the size of a queue's messages in s, which may be nil.
+// storedBytes returns a function for the size of a queue's messages in s.
 func storedBytes(s *store.Store) func(queue uint64) int64 {
 	return func(queue uint64) int64 {
-		if s == nil {
-			return 0
-		}
 		if log := s.Find(queue); log != nil {
 			return log.Bytes()
 		}

@@ -49,9 +49,7 @@ func (n *Node) checkDisk() {
 	}
 	n.broker.Alarms.CheckDisk(free, fault, n.slow.Load())
 	resources := n.broker.Alarms.Resources()
-	if n.store != nil {
-		n.store.SetReclaim(resources.DiskAlarm)
-	}
+	n.store.SetReclaim(resources.DiskAlarm)
 	if free > resources.DiskLimit+8*reserveSize && !n.reserved && n.embedded == nil {
 		n.reserved = n.makeReserve() == nil
 	}
