@@ -158,6 +158,14 @@ func TestConsumers(t *testing.T) {
 
 func TestStreams(t *testing.T) {
 	group := amqp.Table{"x-stream-group": "reports", "x-stream-offset": "first"}
+	abandon := func(s *site) { // leaves the group 4 messages behind
+		s.queue("log", stream)
+		s.fill("log", 1)
+		ch, deliveries := s.consume("log", 1, group)
+		s.must((<-deliveries).Ack(false))
+		s.must(ch.Close())
+		s.fill("log", 4)
+	}
 	run(t, map[string]fault{
 		"a slow group": func(s *site) {
 			s.queue("log", stream)
@@ -167,27 +175,17 @@ func TestStreams(t *testing.T) {
 			go acknowledge(deliveries)
 		},
 		"a group that has gone": func(s *site) {
-			s.queue("log", stream)
-			s.fill("log", 1)
-			ch, deliveries := s.consume("log", 1, group)
-			s.must((<-deliveries).Ack(false))
-			s.must(ch.Close())
-			s.fill("log", 4)
+			abandon(s)
 			s.finds("stream_lag", nil, "Group 'reports' is 4 messages behind", "no consumer")
-			_, deliveries = s.consume("log", 1, group)
+			_, deliveries := s.consume("log", 1, group)
 			go acknowledge(deliveries)
 		},
 		"a group that has gone from a stream that others read": func(s *site) {
-			s.queue("log", stream)
-			s.fill("log", 1)
-			ch, deliveries := s.consume("log", 1, group)
-			s.must((<-deliveries).Ack(false))
-			s.must(ch.Close())
+			abandon(s)
 			_, others := s.consume("log", 1, fromFirst)
 			go acknowledge(others)
-			s.fill("log", 4)
 			s.finds("stream_lag", nil, "Group 'reports' is 4 messages behind", "has not moved")
-			_, deliveries = s.consume("log", 1, group)
+			_, deliveries := s.consume("log", 1, group)
 			go acknowledge(deliveries)
 		},
 		"a slow subscription": func(s *site) {
@@ -281,10 +279,10 @@ func TestMessages(t *testing.T) {
 				"x-transaction-id": "order-7", "x-transaction": "prepare", "x-check-after": 500, "x-check-limit": 4,
 			}})
 			first := <-checks // the prefetch holds the further checks back
-			s.finds("undecided_transactions", nil, "received 1 of 4 checks", "in about 2 seconds", "drops them")
+			s.finds("undecided_transactions", nil, "received 1 of 4 checks", "in about 2 seconds", "or dropped")
 			s.must(first.Ack(false))
 			go acknowledge(checks)
-			s.finds("transactions_given_up", nil, "the messages of 1 transaction", "one@localhost")
+			s.finds("transactions_given_up", nil, "given up 1 transaction", "one@localhost")
 		},
 	})
 }

@@ -77,8 +77,9 @@ func offsetsWithoutGroup(q *broker.Queue) (offsets map[string]uint64, hasOthers 
 	return offsets, readers > members
 }
 
-// rareStores multiplies the threshold for an offset that may have a consumer, because clients store offsets seldom.
-const rareStores = 10
+// storeIntervalFactor multiplies the threshold for an offset that may have a consumer. A client may store its offset
+// only at long intervals.
+const storeIntervalFactor = 10
 
 func (p *pass) checkAbandonedOffset(q *examined, name string, offset uint64, hasOthers bool) {
 	next := q.stats.Stream.Next
@@ -86,7 +87,7 @@ func (p *pass) checkAbandonedOffset(q *examined, name string, offset uint64, has
 		return
 	}
 	since, long := p.lasts(q.subject(streamLag, name), offset)
-	if !long || hasOthers && p.now.Sub(since) < rareStores*p.threshold {
+	if !long || hasOthers && p.now.Sub(since) < storeIntervalFactor*p.threshold {
 		return
 	}
 	why := fmt.Sprintf("The group has a stored offset, but has had no consumer for %s.", p.spanSince(since))

@@ -9,7 +9,7 @@ import (
 )
 
 // givenUpEffects says what becomes of the confirmed messages of a transaction that is given up.
-const givenUpEffects = "A queue dead-letters such messages if it has a dead-letter exchange, and otherwise drops them."
+const givenUpEffects = "Its messages are then dead-lettered, or dropped if their queue has no dead-letter exchange."
 
 // checkTransactions looks for transactional messages that wait for their decision, or have waited in vain.
 func (p *pass) checkTransactions(v *broker.VHost) {
@@ -45,7 +45,7 @@ func (p *pass) reportUndecided(vhost string, count int, oldest *system.Transacti
 	case oldest.ReplyTo != "":
 		why += " No check has reached a consumer yet."
 	}
-	why += fmt.Sprintf(" Unless that changes, the broker gives up its messages in about %s. ", span(left))
+	why += fmt.Sprintf(" If nothing changes, the broker gives the transaction up in about %s. ", span(left))
 	p.report(undecided, time.UnixMilli(oldest.Began), Finding{
 		VHost: vhost,
 		Problem: fmt.Sprintf("Vhost '%s' has %s. The oldest has waited for %s.",
@@ -62,9 +62,10 @@ func (p *pass) reportUndecided(vhost string, count int, oldest *system.Transacti
 func (p *pass) reportGivenUp(vhost string, count uint64, since time.Time) {
 	p.report(givenUp, since, Finding{
 		VHost: vhost,
-		Problem: fmt.Sprintf("Vhost '%s' has given up the messages of %s in the last %s.",
+		Problem: fmt.Sprintf("Vhost '%s' has given up %s in the last %s.",
 			vhost, counted(count, "transaction"), p.spanSince(since)),
-		Cause: "No decision came before the end of the checks, or before the timeout. " + givenUpEffects,
+		Cause: "The broker gives a transaction up if no decision comes before the checks or its timeout end. " +
+			givenUpEffects,
 		Remedy: fmt.Sprintf("Repair the application that decides. The log of %s has the ids, under 'transaction "+
 			"given up'. If the application's database has such a transaction, publish its messages again, or move "+
 			"them out of the dead-letter queue.", p.opt.Node),
