@@ -74,7 +74,8 @@ func flipBodies(p *process, within int, bodies ...[]byte) {
 					break
 				}
 				at += n
-				if data[at+len(want)] != want[len(want)-1] {
+				// A longer body begins with want too. One byte cannot tell, because a record begins with random bytes.
+				if !bytes.HasPrefix(data[at+len(want):size], want[len(want)-16:]) {
 					flipped[i] = true
 					if _, err := f.WriteAt([]byte{^want[100]}, int64(at+100)); err != nil {
 						return err
