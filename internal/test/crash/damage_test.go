@@ -117,17 +117,19 @@ func checkSkipped(p *process, stream string, got []streamRecord) {
 		p.t.Errorf("%s has %v, want %v and one with an offset from %d on", stream, got, want, chunks)
 	}
 	report := regexp.MustCompile(`skipped.*queue=` + stream + ` .*first_offset=(\d+) last_offset=(\d+)`)
-	for _, m := range report.FindAllStringSubmatch(p.log.String(), -1) {
-		from, _ := strconv.ParseUint(m[1], 10, 64)
-		to, _ := strconv.ParseUint(m[2], 10, 64)
-		if from < victim && victim-1 <= to {
-			return
+	dropped := regexp.MustCompile("damaged message log.*queue=" + stream)
+	// The log comes through a pipe, so the deliveries may overtake it.
+	wait.Until(p.t, "the log reports the victim of "+stream, func() bool {
+		for _, m := range report.FindAllStringSubmatch(p.log.String(), -1) {
+			from, _ := strconv.ParseUint(m[1], 10, 64)
+			to, _ := strconv.ParseUint(m[2], 10, 64)
+			if from < victim && victim-1 <= to {
+				return true
+			}
 		}
-	}
-	if victim == 1 && regexp.MustCompile("damaged message log.*queue="+stream).MatchString(p.log.String()) {
-		return // the store has dropped the chunk at the start, and its offsets cannot be told from those of retention
-	}
-	p.t.Errorf("the log does not report offset %d of %s", victim-1, stream)
+		// The store may drop the first chunk at the start. Its offsets cannot be told from those of retention.
+		return victim == 1 && dropped.MatchString(p.log.String())
+	})
 }
 
 // TestDamagedChunk flips a byte in chunks of a single node.
