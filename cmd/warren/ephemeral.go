@@ -69,6 +69,7 @@ func runEphemeral(c *cli.Context) error {
 	case <-ctx.Done():
 	case <-n.Ended():
 		end(errors.New("an operator has shut the broker down"))
+		defer n.Stop() // waits for the answer to the operator, which b.Close would cut off
 	}
 	log.print(fmt.Sprint("warren: stopping: ", context.Cause(ctx)))
 	return nil

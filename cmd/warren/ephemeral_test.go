@@ -72,7 +72,8 @@ func TestEphemeral(t *testing.T) {
 	}
 }
 
-// A log that nobody reads stops neither the broker nor its end. An operator ends the broker here.
+// A log that nobody reads stops neither the broker nor its end. An operator ends the broker here. That is a clean
+// stop, because a kill could cut off the answer to the operator.
 func TestEphemeralWithUnreadLog(t *testing.T) {
 	must := func(errs ...error) {
 		t.Helper()
@@ -93,9 +94,15 @@ func TestEphemeralWithUnreadLog(t *testing.T) {
 		must(err)
 		must(c.Close())
 	}
+	c, err := client.Dial(urls.URL)
+	must(err)
+	closed := c.NotifyClose(make(chan *client.Error, 1))
 	res, err := http.Post(urls.ManagementURL+"/api/warren/shutdown", "application/json", nil)
 	must(err)
 	must(res.Body.Close(), cmd.Wait())
+	if e := <-closed; e == nil || e.Code != client.ConnectionForced {
+		t.Errorf("the client was told %v", e)
+	}
 }
 
 func TestEphemeralFaults(t *testing.T) {
