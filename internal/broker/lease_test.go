@@ -66,6 +66,7 @@ func TestRedeclarationWaitsForAllNodes(t *testing.T) {
 		for _, m := range w.nodes {
 			m.b.Begin()
 		}
+		synctest.Wait() // Begin may propose the built-in exchanges in the background
 		for i, step := range []struct {
 			node, entries int
 			after         time.Duration
