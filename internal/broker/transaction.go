@@ -257,7 +257,8 @@ func (a Access) DecideAll(ctx context.Context, owner string, age time.Duration, 
 		}
 		decided, err := q.decideEach(ctx, list, commit)
 		n += decided
-		if err != nil {
+		// A short list was the last. Asking again would fail if the leader has moved since, although all is decided.
+		if err != nil || len(list) < batch {
 			return n, err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -235,6 +236,35 @@ func tracesWaiting(t *testing.T, h [3]*host) {
 		})
 	}
 	h[0].mustWhenServed(409, "POST", "/api/transactions/traced/2", `{"decision":"commit"}`)
+}
+
+// TestDecideAllDuringMoves commits pairs of transactions while their leader moves from node to node. No message may be
+// lost or repeated, and a request that has decided both transactions must say so.
+func TestDecideAllDuringMoves(t *testing.T) {
+	h := three(t)
+	h[0].must(201, "PUT", "/api/queues/%2F/q", `{"durable":true}`)
+	messages := 0
+	commitPair := func() (leader string) {
+		for range 2 {
+			messages++
+			h[messages%3].post("%2F/amq.default", "q", fmt.Sprintf(`%s"%d"`, prepare, messages))
+		}
+		leader = h[0].mustWhenServed(200, "GET", "/api/transactions/%2F?columns=node&count=1", "").body
+		got := h[0].mustWhenServed(200, "POST", "/api/transactions/%2F", `{"decision":"commit"}`).body
+		if strings.TrimSpace(got) != `{"transactions":2}` {
+			t.Fatalf("got %s, want 2 transactions", got)
+		}
+		return leader
+	}
+	for move := range long.Pick(10, 200) {
+		node := fmt.Sprintf(`"%d@test"`, move%3)
+		policy := `{"pattern":"^amq.transactions$","definition":{"ha-mode":"nodes","ha-params":[` + node + `]}}`
+		if a := h[0].do("PUT", "/api/policies/%2F/p", policy); a.status >= 300 {
+			t.Fatalf("the policy was refused: %d %s", a.status, a.body)
+		}
+		wait.Until(t, "the move to "+node, func() bool { return strings.Contains(commitPair(), node) })
+	}
+	agree(t, h[:], map[string]string{"/api/queues/%2F/q?columns=messages": fmt.Sprintf(`{"messages":%d}`, messages)})
 }
 
 // TestRightsToKeysAndTransactions checks the rights of users without permissions in the vhost, and with too few.
