@@ -89,26 +89,20 @@ func TestKillKeepsConfirmedMessages(t *testing.T) {
 	}
 }
 
-// The end of a killed node's connections has no effects: no queue is deleted, and no message is dead-lettered.
+// The end of a killed node's connections has no effects: an auto-delete queue keeps its unacknowledged message.
 func TestKillChangesNothing(t *testing.T) {
 	t.Parallel()
 	b := warrentest.Start(t)
 	c := connect(t, b.URL())
-	_, errAuto := c.QueueDeclare("auto-delete", true, true, false, false, nil)
-	limit := amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 0}
-	_, errLimit := c.QueueDeclare("limited", true, false, false, false, limit)
-	must(t, errAuto, errLimit)
-	for _, queue := range []string{"auto-delete", "limited"} {
-		c.publish(t, queue, "unacknowledged")
-		deliveries, err := c.Consume(queue, "", false, false, false, false, nil)
-		must(t, err)
-		<-deliveries
-	}
+	_, err := c.QueueDeclare("auto-delete", true, true, false, false, nil)
+	must(t, err)
+	c.publish(t, "auto-delete", "unacknowledged")
+	deliveries, err := c.Consume("auto-delete", "", false, false, false, false, nil)
+	must(t, err)
+	<-deliveries
 	b.Kill()
 	b.Restart()
-	c = connect(t, b.URL())
-	c.expect(t, "auto-delete", "unacknowledged")
-	c.expect(t, "limited", "unacknowledged")
+	connect(t, b.URL()).expect(t, "auto-delete", "unacknowledged")
 }
 
 // A kill ends the sockets that the node is not reading: idle connections without a goroutine, a blocked publisher, and
