@@ -12,13 +12,10 @@ func TestKillFreezesFiles(t *testing.T) {
 	dir := t.TempDir()
 	name := filepath.Join(dir, "segment")
 	f, err := fs.Open(name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer f.Close()
-	if _, err := f.WriteAt([]byte("before"), 0); err != nil {
-		t.Fatal(err)
-	}
+	_, err = f.WriteAt([]byte("before"), 0)
+	must(t, err)
 	fs.embedded.kill()
 
 	_, errWrite := f.WriteAt([]byte("after"), 0)
