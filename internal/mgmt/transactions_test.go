@@ -267,6 +267,21 @@ func TestDecideAllDuringMoves(t *testing.T) {
 	agree(t, h[:], map[string]string{"/api/queues/%2F/q?columns=messages": fmt.Sprintf(`{"messages":%d}`, messages)})
 }
 
+// TestDecideAllInBatches commits one transaction more than Access.DecideAll lists at a time.
+func TestDecideAllInBatches(t *testing.T) {
+	long.SkipIfShort(t)
+	const count = 2049
+	h := start(t, nil)
+	h.must(201, "PUT", "/api/queues/%2F/q", `{}`)
+	for i := range count {
+		h.post("%2F/amq.default", "q", fmt.Sprintf(`%s"%d"`, prepare, i))
+	}
+	got := h.must(200, "POST", "/api/transactions/%2F", `{"decision":"commit"}`).body
+	if want := fmt.Sprintf(`{"transactions":%d}`, count); strings.TrimSpace(got) != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 // TestRightsToKeysAndTransactions checks the rights of users without permissions in the vhost, and with too few.
 func TestRightsToKeysAndTransactions(t *testing.T) {
 	h := start(t, nil)
