@@ -89,7 +89,7 @@ func TestAnnotator(t *testing.T) {
 }
 
 func TestAnnotationsCostLittle(t *testing.T) {
-	if size := unsafe.Sizeof(Message{}); size > 128 {
+	if size := unsafe.Sizeof(Message{}); size > 136 {
 		t.Errorf("a message has %d bytes", size)
 	}
 	var an Annotator

@@ -18,6 +18,8 @@ const (
 	arenaMax   = 16 << 10 // bytes: one message that nobody settles can keep this much allocated
 	// adoptMax is the size of the largest message that is always copied, in bytes.
 	adoptMax = 32 << 10
+
+	messageSize = int(unsafe.Sizeof(Message{}))
 )
 
 // A Budget counts the memory that several holders of buffers use together. A Budget does not enforce its limit: holders
@@ -41,11 +43,11 @@ func (b *Budget) Used() int64 { return b.used.Load() }
 func (b *Budget) Full() bool { return b != nil && b.used.Load() >= b.Limit }
 
 // Adopt returns m or a copy of m, with one reference that the caller must release, and charges the memory to the
-// budget. Small messages are always copied. A large message keeps its buffers, unless the budget is full and the
-// message is not Dense.
+// budget. A message from Share is never copied, and any other small message always is. A large message keeps its
+// buffers, unless the budget is full and the message is not Dense.
 func (a *Arena) Adopt(m *Message, budget *Budget) *Message {
 	n := m.Footprint()
-	if n > adoptMax && (m.Dense() || !budget.Full()) {
+	if m.shared || n > adoptMax && (m.Dense() || !budget.Full()) {
 		m.Retain(1)
 		m.Charge(budget)
 		return m
@@ -91,7 +93,7 @@ func (a *Arena) Footprint() int {
 	if a.buf == nil {
 		return 0
 	}
-	return len(a.buf.data) + a.buf.used*int(unsafe.Sizeof(Message{}))
+	return len(a.buf.data) + a.buf.used*messageSize
 }
 
 // Empty reports whether a holds no memory.

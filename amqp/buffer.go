@@ -8,7 +8,10 @@ import (
 // bufferSizes are the sizes of pooled buffers, in bytes. Each size is twice the previous size, so at most half of a
 // buffer is unused. The largest buffer holds two frames of RabbitMQ's default frame_max, so that consecutive frames of
 // a large body need not be moved.
-var bufferSizes = [...]int{4 << 10, 8 << 10, 16 << 10, 32 << 10, 64 << 10, 128 << 10, 256 << 10}
+var bufferSizes = [...]int{bufferMin / 2, bufferMin, 8 << 10, 16 << 10, 32 << 10, 64 << 10, 128 << 10, 256 << 10}
+
+// bufferMin is the size of the smallest buffer from NewBuffer, in bytes.
+const bufferMin = 4 << 10
 
 var bufferPools [len(bufferSizes)]sync.Pool
 
@@ -25,15 +28,18 @@ type Buffer struct {
 	// Owned by the creator.
 	first          Message // allocated with the buffer, since many buffers have only one
 	pages          [][]Message
-	used           int  // number of Messages handed out
-	refersToOthers bool // some Messages refer to other buffers
+	used           int          // number of Messages handed out
+	refersToOthers bool         // some Messages refer to other buffers
+	attached       *attachments // nil before the first Attach
 }
 
 // messagePage is the number of Messages allocated at a time, after the first.
 const messagePage = 16
 
 // NewBuffer returns a buffer of at least size bytes with one reference, the caller's.
-func NewBuffer(size int) *Buffer {
+func NewBuffer(size int) *Buffer { return newBuffer(max(size, bufferMin)) }
+
+func newBuffer(size int) *Buffer {
 	class := int8(-1)
 	for i, s := range bufferSizes {
 		if size <= s {
@@ -58,7 +64,7 @@ func NewBuffer(size int) *Buffer {
 // small buffer does not come from a pool.
 func TightBuffer(size int) *Buffer {
 	if 2*size >= bufferSizes[0] {
-		return NewBuffer(size)
+		return newBuffer(size)
 	}
 	b := &Buffer{data: make([]byte, max(size, 1)), class: -1}
 	b.refs.Store(1)
@@ -121,6 +127,9 @@ func (b *Buffer) reset() {
 // use.
 func (b *Buffer) shrink() {
 	b.uncharge()
+	if b.attached != nil {
+		b.attached.release()
+	}
 	if b.refersToOthers {
 		b.refersToOthers, b.first = false, Message{}
 		for _, page := range b.pages {
@@ -134,6 +143,9 @@ func (b *Buffer) shrink() {
 func (b *Buffer) charge(to *Budget) {
 	if to != nil && b.budget.Load() == nil && b.budget.CompareAndSwap(nil, to) {
 		to.Add(int64(len(b.data)))
+		if b.attached != nil {
+			b.attached.charge(to)
+		}
 	}
 }
 

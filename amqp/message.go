@@ -12,6 +12,7 @@ type Message struct {
 	Header  []byte // payload of the content header, unchanged
 	Body    []byte // the body, or its first part if it arrived in several frames
 	Size    int    // of the whole body, in bytes
+	BodyID  BodyID // set if other messages have the same body
 
 	Expiration int64  // the expiration property in milliseconds, -1 if absent
 	Flags      uint16 // the property flags: which properties are present
@@ -19,6 +20,7 @@ type Message struct {
 	Priority   uint8  // 0 if absent
 	Features   Features
 
+	shared    bool       // see Share
 	buf       *Buffer    // contains Address, Header and, unless fragments is set, Body
 	fragments *fragments // nil for all but large bodies
 
@@ -267,10 +269,15 @@ func (m *Message) CopyTo(b *Buffer, dst []byte) *Message {
 		n += copy(dst[n:], p)
 	}
 	c.Body = dst[:n:n]
-	c.Size = m.Size
-	c.Expiration, c.Flags, c.Persistent, c.Priority = m.Expiration, m.Flags, m.Persistent, m.Priority
-	c.Features, c.annotations = m.Features, m.annotations
+	c.copyFields(m)
 	return c
+}
+
+// copyFields copies all but the parts and their memory from another message.
+func (m *Message) copyFields(from *Message) {
+	m.Size, m.BodyID = from.Size, from.BodyID
+	m.Expiration, m.Flags, m.Persistent, m.Priority = from.Expiration, from.Flags, from.Persistent, from.Priority
+	m.Features, m.annotations = from.Features, from.annotations
 }
 
 // Derive returns a new message with m's body and the given address and content header, in a buffer of its own, with one
@@ -282,18 +289,23 @@ func (m *Message) Derive(address, header []byte) (*Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	src := Message{Address: address, Header: header, Size: m.Size}
+	src := Message{Address: address, Header: header, Size: m.Size, BodyID: m.BodyID}
 	src.CacheProperties(&f)
 	if m.Size < shareFrom {
 		src.Body, src.fragments = m.Body, m.fragments
 		b := NewBuffer(src.Footprint())
 		return src.CopyTo(b, b.data), nil
 	}
+	c := m.withSameBody(address, header)
+	c.copyFields(&src)
+	return c, nil
+}
+
+// withSameBody returns a message with copies of address and header, and with m's body. Its other fields are not set.
+func (m *Message) withSameBody(address, header []byte) *Message {
 	b := NewBuffer(len(address) + len(header))
 	c := b.newMessage()
 	n := copy(b.data, address)
-	*c = src
-	c.buf = b
 	c.Address = b.data[:n:n]
 	c.Header = b.data[n : n+copy(b.data[n:], header)]
 	c.Body = m.Body
@@ -305,7 +317,7 @@ func (m *Message) Derive(address, header []byte) (*Message, error) {
 	for _, held := range c.fragments.bufs {
 		held.Retain(1)
 	}
-	return c, nil
+	return c
 }
 
 // CacheProperties copies the properties that the broker needs most often from f to the fields of m. An expiration that

@@ -17,7 +17,7 @@ type ReadBuffer struct {
 // only if their Buffer was retained.
 func (r *ReadBuffer) Space() []byte {
 	if r.buf == nil {
-		r.size = max(r.size, bufferSizes[0])
+		r.size = max(r.size, bufferMin)
 		r.buf = NewBuffer(r.size)
 		r.r, r.w = 0, 0
 	}
@@ -59,7 +59,7 @@ func (r *ReadBuffer) Filled(n int) {
 	switch {
 	case n == room && r.size < bufferSizes[len(bufferSizes)-1]:
 		r.size = min(4*r.size, bufferSizes[len(bufferSizes)-1])
-	case n < bufferSizes[0]/2 && r.size > bufferSizes[0]:
+	case n < bufferMin/2 && r.size > bufferMin:
 		r.size /= 2
 	}
 }
@@ -108,12 +108,12 @@ func (r *ReadBuffer) NextSize() int {
 	if r.buf != nil {
 		return len(r.buf.data)
 	}
-	return max(r.size, bufferSizes[0])
+	return max(r.size, bufferMin)
 }
 
 // UseSmallBuffers makes the next buffer as small as the frames allow, whatever the load.
 func (r *ReadBuffer) UseSmallBuffers() {
-	r.size = bufferSizes[0]
+	r.size = bufferMin
 	r.Shrink()
 }
 

@@ -1,0 +1,125 @@
+package amqp
+
+import "slices"
+
+// A NodeFrame is a frame that one node sends to another node: see cluster.Net.Send. The receiver gets the parts joined,
+// in a Buffer that has the attachments.
+//
+// Attachments and parts of SplicedPart bytes or more must not change any more, because they are not copied. If they are
+// slices of buffers, Held must contain these buffers. The sender retains them as long as necessary.
+type NodeFrame struct {
+	Queue       uint64 // number of the queue that the frame is about; 0: none
+	Parts       [][]byte
+	Attachments []Attachment
+	Held        []*Buffer
+}
+
+// SplicedPart is the size in bytes from which a part of a NodeFrame is not copied.
+const SplicedPart = 4 << 10
+
+// Keep returns a frame like f that stays valid until its Release, whatever the maker of f reuses.
+func (f *NodeFrame) Keep() NodeFrame {
+	kept := NodeFrame{f.Queue, slices.Clone(f.Parts), slices.Clone(f.Attachments), slices.Clone(f.Held)}
+	for i, p := range kept.Parts {
+		if len(p) < SplicedPart {
+			kept.Parts[i] = slices.Clone(p)
+		}
+	}
+	for _, b := range kept.Held {
+		b.Retain(1)
+	}
+	return kept
+}
+
+// Release releases a frame from Keep.
+func (f *NodeFrame) Release() {
+	for _, b := range f.Held {
+		b.Release(1)
+	}
+}
+
+// An Attachment is a body that travels beside a NodeFrame, instead of inside the frame. So a link can carry a
+// shared body once for many frames, and a large body in pieces.
+type Attachment struct {
+	ID   BodyID   // zero if no other frame has the body
+	Body []byte   // the body or its first part; the whole body after a link has received it
+	More [][]byte // further parts
+}
+
+// LargeBody is the size in bytes from which a body is an Attachment even if it has no BodyID.
+const LargeBody = 256 << 10
+
+// IsAttached reports whether a body with the given ID and size in bytes travels as an Attachment.
+func IsAttached(id BodyID, size int) bool { return id != 0 || size >= LargeBody }
+
+// Size returns the bytes of the body.
+func (a *Attachment) Size() int {
+	n := len(a.Body)
+	for _, p := range a.More {
+		n += len(p)
+	}
+	return n
+}
+
+// A RefCounted is memory with a count of references: a *Buffer or a *Message.
+type RefCounted interface {
+	Retain(n int32)
+	Release(n int32)
+}
+
+// attachments are those of the frame in a Buffer.
+type attachments struct {
+	list   []Attachment
+	memory []RefCounted // with a reference each
+}
+
+// Attach adds an attachment to the frame in b. b retains the attachment's memory until b's last release, so that a
+// reference to b keeps the whole frame. memory is nil if the garbage collector keeps the body. Only b's creator may
+// call Attach.
+func (b *Buffer) Attach(a Attachment, memory RefCounted) {
+	if b.attached == nil {
+		b.attached = new(attachments)
+	}
+	b.attached.list = append(b.attached.list, a)
+	if memory != nil {
+		memory.Retain(1)
+		b.attached.memory = append(b.attached.memory, memory)
+	}
+}
+
+// Attachments returns the attachments of the frame in b, in the order of Attach. They are valid as long as b.
+func (b *Buffer) Attachments() []Attachment {
+	if b.attached == nil {
+		return nil
+	}
+	return b.attached.list
+}
+
+// release releases the attachments' memory, and keeps the arrays for the buffer's next use.
+func (a *attachments) release() {
+	for _, m := range a.memory {
+		m.Release(1)
+	}
+	clear(a.list)
+	clear(a.memory)
+	a.list, a.memory = a.list[:0], a.memory[:0]
+}
+
+// charge charges the buffers of a received frame's attachments.
+func (a *attachments) charge(to *Budget) {
+	for _, m := range a.memory {
+		if b, ok := m.(*Buffer); ok {
+			b.charge(to)
+		}
+	}
+}
+
+// RestoreAttached is Restore for a message whose body is an attachment of b. The queue keeps such a message without a
+// copy, as after Share.
+func RestoreAttached(b *Buffer, address, header []byte, a Attachment) (*Message, error) {
+	m, err := Restore(b, address, header, a.Body)
+	if err == nil {
+		m.BodyID, m.shared = a.ID, true
+	}
+	return m, err
+}
