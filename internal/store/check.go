@@ -152,17 +152,19 @@ func (f *file) readMetadata(sealed bool) error {
 		_, err := readFooter(disk, &h)
 		return err
 	}
-	sc := scanner{f: disk}
-	for off, end := int64(dataStart), f.written.Load(); off < end; {
+	sc := scanner{f: disk, limit: f.written.Load()}
+	for off := int64(dataStart); off < sc.limit; {
 		var h header
 		if !h.parse(sc.view(off, recordHeader), f.salt) {
 			return errors.Join(ErrDamaged, sc.err)
 		}
-		rec := sc.view(off, h.size())
-		if len(rec) < h.size() || crc32.Checksum(rec[recordHeader:], castagnoli) != h.bodyCRC {
-			return errors.Join(ErrDamaged, sc.err)
+		if h.typ&typeMask != typeBody { // Queue.Verify checks a body along with its messages
+			rec := sc.view(off, h.size())
+			if len(rec) < h.size() || crc32.Checksum(rec[recordHeader:], castagnoli) != h.bodyCRC {
+				return errors.Join(ErrDamaged, sc.err)
+			}
 		}
-		off += int64(padded(len(rec)))
+		off += int64(padded(h.size()))
 	}
 	return nil
 }

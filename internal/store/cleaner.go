@@ -12,11 +12,15 @@ import (
 // and keeps a spare file ready. It ends when the store closes.
 func (s *Store) runCleaner() {
 	defer s.workers.Done()
-	retry := time.NewTimer(time.Hour)
-	defer retry.Stop()
+	timer := time.NewTimer(time.Hour)
+	defer timer.Stop()
 	for {
+		s.cleanAt = time.Time{}
 		if err := s.maintain(); err != nil {
-			retry.Reset(s.opt.ProbeInterval)
+			s.cleanAt = earlier(s.cleanAt, time.Now().Add(s.opt.ProbeInterval))
+		}
+		if !s.cleanAt.IsZero() {
+			timer.Reset(max(time.Until(s.cleanAt), 1)) // not 0: see CONTRIBUTING.md
 		}
 		select {
 		case <-s.stop:
@@ -24,7 +28,7 @@ func (s *Store) runCleaner() {
 		case <-s.cleanerWake:
 		case check := <-s.checks:
 			check()
-		case <-retry.C:
+		case <-timer.C:
 		}
 	}
 }
@@ -44,6 +48,8 @@ func (s *Store) maintain() error {
 		}
 		next.free()
 		uncache(next.log)
+		s.measure(next.log)
+		s.measure(next.extents)
 		unthrottled := s.logBytes(&next) > 2*s.opt.LogMax
 		err := s.shrinkLog(&next, unthrottled)
 		if err == nil {
@@ -154,14 +160,14 @@ const adoptRun = 32 << 10
 
 // adoptable reports whether a segment can become an extent as it is.
 func (f *file) adoptable() bool {
-	live := f.live.Load()
+	live := f.liveBytes()
 	return f.sealed && !f.faulty.Load() && 2*live >= f.end-dataStart && live >= adoptRun*int64(f.queues)
 }
 
 // deadBytes returns the part of the files' size that live messages do not use.
 func deadBytes(files []*file) (n int64) {
 	for _, f := range files {
-		n += f.size - f.live.Load()
+		n += f.size - f.liveBytes()
 	}
 	return n
 }
@@ -173,12 +179,18 @@ func deadBytes(files []*file) (n int64) {
 // While the store reclaims space, shrinkLog also removes segments while half a segment or more can be gained. A sparse
 // segment then becomes an extent without a copy too, because the disk may have no room until empty segments are freed.
 //
+// A log at rest that is mostly dead is shrunk as if its limit were 0. A call then makes at most one extent, so that the
+// copies take little room before their sources are freed.
+//
 // No file is freed before the next manifest, and the log grows meanwhile. So a call removes at most about
 // Options.LogMax bytes.
 func (s *Store) shrinkLog(p *plan, unthrottled bool) error {
-	floor := s.logBytes(p) - s.opt.LogMax
+	limit, floor := s.opt.LogMax, s.logBytes(p)-s.opt.LogMax
+	if floor <= 0 && !p.reclaim && s.shrinksAtRest(p.log) {
+		limit, floor = 0, s.logBytes(p)-1
+	}
 	due := func() bool {
-		return s.logBytes(p) > s.opt.LogMax || p.log[0].onlyMarks() || anyFaulty(p.log) ||
+		return s.logBytes(p) > limit || p.log[0].onlyMarks() || anyFaulty(p.log) ||
 			p.reclaim && deadBytes(p.log) >= s.opt.SegmentSize/2
 	}
 	for len(p.log) > 0 && s.logBytes(p) > floor && due() {
@@ -186,7 +198,7 @@ func (s *Store) shrinkLog(p *plan, unthrottled bool) error {
 		if f := from[0]; f.adoptable() || p.reclaim && f.sealed && f.count.Load() > 0 {
 			p.extents = append(p.extents, f)
 		} else {
-			from = s.sparseRun(p)
+			from = s.sparseRun(p, limit)
 			created, err := s.copyLive(from, unthrottled)
 			switch unreadable := errors.Is(err, errUnreadable); {
 			case unreadable && len(from) > 1:
@@ -209,14 +221,14 @@ func (s *Store) shrinkLog(p *plan, unthrottled bool) error {
 	return nil
 }
 
-// sparseRun returns the oldest segment, and the following segments that are beyond the log's limit and fit into the
+// sparseRun returns the oldest segment, and the following segments that are beyond limit, in bytes, and fit into the
 // same extent. A new file costs several syncs. With an extent for each segment, the cleaner could not keep up with a
 // busy disk.
-func (s *Store) sparseRun(p *plan) []*file {
-	excess := min(s.logBytes(p)-s.opt.LogMax, s.opt.LogMax)
+func (s *Store) sparseRun(p *plan, limit int64) []*file {
+	excess := min(s.logBytes(p)-limit, s.opt.LogMax)
 	var live int64
 	for n, f := range p.log {
-		live += f.live.Load()
+		live += f.liveBytes()
 		if n > 0 && (excess <= 0 || live > s.opt.SegmentSize || f.adoptable() || f.stuck || p.log[0].stuck) {
 			return p.log[:n]
 		}
@@ -229,7 +241,7 @@ func (s *Store) sparseRun(p *plan) []*file {
 func (s *Store) merge(p *plan, unthrottled bool) error {
 	var sparse, small []*file
 	for _, f := range p.extents {
-		switch live := f.live.Load(); {
+		switch live := f.liveBytes(); {
 		case f.stuck || slices.Contains(p.created, f):
 		case float64(live) < s.opt.MergeBelow*float64(f.size):
 			sparse = append(sparse, f)
@@ -243,7 +255,7 @@ func (s *Store) merge(p *plan, unthrottled bool) error {
 	var from []*file
 	var total, size int64
 	for _, f := range sparse {
-		if live := f.live.Load(); total+live <= s.opt.SegmentSize {
+		if live := f.liveBytes(); total+live <= s.opt.SegmentSize {
 			from, total, size = append(from, f), total+live, size+f.size
 		}
 	}
@@ -258,8 +270,8 @@ func (s *Store) merge(p *plan, unthrottled bool) error {
 func (s *Store) compactSparsest(p *plan, unthrottled bool) error {
 	var sparsest *file
 	for _, f := range p.extents {
-		live := f.live.Load()
-		if !f.stuck && 2*extentSize(live) <= f.size && (sparsest == nil || live < sparsest.live.Load()) {
+		live := f.liveBytes()
+		if !f.stuck && 2*extentSize(live) <= f.size && (sparsest == nil || live < sparsest.liveBytes()) {
 			sparsest = f
 		}
 	}

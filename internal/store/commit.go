@@ -20,7 +20,9 @@ import (
 type commit struct {
 	batches   []batch
 	drops     []uint64
-	bytes     int   // upper bound of the records' size
+	bytes     int   // upper bound of the records' size in the active segment
+	reused    int   // size of the body records that the active segment has already, and a new segment would need
+	shares    bool  // a message has a BodyID
 	records   int   // messages to be written
 	before    int   // the part of records from before the current call of fill
 	full      bool  // the current call of fill has no room for more messages
@@ -74,6 +76,7 @@ func (s *Store) runCommitter() {
 			if c := &s.commit; c.sync && s.failure == nil {
 				s.short.learn(c.bytes, time.Since(now), s.opt.CommitMax)
 			}
+			s.writeLarge()
 		case taskSync:
 			s.lateSync()
 		case taskReleaseIdle:
@@ -99,6 +102,7 @@ func (s *Store) schedule() (plan schedule) {
 	plan.work, plan.urgent, plan.closing = len(s.dirty) > 0 || len(s.drops) > 0, s.urgent, s.closing
 	plan.pollAt = s.pollAt
 	s.mu.Unlock()
+	plan.urgent = plan.urgent || s.large.body != nil
 	if s.unsynced {
 		plan.syncAt = s.syncAt
 	}
@@ -134,6 +138,8 @@ func (s *Store) gather(now time.Time, end bool) {
 	}
 	c.batches = c.batches[:0]
 	c.bytes, c.records = recordHeader*len(c.drops), 0
+	c.reused, c.shares = 0, false
+	s.commitNumber++
 	c.sync, c.syncSoon = false, len(c.drops) > 0
 	c.awaited, c.settleErr, c.pollAt = false, nil, time.Time{}
 	kept, rest := list[:0], list
@@ -269,7 +275,7 @@ func (c *commit) takeMessages(t *batch, limit int) {
 			waiting[n].skip = true
 		}
 	} else {
-		for n < len(waiting) && c.tryAdd(&waiting[n], q.flush, limit) {
+		for n < len(waiting) && c.tryAdd(q, &waiting[n], limit) {
 			n++
 		}
 	}
@@ -280,21 +286,55 @@ func (c *commit) takeMessages(t *batch, limit int) {
 	q.inFlight = t.ops
 }
 
-// tryAdd reports whether o fits into the commit, and counts it if it has to be written.
-func (c *commit) tryAdd(o *op, f Flush, limit int) bool {
+// tryAdd reports whether a message of q can join the commit, and counts the message if it has to be written.
+func (c *commit) tryAdd(q *Queue, o *op, limit int) bool {
 	o.skip = o.state != opWaiting
 	if o.skip {
 		return true
 	}
 	size := padded(int(o.size))
-	if c.records > c.before && c.bytes+size > limit {
-		c.full = true
+	if o.m.BodyID != 0 {
+		if !c.tryAddBody(q.s, o, limit-size) {
+			return false
+		}
+	} else if !c.fits(size, limit) {
 		return false
 	}
 	c.bytes += size
 	c.records++
-	c.sync = c.sync || f == FlushSync
-	c.syncSoon = c.syncSoon || f == FlushInterval
+	c.sync = c.sync || q.flush == FlushSync
+	c.syncSoon = c.syncSoon || q.flush == FlushInterval
+	return true
+}
+
+// fits reports whether the commit has room for size more bytes. The first message always fits.
+func (c *commit) fits(size, limit int) bool {
+	c.full = c.full || c.records > c.before && c.bytes+size > limit
+	return !c.full
+}
+
+// tryAddBody is the part of tryAdd for a shared body. A commit counts each body once.
+func (c *commit) tryAddBody(s *Store, o *op, limit int) bool {
+	if s.awaitsBody(o) {
+		return false
+	}
+	key := o.m.bodyKey()
+	e := s.bodies[key]
+	var fresh, reused int
+	switch size := padded(recordHeader + int(key.size)); {
+	case e.countedIn == s.commitNumber:
+	case e.written():
+		reused = size
+	default:
+		fresh = size
+	}
+	if !c.fits(fresh, limit) {
+		return false
+	}
+	c.bytes += fresh
+	c.reused += reused
+	c.shares = true
+	s.bodies.set(key, bodyEntry{e.ref, s.commitNumber})
 	return true
 }
 

@@ -67,7 +67,7 @@ func (t *batch) index(f *file, synced bool) (bytes int64, elided uint64) {
 	q := t.q
 	for k := range t.ops {
 		o := &t.ops[k]
-		bytes += pendingBytes(o.size)
+		bytes += o.pendingBytes()
 		if o.state == opSettled {
 			elided++
 		}
@@ -80,9 +80,9 @@ func (t *batch) index(f *file, synced bool) (bytes int64, elided uint64) {
 		if o.state != opWaiting {
 			continue
 		}
-		q.index.insert(o.m.Seq, f, o.off, o.size, o.head)
+		q.index.insert(o.m.Seq, f, o.off, o.size, o.layout)
 		if o.m.Flags&FlagNoCache != 0 {
-			f.noCacheBytes += int64(o.size)
+			f.noCacheBytes += int64(o.size) + o.layout.shared()
 		}
 		if n, noted := q.counts[o.m.Seq]; noted {
 			q.setCount(o.m.Seq, n)

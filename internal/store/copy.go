@@ -18,6 +18,12 @@ type move struct {
 	to uint32 // offset of the copy
 }
 
+// A movedBody is a body that is copied to an extent.
+type movedBody struct {
+	from *file
+	ref  reference
+}
+
 // errUnreadable is wrapped by the error of a copy whose source cannot be read.
 var errUnreadable = errors.New("store: a file cannot be read")
 
@@ -31,18 +37,11 @@ func (s *Store) copyLive(files []*file, unthrottled bool) (*file, error) {
 	var moves []move
 	total := int64(0)
 	for _, f := range files {
-		var q *Queue
-		err := f.entries(func(e *entry) {
-			if e.typ != typeMessage {
-				return
-			}
-			q = s.ownerOf(e, q)
-			if q == nil || !q.isLiveIn(e.seq, f) {
-				return
-			}
+		bodies, err := s.eachLive(f, func(q *Queue, e *entry) {
 			moves = append(moves, move{q: q, from: f, entry: *e})
 			total += int64(padded(int(e.size)))
 		})
+		total += bodies
 		if err != nil {
 			f.stuck = true
 			return nil, fmt.Errorf("%w: %s: %w", errUnreadable, f.name, err)
@@ -76,6 +75,27 @@ func (s *Store) copyLive(files []*file, unthrottled bool) (*file, error) {
 	s.relocate(to, moves)
 	markStuck(files)
 	return to, nil
+}
+
+// eachLive calls yield for each live message in f. It returns the bytes of the body records that they refer to.
+func (s *Store) eachLive(f *file, yield func(*Queue, *entry)) (bodies int64, err error) {
+	var q *Queue
+	counted := map[reference]bool{}
+	err = f.entries(func(e *entry) {
+		if e.typ != typeMessage {
+			return
+		}
+		q = s.ownerOf(e, q)
+		if q == nil || !q.isLiveIn(e.seq, f) {
+			return
+		}
+		if e.layout.isShared() && !counted[e.ref] {
+			counted[e.ref] = true
+			bodies += e.ref.recordBytes()
+		}
+		yield(q, e)
+	})
+	return bodies, err
 }
 
 // ownerOf returns the queue of an entry; nil if the queue was dropped. previous is the result for the entry before,
@@ -112,41 +132,101 @@ func (q *Queue) isLiveIn(seq uint64, f *file) bool {
 // moveBlock is the size of a read or write in bytes, unless a record is larger.
 const moveBlock = 1 << 20
 
-// copyMoves appends the records of moves to the extent to.
-func (s *Store) copyMoves(to *file, moves []move, unthrottled bool) error {
-	var in, out []byte
-	unsynced := 0
-	flush := func() error {
-		if _, err := to.f.WriteAt(out, to.end); err != nil {
-			return fmt.Errorf("write %s: %w", to.name, err)
+// An extentWriter appends records to a new extent, in blocks.
+type extentWriter struct {
+	s           *Store
+	to          *file
+	unthrottled bool
+	out         []byte // the bytes from to.end that are not written yet
+	unsynced    int    // bytes
+}
+
+// read appends size bytes at off of a file to w.out, and returns them.
+func (w *extentWriter) read(from *file, off int64, size int) ([]byte, error) {
+	at := len(w.out)
+	w.out = slices.Grow(w.out, size)[:at+size]
+	if got, err := from.f.ReadAt(w.out[at:], off); got < size {
+		from.stuck = true
+		return nil, fmt.Errorf("%w: %s: %w", errUnreadable, from.name, err)
+	}
+	return w.out[at:], nil
+}
+
+// flush writes w.out if it has at least the given number of bytes.
+func (w *extentWriter) flush(least int) error {
+	n, to := len(w.out), w.to
+	if n < least {
+		return nil
+	}
+	if _, err := to.f.WriteAt(w.out, to.end); err != nil {
+		return fmt.Errorf("write %s: %w", to.name, err)
+	}
+	to.end += int64(n)
+	w.out = w.out[:0]
+	w.unsynced += n
+	if w.unsynced >= 8*moveBlock { // keeps the committer's syncs from waiting behind a lot of data
+		w.unsynced = 0
+		if err := to.f.Sync(); err != nil {
+			return fmt.Errorf("sync %s: %w", to.name, err)
 		}
-		to.end += int64(len(out))
-		n := len(out)
-		out = out[:0]
-		unsynced += n
-		if unsynced >= 8*moveBlock { // keeps the committer's syncs from waiting behind a lot of data
-			unsynced = 0
-			if err := to.f.Sync(); err != nil {
-				return fmt.Errorf("sync %s: %w", to.name, err)
+	}
+	return w.s.copyRate.wait(n, w.s.opt.MoveRate, w.unthrottled, w.s.stop)
+}
+
+// copyBodies appends each body that moves refer to, once, and makes the moves refer to the copies.
+func (w *extentWriter) copyBodies(moves []move) error {
+	copies := map[movedBody]uint32{}
+	for i := range moves {
+		m := &moves[i]
+		if !m.layout.isShared() {
+			continue
+		}
+		body := movedBody{m.from, m.ref}
+		if copies[body] == 0 {
+			copies[body] = uint32(w.to.off)
+			if err := w.copyBody(body); err != nil {
+				return err
 			}
 		}
-		return s.copyRate.wait(n, s.opt.MoveRate, unthrottled, s.stop)
+		m.ref.off = copies[body]
 	}
+	return nil
+}
+
+func (w *extentWriter) copyBody(b movedBody) error {
+	w.out = appendBodyHeader(w.out, b.ref.size, w.to.salt)
+	w.to.addBody(b.ref.size)
+	for at := b.ref.start(); at < b.ref.end(); at += moveBlock {
+		if _, err := w.read(b.from, at, int(min(moveBlock, b.ref.end()-at))); err != nil {
+			return err
+		}
+		if err := w.flush(moveBlock); err != nil {
+			return err
+		}
+	}
+	w.out = append(w.out, zeros[:padded(int(b.ref.size))-int(b.ref.size)]...)
+	return nil
+}
+
+// copyMoves appends the records of moves to the extent to, after their bodies.
+func (s *Store) copyMoves(to *file, moves []move, unthrottled bool) error {
+	w := extentWriter{s: s, to: to, unthrottled: unthrottled}
 	to.off = to.end
+	if err := w.copyBodies(moves); err != nil {
+		return err
+	}
 	var last *Queue
 	for i := 0; i < len(moves); {
 		first := &moves[i]
 		n, size := adjacent(moves[i:])
-		in = slices.Grow(in[:0], size)[:size]
-		if got, err := first.from.f.ReadAt(in, int64(first.off)); got < size {
-			first.from.stuck = true
-			return fmt.Errorf("%w: %s: %w", errUnreadable, first.from.name, err)
+		records, err := w.read(first.from, int64(first.off), size)
+		if err != nil {
+			return err
 		}
 		for k := range n {
 			m := &moves[i+k]
-			rec := in[m.off-first.off:][:padded(int(m.size))]
+			rec := records[m.off-first.off:][:padded(int(m.size))]
 			m.prepare(rec, to)
-			out = append(out, rec...)
 			to.off += int64(len(rec))
 			if m.q != last {
 				last = m.q
@@ -154,13 +234,11 @@ func (s *Store) copyMoves(to *file, moves []move, unthrottled bool) error {
 			}
 		}
 		i += n
-		if len(out) >= moveBlock {
-			if err := flush(); err != nil {
-				return err
-			}
+		if err := w.flush(moveBlock); err != nil {
+			return err
 		}
 	}
-	return flush()
+	return w.flush(0)
 }
 
 // adjacent returns how many of the first moves to fetch with one read, and their size in bytes.
@@ -182,6 +260,11 @@ func (m *move) prepare(rec []byte, to *file) {
 	var h header
 	if !h.parse(rec, m.from.salt) || h.queue != m.q.id || h.seq != m.seq || h.size() != int(m.size) {
 		m.restoreHeader(rec)
+	} else if h.isReference() && crc32.Checksum(rec[recordHeader:m.size], castagnoli) == h.bodyCRC {
+		_, id := parseReference(rec[:m.size])
+		m.ref.append(rec[:m.size-referenceSize], id)
+		h.bodyCRC = crc32.Checksum(rec[recordHeader:m.size], castagnoli)
+		h.put(rec, 0)
 	}
 	setSalt(rec, to.salt)
 	m.to = uint32(to.off)
@@ -194,8 +277,12 @@ func (m *move) prepare(rec []byte, to *file) {
 // Rewrite. The body's checksum is wrong on purpose, because the lengths of the body's parts are unknown.
 func (m *move) restoreHeader(rec []byte) {
 	h := header{
-		typ: typeMessage, queue: m.q.id, seq: m.seq, priority: m.priority, flags: m.flags, props: min(m.head, maxProps),
-		body: m.size - recordHeader, bodyCRC: ^crc32.Checksum(rec[recordHeader:m.size], castagnoli),
+		typ: typeMessage, queue: m.q.id, seq: m.seq, priority: m.priority, flags: m.flags,
+		props: min(m.layout.head(m.size), maxProps),
+		body:  m.size - recordHeader, bodyCRC: ^crc32.Checksum(rec[recordHeader:m.size], castagnoli),
+	}
+	if m.layout.isShared() {
+		h.typ = typeReference
 	}
 	h.put(rec, 0)
 }

@@ -19,6 +19,7 @@
 //  7. A record is overwritten only to repair it: see Queue.Rewrite and Queue.Verify.
 //  8. Damage never settles a message. The message stays live but unreadable, or its number is reported as missing.
 //  9. Appending and settling never wait for the disk. Queue.Submit signals backpressure instead.
+//  10. A message refers only to a body in its own file, and only once that body is written: see body.go and large.go.
 //
 // # Files
 //
@@ -35,8 +36,9 @@
 //
 // Segments are preallocated, and the records of all queues are interleaved in them. A full segment is sealed with a
 // footer, which lists its records without their content. When the log exceeds Options.LogMax, the cleaner turns the
-// oldest segment into an extent, or copies its live messages to a new extent. SetReclaim asks for the same below
-// that limit. The cleaner also merges sparse extents, writes the manifest, and keeps a spare file ready.
+// oldest segment into an extent, or copies its live messages to a new extent. The same happens below that limit
+// while the log is at rest, and after SetReclaim. The cleaner also merges sparse extents, writes the manifest, and
+// keeps a spare file ready.
 //
 // # Commit
 //
@@ -80,6 +82,7 @@
 //	                                  the fault may be lost: see Queue.Missing. An absent file has the same effect.
 //
 // A damaged body also makes the number missing if recovery needs a field of that body: in a mark, a changelog record,
-// or a message with FlagTimed. The callers decide what follows. A mirrored queue fetches an unreadable message from
-// another node and calls Rewrite. A queue without another copy reports the loss and settles the message.
+// a message with FlagTimed, or a reference to a shared body. The callers decide what follows. A mirrored queue fetches
+// an unreadable message from another node and calls Rewrite. A queue without another copy reports the loss and settles
+// the message.
 package store

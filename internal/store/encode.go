@@ -22,13 +22,15 @@ type encoder struct {
 	at  int64  // file offset of buf
 	err error  // of the first failed write; nothing more is written
 
+	bodies *bodyTable // of f
+
 	synced bool // no record is encoded yet, and the earlier records of f are synced
 }
 
 // encode writes the commit's records to f, from f.end, and sets f.off to their end. It does not sync.
-func (c *commit) encode(f *file) error {
+func (c *commit) encode(f *file, bodies *bodyTable) error {
 	f.off = f.end
-	w := encoder{f: f, buf: c.buf[:0], at: f.end, synced: f.synced.Load() == f.end}
+	w := encoder{f: f, buf: c.buf[:0], at: f.end, bodies: bodies, synced: f.synced.Load() == f.end}
 	for _, id := range c.drops {
 		w.buf = appendPairs(w.buf, f.salt, id, typeDrop, nil)
 		w.flagFirst()
@@ -36,6 +38,11 @@ func (c *commit) encode(f *file) error {
 	}
 	for i := range c.batches {
 		t := &c.batches[i]
+		for k := 0; c.shares && k < len(t.ops); k++ { // first, so that one read gets many bodies or many references
+			if o := &t.ops[k]; !o.skip && o.m.BodyID != 0 {
+				w.body(&o.m)
+			}
+		}
 		for k := range t.ops {
 			if o := &t.ops[k]; !o.skip {
 				w.message(t.q.id, o)
@@ -49,46 +56,39 @@ func (c *commit) encode(f *file) error {
 	return w.err
 }
 
-// message encodes the message of o, and records its position in o.
+// message encodes the message of o, and records its position in o. A shared body must be in the segment already.
 func (w *encoder) message(queue uint64, o *op) {
 	m := &o.m
 	var h header
 	h.describe(queue, m)
+	var e entry // filled field by field: a literal would be copied, which stalls the CPU
 	at := len(w.buf)
 	b := h.appendPrefix(append(w.buf, zeros[:]...), m)
 	b = append(append(b, m.Address...), m.Props...)
-	o.off, o.head = uint32(w.f.off), uint32(len(b)-at-recordHeader)
-	large := len(m.Body) >= largePart
-	for _, p := range m.More {
-		large = large || len(p) >= largePart
-	}
-	if !large {
-		b = append(b, m.Body...)
-		for _, p := range m.More {
-			b = append(b, p...)
-		}
+	uncopied := false
+	switch {
+	case m.BodyID != 0:
+		e.ref = (*w.bodies)[m.bodyKey()].ref
+		b = e.ref.append(b, m.BodyID)
+	case m.hasLargePart():
+		uncopied = true
+	default:
+		b = m.appendContent(b)
 	}
 	h.bodyCRC = crc32.Checksum(b[at+recordHeader:], castagnoli)
-	if large {
-		h.bodyCRC = crc32.Update(h.bodyCRC, castagnoli, m.Body)
-		for _, p := range m.More {
-			h.bodyCRC = crc32.Update(h.bodyCRC, castagnoli, p)
-		}
+	if uncopied {
+		h.bodyCRC = m.contentCRC(h.bodyCRC)
 	}
 	h.put(b[at:], w.f.salt)
 	w.buf = b
 	w.flagFirst()
-	if large {
-		w.flush(len(b))
-		w.write(m.Body)
-		for _, p := range m.More {
-			w.write(p)
-		}
+	if uncopied {
+		w.writeContent(m)
 	}
-	w.buf = append(w.buf, zeros[:padded(h.size())-h.size()]...)
+	w.pad(h.size())
 
-	var e entry // filled field by field: a literal would be copied, which stalls the CPU
-	e.typ, e.queue, e.seq, e.head = typeMessage, queue, m.Seq, o.head
+	o.off, o.layout = uint32(w.f.off), h.layout(m)
+	e.typ, e.queue, e.seq, e.layout = typeMessage, queue, m.Seq, o.layout
 	e.priority, e.deliveries = m.Priority, m.Deliveries
 	e.expires, e.flags = m.storedExpiry()
 	w.endRecord(&e, h.size())
@@ -97,6 +97,62 @@ func (w *encoder) message(queue uint64, o *op) {
 		w.endRecord(&moved, 0)
 	}
 }
+
+// body encodes the body record for m, unless the segment has that body already.
+func (w *encoder) body(m *Message) {
+	key := m.bodyKey()
+	if (*w.bodies)[key].written() {
+		return
+	}
+	ref := reference{off: uint32(w.f.off), size: key.size, crc: m.contentCRC(0)}
+	w.bodies.set(key, bodyEntry{ref: ref})
+	w.buf = appendBodyHeader(w.buf, ref.size, w.f.salt)
+	w.flagFirst()
+	if m.hasLargePart() {
+		w.writeContent(m)
+	} else {
+		w.buf = m.appendContent(w.buf)
+	}
+	w.pad(int(ref.size))
+	w.f.addBody(ref.size)
+	w.flushFull()
+}
+
+// addBody accounts for a body record at f.off, with size bytes of content, and advances f.off.
+func (f *file) addBody(size uint32) {
+	f.footer.add(&entry{typ: typeBody, size: recordHeader + size})
+	bytes := reference{size: size}.recordBytes()
+	f.off += bytes
+	f.bodies.Add(bytes)
+}
+
+func (m *Message) hasLargePart() bool {
+	large := len(m.Body) >= largePart
+	for _, p := range m.More {
+		large = large || len(p) >= largePart
+	}
+	return large
+}
+
+func (m *Message) appendContent(b []byte) []byte {
+	b = append(b, m.Body...)
+	for _, p := range m.More {
+		b = append(b, p...)
+	}
+	return b
+}
+
+// writeContent writes the buffer, and then m's body without a copy.
+func (w *encoder) writeContent(m *Message) {
+	w.flush(len(w.buf))
+	w.write(m.Body)
+	for _, p := range m.More {
+		w.write(p)
+	}
+}
+
+// pad appends the padding that follows size bytes.
+func (w *encoder) pad(size int) { w.buf = append(w.buf, zeros[:padded(size)-size]...) }
 
 var zeros [recordHeader]byte
 
@@ -121,14 +177,18 @@ func (w *encoder) flagFirst() {
 	}
 }
 
-// endRecord ends a record of size bytes: it adds e to the footer, and writes the buffer up to the last multiple of
-// writeMax.
+// endRecord ends a record of size bytes, and adds e to the footer.
 func (w *encoder) endRecord(e *entry, size int) {
 	f := w.f
 	e.off, e.size = uint32(f.off), uint32(size)
 	f.footer.add(e)
 	f.off += int64(padded(size))
-	if upTo := f.off - f.off%writeMax; upTo > w.at {
+	w.flushFull()
+}
+
+// flushFull writes the buffer up to the last multiple of writeMax.
+func (w *encoder) flushFull() {
+	if upTo := w.f.off - w.f.off%writeMax; upTo > w.at {
 		w.flush(int(upTo - w.at))
 	}
 }

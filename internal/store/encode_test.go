@@ -43,7 +43,7 @@ func bigCommit(t *tape) (*commit, *file) {
 func TestLargeCommitIsWrittenInPieces(t *testing.T) {
 	var disk tape
 	c, f := bigCommit(&disk)
-	if err := c.encode(f); err != nil {
+	if err := c.encode(f, new(bodyTable)); err != nil {
 		t.Fatal(err)
 	}
 	from := dataStart
@@ -72,7 +72,7 @@ func TestLargeCommitIsWrittenInPieces(t *testing.T) {
 func TestNoWriteFollowsAFailedPiece(t *testing.T) {
 	disk := tape{failAt: 2}
 	c, f := bigCommit(&disk)
-	if err := c.encode(f); !errors.Is(err, errTape) || len(disk.ends) != 2 {
+	if err := c.encode(f, new(bodyTable)); !errors.Is(err, errTape) || len(disk.ends) != 2 {
 		t.Errorf("%v after %d writes", err, len(disk.ends))
 	}
 }

@@ -37,6 +37,8 @@ type file struct {
 
 	noCacheBytes int64 // of records with FlagNoCache; owned by the committer, and later by the cleaner
 
+	measured measurement // of bodies; owned by the cleaner
+
 	// for extents only; owned by the cleaner
 	state     extentState
 	described int64 // value of count when state was computed
@@ -46,6 +48,7 @@ type file struct {
 	written atomic.Int64 // copy of end for other goroutines
 	synced  atomic.Int64 // end of the records that are known to be durable; 0 while not even the head is
 	live    atomic.Int64 // bytes of live messages' records
+	bodies  atomic.Int64 // bytes of body records; the cleaner subtracts those without live messages, see measure
 	count   atomic.Int64 // live messages; never rises in an extent, see describe
 	pins    atomic.Int64 // readers and FileRegions that are using the file
 	faulty  atomic.Bool  // see CheckFiles: the cleaner must remove the file

@@ -9,11 +9,12 @@ import (
 
 // An entry is the metadata of a record, without the message's data.
 type entry struct {
-	typ        uint8 // type without the has* bits
+	typ        uint8 // type without the has* bits; typeMessage also for a record of typeReference
 	queue, seq uint64
-	off, size  uint32 // offset in the file, and size without padding
-	head       uint32 // see slot.head; for messages only
-	expires    int64  // as stored, and so are flags: see entry.timed
+	off, size  uint32    // offset in the file, and size without padding
+	layout     layout    // for messages only
+	ref        reference // if the layout is shared
+	expires    int64     // as stored, and so are flags: see entry.timed
 	priority   uint8
 	flags      uint8
 	deliveries uint32
@@ -36,12 +37,13 @@ type footer struct {
 }
 
 const (
-	sameQueue  = 0x08 // same queue as in the previous entry
-	nextSeq    = 0x10 // the sequence number is that of the previous message plus one
-	withExpiry = 0x20
-	withMeta   = 0x40 // priority and flags follow
-	withCount  = 0x80 // deliveries follow
-	isFault    = 0x40 // for a hole, in place of withMeta
+	entryTypeMask = 0x07
+	sameQueue     = 0x08 // same queue as in the previous entry
+	nextSeq       = 0x10 // the sequence number is that of the previous message plus one
+	withExpiry    = 0x20
+	withMeta      = 0x40 // priority and flags follow
+	withCount     = 0x80 // deliveries follow
+	isFault       = 0x40 // for a hole, in place of withMeta
 )
 
 func (f *footer) add(e *entry) {
@@ -66,7 +68,14 @@ func (f *footer) add(e *entry) {
 			f.b = binary.AppendUvarint(f.b, e.seq)
 		}
 		f.seq = e.seq
-		f.b = binary.AppendUvarint(f.b, uint64(e.head))
+		if e.layout.isShared() {
+			tag = tag&^entryTypeMask | typeReference
+			f.b = binary.AppendUvarint(f.b, uint64(e.ref.off/recordAlign))
+			f.b = binary.AppendUvarint(f.b, uint64(e.ref.size))
+			f.b = binary.AppendUvarint(f.b, uint64(e.ref.crc))
+		} else {
+			f.b = binary.AppendUvarint(f.b, uint64(e.layout))
+		}
 		if e.expires != 0 {
 			tag |= withExpiry
 			f.b = binary.AppendUvarint(f.b, uint64(e.expires))
@@ -104,15 +113,15 @@ func eachFooter(b []byte, off uint32, yield func(*entry)) error {
 	var seq uint64
 	for len(c.Rest) > 0 {
 		tag := c.Octet()
-		e = entry{typ: tag & 0x07, queue: e.queue}
+		e = entry{typ: tag & entryTypeMask, queue: e.queue}
 		if tag&sameQueue == 0 {
 			e.queue = c.Uvarint()
 		}
 		switch e.typ {
-		case typeDrop:
+		case typeDrop, typeBody:
 		case typeHole:
 			e.fault = tag&isFault != 0
-		case typeMessage:
+		case typeMessage, typeReference:
 			if tag&nextSeq != 0 {
 				seq++
 			} else {
@@ -138,7 +147,7 @@ func eachFooter(b []byte, off uint32, yield func(*entry)) error {
 			return errFooter
 		}
 		size := c.Uvarint()
-		if c.Bad || at+size > 1<<32-1 {
+		if c.Bad || at+size > 1<<32-1 || e.layout.isShared() && size < recordHeader+referenceSize {
 			return errFooter
 		}
 		e.off, e.size = uint32(at), uint32(size)
@@ -150,7 +159,12 @@ func eachFooter(b []byte, off uint32, yield func(*entry)) error {
 
 // readMessageFields reads the fields between the sequence number and the size of a message's entry.
 func (e *entry) readMessageFields(c *amqp.Cursor, tag byte) {
-	e.head = uint32(c.Uvarint())
+	if e.typ == typeReference {
+		e.ref = reference{uint32(c.Uvarint()) * recordAlign, uint32(c.Uvarint()), uint32(c.Uvarint())}
+		e.typ, e.layout = typeMessage, sharedLayout(e.ref)
+	} else {
+		e.layout = layout(c.Uvarint())
+	}
 	if tag&withExpiry != 0 {
 		e.expires = int64(c.Uvarint())
 	}

@@ -9,8 +9,8 @@ import (
 // Footers and manifests survive a round trip.
 func TestFooter(t *testing.T) {
 	entries := []entry{
-		{typ: typeMessage, queue: 7, seq: 1, size: 100, head: 20},
-		{typ: typeMessage, queue: 7, seq: 2, size: 101, head: 20, expires: 1_700_000_000_000},
+		{typ: typeMessage, queue: 7, seq: 1, size: 100, layout: 20},
+		{typ: typeMessage, queue: 7, seq: 2, size: 101, layout: 20, expires: 1_700_000_000_000},
 		{typ: typeHole, queue: 9, size: 48},
 		{typ: typeHole, size: 512, fault: true},
 		{typ: typeSettle, queue: 7, size: 72, pairs: []Range{{1, 1}, {5, 900}}},

@@ -19,14 +19,14 @@ type chunk struct {
 }
 
 type slot struct {
-	delta uint32 // seq minus chunk.base
-	off   uint32
-	size  uint32 // size of the record without padding
-	head  uint32 // bytes between the record's header and the content
+	delta  uint32 // seq minus chunk.base
+	off    uint32
+	size   uint32 // size of the record without padding
+	layout layout
 }
 
 // content returns the size of the message's content.
-func (s *slot) content() int64 { return int64(s.size) - recordHeader - int64(s.head) }
+func (s *slot) content() int64 { return s.layout.content(s.size) }
 
 const (
 	chunkMax   = 64
@@ -80,6 +80,7 @@ type index struct {
 	count       int
 	bytes       int64 // total size of the records
 	body        int64 // total size of the messages' content
+	shared      int64 // the part of body that is in body records
 	largeChunks int   // chunks of chunkMax slots
 	fresh       int   // chunks that insert has created since the last spill
 	loads       int   // pages loaded since the last full spill
@@ -91,13 +92,13 @@ type index struct {
 }
 
 // insert appends a message. The caller ensures that seq is higher than all others in the index.
-func (x *index) insert(seq uint64, f *file, off, size, head uint32) {
-	x.addSlot(seq, f, off, size, head)
+func (x *index) insert(seq uint64, f *file, off, size uint32, l layout) {
+	x.addSlot(seq, f, off, size, l)
 	f.count.Add(1)
 }
 
 // addSlot is insert for a message that f.count already includes.
-func (x *index) addSlot(seq uint64, f *file, off, size, head uint32) {
+func (x *index) addSlot(seq uint64, f *file, off, size uint32, l layout) {
 	var c *chunk
 	if n := len(x.chunks); n > x.head {
 		c = x.chunks[n-1]
@@ -122,13 +123,14 @@ func (x *index) addSlot(seq uint64, f *file, off, size, head uint32) {
 		c.base, c.file = seq, f
 		x.chunks = append(x.chunks, c)
 	}
-	s := slot{uint32(seq - c.base), off, size, head}
+	s := slot{uint32(seq - c.base), off, size, l}
 	c.live |= 1 << len(c.slots)
 	c.slots = append(c.slots, s)
 	f.live.Add(int64(padded(int(size))))
 	x.count++
 	x.bytes += int64(padded(int(size)))
 	x.body += s.content()
+	x.shared += l.shared()
 }
 
 // newChunk returns an empty chunk with capacity size, which is one of chunkSizes.
@@ -214,6 +216,7 @@ func (x *index) removeSlots(i int, mask uint64) (emptied bool) {
 		s := &c.slots[bits.TrailingZeros64(m)]
 		size += int64(padded(int(s.size)))
 		body += s.content()
+		x.shared -= s.layout.shared()
 	}
 	n := bits.OnesCount64(mask)
 	c.live &^= mask

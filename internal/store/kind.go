@@ -76,7 +76,7 @@ func (m *Message) decodeKind(head int) {
 
 // timed returns the kind and the expiry time of the entry's record.
 func (e *entry) timed() Timed {
-	if kind := kindOf(e.flags, e.expires, int(e.head)); kind != KindMessage {
+	if kind := kindOf(e.flags, e.expires, int(e.layout.head(e.size))); kind != KindMessage {
 		return Timed{Seq: e.seq, Kind: kind}
 	}
 	return Timed{Seq: e.seq, Expires: e.expires}

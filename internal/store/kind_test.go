@@ -69,7 +69,7 @@ func TestKindIsNotExpiry(t *testing.T) {
 		}
 		at := location{seq: 9, file: &file{salt: testSalt}, size: uint32(recordSize(&want))}
 		at.deliveries = want.Deliveries
-		if again, err := recordAt(7, &got, at); err != nil || string(again) != string(record[:at.size]) {
+		if again, err := recordAt(7, &got, at, reference{}); err != nil || string(again) != string(record[:at.size]) {
 			t.Errorf("%+v is rewritten as %x, %v, want %x", want, again, err, record)
 		}
 	}

@@ -81,7 +81,7 @@ func (q *Queue) dropSettled() (bytes int64) {
 	n, waiting := 0, q.queued.waiting()
 	for ; n < len(waiting) && waiting[n].state == opSettled; n++ {
 		o := &waiting[n]
-		bytes += pendingBytes(o.size)
+		bytes += o.pendingBytes()
 		q.elided = o.m.Seq
 		o.m.release()
 	}

@@ -1,5 +1,7 @@
 package store
 
+import "github.com/warrenmq/warren/amqp"
+
 // A Message is a record of a queue: a message, unless Kind says otherwise.
 type Message struct {
 	Seq        uint64
@@ -22,6 +24,9 @@ type Message struct {
 	Props   []byte   // at most 16 MiB less one byte
 	Body    []byte   // after Read: the whole body
 	More    [][]byte // further parts of the body, only for Queue.Message
+	// BodyID is set if other messages may have the same body. A file has such a body only once. Read may return an ID
+	// that the store has given to a large body.
+	BodyID amqp.BodyID
 
 	// Memory holds the parts; nil if they are not reference-counted. Queue.Message takes over one reference, and
 	// releases the reference when the message is on disk or no longer needs to be written. After Read the caller must

@@ -58,7 +58,7 @@ func damageStore(t *testing.T, seed uint64) {
 	live, last := map[uint64][]uint64{}, map[uint64]uint64{}
 	past, rounds := r.disk.Crash(seed), 5+rng.IntN(60)
 	for round := range rounds {
-		id := uint64(1 + rng.IntN(3))
+		id := seed%2*fanout + uint64(1+rng.IntN(3))
 		q, events := r.st.Queue(id), newRecorder()
 		q.Handle(events, store.FlushSync)
 		q.SetStickyFailure()

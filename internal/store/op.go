@@ -12,16 +12,29 @@ type op struct {
 	size  uint32 // size of its record without padding
 
 	// owned by the committer once the op is in a commit
-	skip bool   // the message is not written
-	off  uint32 // file offset of its record
-	head uint32 // see slot.head
+	skip   bool   // the message is not written
+	off    uint32 // file offset of its record
+	layout layout
 }
 
 // opOverhead is the approximate memory of an op and of the amqp.Message that it refers to, in bytes.
 const opOverhead = 320
 
-// pendingBytes returns what a message whose record has size bytes adds to Store.pending.
-func pendingBytes(size uint32) int64 { return int64(size) + opOverhead }
+// pendingBytes returns what o adds to Store.pending. A shared body counts for each of its messages, which may have
+// copies of it. A large body counts in Store.largePending instead.
+func (o *op) pendingBytes() int64 {
+	n := int64(o.size) + opOverhead
+	if o.m.BodyID != 0 && o.largeBody() == nil {
+		n += int64(o.m.content())
+	}
+	return n
+}
+
+// largeBody returns nil unless o's message is large.
+func (o *op) largeBody() *largeBody {
+	b, _ := o.m.Memory.(*largeBody)
+	return b
+}
 
 type opState uint8
 
@@ -56,7 +69,7 @@ type opQueue struct {
 
 func (l *opQueue) waiting() []op { return l.ops[l.head:] }
 
-func (l *opQueue) add(m *Message, size int, pool *opPool) {
+func (l *opQueue) add(m *Message, size int, pool *opPool) *op {
 	switch {
 	case len(l.ops) < cap(l.ops):
 	case l.ops == nil:
@@ -69,6 +82,7 @@ func (l *opQueue) add(m *Message, size int, pool *opPool) {
 		l.ops, l.head = l.waiting(), 0 // append copies only the waiting ops to a larger array
 	}
 	l.ops = append(l.ops, op{m: *m, size: uint32(size)})
+	return &l.ops[len(l.ops)-1]
 }
 
 // take removes and returns the first n ops. If no other ops wait, take hands over the array, so that an idle queue has
@@ -117,7 +131,7 @@ type opPool struct {
 }
 
 const (
-	opPoolMax = 1 << 15 // limit on held; an op has 184 bytes
+	opPoolMax = 1 << 15 // limit on held; an op has 192 bytes
 	opCapMax  = 1 << 13 // capacity of the largest slice that is kept
 )
 

@@ -6,7 +6,7 @@ import "time"
 type Options struct {
 	SegmentSize int64 // bytes of a segment; default 64 MiB. A larger message gets a segment of its own size
 	LogMax      int64 // bytes of segments before the oldest live messages are moved out; default 1 GiB
-	CommitMax   int   // approximate limit on the bytes of one commit; default 4 MiB
+	CommitMax   int   // approximate limit on the bytes of one commit; default 4 MiB. A larger body is written in pieces
 	PendingMax  int64 // bytes of memory for unwritten messages, above which Submit signals backpressure; default 32 MiB
 	Spares      int   // free files kept for reuse; default 2, and at least 1
 	IndexMax    int64 // bytes of memory for all indexes, above which parts spill to disk; default 32 MiB
@@ -16,6 +16,7 @@ type Options struct {
 	CommitDelay   time.Duration // least time between commits for messages with MayWait, up to SettleDelay; default 0
 	FlushInterval time.Duration // longest time from a write to its sync with FlushInterval; default 1 s
 	ProbeInterval time.Duration // time between attempts to write while the disk fails; default 1 s
+	RestDelay     time.Duration // the log is at rest when no segment has been filled for this time; default 10 s
 	SlowSync      time.Duration // a sync that takes longer raises AlarmSlow; default 2 s
 
 	MergeBelow float64 // fraction of live bytes below which an extent is merged with others; default 0.3
@@ -85,6 +86,7 @@ func (o Options) withDefaults() Options {
 	dur(&o.Linger, 5*time.Millisecond)
 	dur(&o.FlushInterval, time.Second)
 	dur(&o.ProbeInterval, time.Second)
+	dur(&o.RestDelay, 10*time.Second)
 	dur(&o.SlowSync, 2*time.Second)
 	if o.CommitMax <= 0 {
 		o.CommitMax = 4 << 20

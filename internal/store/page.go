@@ -14,10 +14,11 @@ import (
 //
 // The copy on disk is only an optimisation: an unreadable page is rebuilt from the footers of the files.
 type page struct {
-	live  rangeSet
-	last  uint64 // upper bound of the numbers in live
-	parts []part // in order of seq
-	body  int64  // bytes of the messages' content; an estimate once some are settled
+	live   rangeSet
+	last   uint64 // upper bound of the numbers in live
+	parts  []part // in order of seq
+	body   int64  // bytes of the messages' content; an estimate once some are settled
+	shared int64  // the part of body that is in body records; likewise
 
 	at   int64 // offset in the scratch file
 	size int
@@ -53,13 +54,16 @@ func (x *index) settlePage(i int, from, to uint64) (n int, emptied bool) {
 			k := int(end - r.From + 1)
 			bytes := t.bytes * int64(k) / int64(t.n)
 			body := p.body * int64(k) / int64(p.n())
+			shared := p.shared * int64(k) / int64(p.n())
 			t.n -= k
 			t.bytes -= bytes
 			p.body -= body
+			p.shared -= shared
 			emptied = t.file.subtractLive(k, bytes) || emptied
 			x.count -= k
 			x.bytes -= bytes
 			x.body -= body
+			x.shared -= shared
 			n += k
 			r.From = end + 1
 		}
@@ -107,10 +111,11 @@ func pageOf(chunks []*chunk, buf []byte) (*page, []byte) {
 			t.n++
 			t.bytes += int64(padded(int(s.size)))
 			p.body += s.content()
+			p.shared += s.layout.shared()
 			buf = binary.AppendUvarint(buf, num-seq)
 			buf = binary.AppendVarint(buf, int64(s.off)-int64(end))
 			buf = binary.AppendUvarint(buf, uint64(s.size))
-			buf = binary.AppendUvarint(buf, uint64(s.head))
+			buf = binary.AppendUvarint(buf, uint64(s.layout))
 			seq, end = num, s.off+uint32(padded(int(s.size)))
 		}
 	}
@@ -126,8 +131,8 @@ func (p *page) entries(b []byte, yield func(pageEntry)) {
 	for len(c.Rest) > 0 && !c.Bad {
 		seq += c.Uvarint()
 		off := uint32(int64(end) + c.Varint())
-		size, head := uint32(c.Uvarint()), uint32(c.Uvarint())
-		yield(pageEntry{seq, off, size, head})
+		size, l := uint32(c.Uvarint()), layout(c.Uvarint())
+		yield(pageEntry{seq, off, size, l})
 		end = off + uint32(padded(int(size)))
 	}
 }

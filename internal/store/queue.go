@@ -1,9 +1,12 @@
 package store
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/warrenmq/warren/amqp"
 )
 
 // A Handler receives the outcome of a queue's messages. The committer makes one call at a time. The methods must not
@@ -50,6 +53,8 @@ type Queue struct {
 
 	tenant atomic.Pointer[Tenant] // nil before SetTenant
 	light  atomic.Bool            // at the last Submit of messages, the tenant was light and a publisher waited
+
+	largeBodies atomic.Int32 // that wait for the disk
 
 	// guarded by mu, which is held at most for the time it takes to copy a few messages
 	mu      sync.Mutex
@@ -126,6 +131,12 @@ func (q *Queue) Message(m *Message) {
 	if !m.ValidKind() {
 		panic("store: the record's fields do not suit its kind")
 	}
+	if m.content() > q.s.opt.CommitMax {
+		large := *m
+		large.BodyID = cmp.Or(m.BodyID, amqp.NewBodyID())
+		large.Memory = q.newLargeBody(&large)
+		m = &large
+	}
 	size := recordSize(m)
 	q.mu.Lock()
 	if q.dropped {
@@ -145,10 +156,10 @@ func (q *Queue) Message(m *Message) {
 	if m.NoLinger {
 		q.noLingerUpTo = m.Seq
 	}
-	q.queued.add(m, size, &q.s.ops)
-	q.currentTenant().pending.Add(pendingBytes(uint32(size)))
+	pending := q.queued.add(m, size, &q.s.ops).pendingBytes()
+	q.currentTenant().pending.Add(pending)
 	q.mu.Unlock()
-	q.s.pending.Add(pendingBytes(uint32(size)))
+	q.s.pending.Add(pending)
 }
 
 // Settle marks the live messages in [from, to] as settled. A message that is not on disk yet no longer needs to be
@@ -281,11 +292,11 @@ func (q *Queue) Len() int {
 	return q.index.count
 }
 
-// Bytes returns the disk space used by the queue's live messages.
+// Bytes returns the disk space used by the queue's live messages. A shared body counts for each of its messages.
 func (q *Queue) Bytes() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.index.bytes
+	return q.index.bytes + q.index.shared
 }
 
 // Last returns the highest sequence number that the store has seen for this queue. The next number must be higher.
@@ -303,7 +314,7 @@ func (q *Queue) Count(from, to uint64) (n int, bytes int64) {
 	n, bytes = q.index.sum(from, to)
 	for o := range q.unwritten(from, to) {
 		n++
-		bytes += int64(o.m.payload() - len(o.m.Address) - len(o.m.Props))
+		bytes += int64(o.m.content())
 	}
 	return n, bytes
 }
@@ -324,7 +335,7 @@ func (q *Queue) Drop() {
 	q.account()
 	var bytes int64
 	for i := range waiting {
-		bytes += pendingBytes(waiting[i].size)
+		bytes += waiting[i].pendingBytes()
 	}
 	q.currentTenant().pending.Add(-bytes)
 	parked, syncs := q.parked, q.syncs

@@ -2,9 +2,9 @@ package store
 
 import (
 	"errors"
-	"fmt"
 	"hash/crc32"
 	"math/bits"
+	"slices"
 	"sync"
 )
 
@@ -136,7 +136,7 @@ type location struct {
 	file       *file
 	off        uint32
 	size       uint32
-	head       uint32 // see slot.head
+	layout     layout
 	deliveries uint32
 }
 
@@ -187,6 +187,9 @@ func (r *readRequest) fetchAll(locations []location) []Message {
 		if !isRegion {
 			n = coalesce(locations)
 			copied += int(locations[n-1].off + locations[n-1].size - locations[0].off)
+			for _, p := range locations[:n] {
+				copied += int(p.layout.shared())
+			}
 			out = r.q.s.fetch(r.q.id, locations[:n], out)
 		}
 		locations = locations[n:]
@@ -196,7 +199,7 @@ func (r *readRequest) fetchAll(locations []location) []Message {
 
 // isAt decodes the header of rec, and reports whether the header belongs to the queue's message at p.
 func (h *header) isAt(rec []byte, queue uint64, p location) bool {
-	return h.parse(rec, p.file.salt) && h.typ&typeMask == typeMessage && h.queue == queue && h.seq == p.seq &&
+	return h.parse(rec, p.file.salt) && h.isMessage() && h.queue == queue && h.seq == p.seq &&
 		h.size() == int(p.size)
 }
 
@@ -209,8 +212,8 @@ func (s *Store) unpin(f *file) {
 
 // find looks up the requested messages. Messages on disk are returned as locations, each with a pin on its file. If no
 // message is on disk, the messages that wait for the committer are returned as copies in out. If the messages are in
-// the current commit, the request is parked until the commit completes. If the next locations are paged out, paged is
-// their placeholder: the caller must load the page and call find again.
+// the current commit, or the first is too large to copy, the request is parked until the next commit completes. If the
+// next locations are paged out, paged is their placeholder: the caller must load the page and call find again.
 func (r *readRequest) find(locations []location) (_ []location, out []Message, paged *chunk, parked bool) {
 	q := r.q
 	q.mu.Lock()
@@ -234,17 +237,29 @@ func (r *readRequest) find(locations []location) (_ []location, out []Message, p
 			return locations, nil, nil, true
 		}
 	}
+	out, parked = r.copyWaiting(room)
+	if parked {
+		q.parked = append(q.parked, r)
+	}
+	return locations, out, nil, parked
+}
+
+// copyWaiting returns copies of the wanted messages that wait for the committer, up to room bytes. It stops at a large
+// message, whose copy would block the committer. wait is true if that message is the first. The queue's mu is held.
+func (r *readRequest) copyWaiting(room int) (out []Message, wait bool) {
+all:
 	for _, w := range r.wanted {
-		for o := range q.unwritten(w.From, w.To) {
-			if room <= 0 && len(out) > 0 {
-				break
+		for o := range r.q.unwritten(w.From, w.To) {
+			if o.largeBody() != nil || room <= 0 && len(out) > 0 {
+				wait = len(out) == 0
+				break all
 			}
 			out = append(out, o.m)
-			room -= int(o.size)
+			room -= recordHeader + o.m.payload()
 		}
 	}
-	q.s.copyParts(out)
-	return locations, out, nil, false
+	r.q.s.copyParts(out)
+	return out, wait
 }
 
 // locations appends the locations of the live messages in w, each with a pin on its file, while the messages fit into
@@ -265,13 +280,13 @@ func (x *index) locations(
 		}
 		for m := c.live & c.mask(w.From, w.To); m != 0; m &= m - 1 {
 			s := c.slots[bits.TrailingZeros64(m)]
-			*room -= int(s.size)
+			*room -= int(s.size) + int(s.layout.shared())
 			if *room < 0 && len(locations) > 0 {
 				return locations, nil
 			}
 			c.file.pins.Add(1)
 			seq := c.base + uint64(s.delta)
-			locations = append(locations, location{seq, c.file, s.off, s.size, s.head, counts[seq]})
+			locations = append(locations, location{seq, c.file, s.off, s.size, s.layout, counts[seq]})
 		}
 	}
 	return locations, nil
@@ -344,22 +359,29 @@ func (s *Store) fetch(queue uint64, locations []location, out []Message) []Messa
 	}
 	buf = s.compactBuffer(buf, locations)
 	buf.Retain(int32(len(locations)))
+	out = slices.Grow(out, len(locations)) // shared has pointers into out
+	var shared []sharedRead
 	for _, p := range locations {
 		out = append(out, Message{Seq: p.seq})
 		m := &out[len(out)-1]
 		var h header
 		switch rec := buf.Bytes()[p.off-start:][:p.size]; {
 		case n < len(span):
-			m.Err = fmt.Errorf("read message %d of queue %d: %w", p.seq, queue, err)
+			m.fail(queue, err)
 		case !h.isAt(rec, queue, p) || crc32.Checksum(rec[recordHeader:], castagnoli) != h.bodyCRC:
-			m.Err = fmt.Errorf("read message %d of queue %d: %w", p.seq, queue, ErrDamaged)
+			m.fail(queue, ErrDamaged)
 		default:
 			h.message(rec[recordHeader:], m)
 			m.Deliveries = p.deliveries
+			if h.isReference() {
+				ref, _ := parseReference(rec)
+				shared = append(shared, sharedRead{m, ref})
+			}
 		}
 		m.Memory = buf
 	}
 	buf.Release(1)
+	s.fetchBodies(queue, first.file, shared)
 	return out
 }
 

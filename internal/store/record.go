@@ -20,19 +20,21 @@ import (
 //
 // The header has its own checksum, so that a record with a damaged body still identifies its queue and the start of the
 // next record. The body of a message consists of the expiry (int64), delivery count (uint32) and origin (two uint64),
-// each only if its bit is set in the type, then the address, the properties and the content. The body of a settlement
-// consists of pairs of uint64: the first and last settled number, or 0 and the highest delivered number. Delivery
-// counts are pairs of seq and count.
+// each only if its bit is set in the type, then the address, the properties and the content. With typeReference a
+// reference takes the place of the content: see body.go. The body of a settlement consists of pairs of uint64: the
+// first and last settled number, or 0 and the highest delivered number. Delivery counts are pairs of seq and count.
 const (
 	recordHeader = 40
 	recordAlign  = 8
 
-	typeHole    = 0 // in footers only: bytes that hold no record
-	typeMessage = 1
-	typeSettle  = 2
-	typeCounts  = 3
-	typeDrop    = 4
-	typeMask    = 0x0f
+	typeHole      = 0 // in footers only: bytes that hold no record
+	typeMessage   = 1
+	typeSettle    = 2
+	typeCounts    = 3
+	typeDrop      = 4
+	typeBody      = 5 // content that messages refer to; it has no queue, and its bodyCRC is 0
+	typeReference = 6 // a message whose content is in a body record
+	typeMask      = 0x0f
 
 	hasExpiry     = 0x10
 	hasDeliveries = 0x20
@@ -56,6 +58,9 @@ type header struct {
 
 // size returns the record's size without padding.
 func (h *header) size() int { return recordHeader + int(h.body) }
+
+func (h *header) isMessage() bool   { return h.typ&typeMask == typeMessage || h.isReference() }
+func (h *header) isReference() bool { return h.typ&typeMask == typeReference }
 
 // padded rounds n up to a multiple of recordAlign.
 func padded(n int) int { return (n + recordAlign - 1) &^ (recordAlign - 1) }
@@ -109,6 +114,10 @@ func (h *header) parse(b []byte, salt uint64) (ok bool) {
 	switch h.typ & typeMask {
 	case typeMessage:
 		return uint64(h.prefix())+uint64(h.address)+uint64(h.props) <= uint64(h.body)
+	case typeReference:
+		return uint64(h.prefix())+uint64(h.address)+uint64(h.props)+referenceSize <= uint64(h.body)
+	case typeBody:
+		return true
 	case typeSettle, typeCounts:
 		return h.body%16 == 0
 	case typeDrop:
@@ -117,7 +126,8 @@ func (h *header) parse(b []byte, salt uint64) (ok bool) {
 	return false
 }
 
-// message decodes the body of a message record into m. The parts of m are slices of body.
+// message decodes the body of a message record into m. The parts of m are slices of body. If the record has a
+// reference, m gets a BodyID and no Body.
 func (h *header) message(body []byte, m *Message) {
 	le := binary.LittleEndian
 	*m = Message{Seq: h.seq, Priority: h.priority, Flags: h.flags}
@@ -132,6 +142,10 @@ func (h *header) message(body []byte, m *Message) {
 	}
 	m.Address, body = body[:h.address:h.address], body[h.address:]
 	m.Props, m.Body = body[:h.props:h.props], body[h.props:]
+	if h.isReference() {
+		_, m.BodyID = parseReference(m.Body)
+		m.Body = nil
+	}
 	m.decodeKind(h.head())
 }
 
@@ -152,7 +166,12 @@ func (h *header) describe(queue uint64, m *Message) {
 	if m.Origin != (Origin{}) || m.resemblesChangelog() {
 		h.typ |= hasOrigin
 	}
-	h.body = uint32(h.prefix() + m.payload())
+	if m.BodyID != 0 {
+		h.typ = h.typ&^typeMask | typeReference
+		h.body = uint32(h.head() + referenceSize)
+	} else {
+		h.body = uint32(h.head() + m.content())
+	}
 }
 
 // appendPrefix appends the optional fields of m that h announces. They precede the address in the record's body.
@@ -172,12 +191,32 @@ func (h *header) appendPrefix(b []byte, m *Message) []byte {
 }
 
 // payload returns the total size of m's parts.
-func (m *Message) payload() int {
-	n := len(m.Address) + len(m.Props) + len(m.Body)
+func (m *Message) payload() int { return len(m.Address) + len(m.Props) + m.content() }
+
+// content returns the size of m's body.
+func (m *Message) content() int {
+	n := len(m.Body)
 	for _, p := range m.More {
 		n += len(p)
 	}
 	return n
+}
+
+// contentCRC returns crc, updated with m's body.
+func (m *Message) contentCRC(crc uint32) uint32 {
+	crc = crc32.Update(crc, castagnoli, m.Body)
+	for _, p := range m.More {
+		crc = crc32.Update(crc, castagnoli, p)
+	}
+	return crc
+}
+
+// layout returns the layout of m's record, which h describes.
+func (h *header) layout(m *Message) layout {
+	if h.isReference() {
+		return sharedLayout(reference{size: uint32(m.content())})
+	}
+	return layout(h.head())
 }
 
 // recordSize returns the size of m's record without padding.

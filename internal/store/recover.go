@@ -14,7 +14,7 @@ import (
 type Report struct {
 	Queues   int
 	Messages int   // live messages
-	Bytes    int64 // size of their records
+	Bytes    int64 // sum of Queue.Bytes
 	Sealed   int   // files of which only the footer was read
 	Scanned  int   // files read record by record
 	Torn     int   // damaged parts after the last known sync: writes that a crash cut short
@@ -133,7 +133,7 @@ func (r *recovery) run() error {
 	for _, q := range s.queues {
 		s.spill(q, true)
 		r.report.Messages += q.index.count
-		r.report.Bytes += q.index.bytes
+		r.report.Bytes += q.index.bytes + q.index.shared
 		r.finishQueue(q)
 	}
 	r.report.Queues = len(s.queues)
@@ -286,7 +286,12 @@ func (r *recovery) read(f *file, yield func(*entry, *damage)) error {
 	}
 	damaged := r.scans[f]
 	f.holes = nil // a file may be read twice
+	f.bodies.Store(0)
 	return eachFooter(b, dataStart, func(e *entry) {
+		if e.typ == typeBody { // it belongs to no queue
+			f.bodies.Add(int64(padded(int(e.size))))
+			return
+		}
 		if e.typ == typeHole && e.fault {
 			f.holes = append(f.holes, holeOf(f, e))
 		}

@@ -45,7 +45,7 @@ func (r *recovery) insert(q *Queue, f *file, e *entry) {
 	if n := len(x.chunks); n > x.head && e.seq <= x.chunks[n-1].last() {
 		x.forceNewChunk, x.unordered = true, true // arrange restores the order
 	}
-	x.insert(e.seq, f, e.off, e.size, e.head)
+	x.insert(e.seq, f, e.off, e.size, e.layout)
 	if q.inFile != f.id {
 		q.inFile = f.id
 		f.queues++
@@ -119,14 +119,14 @@ func (r *recovery) sortIndex(q *Queue) {
 			}
 		}
 		for _, s := range c.slots {
-			all = append(all, found{pageEntry{c.base + uint64(s.delta), s.off, s.size, s.head}, c.file})
+			all = append(all, found{pageEntry{c.base + uint64(s.delta), s.off, s.size, s.layout}, c.file})
 		}
 	}
 	slices.SortStableFunc(all, func(a, b found) int { return cmp.Compare(a.seq, b.seq) })
 	*x = index{}
 	for i, m := range all {
 		if i == 0 || m.seq != all[i-1].seq {
-			x.insert(m.seq, m.f, m.off, m.size, m.head)
+			x.insert(m.seq, m.f, m.off, m.size, m.layout)
 		}
 	}
 	gone := index{chunks: old}

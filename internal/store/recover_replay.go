@@ -13,7 +13,7 @@ func (r *recovery) segment(f *file) error {
 	}
 	err := r.read(f, p.entry)
 	for _, m := range p.tornCandidates {
-		if f.end-m.torn <= r.s.tornWindow() {
+		if r.heads[f].linked || f.end-m.torn <= r.s.tornWindow() {
 			at := m.q.ensureRecovered()
 			at.torn = append(at.torn, m.seq)
 		}
@@ -127,7 +127,7 @@ func (p *replay) hole(e *entry, d *damage) {
 	h := &d.header
 	q := p.queue(h.queue)
 	switch {
-	case q == nil || !d.isMessage() || h.seq <= q.last:
+	case q == nil || !d.header.isMessage() || h.seq <= q.last:
 	case e.fault:
 		p.skip(q, h.seq-1)
 		q.addMissing(Range{h.seq, h.seq})

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"hash/crc32"
 	"sync/atomic"
 	"syscall"
 )
@@ -48,8 +49,8 @@ func (q *Queue) ReadRegions(
 
 // appendRegion appends the message at p to out as a FileRegion, and reports whether it did.
 func (r *readRequest) appendRegion(p location, out []Message) (_ []Message, ok bool) {
-	start := recordHeader + p.head
-	if r.acceptRegion == nil || p.size-start < regionMin {
+	size := p.layout.content(p.size)
+	if r.acceptRegion == nil || size < regionMin {
 		return out, false
 	}
 	conn, ok := p.file.f.(syscall.Conn)
@@ -57,9 +58,17 @@ func (r *readRequest) appendRegion(p location, out []Message) (_ []Message, ok b
 		return out, false
 	}
 	var h header
-	rec := make([]byte, start)
+	rec := make([]byte, int64(p.size)-size+p.layout.shared()) // all but the content
 	if n, _ := p.file.f.ReadAt(rec, int64(p.off)); n < len(rec) || !h.isAt(rec, r.q.id, p) {
 		return out, false // fetch reports the fault
+	}
+	start := int64(p.off) + int64(len(rec))
+	if h.isReference() {
+		if crc32.Checksum(rec[recordHeader:], castagnoli) != h.bodyCRC {
+			return out, false // a damaged reference could point to the data of another queue
+		}
+		ref, _ := parseReference(rec)
+		start = ref.start()
 	}
 	out = append(out, Message{})
 	m := &out[len(out)-1]
@@ -69,7 +78,7 @@ func (r *readRequest) appendRegion(p location, out []Message) (_ []Message, ok b
 		*m = Message{}
 		return out[:len(out)-1], false
 	}
-	l := &FileRegion{File: conn, Offset: int64(p.off + start), Size: int(p.size - start), s: r.q.s, file: p.file}
+	l := &FileRegion{File: conn, Offset: start, Size: int(size), s: r.q.s, file: p.file}
 	l.refs.Store(1)
 	p.file.pins.Add(1)
 	p.file.exposed.Store(true)

@@ -1,14 +1,22 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"slices"
+
+	"github.com/warrenmq/warren/amqp"
 )
 
-// errOtherSize is the error of Rewrite for a message that does not fit its record.
-var errOtherSize = errors.New("store: the message does not have the size of its record")
+// Errors of Rewrite.
+var (
+	errOtherSize = errors.New("store: the message does not have the size of its record")
+	errOtherBody = errors.New("store: the message does not have the body that its record refers to")
+	// CheckFiles finds such damage, and has the segment sealed. The next Rewrite then succeeds.
+	errNoReference = errors.New("store: the position of the message's body is unknown until its file has a footer")
+)
 
 // Rewrite writes messages over their damaged records. Each message must be a copy, from another node, of the live
 // message with its Seq. Messages that are no longer live are skipped. The list and its memory are borrowed until done
@@ -34,10 +42,7 @@ func (q *Queue) rewrite(list []Message) (n int, err error) {
 		} else {
 			files = append(files, p.file)
 		}
-		rec, werr := recordAt(q.id, &list[i], p)
-		if werr == nil {
-			_, werr = p.file.f.WriteAt(rec, int64(p.off))
-		}
+		werr := rewriteAt(q.id, &list[i], p)
 		if werr == nil {
 			n++
 		} else if err == nil {
@@ -73,15 +78,63 @@ func (q *Queue) locate(seq uint64) (_ location, ok bool) {
 	}
 }
 
-// recordAt returns a record of m that fills the location p. One copy of a message may have a delivery count or an
-// origin in its record, and another copy may not. So the size of p decides which of these fields the record gets.
-func recordAt(queue uint64, m *Message, p location) ([]byte, error) {
+// rewriteAt writes m over the record at p, and over the body that the record refers to.
+func rewriteAt(queue uint64, m *Message, p location) error {
+	var ref reference
+	if p.layout.isShared() {
+		var known bool
+		ref, known = referenceAt(queue, p)
+		if !known {
+			return errNoReference
+		}
+		if int(ref.size) != m.content() || ref.crc != m.contentCRC(0) { // other queues depend on the body
+			return errOtherBody
+		}
+	}
+	rec, err := recordAt(queue, m, p, ref)
+	if err != nil {
+		return err
+	}
+	if p.layout.isShared() {
+		body := encoder{f: p.file, at: int64(ref.off), buf: appendBodyHeader(nil, ref.size, p.file.salt)}
+		body.writeContent(m)
+		if body.err != nil {
+			return body.err
+		}
+	}
+	_, err = p.file.f.WriteAt(rec, int64(p.off))
+	return err
+}
+
+// referenceAt returns the reference of the message at p, from its record or else from the file's footer.
+func referenceAt(queue uint64, p location) (ref reference, known bool) {
+	rec := make([]byte, p.size)
+	if n, _ := p.file.f.ReadAt(rec, int64(p.off)); n == len(rec) && decodeAt(rec, queue, p, new(Message)) {
+		ref, _ = parseReference(rec)
+		return ref, true
+	}
+	_ = p.file.entries(func(e *entry) { // after an error the reference may stay unknown
+		if e.typ == typeMessage && e.off == p.off && e.layout == p.layout {
+			ref, known = e.ref, true
+		}
+	})
+	return ref, known
+}
+
+// recordAt returns a record of m that fills the location p, with ref if the layout of p is shared. One copy of a
+// message may have a delivery count or an origin in its record, and another copy may not. So the size of p decides
+// which of these fields the record gets.
+func recordAt(queue uint64, m *Message, p location, ref reference) ([]byte, error) {
 	plain := *m
-	plain.Deliveries, plain.Origin = 0, Origin{}
+	plain.Deliveries, plain.Origin, plain.BodyID = 0, Origin{}, 0
+	if p.layout.isShared() {
+		plain.BodyID = cmp.Or(m.BodyID, amqp.NewBodyID())
+		plain.Body, plain.More = ref.append(nil, plain.BodyID), nil
+	}
 	var h header
 	h.describe(queue, &plain)
 	h.typ &^= hasOrigin
-	spare := int(p.size) - (recordHeader + h.prefix() + m.payload())
+	spare := int(p.size) - (recordHeader + h.prefix() + plain.payload())
 	if spare == 4 || spare == 20 {
 		h.typ |= hasDeliveries
 		plain.Deliveries = p.deliveries
@@ -93,9 +146,7 @@ func recordAt(queue uint64, m *Message, p location) ([]byte, error) {
 		h.typ |= hasOrigin
 	}
 	rec := h.appendPrefix(make([]byte, recordHeader, p.size), &plain)
-	for _, part := range slices.Concat([][]byte{m.Address, m.Props, m.Body}, m.More) {
-		rec = append(rec, part...)
-	}
+	rec = plain.appendContent(append(append(rec, m.Address...), m.Props...))
 	expires, _ := m.storedExpiry()
 	if len(rec) != int(p.size) || kindOf(h.flags, expires, h.head()) != m.Kind {
 		return nil, errOtherSize

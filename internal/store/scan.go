@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"hash/crc32"
 	"io"
@@ -24,23 +25,28 @@ type scanner struct {
 
 	buf []byte // file contents from offset at
 	at  int64
+
+	bodies *scanner           // a second window, for the content that references point to; nil before the first one
+	intact map[reference]bool // results of hasContent
 }
 
 // damage is a part of a file that fails its checksum.
 type damage struct {
 	off, size int64
-	header    header // zero, unless the part is a single record with a valid header
-	fault     bool   // the part had been synced
+	header    header    // zero, unless the part is a single record with a valid header
+	ref       reference // zero, unless the record itself is valid, and the content that it refers to is damaged
+	fault     bool      // the part had been synced
 }
 
-func (d *damage) isRecord() bool  { return d.header.typ != 0 }
-func (d *damage) isMessage() bool { return d.header.typ&typeMask == typeMessage }
+func (d *damage) isRecord() bool { return d.header.typ != 0 }
 
 // indexable reports whether the header says all that the index needs of the damaged record. The message then stays in
 // its queue as unreadable, and another node's copy can replace the record. For marks, changelog records and messages
-// with FlagTimed, recovery also needs the expiry field, which is in the damaged body.
+// with FlagTimed, recovery also needs the expiry field, which is in the damaged body. Likewise the index needs a
+// reference.
 func (d *damage) indexable() bool {
-	return d.fault && d.isMessage() && d.header.flags&(FlagMark|FlagTimed) == 0
+	h := &d.header
+	return d.fault && h.isMessage() && h.flags&(FlagMark|FlagTimed) == 0 && h.isReference() == (d.ref != reference{})
 }
 
 // entry returns the footer's entry for the damaged part.
@@ -49,9 +55,20 @@ func (d *damage) entry() entry {
 	if !d.indexable() {
 		return entry{typ: typeHole, queue: h.queue, off: uint32(d.off), size: uint32(d.size), fault: d.fault}
 	}
-	return entry{
+	e := entry{
 		typ: typeMessage, queue: h.queue, seq: h.seq, off: uint32(d.off), size: uint32(h.size()),
-		head: uint32(h.head()), priority: h.priority, flags: h.flags,
+		priority: h.priority, flags: h.flags,
+	}
+	e.setLayout(h, d.ref)
+	return e
+}
+
+// setLayout sets the layout of the entry for a message with header h. ref is ignored unless the record has a reference.
+func (e *entry) setLayout(h *header, ref reference) {
+	if h.isReference() {
+		e.layout, e.ref = sharedLayout(ref), ref
+	} else {
+		e.layout = layout(h.head())
 	}
 }
 
@@ -60,7 +77,7 @@ const scanWindow = 1 << 20
 // view returns n bytes at off, fewer at the end of the file. They are valid until the next call.
 func (sc *scanner) view(off int64, n int) []byte {
 	if off < sc.at || off+int64(n) > sc.at+int64(len(sc.buf)) {
-		size := max(n, scanWindow)
+		size := max(n, int(min(scanWindow, sc.limit-off)))
 		if cap(sc.buf) < size {
 			sc.buf = make([]byte, size)
 		}
@@ -103,16 +120,16 @@ func (sc *scanner) run(yield func(*entry)) {
 		if h.typ&afterSync != 0 {
 			sc.synced = max(sc.synced, off)
 		}
-		size := h.size()
-		rec := sc.view(off, size)
-		if len(rec) < size || crc32.Checksum(rec[recordHeader:], castagnoli) != h.bodyCRC {
-			sc.damaged = append(sc.damaged, damage{off: off, size: int64(padded(size)), header: h})
-			off += int64(padded(size))
+		size := int64(padded(h.size()))
+		rec, ref, ok := sc.record(&h, off)
+		if !ok {
+			sc.damaged = append(sc.damaged, damage{off: off, size: size, header: h, ref: ref})
+			off += size
 			continue
 		}
 		listDamage(off)
-		ps = yieldRecord(&h, rec, off, ps, yield)
-		off += int64(padded(size))
+		ps = yieldRecord(&h, rec, ref, off, ps, yield)
+		off += size
 		sc.end = off
 	}
 	if off < sc.synced {
@@ -123,17 +140,52 @@ func (sc *scanner) run(yield func(*entry)) {
 	listDamage(sc.synced)
 }
 
-// yieldRecord calls yield with the entry of the valid record rec at off, and with the settlement that the record's
-// origin implies. ps is scratch space, and is returned for reuse.
-func yieldRecord(h *header, rec []byte, off int64, ps []Range, yield func(*entry)) []Range {
-	e := entry{typ: h.typ & typeMask, queue: h.queue, seq: h.seq, off: uint32(off), size: uint32(len(rec))}
+// record returns the record with header h at off, and its reference if the record is valid and has one. ok is false if
+// the record or the content that it refers to is damaged. A body record is not read.
+func (sc *scanner) record(h *header, off int64) (rec []byte, ref reference, ok bool) {
+	if h.typ&typeMask == typeBody {
+		return nil, ref, true
+	}
+	rec = sc.view(off, h.size())
+	if len(rec) < h.size() || crc32.Checksum(rec[recordHeader:], castagnoli) != h.bodyCRC {
+		return nil, ref, false
+	}
+	if !h.isReference() {
+		return rec, ref, true
+	}
+	ref, _ = parseReference(rec)
+	return rec, ref, ref.end() <= off && sc.hasContent(ref)
+}
+
+// hasContent reports whether the content that ref refers to is undamaged. Each body is read only once.
+func (sc *scanner) hasContent(ref reference) bool {
+	if ok, known := sc.intact[ref]; known {
+		return ok
+	}
+	if sc.bodies == nil {
+		sc.bodies, sc.intact = &scanner{f: sc.f, limit: sc.limit}, map[reference]bool{}
+	}
+	var crc uint32
+	for at := ref.start(); at < ref.end(); at += scanWindow {
+		crc = crc32.Update(crc, castagnoli, sc.bodies.view(at, int(min(scanWindow, ref.end()-at))))
+	}
+	sc.err = cmp.Or(sc.err, sc.bodies.err)
+	sc.intact[ref] = crc == ref.crc
+	return crc == ref.crc
+}
+
+// yieldRecord calls yield with the entry of the valid record at off, and with the settlement that the record's origin
+// implies. rec and ref are the results of scanner.record. ps is scratch space, and is returned for reuse.
+func yieldRecord(h *header, rec []byte, ref reference, off int64, ps []Range, yield func(*entry)) []Range {
+	e := entry{typ: h.typ & typeMask, queue: h.queue, seq: h.seq, off: uint32(off), size: uint32(h.size())}
 	var origin Origin
 	switch e.typ {
-	case typeMessage:
+	case typeMessage, typeReference:
 		var m Message
 		h.message(rec[recordHeader:], &m)
 		origin = m.Origin
-		e.head, e.priority, e.deliveries = uint32(h.head()), m.Priority, m.Deliveries
+		e.typ, e.priority, e.deliveries = typeMessage, m.Priority, m.Deliveries
+		e.setLayout(h, ref)
 		e.expires, e.flags = m.storedExpiry()
 	case typeSettle, typeCounts:
 		ps = pairs(ps[:0], rec[recordHeader:])

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/internal/test/long"
@@ -104,8 +105,16 @@ func (q *simQueue) Failed(upTo uint64, err error) {
 	q.changed.Broadcast()
 }
 
-// body returns the content of message seq of queue id, which identifies the message.
+// fanout is the lowest id of the queues that share bodies: each third number has the same body in all of them.
+const fanout = 1 << 20
+
+func sharesBody(id, seq uint64) bool { return id >= fanout && seq%3 == 0 }
+
+// body returns the content of message seq of queue id, which identifies the message or its shared body.
 func body(id, seq uint64) []byte {
+	if sharesBody(id, seq) {
+		id = 0
+	}
 	n := int((id*31 + seq*17) % 1500)
 	if (id+seq)%97 == 0 {
 		n = 40 << 10
@@ -136,6 +145,9 @@ func message(id, seq uint64) store.Message {
 		m.Expires = int64(1_700_000_000_000 + seq)
 		m.Flags |= store.FlagTimed
 	}
+	if sharesBody(id, seq) {
+		m.BodyID = amqp.BodyID(seq)
+	}
 	if seq%4 == 0 && len(b) > 100 {
 		m.Body, m.More = b[:50], [][]byte{b[50:80], b[80:]}
 	} else {
@@ -160,6 +172,8 @@ func checkMessage(id uint64, m *store.Message) error {
 
 func newSim(t *testing.T, seed uint64) *sim {
 	s := &sim{t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 1)), disk: storetest.New(seed), opt: small()}
+	s.nextID = seed % 2 * fanout
+	s.opt.RestDelay = time.Duration(seed % 5) // nanoseconds, or the default
 	return s
 }
 

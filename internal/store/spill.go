@@ -159,8 +159,9 @@ func (c *chunk) invalidateSpill() {
 
 // A pageEntry is the location of a message's record within its file.
 type pageEntry struct {
-	seq             uint64
-	off, size, head uint32
+	seq       uint64
+	off, size uint32
+	layout    layout
 }
 
 // loadPage reads the locations of a page back into memory. c is the page's placeholder in q's index. Readers, the
@@ -211,7 +212,7 @@ func (s *Store) rebuildPage(q *Queue, c *chunk) (found []pageEntry) {
 		// Messages that are missed because of a read error become unreadable, like any others that are not found.
 		_ = t.file.entries(func(e *entry) {
 			if e.typ == typeMessage && e.queue == q.id && p.live.contains(e.seq) && p.part(e.seq).file == t.file {
-				found = append(found, pageEntry{e.seq, e.off, e.size, e.head})
+				found = append(found, pageEntry{e.seq, e.off, e.size, e.layout})
 			}
 		})
 		s.unpin(t.file)
@@ -237,7 +238,7 @@ func (x *index) expandPage(i int, found []pageEntry) {
 			if len(found) > 0 && found[0].seq == seq {
 				e = found[0]
 			}
-			y.addSlot(seq, p.part(seq).file, e.off, e.size, e.head)
+			y.addSlot(seq, p.part(seq).file, e.off, e.size, e.layout)
 		}
 	}
 	n, bytes := 0, int64(0)
@@ -251,6 +252,7 @@ func (x *index) expandPage(i int, found []pageEntry) {
 	x.count += y.count - n
 	x.bytes += y.bytes - bytes
 	x.body += y.body - p.body
+	x.shared += y.shared - p.shared
 	x.largeChunks += y.largeChunks
 	if len(y.chunks) == 0 {
 		x.chunks[i] = nil

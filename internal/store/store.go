@@ -69,6 +69,8 @@ type Store struct {
 	// with messages in the log's segments. A million idle queues are not among them, and cost a manifest nothing.
 	tracked []*Queue
 
+	largePending largePending
+
 	reads      readQueue
 	scratch    scratch
 	indexBytes atomic.Int64 // memory of the large chunks of all indexes
@@ -76,6 +78,9 @@ type Store struct {
 	// owned by the committer
 	active         *file
 	commit         commit
+	commitNumber   uint64 // counts the calls of gather
+	bodies         bodyTable
+	large          largeWrite
 	failure        error     // error of the last attempt to write; nil if it succeeded
 	probeAt        time.Time // time of the next attempt after a failure
 	unsynced       bool      // the active file has data that must be synced by syncAt
@@ -95,6 +100,8 @@ type Store struct {
 	// owned by the cleaner
 	manifest manifestFiles
 	copyRate rateLimiter
+	rest     restTimer
+	cleanAt  time.Time // when the cleaner has work that no event announces; zero: never
 }
 
 // Stats is a snapshot of the store's counters and sizes.
@@ -107,7 +114,7 @@ type Stats struct {
 	FooterBytes  uint64
 	Elided       uint64 // messages that were settled before they were written
 	DiskBytes    int64  // size of all files
-	LiveBytes    int64  // size of the records of live messages
+	LiveBytes    int64  // size of the records of live messages, and at least that of their shared bodies
 	PendingBytes int64
 	IndexBytes   int64 // memory used by the indexes of deep queues
 	IndexPages   int   // index pages that are on disk
@@ -245,8 +252,8 @@ func (s *Store) Stats() Stats {
 	st := Stats{
 		Commits: c.commits.Load(), Syncs: c.syncs.Load(), Messages: c.messages.Load(), WrittenBytes: c.written.Load(),
 		MovedBytes: c.moved.Load(), FooterBytes: c.footers.Load(), Elided: c.elided.Load(),
-		PendingBytes: s.pending.Load(), IndexBytes: s.indexBytes.Load(), IndexPages: s.scratch.pages(),
-		LongestSync: time.Duration(c.longest.Load()),
+		PendingBytes: s.pending.Load() + s.largePending.load(), IndexBytes: s.indexBytes.Load(),
+		IndexPages: s.scratch.pages(), LongestSync: time.Duration(c.longest.Load()),
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -254,13 +261,13 @@ func (s *Store) Stats() Stats {
 	for _, fs := range [][]*file{s.log, s.extents, s.spares} {
 		for _, f := range fs {
 			st.DiskBytes += f.size
-			st.LiveBytes += f.live.Load()
+			st.LiveBytes += f.liveBytes()
 		}
 	}
 	if f := s.activeAt.Load(); f != nil {
 		st.Segments++
 		st.DiskBytes += f.size
-		st.LiveBytes += f.live.Load()
+		st.LiveBytes += f.liveBytes()
 	}
 	return st
 }
@@ -308,7 +315,8 @@ func (s *Store) releaseIdle(now time.Time) {
 		s.ops.drop()
 	}
 	if len(s.writing) == 0 {
-		s.writing = nil
+		s.writing, s.bodies = nil, nil
+		s.wakeCleaner() // the last settlements may have made the log worth shrinking
 	}
 }
 

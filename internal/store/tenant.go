@@ -60,6 +60,11 @@ func (q *Queue) currentTenant() *Tenant {
 // Pressure returns nil while the disk keeps up. Otherwise it returns a channel that is closed when the disk has caught
 // up.
 func (q *Queue) Pressure() <-chan struct{} {
+	if q.largeBodies.Load() > 0 {
+		if slow := q.s.largePending.pressure(q.s.opt.PendingMax); slow != nil {
+			return slow
+		}
+	}
 	slow := q.s.pressure()
 	if t := q.tenant.Load(); slow != nil && t != nil && t.pending.Load() <= lightMax {
 		return nil

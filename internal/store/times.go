@@ -33,7 +33,7 @@ func (q *Queue) times(wanted func(*entry) bool) (out []Timed) {
 func (q *Queue) Priorities(yield func(seq uint64, priority uint8, bytes int64)) {
 	q.eachLiveEntry(func(e *entry) {
 		if e.flags&FlagMark == 0 {
-			yield(e.seq, e.priority, int64(e.size)-recordHeader-int64(e.head))
+			yield(e.seq, e.priority, e.layout.content(e.size))
 		}
 	})
 }
@@ -88,7 +88,7 @@ func (q *Queue) eachLiveEntry(yield func(e *entry)) {
 		expires, flags := m.storedExpiry()
 		waiting = append(waiting, entry{
 			typ: typeMessage, queue: q.id, seq: m.Seq, size: uint32(h.size()), expires: expires, priority: m.Priority,
-			head: uint32(h.head()), flags: flags,
+			layout: h.layout(m), flags: flags,
 		})
 	}
 	for _, c := range q.index.chunks[q.index.head:] {

@@ -58,7 +58,7 @@ func (q *Queue) Verify(from, to uint64, maxBytes int, yield func(*Message)) (v V
 	if last := locations[len(locations)-1].seq; last < to {
 		v.Next = last + 1
 	}
-	var span []byte
+	var span, content []byte
 	var m Message
 	for rest := locations; len(rest) > 0; {
 		near := rest[:coalesce(rest)]
@@ -66,16 +66,24 @@ func (q *Queue) Verify(from, to uint64, maxBytes int, yield func(*Message)) (v V
 		first, last := near[0], near[len(near)-1]
 		size := int(last.off - first.off + last.size)
 		span = slices.Grow(span[:0], size)[:size]
-		n, _ := direct{first.file.f}.ReadAt(span, int64(first.off)) // reread finds out which records an error concerns
+		n, _ := direct{first.file.f}.ReadAt(span, int64(first.off)) // v.read finds out which records an error concerns
 		for _, p := range near {
 			at := int(p.off - first.off)
 			rec := span[at:][:p.size]
-			if at+len(rec) > n || !decodeAt(rec, q.id, p, &m) {
-				if reread(rec, q.id, p, &m) {
-					v.Restored++
-				}
+			var err error
+			if valid := func() bool { return decodeAt(rec, q.id, p, &m) }; at+len(rec) > n || !valid() {
+				err = v.read(p.file, rec, int64(p.off), valid)
 			}
-			v.Bytes += int64(padded(len(rec)))
+			if err == nil && p.layout.isShared() {
+				ref, _ := parseReference(rec)
+				content = slices.Grow(content[:0], int(ref.size))[:ref.size]
+				err = v.read(p.file, content, ref.start(), func() bool { return ref.matches(content) })
+				m.Body = content
+			}
+			if err != nil {
+				m = Message{Seq: p.seq, Err: fmt.Errorf("read a message in %s: %w", p.file.name, err)}
+			}
+			v.Bytes += int64(padded(len(rec))) + p.layout.shared()
 			yield(&m)
 			q.s.unpin(p.file)
 		}
@@ -93,29 +101,28 @@ func decodeAt(rec []byte, queue uint64, p location, m *Message) (ok bool) {
 	return true
 }
 
-// reread reads a single record into rec and m, after a read of several records has failed. If only the page cache has
-// the good bytes, reread writes them to the disk again, and returns true.
-func reread(rec []byte, queue uint64, p location, m *Message) (restored bool) {
+// read reads a single record or body at off from the disk into b. valid reports whether b has the right bytes. If only
+// the page cache has these bytes, read writes them to the disk again, and counts that in v.
+func (v *Verified) read(in *file, b []byte, off int64, valid func() bool) error {
 	read := func(f File) error {
-		if n, err := f.ReadAt(rec, int64(p.off)); n < len(rec) {
+		if n, err := f.ReadAt(b, off); n < len(b) {
 			return err
-		} else if !decodeAt(rec, queue, p, m) {
+		} else if !valid() {
 			return ErrDamaged
 		}
 		return nil
 	}
-	f := p.file.f
+	f := in.f
 	err := read(direct{f})
 	if err != nil && read(f) == nil {
 		// No sync, which could take an error that is meant for the committer. The direct read flushes the pages.
-		_, err = f.WriteAt(rec, int64(p.off))
+		_, err = f.WriteAt(b, off)
 		if err == nil {
 			err = read(direct{f})
 		}
-		restored = err == nil
+		if err == nil {
+			v.Restored++
+		}
 	}
-	if err != nil {
-		*m = Message{Seq: p.seq, Err: fmt.Errorf("read a message in %s: %w", p.file.name, err)}
-	}
-	return restored
+	return err
 }

@@ -21,6 +21,7 @@ func (s *Store) write(now time.Time) {
 		}
 		if err != nil {
 			c.failMessages(err)
+			s.bodies = nil // it has entries for the failed messages
 			if c.bytes > 0 && !s.writeRest() {
 				s.putBack()
 				c.settleErr = err
@@ -40,9 +41,7 @@ func (s *Store) retryInNewSegment(first error) error {
 	if err == nil {
 		return nil
 	}
-	if !errors.Is(err, errNoRoom) {
-		s.abandon()
-	}
+	s.abandonAfter(err)
 	return errors.Join(first, err)
 }
 
@@ -52,16 +51,14 @@ func (s *Store) writeRest() bool {
 		return false
 	}
 	err := s.tryWrite()
-	if err != nil && !errors.Is(err, errNoRoom) {
-		s.abandon()
-	}
+	s.abandonAfter(err)
 	return err == nil
 }
 
 // failMessages marks the commit's messages as failed with err, so that they are not written.
 func (c *commit) failMessages(err error) {
 	c.bytes = recordHeader * len(c.drops)
-	c.records, c.sync = 0, c.awaited
+	c.records, c.reused, c.sync = 0, 0, c.awaited
 	for i := range c.batches {
 		t := &c.batches[i]
 		if t.last != 0 && t.err == nil {
@@ -98,6 +95,13 @@ func (s *Store) putBack() {
 	s.mu.Unlock()
 }
 
+// abandonAfter abandons the active file if err is the error of a write or a sync. err may be nil.
+func (s *Store) abandonAfter(err error) {
+	if err != nil && !errors.Is(err, errNoRoom) {
+		s.abandon()
+	}
+}
+
 // abandon stops using the active file after an error. Its records up to file.end stay valid.
 func (s *Store) abandon() {
 	f := s.active
@@ -114,6 +118,7 @@ func (s *Store) abandon() {
 func (s *Store) retire() {
 	f := s.active
 	s.active, s.unsynced = nil, false
+	clear(s.bodies)
 	s.mu.Lock()
 	s.activeAt.Store(nil)
 	f.active.Store(false)
@@ -137,9 +142,7 @@ func (s *Store) probe(now time.Time) {
 	if err == nil {
 		err = s.sync()
 	}
-	if err != nil && !errors.Is(err, errNoRoom) {
-		s.abandon()
-	}
+	s.abandonAfter(err)
 	s.recordResult(err, now)
 }
 
@@ -152,10 +155,15 @@ func (s *Store) settlementReserve() int { return int(min(256<<10, s.opt.SegmentS
 
 // ensureRoom ensures that the active segment has room for n plus reserve bytes, and starts a new segment if necessary.
 func (s *Store) ensureRoom(n, reserve int) error {
-	old := s.active
-	if old != nil && old.room() >= int64(n+reserve) {
+	if s.active != nil && s.active.room() >= int64(n+reserve) {
 		return nil
 	}
+	return s.nextSegment(n, reserve)
+}
+
+// nextSegment seals the active segment, if there is one, and starts a segment with room for n plus reserve bytes.
+func (s *Store) nextSegment(n, reserve int) error {
+	old := s.active
 	f, err := s.nextFile(dataStart + int64(n+reserve) + int64(n)/8 + footerSlack)
 	if err != nil {
 		return fmt.Errorf("%w: %w", errNoRoom, err)
@@ -209,11 +217,13 @@ func (s *Store) tryWrite() error {
 	if c.records > 0 {
 		reserve = s.settlementReserve()
 	}
-	if err := s.ensureRoom(c.bytes, reserve); err != nil {
-		return err
+	if s.active == nil || s.active.room() < int64(c.bytes+reserve) {
+		if err := s.nextSegment(c.bytes+c.reused, reserve); err != nil {
+			return err
+		}
 	}
 	f := s.active
-	if err := c.encode(f); err != nil {
+	if err := c.encode(f, &s.bodies); err != nil {
 		return err
 	}
 	if c.sync {
