@@ -95,6 +95,10 @@ func (a *forwarding) sendFailingFirst(m *amqp.Message, queues []*exchange.Queue)
 }
 
 func (a *forwarding) post(m *amqp.Message, queues []*exchange.Queue) {
+	if shared := m.Share(len(queues)); shared != nil {
+		m = shared
+		defer m.Release(1)
+	}
 	for _, q := range queues {
 		to := QueueOf(q)
 		if a == nil {

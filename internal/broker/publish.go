@@ -135,6 +135,12 @@ func (s *Sender) Send(p *Publishing) (routed bool) {
 		return true
 	}
 	m := p.Message
+	if len(p.Queues) > 1 {
+		if shared := m.Share(len(p.Queues)); shared != nil {
+			m = shared
+			s.made = append(s.made, m)
+		}
+	}
 	ev := queue.Publish(m, p.From, p.Number)
 	if p.needed {
 		ev = queue.PublishNeeded(m, p.From, p.Number)

@@ -53,7 +53,7 @@ func benchmarkLink(b *testing.B, keys Keys) {
 	b.ReportAllocs()
 	b.ResetTimer()
 	for range b.N {
-		for ends[0].Send(ID{2}, Mirror, parts) == ErrBehind {
+		for ends[0].Send(ID{2}, Mirror, amqp.NodeFrame{Parts: parts}) == ErrBehind {
 			<-ends[0].Room(ID{2}, Mirror)
 		}
 	}

@@ -82,7 +82,8 @@ func (l *link) ask(ctx context.Context, body []byte) ([]byte, error) {
 	case r := <-got:
 		return r.body, r.err
 	case <-ctx.Done():
-		l.send(call, [][]byte{appendCall(nil, callCancel, number)}, nil) // if this fails, the answer is ignored
+		cancel := appendCall(nil, callCancel, number)
+		l.send(call, &amqp.NodeFrame{Parts: [][]byte{cancel}}) // if this fails, the answer is ignored
 		return nil, ctx.Err()
 	}
 }
@@ -90,7 +91,7 @@ func (l *link) ask(ctx context.Context, body []byte) ([]byte, error) {
 // sendCall sends a call's frame. It waits while the peer's send buffer is full.
 func (l *link) sendCall(ctx context.Context, frame []byte) error {
 	for {
-		err := l.send(call, [][]byte{frame}, nil)
+		err := l.send(call, &amqp.NodeFrame{Parts: [][]byte{frame}})
 		if err != ErrBehind {
 			return err
 		}

@@ -11,9 +11,9 @@ import (
 )
 
 // Some calls between nodes must arrive in time, above all renewals of leases. On the link they would wait behind up to
-// 32 MiB of messages, or behind a single large message. So each link has a control connection, for short calls and
-// their responses. The end that dials the link also dials the control connection. The control connection ends with the
-// link, and is invisible to the Handler. Without a control connection, calls use the link.
+// 32 MiB of messages. So each link has a control connection, for short calls and their responses. The end that dials
+// the link also dials the control connection. The control connection ends with the link, and is invisible to the
+// Handler. Without a control connection, calls use the link.
 
 // maxShort is the maximum size of a request on the control connection, in bytes.
 const maxShort = 64 << 10

@@ -37,7 +37,7 @@ func TestCallsPassMessages(t *testing.T) {
 		go ends[1].runControl(there)
 		synctest.Wait()
 		for range 2 {
-			if err := ends[0].send(Mirror, [][]byte{[]byte("a message")}, nil); err != nil {
+			if err := ends[0].send(Mirror, &amqp.NodeFrame{Parts: [][]byte{[]byte("a message")}}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -16,11 +16,12 @@
 //	control.go   a second connection, for calls that must not wait behind messages
 //	pace.go      flow control on slow lines; tcpinfo_linux.go: the system's measurements for it
 //	frame.go     the format of data on a link; calls.go: requests and answers
+//	attach.go    bodies that a link carries once for many frames, or in pieces
 //	consensus.go the transport for the consensus group
 //	members.go   Members: the nodes that seem to be alive; gossip.go: the transport for gossip
 //	discover.go  finding the first nodes; pods.go: finding them through Kubernetes
 //
-// A link delivers frames in order, and without gaps until it breaks. Both ends notice a break. Members only reports
-// which nodes seem to be alive. The consensus group, which is not part of this package, decides who belongs to the
-// cluster and who leads what.
+// A link delivers the frames about a queue in order, and without gaps until it breaks. Both ends notice a break.
+// Members only reports which nodes seem to be alive. The consensus group, which is not part of this package, decides
+// who belongs to the cluster and who leads what.
 package cluster

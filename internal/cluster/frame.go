@@ -17,8 +17,18 @@ const (
 	call                  // see calls.go
 	Queue                 // publishes, deliveries and acknowledgements for queues that another node leads
 	Mirror                // replication of queues
+	piece                 // see attach.go, like the next two
+	attach
+	forget
 	kinds
 )
+
+func partsSize(parts [][]byte) (bytes int) {
+	for _, p := range parts {
+		bytes += len(p)
+	}
+	return bytes
+}
 
 // A frame consists of the length of its body, its kind, and the body.
 const headerSize = 5

@@ -18,9 +18,6 @@ const (
 	heartbeatEvery = 250 * time.Millisecond // interval of heartbeats
 	readTimeout    = time.Second            // time without any data after which the link is broken
 
-	// spliceFrom is the size in bytes from which parts of a frame are written without being copied.
-	spliceFrom = 4 << 10
-
 	// keepShort is the amount of memory in bytes that a batch retains for reuse.
 	keepShort = 1 << 20
 )
@@ -53,6 +50,10 @@ type link struct {
 	out     *batch        // frames for the writer
 	waiting [kinds]int    // bytes in out and in the writer's batch, by kind
 	room    chan struct{} // closed when a batch has been written; nil if nobody waits for it
+
+	sent     sentBodies
+	deferred deferredFrames
+	keys     []bodyKey // scratch of put
 }
 
 // A batch is the data for one writev. Short parts and headers are copied into one buffer; long parts are not copied.
@@ -77,53 +78,68 @@ func newLink(peer Identity, conn net.Conn, h Handler, limit int) *link {
 	return l
 }
 
-// send adds a frame to the buffer for the writer, and never blocks. Long parts must not change any more. If they are
-// slices of buffers, held must contain these buffers, which are retained until the frame is written or the link breaks.
-func (l *link) send(k Kind, parts [][]byte, held []*amqp.Buffer) error {
-	size := 0
-	for _, p := range parts {
-		size += len(p)
-	}
+// send adds a frame to the buffer for the writer, and never blocks.
+func (l *link) send(k Kind, f *amqp.NodeFrame) error {
+	size := partsSize(f.Parts)
 	if size > MaxFrame {
 		return fmt.Errorf("frame of %d bytes exceeds the limit of %d for links between nodes", size, MaxFrame)
 	}
 	l.mu.Lock()
+	err := l.accept(k, f, size)
+	l.mu.Unlock()
+	if err == nil {
+		l.wakeWriter()
+	}
+	return err
+}
+
+// accept buffers or defers a frame whose parts have size bytes. l.mu is held.
+func (l *link) accept(k Kind, f *amqp.NodeFrame, size int) error {
 	if l.why != nil {
-		l.mu.Unlock()
 		return ErrNoLink
 	}
-	if l.waiting[k] > 0 && l.waiting[k]+size > l.limit {
-		l.mu.Unlock()
+	missing, large := l.missing(f)
+	if large != nil || len(l.deferred.list) > 0 && l.deferred.streams[streamOf(k, f)] > 0 {
+		return l.deferred.add(k, f, size+missing, large, l.limit)
+	}
+	if l.waiting[k] > 0 && l.waiting[k]+size+missing > l.limit {
 		return ErrBehind
 	}
-	l.waiting[k] += headerSize + size
-	l.out.add(k, size, parts, held)
-	l.mu.Unlock()
+	l.put(k, f, nil, bodyKey{})
+	return nil
+}
+
+func (l *link) wakeWriter() {
 	select {
 	case l.wake <- struct{}{}:
 	default: // the writer has already been woken
 	}
-	return nil
 }
 
-func (b *batch) add(k Kind, size int, parts [][]byte, held []*amqp.Buffer) {
+func (b *batch) addFrame(k Kind, parts [][]byte) {
+	size := partsSize(parts)
 	b.short = appendHeader(b.short, k, size)
-	spliced := false
 	for _, p := range parts {
-		if len(p) < spliceFrom {
-			b.short = append(b.short, p...)
-			continue
-		}
-		b.long = append(b.long, splice{len(b.short), p})
-		spliced = true
-	}
-	if spliced {
-		for _, h := range held {
-			h.Retain(1)
-		}
-		b.held = append(b.held, held...)
+		b.addPart(p)
 	}
 	b.size[k] += headerSize + size
+}
+
+// addPart copies a short part. For a long part the caller has to call hold.
+func (b *batch) addPart(p []byte) {
+	if len(p) < amqp.SplicedPart {
+		b.short = append(b.short, p...)
+	} else {
+		b.long = append(b.long, splice{len(b.short), p})
+	}
+}
+
+// hold retains buffers until the batch is written, or the link breaks.
+func (b *batch) hold(buffers []*amqp.Buffer) {
+	for _, h := range buffers {
+		h.Retain(1)
+	}
+	b.held = append(b.held, buffers...)
 }
 
 // vector appends the batch's data to v, in order.
@@ -159,7 +175,7 @@ func (b *batch) reset() {
 func (l *link) awaitRoom(k Kind) <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.why != nil || l.waiting[k] == 0 {
+	if l.why != nil || l.waiting[k] == 0 && len(l.deferred.list) == 0 {
 		return closed
 	}
 	if l.room == nil {
@@ -192,6 +208,14 @@ func (l *link) write() {
 		if l.why != nil {
 			l.mu.Unlock()
 			return
+		}
+		if beats {
+			l.sent.beat++
+		}
+		l.advance()
+		l.sent.evict(l.out)
+		if len(l.deferred.list) > 0 {
+			l.wakeWriter()
 		}
 		mine, l.out = l.out, mine
 		l.mu.Unlock()
@@ -260,6 +284,9 @@ func (l *link) run(unregister func()) {
 	l.end(l.read())
 	<-written
 	l.out.reset() // nothing is added after the end
+	for len(l.deferred.list) > 0 {
+		l.deferred.removeFirst()
+	}
 	l.calls.end()
 	l.handler.Unlinked(l.peer, l.why)
 	unregister()
@@ -273,6 +300,8 @@ func (l *link) read() error {
 	}
 	frames := newFrameReader(deadlineReader{l.conn}, MaxFrame)
 	defer frames.close()
+	var bodies receivedBodies
+	defer bodies.close()
 	for {
 		k, body, err := frames.next()
 		if err != nil {
@@ -284,13 +313,29 @@ func (l *link) read() error {
 		switch k {
 		case heartbeat:
 		case call:
-			if err := l.called(body, frames.b); err != nil {
-				return err
-			}
+			err = l.called(body, frames.b)
+		case piece, attach, forget:
+			err = bodies.handle(k, body)
 		default:
-			l.handler.Received(l.peer.Node, k, body, frames.b)
+			err = l.deliver(k, body, frames.b, &bodies)
+		}
+		if err != nil {
+			return err
 		}
 	}
+}
+
+// deliver passes a frame to the handler. body is a slice of b.
+func (l *link) deliver(k Kind, body []byte, b *amqp.Buffer, bodies *receivedBodies) (err error) {
+	if len(bodies.next) > 0 {
+		body, b, err = bodies.withAttachments(body)
+		if err != nil {
+			return err
+		}
+		defer b.Release(1)
+	}
+	l.handler.Received(l.peer.Node, k, body, b)
+	return nil
 }
 
 // A deadlineReader reads from a peer that must send some bytes at regular intervals. The time limit is split over two

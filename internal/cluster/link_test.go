@@ -20,8 +20,8 @@ func TestOrder(t *testing.T) {
 	for s := range senders {
 		go func() { // ends when all is sent
 			for i := range each {
-				text := fmt.Sprintf("%d %d:%s", s, i, strings.Repeat("x", i*37%(2*spliceFrom)))
-				if err := a.Send(b.Self().Node, Queue, [][]byte{[]byte(text)}); err != nil {
+				text := fmt.Sprintf("%d %d:%s", s, i, strings.Repeat("x", i*37%(2*amqp.SplicedPart)))
+				if err := a.Send(b.Self().Node, Queue, textFrame(text)); err != nil {
 					t.Error(err)
 				}
 			}
@@ -34,7 +34,7 @@ func TestOrder(t *testing.T) {
 		if _, err := fmt.Sscanf(head, "%d %d", &s, &i); err != nil {
 			t.Fatal(err)
 		}
-		if i != next[s] || len(rest) != i*37%(2*spliceFrom) {
+		if i != next[s] || len(rest) != i*37%(2*amqp.SplicedPart) {
 			t.Fatalf("sender %d: frame %d with %d bytes came, want %d", s, i, len(rest), next[s])
 		}
 		next[s]++
@@ -59,7 +59,7 @@ func TestUnlink(t *testing.T) {
 	a.Unlink(b.Self().Node)
 	a.expect(t, "unlinked", b.Self().Node)
 	b.expect(t, "unlinked", a.Self().Node)
-	if err := a.Send(b.Self().Node, Queue, nil); err != ErrNoLink {
+	if err := a.Send(b.Self().Node, Queue, amqp.NodeFrame{}); err != ErrNoLink {
 		t.Errorf("Send says %v", err)
 	}
 	a.Link(b.Self().Node, b.Addr().String())
@@ -165,7 +165,7 @@ func TestCopiedWhileLinked(t *testing.T) {
 	if _, err := connect(t, a, copied); !errors.As(err, new(Refused)) {
 		t.Errorf("the copy of a linked node gets %v", err)
 	}
-	if err := a.Send(b.Self().Node, Queue, [][]byte{[]byte("still here")}); err != nil {
+	if err := a.Send(b.Self().Node, Queue, textFrame("still here")); err != nil {
 		t.Error(err)
 	}
 	b.expect(t, "queue", a.Self().Node)
@@ -216,7 +216,7 @@ func TestBehind(t *testing.T) {
 		go l.run(func() {})
 		b := amqp.NewBuffer(5000)
 		part := [][]byte{b.Bytes()[:5000]}
-		send := func(k Kind) error { return l.send(k, part, []*amqp.Buffer{b}) }
+		send := func(k Kind) error { return l.send(k, &amqp.NodeFrame{Parts: part, Held: []*amqp.Buffer{b}}) }
 		if err := errors.Join(send(Mirror), send(Queue)); err != nil {
 			t.Fatal(err)
 		}
@@ -247,3 +247,5 @@ func TestBehind(t *testing.T) {
 		}
 	})
 }
+
+func textFrame(text string) amqp.NodeFrame { return amqp.NodeFrame{Parts: [][]byte{[]byte(text)}} }

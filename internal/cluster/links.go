@@ -96,17 +96,17 @@ func (n *Net) Addresses() map[ID]string {
 	return all
 }
 
-// Send sends a frame to a node, through a buffer. It never blocks. Frames arrive in the order in which they were sent,
-// whatever their kind, and without gaps until the link breaks. After ErrBehind and ErrNoLink the frame is not sent.
+// Send sends a frame to a node, through a buffer. It never blocks. After ErrBehind and ErrNoLink the frame is not sent.
 //
-// The parts must not change any more, because long ones are not copied. If they are slices of buffers, held must
-// contain these. Send retains them as long as necessary.
-func (n *Net) Send(to ID, k Kind, parts [][]byte, held ...*amqp.Buffer) error {
+// The frames about one queue arrive in the order in which they were sent, whatever their kind, and without gaps until
+// the link breaks. So do the frames of one kind that are about no queue. Other frames may overtake a frame with a large
+// attachment.
+func (n *Net) Send(to ID, k Kind, f amqp.NodeFrame) error {
 	l := n.linked(to)
 	if l == nil {
 		return ErrNoLink
 	}
-	return l.send(k, parts, held)
+	return l.send(k, &f)
 }
 
 // Room returns a channel that is closed when it is worth trying again after ErrBehind.

@@ -186,11 +186,11 @@ func TestSecurity(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			a, b := pair(t, func(o *Options) { o.Keys.TLS = tt.tls() })
-			long := strings.Repeat("long", spliceFrom)
+			long := strings.Repeat("long", amqp.SplicedPart)
 			for _, ends := range [][2]node{{a, b}, {b, a}} {
 				from, to := ends[0], ends[1]
 				parts := [][]byte{[]byte("short "), []byte(long), []byte(" end")}
-				if err := from.Send(to.Self().Node, Mirror, parts); err != nil {
+				if err := from.Send(to.Self().Node, Mirror, amqp.NodeFrame{Parts: parts}); err != nil {
 					t.Fatal(err)
 				}
 				if e := to.expect(t, "mirror", from.Self().Node); e.body != "short "+long+" end" {

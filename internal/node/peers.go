@@ -178,8 +178,8 @@ func (m *member) replied(r *amqp.Message) {
 // mirrorNet is replica.Net.
 type mirrorNet struct{ m *member }
 
-func (n mirrorNet) Send(to mirror.NodeID, parts [][]byte, held ...*amqp.Buffer) error {
-	return n.m.net.Send(n.m.nodes.id(to), cluster.Mirror, parts, held...)
+func (n mirrorNet) Send(to mirror.NodeID, f amqp.NodeFrame) error {
+	return n.m.net.Send(n.m.nodes.id(to), cluster.Mirror, f)
 }
 
 func (n mirrorNet) Room(to mirror.NodeID) <-chan struct{} {

@@ -125,8 +125,8 @@ func (n *benchNode) peer(id cluster.ID) *benchNode {
 }
 
 // Send implements Net, as Room.
-func (n *benchNode) Send(to mirror.NodeID, parts [][]byte, held ...*amqp.Buffer) error {
-	return n.net.Send(n.b.nodes[to-1].id, cluster.Mirror, parts, held...)
+func (n *benchNode) Send(to mirror.NodeID, f amqp.NodeFrame) error {
+	return n.net.Send(n.b.nodes[to-1].id, cluster.Mirror, f)
 }
 func (n *benchNode) Room(to mirror.NodeID) <-chan struct{} {
 	return n.net.Room(n.b.nodes[to-1].id, cluster.Mirror)

@@ -247,7 +247,7 @@ func (c *copies) ask(f *fetch) {
 		if len(nodes) > 0 {
 			n := nodes[0]
 			nodes = nodes[1:]
-			if !r.isReady(n) || r.opt.Net.Send(n, [][]byte{request}) != nil {
+			if !r.request(n, c.id, request) {
 				continue
 			}
 			asked = append(asked, n)
@@ -349,6 +349,11 @@ func (s *fetches) cancel(n mirror.NodeID) {
 	}
 }
 
+// request sends a frame about a queue to a node, and reports success.
+func (r *Replicas) request(n mirror.NodeID, id mirror.GroupID, frame []byte) (sent bool) {
+	return r.isReady(n) && r.opt.Net.Send(n, amqp.NodeFrame{Queue: uint64(id), Parts: [][]byte{frame}}) == nil
+}
+
 // askOne sends a frame about a queue to a node, and returns the response. The response is zero if none arrives within
 // limit, or before cancel is closed.
 func (r *Replicas) askOne(
@@ -357,7 +362,7 @@ func (r *Replicas) askOne(
 	number, answers := r.fetches.open(4) // with room for the cancellations of other nodes
 	defer r.fetches.close(number)
 	req := appendNumbers(appendNumbers([]byte{frame}, uint64(id), number), numbers...)
-	if r.closed.Load() || !r.isReady(n) || r.opt.Net.Send(n, [][]byte{req}) != nil {
+	if r.closed.Load() || !r.request(n, id, req) {
 		return fetchResponse{}
 	}
 	for timeout := time.After(limit); !r.closed.Load(); {
@@ -419,14 +424,12 @@ func (r *Replicas) serveFetch(to mirror.NodeID, b []byte) error {
 
 // sendResponse answers the fetch with a number. The entries are borrowed.
 func (r *Replicas) sendResponse(to mirror.NodeID, number uint64, x fetchResponse) {
-	n := 0
-	for i := range x.list {
-		n += size(&x.list[i])
-	}
-	sent := encode(0, x.list, n)
+	sent := encode(0, x.list)
 	defer sent.release()
 	head := appendNumbers([]byte{responseFrame}, number, x.first, x.last)
-	if err := r.opt.Net.Send(to, [][]byte{head, sent.b}, sent.buf); err != nil {
+	f := amqp.NodeFrame{Parts: [][]byte{head, sent.b}, Attachments: sent.buf.Attachments()}
+	f.Held = []*amqp.Buffer{sent.buf}
+	if err := r.opt.Net.Send(to, f); err != nil {
 		r.opt.Log.Debug("fetched entries not sent", "node", to, "error", err) // the node asks again
 	}
 }
@@ -435,8 +438,8 @@ func (r *Replicas) sendResponse(to mirror.NodeID, number uint64, x fetchResponse
 // larger.
 const fetchMax = 248 << 10
 
-// fetched takes a responseFrame, of which b is the rest.
-func (r *Replicas) fetched(from mirror.NodeID, b []byte) (err error) {
+// fetched takes a responseFrame, of which b is the rest. b is a slice of in.
+func (r *Replicas) fetched(from mirror.NodeID, b []byte, in *amqp.Buffer) (err error) {
 	c := amqp.Cursor{Rest: b}
 	number, x := c.Uvarint(), fetchResponse{node: from, first: c.Uvarint(), last: c.Uvarint()}
 	if c.Bad {
@@ -444,7 +447,10 @@ func (r *Replicas) fetched(from mirror.NodeID, b []byte) (err error) {
 	}
 	buf := amqp.TightBuffer(len(c.Rest)) // a cache may keep the entries, and must not pin the link's buffer
 	defer buf.Release(1)
-	x.list, err = parseEntries(nil, append(buf.Bytes()[:0], c.Rest...), 0, mirror.Index(x.last))
+	for _, a := range in.Attachments() {
+		buf.Attach(a, in) // a frame with attachments has a buffer of its own
+	}
+	x.list, err = parseEntries(nil, append(buf.Bytes()[:0], c.Rest...), buf.Attachments(), 0, mirror.Index(x.last))
 	if err != nil {
 		return err
 	}

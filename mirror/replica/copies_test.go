@@ -275,8 +275,8 @@ func TestCurrentCopies(t *testing.T) {
 // sent is a Net that keeps the frames.
 type sent struct{ frames [][]byte }
 
-func (s *sent) Send(_ mirror.NodeID, parts [][]byte, _ ...*amqp.Buffer) error {
-	s.frames = append(s.frames, slices.Concat(parts...))
+func (s *sent) Send(_ mirror.NodeID, f amqp.NodeFrame) error {
+	s.frames = append(s.frames, slices.Concat(f.Parts...))
 	return nil
 }
 
@@ -296,7 +296,8 @@ func FuzzFetchFrames(f *testing.F) {
 		var net sent
 		r := New(Options{Net: &net, Log: slog.New(slog.DiscardHandler)})
 		if r.serveFetch(2, b) == nil {
-			if len(net.frames) != 1 || net.frames[0][0] != responseFrame || r.fetched(2, net.frames[0][1:]) != nil {
+			if len(net.frames) != 1 || net.frames[0][0] != responseFrame ||
+				r.fetched(2, net.frames[0][1:], new(amqp.Buffer)) != nil {
 				t.Fatalf("the answer is %x", net.frames)
 			}
 		}
@@ -306,7 +307,7 @@ func FuzzFetchFrames(f *testing.F) {
 		}
 		answers := make(chan fetchResponse, 1)
 		r.fetches.waiting = map[uint64]chan fetchResponse{1: answers}
-		if err := r.fetched(2, b); err != nil || len(answers) == 0 {
+		if err := r.fetched(2, b, new(amqp.Buffer)); err != nil || len(answers) == 0 {
 			return
 		}
 		x, calls := <-answers, 0

@@ -221,7 +221,7 @@ func (p *replica) passToGroup(ev *event, w *work) {
 		}
 		if ev.m.Kind == mirror.Ship {
 			var err error
-			w.entries, err = parseEntries(w.entries[:0], ev.frame, ev.m.Prev, ev.m.Last)
+			w.entries, err = parseEntries(w.entries[:0], ev.frame, ev.buf.Attachments(), ev.m.Prev, ev.m.Last)
 			if err != nil {
 				p.logError("malformed entries of a mirrored queue", "from", ev.from, "error", err)
 				p.reportWritable(w) // the leader begins a new round

@@ -12,9 +12,11 @@ import (
 // A frame is a message of mirror.AppendMessage. The entries of a Ship follow. Each entry has: the distance of its index
 // from the previous index, a byte with the kind and the optional fields that are present, flags, priority, [expiry],
 // [deliveries], the lengths of address, properties and content, and then these three. Numbers are uvarints.
+// With hasAttachment the content is the frame's next attachment, and has the length 0 in the entry.
 const (
 	hasExpiry     = 1
 	hasDeliveries = 2
+	hasAttachment = 4
 	kindShift     = 4                           // position of the store.Kind among these flags, in bits
 	entryHead     = 3 + 6*binary.MaxVarintLen64 // most bytes of an entry beside its data
 )
@@ -28,7 +30,7 @@ const localFlags = store.FlagTransient | store.FlagMark
 // A payload is the entries of a Ship, encoded once for all mirrors. The zero payload is empty.
 type payload struct {
 	b   []byte
-	buf *amqp.Buffer // where b lies, with a reference
+	buf *amqp.Buffer // where b lies, with a reference; it has the attachments
 }
 
 func (p payload) retain() payload {
@@ -45,21 +47,41 @@ func (p payload) release() {
 }
 
 // size returns an upper bound for the bytes that m takes as an entry.
-func size(m *store.Message) int {
-	n := entryHead + len(m.Address) + len(m.Props) + len(m.Body)
+func size(m *store.Message) int { return entryHead + len(m.Address) + len(m.Props) + contentSize(m) }
+
+func contentSize(m *store.Message) int {
+	n := len(m.Body)
 	for _, p := range m.More {
 		n += len(p)
 	}
 	return n
 }
 
-// encode makes the payload of the entries after prev. The entries take at most n bytes, and their Seq is an index.
-func encode(prev mirror.Index, list []store.Message, n int) payload {
+// isAttached reports whether the content of m travels as an attachment.
+func isAttached(m *store.Message) bool { return amqp.IsAttached(m.BodyID, contentSize(m)) }
+
+// encode makes the payload of the entries after prev. Their Seq is an index.
+func encode(prev mirror.Index, list []store.Message) payload {
+	n := 0
+	for i := range list {
+		m := &list[i]
+		n += size(m)
+		if isAttached(m) {
+			n -= contentSize(m)
+		}
+	}
 	buf := amqp.NewBuffer(n)
 	b := buf.Bytes()[:0]
 	for i := range list {
 		m := &list[i]
 		b = appendEntry(b, uint64(prev), m)
+		if isAttached(m) {
+			var memory amqp.RefCounted
+			if m.Memory != nil {
+				memory = m.Memory.(amqp.RefCounted)
+			}
+			buf.Attach(amqp.Attachment{ID: m.BodyID, Body: m.Body, More: m.More}, memory)
+		}
 		prev = mirror.Index(m.Seq)
 	}
 	return payload{b, buf}
@@ -74,6 +96,10 @@ func appendEntry(b []byte, prev uint64, m *store.Message) []byte {
 	if m.Deliveries != 0 {
 		shape |= hasDeliveries
 	}
+	content := contentSize(m)
+	if amqp.IsAttached(m.BodyID, content) {
+		shape, content = shape|hasAttachment, 0
+	}
 	b = append(b, shape, m.Flags&^localFlags, m.Priority)
 	if m.Expires != 0 {
 		b = binary.AppendUvarint(b, uint64(m.Expires))
@@ -81,14 +107,14 @@ func appendEntry(b []byte, prev uint64, m *store.Message) []byte {
 	if m.Deliveries != 0 {
 		b = binary.AppendUvarint(b, uint64(m.Deliveries))
 	}
-	content := len(m.Body)
-	for _, p := range m.More {
-		content += len(p)
-	}
 	b = binary.AppendUvarint(b, uint64(len(m.Address)))
 	b = binary.AppendUvarint(b, uint64(len(m.Props)))
 	b = binary.AppendUvarint(b, uint64(content))
-	b = append(append(append(b, m.Address...), m.Props...), m.Body...)
+	b = append(append(b, m.Address...), m.Props...)
+	if shape&hasAttachment != 0 {
+		return b
+	}
+	b = append(b, m.Body...)
 	for _, p := range m.More {
 		b = append(b, p...)
 	}
@@ -97,8 +123,11 @@ func appendEntry(b []byte, prev uint64, m *store.Message) []byte {
 
 var errEntries = errors.New("replica: malformed entries")
 
-// parseEntries appends the entries of b to list. Their indexes must be in (prev, last]. Their data are slices of b.
-func parseEntries(list []store.Message, b []byte, prev, last mirror.Index) ([]store.Message, error) {
+// parseEntries appends the entries of b to list. Their indexes must be in (prev, last]. Their data are slices of b
+// and of the attachments.
+func parseEntries(
+	list []store.Message, b []byte, attachments []amqp.Attachment, prev, last mirror.Index,
+) ([]store.Message, error) {
 	c := amqp.Cursor{Rest: b}
 	at := uint64(prev)
 	for len(c.Rest) > 0 {
@@ -116,6 +145,12 @@ func parseEntries(list []store.Message, b []byte, prev, last mirror.Index) ([]st
 		}
 		address, props, content := c.Uvarint(), c.Uvarint(), c.Uvarint()
 		m.Address, m.Props, m.Body = c.Take(address), c.Take(props), c.Take(content)
+		if head[0]&hasAttachment != 0 {
+			if len(attachments) == 0 {
+				return list, errEntries
+			}
+			m.Body, m.BodyID, attachments = attachments[0].Body, attachments[0].ID, attachments[1:]
+		}
 		if c.Bad || !m.ValidKind() {
 			return list, errEntries
 		}

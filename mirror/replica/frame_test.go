@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -13,19 +14,17 @@ func FuzzEntries(f *testing.F) {
 	const prev, last = mirror.Index(5), mirror.Index(1 << 40)
 	full := store.Message{Seq: 300, Flags: 1, Priority: 9, Expires: 1 << 40, Deliveries: 3,
 		Address: []byte("address"), Props: []byte("properties"), Body: []byte("body")}
-	f.Add(encode(prev, []store.Message{{Seq: 6}, full}, 1000).b)
+	attachments := []amqp.Attachment{{ID: 7, Body: []byte("shared")}}
+	shared := store.Message{Seq: 301, BodyID: 7, Body: []byte("shared")}
+	f.Add(encode(prev, []store.Message{{Seq: 6}, full, shared}).b)
 	f.Fuzz(func(t *testing.T, b []byte) {
-		list, err := parseEntries(nil, b, prev, last)
+		list, err := parseEntries(nil, b, attachments, prev, last)
 		if err != nil {
 			return
 		}
-		n := 0
-		for i := range list {
-			n += size(&list[i])
-		}
-		sent := encode(prev, list, n)
+		sent := encode(prev, list)
 		defer sent.release()
-		again, err := parseEntries(nil, sent.b, prev, last)
+		again, err := parseEntries(nil, sent.b, sent.buf.Attachments(), prev, last)
 		if err != nil || len(again) != len(list) {
 			t.Fatalf("%d entries became %d: %v", len(list), len(again), err)
 		}
@@ -33,7 +32,7 @@ func FuzzEntries(f *testing.F) {
 			m, w := &again[i], &list[i]
 			if m.Seq != w.Seq || m.Flags != w.Flags&^localFlags || m.Priority != w.Priority || m.Expires != w.Expires ||
 				m.Deliveries != w.Deliveries || !bytes.Equal(m.Address, w.Address) || !bytes.Equal(m.Props, w.Props) ||
-				!bytes.Equal(m.Body, w.Body) || m.Kind != w.Kind {
+				!bytes.Equal(m.Body, w.Body) || m.Kind != w.Kind || m.BodyID != w.BodyID {
 				t.Errorf("%+v became %+v", w, m)
 			}
 		}

@@ -235,9 +235,7 @@ func (r *Replicas) collect(id mirror.GroupID, possible, known []mirror.NodeID, w
 	number, answers := r.fetches.open(2 * len(nodes))
 	defer r.fetches.close(number)
 	req := appendNumbers(appendNumbers([]byte{repairFrame}, uint64(id), number), wanted...)
-	nodes = slices.DeleteFunc(nodes, func(n mirror.NodeID) bool {
-		return !r.isReady(n) || r.opt.Net.Send(n, [][]byte{req}) != nil
-	})
+	nodes = slices.DeleteFunc(nodes, func(n mirror.NodeID) bool { return !r.request(n, id, req) })
 	last, timeout := wanted[len(wanted)-2], time.After(fetchTimeout)
 	complete := func() bool { return len(good) > 0 && 2*len(good) <= len(wanted) && wanted[2*len(good)-2] == last }
 	for len(nodes) > 0 && !complete() && !r.closed.Load() {

@@ -42,10 +42,11 @@ type Options struct {
 	Mirror mirror.Options
 }
 
-// A Net carries frames to other nodes, in order until a link breaks. Its methods do not block.
+// A Net carries frames to other nodes. The frames about one queue keep their order until a link breaks. The methods do
+// not block.
 type Net interface {
-	// Send buffers a frame for a node, or returns an error. parts and held are as for cluster.Net.Send.
-	Send(to mirror.NodeID, parts [][]byte, held ...*amqp.Buffer) error
+	// Send buffers a frame for a node, or returns an error.
+	Send(to mirror.NodeID, f amqp.NodeFrame) error
 	// Room returns a channel that is closed when the node may have room again.
 	Room(to mirror.NodeID) <-chan struct{}
 }
@@ -344,7 +345,7 @@ func (r *Replicas) Linked(m mirror.Member) {
 // sendHello tells a node that this node has started. The send fails only if the link breaks, because the link's buffer
 // is still empty.
 func (r *Replicas) sendHello(n mirror.NodeID, what byte) {
-	if err := r.opt.Net.Send(n, [][]byte{{what}}); err != nil {
+	if err := r.opt.Net.Send(n, amqp.NodeFrame{Parts: [][]byte{{what}}}); err != nil {
 		r.opt.Log.Debug("hello to a node's replicas not sent", "node", n, "error", err)
 	}
 }
@@ -374,7 +375,7 @@ func (r *Replicas) isReady(n mirror.NodeID) bool {
 	return p != nil && p.ready
 }
 
-// Received takes a frame from another node. body is a slice of b.
+// Received takes a frame from another node. body is a slice of b, which has the frame's attachments.
 func (r *Replicas) Received(from mirror.NodeID, body []byte, b *amqp.Buffer) {
 	r.mu.Lock()
 	peer, started := r.peers[from], r.started
@@ -410,7 +411,7 @@ func (r *Replicas) Received(from mirror.NodeID, body []byte, b *amqp.Buffer) {
 	case damagedFrame:
 		err = r.serveDamaged(from, body[1:])
 	case responseFrame:
-		err = r.fetched(from, body[1:])
+		err = r.fetched(from, body[1:], b)
 	default:
 		err = r.pass(who, body, b)
 	}

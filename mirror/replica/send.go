@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -76,7 +77,7 @@ func (p *replica) send(e *mirror.Effect, w *work) {
 		}
 	case e.Fresh:
 		if w.sent.buf == nil {
-			w.sent = encode(m.Prev, w.fresh.messages, w.fresh.size)
+			w.sent = encode(m.Prev, w.fresh.messages)
 		}
 		s.sent = w.sent
 	}
@@ -114,24 +115,20 @@ func (p *replica) flow(sq *sendQueue, w *work) {
 	}
 }
 
-// spliced is the size, in bytes, from which on the Net does not copy a part of a frame.
-const spliced = 4 << 10
-
 func (p *replica) transmit(to mirror.NodeID, m *mirror.Message, sent payload, w *work) {
 	if !p.r.isReady(to) {
 		return // the leader gets the event linked later
 	}
 	w.head = mirror.AppendMessage(w.head[:0], p.id, m)
 	w.parts = [2][]byte{w.head, sent.b}
-	var err error
-	if sent.buf == nil {
-		err = p.r.opt.Net.Send(to, w.parts[:1])
-	} else {
+	f := amqp.NodeFrame{Queue: uint64(p.id), Parts: w.parts[:1]}
+	if sent.buf != nil {
 		w.held[0] = sent.buf
-		err = p.r.opt.Net.Send(to, w.parts[:], w.held[:]...)
-		w.held[0] = nil
+		f.Parts, f.Attachments, f.Held = w.parts[:], sent.buf.Attachments(), w.held[:]
 	}
-	if len(w.head) >= spliced {
+	err := p.r.opt.Net.Send(to, f)
+	w.held[0] = nil
+	if len(w.head) >= amqp.SplicedPart {
 		w.head = nil // the Net has it
 	}
 	w.parts = [2][]byte{}
@@ -279,11 +276,7 @@ func (p *replica) ship(sq *sendQueue, last mirror.Index, list []store.Message, w
 	m.Last = last
 	var sent payload
 	if len(list) > 0 {
-		n := 0
-		for i := range list {
-			n += size(&list[i])
-		}
-		sent = encode(m.Prev, list, n)
+		sent = encode(m.Prev, list)
 	}
 	p.transmit(sq.to, &m, sent, w)
 	sent.release()

@@ -150,9 +150,9 @@ func (f *proxyHost) received(from mirror.NodeID, it *item) {
 	case it.unlinked.Node != 0:
 		f.hub.Unlinked(who)
 	case it.isRPC:
-		b := amqp.NewBuffer(len(it.frame))
+		body, b := it.frame.Receive()
 		f.c.trackMemory(f.p, b)
-		f.hub.Received(who.Node, b.Bytes()[:copy(b.Bytes(), it.frame)], b)
+		f.hub.Received(who.Node, body, b)
 		b.Release(1)
 	}
 }
@@ -160,8 +160,8 @@ func (f *proxyHost) received(from mirror.NodeID, it *item) {
 // noteSender is a process's remote.Net.
 type noteSender struct{ p *process }
 
-func (s noteSender) Send(to cluster.ID, _ cluster.Kind, parts [][]byte, _ ...*amqp.Buffer) error {
-	if sender(s).send(mirror.NodeID(to[0]), parts, true) != nil {
+func (s noteSender) Send(to cluster.ID, _ cluster.Kind, f amqp.NodeFrame) error {
+	if sender(s).send(mirror.NodeID(to[0]), f, true) != nil {
 		return cluster.ErrNoLink
 	}
 	return nil

@@ -31,7 +31,7 @@ func TestTruncatedEntriesDoNotReturn(t *testing.T) {
 					Body: binary.BigEndian.AppendUint64(nil, n)})
 			}
 			receive(mirror.Message{Kind: mirror.Ship, Epoch: e, Round: 1, Prev: prev, Last: last, Of: e},
-				encode(prev, list, 1000))
+				encode(prev, list))
 		}
 		fill := func(seq uint64) { // so that the next records are in another block of the disk
 			q := s.Queue(2)

@@ -13,8 +13,8 @@ import (
 // rooms is a Net that says which nodes can take something.
 type rooms map[mirror.NodeID]chan struct{}
 
-func (rooms) Send(mirror.NodeID, [][]byte, ...*amqp.Buffer) error { return errNoLink }
-func (r rooms) Room(to mirror.NodeID) <-chan struct{}             { return r[to] }
+func (rooms) Send(mirror.NodeID, amqp.NodeFrame) error { return errNoLink }
+func (r rooms) Room(to mirror.NodeID) <-chan struct{}  { return r[to] }
 
 // Mirrors of one node keep those of another one waiting for no longer than a turn, and not at all while its link is
 // full.

@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/rpc/rpctest"
 )
 
 // A world is a cluster in one process: nodes with stores on disks that forget, links that break, and a consensus group
@@ -477,7 +478,7 @@ type wire struct {
 
 type item struct {
 	linked, unlinked mirror.Member
-	frame            []byte
+	frame            *rpctest.Copy
 	isRPC            bool // the frame is for the proxyHost
 	at               *process
 }
@@ -501,7 +502,9 @@ func (l *wire) run() {
 		}
 		it := l.items[0]
 		l.items = l.items[1:]
-		l.waiting -= len(it.frame)
+		if it.frame != nil {
+			l.waiting -= len(it.frame.Body)
+		}
 		l.mu.Unlock()
 		if it.frame != nil {
 			l.w.pass()
@@ -517,11 +520,11 @@ func (l *wire) run() {
 		case it.unlinked.Node != 0:
 			r.Unlinked(it.unlinked.Node)
 		default:
-			b := amqp.NewBuffer(len(it.frame))
+			body, b := it.frame.Receive()
 			if l.w.received != nil {
 				l.w.received(it.at, b)
 			}
-			r.Received(l.from.id, b.Bytes()[:copy(b.Bytes(), it.frame)], b)
+			r.Received(l.from.id, body, b)
 			b.Release(1)
 		}
 	}
@@ -597,12 +600,12 @@ type sender struct{ p *process }
 
 var errNoLink = errors.New("no link")
 
-func (s sender) Send(to mirror.NodeID, parts [][]byte, _ ...*amqp.Buffer) error {
-	return s.send(to, parts, false)
+func (s sender) Send(to mirror.NodeID, f amqp.NodeFrame) error {
+	return s.send(to, f, false)
 }
 
 // send sends a frame. There is always room for RPC messages.
-func (s sender) send(to mirror.NodeID, parts [][]byte, isRPC bool) error {
+func (s sender) send(to mirror.NodeID, f amqp.NodeFrame, isRPC bool) error {
 	l := s.p.n.w.wires[[2]mirror.NodeID{s.p.n.id, to}]
 	s.p.n.w.mu.Lock()
 	at := l.to.run
@@ -615,9 +618,9 @@ func (s sender) send(to mirror.NodeID, parts [][]byte, isRPC bool) error {
 	if l.waiting > s.p.n.w.limit && !isRPC {
 		return errors.New("behind")
 	}
-	frame := slices.Concat(parts...)
-	l.items = append(l.items, item{frame: frame, isRPC: isRPC, at: at})
-	l.waiting += len(frame)
+	frame := rpctest.CopyOf(f)
+	l.items = append(l.items, item{frame: &frame, isRPC: isRPC, at: at})
+	l.waiting += len(frame.Body)
 	l.wake.Signal()
 	return nil
 }

@@ -21,7 +21,7 @@ const (
 // Of returns the log record for m. The record takes over the caller's reference.
 func Of(m *amqp.Message, seq uint64, expires int64) store.Message {
 	rec := store.Message{Seq: seq, Expires: expires, Priority: m.Priority, Address: m.Address, Props: m.Header,
-		Body: m.Body, More: m.More(), Memory: m}
+		Body: m.Body, More: m.More(), BodyID: m.BodyID, Memory: m}
 	if m.Annotated() {
 		rec.Address, rec.Flags = annotatedAddress(m), flagAnnotations
 	}
@@ -43,6 +43,7 @@ func Restore(rec *store.Message) (*amqp.Message, error) {
 	}
 	m, err := amqp.Restore(rec.Memory.(*amqp.Buffer), address, rec.Props, rec.Body)
 	if err == nil {
+		m.BodyID = rec.BodyID
 		m.SetAnnotations(annotations)
 	}
 	return m, err

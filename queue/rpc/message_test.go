@@ -9,23 +9,28 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// frames writes RPC messages and returns the frames, each with a buffer that has nothing else.
-func frames(s Session, messages []Message) (all [][]byte) {
-	w := Writer{Send: func(parts [][]byte, _ []*amqp.Buffer) { all = append(all, bytes.Join(parts, nil)) }}
+// frames writes RPC messages and returns the frames.
+func frames(s Session, messages []Message) (all []amqp.NodeFrame) {
+	w := Writer{Send: func(f amqp.NodeFrame) { all = append(all, f.Keep()) }}
 	w.Write(s, messages)
 	w.Flush()
 	return all
 }
 
+func joined(f amqp.NodeFrame) []byte { return bytes.Join(f.Parts, nil) }
+
 // parse reads frames as a link does: out of buffers.
-func parse(t *testing.T, all [][]byte) (s Session, messages []Message) {
+func parse(t *testing.T, all []amqp.NodeFrame) (s Session, messages []Message) {
 	t.Helper()
 	for _, f := range all {
-		b := amqp.NewBuffer(len(f))
-		copy(b.Bytes(), f)
+		body := joined(f)
+		b := amqp.NewBuffer(len(body))
+		for _, a := range f.Attachments {
+			b.Attach(a, nil)
+		}
 		var rest []byte
 		var err error
-		s, rest, err = ParseSession(b.Bytes()[:len(f)])
+		s, rest, err = ParseSession(b.Bytes()[:copy(b.Bytes(), body)])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -44,7 +49,7 @@ func plain(n Message) (Message, string) {
 	if m == nil {
 		return n, ""
 	}
-	return n, fmt.Sprintf("%s|%s|%s|%s", m.Address, m.Header, m.AppendBody(nil), m.Annotations().BCC())
+	return n, fmt.Sprintf("%d|%s|%s|%s|%s", m.BodyID, m.Address, m.Header, m.AppendBody(nil), m.Annotations().BCC())
 }
 
 func same(t *testing.T, got, want []Message) {
@@ -74,6 +79,8 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 		{Kind: Put, Flags: Again | Letter, Number: 7, Message: message(0)},
 		{Kind: Put, Number: 8, Message: message(spliceFrom - 1)},
 		{Kind: Put, Number: 9, Message: message(spliceFrom, "k1", "k2")},
+		{Kind: Put, Number: 10, Message: message(amqp.SharedBodyMin, "k1").Share(2)},
+		{Kind: Put, Number: 11, Message: message(amqp.SharedBodyMin + 1).Share(2)},
 		{Kind: Consume, Flags: NoAck, Consumer: 1<<32 - 1, Number: 3, Amount: 100,
 			More: &More{Tag: "c", Priority: -5, Held: 2, Credit: 9}},
 		{Kind: Credit, Consumer: 4, Amount: 1 << 63},
@@ -109,7 +116,7 @@ func TestLayout(t *testing.T) {
 		"46 01 0000000000000000 04 00": {Kind: Paused, Flags: Short, Consumer: 4},
 		"49 01 0000000000000002 00 00": {Kind: Answer, Flags: Unused, Number: 2},
 	} {
-		b := frames(Session{}, []Message{n})[0][headSize:]
+		b := joined(frames(Session{}, []Message{n})[0])[headSize:]
 		if got := fmt.Sprintf("% x %x % x", b[:2], b[2:10], b[10:12]); got != want {
 			t.Errorf("%s, want %s", got, want)
 		}
@@ -119,7 +126,7 @@ func TestLayout(t *testing.T) {
 // A Writer makes a frame for each RPC session, and sends nothing twice.
 func TestConversationsHaveTheirOwnFrames(t *testing.T) {
 	sent := 0
-	w := Writer{Send: func([][]byte, []*amqp.Buffer) { sent++ }}
+	w := Writer{Send: func(amqp.NodeFrame) { sent++ }}
 	w.Flush()
 	w.Write(Session{Queue: 1, Number: 1}, []Message{{Kind: Sync}})
 	w.Write(Session{Queue: 1, Number: 1}, []Message{{Kind: Sync}})
@@ -138,7 +145,7 @@ func FuzzParse(f *testing.F) {
 		{{Kind: Consume, Consumer: 1, More: &More{Tag: "c"}}, {Kind: Credit, Consumer: 1, Amount: 5}},
 		{{Kind: Got, Number: 3, Message: message(5)}, {Kind: Answer, Number: 4, More: &More{Stats: []byte("{}")}}},
 	} {
-		f.Add(frames(Session{Queue: 1, Number: 2}, messages)[0])
+		f.Add(joined(frames(Session{Queue: 1, Number: 2}, messages)[0]))
 	}
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		b := amqp.NewBuffer(len(frame))

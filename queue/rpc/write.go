@@ -17,31 +17,33 @@ type Session struct {
 
 // A frame is a Session followed by RPC messages. An RPC message is its kind, its flags, Number in eight octets,
 // and Consumer and Amount as uvarints. An RPC message with a message continues with the lengths of its address, header,
-// body and annotations, and then the address, header, annotations and body. An RPC message that may have a More
-// continues with its length, and More as JSON.
+// body and annotations, and then the address, header, annotations and body. The length of the body is doubled; 1 means
+// that the body is the frame's next attachment. An RPC message that may have a More continues with its length, and More
+// as JSON.
 const (
 	headSize   = 1 + 8 + 8
 	messageMax = 1 + 1 + 8 + 5 + 10 + 4*10 // maximum size of an RPC message without its message's data, in bytes
 
 	frameMin   = 4 << 10   // size of a frame's first buffer, in bytes
 	frameMax   = 256 << 10 // size in bytes at which a frame is complete
+	attached   = 1         // in place of a body's length
 	spliceFrom = 4 << 10   // size in bytes from which a body is referenced instead of copied
 )
 
 // A Writer writes RPC messages into frames. The zero Writer is ready for use. Between frames a Writer holds no memory
 // but a few slices.
 type Writer struct {
-	// Send is called with each frame. The bytes of the parts no longer change. To keep them, Send must retain the
-	// buffers in held.
-	Send func(parts [][]byte, held []*amqp.Buffer)
+	// Send is called with each frame. The frame is borrowed: see NodeFrame.Keep.
+	Send func(amqp.NodeFrame)
 
-	session Session
-	buf     *amqp.Buffer // being filled; nil between frames
-	from    int          // offset in buf: the bytes before it are in parts
-	at      int          // offset in buf: the bytes before it are written
-	size    int          // approximate size of the frame, in bytes
-	parts   [][]byte
-	held    []*amqp.Buffer // buffers of parts; the Writer holds a reference to each
+	session     Session
+	buf         *amqp.Buffer // being filled; nil between frames
+	from        int          // offset in buf: the bytes before it are in parts
+	at          int          // offset in buf: the bytes before it are written
+	size        int          // approximate size of the frame, in bytes
+	parts       [][]byte
+	attachments []amqp.Attachment
+	held        []*amqp.Buffer // buffers of parts and attachments; the Writer holds a reference to each
 }
 
 // Write adds RPC messages to the frame. A frame of another RPC session, or a complete frame, is sent first.
@@ -65,13 +67,14 @@ func (w *Writer) Flush() {
 	w.cut()
 	w.held = append(w.held, w.buf)
 	w.buf = nil
-	w.Send(w.parts, w.held)
+	w.Send(amqp.NodeFrame{Queue: w.session.Queue, Parts: w.parts, Attachments: w.attachments, Held: w.held})
 	for _, b := range w.held {
 		b.Release(1)
 	}
 	clear(w.held)
 	clear(w.parts)
-	w.held, w.parts = w.held[:0], w.parts[:0]
+	clear(w.attachments)
+	w.held, w.parts, w.attachments = w.held[:0], w.parts[:0], w.attachments[:0]
 }
 
 func (w *Writer) begin(s Session) {
@@ -143,20 +146,27 @@ func (w *Writer) more(b []byte, m *More) {
 
 func (w *Writer) content(b []byte, m *amqp.Message) {
 	annotations := m.Annotations()
-	for _, n := range [...]int{len(m.Address), len(m.Header), m.Size, annotations.Size()} {
+	length := 2 * m.Size
+	if amqp.IsAttached(m.BodyID, m.Size) {
+		length = attached
+	}
+	for _, n := range [...]int{len(m.Address), len(m.Header), length, annotations.Size()} {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
 	w.wrote(len(b))
 	w.add(m.Address)
 	w.add(m.Header)
 	w.wrote(len(annotations.Append(w.room(annotations.Size()))))
-	if m.Size < spliceFrom {
-		to := w.room(m.Size)
-		w.wrote(len(m.AppendBody(to)))
+	switch {
+	case length == attached:
+		w.attachments = append(w.attachments, amqp.Attachment{ID: m.BodyID, Body: m.Body, More: m.More()})
+	case m.Size < spliceFrom:
+		w.wrote(len(m.AppendBody(w.room(m.Size))))
 		return
+	default:
+		w.cut()
+		w.parts = append(append(w.parts, m.Body), m.More()...)
 	}
-	w.cut()
-	w.parts = append(append(w.parts, m.Body), m.More()...)
 	w.size += m.Size
 	had := len(w.held)
 	w.held = m.AppendBuffers(w.held)
@@ -175,10 +185,10 @@ func ParseSession(frame []byte) (s Session, rest []byte, err error) {
 	return s, frame[headSize:], nil
 }
 
-// Parse appends the RPC messages in rest to list. rest is a slice of the caller's buffer b, and the RPC messages'
-// messages live as long as b.
+// Parse appends the RPC messages in rest to list. rest is a slice of the caller's buffer b, which has the frame's
+// attachments. The RPC messages' messages live as long as b.
 func Parse(rest []byte, b *amqp.Buffer, list []Message) ([]Message, error) {
-	r := amqp.Cursor{Rest: rest}
+	r, attachments := amqp.Cursor{Rest: rest}, b.Attachments()
 	for len(r.Rest) > 0 {
 		n := Message{Kind: Kind(r.Octet()), Flags: Flags(r.Octet())}
 		if b := r.Take(8); b != nil {
@@ -193,7 +203,7 @@ func Parse(rest []byte, b *amqp.Buffer, list []Message) ([]Message, error) {
 		switch message, more := n.Kind.content(); {
 		case r.Bad:
 		case message:
-			n.Message, err = readMessage(&r, b)
+			n.Message, err = readMessage(&r, b, &attachments)
 		case more:
 			if data := r.Take(r.Uvarint()); len(data) > 0 {
 				n.More = new(More)
@@ -211,17 +221,28 @@ func Parse(rest []byte, b *amqp.Buffer, list []Message) ([]Message, error) {
 	return list, nil
 }
 
-func readMessage(r *amqp.Cursor, b *amqp.Buffer) (*amqp.Message, error) {
-	address, header, size, annotations := r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Uvarint()
-	where, head, encoded, body := r.Take(address), r.Take(header), r.Take(annotations), r.Take(size)
-	if r.Bad {
-		return nil, nil
+// readMessage reads a message. If the body is attached, readMessage removes it from the front of attachments.
+func readMessage(r *amqp.Cursor, b *amqp.Buffer, attachments *[]amqp.Attachment) (m *amqp.Message, err error) {
+	address, header, length, annotations := r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Uvarint()
+	where, head, encoded := r.Take(address), r.Take(header), r.Take(annotations)
+	var content amqp.Attachment
+	switch {
+	case length%2 == 0:
+		content.Body = r.Take(length / 2)
+	case length == attached && len(*attachments) > 0:
+		content, *attachments = (*attachments)[0], (*attachments)[1:]
+	default:
+		r.Bad = true
 	}
-	if _, announced, ok := amqp.BodySize(head); !ok || announced != size || !isAddress(where) {
+	if _, size, ok := amqp.BodySize(head); r.Bad || !ok || size != uint64(len(content.Body)) || !isAddress(where) {
 		r.Bad = true
 		return nil, nil
 	}
-	m, err := amqp.Restore(b, where, head, body)
+	if length == attached {
+		m, err = amqp.RestoreAttached(b, where, head, content)
+	} else {
+		m, err = amqp.Restore(b, where, head, content.Body)
+	}
 	if err == nil && len(encoded) > 0 {
 		var a amqp.Annotations
 		a, err = amqp.ParseAnnotations(encoded)

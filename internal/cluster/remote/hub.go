@@ -13,7 +13,7 @@ import (
 
 // A Net is the part of cluster.Net that a Hub uses.
 type Net interface {
-	Send(to cluster.ID, k cluster.Kind, parts [][]byte, held ...*amqp.Buffer) error
+	Send(to cluster.ID, k cluster.Kind, f amqp.NodeFrame) error
 	Room(to cluster.ID, k cluster.Kind) <-chan struct{}
 }
 
@@ -254,9 +254,7 @@ func (h *Hub) Received(from cluster.ID, body []byte, b *amqp.Buffer) {
 // link with the node, or no room. Reply does not block.
 func (h *Hub) Reply(to cluster.ID, m *amqp.Message) (sent bool) {
 	w := writers.Get().(*rpc.Writer)
-	w.Send = func(parts [][]byte, held []*amqp.Buffer) {
-		sent = h.opt.Net.Send(to, cluster.Queue, parts, held...) == nil
-	}
+	w.Send = func(f amqp.NodeFrame) { sent = h.opt.Net.Send(to, cluster.Queue, f) == nil }
 	w.Write(rpc.Session{}, []rpc.Message{{Kind: rpc.Put, Message: m}})
 	w.Flush()
 	writers.Put(w)

@@ -57,31 +57,23 @@ func (r *route) Flush() {
 type peer struct {
 	hub   *Hub
 	id    cluster.ID
-	out   func([][]byte, []*amqp.Buffer) // send, made once
-	start uint32                         // of its last process; guarded by the Hub's mutex
-	name  atomic.Pointer[string]         // name in texts
+	out   func(amqp.NodeFrame)   // send, made once
+	start uint32                 // of its last process; guarded by the Hub's mutex
+	name  atomic.Pointer[string] // name in texts
 
-	mu       sync.Mutex // guards the fields below
-	backlog  []frame
-	draining bool // a goroutine waits for room
-}
-
-type frame struct {
-	parts [][]byte
-	held  []*amqp.Buffer // with a reference each
+	mu       sync.Mutex       // guards the fields below
+	backlog  []amqp.NodeFrame // from Keep
+	draining bool             // a goroutine waits for room
 }
 
 // send is rpc.Writer.Send. Without a link send drops the frame: all RPC sessions restart with the next link.
-func (p *peer) send(parts [][]byte, held []*amqp.Buffer) {
+func (p *peer) send(f amqp.NodeFrame) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.backlog) == 0 && p.try(frame{parts, held}) {
+	if len(p.backlog) == 0 && p.try(f) {
 		return
 	}
-	for _, b := range held {
-		b.Retain(1)
-	}
-	p.backlog = append(p.backlog, frame{slices.Clone(parts), slices.Clone(held)})
+	p.backlog = append(p.backlog, f.Keep())
 	if !p.draining {
 		p.draining = true
 		go p.drain() // ends when the backlog is sent, or the link is broken
@@ -89,8 +81,8 @@ func (p *peer) send(parts [][]byte, held []*amqp.Buffer) {
 }
 
 // try sends a frame, or drops the frame after an error. The result is false if the link has no room. p.mu is held.
-func (p *peer) try(f frame) bool {
-	err := p.hub.opt.Net.Send(p.id, cluster.Queue, f.parts, f.held...)
+func (p *peer) try(f amqp.NodeFrame) bool {
+	err := p.hub.opt.Net.Send(p.id, cluster.Queue, f)
 	if errors.Is(err, cluster.ErrBehind) {
 		return false
 	}
@@ -106,7 +98,7 @@ func (p *peer) drain() {
 		p.mu.Lock()
 		n := 0
 		for n < len(p.backlog) && p.try(p.backlog[n]) {
-			p.backlog[n].release()
+			p.backlog[n].Release()
 			n++
 		}
 		p.backlog = slices.Delete(p.backlog, 0, n)
@@ -124,13 +116,7 @@ func (p *peer) forget() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, f := range p.backlog {
-		f.release()
+		f.Release()
 	}
 	p.backlog = nil
-}
-
-func (f *frame) release() {
-	for _, b := range f.held {
-		b.Release(1)
-	}
 }

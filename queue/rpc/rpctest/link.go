@@ -4,6 +4,7 @@
 package rpctest
 
 import (
+	"slices"
 	"sync"
 	"testing"
 
@@ -63,19 +64,36 @@ func (e *End) Send(session uint64, messages []rpc.Message) {
 
 func (e *End) Flush() { e.w.Flush() }
 
+// A Copy is a frame between nodes while it is on the wire. It refers to no memory of the sender.
+type Copy struct {
+	Body        []byte
+	Attachments []amqp.Attachment
+}
+
+// CopyOf returns a copy of f.
+func CopyOf(f amqp.NodeFrame) Copy {
+	c := Copy{Body: slices.Concat(f.Parts...)}
+	for _, a := range f.Attachments {
+		body := append(slices.Clone(a.Body), slices.Concat(a.More...)...)
+		c.Attachments = append(c.Attachments, amqp.Attachment{ID: a.ID, Body: body})
+	}
+	return c
+}
+
+// Receive returns the frame as a link passes it to its handler. The caller must release the buffer.
+func (c Copy) Receive() (body []byte, b *amqp.Buffer) {
+	b = amqp.NewBuffer(len(c.Body))
+	for _, a := range c.Attachments {
+		b.Attach(a, nil)
+	}
+	return b.Bytes()[:copy(b.Bytes(), c.Body)], b
+}
+
 // send delivers a frame in a buffer of its own.
-func (e *End) send(parts [][]byte, _ []*amqp.Buffer) {
+func (e *End) send(f amqp.NodeFrame) {
 	l := e.link
-	size := 0
-	for _, p := range parts {
-		size += len(p)
-	}
-	b := amqp.NewBuffer(size)
-	at := 0
-	for _, p := range parts {
-		at += copy(b.Bytes()[at:], p)
-	}
-	s, rest, err := rpc.ParseSession(b.Bytes()[:size])
+	body, b := CopyOf(f).Receive()
+	s, rest, err := rpc.ParseSession(body)
 	if err != nil {
 		l.t.Error(err)
 		return
