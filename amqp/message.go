@@ -148,6 +148,9 @@ func (m *Message) Pin(held int) int {
 func (m *Message) Pinned(from int) (bytes int) {
 	if from == 0 {
 		bytes, from = len(m.buf.data), 1
+		if m.buf.attached != nil {
+			bytes += m.buf.attached.size()
+		}
 	}
 	if m.fragments != nil {
 		for _, b := range m.fragments.bufs[from-1:] {

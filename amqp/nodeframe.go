@@ -44,6 +44,8 @@ type Attachment struct {
 	ID   BodyID   // zero if no other frame has the body
 	Body []byte   // the body or its first part; the whole body after a link has received it
 	More [][]byte // further parts
+
+	memory RefCounted // see Buffer.Attach
 }
 
 // LargeBody is the size in bytes from which a body is an Attachment even if it has no BodyID.
@@ -80,6 +82,7 @@ func (b *Buffer) Attach(a Attachment, memory RefCounted) {
 	if b.attached == nil {
 		b.attached = new(attachments)
 	}
+	a.memory = memory
 	b.attached.list = append(b.attached.list, a)
 	if memory != nil {
 		memory.Retain(1)
@@ -114,10 +117,23 @@ func (a *attachments) charge(to *Budget) {
 	}
 }
 
-// RestoreAttached is Restore for a message whose body is an attachment of b. The queue keeps such a message without a
-// copy, as after Share.
+// size returns the bytes of all attachments.
+func (a *attachments) size() (bytes int) {
+	for i := range a.list {
+		bytes += a.list[i].Size()
+	}
+	return bytes
+}
+
+// RestoreAttached is Restore for a message whose body is an attachment of b. The message lives at least as long as b,
+// but has a buffer of its own, which keeps only that one attachment. So a queue can keep the message without a copy, as
+// after Share.
 func RestoreAttached(b *Buffer, address, header []byte, a Attachment) (*Message, error) {
-	m, err := Restore(b, address, header, a.Body)
+	own := newBuffer(len(address) + len(header))
+	b.attached.memory = append(b.attached.memory, own)
+	own.Attach(a, a.memory)
+	data := append(append(own.data[:0], address...), header...)
+	m, err := Restore(own, data[:len(address):len(address)], data[len(address):len(data):len(data)], a.Body)
 	if err == nil {
 		m.BodyID, m.shared = a.ID, true
 	}

@@ -22,13 +22,13 @@ func TestShare(t *testing.T) {
 		shared := m.Share(c.queues)
 		m.Release(1)
 		if (shared != nil) != c.shared {
-			t.Fatalf("%+v: Share returns %v", c, shared)
+			t.Fatalf("%+v: shared is %v", c, shared != nil)
 		} else if shared == nil {
 			continue
 		}
 		if (shared.BodyID != 0) != c.id || !bytes.Equal(shared.AppendBody(nil), want.Body) ||
 			!bytes.Equal(shared.Address, want.Address) || shared.Priority != 3 || len(shared.Annotations().BCC()) != 1 {
-			t.Errorf("%+v: the shared message is %.100v", c, shared)
+			t.Errorf("%+v: the shared message differs", c)
 		}
 		cache := Budget{Limit: 1}
 		for range c.queues {
@@ -44,6 +44,29 @@ func TestShare(t *testing.T) {
 			t.Errorf("%+v: %d bytes stay charged", c, got)
 		}
 	}
+}
+
+// A queue that keeps a message from another node keeps no other body of the same frame.
+func TestAttachedMessageKeepsOnlyItsBody(t *testing.T) {
+	sent := Compose("x", "key", &Properties{}, make([]byte, SharedBodyMin))
+	frame := NewBuffer(100)
+	for _, size := range []int{SharedBodyMin, LargeBody} {
+		body := TightBuffer(size)
+		copy(body.Bytes(), sent.Body)
+		frame.Attach(Attachment{ID: 7, Body: body.Bytes()[:size]}, body)
+		body.Release(1)
+	}
+	m, err := RestoreAttached(frame, sent.Address, sent.Header, frame.Attachments()[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	var cache Budget
+	kept := new(Arena).Adopt(m, &cache)
+	frame.Release(1)
+	if got := cache.Used(); kept != m || got > 4*SharedBodyMin || !bytes.Equal(kept.Body, sent.Body) {
+		t.Errorf("%d bytes are kept; with a copy: %v", got, kept != m)
+	}
+	kept.Release(1)
 }
 
 // A frame's buffer keeps its attachments, and they count against a budget along with the frame.
