@@ -173,6 +173,7 @@ func (s *Store) fetchSpan(queue uint64, f *file, list []sharedRead) error {
 	defer buf.Release(1)
 	b := buf.Bytes()[:span]
 	if n, err := f.f.ReadAt(b, start); n < span {
+		s.bodyDamaged.Store(true)
 		return err
 	}
 	for _, r := range list {
@@ -180,6 +181,7 @@ func (s *Store) fetchSpan(queue uint64, f *file, list []sharedRead) error {
 		content := b[r.ref.start()-start:][:r.ref.size:r.ref.size]
 		if !r.ref.matches(content) {
 			m.fail(queue, ErrDamaged)
+			s.bodyDamaged.Store(true)
 			continue
 		}
 		for _, part := range [...]*[]byte{&m.Address, &m.Props} {

@@ -168,6 +168,12 @@ func TestRewriteOfSharedBody(t *testing.T) {
 				t.Errorf("Verify finds %d damaged messages", damaged)
 			}
 
+			later := sharedMessage(4, 2, size)
+			r.st.Queue(4).Message(&later)
+			r.st.Queue(4).Submit()
+			synctest.Wait()
+			r.wantShared(4, size, []uint64{2}) // it does not refer to the damaged body
+
 			other := sharedMessage(1, 2, size)
 			other.Body[size-1]++
 			if r.rewrite(1, other) == nil {
@@ -279,6 +285,40 @@ func TestLargeBodyIsWrittenInPieces(t *testing.T) {
 		}
 		r.powerCut()
 		r.wantShared(2, size, []uint64{1})
+	})
+}
+
+// Large bodies are written in the order of their arrival, so a queue with a steady supply starves no other queue.
+func TestLargeBodiesTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.open()
+		defer r.close()
+		syncs := make(chan struct{})
+		defer close(syncs)
+		r.disk.Hook(func(op storetest.Op) error {
+			if op.Kind == "sync" {
+				<-syncs
+			}
+			return nil
+		})
+		add := func(q *store.Queue) {
+			time.Sleep(time.Millisecond)
+			q.Message(&store.Message{Seq: q.Last() + 1, Body: make([]byte, 20<<10), NoLinger: true})
+			q.Submit()
+		}
+		busy, other := r.st.Queue(1), r.st.Queue(2)
+		add(busy)
+		add(other)
+		for range 10 {
+			add(busy)
+		}
+		for synctest.Wait(); other.Len() == 0; synctest.Wait() {
+			syncs <- struct{}{}
+		}
+		if n := busy.Len(); n > 2 {
+			t.Errorf("%d messages of another queue have gone first", n)
+		}
 	})
 }
 

@@ -140,6 +140,9 @@ func (s *Store) gather(now time.Time, end bool) {
 	c.bytes, c.records = recordHeader*len(c.drops), 0
 	c.reused, c.shares = 0, false
 	s.commitNumber++
+	if s.bodyDamaged.Load() && s.bodyDamaged.Swap(false) {
+		s.bodies = nil
+	}
 	c.sync, c.syncSoon = false, len(c.drops) > 0
 	c.awaited, c.settleErr, c.pollAt = false, nil, time.Time{}
 	kept, rest := list[:0], list

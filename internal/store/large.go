@@ -5,6 +5,7 @@ import (
 	"hash/crc32"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/warrenmq/warren/internal/backpressure"
 )
@@ -24,12 +25,13 @@ type largeBody struct {
 	m    Message // with the original Memory
 	refs atomic.Int32
 
-	ready bool // the message may join a commit; owned by the committer
+	since time.Time // bodies are written in this order
+	ready bool      // the message may join a commit; owned by the committer
 }
 
 // newLargeBody returns the largeBody for a message of q, with one reference. It takes over m's reference.
 func (q *Queue) newLargeBody(m *Message) *largeBody {
-	b := &largeBody{q: q, m: *m}
+	b := &largeBody{q: q, m: *m, since: time.Now()}
 	b.refs.Store(1)
 	b.count(1)
 	return b
@@ -77,37 +79,47 @@ func (p *largePending) load() int64 {
 
 // A largeWrite is the progress of the one large body that the committer is writing. The zero value means none.
 type largeWrite struct {
-	body    *largeBody // with a reference
-	awaited bool       // the last commit has left a large message waiting
+	body *largeBody // with a reference
+	next *largeBody // the oldest body that the last commit has left waiting, with a reference; else nil
 
 	file *file     // nil until the body record is reserved
 	ref  reference // its size and checksum cover the content that is written
 	rest [][]byte  // the content that is not written yet
 }
 
-// awaitsBody reports whether the message of o has to wait until its large body is written. If no body is being written,
-// that body is next. The mu of o's queue is held.
+// awaitsBody reports whether the message of o has to wait for its large body. The mu of o's queue is held.
 func (s *Store) awaitsBody(o *op) bool {
 	b := o.largeBody()
 	if b == nil || b.ready || s.bodies[o.m.bodyKey()].written() {
 		return false
 	}
-	if s.large.body == nil {
+	if w := &s.large; w.next == nil || b.since.Before(w.next.since) {
 		b.refs.Add(1)
-		s.large.body = b
+		w.dropNext()
+		w.next = b
 	}
-	s.large.awaited = true
 	return true
+}
+
+func (w *largeWrite) dropNext() {
+	if w.next != nil {
+		w.next.Release(1)
+		w.next = nil
+	}
 }
 
 // writeLarge writes the next piece of the current large body, if any. The committer calls it after each commit.
 func (s *Store) writeLarge() {
 	w := &s.large
 	if w.body == nil {
+		w.body, w.next = w.next, nil
+	}
+	if w.body == nil {
 		return
 	}
-	needed := w.awaited || w.body.refs.Load() > 1 // another queue may wait for the same body
-	w.awaited = false
+	sameBody := w.next != nil && w.next.m.BodyID == w.body.m.BodyID // of another queue
+	w.dropNext()
+	needed := sameBody || w.body.refs.Load() > 1
 	if needed && s.failure == nil && (w.file == nil || w.file == s.active) {
 		err := s.writePiece()
 		switch {

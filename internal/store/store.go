@@ -41,6 +41,7 @@ type Store struct {
 	sealRequest atomic.Pointer[chan struct{}] // see sealFaulty
 
 	checkpointDue atomic.Bool // the cleaner is to write the manifest, see checkpoint
+	bodyDamaged   atomic.Bool // a shared body was unreadable: no new message may refer to an old body record
 	reclaiming    atomic.Bool // see SetReclaim
 
 	// guarded by mu, which is held for a few instructions

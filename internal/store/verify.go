@@ -79,6 +79,9 @@ func (q *Queue) Verify(from, to uint64, maxBytes int, yield func(*Message)) (v V
 				content = slices.Grow(content[:0], int(ref.size))[:ref.size]
 				err = v.read(p.file, content, ref.start(), func() bool { return ref.matches(content) })
 				m.Body = content
+				if err != nil {
+					q.s.bodyDamaged.Store(true)
+				}
 			}
 			if err != nil {
 				m = Message{Seq: p.seq, Err: fmt.Errorf("read a message in %s: %w", p.file.name, err)}
