@@ -12,9 +12,6 @@ import (
 // table, until the sender tells it to forget the body. So the sender knows which bodies the receiver has, and sends a
 // shared body once for all queues and both kinds of frames. Both tables end with the link.
 //
-// A large body is sent in pieces, between the frames about other queues. Its own frame is deferred until the last piece
-// is out, and so are all later frames about the same queue.
-//
 //	kind     body
 //	piece    key, and the next bytes of that body
 //	attach   the keys of the next frame's attachments
@@ -30,11 +27,9 @@ type bodyKey struct {
 const keySize = 8 + 4 + 1
 
 const (
-	tableMax    = 32 << 20  // bytes of bodies above which the oldest are forgotten; a single body may be larger
-	tableBeats  = 4         // heartbeats after which a body is forgotten
-	deferredMax = 8         // times the link's limit: bytes of large bodies above which no further one is accepted
-	largePiece  = 256 << 10 // bytes of a large body in each batch
-	pieceMax    = 64 << 10  // bytes of a body in one frame: a frame that spans two read buffers is copied once more
+	tableMax   = 32 << 20 // bytes of bodies above which the oldest are forgotten; a single body may be larger
+	tableBeats = 4        // heartbeats after which a body is forgotten
+	pieceMax   = 64 << 10 // bytes of a body in one frame: a frame that spans two read buffers is copied once more
 )
 
 func keyOf(a *amqp.Attachment) bodyKey {
@@ -58,10 +53,10 @@ func parseKey(b []byte) bodyKey {
 
 // sentBodies is the sender's table. The link's mu guards it.
 type sentBodies struct {
-	has   map[bodyKey]bool
-	order []sentBody // oldest first
-	bytes int
-	beat  uint64 // counts the heartbeats
+	progress map[bodyKey]int // bytes of each body that are in a batch
+	complete []sentBody      // oldest first; without temporary bodies
+	bytes    int             // of complete
+	beat     uint64          // counts the heartbeats
 }
 
 type sentBody struct {
@@ -69,99 +64,80 @@ type sentBody struct {
 	beat uint64
 }
 
-func (t *sentBodies) add(key bodyKey) {
-	if t.has == nil {
-		t.has = map[bodyKey]bool{}
+// missing returns the bytes of a body that have yet to be sent.
+func (t *sentBodies) missing(key bodyKey) int { return int(key.size) - t.progress[key] }
+
+// upload adds up to most of the missing bytes of a body to out, as a part of the frames of kind k. It returns their
+// number. The caller has to hold the body's buffers.
+func (t *sentBodies) upload(out *batch, k Kind, key bodyKey, a *amqp.Attachment, most int) (sent int) {
+	sent = min(most, t.missing(key))
+	if sent == 0 {
+		return 0
 	}
-	t.has[key] = true
-	t.order = append(t.order, sentBody{key, t.beat})
-	t.bytes += int(key.size)
+	out.addPieces(k, key, a, t.progress[key], sent)
+	if t.progress == nil {
+		t.progress = map[bodyKey]int{}
+	}
+	t.progress[key] += sent
+	if t.missing(key) == 0 && !key.temporary {
+		t.complete = append(t.complete, sentBody{key, t.beat})
+		t.bytes += int(key.size)
+	}
+	return sent
 }
 
-// lacks reports whether a has to be sent.
-func (t *sentBodies) lacks(a *amqp.Attachment) bool {
-	return a.ID == 0 || !t.has[bodyKey{id: a.ID, size: uint32(a.Size())}]
+// addPieces adds n bytes of a body to b, from the offset from.
+func (b *batch) addPieces(k Kind, key bodyKey, a *amqp.Attachment, from, n int) {
+	for i := -1; n > 0; i++ {
+		part := a.Body
+		if i >= 0 {
+			part = a.More[i]
+		}
+		skipped := min(from, len(part))
+		part, from = part[skipped:min(len(part), skipped+n)], from-skipped
+		n -= len(part)
+		for p := range slices.Chunk(part, pieceMax) {
+			b.short = key.append(appendHeader(b.short, piece, keySize+len(p)))
+			b.size[k] += headerSize + keySize + len(p)
+			b.addPart(p)
+		}
+	}
 }
 
-// evict tells the receiver to forget the bodies that are too old, or for which the table has no room.
+// forget tells the receiver to forget a body.
+func (t *sentBodies) forget(out *batch, key bodyKey) {
+	delete(t.progress, key)
+	out.short = key.append(appendHeader(out.short, forget, keySize))
+}
+
+// evict forgets the bodies that are too old, or for which the table has no room.
 func (t *sentBodies) evict(out *batch) {
-	for len(t.order) > 0 && (t.order[0].beat+tableBeats <= t.beat || t.bytes > tableMax && len(t.order) > 1) {
-		key := t.order[0].key
-		t.order = t.order[1:]
-		t.bytes -= int(key.size)
-		delete(t.has, key)
-		out.addForget(key)
-	}
-	if len(t.order) == 0 {
-		t.has, t.order = nil, nil
-	}
-}
-
-func (b *batch) addForget(key bodyKey) { b.short = key.append(appendHeader(b.short, forget, keySize)) }
-
-// An upload is a body that is being sent.
-type upload struct {
-	key  bodyKey
-	next []byte   // the unsent rest of the current part
-	more [][]byte // the later parts
-	left int      // bytes
-}
-
-func newUpload(a *amqp.Attachment) upload {
-	key := keyOf(a)
-	return upload{key, a.Body, a.More, int(key.size)}
-}
-
-// addPieces adds up to most bytes of u's body to b, as a part of the frames of kind k.
-func (b *batch) addPieces(k Kind, u *upload, most int) {
-	for most = min(most, u.left); most > 0; {
-		n := min(most, pieceMax)
-		most, u.left = most-n, u.left-n
-		b.short = u.key.append(appendHeader(b.short, piece, keySize+n))
-		b.size[k] += headerSize + keySize + n
-		for n > 0 {
-			for len(u.next) == 0 {
-				u.next, u.more = u.more[0], u.more[1:]
-			}
-			part := u.next[:min(n, len(u.next))]
-			u.next, n = u.next[len(part):], n-len(part)
-			b.addPart(part)
+	for len(t.complete) > 0 {
+		oldest := t.complete[0]
+		if oldest.beat+tableBeats > t.beat && (t.bytes <= tableMax || len(t.complete) == 1) {
+			return
 		}
+		t.complete = t.complete[1:]
+		t.bytes -= int(oldest.key.size)
+		t.forget(out, oldest.key)
+	}
+	if len(t.progress) == 0 {
+		t.progress, t.complete = nil, nil
 	}
 }
 
-// missing returns the bytes of f's attachments that the receiver lacks, and the first of them that is large, or nil.
-// l.mu is held, as for the other methods of link in this file.
-func (l *link) missing(f *amqp.NodeFrame) (bytes int, large *amqp.Attachment) {
-	for i := range f.Attachments {
-		if a := &f.Attachments[i]; l.sent.lacks(a) {
-			bytes += a.Size()
-			if large == nil && a.Size() >= amqp.LargeBody {
-				large = a
-			}
-		}
-	}
-	return bytes, large
+// firstLarge returns the position of the first key whose body is large and not completely sent, or -1.
+func (t *sentBodies) firstLarge(keys []bodyKey) int {
+	return slices.IndexFunc(keys, func(key bodyKey) bool { return key.size >= amqp.LargeBody && t.missing(key) > 0 })
 }
 
-// put adds a frame to the writer's next batch, after those of its attachments that the receiver lacks. If large is not
-// nil, that attachment has been sent already, with the key sentAs.
-func (l *link) put(k Kind, f *amqp.NodeFrame, large *amqp.Attachment, sentAs bodyKey) {
+// put adds a frame to the writer's next batch, after whatever the receiver lacks of its attachments. keys has a key for
+// each attachment. l.mu is held.
+func (l *link) put(k Kind, f *amqp.NodeFrame, keys []bodyKey) {
 	out := l.out
 	before, splices := out.size[k], len(out.long)
-	keys := l.keys[:0]
-	for i := range f.Attachments {
-		a := &f.Attachments[i]
-		key := sentAs
-		if a != large {
-			u := newUpload(a)
-			key = u.key
-			if l.sent.lacks(a) {
-				out.addPieces(k, &u, u.left)
-				l.uploaded(key)
-			}
-		}
-		keys = append(keys, key)
+	for i, key := range keys {
+		l.sent.upload(out, k, key, &f.Attachments[i], MaxFrame)
 	}
 	if len(keys) > 0 {
 		out.short = appendHeader(out.short, attach, keySize*len(keys))
@@ -173,133 +149,18 @@ func (l *link) put(k Kind, f *amqp.NodeFrame, large *amqp.Attachment, sentAs bod
 	out.addFrame(k, f.Parts)
 	for _, key := range keys {
 		if key.temporary {
-			out.addForget(key)
+			l.sent.forget(out, key)
 		}
 	}
-	l.keys = keys
 	if len(out.long) > splices {
 		out.hold(f.Held)
 	}
 	l.waiting[k] += out.size[k] - before
 }
 
-// uploaded records that the last piece of a body is in the batch.
-func (l *link) uploaded(key bodyKey) {
-	if !key.temporary {
-		l.sent.add(key)
-	}
-}
-
-// deferredFrames are the frames that wait for a large body, in order. The link's mu guards them.
-type deferredFrames struct {
-	list    []*deferredFrame
-	streams map[stream]int  // number of frames in list
-	bodies  map[bodyKey]int // likewise, for the large bodies that have an ID
-	bytes   int             // of the frames, without their large bodies
-	large   int             // bytes of the distinct large bodies
-}
-
-// A stream is a sequence of frames that keep their order: those about one queue, or else those of one kind.
-type stream struct {
-	queue uint64
-	kind  Kind
-}
-
-func streamOf(k Kind, f *amqp.NodeFrame) stream {
-	if f.Queue != 0 {
-		return stream{queue: f.Queue}
-	}
-	return stream{kind: k}
-}
-
-type deferredFrame struct {
-	frame amqp.NodeFrame // from Keep
-	kind  Kind
-	bytes int // its part of deferredFrames.bytes
-
-	large  *amqp.Attachment // the attachment that is sent in pieces; nil if none
-	upload upload           // of large
-}
-
-// add defers a frame that needs the given bytes on the link, if there is room for it. large is as in deferredFrame.
-func (q *deferredFrames) add(k Kind, f *amqp.NodeFrame, bytes int, large *amqp.Attachment, limit int) error {
-	d := &deferredFrame{kind: k, bytes: bytes}
-	if large != nil {
-		d.upload = newUpload(large)
-		d.bytes -= d.upload.left
-	}
-	fresh := large != nil && q.bodies[d.upload.key] == 0
-	if q.bytes > 0 && q.bytes+d.bytes > limit || fresh && q.large > deferredMax*limit {
-		return ErrBehind
-	}
-	d.frame = f.Keep()
-	for i := range f.Attachments {
-		if &f.Attachments[i] == large {
-			d.large = &d.frame.Attachments[i]
-		}
-	}
-	if q.list == nil {
-		q.streams, q.bodies = map[stream]int{}, map[bodyKey]int{}
-	}
-	q.list = append(q.list, d)
-	q.count(d, 1)
-	return nil
-}
-
-// count adds d to the totals, or with sign -1 removes d from them.
-func (q *deferredFrames) count(d *deferredFrame, sign int) {
-	q.bytes += sign * d.bytes
-	addCount(q.streams, streamOf(d.kind, &d.frame), sign)
-	if key := d.upload.key; d.large != nil && addCount(q.bodies, key, sign) {
-		q.large += sign * int(key.size)
-	}
-}
-
-// addCount adds n to a count, and reports whether the key has thereby entered or left the map.
-func addCount[K comparable](counts map[K]int, key K, n int) (changed bool) {
-	was := counts[key]
-	if was+n == 0 {
-		delete(counts, key)
-		return true
-	}
-	counts[key] = was + n
-	return was == 0
-}
-
-// removeFirst removes and releases the first frame.
-func (q *deferredFrames) removeFirst() {
-	d := q.list[0]
-	q.list[0], q.list = nil, q.list[1:]
-	q.count(d, -1)
-	d.frame.Release()
-	if len(q.list) == 0 {
-		*q = deferredFrames{}
-	}
-}
-
-// advance adds the next piece of a large body to the writer's next batch, or the deferred frames that wait no longer.
-func (l *link) advance() {
-	for len(l.deferred.list) > 0 {
-		d := l.deferred.list[0]
-		if u := &d.upload; d.large != nil && l.sent.lacks(d.large) {
-			before := l.out.size[d.kind]
-			l.out.addPieces(d.kind, u, largePiece)
-			l.out.hold(d.frame.Held)
-			l.waiting[d.kind] += l.out.size[d.kind] - before
-			if u.left > 0 {
-				return
-			}
-			l.uploaded(u.key)
-		}
-		l.put(d.kind, &d.frame, d.large, d.upload.key)
-		l.deferred.removeFirst()
-	}
-}
-
 // receivedBodies is the receiver's table. The link's reader owns it.
 type receivedBodies struct {
 	bodies map[bodyKey]receivedBody
-	arena  amqp.Arena
 	next   []bodyKey // the attachments of the next frame
 }
 
@@ -334,8 +195,8 @@ func (t *receivedBodies) addPiece(key bodyKey, piece []byte) error {
 		return errAttachment
 	}
 	if !begun {
-		b.buf, b.content = t.arena.Take(int(key.size), nil)
-		b.content = b.content[:0:key.size]
+		b.buf = amqp.TightBuffer(int(key.size)) // a queue may keep the body for long
+		b.content = b.buf.Bytes()[:0:key.size]
 	}
 	b.content = append(b.content, piece...)
 	if t.bodies == nil {
@@ -352,7 +213,6 @@ func (t *receivedBodies) forget(key bodyKey) {
 	}
 	if len(t.bodies) == 0 {
 		t.bodies = nil
-		t.arena.Shrink()
 	}
 }
 

@@ -124,7 +124,7 @@ func TestSharedBodyIsSentOnce(t *testing.T) {
 	}
 }
 
-// Frames about other queues overtake a large body. Frames about its own queue do not, whatever their kind.
+// Frames about other queues overtake a large body, also with smaller large bodies. Frames about its own queue do not.
 func TestLargeBodyIsSentInPieces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size, limit = 16 * amqp.LargeBody, 1 << 20
@@ -132,15 +132,32 @@ func TestLargeBodyIsSentInPieces(t *testing.T) {
 		large := p.mustSend(t, Mirror, 1, "large", size, 0)
 		behind := p.mustSend(t, Queue, 1, "behind", 0)
 		other := p.mustSend(t, Mirror, 2, "other", 0)
+		smaller := p.mustSend(t, Mirror, 3, "smaller", 2*amqp.LargeBody, 0)
 		p.run()
 		defer p.close()
-		if got, want := []string{<-p.got, <-p.got, <-p.got}, []string{other, large, behind}; !slices.Equal(got, want) {
+		got, want := []string{<-p.got, <-p.got, <-p.got, <-p.got}, []string{other, smaller, large, behind}
+		if !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 		if p.arrived[0] > 2*largePiece {
 			t.Errorf("the other queue's frame has waited for %d bytes", p.arrived[0])
 		}
 	})
+}
+
+// A large body gets half of a link that other frames keep busy.
+func TestLargeBodyGetsItsShare(t *testing.T) {
+	const size, other = 16 * amqp.LargeBody, 4 * amqp.LargeBody
+	l := newLink(Identity{}, nil, nil, 32<<20)
+	l.send(Mirror, &amqp.NodeFrame{Queue: 1, Attachments: []amqp.Attachment{{Body: make([]byte, size)}}})
+	for range size / other {
+		l.send(Queue, &amqp.NodeFrame{Queue: 2, Parts: [][]byte{make([]byte, other)}})
+		l.advance()
+		l.out.reset()
+	}
+	if len(l.deferred.turns) > 0 {
+		t.Errorf("after as many bytes of other frames, the progress is %v", l.sent.progress)
+	}
 }
 
 // The frames that wait for large bodies are limited too, and are released when the link breaks.
@@ -166,7 +183,7 @@ func TestDeferredFramesAreLimited(t *testing.T) {
 		}
 		p.from.end(errors.New("enough"))
 		p.from.run(func() {})
-		if left := p.from.deferred; len(left.list)+left.bytes+left.large > 0 {
+		if left := p.from.deferred; len(left.turns) > 0 {
 			t.Errorf("after the end: %+v", left)
 		}
 	})

@@ -16,7 +16,7 @@
 //	control.go   a second connection, for calls that must not wait behind messages
 //	pace.go      flow control on slow lines; tcpinfo_linux.go: the system's measurements for it
 //	frame.go     the format of data on a link; calls.go: requests and answers
-//	attach.go    bodies that a link carries once for many frames, or in pieces
+//	attach.go    bodies that a link carries once for many frames; defer.go: large bodies, in pieces
 //	consensus.go the transport for the consensus group
 //	members.go   Members: the nodes that seem to be alive; gossip.go: the transport for gossip
 //	discover.go  finding the first nodes; pods.go: finding them through Kubernetes

@@ -53,7 +53,7 @@ type link struct {
 
 	sent     sentBodies
 	deferred deferredFrames
-	keys     []bodyKey // scratch of put
+	keys     []bodyKey // scratch of accept
 }
 
 // A batch is the data for one writev. Short parts and headers are copied into one buffer; long parts are not copied.
@@ -98,14 +98,22 @@ func (l *link) accept(k Kind, f *amqp.NodeFrame, size int) error {
 	if l.why != nil {
 		return ErrNoLink
 	}
-	missing, large := l.missing(f)
-	if large != nil || len(l.deferred.list) > 0 && l.deferred.streams[streamOf(k, f)] > 0 {
-		return l.deferred.add(k, f, size+missing, large, l.limit)
+	l.keys = l.keys[:0]
+	for i := range f.Attachments {
+		key := keyOf(&f.Attachments[i])
+		l.keys = append(l.keys, key)
+		size += l.sent.missing(key)
 	}
-	if l.waiting[k] > 0 && l.waiting[k]+size+missing > l.limit {
+	if i := l.sent.firstLarge(l.keys); i >= 0 {
+		return l.deferred.add(deferredFrame{*f, k, l.keys, size - l.sent.missing(l.keys[i]), l.keys[i]}, l.limit)
+	}
+	if len(l.deferred.turns) > 0 && l.deferred.frames[streamOf(k, f)] != nil {
+		return l.deferred.add(deferredFrame{*f, k, l.keys, size, bodyKey{}}, l.limit)
+	}
+	if l.waiting[k] > 0 && l.waiting[k]+size > l.limit {
 		return ErrBehind
 	}
-	l.put(k, f, nil, bodyKey{})
+	l.put(k, f, l.keys)
 	return nil
 }
 
@@ -175,7 +183,7 @@ func (b *batch) reset() {
 func (l *link) awaitRoom(k Kind) <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.why != nil || l.waiting[k] == 0 && len(l.deferred.list) == 0 {
+	if l.why != nil || l.waiting[k] == 0 && len(l.deferred.turns) == 0 {
 		return closed
 	}
 	if l.room == nil {
@@ -214,7 +222,7 @@ func (l *link) write() {
 		}
 		l.advance()
 		l.sent.evict(l.out)
-		if len(l.deferred.list) > 0 {
+		if len(l.deferred.turns) > 0 {
 			l.wakeWriter()
 		}
 		mine, l.out = l.out, mine
@@ -284,9 +292,7 @@ func (l *link) run(unregister func()) {
 	l.end(l.read())
 	<-written
 	l.out.reset() // nothing is added after the end
-	for len(l.deferred.list) > 0 {
-		l.deferred.removeFirst()
-	}
+	l.deferred.clear()
 	l.calls.end()
 	l.handler.Unlinked(l.peer, l.why)
 	unregister()
