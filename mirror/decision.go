@@ -186,3 +186,9 @@ type Request struct {
 	Skipped  Epochs    // replaces the decision's, unless it is empty
 	Refused  []Refusal // replaces the decision's list. A request may have nothing else
 }
+
+// A GroupRequest is a Request with its queue.
+type GroupRequest struct {
+	Group GroupID
+	Request
+}

@@ -16,10 +16,7 @@ func (g *Group) Deadline() (at time.Duration, ok bool) {
 			at, ok = t, true
 		}
 	}
-	switch {
-	case l.proposed != nil:
-		want(l.proposedAt + g.opt.Retry)
-	case g.changes():
+	if l.proposed == nil && g.changes() {
 		want(l.nextRequest)
 	}
 	if t, due := g.handOverDue(); due {
@@ -47,10 +44,6 @@ func (g *Group) Tick(now time.Duration, out *Effects) {
 	l := g.lead
 	if l == nil {
 		return
-	}
-	if l.proposed != nil && now-l.proposedAt >= g.opt.Retry {
-		l.proposedAt = now
-		g.request(Request{InSync: l.proposed}, out)
 	}
 	if g.stored < g.last && now-l.since >= 2*g.opt.LagTimeout {
 		g.HandOver(0, out) // the disk hangs
@@ -97,7 +90,7 @@ func (g *Group) propose(now time.Duration, out *Effects) {
 			set = without(set, m.Node)
 		}
 	}
-	l.proposed, l.proposedAt = set, now
+	l.proposed = set
 	g.request(Request{InSync: set}, out)
 }
 

@@ -14,8 +14,7 @@ type leaderState struct {
 
 	committedWatermark Index // last entry that may be delivered: watermark.go
 
-	proposed    []Member // requested in-sync set, which may be decided any moment; nil: no request
-	proposedAt  time.Duration
+	proposed    []Member      // requested in-sync set, which may be decided any moment; nil: no request
 	nextRequest time.Duration // earliest time of the next request
 
 	since  time.Duration // when the leader's log last made progress, or had stored everything
@@ -23,9 +22,8 @@ type leaderState struct {
 	failed []Range       // entries refused to their publishers, and not committed yet
 	recent []Range       // the last refusalsMax ranges that this leader has refused, committed or not
 
-	refusalAsked   bool // the start or end of an open refusal is requested, and may be decided
-	renumbered     bool // the log was damaged, so refusals of earlier epochs may not fit its entries
-	refusalAskedAt time.Duration
+	refusalAsked bool // the start or end of an open refusal is requested, and may be decided
+	renumbered   bool // the log was damaged, so refusals of earlier epochs may not fit its entries
 
 	watch stopwatch // of the leader's log
 

@@ -90,6 +90,7 @@ const (
 )
 
 // Effects are the results of one event. The caller applies List in order, and proposes Requests to the consensus group.
+// The caller repeats a request until the consensus group has applied it, or a newer decision has arrived.
 type Effects struct {
 	List     []Effect
 	Requests []Request
@@ -107,7 +108,7 @@ func (e *Effects) add(f Effect) { e.List = append(e.List, f) }
 // Options are the settings of all groups of a node. Zero values stand for the defaults.
 type Options struct {
 	LagTimeout  time.Duration // without progress, after which a mirror leaves the in-sync set; default 1 s
-	Retry       time.Duration // time after which an unanswered request is repeated; default 1 s
+	Retry       time.Duration // pause after a denied request, and longest wait in a hand-over; default 1 s
 	RefuseAfter time.Duration // longest wait of a publish for enough mirrors; default 10 s
 	Batch       int           // entries read and shipped at once to a mirror that is behind; default 4,096
 	MaxInFlight int           // bytes in flight to a queue's mirror before it is left behind; default 16 MiB

@@ -70,7 +70,7 @@ func (g *Group) unanswered() bool { return g.answeredFor() < g.last && !g.decisi
 func (g *Group) refusalDue() (at time.Duration, ok bool) {
 	switch l, open := g.lead, g.refusalOpen(); {
 	case l.refusalAsked:
-		return l.refusalAskedAt + g.opt.Retry, true
+		return 0, false
 	case l.proposed == nil && (open && g.decision.CanConfirm || !open && !g.decision.CanConfirm && g.unanswered()):
 		return 0, true // wait for l.proposed: of two requests on one decision, one is lost
 	}
@@ -83,11 +83,11 @@ func (g *Group) tickRefusal(now time.Duration, out *Effects) {
 	if at, due := g.refusalDue(); !due || now < at {
 		return
 	}
-	if open && !l.refusalAsked && now-l.oldest >= g.opt.RefuseAfter {
+	if open && now-l.oldest >= g.opt.RefuseAfter {
 		g.fail(now, g.last, out)
 	}
 	if !open || g.decision.CanConfirm {
-		l.refusalAsked, l.refusalAskedAt = true, now
+		l.refusalAsked = true
 		g.request(Request{}, out)
 	}
 }

@@ -153,12 +153,28 @@ func (p *simPart) step(payload []simEntry, f func(now time.Duration, out *Effect
 			} else {
 				p.q.joins(p, &r)
 			}
-			p.n.w.command(p.n, func(t *Table) []Change { return t.HandleRequest(p.q.id, &r) })
+			p.request(&r)
 		}
 		out.Reset()
 	}
 	p.busy = false
 	p.arm()
+}
+
+// request has the consensus group apply r, as soon as the process reaches the group.
+func (p *simPart) request(r *Request) {
+	n, w := p.n, p.n.w
+	var try func()
+	try = func() {
+		switch {
+		case n.member() != r.From || !n.ready:
+		case w.quorate(n):
+			w.apply(func(t *Table) []Change { return t.HandleRequest(p.q.id, r) })
+		default:
+			w.schedule(100*time.Millisecond+w.delay(), try)
+		}
+	}
+	w.schedule(w.delay(), try)
 }
 
 func (p *simPart) decided(d *Decision) {

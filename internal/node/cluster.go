@@ -26,8 +26,8 @@ import (
 
 // Timeouts and limits of a node in a cluster.
 const (
-	proposeTimeout    = 30 * time.Second // for a change of definitions
-	callTimeout       = time.Second      // for the mirrors' requests, which they repeat
+	proposeTimeout    = 30 * time.Second // for a change of definitions, or the requests of mirrors
+	callTimeout       = time.Second      // for a call to another node
 	retireTimeout     = 3 * time.Second  // for the others to take over from a node that stops
 	ramCopyTimeout    = time.Minute      // for the others to copy a stopping RAM node's unreplicated messages
 	absentNodeTimeout = 5 * time.Second  // for such a node that is just starting, or has stalled
@@ -35,7 +35,6 @@ const (
 	voteTimeout       = 2 * time.Second // for this node to become a voter
 	gossipCheckEvery  = 5 * time.Second // interval of the search for nodes that gossip has lost
 	pollEvery         = 50 * time.Millisecond
-	maxRequests       = 1 << 16 // limit on pending requests of mirrors
 )
 
 // A member is the cluster part of a node. It connects the links to other nodes (cluster), the group's decisions
@@ -60,7 +59,6 @@ type member struct {
 	nodes     *nodeTable
 	endpoints *endpointTable
 	queues    leaderships
-	requests  chan consensus.Command
 
 	lag          mirror.Lag
 	lagChanged   chan struct{} // capacity 1
@@ -88,7 +86,7 @@ func (n *Node) newMember() (*member, error) {
 	m := &member{
 		node: n, log: n.log, settings: &n.cfg.Cluster, dir: n.cfg.DataDir, made: make(chan struct{}),
 		opened: make(chan struct{}), nodes: newNodeTable(), endpoints: newEndpointTable(),
-		requests: make(chan consensus.Command, maxRequests), otherCluster: make(chan struct{}, 1),
+		otherCluster: make(chan struct{}, 1),
 	}
 	m.queues.m = m
 	m.lag.OnDisk, m.lag.Changed, m.lagChanged = m.nodes.onDisk, m.slowChanged, make(chan struct{}, 1)
@@ -209,8 +207,7 @@ func (m *member) openGroup(founds bool, join []cluster.ID) error {
 	m.clean = false
 	m.group = g
 	close(m.opened)
-	m.tasks.Go(m.proposeRequests) // all end with ctx
-	m.tasks.Go(m.keepGossiping)
+	m.tasks.Go(m.keepGossiping) // all end with ctx
 	m.tasks.Go(m.watchSlow)
 	m.tasks.Go(m.watchClocks)
 	m.tasks.Go(func() { m.watchSplit(founds || len(join) > 0) })
@@ -236,7 +233,7 @@ func (m *member) listen(o replica.Options) error {
 		return clusterListenError(m.settings.Listen, err)
 	}
 	o.Net, o.Host, o.Log = mirrorNet{m}, &m.queues, m.log
-	o.Self, o.Valid, o.Ask, o.Report = m.self, m.valid, m.queueRequest, m.report
+	o.Self, o.Valid, o.Propose, o.Report = m.self, m.valid, m.proposeRequests, m.report
 	o.Salvage, o.SyncReports = m.broker.Salvage, m.node.incidents.Sync
 	o.Describe = func(id group) []any { return m.broker.OwnerOf(uint64(id)).Attrs() }
 	o.Mirror.Lag = &m.lag

@@ -88,33 +88,12 @@ func (m *member) Ready() error {
 	return nil
 }
 
-// queueRequest is replica.Options.Ask.
-func (m *member) queueRequest(q mirror.GroupID, r *mirror.Request) {
-	select {
-	case m.requests <- consensus.QueueRequest(q, r):
-	default: // dropped: the queue's leader asks again
-	}
-}
-
-// proposeRequests proposes the mirrors' requests to the group, all pending ones together.
-func (m *member) proposeRequests() {
-	for {
-		var list []consensus.Command
-		select {
-		case <-m.ctx.Done():
-			return
-		case c := <-m.requests:
-			list = append(list, c)
-		}
-		for len(m.requests) > 0 {
-			list = append(list, <-m.requests)
-		}
-		ctx, stop := context.WithTimeout(m.ctx, callTimeout)
-		if _, err := m.group.Propose(ctx, list...); err != nil {
-			m.log.Debug("mirror requests not decided", "error", err)
-		}
-		stop()
-	}
+// proposeRequests is replica.Options.Propose.
+func (m *member) proposeRequests(list []mirror.GroupRequest) error {
+	ctx, stop := context.WithTimeout(m.ctx, proposeTimeout)
+	defer stop()
+	_, err := m.group.Propose(ctx, consensus.QueueRequests(list)...)
+	return err
 }
 
 // stateMachine implements consensus.Definitions. It wraps the broker's implementation, and also updates the member when

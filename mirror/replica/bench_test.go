@@ -59,9 +59,9 @@ func newBench(t testing.TB, nodes int) *bench {
 		n.r = New(Options{Store: n.store, Cache: &queue.Cache{Limit: 64 << 20}, Net: n, Host: n,
 			Log:  slog.New(slog.DiscardHandler),
 			Self: func() mirror.Member { return n.self }, Valid: func() bool { return true },
-			Ask: func(q mirror.GroupID, r *mirror.Request) {
-				c := *r
-				b.commands <- func(t *mirror.Table) []mirror.Change { return t.HandleRequest(q, &c) }
+			Propose: func(list []mirror.GroupRequest) error {
+				b.commands <- handleRequests(slices.Clone(list))
+				return nil
 			}})
 		b.nodes = append(b.nodes, n)
 		n.net, err = cluster.Listen(cluster.Options{Self: self,

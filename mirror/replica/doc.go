@@ -47,6 +47,8 @@
 //     answered (replica.repairRead).
 //  9. A copy with live entries is discarded only after another node has read and repaired its own (replica.verify).
 //  10. The report of missing entries is durable before their trace is removed (replica.reportMissing).
+//  11. A replica that waits has no timer and no goroutine. The node has one timer for all deadlines (tickScheduler),
+//     and one proposal in flight for all requests (requestQueue).
 //
 // # Damaged records
 //
@@ -67,7 +69,7 @@
 //
 //	replicas.go   Replicas: all replicas of a node, and events from the consensus group and from links
 //	replica.go    the actor; events.go: its events; effects.go: the effects of its group
-//	callbacks.go  calls of the Host
+//	callbacks.go  calls of the Host; requests.go: requests to the consensus group; ticks.go: deadlines
 //	locallog.go   the entries in this node's message log; memory.go: a RAM node's copy, for a recovery
 //	log.go        the log of a leader's queue; directlog.go, sharedlog.go: its two forms
 //	send.go       messages to other nodes; reads.go: turns to read for a backfill; frame.go: entries as bytes

@@ -22,7 +22,7 @@ func (p *replica) applyEffects(w *work) {
 // ask proposes a request to the consensus group. Requests for another leader wait for finish.
 func (p *replica) ask(r *mirror.Request, w *work) {
 	if !r.HandOver {
-		p.r.opt.Ask(p.id, r)
+		p.r.requests.add(p.id, r)
 		return
 	}
 	q := *r
@@ -36,7 +36,7 @@ func (p *replica) handOver(r *mirror.Request) {
 		if p.r.opt.Valid() {
 			p.r.opt.Host.FlushConfirms(p.id)
 		}
-		p.r.opt.Ask(p.id, r)
+		p.r.requests.add(p.id, r)
 	})
 }
 

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"slices"
+	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
@@ -53,7 +54,7 @@ const (
 	readTurn    // sendQueue: its turn to read
 	readDone    // sendQueue, list: the messages that were read
 	hasRoom     // node: it has room for frames again
-	ticked
+	ticked      // number: the deadline, or 0
 	salvaged    // number: the epoch of a Salvage that is complete
 	quarantined // number: the epoch of a Quarantine that is complete
 	verified    // a Verify is complete
@@ -116,7 +117,7 @@ func (p *replica) step(ev *event, w *work) {
 	case hasRoom:
 		p.handleRoom(ev.node, w)
 	case ticked:
-		p.tick(w)
+		p.tick(time.Duration(ev.number), w)
 	}
 	p.finish(w)
 }
@@ -193,19 +194,6 @@ func (p *replica) handleRepairEvent(ev *event, w *work) {
 		p.group.Merged(p.r.now(), mirror.Epoch(ev.number), mirror.Index(ev.top), &w.out)
 	}
 	p.applyEffects(w)
-}
-
-func (p *replica) tick(w *work) {
-	p.tickAt = 0
-	if p.timer != nil {
-		p.timer.Stop() // the timer may have been replaced after it fired
-		p.timer = nil
-	}
-	p.group.Tick(p.r.now(), &w.out)
-	p.applyEffects(w)
-	if p.group.Refusing() {
-		p.log.syncLocally() // a node that is cut off gets no decision
-	}
 }
 
 // passToGroup passes an event from outside to the group.

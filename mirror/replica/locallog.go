@@ -396,6 +396,7 @@ func (p *replica) sync(ev *event, w *work) {
 		p.group.Appended(p.r.now(), mirror.Batch{Last: last, Of: p.local.indexMap.Epoch()}, &w.out)
 		p.applyEffects(w)
 		p.append(p.local.indexMap.Epoch(), last, nil)
+		p.syncIfRefusing()
 	}
 }
 

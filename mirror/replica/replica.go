@@ -41,15 +41,14 @@ type pending struct {
 	sendQueues []*sendQueue
 	deferred   []event         // events for the group that wait while deferring is set
 	congested  []mirror.NodeID // nodes whose links had no room for a frame
-	timer      *time.Timer
-	tickAt     time.Duration // when timer fires, 0 if it does not
+	tickAt     time.Duration   // deadline of the next tick; 0: none is scheduled
 }
 
 var pendings = sync.Pool{New: func() any { return new(pending) }}
 
 // releasePending returns the replica's pending to the pool if it is empty.
 func (p *replica) releasePending() {
-	if len(p.sendQueues)+len(p.deferred)+len(p.congested) == 0 && p.timer == nil {
+	if len(p.sendQueues)+len(p.deferred)+len(p.congested) == 0 && p.tickAt == 0 {
 		pendings.Put(p.pending)
 		p.pending = nil
 	}
@@ -157,7 +156,7 @@ func (p *replica) run(borrowed bool) {
 			p.step(&batch[i], w)
 			batch[i] = event{}
 		}
-		p.armTimer()
+		p.scheduleTick()
 		p.releasePending()
 		used = batch
 		if cap(used) > 1024 {
@@ -198,25 +197,5 @@ func (p *replica) delete() {
 		p.deferred[i].release()
 	}
 	p.deferred = nil
-	if p.timer != nil {
-		p.timer.Stop()
-	}
 	p.r.watchdog.forget(p)
-}
-
-// armTimer sets the timer for the group's Tick.
-func (p *replica) armTimer() {
-	if p.gone || !p.opened {
-		return
-	}
-	at, ok := p.group.Deadline()
-	if !ok || p.tickAt != 0 && p.tickAt <= at {
-		return // an earlier tick sets the timer again
-	}
-	if p.timer != nil {
-		p.timer.Stop()
-	}
-	p.tickAt = max(at, 1)
-	wait := max(at-p.r.now(), 1) // not 0: see CONTRIBUTING.md
-	p.timer = time.AfterFunc(wait, func() { p.post(event{kind: ticked}) })
 }

@@ -24,8 +24,9 @@ type Options struct {
 
 	// Self returns this node and its incarnation. It is called with the first decisions.
 	Self func() mirror.Member
-	// Ask proposes a request to the consensus group. Ask must not block or keep the request, and may lose it.
-	Ask func(mirror.GroupID, *mirror.Request)
+	// Propose proposes requests to the consensus group, and returns nil when the group has applied them. After an error
+	// it is called again. Propose may block, and must not keep the list. Its calls do not overlap.
+	Propose func([]mirror.GroupRequest) error
 	// Valid reports whether the node may deliver and confirm now.
 	Valid func() bool
 	// Salvage takes entries of a queue that the leader's log lacks, and returns when they are durable elsewhere.
@@ -88,6 +89,8 @@ type Replicas struct {
 	copies    map[mirror.GroupID]*copies // of streams
 	merges    map[mirror.GroupID]merged
 
+	ticks     tickScheduler
+	requests  requestQueue
 	watchdog  watchdog
 	reads     readScheduler
 	callbacks callbackQueue
@@ -121,7 +124,7 @@ func New(o Options) *Replicas {
 		r.opt.Describe = func(id mirror.GroupID) []any { return []any{"queue", id} }
 	}
 	r.verifying, r.merging = make(chan struct{}, verifyMax), make(chan struct{}, 1)
-	r.watchdog.r, r.reads.r = r, r
+	r.ticks.r, r.requests.r, r.watchdog.r, r.reads.r = r, r, r, r
 	return r
 }
 
@@ -448,6 +451,7 @@ func (r *Replicas) Close() {
 	})
 	r.closed.Store(true)
 	r.fetches.cancel(0) // any answer makes them notice
+	r.ticks.stop()
 	r.watchdog.stop()
 	r.callbacks.mu.Lock()
 	r.callbacks.closed = true // no call begins during Wait

@@ -75,7 +75,7 @@ func TestLeaderWritesNothingBehindLostEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStreamCluster(t)
 		disk, p := s.nodes[0].disk, s.nodes[0].run.r.findOrCreate(1)
-		p.call(func() { p.r.opt.Ask = func(mirror.GroupID, *mirror.Request) {} }) // the hand-over takes a while
+		p.call(func() { p.r.opt.Propose = func([]mirror.GroupRequest) error { return nil } }) // no hand-over yet
 		disk.Hook(func(storetest.Op) error { return storetest.ErrInjected })
 		s.publish(6)
 		time.Sleep(storeDelay)

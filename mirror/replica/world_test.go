@@ -156,9 +156,12 @@ func (n *node) open() *process {
 	opt := Options{
 		Cache: &queue.Cache{Limit: w.cache}, Net: sender{p}, Log: slog.New(slog.DiscardHandler), Mirror: w.opt,
 		Self: func() mirror.Member { return p.self }, Valid: p.valid, Host: w.host(n),
-		Ask: func(q mirror.GroupID, r *mirror.Request) {
-			c := *r
-			p.command(func(t *mirror.Table) []mirror.Change { return t.HandleRequest(q, &c) })
+		Propose: func(list []mirror.GroupRequest) error {
+			w.pass()
+			if !p.propose(handleRequests(list)) {
+				return errors.New("no majority")
+			}
+			return nil
 		},
 	}
 	opt.Salvage = func(q mirror.GroupID, inDoubt bool, _ func() ([]store.Message, error)) error {
@@ -207,6 +210,15 @@ func (n *node) open() *process {
 	w.mu.Unlock()
 	go p.apply() // ends with the process
 	return p
+}
+
+func handleRequests(list []mirror.GroupRequest) func(*mirror.Table) []mirror.Change {
+	return func(t *mirror.Table) (changes []mirror.Change) {
+		for _, r := range list {
+			changes = append(changes, t.HandleRequest(r.Group, &r.Request)...)
+		}
+		return changes
+	}
 }
 
 // command has the consensus group apply f, if the process reaches it.

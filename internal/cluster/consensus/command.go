@@ -57,10 +57,22 @@ func parseBootInfo(was uint64, rest [][]byte) (past mirror.BootInfo, err error) 
 // skipped.
 func Define(entry []byte) Command { return append(Command{define}, entry...) }
 
-// QueueRequest returns a command with a request of a queue's leader. The only answer is a new decision. Without a new
-// decision the leader asks again.
-func QueueRequest(q mirror.GroupID, r *mirror.Request) Command {
-	return mirror.AppendRequest(newCommand(queueRequest, uint64(q)), r)
+// QueueRequests returns commands with the requests of queues' leaders. The only answers are new decisions. Queues with
+// the same request share a command, which has the first queue before the request and the other queues after it.
+func QueueRequests(list []mirror.GroupRequest) (commands []Command) {
+	positions := map[string]int{}
+	var request []byte
+	for i := range list {
+		r := &list[i]
+		request = mirror.AppendRequest(request[:0], &r.Request)
+		if k, seen := positions[string(request)]; seen {
+			commands[k] = binary.AppendUvarint(commands[k], uint64(r.Group))
+			continue
+		}
+		positions[string(request)] = len(commands)
+		commands = append(commands, append(newCommand(queueRequest, uint64(r.Group)), request...))
+	}
+	return commands
 }
 
 // Drain returns a command that bars a node from leading queues, or allows it again.

@@ -108,18 +108,25 @@ func (s *state) applyRemoved(c []byte) error {
 	return nil
 }
 
+// applyQueueRequest applies a command of QueueRequests.
 func (s *state) applyQueueRequest(c []byte) (e commandEffect, err error) {
 	var queue uint64
 	c, err = readUvarints(c, &queue)
 	if err != nil {
 		return e, err
 	}
-	r, _, err := mirror.ParseRequest(c)
+	r, c, err := mirror.ParseRequest(c)
 	if err != nil {
 		return e, fmt.Errorf("%v: %w", err, errDamaged)
 	}
-	e.changes = s.table.HandleRequest(mirror.GroupID(queue), &r)
-	return e, nil
+	for err == nil {
+		e.changes = append(e.changes, s.table.HandleRequest(mirror.GroupID(queue), &r)...)
+		if len(c) == 0 {
+			break
+		}
+		c, err = readUvarints(c, &queue)
+	}
+	return e, err
 }
 
 func (s *state) applyDrain(c []byte) error {
