@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/budget"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/workers"
 )
 
 // A NodeBudget bounds what the streams of a node cache and unpack. The limits of a single stream would not do, because
@@ -45,6 +46,7 @@ type Account struct {
 	memory    Memory
 	unpacking chan struct{}
 	writes    store.Tenant
+	runners   *workers.Pool[*Queue] // see Queue.start
 }
 
 // An AccountOwner is an Owner whose queues are charged to an Account.
@@ -55,7 +57,8 @@ type AccountOwner interface {
 // NewAccount returns an empty Account. The runner of a queue calls report for each entry that finds no room, so report
 // must not block.
 func (b *NodeBudget) NewAccount(memory Memory, report func(*Config, Shortage)) *Account {
-	return &Account{node: b, memory: memory, report: report, unpacking: make(chan struct{}, 1)}
+	return &Account{node: b, memory: memory, report: report, unpacking: make(chan struct{}, 1),
+		runners: workers.New(runQueues)}
 }
 
 // A Shortage describes an entry for which a queue has no room. The fields are texts for the log.

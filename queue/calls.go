@@ -1,10 +1,6 @@
 package queue
 
-import (
-	"math"
-
-	"github.com/warrenmq/warren/queue/rpc"
-)
+import "github.com/warrenmq/warren/queue/rpc"
 
 // A call is a function for the queue's runner.
 type call struct {
@@ -116,7 +112,7 @@ func (q *Queue) post(when turn, f func(now int64), gone func()) {
 	q.phase = running
 	q.mu.Unlock()
 	if start {
-		go q.runFor(math.MaxInt) // ends when the inbox is empty, or the queue pauses
+		q.start()
 	}
 }
 

@@ -24,16 +24,27 @@ func (q *Queue) Lead(st Storage) {
 
 // Follow makes r's node the leader; nil: none is known. When Follow returns, this node no longer leads the queue, and
 // does not use its storage again.
-func (q *Queue) Follow(r Remote) {
-	q.do(atOnce, func(now int64) {
-		if q.state.closed() {
-			return
-		}
-		if q.proxy == nil {
-			q.stepDown(now)
-		}
-		q.proxy.follow(now, r)
-	})
+func (q *Queue) Follow(r Remote) { q.do(atOnce, func(now int64) { q.follow(now, r) }) }
+
+// SetLeader is like Follow, but does not wait. It takes effect before any event that is submitted later. A failover
+// calls SetLeader for very many queues, so a queue that has nothing to do does not run.
+func (q *Queue) SetLeader(r Remote) {
+	q.mu.Lock()
+	done := q.phase == idle && q.proxy != nil && q.proxy.followIdle(r)
+	q.mu.Unlock()
+	if !done {
+		q.post(atOnce, func(now int64) { q.follow(now, r) }, nil)
+	}
+}
+
+func (q *Queue) follow(now int64, r Remote) {
+	if q.state.closed() {
+		return
+	}
+	if q.proxy == nil {
+		q.stepDown(now)
+	}
+	q.proxy.follow(now, r)
 }
 
 // Remove ends the queue on this node because its definition is gone, no matter which node leads it. Consumers are

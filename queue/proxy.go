@@ -235,6 +235,20 @@ func (px *Proxy) follow(now int64, r Remote) {
 	px.remote, px.down, px.since = r, false, 0
 }
 
+// followIdle is follow for a queue without a runner; q.mu is held. The result is false, and nothing is changed, if the
+// change of the leader concerns a client or the engine.
+func (px *Proxy) followIdle(r Remote) bool {
+	if r != nil && r == px.remote {
+		return true
+	}
+	if px.rpcSession != 0 || px.sent.len() > 0 || len(px.calls) > 0 || px.unused || px.q.state.live != idleLive ||
+		px.q.clustered() != nil {
+		return false
+	}
+	px.remote, px.down = r, false
+	return true
+}
+
 // endRPCSession ends the RPC session, and everything that depends on it.
 func (px *Proxy) endRPCSession(now int64) {
 	px.dropOutgoing()

@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/internal/workers"
 	"github.com/warrenmq/warren/queue/internal/dedup"
 	"github.com/warrenmq/warren/queue/rpc"
 )
@@ -266,29 +267,28 @@ func (q *Queue) takeEvents(first, last kind) (events []Event) {
 // events and their messages are borrowed.
 func (q *Queue) Post(events ...Event) {
 	if q.enter(events...) {
-		go q.runFor(math.MaxInt) // ends when the inbox is empty
+		q.start()
 	}
 }
 
-// TickAll posts a Tick to each queue, and takes over the list. One goroutine runs many idle queues in turn, because
-// most have little to do. Any goroutine may call TickAll, which does not wait.
-func TickAll(list []*Queue) {
-	const together = 32
-	idle := list[:0]
-	for _, q := range list {
-		if q.enter(Tick()) {
-			idle = append(idle, q)
-		}
+// start passes the caller's role as the runner to another goroutine. The queues of a vhost share these goroutines,
+// because one event may wake very many queues. Each vhost has its own, so its queues do not wait in line behind those
+// of another vhost.
+func (q *Queue) start() {
+	if a := accountOf(q.owner); a != nil {
+		a.runners.Add(q)
+		return
 	}
-	for some := range slices.Chunk(idle, together) {
-		go func() { // ends when each queue has had its turn
-			flusher := NewFlusher()
-			for _, q := range some {
-				q.run(flusher, runRounds)
-			}
-			flusher.Close()
-		}()
+	go q.runFor(math.MaxInt) // ends when the inbox is empty, or the queue pauses
+}
+
+// runQueues is a goroutine of Account.runners.
+func runQueues(pool *workers.Pool[*Queue]) {
+	f := NewFlusher()
+	for q := range pool.Tasks {
+		q.run(f, math.MaxInt)
 	}
+	f.Close()
 }
 
 // enter leaves events in the inbox, and reports whether the caller has become the runner.

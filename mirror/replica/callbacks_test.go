@@ -27,8 +27,8 @@ func TestCallbacksWaitForNoOtherReplica(t *testing.T) {
 			})
 		}
 		r.tasks.Wait()
-		if e := &r.callbacks; e.of != nil || e.starting != nil {
-			t.Errorf("left over: %v, %v", e.of, e.starting)
+		if e := &r.callbacks; e.of != nil {
+			t.Errorf("left over: %v", e.of)
 		}
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/ram"
+	"github.com/warrenmq/warren/internal/workers"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
@@ -76,7 +77,7 @@ type Replicas struct {
 
 	closed atomic.Bool
 	usedAt atomic.Int64   // time of the last use by a client, as of now
-	tasks  sync.WaitGroup // goroutines that call the Host
+	tasks  sync.WaitGroup // pending calls of the Host
 
 	mu        sync.RWMutex // guards the fields below; held for a few instructions
 	self      mirror.Member
@@ -124,6 +125,7 @@ func New(o Options) *Replicas {
 		r.opt.Describe = func(id mirror.GroupID) []any { return []any{"queue", id} }
 	}
 	r.verifying, r.merging = make(chan struct{}, verifyMax), make(chan struct{}, 1)
+	r.callbacks.pool = workers.New(runAllCallbacks)
 	r.ticks.r, r.requests.r, r.watchdog.r, r.reads.r = r, r, r, r
 	return r
 }

@@ -207,13 +207,11 @@ func (tc *tailCache) ledBy(px *queue.Proxy, announced queue.Watermark) {
 
 // wake runs the subscriptions that wait for a change.
 func (tc *tailCache) wake() {
-	var waiting []*queue.Queue
 	for _, r := range tc.readers {
 		if r.waits.Load() && r.waits.Swap(false) {
-			waiting = append(waiting, r.subscription)
+			r.subscription.Post(queue.Tick())
 		}
 	}
-	queue.TickAll(waiting)
 }
 
 // near reports whether any reader is about to read the newest messages. tc may be nil.

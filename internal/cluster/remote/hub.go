@@ -26,7 +26,7 @@ type Options struct {
 }
 
 // A Hub is a node's end of all RPC sessions about queues. Any goroutine may call its methods, but calls about one queue
-// or one node must not overlap. Only Follow waits.
+// or one node must not overlap. No method waits.
 type Hub struct {
 	opt Options
 
@@ -87,13 +87,12 @@ func (h *Hub) Remove(number uint64) {
 }
 
 // Follow sets the other node that leads a queue from now on. The zero ID means that no such node is known. name is the
-// node's name in texts. The queue must have been added. When Follow returns, this node no longer leads the queue: see
-// queue.Queue.Follow.
+// node's name in texts. The queue must have been added. See queue.Queue.SetLeader.
 func (h *Hub) Follow(number uint64, leader cluster.ID, name string) {
 	if q, r := h.setLeader(number, leader, name); r != nil {
-		q.Follow(r)
+		q.SetLeader(r)
 	} else if q != nil {
-		q.Follow(nil)
+		q.SetLeader(nil)
 	}
 }
 

@@ -21,7 +21,7 @@ const picture = `
 $leaves: amqp selector queue/rpc internal/store internal/config internal/stats internal/stats/process internal/term
     internal/definitions/pattern internal/definitions/parameter internal/definitions internal/link internal/trace
     internal/config/rabbitmq internal/pulse internal/socket internal/clock internal/integrity internal/budget
-    internal/backpressure internal/definitions/ignored internal/preauth internal/lograte
+    internal/backpressure internal/definitions/ignored internal/preauth internal/lograte internal/workers
 $parts: exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/logging
     internal/scrub
 $edges: internal/protocol internal/protocol/amqp091 internal/protocol/rabbitstream internal/metrics
@@ -115,7 +115,7 @@ amqp/amqp10: amqp
 internal/store: amqp internal/backpressure
 internal/store/storetest: internal/store
 internal/store/ram: internal/store
-mirror/replica: amqp internal/store internal/store/ram mirror queue queue/stream queue/stream/chunk
+mirror/replica: amqp internal/store internal/store/ram internal/workers mirror queue queue/stream queue/stream/chunk
 queue/logtest: amqp internal/store internal/trace queue
 queue/queuetest: amqp internal/budget internal/store internal/store/storetest internal/trace queue queue/rpc
     queue/rpc/rpctest queue/stream
@@ -156,6 +156,7 @@ internal/lograte:
 internal/integrity:
 internal/preauth: internal/lograte
 internal/pulse:
+internal/workers:
 internal/config/rabbitmq: internal/config/erlang
 
 internal/test/streamclient: internal/config internal/protocol/rabbitstream/wire internal/test/wait
