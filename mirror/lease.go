@@ -1,6 +1,9 @@
 package mirror
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Durations of a lease. The holder counts from its request, and the granter from its answer. The holder's duration is
 // the shorter one, by more than the two clocks can drift apart in that time.
@@ -17,26 +20,39 @@ const (
 //
 // After a suspension the node gets the latest decisions and a new lease in any order. So a lease counts only when the
 // node has applied all decisions that precede the grant.
+//
+// Each grant counts by itself. So a busy node that is always a few decisions behind keeps its lease.
 type Lease struct {
 	until   time.Duration
-	offered time.Duration // value for until once the node has applied the decisions up to after
-	after   uint64
 	applied uint64
+	grants  []grant // that do not count yet
+}
+
+// A grant extends a Lease once the node has applied the decisions up to index.
+type grant struct {
+	until time.Duration
+	index uint64
 }
 
 // Renewed reports that the request made at the time asked was granted. index was the last entry of the consensus log at
 // that moment.
 func (l *Lease) Renewed(asked time.Duration, index uint64) {
-	l.offered, l.after = max(l.offered, asked+LeaseHeld), index
+	l.grants = slices.DeleteFunc(l.grants, func(g grant) bool { return g.until <= asked })
+	l.grants = append(l.grants, grant{asked + LeaseHeld, index})
 	l.Applied(l.applied)
 }
 
-// Applied reports that the node has applied the log up to index, and told its groups.
+// Applied reports that the node has applied the log up to index. Its groups must know of all entries that have deposed
+// the node.
 func (l *Lease) Applied(index uint64) {
 	l.applied = index
-	if l.applied >= l.after {
-		l.until = max(l.until, l.offered)
-	}
+	l.grants = slices.DeleteFunc(l.grants, func(g grant) bool {
+		counts := l.applied >= g.index
+		if counts {
+			l.until = max(l.until, g.until)
+		}
+		return counts
+	})
 }
 
 // Valid reports whether the node may deliver now.

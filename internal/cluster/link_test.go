@@ -93,6 +93,19 @@ func TestEnded(t *testing.T) {
 	}
 }
 
+// A failover need not wait until the handler has told all queues of the broken link.
+func TestEndedBeforeUnlinked(t *testing.T) {
+	a, b := pair(t, nil)
+	who := b.Self()
+	a.busy.Lock()
+	defer a.busy.Unlock()
+	b.Close()
+	<-a.Broken()
+	if a.Reaches(who.Node) || !a.Ended(t.Context(), who) {
+		t.Error("a node that has closed its port has not ended")
+	}
+}
+
 // connect performs the handshake as a node that the test simulates.
 func connect(t *testing.T, to node, self Identity) (net.Conn, error) {
 	t.Helper()

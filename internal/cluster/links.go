@@ -129,10 +129,13 @@ func (n *Net) Call(ctx context.Context, to ID, body []byte) ([]byte, error) {
 }
 
 // Reaches reports whether there is a link to a node at the moment.
-func (n *Net) Reaches(id ID) bool { return n.linked(id) != nil }
+func (n *Net) Reaches(id ID) bool {
+	l := n.linked(id)
+	return l != nil && l.ctx.Err() == nil
+}
 
 // Broken returns a channel that receives a value after a link has broken, so that Ended may have news. It is for one
-// receiver.
+// receiver. Broken, Reaches and Ended do not wait for Handler.Unlinked, which may have to tell very many queues.
 func (n *Net) Broken() <-chan struct{} { return n.broken }
 
 // Ended reports whether an incarnation of a node is known to have ended, so that there is no need to wait for a
@@ -141,7 +144,7 @@ func (n *Net) Broken() <-chan struct{} { return n.broken }
 func (n *Net) Ended(ctx context.Context, who Identity) bool {
 	n.mu.Lock()
 	p := n.peers[who.Node]
-	if p == nil || p.link != nil || !p.closed || p.last.Start != who.Start {
+	if p == nil || !p.hungUp() || p.last.Start != who.Start {
 		n.mu.Unlock()
 		return false
 	}
@@ -246,6 +249,7 @@ func (n *Net) register(ctx context.Context, who Identity, conn net.Conn) (*link,
 			return nil, err
 		}
 		if old == nil {
+			context.AfterFunc(l.ctx, n.signalBroken)
 			return l, nil
 		}
 		old.end(errors.New("the other node has connected again"))
@@ -258,11 +262,24 @@ func (n *Net) unregister(l *link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	p := n.peers[l.peer.Node]
-	p.link = nil
-	hangUps := []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE}
-	p.closed = slices.ContainsFunc(hangUps, func(e error) bool { return errors.Is(l.why, e) })
+	p.closed, p.link = p.hungUp(), nil
+	n.signalBroken()
+}
+
+func (n *Net) signalBroken() {
 	select {
 	case n.broken <- struct{}{}:
 	default:
 	}
+}
+
+// hungUp reports whether the peer has closed its latest link. The caller holds the Net's mutex.
+func (p *peer) hungUp() bool {
+	l := p.link
+	if l == nil {
+		return p.closed
+	}
+	hangUps := []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE}
+	// why is immutable once ctx has ended.
+	return l.ctx.Err() != nil && slices.ContainsFunc(hangUps, func(e error) bool { return errors.Is(l.why, e) })
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -37,14 +38,17 @@ type event struct {
 type recorder struct {
 	events chan event
 	served chan context.Context // contexts of calls that wait until they end
+	busy   sync.Mutex           // Unlinked waits for it
 }
 
 func newRecorder() *recorder {
-	return &recorder{make(chan event, 100_000), make(chan context.Context, 100)}
+	return &recorder{events: make(chan event, 100_000), served: make(chan context.Context, 100)}
 }
 
 func (r *recorder) Linked(p Identity) { r.events <- event{what: "linked", from: p.Node} }
 func (r *recorder) Unlinked(p Identity, why error) {
+	r.busy.Lock()
+	defer r.busy.Unlock()
 	r.events <- event{what: "unlinked", from: p.Node, why: why}
 }
 func (r *recorder) Received(from ID, k Kind, body []byte, b *amqp.Buffer) {

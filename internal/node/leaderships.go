@@ -66,10 +66,12 @@ func (l *leaderships) Decided(index uint64, changes []mirror.Change, all bool) {
 func (l *leaderships) LogInfo(q group) (mirror.LogInfo, bool) { return l.m.replicas.LogInfo(q) }
 
 // HandOver implements consensus.Queues.
-func (l *leaderships) HandOver(q group, to mirror.NodeID, must bool) {
-	if one := l.m.broker.QueueNumbered(q); must || one == nil || !inUse(one) {
-		l.m.replicas.HandOver(q, to)
+func (l *leaderships) HandOver(q group, to mirror.NodeID, must bool) bool {
+	if one := l.m.broker.QueueNumbered(q); !must && one != nil && inUse(one) {
+		return false
 	}
+	l.m.replicas.HandOver(q, to)
+	return true
 }
 
 // inUse reports whether a move of the leader would disturb clients: unacknowledged messages are redelivered, and

@@ -46,6 +46,13 @@ func (g *Group) isUp(m mirror.Member) bool {
 	return n.Up && n.Member == m
 }
 
+// progress answers callProgress, in the form that awaitApplied takes.
+func (g *Group) progress() []byte {
+	g.state.mu.RLock()
+	defer g.state.mu.RUnlock()
+	return binary.AppendUvarint(nil, g.state.reported)
+}
+
 // awaitApplied returns when this node has applied the log up to the index in req.
 func (g *Group) awaitApplied(ctx context.Context, req []byte) error {
 	index, size := binary.Uvarint(req)

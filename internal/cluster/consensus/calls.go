@@ -21,9 +21,10 @@ const (
 	callRenewal                  // to the leader: renew the lease of this process
 	callRemoved                  // to the leader: is this node out of raft's configuration?
 	callLogInfo                  // to any node: show its copies of queues
-	callHandOver                 // to any node: hand a queue over
+	callHandOver                 // to any node: hand queues over
 	callApplied                  // to any node: answer when the log is applied up to an index
-	callBalance                  // to any node: hand a queue over unless it is in use
+	callBalance                  // to any node: hand queues over unless they are in use
+	callProgress                 // to any node: up to which index is the log applied?
 
 	forwarded = 0x80 // flag: another node has forwarded this request to the leader
 )
@@ -123,7 +124,9 @@ func (g *Group) Called(ctx context.Context, _ cluster.ID, body []byte) ([]byte, 
 	case what == callLogInfo:
 		answer, err = g.logInfos(body)
 	case what == callHandOver, what == callBalance:
-		err = g.handOver(body, what == callHandOver)
+		answer, err = g.handOver(body, what == callHandOver)
+	case what == callProgress:
+		answer = g.progress()
 	case what == callApplied:
 		err = g.awaitApplied(ctx, body)
 	case leader == g.self.Node && what&^forwarded == callBundle && !g.isReady():

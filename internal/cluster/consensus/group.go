@@ -80,8 +80,8 @@ type Queues interface {
 	LogInfo(mirror.GroupID) (mirror.LogInfo, bool)
 
 	// HandOver transfers the leadership of a queue from this node to another one. Unless must is set, the queue stays
-	// while it has unacknowledged deliveries, because they would be redelivered.
-	HandOver(q mirror.GroupID, to mirror.NodeID, must bool)
+	// while it has unacknowledged deliveries, because they would be redelivered. The result is false if it stays.
+	HandOver(q mirror.GroupID, to mirror.NodeID, must bool) bool
 }
 
 // Options configure a Group.

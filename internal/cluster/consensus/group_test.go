@@ -129,10 +129,11 @@ func (e *engine) LogInfo(q mirror.GroupID) (mirror.LogInfo, bool) {
 	return mirror.LogInfo{Runs: []mirror.Run{{Epoch: 1, First: 1}}, Last: 10}, e.queues[q] != nil
 }
 
-func (e *engine) HandOver(q mirror.GroupID, _ mirror.NodeID, _ bool) {
+func (e *engine) HandOver(q mirror.GroupID, _ mirror.NodeID, _ bool) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.handOver = append(e.handOver, q)
+	return true
 }
 
 // A node is a test node that can be stopped and started again.
@@ -144,7 +145,9 @@ type node struct {
 	id   cluster.ID
 	cut  atomic.Pointer[cluster.ID] // another node that this one refuses
 
-	checks bool // its starts call CatchUp, and so wait for other nodes
+	checks   bool     // its starts call CatchUp, and so wait for other nodes
+	prepare  func()   // called before each start of the group; may be nil
+	renewals sync.Map // has the IDs of the nodes that have asked this node for a lease
 
 	stored atomic.Pointer[Log]
 	group  atomic.Pointer[Group] // nil while it does not run
@@ -158,6 +161,9 @@ func (n *node) Linked(cluster.Identity)                                 {}
 func (n *node) Unlinked(cluster.Identity, error)                        {}
 func (n *node) Received(cluster.ID, cluster.Kind, []byte, *amqp.Buffer) {}
 func (n *node) Called(ctx context.Context, from cluster.ID, b []byte) ([]byte, error) {
+	if len(b) > 1 && b[1] == callRenewal {
+		n.renewals.Store(from, true)
+	}
 	if g := n.group.Load(); g != nil {
 		return g.Called(ctx, from, b)
 	}
@@ -256,6 +262,9 @@ func (w *world) start(n *node) {
 		if _, err := o.Stored.CatchUp(w.ctx, nil, func(context.Context) []string { return nil }); err != nil {
 			w.t.Fatal(err)
 		}
+	}
+	if n.prepare != nil {
+		n.prepare()
 	}
 	g, err := Open(o)
 	if err != nil {

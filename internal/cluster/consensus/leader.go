@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -42,6 +43,7 @@ type leaderLoop struct {
 	lastRenewals    map[mirror.NodeID]renewalState  // each node's last renewal request, granted or not
 	downSince       map[mirror.NodeID]time.Duration // for nodes that are down
 	silent          map[mirror.NodeID]bool          // nodes that are down, and not yet reported as stopped
+	failing         []uint64                        // nodes that the entry in flight marks as down
 	checkedAt       time.Duration                   // time of the last checkNodes
 	waitingRenewals []*request                      // until this node's leadership is confirmed
 	check           leadershipCheck
@@ -162,9 +164,7 @@ func rejectAll(list []*request) {
 	}
 }
 
-// serve commits bundles as one entry. Meanwhile serve keeps renewing leases, as if the renewals had come before the
-// entry. Otherwise nodes would lose their leases while the leader waits for a slow disk or network. The reordering is
-// safe because no proposal of a node takes a queue from its leader, unless that leader has asked for it.
+// serve commits bundles as one entry.
 func (c *leaderLoop) serve(list []*request) {
 	var bundles []*request
 	var entry []byte
@@ -179,33 +179,34 @@ func (c *leaderLoop) serve(list []*request) {
 	if len(bundles) == 0 {
 		return
 	}
-	type outcome struct {
-		refused []error
-		err     error
+	refused, err := c.commit(entry)
+	for i, r := range bundles {
+		a := reply{err: err}
+		if err == nil && refused[i] != nil {
+			a.err = cluster.Refused(refused[i].Error())
+		}
+		r.done <- a
 	}
-	decided := make(chan outcome, 1)
+}
+
+// commit is apply, but keeps renewing leases meanwhile, as if the renewals had come before the entry. Otherwise nodes
+// would lose their leases while the leader waits for a slow disk or network, or applies a large entry. The reordering
+// is safe because an entry takes a queue from its leader only if that leader has asked for it, or is in c.failing.
+func (c *leaderLoop) commit(entry []byte) (refused []error, err error) {
+	done := make(chan struct{})
 	go func() { // ends with the commit, or when this node loses the leadership
-		refused, err := c.apply(entry)
-		decided <- outcome{refused, err}
+		defer close(done)
+		refused, err = c.apply(entry)
 	}()
 	for {
 		select {
 		case r := <-c.g.renewals:
 			c.handleRenewal(r)
-			continue
 		case a := <-c.check.results:
 			c.handleHeartbeat(a)
-			continue
-		case o := <-decided:
-			for i, r := range bundles {
-				a := reply{err: o.err}
-				if o.err == nil && o.refused[i] != nil {
-					a.err = cluster.Refused(o.refused[i].Error())
-				}
-				r.done <- a
-			}
+		case <-done:
+			return refused, err
 		}
-		return
 	}
 }
 
@@ -238,10 +239,12 @@ func (c *leaderLoop) apply(entry []byte) ([]error, error) {
 	return refused, nil
 }
 
-// propose commits the leader's own commands, and reports success.
-func (c *leaderLoop) propose(commands ...Command) bool {
+// propose commits the leader's own commands, and reports success. failing are the nodes that the commands mark as down.
+func (c *leaderLoop) propose(failing []uint64, commands ...Command) bool {
+	c.failing = failing
+	defer func() { c.failing = nil }()
 	b := bundle{proposals: [][]byte{pack(nil, commands...)}}
-	_, err := c.apply(pack(nil, b.encode()))
+	_, err := c.commit(pack(nil, b.encode()))
 	if err != nil {
 		c.g.log.Debug("consensus leadership lost", "error", err)
 	}
@@ -267,7 +270,7 @@ func (c *leaderLoop) renew(body []byte) reply {
 	c.g.store.history.noteStored(who.Node, min(applied, s.index))
 	t := now()
 	c.recordRenewal(n.Number, applied, has, missing, t)
-	if c.deniesLease(n.Number, t) {
+	if c.deniesLease(n.Number, t) || slices.Contains(c.failing, uint64(n.Number)) {
 		return reply{err: errNoLeader}
 	}
 	if m, _ := s.table.Node(n.Number); !m.Up {
@@ -282,7 +285,7 @@ func (c *leaderLoop) renew(body []byte) reply {
 func (c *leaderLoop) failOver(m mirror.Member) {
 	if c.g.isUp(m) {
 		c.g.log.Warn("node down: its queues fail over", "node", c.g.names([]uint64{uint64(m.Node)}))
-		c.propose(newCommand(down, uint64(m.Node)))
+		c.propose([]uint64{uint64(m.Node)}, newCommand(down, uint64(m.Node)))
 	}
 }
 
@@ -336,7 +339,7 @@ func (c *leaderLoop) checkNodes() {
 		}
 		gone = append(gone, newCommand(silent, over...))
 	}
-	if len(gone) > 0 && c.propose(gone...) {
+	if len(gone) > 0 && c.propose(over, gone...) {
 		for _, n := range over { // a node may be readmitted before the next check, and then needs a new lease period
 			delete(c.up, mirror.NodeID(n))
 		}

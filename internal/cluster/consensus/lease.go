@@ -34,6 +34,8 @@ func (g *Group) keepLease() {
 	case g.options.Clean:
 		was = clean
 	}
+	g.awaitReplay(ctx)
+	g.tasks.Go(func() { g.renewWhileLoading(ctx) }) // ends with ctx
 	err := g.boot(ctx, was)
 	if g.ctx.Err() != nil {
 		return
@@ -62,6 +64,51 @@ func (g *Group) keepLease() {
 			return
 		case <-next:
 		}
+	}
+}
+
+// awaitReplay returns when this node has applied what the group's leader had applied at the call, or cannot do so. An
+// admitted node is given queues, and changes of definitions wait for the node. So the node replays its log first.
+func (g *Group) awaitReplay(ctx context.Context) {
+	for !g.reachable() {
+		if ctx.Err() != nil || !g.pause() {
+			return
+		}
+	}
+	leader := g.leader()
+	if leader == (cluster.ID{}) || leader == g.self.Node {
+		return // a new node gets the log only after its admission, and a leader admits nobody before its own replay
+	}
+	ask, stop := context.WithTimeout(ctx, mirror.LeaseHeld)
+	index, err := g.ask(ask, leader, []byte{CallPrefix, callProgress})
+	stop()
+	for err == nil && ctx.Err() == nil && g.leader() == leader && g.state.faulted() == nil {
+		wait, stop := context.WithTimeout(ctx, checkEvery)
+		behind := errors.Is(g.awaitApplied(wait, index), context.DeadlineExceeded)
+		stop()
+		if !behind {
+			return
+		}
+	}
+}
+
+// renewWhileLoading keeps the leader from marking this node as down while the first call of Queues.Decided opens the
+// node's queues. The node does not use these leases.
+func (g *Group) renewWhileLoading(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pulse.Until(mirror.LeaseRenew)):
+		}
+		if g.Self() == (mirror.Member{}) {
+			continue
+		}
+		ask, stop := context.WithTimeout(ctx, mirror.LeaseHeld/2)
+		if _, err := g.askLeader(ask, callRenewal, g.renewal()); err != nil {
+			g.log.Debug("lease of a starting node not renewed", "error", err)
+		}
+		stop()
 	}
 }
 
@@ -127,14 +174,21 @@ func (g *Group) changeLease(f func(*mirror.Lease)) {
 	g.until.Store(int64(g.lease.Until()))
 }
 
-// decided is called by the state machine after each entry. The queues are notified first; only then does the entry
-// count for the lease.
+// decided is called by the state machine after each entry.
+//
+// The queues may need seconds for an entry that changes all of them, so the entry counts for the lease first. That is
+// safe: an entry takes queues from a node against its will only if the entry leaves the node down. The node is then
+// granted no lease before a later entry, and by then its queues know of this entry. A snapshot stands for many entries,
+// so it counts only afterwards.
 func (g *Group) decided(index uint64, changes []mirror.Change, all bool) {
 	g.store.history.noteStored(g.self.Node, index)
-	if len(changes) > 0 || all {
-		g.options.Queues.Decided(index, changes, all)
+	if all {
+		g.options.Queues.Decided(index, changes, true)
 	}
 	g.changeLease(func(l *mirror.Lease) { l.Applied(index) })
+	if !all && len(changes) > 0 {
+		g.options.Queues.Decided(index, changes, false)
+	}
 }
 
 // halt ends the lease for good, because the node's state differs from that of the others.

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"encoding/binary"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -16,7 +17,8 @@ import (
 
 const (
 	goneAfter      = 10 * time.Minute // downtime after which a node's mirrors move to other nodes
-	maxMoves       = 100              // moves attempted in one round, including those of queues in use
+	maxMoves       = 1000             // moves attempted in one round, including those of queues in use
+	moveTime       = 2 * time.Second  // longest wait for the moves of one round
 	superviseTime  = 2 * time.Second  // timeout for one round of requests
 	superviseAgain = time.Second      // pause between two rounds, if the first has changed nothing
 )
@@ -27,6 +29,7 @@ const (
 func (g *Group) supervise() {
 	var seen uint64        // log index at the last check
 	var next time.Duration // time of the next check if the log does not advance; 0: never
+	var round moveRound
 	for {
 		select {
 		case <-g.ctx.Done():
@@ -46,11 +49,11 @@ func (g *Group) supervise() {
 		index := g.state.index
 		g.state.mu.RUnlock()
 		if index != seen || next != 0 && now() >= next {
-			unled, moves := g.electLeaders(ctx), g.move(ctx, maxMoves, false)
+			unled, moves := g.electLeaders(ctx), g.move(ctx, &round)
 			seen, next = index, 0
 			if unled > 0 {
 				next = now()
-			} else if moves > 0 {
+			} else if moves {
 				next = now() + superviseAgain
 			}
 		}
@@ -106,29 +109,72 @@ func (g *Group) triggerElection(ctx context.Context) {
 }
 
 // Rebalance spreads the leaders of queues evenly over the nodes now, even if that causes redeliveries.
-func (g *Group) Rebalance(ctx context.Context) { g.move(ctx, math.MaxInt, true) }
+func (g *Group) Rebalance(ctx context.Context) { g.askToMove(ctx, g.moves(math.MaxInt), true) }
 
-// move asks the leaders of up to limit queues to hand them over, and returns the number of requests. With all, queues
-// in use are also moved for balance.
-func (g *Group) move(ctx context.Context, limit int, all bool) int {
-	s := g.state
-	s.mu.RLock()
-	moves := s.table.Moves(limit, rand.Uint32()) // queues in use decline
+// moves returns up to limit leaderships that should move.
+func (g *Group) moves(limit int) []mirror.Move {
+	g.state.mu.RLock()
+	defer g.state.mu.RUnlock()
+	return g.state.table.Moves(limit, rand.Uint32()) // queues in use decline
+}
+
+// askToMove sends each leader one request for its moves of a kind, and returns the moves that the leaders have begun.
+// With all, queues in use are also moved for balance.
+func (g *Group) askToMove(ctx context.Context, moves []mirror.Move, all bool) (begun []mirror.Move) {
 	ids := map[mirror.NodeID]cluster.ID{}
-	for _, n := range s.reg.Nodes {
+	for _, n := range g.Registry() {
 		ids[n.Number] = n.Who.Node
 	}
-	s.mu.RUnlock()
+	type call struct {
+		to   mirror.NodeID
+		what byte
+	}
+	calls := map[call][]mirror.Move{}
 	for _, m := range moves {
-		what := callBalance
+		c := call{m.From, callBalance}
 		if m.Must || all {
-			what = callHandOver
+			c.what = callHandOver
 		}
-		if _, err := g.askNode(ctx, ids[m.From], what, newCommand(0, uint64(m.Group), uint64(m.To))[1:]); err != nil {
-			g.log.Debug("queue leader not transferred", "error", err)
+		calls[c] = append(calls[c], m)
+	}
+	for c, list := range calls {
+		var body []byte
+		for _, m := range list {
+			body = binary.AppendUvarint(binary.AppendUvarint(body, uint64(m.Group)), uint64(m.To))
+		}
+		answer, err := g.askNode(ctx, ids[c.to], c.what, body)
+		if err != nil {
+			g.log.Debug("queue leaders not transferred", "error", err)
+		}
+		for i, m := range list {
+			if i < len(answer) && answer[i] != 0 {
+				begun = append(begun, m)
+			}
 		}
 	}
-	return len(moves)
+	return begun
+}
+
+// A moveRound is the moves that the supervisor has begun at once.
+type moveRound struct {
+	moves []mirror.Move
+	ends  time.Duration // the moves that are not decided by then count as failed
+}
+
+// move begins the next round of moves, and reports whether any queues should move. A round begins only after the
+// previous round. That limits the queues that are paused for a move. And the numbers of leaders are final by then, so
+// no more queues move than necessary.
+func (g *Group) move(ctx context.Context, r *moveRound) bool {
+	undecided := func(m mirror.Move) bool {
+		d := g.Decision(m.Group)
+		return d != nil && d.Leader.Node == m.From
+	}
+	if now() < r.ends && slices.ContainsFunc(r.moves, undecided) {
+		return true
+	}
+	moves := g.moves(maxMoves)
+	*r = moveRound{g.askToMove(ctx, moves, false), now() + moveTime}
+	return len(moves) > 0
 }
 
 // askNode sends a request to any node, including this one.
@@ -139,14 +185,22 @@ func (g *Group) askNode(ctx context.Context, id cluster.ID, what byte, body []by
 	case what == callLogInfo:
 		return g.logInfos(body)
 	}
-	return nil, g.handOver(body, what == callHandOver)
+	return g.handOver(body, what == callHandOver)
 }
 
-func (g *Group) handOver(body []byte, must bool) error {
-	var q, to uint64
-	if _, err := readUvarints(body, &q, &to); err != nil {
-		return err
+// handOver answers callHandOver and callBalance. body has pairs of a queue and its next leader. The answer has a byte
+// for each queue: 1 if its hand-over has begun, else 0.
+func (g *Group) handOver(body []byte, must bool) (answer []byte, err error) {
+	for len(body) > 0 {
+		var q, to uint64
+		body, err = readUvarints(body, &q, &to)
+		if err != nil {
+			return nil, err
+		}
+		answer = append(answer, 0)
+		if g.options.Queues.HandOver(mirror.GroupID(q), mirror.NodeID(to), must) {
+			answer[len(answer)-1] = 1
+		}
 	}
-	g.options.Queues.HandOver(mirror.GroupID(q), mirror.NodeID(to), must)
-	return nil
+	return answer, nil
 }

@@ -98,7 +98,7 @@ func (c *leaderLoop) proposeRemoved(servers []raft.Server) {
 	}
 	c.g.state.mu.RUnlock()
 	if len(commands) > 0 {
-		c.propose(commands...)
+		c.propose(nil, commands...)
 	}
 }
 
