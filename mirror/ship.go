@@ -126,17 +126,27 @@ func (g *Group) backfillAll(out *Effects) {
 }
 
 // backfill ships the next batch from the log to a mirror that is behind, once the mirror has stored the previous batch.
+// Far from the end of the log, half of that batch suffices, so the link is not idle while the mirror syncs.
+//
 // After the last batch the mirror gets each change as it happens, and a Keep for the settlements that it has missed.
 // The mirror has caught up only when it has answered the Keep. If it led before that, settled messages would return.
 func (g *Group) backfill(p *peer, out *Effects) {
-	if p.mode != behind || p.acked+1 < p.next || !g.mayBackfill(p) {
+	if p.mode != behind || !g.mayBackfill(p) {
 		return
 	}
 	end := g.last
 	if g.decision.Policy.Stream {
 		end = g.stored // the log may still lose later entries, and the mirror would treat them as settled
 	}
-	for budget := Index(g.opt.Batch); p.next <= end && budget > 0; {
+	budget := Index(g.opt.Batch)
+	if p.acked+1 < p.next {
+		unanswered := p.next - 1 - p.acked
+		if unanswered > budget/2 || p.next+budget > end {
+			return
+		}
+		budget -= unanswered
+	}
+	for p.next <= end && budget > 0 {
 		last := min(g.history.end(p.next, g.last), p.next+budget-1, end)
 		g.send(p, false, Message{Kind: Ship, Prev: p.next - 1, Last: last, Of: g.history.of(p.next)}, out)
 		budget -= min(budget, last+1-p.next)

@@ -126,7 +126,6 @@ var warned = []ignoredKeys{
 		distribution.listener.interface distribution.listener.port_range.* erlang.kernel.inet_dist_use_interface`},
 	{"heartbeats, not a send timeout, disconnect a client that stops reading",
 		"tcp_listen_options.send_timeout"},
-	{"mirrors are filled as fast as possible", "mirroring_sync_max_throughput"},
 	{"a quorum queue has 3 replicas, unless x-quorum-initial-group-size or the policy key target-group-size is set", `
 		quorum_cluster_size quorum_queue.initial_cluster_size
 		quorum_queue.continuous_membership_reconciliation.target_group_size`},

@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"strings"
 )
@@ -36,6 +37,10 @@ type Cluster struct {
 	Role        string // DiskNode, RAMNode or WitnessNode; used when the node joins a cluster
 
 	PauseMinority bool // without a majority the node closes its clients, and accepts none
+
+	// Limits on the copying of existing messages to mirrors, in bytes per second; 0: none.
+	SyncRateMax  int64
+	SyncRateBusy int64 // while clients are busy
 
 	Seeds []string // addresses where a new node looks for others, see cluster.Discover
 	Size  int      // number of nodes that must have found each other before they form a new cluster
@@ -107,6 +112,14 @@ func clustering() []Setting {
 				"`pause_minority`: clients are disconnected within 5 seconds, and refused until the majority is " +
 				"back. `autoheal` and `pause_if_all_down` act like `ignore`.",
 			Set: setPartitionHandling},
+		{Key: "mirroring_sync_max_throughput", Default: "0", Live: true,
+			Doc: "Most bytes per second with which this node " +
+				"[copies existing messages to mirrors](../guides/clustering.md#the-rate-of-a-resync). " +
+				"The limit is for all queues together, in RabbitMQ for each queue. 0: no limit.",
+			Set: bytes(0, math.MaxInt64, func(c *Config) *int64 { return &c.Cluster.SyncRateMax })},
+		{Key: "warren.mirroring_sync_busy_throughput", Default: "32MiB", Live: true,
+			Doc: "Like `mirroring_sync_max_throughput`, but only while clients keep this node busy. 0: no limit.",
+			Set: bytes(0, math.MaxInt64, func(c *Config) *int64 { return &c.Cluster.SyncRateBusy })},
 		{Key: "cluster_formation.peer_discovery_backend", Default: "classic_config",
 			Doc: "How a new node finds the other nodes. `classic_config` uses a list. " +
 				"`dns` uses a name with an address for each node. `k8s` uses the pods of a Kubernetes service. " +

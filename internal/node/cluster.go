@@ -236,6 +236,10 @@ func (m *member) listen(o replica.Options) error {
 	o.Self, o.Valid, o.Propose, o.Report = m.self, m.valid, m.proposeRequests, m.report
 	o.Salvage, o.SyncReports = m.broker.Salvage, m.node.incidents.Sync
 	o.Describe = func(id group) []any { return m.broker.OwnerOf(uint64(id)).Attrs() }
+	o.SyncRates = func() replica.SyncRates {
+		c := &m.node.Settings().Cluster
+		return replica.SyncRates{Max: c.SyncRateMax, Busy: c.SyncRateBusy}
+	}
 	o.Mirror.Lag = &m.lag
 	m.replicas = replica.New(o)
 	m.hub = remote.New(remote.Options{Net: m.net, Log: m.log, Reply: m.replied})

@@ -208,7 +208,7 @@ func TestDeletedWhileCopied(t *testing.T) {
 		d.put(1000)
 		d.nodes[1].start()
 		lead := d.nodes[0].run.r
-		lead.usedAt.Store(int64(lead.now() + time.Hour)) // the copy keeps to its rate
+		d.syncRate.Store(32 << 20)
 		turns := func() (busy, waiting int) {
 			lead.reads.mu.Lock()
 			defer lead.reads.mu.Unlock()

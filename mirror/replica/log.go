@@ -31,6 +31,7 @@ import (
 type log struct {
 	appender // *directLog or &shared; owned by the queue's runner
 	shared   sharedLog
+	written  int64 // bytes of bodies since the last Submit; owned by the queue's runner
 
 	// immutable
 	p              *replica
@@ -201,9 +202,19 @@ func (l *log) Handle(h store.Handler, f store.Flush) {
 	l.listen(f)
 }
 
+// Message appends a message.
+func (l *log) Message(m *store.Message) {
+	l.written += int64(len(m.Body))
+	for _, part := range m.More {
+		l.written += int64(len(part))
+	}
+	l.appender.Message(m)
+}
+
 // Submit hands over what was appended and settled.
 func (l *log) Submit() (slow <-chan struct{}) {
-	l.p.r.usedAt.Store(int64(l.p.r.now()))
+	l.p.r.reads.clientBytes.Add(writeCost + l.written)
+	l.written = 0
 	return l.appender.Submit()
 }
 

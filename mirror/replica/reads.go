@@ -3,19 +3,25 @@ package replica
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/warrenmq/warren/mirror"
 )
 
 // The readScheduler limits how many replicas read their logs at once for a backfill, and lets the target nodes take
-// turns. While clients use this node's queues, the scheduler keeps to readRate, to leave them the disks and the links.
+// turns. The scheduler keeps to Options.SyncRates.
 type readScheduler struct {
 	r *Replicas
+
+	clientBytes atomic.Int64 // written by the queues that this node leads, since countedFrom
 
 	mu    sync.Mutex // guards the fields below
 	busy  int
 	nodes []*nodeReads // in the order of their turns
+
+	countedFrom time.Duration
+	loaded      bool // clients were busy in the period before countedFrom
 }
 
 // nodeReads are the reads that wait for the mirrors on one node.
@@ -25,10 +31,20 @@ type nodeReads struct {
 	full    bool     // the link has no room, and a goroutine waits for it
 }
 
+// SyncRates limit the backfill of mirrors by one node, in bytes per second. 0 means no limit.
+type SyncRates struct {
+	Max  int64
+	Busy int64 // applies too while clients are busy, to leave them the disks and the links
+}
+
 const (
 	readsMax = 2
-	readRate = 32 << 20               // bytes per second while clients use queues
-	inUseFor = 100 * time.Millisecond // after the last use of a queue
+
+	// Clients are busy if their queues write more than busyRate bytes per second, over at least loadPeriod. Each write
+	// counts writeCost bytes more, because many small writes keep a disk busy too.
+	busyRate   = 4 << 20
+	writeCost  = 4 << 10
+	loadPeriod = 100 * time.Millisecond
 )
 
 // ask calls f when the read has its turn and the link to the node has room. The caller must call done afterwards.
@@ -46,12 +62,28 @@ func (s *readScheduler) ask(to mirror.NodeID, f func()) {
 
 // done ends a turn. bytes is the amount that counts for the rate.
 func (s *readScheduler) done(bytes int) {
-	if s.r.now()-time.Duration(s.r.usedAt.Load()) < inUseFor {
-		pause := time.Duration(bytes) * readsMax * time.Second / readRate
-		time.AfterFunc(max(pause, 1), s.leave) // not 0: see CONTRIBUTING.md
+	rate := s.rate()
+	if rate == 0 || bytes == 0 {
+		s.leave()
 		return
 	}
-	s.leave()
+	pause := time.Duration(bytes) * readsMax * time.Second / time.Duration(rate)
+	time.AfterFunc(max(pause, 1), s.leave) // not 0: see CONTRIBUTING.md
+}
+
+// rate returns the limit that applies now, in bytes per second; 0 if there is none.
+func (s *readScheduler) rate() int64 {
+	rates := s.r.opt.SyncRates()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if period := s.r.now() - s.countedFrom; period >= loadPeriod {
+		s.loaded = float64(s.clientBytes.Swap(0)) > busyRate*period.Seconds()
+		s.countedFrom += period
+	}
+	if s.loaded && rates.Busy != 0 && (rates.Max == 0 || rates.Busy < rates.Max) {
+		return rates.Busy
+	}
+	return rates.Max
 }
 
 func (s *readScheduler) leave() {

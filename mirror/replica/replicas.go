@@ -40,6 +40,8 @@ type Options struct {
 	SyncReports func()
 	// Describe returns the keys and values that name a queue in the log. It must not block, and may be nil.
 	Describe func(mirror.GroupID) []any
+	// SyncRates returns the present limits. It must not block, and may be nil.
+	SyncRates func() SyncRates
 
 	Mirror mirror.Options
 }
@@ -76,7 +78,6 @@ type Replicas struct {
 	merging   chan struct{} // see lockMerges
 
 	closed atomic.Bool
-	usedAt atomic.Int64   // time of the last use by a client, as of now
 	tasks  sync.WaitGroup // pending calls of the Host
 
 	mu        sync.RWMutex // guards the fields below; held for a few instructions
@@ -120,6 +121,9 @@ func New(o Options) *Replicas {
 	}
 	if o.SyncReports == nil {
 		r.opt.SyncReports = func() {}
+	}
+	if o.SyncRates == nil {
+		r.opt.SyncRates = func() SyncRates { return SyncRates{} }
 	}
 	if o.Describe == nil {
 		r.opt.Describe = func(id mirror.GroupID) []any { return []any{"queue", id} }

@@ -22,7 +22,6 @@ func TestBackfillReadsAreFair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := rooms{2: make(chan struct{}), 3: closed, 4: closed}
 		s := &New(Options{Net: net}).reads
-		s.r.usedAt.Store(-int64(inUseFor)) // no client uses the node
 		var fed []string
 		ask := func(to mirror.NodeID, n int) {
 			for i := range n {

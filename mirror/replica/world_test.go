@@ -34,6 +34,7 @@ type world struct {
 	starting func(*node, *storetest.Disk) // sees the disk before each start; may be nil
 	report   func(*process, Incident)     // may be nil
 	syncing  func(*process)               // is its Options.SyncReports; may be nil
+	syncRate atomic.Int64                 // SyncRates.Max of all nodes
 	host     func(*node) Host
 	nodes    []*node
 	wires    map[[2]mirror.NodeID]*wire // immutable
@@ -156,6 +157,7 @@ func (n *node) open() *process {
 	opt := Options{
 		Cache: &queue.Cache{Limit: w.cache}, Net: sender{p}, Log: slog.New(slog.DiscardHandler), Mirror: w.opt,
 		Self: func() mirror.Member { return p.self }, Valid: p.valid, Host: w.host(n),
+		SyncRates: func() SyncRates { return SyncRates{Max: w.syncRate.Load(), Busy: 32 << 20} },
 		Propose: func(list []mirror.GroupRequest) error {
 			w.pass()
 			if !p.propose(handleRequests(list)) {
