@@ -14,6 +14,7 @@ type Arena struct {
 }
 
 const (
+	arenaTiny  = 512      // bytes, if the first copy fits: very many queues may each hold one small message
 	arenaFirst = 4 << 10  // bytes
 	arenaMax   = 16 << 10 // bytes: one message that nobody settles can keep this much allocated
 	// adoptMax is the size of the largest message that is always copied, in bytes.
@@ -66,10 +67,12 @@ func (a *Arena) Take(n int, budget *Budget) (*Buffer, []byte) {
 	if a.buf == nil || len(a.buf.data)-a.used < n {
 		size := arenaFirst
 		if a.buf != nil {
-			size = min(2*len(a.buf.data), arenaMax)
+			size = min(max(2*len(a.buf.data), arenaFirst), arenaMax)
+		} else if n <= arenaTiny {
+			size = arenaTiny
 		}
 		a.Shrink()
-		a.buf = NewBuffer(size)
+		a.buf = newBuffer(size)
 		a.buf.charge(budget)
 	}
 	at := a.used

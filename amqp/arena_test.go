@@ -111,3 +111,16 @@ func TestBudget(t *testing.T) {
 		t.Errorf("a released buffer counts as %d bytes", second.Used())
 	}
 }
+
+func TestArenaBeginsSmall(t *testing.T) {
+	var a Arena
+	var budget Budget
+	for _, want := range []int64{arenaTiny, arenaTiny, arenaTiny + arenaFirst} {
+		b, _ := a.Take(200, &budget)
+		defer b.Release(1)
+		if budget.Used() != want {
+			t.Errorf("%d bytes are charged, want %d", budget.Used(), want)
+		}
+	}
+	a.Shrink()
+}

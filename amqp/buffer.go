@@ -5,10 +5,12 @@ import (
 	"sync/atomic"
 )
 
-// bufferSizes are the sizes of pooled buffers, in bytes. Each size is twice the previous size, so at most half of a
-// buffer is unused. The largest buffer holds two frames of RabbitMQ's default frame_max, so that consecutive frames of
-// a large body need not be moved.
-var bufferSizes = [...]int{bufferMin / 2, bufferMin, 8 << 10, 16 << 10, 32 << 10, 64 << 10, 128 << 10, 256 << 10}
+// bufferSizes are the sizes of pooled buffers, in bytes. The first size is for an Arena. Each size from bufferMin on is
+// twice the previous size, so at most half of a buffer is unused. The largest buffer holds two frames of RabbitMQ's
+// default frame_max, so that consecutive frames of a large body need not be moved.
+var bufferSizes = [...]int{
+	arenaTiny, bufferMin / 2, bufferMin, 8 << 10, 16 << 10, 32 << 10, 64 << 10, 128 << 10, 256 << 10,
+}
 
 // bufferMin is the size of the smallest buffer from NewBuffer, in bytes.
 const bufferMin = 4 << 10
@@ -63,7 +65,7 @@ func newBuffer(size int) *Buffer {
 // TightBuffer is like NewBuffer, for bytes that may be kept for long: size fills at least half of the buffer. So a
 // small buffer does not come from a pool.
 func TightBuffer(size int) *Buffer {
-	if 2*size >= bufferSizes[0] {
+	if 2*size >= bufferMin/2 {
 		return newBuffer(size)
 	}
 	b := &Buffer{data: make([]byte, max(size, 1)), class: -1}

@@ -302,7 +302,7 @@ func TestReaderSizes(t *testing.T) {
 		r.Shrink()
 	}
 	r.Close()
-	for _, size := range bufferSizes[1:] { // the smallest size is for TightBuffer
+	for _, size := range bufferSizes[2:] { // the smallest sizes are for an Arena and for TightBuffer
 		if !seen[size] {
 			t.Errorf("buffers of %d bytes were never used", size)
 		}
