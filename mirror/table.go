@@ -109,6 +109,9 @@ func (t *Table) SoleCopies(id NodeID, away bool) int {
 	return n
 }
 
+// Len returns the number of queues.
+func (t *Table) Len() int { return len(t.groups) }
+
 // Decision returns the decision about a queue, nil if there is none.
 func (t *Table) Decision(id GroupID) *Decision {
 	if i, ok := t.find(id); ok {

@@ -2,8 +2,9 @@
 //
 // A Queue is an actor without a goroutine of its own. Clients submit events: publishes, settlements and calls. A
 // goroutine that submits to an idle queue becomes the queue's runner. All other goroutines leave their events in the
-// inbox. So an idle queue costs no stack, and a busy queue costs no wake-up. An Engine decides what becomes of the
-// messages, and reaches the actor through its Host.
+// inbox. So an idle queue costs no stack, and a busy queue costs no wake-up. Post leaves an idle queue to the few
+// goroutines that the queues of a vhost share (Queue.start). An Engine decides what becomes of the messages, and
+// reaches the actor through its Host.
 //
 //	Submit, Post ──► inbox ──► runner ──┬─ this node leads ──► Engine ──► Effects: deliveries, confirms, dead letters
 //	                  ▲ ▲               │                        │

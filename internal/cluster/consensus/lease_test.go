@@ -134,6 +134,10 @@ func TestMovesInRounds(t *testing.T) {
 	}
 	w.propose(w.nodes[0], commands...)
 	var round moveRound
+	if !g.move(w.ctx, &round) || len(round.moves) > 0 {
+		t.Errorf("%d moves have begun right after the declarations", len(round.moves))
+	}
+	round.resumes = 0
 	if !g.move(w.ctx, &round) || len(round.moves) != maxMoves {
 		t.Fatalf("%d moves have begun", len(round.moves))
 	}

@@ -18,6 +18,7 @@ import (
 const (
 	goneAfter      = 10 * time.Minute // downtime after which a node's mirrors move to other nodes
 	maxMoves       = 1000             // moves attempted in one round, including those of queues in use
+	manyDeclared   = 100              // new queues between two checks, above which moves pause for moveTime
 	moveTime       = 2 * time.Second  // longest wait for the moves of one round
 	superviseTime  = 2 * time.Second  // timeout for one round of requests
 	superviseAgain = time.Second      // pause between two rounds, if the first has changed nothing
@@ -159,21 +160,31 @@ func (g *Group) askToMove(ctx context.Context, moves []mirror.Move, all bool) (b
 type moveRound struct {
 	moves []mirror.Move
 	ends  time.Duration // the moves that are not decided by then count as failed
+
+	queues  int           // number of all queues at the last check
+	resumes time.Duration // earliest start of the next round
 }
 
-// move begins the next round of moves, and reports whether any queues should move. A round begins only after the
+// move begins the next round of moves, and reports whether any queues may have to move. A round begins only after the
 // previous round. That limits the queues that are paused for a move. And the numbers of leaders are final by then, so
-// no more queues move than necessary.
+// no more queues move than necessary. For the same reason no round begins while many queues are being declared.
 func (g *Group) move(ctx context.Context, r *moveRound) bool {
+	g.state.mu.RLock()
+	queues := g.state.table.Len()
+	g.state.mu.RUnlock()
+	if queues-r.queues > manyDeclared {
+		r.resumes = now() + moveTime
+	}
+	r.queues = queues
 	undecided := func(m mirror.Move) bool {
 		d := g.Decision(m.Group)
 		return d != nil && d.Leader.Node == m.From
 	}
-	if now() < r.ends && slices.ContainsFunc(r.moves, undecided) {
+	if now() < r.resumes || now() < r.ends && slices.ContainsFunc(r.moves, undecided) {
 		return true
 	}
 	moves := g.moves(maxMoves)
-	*r = moveRound{g.askToMove(ctx, moves, false), now() + moveTime}
+	r.moves, r.ends = g.askToMove(ctx, moves, false), now()+moveTime
 	return len(moves) > 0
 }
 
