@@ -7,7 +7,9 @@
 // pointer, so that a message sees all of a change or none of it.
 //
 // A Router is one goroutine's scratch memory for routing. It follows bindings between exchanges and alternate
-// exchanges, visits each exchange once and returns each queue once. After the first messages it does not allocate.
+// exchanges, visits each exchange once and returns each queue once. After the first messages it does not allocate,
+// unless a message passes hundreds of exchanges. Each publisher has a Router, so a Router borrows the memory that grows
+// with the number of queues from a pool, for one message that has many destinations.
 //
 // In this package a queue is a name, a number and a value that belongs to the broker. Permissions, reserved names and
 // durability are the caller's concern. No messages are stored here either: for a recent-history exchange the Router

@@ -24,7 +24,7 @@ type Exchange struct {
 
 	vhost       string
 	kind        *kind
-	id          uint32         // small, unique in a Table, kept across changes: the index of Router.exchanges
+	id          uint32         // small, unique in a Table, kept across changes: see idSet
 	alternate   string         // from the argument; "" if there is none
 	policy      Policy         // see SetPolicy
 	from, to    hamt[*Binding] // by Binding.identity

@@ -107,6 +107,7 @@ func Explain(t *Table, x *Exchange, m *Msg) *Explanation {
 func (s *Step) evaluate() {
 	x, r := s.Exchange, s.router
 	r.begin(s.table, s.msg, nil)
+	defer r.end()
 	own := x.matcher
 	if d, ok := own.(delayedMatcher); ok {
 		own = d.inner
@@ -163,6 +164,7 @@ func (s *Step) Matches(b *Binding) bool {
 		return false
 	}
 	s.router.begin(s.table, s.msg, nil)
+	defer s.router.end()
 	l := &bindOp{Binding: b, to: to}
 	l.selector, _ = s.Exchange.Selector(b)
 	alone := bindOps{{item: l}}

@@ -332,6 +332,9 @@ func TestReaders(t *testing.T) {
 }
 
 func TestRouteAllocatesNothing(t *testing.T) {
+	if underRace {
+		return
+	}
 	tab := world(t, "f fanout", "t topic ae=f", "h headers ae=t", "c x-consistent-hash ae=h", "d direct ae=c",
 		"f -> q0", "f -> t", "t -> q1 #.a.#.b")
 	for i := range 100 {

@@ -1,6 +1,8 @@
 package exchange
 
 import (
+	"slices"
+
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/selector"
 )
@@ -44,7 +46,8 @@ func (m *Msg) key(i int) string {
 }
 
 // A Router routes messages for one goroutine. It holds only scratch memory, so it can serve any vhost and any version
-// of a Table. The zero Router is ready for use.
+// of a Table. Between two messages that memory does not depend on the size of the Table. The zero Router is ready for
+// use.
 type Router struct {
 	// KeyOnly reports whether the result of the last Route depends only on the Table, the exchange and the routing
 	// keys. If so, the caller may reuse the result while the Table is current.
@@ -58,16 +61,16 @@ type Router struct {
 
 	table   *Table
 	message *amqp.Message // Msg.Message
-	found   []*Queue
+	found   []*Queue      // the caller's list; the queues of this Route begin at first
+	first   int
 	work    []*Exchange // exchanges reached so far; the exchanges before visiting are done
 
 	visiting    *Exchange // the exchange that is being matched
 	sharedSteps int       // steps that selectors may still use, see sendSelected
 
-	// A queue or exchange was found in this Route if its entry equals mark. The indexes are Queue.ID and Exchange.id.
-	mark      uint32
-	queues    []uint32
-	exchanges []uint32
+	// The numbers of the queues in found and of the exchanges in work. A set is nil while its list is short enough to
+	// be searched, and between two messages.
+	queues, exchanges *idSet
 
 	manyKeys bool                   // the message has ExtraKeys
 	sent     map[*destinations]bool // results of sendOnce; nil until it needs them
@@ -75,6 +78,11 @@ type Router struct {
 	topic   topicScratch
 	headers headerScratch
 }
+
+const (
+	searchMax = 16  // length up to which Router.found and Router.work are searched linearly
+	workKept  = 256 // capacity up to which Router.work is kept for the next message
+)
 
 // Route appends to dst the queues for a message published to x, each once, in no particular order. It follows bindings
 // to other exchanges. If no binding of an exchange matches, Route continues with the alternate exchange. x must belong
@@ -96,38 +104,50 @@ func (r *Router) Route(t *Table, x *Exchange, m *Msg, dst []*Queue) []*Queue {
 		}
 	}
 	dst = r.found
-	r.table, r.message, r.found, r.visiting = nil, nil, nil, nil
-	r.sent = nil
-	clear(r.work)
-	r.headers.reset() // drops the references to the message
+	r.end()
 	return dst
 }
 
-// begin resets the Router for the next message.
+// begin prepares the Router for a message. The caller calls end when it has read the results.
 func (r *Router) begin(t *Table, m *Msg, dst []*Queue) {
 	r.KeyOnly = true
 	r.History = r.History[:0]
-	r.manyKeys, r.sent = len(m.ExtraKeys) > 0, nil
+	r.manyKeys = len(m.ExtraKeys) > 0
 	r.StepLimitAt, r.sharedSteps = nil, selector.MaxSteps
-	r.table, r.message, r.found = t, m.Message, dst
+	r.table, r.message, r.found, r.first = t, m.Message, dst, len(dst)
+}
+
+// end drops the references to the message and the Table, and the memory that grows with the Table.
+func (r *Router) end() {
+	r.table, r.message, r.found, r.visiting, r.sent = nil, nil, nil, nil, nil
 	r.headers.reset()
-	r.mark++
-	if r.mark == 0 { // wrapped: old entries could equal new marks
-		clear(r.queues)
-		clear(r.exchanges)
-		r.mark = 1
-	}
+	r.queues.release()
+	r.exchanges.release()
+	r.queues, r.exchanges = nil, nil
+	clear(r.work)
 	r.work = r.work[:0]
+	if cap(r.work) > workKept {
+		r.work = nil
+	}
 }
 
 // addExchange adds x to the exchanges to visit, unless it has been reached before.
 func (r *Router) addExchange(x *Exchange) {
-	if int(x.id) >= len(r.exchanges) {
-		r.exchanges = append(r.exchanges, make([]uint32, int(x.id)+1-len(r.exchanges))...)
+	if r.exchanges != nil {
+		if r.exchanges.add(x.id) {
+			r.work = append(r.work, x)
+		}
+		return
 	}
-	if r.exchanges[x.id] != r.mark {
-		r.exchanges[x.id] = r.mark
-		r.work = append(r.work, x)
+	if slices.Contains(r.work, x) {
+		return
+	}
+	r.work = append(r.work, x)
+	if len(r.work) > searchMax {
+		r.exchanges = takeIDSet()
+		for _, reached := range r.work {
+			r.exchanges.add(reached.id)
+		}
 	}
 }
 
@@ -139,12 +159,21 @@ func (r *Router) addExchangeNamed(exchange string) {
 
 // addQueue adds q to the result, unless it is there already.
 func (r *Router) addQueue(q *Queue) {
-	if int(q.ID) >= len(r.queues) {
-		r.queues = append(r.queues, make([]uint32, int(q.ID)+1-len(r.queues))...)
+	if r.queues != nil {
+		if r.queues.add(q.ID) {
+			r.found = append(r.found, q)
+		}
+		return
 	}
-	if r.queues[q.ID] != r.mark {
-		r.queues[q.ID] = r.mark
-		r.found = append(r.found, q)
+	if slices.Contains(r.found[r.first:], q) {
+		return
+	}
+	r.found = append(r.found, q)
+	if len(r.found)-r.first > searchMax {
+		r.queues = takeIDSet()
+		for _, found := range r.found[r.first:] {
+			r.queues.add(found.ID)
+		}
 	}
 }
 

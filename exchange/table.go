@@ -9,7 +9,7 @@ import (
 // A Queue is a destination for messages. It belongs to the broker and must not change once it is in a Table.
 type Queue struct {
 	Name         string
-	ID           uint32 // small, and unique among the vhost's queues; it sizes a Router's memory
+	ID           uint32 // small, and unique among the vhost's queues; see idSet
 	Durable      bool
 	Stream       bool // a stream can be a partition of a super stream
 	Subscription bool // a subscription accepts no publishes, and so no bindings

@@ -125,6 +125,7 @@ func (t topicMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
 type TopicPattern struct {
 	matcher matcher
 	router  Router
+	found   [1]*Queue
 }
 
 // NewTopicPattern compiles a binding key with the wildcards '*' and '#'.
@@ -136,7 +137,8 @@ func NewTopicPattern(pattern string) *TopicPattern {
 // Matches reports whether a message with the routing key would pass the binding.
 func (p *TopicPattern) Matches(key string) bool {
 	m := Msg{Key: key}
-	p.router.begin(nil, &m, p.router.found[:0])
+	p.router.begin(nil, &m, p.found[:0])
+	defer p.router.end()
 	return p.matcher.match(&p.router, nil, &m)
 }
 
