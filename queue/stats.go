@@ -3,6 +3,7 @@ package queue
 import (
 	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/warrenmq/warren/internal/clock"
@@ -231,10 +232,21 @@ func (q *Queue) latestSnapshot(g *statsSnapshot) {
 	}
 }
 
+// snapshots has the scratch memory for reading a queue's statistics. A statsSnapshot cannot be on the stack, because
+// the engine gets a pointer to it.
+var snapshots = sync.Pool{New: func() any { return new(statsSnapshot) }}
+
+// release returns g to snapshots.
+func (g *statsSnapshot) release() {
+	*g = statsSnapshot{}
+	snapshots.Put(g)
+}
+
 func (q *Queue) readSnapshot(collect bool) Stats {
-	var g statsSnapshot
+	g := snapshots.Get().(*statsSnapshot)
+	defer g.release()
 	q.mu.Lock()
-	q.latestSnapshot(&g)
+	q.latestSnapshot(g)
 	if collect {
 		q.reported = false
 	}
@@ -253,9 +265,10 @@ func (q *Queue) Persistent() (n int, bytes int64) {
 		st := q.StatsSnapshot()
 		return st.Persistent, st.PersistentBytes
 	}
-	var g statsSnapshot
+	g := snapshots.Get().(*statsSnapshot)
+	defer g.release()
 	q.mu.Lock()
-	q.latestSnapshot(&g)
+	q.latestSnapshot(g)
 	q.mu.Unlock()
 	if g.logState == nil {
 		return 0, 0

@@ -278,6 +278,7 @@ func (q *Queue) open(cfg *queue.Config, table *exchange.Table) {
 		q.Queue = queue.NewProxyWithEngine(v.engineFor(cfg), *cfg, set, v, most)
 	}
 	v.consumerTimeouts.add(q)
+	q.joinStatistics()
 }
 
 // engineFor returns the engine for a declaration; nil if package queue has the engine itself.

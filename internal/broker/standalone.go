@@ -135,6 +135,7 @@ func (v *VHost) dropTransient(env changeEnv) (err error) {
 	for q := range old.Queues() {
 		if !q.Durable {
 			env.unplace(QueueOf(q))
+			QueueOf(q).leaveStatistics()
 			next, removed, _ = next.RemoveQueue(q.Name)
 			unbound, v.ids = append(unbound, removed...), append(v.ids, q.ID)
 		}

@@ -174,8 +174,10 @@ func (q *Queue) active() {
 	n := &q.vhost.broker.stats
 	m := q.stats.Load()
 	if m == nil {
+		version := q.vhost.summaries.versions.Add(1)
 		if st := q.Collect(); QueueValues(&st) == (stats.Values{}) && st.Counters.Overtaken == 0 {
-			return // nothing to count yet
+			q.summarize(version, &st) // the leader may have changed
+			return                    // nothing to count yet
 		}
 		q.stats.CompareAndSwap(nil, stats.NewMember(objectHistory, q.source()))
 		m = q.stats.Load()
@@ -183,8 +185,23 @@ func (q *Queue) active() {
 	n.Active(m)
 }
 
-// leaveStatistics removes a deleted queue from the statistics.
+// joinStatistics adds a queue that was just opened to the statistics.
+func (q *Queue) joinStatistics() {
+	q.vhost.summaries.add(q)
+	q.collect()
+}
+
+// collect is queue.Queue.Collect, and updates the queue's summary.
+func (q *Queue) collect() queue.Stats {
+	version := q.vhost.summaries.versions.Add(1)
+	st := q.Collect()
+	q.summarize(version, &st)
+	return st
+}
+
+// leaveStatistics removes a deleted queue from the statistics, before another queue gets its ID.
 func (q *Queue) leaveStatistics() {
+	q.vhost.summaries.remove(q)
 	if m := q.stats.Load(); m != nil {
 		q.vhost.broker.stats.Gone(m)
 		// A subscription that is deleted with its stream still has messages and consumers, which must leave the totals.
@@ -202,7 +219,7 @@ func (q *Queue) source() source {
 	}
 	var warnedAt int64 // Unix seconds
 	return func() {
-		st, n := q.Collect(), &q.vhost.broker.stats
+		st, n := q.collect(), &q.vhost.broker.stats
 		q.record(&st)
 		now := MissedOf(&st)
 		n.examined.Add(st.Counters.Examined - before.examined)
@@ -264,12 +281,18 @@ func (q *Queue) StatisticsFrom(st *queue.Stats) stats.Snapshot {
 // Capacity returns the share of the last interval in which a consumer could accept messages, RabbitMQ's
 // consumer_capacity. l and st must belong to the same queue.
 func Capacity(l *stats.Snapshot, st *queue.Stats) float64 {
-	switch {
-	case st.Consumers == 0:
+	if st.Consumers == 0 {
 		return 0
-	case l.Change != stats.Values{}: // there was some activity
-		return min(1, float64(l.Change[stats.OpenTime])/float64(stats.Interval.Milliseconds()))
-	case st.Open:
+	}
+	return capacity(&l.Change, st.Open)
+}
+
+// capacity is Capacity for a queue with consumers. change is that of the last interval.
+func capacity(change *stats.Values, open bool) float64 {
+	switch {
+	case *change != stats.Values{}: // there was some activity
+		return min(1, float64(change[stats.OpenTime])/float64(stats.Interval.Milliseconds()))
+	case open:
 		return 1
 	}
 	return 0

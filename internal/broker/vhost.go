@@ -31,6 +31,7 @@ type VHost struct {
 	warnings         lograte.Limiter[string] // by text
 	recorder         trace.Recorder
 	stats            *stats.Member
+	summaries        summaries
 
 	proposing   chan struct{} // full while a change of policies is checked and proposed; only such changes wait for it
 	account     *queue.Account
@@ -109,6 +110,9 @@ func (v *VHost) listed(q *queue.Queue) *Queue {
 	}
 	return nil
 }
+
+// Name returns the name of q. In a pass over many queues it is cheaper than Config, which lies elsewhere in memory.
+func (q *Queue) Name() string { return q.target.Name }
 
 // VHost returns the vhost of q.
 func (q *Queue) VHost() *VHost { return q.vhost }

@@ -1,38 +1,30 @@
 package metrics
 
 import (
-	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
 )
 
-// deadLetters is the part of a row about dead letters and delayed messages that have not reached their destinations.
-// Only queues with a dead-letter exchange and x-delayed-message exchanges have series about them.
-type deadLetters struct {
-	queue.LetterStats
-	shown   bool
-	dropped int64
-}
-
-func deadLettersOf(q *broker.Queue, st *queue.Stats) deadLetters {
-	return deadLetters{st.Letters, q.ShowsDeadLetters(&st.Letters), q.DeadLettersDropped()}
-}
-
-func droppedInTransit(r *row) float64 { return valueIf(r.letters.shown, r.letters.dropped) }
+// showsDeadLetters selects the queues with a dead-letter exchange. Only these queues have series about dead letters
+// that have not reached their destinations.
+func showsDeadLetters(r *row) bool { return r.queue.ShowsDeadLetters(&r.stats.Letters) }
 
 func deadLetterFamilies() []family {
 	list := []family{
-		{own: true, name: "queue_dead_letters_dropped_total", kind: counter,
+		{own: true, name: "queue_dead_letters_dropped_total", kind: counter, scope: noStreams,
 			help:  "Dead letters that had no destination, or that a destination did not get.",
-			field: stats.DeadLettersDropped, each: droppedInTransit},
-		{own: true, name: "queue_dead_letters_waiting", kind: gauge,
+			field: stats.DeadLettersDropped, only: showsDeadLetters,
+			each: func(r *row) float64 { return float64(r.queue.DeadLettersDropped()) }},
+		{own: true, name: "queue_dead_letters_waiting", kind: gauge, scope: noStreams,
 			help:   "Dead letters that queues keep, and send again.",
-			summed: true, each: func(r *row) float64 { return valueIf(r.letters.shown, r.letters.Waiting) }},
+			summed: true, only: showsDeadLetters,
+			each: func(r *row) float64 { return float64(r.stats.Letters.Waiting) }},
 	}
 	for cause := range queue.Cause(queue.Causes) {
 		list = append(list, family{own: true, name: "queue_dead_letters_waiting_" + cause.String(), kind: gauge,
 			help: "Waiting dead letters whose last attempt has failed with " + cause.String() + ".", summed: true,
-			each: func(r *row) float64 { return valueIf(r.letters.Waiting > 0, r.letters.ByCause[cause]) }})
+			only: func(r *row) bool { return r.stats.Letters.Waiting > 0 },
+			each: func(r *row) float64 { return float64(r.stats.Letters.ByCause[cause]) }})
 	}
 	return list
 }

@@ -4,7 +4,8 @@
 //
 // The metrics are defined in tables (families.go, streams.go and others): a family has a name, a help text and the
 // source of its value. A scrape reads the broker's counters once, and writes the text as it goes. A scrape waits for no
-// queue and no connection. The Go runtime and the process are covered by Prometheus' own collectors.
+// queue and no connection. A scrape of totals does not even read the plain queues: see broker.Broker.SumQueues. The Go
+// runtime and the process are covered by Prometheus' own collectors.
 //
 // Nothing is counted here: internal/stats and internal/broker do that.
 package metrics

@@ -37,6 +37,7 @@ type family struct {
 	field  stats.Field
 	node   func(*snapshot) float64 // the node's total; nil: the field
 	each   func(*row) float64      // the value of one object; nil: the field
+	only   func(*row) bool         // selects the objects that have a value; nil: all objects
 	own    bool                    // not in RabbitMQ
 	summed bool                    // the node's total is the sum over all objects, computed in each scrape
 
@@ -44,6 +45,17 @@ type family struct {
 	noTotal bool  // the family has values for single objects only
 	scope   scope // of a family for queues
 }
+
+// value returns the value of an object in the family's scope.
+func (f *family) value(r *row) float64 {
+	if f.each != nil {
+		return f.each(r)
+	}
+	return float64(r.Get(f.field))
+}
+
+// shows reports whether an object in the family's scope has a value.
+func (f *family) shows(r *row) bool { return f.only == nil || f.only(r) }
 
 // A scope selects the queues that have a value in a family.
 type scope uint8
@@ -192,7 +204,7 @@ var groups = []group{
 		{own: true, name: "queue_oldest_message_age_seconds", kind: gauge, scope: noStreams,
 			help: "How long the message has been waiting that waits longest; 0 if none waits.",
 			node: func(s *snapshot) float64 { return age(s.oldest) },
-			each: func(r *row) float64 { return age(r.oldest) }},
+			each: func(r *row) float64 { return age(r.stats.Oldest) }},
 		{own: true, name: "queue_disk_bytes", kind: gauge, help: "What messages take on disk.", field: stats.DiskBytes},
 		{own: true, name: "queue_messages_published_total", kind: counter,
 			help: "The same as rabbitmq_queue_messages_published_total.",

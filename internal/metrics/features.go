@@ -1,8 +1,6 @@
 package metrics
 
 import (
-	"math"
-
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
@@ -11,55 +9,43 @@ import (
 // Only the queues, exchanges and vhosts that use order by key, deduplication or transactional messages have series
 // about these features. So the features cost other users nothing in Prometheus.
 
-// featureUse is the part of a row about order by key and deduplication.
-type featureUse struct {
-	grouped, deduplicates          bool
-	keys, heldBack, ids, producers int
+func isGrouped(r *row) bool {
+	_, grouped := r.queue.Grouping()
+	return grouped
 }
 
-func usesOf(q *broker.Queue, st *queue.Stats) featureUse {
-	_, grouped := q.Grouping()
-	return featureUse{grouped, q.Deduplicates(), st.Keys, st.HeldBack, st.IDs, st.Producers}
-}
+func deduplicates(r *row) bool { return r.kind != queue.Stream && r.queue.Deduplicates() }
 
-// valueIf returns n, or no value if has is false.
-func valueIf[T int | int64 | uint64](has bool, n T) float64 {
-	if !has {
-		return math.NaN()
-	}
-	return float64(n)
-}
-
-func knownIDs(r *row) float64 { return valueIf(r.deduplicates, r.ids) }
-
-func duplicates(r *row) float64 {
-	n := r.Values[stats.Duplicates]
-	return valueIf(r.deduplicates || r.producers > 0 || n > 0, n)
-}
+func hasProducers(r *row) bool { return r.stats.Producers > 0 }
 
 var keyAndIDFamilies = []family{
 	{own: true, name: "queue_keys", kind: gauge, help: "Keys in use in queues with order by key.",
-		summed: true, each: func(r *row) float64 { return valueIf(r.grouped, r.keys) }},
+		summed: true, only: isGrouped, each: func(r *row) float64 { return float64(r.stats.Keys) }},
 	{own: true, name: "queue_messages_held_back", kind: gauge,
 		help:   "Ready messages that were found to wait for earlier ones of their keys.",
-		summed: true, each: func(r *row) float64 { return valueIf(r.grouped, r.heldBack) }},
+		summed: true, only: isGrouped, each: func(r *row) float64 { return float64(r.stats.HeldBack) }},
 	{own: true, name: "queue_deduplication_ids", kind: gauge, help: "Ids that queues know for deduplication.",
-		summed: true, each: knownIDs},
+		summed: true, only: deduplicates, each: func(r *row) float64 { return float64(r.stats.IDs) }},
 	{own: true, name: "queue_deduplication_producers", kind: gauge,
 		help:   "Producers whose sequence numbers queues know.",
-		summed: true, each: func(r *row) float64 { return valueIf(r.producers > 0, r.producers) }},
+		summed: true, only: hasProducers, each: func(r *row) float64 { return float64(r.stats.Producers) }},
 	{own: true, name: "queue_duplicates_total", kind: counter, help: "Messages that queues left out as duplicates.",
-		field: stats.Duplicates, each: duplicates},
+		field: stats.Duplicates,
+		only:  func(r *row) bool { return r.Values[stats.Duplicates] > 0 || hasProducers(r) || deduplicates(r) }},
 }
 
 var exchangeFamilies = []family{
 	{own: true, name: "exchange_deduplication_ids", kind: gauge, noTotal: true,
-		help: "Ids that an x-message-deduplication exchange knows.", each: knownIDs},
+		help: "Ids that an x-message-deduplication exchange knows.",
+		only: func(r *row) bool { return r.exchange.deduplicates },
+		each: func(r *row) float64 { return float64(r.exchange.ids) }},
 	{own: true, name: "exchange_duplicates_total", kind: counter, noTotal: true,
-		help: "Messages that an x-message-deduplication exchange left out as duplicates.", each: duplicates},
+		help:  "Messages that an x-message-deduplication exchange left out as duplicates.",
+		field: stats.Duplicates, only: func(r *row) bool { return r.exchange.deduplicates }},
 	{own: true, name: "exchange_delayed_dropped_total", kind: counter,
 		help:  "Due messages of delayed exchanges that had no destination, or that a destination did not get.",
-		field: stats.DelayedDropped, each: droppedInTransit},
+		field: stats.DelayedDropped, only: func(r *row) bool { return r.exchange.delays },
+		each: func(r *row) float64 { return float64(r.exchange.dropped) }},
 }
 
 // transactions writes the metrics of transactional messages. In a cluster the values of all nodes add up.

@@ -48,8 +48,8 @@ type Handler struct {
 	scrapes chan struct{} // has an element for each scrape that is being answered
 }
 
-// A scrape needs no login, and holds the values of all objects in memory until its client has read them. So only a few
-// scrapes run at a time, and the scrape of a client that does not read times out.
+// A scrape needs no login, and may hold the values of all objects in memory until its client has read them. So only a
+// few scrapes run at a time, and the scrape of a client that does not read times out.
 const (
 	scrapesMax   = 4
 	writeTimeout = 5 * time.Second // for each pageBuffer
@@ -132,14 +132,16 @@ func (h *Handler) all(p *page, perObject bool) {
 			each[g.of] = append(each[g.of], slices.DeleteFunc(g.list(), func(f *family) bool { return !f.summed })...)
 		}
 	}
-	// Needed for totals too: the number of queues and the age of the oldest message.
-	q := h.objects(queues, each[queues], nil)
-	s.queues, s.oldest = len(q.ends), q.oldest
-	lags := &matrix{families: each[readers]}
-	if q.streamConsumers { // otherwise a second pass over all channels would find nothing
-		lags = h.objects(readers, each[readers], nil)
+	q, lags := newTable(queues, each[queues], perObject), newTable(readers, each[readers], perObject)
+	if perObject {
+		h.read(queues, nil, q, &s.census)
+	} else {
+		h.sumQueues(q, &s.census)
 	}
-	s.countReaders(lags.onChannels, h.opt.Broker.ProtocolCounters(broker.LabelStream).Consumers.Load())
+	if s.streamConsumers { // otherwise a second pass over all channels would find nothing
+		h.read(readers, nil, lags, &s.census)
+	}
+	s.countReaders(s.onChannels, h.opt.Broker.ProtocolCounters(broker.LabelStream).Consumers.Load())
 	for _, g := range totals {
 		g.total(p, prefix, s)
 	}
@@ -150,18 +152,17 @@ func (h *Handler) all(p *page, perObject bool) {
 	h.warrenMetrics(p, s)
 	h.links(p, perObject, nil)
 	h.runtime(p)
-	if !perObject {
-		h.identity(p, "aggregated")
-		q.total(p, prefix)
-		lags.total(p, prefix)
-		h.objects(channels, each[channels], nil).total(p, prefix)
-		return
+	endpoint, others := "aggregated", []object{channels}
+	if perObject {
+		endpoint, others = "per-object", []object{exchanges, connections, channels}
 	}
-	h.identity(p, "per-object")
+	h.identity(p, endpoint)
 	q.write(p, prefix)
 	lags.write(p, prefix)
-	for _, of := range []object{exchanges, connections, channels} {
-		h.objects(of, each[of], nil).write(p, prefix)
+	for _, of := range others {
+		t := newTable(of, each[of], perObject)
+		h.read(of, nil, t, &s.census)
+		t.write(p, prefix)
 	}
 }
 
@@ -226,7 +227,9 @@ func (h *Handler) detailed(p *page, r *http.Request) error {
 	}
 	for of := range objects {
 		if len(each[of]) > 0 {
-			h.objects(of, each[of], in).write(p, prefix)
+			t := newTable(of, each[of], true)
+			h.read(of, in, t, new(census))
+			t.write(p, prefix)
 		}
 	}
 	for _, s := range special {

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -245,6 +246,23 @@ type sink struct{ n int }
 func (s *sink) Header() http.Header         { return http.Header{} }
 func (s *sink) WriteHeader(int)             {}
 func (s *sink) Write(b []byte) (int, error) { s.n += len(b); return len(b), nil }
+
+func TestTotalsMakeNoGarbageForQueues(t *testing.T) {
+	garbage := func(queues int) int {
+		h := fixture(t, queues)
+		request := httptest.NewRequest("GET", "/metrics", nil)
+		h.ServeHTTP(&sink{}, request) // collects the statistics of the new queues
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		h.ServeHTTP(&sink{}, request)
+		runtime.ReadMemStats(&after)
+		return int(after.TotalAlloc - before.TotalAlloc)
+	}
+	const many = 5000
+	if each := (garbage(many) - garbage(0)) / many; each > 100 { // the rest of a scrape varies by some 100 KiB
+		t.Errorf("%d bytes for each queue", each)
+	}
+}
 
 func BenchmarkScrape(b *testing.B) {
 	h := fixture(b, 10_000)

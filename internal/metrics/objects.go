@@ -1,127 +1,38 @@
 package metrics
 
 import (
-	"math"
-
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
 )
 
-// A row is the state of one object at the time of a scrape.
+// A row is the state of one object at the time of a scrape. All objects of a kind share one row, so that a scrape makes
+// no garbage for each object. Values that are costly to find are not in the row: a family finds them if it needs them.
 type row struct {
+	labels []string // alternating names and values
 	stats.Values
-	// For a queue, the arrival of the message that has waited longest, in Unix milliseconds; 0: none waits.
-	oldest                             int64
-	capacity                           float64
-	persistent                         int
-	persistentBytes                    int64
+
+	queue           *broker.Queue // nil for other objects, and for the sum of the plain queues
+	kind            queue.Type
+	stats           queue.Stats
+	capacity        float64
+	persistent      int
+	persistentBytes int64
+
+	exchange                           exchangeState
 	channels, prefetch, sharedPrefetch int
-
-	kind     queue.Type
-	stream   queue.Extent
-	segments int64
-	missed   broker.Missed
-	position broker.Position // of a stream's consumer
-
-	letters deadLetters
-	featureUse
-	progress
+	position                           broker.Position // of a stream's consumer
 }
 
-// A matrix contains the values of several families for many objects. The text is ordered by family, but each object is
-// read only once.
-type matrix struct {
-	families []*family
-	labels   []byte    // labels of all objects, concatenated
-	ends     []int     // end of each object's labels
-	values   []float64 // NaN: the object has no value
-
-	// For queues only:
-	types           []queue.Type
-	streamConsumers bool  // a stream has consumers, which may be on this node
-	oldest          int64 // arrival of the message that has waited longest, in Unix milliseconds; 0: none waits
-
-	onChannels int64 // for readers only: the consumers that use AMQP
+// exchangeState is the part of a row about an exchange with a system queue.
+type exchangeState struct {
+	delays, deduplicates bool
+	dropped              int64 // delayed messages
+	ids                  int
 }
 
-// add adds the values of an object, whose labels have just been appended.
-func (m *matrix) add(r *row) {
-	m.ends = append(m.ends, len(m.labels))
-	for _, f := range m.families {
-		v := math.NaN()
-		switch {
-		case !f.scope.covers(r.kind):
-		case f.each != nil:
-			v = f.each(r)
-		default:
-			v = float64(r.Get(f.field))
-		}
-		m.values = append(m.values, v)
-	}
-}
-
-func (m *matrix) label(name, value string) {
-	if n := len(m.ends); n == 0 && len(m.labels) > 0 || n > 0 && len(m.labels) > m.ends[n-1] {
-		m.labels = append(m.labels, ',')
-	}
-	m.labels = appendLabel(m.labels, name, value)
-}
-
-// trackOldest updates oldest with the arrival of a queue's oldest message.
-func (m *matrix) trackOldest(since int64) {
-	if since != 0 && (m.oldest == 0 || since < m.oldest) {
-		m.oldest = since
-	}
-}
-
-// total writes the sum of each family.
-func (m *matrix) total(p *page, prefix string) {
-	for i, f := range m.families {
-		sum := float64(0)
-		for k := i; k < len(m.values); k += len(m.families) {
-			switch v := m.values[k]; {
-			case math.IsNaN(v):
-			case f.highest:
-				sum = max(sum, v)
-			default:
-				sum += v
-			}
-		}
-		p.family(f.fullName(prefix), f.kind, f.help)
-		p.sample("", sum)
-	}
-}
-
-func (m *matrix) write(p *page, prefix string) {
-	labels := string(m.labels)
-	for i, f := range m.families {
-		p.family(f.fullName(prefix), f.kind, f.help)
-		from := 0
-		for k, to := range m.ends {
-			if v := m.values[k*len(m.families)+i]; !math.IsNaN(v) {
-				p.sample(labels[from:to], v)
-			}
-			from = to
-		}
-	}
-	if m.types == nil {
-		return
-	}
-	p.family(prefix+"queue_info", gauge, "Each queue with its type.")
-	from := 0
-	for k, to := range m.ends {
-		p.b = append(p.b, p.name...)
-		p.b = append(p.b, '{')
-		p.b = append(p.b, labels[from:to]...)
-		p.b = append(p.b, `,queue_type="`...)
-		p.b = append(p.b, m.types[k].Module()...)
-		p.b = append(p.b, `",membership="leader"`...)
-		p.b = append(p.b, '}')
-		p.value(1)
-		from = to
-	}
-}
+func (r *row) setLabels(labels ...string) { r.labels = append(r.labels[:0], labels...) }
 
 // A filter selects vhosts; nil selects all.
 type filter map[string]bool
@@ -137,80 +48,108 @@ func (h *Handler) vhosts(in filter) (out []*broker.VHost) {
 	return out
 }
 
-// objects reads all objects of a kind.
-func (h *Handler) objects(of object, families []*family, in filter) *matrix {
-	m := &matrix{families: families}
-	r := new(row) // reused, to avoid garbage for ten thousand queues
+// A census has the facts about the whole node that only a pass over its objects finds.
+type census struct {
+	queues          int   // that the node leads
+	oldest          int64 // arrival of the message that has waited longest, in Unix milliseconds; 0: none waits
+	streamConsumers bool  // a stream has consumers, which may be on this node
+	onChannels      int64 // consumers of streams that use AMQP
+}
+
+// read adds a row for each object of a kind to t, and counts the objects in c.
+func (h *Handler) read(of object, in filter, t table, c *census) {
 	switch of {
 	case queues:
-		m.types = []queue.Type{}
-		for _, v := range h.vhosts(in) {
-			for t := range v.Table().Queues() {
-				q := broker.QueueOf(t)
-				st := q.StatsSnapshot()
-				m.streamConsumers = m.streamConsumers || st.Consumers > 0 && q.IsStream()
-				if st.Proxied {
-					continue // exported by the node that leads the queue
-				}
-				m.label("vhost", v.Name)
-				m.label("queue", t.Name)
-				*r = row{Values: broker.QueueValues(&st), oldest: st.Oldest, kind: q.Config().Type}
-				if r.kind == queue.Stream {
-					r.stream, r.segments, r.missed = st.Stream, q.Segments(&st), broker.MissedOf(&st)
-				} else {
-					r.persistent, r.persistentBytes = q.Persistent()
-					r.featureUse, r.letters = usesOf(q, &st), deadLettersOf(q, &st)
-				}
-				r.progress = progressOf(q, &st)
-				if st.Consumers > 0 {
-					l := q.StatisticsFrom(&st)
-					r.capacity = broker.Capacity(&l, &st)
-				}
-				m.add(r)
-				m.types = append(m.types, r.kind)
-				m.trackOldest(st.Oldest)
-			}
-		}
+		h.readQueues(in, t, c)
 	case exchanges:
-		for _, v := range h.vhosts(in) {
-			for x := range v.Table().Exchanges() {
-				m.label("vhost", v.Name)
-				m.label("exchange", x.Name)
-				*r = row{Values: v.ExchangeStatistics(x.Name).Values}
-				r.letters.dropped, r.letters.shown = v.DelayedDropped(x.Name)
-				if ids, dropped, ok := v.Deduplicated(x.Name); ok {
-					r.deduplicates, r.ids, r.Values[stats.Duplicates] = true, ids, int64(dropped)
-				}
-				m.add(r)
-			}
-		}
+		h.readExchanges(in, t)
 	case connections:
-		for _, c := range h.clients(in) {
-			info := c.Connection()
-			m.label("channel", info.Name) // RabbitMQ's label for connections too
-			m.label("connection", info.Name)
-			*r = row{Values: info.Statistics.Values, channels: info.Channels}
-			m.add(r)
-		}
+		h.readConnections(in, t)
 	case channels:
-		for _, c := range h.clients(in) {
-			for _, info := range c.Channels() {
-				*r = row{Values: info.Statistics.Values, prefetch: info.Prefetch, sharedPrefetch: info.GlobalPrefetch}
-				r.Values[stats.Consumers], r.Values[stats.Unacked] = int64(len(info.Consumers)), int64(info.Unacked)
-				r.Values[stats.Unconfirmed] = int64(info.Unconfirmed)
-				r.Values[stats.Uncommitted] = int64(info.UncommittedMessages)
-				r.Values[stats.UncommittedAcks] = int64(info.UncommittedAcks)
-				m.label("channel", info.Name())
-				m.label("vhost", info.VHost)
-				m.add(r)
-			}
-		}
+		h.readChannels(in, t)
 	case readers:
-		for _, c := range h.clients(in) {
-			m.addReaders(c, r)
+		h.readReaders(in, t, c)
+	}
+}
+
+func (h *Handler) readQueues(in filter, t table, c *census) {
+	r := new(row)
+	for _, v := range h.vhosts(in) {
+		for entry := range v.Table().Queues() {
+			r.readQueue(broker.QueueOf(entry), t, c)
 		}
 	}
-	return m
+}
+
+// sumQueues is readQueues for totals. It reads only the queues that are not plain, and adds one row for all others. So
+// the value of a summed family must be part of broker.PlainQueues, or else be 0 for each plain queue.
+func (h *Handler) sumQueues(t table, c *census) {
+	r := new(row)
+	plain := h.opt.Broker.SumQueues(func(q *broker.Queue) { r.readQueue(q, t, c) })
+	c.queues, c.oldest = c.queues+plain.Count, clock.Sooner(c.oldest, plain.Oldest)
+	*r = row{capacity: plain.Capacity, persistent: plain.Persistent, persistentBytes: plain.PersistentBytes}
+	t.add(r)
+}
+
+// readQueue sets r to the state of q and adds r to t, if this node leads q.
+func (r *row) readQueue(q *broker.Queue, t table, c *census) {
+	*r = row{labels: r.labels, queue: q, kind: q.Config().Type, stats: q.StatsSnapshot()}
+	st := &r.stats
+	c.streamConsumers = c.streamConsumers || st.Consumers > 0 && r.kind == queue.Stream
+	if st.Proxied {
+		return // exported by the node that leads the queue
+	}
+	c.queues, c.oldest = c.queues+1, clock.Sooner(c.oldest, st.Oldest)
+	r.setLabels("vhost", q.VHost().Name, "queue", q.Name())
+	r.Values = broker.QueueValues(st)
+	if r.kind != queue.Stream {
+		r.persistent, r.persistentBytes = q.Persistent()
+	}
+	if st.Consumers > 0 {
+		l := q.StatisticsFrom(st)
+		r.capacity = broker.Capacity(&l, st)
+	}
+	t.add(r)
+}
+
+func (h *Handler) readExchanges(in filter, t table) {
+	r := new(row)
+	for _, v := range h.vhosts(in) {
+		for x := range v.Table().Exchanges() {
+			r.setLabels("vhost", v.Name, "exchange", x.Name)
+			r.Values, r.exchange = v.ExchangeStatistics(x.Name).Values, exchangeState{}
+			r.exchange.dropped, r.exchange.delays = v.DelayedDropped(x.Name)
+			if ids, dropped, ok := v.Deduplicated(x.Name); ok {
+				r.exchange.deduplicates, r.exchange.ids, r.Values[stats.Duplicates] = true, ids, int64(dropped)
+			}
+			t.add(r)
+		}
+	}
+}
+
+func (h *Handler) readConnections(in filter, t table) {
+	r := new(row)
+	for _, c := range h.clients(in) {
+		info := c.Connection()
+		r.setLabels("channel", info.Name, "connection", info.Name) // RabbitMQ has the first for connections too
+		r.Values, r.channels = info.Statistics.Values, info.Channels
+		t.add(r)
+	}
+}
+
+func (h *Handler) readChannels(in filter, t table) {
+	r := new(row)
+	for _, c := range h.clients(in) {
+		for _, info := range c.Channels() {
+			r.setLabels("channel", info.Name(), "vhost", info.VHost)
+			r.Values, r.prefetch, r.sharedPrefetch = info.Statistics.Values, info.Prefetch, info.GlobalPrefetch
+			r.Values[stats.Consumers], r.Values[stats.Unacked] = int64(len(info.Consumers)), int64(info.Unacked)
+			r.Values[stats.Unconfirmed] = int64(info.Unconfirmed)
+			r.Values[stats.Uncommitted] = int64(info.UncommittedMessages)
+			r.Values[stats.UncommittedAcks] = int64(info.UncommittedAcks)
+			t.add(r)
+		}
+	}
 }
 
 func (h *Handler) clients(in filter) (out []broker.Client) {

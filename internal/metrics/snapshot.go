@@ -26,8 +26,7 @@ type snapshot struct {
 	syncs         uint64
 	syncTime      time.Duration
 	uptime        time.Duration
-	queues        int
-	oldest        int64 // arrival of the message that has waited longest, in Unix milliseconds; 0: none waits
+	census
 }
 
 func (h *Handler) snapshot() *snapshot {

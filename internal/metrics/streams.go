@@ -12,7 +12,7 @@ import (
 // segments is a counter because RabbitMQ declares the metric as a counter, although its value can fall.
 var segments = family{name: "stream_segments", kind: counter, scope: onlyStreams,
 	help:   "Segments that the messages of streams would fill; Warren keeps them in the node's message log.",
-	summed: true, each: func(r *row) float64 { return float64(r.segments) }}
+	summed: true, each: func(r *row) float64 { return float64(r.queue.Segments(&r.stats)) }}
 
 var streamFamilies = []family{
 	{own: true, name: "stream_messages", kind: gauge, scope: onlyStreams,
@@ -20,24 +20,24 @@ var streamFamilies = []family{
 		node: (*snapshot).retained, field: stats.Ready},
 	{own: true, name: "stream_bytes", kind: gauge, scope: onlyStreams,
 		help:   "Size of the retained messages, as max-length-bytes counts it.",
-		summed: true, each: func(r *row) float64 { return float64(r.stream.Bytes) }},
+		summed: true, each: func(r *row) float64 { return float64(r.stats.Stream.Bytes) }},
 	{own: true, name: "stream_first_offset", kind: gauge, scope: onlyStreams, noTotal: true,
 		help: "Offset of the oldest retained message; the next offset if there is none.",
-		each: func(r *row) float64 { return float64(r.stream.First) }},
+		each: func(r *row) float64 { return float64(r.stats.Stream.First) }},
 	{own: true, name: "stream_next_offset", kind: gauge, scope: onlyStreams, noTotal: true,
 		help: "Offset that the next message will get.",
-		each: func(r *row) float64 { return float64(r.stream.Next) }},
+		each: func(r *row) float64 { return float64(r.stats.Stream.Next) }},
 	{own: true, name: "stream_oldest_message_age_seconds", kind: gauge, scope: onlyStreams, noTotal: true,
 		help: "Age of the oldest retained message; 0 if there is none.",
-		each: func(r *row) float64 { return age(r.stream.Oldest) }},
+		each: func(r *row) float64 { return age(r.stats.Stream.Oldest) }},
 	{own: true, name: "stream_messages_overtaken_total", kind: counter, scope: onlyStreams,
 		help: "Messages that consumers missed because retention had removed them, counted for each consumer.",
 		node: func(s *snapshot) float64 { return float64(s.missed.Overtaken) },
-		each: func(r *row) float64 { return float64(r.missed.Overtaken) }},
+		each: func(r *row) float64 { return float64(r.stats.Counters.Overtaken) }},
 	{own: true, name: "stream_messages_skipped_total", kind: counter, scope: onlyStreams,
 		help: "Messages that consumers missed because no node could read them, counted for each consumer.",
 		node: func(s *snapshot) float64 { return float64(s.missed.Skipped) },
-		each: func(r *row) float64 { return float64(r.missed.Skipped) }},
+		each: func(r *row) float64 { return float64(r.stats.Counters.Skipped) }},
 }
 
 var readerFamilies = []family{
@@ -52,21 +52,21 @@ var readerFamilies = []family{
 // retained returns the number of messages in the streams that the node leads.
 func (s *snapshot) retained() float64 { return float64(s.types[queue.Stream].Values[stats.Ready]) }
 
-// addReaders adds a client's consumers of streams, except for inactive members of a group, which have no offset.
-func (m *matrix) addReaders(client broker.Client, r *row) {
-	for _, c := range broker.ConsumersOf(client) {
-		if c.Stream && c.Channel != 0 {
-			m.onChannels++
+// readReaders reads the consumers of streams, except for inactive members of a group, which have no offset.
+func (h *Handler) readReaders(in filter, t table, counts *census) {
+	r := new(row)
+	for _, client := range h.clients(in) {
+		for _, c := range broker.ConsumersOf(client) {
+			if c.Stream && c.Channel != 0 {
+				counts.onChannels++
+			}
+			if !c.Stream || !c.Active {
+				continue
+			}
+			r.setLabels("vhost", c.VHost, "queue", c.Queue, "channel", c.ChannelName(), "consumer_tag", c.Tag)
+			r.position = c.Position
+			t.add(r)
 		}
-		if !c.Stream || !c.Active {
-			continue
-		}
-		m.label("vhost", c.VHost)
-		m.label("queue", c.Queue)
-		m.label("channel", c.ChannelName())
-		m.label("consumer_tag", c.Tag)
-		*r = row{position: c.Position}
-		m.add(r)
 	}
 }
 

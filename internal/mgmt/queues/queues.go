@@ -36,10 +36,9 @@ func writeQueues(r *rest.Request, all []*broker.Queue) error {
 	return rest.WriteList(r, view.Source[*broker.Queue]{
 		Items: all,
 		Order: func(a, b *broker.Queue) int {
-			x, y := a.Config(), b.Config()
-			return cmp.Or(strings.Compare(x.VHost, y.VHost), strings.Compare(x.Name, y.Name))
+			return cmp.Or(strings.Compare(a.VHost().Name, b.VHost().Name), strings.Compare(a.Name(), b.Name()))
 		},
-		Name: func(q *broker.Queue) string { return q.Config().Name },
+		Name: (*broker.Queue).Name,
 		Put: func(e *view.Encoder, q *broker.Queue) {
 			if row := rows[q.Number()]; row != nil {
 				rest.WritePeerObject(e, row)
