@@ -11,11 +11,12 @@ import (
 )
 
 // Sweep implements transport.Handler: it fails the channels with a delivery that has not been settled in time.
-func (s *Session) Sweep(now time.Time) {
+func (s *Session) Sweep(now time.Time) (again bool) {
 	now = clock.At(now)
 	s.Out.Lock()
 	defer s.Out.Unlock()
 	for _, ch := range s.channels {
+		again = again || ch.Deliveries.unacked.n > 0 // a policy may shorten the timeout at any time
 		timeout := ch.Deliveries.exceededTimeout(now)
 		if timeout == 0 {
 			continue
@@ -27,6 +28,7 @@ func (s *Session) Sweep(now time.Time) {
 				ch.id, timeout.Milliseconds()))
 		})
 	}
+	return again
 }
 
 // exceededTimeout returns the timeout of the oldest delivery that has exceeded it; 0 if there is none. Out is locked.

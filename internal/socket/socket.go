@@ -29,6 +29,7 @@ type Conn struct {
 	n       int // result of the current read
 	readErr error
 	streak  uint8 // reads since the socket was last empty, up to streakMax
+	watched bool  // the socket is in a Watcher
 
 	mu       sync.Mutex // guards the fields below; held during a write
 	noWait   bool       // see SetWait

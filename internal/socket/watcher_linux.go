@@ -5,6 +5,7 @@ import (
 	"os"
 	"syscall"
 	"time"
+	"unsafe"
 )
 
 // A Watcher waits for input on many sockets with one goroutine. The runtime needs a goroutine for each socket, and so a
@@ -30,36 +31,45 @@ func NewWatcher() (*Watcher, error) {
 	return w, nil
 }
 
-// Add makes Run report id once, as soon as a read of c would not wait; that may be at once. Closing c is not reported.
-// Add fails if c or w is closed, if c was added and not removed, or at the system's limit.
-func (w *Watcher) Add(c *Conn, id uint64) error {
-	const events = syscall.EPOLLIN | syscall.EPOLLRDHUP | syscall.EPOLLONESHOT
-	return w.control(syscall.EPOLL_CTL_ADD, c, &syscall.EpollEvent{Events: events, Fd: int32(id), Pad: int32(id >> 32)})
-}
-
-// Remove undoes Add. Run may still report input that it has noticed before.
-func (w *Watcher) Remove(c *Conn) { w.control(syscall.EPOLL_CTL_DEL, c, nil) } // a closed socket is removed anyway
-
-func (w *Watcher) control(op int, c *Conn, ev *syscall.EpollEvent) error {
+// Watch makes Run report id once, as soon as a read of c would not wait; that may be at once. Closing c is not
+// reported. Only the reader of c may call Watch. Watch fails if c or w is closed, or at the system's limit.
+//
+// A socket stays in the Watcher until it is closed, because arming it again is cheaper than adding it. So Run may
+// report id although the caller has meanwhile read c itself.
+func (w *Watcher) Watch(c *Conn, id uint64) error {
+	op := syscall.EPOLL_CTL_ADD
+	if c.watched {
+		op = syscall.EPOLL_CTL_MOD
+	}
 	var inner, call error
 	outer := w.raw.Control(func(epoll uintptr) {
-		inner = c.raw.Control(func(fd uintptr) { call = syscall.EpollCtl(int(epoll), op, int(fd), ev) })
+		inner = c.raw.Control(func(fd uintptr) {
+			const events = syscall.EPOLLIN | syscall.EPOLLRDHUP | syscall.EPOLLONESHOT
+			ev := syscall.EpollEvent{Events: events, Fd: int32(id), Pad: int32(id >> 32)}
+			call = syscall.EpollCtl(int(epoll), op, int(fd), &ev)
+		})
 	})
-	return cmp.Or(outer, inner, os.NewSyscallError("epoll_ctl", call))
+	err := cmp.Or(outer, inner, os.NewSyscallError("epoll_ctl", call))
+	c.watched = c.watched || err == nil
+	return err
 }
 
 // Run calls ready with the ids of sockets that have input, until Close. ready must not block.
 func (w *Watcher) Run(ready func(id uint64)) {
 	var events [64]syscall.EpollEvent
-	var n int
-	poll := func(epoll uintptr) bool {
-		n, _ = syscall.EpollWait(int(epoll), events[:], 0) // it does not wait, so no signal interrupts it
-		return n > 0
-	}
-	for w.raw.Read(poll) == nil {
+	poll := func(epoll uintptr) (more bool) {
+		// The call does not wait, so it can be raw, and no signal interrupts it.
+		n, _, errno := syscall.RawSyscall6(syscall.SYS_EPOLL_PWAIT, epoll,
+			uintptr(unsafe.Pointer(&events)), uintptr(len(events)), 0, 0, 0)
+		if errno != 0 {
+			return false
+		}
 		for _, ev := range events[:n] {
 			ready(uint64(uint32(ev.Fd)) | uint64(ev.Pad)<<32)
 		}
+		return int(n) == len(events) // otherwise all events are taken, and the poller reports the next event
+	}
+	for w.raw.Read(poll) == nil {
 	}
 }
 

@@ -10,11 +10,8 @@ type Watcher struct{}
 // NewWatcher fails.
 func NewWatcher() (*Watcher, error) { return nil, errors.ErrUnsupported }
 
-// Add fails.
-func (*Watcher) Add(*Conn, uint64) error { return errors.ErrUnsupported }
-
-// Remove does nothing.
-func (*Watcher) Remove(*Conn) {}
+// Watch fails.
+func (*Watcher) Watch(*Conn, uint64) error { return errors.ErrUnsupported }
 
 // Run returns at once.
 func (*Watcher) Run(func(id uint64)) {}

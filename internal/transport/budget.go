@@ -149,14 +149,17 @@ func (o *Outbox) TakesReply(size int) bool {
 	return !o.exceeds(4)
 }
 
-// retryBudget resumes the queues that wait although the outbox is empty. Only the user's budget can have stopped them,
-// and nothing notifies an outbox when other connections release memory. o must not be locked.
-func (o *Outbox) retryBudget() {
+// sweep resumes the queues that wait although the outbox is empty. Only the user's budget can have stopped them, and
+// nothing notifies an outbox when other connections release memory. o must not be locked.
+//
+// An idle outbox needs no sweep until Prepare takes a buffer, or until Room makes a queue wait.
+func (o *Outbox) sweep() (idle bool, lastWrote time.Time) {
 	o.Lock()
 	defer o.Unlock()
 	if o.Empty() && o.hasRoomForNext() {
 		o.Wake()
 	}
+	return o.Buf == nil && !o.writing && o.waiters.Len() == 0, o.lastWrote
 }
 
 // AwaitOutputBudget waits while the user's pending output overdraws its account, or until the reader is interrupted.

@@ -41,7 +41,9 @@ type Conn struct {
 	In          amqp.ReadBuffer // input that has been read
 	Out         Outbox          // output that waits to be written
 	established bool            // the handshake is over
+	slot        int32           // in the Server's schedule, which guards it
 	input       input
+	parkedAt    int64 // readBytes at the last call of park
 
 	pending *preauth.Conn // limits the socket until EndHandshake; nil after it, and for a socket without limits
 	waited  time.Duration // for the node, during the handshake
@@ -53,6 +55,7 @@ type Conn struct {
 	aliveAt          atomic.Int64 // Server.uptime at the last input, or when the reader was last busy
 	closeBy          atomic.Int64 // deadline for the client to close the socket, Unix nanoseconds; 0: not closing
 	reader           atomic.Int32 // whether the reader waits for the socket: busy, reading or mayPark
+	postponed        atomic.Bool  // sweeps may leave the connection out: see schedule
 	missedHeartbeats atomic.Bool  // closed because of missed heartbeats
 
 	interrupts struct {
@@ -193,7 +196,10 @@ func IsDisconnect(err error) bool {
 }
 
 // CloseIn schedules the socket to be closed after d, unless the client closes it first. Any goroutine may call it.
-func (c *Conn) CloseIn(d time.Duration) { c.closeBy.Store(clock.Now().Add(d).UnixNano()) }
+func (c *Conn) CloseIn(d time.Duration) {
+	c.closeBy.Store(clock.Now().Add(d).UnixNano())
+	c.resumeSweeps()
+}
 
 // CloseWrite ends the output, so that the client reads the end of the file after all that was written. Input can
 // still be read. The Outbox must be Empty.

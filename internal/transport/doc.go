@@ -1,5 +1,5 @@
 // Package transport manages the clients' sockets for all protocols. It accepts them, applies the limits, PROXY headers
-// and TLS, reads and writes them, and checks all connections once a second. It knows no protocol and no permission:
+// and TLS, reads and writes them, and checks their timeouts once a second. It knows no protocol and no permission:
 // those belong to internal/protocol and the packages below it. internal/node creates one Server and gives it
 // listeners, each with a Protocol. ByPrefix lets several protocols share a listener.
 //
@@ -9,13 +9,16 @@
 //     Conn.In and the protocol's state. Other goroutines reach that state through Conn.Interrupt.
 //   - An idle connection is parked: it has no reader, no writer and no buffer. Input, an interrupt or the closing of
 //     the socket starts a new reader.
+//   - The sweeper visits a parked connection only for its heartbeats, unless the connection has output, is closing, or
+//     has a timeout of its protocol. So the cost of idle connections is that of their heartbeats: see schedule.
 //   - The Outbox's mutex guards the output, and all state that must change in the order of the output. Any goroutine
 //     may append. No goroutine blocks or calls a queue while it holds that mutex.
 //   - A connection has at most one writer. Each write ends with a complete frame, so a heartbeat fits between any two.
 //   - Only the reader and a writer goroutine wait for the client. A queue's runner and the sweeper never do.
 //   - Memory is bounded. Before Conn.EndHandshake a connection is charged to the preauth.Pool, and after
 //     Conn.SetBudget to its user. A full Outbox stops the queues that deliver to it, and then the reader.
-//   - Locks are taken in this order: the Outbox, the connection's interrupts. Server.mu is never held with either.
+//   - Locks are taken in this order: the Outbox, the connection's interrupts, the schedule. Server.mu is never held
+//     with any of them.
 //
 // # Output
 //

@@ -108,6 +108,7 @@ func (o *Outbox) Prepare() {
 		box := outBuffers.Get().(*[]byte)
 		o.Buf, *box = *box, nil
 		outBoxes.Put(box)
+		o.conn.resumeSweeps() // a delivery has a timeout
 	}
 }
 

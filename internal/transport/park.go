@@ -35,12 +35,26 @@ const (
 // called again when Read would have returned, or sooner, and must read before it waits for anything else. No read
 // deadline may be set, see EndHandshake.
 func (c *Conn) ReadOrPark() (int, error) {
+	if c.wokenByHeartbeat() {
+		c.reader.Store(mayPark)
+		if c.plain() {
+			return 0, ErrIdle
+		}
+		c.requestPark() // TLS may have buffered further input, which the watcher cannot see and the read returns
+	}
 	n, err := c.readAs(mayPark)
 	if n == 0 && errors.Is(err, os.ErrDeadlineExceeded) && !c.Interrupted() {
 		return 0, ErrIdle // c.reader stays as it is, so that the heartbeat timeout goes on
 	}
 	c.reader.Store(busy)
 	return n, err
+}
+
+// wokenByHeartbeat reports whether the input since the connection last parked has the size of a heartbeat. The client
+// is then still idle, and the connection parks again at once.
+func (c *Conn) wokenByHeartbeat() bool {
+	n := c.ReadBytes() - c.parkedAt
+	return n > 0 && n == int64(len(c.Out.heartbeat)) && c.canPark()
 }
 
 func (c *Conn) canPark() bool { return c.sock != nil && c.server.watcher.Load() != nil }
@@ -58,13 +72,14 @@ func (c *Conn) requestPark() {
 // park leaves the socket to the watcher. If it returns true, the caller is no longer the reader. Otherwise a later
 // sweep tries again.
 func (c *Conn) park() bool {
+	c.parkedAt = c.ReadBytes()
 	c.In.Shrink()
 	c.input.resize(c.In.Footprint() + c.input.retained)
 	c.interrupts.Lock()
 	defer c.interrupts.Unlock()
 	if len(c.interrupts.list) == 0 {
 		c.nc.SetReadDeadline(time.Time{})
-		c.interrupts.parked = c.canPark() && c.server.watcher.Load().Add(c.sock, c.ID) == nil
+		c.interrupts.parked = c.canPark() && c.server.watcher.Load().Watch(c.sock, c.ID) == nil
 	}
 	if !c.interrupts.parked {
 		c.reader.Store(busy)
@@ -78,7 +93,7 @@ func (c *Conn) unpark() {
 	defer c.interrupts.Unlock()
 	if c.interrupts.parked {
 		c.interrupts.parked = false
-		c.server.watcher.Load().Remove(c.sock)
+		c.resumeSweeps()
 		c.reader.Store(busy)
 		go c.serve() // ends with the connection, or when it parks
 	}

@@ -144,6 +144,7 @@ func TestPark(t *testing.T) {
 			p.ended()
 		},
 		"closing takes too long": func(p *pair) {
+			p.sweep(p.server.began, 1)
 			p.conn.CloseIn(0)
 			p.sweep(time.Now(), 1)
 			p.ended()
@@ -160,6 +161,22 @@ func TestPark(t *testing.T) {
 				p.Fatal("the client is not cut in time")
 			}
 			p.ended()
+		},
+		"heartbeat": func(p *pair) {
+			for range 3 {
+				io.WriteString(p.client, "beat\n")
+				p.expect("beat\n")
+				eventually(p.T, "the connection parks again without a sweep", p.conn.isParked)
+			}
+		},
+		"heartbeat and input": func(p *pair) {
+			for range 100 { // TLS may read both records at once
+				io.WriteString(p.client, "beat\n")
+				io.WriteString(p.client, "hello\n")
+				p.expect("beat\n")
+				p.expect("hello\n")
+				p.conn.requestPark()
+			}
 		},
 		"node stops": func(*pair) {},
 	} {
@@ -219,5 +236,87 @@ func TestParkRaces(t *testing.T) {
 		both.Add(1)
 		p.conn.Interrupt(both.Done)
 		both.Wait()
+	}
+}
+
+// sweeps sweeps n times like sweep, and returns how often the Handler was called. The clock of the test advances.
+func (p *pair) sweeps(now *time.Time, n int) int {
+	calls := &p.conn.handler.(*echoing).sweeps
+	calls.Store(0)
+	*now = p.sweep(*now, n)
+	return int(calls.Load())
+}
+
+// settled returns when the outbox has no writer.
+func (p *pair) settled() {
+	eventually(p.T, "the writer ends", func() bool {
+		idle, _ := p.conn.Out.sweep()
+		return idle
+	})
+}
+
+// The sweeper leaves out a parked connection, until anything happens that may start a timeout.
+func TestSweepsArePostponed(t *testing.T) {
+	for name, event := range map[string]func(p *pair){
+		"input":     func(p *pair) { p.echo() },
+		"interrupt": func(p *pair) { p.conn.Interrupt(func() {}) },
+		"output":    func(p *pair) { p.conn.handler.(*echoing).write([]byte("delivery\n")) },
+		"a queue waits": func(p *pair) {
+			p.conn.Out.Lock()
+			defer p.conn.Out.Unlock()
+			p.conn.Out.Room(nil, 0)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := unswept()
+			defer end(t, s)
+			p, now := newPair(t, s, nil, 0), s.began
+			p.park()
+			p.settled()
+			if n := p.sweeps(&now, 10); n != 1 {
+				t.Errorf("an idle connection is swept %d times", n)
+			}
+			p.conn.handler.(*echoing).hasTimeout.Store(true)
+			event(p)
+			if n := p.sweeps(&now, 10); n != 10 {
+				t.Errorf("a connection with a timeout is swept %d times of 10", n)
+			}
+		})
+	}
+}
+
+// A parked connection is swept when its heartbeat is due, and not before.
+func TestHeartbeatOfParkedConnection(t *testing.T) {
+	s := unswept()
+	defer end(t, s)
+	p, now := newPair(t, s, nil, time.Minute), s.began
+	p.park()
+	p.settled()
+	p.conn.Out.lastWrote = s.began
+	if n := p.sweeps(&now, 29); n != 1 {
+		t.Errorf("swept %d times before the heartbeat", n)
+	}
+	p.sweeps(&now, 1)
+	p.expect("beat\n")
+}
+
+// The entries of a schedule move when others are removed.
+func TestScheduleAfterRemoval(t *testing.T) {
+	s := new(Server)
+	conns := []*Conn{{server: s}, {server: s}, {server: s}}
+	for _, c := range conns {
+		s.schedule.add(c)
+		c.postponed.Store(true)
+		s.schedule.postpone(c, never)
+	}
+	s.schedule.remove(conns[0])
+	conns[0].resumeSweeps()
+	if due := s.schedule.takeDue(time.Hour, nil); len(due) != 0 {
+		t.Errorf("%d connections are due for a removed connection", len(due))
+	}
+	conns[2].resumeSweeps()
+	s.schedule.postpone(conns[2], never) // too late
+	if due := s.schedule.takeDue(time.Hour, nil); len(due) != 1 || due[0] != conns[2] {
+		t.Errorf("%d connections are due, want the last one", len(due))
 	}
 }

@@ -72,7 +72,7 @@ func (u *undecided) Start(err error) {
 // Shutdown implements Handler. The interrupt ends the choice, and only the chosen Handler runs interrupts.
 func (u *undecided) Shutdown() { u.conn.Interrupt(func() { u.conn.handler.Shutdown() }) }
 
-func (*undecided) Serve()          {}
-func (*undecided) AppendDeferred() {}
-func (*undecided) Wrote(int)       {}
-func (*undecided) Sweep(time.Time) {}
+func (*undecided) Serve()               {}
+func (*undecided) AppendDeferred()      {}
+func (*undecided) Wrote(int)            {}
+func (*undecided) Sweep(time.Time) bool { return false }

@@ -22,6 +22,7 @@ func (o *Outbox) Room(q *queue.Queue, limit int) int {
 		return min(free, RoomStep)
 	}
 	o.waiters.wait(waiter{q, limit})
+	o.conn.resumeSweeps()
 	return 0
 }
 

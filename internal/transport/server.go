@@ -38,8 +38,9 @@ type Handler interface {
 	AppendDeferred()
 	// Wrote is called after each write, with the number of bytes. The Outbox is locked.
 	Wrote(n int)
-	// Sweep checks the protocol's own timeouts. It is called every SweepEvery.
-	Sweep(now time.Time)
+	// Sweep checks the protocol's own timeouts. It is called every SweepEvery. If again is false, the calls may pause
+	// until the reader runs or output is appended.
+	Sweep(now time.Time) (again bool)
 	// Shutdown asks the reader to notify the client that the node is stopping. It does not block.
 	Shutdown()
 }
@@ -67,6 +68,8 @@ type Server struct {
 	stop          chan struct{} // closed when Close no longer waits for clients
 	handshakes    chan struct{} // has a value for each TLS handshake that has its turn: see pacedConn
 	logLimiter    logLimiter
+	schedule      schedule
+	due           []*Conn       // scratch memory of the sweeper
 	accepted      atomic.Uint64 // connections so far
 	socketMax     atomic.Int64
 	delayedLogins atomic.Int64                   // see delayedLoginsMax
@@ -189,6 +192,7 @@ func (s *Server) admit(c *Conn, p Protocol) {
 	earlier := s.conns[c.ID-parkDistance]
 	s.tasks.Add(1)
 	s.mu.Unlock()
+	s.schedule.add(c)
 	go c.start() // ends with the connection, or when it parks
 	if earlier != nil {
 		earlier.requestPark()
@@ -197,6 +201,7 @@ func (s *Server) admit(c *Conn, p Protocol) {
 
 func (s *Server) drop(c *Conn) {
 	c.pending.Release()
+	s.schedule.remove(c)
 	s.mu.Lock()
 	delete(s.conns, c.ID)
 	if s.closing && len(s.conns) == 0 {

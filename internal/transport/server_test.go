@@ -31,6 +31,9 @@ type echoing struct {
 	heartbeat time.Duration
 	idle      atomic.Int32 // times that the reader got ErrIdle
 	bye       bool         // the client was notified of the shutdown
+
+	sweeps     atomic.Int32 // calls of Sweep
+	hasTimeout atomic.Bool  // the result of Sweep
 }
 
 // Start implements Handler.
@@ -81,7 +84,11 @@ func (e *echoing) Shutdown() {
 
 func (e *echoing) AppendDeferred() {}
 func (e *echoing) Wrote(int)       {}
-func (e *echoing) Sweep(time.Time) {}
+
+func (e *echoing) Sweep(time.Time) bool {
+	e.sweeps.Add(1)
+	return e.hasTimeout.Load()
+}
 
 // start makes a Server that takes one client at a time. It is closed with the test, or by the function returned.
 func start(t *testing.T) (*Server, func()) {

@@ -26,27 +26,57 @@ func (s *Server) sweep() {
 	}
 }
 
-// sweepAll sweeps all connections once.
+// sweepAll sweeps the connections that are due.
 func (s *Server) sweepAll(now time.Time) {
 	s.clock.Store(clock.At(now).UnixNano())
-	at := int64(now.Sub(s.began))
-	s.suspended.Add(max(0, at-s.swept.Swap(at)-int64(SweepEvery)))
-	s.each(func(c *Conn) {
-		if !c.sweep(now) {
-			return
-		}
-		c.Out.retryBudget()
-		c.currentHandler().Sweep(now)
-		if s.uptime(now)-time.Duration(c.aliveAt.Load()) >= parkAfter {
-			c.requestPark()
-		}
-	})
+	at := now.Sub(s.began)
+	s.suspended.Add(max(0, int64(at)-s.swept.Swap(int64(at))-int64(SweepEvery)))
+	s.due = s.schedule.takeDue(at, s.due[:0])
+	for _, c := range s.due {
+		c.sweep(now)
+	}
+	clear(s.due)
 	s.logLimiter.sweep(s.clock.Load(), s.log)
 }
 
-// sweep sends a heartbeat if one is due, and disconnects a client that has missed its heartbeats or its deadline for
-// closing. It reports whether the connection stays open.
-func (c *Conn) sweep(now time.Time) bool {
+// sweep checks all timeouts of c. If c is parked and only its heartbeats need the sweeper, the next sweep of c is
+// postponed. Input, output, an interrupt and CloseIn end that.
+func (c *Conn) sweep(now time.Time) {
+	if !c.checkSocket(now) {
+		return
+	}
+	c.interrupts.Lock()
+	handler, parked := c.handler, c.interrupts.parked
+	c.postponed.Store(parked)
+	c.interrupts.Unlock()
+	idle, lastWrote := c.Out.sweep()
+	again := handler.Sweep(now)
+	switch {
+	case !parked && c.server.uptime(now)-time.Duration(c.aliveAt.Load()) >= parkAfter:
+		c.requestPark()
+	case parked && idle && !again && !c.Closing() && !c.input.hasTurn.Load():
+		c.server.schedule.postpone(c, c.heartbeatDue(lastWrote))
+	}
+}
+
+// heartbeatDue returns the earliest time at which c may have to send a heartbeat or to disconnect its client, counted
+// from Server.began.
+func (c *Conn) heartbeatDue(lastWrote time.Time) time.Duration {
+	heartbeat := time.Duration(c.heartbeat.Load())
+	if heartbeat == 0 {
+		return never
+	}
+	s := c.server
+	missed := time.Duration(c.aliveAt.Load()+s.suspended.Load()) + 2*heartbeat
+	return min(missed, lastWrote.Add(heartbeatAfter(heartbeat)).Sub(s.began))
+}
+
+// heartbeatAfter returns the time without output after which a sweep sends a heartbeat.
+func heartbeatAfter(heartbeat time.Duration) time.Duration { return (heartbeat - SweepEvery) / 2 }
+
+// checkSocket sends a heartbeat if one is due, and disconnects a client that has missed its heartbeats or its deadline
+// for closing. It reports whether the connection stays open.
+func (c *Conn) checkSocket(now time.Time) bool {
 	if by := c.closeBy.Load(); by != 0 {
 		if clock.At(now).UnixNano() <= by {
 			return true
@@ -63,7 +93,7 @@ func (c *Conn) sweep(now time.Time) bool {
 	if heartbeat == 0 {
 		return true
 	}
-	c.Out.sendHeartbeat(now, heartbeat/2)
+	c.Out.sendHeartbeat(now, heartbeatAfter(heartbeat))
 	at := c.server.uptime(now)
 	alive := time.Duration(c.aliveAt.Load())
 	switch {

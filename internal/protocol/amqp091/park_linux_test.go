@@ -73,3 +73,24 @@ func TestParkWithAFullOutbox(t *testing.T) {
 	c.Interrupt(func() { ran <- struct{}{} })
 	next(t, "the interrupt", ran)
 }
+
+// The sweeper must keep visiting a parked connection with an unacknowledged delivery, which may time out.
+func TestSweepsWhileUnacknowledged(t *testing.T) {
+	h := start(t, nil)
+	r := h.raw()
+	again := func() (again bool) {
+		h.each(func(c *conn) { again = c.Sweep(time.Now()) || again })
+		return again
+	}
+	r.open(1)
+	r.call(1, &amqp.QueueDeclare{Queue: "q"}, &amqp.QueueDeclareOk{})
+	r.call(1, &amqp.BasicConsume{Queue: "q"}, &amqp.BasicConsumeOk{})
+	if again() {
+		t.Error("an idle consumer needs sweeps")
+	}
+	publish(t, h.channel(), "", "q", "body")
+	r.until(1, &amqp.BasicDeliver{})
+	if !again() {
+		t.Error("a delivery needs no sweeps")
+	}
+}

@@ -178,12 +178,13 @@ func (c *conn) release() {
 	}
 }
 
-// Sweep implements transport.Handler.
-func (c *conn) Sweep(now time.Time) {
+// Sweep implements transport.Handler. Only the reader sets sweepWanted, so a parked connection needs no further call.
+func (c *conn) Sweep(now time.Time) (again bool) {
 	if c.sweepWanted.Swap(false) {
 		c.onReader(func() {
 			c.checkMoves(now)
 			c.checkUpdates(now)
 		})
 	}
+	return false
 }
