@@ -21,10 +21,8 @@ type live struct {
 	order       *order           // nil without order by key
 	dedup       *deduplicator    // nil if the queue knows no ids
 	disk        disk
-	uncommitted uncommitted   // messages that wait to be committed
-	rec         store.Message // scratch: the record being passed to the log
-	from        *store.Origin // record on disk that the current message replaces, if it came from another queue
-	ids         dedup.IDs     // of the current message
+	uncommitted uncommitted // messages that wait to be committed
+	*current                // nil while the queue has no runner
 
 	firstAttempts *firstAttempts // nil if there are none
 
@@ -45,6 +43,16 @@ type live struct {
 	one [1]level // the ready messages of a queue without priorities
 }
 
+// current is the scratch memory for the message that the runner is handling. It is not part of live, because most
+// queues that have messages or clients have no runner. It is zero between two messages.
+type current struct {
+	rec  store.Message // the record being passed to the log
+	from *store.Origin // record on disk that the message replaces, if it came from another queue
+	ids  dedup.IDs
+}
+
+var currents = sync.Pool{New: func() any { return new(current) }}
+
 // idleLive is shared by all idle queues, and never changed.
 var idleLive = newLive(0)
 
@@ -62,18 +70,24 @@ func newLive(maxPriority uint8) *live {
 	return l
 }
 
-// begin gives an idle queue its own live state. The caller is the runner, as for end.
+// begin gives the queue scratch memory, and an idle queue its own live state. The caller is the runner, as for end.
 func (s *state) begin() {
-	if s.live != idleLive {
-		return
+	if s.live == idleLive {
+		s.live = newLive(s.cfg.MaxPriority)
+		s.unacked.gen, s.uncommitted.entered, s.order = s.gen, s.seq, s.newOrder()
 	}
-	s.live = newLive(s.cfg.MaxPriority)
-	s.unacked.gen, s.uncommitted.entered, s.order = s.gen, s.seq, s.newOrder()
+	if s.current == nil {
+		s.current = currents.Get().(*current)
+	}
 }
 
 // end returns the live state to the pool if the queue no longer needs it, and reports whether it did.
 func (s *state) end() bool {
 	l := s.live
+	if l.current != nil {
+		currents.Put(l.current)
+		l.current = nil
+	}
 	if l == idleLive || len(l.members) > 0 || len(l.consumers.all)+len(l.consumers.starved) > 0 ||
 		l.ready.n > 0 || l.disk.n > 0 || l.disk.counted != 0 || l.unacked.n > 0 || l.uncommitted.len() > 0 ||
 		l.retries != nil || l.undelivered != nil || l.firstAttempts != nil || l.dedup != nil || !l.arena.Empty() ||

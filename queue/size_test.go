@@ -12,6 +12,9 @@ func TestIdleQueueIsSmall(t *testing.T) {
 	if size := unsafe.Sizeof(Queue{}); size > 288 {
 		t.Errorf("a Queue has %d bytes", size)
 	}
+	if size := unsafe.Sizeof(live{}); size > 888 { // with the allocator's header, 896
+		t.Errorf("a queue with a consumer has %d bytes more", size)
+	}
 }
 
 // A queue that is no longer used takes as much memory as one that never was, and the shared empty state is unchanged.

@@ -1,8 +1,7 @@
 package protocol
 
 import (
-	"maps"
-	"slices"
+	"iter"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
@@ -68,10 +67,10 @@ const (
 // OpenChannel opens ch, if the limits and the user's budget allow it. id must not be 0, and not be in use. The error is
 // for the client.
 func (s *Session) OpenChannel(ch *Channel, id amqp.ChannelID, h ChannelHandler) error {
-	if s.ChannelMax > 0 && len(s.channels) >= s.ChannelMax {
+	if s.ChannelMax > 0 && s.channels.len() >= s.ChannelMax {
 		return amqp.Errorf(amqp.NotAllowed,
 			"number of channels opened (%d) has reached the negotiated channel_max (%d)",
-			len(s.channels), s.ChannelMax)
+			s.channels.len(), s.ChannelMax)
 	}
 	e := s.service.Env
 	if most := e.Limits().Channels; e.channels.Add(1) > int64(most) && most > 0 {
@@ -92,10 +91,7 @@ func (s *Session) OpenChannel(ch *Channel, id amqp.ChannelID, h ChannelHandler) 
 	ch.session, ch.handler, ch.id = s, h, id
 	ch.Publisher.ch, ch.Deliveries.ch = ch, ch
 	s.Out.Lock()
-	if s.channels == nil {
-		s.channels = make(map[amqp.ChannelID]*Channel)
-	}
-	s.channels[id] = ch
+	s.channels.set(id, ch)
 	s.Out.Unlock()
 	e.Broker.Count(stats.ChannelsCreated, 1)
 	e.Broker.EmitChannel(s.handler, int(id), true)
@@ -104,7 +100,7 @@ func (s *Session) OpenChannel(ch *Channel, id amqp.ChannelID, h ChannelHandler) 
 
 // ChannelHandler returns the handler of the channel with the given number; nil if the number is free.
 func (s *Session) ChannelHandler(id amqp.ChannelID) ChannelHandler {
-	if ch := s.channels[id]; ch != nil {
+	if ch := s.channels.get(id); ch != nil {
 		return ch.handler
 	}
 	return nil
@@ -152,7 +148,7 @@ func (ch *Channel) End() {
 	if ch.tx != nil {
 		ch.dropTransaction()
 	}
-	for _, c := range consumers {
+	for _, c := range consumers.all {
 		c.emitDeleted(nil)
 	}
 	ch.Deliveries.leaveQueues()
@@ -170,7 +166,7 @@ func (ch *Channel) Remove() {
 	s.service.channels.Add(-1)
 	s.service.Broker.CloseChannels(s.user.UserName, 1)
 	s.Out.Lock()
-	delete(s.channels, ch.id)
+	s.channels.delete(ch.id)
 	s.memory.Shrink(channelOverhead)
 	s.Counts.add(&ch.counts.PublishCounts)
 	history := ch.statistics
@@ -186,23 +182,23 @@ func (ch *Channel) Remove() {
 //
 // CloseChannels returns the channels by number. They still accept publishes, without confirms and returns, so that a
 // protocol can save the messages that a client's close has overtaken.
-func (s *Session) CloseChannels() map[amqp.ChannelID]*Channel {
+func (s *Session) CloseChannels() iter.Seq2[amqp.ChannelID, *Channel] {
 	s.Flush()
 	s.Out.Lock()
 	s.closingChannels = true
 	s.Out.Unlock()
-	for _, ch := range s.channels {
+	for _, ch := range s.channels.all {
 		ch.End()
 	}
-	if n := len(s.channels); n > 0 {
+	if n := s.channels.len(); n > 0 {
 		s.service.channels.Add(-int64(n))
 		s.service.Broker.CloseChannels(s.user.UserName, n)
 	}
 	s.Out.Lock()
 	closed, exclusive := s.channels, s.exclusive.queues
-	s.channels, s.exclusive = nil, queueSet{}
+	s.channels, s.exclusive = smallMap[amqp.ChannelID, *Channel]{}, queueSet{}
 	var histories []*stats.Member
-	for _, ch := range closed {
+	for _, ch := range closed.all {
 		s.Counts.add(&ch.counts.PublishCounts)
 		ch.counts, ch.detached = counts{}, true
 		histories = append(histories, ch.statistics)
@@ -212,10 +208,10 @@ func (s *Session) CloseChannels() map[amqp.ChannelID]*Channel {
 		s.dropHistory(m)
 	}
 	s.publishing = nil
-	if len(exclusive) > 0 {
-		s.service.Broker.Abandon(slices.Collect(maps.Keys(exclusive)))
+	if exclusive.len() > 0 {
+		s.service.Broker.Abandon(exclusive.keys())
 	}
-	return closed
+	return closed.all
 }
 
 // Handler returns the protocol's part of the channel.

@@ -96,10 +96,7 @@ func (d *Deliveries) start(q *broker.Queue, o ConsumeOptions, started func(*Cons
 	return q.Consume(&c.inQueue, func() {
 		s.Out.Lock()
 		s.memory.Resize(s.memory.Bytes() + bytes)
-		if d.consumers == nil {
-			d.consumers = make(map[string]*Consumer)
-		}
-		d.consumers[o.Tag] = c
+		d.consumers.set(o.Tag, c)
 		s.Out.Unlock()
 		c.emitCreated()
 		started(c)
@@ -113,7 +110,7 @@ func (d *Deliveries) newTag(tag string) (string, error) {
 	}
 	s := d.ch.session
 	s.Out.Lock()
-	inUse, count := d.consumers[tag] != nil, len(d.consumers)
+	inUse, count := d.consumers.get(tag) != nil, d.consumers.len()
 	s.Out.Unlock()
 	if d.reply != nil {
 		inUse = inUse || d.reply.Tag() == tag
@@ -163,7 +160,7 @@ func (d *Deliveries) Cancel(tag string) {
 func (d *Deliveries) cancel(tag string, by broker.Client) {
 	s := d.ch.session
 	s.Out.Lock()
-	c := d.consumers[tag]
+	c := d.consumers.get(tag)
 	if c != nil {
 		d.remove(c)
 	}
@@ -180,7 +177,7 @@ func (d *Deliveries) cancel(tag string, by broker.Client) {
 
 // remove removes c from d.consumers. Out is locked.
 func (d *Deliveries) remove(c *Consumer) {
-	delete(d.consumers, c.Tag())
+	d.consumers.delete(c.Tag())
 	d.ch.session.memory.Shrink(c.footprint())
 }
 
@@ -202,7 +199,7 @@ func (d *queueSession) Cancelled(qc *queue.Consumer) {
 	out := &ch.session.Out
 	out.Lock()
 	// The client may have cancelled the consumer meanwhile, and may have reused the tag.
-	current := !ch.ended && !out.Dead() && d.consumers[qc.Tag] == c
+	current := !ch.ended && !out.Dead() && d.consumers.get(qc.Tag) == c
 	if current {
 		(*Deliveries)(d).remove(c)
 		out.Prepare()

@@ -27,8 +27,8 @@ type Deliveries struct {
 	lastTag   uint64
 	unacked   unacked
 	shared    sharedPrefetch
-	copies    *copies              // nil unless the client is in this process and has consumed
-	consumers map[string]*Consumer // by tag
+	copies    *copies                     // nil unless the client is in this process and has consumed
+	consumers smallMap[string, *Consumer] // by tag
 }
 
 // A Verdict is the way in which a client settles a delivery.
@@ -95,13 +95,13 @@ func (d *Deliveries) RequeueAll() {
 		}
 	})
 	grouped := map[*broker.Queue]bool{} // Recover must void their handles, or the groups take a Return for progress
-	for _, c := range d.consumers {
+	for _, c := range d.consumers.all {
 		if c.inQueue.InGroup() {
 			grouped[c.queue] = true
 		}
 	}
 	s.Out.Unlock()
-	for q := range d.joined.queues {
+	for q := range d.joined.queues.all {
 		if ch.mode != transactional || grouped[q] {
 			q.Recover((*queueSession)(d))
 		}
@@ -146,12 +146,12 @@ func (d *Deliveries) join(q *broker.Queue) {
 }
 
 // end forgets the deliveries and the consumers, and returns the consumers. Out is locked.
-func (d *Deliveries) end() map[string]*Consumer {
+func (d *Deliveries) end() smallMap[string, *Consumer] {
 	consumers := d.consumers
-	for _, c := range consumers {
+	for _, c := range consumers.all {
 		d.ch.session.memory.Shrink(c.footprint())
 	}
-	d.consumers, d.unacked, d.shared.waiters = nil, unacked{}, transport.WaitList{}
+	d.consumers, d.unacked, d.shared.waiters = smallMap[string, *Consumer]{}, unacked{}, transport.WaitList{}
 	if d.copies != nil {
 		d.releaseCopies()
 	}
@@ -166,7 +166,7 @@ func (d *Deliveries) leaveQueues() {
 	if s.endsWithoutFault() {
 		leave = (*queue.Queue).Release
 	}
-	for q := range d.joined.queues {
+	for q := range d.joined.queues.all {
 		if last := leave(q.Queue, (*queueSession)(d)); last {
 			s.vhost.Unused(q)
 		}

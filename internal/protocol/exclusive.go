@@ -1,9 +1,6 @@
 package protocol
 
 import (
-	"maps"
-	"slices"
-
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/queue"
 )
@@ -24,7 +21,7 @@ func (s *Session) DeleteQueue(name string, ifUnused, ifEmpty bool) (*broker.Queu
 	q, ready, err := s.Access().DeleteQueue(name, ifUnused, ifEmpty)
 	if err == nil {
 		s.Out.Lock()
-		delete(s.exclusive.queues, q)
+		s.exclusive.queues.delete(q)
 		s.Out.Unlock()
 	}
 	return q, ready, err
@@ -34,5 +31,5 @@ func (s *Session) DeleteQueue(name string, ifUnused, ifEmpty bool) (*broker.Queu
 func (s *Session) ExclusiveQueues() []*broker.Queue {
 	s.Out.Lock()
 	defer s.Out.Unlock()
-	return slices.Collect(maps.Keys(s.exclusive.queues))
+	return s.exclusive.queues.keys()
 }

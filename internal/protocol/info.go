@@ -41,7 +41,7 @@ func (s *Session) Connection() broker.ConnectionInfo {
 	info.Host, info.Port = transport.HostPort(s.Local)
 	s.Out.Lock()
 	defer s.Out.Unlock()
-	info.Channels = len(s.channels)
+	info.Channels = s.channels.len()
 	info.WaitingBytes = s.Out.Size()
 	info.Statistics = s.statistics.Snapshot(s.service.Broker.Tick())
 	info.Statistics.Values = s.values()
@@ -65,12 +65,12 @@ func (s *Session) state() string {
 func (s *Session) Channels() []broker.ChannelInfo {
 	peer := s.PeerInfo()
 	s.Out.Lock()
-	all := make([]broker.ChannelInfo, 0, len(s.channels))
+	all := make([]broker.ChannelInfo, 0, s.channels.len())
 	var consumers []*Consumer // in the order of all
-	for _, ch := range s.channels {
+	for _, ch := range s.channels.all {
 		info := ch.info(peer)
 		held := ch.withUncommitted(ch.Deliveries.unacked.byHolder())
-		for _, c := range ch.Deliveries.consumers {
+		for _, c := range ch.Deliveries.consumers.all {
 			one := c.infoWithGroup(peer)
 			one.Unacked = held[c.holder()]
 			info.Consumers = append(info.Consumers, one)
@@ -149,7 +149,7 @@ func (ch *Channel) withUncommitted(held map[holder]broker.Unacked) map[holder]br
 
 // withoutConsumer returns the part of held that belongs to no present consumer. It changes held. Out is locked.
 func (d *Deliveries) withoutConsumer(held map[holder]broker.Unacked) map[string]broker.Unacked {
-	for _, c := range d.consumers {
+	for _, c := range d.consumers.all {
 		delete(held, c.holder())
 	}
 	if len(held) == 0 {

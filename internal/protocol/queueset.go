@@ -6,7 +6,7 @@ import "github.com/warrenmq/warren/internal/broker"
 // doubled, deleted queues are dropped from it. So a client that keeps creating and losing queues costs memory only in
 // proportion to its existing queues.
 type queueSet struct {
-	queues  map[*broker.Queue]struct{}
+	queues  smallMap[*broker.Queue, bool]
 	sweepAt int // size at which deleted queues are dropped
 }
 
@@ -14,17 +14,14 @@ const queueSetSweep = 64 // minimum of sweepAt
 
 // add puts q, a queue of v that o may use, into the set.
 func (s *queueSet) add(v *broker.VHost, o broker.Owner, q *broker.Queue) {
-	if s.queues == nil {
-		s.queues = make(map[*broker.Queue]struct{})
-	}
-	s.queues[q] = struct{}{}
-	if len(s.queues) < max(queueSetSweep, s.sweepAt) {
+	s.queues.set(q, true)
+	if s.queues.len() < max(queueSetSweep, s.sweepAt) {
 		return
 	}
-	for q := range s.queues {
+	for q := range s.queues.all {
 		if now, _ := v.Queue(q.Config().Name, o); now != q {
-			delete(s.queues, q)
+			s.queues.delete(q)
 		}
 	}
-	s.sweepAt = 2 * len(s.queues)
+	s.sweepAt = 2 * s.queues.len()
 }

@@ -3,8 +3,6 @@ package protocol
 import (
 	"errors"
 	"log/slog"
-	"maps"
-	"slices"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
@@ -35,9 +33,12 @@ func (s *Session) Revoke(r broker.Revocation) {
 // ApplyRevocation calls the Handler's RevokeConsumer for each consumer that may no longer read. A protocol that reads
 // from queues without a Channel must override it.
 func (s *Session) ApplyRevocation(r broker.Revocation) {
-	for _, ch := range s.channels {
+	for _, ch := range s.channels.all {
 		s.Out.Lock()
-		consumers := slices.Collect(maps.Values(ch.Deliveries.consumers))
+		var consumers []*Consumer
+		for _, c := range ch.Deliveries.consumers.all {
+			consumers = append(consumers, c)
+		}
 		s.Out.Unlock()
 		for _, c := range consumers {
 			if refusal, revoked := errors.AsType[*amqp.Error](r.Read[c.queue.Config().Name]); revoked {

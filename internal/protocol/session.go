@@ -72,7 +72,7 @@ type Session struct {
 	// Out guards the fields below. Only the reader changes the first three, so it may read them without the lock.
 
 	closingChannels bool // CloseChannels has begun: messages that one channel requeues must not go to the next
-	channels        map[amqp.ChannelID]*Channel
+	channels        smallMap[amqp.ChannelID, *Channel]
 	exclusive       queueSet
 	confirmsDue     []*Publisher
 	memory          budget.Reservation // for the connection and all its objects

@@ -151,7 +151,7 @@ func TestDeletedQueuesAreForgotten(t *testing.T) {
 				r.must(d.Consume(fmt.Sprint(i), ConsumeOptions{Tag: "tag", NoAck: true}, ignore))
 				d.Cancel("tag")
 			}
-			if exclusive, joined := len(c.exclusive.queues), len(d.joined.queues); exclusive > 200 || joined > 200 {
+			if exclusive, joined := c.exclusive.queues.len(), d.joined.queues.len(); max(exclusive, joined) > 200 {
 				r.Errorf("%d exclusive queues and %d that were consumed from are remembered", exclusive, joined)
 			}
 		})

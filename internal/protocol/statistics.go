@@ -114,7 +114,7 @@ func (s *Session) Collect(to *stats.Collector) {
 	s.Out.Lock()
 	all := make([]sample, 1, 2) // on the stack; most connections have one channel
 	all[0] = sample{s.statistics, s.values()}
-	for _, ch := range s.channels {
+	for _, ch := range s.channels.all {
 		if ch.statistics == nil {
 			if ch.counts == (counts{}) {
 				continue
@@ -136,7 +136,7 @@ func (s *Session) Collect(to *stats.Collector) {
 func (s *Session) values() stats.Values {
 	total := s.Counts
 	var unconfirmed, publishes, settlements int
-	for _, ch := range s.channels {
+	for _, ch := range s.channels.all {
 		total.add(&ch.counts.PublishCounts)
 		if ch.counts.Published > 0 {
 			total.Publishers++

@@ -15,7 +15,7 @@ func (s *Session) Sweep(now time.Time) (again bool) {
 	now = clock.At(now)
 	s.Out.Lock()
 	defer s.Out.Unlock()
-	for _, ch := range s.channels {
+	for _, ch := range s.channels.all {
 		again = again || ch.Deliveries.unacked.n > 0 // a policy may shorten the timeout at any time
 		timeout := ch.Deliveries.exceededTimeout(now)
 		if timeout == 0 {

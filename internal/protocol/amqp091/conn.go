@@ -2,6 +2,7 @@ package amqp091
 
 import (
 	"errors"
+	"iter"
 	"net"
 	"time"
 
@@ -227,7 +228,7 @@ func (c *conn) linger() {
 }
 
 // closeChannels drops the blocked publishes, ends all channels and returns them.
-func (c *conn) closeChannels() map[amqp.ChannelID]*protocol.Channel {
+func (c *conn) closeChannels() iter.Seq2[amqp.ChannelID, *protocol.Channel] {
 	c.DropHeld()
 	c.blocked, c.recent = nil, nil
 	c.flush()

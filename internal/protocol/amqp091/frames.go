@@ -2,6 +2,7 @@ package amqp091
 
 import (
 	"log/slog"
+	"maps"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/logging"
@@ -90,7 +91,7 @@ func (c *conn) connectionFrame(f amqp.Frame) error {
 	switch m := m.(type) {
 	case *amqp.ConnectionClose:
 		blocked := c.HeldInput()
-		channels := c.closeChannels()
+		channels := maps.Collect(c.closeChannels())
 		c.Unregister()
 		c.beginDrain(channels)
 		if len(blocked) > 0 {
