@@ -6,6 +6,8 @@ import (
 	"syscall"
 	"time"
 	"unsafe"
+
+	"golang.org/x/sys/unix"
 )
 
 // A Watcher waits for input on many sockets with one goroutine. The runtime needs a goroutine for each socket, and so a
@@ -75,3 +77,18 @@ func (w *Watcher) Run(ready func(id uint64)) {
 
 // Close ends Run. It does not close the sockets.
 func (w *Watcher) Close() { w.epoll.Close() }
+
+// Discard reads the waiting input if that input is exactly want, and reports whether it was. Discard does not wait.
+// Only the reader of c may call it.
+func (c *Conn) Discard(want string) (discarded bool) {
+	c.raw.Control(func(fd uintptr) {
+		var buf [32]byte
+		n, _, errno := syscall.RawSyscall6(unix.SYS_RECVFROM, fd,
+			uintptr(unsafe.Pointer(&buf)), uintptr(len(buf)), syscall.MSG_PEEK, 0, 0)
+		if errno == 0 && n > 0 && int(n) < len(buf) && string(buf[:n]) == want {
+			_, err := rawRead(int(fd), buf[:n])
+			discarded = err == nil
+		}
+	})
+	return discarded
+}

@@ -18,3 +18,6 @@ func (*Watcher) Run(func(id uint64)) {}
 
 // Close does nothing.
 func (*Watcher) Close() {}
+
+// Discard discards nothing.
+func (*Conn) Discard(string) bool { return false }

@@ -8,7 +8,8 @@
 //   - A connection has at most one reader, the goroutine that runs Handler.Start and Handler.Serve. The reader owns
 //     Conn.In and the protocol's state. Other goroutines reach that state through Conn.Interrupt.
 //   - An idle connection is parked: it has no reader, no writer and no buffer. Input, an interrupt or the closing of
-//     the socket starts a new reader.
+//     the socket starts a new reader. Without TLS the watcher takes a heartbeat itself, under the lock of the
+//     interrupts.
 //   - The sweeper visits a parked connection only for its heartbeats, unless the connection has output, is closing, or
 //     has a timeout of its protocol. So the cost of idle connections is that of their heartbeats: see schedule.
 //   - The Outbox's mutex guards the output, and all state that must change in the order of the output. Any goroutine

@@ -108,7 +108,8 @@ func (c *Conn) delay(why preauth.Delay, d time.Duration) bool {
 }
 
 // EndHandshake ends the handshake and removes its read deadline. If heartbeat is not 0, the client is disconnected
-// after twice that time without input, and beat is written to it after half that time without other output.
+// after twice that time without input, and beat is written to it after half that time without other output. Input
+// that equals beat may be discarded while In is empty, so a protocol must leave an incomplete frame in In.
 func (c *Conn) EndHandshake(heartbeat time.Duration, beat string) {
 	c.pending.Release()
 	c.established, c.pending = true, nil

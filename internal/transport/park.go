@@ -37,10 +37,7 @@ const (
 func (c *Conn) ReadOrPark() (int, error) {
 	if c.wokenByHeartbeat() {
 		c.reader.Store(mayPark)
-		if c.plain() {
-			return 0, ErrIdle
-		}
-		c.requestPark() // TLS may have buffered further input, which the watcher cannot see and the read returns
+		c.requestPark() // the read still returns input that TLS has buffered, which the watcher cannot see
 	}
 	n, err := c.readAs(mayPark)
 	if n == 0 && errors.Is(err, os.ErrDeadlineExceeded) && !c.Interrupted() {
@@ -107,16 +104,30 @@ func (s *Server) startWatcher() {
 	}
 	if w, err := socket.NewWatcher(); err == nil {
 		s.watcher.Store(w)
-		s.tasks.Go(func() { w.Run(s.unpark) }) // ends with Close
+		s.tasks.Go(func() { w.Run(s.readable) }) // ends with Close
 	}
 }
 
-// unpark unparks the connection with the given ID, if it still exists.
-func (s *Server) unpark(id uint64) {
+// readable handles input on the connection with the given ID, if it still exists.
+func (s *Server) readable(id uint64) {
 	s.mu.Lock()
 	c := s.conns[id]
 	s.mu.Unlock()
-	if c != nil {
+	if c != nil && !c.takeHeartbeat() {
 		c.unpark()
 	}
+}
+
+// takeHeartbeat reads the input of a parked connection without TLS if that input is one heartbeat, and reports whether
+// the connection stays parked. Starting a reader would wake a second thread, which costs more than the heartbeat.
+func (c *Conn) takeHeartbeat() bool {
+	c.interrupts.Lock()
+	defer c.interrupts.Unlock()
+	if !c.interrupts.parked || !c.plain() || c.In.Len() > 0 || !c.sock.Discard(c.Out.heartbeat) {
+		return false
+	}
+	c.parkedAt = c.readBytes.Add(int64(len(c.Out.heartbeat)))
+	c.reads.Add(1)
+	c.MarkAlive()
+	return c.server.watcher.Load().Watch(c.sock, c.ID) == nil
 }

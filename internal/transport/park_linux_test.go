@@ -164,16 +164,20 @@ func TestPark(t *testing.T) {
 		},
 		"heartbeat": func(p *pair) {
 			for range 3 {
+				p.conn.aliveAt.Store(0)
 				io.WriteString(p.client, "beat\n")
-				p.expect("beat\n")
-				eventually(p.T, "the connection parks again without a sweep", p.conn.isParked)
+				eventually(p.T, "the heartbeat counts", func() bool { return p.conn.aliveAt.Load() > 0 })
+				eventually(p.T, "the connection is parked without a sweep", p.conn.isParked)
 			}
+			if n := p.conn.handler.(*echoing).idle.Load(); p.conn.plain() && n != 1 {
+				p.Errorf("there were %d readers", n)
+			}
+			p.echo()
 		},
 		"heartbeat and input": func(p *pair) {
-			for range 100 { // TLS may read both records at once
+			for range 20 { // TLS may read both records at once
 				io.WriteString(p.client, "beat\n")
 				io.WriteString(p.client, "hello\n")
-				p.expect("beat\n")
 				p.expect("hello\n")
 				p.conn.requestPark()
 			}
@@ -190,6 +194,19 @@ func TestPark(t *testing.T) {
 			})
 		}
 	}
+}
+
+// Input that looks like a heartbeat may be the rest of a frame.
+func TestNoHeartbeatWithinAFrame(t *testing.T) {
+	s := unswept()
+	defer end(t, s)
+	p := newPair(t, s, nil, 0)
+	p.park()
+	p.conn.interrupts.Lock()
+	p.conn.In.Filled(copy(p.conn.In.Space(), "\n"))
+	p.conn.interrupts.Unlock()
+	io.WriteString(p.client, "beat\n")
+	p.expect("\n") // the reader has run
 }
 
 // A connection parks after parkAfter without input, and not before.

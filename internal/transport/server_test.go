@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -51,7 +52,9 @@ func (e *echoing) Serve() {
 		n, err := e.ReadOrPark()
 		switch {
 		case n > 0:
-			e.write(e.In.Peek(n))
+			if input := e.In.Peek(n); string(input) != "beat\n" {
+				e.write(bytes.TrimPrefix(input, []byte("beat\n")))
+			}
 			e.In.Skip(n)
 		case errors.Is(err, os.ErrDeadlineExceeded):
 			e.RunInterrupts()
