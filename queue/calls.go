@@ -25,6 +25,7 @@ const (
 type request struct {
 	kind     rpc.Kind
 	flags    rpc.Flags
+	probe    bool // Sync: the caller only wants to know that the leader answers
 	session  Session
 	consumer *Consumer
 	started  func()
@@ -119,12 +120,23 @@ func (q *Queue) post(when turn, f func(now int64), gone func()) {
 // doOrForward runs f on the runner after the events submitted before. If another node leads, w is sent to that node
 // instead. doOrForward waits for the result. If w is nil, f always runs on this node.
 func (q *Queue) doOrForward(w *request, f func(now int64)) callResult {
+	return q.await(q.startCall(w, f))
+}
+
+// startCall is the first half of doOrForward. The caller must await the call.
+func (q *Queue) startCall(w *request, f func(now int64)) *call {
 	c := &call{f: f, request: w, done: make(chan callResult, 1)}
+	q.Submit([]Event{{kind: kindCall, call: c}})
+	return c
+}
+
+// await waits for the result of startCall.
+func (q *Queue) await(c *call) callResult {
 	for {
-		q.Submit([]Event{{kind: kindCall, call: c}})
 		if how := <-c.done; how != callPostponed {
 			return how
 		}
-		<-w.later
+		<-c.request.later
+		q.Submit([]Event{{kind: kindCall, call: c}})
 	}
 }

@@ -237,16 +237,6 @@ func (q *Queue) set(now int64, set Settings) {
 // Resume retries starved consumers. A session calls Resume when it has room again.
 func (q *Queue) Resume() { q.Submit([]Event{Resumed(nil, 0)}) }
 
-// Delete deletes the queue, and returns the number of dropped messages that no consumer had. Consumers are notified
-// through their sessions. If a condition is not met, nothing changes, and the error is for the client.
-func (q *Queue) Delete(ifUnused, ifEmpty bool) (n int, err error) {
-	w := request{kind: rpc.Delete, flags: rpc.IfUnused.If(ifUnused) | rpc.IfEmpty.If(ifEmpty)}
-	if q.doOrForward(&w, func(int64) { w.amount, w.err = q.destroy(ifUnused, ifEmpty) }) == callGone {
-		return 0, q.cfg.errGone()
-	}
-	return w.amount, w.err
-}
-
 // destroy implements Delete. The caller is the runner.
 func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 	s, out := &q.state, &q.work.out

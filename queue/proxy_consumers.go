@@ -336,7 +336,7 @@ func (px *Proxy) answered(now int64, n *rpc.Message) {
 		w.got = true
 	case w.kind == rpc.Query:
 		w.value, w.got = n.Amount, n.Has(rpc.Accepted)
-	case w.kind == rpc.Sync && n.Has(rpc.Unused):
+	case w.kind == rpc.Sync && !w.probe && n.Has(rpc.Unused):
 		px.q.owner.Expired(px.q) // an auto-delete queue that nobody uses any more
 	}
 	if n.More != nil && n.More.Stats != nil {

@@ -1,11 +1,15 @@
 package broker
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/budget"
 	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/queue"
 )
 
 // A Batch collects changes that a client pipelines, so that the changes share one entry of the log, and one sync.
@@ -17,6 +21,8 @@ type Batch struct {
 	by    Access // of the last change
 	list  []change
 	steps *policy.Budget // for the patterns of policies, shared by all new names; nil before the first change
+
+	deletions []queue.Deletion // for the first changes of list
 
 	// memory is charged for the new objects until the objects are in the table, so that a batch cannot exceed the
 	// budget.
@@ -65,23 +71,32 @@ func (x *Batch) DeclareExchange(a Access, s exchange.Spec) bool {
 	return err == nil && x.add(a, o, s.Footprint())
 }
 
-// DeleteQueue deletes a durable queue with its messages at once, and adds the removal of its definition. It returns the
-// number of messages that were ready. Only other deletions may precede a deletion in the batch, because a deletion
-// cannot be undone.
-func (x *Batch) DeleteQueue(a Access, name string, ifUnused, ifEmpty bool) (ready int, ok bool) {
-	if len(x.list) > 0 {
-		if _, deletes := x.list[len(x.list)-1].(*removeQueue); !deletes {
-			return 0, false
-		}
+// maxDeletions limits the deletions of a batch. A deleted queue keeps its definition until the whole batch is
+// committed, and publishes to the queue are not returned meanwhile.
+const maxDeletions = 512
+
+// DeleteQueue adds the deletion of a queue that is not exclusive. Only other deletions may precede a deletion in the
+// batch: the queues end before the batch is proposed, and that cannot be undone.
+func (x *Batch) DeleteQueue(a Access, name string, ifUnused, ifEmpty bool) bool {
+	v, b := a.VHost, a.VHost.broker
+	if n := len(x.deletions); n < len(x.list) || n == maxDeletions || n == 0 && b.opt.Cluster.Ready() != nil {
+		return false
 	}
-	v := a.VHost
-	q, err := v.Queue(name, a.Owner)
-	if err != nil || !q.target.Durable || v.broker.standalone == nil || v.broker.ready() != nil ||
-		a.MayConfigure(auth.Queue, name) != nil {
-		return 0, false
+	q, err := v.Queue(name, nil)
+	switch {
+	case err != nil || a.MayConfigure(auth.Queue, name) != nil:
+		return false
+	case !q.target.Durable && b.standalone != nil: // it needs no sync
+		return false
+	case len(q.Subscriptions()) > 0: // they end with their stream, which later deletions must see
+		return false
+	case slices.ContainsFunc(x.deletions, func(d queue.Deletion) bool { return d.Queue == q.Queue }):
+		return false
+	case !x.add(a, &removeQueue{v: v, queue: q}, 0):
+		return false
 	}
-	ready, err = q.Delete(ifUnused, ifEmpty)
-	return ready, err == nil && x.add(a, &removeQueue{v: v, queue: q}, 0)
+	x.deletions = append(x.deletions, queue.Deletion{Queue: q.Queue, IfUnused: ifUnused, IfEmpty: ifEmpty})
+	return true
 }
 
 // Bind adds a binding from an exchange that exists.
@@ -102,21 +117,29 @@ func (x *Batch) mayBind(a Access, b exchange.Binding) bool {
 }
 
 // Propose proposes the changes, waits for them, and empties the batch. done is the number of changes before the first
-// failed change. err is the client's error for the failed change. If err is nil, the caller retries the change
-// separately.
-func (x *Batch) Propose() (done int, err error) {
-	by, list, memory := x.by, x.list, x.memory
+// failed change. ready has the number of ready messages for each of those changes that has deleted a queue. err is the
+// client's error for the failed change. If err is nil, the caller retries the change separately.
+func (x *Batch) Propose() (done int, ready []int, err error) {
+	by, list, deletions, memory := x.by, x.list, x.deletions, x.memory
 	*x = Batch{}
 	defer memory.Resize(0)
+	ready, refusal := queue.DeleteAll(deletions)
+	if refusal != nil {
+		list = list[:len(ready)]
+	}
 	b := by.VHost.broker
 	results, err := b.proposeAll(by.actor(), list...)
-	for _, o := range list[len(results):] {
-		if r, ok := o.(*removeQueue); ok {
-			b.removeLater(r.queue)
+	done = len(results)
+	if done < len(ready) {
+		var ended []*Queue
+		for _, o := range list[done:len(ready)] {
+			ended = append(ended, o.(*removeQueue).queue)
 		}
+		b.removeLater(ended...)
+		ready = ready[:done]
 	}
 	if err == errExists {
 		err = nil
 	}
-	return len(results), err
+	return done, ready, cmp.Or(err, refusal)
 }

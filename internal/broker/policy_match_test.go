@@ -52,7 +52,7 @@ func TestCostlyNameIsRefused(t *testing.T) {
 	if batch.DeclareQueue(root(v), QueueSpec{Name: costlyName}) || !batch.DeclareQueue(root(v), QueueSpec{Name: "b"}) {
 		t.Error("a batch takes the queue, or refuses the next one")
 	}
-	_, err = batch.Propose()
+	_, _, err = batch.Propose()
 	must(t, err)
 	doc := parse(t, `{"queues": [{"vhost": "/", "durable": true, "name": "`+costlyName+`"}]}`)
 	_, err = v.broker.Import(doc, "", true)

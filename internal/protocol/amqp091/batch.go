@@ -16,14 +16,13 @@ import (
 type batch struct {
 	changes broker.Batch
 	frames  []batched // one for each change
-	answers []byte    // encoded
 }
 
 // A batched is a frame whose change is in the batch.
 type batched struct {
-	amqp.Frame        // in the reader's buffer
-	last       string // the channel's lastQueue before this frame
-	answered   int    // length of batch.answers up to and including this frame's answer
+	amqp.Frame             // in the reader's buffer
+	last       string      // the channel's lastQueue before this frame
+	answer     amqp.Method // nil if the client wants none
 }
 
 // changesDefinitions reports whether f may join a batch.
@@ -56,15 +55,12 @@ func (ch *channel) collect(f amqp.Frame, m amqp.Method) bool {
 			ch.lastQueue = s.Name
 		}
 	case *amqp.QueueDelete:
-		var ready int
-		if name, err := ch.queueName(m.Queue); err == nil {
+		name, err := ch.queueName(m.Queue)
+		ok = err == nil && t.changes.DeleteQueue(a, name, m.IfUnused, m.IfEmpty)
+		noWait, answer = m.NoWait, &amqp.QueueDeleteOk{}
+		if ok {
 			c.holdCancels()
-			ready, ok = t.changes.DeleteQueue(a, name, m.IfUnused, m.IfEmpty)
-			if !ok && c.batch == nil {
-				c.sendCancels()
-			}
 		}
-		noWait, answer = m.NoWait, &amqp.QueueDeleteOk{MessageCount: uint32(ready)}
 	case *amqp.ExchangeDeclare:
 		ok = !m.Passive && t.changes.DeclareExchange(a, exchangeSpec(m))
 		noWait, answer = m.NoWait, &amqp.ExchangeDeclareOk{}
@@ -86,10 +82,10 @@ func (ch *channel) collect(f amqp.Frame, m amqp.Method) bool {
 	if !ok {
 		return false
 	}
-	if !noWait {
-		t.answers = amqp.AppendMethod(t.answers, ch.Number(), answer)
+	if noWait {
+		answer = nil
 	}
-	t.frames = append(t.frames, batched{f, last, len(t.answers)})
+	t.frames = append(t.frames, batched{f, last, answer})
 	c.batch = t
 	return true
 }
@@ -99,10 +95,19 @@ func (ch *channel) collect(f amqp.Frame, m amqp.Method) bool {
 func (c *conn) commit(next *amqp.Frame) error {
 	t := c.batch
 	c.batch = nil
-	done, refusal := t.changes.Propose()
+	done, ready, refusal := t.changes.Propose()
 	c.MarkAlive()
-	if done > 0 {
-		c.Send(t.answers[:t.frames[done-1].answered])
+	var answers []byte
+	for i, f := range t.frames[:done] {
+		if deleted, ok := f.answer.(*amqp.QueueDeleteOk); ok {
+			deleted.MessageCount = uint32(ready[i])
+		}
+		if f.answer != nil {
+			answers = amqp.AppendMethod(answers, f.Channel, f.answer)
+		}
+	}
+	if len(answers) > 0 {
+		c.Send(answers)
 	}
 	c.sendCancels()
 	rest := t.frames[done:]

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -91,6 +92,11 @@ func TestBatch(t *testing.T) {
 		q := fmt.Sprint("q", i)
 		many = append(many, on{1, declare(q)}, on{1, bind("", "a")}, on{2, bind(q, "b")})
 	}
+	var deleted []on
+	for i := range 600 {
+		deleted = slices.Insert(deleted, i, on{1, declare(fmt.Sprint("q", i))})
+		deleted = append(deleted, on{1, &amqp.QueueDelete{Queue: fmt.Sprint("q", i), IfEmpty: i%7 == 0}})
+	}
 	for _, tt := range []struct {
 		name string
 		send []on
@@ -120,6 +126,11 @@ func TestBatch(t *testing.T) {
 		{"deletions", []on{{1, declare("a")}, {1, declare("b")}, {1, declare("c")}, {1, &amqp.QueueDelete{Queue: "a"}},
 			{1, &amqp.QueueDelete{Queue: "a"}}, {1, &amqp.QueueDelete{Queue: "b"}}, {1, bind("b", "k")},
 			{1, &amqp.QueueDelete{Queue: "c"}}, {2, declare("a")}, {2, &amqp.QueueDelete{}}}, 0},
+		{"many deletions", deleted, 10},
+		{"a condition that fails", []on{{1, declare("a")}, {1, declare("b")}, {1, declare("c")}, {1, declare("d")},
+			{2, &amqp.BasicConsume{Queue: "b", ConsumerTag: "t"}}, {1, &amqp.QueueDelete{Queue: "a", NoWait: true}},
+			{1, &amqp.QueueDelete{Queue: "b", IfUnused: true}}, {1, &amqp.QueueDelete{Queue: "c"}},
+			{2, &amqp.QueueDelete{Queue: "d"}}, {2, declare("e")}}, 0},
 		{"a channel that is not open", []on{{1, declare("a")}, {7, declare("b")}, {1, declare("c")}}, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
