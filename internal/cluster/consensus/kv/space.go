@@ -67,6 +67,7 @@ func (s *Store) allocate(bytes int) {
 	l := &s.logFile
 	if newest != "" && newest != l.name {
 		*l = logFile{name: newest}
+		cacheInPages(filepath.Join(s.dir, newest), memtableBytes)
 	}
 	l.used += bytes
 	if !l.allocated && newest != "" { // after an error the next write tries again
