@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -12,31 +13,62 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// awaitAppliedEverywhere returns when every node that may serve clients has applied the log up to index, or when no
-// proposer in list waits any more. So a declaration is visible on all nodes by the time its client gets the answer. A
-// silent node is awaited until its lease expires, because the node may still accept messages.
-func (g *Group) awaitAppliedEverywhere(index uint64, list []*proposal) {
+// awaitAppliedEverywhere returns true when every node that may serve clients has applied the log up to index. This node
+// must have applied it. So a declaration is visible on all nodes by the time its client gets the answer. A silent node
+// is awaited until its lease expires, because the node may still accept messages. A request that fails is repeated
+// while retry returns true; otherwise the result is false. ctx limits the requests.
+func (g *Group) awaitAppliedEverywhere(ctx context.Context, index uint64, retry func() bool) bool {
 	g.state.mu.RLock()
 	up := g.upNodes(true)
 	g.state.mu.RUnlock()
+	req := append([]byte{CallPrefix}, newCommand(callApplied, index)...)
 	var asked sync.WaitGroup
+	var missing atomic.Bool
 	for m, id := range up {
 		if id == g.self.Node {
 			continue
 		}
 		asked.Go(func() {
-			req := newCommand(callApplied, index)
-			for anyWaits(list) && g.isUp(m) {
-				ctx, stop := context.WithTimeout(g.ctx, mirror.LeaseHeld)
-				_, err := g.ask(ctx, id, append([]byte{CallPrefix}, req...))
+			for g.isUp(m) {
+				call, stop := context.WithTimeout(ctx, mirror.LeaseHeld)
+				_, err := g.ask(call, id, req)
 				stop()
-				if err == nil || !g.pause() {
+				if err == nil {
+					return
+				}
+				if !retry() || !g.pause() {
+					missing.Store(true)
 					return
 				}
 			}
 		})
 	}
 	asked.Wait()
+	return !missing.Load()
+}
+
+// receiptDelay is how long the leader holds back the receipts for an entry with definitions, until all nodes have
+// applied the entry. So each node is asked once, not once by each proposer. After the delay the proposers ask for
+// themselves, because a node sends its next bundle only when it has the receipt.
+const receiptDelay = 25 * time.Millisecond
+
+// A receipt is the leader's answer for a committed bundle.
+type receipt struct {
+	took       time.Duration // to commit the entry
+	everywhere bool          // awaitAppliedEverywhere has succeeded for the entry
+}
+
+func (r receipt) encode() []byte {
+	b := binary.AppendUvarint(nil, uint64(r.took))
+	if r.everywhere {
+		b = append(b, 1)
+	}
+	return b
+}
+
+func parseReceipt(b []byte) receipt {
+	took, size := binary.Uvarint(b)
+	return receipt{time.Duration(took), size > 0 && len(b) > size && b[size] == 1}
 }
 
 func (g *Group) isUp(m mirror.Member) bool {

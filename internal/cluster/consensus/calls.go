@@ -3,7 +3,6 @@ package consensus
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 
 	"github.com/hashicorp/raft"
@@ -169,7 +168,7 @@ func (g *Group) answer(ctx context.Context, what byte, body []byte) ([]byte, err
 	}
 	select {
 	case a := <-r.done:
-		return binary.AppendUvarint(nil, a.index), a.err
+		return a.body, a.err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	case <-g.ctx.Done():

@@ -19,14 +19,17 @@
 //	  |                                                                |- mirror.Table -> Queues.Decided
 //	  |                                                                |- Definitions.Apply
 //	commitBundle <---------------- results, from the proposer's own state.Apply
+//	  |  ^
+//	  |  '--------- receipt -------- answerBundles, after awaitAppliedEverywhere for definitions
 //	  v
-//	awaitAppliedEverywhere, for definitions
+//	awaitAppliedEverywhere, if the leader has not waited long enough
 //
 //	Group.renew ---- every 250 ms ---> leaderLoop.grantLeases
 //	Group.Valid <------- lease -------/
 //
 // A proposal is a list of commands. A bundle is the proposals that one process sends together. An entry of the log is
-// the bundles that the leader has found waiting. So concurrent proposals share one sync.
+// the bundles that the leader has found waiting. So concurrent proposals share one sync. After a commit of several
+// proposals, the nodes and the leader wait briefly for as many again (gatherer).
 //
 // # Invariants
 //
@@ -58,7 +61,7 @@
 // # Files
 //
 //	group.go        Group, and the interfaces that it needs: Definitions and Queues
-//	propose.go      the path of a proposal; applied.go: the wait for all nodes
+//	propose.go      the path of a proposal; gather.go: group commit; applied.go: the wait for all nodes
 //	command.go      commands and their encoding; decide.go: their effects
 //	state.go        the state machine; registry.go: its nodes; snapshot.go: its snapshots
 //	leader.go       the leader's loop: entries, leases, failures; voters.go: the choice of voters

@@ -164,9 +164,9 @@ type Group struct {
 func Open(o Options) (*Group, error) {
 	g := &Group{
 		options: o, opened: now(), self: o.Net.Self(), net: o.Net, log: o.Log,
-		proposals: make(chan *proposal), requests: make(chan *request), renewals: make(chan *request),
-		ended: make(chan mirror.Member), ready: make(chan struct{}), gone: map[cluster.ID]time.Duration{},
-		elected: make(chan struct{}, 1), raftEnded: make(chan struct{}),
+		proposals: make(chan *proposal, maxGathered), requests: make(chan *request, maxGathered),
+		renewals: make(chan *request), ended: make(chan mirror.Member), ready: make(chan struct{}),
+		gone: map[cluster.ID]time.Duration{}, elected: make(chan struct{}, 1), raftEnded: make(chan struct{}),
 	}
 	g.state = &state{self: g.self, defs: o.Definitions, table: &mirror.Table{}}
 	g.state.onEntry, g.state.onBundle, g.state.halted = g.decided, g.bundleApplied, g.halt

@@ -149,6 +149,8 @@ type node struct {
 	prepare  func()   // called before each start of the group; may be nil
 	renewals sync.Map // has the IDs of the nodes that have asked this node for a lease
 
+	askedIfApplied atomic.Int32 // calls of callApplied that it has received
+
 	stored atomic.Pointer[Log]
 	group  atomic.Pointer[Group] // nil while it does not run
 	net    *cluster.Net
@@ -161,6 +163,9 @@ func (n *node) Linked(cluster.Identity)                                 {}
 func (n *node) Unlinked(cluster.Identity, error)                        {}
 func (n *node) Received(cluster.ID, cluster.Kind, []byte, *amqp.Buffer) {}
 func (n *node) Called(ctx context.Context, from cluster.ID, b []byte) ([]byte, error) {
+	if b[1] == callApplied {
+		n.askedIfApplied.Add(1)
+	}
 	if len(b) > 1 && b[1] == callRenewal {
 		n.renewals.Store(from, true)
 	}

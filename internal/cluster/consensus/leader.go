@@ -1,6 +1,8 @@
 package consensus
 
 import (
+	"context"
+	"encoding/binary"
 	"slices"
 	"time"
 
@@ -27,9 +29,11 @@ type request struct {
 	done chan reply    // capacity 1
 }
 
+func (r *request) size() int { return len(r.body) }
+
 type reply struct {
-	index uint64 // index of the last command in the log
-	err   error
+	body []byte // for a bundle: a receipt. For a renewal: the index of the last command in the log
+	err  error
 }
 
 // A leaderLoop is a node's state while it leads the group, for one term. The leaderLoop appends all commands of the
@@ -55,6 +59,7 @@ type leaderLoop struct {
 func (g *Group) lead() {
 	tick := time.NewTimer(pulse.Until(checkEvery))
 	defer tick.Stop()
+	next := gatherer[*request]{items: g.requests, size: (*request).size, maxBytes: 4 * maxBundle}
 	var c *leaderLoop
 	for {
 		var asked []*request
@@ -73,8 +78,8 @@ func (g *Group) lead() {
 		case <-g.raft.LeaderCh():
 			do = func() { c.checkNodes() }
 		case r := <-g.requests:
-			asked = g.waiting(r)
-			do = func() { c.serve(asked) }
+			asked = next.gather(r)
+			do = func() { c.serve(asked, &next) }
 		case r := <-g.renewals:
 			asked = []*request{r}
 			do = func() { c.handleRenewal(r) }
@@ -96,21 +101,6 @@ func (g *Group) lead() {
 		}
 		do()
 	}
-}
-
-// waiting returns r and the other pending requests, up to a size limit.
-func (g *Group) waiting(r *request) []*request {
-	list := []*request{r}
-	for size := len(r.body); size < 4*maxBundle; {
-		select {
-		case r := <-g.requests:
-			list = append(list, r)
-			size += len(r.body)
-		default:
-			return list
-		}
-	}
-	return list
 }
 
 // currentLeaderLoop returns the leaderLoop of the current term, or nil if this node does not lead. A new leaderLoop
@@ -165,7 +155,7 @@ func rejectAll(list []*request) {
 }
 
 // serve commits bundles as one entry.
-func (c *leaderLoop) serve(list []*request) {
+func (c *leaderLoop) serve(list []*request, next *gatherer[*request]) {
 	var bundles []*request
 	var entry []byte
 	for _, r := range list {
@@ -179,24 +169,21 @@ func (c *leaderLoop) serve(list []*request) {
 	if len(bundles) == 0 {
 		return
 	}
-	refused, err := c.commit(entry)
-	for i, r := range bundles {
-		a := reply{err: err}
-		if err == nil && refused[i] != nil {
-			a.err = cluster.Refused(refused[i].Error())
-		}
-		r.done <- a
-	}
+	began := now()
+	o := c.commit(entry)
+	took := now() - began
+	// The leader's wait must cover the receipts, and the nodes' own wait.
+	next.committed(len(bundles), 2*gatherTime(took))
+	c.g.tasks.Go(func() { c.g.answerBundles(bundles, o, took) }) // ends after about receiptDelay at the latest
 }
 
 // commit is apply, but keeps renewing leases meanwhile, as if the renewals had come before the entry. Otherwise nodes
 // would lose their leases while the leader waits for a slow disk or network, or applies a large entry. The reordering
 // is safe because an entry takes a queue from its leader only if that leader has asked for it, or is in c.failing.
-func (c *leaderLoop) commit(entry []byte) (refused []error, err error) {
-	done := make(chan struct{})
+func (c *leaderLoop) commit(entry []byte) commit {
+	done := make(chan commit, 1)
 	go func() { // ends with the commit, or when this node loses the leadership
-		defer close(done)
-		refused, err = c.apply(entry)
+		done <- c.apply(entry)
 	}()
 	for {
 		select {
@@ -204,9 +191,26 @@ func (c *leaderLoop) commit(entry []byte) (refused []error, err error) {
 			c.handleRenewal(r)
 		case a := <-c.check.results:
 			c.handleHeartbeat(a)
-		case <-done:
-			return refused, err
+		case o := <-done:
+			return o
 		}
+	}
+}
+
+// answerBundles answers the bundles of an entry.
+func (g *Group) answerBundles(bundles []*request, o commit, took time.Duration) {
+	got := receipt{took: took}
+	if o.defines {
+		ctx, stop := context.WithTimeout(g.ctx, receiptDelay)
+		defer stop()
+		got.everywhere = g.awaitAppliedEverywhere(ctx, o.index, func() bool { return false })
+	}
+	for i, r := range bundles {
+		a := reply{body: got.encode(), err: o.err}
+		if o.err == nil && o.refused[i] != nil {
+			a.err = cluster.Refused(o.refused[i].Error())
+		}
+		r.done <- a
 	}
 }
 
@@ -224,19 +228,27 @@ func (c *leaderLoop) precedesFounder(body []byte) bool {
 	return err == nil && !b.from.Is(c.g.self)
 }
 
+// A commit is the result of appending an entry. If err is set, the other fields are zero.
+type commit struct {
+	index   uint64
+	refused []error // for each bundle: see state.Apply
+	defines bool    // the entry changes definitions
+	err     error
+}
+
 // apply commits an entry, and returns when it is applied on this node.
-func (c *leaderLoop) apply(entry []byte) ([]error, error) {
-	c.g.state.assign(entry)
+func (c *leaderLoop) apply(entry []byte) commit {
+	defines := c.g.state.assign(entry)
 	f := c.g.raft.ApplyLog(raft.Log{Data: entry, Extensions: c.g.store.history.encodeStored(c.g.Registry())}, 0)
 	if err := c.g.await(f); err != nil {
-		return nil, err
+		return commit{err: err}
 	}
 	c.broadcastCommit(f.Index())
 	refused, applied := f.Response().([]error)
 	if !applied {
-		return nil, errNoLeader // the proposers turn to the next leader
+		return commit{err: errNoLeader} // the proposers turn to the next leader
 	}
-	return refused, nil
+	return commit{index: f.Index(), refused: refused, defines: defines}
 }
 
 // propose commits the leader's own commands, and reports success. failing are the nodes that the commands mark as down.
@@ -244,7 +256,7 @@ func (c *leaderLoop) propose(failing []uint64, commands ...Command) bool {
 	c.failing = failing
 	defer func() { c.failing = nil }()
 	b := bundle{proposals: [][]byte{pack(nil, commands...)}}
-	_, err := c.commit(pack(nil, b.encode()))
+	err := c.commit(pack(nil, b.encode())).err
 	if err != nil {
 		c.g.log.Debug("consensus leadership lost", "error", err)
 	}
@@ -278,7 +290,7 @@ func (c *leaderLoop) renew(body []byte) reply {
 	}
 	c.leases.Renew(n.Number, t)
 	c.renewedAt[n.Number] = t
-	return reply{index: s.index}
+	return reply{body: binary.AppendUvarint(nil, s.index)}
 }
 
 // failOver starts the failover from a node whose process has ended.

@@ -32,6 +32,8 @@ type proposal struct {
 	done   chan result  // capacity 1
 }
 
+func (p *proposal) size() int { return len(p.body) }
+
 const (
 	waiting int32 = iota
 	taken         // by takeWaiting: from now on the proposal may be decided
@@ -101,29 +103,20 @@ func (g *Group) bundleApplied(number, index uint64, results []result) {
 // sendProposals sends this node's proposals to the group's leader, one bundle at a time, and waits until each is
 // applied here.
 func (g *Group) sendProposals() {
+	next := gatherer[*proposal]{items: g.proposals, size: (*proposal).size, maxBytes: maxBundle}
 	for number := uint64(1); ; number++ {
 		var list []*proposal
 		select {
 		case <-g.ctx.Done():
 			return
 		case p := <-g.proposals:
-			list = append(list, p)
+			list = g.takeWaiting(next.gather(p))
 		}
-		for size := len(list[0].body); size < maxBundle; {
-			select {
-			case p := <-g.proposals:
-				list = append(list, p)
-				size += len(p.body)
-				continue
-			default:
-			}
-			break
-		}
-		list = g.takeWaiting(list)
 		if len(list) == 0 {
 			continue
 		}
-		o, err := g.commitBundle(number, list)
+		o, got, err := g.commitBundle(number, list)
+		next.committed(len(list), gatherTime(got.took))
 		answer := func() {
 			for i, p := range list {
 				r := result{err: err}
@@ -133,9 +126,9 @@ func (g *Group) sendProposals() {
 				p.done <- r
 			}
 		}
-		if err == nil && slices.ContainsFunc(list, (*proposal).defines) {
+		if err == nil && !got.everywhere && slices.ContainsFunc(list, (*proposal).defines) {
 			g.tasks.Go(func() { // ends when the slowest node has lost its lease, at the latest
-				g.awaitAppliedEverywhere(o.index, list)
+				g.awaitAppliedEverywhere(g.ctx, o.index, func() bool { return anyWaits(list) })
 				answer()
 			})
 		} else {
@@ -160,8 +153,9 @@ func (g *Group) takeWaiting(list []*proposal) []*proposal {
 	return slices.DeleteFunc(list, func(p *proposal) bool { return !p.status.CompareAndSwap(waiting, taken) })
 }
 
-// commitBundle sends list as a bundle, until this node has applied the bundle or no proposer waits any more.
-func (g *Group) commitBundle(number uint64, list []*proposal) (o outcome, err error) {
+// commitBundle sends list as a bundle, until this node has applied the bundle or no proposer waits any more. got is
+// zero if the leader's answer was lost.
+func (g *Group) commitBundle(number uint64, list []*proposal) (o outcome, got receipt, err error) {
 	b := bundle{from: g.self, number: number}
 	for _, p := range list {
 		b.proposals = append(b.proposals, p.body)
@@ -172,24 +166,24 @@ func (g *Group) commitBundle(number uint64, list []*proposal) (o outcome, err er
 	body := b.encode()
 	for decided := false; ; {
 		if !decided {
-			err := g.send(body)
+			got, err = g.send(body)
 			if refusal := cluster.Refused(""); errors.As(err, &refusal) {
-				return o, err
+				return o, got, err
 			}
 			decided = err == nil
 		}
 		select {
 		case o := <-a.got:
 			if o.results == nil {
-				return o, ErrUnsure
+				return o, got, ErrUnsure
 			}
-			return o, nil
+			return o, got, nil
 		case <-g.ctx.Done():
-			return o, ErrClosed
+			return o, got, ErrClosed
 		case <-time.After(retryPause):
 		}
 		if !anyWaits(list) {
-			return o, ErrUnsure
+			return o, got, ErrUnsure
 		}
 	}
 }
@@ -199,7 +193,7 @@ const leaderChangeGrace = 500 * time.Millisecond
 
 // send returns when the leader has committed a bundle, or will not commit it. A leader whose disk hangs may never
 // answer, so send also gives up after a change of leader.
-func (g *Group) send(bundle []byte) error {
+func (g *Group) send(bundle []byte) (receipt, error) {
 	leader := g.leader()
 	ctx, stop := context.WithCancel(g.ctx)
 	defer stop()
@@ -218,8 +212,8 @@ func (g *Group) send(bundle []byte) error {
 		}
 		stop()
 	}()
-	_, err := g.askLeader(ctx, callBundle, bundle)
-	return err
+	answer, err := g.askLeader(ctx, callBundle, bundle)
+	return parseReceipt(answer), err
 }
 
 // anyWaits reports whether any of the proposers still waits.

@@ -264,8 +264,9 @@ func (s *state) command(index uint64, from cluster.Identity, c []byte, place *pl
 	return nil, err
 }
 
-// assign passes the commands for Definitions in a log entry to its Assign. It skips malformed parts.
-func (s *state) assign(entry []byte) {
+// assign passes the commands for Definitions in a log entry to its Assign, and reports whether there are any. It skips
+// malformed parts.
+func (s *state) assign(entry []byte) bool {
 	var entries [][]byte
 	bundles, _ := unpack(entry)
 	for _, data := range bundles {
@@ -273,6 +274,7 @@ func (s *state) assign(entry []byte) {
 		entries = appendDefines(entries, b.proposals)
 	}
 	s.defs.Assign(entries)
+	return len(entries) > 0
 }
 
 // appendDefines appends the entries for Definitions that proposals contain, without copying them.

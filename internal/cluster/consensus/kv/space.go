@@ -57,6 +57,11 @@ func (s *Store) allocate(bytes int) {
 	if s.temporary {
 		return
 	}
+	l := &s.logFile
+	if l.allocated && l.used+bytes < memtableBytes*3/4 { // Badger begins a new file only when this one is full
+		l.used += bytes
+		return
+	}
 	var newest string
 	files, _ := os.ReadDir(s.dir)
 	for _, f := range files { // sorted
@@ -64,7 +69,6 @@ func (s *Store) allocate(bytes int) {
 			newest = f.Name()
 		}
 	}
-	l := &s.logFile
 	if newest != "" && newest != l.name {
 		*l = logFile{name: newest}
 		cacheInPages(filepath.Join(s.dir, newest), memtableBytes)
