@@ -49,17 +49,22 @@ func (q *Queue) follow(now int64, r Remote) {
 
 // Remove ends the queue on this node because its definition is gone, no matter which node leads it. Consumers are
 // notified through their sessions.
-func (q *Queue) Remove() {
-	q.do(atOnce, func(now int64) {
-		switch {
-		case q.state.closed():
-		case q.proxy == nil:
-			q.destroy(false, false)
-		default:
-			q.proxy.follow(now, nil)
-			q.proxy.end(&q.work.out)
-		}
-	})
+func (q *Queue) Remove() { q.do(atOnce, q.remove) }
+
+// StartRemove is like Remove, but does not wait. The runner calls done when Remove would have returned.
+func (q *Queue) StartRemove(done func()) {
+	q.post(atOnce, func(now int64) { q.remove(now); done() }, nil)
+}
+
+func (q *Queue) remove(now int64) {
+	switch {
+	case q.state.closed():
+	case q.proxy == nil:
+		q.destroy(false, false)
+	default:
+		q.proxy.follow(now, nil)
+		q.proxy.end(&q.work.out)
+	}
 }
 
 // lead switches the queue from its Proxy to its engine. Earlier deliveries still count for their consumers' prefetch,

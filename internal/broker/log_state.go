@@ -19,6 +19,8 @@ type logState struct {
 	stopped chan struct{} // closed by Stop
 	tasks   sync.WaitGroup
 
+	abandoning chan struct{} // has a value for each call of Abandon that has its turn
+
 	mu         sync.Mutex                // guards the fields below
 	begun      bool                      // see Begin
 	token      uint64                    // latest token; a token identifies a proposal of this process
@@ -35,18 +37,30 @@ type logState struct {
 func newLogState() *logState {
 	// Tokens start from the current time, so that they differ from the tokens of earlier processes.
 	s := &logState{stopped: make(chan struct{}), token: uint64(time.Now().UnixNano()),
-		waiting: make(map[uint64]*proposal), queues: make(map[mirror.GroupID]*Queue)}
+		waiting: make(map[uint64]*proposal), queues: make(map[mirror.GroupID]*Queue),
+		abandoning: make(chan struct{}, maxAbandoning)}
 	s.next.Store(1)
 	return s
 }
 
 // background runs f on a goroutine that Stop waits for.
 func (s *logState) background(f func()) {
+	if s.beginTask() {
+		go func() { // ends with f
+			defer s.tasks.Done()
+			f()
+		}()
+	}
+}
+
+// beginTask makes Stop wait for a call of s.tasks.Done. After Stop it does nothing, and returns false.
+func (s *logState) beginTask() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.stopping {
-		s.tasks.Go(f)
+		s.tasks.Add(1)
 	}
+	return !s.stopping
 }
 
 func (s *logState) stop() {

@@ -55,8 +55,8 @@ func (env changeEnv) unplace(q *Queue) {
 func (env changeEnv) remove(q *Queue) {
 	env.unplace(q)
 	q.leftTable()
-	if env.placement != nil {
-		q.vhost.broker.logState.background(q.Remove) // ends with the queue's current batch
+	if s := q.vhost.broker.logState; env.placement != nil && s.beginTask() {
+		q.StartRemove(s.tasks.Done) // one entry may remove very many queues, so no goroutine waits for each
 	}
 }
 
@@ -90,13 +90,23 @@ func (b *Broker) retryLater(f func() error) {
 	})
 }
 
+// maxAbandoning is the number of connections whose exclusive queues are deleted at a time. Thousands of connections may
+// end at the same moment, and each deletion starts work on all nodes. Go's scheduler has no priorities, so without a
+// limit the confirms of other clients would wait behind all of that work. The connections share their commits.
+const maxAbandoning = 64
+
 // Abandon deletes the exclusive queues of a connection that has ended. Without a quorum their definitions are removed
 // later.
 func (b *Broker) Abandon(queues []*Queue) {
+	cutOff := func() bool { return b.standalone == nil && b.opt.Cluster.Ready() != nil }
+	if !cutOff() { // otherwise the earlier calls may wait long for a quorum
+		b.logState.abandoning <- struct{}{}
+		defer func() { <-b.logState.abandoning }()
+	}
 	for _, q := range queues {
 		q.Remove()
 	}
-	if b.standalone == nil && b.opt.Cluster.Ready() != nil || b.removeAll(queues) != nil {
+	if cutOff() || b.removeAll(queues) != nil {
 		b.removeLater(queues...)
 	}
 }

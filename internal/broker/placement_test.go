@@ -1,0 +1,61 @@
+package broker
+
+import (
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/warrenmq/warren/mirror"
+)
+
+// A heldLog is a Cluster whose proposals wait while the test holds them.
+type heldLog struct {
+	log     memoryLog
+	held    chan struct{} // nil: nothing waits
+	waiting atomic.Int32
+}
+
+func (*heldLog) Self() mirror.NodeID { return 0 }
+func (*heldLog) Ready() error        { return nil }
+
+func (l *heldLog) Propose(ops ...[]byte) ([]any, error) {
+	if l.held != nil {
+		l.waiting.Add(1)
+		<-l.held
+	}
+	return l.log.Propose(ops...)
+}
+
+// When many connections end at once, their exclusive queues are deleted a few at a time, and none is forgotten.
+func TestAbandonInTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := new(heldLog)
+		b := New(Options{Log: slog.New(slog.DiscardHandler), Cluster: l})
+		defer b.Stop()
+		l.log.b = b
+		v, err := b.AddVHost("/")
+		must(t, err)
+		var queues []*Queue
+		for i := range 3 * maxAbandoning {
+			name := fmt.Sprint("q", i)
+			q, _, err := v.DeclareQueue(QueueSpec{Name: name, Exclusive: true}, &connected{name: name}, nil)
+			must(t, err)
+			queues = append(queues, q)
+		}
+		l.held = make(chan struct{})
+		for _, q := range queues {
+			go b.Abandon([]*Queue{q}) // ends when the log is released
+		}
+		synctest.Wait()
+		if n := l.waiting.Load(); n != maxAbandoning {
+			t.Errorf("%d deletions are under way", n)
+		}
+		close(l.held)
+		synctest.Wait()
+		if n := v.Table().QueueCount(); n != 0 {
+			t.Errorf("%d queues are left", n)
+		}
+	})
+}
