@@ -121,10 +121,10 @@ func (q *Queue) AsDelivered(f *Found) *amqp.Message {
 func (s *state) at(n int) (p Place, ok bool) {
 	for l := s.ready.top(); l >= 0; l = s.ready.below(l) {
 		level := &s.ready.levels[l]
-		if n < level.len() {
-			return Place{uint8(l), level.nth(n).seq}, true
+		if n < level.items() {
+			return Place{uint8(l), level.nthItem(n).seq}, true
 		}
-		n -= level.len()
+		n -= level.items()
 		if c := level.cold; c != nil {
 			if n < c.n {
 				return Place{uint8(l), s.logState.nth(uint8(l), c, n)}, true
@@ -135,7 +135,7 @@ func (s *state) at(n int) (p Place, ok bool) {
 	return Place{}, false
 }
 
-// A browseResult is the result of browsing a cold part.
+// A browseResult is the result of browsing messages that have to be read.
 type browseResult struct {
 	list []Found
 	next uint64 // number at which to continue in this level
@@ -143,22 +143,31 @@ type browseResult struct {
 }
 
 // browse finds the next messages of one level. Messages in memory are returned in list, and from advances past them.
-// For cold messages browse returns a channel for the result of the read. Without messages both results are nil.
+// For other messages browse returns a channel for the result of the read. Without messages both results are nil.
 func (s *state) browse(from *Place, last uint64, n, maxBytes int) (list []Found, read chan browseResult) {
 	for l := s.ready.below(int(from.Level) + 1); l >= 0; l = s.ready.below(l) {
 		if l < int(from.Level) {
 			*from = Place{Level: uint8(l)}
 		}
 		level := &s.ready.levels[l]
-		level.from(from.Seq, func(it *item) bool {
+		var evicted []uint64
+		level.walk(from.Seq, func(it *item) bool {
 			if it.seq > last {
 				return false
 			}
-			it.msg.Retain(1)
+			if it.evicted() {
+				evicted = append(evicted, it.seq)
+				maxBytes -= int(it.size)
+			} else {
+				it.msg.Retain(1)
+				maxBytes -= it.msg.Footprint()
+			}
 			list = append(list, Found{it.msg, Place{it.level, it.seq}, it.redeliver, it.deliveries, it.expires})
-			maxBytes -= it.msg.Footprint()
-			return len(list) < n && maxBytes > 0
+			return len(list) < n && maxBytes > 0 && len(evicted) < fetchMax
 		})
+		if evicted != nil {
+			return nil, s.logState.browseEvicted(list, evicted)
+		}
 		if list != nil {
 			*from = list[len(list)-1].Place.Next()
 			return list, nil
@@ -196,8 +205,36 @@ func (ls *logState) browse(level uint8, c *cold, first, last uint64, maxBytes in
 	return read
 }
 
-// returned returns the requeued items whose numbers are at least from, in order.
-func (f *fifo) returned(from uint64) (back []item) {
+// browseEvicted starts reading the evicted messages seqs, which found lacks. The result ends where the read ends, and
+// leaves out the messages that are unreadable or gone. The messages stay evicted.
+func (ls *logState) browseEvicted(found []Found, seqs []uint64) chan browseResult {
+	read := make(chan browseResult, 1)
+	ls.log.ReadEach(seqs, loadBytes, func(list []store.Message, err error) {
+		g, r := browseResult{err: err}, readResult(list)
+		for _, f := range found {
+			if err != nil || !r.covers(f.Place.Seq) {
+				if f.Message != nil {
+					f.Message.Release(1)
+				}
+				continue
+			}
+			g.next = f.Place.Seq + 1
+			if f.Message == nil {
+				f.Message = r.message(f.Place.Seq)
+			}
+			if f.Message != nil {
+				g.list = append(g.list, f)
+			}
+		}
+		record.ReleaseAll(list)
+		store.Recycle(list)
+		read <- g
+	})
+	return read
+}
+
+// requeued returns the requeued items whose numbers are at least from, in order.
+func (f *fifo) requeued(from uint64) (back []item) {
 	for _, it := range f.back {
 		if it.seq >= from {
 			back = append(back, it)
@@ -209,7 +246,7 @@ func (f *fifo) returned(from uint64) (back []item) {
 
 // from calls g with the items from number seq on, in order, until g returns false.
 func (f *fifo) from(seq uint64, g func(*item) bool) {
-	back := f.returned(seq)
+	back := f.requeued(seq)
 	for i := f.search(seq); i < f.n || len(back) > 0; {
 		if len(back) > 0 && (i == f.n || back[0].seq < f.at(i).seq) {
 			if !g(&back[0]) {
@@ -225,10 +262,23 @@ func (f *fifo) from(seq uint64, g func(*item) bool) {
 	}
 }
 
+// nthItem is fifo.nth for all items before the cold part.
+func (l *level) nthItem(n int) (nth *item) {
+	if l.returned == nil {
+		return l.nth(n)
+	}
+	l.walk(0, func(it *item) bool {
+		nth = it
+		n--
+		return n >= 0
+	})
+	return nth
+}
+
 // nth returns the item that has n others before it. There must be more than n items.
 func (f *fifo) nth(n int) *item {
 	f.compact()
-	back := f.returned(0)
+	back := f.requeued(0)
 	for i := range back {
 		older := f.search(back[i].seq)
 		if i+older == n {

@@ -8,9 +8,9 @@ import (
 	"github.com/warrenmq/warren/internal/clock"
 )
 
-// The Cache bounds waiting messages, except for a head in each queue. The Cache does not bound deliveries: a consumer
-// without a prefetch limit would load a whole backlog into memory. So a queue also charges its messages to its vhost,
-// and needs less memory as the vhost's room shrinks. No message is refused or dropped for that. In the order of
+// The Cache bounds waiting messages, except for a head in each queue. The Cache bounds neither the deliveries of
+// messages that are not in the log, nor the items of evicted messages. So a queue also charges its messages to its
+// vhost, and needs less memory as the vhost's room shrinks. No message is refused or dropped for that. In the order of
 // severity:
 //
 //  1. The vhost uses half of its share. New messages go to the disk, without a head in memory.
@@ -42,7 +42,7 @@ const (
 
 // delivered returns the approximate memory of the messages that consumers have taken and not acknowledged, in bytes.
 func (s *state) delivered() int64 {
-	bytes := s.unacked.memory
+	bytes := s.unacked.memory + int64(s.unacked.evicted)*evictedOverhead
 	if s.retries != nil {
 		bytes += s.retries.memory
 	}
@@ -60,7 +60,7 @@ func (s *state) spareSlots() int64 {
 		f := &s.ready.levels[l]
 		items += max(len(f.ring)-max(f.n, fifoFirst), 0)
 	}
-	deliveries := max(len(s.unacked.slots)-max(s.unacked.n, slotsFirst), 0)
+	deliveries := max(s.unacked.slots-max(s.unacked.n, slotsFirst), 0)
 	return int64(items)*int64(unsafe.Sizeof(item{})) + int64(deliveries)*int64(unsafe.Sizeof(delivery{}))
 }
 
@@ -84,10 +84,14 @@ func (s *state) lookAhead() int64 {
 	return bytes
 }
 
-// readAheadBytes returns the approximate memory of the cold parts, in bytes. A read counts from its start. Otherwise a
-// thousand queues could begin to read before any is charged.
+// readAheadBytes returns the approximate memory of the messages that were read for cold parts and returnedItems, in
+// bytes. A read of a cold part counts from its start. Otherwise a thousand queues could begin to read before any is
+// charged.
 func (r *ready) readAheadBytes() (bytes int64) {
 	for l := r.top(); l >= 0; l = r.below(l) {
+		if returned := r.levels[l].returned; returned != nil {
+			bytes += returned.memory
+		}
 		c := r.levels[l].cold
 		if c == nil {
 			continue
@@ -139,8 +143,8 @@ func (o *order) mayLookFurther() bool {
 // chargeMessages brings the queue's charge for messages up to date.
 func (s *state) chargeMessages() {
 	bytes := s.hot() + s.ready.slack + s.delivered() + int64(s.arena.Footprint()) + s.spareSlots()
-	if s.disk.n > 0 {
-		bytes += s.ready.readAheadBytes()
+	if s.mayNeedRead() {
+		bytes += s.ready.readAheadBytes() + int64(s.ready.returned.n)*evictedOverhead
 	}
 	if s.overtaking() {
 		bytes += s.lookAhead()

@@ -31,7 +31,7 @@ type request struct {
 	started  func()
 	query    *rpc.Message    // the fields of an rpc.Query, see Host.Query
 	number   uint64          // identifies it between the nodes
-	later    <-chan struct{} // closed when earlier publishes are committed; nil: the call need not wait
+	later    <-chan struct{} // see state.barrier; nil: the call need not wait
 	response
 }
 
@@ -64,17 +64,26 @@ func (c *call) fail(err error) {
 	c.end(callAnswered)
 }
 
-// postpones reports whether c has to wait until earlier publishes are committed. If so, postpones ends c as postponed.
+// postpones reports whether c has to wait for its barrier. If so, postpones ends c as postponed.
 func (s *state) postpones(c *call) bool {
 	w := c.request
 	if w == nil || !w.kind.Waits() || w.later != nil {
 		return false
 	}
-	w.later = s.uncommitted.barrier()
+	w.later = s.barrier(w.kind)
 	if w.later != nil {
 		c.end(callPostponed)
 	}
 	return w.later != nil
+}
+
+// barrier returns a channel that a call has to wait for; nil if there is none. A call waits until earlier publishes are
+// committed. A deletion rather waits for earlier drops, because their dead letters need the log.
+func (s *state) barrier(kind rpc.Kind) <-chan struct{} {
+	if kind == rpc.Delete && s.drops != nil {
+		return s.drops.barrier()
+	}
+	return s.uncommitted.barrier()
 }
 
 // A turn selects when the runner calls a function.

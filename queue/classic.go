@@ -29,6 +29,7 @@ func (c classic) EndBatch(now int64, out *Effects) {
 	}
 	s.recordArrivals(q.work.newest, now)
 	s.trackOpen(now)
+	s.evictDeliveries(out)
 	q.slowBy(s.submit(now, out))
 	q.slowBy(s.uncommitted.slow())
 }

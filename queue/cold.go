@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"math"
 
 	"github.com/warrenmq/warren/amqp"
@@ -13,6 +14,7 @@ import (
 var (
 	hotMin    int64 = 64 << 10  // bytes at the head of a queue in use that stay in memory even if the cache is full
 	hotMax    int64 = 4 << 20   // bytes at a queue's head beyond which persistent messages are on disk only
+	evictMin  int64 = 64 << 10  // bytes of unacknowledged messages that a queue keeps even if the cache is full
 	loadBytes       = 512 << 10 // bytes per read, unless the cache is full
 )
 
@@ -55,9 +57,12 @@ type disk struct {
 }
 
 // total and totalBytes count all ready messages, in memory and on disk.
-func (s *state) total() int { return s.ready.n + s.disk.n }
+func (s *state) total() int { return s.ready.n + s.ready.returned.n + s.disk.n }
 
-func (s *state) totalBytes() int64 { return s.ready.bytes + s.disk.bytes }
+func (s *state) totalBytes() int64 { return s.ready.bytes + s.ready.returned.bytes + s.disk.bytes }
+
+// mayNeedRead reports whether any ready message may have to be read before its delivery.
+func (s *state) mayNeedRead() bool { return s.disk.n > 0 || s.ready.returned.n > 0 }
 
 // hot returns the approximate memory of the ready messages, in bytes.
 func (s *state) hot() int64 { return s.ready.memory + int64(s.ready.n)*MessageOverhead }
@@ -213,20 +218,20 @@ func (s *state) pageOut(now int64, m *amqp.Message, it item) {
 	} else {
 		s.record(s.adopt(m), &it, 0)
 	}
-	s.appendCold(now, m, &it)
+	s.appendCold(now, &it)
 }
 
-// appendCold appends a message that is already in the log to the cold part of its level.
-func (s *state) appendCold(now int64, m *amqp.Message, it *item) {
-	selected := s.selecting() && s.order == nil && s.scanCold(m, *it)
+// appendCold appends a borrowed message that is already in the log to the cold part of its level.
+func (s *state) appendCold(now int64, it *item) {
+	selected := s.selecting() && s.order == nil && s.scanCold(*it)
 	c := s.coldFrom(it.level, it.seq)
 	c.last = it.seq
 	if selected && (c.readAhead.bytes < hotMin || c.readAhead.bytes < hotMax && !s.storage.cache.Full()) {
 		ahead := *it
-		ahead.msg = s.adopt(m)
+		ahead.msg = s.adopt(it.msg)
 		c.readAhead.put(ahead)
 	}
-	c.count(it, m, 1)
+	c.count(it, 1)
 	if v := s.logState.levels; v != nil {
 		v.Put(it.seq, it.level)
 	}
@@ -265,7 +270,7 @@ func (s *state) submit(now int64, out *Effects) (slow <-chan struct{}) {
 	s.raiseWatermark()
 	d := &s.disk
 	// The messages' own memory is counted elsewhere.
-	if items := int64(s.ready.n) * MessageOverhead; items != d.counted {
+	if items := int64(s.ready.n+s.unacked.inMemory()) * MessageOverhead; items != d.counted {
 		s.storage.cache.Add(items - d.counted)
 		d.counted = items
 	}
@@ -314,6 +319,7 @@ func (s *state) resolve(now int64, upTo uint64, ok bool, out *Effects) {
 	s.undelivered.written(upTo, ok)
 	ls := s.logState
 	if !ok {
+		ls.failedFrom, ls.failedTo = cmp.Or(ls.failedFrom, ls.pending.safe+1), upTo
 		if ls.retained != nil {
 			ls.retained.failed(upTo)
 		}
@@ -483,7 +489,7 @@ func (s *state) takeCold(c *cold, rec *store.Message, it *item) (ok bool) {
 		it.deliveries, it.redeliver = ahead.deliveries, ahead.redeliver
 		ahead.msg.Release(1)
 	}
-	c.count(it, it.msg, -1)
+	c.count(it, -1)
 	return true
 }
 

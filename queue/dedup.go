@@ -226,8 +226,8 @@ func (d *deduplicator) dequeuePurged() {
 		return
 	}
 	stays := make(map[uint64]bool)
-	for i := range d.s.unacked.slots {
-		if delivery := &d.s.unacked.slots[i]; delivery.msg != nil {
+	for _, delivery := range d.s.unacked.all() {
+		if !delivery.bare() {
 			stays[delivery.seq] = true
 		}
 	}

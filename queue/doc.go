@@ -39,6 +39,7 @@
 //  5. A dead message in the log stays there until the owner reports that its dead letter has arrived or is dropped
 //     (state.drop, letterInFlight.resolve).
 //  6. The memory budget delays deliveries and reads, but never refuses or drops a message (state.checkBudget).
+//  7. A message is evicted only while the log has stored it, and only after its delivery (state.evictDeliveries).
 //
 // # Where a confirm is held and released
 //
@@ -66,6 +67,10 @@
 // Backlogs. Of its cold part a queue knows only the range of numbers. When the hot part exceeds its share of the Cache,
 // new messages go to the log only. The start of the cold part is paged in when the hot part runs low (cold.go). A queue
 // with priorities has both parts for each priority, in one log (seqset.Levels).
+//
+// Eviction. While the Cache is full, an unacknowledged message that is in the log leaves memory, and only its item
+// stays (eviction.go). If the message is requeued, the item waits beside the hot part, and the message is read when it
+// is needed. If the message is dead-lettered, it counts as unacknowledged until it has been read.
 //
 // Retries and dead letters. A returned message waits for its next attempt in a timing wheel (retry.go). A dead letter
 // that has not reached its destinations stays in the log. Such letters are sets of numbers, one set for each cause of
@@ -95,8 +100,8 @@
 //	actor             queue, batch, event, calls, methods, effects, flusher, timeout, live
 //	engines           engine, host, publication, managed_log, type; upstream and start for streams
 //	other nodes       lead, handover, proxy*, peer*
-//	classic engine    classic, state, ready, fifo, unacked, consumers, expiry, retry
-//	log               log, log_state, cold, pending, uncommitted, watermark, recover, contents
+//	classic engine    classic, state, settle, ready, fifo, unacked, consumers, expiry, retry
+//	log               log, log_state, cold, eviction*, pending, uncommitted, watermark, recover, contents
 //	dead letters      deadletter*, undelivered*, attempt, refusal
 //	out of order      order*, selection*, readahead
 //	duplicates        dedup; checks for transactions

@@ -40,7 +40,8 @@ func (s *state) expire(now int64, out *Effects) {
 		}
 		s.times.Pop()
 		if it, ok := s.ready.remove(d.Seq); ok {
-			s.drop(it, Expired, out)
+			s.dirty = s.dirty || it.evicted() // the next message may need no read
+			s.dropInTurn(it, 0, Expired, out)
 		}
 	}
 }
@@ -58,6 +59,8 @@ func (s *state) deadline() int64 {
 	}
 	if p := s.ready.peek(); p != nil {
 		sooner(p.expires)
+	} else if r, head := s.ready.unreadHead(); r != nil && r.idle() {
+		sooner(head.expires)
 	}
 	if s.times != nil && !s.disk.overdue {
 		sooner(s.times.Next())
@@ -119,7 +122,7 @@ func (s *state) willExpire(now int64, it *item) {
 	s.times.Add(now, it.expires, it.seq)
 }
 
-// indexTimes rebuilds times from the messages in memory, and from the entries of old whose messages are cold.
+// indexTimes rebuilds times from the items, and from the entries of old whose messages are cold.
 func (s *state) indexTimes(now int64, old *timewheel.Wheel) {
 	s.times, s.disk.overdue = nil, false
 	if !s.set.ExpireAnywhere {
@@ -127,7 +130,10 @@ func (s *state) indexTimes(now int64, old *timewheel.Wheel) {
 	}
 	s.times = new(timewheel.Wheel)
 	for l := range s.ready.levels {
-		s.ready.levels[l].each(func(it *item) { s.willExpire(now, it) })
+		s.ready.levels[l].walk(0, func(it *item) bool {
+			s.willExpire(now, it)
+			return true
+		})
 	}
 	if old == nil || s.disk.n == 0 {
 		return

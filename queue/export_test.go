@@ -39,3 +39,13 @@ func ExpiryTimes(q *Queue) (n int) {
 	q.do(inTurn, func(int64) { n = q.state.times.Len() })
 	return n
 }
+
+// DeferredDrops returns the number of messages that wait for a read before they are dropped.
+func DeferredDrops(q *Queue) (n int) {
+	q.do(atOnce, func(int64) {
+		if drops := q.state.drops; drops != nil {
+			n = drops.list.Len()
+		}
+	})
+	return n
+}

@@ -10,13 +10,17 @@ import (
 
 // An item is a message's entry in a queue.
 type item struct {
-	msg        *amqp.Message // holds one reference
+	msg        *amqp.Message // holds one reference; nil while the message is evicted
 	seq        uint64        // order of arrival
 	expires    int64         // Unix milliseconds; 0: never
 	deliveries uint32        // how often it was delivered and requeued
 	redeliver  bool
 	logged     bool  // it is in the log
 	level      uint8 // effective priority
+
+	// These stand for an evicted message: see body. They are set when the item is delivered.
+	persistent bool
+	size       uint32
 }
 
 // set copies *from to *it field by field. A copy of the whole struct would stall the processor until the fields that
@@ -24,10 +28,14 @@ type item struct {
 func (it *item) set(from *item) {
 	it.msg, it.seq, it.expires, it.deliveries = from.msg, from.seq, from.expires, from.deliveries
 	it.redeliver, it.logged, it.level = from.redeliver, from.logged, from.level
+	it.persistent, it.size = from.persistent, from.size
 }
 
 // Before implements container.Ordered.
 func (it item) Before(other item) bool { return it.seq < other.seq }
+
+// Key implements container.Keyed.
+func (it item) Key() uint64 { return it.seq }
 
 // A fifo holds ready items in order of arrival. New items are appended to a ring. Requeued items are kept in a heap by
 // seq, so that each gets its old position whatever the order of requeuing. An item that is removed from the middle of

@@ -147,6 +147,7 @@ func (q *Queue) stepDown(now int64) {
 	s.unanswered(px, out)
 	s.uncommitted.drop()
 	s.dropRetries()
+	s.cancelDrops()
 	s.undelivered.drop()
 	s.firstAttempts = nil
 	peers := s.peers
@@ -210,8 +211,8 @@ func (s *state) unanswered(px *Proxy, out *Effects) {
 		for l := range s.ready.levels {
 			s.ready.levels[l].each(func(it *item) { messages[it.seq] = it.msg })
 		}
-		for i := range s.unacked.slots {
-			if d := &s.unacked.slots[i]; d.used && d.msg != nil {
+		for _, d := range s.unacked.all() {
+			if d.msg != nil {
 				messages[d.seq] = d.msg
 			}
 		}

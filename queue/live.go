@@ -18,6 +18,7 @@ type live struct {
 	times       *timewheel.Wheel // when messages expire, only with Settings.ExpireAnywhere
 	retries     *retries         // nil if no message waits for a retry
 	undelivered *undelivered     // nil if no dead letter has to be sent again
+	drops       *deferredDrops   // nil if no evicted message waits to be dropped
 	order       *order           // nil without order by key
 	dedup       *deduplicator    // nil if the queue knows no ids
 	disk        disk
@@ -89,7 +90,7 @@ func (s *state) end() bool {
 		l.current = nil
 	}
 	if l == idleLive || len(l.members) > 0 || len(l.consumers.all)+len(l.consumers.starved) > 0 ||
-		l.ready.n > 0 || l.disk.n > 0 || l.disk.counted != 0 || l.unacked.n > 0 || l.uncommitted.len() > 0 ||
+		s.total() > 0 || l.disk.counted != 0 || l.unacked.n > 0 || l.uncommitted.len() > 0 ||
 		l.retries != nil || l.undelivered != nil || l.firstAttempts != nil || l.dedup != nil || !l.arena.Empty() ||
 		l.uncommitted.opening != nil || l.disk.messagesCharged != 0 ||
 		l.order != nil && (len(l.order.keys) > 0 || l.order.until != 0) {
@@ -97,14 +98,13 @@ func (s *state) end() bool {
 	}
 	s.chargeTimers(0)
 	s.gen, s.live = l.unacked.gen, idleLive
-	ring, slots := l.one[0].ring, l.unacked.slots // kept for the next queue's first messages
+	ring, u := l.one[0].ring, l.unacked // kept for the next queue's first messages
 	*l = live{}
 	if len(ring) <= fifoFirst {
 		l.one[0].ring = ring
 	}
-	if cap(slots) <= slotsFirst {
-		clear(slots)
-		l.unacked.slots = slots[:0]
+	if u.slots <= slotsFirst {
+		l.unacked.pages, l.unacked.slots, l.unacked.free = u.pages, u.slots, u.free
 	}
 	lives.Put(l)
 	return true

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
@@ -22,6 +21,9 @@ type logState struct {
 
 	delivered, deliveredLogged uint64 // highest number delivered after a wait, and the highest passed to the log
 	maybeDelivered             uint64 // highest number that may have been delivered before a restart
+
+	// Writes have failed within this range. Without mirrors these messages may be delivered all the same.
+	failedFrom, failedTo uint64
 
 	undelivered *seqset.Bitmap   // undelivered.all; nil if there are no undelivered letters
 	inFlight    *lettersInFlight // nil until the first dead letter
@@ -44,6 +46,15 @@ func (ls *logState) addLetter(seq uint64) {
 		ls.letters = map[uint64]struct{}{}
 	}
 	ls.letters[seq] = struct{}{}
+}
+
+// lacks reports whether a message is not in the log, because it could not be written.
+func (ls *logState) lacks(seq uint64) bool {
+	if seq < ls.failedFrom || seq > ls.failedTo {
+		return false
+	}
+	n, _ := ls.log.Count(seq, seq)
+	return n == 0
 }
 
 // isMasked reports whether a number is acknowledged, or belongs to an undelivered letter. The log may have a masked
@@ -177,6 +188,17 @@ func (a *amount) change(from, to amount) {
 	a.persistent.bytes += to.persistent.bytes - from.persistent.bytes
 }
 
+// add counts the message of an item, which may be evicted, n times; n may be negative.
+func (a *amount) add(it *item, n int) {
+	size, persistent := it.body()
+	a.n += n
+	a.bytes += int64(n * size)
+	if persistent {
+		a.persistent.n += n
+		a.persistent.bytes += int64(n * size)
+	}
+}
+
 // A read is a request to load messages of a cold part into memory.
 type read struct {
 	purpose purpose
@@ -199,10 +221,8 @@ const (
 func (c *cold) holds(seq uint64) bool { return c != nil && seq >= c.first && seq <= c.last }
 
 // count adds a message to the amount n times; n may be negative. A new message must be the last one.
-func (c *cold) count(it *item, m *amqp.Message, n int) {
-	c.n += n
-	c.bytes += int64(n * m.Size)
-	c.persistent.add(m, n)
+func (c *cold) count(it *item, n int) {
+	c.add(it, n)
 	c.expires = c.expires || it.expires != 0
 }
 

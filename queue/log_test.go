@@ -12,11 +12,12 @@ import (
 	"github.com/warrenmq/warren/internal/trace"
 )
 
-// tiny makes the hot part so small that two messages of 1000 bytes fill it, and one is read at a time.
+// tiny makes the hot part so small that two messages of 1000 bytes fill it, and one is read at a time. A full
+// cache evicts each unacknowledged message.
 func tiny(t testing.TB) {
-	min, max, load := hotMin, hotMax, loadBytes
-	hotMin, hotMax, loadBytes = 2000, 2000, 1000
-	t.Cleanup(func() { hotMin, hotMax, loadBytes = min, max, load })
+	min, max, evict, load := hotMin, hotMax, evictMin, loadBytes
+	hotMin, hotMax, evictMin, loadBytes = 2000, 2000, 0, 1000
+	t.Cleanup(func() { hotMin, hotMax, evictMin, loadBytes = min, max, evict, load })
 }
 
 // A stage is a durable queue on a fakeLog with one client, which writes down what it sees.

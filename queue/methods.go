@@ -242,7 +242,8 @@ func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 	s, out := &q.state, &q.work.out
 	used := len(s.consumers.all) > 0
 	// Retries, uncommitted messages and dead letters count too, because their publishes are or will be confirmed.
-	empty := s.total()+s.retries.len()+s.uncommitted.len() == 0 && s.undelivered == nil && s.firstAttempts == nil
+	empty := s.total()+s.retries.len()+s.uncommitted.len() == 0 && s.undelivered == nil &&
+		s.firstAttempts == nil && s.drops == nil
 	if local := q.localConsumers(); local != nil {
 		used, empty = local.Usage()
 	}
@@ -294,6 +295,7 @@ func (q *Queue) Halt() {
 func (q *Queue) Stop() {
 	q.do(q.shutdownTurn(), func(int64) {
 		q.state.final = stopped
+		q.state.cancelDrops()
 		q.state.uncommitted.drop()
 		q.state.uncommitted.open()
 		if ls := q.state.logState; ls != nil {

@@ -34,6 +34,9 @@ type order struct {
 	until    int64 // end of the grace after a change of the leader, Unix milliseconds; 0: there is none
 	absences []absence
 
+	unkeyed     []Handle // evicted deliveries whose keys are unknown; some may be settled. See readKeys
+	readingKeys bool
+
 	unused  *key
 	nUnused int
 }
@@ -67,12 +70,17 @@ func (s *state) regroup() {
 	if old != nil {
 		o.inherit(old)
 	}
-	for i := range s.unacked.slots {
-		d := &s.unacked.slots[i]
+	known := old != nil && old.sameKeys(&o.Grouping) && len(old.unkeyed) == 0
+	for h, d := range s.unacked.all() {
 		if d.msg != nil {
 			d.key = o.idOf(d.msg)
+		} else if d.evicted() && !known {
+			d.key, o.unkeyed = 0, append(o.unkeyed, h)
 		}
 		o.hold(d.key, nil)
+		if d.evicted() && d.key != 0 {
+			o.keys[d.key].name = old.keys[d.key].name
+		}
 	}
 	for _, g := range s.peers {
 		for id, n := range g.holds {
@@ -92,7 +100,7 @@ func (o *order) inherit(old *order) {
 			o.hold(id, nil)
 		}
 	}
-	if o.RetryPass || o.Header != old.Header || o.RoutingKey != old.RoutingKey {
+	if o.RetryPass || !o.sameKeys(&old.Grouping) {
 		return
 	}
 	for seq, k := range old.retrying {
@@ -208,12 +216,12 @@ func (o *order) releaseKey(id keyID, back bool) {
 // message is ready.
 func (o *order) admits(m *amqp.Message, id *keyID) bool {
 	*id = o.idOf(m)
-	return o.until == 0 && o.keys[*id] == nil
+	return !o.suspended() && o.keys[*id] == nil
 }
 
-// addToBacklog puts a ready message into the backlog of its key, and returns the length of that backlog.
-func (o *order) addToBacklog(it *item) int {
-	k := o.key(o.idOf(it.msg))
+// addToBacklog puts a ready message into the backlog of its key id, and returns the length of that backlog.
+func (o *order) addToBacklog(it *item, id keyID) int {
+	k := o.key(id)
 	l := k.backlog(it.level)
 	l.Add(it.seq)
 	o.waiting++
@@ -230,12 +238,17 @@ func (o *order) addToBacklog(it *item) int {
 	return n
 }
 
-// delay makes a message that waits for a retry hold its key, unless later messages may overtake.
-func (o *order) delay(it *item) {
+// delay makes a message that waits for a retry hold its key, unless later messages may overtake. held is as for
+// idOfReturned.
+func (o *order) delay(it *item, held keyID) {
 	if o == nil || o.RetryPass {
 		return
 	}
-	if id := o.idOf(it.msg); id != 0 {
+	switch id := o.idOfReturned(it, held); {
+	case id == 0:
+	case it.evicted():
+		o.delayKey(it.seq, id, o.keys[id].name)
+	default:
 		o.delayKey(it.seq, id, o.nameOf(it.msg))
 	}
 }
@@ -329,7 +342,7 @@ func (o *order) takeFirst(k *key, it *item) {
 // without a client's action: after a read, a higher watermark or the grace.
 func (o *order) choose(now int64, owned bool, it *item, out *Effects) (k *key, waits bool) {
 	s := o.s
-	for o.until == 0 && !s.pausesSubscription() {
+	for !o.suspended() && !s.pausesSubscription() {
 		k = o.best(owned)
 		above := -1
 		if k != nil {
@@ -393,9 +406,12 @@ func (o *order) advance(above int) presence {
 	s := o.s
 	for l := s.ready.top(); l > above; l = s.ready.below(l) {
 		level := &s.ready.levels[l]
-		if it := level.seek(o.cursors[l]); it != nil {
+		if it := level.next(o.cursors[l]); it != nil && it.evicted() {
+			o.wanted = Place{uint8(l), it.seq}
+			return unread
+		} else if it != nil {
 			o.cursors[l] = it.seq + 1
-			o.addToBacklog(it)
+			o.addToBacklog(it, o.idOf(it.msg))
 			return present
 		}
 		if c := level.cold; c != nil && c.last >= o.cursors[l] {
@@ -414,7 +430,11 @@ func (o *order) readWanted(q *Queue) {
 		return
 	}
 	o.wanted.Seq = 0
-	switch c := s.ready.levels[p.Level].cold; {
+	switch c, r := s.ready.levels[p.Level].cold, s.ready.levels[p.Level].returned; {
+	case r.unread(p.Seq) && p.Seq >= o.cursors[p.Level]:
+		r.wantFrom(p.Seq)
+	case r.unread(p.Seq):
+		r.want(p.Seq, func() []uint64 { return o.nextOf(p, r.unread) })
 	case !c.holds(p.Seq):
 		s.wake()
 	case c.reading != nil: // its result makes the queue try again
@@ -423,13 +443,13 @@ func (o *order) readWanted(q *Queue) {
 	case p.Seq >= o.cursors[p.Level]:
 		s.startReadAhead(p.Level, &read{purpose: toScan, from: p.Seq}, q)
 	default:
-		s.startReadAhead(p.Level, &read{purpose: toReadAhead, seqs: o.nextOf(p, c)}, q)
+		s.startReadAhead(p.Level, &read{purpose: toReadAhead, seqs: o.nextOf(p, c.readAhead.lacks)}, q)
 	}
 }
 
-// nextOf returns the number of the message at p, and the numbers of later messages in c that will be needed soon. These
-// are the unread messages near the heads of the backlogs that may move now.
-func (o *order) nextOf(p Place, c *cold) []uint64 {
+// nextOf returns the number of the message at p, and the numbers of later unread messages that will be needed soon.
+// These are near the heads of the backlogs that may move now.
+func (o *order) nextOf(p Place, unread func(seq uint64) bool) []uint64 {
 	seqs := []uint64{p.Seq}
 	add := func(keys keyHeap) {
 		for _, k := range keys[:min(len(keys), fetchMax/keyReadAhead)] {
@@ -437,7 +457,7 @@ func (o *order) nextOf(p Place, c *cold) []uint64 {
 				continue
 			}
 			k.backlogs[0].Upcoming(keyReadAhead, func(seq uint64) {
-				if _, known := c.readAhead.items[seq]; !known && seq > p.Seq {
+				if seq > p.Seq && unread(seq) {
 					seqs = append(seqs, seq)
 				}
 			})
@@ -452,11 +472,11 @@ func (o *order) nextOf(p Place, c *cold) []uint64 {
 
 // scanned moves a level's cursor past the messages that were read from its cold part, up to next. o may be nil.
 func (o *order) scanned(level uint8, c *cold, r *read, list []store.Message, next uint64, q *Queue) {
-	if o == nil || r.from != max(c.first, o.cursors[level]) || o.s.ready.levels[level].seek(o.cursors[level]) != nil {
+	if o == nil || r.from != max(c.first, o.cursors[level]) || o.s.ready.levels[level].next(o.cursors[level]) != nil {
 		record.ReleaseAll(list) // the cursor has been reset
 		return
 	}
-	o.s.applyReadAhead(c, r, list, q, func(it *item) bool { return o.addToBacklog(it) <= keyReadAhead })
+	o.s.applyReadAhead(c, r, list, q, func(it *item) bool { return o.addToBacklog(it, o.idOf(it.msg)) <= keyReadAhead })
 	o.cursors[level] = next
 }
 
@@ -489,8 +509,8 @@ func (q *Queue) HeldKeys(n int) (list []HeldKey, err error) {
 			return
 		}
 		holders := map[keyID]*delivery{}
-		for i := range q.state.unacked.slots {
-			if d := &q.state.unacked.slots[i]; d.msg != nil {
+		for _, d := range q.state.unacked.all() {
+			if !d.bare() {
 				holders[d.key] = d
 			}
 		}
@@ -500,7 +520,9 @@ func (q *Queue) HeldKeys(n int) (list []HeldKey, err error) {
 				h.First = k.head().Seq
 			}
 			if d := holders[id]; d != nil {
-				h.Key = o.nameOf(d.msg)
+				if d.msg != nil {
+					h.Key = o.nameOf(d.msg)
+				}
 				if d.consumer != nil {
 					h.Consumer = d.consumer.Tag
 				}

@@ -53,6 +53,19 @@ func (g *Grouping) idOf(m *amqp.Message) keyID {
 	return 0
 }
 
+// idOfReturned returns the ID of the key of a message that has been delivered. held is the key that the delivery held.
+func (g *Grouping) idOfReturned(it *item, held keyID) keyID {
+	if it.evicted() {
+		return held
+	}
+	return g.idOf(it.msg)
+}
+
+// sameKeys reports whether each message has the same key in g and in other.
+func (g *Grouping) sameKeys(other *Grouping) bool {
+	return g.Header == other.Header && g.RoutingKey == other.RoutingKey
+}
+
 // A key is the state of a key that is in use: some of its messages are unsettled, wait for a retry, or were passed
 // over.
 type key struct {
@@ -60,7 +73,7 @@ type key struct {
 	unsettled int       // deliveries and reservations, including those that an earlier leader has made
 	owner     *Consumer // has all of these and may get more; nil: no consumer may until they are settled
 	delayed   int       // messages that hold the key while they wait for a retry
-	name      string    // set only if there were any
+	name      string    // set only if there were any, or if a message was evicted
 
 	backlogs []backlog // the ready messages that the cursors have passed, by descending level; no backlog is empty
 	one      [1]backlog

@@ -154,7 +154,7 @@ func (l *tardyLog) deliverResults() bool {
 func newKeySim(t *testing.T, seed uint64) *keySim {
 	s := &keySim{t: t, r: rand.New(rand.NewPCG(seed, 2)), set: NoSettings()}
 	s.log = &tardyLog{fakeLog: newFakeLog(t), s: s}
-	s.cache = &Cache{Limit: anyOf[int64](s, 3000, 1<<20)}
+	s.cache = &Cache{Limit: anyOf[int64](s, 1, 3000, 1<<20)}
 	s.cfg = Config{VHost: "/", Name: "q", Durable: true, MaxPriority: anyOf[uint8](s, 0, 0, 2)}
 	s.keys, s.changing = anyOf(s, 2, 4, 12), anyOf(s, false, true)
 	hotMax = anyOf[int64](s, 2000, 8000, 1<<20)
@@ -497,7 +497,7 @@ func (s *keySim) audit() {
 			return
 		}
 		unsettled, delayed, waiting := map[keyID]int{}, 0, o.keyless.waiting()
-		for _, d := range st.unacked.slots {
+		for _, d := range st.unacked.all() {
 			unsettled[d.key]++
 		}
 		for _, g := range st.peers {

@@ -212,7 +212,7 @@ func (p *Peer) receive(now int64, rpcSession uint64, messages []rpc.Message) {
 			continue // the other node repeats it to the next leader
 		}
 		if n.Kind.Waits() {
-			if later := q.state.uncommitted.barrier(); later != nil {
+			if later := q.state.barrier(n.Kind); later != nil {
 				p.answerLater(later, *n)
 				continue
 			}
@@ -227,7 +227,7 @@ func (p *Peer) receive(now int64, rpcSession uint64, messages []rpc.Message) {
 	}
 }
 
-// answerLater answers a call once the earlier publishes are committed.
+// answerLater answers a call after its state.barrier.
 func (p *Peer) answerLater(later <-chan struct{}, n rpc.Message) {
 	n.Message, n.More = nil, nil // they are borrowed; only calls of streams have a More, and those never wait
 	p.after(later, func(now int64) {
@@ -463,10 +463,10 @@ func (p *Peer) bounced(now int64, h Handle, closing bool) {
 		return
 	}
 	if closing {
-		s.release(now, d.item)
+		s.release(now, d.item, d.key)
 	} else {
 		s.uncountAttempt(&d.item)
-		s.restore(now, d.item)
+		s.restore(now, d.item, d.key)
 	}
 	s.order.releaseKey(d.key, true)
 	if c := d.consumer; c != nil {

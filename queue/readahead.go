@@ -15,7 +15,7 @@ type presence uint8
 
 const (
 	absent  presence = iota // it is not ready any more
-	unread                  // it may be in the cold part, and has to be read: see startReadAhead
+	unread                  // it has to be read: see startReadAhead and returnedItems.want
 	present                 // it is in memory
 )
 
@@ -41,6 +41,12 @@ func (p *readAhead) put(it item) {
 	}
 	p.items[it.seq] = it
 	p.bytes += it.footprint()
+}
+
+// lacks reports whether message seq has not been read.
+func (p *readAhead) lacks(seq uint64) bool {
+	_, known := p.items[seq]
+	return !known
 }
 
 // take removes an item, whose reference becomes the caller's.
@@ -71,9 +77,15 @@ func (r *ready) locate(p Place, it *item) presence {
 	l := &r.levels[p.Level]
 	c := l.cold
 	if !c.holds(p.Seq) {
-		found, _ := l.find(p.Seq)
+		found := l.returned.find(p.Seq)
+		if found == nil {
+			found, _ = l.find(p.Seq)
+		}
 		if found == nil {
 			return absent
+		}
+		if found.msg == nil {
+			return unread
 		}
 		it.set(found)
 		return present
@@ -95,15 +107,13 @@ func (r *ready) locate(p Place, it *item) presence {
 
 // extract removes a message that locate has just found from the ready messages. *it gets the queue's reference.
 func (s *state) extract(it *item) {
-	l := &s.ready.levels[it.level]
-	c := l.cold
+	c := s.ready.levels[it.level].cold
 	if !c.holds(it.seq) {
-		l.remove(it.seq)
-		s.ready.removed(it)
+		s.ready.removeFrom(it.level, it.seq)
 		return
 	}
 	c.readAhead.take(it.seq)
-	c.count(it, it.msg, -1)
+	c.count(it, -1)
 	c.detach(it.seq, it.msg.Size)
 	s.updateTotals(it.level)
 }
@@ -111,19 +121,24 @@ func (s *state) extract(it *item) {
 // startReadAhead starts reading messages of a level's cold part ahead of their turn. The messages stay cold. The read
 // covers r.seqs, or else all numbers from r.from on. No other read of that part may be in progress.
 func (s *state) startReadAhead(level uint8, r *read, q *Queue) {
-	load, most := loadBytes, hotMax
-	if s.storage.cache.Full() || s.disk.pressure.spills {
-		load, most = min(load, int(hotMin)), hotMin
-	}
-	if s.disk.pressure.exhausted {
-		load, most = min(load, exhaustedLoad), exhaustedLoad
-	}
+	load, most := s.readAheadLimits()
 	if c := s.ready.levels[level].cold; c.readAhead.bytes > most {
 		c.readAhead.clear()
 	}
 	slices.Sort(r.seqs)
 	r.seqs = slices.Compact(r.seqs)
 	s.read(level, r, load, q)
+}
+
+// readAheadLimits returns the size of the next read, and how much of the earlier reads a level may keep, in bytes.
+func (s *state) readAheadLimits() (load int, most int64) {
+	switch p := &s.disk.pressure; {
+	case p.exhausted:
+		return min(loadBytes, int(hotMin), exhaustedLoad), exhaustedLoad
+	case p.spills || s.storage.cache.Full():
+		return min(loadBytes, int(hotMin)), hotMin
+	}
+	return loadBytes, hotMax
 }
 
 // applyReadAhead applies the result of startReadAhead. wanted is called for each ready message, in order. A copy of the

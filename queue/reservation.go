@@ -56,10 +56,16 @@ func (s *state) reserve(now int64, list []Found) []Reservation {
 // reserveIn reserves messages of one level.
 func (s *state) reserveIn(level uint8, list []Found, reservations []Reservation, m *member) {
 	for i := range list {
-		if it, ok := s.ready.levels[level].remove(list[i].Place.Seq); ok {
-			s.ready.removed(&it)
-			reservations[i] = s.newReservation(it, m)
+		it, ok := s.ready.removeFrom(level, list[i].Place.Seq)
+		if !ok {
+			continue
 		}
+		if it.evicted() {
+			it.msg = list[i].Message
+			it.msg.Retain(1)
+			s.wake() // the next message may need no read
+		}
+		reservations[i] = s.newReservation(it, m)
 	}
 	c := s.ready.levels[level].cold
 	if c == nil {
@@ -81,7 +87,7 @@ func (s *state) reserveIn(level uint8, list []Found, reservations []Reservation,
 			msg: f.Message, seq: seq, expires: f.expires, deliveries: f.Deliveries, redeliver: f.Redelivered,
 			logged: true, level: level,
 		}
-		c.count(&it, it.msg, -1)
+		c.count(&it, -1)
 		c.detach(seq, it.msg.Size)
 		reservations[i] = s.newReservation(it, m)
 	}

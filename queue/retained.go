@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"encoding/binary"
 	"math"
 	"slices"
@@ -28,8 +27,6 @@ type retainedMessages struct {
 	// The messages up to this number are not retained. Some of these messages were in memory only when the retained set
 	// began, and a cold part can only follow such messages.
 	floor uint64
-	// Writes have failed within this range. Without mirrors these messages may be delivered all the same.
-	failedFrom, failedTo uint64
 
 	times  []arrivalTime // ascending
 	stored int           // of times that have not changed since the last record
@@ -74,8 +71,8 @@ func (s *state) openRetained(now int64) *retainedMessages {
 	for l := range s.ready.levels {
 		s.ready.levels[l].each(unlogged)
 	}
-	for i := range s.unacked.slots {
-		unlogged(&s.unacked.slots[i].item)
+	for _, d := range s.unacked.all() {
+		unlogged(&d.item)
 	}
 	if s.retries != nil {
 		for _, it := range s.retries.kept {
@@ -94,7 +91,7 @@ func (s *state) acked(it *item, size int) {
 	}
 	ls := s.logState
 	a := ls.retained
-	if a == nil || it.seq <= a.floor || a.lacks(it.seq) {
+	if a == nil || it.seq <= a.floor || ls.lacks(it.seq) {
 		s.done(it)
 		return
 	}
@@ -114,19 +111,9 @@ func (s *state) acked(it *item, size int) {
 	a.kept.n, a.kept.bytes, ls.changed = a.kept.n+1, a.kept.bytes+int64(size), true
 }
 
-// lacks reports whether a message is not in the log, because it could not be written.
-func (a *retainedMessages) lacks(seq uint64) bool {
-	if seq < a.failedFrom || seq > a.failedTo {
-		return false
-	}
-	n, _ := a.s.logState.log.Count(seq, seq)
-	return n == 0
-}
-
 // failed handles the failure of the writes up to a number. Some of these messages may be acknowledged already.
 func (a *retainedMessages) failed(upTo uint64) {
 	ls := a.s.logState
-	a.failedFrom, a.failedTo = cmp.Or(a.failedFrom, ls.pending.safe+1), upTo
 	if ls.acked.Count(ls.pending.safe+1, upTo) > 0 {
 		a.kept = a.amountFrom(0)
 	}

@@ -41,18 +41,16 @@ func (r *Retry) wait(n uint32, why Verdict) int64 {
 type retries struct {
 	s *state
 
-	n          int
-	bytes      int64 // of bodies
-	persistent share // part of n and bytes
-	times      timewheel.Wheel
-	kept       map[uint64]item // messages that are not in the log, by number
-	memory     int64           // of kept, see memoryOf
-	asked      []uint64        // numbers of the messages being read
-	full       bool            // there is no room in memory for the due messages
+	amount
+	times  timewheel.Wheel
+	kept   map[uint64]item // messages that are not in the log, by number
+	memory int64           // of kept, see memoryOf
+	asked  []uint64        // numbers of the messages being read
+	full   bool            // there is no room in memory for the due messages
 }
 
-// delayRetry delays an item by wait milliseconds.
-func (s *state) delayRetry(now int64, it item, wait int64) {
+// delayRetry delays an item by wait milliseconds. key is as for state.restore.
+func (s *state) delayRetry(now int64, it item, key keyID, wait int64) {
 	r := s.retries
 	if r == nil {
 		r = &retries{s: s}
@@ -62,13 +60,11 @@ func (s *state) delayRetry(now int64, it item, wait int64) {
 	if it.expires != 0 {
 		at = min(at, it.expires)
 	}
-	r.n++
-	r.bytes += int64(it.msg.Size)
-	r.persistent.add(it.msg, 1)
+	r.add(&it, 1)
 	r.times.Add(now, at, it.seq)
-	s.order.delay(&it)
+	s.order.delay(&it, key)
 	if it.logged {
-		it.msg.Release(1)
+		it.release()
 		return
 	}
 	if r.kept == nil {
@@ -199,10 +195,8 @@ func (r *retries) keptBytes() (n int64) {
 
 // restore makes a delayed item ready.
 func (r *retries) restore(now int64, it item) {
-	r.n--
-	r.bytes -= int64(it.msg.Size)
-	r.persistent.add(it.msg, -1)
-	r.s.restore(now, it)
+	r.add(&it, -1)
+	r.s.restore(now, it, 0)
 }
 
 // freeIfEmpty removes r from its queue if no message waits.

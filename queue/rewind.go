@@ -128,14 +128,13 @@ func (s *state) extendCold(level uint8, first uint64) {
 	c.unread()
 	c.first, c.last, c.expires, c.detached = min(c.first, first), max(c.last, s.newest()), true, nil
 	var later []uint64
-	l.from(c.first, func(it *item) bool {
+	l.walk(c.first, func(it *item) bool {
 		later = append(later, it.seq)
 		return true
 	})
 	for _, seq := range slices.Backward(later) {
-		it, _ := l.remove(seq)
-		s.ready.removed(&it)
-		it.msg.Release(1)
+		it, _ := s.ready.removeFrom(level, seq)
+		it.release()
 		if ls.levels != nil {
 			ls.levels.Put(seq, level)
 		}
@@ -148,8 +147,8 @@ func (s *state) extendCold(level uint8, first uint64) {
 			c.detach(seq, int(size))
 		}
 	}
-	for i := range s.unacked.slots {
-		if d := &s.unacked.slots[i]; d.msg != nil && d.logged {
+	for _, d := range s.unacked.all() {
+		if d.logged {
 			detach(d.seq)
 		}
 	}
@@ -163,8 +162,8 @@ func (s *state) extendCold(level uint8, first uint64) {
 		detach(seq)
 	}
 	s.dedup.detachRecords(c, c.first)
-	if a := ls.retained; a != nil {
-		ls.forgetUnwritten(level, max(c.first, a.failedFrom), min(c.last, a.failedTo))
+	if ls.retained != nil {
+		ls.forgetUnwritten(level, max(c.first, ls.failedFrom), min(c.last, ls.failedTo))
 	}
 	ls.recount(level, c)
 	c.persistent = share{c.n, c.bytes}

@@ -39,6 +39,8 @@ type selection struct {
 type filterCursor struct {
 	next    uint64          // lowest number that it has not looked at
 	matches seqset.MinQueue // selected messages below cursor. Some may have left the queue meanwhile
+
+	unchecked int // evicted messages that have joined matches since it was empty; they may not be selected
 }
 
 // selections holds the selections of a queue that this node leads.
@@ -54,8 +56,9 @@ type selections struct {
 }
 
 const (
-	idleSelectionsMax = 16
-	examineMax        = 8192 // messages in memory that one batch looks at, so that other clients get their turn
+	idleSelectionsMax   = 16
+	uncheckedMatchesMax = 1024 // see filterCursor.unchecked; beyond that the cursor starts over
+	examineMax          = 8192 // messages in memory that one batch looks at, so that other clients get their turn
 )
 
 // parseSelector returns the selector in a consumer's arguments; nil if there is none.
@@ -247,6 +250,9 @@ func (s *state) first(now int64, it *item, out *Effects) presence {
 		it.set(p)
 		return present
 	}
+	if r, head := s.ready.unreadHead(); r != nil {
+		r.wantFrom(head.seq)
+	}
 	if s.total() > 0 {
 		return unread
 	}
@@ -259,16 +265,18 @@ func (sel *selection) nextIn(now int64, level uint8, it *item, out *Effects) pre
 	v := &sel.cursors[level]
 	for !s.pausesSubscription() {
 		if v.matches.Len() == 0 {
+			v.unchecked = 0
 			if found := sel.scan(level); found != present {
 				return found
 			}
 		}
 		p := Place{level, v.matches.Peek()}
+		doubtful := v.unchecked > 0 || sel.selector.UsesDeliveryState()
 		switch found := s.ready.locate(p, it); {
 		case found == unread:
 			sel.wants, sel.wanted = true, level
 			return unread
-		case found == absent || sel.selector.UsesDeliveryState() && !s.selects(sel, it) || !s.order.offers(it):
+		case found == absent || doubtful && !s.selects(sel, it) || !s.order.offers(it):
 		case s.dropReason(now, it) != "":
 			s.extract(it)
 			s.drop(*it, s.dropReason(now, it), out)
@@ -287,7 +295,11 @@ func (sel *selection) scan(level uint8) presence {
 		return absent
 	}
 	v, l := &sel.cursors[level], &s.ready.levels[level]
-	for it := l.seek(v.next); it != nil; it = l.seek(v.next) {
+	for it := l.next(v.next); it != nil; it = l.next(v.next) {
+		if it.evicted() {
+			sel.wants, sel.wanted = true, level
+			return unread
+		}
 		if s.selections.spent >= examineMax || s.defers(sel, it) {
 			return unread
 		}
@@ -319,15 +331,14 @@ func (s *state) takeSelected(sel *selection, it *item) keyID {
 
 // scanCold lets the selections that have seen all ready messages of a level look at a borrowed message that is about to
 // join its cold part. That saves reading the message back.
-func (s *state) scanCold(m *amqp.Message, it item) (selected bool) {
+func (s *state) scanCold(it item) (selected bool) {
 	if s.disk.pressure.spills {
 		return false // a selection looks at the message when a consumer has room, and needs no memory until then
 	}
 	l := &s.ready.levels[it.level]
-	it.msg = m
 	for _, sel := range s.selections.used {
 		v := &sel.cursors[it.level]
-		if l.cold != nil && l.cold.last >= v.next || l.seek(v.next) != nil || s.defers(sel, &it) {
+		if l.cold != nil && l.cold.last >= v.next || l.next(v.next) != nil || s.defers(sel, &it) {
 			continue
 		}
 		v.next = it.seq + 1
@@ -343,8 +354,17 @@ func (s *state) scanCold(m *amqp.Message, it item) (selected bool) {
 func (s *state) rescan(it *item) {
 	for _, list := range [...][]*selection{s.selections.used, s.selections.idle} {
 		for _, sel := range list {
-			if v := &sel.cursors[it.level]; it.seq < v.next && s.selects(sel, it) {
+			switch v := &sel.cursors[it.level]; {
+			case it.seq >= v.next:
+			case !it.evicted():
+				if s.selects(sel, it) {
+					v.matches.Add(it.seq)
+				}
+			case v.unchecked < uncheckedMatchesMax:
 				v.matches.Add(it.seq)
+				v.unchecked++
+			default: // or each selection would list all returned messages
+				*v = filterCursor{}
 			}
 		}
 	}
@@ -399,6 +419,10 @@ func (sel *selection) readSelected(q *Queue) {
 	s := sel.s
 	level := sel.wanted
 	v, c := &sel.cursors[level], s.ready.levels[level].cold
+	if sel.wantReturned() {
+		sel.wants, sel.readAt = false, s.selections.round
+		return
+	}
 	if c != nil && c.reading != nil {
 		return // its result makes the queue try again
 	}
@@ -417,14 +441,34 @@ func (sel *selection) readSelected(q *Queue) {
 	case scans:
 		s.startReadAhead(level, &read{purpose: toSelect, from: seq}, q)
 	default:
-		seqs := []uint64{seq}
-		v.matches.Upcoming(fetchMax/4, func(later uint64) {
-			if _, known := c.readAhead.items[later]; !known && later > seq {
-				seqs = append(seqs, later)
-			}
-		})
-		s.startReadAhead(level, &read{purpose: toReadAhead, seqs: seqs}, q)
+		s.startReadAhead(level, &read{purpose: toReadAhead, seqs: v.upcoming(c.readAhead.lacks)}, q)
 	}
+}
+
+// wantReturned reports whether the message that nextFor has missed is among the returnedItems, and then requests it.
+func (sel *selection) wantReturned() bool {
+	v, l := &sel.cursors[sel.wanted], &sel.s.ready.levels[sel.wanted]
+	r := l.returned
+	if v.matches.Len() > 0 && r.unread(v.matches.Peek()) {
+		r.want(v.matches.Peek(), func() []uint64 { return v.upcoming(r.unread) })
+		return true
+	}
+	if it := l.next(v.next); v.matches.Len() == 0 && it != nil && it.evicted() {
+		r.wantFrom(it.seq)
+		return true
+	}
+	return false
+}
+
+// upcoming returns the number of the first match, and the numbers of the next matches that are unread.
+func (v *filterCursor) upcoming(unread func(seq uint64) bool) []uint64 {
+	seqs := []uint64{v.matches.Peek()}
+	v.matches.Upcoming(fetchMax/4, func(later uint64) {
+		if later > seqs[0] && unread(later) {
+			seqs = append(seqs, later)
+		}
+	})
+	return seqs
 }
 
 // scanned moves cursors past the messages that were read from a level's cold part, up to next. One read serves all
@@ -433,7 +477,7 @@ func (s *state) scanned(level uint8, c *cold, r *read, list []store.Message, nex
 	var there []*selection
 	for _, sel := range s.selections.used {
 		at := sel.cursors[level].next
-		if max(at, c.first) >= r.from && at < next && s.ready.levels[level].seek(at) == nil && s.order == nil {
+		if max(at, c.first) >= r.from && at < next && s.ready.levels[level].next(at) == nil && s.order == nil {
 			there = append(there, sel)
 		}
 	}
@@ -488,7 +532,10 @@ func (q *Queue) Selections() (list []Selection, err error) {
 				if s.order != nil {
 					cursor = s.order.cursors[i]
 				}
-				one.Ahead += min(l.len(), l.n-l.search(cursor)+len(l.returned(cursor)))
+				one.Ahead += min(l.len(), l.n-l.search(cursor)+len(l.requeued(cursor)))
+				if r := l.returned; r != nil && r.items.Seek(cursor) != nil {
+					one.Ahead += r.n
+				}
 				if c := l.cold; c != nil && c.last >= cursor {
 					one.Ahead += int(min(uint64(c.n), c.last+1-cursor))
 				}

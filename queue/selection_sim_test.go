@@ -267,7 +267,8 @@ func (s *pickSim) check() {
 			d.to.unacked = append(d.to.unacked, d)
 		}
 	}
-	if s.racing {
+	// The model learns of an expiry by its dead letter, which may wait for a read.
+	if s.racing || s.expiring && s.set.ExpireAnywhere && DeferredDrops(s.q) > 0 {
 		arrived, s.racing = nil, false
 	}
 	// Each consumer gets its deliveries in one batch, so their order is checked only when all have arrived.
@@ -437,6 +438,10 @@ func (s *pickSim) settle(c *pickClient) {
 
 // deliverResults lets all dead letters arrive.
 func (s *pickSim) deliverResults() {
+	for DeferredDrops(s.q) > 0 {
+		time.Sleep(time.Millisecond)
+	}
+	s.check()
 	for _, arrived := range s.letters {
 		arrived(true)
 	}

@@ -112,7 +112,7 @@ func (s *state) publish(now int64, m *amqp.Message, out *Effects) publishResult 
 		s.record(it.msg, &it, 0)
 	}
 	s.enqueue(now, &it)
-	s.dirty = s.dirty || s.disk.n > 0 // a consumer may be waiting for a lower priority to be read
+	s.dirty = s.dirty || s.mayNeedRead() // a consumer may be waiting for a lower priority to be read
 	s.trim(out)
 	if it.expires != 0 {
 		s.expire(now, out)
@@ -245,7 +245,7 @@ func (s *state) pump(now int64, out *Effects) {
 		s.ready.pop(&it)
 		s.send(c, &it, true, out)
 	}
-	if s.disk.n > 0 && s.overtaking() {
+	if s.mayNeedRead() && s.overtaking() {
 		s.pumpOvertaking(now, out) // the head need not be read first
 	}
 }
@@ -303,10 +303,15 @@ func (s *state) trim(out *Effects) {
 }
 
 // drop removes an item, and dead-letters it if the queue has a dead-letter exchange. In a halted queue the message
-// stays in the log.
+// stays in the log. An evicted item must go through dropInTurn.
 func (s *state) drop(it item, why Reason, out *Effects) {
 	if s.halted {
-		it.msg.Release(1)
+		it.release()
+		return
+	}
+	if it.evicted() {
+		s.died(why)
+		s.done(&it)
 		return
 	}
 	if s.order.unpark(&it) != 0 {
@@ -331,169 +336,6 @@ func (s *state) drop(it item, why Reason, out *Effects) {
 	out.dead = append(out.dead, deadLetter{msg: it.msg, reason: why, settings: *s.set, seq: it.seq, logged: it.logged})
 }
 
-// A Verdict is how a delivery is settled.
-type Verdict uint8
-
-const (
-	acked Verdict = iota
-	rejected
-	failed   // requeue: a consumer failed to process it
-	returned // requeue, without an indication of failure
-	released // requeue, and the delivery does not count: see Queue.Release
-	moved    // reserved, and now in another queue, see Reservation
-	unmoved  // reserved and put back; no client has had the message
-	void     // no effect: the delivery is from before this node led the queue
-)
-
-// IsAck reports whether v is an acknowledgement.
-func (v Verdict) IsAck() bool { return v == acked }
-
-// IsRequeue reports whether the client wants the message to be delivered again.
-func (v Verdict) IsRequeue() bool { return v == failed || v == returned || v == released }
-
-// settle ends a delivery. Nothing happens if h was settled before.
-func (s *state) settle(now int64, h Handle, v Verdict, out *Effects) {
-	d, ok := s.unacked.take(h)
-	if !ok {
-		return
-	}
-	if d.msg == nil {
-		v = void // it is from before the node led the queue
-	}
-	switch v {
-	case acked:
-		s.count().Acked++
-		out.Trace(d.msg, trace.Acked)
-		s.acked(&d.item, d.msg.Size)
-		d.msg.Release(1)
-	case rejected:
-		s.drop(d.item, Rejected, out)
-	case failed, returned:
-		if s.overDeliveryLimit(d.deliveries + 1) {
-			s.drop(d.item, DeliveryLimits, out)
-			break
-		}
-		out.Trace(d.msg, trace.Requeued)
-		s.requeue(now, d.item, v)
-	case released:
-		s.release(now, d.item)
-	case moved:
-		d.msg.Release(1)
-		s.done(&d.item)
-	case unmoved:
-		s.restore(now, d.item)
-	}
-	if d.key != 0 {
-		s.order.releaseKey(d.key, v == failed || v == returned || v == released)
-	}
-	if c := d.consumer; c != nil {
-		c.unacked--
-		s.unblock(c)
-	}
-	s.forget(d.member)
-}
-
-// overDeliveryLimit reports whether a message that was requeued n times exceeds the delivery limit.
-func (s *state) overDeliveryLimit(n uint32) bool {
-	return s.set.DeliveryLimit >= 0 && int64(n) > s.set.DeliveryLimit
-}
-
-// recoveredOverLimit reports whether a recovered message has exceeded the delivery limit. That happens if a node failed
-// during the last attempt, and so could not drop the message.
-func (s *state) recoveredOverLimit(it *item) bool {
-	return s.overDeliveryLimit(it.deliveries) && it.logged && it.seq <= s.logState.maybeDelivered
-}
-
-// countAttempt counts a delivery as failed in the log as soon as it starts, if the queue has a delivery limit. A
-// message that crashes the node is never requeued, and would otherwise be tried forever.
-func (s *state) countAttempt(it *item) {
-	if s.set.DeliveryLimit >= 0 {
-		s.setDeliveries(it, it.deliveries+1)
-	}
-}
-
-// uncountAttempt undoes countAttempt.
-func (s *state) uncountAttempt(it *item) {
-	if s.set.DeliveryLimit >= 0 {
-		s.setDeliveries(it, it.deliveries)
-	}
-}
-
-// uncountAttempts undoes countAttempt for all unacknowledged deliveries. The deliveries end because the node stops or
-// another node takes over the queue, which is not the fault of the messages.
-func (s *state) uncountAttempts(int64) {
-	if s.set.DeliveryLimit < 0 {
-		return
-	}
-	for i := range s.unacked.slots {
-		if d := &s.unacked.slots[i]; d.used && d.msg != nil {
-			s.uncountAttempt(&d.item)
-		}
-	}
-	if s.logState != nil {
-		s.logState.submit()
-	}
-}
-
-// setDeliveries records in the log how often a message was requeued.
-func (s *state) setDeliveries(it *item, n uint32) {
-	if it.logged {
-		s.logState.log.SetDeliveries(it.seq, n)
-		s.logState.appended = true
-	}
-}
-
-// requeue requeues an item at its old position, at once or after the retry delay.
-func (s *state) requeue(now int64, it item, why Verdict) {
-	it.deliveries++
-	it.redeliver = true
-	s.setDeliveries(&it, it.deliveries)
-	if wait := s.set.Retry.wait(it.deliveries, why); wait > 0 {
-		s.delayRetry(now, it, wait)
-		return
-	}
-	s.restore(now, it)
-}
-
-// release requeues an item at its old position, with the count of deliveries that it had.
-func (s *state) release(now int64, it item) {
-	it.redeliver = true
-	s.uncountAttempt(&it)
-	if it.logged && s.ready.levels[it.level].cold.holds(it.seq) {
-		// The message leaves memory, and no count marks it as redelivered.
-		s.logState.maybeDelivered = max(s.logState.maybeDelivered, it.seq)
-	}
-	s.restore(now, it)
-}
-
-// restore makes an item ready at its old position, which may be in the cold part.
-func (s *state) restore(now int64, it item) {
-	if o := s.order; o != nil && it.seq < o.cursors[it.level] {
-		s.order.addToBacklog(&it)
-	}
-	s.rescan(&it)
-	if c := s.ready.levels[it.level].cold; it.logged && c.holds(it.seq) {
-		delete(c.detached, it.seq)
-		c.count(&it, it.msg, 1)
-		if v := s.logState.levels; v != nil && v.Put(it.seq, it.level) {
-			c.unread() // a rewind has put the cold part around it, so a read would miss it
-		}
-		s.updateTotals(it.level)
-		if s.overtaking() || c.reading != nil { // that read may miss the new delivery count
-			if c.reading == nil && c.readAhead.bytes > hotMax {
-				c.readAhead.clear()
-			}
-			c.readAhead.put(it)
-		} else {
-			it.msg.Release(1)
-		}
-	} else {
-		s.ready.restore(it)
-	}
-	s.willExpire(now, &it)
-	s.dirty = true
-}
-
 // finish completes the work that the events of a batch have left. finish is called after each batch.
 func (s *state) finish(now int64, q *Queue, out *Effects) {
 	if s.halted {
@@ -515,6 +357,9 @@ func (s *state) finish(now int64, q *Queue, out *Effects) {
 	if s.undelivered != nil {
 		s.undelivered.resend(now, q)
 	}
+	if s.drops != nil {
+		s.readDrops(q)
+	}
 	if s.disk.n > 0 {
 		s.refill(q)
 		if s.disk.overdue {
@@ -529,10 +374,14 @@ func (s *state) finish(now int64, q *Queue, out *Effects) {
 		q.post(inTurn, func(int64) { s.dirty = true }, nil)
 	}
 	if s.order != nil {
+		s.order.readKeys(q)
 		s.order.readWanted(q)
 		if s.total() == 0 {
 			s.order.compact()
 		}
+	}
+	if s.ready.returned.n > 0 {
+		s.readReturned(now, q)
 	}
 	if s.disk.pressure.spills {
 		s.dropSpareSlots()
@@ -634,12 +483,12 @@ func (s *state) purge() int {
 	return n
 }
 
-// empty drops the ready messages in memory, and calls f for each.
+// empty drops the ready messages, and calls f for each. There must be no cold part.
 func (s *state) empty(f func(*item)) {
 	var it item
-	for s.ready.n > 0 {
+	for s.ready.n+s.ready.returned.n > 0 {
 		s.ready.pop(&it)
-		it.msg.Release(1)
+		it.release()
 		f(&it)
 	}
 	s.times = nil
@@ -675,6 +524,7 @@ func (s *state) clear() {
 // queue takes no longer.
 func (s *state) close() []*Consumer {
 	s.dropRetries()
+	s.cancelDrops()
 	s.undelivered.drop()
 	s.firstAttempts = nil
 	s.leaveLog()
@@ -686,8 +536,8 @@ func (s *state) close() []*Consumer {
 	s.clear()
 	for _, m := range s.members {
 		for _, h := range s.unacked.handles(m) {
-			if d, ok := s.unacked.take(h); ok && d.msg != nil {
-				d.msg.Release(1)
+			if d, ok := s.unacked.take(h); ok {
+				d.release()
 			}
 		}
 	}

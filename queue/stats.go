@@ -131,6 +131,8 @@ func (g *statsSnapshot) countMessages(s *state) {
 	} else if s.cfg.Durable {
 		g.Persistent = s.ready.persistent.n + s.disk.persistent.n + s.unacked.persistent.n
 		g.PersistentBytes = s.ready.persistent.bytes + s.disk.persistent.bytes + s.unacked.persistent.bytes
+		g.Persistent += s.ready.returned.persistent.n
+		g.PersistentBytes += s.ready.returned.persistent.bytes
 		if r := s.retries; r != nil {
 			g.Persistent += r.persistent.n
 			g.PersistentBytes += r.persistent.bytes
@@ -343,7 +345,7 @@ func (r *ready) head() uint64 {
 // headOf returns a number below which a level has no ready message.
 func (r *ready) headOf(level int) uint64 {
 	l := &r.levels[level]
-	if p := l.peek(); p != nil {
+	if p := l.first(); p != nil {
 		return p.seq
 	}
 	if l.cold != nil {

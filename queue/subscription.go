@@ -328,12 +328,14 @@ func (sub *subscription) restart(now int64, kept uint64) {
 	s, v := &sub.q.state, sub.log
 	s.logState.flushSettled()
 	s.dropRetries()
+	s.cancelDrops()
 	s.term++ // dead letters in flight must not settle the new messages
 	s.logState.letters, v.remaining, s.firstAttempts = nil, nil, nil
 	sub.truncateUndelivered(kept)
 	v.Handle(sub.q.handler(), s.set.Flush)
 	s.leaveLog()
 	s.unacked.void()
+	s.order.cancelKeyReads()
 	s.empty(func(*item) {})
 	s.startOver()
 	v.settled.Remove(kept+1, seqset.Max)

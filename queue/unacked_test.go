@@ -68,7 +68,7 @@ func TestUnacked(t *testing.T) {
 				t.Fatalf("handles %v, want %v", got, handles)
 			}
 		}
-		for _, h := range []Handle{{}, {0, 1}, {1 << 31, 1}, {uint32(len(u.slots)) + 1, 1}} {
+		for _, h := range []Handle{{}, {0, 1}, {1 << 31, 1}, {uint32(u.slots) + 1, 1}} {
 			if _, ok := u.take(h); ok {
 				t.Errorf("there is a delivery called %v", h)
 			}
@@ -88,8 +88,8 @@ func TestUnackedGivesMemoryBack(t *testing.T) {
 	for _, h := range handles {
 		u.take(h)
 	}
-	if u.slots != nil {
-		t.Errorf("%d slots are kept", len(u.slots))
+	if u.pages != nil {
+		t.Errorf("%d slots are kept", u.slots)
 	}
 	it := entry(1, 0, 1)
 	u.add(&it, &m, nil)

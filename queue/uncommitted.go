@@ -166,11 +166,11 @@ func (s *state) enter(now int64, it item, out *Effects) {
 	}
 	s.dirty = s.dirty || s.overtaking() // it may pass other messages
 	if s.pagesOut(it.msg, it.level) {
-		s.appendCold(now, it.msg, &it)
+		s.appendCold(now, &it)
 		it.msg.Release(1)
 	} else {
 		s.enqueue(now, &it)
-		s.dirty = s.dirty || s.disk.n > 0 // a consumer may be waiting for a lower priority to be read
+		s.dirty = s.dirty || s.mayNeedRead() // a consumer may be waiting for a lower priority to be read
 	}
 	s.trim(out)
 	if it.expires != 0 {

@@ -51,7 +51,7 @@ func (s *state) raiseWatermark() {
 	next := s.seq
 	if top := s.ready.top(); top >= 0 {
 		l := &s.ready.levels[top]
-		if it := l.peek(); it != nil {
+		if it := l.first(); it != nil {
 			next = it.seq
 		} else {
 			next = l.cold.first

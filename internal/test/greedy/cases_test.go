@@ -267,11 +267,14 @@ var cases = []greedyCase{
 		t.repeat(func() bool {
 			c, name := t.connect(), t.name()
 			c.declare(name, nil)
+			c.sync(1)
+			// A message that had to wait may be on disk, and would then leave memory.
+			consumer.send(1, &amqp.BasicConsume{Queue: name, NoWait: true})
+			consumer.flush()
 			for range 1000 {
 				c.publish("", name, nil, 8<<10)
 			}
 			c.sync(1)
-			consumer.send(1, &amqp.BasicConsume{Queue: name, NoWait: true})
 			time.Sleep(100 * time.Millisecond) // or the backlog would fill the disk
 			return consumer.flush()
 		})
