@@ -92,7 +92,7 @@ func (s *state) pagesOut(m *amqp.Message, level uint8) bool {
 	if s.disk.pressure.spills {
 		return true
 	}
-	if full && (keeps && len(s.consumers.all) == 0 || int64(m.Footprint()) > hotMin) {
+	if full && (keeps && s.consumers.n == 0 || int64(m.Footprint()) > hotMin) {
 		return true
 	}
 	hot := s.hot()
@@ -364,7 +364,7 @@ func (s *state) wake() {
 // cold part, unless enough messages in memory come first. While the cache is full the read is smaller, and only
 // consumers that can take a message now count.
 func (s *state) refill(q *Queue) {
-	before, load, wanted := int64(0), loadBytes, len(s.consumers.all) > 0
+	before, load, wanted := int64(0), loadBytes, s.consumers.n > 0
 	full := s.storage.cache.Full()
 	if full {
 		load, wanted = min(load, int(hotMin)), s.consumers.open(s.cfg.SingleActive)

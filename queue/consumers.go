@@ -7,25 +7,49 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// consumers holds a queue's consumers and the order of their turns.
+// consumers holds a queue's consumers and the order of their turns. A consumer can leave in constant time.
 type consumers struct {
-	all    []*Consumer // in order of registration
-	groups []*group    // by priority, highest first
-	active *Consumer   // of a queue with a single active consumer
+	n      int
+	groups []*group  // by priority, highest first; none is empty
+	active *Consumer // of a queue with a single active consumer
 
-	starved []*Consumer // consumers that wait for their sessions to resume the queue, in order of refusal
+	starved consumerList // byTurn: consumers that wait for their sessions to resume the queue, in order of refusal
 }
 
-// A group is the round-robin list of the consumers of one priority that can take a message.
+// A group has the consumers of one priority.
 type group struct {
-	priority    int32
-	first, last *Consumer
+	priority int32
+	all      consumerList // byGroup: in order of registration
+	ready    consumerList // byTurn: the round-robin list of the consumers that can take a message
 }
 
-func (cs *consumers) group(priority int32) *group {
-	i, found := slices.BinarySearchFunc(cs.groups, priority, func(g *group, p int32) int {
+// list returns all consumers, by priority and then in order of registration.
+func (cs *consumers) list() []*Consumer {
+	list := make([]*Consumer, 0, cs.n)
+	for _, g := range cs.groups {
+		list = g.all.appendTo(list, byGroup)
+	}
+	return list
+}
+
+// first returns the first consumer of list; nil if there is none.
+func (cs *consumers) first() *Consumer {
+	if cs.n == 0 {
+		return nil
+	}
+	return cs.groups[0].all.first
+}
+
+// search returns the index in groups for a priority.
+func (cs *consumers) search(priority int32) (i int, found bool) {
+	return slices.BinarySearchFunc(cs.groups, priority, func(g *group, p int32) int {
 		return cmp.Compare(p, g.priority)
 	})
+}
+
+// group returns the group for a priority, and creates it if necessary. The caller must not leave it empty.
+func (cs *consumers) group(priority int32) *group {
+	i, found := cs.search(priority)
 	if !found {
 		cs.groups = slices.Insert(cs.groups, i, &group{priority: priority})
 	}
@@ -37,44 +61,22 @@ func (cs *consumers) enter(c *Consumer) {
 	if c.ready || c.blocked {
 		return
 	}
-	g := c.group
-	c.ready, c.next = true, nil
-	if g.last != nil {
-		g.last.next = c
-	} else {
-		g.first = c
-	}
-	g.last = c
+	c.ready = true
+	c.group.ready.pushBack(c, byTurn)
 }
 
 // enterFirst returns c, which turn has removed, to the front of its group's list.
 func (cs *consumers) enterFirst(c *Consumer) {
-	g := c.group
-	c.ready, c.next, g.first = true, g.first, c
-	if g.last == nil {
-		g.last = c
-	}
+	c.ready = true
+	c.group.ready.pushFront(c, byTurn)
 }
 
 // leave removes c from its group's list.
 func (cs *consumers) leave(c *Consumer) {
-	if !c.ready {
-		return
+	if c.ready {
+		c.ready = false
+		c.group.ready.remove(c, byTurn)
 	}
-	g := c.group
-	var before *Consumer
-	for p := g.first; p != c; p = p.next {
-		before = p
-	}
-	if before != nil {
-		before.next = c.next
-	} else {
-		g.first = c.next
-	}
-	if g.last == c {
-		g.last = before
-	}
-	c.ready, c.next = false, nil
 }
 
 // turn removes the next consumer from its group's list and returns it; nil if no consumer can take a message.
@@ -87,12 +89,9 @@ func (cs *consumers) turn(single bool) *Consumer {
 		return nil
 	}
 	for _, g := range cs.groups {
-		if c := g.first; c != nil {
-			g.first = c.next
-			if g.first == nil {
-				g.last = nil
-			}
-			c.ready, c.next = false, nil
+		if c := g.ready.first; c != nil {
+			c.ready = false
+			g.ready.remove(c, byTurn)
 			return c
 		}
 	}
@@ -105,7 +104,7 @@ func (cs *consumers) open(single bool) bool {
 		return cs.active != nil && cs.active.ready
 	}
 	for _, g := range cs.groups {
-		if g.first != nil {
+		if g.ready.first != nil {
 			return true
 		}
 	}
@@ -122,7 +121,7 @@ func (cs *consumers) local(single bool) (any, open bool) {
 		if g.priority < 0 {
 			break
 		}
-		any, open = true, open || g.first != nil
+		any, open = true, open || g.ready.first != nil
 	}
 	return any, open
 }
@@ -130,19 +129,36 @@ func (cs *consumers) local(single bool) (any, open bool) {
 // starve blocks c, which is not in its group's list, until its session resumes the queue.
 func (cs *consumers) starve(c *Consumer) {
 	c.blocked, c.starved = true, true
-	cs.starved = append(cs.starved, c)
+	cs.starved.pushBack(c, byTurn)
+}
+
+// unstarve removes c from the starved consumers, if it is there. c stays blocked.
+func (cs *consumers) unstarve(c *Consumer) {
+	if c.starved {
+		c.starved = false
+		cs.starved.remove(c, byTurn)
+	}
+}
+
+// unstarveAll calls unstarve for all starved consumers, and returns them in order.
+func (cs *consumers) unstarveAll() []*Consumer {
+	starved := cs.starved.appendTo(nil, byTurn)
+	for _, c := range starved {
+		cs.unstarve(c)
+	}
+	return starved
 }
 
 // remove removes c for good: its later settlements do not unblock it.
 func (cs *consumers) remove(c *Consumer) {
 	cs.leave(c)
+	cs.unstarve(c)
 	c.gone = true
-	if c.starved {
-		cs.starved = slices.DeleteFunc(cs.starved, func(o *Consumer) bool { return o == c })
-	}
-	cs.all = slices.DeleteFunc(cs.all, func(o *Consumer) bool { return o == c })
-	if !slices.ContainsFunc(cs.all, func(o *Consumer) bool { return o.Priority == c.Priority }) {
-		cs.groups = slices.DeleteFunc(cs.groups, func(g *group) bool { return g == c.group })
+	cs.n--
+	c.group.all.remove(c, byGroup)
+	if c.group.all.first == nil {
+		i, _ := cs.search(c.Priority)
+		cs.groups = slices.Delete(cs.groups, i, i+1)
 	}
 	if cs.active == c {
 		cs.elect()
@@ -150,14 +166,7 @@ func (cs *consumers) remove(c *Consumer) {
 }
 
 // elect makes the first consumer of the highest priority the active one.
-func (cs *consumers) elect() {
-	cs.active = nil
-	for _, o := range cs.all {
-		if cs.active == nil || o.Priority > cs.active.Priority {
-			cs.active = o
-		}
-	}
-}
+func (cs *consumers) elect() { cs.active = cs.first() }
 
 // nextConsumer returns a consumer that can take a message now; nil if there is none. If the consumer acknowledges, a
 // slot in its session's prefetch has been reserved.
@@ -202,27 +211,23 @@ func (s *state) unblock(c *Consumer) {
 
 // resume retries the starved consumers, in the order in which they were refused.
 func (s *state) resume() {
-	starved := s.consumers.starved
-	for i, c := range starved {
-		c.starved = false
-		s.unblock(c)
-		starved[i] = nil
+	for s.consumers.starved.first != nil {
+		s.retryStarved(s.consumers.starved.first)
 	}
-	s.consumers.starved = starved[:0]
 }
 
 // retryStarved retries a single starved consumer.
 func (s *state) retryStarved(c *Consumer) {
 	if c.starved {
-		c.starved = false
-		s.consumers.starved = slices.DeleteFunc(s.consumers.starved, func(o *Consumer) bool { return o == c })
+		s.consumers.unstarve(c)
 		s.unblock(c)
 	}
 }
 
 // consume adds a consumer.
 func (s *state) consume(c *Consumer) error {
-	if len(s.consumers.all) > 0 && (c.Exclusive || s.consumers.all[0].Exclusive) || c.Exclusive && s.cfg.SingleActive {
+	other := s.consumers.first()
+	if other != nil && (c.Exclusive || other.Exclusive) || c.Exclusive && s.cfg.SingleActive {
 		return amqp.Errorf(amqp.AccessRefused, "%s in exclusive use", s.cfg)
 	}
 	s.addConsumer(c)
@@ -235,9 +240,10 @@ func (s *state) consume(c *Consumer) error {
 // addConsumer registers c as a consumer, without adding it to its group's list.
 func (s *state) addConsumer(c *Consumer) {
 	c.member = s.member(c.Session)
-	c.member.consumers++
+	c.member.consumers.pushBack(c, byMember)
 	c.group = s.consumers.group(c.Priority)
-	s.consumers.all = append(s.consumers.all, c)
+	c.group.all.pushBack(c, byGroup)
+	s.consumers.n++
 	if s.consumers.active == nil {
 		s.consumers.active = c
 	}
@@ -246,16 +252,16 @@ func (s *state) addConsumer(c *Consumer) {
 // cancel removes a consumer; its unacknowledged deliveries stay with its session. last reports whether no consumer is
 // left.
 func (s *state) cancel(now int64, c *Consumer) (last bool) {
-	if !slices.Contains(s.consumers.all, c) {
+	if c.member == nil || c.gone {
 		return false
 	}
 	s.consumers.remove(c)
 	s.closeSelection(c)
-	c.member.consumers--
+	c.member.consumers.remove(c, byMember)
 	s.forget(c.member)
 	s.lastUsed = now
 	s.dirty = true
-	return len(s.consumers.all) == 0
+	return s.consumers.n == 0
 }
 
 // leave ends a session: it removes the session's consumers and requeues its unsettled deliveries. last reports whether
@@ -270,12 +276,8 @@ func (s *state) leaveAs(now int64, sess Session, v Verdict, out *Effects) (last 
 	if m == nil {
 		return false
 	}
-	if m.consumers > 0 {
-		for _, c := range slices.Clone(s.consumers.all) {
-			if c.member == m {
-				last = s.cancel(now, c)
-			}
-		}
+	for m.consumers.first != nil {
+		last = s.cancel(now, m.consumers.first)
 	}
 	for _, h := range s.unacked.handles(m) {
 		s.settle(now, h, v, out)
@@ -298,7 +300,7 @@ func (s *state) member(sess Session) *member {
 
 // forget drops m when nothing ties its session to the queue.
 func (s *state) forget(m *member) {
-	if m.consumers == 0 && m.unacked == 0 {
+	if m.consumers.first == nil && m.unacked == 0 {
 		delete(s.members, m.session)
 	}
 }

@@ -100,7 +100,7 @@
 //	actor             queue, batch, event, calls, methods, effects, flusher, timeout, live
 //	engines           engine, host, publication, managed_log, type; upstream and start for streams
 //	other nodes       lead, handover, proxy*, peer*
-//	classic engine    classic, state, settle, ready, fifo, unacked, consumers, expiry, retry
+//	classic engine    classic, state, settle, ready, fifo, unacked, consumer*, expiry, retry
 //	log               log, log_state, cold, eviction*, pending, uncommitted, watermark, recover, contents
 //	dead letters      deadletter*, undelivered*, attempt, refusal
 //	out of order      order*, selection*, readahead

@@ -90,7 +90,7 @@ func (s *state) deadline() int64 {
 			sooner(ls.retained.deadline())
 		}
 	}
-	if s.set.Expires > 0 && len(s.consumers.all) == 0 {
+	if s.set.Expires > 0 && s.consumers.n == 0 {
 		sooner(s.lastUsed + s.set.Expires.Milliseconds())
 	}
 	return at
@@ -100,7 +100,7 @@ func (s *state) deadline() int64 {
 func (s *state) tick(now int64, out *Effects) {
 	s.order.endGrace(now)
 	s.expire(now, out)
-	if s.set.Expires > 0 && len(s.consumers.all) == 0 && s.lastUsed+s.set.Expires.Milliseconds() <= now {
+	if s.set.Expires > 0 && s.consumers.n == 0 && s.lastUsed+s.set.Expires.Milliseconds() <= now {
 		out.expired = true
 		s.lastUsed = now // if the queue still exists after another period, the owner is notified again
 	}

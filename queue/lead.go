@@ -80,14 +80,14 @@ func (q *Queue) lead(now int64, st Storage) {
 	if c := q.clustered(); c != nil {
 		c.Lead(now, px, out)
 	}
-	s.consumers.starved = nil
-	for _, c := range slices.Clone(s.consumers.all) {
+	s.consumers.unstarveAll()
+	for _, c := range s.consumers.list() {
 		if moved && c.endsWithLeader() {
 			s.cancel(now, c)
 			out.gone = append(out.gone, c)
 			continue
 		}
-		c.remote, c.room, c.starved = nil, 0, false
+		c.remote, c.room = nil, 0
 		s.openSelection(c)
 		c.blocked = c.Prefetch > 0 && c.unacked >= c.Prefetch
 		s.consumers.enter(c)
@@ -101,7 +101,7 @@ func (q *Queue) lead(now int64, st Storage) {
 		g.accept(now)
 		g.flush()
 	}
-	if px.unused && len(s.consumers.all) == 0 {
+	if px.unused && s.consumers.n == 0 {
 		q.owner.Expired(q)
 	}
 	waits := px.waiting()
@@ -126,7 +126,7 @@ func (px *Proxy) waiting() (events []Event) {
 	}
 	for _, c := range px.calls {
 		if consumer := c.request.consumer; consumer != nil {
-			consumer.remote, consumer.starved, consumer.blocked = nil, false, false // see Proxy.begin
+			consumer.remote, consumer.blocked = nil, false // see Proxy.begin
 		}
 		events = append(events, Event{kind: kindCall, call: c})
 	}
@@ -167,10 +167,11 @@ func (q *Queue) stepDown(now int64) {
 		s.order.forgetBacklogs()
 		s.order = nil // the deliveries still know their keys
 	}
-	s.consumers.starved, s.selections = nil, selections{}
-	for _, c := range s.consumers.all {
+	s.consumers.unstarveAll()
+	s.selections = selections{}
+	for _, c := range s.consumers.list() {
 		s.consumers.leave(c)
-		c.starved, c.blocked, c.room, c.selection = false, false, 0, nil
+		c.blocked, c.room, c.selection = false, 0, nil
 		px.name(c)
 		px.register(c)
 	}

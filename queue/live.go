@@ -89,7 +89,7 @@ func (s *state) end() bool {
 		currents.Put(l.current)
 		l.current = nil
 	}
-	if l == idleLive || len(l.members) > 0 || len(l.consumers.all)+len(l.consumers.starved) > 0 ||
+	if l == idleLive || len(l.members) > 0 || l.consumers.n > 0 || l.consumers.starved.first != nil ||
 		s.total() > 0 || l.disk.counted != 0 || l.unacked.n > 0 || l.uncommitted.len() > 0 ||
 		l.retries != nil || l.undelivered != nil || l.firstAttempts != nil || l.dedup != nil || !l.arena.Empty() ||
 		l.uncommitted.opening != nil || l.disk.messagesCharged != 0 ||

@@ -240,7 +240,7 @@ func (q *Queue) Resume() { q.Submit([]Event{Resumed(nil, 0)}) }
 // destroy implements Delete. The caller is the runner.
 func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 	s, out := &q.state, &q.work.out
-	used := len(s.consumers.all) > 0
+	used := s.consumers.n > 0
 	// Retries, uncommitted messages and dead letters count too, because their publishes are or will be confirmed.
 	empty := s.total()+s.retries.len()+s.uncommitted.len() == 0 && s.undelivered == nil &&
 		s.firstAttempts == nil && s.drops == nil

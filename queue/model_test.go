@@ -753,7 +753,7 @@ func (m *model) end() {
 		m.settleDown()
 	}
 	m.check()
-	if s := &m.served.state; len(s.members) > 0 || len(s.consumers.groups) > 0 || len(s.consumers.starved) > 0 {
+	if s := &m.served.state; len(s.members) > 0 || len(s.consumers.groups) > 0 || s.consumers.starved.first != nil {
 		m.errorf("sessions are left: %+v", m.served.state)
 	}
 	if m.pick(2) == 0 {

@@ -102,7 +102,7 @@ func (p *Peer) interrupt(now int64) {
 func (p *Peer) End() {
 	p.q.post(inTurn, func(now int64) {
 		p.interrupt(now) // the node may be alive after all
-		if q := p.q; p.used && q.proxy == nil && q.cfg.AutoDelete && len(q.state.consumers.all) == 0 {
+		if q := p.q; p.used && q.proxy == nil && q.cfg.AutoDelete && q.state.consumers.n == 0 {
 			q.owner.Expired(q)
 		}
 		p.used, p.publishLog = false, nil
@@ -485,7 +485,7 @@ func (p *Peer) answer(now int64, n *rpc.Message) {
 	q, s := p.q, &p.q.state
 	switch n.Kind {
 	case rpc.Sync:
-		p.Send(rpc.Message{Kind: rpc.Answer, Number: n.Number, Flags: rpc.Unused.If(len(s.consumers.all) == 0)})
+		p.Send(rpc.Message{Kind: rpc.Answer, Number: n.Number, Flags: rpc.Unused.If(s.consumers.n == 0)})
 	case rpc.Get:
 		p.get(now, n.Number, n.Has(rpc.NoAck))
 	case rpc.Purge:

@@ -159,7 +159,7 @@ func (px *Proxy) finish(now int64, out *Effects) {
 
 // consumed reports whether the queue has consumers on this node.
 func (px *Proxy) consumed() bool {
-	if len(px.q.state.consumers.all) > 0 {
+	if px.q.state.consumers.n > 0 {
 		return true
 	}
 	c := px.q.clustered()
@@ -252,7 +252,7 @@ func (px *Proxy) followIdle(r Remote) bool {
 // endRPCSession ends the RPC session, and everything that depends on it.
 func (px *Proxy) endRPCSession(now int64) {
 	px.dropOutgoing()
-	for _, c := range px.q.state.consumers.all {
+	for _, c := range px.q.state.consumers.list() {
 		c.releaseSlots()
 	}
 	px.rpcSession, px.open, px.acked = 0, false, 0
@@ -327,7 +327,7 @@ func (px *Proxy) opened(now int64, publishLogID uint64, out *Effects) {
 			px.Send(rpc.Message{Kind: rpc.Hold, Number: uint64(key)})
 		}
 	}
-	for _, c := range slices.Clone(px.q.state.consumers.all) {
+	for _, c := range px.q.state.consumers.list() {
 		if moved && c.endsWithLeader() {
 			px.drop(now, c, out)
 			continue
@@ -345,7 +345,7 @@ func (px *Proxy) opened(now int64, publishLogID uint64, out *Effects) {
 	if px.unused {
 		px.unused = false
 		px.call(now, &call{request: &request{kind: rpc.Sync}, f: func(int64) {
-			if len(px.q.state.consumers.all) == 0 {
+			if px.q.state.consumers.n == 0 {
 				px.q.owner.Expired(px.q)
 			}
 		}})
@@ -395,7 +395,7 @@ func (px *Proxy) end(out *Effects) {
 		px.resolve(k, !px.sent.at(k).role.mustKnow(), out) // ordinary publishes are confirmed as if consumed
 	}
 	px.release()
-	for _, c := range q.state.consumers.all {
+	for _, c := range q.state.consumers.list() {
 		c.releaseSlots()
 	}
 	out.gone = append(out.gone, q.state.close()...)

@@ -88,12 +88,7 @@ func (px *Proxy) starve(c *Consumer) {
 
 // resume retries the consumers whose sessions had no room or no prefetch slot.
 func (px *Proxy) resume() {
-	cs := &px.q.state.consumers
-	starved := cs.starved
-	cs.starved = nil
-	for _, c := range starved {
-		c.starved = false
-	}
+	starved := px.q.state.consumers.unstarveAll()
 	px.shareSlots(starved)
 	for _, c := range starved {
 		px.replenish(c)
@@ -367,14 +362,10 @@ func (px *Proxy) withdraw(now int64, w *request) (notified bool) {
 	if m == nil {
 		return false
 	}
-	if w.kind == rpc.Close && m.consumers > 0 {
+	for w.kind == rpc.Close && m.consumers.first != nil {
 		w.last = true
-		for _, o := range slices.Clone(s.consumers.all) {
-			if o.member == m {
-				px.Send(rpc.Message{Kind: rpc.Cancel, Consumer: o.remote.number})
-				px.remove(now, o)
-			}
-		}
+		px.Send(rpc.Message{Kind: rpc.Cancel, Consumer: m.consumers.first.remote.number})
+		px.remove(now, m.consumers.first)
 	}
 	why := failed
 	if w.kind == rpc.Return {

@@ -139,7 +139,7 @@ type Consumer struct {
 	gone      bool // it was cancelled
 	ready     bool // it is in its group's list of ready consumers
 	offered   bool // it is in order.owners
-	next      *Consumer
+	links     [linkKinds]consumerLink
 	keys      keyHeap            // keys that it owns and that have another message for it
 	selector  *selector.Selector // nil: it takes any message
 	selection *selection         // nil without a selector, or unless this node leads the queue

@@ -544,7 +544,10 @@ func (s *state) close() []*Consumer {
 	s.arena.Shrink()
 	s.final = deleted
 	s.members, s.order, s.selections = nil, nil, selections{}
-	all := s.consumers.all
+	all := s.consumers.list()
+	for _, c := range all {
+		c.gone, c.links = true, [linkKinds]consumerLink{} // or one consumer would keep all others in memory
+	}
 	s.consumers = consumers{}
 	return all
 }

@@ -143,11 +143,11 @@ func (g *statsSnapshot) countMessages(s *state) {
 // take overwrites g with a snapshot of s.
 func (g *statsSnapshot) take(s *state) {
 	g.countMessages(s)
-	g.Consumers = len(s.consumers.all)
+	g.Consumers = s.consumers.n
 	g.active, g.first = nil, nil
 	g.Local, g.LocalOpen = false, false
 	if g.Consumers > 0 {
-		g.active, g.first = s.consumers.active, s.consumers.all[0]
+		g.active, g.first = s.consumers.active, s.consumers.first()
 		g.Local, g.LocalOpen = s.consumers.local(s.cfg.SingleActive)
 	}
 	if n := s.history; n != nil {

@@ -213,7 +213,7 @@ func (sub *subscription) EndBatch(now int64, out *Effects) {
 	sub.readReturned()
 	sub.check(now)
 	// Each commit of the stream wakes only the subscriptions that need it now.
-	consumed := len(s.consumers.all) > 0
+	consumed := s.consumers.n > 0
 	v.tail.SetNear(consumed && s.disk.n < nearMessages)
 	v.pollAt = 0
 	if consumed && (s.disk.n == 0 || s.overtaking()) || clock.Elapsed(now, v.grownAt+pollEvery, pollEvery) {

@@ -73,8 +73,8 @@ func (d *delivery) bare() bool { return d.msg == nil && !d.logged }
 // A member is a session that consumes from the queue or holds deliveries of it.
 type member struct {
 	session   Session
-	consumers int
-	first     uint32 // 1 + a slot
+	consumers consumerList // byMember
+	first     uint32       // 1 + a slot
 	last      uint32
 	unacked   int
 }

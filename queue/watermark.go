@@ -45,7 +45,7 @@ func (s *state) refreshWatermark() {
 // raiseWatermark raises the watermark over the messages that may be delivered soon.
 func (s *state) raiseWatermark() {
 	d := &s.disk
-	if !d.committed || s.storage.raiseWatermark == nil || s.logState == nil || len(s.consumers.all) == 0 && !d.gets {
+	if !d.committed || s.storage.raiseWatermark == nil || s.logState == nil || s.consumers.n == 0 && !d.gets {
 		return
 	}
 	next := s.seq
