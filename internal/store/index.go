@@ -160,19 +160,37 @@ func (x *index) at(seq uint64) int {
 	if lo < hi && x.chunks[lo] != nil && seq <= x.chunks[lo].last() {
 		return lo // most acks are for the oldest messages
 	}
-	for lo < hi {
-		mid := int(uint(lo+hi) >> 1)
+	// Each probe of a deep index misses the processor's cache. So the search begins at an estimate, and moves away from
+	// it in growing steps. Once the steps have passed the result, the search is binary.
+	mid := x.estimate(seq)
+	for step := 1; lo < hi; step *= 2 {
+		if mid < lo || mid >= hi {
+			mid, step = int(uint(lo+hi)>>1), len(x.chunks)
+		}
 		m := mid
 		for m < hi && x.chunks[m] == nil {
 			m++
 		}
 		if m < hi && x.chunks[m].last() < seq {
-			lo = m + 1
+			lo, mid = m+1, m+step
 		} else {
-			hi = mid
+			hi, mid = mid, mid-step
 		}
 	}
 	return lo
+}
+
+// estimate returns the position that seq would have if the numbers were spread evenly over the chunks.
+func (x *index) estimate(seq uint64) int {
+	chunks := x.chunks[x.head:]
+	if len(chunks) == 0 {
+		return x.head
+	}
+	first, last := chunks[0], chunks[len(chunks)-1]
+	if first == nil || last == nil || seq < first.base || seq >= last.base {
+		return len(x.chunks) - 1
+	}
+	return x.head + int(float64(seq-first.base)/float64(last.base-first.base)*float64(len(chunks)-1))
 }
 
 // seek returns the position of the first chunk that holds seq or a higher number, or len(x.chunks) if there is none.

@@ -102,3 +102,25 @@ func TestExpandPageKeepsCount(t *testing.T) {
 	<-done
 	t.Error("the count has changed")
 }
+
+// The search begins at an estimate, which gaps and holes make wrong.
+func TestIndexSearchInUnevenChunks(t *testing.T) {
+	var x index
+	var f file
+	seq := uint64(0)
+	for i := range 20_000 {
+		seq += 1 + uint64(i/5000%2*9)
+		x.insert(seq, &f, 0, recordHeader, 0)
+	}
+	x.settle(1000, 3000)
+	x.settle(40_000, 50_000)
+	want := x.head
+	for n := range seq + 2 {
+		for want < len(x.chunks) && (x.chunks[want] == nil || x.chunks[want].last() < n) {
+			want++
+		}
+		if got := x.seek(n); got != want {
+			t.Fatalf("%d is found in chunk %d, want %d", n, got, want)
+		}
+	}
+}
