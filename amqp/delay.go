@@ -1,6 +1,10 @@
 package amqp
 
-import "strconv"
+import (
+	"encoding/binary"
+	"math"
+	"strconv"
+)
 
 // DelayHeader is the header that asks an x-delayed-message exchange to delay a message, in milliseconds. Once the delay
 // is over the number is negated.
@@ -35,6 +39,28 @@ func (t RawTable) Delay() (ms int64, ok bool) {
 		return 0, false
 	}
 	return max(ms, 0), true
+}
+
+// AppendElapsedHeader appends the payload of a valid content header, with its DelayHeader negated. All other bytes stay
+// as they are. The number has 32 bits if it fits.
+func AppendElapsedHeader(b, header []byte) []byte {
+	before, table, after := splitHeader(header)
+	ms, _ := table.Delay()
+	var field [9]byte
+	value := appendLong(append(field[:0], 'I'), uint32(-ms))
+	if ms > math.MaxInt32 {
+		value = appendLonglong(append(field[:0], 'l'), uint64(-ms))
+	}
+	old := table.seek(DelayHeader)
+	if old == nil {
+		return appendHeaderWith(b, header, DelayHeader, value, nil)
+	}
+	_, _, rest := CutValue(old)
+	b = appendLong(append(b, before...), 0)
+	start := len(b)
+	b = append(append(append(b, table[:len(table)-len(old)]...), value...), rest...)
+	binary.BigEndian.PutUint32(b[start-4:], uint32(len(b)-start))
+	return append(b, after...)
 }
 
 func floatDelay(f float64) (ms int64, ok bool) {

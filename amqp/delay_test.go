@@ -39,3 +39,20 @@ func TestDelay(t *testing.T) {
 		t.Errorf("no header: got %d %v", ms, ok)
 	}
 }
+
+func TestAppendElapsedHeader(t *testing.T) {
+	header := func(headers Table) []byte {
+		p := Properties{Flags: FlagContentType | FlagHeaders | FlagPriority, ContentType: "t", Headers: headers}
+		return AppendHeader(nil, &p, 7)
+	}
+	a, z := Field{"a", "x"}, Field{"z", true}
+	for _, tt := range []struct{ from, to Table }{
+		{Table{a, {DelayHeader, "1500"}, z}, Table{a, {DelayHeader, int32(-1500)}, z}},
+		{Table{{DelayHeader, int64(1 << 31)}}, Table{{DelayHeader, int64(-1 << 31)}}},
+		{Table{a}, Table{a, {DelayHeader, int32(0)}}},
+	} {
+		if got := AppendElapsedHeader([]byte("b"), header(tt.from)); string(got) != "b"+string(header(tt.to)) {
+			t.Errorf("%v becomes %q, want %q", tt.from, got[1:], header(tt.to))
+		}
+	}
+}

@@ -173,6 +173,17 @@ func (l ManagedLog) Read(seqs []uint64, done func(now int64, r ReadResult)) {
 // done.
 type ReadResult struct{ list []store.Message }
 
+// Capacity returns how many messages like those of r will probably fit into one read; at least 1.
+func (r ReadResult) Capacity() int {
+	bytes := 0
+	for i := range r.list {
+		rec := &r.list[i]
+		bytes += headerOverhead + len(rec.Address) + len(rec.Props) + len(rec.Body)
+	}
+	average := max(bytes/max(len(r.list), 1), headerOverhead)
+	return max(loadBytes/average*3/4, 1)
+}
+
 // A ReadStatus tells what a read has found for one number.
 type ReadStatus uint8
 

@@ -49,29 +49,26 @@ func (o delayOwner) Due(m *amqp.Message, from *store.Origin, a *queue.Attempt, d
 		done(false)
 		return
 	}
-	_, _, died := amqp.Headers(m.Header).Lookup("x-death")
+	headers := amqp.Headers(m.Header)
+	_, _, died := headers.Lookup("x-death")
 	w := &forwarding{left: 1, done: done, from: from, attempt: a, published: !died,
 		source: forwardSource{vhost: o.vhost, exchange: o.exchange}}
 	defer w.answered()
-	p, err := amqp.ParseProperties(m.Header)
+	due, err := m.Derive(m.Address, amqp.AppendElapsedHeader(make([]byte, 0, len(m.Header)+8), m.Header))
 	if err != nil {
-		w.fail(queue.Invalid, nil) // cannot happen: it was valid when it was published
-		return
-	}
-	p.Headers = withElapsedDelay(p.Headers)
-	due, err := m.Derive(m.Address, amqp.AppendHeader(nil, &p, uint64(m.Size)))
-	if err != nil {
-		w.fail(queue.Invalid, nil)
+		w.fail(queue.Invalid, nil) // cannot happen: the header was valid when it was published
 		return
 	}
 	due.SetAnnotations(m.Annotations())
-	extra := append(p.Headers.Strings("CC"), m.Annotations().BCC()...)
+	value, _ := headers.Value("CC")
+	cc, _ := value.(amqp.Array)
+	extra := append(cc.Strings(), m.Annotations().BCC()...)
 	o.vhost.post(o.exchange, due, string(m.RoutingKey()), extra, nil, w)
 	due.Release(1)
 }
 
 // withElapsedDelay returns headers with a negated delay. So the message is not delayed again, and its consumer can see
-// that the message was delayed.
+// that the message was delayed. amqp.AppendElapsedHeader does the same for an encoded header.
 func withElapsedDelay(headers amqp.Table) amqp.Table {
 	ms, _ := amqp.RawTable(amqp.AppendTable(nil, headers)[4:]).Delay()
 	if ms > math.MaxInt32 {

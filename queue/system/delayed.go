@@ -21,6 +21,7 @@ type delayed struct {
 	cached    map[uint64]*amqp.Message // messages in memory, by number, with a reference each
 	remaining idStore                  // has no ids, only the values of queue.Attempt.Remaining
 
+	cachedBytes   int64 // of cached, see memoryOf
 	chargedTimers int   // of wheel
 	chargedCache  int64 // bytes of overhead for cached
 
@@ -44,9 +45,10 @@ type DelayOwner interface {
 }
 
 const (
-	cachedDelayMax = 60_000 // milliseconds: messages that are due sooner stay in memory, if there is room
-	inFlightMax    = 4096   // messages
-	readSizeMax    = 1024   // messages that are read at once, unless they are large
+	cachedDelayMax = 60_000  // milliseconds: messages that are due sooner stay in memory, if there is room
+	cachedBytesMax = 4 << 20 // of messages that are in the log anyway, like the head of an ordinary queue
+	inFlightMax    = 4096    // messages
+	readSizeMax    = 1024    // messages that are read at once, unless they are large
 )
 
 // Delay returns the engine that holds each message for the milliseconds in its x-delay header.
@@ -89,7 +91,7 @@ func (d *delayed) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 		return
 	}
 	e := queue.LogEntry{Seq: d.log.Reserve(), Expires: due, Message: d.host.Keep(p.Message())}
-	if !d.schedule(now, &e) {
+	if !d.schedule(now, &e, false) {
 		d.log.PageOut(&e)
 	}
 	out.Confirm(p.Reply(), 1, true)
@@ -101,23 +103,25 @@ func (d *delayed) Committed(now int64, upTo uint64, ok bool, out *queue.Effects)
 	d.remaining.committed(upTo, ok)
 	for e, more := d.log.TakeUncommitted(upTo); more; e, more = d.log.TakeUncommitted(upTo) {
 		out.Confirm(e.Reply, 1, ok)
-		if !ok || d.host.Halted() || !d.schedule(now, &e) {
+		if !ok || d.host.Halted() || !d.schedule(now, &e, true) {
 			e.Message.Release(1)
 		}
 	}
 }
 
 // schedule adds a message to the wheel, and reports whether the message stays in memory. In that case schedule takes
-// over the reference to the message.
-func (d *delayed) schedule(now int64, e *queue.LogEntry) (cached bool) {
+// over the reference to the message. logged is true if the log has the message.
+func (d *delayed) schedule(now int64, e *queue.LogEntry, logged bool) (cached bool) {
 	d.wheel.Add(now, e.Expires, e.Seq)
-	if d.host.HasStorage() && (e.Expires-now > cachedDelayMax || d.host.Cache().Full()) {
+	full := logged && d.cachedBytes >= cachedBytesMax || d.host.Cache().Full()
+	if d.host.HasStorage() && (e.Expires-now > cachedDelayMax || full) {
 		return false
 	}
 	if d.cached == nil {
 		d.cached = make(map[uint64]*amqp.Message)
 	}
 	d.cached[e.Seq] = e.Message
+	d.cachedBytes += memoryOf(e.Message)
 	return true
 }
 
@@ -149,14 +153,23 @@ func (d *delayed) releaseDue(now int64) {
 			return
 		}
 		d.wheel.Pop()
-		if m := d.cached[t.Seq]; m != nil {
-			delete(d.cached, t.Seq)
-			d.release(t.Seq, m)
-			m.Release(1)
-		} else if d.host.Log() != nil {
+		if !d.releaseCached(t.Seq) && d.host.Log() != nil {
 			d.read(now, t)
 		}
 	}
+}
+
+// releaseCached passes message seq to the owner if the message is in memory, and reports whether it was.
+func (d *delayed) releaseCached(seq uint64) bool {
+	m := d.cached[seq]
+	if m == nil {
+		return false
+	}
+	delete(d.cached, seq)
+	d.cachedBytes -= memoryOf(m)
+	d.release(seq, m)
+	m.Release(1)
+	return true
 }
 
 // release passes the borrowed message seq to the owner.
@@ -219,21 +232,20 @@ func (d *delayed) forgetRemaining(seq uint64) {
 	}
 }
 
-// read starts reading the message of the timer first, and the due messages that follow. The read ends before the first
-// cached message.
+// read starts reading the message of the timer first, and the due messages that follow. Cached messages among them wait
+// for the read. Otherwise a few cached messages would cut a burst into small reads, and so into small commits.
 func (d *delayed) read(now int64, first timewheel.Timer) {
-	batch := []timewheel.Timer{first}
+	batch, seqs := []timewheel.Timer{first}, []uint64{first.Seq}
 	for len(batch) < d.readSize {
 		t, ok := d.wheel.Peek(now)
-		if !ok || d.cached[t.Seq] != nil {
+		if !ok {
 			break
 		}
 		d.wheel.Pop()
 		batch = append(batch, t)
-	}
-	seqs := make([]uint64, len(batch))
-	for i, t := range batch {
-		seqs[i] = t.Seq
+		if d.cached[t.Seq] == nil {
+			seqs = append(seqs, t.Seq)
+		}
 	}
 	d.reading = true
 	generation := d.generation
@@ -249,11 +261,15 @@ func (d *delayed) read(now int64, first timewheel.Timer) {
 // into the read goes back into the wheel, with all later messages.
 func (d *delayed) releaseRead(now int64, batch []timewheel.Timer, r queue.ReadResult) {
 	lost := 0
-	d.readSize = min(2*d.readSize, readSizeMax)
+	// A read has the lowest numbers, not the first due times. So most of a read that is too large would be in vain.
+	d.readSize = min(2*d.readSize, readSizeMax, r.Capacity())
 	for i, t := range batch {
+		if d.releaseCached(t.Seq) {
+			continue
+		}
 		m, status := r.Message(t.Seq)
 		if status == queue.ReadSkipped {
-			d.readSize = max(len(batch)/2, 1)
+			d.readSize = min(max(len(batch)/2, 1), d.readSize)
 			for _, t := range batch[i:] {
 				d.wheel.Add(now, t.At, t.Seq)
 			}
@@ -321,7 +337,7 @@ func (d *delayed) forgetMessages() {
 	for _, m := range d.cached {
 		m.Release(1)
 	}
-	d.wheel, d.cached, d.failed = timewheel.Wheel{}, nil, nil
+	d.wheel, d.cached, d.cachedBytes, d.failed = timewheel.Wheel{}, nil, 0, nil
 	d.reading = false
 	d.generation++
 }

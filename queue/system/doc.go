@@ -24,7 +24,7 @@
 //  3. A message stays in the log until it is safe at all its destinations. So a crash may repeat a message, and loses
 //     none. A shutdown and a hand-over wait for the messages in flight, and so repeat none.
 //  4. If only some queues have a message, the changelog stores the remaining queues. A retry goes to these only.
-//  5. Only the wheel and the messages that are due soon are in memory. The wheel is charged to the vhost.
+//  5. Only the wheel and some messages that are due soon are in memory. The wheel is charged to the vhost.
 //
 // # The deduplicating exchange
 //
