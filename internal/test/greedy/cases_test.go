@@ -266,15 +266,17 @@ var cases = []greedyCase{
 		consumer.discard()
 		t.repeat(func() bool {
 			c, name := t.connect(), t.name()
-			c.declare(name, nil)
+			c.send(1, &amqp.QueueDeclare{Queue: name, NoWait: true}) // a durable queue would evict its messages
 			c.sync(1)
-			// A message that had to wait may be on disk, and would then leave memory.
 			consumer.send(1, &amqp.BasicConsume{Queue: name, NoWait: true})
 			consumer.flush()
-			for range 1000 {
-				c.publish("", name, nil, 8<<10)
+			for range 100 { // the consumer keeps up: a message that had to wait may be on disk, and would be evicted
+				time.Sleep(time.Millisecond)
+				for range 10 {
+					c.publish("", name, nil, 8<<10)
+				}
+				c.sync(1)
 			}
-			c.sync(1)
 			time.Sleep(100 * time.Millisecond) // or the backlog would fill the disk
 			return consumer.flush()
 		})
