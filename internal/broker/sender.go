@@ -70,11 +70,12 @@ type route struct {
 }
 
 const (
-	routesKept = 64 // a power of two
-	slotsKept  = 64
-	slotsScan  = 8       // with more slots, a map is used to find them
-	manyEvents = 1024    // collecting and submitting more may take milliseconds
-	fullEvents = 1 << 16 // see Full
+	routesKept  = 64 // a power of two
+	targetsKept = 64 // queues in a cached route. With more, idle publishers would have memory for each queue
+	slotsKept   = 64
+	slotsScan   = 8       // with more slots, a map is used to find them
+	manyEvents  = 1024    // collecting and submitting more may take milliseconds
+	fullEvents  = 1 << 16 // see Full
 )
 
 var seed = maphash.MakeSeed()
@@ -133,7 +134,7 @@ func (s *Sender) find(r *route, m *amqp.Message) []*exchange.Queue {
 	}
 	if len(s.router.History) > 0 {
 		s.vhost.history.store(s.router.History, m)
-	} else if s.router.KeyOnly && !traced && msg.ExtraKeys == nil {
+	} else if s.router.KeyOnly && !traced && msg.ExtraKeys == nil && len(s.found) <= targetsKept {
 		r.targets = append(r.targets[:0], s.found...)
 		r.keyOnly = true
 		return r.targets
@@ -217,6 +218,9 @@ func (s *Sender) Flush() {
 	}
 	s.made = s.made[:0]
 	s.msg = exchange.Msg{}
+	if cap(s.found) > 2*targetsKept {
+		s.found = nil
+	}
 }
 
 func (s *Sender) submit() {

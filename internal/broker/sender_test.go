@@ -127,6 +127,29 @@ func TestSenderAgainstModel(t *testing.T) {
 	}
 }
 
+// A Sender that has published to a wide fanout keeps no memory for each queue.
+func TestSenderForgetsWideFanout(t *testing.T) {
+	v := newTestVHost()
+	for i := range 4 * targetsKept {
+		q := declare(t, v, fmt.Sprint("q", i))
+		if err := v.Bind(exchange.Binding{Source: "amq.fanout", Destination: q.Config().Name}, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s := NewSender(Access{VHost: v, User: v.broker.Users().Root("operator")}, Tap{})
+	if routed, err := s.Publish(&Publishing{Message: message("amq.fanout", "", "")}); !routed || err != nil {
+		t.Fatal(routed, err)
+	}
+	s.Flush()
+	kept := cap(s.found) + cap(s.slots)
+	for i := range s.routes {
+		kept += cap(s.routes[i].targets)
+	}
+	if kept > 2*slotsKept {
+		t.Errorf("the Sender keeps room for %d queues", kept)
+	}
+}
+
 // A Sender that has nothing to do holds no message, though some came with many others and some with few.
 func TestSenderLetsGo(t *testing.T) {
 	v := newTestVHost()
