@@ -28,6 +28,9 @@ const (
 type Budget struct {
 	Limit int64 // bytes
 	used  atomic.Int64
+
+	// Holders counts the holders that keep some memory even while the budget is full. They maintain the count.
+	Holders atomic.Int64
 }
 
 // Add counts n more bytes; n is negative when memory is released.

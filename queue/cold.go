@@ -18,6 +18,41 @@ var (
 	loadBytes       = 512 << 10 // bytes per read, unless the cache is full
 )
 
+// Limits of the heads of very many queues: see state.headSize.
+const (
+	fullHeads    = 512 // queues that can all have a head of hotMin bytes
+	headMessages = 16  // messages in memory from which a queue counts in Cache.Holders
+)
+
+// headSize returns the bytes that the queue may keep while the cache is full. Thousands of queues with a backlog share
+// the memory of fullHeads heads, down to a sixteenth each. Otherwise a burst to a wide fanout would take many times the
+// cache.
+func (s *state) headSize() int64 {
+	if s.storage.cache == nil {
+		return hotMin
+	}
+	return max(hotMin*fullHeads/max(s.storage.cache.Holders.Load(), fullHeads), hotMin/16)
+}
+
+// countItems charges the cache with the overhead of n messages in memory, instead of the earlier number. The messages'
+// own memory is charged elsewhere.
+func (s *state) countItems(n int) {
+	const head = headMessages * MessageOverhead
+	cache, was, is := s.storage.cache, s.disk.counted, int64(n)*MessageOverhead
+	if is == was {
+		return
+	}
+	s.disk.counted = is
+	cache.Add(is - was)
+	switch {
+	case cache == nil:
+	case was < head && is >= head:
+		cache.Holders.Add(1)
+	case was >= head && is < head:
+		cache.Holders.Add(-1)
+	}
+}
+
 // MessageOverhead is the approximate memory that a waiting message needs besides its data, in bytes.
 const MessageOverhead = 192
 
@@ -92,11 +127,15 @@ func (s *state) pagesOut(m *amqp.Message, level uint8) bool {
 	if s.disk.pressure.spills {
 		return true
 	}
+	head := hotMin
+	if full {
+		head = s.headSize()
+	}
 	if full && (keeps && s.consumers.n == 0 || int64(m.Footprint()) > hotMin) {
 		return true
 	}
 	hot := s.hot()
-	return l.hot() >= hotMin/int64(len(s.ready.levels)) && (hot >= hotMax && keeps || hot >= hotMin && full)
+	return l.hot() >= head/int64(len(s.ready.levels)) && (hot >= hotMax && keeps || hot >= head && full)
 }
 
 // openLog returns the logState, and creates it on first use.
@@ -269,11 +308,7 @@ func (s *state) updateTotals(level uint8) {
 func (s *state) submit(now int64, out *Effects) (slow <-chan struct{}) {
 	s.raiseWatermark()
 	d := &s.disk
-	// The messages' own memory is counted elsewhere.
-	if items := int64(s.ready.n+s.unacked.inMemory()) * MessageOverhead; items != d.counted {
-		s.storage.cache.Add(items - d.counted)
-		d.counted = items
-	}
+	s.countItems(s.ready.n + s.unacked.inMemory())
 	d.spill.Shrink()
 	s.chargeMessages()
 	s.chargeTimers(s.timers())
@@ -367,7 +402,7 @@ func (s *state) refill(q *Queue) {
 	before, load, wanted := int64(0), loadBytes, s.consumers.n > 0
 	full := s.storage.cache.Full()
 	if full {
-		load, wanted = min(load, int(hotMin)), s.consumers.open(s.cfg.SingleActive)
+		load, wanted = min(load, int(s.headSize())), s.consumers.open(s.cfg.SingleActive)
 	}
 	if p := &s.disk.pressure; p.exhausted || p.spills && !wanted {
 		load = min(load, exhaustedLoad)

@@ -38,8 +38,11 @@ func (it *item) body() (size int, persistent bool) {
 // evictDeliveries evicts the unacknowledged messages if the Cache is full. It is called at the end of a batch.
 func (s *state) evictDeliveries(out *Effects) {
 	u, ls := &s.unacked, s.logState
-	if u.evictable <= evictMin || !s.storage.cache.Full() {
+	if u.evictable == 0 || !s.storage.cache.Full() || u.evictable <= min(evictMin, s.headSize()) {
 		return
+	}
+	if s.cfg.Exclusive || s.cfg.AutoDelete {
+		return // the queue ends with its client, without waiting until rejected messages are read for their dead letters
 	}
 	out.flushDeliveries() // they borrow the messages
 	u.evict(func(d *delivery) bool {

@@ -69,6 +69,44 @@ func TestNoEvictionWithinTheCache(t *testing.T) {
 	})
 }
 
+// A queue that ends with its client sends the dead letter of a message that the client has rejected just before.
+func TestNoEvictionInTemporaryQueues(t *testing.T) {
+	for _, cfg := range []Config{{Durable: true, AutoDelete: true}, {Durable: true, Exclusive: true}} {
+		onStage(t, deadLettering(), func(s *stage) {
+			s.restart(cfg)
+			s.publish("m1")
+			c := s.consume(0)
+			s.log.Commit()
+			s.settleDown()
+			s.q.state.storage.cache.Limit = 0
+			s.q.Cancel(c)
+			s.q.Submit([]Event{Reject(s.sess.all[0].Handle, false)})
+			s.q.Remove()
+			s.want("letters", fmt.Sprint(s.dead), "[m1:rejected]")
+			s.q = New(cfg, NoSettings(), s, 0, newFakeLog(t).storage()) // for onStage to end
+		})
+	}
+}
+
+// With thousands of backlogs, each queue keeps a smaller head, and counts as a holder only while it has messages.
+func TestHeadsShrinkWithTheirNumber(t *testing.T) {
+	for holders, want := range map[int64]int{0: 55, 4 * fullHeads: 14} {
+		onStage(t, NoSettings(), func(s *stage) {
+			hotMin, hotMax = 64<<10, 4<<20 // tiny restores them
+			cache := s.q.state.storage.cache
+			cache.Limit = 0
+			cache.Holders.Store(holders)
+			s.consume(1)
+			s.publish(names(100)...)
+			if got := s.q.state.ready.n; got != want {
+				s.Errorf("with %d other holders, %d messages are in memory, want %d", holders, got, want)
+			}
+			s.q.Purge()
+			s.want("holders afterwards", fmt.Sprint(cache.Holders.Load()), fmt.Sprint(holders))
+		})
+	}
+}
+
 // A publisher without confirms does not repeat a message that could not be written.
 func TestUnwrittenMessageIsNotEvicted(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {

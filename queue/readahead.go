@@ -136,7 +136,8 @@ func (s *state) readAheadLimits() (load int, most int64) {
 	case p.exhausted:
 		return min(loadBytes, int(hotMin), exhaustedLoad), exhaustedLoad
 	case p.spills || s.storage.cache.Full():
-		return min(loadBytes, int(hotMin)), hotMin
+		head := s.headSize()
+		return min(loadBytes, int(head)), head
 	}
 	return loadBytes, hotMax
 }

@@ -506,7 +506,7 @@ func (s *state) leaveLog() {
 
 // clear detaches the queue from its log, which has been dropped or handed over.
 func (s *state) clear() {
-	s.storage.cache.Add(-s.disk.counted)
+	s.countItems(0)
 	s.discharge()
 	s.wake()
 	s.uncommitted.open()
