@@ -42,7 +42,7 @@ func (s *state) evictDeliveries(out *Effects) {
 		return
 	}
 	if s.cfg.Exclusive || s.cfg.AutoDelete {
-		return // the queue ends with its client, without waiting until rejected messages are read for their dead letters
+		return // the queue ends with its client, and cannot wait to read rejected messages for their dead letters
 	}
 	out.flushDeliveries() // they borrow the messages
 	u.evict(func(d *delivery) bool {
