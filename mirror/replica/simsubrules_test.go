@@ -18,7 +18,7 @@ var subRules = []struct{ rule, file, old, new, complaint string }{
 	{"a new leader knows the end of its messages", "subscription.go",
 		"\ts.uncommitted.entered = s.seq\n", "", "(has announced|stuck)"},
 	{"a message holds its key until its retry", "retry.go",
-		"s.order.delay(&it)", "_ = it", "out of order"},
+		"s.order.delay(&it, key)", "_ = it", "out of order"},
 	{"a stream is held back for its subscriptions", "stream/retention.go",
 		"released.Next = min(released.Next, stats.Subscription.Stored)", "_ = stats", "(has skipped|has lost)"},
 	{"overtaken messages are counted for good", "subscription_log.go",
