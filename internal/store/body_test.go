@@ -128,7 +128,7 @@ func TestCleanerMovesSharedBodies(t *testing.T) {
 			q.Submit()
 		}
 		time.Sleep(time.Hour)
-		if st := r.st.Stats(); st.LiveBytes > 5*size || st.Extents > 1 {
+		if st := r.st.Stats(); st.LiveBytes > 5*size || st.DiskBytes > 6*r.opt.SegmentSize {
 			t.Errorf("with 4 live bodies: %+v", st)
 		}
 		r.powerCut()
