@@ -20,7 +20,8 @@ var refused = regexp.MustCompile(strings.Join([]string{
 	`\.crl_check\t|^prometheus\.authentication|^auth_backends\.1|^credential_validator\.val`,
 	// RabbitMQ starts, but nobody can log in
 	`^auth_cache\.cached_backend|^auth_http\.\w+_path|_(endpoint|uri|url)\t|\.issuer\t`,
-	`bytes\t\d\.5$|frame_max\t\d\.5$`, // half an octet
+	`bytes\t\d\.5$|frame_max\t\d\.5$`,             // half an octet
+	`^mirroring_sync_max_throughput\t(\D|\d\.5$)`, // no size: RabbitMQ takes any text
 }, "|"))
 
 // TestTakesWhatRabbitMQTakes checks that Warren accepts the values with which RabbitMQ 3.13.7 starts, except for
