@@ -1,6 +1,8 @@
 package node
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
@@ -115,14 +117,22 @@ func TestTotalsFollowLeaders(t *testing.T) {
 	v, err := nodes[0].broker.VHost("/")
 	must(t, err)
 	m := nodes[0].member.Load()
+	totals := func(n *Node) [2]float64 {
+		_, text := get(t, n.address(t, "http/prometheus")+"/metrics")
+		return [2]float64{sumOfSeries(text, "rabbitmq_queues"), sumOfSeries(text, "rabbitmq_queue_messages_persistent")}
+	}
 	for i, n := range nodes {
-		for _, name := range names {
-			number, to := v.LogsOf(name)[0], fmt.Sprintf("%d@test", i)
-			wait.Until(t, "the leader moves", func() bool {
-				return m.Leader(number) == to || m.MoveLeader(t.Context(), number, to) == nil && m.Leader(number) == to
-			})
-		}
-		awaitTotals(t, n, 2, 3)
-		awaitTotals(t, nodes[1-i], 0, 0)
+		// The cluster may move a leader back for balance at any moment, so each attempt checks the leaders again.
+		wait.UntilNil(t, "one node counts both queues", func() error {
+			for _, name := range names {
+				if number := v.LogsOf(name)[0]; m.Leader(number) != n.Name() {
+					return cmp.Or(m.MoveLeader(t.Context(), number, n.Name()), errors.New("a leader moves"))
+				}
+			}
+			if here, there := totals(n), totals(nodes[1-i]); here != [2]float64{2, 3} || there != [2]float64{} {
+				return fmt.Errorf("queues and messages are %v here, and %v on the other node", here, there)
+			}
+			return nil
+		})
 	}
 }
