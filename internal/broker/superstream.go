@@ -206,7 +206,7 @@ func (a Access) DeleteSuperStream(name string) error {
 	if name == "" || IsReservedName(name) {
 		return amqp.Errorf(amqp.PreconditionFailed, "cannot delete super stream '%s': the name is not allowed", name)
 	}
-	for {
+	for range reboundAttempts {
 		streams, missing := a.VHost.Partitions(name)
 		if err := cmp.Or(a.mayManageSuperStream(name, streams), missing); err != nil {
 			return err
@@ -216,7 +216,11 @@ func (a Access) DeleteSuperStream(name string) error {
 			return err
 		}
 	}
+	return amqp.Errorf(amqp.PreconditionFailed, "cannot delete super stream '%s': its partitions keep changing", name)
 }
+
+// reboundAttempts limits the proposals of one DeleteSuperStream. Each is an entry in the log of all nodes.
+const reboundAttempts = 10
 
 // errRebound means that the partitions of a super stream have changed since the permissions for them were checked.
 var errRebound = errors.New("the partitions have changed")
