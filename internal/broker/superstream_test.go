@@ -201,3 +201,23 @@ func TestSuperStreamDefinitions(t *testing.T) {
 		}
 	}
 }
+
+// A caller may still have a vhost that was deleted and created again. Its partitions are then never the present ones.
+func TestDeleteSuperStreamInFormerVHost(t *testing.T) {
+	b := newWorld(t).nodes[0].b
+	create := func(stream string) *VHost {
+		v, err := b.AddVHost("v")
+		must(t, err)
+		must(t, root(v).CreateSuperStream(SuperStreamSpec{Name: "s", Partitions: []PartitionSpec{{stream, "0"}}}))
+		return v
+	}
+	former := create("old")
+	_, err := b.DeleteVHost("v")
+	must(t, err)
+	present := create("new")
+	if root(former).DeleteSuperStream("s") == nil {
+		t.Error("the deletion in the former vhost succeeds")
+	}
+	_, err = present.Partitions("s")
+	must(t, err)
+}
