@@ -204,10 +204,7 @@ func (l *log) Handle(h store.Handler, f store.Flush) {
 
 // Message appends a message.
 func (l *log) Message(m *store.Message) {
-	l.written += int64(len(m.Body))
-	for _, part := range m.More {
-		l.written += int64(len(part))
-	}
+	l.written += int64(contentSize(m))
 	l.appender.Message(m)
 }
 
