@@ -14,8 +14,11 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// Valid reports whether this node may deliver and confirm messages now. It costs one reading of the clock.
-func (g *Group) Valid() bool { return now() < time.Duration(g.until.Load()) }
+// Valid reports whether this node may deliver and confirm messages now. A valid lease costs no system call.
+func (g *Group) Valid() bool {
+	until := time.Duration(g.until.Load())
+	return fastNow() < until || now() < until
+}
 
 // keepLease gets this incarnation of the node admitted, and then keeps renewing its lease.
 func (g *Group) keepLease() {
