@@ -35,8 +35,20 @@ const keptMax = 256
 // New returns an empty Pool. Each of its goroutines calls work, which must range over Tasks once, to the end.
 func New[T any](work func(*Pool[T])) *Pool[T] {
 	p := &Pool[T]{limit: runtime.GOMAXPROCS(0)}
-	p.work = func() { work(p) }
+	p.work = func() {
+		growStack(0)
+		work(p)
+	}
 	return p
+}
+
+// growStack gives a new goroutine the stack that tasks need. Go grows a stack by copying it, which costs much more in
+// the middle of a task.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [10 << 10]byte
+	return frame[i]
 }
 
 // Add adds a task. Any goroutine may call Add, which does not wait.
