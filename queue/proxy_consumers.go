@@ -3,6 +3,7 @@ package queue
 import (
 	"slices"
 
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
@@ -13,6 +14,8 @@ type remoteConsumer struct {
 
 	// Credit: bytes of deliveries allowed and transferred since the consumer's rpc.Consume in this RPC session.
 	allowed, moved uint64
+	window         uint64 // on the clients' node: bytes of the last renewal of the credit
+	renewed        int64  // on the clients' node: time of that renewal
 
 	// At first the clients' node checks the session's shared prefetch only when a delivery arrives. If no slot is free,
 	// that delivery and all later deliveries are bounced until the leader has paused. From then on onRequest is true:
@@ -60,9 +63,9 @@ func (px *Proxy) name(c *Consumer) {
 // begin asks the other node to deliver to c. number identifies the call that waits for the answer; 0 if there is none.
 func (px *Proxy) begin(c *Consumer, number uint64) {
 	f := c.remote
-	*f = remoteConsumer{number: f.number}
+	*f = remoteConsumer{number: f.number, window: creditMin}
 	if c.Session.Room(c) > 0 {
-		f.allowed = creditMax
+		f.allowed = creditMin
 	} else {
 		px.starve(c)
 	}
@@ -131,15 +134,27 @@ func (px *Proxy) replenish(c *Consumer) {
 	if c.mayRequest() {
 		px.next(c)
 	}
-	if int64(f.allowed-f.moved) >= creditMax/2 {
+	if int64(f.allowed-f.moved) >= int64(f.window/2) {
 		return
 	}
 	if c.Session.Room(c) <= 0 {
 		px.starve(c)
 		return
 	}
-	f.allowed = f.moved + creditMax
+	f.allowed = max(f.allowed, f.moved+f.nextWindow(clock.Millis()))
 	px.Send(rpc.Message{Kind: rpc.Credit, Consumer: f.number, Amount: f.allowed})
+}
+
+// nextWindow returns the bytes for a renewal of the credit. The window of a fast consumer grows, as in TCP, so that a
+// round trip between the nodes carries a large batch. A slow consumer must not make its node buffer that much.
+func (f *remoteConsumer) nextWindow(now int64) uint64 {
+	if now-f.renewed <= creditFast {
+		f.window = min(2*f.window, creditMax)
+	} else {
+		f.window = creditMin
+	}
+	f.renewed = now
+	return f.window
 }
 
 // next reserves prefetch slots for a consumer that gets deliveries only on request. Once the earlier request is
