@@ -11,7 +11,7 @@ import (
 // Confirms rely on the order of the steps. gather collects messages, settlements and delivery counts from the queues.
 // write appends them to the active segment, and ends with one sync if any message requires a sync. Only then does
 // complete add the messages to the index and notify the queues. A settlement is never in an earlier commit than its
-// message.
+// message. Within write and complete, several goroutines share the work of a large commit: see parallel.go.
 //
 // A file is abandoned as soon as a write or sync fails, because it is unknown which data the kernel kept. The whole
 // commit is then written to a new file. If the second write fails too, the messages fail and their publishers are
@@ -37,7 +37,7 @@ type commit struct {
 
 	pollAt time.Time // when to poll the queues next; zero: only at their request
 
-	buf []byte // the encoder's buffer, kept for the next commit
+	parallel
 }
 
 // A batch is one queue's part of a commit.
@@ -138,7 +138,7 @@ func (s *Store) gather(now time.Time, end bool) {
 	}
 	c.batches = c.batches[:0]
 	c.bytes, c.records = recordHeader*len(c.drops), 0
-	c.reused, c.shares = 0, false
+	c.reused, c.shares, c.sliceBytes = 0, false, s.opt.CommitMax/slicesMax
 	s.commitNumber++
 	if s.bodyDamaged.Load() && s.bodyDamaged.Swap(false) {
 		s.bodies = nil

@@ -3,11 +3,36 @@ package store
 // complete adds the written messages to the index, and notifies the queues.
 func (s *Store) complete() {
 	c := &s.commit
+	c.group()
+	c.inParallel(len(c.groups), (*commit).completeGroup)
+	if c.caughtUp {
+		s.endPressure()
+	}
+	for i := range c.groups {
+		g := &c.groups[i]
+		if f := s.active; f != nil {
+			f.queues += g.added.queues
+			f.noCacheBytes += g.added.noCacheBytes
+		}
+		s.requeue(g.reads)
+		*g = batchGroup{}
+	}
+}
+
+// A fileUse is an addition to the fields of a file that have the same names.
+type fileUse struct {
+	queues       int
+	noCacheBytes int64
+}
+
+// completeGroup is complete for the batches of c.groups[i].
+func (c *commit) completeGroup(i int, _ *commitWorker) {
+	g := &c.groups[i]
+	s := g.batches[0].q.s
 	var bytes int64
 	var elided uint64
-	var reads []*readRequest
-	for i := range c.batches {
-		size, n := s.completeBatch(&c.batches[i], &reads)
+	for i := range g.batches {
+		size, n := s.completeBatch(&g.batches[i], g)
 		bytes, elided = bytes+size, elided+n
 	}
 	if elided > 0 {
@@ -16,35 +41,30 @@ func (s *Store) complete() {
 	if bytes > 0 {
 		s.subtractPending(bytes)
 	}
-	if c.caughtUp {
-		s.endPressure()
-	}
-	for i := range c.batches {
-		t := &c.batches[i]
+	for i := range g.batches {
+		t := &g.batches[i]
 		s.notify(t)
 		*t = batch{settles: t.settles, countUpdates: t.countUpdates}
 	}
-	s.requeue(reads)
 }
 
 // completeBatch applies the outcome of t to its queue, and releases t's messages. It returns the sum of their
-// pendingBytes, and how many were settled before their write. It appends to reads the queue's requests that waited for
-// the commit, and a request for a spill if the index needs one.
-func (s *Store) completeBatch(t *batch, reads *[]*readRequest) (bytes int64, elided uint64) {
+// pendingBytes, and how many were settled before their write. g is the group of t.
+func (s *Store) completeBatch(t *batch, g *batchGroup) (bytes int64, elided uint64) {
 	q, f := t.q, s.active
 	q.mu.Lock()
-	bytes, elided = t.index(f, s.commit.sync)
+	bytes, elided = t.index(f, s.commit.sync, &g.added)
 	q.inFlight = nil
 	q.currentTenant().pending.Add(-bytes)
 	if t.err != nil && t.last != 0 {
 		q.startFailing(t.err)
 	}
-	*reads = append(*reads, q.parked...)
+	g.reads = append(g.reads, q.parked...)
 	q.parked = nil
 	q.account()
 	if q.needsSpill() {
 		q.spilling = true
-		*reads = append(*reads, &readRequest{q: q})
+		g.reads = append(g.reads, &readRequest{q: q})
 	}
 	track := !q.tracked && f != nil && q.lastSynced.file == f.id && q.flush == FlushSync
 	q.tracked = q.tracked || track
@@ -63,8 +83,9 @@ func (s *Store) completeBatch(t *batch, reads *[]*readRequest) (bytes int64, eli
 
 // index adds the messages of t that were written to f, and are still live, to their queue's index. The results are as
 // for completeBatch. t.q.mu is held.
-func (t *batch) index(f *file, synced bool) (bytes int64, elided uint64) {
+func (t *batch) index(f *file, synced bool, added *fileUse) (bytes int64, elided uint64) {
 	q := t.q
+	count, live := q.index.count, q.index.bytes
 	for k := range t.ops {
 		o := &t.ops[k]
 		bytes += o.pendingBytes()
@@ -80,9 +101,9 @@ func (t *batch) index(f *file, synced bool) (bytes int64, elided uint64) {
 		if o.state != opWaiting {
 			continue
 		}
-		q.index.insert(o.m.Seq, f, o.off, o.size, o.layout)
+		q.index.appendSlot(o.m.Seq, f, o.off, o.size, o.layout)
 		if o.m.Flags&FlagNoCache != 0 {
-			f.noCacheBytes += int64(o.size) + o.layout.shared()
+			added.noCacheBytes += int64(o.size) + o.layout.shared()
 		}
 		if n, noted := q.counts[o.m.Seq]; noted {
 			q.setCount(o.m.Seq, n)
@@ -91,8 +112,12 @@ func (t *batch) index(f *file, synced bool) (bytes int64, elided uint64) {
 		}
 		if q.inFile != f.id {
 			q.inFile = f.id
-			f.queues++
+			added.queues++
 		}
+	}
+	if q.index.count > count { // once for the batch, because other goroutines add to f too
+		f.count.Add(int64(q.index.count - count))
+		f.live.Add(q.index.bytes - live)
 	}
 	return bytes, elided
 }

@@ -195,7 +195,7 @@ func (w *extentWriter) copyBodies(moves []move) error {
 
 func (w *extentWriter) copyBody(b movedBody) error {
 	w.out = appendBodyHeader(w.out, b.ref.size, w.to.salt)
-	w.to.addBody(b.ref.size)
+	w.to.off += w.to.addBody(&w.to.footer, b.ref.size)
 	for at := b.ref.start(); at < b.ref.end(); at += moveBlock {
 		if _, err := w.read(b.from, at, int(min(moveBlock, b.ref.end()-at))); err != nil {
 			return err

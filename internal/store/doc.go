@@ -48,10 +48,10 @@
 //	                         write     append to the active segment; sync once, if any message requires it
 //	Handler.Durable <------- complete  add the messages to the index, and release their memory
 //
-// One goroutine, the committer, does this for all queues. The next commit accumulates during a sync. If a write or
-// sync fails, the committer writes the whole commit to a new segment. If that fails too, the queues get
-// Handler.Failed, and the settlements wait in memory for the next attempt. While a queue's consumers keep up, its
-// messages linger for a few milliseconds, and most are settled without a write.
+// One goroutine, the committer, does this for all queues, with helpers for a large commit (parallel.go). The next
+// commit accumulates during a sync. If a write or sync fails, the committer writes the whole commit to a new segment.
+// If that fails too, the queues get Handler.Failed, and the settlements wait in memory for the next attempt. While a
+// queue's consumers keep up, its messages linger for a few milliseconds, and most are settled without a write.
 //
 // The logs of a vhost's queues belong to one Tenant. A tenant with little to write goes first in a commit: see
 // tenant.go. After a small commit of one queue, the committer itself becomes that queue's runner.

@@ -14,46 +14,97 @@ const (
 	largePart = 128 << 10
 )
 
-// An encoder appends records to a segment, and adds them to its footer. It writes while it encodes, so its buffer does
+// An encoder appends records to a segment, and adds them to a footer. It writes while it encodes, so its buffer does
 // not grow with the size of a commit.
 type encoder struct {
 	f   *file
 	buf []byte // the unwritten bytes
 	at  int64  // file offset of buf
+	off int64  // file offset of the next record
 	err error  // of the first failed write; nothing more is written
 
+	after  *slice // has to be written first; nil if it is, or if there is none
+	footer *footer
 	bodies *bodyTable // of f
 
 	synced bool // no record is encoded yet, and the earlier records of f are synced
 }
 
-// encode writes the commit's records to f, from f.end, and sets f.off to their end. It does not sync.
+// encode writes the commit's records to f, from f.end, and sets f.off to their end. It does not sync. The result is
+// the error of a write.
 func (c *commit) encode(f *file, bodies *bodyTable) error {
-	f.off = f.end
-	w := encoder{f: f, buf: c.buf[:0], at: f.end, bodies: bodies, synced: f.synced.Load() == f.end}
-	for _, id := range c.drops {
-		w.buf = appendPairs(w.buf, f.salt, id, typeDrop, nil)
-		w.flagFirst()
-		w.endRecord(&entry{typ: typeDrop, queue: id}, recordHeader)
+	c.split(f.end)
+	c.file, c.bodies = f, bodies
+	c.inParallel(len(c.slices), (*commit).encodeSlice)
+	c.file, c.bodies = nil, nil
+	for i := range c.slices {
+		sl := &c.slices[i]
+		switch {
+		case sl.err != nil:
+			return sl.err
+		case i == 0:
+		case sl.start != f.off:
+			panic("store: a slice of a commit does not have the planned size")
+		default:
+			f.footer.join(&sl.footer)
+		}
+		f.off = sl.end
 	}
-	for i := range c.batches {
-		t := &c.batches[i]
-		for k := 0; c.shares && k < len(t.ops); k++ { // first, so that one read gets many bodies or many references
-			if o := &t.ops[k]; !o.skip && o.m.BodyID != 0 {
-				w.body(&o.m)
-			}
+	return nil
+}
+
+// encodeSlice writes the records of c.slices[i], with the buffer of a worker.
+func (c *commit) encodeSlice(i int, worker *commitWorker) {
+	sl, f := &c.slices[i], c.file
+	w := encoder{f: f, buf: worker.buf[:0], at: sl.start, off: sl.start, footer: &sl.footer, bodies: c.bodies}
+	if i == 0 {
+		w.footer, w.synced = &f.footer, f.synced.Load() == f.end
+		w.drops(c.drops)
+	} else {
+		w.after = &c.slices[i-1]
+		sl.footer.beginPart()
+	}
+	for at := sl.from; at != sl.to; at = (position{batch: at.batch + 1}) {
+		t := &c.batches[at.batch]
+		if at.batch == sl.to.batch {
+			w.messages(t.q.id, t.ops[at.op:sl.to.op], c.shares)
+			break
 		}
-		for k := range t.ops {
-			if o := &t.ops[k]; !o.skip {
-				w.message(t.q.id, o)
-			}
-		}
+		w.messages(t.q.id, t.ops[at.op:], c.shares)
 		w.pairs(t.q.id, typeCounts, t.countUpdates)
 		w.pairs(t.q.id, typeSettle, t.settles)
 	}
 	w.flush(len(w.buf))
-	c.buf = w.buf
-	return w.err
+	worker.buf, sl.end, sl.err = w.buf, w.off, w.err
+	if sl.written != nil {
+		close(sl.written)
+	}
+	if early, ok := f.f.(earlyWriter); ok && c.sync && w.err == nil && len(c.slices) > 1 {
+		early.StartWriteback(sl.start, sl.end)
+	}
+}
+
+// drops encodes the records of dropped queues.
+func (w *encoder) drops(queues []uint64) {
+	for _, id := range queues {
+		w.buf = appendPairs(w.buf, w.f.salt, id, typeDrop, nil)
+		w.flagFirst()
+		w.endRecord(&entry{typ: typeDrop, queue: id}, recordHeader)
+	}
+}
+
+// messages encodes the messages of a queue. shares is false if no message has a shared body.
+func (w *encoder) messages(queue uint64, ops []op, shares bool) {
+	for k := 0; shares && k < len(ops); k++ { // first, so that one read gets many bodies or many references
+		if o := &ops[k]; !o.skip && o.m.BodyID != 0 {
+			w.body(&o.m)
+		}
+	}
+	for k := range ops {
+		if o := &ops[k]; !o.skip {
+			w.message(queue, o)
+		}
+	}
 }
 
 // message encodes the message of o, and records its position in o. A shared body must be in the segment already.
@@ -87,7 +138,7 @@ func (w *encoder) message(queue uint64, o *op) {
 	}
 	w.pad(h.size())
 
-	o.off, o.layout = uint32(w.f.off), h.layout(m)
+	o.off, o.layout = uint32(w.off), h.layout(m)
 	e.typ, e.queue, e.seq, e.layout = typeMessage, queue, m.Seq, o.layout
 	e.priority, e.deliveries = m.Priority, m.Deliveries
 	e.expires, e.flags = m.storedExpiry()
@@ -104,7 +155,7 @@ func (w *encoder) body(m *Message) {
 	if (*w.bodies)[key].written() {
 		return
 	}
-	ref := reference{off: uint32(w.f.off), size: key.size, crc: m.contentCRC(0)}
+	ref := reference{off: uint32(w.off), size: key.size, crc: m.contentCRC(0)}
 	w.bodies.set(key, bodyEntry{ref: ref})
 	w.buf = appendBodyHeader(w.buf, ref.size, w.f.salt)
 	w.flagFirst()
@@ -114,16 +165,17 @@ func (w *encoder) body(m *Message) {
 		w.buf = m.appendContent(w.buf)
 	}
 	w.pad(int(ref.size))
-	w.f.addBody(ref.size)
+	w.off += w.f.addBody(w.footer, ref.size)
 	w.flushFull()
 }
 
-// addBody accounts for a body record at f.off, with size bytes of content, and advances f.off.
-func (f *file) addBody(size uint32) {
-	f.footer.add(&entry{typ: typeBody, size: recordHeader + size})
-	bytes := reference{size: size}.recordBytes()
-	f.off += bytes
+// addBody accounts for a body record with size bytes of content, in f and in a footer of f. It returns the bytes of the
+// record.
+func (f *file) addBody(to *footer, size uint32) (bytes int64) {
+	to.add(&entry{typ: typeBody, size: recordHeader + size})
+	bytes = reference{size: size}.recordBytes()
 	f.bodies.Add(bytes)
+	return bytes
 }
 
 func (m *Message) hasLargePart() bool {
@@ -179,16 +231,15 @@ func (w *encoder) flagFirst() {
 
 // endRecord ends a record of size bytes, and adds e to the footer.
 func (w *encoder) endRecord(e *entry, size int) {
-	f := w.f
-	e.off, e.size = uint32(f.off), uint32(size)
-	f.footer.add(e)
-	f.off += int64(padded(size))
+	e.off, e.size = uint32(w.off), uint32(size)
+	w.footer.add(e)
+	w.off += int64(padded(size))
 	w.flushFull()
 }
 
-// flushFull writes the buffer up to the last multiple of writeMax.
+// flushFull writes the buffer up to the last multiple of writeMax, unless the write would have to wait.
 func (w *encoder) flushFull() {
-	if upTo := w.f.off - w.f.off%writeMax; upTo > w.at {
+	if upTo := w.off - w.off%writeMax; upTo > w.at && w.after == nil {
 		w.flush(int(upTo - w.at))
 	}
 }
@@ -201,6 +252,10 @@ func (w *encoder) flush(n int) {
 
 // write writes b at w.at, and advances that.
 func (w *encoder) write(b []byte) {
+	if w.after != nil {
+		<-w.after.written
+		w.err, w.after = w.after.err, nil
+	}
 	for len(b) > 0 {
 		n := min(len(b), int(writeMax-w.at%writeMax))
 		if w.err == nil {

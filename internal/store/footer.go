@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 	"errors"
+	"math"
 
 	"github.com/warrenmq/warren/amqp"
 )
@@ -45,6 +46,15 @@ const (
 	withCount     = 0x80 // deliveries follow
 	isFault       = 0x40 // for a hole, in place of withMeta
 )
+
+// beginPart empties f, for entries that join appends to another footer. The first entries of such a part must not refer
+// to earlier entries. No queue and no message has the numbers that are set here.
+func (f *footer) beginPart() { *f = footer{b: f.b[:0], queue: math.MaxUint64, seq: math.MaxUint64} }
+
+// join appends the entries that part has got since beginPart.
+func (f *footer) join(part *footer) {
+	f.b, f.queue, f.seq = append(f.b, part.b...), part.queue, part.seq
+}
 
 func (f *footer) add(e *entry) {
 	at := len(f.b)

@@ -36,6 +36,13 @@ type File interface {
 	Close() error
 }
 
+// An earlyWriter is a File that can pass written data to the disk before a Sync.
+type earlyWriter interface {
+	// StartWriteback begins to write the bytes from the offset from to the offset to, and does not wait for the disk.
+	// Only Sync makes the bytes durable, and reports errors.
+	StartWriteback(from, to int64)
+}
+
 // OS is the operating system's file system.
 var OS FS = osFS{}
 

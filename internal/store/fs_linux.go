@@ -10,6 +10,7 @@ import (
 // The store finds these optional interfaces of a File by type assertions.
 var (
 	_ directReader = osFile{}
+	_ earlyWriter  = osFile{}
 	_ uncacher     = osFile{}
 )
 
@@ -37,6 +38,17 @@ func lacksSpace(fd int, size int64) bool {
 
 // Sync uses fdatasync(2), which does not flush timestamps.
 func (f osFile) Sync() error { return f.control("fdatasync", syscall.Fdatasync) }
+
+// StartWriteback implements earlyWriter. It leaves out the blocks at both ends, which other writes may still change.
+// Without a flag that waits, sync_file_range(2) leaves the errors of the disk to the next fdatasync.
+func (f osFile) StartWriteback(from, to int64) {
+	from, to = (from+blockSize-1)&^(blockSize-1), to&^(blockSize-1)
+	if from < to {
+		f.control("sync_file_range", func(fd int) error {
+			return unix.SyncFileRange(fd, from, to-from, unix.SYNC_FILE_RANGE_WRITE)
+		})
+	}
+}
 
 // Uncache implements uncacher. It is only advice, so a failure does not matter.
 func (f osFile) Uncache() {

@@ -99,6 +99,12 @@ func (x *index) insert(seq uint64, f *file, off, size uint32, l layout) {
 
 // addSlot is insert for a message that f.count already includes.
 func (x *index) addSlot(seq uint64, f *file, off, size uint32, l layout) {
+	x.appendSlot(seq, f, off, size, l)
+	f.live.Add(int64(padded(int(size))))
+}
+
+// appendSlot is insert, except that the caller has to add the message to f.count and f.live.
+func (x *index) appendSlot(seq uint64, f *file, off, size uint32, l layout) {
 	var c *chunk
 	if n := len(x.chunks); n > x.head {
 		c = x.chunks[n-1]
@@ -126,7 +132,6 @@ func (x *index) addSlot(seq uint64, f *file, off, size uint32, l layout) {
 	s := slot{uint32(seq - c.base), off, size, l}
 	c.live |= 1 << len(c.slots)
 	c.slots = append(c.slots, s)
-	f.live.Add(int64(padded(int(size))))
 	x.count++
 	x.bytes += int64(padded(int(size)))
 	x.body += s.content()

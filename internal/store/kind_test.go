@@ -10,8 +10,8 @@ const testSalt = 0x0102030405060708
 
 // encodeOne returns the record of m in queue 7, and a footer with that record.
 func encodeOne(m Message) (record, footer []byte) {
-	f := &file{salt: testSalt, off: dataStart}
-	w := encoder{f: f, at: dataStart}
+	f := &file{salt: testSalt}
+	w := encoder{f: f, at: dataStart, off: dataStart, footer: &f.footer}
 	w.message(7, &op{m: m})
 	return w.buf, f.footer.b
 }

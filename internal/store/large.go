@@ -181,7 +181,7 @@ func (s *Store) reserveBody() error {
 	}
 	w.file, w.ref = f, reference{off: uint32(f.end)}
 	w.rest = append([][]byte{w.body.m.Body}, w.body.m.More...)
-	f.addBody(size)
+	f.off += f.addBody(&f.footer, size)
 	f.end = f.off
 	f.written.Store(f.end)
 	return nil

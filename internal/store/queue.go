@@ -9,8 +9,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A Handler receives the outcome of a queue's messages. The committer makes one call at a time. The methods must not
-// block, because all queues would wait.
+// A Handler receives the outcome of a queue's messages. The calls for one queue come one at a time. The methods must
+// not block, because all queues would wait.
 type Handler interface {
 	// Durable reports that each message up to upTo is on disk as the queue's Flush mode requires, or was settled, or
 	// was reported as failed earlier. For messages settled before their write, the call may be slightly delayed.
