@@ -1,6 +1,9 @@
 package amqp
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // A NodeFrame is a frame that one node sends to another node: see cluster.Net.Send. The receiver gets the parts joined,
 // in a Buffer that has the attachments.
@@ -12,6 +15,10 @@ type NodeFrame struct {
 	Parts       [][]byte
 	Attachments []Attachment
 	Held        []*Buffer
+
+	// Delay lets the frame wait for other frames, so that they share a write. The frame waits until Delay has passed
+	// since the link's last write at most. So the frame does not wait on a link that was idle.
+	Delay time.Duration
 }
 
 // SplicedPart is the size in bytes from which a part of a NodeFrame is not copied.
@@ -19,7 +26,7 @@ const SplicedPart = 4 << 10
 
 // Keep returns a frame like f that stays valid until its Release, whatever the maker of f reuses.
 func (f *NodeFrame) Keep() NodeFrame {
-	kept := NodeFrame{f.Queue, slices.Clone(f.Parts), slices.Clone(f.Attachments), slices.Clone(f.Held)}
+	kept := NodeFrame{f.Queue, slices.Clone(f.Parts), slices.Clone(f.Attachments), slices.Clone(f.Held), f.Delay}
 	for i, p := range kept.Parts {
 		if len(p) < SplicedPart {
 			kept.Parts[i] = slices.Clone(p)

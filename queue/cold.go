@@ -156,7 +156,7 @@ func (s *state) record(m *amqp.Message, it *item, flags uint8) {
 	*rec = record.Of(m, it.seq, it.expires)
 	rec.Flags |= flags
 	rec.NoLinger = s.waitsForCommit()
-	rec.MayWait = s.mayWait && !rec.NoLinger // or the consumers wait for the log too
+	rec.MayWait = s.mayWait && (s.disk.committed || !rec.NoLinger) // only with mirrors may the consumers wait too
 	rec.NoLinger = rec.NoLinger || ls.retained != nil
 	if it.redeliver {
 		rec.Flags |= record.FlagDelivered // another node may have delivered it

@@ -13,6 +13,7 @@
 //	secret.go    keys derived from the join secret, TLS with and without certificates
 //	net.go       Net: the port; links.go: the links to other nodes
 //	link.go      one connection between two nodes: its writer, its reader, its heartbeats
+//	delay.go     frames that wait for the next write
 //	control.go   a second connection, for calls that must not wait behind messages
 //	pace.go      flow control on slow lines; tcpinfo_linux.go: the system's measurements for it
 //	frame.go     the format of data on a link; calls.go: requests and answers

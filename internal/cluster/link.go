@@ -50,6 +50,7 @@ type link struct {
 	out     *batch        // frames for the writer
 	waiting [kinds]int    // bytes in out and in the writer's batch, by kind
 	room    chan struct{} // closed when a batch has been written; nil if nobody waits for it
+	delayed delayedFrames
 
 	sent     sentBodies
 	deferred deferredFrames
@@ -86,8 +87,9 @@ func (l *link) send(k Kind, f *amqp.NodeFrame) error {
 	}
 	l.mu.Lock()
 	err := l.accept(k, f, size)
+	wake := err == nil && (f.Delay == 0 || !l.delay(f.Delay))
 	l.mu.Unlock()
-	if err == nil {
+	if wake {
 		l.wakeWriter()
 	}
 	return err
@@ -226,6 +228,7 @@ func (l *link) write() {
 			l.wakeWriter()
 		}
 		mine, l.out = l.out, mine
+		l.delayed.written(len(mine.short) > 0)
 		l.mu.Unlock()
 		if beats && len(mine.short) == 0 {
 			mine.short = appendHeader(mine.short, heartbeat, 0)
@@ -263,6 +266,7 @@ func (l *link) end(why error) {
 	if first {
 		l.why = why
 		l.cancel()
+		l.delayed.stop()
 		if l.room != nil {
 			close(l.room)
 			l.room = nil

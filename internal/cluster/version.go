@@ -12,7 +12,7 @@ import (
 // Version is the version of the protocol between nodes, and of the log that they share. It must be raised whenever a
 // node of the previous version would misread a frame or apply a change differently. Data folders are marked with it, so
 // it must also be raised whenever the previous version would misread a file.
-const Version = 9
+const Version = 10
 
 const oldestVersion = Version // oldest supported version
 

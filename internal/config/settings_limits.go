@@ -57,7 +57,8 @@ func protocolLimits() []Setting {
 		{Key: "warren.commit_delay", Default: "0",
 			Doc: "Milliseconds, at most 20, that persistent messages may wait in order to share a write and a sync. " +
 				"This saves CPU at low rates, but delays confirms by up to that time. " +
-				"Mirrored queues are not delayed, nor are publishers that wait for each confirm.",
+				"In a mirrored queue confirms and deliveries are delayed by up to twice that time. " +
+				"Publishers that wait for each confirm are not delayed.",
 			Set: limit(0, 20, func(c *Config) *int { return &c.CommitDelay })},
 	}
 }

@@ -241,6 +241,7 @@ func (m *member) listen(o replica.Options) error {
 		return replica.SyncRates{Max: c.SyncRateMax, Busy: c.SyncRateBusy}
 	}
 	o.Mirror.Lag = &m.lag
+	o.CommitDelay = time.Duration(m.node.cfg.CommitDelay) * time.Millisecond
 	m.replicas = replica.New(o)
 	m.hub = remote.New(remote.Options{Net: m.net, Log: m.log, Reply: m.replied})
 	close(m.made)

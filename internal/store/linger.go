@@ -35,7 +35,7 @@ type request struct {
 func (q *Queue) request(now time.Time) request {
 	waiting, opt := q.queued.waiting(), &q.s.opt
 	switch {
-	case q.stickyFailure:
+	case q.stickyFailure && len(waiting) == 0:
 	case q.lingers(now):
 		return request{by: q.linger.since.Add(opt.Linger)}
 	case len(waiting) == 0: // the messages were confirmed when they were settled
@@ -49,6 +49,10 @@ func (q *Queue) request(now time.Time) request {
 // lingers decides whether the write of q's messages is delayed. q.mu is held.
 func (q *Queue) lingers(now time.Time) bool {
 	p := &q.linger
+	if q.stickyFailure {
+		p.active = false
+		return false
+	}
 	limit := q.s.opt.Linger
 	if past := now.Sub(p.rateAt); past > 0 {
 		recent := limit.Seconds() / 2
@@ -63,7 +67,7 @@ func (q *Queue) lingers(now time.Time) bool {
 	here := float64(q.index.count + len(q.inFlight) + len(waiting))
 	soon := here <= p.rate*limit.Seconds() && q.s.pending.Load() < q.s.opt.PendingMax/4
 	switch {
-	case len(waiting) == 0 || waiting[0].m.Seq <= q.noLingerUpTo || !soon || q.stickyFailure || now.Before(p.until):
+	case len(waiting) == 0 || waiting[0].m.Seq <= q.noLingerUpTo || !soon || now.Before(p.until):
 		p.active = false
 	case !p.active:
 		p.active, p.upTo, p.since = true, q.last, now

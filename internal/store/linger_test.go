@@ -170,7 +170,7 @@ func TestCommitDelay(t *testing.T) {
 		{"on", 5 * ms, ms, 1000, 21, 5 * ms},
 		{"all are awaited", 5 * ms, ms, 1, 100, 0},
 		{"some are awaited", 5 * ms, ms, 2, 51, ms},
-		{"mirrored", 5 * ms, ms, 1000, 100, 0},
+		{"mirrored", 5 * ms, ms, 1000, 21, 5 * ms},
 		{"after a pause nothing waits", 5 * ms, 6 * ms, 1000, 100, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

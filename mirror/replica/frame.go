@@ -17,6 +17,7 @@ const (
 	hasExpiry     = 1
 	hasDeliveries = 2
 	hasAttachment = 4
+	mayWait       = 8                           // store.Message.MayWait
 	kindShift     = 4                           // position of the store.Kind among these flags, in bits
 	entryHead     = 3 + 6*binary.MaxVarintLen64 // most bytes of an entry beside its data
 )
@@ -31,6 +32,8 @@ const localFlags = store.FlagTransient | store.FlagMark
 type payload struct {
 	b   []byte
 	buf *amqp.Buffer // where b lies, with a reference; it has the attachments
+
+	mayWait bool // all entries have store.Message.MayWait
 }
 
 func (p payload) retain() payload {
@@ -62,10 +65,10 @@ func isAttached(m *store.Message) bool { return amqp.IsAttached(m.BodyID, conten
 
 // encode makes the payload of the entries after prev. Their Seq is an index.
 func encode(prev mirror.Index, list []store.Message) payload {
-	n := 0
+	n, waits := 0, true
 	for i := range list {
 		m := &list[i]
-		n += size(m)
+		n, waits = n+size(m), waits && m.MayWait
 		if isAttached(m) {
 			n -= contentSize(m)
 		}
@@ -84,7 +87,7 @@ func encode(prev mirror.Index, list []store.Message) payload {
 		}
 		prev = mirror.Index(m.Seq)
 	}
-	return payload{b, buf}
+	return payload{b, buf, waits}
 }
 
 func appendEntry(b []byte, prev uint64, m *store.Message) []byte {
@@ -95,6 +98,9 @@ func appendEntry(b []byte, prev uint64, m *store.Message) []byte {
 	}
 	if m.Deliveries != 0 {
 		shape |= hasDeliveries
+	}
+	if m.MayWait {
+		shape |= mayWait
 	}
 	content := contentSize(m)
 	if amqp.IsAttached(m.BodyID, content) {
@@ -137,6 +143,7 @@ func parseEntries(
 		}
 		at += gap
 		m := store.Message{Seq: at, Kind: store.Kind(head[0] >> kindShift), Flags: head[1], Priority: head[2]}
+		m.MayWait = head[0]&mayWait != 0
 		if head[0]&hasExpiry != 0 {
 			m.Expires = int64(c.Uvarint())
 		}

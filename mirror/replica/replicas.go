@@ -43,6 +43,9 @@ type Options struct {
 	// SyncRates returns the present limits. It must not block, and may be nil.
 	SyncRates func() SyncRates
 
+	// CommitDelay is store.Options.CommitDelay. Entries with MayWait wait as long for a shared write to a mirror.
+	CommitDelay time.Duration
+
 	Mirror mirror.Options
 }
 
@@ -102,7 +105,7 @@ type Replicas struct {
 // A peer is a linked node.
 type peer struct {
 	mirror.Member
-	ready bool // the decisions include its start
+	ready atomic.Bool // the decisions include its start
 }
 
 // New returns a Replicas that leads nothing before the first call of Decided.
@@ -381,26 +384,19 @@ func (r *Replicas) isReady(n mirror.NodeID) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	p := r.peers[n]
-	return p != nil && p.ready
+	return p != nil && p.ready.Load()
 }
 
 // Received takes a frame from another node. body is a slice of b, which has the frame's attachments.
 func (r *Replicas) Received(from mirror.NodeID, body []byte, b *amqp.Buffer) {
-	r.mu.Lock()
+	r.mu.RLock()
 	peer, started := r.peers[from], r.started
-	var who mirror.Member
-	news := false
-	if peer != nil {
-		who = peer.Member
-		if len(body) == 1 && started {
-			news, peer.ready = !peer.ready, true
-		}
-	}
-	r.mu.Unlock()
+	r.mu.RUnlock()
 	switch {
 	case peer == nil || !started || len(body) == 0:
 		return
 	case len(body) == 1:
+		news := !peer.ready.Swap(true)
 		if body[0] == hello {
 			r.sendHello(from, helloAck)
 		}
@@ -409,6 +405,7 @@ func (r *Replicas) Received(from mirror.NodeID, body []byte, b *amqp.Buffer) {
 		}
 		return
 	}
+	who := peer.Member
 	var err error
 	switch body[0] {
 	case fetchFrame:

@@ -121,7 +121,7 @@ func (p *replica) transmit(to mirror.NodeID, m *mirror.Message, sent payload, w 
 	}
 	w.head = mirror.AppendMessage(w.head[:0], p.id, m)
 	w.parts = [2][]byte{w.head, sent.b}
-	f := amqp.NodeFrame{Queue: uint64(p.id), Parts: w.parts[:1]}
+	f := amqp.NodeFrame{Queue: uint64(p.id), Parts: w.parts[:1], Delay: p.delay(m, sent)}
 	if sent.buf != nil {
 		w.held[0] = sent.buf
 		f.Parts, f.Attachments, f.Held = w.parts[:], sent.buf.Attachments(), w.held[:]
@@ -135,6 +135,21 @@ func (p *replica) transmit(to mirror.NodeID, m *mirror.Message, sent payload, w 
 	if err != nil && !slices.Contains(p.congested, to) {
 		p.unsent(to)
 	}
+}
+
+// settleDelay is how long a Settle may wait for the next frame on a busy link. If the leader fails meanwhile, the
+// settled messages are delivered again.
+const settleDelay = 5 * time.Millisecond
+
+// delay returns the amqp.NodeFrame.Delay of a message with the entries sent.
+func (p *replica) delay(m *mirror.Message, sent payload) time.Duration {
+	switch {
+	case sent.mayWait:
+		return p.r.opt.CommitDelay
+	case m.Kind == mirror.Settle && len(m.Counts) == 0 && !p.decision.Policy.Stream: // a stream's readers wait for it
+		return max(settleDelay, p.r.opt.CommitDelay)
+	}
+	return 0
 }
 
 // resendPause is the time before a replica tries again to send to a node without room.
