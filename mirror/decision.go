@@ -60,6 +60,10 @@ type Policy struct {
 	// Stream is for a log that is read on all its nodes. Mirrors are notified of each commit. Entries wait for enough
 	// mirrors without a time limit, because a refused entry would leave a gap in the offsets.
 	Stream bool
+
+	// PartitionOf is the same for the partitions of one queue, which have consecutive ids; 0 for other queues. Their
+	// leaders are spread over the nodes.
+	PartitionOf uint64
 }
 
 // equal reports whether p and q have the same contents.

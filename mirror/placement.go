@@ -108,7 +108,7 @@ type Move struct {
 
 // Moves returns up to limit moves: away from nodes that should not have the queue, from drained nodes, and from nodes
 // that lead many queues to nodes that lead few. Repeated calls come to an end: no queue moves for a difference of less
-// than two.
+// than two. The partitions of one queue are balanced among themselves first, and no other move undoes that.
 //
 // The search skips start queues, and goes round. A caller whose moves may be declined varies start, because otherwise
 // it would get the same moves each time.
@@ -118,12 +118,19 @@ func (t *Table) Moves(limit int, start uint32) []Move {
 		leads[n.Node] = n.Leads
 	}
 	var moves []Move
+	var partitioned uint64      // the Policy.PartitionOf that siblings belongs to
+	var siblings map[NodeID]int // see partitionLeads; nil for a queue that is no partition
 	for i := range t.groups {
 		if len(moves) >= limit {
 			break
 		}
-		e := t.groups[(uint64(i)+uint64(start))%uint64(len(t.groups))]
+		at := int((uint64(i) + uint64(start)) % uint64(len(t.groups)))
+		e := t.groups[at]
 		d := e.d
+		if d.Policy.PartitionOf != partitioned {
+			partitioned = d.Policy.PartitionOf
+			siblings = t.partitionLeads(partitioned, at)
+		}
 		from := t.node(d.Leader.Node)
 		if from == nil {
 			continue
@@ -135,7 +142,7 @@ func (t *Table) Moves(limit int, start uint32) []Move {
 				n.Role != Disk && from.Role == Disk {
 				continue
 			}
-			if to == nil || leads[n.Node] < leads[to.Node] {
+			if to == nil || cmp.Or(siblings[n.Node]-siblings[to.Node], leads[n.Node]-leads[to.Node]) < 0 {
 				to = n
 			}
 		}
@@ -143,11 +150,56 @@ func (t *Table) Moves(limit int, start uint32) []Move {
 			continue
 		}
 		must := from.Draining || !slices.Contains(d.Targets, from.Node)
-		if must || leads[from.Node] > leads[to.Node]+1 {
-			moves = append(moves, Move{e.id, from.Node, to.Node, must})
-			leads[from.Node]--
-			leads[to.Node]++
+		balances := leads[from.Node] > leads[to.Node]+1
+		if siblings != nil {
+			excess := siblings[from.Node] - siblings[to.Node]
+			balances = excess > 1 || excess == 1 && balances
+		}
+		if !must && !balances {
+			continue
+		}
+		moves = append(moves, Move{e.id, from.Node, to.Node, must})
+		leads[from.Node]--
+		leads[to.Node]++
+		if siblings != nil {
+			siblings[from.Node]--
+			siblings[to.Node]++
 		}
 	}
 	return moves
+}
+
+// partitionLeads counts for each node the partitions that it leads, of the queue with the given Policy.PartitionOf. The
+// partitions are next to the position at in t.groups. The result is nil if partitioned is 0.
+func (t *Table) partitionLeads(partitioned uint64, at int) map[NodeID]int {
+	if partitioned == 0 {
+		return nil
+	}
+	for at > 0 && t.groups[at-1].d.Policy.PartitionOf == partitioned {
+		at--
+	}
+	leads := map[NodeID]int{}
+	for ; at < len(t.groups) && t.groups[at].d.Policy.PartitionOf == partitioned; at++ {
+		leads[t.groups[at].d.Leader.Node]++
+	}
+	return leads
+}
+
+// leaderForPartition returns the node that should lead a new partition, given partitionLeads; 0 if no node is fit. Only
+// disk nodes are fit, as for Moves.
+func (t *Table) leaderForPartition(p *Policy, siblings map[NodeID]int) NodeID {
+	var best *Node
+	for i := range t.nodes {
+		n := &t.nodes[i]
+		if !n.Up || n.Draining || !n.isDisk() || p.Mode == Nodes && !slices.Contains(p.Nodes, n.Node) {
+			continue
+		}
+		if best == nil || cmp.Or(siblings[n.Node]-siblings[best.Node], n.Leads-best.Leads) < 0 {
+			best = n
+		}
+	}
+	if best == nil {
+		return 0
+	}
+	return best.Node
 }

@@ -134,6 +134,9 @@ func (t *Table) Create(id GroupID, p *Policy, near NodeID) []Change {
 	if t.newest != nil && t.newest.Policy.equal(p) {
 		p = t.newest.Policy
 	}
+	if p.PartitionOf != 0 {
+		near = t.leaderForPartition(p, t.partitionLeads(p.PartitionOf, i))
+	}
 	d := Decision{Policy: p, Targets: t.place(p, []NodeID{near}), Manual: p.Manual}
 	var set []Member
 	for _, n := range d.Targets {

@@ -222,7 +222,11 @@ func (p *Policy) code(c *coder) {
 	uvarints(c, &p.Mode)
 	uvarints(c, &p.Count, &p.Min)
 	c.nodes(&p.Nodes)
-	c.flags(&p.RequireDisk, &p.Manual, &p.Volatile, &p.PromoteStale, &p.Transient, &p.Stream)
+	partition := p.PartitionOf != 0
+	c.flags(&p.RequireDisk, &p.Manual, &p.Volatile, &p.PromoteStale, &p.Transient, &p.Stream, &partition)
+	if partition {
+		uvarints(c, &p.PartitionOf)
+	}
 	c.check(p.Mode <= Nodes && p.Count >= 0 && p.Min >= 0)
 }
 

@@ -26,6 +26,7 @@ type request struct {
 	kind     rpc.Kind
 	flags    rpc.Flags
 	probe    bool // Sync: the caller only wants to know that the leader answers
+	others   int  // Get: see GetFromPartition
 	session  Session
 	consumer *Consumer
 	started  func()

@@ -19,8 +19,12 @@ type Config struct {
 	// SingleActive sends all deliveries to one consumer at a time (x-single-active-consumer).
 	SingleActive bool
 	MaxPriority  uint8 // x-max-priority; 0: not a priority queue
-	Args         amqp.Table
-	Subscribed   *Subscribed // nil unless it is a subscription
+	// Partitions is the number of partitions of a partitioned queue, and else 0. Each partition is a Queue with the
+	// same name; Partition is its index.
+	Partitions, Partition uint8
+
+	Args       amqp.Table
+	Subscribed *Subscribed // nil unless it is a subscription
 }
 
 // Overflow is the behaviour of a queue when a new message would exceed a length limit.

@@ -107,7 +107,7 @@
 //	duplicates        dedup; checks for transactions
 //	rewinding         subscription*, retained, progress, rewind
 //	operators         browse, reservation, discard, stats
-//	limits, clients   config, account, budget, session
+//	limits, clients   config, account, budget, session, partition
 //
 // This package has the classic engine, which subscriptions embed. The broker passes in the engines of streams
 // (queue/stream) and of system queues (queue/system). The actor tells these engines apart only by optional interfaces,

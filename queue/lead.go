@@ -74,6 +74,7 @@ func (q *Queue) lead(now int64, st Storage) {
 	moved := px.publishLogID != 0 && px.publishLogID != ledLocally
 	px.follow(now, nil)
 	q.proxy = nil
+	q.leads.Store(true)
 	s.term++
 	s.seq, s.lastUsed = 0, now
 	q.use(st)
@@ -178,6 +179,7 @@ func (q *Queue) stepDown(now int64) {
 	px.activate(0)
 	s.trackOpen(now)
 	q.proxy = px
+	q.leads.Store(false)
 	q.mu.Lock()
 	q.mirrors, q.slow = false, nil // publishers no longer depend on this node's disk
 	q.mu.Unlock()

@@ -127,16 +127,22 @@ func (q *Queue) Recover(sess Session) {
 // Get passes the first message to sess.Got, or returns false if there is none. With noAck the message is settled at
 // once. Get may wait for the disk or for other nodes.
 func (q *Queue) Get(sess Session, noAck bool) (got bool, err error) {
+	return q.GetFromPartition(sess, noAck, 0)
+}
+
+// GetFromPartition is Get for a partition. others is the number of ready messages in the other partitions, which
+// sess.Got counts among the remaining messages.
+func (q *Queue) GetFromPartition(sess Session, noAck bool, others int) (got bool, err error) {
 	if q.localConsumers() != nil {
 		return false, q.cfg.errUnsupported("basic.get")
 	}
 	for {
 		var later <-chan struct{}
-		w := request{kind: rpc.Get, session: sess, flags: rpc.NoAck.If(noAck)}
+		w := request{kind: rpc.Get, session: sess, flags: rpc.NoAck.If(noAck), others: others}
 		get := func(now int64) {
 			w.err = q.state.mayGet(sess, noAck)
 			if w.err == nil {
-				w.got, later = q.state.get(now, sess, noAck, q, &q.work.out)
+				w.got, later = q.state.get(now, sess, noAck, others, q, &q.work.out)
 			}
 		}
 		if q.doOrForward(&w, get) == callGone {

@@ -531,7 +531,7 @@ func (p *Peer) get(now int64, call uint64, noAck bool) {
 		return
 	}
 	p.getting = call
-	got, later := p.q.state.get(now, p, noAck, p.q, &p.q.work.out)
+	got, later := p.q.state.get(now, p, noAck, 0, p.q, &p.q.work.out)
 	switch {
 	case later != nil:
 		p.after(later, func(now int64) { p.get(now, call, noAck) })

@@ -341,7 +341,7 @@ func (px *Proxy) answered(now int64, n *rpc.Message) {
 			s.unacked.at(d.Handle).key = s.set.Group.idOf(n.Message)
 		}
 		px.q.work.out.flusher.hold(w.session)
-		w.session.Got(d, noAck, ready)
+		w.session.Got(d, noAck, ready+w.others)
 		reportCheck(px.q, w.session, d.Message)
 		w.got = true
 	case w.kind == rpc.Query:

@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
@@ -39,6 +40,8 @@ type Queue struct {
 	cfg      Config
 	owner    Owner
 	inboxMax int // bytes
+
+	leads atomic.Bool // see Leads
 
 	// guarded by mu, which is held for a few instructions
 	mu          sync.Mutex
@@ -112,6 +115,7 @@ func New(cfg Config, set Settings, owner Owner, inboxMax int, st Storage) *Queue
 // engines of streams and of system queues are in the packages stream and system.
 func NewWithEngine(newEngine EngineFactory, cfg Config, set Settings, owner Owner, inboxMax int, st Storage) *Queue {
 	q := newQueue(newEngine, cfg, set, owner, inboxMax)
+	q.leads.Store(true)
 	q.state.begin()
 	q.use(st)
 	q.mu.Lock() // the timer may fire before arm returns

@@ -402,8 +402,10 @@ func (s *state) finish(now int64, q *Queue, out *Effects) {
 }
 
 // get delivers the first message for basic.get. If that message waits for a read or for the watermark, get returns a
-// channel to wait for before trying again.
-func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *Effects) (got bool, later <-chan struct{}) {
+// channel to wait for before trying again. others is as for Queue.GetFromPartition.
+func (s *state) get(
+	now int64, sess Session, noAck bool, others int, q *Queue, out *Effects,
+) (got bool, later <-chan struct{}) {
 	s.lastUsed, s.disk.gets = now, true
 	s.pump(now, out)
 	s.expire(now, out)
@@ -425,7 +427,7 @@ func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *Effects)
 			s.holdKey(s.unacked.at(d.Handle), k, nil)
 		}
 		out.flusher.hold(sess)
-		sess.Got(d, noAck, s.total())
+		sess.Got(d, noAck, s.total()+others)
 		reportCheck(q, sess, d.Message)
 		if d.release {
 			d.Message.Release(1)

@@ -88,6 +88,8 @@ func (x *Batch) DeleteQueue(a Access, name string, ifUnused, ifEmpty bool) bool 
 		return false
 	case !q.target.Durable && b.standalone != nil: // it needs no sync
 		return false
+	case q.IsPartitioned(): // its definition goes first
+		return false
 	case len(q.Subscriptions()) > 0: // they end with their stream, which later deletions must see
 		return false
 	case slices.ContainsFunc(x.deletions, func(d queue.Deletion) bool { return d.Queue == q.Queue }):

@@ -155,12 +155,13 @@ func (b *Broker) Stop() {
 	b.eachSystemQueue(func(q *Queue) { q.Stop() })
 }
 
+// eachQueue calls f for the QueueParts of all vhosts.
 func (b *Broker) eachQueue(f func(*Queue)) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	for _, v := range b.vhosts {
-		for q := range v.Table().Queues() {
-			f(QueueOf(q))
+		for q := range v.QueueParts() {
+			f(q)
 		}
 	}
 }

@@ -257,7 +257,7 @@ func queueFootprint(cfg *queue.Config) int {
 	if cfg.Type == queue.Stream || cfg.Subscribed != nil {
 		bytes += streamOverhead
 	}
-	return bytes
+	return bytes * (1 + int(cfg.Partitions))
 }
 
 // footprint returns the approximate memory of a policy or another parameter, in bytes.

@@ -3,6 +3,7 @@ package broker
 import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/broker/fields"
 	"github.com/warrenmq/warren/queue"
 )
@@ -68,10 +69,13 @@ func (c *codec) binding(b *exchange.Binding) {
 
 func (c *codec) queueSpec(s *QueueSpec) {
 	c.String(&s.Name)
-	c.Flags(&s.Durable, &s.Exclusive, &s.AutoDelete, &s.Used, &s.Subscribes)
+	c.Flags(&s.Durable, &s.Exclusive, &s.AutoDelete, &s.Used, &s.Subscribes, &s.Partitioned)
 	c.Table(&s.Args)
 	if s.Subscribes {
 		c.Number(&s.Start)
+	}
+	if n := s.partitionCount(); s.Partitioned && (n < 2 || n > args.PartitionsMax) {
+		c.Bad = true
 	}
 }
 
@@ -85,6 +89,7 @@ func (c *codec) queue(cfg *queue.Config) {
 
 func specOf(c *queue.Config) QueueSpec {
 	s := QueueSpec{Name: c.Name, Durable: c.Durable, Exclusive: c.Exclusive, AutoDelete: c.AutoDelete, Args: c.Args}
+	s.Partitioned = c.Partitions > 0
 	if c.Subscribed != nil {
 		s.Subscribes, s.Start = true, c.Subscribed.Start
 	}

@@ -97,7 +97,9 @@ func (q *Queue) MirroredAs() queue.Type {
 // ReadableName describes q for operators, who know a system queue only by its purpose.
 func (q *Queue) ReadableName() string {
 	cfg, what := q.Config(), "queue"
-	switch {
+	switch index, isPartition := q.PartitionIndex(); {
+	case isPartition:
+		what = fmt.Sprintf("partition %d of queue", index)
 	case q.system == nil:
 	case q.system.spec.Type == exchange.TransactionsType:
 		return fmt.Sprintf("transactions of vhost '%s'", cfg.VHost)

@@ -40,10 +40,12 @@ func rangeOf(op []byte) numberRange {
 	return numberRange{binary.BigEndian.Uint64(op[firstAt:]), uint64(binary.BigEndian.Uint32(op[countAt:]))}
 }
 
-// numbersFor returns an upper bound for the number of queues that o creates, including system queues.
+// numbersFor returns an upper bound for the number of queues that o creates, including system queues and partitions.
 func numbersFor(o change) int {
 	switch o := o.(type) {
-	case *newQueue, *mirrorDelayed:
+	case *newQueue:
+		return 1 + int(o.cfg.Partitions)
+	case *mirrorDelayed:
 		return 1
 	case *newExchange:
 		if o.spec.HasSystemQueue() {
@@ -52,7 +54,11 @@ func numbersFor(o change) int {
 	case *newSuperStream:
 		return len(o.spec.Partitions)
 	case *importSnapshot:
-		return len(o.queues) + len(o.exchanges)
+		n := len(o.exchanges)
+		for i := range o.queues {
+			n += o.queues[i].numbers()
+		}
+		return n
 	}
 	return 0
 }

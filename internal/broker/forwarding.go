@@ -102,11 +102,11 @@ func (a *forwarding) post(m *amqp.Message, queues []*exchange.Queue) {
 	for _, q := range queues {
 		to := QueueOf(q)
 		if a == nil {
-			to.Post(queue.Publish(m, nil, 0))
+			to.PartitionFor(m, 0).Post(queue.Publish(m, nil, 0))
 			continue
 		}
 		a.expect()
-		to.Post(queue.PublishLetter(m, &destination{a, to}))
+		to.PartitionFor(m, 0).Post(queue.PublishLetter(m, &destination{a, to}))
 	}
 }
 

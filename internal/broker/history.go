@@ -82,7 +82,7 @@ func (v *VHost) replay(x *exchange.Exchange, b exchange.Binding) {
 		if b.ToExchange {
 			v.post(b.Destination, m, string(m.RoutingKey()), nil, nil, nil)
 		} else if q, ok := v.Table().Queue(b.Destination); ok {
-			QueueOf(q).Post(queue.Publish(m, nil, 0))
+			QueueOf(q).PartitionFor(m, 0).Post(queue.Publish(m, nil, 0))
 		}
 		m.Release(1)
 	}

@@ -227,10 +227,13 @@ func (m *importer) queue(d *stagedVHost, q *definitions.Queue) error {
 	if q.Type == "" {
 		s.Args = d.withDefaultType(s)
 	}
+	if err := d.v.partition(&s); err != nil {
+		return err
+	}
 	if err := d.v.subscribe(&s, d.table); err != nil {
 		return err
 	}
-	return d.queue(s, 0, nil)
+	return d.queue(s, 0, nil, nil)
 }
 
 // withDefaultType adds the default queue type to the arguments of s, as for a new declaration. It leaves the arguments

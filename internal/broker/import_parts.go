@@ -22,7 +22,7 @@ const (
 // parts splits x. Definitions that others depend on come first. Limits come after queues, because imported limits are
 // meant for later queues, and each node refuses a queue that exceeds the current limit.
 func (x *snapshot) parts() []*snapshot {
-	large := len(x.queues) > partQueues || len(x.bindings) > partBindings
+	large := queuesForPart(x.queues) < len(x.queues) || len(x.bindings) > partBindings
 	first, rest, last := *x, *x, snapshot{}
 	first.parameters = nil
 	if large {
@@ -50,7 +50,7 @@ func (x *snapshot) parts() []*snapshot {
 		out = append(out, &first)
 	}
 	for len(rest.queues) > 0 {
-		out = append(out, &snapshot{queues: cut(&rest.queues, partQueues)})
+		out = append(out, &snapshot{queues: cut(&rest.queues, queuesForPart(rest.queues))})
 	}
 	for len(rest.bindings) > 0 {
 		out = append(out, &snapshot{bindings: cut(&rest.bindings, partBindings)})
@@ -59,6 +59,18 @@ func (x *snapshot) parts() []*snapshot {
 		out = append(out, &last)
 	}
 	return out
+}
+
+// queuesForPart returns how many queues from the start of list fit into a part. Each partition counts as a queue.
+func queuesForPart(list []queueItem) int {
+	total := 0
+	for i := range list {
+		total += list[i].numbers()
+		if total > partQueues {
+			return i
+		}
+	}
+	return len(list)
 }
 
 // propose imports x on all nodes of the cluster.

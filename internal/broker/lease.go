@@ -137,6 +137,9 @@ func (q *Queue) Touch() (st queue.Stats, ok bool, err error) {
 			return st, true, err
 		}
 	}
+	if q.IsPartitioned() {
+		return q.partitioning.touch()
+	}
 	return q.Queue.Touch()
 }
 

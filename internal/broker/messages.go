@@ -119,7 +119,9 @@ func (b *Broker) OwnerOf(log uint64) integrity.Subject {
 func (v *VHost) LogsOf(name string) (logs []uint64) {
 	t := v.Table()
 	if q, ok := t.Queue(name); ok {
-		logs = append(logs, QueueOf(q).Log())
+		for part := range QueueOf(q).Parts {
+			logs = append(logs, part.Log())
+		}
 	}
 	if x, ok := t.Exchange(name); ok && systemQueueOf(x) != nil {
 		logs = append(logs, systemQueueOf(x).Log())

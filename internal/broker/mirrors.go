@@ -11,7 +11,11 @@ import (
 func (q *Queue) mirrorPolicy(named func(string) mirror.NodeID) *mirror.Policy {
 	like := *q.Config()
 	like.Type = q.MirroredAs()
-	return args.Resolve(&like, q.policyDefinition()).MirrorPolicy(named)
+	p := args.Resolve(&like, q.policyDefinition()).MirrorPolicy(named)
+	if q.partitioning != nil {
+		p.PartitionOf = q.partitioning.whole.number
+	}
+	return p
 }
 
 // warnOfMinInSync logs a warning if q has a min-in-sync that cannot apply, because q is not a mirrored queue. It warns

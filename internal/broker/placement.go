@@ -23,6 +23,12 @@ func (env changeEnv) count(b *Broker, f stats.Field, n int64) {
 
 // placeNew chooses the nodes of a new queue.
 func (env changeEnv) placeNew(q *Queue) {
+	if q.IsPartitioned() {
+		for part := range q.Parts {
+			env.placeNew(part)
+		}
+		return
+	}
 	q.vhost.broker.register(q)
 	if env.placement != nil && q.number != 0 {
 		policy := q.mirrorPolicy(env.placement.Named)
@@ -35,9 +41,11 @@ func (env changeEnv) placeNew(q *Queue) {
 
 // adopt places a queue of the founding node on that node alone, which has its messages.
 func (env changeEnv) adopt(q *Queue) {
-	if q.number != 0 {
-		q.vhost.broker.register(q)
-		env.placement.Create(mirror.GroupID(q.number), &mirror.Policy{}, env.node)
+	for part := range q.Parts {
+		if part.number != 0 {
+			q.vhost.broker.register(part)
+			env.placement.Create(mirror.GroupID(part.number), &mirror.Policy{}, env.node)
+		}
 	}
 }
 
@@ -54,7 +62,6 @@ func (env changeEnv) unplace(q *Queue) {
 // queue there.
 func (env changeEnv) remove(q *Queue) {
 	env.unplace(q)
-	q.leftTable()
 	if s := q.vhost.broker.logState; env.placement != nil && s.beginTask() {
 		q.StartRemove(s.tasks.Done) // one entry may remove very many queues, so no goroutine waits for each
 	}

@@ -81,18 +81,32 @@ func (v *VHost) applyPolicies(queues []queueMatch, by Owner) {
 	defer v.broker.opt.Changed()
 	for _, m := range queues {
 		q, now := m.queue, m.now
-		if was := q.policy.Swap(now); was.User != now.User || was.Operator != now.Operator {
-			switch set := args.Resolve(q.Config(), now.Definition).Settings(); {
-			case v.broker.serving:
-				q.Set(set)
-			case v.broker.standalone == nil: // otherwise Begin opens the queue again
-				q.SetSoon(set)
-			}
+		was := q.policy.Swap(now)
+		for _, part := range q.Partitions() {
+			part.policy.Store(now)
+		}
+		if was.User != now.User || was.Operator != now.Operator {
+			q.applySettings(args.Resolve(q.Config(), now.Definition).Settings())
 			v.consumerTimeouts.add(q)
 			q.warnOfMinInSync()
 			if !isRemote(by) {
 				v.emitPolicy(q, now)
 			}
+		}
+	}
+}
+
+// applySettings gives new settings to the Parts of q.
+func (q *Queue) applySettings(set queue.Settings) {
+	if q.IsPartitioned() {
+		q.partitioning.grouping.Store(new(set.Group))
+	}
+	for part := range q.Parts {
+		switch b := q.vhost.broker; {
+		case b.serving:
+			part.Set(set)
+		case b.standalone == nil: // otherwise Begin opens the queue again
+			part.SetSoon(set)
 		}
 	}
 }

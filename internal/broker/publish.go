@@ -149,7 +149,7 @@ func (s *Sender) Send(p *Publishing) (routed bool) {
 		ev.MayWait()
 	}
 	for _, q := range p.Queues {
-		s.add(QueueOf(q).Queue, &ev)
+		s.add(QueueOf(q).PartitionFor(m, s.number), &ev)
 	}
 	x, key := amqp.SplitAddress(m.Address)
 	routed = len(x) == 0 && s.vhost.broker.replyTo(m, view(key), p.keys) || len(p.Queues) > 0

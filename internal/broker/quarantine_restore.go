@@ -134,7 +134,7 @@ func (l *quarantinedLog) publishBatch(
 	batch := dispatch.New(len(messages))
 	for i, m := range messages {
 		defer m.Release(1)
-		batch.AddMove(to.Queue, i, m, nil)
+		batch.AddMove(to.PartitionFor(m, 0), i, m, nil)
 	}
 	results := batch.Run(ctx)
 	for _, r := range records {

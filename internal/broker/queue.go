@@ -25,6 +25,8 @@ type QueueSpec struct {
 	Used       bool   // the queue has had a consumer; set for auto-delete queues of a cluster
 	Subscribes bool   // the queue is a subscription; set by the broker, like Start
 	Start      uint64 // see queue.Subscribed
+
+	Partitioned bool // set by the broker; false for an older queue, whose x-partitions was ignored
 }
 
 // configOf returns the configuration for a declaration, without validating it.
@@ -33,6 +35,7 @@ func configOf(vhost string, s QueueSpec) queue.Config {
 		VHost: vhost, Name: s.Name, Durable: s.Durable, AutoDelete: s.AutoDelete, Exclusive: s.Exclusive, Args: s.Args,
 	}
 	args.Derive(&cfg)
+	cfg.Partitions = uint8(s.partitionCount())
 	if stream, _ := args.Stream(s.Args); s.Subscribes {
 		cfg.Subscribed = &queue.Subscribed{Stream: stream, Start: s.Start}
 	}
@@ -114,6 +117,9 @@ func (v *VHost) prepareQueue(s QueueSpec, may func() error, more int) (*newQueue
 	if err := s.Args.CheckArguments(); err != nil {
 		return nil, err
 	}
+	if err := v.partition(&s); err != nil {
+		return nil, err
+	}
 	if err := v.subscribe(&s, v.Table()); err != nil {
 		return nil, err
 	}
@@ -193,7 +199,7 @@ func (o *newQueue) do(b *Broker, env changeEnv) error {
 			owner = remoteOwner{env.node, o.client}
 		}
 	}
-	q := v.allocateQueue(cfg, owner, number)
+	q := v.allocateQueue(cfg, owner, number, nil)
 	q.open(cfg, v.Table())
 	v.table.Store(v.Table().AddQueue(&q.target))
 	q.joinStream()
@@ -234,12 +240,16 @@ func (q *Queue) sameType(table amqp.Table) amqp.Table {
 	return table
 }
 
-// allocateQueue creates a queue that is not in the table yet. The queue must not be used before open.
-func (v *VHost) allocateQueue(cfg *queue.Config, owner Owner, number uint64) *Queue {
+// allocateQueue creates a queue that is not in the table yet. The queue must not be used before open. partitions is as
+// for allocatePartitions.
+func (v *VHost) allocateQueue(cfg *queue.Config, owner Owner, number uint64, partitions []uint64) *Queue {
 	q := &Queue{owner: owner, vhost: v, number: number}
 	q.target = exchange.Queue{
 		Name: cfg.Name, ID: v.newID(), Durable: cfg.Durable, Stream: cfg.Type == queue.Stream,
 		Subscription: cfg.Subscribed != nil, Value: q, Footprint: queueFootprint(cfg),
+	}
+	if cfg.Partitions > 0 {
+		q.allocatePartitions(cfg, partitions)
 	}
 	return q
 }
@@ -257,6 +267,10 @@ func subscribedStream(cfg *queue.Config, table *exchange.Table) *Queue {
 
 // open starts q, with the current policies. table has the stream of a subscription.
 func (q *Queue) open(cfg *queue.Config, table *exchange.Table) {
+	if q.IsPartitioned() {
+		q.openPartitions(*cfg)
+		return
+	}
 	v := q.vhost
 	by := v.config.Load().matcher(nil).match(q.policy.Load(), cfg.Name, kind(cfg))
 	q.policy.Store(by)

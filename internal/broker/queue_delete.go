@@ -35,9 +35,15 @@ func (o *removeQueue) do(b *Broker, env changeEnv) error {
 	}
 	next, removed, gone := v.Table().RemoveQueue(q.target.Name)
 	v.replace(env, next, gone)
-	v.ids = append(v.ids, q.target.ID)
-	q.leaveStatistics()
-	env.remove(q)
+	q.releaseIDs()
+	for part := range q.Parts {
+		part.leaveStatistics()
+		env.remove(part)
+		if part != q && b.serving { // in a cluster env.remove ends the partition
+			part.Remove()
+		}
+	}
+	q.leftTable()
 	env.count(b, stats.QueuesDeleted, 1)
 	v.emitBindings("binding.deleted", removed, sideEffectOwner(env.by))
 	v.emitExchangesDeleted(gone, sideEffectOwner(env.by))
@@ -52,6 +58,9 @@ func (v *VHost) DeleteQueue(q *Queue, ifUnused, ifEmpty bool, o Owner) (int, err
 		if err := v.broker.ready(); err != nil {
 			return 0, err
 		}
+	}
+	if q.IsPartitioned() {
+		return v.deletePartitioned(q, ifUnused || ifEmpty, o)
 	}
 	n, err := q.Delete(ifUnused, ifEmpty)
 	if code(err) == amqp.NotFound {
@@ -92,7 +101,7 @@ func (v *VHost) deleteUnused(q *Queue) {
 
 // Expired implements queue.Owner.
 func (v *VHost) Expired(q *queue.Queue) {
-	if listed := v.listed(q); listed != nil {
+	if listed := v.listed(q); listed != nil && listed.partitioning == nil {
 		go v.deleteUnused(listed) // ends when the queue is deleted; stays if it has consumers again
 	}
 }

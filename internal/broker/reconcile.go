@@ -54,6 +54,9 @@ func (q *Queue) logOwner() catalog.Owner {
 		o.Kind = catalog.KindStream
 	case q.target.Subscription:
 		o.Kind = catalog.KindSubscription
+	case q.partitioning != nil:
+		index, _ := q.PartitionIndex()
+		o.Kind = catalog.KindPartition(index, len(q.partitioning.parts))
 	case q.system == nil:
 	case q.system.spec.Type == exchange.DeduplicationType:
 		o.Kind, o.Name = catalog.KindIDs, q.system.spec.Name
@@ -219,7 +222,10 @@ func (b *Broker) matchLogs() {
 			number = o.next
 			o.next++
 		}
-		o.queues = append(o.queues, renumbered{q.vhost.Name, owner.Name, q.system != nil, number})
+		index, isPartition := q.PartitionIndex()
+		o.queues = append(o.queues, renumbered{
+			q.vhost.Name, owner.Name, q.system != nil, isPartition, uint64(index), number,
+		})
 	}
 	if o.next == b.logState.next.Load() && len(o.queues) == 0 {
 		return
@@ -250,6 +256,8 @@ type renumber struct {
 type renumbered struct {
 	vhost, name string
 	system      bool // name is that of an exchange
+	partition   bool
+	index       uint64 // of the partition
 	number      uint64
 }
 
@@ -257,7 +265,10 @@ func (o *renumber) code(c *codec) {
 	c.Number(&o.next)
 	fields.List(c, &o.queues, func(c *codec, r *renumbered) {
 		c.Strings(&r.vhost, &r.name)
-		c.Flags(&r.system)
+		c.Flags(&r.system, &r.partition)
+		if r.partition {
+			c.Number(&r.index)
+		}
 		c.Number(&r.number)
 	})
 }
@@ -268,6 +279,9 @@ func (o *renumber) do(b *Broker, _ changeEnv) error {
 	var changed []*Queue
 	for _, r := range o.queues {
 		if q := b.findQueue(r.vhost, r.name, r.system); q != nil {
+			if parts := q.Partitions(); r.index < uint64(len(parts)) {
+				q = parts[r.index]
+			}
 			b.logState.unregister(q)
 			q.number, changed = r.number, append(changed, q)
 		}

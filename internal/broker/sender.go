@@ -3,6 +3,7 @@ package broker
 import (
 	"bytes"
 	"hash/maphash"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"unsafe"
@@ -23,6 +24,7 @@ type Sender struct {
 	// Forwards is true if the client is a link, which publishes the messages of other users.
 	Forwards bool
 
+	number  uint32 // for Queue.PartitionFor
 	access  Access
 	vhost   *VHost // access.VHost
 	tapped  Tapped
@@ -82,7 +84,9 @@ var seed = maphash.MakeSeed()
 
 // NewSender returns a Sender for a user in a vhost. t names the client in traces, and may be nil if the vhost is never
 // traced.
-func NewSender(a Access, t Tapped) *Sender { return &Sender{access: a, vhost: a.VHost, tapped: t} }
+func NewSender(a Access, t Tapped) *Sender {
+	return &Sender{number: rand.Uint32(), access: a, vhost: a.VHost, tapped: t}
+}
 
 // route returns the route of an address, which consists of the exchange x and a key. The route is valid until the next
 // call. The error is for the client.

@@ -33,7 +33,12 @@ type queueItem struct {
 	spec   QueueSpec
 	number uint64 // 0: assigned if necessary
 	owner  remoteOwner
+
+	partitions []uint64 // the numbers of the partitions; nil if number is 0
 }
+
+// numbers returns how many numbers the queue and its partitions take.
+func (r *queueItem) numbers() int { return 1 + r.spec.partitionCount() }
 
 type bindingItem struct {
 	vhost   string
@@ -93,7 +98,7 @@ func (x *snapshot) contents(in func(vhost string) (*stagedVHost, error)) error {
 			if r.spec.Exclusive {
 				owner = r.owner
 			}
-			return d.queue(r.spec, number, owner)
+			return d.queue(r.spec, number, r.partitions, owner)
 		})
 		if err != nil {
 			return err
@@ -157,6 +162,10 @@ func (x *snapshot) code(c *codec) {
 		c.Repeated(&r.vhost)
 		c.queueSpec(&r.spec)
 		c.Number(&r.number)
+		if r.spec.Partitioned {
+			fields.List(c, &r.partitions, (*codec).Number)
+			c.Bad = c.Bad || r.number != 0 && len(r.partitions) != r.spec.partitionCount()
+		}
 		if r.spec.Exclusive {
 			node := uint64(r.owner.node)
 			c.Number(&node)

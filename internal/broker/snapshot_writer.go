@@ -122,6 +122,9 @@ func (p *snapshotWriter) contents(v vhostState) (x snapshot) {
 		q := QueueOf(target)
 		item := queueItem{vhost: name, number: q.number, spec: specOf(q.Config())}
 		item.spec.Used = q.used.Load()
+		for _, part := range q.Partitions() {
+			item.partitions = append(item.partitions, part.number)
+		}
 		switch o := q.owner.(type) {
 		case remoteOwner:
 			item.owner = o

@@ -114,7 +114,7 @@ func (d *stagedVHost) exchange(s exchange.Spec, number uint64) error {
 }
 
 // queue adds a queue, which is exclusive to owner if that is not nil. For number see Queue.Number.
-func (d *stagedVHost) queue(s QueueSpec, number uint64, owner Owner) error {
+func (d *stagedVHost) queue(s QueueSpec, number uint64, partitions []uint64, owner Owner) error {
 	if _, ok := d.table.Queue(s.Name); ok {
 		return nil
 	}
@@ -141,7 +141,7 @@ func (d *stagedVHost) queue(s QueueSpec, number uint64, owner Owner) error {
 		})
 		return nil
 	}
-	q := d.v.allocateQueue(&cfg, owner, number)
+	q := d.v.allocateQueue(&cfg, owner, number, partitions)
 	q.used.Store(s.Used)
 	d.queues = append(d.queues, stagedQueue{q, cfg})
 	d.table = d.table.AddQueue(&q.target)
@@ -226,7 +226,7 @@ func (d *stagedVHost) publish(by Owner) {
 // discard releases the resources of d, and leaves the vhost unchanged.
 func (d *stagedVHost) discard() {
 	for _, m := range d.queues {
-		d.v.ids = append(d.v.ids, m.queue.target.ID)
+		m.queue.releaseIDs()
 	}
 	for x := range d.table.Exchanges() {
 		if _, ok := d.v.Table().Exchange(x.Name); !ok {

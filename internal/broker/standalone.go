@@ -88,7 +88,12 @@ func (b *Broker) beginStandalone() {
 	}
 	b.matchLogs()
 	b.serving = true
-	b.eachQueue(func(q *Queue) { q.open(q.Config(), q.vhost.Table()) })
+	for _, v := range b.VHosts() {
+		for entry := range v.Table().Queues() {
+			q := QueueOf(entry)
+			q.open(q.Config(), v.Table())
+		}
+	}
 	b.eachSystemQueue(func(q *Queue) { q.openSystem(*q.Config()) })
 	b.resolveUnclaimed()
 	b.eachQueue(func(q *Queue) {

@@ -249,7 +249,7 @@ func (q *Queue) warnOfSkipping(s *queue.SubscriptionStats) {
 // record records the queue's statistics.
 func (q *Queue) record(st *queue.Stats) {
 	n := &q.vhost.broker.stats
-	v := QueueValues(st)
+	v := q.Values(st)
 	change := n.Set(q.stats.Load(), &v)
 	n.Add(n.types[q.Config().Type], &change)
 	change[stats.Publish] = 0 // already counted by the connections
@@ -296,6 +296,15 @@ func capacity(change *stats.Values, open bool) float64 {
 		return 1
 	}
 	return 0
+}
+
+// Values is QueueValues for totals. A consumer of a partitioned queue counts only in the first partition.
+func (q *Queue) Values(st *queue.Stats) stats.Values {
+	v := QueueValues(st)
+	if q.partitioning != nil && q.partitioning.parts[0] != q {
+		v[stats.Consumers] = 0
+	}
+	return v
 }
 
 // QueueValues converts the Stats of a queue to the fields of package stats.

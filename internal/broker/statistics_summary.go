@@ -91,7 +91,7 @@ func (q *Queue) summarize(version uint64, st *queue.Stats) {
 	case q.target.Stream: // its consumers may be on this node, whichever node leads it
 		s.kind = notPlain
 	case st.Proxied:
-	case q.target.Subscription, st.Ready+st.Unacked > plainMessagesMax,
+	case q.target.Subscription, q.partitioning != nil, st.Ready+st.Unacked > plainMessagesMax,
 		st.Keys+st.HeldBack+st.IDs+st.Producers+st.Kept+st.Letters.Waiting > 0:
 		s.kind = notPlain
 	default:
@@ -118,8 +118,8 @@ func (s *summary) capacity(now stats.Tick) float64 {
 	return capacity(&change, s.open)
 }
 
-// PlainQueues are the totals of the plain queues that a node leads. A plain queue is short, and is neither a stream nor
-// a subscription. It has no keys, ids, producers, kept messages or waiting dead letters.
+// PlainQueues are the totals of the plain queues that a node leads. A plain queue is short, and is neither a stream,
+// a subscription nor a partition. It has no keys, ids, producers, kept messages or waiting dead letters.
 type PlainQueues struct {
 	Count           int
 	Oldest          int64   // the earliest queue.Stats.Oldest; 0: no message waits

@@ -189,7 +189,7 @@ func (o *newSuperStream) do(b *Broker, env changeEnv) error {
 		}
 		bindings := make([]exchange.Binding, len(s.Partitions))
 		for i, p := range s.Partitions {
-			if err := d.queue(o.stream(p), b.nextNumber(), nil); err != nil {
+			if err := d.queue(o.stream(p), b.nextNumber(), nil, nil); err != nil {
 				return err
 			}
 			order := amqp.Table{{Name: exchange.PartitionOrderArg, Value: int64(i)}}

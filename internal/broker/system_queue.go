@@ -151,7 +151,7 @@ func (o systemOwner) route(name string, m *amqp.Message, msg *exchange.Msg, list
 	v.recordForwarded(r, x, m, found)
 	for _, to := range found {
 		if !to.Subscription { // a subscription would refuse the message, causing endless retries
-			list = append(list, QueueOf(to).Queue)
+			list = append(list, QueueOf(to).PartitionFor(m, 0))
 		}
 	}
 	return list

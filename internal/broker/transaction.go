@@ -338,7 +338,7 @@ func (o transactionOwner) RouteAbandoned(m *amqp.Message, list []*queue.Queue) [
 	defer routers.Put(r)
 	for _, to := range r.Route(t, x, &msg, nil) {
 		if !to.Stream && !to.Subscription { // a stream has no dead letters, and a subscription takes no messages
-			list = append(list, QueueOf(to).Queue)
+			list = append(list, QueueOf(to).PartitionFor(m, 0))
 		}
 	}
 	return list

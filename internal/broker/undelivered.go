@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"slices"
 	"sync/atomic"
 
@@ -32,7 +33,7 @@ func (s forwardSource) undelivered() *undelivered {
 			q = systemQueueOf(x)
 		}
 	} else if listed, ok := t.Queue(s.queue.Config().Name); ok {
-		q = QueueOf(listed)
+		q = cmp.Or(s.vhost.listed(s.queue), QueueOf(listed)) // the first may be a partition
 	}
 	if q == nil {
 		return &s.vhost.undelivered

@@ -84,6 +84,9 @@ type Queue struct {
 	*queue.Queue
 	system *systemInfo // set for the system queue of an exchange
 	owner  Owner       // set for an exclusive queue
+
+	partitioning *partitioning // set for a partitioned queue and its partitions
+
 	target exchange.Queue
 	vhost  *VHost
 	number uint64
@@ -103,10 +106,14 @@ type Queue struct {
 // QueueOf returns the queue behind an entry of a vhost's routing table.
 func QueueOf(entry *exchange.Queue) *Queue { return entry.Value.(*Queue) }
 
-// listed returns the Queue of q while q is in the vhost's table, else nil.
+// listed returns the Queue of q while q is in the vhost's table, or is a partition of a queue there; else nil.
 func (v *VHost) listed(q *queue.Queue) *Queue {
-	if entry, ok := v.Table().Queue(q.Config().Name); ok && QueueOf(entry).Queue == q {
-		return QueueOf(entry)
+	if entry, ok := v.Table().Queue(q.Config().Name); ok {
+		for part := range QueueOf(entry).Parts {
+			if part.Queue == q {
+				return part
+			}
+		}
 	}
 	return nil
 }
@@ -138,8 +145,13 @@ func (q *Queue) Connection() (name, host string, port int) {
 
 // Number returns the permanent number of the queue. The number is never reused, even if a queue with the same name is
 // declared later. In a cluster the number is the same on all nodes. Only a restarted single node may reuse the numbers
-// of transient queues.
-func (q *Queue) Number() uint64 { return q.number }
+// of transient queues. For a partitioned queue Number returns the number of the first partition.
+func (q *Queue) Number() uint64 {
+	if q.IsPartitioned() {
+		return q.partitioning.parts[0].number
+	}
+	return q.number
+}
 
 // replace publishes the next table, and deletes the data of the exchanges in gone, which are no longer in it.
 func (v *VHost) replace(env changeEnv, next *exchange.Table, gone []string) {

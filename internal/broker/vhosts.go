@@ -153,7 +153,9 @@ func (o *deleteVHost) do(b *Broker, env changeEnv) error {
 func (v *VHost) end(env changeEnv) {
 	for q := range v.Table().Queues() {
 		q := QueueOf(q)
-		q.Remove()
+		for part := range q.Parts {
+			part.Remove()
+		}
 		v.emitQueueDeleted(q.Config(), sideEffectOwner(env.by))
 	}
 	v.eachSystemQueue(func(q *Queue) { q.Remove() })

@@ -19,7 +19,9 @@ func TestDelayedFrames(t *testing.T) {
 		"frames wait for the timer":      {{0, 0, 0}, {ms, 5 * ms, 5 * ms}, {2 * ms, 5 * ms, 5 * ms}},
 		"a frame takes the others along": {{0, 0, 0}, {ms, 5 * ms, 2 * ms}, {2 * ms, 0, 2 * ms}},
 		"the shortest delay counts":      {{0, 0, 0}, {ms, 9 * ms, 3 * ms}, {2 * ms, 3 * ms, 3 * ms}},
-		"an early timer is armed again":  {{0, 0, 0}, {ms, 5 * ms, 2 * ms}, {2 * ms, 0, 2 * ms}, {3 * ms, 5 * ms, 7 * ms}},
+		"an early timer waits again": {
+			{0, 0, 0}, {ms, 5 * ms, 2 * ms}, {2 * ms, 0, 2 * ms}, {3 * ms, 5 * ms, 7 * ms},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -1,6 +1,8 @@
 package metrics
 
 import (
+	"strconv"
+
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/stats"
@@ -75,8 +77,8 @@ func (h *Handler) read(of object, in filter, t table, c *census) {
 func (h *Handler) readQueues(in filter, t table, c *census) {
 	r := new(row)
 	for _, v := range h.vhosts(in) {
-		for entry := range v.Table().Queues() {
-			r.readQueue(broker.QueueOf(entry), t, c)
+		for q := range v.QueueParts() {
+			r.readQueue(q, t, c)
 		}
 	}
 }
@@ -99,9 +101,16 @@ func (r *row) readQueue(q *broker.Queue, t table, c *census) {
 	if st.Proxied {
 		return // exported by the node that leads the queue
 	}
-	c.queues, c.oldest = c.queues+1, clock.Sooner(c.oldest, st.Oldest)
+	c.oldest = clock.Sooner(c.oldest, st.Oldest)
 	r.setLabels("vhost", q.VHost().Name, "queue", q.Name())
-	r.Values = broker.QueueValues(st)
+	index, isPartition := q.PartitionIndex()
+	if isPartition {
+		r.labels = append(r.labels, "partition", strconv.Itoa(index))
+	}
+	if index == 0 {
+		c.queues++
+	}
+	r.Values = q.Values(st)
 	if r.kind != queue.Stream {
 		r.persistent, r.persistentBytes = q.Persistent()
 	}

@@ -326,10 +326,7 @@ func (n *Node) describeRemains(ctx context.Context, b *broker.Broker, nodes []co
 
 // durableQueues returns the queues of a vhost that survive the restart of a recovery, including the system queues.
 func durableQueues(v *broker.VHost) []*broker.Queue {
-	queues := v.SystemQueues()
-	for q := range v.Table().Queues() {
-		queues = append(queues, broker.QueueOf(q))
-	}
+	queues := slices.AppendSeq(v.SystemQueues(), v.QueueParts())
 	return slices.DeleteFunc(queues, func(q *broker.Queue) bool { return !q.Config().Durable })
 }
 

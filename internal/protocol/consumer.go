@@ -2,7 +2,6 @@ package protocol
 
 import (
 	"fmt"
-	"math"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
@@ -25,6 +24,8 @@ type Consumer struct {
 	Prefix []byte
 
 	// immutable
+	partitioned *partitionedConsumer // nil unless the queue is partitioned; inQueue is only a pattern then
+
 	inQueue   queue.Consumer
 	queue     *broker.Queue // nil for direct replies
 	replyName string        // see broker.Broker.OpenReply
@@ -44,7 +45,11 @@ func (c *Consumer) Channel() *Channel { return c.inQueue.Session.(*queueSession)
 // footprint returns the approximate memory of the consumer, in bytes.
 func (c *Consumer) footprint() int64 {
 	args := c.inQueue.Args
-	return int64(consumerOverhead + 2*len(c.Tag()) + args.Footprint() + exchange.SelectorFootprint(args))
+	bytes := int64(consumerOverhead + 2*len(c.Tag()) + args.Footprint() + exchange.SelectorFootprint(args))
+	if c.queue != nil {
+		bytes *= int64(1 + len(c.queue.Partitions()))
+	}
+	return bytes
 }
 
 // Consume starts a consumer of the queue called name, if the user may read from it. It calls started before the first
@@ -73,8 +78,11 @@ func (d *Deliveries) start(q *broker.Queue, o ConsumeOptions, started func(*Cons
 	if err != nil {
 		return err
 	}
-	d.lastNumber = d.lastNumber%math.MaxUint8 + 1
-	c := &Consumer{queue: q, stream: q.IsStream(), number: d.lastNumber}
+	number, err := d.nextNumber(q)
+	if err != nil {
+		return err
+	}
+	c := &Consumer{queue: q, stream: q.IsStream(), number: number}
 	c.inQueue = queue.Consumer{
 		Session: (*queueSession)(d), Data: c,
 		Tag: o.Tag, NoAck: o.NoAck, Exclusive: o.Exclusive, Priority: priority, Args: o.Args,
@@ -93,14 +101,18 @@ func (d *Deliveries) start(q *broker.Queue, o ConsumeOptions, started func(*Cons
 	defer s.ChargeMemory(-bytes)
 	d.countCopies()
 	d.join(q)
-	return q.Consume(&c.inQueue, func() {
+	add := func() {
 		s.Out.Lock()
 		s.memory.Resize(s.memory.Bytes() + bytes)
 		d.consumers.set(o.Tag, c)
 		s.Out.Unlock()
 		c.emitCreated()
 		started(c)
-	})
+	}
+	if q.IsPartitioned() {
+		return d.joinPartitions(c, add)
+	}
+	return q.Consume(&c.inQueue, add)
 }
 
 // newTag returns the tag for a new consumer: the requested one, or a generated one if tag is "".
@@ -168,7 +180,7 @@ func (d *Deliveries) cancel(tag string, by broker.Client) {
 	if c == nil {
 		return
 	}
-	last := c.queue.Cancel(&c.inQueue)
+	last := c.leaveQueue()
 	c.emitDeleted(by)
 	if last {
 		s.vhost.Unused(c.queue)
@@ -178,6 +190,10 @@ func (d *Deliveries) cancel(tag string, by broker.Client) {
 // remove removes c from d.consumers. Out is locked.
 func (d *Deliveries) remove(c *Consumer) {
 	d.consumers.delete(c.Tag())
+	if c.partitioned != nil {
+		c.partitioned.removed = true
+		d.forgetIfEnded(c)
+	}
 	d.ch.session.memory.Shrink(c.footprint())
 }
 
@@ -186,8 +202,8 @@ func (d *Deliveries) remove(c *Consumer) {
 func (c *Consumer) Revoke() {
 	ch := c.Channel()
 	ch.session.Flush()
-	last := c.queue.Cancel(&c.inQueue) // first, so that no delivery follows the notification
-	(*queueSession)(&ch.Deliveries).Cancelled(&c.inQueue)
+	last := c.leaveQueue() // first, so that no delivery follows the notification
+	c.notifyCancelled()
 	if last {
 		ch.session.vhost.Unused(c.queue)
 	}
@@ -195,13 +211,22 @@ func (c *Consumer) Revoke() {
 
 // Cancelled implements queue.Session: the queue has ended the consumer.
 func (d *queueSession) Cancelled(qc *queue.Consumer) {
-	ch, c := d.ch, qc.Data.(*Consumer)
-	out := &ch.session.Out
+	if c := qc.Data.(*Consumer); c.partitioned != nil {
+		c.partitionCancelled()
+	} else {
+		c.notifyCancelled()
+	}
+}
+
+// notifyCancelled removes a consumer that gets no more deliveries, and tells its client. Any goroutine may call it.
+func (c *Consumer) notifyCancelled() {
+	ch := c.Channel()
+	d, out := &ch.Deliveries, &ch.session.Out
 	out.Lock()
 	// The client may have cancelled the consumer meanwhile, and may have reused the tag.
-	current := !ch.ended && !out.Dead() && d.consumers.get(qc.Tag) == c
+	current := !ch.ended && !out.Dead() && d.consumers.get(c.Tag()) == c
 	if current {
-		(*Deliveries)(d).remove(c)
+		d.remove(c)
 		out.Prepare()
 		ch.handler.AppendCancel(c)
 		out.Wake()

@@ -29,6 +29,9 @@ type Deliveries struct {
 	shared    sharedPrefetch
 	copies    *copies                     // nil unless the client is in this process and has consumed
 	consumers smallMap[string, *Consumer] // by tag
+
+	// Consumers of partitioned queues that need acknowledgements. An entry stays while its deliveries are unsettled.
+	partitioned map[holder]*Consumer
 }
 
 // A Verdict is the way in which a client settles a delivery.
@@ -152,6 +155,7 @@ func (d *Deliveries) end() smallMap[string, *Consumer] {
 		d.ch.session.memory.Shrink(c.footprint())
 	}
 	d.consumers, d.unacked, d.shared.waiters = smallMap[string, *Consumer]{}, unacked{}, transport.WaitList{}
+	d.partitioned = nil
 	if d.copies != nil {
 		d.releaseCopies()
 	}
@@ -162,12 +166,12 @@ func (d *Deliveries) end() smallMap[string, *Consumer] {
 // queues that lose their last consumer.
 func (d *Deliveries) leaveQueues() {
 	s := d.ch.session
-	leave := (*queue.Queue).Leave
+	leave := (*broker.Queue).Leave
 	if s.endsWithoutFault() {
-		leave = (*queue.Queue).Release
+		leave = (*broker.Queue).Release
 	}
 	for q := range d.joined.queues.all {
-		if last := leave(q.Queue, (*queueSession)(d)); last {
+		if last := leave(q, (*queueSession)(d)); last {
 			s.vhost.Unused(q)
 		}
 	}
@@ -286,6 +290,9 @@ func (d *queueSession) Room(qc *queue.Consumer) int {
 	s, q := d.ch.session, qc.Queue()
 	s.Out.Lock()
 	defer s.Out.Unlock()
+	if p := qc.Data.(*Consumer).partitioned; p != nil && (!p.started || p.cancelled) {
+		return 0 // see joinPartitions
+	}
 	limited := qc.NoAck && d.shared.limit > 0
 	if limited && !d.shared.admits(q) {
 		return 0

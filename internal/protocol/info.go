@@ -72,7 +72,9 @@ func (s *Session) Channels() []broker.ChannelInfo {
 		held := ch.withUncommitted(ch.Deliveries.unacked.byHolder())
 		for _, c := range ch.Deliveries.consumers.all {
 			one := c.infoWithGroup(peer)
-			one.Unacked = held[c.holder()]
+			for h := range c.holders() {
+				one.Unacked = addUnacked(one.Unacked, held[h])
+			}
 			info.Consumers = append(info.Consumers, one)
 			consumers = append(consumers, c)
 		}
@@ -83,7 +85,7 @@ func (s *Session) Channels() []broker.ChannelInfo {
 	for _, info := range all {
 		for i := range info.Consumers {
 			to, c := &info.Consumers[i], consumers[0]
-			to.Active = c.queue.IsActive(&c.inQueue)
+			to.Active = c.isActive()
 			to.Position.Offset, to.Position.Lag, to.Stream = c.inQueue.Position()
 			consumers = consumers[1:]
 		}
@@ -99,7 +101,14 @@ type holder struct {
 	consumer uint8 // see unackedDelivery
 }
 
-func (c *Consumer) holder() holder { return holder{c.queue.Queue, c.number} }
+// addUnacked returns the sum of two sets of deliveries.
+func addUnacked(a, b broker.Unacked) broker.Unacked {
+	if a.Count == 0 || b.Count > 0 && b.Since.Before(a.Since) {
+		a.Since = b.Since
+	}
+	a.Count += b.Count
+	return a
+}
 
 // byHolder sums up the unsettled deliveries. The result is nil if there are none.
 func (u *unacked) byHolder() map[holder]broker.Unacked {
@@ -150,7 +159,9 @@ func (ch *Channel) withUncommitted(held map[holder]broker.Unacked) map[holder]br
 // withoutConsumer returns the part of held that belongs to no present consumer. It changes held. Out is locked.
 func (d *Deliveries) withoutConsumer(held map[holder]broker.Unacked) map[string]broker.Unacked {
 	for _, c := range d.consumers.all {
-		delete(held, c.holder())
+		for h := range c.holders() {
+			delete(held, h)
+		}
 	}
 	if len(held) == 0 {
 		return nil
@@ -158,12 +169,7 @@ func (d *Deliveries) withoutConsumer(held map[holder]broker.Unacked) map[string]
 	byQueue := map[string]broker.Unacked{}
 	for h, u := range held {
 		name := h.queue.Config().Name
-		other, known := byQueue[name]
-		if known && other.Since.Before(u.Since) {
-			u.Since = other.Since
-		}
-		u.Count += other.Count
-		byQueue[name] = u
+		byQueue[name] = addUnacked(byQueue[name], u)
 	}
 	return byQueue
 }

@@ -21,17 +21,19 @@ func (d *Deliveries) SetSharedPrefetch(limit int) {
 	out := &d.ch.session.Out
 	out.Lock()
 	defer out.Unlock()
-	d.shared.limit = limit
-	d.scheduleGrants()
+	d.shared.session, d.shared.limit = d.ch.session, limit
+	d.shared.scheduleGrants()
 }
 
-// sharedPrefetch is the prefetch that a channel's consumers share. While it is used up, no-ack consumers get nothing
-// either, although they use no slots in it. Out guards it.
+// sharedPrefetch is a prefetch that several queues share: that of a channel, or that of a consumer of a partitioned
+// queue. While a channel's prefetch is used up, no-ack consumers get nothing either, although they use no slots in it.
+// Out guards the fields.
 type sharedPrefetch struct {
+	session   *Session           // set with the limit
 	limit     int                // 0: none
 	used      int                // unacknowledged deliveries; also counted without a limit, which may be set later
 	waiters   transport.WaitList // queues that wait for slots
-	scheduled bool               // the channel is in Session.freed
+	scheduled bool               // it is in Session.freed
 }
 
 // admits reports whether q may deliver a message now. If not, q is resumed when it gets a grant.
@@ -76,17 +78,19 @@ func (d *Deliveries) release(u *unackedDelivery) {
 	}
 	if !u.exempt {
 		d.shared.used--
-		d.scheduleGrants()
+		d.shared.scheduleGrants()
+	}
+	if d.partitioned != nil {
+		d.releasePartitioned(u)
 	}
 }
 
 // scheduleGrants makes the next flush distribute the free slots, if queues wait for them. The caller is the reader, and
 // Out is locked.
-func (d *Deliveries) scheduleGrants() {
-	if p := &d.shared; p.waiters.Len() > 0 && !p.scheduled {
+func (p *sharedPrefetch) scheduleGrants() {
+	if p.waiters.Len() > 0 && !p.scheduled {
 		p.scheduled = true
-		s := d.ch.session
-		s.freed = append(s.freed, d)
+		p.session.freed = append(p.session.freed, p)
 	}
 }
 
@@ -97,33 +101,31 @@ func (s *Session) grantPrefetch() {
 	}
 	s.Out.Lock()
 	defer s.Out.Unlock()
-	for i, d := range s.freed {
-		for g, ok := d.shared.grantNext(); ok; g, ok = d.shared.grantNext() {
-			s.AddEvent(g.Queue, queue.Resumed((*prefetchGrants)(d), g.Number))
+	for i, p := range s.freed {
+		for g, ok := p.grantNext(); ok; g, ok = p.grantNext() {
+			s.AddEvent(g.Queue, queue.Resumed(p, g.Number))
 		}
-		d.shared.scheduled = false
+		p.scheduled = false
 		s.freed[i] = nil
 	}
 	s.freed = s.freed[:0]
 }
 
-// prefetchGrants receives the answers of the queues that were resumed because the shared prefetch has free slots.
-type prefetchGrants Deliveries
-
-// Confirmed implements queue.Publisher: it ends the given grants. Their unused slots go to the next queues.
-func (d *prefetchGrants) Confirmed(numbers []uint64, _ bool) {
-	out := &d.ch.session.Out
+// Confirmed implements queue.Publisher, for the answers of the queues that were resumed because there are free slots.
+// It ends the given grants. Their unused slots go to the next queues.
+func (p *sharedPrefetch) Confirmed(numbers []uint64, _ bool) {
+	out := &p.session.Out
 	out.Lock()
-	d.shared.waiters.Complete(numbers)
-	grants := d.shared.grantAll()
+	p.waiters.Complete(numbers)
+	grants := p.grantAll()
 	out.Unlock()
-	d.resume(grants)
+	p.resume(grants)
 }
 
 // resume notifies queues of their grants. The caller may be a queue's runner, and has not locked Out.
-func (d *prefetchGrants) resume(grants []transport.Grant) {
+func (p *sharedPrefetch) resume(grants []transport.Grant) {
 	for _, g := range grants {
-		g.Queue.Post(queue.Resumed(d, g.Number))
+		g.Queue.Post(queue.Resumed(p, g.Number))
 	}
 }
 
@@ -132,10 +134,18 @@ func (d *queueSession) Acquire(qc *queue.Consumer) bool {
 	s := d.ch.session
 	s.Out.Lock()
 	defer s.Out.Unlock()
-	if d.ch.closing() || !d.shared.admits(qc.Queue()) {
+	c := qc.Data.(*Consumer)
+	own := c.ownPrefetch()
+	switch {
+	case d.ch.closing(), own != nil && (c.partitioned.removed || !own.admits(qc.Queue())):
+		return false
+	case !d.shared.admits(qc.Queue()):
 		return false
 	}
 	d.shared.used++
+	if own != nil {
+		own.used++
+	}
 	return true
 }
 
@@ -148,11 +158,19 @@ func (d *queueSession) Closing() bool {
 }
 
 // Release implements queue.Session.
-func (d *queueSession) Release(_ *queue.Consumer, slots int) {
-	out := &d.ch.session.Out
+func (d *queueSession) Release(qc *queue.Consumer, slots int) {
+	c, out := qc.Data.(*Consumer), &d.ch.session.Out
+	own := c.ownPrefetch()
+	var ownGrants []transport.Grant
 	out.Lock()
 	d.shared.used -= slots
 	grants := d.shared.grantAll()
+	if own != nil {
+		own.used -= slots
+		ownGrants = own.grantAll()
+		(*Deliveries)(d).forgetIfEnded(c)
+	}
 	out.Unlock()
-	(*prefetchGrants)(d).resume(grants)
+	d.shared.resume(grants)
+	own.resume(ownGrants)
 }

@@ -60,14 +60,14 @@ type Session struct {
 	statistics *stats.Member // nil until Open has succeeded
 
 	// owned by the reader
-	sender     *broker.Sender // nil until it is needed
-	publishing *Channel       // of the last publish
-	unflushed  []*Publisher   // that have published since the last Flush
-	freed      []*Deliveries  // with newly freed slots in the shared prefetch, and waiting queues
-	held       *held          // nil unless publishes are held
-	cause      error          // see SetCloseCause
-	active     bool           // the last read brought more than a heartbeat
-	unreported bool           // transport.ByPrefix has read input, which Receive has not reported
+	sender     *broker.Sender    // nil until it is needed
+	publishing *Channel          // of the last publish
+	unflushed  []*Publisher      // that have published since the last Flush
+	freed      []*sharedPrefetch // with newly freed slots, and waiting queues
+	held       *held             // nil unless publishes are held
+	cause      error             // see SetCloseCause
+	active     bool              // the last read brought more than a heartbeat
+	unreported bool              // transport.ByPrefix has read input, which Receive has not reported
 
 	// Out guards the fields below. Only the reader changes the first three, so it may read them without the lock.
 

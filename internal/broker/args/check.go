@@ -70,6 +70,7 @@ var queueArguments = []queueArgument{
 	{"x-max-in-memory-length", checkNonNegative, ofQuorum},
 	{"x-max-in-memory-bytes", checkNonNegative, ofQuorum},
 	{"x-quorum-initial-group-size", checkPositive, ofQuorum},
+	{Partitions, func(any, amqp.Table) string { return "" }, ofAll}, // see CheckPartitions
 }
 
 // Derive sets the fields of cfg that follow from cfg.Args alone. It does not validate the arguments.

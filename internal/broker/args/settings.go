@@ -134,7 +134,7 @@ func (r Resolved) setLimits(set *queue.Settings) {
 	if ms, ok := r.number("message-ttl"); ok {
 		set.TTL = millis(ms)
 	}
-	if ms, ok := r.number("expires"); ok {
+	if ms, ok := r.number("expires"); ok && r.cfg.Partitions == 0 { // one idle partition must not end the queue
 		set.Expires = millis(ms)
 	}
 	if n, ok := r.number("max-length"); ok {

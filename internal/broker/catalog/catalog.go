@@ -36,6 +36,10 @@ const (
 	KindTransactions = "transactions"
 )
 
+// KindPartition returns the kind for a partition of a queue. The kind has the number of partitions too, because the
+// keys of another number belong to other partitions.
+func KindPartition(index, count int) string { return fmt.Sprintf("partition-%d-of-%d", index, count) }
+
 // Subject returns the name of o in incidents.
 func (o Owner) Subject() integrity.Subject {
 	switch o.Kind {

@@ -157,7 +157,7 @@ func (s *moveBatch) send() {
 			if to.MayNeverConfirm() {
 				streams.AddMove(to.Queue, i, p.m, origin)
 			} else {
-				queues.AddMove(to.Queue, i, p.m, origin)
+				queues.AddMove(to.PartitionFor(p.m, 0), i, p.m, origin)
 			}
 		}
 	}

@@ -56,21 +56,23 @@ func Take(a broker.Access, q *broker.Queue, n int, most int64, name string) (*Ta
 
 // Settle settles all messages in the same way. It may be called once.
 func (t *Taken) Settle(mode AckMode) {
-	events := make([]queue.Event, len(t.taker.handles))
-	for i, h := range t.taker.handles {
+	events := map[*queue.Queue][]queue.Event{} // by partition
+	for _, d := range t.taker.unsettled {
+		ev := queue.Reject(d.Handle, mode == Requeued)
 		if mode == Acked {
-			events[i] = queue.Ack(h)
-		} else {
-			events[i] = queue.Reject(h, mode == Requeued)
+			ev = queue.Ack(d.Handle)
 		}
+		events[d.Queue] = append(events[d.Queue], ev)
 	}
-	t.queue.Submit(events)
-	t.taker.handles = nil
+	for q, list := range events {
+		q.Submit(list)
+	}
+	t.taker.unsettled = nil
 }
 
 // Close requeues the messages unless they are settled, and releases them.
 func (t *Taken) Close() {
-	if len(t.taker.handles) > 0 {
+	if len(t.taker.unsettled) > 0 {
 		t.Settle(Requeued)
 	}
 	t.queue.Leave(t.taker)
@@ -81,16 +83,16 @@ func (t *Taken) Close() {
 
 // A taker implements queue.Session for one call of Take. Get calls Got synchronously, so no lock is necessary.
 type taker struct {
-	tap     broker.Tap
-	vhost   *broker.VHost
-	got     []Fetched
-	handles []queue.Handle
+	tap       broker.Tap
+	vhost     *broker.VHost
+	got       []Fetched
+	unsettled []queue.Delivery
 }
 
 func (t *taker) Got(d queue.Delivery, noAck bool, ready int) {
 	d.Message.Retain(1)
 	t.got = append(t.got, Fetched{Message: d.Message, Redelivered: d.Redelivered, Left: ready})
-	t.handles = append(t.handles, d.Handle)
+	t.unsettled = append(t.unsettled, d)
 	if t.vhost.Watched() {
 		t.vhost.Seen(t.tap, &d, "", noAck)
 	}

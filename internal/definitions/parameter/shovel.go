@@ -186,7 +186,7 @@ var queueArguments = strings.Fields(`
 	x-overflow x-queue-mode x-queue-version x-single-active-consumer x-queue-type
 	x-quorum-initial-group-size x-delivery-limit x-queue-master-locator x-queue-leader-locator
 	x-max-age x-stream-max-segment-size-bytes x-stream-filter-size-bytes x-initial-cluster-size
-	x-consumer-timeout x-expire-anywhere x-flush x-keep-acked
+	x-consumer-timeout x-expire-anywhere x-flush x-keep-acked x-partitions
 	x-delayed-retry-type x-delayed-retry-min x-delayed-retry-max x-delayed-retry-multiplier
 	x-message-group x-group-in-flight x-group-retry
 	x-message-deduplication x-deduplication-window-size x-deduplication-window-ttl

@@ -19,7 +19,12 @@ type examined struct {
 	stats       queue.Stats
 }
 
-func (q *examined) subject(c *Check, id string) subject { return subject{c, q.vhost, q.name, id} }
+func (q *examined) subject(c *Check, id string) subject {
+	if index, ok := q.PartitionIndex(); ok {
+		id = fmt.Sprintf("%d/%s", index, id)
+	}
+	return subject{c, q.vhost, q.name, id}
+}
 
 // String names the queue in a sentence.
 func (q *examined) String() string { return describeQueue(q.Queue) }
@@ -50,8 +55,8 @@ func (p *pass) checkQueues(v *broker.VHost) {
 	}
 	policies := haPoliciesOf(v)
 	q := new(examined) // reused, to avoid garbage for many queues
-	for entry := range deadLetters.table.Queues() {
-		q.Queue, q.vhost, q.name = broker.QueueOf(entry), v.Name, entry.Name
+	for part := range v.QueueParts() {
+		q.Queue, q.vhost, q.name = part, v.Name, part.Name()
 		q.stats = q.StatsSnapshot()
 		works := p.checkReplicas(q.Queue, faults)
 		p.rank(q.Queue, &q.stats)

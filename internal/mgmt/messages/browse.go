@@ -19,10 +19,11 @@ import (
 
 var errNoLeader = rest.NewError(http.StatusServiceUnavailable, "unavailable", "no node serves the queue")
 
-// onLeader executes a request about the path's queue on the node that leads the queue. Any node can read a stream.
+// onLeader executes a request about the path's queue or partition on the node that leads it. Any node can read a
+// stream.
 func onLeader(do func(*rest.Request, *broker.Queue) error) rest.Handler {
 	return func(r *rest.Request) error {
-		q, err := r.Queue()
+		q, err := r.QueuePart()
 		if err != nil {
 			return err
 		}

@@ -1,12 +1,15 @@
 package messages
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
@@ -46,7 +49,7 @@ func purgeMatching(r *rest.Request, q *broker.Queue) error {
 	defer done()
 	total := 0
 	for next := ""; ; {
-		p, err := purgeOnLeader(ctx, r, q, next)
+		p, err := purgeOnLeaders(ctx, r, q, next)
 		if err != nil && total > 0 {
 			f := *rest.AsError(err)
 			f.Reason = fmt.Sprintf("purged %d messages, then: %s", total, f.Reason)
@@ -64,16 +67,20 @@ func purgeMatching(r *rest.Request, q *broker.Queue) error {
 
 // purgeSome takes one step of a purge with a selector. The response contains the value for continuing.
 func purgeSome(r *rest.Request) error {
-	q, err := r.Queue()
+	find := r.Queue
+	if r.URL.Query().Has("partition") || r.Forwarded() {
+		find = r.QueuePart
+	}
+	q, err := find()
 	if err != nil {
 		return err
 	}
-	if err := r.OnlyQuery("selector", "next"); err != nil {
+	if err := r.OnlyQuery("selector", "next", "partition"); err != nil {
 		return err
 	}
 	ctx, done := r.UntilStopped()
 	defer done()
-	step := purgeOnLeader
+	step := purgeOnLeaders
 	if r.Forwarded() {
 		step = purgeHere
 	}
@@ -99,6 +106,28 @@ type purgeStep struct {
 
 // leaderRetryDelay is the time between attempts to reach a queue's leader.
 const leaderRetryDelay = 50 * time.Millisecond
+
+// purgeOnLeaders is purgeOnLeader for a queue that may be partitioned. The partitions are purged in turn, and next
+// begins with the index of one.
+func purgeOnLeaders(ctx context.Context, r *rest.Request, q *broker.Queue, next string) (purgeStep, error) {
+	parts := q.Partitions()
+	if parts == nil {
+		return purgeOnLeader(ctx, r, q, next)
+	}
+	digits, next, _ := strings.Cut(cmp.Or(next, "0"), "/")
+	index, err := strconv.Atoi(digits)
+	if err != nil || index < 0 || index >= len(parts) {
+		return purgeStep{}, rest.BadRequest("next is not from an earlier response")
+	}
+	p, err := purgeOnLeader(ctx, r, parts[index], next)
+	if p.Next == "" {
+		index++
+	}
+	if index < len(parts) {
+		p.Next = fmt.Sprintf("%d/%s", index, p.Next)
+	}
+	return p, err
+}
 
 // purgeOnLeader takes the step that begins at next, "" for the first. The leader of a queue without clients may move at
 // any time, and a step can be repeated without harm: so purgeOnLeader retries for some seconds.
@@ -148,10 +177,14 @@ func purgeHere(ctx context.Context, r *rest.Request, q *broker.Queue, next strin
 func purgeOn(ctx context.Context, r *rest.Request, node string, q *broker.Queue, next string) (p purgeStep, err error) {
 	ctx, stop := context.WithTimeout(ctx, rest.ForwardTimeout)
 	defer stop()
+	query := url.Values{"selector": {r.URL.Query().Get("selector")}, "next": {next}}
+	if index, ok := q.PartitionIndex(); ok {
+		query.Set("partition", strconv.Itoa(index))
+	}
 	res, err := r.Send(ctx, node, rest.PeerRequest{
 		Method: http.MethodDelete,
 		Path:   "/api/queues/" + url.PathEscape(r.VHost.Name) + "/" + url.PathEscape(q.Config().Name) + "/messages",
-		Query:  url.Values{"selector": {r.URL.Query().Get("selector")}, "next": {next}},
+		Query:  query,
 	}, nil)
 	if err != nil {
 		return p, rest.ErrPeerUnreachable

@@ -123,7 +123,7 @@ func trackingFilter(r *rest.Request, q *broker.Queue) (which func(chunk.Key) boo
 	if q.IsStream() {
 		known = append(known, "type", "name", "user")
 	}
-	if err := r.OnlyQuery(known...); err != nil {
+	if err := r.OnlyQuery(append(known, "partition")...); err != nil {
 		return nil, 0, err
 	}
 	if !query.Has("keep") && !query.Has("name") && !query.Has("user") {

@@ -22,7 +22,7 @@ func moveLeader(r *rest.Request) error {
 	if b.Err != nil {
 		return b.Err
 	}
-	q, err := r.Queue()
+	q, err := r.QueuePart()
 	if err != nil {
 		return err
 	}

@@ -62,6 +62,12 @@ func writeQueue(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 			return
 		}
 	}
+	writeDefinition(r, e, q)
+	writeLeaderColumns(r, e, q)
+}
+
+// writeDefinition writes the columns of a queue that every node knows.
+func writeDefinition(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 	cfg, rules, at := q.Config(), q.Effective(), r.Copies(q)
 	e.Table("arguments", sortedArgs(cfg.Args))
 	e.Bool("auto_delete", cfg.AutoDelete)
@@ -84,11 +90,6 @@ func writeQueue(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 		if rules.User != nil {
 			e.String("policy", rules.User.Name)
 		}
-		if st := q.StatsSnapshot(); r.Stats.QueueTotals && !st.Proxied {
-			e.Int("messages", int64(st.Ready+st.Unacked))
-			e.Int("messages_ready", int64(st.Ready))
-			e.Int("messages_unacknowledged", int64(st.Unacked))
-		}
 		return
 	}
 	writePolicyName(e, "policy", rules.User)
@@ -102,7 +103,17 @@ func writeQueue(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 		e.End()
 	}
 	writeSubscription(r, e, q)
-	writeQueueStats(r, e, q)
+}
+
+// writeLeaderColumns writes the columns that only the queue's leader knows, as far as the request may have them.
+func writeLeaderColumns(r *rest.Request, e *view.Encoder, q *broker.Queue) {
+	if r.Stats.Enabled {
+		writeQueueStats(r, e, q)
+	} else if st := q.StatsSnapshot(); r.Stats.QueueTotals && !st.Proxied {
+		e.Int("messages", int64(st.Ready+st.Unacked))
+		e.Int("messages_ready", int64(st.Ready))
+		e.Int("messages_unacknowledged", int64(st.Unacked))
+	}
 }
 
 // writeMirrorState writes the state of a queue's copies on other nodes.
@@ -124,7 +135,7 @@ func writeMirrorState(e *view.Encoder, kind queue.Type, at rest.Copies) {
 	}
 }
 
-// writeQueueStats writes the columns that only the queue's leader knows.
+// writeQueueStats is writeLeaderColumns with statistics.
 func writeQueueStats(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 	st := q.StatsSnapshot()
 	if st.Proxied { // the leader does not answer

@@ -32,7 +32,7 @@ func listQueues(r *rest.Request) error {
 
 // writeQueues responds with a list of queues, and may reorder all.
 func writeQueues(r *rest.Request, all []*broker.Queue) error {
-	var rows map[uint64][]byte // columns from other nodes, by the queue's number
+	var rows, partitionRows map[uint64][]byte // columns from other nodes, by the queue's number
 	return rest.WriteList(r, view.Source[*broker.Queue]{
 		Items: all,
 		Order: func(a, b *broker.Queue) int {
@@ -40,13 +40,21 @@ func writeQueues(r *rest.Request, all []*broker.Queue) error {
 		},
 		Name: (*broker.Queue).Name,
 		Put: func(e *view.Encoder, q *broker.Queue) {
-			if row := rows[q.Number()]; row != nil {
+			switch row := rows[q.Number()]; {
+			case q.IsPartitioned():
+				writePartitioned(r, e, q, partitionRows)
+			case row != nil:
 				rest.WritePeerObject(e, row)
-			} else {
+			default:
 				writeQueue(r, e, q)
 			}
 		},
-		Fetch: func(some []*broker.Queue, columns string) { rows = fetchQueues(r, some, columns) },
+		Fetch: func(some []*broker.Queue, columns string) {
+			rows = fetchQueues(r, some, columns)
+			if !onlyColumns(columns, definitionColumns) {
+				partitionRows = fetchPartitions(r, some...)
+			}
+		},
 	})
 }
 
@@ -58,7 +66,7 @@ var definitionColumns = []string{
 }
 
 // fetchQueues requests the columns of queues from the queues' leaders. The result has JSON objects by the queues'
-// numbers.
+// numbers. Partitioned queues are left to fetchPartitions.
 func fetchQueues(r *rest.Request, all []*broker.Queue, columns string) map[uint64][]byte {
 	c := r.Cluster()
 	wantsStats := r.Stats.Enabled || r.Stats.QueueTotals
@@ -67,7 +75,7 @@ func fetchQueues(r *rest.Request, all []*broker.Queue, columns string) map[uint6
 	}
 	at := map[string][]uint64{}
 	for _, q := range all {
-		if leader := c.Leader(q.Number()); leader != "" && leader != r.Node() {
+		if leader := c.Leader(q.Number()); leader != "" && leader != r.Node() && !q.IsPartitioned() {
 			at[leader] = append(at[leader], q.Number())
 		}
 	}
@@ -105,7 +113,13 @@ func listQueuesByNumber(r *rest.Request) error {
 		return rest.ErrNotJSON
 	}
 	return rest.WriteList(r, view.Source[mirror.GroupID]{Items: numbers, Put: func(e *view.Encoder, n mirror.GroupID) {
-		if q := r.Broker().QueueNumbered(n); q != nil {
+		q := r.Broker().QueueNumbered(n)
+		if q == nil {
+			return
+		}
+		if _, isPartition := q.PartitionIndex(); isPartition {
+			writeLeaderColumns(r, e, q)
+		} else {
 			writeQueue(r, e, q)
 		}
 	}})
@@ -123,16 +137,19 @@ func getQueue(r *rest.Request) error {
 		for _, m := range a.Objects() {
 			list, _ := m["consumer_details"].([]any)
 			consumers = append(consumers, list...)
-			if a.Node == leader {
+			if a.Node == leader && !q.IsPartitioned() {
 				served = m
 			}
 		}
 	}
 	return r.WriteObject(func(e *view.Encoder) {
-		if served == nil {
+		switch {
+		case q.IsPartitioned():
+			writePartitioned(r, e, q, fetchPartitions(r, q))
+		case served == nil:
 			writeQueue(r, e, q)
+			writeMirrorLag(r, e, q)
 		}
-		writeMirrorLag(r, e, q)
 		for _, name := range slices.Sorted(maps.Keys(served)) {
 			if name != "consumer_details" && name != "deliveries" && name != "incoming" {
 				e.Value(name, served[name])

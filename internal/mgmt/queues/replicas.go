@@ -1,6 +1,7 @@
 package queues
 
 import (
+	"cmp"
 	"maps"
 	"net/http"
 	"slices"
@@ -30,9 +31,12 @@ func queueAction(r *rest.Request) error {
 		return rest.BadRequest("the action '%s' is neither sync nor cancel_sync", action)
 	}
 	if c := r.Cluster(); c != nil {
-		if err := c.Synchronise(r.Context(), q.Number(), action == "sync"); err != nil {
-			return rest.Conflict(err)
+		for part := range q.Parts {
+			err = cmp.Or(err, c.Synchronise(r.Context(), part.Number(), action == "sync"))
 		}
+	}
+	if err != nil {
+		return rest.Conflict(err)
 	}
 	return r.NoContent()
 }

@@ -97,12 +97,25 @@ func (r *Request) OtherNodes() []ClusterNode {
 	return slices.DeleteFunc(c.Nodes(), func(n ClusterNode) bool { return n.Name == r.Node() })
 }
 
-// Copies returns the nodes that have q.
+// Copies returns the nodes that have q. For a partitioned queue they are those of the partition in the worst state.
 func (r *Request) Copies(q *broker.Queue) Copies {
-	if c := r.Cluster(); c != nil {
-		return c.Copies(q.Number())
+	c := r.Cluster()
+	if c == nil {
+		return Copies{Leader: r.Node(), Epoch: 1}
 	}
-	return Copies{Leader: r.Node(), Epoch: 1}
+	worst := c.Copies(q.Number())
+	for _, part := range q.Partitions() {
+		if copies := c.Copies(part.Number()); copies.trouble() > worst.trouble() {
+			worst = copies
+		}
+	}
+	return worst
+}
+
+// trouble ranks the copies of partitions, so that a partitioned queue looks no healthier than its partitions.
+func (c *Copies) trouble() int {
+	lacking := len(c.Mirrors) - len(c.Running(c.InSync))
+	return 2*slices.Index([]string{"running", "syncing", "minority", "down"}, c.State()) + min(max(lacking, 0), 1)
 }
 
 // Members returns all nodes that have the queue.

@@ -118,6 +118,26 @@ func (r *Request) Queue() (*broker.Queue, error) {
 	return q.Value.(*broker.Queue), nil
 }
 
+// QueuePart is Queue for a call about the messages or the leader of one queue. In a partitioned queue such a call
+// concerns the partition that the query names.
+func (r *Request) QueuePart() (*broker.Queue, error) {
+	q, err := r.Queue()
+	if err != nil {
+		return nil, err
+	}
+	parts, given := q.Partitions(), r.URL.Query().Get("partition")
+	switch index, err := strconv.Atoi(given); {
+	case parts == nil && given == "":
+		return q, nil
+	case parts == nil:
+		return nil, BadRequest("the queue has no partitions")
+	case err != nil || index < 0 || index >= len(parts):
+		return nil, BadRequest("the queue is partitioned: name a partition from 0 to %d", len(parts)-1)
+	default:
+		return parts[index], nil
+	}
+}
+
 // QueryBool reports whether the query contains name=true.
 func (r *Request) QueryBool(name string) bool { return r.URL.Query().Get(name) == "true" }
 

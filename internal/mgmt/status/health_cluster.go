@@ -41,10 +41,7 @@ func checkQueues(
 ) error {
 	var found []*broker.Queue
 	for _, v := range vhosts {
-		all := v.SystemQueues()
-		for x := range v.Table().Queues() {
-			all = append(all, broker.QueueOf(x))
-		}
+		all := slices.AppendSeq(v.SystemQueues(), v.QueueParts())
 		for _, q := range all {
 			if q.MirroredAs().Replicated() != t.Replicated() || names != nil && !names.Match(q.Config().Name) {
 				continue

@@ -55,6 +55,26 @@ const (
 // MayHaveIDs reports whether Identify could find any id. It is false for nearly all messages.
 func MayHaveIDs(m *amqp.Message) bool { return m.Features != 0 || m.Annotated() }
 
+// HashOf returns a hash that m shares with its repetitions; 0 if m has no id. An id from the publisher comes first,
+// because a publisher's repetition may get another Key.
+func HashOf(m *amqp.Message) uint64 {
+	var id Digest
+	if m.Features&amqp.Deduplicated != 0 {
+		id, _ = headerDigest(amqp.Headers(m.Header), amqp.DeduplicationHeader)
+	}
+	if id == (Digest{}) && m.Features&amqp.Sequenced != 0 {
+		id, _ = headerDigest(amqp.Headers(m.Header), amqp.ProducerHeader)
+	}
+	if id == (Digest{}) {
+		id = KeyOf(m).ID
+	}
+	if id == (Digest{}) {
+		return 0
+	}
+	var scratch [16]byte
+	return DigestOf(id.Append(scratch[:0])).Lo | 1 // the ID of a Key may be a counter
+}
+
 // Any reports whether the message has an id.
 func (id *IDs) Any() bool { return id.has != 0 }
 
