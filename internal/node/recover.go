@@ -314,7 +314,11 @@ func (n *Node) describeRemains(ctx context.Context, b *broker.Broker, nodes []co
 			if !q.IsSystem() || q.Delays() {
 				one := control.LocalReplica{VHost: v.Name, Name: q.Config().Name}
 				one.Copy, one.Messages = inspect(mirror.GroupID(q.Number()))
-				out.Queues = append(out.Queues, one)
+				if index, _ := q.PartitionIndex(); index > 0 { // it follows the previous partition
+					out.Queues[len(out.Queues)-1].AddPartition(one)
+				} else {
+					out.Queues = append(out.Queues, one)
+				}
 			}
 		}
 	}

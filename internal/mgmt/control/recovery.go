@@ -28,6 +28,15 @@ type LocalReplica struct {
 	Copy     string `json:"copy"` // one of the values below
 }
 
+// AddPartition adds a further partition of the same queue. If the copies of the partitions are in different states, the
+// node has only a part of the queue's messages.
+func (r *LocalReplica) AddPartition(p LocalReplica) {
+	r.Messages += p.Messages
+	if r.Copy != p.Copy {
+		r.Copy = OutOfSync
+	}
+}
+
 // A Recovery is the result of Application.Recover.
 type Recovery struct {
 	Left   *RecoveryPreview `json:"left"`

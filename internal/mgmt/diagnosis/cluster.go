@@ -114,6 +114,8 @@ type affected struct {
 	first  []*broker.Queue // the namesMax oldest
 	count  int
 	system int // the part of count that has no name
+
+	partitioned string // the last partitioned queue; its partitions are added in a row, and count as one queue
 }
 
 type replicaFaults map[replicaFault]*affected
@@ -174,6 +176,12 @@ func (faults replicaFaults) add(fault replicaFault, q *broker.Queue) {
 	if a == nil {
 		a = new(affected)
 		faults[fault] = a
+	}
+	if _, isPartition := q.PartitionIndex(); isPartition {
+		if a.partitioned == q.Name() {
+			return
+		}
+		a.partitioned = q.Name()
 	}
 	a.count++
 	if q.IsSystem() {

@@ -67,7 +67,9 @@ func (p *pass) checkQueues(v *broker.VHost) {
 		if !works || q.stats.Proxied {
 			continue
 		}
-		p.checkHAPolicy(q, policies)
+		if index, _ := q.PartitionIndex(); index == 0 { // all partitions have the same policy
+			p.checkHAPolicy(q, policies)
+		}
 		if q.IsStream() {
 			p.checkStoredOffsets(*q)
 		} else {

@@ -118,8 +118,13 @@ func hasFault(r *rest.Request, name string, fault replicaFault) bool {
 		return false
 	}
 	q := broker.QueueOf(entry)
-	copies, of := r.Copies(q), q.Config().Subscribed
-	return faultOf(&copies) == fault || of != nil && hasFault(r, of.Stream, fault)
+	for part := range q.Parts {
+		if copies := r.Copies(part); faultOf(&copies) == fault {
+			return true
+		}
+	}
+	of := q.Config().Subscribed
+	return of != nil && hasFault(r, of.Stream, fault)
 }
 
 // addPeers adds the findings of the other running nodes. A node that does not answer is a finding itself.

@@ -57,9 +57,12 @@ var ackModes = map[string]inspect.AckMode{
 // getMessages returns the first messages of a queue, and settles the messages as specified by ackmode. If the response
 // cannot be written, the messages return to the queue.
 func getMessages(r *rest.Request) error {
-	q, err := r.Queue()
-	if err != nil {
+	if _, err := r.Queue(); err != nil {
 		return rest.ErrNoQueue
+	}
+	q, err := r.QueueOrPart()
+	if err != nil {
+		return err
 	}
 	b, err := r.ReadJSON()
 	if err != nil {

@@ -67,8 +67,8 @@ func purgeMatching(r *rest.Request, q *broker.Queue) error {
 
 // purgeSome takes one step of a purge with a selector. The response contains the value for continuing.
 func purgeSome(r *rest.Request) error {
-	find := r.Queue
-	if r.URL.Query().Has("partition") || r.Forwarded() {
+	find := r.QueueOrPart
+	if r.Forwarded() {
 		find = r.QueuePart
 	}
 	q, err := find()

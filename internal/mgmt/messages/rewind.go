@@ -1,6 +1,9 @@
 package messages
 
 import (
+	"context"
+
+	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/inspect"
 	"github.com/warrenmq/warren/internal/clock"
@@ -11,7 +14,8 @@ import (
 
 // rewind makes settled messages of a queue ready again, or with dry_run only counts the messages.
 func rewind(r *rest.Request, q *broker.Queue) error {
-	if r.URL.RawQuery != "" { // the import has ?dry_run=true, and ignoring that parameter here would rewind for real
+	// The import has ?dry_run=true, and ignoring that parameter here would rewind for real.
+	if r.URL.RawQuery != "" && r.URL.RawQuery != "partition="+r.URL.Query().Get("partition") {
 		return rest.BadRequest("to and dry_run belong in the body, not in the query")
 	}
 	b, err := r.ReadJSON()
@@ -25,7 +29,7 @@ func rewind(r *rest.Request, q *broker.Queue) error {
 	}
 	ctx, done := r.UntilStopped()
 	defer done()
-	result, err := r.Access().Rewind(ctx, q.Config().Name, to, dry)
+	result, err := rewindPart(ctx, r.Access(), q, to, dry)
 	if err != nil {
 		return err
 	}
@@ -37,6 +41,19 @@ func rewind(r *rest.Request, q *broker.Queue) error {
 			e.Int("gone", int64(result.Gone))
 		}
 	})
+}
+
+// rewindPart rewinds a queue or a partition. Access.Rewind finds a queue by its name, which all partitions share.
+func rewindPart(
+	ctx context.Context, a broker.Access, q *broker.Queue, to queue.Target, dry bool,
+) (queue.Rewound, error) {
+	if _, isPartition := q.PartitionIndex(); !isPartition {
+		return a.Rewind(ctx, q.Name(), to, dry)
+	}
+	if err := a.MayRead(auth.Queue, q.Name()); err != nil {
+		return queue.Rewound{}, err
+	}
+	return q.Rewind(ctx, to, dry)
 }
 
 // targetMember parses the place to which a queue is rewound. The member has no default.

@@ -68,6 +68,7 @@ func writePartitioned(r *rest.Request, e *view.Encoder, q *broker.Queue, fetched
 func writePartition(e *view.Encoder, at rest.Copies, row map[string]any) {
 	e.String("node", at.Home())
 	e.String("state", at.State())
+	e.String("leader", at.Leader)
 	e.Strings("members", at.Members())
 	e.Strings("online", at.Online())
 	e.Int("mirrors_behind", int64(max(len(at.Mirrors)-len(at.Running(at.InSync)), 0)))

@@ -182,6 +182,9 @@ func putQueue(r *rest.Request) error {
 }
 
 func deleteQueue(r *rest.Request) error {
+	if r.URL.Query().Has("partition") { // ignoring the parameter would delete more than the client has asked for
+		return rest.BadRequest("a partition cannot be deleted, only the whole queue")
+	}
 	q, _, err := r.Access().DeleteQueue(r.Param("queue"), r.QueryBool("if-unused"), r.QueryBool("if-empty"))
 	if e, ok := err.(*amqp.Error); ok && e.Code == amqp.NotFound && q == nil {
 		return rest.ErrNotFound

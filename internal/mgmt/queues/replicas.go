@@ -43,7 +43,7 @@ func queueAction(r *rest.Request) error {
 
 // getQuorumStatus lists the members of a quorum queue, in the format of RabbitMQ 4.
 func getQuorumStatus(r *rest.Request) error {
-	q, err := r.Queue()
+	q, err := r.QueueOrPart()
 	if err != nil {
 		return err
 	}

@@ -138,6 +138,14 @@ func (r *Request) QueuePart() (*broker.Queue, error) {
 	}
 }
 
+// QueueOrPart is Queue for a call that covers all partitions, unless the query names a partition.
+func (r *Request) QueueOrPart() (*broker.Queue, error) {
+	if r.URL.Query().Has("partition") {
+		return r.QueuePart()
+	}
+	return r.Queue()
+}
+
 // QueryBool reports whether the query contains name=true.
 func (r *Request) QueryBool(name string) bool { return r.URL.Query().Get(name) == "true" }
 
