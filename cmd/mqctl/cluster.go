@@ -87,9 +87,15 @@ Do not stop a ram node before. The command writes its messages to disk, and make
 		}},
 	{name: "transfer_leadership", group: "Cluster", args: "<queue> <node>",
 		about: "Moves a queue's leader to another synchronised node",
+		flags: []cli.Flag{partitionFlag},
 		run: func(c *call) error {
 			c.say("Transferring leadership of queue '%s' in vhost '%s' to %s ...", c.args[0], c.vhost, c.args[1])
-			return notFound(c.api.Put(c, path("warren", "leaders", c.vhost, c.args[0]), object{"node": c.args[1]}))
+			p, err := c.onePartition(c.args[0])
+			if err != nil {
+				return err
+			}
+			where := p.in(path("warren", "leaders", c.vhost, c.args[0]))
+			return notFound(c.api.Put(c, where, object{"node": c.args[1]}))
 		}},
 	{name: "rename_cluster_node", tools: ctl, group: "Cluster", args: "<old> <new> ...",
 		about: "Renames nodes",
@@ -284,7 +290,7 @@ func rebalance(c *call) error {
 	return c.api.Post(c, "/rebalance/queues", object{}, nil)
 }
 
-// quorumStatus lists the nodes that have a replica of a queue.
+// quorumStatus lists the nodes that have a replica of a queue, or of each of its partitions.
 func quorumStatus(c *call) error {
 	c.say("Status of queue %s on node %s ...", c.args[0], c.nodeLabel())
 	q, err := get[object](c, path("queues", c.vhost, c.args[0]))
@@ -294,11 +300,24 @@ func quorumStatus(c *call) error {
 	if t := text(q, "type"); t != "quorum" {
 		return failed(exitUnavailable, "Cannot get quorum status of a %s queue", t)
 	}
+	if q["partitions"] == nil {
+		return c.rows([]string{"Node Name", "Raft State"}, memberRows(q))
+	}
+	var rows [][]any
+	for _, p := range objects(q["partitions"]) {
+		for _, row := range memberRows(p) {
+			rows = append(rows, append(row, p["partition"]))
+		}
+	}
+	return c.rows([]string{"Node Name", "Raft State", "Partition"}, rows)
+}
+
+// memberRows returns the name and the role of each member of a quorum queue, or of a partition.
+func memberRows(q object) (rows [][]any) {
 	members := list(q["members"])
 	if len(members) == 0 {
 		members = []string{text(q, "node")}
 	}
-	var rows [][]any
 	for _, m := range members {
 		state := "follower"
 		switch leader := text(q, "leader"); {
@@ -309,5 +328,5 @@ func quorumStatus(c *call) error {
 		}
 		rows = append(rows, []any{m, state})
 	}
-	return c.rows([]string{"Node Name", "Raft State"}, rows)
+	return rows
 }

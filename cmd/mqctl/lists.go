@@ -19,6 +19,7 @@ Only queues with order by key have message_group, keys_in_use and messages_held_
 Only subscriptions have stream, offset, lag, skipped and selector; a stream has their number in subscriptions.
 messages_dlx are the dead letters that wait for their destinations; messages_dlx_causes says why.
 Only queues with keep-acked have messages_kept and message_bytes_kept.
+A partitioned queue is one row with the totals of its partitions; the column partitions has their number.
 
     $ mqctl list_queues name messages_ready consumers --vhost shop`,
 		flags: []cli.Flag{
@@ -112,6 +113,7 @@ var queueColumns = append(members(`
 	column{"lag", from("subscription.lag")},
 	column{"skipped", from("subscription.skipped")},
 	column{"selector", from("subscription.selector")},
+	column{"partitions", partitionCount},
 )
 
 var exchangeColumns = append(members(`
@@ -270,5 +272,5 @@ var queueMembers = map[string]string{
 	"retained_bytes": "stream", "retained_seconds": "stream",
 	"message_group": "message_group.key", "duplicates": "message_stats.duplicates",
 	"stream": "subscription", "offset": "subscription", "lag": "subscription", "skipped": "subscription",
-	"selector": "subscription", "messages_dlx_causes": "messages_dlx_causes",
+	"selector": "subscription", "messages_dlx_causes": "messages_dlx_causes", "partitions": "partitions.partition",
 }

@@ -22,7 +22,7 @@ var messageVerbs = append([]verb{
 			{"oldest", since("oldest")}, {"newest", since("newest")},
 		},
 		defaults: "queue reason messages oldest newest",
-		flags:    []cli.Flag{selectorFlag},
+		flags:    []cli.Flag{selectorFlag, partitionFilterFlag},
 		run:      listDeadLetters},
 	{name: "move_messages", group: "Queues", args: "<queue> [<destination>]",
 		about: "Moves or copies messages from one queue to another",
@@ -30,12 +30,14 @@ var messageVerbs = append([]verb{
 A message is removed only after the other queue has stored it. Unacknowledged messages stay, and so do the remaining
 ones if the other queue is full and has the overflow reject-publish. With drop-head, the default, a full queue drops its
 oldest messages instead. Dead letters can return to their original queues. For streams, see replay_stream.
+The partitions of a queue are processed one after the other, and --limit applies to all partitions together.
 
     $ mqctl move_messages orders orders.parked --key 'order.eu.#'
     $ mqctl move_messages orders orders.parked --selector "region = 'eu' AND amount > 100"
     $ mqctl move_messages dead --to-origin --died-in orders --reason rejected --dry-run`,
-		flags: append([]cli.Flag{&cli.BoolFlag{Name: "copy", Usage: "copy instead of moving"}}, transferFlags...),
-		run:   moveMessages},
+		flags: append([]cli.Flag{&cli.BoolFlag{Name: "copy", Usage: "copy instead of moving"}, partitionFilterFlag},
+			transferFlags...),
+		run: moveMessages},
 }, replayVerbs...)
 
 var selectorFlag = &cli.StringFlag{Name: "selector",
@@ -83,35 +85,51 @@ func listDeadLetters(c *call) error {
 		return err
 	}
 	c.say("Listing dead letters of queue '%s' in vhost '%s' ...", name, c.vhost)
-	type kind struct{ queue, reason any }
-	known := map[kind]object{}
+	parts, err := c.partitions(name)
+	if err != nil {
+		return err
+	}
 	var all []object
-	for next := ""; ; {
-		query := url.Values{"selector": {c.flags.String("selector")}, "next": {next}}
-		a, err := get[object](c, path("queues", c.vhost, name, "dead-letters")+"?"+query.Encode())
-		if err != nil {
-			return notFound(err)
-		}
-		list, _ := a["dead_letters"].([]any)
-		for _, v := range list {
-			o, _ := v.(object)
-			k := kind{o["queue"], o["reason"]}
-			if known[k] == nil {
-				known[k] = o
-				all = append(all, o)
-				continue
+	for _, p := range parts {
+		for query := (url.Values{"selector": {c.flags.String("selector")}}); ; {
+			a, err := get[object](c, p.in(path("queues", c.vhost, name, "dead-letters")+"?"+query.Encode()))
+			if err != nil {
+				return notFound(err)
 			}
-			for name, join := range map[string]func(a, b int64) int64{
-				"messages": plus, "message_bytes": plus, "oldest": smaller, "newest": larger,
-			} {
-				known[k][name] = json.Number(fmt.Sprint(join(number(known[k][name]), number(o[name]))))
+			all = append(all, objects(a["dead_letters"])...)
+			if a["next"] == nil {
+				break
 			}
-		}
-		next = text(a, "next")
-		if next == "" {
-			return c.list(columns, all)
+			query.Set("next", text(a, "next"))
 		}
 	}
+	return c.list(columns, merged(all, []string{"queue", "reason"}, joins{
+		"messages": plus, "message_bytes": plus, "oldest": smaller, "newest": larger,
+	}))
+}
+
+// joins has the functions that combine the numbers of two objects, by the name of the member.
+type joins map[string]func(a, b int64) int64
+
+// merged combines the objects that have the same values for the members in key. It changes the first of these objects.
+func merged(all []object, key []string, how joins) (out []object) {
+	known := map[string]object{}
+	for _, o := range all {
+		id := ""
+		for _, name := range key {
+			id += compact(o[name])
+		}
+		first := known[id]
+		if first == nil {
+			known[id] = o
+			out = append(out, o)
+			continue
+		}
+		for name, join := range how {
+			first[name] = json.Number(fmt.Sprint(join(number(first[name]), number(o[name]))))
+		}
+	}
+	return out
 }
 
 func plus(a, b int64) int64    { return a + b }
@@ -194,7 +212,14 @@ func moveMessages(c *call) error {
 	} else if kind == "stream" {
 		return failed(exitUnavailable, "queue '%s' in vhost '%s' is a stream: use replay_stream", name, c.vhost)
 	}
-	return c.transfer(path("queues", c.vhost, name, verb), what, done)
+	parts, err := c.partitions(name)
+	if err != nil {
+		return err
+	}
+	if len(parts) > 1 && member(what, "to.queue") == name { // a later partition would pass the messages on again
+		return failed(exitUsage, "to %s messages within a partitioned queue, choose a --partition", verb)
+	}
+	return c.transfer(path("queues", c.vhost, name, verb), parts, what, done)
 }
 
 func purgeQueue(c *call) error {
@@ -225,14 +250,16 @@ func purgeQueue(c *call) error {
 	}
 }
 
-// transfer repeats a request until the node has moved all messages, and prints their number.
-func (c *call) transfer(where string, what object, done string) error {
+// transfer repeats a request until all messages of the partitions are moved, and prints their number. The count in what
+// limits the messages of all partitions together.
+func (c *call) transfer(where string, parts []partition, what object, done string) error {
 	p := c.progress(done, 0)
 	defer p.end()
 	var moved, nowhere int64
-	for {
+	limit, limited := what["count"].(int)
+	for len(parts) > 0 {
 		var a object
-		err := c.api.Post(c, where, what, &a)
+		err := c.api.Post(c, parts[0].in(where), what, &a)
 		if err != nil {
 			if moved == 0 {
 				return err
@@ -247,9 +274,17 @@ func (c *call) transfer(where string, what object, done string) error {
 			c.print("%s %d messages", done, moved)
 			return failed(exitUnavailable, "%s", why)
 		}
-		what["next"] = a["next"]
-		if a["next"] == nil {
-			break
+		what["next"] = text(a, "next")
+		if a["next"] != nil {
+			continue
+		}
+		parts = parts[1:]
+		if limited {
+			left := int64(limit) - moved - nowhere
+			if left < 1 {
+				break
+			}
+			what["count"] = left
 		}
 	}
 	p.end()

@@ -26,7 +26,9 @@ Unacknowledged messages stay. With --selector only the matching messages are del
 		flags: []cli.Flag{selectorFlag},
 		run:   purgeQueue},
 	{name: "delete_queue", tools: ctl, group: "Queues", args: "<queue>", about: "Deletes a queue with its messages",
-		more: "The subscriptions of a stream are deleted with it. For --if-unused each of them is a consumer.",
+		more: `
+The subscriptions of a stream are deleted with it. For --if-unused each of them is a consumer. A partitioned queue
+supports neither --if-empty nor --if-unused.`,
 		flags: []cli.Flag{
 			&cli.BoolFlag{Name: "if-empty", Aliases: []string{"e"}, Usage: "only if it has no ready messages"},
 			&cli.BoolFlag{Name: "if-unused", Aliases: []string{"u"}, Usage: "only if it has no consumer"},
@@ -39,7 +41,8 @@ Position 1 is the next message to be delivered. This works for all types of queu
 queues. In a stream, position 1 is the oldest message; see also browse_stream.
 
     $ mqctl peek orders 1`,
-		run: peek},
+		flags: []cli.Flag{partitionFlag},
+		run:   peek},
 }
 
 func peek(c *call) error {
@@ -53,7 +56,11 @@ func peek(c *call) error {
 	} else if !ok {
 		return failed(exitUnavailable, "Target queue was not found in virtual host '%s'", c.vhost)
 	}
-	m, err := get[object](c, path("queues", c.vhost, name, "peek", position)+"?truncate=64")
+	p, err := c.onePartition(name)
+	if err != nil {
+		return err
+	}
+	m, err := get[object](c, p.in(path("queues", c.vhost, name, "peek", position)+"?truncate=64"))
 	if err != nil {
 		return err
 	}
@@ -109,6 +116,9 @@ func deleteQueue(c *call) error {
 	q, err := get[object](c, path("queues", c.vhost, name))
 	if client.Refused(err) == http.StatusNotFound {
 		return failed(exitUsage, "Queue not found")
+	}
+	if q["partitions"] != nil && (ifEmpty || ifUnused) {
+		return failed(exitUsage, "a partitioned queue supports neither --if-empty nor --if-unused")
 	}
 	if err == nil {
 		err = c.api.Delete(c, path("queues", c.vhost, name)+query)

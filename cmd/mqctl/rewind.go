@@ -25,6 +25,7 @@ replay_stream.
 			&cli.StringFlag{Name: "to",
 				Usage: "`POSITION`: first, last, an offset, a time, or an age like 20m"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only count the messages that would come again"},
+			partitionFlag,
 		},
 		run: rewindQueue},
 	{name: "list_selectors", tools: ctl | diagnostics, group: "Queues", args: "<queue> [<column>] ...",
@@ -34,15 +35,29 @@ replay_stream.
 		more: `
 A selector has looked at some messages (examined), has found some that wait for its consumers (matches), and has yet to
 look at others (unexamined). The consumers of a stream are not listed: see list_consumers.`,
-		run: func(c *call) error {
-			queue := c.args[0]
-			c.args = c.args[1:]
-			return c.listExisting(fmt.Sprintf("Listing selectors of queue '%s' in vhost '%s' ...", queue, c.vhost),
-				path("queues", c.vhost, queue, "selectors"))
-		}},
+		flags: []cli.Flag{partitionFilterFlag},
+		run:   listSelectors},
 }
 
 const selectorDefaults = "selector consumers examined matches unexamined"
+
+func listSelectors(c *call) error {
+	name := c.args[0]
+	c.args = c.args[1:]
+	columns, err := c.choose()
+	if err != nil {
+		return err
+	}
+	c.say("Listing selectors of queue '%s' in vhost '%s' ...", name, c.vhost)
+	all, err := c.fromPartitions(name, path("queues", c.vhost, name, "selectors"))
+	if err != nil {
+		return err
+	}
+	return c.list(columns, merged(all, []string{"selector"}, joins{
+		"consumers": larger, // a consumer joins each partition
+		"examined":  plus, "matches": plus, "unexamined": plus,
+	}))
+}
 
 func rewindQueue(c *call) error {
 	name, to, dry := c.args[0], c.flags.String("to"), c.flags.Bool("dry-run")
@@ -55,8 +70,12 @@ func rewindQueue(c *call) error {
 		c.say("Rewinding queue '%s' in vhost '%s' ...", name, c.vhost)
 		come = "will come"
 	}
+	p, err := c.onePartition(name)
+	if err != nil {
+		return err
+	}
 	var did object
-	err := c.api.Post(c, path("queues", c.vhost, name, "rewind"), object{"to": to, "dry_run": dry}, &did)
+	err = c.api.Post(c, p.in(path("queues", c.vhost, name, "rewind")), object{"to": to, "dry_run": dry}, &did)
 	if r := client.Refused(err); r == http.StatusNotFound && err.Error() == "Not Found" {
 		return failed(exitData, "no queue '%s' in vhost '%s'", name, c.vhost)
 	} else if r == http.StatusBadRequest {

@@ -80,6 +80,7 @@ a publisher without its id are stored again. A queue that is no stream takes onl
 			&cli.StringFlag{Name: "name", Usage: "only those with this `NAME`"},
 			&cli.StringFlag{Name: "owner", Usage: "only the own ones of this `USER`"},
 			&cli.StringFlag{Name: "keep", Usage: "spare the `N` of them that were used last; 0 spares none"},
+			partitionFlag,
 		},
 		run: deleteTracking},
 }
@@ -239,9 +240,13 @@ func deleteTracking(c *call) error {
 		return c.badArguments(exitUsage, "Specify --name, --owner or --keep; --keep 0 deletes all.")
 	}
 	c.say("Deleting tracking information of queue '%s' in vhost '%s' ...", c.args[0], c.vhost)
+	p, err := c.onePartition(c.args[0])
+	if err != nil {
+		return err
+	}
 	var did object
-	target := path("queues", c.vhost, c.args[0], "tracking") + "?" + query.Encode()
-	err := c.api.Do(c, client.Request{Method: http.MethodDelete, Path: target, Out: &did})
+	target := p.in(path("queues", c.vhost, c.args[0], "tracking") + "?" + query.Encode())
+	err = c.api.Do(c, client.Request{Method: http.MethodDelete, Path: target, Out: &did})
 	switch status := client.Refused(err); {
 	case status == http.StatusNotFound:
 		return failed(exitData, "no queue '%s' in vhost '%s'", c.args[0], c.vhost)

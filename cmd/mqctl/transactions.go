@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 
 	"github.com/urfave/cli/v2"
 
@@ -14,19 +16,14 @@ var transactionVerbs = []verb{
 	{name: "list_held_keys", tools: ctl | diagnostics, group: "Queues", args: "<queue> [<column>] ...",
 		warrenOnly: true,
 		about:      "Lists the keys that consumers hold in a queue with order by key",
-		columns:    members(heldKeyDefaults), defaults: heldKeyDefaults,
+		columns:    members(heldKeyDefaults + " partition"), defaults: heldKeyDefaults,
 		more: `
 A key is held while one of its messages is unacknowledged or waits for a retry (messages_delayed). The keys with the
 most messages held back come first.
 
     $ mqctl list_held_keys orders key consumer_tag`,
-		flags: []cli.Flag{countFlag("keys")},
-		run: func(c *call) error {
-			queue := c.args[0]
-			c.args = c.args[1:]
-			return c.listFirst(fmt.Sprintf("Listing held keys of queue '%s' in vhost '%s' ...", queue, c.vhost),
-				path("queues", c.vhost, queue, "keys"))
-		}},
+		flags: []cli.Flag{countFlag("keys"), partitionFilterFlag},
+		run:   listHeldKeys},
 	{name: "list_transactions", tools: ctl | diagnostics, group: "Queues", args: "[<column>] ...",
 		warrenOnly: true,
 		about:      "Lists the undecided transactions of a virtual host, oldest first",
@@ -82,9 +79,22 @@ func countFlag(what string) cli.Flag {
 	return &cli.IntFlag{Name: "count", Value: 1000, Usage: "list at most `N` " + what + ", up to 10000"}
 }
 
-// listFirst is like listExisting, for a list that --count limits.
-func (c *call) listFirst(title, where string) error {
-	return c.listExisting(title, fmt.Sprintf("%s?count=%d", where, c.flags.Int("count")))
+func listHeldKeys(c *call) error {
+	name, count := c.args[0], c.flags.Int("count")
+	c.args = c.args[1:]
+	columns, err := c.choose()
+	if err != nil {
+		return err
+	}
+	c.say("Listing held keys of queue '%s' in vhost '%s' ...", name, c.vhost)
+	all, err := c.fromPartitions(name, fmt.Sprintf("%s?count=%d", path("queues", c.vhost, name, "keys"), count))
+	if err != nil {
+		return err
+	}
+	slices.SortStableFunc(all, func(a, b object) int {
+		return cmp.Compare(number(b["messages_held_back"]), number(a["messages_held_back"]))
+	})
+	return c.list(columns, all[:min(len(all), count)])
 }
 
 // listExisting is like listOf, but a missing queue or vhost is an error.
