@@ -18,11 +18,11 @@ export function path(parts, ...names) {
   return parts.reduce((all, part, i) => all + encodeURIComponent(names[i - 1]) + part);
 }
 
-// query returns ?a=1&b=2 for the values that are not empty.
+// query returns ?a=1&b=2 for the values that are not empty, and '' if there are none.
 export function query(values) {
   const q = new URLSearchParams();
   for (const [k, v] of Object.entries(values)) if (v || v === 0) q.set(k, v);
-  return '?' + q;
+  return q.size ? '?' + q : '';
 }
 
 // exact preserves large integers that a JavaScript number cannot represent, in browsers that support it.

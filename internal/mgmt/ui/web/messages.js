@@ -35,16 +35,16 @@ export function publish({ vhost, exchange, key = '', fixed }) {
 export const maxShownBytes = 50000; // maximum number of bytes of a message to display
 
 // getMessages opens the dialog for taking messages out of a queue. There is a page for viewing them without consuming.
-export const getMessages = (vhost, name) => openDialog({ title: t('Get messages from {name}', { name }), wide: true, body: () => html`<${Take} vhost=${vhost} name=${name} />` });
+export const getMessages = (vhost, name, partition) => openDialog({ title: t('Get messages from {name}', { name }), text: partition && t('Only messages of partition {partition}.', { partition }), wide: true, body: () => html`<${Take} vhost=${vhost} name=${name} partition=${partition} />` });
 
-function Take({ vhost, name }) {
+function Take({ vhost, name, partition }) {
   const [got, setGot] = useState(null), [error, setError] = useState(null), [busy, setBusy] = useState(false);
   const [many, setMany] = useState(1), [ackMode, setAckMode] = useState('ack_requeue_false');
   const go = async () => {
     setBusy(true);
     setError(null);
     try {
-      setGot(await call('POST', path`queues/${vhost}/${name}/get`, { count: Number(many) || 1, ackmode: ackMode, encoding: 'auto', truncate: maxShownBytes }, { exact: true }));
+      setGot(await call('POST', path`queues/${vhost}/${name}/get` + query({ partition }), { count: Number(many) || 1, ackmode: ackMode, encoding: 'auto', truncate: maxShownBytes }, { exact: true }));
     } catch (e) {
       setError(e);
     }
@@ -68,7 +68,7 @@ function Take({ vhost, name }) {
 }
 
 // open opens the dialog with one message of a queue, as found by the queue's page.
-export const open = (vhost, name, m) => openDialog({ title: t('Message {n}', { n: count(number(m)) }), wide: true, body: () => html`<${One} vhost=${vhost} name=${name} found=${m} />` });
+export const open = (vhost, name, partition, m) => openDialog({ title: t('Message {n}', { n: count(number(m)) }), wide: true, body: () => html`<${One} vhost=${vhost} name=${name} partition=${partition} found=${m} />` });
 
 // show opens the dialog with a message whose contents are loaded already.
 export const show = (title, m) => openDialog({ title, wide: true, body: () => html`<div class="messages"><${Message} m=${m} /></div>` });
@@ -76,10 +76,10 @@ export const show = (title, m) => openDialog({ title, wide: true, body: () => ht
 // number returns the offset of a message in a stream, and the position of any other.
 export const number = m => m.offset ?? m.position;
 
-function One({ vhost, name, found }) {
+function One({ vhost, name, partition, found }) {
   const stream = 'offset' in found;
   const [m, setMessage] = useState(null), [error, setError] = useState(null);
-  const load = whole => call('GET', path`queues/${vhost}/${name}/messages` + query({ id: found.id, truncate: whole ? '' : maxShownBytes }), undefined, { exact: true })
+  const load = whole => call('GET', path`queues/${vhost}/${name}/messages` + query({ partition, id: found.id, truncate: whole ? '' : maxShownBytes }), undefined, { exact: true })
     .then(a => a.messages[0] || Promise.reject(new Error(t('The message is no longer in the queue.'))));
   useEffect(() => { load().then(setMessage, setError); }, []);
   const edit = async () => {
@@ -89,12 +89,12 @@ function One({ vhost, name, found }) {
       if (!unchanged()) return;
       // Omit user_id, as a copy must not claim to be from another user.
       const { user_id: _, ...properties } = Array.isArray(all.properties) ? {} : all.properties;
-      transfer({ vhost, name, stream, what: { messages: [found.id] }, dead: !!death(all), edited: { payload: all.payload, encoding: all.payload_encoding, properties } });
+      transfer({ vhost, name, partition, stream, what: { messages: [found.id] }, dead: !!death(all), edited: { payload: all.payload, encoding: all.payload_encoding, properties } });
     } catch (e) {
       setError(e);
     }
   };
-  const move = () => transfer({ vhost, name, stream, what: { messages: [found.id] }, dead: !!death(m) });
+  const move = () => transfer({ vhost, name, partition, stream, what: { messages: [found.id] }, dead: !!death(m) });
   return html`
     <${ErrorMessage} error=${error} />
     <div class="messages">${m && html`<${Message} m=${m} n=${number(found)} actions=${html`<${Button} onClick=${move}>${stream ? t('Copy …') : t('Move or copy …')}<//> <${Button} onClick=${edit}>${t('Edit and send …')}<//>`} />`}</div>`;

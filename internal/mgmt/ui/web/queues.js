@@ -6,10 +6,10 @@ import { shared } from './state.js';
 import { t } from './text.js';
 
 // stateFields are the columns of the API that queueState and replicaColumns need.
-export const stateFields = 'type,state,node,leader,members,online,mirrors_behind,subscription';
+export const stateFields = 'type,state,node,leader,members,online,mirrors_behind,subscription,partitions.node';
 
 // featureFields are the columns of the API that features needs.
-export const featureFields = 'type,durable,exclusive,auto_delete,arguments,effective_policy_definition,subscription,message_group,deduplication_ids';
+export const featureFields = 'type,durable,exclusive,auto_delete,arguments,effective_policy_definition,subscription,message_group,deduplication_ids,partitions.node';
 
 // isHealthy reports whether a queue accepts messages, and has all of its copies.
 export const isHealthy = q => q.state === 'running' && !q.mirrors_behind && !q.subscription?.stream_down;
@@ -38,11 +38,14 @@ export function copiesText(q) {
 // inCluster reports whether a queue belongs to a cluster. A single node lists no members for a classic queue.
 export const inCluster = q => q.members?.length > (q.type === 'classic' ? 0 : 1);
 
+// leaders returns the node that leads a queue, or the nodes that lead its partitions.
+export const leaders = q => [...new Set((q.partitions ?? [q]).map(p => p.node))].filter(Boolean).sort().join(', ');
+
 // replicaColumns returns the columns for the copies and the leader of queues.
 export const replicaColumns = () => [
   { name: 'copies', label: t('Copies'), sort: 'mirrors_behind', num: true, width: 72, narrow: false, hint: t('Copies that are running and synchronised, including the leader'),
     get: q => html`<span class=${isHealthy(q) ? '' : 'lacking'} title=${q.members?.join('\n')}>${copiesText(q)}</span>` },
-  { name: 'leader', label: t('Leader'), sort: 'node', width: 136, narrow: false, get: q => html`<bdi class="name" title=${q.node}>${q.node || '–'}</bdi>` },
+  { name: 'leader', label: t('Leader'), sort: 'node', width: 136, narrow: false, get: q => html`<bdi class="name" title=${leaders(q)}>${leaders(q) || '–'}</bdi>` },
 ];
 
 // PhoneState shows the state of a queue that is not healthy, on screens that have no room for the columns.
@@ -75,6 +78,7 @@ export const lifetime = o => html`
 export const features = q => html`
   ${q.type && q.type !== 'classic' && html`<${Badge} kind="on">${q.type}<//>`}
   ${q.subscription && html`<${Badge} kind="on" title=${t('It reads the stream “{stream}”.', q.subscription)}>${t('subscription')}<//>`}
+  ${q.partitions && html`<${Badge} kind="on">${t('{n} partitions', { n: q.partitions.length })}<//>`}
   ${lifetime(q)}
   ${q.exclusive && html`<${Badge} title=${t('It belongs to one connection, and is deleted when that connection closes.')}>${t('exclusive')}<//>`}
   ${marks().map(([mark, meaning, ...keys]) => {

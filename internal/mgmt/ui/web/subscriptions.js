@@ -1,9 +1,10 @@
 // The parts of a queue's page about subscriptions, the selectors of consumers, and rewinding.
 import { html } from './dom.js';
-import { call, path, usePoll } from './api.js';
+import { call, path, query, usePoll } from './api.js';
 import { openDialog, watchView } from './dialog.js';
 import { count, value } from './format.js';
 import { Code, Facts, Name, Section, Table, ErrorMessage } from './components.js';
+import { partitionFields, usePartition } from './partitions.js';
 import { to } from './route.js';
 import { bounds, rangeHint } from './streams.js';
 import { t } from './text.js';
@@ -46,10 +47,11 @@ export function Subscriptions({ own }) {
     <//>`;
 }
 
-export function Selectors({ own }) {
-  const { data, error } = usePoll(own + '/selectors');
+export function Selectors({ q, own }) {
+  const [partition, select] = usePartition(q);
+  const { data, error } = usePoll(own + '/selectors' + query({ partition }));
   return html`
-    <${Section} title=${t('Selectors')} hint=${t('Consumers with the same selector share its work')}>
+    <${Section} title=${t('Selectors')} hint=${t('Consumers with the same selector share its work')} actions=${select}>
       <${ErrorMessage} error=${error?.status ? error : null} />
       <${Table} label=${t('Selectors')} rows=${data} id=${s => s.selector} columns=${[
         { name: 'selector', label: t('Selector'), get: s => html`<${Selector} text=${s.selector} />` },
@@ -63,7 +65,7 @@ export function Selectors({ own }) {
 
 // rewind asks for the place, and then for the confirmation of the dry run's result.
 export function rewind(q) {
-  const send = (place, dry) => call('POST', path`queues/${q.vhost}/${q.name}/rewind`, { to: place, dry_run: dry });
+  const send = (place, dry) => call('POST', path`queues/${q.vhost}/${q.name}/rewind` + query({ partition: place.partition }), { to: place.to, dry_run: dry });
   const title = t('Rewind {name}', q);
   const confirm = (place, found) => openDialog({
     title, action: t('Rewind'), danger: true,
@@ -77,9 +79,9 @@ export function rewind(q) {
   openDialog({
     title, action: t('Count the messages'),
     text: t('Acknowledged messages are redelivered from the position that you choose. Consumers can stay attached.'),
-    fields: [{ name: 'to', label: t('Rewind to'), required: true, hint: t('{places}; first for the oldest message, -10 for the last ten', { places: rangeHint() }) }],
+    fields: [...partitionFields(q), { name: 'to', label: t('Rewind to'), required: true, hint: t('{places}; first for the oldest message, -10 for the last ten', { places: rangeHint() }) }],
     async run(v) {
-      const unchanged = watchView(), place = bounds(v.to).from, found = await send(place, true);
+      const unchanged = watchView(), place = { partition: v.partition, to: bounds(v.to).from }, found = await send(place, true);
       if (unchanged()) confirm(place, found);
     },
   });

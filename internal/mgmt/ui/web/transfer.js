@@ -1,7 +1,7 @@
 // The dialog for moving or copying messages, or for sending an edited one. It shows the number of messages for each
 // destination in advance.
 import { html, useEffect, useState } from './dom.js';
-import { call, path } from './api.js';
+import { call, path, query } from './api.js';
 import { openDialog, parseJSON, selectorField, watchView } from './dialog.js';
 import { bytes, count, when } from './format.js';
 import { change, shared, useShared } from './state.js';
@@ -11,10 +11,12 @@ import { t } from './text.js';
 // transfer opens the dialog for messages of a queue. what selects the messages, in the API's format. dead means that
 // some were dead-lettered. With edited, {payload, encoding, properties}, a single message is sent with these contents.
 // From a stream messages are copied. Unless what lists them, the dialog asks for a range, at first from and until.
-export function transfer({ vhost, name, what, dead, edited, stream, from, until }) {
-  const own = path`queues/${vhost}/${name}`, ranged = stream && !what.messages;
+// A partitioned queue needs the partition.
+export function transfer({ vhost, name, partition, what, dead, edited, stream, from, until }) {
+  const endpoint = verb => path`queues/${vhost}/${name}/${verb}` + query({ partition }), ranged = stream && !what.messages;
   openDialog({
     title: edited ? t('Edit and send') : stream ? t('Copy messages') : t('Move or copy messages'), wide: !!edited || ranged,
+    text: partition && t('Only messages of partition {partition}.', { partition }),
     action: v => (edited ? t('Send') : stream || v.stay ? t('Copy') : t('Move')),
     fields: [
       edited && { name: 'payload', label: edited.encoding === 'base64' ? t('Message, as base64') : t('Message'), type: 'area', value: edited.payload },
@@ -31,11 +33,11 @@ export function transfer({ vhost, name, what, dead, edited, stream, from, until 
       !stream && { name: 'stay', label: t('Copy: keep the originals'), type: 'check', half: true },
       dead && { name: 'deaths', label: t('Keep the x-death header and its counts'), type: 'check' },
     ].filter(Boolean),
-    body: ({ values }) => html`<${Preview} own=${own} values=${values} stream=${stream} filter=${ranged && what.filter} order=${v => order(v, what, edited)} />`,
+    body: ({ values }) => html`<${Preview} endpoint=${endpoint} values=${values} stream=${stream} filter=${ranged && what.filter} order=${v => order(v, what, edited)} />`,
     async run(v, fill) {
       if (['queue', 'exchange'].includes(v.kind) && !v.target) throw new Error(t('Enter the name of the queue or exchange.'));
-      if (ranged) return replay(own, order(v, what), fill);
-      const isCopy = v.stay || stream, done = await runTransfer(own, isCopy, order(v, what, edited), sum => change({ moved: sum }));
+      if (ranged) return replay(endpoint, order(v, what), fill);
+      const isCopy = v.stay || stream, done = await runTransfer(endpoint, isCopy, order(v, what, edited), sum => change({ moved: sum }));
       if (done.stopped) throw new Error(t('{n} messages transferred. The others stay: {why}', { n: count(done.done), why: done.stopped }));
       return isCopy ? t('{n} messages copied.', { n: count(done.done) }) : t('{n} messages moved.', { n: count(done.done) });
     },
@@ -44,11 +46,11 @@ export function transfer({ vhost, name, what, dead, edited, stream, from, until 
 
 // replay copies a range of a stream. If it ends early the rest becomes the dialog's range, so that another attempt
 // does not begin again.
-async function replay(own, order, fill) {
+async function replay(endpoint, order, fill) {
   const unchanged = watchView();
   let sum = { done: 0 }, why;
   try {
-    why = (await runTransfer(own, true, order, now => change({ moved: sum = now }))).stopped;
+    why = (await runTransfer(endpoint, true, order, now => change({ moved: sum = now }))).stopped;
   } catch (e) {
     if (e.status && !sum.rest) throw e;
     why = e.status ? e.message : t('The broker does not answer. It may have copied more.');
@@ -76,11 +78,11 @@ function order(v, what, edited) {
 
 // runTransfer repeats the request until all messages are processed, and adds up the results. It stops when the dialog
 // is closed.
-async function runTransfer(own, isCopy, order, onProgress, signal) {
+async function runTransfer(endpoint, isCopy, order, onProgress, signal) {
   const sum = { done: 0, nowhere: 0, gone: 0, bytes: 0, queues: {} }, dialog = shared.dialog;
   try {
     for (let next = ''; ;) {
-      const a = await call('POST', own + (isCopy ? '/copy' : '/move'), { ...order, next }, { signal, quiet: true });
+      const a = await call('POST', endpoint(isCopy ? 'copy' : 'move'), { ...order, next }, { signal, quiet: true });
       for (const k of ['done', 'nowhere', 'gone', 'bytes']) sum[k] += a[k] ?? 0;
       for (const [q, n] of Object.entries(a.queues)) sum.queues[q] = (sum.queues[q] || 0) + n;
       if ('first_offset' in a) Object.assign(sum, { first: sum.first ?? a, last: a });
@@ -100,7 +102,7 @@ const Progress = ({ range, rest }) => range && html`
   <progress aria-label=${t('Progress')} max=${range.until + 1 - range.from} value=${(rest?.from ?? range.until + 1) - range.from}></progress>`;
 
 // Preview shows the expected result. filter is that of a range.
-function Preview({ own, values, order, stream, filter }) {
+function Preview({ endpoint, values, order, stream, filter }) {
   const { moved } = useShared(), [got, setResult] = useState({}), { routing_key: _, ...more } = filter || {};
   useEffect(() => change({ moved: null }), []);
   useEffect(() => {
@@ -110,7 +112,7 @@ function Preview({ own, values, order, stream, filter }) {
       try {
         const o = order(values);
         if (o.to.queue === '' || o.to.exchange === '') return;
-        setResult({ sum: await runTransfer(own, values.stay || stream, { ...o, dry_run: true }, part => setResult({ part }), asked.signal) });
+        setResult({ sum: await runTransfer(endpoint, values.stay || stream, { ...o, dry_run: true }, part => setResult({ part }), asked.signal) });
       } catch (e) {
         if (!asked.signal.aborted) setResult({ error: e.message });
       }

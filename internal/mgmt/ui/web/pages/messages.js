@@ -1,10 +1,12 @@
 // The messages in a queue: browsing them without consuming, moving and copying them, and returning dead letters to
-// their origin. A stream is browsed by offset and time, and its messages can only be copied.
+// their origin. A stream is browsed by offset and time, and its messages can only be copied. A partitioned queue is
+// browsed one partition at a time.
 import { html, useEffect, useState } from '../dom.js';
 import { call, path, query, useChanged, usePoll } from '../api.js';
 import { bytes, count } from '../format.js';
 import { getMessages, death, number, open, preview } from '../messages.js';
 import { Badge, Button, Figures, Page, Section, Table, Time, ErrorMessage } from '../components.js';
+import { PartitionSelect } from '../partitions.js';
 import { setQuery, to, useRoute } from '../route.js';
 import { bounds, extent, rangeHint } from '../streams.js';
 import { t } from '../text.js';
@@ -16,13 +18,14 @@ export function Messages({ vhost, name }) {
   const { query: q } = useRoute(), own = path`queues/${vhost}/${name}`;
   const filter = filterOf(q), selector = q.get('selector')?.trim() || '', narrowed = filter || selector;
   const position = Number(q.get('position')) || 1, range = { from: q.get('from') || '', until: q.get('until') || '' };
-  const { data: queue } = usePoll(own + '?columns=type,messages,stream'), stream = queue?.type === 'stream';
-  const place = [filter, selector, position, range.from, range.until].join('\n');
+  const { data: queue } = usePoll(own + '?columns=type,messages,stream,partitions.partition'), stream = queue?.type === 'stream';
+  const partition = q.get('partition') || (queue?.partitions ? '0' : '');
+  const place = [partition, filter, selector, position, range.from, range.until].join('\n');
   const [cursors, go] = useState([]); // values for requesting each page, from the answers for the previous ones
   const [picked, pick] = useState(new Set());
   useEffect(() => { go([]); pick(new Set()); }, [place]);
   useChanged(() => pick(new Set())); // the selected messages may have been moved
-  const { messages, next, ready, reached, busy, error, old } = useMessages(own, filter, selector, cursors.at(-1), { position, ...range });
+  const { messages, next, ready, reached, busy, error, old } = useMessages(own, filter, selector, cursors.at(-1), { partition, position, ...range });
   const gone = error?.status === 404, dead = messages?.some(death) || q.get('dead');
   const what = picked.size ? { messages: [...picked] } : { ...(filter && { filter: JSON.parse(filter) }), ...(selector && { selector }) };
   const toggle = id => { const now = new Set(picked); now.delete(id) || now.add(id); pick(now); };
@@ -36,15 +39,16 @@ export function Messages({ vhost, name }) {
     <${Page} title=${t('Messages in {name}', { name })} path=${html`<a href="#/queues">${t('Queues')}</a> › <a href=${'#/queues?vhost=' + encodeURIComponent(vhost)}><bdi>${vhost}</bdi></a> › <a href=${to('queues', vhost, name)}><bdi>${name}</bdi></a>`}
       actions=${queue && !gone && (stream ? html`
         <${Button} main onClick=${() => transfer({ vhost, name, stream, what, dead, ...range })}>${picked.size ? t('Copy {n} …', { n: count(picked.size) }) : t('Copy a range …')}<//>` : html`
-        <${Button} main disabled=${!here.length} onClick=${() => transfer({ vhost, name, what, dead })}>
+        <${Button} main disabled=${!here.length} onClick=${() => transfer({ vhost, name, partition, what, dead })}>
           ${picked.size ? t('Move or copy {n} …', { n: count(picked.size) }) : narrowed ? t('Move or copy all that match …') : t('Move or copy all …')}<//>
-        <${Button} danger onClick=${() => getMessages(vhost, name)}>${t('Get messages …')}<//>`)}>
+        <${Button} danger onClick=${() => getMessages(vhost, name, partition)}>${t('Get messages …')}<//>`)}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such queue, or not any more.')}</p>` : html`
       ${stream && html`<${Figures} items=${extent(queue)} />`}
-      ${(stream ? q.get('dead') : queue && dead) && html`<${DeadLetters} vhost=${vhost} name=${name} own=${own} stream=${stream} range=${range} selector=${selector} />`}
+      ${(stream ? q.get('dead') : queue && dead) && html`<${DeadLetters} vhost=${vhost} name=${name} partition=${partition} own=${own} stream=${stream} range=${range} selector=${selector} />`}
       <${Section} title=${t('Messages')} hint=${stream ? `${t('Start')}, ${t('End')}: ${rangeHint()}` : t('In delivery order. Browsing does not change the queue.')}>
         <${Search} q=${q} position=${position} narrowed=${narrowed} range=${stream && range} key=${place} />
         <div class="tools">
+          <${PartitionSelect} q=${queue} value=${partition} onValue=${p => setQuery({ partition: p, position: '' })} />
           ${stream && html`<${Button} onClick=${() => { setQuery({ from: String(-pageSize), until: '' }); go([]); dispatchEvent(new Event('changed')); }}>${t('Show the newest')}<//>`}
           ${!(stream ? q.get('dead') : dead) && html`<${Button} onClick=${() => setQuery({ dead: '1' })}>${t('Find dead letters')}<//>`}
           <span class="pager">
@@ -60,7 +64,7 @@ export function Messages({ vhost, name }) {
             get: m => html`<input type="checkbox" aria-label=${t('Message {n}', { n: count(number(m)) })} checked=${picked.has(m.id)} onChange=${() => toggle(m.id)} />` },
           { name: 'position', label: stream ? t('Offset') : t('Position'), num: true, width: stream ? 100 : 76, get: m => count(number(m)) },
           stream && { name: 'stored', label: t('Stored'), width: 212, narrow: false, get: m => html`<${Time} at=${m.timestamp} />` },
-          { name: 'message', label: t('Message'), get: m => html`<button type="button" class="open" onClick=${() => open(vhost, name, m)}>${preview(m) || t('(empty)')}</button>` },
+          { name: 'message', label: t('Message'), get: m => html`<button type="button" class="open" onClick=${() => open(vhost, name, partition, m)}>${preview(m) || t('(empty)')}</button>` },
           { name: 'key', label: t('Routing key'), narrow: false, get: m => html`<bdi class="name" title=${m.routing_key}>${m.routing_key}</bdi>` },
           dead && { name: 'died', label: t('Original queue'), width: 210, narrow: false, get: m => death(m) && html`<span class="name" title=${death(m).queue}><${Badge}>${death(m).reason}<//> <bdi>${death(m).queue}</bdi></span>` },
           !stream && { name: 'redelivered', label: t('Redelivered'), width: 110, narrow: false, extra: true, get: m => (m.redelivered ? t('yes') : '') },
@@ -96,7 +100,7 @@ function useMessages(own, filter, selector, page, start) {
       let messages = [], next = page, busy = true;
       try {
         while (busy) {
-          const a = await call('GET', own + '/messages' + query({ count: pageSize - messages.length, truncate: 300, filter, selector, ...(next ? { next } : { position: start.position, ...bounds(start.from, start.until) }) }), undefined, { signal: own_.signal, exact: true });
+          const a = await call('GET', own + '/messages' + query({ partition: start.partition, count: pageSize - messages.length, truncate: 300, filter, selector, ...(next ? { next } : { position: start.position, ...bounds(start.from, start.until) }) }), undefined, { signal: own_.signal, exact: true });
           messages = [...messages, ...a.messages];
           next = a.next;
           busy = !!next && messages.length < pageSize;
@@ -137,7 +141,7 @@ function Search({ q, position, narrowed, range }) {
 }
 
 // DeadLetters shows where and why the dead letters in a queue, or in a range of a stream, have died.
-function DeadLetters({ vhost, name, own, stream, range, selector }) {
+function DeadLetters({ vhost, name, partition, own, stream, range, selector }) {
   const [got, setGot] = useState({}), [turn, again] = useState(0);
   useChanged(() => again(n => n + 1));
   useEffect(() => {
@@ -148,7 +152,7 @@ function DeadLetters({ vhost, name, own, stream, range, selector }) {
       let next = '', others = 0;
       try {
         do {
-          const a = await call('GET', own + '/dead-letters' + query({ next, selector, ...bounds(range.from, range.until) }), undefined, { signal: own_.signal });
+          const a = await call('GET', own + '/dead-letters' + query({ partition, next, selector, ...bounds(range.from, range.until) }), undefined, { signal: own_.signal });
           for (const d of a.dead_letters) {
             const id = d.queue + '\n' + d.reason, was = groups.get(id);
             groups.set(id, was ? { ...was, messages: was.messages + d.messages, message_bytes: was.message_bytes + d.message_bytes,
@@ -165,7 +169,7 @@ function DeadLetters({ vhost, name, own, stream, range, selector }) {
       }
     })();
     return () => { clearTimeout(later); own_.abort(); };
-  }, [own, turn, selector, range.from, range.until]);
+  }, [own, partition, turn, selector, range.from, range.until]);
   return html`
     <${Section} title=${t('Dead letters')} hint=${got.reached ? t('Searching, at {n}', { n: count(got.reached) }) : got.others ? t('Other messages, which are not dead letters: {n}', { n: count(got.others) }) : ''}>
       <${ErrorMessage} error=${got.error} />
@@ -178,7 +182,7 @@ function DeadLetters({ vhost, name, own, stream, range, selector }) {
         { name: 'newest', label: t('Newest'), width: 212, narrow: false, extra: true, get: d => d.newest > 0 && html`<${Time} at=${d.newest * 1000} />` },
         { name: 'act', act: true, width: 150, get: d => html`
           <${Button} aria-label=${t('Show the dead letters of {name}', { name: d.queue })} onClick=${() => setQuery({ died: d.queue, reason: d.reason, position: '' })}>${t('Show')}<//>
-          <${Button} aria-label=${t('Return the dead letters of {name}', { name: d.queue })} onClick=${() => transfer({ vhost, name, stream, ...range, dead: true, what: { filter: { queue: d.queue, reason: d.reason }, ...(selector && { selector }) } })}>${t('Return')}<//>` },
+          <${Button} aria-label=${t('Return the dead letters of {name}', { name: d.queue })} onClick=${() => transfer({ vhost, name, partition, stream, ...range, dead: true, what: { filter: { queue: d.queue, reason: d.reason }, ...(selector && { selector }) } })}>${t('Return')}<//>` },
       ]} />
     <//>`;
 }

@@ -9,8 +9,8 @@ import { Findings, isStuck, unackedColumns } from '../findings.js';
 import { bytes, count, rate, span as length, value } from '../format.js';
 import { publish } from '../messages.js';
 import { Badge, Button, Figures, Page, Section, State, Table, ErrorMessage } from '../components.js';
-import { copiesText, features, inCluster, queueState } from '../queues.js';
-import { to } from '../route.js';
+import { Partitions, toMessages, usePartition } from '../partitions.js';
+import { copiesText, features, inCluster, leaders, queueState } from '../queues.js';
 import { may, useShared } from '../state.js';
 import { StreamSections } from '../streamclients.js';
 import { extent } from '../streams.js';
@@ -48,11 +48,11 @@ export function Queue({ vhost, name }) {
   const line = (label, colour, n) => ({ label, colour, values: rates(m?.[n + '_details']) });
   return html`
     <${Page} title=${name} kind=${q && !gone && html`${queueState(q)} ${features(q)}
-      ${inCluster(q) && html`<span class="soft">${t('Copies')}: ${copiesText(q)} · ${t('Leader')}: <bdi>${q.node || '–'}</bdi></span>`}`}
+      ${inCluster(q) && html`<span class="soft">${t('Copies')}: ${copiesText(q)} · ${t('Leader')}: <bdi>${leaders(q) || '–'}</bdi></span>`}`}
       path=${html`<a href="#/queues">${t('Queues')}</a> › <a href=${'#/queues?vhost=' + encodeURIComponent(vhost)}><bdi>${vhost}</bdi></a>`}
       actions=${q && !gone && html`
         ${!sub && html`<${Button} onClick=${() => publish({ vhost, exchange: '', key: name, fixed: true })}>${t('Publish')}<//>`}
-        <${Button} onClick=${() => { location.hash = to('queues', vhost, name, 'messages'); }}>${t('Messages')}<//>
+        <${Button} onClick=${() => { location.hash = toMessages(q); }}>${t('Messages')}<//>
         ${(sub || keeps) && html`<${Button} onClick=${() => rewind(q)}>${t('Rewind …')}<//>`}
         ${stream ? html`<${Button} onClick=${() => transfer({ vhost, name, stream, what: {} })}>${t('Copy a range …')}<//>`
           : html`<${Button} danger onClick=${() => purge(q)}>${t('Purge')}<//>`}
@@ -94,6 +94,7 @@ export function Queue({ vhost, name }) {
           : html`<${Chart} title=${t('Backlog')} at=${at} lines=${[{ label: t('Ready'), colour: 'blue', values: levels(q?.messages_ready_details) }, { label: t('Unacknowledged'), colour: 'amber', values: levels(q?.messages_unacknowledged_details) }]} />`}
         <${Chart} key=${sub ? 'out' : 'in and out'} title=${t('Messages per second')} at=${at} lines=${[...(sub ? [] : [line(t('Published'), 'blue', 'publish')]), line(t('Delivered'), 'teal', 'deliver_get'), line(t('Acknowledged'), 'amber', 'ack'), line(t('Redelivered'), 'pink', 'redeliver')]} />
       </div>
+      ${q?.partitions && html`<${Partitions} q=${q} actions=${html`<${Synchronise} q=${q} own=${own} />`} />`}
       <${Section} title=${t('Consumers')} hint=${q?.stream?.overtaken > 0 && t('Messages that retention removed before a consumer read them: {n}', { n: count(q.stream.overtaken) })}>
         <${Table} label=${t('Consumers')} rows=${q && (q.consumer_details || [])} id=${c => source(c) + '\n' + c.consumer_tag}
           empty=${q?.subscriptions ? t('Only its subscriptions read this stream.') : stream ? t('The stream has no consumers.') : q?.messages ? t('The queue has no consumers. Its messages wait until a consumer subscribes.') : t('The queue has no consumers.')} columns=${[
@@ -113,11 +114,11 @@ export function Queue({ vhost, name }) {
           ]),
         ]} />
       <//>
-      ${selects && !stream && html`<${Selectors} own=${own} />`}
+      ${selects && !stream && html`<${Selectors} q=${q} own=${own} />`}
       ${q?.subscriptions && html`<${Subscriptions} own=${own} />`}
       ${q?.message_group && html`<${HeldKeys} q=${q} own=${own} />`}
       ${stream && html`<${StreamSections} q=${q} />`}
-      ${q?.members?.length > 1 && html`<${Mirrors} q=${q} own=${own} />`}
+      ${q?.members?.length > 1 && !q.partitions && html`<${Mirrors} q=${q} own=${own} />`}
       ${sub ? html`<${Source} q=${q} actions=${graph} />` : html`
       <${Section} title=${t('Bindings')} hint=${t('Where its messages come from')} actions=${html`${graph} <${Button} onClick=${() => bind({ vhost, to: name, kind: 'q' })}>${t('Bind')}<//>`}>
         <${Bindings} all=${bindings} from />
@@ -143,11 +144,12 @@ const EffectiveSettings = ({ rules }) => html`
   })}`;
 
 function HeldKeys({ q, own }) {
-  const { data, error } = usePoll(own + '/keys?count=20');
+  const [partition, select] = usePartition(q);
+  const { data, error } = usePoll(own + '/keys' + query({ count: 20, partition }));
   // A tag is unique only within its channel, so several consumers may have the tag of a key.
   const holders = k => q.consumer_details?.filter(c => c.consumer_tag === k.consumer_tag) ?? [];
   return html`
-    <${Section} title=${t('Held keys')} hint=${t('By {key}; the 20 with the most messages held back', q.message_group)}>
+    <${Section} title=${t('Held keys')} hint=${t('By {key}; the 20 with the most messages held back', q.message_group)} actions=${select}>
       <${ErrorMessage} error=${error?.status ? error : null} />
       <${Table} label=${t('Held keys')} rows=${data} id=${k => k.key} empty=${t('No key is held.')} columns=${[
         { name: 'key', label: t('Message key'), get: k => html`<bdi class="name" title=${k.key}>${k.key}</bdi>` },
@@ -160,16 +162,22 @@ function HeldKeys({ q, own }) {
     <//>`;
 }
 
+const isSynchronised = (q, node) => node === q.leader || (q.synchronised_slave_nodes?.includes(node) ?? true);
+
+// Synchronise is the button for a queue with a running mirror that lacks messages.
+function Synchronise({ q, own }) {
+  const behind = q.sync_messages == null && q.online?.some(n => !isSynchronised(q, n));
+  const run = () => call('POST', own + '/actions', { action: 'sync' });
+  return behind && may.administer && html`<${Button} onClick=${() => openDialog({ title: t('Synchronise mirrors'), text: t('Copies the existing messages to the unsynchronised mirrors.'), action: t('Synchronise'), run })}>${t('Synchronise')}<//>`;
+}
+
 function Mirrors({ q, own }) {
   const { majority } = useShared();
-  const has = n => n === q.leader || (q.synchronised_slave_nodes?.includes(n) ?? true);
-  const behind = q.sync_messages == null && q.online.some(n => !has(n));
   // The API does not say which copies of a quorum queue or a stream are unsynchronised, only how many.
   const unsure = !q.synchronised_slave_nodes && q.mirrors_behind > q.members.length - q.online.length;
-  const synchronise = () => call('POST', own + '/actions', { action: 'sync' });
   return html`
     <${Section} title=${t('Copies')} hint=${q.sync_messages != null ? t('Synchronising: {n} messages copied', { n: count(q.sync_messages) }) : ''}
-      actions=${behind && may.administer && html`<${Button} onClick=${() => openDialog({ title: t('Synchronise mirrors'), text: t('Copies the existing messages to the unsynchronised mirrors.'), action: t('Synchronise'), run: synchronise })}>${t('Synchronise')}<//>`}>
+      actions=${html`<${Synchronise} q=${q} own=${own} />`}>
       <${Table} label=${t('Copies')} rows=${q.members} id=${n => n} columns=${[
         { name: 'node', label: t('Node'), get: n => html`<bdi class="name">${n}</bdi>` },
         { name: 'role', label: t('Role'), width: 88, get: n => (n === q.leader ? html`<${Badge} kind="on">${t('leader')}<//>` : t('mirror')) },
@@ -177,7 +185,7 @@ function Mirrors({ q, own }) {
         { name: 'state', label: t('State'), width: 150, get: n => (!q.online.includes(n) ? html`<${State} kind="bad">${t('down')}<//>`
           : !majority ? html`<${State}>${t('unknown')}<//>`
           : unsure && n !== q.leader ? html`<${State}>${t('running')}<//>`
-          : has(n) ? html`<${State} kind="good">${t('synchronised')}<//>` : html`<${State} kind="warn">${t('unsynchronised')}<//>`) },
+          : isSynchronised(q, n) ? html`<${State} kind="good">${t('synchronised')}<//>` : html`<${State} kind="warn">${t('unsynchronised')}<//>`) },
       ]} />
     <//>`;
 }
@@ -210,6 +218,7 @@ async function purgeMatching(q, selector) {
 
 function remove(q) {
   const empty = q.messages === 0; // a queue whose leader does not answer has no count
+  const ifEmpty = empty && !q.partitions; // the broker refuses conditions for a partitioned queue
   const what = q.subscription ? t('Deletes the subscription and its progress. The messages stay in the stream.')
     : empty ? t('Deletes the queue, which is empty, and its bindings.')
     : q.messages ? t('Permanently deletes the queue, its bindings and its {n} messages.', { n: count(q.messages) })
@@ -221,7 +230,7 @@ function remove(q) {
       q.subscriptions && t('Its subscriptions are deleted with it: {n}.', { n: count(q.subscriptions) }),
       q.messages_kept && t('The acknowledged messages that it keeps are deleted too: {n}.', { n: count(q.messages_kept) }),
     ].filter(Boolean).join(' '),
-    fields: !empty || q.subscriptions || q.messages_kept ? [confirmField(q.name)] : [],
-    run: () => call('DELETE', path`queues/${q.vhost}/${q.name}` + (empty ? '?if-empty=true' : '')), nextPage: () => '#/queues',
+    fields: !ifEmpty || q.subscriptions || q.messages_kept ? [confirmField(q.name)] : [],
+    run: () => call('DELETE', path`queues/${q.vhost}/${q.name}` + (ifEmpty ? '?if-empty=true' : '')), nextPage: () => '#/queues',
   });
 }

@@ -93,6 +93,7 @@ function declare(vhosts, types) {
       { name: 'dlk', label: t('Dead letter routing key'), argument: 'x-dead-letter-routing-key', hint: t('Empty: the original routing key'), half: true, when: other },
       { name: 'subscribe', label: t('Subscribe to the stream'), argument: 'x-subscribe', hint: t('The queue then reads that stream, and holds no copies'), half: true, when: v => v.type !== 'stream' },
       { name: 'keep', label: t('Keep acknowledged messages for'), argument: 'x-keep-acked', hint: t('For rewinding; an age like 24h'), half: true, when: stores },
+      { name: 'partitions', label: t('Partitions'), argument: 'x-partitions', type: 'number', hint: t('Up to 64, each with its own leader. The number cannot change later'), half: true, when: v => stores(v) && v.durable },
       { name: 'offset', label: t('Start offset'), argument: 'x-stream-offset', hint: t('first, last, an offset, or an age like 20m. Empty: the next message'), half: true, when: subscribes },
       { name: 'selector', label: t('Selector'), argument: 'x-selector', hint: "region = 'eu' AND price > 100", when: subscribes },
       { name: 'group', label: t('Order by key'), argument: 'x-message-group', hint: t('The header that has the key, or routing_key'), half: true, when: other },
@@ -115,6 +116,7 @@ function declare(vhosts, types) {
       if (v.offset) args['x-stream-offset'] = /^\d+$/.test(v.offset) ? Number(v.offset) : v.offset;
       if (v.selector) args['x-selector'] = v.selector;
       if (v.keep) args['x-keep-acked'] = v.keep;
+      if (v.partitions) args['x-partitions'] = Number(v.partitions);
       if (v.ttl) args['x-message-ttl'] = Number(v.ttl);
       if (v.most) args['x-max-length'] = Number(v.most);
       if (v.dlx) args['x-dead-letter-exchange'] = v.dlx;
