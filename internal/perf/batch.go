@@ -24,6 +24,8 @@ type batch struct {
 	most        int    // number of slots in about writeSize bytes
 	counter     int    // bytes from the value of Config.Counter to the body; 0: there is none
 	period      uint64 // Config.Period
+
+	counterValue func() int64 // Config.CounterValue
 }
 
 // prefixSize returns the size of the prefix, a message number and a timestamp, in a body of the given size.
@@ -31,7 +33,9 @@ func prefixSize(bodySize int) int { return min(bodySize/8*8, 16) }
 
 // newBatch encodes the publishes of one producer, for channel 1.
 func newBatch(c *Config, routes []route, frameMax int) *batch {
-	b := &batch{deliveriesBefore: []int{0}, prefixBytes: prefixSize(c.BodySize), period: c.Period}
+	b := &batch{
+		deliveriesBefore: []int{0}, prefixBytes: prefixSize(c.BodySize), period: c.Period, counterValue: c.CounterValue,
+	}
 	header, behind := contentHeader(c)
 	if c.Counter != "" {
 		b.counter = 8 + behind + frameTail + frameHead
@@ -88,7 +92,9 @@ func (b *batch) writePrefixes(pos, k int, id uint64, at int64) {
 	if b.counter > 0 {
 		for i, o := range b.body[pos : pos+k] {
 			n := id + uint64(i)
-			if b.period > 0 {
+			if b.counterValue != nil {
+				n = uint64(b.counterValue())
+			} else if b.period > 0 {
 				n %= b.period
 			}
 			binary.BigEndian.PutUint64(b.buf[o-b.counter:], n)

@@ -105,7 +105,9 @@ func (c *conn) handshake(e Endpoint) error {
 	if tune.FrameMax > 0 {
 		c.frameMax = min(c.frameMax, int(tune.FrameMax))
 	}
-	b = amqp.AppendMethod(b[:0], 0, &amqp.ConnectionTuneOk{ChannelMax: tune.ChannelMax, FrameMax: uint32(c.frameMax)})
+	b = amqp.AppendMethod(b[:0], 0, &amqp.ConnectionTuneOk{
+		ChannelMax: tune.ChannelMax, FrameMax: uint32(c.frameMax), Heartbeat: uint16(e.heartbeat / time.Second),
+	})
 	b = amqp.AppendMethod(b, 0, &amqp.ConnectionOpen{VirtualHost: e.Vhost})
 	if _, err := c.nc.Write(b); err != nil {
 		return err

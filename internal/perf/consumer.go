@@ -8,11 +8,12 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A consumer reads deliveries on its own connection, with one channel per queue.
+// A consumer reads deliveries on its own connection, with one channel per queue unless Config.OneChannel is set.
 type consumer struct {
 	run     *run
 	id      int
 	c       *conn
+	queues  []int         // the numbers of its queues
 	started chan struct{} // closed when the broker has confirmed all consumers
 
 	shared sharedHistogram // for scan.latency
@@ -30,8 +31,13 @@ func openConsumer(ctx context.Context, r *run, id int) (*consumer, error) {
 	}
 	k := &consumer{run: r, id: id, c: c, started: make(chan struct{})}
 	k.scan.ackEvery, k.scan.prefixBytes = cfg.AckEvery, prefixSize(cfg.BodySize)
-	for i, q := range share(id, cfg.Consumers, cfg.Queues) {
-		ch := amqp.ChannelID(i + 1)
+	k.queues = share(id, cfg.Consumers, cfg.Queues)
+	for i, q := range k.queues {
+		if cfg.OneChannel && i > 0 {
+			k.scan.subs[0].further++
+			continue
+		}
+		ch := k.channelOf(i)
 		if err := c.channel(ch); err != nil {
 			return nil, err
 		}
@@ -41,17 +47,25 @@ func openConsumer(ctx context.Context, r *run, id int) (*consumer, error) {
 				return nil, err
 			}
 		}
-		k.scan.subs = append(k.scan.subs, subscription{queue: q})
+		k.scan.subs = append(k.scan.subs, subscription{queue: cfg.recordedAs(q)})
 	}
 	return k, nil
+}
+
+// channelOf returns the channel of queues[i].
+func (k *consumer) channelOf(i int) amqp.ChannelID {
+	if k.run.cfg.OneChannel {
+		return 1
+	}
+	return amqp.ChannelID(i + 1)
 }
 
 // consume starts consuming, and reads deliveries until the replies to cancel have arrived or the connection fails.
 func (k *consumer) consume() error {
 	var b []byte
-	for i, sub := range k.scan.subs {
-		b = amqp.AppendMethod(b, amqp.ChannelID(i+1), &amqp.BasicConsume{
-			Queue: k.run.cfg.queueName(sub.queue), ConsumerTag: tagOf(sub.queue), NoAck: k.scan.ackEvery == 0,
+	for i, q := range k.queues {
+		b = amqp.AppendMethod(b, k.channelOf(i), &amqp.BasicConsume{
+			Queue: k.run.cfg.queueName(q), ConsumerTag: tagOf(q), NoAck: k.scan.ackEvery == 0,
 			Arguments: k.run.cfg.consumerArguments(k.id),
 		})
 	}
@@ -129,8 +143,8 @@ func (k *consumer) sendAcks() error {
 // than consume.
 func (k *consumer) cancel() error {
 	var b []byte
-	for i, sub := range k.scan.subs {
-		b = amqp.AppendMethod(b, amqp.ChannelID(i+1), &amqp.BasicCancel{ConsumerTag: tagOf(sub.queue)})
+	for i, q := range k.queues {
+		b = amqp.AppendMethod(b, k.channelOf(i), &amqp.BasicCancel{ConsumerTag: tagOf(q)})
 	}
 	k.c.nc.SetReadDeadline(time.Now().Add(callTimeout))
 	_, err := k.c.nc.Write(b)

@@ -14,15 +14,15 @@ import (
 const IdlePrefix = "perf-idle"
 
 // DeclareIdleQueues declares n durable, empty queues and leaves them in the broker. The declarations are distributed
-// over all addresses.
-func DeclareIdleQueues(ctx context.Context, e Endpoint, n int) error {
+// over all addresses: queue i is declared at the address that Run uses for producer i and consumer i.
+func DeclareIdleQueues(ctx context.Context, e Endpoint, n int, args ...amqp.Field) error {
 	for i := range e.Addrs {
 		c, err := dialChannel(ctx, e, i)
 		if err != nil {
 			return err
 		}
 		defer c.drop()
-		if err := c.declareIdle((n-i+len(e.Addrs)-1)/len(e.Addrs), true, i, len(e.Addrs)); err != nil {
+		if err := c.declareIdle((n-i+len(e.Addrs)-1)/len(e.Addrs), true, i, len(e.Addrs), args); err != nil {
 			return err
 		}
 	}

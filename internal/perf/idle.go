@@ -16,6 +16,12 @@ const openers = 8
 
 // Connections opens n connections with one channel each, calls measure while they are idle, and closes them.
 func Connections(ctx context.Context, e Endpoint, n int, measure func() error) error {
+	open := func(i int) (*conn, error) { return dialChannel(ctx, e, i) }
+	return withConnections(n, open, func([]*conn) error { return measure() })
+}
+
+// withConnections opens n connections, calls use, and drops the connections.
+func withConnections(n int, open func(i int) (*conn, error), use func([]*conn) error) error {
 	all := make([]*conn, n)
 	defer func() {
 		for _, c := range all {
@@ -31,7 +37,7 @@ func Connections(ctx context.Context, e Endpoint, n int, measure func() error) e
 			if i >= n {
 				return nil
 			}
-			c, err := dialChannel(ctx, e, i)
+			c, err := open(i)
 			if err != nil {
 				return err
 			}
@@ -41,7 +47,7 @@ func Connections(ctx context.Context, e Endpoint, n int, measure func() error) e
 	if err != nil {
 		return fmt.Errorf("open %d connections: %w", n, err)
 	}
-	return measure()
+	return use(all)
 }
 
 // Queues declares n empty queues, calls measure while they are idle, and deletes them.
@@ -51,7 +57,7 @@ func Queues(ctx context.Context, e Endpoint, n int, durable bool, measure func()
 		return err
 	}
 	defer c.drop()
-	if err := c.declareIdle(n, durable, 0, 1); err != nil {
+	if err := c.declareIdle(n, durable, 0, 1, nil); err != nil {
 		return err
 	}
 	err = measure()
@@ -67,9 +73,9 @@ func Queues(ctx context.Context, e Endpoint, n int, durable bool, measure func()
 func idleName(i int) string { return fmt.Sprintf("%s-%d", IdlePrefix, i) }
 
 // declareIdle declares n queues, with the numbers first, first+step and so on.
-func (c *conn) declareIdle(n int, durable bool, first, step int) error {
+func (c *conn) declareIdle(n int, durable bool, first, step int, args amqp.Table) error {
 	err := callAll[*amqp.QueueDeclareOk](c, 1, n, func(i int) amqp.Method {
-		return &amqp.QueueDeclare{Queue: idleName(first + i*step), Durable: durable}
+		return &amqp.QueueDeclare{Queue: idleName(first + i*step), Durable: durable, Arguments: args}
 	})
 	if err != nil {
 		return fmt.Errorf("declare %d queues: %w", n, err)
@@ -90,6 +96,15 @@ type ChurnResult struct {
 // Churn repeatedly opens a connection with a channel and closes both, in several goroutines. It measures the broker's
 // processes for the time d, after warmup.
 func Churn(ctx context.Context, e Endpoint, atSameTime int, warmup, d time.Duration, pids []int) (ChurnResult, error) {
+	visit := func(ctx context.Context, worker int) error { return openAndClose(ctx, e, worker+1) }
+	return churn(ctx, visit, atSameTime, warmup, d, pids)
+}
+
+// churn does the work of Churn. visit opens and closes one connection.
+func churn(
+	ctx context.Context, visit func(ctx context.Context, worker int) error,
+	atSameTime int, warmup, d time.Duration, pids []int,
+) (ChurnResult, error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	var connections atomic.Int64
@@ -100,7 +115,7 @@ func Churn(ctx context.Context, e Endpoint, atSameTime int, warmup, d time.Durat
 		workers.Go(func() { // ends when stop is set, or with ctx
 			for !stop.Load() {
 				begin := now()
-				if err := openAndClose(ctx, e, i+1); err != nil {
+				if err := visit(ctx, i); err != nil {
 					fail(err)
 					return
 				}

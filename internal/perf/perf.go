@@ -13,7 +13,8 @@
 // Every connection has its own goroutine; a producer has a second goroutine, which reads the confirms. Run starts these
 // goroutines and returns after they have ended.
 //
-// RunStream is a simpler generator for the stream protocol, whose readers look only at the headers of chunks.
+// RunStream is a simpler generator for the stream protocol, whose readers look only at the headers of chunks. RunRelay
+// and RunJetStream send the load of Run to the programs that the bench uses as yardsticks.
 package perf
 
 import (
@@ -33,6 +34,8 @@ type Endpoint struct {
 	Vhost    string   // default "/"
 
 	TLS *tls.Config // nil: plain TCP
+
+	heartbeat time.Duration // negotiated timeout; 0: none. The owner of the connection sends the heartbeats
 }
 
 // A Config describes one run. Zero values are replaced by the defaults in the comments.
@@ -59,12 +62,17 @@ type Config struct {
 	// Subscribe makes the queues subscriptions of one stream, which is bound in their place. Exchange must be a fanout.
 	Subscribe bool
 	Selector  string // of the consumers; it must select all messages
+	// OneChannel gives each consumer one channel for all its queues, instead of a channel for each queue. The run then
+	// verifies that each message arrived once, but not in which queue. Exchange must be "".
+	OneChannel bool
 
 	Headers amqp.Table // of all messages
 	// Counter is the name of a further header, with the message's number as a 64-bit integer. If Period is not 0, the
 	// header has the number modulo Period.
 	Counter string
 	Period  uint64
+	// CounterValue, if set, returns the header's value instead. Each producer calls it just before a message's write.
+	CounterValue func() int64
 
 	BodySize int // bytes; at least 8 to verify deliveries, 16 to measure latency
 
@@ -101,7 +109,7 @@ type Binding struct {
 // Limits of the numbers in bodies, and of the memory for bookkeeping.
 const (
 	maxProducers = 1 << 12
-	maxQueues    = 1 << 12
+	maxQueues    = 1 << 12 // with a channel each
 	maxSeq       = 1 << 36
 )
 
@@ -148,7 +156,7 @@ func (c *Config) check() error {
 		return errors.New("perf: no address")
 	case c.Producers < 0 || c.Producers > maxProducers:
 		return fmt.Errorf("perf: %d producers, 0 to %d are possible", c.Producers, maxProducers)
-	case c.Consumers < 0 || c.Queues < 1 || c.Queues > maxQueues:
+	case c.Consumers < 0 || c.Queues < 1 || c.Queues > maxQueues && !c.OneChannel:
 		return fmt.Errorf("perf: %d consumers on %d queues", c.Consumers, c.Queues)
 	case c.Producers == 0 && c.Consumers == 0:
 		return errors.New("perf: neither producers nor consumers")
@@ -166,6 +174,8 @@ func (c *Config) check() error {
 		return errors.New("perf: consumers of streams need a prefetch and acks")
 	case c.streams() && c.Producers > 0 && c.Consumers > c.Queues:
 		return errors.New("perf: while producers run, a stream can have only one consumer")
+	case c.OneChannel && c.Exchange != "":
+		return errors.New("perf: one channel for all queues needs the default exchange")
 	case c.Offsets != nil && len(c.Offsets) != c.Consumers:
 		return fmt.Errorf("perf: %d offsets for %d consumers", len(c.Offsets), c.Consumers)
 	}

@@ -94,15 +94,20 @@ type usage struct {
 	published, delivered    int64
 	writes                  int64 // by producers
 	written, read           int64 // by the broker, in bytes
+
+	processes []time.Duration // the parts of broker
 }
 
 // readUsage reads all counters. pids may be empty.
 func readUsage(pids []int) (u usage, err error) {
 	u.at = time.Now()
 	u.machine = machineCPU()
-	u.broker, err = CPU(pids)
-	if err != nil {
-		return u, fmt.Errorf("broker's CPU time: %w", err)
+	for _, pid := range pids {
+		used, err := processCPU(pid)
+		if err != nil {
+			return u, fmt.Errorf("broker's CPU time: %w", err)
+		}
+		u.broker, u.processes = u.broker+used, append(u.processes, used)
 	}
 	u.written, u.read = transferred(pids, "write_bytes"), transferred(pids, "rchar")
 	u.client, _ = CPU([]int{os.Getpid()})
@@ -116,6 +121,10 @@ func (u usage) other(since usage) time.Duration {
 
 // since returns the measurements of the period from an earlier reading to u.
 func (u usage) since(before usage) Result {
+	var busiest time.Duration
+	for i, used := range u.processes {
+		busiest = max(busiest, used-before.processes[i])
+	}
 	return Result{
 		Window:    u.at.Sub(before.at),
 		Published: u.published - before.published,
@@ -124,6 +133,8 @@ func (u usage) since(before usage) Result {
 		BrokerCPU: u.broker - before.broker,
 		ClientCPU: u.client - before.client,
 		OtherCPU:  u.other(before),
+
+		BusiestCPU: busiest,
 
 		BrokerWritten: u.written - before.written,
 		BrokerRead:    u.read - before.read,

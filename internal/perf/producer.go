@@ -31,10 +31,10 @@ type producer struct {
 	shared    sharedHistogram // for latency
 }
 
-// newProducer encodes the messages of producer id, which writes them to c.
-func newProducer(r *run, id int, c *conn) *producer {
+// newProducer returns producer id, which writes the messages of b to c.
+func newProducer(r *run, id int, c *conn, b *batch) *producer {
 	cfg := &r.cfg
-	p := &producer{run: r, id: id, c: c, batch: newBatch(cfg, r.routes[id], c.frameMax), low: 1}
+	p := &producer{run: r, id: id, c: c, batch: b, low: 1}
 	if cfg.Messages > 0 {
 		p.limit = cfg.Messages / int64(cfg.Producers)
 		if int64(id) < cfg.Messages%int64(cfg.Producers) {
@@ -51,21 +51,27 @@ func openProducer(ctx context.Context, r *run, id int) (*producer, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := newProducer(r, id, c)
+	p := newProducer(r, id, c, newBatch(cfg, r.routes[id], c.frameMax))
 	if err := c.channel(1); err != nil {
 		return nil, err
 	}
 	if cfg.Window == 0 {
 		return p, nil
 	}
-	p.confirms = newWindow(int64(cfg.Window))
+	p.expectConfirms()
+	_, err = call[*amqp.ConfirmSelectOk](c, 1, &amqp.ConfirmSelect{})
+	return p, err
+}
+
+// expectConfirms limits the producer to Config.Window unconfirmed messages.
+func (p *producer) expectConfirms() {
+	window := p.run.cfg.Window
+	p.confirms = newWindow(int64(window))
 	size := 1
-	for size < 4*(cfg.Window+p.batch.most) {
+	for size < 4*(window+p.batch.most) {
 		size *= 2
 	}
 	p.times = make([]uint64, size)
-	_, err = call[*amqp.ConfirmSelectOk](c, 1, &amqp.ConfirmSelect{})
-	return p, err
 }
 
 // most returns the maximum number of messages per write: a full write, but at most a quarter of the messages that may

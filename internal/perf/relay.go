@@ -11,10 +11,10 @@ import (
 // sockets.
 //
 // Each producer has its own consumer. A relay knows no protocol, so the settings for queues, confirms and
-// acknowledgements are ignored.
+// acknowledgements are ignored. Bytes that a relay sends to a producer are discarded.
 func RunRelay(ctx context.Context, cfg Config) (Result, error) {
 	cfg.Queues, cfg.Consumers = cfg.Producers, cfg.Producers
-	cfg.Exchange, cfg.Bindings, cfg.Keys, cfg.Window = "", nil, nil, 0
+	cfg.Exchange, cfg.Bindings, cfg.Keys, cfg.Window, cfg.OneChannel = "", nil, nil, 0, false
 	return execute(ctx, cfg, (*run).throughRelay)
 }
 
@@ -29,7 +29,7 @@ func (r *run) throughRelay(ctx context.Context) (res Result, err error) {
 		if err != nil {
 			return res, err
 		}
-		r.producers = append(r.producers, newProducer(r, i, in))
+		r.producers = append(r.producers, newProducer(r, i, in, newBatch(&r.cfg, r.routes[i], in.frameMax)))
 		r.consumers = append(r.consumers, &consumer{run: r, c: out, scan: scanner{
 			subs: []subscription{{queue: i}}, prefixBytes: prefixSize(r.cfg.BodySize), relayed: true,
 		}})
@@ -50,6 +50,9 @@ func (r *run) throughRelay(ctx context.Context) (res Result, err error) {
 
 // receiveRelayed starts the consumers. Each ends when the relay closes its connection.
 func (r *run) receiveRelayed(context.Context) error {
+	for _, p := range r.producers {
+		r.wg.Go(func() { io.Copy(io.Discard, p.c.nc) }) // ends when the connection is closed
+	}
 	for _, k := range r.consumers {
 		r.work(func() error {
 			if err := k.receive(); err != io.EOF {

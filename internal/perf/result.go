@@ -27,6 +27,8 @@ type Result struct {
 	ClientCPU time.Duration // of this process
 	OtherCPU  time.Duration // of all other processes; near zero on an idle machine
 
+	BusiestCPU time.Duration // the largest part of BrokerCPU that one process has
+
 	BrokerWritten int64 // bytes that Config.PIDs wrote to disk, in whole pages; 0 if the system does not report it
 	BrokerRead    int64 // bytes that they read from files and sockets, cached or not; likewise
 }

@@ -49,7 +49,7 @@ func (c *Config) routes(producer int) ([]route, error) {
 	switch c.Exchange {
 	case "":
 		return c.defaultRoutes(keys)
-	case "fanout", "x-message-deduplication":
+	case "fanout", "x-message-deduplication", "x-delayed-message":
 		leads = func(_, _ []string) bool { return true }
 	case "direct":
 		leads = slices.Equal[[]string]
@@ -88,10 +88,18 @@ func (c *Config) defaultRoutes(keys []string) ([]route, error) {
 	for k, key := range keys {
 		out[k].key = key
 		if q, ok := number[key]; ok {
-			out[k].queues = []int{q}
+			out[k].queues = []int{c.recordedAs(q)}
 		}
 	}
 	return out, nil
+}
+
+// recordedAs returns the queue under which the deliveries of queue q are recorded and verified.
+func (c *Config) recordedAs(q int) int {
+	if c.OneChannel {
+		return 0
+	}
+	return q
 }
 
 // split returns the words of a key. The empty key has none.

@@ -311,7 +311,7 @@ func (r *run) result(before, after usage) Result {
 		res.Nacked += p.nacked
 		res.ConfirmLatency.Merge(&p.latency)
 	}
-	queues := make([]seen, r.cfg.Queues)
+	queues := make([]seen, r.cfg.recordedAs(r.cfg.Queues-1)+1)
 	for _, k := range r.consumers {
 		res.Latency.Merge(&k.scan.latency)
 		for i := range k.scan.subs {

@@ -15,17 +15,21 @@ const (
 	frameEnd  = 0xCE
 )
 
-// A subscription is a consumer of one queue, on its own channel.
+// A subscription is a channel with the consumer of one queue. With Config.OneChannel it has several such consumers.
 type subscription struct {
 	queue int
 	seen  seen
+
+	further   int // consumers on the channel besides the first
+	confirmed int // basic.consume-ok that have arrived
+	cancelled int // basic.cancel-ok that have arrived
 
 	tag     uint64 // of the message that is being received
 	left    int    // missing bytes of its body
 	begun   bool   // its first body frame has arrived
 	unacked int    // messages since the last acknowledgement
-	running bool   // basic.consume-ok has arrived
-	ended   bool   // basic.cancel-ok has arrived
+	running bool   // each basic.consume-ok has arrived
+	ended   bool   // each basic.cancel-ok has arrived
 }
 
 // A scanner parses the frames of a consumer's connection in place, and records the messages. Subscription i uses
@@ -149,9 +153,11 @@ func (s *scanner) control(sub *subscription, payload []byte) error {
 	switch id := amqp.PeekMethod(payload); {
 	case id == amqp.IDBasicPublish && s.relayed:
 	case id == amqp.IDBasicConsumeOk:
-		sub.running = true
+		sub.confirmed++
+		sub.running = sub.confirmed > sub.further
 	case id == amqp.IDBasicCancelOk:
-		sub.ended = true
+		sub.cancelled++
+		sub.ended = sub.cancelled > sub.further
 	default:
 		return unexpected(amqp.FrameMethod, payload)
 	}
