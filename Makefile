@@ -206,8 +206,15 @@ rabbitmqadmin: go .cache/rabbitmqadmin/$(RABBITMQADMIN) ## build rabbitmqadmin 2
 
 comma := ,
 
-bench: go ## measure throughput, latency and CPU per message: OLD=path adds another build of Warren, CASE=regexp chooses cases
-	go run ./internal/test/bench -brokers 'warren$(if $(OLD),$(comma)old=$(OLD)),rabbitmq' -case '$(CASE)'
+NATS = .cache/nats-2.12.15/nats-server
+
+# A yardstick of the mirrored cases. If it cannot be built, the bench says so and runs without JetStream.
+$(NATS):
+	-GOBIN=$(CURDIR)/$(@D) go install github.com/nats-io/nats-server/v2@v$(@D:.cache/nats-%=%)
+
+bench: go $(NATS) ## measure throughput, latency and CPU per message: OLD=path adds another build of Warren, CASE=regexp chooses cases, COUNT=n gives medians
+	go run ./internal/test/bench -brokers 'warren$(if $(OLD),$(comma)old=$(OLD)),rabbitmq' -case '$(CASE)' \
+	  -count $(or $(COUNT),1) -nats $(NATS)
 
 bench-streams: go $(RABBITMQ)/complete ## the cases of streams, beside the RabbitMQ that their goals refer to; they need 6 GB of disk
 	go run ./internal/test/bench -brokers 'warren,rabbitmq=$(RABBITMQ)' -case '$(or $(CASE),^stream)'

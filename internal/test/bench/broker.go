@@ -34,12 +34,17 @@ const (
 	rabbitName   = "RabbitMQ"
 	relayName    = "relay"
 	sendfileName = "sendfile"
+
+	floorName     = "floor"
+	jetStreamName = "JetStream"
 )
 
-// yardsticks are the programs that do only the work that no broker can avoid in a case.
-var yardsticks = []string{relayName, sendfileName}
+// yardsticks are the programs that some cases run on for comparison. All but JetStream do only the work that no broker
+// can avoid in a case.
+var yardsticks = []string{relayName, sendfileName, floorName, jetStreamName}
 
 // Ports, as offsets from the first one. Warren and RabbitMQ share the first block, and each peer has one of its own.
+// The yardsticks with three nodes have the block after the last peer's.
 const (
 	blockPorts    = 30
 	streamPort    = 16 // Warren's; RabbitMQ has the next one
@@ -52,6 +57,14 @@ type setup struct {
 	tls         bool // clients use TLS
 	stream      bool // clients use the stream protocol, for which RabbitMQ needs a plugin
 	commitDelay int  // warren.commit_delay, in milliseconds; ignored by brokers without that setting
+}
+
+// environment returns the variables for a Warren, whether it runs alone or in a cluster.
+func (s setup) environment() []string {
+	if s.commitDelay == 0 {
+		return os.Environ()
+	}
+	return append(os.Environ(), fmt.Sprint("WARREN_COMMIT_DELAY=", s.commitDelay))
 }
 
 // A broker is a broker process managed by the bench, or a yardstick. The bench owns its folder dir.
@@ -89,7 +102,8 @@ func newBrokers(ctx context.Context, list, dir string, port int, warren string) 
 	peerPort, taken := port, map[string]bool{}
 	for entry := range strings.SplitSeq(list, ",") {
 		name, program, isPeer := strings.Cut(entry, "=")
-		reserved := slices.Contains(append([]string{"warren", "rabbitmq"}, yardsticks...), strings.ToLower(name))
+		reserved := slices.ContainsFunc(append([]string{warrenName, rabbitName}, yardsticks...),
+			func(other string) bool { return strings.EqualFold(name, other) })
 		folder := filepath.Join(dir, fmt.Sprint("broker", len(taken)))
 		var b *broker
 		switch {
@@ -155,7 +169,7 @@ func newWarren(ctx context.Context, name, dir string, port int, program string) 
 	}
 	b.command = func() *exec.Cmd {
 		cmd := exec.Command(program, "--data", filepath.Join(dir, "data"), "--listen", b.addr)
-		cmd.Env = append(os.Environ(), "WARREN_HEALTH__PORT=none")
+		cmd.Env = append(b.setup.environment(), "WARREN_HEALTH__PORT=none")
 		if b.setup.tls {
 			cmd.Env = append(cmd.Env, "WARREN_LISTENERS__SSL__DEFAULT="+b.tlsAddr,
 				"WARREN_SSL_OPTIONS__CERTFILE="+filepath.Join(b.certs, serverCert),
@@ -163,9 +177,6 @@ func newWarren(ctx context.Context, name, dir string, port int, program string) 
 		}
 		if b.setup.stream {
 			cmd.Env = append(cmd.Env, "WARREN_STREAM__LISTENERS__"+strings.ToUpper(b.transport())+"__1="+b.streamAddr)
-		}
-		if b.setup.commitDelay > 0 {
-			cmd.Env = append(cmd.Env, fmt.Sprint("WARREN_COMMIT_DELAY=", b.setup.commitDelay))
 		}
 		if b.setup.http {
 			cmd.Env = append(cmd.Env,
@@ -308,7 +319,7 @@ func (b *broker) part(n int) int { return max(1, n/b.slow) }
 // it restarts the broker without any data.
 func (b *broker) ready(ctx context.Context, fresh bool, s setup) error {
 	if b.nodes != nil {
-		return b.readyNodes(ctx, fresh)
+		return b.readyNodes(ctx, fresh, s)
 	}
 	if !fresh && b.setup == s && b.alive() {
 		return nil
@@ -331,9 +342,12 @@ func (b *broker) ready(ctx context.Context, fresh bool, s setup) error {
 	return b.start(ctx)
 }
 
+// output returns the file with all that the process has printed since its last start.
+func (b *broker) output() string { return filepath.Join(b.dir, "output") }
+
 // start runs the program with the data in dir.
 func (b *broker) start(ctx context.Context) error {
-	out, err := os.Create(filepath.Join(b.dir, "output"))
+	out, err := os.Create(b.output())
 	if err != nil {
 		return err
 	}

@@ -22,7 +22,8 @@ type benchCase struct {
 	checked bool // part of `make bench-check`
 	run     runFunc
 
-	yardstick string // relayName or sendfileName if the case also runs on that program
+	yardsticks []string // names of the yardsticks that also run the case
+	warrenOnly bool     // RabbitMQ lacks the feature, or would need many minutes
 }
 
 // A runFunc runs a case on one broker, and returns a figure for each row.
@@ -64,7 +65,7 @@ const (
 // cases are all cases of the bench. To add one, add an entry to one of the lists; load and loadCase make it from a
 // perf.Config.
 var cases = slices.Concat(fullCases, rateCases, featureCases(), subscriptionCases, streamCases, protocolCases,
-	otherCases)
+	otherCases, mirroredCases, scaleCases)
 
 // fullCases are the cases at full load.
 var fullCases = []benchCase{
@@ -257,8 +258,13 @@ func measure(ctx context.Context, b *broker, opt options, cfg perf.Config) (perf
 	cfg.Endpoint, cfg.PIDs = b.endpoint(), b.pids()
 	cfg.Duration, cfg.Warmup = opt.time, opt.warmup
 	run := perf.Run
-	if b.name == relayName {
+	switch b.name {
+	case relayName:
 		run = perf.RunRelay
+	case floorName:
+		run, cfg.Producers = perf.RunRelay, 1
+	case jetStreamName:
+		run = perf.RunJetStream
 	}
 	res, err := run(ctx, cfg)
 	if err == nil && !res.Exact() {
@@ -269,14 +275,16 @@ func measure(ctx context.Context, b *broker, opt options, cfg perf.Config) (perf
 
 func churn(ctx context.Context, b *broker, opt options) ([]figure, error) {
 	res, err := perf.Churn(ctx, b.endpoint(), 4, opt.warmup, opt.time, b.pids())
-	if err != nil {
-		return nil, err
-	}
+	return churnCost(&res), err
+}
+
+// churnCost returns the figure of a case with one row in the unit cpuPerPair.
+func churnCost(res *perf.ChurnResult) []figure {
 	return []figure{{
 		value: res.BrokerCPU.Seconds() * 1e3 / float64(max(res.Connections, 1)),
 		rate:  float64(res.Connections) / res.Window.Seconds(),
 		other: res.OtherCPU.Seconds() / res.Window.Seconds(),
-	}}, nil
+	}}
 }
 
 // settleTime is the time that a broker is idle before its memory is read.

@@ -69,7 +69,9 @@ func warrenCluster(of *broker, dir, program string, port int) *broker {
 			return errors.Join(writeMirrored(dir), os.WriteFile(conf, []byte(settings), 0o600))
 		}
 		b.command = func() *exec.Cmd {
-			return exec.Command(program, "--config", conf, "--data", filepath.Join(dir, "data"), "--listen", b.addr)
+			cmd := exec.Command(program, "--config", conf, "--data", filepath.Join(dir, "data"), "--listen", b.addr)
+			cmd.Env = b.setup.environment()
+			return cmd
 		}
 		return b
 	})
@@ -86,15 +88,15 @@ func rabbitCluster(of *broker, prefix, dir string, port int) *broker {
 	})
 }
 
-// readyNodes restarts a cluster without data if it is not running, or if fresh is set. The first node forms the
-// cluster, and the others join it.
-func (b *broker) readyNodes(ctx context.Context, fresh bool) error {
-	if !fresh && b.alive() {
+// readyNodes restarts a cluster without data if it is not running, if fresh is set, or if the setup must change. The
+// first node forms the cluster, and the others join it. Of a setup, nodes support only commitDelay.
+func (b *broker) readyNodes(ctx context.Context, fresh bool, s setup) error {
+	if !fresh && b.nodes[0].setup == s && b.alive() {
 		return nil
 	}
 	b.kill()
 	for _, n := range b.nodes {
-		if err := n.ready(ctx, true, setup{}); err != nil {
+		if err := n.ready(ctx, true, s); err != nil {
 			return err
 		}
 	}

@@ -3,8 +3,9 @@
 //
 // The brokers alternate case by case, so that other activity on the machine affects all of them. The main result is the
 // CPU time of a broker's processes per million deliveries, because it depends much less on other activity than rates
-// do. The cases are defined in the tables in cases.go, rates.go, features.go, streams.go and protocol.go. Some also run
-// on a yardstick: those at a fixed rate on a bare relay, and readers of the stream protocol on a bare sendfile.
+// do. The cases are defined in the tables in cases.go, rates.go, features.go, streams.go, protocol.go, mirrored.go and
+// scale.go. Some also run on a yardstick: those at a fixed rate on a bare relay, readers of the stream protocol on a
+// bare sendfile, and mirrored queues on three bare processes, the floor, and on NATS JetStream.
 //
 // RabbitMQ is that of Debian's package rabbitmq-server, unless -brokers names another. The bench starts its own node,
 // with its own folders and ports, and removes everything afterwards. Without RabbitMQ the table lacks its columns.
@@ -17,7 +18,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"syscall"
@@ -31,6 +31,7 @@ type options struct {
 	connections int
 	queues      int
 	backlog     int // number of messages
+	large       int // bytes of a large message
 }
 
 func main() {
@@ -47,6 +48,9 @@ func command(args []string) error {
 	if len(args) == 2 && args[0] == sendfileName {
 		return runSendfile(args[1])
 	}
+	if len(args) >= 2 && args[0] == floorName {
+		return runFloor(args[1], args[2:])
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	return bench(ctx, args)
@@ -60,13 +64,15 @@ func bench(ctx context.Context, args []string) error {
 	fs.IntVar(&opt.connections, "connections", 2000, "idle connections")
 	fs.IntVar(&opt.queues, "queues", 10000, "idle queues")
 	fs.IntVar(&opt.backlog, "backlog", 1_000_000, "messages of a backlog; a fifth of it for RabbitMQ")
+	fs.IntVar(&opt.large, "large", 128<<20, "bytes of a large message")
 	only := fs.String("case", "", "regular expression of the cases to run")
 	names := fs.String("brokers", "warren,rabbitmq",
 		"brokers that take turns; NAME=PATH is another build of Warren, rabbitmq=FOLDER another RabbitMQ")
-	withRelay := fs.Bool("relay", true, "run cases on their yardstick too: the bare relay, or sendfile")
+	withRelay := fs.Bool("relay", true, "run cases on their yardsticks too: relay, sendfile, floor and JetStream")
+	nats := fs.String("nats", "nats-server", "the program of the yardstick JetStream")
 	check := fs.Bool("check", false, "compare the CPU time with the other builds', and fail if it is over 5 % higher")
 	count := fs.Int("count", 1, "runs of each case; the table shows medians")
-	port := fs.Int("port", 25760, "first port on 127.0.0.1; 30 are used, and 30 more for each other build")
+	port := fs.Int("port", 25760, "first port on 127.0.0.1; 60 are used, and 30 more for each other build")
 	binary := fs.String("warren", "", "the warren program; built from ./cmd/warren if empty")
 	write := fs.Bool("write", false, "put the table into docs/design/performance.md")
 	readme := fs.Bool("readme", false, "run the cases of README.md with equal loads, and put their table there")
@@ -108,13 +114,11 @@ func bench(ctx context.Context, args []string) error {
 		return errors.New("-check needs another build, as in -brokers warren,old=PATH")
 	}
 	if *withRelay && !*check && !*readme {
-		for i, name := range yardsticks {
-			b, err := newYardstick(name, filepath.Join(dir, name), *port+yardstickPort+i)
-			if err != nil {
-				return err
-			}
-			t.brokers = append(t.brokers, b)
+		others, err := newYardsticks(chosen, dir, *port+yardstickPort, *port+(1+len(t.peers()))*blockPorts, *nats)
+		if err != nil {
+			return err
 		}
+		t.brokers = append(t.brokers, others...)
 	}
 	for _, b := range t.brokers {
 		defer b.stopAll()
@@ -182,7 +186,7 @@ func inTurn(brokers []*broker, round int) []*broker {
 func turn(ctx context.Context, t *table, round int, c benchCase, b *broker, opt options) error {
 	one := b
 	switch {
-	case b.isYardstick() && b.name != c.yardstick:
+	case b.isYardstick() && !slices.Contains(c.yardsticks, b.name), b.name == rabbitName && c.warrenOnly:
 		return nil
 	case b.isYardstick():
 		c.setup = setup{}
@@ -204,6 +208,10 @@ func turn(ctx context.Context, t *table, round int, c benchCase, b *broker, opt 
 	figures, err := c.run(ctx, one, opt)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
+	}
+	if errors.Is(err, errors.ErrUnsupported) {
+		fmt.Fprintf(os.Stderr, "%s: %s is left out: %v\n", c.name, b.name, err)
+		return nil
 	}
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "%s: %s: %v\n", c.name, b.name, err)

@@ -21,11 +21,11 @@ var protocolCases = []benchCase{
 	{
 		name:  "stream-protocol-100B",
 		about: "stream protocol: ten times the backlog, 100 B, in batches of 100; then 1 and 10 readers read all of it",
-		rows:  protocolRows, fresh: true, setup: setup{stream: true}, yardstick: sendfileName,
+		rows:  protocolRows, fresh: true, setup: setup{stream: true}, yardsticks: []string{sendfileName},
 		run: publishThenRead(100),
 	}, {
 		name: "stream-protocol-1K", about: "the same with the backlog, 1 KiB",
-		rows: protocolRows, fresh: true, setup: setup{stream: true}, yardstick: sendfileName,
+		rows: protocolRows, fresh: true, setup: setup{stream: true}, yardsticks: []string{sendfileName},
 		run: publishThenRead(1024),
 	}, {
 		name: "stream-protocol-tls", about: "the same over TLS",

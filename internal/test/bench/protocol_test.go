@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
@@ -10,9 +11,9 @@ import (
 	"github.com/warrenmq/warren/internal/test/program"
 )
 
-// TestMain lets the test's program be the yardstick, as the bench's is.
+// TestMain lets the test's program be a yardstick, as the bench's is.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == sendfileName {
+	if len(os.Args) > 1 && slices.Contains(yardsticks, os.Args[1]) {
 		main()
 	}
 	long.ExitIfShort()

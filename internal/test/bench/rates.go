@@ -17,11 +17,19 @@ type reading struct {
 // loadCase completes c as a case that runs cfg once and has a row for each reading. With a fixed rate it also runs on
 // the relay, unless it needs a cluster.
 func loadCase(c benchCase, cfg perf.Config, readings ...reading) benchCase {
+	c = withReadings(c, cfg, readings...)
+	if c.cluster {
+		c.run = mirrored(c.run)
+	} else if cfg.Rate > 0 {
+		c.yardsticks = []string{relayName}
+	}
+	return c
+}
+
+// withReadings sets the rows and the function of c, which runs cfg once.
+func withReadings(c benchCase, cfg perf.Config, readings ...reading) benchCase {
 	for _, r := range readings {
 		c.rows = append(c.rows, r.row)
-	}
-	if cfg.Rate > 0 && !c.cluster {
-		c.yardstick = relayName
 	}
 	c.run = func(ctx context.Context, b *broker, opt options) (out []figure, err error) {
 		if cfg.Rate > 0 { // each producer's first message belongs to the warmup
@@ -40,9 +48,6 @@ func loadCase(c benchCase, cfg perf.Config, readings ...reading) benchCase {
 			out[0].perWrite = float64(res.Published) / float64(max(1, res.Writes))
 		}
 		return out, nil
-	}
-	if c.cluster {
-		c.run = mirrored(c.run)
 	}
 	return c
 }

@@ -2,13 +2,50 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"time"
 )
+
+// newYardsticks prepares the yardsticks of the chosen cases, with folders in dir. Single processes get ports from port
+// on, and clusters from clusterPort on. nats is the program of JetStream, which is left out if it is not installed.
+func newYardsticks(chosen []benchCase, dir string, port, clusterPort int, nats string) (all []*broker, err error) {
+	for i, name := range yardsticks {
+		if !slices.ContainsFunc(chosen, func(c benchCase) bool { return slices.Contains(c.yardsticks, name) }) {
+			continue
+		}
+		var b *broker
+		switch folder := filepath.Join(dir, name); name {
+		case floorName:
+			b, err = newFloor(folder, localFrom(clusterPort, clusterNodes))
+		case jetStreamName:
+			b, err = newJetStream(nats, folder, localFrom(clusterPort+clusterNodes, 2*clusterNodes))
+		default:
+			b, err = newYardstick(name, folder, port+i)
+		}
+		if errors.Is(err, errAbsent) {
+			fmt.Fprintf(os.Stderr, "%s is left out: %v\n", name, err)
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		all = append(all, b)
+	}
+	return all, nil
+}
+
+// localFrom returns n addresses with consecutive ports.
+func localFrom(port, n int) (addrs []string) {
+	for i := range n {
+		addrs = append(addrs, local(port+i))
+	}
+	return addrs
+}
 
 // newYardstick prepares a yardstick: the bench's own program, with the arguments name and an address.
 func newYardstick(name, dir string, port int) (*broker, error) {

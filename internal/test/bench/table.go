@@ -191,6 +191,9 @@ func (t *table) markdown(chosen []benchCase) string {
 			}
 		}
 	}
+	if len(t.ran(jetStreamName)) > 0 {
+		s.WriteString("\nJetStream has three replicas, but no TLS between its nodes and no sync before a confirm.\n")
+	}
 	for _, f := range t.faults {
 		fmt.Fprintf(&s, "\nFailed: %s\n", strings.TrimSpace(f))
 	}
