@@ -65,7 +65,7 @@ func samples(v *VHost) []change {
 		&deleteSuperStream{v, "s", []string{"s-0", "s-b"}},
 		&setSelector{v: v, queue: &Queue{target: exchange.Queue{Name: "q"}, number: 300}, text: "n > 1"},
 		&barrier{},
-		&renumber{next: 9, queues: []renumbered{{"/", "q", false, 7}, {"/", "x", true, 8}}},
+		&renumber{next: 9, queues: []renumbered{{"/", "q", false, false, 0, 7}, {"/", "x", true, false, 0, 8}}},
 	}
 }
 

@@ -241,6 +241,9 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 		if s.Exclusive {
 			s.Durable = false
 		}
+		if s.Durable && !s.AutoDelete && r.IntN(3) == 0 {
+			s.Args = append(s.Args, amqp.Field{Name: "x-partitions", Value: int32(3)})
+		}
 		_, _, err = v.DeclareQueue(s, o, nothing)
 	case 4, 5:
 		if q, e := v.Queue(name("q"), o); e == nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"strconv"
 	"sync"
@@ -15,7 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
-var orderCount = flag.Int("orders", 600, "number of orders in TestOrderInCluster")
+var orderCount = flag.Int("orders", 600, "number of orders in TestOrderInCluster and TestOrderInPartitions")
 
 const (
 	orderSteps   = 5
@@ -137,16 +138,28 @@ func publishOrders(ch *client.Channel, from, to int) error {
 	return nil
 }
 
-// TestOrderInCluster publishes orders of five steps to a quorum queue with order by key.
-// Consumers on all three nodes return messages and close their connections at random, and the leader is killed twice.
-// No step is delivered before the previous one was processed, and all are processed in the end. A step may be
-// delivered again if its acknowledgement was lost with the leader, but then it is marked.
 func TestOrderInCluster(t *testing.T) {
 	t.Parallel()
+	checkOrder(t, client.Table{}, 2, func(nodes []*process, _ int) int { return leaderOf(t, nodes, "orders") })
+}
+
+// Each node leads partitions, and is killed once.
+func TestOrderInPartitions(t *testing.T) {
+	t.Parallel()
+	checkOrder(t, client.Table{"x-partitions": 6}, 3, func(_ []*process, round int) int { return round % 3 })
+}
+
+// checkOrder publishes orders of five steps to a quorum queue with order by key and further args. Consumers on all
+// three nodes return messages and close their connections at random. In each but the last round, the node victim is
+// killed.
+//
+// No step is delivered before the previous one was processed, and all are processed in the end. A step may be
+// delivered again if its acknowledgement was lost with the leader, but then it is marked.
+func checkOrder(t *testing.T, args client.Table, kills int, victim func(nodes []*process, round int) int) {
 	nodes := newCluster(t, 3, "warren.cache_bytes = 1MiB\n")
 	startAll(nodes)
 	conn := nodes[0].dial()
-	args := client.Table{"x-queue-type": "quorum", "x-message-group": "order", "x-delivery-limit": -1}
+	maps.Copy(args, client.Table{"x-queue-type": "quorum", "x-message-group": "order", "x-delivery-limit": -1})
 	if _, err := nodes[0].channel(conn).QueueDeclare("orders", true, false, false, false, args); err != nil {
 		t.Fatal(err)
 	}
@@ -186,14 +199,14 @@ func TestOrderInCluster(t *testing.T) {
 			})
 		}
 	}
-	for third := range 3 {
-		leader := leaderOf(t, nodes, "orders")
+	for round := range kills + 1 {
+		leader := victim(nodes, round)
 		conn := nodes[(leader+1)%3].dial()
 		ch := nodes[0].channel(conn)
 		if err := ch.Confirm(false); err != nil {
 			t.Fatal(err)
 		}
-		from, to := n*third/3, n*(third+1)/3
+		from, to := n*round/(kills+1), n*(round+1)/(kills+1)
 		published := make(chan error, 1)
 		go func() { // ends when the orders are confirmed, or with the connection
 			var err error
@@ -202,7 +215,7 @@ func TestOrderInCluster(t *testing.T) {
 			}
 			published <- err
 		}()
-		if third < 2 {
+		if round < kills {
 			reach(orderSteps * (from + (to-from)/3))
 			b.mu.Lock()
 			down = nodes[leader]
