@@ -257,7 +257,7 @@ func TestUnsupportedChange(t *testing.T) {
 func TestVersionBetweenNodes(t *testing.T) {
 	known := map[int][4]int{
 		3: {2, 21, 13, 3}, 4: {2, 21, 13, 3}, 5: {2, 21, 13, 3}, 6: {2, 21, 13, 3},
-		7: {3, 21, 13, 3}, 8: {3, 21, 13, 3}, 9: {3, 21, 13, 3},
+		7: {3, 21, 13, 3}, 8: {3, 21, 13, 3}, 9: {3, 21, 13, 3}, 10: {3, 21, 13, 3},
 	}
 	got := [4]int{version, len(changeKinds), len(exchange.Types()), int(queue.Types)}
 	if want := known[cluster.Version]; got != want {
