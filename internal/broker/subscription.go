@@ -190,17 +190,12 @@ func (o *setSelector) do(b *Broker, _ changeEnv) error {
 	return nil
 }
 
-// Rewind rewinds the queue called name, which this node must lead: see queue.Queue.Rewind. The user must be allowed to
+// Rewind rewinds a queue or a partition, which this node must lead: see queue.Queue.Rewind. The user must be allowed to
 // read the queue, and also the stream of a subscription.
-func (a Access) Rewind(ctx context.Context, name string, to queue.Target, dry bool) (r queue.Rewound, err error) {
-	if err := a.MayRead(auth.Queue, name); err != nil {
+func (a Access) Rewind(ctx context.Context, q *Queue, to queue.Target, dry bool) (r queue.Rewound, err error) {
+	if err := a.MayRead(auth.Queue, q.Name()); err != nil { // an operator may rewind an exclusive queue too
 		return r, err
 	}
-	t, ok := a.VHost.Table().Queue(name) // an operator may rewind an exclusive queue too
-	if !ok {
-		return r, a.VHost.errNoQueue(name)
-	}
-	q := QueueOf(t)
 	if q.IsStream() {
 		return r, amqp.Errorf(amqp.PreconditionFailed,
 			"%s is a stream: rewind a subscription of it, or consume with x-stream-offset", q.Config())
@@ -211,7 +206,7 @@ func (a Access) Rewind(ctx context.Context, name string, to queue.Target, dry bo
 	r, err = q.Rewind(ctx, to, dry)
 	if err == nil && !dry {
 		a.VHost.broker.opt.Log.Info("queue rewound",
-			"queue", name, "vhost", a.VHost.Name, "user", a.User.UserName, "messages", r.Messages)
+			"queue", q.Name(), "vhost", a.VHost.Name, "user", a.User.UserName, "messages", r.Messages)
 	}
 	return r, err
 }

@@ -1,9 +1,6 @@
 package messages
 
 import (
-	"context"
-
-	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/inspect"
 	"github.com/warrenmq/warren/internal/clock"
@@ -29,7 +26,7 @@ func rewind(r *rest.Request, q *broker.Queue) error {
 	}
 	ctx, done := r.UntilStopped()
 	defer done()
-	result, err := rewindPart(ctx, r.Access(), q, to, dry)
+	result, err := r.Access().Rewind(ctx, q, to, dry)
 	if err != nil {
 		return err
 	}
@@ -41,19 +38,6 @@ func rewind(r *rest.Request, q *broker.Queue) error {
 			e.Int("gone", int64(result.Gone))
 		}
 	})
-}
-
-// rewindPart rewinds a queue or a partition. Access.Rewind finds a queue by its name, which all partitions share.
-func rewindPart(
-	ctx context.Context, a broker.Access, q *broker.Queue, to queue.Target, dry bool,
-) (queue.Rewound, error) {
-	if _, isPartition := q.PartitionIndex(); !isPartition {
-		return a.Rewind(ctx, q.Name(), to, dry)
-	}
-	if err := a.MayRead(auth.Queue, q.Name()); err != nil {
-		return queue.Rewound{}, err
-	}
-	return q.Rewind(ctx, to, dry)
 }
 
 // targetMember parses the place to which a queue is rewound. The member has no default.
