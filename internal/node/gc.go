@@ -9,21 +9,21 @@ import (
 )
 
 // growth returns how much the heap may grow before the next collection, in percent of the live heap. A broker's live
-// heap is small while messages flow, so the collector would run constantly. The heap may therefore grow by twice its
-// size. Message bytes get only a limited allowance, to save memory: there may be very many, and they are not scanned,
-// so they do not make collections more expensive.
+// heap is small while messages flow, so the collector would run constantly. A small heap may therefore grow by twice
+// its size. A large heap has to stay near its live size. Its allowance grows only with the memory that is scanned,
+// which makes collections more expensive. The bytes of messages are not scanned.
 func growth(live, scannable uint64) int {
 	if live == 0 {
 		return growthMost
 	}
-	plain := live - min(scannable, live)
-	return int(max(min(growthMost, 100*(2*scannable+min(2*plain, growthPlain))/live), growthLeast))
+	allowance := growthBase + min(scannable, live)/2
+	return int(max(min(growthMost, 100*allowance/live), growthLeast))
 }
 
 const (
 	growthMost  = 200 // percent
 	growthLeast = 10
-	growthPlain = 128 << 20 // limit on the growth allowed for memory that is not scanned, bytes
+	growthBase  = 64 << 20 // bytes
 )
 
 // collectorSet is the percentage that TuneCollector set last.

@@ -14,10 +14,10 @@ func TestGrowth(t *testing.T) {
 	}{
 		{"a process that has just started", 0, 0, 200},
 		{"little", 20, 10, 200},
-		{"many queues", 2000, 2000, 200},
-		{"many queues, after some were deleted", 2000, 3000, 200},
-		{"many messages", 640, 0, 20},
-		{"both", 1000, 200, 52},
+		{"many queues", 2000, 2000, 53},
+		{"many queues, after some were deleted", 2000, 3000, 53},
+		{"many messages", 320, 0, 20},
+		{"both", 1000, 200, 16},
 		{"most of the machine", 50_000, 10, 10},
 	} {
 		if got := growth(tt.live*mb, tt.scannable*mb); got != tt.want {
