@@ -24,7 +24,7 @@ import (
 type partitioning struct {
 	whole    *Queue
 	parts    []*Queue                       // by index
-	grouping atomic.Pointer[queue.Grouping] // of the partitions' settings
+	grouping atomic.Pointer[queue.Grouping] // see args.Resolved.Keys
 }
 
 // IsPartitioned reports whether q is a partitioned queue as a whole.
@@ -116,7 +116,7 @@ func (q *Queue) openPartitions(cfg queue.Config) {
 	first := q.partitioning.parts[0]
 	q.Queue = first.Queue
 	q.policy.Store(first.Effective())
-	q.partitioning.grouping.Store(new(q.resolved().Grouping()))
+	q.partitioning.grouping.Store(new(q.resolved().Keys()))
 }
 
 // releaseIDs makes the IDs of a queue that has left the table available again.

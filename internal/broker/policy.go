@@ -86,7 +86,7 @@ func (v *VHost) applyPolicies(queues []queueMatch, by Owner) {
 			part.policy.Store(now)
 		}
 		if was.User != now.User || was.Operator != now.Operator {
-			q.applySettings(args.Resolve(q.Config(), now.Definition).Settings())
+			q.applySettings(args.Resolve(q.Config(), now.Definition))
 			v.consumerTimeouts.add(q)
 			q.warnOfMinInSync()
 			if !isRemote(by) {
@@ -97,10 +97,11 @@ func (v *VHost) applyPolicies(queues []queueMatch, by Owner) {
 }
 
 // applySettings gives new settings to the Parts of q.
-func (q *Queue) applySettings(set queue.Settings) {
+func (q *Queue) applySettings(r args.Resolved) {
 	if q.IsPartitioned() {
-		q.partitioning.grouping.Store(new(set.Group))
+		q.partitioning.grouping.Store(new(r.Keys()))
 	}
+	set := r.Settings()
 	for part := range q.Parts {
 		switch b := q.vhost.broker; {
 		case b.serving:

@@ -260,6 +260,17 @@ var partitionChecks = map[string]func(t *testing.T, here, there *Node){
 		must(t, operator(t, here).Put(t.Context(), "/policies/%2F/limited", policy))
 		q.awaitReady(12)
 	},
+	"keys count with a single active consumer": func(t *testing.T, here, there *Node) {
+		q := &partitioned{t: t, name: "single"}
+		deposit(t, here, q.name, client.Table{"x-partitions": 6, "x-single-active-consumer": true})
+		policy := map[string]any{"pattern": "^single$", "definition": map[string]any{"message-group": "key"}}
+		must(t, operator(t, here).Put(t.Context(), "/policies/%2F/single", policy))
+		q = q.on(there)
+		q.send(120, "key")
+		if counts := q.ready(); slices.Contains(counts, 0) {
+			t.Errorf("the partitions have %v", counts)
+		}
+	},
 	"delete": func(t *testing.T, here, there *Node) {
 		q := declarePartitioned(t, here, "deleted")
 		q.send(30, "key")

@@ -12,7 +12,7 @@ import (
 // No bytes of another node make parseEntries panic, and valid entries are encoded and parsed the same again.
 func FuzzEntries(f *testing.F) {
 	const prev, last = mirror.Index(5), mirror.Index(1 << 40)
-	full := store.Message{Seq: 300, Flags: 1, Priority: 9, Expires: 1 << 40, Deliveries: 3,
+	full := store.Message{Seq: 300, Flags: 1, Priority: 9, Expires: 1 << 40, Deliveries: 3, MayWait: true,
 		Address: []byte("address"), Props: []byte("properties"), Body: []byte("body")}
 	attachments := []amqp.Attachment{{ID: 7, Body: []byte("shared")}}
 	shared := store.Message{Seq: 301, BodyID: 7, Body: []byte("shared")}
@@ -32,7 +32,7 @@ func FuzzEntries(f *testing.F) {
 			m, w := &again[i], &list[i]
 			if m.Seq != w.Seq || m.Flags != w.Flags&^localFlags || m.Priority != w.Priority || m.Expires != w.Expires ||
 				m.Deliveries != w.Deliveries || !bytes.Equal(m.Address, w.Address) || !bytes.Equal(m.Props, w.Props) ||
-				!bytes.Equal(m.Body, w.Body) || m.Kind != w.Kind || m.BodyID != w.BodyID {
+				!bytes.Equal(m.Body, w.Body) || m.Kind != w.Kind || m.BodyID != w.BodyID || m.MayWait != w.MayWait {
 				t.Errorf("%+v became %+v", w, m)
 			}
 		}

@@ -81,10 +81,16 @@ func (r Resolved) retry() (retry queue.Retry) {
 }
 
 // Grouping returns a queue's settings for order by key.
-func (r Resolved) Grouping() (g queue.Grouping) {
+func (r Resolved) Grouping() queue.Grouping {
 	if r.cfg.Type == queue.Stream || r.cfg.SingleActive {
-		return g
+		return queue.Grouping{}
 	}
+	return r.Keys()
+}
+
+// Keys is Grouping for the choice of a partition. A single active consumer keeps a partition in order without keys, but
+// the messages of a key still have to meet in one partition.
+func (r Resolved) Keys() (g queue.Grouping) {
 	switch key := r.value("message-group"); key {
 	case nil, false, "false": // forms and command lines send booleans as strings
 		return g
