@@ -299,7 +299,11 @@ type dedupBackend struct {
 	s *state
 }
 
-func newDedupStore(s *state) *dedup.Store { return dedup.NewStore(dedupBackend{s.storage.account, s}) }
+func newDedupStore(s *state) *dedup.Store {
+	st := dedup.NewStore(dedupBackend{s.storage.account, s})
+	st.Sparse = s.cfg.Partitions > 0
+	return st
+}
 
 func (b dedupBackend) Write(body []byte) uint64 {
 	s, ls := b.s, b.s.openLog()

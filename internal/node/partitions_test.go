@@ -329,6 +329,33 @@ func TestPartitionsInCluster(t *testing.T) {
 	})
 }
 
+// Keys spread a producer's numbers over the partitions, so each partition has more gaps than it can remember.
+func TestLateMessageOfProducerInPartitions(t *testing.T) {
+	t.Parallel()
+	s := newRestartable(t)
+	q := declarePartitioned(t, s.Node, "late", "x-partitions", 2)
+	const total, late = 6000, 10
+	publish := func(from, to int) {
+		t.Helper()
+		for n := from; n < to; n++ {
+			must(t, q.Publish("", q.name, false, false, client.Publishing{
+				DeliveryMode: client.Persistent,
+				Headers:      client.Table{"key": n, "x-producer-id": "p", "x-producer-sequence": n},
+			}))
+		}
+	}
+	publish(0, late)
+	publish(late+1, total)
+	q.awaitReady(total - 1)
+	s.restart()
+	q = q.on(s.Node)
+	publish(total-1000, total) // duplicates
+	publish(late, late+1)
+	if n := q.count().Messages; n != total {
+		t.Errorf("the queue has %d messages, want %d", n, total)
+	}
+}
+
 func TestPartitionsAreRefused(t *testing.T) {
 	t.Parallel()
 	n, _ := begin(t, settings(t))

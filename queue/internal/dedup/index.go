@@ -5,12 +5,18 @@ import (
 	"maps"
 	"slices"
 	"unique"
+
+	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
 // An Index holds the ids that a queue knows. It is the changelog.State of a Store. Its records also have two kinds of
 // data about the messages of the same log, so that the queue needs no second changelog: the queues that still lack a
 // message, and attachments.
 type Index struct {
+	// Sparse is for a partition, which has gaps although its producers leave none. A closed gap would drop a message
+	// that the queue has never had. So the Index forgets the lowest ranges instead, and old duplicates pass.
+	Sparse bool
+
 	// Tentative reports whether the id that Store.AddTentative has added with seq must stay out of snapshots. It may be
 	// nil.
 	Tentative func(seq uint64) bool
@@ -191,7 +197,7 @@ func (x *Index) markSequences(key Digest, from, to uint64, accepted bool) {
 		x.weight -= p.weight()
 	}
 	if accepted {
-		p.seen = p.seen.With(from, to).CloseGaps(RangesMax)
+		p.seen = x.bounded(p.seen.With(from, to))
 		p.refused = p.refused.Without(from, to).CloseGaps(RangesMax)
 	} else {
 		p.refused = p.refused.With(from, to).CloseGaps(RangesMax)
@@ -199,6 +205,14 @@ func (x *Index) markSequences(key Digest, from, to uint64, accepted bool) {
 	x.clock++
 	p.used, x.latest = x.clock, p
 	x.weight += p.weight()
+}
+
+// bounded returns the accepted numbers of a producer with at most RangesMax ranges.
+func (x *Index) bounded(seen seqset.Ranges) seqset.Ranges {
+	if x.Sparse {
+		return seen[max(len(seen)-RangesMax, 0):]
+	}
+	return seen.CloseGaps(RangesMax)
 }
 
 // producersByAge returns the keys of the producers, in the order of their last updates.

@@ -30,7 +30,8 @@ func (c *producerKeys) key(user amqp.UserHash, id Digest) Digest {
 	return c.hashed
 }
 
-// RangesMax is the most ranges of sequence numbers for one producer. Beyond it the lowest gaps close.
+// RangesMax is the most ranges of sequence numbers for one producer. Beyond it the lowest gaps close: but see
+// Index.Sparse.
 const RangesMax = 1024
 
 // A producer holds the sequence numbers that a queue has from one x-producer-id of one user. The highest number would
