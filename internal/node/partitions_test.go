@@ -143,7 +143,7 @@ var partitionChecks = map[string]func(t *testing.T, here, there *Node){
 		if _, ok, err := q.Get(q.name, false); ok || err != nil {
 			t.Errorf("an empty queue has a message: %t, %v", ok, err)
 		}
-		must(t, q.Ack(5, true), q.Recover(true))
+		must(t, q.Ack(5, true), q.Nack(0, true, true))
 		q.awaitReady(15)
 	},
 	"one prefetch": func(t *testing.T, here, there *Node) {
