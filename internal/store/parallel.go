@@ -28,6 +28,7 @@ type parallel struct {
 
 const (
 	slicesMax = 16 // slices in a commit of Options.CommitMax bytes
+	slicesMin = 4  // for fewer slices the helpers and the early writeback cost more CPU than they are worth
 
 	// The work of complete is counted in messages.
 	batchWork = 8   // of a batch, besides its messages
@@ -61,7 +62,7 @@ type batchGroup struct {
 func (c *commit) split(off int64) {
 	c.slices = c.slices[:0]
 	last := c.addSlice(position{}, off)
-	if c.shares || c.bytes < 2*c.sliceBytes {
+	if c.shares || c.bytes < slicesMin*c.sliceBytes {
 		return
 	}
 	off += int64(recordHeader * len(c.drops))
