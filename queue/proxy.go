@@ -58,7 +58,7 @@ type Proxy struct {
 const (
 	creditMin   = 128 << 10 // bytes that may be in flight to a consumer at first, see remoteConsumer.nextWindow
 	creditMax   = 1 << 20   // bytes that may be in flight to a fast consumer
-	creditFast  = 20        // milliseconds in which a fast consumer uses half of its credit
+	creditFast  = 100       // milliseconds in which a fast consumer uses half of its credit
 	nextMax     = 64        // deliveries that may be in flight to a consumer whose session has refused one
 	outgoingMax = 512       // RPC messages that are collected before a call of Remote.Send
 	ledLocally  = uint64(1) // stands for a Peer's publishLog if this node led the queue itself
