@@ -3,7 +3,6 @@ package protocol
 import (
 	"iter"
 	"math"
-	"slices"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
@@ -125,7 +124,7 @@ func (c *Consumer) leaveQueue() (last bool) {
 	if c.partitioned == nil {
 		return c.queue.Cancel(&c.inQueue)
 	}
-	for i := range slices.Backward(c.partitioned.joins) {
+	for i := len(c.partitioned.joins) - 1; i >= 0; i-- { // not slices.Backward, which copies what the runners own
 		join := &c.partitioned.joins[i]
 		join.Queue().Cancel(join)
 	}

@@ -21,7 +21,10 @@ func (d *Deliveries) SetSharedPrefetch(limit int) {
 	out := &d.ch.session.Out
 	out.Lock()
 	defer out.Unlock()
-	d.shared.session, d.shared.limit = d.ch.session, limit
+	if d.shared.session == nil { // only once, because Confirmed reads the field without the lock
+		d.shared.session = d.ch.session
+	}
+	d.shared.limit = limit
 	d.shared.scheduleGrants()
 }
 
@@ -29,7 +32,7 @@ func (d *Deliveries) SetSharedPrefetch(limit int) {
 // queue. While a channel's prefetch is used up, no-ack consumers get nothing either, although they use no slots in it.
 // Out guards the fields.
 type sharedPrefetch struct {
-	session   *Session           // set with the limit
+	session   *Session           // set with the first limit, and immutable from then on
 	limit     int                // 0: none
 	used      int                // unacknowledged deliveries; also counted without a limit, which may be set later
 	waiters   transport.WaitList // queues that wait for slots
