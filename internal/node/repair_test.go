@@ -136,8 +136,30 @@ func (m *testMember) check(queue string, texts ...string) {
 // An image is the files of a folder, by their paths in it.
 type image map[string][]byte
 
-// image reads the node's data folder. Of a running node that is idle, the image is what a kill would leave.
+// image reads the node's data folder. Of a running node that is idle, the image is what a kill would leave. The log of
+// an idle node shrinks, and an image from that moment could have neither the old nor the new file of a message. So
+// image reads the folder again until the message log has stayed the same.
 func (m *testMember) image() image {
+	for {
+		before := m.messageFiles()
+		if files := m.readFiles(); slices.Equal(before, m.messageFiles()) {
+			return files
+		}
+	}
+}
+
+// messageFiles returns the name and the time of the last change of each file of the message log.
+func (m *testMember) messageFiles() (list []string) {
+	names, _ := filepath.Glob(m.path("messages/*"))
+	for _, name := range names {
+		if info, err := os.Stat(name); err == nil {
+			list = append(list, fmt.Sprint(name, info.ModTime()))
+		}
+	}
+	return list
+}
+
+func (m *testMember) readFiles() image {
 	files := image{}
 	must(m.t, fs.WalkDir(os.DirFS(m.cfg.DataDir), ".", func(name string, d fs.DirEntry, err error) error {
 		if err == nil && d.Type().IsRegular() && !strings.EqualFold(d.Name(), "reserve") {
