@@ -28,7 +28,7 @@
 //
 // Each connection has a Sender. Dead letters, delayed messages and committed transactions come back from their queues
 // through the VHost, which routes them again. Three types of exchange own a system queue, which has no name in the
-// table: see system_queue.go. Neither have the partitions of a queue: see partition.go.
+// table: see system_queue.go. The partitions of a queue are not in the table either: see partition.go.
 //
 // A Sender caches the destinations of an exchange and routing key for as long as the vhost's table stays the same.
 // Publishes and settlements share the Sender's list for each queue, so their order is kept. A Sender checks the lease
