@@ -40,6 +40,7 @@ const (
 	forRequests
 	forControl // a link's control connection
 	forRepair  // see repair.go
+	forRole    // get Options.Role; the accepting end then closes the connection
 )
 
 // The format of the hello never changes, so that nodes of any two versions can report that they are incompatible.

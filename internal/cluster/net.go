@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -40,6 +42,7 @@ type Options struct {
 	Self    Identity
 	Keys    Keys
 	Listen  string // host:port, TCP and UDP
+	Role    string // the node's role, as Net.Role returns it to other nodes
 	Handler Handler
 	Log     *slog.Logger
 	Preauth *preauth.Pool // limits connections until their handshake ends; nil: a Pool of the Net's own
@@ -247,6 +250,9 @@ func (n *Net) answer(conn *preauth.Conn) {
 		n.requests.put(c)
 	case forRepair:
 		n.serveRepair(from, c)
+	case forRole:
+		io.WriteString(c, n.options.Role+"\n") // the other end notices a failure, and asks again
+		c.Close()
 	default:
 		c.Close()
 	}
@@ -324,6 +330,18 @@ func (n *Net) Identify(ctx context.Context, address string) (Identity, error) {
 	}
 	conn.Close()
 	return who, nil
+}
+
+// Role returns Options.Role of the node at an address. The errors are those of Identify, or of the connection.
+func (n *Net) Role(ctx context.Context, address string) (string, error) {
+	conn, _, err := n.open(ctx, address, forRole, nil)
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	conn.SetDeadline(time.Now().Add(handshakeTimeout))
+	role, err := bufio.NewReader(io.LimitReader(conn, maxRefusal)).ReadString('\n')
+	return strings.TrimSuffix(role, "\n"), cause(err)
 }
 
 // SetCluster makes the node a member of a cluster, or of none, now and after restarts. former are the IDs that the

@@ -227,7 +227,7 @@ func (m *member) listen(o replica.Options) error {
 	m.net, err = cluster.Listen(cluster.Options{
 		Self: self, Keys: keys, Listen: m.settings.Listen, Handler: m, Log: m.log, Preauth: m.node.preauth,
 		Admit: m.admit, Repair: m.serveRepair, OtherCluster: m.refusedOtherCluster, Held: true,
-		Opened: m.node.embedded.track,
+		Role: m.role(), Opened: m.node.embedded.track,
 	})
 	if err != nil {
 		return clusterListenError(m.settings.Listen, err)

@@ -2,8 +2,11 @@ package node
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -125,6 +128,9 @@ func several(t *testing.T, size int, changes ...func(*config.Config)) []*Node {
 	for i := range seeds {
 		seeds[i] = freeport.Addr()
 	}
+	slices.Sort(seeds) // as discovery sorts them
+	ctx, stop := context.WithCancel(t.Context())
+	t.Cleanup(stop)
 	nodes := make([]*Node, len(seeds))
 	var all sync.WaitGroup
 	for i := range nodes {
@@ -138,9 +144,10 @@ func several(t *testing.T, size int, changes ...func(*config.Config)) []*Node {
 			change(cfg)
 		}
 		all.Go(func() {
-			n, err := Start(t.Context(), cfg, logging.New())
+			n, err := Start(ctx, cfg, logging.New())
 			if err != nil {
 				t.Error(err)
+				stop() // the other nodes may wait for this node
 				return
 			}
 			nodes[i] = n
@@ -159,6 +166,20 @@ func several(t *testing.T, size int, changes ...func(*config.Config)) []*Node {
 		t.FailNow()
 	}
 	return nodes
+}
+
+// The first disk node founds the cluster, even if nodes of other kinds have lower addresses.
+func TestFounderIsADiskNode(t *testing.T) {
+	t.Parallel()
+	roles := map[string]string{"0@test": config.WitnessNode, "1@test": config.RAMNode}
+	nodes := several(t, 4, func(cfg *config.Config) {
+		cfg.Cluster.Role = cmp.Or(roles[cfg.NodeName], config.DiskNode)
+	})
+	for _, n := range nodes {
+		if first := n.member.Load().group.Registry()[0].Name; first != "2@test" {
+			t.Errorf("%s is in a cluster that %s has founded", n.Name(), first)
+		}
+	}
 }
 
 // A node can leave its cluster even if it only then detects that it is outdated.

@@ -1,9 +1,11 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/warrenmq/warren/internal/cluster"
@@ -66,7 +68,6 @@ func (m *member) findCluster(ctx context.Context, p seeds) (founds bool, join []
 		switch {
 		case errors.Is(err, cluster.ErrSelf):
 			there++
-			founds = founds || a == p.founder
 		case err != nil:
 			why = errors.Join(why, fmt.Errorf("%s: %w", a, err))
 		default:
@@ -82,8 +83,35 @@ func (m *member) findCluster(ctx context.Context, p seeds) (founds bool, join []
 		return false, join, nil
 	case there < p.least:
 		return false, nil, errors.Join(fmt.Errorf("%d of %d nodes are there", there, p.least), why)
-	case !founds && why == nil:
-		why = p.missing()
+	case len(p.founders) == 0:
+		return false, nil, cmp.Or(why, p.noFounder())
 	}
-	return founds, nil, why
+	why = m.mayFound(ctx, p.founders)
+	return why == nil, nil, why
+}
+
+// mayFound returns nil if this node is the first disk node among founders. RAM nodes and witnesses cannot found a
+// cluster. A node is passed over only if it says so itself, because a silent node may be founding a cluster.
+func (m *member) mayFound(ctx context.Context, founders []string) error {
+	listed := false // this node is among founders
+	for _, a := range founders {
+		role, err := m.net.Role(ctx, a)
+		switch {
+		case errors.Is(err, cluster.ErrSelf):
+			if m.role() == config.DiskNode {
+				return nil
+			}
+			listed = true
+		case err != nil:
+			return fmt.Errorf("%s: %w", a, err)
+		case role == config.DiskNode:
+			return fmt.Errorf("the node at %s has founded no cluster yet", a)
+		}
+	}
+	why := fmt.Sprintf("the first node of a cluster must be a disk node, and there is none at %s",
+		strings.Join(founders, ", "))
+	if listed {
+		return cluster.Refused(why)
+	}
+	return errors.New(why)
 }

@@ -15,7 +15,7 @@ import (
 // seeds are the result of discovery: the addresses at which the nodes of a cluster may be.
 type seeds struct {
 	addresses []string // without duplicates
-	founder   string   // address of the node that founds the cluster if there is none; "" if absent or unsure is set
+	founders  []string // the first disk node of these founds the cluster if there is none; empty if unsure is set
 	unsure    error
 	least     int // number of nodes that must have found each other before a cluster is founded
 }
@@ -45,11 +45,14 @@ func (m *member) findSeeds(ctx context.Context, s *seedSearch) (seeds, error) {
 	if err != nil || len(found) == 0 {
 		return seeds{}, err
 	}
-	p, same := seeds{addresses: found, founder: found[0], least: m.settings.Size}, s.found(found)
+	p, same := seeds{addresses: found, founders: found, least: m.settings.Size}, s.found(found)
 	if m.settings.ByDNS() && inPod() && m.net.Self().Cluster == (cluster.ID{}) {
 		founder, err := cluster.FirstOf(ctx, net.DefaultResolver, found, m.settings.Pods.First)
 		if err == nil || same < m.settings.RetryLimit { // some networks never answer reverse lookups
-			p.founder, p.unsure = founder, err
+			p.founders, p.unsure = nil, err
+			if founder != "" && err == nil {
+				p.founders = []string{founder}
+			}
 		}
 	}
 	return p, nil
@@ -79,7 +82,7 @@ func (m *member) pods(ctx context.Context, s *seedSearch) (p seeds, err error) {
 		named, _ := cluster.Discover(ctx, net.DefaultResolver, m.membership.Join, config.ClusterPort)
 		p.addresses = append(p.addresses, named...)
 	} else if founder, ok := cluster.Founder(pods, m.settings.Pods.First); ok {
-		p.founder = net.JoinHostPort(founder.IP, port)
+		p.founders = []string{net.JoinHostPort(founder.IP, port)}
 	}
 	p.least = max(m.settings.Size, len(pods))/2 + 1
 	// The second pod may not be started until this one is ready.
@@ -95,13 +98,10 @@ func (m *member) kubernetes() *cluster.Kubernetes {
 		CA: k.CA(), Cert: k.Cert, Key: k.Key, Insecure: k.Insecure}
 }
 
-// missing returns an error that describes the founder that the node is waiting for.
-func (p *seeds) missing() error {
+// noFounder returns an error that says why there are no founders.
+func (p *seeds) noFounder() error {
 	if p.unsure != nil {
 		return fmt.Errorf("founding node not known yet: %w", p.unsure)
 	}
-	if p.founder == "" {
-		return errors.New("no pod that may found a cluster yet: the first of a StatefulSet, or the service's only one")
-	}
-	return fmt.Errorf("the node at %s has founded no cluster yet", p.founder)
+	return errors.New("no pod that may found a cluster yet: the first of a StatefulSet, or the service's only one")
 }
