@@ -71,7 +71,8 @@ func TestSelectors(t *testing.T) {
 					t.Errorf("%s: explained as %+v", about, s)
 				}
 				found := make([]*Queue, 0, 3)
-				if testing.AllocsPerRun(1, func() { r.Route(tab, x, m, found) }) > 0 {
+				// Other goroutines' allocations count too. They vanish in the average of many runs.
+				if testing.AllocsPerRun(100, func() { r.Route(tab, x, m, found) }) > 0 {
 					t.Errorf("%s: routing allocates", about)
 				}
 			}

@@ -154,7 +154,7 @@ func outcome(t *testing.T, expression string, m *Message) string {
 		return "refused"
 	}
 	checkAccepted(t, s, m)
-	if n := testing.AllocsPerRun(1, func() { onStack := *m; s.Evaluate(&onStack, MaxSteps) }); n > 0 {
+	if n := testing.AllocsPerRun(20, func() { onStack := *m; s.Evaluate(&onStack, MaxSteps) }); n > 0 {
 		t.Errorf("%s allocates", s)
 	}
 	if s.selects(m) {
