@@ -1,9 +1,6 @@
 package mirror
 
-import (
-	"slices"
-	"time"
-)
+import "time"
 
 // Durations of a lease. The holder counts from its request, and the granter from its answer. The holder's duration is
 // the shorter one, by more than the two clocks can drift apart in that time.
@@ -19,40 +16,30 @@ const (
 // are by a clock that keeps running while the machine is suspended.
 //
 // After a suspension the node gets the latest decisions and a new lease in any order. So a lease counts only when the
-// node has applied all decisions that precede the grant.
-//
-// Each grant counts by itself. So a busy node that is always a few decisions behind keeps its lease.
+// node has applied its latest admission (Table.Boot). No later decision matters: a node loses a queue against its will
+// only by Table.Down, and then gets no lease before its next admission. So a busy node keeps its lease while it is
+// seconds behind.
 type Lease struct {
 	until   time.Duration
 	applied uint64
-	grants  []grant // that do not count yet
+
+	granted  time.Duration // becomes until once the node has applied the entry at admitted
+	admitted uint64
 }
 
-// A grant extends a Lease once the node has applied the decisions up to index.
-type grant struct {
-	until time.Duration
-	index uint64
-}
-
-// Renewed reports that the request made at the time asked was granted. index was the last entry of the consensus log at
-// that moment.
-func (l *Lease) Renewed(asked time.Duration, index uint64) {
-	l.grants = slices.DeleteFunc(l.grants, func(g grant) bool { return g.until <= asked })
-	l.grants = append(l.grants, grant{asked + LeaseHeld, index})
+// Renewed reports that the request made at the time asked was granted. admitted is the index of the node's latest
+// admission in the consensus log.
+func (l *Lease) Renewed(asked time.Duration, admitted uint64) {
+	l.granted, l.admitted = asked+LeaseHeld, admitted
 	l.Applied(l.applied)
 }
 
-// Applied reports that the node has applied the log up to index. Its groups must know of all entries that have deposed
-// the node.
+// Applied reports that the node's groups know the log up to index.
 func (l *Lease) Applied(index uint64) {
 	l.applied = index
-	l.grants = slices.DeleteFunc(l.grants, func(g grant) bool {
-		counts := l.applied >= g.index
-		if counts {
-			l.until = max(l.until, g.until)
-		}
-		return counts
-	})
+	if l.applied >= l.admitted {
+		l.until = max(l.until, l.granted)
+	}
 }
 
 // Valid reports whether the node may deliver now.

@@ -1,24 +1,21 @@
 package mirror
 
-import (
-	"testing"
-	"time"
-)
+import "testing"
 
-func TestLeaseOfNodeThatIsBehind(t *testing.T) {
+func TestLeaseAwaitsAdmission(t *testing.T) {
 	var l Lease
-	for i := range uint64(100) {
-		now := time.Duration(i) * LeaseRenew
-		l.Renewed(now, i+2)
-		l.Applied(i)
-		if l.Valid(now) != (i >= 2) || l.Valid(now+LeaseHeld-2*LeaseRenew) {
-			t.Fatalf("at %v the lease lasts until %v", now, l.Until())
-		}
+	l.Applied(4)
+	l.Renewed(0, 5)
+	if l.Valid(0) {
+		t.Error("the lease counts before the admission is applied")
 	}
-	for i := range time.Duration(100) {
-		l.Renewed((100+i)*LeaseRenew, 1000)
+	l.Applied(5)
+	if l.Until() != LeaseHeld {
+		t.Errorf("after the admission the lease lasts until %v", l.Until())
 	}
-	if n := len(l.grants); n > int(LeaseHeld/LeaseRenew) {
-		t.Errorf("a node that applies nothing keeps %d grants", n)
+	l.Renewed(LeaseGiven, 9) // the node was down meanwhile
+	l.Applied(8)
+	if l.Until() != LeaseHeld {
+		t.Errorf("before the readmission the lease lasts until %v", l.Until())
 	}
 }

@@ -198,7 +198,7 @@ func (n *simNode) register() {
 			return nil
 		}
 		n.loseOnlyCopies()
-		changes := t.Boot(m, n.role, BootInfo{Clean: n.clean, ClosedBy: n.closedBy})
+		changes := n.admit(t, BootInfo{Clean: n.clean, ClosedBy: n.closedBy})
 		n.w.schedule(w.delay(), func() {
 			if n.member() == m && n.up && !n.ready {
 				n.ready = true
@@ -216,6 +216,13 @@ func (n *simNode) register() {
 		return changes
 	})
 	n.later(300*time.Millisecond, n.register)
+}
+
+// admit is Table.Boot for the node's current process. The caller passes the result to simWorld.apply.
+func (n *simNode) admit(t *Table, info BootInfo) []Change {
+	changes := t.Boot(n.member(), n.role, info)
+	n.admitted = len(n.w.changes) + len(changes)
+	return changes
 }
 
 func (n *simNode) part(q *simQueueState) *simPart { return n.parts[q.n] }
@@ -282,7 +289,10 @@ func (w *simWorld) apply(f func(t *Table) []Change) {
 
 // learn has a node apply the decisions that it has not applied yet, if it hears of them.
 func (n *simNode) learn() {
-	if !n.ready || !n.w.quorate(n) {
+	if !n.w.calm && n.applied < len(n.w.changes) && n.w.rng.IntN(20) == 0 {
+		n.busyUntil = max(n.busyUntil, n.w.now+time.Duration(n.w.rng.Int64N(int64(2*LeaseGiven))))
+	}
+	if !n.ready || !n.w.quorate(n) || !n.w.calm && n.w.now < n.busyUntil {
 		return
 	}
 	if len(n.w.changes)-n.applied > 1 && n.w.rng.IntN(3) == 0 { // it is sent a snapshot
@@ -305,9 +315,12 @@ func (n *simNode) renew() {
 	w, asked := n.w, n.now()
 	w.command(n, func(t *Table) []Change {
 		w.grants.Renew(n.id(), w.now)
-		index := uint64(len(w.changes))
+		known, ok := t.Node(n.id())
+		granted, admitted := known.Up && known.Member == n.member(), n.admitted
 		n.later(w.delay(), func() {
-			n.lease.Renewed(asked, index)
+			if granted {
+				n.lease.Renewed(asked, uint64(admitted))
+			}
 			n.learn()
 			for _, p := range n.parts {
 				if p.serve != nil {
@@ -315,8 +328,8 @@ func (n *simNode) renew() {
 				}
 			}
 		})
-		if known, ok := t.Node(n.id()); ok && !known.Up && n.ready {
-			return t.Boot(n.member(), n.role, BootInfo{}) // it was only cut off
+		if ok && !known.Up && n.ready {
+			return n.admit(t, BootInfo{}) // it was only cut off
 		}
 		return nil
 	})

@@ -19,6 +19,8 @@ type simNode struct {
 	rate         float64  // of its clock
 	lease        Lease
 	applied      int                // decisions
+	admitted     int                // number of decisions at its latest admission
+	busyUntil    time.Duration      // it applies no decisions until then
 	stuck        time.Duration      // its disk hangs until then
 	broken       time.Duration      // its disk fails until then
 	clean        bool               // its process stopped in order

@@ -105,8 +105,11 @@ func (a StateMachine) nodeGone(n mirror.NodeID, p Placement) {
 		return
 	}
 	left := a.b.queuesWhere(func(q *Queue) bool {
+		if !q.used.Load() {
+			return false
+		}
 		d := p.Decision(mirror.GroupID(q.number))
-		return q.used.Load() && d != nil && d.Leader.Node == a.b.opt.Cluster.Self()
+		return d != nil && d.Leader.Node == a.b.opt.Cluster.Self()
 	})
 	if len(left) > 0 {
 		a.b.logState.background(func() { a.b.deleteUnusedLater(left) }) // ends with Stop, or when they are deleted

@@ -87,6 +87,7 @@ type process struct {
 	decided   chan struct{} // there is news; capacity 1
 	done      chan struct{}
 	applied   int
+	admitted  int // number of changes at its latest admission; guarded by the world's mu
 	first     bool
 
 	mu    sync.Mutex // guards lease
@@ -142,8 +143,13 @@ func (w *world) startAll() {
 	w.linkAll()
 }
 
-func (p *process) boot(t *mirror.Table) []mirror.Change {
-	return t.Boot(p.self, p.n.role, p.past)
+func (p *process) boot(t *mirror.Table) []mirror.Change { return p.admit(t, p.past) }
+
+// admit is Table.Boot, as an argument of world.apply.
+func (p *process) admit(t *mirror.Table, info mirror.BootInfo) []mirror.Change {
+	changes := t.Boot(p.self, p.n.role, info)
+	p.admitted = len(p.n.w.changes) + len(changes)
+	return changes
 }
 
 // open starts a node's process, which is not registered yet.
@@ -364,9 +370,8 @@ func (w *world) renew() {
 					continue
 				}
 				w.grants.Renew(n.id, now)
-				index := uint64(len(w.changes))
 				p.mu.Lock()
-				p.lease.Renewed(p.now(), index)
+				p.lease.Renewed(p.now(), uint64(p.admitted))
 				p.mu.Unlock()
 				p.news()
 			} else if ok && known.Up && !w.lenient && w.grants.Expired(n.id, now) {
@@ -378,7 +383,7 @@ func (w *world) renew() {
 			w.apply(nil, func(t *mirror.Table) []mirror.Change { return t.Down(over...) })
 		}
 		for _, p := range back {
-			p.propose(func(t *mirror.Table) []mirror.Change { return t.Boot(p.self, p.n.role, mirror.BootInfo{}) })
+			p.propose(func(t *mirror.Table) []mirror.Change { return p.admit(t, mirror.BootInfo{}) })
 		}
 		time.Sleep(mirror.LeaseRenew)
 	}

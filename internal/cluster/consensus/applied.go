@@ -80,9 +80,7 @@ func (g *Group) isUp(m mirror.Member) bool {
 
 // progress answers callProgress, in the form that awaitApplied takes.
 func (g *Group) progress() []byte {
-	g.state.mu.RLock()
-	defer g.state.mu.RUnlock()
-	return binary.AppendUvarint(nil, g.state.reported)
+	return binary.AppendUvarint(nil, g.state.reported.Load())
 }
 
 // awaitApplied returns when this node has applied the log up to the index in req.
@@ -94,7 +92,7 @@ func (g *Group) awaitApplied(ctx context.Context, req []byte) error {
 	s := g.state
 	for {
 		s.mu.Lock()
-		if s.reported >= index {
+		if s.reported.Load() >= index {
 			s.mu.Unlock()
 			return nil
 		}

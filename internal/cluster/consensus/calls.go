@@ -73,11 +73,9 @@ func (g *Group) askLeader(ctx context.Context, what byte, body []byte) (answer [
 	others := g.options.Join
 	if !g.joins() {
 		others = nil
-		g.state.mu.RLock()
-		for _, n := range g.state.reg.Nodes {
+		for _, n := range g.state.nodes().Nodes {
 			others = append(others, n.Who.Node)
 		}
-		g.state.mu.RUnlock()
 	}
 	err = errNoLeader
 	for _, id := range others {

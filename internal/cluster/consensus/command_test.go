@@ -23,7 +23,7 @@ func TestEqualRequestsShareCommand(t *testing.T) {
 		t.Errorf("%d commands for the requests of two leaders", len(commands))
 	}
 	for _, c := range commands {
-		if _, err := s.decide(cluster.Identity{}, c[0], c[1:]); err != nil {
+		if _, err := s.decide(1, cluster.Identity{}, c[0], c[1:]); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -16,12 +16,12 @@ type commandEffect struct {
 	notify func(Placement)
 }
 
-// decide applies any command other than define. c is the command without its kind. The caller holds the mutex, as for
-// all methods in this file.
-func (s *state) decide(from cluster.Identity, kind byte, c []byte) (commandEffect, error) {
+// decide applies any command other than define, from the entry at index. c is the command without its kind. The caller
+// holds the mutex, as for all methods in this file.
+func (s *state) decide(index uint64, from cluster.Identity, kind byte, c []byte) (commandEffect, error) {
 	switch kind {
 	case boot:
-		return s.applyBoot(from, c)
+		return s.applyBoot(index, from, c)
 	case forget:
 		return s.applyForget(from.Node, c)
 	case removable:
@@ -47,7 +47,7 @@ func (s *state) decide(from cluster.Identity, kind byte, c []byte) (commandEffec
 }
 
 // applyBoot admits a new node or a new process of a node, or readmits a process whose lease has expired.
-func (s *state) applyBoot(from cluster.Identity, c []byte) (e commandEffect, err error) {
+func (s *state) applyBoot(index uint64, from cluster.Identity, c []byte) (e commandEffect, err error) {
 	var role, was uint64
 	c, err = readUvarints(c, &role, &was)
 	if err != nil || mirror.Role(role) > mirror.Witness {
@@ -67,6 +67,7 @@ func (s *state) applyBoot(from cluster.Identity, c []byte) (e commandEffect, err
 	if err != nil {
 		return e, err
 	}
+	node.Admitted = index
 	m := node.Member()
 	if founds {
 		e.notify = func(p Placement) {

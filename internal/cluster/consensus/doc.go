@@ -43,8 +43,8 @@
 //     treats every lease as just renewed (Group.currentLeaderLoop).
 //  5. The leader marks a node as down only when its lease has expired (leaderLoop.checkNodes), or its process has ended
 //     (Group.findEnded). A node that marks itself as down gives up its lease first (Group.Retire).
-//  6. A lease counts only when the node's queues know all earlier decisions that have deposed them (Group.decided). A
-//     renewal waits neither for an entry in flight nor for the queues (leaderLoop.commit).
+//  6. A lease counts only when the node's queues know all decisions up to its latest admission (Group.decided). A
+//     renewal waits neither for an entry in flight nor for the queues (leaderLoop.commit, nodeView).
 //  7. The nodes with leases reach each other, and keep up with the log (leaderLoop.deniesLease).
 //  8. Raft does not run on a log that is known to have lost entries or votes (Log.CatchUp). No leader can make a node
 //     delete an entry that the node knows to be committed (logStore.DeleteRange).

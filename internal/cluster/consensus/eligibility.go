@@ -46,6 +46,7 @@ func (p *progress) late(t, limit time.Duration) bool { return p.lacks > 0 && t-p
 // long only if the disk hangs or is full.
 const (
 	appliesWithin = mirror.LeaseGiven
+	timePerQueue  = 100 * time.Microsecond // is added to appliesWithin, because one entry may change all queues
 	writesWithin  = 500 * time.Millisecond
 )
 
@@ -56,14 +57,12 @@ const linkTime = 2 * mirror.LeaseHeld
 func (g *Group) renewal() []byte {
 	var missing []uint64
 	ready := now()-g.opened > linkTime
-	g.state.mu.RLock()
-	applied := g.state.reported
-	for _, n := range g.state.reg.Nodes {
+	applied := g.state.reported.Load()
+	for _, n := range g.state.nodes().Nodes {
 		if ready && n.Who.Node != g.self.Node && !g.net.Reaches(n.Who.Node) {
 			missing = append(missing, uint64(n.Number))
 		}
 	}
-	g.state.mu.RUnlock()
 	return pack(nil, g.who(), newCommand(0, append([]uint64{applied, g.raft.LastIndex()}, missing...)...)[1:])
 }
 
@@ -83,21 +82,22 @@ func parseRenewal(body []byte) (who cluster.Identity, applied, has uint64, missi
 	return who, applied, has, missing, errors.Join(err, who.UnmarshalText(items[0]))
 }
 
-// recordRenewal records a node's renewal request. The caller holds the state's mutex.
-func (c *leaderLoop) recordRenewal(n mirror.NodeID, applied, has uint64, missing []mirror.NodeID, t time.Duration) {
+// recordRenewal records a node's renewal request. decided is the index of the last entry.
+func (c *leaderLoop) recordRenewal(
+	n mirror.NodeID, applied, has, decided uint64, missing []mirror.NodeID, t time.Duration,
+) {
 	one := c.lastRenewals[n]
 	one.at, one.missing = t, missing
-	one.applied.reached(applied, c.g.state.index, t)
-	one.written.reached(has, c.g.state.index, t)
+	one.applied.reached(applied, decided, t)
+	one.written.reached(has, decided, t)
 	c.lastRenewals[n] = one
 }
 
 // deniesLease reports whether a node is denied a lease: because the node has lagged behind the log for too long, or has
-// no link with a node of a higher rank. The ranks are the group's leader, then nodes with queues, then witnesses. The
-// caller holds the state's mutex.
-func (c *leaderLoop) deniesLease(n mirror.NodeID, t time.Duration) bool {
+// no link with a node of a higher rank. The ranks are the group's leader, then nodes with queues, then witnesses.
+func (c *leaderLoop) deniesLease(v *nodeView, n mirror.NodeID, t time.Duration) bool {
 	one := c.lastRenewals[n]
-	if one.applied.late(t, appliesWithin) || one.written.late(t, writesWithin) {
+	if one.applied.late(t, appliesWithin+time.Duration(v.queues)*timePerQueue) || one.written.late(t, writesWithin) {
 		return true
 	}
 	if len(one.missing) == 0 {
@@ -112,7 +112,7 @@ func (c *leaderLoop) deniesLease(n mirror.NodeID, t time.Duration) bool {
 		}
 		return 2
 	}
-	nodes := slices.Clone(c.g.state.reg.Nodes)
+	nodes := slices.Clone(v.Nodes)
 	slices.SortStableFunc(nodes, func(a, b Node) int { return cmp.Compare(rank(a), rank(b)) })
 	var together []mirror.NodeID
 	for _, one := range nodes {

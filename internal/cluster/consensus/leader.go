@@ -32,7 +32,7 @@ type request struct {
 func (r *request) size() int { return len(r.body) }
 
 type reply struct {
-	body []byte // for a bundle: a receipt. For a renewal: the index of the last command in the log
+	body []byte // for a bundle: a receipt. For a renewal: Node.Admitted
 	err  error
 }
 
@@ -269,28 +269,26 @@ func (c *leaderLoop) renew(body []byte) reply {
 	if err != nil {
 		return reply{err: cluster.Refused(err.Error())}
 	}
-	s := c.g.state
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	if err := s.reg.admit(who); err != nil {
+	v := c.g.state.nodes()
+	if err := v.admit(who); err != nil {
 		return reply{err: err}
 	}
-	n := s.reg.find(who.Node)
+	n := v.find(who.Node)
 	if n == nil || !n.Who.Is(who) {
 		return reply{err: errDown}
 	}
-	c.g.store.history.noteStored(who.Node, min(applied, s.index))
+	c.g.store.history.noteStored(who.Node, min(applied, v.index))
 	t := now()
-	c.recordRenewal(n.Number, applied, has, missing, t)
-	if c.deniesLease(n.Number, t) || slices.Contains(c.failing, uint64(n.Number)) {
+	c.recordRenewal(n.Number, applied, has, v.index, missing, t)
+	if c.deniesLease(v, n.Number, t) || slices.Contains(c.failing, uint64(n.Number)) {
 		return reply{err: errNoLeader}
 	}
-	if m, _ := s.table.Node(n.Number); !m.Up {
+	if !slices.Contains(v.up, n.Number) {
 		return reply{err: errDown}
 	}
 	c.leases.Renew(n.Number, t)
 	c.renewedAt[n.Number] = t
-	return reply{body: binary.AppendUvarint(nil, s.index)}
+	return reply{body: binary.AppendUvarint(nil, n.Admitted)}
 }
 
 // failOver starts the failover from a node whose process has ended.

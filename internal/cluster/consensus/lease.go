@@ -38,7 +38,6 @@ func (g *Group) keepLease() {
 		was = clean
 	}
 	g.awaitReplay(ctx)
-	g.tasks.Go(func() { g.renewWhileLoading(ctx) }) // ends with ctx
 	err := g.boot(ctx, was)
 	if g.ctx.Err() != nil {
 		return
@@ -83,6 +82,8 @@ func (g *Group) awaitReplay(ctx context.Context) {
 		return // a new node gets the log only after its admission, and a leader admits nobody before its own replay
 	}
 	ask, stop := context.WithTimeout(ctx, mirror.LeaseHeld)
+	for !g.net.Reaches(leader) && ask.Err() == nil && g.pause() { // raft's own connections may come before the link
+	}
 	index, err := g.ask(ask, leader, []byte{CallPrefix, callProgress})
 	stop()
 	for err == nil && ctx.Err() == nil && g.leader() == leader && g.state.faulted() == nil {
@@ -95,17 +96,14 @@ func (g *Group) awaitReplay(ctx context.Context) {
 	}
 }
 
-// renewWhileLoading keeps the leader from marking this node as down while the first call of Queues.Decided opens the
-// node's queues. The node does not use these leases.
+// renewWhileLoading keeps the leader from marking this node as down between its admission and the end of boot. In that
+// time the node applies earlier entries, and opens its queues. The node does not use these leases.
 func (g *Group) renewWhileLoading(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(pulse.Until(mirror.LeaseRenew)):
-		}
-		if g.Self() == (mirror.Member{}) {
-			continue
 		}
 		ask, stop := context.WithTimeout(ctx, mirror.LeaseHeld/2)
 		if _, err := g.askLeader(ask, callRenewal, g.renewal()); err != nil {
@@ -115,7 +113,11 @@ func (g *Group) renewWhileLoading(ctx context.Context) {
 	}
 }
 
+// boot proposes this node's admission, and returns when the node has applied it.
 func (g *Group) boot(ctx context.Context, was uint64) error {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	g.tasks.Go(func() { g.renewWhileLoading(ctx) }) // ends with ctx
 	o := &g.options
 	closedBy := newCommand(0, o.ClosedBy.Number())[1:]
 	command := pack(newCommand(boot, uint64(o.Role), was|checked), []byte(o.Name), []byte(o.Address), closedBy)
@@ -151,12 +153,12 @@ func (g *Group) renew() {
 		}
 		return
 	}
-	var index uint64
+	var admitted uint64
 	if err == nil {
-		_, err = readUvarints(answer, &index)
+		_, err = readUvarints(answer, &admitted)
 	}
 	if err == nil {
-		g.changeLease(func(l *mirror.Lease) { l.Renewed(asked, index) })
+		g.changeLease(func(l *mirror.Lease) { l.Renewed(asked, admitted) })
 	}
 }
 
@@ -178,20 +180,12 @@ func (g *Group) changeLease(f func(*mirror.Lease)) {
 }
 
 // decided is called by the state machine after each entry.
-//
-// The queues may need seconds for an entry that changes all of them, so the entry counts for the lease first. That is
-// safe: an entry takes queues from a node against its will only if the entry leaves the node down. The node is then
-// granted no lease before a later entry, and by then its queues know of this entry. A snapshot stands for many entries,
-// so it counts only afterwards.
 func (g *Group) decided(index uint64, changes []mirror.Change, all bool) {
 	g.store.history.noteStored(g.self.Node, index)
-	if all {
-		g.options.Queues.Decided(index, changes, true)
+	if all || len(changes) > 0 {
+		g.options.Queues.Decided(index, changes, all)
 	}
 	g.changeLease(func(l *mirror.Lease) { l.Applied(index) })
-	if !all && len(changes) > 0 {
-		g.options.Queues.Decided(index, changes, false)
-	}
 }
 
 // halt ends the lease for good, because the node's state differs from that of the others.

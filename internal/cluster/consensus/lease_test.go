@@ -58,6 +58,53 @@ func leasesDuringFailover(t *testing.T) bool {
 	return down && all(func(g *Group) bool { return time.Duration(g.until.Load()) > asked+mirror.LeaseHeld })
 }
 
+// A node keeps its lease while it lacks the latest entries, and while an entry holds its state's mutex.
+func TestLeaseOfBusyNode(t *testing.T) {
+	for range 20 { // an attempt fails if the machine is so slow that the node counts as stuck
+		w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
+		busy, leader := w.follower().group.Load(), w.leader().group.Load()
+		busy.state.mu.Lock()
+		_, err := leader.Propose(w.ctx)
+		asked := now()
+		renewed := func() bool { return time.Duration(busy.until.Load()) > asked+mirror.LeaseHeld }
+		wait.Until(t, "it ends", func() bool { return renewed() || now() > asked+2*appliesWithin })
+		ok := err == nil && renewed()
+		busy.state.mu.Unlock()
+		for _, n := range w.nodes {
+			w.stop(n)
+		}
+		if ok {
+			return
+		}
+	}
+	t.Error("the lease is not renewed")
+}
+
+// A node that was down has no lease until its queues know that, although the leader has granted a lease.
+func TestNoLeaseBeforeQueuesAreDeposed(t *testing.T) {
+	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
+	n, leader := w.follower(), w.leader().group.Load()
+	g := n.group.Load()
+	self := g.Self().Node
+	w.propose(n, create(1, mirror.All, self))
+	admitted := func() uint64 { return leader.state.nodes().find(g.self.Node).Admitted }
+	first := admitted()
+	goOn := n.queue.stall(t)
+	if _, err := leader.Propose(w.ctx, newCommand(silent, uint64(self))); err != nil {
+		t.Fatal(err)
+	}
+	wait.Until(t, "the node is readmitted", func() bool { return admitted() > first })
+	readmitted := now()
+	for range 3 {
+		g.renew()
+	}
+	if time.Duration(g.until.Load()) > readmitted+mirror.LeaseHeld {
+		t.Error("the node has a new lease, and still believes that it leads its queue")
+	}
+	goOn()
+	w.until(n, func() bool { return time.Duration(g.until.Load()) > readmitted+mirror.LeaseHeld })
+}
+
 // The leader grants no lease to a node that its entry in flight marks as down.
 func TestNoLeaseForFailingNode(t *testing.T) {
 	w := newWorld(t, mirror.Disk)

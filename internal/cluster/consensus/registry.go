@@ -26,7 +26,8 @@ type Node struct {
 	Name    string // name for operators and policies
 	Address string // where other nodes reach it; "" if it gave none
 
-	Last uint64 // number of this incarnation's last applied bundle
+	Last     uint64 // number of this incarnation's last applied bundle
+	Admitted uint64 // log index of the node's latest admission or readmission; see mirror.Lease
 }
 
 // Member returns the node's identity in package mirror.

@@ -3,6 +3,7 @@ package consensus
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -28,12 +29,43 @@ type state struct {
 	// state takes no further entries, and makes no snapshot that would replace the failed entry.
 	fault atomic.Pointer[error]
 
-	mu       sync.RWMutex // guards the fields below; only raft's goroutine changes them, except moved
-	index    uint64       // last applied entry
-	reg      registry
-	table    *mirror.Table
-	reported uint64        // last entry reported to Definitions and Queues
-	moved    chan struct{} // closed when reported rises; nil if nobody waits
+	view     atomic.Pointer[nodeView] // nil before the first entry; see nodes
+	reported atomic.Uint64            // last entry reported to Definitions and Queues; stored with mu held
+
+	mu    sync.RWMutex // guards the fields below; only raft's goroutine changes them, except moved
+	index uint64       // last applied entry
+	reg   registry
+	table *mirror.Table
+	moved chan struct{} // closed when reported rises; nil if nobody waits
+}
+
+// A nodeView is the part of the state that leases depend on, after one entry. It is immutable. Renewals must not wait
+// for the state's mutex, which is held for a long time while an entry changes very many queues.
+type nodeView struct {
+	registry        // only Nodes and Forgotten
+	index    uint64 // of the entry
+	up       []mirror.NodeID
+	queues   int
+}
+
+// nodes returns the view after the last applied entry. Any goroutine may call it.
+func (s *state) nodes() *nodeView {
+	if v := s.view.Load(); v != nil {
+		return v
+	}
+	return new(nodeView)
+}
+
+// publishView makes the current state the result of nodes. The caller holds the mutex.
+func (s *state) publishView() {
+	v := &nodeView{index: s.index, queues: s.table.Len()}
+	v.Nodes, v.Forgotten = slices.Clone(s.reg.Nodes), slices.Clone(s.reg.Forgotten)
+	for n := range s.table.Nodes {
+		if n.Up {
+			v.up = append(v.up, n.Node)
+		}
+	}
+	s.view.Store(v)
 }
 
 // A result is the outcome of one proposal.
@@ -171,6 +203,7 @@ func (s *state) faulted() error {
 func (s *state) report(index uint64, changes []mirror.Change) {
 	s.mu.Lock()
 	s.index = index
+	s.publishView()
 	n := s.reg.find(s.self.Node)
 	first := !s.serves && n != nil && n.Who.Is(s.self)
 	if first {
@@ -182,7 +215,7 @@ func (s *state) report(index uint64, changes []mirror.Change) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.reported = index
+	s.reported.Store(index)
 	if s.moved != nil {
 		close(s.moved)
 		s.moved = nil
@@ -255,7 +288,7 @@ func (s *state) command(index uint64, from cluster.Identity, c []byte, place *pl
 		return v, err
 	}
 	s.mu.Lock()
-	e, err := s.decide(from, c[0], c[1:])
+	e, err := s.decide(index, from, c[0], c[1:])
 	s.mu.Unlock()
 	place.changes = append(place.changes, e.changes...)
 	if e.notify != nil {
