@@ -148,7 +148,7 @@ func (s *Store) writePiece() error {
 	f := w.file
 	// The body has to be complete before the commits of other queues fill the segment.
 	commitsLeft := max((f.room()-int64(s.opt.CommitMax))/int64(max(s.commit.bytes, 1)), 1)
-	piece := max(s.opt.CommitMax/2, int(int64(w.body.m.content()-int(w.ref.size))/commitsLeft))
+	piece := max(s.opt.CommitMax/4, int(int64(w.body.m.content()-int(w.ref.size))/commitsLeft))
 	out := encoder{f: f, at: w.ref.end()}
 	for piece > 0 && len(w.rest) > 0 {
 		part := w.rest[0][:min(piece, len(w.rest[0]))]
