@@ -76,11 +76,13 @@ func (j *job) batchSize() int {
 }
 
 // receive returns a closed channel with up to n deliveries. The channel has fewer if other consumers have emptied the
-// queue.
+// queue, or if the other messages wait for their keys.
 func (j *job) receive(n int) (<-chan amqp.Delivery, error) {
 	batch := make(chan amqp.Delivery, n)
 	defer close(batch)
-	if j.queue.AutoDelete { // cancelling a consumer would delete the queue, with any new messages
+	// Cancelling a consumer would delete an auto-delete queue, with any new messages. And a consumer cannot tell that
+	// the remaining messages wait for their keys, which its own batch holds.
+	if j.queue.AutoDelete || j.queue.hasKeys() {
 		return batch, j.get(batch)
 	}
 	if err := j.source.Qos(n, 0, false); err != nil {
@@ -108,7 +110,7 @@ func (j *job) receive(n int) (<-chan amqp.Delivery, error) {
 	return batch, waited
 }
 
-// get fills batch by basic.get, until the queue is empty.
+// get fills batch by basic.get, until the queue gives no message.
 func (j *job) get(batch chan<- amqp.Delivery) error {
 	for len(batch) < cap(batch) && j.ctx.Err() == nil {
 		d, ok, err := j.source.Get(j.queue.Name, false)

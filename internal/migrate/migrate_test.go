@@ -140,6 +140,29 @@ func TestIDs(t *testing.T) {
 	}
 }
 
+// TestKeys checks that a batch does not wait for messages whose keys it holds itself.
+func TestKeys(t *testing.T) {
+	const messages = 200 // with a wait for each, the test would not end in time
+	old, here := linktest.Start(t, "old"), linktest.Start(t, "here")
+	_, err := old.Channel().QueueDeclare("q", true, false, false, false, amqp.Table{"x-message-group": "routing_key"})
+	old.Must(err)
+	old.Put("", "q", 0, messages)
+	m, said, end := ends{guestAt + address(old), old.Addr, guestAt + address(here), "/"}.migration()
+	defer end()
+	ctx, stop := context.WithTimeout(t.Context(), wait.Limit)
+	defer stop()
+	if err := errors.Join(m.From(ctx), m.Back(ctx)); err != nil {
+		t.Fatalf("%v\n%s", err, said)
+	}
+	says(t, said, "200 messages moved to this broker", "200 messages moved to the old broker")
+	ch := old.Channel()
+	for i := range messages {
+		if d, _, err := ch.Get("q", true); err != nil || string(d.Body) != fmt.Sprint(i) {
+			t.Fatalf("message %d is %q: %v", i, d.Body, err)
+		}
+	}
+}
+
 // TestTransactions checks that messages with an x-transaction-id of their own are not held back, and that undecided
 // transactions are reported on the way back.
 func TestTransactions(t *testing.T) {

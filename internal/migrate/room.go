@@ -43,6 +43,17 @@ func (q *queue) settings(key string) (argument, policy any) {
 	return arguments["x-"+key], definition[key]
 }
 
+// hasKeys reports whether q delivers the messages of each key one after the other. A queue with a single active
+// consumer does not.
+func (q *queue) hasKeys() bool {
+	group, policy := q.settings("message-group")
+	if group == nil {
+		group = policy
+	}
+	single, _ := q.settings("single-active-consumer")
+	return group != nil && group != false && single != true
+}
+
 // limit returns the lower of the values for a key, -1 if there is none.
 func (q *queue) limit(key string) int64 {
 	lowest := int64(-1)
