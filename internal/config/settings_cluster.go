@@ -127,7 +127,7 @@ func clustering() []Setting {
 			Set: setDiscovery},
 		{Key: "cluster_formation.classic_config.nodes.$n",
 			Doc: "Another node: its name, `rabbit@host`, or host:port. " +
-				"If there is no cluster yet, the node whose address sorts first creates it.",
+				"If there is no cluster yet, the disk node whose address sorts first creates it.",
 			Set: func(c *Config, _, value string) error {
 				if _, host, ok := strings.Cut(value, "@"); ok {
 					value = host

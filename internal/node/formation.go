@@ -93,7 +93,6 @@ func (m *member) findCluster(ctx context.Context, p seeds) (founds bool, join []
 // mayFound returns nil if this node is the first disk node among founders. RAM nodes and witnesses cannot found a
 // cluster. A node is passed over only if it says so itself, because a silent node may be founding a cluster.
 func (m *member) mayFound(ctx context.Context, founders []string) error {
-	listed := false // this node is among founders
 	for _, a := range founders {
 		role, err := m.net.Role(ctx, a)
 		switch {
@@ -101,17 +100,12 @@ func (m *member) mayFound(ctx context.Context, founders []string) error {
 			if m.role() == config.DiskNode {
 				return nil
 			}
-			listed = true
 		case err != nil:
 			return fmt.Errorf("%s: %w", a, err)
 		case role == config.DiskNode:
 			return fmt.Errorf("the node at %s has founded no cluster yet", a)
 		}
 	}
-	why := fmt.Sprintf("the first node of a cluster must be a disk node, and there is none at %s",
+	return fmt.Errorf("the first node of a cluster must be a disk node, and there is none at %s",
 		strings.Join(founders, ", "))
-	if listed {
-		return cluster.Refused(why)
-	}
-	return errors.New(why)
 }
