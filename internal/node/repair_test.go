@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -469,6 +470,48 @@ func TestOnlyMemberWithoutDefinitions(t *testing.T) {
 	m.restore(backup, consensus.Folder)
 	startMembers(m)()
 	m.check("0@test", "the last agreed changes may be lost")
+}
+
+// Nodes that have all lost their definitions say so. A backup on one node repairs all. Without a backup, a new broker
+// takes the messages.
+func TestAllMembersWithoutDefinitions(t *testing.T) {
+	all := newMembers(t, 3)
+	stopMembers(all...)
+	backup := all[0].image()
+	for _, m := range all {
+		m.restore(nil, consensus.Folder)
+	}
+	rescuer := &testMember{t: t, cfg: local(t.TempDir())}
+	messages := all[1].image()
+	delete(messages, "messages/"+cluster.IdentityFile)
+	must(t, os.Mkdir(rescuer.path("messages"), 0o700))
+	rescuer.restore(messages, "messages")
+	startMembers(rescuer)()
+	defer stopMembers(rescuer)
+	ch := rescuer.declare("1@test")
+	wait.Until(t, "the message's return", func() bool {
+		_, ok, err := ch.Get("1@test", true)
+		must(t, err)
+		return ok
+	})
+
+	started := startMembers(all[1:]...)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	ended := make(chan struct{})
+	go func() { // ends with ctx
+		defer close(ended)
+		Start(ctx, all[0].cfg, logging.New())
+	}()
+	wait.Until(t, "the advice", func() bool { return all[1].said("no node has the definitions") })
+	stop()
+	<-ended
+	all[0].restore(backup, consensus.Folder)
+	startMembers(all[0])()
+	started()
+	for _, m := range all {
+		m.check("0@test")
+	}
 }
 
 // trimZeros returns data without the zeros at its end. Preallocated files have many megabytes of them, which

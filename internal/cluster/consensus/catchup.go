@@ -112,6 +112,16 @@ func (c *reportSet) lacksPeers(checkpoint cluster.Checkpoint) bool {
 	return false
 }
 
+// allLost reports whether all nodes of the checkpoint have answered, and no log has any entry.
+func (c *reportSet) allLost(checkpoint cluster.Checkpoint) bool {
+	for id := range checkpoint.Peers {
+		if c.reports[id] == nil {
+			return false
+		}
+	}
+	return len(checkpoint.Peers) > 0 && c.reports[c.best()].Last.Index == 0
+}
+
 // A voterCount counts the voters in the configuration of the greatest log.
 type voterCount struct {
 	member       bool // this node is in the configuration
@@ -177,6 +187,7 @@ type catchUp struct {
 
 	timeout                        time.Duration // for absent voters
 	began, majoritySince, reminded time.Duration
+	saidAllLost                    bool
 }
 
 // CatchUp compares the log with those of the other nodes and repairs it, by the rules above. When raft may use the log,
@@ -371,6 +382,12 @@ func (c *catchUp) wait(discovered bool) error {
 	case alone && c.reports[c.self].Last.Index == 0:
 		return fmt.Errorf("%w. This node knows of no other node that has the definitions: "+
 			"restore %s from a backup", c.fault, filepath.Join(c.options.Dir, Folder))
+	case c.allLost(c.checkpoint):
+		if !c.saidAllLost {
+			c.options.Log.Error("no node has the definitions: restore them on one node from a backup. " +
+				"See \"Damaged definitions\" in docs/guides/clustering.md")
+		}
+		c.saidAllLost = true
 	case now()-c.reminded < remindEvery:
 		return nil
 	case c.fault != nil:
