@@ -185,7 +185,9 @@ func TestLargeMessage(t *testing.T) {
 	}
 	r.c.Close()
 	wait.Until(t, "the connection is gone", func() bool { return h.transport.Connections() == 0 })
-	if p := peak(); p > heap+150<<20 {
+	// The peak includes garbage. With the race detector a sync.Pool drops a quarter of its buffers, and the message
+	// passes through pooled buffers three times. A second copy would still exceed the limit.
+	if p := peak(); p > heap+size*19/10 {
 		t.Errorf("the heap grew to %d MiB for a message of %d MiB", p>>20, size>>20)
 	}
 	if now := heapBytes(); now > heap+4<<20 {
