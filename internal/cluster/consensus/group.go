@@ -328,9 +328,7 @@ func (g *Group) Votes() bool {
 
 // Admit is for cluster.Options. It refuses removed nodes, and incarnations older than the recorded incarnation.
 func (g *Group) Admit(who cluster.Identity) error {
-	g.state.mu.RLock()
-	defer g.state.mu.RUnlock()
-	return g.state.reg.admit(who)
+	return g.state.nodes().admit(who) // without the mutex: a new leader needs connections for its heartbeats at once
 }
 
 // Self returns this node's number and incarnation as recorded by the group, or zeros if they are not recorded yet.

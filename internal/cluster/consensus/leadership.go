@@ -46,10 +46,18 @@ func (c *leaderLoop) handleRenewal(r *request) {
 	}
 }
 
+// handleHeartbeat grants the leases that have waited for a heartbeat. If the answer was so slow that it is too old for
+// the latest request, handleHeartbeat sends heartbeats again: nothing else does that while an entry is in flight.
 func (c *leaderLoop) handleHeartbeat(p heartbeatResult) {
 	c.check.inFlight[p.node] = false
-	if !p.failed {
-		c.grantLeases()
+	if p.failed {
+		return
+	}
+	c.grantLeases()
+	sent := c.g.transport.confirmed(raft.ServerID(p.node.String()), c.term)
+	tooLate := func(r *request) bool { return r.at-sent > maxConfirmationAge }
+	if slices.ContainsFunc(c.waitingRenewals, tooLate) {
+		c.checkLeadership()
 	}
 }
 
@@ -132,7 +140,8 @@ func (c *leaderLoop) checkLeadership() {
 			var answer raft.AppendEntriesResponse
 			to := id.String()
 			err := c.g.transport.heartbeat(raft.ServerID(to), raft.ServerAddress(to), &heartbeat, &answer)
-			c.check.results <- heartbeatResult{node: id, failed: err != nil}
+			failed := err != nil || !answer.Success || answer.Term != heartbeat.Term
+			c.check.results <- heartbeatResult{node: id, failed: failed}
 		})
 	}
 }
