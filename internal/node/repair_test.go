@@ -138,15 +138,29 @@ func (m *testMember) check(queue string, texts ...string) {
 type image map[string][]byte
 
 // image reads the node's data folder. Of a running node that is idle, the image is what a kill would leave. The log of
-// an idle node shrinks, and an image from that moment could have neither the old nor the new file of a message. So
-// image reads the folder again until the message log has stayed the same.
+// an idle node shrinks, and an image from that moment could have neither the old nor the new file of a message. And
+// the files of the definitions would contradict each other if an entry were written between their reads. So image reads
+// the folder again until both logs have stayed the same.
 func (m *testMember) image() image {
 	for {
 		before := m.messageFiles()
-		if files := m.readFiles(); slices.Equal(before, m.messageFiles()) {
+		if files := m.readFiles(); slices.Equal(before, m.messageFiles()) && m.hasDefinitions(files) {
 			return files
 		}
 	}
+}
+
+// hasDefinitions reports whether the files of the definitions still have their content in the image. They are mapped
+// into memory, so their times do not show a change.
+func (m *testMember) hasDefinitions(files image) bool {
+	for name, data := range files {
+		if strings.HasPrefix(name, consensus.Folder+"/") {
+			if now, _ := os.ReadFile(m.path(name)); !bytes.Equal(now, data) {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // messageFiles returns the name and the time of the last change of each file of the message log.
