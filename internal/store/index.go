@@ -77,7 +77,6 @@ type index struct {
 	chunks      []*chunk
 	head        int // position of the first chunk in use
 	holes       int // nil chunks after head
-	found       int // position of the last chunk that find has found; it may be outdated
 	count       int
 	bytes       int64 // total size of the records
 	body        int64 // total size of the messages' content
@@ -312,14 +311,9 @@ func (x *index) shrunk(c *chunk) *chunk {
 
 // find returns the position of the chunk that holds seq, if seq is live.
 func (x *index) find(seq uint64) (i int, ok bool) {
-	// The cleaner asks for each message of a file in turn, so most calls end in the chunk of the previous call.
-	i = x.found
-	if i < x.head || i >= len(x.chunks) || x.chunks[i] == nil || seq < x.chunks[i].base || seq > x.chunks[i].last() {
-		i = x.seek(seq)
-		if i == len(x.chunks) || seq < x.chunks[i].base {
-			return 0, false
-		}
-		x.found = i
+	i = x.seek(seq)
+	if i == len(x.chunks) || seq < x.chunks[i].base {
+		return 0, false
 	}
 	c := x.chunks[i]
 	if c.slots == nil {
