@@ -136,18 +136,27 @@ func inPlace(f File, size int64) error {
 	return nil
 }
 
-// readMetadata reads what recovery would read of f, and returns an error if some of it is damaged.
-func (f *file) readMetadata(sealed bool) error {
-	disk, b := direct{f.f}, make([]byte, dataStart)
-	if n, err := disk.ReadAt(b, 0); n < len(b) {
-		return fmt.Errorf("%w: %w", errHead, err)
+// checkHead returns the second copy of f's head, or an error if one of the copies is damaged on the disk.
+func (f *file) checkHead() (h fileHead, err error) {
+	b := make([]byte, dataStart)
+	if n, err := (direct{f.f}).ReadAt(b, 0); n < len(b) {
+		return h, fmt.Errorf("%w: %w", errHead, err)
 	}
-	var h fileHead
 	for block := range slices.Chunk(b, blockSize) {
 		if !h.parse(block) || h.id != f.id || h.salt != f.salt {
-			return errHead
+			return h, errHead
 		}
 	}
+	return h, nil
+}
+
+// readMetadata reads what recovery would read of f, and returns an error if some of it is damaged.
+func (f *file) readMetadata(sealed bool) error {
+	h, err := f.checkHead()
+	if err != nil {
+		return err
+	}
+	disk := direct{f.f}
 	if sealed {
 		_, err := readFooter(disk, &h)
 		return err
@@ -200,7 +209,11 @@ func (s *Store) checkManifest(contents bool) {
 		name = s.dir + "/" + name
 		found := inPlace(mf.files[i], manifestRoom)
 		if found == nil && contents {
-			found = readManifest(mf.files[i], mf.gen)
+			var gen uint64
+			gen, found = readManifest(mf.files[i])
+			if found == nil && gen != mf.gen {
+				found = errManifest
+			}
 		}
 		if found == nil {
 			continue
@@ -213,20 +226,19 @@ func (s *Store) checkManifest(contents bool) {
 	}
 }
 
-// readManifest returns an error unless f has the manifest of a generation on disk.
-func readManifest(f File, gen uint64) error {
+// readManifest returns the generation of the manifest that f has on disk, or an error if f has no valid manifest.
+func readManifest(f File) (gen uint64, err error) {
 	size, err := f.Size()
 	if err != nil {
-		return err
+		return 0, err
 	}
 	b := make([]byte, size)
 	if n, err := (direct{f}).ReadAt(b, 0); n < len(b) {
-		return fmt.Errorf("%w: %w", errManifest, err)
+		return 0, fmt.Errorf("%w: %w", errManifest, err)
 	}
-	if m := new(manifest); m.decode(b) != nil || m.gen != gen {
-		return errManifest
-	}
-	return nil
+	var m manifest
+	err = m.decode(b)
+	return m.gen, err
 }
 
 // reopenManifest opens or creates a file of the manifest again, for the next write. After a failure the old file stays

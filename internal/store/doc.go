@@ -66,6 +66,8 @@
 // record by record, synced and sealed. After a crash that is usually just the last segment. If both manifests are lost,
 // every message in every file counts as live unless a settlement for the message is found.
 //
+// Audit runs the same recovery without its writes, and then reads all records. It is for a store that is not open.
+//
 // # Damaged records
 //
 // A record has one checksum for its header and another for its body. The manifest, the next segment's header and later

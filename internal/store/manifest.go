@@ -174,11 +174,10 @@ func (mf *manifestFiles) open(fs FS, dir string) (m manifest, found, damaged boo
 			if err := f.Allocate(manifestRoom); err != nil {
 				return m, false, false, fmt.Errorf("preallocate the manifest: %w", err)
 			}
-			size = manifestRoom
 		}
-		mf.room = min(mf.room, size)
-		b := make([]byte, size)
-		if n, err := f.ReadAt(b, 0); n < len(b) {
+		b := make([]byte, max(size, manifestRoom))
+		mf.room = min(mf.room, int64(len(b)))
+		if n, err := f.ReadAt(b[:size], 0); int64(n) < size {
 			return m, false, false, fmt.Errorf("read the manifest: %w", err)
 		}
 		var x manifest

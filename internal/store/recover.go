@@ -47,20 +47,13 @@ var ErrMissing = errors.New("data is missing")
 // losses. An error means that the disk cannot be read or written.
 func Open(fs FS, dir string, opt Options) (*Store, *Report, error) {
 	begin := time.Now()
-	s := &Store{
-		fs: fs, dir: dir, opt: opt.withDefaults(), opened: time.Now(), queues: map[uint64]*Queue{},
-		wake: make(chan struct{}, 1), cleanerWake: make(chan struct{}, 1),
-		done: make(chan struct{}), stop: make(chan struct{}), checks: make(chan func()),
+	r := newRecovery(fs, dir, opt)
+	s := r.s
+	err := r.load()
+	if err == nil {
+		err = r.save()
 	}
-	s.pendingMax.Store(s.opt.PendingMax)
-	s.reads.wake.L = &s.reads.mu
-	s.scratch = scratch{fs: fs, name: dir + "/scratch"}
-	s.slowSync = watchdog{limit: s.opt.SlowSync, alarm: func(on bool) { s.alarm(AlarmSlow, on, nil) }}
-	r := recovery{
-		s: s, report: &Report{}, bounds: map[uint64]uint64{}, synced: map[uint64]int64{}, dropped: map[uint64]bool{},
-		scans: map[*file][]damage{}, passed: map[*Queue]int{}, accounted: map[hole]bool{},
-	}
-	if err := r.run(); err != nil {
+	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("open the message log: %w", err), r.close())
 	}
 	s.dropped = r.dropped
@@ -72,6 +65,23 @@ func Open(fs FS, dir string, opt Options) (*Store, *Report, error) {
 		go s.runReader() // likewise
 	}
 	return s, r.report, nil
+}
+
+// newRecovery returns the recovery of a store that has no files and no goroutines yet.
+func newRecovery(fs FS, dir string, opt Options) *recovery {
+	s := &Store{
+		fs: fs, dir: dir, opt: opt.withDefaults(), opened: time.Now(), queues: map[uint64]*Queue{},
+		wake: make(chan struct{}, 1), cleanerWake: make(chan struct{}, 1),
+		done: make(chan struct{}), stop: make(chan struct{}), checks: make(chan func()),
+	}
+	s.pendingMax.Store(s.opt.PendingMax)
+	s.reads.wake.L = &s.reads.mu
+	s.scratch = scratch{fs: fs, name: dir + "/scratch"}
+	s.slowSync = watchdog{limit: s.opt.SlowSync, alarm: func(on bool) { s.alarm(AlarmSlow, on, nil) }}
+	return &recovery{
+		s: s, report: &Report{}, bounds: map[uint64]uint64{}, synced: map[uint64]int64{}, dropped: map[uint64]bool{},
+		scans: map[*file][]damage{}, passed: map[*Queue]int{}, accounted: map[hole]bool{},
+	}
 }
 
 // recovery rebuilds the index from the files. It relies on the order in which commits are written:
@@ -98,13 +108,16 @@ type recovery struct {
 	all      []*file
 	scans    map[*file][]damage // files that were scanned; their footers are in memory until they are sealed
 
+	manifestFound, manifestDamaged bool // see manifestFiles.open
+
 	accounted map[hole]bool // the holes that the manifest lists
 
 	faults int            // faults so far in the replay that may have hit any queue
 	passed map[*Queue]int // value of faults at each queue's latest message
 }
 
-func (r *recovery) run() error {
+// load reads the files, builds the indexes and fills the report. It changes no data in the files.
+func (r *recovery) load() error {
 	s := r.s
 	if err := s.fs.MkdirAll(s.dir); err != nil {
 		return err
@@ -113,7 +126,7 @@ func (r *recovery) run() error {
 	if err != nil {
 		return err
 	}
-	r.manifest = m
+	r.manifest, r.manifestFound, r.manifestDamaged = m, found, damaged
 	for _, h := range m.holes {
 		r.accounted[h] = true
 	}
@@ -137,18 +150,24 @@ func (r *recovery) run() error {
 		r.finishQueue(q)
 	}
 	r.report.Queues = len(s.queues)
+	return nil
+}
+
+// save writes the results of load: the manifest, and the footers of the scanned files.
+func (r *recovery) save() error {
+	s, m := r.s, &r.manifest
 	s.checked = s.lastID
 	faulty := r.report.ManifestLost || len(r.report.Damaged) > 0
 	if !faulty {
 		s.closedBy, r.report.ClosedBy = m.closedBy, m.closedBy
 	}
 	// The manifest comes before the footers: once a file has a new footer, no later recovery finds its faults anew.
-	if faulty || !found {
+	if faulty || !r.manifestFound {
 		if err := s.manifest.write(s.snapshot(&plan{log: s.log, extents: s.extents})); err != nil {
 			return err
 		}
 	} else {
-		s.manifestStale = damaged || len(r.scans) > 0 || len(m.files) < len(s.log)+len(s.extents)
+		s.manifestStale = r.manifestDamaged || len(r.scans) > 0 || len(m.files) < len(s.log)+len(s.extents)
 	}
 	for f := range r.scans {
 		f.broken = f.seal() != nil || f.broken
