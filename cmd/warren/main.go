@@ -81,6 +81,11 @@ func app(name string) *cli.App {
 			Action:       noArguments(printConfig),
 			OnUsageError: usageError,
 		}, {
+			Name:         "check",
+			Hidden:       true, // people run mqctl check
+			Action:       noArguments(checkFolder),
+			OnUsageError: usageError,
+		}, {
 			Name:         "version",
 			Usage:        "print the version",
 			Action:       printVersion,

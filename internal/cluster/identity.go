@@ -117,6 +117,9 @@ func RepairIdentity(dir string) (fault string, err error) {
 	return RepairState[identityRecord](dir, IdentityFile)
 }
 
+// CheckIdentity is CheckState for the identity.
+func CheckIdentity(dir string) map[string]error { return CheckState[identityRecord](dir, IdentityFile) }
+
 // OpenIdentity returns the identity for a new start of the node with the given data folder, or creates a new node. The
 // caller must have locked the folder. The new count is on disk when it returns, so two starts have the same number only
 // if the folder was copied or restored; see Net.Release.

@@ -118,3 +118,18 @@ func RepairState[T any](dir, name string) (fault string, err error) {
 	}
 	return fault, WriteState(dir, name, v)
 }
+
+// CheckState returns the faults of the copies of a state file, by path. A file without any copy has no faults. Neither
+// has an outdated copy, because a crash can interrupt WriteState. As for RepairState, a missing backup is no fault.
+func CheckState[T any](dir, name string) map[string]error {
+	file, backup := readCopy[T](filepath.Join(dir, name)), readCopy[T](filepath.Join(dir, backupFolder, name))
+	hasBackup := !errors.Is(backup.err, fs.ErrNotExist)
+	faults := map[string]error{}
+	if file.err != nil && (hasBackup || !errors.Is(file.err, fs.ErrNotExist)) {
+		faults[file.name] = file.err
+	}
+	if backup.err != nil && hasBackup {
+		faults[backup.name] = backup.err
+	}
+	return faults
+}

@@ -4,6 +4,8 @@
 //
 // internal/node makes the Recorder. The broker, the mirrors and the scrubber report to it; the management API and the
 // metrics read it. The package finds and repairs nothing itself.
+//
+// check.go has the report of `mqctl check`, which both programs need.
 package integrity
 
 import (

@@ -16,6 +16,8 @@
 // The entry that removes a node first checks that no queue depends on the node's copy. A reset deletes only what that
 // check has covered, and quarantines everything else (reset.go).
 //
+// CheckFolder reads the data folder of a stopped node, without starting any component (check.go).
+//
 // An embedded node runs inside another program, for that program's tests (embedded.go). It can simulate a crash
 // (embedded_crash.go).
 //

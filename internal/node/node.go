@@ -447,13 +447,16 @@ func (n *Node) closeControlSocket() {
 // otherDataDir is the remedy for a data directory that cannot be used.
 const otherDataDir = "choose another directory with --data or warren.data_dir"
 
+// lockFile is the file in the data folder that a node locks for as long as its process runs.
+const lockFile = "lock"
+
 // lockData creates the data directory if necessary, and locks it against other processes.
 func (n *Node) lockData() error {
 	dir := n.Settings().DataDir
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("make the data directory: %w; %s", err, otherDataDir)
 	}
-	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_CREATE|os.O_RDWR, 0o600)
+	f, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return fmt.Errorf("open the data directory's lock: %w; run as the directory's owner, or %s", err, otherDataDir)
 	}

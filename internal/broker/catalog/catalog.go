@@ -93,6 +93,21 @@ func (c *File) Open(path string) (map[uint64]Entry, error) {
 	return entries, err
 }
 
+// Read returns the entries of the file at path, and the number of its damaged lines. A last line without its end is
+// not counted, because a crash may have interrupted the write.
+func Read(path string) (entries map[uint64]Entry, damaged int, err error) {
+	data, err := os.ReadFile(path)
+	entries = map[uint64]Entry{}
+	for line := range strings.Lines(string(data)) {
+		if log, e, ok := parseLine(line); ok {
+			entries[log] = e
+		} else if strings.HasSuffix(line, "\n") {
+			damaged++
+		}
+	}
+	return entries, damaged, err
+}
+
 func appendLine(b []byte, log uint64, e Entry) []byte {
 	text := fmt.Appendf(nil, "%d %s %s %q %q\n", log, e.State, e.Owner.Kind, e.Owner.VHost, e.Owner.Name)
 	return fmt.Appendf(b, "%08x %s", crc32.ChecksumIEEE(text), text)

@@ -30,12 +30,14 @@ $edges: internal/protocol internal/protocol/amqp091 internal/protocol/rabbitstre
 warrentest: internal/ephemeral
 internal/ephemeral: internal/node internal/config internal/logging
 cmd/warren: internal/ephemeral internal/node internal/config internal/logging internal/config/rabbitmq
+    internal/integrity
 cmd/mqctl: amqp selector internal/definitions internal/perf internal/migrate internal/mgmt/client internal/config
     internal/config/secret internal/config/rabbitmq internal/definitions/parameter internal/definitions/policy
+    internal/integrity
 
 internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/replica internal/store/ram
     internal/cluster/remote internal/transport internal/mgmt/socket $edges internal/auth/ldap internal/auth/oauth
-    internal/auth/httpauth internal/broker/alarm internal/broker/rawlog
+    internal/auth/httpauth internal/broker/alarm internal/broker/catalog internal/broker/rawlog
     internal/mgmt/control internal/mgmt/diagnosis internal/mgmt/rest internal/mgmt/status
 
 internal/protocol: amqp exchange queue internal/auth internal/broker internal/budget internal/clock internal/logging

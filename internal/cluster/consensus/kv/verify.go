@@ -19,7 +19,7 @@ var ErrDamaged = errors.New("the definitions are damaged")
 func (s *Store) Verify() error {
 	s.compacting.Lock()
 	defer s.compacting.Unlock()
-	err := s.checkFiles()
+	err := checkFiles(s.dir)
 	if err == nil {
 		err = catchPanic(func() error { return checkTables(s.dir) })
 	}
@@ -37,11 +37,25 @@ func (s *Store) Verify() error {
 }
 
 // checkFiles looks for the files whose loss checkTables does not notice.
-func (s *Store) checkFiles() error {
+func checkFiles(dir string) error {
 	for _, name := range []string{badger.ManifestFilename, witnessName} {
-		if _, err := os.Stat(filepath.Join(s.dir, name)); errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Stat(filepath.Join(dir, name)); errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("the file %s is missing", name)
 		}
 	}
 	return nil
+}
+
+// Copy copies the closed store in the directory from to the new directory to. Badger writes to every store that it
+// recovers, so a check that must not write opens a copy. The error is a *DamageError if a file is missing or the disk
+// cannot read a file.
+func Copy(to, from string) error {
+	if err := checkFiles(from); err != nil {
+		return &DamageError{Dir: from, Reason: err.Error()}
+	}
+	err := os.CopyFS(to, os.DirFS(from))
+	if errors.Is(err, syscall.EIO) {
+		return &DamageError{Dir: from, Reason: err.Error()}
+	}
+	return err
 }
