@@ -237,6 +237,15 @@ groups:
         annotations:
           summary: "A certificate of {{ $labels.instance }} has expired: run mqctl doctor"
 
+  # The series begins with the first complete backup, so this rule does not notice that there has never been a backup.
+  - name: warren-backups
+    rules:
+      - alert: WarrenBackupOld
+        expr: time() - max by (job) (warren_backup_last_success_seconds{job="warren"}) > 26 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "The last complete backup ended {{ $value | humanizeDuration }} ago"
+
   - name: warren-links
     rules:
       - alert: WarrenLinkDown

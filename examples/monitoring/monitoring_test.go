@@ -325,7 +325,9 @@ func alerts(t *testing.T, server string) {
 				q = r.Query
 				delete(raised, r.Name)
 			}
-			queries[r.Name] = q
+			if r.Name != "WarrenBackupOld" { // the node has had no backup: see TestRules
+				queries[r.Name] = q
+			}
 		}
 	}
 	if len(queries) < 10 || len(raised) > 0 {
@@ -336,6 +338,17 @@ func alerts(t *testing.T, server string) {
 		if ask(t, server, "("+q+") and on (queue) warren_stream_next_offset") != 0 {
 			t.Errorf("applies to streams: %s", q)
 		}
+	}
+}
+
+// TestRules checks the rules that depend on long times, with the series of testdata/rules.yml.
+func TestRules(t *testing.T) {
+	program, err := exec.LookPath("promtool")
+	if err != nil {
+		t.Skip("needs Prometheus: apt-get install prometheus")
+	}
+	if out, err := exec.Command(program, "test", "rules", "testdata/rules.yml").CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
 	}
 }
 
