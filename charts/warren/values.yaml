@@ -60,6 +60,28 @@ serviceMonitor:
   # Also scrape the metrics of each queue, which the alerts on queues and streams need.
   queues: true
 
+backup:
+  # A CronJob that runs `mqctl backup`, and then `mqctl forget_backups`. It needs either existingClaim or s3.url.
+  enabled: false
+  schedule: "0 3 * * *"
+  keepLast: 7
+  # A PersistentVolumeClaim of your own.
+  existingClaim: ""
+  s3:
+    # s3://bucket/prefix
+    url: ""
+    # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and if necessary AWS_REGION and AWS_ENDPOINT_URL.
+    secretName: ""
+  # A Secret with an age identity in the key key.txt. The backups are then encrypted.
+  keySecretName: ""
+  # Bytes a second, such as 50MB.
+  maxRate: ""
+  # Further arguments of `mqctl backup`.
+  extraArgs: []
+  timeoutSeconds: 43200
+  resources: {}
+  podAnnotations: {}
+
 # These go into the pods unchanged.
 podAnnotations: {}
 podLabels: {}

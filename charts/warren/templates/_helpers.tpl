@@ -58,3 +58,48 @@ management.ssl.port = 15671
 {{- end }}
 {{ .Values.config }}
 {{- end }}
+
+{{/* What both containers of the backup job have in common. */}}
+{{- define "warren.backupContainer" -}}
+command: [mqctl]
+image: {{ printf "%s:%s" .Values.image.repository .Values.image.tag | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+env:
+  {{- if .Values.tls.secretName }}
+  - {name: MQCTL_URL, value: "https://{{ include "warren.name" . }}:15671"}
+  # mqctl trusts these certificates in addition to the public authorities.
+  - {name: SSL_CERT_DIR, value: /etc/backup/tls}
+  {{- else }}
+  - {name: MQCTL_URL, value: "http://{{ include "warren.name" . }}:15672"}
+  {{- end }}
+  - name: MQCTL_USERNAME
+    valueFrom: {secretKeyRef: {name: {{ include "warren.secret" . | quote }}, key: username}}
+  - name: MQCTL_PASSWORD
+    valueFrom: {secretKeyRef: {name: {{ include "warren.secret" . | quote }}, key: password}}
+  {{- if .Values.backup.keySecretName }}
+  - {name: MQCTL_BACKUP_KEY_FILE, value: /etc/backup/key/key.txt}
+  {{- end }}
+{{- with .Values.backup.s3.secretName }}
+envFrom:
+  - secretRef: {name: {{ quote . }}}
+{{- end }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- with .Values.backup.resources }}
+resources:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+volumeMounts:
+  - {name: tmp, mountPath: /tmp}
+  {{- if .Values.backup.existingClaim }}
+  - {name: backup, mountPath: /backup}
+  {{- end }}
+  {{- if .Values.backup.keySecretName }}
+  - {name: key, mountPath: /etc/backup/key, readOnly: true}
+  {{- end }}
+  {{- if .Values.tls.secretName }}
+  - {name: tls, mountPath: /etc/backup/tls, readOnly: true}
+  {{- end }}
+{{- end }}

@@ -13,3 +13,13 @@ priorityClassName: system-cluster-critical
 extraEnv: [{name: WARREN_LOG__DEFAULT__LEVEL, value: info}]
 extraVolumes: [{name: extra, emptyDir: {}}]
 extraVolumeMounts: [{name: extra, mountPath: /var/extra}]
+backup:
+  enabled: true
+  schedule: "0 0 31 2 *" # never, because the test's kubelet runs only brokers
+  keepLast: 3
+  s3: {url: s3://backups/mq, secretName: s3}
+  keySecretName: backup-key
+  maxRate: 50MB
+  extraArgs: [--vhost, shop]
+  resources: {limits: {memory: 512Mi}}
+  podAnnotations: {example.org/team: shop}
