@@ -171,7 +171,17 @@ $(RABBITMQ)/complete $(RABBITMQ4)/complete:
 	  echo "micromamba is not in the PATH, so RabbitMQ is not fetched: the tests that need it are skipped."; \
 	fi
 
-fetch: go $(TLC) $(STATICCHECK) $(RABBITMQ)/complete $(RABBITMQ4)/complete ## what the other targets download, but for other languages' libraries
+SEAWEEDFS = .cache/seaweedfs-4.18
+
+# The object store of the tests of backups.
+$(SEAWEEDFS)/complete:
+	@if command -v micromamba >/dev/null; then \
+	  rm -rf $(@D) && micromamba create -y -q -p $(CURDIR)/$(@D) -c conda-forge seaweedfs=$(@D:.cache/seaweedfs-%=%) && touch $@; \
+	else \
+	  echo "micromamba is not in the PATH, so SeaweedFS is not fetched: the tests that need it are skipped."; \
+	fi
+
+fetch: go $(TLC) $(STATICCHECK) $(RABBITMQ)/complete $(RABBITMQ4)/complete $(SEAWEEDFS)/complete ## what the other targets download, but for other languages' libraries
 	go mod download
 	go mod tidy -diff # which also looks at what the tests of other modules need
 	go mod download -C tools

@@ -59,6 +59,12 @@ func (t *Table) Node(id NodeID) (Node, bool) {
 	return Node{}, false
 }
 
+// IsRunningDiskNode reports whether a node has a lease and keeps its messages on disk.
+func (t *Table) IsRunningDiskNode(id NodeID) bool {
+	n := t.node(id)
+	return n != nil && n.Up && n.isDisk()
+}
+
 func (t *Table) node(id NodeID) *Node {
 	i, ok := slices.BinarySearchFunc(t.nodes, id, func(n Node, id NodeID) int { return cmp.Compare(n.Node, id) })
 	if !ok {

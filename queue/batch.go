@@ -101,6 +101,9 @@ func (q *Queue) applyOutcome(now int64, ev *Event, out *Effects) {
 	if ev.term != q.state.term {
 		return
 	}
+	if ev.kind == kindFailed { // a tail may have the failed records, and a stream uses their offsets again
+		q.state.snapshots.fail(errWriteFailed)
+	}
 	if ev.kind == kindDurable || ev.kind == kindFailed {
 		q.engine.Committed(now, ev.seq, ev.kind == kindDurable, out)
 		return

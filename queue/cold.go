@@ -141,7 +141,7 @@ func (s *state) pagesOut(m *amqp.Message, level uint8) bool {
 // openLog returns the logState, and creates it on first use.
 func (s *state) openLog() *logState {
 	if s.logState == nil {
-		s.logState = &logState{log: s.storage.open()}
+		s.logState = &logState{log: s.snapshots.attach(s.storage.open())}
 		if s.cfg.MaxPriority > 0 {
 			s.logState.levels = make(seqset.Levels)
 		}

@@ -168,14 +168,8 @@ const contentsBytes = 1 << 20
 // decodedBytes is the chunk.ConvertedSize after which Contents.Read decodes no further chunk.
 const decodedBytes = 4 << 20
 
-func (c *Contents) read(from, to uint64) (list []store.Message, err error) {
-	done := make(chan struct{})
-	c.log.Read(from, to, contentsBytes, func(l []store.Message, e error) {
-		list, err = l, e
-		close(done)
-	})
-	<-done
-	return list, err
+func (c *Contents) read(from, to uint64) ([]store.Message, error) {
+	return awaitRead(func(done func([]store.Message, error)) { c.log.Read(from, to, contentsBytes, done) })
 }
 
 // A DecodedRecord is a record of a log with its messages.

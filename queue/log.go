@@ -58,6 +58,15 @@ type TenantLog interface {
 
 var _ TenantLog = (*store.Queue)(nil)
 
+// A StickyFailureLog can fail all records after a failed record until ClearFailure is called, like store.Queue. A
+// stream finds these methods of its log by a type assertion.
+type StickyFailureLog interface {
+	SetStickyFailure()
+	ClearFailure()
+}
+
+var _ StickyFailureLog = (*store.Queue)(nil)
+
 // CommitsFirst reports whether a record's message is committed before its delivery. The next leader may confirm such a
 // record if it finds the record in the log.
 func CommitsFirst(m *store.Message) bool { return m.Flags&record.FlagCommitFirst != 0 }

@@ -23,6 +23,8 @@ type state struct {
 	peers    peerList  // other nodes that use the queue
 	*live
 
+	snapshots *snapshotLog // nil unless a backup is in its last steps
+
 	seq      uint64
 	lastUsed int64  // time of the last cancel, get or declare
 	gen      uint32 // saves unacked.gen while live is idleLive
@@ -518,7 +520,8 @@ func (s *state) clear() {
 	if s.dedup != nil {
 		s.dedup.Release()
 	}
-	s.mirrored = false
+	s.snapshots.fail(errLeaderChanged)
+	s.mirrored, s.snapshots = false, nil
 	s.disk, s.storage, s.logState, s.dedup = disk{}, &noStorage, nil, nil
 }
 

@@ -45,7 +45,8 @@ type call struct {
 
 	human bool // mqctl prints to a terminal, without --formatter: the output is for people, not for scripts
 
-	nodeName string // see node
+	options  []string // as in line
+	nodeName string   // see node
 }
 
 // An object is a response of the API, or a member of a response.

@@ -6,31 +6,84 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 
+	"github.com/urfave/cli/v2"
+
+	"github.com/warrenmq/warren/internal/backup"
+	"github.com/warrenmq/warren/internal/backup/bucket"
 	"github.com/warrenmq/warren/internal/integrity"
 )
 
 var checkVerbs = []verb{
-	{name: "check", group: "Queues", args: "<path>", noNode: true,
-		about: "Reads the data folder of a stopped node, and names what is damaged",
+	{name: "check", group: backupGroup, args: "<path>", noNode: true,
+		about: "Reads backups, or the data folder of a stopped node, and names what is damaged",
 		more: `
-It changes nothing in the folder. It needs the program warren, beside mqctl or in the PATH. The exit code is 69 if
-something is damaged, or if the folder cannot be checked. For a running node use verify. See docs/guides/backup.md.`,
-		run: check},
+It reads every byte, and changes nothing. The exit code is 69 if something is damaged, or cannot be checked. For a data
+folder it needs the program warren, beside mqctl or in the PATH. For a running node use verify.
+See docs/guides/backup.md.`,
+		flags: []cli.Flag{keyFileFlag},
+		run:   check},
 }
 
 func check(c *call) error {
-	c.say("Checking %s ...", c.args[0])
-	shown := c.progress("read", 0)
-	report, err := checkDataFolder(c, c.args[0], shown)
-	shown.end()
+	repo, err := c.openBackups()
 	if err != nil {
 		return err
 	}
-	return c.printCheck(report)
+	hasBackups, err := repo.Exists(c)
+	if err != nil && bucket.IsRemote(c.args[0]) {
+		return err
+	}
+	c.say("Checking %s ...", c.args[0])
+	shown := c.progress("read", 0)
+	defer shown.end()
+	if hasBackups || bucket.IsRemote(c.args[0]) {
+		return checkBackups(c, repo, shown)
+	}
+	r, err := checkDataFolder(c, c.args[0], shown)
+	if err != nil {
+		return err
+	}
+	shown.end()
+	read := counted(int64(r.Messages), "message") + " in " + counted(int64(r.Queues), "queue")
+	return c.printCheck(r, read, object{"queues": r.Queues, "messages": r.Messages})
+}
+
+func checkBackups(c *call, repo *backup.Repository, shown *progress) error {
+	found, err := repo.Check(c, backup.Options{Progress: shown.grow})
+	switch {
+	case err != nil:
+		return backupFailure(err)
+	case found.Backups == 0:
+		return failed(exitUnavailable, "%s has no backups", repo)
+	}
+	shown.end()
+	r, broken := &integrity.CheckReport{Bytes: found.Bytes}, []string{}
+	for _, d := range found.Damaged {
+		f := integrity.Finding{VHost: d.VHost, Queue: d.Name, Messages: int(d.Records), File: d.File}
+		f.Problem = d.Problem
+		if d.IsExchange() {
+			f.Queue, f.Exchange = "", d.Name
+		}
+		if d.Records > 0 {
+			f.Problem += "; unreadable messages"
+		}
+		r.Damaged, broken = append(r.Damaged, f), append(broken, d.Backups...)
+	}
+	slices.Sort(broken)
+	broken = slices.Compact(broken)
+	err = c.printCheck(r, counted(int64(found.Backups), "backup"),
+		object{"backups": found.Backups, "damaged_backups": broken})
+	if f := (*failure)(nil); errors.As(err, &f) {
+		f.text += "\nThese backups are damaged:\n" + someOf(broken) +
+			"\nLater backups would share the damaged files: make the next backup with --full."
+	}
+	return err
 }
 
 // checkDataFolder makes the broker's program check a data folder. So mqctl needs none of the broker's storage code.
@@ -71,10 +124,10 @@ func checkDataFolder(c *call, dir string, shown *progress) (*integrity.CheckRepo
 	return line.Report, nil
 }
 
-// printCheck prints a report, and returns a failure if the report has damage.
-func (c *call) printCheck(r *integrity.CheckReport) error {
-	lines := []string{fmt.Sprintf("%s in %s read (%s)",
-		counted(int64(r.Messages), "message"), counted(int64(r.Queues), "queue"), roundBytes(r.Bytes))}
+// printCheck prints a report, and returns a failure if the report has damage. read says what was read, and totals says
+// the same for JSON.
+func (c *call) printCheck(r *integrity.CheckReport, read string, totals object) error {
+	lines := []string{fmt.Sprintf("%s read (%s)", read, roundBytes(r.Bytes))}
 	for _, f := range r.Warnings {
 		lines = append(lines, "Warning: "+describeFinding(f))
 	}
@@ -82,10 +135,11 @@ func (c *call) printCheck(r *integrity.CheckReport) error {
 		lines = append(lines, "All data is intact.")
 	}
 	result := object{
-		"ok": len(r.Damaged) == 0, "queues": r.Queues, "messages": r.Messages, "bytes": r.Bytes,
+		"ok": len(r.Damaged) == 0, "bytes": r.Bytes,
 		"damaged":  append([]integrity.Finding{}, r.Damaged...), // a list, never null
 		"warnings": append([]integrity.Finding{}, r.Warnings...),
 	}
+	maps.Copy(result, totals)
 	if err := c.answer(strings.Join(lines, "\n"), result); err != nil || len(r.Damaged) == 0 {
 		return err
 	}

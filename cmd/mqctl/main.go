@@ -124,7 +124,7 @@ func (p *program) execute(ctx context.Context, l line, given []string) error {
 	c := &call{
 		Context: ctx, verb: l.verb, table: verbs("mqctl"), args: l.args, given: given,
 		in: p.in, out: &output{Writer: p.out}, err: p.err, program: p.name, here: p.here,
-		typed: l.args, human: p.terminal && hasOwnName(p.name),
+		typed: l.args, options: l.options, human: p.terminal && hasOwnName(p.name),
 	}
 	err := c.parseAndRun(l)
 	if err != nil && hasOwnName(p.name) {

@@ -10,11 +10,11 @@ import (
 
 // A progress displays the progress of a long operation on a terminal. Without a terminal it prints nothing.
 type progress struct {
-	w     io.Writer // nil: no terminal
-	what  string
-	total int64
+	w    io.Writer // nil: no terminal
+	what string
 
 	mu    sync.Mutex // guards the fields below
+	total int64
 	done  int64
 	drawn time.Time
 }
@@ -34,10 +34,13 @@ func (c *call) progress(what string, total int64) *progress {
 }
 
 // add counts completed steps.
-func (p *progress) add(n int64) {
+func (p *progress) add(n int64) { p.grow(0, n) }
+
+// grow is like add, and also adds to the total.
+func (p *progress) grow(total, done int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.done += n
+	p.total, p.done = p.total+total, p.done+done
 	if p.w != nil && time.Since(p.drawn) >= drawEvery {
 		p.drawn = time.Now()
 		io.WriteString(p.w, clearLine+bar(p.what, p.done, p.total))
@@ -61,6 +64,7 @@ func (p *progress) end() {
 	defer p.mu.Unlock()
 	if p.w != nil && !p.drawn.IsZero() {
 		io.WriteString(p.w, clearLine)
+		p.drawn = time.Time{}
 	}
 }
 

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"crypto/rand"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -61,6 +62,10 @@ type Broker struct {
 
 	transactionLimits system.TransactionLimits
 
+	startID  string // differs for each Broker
+	backups  sessions[string, backup]
+	restores sessions[uint64, struct{}]
+
 	logState   *logState
 	standalone Standalone // opt.Cluster on a single node, otherwise nil
 	serving    bool       // a single node has applied its log, and serves new queues at once; constant after Begin
@@ -92,7 +97,7 @@ func New(opt Options) *Broker {
 	if opt.Changed == nil {
 		opt.Changed = func() {}
 	}
-	b := &Broker{opt: opt, vhosts: make(map[string]*VHost), logState: newLogState(),
+	b := &Broker{opt: opt, vhosts: make(map[string]*VHost), logState: newLogState(), startID: rand.Text()[:12],
 		audit: opt.Log.With("category", "audit")}
 	if opt.Cluster == nil {
 		b.opt.Cluster, b.serving = &memoryLog{b: b}, true

@@ -47,6 +47,9 @@ func init() {
 		kindFor[setSelector](),
 		kindFor[barrier](),
 		kindFor[renumber](),
+		kindFor[beginRestore](),
+		kindFor[importRestore](),
+		kindFor[endRestore](),
 	}
 }
 

@@ -53,6 +53,10 @@ func numbersFor(o change) int {
 		}
 	case *newSuperStream:
 		return len(o.spec.Partitions)
+	case *beginRestore:
+		return int(o.count)
+	case *importRestore:
+		return numbersFor(&o.importSnapshot)
 	case *importSnapshot:
 		n := len(o.exchanges)
 		for i := range o.queues {

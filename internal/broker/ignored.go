@@ -28,6 +28,8 @@ func (b *Broker) warnOfIgnored(o change) {
 		o.v.warnOfArguments(ignored.Binding, o.binding.Args, "exchange", o.binding.Source)
 	case *setParameter:
 		o.v.warnOfParameter(o.r)
+	case *importRestore:
+		b.warnOfIgnored(&o.importSnapshot)
 	case *importSnapshot:
 		b.warnOfImport(&o.snapshot)
 	}

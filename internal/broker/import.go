@@ -139,7 +139,7 @@ func (m *importer) place() {
 		for i := range d.queues {
 			place(d.queues[i].queue)
 		}
-		if d.configChanged || d.restored {
+		if (d.configChanged || d.restored) && m.env.uploaded == nil { // else endRestore follows
 			m.b.applyMirrorPolicies(m.env.placement, d.v)
 		}
 	}
@@ -189,7 +189,7 @@ func (m *importer) vhost(name string) (*stagedVHost, error) {
 func (m *importer) stage(v *VHost) *stagedVHost {
 	d := v.stage()
 	d.plan, d.env = m.plan, m.env
-	if m.plan != nil {
+	if m.plan != nil || m.env.uploaded != nil {
 		// The limit for queues is the limit from before the import. A limit in the document may be lower than the
 		// number of queues, if that limit was set after the queues were declared.
 		d.limits = d.config

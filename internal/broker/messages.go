@@ -29,6 +29,7 @@ type Messages struct {
 	quarantine map[uint64]*quarantinedLog          // by the log's id
 	byOwner    map[catalog.Owner][]*quarantinedLog // logs that may return automatically, oldest first
 	returned   map[uint64]uint64                   // by queue number: the quarantined log that it took over
+	uploads    map[uint64]upload                   // by the log's id
 }
 
 // NewMessages returns a Messages that uses s. cacheBytes is the memory for waiting messages in all queues together.
@@ -39,7 +40,7 @@ func NewMessages(s *store.Store, cacheBytes int64) *Messages {
 			dropped: map[uint64]bool{}, defined: map[uint64]bool{}, inspected: map[uint64]*quarantinedLog{},
 		},
 		quarantine: map[uint64]*quarantinedLog{}, byOwner: map[catalog.Owner][]*quarantinedLog{},
-		returned: map[uint64]uint64{},
+		returned: map[uint64]uint64{}, uploads: map[uint64]upload{},
 	}
 	for id := range s.Queues() {
 		m.known[id] = true
@@ -72,7 +73,8 @@ func (m *Messages) storage(number uint64) queue.Storage {
 		}
 		return m.store.Queue(log)
 	}}
-	if log != number || number != 0 && m.known[number] {
+	_, uploaded := m.uploads[number]
+	if log != number || number != 0 && m.known[number] || uploaded {
 		st.Recovered = true
 		delete(m.known, number)
 	}

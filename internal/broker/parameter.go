@@ -89,13 +89,18 @@ func (v *VHost) DeleteParameter(component, name string) (found bool, err error) 
 
 const clusterName = "cluster_name"
 
-// GlobalParameters returns the parameters that belong to no vhost, sorted by name. Log-outs are excluded, and cannot be
-// changed in this way: see WebLogin.
+// isPrivate reports whether a global parameter is replicated state of the broker's own. No client sees or changes such
+// a parameter.
+func isPrivate(name string) bool {
+	return strings.HasPrefix(name, logoutPrefix) || strings.HasPrefix(name, restorePrefix) || name == lastBackupName
+}
+
+// GlobalParameters returns the parameters that belong to no vhost, sorted by name, without the private parameters.
 func (b *Broker) GlobalParameters() []Parameter {
 	m := *b.global.Load()
 	out := make([]Parameter, 0, len(m))
 	for _, name := range slices.Sorted(maps.Keys(m)) {
-		if !strings.HasPrefix(name, logoutPrefix) {
+		if !isPrivate(name) {
 			out = append(out, Parameter{Name: name, Value: m[name]})
 		}
 	}
@@ -104,7 +109,7 @@ func (b *Broker) GlobalParameters() []Parameter {
 
 // GlobalParameter returns the global parameter called name.
 func (b *Broker) GlobalParameter(name string) (value any, ok bool) {
-	if strings.HasPrefix(name, logoutPrefix) {
+	if isPrivate(name) {
 		return nil, false
 	}
 	value, ok = (*b.global.Load())[name]
@@ -113,9 +118,8 @@ func (b *Broker) GlobalParameter(name string) (value any, ok bool) {
 
 // SetGlobalParameter adds or replaces a global parameter, and returns when the change is safe.
 func (b *Broker) SetGlobalParameter(name string, value any) error {
-	if strings.HasPrefix(name, logoutPrefix) {
-		return amqp.Errorf(amqp.PreconditionFailed, "names of global parameters that begin with '%s' are reserved",
-			logoutPrefix)
+	if isPrivate(name) {
+		return amqp.Errorf(amqp.PreconditionFailed, "the name of the global parameter '%s' is reserved", name)
 	}
 	_, err := propose(b, &setGlobal{name: name, value: term.JSON(value)}, nil)
 	return err

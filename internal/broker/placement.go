@@ -30,7 +30,12 @@ func (env changeEnv) placeNew(q *Queue) {
 		return
 	}
 	q.vhost.broker.register(q)
-	if env.placement != nil && q.number != 0 {
+	switch node, uploaded := env.uploaded[q.number]; {
+	case uploaded && env.placement != nil: // other nodes would count as in sync
+		env.placement.Create(mirror.GroupID(q.number), &mirror.Policy{}, node)
+	case uploaded && q.vhost.broker.serving:
+		q.Start()
+	case env.placement != nil && q.number != 0:
 		policy := q.mirrorPolicy(env.placement.Named)
 		leader := args.Resolve(q.Config(), q.policyDefinition()).Leader(env.node)
 		env.placement.Create(mirror.GroupID(q.number), policy, leader)

@@ -33,6 +33,7 @@ type Placement = interface {
 	Decision(q mirror.GroupID) *mirror.Decision
 	// Named returns the node of that name, 0 if there is none.
 	Named(name string) mirror.NodeID
+	IsRunningDiskNode(mirror.NodeID) bool
 }
 
 // A change is one step from one version of the definitions to the next. Its effect must be the same on all nodes, so do
@@ -49,6 +50,8 @@ type changeEnv struct {
 	node      mirror.NodeID // node of that client
 	placement Placement     // nil for the changes of a single node
 	proposal  *proposal     // nil unless a caller in this process waits for the change
+
+	uploaded map[uint64]mirror.NodeID // the nodes that have the logs of new queues; nil except in a restore
 
 	budgeted bool // the change is refused if the patterns of policies take too many steps; false for earlier versions
 }

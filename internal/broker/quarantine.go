@@ -164,7 +164,8 @@ func (m *Messages) reclaim(q, stream *Queue) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	list := m.byOwner[q.logOwner()]
-	if len(list) == 0 || list[len(list)-1].busy || !list[len(list)-1].reusable {
+	_, uploaded := m.uploads[q.number]
+	if uploaded || len(list) == 0 || list[len(list)-1].busy || !list[len(list)-1].reusable {
 		return false
 	}
 	l := list[len(list)-1]

@@ -57,15 +57,21 @@ func (q *Queue) logOwner() catalog.Owner {
 	case q.partitioning != nil:
 		index, _ := q.PartitionIndex()
 		o.Kind = catalog.KindPartition(index, len(q.partitioning.parts))
-	case q.system == nil:
-	case q.system.spec.Type == exchange.DeduplicationType:
-		o.Kind, o.Name = catalog.KindIDs, q.system.spec.Name
-	case q.system.spec.Type == exchange.TransactionsType:
-		o.Kind, o.Name = catalog.KindTransactions, q.system.spec.Name
-	default:
-		o.Kind, o.Name = catalog.KindDelayed, q.system.spec.Name
+	case q.system != nil:
+		o.Kind, o.Name = systemLogKind(&q.system.spec), q.system.spec.Name
 	}
 	return o
+}
+
+// systemLogKind returns the kind of the log of an exchange that has a system queue.
+func systemLogKind(s *exchange.Spec) string {
+	switch s.Type {
+	case exchange.DeduplicationType:
+		return catalog.KindIDs
+	case exchange.TransactionsType:
+		return catalog.KindTransactions
+	}
+	return catalog.KindDelayed
 }
 
 // catalogEntry returns the entry for the log of q.
@@ -175,6 +181,9 @@ func (m *Messages) entries(queues []*Queue) map[uint64]catalog.Entry {
 	}
 	for log, l := range m.quarantine {
 		entries[log] = l.catalogEntry()
+	}
+	for log := range m.uploads {
+		entries[log] = uploadEntry
 	}
 	if _, ok := entries[m.highest]; !ok && m.highest > 0 {
 		entries[m.highest] = catalog.Entry{State: catalog.Highest}

@@ -58,7 +58,7 @@ func changesDurable(o change) bool {
 		return isDurable(o.v.Table(), &o.binding)
 	case *unbind:
 		return isDurable(o.v.Table(), &o.binding)
-	case *dropTransient:
+	case *dropTransient, *endRestore: // the next start repeats them
 		return false
 	case *renumber:
 		return !o.lazy
@@ -85,6 +85,9 @@ func (b *Broker) proposeStandalone(r *proposal, list []change, ops [][]byte) ([]
 func (b *Broker) beginStandalone() {
 	if slices.ContainsFunc(b.VHosts(), (*VHost).hasTransient) {
 		propose(b, &dropTransient{}, remoteOwner{}) // never fails
+	}
+	for _, id := range b.openRestores() {
+		b.EndRestore(id)
 	}
 	b.matchLogs()
 	b.serving = true

@@ -70,6 +70,9 @@ func errVHostDeleted(name string) error {
 // deletes the exclusive queues of that node's connections, and transient queues that only that node had.
 func (a StateMachine) Restarted(m mirror.Member, p Placement) {
 	a.nodeGone(m.Node, p)
+	for _, id := range a.b.openRestores() {
+		(&endRestore{id}).do(a.b, changeEnv{placement: p}) // never fails
+	}
 	a.b.applyMirrorPolicies(p, nil) // a policy may name a node that is new
 }
 

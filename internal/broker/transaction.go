@@ -24,6 +24,8 @@ import (
 // Transactions is the routing key for decisions in the default exchange, and the name of that internal exchange.
 const Transactions = "amq.transactions"
 
+var transactionsSpec = exchange.Spec{Name: Transactions, Type: exchange.TransactionsType, Durable: true, Internal: true}
+
 // limitTransactions sets the limits that the transactions of all vhosts share. Their memory follows the watermark.
 func (b *Broker) limitTransactions() {
 	b.transactionLimits.Timeout = cmp.Or(b.opt.TransactionTimeout, config.DefaultTransactionTimeout).Milliseconds()
@@ -46,8 +48,7 @@ func (v *VHost) openTransactions() (*Queue, error) {
 	if v.broker.opt.Messages == nil {
 		return nil, amqp.Errorf(amqp.PreconditionFailed, "transactional messages need a message log")
 	}
-	spec := exchange.Spec{Name: Transactions, Type: exchange.TransactionsType, Durable: true, Internal: true}
-	if _, err := propose(v.broker, &newExchange{v: v, spec: spec}, nil); err != nil && err != errExists {
+	if _, err := propose(v.broker, &newExchange{v: v, spec: transactionsSpec}, nil); err != nil && err != errExists {
 		return nil, err
 	}
 	if q := v.transactions(); q != nil {

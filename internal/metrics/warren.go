@@ -51,6 +51,10 @@ func (h *Handler) warrenMetrics(p *page, snap *snapshot) {
 			p.labelled(float64(n.Get(f.field)), "vhost", v.Name)
 		}
 	}
+	if at := h.opt.Broker.LastBackup(); at != 0 {
+		p.family("warren_backup_last_success_seconds", gauge, "Unix time at which the last complete backup ended.")
+		p.sample("", float64(at))
+	}
 	h.members(p)
 	if c := h.opt.Checker; c != nil {
 		findings(p, c)

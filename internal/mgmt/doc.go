@@ -10,6 +10,7 @@
 //	control     the control socket, which also works while the broker is stopped
 //
 //	admin       users, permissions, vhosts, limits, policies, parameters, shovels, federation, definitions
+//	backups     the calls for mqctl backup and mqctl restore
 //	clients     connections, channels, consumers, publishers of streams
 //	diagnosis   what is wrong now, for mqctl doctor; internal/node passes its calls in Options.Routes
 //	messages    publish, get, browse, purge, move, rewind; traces, transactions, stored offsets

@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/mgmt/admin"
+	"github.com/warrenmq/warren/internal/mgmt/backups"
 	"github.com/warrenmq/warren/internal/mgmt/clients"
 	"github.com/warrenmq/warren/internal/mgmt/control"
 	"github.com/warrenmq/warren/internal/mgmt/login"
@@ -70,6 +71,7 @@ func routes(opt Options) []rest.Route {
 		LinkSettings:          func() config.Links { return opt.Host.Settings().Links },
 		FixedOperatorPolicies: opt.API.FixedOperatorPolicies,
 	}
+	backupsAPI := &backups.API{WarrenVersion: opt.WarrenVersion}
 	operationsAPI := &operations.API{Host: opt.Host, Users: opt.Users, Scrubber: opt.Scrubber}
 	routingAPI := &routing.API{Links: opt.Host}
 	statusAPI := &status.API{
@@ -80,7 +82,7 @@ func routes(opt Options) []rest.Route {
 		WarrenVersion:         opt.WarrenVersion,
 		FixedOperatorPolicies: opt.API.FixedOperatorPolicies,
 	}
-	return slices.Concat(adminAPI.Routes(), clients.Routes(), control.Routes(), messages.Routes(),
+	return slices.Concat(adminAPI.Routes(), backupsAPI.Routes(), clients.Routes(), control.Routes(), messages.Routes(),
 		operationsAPI.Routes(), queues.Routes(), routingAPI.Routes(), statusAPI.Routes())
 }
 

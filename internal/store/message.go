@@ -21,7 +21,7 @@ type Message struct {
 	Origin Origin
 
 	Address []byte   // at most AddressMax bytes
-	Props   []byte   // at most 16 MiB less one byte
+	Props   []byte   // at most PropsMax bytes
 	Body    []byte   // after Read: the whole body
 	More    [][]byte // further parts of the body, only for Queue.Message
 	// BodyID is set if other messages may have the same body. A file has such a body only once. Read may return an ID
@@ -37,8 +37,11 @@ type Message struct {
 	Err error
 }
 
-// AddressMax is the limit of Message.Address, in bytes.
-const AddressMax = 1<<16 - 1
+// Limits of Message.Address and Message.Props, in bytes.
+const (
+	AddressMax = 1<<16 - 1
+	PropsMax   = maxProps
+)
 
 // Message flags that the store interprets.
 const (

@@ -65,6 +65,18 @@ func (q *Queue) Recovered() Found {
 	return all
 }
 
+// Preload is like Message, for a record that Recovered is to report as if Open had found it. It is for a restore.
+func (q *Queue) Preload(m *Message) {
+	q.mu.Lock()
+	if t, listed := m.Timed(); listed {
+		f := q.ensureRecovered()
+		f.timed = append(f.timed, t)
+	}
+	q.expires = q.expires || m.Expires != 0
+	q.mu.Unlock()
+	q.Message(m)
+}
+
 // recovered holds the results of recovery for a queue, other than its messages.
 type recovered struct {
 	timed []Timed  // kept until Recovered is called

@@ -9,7 +9,6 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/stream"
 )
 
 // A log is the queue.Log of a queue that this node leads, for one term of leadership. The queue's sequence numbers are
@@ -52,8 +51,9 @@ type log struct {
 
 // The queue finds these interfaces of its log by type assertions.
 var (
-	_ queue.TenantLog         = (*log)(nil)
-	_ stream.StickyFailureLog = (*log)(nil)
+	_ queue.TenantLog        = (*log)(nil)
+	_ queue.StickyFailureLog = (*log)(nil)
+	_ queue.ListedLog        = (*log)(nil)
 )
 
 // Phases of a log. The queue delivers and appends only in phaseServing.
@@ -251,6 +251,35 @@ func (l *log) sum(from, to uint64) (n int, bytes int64) {
 		return l.direct.Count(from, to)
 	}
 	return l.p.local.count(from, to)
+}
+
+// Live returns the numbers of the live messages. The caller is the queue's runner, as for Deliveries.
+func (l *log) Live() (live []store.Range) {
+	l.shared.flush()
+	l.p.call(func() {
+		if l.direct != nil {
+			live = l.direct.Live()
+			return
+		}
+		for _, r := range l.p.local.live(l.p.local.indexMap.Last()) {
+			live = append(live, store.Range{From: uint64(r.From), To: uint64(r.To)})
+		}
+	})
+	return live
+}
+
+// Deliveries calls yield for each live message that has a delivery count.
+func (l *log) Deliveries(yield func(seq uint64, deliveries uint32)) {
+	l.shared.flush()
+	l.p.call(func() {
+		if l.direct != nil {
+			l.direct.Deliveries(yield)
+			return
+		}
+		for _, c := range l.p.local.counts(l.p.local.indexMap.Last()) {
+			yield(uint64(c.Entry), c.Count)
+		}
+	})
 }
 
 // Times returns when messages expire.

@@ -13,15 +13,6 @@ import (
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
-// A StickyFailureLog can fail all records after a failed record until ClearFailure is called, like store.Queue. The
-// stream finds these methods of its log by a type assertion.
-type StickyFailureLog interface {
-	SetStickyFailure()
-	ClearFailure()
-}
-
-var _ StickyFailureLog = (*store.Queue)(nil)
-
 func (st engine) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 	w := &st.writer
 	r := publishRun{reply: p.Reply(), n: 1}
@@ -130,7 +121,7 @@ func (st *Stream) resumeAfterFailure(mode queue.Mode) {
 	if mode == queue.Direct {
 		w.end.Offset, w.end.Position = st.next.Load(), w.newest.Position+w.newest.Size
 	}
-	if log, ok := st.host.Log().(StickyFailureLog); ok {
+	if log, ok := st.host.Log().(queue.StickyFailureLog); ok {
 		log.ClearFailure()
 	}
 }
@@ -138,7 +129,7 @@ func (st *Stream) resumeAfterFailure(mode queue.Mode) {
 // openLog returns the log, and opens it on first use.
 func (st *Stream) openLog() queue.Log {
 	if st.host.Log() == nil {
-		if log, ok := st.host.OpenLog().(StickyFailureLog); ok {
+		if log, ok := st.host.OpenLog().(queue.StickyFailureLog); ok {
 			log.SetStickyFailure() // a chunk that survived the chunk before it would leave a gap in the offsets
 		}
 	}

@@ -1,6 +1,6 @@
 // Package rawlog reads and writes the log of a queue that no queue has opened. internal/broker uses this package for
-// quarantined logs and for the copies that it salvages or saves, and internal/node to count the messages of a stopped
-// node.
+// quarantined logs, for the copies that it salvages or saves, and for the records of backups. internal/node uses the
+// package to count the messages of a stopped node.
 //
 // The log of a mirrored queue has records that only its replica can interpret: marks, and entries that were truncated.
 // This package distinguishes these records from messages. If damage leaves a record in doubt, the record counts as a

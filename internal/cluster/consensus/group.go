@@ -67,6 +67,8 @@ type Placement = interface {
 
 	// Named returns the number of the node with the given name, 0 if there is none.
 	Named(name string) mirror.NodeID
+	// IsRunningDiskNode reports whether a node has a lease and keeps its messages on disk.
+	IsRunningDiskNode(mirror.NodeID) bool
 }
 
 // Queues are this node's mirrors.

@@ -137,6 +137,8 @@ func (p *placement) Named(name string) mirror.NodeID {
 	return 0
 }
 
+func (p *placement) IsRunningDiskNode(n mirror.NodeID) bool { return p.s.table.IsRunningDiskNode(n) }
+
 func (p *placement) change(f func(*mirror.Table) []mirror.Change) {
 	p.s.mu.Lock()
 	defer p.s.mu.Unlock()

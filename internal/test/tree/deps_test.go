@@ -22,6 +22,7 @@ $leaves: amqp selector queue/rpc internal/store internal/config internal/stats i
     internal/definitions/pattern internal/definitions/parameter internal/definitions internal/link internal/trace
     internal/config/rabbitmq internal/pulse internal/socket internal/clock internal/integrity internal/budget
     internal/backpressure internal/definitions/ignored internal/preauth internal/lograte internal/workers
+    internal/backup/wire
 $parts: exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/logging
     internal/scrub
 $edges: internal/protocol internal/protocol/amqp091 internal/protocol/rabbitstream internal/metrics
@@ -31,7 +32,8 @@ warrentest: internal/ephemeral
 internal/ephemeral: internal/node internal/config internal/logging
 cmd/warren: internal/ephemeral internal/node internal/config internal/logging internal/config/rabbitmq
     internal/integrity
-cmd/mqctl: amqp selector internal/definitions internal/perf internal/migrate internal/mgmt/client internal/config
+cmd/mqctl: internal/backup internal/backup/bucket internal/backup/wire
+    amqp selector internal/definitions internal/perf internal/migrate internal/mgmt/client internal/config
     internal/config/secret internal/config/rabbitmq internal/definitions/parameter internal/definitions/policy
     internal/integrity
 
@@ -54,8 +56,10 @@ internal/metrics: $leaves $parts internal/broker internal/broker/alarm internal/
 internal/mgmt: internal/auth internal/auth/oauth internal/broker internal/config internal/mgmt/admin
     internal/mgmt/clients internal/mgmt/control internal/mgmt/login internal/mgmt/messages internal/mgmt/operations
     internal/mgmt/queues internal/mgmt/rest internal/mgmt/routing internal/mgmt/status internal/mgmt/ui internal/scrub
+    internal/mgmt/backups
 $handlers: $leaves $parts internal/broker internal/mgmt/rest internal/mgmt/statistics internal/mgmt/view
 internal/mgmt/admin: $handlers internal/mgmt/clients
+internal/mgmt/backups: $handlers
 internal/mgmt/clients: $handlers
 internal/mgmt/diagnosis: $handlers internal/broker/alarm queue/stream/chunk queue/system
 internal/mgmt/messages: $handlers internal/broker/inspect internal/mgmt/clients queue/stream queue/stream/chunk
@@ -74,6 +78,11 @@ internal/mgmt/statistics: internal/clock internal/config internal/mgmt/view inte
 federation: $leaves $parts internal/broker
 shovel: $leaves $parts internal/broker
 
+internal/backup: internal/backup/bucket internal/backup/wire internal/definitions internal/definitions/parameter
+    internal/mgmt/client queue/stream/chunk
+internal/backup/bucket:
+internal/backup/wire:
+
 internal/mgmt/view: amqp
 internal/mgmt/graph: amqp exchange
 internal/mgmt/ui:
@@ -85,7 +94,7 @@ internal/broker/inspect: amqp selector exchange queue internal/store internal/te
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
     internal/broker/catalog internal/broker/fields internal/broker/rawlog queue/record queue/stream queue/system
 internal/broker/catalog: internal/integrity
-internal/broker/rawlog: queue mirror internal/store
+internal/broker/rawlog: amqp queue queue/record mirror internal/store internal/backup/wire
 internal/broker/alarm: amqp
 internal/broker/fields: amqp
 internal/broker/args: amqp selector queue mirror internal/store internal/term internal/definitions/policy

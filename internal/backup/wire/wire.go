@@ -1,0 +1,139 @@
+// Package wire has what a broker and mqctl exchange for a backup or a restore: the JSON of the API's calls, and the
+// encoding of a log's records. The blocks of a backup have the same encoding, so it never changes within a version of
+// the format. docs/reference/backup-format.md describes that format. The package does no I/O of its own.
+package wire
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+)
+
+// The kinds of logs. A partition has a kind such as partition-0-of-4.
+const (
+	KindQueue         = "queue" // classic or quorum
+	KindStream        = "stream"
+	KindSubscription  = "subscription"
+	KindDelayed       = "delayed"
+	KindDeduplication = "deduplication"
+	KindTransactions  = "transactions"
+)
+
+// An Owner is the queue, partition or exchange that a log belongs to.
+type Owner struct {
+	VHost string `json:"vhost"`
+	Kind  string `json:"kind"`
+	Name  string `json:"name"`
+}
+
+// IsExchange reports whether Name is the name of an exchange.
+func (o Owner) IsExchange() bool {
+	return o.Kind == KindDelayed || o.Kind == KindDeduplication || o.Kind == KindTransactions
+}
+
+// IsPartition reports whether the log is one of several with the same Name.
+func (o Owner) IsPartition() bool { return strings.HasPrefix(o.Kind, "partition-") }
+
+// Whole returns the same value for all logs of one queue.
+func (o Owner) Whole() Owner {
+	if !o.IsExchange() {
+		o.Kind = KindQueue
+	}
+	return o
+}
+
+// String names the queue or the exchange for a person.
+func (o Owner) String() string {
+	if o.IsExchange() {
+		return fmt.Sprintf("exchange '%s' in vhost '%s'", o.Name, o.VHost)
+	}
+	return fmt.Sprintf("queue '%s' in vhost '%s'", o.Name, o.VHost)
+}
+
+// A Log is the log of a durable queue in a running broker.
+type Log struct {
+	Owner
+	Number uint64 `json:"number"`          // never used for another log of the same broker
+	Node   string `json:"node"`            // the leader, or in a restore the first node with the log; "": none
+	Start  uint64 `json:"start,omitempty"` // of a subscription: the offset at which it began
+}
+
+// Contents are all that a broker has for a backup.
+type Contents struct {
+	Version     string          `json:"warren_version"`
+	Cluster     string          `json:"cluster_name"`
+	Definitions json.RawMessage `json:"definitions"`
+	Logs        []Log           `json:"logs"` // in the order of their numbers
+}
+
+// The steps of a backup, in their order. queue/snapshot.go explains the last three.
+const (
+	StepList  = "list"
+	StepBegin = "begin"
+	StepCut   = "cut"
+	StepEnd   = "end"
+)
+
+// A State is the result of a step for one log.
+type State struct {
+	Error string `json:"error,omitempty"` // the step has failed; the other fields are not set
+	// Epoch identifies the numbering of the records. While it stays the same, a number always belongs to the same
+	// record.
+	Epoch string  `json:"epoch,omitempty"`
+	Live  Numbers `json:"live,omitempty"`  // after StepEnd: the records of the tail
+	Bytes int64   `json:"bytes,omitempty"` // about the size of the live records, after StepList
+
+	// after StepCut
+	Messages   int64             `json:"messages,omitempty"`
+	Transient  int64             `json:"transient,omitempty"` // further messages, which no backup can have
+	Deliveries map[uint64]uint32 `json:"deliveries,omitempty"`
+
+	Delivered uint64 `json:"delivered,omitempty"` // after StepEnd: messages up to this number may have been delivered
+}
+
+// A Read asks for the live records with numbers from From to To. The answer ends once MaxBytes are read.
+type Read struct {
+	Log      uint64 `json:"log"`
+	Epoch    string `json:"epoch"`
+	Tail     bool   `json:"tail"` // from the tail of the snapshot
+	From     uint64 `json:"from"`
+	To       uint64 `json:"to"`
+	MaxBytes int    `json:"max_bytes"`
+}
+
+// A Restore is what a restore is to add to a broker.
+type Restore struct {
+	Definitions json.RawMessage `json:"definitions"`
+	// Logs are the logs that are to be uploaded. The partitions of a queue are in order, and none is left out. Number
+	// and Node come from the Plan.
+	Logs []Log `json:"logs"`
+}
+
+// A Plan is a broker's answer to a Restore.
+type Plan struct {
+	ID   uint64 `json:"id,omitempty"`   // 0 after a dry run, and if there are conflicts
+	Logs []Log  `json:"logs,omitempty"` // those of the Restore, with their numbers and nodes
+
+	// The restore cannot begin while there are conflicts.
+	Existing []Owner  `json:"existing,omitempty"` // queues, and exchanges with logs, whose names are taken
+	Affected []string `json:"affected,omitempty"` // existing queues to which new policies would apply
+
+	Refused []string `json:"refused,omitempty"` // errors of the definitions that would be left out
+	Unused  []Owner  `json:"unused,omitempty"`  // the logs of these definitions
+	Kept    []string `json:"kept,omitempty"`    // existing definitions that stay in place of different ones
+	// MaxLengths are the length limits that make the queues of Logs drop messages; -1: none.
+	MaxLengths []int64 `json:"max_lengths,omitempty"`
+}
+
+// A Seal completes the upload of a log.
+type Seal struct {
+	Log        uint64            `json:"log"`
+	Records    uint64            `json:"records"` // the number that the log must have
+	Deliveries map[uint64]uint32 `json:"deliveries,omitempty"`
+	Delivered  uint64            `json:"delivered,omitempty"`
+}
+
+// Syncing is the number of restored logs that a running mirror lacks.
+type Syncing struct {
+	Logs int `json:"logs"`
+}

@@ -1,0 +1,255 @@
+package broker
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/backup/wire"
+	"github.com/warrenmq/warren/internal/broker/catalog"
+	"github.com/warrenmq/warren/internal/broker/rawlog"
+	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue"
+)
+
+// This file is a node's part of a backup. The client, package internal/backup, asks the leader of each queue for the
+// steps of a queue.Snapshot, and reads the records.
+
+// A backup is what a node keeps for one backup.
+type backup struct {
+	mu        sync.Mutex                 // guards the fields below
+	queues    map[uint64]*Queue          // by number, from the last step
+	snapshots map[uint64]*queue.Snapshot // by number
+	released  bool
+}
+
+// Errors for a backup that has to repeat its steps.
+var (
+	errBackupExpired = amqp.Errorf(amqp.ResourceError, "this node has forgotten the backup")
+	errNoSnapshot    = errors.New("this node has no snapshot of the queue")
+	errNoSuchLog     = errors.New("the queue is deleted")
+	errOtherEpoch    = errors.New("the queue has changed its leader")
+)
+
+// ownerOf converts the owner of a log. The kinds are the same.
+func ownerOf(o catalog.Owner) wire.Owner {
+	return wire.Owner{VHost: o.VHost, Kind: o.Kind, Name: o.Name}
+}
+
+// durableLogs returns the queues whose logs survive a restart of all nodes, by number.
+func (b *Broker) durableLogs() map[uint64]*Queue {
+	byNumber := map[uint64]*Queue{}
+	for _, q := range b.withLogs() {
+		if q.system == nil && q.target.Durable || q.system != nil && q.system.spec.Durable {
+			byNumber[q.number] = q
+		}
+	}
+	return byNumber
+}
+
+// BackupContents returns the definitions, and the logs of their durable queues without the nodes. A queue that is
+// declared during the call may lack its log. The error is for the client.
+func (b *Broker) BackupContents() (doc *definitions.Document, logs []wire.Log, err error) {
+	if err := b.AwaitRoutes(); err != nil {
+		return nil, nil, amqp.Errorf(amqp.ResourceError, "this node is cut off from its cluster")
+	}
+	before := b.durableLogs()
+	doc = b.Export()
+	for number, q := range b.durableLogs() {
+		if before[number] == nil {
+			continue
+		}
+		l := wire.Log{Owner: ownerOf(q.logOwner()), Number: number}
+		if s := q.Config().Subscribed; s != nil {
+			l.Start = s.Start
+		}
+		logs = append(logs, l)
+	}
+	slices.SortFunc(logs, func(a, b wire.Log) int { return cmp.Compare(a.Number, b.Number) })
+	return doc, logs, nil
+}
+
+// stepsAtOnce is the number of queues that take a step of a backup at the same time.
+const stepsAtOnce = 32
+
+// BackupStep takes a step of the backup id, such as wire.StepCut, for logs that this node leads. The result has a state
+// for each log. The error is for the client.
+func (b *Broker) BackupStep(id, step string, logs []uint64) ([]wire.State, error) {
+	if !slices.Contains([]string{wire.StepList, wire.StepBegin, wire.StepCut, wire.StepEnd}, step) {
+		return nil, amqp.Errorf(amqp.PreconditionFailed, "a backup has no step '%s'", step)
+	}
+	if b.opt.Messages == nil {
+		return nil, amqp.Errorf(amqp.PreconditionFailed, "a backup needs a message log")
+	}
+	s, queues := b.backups.join(b.logState, id, (*backup).release), b.durableLogs()
+	s.mu.Lock()
+	s.queues = queues
+	s.mu.Unlock()
+	states := make([]wire.State, len(logs))
+	var all errgroup.Group
+	all.SetLimit(stepsAtOnce)
+	for i, number := range logs {
+		all.Go(func() (err error) {
+			states[i], err = s.step(step, queues[number])
+			if err != nil {
+				states[i] = wire.State{Error: err.Error()}
+			}
+			return nil
+		})
+	}
+	return states, all.Wait()
+}
+
+// step takes a step for one queue, which may be nil.
+func (s *backup) step(step string, q *Queue) (wire.State, error) {
+	if q == nil {
+		return wire.State{}, errNoSuchLog
+	}
+	switch step {
+	case wire.StepList:
+		l, err := q.List()
+		st := q.stateOf(&l)
+		st.Bytes = q.StatsSnapshot().DiskBytes
+		return st, err
+	case wire.StepBegin:
+		m := q.vhost.broker.opt.Messages
+		sn, l, err := q.BeginSnapshot(func() *store.Queue { return m.store.Queue(m.spill.Add(1)) })
+		if err == nil {
+			s.keep(q.number, sn)
+		}
+		return q.stateOf(&l), err
+	}
+	_, sn := s.find(q.number)
+	if sn == nil {
+		return wire.State{}, errNoSnapshot
+	}
+	if step == wire.StepEnd {
+		tail, delivered, err := sn.End()
+		return wire.State{Live: numbersOf(tail), Delivered: delivered}, err
+	}
+	// A checkpoint of transactions says that queues have messages. Their snapshots may have ended before that.
+	kind := q.logOwner().Kind
+	l, err := sn.Cut(kind == catalog.KindTransactions)
+	st := q.stateOf(&l)
+	st.Deliveries = l.Deliveries
+	st.Messages, st.Transient = countForBackup(kind, &l)
+	return st, err
+}
+
+// countForBackup returns the number of messages in a listing, and the number of the queue's other messages.
+func countForBackup(kind string, l *queue.Listing) (saved, transient int64) {
+	switch st := &l.Stats; kind {
+	case catalog.KindSubscription, catalog.KindIDs: // the messages of a subscription count for its stream
+		return 0, 0
+	case catalog.KindDelayed:
+		return int64(st.Waiting), 0
+	case catalog.KindTransactions:
+		return int64(st.Transactions.UndecidedMessages + st.Transactions.Releasing), 0
+	default:
+		if !l.Mirrored {
+			transient = int64(max(st.Ready+st.Unacked-st.Persistent, 0))
+		}
+		return int64(st.Ready+st.Unacked+st.Letters.Waiting) - transient, transient
+	}
+}
+
+func (q *Queue) stateOf(l *queue.Listing) wire.State {
+	return wire.State{Epoch: q.epochPrefix() + fmt.Sprint(l.Term), Live: numbersOf(l.Live)}
+}
+
+// epochPrefix returns the part of a wire.State.Epoch that precedes the term. It names this start of this node, because
+// a log that is empty at a start may use its numbers again.
+func (q *Queue) epochPrefix() string { return fmt.Sprintf("%s-%d-", q.vhost.broker.startID, q.number) }
+
+func numbersOf(ranges []store.Range) (ns wire.Numbers) {
+	for _, r := range ranges {
+		ns.Add(r.From, r.To)
+	}
+	return ns
+}
+
+// keep makes sn the snapshot of a log, in place of the snapshot of an earlier attempt.
+func (s *backup) keep(number uint64, sn *queue.Snapshot) {
+	s.mu.Lock()
+	if s.snapshots == nil {
+		s.snapshots = map[uint64]*queue.Snapshot{}
+	}
+	if !s.released {
+		sn, s.snapshots[number] = s.snapshots[number], sn
+	}
+	s.mu.Unlock()
+	if sn != nil {
+		sn.Close()
+	}
+}
+
+// find returns a queue and its snapshot. Each may be nil.
+func (s *backup) find(number uint64) (*Queue, *queue.Snapshot) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.queues[number], s.snapshots[number]
+}
+
+func (s *backup) release() {
+	s.mu.Lock()
+	snapshots := s.snapshots
+	s.snapshots, s.released = nil, true
+	s.mu.Unlock()
+	for _, sn := range snapshots {
+		sn.Close()
+	}
+}
+
+// ReadBackup answers a read of the backup id. It calls open for the writer when the first records are read, so an error
+// before that can still go to the client.
+func (b *Broker) ReadBackup(id string, r wire.Read, open func() io.Writer) error {
+	s := b.backups.renew(id)
+	if s == nil {
+		return errBackupExpired
+	}
+	q, sn := s.find(r.Log)
+	var term uint32
+	switch {
+	case q == nil:
+		return errNoSuchLog
+	case r.Tail && sn == nil:
+		return errNoSnapshot
+	case r.Tail:
+		return rawlog.Export(sn.ReadTail, r, open)
+	}
+	if _, err := fmt.Sscanf(r.Epoch, q.epochPrefix()+"%d", &term); err != nil {
+		return errOtherEpoch
+	}
+	return rawlog.Export(func(from, to uint64, maxBytes int) ([]store.Message, error) {
+		return q.ReadRecords(term, from, to, maxBytes)
+	}, r, open)
+}
+
+// RenewBackup keeps this node's snapshots for the backup id, if it has any, for another minute.
+func (b *Broker) RenewBackup(id string) { b.backups.renew(id) }
+
+// EndBackup releases this node's snapshots for the backup id, in the background.
+func (b *Broker) EndBackup(id string) { b.backups.end(id) }
+
+// lastBackupName is the private global parameter with the result of LastBackup.
+const lastBackupName = "internal_last_backup"
+
+// RecordBackup records on all nodes that a complete backup has just ended.
+func (b *Broker) RecordBackup() error {
+	_, err := propose(b, &setGlobal{name: lastBackupName, value: fmt.Sprint(clock.Now().Unix())}, nil)
+	return err
+}
+
+// LastBackup returns the time of the last RecordBackup, in Unix seconds; 0 if there was none.
+func (b *Broker) LastBackup() int64 {
+	at, _ := (*b.global.Load())[lastBackupName].(int64)
+	return at
+}

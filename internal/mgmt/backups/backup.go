@@ -1,0 +1,72 @@
+package backups
+
+import (
+	"encoding/json"
+	"io"
+	"net/http"
+
+	"github.com/warrenmq/warren/internal/backup/wire"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
+)
+
+// getContents responds with the wire.Contents.
+func (api *API) getContents(r *rest.Request) error {
+	doc, logs, err := r.Broker().BackupContents()
+	if err != nil {
+		return err
+	}
+	for i := range logs {
+		logs[i].Node = r.Node()
+		if c := r.Cluster(); c != nil {
+			logs[i].Node = c.Leader(logs[i].Number)
+		}
+	}
+	contents := wire.Contents{Version: api.WarrenVersion, Cluster: r.Broker().ClusterName(), Logs: logs}
+	contents.Definitions, err = json.Marshal(doc)
+	if err != nil {
+		return err
+	}
+	return writeJSON(r, contents)
+}
+
+// takeStep takes a list of the numbers of logs, and responds with a wire.State for each.
+func takeStep(r *rest.Request) error {
+	var logs []uint64
+	if err := readJSON(r, &logs); err != nil {
+		return err
+	}
+	states, err := r.Broker().BackupStep(r.Param("id"), r.Param("step"), logs)
+	if err != nil {
+		return err
+	}
+	return writeJSON(r, states)
+}
+
+// readRecords takes a wire.Read, and responds with records. After a late failure the records lack their end marker.
+func readRecords(r *rest.Request) error {
+	var read wire.Read
+	if err := readJSON(r, &read); err != nil {
+		return err
+	}
+	begun := false
+	err := r.Broker().ReadBackup(r.Param("id"), read, func() io.Writer {
+		begun = true
+		return r.RawBody("application/octet-stream")
+	})
+	if err != nil && !begun {
+		return rest.NewError(http.StatusServiceUnavailable, "unavailable", rest.AsError(err).Reason)
+	}
+	return nil
+}
+
+func renewBackup(r *rest.Request) error {
+	r.Broker().RenewBackup(r.Param("id"))
+	return r.NoContent()
+}
+
+func endBackup(r *rest.Request) error {
+	r.Broker().EndBackup(r.Param("id"))
+	return r.NoContent()
+}
+
+func recordBackup(r *rest.Request) error { return r.NoContentUnless(r.Broker().RecordBackup()) }

@@ -1,0 +1,60 @@
+// Package backups has the calls of the management API with which mqctl backs a broker up, and restores it. The client
+// is package internal/backup, which decides the order of the calls. Package internal/backup/wire has their JSON.
+// internal/mgmt serves the Routes.
+//
+// Each call can arrive at any node, as behind a load balancer. A call about logs names the node that has these logs.
+package backups
+
+import (
+	"encoding/json"
+
+	"github.com/warrenmq/warren/internal/mgmt/rest"
+)
+
+// An API has what the handlers need besides the request.
+type API struct {
+	WarrenVersion string
+}
+
+// Routes returns the calls of this package.
+func (api *API) Routes() []rest.Route {
+	const often = rest.Unaudited // these calls change no definition, and their number grows with the messages
+	onNode := rest.OnNodeStreamed
+	return []rest.Route{
+		rest.Get("warren/backups/contents", rest.Admin, api.getContents, rest.Large, rest.Audited),
+		rest.Post("warren/backups/last-success", rest.Admin, recordBackup),
+		rest.Post("warren/backups/{id}/nodes/{node}/steps/{step}", rest.Admin, onNode(takeStep), often),
+		rest.Post("warren/backups/{id}/nodes/{node}/read", rest.Admin, onNode(readRecords), rest.Large, often),
+		rest.Post("warren/backups/{id}/renew", rest.Admin, rest.OnAllNodes(renewBackup), often),
+		rest.Delete("warren/backups/{id}", rest.Admin, rest.OnAllNodes(endBackup)),
+
+		rest.Post("warren/restores", rest.Admin, beginRestore, rest.Large),
+		rest.Post("warren/restores/{id}/nodes/{node}/logs/{log}", rest.Admin, onNode(uploadRecords), rest.Large, often),
+		rest.Post("warren/restores/{id}/nodes/{node}/seal", rest.Admin, onNode(sealUploads), often),
+		rest.Post("warren/restores/{id}/renew", rest.Admin, rest.OnAllNodes(renewRestore), often),
+		rest.Post("warren/restores/{id}/commit", rest.Admin, commitRestore, rest.Large),
+		rest.Post("warren/restores/sync", rest.Admin, syncRestored, often),
+		rest.Delete("warren/restores/{id}", rest.Admin, cancelRestore),
+	}
+}
+
+// readJSON decodes a request's body. The body grows with the number of queues, so it has no tighter limit than a body
+// between nodes.
+func readJSON(r *rest.Request, into any) error {
+	raw, err := r.ReadBody(rest.MaxPeerBody)
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(raw, into); err != nil {
+		return rest.BadRequest("the body is not valid: %v", err)
+	}
+	return nil
+}
+
+func writeJSON(r *rest.Request, v any) error {
+	text, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return r.WriteJSON(text)
+}
