@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/klauspost/compress"
 	"github.com/klauspost/compress/zstd"
 	"github.com/zeebo/xxh3"
 
@@ -62,10 +63,11 @@ const parallelObjects = 4
 
 // A Repository is a place with backups. Any goroutine may call its methods.
 type Repository struct {
-	bucket  bucket.Bucket
-	key     *Key // nil: the backups are not encrypted
-	encoder *zstd.Encoder
-	decoder *zstd.Decoder
+	bucket bucket.Bucket
+	key    *Key // nil: the backups are not encrypted
+
+	encoder, noiseEncoder *zstd.Encoder // see encoderFor
+	decoder               *zstd.Decoder
 }
 
 // Open returns the Repository at a location, as for bucket.Open. key may be nil. Open creates nothing.
@@ -78,12 +80,25 @@ func Open(location string, key *Key) (*Repository, error) {
 }
 
 func newRepository(b bucket.Bucket, key *Key) *Repository {
-	// The options are valid. Neither the encoder nor the decoder has goroutines, because neither is used for a stream.
-	encoder, _ := zstd.NewWriter(nil,
-		zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(parallelObjects))
-	decoder, _ := zstd.NewReader(nil,
+	// The options are valid. Neither an encoder nor the decoder has goroutines, because none is used for a stream.
+	level, parallel := zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(parallelObjects)
+	r := &Repository{bucket: b, key: key}
+	r.encoder, _ = zstd.NewWriter(nil, level, parallel)
+	r.noiseEncoder, _ = zstd.NewWriter(nil, level, parallel, zstd.WithNoEntropyCompression(true))
+	r.decoder, _ = zstd.NewReader(nil,
 		zstd.WithDecoderMaxMemory(objectMax), zstd.WithDecoderConcurrency(parallelObjects))
-	return &Repository{b, key, encoder, decoder}
+	return r
+}
+
+// encoderFor returns the encoder for raw. The records' headers repeat even if their bodies are compressed or encrypted.
+// The usual encoder then tries Huffman codes for all bytes, which takes three times as long and saves nothing.
+func (r *Repository) encoderFor(raw []byte) *zstd.Encoder {
+	const sampleSize, noiseBits = 64 << 10, 7.6 // bytes; bits of entropy in a byte
+	sample := raw[len(raw)/2 : min(len(raw)/2+sampleSize, len(raw))]
+	if float64(compress.ShannonEntropyBits(sample)) > noiseBits*float64(len(sample)) {
+		return r.noiseEncoder
+	}
+	return r.encoder
 }
 
 // String returns the location.
@@ -121,7 +136,7 @@ func borrow() *[]byte {
 func (r *Repository) put(ctx context.Context, name string, raw []byte) (size int64, err error) {
 	data := borrow()
 	defer buffers.Put(data)
-	*data = r.encoder.EncodeAll(raw, slices.Grow(*data, r.encoder.MaxEncodedSize(len(raw))))
+	*data = r.encoderFor(raw).EncodeAll(raw, slices.Grow(*data, r.encoder.MaxEncodedSize(len(raw))))
 	if r.key != nil {
 		compressed := *data
 		data = borrow()

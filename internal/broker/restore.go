@@ -67,7 +67,7 @@ type beginRestore struct {
 func (o *beginRestore) code(c *codec) { c.Number(&o.count) }
 
 func (o *beginRestore) do(b *Broker, env changeEnv) error {
-	o.id = b.nextNumber() // the others are used up with the change's numberRange
+	o.id = b.logState.next.Add(o.count) - o.count
 	return (&setGlobal{name: reservationName(o.id), value: fmt.Sprint(o.count)}).do(b, env)
 }
 

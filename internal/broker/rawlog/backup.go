@@ -94,7 +94,11 @@ type Upload struct {
 	mu      sync.Mutex // guards the fields below, and makes its holder the log's runner
 	records uint64
 	closed  bool
+	batches []uint64 // the last numbers of the last batchesInFlight submits, oldest first
 }
+
+// batchesInFlight limits the memory of the records that wait for the disk. The store's own limit is far higher.
+const batchesInFlight = 16
 
 // NewUpload begins the upload to an empty log.
 func NewUpload(log *store.Queue) *Upload {
@@ -172,14 +176,18 @@ func (u *Upload) append(m *store.Message) error {
 func (u *Upload) submit() error {
 	u.mu.Lock()
 	var slow <-chan struct{}
+	var due uint64
 	if !u.closed {
-		slow = u.log.Submit()
+		slow, u.batches = u.log.Submit(), append(u.batches, u.log.Last())
+	}
+	if len(u.batches) > batchesInFlight {
+		due, u.batches = u.batches[0], u.batches[1:]
 	}
 	u.mu.Unlock()
 	if slow != nil {
 		<-slow
 	}
-	return u.waiter.wait(0)
+	return u.waiter.wait(due)
 }
 
 // Seal completes the log, and waits until it is durable.
