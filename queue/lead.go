@@ -151,6 +151,7 @@ func (q *Queue) stepDown(now int64) {
 	s.cancelDrops()
 	s.undelivered.drop()
 	s.firstAttempts = nil
+	s.snapshots.fail(errLeaderChanged)
 	peers := s.peers
 	s.leaveLog()
 	s.unacked.void()

@@ -53,19 +53,27 @@ var (
 	errWriteFailed   = errors.New("the queue could not store messages")
 )
 
-// whileServing runs f between two batches, if this node leads the queue and has a lease. It does not wait for the
-// inbox, or for the end of a pause.
-func (q *Queue) whileServing(f func(now int64) error) (err error) {
+// whileServing runs f between two batches, if the queue serves. It does not wait for the inbox, or for the end of a
+// pause.
+func (q *Queue) whileServing(f func(now int64) error) error {
+	err := errNotServing
 	q.do(atOnce, func(now int64) {
-		s := &q.state
-		serves := q.proxy == nil && !s.closed() && !s.halted && q.mayContinue()
-		if !serves || q.localConsumers() != nil && (Host{q}).Mode() == Paused {
-			err = errNotServing
-			return
+		if q.serves() {
+			err = f(now)
 		}
-		err = f(now)
 	})
 	return err
+}
+
+// serves reports whether this node leads the queue, and has a lease. The caller is the runner, between two batches.
+func (q *Queue) serves() bool {
+	if s := &q.state; q.proxy != nil || s.closed() || s.halted {
+		return false
+	}
+	if q.localConsumers() != nil {
+		return Host{q}.Mode() != Paused
+	}
+	return q.mayContinue()
 }
 
 // ownLog returns the log that has the queue's own records; nil if it is not open.
@@ -207,8 +215,12 @@ func (sn *Snapshot) End() (tail []store.Range, delivered uint64, err error) {
 		if sn.tail != nil {
 			tail = sn.tail.Live()
 		}
-		if ls := q.state.logState; ls != nil && q.subscription() == nil { // its changelog has that number
+		switch ls := q.state.logState; {
+		case q.subscription() != nil: // its changelog has that number
+		case ls != nil:
 			delivered = max(ls.delivered, ls.maybeDelivered)
+		case q.state.closed():
+			delivered = q.state.seq
 		}
 	})
 	return tail, delivered, err
@@ -216,22 +228,26 @@ func (sn *Snapshot) End() (tail []store.Range, delivered uint64, err error) {
 
 var errSnapshotStep = errors.New("the steps of the backup are out of order")
 
-// advance calls f on the runner, and moves the snapshot from one step to the next.
-func (sn *Snapshot) advance(from snapshotStep, f func(now int64)) error {
-	return sn.q.whileServing(func(now int64) error {
-		if sn.q.state.term != sn.term {
-			sn.fail(errLeaderChanged)
+// advance calls f on the runner, and moves the snapshot from one step to the next. A snapshot can still end if the
+// queue is deleted after the cut: the queue's messages may have moved to a queue whose snapshot has ended already.
+func (sn *Snapshot) advance(from snapshotStep, f func(now int64)) (err error) {
+	q := sn.q
+	q.do(atOnce, func(now int64) {
+		switch failure := sn.failure(); {
+		case failure != nil:
+			err = failure
+		case sn.step != from:
+			err = errSnapshotStep
+		case q.state.term != sn.term:
+			err = errLeaderChanged
+		case !q.serves() && !(from == snapshotCut && q.state.final == deleted):
+			err = errNotServing
+		default:
+			f(now)
+			sn.step++
 		}
-		if err := sn.failure(); err != nil {
-			return err
-		}
-		if sn.step != from {
-			return errSnapshotStep
-		}
-		f(now)
-		sn.step++
-		return nil
 	})
+	return err
 }
 
 // ReadTail is Log.Read for the tail of a snapshot that has ended. It waits for the disk, and needs no leader.
@@ -310,14 +326,14 @@ func (all *snapshotLog) attach(log Log) Log {
 
 // detach stops copying records to the tail of sn.
 func (q *Queue) detach(sn *Snapshot) {
+	if sn.tail != nil {
+		sn.tail.Submit()
+	}
 	all := q.state.snapshots
 	if all == nil {
 		return
 	}
 	all.list = slices.DeleteFunc(all.list, func(other *Snapshot) bool { return other == sn })
-	if sn.tail != nil {
-		sn.tail.Submit()
-	}
 	if len(all.list) > 0 {
 		return
 	}

@@ -520,7 +520,6 @@ func (s *state) clear() {
 	if s.dedup != nil {
 		s.dedup.Release()
 	}
-	s.snapshots.fail(errLeaderChanged)
 	s.mirrored, s.snapshots = false, nil
 	s.disk, s.storage, s.logState, s.dedup = disk{}, &noStorage, nil, nil
 }

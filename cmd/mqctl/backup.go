@@ -53,8 +53,8 @@ See docs/guides/backup.md.
 	{name: "forget_backups", group: backupGroup, args: "<location>", noNode: true,
 		about: "Deletes old backups, and the data that only they need",
 		more: `
---keep-last counts only complete backups, and counts separately for each choice of -p and --queue. The command also
-deletes what a backup has left that was killed more than six hours ago.`,
+--keep-last counts only complete backups, and counts separately for each broker and each choice of -p and --queue.
+The command also deletes what a backup has left that was killed more than six hours ago.`,
 		flags: []cli.Flag{
 			&cli.IntFlag{Name: "keep-last", Usage: "`NUMBER` of backups to keep, at least 1"},
 			&cli.StringSliceFlag{Name: "id", Usage: "delete the backup with this `ID`; may be repeated"},

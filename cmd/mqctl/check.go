@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -38,6 +39,9 @@ func check(c *call) error {
 	hasBackups, err := repo.Exists(c)
 	if err != nil && bucket.IsRemote(c.args[0]) {
 		return err
+	}
+	if _, err := os.Stat(filepath.Join(c.args[0], "messages")); hasBackups && err == nil {
+		return failed(exitUnavailable, "%s is a node's data folder and has backups too: move them elsewhere", c.args[0])
 	}
 	c.say("Checking %s ...", c.args[0])
 	shown := c.progress("read", 0)

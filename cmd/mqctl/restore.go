@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -16,7 +17,7 @@ import (
 var restoreVerb = verb{name: "restore", group: backupGroup, args: "<location>",
 	about: "Adds a backup, or a part of it, to a running broker",
 	more: `
-It takes the newest backup that has what -p and --queue name. It changes nothing that exists: if a queue exists, the
+It takes the newest backup that covers what -p and --queue name. It changes nothing that exists: if a queue exists, the
 exit code is 70. Everything appears at once, or nothing does. The command ends when the mirrors have the messages.
 See docs/guides/backup.md.
 
@@ -64,6 +65,10 @@ func (c *call) restoreOptions() (o backup.RestoreOptions, err error) {
 	switch {
 	case slices.ContainsFunc([]string{"vhost", "to-vhost", "as", "id", "at"}, empty):
 		return o, c.badArguments(exitData, "the value of an option is empty")
+	case len(o.As) > math.MaxUint8 || len(o.ToVHost) > math.MaxUint8:
+		return o, c.badArguments(exitData, "a name has at most 255 bytes")
+	case strings.HasPrefix(o.As, "amq."):
+		return o, c.badArguments(exitData, "names that begin with amq. are reserved")
 	case o.ToVHost != "" && o.VHost == "":
 		return o, c.badArguments(exitUsage, "--to-vhost needs -p, for the vhost in the backup")
 	case o.As != "" && len(o.Queues) != 1:
@@ -140,7 +145,7 @@ func restoreBackup(c *call) error {
 	if err != nil {
 		return backupFailure(err)
 	}
-	c.say("Restoring backup %s from %s ...", m.ID, repo.String())
+	c.say("Restoring backup %s of %s ...", m.ID, m.Cluster)
 	done, err := repo.Restore(c, c.api, m, o)
 	if err != nil {
 		return restoreFailure(err)
@@ -150,7 +155,7 @@ func restoreBackup(c *call) error {
 		return err
 	}
 	told := false
-	err = done.AwaitMirrors(c, c.api, func(int) {
+	err = done.AwaitMirrors(c, c.api, func() {
 		if !told {
 			told = true
 			c.say("Waiting until the mirrors have the messages ...")
@@ -158,7 +163,7 @@ func restoreBackup(c *call) error {
 		}
 	})
 	if err != nil {
-		return failed(exitLater, "the queues are restored, but their mirrors may not be in sync yet: %v", err)
+		return failed(exitUnavailable, "the queues are restored, but not all their mirrors are in sync: %v", err)
 	}
 	return nil
 }
@@ -230,6 +235,9 @@ func (c *call) printRestored(m *backup.Manifest, done *backup.Restored, dryRun b
 	for _, what := range done.Kept {
 		note("Kept as it is, although the backup differs: %s", what)
 	}
+	for _, what := range done.Added {
+		note("New in an existing vhost: %s", what)
+	}
 	if done.Links > 0 {
 		note("Left out: %s; --with-links restores shovels and federation upstreams", counted(int64(done.Links), "link"))
 	}
@@ -239,5 +247,6 @@ func (c *call) printRestored(m *backup.Manifest, done *backup.Restored, dryRun b
 		"id": m.ID, "dry_run": dryRun, "queues": done.Queues, "messages": messages, "expired": expired,
 		"over_limit": overLimit, "streams": streams, "links_left_out": done.Links,
 		"left_out": append([]string{}, done.Skipped...), "kept": append([]string{}, done.Kept...),
+		"new_in_existing_vhosts": append([]string{}, done.Added...),
 	})
 }

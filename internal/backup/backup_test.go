@@ -21,6 +21,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/backup/bucket"
 	"github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -40,6 +41,9 @@ type site struct {
 }
 
 func start(t *testing.T, nodes int) *site {
+	if nodes > 1 {
+		long.SkipIfShort(t)
+	}
 	s := &site{Broker: warrentest.Start(t, warrentest.Nodes(nodes)), t: t}
 	s.api = s.connect(0)
 	return s
@@ -52,8 +56,8 @@ func (s *site) connect(node int) *client.Client {
 	return api
 }
 
-// intercept makes s.api pass its requests one at a time, and call before ahead of each request.
-func (s *site) intercept(before func()) {
+// intercept makes s.api pass its requests one at a time, and call before with the path of each request.
+func (s *site) intercept(before func(path string)) {
 	target, err := url.Parse(s.ManagementURL())
 	must(s.t, err)
 	var turn sync.Mutex
@@ -61,7 +65,7 @@ func (s *site) intercept(before func()) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		turn.Lock()
 		defer turn.Unlock()
-		before()
+		before(r.URL.Path)
 		proxy.ServeHTTP(w, r)
 	}))
 	s.t.Cleanup(server.Close)
@@ -215,7 +219,7 @@ func (s *site) restore(r *Repository, m *Manifest, o RestoreOptions) *Restored {
 	s.t.Helper()
 	done, err := r.Restore(s.t.Context(), s.api, m, o)
 	must(s.t, err)
-	must(s.t, done.AwaitMirrors(s.t.Context(), s.api, func(int) {}))
+	must(s.t, done.AwaitMirrors(s.t.Context(), s.api, func() {}))
 	return done
 }
 

@@ -81,16 +81,15 @@ func streamOf(q *definitions.Queue) (stream name, ok bool) {
 	return name{q.VHost, text}, ok
 }
 
-// keepMatching removes the queues whose names do not match, except for the streams of the remaining subscriptions. It
-// returns the names of the remaining queues.
-func keepMatching(doc *definitions.Document, pattern *regexp.Regexp) map[name]bool {
+// keepMatching removes the queues whose names do not match, except for the streams of the remaining subscriptions.
+func keepMatching(doc *definitions.Document, pattern *regexp.Regexp) {
 	needed := map[name]bool{}
 	for i := range doc.Queues {
 		if stream, ok := streamOf(&doc.Queues[i]); ok && pattern.MatchString(doc.Queues[i].Name) {
 			needed[stream] = true
 		}
 	}
-	return keepQueues(doc, func(q *definitions.Queue) bool {
+	keepQueues(doc, func(q *definitions.Queue) bool {
 		return pattern.MatchString(q.Name) || needed[name{q.VHost, q.Name}]
 	})
 }

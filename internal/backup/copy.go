@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/backup/wire"
+	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 )
 
@@ -17,12 +18,13 @@ import (
 type logCopy struct {
 	Log
 	source wire.Log
+	queue  definitions.Queue // zero for an exchange
 
 	// spare has blocks that the copy has given up, by the number of their first record. If the same bytes are read
 	// again, such a block is used again.
 	spare   map[uint64]*Block
-	skipped []marker // the records that the broker has skipped since the last update
-	cut     wire.Numbers
+	skipped []marker    // the records that the broker has skipped since the last update
+	cut     *wire.State // nil until the present attempt has passed wire.StepCut
 
 	err          error     // of the present attempt
 	failingSince time.Time // zero unless the last attempt to copy has failed
@@ -148,9 +150,11 @@ func addMarker(list []marker, number uint64, unreadable bool) []marker {
 
 // finish appends the tail, and removes the records that were settled before the cut.
 func (c *logCopy) finish(ctx context.Context, b *creation, end *wire.State) error {
+	cut := c.cut.Live
+	c.Messages, c.Transient, c.Deliveries = c.cut.Messages, c.cut.Transient, c.cut.Deliveries
 	var blocks []*Block
 	for _, block := range c.Blocks {
-		block.Live = block.Live.Intersect(c.cut)
+		block.Live = block.Live.Intersect(cut)
 		if len(block.Live) > 0 {
 			blocks = append(blocks, block)
 		}
@@ -162,17 +166,17 @@ func (c *logCopy) finish(ctx context.Context, b *creation, end *wire.State) erro
 		return err
 	}
 	for _, block := range c.Blocks {
-		found += block.Live.Intersect(c.cut).Len()
+		found += block.Live.Intersect(cut).Len()
 	}
 	for _, m := range c.skipped {
-		n := c.cut.Within(m.from, m.to).Len()
+		n := cut.Within(m.from, m.to).Len()
 		found += n
 		if m.unreadable {
 			c.Unreadable += n
 		}
 	}
-	if found != c.cut.Len() { // no backup may look whole and not be
-		return fmt.Errorf("the node has sent %d of %d records", found, c.cut.Len())
+	if found != cut.Len() { // no backup may look whole and not be
+		return fmt.Errorf("the node has sent %d of %d records", found, cut.Len())
 	}
 	return nil
 }

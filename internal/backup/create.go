@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -39,6 +40,8 @@ type creation struct {
 	blockSize int
 
 	manifest Manifest
+	listed   []byte // the broker's definitions from which doc was made
+	doc      *definitions.Document
 	parent   *Manifest           // the backup whose blocks this backup may share; nil: none
 	shared   map[wire.Owner]*Log // the logs of parent
 	copies   []*logCopy          // of the logs in the last listing
@@ -104,7 +107,7 @@ func (b *creation) run(ctx context.Context) (_ *Manifest, err error) {
 	return m, b.commit(ctx)
 }
 
-// findParent finds the newest backup of the same scope, and those of its blocks that still exist.
+// findParent finds the newest backup of the same series, and those of its blocks that still exist.
 func (b *creation) findParent(ctx context.Context) error {
 	ids, err := b.repo.IDs(ctx)
 	if err != nil {
@@ -118,7 +121,7 @@ func (b *creation) findParent(ctx context.Context) error {
 		if err != nil || b.options.Full || m.Recipient != b.manifest.Recipient {
 			return err
 		}
-		if m.Scope == b.manifest.Scope {
+		if m.series() == b.manifest.series() {
 			b.parent = m
 			break
 		}
@@ -151,45 +154,61 @@ func (b *creation) listLogs(ctx context.Context) error {
 	if err := b.broker.api.Get(ctx, "/warren/backups/contents", &contents); err != nil {
 		return err
 	}
-	doc, err := definitions.Parse(contents.Definitions)
-	if err == nil {
-		err = errors.Join(doc.Skipped...)
-	}
-	if err != nil {
-		return fmt.Errorf("the broker's definitions: %w", err)
+	if err := b.setDefinitions(contents.Definitions); err != nil {
+		return err
 	}
 	m := &b.manifest
-	if vhost := m.Scope.VHost; vhost != "" {
-		keepVHost(doc, vhost, vhost)
-		if len(doc.VHosts) == 0 {
-			return scopeError(fmt.Sprintf("there is no vhost '%s'", vhost))
-		}
+	m.Version, m.Cluster, m.ClusterID = contents.Version, contents.Cluster, contents.ClusterID
+	queues := make(map[name]*definitions.Queue, len(b.doc.Queues))
+	for i, q := range b.doc.Queues {
+		queues[name{q.VHost, q.Name}] = &b.doc.Queues[i]
 	}
-	keepDurable(doc)
-	queues := keepMatching(doc, b.pattern)
-	m.Version, m.Cluster = contents.Version, contents.Cluster
-	m.Definitions, err = json.Marshal(doc.Complete())
 	known := make(map[uint64]*logCopy, len(b.copies))
 	for _, c := range b.copies {
 		known[c.source.Number] = c
 	}
 	b.copies = nil
 	for _, l := range contents.Logs {
-		chosen := queues[nameOf(l.Owner)]
-		if l.IsExchange() {
-			chosen = (m.Scope.VHost == "" || m.Scope.VHost == l.VHost) && b.pattern.MatchString(l.Name)
-		}
-		if !chosen {
-			continue
-		}
 		c := known[l.Number]
 		if c == nil || c.Owner != l.Owner {
 			c = &logCopy{Log: Log{Owner: l.Owner, Start: l.Start}}
 		}
-		c.source = l
-		b.copies = append(b.copies, c)
+		if c.cut == nil { // else the node with the snapshot reports a change of the leader
+			c.source = l
+		}
+		inVHost := m.Scope.VHost == "" || m.Scope.VHost == l.VHost
+		switch q := queues[nameOf(l.Owner)]; {
+		case l.IsExchange() && inVHost && b.pattern.MatchString(l.Name):
+			b.copies = append(b.copies, c)
+		case !l.IsExchange() && q != nil:
+			c.queue, b.copies = *q, append(b.copies, c)
+		}
 	}
-	return err
+	return nil
+}
+
+// setDefinitions sets b.doc to the part of the broker's definitions that the backup covers.
+func (b *creation) setDefinitions(text []byte) error {
+	if bytes.Equal(text, b.listed) {
+		return nil
+	}
+	doc, err := definitions.Parse(text)
+	if err == nil {
+		err = errors.Join(doc.Skipped...)
+	}
+	if err != nil {
+		return fmt.Errorf("the broker's definitions: %w", err)
+	}
+	if vhost := b.manifest.Scope.VHost; vhost != "" {
+		keepVHost(doc, vhost, vhost)
+		if len(doc.VHosts) == 0 {
+			return scopeError(fmt.Sprintf("there is no vhost '%s'", vhost))
+		}
+	}
+	keepDurable(doc)
+	keepMatching(doc, b.pattern)
+	b.doc, b.listed = doc.Complete(), text
+	return nil
 }
 
 // Limits of the attempts to get a snapshot of all logs at once.
@@ -211,6 +230,12 @@ func (b *creation) copyAll(ctx context.Context) error {
 		err := b.snapshot(ctx, available)
 		failed := func(c *logCopy) bool { return c.err != nil && c.failingSince.IsZero() }
 		if err != nil || attempt == attemptsMax || !slices.ContainsFunc(b.copies, failed) {
+			return err
+		}
+		for _, c := range b.copies {
+			c.cut = nil
+		}
+		if err := b.listAgain(ctx); err != nil {
 			return err
 		}
 	}
@@ -280,7 +305,7 @@ func (b *creation) update(ctx context.Context, c *logCopy, st *wire.State) error
 }
 
 // snapshot takes the steps of queue/snapshot.go for copies, and for the logs of queues that are declared meanwhile.
-// Afterwards b.copies has only logs that still exist, and that have a snapshot or an error.
+// Afterwards b.copies has only logs with a snapshot or an error.
 func (b *creation) snapshot(ctx context.Context, copies []*logCopy) error {
 	seen := map[*logCopy]bool{}
 	for _, c := range b.copies {
@@ -300,7 +325,7 @@ func (b *creation) snapshot(ctx context.Context, copies []*logCopy) error {
 		if round == newQueueRounds {
 			break
 		}
-		if err := b.listKeepingNodes(ctx, cut); err != nil {
+		if err := b.listAgain(ctx); err != nil {
 			return err
 		}
 		copies = slices.DeleteFunc(slices.Clone(b.copies), func(c *logCopy) bool { return seen[c] })
@@ -318,24 +343,40 @@ func (b *creation) snapshot(ctx context.Context, copies []*logCopy) error {
 		return err
 	}
 	b.copies = slices.DeleteFunc(b.copies, unseen) // they are younger than the snapshots, and are restored empty
+	b.keepDeleted(cut)
 	return nil
 }
 
-// listKeepingNodes is listAgain for copies with snapshots. The node with a snapshot reports a change of the leader.
-func (b *creation) listKeepingNodes(ctx context.Context, copies []*logCopy) error {
-	sources := make([]wire.Log, len(copies))
-	for i, c := range copies {
-		sources[i] = c.source
+var errDeleted = errors.New("it was deleted during the backup")
+
+// keepDeleted adds the queues that were deleted after their cut, if they had messages. Such a message may have moved to
+// a queue whose snapshot had ended. A queue that cannot be added on its own fails the attempt.
+func (b *creation) keepDeleted(copies []*logCopy) {
+	listed, names := map[*logCopy]bool{}, map[name]bool{}
+	for _, c := range b.copies {
+		listed[c] = true
 	}
-	err := b.listAgain(ctx)
-	for i, c := range copies {
-		c.source = sources[i]
+	for _, q := range b.doc.Queues {
+		names[name{q.VHost, q.Name}] = true
 	}
-	return err
+	for _, c := range copies {
+		empty := c.err == nil && len(c.Blocks) == 0 && c.Kind != wire.KindSubscription
+		if listed[c] || c.cut == nil || empty {
+			continue
+		}
+		hasVHost := slices.ContainsFunc(b.doc.VHosts, func(v definitions.VHost) bool { return v.Name == c.VHost })
+		if c.err == nil && c.Kind == wire.KindQueue && hasVHost && !names[nameOf(c.Owner)] {
+			b.doc.Queues, b.listed = append(b.doc.Queues, c.queue), nil
+			names[nameOf(c.Owner)] = true
+		} else {
+			c.err = errDeleted
+		}
+		b.copies = append(b.copies, c)
+	}
 }
 
 func noteCut(_ context.Context, c *logCopy, st *wire.State) error {
-	c.cut, c.Messages, c.Transient, c.Deliveries = st.Live, st.Messages, st.Transient, st.Deliveries
+	c.cut = st
 	return nil
 }
 
@@ -434,14 +475,16 @@ func (b *creation) commit(ctx context.Context) error {
 		}
 	}
 	m.Ended = time.Now().UTC()
-	text, err := json.Marshal(m)
-	if err == nil {
-		err = b.checkNotForgotten(ctx)
-	}
-	if err == nil {
-		_, err = b.repo.put(ctx, manifestFolder+"/"+m.ID, text)
-	}
+	var err error
+	m.Definitions, err = json.Marshal(b.doc)
 	if err != nil {
+		return err
+	}
+	text, err := json.Marshal(m)
+	if err := cmp.Or(err, b.checkNotForgotten(ctx)); err != nil {
+		return err
+	}
+	if _, err := b.repo.put(ctx, manifestFolder+"/"+m.ID, text); err != nil {
 		return err
 	}
 	return b.checkNotForgotten(ctx)

@@ -24,6 +24,7 @@ import (
 // TestMovingMessages backs up queues between which all messages circle as fast as they can. The nodes take each step of
 // the backup one after the other, and the messages move on in between.
 func TestMovingMessages(t *testing.T) {
+	t.Parallel()
 	for nodes, arguments := range map[int]string{1: "", 3: `, "x-queue-type": "quorum"`} {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
 			const ring, messages = 4, 40
@@ -44,7 +45,7 @@ func TestMovingMessages(t *testing.T) {
 					}
 				}()
 			}
-			s.intercept(func() {
+			s.intercept(func(string) {
 				for end := moves.Load() + messages; moves.Load() < end && t.Context().Err() == nil; {
 					time.Sleep(time.Millisecond)
 				}
@@ -68,10 +69,40 @@ func TestMovingMessages(t *testing.T) {
 	}
 }
 
+// TestDeletedSource moves a message to another queue at each step of a backup, and deletes the message's first queue.
+func TestDeletedSource(t *testing.T) {
+	for _, again := range []bool{false, true} {
+		for step := 1; step <= 8; step++ {
+			s, r := start(t, 1), newRepo(t)
+			s.queues(`source "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "target"`)
+			s.publish("", "source", numbered(1, 2, 0)...)
+			ch, requests := s.channel(), 0
+			s.intercept(func(string) {
+				if requests++; requests != step {
+					return
+				}
+				ch.QueueDeclare("target", true, false, false, false, nil)
+				d, _, _ := ch.Get("source", false)
+				d.Reject(false)
+				s.awaitReady("target", 1)
+				ch.QueueDelete("source", false, false, false)
+				if again {
+					ch.QueueDeclare("source", true, false, false, false, nil)
+				}
+			})
+			m := s.backUp(r)
+			done := s.restore(r, m, RestoreOptions{VHost: "/", ToVHost: "copy"})
+			if !slices.ContainsFunc(done.Logs, func(l *RestoredLog) bool { return len(l.Blocks) > 0 }) {
+				t.Errorf("deleted at request %d, declared again: %v: the message is lost", step, again)
+			}
+			s.Kill()
+		}
+	}
+}
+
 // TestWorkload backs up three nodes under load while one is killed, destroys all, and restores on other numbers of
 // nodes.
 func TestWorkload(t *testing.T) {
-	long.SkipIfShort(t)
 	s := start(t, 3)
 	must(t, s.api.Post(t.Context(), "/definitions?strict=true", strings.NewReader(workload.Definitions), nil))
 	load := workload.Start(s.URLs(), 2000)
@@ -184,6 +215,7 @@ func TestTransientMessagesAreCounted(t *testing.T) {
 }
 
 func TestQueueIsDown(t *testing.T) {
+	t.Parallel()
 	s, r := start(t, 3), newRepo(t)
 	s.queues("here")
 	must(t, s.connect(2).Put(t.Context(), "/queues/%2F/there", map[string]any{"durable": true}))
@@ -288,8 +320,9 @@ func TestScope(t *testing.T) {
 			t.Errorf("%+v has %q, want %s", scope, got, want)
 		}
 	}
+	start(t, 1).backUp(r)
 	if done, err := r.Forget(t.Context(), ForgetOptions{KeepLast: 1}); err != nil || done.IDs != nil {
-		t.Errorf("backups of other scopes are forgotten: %+v, %v", done, err)
+		t.Errorf("backups of other scopes or brokers are forgotten: %+v, %v", done, err)
 	}
 }
 

@@ -13,8 +13,8 @@ import (
 
 // ForgetOptions choose the backups that Forget deletes.
 type ForgetOptions struct {
-	// KeepLast is the number of complete backups that stay, for each Scope. Backups that are newer than the oldest of
-	// these stay too. 0: all stay, apart from IDs.
+	// KeepLast is the number of complete backups that stay, for each broker and Scope. Backups that are newer than the
+	// oldest of these stay too. 0: all stay, apart from IDs.
 	KeepLast int
 	IDs      []string // these are deleted in any case
 	DryRun   bool
@@ -77,7 +77,7 @@ func (r *Repository) Forget(ctx context.Context, o ForgetOptions) (*Forgotten, e
 func (r *Repository) chooseForgotten(ctx context.Context, o ForgetOptions) (ids []string, err error) {
 	type backup struct {
 		id       string
-		scope    Scope
+		series   series
 		complete bool
 	}
 	var others []backup
@@ -88,7 +88,7 @@ func (r *Repository) chooseForgotten(ctx context.Context, o ForgetOptions) (ids 
 		case err != nil:
 			return err
 		default:
-			others = append(others, backup{id, m.Scope, m.Summary().Complete})
+			others = append(others, backup{id, m.series(), m.Summary().Complete})
 		}
 		return nil
 	})
@@ -98,12 +98,12 @@ func (r *Repository) chooseForgotten(ctx context.Context, o ForgetOptions) (ids 
 	if i := slices.IndexFunc(o.IDs, func(id string) bool { return !slices.Contains(ids, id) }); i >= 0 {
 		return nil, scopeError(fmt.Sprintf("there is no backup '%s'", o.IDs[i]))
 	}
-	newer := map[Scope]int{}
+	newer := map[series]int{}
 	for _, b := range slices.Backward(others) {
-		if o.KeepLast > 0 && newer[b.scope] >= o.KeepLast {
+		if o.KeepLast > 0 && newer[b.series] >= o.KeepLast {
 			ids = append(ids, b.id)
 		} else if b.complete {
-			newer[b.scope]++
+			newer[b.series]++
 		}
 	}
 	slices.Sort(ids)

@@ -20,6 +20,7 @@ type Manifest struct {
 	Ended     time.Time `json:"ended"`
 	Version   string    `json:"warren_version"`
 	Cluster   string    `json:"cluster_name"`
+	ClusterID string    `json:"cluster_id"`
 	Scope     Scope     `json:"scope"`
 	Recipient string    `json:"recipient,omitempty"` // the public key to which all its blocks are encrypted
 	Added     int64     `json:"added_bytes"`         // of the blocks that no earlier backup had
@@ -33,6 +34,14 @@ type Scope struct {
 	VHost string `json:"vhost,omitempty"`
 	Queue string `json:"queue,omitempty"` // a regular expression for the names of queues, and of exchanges with logs
 }
+
+// A series is the backups that replace each other: those of the same part of the same broker.
+type series struct {
+	clusterID string
+	scope     Scope
+}
+
+func (m *Manifest) series() series { return series{m.ClusterID, m.Scope} }
 
 // A Log is the log of one queue, partition or exchange in a backup.
 type Log struct {

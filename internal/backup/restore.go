@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/warrenmq/warren/internal/backup/wire"
@@ -40,6 +41,7 @@ type Restored struct {
 	Logs    []*RestoredLog
 	Skipped []string // what the options have left out, each with the reason
 	Kept    []string // see wire.Plan
+	Added   []string // likewise
 	Links   int      // shovels and upstreams that were left out
 }
 
@@ -295,13 +297,16 @@ func (s *restoration) plan(ctx context.Context) (*wire.Plan, error) {
 	if err == nil && len(plan.Refused) > 0 && !s.options.SkipRefused {
 		err = &Refused{plan.Refused}
 	}
+	if err == nil {
+		err = s.checkDiskSpace(ctx, plan)
+	}
 	if err == nil && !s.options.DryRun {
 		plan, err = s.ask(ctx, false)
 	}
 	if err != nil {
 		return nil, err
 	}
-	s.Skipped, s.Kept = append(s.Skipped, plan.Refused...), plan.Kept
+	s.Skipped, s.Kept, s.Added = append(s.Skipped, plan.Refused...), plan.Kept, plan.Added
 	for i, l := range s.Logs {
 		l.target = plan.Logs[i]
 		if limit := plan.MaxLengths[i]; limit >= 0 {
@@ -314,6 +319,34 @@ func (s *restoration) plan(ctx context.Context) (*wire.Plan, error) {
 	}
 	s.leaveOut(owners)
 	return plan, nil
+}
+
+// checkDiskSpace returns an error if the uploads would raise a disk alarm, which blocks all publishers.
+func (s *restoration) checkDiskSpace(ctx context.Context, plan *wire.Plan) error {
+	needed := map[string]uint64{}
+	for i, l := range s.Logs {
+		for _, b := range l.Blocks {
+			needed[plan.Logs[i].Node] += uint64(b.RawSize) * b.Live.Len() / max(b.Records, 1)
+		}
+	}
+	var nodes []struct {
+		Name  string
+		Free  *int64 `json:"disk_free"`
+		Limit int64  `json:"disk_free_limit"`
+	}
+	if err := s.broker.api.Get(ctx, "/nodes?columns=name,disk_free,disk_free_limit", &nodes); err != nil {
+		return err
+	}
+	for _, n := range nodes {
+		if n.Free == nil {
+			continue
+		}
+		if room := uint64(max(*n.Free-n.Limit, 0)); needed[n.Name] > room {
+			return fmt.Errorf("node %s would get %s, and has %s until its disk alarm",
+				n.Name, humanize.Bytes(needed[n.Name]), humanize.Bytes(room))
+		}
+	}
+	return nil
 }
 
 // uploadAll uploads the logs, or in a dry run only reads them. Damage sets RestoredLog.err.
@@ -439,19 +472,29 @@ func (s *restoration) commit(ctx context.Context) error {
 	return err
 }
 
+// downTimeout is how long AwaitMirrors waits for the leader of a queue.
+const downTimeout = 20 * time.Second
+
 // AwaitMirrors waits until the running mirrors of the restored queues have all messages. It calls waiting before each
-// pause, with the number of logs that are not ready.
-func (r *Restored) AwaitMirrors(ctx context.Context, api *client.Client, waiting func(logs int)) error {
+// pause. It fails if a queue stays without a leader.
+func (r *Restored) AwaitMirrors(ctx context.Context, api *client.Client, waiting func()) error {
 	logs := make([]uint64, len(r.Logs))
 	for i, l := range r.Logs {
 		logs[i] = l.target.Number
 	}
-	for {
+	for allUp := time.Now(); ; {
 		var syncing wire.Syncing
-		if err := api.Post(ctx, "/warren/restores/sync", logs, &syncing); err != nil || syncing.Logs == 0 {
+		err := api.Post(ctx, "/warren/restores/sync", logs, &syncing)
+		switch {
+		case err != nil || syncing.Logs+len(syncing.Down) == 0:
 			return err
+		case len(syncing.Down) == 0:
+			allUp = time.Now()
+		case time.Since(allUp) > downTimeout:
+			down := r.Logs[max(slices.Index(logs, syncing.Down[0]), 0)]
+			return fmt.Errorf("%s is down, and has its messages on node %s", down.Owner, down.target.Node)
 		}
-		waiting(syncing.Logs)
+		waiting()
 		if err := sleep(ctx, retryEvery); err != nil {
 			return err
 		}

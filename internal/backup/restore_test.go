@@ -100,6 +100,7 @@ func checkAllKinds(s *site) {
 }
 
 func TestAllKinds(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ from, to int }{{1, 3}, {3, 1}} {
 		t.Run(fmt.Sprintf("from %d nodes to %d", c.from, c.to), func(t *testing.T) {
 			s, r := start(t, c.from), newRepo(t)
@@ -154,6 +155,7 @@ func TestEarlierFormats(t *testing.T) {
 
 // TestDueMessagesFindTheirQueues restores messages that have expired, or become due, since the backup.
 func TestDueMessagesFindTheirQueues(t *testing.T) {
+	t.Parallel()
 	s, r := start(t, 1), newRepo(t)
 	s.queues(`a "x-dead-letter-exchange": "amq.fanout"`, "z")
 	s.define(`"bindings": [{"vhost": "/", "source": "amq.fanout", "destination": "z", "destination_type": "queue",
@@ -211,12 +213,42 @@ func TestNeverOverwrites(t *testing.T) {
 	if len(ann.Tags) > 0 || !slices.Contains(done.Kept, "user 'ann'") {
 		t.Errorf("ann has the tags %v; kept: %v", ann.Tags, done.Kept)
 	}
+	if !slices.Equal(done.Added, []string{"policy 'short' in vhost '/'"}) {
+		t.Errorf("new in the existing vhost: %q", done.Added)
+	}
 	if other.has("parameters", "shovel", "/", "link") || done.Links != 1 {
 		t.Errorf("the shovel is restored, or not counted: %d", done.Links)
 	}
 	other.restore(r, m, RestoreOptions{VHost: "/", ToVHost: "copy", WithLinks: true})
 	if !other.has("parameters", "shovel", "copy", "link") || !other.has("policies", "copy", "short") {
 		t.Error("the copy lacks its shovel or its policy")
+	}
+}
+
+func TestBytesThatAreNotUTF8(t *testing.T) {
+	s, other, r := start(t, 1), start(t, 1), newRepo(t)
+	ch := s.channel()
+	for i, name := range []string{"x\xff", "x\xfe"} {
+		_, err := ch.QueueDeclare(name, true, false, false, false, nil)
+		must(t, err, ch.QueueBind(name, "", "amq.match", false, amqp.Table{name: name}))
+		s.publish("", name, numbered(i, i+1, 0)...)
+	}
+	m := s.backUp(r)
+	other.restore(r, m, RestoreOptions{})
+	other.restore(r, m, RestoreOptions{SkipExisting: true})
+	other.publish("amq.match", "", amqp.Publishing{Body: []byte("2"), Headers: amqp.Table{"x\xfe": "x\xfe"}})
+	other.expect("x\xff", []int{0})
+	other.expect("x\xfe", []int{1, 2})
+}
+
+func TestTooLittleDisk(t *testing.T) {
+	s, r := start(t, 1), newRepo(t)
+	s.queues("q")
+	s.publish("", "q", numbered(0, 1, 0)...)
+	m, o := s.backUp(r), as("q", "old")
+	m.Logs[0].Blocks[0].RawSize, o.DryRun = 1<<60, true
+	if _, err := r.Restore(t.Context(), s.api, m, o); !strings.Contains(fmt.Sprint(err), "until its disk alarm") {
+		t.Errorf("the restore ends with %v", err)
 	}
 }
 
@@ -240,6 +272,7 @@ func TestRefusedDefinitions(t *testing.T) {
 
 // TestInterruptedRestore disturbs a restore when it has uploaded some of its blocks.
 func TestInterruptedRestore(t *testing.T) {
+	t.Parallel()
 	s, r := start(t, 1), newRepo(t)
 	s.queues("q")
 	s.publish("", "q", numbered(0, 70, 30_000)...)

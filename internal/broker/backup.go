@@ -98,7 +98,7 @@ func (b *Broker) BackupStep(id, step string, logs []uint64) ([]wire.State, error
 	all.SetLimit(stepsAtOnce)
 	for i, number := range logs {
 		all.Go(func() (err error) {
-			states[i], err = s.step(step, queues[number])
+			states[i], err = s.step(step, number)
 			if err != nil {
 				states[i] = wire.State{Error: err.Error()}
 			}
@@ -108,32 +108,29 @@ func (b *Broker) BackupStep(id, step string, logs []uint64) ([]wire.State, error
 	return states, all.Wait()
 }
 
-// step takes a step for one queue, which may be nil.
-func (s *backup) step(step string, q *Queue) (wire.State, error) {
-	if q == nil {
+// step takes a step for one log.
+func (s *backup) step(step string, log uint64) (wire.State, error) {
+	q, sn := s.find(log)
+	switch {
+	case step == wire.StepEnd && sn != nil: // even if the queue is deleted
+		tail, delivered, err := sn.End()
+		return wire.State{Live: numbersOf(tail), Delivered: delivered}, err
+	case q == nil:
 		return wire.State{}, errNoSuchLog
-	}
-	switch step {
-	case wire.StepList:
+	case step == wire.StepList:
 		l, err := q.List()
 		st := q.stateOf(&l)
 		st.Bytes = q.StatsSnapshot().DiskBytes
 		return st, err
-	case wire.StepBegin:
+	case step == wire.StepBegin:
 		m := q.vhost.broker.opt.Messages
 		sn, l, err := q.BeginSnapshot(func() *store.Queue { return m.store.Queue(m.spill.Add(1)) })
 		if err == nil {
-			s.keep(q.number, sn)
+			s.keep(log, sn)
 		}
 		return q.stateOf(&l), err
-	}
-	_, sn := s.find(q.number)
-	if sn == nil {
+	case sn == nil:
 		return wire.State{}, errNoSnapshot
-	}
-	if step == wire.StepEnd {
-		tail, delivered, err := sn.End()
-		return wire.State{Live: numbersOf(tail), Delivered: delivered}, err
 	}
 	// A checkpoint of transactions says that queues have messages. Their snapshots may have ended before that.
 	kind := q.logOwner().Kind
@@ -218,12 +215,12 @@ func (b *Broker) ReadBackup(id string, r wire.Read, open func() io.Writer) error
 	q, sn := s.find(r.Log)
 	var term uint32
 	switch {
-	case q == nil:
-		return errNoSuchLog
 	case r.Tail && sn == nil:
 		return errNoSnapshot
 	case r.Tail:
 		return rawlog.Export(sn.ReadTail, r, open)
+	case q == nil:
+		return errNoSuchLog
 	}
 	if _, err := fmt.Sscanf(r.Epoch, q.epochPrefix()+"%d", &term); err != nil {
 		return errOtherEpoch

@@ -89,6 +89,9 @@ func (v *VHost) DeleteParameter(component, name string) (found bool, err error) 
 
 const clusterName = "cluster_name"
 
+// ClusterIDName is the global parameter that identifies a broker for life, as in RabbitMQ. internal/node sets it.
+const ClusterIDName = "internal_cluster_id"
+
 // isPrivate reports whether a global parameter is replicated state of the broker's own. No client sees or changes such
 // a parameter.
 func isPrivate(name string) bool {

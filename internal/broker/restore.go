@@ -196,7 +196,7 @@ func (b *Broker) RenewRestore(id uint64) error {
 // is for the client.
 func (b *Broker) UploadRecords(id, log uint64, r io.Reader) error {
 	if b.Alarms.Resources().DiskAlarm {
-		return amqp.Errorf(amqp.ResourceError, "node %s is low on disk", b.opt.Node)
+		return amqp.Errorf(amqp.ResourceError, "it is low on disk")
 	}
 	return b.withUpload(id, log, func(u *rawlog.Upload) error { return u.Append(r) })
 }
@@ -231,7 +231,7 @@ func (b *Broker) withUpload(id, log uint64, f func(*rawlog.Upload) error) error 
 	case errors.Is(err, rawlog.ErrInvalid) || errors.Is(err, wire.ErrTruncated):
 		return amqp.Errorf(amqp.PreconditionFailed, "%v", err)
 	case err != nil:
-		return amqp.Errorf(amqp.ResourceError, "node %s cannot store the messages: %v", b.opt.Node, err)
+		return amqp.Errorf(amqp.ResourceError, "it cannot store the messages: %v", err)
 	}
 	return nil
 }

@@ -125,6 +125,7 @@ func (b *Broker) planRestore(doc *definitions.Document, logs []wire.Log) (*resto
 		}
 	}
 	p.findAffected()
+	p.findAddedBindings()
 	return p, nil
 }
 
@@ -146,16 +147,34 @@ func (p *restorePlan) leaveOutExisting(doc *definitions.Document) error {
 		return err
 	}
 	for _, d := range slices.Concat(review.Changed, review.Conflicting) {
-		switch {
-		case d.Kind == "queue":
-		case d.VHost == "":
-			p.Kept = append(p.Kept, fmt.Sprintf("%s '%s'", d.Kind, d.Name))
-		default:
-			p.Kept = append(p.Kept, fmt.Sprintf("%s '%s' in vhost '%s'", d.Kind, d.Name, d.VHost))
+		if d.Kind != "queue" {
+			p.Kept = append(p.Kept, d.subject())
+		}
+	}
+	for _, d := range review.New {
+		if !slices.Contains([]string{"queue", "exchange", "binding"}, d.Kind) && b.find(d.VHost) != nil {
+			p.Added = append(p.Added, d.subject())
 		}
 	}
 	doc.Subtract(b.Export())
 	return nil
+}
+
+func (d *Difference) subject() string {
+	if d.VHost == "" {
+		return fmt.Sprintf("%s '%s'", d.Kind, d.Name)
+	}
+	return fmt.Sprintf("%s '%s' in vhost '%s'", d.Kind, d.Name, d.VHost)
+}
+
+// findAddedBindings lists the new bindings that lead to existing exchanges.
+func (p *restorePlan) findAddedBindings() {
+	for _, x := range p.importer.plan.bindings {
+		if x.binding.ToExchange && p.importer.b.hasExchange(x.vhost, x.binding.Destination) {
+			d := Difference{Kind: "binding", VHost: x.vhost, Name: x.binding.Source + " → " + x.binding.Destination}
+			p.Added = append(p.Added, d.subject())
+		}
+	}
 }
 
 // addTransactions adds the exchanges for the logs of transactions, which no document has.

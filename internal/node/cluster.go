@@ -319,7 +319,7 @@ func (m *member) started() error {
 // node. The other nodes wait for the founder's definitions.
 func (m *member) initCluster() error {
 	known := func() bool {
-		_, ok := m.broker.GlobalParameter(clusterIDName)
+		_, ok := m.broker.GlobalParameter(broker.ClusterIDName)
 		return ok
 	}
 	_, err := os.Stat(filepath.Join(m.dir, founderFile))

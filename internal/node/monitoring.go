@@ -115,16 +115,13 @@ func newSyncTimes() *stats.Histogram {
 	)
 }
 
-// clusterIDName is the global parameter with the cluster's permanent ID.
-const clusterIDName = "internal_cluster_id"
-
-// clusterID returns that ID, and creates it if there is none.
+// clusterID returns the cluster's permanent ID, and creates it if there is none.
 func clusterID(b *broker.Broker) (string, error) {
-	if id, ok := b.GlobalParameter(clusterIDName); ok {
+	if id, ok := b.GlobalParameter(broker.ClusterIDName); ok {
 		if id, ok := id.(string); ok {
 			return id, nil
 		}
 	}
 	id := broker.GeneratedName("rabbitmq-cluster-id-")
-	return id, b.SetGlobalParameter(clusterIDName, id)
+	return id, b.SetGlobalParameter(broker.ClusterIDName, id)
 }

@@ -43,7 +43,7 @@ func Open(location string) (Bucket, error) {
 	switch {
 	case isS3:
 		return openS3(rest)
-	case location == "" || IsRemote(location):
+	case location == "" || IsRemote(location) || strings.HasPrefix(location, "s3:"):
 		return nil, fmt.Errorf("'%s' is neither a folder nor like s3://bucket/prefix", location)
 	}
 	return folder(location), nil

@@ -26,7 +26,7 @@ type s3 struct {
 }
 
 // attempts is how often a request is made before its failure counts.
-const attempts = 6
+const attempts = 4
 
 // openS3 opens BUCKET/PREFIX. The endpoint, the region and the credentials come from the variables and files of AWS's
 // own tools.

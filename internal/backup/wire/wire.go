@@ -1,6 +1,8 @@
 // Package wire has what a broker and mqctl exchange for a backup or a restore: the JSON of the API's calls, and the
 // encoding of a log's records. The blocks of a backup have the same encoding, so it never changes within a version of
 // the format. docs/reference/backup-format.md describes that format. The package does no I/O of its own.
+//
+// All names and definitions have passed through definitions.Escape.
 package wire
 
 import (
@@ -62,6 +64,7 @@ type Log struct {
 type Contents struct {
 	Version     string          `json:"warren_version"`
 	Cluster     string          `json:"cluster_name"`
+	ClusterID   string          `json:"cluster_id"`
 	Definitions json.RawMessage `json:"definitions"`
 	Logs        []Log           `json:"logs"` // in the order of their numbers
 }
@@ -121,6 +124,7 @@ type Plan struct {
 	Refused []string `json:"refused,omitempty"` // errors of the definitions that would be left out
 	Unused  []Owner  `json:"unused,omitempty"`  // the logs of these definitions
 	Kept    []string `json:"kept,omitempty"`    // existing definitions that stay in place of different ones
+	Added   []string `json:"added,omitempty"`   // new definitions that may concern existing clients or exchanges
 	// MaxLengths are the length limits that make the queues of Logs drop messages; -1: none.
 	MaxLengths []int64 `json:"max_lengths,omitempty"`
 }
@@ -133,7 +137,8 @@ type Seal struct {
 	Delivered  uint64            `json:"delivered,omitempty"`
 }
 
-// Syncing is the number of restored logs that a running mirror lacks.
+// Syncing describes the restored logs that are not ready.
 type Syncing struct {
-	Logs int `json:"logs"`
+	Logs int      `json:"logs"`           // the number of logs that a running mirror lacks
+	Down []uint64 `json:"down,omitempty"` // the logs without a leader
 }

@@ -6,6 +6,8 @@ import (
 	"net/http"
 
 	"github.com/warrenmq/warren/internal/backup/wire"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 )
 
@@ -16,13 +18,16 @@ func (api *API) getContents(r *rest.Request) error {
 		return err
 	}
 	for i := range logs {
+		logs[i].Owner = mapNames(logs[i].Owner, definitions.Escape)
 		logs[i].Node = r.Node()
 		if c := r.Cluster(); c != nil {
 			logs[i].Node = c.Leader(logs[i].Number)
 		}
 	}
 	contents := wire.Contents{Version: api.WarrenVersion, Cluster: r.Broker().ClusterName(), Logs: logs}
-	contents.Definitions, err = json.Marshal(doc)
+	id, _ := r.Broker().GlobalParameter(broker.ClusterIDName)
+	contents.ClusterID, _ = id.(string)
+	contents.Definitions, err = json.Marshal(doc.MapStrings(definitions.Escape))
 	if err != nil {
 		return err
 	}

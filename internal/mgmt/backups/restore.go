@@ -2,6 +2,7 @@ package backups
 
 import (
 	"cmp"
+	"errors"
 	"net/http"
 	"slices"
 	"strconv"
@@ -20,10 +21,16 @@ func readRestore(r *rest.Request) (*definitions.Document, []wire.Log, error) {
 		return nil, nil, err
 	}
 	doc, err := definitions.Parse(restore.Definitions)
+	if err == nil {
+		err = errors.Join(doc.Skipped...)
+	}
 	if err != nil {
 		return nil, nil, rest.BadRequest("%v", err)
 	}
-	return doc, restore.Logs, nil
+	for i, l := range restore.Logs {
+		restore.Logs[i].Owner = mapNames(l.Owner, definitions.Unescape)
+	}
+	return doc.MapStrings(definitions.Unescape), restore.Logs, nil
 }
 
 // numberParam returns a parameter of the path that is a number.
@@ -51,6 +58,14 @@ func beginRestore(r *rest.Request) error {
 	plan, err := begin(doc, logs)
 	if err != nil {
 		return err
+	}
+	for i, l := range plan.Logs {
+		plan.Logs[i].Owner = mapNames(l.Owner, definitions.Escape)
+	}
+	for _, owners := range [][]wire.Owner{plan.Existing, plan.Unused} {
+		for i, o := range owners {
+			owners[i] = mapNames(o, definitions.Escape)
+		}
 	}
 	return writeJSON(r, plan)
 }
@@ -145,7 +160,11 @@ func syncRestored(r *rest.Request) error {
 		}
 		at := c.Copies(log)
 		lacks := func(node string) bool { return !slices.Contains(at.InSync, node) }
-		if at.Leader != "" && slices.ContainsFunc(at.Running(at.Mirrors), lacks) {
+		switch {
+		case at.Epoch == 0: // the queue is deleted
+		case at.State() == "down":
+			syncing.Down = append(syncing.Down, log)
+		case slices.ContainsFunc(at.Running(at.Mirrors), lacks):
 			syncing.Logs++
 			c.Synchronise(r.Context(), log, true) // after an error the client asks again
 		}

@@ -8,6 +8,7 @@ package backups
 import (
 	"encoding/json"
 
+	"github.com/warrenmq/warren/internal/backup/wire"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 )
 
@@ -49,6 +50,11 @@ func readJSON(r *rest.Request, into any) error {
 		return rest.BadRequest("the body is not valid: %v", err)
 	}
 	return nil
+}
+
+// mapNames applies definitions.Escape or definitions.Unescape to an owner.
+func mapNames(o wire.Owner, f func(string) string) wire.Owner {
+	return wire.Owner{VHost: f(o.VHost), Kind: o.Kind, Name: f(o.Name)}
 }
 
 func writeJSON(r *rest.Request, v any) error {
