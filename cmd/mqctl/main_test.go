@@ -118,14 +118,8 @@ func TestTableOfVerbs(t *testing.T) {
 }
 
 func TestVersion(t *testing.T) {
-	if got := versionOr("v1"); got != "v1" {
-		t.Errorf("the Makefile's version v1 shows as %q", got)
-	}
 	if compatibleVersion != node.CompatibleVersion {
 		t.Errorf("the node is compatible with %s", node.CompatibleVersion)
-	}
-	if versionOr("") == "" {
-		t.Error("a version is empty")
 	}
 }
 

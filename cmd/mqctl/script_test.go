@@ -55,6 +55,9 @@ func TestScripts(t *testing.T) {
 	}
 }
 
+// The expected output does not change with each release.
+func init() { node.Version = "devel" }
+
 // startNode starts a node on ports that remain reserved while it is stopped.
 func startNode(t *testing.T) *node.Node {
 	t.Helper()

@@ -70,7 +70,7 @@ func verbs(program string) []verb {
 		listVerbs, routeVerbs, queueVerbs, messageVerbs, connectionVerbs, clusterVerbs, streamVerbs,
 		superStreamVerbs, healthVerbs, definitionVerbs, migrationVerbs, settingVerbs, secretVerbs, featureVerbs,
 		streamClientVerbs, diagnosticVerbs, traceVerbs, transactionVerbs, rewindVerbs, quarantineVerbs, verifyVerbs,
-		backupVerbs, checkVerbs, partitionVerbs, doctorVerbs, objectVerbs)
+		backupVerbs, checkVerbs, partitionVerbs, doctorVerbs, upgradeVerbs, objectVerbs)
 	as, ok := tools[program]
 	if !ok {
 		return all

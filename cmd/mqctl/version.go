@@ -3,13 +3,14 @@ package main
 import (
 	"fmt"
 	"runtime"
-	"runtime/debug"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/warrenmq/warren/internal/versions"
 )
 
-// version is set by the Makefile from the repository's state.
-var version string
+// version is replaced by the Makefile in a build that is not a release.
+var version = versions.Release
 
 // compatibleVersion is the version of RabbitMQ whose tools this program replaces. Scripts ask rabbitmqctl for it.
 const compatibleVersion = "3.13.7"
@@ -19,19 +20,8 @@ func versionCommand() *cli.Command {
 		Name:  "version",
 		Usage: "Prints the version of mqctl",
 		Action: func(c *cli.Context) error {
-			_, err := fmt.Fprintf(c.App.Writer, "mqctl %s (%s)\n", versionOr(version), runtime.Version())
+			_, err := fmt.Fprintf(c.App.Writer, "mqctl %s (%s)\n", version, runtime.Version())
 			return err
 		},
 	}
-}
-
-// versionOr returns set, or the version recorded by `go install` if the program was not built by the Makefile.
-func versionOr(set string) string {
-	if set != "" {
-		return set
-	}
-	if b, ok := debug.ReadBuildInfo(); ok && b.Main.Version != "" {
-		return b.Main.Version
-	}
-	return "(devel)"
 }

@@ -22,10 +22,11 @@ import (
 	"github.com/warrenmq/warren/internal/config/rabbitmq"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/node"
+	"github.com/warrenmq/warren/internal/versions"
 )
 
-// version is set by the linker.
-var version = "devel"
+// version is replaced by the Makefile in a build that is not a release.
+var version = versions.Release
 
 // statusConfig is EX_CONFIG of sysexits.h, which systemd recognises.
 const statusConfig = 78
@@ -84,6 +85,11 @@ func app(name string) *cli.App {
 			Name:         "check",
 			Hidden:       true, // people run mqctl check
 			Action:       noArguments(checkFolder),
+			OnUsageError: usageError,
+		}, {
+			Name:         "preflight",
+			Usage:        "check that this program would start with these settings, data and nodes; writes nothing",
+			Action:       noArguments(preflight),
 			OnUsageError: usageError,
 		}, {
 			Name:         "version",
@@ -200,28 +206,56 @@ func serve(cfg *config.Config, logs *logging.Log, stopped bool) error {
 	return nil
 }
 
-func printConfig(c *cli.Context) error {
+// checkSettings reads and checks the settings without starting a node, and prints the warnings.
+func checkSettings(c *cli.Context) (*config.Config, error) {
 	installed, err := installation(c)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	cfg, warnings, err := load(c, installed)
 	for _, w := range warnings {
 		fmt.Fprintln(c.App.ErrWriter, w)
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := node.CheckBackends(cfg); err != nil {
-		return err
+		return nil, err
 	}
 	for _, w := range node.InvalidShovels(cfg) {
 		fmt.Fprintln(c.App.ErrWriter, w)
+	}
+	return cfg, nil
+}
+
+func printConfig(c *cli.Context) error {
+	cfg, err := checkSettings(c)
+	if err != nil {
+		return err
 	}
 	for _, v := range cfg.Values() {
 		fmt.Fprintf(c.App.Writer, "%s = %s  # %s\n", v.Key, v.Value, cmp.Or(v.Where, "default"))
 	}
 	return nil
+}
+
+// preflight prints what node.Preflight finds. The exit codes are those of a start.
+func preflight(c *cli.Context) error {
+	cfg, err := checkSettings(c)
+	if err != nil {
+		return err
+	}
+	p := versions.This(version)
+	fmt.Fprintf(c.App.Writer, "Warren %s supports the cluster versions %d to %d.\n", p.Release, p.Oldest, p.Newest)
+	findings, err := node.Preflight(c.Context, cfg)
+	for _, line := range findings {
+		fmt.Fprintln(c.App.Writer, line)
+	}
+	if err != nil {
+		return cannotStart{err}
+	}
+	_, err = fmt.Fprintln(c.App.Writer, "This program would start.")
+	return err
 }
 
 // load reads the settings. installed is nil unless the program is called rabbitmq-server.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/wait"
+	"github.com/warrenmq/warren/internal/versions"
 )
 
 // runMain is the variable that makes the test binary run as the command: the tests start it as a process of its own.
@@ -185,7 +186,8 @@ warren.shovel.unreachable = {"src-uri": "amqp://", "src-queue": "a", "dest-uri":
 func TestVersion(t *testing.T) {
 	for _, arg := range []string{"version", "--version"} {
 		out, err := warren(t, arg).CombinedOutput()
-		if err != nil || !strings.HasPrefix(string(out), "warren devel (compatible with RabbitMQ 3.") ||
+		want := "warren " + versions.Release + " (compatible with RabbitMQ 3."
+		if err != nil || !strings.HasPrefix(string(out), want) ||
 			strings.Count(string(out), "\n") != 1 {
 			t.Errorf("%s: got %q, %v", arg, out, err)
 		}

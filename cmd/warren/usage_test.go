@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/versions"
 )
 
 // configured returns the command with the settings in its file warren.conf. AMQP has a free port.
@@ -158,9 +159,9 @@ func TestReady(t *testing.T) {
 		}
 		if prefix, ok := strings.CutSuffix(tt.suffix, " (guest/guest)"); ok {
 			api := "http://guest:guest@localhost:" + web + prefix + "/api/"
-			contains(t, api+"overview", `"warren_version":"devel"`)
-			contains(t, api+"nodes", `"warren_version":"devel"`)
-			contains(t, "http://localhost:"+metrics+"/metrics", `warren_build_info{version="devel"`)
+			contains(t, api+"overview", `"warren_version":"`+versions.Release+`"`)
+			contains(t, api+"nodes", `"warren_version":"`+versions.Release+`"`)
+			contains(t, "http://localhost:"+metrics+"/metrics", `warren_build_info{version="`+versions.Release+`"`)
 		}
 		cmd.Process.Signal(syscall.SIGTERM)
 		io.Copy(io.Discard, log)

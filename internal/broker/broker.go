@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"
 )
@@ -59,6 +60,7 @@ type Broker struct {
 	deadLetters sync.WaitGroup // dead letters that have not reached their destinations yet
 	events      atomic.Pointer[VHost]
 	outage      outage
+	gate        versions.Gate
 
 	transactionLimits system.TransactionLimits
 
@@ -119,6 +121,9 @@ func (b *Broker) Users() *auth.Store { return b.opt.Users }
 
 // Incidents returns the record of damaged, repaired and lost messages.
 func (b *Broker) Incidents() *integrity.Recorder { return b.opt.Incidents }
+
+// Gate returns the gate for the features of cluster versions.
+func (b *Broker) Gate() *versions.Gate { return &b.gate }
 
 // Node returns this node's name.
 func (b *Broker) Node() string { return b.opt.Node }

@@ -5,20 +5,28 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/broker/fields"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue"
 )
 
 // A changeKind is a type of change.
 type changeKind struct {
-	make func() change
-	is   func(change) bool
+	make    func() change
+	is      func(change) bool
+	feature versions.Feature // without which no node proposes the change
+}
+
+// needs returns k with a feature. Each kind that was added after the first release has one.
+func (k changeKind) needs(f versions.Feature) changeKind {
+	k.feature = f
+	return k
 }
 
 func kindFor[T any, P interface {
 	*T
 	change
 }]() changeKind {
-	return changeKind{func() change { return P(new(T)) }, func(o change) bool { _, ok := o.(P); return ok }}
+	return changeKind{make: func() change { return P(new(T)) }, is: func(o change) bool { _, ok := o.(P); return ok }}
 }
 
 // changeKinds lists all types of change. The index identifies the type in the log, so new types go at the end.

@@ -9,9 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/test/script"
-	"github.com/warrenmq/warren/queue"
 )
 
 // samples are a change of each kind.
@@ -250,18 +248,5 @@ func TestUnsupportedChange(t *testing.T) {
 			t.Errorf("%T stops a node: %v; from the version before, which refused it on all nodes: %v",
 				o, unsupported(op), unsupported(asUnnumbered(op)))
 		}
-	}
-}
-
-// Nodes of one version must know the same kinds of changes, exchanges and queues.
-func TestVersionBetweenNodes(t *testing.T) {
-	known := map[int][4]int{
-		3: {2, 21, 13, 3}, 4: {2, 21, 13, 3}, 5: {2, 21, 13, 3}, 6: {2, 21, 13, 3},
-		7: {3, 21, 13, 3}, 8: {3, 21, 13, 3}, 9: {3, 21, 13, 3}, 10: {3, 21, 13, 3},
-	}
-	got := [4]int{version, len(changeKinds), len(exchange.Types()), int(queue.Types)}
-	if want := known[cluster.Version]; got != want {
-		t.Errorf("format, kinds of change, types of exchange and types of queue are %v, and version %d has %v: "+
-			"raise cluster.Version, and add it here", got, cluster.Version, want)
 	}
 }

@@ -16,7 +16,7 @@ import (
 // An encoded change consists of its version, its index in changeKinds, its numberRange, the proposer's token and its
 // fields. The range has a fixed size, so that StateMachine.Assign can write the range in place.
 const (
-	// version is the first byte. A new version needs a new cluster.Version, and so does a new kind of change.
+	// version is the first byte. A new version needs a versions.Feature, and so does a new kind of change.
 	version = 3
 	// unbudgeted is the previous version, with the same fields. Its changes are applied however many steps they take.
 	unbudgeted = 2
@@ -114,6 +114,9 @@ func checkTypes(o change) error {
 // checkProposal returns the client's error if o, encoded as op, must not be proposed. It rules out every error of
 // decodeCommitted, because such a change would stop all nodes.
 func (b *Broker) checkProposal(o change, op []byte) error {
+	if err := b.gate.Require(changeKinds[op[1]].feature); err != nil {
+		return err
+	}
 	switch o.(type) {
 	case *newQueue, *newExchange, *bind, *setParameter, *setGlobal: // imports and users are checked entry by entry
 		if err := fitsBytes(len(op)); err != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -83,6 +84,12 @@ func (StateMachine) Silent(mirror.NodeID) {}
 // clients can declare these queues again elsewhere. If the node's process continues after all, that node closes the
 // connections that have lost exclusive queues. Otherwise their clients would not notice the loss.
 func (a StateMachine) Down(n mirror.NodeID, p Placement) { a.nodeGone(n, p) }
+
+// SetVersion opens the Gate for the features of the cluster's version.
+func (a StateMachine) SetVersion(s *versions.State) error {
+	a.b.gate.Set(s)
+	return nil
+}
 
 // recoveryGap is an upper bound for the queues whose declarations the surviving node of a cluster may have missed. That
 // node may have messages of these queues.

@@ -9,7 +9,7 @@
 //	identity.go  the node's ID and incarnation; statefile.go: its file, with a checksum and a backup
 //	repair.go    the connections of a starting node that checks its data folder against the other nodes
 //	handshake.go the handshake on each connection; refusal.go: reasons for refusing one
-//	version.go   the version between nodes, and how a starting node compares it
+//	version.go   the comparison of cluster versions, also before a data folder is converted
 //	secret.go    keys derived from the join secret, TLS with and without certificates
 //	net.go       Net: the port; links.go: the links to other nodes
 //	link.go      one connection between two nodes: its writer, its reader, its heartbeats

@@ -14,11 +14,13 @@ import (
 	"net"
 	"strings"
 	"time"
+
+	"github.com/warrenmq/warren/internal/versions"
 )
 
 // The handshake. D is the dialing end, A the accepting one. If TLS is configured, it comes first.
 //
-//	D → A  hello: magic, version, oldest supported version, purpose, nonce
+//	D → A  hello: magic, newest supported cluster version, oldest acceptable version, purpose, nonce
 //	A → D  hello
 //	D → A  introduction: D's identity, and an HMAC of the handshake so far and the TLS session
 //	A → D  zero and A's introduction, or the length of a refusal and its text
@@ -65,7 +67,8 @@ type handshaker struct {
 	orPlain bool            // see Keys.OrPlain
 	self    func() Identity // the node's current identity
 
-	version, oldest uint16
+	version, oldest uint16         // the cluster versions that the program supports
+	gate            *versions.Gate // raises oldest to the cluster's version; may be nil
 }
 
 // A hello is the first message from either end.
@@ -74,7 +77,11 @@ type hello [helloSize]byte
 func (g *handshaker) hello(what purpose) (h hello) {
 	b := append(h[:0], helloMagic...)
 	b = binary.BigEndian.AppendUint16(b, g.version)
-	b = binary.BigEndian.AppendUint16(b, g.oldest)
+	oldest := g.oldest
+	if g.gate != nil {
+		oldest = max(oldest, uint16(g.gate.State().Finalized))
+	}
+	b = binary.BigEndian.AppendUint16(b, oldest)
 	b = append(b, byte(what))
 	if g.tls != nil {
 		b = append(b, hasTLS...)

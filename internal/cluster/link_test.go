@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/versions"
 )
 
 // TestOrder sends from many goroutines, and checks that the frames of each arrive completely and in order.
@@ -118,7 +119,8 @@ func connect(t *testing.T, to node, self Identity) (net.Conn, error) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	g := handshaker{key: proof, self: func() Identity { return self }, version: Version, oldest: oldestVersion}
+	g := handshaker{key: proof, self: func() Identity { return self },
+		version: versions.First, oldest: versions.First}
 	c, _, err := g.dial(t.Context(), conn, false, forLink, nil)
 	return c, err
 }

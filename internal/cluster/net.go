@@ -21,6 +21,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/preauth"
+	"github.com/warrenmq/warren/internal/versions"
 )
 
 // A Handler receives everything that arrives over the links. The link's reader makes the calls for its node, one at a
@@ -46,6 +47,9 @@ type Options struct {
 	Handler Handler
 	Log     *slog.Logger
 	Preauth *preauth.Pool // limits connections until their handshake ends; nil: a Pool of the Net's own
+
+	// Gate has the cluster version. Nodes that do not support that version are refused. It may be nil.
+	Gate *versions.Gate
 
 	// Admit may refuse nodes that know the secret, because they were removed from the cluster; nil accepts all.
 	Admit func(Identity) error

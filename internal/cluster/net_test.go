@@ -19,6 +19,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/leak"
+	"github.com/warrenmq/warren/internal/versions"
 )
 
 func TestMain(m *testing.M) { leak.Main(m) }
@@ -277,6 +278,7 @@ func TestVersions(t *testing.T) {
 		{"a newer one that knows the old", [2]uint16{1, 1}, [2]uint16{2, 1}, true},
 		{"too old to dial", [2]uint16{1, 1}, [2]uint16{3, 2}, false},
 		{"too old to answer", [2]uint16{3, 2}, [2]uint16{1, 1}, false},
+		{"older than the cluster", [2]uint16{11, 11}, [2]uint16{12, 12}, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			greeter := func(v [2]uint16) *handshaker {
@@ -294,8 +296,7 @@ func TestVersions(t *testing.T) {
 			}()
 			_, _, err := dials.dial(t.Context(), here, false, forIdentity, nil)
 			for _, err := range []error{err, <-accepted} {
-				const tooOld = "start all of them with the same version"
-				if tt.fits != (err == nil) || err != nil && !strings.Contains(err.Error(), tooOld) {
+				if tt.fits != (err == nil) || err != nil && !errors.Is(err, ErrVersion) {
 					t.Errorf("got %v", err)
 				}
 			}
@@ -305,12 +306,23 @@ func TestVersions(t *testing.T) {
 	}
 }
 
+// After a finalisation the handshake refuses the programs that lack the cluster's version.
+func TestHandshakeNeedsClusterVersion(t *testing.T) {
+	gate := new(versions.Gate)
+	a, b := start(t, func(o *Options) { o.Gate = gate }), start(t, nil)
+	gate.Set(&versions.State{Finalized: 999})
+	_, err := b.Identify(t.Context(), a.Addr().String())
+	if want := Unsupported("this node", 999, versions.Newest()); !errors.Is(err, want) {
+		t.Errorf("got %v, want %v", err, want)
+	}
+}
+
 // Nodes that check versions at the same time answer each other, but do not take their own answers for another node's.
 func TestCheckVersions(t *testing.T) {
 	addresses := []string{freeport.Addr(), freeport.Addr()}
 	first := make(chan error, 1)
 	go func() { first <- CheckVersions(t.Context(), Keys{}, addresses[0], addresses, time.Hour) }() // ends with second
-	g := &handshaker{version: Version, oldest: oldestVersion}
+	g := &handshaker{version: versions.First, oldest: versions.First}
 	for answered, own := false, g.hello(forIdentity); !answered; {
 		select {
 		case err := <-first:
@@ -352,7 +364,7 @@ func TestSilentStranger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		here, there := net.Pipe()
 		defer there.Close()
-		g := handshaker{key: []byte(secret), version: Version, oldest: oldestVersion}
+		g := handshaker{key: []byte(secret), version: versions.First, oldest: versions.First}
 		began := time.Now()
 		if _, _, _, err := g.accept(t.Context(), here, nil); err == nil || time.Since(began) != handshakeTimeout {
 			t.Errorf("after %v: %v", time.Since(began), err)

@@ -46,8 +46,9 @@ func (n *Net) SetKeys(k Keys) error {
 		}
 		gossip[i], _ = key(secret, "gossip") // fails only as the first call does
 	}
-	n.handshaker.Store(&handshaker{key: handshake[0], other: handshake[1], tls: k.TLS, orPlain: k.OrPlain,
-		self: n.Self, version: Version, oldest: oldestVersion})
+	g := newHandshaker(k)
+	g.key, g.other, g.self, g.gate = handshake[0], handshake[1], n.Self, n.options.Gate
+	n.handshaker.Store(g)
 	// The keyring refuses only keys of a wrong size, and the removal of the one in use.
 	n.keyring.AddKey(gossip[0])
 	n.keyring.UseKey(gossip[0])

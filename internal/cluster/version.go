@@ -7,24 +7,37 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/warrenmq/warren/internal/versions"
 )
 
-// Version is the version of the protocol between nodes, and of the log that they share. It must be raised whenever a
-// node of the previous version would misread a frame or apply a change differently. Data folders are marked with it, so
-// it must also be raised whenever the previous version would misread a file.
-const Version = 10
+// ErrVersion matches the refusals of a node of another version. Their texts name the versions, and end with this one.
+var ErrVersion = errors.New("see docs/guides/upgrading.md")
 
-const oldestVersion = Version // oldest supported version
+// Unsupported returns the refusal of a program that is too old for its cluster. who is the program's node, and newest
+// is the newest cluster version that the program supports.
+func Unsupported(who string, version, newest int) error {
+	return Refused(fmt.Sprintf("the cluster has version %d, and the Warren of %s supports only versions up to %d: "+
+		"start %[2]s with a later release; %[4]v", version, who, newest, ErrVersion))
+}
 
-// ErrVersion matches the refusals of a node of another version. Their texts name both versions, and end with this one.
-var ErrVersion = errors.New("stop all nodes of the cluster, and start all of them with the same version of Warren")
+// newHandshaker returns a handshaker with this program's versions, and without a secret.
+func newHandshaker(k Keys) *handshaker {
+	return &handshaker{tls: k.TLS, orPlain: k.OrPlain, version: uint16(versions.Newest()), oldest: versions.First}
+}
 
 func checkVersions(own, other *hello) error {
-	if own.version() >= other.oldest() && other.version() >= own.oldest() {
+	switch {
+	case own.version() >= other.oldest() && other.version() >= own.oldest():
 		return nil
+	case min(own.version(), other.version()) < versions.First:
+		return Refused(fmt.Sprintf("this node speaks version %d of the protocol between nodes, and the other node "+
+			"version %d: stop all nodes of the cluster, and start all of them with the same release; %v",
+			own.version(), other.version(), ErrVersion))
+	case own.version() < other.oldest():
+		return Unsupported("this node", int(other.oldest()), int(own.version()))
 	}
-	return Refused(fmt.Sprintf("this node speaks version %d of the protocol between nodes, and the other node "+
-		"version %d: %v", own.version(), other.version(), ErrVersion))
+	return Unsupported("the other node", int(own.oldest()), int(other.version()))
 }
 
 // askVersionsEvery is the pause between two rounds of CheckVersions.
@@ -42,7 +55,7 @@ func CheckVersions(ctx context.Context, k Keys, listen string, addresses []strin
 	if err != nil {
 		return fmt.Errorf("listen for other nodes: %w", err)
 	}
-	g := &handshaker{tls: k.TLS, orPlain: k.OrPlain, version: Version, oldest: oldestVersion}
+	g := newHandshaker(k)
 	own := g.hello(forIdentity)
 	ctx, stop := context.WithCancel(ctx)
 	var tasks sync.WaitGroup

@@ -98,6 +98,8 @@ type Config struct {
 
 	TransactionTimeout time.Duration // after which an undecided transaction is given up
 
+	FinalizeAfter time.Duration // from the upgrade of the last node to the automatic finalisation; 0: never
+
 	ScrubInterval   time.Duration // 0: no scrub in the background
 	ScrubCPUPercent float64       // of one core
 

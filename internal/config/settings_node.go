@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"math"
 	"strings"
+	"time"
 )
 
 func node() []Setting {
@@ -15,6 +16,11 @@ func node() []Setting {
 		{Key: "warren.pid_file",
 			Doc: "File with the process ID while the node runs, for `mqctl wait`.",
 			Set: text(func(c *Config) *string { return &c.PIDFile })},
+		{Key: "warren.upgrade_finalize_after", Default: "72h", Live: true,
+			Doc: "Time after the upgrade of the last node at which the upgrade is " +
+				"[finalised](../guides/upgrading.md#finalising): seconds, or a duration such as `24h`. " +
+				"0 or `infinity`: never. In a cluster the shortest time of any node counts.",
+			Set: orInfinity(duration(time.Second, func(c *Config) *time.Duration { return &c.FinalizeAfter }))},
 		{Key: "cluster_name",
 			Doc: "Name of the cluster, which clients see in the server's properties. Default: the node's name.",
 			Set: text(func(c *Config) *string { return &c.ClusterName })},

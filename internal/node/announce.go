@@ -9,12 +9,13 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/config/rabbitmq"
 	"github.com/warrenmq/warren/internal/mgmt/status"
+	"github.com/warrenmq/warren/internal/versions"
 )
 
 // These variables describe the program. Its main function sets them before it starts a node.
 var (
 	// Version is Warren's own version. The management API and the metrics show it beside CompatibleVersion.
-	Version = "devel"
+	Version = versions.Release
 	// AnnouncePlugins makes the log list RabbitMQ's plugins after each start, as rabbitmq-server does.
 	AnnouncePlugins bool
 )

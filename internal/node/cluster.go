@@ -20,6 +20,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/pulse"
 	"github.com/warrenmq/warren/internal/store/ram"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/mirror/replica"
 )
@@ -197,15 +198,15 @@ func (m *member) openGroup(founds bool, join []cluster.ID) error {
 	m.clean = cluster.RemoveFile(filepath.Join(m.dir, cleanFile)) == nil
 	g, err := consensus.Open(consensus.Options{
 		Dir: m.dir, Net: m.net, Name: m.node.Name(), Address: m.address(), Role: roles[m.role()], Clean: m.clean,
-		Wiped: m.node.wiped, Found: founds, Join: join, Definitions: stateMachine{m.broker.StateMachine(), m},
-		Queues:   &m.queues,
+		Wiped: m.node.wiped, Found: founds, Join: join, Definitions: stateMachine{m.node.stateMachine(), m},
+		Queues: &m.queues, Program: versions.This(Version),
 		ClosedBy: m.node.closedBy, Stored: m.stored.Load(), Log: m.log, Halted: m.stop,
 	})
 	if err != nil {
 		return err
 	}
 	m.clean = false
-	m.group = g
+	m.group, m.node.upgrader = g, g
 	close(m.opened)
 	m.tasks.Go(m.keepGossiping) // all end with ctx
 	m.tasks.Go(m.watchSlow)
@@ -227,7 +228,7 @@ func (m *member) listen(o replica.Options) error {
 	m.net, err = cluster.Listen(cluster.Options{
 		Self: self, Keys: keys, Listen: m.settings.Listen, Handler: m, Log: m.log, Preauth: m.node.preauth,
 		Admit: m.admit, Repair: m.serveRepair, OtherCluster: m.refusedOtherCluster, Held: true,
-		Role: m.role(), Opened: m.node.embedded.track,
+		Role: m.role(), Opened: m.node.embedded.track, Gate: m.broker.Gate(),
 	})
 	if err != nil {
 		return clusterListenError(m.settings.Listen, err)

@@ -17,6 +17,8 @@
 // check has covered, and quarantines everything else (reset.go).
 //
 // CheckFolder reads the data folder of a stopped node, without starting any component (check.go).
+// The data folder is marked with the cluster version (version.go). upgrade.go finalises upgrades, and preflight.go
+// predicts whether a program would start.
 //
 // An embedded node runs inside another program, for that program's tests (embedded.go). It can simulate a crash
 // (embedded_crash.go).

@@ -39,6 +39,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/ram"
 	"github.com/warrenmq/warren/internal/transport"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/mirror/replica"
 )
@@ -87,6 +88,7 @@ type Node struct {
 	cfg        *config.Config         // settings at the time of the start
 	standalone *consensus.Standalone  // nil in a cluster
 	member     atomic.Pointer[member] // nil on a standalone node
+	upgrader   upgrader               // standalone, or the member's group
 	store      *store.Store
 	closedBy   mirror.Member                 // the process that closed the message log, if the log is unchanged since
 	wiped      bool                          // there was no message log
@@ -164,6 +166,9 @@ func StartStopped(_ context.Context, cfg *config.Config, logs *logging.Log) (*No
 // open acquires the resources that the process holds whether or not its application runs.
 func (n *Node) open(withControl bool) error {
 	err := n.lockData()
+	if err == nil { // before any file is read or written, also for the commands that need no application
+		_, err = readableVersion(n.Settings().DataDir)
+	}
 	if err == nil {
 		err = n.openIncidents()
 	}
@@ -269,6 +274,7 @@ func (n *Node) serve(ports []port, web []net.Listener, scrubber *scrub.Scrubber)
 	n.tasks.Add(1)
 	go n.watch()                                 // ends when stop is closed
 	n.tasks.Go(func() { n.checker.Run(n.stop) }) // ends when stop is closed
+	n.tasks.Go(n.watchUpgrade)                   // ends when stop is closed
 	if m := n.member.Load(); m != nil && n.cfg.Cluster.PauseMinority {
 		n.tasks.Go(func() { n.watchMajority(m) }) // ends when stop is closed
 	}
@@ -351,7 +357,7 @@ func (n *Node) startStandalone(opt broker.Options) (err error) {
 	if n.embedded != nil {
 		open = consensus.OpenTemporaryStandalone
 	}
-	a.log, err = open(n.cfg.DataDir, n.broker.StateMachine(), n.log)
+	a.log, err = open(n.cfg.DataDir, n.stateMachine(), n.log)
 	if errors.Is(err, consensus.ErrClustered) {
 		return fmt.Errorf("%w: set warren.cluster_secret as on the other nodes, and it starts with its messages. "+
 			"A former-… folder needs that setting too. Reset the node only if it is to start empty: "+
@@ -360,7 +366,10 @@ func (n *Node) startStandalone(opt broker.Options) (err error) {
 	} else if err != nil {
 		return err
 	}
-	n.standalone = a.log
+	n.standalone, n.upgrader = a.log, a.log
+	if err := a.log.SetProgram(versions.This(Version)); err != nil { // a node must start on a full disk too
+		n.log.Warn("the node's release is not recorded yet", "category", "upgrade", "error", err)
+	}
 	n.broker.Begin()
 	return nil
 }

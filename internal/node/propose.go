@@ -99,7 +99,7 @@ func (m *member) proposeRequests(list []mirror.GroupRequest) error {
 // stateMachine implements consensus.Definitions. It wraps the broker's implementation, and also updates the member when
 // nodes restart or go down.
 type stateMachine struct {
-	broker.StateMachine
+	markingStateMachine
 	m *member
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/internal/versions"
 )
 
 // contents are the files and directories in the data folder that hold the node's identity and state. Without them the
@@ -20,6 +21,19 @@ import (
 var contents = []string{
 	consensus.Folder, "messages", overflowDir,
 	cluster.IdentityFile, membershipFile, cleanFile, founderFile,
+}
+
+// contentsOf returns contents, followed by the folder's marks of finalised upgrades. These marks describe the contents,
+// and a new node may join a cluster of an earlier version.
+func contentsOf(dir string) []string {
+	names := slices.Clone(contents)
+	marks, _ := versionMarks(dir) // the caller fails too if the folder cannot be read
+	for name, version := range marks {
+		if version > versions.First {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // A folderMove quarantines the node's contents: it moves them to a separate folder, on which a broker can be started.
@@ -114,7 +128,7 @@ func (n *Node) finishFolderMove() error {
 	if err := os.MkdirAll(to, 0o700); err != nil {
 		return err
 	}
-	for _, name := range contents {
+	for _, name := range contentsOf(dir) {
 		if _, err := os.Lstat(filepath.Join(to, name)); err == nil {
 			continue // already moved; a file of this name now belongs to the new node
 		}

@@ -62,7 +62,7 @@ func (n *Node) reset(ctx context.Context, force bool) error {
 	}
 	n.log.Warn("deleting all definitions and messages")
 	var faults []error
-	for _, name := range contents {
+	for _, name := range contentsOf(dir) {
 		faults = append(faults, os.RemoveAll(filepath.Join(dir, name)))
 	}
 	return errors.Join(faults...)

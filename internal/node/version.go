@@ -13,30 +13,31 @@ import (
 	"strings"
 	"time"
 
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/versions"
 )
 
-// versionMark begins the name of an empty file in the data folder. The name ends with the cluster.Version that has last
-// used the folder; versions before 3 left no such file. Without contents the file cannot be damaged.
+// versionMark begins the name of an empty file in the data folder. The name ends with a cluster version. Only programs
+// that support the highest of these versions may open the folder. Versions before 3 left no such file. Without contents
+// the file cannot be damaged.
 const versionMark = "version-"
 
 // peerVersionTimeout is how long a member waits for any other member before it converts its data folder. The wait costs
 // nothing, because the member cannot serve alone. It is limited, because the other members may have new addresses.
 const peerVersionTimeout = 30 * time.Second
 
-// checkFolderVersion marks the data folder as used by this version. It must succeed before anything in the folder is
-// converted. It refuses the folder of a later version, and a folder that is too old to be read. It also refuses that of
-// an earlier version while other nodes of the cluster still run that version, so that the operator can go back to it.
+// checkFolderVersion must succeed before anything in the data folder is read. It refuses a folder whose version this
+// program does not support. It marks a new folder, or a folder from before the first release, with versions.First. It
+// refuses the latter while other nodes of the cluster still run the old build, so that the operator can go back to it.
 func (n *Node) checkFolderVersion(ctx context.Context) error {
 	dir := n.cfg.DataDir
-	last, err := folderVersion(dir)
+	last, err := readableVersion(dir)
 	switch {
-	case err != nil || last == cluster.Version:
+	case err != nil || last >= versions.First:
 		return err
-	case last > cluster.Version:
-		return fmt.Errorf("the data folder %s was used by a later version of Warren: start that version", dir)
 	case last == 0: // all builds that leave a mark have the current format
 		if err := consensus.CheckFormat(dir); err != nil {
 			return err
@@ -49,22 +50,64 @@ func (n *Node) checkFolderVersion(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := cluster.WriteFile(filepath.Join(dir, versionMark+strconv.Itoa(cluster.Version)), nil); err != nil {
+	return markVersion(dir, versions.First)
+}
+
+func markVersion(dir string, version int) error {
+	if err := cluster.WriteFile(filepath.Join(dir, versionMark+strconv.Itoa(version)), nil); err != nil {
 		return fmt.Errorf("mark the data folder's version: %w", err)
 	}
 	return nil
 }
 
-// folderVersion returns the latest version that has marked a data folder, 0 if none has.
-func folderVersion(dir string) (last int, err error) {
-	files, err := os.ReadDir(dir)
-	for _, f := range files {
-		if number, ok := strings.CutPrefix(f.Name(), versionMark); ok {
-			version, _ := strconv.Atoi(number) // 0 for a file that is not a mark
-			last = max(last, version)
-		}
+// readableVersion returns the version of a data folder, 0 if it has no mark. A version that is too new is an error.
+func readableVersion(dir string) (last int, err error) {
+	marks, err := versionMarks(dir)
+	for _, version := range marks {
+		last = max(last, version)
+	}
+	if last > versions.Newest() {
+		return last, fmt.Errorf("the data folder %s was used by a later version of Warren, and is unchanged: "+
+			"it has cluster version %d, and this Warren supports only versions up to %d. Start the later release",
+			dir, last, versions.Newest())
 	}
 	return last, err
+}
+
+// versionMarks returns the versions of a data folder's marks, by the names of the files.
+func versionMarks(dir string) (map[string]int, error) {
+	marks := map[string]int{}
+	files, err := os.ReadDir(dir)
+	for _, f := range files {
+		number, isMark := strings.CutPrefix(f.Name(), versionMark)
+		if version, err := strconv.Atoi(number); isMark && err == nil {
+			marks[f.Name()] = version
+		}
+	}
+	return marks, err
+}
+
+// A markingStateMachine is the broker's state machine, and keeps the data folder's mark at the cluster version.
+type markingStateMachine struct {
+	broker.StateMachine
+	node *Node
+}
+
+func (n *Node) stateMachine() markingStateMachine {
+	return markingStateMachine{n.broker.StateMachine(), n}
+}
+
+// SetVersion implements consensus.Definitions.
+func (d markingStateMachine) SetVersion(s *versions.State) error {
+	dir := d.node.cfg.DataDir
+	if s.Finalized > versions.First && !exists(dir, versionMark+strconv.Itoa(s.Finalized)) {
+		if err := markVersion(dir, s.Finalized); err != nil {
+			return err
+		}
+		d.node.log.Info("cluster version finalised: releases without it can no longer start on this data folder",
+			"category", "upgrade", "version", s.Finalized)
+	}
+	return d.StateMachine.SetVersion(s)
 }
 
 func exists(dir, name string) bool {

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -20,6 +19,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/versions"
 )
 
 // oldNode returns the address of a node that has version 2 of the protocol between nodes.
@@ -59,6 +59,35 @@ func filesIn(t *testing.T, dir string) map[string]uint32 {
 	return files
 }
 
+// removeMarks makes a data folder look like that of a build from before the marks.
+func removeMarks(t *testing.T, dir string) {
+	marks, err := versionMarks(dir)
+	must(t, err)
+	for name := range marks {
+		must(t, os.Remove(filepath.Join(dir, name)))
+	}
+}
+
+// A reset node may join a cluster of an earlier version, and go back there. Data that is set aside keeps its mark.
+func TestResetRemovesMark(t *testing.T) {
+	long.SkipIfShort(t)
+	t.Parallel()
+	for _, withMessages := range []bool{false, true} {
+		cfg := local(t.TempDir())
+		n, _ := begin(t, cfg)
+		if withMessages {
+			deposit(t, n, "q", nil, "m")
+		}
+		must(t, n.StopApp(), markVersion(cfg.DataDir, 999), n.Reset(t.Context(), true))
+		if got, err := readableVersion(cfg.DataDir); got != versions.First {
+			t.Errorf("after a reset the folder has version %d: %v", got, err)
+		}
+		if former := n.QuarantinedFolders(); withMessages && !exists(former[0], versionMark+"999") {
+			t.Error("the former data has no mark")
+		}
+	}
+}
+
 // A node that meets another version refuses to start, and leaves its data folder as it was.
 func TestOtherVersionConvertsNothing(t *testing.T) {
 	long.SkipIfShort(t)
@@ -74,7 +103,7 @@ func TestOtherVersionConvertsNothing(t *testing.T) {
 			Role: config.DiskNode, Size: 1} // without TLS, as oldNode speaks
 		_, stop := begin(t, cfg)
 		stop()
-		must(t, os.Remove(filepath.Join(cfg.DataDir, versionMark+strconv.Itoa(cluster.Version))))
+		removeMarks(t, cfg.DataDir)
 		prepare(cfg)
 		before := filesIn(t, cfg.DataDir)
 		n, err := Start(t.Context(), cfg, logging.New())
@@ -163,7 +192,7 @@ func TestFormatCheckWithoutCopy(t *testing.T) {
 	cfg = local(t.TempDir())
 	_, stop := begin(t, cfg)
 	stop()
-	must(t, os.Remove(filepath.Join(cfg.DataDir, versionMark+strconv.Itoa(cluster.Version))))
+	removeMarks(t, cfg.DataDir)
 	preventCopy(cfg.DataDir)
 	_, stop = begin(t, cfg)
 	stop()

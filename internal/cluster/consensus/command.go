@@ -25,6 +25,10 @@ const (
 	recovery
 	silent // like down, but the processes may continue
 	removable
+	program // see upgrade.go, like the next three
+	finalize
+	activate
+	hold
 )
 
 // How the node's previous process has ended, as given in a boot command.
@@ -44,7 +48,7 @@ func parseBootInfo(was uint64, rest [][]byte) (past mirror.BootInfo, err error) 
 	if past.Unchecked {
 		return past, nil
 	}
-	if len(rest) != 1 {
+	if len(rest) == 0 {
 		return past, errDamaged
 	}
 	var closedBy uint64

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -42,6 +43,8 @@ func (s *state) decide(index uint64, from cluster.Identity, kind byte, c []byte)
 		return s.applyPromote(c)
 	case recovery:
 		return s.applyRecovery(c)
+	case program, finalize, activate, hold:
+		return commandEffect{}, s.applyUpgrade(index, kind, c)
 	}
 	return commandEffect{}, fmt.Errorf("unknown command %d: %w", kind, errDamaged)
 }
@@ -61,6 +64,13 @@ func (s *state) applyBoot(index uint64, from cluster.Identity, c []byte) (e comm
 	if err != nil {
 		return e, err
 	}
+	var report programReport // builds from before the first release sent none
+	if len(text) > 3 {
+		report, err = parseProgram(text[3])
+	}
+	if err := cmp.Or(err, s.reg.checkSupported(report.Program)); err != nil {
+		return e, err
+	}
 	former := s.reg.find(from.Node)
 	starts, founds := former == nil || !former.Who.Is(from), len(s.reg.Nodes) == 0
 	node, err := s.reg.boot(from, mirror.Role(role), string(text[0]), string(text[1]), s.table)
@@ -68,6 +78,7 @@ func (s *state) applyBoot(index uint64, from cluster.Identity, c []byte) (e comm
 		return e, err
 	}
 	node.Admitted = index
+	s.reg.Upgrade.setProgram(&node.Program, report)
 	m := node.Member()
 	if founds {
 		e.notify = func(p Placement) {

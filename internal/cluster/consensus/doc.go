@@ -50,6 +50,8 @@
 //     delete an entry that the node knows to be committed (logStore.DeleteRange).
 //  9. A node with the last complete copy of a durable queue is removed only by force, or if the queue is empty. The
 //     check is in the same entry as the removal (state.checkRemovable).
+//  10. Every admitted node supports the cluster version (state.applyBoot, state.applyFinalize). A feature is allowed
+//     only when every node that serves has marked its data folder with the feature's version (Group.Activate).
 //
 // # A damaged log
 //
@@ -73,6 +75,7 @@
 //	store.go        log, votes and snapshot on disk; obsolete.go: formats that are refused
 //	log.go          a member's store, as other nodes ask for it; history.go: what the store proves about the nodes
 //	catchup.go      the comparison of the logs at a start; repair.go: copying a better log
+//	upgrade.go      the cluster version: the nodes' programs, finalisation, holds
 //	standalone.go   the log of a node without a cluster
 //	recover.go      continuing with one node when most are lost
 package consensus

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -49,6 +51,10 @@ type Definitions interface {
 	// Recovered reports that the cluster continues from a single node, which may have missed the last entries. Numbers
 	// that those entries assigned must not be assigned again. Restarted has been called for all other nodes.
 	Recovered()
+
+	// SetVersion reports the cluster version and the nodes' programs, whenever they may have changed. When it returns,
+	// the data folder must refuse programs that do not support State.Finalized. After an error nothing more is applied.
+	SetVersion(*versions.State) error
 
 	// Snapshot returns a function that writes the current state. Further entries are applied while it runs.
 	Snapshot() (write func(io.Writer) error, err error)
@@ -97,6 +103,7 @@ type Options struct {
 	Clean    bool          // the previous process shut down cleanly
 	Wiped    bool          // the data that earlier processes had on disk is gone
 	ClosedBy mirror.Member // as in mirror.BootInfo
+	Program  versions.Program
 
 	// A node without a group either founds one, or joins the group of any node in Join. Their addresses must have been
 	// passed to Net.Link.
@@ -170,7 +177,7 @@ func Open(o Options) (*Group, error) {
 		renewals: make(chan *request), ended: make(chan mirror.Member), ready: make(chan struct{}),
 		gone: map[cluster.ID]time.Duration{}, elected: make(chan struct{}, 1), raftEnded: make(chan struct{}),
 	}
-	g.state = &state{self: g.self, defs: o.Definitions, table: &mirror.Table{}}
+	g.state = &state{self: g.self, defs: o.Definitions, program: o.Program, table: &mirror.Table{}}
 	g.state.onEntry, g.state.onBundle, g.state.halted = g.decided, g.bundleApplied, g.halt
 	g.ctx, g.stop = context.WithCancel(context.Background())
 	if err := g.openRaft(); err != nil {
@@ -222,7 +229,7 @@ func (g *Group) openRaft() (err error) {
 	g.transport = newTransport(g.ctx, g.streams, g.net, g.store)
 	g.raft, err = raft.NewRaft(c, g.state, g.store, g.store, g.store, g.transport)
 	if err != nil {
-		err = fmt.Errorf("start the consensus group: %w", err)
+		err = fmt.Errorf("start the consensus group: %w", cmp.Or(g.state.faulted(), err)) // raft hides the reason
 		return errors.Join(err, g.streams.Close(), g.options.Stored.Close())
 	}
 	g.options.Stored.raft.Store(g.raft)
@@ -230,6 +237,7 @@ func (g *Group) openRaft() (err error) {
 }
 
 // prepareLog prepares a log that raft has never used. A founder continues the log that it had as a Standalone, if any.
+// Otherwise the cluster begins with the newest version that the founder supports.
 func (g *Group) prepareLog() error {
 	if g.store.clustered() {
 		return nil
@@ -240,6 +248,9 @@ func (g *Group) prepareLog() error {
 		return err
 	case g.self.Cluster != (cluster.ID{}):
 		return errLogMissing // CatchUp has repaired the log, or has failed
+	case g.options.Found && index == 0:
+		first := bundle{proposals: [][]byte{pack(nil, firstCommands(g.options.Program)...)}}
+		return g.store.leadAlone(g.self.Node, encodeIDs(cluster.NewID(), nil), pack(nil, first.encode()))
 	case g.options.Found:
 		return g.store.leadAlone(g.self.Node, encodeIDs(cluster.NewID(), nil))
 	case index > 0:

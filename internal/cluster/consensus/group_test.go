@@ -19,6 +19,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/test/leak"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -32,6 +33,7 @@ type list struct {
 	restored   int
 	nodeEvents []string // of nodes
 	unknown    string   // an entry that cannot be decoded
+	gate       versions.Gate
 }
 
 func create(q mirror.GroupID, m mirror.Mode, near mirror.NodeID) Command {
@@ -80,6 +82,11 @@ func (l *list) Silent(n mirror.NodeID)                 { l.addNodeEvent(fmt.Spri
 func (l *list) Down(n mirror.NodeID, _ Placement)      { l.addNodeEvent(fmt.Sprint("down ", n)) }
 
 func (*list) Founded(mirror.NodeID, Placement) {}
+
+func (l *list) SetVersion(s *versions.State) error {
+	l.gate.Set(s)
+	return nil
+}
 
 func (l *list) Recovered() { l.addNodeEvent("recovered") }
 
@@ -145,6 +152,7 @@ type node struct {
 	id   cluster.ID
 	cut  atomic.Pointer[cluster.ID] // another node that this one refuses
 
+	program  versions.Program
 	checks   bool     // its starts call CatchUp, and so wait for other nodes
 	prepare  func()   // called before each start of the group; may be nil
 	renewals sync.Map // has the IDs of the nodes that have asked this node for a lease
@@ -247,7 +255,7 @@ func (w *world) start(n *node) {
 	}
 	o := Options{
 		Dir: n.dir, Net: n.net, Name: cmp.Or(n.name, n.id.String()), Address: n.net.Addr().String(), Role: n.role,
-		Definitions: n.defs, Queues: n.queue, Log: log, Found: n == w.nodes[0],
+		Definitions: n.defs, Queues: n.queue, Log: log, Found: n == w.nodes[0], Program: n.program,
 	}
 	for _, other := range w.nodes {
 		if other != n && other.group.Load() != nil {

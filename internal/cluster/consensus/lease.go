@@ -120,7 +120,8 @@ func (g *Group) boot(ctx context.Context, was uint64) error {
 	g.tasks.Go(func() { g.renewWhileLoading(ctx) }) // ends with ctx
 	o := &g.options
 	closedBy := newCommand(0, o.ClosedBy.Number())[1:]
-	command := pack(newCommand(boot, uint64(o.Role), was|checked), []byte(o.Name), []byte(o.Address), closedBy)
+	command := pack(newCommand(boot, uint64(o.Role), was|checked), []byte(o.Name), []byte(o.Address), closedBy,
+		encodeProgram(o.Program))
 	_, err := g.propose(ctx, command)
 	return err
 }

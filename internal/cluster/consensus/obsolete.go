@@ -40,3 +40,27 @@ func CheckFormat(dir string) error {
 	}
 	return err
 }
+
+// CheckFormatOfCopy is CheckFormat without any write to the data folder. The copy is among the temporary files.
+func CheckFormatOfCopy(dir string) error {
+	if err := checkNoBoltLog(dir); err != nil {
+		return err
+	}
+	if _, err := os.Stat(filepath.Join(dir, Folder)); err != nil {
+		return nil // there are no definitions
+	}
+	temp, err := os.MkdirTemp("", "warren-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(temp)
+	store := filepath.Join(temp, Folder)
+	err = os.CopyFS(store, os.DirFS(filepath.Join(dir, Folder)))
+	if err == nil {
+		err = kv.CheckSchema(store)
+	}
+	if err == kv.ErrObsolete {
+		return errObsolete(dir)
+	}
+	return err
+}

@@ -137,10 +137,11 @@ func (g *Group) sendProposals() {
 	}
 }
 
-// defines reports whether p changes definitions, on which clients of other nodes may rely as soon as p is answered.
+// defines reports whether p changes definitions or allows features, on which clients of other nodes may rely as soon as
+// p is answered.
 func (p *proposal) defines() bool {
 	commands, _ := unpack(p.body)
-	return slices.ContainsFunc(commands, func(c []byte) bool { return c[0] == define })
+	return slices.ContainsFunc(commands, func(c []byte) bool { return c[0] == define || c[0] == activate })
 }
 
 // takeWaiting waits until the leader is reachable, and returns the proposals whose proposers still wait then.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -16,6 +17,7 @@ type registry struct {
 	Nodes     []Node        // by number
 	Leaving   []cluster.ID  // removed, but raft may still count their votes
 	Forgotten []cluster.ID  // removed; they must not return with their old data
+	Upgrade   upgrade
 }
 
 // A Node is the registry's record of a node.
@@ -25,6 +27,7 @@ type Node struct {
 	Role    mirror.Role
 	Name    string // name for operators and policies
 	Address string // where other nodes reach it; "" if it gave none
+	Program versions.Program
 
 	Last     uint64 // number of this incarnation's last applied bundle
 	Admitted uint64 // log index of the node's latest admission or readmission; see mirror.Lease

@@ -73,6 +73,9 @@ func (s *state) restore(from io.Reader) error {
 	if err != nil {
 		return err
 	}
+	if err := reg.checkSupported(s.program); err != nil { // the rest may have a later format
+		return versionFault{err}
+	}
 	data, err := readItem(r)
 	if err != nil {
 		return fmt.Errorf("read a snapshot's decisions: %w", err)
@@ -80,6 +83,9 @@ func (s *state) restore(from io.Reader) error {
 	table, _, err := mirror.ParseTable(data)
 	if err != nil {
 		return fmt.Errorf("read a snapshot's decisions: %w", err)
+	}
+	if err := s.setVersion(&reg, table); err != nil {
+		return err
 	}
 	if err := s.defs.Restore(index, r); err != nil {
 		return fmt.Errorf("read a snapshot's definitions: %w", err)

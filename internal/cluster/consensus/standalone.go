@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -100,7 +101,9 @@ func openStandaloneWith(dir string, defs Definitions, opt kv.Options) (*Standalo
 
 // offline returns a state machine that reports to nobody but defs.
 func offline(defs Definitions) *state {
-	return &state{defs: defs, table: &mirror.Table{}, onBundle: func(uint64, uint64, []result) {}}
+	return &state{
+		defs: defs, program: versions.This(""), table: &mirror.Table{}, onBundle: func(uint64, uint64, []result) {},
+	}
 }
 
 // replay restores the snapshot of a store into an empty state, and applies all entries after it, committed or not. It

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -22,6 +23,8 @@ type state struct {
 	onBundle func(number uint64, index uint64, results []result)
 	// halted is called once, when fault is set; it may be nil.
 	halted func(error)
+	// program is the running program. The state halts at a cluster version that the program does not support.
+	program versions.Program
 
 	serves bool // this process is admitted, so decisions are reported; owned by raft's goroutine
 
@@ -295,6 +298,9 @@ func (s *state) command(index uint64, from cluster.Identity, c []byte, place *pl
 	place.changes = append(place.changes, e.changes...)
 	if e.notify != nil {
 		e.notify(place)
+	}
+	if err == nil && c[0] != queueRequest && c[0] != promote { // these two are frequent, and change no node
+		err = s.setVersion(&s.reg, s.table)
 	}
 	return nil, err
 }

@@ -24,6 +24,10 @@ type Host interface {
 	// Drain starts maintenance: the node closes clients' connections and accepts no new connections. Drain returns when
 	// the node's queue leaders have moved, with the names of the queues that no other node can lead.
 	Drain(context.Context) (staying []string, err error)
+
+	Settings() *config.Config
+	FinalizeUpgrade(context.Context) error          // returns when all nodes allow the new features
+	HoldUpgrade(ctx context.Context, on bool) error // stops the automatic finalisation, or allows it again
 }
 
 func (api *API) suspendListeners(r *rest.Request) error {

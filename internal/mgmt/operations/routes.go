@@ -1,6 +1,7 @@
-// Package operations has the calls of the management API that maintain a node or a cluster: draining, limits and
-// alarms, the log, leaders of queues, verification, damage and quarantine. RabbitMQ has most of these operations only
-// in its command line, so the calls are mostly below /api/warren, for mqctl. internal/mgmt serves its Routes.
+// Package operations has the calls of the management API that maintain a node or a cluster: draining, upgrades,
+// limits and alarms, the log, leaders of queues, verification, damage and quarantine. RabbitMQ has most of these
+// operations only in its command line, so the calls are mostly below /api/warren, for mqctl. internal/mgmt serves its
+// Routes.
 // Operations that need a stopped broker are in package control.
 package operations
 
@@ -47,6 +48,11 @@ func (api *API) Routes() []rest.Route {
 		rest.Delete("warren/quarantine/{id}", rest.Admin, discardQuarantined),
 		rest.Get("warren/settings", rest.Admin, api.getLiveSettings),
 		rest.Put("warren/settings", rest.Admin, api.changeSettings),
+
+		rest.Get("warren/upgrade", rest.Monitor, api.getUpgrade),
+		rest.Post("warren/upgrade/finalize", rest.Admin, api.finalizeUpgrade),
+		rest.Put("warren/upgrade/hold", rest.Admin, api.holdUpgrade),
+		rest.Delete("warren/upgrade/hold", rest.Admin, api.resumeUpgrade),
 
 		rest.Delete("warren/nodes/{node}", rest.Admin, forgetNode),
 		rest.Post("warren/nodes/{node}/drain", rest.Admin, rest.OnNodeStreamed(api.drain)),

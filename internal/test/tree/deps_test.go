@@ -22,7 +22,7 @@ $leaves: amqp selector queue/rpc internal/store internal/config internal/stats i
     internal/definitions/pattern internal/definitions/parameter internal/definitions internal/link internal/trace
     internal/config/rabbitmq internal/pulse internal/socket internal/clock internal/integrity internal/budget
     internal/backpressure internal/definitions/ignored internal/preauth internal/lograte internal/workers
-    internal/backup/wire
+    internal/backup/wire internal/versions
 $parts: exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/logging
     internal/scrub
 $edges: internal/protocol internal/protocol/amqp091 internal/protocol/rabbitstream internal/metrics
@@ -31,11 +31,11 @@ $edges: internal/protocol internal/protocol/amqp091 internal/protocol/rabbitstre
 warrentest: internal/ephemeral
 internal/ephemeral: internal/node internal/config internal/logging
 cmd/warren: internal/ephemeral internal/node internal/config internal/logging internal/config/rabbitmq
-    internal/integrity
+    internal/integrity internal/versions internal/broker
 cmd/mqctl: internal/backup internal/backup/bucket internal/backup/wire
     amqp selector internal/definitions internal/perf internal/migrate internal/mgmt/client internal/config
     internal/config/secret internal/config/rabbitmq internal/definitions/parameter internal/definitions/policy
-    internal/integrity
+    internal/integrity internal/versions
 
 internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/replica internal/store/ram
     internal/cluster/remote internal/transport internal/mgmt/socket $edges internal/auth/ldap internal/auth/oauth
@@ -157,6 +157,7 @@ internal/definitions/ignored:
 internal/definitions/pattern:
 internal/trace: amqp internal/clock internal/definitions/parameter internal/definitions/pattern
 internal/term: amqp
+internal/versions: amqp
 internal/stats: amqp
 internal/socket:
 internal/stats/process:
@@ -185,6 +186,8 @@ internal/test/codeblock:
 internal/test/leak:
 internal/test/redelivery:
 internal/test/program:
+internal/test/lastrelease: internal/test/program
+internal/test/workload:
 internal/test/long:
 internal/test/mutant:
 internal/test/replay:

@@ -10,11 +10,15 @@ import { Nodes } from './overview.js';
 
 export function Cluster() {
   const { data: nodes, error } = usePoll('nodes'), { data: name } = usePoll('cluster-name', 10), { data: o } = usePoll('overview?columns=node,rabbitmq_version,listeners', 30);
+  const { data: upgrade } = usePoll('warren/upgrade', 30);
   return html`
     <${Page} title=${t('Cluster')} kind=${html`<bdi class="soft">${name?.name}</bdi>`} actions=${may.administer && name && html`
       <${Button} onClick=${() => rename(name.name)}>${t('Rename')}<//>
       ${nodes?.length > 1 && html`<${Button} onClick=${rebalance}>${t('Rebalance queues')}<//>`}`}>
       <${ErrorMessage} error=${error?.status ? error : null} />
+      ${upgrade && html`<p class="soft">${upgrade.can_roll_back
+        ? t('Cluster version {n}. The upgrade to version {to} is not finalised, so every node can go back.', { n: upgrade.cluster_version, to: upgrade.target_version })
+        : t('Cluster version {n}.', { n: upgrade.cluster_version })}</p>`}
       <${Nodes} nodes=${nodes} more=${[
         { name: 'sockets', label: t('Sockets'), num: true, width: 80, narrow: false, get: n => n.running && count(n.sockets_used) },
         may.administer && nodes?.some(n => !n.running) && { name: 'act', label: '', width: 100, act: true, get: n => !n.running && html`<${Button} danger onClick=${() => forget(n.name)}>${t('Remove')}<//>` },
@@ -24,7 +28,7 @@ export function Cluster() {
           <a href=${'#/log' + query({ node: n.name })}>${t('Log')}</a>
           ${n.being_drained ? html`<${Button} onClick=${() => revive(n.name)}>${t('End maintenance')}<//>`
             : html`<${Button} danger onClick=${() => drain(n.name, nodes.length > 1)}>${t('Begin maintenance')}<//>`}`}>
-          <${Facts} items=${[[t('Data directory'), n.db_dir], [t('Config files'), n.config_files.join(', ') || '–'], [t('Log files'), n.log_files.join(', ') || '–'], [t('Uptime'), length(n.uptime)], [t('Processors'), n.processors],
+          <${Facts} items=${[[t('Version'), `Warren ${n.warren_version}`], [t('Data directory'), n.db_dir], [t('Config files'), n.config_files.join(', ') || '–'], [t('Log files'), n.log_files.join(', ') || '–'], [t('Uptime'), length(n.uptime)], [t('Processors'), n.processors],
             [t('Listeners'), o?.listeners?.filter(l => l.node === n.name).map(l => `${l.protocol} ${l.port}`).join(', ') || '–']]} />
         <//>`)}
     <//>`;

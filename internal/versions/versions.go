@@ -1,0 +1,62 @@
+// Package versions has Warren's release, the cluster versions that this program supports, and the features that each
+// cluster version adds. It has no I/O: internal/cluster/consensus decides the cluster version, and the broker's Gate
+// enforces it.
+//
+// A cluster, and a single node too, has a cluster version apart from the releases that its nodes run. A program writes
+// and sends only what that cluster version includes. So each node can go back to an earlier release until an operator,
+// or a timer, finalises the upgrade. docs/decisions/0037-cluster-version.md has the reasons, and CONTRIBUTING.md the
+// steps for a new feature.
+package versions
+
+// Release is the release that this source is, or is based on. The Makefile reads this line.
+const Release = "0.1.0"
+
+// First is the cluster version of the first release. Lower numbers belong to builds from before that release. Their
+// data folders are converted, and their nodes are refused.
+const First = 11
+
+// A Feature is anything that a program of an earlier cluster version would misread, or would not apply in the same way.
+// The zero Feature belongs to all cluster versions.
+type Feature struct {
+	Name    string // as the subject of a sentence: "the queue argument x-foo"
+	Version int    // the first cluster version with the feature
+}
+
+// The table of features. The highest number in it is the newest cluster version. A row looks like this:
+//
+//	Foo = Add(12, "the queue argument x-foo")
+var ()
+
+// features are the results of Add.
+var features []Feature
+
+// Add registers a feature. It may be called only while the program is initialised.
+func Add(version int, name string) Feature {
+	f := Feature{name, version}
+	features = append(features, f)
+	return f
+}
+
+// Newest returns the newest cluster version that this program supports.
+func Newest() int {
+	newest := First
+	for _, f := range features {
+		newest = max(newest, f.Version)
+	}
+	return newest
+}
+
+// A Program is what a node reports about the program that it runs.
+type Program struct {
+	Release        string // "" for a build from before the first release
+	Oldest, Newest int    // the cluster versions that the program supports
+}
+
+// This returns the running program, which calls itself release. It supports all cluster versions since First, so that
+// a cluster may skip releases, and need never finalise.
+func This(release string) Program { return Program{release, First, Newest()} }
+
+// Supports reports whether p can run in a cluster of that version. The zero Program supports First.
+func (p Program) Supports(version int) bool {
+	return max(p.Oldest, First) <= version && version <= max(p.Newest, First)
+}
