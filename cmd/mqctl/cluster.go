@@ -166,8 +166,13 @@ stopped last. If most nodes are permanently lost, use recover_cluster.`,
 	{name: "drain", tools: upgrade, group: "Nodes", about: "Puts the node into maintenance mode",
 		more: `
 Client connections are closed, and new ones are refused until revive or the next start. The command returns when the
-node's queue leaders have moved to other nodes. It names the queues that stay, because no other node can lead them.`,
-		run: drain},
+node's queue leaders have moved to other nodes.
+
+If queues would be unavailable while the node is stopped, the command names them and has the exit code 69. So it does
+if the cluster would lose its majority. It checks that before it changes anything. With --force, and as
+rabbitmq-upgrade, it drains the node all the same.`,
+		flags: []cli.Flag{&cli.BoolFlag{Name: "force", Usage: "even if queues would go down with the node"}},
+		run:   drain},
 	{name: "revive", tools: upgrade, group: "Nodes", about: "Ends the node's maintenance mode",
 		run: func(c *call) error {
 			c.say("Will put node %s back into regular operating mode. "+
@@ -203,6 +208,12 @@ node's queue leaders have moved to other nodes. It names the queues that stay, b
 }
 
 func drain(c *call) error {
+	// Scripts for rabbitmq-upgrade know no such refusal.
+	if !c.flags.Bool("force") && hasOwnName(c.program) {
+		if err := c.checkDrain(); err != nil {
+			return err
+		}
+	}
 	c.say("Will put node %s into maintenance mode. The node will no longer serve any client traffic!", c.nodeLabel())
 	var done struct{ Staying []string }
 	if err := c.api.Post(c, "/warren/drain", nil, &done); err != nil || len(done.Staying) == 0 {
@@ -210,6 +221,20 @@ func drain(c *call) error {
 	}
 	return c.print("No other node can lead these queues. They are unavailable while this node is stopped:\n  %s",
 		strings.Join(done.Staying, "\n  "))
+}
+
+// checkDrain returns an error if anything would become unavailable without the node.
+func (c *call) checkDrain() error {
+	const remedy = "The node was not drained; --force drains it all the same."
+	preview, err := get[object](c, "/warren/drain")
+	switch queues := list(preview["queues"]); {
+	case preview["loses_majority"] == true:
+		return failed(exitUnavailable, "The cluster would lose its majority without this node. %s", remedy)
+	case len(queues) > 0:
+		return failed(exitUnavailable, "These queues would be unavailable while this node is stopped:\n  %s\n%s",
+			strings.Join(queues, "\n  "), remedy)
+	}
+	return err
 }
 
 // growFlags are options of the commands that are unsupported.

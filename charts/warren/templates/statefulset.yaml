@@ -110,7 +110,7 @@ spec:
                   - |
                     mqctl await_online_quorum_plus_one --timeout {{ $sync }} &&
                       mqctl await_online_synchronized_mirror --timeout {{ $sync }}
-                    mqctl drain --timeout {{ $drain }}
+                    mqctl drain --force --timeout {{ $drain }}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -71,6 +71,28 @@ func checkQueues(
 	})
 }
 
+// previewDrain reports what would become unavailable if this node stopped now. Queues that end with their clients do
+// not count. Neither does anything on a single node, whose operator needs no warning.
+func previewDrain(r *rest.Request) error {
+	var critical []string
+	alone := len(r.OtherNodes()) == 0
+	for _, v := range r.Broker().VHosts() {
+		for _, q := range slices.AppendSeq(v.SystemQueues(), v.QueueParts()) {
+			if cfg := q.Config(); alone || cfg.Exclusive || cfg.AutoDelete && !cfg.Durable {
+				continue
+			}
+			if at := r.Copies(q); downWithout(&at, r.Node(), q.MirroredAs()) {
+				critical = append(critical, q.ReadableName())
+			}
+		}
+	}
+	slices.Sort(critical)
+	return r.WriteObject(func(e *view.Encoder) {
+		e.Bool("loses_majority", needsMajority(r))
+		e.Strings("queues", critical)
+	})
+}
+
 // countNodes returns the number of running nodes, and of all nodes in the cluster.
 func countNodes(r *rest.Request) (running, all int) {
 	running, all = 1, 1
@@ -123,8 +145,13 @@ func (api *API) checkSize(r *rest.Request) error {
 // running. A quorum queue or a stream also depends on node if the remaining replicas would be too few to confirm
 // messages.
 func dependsOn(c *rest.Copies, node string, t queue.Type) bool {
+	return len(c.Mirrors) > 0 && downWithout(c, node, t)
+}
+
+// downWithout is dependsOn for any queue, with or without mirrors.
+func downWithout(c *rest.Copies, node string, t queue.Type) bool {
 	synced := c.Running(append(slices.Clone(c.InSync), c.Leader))
-	if len(c.Mirrors) == 0 || !slices.Contains(synced, node) {
+	if !slices.Contains(synced, node) {
 		return false
 	}
 	least := 1

@@ -55,6 +55,7 @@ type API struct {
 func (api *API) Routes() []rest.Route {
 	return []rest.Route{
 		rest.Get("overview", rest.Management, api.getOverview),
+		rest.Get("warren/drain", rest.Admin, previewDrain),
 		rest.Get("version", rest.Management, api.getVersion),
 		rest.Get("nodes", rest.Monitor, api.listNodes),
 		rest.Get("nodes/{node}", rest.Monitor, api.getNode),
