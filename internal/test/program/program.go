@@ -10,10 +10,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path"
 	"path/filepath"
 	"runtime/debug"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -25,6 +25,7 @@ type Program struct {
 	plain   bool
 	variant string // name of the subfolder, for a build with ldflags
 	ldflags string
+	tag     string // a further build tag
 }
 
 // The programs. Those of the same variant are in the same folder, where mqctl looks for warren.
@@ -43,6 +44,12 @@ func (p Program) Plain() Program {
 // Variant returns p with flags for the linker, in a folder of its own. A name must always have the same flags.
 func (p Program) Variant(name, ldflags string) Program {
 	p.variant, p.ldflags = name, ldflags
+	return p
+}
+
+// Tagged returns p with a further build tag. The packages with the tag, and all above them, are compiled once more.
+func (p Program) Tagged(tag string) Program {
+	p.tag = tag
 	return p
 }
 
@@ -74,6 +81,7 @@ func (p Program) build() (string, error) {
 	if p.plain {
 		tags, race = "", false
 	}
+	tags = strings.Trim(tags+","+p.tag, ",")
 	folder := cmp.Or(tags, "plain")
 	args := []string{"build", "-buildvcs=false", "-tags=" + tags, "-ldflags=-w " + p.ldflags}
 	if race {
@@ -86,12 +94,7 @@ func (p Program) build() (string, error) {
 		return "", err
 	}
 	defer lock.Close()
-	cmd := exec.Command("go", append(args, "-o", file, "./"+p.dir)...)
-	cmd.Dir = root
-	if text, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("%s: %w\n%s", cmd, err, text)
-	}
-	return file, nil
+	return file, run(root, "go", append(args, "-o", file, "./"+p.dir)...)
 }
 
 // lockFile waits until no other process holds the file. Closing the result releases the lock.
