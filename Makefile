@@ -5,7 +5,7 @@ FUZZTIME   ?= 10s
 FUZZSLOW   ?= $(FUZZTIME)
 TIMEOUT    ?= 45m
 PACKAGES   ?= 3
-VERSION    := $(shell git describe --tags --always --dirty --abbrev=12 2>/dev/null || echo devel)
+VERSION    := $(shell tools/version.sh)
 GOVERSION  := $(firstword $(shell go env GOVERSION 2>/dev/null))
 
 # Nothing that is built has this folder's name in it: so all clones share what was compiled, and the binaries are the same.
@@ -17,10 +17,10 @@ TEST_FLAGS = -vet=off -tags checked -ldflags=-w
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help go fetch check build image lock dist run cluster quick test long race c-compiler fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop rabbitmqadmin conformance oracle links crash soak greedy torture deployments chart generate lint clean
+.PHONY: help go fetch check build image lock dist run cluster quick test long race c-compiler fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop rabbitmqadmin conformance oracle links crash upgrade-test formats release-folders soak greedy torture deployments chart generate lint clean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' Makefile
 	@echo "  FUZZTIME=$(FUZZTIME) (or a count: 10000x) is for each fuzz target, TIMEOUT=$(TIMEOUT) for each package's tests."
 	@echo "  FUZZSLOW is FUZZTIME for the few targets whose inputs take a millisecond or more."
 	@echo "  COVERAGE=no fuzzes without the guidance of coverage, which saves compiling everything for it."
@@ -31,8 +31,8 @@ go:
 	@command -v go >/dev/null || { echo "Warren needs Go $$(awk '$$1 == "go" { print $$2 }' go.mod) or newer, and there is no go command in the PATH."; exit 1; }
 	@go env GOVERSION >/dev/null || { echo "Warren needs Go $$(awk '$$1 == "go" { print $$2 }' go.mod) or newer; this is $$(GOTOOLCHAIN=local go version 2>/dev/null || echo unusable)."; exit 1; }
 
-check: lint ## the gate: format, vet, staticcheck, imports, package docs, go.mod, a build for macOS
-	go test -count=1 $(TEST_FLAGS) ./internal/test/tree
+check: lint ## the gate: format, vet, staticcheck, imports, package docs, formats, go.mod, a build for macOS
+	go test -count=1 $(TEST_FLAGS) ./internal/test/tree ./internal/test/formats
 	go test -count=1 $(TEST_FLAGS) -run '^TestDocsAreFresh$$' ./internal/config ./cmd/mqctl
 	go mod tidy -diff
 	go mod tidy -C tools -diff
@@ -88,7 +88,7 @@ GO_TEST = go test $(1) -json -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT)
 RACE    = CGO_ENABLED=1 GORACE="$${GORACE:-atexit_sleep_ms=0 clear_shadow_mmap_threshold=16777216}" $(GO_TEST) -race
 
 # go test starts packages in the order of its arguments. These take longest: begun last, they would end alone.
-LONGEST = ./internal/test/interop ./internal/test/crash ./internal/node ./internal/test/conformance ./mirror/replica
+LONGEST = ./internal/test/interop ./internal/test/crash ./internal/node ./internal/test/conformance ./mirror/replica ./internal/test/upgrade
 
 # The short tests of these packages leave out most of their goroutines. All their tests run with the race detector only.
 ALWAYS_RACE = ./internal/cluster/consensus ./federation ./shovel ./internal/test/streamwire ./internal/test/linktest
@@ -232,16 +232,9 @@ bench-streams: go $(RABBITMQ)/complete ## the cases of streams, beside the Rabbi
 bench-readme: build $(RABBITMQ)/complete ## the table of README.md, from one run beside RabbitMQ 3.13.7; it needs an idle machine for a quarter of an hour
 	go run ./internal/test/bench -readme -warren bin/warren -brokers 'warren,rabbitmq=$(RABBITMQ)' -count 3 -backlog 200000
 
-RELEASED = .cache/released
-
-bench-check: go ## fail if a case takes over 5 % more CPU than with OLD=path, by default the latest tag; CASE=regexp chooses cases
-ifndef OLD
-	@set -e; tag=$$(git describe --tags --abbrev=0 2>/dev/null) || \
-	  { echo "There is no tag to compare with. Name another build of Warren: make bench-check OLD=path"; exit 1; }; \
-	  echo "building $$tag"; rm -rf $(RELEASED); mkdir -p $(RELEASED)/source; git archive "$$tag" | tar -x -C $(RELEASED)/source; \
-	  go build -C $(RELEASED)/source -buildvcs=false -ldflags "-X main.version=$$tag" -o ../warren ./cmd/warren; rm -rf $(RELEASED)/source
-endif
-	go run ./internal/test/bench -check -brokers 'warren,old=$(or $(OLD),$(RELEASED)/warren)' -case '$(CASE)' \
+bench-check: go ## fail if a case takes over 5 % more CPU than with OLD=path, by default the last release; CASE=regexp chooses cases
+	old=$(or $(OLD),$$(go run ./internal/test/lastrelease)) || { echo "Name another build of Warren: make bench-check OLD=path"; exit 1; }; \
+	go run ./internal/test/bench -check -brokers "warren,old=$$old" -case '$(CASE)' \
 	  -count 10 -time 1s -warmup 500ms -backlog 300000
 
 interop: go ## the suites of real clients; their libraries go to ./.cache
@@ -262,6 +255,15 @@ links: go $(RABBITMQ)/complete $(RABBITMQ4)/complete ## all tests of shovels, fe
 	  go test -count=1 -tags checked -timeout $(TIMEOUT) -run '^TestRabbitMQ$$' ./shovel ./federation ./internal/migrate -rabbitmq $$version; \
 	  go test -count=1 -tags checked -timeout $(TIMEOUT) -run '^TestRabbitMQ$$' ./internal/test/redelivery -source $$version; \
 	done
+
+upgrade-test: go ## upgrade three nodes under load from the last release, go back, upgrade again and finalise
+	LONG_TESTS=1 go test -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT) -v -parallel 1 ./internal/test/upgrade
+
+formats: go ## record the code of all formats, after a change behind the cluster version; COMPATIBLE=1 if the last release reads the same
+	go test -count=1 $(TEST_FLAGS) -v -run '^TestFormats$$' ./internal/test/formats -record $(if $(COMPATIBLE),-compatible)
+
+release-folders: go ## record the data folders of the coming release in testdata/releases
+	go test -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT) -run '^TestReleasedFolders$$' ./internal/test/upgrade -record
 
 crash: go ## kill the broker 200 times under load, fill its disk, pile up messages
 	LONG_TESTS=1 WARREN_CRASH_ROUNDS=$${WARREN_CRASH_ROUNDS:-200} go test -count=1 -timeout 60m -v ./internal/test/crash

@@ -42,7 +42,7 @@ type distribution struct {
 func main() {
 	root := flag.String("root", "..", "the `folder` of Warren's repository")
 	only := flag.String("platforms", "", "build only for these `platforms`, as in 'linux/amd64 darwin/arm64'")
-	version := flag.String("version", "devel", "the `version` that the programs show, from git describe")
+	version := flag.String("version", "devel", "the `version` that the programs show, from tools/version.sh")
 	created := flag.Int64("created", 0, "the time of the commit, in `seconds` since 1970")
 	flag.Parse()
 	if err := run(*root, *only, *version, time.Unix(*created, 0).UTC()); err != nil {
