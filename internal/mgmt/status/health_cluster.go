@@ -75,13 +75,21 @@ func checkQueues(
 // not count. Neither does anything on a single node, whose operator needs no warning.
 func previewDrain(r *rest.Request) error {
 	var critical []string
-	alone := len(r.OtherNodes()) == 0
+	others := r.OtherNodes()
+	var drained []string // about to stop, and barred from leading
+	for _, n := range others {
+		if n.Draining {
+			drained = append(drained, n.Name)
+		}
+	}
 	for _, v := range r.Broker().VHosts() {
 		for _, q := range slices.AppendSeq(v.SystemQueues(), v.QueueParts()) {
-			if cfg := q.Config(); alone || cfg.Exclusive || cfg.AutoDelete && !cfg.Durable {
+			if cfg := q.Config(); len(others) == 0 || cfg.Exclusive || cfg.AutoDelete && !cfg.Durable {
 				continue
 			}
-			if at := r.Copies(q); downWithout(&at, r.Node(), q.MirroredAs()) {
+			at := r.Copies(q)
+			at.Down = slices.Concat(at.Down, drained)
+			if downWithout(&at, r.Node(), q.MirroredAs()) {
 				critical = append(critical, q.ReadableName())
 			}
 		}

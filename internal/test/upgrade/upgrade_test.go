@@ -145,6 +145,10 @@ func TestUpgrade(t *testing.T) {
 	}
 	after("finalize")
 
+	preflight := c.command(release.path, "--config", c.conf, "--data", c.data, "preflight")
+	if out, _ := preflight.CombinedOutput(); preflight.ProcessState.ExitCode() != 1 {
+		t.Errorf("after the finalisation the release's preflight says:\n%s", out)
+	}
 	c.mqctl(0, "", "await_online_quorum_plus_one")
 	c.mqctl(0, "", "await_online_synchronized_mirror")
 	c.stop()
@@ -221,5 +225,8 @@ func TestNewCluster(t *testing.T) {
 	must(t, err)
 	b.mqctl(69, "queue 'alone' in vhost '/'", "drain")
 	publish(t, ch, "", "alone", "the node still serves", nil)
+	_, err = ch.QueueDeclare("both", true, false, false, false, amqp.Table{"x-queue-type": "quorum"})
+	must(t, err)
 	b.mqctl(0, "queue 'alone' in vhost '/'", "drain", "--force")
+	a.mqctl(69, "queue 'both' in vhost '/'", "drain")
 }
