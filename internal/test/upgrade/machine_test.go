@@ -232,6 +232,11 @@ type status struct {
 	Held        bool     `json:"held"`
 	FinalizeAt  string   `json:"finalize_at"`
 	Waiting     []string `json:"waiting_features"`
+	Nodes       []struct{ Running bool }
+}
+
+func (s status) allRun() bool {
+	return !slices.ContainsFunc(s.Nodes, func(n struct{ Running bool }) bool { return !n.Running })
 }
 
 func (m *machine) status() (s status) {

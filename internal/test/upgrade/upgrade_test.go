@@ -131,6 +131,7 @@ func TestUpgrade(t *testing.T) {
 	b.mqctl(0, "", "await_online_synchronized_mirror")
 	b.kill()
 	after("kill -9 " + b.name)
+	wait.Until(t, "the killed node counts as down", func() bool { return !a.status().allRun() })
 	a.mqctl(69, "The cluster would lose its majority", "drain")
 	must(t, start(next, b))
 	after("start " + b.name)
