@@ -106,7 +106,7 @@
 //	out of order      order*, selection*, readahead
 //	duplicates        dedup; checks for transactions
 //	rewinding         subscription*, retained, progress, rewind
-//	operators         browse, reservation, discard, stats
+//	operators         browse, reservation, discard, stats; snapshot for backups
 //	limits, clients   config, account, budget, session, partition
 //
 // This package has the classic engine, which subscriptions embed. The broker passes in the engines of streams

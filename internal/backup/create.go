@@ -159,6 +159,7 @@ func (b *creation) listLogs(ctx context.Context) error {
 	}
 	m := &b.manifest
 	m.Version, m.Cluster, m.ClusterID = contents.Version, contents.Cluster, contents.ClusterID
+	m.ClusterVersion = contents.ClusterVersion
 	queues := make(map[name]*definitions.Queue, len(b.doc.Queues))
 	for i, q := range b.doc.Queues {
 		queues[name{q.VHost, q.Name}] = &b.doc.Queues[i]

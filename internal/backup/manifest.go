@@ -14,16 +14,17 @@ const Format = 1
 
 // A Manifest describes one backup.
 type Manifest struct {
-	Format    int       `json:"format"`
-	ID        string    `json:"id"`
-	Began     time.Time `json:"began"`
-	Ended     time.Time `json:"ended"`
-	Version   string    `json:"warren_version"`
-	Cluster   string    `json:"cluster_name"`
-	ClusterID string    `json:"cluster_id"`
-	Scope     Scope     `json:"scope"`
-	Recipient string    `json:"recipient,omitempty"` // the public key to which all its blocks are encrypted
-	Added     int64     `json:"added_bytes"`         // of the blocks that no earlier backup had
+	Format         int       `json:"format"`
+	ID             string    `json:"id"`
+	Began          time.Time `json:"began"`
+	Ended          time.Time `json:"ended"`
+	Version        string    `json:"warren_version"`
+	ClusterVersion int       `json:"cluster_version"`
+	Cluster        string    `json:"cluster_name"`
+	ClusterID      string    `json:"cluster_id"`
+	Scope          Scope     `json:"scope"`
+	Recipient      string    `json:"recipient,omitempty"` // the public key to which all its blocks are encrypted
+	Added          int64     `json:"added_bytes"`         // of the blocks that no earlier backup had
 
 	Definitions json.RawMessage `json:"definitions"`
 	Logs        []*Log          `json:"logs"` // a stream comes before its subscriptions; partitions are in order

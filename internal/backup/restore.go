@@ -86,6 +86,8 @@ type restoration struct {
 	broker  *broker
 	doc     *definitions.Document
 	path    string // of the restore in the API
+
+	clusterVersion int // of the backup
 }
 
 // Covers reports whether a backup has all that o chooses. A backup of some queues does not cover their vhost, and a
@@ -103,7 +105,7 @@ func (o *RestoreOptions) Covers(m *Manifest) bool {
 func (r *Repository) Restore(
 	ctx context.Context, api *client.Client, m *Manifest, o RestoreOptions,
 ) (*Restored, error) {
-	s := &restoration{options: o, repo: r, broker: newBroker(api, o.MaxRate)}
+	s := &restoration{options: o, repo: r, broker: newBroker(api, o.MaxRate), clusterVersion: m.ClusterVersion}
 	if err := s.choose(m); err != nil {
 		return nil, err
 	}
@@ -256,6 +258,7 @@ func (s *restoration) leaveOutDamaged() error {
 
 // request returns the restore as it is now.
 func (s *restoration) request() (r wire.Restore, err error) {
+	r.ClusterVersion = s.clusterVersion
 	for _, l := range s.Logs {
 		r.Logs = append(r.Logs, l.target)
 	}

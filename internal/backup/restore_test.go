@@ -252,6 +252,16 @@ func TestTooLittleDisk(t *testing.T) {
 	}
 }
 
+func TestLaterClusterVersion(t *testing.T) {
+	s, r := start(t, 1), newRepo(t)
+	m := s.backUp(r)
+	m.ClusterVersion++
+	_, err := r.Restore(t.Context(), s.api, m, RestoreOptions{})
+	if !strings.Contains(fmt.Sprint(err), "later release") {
+		t.Errorf("the restore ends with %v", err)
+	}
+}
+
 func TestRefusedDefinitions(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues("a", "b")

@@ -39,6 +39,11 @@
 // When a dead letter or a delayed message cannot be delivered, forwarding.go decides between waiting and dropping.
 // undelivered.go counts and logs the dropped messages.
 //
+// # Backups
+//
+// backup.go lists the logs, and keeps the snapshots of a backup on the leaders. restore.go uploads logs under reserved
+// numbers, and then defines their queues in one change. Package internal/backup, in mqctl, directs both.
+//
 // # Budgets
 //
 // Memory that grows with what clients do is charged to an account of the vhost or the user. The accounts share seven

@@ -36,8 +36,8 @@ func CheckFolder(dir string, progress func(done, total int64)) (*integrity.Check
 		return nil, err
 	}
 	defer unlock()
-	if last, _ := folderVersion(dir); last > cluster.Version { // the folder was readable a moment ago
-		return nil, fmt.Errorf("the data folder %s was used by a later version of Warren: check with that version", dir)
+	if _, err := readableVersion(dir); err != nil {
+		return nil, err
 	}
 	tempDir, err := os.MkdirTemp("", "warren-check-")
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/integrity"
+	"github.com/warrenmq/warren/internal/versions"
 )
 
 // fillForCheck stores a message in each kind of queue. The message's body has the name of the queue or the exchange.
@@ -236,7 +237,7 @@ func TestCheckFolderRefuses(t *testing.T) {
 	for _, tt := range []struct{ file, want string }{
 		{"notes.txt", "is not the data folder"},
 		{lockFile, ""}, // as after a reset
-		{fmt.Sprint(versionMark, cluster.Version+1), "later version"},
+		{fmt.Sprint(versionMark, versions.Newest()+1), "later version"},
 	} {
 		noError(t, os.WriteFile(filepath.Join(dir, tt.file), nil, 0o600))
 		r, err := CheckFolder(dir, nil)

@@ -62,11 +62,12 @@ type Log struct {
 
 // Contents are all that a broker has for a backup.
 type Contents struct {
-	Version     string          `json:"warren_version"`
-	Cluster     string          `json:"cluster_name"`
-	ClusterID   string          `json:"cluster_id"`
-	Definitions json.RawMessage `json:"definitions"`
-	Logs        []Log           `json:"logs"` // in the order of their numbers
+	Version        string          `json:"warren_version"`
+	ClusterVersion int             `json:"cluster_version"` // no record needs a later version
+	Cluster        string          `json:"cluster_name"`
+	ClusterID      string          `json:"cluster_id"`
+	Definitions    json.RawMessage `json:"definitions"`
+	Logs           []Log           `json:"logs"` // in the order of their numbers
 }
 
 // The steps of a backup, in their order. queue/snapshot.go explains the last three.
@@ -106,7 +107,8 @@ type Read struct {
 
 // A Restore is what a restore is to add to a broker.
 type Restore struct {
-	Definitions json.RawMessage `json:"definitions"`
+	ClusterVersion int             `json:"cluster_version"` // as in Contents
+	Definitions    json.RawMessage `json:"definitions"`
 	// Logs are the logs that are to be uploaded. The partitions of a queue are in order, and none is left out. Number
 	// and Node come from the Plan.
 	Logs []Log `json:"logs"`

@@ -25,6 +25,7 @@ func (api *API) getContents(r *rest.Request) error {
 		}
 	}
 	contents := wire.Contents{Version: api.WarrenVersion, Cluster: r.Broker().ClusterName(), Logs: logs}
+	contents.ClusterVersion = r.Broker().Gate().State().Finalized
 	id, _ := r.Broker().GlobalParameter(broker.ClusterIDName)
 	contents.ClusterID, _ = id.(string)
 	contents.Definitions, err = json.Marshal(doc.MapStrings(definitions.Escape))

@@ -12,12 +12,22 @@ import (
 	"github.com/warrenmq/warren/internal/backup/wire"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
+	"github.com/warrenmq/warren/internal/versions"
 )
 
 // readRestore reads a wire.Restore.
 func readRestore(r *rest.Request) (*definitions.Document, []wire.Log, error) {
 	var restore wire.Restore
 	if err := readJSON(r, &restore); err != nil {
+		return nil, nil, err
+	}
+	// The records reach the log without passing the gates of their features.
+	backup := versions.Feature{Name: "the backup", Version: restore.ClusterVersion}
+	if backup.Version > versions.Newest() {
+		return nil, nil, rest.BadRequest("the backup has cluster version %d: it needs a later release of Warren",
+			backup.Version)
+	}
+	if err := r.Broker().Gate().Require(backup); err != nil {
 		return nil, nil, err
 	}
 	doc, err := definitions.Parse(restore.Definitions)

@@ -51,8 +51,8 @@ var excluded = strings.Fields(`
 	exchange/binding.go exchange/headers.go exchange/value.go
 	internal/auth internal/config internal/definitions internal/ephemeral internal/link internal/logging
 	internal/metrics internal/mgmt internal/migrate internal/perf internal/preauth internal/protocol internal/stats
-	internal/term internal/transport internal/budget internal/broker/inspect internal/cluster/kube
-	internal/cluster/pods.go internal/store/storetest queue/internal/seqset queue/internal/timewheel
+	internal/backup/bucket internal/term internal/transport internal/budget
+	internal/broker/inspect internal/cluster/kube internal/cluster/pods.go internal/store/storetest queue/internal/seqset queue/internal/timewheel
 	internal/node.defaultGateway internal/versions.Release
 ` + /* Enumerations that stay in memory. */ `
 	internal/broker.noPart internal/broker.notLed internal/cluster/consensus.waiting
@@ -60,8 +60,8 @@ var excluded = strings.Fields(`
 	mirror.Send mirror.disconnected mirror.kept mirror.serving
 	mirror/replica.Found mirror/replica.decided mirror/replica.phaseServing mirror/replica.unlikely
 	mirror/replica.unplaced queue.Direct queue.ReadOK queue.ResendsNever queue.absent queue.accepted queue.byTurn
-	queue.callGone queue.idle queue.kindPublish queue.rolePlain queue.toPageIn queue/internal/dedup.noLimit
-	queue/stream.forTurn queue/stream.standby queue/system.stepRouted
+	queue.callGone queue.idle queue.kindPublish queue.rolePlain queue.toPageIn queue.snapshotBegun
+	queue/internal/dedup.noLimit queue/stream.forTurn queue/stream.standby queue/system.stepRouted
 `)
 
 // A declaration is a function, a type, a variable, a constant, or a block of numbered constants.
