@@ -52,7 +52,8 @@ var excluded = strings.Fields(`
 	internal/auth internal/config internal/definitions internal/ephemeral internal/link internal/logging
 	internal/metrics internal/mgmt internal/migrate internal/perf internal/preauth internal/protocol internal/stats
 	internal/backup/bucket internal/term internal/transport internal/budget
-	internal/broker/inspect internal/cluster/kube internal/cluster/pods.go internal/store/storetest queue/internal/seqset queue/internal/timewheel
+	internal/broker/inspect internal/cluster/kube internal/cluster/pods.go
+	internal/store/storetest queue/internal/seqset queue/internal/timewheel
 	internal/node.defaultGateway internal/versions.Release
 ` + /* Enumerations that stay in memory. */ `
 	internal/broker.noPart internal/broker.notLed internal/cluster/consensus.waiting
