@@ -35,8 +35,8 @@ var _ ListedLog = (*store.Queue)(nil)
 
 // A Listing describes the log of a queue at one moment.
 type Listing struct {
-	// Term changes whenever this node begins to lead the queue. Within a term of one process, a number always belongs
-	// to the same record.
+	// Term changes at least whenever this node begins to lead the queue. Within a term of one process, a number always
+	// belongs to the same record.
 	Term uint32
 	Live []store.Range
 
@@ -305,6 +305,9 @@ func (sn *Snapshot) append(m store.Message) {
 	}
 	m.Origin = store.Origin{} // a recovery would take the copy for the replacement of that message
 	m.MayWait, m.NoLinger = true, false
+	if sn.q.state.mirrored { // as a replica does
+		m.Flags &^= store.FlagTransient
+	}
 	sn.tail.Message(&m)
 }
 

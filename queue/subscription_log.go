@@ -18,8 +18,9 @@ import (
 type subscriptionLog struct {
 	// immutable
 	q         *Queue
-	own       Log
 	recovered bool // own may have records
+
+	own Log // see Queue.setOwnLog
 
 	// The progress.
 	settled     seqset.Bitmap

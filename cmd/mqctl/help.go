@@ -12,7 +12,7 @@ import (
 // groups are the headings of the help, in order.
 var groups = []string{
 	"Nodes", "Cluster", "Users", "Access control", "Virtual hosts", "Policies", "Parameters", "Links",
-	"Monitoring", "Queues", "Connections",
+	"Monitoring", "Queues", backupGroup, "Connections",
 	"Health checks", "Definitions", "Migration", "Settings", "Logs", "Plugins", "Objects", "Tools",
 }
 

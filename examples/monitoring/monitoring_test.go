@@ -21,8 +21,10 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/backup"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	management "github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -47,6 +49,14 @@ func broker(t *testing.T) (metrics string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(n.Close)
+	api, err := management.New(management.Options{Dir: cfg.DataDir})
+	if err == nil {
+		defer api.Close()
+		err = backup.RecordSuccess(t.Context(), api)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 	addr := n.Addrs()[0].String()
 	if _, err := client.Dial("amqp://guest:wrong@" + addr); err == nil {
 		t.Fatal("a wrong password is taken")
@@ -325,9 +335,7 @@ func alerts(t *testing.T, server string) {
 				q = r.Query
 				delete(raised, r.Name)
 			}
-			if r.Name != "WarrenBackupOld" { // the node has had no backup: see TestRules
-				queries[r.Name] = q
-			}
+			queries[r.Name] = q
 		}
 	}
 	if len(queries) < 10 || len(raised) > 0 {

@@ -23,8 +23,11 @@ type logCopy struct {
 	// spare has blocks that the copy has given up, by the number of their first record. If the same bytes are read
 	// again, such a block is used again.
 	spare   map[uint64]*Block
-	skipped []marker    // the records that the broker has skipped since the last update
-	cut     *wire.State // nil until the present attempt has passed wire.StepCut
+	skipped []marker // the records that the broker has skipped since the last update
+
+	// of the present attempt
+	cut         *wire.State // nil until wire.StepCut has succeeded
+	listedAtEnd bool        // the queue still existed after all cuts
 
 	err          error     // of the present attempt
 	failingSince time.Time // zero unless the last attempt to copy has failed
@@ -160,23 +163,28 @@ func (c *logCopy) finish(ctx context.Context, b *creation, end *wire.State) erro
 		}
 	}
 	c.Blocks, c.Delivered = blocks, end.Delivered
-	var found uint64
-	c.Unreadable = 0
 	if err := c.read(ctx, b, true, end.Live); err != nil {
 		return err
 	}
+	// The tail has the live records of the cut that are not in the earlier blocks, and all later records.
+	wanted := cut
+	if first := end.Live.First(); first != 0 {
+		wanted = append(cut.Within(1, first-1), end.Live...)
+	}
+	var found, unreadable uint64
 	for _, block := range c.Blocks {
-		found += block.Live.Intersect(cut).Len()
+		found += block.Live.Intersect(wanted).Len()
 	}
 	for _, m := range c.skipped {
-		n := cut.Within(m.from, m.to).Len()
+		n := wanted.Within(m.from, m.to).Len()
 		found += n
 		if m.unreadable {
-			c.Unreadable += n
+			unreadable += n
 		}
 	}
-	if found != cut.Len() { // no backup may look whole and not be
-		return fmt.Errorf("the node has sent %d of %d records", found, cut.Len())
+	c.Unreadable = unreadable
+	if found != wanted.Len() || cut.Intersect(wanted).Len() != cut.Len() { // no backup may look whole and not be
+		return fmt.Errorf("the node has sent %d of %d records", found, wanted.Len())
 	}
 	return nil
 }

@@ -46,6 +46,8 @@ type creation struct {
 	shared   map[wire.Owner]*Log // the logs of parent
 	copies   []*logCopy          // of the logs in the last listing
 
+	published bool // the manifest may have existed, so a later backup may share the blocks
+
 	abort   context.CancelCauseFunc // for errors of the repository
 	writers errgroup.Group
 
@@ -234,7 +236,7 @@ func (b *creation) copyAll(ctx context.Context) error {
 			return err
 		}
 		for _, c := range b.copies {
-			c.cut = nil
+			c.cut, c.listedAtEnd = nil, false
 		}
 		if err := b.listAgain(ctx); err != nil {
 			return err
@@ -337,6 +339,9 @@ func (b *creation) snapshot(ctx context.Context, copies []*logCopy) error {
 			seen[c] = true
 		}
 	}
+	for _, c := range b.copies {
+		c.listedAtEnd = true
+	}
 	b.step(ctx, wire.StepEnd, working(cut), func(ctx context.Context, c *logCopy, st *wire.State) error {
 		return c.finish(ctx, b, st)
 	})
@@ -350,7 +355,7 @@ func (b *creation) snapshot(ctx context.Context, copies []*logCopy) error {
 
 var errDeleted = errors.New("it was deleted during the backup")
 
-// keepDeleted adds the queues that were deleted after their cut, if they had messages. Such a message may have moved to
+// keepDeleted adds the queues that were deleted after the cuts, if they had messages. Such a message may have moved to
 // a queue whose snapshot had ended. A queue that cannot be added on its own fails the attempt.
 func (b *creation) keepDeleted(copies []*logCopy) {
 	listed, names := map[*logCopy]bool{}, map[name]bool{}
@@ -362,7 +367,7 @@ func (b *creation) keepDeleted(copies []*logCopy) {
 	}
 	for _, c := range copies {
 		empty := c.err == nil && len(c.Blocks) == 0 && c.Kind != wire.KindSubscription
-		if listed[c] || c.cut == nil || empty {
+		if listed[c] || c.cut == nil && !c.listedAtEnd || empty {
 			continue
 		}
 		hasVHost := slices.ContainsFunc(b.doc.VHosts, func(v definitions.VHost) bool { return v.Name == c.VHost })
@@ -485,6 +490,7 @@ func (b *creation) commit(ctx context.Context) error {
 	if err := cmp.Or(err, b.checkNotForgotten(ctx)); err != nil {
 		return err
 	}
+	b.published = true
 	if _, err := b.repo.put(ctx, manifestFolder+"/"+m.ID, text); err != nil {
 		return err
 	}
@@ -523,7 +529,7 @@ func (b *creation) cleanUp(ctx context.Context, committed bool) {
 		names = append(names, manifestFolder+"/"+b.manifest.ID)
 	}
 	for _, block := range b.written {
-		if !used[block.Name] {
+		if !used[block.Name] && (committed || !b.published) {
 			names = append(names, block.Name)
 		}
 	}

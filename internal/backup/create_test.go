@@ -78,7 +78,8 @@ func TestDeletedSource(t *testing.T) {
 			s.publish("", "source", numbered(1, 2, 0)...)
 			ch, requests := s.channel(), 0
 			s.intercept(func(string) {
-				if requests++; requests != step {
+				requests++
+				if requests != step {
 					return
 				}
 				ch.QueueDeclare("target", true, false, false, false, nil)
@@ -262,6 +263,10 @@ func TestDestinationFails(t *testing.T) {
 		if _, err := full.Create(t.Context(), s.api, patient); !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("at %s the backup ends with %v", failing, err)
 		}
+		if failing == manifestFolder { // a later backup may share the blocks of a manifest that may have existed
+			_, err := r.Forget(t.Context(), ForgetOptions{KeepLast: 1})
+			must(t, err)
+		}
 		if after := objects(t, r); !slices.Equal(after, before) {
 			t.Errorf("at %s the backup has left %v, want %v", failing, after, before)
 		}
@@ -292,6 +297,25 @@ func TestForgetBesideBackup(t *testing.T) {
 	mustBeIntact(t, r, 1)
 }
 
+// TestTwoForgets replaces the only backup by a later backup with the same blocks, while a Forget reads its manifest.
+func TestTwoForgets(t *testing.T) {
+	s, r := start(t, 1), newRepo(t)
+	s.queues("q")
+	s.publish("", "q", numbered(0, 5, 0)...)
+	s.backUp(r)
+	reads := 0
+	_, err := hooked(r, func(string, string) (err error) {
+		reads++
+		if reads == 2 { // the first read is for the choice
+			s.backUp(r)
+			_, err = r.Forget(t.Context(), ForgetOptions{KeepLast: 1})
+		}
+		return err
+	}).Forget(t.Context(), ForgetOptions{KeepLast: 1})
+	must(t, err)
+	mustBeIntact(t, r, 1)
+}
+
 func TestScope(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues("a", "b", `events "x-queue-type": "stream"`, `audit "x-subscribe": "events"`)
@@ -316,7 +340,8 @@ func TestScope(t *testing.T) {
 				got = append(got, l.VHost+" "+l.Name)
 			}
 		}
-		if slices.Sort(got); strings.Join(got, ", ") != want {
+		slices.Sort(got)
+		if strings.Join(got, ", ") != want {
 			t.Errorf("%+v has %q, want %s", scope, got, want)
 		}
 	}

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -135,21 +136,33 @@ func (r *Repository) runningBackups(
 	return running, abandoned, err
 }
 
-// neededBlocks returns the names of the blocks of all backups but the forgotten backups.
+// neededBlocks returns the names of the blocks of all backups but the forgotten backups. Another Forget may delete a
+// manifest before it is read here, and a new backup may share its blocks. So only a listing without unread manifests
+// ends the search.
 func (r *Repository) neededBlocks(ctx context.Context, forgotten []string) (map[string]bool, error) {
-	needed := map[string]bool{}
-	return needed, r.Each(ctx, func(id string, m *Manifest, err error) error {
-		if slices.Contains(forgotten, id) {
-			return nil
+	needed, done := map[string]bool{}, map[string]bool{}
+	for _, id := range forgotten {
+		done[id] = true
+	}
+	for {
+		ids, err := r.IDs(ctx)
+		ids = slices.DeleteFunc(ids, func(id string) bool { return done[id] })
+		if err != nil || len(ids) == 0 {
+			return needed, err
 		}
-		if err != nil {
-			return err
+		for _, id := range ids {
+			done[id] = true
+			m, err := r.Load(ctx, id)
+			if errors.Is(err, errMissing) {
+				continue
+			} else if err != nil {
+				return nil, err
+			}
+			for _, b := range m.blocks() {
+				needed[b.Name] = true
+			}
 		}
-		for _, b := range m.blocks() {
-			needed[b.Name] = true
-		}
-		return nil
-	})
+	}
 }
 
 func (r *Repository) deleteAll(ctx context.Context, names []string) error {

@@ -156,7 +156,8 @@ func TestForgetLeftovers(t *testing.T) {
 		}
 	}
 	_, err := r.Forget(t.Context(), ForgetOptions{KeepLast: 1})
-	if slices.Sort(want); err != nil || !slices.Equal(objects(t, r), want) {
+	slices.Sort(want)
+	if err != nil || !slices.Equal(objects(t, r), want) {
 		t.Errorf("%v are left, want %v; error %v", objects(t, r), want, err)
 	}
 }

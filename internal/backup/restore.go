@@ -87,7 +87,8 @@ type restoration struct {
 	doc     *definitions.Document
 	path    string // of the restore in the API
 
-	clusterVersion int // of the backup
+	clusterVersion int      // of the backup
+	refused        []string // as in the plan
 }
 
 // Covers reports whether a backup has all that o chooses. A backup of some queues does not cover their vhost, and a
@@ -177,8 +178,9 @@ func (s *restoration) chooseLogs(m *Manifest) {
 	for _, l := range m.Logs {
 		chosen := (o.VHost == "" || l.VHost == o.VHost) &&
 			(o.Queues == nil || !l.IsExchange() && slices.Contains(o.Queues, l.Name))
-		// A partitioned queue needs all its logs, and the log of a subscription has its start.
-		needed := len(l.Blocks) > 0 || l.Missing != "" || l.IsPartition() || l.Kind == wire.KindSubscription
+		// A partitioned queue needs all its logs. The log of a subscription has its start, and follows that of its
+		// stream.
+		needed := len(l.Blocks) > 0 || l.Missing != "" || !l.IsExchange() && l.Kind != wire.KindQueue
 		if !chosen || !needed {
 			continue
 		}
@@ -258,7 +260,7 @@ func (s *restoration) leaveOutDamaged() error {
 
 // request returns the restore as it is now.
 func (s *restoration) request() (r wire.Restore, err error) {
-	r.ClusterVersion = s.clusterVersion
+	r.ClusterVersion, r.Refused = s.clusterVersion, s.refused
 	for _, l := range s.Logs {
 		r.Logs = append(r.Logs, l.target)
 	}
@@ -301,6 +303,7 @@ func (s *restoration) plan(ctx context.Context) (*wire.Plan, error) {
 		err = &Refused{plan.Refused}
 	}
 	if err == nil {
+		s.refused = plan.Refused
 		err = s.checkDiskSpace(ctx, plan)
 	}
 	if err == nil && !s.options.DryRun {
@@ -432,7 +435,7 @@ func (s *restoration) fetch(ctx context.Context, kind string, b *Block) *fetched
 	f.done.Go(func() { // ends with its read
 		*f.records, f.err = s.repo.readLive(ctx, b, *f.records, func(h *wire.Header, parts []byte) {
 			switch {
-			case expires && h.Expires != 0 && h.Expires <= now:
+			case expires && h.Kind == wire.RecordMessage && h.Expires != 0 && h.Expires <= now:
 				f.expired++
 			case kind == wire.KindStream && h.Number == b.Live.Last():
 				header, _, _ := chunk.ParseHeader(parts[:h.Address]) // the broker reports a chunk that is not valid

@@ -24,7 +24,7 @@ func fillAllKinds(s *site) {
 	t := s.t
 	s.queues(`priorities "x-max-priority": 3`, `quorum "x-queue-type": "quorum"`, `parts "x-partitions": 3`, "large",
 		`events "x-queue-type": "stream"`, `billing "x-subscribe": "events", "x-stream-offset": "first"`, "sales",
-		"shipping", "empty")
+		"shipping", "empty", `quiet "x-queue-type": "stream"`, `waiting "x-subscribe": "quiet"`)
 	s.define(`"exchanges": [{"vhost": "/", "name": "later", "type": "x-delayed-message",
 		"arguments": {"x-delayed-type": "fanout"}}]`)
 	urgent := numbered(0, 4, 0)
@@ -66,6 +66,8 @@ func checkLasting(s *site) {
 	t := s.t
 	s.expect("priorities", []int{2, 0, 1, 3})
 	s.expect("empty", nil)
+	s.publish("", "quiet", numbered(0, 1, 0)...)
+	s.awaitReady("waiting", 1)
 	if got := s.expect("large", []int{7}); len(got[0].Body) != 10<<20 {
 		t.Errorf("the large message has %d bytes", len(got[0].Body))
 	}
@@ -94,7 +96,8 @@ func checkAllKinds(s *site) {
 		Headers: amqp.Table{"x-transaction": "commit", "x-transaction-id": "t"}})
 	s.awaitReady("shipping", 1)
 	m, err := newRepo(s.t).Create(s.t.Context(), s.api, CreateOptions{Scope: Scope{Queue: "later"}, Wait: patient.Wait})
-	if must(s.t, err); m.Summary().Messages != 1 {
+	must(s.t, err)
+	if m.Summary().Messages != 1 {
 		s.t.Errorf("there are %d delayed messages", m.Summary().Messages)
 	}
 }
@@ -112,8 +115,8 @@ func TestAllKinds(t *testing.T) {
 			for _, fault := range []bool{false, true} {
 				other := start(t, c.to)
 				done := other.restore(r, m, RestoreOptions{})
-				i := slices.IndexFunc(done.Logs, func(l *RestoredLog) bool { return l.Kind == wire.KindStream })
-				if done.Queues != 9 || done.Logs[i].NextOffset != 6 {
+				i := slices.IndexFunc(done.Logs, func(l *RestoredLog) bool { return l.Name == "events" })
+				if done.Queues != 11 || done.Logs[i].NextOffset != 6 {
 					t.Errorf("%d queues, and the stream ends at %d", done.Queues, done.Logs[i].NextOffset)
 				}
 				if fault && c.to > 1 {
@@ -248,6 +251,46 @@ func TestTooLittleDisk(t *testing.T) {
 	m, o := s.backUp(r), as("q", "old")
 	m.Logs[0].Blocks[0].RawSize, o.DryRun = 1<<60, true
 	if _, err := r.Restore(t.Context(), s.api, m, o); !strings.Contains(fmt.Sprint(err), "until its disk alarm") {
+		t.Errorf("the restore ends with %v", err)
+	}
+}
+
+// TestScopesOfExchanges restores two deduplicating exchanges, each of which may get the number of the other.
+func TestScopesOfExchanges(t *testing.T) {
+	s, r := start(t, 1), newRepo(t)
+	s.queues("q")
+	withID := func(n int, id string) amqp.Publishing {
+		return amqp.Publishing{Body: fmt.Append(nil, n), Headers: amqp.Table{"x-deduplication-header": id}}
+	}
+	for _, x := range []string{"a", "b"} {
+		s.define(fmt.Sprintf(`"exchanges": [{"vhost": "/", "name": %q, "type": "x-message-deduplication",
+			"arguments": {"x-cache-size": 10}}], "bindings": [{"vhost": "/", "source": %[1]q, "destination": "q",
+			"destination_type": "queue", "routing_key": ""}]`, x))
+		s.publish(x, "", withID(0, x))
+	}
+	s.take("q", 2)
+	m := s.backUp(r)
+	for earlier := range 3 {
+		other := start(t, 1)
+		for i := range earlier { // these shift the numbers
+			other.queues(fmt.Sprint("earlier", i))
+		}
+		other.restore(r, m, RestoreOptions{})
+		other.publish("a", "", withID(0, "a"), withID(1, "b"))
+		other.publish("b", "", withID(2, "a"), withID(0, "b"))
+		other.expect("q", []int{1, 2})
+	}
+}
+
+func TestLimitReachedDuringRestore(t *testing.T) {
+	s, other, r := start(t, 1), start(t, 1), newRepo(t)
+	s.queues("a", "empty")
+	s.publish("", "a", numbered(0, 1, 0)...)
+	m := s.backUp(r)
+	_, err := hooked(r, func(string, string) error {
+		return other.api.Put(t.Context(), "/vhost-limits/%2F/max-queues", map[string]any{"value": 1})
+	}).Restore(t.Context(), other.api, m, RestoreOptions{})
+	if !strings.Contains(fmt.Sprint(err), "'empty'") || other.has("queues", "/", "a") {
 		t.Errorf("the restore ends with %v", err)
 	}
 }

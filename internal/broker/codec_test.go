@@ -64,6 +64,12 @@ func samples(v *VHost) []change {
 		&setSelector{v: v, queue: &Queue{target: exchange.Queue{Name: "q"}, number: 300}, text: "n > 1"},
 		&barrier{},
 		&renumber{next: 9, queues: []renumbered{{"/", "q", false, false, 0, 7}, {"/", "x", true, false, 0, 8}}},
+		&beginRestore{count: 3},
+		&importRestore{
+			importSnapshot{snapshot{queues: []queueItem{{vhost: "/", spec: QueueSpec{Name: "q"}, number: 8}}}},
+			7, []uploadedLog{{8, "a@host"}, {9, "a@host"}},
+		},
+		&endRestore{7},
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"math/rand/v2"
 
+	"github.com/zeebo/xxh3"
+
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/args"
@@ -54,7 +56,9 @@ func (o dedupOwner) engine(s *exchange.Spec, number uint64) queue.EngineFactory 
 		}
 		return rule
 	}
-	return system.Deduplicate(o, current, cmp.Or(number, 1<<62|rand.Uint64()>>2))
+	// The number alone is not enough: a restored queue remembers scopes of another broker.
+	scope := xxh3.HashString(s.Name)>>2 + cmp.Or(number, rand.Uint64()>>2)
+	return system.Deduplicate(o, current, scope)
 }
 
 // Route implements system.Router. Further deduplicating exchanges on the route do not check the message again: in a

@@ -206,8 +206,9 @@ func (b *Broker) matchLogs() {
 		}
 	}
 	opened := map[*Queue]uint64{} // the logs from before this start that queues open
-	// A stream comes before its subscriptions.
-	slices.SortFunc(queues, func(a, b *Queue) int { return cmp.Compare(a.number, b.number) })
+	slices.SortFunc(queues, func(a, b *Queue) int {
+		return cmp.Or(subscriptionsLast(a.target.Subscription, b.target.Subscription), cmp.Compare(a.number, b.number))
+	})
 	for _, q := range queues {
 		owner, number := q.logOwner(), q.number
 		usable := s.fits(number, owner) && !s.dropped[number]

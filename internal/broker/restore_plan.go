@@ -58,20 +58,26 @@ func (b *Broker) BeginRestore(doc *definitions.Document, logs []wire.Log) (*wire
 	return plan, b.RenewRestore(plan.ID)
 }
 
-// CommitRestore adds the definitions of the restore id, whose logs are sealed. logs are those of the plan. The restore
-// ends in any case. The error is for the client.
-func (b *Broker) CommitRestore(id uint64, doc *definitions.Document, logs []wire.Log, user string) error {
+// CommitRestore adds the definitions of the restore id, whose logs are sealed. doc stands for r.Definitions, and
+// r.Logs are those of the plan. The restore ends in any case. The error is for the client.
+func (b *Broker) CommitRestore(id uint64, doc *definitions.Document, r *wire.Restore, user string) error {
 	defer b.EndRestore(id)
-	p, err := b.planRestore(doc, logs)
+	p, err := b.planRestore(doc, r.Logs)
 	switch {
 	case err != nil:
 		return err
 	case len(p.Existing) > 0:
 		return amqp.Errorf(amqp.PreconditionFailed, "%s was declared during the restore", p.Existing[0])
 	case len(p.Unused) > 0:
-		return amqp.Errorf(amqp.PreconditionFailed, "%s", p.Refused[0])
+		return amqp.Errorf(amqp.PreconditionFailed, "the broker refuses %s now", p.Unused[0])
 	case len(p.Affected) > 0:
 		return amqp.Errorf(amqp.PreconditionFailed, "a restored policy would apply to %s", p.Affected[0])
+	}
+	accepted := slices.Sorted(slices.Values(r.Refused))
+	for _, why := range p.Refused {
+		if _, ok := slices.BinarySearch(accepted, why); !ok {
+			return amqp.Errorf(amqp.PreconditionFailed, "the broker has changed during the restore: %s", why)
+		}
 	}
 	change := &importRestore{importSnapshot: importSnapshot{*p.importer.plan}, id: id}
 	for _, l := range p.Logs {
@@ -116,7 +122,7 @@ func (b *Broker) planRestore(doc *definitions.Document, logs []wire.Log) (*resto
 		return nil, err
 	}
 	for _, why := range m.skipped {
-		p.Refused = append(p.Refused, why.Error())
+		p.Refused = append(p.Refused, definitions.Escape(why.Error()))
 	}
 	for _, l := range p.Logs {
 		if _, unused := p.logs[l.Owner]; unused {

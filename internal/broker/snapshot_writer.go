@@ -139,9 +139,23 @@ func (p *snapshotWriter) contents(v vhostState) (x snapshot) {
 		x.bindings = append(x.bindings, bindingItem{name, b})
 	}
 	slices.SortFunc(x.exchanges, func(a, b exchangeItem) int { return cmp.Compare(a.spec.Name, b.spec.Name) })
-	slices.SortFunc(x.queues, func(a, b queueItem) int { return cmp.Compare(a.number, b.number) })
+	slices.SortFunc(x.queues, func(a, b queueItem) int {
+		return cmp.Or(subscriptionsLast(a.spec.Subscribes, b.spec.Subscribes), cmp.Compare(a.number, b.number))
+	})
 	slices.SortFunc(x.bindings, func(a, b bindingItem) int { return compareBindings(&a.binding, &b.binding) })
 	return x
+}
+
+// subscriptionsLast compares two queues by whether they are subscriptions. A subscription needs its stream, and after a
+// restore the stream may have the higher number.
+func subscriptionsLast(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
 }
 
 func compareBindings(a, b *exchange.Binding) int {

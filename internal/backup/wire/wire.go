@@ -112,6 +112,8 @@ type Restore struct {
 	// Logs are the logs that are to be uploaded. The partitions of a queue are in order, and none is left out. Number
 	// and Node come from the Plan.
 	Logs []Log `json:"logs"`
+	// Refused are the errors of the Plan that the user has accepted. Any other refusal fails the commit.
+	Refused []string `json:"refused,omitempty"`
 }
 
 // A Plan is a broker's answer to a Restore.

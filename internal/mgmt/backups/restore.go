@@ -16,7 +16,7 @@ import (
 )
 
 // readRestore reads a wire.Restore.
-func readRestore(r *rest.Request) (*definitions.Document, []wire.Log, error) {
+func readRestore(r *rest.Request) (*definitions.Document, *wire.Restore, error) {
 	var restore wire.Restore
 	if err := readJSON(r, &restore); err != nil {
 		return nil, nil, err
@@ -40,7 +40,7 @@ func readRestore(r *rest.Request) (*definitions.Document, []wire.Log, error) {
 	for i, l := range restore.Logs {
 		restore.Logs[i].Owner = mapNames(l.Owner, definitions.Unescape)
 	}
-	return doc.MapStrings(definitions.Unescape), restore.Logs, nil
+	return doc.MapStrings(definitions.Unescape), &restore, nil
 }
 
 // numberParam returns a parameter of the path that is a number.
@@ -54,18 +54,18 @@ func numberParam(r *rest.Request, name string) (uint64, error) {
 
 // beginRestore takes a wire.Restore, and responds with the wire.Plan. With dry_run=true it changes nothing.
 func beginRestore(r *rest.Request) error {
-	doc, logs, err := readRestore(r)
+	doc, restore, err := readRestore(r)
 	if err != nil {
 		return err
 	}
-	if err := chooseNodes(r, logs); err != nil {
+	if err := chooseNodes(r, restore.Logs); err != nil {
 		return err
 	}
 	begin := r.Broker().BeginRestore
 	if r.QueryBool("dry_run") {
 		begin = r.Broker().PlanRestore
 	}
-	plan, err := begin(doc, logs)
+	plan, err := begin(doc, restore.Logs)
 	if err != nil {
 		return err
 	}
@@ -139,11 +139,11 @@ func renewRestore(r *rest.Request) error {
 // commitRestore takes the wire.Restore again, with the logs of the plan.
 func commitRestore(r *rest.Request) error {
 	id, badID := numberParam(r, "id")
-	doc, logs, badBody := readRestore(r)
+	doc, restore, badBody := readRestore(r)
 	if err := cmp.Or(badID, badBody); err != nil {
 		return err
 	}
-	return r.NoContentUnless(r.Broker().CommitRestore(id, doc, logs, r.User.UserName))
+	return r.NoContentUnless(r.Broker().CommitRestore(id, doc, restore, r.User.UserName))
 }
 
 func cancelRestore(r *rest.Request) error {
