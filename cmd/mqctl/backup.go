@@ -44,8 +44,9 @@ See docs/guides/backup.md.
 		},
 		run: createBackup},
 	{name: "list_backups", group: backupGroup, args: "<location> [<column>] ...", noNode: true,
-		about:    "Lists the backups in a folder or an object store, oldest first",
-		columns:  members(backupDefaults + " ended added_bytes transient_messages cluster_name warren_version"),
+		about: "Lists the backups in a folder or an object store, oldest first",
+		columns: members(backupDefaults +
+			" ended added_bytes transient_messages cluster_name warren_version cluster_version"),
 		defaults: backupDefaults,
 		flags:    []cli.Flag{keyFileFlag},
 		run:      listBackups},
@@ -186,7 +187,7 @@ func describeBackup(m *backup.Manifest) object {
 		"id": m.ID, "time": m.Began.Format(time.RFC3339), "ended": m.Ended.Format(time.RFC3339),
 		"vhost": m.Scope.VHost, "queue": m.Scope.Queue, "cluster_name": m.Cluster, "warren_version": m.Version,
 		"queues": s.Queues, "messages": s.Messages, "transient_messages": s.Transient,
-		"bytes": s.Bytes, "added_bytes": m.Added, "complete": s.Complete,
+		"bytes": s.Bytes, "added_bytes": m.Added, "complete": s.Complete, "cluster_version": m.ClusterVersion,
 	}
 }
 

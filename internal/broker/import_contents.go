@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -227,7 +228,7 @@ func (m *importer) queue(d *stagedVHost, q *definitions.Queue) error {
 	if q.Type == "" {
 		s.Args = d.withDefaultType(s)
 	}
-	if err := d.v.partition(&s); err != nil {
+	if err := cmp.Or(m.b.requireFeatures(s.Args), d.v.partition(&s)); err != nil {
 		return err
 	}
 	if err := d.v.subscribe(&s, d.table); err != nil {

@@ -12,6 +12,7 @@ import (
 // package, because all packages above it would have to be compiled twice.
 func AddTestFeature() {
 	feature := versions.Add(versions.Newest()+1, "the queue argument x-test-feature")
+	queueFeatures["x-test-feature"] = feature
 	hasArgument := func(o change) bool {
 		q, ok := o.(*newQueue)
 		if ok {

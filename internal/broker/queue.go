@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/definitions/ignored"
 	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream"
 )
@@ -117,7 +118,7 @@ func (v *VHost) prepareQueue(s QueueSpec, may func() error, more int) (*newQueue
 	if err := s.Args.CheckArguments(); err != nil {
 		return nil, err
 	}
-	if err := v.partition(&s); err != nil {
+	if err := cmp.Or(v.broker.requireFeatures(s.Args), v.partition(&s)); err != nil {
 		return nil, err
 	}
 	if err := v.subscribe(&s, v.Table()); err != nil {
@@ -134,6 +135,20 @@ func (v *VHost) prepareQueue(s QueueSpec, may func() error, more int) (*newQueue
 		err = v.roomFor(queueFootprint(&cfg), "queue")
 	}
 	return &newQueue{v: v, cfg: cfg}, err
+}
+
+// queueFeatures has the queue arguments that were added after the first release, each with its feature.
+var queueFeatures = map[string]versions.Feature{}
+
+// requireFeatures returns the client's error if a new queue has an argument that the cluster does not allow yet. Only
+// the node that proposes the queue may call it: an earlier release proposes such an argument as one without a meaning.
+func (b *Broker) requireFeatures(arguments amqp.Table) error {
+	for _, a := range arguments {
+		if err := b.gate.Require(queueFeatures[a.Name]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // add creates a queue. An exclusive queue belongs to by. add returns nil if another client has created the queue first.

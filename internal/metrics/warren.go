@@ -51,6 +51,11 @@ func (h *Handler) warrenMetrics(p *page, snap *snapshot) {
 			p.labelled(float64(n.Get(f.field)), "vhost", v.Name)
 		}
 	}
+	version := h.opt.Broker.Gate().State()
+	p.family("warren_cluster_version", gauge, "The finalised cluster version.")
+	p.sample("", float64(version.Finalized))
+	p.family("warren_upgrade_pending", gauge, "1 while a node supports a later cluster version than the finalised one.")
+	p.sample("", boolValue(version.Target() > version.Finalized))
 	if at := h.opt.Broker.LastBackup(); at != 0 {
 		p.family("warren_backup_last_success_seconds", gauge, "Unix time at which the last complete backup ended.")
 		p.sample("", float64(at))

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"os"
 	"slices"
 	"sync"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/versions"
 )
 
@@ -25,6 +27,9 @@ import (
 func Preflight(ctx context.Context, cfg *config.Config) (findings []string, err error) {
 	if _, err := new(certificates).read(cfg); err != nil {
 		return nil, err
+	}
+	if err := preflightDefinitions(cfg); err != nil {
+		return nil, fmt.Errorf("load_definitions: %w", err)
 	}
 	folder, err := preflightFolder(cfg.DataDir)
 	if err != nil {
@@ -38,6 +43,27 @@ func Preflight(ctx context.Context, cfg *config.Config) (findings []string, err 
 	}
 	peers, err := preflightPeers(ctx, cfg)
 	return append(findings, peers...), err
+}
+
+// preflightDefinitions checks that the local files which a start imports can be parsed.
+func preflightDefinitions(cfg *config.Config) error {
+	if cfg.Definitions.Remote || cfg.Definitions.Path == "" {
+		return nil
+	}
+	names, err := definitionFiles(cfg.Definitions.Path)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		text, err := os.ReadFile(name)
+		if err == nil && len(text) > 0 {
+			_, err = definitions.Parse(text)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return nil
 }
 
 // preflightFolder checks the data folder's permissions and its version.

@@ -64,6 +64,9 @@ func TestPreflightOfFolder(t *testing.T) {
 	_, stop := begin(t, cfg)
 	stop()
 	expectPreflight(t, *cfg, true, "has cluster version")
+	importing := *cfg
+	importing.Definitions.Path = "preflight.go"
+	expectPreflight(t, importing, false, "not JSON")
 	removeMarks(t, cfg.DataDir)
 	expectPreflight(t, *cfg, true, "from before the first release")
 	must(t, markVersion(cfg.DataDir, 999))

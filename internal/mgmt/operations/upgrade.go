@@ -11,6 +11,10 @@ import (
 
 func (api *API) getUpgrade(r *rest.Request) error {
 	s := r.Broker().Gate().State()
+	unreachable := map[string]bool{} // without a majority the log records no failure
+	for _, n := range r.OtherNodes() {
+		unreachable[n.Name] = !n.Running
+	}
 	return r.WriteObject(func(e *view.Encoder) {
 		e.Int("cluster_version", int64(s.Finalized))
 		e.Int("target_version", int64(s.Target()))
@@ -35,7 +39,7 @@ func (api *API) getUpgrade(r *rest.Request) error {
 			e.StringOrNull("version", n.Release)
 			e.Int("min_cluster_version", int64(n.Oldest))
 			e.Int("max_cluster_version", int64(n.Newest))
-			e.Bool("running", n.Running)
+			e.Bool("running", n.Running && !unreachable[n.Name])
 			e.End()
 		}
 		e.End()

@@ -65,6 +65,11 @@ func (m *machine) useFeature(b build, refusal string) {
 	} else if !errors.As(err, &got) || got.Code != amqp.PreconditionFailed || !strings.HasSuffix(got.Reason, refusal) {
 		m.t.Fatalf("%s answers %v to the new feature, want 406 and %q", m.name, err, refusal)
 	}
+	file := `{"queues": [{"vhost": "/", "name": "imported", "arguments": {"x-test-feature": true}}]}`
+	err = m.api.Post(m.t.Context(), "/definitions?strict=true", strings.NewReader(file), nil)
+	if (err == nil) != (refusal == "") {
+		m.t.Fatalf("%s answers %v to an import of the new feature, want %q", m.name, err, refusal)
+	}
 }
 
 // expectEnd requires that a build does not start on the machine, and says why.
