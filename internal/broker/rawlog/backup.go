@@ -19,7 +19,10 @@ const batchBytes = 512 << 10
 // localFlags are the flags of a record that say nothing about its message, and so are not in a backup.
 const localFlags = store.FlagTransient | store.FlagMark | store.FlagNoCache
 
-var writers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, 256<<10) }}
+var (
+	writers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, 256<<10) }}
+	readers = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, 256<<10) }}
+)
 
 // Export writes the answer to r, from the records that read returns. read is like queue.Log.Read, but waits. Export
 // calls open for the writer after the first read has succeeded. A later error leaves an answer without its end marker.
@@ -98,7 +101,7 @@ type Upload struct {
 }
 
 // batchesInFlight limits the memory of the records that wait for the disk. The store's own limit is far higher.
-const batchesInFlight = 16
+const batchesInFlight = 12
 
 // NewUpload begins the upload to an empty log.
 func NewUpload(log *store.Queue) *Upload {
@@ -117,7 +120,10 @@ const recordMax = 1 << 30
 
 // Append appends the records in r. It waits while the disk is behind, but not until the records are durable.
 func (u *Upload) Append(r io.Reader) error {
-	in := bufio.NewReaderSize(r, 64<<10)
+	in := readers.Get().(*bufio.Reader)
+	defer readers.Put(in)
+	defer in.Reset(nil)
+	in.Reset(r)
 	var arena amqp.Arena
 	defer arena.Shrink()
 	var m store.Message
