@@ -31,6 +31,7 @@ func (s *single) Ready() error                             { return nil }
 func (s *single) SetPolicy(mirror.GroupID, *mirror.Policy) {}
 func (s *single) Delete(q mirror.GroupID)                  { s.table.Delete(q) }
 func (s *single) Named(string) mirror.NodeID               { return 1 }
+func (*single) IsRunningDiskNode(mirror.NodeID) bool       { return true }
 
 func (s *single) Decision(q mirror.GroupID) *mirror.Decision { return s.table.Decision(q) }
 
