@@ -42,9 +42,9 @@ func ReadKey(path string) (*Key, error) {
 	return k, nil
 }
 
-// CreateKey writes a new key to a file, which must not exist.
+// CreateKey writes a new post-quantum key to a file, which must not exist.
 func CreateKey(path string) error {
-	identity, err := age.GenerateX25519Identity()
+	identity, err := age.GenerateHybridIdentity()
 	if err != nil {
 		return err
 	}
