@@ -22,10 +22,14 @@ type Feature struct {
 	Version int    // the first cluster version with the feature
 }
 
-// The table of features. The highest number in it is the newest cluster version. A row looks like this:
-//
-//	Foo = Add(12, "the queue argument x-foo")
-var ()
+// The table of features. The highest number in it is the newest cluster version.
+var (
+	QueueChanges = Add(12, "changing a queue's arguments, type or name")
+
+	DeclareMismatch = Add(12, "the policy key declare-mismatch")
+
+	Quotas = Add(12, "a quota for rates or bytes")
+)
 
 // features are the results of Add.
 var features []Feature
