@@ -246,6 +246,7 @@ func (t *Table) newBindOp(b Binding) (op bindOp, err error) {
 	if !ok {
 		return op, t.noExchange(b.Source)
 	}
+	t.resolveDestination(&b)
 	op.to, err = t.destination(&b)
 	if err == nil && x.kind.checkBinding != nil {
 		err = x.kind.checkBinding(&b)
@@ -272,6 +273,7 @@ func (t *Table) Unbind(b Binding) (_ *Table, removed []Binding, gone []string) {
 	if !ok {
 		return t, nil, nil
 	}
+	t.resolveDestination(&b)
 	id := b.identity()
 	hash := hashOf(id)
 	own, ok := x.from.get(hash, id)

@@ -3,29 +3,16 @@ package exchange
 import "slices"
 
 // AddQueue adds a queue. The default exchange routes to it at once, by its name. A queue of the same name is replaced,
-// and its bindings lead to q from then on.
+// and its bindings lead to q from then on. No other queue may have the name or an alias of q as a name or an alias.
 func (t *Table) AddQueue(q *Queue) *Table {
-	old, ok := t.queues.at(q.Name)
-	if !ok {
-		next := *t
-		next.queues = t.queues.set(q.Name, &target{queue: q})
-		next.footprint += q.Footprint
-		return &next
+	if _, ok := t.queues.at(q.Name); ok {
+		return t.ReplaceQueue(q.Name, q)
 	}
-	e := edit{Table: *t}
-	e.footprint += q.Footprint - old.queue.Footprint
-	e.queues = e.queues.set(q.Name, &target{q, old.to})
-	sources := bySource(t.bindOpsFor(old.to.list()))
-	e.exchanges = merge(e.exchanges, sources, func(x *Exchange, _ bool, list bindOps) (*Exchange, bool) {
-		y := *x
-		y.matcher = x.matcher.with(list, -1)
-		for i := range list {
-			list[i].item.to.queue = q
-		}
-		y.matcher = y.matcher.with(list, 1)
-		return &y, true
-	})
-	return &e.Table
+	next := *t
+	next.queues = t.queues.set(q.Name, &target{queue: q})
+	next.footprint += q.Footprint
+	next.addNames(q)
+	return &next
 }
 
 // RemoveQueue removes a queue and the bindings to it. Auto-delete exchanges that lose their last binding are deleted
@@ -37,11 +24,17 @@ func (t *Table) RemoveQueue(name string) (_ *Table, removed []Binding, gone []st
 		return t, nil, nil
 	}
 	e := edit{Table: *t}
-	e.unbind(q.to.list())
-	e.queues = e.queues.without(name)
-	e.footprint -= q.queue.Footprint
+	e.removeQueue(q)
 	e.autoDelete()
 	return &e.Table, e.removed, e.gone
+}
+
+// removeQueue removes a queue with its aliases and bindings.
+func (e *edit) removeQueue(q *target) {
+	e.unbind(q.to.list())
+	e.queues = e.queues.without(q.queue.Name)
+	e.footprint -= q.queue.Footprint
+	e.removeNames(q.queue)
 }
 
 // DeleteExchange removes an exchange and the bindings from and to it. Auto-delete exchanges that lose their last

@@ -24,8 +24,8 @@ func (d directMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
 	return matched
 }
 
-// A defaultMatcher implements the default exchange, in which the key is the name of a queue. It keeps no bindings,
-// because the Table has all queues. Spec: 3.1.3.1.
+// A defaultMatcher implements the default exchange, in which the key is the name or an alias of a queue. It keeps no
+// bindings, because the Table has all queues. Spec: 3.1.3.1.
 type defaultMatcher struct{}
 
 func (defaultMatcher) with(bindOps, int64) matcher { return defaultMatcher{} }
@@ -35,6 +35,9 @@ func (defaultMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
 	for i := range m.keys() {
 		if q, ok := r.table.queues.at(m.key(i)); ok {
 			r.addQueue(q.queue)
+			matched = true
+		} else if q, ok := r.table.aliases.at(m.key(i)); ok {
+			r.addQueue(q)
 			matched = true
 		}
 	}

@@ -13,8 +13,18 @@ type pickList []pick
 
 type pick struct {
 	destination
-	key  string // destination.key, by which the list is sorted
-	hash uint64 // of key; the same on all nodes
+	key  string // pickKey, by which the list is sorted
+	hash uint64 // the same on all nodes
+}
+
+// pickKey returns the key of a destination in a pickList, and the part of the key that is hashed. A renamed queue keeps
+// the place and the hash of its first name, so that the messages of a key do not go to another queue after a rename.
+func (d destination) pickKey() (key, hashed string) {
+	if d.queue == nil || d.queue.Names == nil || len(d.queue.Names.Former) == 0 {
+		return d.key(), d.key()
+	}
+	hashed = "q" + d.queue.Names.Former[0]
+	return hashed + "\x00" + d.queue.Name, hashed
 }
 
 // with adds change to the number of bindings of each binding's destination. It copies l only once.
@@ -22,9 +32,8 @@ func (l pickList) with(list bindOps, change func(*Binding) int64) pickList {
 	changes := make(pickList, len(list))
 	for i := range list {
 		to := list[i].item.to
-		key := to.key()
 		to.bindings = change(list[i].item.Binding)
-		changes[i] = pick{to, key, stableHash(stableSeed, key)}
+		changes[i] = newPick(to)
 	}
 	byKey := func(a, b pick) int { return strings.Compare(a.key, b.key) }
 	slices.SortFunc(changes, byKey)
@@ -44,7 +53,30 @@ func (l pickList) with(list bindOps, change func(*Binding) int64) pickList {
 			next = append(next, p)
 		}
 	}
-	return append(next, l...)
+	return append(next, l...).separate()
+}
+
+func newPick(to destination) pick {
+	key, hashed := to.pickKey()
+	return pick{to, key, stableHash(stableSeed, hashed)}
+}
+
+// separate gives a renamed queue another hash while an earlier entry has the same first name. With equal hashes one of
+// the two queues would get no message.
+func (l pickList) separate() pickList {
+	for i := range l {
+		if q := l[i].queue; q == nil || q.Names == nil {
+			continue
+		}
+		key, hashed := l[i].pickKey()
+		if i > 0 {
+			if _, before := l[i-1].pickKey(); before == hashed {
+				hashed = key
+			}
+		}
+		l[i].hash = stableHash(stableSeed, hashed)
+	}
+	return l
 }
 
 func (l pickList) withAll(list bindOps, n int64) pickList {

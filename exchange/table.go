@@ -15,6 +15,8 @@ type Queue struct {
 	Subscription bool // a subscription accepts no publishes, and so no bindings
 	Value        any  // the broker's own data
 	Footprint    int  // approximate bytes of memory that the empty queue needs
+
+	Names *Names // nil unless the queue has other names, or had any
 }
 
 // A Table is one version of a vhost's exchanges, queues and bindings. It never changes. The methods that make changes
@@ -23,6 +25,8 @@ type Table struct {
 	vhost     string
 	exchanges hamt[*Exchange] // by name; "" is the default exchange
 	queues    hamt[*target]   // by name
+	renamed   hamt[*Queue]    // the queues with Names, by name
+	aliases   hamt[*Queue]    // by alias; no alias is the name of a queue
 	ids       ids             // unused values of Exchange.id
 	footprint int             // see Footprint
 	longWords int             // of all bindings, see longWordsMax
@@ -91,7 +95,7 @@ func (t *Table) VHost() string { return t.vhost }
 // Exchange returns the exchange called name; "" is the default exchange.
 func (t *Table) Exchange(name string) (*Exchange, bool) { return t.exchanges.at(name) }
 
-// Queue returns the queue called name.
+// Queue returns the queue called name. See Resolve for aliases.
 func (t *Table) Queue(name string) (*Queue, bool) {
 	if q, ok := t.queues.at(name); ok {
 		return q.queue, true

@@ -14,7 +14,7 @@ func TestDeadLetterHasRemainingQueuesByEarlierVersion(t *testing.T) {
 		synctest.Wait()
 		s.log.Commit()
 		synctest.Wait()
-		s.restart(s.q.cfg)
+		s.restart(*s.q.Config())
 		s.consume(0)
 		s.settle(func(h Handle) Event { return Reject(h, false) })
 		s.want("the letter is for", s.attempt.Remaining, "strict")

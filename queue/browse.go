@@ -53,12 +53,12 @@ func (q *Queue) At(n int) (p Place, last uint64, ok bool, err error) {
 func (q *Queue) doAsLeader(f func(now int64)) (err error) {
 	if !q.do(inTurn, func(now int64) {
 		if q.proxy != nil {
-			err = amqp.Errorf(amqp.InternalError, "another node serves %s now: ask again", &q.cfg)
+			err = amqp.Errorf(amqp.InternalError, "another node serves %s now: ask again", q.Config())
 			return
 		}
 		f(now)
 	}) {
-		return q.cfg.errGone()
+		return q.Config().errGone()
 	}
 	return err
 }
@@ -108,7 +108,7 @@ func ReleaseFound(list []Found) {
 // AsDelivered returns the message as a client would receive it: with x-delivery-count if the queue's type counts
 // deliveries. The result has its own reference, which the caller must release.
 func (q *Queue) AsDelivered(f *Found) *amqp.Message {
-	if types[q.cfg.Type].counts {
+	if types[q.Config().Type].counts {
 		if c := countDelivery(f.Message, f.Deliveries); c != nil {
 			return c
 		}

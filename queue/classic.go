@@ -36,6 +36,9 @@ func (c classic) EndBatch(now int64, out *Effects) {
 
 func (c classic) Publish(now int64, p *Publication, out *Effects) {
 	s, ev := &c.q.state, (*Event)(p)
+	if s.export != nil && s.export.hold(ev) {
+		return
+	}
 	identified := dedup.MayHaveIDs(ev.msg)
 	if identified && s.filterDuplicate(now, ev, out) {
 		s.ids = dedup.IDs{}

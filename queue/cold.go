@@ -110,7 +110,8 @@ func (s *state) persists(m *amqp.Message) bool { return m.Persistent || s.cfg.Ty
 
 // keeps reports whether m must be in the log before its publish is confirmed.
 func (s *state) keeps(m *amqp.Message) bool {
-	return (s.cfg.Durable && (s.persists(m) || s.commitFirst) || s.set.KeepAcked > 0) && s.storage.open != nil
+	return (s.cfg.Durable && (s.persists(m) || s.commitFirst || s.export != nil) || s.set.KeepAcked > 0) &&
+		s.storage.open != nil
 }
 
 // pagesOut reports whether a new message of the given level goes to the cold part.
@@ -171,6 +172,9 @@ func (s *state) record(m *amqp.Message, it *item, flags uint8) {
 	}
 	if s.from != nil {
 		rec.Origin = *s.from
+	}
+	if p := s.sorting; p != nil {
+		p.appended = append(p.appended, appendedMessage{it.seq, it.expires, m.Size, m.Priority})
 	}
 	ls.log.Message(rec)
 	*rec = store.Message{}
@@ -460,7 +464,10 @@ func (s *state) read(level uint8, r *read, maxBytes int, q *Queue) {
 // haveRead applies the result of a read from a cold part. The result is discarded if the cold part has changed
 // meanwhile.
 func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, next uint64, q *Queue) {
-	c := s.ready.levels[level].cold
+	var c *cold
+	if int(level) < len(s.ready.levels) { // the queue may have fewer priorities by now
+		c = s.ready.levels[level].cold
+	}
 	fresh := c != nil && c.reading == r
 	switch {
 	case !fresh:
@@ -543,6 +550,11 @@ func (s *state) loseCold(c *cold, seq uint64) {
 func (s *state) itemOf(rec *store.Message, it *item) (ok bool) {
 	it.seq, it.expires, it.deliveries, it.logged = rec.Seq, rec.Expires, rec.Deliveries, true
 	it.level = s.ready.level(rec.Priority)
+	if v := s.logState.levels; v != nil { // a damaged file may have hidden the priority from rebuildLevels
+		if level, ok := v.Find(rec.Seq); ok {
+			it.level = level
+		}
+	}
 	it.redeliver = s.logState.wasDelivered(rec)
 	s.count().DiskReads++
 	var err error

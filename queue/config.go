@@ -9,9 +9,10 @@ import (
 	"github.com/warrenmq/warren/selector"
 )
 
-// Config is a queue's declaration. A Config is immutable.
+// Config is a queue's declaration. A Config is immutable, but a queue may get another Config: see Queue.Reconfigure.
 type Config struct {
 	VHost, Name string
+	FirstName   string // the name that a renamed queue was declared with; else ""
 	Durable     bool
 	AutoDelete  bool
 	Exclusive   bool
@@ -60,7 +61,7 @@ type Settings struct {
 	// it reaches the head, as in RabbitMQ.
 	ExpireAnywhere bool
 	Group          Grouping      // must be zero for a queue with a single active consumer
-	Dedup          Deduplication // must not change
+	Dedup          Deduplication // applies to later messages
 	// KeepAcked is how long acknowledged messages stay in the log, for Rewind; 0: not at all. All messages are then
 	// stored like persistent messages. KeepAcked must be 0 for a subscription, like Overflow, ExpireAnywhere and Dedup.
 	KeepAcked time.Duration

@@ -181,6 +181,10 @@ func (s *state) nextConsumer(out *Effects) *Consumer {
 
 // hasRoom reports whether c, which has left its group's list, can take a message now. If not, c is starved.
 func (s *state) hasRoom(c *Consumer, out *Effects) bool {
+	if s.export != nil { // Export.End resumes c
+		s.consumers.starve(c)
+		return false
+	}
 	if !c.NoAck && s.overBudget(c.unacked) {
 		s.waitForBudget()
 		s.consumers.starve(c)
@@ -312,11 +316,9 @@ func (c *Config) errArgument(name, reason string) error {
 
 // checkArguments returns an error if args has an argument of basic.consume that the queue's type does not support.
 func (c *Config) checkArguments(args amqp.Table) error {
-	for _, name := range types[c.Type].foreign {
-		if _, ok := args.Lookup(name); ok {
-			return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s of queue type %s",
-				name, c, c.Type.Module())
-		}
+	if name := c.Type.RefusedArgument(args); name != "" {
+		return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s of queue type %s",
+			name, c, c.Type.Module())
 	}
 	return nil
 }

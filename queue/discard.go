@@ -25,7 +25,7 @@ func (q *Queue) Discard(list []Found) (n int, err error) {
 	}
 	err = <-safe
 	if err == ErrNotLeader {
-		err = amqp.Errorf(amqp.InternalError, "another node serves %s now: ask again", &q.cfg)
+		err = amqp.Errorf(amqp.InternalError, "another node serves %s now: ask again", q.Config())
 	}
 	return n, err
 }

@@ -25,7 +25,7 @@ type Host struct{ q *Queue }
 func (h Host) Queue() *Queue { return h.q }
 
 // Config returns the queue's declaration. The caller must not change it.
-func (h Host) Config() *Config { return &h.q.cfg }
+func (h Host) Config() *Config { return h.q.Config() }
 
 // Account returns the Account of the queue's vhost. It may be nil.
 func (h Host) Account() *Account { return accountOf(h.q.owner) }
@@ -53,16 +53,16 @@ func (h Host) PostOutcome(term uint32, seq uint64, failure func(now int64)) {
 }
 
 // ErrGone returns the error for a client whose queue is deleted.
-func (h Host) ErrGone() error { return h.q.cfg.errGone() }
+func (h Host) ErrGone() error { return h.q.Config().errGone() }
 
 // ErrUnsupported returns the error for a client's operation that the queue's type does not have.
-func (h Host) ErrUnsupported(operation string) error { return h.q.cfg.errUnsupported(operation) }
+func (h Host) ErrUnsupported(operation string) error { return h.q.Config().errUnsupported(operation) }
 
 // ErrArgument returns the error for an ill-formed argument of basic.consume. reason is an Erlang term.
-func (h Host) ErrArgument(name, reason string) error { return h.q.cfg.errArgument(name, reason) }
+func (h Host) ErrArgument(name, reason string) error { return h.q.Config().errArgument(name, reason) }
 
 // CheckArguments returns an error for the client if args has an argument of basic.consume for another type of queue.
-func (h Host) CheckArguments(args amqp.Table) error { return h.q.cfg.checkArguments(args) }
+func (h Host) CheckArguments(args amqp.Table) error { return h.q.Config().checkArguments(args) }
 
 // Group 2: the runner only, never blocking.
 
@@ -190,7 +190,7 @@ func (h Host) DoAsLeader(f func(now int64)) error { return h.q.doAsLeader(f) }
 func (h Host) Query(query rpc.Message, local func() (uint64, bool)) (value uint64, ok bool, err error) {
 	w := request{kind: rpc.Query, query: &query}
 	if h.q.doOrForward(&w, func(int64) { w.value, w.got = local() }) == callGone {
-		return 0, false, h.q.cfg.errGone()
+		return 0, false, h.q.Config().errGone()
 	}
 	return w.value, w.got, w.err
 }

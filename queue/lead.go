@@ -60,7 +60,7 @@ func (q *Queue) remove(now int64) {
 	switch {
 	case q.state.closed():
 	case q.proxy == nil:
-		q.destroy(false, false)
+		q.drop()
 	default:
 		q.proxy.follow(now, nil)
 		q.proxy.end(&q.work.out)
@@ -77,6 +77,9 @@ func (q *Queue) lead(now int64, st Storage) {
 	q.leads.Store(true)
 	s.term++
 	s.seq, s.lastUsed = 0, now
+	if len(s.ready.levels) != int(s.cfg.MaxPriority)+1 {
+		s.resetLevels()
+	}
 	q.use(st)
 	if c := q.clustered(); c != nil {
 		c.Lead(now, px, out)
@@ -146,6 +149,7 @@ func (q *Queue) stepDown(now int64) {
 	s.logState.submitProgress(now)
 	s.submit(now, out) // records in the log what was delivered
 	s.unanswered(px, out)
+	s.export.stepDown(px)
 	s.uncommitted.drop()
 	s.dropRetries()
 	s.cancelDrops()

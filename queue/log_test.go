@@ -830,7 +830,7 @@ func TestRetryFromLog(t *testing.T) {
 		s.publish("m8")
 		s.settle(Return)
 		s.q.Cancel(c)
-		s.restart(s.q.cfg)
+		s.restart(*s.q.Config())
 		s.sess.got, s.sess.all = nil, nil
 		s.consume(0)
 		s.want("delivered at once after a restart", s.drain(), "m8+")

@@ -19,13 +19,20 @@ func (c *Config) errUnsupported(operation string) error {
 }
 
 // Stats waits for the events submitted before, and returns the queue's statistics. ok is false if the queue is deleted.
+// The statistics are zero if no node leads the queue.
 func (q *Queue) Stats() (st Stats, ok bool) {
+	st, ok, _ = q.LeaderStats()
+	return st, ok
+}
+
+// LeaderStats is like Stats. The error is for the client, and means that no node leads the queue.
+func (q *Queue) LeaderStats() (st Stats, ok bool, err error) {
 	w := request{kind: rpc.GetStats}
 	ok = q.doOrForward(&w, func(int64) { st = q.stats() }) != callGone
 	if w.stats != nil {
 		st = *w.stats
 	}
-	return st, ok
+	return st, ok, w.err
 }
 
 // Touch is like Stats, and also records a redeclaration, which counts as use for x-expires. ok is false if the queue is
@@ -53,7 +60,7 @@ func (q *Queue) Touch() (st Stats, ok bool, err error) {
 // the deliveries. The error is for the client.
 func (q *Queue) Consume(c *Consumer, started func()) error {
 	var err error
-	c.selector, err = q.cfg.parseSelector(c.Args)
+	c.selector, err = q.Config().parseSelector(c.Args)
 	if err != nil {
 		return err
 	}
@@ -61,7 +68,7 @@ func (q *Queue) Consume(c *Consumer, started func()) error {
 	if local := q.localConsumers(); local != nil {
 		return local.Consume(c, started)
 	}
-	if err := q.cfg.checkArguments(c.Args); err != nil {
+	if err := q.Config().checkArguments(c.Args); err != nil {
 		return err
 	}
 	w := request{kind: rpc.Consume, consumer: c, started: started}
@@ -71,7 +78,7 @@ func (q *Queue) Consume(c *Consumer, started func()) error {
 			started()
 		}
 	}) == callGone {
-		return q.cfg.errGone()
+		return q.Config().errGone()
 	}
 	return w.err
 }
@@ -134,7 +141,7 @@ func (q *Queue) Get(sess Session, noAck bool) (got bool, err error) {
 // sess.Got counts among the remaining messages.
 func (q *Queue) GetFromPartition(sess Session, noAck bool, others int) (got bool, err error) {
 	if q.localConsumers() != nil {
-		return false, q.cfg.errUnsupported("basic.get")
+		return false, q.Config().errUnsupported("basic.get")
 	}
 	for {
 		var later <-chan struct{}
@@ -146,7 +153,7 @@ func (q *Queue) GetFromPartition(sess Session, noAck bool, others int) (got bool
 			}
 		}
 		if q.doOrForward(&w, get) == callGone {
-			return false, q.cfg.errGone()
+			return false, q.Config().errGone()
 		}
 		if later == nil {
 			return w.got, w.err
@@ -159,14 +166,14 @@ func (q *Queue) GetFromPartition(sess Session, noAck bool, others int) (got bool
 // messages back.
 func (q *Queue) Purge() (n int, err error) {
 	if q.localConsumers() != nil {
-		return 0, q.cfg.errUnsupported("queue.purge")
+		return 0, q.Config().errUnsupported("queue.purge")
 	}
 	for {
 		safe := make(chan error, 1)
 		w := request{kind: rpc.Purge}
 		switch q.doOrForward(&w, func(int64) { n = max(n, q.engine.Purge(func(err error) { safe <- err })) }) {
 		case callGone:
-			return 0, q.cfg.errGone()
+			return 0, q.Config().errGone()
 		case callAnswered:
 			return max(n, w.amount), w.err
 		}
@@ -245,7 +252,7 @@ func (q *Queue) Resume() { q.Submit([]Event{Resumed(nil, 0)}) }
 
 // destroy implements Delete. The caller is the runner.
 func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
-	s, out := &q.state, &q.work.out
+	s := &q.state
 	used := s.consumers.n > 0
 	// Retries, uncommitted messages and dead letters count too, because their publishes are or will be confirmed.
 	empty := s.total()+s.retries.len()+s.uncommitted.len() == 0 && s.undelivered == nil &&
@@ -255,19 +262,29 @@ func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 	}
 	switch {
 	case ifUnused && used:
-		return 0, amqp.Errorf(amqp.PreconditionFailed, "%s in use", &q.cfg)
+		return 0, amqp.Errorf(amqp.PreconditionFailed, "%s in use", q.Config())
 	case ifEmpty && !empty:
-		return 0, amqp.Errorf(amqp.PreconditionFailed, "%s not empty", &q.cfg)
+		return 0, amqp.Errorf(amqp.PreconditionFailed, "%s not empty", q.Config())
+	case s.export != nil && s.export.frozen: // the stream may outlive the queue, and would lack the held publishes
+		return 0, amqp.Errorf(amqp.ResourceLocked, "%s is becoming a stream: try again", q.Config())
 	}
 	n = s.total() + s.retries.len()
+	q.drop()
+	return n, nil
+}
+
+// drop ends a queue that this node leads, and deletes its messages. The caller is the runner.
+func (q *Queue) drop() {
+	s, out := &q.state, &q.work.out
 	out.flush(q) // dead letters still need the log
 	s.confirmOnDelete(out)
+	s.export.fail(errDeleted)
+	s.export.takeHeld(func(ev *Event) { refuse([]Event{*ev}, deleted) })
 	out.peersToNotify, s.peers = s.peers, nil
 	q.engine.Drop(out)
 	out.gone = s.close()
 	q.shut()
 	q.owner.TraceStep(q, nil, trace.Deleted)
-	return n, nil
 }
 
 // shutdownTurn returns the turn for the steps of a shutdown: atOnce for a queue that may be paused, because its turn
@@ -291,6 +308,7 @@ func (q *Queue) Halt() {
 		q.state.uncountAttempts(now)
 		q.state.logState.submitProgress(now)
 		q.state.halted = true
+		q.state.export.takeHeld(q.work.out.refuse)
 	})
 	q.do(q.shutdownTurn(), func(int64) {}) // waits until the effects of earlier events are flushed
 	q.drainEngine(false)
@@ -305,7 +323,7 @@ func (q *Queue) Stop() {
 		q.state.uncommitted.drop()
 		q.state.uncommitted.open()
 		if ls := q.state.logState; ls != nil {
-			ls.progress.end(q.cfg.errGone())
+			ls.progress.end(q.Config().errGone())
 		}
 		if sub := q.subscription(); sub != nil {
 			sub.detach()

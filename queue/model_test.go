@@ -203,7 +203,7 @@ func now() int64 { return time.Now().UnixMilli() }
 
 // before reports whether a is delivered before b.
 func (m *model) before(a, b *modelMessage) bool {
-	pa, pb := min(a.priority, m.q.cfg.MaxPriority), min(b.priority, m.q.cfg.MaxPriority)
+	pa, pb := min(a.priority, m.q.Config().MaxPriority), min(b.priority, m.q.Config().MaxPriority)
 	return pa > pb || pa == pb && a.n < b.n
 }
 
@@ -413,7 +413,7 @@ func (m *model) publish() (*modelMessage, Event) {
 	m.messages = append(m.messages, msg)
 	m.ready = append(m.ready, msg)
 	l.persistent = m.log != nil && m.pick(3) > 0
-	msg.persistent = l.persistent || m.q.cfg.Type == Quorum
+	msg.persistent = l.persistent || m.q.Config().Type == Quorum
 	am := l.message()
 	m.kept.see(am)
 	return msg, Publish(am, m, uint64(msg.n))
@@ -599,7 +599,7 @@ func (m *model) consume() {
 		c.Prefetch = m.pick(5)
 	}
 	others := len(m.consumers) > 0
-	refuse := c.Exclusive && (others || m.q.cfg.SingleActive) || others && m.consumers[0].Exclusive
+	refuse := c.Exclusive && (others || m.q.Config().SingleActive) || others && m.consumers[0].Exclusive
 	if !refuse {
 		m.consumers = append(m.consumers, c)
 	}
@@ -636,13 +636,13 @@ func (m *model) check() {
 		m.errorf("%d ready, more than %d", len(ready), m.set.MaxLength)
 	}
 	for i, c := range m.consumers {
-		if m.q.cfg.SingleActive && m.q.IsActive(c) != m.active(c) {
+		if m.q.Config().SingleActive && m.q.IsActive(c) != m.active(c) {
 			m.errorf("consumer %d is active: %v, says the queue", i, !m.active(c))
 		}
 	}
 	if len(ready) > 0 {
 		for i, c := range m.consumers {
-			if (!m.q.cfg.SingleActive || m.active(c)) && m.capable(c) {
+			if (!m.q.Config().SingleActive || m.active(c)) && m.capable(c) {
 				m.errorf("consumer %d is idle beside %d ready messages", i, len(ready))
 			}
 		}
@@ -660,7 +660,7 @@ func (m *model) count(ready []*modelMessage) {
 	var readyBytes, unackedBytes int64
 	persistent := share{}
 	kept := func(msg *modelMessage) {
-		if msg.persistent && m.q.cfg.Durable {
+		if msg.persistent && m.q.Config().Durable {
 			persistent.n++
 			persistent.bytes += int64(msg.size)
 		}
@@ -858,7 +858,7 @@ func (m *model) counted(am *amqp.Message, msg *modelMessage) {
 	if err != nil {
 		m.errorf("%v", err)
 	}
-	want := (m.q.cfg.Type == Quorum || m.set.DeliveryLimit >= 0) && msg.deliveries > 0
+	want := (m.q.Config().Type == Quorum || m.set.DeliveryLimit >= 0) && msg.deliveries > 0
 	v, has := p.Headers.Lookup("x-delivery-count")
 	if has != want || has && v != int64(msg.deliveries) {
 		m.errorf("message %d has x-delivery-count %v %v, want %v %d", msg.n, has, v, want, msg.deliveries)

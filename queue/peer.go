@@ -102,7 +102,7 @@ func (p *Peer) interrupt(now int64) {
 func (p *Peer) End() {
 	p.q.post(inTurn, func(now int64) {
 		p.interrupt(now) // the node may be alive after all
-		if q := p.q; p.used && q.proxy == nil && q.cfg.AutoDelete && q.state.consumers.n == 0 {
+		if q := p.q; p.used && q.proxy == nil && q.Config().AutoDelete && q.state.consumers.n == 0 {
 			q.owner.Expired(q)
 		}
 		p.used, p.publishLog = false, nil
@@ -131,7 +131,7 @@ func (p *Peer) reportShort() {
 
 // flush sends the RPC messages of this batch, and the active consumer if it has changed.
 func (p *Peer) flush() {
-	if q := p.q; p.open && q.cfg.SingleActive {
+	if q := p.q; p.open && q.Config().SingleActive {
 		now := uint32(0)
 		if c := q.state.consumers.active; c != nil && c.Session == p {
 			now = c.remote.number
@@ -434,7 +434,7 @@ func (p *Peer) consume(n *rpc.Message) {
 		remote: &remoteConsumer{number: n.Consumer, allowed: more.Credit},
 	}
 	c.blocked = c.Prefetch > 0 && c.unacked >= c.Prefetch
-	sel, err := p.q.cfg.parseSelector(amqp.Table{{Name: selectorArgument, Value: string(more.Selector)}})
+	sel, err := p.q.Config().parseSelector(amqp.Table{{Name: selectorArgument, Value: string(more.Selector)}})
 	c.selector = sel
 	if err == nil {
 		err = p.q.state.consume(c)

@@ -22,28 +22,36 @@ func (l peerList) flush() {
 	}
 }
 
-// ping pings the peers that have got RPC messages since their last ping. The result is the function that waits for
-// their answers; nil if there are no such peers. The caller is the runner.
+// ping is sendPings. The result is the function that waits for the answers; nil if no peer was pinged.
 func (l peerList) ping() (wait func()) {
-	var pongs []<-chan struct{}
+	pongs := l.sendPings()
+	if len(pongs) == 0 {
+		return nil
+	}
+	return func() { awaitPongs(pongs) }
+}
+
+// sendPings pings the peers that have got RPC messages since their last ping. The caller is the runner.
+func (l peerList) sendPings() (pongs []<-chan struct{}) {
 	for _, p := range l {
 		p.flush()
 		if p.unpinged {
 			pongs = append(pongs, p.ping())
 		}
 	}
-	if len(pongs) == 0 {
-		return nil
-	}
-	return func() {
-		timeout := time.NewTimer(pingTimeout)
-		defer timeout.Stop()
-		for _, pong := range pongs {
-			select {
-			case <-pong:
-			case <-timeout.C:
-				return
-			}
+	return pongs
+}
+
+// awaitPongs waits for the results of sendPings. It returns false after pingTimeout.
+func awaitPongs(pongs []<-chan struct{}) bool {
+	timeout := time.NewTimer(pingTimeout)
+	defer timeout.Stop()
+	for _, pong := range pongs {
+		select {
+		case <-pong:
+		case <-timeout.C:
+			return false
 		}
 	}
+	return true
 }

@@ -425,8 +425,8 @@ func (px *Proxy) errDown() *amqp.Error {
 	if px.remote != nil {
 		node = fmt.Sprintf("home node '%s'", px.remote.Node())
 	}
-	if px.q.cfg.Durable {
+	if px.q.Config().Durable {
 		durable = "durable "
 	}
-	return amqp.Errorf(amqp.NotFound, "%s of %s%s is down or inaccessible", node, durable, &px.q.cfg)
+	return amqp.Errorf(amqp.NotFound, "%s of %s%s is down or inaccessible", node, durable, px.q.Config())
 }

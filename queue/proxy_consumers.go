@@ -402,7 +402,7 @@ func (px *Proxy) withdrawn(now int64, c *call, n *rpc.Message) {
 		w.last = true
 		px.remove(now, w.consumer)
 	}
-	px.unused = px.unused || w.last && n == nil && px.q.cfg.AutoDelete
+	px.unused = px.unused || w.last && n == nil && px.q.Config().AutoDelete
 	w.last = w.last && n != nil && n.Has(rpc.Unused)
 	c.end(callAnswered)
 }

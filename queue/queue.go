@@ -37,11 +37,11 @@ type Owner interface {
 // A Queue is one queue. Its methods may be called by any goroutine.
 type Queue struct {
 	// immutable
-	cfg      Config
 	owner    Owner
 	inboxMax int // bytes
 
-	leads atomic.Bool // see Leads
+	cfg   atomic.Pointer[Config] // the runner uses state.cfg, which follows it: see Reconfigure
+	leads atomic.Bool            // see Leads
 
 	// guarded by mu, which is held for a few instructions
 	mu          sync.Mutex
@@ -50,6 +50,7 @@ type Queue struct {
 	mirrors     bool            // Storage.Mode is set, so the queue may be paused
 	reported    bool            // Owner.Active was called since the last Collect
 	slow        <-chan struct{} // publishers wait for it while the disk is behind; else nil
+	successor   *Queue          // gets the publishes after ReplaceBy; else nil
 	timer       *time.Timer
 	timerAt     int64 // Unix milliseconds when timer fires, 0 if it is not armed
 
@@ -129,8 +130,9 @@ func NewWithEngine(newEngine EngineFactory, cfg Config, set Settings, owner Owne
 
 // newQueue returns a queue that has neither a Storage nor a Proxy yet.
 func newQueue(newEngine EngineFactory, cfg Config, set Settings, owner Owner, inboxMax int) *Queue {
-	q := &Queue{cfg: cfg, owner: owner, inboxMax: inboxMax}
-	q.state = fresh(&q.cfg, set)
+	q := &Queue{owner: owner, inboxMax: inboxMax}
+	q.cfg.Store(&cfg)
+	q.state = fresh(&cfg, set)
 	if newEngine == nil {
 		newEngine = builtinEngine(&cfg)
 	}
@@ -180,9 +182,6 @@ func (q *Queue) Start() {
 	}
 }
 
-// Config returns the queue's declaration. The caller must not change it.
-func (q *Queue) Config() *Config { return &q.cfg }
-
 // Submit passes events to the queue, in order. If the queue is idle, the caller becomes its runner and also processes
 // events that arrive meanwhile. Otherwise the events are left in the inbox. A caller that publishes waits while the
 // inbox is over its limit or the disk is behind. That is how a queue slows its publishers. The events and their
@@ -208,9 +207,8 @@ func (q *Queue) submit(events []Event, f *Flusher) (wait <-chan struct{}) {
 		isPaused = true
 		q.mu.Lock()
 	}
-	if p := q.phase; p >= deleted {
-		q.mu.Unlock()
-		refuse(events, p)
+	if q.hasEnded() {
+		q.turnAway(events)
 		return nil
 	}
 	if publishes := q.work.enqueue(events); publishes {
@@ -298,9 +296,8 @@ func runQueues(pool *workers.Pool[*Queue]) {
 // enter leaves events in the inbox, and reports whether the caller has become the runner.
 func (q *Queue) enter(events ...Event) (runner bool) {
 	q.mu.Lock()
-	if p := q.phase; p >= deleted {
-		q.mu.Unlock()
-		refuse(events, p)
+	if q.hasEnded() {
+		q.turnAway(events)
 		return false
 	}
 	runner = q.phase == idle
@@ -369,6 +366,20 @@ func (w *work) emptied() {
 	if w.drained != nil {
 		close(w.drained)
 		w.drained = nil
+	}
+}
+
+// hasEnded reports whether the queue takes no more events. q.mu is held.
+func (q *Queue) hasEnded() bool { return q.phase >= deleted || q.successor != nil }
+
+// turnAway unlocks q.mu, and refuses or forwards the events for a queue that has ended.
+func (q *Queue) turnAway(events []Event) {
+	end, successor := q.phase, q.successor
+	q.mu.Unlock()
+	if successor != nil {
+		forward(events, successor)
+	} else {
+		refuse(events, end)
 	}
 }
 

@@ -79,6 +79,9 @@ func (s *state) reserveIn(level uint8, list []Found, reservations []Reservation,
 		if _, detached := c.detached[seq]; detached || !c.holds(seq) || reservations[i].Handle != (Handle{}) {
 			continue
 		}
+		if at, ok := s.coldLevel(seq); !ok || at != level { // the priorities have changed since the browsing
+			continue
+		}
 		if n, _ := s.logState.log.Count(seq, seq); n == 0 || s.logState.isMasked(seq) {
 			continue
 		}

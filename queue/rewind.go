@@ -42,7 +42,7 @@ func (q *Queue) Rewind(ctx context.Context, to Target, dry bool) (r Rewound, err
 		s := &q.state
 		if !s.retainsAcked() {
 			return amqp.Errorf(amqp.PreconditionFailed,
-				"%s cannot be rewound: it is no subscription, and has no policy keep-acked", &q.cfg)
+				"%s cannot be rewound: it is no subscription, and has no policy keep-acked", q.Config())
 		}
 		r.Messages = s.openRetained(now).rewind(now, to, dry, q)
 		return nil
@@ -68,7 +68,8 @@ func (q *Queue) rewindWith(dry bool, rewind func(now int64) error) error {
 	if err := <-result; err != ErrNotLeader {
 		return err
 	}
-	return amqp.Errorf(amqp.InternalError, "another node serves %s now, which may lack the rewind: ask again", &q.cfg)
+	return amqp.Errorf(amqp.InternalError,
+		"another node serves %s now, which may lack the rewind: ask again", q.Config())
 }
 
 // rewind implements Queue.Rewind for a queue with retained messages, and returns the number of messages.

@@ -106,10 +106,10 @@ func (w *world) command(verb string, a *args) {
 		w.mu.Unlock()
 	case "set":
 		q := w.queue(a)
-		_, set := a.config(q.cfg.Name)
+		_, set := a.config(q.Config().Name)
 		q.Set(set)
 		if w.away {
-			w.served[q.cfg.Name].Set(set)
+			w.served[q.Config().Name].Set(set)
 		}
 	case "consume":
 		w.consume(a)
@@ -238,7 +238,7 @@ func (w *world) publish(a *args) {
 	q := w.queueNamed(a.value("queue", "q"))
 	l := messageSpec{
 		exchange:   a.value("exchange", ""),
-		key:        a.value("key", q.cfg.Name),
+		key:        a.value("key", q.Config().Name),
 		expiration: a.value("expiration", ""),
 		priority:   uint8(number(a.value("priority", "0"))),
 		size:       int(number(a.value("size", "0"))),
@@ -350,7 +350,7 @@ func (w *world) settle(a *args, event func(Handle) Event) {
 func (w *world) stats(q *Queue) {
 	st, ok := q.Stats()
 	if !ok {
-		w.say("%s is gone", q.cfg.Name)
+		w.say("%s is gone", q.Config().Name)
 		return
 	}
 	line := fmt.Sprintf("ready=%d/%dB unacked=%d/%dB consumers=%d",

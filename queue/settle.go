@@ -31,6 +31,9 @@ func (s *state) settle(now int64, h Handle, v Verdict, out *Effects) {
 	if d.bare() {
 		v = void // it is from before the node led the queue
 	}
+	if v.IsRequeue() {
+		s.export.noteRequeued(d.seq)
+	}
 	switch v {
 	case acked:
 		s.count().Acked++

@@ -24,6 +24,8 @@ type state struct {
 	*live
 
 	snapshots *snapshotLog // nil unless a backup is in its last steps
+	sorting   *sorting     // nil unless x-max-priority has just changed
+	export    *Export      // nil unless the queue is becoming a stream
 
 	seq      uint64
 	lastUsed int64  // time of the last cancel, get or declare
@@ -409,6 +411,9 @@ func (s *state) get(
 	now int64, sess Session, noAck bool, others int, q *Queue, out *Effects,
 ) (got bool, later <-chan struct{}) {
 	s.lastUsed, s.disk.gets = now, true
+	if s.export != nil {
+		return false, nil
+	}
 	s.pump(now, out)
 	s.expire(now, out)
 	var it item
@@ -473,6 +478,7 @@ func (s *state) takeNext(now int64, it *item, out *Effects) (key keyID, ok, wait
 
 // purge drops all messages that no consumer has, and returns their number.
 func (s *state) purge() int {
+	s.export.fail(errPurged)
 	n := s.total() + s.dropRetries().purge()
 	for l := range s.ready.levels {
 		if c := s.ready.levels[l].cold; c != nil {
@@ -520,7 +526,7 @@ func (s *state) clear() {
 	if s.dedup != nil {
 		s.dedup.Release()
 	}
-	s.mirrored, s.snapshots = false, nil
+	s.mirrored, s.snapshots, s.sorting = false, nil, nil
 	s.disk, s.storage, s.logState, s.dedup = disk{}, &noStorage, nil, nil
 }
 

@@ -81,6 +81,7 @@ type Stats struct {
 	Transactions              TransactionStats // only of a queue of transactions
 	Kept                      int              // acknowledged messages, see Settings.KeepAcked
 	KeptBytes                 int64
+	Sorting                   bool              `json:",omitempty"` // x-max-priority has just changed
 	Subscription              SubscriptionStats // only of a subscription
 	Stream                    Extent            // of a stream, whose messages all count as Ready
 
@@ -206,7 +207,7 @@ func (g *statsSnapshot) stats(cfg *Config) Stats {
 func (q *Queue) stats() Stats {
 	var g statsSnapshot
 	q.takeSnapshot(&g)
-	return g.stats(&q.cfg)
+	return g.stats(q.Config())
 }
 
 // StatsSnapshot returns the queue's statistics without waiting. For a busy queue they show the state before the current
@@ -221,7 +222,7 @@ func (q *Queue) Collect() Stats { return q.readSnapshot(true) }
 func (q *Queue) takeSnapshot(g *statsSnapshot) {
 	g.take(&q.state)
 	g.Proxied, g.Stream, g.Transactions = q.proxy != nil, Extent{}, TransactionStats{}
-	g.Subscription = SubscriptionStats{}
+	g.Subscription, g.Sorting = SubscriptionStats{}, q.state.sorting != nil
 	q.engine.Stats(&g.Stats)
 }
 
@@ -253,14 +254,14 @@ func (q *Queue) readSnapshot(collect bool) Stats {
 		q.reported = false
 	}
 	q.mu.Unlock()
-	return g.stats(&q.cfg)
+	return g.stats(q.Config())
 }
 
 // Persistent returns the approximate number of messages that a durable queue has on disk or is writing, and the size of
 // their bodies in bytes. These are the persistent messages, and also transient messages while the cache is full.
 // Persistent does not wait for the queue.
 func (q *Queue) Persistent() (n int, bytes int64) {
-	if !q.cfg.Durable {
+	if !q.Config().Durable {
 		return 0, 0
 	}
 	if q.localConsumers() != nil { // the records of its log are not single messages
@@ -285,7 +286,7 @@ func (q *Queue) Persistent() (n int, bytes int64) {
 // IsActive reports whether c gets messages. In a queue with a single active consumer, or in a stream's group, only one
 // consumer does.
 func (q *Queue) IsActive(c *Consumer) bool {
-	if !q.cfg.SingleActive {
+	if !q.Config().SingleActive {
 		return c.reader == nil || c.reader.Active()
 	}
 	q.mu.Lock()

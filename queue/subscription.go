@@ -91,7 +91,7 @@ func (sub *subscription) upstream() Upstream {
 }
 
 func (sub *subscription) errUnattached() error {
-	return amqp.Errorf(amqp.NotFound, "the stream of %s cannot be read now", &sub.q.cfg)
+	return amqp.Errorf(amqp.NotFound, "the stream of %s cannot be read now", sub.q.Config())
 }
 
 // wrap returns the Storage for the classic engine, whose log reads the stream. The log in st takes the progress.
@@ -367,7 +367,7 @@ func (sub *subscription) Stats(st *Stats) {
 	if v == nil {
 		return
 	}
-	if sub.q.cfg.Durable {
+	if sub.q.Config().Durable {
 		st.Persistent, st.PersistentBytes = st.Ready+st.Unacked, st.ReadyBytes+st.UnackedBytes
 	}
 	st.Subscription = SubscriptionStats{

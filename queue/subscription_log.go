@@ -76,7 +76,7 @@ func newSubscriptionLog(q *Queue, st Storage) *subscriptionLog {
 
 // load reads the progress. load waits for the disk.
 func (v *subscriptionLog) load() {
-	v.settled.Add(1, v.q.cfg.Subscribed.Start)
+	v.settled.Add(1, v.q.Config().Subscribed.Start)
 	if v.recovered {
 		v.last = v.own.Last()
 		v.progress.load(new(v.own.Recovered()))

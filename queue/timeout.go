@@ -42,6 +42,7 @@ func (q *Queue) failPending(now int64) {
 	s, out := &q.state, &q.work.out
 	s.wake() // gets that wait for the log try again, and fail
 	s.uncommitted.wakeAll()
+	s.export.takeHeld(func(ev *Event) { refuse([]Event{*ev}, stopped) })
 	for _, g := range slices.Clone(s.peers) {
 		g.stepDown(now)
 	}
@@ -67,7 +68,7 @@ func (q *Queue) failPending(now int64) {
 			ev.call.run(now)
 		case ev.kind == kindCall && ev.call.request != nil:
 			const why = "%s cannot be used now: this node is cut off from its cluster"
-			ev.call.fail(amqp.Errorf(amqp.NotFound, why, &q.cfg))
+			ev.call.fail(amqp.Errorf(amqp.NotFound, why, q.Config()))
 		default:
 			rest = append(rest, *ev)
 		}

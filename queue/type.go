@@ -1,5 +1,7 @@
 package queue
 
+import "github.com/warrenmq/warren/amqp"
+
 // A Type is a queue's x-queue-type. Code that depends on the type uses the table types, or tests for a particular type
 // by its name.
 type Type uint8
@@ -54,6 +56,16 @@ func (t Type) String() string { return types[t].name }
 
 // Module returns the type's name in events, metrics and error texts: that of RabbitMQ's module for it.
 func (t Type) Module() string { return "rabbit_" + types[t].name + "_queue" }
+
+// RefusedArgument returns the name of an argument of basic.consume in args that the type refuses; "" if there is none.
+func (t Type) RefusedArgument(args amqp.Table) string {
+	for _, name := range types[t].foreign {
+		if _, ok := args.Lookup(name); ok {
+			return name
+		}
+	}
+	return ""
+}
 
 // Replicated reports whether queues of the type have mirrors without any policy. Such queues are durable, and never
 // exclusive or auto-delete.

@@ -87,14 +87,14 @@ type fakeOwner struct{ w *world }
 
 func (o *fakeOwner) DeadLetter(q *Queue, d *Dropped) {
 	o.w.see(d.Message)
-	l, err := d.Letter(q.cfg.Name, time.Now())
+	l, err := d.Letter(q.Config().Name, time.Now())
 	if err != nil {
-		o.w.say("%s cannot dead-letter: %v", q.cfg.Name, err)
+		o.w.say("%s cannot dead-letter: %v", q.Config().Name, err)
 		return
 	}
 	o.w.see(l.Message)
 	keys := strings.Join(append([]string{l.Key}, l.Extra...), " ")
-	o.w.say("%s -> %s: %s %s", q.cfg.Name, keys, d.Message.Body, d.Reason)
+	o.w.say("%s -> %s: %s %s", q.Config().Name, keys, d.Message.Body, d.Reason)
 	for _, key := range slices.Compact(append([]string{l.Key}, l.Extra...)) {
 		o.w.mu.Lock()
 		to := o.w.queues[key]
@@ -111,7 +111,7 @@ func (o *fakeOwner) DeadLetter(q *Queue, d *Dropped) {
 }
 
 func (o *fakeOwner) Expired(q *Queue) {
-	o.w.say("%s expires", q.cfg.Name)
+	o.w.say("%s expires", q.Config().Name)
 	o.w.tasks.Add(1)
 	go func() { // ends when the queue is deleted
 		defer o.w.tasks.Done()

@@ -81,6 +81,13 @@ func (p Permission) of(op Operation) string {
 	return [operations]string{p.Configure, p.Write, p.Read}[op]
 }
 
+// Allows reports whether p, which is valid, allows an operation on the object called name. It compiles the expression
+// at each call.
+func (p Permission) Allows(op Operation, name string) bool {
+	may, _ := compile(p.of(op))
+	return may.match(name)
+}
+
 func (p Permission) compile() (may [operations]pattern, err error) {
 	for op := range operations {
 		may[op], err = compile(p.of(op))

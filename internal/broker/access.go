@@ -27,19 +27,32 @@ func (a Access) actor() Owner {
 
 // MayConfigure returns an error if the user may not declare or delete the queue or exchange called name.
 func (a Access) MayConfigure(kind auth.Kind, name string) error {
-	return a.User.Check(auth.Configure, kind, a.VHost.Name, name)
+	return a.check(auth.Configure, kind, a.realName(kind, name))
+}
+
+func (a Access) check(op auth.Operation, kind auth.Kind, name string) error {
+	return a.User.Check(op, kind, a.VHost.Name, name)
+}
+
+// realName replaces the alias of a queue by the queue's name. Permissions match only that name, so that an alias is no
+// way past them.
+func (a Access) realName(kind auth.Kind, name string) string {
+	if kind != auth.Queue {
+		return name
+	}
+	return a.VHost.Table().RealName(name)
 }
 
 // MayWrite returns an error if the user may not publish to the exchange called name, or use the queue or exchange
 // called name as the destination of a binding.
 func (a Access) MayWrite(kind auth.Kind, name string) error {
-	return a.User.Check(auth.Write, kind, a.VHost.Name, name)
+	return a.check(auth.Write, kind, a.realName(kind, name))
 }
 
 // MayRead returns an error if the user may not consume from the queue called name, or use the exchange called name as
 // the source of a binding.
 func (a Access) MayRead(kind auth.Kind, name string) error {
-	return a.User.Check(auth.Read, kind, a.VHost.Name, name)
+	return a.check(auth.Read, kind, a.realName(kind, name))
 }
 
 // MayBrowse returns an error if the user may not read q.
@@ -70,9 +83,13 @@ func (a Access) Consume(name string, start func(*Queue) error) error {
 		return err
 	}
 	if err := start(q); err != nil {
-		return err
+		if stream, _, _ := q.Successor(); stream == nil {
+			return err
+		} else if err := start(stream); err != nil {
+			return err
+		}
 	}
-	return a.MayRead(auth.Queue, name)
+	return a.MayRead(auth.Queue, q.Name())
 }
 
 // MayPublish returns an error if the user may not publish to x with the given routing key.
@@ -153,7 +170,7 @@ func (a Access) mayCreateQueue(s QueueSpec) func() error {
 // error is NOT_FOUND if the queue does not exist, or if its nodes are down. If the queue does not exist, the returned
 // queue is nil.
 func (a Access) DeleteQueue(name string, ifUnused, ifEmpty bool) (*Queue, int, error) {
-	if err := a.MayConfigure(auth.Queue, name); err != nil {
+	if err := cmp.Or(a.MayConfigure(auth.Queue, name), a.VHost.errAliasDeletion(name)); err != nil {
 		return nil, 0, err
 	}
 	q, err := a.VHost.Queue(name, a.Owner)

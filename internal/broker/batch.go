@@ -50,7 +50,7 @@ func (x *Batch) DeclareQueue(a Access, s QueueSpec) bool {
 		return false
 	}
 	v := a.VHost
-	if _, there := v.Table().Queue(s.Name); there {
+	if _, there := v.Table().Resolve(s.Name); there {
 		return false
 	}
 	may := a.mayCreateQueue(s)
@@ -85,6 +85,8 @@ func (x *Batch) DeleteQueue(a Access, name string, ifUnused, ifEmpty bool) bool 
 	q, err := v.Queue(name, nil)
 	switch {
 	case err != nil || a.MayConfigure(auth.Queue, name) != nil:
+		return false
+	case q.Name() != name || q.conversion.Load() != nil: // see Access.DeleteQueue and VHost.DeleteQueue
 		return false
 	case !q.target.Durable && b.standalone != nil: // it needs no sync
 		return false

@@ -1,6 +1,9 @@
 package broker
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/args"
@@ -58,6 +61,10 @@ func init() {
 		kindFor[beginRestore](),
 		kindFor[importRestore](),
 		kindFor[endRestore](),
+		kindFor[alterQueue]().needs(versions.QueueChanges),
+		kindFor[beginConversion]().needs(versions.QueueChanges),
+		kindFor[commitConversion]().needs(versions.QueueChanges),
+		kindFor[abortConversion]().needs(versions.QueueChanges),
 	}
 }
 
@@ -80,8 +87,16 @@ func (c *codec) binding(b *exchange.Binding) {
 
 func (c *codec) queueSpec(s *QueueSpec) {
 	c.String(&s.Name)
-	c.Flags(&s.Durable, &s.Exclusive, &s.AutoDelete, &s.Used, &s.Subscribes, &s.Partitioned)
+	revised, converting := !s.Past.isZero(), s.conversion != nil // both need versions.QueueChanges
+	c.Flags(&s.Durable, &s.Exclusive, &s.AutoDelete, &s.Used, &s.Subscribes, &s.Partitioned, &revised, &converting)
 	c.Table(&s.Args)
+	if revised {
+		s.Past.code(c)
+	}
+	if converting {
+		s.conversion = cmp.Or(s.conversion, new(conversionRecord))
+		s.conversion.code(c)
+	}
 	if s.Subscribes {
 		c.Number(&s.Start)
 	}
@@ -120,7 +135,7 @@ func (c *codec) existing(v **VHost, q **Queue) {
 	var name string
 	var number uint64
 	if !c.Reading {
-		name, number = (*q).target.Name, (*q).number
+		name, number = (*q).Name(), (*q).number
 	}
 	c.vhost(v)
 	c.String(&name)
@@ -128,6 +143,12 @@ func (c *codec) existing(v **VHost, q **Queue) {
 	if c.Reading && *v != nil {
 		if t, ok := (*v).Table().Queue(name); ok && QueueOf(t).number == number {
 			*q = QueueOf(t)
+			return
+		}
+		for t := range (*v).Table().Renamed() { // the rename may have overtaken the change
+			if QueueOf(t).number == number && slices.Contains(t.Names.Former, name) {
+				*q = QueueOf(t)
+			}
 		}
 	}
 }

@@ -57,7 +57,7 @@ func isDurable(t *exchange.Table, b *exchange.Binding) bool {
 		to, ok := t.Exchange(b.Destination)
 		return ok && to.Durable
 	}
-	q, ok := t.Queue(b.Destination)
+	q, ok := t.Resolve(b.Destination)
 	return ok && q.Durable
 }
 

@@ -45,7 +45,7 @@ func numbersFor(o change) int {
 	switch o := o.(type) {
 	case *newQueue:
 		return 1 + int(o.cfg.Partitions)
-	case *mirrorDelayed:
+	case *mirrorDelayed, *beginConversion:
 		return 1
 	case *newExchange:
 		if o.spec.HasSystemQueue() {

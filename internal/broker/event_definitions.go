@@ -63,6 +63,23 @@ func (v *VHost) emitQueueCreated(cfg *queue.Config, o Owner) {
 	})
 }
 
+// emitQueueAltered publishes Warren's own event for a changed queue. oldName is its name before the change.
+func (v *VHost) emitQueueAltered(oldName string, cfg *queue.Config, o Owner) {
+	if isRemote(o) {
+		return
+	}
+	v.broker.Event("queue.altered", func() amqp.Table {
+		return amqp.Table{
+			{Name: "name", Value: cfg.Name},
+			{Name: "old_name", Value: oldName},
+			{Name: "vhost", Value: v.Name},
+			eventType(cfg),
+			{Name: "arguments", Value: eventArguments(cfg.Args)},
+			performedBy(o),
+		}
+	})
+}
+
 func (v *VHost) emitExchangeCreated(x *exchange.Exchange, o Owner) {
 	if isRemote(o) {
 		return

@@ -123,8 +123,14 @@ func (v *VHost) exportQueuesAndExchanges(doc *definitions.Document, name string,
 		if QueueOf(q).owner == nil {
 			cfg := QueueOf(q).Config()
 			out := definitions.Queue{
-				Name: cfg.Name, VHost: name, Durable: cfg.Durable, AutoDelete: cfg.AutoDelete,
+				Name: q.Name, VHost: name, Durable: cfg.Durable, AutoDelete: cfg.AutoDelete,
 				Arguments: term.Object(cfg.Args),
+			}
+			if q.Names != nil {
+				out.FormerNames, out.Aliases = q.Names.Former, q.Names.Aliases
+			}
+			for _, earlier := range QueueOf(q).Past().Arguments {
+				out.EarlierArguments = append(out.EarlierArguments, term.Object(earlier))
 			}
 			if _, has := cfg.Args.Lookup("x-queue-type"); !has && v.defaultType(r) != "" {
 				// The queue is older than the default type, which an import would use otherwise.

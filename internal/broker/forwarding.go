@@ -221,7 +221,7 @@ func remainingName(q *Queue) string {
 func namedQueues(t *exchange.Table, remaining string) (queues []*exchange.Queue) {
 	for r := (amqp.Cursor{Rest: []byte(remaining)}); len(r.Rest) > 0 && !r.Bad; {
 		kind, name := r.Octet(), string(r.Take(r.Uvarint()))
-		if q, ok := t.Queue(name); ok && kind == listedQueue {
+		if q, ok := t.Formerly(name); ok && kind == listedQueue {
 			queues = append(queues, q)
 		}
 		if x, ok := t.Exchange(name); ok && kind == ownedByExchange && x.SystemQueue() != nil {

@@ -81,7 +81,7 @@ func (v *VHost) replay(x *exchange.Exchange, b exchange.Binding) {
 	for _, m := range v.history.recent(x.Name) {
 		if b.ToExchange {
 			v.post(b.Destination, m, string(m.RoutingKey()), nil, nil, nil)
-		} else if q, ok := v.Table().Queue(b.Destination); ok {
+		} else if q, ok := v.Table().Resolve(b.Destination); ok {
 			QueueOf(q).PartitionFor(m, 0).Post(queue.Publish(m, nil, 0))
 		}
 		m.Release(1)

@@ -20,6 +20,8 @@ func (b *Broker) warnOfIgnored(o change) {
 	case *newQueue:
 		o.v.warnOfArguments(ignored.Queue, o.cfg.Args, "queue", o.cfg.Name)
 		o.v.warnOfMisspellings(&o.cfg)
+	case *alterQueue:
+		o.v.warnOfArguments(ignored.Queue, o.to.Args, "queue", o.to.Name)
 	case *newSuperStream:
 		o.v.warnOfArguments(ignored.Queue, o.spec.Args, "exchange", o.spec.Name)
 	case *newExchange:

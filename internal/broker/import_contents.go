@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
@@ -11,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/versions"
 )
 
 // This file imports the entries of a document that belong to vhosts.
@@ -215,7 +217,7 @@ func (m *importer) queue(d *stagedVHost, q *definitions.Queue) error {
 		return err
 	}
 	s := QueueSpec{Name: q.Name, Durable: q.Durable, AutoDelete: q.AutoDelete, Args: args}
-	if _, ok := d.table.Queue(q.Name); ok {
+	if _, ok := d.table.Resolve(q.Name); ok { // older definitions must not bring back the name of a renamed queue
 		if m.review != nil {
 			m.review.sameQueue(d, &s)
 		}
@@ -231,10 +233,36 @@ func (m *importer) queue(d *stagedVHost, q *definitions.Queue) error {
 	if err := cmp.Or(m.b.requireFeatures(s.Args), d.v.partition(&s)); err != nil {
 		return err
 	}
-	if err := d.v.subscribe(&s, d.table); err != nil {
+	if err := cmp.Or(d.v.subscribe(&s, d.table), m.past(q, &s)); err != nil {
 		return err
 	}
 	return d.queue(s, 0, nil, nil)
+}
+
+// past sets s.Past from a queue of a document.
+func (m *importer) past(q *definitions.Queue, s *QueueSpec) error {
+	p := &s.Past
+	p.Former, p.Aliases = q.FormerNames, q.Aliases
+	for _, earlier := range q.EarlierArguments {
+		table, err := term.Table(earlier)
+		if err != nil {
+			return err
+		}
+		p.Arguments = append(p.Arguments, table)
+	}
+	if p.isZero() {
+		return nil
+	}
+	if len(p.Former) > formerNamesMax || len(p.Aliases) > aliasesMax || len(p.Arguments) > declarationsMax {
+		return fmt.Errorf("it has more than %d former names, %d aliases or %d earlier arguments",
+			formerNamesMax, aliasesMax, declarationsMax)
+	}
+	for i, alias := range p.Aliases {
+		if alias == "" || len(alias) > nameMax || alias == s.Name || slices.Contains(p.Aliases[:i], alias) {
+			return fmt.Errorf("its alias '%s' is empty, too long or repeated", alias)
+		}
+	}
+	return m.b.gate.Require(versions.QueueChanges)
 }
 
 // withDefaultType adds the default queue type to the arguments of s, as for a new declaration. It leaves the arguments

@@ -147,7 +147,7 @@ func (r *Review) sameExchange(d *stagedVHost, s *exchange.Spec) {
 }
 
 func (r *Review) sameQueue(d *stagedVHost, s *QueueSpec) {
-	if q, ok := d.v.Table().Queue(s.Name); ok {
+	if q, ok := d.v.Table().Resolve(s.Name); ok {
 		old := QueueOf(q)
 		cfg := old.Config()
 		if _, has := s.Args.Lookup("x-queue-type"); !has && d.v.defaultType(d.config) != "" {

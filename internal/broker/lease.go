@@ -140,7 +140,11 @@ func (q *Queue) Touch() (st queue.Stats, ok bool, err error) {
 	if q.IsPartitioned() {
 		return q.partitioning.touch()
 	}
-	return q.Queue.Touch()
+	st, ok, err = q.Queue.Touch()
+	if stream, _, _ := q.Successor(); !ok && stream != nil {
+		return stream.Touch()
+	}
+	return st, ok, err
 }
 
 // A barrier is the change without any effect. When a barrier is committed, all nodes with a lease have applied all

@@ -128,9 +128,9 @@ func (b *Broker) queuesWhere(which func(*Queue) bool) (out []*Queue) {
 	return out
 }
 
-// untilStop returns a context that ends with Stop.
-func (s *logState) untilStop() (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(context.Background())
+// untilStop returns a context that ends with parent, or with Stop.
+func (s *logState) untilStop(parent context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(parent)
 	go func() { // ends with ctx
 		select {
 		case <-s.stopped:

@@ -65,9 +65,6 @@ func (b *Broker) applyMirrorPolicies(p Placement, in *VHost) {
 		return
 	}
 	for _, q := range b.queuesWhere(func(q *Queue) bool { return in == nil || q.vhost == in }) {
-		want := q.mirrorPolicy(p.Named)
-		if d := p.Decision(mirror.GroupID(q.number)); d != nil && !samePolicy(d.Policy, want) {
-			p.SetPolicy(mirror.GroupID(q.number), want)
-		}
+		changeEnv{placement: p}.applyMirrorPolicy(q)
 	}
 }

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"slices"
 
@@ -227,7 +228,7 @@ func (b *Broker) publishQuarantined(q *Queue) {
 		return
 	}
 	b.logState.background(func() { // ends when it is done, or with Stop
-		ctx, stop := b.logState.untilStop()
+		ctx, stop := b.logState.untilStop(context.Background())
 		defer stop()
 		for _, l := range list {
 			if _, err := b.RestoreQuarantined(ctx, l.log.ID(), "", ""); err != nil {

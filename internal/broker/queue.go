@@ -28,6 +28,10 @@ type QueueSpec struct {
 	Start      uint64 // see queue.Subscribed
 
 	Partitioned bool // set by the broker; false for an older queue, whose x-partitions was ignored
+
+	Past        Past              // set by the broker
+	defaultType bool              // the client has given no type, and Args has the type of the existing queue
+	conversion  *conversionRecord // only in a snapshot of all definitions
 }
 
 // configOf returns the configuration for a declaration, without validating it.
@@ -36,6 +40,9 @@ func configOf(vhost string, s QueueSpec) queue.Config {
 		VHost: vhost, Name: s.Name, Durable: s.Durable, AutoDelete: s.AutoDelete, Exclusive: s.Exclusive, Args: s.Args,
 	}
 	args.Derive(&cfg)
+	if len(s.Past.Former) > 0 {
+		cfg.FirstName = s.Past.Former[0]
+	}
 	cfg.Partitions = uint8(s.partitionCount())
 	if stream, _ := args.Stream(s.Args); s.Subscribes {
 		cfg.Subscribed = &queue.Subscribed{Stream: stream, Start: s.Start}
@@ -64,12 +71,12 @@ func (v *VHost) DeclareQueue(s QueueSpec, o Owner, may func() error) (*Queue, qu
 	given := s
 	s.Args = v.withDefaultType(&s)
 	for {
-		if t, ok := v.Table().Queue(s.Name); ok {
+		if t, ok := v.Table().Resolve(s.Name); ok {
 			q := QueueOf(t)
 			like := s
 			// The default type applies to new queues only. The default may have changed since this queue was declared.
 			if len(s.Args) > len(given.Args) {
-				like.Args = q.sameType(given.Args)
+				like.Args, like.defaultType = q.sameType(given.Args), true
 			}
 			if err := q.equivalent(like, owner); err != nil {
 				return nil, queue.Stats{}, err
@@ -196,7 +203,7 @@ func (o *newQueue) code(c *codec) {
 func (o *newQueue) do(b *Broker, env changeEnv) error {
 	v, cfg := o.v, &o.cfg
 	number := b.nextNumber()
-	if _, ok := v.Table().Queue(cfg.Name); ok {
+	if _, ok := v.Table().Resolve(cfg.Name); ok {
 		return errExists
 	}
 	if err := v.config.Load().checkQueueLimit(v.Table(), cfg.Name); err != nil {
@@ -214,7 +221,7 @@ func (o *newQueue) do(b *Broker, env changeEnv) error {
 			owner = remoteOwner{env.node, o.client}
 		}
 	}
-	q := v.allocateQueue(cfg, owner, number, nil)
+	q := v.allocateQueue(cfg, Past{}, owner, number, nil)
 	q.open(cfg, v.Table())
 	v.table.Store(v.Table().AddQueue(&q.target))
 	q.joinStream()
@@ -257,11 +264,14 @@ func (q *Queue) sameType(table amqp.Table) amqp.Table {
 
 // allocateQueue creates a queue that is not in the table yet. The queue must not be used before open. partitions is as
 // for allocatePartitions.
-func (v *VHost) allocateQueue(cfg *queue.Config, owner Owner, number uint64, partitions []uint64) *Queue {
+func (v *VHost) allocateQueue(cfg *queue.Config, past Past, owner Owner, number uint64, partitions []uint64) *Queue {
 	q := &Queue{owner: owner, vhost: v, number: number}
 	q.target = exchange.Queue{
 		Name: cfg.Name, ID: v.newID(), Durable: cfg.Durable, Stream: cfg.Type == queue.Stream,
 		Subscription: cfg.Subscribed != nil, Value: q, Footprint: queueFootprint(cfg),
+	}
+	if !past.isZero() {
+		q.revision.Store(q.newRevision(cfg, past))
 	}
 	if cfg.Partitions > 0 {
 		q.allocatePartitions(cfg, partitions)
@@ -286,14 +296,20 @@ func (q *Queue) open(cfg *queue.Config, table *exchange.Table) {
 		q.openPartitions(*cfg)
 		return
 	}
+	if v := q.vhost; cfg.Durable && v.broker.serving {
+		v.broker.opt.Messages.reclaim(q, subscribedStream(cfg, table))
+	}
+	q.openEngine(cfg)
+	q.joinStatistics()
+}
+
+// openEngine is the part of open that creates the queue.Queue.
+func (q *Queue) openEngine(cfg *queue.Config) {
 	v := q.vhost
 	by := v.config.Load().matcher(nil).match(q.policy.Load(), cfg.Name, kind(cfg))
 	q.policy.Store(by)
 	set, most := args.Resolve(cfg, by.Definition).Settings(), v.broker.opt.InboxMax
 	v.warnOfCacheArgs(cfg, set.Dedup)
-	if cfg.Durable && v.broker.serving {
-		v.broker.opt.Messages.reclaim(q, subscribedStream(cfg, table))
-	}
 	if q.hasNumberedLog() {
 		v.broker.opt.Messages.define(q)
 	}
@@ -307,7 +323,6 @@ func (q *Queue) open(cfg *queue.Config, table *exchange.Table) {
 		q.Queue = queue.NewProxyWithEngine(v.engineFor(cfg), *cfg, set, v, most)
 	}
 	v.consumerTimeouts.add(q)
-	q.joinStatistics()
 }
 
 // engineFor returns the engine for a declaration; nil if package queue has the engine itself.
@@ -340,7 +355,7 @@ func (q *Queue) Consume(c *queue.Consumer, started func()) error {
 			return err
 		}
 	}
-	q.vhost.warnOfArguments(ignored.Consumer, c.Args, "queue", q.target.Name)
+	q.vhost.warnOfArguments(ignored.Consumer, c.Args, "queue", q.Name())
 	return q.Queue.Consume(c, started)
 }
 
@@ -359,10 +374,15 @@ func (o *useQueue) do(*Broker, changeEnv) error {
 	return nil
 }
 
-// equivalent returns an error unless s is equivalent to the declaration of q.
+// equivalent returns an error unless s is equivalent to the declaration of q, or to an earlier declaration.
 func (q *Queue) equivalent(s QueueSpec, owner Owner) error {
 	if q.owner != owner {
 		return q.errLocked()
 	}
-	return args.Equivalent(q.Config(), s.Durable, s.AutoDelete, s.Args)
+	s.Args = q.vhost.withRealStream(s.Args)
+	err := args.Equivalent(q.Config(), s.Durable, s.AutoDelete, s.Args)
+	if err != nil && q.wasDeclared(&s) {
+		return nil
+	}
+	return err
 }

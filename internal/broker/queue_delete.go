@@ -27,13 +27,14 @@ func (o *removeQueue) do(b *Broker, env changeEnv) error {
 	if q == nil {
 		return nil
 	}
-	if now, ok := v.Table().Queue(q.target.Name); !ok || now != &q.target {
+	if now, ok := v.Table().Queue(q.Name()); !ok || now != q.entry() {
 		return nil
 	}
+	q.abortConversion(env)
 	if err := q.removeSubscriptions(b, env); err != nil {
 		return err
 	}
-	next, removed, gone := v.Table().RemoveQueue(q.target.Name)
+	next, removed, gone := v.Table().RemoveQueue(q.Name())
 	v.replace(env, next, gone)
 	q.releaseIDs()
 	for part := range q.Parts {
@@ -63,6 +64,9 @@ func (v *VHost) DeleteQueue(q *Queue, ifUnused, ifEmpty bool, o Owner) (int, err
 		return v.deletePartitioned(q, ifUnused || ifEmpty, o)
 	}
 	n, err := q.Delete(ifUnused, ifEmpty)
+	if stream, _, _ := q.Successor(); err != nil && stream != nil {
+		return v.DeleteQueue(stream, ifUnused, ifEmpty, o)
+	}
 	if code(err) == amqp.NotFound {
 		if _, there, _ := q.Touch(); !there { // if it still exists, the node that leads it is down
 			n, err = 0, nil

@@ -30,9 +30,13 @@ type startup struct {
 	inspected map[uint64]*quarantinedLog // see inspect; owned by the goroutine that starts the node
 }
 
-// fits reports whether the catalog permits o to own a log.
-func (s *startup) fits(log uint64, o catalog.Owner) bool {
-	named := s.entries[log].Owner
+// fits reports whether the catalog permits q to own the log of its number. A crash may have kept a rename from the
+// catalog.
+func (s *startup) fits(q *Queue) bool {
+	named, o := s.entries[q.number].Owner, q.logOwner()
+	if slices.Contains(q.Past().Former, named.Name) {
+		o.Name = named.Name
+	}
 	return named == o || named == catalog.Owner{}
 }
 
@@ -48,7 +52,7 @@ func (s *startup) inspect(log *store.Queue) *quarantinedLog {
 
 // logOwner returns the identity of q in the catalog. It may be called before q is opened.
 func (q *Queue) logOwner() catalog.Owner {
-	o := catalog.Owner{Kind: catalog.KindQueue, VHost: q.vhost.Name, Name: q.target.Name}
+	o := catalog.Owner{Kind: catalog.KindQueue, VHost: q.vhost.Name, Name: q.Name()}
 	switch {
 	case q.target.Stream:
 		o.Kind = catalog.KindStream
@@ -129,7 +133,7 @@ func (m *Messages) define(q *Queue) {
 	case s == nil:
 		m.use(q.number)
 		m.catalog.Add(m.logOf(q.number), q.catalogEntry())
-	case m.known[q.number] && s.fits(q.number, q.logOwner()):
+	case m.known[q.number] && s.fits(q):
 		s.defined[q.number] = true
 	}
 }
@@ -211,7 +215,7 @@ func (b *Broker) matchLogs() {
 	})
 	for _, q := range queues {
 		owner, number := q.logOwner(), q.number
-		usable := s.fits(number, owner) && !s.dropped[number]
+		usable := s.fits(q) && !s.dropped[number]
 		if usable && m.known[number] && m.store.Queue(number).Len() > 0 {
 			opened[q] = number
 			continue

@@ -32,7 +32,7 @@ func (q *Queue) AfterRemoval(f func()) {
 // awaitRemoval waits until the definition of q is gone on all nodes, or late is closed.
 func (q *Queue) awaitRemoval(removed, late <-chan struct{}) {
 	b := q.vhost.broker
-	if listed, _ := q.vhost.Table().Queue(q.target.Name); listed == &q.target && b.find(q.vhost.Name) == q.vhost {
+	if q.vhost.Has(q) {
 		select {
 		case <-removed:
 		case <-late:

@@ -78,7 +78,7 @@ func (b *Broker) revoked(c Client, review *auth.Review) Revocation {
 // empty for a deleted queue.
 func (v *VHost) sourcesOf(q *Queue) (sources []auth.Question) {
 	t, cfg := v.Table(), q.Config()
-	if now, ok := t.Queue(cfg.Name); !ok || now != &q.target {
+	if now, ok := t.Queue(cfg.Name); !ok || now != q.entry() {
 		return nil
 	}
 	if cfg.Subscribed != nil {
@@ -123,6 +123,18 @@ func (b *Broker) rightsChanged(entries []auth.Entry) {
 		for _, c := range b.unsortedClients() {
 			if users[c.User()] && !c.Connection().Login.HasRemoteRights() {
 				b.reviewRights(c, new(auth.Review))
+			}
+		}
+	})
+}
+
+// reviewRightsIn reviews the clients of a vhost, after a queue has got another name. It does not wait for the review.
+func (b *Broker) reviewRightsIn(v *VHost) {
+	b.logState.background(func() { // ends with the last answer, or when the back ends are closed
+		var review auth.Review
+		for _, c := range b.unsortedClients() {
+			if c.VHost() == v.Name {
+				b.reviewRights(c, &review)
 			}
 		}
 	})

@@ -15,10 +15,11 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/term"
 	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue"
 )
 
 // A snapshotWriter writes the definitions of a cluster as they were at one moment. The writer refers to immutable
-// values only, so it is cheap to create and can run concurrently with later changes. Its output is a sequence of
+// values only, so it can run concurrently with later changes. Its output is a sequence of
 // snapshots, each prefixed with its length, and ends with a length of 0.
 type snapshotWriter struct {
 	self   mirror.NodeID
@@ -29,6 +30,25 @@ type snapshotWriter struct {
 type vhostState struct {
 	table  *exchange.Table
 	config *vhostConfig
+	queues []queueState
+}
+
+// A queueState has the parts of a queue's definition that later changes replace.
+type queueState struct {
+	*Queue
+	cfg        *queue.Config
+	revision   *revision
+	conversion *conversion
+}
+
+func (v *VHost) state() vhostState {
+	s := vhostState{table: v.Table(), config: v.config.Load()}
+	s.queues = make([]queueState, 0, s.table.QueueCount())
+	for entry := range s.table.Queues() {
+		q := QueueOf(entry)
+		s.queues = append(s.queues, queueState{q, q.Config(), q.revision.Load(), q.conversion.Load()})
+	}
+	return s
 }
 
 // chunkItems is the maximum number of definitions of each kind in one snapshot of the sequence.
@@ -43,7 +63,7 @@ func (b *Broker) snapshotWriter() *snapshotWriter {
 	for _, v := range b.VHosts() {
 		r := v.config.Load()
 		p.first.vhosts = append(p.first.vhosts, r.metadata)
-		p.vhosts = append(p.vhosts, vhostState{v.Table(), r})
+		p.vhosts = append(p.vhosts, v.state())
 	}
 	return p
 }
@@ -118,10 +138,12 @@ func (p *snapshotWriter) contents(v vhostState) (x snapshot) {
 			x.exchanges = append(x.exchanges, item)
 		}
 	}
-	for target := range t.Queues() {
-		q := QueueOf(target)
-		item := queueItem{vhost: name, number: q.number, spec: specOf(q.Config())}
-		item.spec.Used = q.used.Load()
+	for _, q := range v.queues {
+		item := queueItem{vhost: name, number: q.number, spec: specOf(q.cfg)}
+		item.spec.Used, item.spec.conversion = q.used.Load(), q.conversion.record()
+		if q.revision != nil {
+			item.spec.Past = q.revision.past
+		}
 		for _, part := range q.Partitions() {
 			item.partitions = append(item.partitions, part.number)
 		}

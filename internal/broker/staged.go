@@ -33,8 +33,9 @@ type stagedVHost struct {
 
 // stagedQueue is a queue in the table of a stagedVHost whose queue.Queue does not exist yet.
 type stagedQueue struct {
-	queue *Queue
-	cfg   queue.Config
+	queue      *Queue
+	cfg        queue.Config
+	conversion *conversionRecord // may be nil
 }
 
 func (v *VHost) stage() *stagedVHost {
@@ -115,10 +116,13 @@ func (d *stagedVHost) exchange(s exchange.Spec, number uint64) error {
 
 // queue adds a queue, which is exclusive to owner if that is not nil. For number see Queue.Number.
 func (d *stagedVHost) queue(s QueueSpec, number uint64, partitions []uint64, owner Owner) error {
-	if _, ok := d.table.Queue(s.Name); ok {
+	if _, ok := d.table.Resolve(s.Name); ok {
 		return nil
 	}
 	cfg, err := d.v.configure(s)
+	if err == nil {
+		err = checkNamesFree(d.table, &s, nil)
+	}
 	if err == nil && s.Subscribes {
 		_, err = streamOf(&cfg, d.table)
 	}
@@ -138,13 +142,14 @@ func (d *stagedVHost) queue(s QueueSpec, number uint64, partitions []uint64, own
 		d.plan.queues = append(d.plan.queues, queueItem{vhost: d.v.Name, spec: s})
 		d.table = d.table.AddQueue(&exchange.Queue{
 			Name: s.Name, Durable: s.Durable, Stream: cfg.Type == queue.Stream, Subscription: s.Subscribes,
+			Names: &s.Past.Names,
 		})
 		return nil
 	}
-	q := d.v.allocateQueue(&cfg, owner, number, partitions)
+	q := d.v.allocateQueue(&cfg, s.Past, owner, number, partitions)
 	q.used.Store(s.Used)
-	d.queues = append(d.queues, stagedQueue{q, cfg})
-	d.table = d.table.AddQueue(&q.target)
+	d.queues = append(d.queues, stagedQueue{q, cfg, s.conversion})
+	d.table = d.table.AddQueue(q.entry())
 	return nil
 }
 
@@ -184,6 +189,9 @@ func (d *stagedVHost) publish(by Owner) {
 	v.config.Store(d.config)
 	for _, m := range d.queues {
 		m.queue.open(&m.cfg, d.table)
+		if m.conversion != nil {
+			m.queue.openConversion(m.conversion)
+		}
 	}
 	for _, name := range d.exchanges {
 		// Only an import reclaims the log of an exchange, because an import also creates the bindings, which due

@@ -60,6 +60,8 @@ func changesDurable(o change) bool {
 		return isDurable(o.v.Table(), &o.binding)
 	case *dropTransient, *endRestore: // the next start repeats them
 		return false
+	case *abortConversion: // likewise
+		return false
 	case *renumber:
 		return !o.lazy
 	}
@@ -89,6 +91,7 @@ func (b *Broker) beginStandalone() {
 	for _, id := range b.openRestores() {
 		b.EndRestore(id)
 	}
+	b.abortStandaloneConversions()
 	b.matchLogs()
 	b.serving = true
 	for _, v := range b.VHosts() {

@@ -101,6 +101,7 @@ func (a StateMachine) Recovered() { a.b.logState.next.Add(recoveryGap) }
 
 func (a StateMachine) nodeGone(n mirror.NodeID, p Placement) {
 	env := changeEnv{by: remoteOwner{node: n}, node: n, placement: p}
+	a.b.abortConversionsOf(n, env)
 	lost := func(q *Queue) bool { return !q.target.Durable && (q.node() == n || onlyAt(p, q, n)) }
 	for _, q := range a.b.queuesWhere(lost) {
 		o := removeQueue{v: q.vhost, queue: q}

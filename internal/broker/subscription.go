@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"fmt"
+	"reflect"
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
@@ -35,6 +36,7 @@ func (v *VHost) subscribe(s *QueueSpec, t *exchange.Table) error {
 	if !s.Subscribes {
 		return nil
 	}
+	s.Args = v.withRealStream(s.Args)
 	cfg, err := v.configure(*s)
 	if err != nil {
 		return err
@@ -59,12 +61,13 @@ func (v *VHost) subscribe(s *QueueSpec, t *exchange.Table) error {
 	return err
 }
 
-// Config returns the present declaration of q. The caller must not change it.
-func (q *Queue) Config() *queue.Config {
-	if cfg := q.redeclared.Load(); cfg != nil {
-		return cfg
+// withRealStream returns the arguments of a subscription with the name of its stream in place of an alias.
+func (v *VHost) withRealStream(declared amqp.Table) amqp.Table {
+	name, _ := args.Stream(declared)
+	if real := v.Table().RealName(name); real != name {
+		return args.With(declared, args.Subscribe, real)
 	}
-	return q.Queue.Config()
+	return declared
 }
 
 // Selector returns the present selector of a subscription; nil if it has none, and for any other queue.
@@ -78,7 +81,8 @@ func (q *Queue) Selector() (sel *selector.Selector) {
 // Stream returns the stream of a subscription; nil for any other queue, or if the stream is deleted.
 func (q *Queue) Stream() *Queue {
 	if cfg := q.Config(); cfg.Subscribed != nil {
-		if t, err := streamOf(cfg, q.vhost.Table()); err == nil {
+		// A rename reaches the stream before its subscriptions.
+		if t, ok := q.vhost.Table().Formerly(cfg.Subscribed.Stream); ok && t.Stream {
 			return QueueOf(t)
 		}
 	}
@@ -95,8 +99,8 @@ func (q *Queue) Subscriptions() []*Queue {
 
 // Subscriptions implements stream.Owner.
 func (v *VHost) Subscriptions(stream *queue.Queue) (list []*queue.Queue) {
-	if t, ok := v.Table().Queue(stream.Config().Name); ok {
-		for _, q := range QueueOf(t).Subscriptions() {
+	if listed := v.listed(stream); listed != nil {
+		for _, q := range listed.Subscriptions() {
 			list = append(list, q.Queue)
 		}
 	}
@@ -149,6 +153,11 @@ func (q *Queue) updateSelector(declared amqp.Table, o Owner, may func() error) e
 	if err != nil || wanted.String() == q.Selector().String() {
 		return err
 	}
+	for _, earlier := range q.Past().Arguments { // an application that lags behind must not undo an alteration
+		if was, _ := args.ParseSelector(cfg, earlier); was.String() == wanted.String() {
+			return nil
+		}
+	}
 	if may != nil {
 		if err := may(); err != nil {
 			return err
@@ -174,20 +183,38 @@ func (o *setSelector) code(c *codec) {
 	c.String(&o.text)
 }
 
-func (o *setSelector) do(b *Broker, _ changeEnv) error {
+func (o *setSelector) do(b *Broker, env changeEnv) error {
 	q := o.queue
 	if q == nil {
 		return nil
 	}
-	cfg := *q.Config()
-	cfg.Args = slices.Clone(cfg.Args).Without(args.Selector)
-	if o.text != "" {
-		cfg.Args = append(cfg.Args, amqp.Field{Name: args.Selector, Value: o.text})
+	s := q.spec()
+	old, _ := s.Args.Lookup(args.Selector)
+	s.Args = o.apply(s.Args)
+	if s.Past.isZero() {
+		cfg := configOf(o.v.Name, s)
+		q.Reconfigure(cfg, args.Resolve(&cfg, q.Effective().Definition).Settings())
+		b.opt.Changed()
+		return nil
 	}
-	q.redeclared.Store(&cfg)
-	q.SetSoon(args.Resolve(&cfg, q.Effective().Definition).Settings())
-	b.opt.Changed()
+	// Only an alteration makes a selector an earlier selector, which a declaration cannot bring back.
+	s.Past.Arguments = slices.Clone(s.Past.Arguments)
+	for i, earlier := range s.Past.Arguments {
+		if was, _ := earlier.Lookup(args.Selector); reflect.DeepEqual(was, old) {
+			s.Past.Arguments[i] = o.apply(earlier)
+		}
+	}
+	q.revise(env, s)
 	return nil
+}
+
+// apply returns a copy of a subscription's arguments with the new selector.
+func (o *setSelector) apply(table amqp.Table) amqp.Table {
+	table = slices.Clone(table).Without(args.Selector)
+	if o.text != "" {
+		table = append(table, amqp.Field{Name: args.Selector, Value: o.text})
+	}
+	return table
 }
 
 // Rewind rewinds a queue or a partition, which this node must lead: see queue.Queue.Rewind. The user must be allowed to

@@ -164,7 +164,7 @@ func (o *newSuperStream) checkFree() error {
 		return ExistsError{auth.Exchange, o.spec.Name}
 	}
 	for _, p := range o.spec.Partitions {
-		if _, taken := t.Queue(p.Stream); taken {
+		if _, taken := t.Resolve(p.Stream); taken {
 			return ExistsError{auth.Queue, p.Stream}
 		}
 	}

@@ -130,7 +130,7 @@ func (s *Sender) toSubscription(r *route) bool {
 	if r.exchange.Name != "" || s.msg.ExtraKeys != nil {
 		return false
 	}
-	q, ok := s.table.Queue(s.msg.Key)
+	q, ok := s.table.Resolve(s.msg.Key)
 	return ok && q.Subscription
 }
 

@@ -87,18 +87,22 @@ type Queue struct {
 
 	partitioning *partitioning // set for a partitioned queue and its partitions
 
-	target exchange.Queue
+	target exchange.Queue // its first entry in the table: see entry
 	vhost  *VHost
 	number uint64
 	used   atomic.Bool // see QueueSpec
 	policy atomic.Pointer[Effective]
 	stats  atomic.Pointer[stats.Member] // nil until there is something to count
 
-	redeclared    atomic.Pointer[queue.Config] // set once a subscription has got another selector
-	subscriptions atomic.Pointer[[]*Queue]     // of a stream
-	undelivered   atomic.Pointer[undelivered]  // nil until one of its dead letters or delayed messages has failed
-	removal       atomic.Pointer[removal]      // nil unless a client waits for it
+	revision   atomic.Pointer[revision]   // nil unless the queue has a Past
+	conversion atomic.Pointer[conversion] // nil unless the queue is becoming a stream
+	successor  atomic.Pointer[successor]  // nil unless the queue has become a stream
 
+	subscriptions atomic.Pointer[[]*Queue]    // of a stream
+	undelivered   atomic.Pointer[undelivered] // nil until one of its dead letters or delayed messages has failed
+	removal       atomic.Pointer[removal]     // nil unless a client waits for it
+
+	converting   atomic.Bool  // a client of this node is converting the queue
 	Publishers   atomic.Int32 // of the stream protocol, on this node
 	letterFailed atomic.Bool  // the queue could not store the last dead letter or delayed message
 }
@@ -108,18 +112,36 @@ func QueueOf(entry *exchange.Queue) *Queue { return entry.Value.(*Queue) }
 
 // listed returns the Queue of q while q is in the vhost's table, or is a partition of a queue there; else nil.
 func (v *VHost) listed(q *queue.Queue) *Queue {
-	if entry, ok := v.Table().Queue(q.Config().Name); ok {
-		for part := range QueueOf(entry).Parts {
-			if part.Queue == q {
-				return part
-			}
+	name := q.Config().Name // first, because a rename changes the table before the declaration
+	t := v.Table()
+	if entry, ok := t.Queue(name); ok {
+		if part := QueueOf(entry).partWith(q); part != nil {
+			return part
+		}
+	}
+	for entry := range t.Renamed() {
+		if part := QueueOf(entry).partWith(q); part != nil {
+			return part
 		}
 	}
 	return nil
 }
 
+// partWith returns the one of the Parts of q that has the given queue; nil if none has.
+func (q *Queue) partWith(inner *queue.Queue) *Queue {
+	for part := range q.Parts {
+		if part.Queue == inner {
+			return part
+		}
+	}
+	return nil
+}
+
+// Has reports whether q is in the table of v, and v is not deleted.
+func (v *VHost) Has(q *Queue) bool { return v.listed(q.Queue) != nil && v.broker.find(v.Name) == v }
+
 // Name returns the name of q. In a pass over many queues it is cheaper than Config, which lies elsewhere in memory.
-func (q *Queue) Name() string { return q.target.Name }
+func (q *Queue) Name() string { return q.entry().Name }
 
 // VHost returns the vhost of q.
 func (q *Queue) VHost() *VHost { return q.vhost }
@@ -173,13 +195,16 @@ func (v *VHost) replace(env changeEnv, next *exchange.Table, gone []string) {
 
 // errNoQueue returns the error for a queue that does not exist.
 func (v *VHost) errNoQueue(name string) error {
+	if real := v.Table().RealName(name); real != name {
+		return amqp.Errorf(amqp.NotFound, "no queue '%s' in vhost '%s': it was renamed to '%s'", name, v.Name, real)
+	}
 	return amqp.Errorf(amqp.NotFound, "no queue '%s' in vhost '%s'", name, v.Name)
 }
 
-// Queue returns the queue called name. The error is RESOURCE_LOCKED if the queue is exclusive to another connection
-// than o.
+// Queue returns the queue called name, which may be an alias. The error is RESOURCE_LOCKED if the queue is exclusive to
+// another connection than o.
 func (v *VHost) Queue(name string, o Owner) (*Queue, error) {
-	t, ok := v.Table().Queue(name)
+	t, ok := v.Table().Resolve(name)
 	if !ok {
 		return nil, v.errNoQueue(name)
 	}

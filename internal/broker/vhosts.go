@@ -156,6 +156,9 @@ func (v *VHost) end(env changeEnv) {
 		for part := range q.Parts {
 			part.Remove()
 		}
+		if c := q.conversion.Load(); c != nil {
+			c.stream.Remove()
+		}
 		v.emitQueueDeleted(q.Config(), sideEffectOwner(env.by))
 	}
 	v.eachSystemQueue(func(q *Queue) { q.Remove() })

@@ -160,6 +160,11 @@ type Queue struct {
 	Durable    bool   `json:"durable"`
 	AutoDelete bool   `json:"auto_delete"`
 	Arguments  Object `json:"arguments"`
+
+	// These members are Warren's own, for a queue that was changed. RabbitMQ ignores them.
+	Aliases          []string `json:"aliases,omitempty"`
+	FormerNames      []string `json:"former_names,omitempty"`      // the first name first
+	EarlierArguments []Object `json:"earlier_arguments,omitempty"` // with which a declaration still succeeds
 }
 
 // UnmarshalJSON sets Durable if the member is missing, as RabbitMQ does. Files written by hand often omit it.

@@ -2,9 +2,11 @@ package protocol
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/queue"
 )
@@ -211,9 +213,45 @@ func (c *Consumer) Revoke() {
 
 // Cancelled implements queue.Session: the queue has ended the consumer.
 func (d *queueSession) Cancelled(qc *queue.Consumer) {
-	if c := qc.Data.(*Consumer); c.partitioned != nil {
+	c := qc.Data.(*Consumer)
+	stream, offset, resumes := c.queue.Successor()
+	switch {
+	case c.partitioned != nil:
 		c.partitionCancelled()
-	} else {
+	case resumes:
+		d.ch.session.Interrupt(func() { c.resumeOn(stream, offset) })
+	default:
+		c.notifyCancelled()
+	}
+}
+
+// resumeOn replaces a consumer of a converted queue by a consumer of its stream, without telling the client. If the
+// stream refuses the consumer, the client gets a cancellation. The caller is the reader.
+func (c *Consumer) resumeOn(stream *broker.Queue, offset uint64) {
+	ch, old := c.Channel(), &c.inQueue
+	d, s := &ch.Deliveries, ch.session
+	s.Out.Lock()
+	current := !ch.ended && d.consumers.get(c.Tag()) == c
+	s.Out.Unlock()
+	if !current {
+		return
+	}
+	next := &Consumer{Prefix: c.Prefix, queue: stream, stream: true, number: c.number, timeout: c.timeout}
+	next.inQueue = queue.Consumer{
+		Session: old.Session, Data: next, Tag: old.Tag, NoAck: old.NoAck, Prefetch: old.Prefetch,
+		Args: append(slices.Clip(old.Args), amqp.Field{Name: queue.OffsetHeader, Value: int64(offset)}),
+	}
+	d.join(stream)
+	err := s.Access().MayRead(auth.Queue, stream.Name())
+	if err == nil {
+		err = stream.Consume(&next.inQueue, func() {
+			s.Out.Lock()
+			s.memory.Resize(s.memory.Bytes() + next.footprint() - c.footprint())
+			d.consumers.set(old.Tag, next)
+			s.Out.Unlock()
+		})
+	}
+	if err != nil {
 		c.notifyCancelled()
 	}
 }

@@ -145,7 +145,7 @@ func (d *Deliveries) Get(name string, noAck bool) (got bool, err error) {
 // join records that the channel has to leave q when it ends.
 func (d *Deliveries) join(q *broker.Queue) {
 	s := d.ch.session
-	d.joined.add(s.vhost, s.handler, q)
+	d.joined.add(s.vhost, q)
 }
 
 // end forgets the deliveries and the consumers, and returns the consumers. Out is locked.

@@ -10,7 +10,7 @@ func (s *Session) DeclareQueue(spec broker.QueueSpec) (*broker.Queue, queue.Stat
 	q, st, err := s.Access().DeclareQueue(spec)
 	if err == nil && spec.Exclusive {
 		s.Out.Lock()
-		s.exclusive.add(s.vhost, s.handler, q)
+		s.exclusive.add(s.vhost, q)
 		s.Out.Unlock()
 	}
 	return q, st, err

@@ -12,14 +12,14 @@ type queueSet struct {
 
 const queueSetSweep = 64 // minimum of sweepAt
 
-// add puts q, a queue of v that o may use, into the set.
-func (s *queueSet) add(v *broker.VHost, o broker.Owner, q *broker.Queue) {
+// add puts q, a queue of v, into the set.
+func (s *queueSet) add(v *broker.VHost, q *broker.Queue) {
 	s.queues.set(q, true)
 	if s.queues.len() < max(queueSetSweep, s.sweepAt) {
 		return
 	}
 	for q := range s.queues.all {
-		if now, _ := v.Queue(q.Config().Name, o); now != q {
+		if !v.Has(q) {
 			s.queues.delete(q)
 		}
 	}

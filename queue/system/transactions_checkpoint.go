@@ -89,8 +89,10 @@ func readCheckpoint(record *amqp.Cursor, part []byte) checkpoint {
 	r := amqp.Cursor{Rest: part}
 	c := checkpoint{readPosition(&r), map[uint64]position{}}
 	for len(r.Rest) > 0 && !r.Bad {
-		name := r.Uvarint()
-		c.behind[name] = readPosition(&r)
+		name, first := r.Uvarint(), readPosition(&r)
+		if other, twice := c.behind[name]; !twice || first.before(other) { // see nameDigest
+			c.behind[name] = first
+		}
 	}
 	record.Bad = record.Bad || r.Bad
 	return c
@@ -102,9 +104,11 @@ func (c *checkpoint) has(q *queue.Queue, at position) bool {
 	return !c.front.before(at) && (!behind || at.before(first))
 }
 
-// nameDigest identifies a queue of the vhost on all nodes.
+// nameDigest identifies a queue of the vhost on all nodes. A rename does not change the digest, so a renamed queue may
+// share its digest with a newer queue. The queue that is further behind then counts for both.
 func nameDigest(q *queue.Queue) uint64 {
-	d := dedup.DigestOf([]byte(q.Config().Name))
+	cfg := q.Config()
+	d := dedup.DigestOf([]byte(cmp.Or(cfg.FirstName, cfg.Name)))
 	switch q.Engine().(type) {
 	case *exchange, *transactions, *delayed: // named after an exchange, and an ordinary queue may have the same name
 		return d.Hi

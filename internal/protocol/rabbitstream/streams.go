@@ -21,7 +21,7 @@ import (
 
 // find returns the stream with a name; nil if there is none, or if the queue has another type.
 func (c *conn) find(name string) *broker.Queue {
-	if t, ok := c.Access().VHost.Table().Queue(name); ok && broker.QueueOf(t).IsStream() {
+	if t, ok := c.Access().VHost.Table().Resolve(name); ok && broker.QueueOf(t).IsStream() {
 		return broker.QueueOf(t)
 	}
 	return nil
@@ -88,7 +88,7 @@ func (c *conn) create(cmd *wire.Command) {
 		c.respond(cmd, wire.PreconditionFailed)
 		return
 	}
-	_, existed := c.Access().VHost.Table().Queue(name)
+	_, existed := c.Access().VHost.Table().Resolve(name)
 	_, _, err := c.Access().DeclareQueue(broker.QueueSpec{Name: name, Durable: true, Args: args})
 	code := c.explain("stream not created", err)
 	if existed && (code == wire.OK || code == wire.StreamNotAvailable) {

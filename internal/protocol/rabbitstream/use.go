@@ -122,7 +122,7 @@ func (u *use) awaitsConfirms() bool {
 // must precede the responses to later commands.
 func (c *conn) evictDeleted() {
 	for q, u := range c.uses {
-		if c.find(q.Config().Name) != q {
+		if !q.VHost().Has(q) {
 			u.evict()
 		}
 	}

@@ -1,0 +1,274 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/args"
+	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/queue"
+)
+
+// An Alteration is a request to change a running queue. The zero Alteration changes nothing.
+type Alteration struct {
+	Arguments amqp.Table // to set; a nil Value removes the argument. The other arguments stay
+	Type      string     // classic, quorum or stream; "": as before
+	Name      string     // "": as before
+	NoAlias   bool       // the old name becomes free
+
+	DryRun          bool // only report
+	DropMessages    bool // allow a change with Report.MessagesDropped
+	CancelConsumers bool // allow a change with Report.Consumers
+
+	// Consumers are the results of Queue.LocalConsumers on all nodes.
+	Consumers []ConsumerUse
+}
+
+// A RefusedAlteration is the error for a valid Alteration that would do harm, and lacks the flag that allows the harm.
+type RefusedAlteration struct {
+	Reason string // a clause without a full stop
+	Flag   string // FlagDropMessages or FlagCancelConsumers
+}
+
+// The flags of a RefusedAlteration, as the management API spells them.
+const (
+	FlagDropMessages    = "drop_messages"
+	FlagCancelConsumers = "cancel_consumers"
+)
+
+// Error returns the reason and the flag.
+func (e *RefusedAlteration) Error() string { return e.Reason + "; " + e.Flag + " allows that" }
+
+// AlterQueue changes the queue called name, which is no alias. Messages, their order, bindings, consumers and
+// unacknowledged deliveries stay, and publishers see no error. AlterQueue returns when all nodes use the new definition
+// and the messages are in the order of their priorities. It does not wait for new mirrors.
+//
+// Any node may change a queue, but only the queue's leader may convert the queue to a stream. Such a conversion copies
+// the messages, and may take minutes. The end of ctx cancels it.
+//
+// After an error nothing has changed, unless the cluster has failed to answer. The error is one of these:
+//
+//   - a *RefusedAlteration, never in a dry run. The Report is valid then.
+//   - an ExistsError for a name that is taken.
+//   - an *amqp.Error: PRECONDITION_FAILED for an invalid request, RESOURCE_LOCKED for a queue that is exclusive or is
+//     being changed, RESOURCE_ERROR for a conversion that has failed, and the errors of a declaration.
+func (a Access) AlterQueue(ctx context.Context, name string, x *Alteration) (*Report, error) {
+	v := a.VHost
+	if err := cmp.Or(a.MayConfigure(auth.Queue, name), v.broker.gate.Require(versions.QueueChanges)); err != nil {
+		return nil, err
+	}
+	entry, ok := v.Table().Queue(name)
+	if !ok {
+		return nil, v.errNoQueue(name)
+	}
+	q := QueueOf(entry)
+	edit := queueEdit{v: v, queue: q, from: q.spec()}
+	next, err := edit.prepare(x)
+	if err == nil {
+		err = a.mayAlter(q, &next)
+	}
+	if err != nil {
+		return nil, err
+	}
+	r, err := a.report(q, &next, edit.to.Past, x.Consumers)
+	if err != nil || x.DryRun || sameSpec(edit.from, edit.to) {
+		return r, err
+	}
+	if err := r.refusal(x); err != nil {
+		return r, err
+	}
+	if next.Type == queue.Stream && !q.IsStream() {
+		return r, conversionError(q, a.convertToStream(ctx, edit, x.CancelConsumers))
+	}
+	if _, err := propose(v.broker, &alterQueue{edit}, a.actor()); err != nil {
+		return r, err
+	}
+	q.awaitSorted(ctx)
+	return r, nil
+}
+
+// conversionError returns the client's error for a result of convertToStream.
+func conversionError(q *Queue, err error) error {
+	if stream, _, _ := q.Successor(); stream != nil {
+		return nil
+	}
+	if _, taken := errors.AsType[ExistsError](err); taken || code(err) != 0 {
+		return err
+	}
+	return amqp.Errorf(amqp.ResourceError, "%s was not converted, and is as before: %v", q.Config(), err)
+}
+
+// prepare sets o.to for an alteration, and returns the new declaration. The error is for the client.
+func (o *queueEdit) prepare(x *Alteration) (next queue.Config, err error) {
+	v, q, cfg := o.v, o.queue, o.queue.Config()
+	if q.owner != nil {
+		return next, amqp.Errorf(amqp.ResourceLocked, "%s is exclusive, and ends with its connection", cfg)
+	}
+	if q.conversion.Load() != nil {
+		return next, q.errConverting()
+	}
+	changes := x.Arguments
+	if x.Type != "" {
+		if typ, given := changes.Lookup("x-queue-type"); given && typ != any(x.Type) {
+			return next, args.Invalid(cfg, "x-queue-type", "it contradicts the type "+x.Type)
+		}
+		if x.Type != cfg.Type.String() {
+			changes = args.With(changes, "x-queue-type", x.Type)
+		}
+	}
+	o.to = o.from
+	o.to.Name = cmp.Or(x.Name, o.from.Name)
+	o.to.Args, err = args.Alter(cfg, changes)
+	if err != nil {
+		return next, err
+	}
+	o.to.Past = o.from.Past.after(&o.from, &o.to, !x.NoAlias)
+	next, err = v.configure(o.to)
+	if _, selects := changes.Lookup(args.Selector); err == nil && selects {
+		err = args.CheckSelectorAllowed(&next)
+	}
+	if err == nil && o.to.Partitioned {
+		err = args.CheckPartitions(&next)
+	}
+	if err != nil {
+		return next, err
+	}
+	return next, cmp.Or(
+		o.to.Args.CheckArguments(),
+		v.broker.requireFeatures(changes),
+		o.checkName(),
+		o.checkType(next.Type),
+		fits(func(c *codec) { c.queueSpec(&o.to) }),
+		v.config.Load().checkQueue(next.Name, kind(&next), policy.NewBudget(nameSteps)),
+		o.checkRoom(&next),
+	)
+}
+
+// checkRoom returns an error if the vhost has no memory for the growth of the definition.
+func (o *queueEdit) checkRoom(next *queue.Config) error {
+	if growth := queueFootprint(next) + o.to.Past.footprint() - o.queue.entry().Footprint; growth > 0 {
+		return o.v.roomFor(growth, "queue")
+	}
+	return nil
+}
+
+// nameMax is the length of a shortstr, in bytes. Spec: 4.2.5.3.
+const nameMax = 255
+
+// checkName returns an error if the queue cannot have its new name.
+func (o *queueEdit) checkName() error {
+	name, t := o.to.Name, o.v.Table()
+	invalid := func(why string) error {
+		return amqp.Errorf(amqp.PreconditionFailed, "cannot rename %s: %s", o.queue.Config(), why)
+	}
+	switch {
+	case name == o.from.Name:
+		return nil
+	case len(name) > nameMax:
+		return invalid(fmt.Sprintf("a name has at most %d bytes", nameMax))
+	case name != StripName(name):
+		return invalid("a name has no line breaks")
+	case IsReservedName(name):
+		return invalid("the prefix 'amq.' is reserved")
+	case len(o.to.Past.Aliases) > aliasesMax:
+		return invalid(fmt.Sprintf("it has %d aliases already; delete one with mqctl delete_queue_alias", aliasesMax))
+	}
+	for b := range t.BindingsToQueue(o.from.Name) {
+		if x, ok := t.Exchange(b.Source); ok && x.IsSuperStream() && o.queue.IsStream() {
+			return invalid(fmt.Sprintf("clients of the super stream '%s' know their partitions by name", x.Name))
+		}
+	}
+	return checkNamesFree(t, &o.to, o.queue)
+}
+
+// checkType returns an error if the queue cannot get a type.
+func (o *queueEdit) checkType(to queue.Type) error {
+	cfg := o.queue.Config()
+	invalid := func(why string) error {
+		return amqp.Errorf(amqp.PreconditionFailed, "cannot convert %s to the type %s: %s", cfg, to, why)
+	}
+	switch {
+	case to == cfg.Type:
+	case cfg.Type == queue.Stream:
+		return invalid("declare a subscription of the stream instead, with x-subscribe")
+	case to == queue.Stream && o.v.broker.opt.Messages == nil:
+		return invalid("a stream needs a message log")
+	case to == queue.Stream:
+		t := o.v.Table()
+		for b := range t.BindingsToQueue(cfg.Name) {
+			if x, ok := t.Exchange(b.Source); ok && x.IsSuperStream() {
+				return invalid(fmt.Sprintf("it would become a partition of the super stream '%s'", x.Name))
+			}
+		}
+	}
+	return nil
+}
+
+// mayAlter returns an error unless the user may give q the declaration next. No change lets a user do more with the
+// queue's messages than before: a new name may match other permissions, and dead letters leave the queue.
+func (a Access) mayAlter(q *Queue, next *queue.Config) error {
+	cfg := q.Config()
+	now, then := q.resolved().Settings(), q.resolveAs(next).Settings()
+	var errs []error
+	if next.Name != cfg.Name {
+		errs = append(errs, a.check(auth.Configure, auth.Queue, next.Name), a.MayRead(auth.Queue, cfg.Name))
+		if a.check(auth.Write, auth.Queue, next.Name) == nil {
+			errs = append(errs, a.MayWrite(auth.Queue, cfg.Name))
+		}
+	}
+	if then.DeadLetter {
+		errs = append(errs, a.MayRead(auth.Queue, cfg.Name))
+		if !now.DeadLetter || now.DLX != then.DLX || now.DLKey != then.DLKey || now.HasDLKey != then.HasDLKey {
+			errs = append(errs, a.MayWrite(auth.Exchange, then.DLX))
+		}
+	}
+	return cmp.Or(append(errs, a.maySubscribe(next.Args))...)
+}
+
+// resolveAs returns the effective values that q would have with another declaration.
+func (q *Queue) resolveAs(cfg *queue.Config) args.Resolved {
+	return args.Resolve(cfg, q.vhost.config.Load().effective(cfg.Name, kind(cfg)).Definition)
+}
+
+// refusal returns a *RefusedAlteration if x lacks a flag for the harm in r.
+func (r *Report) refusal(x *Alteration) error {
+	if r.MessagesDropped > 0 && !x.DropMessages {
+		return &RefusedAlteration{"the change would drop " + r.DropReason, FlagDropMessages}
+	}
+	if len(r.Consumers) == 0 || x.CancelConsumers {
+		return nil
+	}
+	const namedMax = 10
+	var named []string
+	for _, c := range r.Consumers[:min(len(r.Consumers), namedMax)] {
+		named = append(named, fmt.Sprintf("'%s' on %s (%s)", c.Tag, c.Connection, c.Reason))
+	}
+	if more := len(r.Consumers) - namedMax; more > 0 {
+		named = append(named, fmt.Sprintf("%d more", more))
+	}
+	return &RefusedAlteration{"the change would cancel consumers: " + strings.Join(named, ", "), FlagCancelConsumers}
+}
+
+// sortingPoll is the time between two questions to a queue that sorts its messages.
+const sortingPoll = 10 * time.Millisecond
+
+// awaitSorted waits until the leaders of q have applied its declaration, or have failed. The next leader begins with
+// the new declaration.
+func (q *Queue) awaitSorted(ctx context.Context) {
+	parts := slices.Collect(q.Parts)
+	for len(parts) > 0 && ctx.Err() == nil {
+		if st, _ := parts[0].Stats(); st.Sorting {
+			time.Sleep(sortingPoll)
+		} else {
+			parts = parts[1:]
+		}
+	}
+}

@@ -1,0 +1,370 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker/args"
+	"github.com/warrenmq/warren/internal/broker/dispatch"
+	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A queue becomes a stream in three steps. The queue's leader directs them.
+//
+//	beginConversion    creates the stream, with its mirrors. The stream is not in the table, so no client can reach it.
+//	the copy           The leader publishes the queue's messages to the stream: see queue.Export.
+//	commitConversion   replaces the queue by the stream. Or abortConversion deletes the stream.
+//
+// The queue has all its messages until the commit. The commit fails if the queue's epoch has changed since the
+// beginning, because another leader may have confirmed messages that the copy lacks. The leader holds new publishes
+// from its last read until it has applied the commit or the abort. The start or the failure of that node aborts too.
+
+// A conversion is a queue's unfinished conversion to a stream. It is immutable.
+type conversion struct {
+	conversionRecord
+	stream *Queue
+}
+
+// A conversionRecord is the definition of a conversion.
+type conversionRecord struct {
+	spec   QueueSpec // of the stream
+	number uint64    // likewise
+	node   uint64    // the mirror.NodeID that leads the queue; 0 on a single node
+	epoch  uint64    // the queue's mirror.Epoch at the beginning
+}
+
+func (r *conversionRecord) code(c *codec) {
+	c.queueSpec(&r.spec)
+	c.Number(&r.number)
+	c.Number(&r.node)
+	c.Number(&r.epoch)
+}
+
+// record returns c for a snapshot. c may be nil.
+func (c *conversion) record() *conversionRecord {
+	if c == nil {
+		return nil
+	}
+	return new(c.conversionRecord)
+}
+
+// openConversion creates the stream of a conversion of q.
+func (q *Queue) openConversion(r *conversionRecord) *conversion {
+	cfg := configOf(q.vhost.Name, r.spec)
+	stream := q.vhost.allocateQueue(&cfg, r.spec.Past, nil, r.number, nil)
+	stream.openEngine(&cfg)
+	c := &conversion{*r, stream}
+	q.conversion.Store(c)
+	return c
+}
+
+func (q *Queue) errConverting() error {
+	return amqp.Errorf(amqp.ResourceLocked, "%s is being converted to a stream", q.Config())
+}
+
+// Successor returns the stream that has replaced q, and the offset at which the consumer of q goes on. stream is nil
+// unless q was converted. resumes is false if the consumers of q are to be cancelled.
+func (q *Queue) Successor() (stream *Queue, offset uint64, resumes bool) {
+	if s := q.successor.Load(); s != nil {
+		return s.stream, s.offset, s.resumes
+	}
+	return nil, 0, false
+}
+
+// A successor is the result of Queue.Successor.
+type successor struct {
+	stream  *Queue
+	offset  uint64
+	resumes bool
+}
+
+// beginConversion is the change that begins a conversion.
+type beginConversion struct {
+	queueEdit
+	begun *conversion
+}
+
+func (o *beginConversion) do(b *Broker, env changeEnv) error {
+	r := &conversionRecord{spec: o.to, number: b.nextNumber(), node: uint64(env.node)}
+	if err := o.check(); err != nil {
+		return err
+	}
+	q := o.queue
+	if q.conversion.Load() != nil {
+		return q.errConverting()
+	}
+	if p := env.placement; p != nil {
+		d := p.Decision(mirror.GroupID(q.number))
+		if d == nil || d.Leader.Node != env.node {
+			return errLeaderMoved
+		}
+		r.epoch = uint64(d.Epoch)
+	}
+	o.begun = q.openConversion(r)
+	stream := o.begun.stream
+	b.register(stream)
+	if p := env.placement; p != nil {
+		p.Create(mirror.GroupID(stream.number), stream.mirrorPolicy(p.Named), env.node)
+	}
+	return nil
+}
+
+var errLeaderMoved = errors.New("the queue has changed its leader")
+
+// A conversionRef identifies a conversion in a change.
+type conversionRef struct {
+	v      *VHost
+	queue  *Queue
+	stream uint64 // its number; 0 stands for any conversion that the proposing node has begun
+}
+
+func (o *conversionRef) code(c *codec) {
+	c.existing(&o.v, &o.queue)
+	c.Number(&o.stream)
+}
+
+// find returns the conversion; nil if it has ended.
+func (o *conversionRef) find(env changeEnv) *conversion {
+	if o.queue == nil {
+		return nil
+	}
+	c := o.queue.conversion.Load()
+	if c == nil || c.stream.number != o.stream && (o.stream != 0 || c.node != uint64(env.node)) {
+		return nil
+	}
+	return c
+}
+
+// abortConversion is the change that cancels a conversion, unless it has ended.
+type abortConversion struct{ conversionRef }
+
+func (o *abortConversion) do(_ *Broker, env changeEnv) error {
+	if o.find(env) != nil {
+		o.queue.abortConversion(env)
+	}
+	return nil
+}
+
+// abortConversion deletes the stream of the conversion of q, if there is one.
+func (q *Queue) abortConversion(env changeEnv) {
+	c := q.conversion.Swap(nil)
+	if c == nil {
+		return
+	}
+	c.stream.releaseIDs()
+	env.remove(c.stream)
+	if q.vhost.broker.serving { // in a cluster env.remove ends the stream
+		c.stream.Remove()
+	}
+}
+
+// commitConversion is the change that replaces a queue by the stream of its conversion.
+type commitConversion struct {
+	conversionRef
+	offset  uint64 // see Queue.Successor, as for resumes
+	resumes bool
+}
+
+func (o *commitConversion) code(c *codec) {
+	o.conversionRef.code(c)
+	c.Number(&o.offset)
+	c.Flags(&o.resumes)
+}
+
+func (o *commitConversion) do(b *Broker, env changeEnv) error {
+	c := o.find(env)
+	if c == nil {
+		return errors.New("the queue was deleted, or this node was cut off from its cluster")
+	}
+	v, q, stream := o.v, o.queue, c.stream
+	if p := env.placement; p != nil {
+		if d := p.Decision(mirror.GroupID(q.number)); d == nil || uint64(d.Epoch) != c.epoch {
+			return errLeaderMoved
+		}
+	}
+	if err := checkNamesFree(v.Table(), &c.spec, q); err != nil {
+		return err
+	}
+	by := stream.currentPolicies() // applyPolicies has passed the stream over
+	stream.policy.Store(by)
+	stream.SetSoon(args.Resolve(stream.Config(), by.Definition).Settings())
+	q.conversion.Store(nil)
+	q.successor.Store(&successor{stream, o.offset, o.resumes})
+	// The held publishes reach the stream before any client can find the stream in the table. The wait is short: no
+	// node is recovering the queue, because the epoch is old.
+	q.ReplaceBy(stream.Queue)
+	v.table.Store(v.Table().ReplaceQueue(q.Name(), stream.entry()))
+	q.leaveStatistics()
+	q.releaseIDs()
+	env.unplace(q)
+	q.leftTable()
+	stream.joinStatistics()
+	stream.active()
+	if stream.Name() != q.Name() {
+		b.reviewRightsIn(v)
+	}
+	v.emitQueueAltered(q.Name(), stream.Config(), env.by)
+	return nil
+}
+
+// abortConversionsOf aborts the conversions that a node has begun, and those from before the cluster was founded.
+func (b *Broker) abortConversionsOf(n mirror.NodeID, env changeEnv) {
+	for _, q := range b.queuesWhere(func(q *Queue) bool { return q.conversion.Load() != nil }) {
+		if c := q.conversion.Load(); c.node == uint64(n) || c.node == 0 {
+			q.abortConversion(env)
+		}
+	}
+}
+
+// abortStandaloneConversions aborts the conversions that the start of a single node has found. It waits for no disk: a
+// later start would abort them again.
+func (b *Broker) abortStandaloneConversions() {
+	for _, v := range b.VHosts() {
+		for entry := range v.Table().Queues() {
+			if q := QueueOf(entry); q.conversion.Load() != nil {
+				propose(b, &abortConversion{conversionRef{v: v, queue: q}}, remoteOwner{}) // never fails
+			}
+		}
+	}
+}
+
+// convertToStream replaces a queue that this node leads by a stream with its messages. After an error the queue is as
+// before, unless the cluster has committed the change without answering. With cancelConsumers the queue may have
+// several consumers.
+func (a Access) convertToStream(ctx context.Context, edit queueEdit, cancelConsumers bool) error {
+	v, b, q := a.VHost, a.VHost.broker, edit.queue
+	if !q.converting.CompareAndSwap(false, true) { // or the abort below could end the conversion of another request
+		return q.errConverting()
+	}
+	if !b.logState.beginTask() {
+		return errors.New("the node stops")
+	}
+	defer b.logState.tasks.Done()
+	ctx, cancel := b.logState.untilStop(ctx)
+	defer cancel()
+	var export *queue.Export
+	end := func() error { // the abort decides a commit whose outcome is unknown
+		if stream, _, _ := q.Successor(); stream == nil {
+			if _, err := propose(b, &abortConversion{conversionRef{v: v, queue: q}}, nil); err != nil && v.Has(q) {
+				return err
+			}
+		}
+		if export != nil {
+			export.End()
+		}
+		q.converting.Store(false)
+		return nil
+	}
+	defer func() {
+		if end() != nil {
+			b.retryLater(end)
+		}
+	}()
+	begin, err := propose(b, &beginConversion{queueEdit: edit}, a.actor())
+	if err != nil {
+		return err
+	}
+	export, err = q.BeginExport(ctx)
+	if err != nil {
+		return err
+	}
+	stream := begin.begun.stream
+	if err := (copier{export, stream}).copyAll(ctx); err != nil {
+		return err
+	}
+	consumers, skip, err := export.Consumers()
+	if err != nil {
+		return err
+	}
+	if consumers > 1 && !cancelConsumers {
+		return errors.New("a second consumer has started meanwhile")
+	}
+	commit := &commitConversion{conversionRef{v, q, stream.number}, uint64(skip), consumers <= 1}
+	_, err = propose(b, commit, a.actor())
+	return err
+}
+
+// A copier publishes the messages of an export to a stream.
+type copier struct {
+	from *queue.Export
+	to   *Queue
+}
+
+// The copy has caught up when a round takes less than shortRound. If the publishers are about as fast as the copy, the
+// last round begins after roundsMax rounds.
+const (
+	shortRound = 50 * time.Millisecond
+	roundsMax  = 16
+)
+
+// confirmTimeout limits the wait for the stream. A stream without a leader lets publishes wait without a limit.
+const confirmTimeout = 20 * time.Second
+
+// copyAll copies all messages, and leaves the export frozen.
+func (c copier) copyAll(ctx context.Context) error {
+	if err := c.copy(ctx, c.from.Delivered); err != nil {
+		return err
+	}
+	for range roundsMax {
+		begun := time.Now()
+		if err := c.copyRound(ctx); err != nil {
+			return err
+		}
+		if time.Since(begun) < shortRound {
+			break
+		}
+	}
+	if err := c.from.Freeze(ctx); err != nil {
+		return err
+	}
+	return c.copyRound(ctx)
+}
+
+// copyRound copies the messages that the queue has accepted so far.
+func (c copier) copyRound(ctx context.Context) error {
+	newest, err := c.from.Newest()
+	if err != nil {
+		return err
+	}
+	return c.copy(ctx, func() ([]*amqp.Message, bool, error) { return c.from.Read(newest) })
+}
+
+// copy publishes the results of read until it is done. It waits for the confirms of each result.
+func (c copier) copy(ctx context.Context, read func() ([]*amqp.Message, bool, error)) error {
+	for {
+		messages, done, err := read()
+		if err == nil {
+			err = c.publish(ctx, messages)
+		}
+		if done || err != nil {
+			return err
+		}
+	}
+}
+
+// publish publishes and releases messages.
+func (c copier) publish(ctx context.Context, messages []*amqp.Message) error {
+	waiting, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	batch := dispatch.New(len(messages))
+	for i, m := range messages {
+		batch.AddMove(c.to.Queue, i, m, nil)
+	}
+	results := batch.Run(waiting)
+	for _, m := range messages {
+		m.Release(1)
+	}
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case slices.ContainsFunc(results, dispatch.Result.Failed):
+		return errors.New("the stream could not store the messages")
+	case c.to.vhost.broker.Alarms.Resources().DiskAlarm:
+		return errors.New("the node is low on disk")
+	}
+	return nil
+}
