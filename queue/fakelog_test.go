@@ -3,6 +3,7 @@ package queue
 import (
 	"testing"
 
+	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/internal/fakelog"
 )
 
@@ -12,7 +13,27 @@ type fakeLog struct{ *fakelog.Log }
 func newFakeLog(t *testing.T) *fakeLog { return &fakeLog{fakelog.New(t)} }
 
 func (l *fakeLog) storage() Storage {
-	return Storage{Cache: &Cache{Limit: 1 << 20}, Open: func() Log { return l }}
+	return Storage{Cache: &Cache{Limit: 1 << 20}, Open: func() Log { return listedLog{l} }}
+}
+
+// A listedLog is a fakeLog that is a ListedLog.
+type listedLog struct{ *fakeLog }
+
+func (l listedLog) Live() (live []store.Range) {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	for _, m := range l.Log.Live {
+		live = append(live, store.Range{From: m.Seq, To: m.Seq})
+	}
+	return live
+}
+
+func (l listedLog) Deliveries(yield func(seq uint64, deliveries uint32)) {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	for seq, n := range l.Log.Deliveries {
+		yield(seq, n)
+	}
 }
 
 // again returns a storage that recovers the messages of l.

@@ -85,6 +85,7 @@ type model struct {
 	sessions  [3]modelSession
 	consumers []*Consumer // in order of registration
 	confirmed map[uint64]bool
+	resorted  bool // the priorities have changed, so the count of persistent messages is an estimate
 
 	mu sync.Mutex // held when a queue calls: there may be two, each with its runner
 
@@ -311,6 +312,9 @@ func (m *model) step() {
 			msg.where = gone
 		}
 		m.ready, m.later = nil, nil
+	case m.pick(2) == 0:
+		m.op, m.strict = "reconfigure", false
+		m.reconfigure()
 	default:
 		m.op = "set"
 		m.set = m.settings()
@@ -319,6 +323,23 @@ func (m *model) step() {
 	}
 	m.settleDown()
 	m.check()
+}
+
+// reconfigure changes the priorities and the single active consumer.
+func (m *model) reconfigure() {
+	cfg := *m.q.Config()
+	cfg.MaxPriority, cfg.SingleActive = uint8(m.pick(3)*m.pick(6)), m.pick(4) == 0
+	m.resorted = m.resorted || cfg.MaxPriority != m.q.Config().MaxPriority
+	// A consumer that stops being passive would get the messages in their old order, so that change comes second.
+	sorted := cfg
+	sorted.SingleActive = m.q.Config().SingleActive
+	for _, cfg := range []Config{sorted, cfg} {
+		m.q.Reconfigure(cfg, m.set)
+		if m.served != m.q {
+			m.served.Reconfigure(cfg, m.set)
+		}
+		m.settleDown()
+	}
 }
 
 // settleDown answers the log's reads and resumes sessions until nothing more happens.
@@ -688,6 +709,9 @@ func (m *model) count(ready []*modelMessage) {
 	}
 	st, ok := m.q.Stats()
 	unacked := len(m.unacked) + len(m.later)
+	if m.resorted {
+		persistent = share{st.Persistent, st.PersistentBytes}
+	}
 	if !ok || st.Ready != len(ready) || st.ReadyBytes != readyBytes ||
 		st.Unacked != unacked || st.UnackedBytes != unackedBytes || st.Waiting != len(m.later) ||
 		st.Persistent != persistent.n || st.PersistentBytes != persistent.bytes || st.Consumers != len(m.consumers) {

@@ -212,9 +212,12 @@ func (s *pickSim) settled(acked bool) pickPlace {
 	return isGone
 }
 
+// level returns the effective priority of a message.
+func (s *pickSim) level(m *pickMessage) int { return min(m.priority, int(s.cfg.MaxPriority)) }
+
 // before reports whether message a has to be delivered before b, if a consumer selects both.
 func (s *pickSim) before(a, b int) bool {
-	x, y := s.messages[a].priority, s.messages[b].priority
+	x, y := s.level(&s.messages[a]), s.level(&s.messages[b])
 	return x > y || x == y && a < b
 }
 
@@ -229,7 +232,7 @@ func (s *pickSim) barrier(n int, c *pickClient) int {
 		switch {
 		case i == n || o.key != m.key:
 		case o.place == isOut && (o.holder != c || s.set.Group.InFlight == 1),
-			(o.place == isReady || o.place == isRetrying) && i < n && o.priority == m.priority:
+			(o.place == isReady || o.place == isRetrying) && i < n && s.level(o) == s.level(m):
 			return i
 		}
 	}
@@ -343,7 +346,7 @@ func (s *pickSim) publish() {
 	for range 1 + s.rnd.IntN(30) {
 		n := len(s.messages)
 		m := pickMessage{colour: s.rnd.IntN(4), key: s.rnd.IntN(12)}
-		m.priority = s.rnd.IntN(int(s.cfg.MaxPriority) + 1)
+		m.priority = s.rnd.IntN(4)
 		p := amqp.Properties{Flags: amqp.FlagHeaders | amqp.FlagDeliveryMode | amqp.FlagPriority, DeliveryMode: 2}
 		p.Priority, p.Headers = uint8(m.priority), amqp.Table{{Name: "colour", Value: int64(m.colour)}}
 		if s.set.KeepAcked > 0 && s.rnd.IntN(2) == 0 {
@@ -533,6 +536,13 @@ func (s *pickSim) regroup() {
 	}
 }
 
+// reprioritize changes x-max-priority, while reads may be in flight.
+func (s *pickSim) reprioritize() {
+	s.cfg.MaxPriority = uint8(s.rnd.IntN(2) * s.rnd.IntN(4))
+	s.q.Reconfigure(s.cfg, s.set)
+	s.racing = true
+}
+
 func (s *pickSim) purge() {
 	s.rest() // a subscription may not have seen the last messages
 	for i := range s.messages {
@@ -596,6 +606,9 @@ func (s *pickSim) step() string {
 	case n == 89 && !s.set.Retry.Failed: // the keys of messages that wait for a retry would be unknown
 		s.regroup()
 		return "regroup"
+	case n >= 97 && s.cfg.Subscribed == nil:
+		s.reprioritize()
+		return "reprioritize"
 	}
 	time.Sleep(time.Duration(s.rnd.IntN(int(3 * time.Millisecond))))
 	return "wait"

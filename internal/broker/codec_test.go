@@ -26,6 +26,13 @@ func samples(v *VHost) []change {
 	topic := auth.TopicPermissionEntry{
 		User: "u", Vhost: "/", Exchange: "x", TopicPermission: auth.TopicPermission{Write: "a"},
 	}
+	edit := queueEdit{
+		v: v, queue: &Queue{target: exchange.Queue{Name: "q"}, number: 300}, from: QueueSpec{Name: "q", Args: args},
+		to: QueueSpec{
+			Name: "r", Past: Past{exchange.Names{Former: []string{"q"}, Aliases: []string{"q"}}, []amqp.Table{args}},
+			conversion: &conversionRecord{QueueSpec{Name: "r"}, 301, 2, 3},
+		},
+	}
 	return []change{
 		&importSnapshot{snapshot{
 			next: 9, users: []auth.Entry{user, permission, topic},
@@ -70,6 +77,10 @@ func samples(v *VHost) []change {
 			7, []uploadedLog{{8, "a@host"}, {9, "a@host"}},
 		},
 		&endRestore{7},
+		&alterQueue{edit},
+		&beginConversion{queueEdit: edit},
+		&commitConversion{conversionRef{v, edit.queue, 301}, 5, true},
+		&abortConversion{conversionRef{v, edit.queue, 301}},
 	}
 }
 
