@@ -97,7 +97,7 @@ func (a Access) AlterQueue(ctx context.Context, name string, x *Alteration) (*Re
 
 // conversionError returns the client's error for a result of convertToStream.
 func conversionError(q *Queue, err error) error {
-	if stream, _, _ := q.Successor(); stream != nil {
+	if stream, _, _ := q.Successor(); stream != nil || err == nil {
 		return nil
 	}
 	if _, taken := errors.AsType[ExistsError](err); taken || code(err) != 0 {

@@ -80,7 +80,7 @@ func samples(v *VHost) []change {
 		&alterQueue{edit},
 		&beginConversion{queueEdit: edit},
 		&commitConversion{conversionRef{v, edit.queue, 301}, 5, true},
-		&abortConversion{conversionRef{v, edit.queue, 301}},
+		&abortConversion{conversionRef: conversionRef{v, edit.queue, 301}},
 	}
 }
 

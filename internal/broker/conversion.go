@@ -140,7 +140,12 @@ func (o *conversionRef) find(env changeEnv) *conversion {
 }
 
 // abortConversion is the change that cancels a conversion, unless it has ended.
-type abortConversion struct{ conversionRef }
+type abortConversion struct {
+	conversionRef
+	// lazy means that a single node need not wait for the disk, because the next start would abort too. That is false
+	// after a failed commit: the entry may have reached the disk all the same.
+	lazy bool
+}
 
 func (o *abortConversion) do(_ *Broker, env changeEnv) error {
 	if o.find(env) != nil {
@@ -220,13 +225,12 @@ func (b *Broker) abortConversionsOf(n mirror.NodeID, env changeEnv) {
 	}
 }
 
-// abortStandaloneConversions aborts the conversions that the start of a single node has found. It waits for no disk: a
-// later start would abort them again.
+// abortStandaloneConversions aborts the conversions that the start of a single node has found.
 func (b *Broker) abortStandaloneConversions() {
 	for _, v := range b.VHosts() {
 		for entry := range v.Table().Queues() {
 			if q := QueueOf(entry); q.conversion.Load() != nil {
-				propose(b, &abortConversion{conversionRef{v: v, queue: q}}, remoteOwner{}) // never fails
+				propose(b, &abortConversion{conversionRef{v: v, queue: q}, true}, remoteOwner{}) // never fails
 			}
 		}
 	}
@@ -247,9 +251,10 @@ func (a Access) convertToStream(ctx context.Context, edit queueEdit, cancelConsu
 	ctx, cancel := b.logState.untilStop(ctx)
 	defer cancel()
 	var export *queue.Export
+	abort := &abortConversion{conversionRef{v: v, queue: q}, true}
 	end := func() error { // the abort decides a commit whose outcome is unknown
 		if stream, _, _ := q.Successor(); stream == nil {
-			if _, err := propose(b, &abortConversion{conversionRef{v: v, queue: q}}, nil); err != nil && v.Has(q) {
+			if _, err := propose(b, abort, nil); err != nil && v.Has(q) {
 				return err
 			}
 		}
@@ -284,6 +289,7 @@ func (a Access) convertToStream(ctx context.Context, edit queueEdit, cancelConsu
 		return errors.New("a second consumer has started meanwhile")
 	}
 	commit := &commitConversion{conversionRef{v, q, stream.number}, uint64(skip), consumers <= 1}
+	abort.lazy = false
 	_, err = propose(b, commit, a.actor())
 	return err
 }

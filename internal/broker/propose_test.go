@@ -231,7 +231,11 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 		return err
 	}
 	nothing := func() error { return nil }
-	switch r.IntN(26) {
+	switch r.IntN(32) {
+	case 26, 27, 28, 29, 30, 31:
+		if q, e := v.Queue(name("q"), nil); e == nil {
+			err = q.anyChange(r, name("q"))
+		}
 	case 0, 1, 2, 3:
 		s := QueueSpec{
 			Name: name("q"), Durable: r.IntN(2) == 0, AutoDelete: r.IntN(4) == 0,
@@ -323,6 +327,32 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 		}
 	}
 	return err
+}
+
+// anyChange proposes a change of q, or a step of its conversion. No node of a world leads q, so AlterQueue would wait.
+func (q *Queue) anyChange(r *rand.Rand, name string) error {
+	v, b := q.vhost, q.vhost.broker
+	if c := q.conversion.Load(); c != nil {
+		ref := conversionRef{v, q, c.number}
+		ends := []change{&commitConversion{conversionRef: ref}, &abortConversion{ref, true}}
+		_, err := b.proposeAll(nil, ends[r.IntN(2)])
+		return conversionError(q, err)
+	}
+	x := []Alteration{
+		{Name: name}, {Name: name, NoAlias: true}, {Type: "quorum"}, {Type: "classic"},
+		{Type: "stream", Arguments: amqp.Table{{Name: "x-max-length"}}},
+		{Arguments: amqp.Table{{Name: "x-max-length-bytes", Value: int64(r.IntN(99))}}},
+	}[r.IntN(6)]
+	edit := queueEdit{v: v, queue: q, from: q.spec()}
+	_, err := edit.prepare(&x)
+	switch {
+	case err != nil:
+	case x.Type == "stream" && !q.IsStream():
+		_, err = propose(b, &beginConversion{queueEdit: edit}, nil)
+	default:
+		_, err = propose(b, &alterQueue{edit}, nil)
+	}
+	return conversionError(q, err)
 }
 
 // Whatever is changed on whichever nodes at the same time, all nodes come to have the same. So do a node that begins

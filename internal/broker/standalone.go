@@ -60,8 +60,8 @@ func changesDurable(o change) bool {
 		return isDurable(o.v.Table(), &o.binding)
 	case *dropTransient, *endRestore: // the next start repeats them
 		return false
-	case *abortConversion: // likewise
-		return false
+	case *abortConversion:
+		return !o.lazy
 	case *renumber:
 		return !o.lazy
 	}

@@ -1,0 +1,179 @@
+package node
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/test/wait"
+)
+
+// accessOf returns the access of a user of the node, or with "" that of the operator.
+func accessOf(t *testing.T, n *Node, user string) broker.Access {
+	v, err := n.broker.VHost("/")
+	must(t, err)
+	login := n.broker.Users().Root("operator")
+	if user != "" {
+		login, _ = n.broker.Users().Trusted(user)
+	}
+	return broker.Access{VHost: v, User: login}
+}
+
+func alter(t *testing.T, n *Node, queue string, x broker.Alteration) {
+	t.Helper()
+	_, err := accessOf(t, n, "").AlterQueue(t.Context(), queue, &x)
+	must(t, err)
+}
+
+// The catalog is not synced, so a power cut may leave it with the old name.
+func TestRenameThatTheCatalogHasMissed(t *testing.T) {
+	s := newRestartable(t)
+	deposit(t, s.Node, "old", nil, "a", "b")
+	before, err := os.ReadFile(catalogFile(s.cfg.DataDir))
+	must(t, err)
+	alter(t, s.Node, "old", broker.Alteration{Name: "new", NoAlias: true})
+	deposit(t, s.Node, "old", nil, "c")
+	s.restart(func(dir string) error { return os.WriteFile(catalogFile(dir), before, 0o600) })
+	holds(t, s.Node, "new", "a", "b")
+	holds(t, s.Node, "old", "c")
+	quarantines(t, s.Node)
+}
+
+func TestChangesSurviveRestarts(t *testing.T) {
+	s := newRestartable(t)
+	deposit(t, s.Node, "events", nil, "a", "b")
+	alter(t, s.Node, "events", broker.Alteration{Type: "stream"})
+	subscription := client.Table{"x-subscribe": "events", "x-stream-offset": "first"}
+	deposit(t, s.Node, "billing", subscription)
+	deposit(t, s.Node, "parts", client.Table{"x-partitions": 2}, "p")
+	alter(t, s.Node, "events", broker.Alteration{Name: "log"})
+	alter(t, s.Node, "parts", broker.Alteration{Name: "shards", Type: "quorum"})
+	s.restart()
+	deposit(t, s.Node, "events", nil, "c") // the applications of before
+	deposit(t, s.Node, "billing", subscription)
+	deposit(t, s.Node, "audit", subscription)
+	must(t, accessOf(t, s.Node, "").DeleteAlias("events"))
+	s.restart()
+	for _, name := range []string{"log", "billing", "audit"} {
+		holds(t, s.Node, name, "a", "b", "c")
+	}
+	holds(t, s.Node, "parts", "p")
+	quarantines(t, s.Node)
+}
+
+func TestOlderDefinitionsBringNoQueueBack(t *testing.T) {
+	n := start(t, settings(t))
+	deposit(t, n, "old", nil, "a")
+	must(t, dial(t, n).QueueBind("old", "k", "amq.direct", false, nil))
+	older := n.broker.Export()
+	alter(t, n, "old", broker.Alteration{Name: "new"})
+	_, err := n.broker.Import(older, "", true)
+	must(t, err)
+	doc := n.broker.Export()
+	if len(doc.Queues) != 1 || len(doc.Bindings) != 1 || doc.Bindings[0].Destination != "new" {
+		t.Errorf("queues %+v, bindings %+v", doc.Queues, doc.Bindings)
+	}
+	doc = &definitions.Document{Queues: []definitions.Queue{{VHost: "/", Name: "thief", Aliases: []string{"new"}}}}
+	if _, err := n.broker.Import(doc, "", true); err == nil {
+		t.Error("an alias has taken the name of a queue")
+	}
+}
+
+func TestNoChangeIsAWayPastPermissions(t *testing.T) {
+	n := start(t, settings(t))
+	users := n.broker.Users()
+	for name, p := range map[string]auth.Permission{
+		"ops":   {Configure: ".*", Write: "^mine", Read: "^mine"},
+		"app":   {Configure: "^secret$", Write: "^secret$", Read: "^secret$"},
+		"other": {Configure: "^mine", Write: ".*", Read: ".*"},
+	} {
+		must(t, users.PutUser(auth.User{Name: name, PasswordHash: auth.HashPassword(name)}))
+		must(t, users.SetPermission(name, "/", p))
+	}
+	deposit(t, n, "secret", nil, "a")
+	letters := amqp.Table{{Name: "x-dead-letter-exchange", Value: "mine"}}
+	for _, c := range []struct {
+		user string
+		x    broker.Alteration
+	}{
+		{"ops", broker.Alteration{Name: "mine"}},
+		{"ops", broker.Alteration{Arguments: letters}},
+		{"app", broker.Alteration{Arguments: letters}},
+		{"app", broker.Alteration{Name: "mine"}},
+		{"other", broker.Alteration{Name: "mine", DryRun: true}},
+	} {
+		_, err := accessOf(t, n, c.user).AlterQueue(t.Context(), "secret", &c.x)
+		if e, ok := errors.AsType[*amqp.Error](err); !ok || e.Code != amqp.AccessRefused {
+			t.Errorf("%s with %+v: %v", c.user, c.x, err)
+		}
+	}
+
+	conn, err := client.Dial("amqp://app:app@" + n.Addrs()[0].String())
+	must(t, err)
+	defer conn.Close()
+	ch, err := conn.Channel()
+	must(t, err)
+	cancelled := ch.NotifyCancel(make(chan string, 1))
+	_, err = ch.Consume("secret", "reader", false, false, false, false, nil)
+	must(t, err)
+	operator := accessOf(t, n, "")
+	q, _ := operator.VHost.Queue("secret", nil)
+	x := broker.Alteration{Name: "vault", Consumers: q.LocalConsumers("vault")}
+	report, err := operator.AlterQueue(t.Context(), "secret", &x)
+	if err == nil || !strings.Contains(err.Error(), "reader") || len(report.Permissions) != 1 {
+		t.Fatalf("%+v, %v", report, err)
+	}
+	x.CancelConsumers = true
+	alter(t, n, "secret", x)
+	<-cancelled
+	if _, _, err := ch.Get("secret", true); err == nil {
+		t.Error("the alias lets a user read whose permissions do not match the queue")
+	}
+	if _, err := dial(t, n).QueueDelete("secret", false, false, false); err == nil {
+		t.Error("the deletion of the alias has deleted the queue")
+	}
+}
+
+// A letter that one of its queues has refused waits for that queue by its name.
+func TestWaitingLetterFollowsARename(t *testing.T) {
+	n := start(t, settings(t))
+	deposit(t, n, "full", client.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
+	deposit(t, n, "roomy", nil)
+	ch := dial(t, n)
+	must(t, ch.QueueBind("full", "", "amq.fanout", false, nil), ch.QueueBind("roomy", "", "amq.fanout", false, nil))
+	deposit(t, n, "source", client.Table{
+		"x-queue-type": "quorum", "x-message-ttl": 0, "x-overflow": "reject-publish",
+		"x-dead-letter-exchange": "amq.fanout", "x-dead-letter-strategy": "at-least-once",
+	}, "a")
+	source, _ := accessOf(t, n, "").VHost.Queue("source", nil)
+	wait.Until(t, "the letter waits", func() bool { return source.StatsSnapshot().Letters.Waiting == 1 })
+	alter(t, n, "full", broker.Alteration{Name: "free", NoAlias: true, Arguments: amqp.Table{{Name: "x-max-length"}}})
+	holds(t, n, "free", "a")
+	holds(t, n, "roomy", "a")
+}
+
+func TestEarlierDeclarations(t *testing.T) {
+	n := start(t, settings(t))
+	limit := func(n int) client.Table { return client.Table{"x-max-length": n} }
+	deposit(t, n, "q", limit(0))
+	for i := range 20 {
+		alter(t, n, "q", broker.Alteration{Arguments: amqp.Table{{Name: "x-max-length", Value: int64(i + 1)}}})
+	}
+	var refused []int
+	for i := range 22 {
+		if _, err := dial(t, n).QueueDeclare("q", true, false, false, false, limit(i)); err != nil {
+			refused = append(refused, i)
+		}
+	}
+	if !slices.Equal(refused, []int{1, 2, 3, 4, 21}) { // the first stays, and the last fifteen
+		t.Errorf("refused: %v", refused)
+	}
+}
