@@ -375,6 +375,12 @@ groups:
         annotations:
           summary: "Queues on {{ $labels.instance }} drop messages or dead letters: run mqctl doctor"
 
+      - alert: WarrenDeclareMismatch
+        expr: warren_doctor_findings{job="warren",check="declare_mismatch"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A queue refuses the declaration of a client of {{ $labels.instance }}: run mqctl doctor"
+
       - alert: WarrenDeadLettersWait
         expr: warren_doctor_findings{job="warren",check="dead_letters_wait"} > 0
         for: 5m

@@ -4,6 +4,8 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -47,6 +49,25 @@ func policyParameter(p policy.Policy, operator bool) (parameterRecord, error) {
 		p.ApplyTo = "all"
 	}
 	return policyRecord(&p, component(operator)), p.Check(operator)
+}
+
+// policyFeatures has the keys of policies that were added after the first release, each with its feature.
+var policyFeatures = map[string]versions.Feature{policy.DeclareMismatch: versions.DeclareMismatch}
+
+// requirePolicyFeatures returns the client's error if r is a policy with a key that the cluster does not allow yet.
+func (b *Broker) requirePolicyFeatures(r parameterRecord) error {
+	if r.Component != componentPolicy && r.Component != componentOperator {
+		return nil
+	}
+	value, _ := term.Parse([]byte(r.Value)) // it is valid
+	members, _ := value.(map[string]any)
+	definition, _ := members["definition"].(map[string]any)
+	for key := range definition {
+		if err := b.gate.Require(policyFeatures[key]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // DeletePolicy deletes a policy. It reports whether the policy existed.
@@ -129,6 +150,9 @@ func (v *VHost) withPolicy(t *exchange.Table, name string) *exchange.Table {
 
 // setParameter stores and applies a valid parameter, and waits until the change is safe.
 func (v *VHost) setParameter(r parameterRecord) error {
+	if err := v.broker.requirePolicyFeatures(r); err != nil {
+		return err
+	}
 	if growth := v.config.Load().growth(&r); growth > 0 {
 		if err := v.roomFor(growth, r.Component); err != nil {
 			return err

@@ -72,9 +72,10 @@ func (v *VHost) DeclareQueue(s QueueSpec, o Owner, may func() error) (*Queue, qu
 				like.Args = q.sameType(given.Args)
 			}
 			if err := q.equivalent(like, owner); err != nil {
-				return nil, queue.Stats{}, err
-			}
-			if err := q.updateSelector(s.Args, o, may); err != nil {
+				if err := q.onMismatch(err, like, owner, o); err != nil {
+					return nil, queue.Stats{}, err
+				}
+			} else if err := q.updateSelector(s.Args, o, may); err != nil {
 				return nil, queue.Stats{}, err
 			}
 			st, ok, err := q.Touch()

@@ -79,10 +79,13 @@ func (d *stagedVHost) parameter(r parameterRecord) error {
 }
 
 // checkPolicy returns an error if r is a policy of a plan that takes too many steps for the vhost's existing objects.
-// Each policy has a budget of its own, as if it were set alone.
+// Each policy has a budget of its own, as if it were set alone. A key that the cluster does not allow is an error too.
 func (d *stagedVHost) checkPolicy(r parameterRecord) error {
 	if d.plan == nil || r.Component != componentPolicy && r.Component != componentOperator {
 		return nil
+	}
+	if err := d.v.broker.requirePolicyFeatures(r); err != nil {
+		return err
 	}
 	alone, err := d.v.config.Load().put(r)
 	if err != nil {

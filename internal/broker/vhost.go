@@ -29,6 +29,7 @@ type VHost struct {
 	traffics         traffics
 	consumerTimeouts consumerTimeouts
 	warnings         lograte.Limiter[string] // by text
+	mismatchLines    lograte.Limiter[mismatchLine]
 	recorder         trace.Recorder
 	stats            *stats.Member
 	summaries        summaries
@@ -97,6 +98,7 @@ type Queue struct {
 	redeclared    atomic.Pointer[queue.Config] // set once a subscription has got another selector
 	subscriptions atomic.Pointer[[]*Queue]     // of a stream
 	undelivered   atomic.Pointer[undelivered]  // nil until one of its dead letters or delayed messages has failed
+	mismatches    atomic.Pointer[mismatches]   // nil until a declaration has differed from the queue
 	removal       atomic.Pointer[removal]      // nil unless a client waits for it
 
 	Publishers   atomic.Int32 // of the stream protocol, on this node

@@ -16,6 +16,9 @@ type key struct {
 	operator bool   // allowed in operator policies too
 }
 
+// DeclareMismatch is the key that says whether a queue accepts declarations that differ from it.
+const DeclareMismatch = "declare-mismatch"
+
 // keys are the settings that are validated independently. Those that depend on each other are in federationKeys and
 // mirrorKeys.
 //
@@ -60,6 +63,8 @@ var keys = map[string]key{
 	"expire-anywhere": {boolean, "is not true or false", true},
 	"min-in-sync":     {atLeast(1), "is not a valid number of mirrors in sync", true},
 	"ha-disk-sync":    {word("preferred", "required"), "is not a valid ha-disk-sync value", true},
+
+	DeclareMismatch: {word("accept", "refuse"), "is not a valid declare-mismatch value", false},
 
 	"message-group":   {group, "is not true, false or the name of a header", false},
 	"group-in-flight": {atLeast(1), "is not a valid number of messages in flight", false},

@@ -72,6 +72,7 @@ var (
 	linkBlocked         = newCheck("link_blocked", Warning, "Link blocked", ofLink)
 	stuckConsumer       = newCheck("stuck_consumer", Warning, "Stuck consumer", cause)
 	clientNotReading    = newCheck("client_not_reading", Warning, "Client does not read", 0)
+	declareMismatch     = newCheck("declare_mismatch", Warning, "Refused declaration", ofEvents)
 	heldKey             = newCheck("held_key", Warning, "Held key", cause)
 	redeliveryLoop      = newCheck("redelivery_loop", Warning, "Redelivery loop", cause)
 	noConsumers         = newCheck("no_consumers", Warning, "No consumers", 0)
@@ -115,6 +116,8 @@ type Finding struct {
 	owner     string     // the user of the client that the finding names; "": unknown, or there is no such client
 	anonymous *anonymous // nil if the finding names no client outside its Details and notes
 	notes     []note     // follow Details
+
+	showsDefinitions bool // users without permissions in the vhost get the anonymous texts too
 }
 
 // A Report is the result of one pass on one node. It does not change.

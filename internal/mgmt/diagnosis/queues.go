@@ -64,6 +64,7 @@ func (p *pass) checkQueues(v *broker.VHost) {
 			continue
 		}
 		p.checkLosses(q)
+		p.checkDeclarations(q)
 		if !works || q.stats.Proxied {
 			continue
 		}

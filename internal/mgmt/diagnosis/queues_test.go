@@ -355,3 +355,20 @@ func TestIntendedBacklogs(t *testing.T) {
 		return len(found) > 0
 	})
 }
+
+func TestDeclarations(t *testing.T) {
+	run(t, map[string]fault{
+		"refused": func(s *site) {
+			s.queue("new%20orders", object{"x-partitions": 2, "x-max-length": 10})
+			declare := func() {
+				args := amqp.Table{"x-partitions": 2, "x-max-length": 20}
+				if _, err := s.channel().QueueDeclare("new orders", true, false, false, false, args); err == nil {
+					s.t.Fatal("the declaration succeeds")
+				}
+			}
+			s.finds("declare_mismatch", declare, "client 'billing' (user 'guest', ", "x-max-length = 20", "has 10",
+				`mqctl alter_queue 'new orders' '{"x-max-length":20}'`,
+				`'^new orders$' '{"declare-mismatch":"accept"}'`)
+		},
+	})
+}

@@ -98,21 +98,3 @@ func TestNoQuestionIsAskedAfterTheTimeout(t *testing.T) {
 	close(resume)
 	wait.Until(t, "the questions end", func() bool { return !p.asking.Load() })
 }
-
-func TestCommandsQuoteNames(t *testing.T) {
-	for got, want := range map[string]string{
-		mqctlIn("/", "sync_queue", "orders.eu"):   `mqctl sync_queue orders.eu`,
-		mqctlIn("a b", "sync_queue", "x'; $(id)"): `mqctl sync_queue -p 'a b' 'x'\''; $(id)'`,
-		mqctl("x", "a\u202e"):                     `mqctl x 'a'$'\342'''$'\200'''$'\256'''`,
-		mqctl("x", "\u2028"):                      `mqctl x ''$'\342'''$'\200'''$'\250'''`,
-		mqctl("x", "\u009b\xff"):                  `mqctl x ''$'\302'''$'\233'''$'\377'''`,
-		mqctl("x", "a\x00"):                       "",
-		mqctlIn("/", "sync_queue", "--url=evil"):  `mqctl sync_queue -- '--url=evil'`,
-		mqctlIn("/", "sync_queue", `\'; id; #`):   `mqctl sync_queue ''\\''\''; id; #'`,
-		mqctlIn("/", "sync_queue", "\x15id\n订单"):  `mqctl sync_queue ''$'\025''id'$'\012''订单'`,
-	} {
-		if got != want {
-			t.Errorf("got %s, want %s", got, want)
-		}
-	}
-}

@@ -22,7 +22,7 @@ type note struct {
 
 // redacted returns f as the user may see it.
 func redacted(r *rest.Request, f Finding) Finding {
-	if a := f.anonymous; a != nil && !r.CanSeeClientsOf(f.owner) {
+	if a := f.anonymous; a != nil && (!r.CanSeeClientsOf(f.owner) || f.showsDefinitions && !r.CanRead(f.VHost)) {
 		f.Problem, f.Cause, f.Commands = a.problem, a.cause, a.commands
 		f.Connection, f.Client, f.ConsumerTag = "", "", ""
 	}

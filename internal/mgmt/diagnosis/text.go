@@ -3,14 +3,13 @@ package diagnosis
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/dustin/go-humanize"
+
+	"github.com/warrenmq/warren/internal/cmdline"
 )
 
 // counted returns a number with a noun, whose plural ends in s.
@@ -78,49 +77,12 @@ func describeClient(name, user, connection string) string {
 	return fmt.Sprintf("client '%s' (user '%s', %s)", shortened(name), user, address)
 }
 
-var plainWord = regexp.MustCompile(`^[\w@%+:,./-]+$`)
-
-// mqctl returns a command line. The arguments are quoted, because a client could name a queue "a; rm -r *".
-// The result is "" if an argument contains NUL, which no shell can pass to a program.
-func mqctl(verb string, args ...string) string {
-	line := "mqctl " + verb
-	for _, arg := range args {
-		if strings.Contains(arg, "\x00") {
-			return ""
-		}
-		line += " " + quoted(arg)
-	}
-	return line
-}
+// Short names for the many suggested commands.
+var mqctl, mqctlIn = cmdline.Mqctl, cmdline.InVHost
 
 // possible returns the commands without those that mqctl could not write.
 func possible(commands []string) []string {
 	return slices.DeleteFunc(slices.Clone(commands), func(line string) bool { return line == "" })
-}
-
-// quoted returns a word for a shell. A backslash stands outside the quotes, because fish interprets it inside them.
-// Control characters are escaped, because a terminal would obey them in a pasted line: Ctrl-U erases the opening quote.
-// So are the other unprintable characters, which can disguise a command, and bytes that are not UTF-8.
-func quoted(word string) string {
-	if plainWord.MatchString(word) {
-		return word
-	}
-	var b strings.Builder
-	for word != "" {
-		c, n := utf8.DecodeRuneInString(word)
-		switch {
-		case c == '\'' || c == '\\':
-			fmt.Fprintf(&b, `'\%c'`, c)
-		case !unicode.IsPrint(c) || c == utf8.RuneError:
-			for _, octet := range []byte(word[:n]) {
-				fmt.Fprintf(&b, `'$'\%03o''`, octet)
-			}
-		default:
-			b.WriteRune(c)
-		}
-		word = word[n:]
-	}
-	return "'" + b.String() + "'"
 }
 
 // mqctlOn is like mqctl, for a command that works on one node. In a cluster the command names the node, so that mqctl
@@ -135,17 +97,6 @@ func (p *pass) mqctlOn(node, verb string, args ...string) string {
 // mqctlHere is mqctlOn for this node.
 func (p *pass) mqctlHere(verb string, args ...string) string {
 	return p.mqctlOn(p.opt.Node, verb, args...)
-}
-
-// mqctlIn returns a command line for a vhost. No name among the arguments can pass for an option.
-func mqctlIn(vhost, verb string, args ...string) string {
-	if slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "-") }) {
-		args = append([]string{"--"}, args...)
-	}
-	if vhost != "/" {
-		args = append([]string{"-p", vhost}, args...)
-	}
-	return mqctl(verb, args...)
 }
 
 // A ranking holds the namesMax objects with the greatest amounts, the greatest first.

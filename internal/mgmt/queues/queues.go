@@ -125,16 +125,21 @@ func listQueuesByNumber(r *rest.Request) error {
 	}})
 }
 
+// mergedColumns are the columns of a single queue that do not come from its leader alone.
+var mergedColumns = []string{"consumer_details", "deliveries", "incoming", mismatchCount, mismatchDetails}
+
 func getQueue(r *rest.Request) error {
 	q, err := r.Queue()
 	if err != nil {
 		return err
 	}
 	var consumers []any // from other nodes
+	var peers []map[string]any
 	var served map[string]any
 	leader := r.Copies(q).Leader
 	for _, a := range r.AskPeers(r.AsPeerRequest()) {
 		for _, m := range a.Objects() {
+			peers = append(peers, m)
 			list, _ := m["consumer_details"].([]any)
 			consumers = append(consumers, list...)
 			if a.Node == leader && !q.IsPartitioned() {
@@ -151,10 +156,11 @@ func getQueue(r *rest.Request) error {
 			writeMirrorLag(r, e, q)
 		}
 		for _, name := range slices.Sorted(maps.Keys(served)) {
-			if name != "consumer_details" && name != "deliveries" && name != "incoming" {
+			if !slices.Contains(mergedColumns, name) {
 				e.Value(name, served[name])
 			}
 		}
+		writeMismatches(r, e, q, peers)
 		clients.WriteConsumers(r, e, clients.ConsumersOf(r, q), consumers...)
 		e.EmptyArrays("deliveries", "incoming")
 	})

@@ -163,12 +163,14 @@ func (ch *channel) logFault(e *amqp.Error) {
 // remedy returns a further line for the log that says what to do about e, or "". The client gets RabbitMQ's text
 // alone, because libraries compare that text.
 func remedy(e *amqp.Error) string {
-	if e.Code != amqp.PreconditionFailed || !strings.HasPrefix(e.Text, "inequivalent arg ") {
+	const declared = "\nThis connection declared the 'received' value, but a declaration cannot change an existing "
+	switch {
+	case e.Code != amqp.PreconditionFailed || !strings.HasPrefix(e.Text, "inequivalent arg "):
 		return ""
+	case e.Method == amqp.IDQueueDeclare:
+		return declared + "queue. 'mqctl doctor' has the commands that change the queue or accept the declaration."
 	}
-	return "\nThis connection declared the 'received' value, but a declaration cannot change an existing queue or " +
-		"exchange. Declare the 'current' value, or use another name. Limits, TTL and dead letters can change " +
-		"later if a policy sets them instead of arguments."
+	return declared + "exchange. Declare the 'current' value, or use another name."
 }
 
 func operation(e *amqp.Error) string {

@@ -133,8 +133,7 @@ func TestLog(t *testing.T) {
 			"[error] <0.1.0> operation exchange.declare caused a channel exception precondition_failed: " +
 			"inequivalent arg 'type' for exchange 'x' in vhost '/': received 'topic' but current is 'direct'\n" +
 			"[error] <0.1.0> This connection declared the 'received' value, but a declaration cannot change an " +
-			"existing queue or exchange. Declare the 'current' value, or use another name. Limits, TTL and dead " +
-			"letters can change later if a policy sets them instead of arguments.\n[info] <0.1.0> " + closing},
+			"existing exchange. Declare the 'current' value, or use another name.\n[info] <0.1.0> " + closing},
 		{"a connection error", func() {
 			c := h.raw()
 			c.open(1)

@@ -22,7 +22,7 @@ $leaves: amqp selector queue/rpc internal/store internal/config internal/stats i
     internal/definitions/pattern internal/definitions/parameter internal/definitions internal/link internal/trace
     internal/config/rabbitmq internal/pulse internal/socket internal/clock internal/integrity internal/budget
     internal/backpressure internal/definitions/ignored internal/preauth internal/lograte internal/workers
-    internal/backup/wire internal/versions
+    internal/backup/wire internal/versions internal/cmdline
 $parts: exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/logging
     internal/scrub
 $edges: internal/protocol internal/protocol/amqp091 internal/protocol/rabbitstream internal/metrics
@@ -121,6 +121,7 @@ internal/auth/httpauth: internal/auth internal/config
 internal/config/query: internal/config/erlang internal/definitions/pattern
 
 amqp:
+internal/cmdline:
 selector: amqp
 amqp/amqp10: amqp
 internal/store: amqp internal/backpressure

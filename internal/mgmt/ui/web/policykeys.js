@@ -21,6 +21,9 @@ function groups() {
       { key: 'overflow', label: t('Overflow behaviour'), words: ['drop-head', 'reject-publish', 'reject-publish-dlx'], operator },
       { key: 'consumer-timeout', label: t('Consumer timeout'), unit: ms, operator },
     ]],
+    [t('Declarations'), [
+      { key: 'declare-mismatch', label: t('Declarations that differ'), words: ['accept', 'refuse'] },
+    ]],
     [t('Dead letters and retries'), [
       { key: 'dead-letter-exchange', label: t('Dead letter exchange'), hint: t('Empty: the default exchange') },
       { key: 'dead-letter-routing-key', label: t('Dead letter routing key') },

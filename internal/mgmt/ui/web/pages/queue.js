@@ -4,9 +4,9 @@ import { call, path, query, usePoll } from '../api.js';
 import { openDialog, confirmField, selectorField, watchView } from '../dialog.js';
 import { Bindings, bind } from '../bindings.js';
 import { Chart, Spans, levels, historyQuery, rates, times } from '../chart.js';
-import { ConsumerClient } from '../clients.js';
+import { Client, ConsumerClient } from '../clients.js';
 import { Findings, isStuck, unackedColumns } from '../findings.js';
-import { bytes, count, rate, span as length, value } from '../format.js';
+import { bytes, count, rate, span as length, value, when } from '../format.js';
 import { publish } from '../messages.js';
 import { Badge, Button, Figures, Page, Section, State, Table, ErrorMessage } from '../components.js';
 import { Partitions, toMessages, usePartition } from '../partitions.js';
@@ -115,6 +115,7 @@ export function Queue({ vhost, name }) {
         ]} />
       <//>
       ${selects && !stream && html`<${Selectors} q=${q} own=${own} />`}
+      ${q?.declare_mismatches && html`<${Mismatches} q=${q} />`}
       ${q?.subscriptions && html`<${Subscriptions} own=${own} />`}
       ${q?.message_group && html`<${HeldKeys} q=${q} own=${own} />`}
       ${stream && html`<${StreamSections} q=${q} />`}
@@ -142,6 +143,20 @@ const EffectiveSettings = ({ rules }) => html`
     const p = rules?.[kind]?.find(p => p.holds);
     return p && html`<p class="soft" key=${kind}>${label}: <b><bdi>${p.name}</bdi></b> <code>${p.pattern}</code></p>`;
   })}`;
+
+const Mismatches = ({ q }) => html`
+  <${Section} title=${t('Declarations that differ')} hint=${t('In all: {n}. They have not changed the queue', { n: count(q.declare_mismatches) })}>
+    <${Table} label=${t('Declarations that differ')} rows=${q.declare_mismatch_details.map((m, at) => ({ ...m, at }))} id=${m => m.at} columns=${[
+      { name: 'client', label: t('Client'), get: m => (m.connection_name ? html`<${Client} connection=${m.connection_name} name=${m.client_name} />` : m.user ? 'HTTP' : '–') },
+      { name: 'user', label: t('User'), width: 110, narrow: false, get: m => html`<bdi class="name" title=${m.user}>${m.user ?? '–'}</bdi>` },
+      { name: 'argument', label: t('Argument'), get: m => html`<code>${m.argument}</code>` },
+      { name: 'declared', label: t('Declared'), get: m => html`<bdi class="name" title=${m.declared}>${m.declared}</bdi>` },
+      { name: 'current', label: t('In the queue'), narrow: false, get: m => html`<bdi class="name" title=${m.current}>${m.current}</bdi>` },
+      { name: 'outcome', label: t('Outcome'), width: 100, narrow: false, get: m => (m.accepted ? html`<${State}>${t('accepted')}<//>` : html`<${State} kind="warn">${t('refused')}<//>`) },
+      { name: 'count', label: t('Count'), num: true, width: 70, narrow: false, get: m => count(m.count) },
+      { name: 'last', label: t('Last time'), width: 190, narrow: false, get: m => when(m.last_at) },
+    ]} />
+  <//>`;
 
 function HeldKeys({ q, own }) {
   const [partition, select] = usePartition(q);
