@@ -32,7 +32,7 @@ func TestComplete(t *testing.T) {
 		words string // the last word is to be completed; _ stands for an empty one
 		want  string
 	}{
-		{"list_q", "list_queues"},
+		{"list_q", "list_queues list_queue_aliases"},
 		{"comp", "completion"},
 		{"pol", "policy"},
 		{"policy _", "explain"},

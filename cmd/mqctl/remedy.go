@@ -95,6 +95,9 @@ func translations() []translation {
 		computing(`^Unrecognised terms (\[.*\]) in \S+(.*)`, (*call).unknownKeys),
 		replacing(`^(.* is not a valid .*|no policy provided|definition is not an object)$`,
 			"$1; docs/reference/policies.md lists the keys of a policy and their values"),
+		replacing(`^inequivalent arg ('x-.*?') for (queue .*? in vhost '.*?'): (.*)`,
+			"$2 exists with another $1 ($3); "+
+				"declare the current value, or change the queue with 'mqctl alter_queue' or 'mqctl convert_queue'"),
 		replacing(`^inequivalent arg ('.*?') for (.*? in vhost '.*?'): (.*)`, "$2 exists with another $1 ($3); "+
 			"declare the current value, or use another name"),
 		replacing(`^count is no number from 1$`, "--limit must be a number above 0"),

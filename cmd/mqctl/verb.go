@@ -67,7 +67,7 @@ func hasOwnName(program string) bool { return tools[program] == 0 }
 func verbs(program string) []verb {
 	all := slices.Concat(nodeVerbs, userVerbs, accessVerbs, permissionVerbs, vhostVerbs, policyVerbs, parameterVerbs,
 		linkVerbs,
-		listVerbs, routeVerbs, queueVerbs, messageVerbs, connectionVerbs, clusterVerbs, streamVerbs,
+		listVerbs, routeVerbs, queueVerbs, alterVerbs, messageVerbs, connectionVerbs, clusterVerbs, streamVerbs,
 		superStreamVerbs, healthVerbs, definitionVerbs, migrationVerbs, settingVerbs, secretVerbs, featureVerbs,
 		streamClientVerbs, diagnosticVerbs, traceVerbs, transactionVerbs, rewindVerbs, quarantineVerbs, verifyVerbs,
 		backupVerbs, checkVerbs, partitionVerbs, doctorVerbs, upgradeVerbs, objectVerbs)

@@ -172,7 +172,10 @@ func (b *creation) listLogs(ctx context.Context) error {
 	}
 	b.copies = nil
 	for _, l := range contents.Logs {
-		c := known[l.Number]
+		c, q := known[l.Number], queues[nameOf(l.Owner)]
+		if c != nil && q != nil && !l.IsExchange() && slices.Contains(q.FormerNames, c.Name) {
+			c.Name = l.Name // a renamed queue keeps its log, and so its snapshot
+		}
 		if c == nil || c.Owner != l.Owner {
 			c = &logCopy{Log: Log{Owner: l.Owner, Start: l.Start}}
 		}
@@ -180,7 +183,7 @@ func (b *creation) listLogs(ctx context.Context) error {
 			c.source = l
 		}
 		inVHost := m.Scope.VHost == "" || m.Scope.VHost == l.VHost
-		switch q := queues[nameOf(l.Owner)]; {
+		switch {
 		case l.IsExchange() && inVHost && b.pattern.MatchString(l.Name):
 			b.copies = append(b.copies, c)
 		case !l.IsExchange() && q != nil:

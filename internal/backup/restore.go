@@ -157,7 +157,9 @@ func (s *restoration) choose(m *Manifest) (err error) {
 			return scopeError(fmt.Sprintf("the backup has no queue '%s' in vhost '%s'", o.Queues[i], o.VHost))
 		}
 		if o.As != "" {
-			doc.Queues[0].Name, doc.Bindings = o.As, nil
+			// The copy must not get the messages of the original, by a binding or by one of its other names.
+			q := &doc.Queues[0]
+			q.Name, q.Aliases, q.FormerNames, doc.Bindings = o.As, nil, nil, nil
 		}
 		keepOnlyQueues(doc)
 	}

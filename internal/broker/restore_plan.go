@@ -139,7 +139,7 @@ func (b *Broker) planRestore(doc *definitions.Document, logs []wire.Log) (*resto
 func (p *restorePlan) leaveOutExisting(doc *definitions.Document) error {
 	b := p.importer.b
 	for _, q := range doc.Queues {
-		if b.findQueue(q.VHost, q.Name, false) != nil {
+		if v := b.find(q.VHost); v != nil && v.hasNameOf(&q) {
 			p.Existing = append(p.Existing, wire.Owner{VHost: q.VHost, Kind: wire.KindQueue, Name: q.Name})
 		}
 	}
@@ -164,6 +164,14 @@ func (p *restorePlan) leaveOutExisting(doc *definitions.Document) error {
 	}
 	doc.Subtract(b.Export())
 	return nil
+}
+
+// hasNameOf reports whether a queue of v has the name or an alias of q, as its name or as an alias.
+func (v *VHost) hasNameOf(q *definitions.Queue) bool {
+	return slices.ContainsFunc(append([]string{q.Name}, q.Aliases...), func(name string) bool {
+		_, taken := v.Table().Resolve(name)
+		return taken
+	})
 }
 
 func (d *Difference) subject() string {

@@ -76,6 +76,10 @@ func (m *Migration) define(ctx context.Context, try bool) error {
 		have := make(map[string]object)
 		for _, e := range entries(there, s.name) {
 			have[s.key(e)] = e
+			aliases, _ := e["aliases"].([]any) // a queue may have been renamed since an earlier run
+			for _, alias := range aliases {
+				have[s.key(object{"name": alias, "vhost": e["vhost"]})] = e
+			}
 		}
 		take := []object{}
 		for _, e := range entries(old, s.name) {

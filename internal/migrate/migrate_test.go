@@ -463,3 +463,28 @@ func (b *bench) turned(t *testing.T) {
 	}
 	ordered(t, b.old, "turned", n)
 }
+
+// TestChangedQueues migrates from another Warren, with a queue that was changed on each side.
+func TestChangedQueues(t *testing.T) {
+	old, here := linktest.Start(t, "old"), linktest.Start(t, "here")
+	alter := func(s *linktest.Site, queue string, change map[string]any) {
+		s.Queue(queue)
+		s.Must(s.API.Do(t.Context(), client.Request{Method: "PATCH", Path: "/queues/%2F/" + queue, In: change}))
+	}
+	alter(old, "a", map[string]any{"name": "a2", "arguments": map[string]any{"x-max-length": 5}})
+	alter(here, "b", map[string]any{"name": "b2"})
+	old.Queue("b")
+	old.Put("", "a", 0, 1)
+	old.Put("", "b", 0, 1)
+	m, said, end := ends{guestAt + address(old), old.Addr, guestAt + address(here), "/"}.migration()
+	defer end()
+	if err := m.From(t.Context()); err != nil {
+		t.Fatal(err, said)
+	}
+	says(t, said, "definitions created: queues 1")
+	here.Queue("a") // as it was declared at first
+	here.Put("", "a", 1, 1)
+	if a, b := here.Ready("a2"), here.Ready("b2"); a != 2 || b != 1 {
+		t.Errorf("the queues have %d and %d messages", a, b)
+	}
+}

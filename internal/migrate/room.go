@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"math"
 	"time"
 
@@ -17,11 +18,29 @@ type limits struct {
 	average         int64 // size in bytes of the messages in the queue; 0: unknown
 }
 
+// realName returns the name of the queue that has the name of q as an alias, or else the name of q.
+func (b *Broker) realName(ctx context.Context, q queueID) string {
+	var aliases []struct{ Alias, Queue string }
+	b.API.Get(ctx, client.Path("queue-aliases", q.VHost), &aliases) // fails at RabbitMQ, which has no aliases
+	for _, a := range aliases {
+		if a.Alias == q.Name {
+			return a.Queue
+		}
+	}
+	return q.Name
+}
+
 // limits returns the limits of the job's queue at the destination, nil if they do not concern the job.
 func (j *job) limits(ctx context.Context) (*limits, error) {
 	var there queue
-	at := client.Path("queues", j.queue.VHost, j.queue.Name) + "?columns=" + limitColumns
-	if err := j.to.API.Get(ctx, at, &there); err != nil {
+	get := func(name string) error {
+		return j.to.API.Get(ctx, client.Path("queues", j.queue.VHost, name)+"?columns="+limitColumns, &there)
+	}
+	err := get(j.queue.Name)
+	if client.Refused(err) == http.StatusNotFound {
+		err = get(j.to.realName(ctx, j.queue.queueID))
+	}
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w", j.to.Name, err)
 	}
 	l := &limits{there.limit("max-length"), there.limit("max-length-bytes"), there.average()}

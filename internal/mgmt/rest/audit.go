@@ -84,8 +84,11 @@ func (r *Request) recordChange(event string, pairs []any) {
 			event += " " + name + "=" + term.JSON(pair[1])
 		}
 	}
-	r.changes = append(r.changes, event)
+	r.AuditChange(event)
 }
+
+// AuditChange adds a text to the request's line in the audit log. The text must not contain secrets.
+func (r *Request) AuditChange(text string) { r.changes = append(r.changes, text) }
 
 // headerValue converts a value of a definition to a header's value.
 func headerValue(v any) any {

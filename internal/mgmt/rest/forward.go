@@ -172,7 +172,7 @@ func OnNode(h Handler) Handler { return onNode(h, (*Request).Forward) }
 
 // OnNodeStreamed is like OnNode, for a request that may take any time. The client gets each part of the response as
 // soon as the other node has written that part.
-func OnNodeStreamed(h Handler) Handler { return onNode(h, (*Request).forwardStreamed) }
+func OnNodeStreamed(h Handler) Handler { return onNode(h, (*Request).ForwardStreamed) }
 
 func onNode(h Handler, forward func(r *Request, node string) error) Handler {
 	return func(r *Request) error {
@@ -187,8 +187,8 @@ func onNode(h Handler, forward func(r *Request, node string) error) Handler {
 	}
 }
 
-// forwardStreamed is Forward without a time limit and without a buffer.
-func (r *Request) forwardStreamed(node string) error {
+// ForwardStreamed is Forward without a time limit and without a buffer.
+func (r *Request) ForwardStreamed(node string) error {
 	ctx, stop := r.UntilStopped()
 	defer stop()
 	res, err := r.Send(ctx, node, r.AsPeerRequest(), r.Body)

@@ -54,6 +54,11 @@ func Post(path string, access Access, h Handler, flags ...Flags) Route {
 	return newRoute(http.MethodPost, path, access, h, flags)
 }
 
+// Patch returns a route for the method PATCH.
+func Patch(path string, access Access, h Handler, flags ...Flags) Route {
+	return newRoute(http.MethodPatch, path, access, h, flags)
+}
+
 // Delete returns a route for the method DELETE.
 func Delete(path string, access Access, h Handler, flags ...Flags) Route {
 	return newRoute(http.MethodDelete, path, access, h, flags)

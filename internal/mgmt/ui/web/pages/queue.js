@@ -1,5 +1,6 @@
 // A single queue: its state, consumers, bindings, and effective settings.
 import { html } from '../dom.js';
+import { Aliases, alter } from '../alter.js';
 import { call, path, query, usePoll } from '../api.js';
 import { openDialog, confirmField, selectorField, watchView } from '../dialog.js';
 import { Bindings, bind } from '../bindings.js';
@@ -54,6 +55,7 @@ export function Queue({ vhost, name }) {
         ${!sub && html`<${Button} onClick=${() => publish({ vhost, exchange: '', key: name, fixed: true })}>${t('Publish')}<//>`}
         <${Button} onClick=${() => { location.hash = toMessages(q); }}>${t('Messages')}<//>
         ${(sub || keeps) && html`<${Button} onClick=${() => rewind(q)}>${t('Rewind …')}<//>`}
+        ${!q.exclusive && html`<${Button} onClick=${() => alter(q)}>${t('Change …')}<//>`}
         ${stream ? html`<${Button} onClick=${() => transfer({ vhost, name, stream, what: {} })}>${t('Copy a range …')}<//>`
           : html`<${Button} danger onClick=${() => purge(q)}>${t('Purge')}<//>`}
         <${Button} danger onClick=${() => remove(q)}>${t('Delete')}<//>`}>
@@ -124,6 +126,7 @@ export function Queue({ vhost, name }) {
       <${Section} title=${t('Bindings')} hint=${t('Where its messages come from')} actions=${html`${graph} <${Button} onClick=${() => bind({ vhost, to: name, kind: 'q' })}>${t('Bind')}<//>`}>
         <${Bindings} all=${bindings} from />
       <//>`}
+      <${Aliases} vhost=${vhost} name=${name} />
       <${Section} title=${t('Effective settings')} hint=${t('From its arguments and the policies that match it')}>
         <${EffectiveSettings} rules=${rules} />
       <//>`}

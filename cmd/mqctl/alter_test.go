@@ -1,0 +1,35 @@
+package main
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/warrentest"
+)
+
+func TestConversionAwaitsReplicas(t *testing.T) {
+	long.SkipIfShort(t)
+	cluster := warrentest.Start(t, warrentest.Nodes(3))
+	env := map[string]string{"MQCTL_URL": cluster.ManagementURL(), "MQCTL_USERNAME": "guest", "MQCTL_PASSWORD": "guest"}
+	run := func(line string) string {
+		t.Helper()
+		out, errs, status := mqctl(t, "mqctl", env, "", strings.Fields(line)...)
+		if status != 0 {
+			t.Fatalf("%s ends with %d and prints\n%s%s", line, status, out, errs)
+		}
+		return out
+	}
+	run("declare queue name=orders durable=true")
+	run(`publish routing_key=orders properties={"delivery_mode":2} payload=` + strings.Repeat("x", 1<<20))
+	run("convert_queue orders quorum")
+	var queues []struct {
+		Members []string
+		Behind  int `json:"mirrors_behind"`
+	}
+	got := run("list queues members mirrors_behind --formatter json")
+	if err := json.Unmarshal([]byte(got), &queues); err != nil || len(queues[0].Members) != 3 || queues[0].Behind > 0 {
+		t.Errorf("the replicas are not in sync: %s (%v)", got, err)
+	}
+}
