@@ -43,12 +43,19 @@ func NextFrame(r *ReadBuffer, maxFrame int) (f Frame, ok bool, err error) {
 	return Frame{p[0], ChannelID(p[1])<<8 | ChannelID(p[2]), p[frameHead : frameHead+size : frameHead+size]}, true, nil
 }
 
+// FirstFrame returns the first of a sequence of complete frames. It checks nothing.
+func FirstFrame(frames []byte) Frame {
+	size := int(frames[3])<<24 | int(frames[4])<<16 | int(frames[5])<<8 | int(frames[6])
+	return Frame{frames[0], ChannelID(frames[1])<<8 | ChannelID(frames[2]), frames[frameHead : frameHead+size]}
+}
+
 // WithoutChannel removes the frames of one channel from a sequence of complete frames, in place.
 func WithoutChannel(frames []byte, ch ChannelID) []byte {
 	out := frames[:0]
 	for len(frames) > 0 {
-		size := int(frames[3])<<24 | int(frames[4])<<16 | int(frames[5])<<8 | int(frames[6]) + FrameOverhead
-		if ChannelID(frames[1])<<8|ChannelID(frames[2]) != ch {
+		f := FirstFrame(frames)
+		size := len(f.Payload) + FrameOverhead
+		if f.Channel != ch {
 			out = append(out, frames[:size]...)
 		}
 		frames = frames[size:]

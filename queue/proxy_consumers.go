@@ -64,8 +64,9 @@ func (px *Proxy) name(c *Consumer) {
 func (px *Proxy) begin(c *Consumer, number uint64) {
 	f := c.remote
 	*f = remoteConsumer{number: f.number, window: creditMin}
-	if c.Session.Room(c) > 0 {
-		f.allowed = creditMin
+	if most := c.creditLimit(); most > 0 {
+		f.window = min(f.window, most)
+		f.allowed = f.window
 	} else {
 		px.starve(c)
 	}
@@ -134,15 +135,29 @@ func (px *Proxy) replenish(c *Consumer) {
 	if c.mayRequest() {
 		px.next(c)
 	}
-	if int64(f.allowed-f.moved) >= int64(f.window/2) {
+	if int64(f.allowed-f.moved) >= int64(max(f.window/2, 1)) {
 		return
 	}
-	if c.Session.Room(c) <= 0 {
+	most := c.creditLimit()
+	if most == 0 {
 		px.starve(c)
 		return
 	}
-	f.allowed = max(f.allowed, f.moved+f.nextWindow(clock.Millis()))
+	f.window = min(f.nextWindow(clock.Millis()), most)
+	f.allowed = max(f.allowed, f.moved+f.window)
 	px.Send(rpc.Message{Kind: rpc.Credit, Consumer: f.number, Amount: f.allowed})
+}
+
+// creditLimit returns the largest credit that the session of c accepts now, in bytes. If the result is 0, the session
+// resumes the queue later.
+func (c *Consumer) creditLimit() uint64 {
+	if c.Session.Room(c) <= 0 {
+		return 0
+	}
+	if paced, ok := c.Session.(PacedSession); ok {
+		return uint64(paced.Allowance(c))
+	}
+	return creditMax
 }
 
 // nextWindow returns the bytes for a renewal of the credit. The window of a fast consumer grows, as in TCP, so that a

@@ -35,6 +35,13 @@ type ClosingSession interface {
 	Closing() bool
 }
 
+// A PacedSession is a Session that may limit the rate of its deliveries.
+type PacedSession interface {
+	Session
+	// Allowance is like Room, but only for the rate. Allowance bounds the bytes that are on their way from another node.
+	Allowance(c *Consumer) int
+}
+
 func isClosing(s Session) bool {
 	c, ok := s.(ClosingSession)
 	return ok && c.Closing()

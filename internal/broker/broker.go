@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/integrity"
+	"github.com/warrenmq/warren/internal/quota"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue"
@@ -61,6 +62,7 @@ type Broker struct {
 	events      atomic.Pointer[VHost]
 	outage      outage
 	gate        versions.Gate
+	quotas      *quota.Registry
 
 	transactionLimits system.TransactionLimits
 
@@ -110,6 +112,7 @@ func New(opt Options) *Broker {
 	b.global.Store(&map[string]any{})
 	b.SetNodeLimits(NodeLimits{Connections: config.Unlimited})
 	b.budgets.init(b)
+	b.quotas = quota.New(quota.Options{Limits: b.allLimits, Stored: b.storedBytes})
 	b.limitTransactions()
 	b.Alarms.Options = alarm.Options{Log: opt.Log, Node: opt.Node, Event: b.Event, Changed: b.budgets.follow}
 	b.stats.init(opt.SyncTimes)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/stats"
 )
 
@@ -46,7 +45,7 @@ type ConnectionInfo struct {
 	Name, VHost, User    string
 	PeerHost, Host       string
 	PeerPort, Port       int
-	State                string        // in the management API's spelling: running, blocking, blocked or closing
+	State                string        // as in the management API: running, throttled, blocking, blocked or closing
 	Mechanism            string        // SASL mechanism: PLAIN, AMQPLAIN, EXTERNAL
 	Login                *auth.Session // only for its methods that any goroutine may call
 	TLS                  *tls.ConnectionState
@@ -143,11 +142,9 @@ func channelName(connection string, number int) string {
 
 // clients are the connections that have opened a vhost.
 type clients struct {
-	mu       sync.Mutex // guards the fields below
-	open     map[Client]*stats.Member
-	in       map[string]int // connections by vhost
-	of       map[string]int // connections by user
-	channels map[string]int // channels by user
+	mu   sync.Mutex // guards the fields below
+	open map[Client]*stats.Member
+	of   map[string]int // connections by user
 }
 
 // OpenClient registers c, which is about to open its vhost. c uses the returned member to report its statistics. An
@@ -161,7 +158,7 @@ func (b *Broker) OpenClient(c Client) (*stats.Member, error) {
 	return m, nil
 }
 
-// admit registers c, unless a limit is reached.
+// admit registers c, unless the node's limit is reached. VHost.CountObject has the other limits.
 func (b *Broker) admit(c Client, m *stats.Member) error {
 	n := &b.clients
 	n.mu.Lock()
@@ -170,25 +167,13 @@ func (b *Broker) admit(c Client, m *stats.Member) error {
 		return amqp.Errorf(amqp.NotAllowed, "connection refused: node connection limit (%d) is reached", most)
 	}
 	if n.open == nil {
-		n.open = make(map[Client]*stats.Member)
-		n.in, n.of, n.channels = make(map[string]int), make(map[string]int), make(map[string]int)
+		n.open, n.of = make(map[Client]*stats.Member), make(map[string]int)
 	}
-	vhost, user := c.VHost(), c.User()
-	v, err := b.VHost(vhost) // fails if the vhost was deleted; if it is deleted after this, c is closed
-	if err != nil {
+	if _, err := b.VHost(c.VHost()); err != nil { // it was deleted; if it is deleted after this, c is closed
 		return err
 	}
-	if most, ok := reached(v.Limits(), parameter.MaxConnections, n.in[vhost]); ok {
-		return amqp.Errorf(amqp.NotAllowed,
-			"access to vhost '%s' refused for user '%s': connection limit (%d) is reached", vhost, user, most)
-	}
-	if most, ok := reached(b.limitsOf(user), parameter.MaxConnections, n.of[user]); ok {
-		return amqp.Errorf(amqp.NotAllowed, "connection refused for user '%s': user connection limit (%d) is reached",
-			user, most)
-	}
 	n.open[c] = m
-	n.in[vhost]++
-	n.of[user]++
+	n.of[c.User()]++
 	return nil
 }
 
@@ -199,8 +184,7 @@ func (b *Broker) CloseClient(c Client) {
 	m := n.open[c]
 	if m != nil {
 		delete(n.open, c)
-		decrement(n.in, c.VHost(), 1)
-		decrement(n.of, c.User(), 1)
+		decrement(n.of, c.User())
 	}
 	n.mu.Unlock()
 	if m != nil {
@@ -210,29 +194,8 @@ func (b *Broker) CloseClient(c Client) {
 	}
 }
 
-// OpenChannel counts a channel that user is about to open. An error means that the channel is refused, and is for the
-// client.
-func (b *Broker) OpenChannel(user string) error {
-	n := &b.clients
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if most, ok := reached(b.limitsOf(user), parameter.MaxChannels, n.channels[user]); ok {
-		return amqp.Errorf(amqp.NotAllowed,
-			"number of channels opened for user '%s' has reached the maximum allowed user limit of (%d)", user, most)
-	}
-	n.channels[user]++
-	return nil
-}
-
-// CloseChannels reports that user has closed a number of channels.
-func (b *Broker) CloseChannels(user string, closed int) {
-	b.clients.mu.Lock()
-	defer b.clients.mu.Unlock()
-	decrement(b.clients.channels, user, closed)
-}
-
-func decrement(m map[string]int, key string, n int) {
-	m[key] -= n
+func decrement(m map[string]int, key string) {
+	m[key]--
 	if m[key] == 0 {
 		delete(m, key)
 	}

@@ -114,7 +114,7 @@ func checkTypes(o change) error {
 // checkProposal returns the client's error if o, encoded as op, must not be proposed. It rules out every error of
 // decodeCommitted, because such a change would stop all nodes.
 func (b *Broker) checkProposal(o change, op []byte) error {
-	if err := b.gate.Require(changeKinds[op[1]].feature); err != nil {
+	if err := cmp.Or(b.gate.Require(changeKinds[op[1]].feature), b.requireQuotas(o)); err != nil {
 		return err
 	}
 	switch o.(type) {

@@ -113,6 +113,7 @@ func (m *importer) apply(f func(*importer) error) error {
 	if err != nil {
 		return err
 	}
+	b.quotas.LimitsChanged()
 	b.rightsChanged(m.users.Entries())
 	for _, d := range m.staged {
 		if r := d.v.config.Load(); r != d.v.appliedConfig {

@@ -78,6 +78,9 @@ func (x *snapshot) propose(b *Broker, by Owner) error {
 	if x.empty() {
 		return nil
 	}
+	if err := b.requireQuotas(&importSnapshot{*x}); err != nil { // before the first part
+		return err
+	}
 	parts := x.parts()
 	if b.standalone != nil { // a single node has no lease, so all parts share one entry
 		list := make([]change, len(parts))

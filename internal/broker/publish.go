@@ -51,6 +51,7 @@ func (s *Sender) Publish(p *Publishing) (routed bool, err error) {
 // Route checks p and finds its queues. From here on the message counts as published, for statistics and traces.
 //
 // After ErrRoutesUnknown the caller may keep the message, and try again when the watchers of the Alarms are called.
+// After ErrVHostFull the publish counts as refused by its queues.
 func (s *Sender) Route(p *Publishing) error {
 	if !s.current {
 		if err := s.checkRoutes(); err != nil {
@@ -102,6 +103,12 @@ func (s *Sender) Route(p *Publishing) error {
 		return amqp.Errorf(amqp.PreconditionFailed, "a decision needs the header '%s'", amqp.TransactionHeader)
 	}
 	p.Queues, p.keys, p.counts = s.find(r, m), s.msg.ExtraKeys, r.traffic
+	if s.Storage != nil {
+		if err := s.checkStorage(m, len(p.Queues)); err != nil {
+			p.Queues = nil
+			return err
+		}
+	}
 	s.counted(r, m, p.Queues)
 	p.needed = p.From != nil && len(p.Queues) == 1 && (p.Mandatory || r.exchange.Alternate() != "")
 	return nil
@@ -173,6 +180,9 @@ func (a Access) Publish(x, key string, p *amqp.Properties, body []byte, name str
 	m, w := amqp.Compose(x, key, p, body), confirmWaiter{done: make(chan struct{})}
 	defer m.Release(1)
 	s := NewSender(a, Tap{Connection: name, User: a.User.UserName})
+	account := a.openAccount()
+	defer account.Close()
+	s.Storage = account.Quotas().Storage()
 	out := Publishing{Message: m, Mandatory: true, From: &w, Back: &w}
 	routed, err = s.Publish(&out)
 	w.left = len(out.Queues)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/quota"
 	"github.com/warrenmq/warren/internal/socket"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/internal/trace"
@@ -23,6 +24,8 @@ type Sender struct {
 	Stop <-chan struct{}
 	// Forwards is true if the client is a link, which publishes the messages of other users.
 	Forwards bool
+	// Storage is the vhost's; nil unless the vhost has max-bytes.
+	Storage *quota.Storage
 
 	number  uint32 // for Queue.PartitionFor
 	access  Access
@@ -42,6 +45,7 @@ type Sender struct {
 	counts     [4]exchangeCounts // of exchanges published to; filled from the start
 	lastCounts int               // index in counts of the entry used last
 	sizes      stats.Batch
+	stored     int64 // see CountStored
 
 	slots   []slot
 	used    int                  // slots with events
@@ -215,6 +219,9 @@ func (s *Sender) Full() bool { return s.waiting >= fullEvents }
 // further publishes are read from the client.
 func (s *Sender) Flush() {
 	s.submit()
+	if s.stored != 0 {
+		s.reportStored()
+	}
 	s.current = false
 	for i, m := range s.made {
 		m.Release(1)

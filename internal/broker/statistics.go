@@ -249,6 +249,7 @@ func (q *Queue) warnOfSkipping(s *queue.SubscriptionStats) {
 // record records the queue's statistics.
 func (q *Queue) record(st *queue.Stats) {
 	n := &q.vhost.broker.stats
+	q.countStored(st)
 	v := q.Values(st)
 	change := n.Set(q.stats.Load(), &v)
 	n.Add(n.types[q.Config().Type], &change)

@@ -105,6 +105,11 @@ func (s *Sender) routeTransactional(p *Publishing, r *route) (bool, error) {
 			return false, err
 		}
 	}
+	if part == prepared {
+		if err := s.checkStorage(m, 1); err != nil {
+			return false, err
+		}
+	}
 	q, err := s.vhost.openTransactions()
 	if err != nil {
 		return false, err

@@ -48,6 +48,7 @@ func (o *setUsers) do(b *Broker, _ changeEnv) error {
 			b.closeUser(u.Name)
 		}
 	}
+	b.quotas.LimitsChanged()
 	b.rightsChanged(slices.Concat(o.put, o.gone))
 	return nil
 }

@@ -32,6 +32,7 @@ type VHost struct {
 	recorder         trace.Recorder
 	stats            *stats.Member
 	summaries        summaries
+	stored           atomic.Int64 // sum of Queue.stored
 
 	proposing   chan struct{} // full while a change of policies is checked and proposed; only such changes wait for it
 	account     *queue.Account
@@ -99,6 +100,7 @@ type Queue struct {
 	undelivered   atomic.Pointer[undelivered]  // nil until one of its dead letters or delayed messages has failed
 	removal       atomic.Pointer[removal]      // nil unless a client waits for it
 
+	stored       atomic.Int64 // bytes that count for max-bytes on this node, see countStored
 	Publishers   atomic.Int32 // of the stream protocol, on this node
 	letterFailed atomic.Bool  // the queue could not store the last dead letter or delayed message
 }

@@ -194,6 +194,7 @@ type Effective struct {
 	user, operator *policy.Policy  // the two sides of Definition
 	sets           [2]*policy.Set  // the policies and operator policies that were searched
 	found          [2]policy.Match // in each of sets
+	deliverRate    int64           // see Queue.DeliverRate
 	warned         atomic.Bool     // see Queue.warnOfMinInSync
 }
 
@@ -219,6 +220,7 @@ func (v *VHost) changeConfig(env changeEnv, edit func(*vhostConfig) (*vhostConfi
 		return errCostlyPolicies(budget)
 	}
 	v.config.Store(next)
+	v.broker.quotas.LimitsChanged()
 	v.table.Store(next.traced(table))
 	v.applyPolicies(queues, env.by)
 	v.broker.applyMirrorPolicies(env.placement, v)

@@ -136,6 +136,7 @@ func (o *deleteVHost) do(b *Broker, env changeEnv) error {
 		return err
 	}
 	o.found = true
+	b.quotas.LimitsChanged()
 	b.CloseClients(fmt.Sprintf("vhost '%s' is deleted", o.name), func(c Client) bool { return c.VHost() == o.name })
 	b.opt.Changed()
 	for _, q := range b.queuesWhere(func(q *Queue) bool { return q.vhost == v }) {

@@ -207,9 +207,10 @@ type DefaultPolicy struct {
 // DefaultLimits are the limits of a new vhost. The first entry that matches applies.
 type DefaultLimits struct {
 	Name           string
-	Pattern        string // regular expression; "" matches all
-	MaxConnections int    // -1: not set
-	MaxQueues      int    // -1: not set
+	Pattern        string           // regular expression; "" matches all
+	MaxConnections int              // -1: not set
+	MaxQueues      int              // -1: not set
+	Quotas         map[string]int64 // the other limits, by their names in the management API
 }
 
 // Unlimited is the value of a number of connections without a limit.

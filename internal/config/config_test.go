@@ -165,7 +165,7 @@ func TestLoad(t *testing.T) {
 				"message-ttl": int64(3600000), "max-length-bytes": int64(1000), "ha-params": []any{"a@b", "c@d"},
 			}}}},
 		{"default limits", "default_limits.vhosts.1.max_queues = 3",
-			func(c *Config) any { return c.DefaultLimits }, []DefaultLimits{{"1", "", -1, 3}}},
+			func(c *Config) any { return c.DefaultLimits }, []DefaultLimits{{"1", "", -1, 3, nil}}},
 		{"the log's file in its directory", "log.dir = /l\nlog.file = f.log",
 			func(c *Config) any { return c.Log.Path() }, "/l/f.log"},
 		{"a directory is enough", "log.dir = /l", func(c *Config) any { return c.Log.Path() }, "/l/warren.log"},

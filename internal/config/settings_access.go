@@ -119,7 +119,35 @@ func vhostDefaults() []Setting {
 				return limit(0, math.MaxInt32, func(c *Config) *int { return &limits(c, id).MaxQueues })(c, "", value)
 			}},
 	}
-	return append(out, defaultPolicies()...)
+	return slices.Concat(out, defaultQuotas(limits), defaultPolicies())
+}
+
+// defaultQuotas returns the settings for the limits that RabbitMQ does not have. limits finds the entry with an id.
+func defaultQuotas(limits func(c *Config, id string) *DefaultLimits) []Setting {
+	quota := func(key, unit string, least int64, read func(int64, int64, func(*Config) *int64) setter) Setting {
+		name := strings.ReplaceAll(key, "_", "-")
+		return Setting{Key: "default_limits.vhosts.$id." + key,
+			Doc: "The limit `" + name + "` of these vhosts" + unit + ".",
+			Set: func(c *Config, id, value string) error {
+				var n int64
+				if err := read(least, math.MaxInt64, func(*Config) *int64 { return &n })(c, "", value); err != nil {
+					return err
+				}
+				l := limits(c, id)
+				if l.Quotas == nil {
+					l.Quotas = map[string]int64{}
+				}
+				l.Quotas[name] = n
+				return nil
+			}}
+	}
+	return []Setting{
+		quota("max_channels", "", 0, limit),
+		quota("max_publish_rate", ", in messages a second", 1, limit),
+		quota("max_publish_bytes_rate", ": a size such as `10MB`, for each second", 1, bytes),
+		quota("max_deliver_rate", ", in messages a second", 1, limit),
+		quota("max_bytes", ": a size such as `10GB`", 0, bytes),
+	}
 }
 
 func defaultPolicies() []Setting {
@@ -162,6 +190,7 @@ func defaultPolicies() []Setting {
 	number("max_length_bytes", "The policy's `max-length-bytes`.", size)
 	number("max_in_memory_length", "The policy's `max-in-memory-length`.", count)
 	number("max_in_memory_bytes", "The policy's `max-in-memory-bytes`.", size)
+	number("max_deliver_rate", "The policy's `max-deliver-rate`.", count)
 	number("delivery_limit", "The policy's `delivery-limit`.", count)
 	number("classic_queues.queue_version", "The policy's `queue-version`.", count)
 	for _, key := range []string{"ha_mode", "ha_sync_mode"} {

@@ -92,6 +92,9 @@ func (n *Node) vhostDefaults(name string) *definitions.Document {
 		if l.MaxQueues >= 0 {
 			limits[parameter.MaxQueues] = int64(l.MaxQueues)
 		}
+		for limit, n := range l.Quotas {
+			limits[limit] = n
+		}
 		doc.Parameters = append(doc.Parameters, definitions.Parameter{
 			VHost: name, Component: "vhost-limits", Name: "limits", Value: definitions.Value{Any: limits},
 		})

@@ -262,6 +262,7 @@ func (n *Node) serve(ports []port, web []net.Listener, scrubber *scrub.Scrubber)
 	n.checkDisk() // before the first client connects or asks for the free space
 	n.broker.Alarms.CheckMemory()
 	n.broker.AdvanceStatistics(clock.Now(), n.gauges())
+	n.startQuotas()
 	n.scrubber.Store(scrubber)
 	n.tasks.Go(scrubber.Run) // ends with stopScrubber
 	n.listenMu.Lock()        // so that Suspend finds all listeners

@@ -195,6 +195,7 @@ const (
 	callEndpoints      = 'l' // return the stream listeners when they have changed; followed by the previous answer
 	callProbe          = 'w' // write and sync a block; followed by the nodes that the sender finds slow
 	callTime           = 't' // return a reading of the clocks
+	callQuotas         = 'q' // return the use of quotas; followed by the request, see quota.Registry.Answer
 )
 
 // Synchronise implements rest.Cluster.

@@ -143,6 +143,8 @@ func (m *member) Called(ctx context.Context, from cluster.ID, body []byte) ([]by
 		return nil, errNotYet
 	case body[0] == consensus.CallPrefix:
 		return g.Called(ctx, from, body)
+	case body[0] == callQuotas:
+		return m.broker.Quotas().Answer(body[1:])
 	case body[0] == callTime:
 		return readClocks().encode(), nil
 	case body[0] == callProbe:

@@ -10,11 +10,12 @@ import (
 // if it shares its connection with a publisher. So the connection is still read, and its publishes are held until the
 // alarm ends. RabbitMQ stops reading instead, which stops the consumers too.
 //
-// Publishes are held in the same way while the node does not know the routes: see ErrHold.
+// Publishes are held in the same way while the node does not know the routes, and while they exceed a rate: see ErrHold
+// and quota.go.
 
 // ErrHold is returned by Publisher.Publish if the protocol must hold the publish as during an alarm. Nothing has
 // happened to the message.
-var ErrHold = errors.New("the publish must wait until the node knows the routes")
+var ErrHold = errors.New("the publish must wait for its rate, or until the node knows the routes")
 
 // The most bytes that one session may hold, and that all sessions of a node may hold together. Beyond that, a client
 // with held publishes is no longer read. The limits allow for the data that is in transit when the alarm begins.
@@ -111,6 +112,7 @@ func (s *Session) ChargeHeld(bytes int) {
 // DropHeld discards the held input, and releases the whole charge for held publishes.
 func (s *Session) DropHeld() {
 	if s.held != nil {
+		s.logDropped()
 		s.ChargeHeld(-s.held.bytes)
 	}
 }
@@ -118,5 +120,8 @@ func (s *Session) DropHeld() {
 // ReadPaused reports whether Receive must not read, because the session holds publishes and may hold no more. An
 // override may add reasons, and must interrupt the reader when they end.
 func (s *Session) ReadPaused() bool {
-	return s.held != nil && (s.held.bytes >= HeldMax || s.service.held.Load() >= nodeHeldMax)
+	if s.held == nil || s.throttle != nil && s.throttle.overdraws {
+		return false
+	}
+	return s.held.bytes >= HeldMax || s.service.held.Load() >= nodeHeldMax
 }

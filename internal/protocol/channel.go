@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/quota"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
 )
@@ -83,7 +84,7 @@ func (s *Session) OpenChannel(ch *Channel, id amqp.ChannelID, h ChannelHandler) 
 		e.channels.Add(-1)
 		return err
 	}
-	if err := e.Broker.OpenChannel(s.user.UserName); err != nil {
+	if err := s.vhost.CountObject(s.account, s.user.UserName, quota.Channel); err != nil {
 		e.channels.Add(-1)
 		s.ChargeMemory(-channelOverhead)
 		return err
@@ -164,7 +165,7 @@ func (ch *Channel) Remove() {
 	ch.End()
 	s := ch.session
 	s.service.channels.Add(-1)
-	s.service.Broker.CloseChannels(s.user.UserName, 1)
+	s.account.Remove(quota.Channel, 1)
 	s.Out.Lock()
 	s.channels.delete(ch.id)
 	s.memory.Shrink(channelOverhead)
@@ -192,7 +193,7 @@ func (s *Session) CloseChannels() iter.Seq2[amqp.ChannelID, *Channel] {
 	}
 	if n := s.channels.len(); n > 0 {
 		s.service.channels.Add(-int64(n))
-		s.service.Broker.CloseChannels(s.user.UserName, n)
+		s.account.Remove(quota.Channel, n)
 	}
 	s.Out.Lock()
 	closed, exclusive := s.channels, s.exclusive.queues

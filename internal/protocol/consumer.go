@@ -23,6 +23,8 @@ type Consumer struct {
 	// has started.
 	Prefix []byte
 
+	pacer Pacer // guarded by Out
+
 	// immutable
 	partitioned *partitionedConsumer // nil unless the queue is partitioned; inQueue is only a pattern then
 
@@ -110,9 +112,16 @@ func (d *Deliveries) start(q *broker.Queue, o ConsumeOptions, started func(*Cons
 		started(c)
 	}
 	if q.IsPartitioned() {
-		return d.joinPartitions(c, add)
+		err = d.joinPartitions(c, add)
+	} else {
+		err = q.Consume(&c.inQueue, add)
 	}
-	return q.Consume(&c.inQueue, add)
+	if err != nil { // a queue on another node has asked for room already
+		s.Out.Lock()
+		c.pacer.Close()
+		s.Out.Unlock()
+	}
+	return err
 }
 
 // newTag returns the tag for a new consumer: the requested one, or a generated one if tag is "".
@@ -190,6 +199,7 @@ func (d *Deliveries) cancel(tag string, by broker.Client) {
 // remove removes c from d.consumers. Out is locked.
 func (d *Deliveries) remove(c *Consumer) {
 	d.consumers.delete(c.Tag())
+	c.pacer.Close()
 	if c.partitioned != nil {
 		c.partitioned.removed = true
 		d.forgetIfEnded(c)

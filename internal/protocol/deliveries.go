@@ -131,7 +131,7 @@ func (d *Deliveries) Get(name string, noAck bool) (got bool, err error) {
 	}
 	s.Flush()
 	s.AwaitOutputBudget()
-	got, err = q.Get((*queueSession)(d), noAck)
+	got, err = d.get(q, noAck)
 	if err == nil && !got {
 		s.Out.Lock()
 		d.ch.counts.empty++
@@ -153,6 +153,7 @@ func (d *Deliveries) end() smallMap[string, *Consumer] {
 	consumers := d.consumers
 	for _, c := range consumers.all {
 		d.ch.session.memory.Shrink(c.footprint())
+		c.pacer.Close()
 	}
 	d.consumers, d.unacked, d.shared.waiters = smallMap[string, *Consumer]{}, unacked{}, transport.WaitList{}
 	d.partitioned = nil
@@ -194,6 +195,7 @@ type queueSession Deliveries
 
 var (
 	_ queue.ClosingSession = (*queueSession)(nil)
+	_ queue.PacedSession   = (*queueSession)(nil)
 	_ queue.Buffered       = (*queueSession)(nil)
 )
 
@@ -222,6 +224,7 @@ func (d *queueSession) Deliver(qc *queue.Consumer, batch []queue.Delivery) {
 	} else {
 		ch.counts.deliver += int64(len(batch))
 	}
+	c.pacer.countBatch(qc.Queue(), batch)
 	first, now := d.lastTag+1, s.Seconds()
 	d.lastTag += uint64(len(batch))
 	for i := range batch {
@@ -290,9 +293,28 @@ func (d *queueSession) Room(qc *queue.Consumer) int {
 	s, q := d.ch.session, qc.Queue()
 	s.Out.Lock()
 	defer s.Out.Unlock()
-	if p := qc.Data.(*Consumer).partitioned; p != nil && (!p.started || p.cancelled) {
+	c := qc.Data.(*Consumer)
+	if p := c.partitioned; p != nil && (!p.started || p.cancelled) {
 		return 0 // see joinPartitions
 	}
+	allowance := s.Allowance(&c.pacer, c.queue, q)
+	if allowance == 0 {
+		return 0
+	}
+	return min(allowance, d.room(qc))
+}
+
+// Allowance implements queue.PacedSession.
+func (d *queueSession) Allowance(qc *queue.Consumer) int {
+	s, c := d.ch.session, qc.Data.(*Consumer)
+	s.Out.Lock()
+	defer s.Out.Unlock()
+	return s.Allowance(&c.pacer, c.queue, qc.Queue())
+}
+
+// room is Room without the quotas. Out is locked.
+func (d *queueSession) room(qc *queue.Consumer) int {
+	s, q := d.ch.session, qc.Queue()
 	limited := qc.NoAck && d.shared.limit > 0
 	if limited && !d.shared.admits(q) {
 		return 0

@@ -21,6 +21,8 @@
 //     starts, and whenever the permissions may have changed.
 //   - During an alarm nothing is published, except decisions on transactions, which free resources. The publishes
 //     that wait count against one budget of the node, whatever their protocol.
+//   - A publish over a rate is held in the same way, and a delivery over a rate stays in its queue. Only a get and a
+//     publish after the client's close make the reader sleep.
 //   - Nothing is allocated per message, except by Session.Compose. Deliveries and confirms take one lock and one
 //     indirect call per batch.
 //

@@ -48,11 +48,13 @@ func (s *Session) Connection() broker.ConnectionInfo {
 	return info
 }
 
-// state returns the connection's state, in RabbitMQ's terms.
+// state returns the connection's state, in RabbitMQ's terms, except for throttled.
 func (s *Session) state() string {
 	switch {
 	case s.Closing():
 		return "closing"
+	case !s.service.Broker.Alarms.Blocked() && s.recently(&s.throttledAt):
+		return "throttled"
 	case !s.service.Broker.Alarms.Blocked():
 		return "running"
 	case s.holding.Load():

@@ -96,6 +96,9 @@ func (s *Session) open(name string) error {
 	if err := s.user.CheckVhost(name); err != nil {
 		return err
 	}
+	if err := s.openAccount(v); err != nil {
+		return err
+	}
 	memory, buffers, err := b.ReserveConnection(s.user.UserName, s.Footprint(s.Properties.Footprint()))
 	if err != nil {
 		return err

@@ -41,6 +41,9 @@ func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
 		s.publishing = ch
 		s.published.Store(true)
 	}
+	if s.meter != nil && !s.admit(1, m.Size, ch.detached) {
+		return ErrHold
+	}
 	out := broker.Publishing{Message: m, Mandatory: mandatory, Back: (*queuePublisher)(p)}
 	if reply := ch.Deliveries.reply; reply != nil {
 		out.ReplyTo = reply.replyName
@@ -75,9 +78,14 @@ func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
 
 // notRouted returns the result of Publish for an error of the Sender. On a node that does not know the routes a publish
 // is held. When that has taken too long the publish fails, unless the channel has no way to report a failure.
+// A full vhost refuses a publish as a full queue does. In a transaction it refuses the publish, and never the commit.
 func (p *Publisher) notRouted(err error, m *amqp.Message, mandatory bool) error {
 	ch := p.ch
 	switch {
+	case err == broker.ErrVHostFull && ch.mode == plain:
+		p.count(nil, true)
+		return nil
+	case err == broker.ErrVHostFull && ch.mode == confirming:
 	case err != broker.ErrRoutesUnknown:
 		return err
 	case ch.detached: // the connection would not wait for held publishes

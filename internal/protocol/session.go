@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/budget"
+	"github.com/warrenmq/warren/internal/quota"
 	"github.com/warrenmq/warren/internal/socket"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/internal/transport"
@@ -29,6 +30,7 @@ type Handler interface {
 	Disconnect(reason string)
 
 	AlarmsChanged(reason string)
+	RetryHeld()
 	ReadPaused() bool
 	ApplyRevocation(broker.Revocation)
 	RevokeConsumer(c *Consumer, refusal *amqp.Error)
@@ -57,7 +59,8 @@ type Session struct {
 	name       string // "remote -> local"
 	user       *auth.Session
 	vhost      *broker.VHost
-	statistics *stats.Member // nil until Open has succeeded
+	account    *quota.Account // nil unless the limits have admitted the connection
+	statistics *stats.Member  // nil until Open has succeeded
 
 	// owned by the reader
 	sender     *broker.Sender    // nil until it is needed
@@ -65,8 +68,12 @@ type Session struct {
 	unflushed  []*Publisher      // that have published since the last Flush
 	freed      []*sharedPrefetch // with newly freed slots, and waiting queues
 	held       *held             // nil unless publishes are held
+	quotas     *quota.Quotas     // of account, as of the last read
+	meter      *quota.Meter      // nil unless a rate applies to publishes
+	throttle   *throttle         // nil until a publish has had to wait for a quota
 	cause      error             // see SetCloseCause
 	active     bool              // the last read brought more than a heartbeat
+	counted    bool              // the connection counts in account
 	unreported bool              // transport.ByPrefix has read input, which Receive has not reported
 
 	// Out guards the fields below. Only the reader changes the first three, so it may read them without the lock.
@@ -84,6 +91,9 @@ type Session struct {
 	reported  atomic.Bool // the collector has been notified that the statistics have changed
 	published atomic.Bool // the client has tried to publish, so changes of the alarms concern it
 	holding   atomic.Bool // held is not nil
+
+	throttledAt atomic.Uint32 // Seconds when a publish last had to wait for a quota
+	pausedAt    atomic.Uint32 // Seconds when the reader last paused for that reason
 }
 
 // CloseTimeout is how long a client may take to answer the node's close, or to read its last output.
@@ -134,7 +144,13 @@ func (s *Session) Receive() error {
 		return nil
 	}
 	s.active = false
+	if s.meter != nil && s.held == nil {
+		s.meter.Release() // the client may send nothing for a long time
+	}
 	if s.handler.ReadPaused() {
+		if s.Throttled() {
+			s.pausedAt.Store(s.Seconds())
+		}
 		s.AwaitInterrupt()
 		s.MarkAlive()
 		s.runInterrupts()
@@ -150,10 +166,16 @@ func (s *Session) Receive() error {
 	switch {
 	case n > 0:
 		s.active = s.isActivity(n)
+		if s.account != nil && s.account.Quotas() != s.quotas {
+			s.adoptQuotas()
+		}
 		return nil
 	case err == transport.ErrIdle:
 	case errors.Is(err, os.ErrDeadlineExceeded) && (s.Established() || s.Interrupted()):
 		s.runInterrupts()
+		return nil
+	case !s.Closing() && s.Throttled() && !s.throttle.overdraws: // the next read fails again
+		s.hungUp()
 		return nil
 	case !s.Closing():
 		socket.WakeMonitor() // requeuing the deliveries may take long
@@ -197,7 +219,7 @@ func (s *Session) ownSender() *broker.Sender {
 
 func (s *Session) makeSender() {
 	s.sender = broker.NewSender(s.Access(), (*publishTap)(s))
-	s.sender.Stop = s.ShuttingDown()
+	s.sender.Stop, s.sender.Storage = s.ShuttingDown(), s.quotas.Storage()
 	// Warren's shovels, federation links and migrations say so. Any client may claim that, and gains nothing by it.
 	s.sender.Forwards = s.Product() == "Warren"
 }
@@ -274,7 +296,13 @@ func (s *Session) Close(reason string) {
 
 // Unregister removes the connection from the management API and from the limits on connections, as End does. Call it
 // before the answer to a client's close: the client may then reconnect at once, even if only one connection is allowed.
-func (s *Session) Unregister() { s.service.Broker.CloseClient(s.handler) }
+func (s *Session) Unregister() {
+	s.service.Broker.CloseClient(s.handler)
+	if s.counted {
+		s.counted = false
+		s.account.Remove(quota.Connection, 1)
+	}
+}
 
 // End releases everything that the session holds, closes the socket, and logs the close. With flush, the client gets
 // CloseTimeout to read the pending output. End is the reader's last call.
@@ -292,6 +320,7 @@ func (s *Session) End(flush bool) {
 	}
 	s.Conn.End(flush)
 	s.Unregister()
+	s.closeAccount()
 	if s.MissedHeartbeats() {
 		s.cause = fmt.Errorf("missed heartbeats from client, timeout: %ds", s.Heartbeat/time.Second)
 	}

@@ -12,6 +12,9 @@ import (
 
 // Sweep implements transport.Handler: it fails the channels with a delivery that has not been settled in time.
 func (s *Session) Sweep(now time.Time) (again bool) {
+	if s.recently(&s.pausedAt) { // the settlements may be waiting behind publishes that a quota holds back
+		return true
+	}
 	now = clock.At(now)
 	s.Out.Lock()
 	defer s.Out.Unlock()

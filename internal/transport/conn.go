@@ -201,6 +201,13 @@ func (c *Conn) CloseIn(d time.Duration) {
 	c.resumeSweeps()
 }
 
+// PostponeClose adds d to the time of CloseIn, if there is one. It is for a reader that keeps its client waiting.
+func (c *Conn) PostponeClose(d time.Duration) {
+	if by := c.closeBy.Load(); by != 0 {
+		c.closeBy.CompareAndSwap(by, by+int64(d)) // a concurrent CloseIn wins
+	}
+}
+
 // CloseWrite ends the output, so that the client reads the end of the file after all that was written. Input can
 // still be read. The Outbox must be Empty.
 func (c *Conn) CloseWrite() {

@@ -25,21 +25,37 @@ func Invalid(faults ...string) error {
 	return &Error{"Validation failed\n\n" + strings.Join(faults, "\n") + "\n"}
 }
 
-// Names of limits. Vhosts have the first two, users the first and the last. A negative limit means no limit.
+// Names of limits. Users have all but MaxQueues and MaxBytes. A negative limit means no limit.
 const (
 	MaxConnections = "max-connections"
 	MaxQueues      = "max-queues"
 	MaxChannels    = "max-channels"
+
+	MaxPublishRate      = "max-publish-rate"       // messages a second
+	MaxPublishBytesRate = "max-publish-bytes-rate" // bytes of bodies a second
+	MaxDeliverRate      = "max-deliver-rate"       // messages a second; also a key of policies
+	MaxBytes            = "max-bytes"              // of bodies in all queues and streams
 )
+
+// The names of the limits that vhosts and users can have. The caller must not change the slices.
+var (
+	UserLimits  = []string{MaxConnections, MaxChannels, MaxPublishRate, MaxPublishBytesRate, MaxDeliverRate}
+	VHostLimits = slices.Concat(UserLimits, []string{MaxQueues, MaxBytes})
+)
+
+// IsRate reports whether a limit is a rate.
+func IsRate(name string) bool {
+	return name == MaxPublishRate || name == MaxPublishBytesRate || name == MaxDeliverRate
+}
 
 // CheckVHostLimits validates the limits of a vhost.
 func CheckVHostLimits(limits map[string]any) error {
-	return Invalid(checkLimits("limits", limits, MaxConnections, MaxQueues)...)
+	return Invalid(checkLimits("limits", limits, VHostLimits...)...)
 }
 
 // CheckUserLimits validates the limits of a user.
 func CheckUserLimits(limits map[string]any) error {
-	if faults := checkLimits("user-limits", limits, MaxConnections, MaxChannels); len(faults) > 0 {
+	if faults := checkLimits("user-limits", limits, UserLimits...); len(faults) > 0 {
 		return &Error{strings.Join(faults, "\n")} // without the heading, as in RabbitMQ
 	}
 	return nil
@@ -48,10 +64,12 @@ func CheckUserLimits(limits map[string]any) error {
 func checkLimits(what string, limits map[string]any, known ...string) (faults []string) {
 	unknown := make(map[string]any)
 	for name, v := range limits {
-		if _, ok := v.(int64); !slices.Contains(known, name) {
+		if n, ok := v.(int64); !slices.Contains(known, name) {
 			unknown[name] = v
 		} else if !ok {
 			faults = append(faults, fmt.Sprintf("%s should be a number, actually was %s", name, term.JSONErlang(v)))
+		} else if n == 0 && IsRate(name) { // its clients would wait forever
+			faults = append(faults, name+" should be at least 1, or negative for no limit")
 		}
 	}
 	slices.Sort(faults)

@@ -61,6 +61,8 @@ var keys = map[string]key{
 	"min-in-sync":     {atLeast(1), "is not a valid number of mirrors in sync", true},
 	"ha-disk-sync":    {word("preferred", "required"), "is not a valid ha-disk-sync value", true},
 
+	"max-deliver-rate": {atLeast(1), "is not a valid number of deliveries a second", true},
+
 	"message-group":   {group, "is not true, false or the name of a header", false},
 	"group-in-flight": {atLeast(1), "is not a valid number of messages in flight", false},
 	"group-retry":     {word("hold", "pass"), "is not a valid group-retry value", false},

@@ -23,8 +23,8 @@ var (
 	// toleratedKeys are the other keys with which a policy applies to streams, besides those of federation. The last
 	// three have no effect there.
 	toleratedKeys = []string{
-		"consumer-timeout", "flush", "min-in-sync", "ha-disk-sync", "alternate-exchange", "queue-version",
-		"super-stream-routing",
+		"consumer-timeout", "flush", "min-in-sync", "ha-disk-sync", "max-deliver-rate", "alternate-exchange",
+		"queue-version", "super-stream-routing",
 	}
 )
 

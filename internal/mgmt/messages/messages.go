@@ -33,6 +33,9 @@ func publish(r *rest.Request) error {
 	if reason := r.Broker().Alarms.Reason(); reason != "" {
 		return rest.NewError(http.StatusServiceUnavailable, "blocked", "publishers are blocked: the broker is "+reason)
 	}
+	if !r.Access().AwaitPublish(r.Context().Done(), len(payload)) {
+		return r.Context().Err()
+	}
 	routed, err := r.Access().Publish(exchange, key, p, payload, r.ClientName())
 	var refused *amqp.Error
 	switch {
@@ -86,7 +89,7 @@ func getMessages(r *rest.Request) error {
 	if count < 0 {
 		count = math.MaxInt32 // all, as in RabbitMQ
 	}
-	taken, err := inspect.Take(r.Access(), q, int(min(count, math.MaxInt32)), messageBytesMax(r), r.ClientName())
+	taken, err := take(r, q, int(min(count, math.MaxInt32)), mode)
 	if e, ok := err.(*amqp.Error); ok && e.Code == amqp.NotImplemented {
 		return rest.BadRequest("%d %s", e.Code, e.Text)
 	}
@@ -108,6 +111,23 @@ func getMessages(r *rest.Request) error {
 		taken.Settle(mode)
 	}
 	return err
+}
+
+// take takes up to count messages from q. Messages that do not return to the queue count as deliveries for quotas.
+func take(r *rest.Request, q *broker.Queue, count int, mode inspect.AckMode) (taken *inspect.Taken, err error) {
+	get := func(most int) int {
+		taken, err = inspect.Take(r.Access(), q, min(count, most), messageBytesMax(r), r.ClientName())
+		if err != nil {
+			return 0
+		}
+		return len(taken.Messages)
+	}
+	if mode == inspect.Requeued {
+		get(count)
+	} else if !r.Access().PaceGet(r.Context().Done(), q, get) {
+		return nil, r.Context().Err()
+	}
+	return taken, err
 }
 
 func writeMessage(e *view.Encoder, t inspect.Fetched, encode bool, truncate int64) {

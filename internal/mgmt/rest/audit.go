@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/term"
 )
 
@@ -74,8 +75,8 @@ func (r *Request) Emit(event string, pairs ...any) {
 
 // auditedValues are the headers of events that the audit log shows besides the path. The values of parameters are
 // omitted, because the parameters of shovels and upstreams contain passwords.
-var auditedValues = []string{"name", "tags", "exchange", "configure", "write", "read", "pattern", "apply-to",
-	"priority", "definition", "max-connections", "max-channels", "max-queues"}
+var auditedValues = append([]string{"name", "tags", "exchange", "configure", "write", "read", "pattern", "apply-to",
+	"priority", "definition"}, parameter.VHostLimits...)
 
 // recordChange adds an event to the request's line in the audit log. pairs are as for Emit.
 func (r *Request) recordChange(event string, pairs []any) {

@@ -9,48 +9,77 @@ import (
 // During an alarm a publish is held, and so are the later frames of its channel: see protocol.Session.SetHeldInput.
 // Settlements overtake the held publishes, so a consumer may share its channel with a publisher. Decisions on
 // transactions are not held, because they free resources: see channel.passesAlarms.
+//
+// A publish over a rate is held in the same way. So is a connection.close behind such a publish, see throttled.go.
 
 // A blockedChannel is a channel with held frames.
 type blockedChannel struct {
-	id amqp.ChannelID
-	// strict: a method other than a publish is held, and settlements must not overtake it.
-	strict bool
+	id    amqp.ChannelID
+	bytes int // of its held frames
+	// barriers is the number of its held methods other than publishes. Settlements must not overtake those methods.
+	barriers int
+}
+
+// count counts a held frame; with n = -1 a frame that is no longer held.
+func (ch *blockedChannel) count(f amqp.Frame, n int) {
+	ch.bytes += n * (len(f.Payload) + amqp.FrameOverhead)
+	if f.Type == amqp.FrameMethod && amqp.PeekMethod(f.Payload) != amqp.IDBasicPublish {
+		ch.barriers += n
+	}
+}
+
+// findBlocked returns the entry of a channel in a list; nil if there is none.
+func findBlocked(list []blockedChannel, id amqp.ChannelID) *blockedChannel {
+	for i := range list {
+		if list[i].id == id {
+			return &list[i]
+		}
+	}
+	return nil
 }
 
 // holdIfBlocked holds f if its channel already has held frames, unless f may overtake them. It reports whether f was
 // held.
 func (c *conn) holdIfBlocked(f amqp.Frame) bool {
-	for i := range c.blocked {
-		ch := &c.blocked[i]
-		if ch.id != f.Channel {
-			continue
-		}
-		if f.Type == amqp.FrameMethod && !ch.strict {
-			switch amqp.PeekMethod(f.Payload) {
-			case amqp.IDBasicAck, amqp.IDBasicNack, amqp.IDBasicReject:
-				if !c.channel(f.Channel).Transactional() {
-					return false
-				}
-			case amqp.IDBasicPublish:
-			default:
-				ch.strict = true
-			}
-		}
-		c.SetHeldInput(amqp.AppendFrame(c.HeldInput(), f.Type, f.Channel, f.Payload))
-		return true
+	blocked := findBlocked(c.blocked, f.Channel)
+	var id amqp.MethodID // 0 for other frames
+	if f.Type == amqp.FrameMethod {
+		id = amqp.PeekMethod(f.Payload)
 	}
-	return false
+	switch {
+	case blocked == nil && (id != amqp.IDConnectionClose || f.Channel != 0 || !c.Throttled()):
+		return false
+	case id == amqp.IDBasicAck || id == amqp.IDBasicNack || id == amqp.IDBasicReject:
+		if ch := c.channel(f.Channel); blocked.barriers == 0 && ch != nil && !ch.Transactional() {
+			return false
+		}
+	}
+	c.hold(f)
+	return true
+}
+
+// hold appends f to the held input.
+func (c *conn) hold(f amqp.Frame) {
+	c.block(f.Channel).count(f, 1)
+	c.SetHeldInput(amqp.AppendFrame(c.HeldInput(), f.Type, f.Channel, f.Payload))
+}
+
+// block returns the entry of a channel in c.blocked, and adds the entry if necessary.
+func (c *conn) block(id amqp.ChannelID) *blockedChannel {
+	if findBlocked(c.blocked, id) == nil {
+		c.blocked = append(c.blocked, blockedChannel{id: id})
+	}
+	return findBlocked(c.blocked, id)
 }
 
 // holdPublish holds a basic.publish until the alarm ends. A publish after connection.close is refused, because the
 // connection would not wait for the end of the alarm.
 func (ch *channel) holdPublish(payload []byte) error {
-	c, id := ch.conn, ch.Number()
+	c := ch.conn
 	if c.phase != open {
 		return amqp.Errorf(amqp.ResourceError, "publishing is blocked")
 	}
-	c.blocked = append(c.blocked, blockedChannel{id: id})
-	c.SetHeldInput(amqp.AppendFrame(c.HeldInput(), amqp.FrameMethod, id, payload))
+	c.hold(amqp.Frame{Type: amqp.FrameMethod, Channel: ch.Number(), Payload: payload})
 	return nil
 }
 
@@ -59,8 +88,9 @@ func (ch *channel) holdMessage(m *amqp.Message, mandatory bool) {
 	c, id := ch.conn, ch.Number()
 	x, key := amqp.SplitAddress(m.Address)
 	method := amqp.BasicPublish{Exchange: string(x), RoutingKey: string(key), Mandatory: mandatory}
-	c.blocked = append(c.blocked, blockedChannel{id: id})
-	c.SetHeldInput(amqp.AppendContent(amqp.AppendMethod(c.HeldInput(), id, &method), id, m, c.FrameMax))
+	before := c.HeldInput()
+	c.SetHeldInput(amqp.AppendContent(amqp.AppendMethod(before, id, &method), id, m, c.FrameMax))
+	c.block(id).bytes += len(c.HeldInput()) - len(before)
 }
 
 // dropHeld drops the held frames of a channel that has ended.

@@ -27,6 +27,7 @@ type conn struct {
 	closingDrain  *closingDrain    // handles input after the client's connection.close; nil before that
 	faulty        amqp.ChannelID   // channel of the frame that ended the connection
 	phase         phase
+	retriesHeld   bool // RetryHeld was called
 	monitored     bool // a method of the last read has woken the runtime's monitor
 	acceptLogged  bool // the "accepting" line has been logged
 
@@ -76,6 +77,9 @@ func (c *conn) resume() (idle bool) {
 func (c *conn) run() (idle bool) {
 	for c.phase != closed {
 		err := c.takeFrames()
+		if err == nil && c.retriesHeld {
+			err = c.takeHeld()
+		}
 		c.flush()
 		if err != nil {
 			c.fail(err)

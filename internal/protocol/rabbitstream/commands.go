@@ -104,6 +104,7 @@ func codeOf(err error) wire.Code {
 }
 
 func (c *conn) close(cmd *wire.Command) {
+	c.WithOverdraft(c.submitHeld)
 	c.release() // before the response, after which the client may expect another consumer to be active
 	c.respond(cmd, wire.OK)
 	c.hangUp(nil)

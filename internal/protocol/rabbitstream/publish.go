@@ -79,6 +79,7 @@ func (c *conn) deletePublisher(cmd *wire.Command) {
 		c.respond(cmd, wire.PublisherDoesNotExist)
 		return
 	}
+	c.WithOverdraft(c.submitHeld)
 	c.removePublisher(p)
 	p.use.dropIfIdle()
 	c.respond(cmd, wire.OK)
@@ -98,12 +99,14 @@ func (c *conn) removePublisher(p *publisher) {
 func (c *conn) publish(cmd *wire.Command) {
 	filtered, n := cmd.Version == 2, uint32(0)
 	var it chunk.Item
+	var size publishSize
 	for rest, ok := cmd.Data, true; len(rest) > 0; n++ {
 		rest, ok = it.Parse(rest, filtered)
 		if !ok {
 			c.unknownFrame(cmd)
 			return
 		}
+		size.messages, size.bytes = size.messages+int(it.Count), size.bytes+len(it.Data)
 	}
 	switch p := c.publishers[cmd.ID]; {
 	case n != cmd.Count:
@@ -113,7 +116,7 @@ func (c *conn) publish(cmd *wire.Command) {
 		c.refuseItems(cmd.ID, cmd.Data, filtered, wire.PublisherDoesNotExist)
 	case c.Access().MayWrite(auth.Queue, p.use.q.Config().Name) != nil:
 		c.refuseItems(cmd.ID, cmd.Data, filtered, wire.AccessRefused)
-	case !c.hold(p, cmd.Data, filtered):
+	case !c.hold(p, cmd.Data, filtered, size):
 		p.submit(c.In.Buffer(), cmd.Data, filtered)
 	}
 }
@@ -136,6 +139,11 @@ func (p *publisher) submit(buf *amqp.Buffer, items []byte, filtered bool) {
 		return // see use.Moved
 	}
 	c := p.c
+	if p.reference == "" && c.VHostFull() { // see mustWait for the other publishers
+		c.refuseItems(p.id, items, filtered, wire.PreconditionFailed)
+		return
+	}
+	c.CountStored(len(items))
 	var it chunk.Item
 	var load stream.Load
 	for rest := items; len(rest) > 0; {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream"
@@ -31,6 +32,7 @@ type subscription struct {
 	reading   *stream.ChunkSubscription // nil while a single active consumer waits
 	credit    int64                     // chunks
 	delivered int64                     // messages
+	pacer     protocol.Pacer
 }
 
 // The queue finds this interface by a type assertion.
@@ -176,6 +178,7 @@ func (c *conn) removeSubscription(s *subscription) {
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	delete(c.subscriptions, s.id)
+	s.pacer.Close()
 }
 
 // credit has a response only after a fault, and that has no correlation id.
@@ -203,7 +206,12 @@ func (s *subscription) Room() int {
 	o := &s.c.Out
 	o.Lock()
 	defer o.Unlock()
-	return s.c.Room(s.use.q.Queue)
+	q := s.use.q
+	allowance := s.c.Allowance(&s.pacer, q, q.Queue)
+	if allowance == 0 {
+		return 0
+	}
+	return min(allowance, s.c.Room(q.Queue))
 }
 
 // Deliver implements stream.Subscriber.
@@ -216,6 +224,7 @@ func (s *subscription) Deliver(ch *stream.Chunk) {
 	}
 	s.credit--
 	s.delivered += int64(ch.Count)
+	s.pacer.CountChunk(s.use.q.Queue, int(ch.Count), int(ch.Size))
 	o.Prepare()
 	o.Buf = wire.AppendDeliver(o.Buf, c.deliverVersion, s.id, ch.Committed, &ch.Header, ch.Len())
 	if len(ch.Regions) == 0 {

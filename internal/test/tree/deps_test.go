@@ -22,7 +22,7 @@ $leaves: amqp selector queue/rpc internal/store internal/config internal/stats i
     internal/definitions/pattern internal/definitions/parameter internal/definitions internal/link internal/trace
     internal/config/rabbitmq internal/pulse internal/socket internal/clock internal/integrity internal/budget
     internal/backpressure internal/definitions/ignored internal/preauth internal/lograte internal/workers
-    internal/backup/wire internal/versions
+    internal/backup/wire internal/versions internal/quota
 $parts: exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/logging
     internal/scrub
 $edges: internal/protocol internal/protocol/amqp091 internal/protocol/rabbitstream internal/metrics
@@ -43,7 +43,7 @@ internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/
     internal/mgmt/control internal/mgmt/diagnosis internal/mgmt/rest internal/mgmt/status
 
 internal/protocol: amqp exchange queue internal/auth internal/broker internal/budget internal/clock internal/logging
-    internal/socket internal/stats internal/transport
+    internal/quota internal/socket internal/stats internal/transport
 $protocol: amqp exchange queue internal/auth internal/broker internal/logging internal/protocol internal/socket
     internal/transport
 internal/protocol/amqp091: $protocol
@@ -164,6 +164,7 @@ internal/stats/process:
 internal/backpressure:
 internal/clock:
 internal/budget: internal/lograte
+internal/quota: internal/definitions/parameter
 internal/lograte:
 internal/integrity:
 internal/preauth: internal/lograte

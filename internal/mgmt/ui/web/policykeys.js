@@ -20,6 +20,7 @@ function groups() {
       { key: 'max-length-bytes', label: t('Max length bytes'), unit: size, operator },
       { key: 'overflow', label: t('Overflow behaviour'), words: ['drop-head', 'reject-publish', 'reject-publish-dlx'], operator },
       { key: 'consumer-timeout', label: t('Consumer timeout'), unit: ms, operator },
+      { key: 'max-deliver-rate', label: t('Max deliveries a second'), unit: messages, operator },
     ]],
     [t('Dead letters and retries'), [
       { key: 'dead-letter-exchange', label: t('Dead letter exchange'), hint: t('Empty: the default exchange') },

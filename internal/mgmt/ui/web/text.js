@@ -388,6 +388,7 @@ const chinese = {
   'copies': '个副本',
   'Message TTL': '消息 TTL',
   'Expire at any position': '在任意位置过期',
+  'Max deliveries a second': '每秒最大投递数',
   'Auto expire': '自动过期',
   'Max length': '最大长度',
   'Max length bytes': '最大字节数',

@@ -1,0 +1,154 @@
+package quota
+
+import (
+	"math"
+	"math/rand/v2"
+	"time"
+)
+
+// An amount is a number of messages, and the bytes of their bodies.
+type amount [2]int64
+
+// The indexes of an amount.
+const (
+	inMessages = iota
+	inBytes
+)
+
+// A Meter takes tokens for one publisher or consumer, from all limiters that apply to that client. It takes the tokens
+// by the batch, so that most messages need no lock. One goroutine at a time may use a Meter. The zero Meter has no
+// limiters, and must not be used.
+type Meter struct {
+	used    amount
+	allowed amount // used may grow up to here without asking a limiter
+	debits  []debit
+}
+
+// A debit is what a Meter has taken from one limiter.
+type debit struct {
+	from   *limiter
+	unit   int // index into an amount
+	tokens int64
+	ticket float64
+}
+
+// include adds a limiter to a new Meter. l may be nil.
+func (m *Meter) include(l *limiter, unit int) {
+	if l != nil {
+		m.debits = append(m.debits, debit{from: l, unit: unit})
+	}
+}
+
+// orNil returns m, or nil if m has no limiters.
+func (m *Meter) orNil() *Meter {
+	if len(m.debits) == 0 {
+		return nil
+	}
+	return m
+}
+
+// Admit counts messages whose bodies have the given bytes, and returns 0. If the messages have to wait, Admit instead
+// reserves their tokens, and returns the expected wait. The caller then asks again after Pause.
+func (m *Meter) Admit(messages, bytes int64) (wait time.Duration) {
+	if m.used[inMessages]+messages > m.allowed[inMessages] || m.used[inBytes]+bytes > m.allowed[inBytes] {
+		if wait := m.reserve(amount{messages, bytes}, math.MaxInt64); wait > 0 {
+			return wait
+		}
+	}
+	m.Spend(messages, bytes)
+	return 0
+}
+
+// Await is like Admit, but waits itself. It calls pausing before each Pause, unless pausing is nil. Await returns
+// false if stop is closed first.
+func (m *Meter) Await(stop <-chan struct{}, messages, bytes int64, pausing func(time.Duration)) bool {
+	for wait := m.Admit(messages, bytes); wait > 0; wait = m.Admit(messages, bytes) {
+		pause := Pause(wait)
+		if pausing != nil {
+			pausing(pause)
+		}
+		select {
+		case <-time.After(pause):
+		case <-stop:
+			return false
+		}
+	}
+	return true
+}
+
+// Wait returns the expected wait for the tokens that are reserved; 0 if they are there.
+func (m *Meter) Wait() time.Duration { return m.reserve(amount{}, 0) }
+
+// Credit returns how many messages may be delivered now, for a caller that learns only afterwards how many there were,
+// and then calls Spend. want is the number that the caller expects. If the result is 0, wait is as for Admit.
+func (m *Meter) Credit(want int64) (messages int64, wait time.Duration) {
+	if m.credit() <= want/2 {
+		wait = m.reserve(amount{inMessages: 1}, want)
+	}
+	return m.credit(), wait
+}
+
+func (m *Meter) credit() int64 { return max(0, m.allowed[inMessages]-m.used[inMessages]) }
+
+// Spend counts messages, whether or not the Meter has their tokens. Later messages wait for the missing tokens.
+func (m *Meter) Spend(messages, bytes int64) {
+	m.used[inMessages] += messages
+	m.used[inBytes] += bytes
+}
+
+// Forgive reduces the messages that were spent without tokens to those of one second.
+func (m *Meter) Forgive() {
+	if allowed := m.allowed[inMessages]; m.used[inMessages] > allowed {
+		m.used[inMessages] = min(m.used[inMessages], allowed+m.Rate())
+	}
+}
+
+// Rate returns the lowest rate of a consumer's Meter, in messages a second.
+func (m *Meter) Rate() int64 {
+	rate := float64(maxTokens)
+	for _, d := range m.debits {
+		d.from.mu.Lock()
+		rate = min(rate, d.from.rate)
+		d.from.mu.Unlock()
+	}
+	return int64(rate)
+}
+
+// reserve takes the tokens for need, and up to want tokens from the limiters that have plenty.
+func (m *Meter) reserve(need amount, want int64) (wait time.Duration) {
+	allowed := amount{math.MaxInt64, math.MaxInt64}
+	for i := range m.debits {
+		d := &m.debits[i]
+		tokens, w := d.from.take(d.tokens-m.used[d.unit], need[d.unit], want, &d.ticket)
+		d.tokens += tokens
+		wait, allowed[d.unit] = max(wait, w), min(allowed[d.unit], d.tokens)
+	}
+	if wait == 0 {
+		m.allowed = allowed
+	}
+	return wait
+}
+
+// Release returns the unused tokens to the limiters, and takes the missing tokens. The Meter stays usable.
+func (m *Meter) Release() {
+	for i := range m.debits {
+		d := &m.debits[i]
+		if left := d.tokens - m.used[d.unit]; left > 0 {
+			d.from.refund(left)
+		} else if left < 0 {
+			d.from.take(left, 0, 0, &d.ticket)
+		}
+		d.tokens, d.ticket = 0, 0
+	}
+	m.used, m.allowed = amount{}, amount{}
+}
+
+// pauseMin is the shortest Pause.
+const pauseMin = 10 * time.Millisecond
+
+// Pause returns how long a client sleeps before it asks again, if it expects to wait for the given time. A long wait is
+// cut short, because the limit or the node's share may change. A short wait is extended, so that tokens gather for a
+// batch. The extension is random, or one client could always wake just after another client has taken all tokens.
+func Pause(wait time.Duration) time.Duration {
+	return min(max(wait, pauseMin+rand.N(2*pauseMin)), period)
+}
