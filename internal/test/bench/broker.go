@@ -56,15 +56,20 @@ type setup struct {
 	http        bool // management API and metrics, for which RabbitMQ needs plugins
 	tls         bool // clients use TLS
 	stream      bool // clients use the stream protocol, for which RabbitMQ needs a plugin
+	quotas      bool // the vhosts of writeQuotas exist; only for Warren
 	commitDelay int  // warren.commit_delay, in milliseconds; ignored by brokers without that setting
 }
 
-// environment returns the variables for a Warren, whether it runs alone or in a cluster.
-func (s setup) environment() []string {
-	if s.commitDelay == 0 {
-		return os.Environ()
+// environment returns the variables for a Warren, whether it runs alone or in a cluster. dir is its folder.
+func (s setup) environment(dir string) []string {
+	env := os.Environ()
+	if s.commitDelay != 0 {
+		env = append(env, fmt.Sprint("WARREN_COMMIT_DELAY=", s.commitDelay))
 	}
-	return append(os.Environ(), fmt.Sprint("WARREN_COMMIT_DELAY=", s.commitDelay))
+	if s.quotas {
+		env = append(env, "WARREN_LOAD_DEFINITIONS="+filepath.Join(dir, quotaDefinitions))
+	}
+	return env
 }
 
 // A broker is a broker process managed by the bench, or a yardstick. The bench owns its folder dir.
@@ -169,7 +174,7 @@ func newWarren(ctx context.Context, name, dir string, port int, program string) 
 	}
 	b.command = func() *exec.Cmd {
 		cmd := exec.Command(program, "--data", filepath.Join(dir, "data"), "--listen", b.addr)
-		cmd.Env = append(b.setup.environment(), "WARREN_HEALTH__PORT=none")
+		cmd.Env = append(b.setup.environment(dir), "WARREN_HEALTH__PORT=none")
 		if b.setup.tls {
 			cmd.Env = append(cmd.Env, "WARREN_LISTENERS__SSL__DEFAULT="+b.tlsAddr,
 				"WARREN_SSL_OPTIONS__CERTFILE="+filepath.Join(b.certs, serverCert),
@@ -333,6 +338,11 @@ func (b *broker) ready(ctx context.Context, fresh bool, s setup) error {
 	}
 	if err := errors.Join(os.RemoveAll(b.dir), os.MkdirAll(b.dir, 0o755)); err != nil {
 		return err
+	}
+	if s.quotas {
+		if err := writeQuotas(b.dir); err != nil {
+			return err
+		}
 	}
 	if b.prepare != nil {
 		if err := b.prepare(); err != nil {

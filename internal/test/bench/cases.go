@@ -65,7 +65,7 @@ const (
 // cases are all cases of the bench. To add one, add an entry to one of the lists; load and loadCase make it from a
 // perf.Config.
 var cases = slices.Concat(fullCases, rateCases, featureCases(), subscriptionCases, streamCases, protocolCases,
-	otherCases, mirroredCases, scaleCases)
+	otherCases, quotaCases, mirroredCases, scaleCases)
 
 // fullCases are the cases at full load.
 var fullCases = []benchCase{
@@ -255,7 +255,9 @@ func cost(res *perf.Result) figure {
 
 // measure runs one load, and fails unless every message arrives exactly once.
 func measure(ctx context.Context, b *broker, opt options, cfg perf.Config) (perf.Result, error) {
-	cfg.Endpoint, cfg.PIDs = b.endpoint(), b.pids()
+	at := b.endpoint()
+	at.Vhost = cfg.Vhost
+	cfg.Endpoint, cfg.PIDs = at, b.pids()
 	cfg.Duration, cfg.Warmup = opt.time, opt.warmup
 	run := perf.Run
 	switch b.name {

@@ -3,9 +3,9 @@
 //
 // The brokers alternate case by case, so that other activity on the machine affects all of them. The main result is the
 // CPU time of a broker's processes per million deliveries, because it depends much less on other activity than rates
-// do. The cases are defined in the tables in cases.go, rates.go, features.go, streams.go, protocol.go, mirrored.go and
-// scale.go. Some also run on a yardstick: those at a fixed rate on a bare relay, readers of the stream protocol on a
-// bare sendfile, and mirrored queues on three bare processes, the floor, and on NATS JetStream.
+// do. The cases are defined in the tables in cases.go, rates.go, features.go, streams.go, protocol.go, quotas.go,
+// mirrored.go and scale.go. Some also run on a yardstick: those at a fixed rate on a bare relay, readers of the stream
+// protocol on a bare sendfile, and mirrored queues on three bare processes, the floor, and on NATS JetStream.
 //
 // RabbitMQ is that of Debian's package rabbitmq-server, unless -brokers names another. The bench starts its own node,
 // with its own folders and ports, and removes everything afterwards. Without RabbitMQ the table lacks its columns.
