@@ -93,12 +93,21 @@ func (b *Broker) storedBytes(vhosts []string) []int64 {
 		all[i] = v.stored.Load()
 		for x := range v.Table().Exchanges() { // the statistics leave out delayed and prepared messages
 			if q := systemQueueOf(x); q != nil && q.Leads() && (x.Delays() || x.Name == Transactions) {
-				_, bytes := q.Persistent()
-				all[i] += bytes
+				all[i] += q.waitingBytes()
 			}
 		}
 	}
 	return all
+}
+
+// waitingBytes returns the bytes of the messages in a system queue. Of a transient queue only the size of whole records
+// is known.
+func (q *Queue) waitingBytes() int64 {
+	if !q.Config().Durable {
+		return q.StatsSnapshot().DiskBytes
+	}
+	_, bytes := q.Persistent()
+	return bytes
 }
 
 // countStored updates the part that q has in the bytes of its vhost. The messages of a subscription are its stream's.

@@ -148,6 +148,15 @@ func TestFullVHostReleasesMessages(t *testing.T) {
 	stop()
 	n, _ = begin(t, cfg)
 	awaitUsage(t, n, parameter.MaxBytes, 1000)
+
+	setQuota(t, parameter.MaxBytes, 2000, n)
+	ch = dial(t, n)
+	must(t, ch.Confirm(false), ch.ExchangeDeclare("transient", "x-delayed-message", false, false, false, false,
+		client.Table{"x-delayed-type": "fanout"}))
+	wait.Until(t, "the vhost has room", func() bool {
+		return accepted(t, ch, "transient", "", 600, client.Table{"x-delay": 3_600_000})
+	})
+	wait.Until(t, "the message counts", func() bool { return rootVHost(t, n).Usage()[parameter.MaxBytes] >= 1600 })
 }
 
 func TestQuotasOfStreamProtocol(t *testing.T) {

@@ -15,6 +15,7 @@ type Publisher struct {
 	pipeline  pipeline
 	entries   []uint32 // in confirm mode: those of Confirms.window for the publishes since the last flush
 	published int64    // publishes since the last flush
+	admitted  bool     // the next publish has passed Admit
 	dropped   int64    // how many of those were dropped as unroutable
 
 	// guarded by Out
@@ -29,6 +30,17 @@ func (s *Session) Compose(exchange, key string, p *amqp.Properties, body []byte)
 	return s.ownSender().Compose(exchange, key, p, body)
 }
 
+// Admit counts the channel's next publish against the rates, as Publish would. After false the protocol must hold the
+// publish, as after ErrHold. Admit is for a large message whose body has not been read yet: if the body were read
+// first, each connection of a throttled user could hold a whole message.
+func (p *Publisher) Admit(bytes int) bool {
+	if s := p.ch.session; s.meter != nil && !p.admitted {
+		p.admitted = s.admit(1, bytes, p.ch.detached)
+		return p.admitted
+	}
+	return true
+}
+
 // Publish checks the permissions and properties of m, routes it, and collects it for its queues; in a transaction it
 // keeps a copy for the commit. m is borrowed until the next Session.Flush. If m has no queue, it is returned if it is
 // mandatory, and dropped otherwise. Ask Session.Blocked first.
@@ -41,9 +53,10 @@ func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
 		s.publishing = ch
 		s.published.Store(true)
 	}
-	if s.meter != nil && !s.admit(1, m.Size, ch.detached) {
+	if s.meter != nil && !p.Admit(m.Size) {
 		return ErrHold
 	}
+	p.admitted = false
 	out := broker.Publishing{Message: m, Mandatory: mandatory, Back: (*queuePublisher)(p)}
 	if reply := ch.Deliveries.reply; reply != nil {
 		out.ReplyTo = reply.replyName

@@ -85,12 +85,28 @@ func (ch *channel) holdPublish(payload []byte) error {
 
 // holdMessage holds a publish whose content has arrived.
 func (ch *channel) holdMessage(m *amqp.Message, mandatory bool) {
-	c, id := ch.conn, ch.Number()
+	ch.setHeld(amqp.AppendContent(ch.appendPublish(m, mandatory), ch.Number(), m, ch.conn.FrameMax))
+}
+
+// holdHeader holds the incomplete publish of the channel, with the payload of its content header.
+func (ch *channel) holdHeader(payload []byte) {
+	held := ch.appendPublish(ch.content.msg, ch.content.mandatory)
+	ch.setHeld(amqp.AppendFrame(held, amqp.FrameHeader, ch.Number(), payload))
+	ch.dropContent()
+}
+
+// appendPublish returns the held input, followed by the basic.publish of m.
+func (ch *channel) appendPublish(m *amqp.Message, mandatory bool) []byte {
 	x, key := amqp.SplitAddress(m.Address)
 	method := amqp.BasicPublish{Exchange: string(x), RoutingKey: string(key), Mandatory: mandatory}
-	before := c.HeldInput()
-	c.SetHeldInput(amqp.AppendContent(amqp.AppendMethod(before, id, &method), id, m, c.FrameMax))
-	c.block(id).bytes += len(c.HeldInput()) - len(before)
+	return amqp.AppendMethod(ch.conn.HeldInput(), ch.Number(), &method)
+}
+
+// setHeld replaces the held input with frames, which add a publish on ch to that input.
+func (ch *channel) setHeld(frames []byte) {
+	c := ch.conn
+	c.block(ch.Number()).bytes += len(frames) - len(c.HeldInput())
+	c.SetHeldInput(frames)
 }
 
 // dropHeld drops the held frames of a channel that has ended.

@@ -69,6 +69,9 @@ func (ch *channel) publish(payload []byte) error {
 	return nil
 }
 
+// largeBody is the size in bytes above which a body is read only after the rates have admitted its message.
+const largeBody = 64 << 10
+
 func (ch *channel) header(payload []byte) error {
 	ct := &ch.content
 	class, size, ok := amqp.BodySize(payload)
@@ -92,6 +95,10 @@ func (ch *channel) header(payload []byte) error {
 	if bytes := len(payload) + int(size); bytes > broker.DecisionMax && broker.IsDecision(ct.msg.Address) {
 		e := broker.ErrLargeDecision(bytes) // before its body takes memory
 		return &amqp.Error{Code: e.Code, Method: amqp.IDBasicPublish, Text: e.Text}
+	}
+	if size > largeBody && !ch.Publisher.Admit(int(size)) {
+		ch.holdHeader(payload)
+		return nil
 	}
 	ct.msg.SetHeader(payload, ch.conn.In.Buffer())
 	ct.msg.Size = int(size)

@@ -148,6 +148,27 @@ func TestThrottledClientIsNeverCutOff(t *testing.T) {
 	})
 }
 
+// A large message waits before its body is read, and counts once.
+func TestThrottledLargeMessageIsNotRead(t *testing.T) {
+	withQuotas(t, func(t *testing.T, h *quotaHost) {
+		const size = 3 * protocol.HeldMax
+		h.limit(parameter.MaxPublishBytesRate, size/10)
+		r := h.client(0)
+		r.send(1, &amqp.BasicPublish{RoutingKey: "out"})
+		r.out = amqp.AppendFrame(r.out, amqp.FrameHeader, 1, amqp.AppendHeader(nil, &amqp.Properties{}, size))
+		for range size / 2048 {
+			r.out = amqp.AppendFrame(r.out, amqp.FrameBody, 1, make([]byte, 2048))
+		}
+		go r.flush() // ends when all is read
+		time.Sleep(8 * time.Second)
+		if n := h.env.HeldBytes(); n == 0 || n > protocol.HeldMax+512<<10 {
+			t.Errorf("%d bytes are held", n)
+		}
+		time.Sleep(2 * time.Second)
+		h.expect("out", 1, 1)
+	})
+}
+
 // Each channel keeps its order, although frames are interleaved, and alarms come and go.
 func TestThrottledKeepsOrder(t *testing.T) {
 	withQuotas(t, func(t *testing.T, h *quotaHost) {

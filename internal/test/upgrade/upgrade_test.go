@@ -50,11 +50,21 @@ func (m *machine) follow(block string, to build) {
 	}
 }
 
-// useFeature declares a queue with the feature of broker.AddTestFeature, if the build has it. refusal is the end of
-// the expected error, "" for none.
+// useQuota sets a quota that the test does not reach. refusal is as for useFeature.
+func (m *machine) useQuota(refusal string) {
+	m.t.Helper()
+	err := m.api.Put(m.t.Context(), "/vhost-limits/%2F/max-publish-rate", map[string]any{"value": 1_000_000})
+	if (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
+		m.t.Fatalf("%s answers %v to a quota, want %q", m.name, err, refusal)
+	}
+}
+
+// useFeature declares a queue with the feature of broker.AddTestFeature, if the build has it. Otherwise it uses the
+// working tree's new features. refusal is the end of the expected error, "" for none.
 func (m *machine) useFeature(b build, refusal string) {
 	m.t.Helper()
 	if !b.testFeature {
+		m.useQuota(refusal)
 		return
 	}
 	arguments := amqp.Table{"x-test-feature": true, "x-queue-type": "quorum"}
