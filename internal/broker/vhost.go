@@ -33,6 +33,7 @@ type VHost struct {
 	recorder         trace.Recorder
 	stats            *stats.Member
 	summaries        summaries
+	stored           atomic.Int64 // sum of Queue.stored
 
 	proposing   chan struct{} // full while a change of policies is checked and proposed; only such changes wait for it
 	account     *queue.Account
@@ -105,6 +106,7 @@ type Queue struct {
 	removal       atomic.Pointer[removal]     // nil unless a client waits for it
 
 	converting   atomic.Bool  // a client of this node is converting the queue
+	stored       atomic.Int64 // bytes that count for max-bytes on this node, see countStored
 	Publishers   atomic.Int32 // of the stream protocol, on this node
 	letterFailed atomic.Bool  // the queue could not store the last dead letter or delayed message
 }

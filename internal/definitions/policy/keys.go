@@ -64,7 +64,8 @@ var keys = map[string]key{
 	"min-in-sync":     {atLeast(1), "is not a valid number of mirrors in sync", true},
 	"ha-disk-sync":    {word("preferred", "required"), "is not a valid ha-disk-sync value", true},
 
-	DeclareMismatch: {word("accept", "refuse"), "is not a valid declare-mismatch value", false},
+	"max-deliver-rate": {atLeast(1), "is not a valid number of deliveries a second", true},
+	DeclareMismatch:    {word("accept", "refuse"), "is not a valid declare-mismatch value", false},
 
 	"message-group":   {group, "is not true, false or the name of a header", false},
 	"group-in-flight": {atLeast(1), "is not a valid number of messages in flight", false},
