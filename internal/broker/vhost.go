@@ -29,9 +29,11 @@ type VHost struct {
 	traffics         traffics
 	consumerTimeouts consumerTimeouts
 	warnings         lograte.Limiter[string] // by text
+	mismatchLines    lograte.Limiter[mismatchLine]
 	recorder         trace.Recorder
 	stats            *stats.Member
 	summaries        summaries
+	stored           atomic.Int64 // sum of Queue.stored
 
 	proposing   chan struct{} // full while a change of policies is checked and proposed; only such changes wait for it
 	account     *queue.Account
@@ -100,9 +102,11 @@ type Queue struct {
 
 	subscriptions atomic.Pointer[[]*Queue]    // of a stream
 	undelivered   atomic.Pointer[undelivered] // nil until one of its dead letters or delayed messages has failed
+	mismatches    atomic.Pointer[mismatches]  // nil until a declaration has differed from the queue
 	removal       atomic.Pointer[removal]     // nil unless a client waits for it
 
 	converting   atomic.Bool  // a client of this node is converting the queue
+	stored       atomic.Int64 // bytes that count for max-bytes on this node, see countStored
 	Publishers   atomic.Int32 // of the stream protocol, on this node
 	letterFailed atomic.Bool  // the queue could not store the last dead letter or delayed message
 }
