@@ -17,7 +17,7 @@ TEST_FLAGS = -vet=off -tags checked -ldflags=-w
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help go fetch check build image lock dist run cluster quick test long race c-compiler fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop rabbitmqadmin conformance oracle links crash upgrade-test formats release-folders soak greedy torture deployments chart generate lint clean
+.PHONY: help go fetch check build image lock dist run cluster quick test long race c-compiler fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop rabbitmqadmin conformance oracle links crash upgrade-test alteration formats release-folders soak greedy torture deployments chart generate lint clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' Makefile
@@ -258,6 +258,10 @@ links: go $(RABBITMQ)/complete $(RABBITMQ4)/complete ## all tests of shovels, fe
 
 upgrade-test: go ## upgrade three nodes under load from the last release, go back, upgrade again and finalise
 	LONG_TESTS=1 go test -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT) -v -parallel 1 ./internal/test/upgrade
+
+alteration: go ## change queues under load while nodes are killed, for SEEDS=n seeds; measure the pauses with a backlog of a million
+	go test -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT) -run '^TestSim$$' ./internal/test/alteration -seeds $(or $(SEEDS),60)
+	go test -count=1 -timeout $(TIMEOUT) -v -run '^TestPauses$$' ./internal/test/alteration -backlog 1000000
 
 formats: go ## record the code of all formats, after a change behind the cluster version; COMPATIBLE=1 if the last release reads the same
 	go test -count=1 $(TEST_FLAGS) -v -run '^TestFormats$$' ./internal/test/formats -record $(if $(COMPATIBLE),-compatible)

@@ -92,6 +92,9 @@
 // (progress.go). A queue with Settings.KeepAcked masks acknowledged messages of its own log in the same way
 // (retained.go). A rewind removes numbers from the set, and extends the cold part back over them (rewind.go).
 //
+// Changes. Queue.Reconfigure replaces the declaration of a running queue. New priorities move all messages to other
+// levels (priorities.go). A queue never changes its engine, so a stream gets a copy of the messages (conversion.go).
+//
 // Moving and browsing. A message that an operator moves is reserved: no consumer gets the message meanwhile
 // (reservation.go). Browsing reads the cold part without paging it in (browse.go).
 //
@@ -107,6 +110,7 @@
 //	duplicates        dedup; checks for transactions
 //	rewinding         subscription*, retained, progress, rewind
 //	operators         browse, reservation, discard, stats; snapshot for backups
+//	changes           reconfigure, priorities, conversion
 //	limits, clients   config, account, budget, session, partition
 //
 // This package has the classic engine, which subscriptions embed. The broker passes in the engines of streams

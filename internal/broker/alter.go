@@ -112,7 +112,7 @@ func (o *queueEdit) prepare(x *Alteration) (next queue.Config, err error) {
 	if q.owner != nil {
 		return next, amqp.Errorf(amqp.ResourceLocked, "%s is exclusive, and ends with its connection", cfg)
 	}
-	if q.conversion.Load() != nil {
+	if q.IsConverting() {
 		return next, q.errConverting()
 	}
 	changes := x.Arguments
@@ -199,8 +199,6 @@ func (o *queueEdit) checkType(to queue.Type) error {
 	case to == cfg.Type:
 	case cfg.Type == queue.Stream:
 		return invalid("declare a subscription of the stream instead, with x-subscribe")
-	case to == queue.Stream && o.v.broker.opt.Messages == nil:
-		return invalid("a stream needs a message log")
 	case to == queue.Stream:
 		t := o.v.Table()
 		for b := range t.BindingsToQueue(cfg.Name) {

@@ -86,7 +86,7 @@ func (x *Batch) DeleteQueue(a Access, name string, ifUnused, ifEmpty bool) bool 
 	switch {
 	case err != nil || a.MayConfigure(auth.Queue, name) != nil:
 		return false
-	case q.Name() != name || q.conversion.Load() != nil: // see Access.DeleteQueue and VHost.DeleteQueue
+	case q.Name() != name || q.IsConverting(): // see Access.DeleteQueue and VHost.DeleteQueue
 		return false
 	case !q.target.Durable && b.standalone != nil: // it needs no sync
 		return false

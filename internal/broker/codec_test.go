@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"reflect"
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
@@ -148,19 +149,8 @@ func FuzzOperation(f *testing.F) {
 		if err != nil || lost != nil {
 			return
 		}
-		switch o := o.(type) { // one that is gone has no name
-		case *removeQueue:
-			if o.queue == nil {
-				return
-			}
-		case *useQueue:
-			if o.queue == nil {
-				return
-			}
-		case *setSelector:
-			if o.queue == nil {
-				return
-			}
+		if q := reflect.ValueOf(o).Elem().FieldByName("queue"); q.IsValid() && q.IsZero() {
+			return // a queue that is gone has no name
 		}
 		once := encode(o, token)
 		again, _, _, err := decode(once, b.find)

@@ -62,6 +62,9 @@ func (q *Queue) openConversion(r *conversionRecord) *conversion {
 	return c
 }
 
+// IsConverting reports whether q is becoming a stream.
+func (q *Queue) IsConverting() bool { return q.conversion.Load() != nil }
+
 func (q *Queue) errConverting() error {
 	return amqp.Errorf(amqp.ResourceLocked, "%s is being converted to a stream", q.Config())
 }
@@ -94,7 +97,7 @@ func (o *beginConversion) do(b *Broker, env changeEnv) error {
 		return err
 	}
 	q := o.queue
-	if q.conversion.Load() != nil {
+	if q.IsConverting() {
 		return q.errConverting()
 	}
 	if p := env.placement; p != nil {
@@ -218,7 +221,7 @@ func (o *commitConversion) do(b *Broker, env changeEnv) error {
 
 // abortConversionsOf aborts the conversions that a node has begun, and those from before the cluster was founded.
 func (b *Broker) abortConversionsOf(n mirror.NodeID, env changeEnv) {
-	for _, q := range b.queuesWhere(func(q *Queue) bool { return q.conversion.Load() != nil }) {
+	for _, q := range b.queuesWhere((*Queue).IsConverting) {
 		if c := q.conversion.Load(); c.node == uint64(n) || c.node == 0 {
 			q.abortConversion(env)
 		}
@@ -229,7 +232,7 @@ func (b *Broker) abortConversionsOf(n mirror.NodeID, env changeEnv) {
 func (b *Broker) abortStandaloneConversions() {
 	for _, v := range b.VHosts() {
 		for entry := range v.Table().Queues() {
-			if q := QueueOf(entry); q.conversion.Load() != nil {
+			if q := QueueOf(entry); q.IsConverting() {
 				propose(b, &abortConversion{conversionRef{v: v, queue: q}, true}, remoteOwner{}) // never fails
 			}
 		}

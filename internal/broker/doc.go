@@ -22,6 +22,10 @@
 // A start matches the logs in the store with the definitions, by the catalog of the logs' owners (reconcile.go). A
 // quarantined log waits until a queue of its name is defined, or the operator discards the log (quarantine.go).
 //
+// A queue keeps its number when its name, its arguments or its type change (revision.go). Only a conversion to a stream
+// copies messages (conversion.go). exchange.Table.Queue knows only names, and Resolve knows aliases too. Permissions
+// match a queue's name, never an alias.
+//
 // # Messages
 //
 //	Sender.Route → exchange.Router, or the cached route → Sender.Send → Sender.Flush → queue.Queue

@@ -355,6 +355,39 @@ func (q *Queue) anyChange(r *rand.Rand, name string) error {
 	return conversionError(q, err)
 }
 
+// The next leader may have confirmed messages that the stream lacks.
+func TestNoConversionAcrossAnElection(t *testing.T) {
+	w := newWorld(t)
+	b := w.nodes[0].b
+	v, err := b.AddVHost("/")
+	if err != nil {
+		t.Fatal(err)
+	}
+	spec := QueueSpec{Name: "q", Durable: true, Args: amqp.Table{{Name: "x-queue-type", Value: "quorum"}}}
+	q, _, err := v.DeclareQueue(spec, nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	edit := queueEdit{v: v, queue: q, from: q.spec()}
+	if _, err := edit.prepare(&Alteration{Type: "stream"}); err != nil {
+		t.Fatal(err)
+	}
+	begin, err := propose(b, &beginConversion{queueEdit: edit}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.append(entryOf{happens: func(_ StateMachine, t *mirror.Table, _ Placement) { t.Down(1) }})
+	_, err = propose(b, &commitConversion{conversionRef: conversionRef{v, q, begin.begun.number}}, nil)
+	if err != errLeaderMoved || !v.Has(q) {
+		t.Errorf("the commit after the election: %v", err)
+	}
+	w.append(entryOf{happens: func(a StateMachine, _ *mirror.Table, p Placement) { a.Down(1, p) }})
+	w.level()
+	if q.IsConverting() || b.QueueNumbered(mirror.GroupID(begin.begun.number)) != nil {
+		t.Error("the stream outlives the node that was to fill it")
+	}
+}
+
 // Whatever is changed on whichever nodes at the same time, all nodes come to have the same. So do a node that begins
 // with a snapshot of the middle, and one that is restarted and applies the whole log again.
 func TestSameOnAllNodes(t *testing.T) {

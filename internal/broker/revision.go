@@ -208,7 +208,7 @@ func (o *alterQueue) do(_ *Broker, env changeEnv) error {
 		return err
 	}
 	q := o.queue
-	if q.conversion.Load() != nil {
+	if q.IsConverting() {
 		return q.errConverting()
 	}
 	q.revise(env, o.to)

@@ -16,12 +16,15 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/warrentest"
 )
 
 func TestMain(m *testing.M) {
 	long.ExitIfShort()
 	m.Run()
 }
+
+var quiet = warrentest.Settings("log.default.level = error")
 
 type object = map[string]any
 

@@ -25,7 +25,7 @@ var (
 func TestPauses(t *testing.T) {
 	url, api, given := strings.Cut(*external, ",")
 	if !given {
-		b := warrentest.Start(t, warrentest.Nodes(3))
+		b := warrentest.Start(t, warrentest.Nodes(3), quiet)
 		url, api = b.Node(1).URL(), b.Node(2).ManagementURL()
 	}
 	for _, name := range []string{firstName, "empty"} {

@@ -69,7 +69,7 @@ func newSim(t *testing.T, seed uint64) *sim {
 	if seed%4 == 3 {
 		s.nodes = 1
 	}
-	s.broker = warrentest.Start(t, warrentest.Nodes(s.nodes))
+	s.broker = warrentest.Start(t, warrentest.Nodes(s.nodes), quiet)
 	arguments := amqp.Table{"x-queue-type": []string{"classic", "quorum"}[s.r.IntN(2)]}
 	s.clients = newClients(arguments)
 	s.api("PUT", "policies/%2F/mirrored", object{

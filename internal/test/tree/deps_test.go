@@ -187,6 +187,7 @@ internal/test/script:
 internal/test/codeblock:
 internal/test/leak:
 internal/test/redelivery:
+internal/test/alteration:
 internal/test/program:
 internal/test/lastrelease: internal/test/program
 internal/test/workload:
