@@ -21,6 +21,7 @@ import (
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
@@ -109,7 +110,9 @@ func (w *world) member(id mirror.NodeID) *member {
 
 func (m *member) broker() *Broker {
 	log := slog.New(slog.NewTextHandler(io.Discard, nil))
-	return New(Options{Log: log, Cluster: m, EventVHost: "/", InboxMax: 1 << 16})
+	b := New(Options{Log: log, Cluster: m, EventVHost: "/", InboxMax: 1 << 16})
+	b.Gate().Set(&versions.State{Finalized: versions.Newest(), Active: versions.Newest()})
+	return b
 }
 
 // apply does an entry.
