@@ -12,10 +12,10 @@ import (
 func TestConversionAwaitsReplicas(t *testing.T) {
 	long.SkipIfShort(t)
 	cluster := warrentest.Start(t, warrentest.Nodes(3))
-	env := map[string]string{"MQCTL_URL": cluster.ManagementURL(), "MQCTL_USERNAME": "guest", "MQCTL_PASSWORD": "guest"}
+	login := " --username=guest --password=guest --url=" + cluster.ManagementURL()
 	run := func(line string) string {
 		t.Helper()
-		out, errs, status := mqctl(t, "mqctl", env, "", strings.Fields(line)...)
+		out, errs, status := mqctl(t, "mqctl", nil, "", strings.Fields(line+login)...)
 		if status != 0 {
 			t.Fatalf("%s ends with %d and prints\n%s%s", line, status, out, errs)
 		}
@@ -28,7 +28,7 @@ func TestConversionAwaitsReplicas(t *testing.T) {
 		Members []string
 		Behind  int `json:"mirrors_behind"`
 	}
-	got := run("list queues members mirrors_behind --formatter json")
+	got := run("list queues members mirrors_behind --format raw_json")
 	if err := json.Unmarshal([]byte(got), &queues); err != nil || len(queues[0].Members) != 3 || queues[0].Behind > 0 {
 		t.Errorf("the replicas are not in sync: %s (%v)", got, err)
 	}

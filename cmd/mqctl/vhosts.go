@@ -3,7 +3,9 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -103,10 +105,13 @@ var vhostVerbs = []verb{
 		run: func(c *call) error { return c.trace(false) }},
 
 	{name: "set_vhost_limits", tools: ctl, group: "Virtual hosts", args: "<definition>",
-		about: "Limits connections and queues of a virtual host",
-		more: `The limits are a JSON object; negative numbers mean no limit:
+		about: "Limits connections, channels, queues, rates and stored bytes of a virtual host",
+		more: `
+The limits are a JSON object, and hold for the whole cluster. Negative numbers mean no limit. The keys are
+max-connections, max-channels, max-queues, max-bytes, and per second max-publish-rate, max-publish-bytes-rate and
+max-deliver-rate. Clients over a rate are slowed down. Publishes over max-bytes are refused.
 
-    $ mqctl set_vhost_limits --vhost shop '{"max-connections": 100, "max-queues": 500}'`,
+    $ mqctl set_vhost_limits --vhost shop '{"max-connections": 100, "max-publish-rate": 5000}'`,
 		run: func(c *call) error {
 			c.say(`Setting vhost limits to "%s" for vhost "%s" ...`, c.args[0], c.vhost)
 			return c.setLimits("vhost-limits", c.vhost, c.args[0])
@@ -122,7 +127,7 @@ var vhostVerbs = []verb{
 		}},
 	{name: "list_vhost_limits", tools: ctl | diagnostics, group: "Virtual hosts",
 		about: "Shows the limits of a virtual host, or of all",
-		flags: []cli.Flag{&cli.BoolFlag{Name: "global", Usage: "of all virtual hosts"}},
+		flags: []cli.Flag{&cli.BoolFlag{Name: "global", Usage: "of all virtual hosts"}, usedFlag},
 		run: func(c *call) error {
 			if c.flags.Bool("global") {
 				c.say("Listing limits for all vhosts ...")
@@ -135,8 +140,11 @@ var vhostVerbs = []verb{
 			return c.showLimits("vhost-limits", c.vhost, "")
 		}},
 	{name: "set_user_limits", tools: ctl, group: "Users", args: "<username> <definition>",
-		about: "Limits connections and channels of a user",
-		more:  `    $ mqctl set_user_limits ann '{"max-connections": 10, "max-channels": 100}'`,
+		about: "Limits connections, channels and rates of a user",
+		more: `
+The keys are those of set_vhost_limits, except for max-queues and max-bytes. The limits cover all virtual hosts.
+
+    $ mqctl set_user_limits ann '{"max-connections": 10, "max-publish-rate": 1000}'`,
 		run: func(c *call) error {
 			c.say(`Setting user limits to "%s" for user "%s" ...`, c.args[1], c.args[0])
 			if err := c.needUser(); err != nil {
@@ -162,6 +170,7 @@ var vhostVerbs = []verb{
 		flags: []cli.Flag{
 			&cli.BoolFlag{Name: "global", Usage: "of all users"},
 			&cli.StringFlag{Name: "user", Usage: "limits of the user with this `NAME`", Value: "guest"},
+			usedFlag,
 		},
 		run: func(c *call) error {
 			if c.flags.Bool("global") {
@@ -330,6 +339,9 @@ func (c *call) clearLimits(kind, owner, which string) (cleared int, err error) {
 }
 
 func (c *call) showLimits(kind, owner, none string) error {
+	if c.showsUse() {
+		return c.listUse(kind, path(kind, owner))
+	}
 	have, err := c.limitsOf(kind, owner)
 	if err != nil {
 		return err
@@ -342,7 +354,35 @@ func (c *call) showLimits(kind, owner, none string) error {
 	return nil
 }
 
+var usedFlag = &cli.BoolFlag{Name: "used", Usage: "a row for each limit, with its use; the default at a terminal"}
+
+// showsUse reports whether to list the use of limits. Scripts get RabbitMQ's output unless they ask.
+func (c *call) showsUse() bool { return c.human || c.flags.Bool("used") }
+
+// listUse prints a row for each limit in the API's list at a path. kind is vhost-limits or user-limits.
+func (c *call) listUse(kind, at string) error {
+	have, err := get[[]object](c, at+"?used=true")
+	if err != nil {
+		return err
+	}
+	owner := strings.TrimSuffix(kind, "-limits")
+	var rows [][]any
+	for _, o := range have {
+		limits, _ := o["value"].(object)
+		used, _ := o["used"].(object)
+		for _, name := range slices.Sorted(maps.Keys(limits)) {
+			if number(limits[name]) >= 0 { // else there is no limit
+				rows = append(rows, []any{o[owner], name, limits[name], number(used[name])})
+			}
+		}
+	}
+	return c.rows([]string{owner, "limit", "value", "used"}, rows)
+}
+
 func (c *call) listLimits(kind, owner string) error {
+	if c.showsUse() {
+		return c.listUse(kind, "/"+kind)
+	}
 	have, err := get[[]object](c, "/"+kind)
 	if err != nil {
 		return err

@@ -292,6 +292,34 @@ groups:
         annotations:
           summary: "A memory budget of {{ $labels.instance }} limits a vhost or a user: run mqctl doctor"
 
+      - alert: WarrenVHostNearlyFull
+        expr: >
+          max by (vhost) (warren_quota_used{job="warren",limit="max-bytes"}
+          / (warren_quota_limit{job="warren",limit="max-bytes"} > 0)) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Vhost {{ $labels.vhost }} has used 80 % of its max-bytes"
+
+      - alert: WarrenVHostFull
+        expr: max(warren_doctor_findings{job="warren",check="vhost_full"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A vhost has reached its max-bytes, and refuses publishes: run mqctl doctor"
+
+      - alert: WarrenQuotaReached
+        expr: max(warren_doctor_findings{job="warren",check="quota_reached"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A vhost or a user is at its limit of connections, channels or queues: run mqctl doctor"
+
+      - alert: WarrenPublishersThrottled
+        expr: sum by (vhost, user) (rate(warren_quota_throttled_seconds_total{job="warren"}[5m])) > 0.5
+        for: 15m
+        labels: {severity: warning, check: throttled}
+        annotations:
+          summary: "Publishers of {{ $labels.user }} in {{ $labels.vhost }} keep waiting for their rate"
+
       - alert: WarrenDamage
         expr: warren_doctor_findings{job="warren",check="damage"} > 0
         labels: {severity: warning}

@@ -415,3 +415,31 @@ func TestMalformedUploads(t *testing.T) {
 		t.Error("a cancelled restore is committed")
 	}
 }
+
+// TestQuotas restores the quotas of a full vhost. The quotas do not keep its messages out.
+func TestQuotas(t *testing.T) {
+	t.Parallel()
+	s, r := start(t, 1), newRepo(t)
+	s.queues("a")
+	s.publish("", "a", numbered(0, 5, 100)...)
+	s.define(`"users": [{"name": "ann", "password": "ann", "tags": "", "limits": {"max-publish-rate": 7}}],
+		"parameters": [{"vhost": "/", "component": "vhost-limits", "name": "limits", "value": {"max-bytes": 10}},
+			{"vhost": "/", "component": "operator_policy", "name": "slow",
+				"value": {"pattern": "", "priority": 0, "definition": {"max-deliver-rate": 500}}}]`)
+	m, other := s.backUp(r), start(t, 1)
+	other.restore(r, m, RestoreOptions{})
+	other.restore(r, m, RestoreOptions{VHost: "/", ToVHost: "copy"})
+	for path, want := range map[string]string{
+		"/user-limits/ann":        `"max-publish-rate":7`,
+		"/vhost-limits/%2F":       `"max-bytes":10`,
+		"/vhost-limits/copy":      `"max-bytes":10`,
+		"/operator-policies/copy": `"max-deliver-rate":500`,
+	} {
+		var got strings.Builder
+		must(t, other.api.Get(t.Context(), path, &got))
+		if !strings.Contains(got.String(), want) {
+			t.Errorf("%s is %s", path, &got)
+		}
+	}
+	other.expect("a", span(0, 5))
+}

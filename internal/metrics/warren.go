@@ -31,6 +31,7 @@ func (h *Handler) warrenMetrics(p *page, snap *snapshot) {
 		p.sample("", f.value)
 	}
 	h.budgets(p)
+	h.quotas(p)
 	p.family("warren_disk_sync_seconds", "histogram", "Time that each sync of the message log takes.")
 	p.histogram("", h.opt.Broker.SyncTimes().Histogram, 1e6)
 	p.family("warren_confirm_seconds", "histogram", "Time from a publish until its confirm, of a sample of all.")

@@ -464,8 +464,8 @@ func (b *bench) turned(t *testing.T) {
 	ordered(t, b.old, "turned", n)
 }
 
-// TestChangedQueues migrates from another Warren, with a queue that was changed on each side.
-func TestChangedQueues(t *testing.T) {
+// TestFromWarren migrates quotas, and a queue that was changed on each side.
+func TestFromWarren(t *testing.T) {
 	old, here := linktest.Start(t, "old"), linktest.Start(t, "here")
 	alter := func(s *linktest.Site, queue string, change map[string]any) {
 		s.Queue(queue)
@@ -474,14 +474,20 @@ func TestChangedQueues(t *testing.T) {
 	alter(old, "a", map[string]any{"name": "a2", "arguments": map[string]any{"x-max-length": 5}})
 	alter(here, "b", map[string]any{"name": "b2"})
 	old.Queue("b")
+	const quotas = `{"users": [{"name": "ann", "password": "ann", "tags": "", "limits": {"max-publish-rate": 7}}],
+		"parameters": [{"vhost": "/", "component": "vhost-limits", "name": "limits", "value": {"max-bytes": 99999}}]}`
+	old.Must(old.API.Post(t.Context(), "/definitions?strict=true", strings.NewReader(quotas), nil))
 	old.Put("", "a", 0, 1)
 	old.Put("", "b", 0, 1)
-	m, said, end := ends{guestAt + address(old), old.Addr, guestAt + address(here), "/"}.migration()
+	m, said, end := ends{guestAt + address(old), old.Addr, guestAt + address(here), ""}.migration()
 	defer end()
 	if err := m.From(t.Context()); err != nil {
 		t.Fatal(err, said)
 	}
-	says(t, said, "definitions created: queues 1")
+	says(t, said, "definitions created: users 1, parameters 1, queues 1")
+	here.Must(here.API.Get(t.Context(), "/user-limits", said))
+	here.Must(here.API.Get(t.Context(), "/vhost-limits", said))
+	says(t, said, `"max-publish-rate":7`, `"max-bytes":99999`)
 	here.Queue("a") // as it was declared at first
 	here.Put("", "a", 1, 1)
 	if a, b := here.Ready("a2"), here.Ready("b2"); a != 2 || b != 1 {

@@ -4,8 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"math"
+	"net/http"
 	"time"
 
 	"github.com/warrenmq/warren/internal/mgmt/client"

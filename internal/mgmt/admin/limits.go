@@ -21,11 +21,18 @@ func writeLimits(e *view.Encoder, name string, limits map[string]int64) {
 	e.End()
 }
 
+// wantsUse reports whether the client asks for the use of each limit. Other clients get RabbitMQ's members alone: tools
+// that compare the answer with their configuration would find a difference each time.
+func wantsUse(r *rest.Request) bool { return r.QueryBool("used") }
+
 func listVHostLimits(r *rest.Request) error {
 	limited := slices.DeleteFunc(r.VisibleVHosts(), func(v *broker.VHost) bool { return len(v.Limits()) == 0 })
 	return rest.WriteList(r, view.Source[*broker.VHost]{Items: limited, Put: func(e *view.Encoder, v *broker.VHost) {
 		e.String("vhost", v.Name)
 		writeLimits(e, "value", v.Limits())
+		if wantsUse(r) {
+			writeLimits(e, "used", v.Usage())
+		}
 	}})
 }
 
@@ -69,6 +76,9 @@ func (api *API) listUserLimits(r *rest.Request) error {
 	return rest.WriteList(r, view.Source[auth.User]{Items: limited, Put: func(e *view.Encoder, u auth.User) {
 		e.String("user", u.Name)
 		writeLimits(e, "value", u.Limits)
+		if wantsUse(r) {
+			writeLimits(e, "used", r.Broker().UserUsage(u.Name))
+		}
 	}})
 }
 

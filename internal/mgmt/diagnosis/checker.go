@@ -111,6 +111,7 @@ func (c *Checker) examine() {
 		p.checkTransactions(v)
 	}
 	p.checkClients()
+	p.checkQuotas()
 	p.checkLinks()
 	p.checkNode()
 	took := p.askQueues().Sub(p.now)

@@ -56,6 +56,7 @@ var (
 	certificateExpired = newCheck("certificate_expired", Critical, "Certificate expired", 0)
 	loginBackendDown   = newCheck("login_backend_down", Critical, "Login back end down", 0)
 	connectionLimit    = newCheck("connection_limit", Critical, "Connection limit", 0)
+	vhostFull          = newCheck("vhost_full", Critical, "Vhost full", clusterWide)
 	linkDown           = newCheck("link_down", Critical, "Link down", ofLink)
 
 	maintenance         = newCheck("maintenance", Warning, "Maintenance mode", public|clusterWide)
@@ -67,6 +68,8 @@ var (
 	certificateExpiring = newCheck("certificate_expiring", Warning, "Certificate expires soon", 0)
 	fileDescriptors     = newCheck("file_descriptors", Warning, "Few file descriptors", 0)
 	budgetReached       = newCheck("budget_reached", Warning, "Memory budget reached", ofEvents)
+	quotaReached        = newCheck("quota_reached", Warning, "Quota reached", clusterWide)
+	throttled           = newCheck("throttled", Warning, "Throttled publishers", ofEvents)
 	damage              = newCheck("damage", Warning, "Damage on disk", 0)
 	quarantine          = newCheck("quarantine", Warning, "Quarantined messages", 0)
 	linkBlocked         = newCheck("link_blocked", Warning, "Link blocked", ofLink)

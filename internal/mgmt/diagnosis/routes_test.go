@@ -92,7 +92,8 @@ func TestEveryCheckIsComplete(t *testing.T) {
 		return text
 	}
 	page, alerts := read("../../../docs/guides/doctor.md"), read("../../../examples/monitoring/alerts.yml")
-	tests := read("queues_test.go", "node_test.go", "../../node/clocks_test.go", "../../node/slow_test.go")
+	tests := read("queues_test.go", "quotas_test.go", "node_test.go",
+		"../../node/clocks_test.go", "../../node/slow_test.go")
 	titles := read("../ui/web/text.js")
 	for _, c := range diagnosis.Checks {
 		has := []bool{

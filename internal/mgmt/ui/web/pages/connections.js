@@ -13,7 +13,8 @@ import { ConsumerTable, PublisherTable } from '../streamclients.js';
 import { ChannelTable } from './channels.js';
 
 const state = c => (c.state === 'running' ? html`<${State} kind="good">${t('running')}<//>` : c.state === 'blocked' || c.state === 'blocking' ? html`<${State} kind="bad">${t('blocked')}<//>`
-  : c.state === 'flow' ? html`<${State} kind="warn">${t('flow control')}<//>` : html`<${State}>${c.state}<//>`);
+  : c.state === 'flow' ? html`<${State} kind="warn">${t('flow control')}<//>`
+  : c.state === 'throttled' ? html`<${State} kind="warn">${t('throttled')}<//>` : html`<${State}>${c.state}<//>`);
 
 const program = c => [c.client_properties?.product, c.client_properties?.version].filter(v => typeof v === 'string').join(' ');
 

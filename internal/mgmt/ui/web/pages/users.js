@@ -4,6 +4,7 @@ import { call, path, usePoll } from '../api.js';
 import { openDialog, confirmField } from '../dialog.js';
 import { openEditDialog } from '../edit.js';
 import { Badge, Button, Code, Name, Page, Section, Table, ErrorMessage } from '../components.js';
+import { Limits } from '../limits.js';
 import { to } from '../route.js';
 import { shared } from '../state.js';
 import { t } from '../text.js';
@@ -46,7 +47,7 @@ const create = () => openEditDialog(null, () => ({
 export function User({ name }) {
   const own = path`users/${name}`;
   const { data: u, error } = usePoll(own, 10), { data: rights } = usePoll(own + '/permissions', 10), { data: topics } = usePoll(own + '/topic-permissions', 10);
-  const { data: limits } = usePoll(path`user-limits/${name}`, 10), { data: vhosts } = usePoll('vhosts?columns=name', 60);
+  const { data: vhosts } = usePoll('vhosts?columns=name', 60);
   const gone = error?.status === 404;
   return html`
     <${Page} title=${name} kind=${u && !gone && u.tags.map(x => html`<${Badge} key=${x} kind=${x === 'administrator' ? 'on' : ''}>${x}<//>`)} path=${html`<a href="#/users">${t('Users')}</a>`}
@@ -72,26 +73,9 @@ export function User({ name }) {
           { name: 'act', label: '', width: 90, act: true, get: p => html`<${Button} danger onClick=${() => clearTopicPermissions(p)}>${t('Clear')}<//>` },
         ]} />
       <//>
-      <${Limits} where=${path`user-limits/${name}`} values=${limits?.[0]?.value} names=${['max-connections', 'max-channels']} />`}
+      <${Limits} where=${path`user-limits/${name}`} />`}
     <//>`;
 }
-
-// Limits shows the limits of a user or a vhost.
-export const Limits = ({ where, values, names }) => html`
-  <${Section} title=${t('Limits')}>
-    <${Table} label=${t('Limits')} rows=${names} id=${n => n} columns=${[
-      { name: 'limit', label: t('Limit'), get: n => html`<code>${n}</code>` },
-      { name: 'value', label: t('Value'), num: true, width: 140, get: n => (values?.[n] == null ? t('no limit') : values[n]) },
-      { name: 'act', label: '', width: 164, act: true, get: n => html`<${Button} onClick=${() => limit(where, n, values?.[n])}>${t('Edit')}<//>
-        ${values?.[n] != null && html` <${Button} danger onClick=${() => clearLimit(where, n)}>${t('Clear')}<//>`}` },
-    ]} />
-  <//>`;
-
-const limit = (where, name, value) => openDialog({
-  title: name, action: t('Save'), done: t('Saved.'), fields: [{ name: 'value', label: t('Maximum'), type: 'number', required: true, value: value ?? '', hint: t('0 allows none') }],
-  run: v => call('PUT', where + path`/${name}`, { value: Number(v.value) }),
-});
-const clearLimit = (where, name) => openDialog({ title: name, text: t('Removes the limit.'), action: t('Clear'), run: () => call('DELETE', where + path`/${name}`) });
 
 const changeTags = u => openEditDialog(path`users/${u.name}`, (now = u) => ({
   title: t('Tags of {name}', u), action: t('Save'), done: t('Saved.'), fields: tagFields(now.tags),

@@ -4,11 +4,11 @@ import { call, path, usePoll } from '../api.js';
 import { openDialog, confirmField } from '../dialog.js';
 import { count, rate } from '../format.js';
 import { Badge, Button, Code, Facts, Figures, List, Name, Page, Section, Table, ErrorMessage } from '../components.js';
+import { Limits } from '../limits.js';
 import { to } from '../route.js';
 import { backlog } from '../streams.js';
 import { t } from '../text.js';
 import { useQueueTypes } from './queues.js';
-import { Limits } from './users.js';
 
 const fields = (types, v) => [
   { name: 'description', label: t('Description'), value: v?.description || '' },
@@ -39,7 +39,7 @@ export function VHosts() {
 const badges = v => html`${v.protected_from_deletion && html`<${Badge}>${t('protected')}<//>`}${v.tracing && html`<${Badge}>${t('traced')}<//>`}`;
 
 export function VHost({ name }) {
-  const { data: v, error } = usePoll(path`vhosts/${name}`), { data: rights } = usePoll(path`vhosts/${name}/permissions`, 10), { data: limits } = usePoll(path`vhost-limits/${name}`, 10);
+  const { data: v, error } = usePoll(path`vhosts/${name}`), { data: rights } = usePoll(path`vhosts/${name}/permissions`, 10);
   const gone = error?.status === 404, types = useQueueTypes();
   return html`
     <${Page} title=${name} kind=${v && !gone && badges(v)} path=${html`<a href="#/vhosts">${t('Vhosts')}</a>`} actions=${v && !gone && html`
@@ -59,7 +59,7 @@ export function VHost({ name }) {
           { name: 'read', label: t('Read'), get: p => html`<${Code}>${p.read}<//>` },
         ]} />
       <//>
-      <${Limits} where=${path`vhost-limits/${name}`} values=${limits?.[0]?.value} names=${['max-connections', 'max-queues']} />`}
+      <${Limits} where=${path`vhost-limits/${name}`} ofVHost />`}
     <//>`;
 }
 
