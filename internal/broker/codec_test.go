@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"reflect"
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
@@ -80,7 +81,7 @@ func samples(v *VHost) []change {
 		&alterQueue{edit},
 		&beginConversion{queueEdit: edit},
 		&commitConversion{conversionRef{v, edit.queue, 301}, 5, true},
-		&abortConversion{conversionRef{v, edit.queue, 301}},
+		&abortConversion{conversionRef: conversionRef{v, edit.queue, 301}},
 	}
 }
 
@@ -148,19 +149,8 @@ func FuzzOperation(f *testing.F) {
 		if err != nil || lost != nil {
 			return
 		}
-		switch o := o.(type) { // one that is gone has no name
-		case *removeQueue:
-			if o.queue == nil {
-				return
-			}
-		case *useQueue:
-			if o.queue == nil {
-				return
-			}
-		case *setSelector:
-			if o.queue == nil {
-				return
-			}
+		if q := reflect.ValueOf(o).Elem().FieldByName("queue"); q.IsValid() && q.IsZero() {
+			return // a queue that is gone has no name
 		}
 		once := encode(o, token)
 		again, _, _, err := decode(once, b.find)

@@ -62,6 +62,9 @@ func (q *Queue) openConversion(r *conversionRecord) *conversion {
 	return c
 }
 
+// IsConverting reports whether q is becoming a stream.
+func (q *Queue) IsConverting() bool { return q.conversion.Load() != nil }
+
 func (q *Queue) errConverting() error {
 	return amqp.Errorf(amqp.ResourceLocked, "%s is being converted to a stream", q.Config())
 }
@@ -94,7 +97,7 @@ func (o *beginConversion) do(b *Broker, env changeEnv) error {
 		return err
 	}
 	q := o.queue
-	if q.conversion.Load() != nil {
+	if q.IsConverting() {
 		return q.errConverting()
 	}
 	if p := env.placement; p != nil {
@@ -140,7 +143,12 @@ func (o *conversionRef) find(env changeEnv) *conversion {
 }
 
 // abortConversion is the change that cancels a conversion, unless it has ended.
-type abortConversion struct{ conversionRef }
+type abortConversion struct {
+	conversionRef
+	// lazy means that a single node need not wait for the disk, because the next start would abort too. That is false
+	// after a failed commit: the entry may have reached the disk all the same.
+	lazy bool
+}
 
 func (o *abortConversion) do(_ *Broker, env changeEnv) error {
 	if o.find(env) != nil {
@@ -213,20 +221,19 @@ func (o *commitConversion) do(b *Broker, env changeEnv) error {
 
 // abortConversionsOf aborts the conversions that a node has begun, and those from before the cluster was founded.
 func (b *Broker) abortConversionsOf(n mirror.NodeID, env changeEnv) {
-	for _, q := range b.queuesWhere(func(q *Queue) bool { return q.conversion.Load() != nil }) {
+	for _, q := range b.queuesWhere((*Queue).IsConverting) {
 		if c := q.conversion.Load(); c.node == uint64(n) || c.node == 0 {
 			q.abortConversion(env)
 		}
 	}
 }
 
-// abortStandaloneConversions aborts the conversions that the start of a single node has found. It waits for no disk: a
-// later start would abort them again.
+// abortStandaloneConversions aborts the conversions that the start of a single node has found.
 func (b *Broker) abortStandaloneConversions() {
 	for _, v := range b.VHosts() {
 		for entry := range v.Table().Queues() {
-			if q := QueueOf(entry); q.conversion.Load() != nil {
-				propose(b, &abortConversion{conversionRef{v: v, queue: q}}, remoteOwner{}) // never fails
+			if q := QueueOf(entry); q.IsConverting() {
+				propose(b, &abortConversion{conversionRef{v: v, queue: q}, true}, remoteOwner{}) // never fails
 			}
 		}
 	}
@@ -247,9 +254,10 @@ func (a Access) convertToStream(ctx context.Context, edit queueEdit, cancelConsu
 	ctx, cancel := b.logState.untilStop(ctx)
 	defer cancel()
 	var export *queue.Export
+	abort := &abortConversion{conversionRef{v: v, queue: q}, true}
 	end := func() error { // the abort decides a commit whose outcome is unknown
 		if stream, _, _ := q.Successor(); stream == nil {
-			if _, err := propose(b, &abortConversion{conversionRef{v: v, queue: q}}, nil); err != nil && v.Has(q) {
+			if _, err := propose(b, abort, nil); err != nil && v.Has(q) {
 				return err
 			}
 		}
@@ -284,6 +292,7 @@ func (a Access) convertToStream(ctx context.Context, edit queueEdit, cancelConsu
 		return errors.New("a second consumer has started meanwhile")
 	}
 	commit := &commitConversion{conversionRef{v, q, stream.number}, uint64(skip), consumers <= 1}
+	abort.lazy = false
 	_, err = propose(b, commit, a.actor())
 	return err
 }
