@@ -38,7 +38,7 @@ type ClosingSession interface {
 // A PacedSession is a Session that may limit the rate of its deliveries.
 type PacedSession interface {
 	Session
-	// Allowance is like Room, but only for the rate. Allowance bounds the bytes that are on their way from another node.
+	// Allowance is like Room, but only for the rate. It bounds the bytes on their way from another node.
 	Allowance(c *Consumer) int
 }
 

@@ -14,6 +14,7 @@ import (
 // Each way to set a quota waits for the cluster version, because an earlier release would ignore the quota.
 func TestQuotasNeedClusterVersion(t *testing.T) {
 	rate := map[string]any{parameter.MaxDeliverRate: int64(5)}
+	var nobody parameter.Author
 	imports := func(text string) func(*VHost) error {
 		return func(v *VHost) error {
 			doc, err := definitions.Parse([]byte(text))
@@ -25,8 +26,8 @@ func TestQuotasNeedClusterVersion(t *testing.T) {
 	}
 	for name, set := range map[string]func(*VHost) error{
 		"vhost":     func(v *VHost) error { return v.SetLimit(parameter.MaxChannels, int64(5)) },
-		"user":      func(v *VHost) error { return v.broker.Users().SetLimit("ann", parameter.MaxPublishRate, int64(5)) },
-		"parameter": func(v *VHost) error { return v.SetParameter(componentLimits, limitsName, rate, parameter.Author{}) },
+		"user":      func(v *VHost) error { return v.broker.Users().SetLimit("ann", "max-publish-rate", int64(5)) },
+		"parameter": func(v *VHost) error { return v.SetParameter(componentLimits, limitsName, rate, nobody) },
 		"policy":    func(v *VHost) error { return v.SetPolicy(policy.Policy{Name: "p", Definition: rate}, true) },
 
 		"imported user": imports(`{"users": [{"name": "bob", "tags": [], "limits": {"max-publish-rate": 5}}]}`),
@@ -50,7 +51,8 @@ func TestQuotasNeedClusterVersion(t *testing.T) {
 
 func TestRateOfZeroIsRefused(t *testing.T) {
 	v, _ := New(Options{}).AddVHost("/")
-	if err := v.SetLimit(parameter.MaxPublishRate, int64(0)); err == nil || !strings.Contains(err.Error(), "at least 1") {
+	err := v.SetLimit(parameter.MaxPublishRate, int64(0))
+	if err == nil || !strings.Contains(err.Error(), "at least 1") {
 		t.Errorf("the error is %v", err)
 	}
 }

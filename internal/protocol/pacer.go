@@ -34,8 +34,8 @@ type pace struct {
 // wantMin is the least value of pace.want.
 const wantMin = 4
 
-// Allowance returns how many bytes of room the rates give to a consumer of q. part is q or one of its partitions. If the
-// result is 0, part is resumed later. Any goroutine may call Allowance, with Out locked.
+// Allowance returns how many bytes of room the rates give to a consumer of q. part is q or one of its partitions. If
+// the result is 0, part is resumed later. Any goroutine may call Allowance, with Out locked.
 func (s *Session) Allowance(p *Pacer, q *broker.Queue, part *queue.Queue) int {
 	quotas, rate := s.account.Quotas(), q.DeliverRate()
 	if quotas == nil && rate == 0 && p.parts == nil {
@@ -132,8 +132,8 @@ func (p *Pacer) Close() {
 	p.closed = true
 }
 
-// get is Queue.Get within the rates. The reader sleeps until the next delivery is allowed, because an empty answer would
-// make the client believe that it has drained the queue.
+// get is Queue.Get within the rates. The reader sleeps until the next delivery is allowed, because an empty answer
+// would make the client believe that it has drained the queue.
 func (d *Deliveries) get(q *broker.Queue, noAck bool) (got bool, err error) {
 	s := d.ch.session
 	if s.quotas == nil && q.DeliverRate() == 0 {

@@ -162,7 +162,9 @@ func TestRateHoldsForTheCluster(t *testing.T) {
 // A client that waits for one limiter must not collect the tokens of another limiter meanwhile.
 func TestWaitingClientHoardsNothing(t *testing.T) {
 	withNodes(t, 1, nil, func(net *network) {
-		net.setLimits(map[Key]Limits{shop: {parameter.MaxPublishRate: 1000}, {User, "bob"}: {parameter.MaxPublishRate: 1}})
+		net.setLimits(map[Key]Limits{
+			shop: {parameter.MaxPublishRate: 1000}, {User, "bob"}: {parameter.MaxPublishRate: 1},
+		})
 		m := net.nodes[0].Open("shop", "bob").Quotas().PublishMeter()
 		for range 1000 {
 			m.Admit(1, 0)

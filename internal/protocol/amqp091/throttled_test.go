@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/protocol"
@@ -48,6 +49,8 @@ func withQuotas(t *testing.T, test func(*testing.T, *quotaHost)) {
 	})
 }
 
+func (h *quotaHost) vhost() *broker.VHost { return mustVHost(h.t, h.host) }
+
 // client returns a client with channel 1.
 func (h *quotaHost) client(heartbeat uint16) *raw {
 	r := h.pipe(heartbeat)
@@ -57,7 +60,7 @@ func (h *quotaHost) client(heartbeat uint16) *raw {
 
 // limit sets a limit of the vhost, and waits until the limit applies.
 func (h *quotaHost) limit(name string, n int64) {
-	must(h.t, mustVHost(h.t, h.host).SetLimit(name, n))
+	must(h.t, h.vhost().SetLimit(name, n))
 	time.Sleep(50 * time.Millisecond)
 }
 
@@ -65,7 +68,7 @@ func (h *quotaHost) limit(name string, n int64) {
 func (h *quotaHost) expect(queue string, least, most int) {
 	h.t.Helper()
 	synctest.Wait()
-	q, err := mustVHost(h.t, h.host).Queue(queue, nil)
+	q, err := h.vhost().Queue(queue, nil)
 	must(h.t, err)
 	if n := q.StatsSnapshot().Ready; n < least || n > most {
 		h.t.Errorf("queue %s has %d messages, want %d to %d", queue, n, least, most)
@@ -263,11 +266,11 @@ func TestThrottledClientHangsUp(t *testing.T) {
 
 func TestDeliverRate(t *testing.T) {
 	for name, limit := range map[string]func(*quotaHost) error{
-		"vhost": func(h *quotaHost) error { return mustVHost(h.t, h.host).SetLimit(parameter.MaxDeliverRate, int64(50)) },
+		"vhost": func(h *quotaHost) error { return h.vhost().SetLimit(parameter.MaxDeliverRate, int64(50)) },
 		"user":  func(h *quotaHost) error { return h.users.SetLimit("guest", parameter.MaxDeliverRate, int64(50)) },
 		"queue": func(h *quotaHost) error {
 			definition := map[string]any{parameter.MaxDeliverRate: int64(50)}
-			return mustVHost(h.t, h.host).SetPolicy(policy.Policy{Name: "p", Pattern: "^in$", Definition: definition}, true)
+			return h.vhost().SetPolicy(policy.Policy{Name: "p", Pattern: "^in$", Definition: definition}, true)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -342,7 +345,8 @@ func TestChannelsOfVHost(t *testing.T) {
 		r := h.client(0)
 		r.send(2, &amqp.ChannelOpen{})
 		r.flush()
-		if got := r.until(0, &amqp.ConnectionClose{}).(*amqp.ConnectionClose); !strings.Contains(got.ReplyText, "vhost") {
+		got := r.until(0, &amqp.ConnectionClose{}).(*amqp.ConnectionClose)
+		if !strings.Contains(got.ReplyText, "vhost") {
 			t.Errorf("the third channel is refused with %q", got.ReplyText)
 		}
 	})

@@ -93,7 +93,9 @@ func flood(ctx context.Context, b *broker, opt options) ([]figure, error) {
 	var tenant perf.Result
 	done := make(chan error)
 	go func() { // ends with its run
-		cfg := perf.Config{Producers: 3, Consumers: 1, BodySize: durableBody, Window: 1000, Durable: true, Persistent: true}
+		cfg := perf.Config{
+			Producers: 3, Consumers: 1, BodySize: durableBody, Window: 1000, Durable: true, Persistent: true,
+		}
 		cfg.Vhost = limitedVHost
 		var err error
 		tenant, err = measure(ctx, b, opt, cfg)
