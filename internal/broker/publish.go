@@ -104,10 +104,11 @@ func (s *Sender) Route(p *Publishing) error {
 	}
 	p.Queues, p.keys, p.counts = s.find(r, m), s.msg.ExtraKeys, r.traffic
 	if s.Storage != nil {
-		if err := s.checkStorage(m, len(p.Queues)); err != nil {
+		if s.Storage.Full() && len(p.Queues) > 0 {
 			p.Queues = nil
-			return err
+			return s.vhost.RefuseFull()
 		}
+		s.CountStored(int64(m.Size) * int64(len(p.Queues)))
 	}
 	s.counted(r, m, p.Queues)
 	p.needed = p.From != nil && len(p.Queues) == 1 && (p.Mandatory || r.exchange.Alternate() != "")

@@ -124,23 +124,10 @@ var ErrVHostFull error = &amqp.Error{
 	Code: amqp.PreconditionFailed, Text: "message not accepted: the vhost has reached its limit max-bytes",
 }
 
-// HasRoom reports whether the vhost takes further messages. If not, HasRoom logs that, because a publisher without
-// confirms would not notice. storage is the vhost's, and may be nil.
-func (v *VHost) HasRoom(storage *quota.Storage) bool {
-	if !storage.Full() {
-		return true
-	}
+// RefuseFull returns ErrVHostFull. It logs a warning too, because a publisher without confirms would notice nothing.
+func (v *VHost) RefuseFull() error {
 	v.warnLimited("vhost has reached its limit max-bytes: publishes are refused until messages are consumed")
-	return false
-}
-
-// checkStorage returns ErrVHostFull if a message for the given number of queues must be refused.
-func (s *Sender) checkStorage(m *amqp.Message, queues int) error {
-	if queues > 0 && !s.vhost.HasRoom(s.Storage) {
-		return ErrVHostFull
-	}
-	s.CountStored(int64(m.Size) * int64(queues))
-	return nil
+	return ErrVHostFull
 }
 
 // CountStored counts the bodies of messages that the caller adds as events, for max-bytes. Route counts its own.

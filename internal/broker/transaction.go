@@ -106,9 +106,10 @@ func (s *Sender) routeTransactional(p *Publishing, r *route) (bool, error) {
 		}
 	}
 	if part == prepared {
-		if err := s.checkStorage(m, 1); err != nil {
-			return false, err
+		if s.Storage.Full() {
+			return false, s.vhost.RefuseFull()
 		}
+		s.CountStored(int64(m.Size))
 	}
 	q, err := s.vhost.openTransactions()
 	if err != nil {

@@ -68,7 +68,7 @@ func TestQuotasInCluster(t *testing.T) {
 	t.Parallel()
 	nodes := several(t, 3, func(c *config.Config) {
 		c.DefaultLimits = []config.DefaultLimits{
-			{MaxConnections: 2, MaxQueues: -1, Quotas: map[string]int64{parameter.MaxBytes: 1000}},
+			{Pattern: "new", MaxConnections: -1, MaxQueues: -1, Quotas: map[string]int64{parameter.MaxBytes: 1000}},
 		}
 	})
 	_, err := nodes[0].broker.AddVHost("new")
@@ -77,38 +77,47 @@ func TestQuotasInCluster(t *testing.T) {
 		t.Errorf("a new vhost has the limits %v", v.Limits())
 	}
 	setQuota(t, parameter.MaxConnections, 2, nodes...)
-	setQuota(t, parameter.MaxBytes, 1000, nodes...)
 	near, far := dial(t, nodes[0]), dial(t, nodes[1])
 	if c, err := client.Dial("amqp://" + nodes[2].Addrs()[0].String()); err == nil {
 		c.Close()
 		t.Error("a third connection is admitted")
 	}
 
-	// Consumers on both nodes share the rate of a queue, whatever its kind.
+	// A consumer on another node obeys the rate of a queue, whatever its kind.
 	rate := map[string]any{parameter.MaxDeliverRate: int64(20)}
 	must(t, rootVHost(t, nodes[0]).SetPolicy(policy.Policy{Name: "slow", Pattern: "^slow", Definition: rate}, true),
 		near.Confirm(false), far.Confirm(false), far.Qos(100, 0, false))
-	for name, arguments := range map[string]client.Table{
-		"slow.classic": nil, "slow.partitioned": {"x-partitions": 3},
+	for _, q := range []struct {
+		name, source     string // source gets the publishes
+		declare, consume client.Table
+	}{
+		{"slow.classic", "slow.classic", nil, nil},
+		{"slow.partitioned", "slow.partitioned", client.Table{"x-partitions": 3}, nil},
+		{"slow.stream", "slow.stream", client.Table{"x-queue-type": "stream"}, client.Table{"x-stream-offset": 0}},
+		{"slow.subscription", "slow.stream", client.Table{"x-subscribe": "slow.stream"}, nil},
 	} {
-		_, err = near.QueueDeclare(name, true, false, false, false, arguments)
+		_, err = near.QueueDeclare(q.name, true, false, false, false, q.declare)
 		must(t, err)
 		for range 30 {
-			accepted(t, near, "", name, 1, nil)
+			accepted(t, near, "", q.source, 1, nil)
 		}
-		expectSlowed(t, "consuming "+name, func() {
-			deliveries, err := far.Consume(name, name, true, false, false, false, nil)
+		expectSlowed(t, "consuming "+q.name, func() {
+			deliveries, err := far.Consume(q.name, q.name, false, false, false, false, q.consume)
 			must(t, err)
 			for range 30 {
-				<-deliveries
+				must(t, (<-deliveries).Ack(false))
 			}
 		})
+		must(t, far.Cancel(q.name, false))
 	}
+	_, err = near.QueueDelete("slow.stream", false, false, false)
+	must(t, err)
 
 	// The bytes of a mirrored queue count once, and make the vhost full on every node.
 	_, err = near.QueueDeclare("quorum", true, false, false, false, client.Table{"x-queue-type": "quorum"})
 	must(t, err)
 	accepted(t, near, "", "quorum", 1000, nil)
+	setQuota(t, parameter.MaxBytes, 1000, nodes...)
 	awaitUsage(t, nodes[1], parameter.MaxBytes, 1000)
 	if accepted(t, far, "", "quorum", 1, nil) {
 		t.Error("a full vhost accepts a message")

@@ -53,7 +53,7 @@ func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
 		s.publishing = ch
 		s.published.Store(true)
 	}
-	if s.meter != nil && !p.Admit(m.Size) {
+	if s.meter != nil && (p.admitted || !s.meter.TrySpend(1, int64(m.Size))) && !p.Admit(m.Size) {
 		return ErrHold
 	}
 	p.admitted = false

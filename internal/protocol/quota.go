@@ -164,7 +164,7 @@ func (s *Session) recently(at *atomic.Uint32) bool {
 
 // VHostFull reports whether publishes must be refused because of max-bytes. It is for a protocol that publishes without
 // a Channel. Such a protocol passes the size of the other publishes to CountStored.
-func (s *Session) VHostFull() bool { return !s.vhost.HasRoom(s.quotas.Storage()) }
+func (s *Session) VHostFull() bool { return s.quotas.Storage().Full() && s.vhost.RefuseFull() != nil }
 
 // AwaitsStorage is VHostFull for a publish that is held instead of refused. After true, RetryHeld is called.
 func (s *Session) AwaitsStorage() bool {

@@ -72,7 +72,10 @@ const spareFraction = 1.0 / 16
 func (l *limiter) take(left, need, want int64, ticket *float64) (tokens int64, wait time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.refill()
+	// The clock is the dearest part of a quota that is not reached. A late refill adds at most one period to a burst.
+	if l.filled-l.taken-float64(need-left) < l.burst/2 {
+		l.refill()
+	}
 	spare := int64(min(max(0, l.filled-l.taken)*spareFraction, maxTokens))
 	tokens = max(0, max(need, min(want, spare))-left)
 	l.taken += float64(tokens)

@@ -50,13 +50,23 @@ func (m *Meter) orNil() *Meter {
 // Admit counts messages whose bodies have the given bytes, and returns 0. If the messages have to wait, Admit instead
 // reserves their tokens, and returns the expected wait. The caller then asks again after Pause.
 func (m *Meter) Admit(messages, bytes int64) (wait time.Duration) {
+	if m.TrySpend(messages, bytes) {
+		return 0
+	}
+	wait = m.reserve(amount{messages, bytes}, math.MaxInt64)
+	if wait == 0 {
+		m.Spend(messages, bytes)
+	}
+	return wait
+}
+
+// TrySpend counts messages if the Meter has their tokens already, and reports whether it has. It can be inlined.
+func (m *Meter) TrySpend(messages, bytes int64) bool {
 	if m.used[inMessages]+messages > m.allowed[inMessages] || m.used[inBytes]+bytes > m.allowed[inBytes] {
-		if wait := m.reserve(amount{messages, bytes}, math.MaxInt64); wait > 0 {
-			return wait
-		}
+		return false
 	}
 	m.Spend(messages, bytes)
-	return 0
+	return true
 }
 
 // Await is like Admit, but waits itself. It calls pausing before each Pause, unless pausing is nil. Await returns

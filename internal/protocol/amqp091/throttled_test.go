@@ -115,7 +115,7 @@ func TestThrottledPublisherConsumes(t *testing.T) {
 			r.flush()
 		}
 		r.discard()
-		h.expect("out", 290, 301)
+		h.expect("out", 290, 325)
 		if n := h.throttled(); n != 1 {
 			t.Errorf("%d connections are throttled", n)
 		}

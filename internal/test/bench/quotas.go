@@ -113,15 +113,18 @@ func flood(ctx context.Context, b *broker, opt options) ([]figure, error) {
 // unreached returns the function of a case that runs cfg without quotas, and with quotas that it does not reach.
 func unreached(cfg perf.Config) runFunc {
 	cfg.Producers, cfg.Consumers, cfg.AckEvery, cfg.Prefetch = 1, 1, 64, 256
-	return func(ctx context.Context, b *broker, opt options) (list []figure, err error) {
-		for _, vhost := range []string{"/", unreachedVHost} {
-			cfg.Vhost = vhost
+	return func(ctx context.Context, b *broker, opt options) ([]figure, error) {
+		var list [2]figure
+		for _, i := range []int{0, 1, 1, 0} { // a run may gain or suffer from the run before it
+			cfg.Vhost = []string{"/", unreachedVHost}[i]
 			res, err := measure(ctx, b, opt, cfg)
 			if err != nil {
 				return nil, err
 			}
-			list = append(list, cost(&res))
+			one := cost(&res)
+			one.value = list[i].value + one.value/2
+			list[i] = one
 		}
-		return append(list, figure{value: list[1].value / list[0].value}), nil
+		return []figure{list[0], list[1], {value: list[1].value / list[0].value}}, nil
 	}
 }
