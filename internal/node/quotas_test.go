@@ -98,13 +98,13 @@ func TestQuotasInCluster(t *testing.T) {
 	} {
 		_, err = near.QueueDeclare(q.name, true, false, false, false, q.declare)
 		must(t, err)
-		for range 30 {
+		for range 35 {
 			accepted(t, near, "", q.source, 1, nil)
 		}
 		expectSlowed(t, "consuming "+q.name, func() {
 			deliveries, err := far.Consume(q.name, q.name, false, false, false, false, q.consume)
 			must(t, err)
-			for range 30 {
+			for range 35 {
 				must(t, (<-deliveries).Ack(false))
 			}
 		})
@@ -182,14 +182,14 @@ func TestQuotasOfStreamProtocol(t *testing.T) {
 	setQuota(t, parameter.MaxPublishRate, 100, n)
 	setQuota(t, parameter.MaxDeliverRate, 100, n)
 	expectSlowed(t, "publishing", func() {
-		for i := range 14 {
+		for i := range 18 {
 			c.Publish(0, uint64(10*i), make([][]byte, 10)...)
 			c.Await(t, wire.PublishConfirm)
 		}
 	})
 	expectSlowed(t, "reading", func() {
-		c.Expect(t, streamclient.Subscribe(0, "log", wire.Offset{Type: wire.First}, 14).Properties(nil), wire.OK)
-		for range 14 {
+		c.Expect(t, streamclient.Subscribe(0, "log", wire.Offset{Type: wire.First}, 18).Properties(nil), wire.OK)
+		for range 18 {
 			c.Await(t, wire.Deliver)
 		}
 	})
@@ -231,18 +231,18 @@ func TestQuotasOfHTTPAndShovels(t *testing.T) {
 			`{"routing_key": "from", "properties": {}, "payload": "m", "payload_encoding": "string"}`, want)
 	}
 	setQuota(t, parameter.MaxPublishRate, 20, n)
-	expectSlowed(t, "publishing by HTTP", func() { publish(28, http.StatusOK) })
+	expectSlowed(t, "publishing by HTTP", func() { publish(34, http.StatusOK) })
 	expectSlowed(t, "a shovel", func() {
 		shovel := map[string]any{"src-uri": "amqp://", "src-queue": "from", "dest-uri": "amqp://", "dest-queue": "to"}
 		must(t, rootVHost(t, n).SetParameter("shovel", "s", shovel, parameter.Author{}))
 		wait.Until(t, "the messages are moved", func() bool {
 			q, err := ch.QueueDeclarePassive("to", false, false, false, false, nil)
-			return err == nil && q.Messages == 28
+			return err == nil && q.Messages == 34
 		})
 	})
 	setQuota(t, parameter.MaxDeliverRate, 10, n)
 	expectSlowed(t, "getting by HTTP", func() {
-		post(3, "queues/%2F/to/get", `{"count": 7, "ackmode": "ack_requeue_false", "encoding": "auto"}`, http.StatusOK)
+		post(4, "queues/%2F/to/get", `{"count": 7, "ackmode": "ack_requeue_false", "encoding": "auto"}`, http.StatusOK)
 	})
 	setQuota(t, parameter.MaxBytes, 0, n)
 	publish(1, http.StatusBadRequest)

@@ -169,7 +169,7 @@ func (r *Registry) Throttled() (all []Throttled) {
 // An Object is a kind of thing that is counted over all nodes.
 type Object uint8
 
-// The objects.
+// The objects. The values are sent to other nodes.
 const (
 	Connection Object = iota
 	Channel
