@@ -15,8 +15,8 @@ type Publisher struct {
 	pipeline  pipeline
 	entries   []uint32 // in confirm mode: those of Confirms.window for the publishes since the last flush
 	published int64    // publishes since the last flush
-	admitted  bool     // the next publish has passed Admit
 	dropped   int64    // how many of those were dropped as unroutable
+	admitted  bool     // the next publish has passed Admit
 
 	// guarded by Out
 	confirms Confirms

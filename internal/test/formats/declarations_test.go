@@ -56,7 +56,7 @@ var excluded = strings.Fields(`
 	internal/store/storetest queue/internal/seqset queue/internal/timewheel
 	internal/node.defaultGateway internal/versions.Release
 ` + /* Enumerations that stay in memory. */ `
-	internal/broker.noPart internal/broker.notLed internal/cluster/consensus.waiting
+	internal/broker.noPart internal/broker.notLed internal/cluster/consensus.waiting internal/quota.inMessages
 	internal/store.AlarmFailed internal/store.FlushSync internal/store.opWaiting internal/store.taskWait
 	mirror.Send mirror.disconnected mirror.kept mirror.serving
 	mirror/replica.Found mirror/replica.decided mirror/replica.phaseServing mirror/replica.unlikely
