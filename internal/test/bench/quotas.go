@@ -83,6 +83,9 @@ var quotaCases = []benchCase{
 // flood measures the confirms of a bystander in the vhost /: alone, and while a limited tenant publishes all it can.
 func flood(ctx context.Context, b *broker, opt options) ([]figure, error) {
 	opt.warmup = max(opt.warmup, 2*time.Second) // for the first burst
+	if err := pause(ctx, calmTime); err != nil { // the work after a start would flatter the ratio
+		return nil, err
+	}
 	bystander := perf.Config{
 		Producers: 1, Consumers: 1, BodySize: 100, Rate: 1000, Window: 256, Durable: true, Persistent: true,
 	}
