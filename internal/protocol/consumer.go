@@ -258,6 +258,7 @@ func (c *Consumer) resumeOn(stream *broker.Queue, offset uint64) {
 			s.Out.Lock()
 			s.memory.Resize(s.memory.Bytes() + next.footprint() - c.footprint())
 			d.consumers.set(old.Tag, next)
+			c.pacer.Close()
 			s.Out.Unlock()
 		})
 	}

@@ -92,9 +92,15 @@ func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
 // notRouted returns the result of Publish for an error of the Sender. On a node that does not know the routes a publish
 // is held. When that has taken too long the publish fails, unless the channel has no way to report a failure.
 // A full vhost refuses a publish as a full queue does. In a transaction it refuses the publish, and never the commit.
+//
+// A message with a sequence number waits for room instead. Its queues would not learn of a refusal. They close old
+// gaps, and would then confirm the repeated message as a duplicate.
 func (p *Publisher) notRouted(err error, m *amqp.Message, mandatory bool) error {
 	ch := p.ch
 	switch {
+	case err == broker.ErrVHostFull && m.Features&amqp.Sequenced != 0 && !ch.detached:
+		ch.session.awaitStorage()
+		return ErrHold
 	case err == broker.ErrVHostFull && ch.mode == plain:
 		p.count(nil, true)
 		return nil

@@ -169,10 +169,17 @@ func (s *Session) VHostFull() bool { return s.quotas.Storage().Full() && s.vhost
 // AwaitsStorage is VHostFull for a publish that is held instead of refused. After true, RetryHeld is called.
 func (s *Session) AwaitsStorage() bool {
 	full := s.VHostFull()
-	if full && !s.Throttled() {
-		s.pause(time.Second)
+	if full {
+		s.awaitStorage()
 	}
 	return full
+}
+
+// awaitStorage makes sure that RetryHeld is called, for a publish that is held until its vhost has room.
+func (s *Session) awaitStorage() {
+	if !s.Throttled() {
+		s.pause(time.Second)
+	}
 }
 
 // CountStored counts the bytes of messages that the protocol passes to AddEvent.

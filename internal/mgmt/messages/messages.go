@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math"
 	"net/http"
+	"time"
 	"unicode/utf8"
 
 	"github.com/warrenmq/warren/amqp"
@@ -36,7 +37,7 @@ func publish(r *rest.Request) error {
 	if !r.Access().AwaitPublish(r.Context().Done(), len(payload)) {
 		return r.Context().Err()
 	}
-	routed, err := r.Access().Publish(exchange, key, p, payload, r.ClientName())
+	routed, err := publishWhenRoom(r, exchange, key, p, payload)
 	var refused *amqp.Error
 	switch {
 	case errors.As(err, &refused):
@@ -50,6 +51,23 @@ func publish(r *rest.Request) error {
 		return err
 	}
 	return r.WriteObject(func(e *view.Encoder) { e.Bool("routed", routed) })
+}
+
+// publishWhenRoom is Access.Publish. A message with a sequence number waits while its vhost is full, as on a
+// connection.
+func publishWhenRoom(r *rest.Request, exchange, key string, p *amqp.Properties, body []byte) (routed bool, err error) {
+	_, sequenced := p.Headers.Lookup(amqp.SequenceHeader)
+	for {
+		routed, err = r.Access().Publish(exchange, key, p, body, r.ClientName())
+		if err != broker.ErrVHostFull || !sequenced {
+			return routed, err
+		}
+		select {
+		case <-r.Context().Done():
+			return false, err
+		case <-time.After(time.Second):
+		}
+	}
 }
 
 var ackModes = map[string]inspect.AckMode{

@@ -339,6 +339,30 @@ func TestFullVHost(t *testing.T) {
 	})
 }
 
+// A refusal would leave a gap in the producer's numbers of which the queue knows nothing.
+func TestSequencedPublishWaitsForRoom(t *testing.T) {
+	withQuotas(t, func(t *testing.T, h *quotaHost) {
+		h.limit(parameter.MaxBytes, 5)
+		r := h.client(0)
+		r.publish(1, "", "out", false, "12345")
+		r.call(1, &amqp.ConfirmSelect{}, &amqp.ConfirmSelectOk{})
+		time.Sleep(time.Second)
+		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{
+			{Name: "x-producer-id", Value: "p"}, {Name: "x-producer-sequence", Value: int64(1)},
+		}}
+		r.send(1, &amqp.BasicPublish{RoutingKey: "in"})
+		r.out = amqp.AppendFrame(r.out, amqp.FrameHeader, 1, amqp.AppendHeader(nil, &p, 0))
+		r.flush()
+		time.Sleep(time.Minute)
+		h.expect("in", 0, 0)
+		h.client(0).call(1, &amqp.QueuePurge{Queue: "out"}, &amqp.QueuePurgeOk{})
+		if got := r.parse(r.frame()); got.ID() != amqp.IDBasicAck {
+			t.Errorf("the publish gets %v", got.ID())
+		}
+		h.expect("in", 1, 1)
+	})
+}
+
 func TestChannelsOfVHost(t *testing.T) {
 	withQuotas(t, func(t *testing.T, h *quotaHost) {
 		h.limit(parameter.MaxChannels, 2)
