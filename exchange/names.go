@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Names are the other names of a queue. They never change.
+// Names has the other names of a queue. A Names is immutable.
 type Names struct {
 	Former  []string // the names that the queue had, the first one first
 	Aliases []string // the names that stand for the queue in the default exchange, in bindings, and in Resolve

@@ -36,7 +36,7 @@ func (c classic) EndBatch(now int64, out *Effects) {
 
 func (c classic) Publish(now int64, p *Publication, out *Effects) {
 	s, ev := &c.q.state, (*Event)(p)
-	if s.export != nil && s.export.hold(ev) {
+	if s.conversion != nil && s.conversion.hold(ev) {
 		return
 	}
 	identified := dedup.MayHaveIDs(ev.msg)
@@ -99,6 +99,10 @@ func (c classic) Recover()         { c.q.lost(c.q.state.recover()) }
 func (c classic) NeedsStart() bool { return c.q.state.logState != nil }
 
 func (c classic) Purge(done func(error)) int {
+	if s := &c.q.state; s.conversion.isFrozen() {
+		done(s.cfg.errFrozen())
+		return 0
+	}
 	n := c.q.state.purge()
 	c.q.owner.TraceStep(c.q, nil, trace.Purged)
 	c.q.state.sync(done)

@@ -110,7 +110,7 @@ func (s *state) persists(m *amqp.Message) bool { return m.Persistent || s.cfg.Ty
 
 // keeps reports whether m must be in the log before its publish is confirmed.
 func (s *state) keeps(m *amqp.Message) bool {
-	return (s.cfg.Durable && (s.persists(m) || s.commitFirst || s.export != nil) || s.set.KeepAcked > 0) &&
+	return (s.cfg.Durable && (s.persists(m) || s.commitFirst || s.conversion != nil) || s.set.KeepAcked > 0) &&
 		s.storage.open != nil
 }
 

@@ -181,7 +181,7 @@ func (s *state) nextConsumer(out *Effects) *Consumer {
 
 // hasRoom reports whether c, which has left its group's list, can take a message now. If not, c is starved.
 func (s *state) hasRoom(c *Consumer, out *Effects) bool {
-	if s.export != nil { // Export.End resumes c
+	if s.conversion != nil { // Conversion.End resumes c
 		s.consumers.starve(c)
 		return false
 	}

@@ -16,18 +16,19 @@ import (
 
 // A stream has another engine and another kind of log than a classic queue. So a queue becomes a stream by a copy:
 //
-//	BeginExport   The queue delivers nothing more, and goes on confirming publishes. New messages go to the log.
+//	Begin         The queue delivers nothing more, and goes on confirming publishes. New messages go to the log.
+//	              Length limits and expiry wait too, because they would hit the messages that consumers cannot take.
 //	Delivered     The caller reads the unacknowledged messages,
 //	Read          and then all others, in the order of their arrival, until it has caught up.
 //	Freeze        New publishes are held. The caller reads the rest.
 //	ReplaceBy     On every node the unanswered publishes go to the stream, in order, and the queue ends.
 //
-// The queue keeps all its messages until ReplaceBy. So End can undo an export at any step.
+// The queue keeps all its messages until ReplaceBy. So End can undo a conversion at any step.
 
-// An Export reads all messages of a running queue on its leader. One goroutine may use it, and must call End in any
+// A Conversion reads all messages of a running queue on its leader. One goroutine may use it, and must call End in any
 // case. The methods wait for the runner and for the disk. They fail if the node has stopped leading the queue, or if
 // the queue was purged or deleted.
-type Export struct {
+type Conversion struct {
 	q *Queue // immutable
 
 	// owned by the caller
@@ -46,56 +47,57 @@ type Export struct {
 	full     backpressure.Signal
 }
 
-// Errors of an Export.
+// Errors of a Conversion.
 var (
-	errPurged    = errors.New("the queue was purged")
-	errDeleted   = errors.New("the queue was deleted")
-	errExporting = errors.New("the queue is being converted already")
-	errSilent    = errors.New("another node with clients of the queue does not answer")
-	errDamaged   = errors.New("a message is unreadable on disk")
+	errPurged     = errors.New("the queue was purged")
+	errDeleted    = errors.New("the queue was deleted")
+	errConverting = errors.New("the queue is being converted already")
+	errSilent     = errors.New("another node with clients of the queue does not answer")
+	errLetters    = errors.New("dead letters wait for their queues")
+	errDamaged    = errors.New("a message is unreadable on disk")
 )
 
 const (
-	exportBytes = 2 << 20              // of the records that an Export reads at once
-	exportPoll  = 2 * time.Millisecond // between two looks at a queue that an Export waits for
-	settleTime  = time.Second          // for which BeginExport waits for acknowledgements
+	conversionBytes = 2 << 20              // of the records that a Conversion reads at once
+	conversionPoll  = 2 * time.Millisecond // between two looks at a queue that a Conversion waits for
+	settleTime      = time.Second          // for which BeginConversion waits for acknowledgements
 )
 
-// BeginExport begins an export of a durable queue with the classic engine. Its log must be a ListedLog. BeginExport
-// gives the consumers a second to settle their deliveries. After an error there is no export to end.
-func (q *Queue) BeginExport(ctx context.Context) (*Export, error) {
-	e := &Export{q: q, next: 1, skipped: map[uint64]bool{}}
+// BeginConversion begins a conversion of a durable queue with the classic engine. BeginConversion gives the consumers a
+// second to settle their deliveries. After an error there is no conversion to end.
+func (q *Queue) BeginConversion(ctx context.Context) (*Conversion, error) {
+	cv := &Conversion{q: q, next: 1, skipped: map[uint64]bool{}}
 	if err := q.whileServing(func(int64) error {
-		if q.state.export != nil {
-			return errExporting
+		if q.state.conversion != nil {
+			return errConverting
 		}
-		q.state.export = e
+		q.state.conversion = cv
 		return nil
 	}); err != nil {
 		return nil, err
 	}
 	late := time.Now().Add(settleTime)
-	err := e.await(ctx, func(s *state) bool {
+	err := cv.await(ctx, func(s *state) bool {
 		if s.unacked.n > s.unacked.bare && time.Now().Before(late) {
 			return false
 		}
-		e.list(s)
+		cv.list(s)
 		return true
 	})
 	if err != nil {
-		e.End()
+		cv.End()
 		return nil, err
 	}
-	return e, nil
+	return cv, nil
 }
 
-// do calls f on the runner, unless the export has failed.
-func (e *Export) do(f func(s *state)) (err error) {
-	q := e.q
+// do calls f on the runner, unless the conversion has failed.
+func (cv *Conversion) do(f func(s *state)) (err error) {
+	q := cv.q
 	q.do(atOnce, func(int64) {
 		switch {
-		case e.err != nil:
-			err = e.err
+		case cv.err != nil:
+			err = cv.err
 		case !q.serves():
 			err = errNotServing
 		default:
@@ -106,26 +108,26 @@ func (e *Export) do(f func(s *state)) (err error) {
 }
 
 // await waits until done returns true on the runner.
-func (e *Export) await(ctx context.Context, done func(s *state) bool) error {
+func (cv *Conversion) await(ctx context.Context, done func(s *state) bool) error {
 	for {
 		var ok bool
-		if err := e.do(func(s *state) { ok = done(s) }); ok || err != nil {
+		if err := cv.do(func(s *state) { ok = done(s) }); ok || err != nil {
 			return err
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(exportPoll):
+		case <-time.After(conversionPoll):
 		}
 	}
 }
 
 // list notes the unacknowledged messages, and the messages that are not in the log.
-func (e *Export) list(s *state) {
+func (cv *Conversion) list(s *state) {
 	unlogged := func(it *item) {
 		if it.msg != nil && !it.logged {
 			it.msg.Retain(1)
-			e.unlogged = append(e.unlogged, *it)
+			cv.unlogged = append(cv.unlogged, *it)
 		}
 	}
 	for _, d := range s.unacked.all() {
@@ -134,11 +136,11 @@ func (e *Export) list(s *state) {
 		case session == reservationHolder{} || session == dropHolder{}:
 			unlogged(&d.item)
 		case d.logged:
-			e.delivered = append(e.delivered, item{seq: d.seq, logged: true})
-			e.skipped[d.seq] = true
+			cv.delivered = append(cv.delivered, item{seq: d.seq, logged: true})
+			cv.skipped[d.seq] = true
 		default:
 			d.msg.Retain(1)
-			e.delivered = append(e.delivered, d.item)
+			cv.delivered = append(cv.delivered, d.item)
 		}
 	}
 	for l := range s.ready.levels {
@@ -150,45 +152,45 @@ func (e *Export) list(s *state) {
 		}
 	}
 	byNumber := func(a, b item) int { return cmp.Compare(a.seq, b.seq) }
-	slices.SortFunc(e.delivered, byNumber)
-	slices.SortFunc(e.unlogged, byNumber)
-	e.requeued = math.MaxUint64
+	slices.SortFunc(cv.delivered, byNumber)
+	slices.SortFunc(cv.unlogged, byNumber)
+	cv.requeued = math.MaxUint64
 }
 
 // Delivered returns the next messages that were unacknowledged at the beginning. done is true after the last of them.
 // The caller must release the messages.
-func (e *Export) Delivered() (messages []*amqp.Message, done bool, err error) {
+func (cv *Conversion) Delivered() (messages []*amqp.Message, done bool, err error) {
 	var seqs []uint64
-	for _, it := range e.delivered[:min(len(e.delivered), fetchMax)] {
+	for _, it := range cv.delivered[:min(len(cv.delivered), fetchMax)] {
 		if it.logged {
 			seqs = append(seqs, it.seq)
 		}
 	}
-	found, err := e.readLog(func(s *state, done func([]store.Message, error)) {
+	found, err := cv.readLog(func(s *state, done func([]store.Message, error)) {
 		if len(seqs) == 0 {
 			done(nil, nil)
 			return
 		}
-		s.logState.log.ReadEach(seqs, exportBytes, done)
+		s.logState.log.ReadEach(seqs, conversionBytes, done)
 	})
 	if err != nil {
 		return nil, false, err
 	}
-	n := min(len(e.delivered), fetchMax)
+	n := min(len(cv.delivered), fetchMax)
 	if found.last != 0 { // the read may have ended early
-		n, _ = slices.BinarySearchFunc(e.delivered, found.last+1, compareNumber)
+		n, _ = slices.BinarySearchFunc(cv.delivered, found.last+1, compareNumber)
 	}
-	inMemory := slices.DeleteFunc(slices.Clone(e.delivered[:n]), func(it item) bool { return it.logged })
-	e.delivered = e.delivered[n:]
+	inMemory := slices.DeleteFunc(slices.Clone(cv.delivered[:n]), func(it item) bool { return it.logged })
+	cv.delivered = cv.delivered[n:]
 	for _, it := range mergeItems(found.items, inMemory) {
-		messages, e.read = append(messages, it.msg), append(e.read, it.seq)
+		messages, cv.read = append(messages, it.msg), append(cv.read, it.seq)
 	}
-	return messages, len(e.delivered) == 0, nil
+	return messages, len(cv.delivered) == 0, nil
 }
 
 // Newest returns the number of the newest message that the queue has accepted, or a higher number.
-func (e *Export) Newest() (seq uint64, err error) {
-	err = e.do(func(s *state) {
+func (cv *Conversion) Newest() (seq uint64, err error) {
+	err = cv.do(func(s *state) {
 		seq = s.seq
 		if s.uncommitted.len() > 0 {
 			seq = s.uncommitted.list.Front().seq - 1
@@ -199,28 +201,28 @@ func (e *Export) Newest() (seq uint64, err error) {
 
 // Read returns the next of the other messages, up to a result of Newest. done is true after the last of them. The
 // caller must release the messages.
-func (e *Export) Read(upTo uint64) (messages []*amqp.Message, done bool, err error) {
-	found, err := e.readLog(func(s *state, done func([]store.Message, error)) {
-		if s.logState == nil || e.next > upTo {
+func (cv *Conversion) Read(upTo uint64) (messages []*amqp.Message, done bool, err error) {
+	found, err := cv.readLog(func(s *state, done func([]store.Message, error)) {
+		if s.logState == nil || cv.next > upTo {
 			done(nil, nil)
 			return
 		}
-		s.logState.log.Read(e.next, upTo, exportBytes, done)
+		s.logState.log.Read(cv.next, upTo, conversionBytes, done)
 	})
 	if err != nil {
 		return nil, false, err
 	}
 	last := cmp.Or(found.last, upTo)
-	n, _ := slices.BinarySearchFunc(e.unlogged, last+1, compareNumber)
-	for _, it := range mergeItems(found.items, e.unlogged[:n]) {
-		if e.skipped[it.seq] {
+	n, _ := slices.BinarySearchFunc(cv.unlogged, last+1, compareNumber)
+	for _, it := range mergeItems(found.items, cv.unlogged[:n]) {
+		if cv.skipped[it.seq] {
 			it.release()
 		} else {
 			messages = append(messages, it.msg)
 		}
 	}
-	e.unlogged, e.next = e.unlogged[n:], max(e.next, last+1)
-	return messages, e.next > upTo, nil
+	cv.unlogged, cv.next = cv.unlogged[n:], max(cv.next, last+1)
+	return messages, cv.next > upTo, nil
 }
 
 func compareNumber(it item, seq uint64) int { return cmp.Compare(it.seq, seq) }
@@ -234,17 +236,17 @@ func mergeItems(a, b []item) []item {
 	return a
 }
 
-// exported is the result of a read of an Export.
-type exported struct {
+// readItems is the result of a read of a Conversion.
+type readItems struct {
 	items []item // with references
 	last  uint64 // of the last record; 0 if there was none
 }
 
 // readLog calls start on the runner, and waits for the read. The result leaves out the records that are no messages,
 // and the acknowledged messages that the queue retains.
-func (e *Export) readLog(start func(s *state, done func([]store.Message, error))) (found exported, err error) {
+func (cv *Conversion) readLog(start func(s *state, done func([]store.Message, error))) (found readItems, err error) {
 	list, err := awaitRead(func(done func([]store.Message, error)) {
-		if err := e.do(func(s *state) {
+		if err := cv.do(func(s *state) {
 			if s.logState != nil {
 				s.logState.flushSettled()
 				s.logState.log.Submit()
@@ -258,7 +260,7 @@ func (e *Export) readLog(start func(s *state, done func([]store.Message, error))
 	defer record.ReleaseAll(list)
 	var damaged bool
 	// The check comes after the read, because a log whose leadership has ended answers as if it were empty.
-	err = cmp.Or(err, e.do(func(s *state) {
+	err = cmp.Or(err, cv.do(func(s *state) {
 		for i := range list {
 			rec := &list[i]
 			found.last = rec.Seq
@@ -278,7 +280,7 @@ func (e *Export) readLog(start func(s *state, done func([]store.Message, error))
 	}
 	if err != nil {
 		releaseItems(found.items)
-		return exported{}, err
+		return readItems{}, err
 	}
 	return found, nil
 }
@@ -292,14 +294,14 @@ func releaseItems(list []item) {
 // Freeze makes the queue hold all further publishes, until End or ReplaceBy. That holds even if this node steps down
 // and leads again. Freeze returns when all earlier publishes have their answers, on all nodes with an RPC session. A
 // node would pass a publish without an answer on to the stream, which has the message already.
-func (e *Export) Freeze(ctx context.Context) error {
-	if err := e.do(func(*state) { e.frozen = true }); err != nil {
+func (cv *Conversion) Freeze(ctx context.Context) error {
+	if err := cv.do(func(*state) { cv.frozen = true }); err != nil {
 		return err
 	}
 	var pongs []<-chan struct{}
-	err := e.await(ctx, func(s *state) bool {
+	err := cv.await(ctx, func(s *state) bool {
 		waiting := s.uncommitted.len() > 0 || s.logState != nil && s.logState.pending.list.Len() > 0 ||
-			s.dedup != nil && s.dedup.duplicates.Len() > 0 || !e.q.work.out.empty()
+			s.dedup != nil && s.dedup.duplicates.Len() > 0 || !cv.q.work.out.empty()
 		if !waiting {
 			pongs = s.peers.sendPings()
 		}
@@ -311,82 +313,96 @@ func (e *Export) Freeze(ctx context.Context) error {
 	return err
 }
 
-// Consumers returns the number of the queue's consumers, and how many of the exported messages a consumer may skip.
-// These are the first results of Delivered, up to the first message that a client has requeued since.
-func (e *Export) Consumers() (consumers, skip int, err error) {
-	err = e.do(func(s *state) {
-		consumers = s.consumers.n
-		skip, _ = slices.BinarySearch(e.read, e.requeued)
+// Finish is the last check before the queue is replaced. It returns the number of the queue's consumers, and how many
+// messages a consumer may skip. These are the first results of Delivered, up to the first message that a client has
+// requeued since.
+func (cv *Conversion) Finish() (consumers, skip int, err error) {
+	var letters bool
+	err = cv.do(func(s *state) {
+		consumers, letters = s.consumers.n, s.undelivered != nil || s.firstAttempts != nil || s.drops != nil
+		skip, _ = slices.BinarySearch(cv.read, cv.requeued)
 	})
+	if err == nil && letters {
+		err = errLetters
+	}
 	return consumers, skip, err
 }
 
-// End ends the export. Unless the queue was replaced, it takes the held publishes and delivers again. End does not
+// isFrozen reports whether Freeze was called. The caller is the runner, and cv may be nil.
+func (cv *Conversion) isFrozen() bool { return cv != nil && cv.frozen }
+
+// errFrozen returns the error for a purge or a deletion after Freeze. The stream would keep the messages.
+func (c *Config) errFrozen() error {
+	return amqp.Errorf(amqp.ResourceLocked, "%s is becoming a stream: try again", c)
+}
+
+// End ends the conversion. Unless the queue was replaced, it takes the held publishes and delivers again. End does not
 // wait.
-func (e *Export) End() {
-	releaseItems(e.delivered)
-	releaseItems(e.unlogged)
-	e.delivered, e.unlogged = nil, nil
-	q := e.q
+func (cv *Conversion) End() {
+	releaseItems(cv.delivered)
+	releaseItems(cv.unlogged)
+	cv.delivered, cv.unlogged = nil, nil
+	q := cv.q
 	q.post(inTurn, func(now int64) {
 		s, out := &q.state, &q.work.out
-		s.export = nil
-		e.takeHeld(func(ev *Event) {
+		s.conversion = nil
+		cv.takeHeld(func(ev *Event) {
 			q.engine.Publish(now, (*Publication)(ev), out)
 			out.flushDeliveries() // a message that was delivered at once is still borrowed
 		})
 		if q.proxy == nil {
 			s.resume()
+			s.dirty = true
 		}
 	}, nil)
 }
 
-// hold keeps a borrowed publish if the export is frozen, and reports whether it did.
-func (e *Export) hold(ev *Event) bool {
-	if !e.frozen {
+// hold keeps a borrowed publish if the conversion is frozen, and reports whether it did.
+func (cv *Conversion) hold(ev *Event) bool {
+	if !cv.frozen {
 		return false
 	}
 	held := *ev
-	held.msg = e.q.state.adopt(ev.msg)
-	e.held = append(e.held, held)
-	e.bytes += memoryOf(held.msg)
-	e.q.slowBy(e.full.Check(e.bytes, int64(e.q.inboxMax)))
+	held.msg = cv.q.state.adopt(ev.msg)
+	cv.held = append(cv.held, held)
+	cv.bytes += memoryOf(held.msg)
+	cv.q.slowBy(cv.full.Check(cv.bytes, int64(cv.q.inboxMax)))
 	return true
 }
 
-// takeHeld removes the held publishes, and calls f for each. Their messages are borrowed. e may be nil, as for the
+// takeHeld removes the held publishes, and calls f for each. Their messages are borrowed. cv may be nil, as for the
 // following methods.
-func (e *Export) takeHeld(f func(*Event)) {
-	if e == nil {
+func (cv *Conversion) takeHeld(f func(*Event)) {
+	if cv == nil {
 		return
 	}
-	held := e.held
-	e.held, e.bytes = nil, 0
-	e.full.Clear()
+	held := cv.held
+	cv.held, cv.bytes = nil, 0
+	cv.full.Clear()
 	for i := range held {
 		f(&held[i])
 		held[i].msg.Release(1)
 	}
 }
 
-// fail makes the next step of the export fail.
-func (e *Export) fail(err error) {
-	if e != nil && e.err == nil {
-		e.err = err
+// fail makes the next step of the conversion fail.
+func (cv *Conversion) fail(err error) {
+	if cv != nil && cv.err == nil {
+		cv.err = err
 	}
 }
 
 // noteRequeued records that a client has given a message back.
-func (e *Export) noteRequeued(seq uint64) {
-	if e != nil {
-		e.requeued = min(e.requeued, seq)
+func (cv *Conversion) noteRequeued(seq uint64) {
+	if cv != nil {
+		cv.requeued = min(cv.requeued, seq)
 	}
 }
 
 // stepDown leaves the held publishes of this node's clients to px.
-func (e *Export) stepDown(px *Proxy) {
-	e.fail(errLeaderChanged)
-	e.takeHeld(func(ev *Event) {
+func (cv *Conversion) stepDown(px *Proxy) {
+	cv.fail(errLeaderChanged)
+	cv.takeHeld(func(ev *Event) {
 		if _, peer := ev.from.(*publishLog); !peer { // a peer's node repeats the publish itself
 			ev.msg.Retain(1)
 			px.sent.add(publish{msg: ev.msg, from: ev.from, seq: ev.seq, again: ev.again, role: ev.role})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	. "github.com/warrenmq/warren/queue"
@@ -44,8 +45,8 @@ func (c *converting) must(err error) {
 	}
 }
 
-func (c *converting) begin() *Export {
-	e, err := c.q.BeginExport(c.T.Context())
+func (c *converting) begin() *Conversion {
+	e, err := c.q.BeginConversion(c.T.Context())
 	c.must(err)
 	return e
 }
@@ -66,13 +67,13 @@ func (c *converting) bodies(read func() ([]*amqp.Message, bool, error)) string {
 	}
 }
 
-func (c *converting) rest(e *Export) string {
+func (c *converting) rest(e *Conversion) string {
 	newest, err := e.Newest()
 	c.must(err)
 	return c.bodies(func() ([]*amqp.Message, bool, error) { return e.Read(newest) })
 }
 
-func TestExportHasEachMessageOnce(t *testing.T) {
+func TestConversionHasEachMessageOnce(t *testing.T) {
 	runConversion(t, func(c *converting) {
 		c.publish(2, 1, 2, 1, 1, 2, 2, 1)
 		var handles []Handle
@@ -89,9 +90,40 @@ func TestExportHasEachMessageOnce(t *testing.T) {
 		c.must(e.Freeze(t.Context()))
 		c.publish(2)
 		c.Want("after the freeze", c.rest(e), "8 9")
-		_, skip, err := e.Consumers()
+		_, skip, err := e.Finish()
 		c.must(err)
 		c.Want("messages before the requeued message", skip, "1")
+	})
+}
+
+// Without the pause of the deliveries, a consumer would have taken these messages in time.
+func TestLimitsWaitForTheConversion(t *testing.T) {
+	for _, overflow := range []Overflow{DropHead, RejectPublish} {
+		runConversion(t, func(c *converting) {
+			set := NoSettings()
+			set.MaxLength, set.Overflow, set.TTL, set.ExpireAnywhere = 1, overflow, time.Second, true
+			c.q.Set(set)
+			e := c.begin()
+			defer e.End()
+			c.publish(2, 2, 1)
+			time.Sleep(time.Minute)
+			c.Want("messages", c.rest(e), "0 1 2")
+		})
+	}
+}
+
+func TestNoConversionWithWaitingLetters(t *testing.T) {
+	runConversion(t, func(c *converting) {
+		c.publish(2)
+		h := c.Get(c.q)
+		e := c.begin()
+		defer e.End()
+		queuetest.Apply(c.q, Reject(h, false))
+		c.Arrived[0](false)
+		c.must(e.Freeze(t.Context()))
+		if _, _, err := e.Finish(); err == nil {
+			t.Error("the letter would be deleted with the queue")
+		}
 	})
 }
 
@@ -105,6 +137,9 @@ func TestHeldPublishesGoToTheSuccessor(t *testing.T) {
 		if _, err := c.q.Delete(false, false); err == nil {
 			t.Error("a deletion would confirm the held publishes, although the stream may stay")
 		}
+		if _, err := c.q.Purge(); err == nil {
+			t.Error("a purge has succeeded, although the stream has the messages")
+		}
 		c.q.ReplaceBy(c.Queue)
 		c.publish(2) // by a route from before the change
 		c.Want("the stream", c.ConsumeAll().Numbers, "0-3")
@@ -112,7 +147,7 @@ func TestHeldPublishesGoToTheSuccessor(t *testing.T) {
 	})
 }
 
-func TestEndOfAnExportChangesNothing(t *testing.T) {
+func TestEndOfAConversionChangesNothing(t *testing.T) {
 	runConversion(t, func(c *converting) {
 		c.publish(2, 1)
 		e := c.begin()
@@ -128,7 +163,7 @@ func TestEndOfAnExportChangesNothing(t *testing.T) {
 }
 
 // The copy would bring back purged messages, or lack those of another leader.
-func TestExportFails(t *testing.T) {
+func TestConversionFails(t *testing.T) {
 	for name, disturb := range map[string]func(*Queue){
 		"purge":     func(q *Queue) { q.Purge() },
 		"deletion":  func(q *Queue) { q.Delete(false, false) },
@@ -140,7 +175,7 @@ func TestExportFails(t *testing.T) {
 			defer e.End()
 			disturb(c.q)
 			if _, _, err := e.Read(1); err == nil {
-				t.Errorf("the export goes on after a %s", name)
+				t.Errorf("the conversion goes on after a %s", name)
 			}
 		})
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/internal/seqset"
 	"github.com/warrenmq/warren/queue/internal/timewheel"
@@ -25,6 +26,9 @@ func (s *state) expiry(now int64, m *amqp.Message) int64 {
 
 // expire drops expired messages: those at the head, and with Settings.ExpireAnywhere those at any position.
 func (s *state) expire(now int64, out *Effects) {
+	if s.conversion != nil {
+		return
+	}
 	for p := s.ready.peek(); p != nil && p.expires != 0 && p.expires <= now; p = s.ready.peek() {
 		var it item
 		s.ready.pop(&it)
@@ -57,13 +61,8 @@ func (s *state) deadline() int64 {
 			at = t
 		}
 	}
-	if p := s.ready.peek(); p != nil {
-		sooner(p.expires)
-	} else if r, head := s.ready.unreadHead(); r != nil && r.idle() {
-		sooner(head.expires)
-	}
-	if s.times != nil && !s.disk.overdue {
-		sooner(s.times.Next())
+	if s.conversion == nil {
+		sooner(s.nextExpiry())
 	}
 	if r := s.retries; r != nil && r.asked == nil && !r.full {
 		sooner(r.times.Next())
@@ -92,6 +91,19 @@ func (s *state) deadline() int64 {
 	}
 	if s.set.Expires > 0 && s.consumers.n == 0 {
 		sooner(s.lastUsed + s.set.Expires.Milliseconds())
+	}
+	return at
+}
+
+// nextExpiry returns when expire has something to do; 0: never.
+func (s *state) nextExpiry() (at int64) {
+	if p := s.ready.peek(); p != nil {
+		at = p.expires
+	} else if r, head := s.ready.unreadHead(); r != nil && r.idle() {
+		at = head.expires
+	}
+	if s.times != nil && !s.disk.overdue {
+		at = clock.Sooner(at, s.times.Next())
 	}
 	return at
 }

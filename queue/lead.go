@@ -149,7 +149,7 @@ func (q *Queue) stepDown(now int64) {
 	s.logState.submitProgress(now)
 	s.submit(now, out) // records in the log what was delivered
 	s.unanswered(px, out)
-	s.export.stepDown(px)
+	s.conversion.stepDown(px)
 	s.uncommitted.drop()
 	s.dropRetries()
 	s.cancelDrops()

@@ -265,8 +265,8 @@ func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 		return 0, amqp.Errorf(amqp.PreconditionFailed, "%s in use", q.Config())
 	case ifEmpty && !empty:
 		return 0, amqp.Errorf(amqp.PreconditionFailed, "%s not empty", q.Config())
-	case s.export != nil && s.export.frozen: // the stream may outlive the queue, and would lack the held publishes
-		return 0, amqp.Errorf(amqp.ResourceLocked, "%s is becoming a stream: try again", q.Config())
+	case s.conversion.isFrozen(): // the stream may outlive the queue, and would lack the held publishes
+		return 0, s.cfg.errFrozen()
 	}
 	n = s.total() + s.retries.len()
 	q.drop()
@@ -278,8 +278,8 @@ func (q *Queue) drop() {
 	s, out := &q.state, &q.work.out
 	out.flush(q) // dead letters still need the log
 	s.confirmOnDelete(out)
-	s.export.fail(errDeleted)
-	s.export.takeHeld(func(ev *Event) { refuse([]Event{*ev}, deleted) })
+	s.conversion.fail(errDeleted)
+	s.conversion.takeHeld(func(ev *Event) { refuse([]Event{*ev}, deleted) })
 	out.peersToNotify, s.peers = s.peers, nil
 	q.engine.Drop(out)
 	out.gone = s.close()
@@ -308,7 +308,7 @@ func (q *Queue) Halt() {
 		q.state.uncountAttempts(now)
 		q.state.logState.submitProgress(now)
 		q.state.halted = true
-		q.state.export.takeHeld(q.work.out.refuse)
+		q.state.conversion.takeHeld(q.work.out.refuse)
 	})
 	q.do(q.shutdownTurn(), func(int64) {}) // waits until the effects of earlier events are flushed
 	q.drainEngine(false)

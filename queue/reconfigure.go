@@ -8,7 +8,7 @@ func (q *Queue) Config() *Config { return q.cfg.Load() }
 // may differ, but the type must have the same engine.
 //
 // Reconfigure does not wait. Config returns the new declaration at once, and events that are submitted later see it.
-// Only new priorities take longer: see Stats.Sorting.
+// Only new priorities take longer: see Stats.Sorting. They need a ListedLog.
 func (q *Queue) Reconfigure(cfg Config, set Settings) {
 	q.cfg.Store(&cfg)
 	q.post(inTurn, func(now int64) {

@@ -32,7 +32,7 @@ func (s *state) settle(now int64, h Handle, v Verdict, out *Effects) {
 		v = void // it is from before the node led the queue
 	}
 	if v.IsRequeue() {
-		s.export.noteRequeued(d.seq)
+		s.conversion.noteRequeued(d.seq)
 	}
 	switch v {
 	case acked:

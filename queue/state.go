@@ -23,9 +23,9 @@ type state struct {
 	peers    peerList  // other nodes that use the queue
 	*live
 
-	snapshots *snapshotLog // nil unless a backup is in its last steps
-	sorting   *sorting     // nil unless x-max-priority has just changed
-	export    *Export      // nil unless the queue is becoming a stream
+	snapshots  *snapshotLog // nil unless a backup is in its last steps
+	sorting    *sorting     // nil unless x-max-priority has just changed
+	conversion *Conversion  // nil unless the queue is becoming a stream
 
 	seq      uint64
 	lastUsed int64  // time of the last cancel, get or declare
@@ -220,6 +220,9 @@ const DeliveryOverhead = 64
 // pump delivers ready messages to consumers that can take them.
 func (s *state) pump(now int64, out *Effects) {
 	s.dirty = false
+	if s.conversion != nil {
+		return
+	}
 	if s.cfg.Subscribed == nil {
 		s.trim(out) // requeued messages over a limit are dropped even if a consumer waits, as in RabbitMQ
 	}
@@ -282,7 +285,7 @@ func (s *state) dropReason(now int64, it *item) Reason {
 
 // overflows reports whether adding m would exceed a length limit.
 func (s *state) overflows(m *amqp.Message) bool {
-	return s.exceeds(1, int64(m.Size)) || s.undelivered != nil && s.undelivered.overflows(m)
+	return s.conversion == nil && (s.exceeds(1, int64(m.Size)) || s.undelivered != nil && s.undelivered.overflows(m))
 }
 
 // exceeds reports whether n further messages, whose bodies have the given bytes, would exceed a length limit.
@@ -294,7 +297,7 @@ func (s *state) exceeds(n int, bytes int64) bool {
 // over reports whether the queue exceeds a length limit and has to drop messages from its head.
 func (s *state) over() bool {
 	return s.set.Overflow == DropHead && (s.set.MaxLength >= 0 && int64(s.total()) > s.set.MaxLength ||
-		s.set.MaxBytes >= 0 && s.totalBytes() > s.set.MaxBytes)
+		s.set.MaxBytes >= 0 && s.totalBytes() > s.set.MaxBytes) && s.conversion == nil
 }
 
 // trim drops messages from the head until the queue is within its limits, if its overflow mode is DropHead.
@@ -411,7 +414,7 @@ func (s *state) get(
 	now int64, sess Session, noAck bool, others int, q *Queue, out *Effects,
 ) (got bool, later <-chan struct{}) {
 	s.lastUsed, s.disk.gets = now, true
-	if s.export != nil {
+	if s.conversion != nil {
 		return false, nil
 	}
 	s.pump(now, out)
@@ -478,7 +481,7 @@ func (s *state) takeNext(now int64, it *item, out *Effects) (key keyID, ok, wait
 
 // purge drops all messages that no consumer has, and returns their number.
 func (s *state) purge() int {
-	s.export.fail(errPurged)
+	s.conversion.fail(errPurged)
 	n := s.total() + s.dropRetries().purge()
 	for l := range s.ready.levels {
 		if c := s.ready.levels[l].cold; c != nil {

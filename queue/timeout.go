@@ -42,7 +42,7 @@ func (q *Queue) failPending(now int64) {
 	s, out := &q.state, &q.work.out
 	s.wake() // gets that wait for the log try again, and fail
 	s.uncommitted.wakeAll()
-	s.export.takeHeld(func(ev *Event) { refuse([]Event{*ev}, stopped) })
+	s.conversion.takeHeld(func(ev *Event) { refuse([]Event{*ev}, stopped) })
 	for _, g := range slices.Clone(s.peers) {
 		g.stepDown(now)
 	}

@@ -65,10 +65,37 @@ func TestChangedQueues(t *testing.T) {
 	other.expect("new", span(0, 4))
 }
 
+// The stream of an unfinished conversion has the name of its queue, and is no part of a backup.
+func TestBackupDuringConversion(t *testing.T) {
+	t.Parallel()
+	s, r := start(t, 1), newRepo(t)
+	s.queues("old")
+	s.publish("", "old", numbered(0, 3, 0)...)
+	_, _, err := s.channel().Get("old", false) // the conversion waits a second for the acknowledgement
+	must(t, err)
+	converted := make(chan struct{})
+	go func() { // ends with the conversion
+		defer close(converted)
+		s.alter("old", `{"type": "stream"}`)
+	}()
+	for done := false; !done; {
+		if m := s.backUp(r); len(m.Logs) != 1 || m.Summary().Messages != 3 {
+			t.Errorf("the backup has %d logs: %+v", len(m.Logs), m.Summary())
+		}
+		select {
+		case <-converted:
+			done = true
+		default:
+		}
+	}
+}
+
 // TestChangeDuringBackup changes a queue before each request of a backup in turn.
 func TestChangeDuringBackup(t *testing.T) {
 	t.Parallel()
-	for kind, change := range map[string]string{"rename": `{"name": "new"}`, "conversion": `{"type": "stream"}`} {
+	for kind, change := range map[string]string{
+		"rename": `{"name": "new"}`, "conversion": `{"type": "stream"}`, "both": `{"name": "new", "type": "stream"}`,
+	} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			s := start(t, 1)

@@ -366,7 +366,9 @@ func (b *creation) keepDeleted(copies []*logCopy) {
 		listed[c] = true
 	}
 	for _, q := range b.doc.Queues {
-		names[name{q.VHost, q.Name}] = true
+		for _, n := range slices.Concat([]string{q.Name}, q.FormerNames) { // a renamed queue is not deleted
+			names[name{q.VHost, n}] = true
+		}
 	}
 	for _, c := range copies {
 		empty := c.err == nil && len(c.Blocks) == 0 && c.Kind != wire.KindSubscription

@@ -82,12 +82,12 @@ func (a Access) Consume(name string, start func(*Queue) error) error {
 	if err != nil {
 		return err
 	}
-	if err := start(q); err != nil {
-		if stream, _, _ := q.Successor(); stream == nil {
-			return err
-		} else if err := start(stream); err != nil {
-			return err
-		}
+	err = start(q)
+	if stream, _, _ := q.Successor(); err != nil && stream != nil {
+		q, err = stream, start(stream)
+	}
+	if err != nil {
+		return err
 	}
 	return a.MayRead(auth.Queue, q.Name())
 }

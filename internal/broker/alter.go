@@ -215,7 +215,7 @@ func (o *queueEdit) checkType(to queue.Type) error {
 func (a Access) mayAlter(q *Queue, next *queue.Config) error {
 	cfg := q.Config()
 	now, then := q.resolved().Settings(), q.resolveAs(next).Settings()
-	var errs []error
+	errs := []error{a.mayLeaveOperatorPolicy(q, next)}
 	if next.Name != cfg.Name {
 		errs = append(errs, a.check(auth.Configure, auth.Queue, next.Name), a.MayRead(auth.Queue, cfg.Name))
 		if a.check(auth.Write, auth.Queue, next.Name) == nil {
@@ -230,6 +230,19 @@ func (a Access) mayAlter(q *Queue, next *queue.Config) error {
 	}
 	return cmp.Or(append(errs, a.maySubscribe(next.Args))...)
 }
+
+// mayLeaveOperatorPolicy returns an error if the operator policy of q would no longer apply, and the user could not
+// delete that policy. An operator policy exists to bind the queue's owner.
+func (a Access) mayLeaveOperatorPolicy(q *Queue, next *queue.Config) error {
+	now, then := q.Effective().Operator, q.vhost.config.Load().effective(next.Name, kind(next)).Operator
+	if now == nil || then != nil && then.Name == now.Name || a.isAdministrator() {
+		return nil
+	}
+	return amqp.Errorf(amqp.AccessRefused, "only an administrator may take %s out of the operator policy '%s'",
+		q.Config(), now.Name)
+}
+
+func (a Access) isAdministrator() bool { return a.User.IsRoot() || a.User.HasTag("administrator") }
 
 // resolveAs returns the effective values that q would have with another declaration.
 func (q *Queue) resolveAs(cfg *queue.Config) args.Resolved {

@@ -252,6 +252,9 @@ func (r *Report) noteMessages(st *queue.Stats, now, then *queue.Settings, next *
 		if now.DeadLetter || now.TTL >= 0 || now.MaxLength >= 0 || now.Dedup != (queue.Deduplication{}) {
 			r.note("A stream has no time to live, length in messages, dead letters or deduplication by header.")
 		}
+		if now.TTL >= 0 || now.MaxLength >= 0 || now.MaxBytes >= 0 {
+			r.note("The queue's limits pause during the copy. After a failure they apply to what has piled up.")
+		}
 		return
 	}
 	if messages > 0 && now.TTL != then.TTL && next.Subscribed == nil {
@@ -270,7 +273,7 @@ func (r *Report) noteMessages(st *queue.Stats, now, then *queue.Settings, next *
 
 // comparePermissions lists the users whose permissions match the new name differently.
 func (r *Report) comparePermissions(a Access) {
-	seesAll, hidden := a.User.IsRoot() || a.User.HasTag("administrator"), 0
+	seesAll, hidden := a.isAdministrator(), 0
 	for _, p := range a.VHost.broker.Users().Permissions() {
 		if p.Vhost != a.VHost.Name {
 			continue

@@ -48,7 +48,7 @@ func ownerOf(o catalog.Owner) wire.Owner {
 func (b *Broker) durableLogs() map[uint64]*Queue {
 	byNumber := map[uint64]*Queue{}
 	for _, q := range b.withLogs() {
-		if q.system == nil && q.target.Durable || q.system != nil && q.system.spec.Durable {
+		if q.system == nil && q.target.Durable && !q.filling.Load() || q.system != nil && q.system.spec.Durable {
 			byNumber[q.number] = q
 		}
 	}

@@ -16,7 +16,7 @@ import (
 // A queue becomes a stream in three steps. The queue's leader directs them.
 //
 //	beginConversion    creates the stream, with its mirrors. The stream is not in the table, so no client can reach it.
-//	the copy           The leader publishes the queue's messages to the stream: see queue.Export.
+//	the copy           The leader publishes the queue's messages to the stream: see queue.Conversion.
 //	commitConversion   replaces the queue by the stream. Or abortConversion deletes the stream.
 //
 // The queue has all its messages until the commit. The commit fails if the queue's epoch has changed since the
@@ -56,6 +56,7 @@ func (c *conversion) record() *conversionRecord {
 func (q *Queue) openConversion(r *conversionRecord) *conversion {
 	cfg := configOf(q.vhost.Name, r.spec)
 	stream := q.vhost.allocateQueue(&cfg, r.spec.Past, nil, r.number, nil)
+	stream.filling.Store(true)
 	stream.openEngine(&cfg)
 	c := &conversion{*r, stream}
 	q.conversion.Store(c)
@@ -199,6 +200,8 @@ func (o *commitConversion) do(b *Broker, env changeEnv) error {
 	}
 	by := stream.currentPolicies() // applyPolicies has passed the stream over
 	stream.policy.Store(by)
+	stream.filling.Store(false)
+	env.applyMirrorPolicy(stream)
 	stream.SetSoon(args.Resolve(stream.Config(), by.Definition).Settings())
 	q.conversion.Store(nil)
 	q.successor.Store(&successor{stream, o.offset, o.resumes})
@@ -244,7 +247,8 @@ func (b *Broker) abortStandaloneConversions() {
 // several consumers.
 func (a Access) convertToStream(ctx context.Context, edit queueEdit, cancelConsumers bool) error {
 	v, b, q := a.VHost, a.VHost.broker, edit.queue
-	if !q.converting.CompareAndSwap(false, true) { // or the abort below could end the conversion of another request
+	// With two requests at a time, the abort of one could end the conversion of the other.
+	if !q.directsConversion.CompareAndSwap(false, true) {
 		return q.errConverting()
 	}
 	if !b.logState.beginTask() {
@@ -253,7 +257,7 @@ func (a Access) convertToStream(ctx context.Context, edit queueEdit, cancelConsu
 	defer b.logState.tasks.Done()
 	ctx, cancel := b.logState.untilStop(ctx)
 	defer cancel()
-	var export *queue.Export
+	var source *queue.Conversion
 	abort := &abortConversion{conversionRef{v: v, queue: q}, true}
 	end := func() error { // the abort decides a commit whose outcome is unknown
 		if stream, _, _ := q.Successor(); stream == nil {
@@ -261,10 +265,10 @@ func (a Access) convertToStream(ctx context.Context, edit queueEdit, cancelConsu
 				return err
 			}
 		}
-		if export != nil {
-			export.End()
+		if source != nil {
+			source.End()
 		}
-		q.converting.Store(false)
+		q.directsConversion.Store(false)
 		return nil
 	}
 	defer func() {
@@ -276,15 +280,15 @@ func (a Access) convertToStream(ctx context.Context, edit queueEdit, cancelConsu
 	if err != nil {
 		return err
 	}
-	export, err = q.BeginExport(ctx)
+	source, err = q.BeginConversion(ctx)
 	if err != nil {
 		return err
 	}
 	stream := begin.begun.stream
-	if err := (copier{export, stream}).copyAll(ctx); err != nil {
+	if err := (copier{source, stream}).copyAll(ctx); err != nil {
 		return err
 	}
-	consumers, skip, err := export.Consumers()
+	consumers, skip, err := source.Finish()
 	if err != nil {
 		return err
 	}
@@ -297,9 +301,9 @@ func (a Access) convertToStream(ctx context.Context, edit queueEdit, cancelConsu
 	return err
 }
 
-// A copier publishes the messages of an export to a stream.
+// A copier publishes the messages of a queue to a stream.
 type copier struct {
-	from *queue.Export
+	from *queue.Conversion
 	to   *Queue
 }
 
@@ -313,7 +317,7 @@ const (
 // confirmTimeout limits the wait for the stream. A stream without a leader lets publishes wait without a limit.
 const confirmTimeout = 20 * time.Second
 
-// copyAll copies all messages, and leaves the export frozen.
+// copyAll copies all messages, and leaves the queue frozen.
 func (c copier) copyAll(ctx context.Context) error {
 	if err := c.copy(ctx, c.from.Delivered); err != nil {
 		return err

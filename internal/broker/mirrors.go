@@ -12,6 +12,7 @@ func (q *Queue) mirrorPolicy(named func(string) mirror.NodeID) *mirror.Policy {
 	like := *q.Config()
 	like.Type = q.MirroredAs()
 	p := args.Resolve(&like, q.policyDefinition()).MirrorPolicy(named)
+	p.Volatile = p.Volatile && !q.filling.Load()
 	if q.partitioning != nil {
 		p.PartitionOf = q.partitioning.whole.number
 	}

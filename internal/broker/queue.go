@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/definitions/ignored"
 	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream"
@@ -310,6 +311,9 @@ func (q *Queue) openEngine(cfg *queue.Config) {
 	by := v.config.Load().matcher(nil).match(q.policy.Load(), cfg.Name, kind(cfg))
 	q.policy.Store(by)
 	set, most := args.Resolve(cfg, by.Definition).Settings(), v.broker.opt.InboxMax
+	if q.filling.Load() {
+		set.Flush = store.FlushSync
+	}
 	v.warnOfCacheArgs(cfg, set.Dedup)
 	if q.hasNumberedLog() {
 		v.broker.opt.Messages.define(q)

@@ -134,7 +134,8 @@ func (o *importRestore) check(b *Broker, p Placement) (map[uint64]mirror.NodeID,
 			what, name, vhost)
 	}
 	for i := range o.queues {
-		if q := &o.queues[i]; b.findQueue(q.vhost, q.spec.Name, false) != nil {
+		q := &o.queues[i]
+		if v := b.find(q.vhost); v != nil && checkNamesFree(v.Table(), &q.spec, nil) != nil {
 			return nil, taken("queue", q.spec.Name, q.vhost)
 		}
 	}

@@ -105,7 +105,11 @@ type Queue struct {
 	mismatches    atomic.Pointer[mismatches]  // nil until a declaration has differed from the queue
 	removal       atomic.Pointer[removal]     // nil unless a client waits for it
 
-	converting   atomic.Bool  // a client of this node is converting the queue
+	directsConversion atomic.Bool // a client of this node is converting the queue
+	// filling marks the stream of an unfinished conversion. Such a stream is synced whatever its policy says, because
+	// the commit deletes messages that may have been synced long ago.
+	filling atomic.Bool
+
 	stored       atomic.Int64 // bytes that count for max-bytes on this node, see countStored
 	Publishers   atomic.Int32 // of the stream protocol, on this node
 	letterFailed atomic.Bool  // the queue could not store the last dead letter or delayed message

@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -99,6 +100,13 @@ func TestNoChangeIsAWayPastPermissions(t *testing.T) {
 		must(t, users.SetPermission(name, "/", p))
 	}
 	deposit(t, n, "secret", nil, "a")
+	deposit(t, n, "mine.slow", nil)
+	slow := policy.Policy{Name: "slow", Pattern: "slow", Definition: map[string]any{"max-length": int64(9)}}
+	must(t, accessOf(t, n, "").VHost.SetPolicy(slow, true))
+	_, err := accessOf(t, n, "ops").AlterQueue(t.Context(), "mine.slow", &broker.Alteration{Name: "mine.fast"})
+	if err == nil || !strings.Contains(err.Error(), "operator policy") {
+		t.Errorf("a rename leaves an operator policy: %v", err)
+	}
 	letters := amqp.Table{{Name: "x-dead-letter-exchange", Value: "mine"}}
 	for _, c := range []struct {
 		user string

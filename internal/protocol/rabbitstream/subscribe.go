@@ -40,16 +40,17 @@ var _ queue.Buffered = (*subscription)(nil)
 
 func (c *conn) subscribe(cmd *wire.Command) {
 	var code wire.Code // 0 unless the queue is a stream that the user may read
+	var stream *broker.Queue
 	err := c.Access().Consume(cmd.Stream, func(q *broker.Queue) error {
 		if q.IsStream() {
-			code = c.addSubscription(q, cmd)
+			stream, code = q, c.addSubscription(q, cmd)
 		}
 		return nil
 	})
 	e, _ := errors.AsType[*amqp.Error](err)
 	switch {
 	case code == wire.OK && err != nil: // the permission was lost meanwhile
-		c.ApplyRevocation(broker.Revocation{Read: map[string]error{cmd.Stream: err}})
+		c.ApplyRevocation(broker.Revocation{Read: map[string]error{stream.Name(): err}})
 	case code == wire.OK: // addSubscription has responded
 	case code != 0:
 		c.respond(cmd, code)
