@@ -31,7 +31,7 @@ import (
 
 // broker starts a node and returns the address of its metrics. The node has an object of each kind: a queue without a
 // consumer, one that drops messages, unroutable messages, redeliveries, a refused login, a stream without a consumer,
-// one whose consumer is stuck, and traffic that continues until the test ends.
+// one whose consumer is stuck, a vhost with quotas, and traffic that continues until the test ends.
 func broker(t *testing.T) (metrics string) {
 	t.Helper()
 	cfg := config.Default()
@@ -72,11 +72,35 @@ func broker(t *testing.T) (metrics string) {
 	})
 	for _, l := range n.Listeners() {
 		if l.Protocol == "http/prometheus" {
+			throttle(t, api, l.Addr.String())
 			return l.Addr.String()
 		}
 	}
 	t.Fatal("there are no metrics")
 	return ""
+}
+
+// throttle adds a vhost with quotas, and publishes there until the metrics say that a publish has waited.
+func throttle(t *testing.T, api *management.Client, metrics string) {
+	t.Helper()
+	post := func(path, body string) {
+		if err := api.Post(t.Context(), path, strings.NewReader(body), nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	post("/definitions?strict=true", `{"vhosts": [{"name": "limited"}], "parameters": [{"vhost": "limited",
+		"component": "vhost-limits", "name": "limits", "value": {"max-publish-bytes-rate": 10, "max-bytes": 1000}}]}`)
+	wait.Until(t, "a publish waits", func() bool {
+		post("/exchanges/limited/amq.fanout/publish",
+			`{"routing_key": "", "payload": "seven b", "payload_encoding": "string", "properties": {}}`)
+		r, err := http.Get("http://" + metrics + "/metrics")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Body.Close()
+		page, _ := io.ReadAll(r.Body) // an incomplete page causes another round
+		return strings.Contains(string(page), "warren_quota_throttled_seconds_total")
+	})
 }
 
 func traffic(ctx context.Context, addr string) error {

@@ -93,7 +93,7 @@ func TestRefusals(t *testing.T) {
 		{"an empty name", "guest", "DELETE", "/api/queues/%2F//contents", "", 404, "Not Found"},
 		{"a name of 300 bytes", "guest", "PUT", "/api/queues/%2F/" + strings.Repeat("n", 300), "{}", 400, "255 bytes"},
 		{"outside", "guest", "GET", "/apiwhoami", "", 404, "Not Found"},
-		{"not a method", "guest", "PATCH", "/api/queues/%2F/q", "{}", 405, ""},
+		{"not a method", "guest", "POST", "/api/queues/%2F/q", "{}", 405, ""},
 		{"a dry run that is misspelt", "guest", "POST", "/api/definitions?dry_run=yes",
 			`{"vhosts":[{"name":"new"}]}`, 400, "dry_run"},
 		{"a pattern longer than a key", "guest", "GET",
@@ -180,7 +180,7 @@ func TestCORS(t *testing.T) {
 			(a.header.Get("Access-Control-Allow-Headers") == "authorization") != (tt.allowed != "") {
 			t.Errorf("from %q: %d, allowed %q, headers %v", tt.origin, a.status, got, a.header)
 		}
-		if allow := a.header.Get("Allow"); allow != "HEAD, GET, PUT, DELETE, OPTIONS" {
+		if allow := a.header.Get("Allow"); allow != "HEAD, GET, PUT, PATCH, DELETE, OPTIONS" {
 			t.Errorf("allows %q", allow)
 		}
 		a = send(t, h.url, "guest", "GET", "/api/whoami", "", header)
