@@ -314,7 +314,8 @@ func (b *levelRebuild) addEvicted(seqs []uint64) {
 			seq: seq, expires: b.index.expires[seq], deliveries: deliveries[seq], logged: true, level: b.levelOf(seq),
 			redeliver: deliveries[seq] > 0 || seq <= ls.maybeDelivered, size: uint32(b.sizeOf(seq)),
 		}
-		if it.persistent = b.persistent.n > 0; it.persistent {
+		it.persistent = b.persistent.n > 0
+		if it.persistent {
 			b.persistent.n, b.persistent.bytes = b.persistent.n-1, b.persistent.bytes-int64(it.size)
 		}
 		b.ready.restore(it)

@@ -242,7 +242,7 @@ func (a Access) mayLeaveOperatorPolicy(q *Queue, next *queue.Config) error {
 		q.Config(), now.Name)
 }
 
-func (a Access) isAdministrator() bool { return a.User.IsRoot() || a.User.HasTag("administrator") }
+func (a Access) isAdministrator() bool { return a.User.StillHasTag("administrator") }
 
 // resolveAs returns the effective values that q would have with another declaration.
 func (q *Queue) resolveAs(cfg *queue.Config) args.Resolved {

@@ -165,7 +165,7 @@ func (r *Report) countDropped(q *Queue, st *queue.Stats, now, then *queue.Settin
 	trims := then.Overflow == queue.DropHead || to == queue.Stream
 	trimmed := now.Overflow == queue.DropHead && !toStream // what the present limits drop is not due to the change
 	if limit := then.MaxLength; trims && limit >= 0 && to != queue.Stream && (!trimmed || limit != now.MaxLength) {
-		drops(int64(st.Ready)-limit, fmt.Sprintf("the oldest, for the limit of %d messages", limit))
+		drops(int64(st.Ready)-limit, fmt.Sprintf("the oldest, for the length limit %d", limit))
 	}
 	bytes := st.ReadyBytes
 	if toStream {
@@ -189,6 +189,9 @@ func (r *Report) countDropped(q *Queue, st *queue.Stats, now, then *queue.Settin
 	}
 	r.MessagesDropped += most
 	r.DropReason = fmt.Sprintf("%d messages: %s", r.MessagesDropped, reason)
+	if r.MessagesDropped == 1 {
+		r.DropReason = "1 message: " + reason
+	}
 	if then.DeadLetter && to != queue.Stream {
 		r.DropReason += fmt.Sprintf(" (the dead-letter exchange is '%s')", then.DLX)
 	}

@@ -3,6 +3,7 @@ package broker
 import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/args"
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/term"
 	"github.com/warrenmq/warren/internal/versions"
@@ -52,7 +53,10 @@ func policyParameter(p policy.Policy, operator bool) (parameterRecord, error) {
 }
 
 // policyFeatures has the keys of policies that were added after the first release, each with its feature.
-var policyFeatures = map[string]versions.Feature{policy.DeclareMismatch: versions.DeclareMismatch}
+var policyFeatures = map[string]versions.Feature{
+	policy.DeclareMismatch:   versions.DeclareMismatch,
+	parameter.MaxDeliverRate: versions.Quotas,
+}
 
 // requirePolicyFeatures returns the client's error if r is a policy with a key that the cluster does not allow yet.
 func (b *Broker) requirePolicyFeatures(r parameterRecord) error {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
-	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/term"
 	"github.com/warrenmq/warren/internal/versions"
 )
@@ -47,14 +46,10 @@ func userHasQuota(e auth.Entry) bool {
 }
 
 func parameterHasQuota(r parameterRecord) bool {
+	if r.Component != componentLimits { // see policyFeatures for policies
+		return false
+	}
 	value, _ := term.Parse([]byte(r.Value)) // it is valid
 	members, _ := value.(map[string]any)
-	switch r.Component {
-	case componentLimits:
-		return slices.ContainsFunc(slices.Collect(maps.Keys(members)), isVHostQuota)
-	case componentPolicy, componentOperator:
-		p, _ := policy.FromStored(r.VHost, r.Name, value)
-		return p.Definition[parameter.MaxDeliverRate] != nil
-	}
-	return false
+	return slices.ContainsFunc(slices.Collect(maps.Keys(members)), isVHostQuota)
 }

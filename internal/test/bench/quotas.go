@@ -82,7 +82,7 @@ var quotaCases = []benchCase{
 
 // flood measures the confirms of a bystander in the vhost /: alone, and while a limited tenant publishes all it can.
 func flood(ctx context.Context, b *broker, opt options) ([]figure, error) {
-	opt.warmup = max(opt.warmup, 2*time.Second) // for the first burst
+	opt.warmup = max(opt.warmup, 2*time.Second)  // for the first burst
 	if err := pause(ctx, calmTime); err != nil { // the work after a start would flatter the ratio
 		return nil, err
 	}
