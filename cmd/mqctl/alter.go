@@ -18,7 +18,7 @@ import (
 var alterFlags = []cli.Flag{
 	&cli.BoolFlag{Name: "dry-run", Usage: "only show the effects"},
 	&cli.BoolFlag{Name: "drop-messages", Usage: "allow a change that drops messages"},
-	&cli.BoolFlag{Name: "cancel-consumers", Usage: "allow a change that cancels consumers"},
+	&cli.BoolFlag{Name: "cancel-consumers", Usage: "allow a change that cancels or breaks consumers"},
 }
 
 var alterVerbs = []verb{
@@ -169,7 +169,7 @@ func changeLines(result object) (lines []string) {
 		add("drops %s", result["drop_reason"])
 	}
 	for _, c := range objectsIn(result["consumers_cancelled"]) {
-		add("cancels consumer '%s' on %s: %s", c["consumer_tag"], c["connection_name"], c["reason"])
+		add("breaks consumer '%s' on %s: %s", c["consumer_tag"], c["connection_name"], c["reason"])
 	}
 	for _, note := range list(result["notes"]) {
 		add("note: %s", note)

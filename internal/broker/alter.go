@@ -265,7 +265,7 @@ func (r *Report) refusal(x *Alteration) error {
 	if more := len(r.Consumers) - namedMax; more > 0 {
 		named = append(named, fmt.Sprintf("%d more", more))
 	}
-	return &RefusedAlteration{"the change would cancel consumers: " + strings.Join(named, ", "), FlagCancelConsumers}
+	return &RefusedAlteration{"the change would break consumers: " + strings.Join(named, ", "), FlagCancelConsumers}
 }
 
 // sortingPoll is the time between two questions to a queue that sorts its messages.

@@ -24,7 +24,7 @@ type Report struct {
 	MessagesDropped int
 	DropReason      string
 
-	Consumers   []BrokenConsumer   // that the change cancels
+	Consumers   []BrokenConsumer   // that the change cancels, or that would fail later
 	Permissions []PermissionChange // of the broker's own users, by name; of other users only for administrators
 	Notes       []string           // other consequences, each in whole sentences
 }
@@ -73,7 +73,7 @@ func (q *Queue) LocalConsumers(name string) (list []ConsumerUse) {
 			if c.Queue == q.Name() {
 				list = append(list, ConsumerUse{
 					Tag: c.Tag, Connection: client.Name(), User: client.User(), Exclusive: c.Exclusive,
-					NotOnStream: notOnStream(&c),
+					NotOnStream: notOnStream(client, &c),
 					Refused:     name != "" && review.Refusal(client.Connection().Login, question) != nil,
 				})
 			}
@@ -82,8 +82,9 @@ func (q *Queue) LocalConsumers(name string) (list []ConsumerUse) {
 	return list
 }
 
-// notOnStream returns why a stream would refuse a consumer of a queue; "" if it would not.
-func notOnStream(c *ConsumerInfo) string {
+// notOnStream returns why a consumer of a queue would not work on a stream; "" if it would work.
+func notOnStream(client Client, c *ConsumerInfo) string {
+	product, _ := client.Connection().Properties.Lookup("product")
 	switch name := queue.Stream.RefusedArgument(c.Arguments); {
 	case !c.AckRequired:
 		return "a stream needs acknowledgements"
@@ -91,6 +92,10 @@ func notOnStream(c *ConsumerInfo) string {
 		return "a stream needs a prefetch count"
 	case name != "":
 		return "a stream has no " + name
+	case c.Exclusive:
+		return "a stream has no exclusive consumer"
+	case product == "Warren":
+		return "a shovel or federation link skips to the end of a stream when it reconnects"
 	}
 	return ""
 }
@@ -109,19 +114,39 @@ func (a Access) report(q *Queue, next *queue.Config, past Past, consumers []Cons
 		r.countDropped(part, &st, &now, &then, next.Type)
 		all.Ready, all.Unacked = all.Ready+st.Ready, all.Unacked+st.Unacked
 		all.Persistent, all.Kept = all.Persistent+st.Persistent, all.Kept+st.Kept
+		all.ReadyBytes, all.UnackedBytes = all.ReadyBytes+st.ReadyBytes, all.UnackedBytes+st.UnackedBytes
+		all.Producers += st.Producers
 		all.Letters.Waiting += st.Letters.Waiting
 	}
-	if next.Type == queue.Stream && all.Letters.Waiting > 0 {
-		return nil, amqp.Errorf(amqp.PreconditionFailed,
-			"cannot convert %s to a stream: %d of its dead letters wait for their queues", cfg, all.Letters.Waiting)
+	if next.Type == queue.Stream && !q.IsStream() {
+		if err := q.checkCopy(&all); err != nil {
+			return nil, err
+		}
 	}
 	r.findBroken(cfg, next, consumers)
 	r.noteMessages(&all, &now, &then, next)
+	for _, name := range args.Unknown(next.Args) {
+		if _, had := cfg.Args.Lookup(name); !had {
+			r.note("Warren stores the argument %s, but does not know it. It has no effect.", name)
+		}
+	}
 	if cfg.Name != next.Name {
 		r.comparePermissions(a)
 		r.noteRename(q)
 	}
 	return r, nil
+}
+
+// checkCopy returns an error for the client if the messages in st cannot be copied from q to a stream.
+func (q *Queue) checkCopy(st *queue.Stats) error {
+	if n := st.Letters.Waiting; n > 0 {
+		return amqp.Errorf(amqp.PreconditionFailed,
+			"cannot convert %s to a stream: %d of its dead letters wait for their queues", q.Config(), n)
+	}
+	if err := q.vhost.broker.checkDiskForCopy(bytesInStream(st)); err != nil {
+		return amqp.Errorf(amqp.ResourceError, "cannot convert %s to a stream: %v", q.Config(), err)
+	}
+	return nil
 }
 
 // leaderStats returns the statistics of the leader of q. The error is for the client.
@@ -169,7 +194,7 @@ func (r *Report) countDropped(q *Queue, st *queue.Stats, now, then *queue.Settin
 	}
 	bytes := st.ReadyBytes
 	if toStream {
-		bytes += st.UnackedBytes + int64(st.Ready+st.Unacked)*streamEntryOverhead
+		bytes = bytesInStream(st)
 	}
 	if limit := then.MaxBytes; trims && limit >= 0 && bytes > limit && (!trimmed || limit != now.MaxBytes) {
 		share := float64(bytes-limit) / float64(bytes)
@@ -180,6 +205,9 @@ func (r *Report) countDropped(q *Queue, st *queue.Stats, now, then *queue.Settin
 	}
 	if stream := q.Stream(); stream != nil && then.TTL >= 0 && (now.TTL < 0 || then.TTL < now.TTL) {
 		drops(olderThan(stream, st.Subscription.Stored, then.TTL), fmt.Sprintf("those older than %v", then.TTL))
+	}
+	if then.Selector != nil && then.Selector.String() != now.Selector.String() {
+		drops(int64(st.Ready), "at most, those that the new selector leaves out")
 	}
 	if then.Expires > 0 && to != queue.Stream && st.Consumers == 0 && (now.Expires == 0 || then.Expires < now.Expires) {
 		drops(int64(st.Ready), fmt.Sprintf("all, if the queue stays unused for %v", then.Expires))
@@ -197,9 +225,12 @@ func (r *Report) countDropped(q *Queue, st *queue.Stats, now, then *queue.Settin
 	}
 }
 
-// streamEntryOverhead is the approximate size of a message in a stream besides its body, in bytes. A stream's limit
-// counts whole messages, and a queue's limit only bodies.
-const streamEntryOverhead = 64
+// bytesInStream estimates the size of a queue's messages in a stream. A stream counts whole messages, and a queue
+// counts only bodies.
+func bytesInStream(st *queue.Stats) int64 {
+	const overhead = 64 // of a message with few properties
+	return st.ReadyBytes + st.UnackedBytes + int64(st.Ready+st.Unacked)*overhead
+}
 
 // olderThan returns the number of a stream's messages from an offset on that are older than age. If the stream cannot
 // be read, all messages count.
@@ -255,6 +286,10 @@ func (r *Report) noteMessages(st *queue.Stats, now, then *queue.Settings, next *
 		if now.DeadLetter || now.TTL >= 0 || now.MaxLength >= 0 || now.Dedup != (queue.Deduplication{}) {
 			r.note("A stream has no time to live, length in messages, dead letters or deduplication by header.")
 		}
+		if st.Producers > 0 {
+			r.note("The stream does not know the sequence numbers of the queue's %d producers. "+
+				"It stores a message that a producer sends again.", st.Producers)
+		}
 		if now.TTL >= 0 || now.MaxLength >= 0 || now.MaxBytes >= 0 {
 			r.note("The queue's limits pause during the copy. After a failure they apply to what has piled up.")
 		}
@@ -262,6 +297,10 @@ func (r *Report) noteMessages(st *queue.Stats, now, then *queue.Settings, next *
 	}
 	if messages > 0 && now.TTL != then.TTL && next.Subscribed == nil {
 		r.note("The time to live changes for new messages only. The %d present messages keep their times.", messages)
+	}
+	if then.Overflow == queue.DropHead && then.MaxLength != now.MaxLength && then.MaxLength >= 0 &&
+		st.Unacked > 0 && int64(messages) > then.MaxLength {
+		r.note("If the %d unacknowledged messages are requeued, the length limit drops more messages.", st.Unacked)
 	}
 	if messages > 0 && now.Dedup != then.Dedup && then.Dedup != (queue.Deduplication{}) {
 		r.note("The new deduplication knows only the ids of new messages.")
@@ -313,7 +352,7 @@ func (r *Report) noteRename(q *Queue) {
 	if slices.Contains(r.After.Aliases, name) {
 		return
 	}
-	r.note("Messages for '%s' at the default exchange will be unroutable, delayed and prepared messages too. "+
+	r.note("Messages for '%s' at the default exchange will be unroutable. "+
 		"A declaration of '%s' will create another queue.", name, name)
 	var sources []string
 	for entry := range q.vhost.Table().Queues() {

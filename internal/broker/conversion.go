@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -376,8 +377,24 @@ func (c copier) publish(ctx context.Context, messages []*amqp.Message) error {
 		return ctx.Err()
 	case slices.ContainsFunc(results, dispatch.Result.Failed):
 		return errors.New("the stream could not store the messages")
-	case c.to.vhost.broker.Alarms.Resources().DiskAlarm:
-		return errors.New("the node is low on disk")
+	case len(messages) == 0:
+		return nil
 	}
-	return nil
+	return c.to.vhost.broker.checkDiskForCopy(1)
+}
+
+// copyDiskMargin is the space above the disk's limit that a copy leaves free, in bytes. The log grows by whole
+// segments, and keeps the last segment of an aborted copy. Without the margin a failed conversion would leave a disk
+// alarm behind, which blocks all publishers of the cluster.
+const copyDiskMargin = 128 << 20
+
+// checkDiskForCopy returns an error if this node has no room for a copy of the given size, in bytes.
+func (b *Broker) checkDiskForCopy(bytes int64) error {
+	r := b.Alarms.Resources()
+	measured := r.DiskFree > 0 || r.DiskAlarm
+	need := r.DiskLimit + copyDiskMargin + bytes
+	if bytes == 0 || !measured || !r.DiskAlarm && r.DiskFree >= need {
+		return nil
+	}
+	return fmt.Errorf("the node is low on disk: %d MiB are free, and the copy needs %d MiB", r.DiskFree>>20, need>>20)
 }

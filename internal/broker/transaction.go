@@ -327,8 +327,17 @@ func (o transactionOwner) Route(m *amqp.Message, list []*queue.Queue) []*queue.Q
 	msg.Deduplicate = true
 	if len(m.Exchange()) == 0 {
 		o.vhost.broker.replyTo(m, msg.Key, msg.ExtraKeys)
+		o.followRename(&msg)
 	}
 	return o.route(view(m.Exchange()), m, &msg, list)
+}
+
+// followRename addresses a message for the default exchange to the queue that had the name in its routing key. The
+// message was confirmed, and the queue may have given up that name since.
+func (o transactionOwner) followRename(msg *exchange.Msg) {
+	if q, ok := o.vhost.Table().Formerly(msg.Key); ok {
+		msg.Key = q.Name
+	}
 }
 
 // RouteAbandoned implements system.TransactionOwner.
@@ -340,6 +349,9 @@ func (o transactionOwner) RouteAbandoned(m *amqp.Message, list []*queue.Queue) [
 	x, ok := t.Exchange(view(m.Exchange()))
 	if !ok {
 		return list
+	}
+	if x.Name == "" {
+		o.followRename(&msg)
 	}
 	r := routers.Get().(*exchange.Router)
 	defer routers.Put(r)

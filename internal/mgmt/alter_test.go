@@ -54,6 +54,8 @@ func TestPatchQueueRefusals(t *testing.T) {
 		{"guest", "PATCH", queue, `{"name": ""}`, 400, "name is empty"},
 		{"guest", "PATCH", queue, `{"arguments": 5}`, 400, "not an object"},
 		{"guest", "PATCH", queue, `{"arguments": {"x-max-length": {"a": null}}}`, 400, "null"},
+		{"guest", "PATCH", queue, `{"arguments": {"durable": false}}`, 400, "begins with x-"},
+		{"guest", "PATCH", queue, `{"arguments": {"x-colour": 1}, "dry_run": true}`, 200, "no effect"},
 		{"guest", "PATCH", queue, `{"name": "mine"}`, 409, "name_taken"},
 		{"guest", "PATCH", "/api/queues/%2F/mine", `{"name": "old"}`, 409, "name_taken"},
 		{"guest", "PATCH", "/api/queues/%2F/old", `{"name": "x"}`, 400, "alias of the queue 'orders'"},

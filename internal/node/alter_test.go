@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/alarm"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -166,6 +167,40 @@ func TestWaitingLetterFollowsARename(t *testing.T) {
 	alter(t, n, "full", broker.Alteration{Name: "free", NoAlias: true, Arguments: amqp.Table{{Name: "x-max-length"}}})
 	holds(t, n, "free", "a")
 	holds(t, n, "roomy", "a")
+}
+
+func TestPreparedMessageFollowsARename(t *testing.T) {
+	n := start(t, settings(t))
+	deposit(t, n, "old", nil)
+	ch := dial(t, n)
+	must(t, ch.Confirm(false))
+	accepted(t, ch, "", "old", 0, client.Table{"x-transaction-id": "t", "x-transaction": "prepare"})
+	alter(t, n, "old", broker.Alteration{Name: "new", NoAlias: true})
+	accepted(t, ch, "", broker.Transactions, 0, client.Table{"x-transaction-id": "t", "x-transaction": "commit"})
+	holds(t, n, "new", "")
+}
+
+func TestConversionNeedsDiskSpace(t *testing.T) {
+	n := start(t, settings(t))
+	deposit(t, n, "q", nil, "a")
+	n.broker.Alarms.SetDiskLimit(alarm.Limit{Absolute: 1 << 60})
+	_, err := accessOf(t, n, "").AlterQueue(t.Context(), "q", &broker.Alteration{Type: "stream", DryRun: true})
+	if err == nil || !strings.Contains(err.Error(), "low on disk") {
+		t.Errorf("the error is %v", err)
+	}
+}
+
+func TestNewSelectorMayDropMessages(t *testing.T) {
+	n := start(t, settings(t))
+	deposit(t, n, "log", client.Table{"x-queue-type": "stream"}, "a", "b")
+	deposit(t, n, "sub", client.Table{"x-subscribe": "log", "x-stream-offset": "first"})
+	sub, _ := accessOf(t, n, "").VHost.Queue("sub", nil)
+	wait.Until(t, "the subscription has a backlog", func() bool { st, _ := sub.Stats(); return st.Ready == 2 })
+	x := broker.Alteration{Arguments: amqp.Table{{Name: "x-selector", Value: "colour = 'red'"}}}
+	_, err := accessOf(t, n, "").AlterQueue(t.Context(), "sub", &x)
+	if refused, ok := errors.AsType[*broker.RefusedAlteration](err); !ok || refused.Flag != broker.FlagDropMessages {
+		t.Errorf("the error is %v", err)
+	}
 }
 
 func TestEarlierDeclarations(t *testing.T) {

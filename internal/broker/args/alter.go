@@ -3,6 +3,7 @@ package args
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue"
@@ -44,6 +45,9 @@ func Alter(cfg *queue.Config, changes amqp.Table) (amqp.Table, error) {
 		if found := Misspellings(amqp.Table{f}); found != nil && (f.Value != nil || !had) {
 			return nil, Invalid(cfg, f.Name, fmt.Sprintf("there is no such argument; did you mean %s?", found[0].Meant))
 		}
+		if f.Value != nil && !had && !strings.HasPrefix(f.Name, "x-") {
+			return nil, Invalid(cfg, f.Name, "an argument begins with x-; durable and auto_delete cannot change")
+		}
 		altered := With(next.Args, f.Name, f.Value)
 		if why, ok := fixed[f.Name]; ok && sameArgument("", f.Name, cfg.Args, altered) != nil {
 			return nil, Invalid(cfg, f.Name, "it cannot be changed: "+why)
@@ -57,6 +61,9 @@ func Alter(cfg *queue.Config, changes amqp.Table) (amqp.Table, error) {
 	Derive(&next)
 	if next.Type == cfg.Type {
 		return next.Args, nil
+	}
+	if _, subscribes := cfg.Args.Lookup(Subscribe); subscribes && next.Type == queue.Stream {
+		return nil, Invalid(cfg, Subscribe, "a subscription has no messages of its own, so it cannot become a stream")
 	}
 	for _, a := range queueArguments {
 		_, has := next.Args.Lookup(a.name)

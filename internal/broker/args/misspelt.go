@@ -26,6 +26,16 @@ var knownNames = func() []string {
 	return names
 }()
 
+// Unknown returns the names of the arguments of a queue that have no meaning.
+func Unknown(args amqp.Table) (names []string) {
+	for _, f := range args {
+		if !slices.Contains(knownNames, f.Name) {
+			names = append(names, f.Name)
+		}
+	}
+	return names
+}
+
 // Misspellings returns the misspelt arguments of a queue. As in RabbitMQ, such arguments are stored and ignored.
 func Misspellings(args amqp.Table) (found []Misspelling) {
 	for _, f := range args[:min(len(args), examinedMax)] {
