@@ -88,7 +88,7 @@ func (q *Quotas) PublishMeter() *Meter {
 		return nil
 	}
 	m := new(Meter)
-	for _, of := range []*limiters{&q.vhost, &q.user} {
+	for _, of := range []*limiters{&q.user, &q.vhost} {
 		m.include(of[publishRate], inMessages)
 		m.include(of[publishBytesRate], inBytes)
 	}
@@ -99,11 +99,13 @@ func (q *Quotas) PublishMeter() *Meter {
 func (q *Quotas) DeliverMeter(queue *QueueRate) *Meter {
 	m := new(Meter)
 	if q != nil {
-		m.include(q.vhost[deliverRate], inMessages)
 		m.include(q.user[deliverRate], inMessages)
 	}
 	if queue != nil {
 		m.include(queue.limiter, inMessages)
+	}
+	if q != nil {
+		m.include(q.vhost[deliverRate], inMessages)
 	}
 	return m.orNil()
 }

@@ -18,6 +18,8 @@
 //   - A rate is divided by max-min fairness. Each node computes its own share from the demands of the other nodes, so
 //     there is no coordinator. The shares may add up to more than the rate for one period after a demand has changed.
 //   - Clients that wait for a limiter get their tokens in the order in which they have asked.
+//   - A client asks its user's limiters first, and its vhost's last. A waiting client has no tokens of the later
+//     limiters.
 //   - Only a measurement makes a vhost full. An estimate merely causes an earlier measurement.
 //   - The Registry calls no other package while its mutex is held. So a caller may hold any lock.
 package quota

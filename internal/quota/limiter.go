@@ -83,10 +83,23 @@ func (l *limiter) take(left, need, want int64, ticket *float64) (tokens int64, w
 	if need > left {
 		*ticket = l.taken
 	}
-	if missing := *ticket - l.filled; missing > 0 {
-		wait = 1 + time.Duration(min(missing/l.share, maxSeconds)*float64(time.Second))
+	return tokens, l.until(*ticket)
+}
+
+// expectedWait returns the wait of a client that would take the given tokens now.
+func (l *limiter) expectedWait(tokens int64) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.refill()
+	return l.until(l.taken + float64(tokens))
+}
+
+// until returns the time until a ticket is due, at the present share. l.mu is held.
+func (l *limiter) until(ticket float64) time.Duration {
+	if ticket <= l.filled {
+		return 0
 	}
-	return tokens, wait
+	return 1 + time.Duration(min((ticket-l.filled)/l.share, maxSeconds)*float64(time.Second))
 }
 
 // These bounds keep absurd limits from overflowing integers.

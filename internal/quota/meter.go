@@ -20,8 +20,8 @@ const (
 // limiters, and must not be used.
 type Meter struct {
 	used    amount
-	allowed amount // used may grow up to here without asking a limiter
-	debits  []debit
+	allowed amount  // used may grow up to here without asking a limiter
+	debits  []debit // the user's come first, and the vhost's last: see reserve
 }
 
 // A debit is what a Meter has taken from one limiter.
@@ -30,6 +30,16 @@ type debit struct {
 	unit   int // index into an amount
 	tokens int64
 	ticket float64
+}
+
+// settle returns the tokens beyond used to the limiter, or takes the missing tokens.
+func (d *debit) settle(used int64) {
+	if left := d.tokens - used; left > 0 {
+		d.from.refund(left)
+	} else if left < 0 {
+		d.from.take(left, 0, 0, &d.ticket)
+	}
+	d.tokens, d.ticket = used, 0
 }
 
 // include adds a limiter to a new Meter. l may be nil.
@@ -48,7 +58,7 @@ func (m *Meter) orNil() *Meter {
 }
 
 // Admit counts messages whose bodies have the given bytes, and returns 0. If the messages have to wait, Admit instead
-// reserves their tokens, and returns the expected wait. The caller then asks again after Pause.
+// reserves tokens for them, and returns the expected wait. The caller then asks again after Pause.
 func (m *Meter) Admit(messages, bytes int64) (wait time.Duration) {
 	if m.TrySpend(messages, bytes) {
 		return 0
@@ -125,13 +135,22 @@ func (m *Meter) Rate() int64 {
 }
 
 // reserve takes the tokens for need, and up to want tokens from the limiters that have plenty.
+//
+// While the client waits for one limiter, it has no tokens of the later limiters. Otherwise a user's clients could
+// block the vhost's rate for all other users, with messages that the user's own rate does not allow.
 func (m *Meter) reserve(need amount, want int64) (wait time.Duration) {
 	allowed := amount{math.MaxInt64, math.MaxInt64}
 	for i := range m.debits {
 		d := &m.debits[i]
+		if wait > 0 {
+			d.settle(m.used[d.unit])
+			m.allowed[d.unit] = min(m.allowed[d.unit], d.tokens)
+			wait = max(wait, d.from.expectedWait(need[d.unit]))
+			continue
+		}
 		tokens, w := d.from.take(d.tokens-m.used[d.unit], need[d.unit], want, &d.ticket)
 		d.tokens += tokens
-		wait, allowed[d.unit] = max(wait, w), min(allowed[d.unit], d.tokens)
+		wait, allowed[d.unit] = w, min(allowed[d.unit], d.tokens)
 	}
 	if wait == 0 {
 		m.allowed = allowed
@@ -143,12 +162,8 @@ func (m *Meter) reserve(need amount, want int64) (wait time.Duration) {
 func (m *Meter) Release() {
 	for i := range m.debits {
 		d := &m.debits[i]
-		if left := d.tokens - m.used[d.unit]; left > 0 {
-			d.from.refund(left)
-		} else if left < 0 {
-			d.from.take(left, 0, 0, &d.ticket)
-		}
-		d.tokens, d.ticket = 0, 0
+		d.settle(m.used[d.unit])
+		d.tokens = 0
 	}
 	m.used, m.allowed = amount{}, amount{}
 }

@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -171,6 +172,47 @@ func TestWaitingClientHoardsNothing(t *testing.T) {
 		}
 		if net.nodes[0].Open("shop", "ann").Quotas().PublishMeter().Admit(900, 0) != 0 {
 			t.Error("the vhost's tokens are gone")
+		}
+	})
+}
+
+// Clients that wait for their user's rate leave the vhost's tokens to other users.
+func TestThrottledUserTakesNothingOfVHost(t *testing.T) {
+	for name, waitOnce := range map[string]func(*Quotas) (wait time.Duration){
+		parameter.MaxPublishBytesRate: func(q *Quotas) time.Duration { return q.PublishMeter().Admit(1, 3000) },
+		parameter.MaxDeliverRate: func(q *Quotas) time.Duration {
+			m := q.DeliverMeter(nil)
+			for {
+				if _, wait := m.Credit(64); wait > 0 {
+					return wait
+				}
+				m.Spend(1, 0)
+			}
+		},
+	} {
+		withNodes(t, 1, nil, func(net *network) {
+			net.setLimits(map[Key]Limits{shop: {name: 100}, {User, "bob"}: {name: 1}})
+			for range 200 {
+				if waitOnce(net.nodes[0].Open("shop", "bob").Quotas()) == 0 {
+					t.Errorf("%s: the user does not wait", name)
+				}
+			}
+			ann := net.nodes[0].Open("shop", "ann").Quotas()
+			if wait := cmp.Or(ann.PublishMeter(), ann.DeliverMeter(nil)).Admit(99, 99); wait != 0 {
+				t.Errorf("%s: another user waits %v", name, wait)
+			}
+		})
+	}
+}
+
+// The overdraft of a client that hangs up is limited by the expected wait. So that wait covers all rates.
+func TestWaitCoversLaterLimiters(t *testing.T) {
+	withNodes(t, 1, nil, func(net *network) {
+		net.setLimits(map[Key]Limits{
+			shop: {parameter.MaxPublishRate: 1}, {User, "bob"}: {parameter.MaxPublishRate: 100},
+		})
+		if wait := net.nodes[0].Open("shop", "bob").Quotas().PublishMeter().Admit(200, 0); wait < 199*time.Second {
+			t.Errorf("the wait is %v", wait)
 		}
 	})
 }
