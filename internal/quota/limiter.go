@@ -116,14 +116,14 @@ func (l *limiter) refund(tokens int64) {
 	l.add(float64(tokens))
 }
 
-// divide sets the cluster's rate, and this node's share. demands are those of the other nodes that have clients of the
-// tenant. The buckets of these nodes together hold the tokens of one second.
-func (l *limiter) divide(rate int64, demands []float64) {
+// divide sets the cluster's rate, and this node's share. demands are those of the other nodes. active is the number of
+// other nodes with clients of the tenant. Their buckets and this bucket together hold the tokens of one second.
+func (l *limiter) divide(rate int64, demands []float64, active int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.refill()
 	l.rate = float64(rate)
-	l.share, l.burst = fairShare(l.rate, demands), l.rate/float64(1+len(demands))
+	l.share, l.burst = fairShare(l.rate, demands), l.rate/float64(1+active)
 	l.filled = min(l.filled, l.taken+l.burst)
 }
 

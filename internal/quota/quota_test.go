@@ -50,6 +50,7 @@ func withNodes(t *testing.T, size int, limits Limits, test func(*network)) {
 		}
 		for _, n := range net.nodes {
 			defer n.Start(n)()
+			time.Sleep(period / 7) // the rounds of real nodes are not in step either
 		}
 		test(net)
 	})
@@ -137,7 +138,6 @@ func TestRateHoldsForTheCluster(t *testing.T) {
 		publishers []publisher
 		want       []float64
 	}{
-		{"one node gets all", messages, []publisher{{node: 1}}, []float64{900}},
 		{"three nodes share", messages, []publisher{{node: 0}, {node: 1}, {node: 2}}, []float64{300, 300, 300}},
 		{"clients of one node share", messages, []publisher{{}, {}}, []float64{450, 450}},
 		{"a modest node is not slowed", messages,
@@ -156,6 +156,21 @@ func TestRateHoldsForTheCluster(t *testing.T) {
 					t.Errorf("the rates are %v, want %v", got, tt.want)
 				}
 			})
+		})
+	}
+}
+
+func TestIdleNodesKeepNoShare(t *testing.T) {
+	for _, rate := range []int64{1, 20, 900} {
+		withNodes(t, 3, Limits{parameter.MaxPublishRate: rate}, func(net *network) {
+			net.rates(publisher{node: 0}, publisher{node: 2}) // these nodes were busy once
+			got := net.rates(publisher{node: 1})
+			if !near(got[0], float64(rate), 0.02+0.1/float64(rate)) { // the count may be off by one message
+				t.Errorf("the only busy node gets %v of %d", got[0], rate)
+			}
+			if wait := net.nodes[2].Open("shop", "ann").Quotas().PublishMeter().Admit(1, 0); wait > time.Second+1 {
+				t.Errorf("at a rate of %d, a new client on an idle node waits %v", rate, wait)
+			}
 		})
 	}
 }

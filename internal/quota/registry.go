@@ -256,12 +256,17 @@ func (r *Registry) divide(t *tenant) {
 			continue
 		}
 		var demands []float64
+		active := 0
 		for _, p := range r.peers {
-			if other := p.report[t.key]; other.Clients || other.Rates[i].Demand > 0 {
-				demands = append(demands, other.Rates[i].Demand)
+			other := p.report[t.key]
+			demands = append(demands, other.Rates[i].Demand)
+			// A demand must not make a node active. A bucket that grows has a demand until it is full again, so idle
+			// nodes would resize each other's buckets without end, at the cost of the busy nodes.
+			if other.Clients || other.Rates[i].Used > 0 {
+				active++
 			}
 		}
-		l.divide(t.limits[rateNames[i]], demands)
+		l.divide(t.limits[rateNames[i]], demands, active)
 	}
 	if t.storage != nil {
 		stored := t.stored
