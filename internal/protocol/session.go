@@ -150,6 +150,10 @@ func (s *Session) Receive() error {
 	if s.handler.ReadPaused() {
 		if s.Throttled() {
 			s.pausedAt.Store(s.Seconds())
+			if s.ReadPaused() && s.ProbeHangUp() { // not for the Handler's own reasons, such as a held close
+				s.hungUp() // the next reads reach the end of the input
+				return nil
+			}
 		}
 		s.AwaitInterrupt()
 		s.MarkAlive()

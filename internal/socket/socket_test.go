@@ -8,6 +8,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // pair returns the ends of a connection whose buffers are small.
@@ -32,6 +34,22 @@ func pair(t *testing.T) (*Conn, net.Conn) {
 		t.Cleanup(func() { c.Close() })
 	}
 	return New(ours), theirs
+}
+
+func TestHungUp(t *testing.T) {
+	for name, end := range map[string]func(ours *Conn, theirs *net.TCPConn){
+		"end of output": func(_ *Conn, theirs *net.TCPConn) { theirs.CloseWrite() },
+		"reset":         func(_ *Conn, theirs *net.TCPConn) { theirs.SetLinger(0); theirs.Close() },
+		"closed here":   func(ours *Conn, _ *net.TCPConn) { ours.Close() },
+	} {
+		ours, theirs := pair(t)
+		theirs.Write([]byte("unread"))
+		if ours.HungUp() {
+			t.Error("unread input counts as a hang-up")
+		}
+		end(ours, theirs.(*net.TCPConn))
+		wait.Until(t, name+" is noticed", ours.HungUp)
+	}
 }
 
 // pattern returns n bytes in which any loss or change of order shows.

@@ -195,6 +195,21 @@ func IsDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 }
 
+// ProbeHangUp reports whether the client is gone. A reader that does not read for a long time calls it regularly.
+//
+// The end of a client's input may be stuck behind unread data. But a closed socket answers output with a reset. So
+// ProbeHangUp sends a heartbeat after a second without output, even if the client has asked for none. AMQP 0-9-1 allows
+// that in section 4.2.7: such a client must discard the heartbeat.
+func (c *Conn) ProbeHangUp() bool {
+	c.Out.sendHeartbeat(time.Now(), SweepEvery)
+	if c.sock != nil {
+		return c.sock.HungUp()
+	}
+	c.Out.Lock()
+	defer c.Out.Unlock()
+	return c.Out.dead
+}
+
 // CloseIn schedules the socket to be closed after d, unless the client closes it first. Any goroutine may call it.
 func (c *Conn) CloseIn(d time.Duration) {
 	c.closeBy.Store(clock.Now().Add(d).UnixNano())

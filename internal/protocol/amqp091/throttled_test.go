@@ -91,6 +91,16 @@ func (r *raw) discard() {
 	}()
 }
 
+// flood publishes messages of 4000 bytes without end, and discards all output.
+func (r *raw) flood(queue string) {
+	r.discard()
+	go func() { // ends with the connection
+		for err := error(nil); err == nil; err = r.tryFlush() {
+			r.publish(1, "", queue, false, strings.Repeat("x", 4000))
+		}
+	}()
+}
+
 func (h *quotaHost) throttled() (n int) {
 	h.each(func(c *conn) {
 		if c.Connection().State == "throttled" {
@@ -136,12 +146,7 @@ func TestThrottledClientIsNeverCutOff(t *testing.T) {
 		r.fill("in", 1)
 		r.call(1, &amqp.BasicGet{Queue: "in"}, &amqp.BasicGetOk{})
 		h.limit(parameter.MaxPublishBytesRate, 20_000)
-		r.discard()
-		go func() { // ends with the connection
-			for err := error(nil); err == nil; err = r.tryFlush() {
-				r.publish(1, "", "out", false, strings.Repeat("x", 4000))
-			}
-		}()
+		r.flood("out")
 		time.Sleep(time.Minute)
 		h.expect("out", 300, 306)
 		h.expect("in", 0, 0)
@@ -262,6 +267,27 @@ func TestThrottledClientHangsUp(t *testing.T) {
 		}
 		h.expect("out", 109, 111)
 	})
+}
+
+// A client that is no longer read is noticed when it hangs up, and gives back what it has.
+func TestUnreadClientHangsUp(t *testing.T) {
+	for _, heartbeat := range []uint16{0, 2} {
+		withQuotas(t, func(t *testing.T, h *quotaHost) {
+			r := h.client(heartbeat)
+			r.fill("in", 1)
+			r.call(1, &amqp.BasicGet{Queue: "in"}, &amqp.BasicGetOk{})
+			h.limit(parameter.MaxPublishBytesRate, 1000)
+			r.flood("out")
+			time.Sleep(5 * time.Second)
+			h.expect("in", 0, 0)
+			r.c.Close()
+			time.Sleep(2 * time.Second)
+			h.expect("in", 1, 1)
+			if n := h.env.HeldBytes(); n != 0 {
+				t.Errorf("heartbeat %d: %d bytes are held", heartbeat, n)
+			}
+		})
+	}
 }
 
 func TestDeliverRate(t *testing.T) {

@@ -1,0 +1,8 @@
+//go:build !linux
+
+package socket
+
+import "golang.org/x/sys/unix"
+
+// pollHangUp is the event of poll for a peer that has ended its output.
+const pollHangUp = unix.POLLHUP
