@@ -2,6 +2,7 @@ package broker
 
 import (
 	"math"
+	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
@@ -163,12 +164,16 @@ func (a Access) AwaitPublish(stop <-chan struct{}, bytes int) bool {
 		return true
 	}
 	defer m.Release()
-	return m.Await(stop, 1, int64(bytes), account.AddThrottled)
+	return m.Await(stop, 1, int64(bytes), func(d time.Duration) bool {
+		account.AddThrottled(d)
+		return true
+	})
 }
 
 // PaceGet waits until the rates allow a delivery from q to the user, and then calls get. get may take the messages of
-// one second at most, and returns how many it has taken. If stop is closed first, PaceGet returns false instead.
-func (a Access) PaceGet(stop <-chan struct{}, q *Queue, get func(most int) int) bool {
+// one second at most, and returns how many it has taken. PaceGet returns false instead if stop is closed during the
+// wait, or if gone reports that the client has left. gone may be nil.
+func (a Access) PaceGet(stop <-chan struct{}, gone func() bool, q *Queue, get func(most int) int) bool {
 	account := a.openAccount()
 	defer account.Close()
 	ofQueue := q.OpenDeliverRate(q.DeliverRate())
@@ -179,7 +184,7 @@ func (a Access) PaceGet(stop <-chan struct{}, q *Queue, get func(most int) int) 
 		return true
 	}
 	defer m.Release()
-	if !m.Await(stop, 1, 0, nil) {
+	if !m.Await(stop, 1, 0, func(time.Duration) bool { return gone == nil || !gone() }) {
 		return false
 	}
 	m.Spend(int64(get(int(min(m.Rate(), math.MaxInt32))))-1, 0)

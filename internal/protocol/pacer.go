@@ -4,6 +4,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/quota"
 	"github.com/warrenmq/warren/queue"
@@ -139,15 +140,18 @@ func (d *Deliveries) get(q *broker.Queue, noAck bool) (got bool, err error) {
 	if s.quotas == nil && q.DeliverRate() == 0 {
 		return q.Get((*queueSession)(d), noAck)
 	}
-	done := s.Access().PaceGet(s.ShuttingDown(), q, func(int) int {
+	done := s.Access().PaceGet(s.ShuttingDown(), s.ProbeHangUp, q, func(int) int {
 		got, err = q.Get((*queueSession)(d), noAck)
 		if got {
 			return 1
 		}
 		return 0
 	})
-	if !done {
-		return false, ShutdownError()
+	switch {
+	case done:
+		return got, err
+	case s.ProbeHangUp():
+		return false, amqp.Errorf(amqp.ConnectionForced, "%v while basic.get was waiting for a quota", ErrHungUp)
 	}
-	return got, err
+	return false, ShutdownError()
 }

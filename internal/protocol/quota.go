@@ -88,9 +88,10 @@ func (s *Session) admit(messages, bytes int, closed bool) bool {
 }
 
 // pauseClosed records a pause after the client's close. The pause does not count against the client's time for closing.
-func (s *Session) pauseClosed(d time.Duration) {
+func (s *Session) pauseClosed(d time.Duration) (goOn bool) {
 	s.account.AddThrottled(d)
 	s.PostponeClose(d)
+	return true
 }
 
 // pause holds the publishes until it is time to ask the quotas again. wait is the expected wait.

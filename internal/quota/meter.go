@@ -79,17 +79,17 @@ func (m *Meter) TrySpend(messages, bytes int64) bool {
 	return true
 }
 
-// Await is like Admit, but waits itself. It calls pausing before each Pause, unless pausing is nil. Await returns
-// false if stop is closed first.
-func (m *Meter) Await(stop <-chan struct{}, messages, bytes int64, pausing func(time.Duration)) bool {
+// Await is like Admit, but waits itself. It calls paused after each Pause, unless paused is nil. Await gives up and
+// returns false if stop is closed, or if paused returns false.
+func (m *Meter) Await(stop <-chan struct{}, messages, bytes int64, paused func(time.Duration) (goOn bool)) bool {
 	for wait := m.Admit(messages, bytes); wait > 0; wait = m.Admit(messages, bytes) {
 		pause := Pause(wait)
-		if pausing != nil {
-			pausing(pause)
-		}
 		select {
 		case <-time.After(pause):
 		case <-stop:
+			return false
+		}
+		if paused != nil && !paused(pause) {
 			return false
 		}
 	}

@@ -142,7 +142,7 @@ func take(r *rest.Request, q *broker.Queue, count int, mode inspect.AckMode) (ta
 	}
 	if mode == inspect.Requeued {
 		get(count)
-	} else if !r.Access().PaceGet(r.Context().Done(), q, get) {
+	} else if !r.Access().PaceGet(r.Context().Done(), nil, q, get) {
 		return nil, r.Context().Err()
 	}
 	return taken, err

@@ -324,6 +324,26 @@ func TestDeliverRate(t *testing.T) {
 	}
 }
 
+func TestWaitingGetEndsWithItsClient(t *testing.T) {
+	withQuotas(t, func(t *testing.T, h *quotaHost) {
+		h.client(0).fill("in", 10)
+		h.limit(parameter.MaxDeliverRate, 1)
+		var clients []*raw
+		for range 10 {
+			r := h.client(0)
+			r.send(1, &amqp.BasicGet{Queue: "in", NoAck: true})
+			r.flush()
+			clients = append(clients, r)
+		}
+		synctest.Wait()
+		for _, r := range clients {
+			r.c.Close()
+		}
+		time.Sleep(time.Minute)
+		h.expect("in", 8, 9) // only a probe shows that a pipe is closed, so a second get may pass
+	})
+}
+
 func TestFullVHost(t *testing.T) {
 	withQuotas(t, func(t *testing.T, h *quotaHost) {
 		r := h.client(0)
