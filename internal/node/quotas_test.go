@@ -168,6 +168,25 @@ func TestFullVHostReleasesMessages(t *testing.T) {
 	wait.Until(t, "the message counts", func() bool { return rootVHost(t, n).Usage()[parameter.MaxBytes] >= 1600 })
 }
 
+func TestKeptMessagesCountAsStored(t *testing.T) {
+	t.Parallel()
+	n, _ := begin(t, local(t.TempDir()))
+	setQuota(t, parameter.MaxBytes, 1000, n)
+	keep := policy.Policy{Name: "keep", Pattern: "q", Definition: map[string]any{"keep-acked": "1h"}}
+	ch := dial(t, n)
+	must(t, rootVHost(t, n).SetPolicy(keep, false), ch.Confirm(false))
+	_, err := ch.QueueDeclare("q", true, false, false, false, nil)
+	must(t, err)
+	accepted(t, ch, "", "q", 600, nil)
+	_, _, err = ch.Get("q", true)
+	must(t, err)
+	accepted(t, ch, "", "q", 1, nil)
+	awaitUsage(t, n, parameter.MaxBytes, 601)
+	keep.Definition = map[string]any{"keep-acked": "1s"}
+	must(t, rootVHost(t, n).SetPolicy(keep, false))
+	awaitUsage(t, n, parameter.MaxBytes, 1)
+}
+
 func TestQuotasOfStreamProtocol(t *testing.T) {
 	t.Parallel()
 	cfg := local(t.TempDir())

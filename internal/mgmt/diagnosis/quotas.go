@@ -42,7 +42,7 @@ func (p *pass) reportFullVHost(l *broker.LimitUse) {
 		Problem: fmt.Sprintf("Vhost '%s' refuses publishes.", l.VHost),
 		Cause: fmt.Sprintf("Its messages take %s, and its limit max-bytes is %s. A publisher with confirms gets a "+
 			"basic.nack. Other publishers do not notice.", size(l.Used), size(l.Limit)),
-		Remedy:   "Consume from the largest queues, shorten the retention of streams, or raise the limit.",
+		Remedy:   "Consume from the largest queues, shorten a retention or keep-acked, or raise the limit.",
 		Commands: []string{mqctlIn(l.VHost, "list_queues", "name", "type", "messages", "message_bytes"), listUse(l)},
 	})
 }
