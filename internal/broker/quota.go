@@ -134,11 +134,18 @@ func (v *VHost) RefuseFull() error {
 // CountStored counts the bodies of messages that the caller adds as events, for max-bytes. Route counts its own.
 func (s *Sender) CountStored(bytes int64) { s.stored += bytes }
 
+// Reserve counts p for max-bytes until r is released. p is routed, and is sent later. After ErrVHostFull the caller
+// must drop p.
+func (s *Sender) Reserve(r *quota.Reservation, p *Publishing) error {
+	if p.part == decision || len(p.Queues) == 0 || r.Grow(s.Storage, int64(p.Message.Size)*int64(len(p.Queues))) {
+		return nil
+	}
+	return ErrVHostFull
+}
+
 // reportStored tells the Storage of the messages that were submitted.
 func (s *Sender) reportStored() {
-	if s.Storage != nil {
-		s.Storage.Add(s.stored)
-	}
+	s.Storage.Add(s.stored)
 	s.stored = 0
 }
 

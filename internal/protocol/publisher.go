@@ -94,11 +94,12 @@ func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
 // A full vhost refuses a publish as a full queue does. In a transaction it refuses the publish, and never the commit.
 //
 // A message with a sequence number waits for room instead. Its queues would not learn of a refusal. They close old
-// gaps, and would then confirm the repeated message as a duplicate.
+// gaps, and would then confirm the repeated message as a duplicate. A transaction does not wait, because its own
+// messages may be filling the vhost. Its channel is closed, so no later message leaves a gap.
 func (p *Publisher) notRouted(err error, m *amqp.Message, mandatory bool) error {
 	ch := p.ch
 	switch {
-	case err == broker.ErrVHostFull && m.Features&amqp.Sequenced != 0 && !ch.detached:
+	case err == broker.ErrVHostFull && m.Features&amqp.Sequenced != 0 && !ch.detached && ch.mode != transactional:
 		ch.session.awaitStorage()
 		return ErrHold
 	case err == broker.ErrVHostFull && ch.mode == plain:

@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/budget"
+	"github.com/warrenmq/warren/internal/quota"
 )
 
 // A transaction holds the publishes and settlements of a channel since the last commit or rollback. It has a reference
@@ -16,7 +17,8 @@ type transaction struct {
 	arena       amqp.Arena // memory of the messages
 	publishes   []broker.Publishing
 	settlements []settlement
-	reserved    int64 // bytes of Session.memory for publishes
+	reserved    int64             // bytes of Session.memory for publishes
+	storage     quota.Reservation // of max-bytes, for publishes
 }
 
 type settlement struct {
@@ -53,6 +55,9 @@ func (ch *Channel) deferPublish(p *broker.Publishing) error {
 			"transaction of %d bytes is too large for the user's memory budget (warren.budget.connections)",
 			t.reserved+bytes)
 	}
+	if err := s.sender.Reserve(&t.storage, p); err != nil {
+		return err
+	}
 	t.reserved += bytes
 	s.ChargeMemory(bytes)
 	kept := *p
@@ -86,6 +91,7 @@ func (ch *Channel) countUncommitted() {
 func (ch *Channel) dropTransaction() {
 	t := ch.tx
 	ch.session.ChargeMemory(-t.reserved)
+	t.storage.Release()
 	for _, p := range t.publishes {
 		p.Message.Release(1)
 	}
@@ -132,6 +138,9 @@ func (ch *Channel) Commit(answer func()) error {
 		if err := s.service.Broker.AwaitRoutes(); err != nil {
 			return err
 		}
+	}
+	if bytes := t.storage.Release(); bytes > 0 { // from now on the queues count the messages
+		s.sender.CountStored(bytes)
 	}
 	w := &commitWaiter{}
 	stop := s.Stopped() // the connection was aborted

@@ -6,7 +6,7 @@
 //	Registry                  one per node; asks the other nodes for their use
 //	├─ tenant                 a vhost, a user or a queue
 //	│  ├─ limiter             a token bucket for one rate, filled at this node's share
-//	│  └─ Storage             whether a vhost is full
+//	│  └─ Storage             whether a vhost is full; open transactions have Reservations in it
 //	└─ Account                the connections of one user to one vhost
 //	   └─ Quotas              the limiters and the Storage that apply to the Account; nil if there are none
 //	      └─ Meter            one publisher's or consumer's tokens, taken by the batch

@@ -50,6 +50,9 @@ type peer struct {
 // use returns this node's use. The Registry's mutex is held.
 func (t *tenant) use() use {
 	u := use{Key: t.key, Clients: t.clients > 0, Counts: t.counts, Stored: t.stored}
+	if t.storage != nil {
+		u.Stored += t.storage.reserved.Load()
+	}
 	for i, l := range t.limiters {
 		if l != nil {
 			u.Rates[i] = l.use()

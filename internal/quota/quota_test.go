@@ -288,6 +288,26 @@ func TestStorage(t *testing.T) {
 	})
 }
 
+func TestReservationCountsOnAllNodes(t *testing.T) {
+	withNodes(t, 2, Limits{parameter.MaxBytes: 1000}, func(net *network) {
+		storage := func(node int) *Storage { return net.nodes[node].Open("shop", "ann").Quotas().Storage() }
+		var r Reservation
+		r.Grow(nil, 500) // before the limit was set
+		if !r.Grow(storage(0), 100) || r.Grow(storage(0), 401) {
+			t.Error("100 further bytes do not fit, or 401 do")
+		}
+		time.Sleep(2 * period)
+		if s := storage(1); !s.Fits(400) || s.Fits(401) {
+			t.Errorf("the other node has %d free bytes", s.free.Load())
+		}
+		r.Release()
+		time.Sleep(2 * period)
+		if !storage(1).Fits(1000) {
+			t.Error("released bytes still count")
+		}
+	})
+}
+
 func TestUsage(t *testing.T) {
 	limits := Limits{
 		parameter.MaxPublishRate: 900, parameter.MaxBytes: 1000, parameter.MaxChannels: 9, parameter.MaxConnections: -1,

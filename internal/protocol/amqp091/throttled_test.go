@@ -385,6 +385,36 @@ func TestFullVHost(t *testing.T) {
 	})
 }
 
+func TestOpenTransactionCountsAsStored(t *testing.T) {
+	withQuotas(t, func(t *testing.T, h *quotaHost) {
+		h.limit(parameter.MaxBytes, 12)
+		r := h.client(0)
+		r.open(2)
+		for _, ch := range []amqp.ChannelID{1, 2} {
+			r.call(ch, &amqp.TxSelect{}, &amqp.TxSelectOk{})
+			r.publish(ch, "", "in", false, "12345")
+		}
+		expectStored := func(want int64, when string) {
+			time.Sleep(time.Second)
+			if got := h.vhost().Usage()[parameter.MaxBytes]; got != want {
+				t.Errorf("%s: %d bytes count, want %d", when, got, want)
+			}
+		}
+		r.flush()
+		expectStored(10, "with two open transactions")
+		r.publish(2, "", "in", false, "123")
+		r.flush()
+		r.until(2, &amqp.ChannelClose{})
+		expectStored(5, "after the refusal")
+		r.publish(1, "", "in", false, "1234567")
+		r.flush()
+		expectStored(12, "at the limit")
+		r.call(1, &amqp.TxCommit{}, &amqp.TxCommitOk{})
+		expectStored(12, "after the commit")
+		h.expect("in", 2, 2)
+	})
+}
+
 // A refusal would leave a gap in the producer's numbers of which the queue knows nothing.
 func TestSequencedPublishWaitsForRoom(t *testing.T) {
 	withQuotas(t, func(t *testing.T, h *quotaHost) {
