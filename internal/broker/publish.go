@@ -181,9 +181,7 @@ func (a Access) Publish(x, key string, p *amqp.Properties, body []byte, name str
 	m, w := amqp.Compose(x, key, p, body), confirmWaiter{done: make(chan struct{})}
 	defer m.Release(1)
 	s := NewSender(a, Tap{Connection: name, User: a.User.UserName})
-	account := a.openAccount()
-	defer account.Close()
-	s.Storage = account.Quotas().Storage()
+	s.Storage = a.Storage()
 	out := Publishing{Message: m, Mandatory: true, From: &w, Back: &w}
 	routed, err = s.Publish(&out)
 	w.left = len(out.Queues)

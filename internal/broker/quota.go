@@ -198,6 +198,13 @@ func (a Access) PaceGet(stop <-chan struct{}, gone func() bool, q *Queue, get fu
 	return true
 }
 
+// Storage returns nil unless the vhost has max-bytes.
+func (a Access) Storage() *quota.Storage {
+	account := a.openAccount()
+	defer account.Close()
+	return account.Quotas().Storage()
+}
+
 func (a Access) openAccount() *quota.Account {
 	return a.VHost.broker.quotas.Open(a.VHost.Name, a.User.UserName)
 }

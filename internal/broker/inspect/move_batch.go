@@ -64,6 +64,9 @@ func (s *moveBatch) move(c *Cursor) error {
 	s.o.Found += len(s.items)
 	if !s.t.DryRun {
 		s.send()
+		if bytes, grows := s.growth(); grows {
+			s.Storage().Add(bytes)
+		}
 		return s.settle(c)
 	}
 	for i := range s.items {
@@ -94,7 +97,28 @@ func (s *moveBatch) prepare() error {
 	if reason := s.VHost.Broker().Alarms.Reason(); reason != "" {
 		return amqp.Errorf(amqp.InternalError, "publishers are blocked: the broker is %s", reason)
 	}
+	if bytes, grows := s.growth(); grows && !s.Storage().Fits(bytes) {
+		return amqp.Errorf(amqp.PreconditionFailed,
+			"the messages would add %d bytes, and take vhost '%s' over its limit max-bytes", bytes, s.VHost.Name)
+	}
 	return s.reserve()
+}
+
+// growth reports whether the batch adds messages or bytes to the vhost, and returns the added bytes of bodies. A move
+// does so only if it has several destinations, or an Edit.
+func (s *moveBatch) growth() (bytes int64, grows bool) {
+	for i := range s.items {
+		p := &s.items[i]
+		if len(p.to) == 0 {
+			continue
+		}
+		messages, size := len(p.to), len(p.to)*p.m.Size
+		if !s.t.Copy {
+			messages, size = messages-1, size-p.found.Message.Size
+		}
+		bytes, grows = bytes+int64(size), grows || messages > 0 || size > 0
+	}
+	return bytes, grows
 }
 
 // arrived counts a message that has reached its destinations, or in a dry run would reach them.
