@@ -161,9 +161,9 @@ func (q *Queue) OpenDeliverRate(rate int64) *quota.QueueRate {
 	return q.vhost.broker.quotas.OpenQueue(q.Number(), rate)
 }
 
-// AwaitPublish waits until the rates allow the user to publish a body of the given bytes. It returns false if stop is
-// closed first. AwaitPublish is for occasional messages; connections have a quota.Meter.
-func (a Access) AwaitPublish(stop <-chan struct{}, bytes int) bool {
+// AwaitPublish waits until the rates allow the user to publish a message. It returns false if stop is closed
+// first. AwaitPublish is for occasional messages; connections have a quota.Meter.
+func (a Access) AwaitPublish(stop <-chan struct{}, p *amqp.Properties, body []byte) bool {
 	account := a.openAccount()
 	defer account.Close()
 	m := account.Quotas().PublishMeter()
@@ -171,6 +171,7 @@ func (a Access) AwaitPublish(stop <-chan struct{}, bytes int) bool {
 		return true
 	}
 	defer m.Release()
+	bytes := quota.PublishBytes(len(amqp.AppendHeader(nil, p, 0)), len(body))
 	return m.Await(stop, 1, int64(bytes), func(d time.Duration) bool {
 		account.AddThrottled(d)
 		return true

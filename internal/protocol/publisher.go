@@ -3,6 +3,7 @@ package protocol
 import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/quota"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -32,10 +33,10 @@ func (s *Session) Compose(exchange, key string, p *amqp.Properties, body []byte)
 
 // Admit counts the channel's next publish against the rates, as Publish would. After false the protocol must hold the
 // publish, as after ErrHold. Admit is for a large message whose body has not been read yet: if the body were read
-// first, each connection of a throttled user could hold a whole message.
-func (p *Publisher) Admit(bytes int) bool {
+// first, each connection of a throttled user could hold a whole message. header and body are sizes in bytes.
+func (p *Publisher) Admit(header, body int) bool {
 	if s := p.ch.session; s.meter != nil && !p.admitted {
-		p.admitted = s.admit(1, bytes, p.ch.detached)
+		p.admitted = s.admit(1, quota.PublishBytes(header, body), p.ch.detached)
 		return p.admitted
 	}
 	return true
@@ -53,8 +54,11 @@ func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
 		s.publishing = ch
 		s.published.Store(true)
 	}
-	if s.meter != nil && (p.admitted || !s.meter.TrySpend(1, int64(m.Size))) && !p.Admit(m.Size) {
-		return ErrHold
+	if s.meter != nil {
+		spent := !p.admitted && s.meter.TrySpend(1, int64(quota.PublishBytes(len(m.Header), m.Size)))
+		if !spent && !p.Admit(len(m.Header), m.Size) {
+			return ErrHold
+		}
 	}
 	p.admitted = false
 	out := broker.Publishing{Message: m, Mandatory: mandatory, Back: (*queuePublisher)(p)}

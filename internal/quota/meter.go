@@ -6,7 +6,13 @@ import (
 	"time"
 )
 
-// An amount is a number of messages, and the bytes of their bodies.
+// headerAllowance is the part of a content header that counts for no rate, in bytes. Usual properties fit into it.
+const headerAllowance = 1 << 10
+
+// PublishBytes returns what a message counts for max-publish-bytes-rate, by the sizes of its content header and body.
+func PublishBytes(header, body int) int { return body + max(0, header-headerAllowance) }
+
+// An amount is a number of messages, and their PublishBytes.
 type amount [2]int64
 
 // The indexes of an amount.
@@ -57,7 +63,7 @@ func (m *Meter) orNil() *Meter {
 	return m
 }
 
-// Admit counts messages whose bodies have the given bytes, and returns 0. If the messages have to wait, Admit instead
+// Admit counts messages with the given PublishBytes, and returns 0. If the messages have to wait, Admit instead
 // reserves tokens for them, and returns the expected wait. The caller then asks again after Pause.
 func (m *Meter) Admit(messages, bytes int64) (wait time.Duration) {
 	if m.TrySpend(messages, bytes) {

@@ -32,7 +32,7 @@ const (
 	MaxChannels    = "max-channels"
 
 	MaxPublishRate      = "max-publish-rate"       // messages a second
-	MaxPublishBytesRate = "max-publish-bytes-rate" // bytes of bodies a second
+	MaxPublishBytesRate = "max-publish-bytes-rate" // bytes of bodies and large headers a second
 	MaxDeliverRate      = "max-deliver-rate"       // messages a second; also a key of policies
 	MaxBytes            = "max-bytes"              // of bodies in all queues and streams
 )

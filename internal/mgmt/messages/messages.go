@@ -34,7 +34,7 @@ func publish(r *rest.Request) error {
 	if reason := r.Broker().Alarms.Reason(); reason != "" {
 		return rest.NewError(http.StatusServiceUnavailable, "blocked", "publishers are blocked: the broker is "+reason)
 	}
-	if !r.Access().AwaitPublish(r.Context().Done(), len(payload)) {
+	if !r.Access().AwaitPublish(r.Context().Done(), p, payload) {
 		return r.Context().Err()
 	}
 	routed, err := publishWhenRoom(r, exchange, key, p, payload)

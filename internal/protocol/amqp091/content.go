@@ -96,7 +96,7 @@ func (ch *channel) header(payload []byte) error {
 		e := broker.ErrLargeDecision(bytes) // before its body takes memory
 		return &amqp.Error{Code: e.Code, Method: amqp.IDBasicPublish, Text: e.Text}
 	}
-	if size > largeBody && !ch.Publisher.Admit(int(size)) {
+	if size > largeBody && !ch.Publisher.Admit(len(payload), int(size)) {
 		ch.holdHeader(payload)
 		return nil
 	}

@@ -177,6 +177,22 @@ func TestThrottledLargeMessageIsNotRead(t *testing.T) {
 	})
 }
 
+func TestLargeHeadersCountForBytesRate(t *testing.T) {
+	withQuotas(t, func(t *testing.T, h *quotaHost) {
+		h.limit(parameter.MaxPublishBytesRate, 2000)
+		r := h.client(0)
+		large := amqp.Table{{Name: "a", Value: strings.Repeat("x", 3000)}}
+		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: large}
+		for range 20 {
+			r.send(1, &amqp.BasicPublish{RoutingKey: "in"})
+			r.out = amqp.AppendFrame(r.out, amqp.FrameHeader, 1, amqp.AppendHeader(nil, &p, 0))
+		}
+		r.flush()
+		time.Sleep(5 * time.Second)
+		h.expect("in", 5, 6)
+	})
+}
+
 // Each channel keeps its order, although frames are interleaved, and alarms come and go.
 func TestThrottledKeepsOrder(t *testing.T) {
 	withQuotas(t, func(t *testing.T, h *quotaHost) {
