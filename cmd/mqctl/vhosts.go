@@ -369,10 +369,14 @@ func (c *call) listUse(kind, at string) error {
 	var rows [][]any
 	for _, o := range have {
 		limits, _ := o["value"].(object)
-		used, _ := o["used"].(object)
+		used, shown := o["used"].(object)
 		for _, name := range slices.Sorted(maps.Keys(limits)) {
 			if number(limits[name]) >= 0 { // else there is no limit
-				rows = append(rows, []any{o[owner], name, limits[name], number(used[name])})
+				var use any = "" // only a monitoring user sees the use of other users
+				if shown {
+					use = number(used[name])
+				}
+				rows = append(rows, []any{o[owner], name, limits[name], use})
 			}
 		}
 	}

@@ -42,3 +42,23 @@ func TestCopiesObeyMaxBytes(t *testing.T) {
 	refused("a/move", `{"exchange": "amq.fanout"}`)
 	s.want("a move in the full vhost", s.transfer("a/move", `"to": {"queue": "b"}`).Done, 1)
 }
+
+func TestUseOfOtherUsersNeedsMonitoring(t *testing.T) {
+	t.Parallel()
+	h := start(t, nil)
+	for user, tag := range map[string]string{"ann": "policymaker", "bob": "monitoring"} {
+		h.must(201, "PUT", "/api/users/"+user, `{"password": "`+user+`", "tags": "`+tag+`"}`)
+		h.must(204, "PUT", "/api/user-limits/"+user+"/max-connections", `{"value": 5}`)
+	}
+	for user, want := range map[string]string{"ann": "ann", "bob": "ann bob", "guest": "ann bob"} {
+		var shown []string
+		for _, e := range parse[[]limitEntry](t, h.as(user, "GET", "/api/user-limits?used=true", "").body) {
+			if e.Used != nil {
+				shown = append(shown, e.User)
+			}
+		}
+		if got := strings.Join(shown, " "); got != want {
+			t.Errorf("%s sees the use of %q, want %q", user, got, want)
+		}
+	}
+}

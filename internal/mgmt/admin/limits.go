@@ -76,7 +76,7 @@ func (api *API) listUserLimits(r *rest.Request) error {
 	return rest.WriteList(r, view.Source[auth.User]{Items: limited, Put: func(e *view.Encoder, u auth.User) {
 		e.String("user", u.Name)
 		writeLimits(e, "value", u.Limits)
-		if wantsUse(r) {
+		if wantsUse(r) && r.CanSeeClientsOf(u.Name) {
 			writeLimits(e, "used", r.Broker().UserUsage(u.Name))
 		}
 	}})
