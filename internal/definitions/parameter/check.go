@@ -67,7 +67,11 @@ func checkLimits(what string, limits map[string]any, known ...string) (faults []
 		if n, ok := v.(int64); !slices.Contains(known, name) {
 			unknown[name] = v
 		} else if !ok {
-			faults = append(faults, fmt.Sprintf("%s should be a number, actually was %s", name, term.JSONErlang(v)))
+			kind := "number" // RabbitMQ's text for its own limits
+			if IsRate(name) || name == MaxBytes {
+				kind = "whole number"
+			}
+			faults = append(faults, fmt.Sprintf("%s should be a %s, actually was %s", name, kind, term.JSONErlang(v)))
 		} else if n == 0 && IsRate(name) { // its clients would wait forever
 			faults = append(faults, name+" should be at least 1, or negative for no limit")
 		}

@@ -31,6 +31,16 @@ func TestCheck(t *testing.T) {
 	}
 }
 
+func TestFractionalLimit(t *testing.T) {
+	for name, want := range map[string]string{
+		MaxPublishRate: "be a whole number", MaxBytes: "be a whole number", MaxQueues: "be a number",
+	} {
+		if err := CheckVHostLimits(map[string]any{name: 1.5}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 // TestOlderUpstream checks that ha-policy is accepted: RabbitMQ 3.13 no longer supports it, but files of older versions
 // have it.
 func TestOlderUpstream(t *testing.T) {
