@@ -2,6 +2,7 @@ package broker
 
 import (
 	"math"
+	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
@@ -114,7 +115,7 @@ func (q *Queue) waitingBytes() int64 {
 func (q *Queue) countStored(st *queue.Stats) {
 	var bytes int64
 	if !st.Proxied && q.Config().Subscribed == nil {
-		bytes = st.ReadyBytes + st.UnackedBytes + st.Letters.Bytes
+		bytes = st.ReadyBytes + st.UnackedBytes + st.Letters.Bytes + st.KeptBytes
 	}
 	q.vhost.stored.Add(bytes - q.stored.Swap(bytes))
 }
@@ -133,11 +134,18 @@ func (v *VHost) RefuseFull() error {
 // CountStored counts the bodies of messages that the caller adds as events, for max-bytes. Route counts its own.
 func (s *Sender) CountStored(bytes int64) { s.stored += bytes }
 
+// Reserve counts p for max-bytes until r is released. p is routed, and is sent later. After ErrVHostFull the caller
+// must drop p.
+func (s *Sender) Reserve(r *quota.Reservation, p *Publishing) error {
+	if p.part == decision || len(p.Queues) == 0 || r.Grow(s.Storage, int64(p.Message.Size)*int64(len(p.Queues))) {
+		return nil
+	}
+	return ErrVHostFull
+}
+
 // reportStored tells the Storage of the messages that were submitted.
 func (s *Sender) reportStored() {
-	if s.Storage != nil {
-		s.Storage.Add(s.stored)
-	}
+	s.Storage.Add(s.stored)
 	s.stored = 0
 }
 
@@ -153,9 +161,9 @@ func (q *Queue) OpenDeliverRate(rate int64) *quota.QueueRate {
 	return q.vhost.broker.quotas.OpenQueue(q.Number(), rate)
 }
 
-// AwaitPublish waits until the rates allow the user to publish a body of the given bytes. It returns false if stop is
-// closed first. AwaitPublish is for occasional messages; connections have a quota.Meter.
-func (a Access) AwaitPublish(stop <-chan struct{}, bytes int) bool {
+// AwaitPublish waits until the rates allow the user to publish a message. It returns false if stop is closed
+// first. AwaitPublish is for occasional messages; connections have a quota.Meter.
+func (a Access) AwaitPublish(stop <-chan struct{}, p *amqp.Properties, body []byte) bool {
 	account := a.openAccount()
 	defer account.Close()
 	m := account.Quotas().PublishMeter()
@@ -163,12 +171,17 @@ func (a Access) AwaitPublish(stop <-chan struct{}, bytes int) bool {
 		return true
 	}
 	defer m.Release()
-	return m.Await(stop, 1, int64(bytes), account.AddThrottled)
+	bytes := quota.PublishBytes(len(amqp.AppendHeader(nil, p, 0)), len(body))
+	return m.Await(stop, 1, int64(bytes), func(d time.Duration) bool {
+		account.AddThrottled(d)
+		return true
+	})
 }
 
 // PaceGet waits until the rates allow a delivery from q to the user, and then calls get. get may take the messages of
-// one second at most, and returns how many it has taken. If stop is closed first, PaceGet returns false instead.
-func (a Access) PaceGet(stop <-chan struct{}, q *Queue, get func(most int) int) bool {
+// one second at most, and returns how many it has taken. PaceGet returns false instead if stop is closed during the
+// wait, or if gone reports that the client has left. gone may be nil.
+func (a Access) PaceGet(stop <-chan struct{}, gone func() bool, q *Queue, get func(most int) int) bool {
 	account := a.openAccount()
 	defer account.Close()
 	ofQueue := q.OpenDeliverRate(q.DeliverRate())
@@ -179,11 +192,18 @@ func (a Access) PaceGet(stop <-chan struct{}, q *Queue, get func(most int) int) 
 		return true
 	}
 	defer m.Release()
-	if !m.Await(stop, 1, 0, nil) {
+	if !m.Await(stop, 1, 0, func(time.Duration) bool { return gone == nil || !gone() }) {
 		return false
 	}
 	m.Spend(int64(get(int(min(m.Rate(), math.MaxInt32))))-1, 0)
 	return true
+}
+
+// Storage returns nil unless the vhost has max-bytes.
+func (a Access) Storage() *quota.Storage {
+	account := a.openAccount()
+	defer account.Close()
+	return account.Quotas().Storage()
 }
 
 func (a Access) openAccount() *quota.Account {

@@ -3,6 +3,7 @@ package protocol
 import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/quota"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -32,10 +33,10 @@ func (s *Session) Compose(exchange, key string, p *amqp.Properties, body []byte)
 
 // Admit counts the channel's next publish against the rates, as Publish would. After false the protocol must hold the
 // publish, as after ErrHold. Admit is for a large message whose body has not been read yet: if the body were read
-// first, each connection of a throttled user could hold a whole message.
-func (p *Publisher) Admit(bytes int) bool {
+// first, each connection of a throttled user could hold a whole message. header and body are sizes in bytes.
+func (p *Publisher) Admit(header, body int) bool {
 	if s := p.ch.session; s.meter != nil && !p.admitted {
-		p.admitted = s.admit(1, bytes, p.ch.detached)
+		p.admitted = s.admit(1, quota.PublishBytes(header, body), p.ch.detached)
 		return p.admitted
 	}
 	return true
@@ -53,8 +54,11 @@ func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
 		s.publishing = ch
 		s.published.Store(true)
 	}
-	if s.meter != nil && (p.admitted || !s.meter.TrySpend(1, int64(m.Size))) && !p.Admit(m.Size) {
-		return ErrHold
+	if s.meter != nil {
+		spent := !p.admitted && s.meter.TrySpend(1, int64(quota.PublishBytes(len(m.Header), m.Size)))
+		if !spent && !p.Admit(len(m.Header), m.Size) {
+			return ErrHold
+		}
 	}
 	p.admitted = false
 	out := broker.Publishing{Message: m, Mandatory: mandatory, Back: (*queuePublisher)(p)}
@@ -94,11 +98,12 @@ func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
 // A full vhost refuses a publish as a full queue does. In a transaction it refuses the publish, and never the commit.
 //
 // A message with a sequence number waits for room instead. Its queues would not learn of a refusal. They close old
-// gaps, and would then confirm the repeated message as a duplicate.
+// gaps, and would then confirm the repeated message as a duplicate. A transaction does not wait, because its own
+// messages may be filling the vhost. Its channel is closed, so no later message leaves a gap.
 func (p *Publisher) notRouted(err error, m *amqp.Message, mandatory bool) error {
 	ch := p.ch
 	switch {
-	case err == broker.ErrVHostFull && m.Features&amqp.Sequenced != 0 && !ch.detached:
+	case err == broker.ErrVHostFull && m.Features&amqp.Sequenced != 0 && !ch.detached && ch.mode != transactional:
 		ch.session.awaitStorage()
 		return ErrHold
 	case err == broker.ErrVHostFull && ch.mode == plain:

@@ -83,10 +83,23 @@ func (l *limiter) take(left, need, want int64, ticket *float64) (tokens int64, w
 	if need > left {
 		*ticket = l.taken
 	}
-	if missing := *ticket - l.filled; missing > 0 {
-		wait = 1 + time.Duration(min(missing/l.share, maxSeconds)*float64(time.Second))
+	return tokens, l.until(*ticket)
+}
+
+// expectedWait returns the wait of a client that would take the given tokens now.
+func (l *limiter) expectedWait(tokens int64) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.refill()
+	return l.until(l.taken + float64(tokens))
+}
+
+// until returns the time until a ticket is due, at the present share. l.mu is held.
+func (l *limiter) until(ticket float64) time.Duration {
+	if ticket <= l.filled {
+		return 0
 	}
-	return tokens, wait
+	return 1 + time.Duration(min((ticket-l.filled)/l.share, maxSeconds)*float64(time.Second))
 }
 
 // These bounds keep absurd limits from overflowing integers.
@@ -103,14 +116,14 @@ func (l *limiter) refund(tokens int64) {
 	l.add(float64(tokens))
 }
 
-// divide sets the cluster's rate, and this node's share. demands are those of the other nodes that have clients of the
-// tenant. The buckets of these nodes together hold the tokens of one second.
-func (l *limiter) divide(rate int64, demands []float64) {
+// divide sets the cluster's rate, and this node's share. demands are those of the other nodes. active is the number of
+// other nodes with clients of the tenant. Their buckets and this bucket together hold the tokens of one second.
+func (l *limiter) divide(rate int64, demands []float64, active int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.refill()
 	l.rate = float64(rate)
-	l.share, l.burst = fairShare(l.rate, demands), l.rate/float64(1+len(demands))
+	l.share, l.burst = fairShare(l.rate, demands), l.rate/float64(1+active)
 	l.filled = min(l.filled, l.taken+l.burst)
 }
 

@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,6 +50,7 @@ func withNodes(t *testing.T, size int, limits Limits, test func(*network)) {
 		}
 		for _, n := range net.nodes {
 			defer n.Start(n)()
+			time.Sleep(period / 7) // the rounds of real nodes are not in step either
 		}
 		test(net)
 	})
@@ -136,7 +138,6 @@ func TestRateHoldsForTheCluster(t *testing.T) {
 		publishers []publisher
 		want       []float64
 	}{
-		{"one node gets all", messages, []publisher{{node: 1}}, []float64{900}},
 		{"three nodes share", messages, []publisher{{node: 0}, {node: 1}, {node: 2}}, []float64{300, 300, 300}},
 		{"clients of one node share", messages, []publisher{{}, {}}, []float64{450, 450}},
 		{"a modest node is not slowed", messages,
@@ -159,6 +160,21 @@ func TestRateHoldsForTheCluster(t *testing.T) {
 	}
 }
 
+func TestIdleNodesKeepNoShare(t *testing.T) {
+	for _, rate := range []int64{1, 20, 900} {
+		withNodes(t, 3, Limits{parameter.MaxPublishRate: rate}, func(net *network) {
+			net.rates(publisher{node: 0}, publisher{node: 2}) // these nodes were busy once
+			got := net.rates(publisher{node: 1})
+			if !near(got[0], float64(rate), 0.02+0.1/float64(rate)) { // the count may be off by one message
+				t.Errorf("the only busy node gets %v of %d", got[0], rate)
+			}
+			if wait := net.nodes[2].Open("shop", "ann").Quotas().PublishMeter().Admit(1, 0); wait > time.Second+1 {
+				t.Errorf("at a rate of %d, a new client on an idle node waits %v", rate, wait)
+			}
+		})
+	}
+}
+
 // A client that waits for one limiter must not collect the tokens of another limiter meanwhile.
 func TestWaitingClientHoardsNothing(t *testing.T) {
 	withNodes(t, 1, nil, func(net *network) {
@@ -171,6 +187,47 @@ func TestWaitingClientHoardsNothing(t *testing.T) {
 		}
 		if net.nodes[0].Open("shop", "ann").Quotas().PublishMeter().Admit(900, 0) != 0 {
 			t.Error("the vhost's tokens are gone")
+		}
+	})
+}
+
+// Clients that wait for their user's rate leave the vhost's tokens to other users.
+func TestThrottledUserTakesNothingOfVHost(t *testing.T) {
+	for name, waitOnce := range map[string]func(*Quotas) (wait time.Duration){
+		parameter.MaxPublishBytesRate: func(q *Quotas) time.Duration { return q.PublishMeter().Admit(1, 3000) },
+		parameter.MaxDeliverRate: func(q *Quotas) time.Duration {
+			m := q.DeliverMeter(nil)
+			for {
+				if _, wait := m.Credit(64); wait > 0 {
+					return wait
+				}
+				m.Spend(1, 0)
+			}
+		},
+	} {
+		withNodes(t, 1, nil, func(net *network) {
+			net.setLimits(map[Key]Limits{shop: {name: 100}, {User, "bob"}: {name: 1}})
+			for range 200 {
+				if waitOnce(net.nodes[0].Open("shop", "bob").Quotas()) == 0 {
+					t.Errorf("%s: the user does not wait", name)
+				}
+			}
+			ann := net.nodes[0].Open("shop", "ann").Quotas()
+			if wait := cmp.Or(ann.PublishMeter(), ann.DeliverMeter(nil)).Admit(99, 99); wait != 0 {
+				t.Errorf("%s: another user waits %v", name, wait)
+			}
+		})
+	}
+}
+
+// The overdraft of a client that hangs up is limited by the expected wait. So that wait covers all rates.
+func TestWaitCoversLaterLimiters(t *testing.T) {
+	withNodes(t, 1, nil, func(net *network) {
+		net.setLimits(map[Key]Limits{
+			shop: {parameter.MaxPublishRate: 1}, {User, "bob"}: {parameter.MaxPublishRate: 100},
+		})
+		if wait := net.nodes[0].Open("shop", "bob").Quotas().PublishMeter().Admit(200, 0); wait < 199*time.Second {
+			t.Errorf("the wait is %v", wait)
 		}
 	})
 }
@@ -228,6 +285,26 @@ func TestStorage(t *testing.T) {
 		expect(2*roundGapMin, true, "the publishes have caused a measurement")
 		net.nodes[1].stored.Store(599)
 		expect(2*period, false, "a message was consumed on the other node")
+	})
+}
+
+func TestReservationCountsOnAllNodes(t *testing.T) {
+	withNodes(t, 2, Limits{parameter.MaxBytes: 1000}, func(net *network) {
+		storage := func(node int) *Storage { return net.nodes[node].Open("shop", "ann").Quotas().Storage() }
+		var r Reservation
+		r.Grow(nil, 500) // before the limit was set
+		if !r.Grow(storage(0), 100) || r.Grow(storage(0), 401) {
+			t.Error("100 further bytes do not fit, or 401 do")
+		}
+		time.Sleep(2 * period)
+		if s := storage(1); !s.Fits(400) || s.Fits(401) {
+			t.Errorf("the other node has %d free bytes", s.free.Load())
+		}
+		r.Release()
+		time.Sleep(2 * period)
+		if !storage(1).Fits(1000) {
+			t.Error("released bytes still count")
+		}
 	})
 }
 

@@ -34,7 +34,7 @@ func publish(r *rest.Request) error {
 	if reason := r.Broker().Alarms.Reason(); reason != "" {
 		return rest.NewError(http.StatusServiceUnavailable, "blocked", "publishers are blocked: the broker is "+reason)
 	}
-	if !r.Access().AwaitPublish(r.Context().Done(), len(payload)) {
+	if !r.Access().AwaitPublish(r.Context().Done(), p, payload) {
 		return r.Context().Err()
 	}
 	routed, err := publishWhenRoom(r, exchange, key, p, payload)
@@ -142,7 +142,7 @@ func take(r *rest.Request, q *broker.Queue, count int, mode inspect.AckMode) (ta
 	}
 	if mode == inspect.Requeued {
 		get(count)
-	} else if !r.Access().PaceGet(r.Context().Done(), q, get) {
+	} else if !r.Access().PaceGet(r.Context().Done(), nil, q, get) {
 		return nil, r.Context().Err()
 	}
 	return taken, err

@@ -91,6 +91,16 @@ func (r *raw) discard() {
 	}()
 }
 
+// flood publishes messages of 4000 bytes without end, and discards all output.
+func (r *raw) flood(queue string) {
+	r.discard()
+	go func() { // ends with the connection
+		for err := error(nil); err == nil; err = r.tryFlush() {
+			r.publish(1, "", queue, false, strings.Repeat("x", 4000))
+		}
+	}()
+}
+
 func (h *quotaHost) throttled() (n int) {
 	h.each(func(c *conn) {
 		if c.Connection().State == "throttled" {
@@ -136,12 +146,7 @@ func TestThrottledClientIsNeverCutOff(t *testing.T) {
 		r.fill("in", 1)
 		r.call(1, &amqp.BasicGet{Queue: "in"}, &amqp.BasicGetOk{})
 		h.limit(parameter.MaxPublishBytesRate, 20_000)
-		r.discard()
-		go func() { // ends with the connection
-			for err := error(nil); err == nil; err = r.tryFlush() {
-				r.publish(1, "", "out", false, strings.Repeat("x", 4000))
-			}
-		}()
+		r.flood("out")
 		time.Sleep(time.Minute)
 		h.expect("out", 300, 306)
 		h.expect("in", 0, 0)
@@ -169,6 +174,22 @@ func TestThrottledLargeMessageIsNotRead(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second)
 		h.expect("out", 1, 1)
+	})
+}
+
+func TestLargeHeadersCountForBytesRate(t *testing.T) {
+	withQuotas(t, func(t *testing.T, h *quotaHost) {
+		h.limit(parameter.MaxPublishBytesRate, 2000)
+		r := h.client(0)
+		large := amqp.Table{{Name: "a", Value: strings.Repeat("x", 3000)}}
+		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: large}
+		for range 20 {
+			r.send(1, &amqp.BasicPublish{RoutingKey: "in"})
+			r.out = amqp.AppendFrame(r.out, amqp.FrameHeader, 1, amqp.AppendHeader(nil, &p, 0))
+		}
+		r.flush()
+		time.Sleep(5 * time.Second)
+		h.expect("in", 5, 6)
 	})
 }
 
@@ -264,6 +285,27 @@ func TestThrottledClientHangsUp(t *testing.T) {
 	})
 }
 
+// A client that is no longer read is noticed when it hangs up, and gives back what it has.
+func TestUnreadClientHangsUp(t *testing.T) {
+	for _, heartbeat := range []uint16{0, 2} {
+		withQuotas(t, func(t *testing.T, h *quotaHost) {
+			r := h.client(heartbeat)
+			r.fill("in", 1)
+			r.call(1, &amqp.BasicGet{Queue: "in"}, &amqp.BasicGetOk{})
+			h.limit(parameter.MaxPublishBytesRate, 1000)
+			r.flood("out")
+			time.Sleep(5 * time.Second)
+			h.expect("in", 0, 0)
+			r.c.Close()
+			time.Sleep(2 * time.Second)
+			h.expect("in", 1, 1)
+			if n := h.env.HeldBytes(); n != 0 {
+				t.Errorf("heartbeat %d: %d bytes are held", heartbeat, n)
+			}
+		})
+	}
+}
+
 func TestDeliverRate(t *testing.T) {
 	for name, limit := range map[string]func(*quotaHost) error{
 		"vhost": func(h *quotaHost) error { return h.vhost().SetLimit(parameter.MaxDeliverRate, int64(50)) },
@@ -296,6 +338,26 @@ func TestDeliverRate(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestWaitingGetEndsWithItsClient(t *testing.T) {
+	withQuotas(t, func(t *testing.T, h *quotaHost) {
+		h.client(0).fill("in", 10)
+		h.limit(parameter.MaxDeliverRate, 1)
+		var clients []*raw
+		for range 10 {
+			r := h.client(0)
+			r.send(1, &amqp.BasicGet{Queue: "in", NoAck: true})
+			r.flush()
+			clients = append(clients, r)
+		}
+		synctest.Wait()
+		for _, r := range clients {
+			r.c.Close()
+		}
+		time.Sleep(time.Minute)
+		h.expect("in", 8, 9) // only a probe shows that a pipe is closed, so a second get may pass
+	})
 }
 
 func TestFullVHost(t *testing.T) {
@@ -336,6 +398,36 @@ func TestFullVHost(t *testing.T) {
 		r.call(2, &amqp.QueueDelete{Queue: "out"}, &amqp.QueueDeleteOk{})
 		time.Sleep(time.Second)
 		publish("in", &amqp.BasicAck{})
+	})
+}
+
+func TestOpenTransactionCountsAsStored(t *testing.T) {
+	withQuotas(t, func(t *testing.T, h *quotaHost) {
+		h.limit(parameter.MaxBytes, 12)
+		r := h.client(0)
+		r.open(2)
+		for _, ch := range []amqp.ChannelID{1, 2} {
+			r.call(ch, &amqp.TxSelect{}, &amqp.TxSelectOk{})
+			r.publish(ch, "", "in", false, "12345")
+		}
+		expectStored := func(want int64, when string) {
+			time.Sleep(time.Second)
+			if got := h.vhost().Usage()[parameter.MaxBytes]; got != want {
+				t.Errorf("%s: %d bytes count, want %d", when, got, want)
+			}
+		}
+		r.flush()
+		expectStored(10, "with two open transactions")
+		r.publish(2, "", "in", false, "123")
+		r.flush()
+		r.until(2, &amqp.ChannelClose{})
+		expectStored(5, "after the refusal")
+		r.publish(1, "", "in", false, "1234567")
+		r.flush()
+		expectStored(12, "at the limit")
+		r.call(1, &amqp.TxCommit{}, &amqp.TxCommitOk{})
+		expectStored(12, "after the commit")
+		h.expect("in", 2, 2)
 	})
 }
 
