@@ -98,6 +98,8 @@ type Node struct {
 	slow       atomic.Bool                   // writes to the message log are far too slow
 	owners     atomic.Pointer[broker.Broker] // names the queues in the message log; nil until they are loaded
 
+	wasMarked atomic.Bool // a release had used the data folder before this start
+
 	scrubber   atomic.Pointer[scrub.Scrubber] // nil while the application does not run
 	wasDamaged atomic.Bool                    // the message log has reported a fault that no scrubber knows of
 

@@ -35,6 +35,7 @@ const peerVersionTimeout = 30 * time.Second
 func (n *Node) checkFolderVersion(ctx context.Context) error {
 	dir := n.cfg.DataDir
 	last, err := readableVersion(dir)
+	n.wasMarked.Store(last >= versions.First)
 	switch {
 	case err != nil || last >= versions.First:
 		return err
@@ -104,8 +105,10 @@ func (d markingStateMachine) SetVersion(s *versions.State) error {
 		if err := markVersion(dir, s.Finalized); err != nil {
 			return err
 		}
-		d.node.log.Info("cluster version finalised: releases without it can no longer start on this data folder",
-			"category", "upgrade", "version", s.Finalized)
+		if d.node.wasMarked.Load() { // a new folder has no earlier release to go back to
+			d.node.log.Info("cluster version finalised: releases without it can no longer start on this data folder",
+				"category", "upgrade", "version", s.Finalized)
+		}
 	}
 	return d.StateMachine.SetVersion(s)
 }

@@ -42,6 +42,7 @@ func TestKeysIDsAndTransactions(t *testing.T) {
 		"e.value = 'x-message-deduplication'; e.dispatchEvent(new Event('input'))")
 	b.fill("ids", "5")
 	b.click("Create exchange")
+	b.sees(`location.hash === "#/exchanges/%2F/once"`) // the form shows the arguments too
 	b.shows("x-cache-size")
 	ask(t, at, "POST", "bindings/%2F/e/once/q/orders", `{}`)
 	for _, exchange := range []string{"once", "once", "once", "amq.default"} {

@@ -225,6 +225,34 @@ var cases = []greedyCase{
 			return c.await(amqp.IDBasicConsumeOk)
 		})
 	}},
+	{"aliases and earlier declarations", "", func(t *tenant) {
+		var name string
+		t.repeat(func() bool {
+			next := t.name()
+			change := object{"name": next, "arguments": object{"x-max-length": t.serial.Load()}}
+			status := t.call("tenant", "PATCH", "queues/tenant/"+name, change)
+			if status/100 != 2 { // the queue has all its aliases
+				status = t.call("tenant", "PUT", "queues/tenant/"+next, object{"durable": true})
+			}
+			name = next
+			return status/100 == 2
+		})
+	}},
+	{"declarations that differ from their queue", "", func(t *tenant) {
+		t.repeat(func() bool {
+			policy := object{"pattern": "", "definition": object{"declare-mismatch": "accept"}}
+			if t.call("tenant", "PUT", "policies/tenant/lenient", policy)/100 != 2 {
+				return false
+			}
+			t.flood(func(c connection) {
+				name := t.name()
+				for length := range int64(10) {
+					c.send(1, &amqp.QueueDeclare{Queue: name, NoWait: true, Arguments: table("x-max-length", length)})
+				}
+			})
+			return true
+		})
+	}},
 	{"exchanges", "", func(t *tenant) {
 		t.flood(func(c connection) {
 			names := t.names(100)
