@@ -165,6 +165,10 @@ func (v *VHost) Statistics() stats.Snapshot { return v.broker.stats.snapshot(v.s
 
 // Active implements queue.Owner.
 func (v *VHost) Active(q *queue.Queue) {
+	// A single node has proxies only while it replays its log. beginStandalone may be replacing q at this moment.
+	if v.broker.standalone != nil && !q.Leads() {
+		return
+	}
 	if listed := v.listed(q); listed != nil {
 		listed.active()
 	}
