@@ -332,11 +332,18 @@ func (o transactionOwner) Route(m *amqp.Message, list []*queue.Queue) []*queue.Q
 	return o.route(view(m.Exchange()), m, &msg, list)
 }
 
-// followRename addresses a message for the default exchange to the queue that had the name in its routing key. The
-// message was confirmed, and the queue may have given up that name since.
+// followRename addresses a message for the default exchange to the queues that had the names in its routing keys. The
+// message was confirmed, and a queue may have given up its name since.
 func (o transactionOwner) followRename(msg *exchange.Msg) {
-	if q, ok := o.vhost.Table().Formerly(msg.Key); ok {
-		msg.Key = q.Name
+	t := o.vhost.Table()
+	follow := func(key *string) {
+		if q, ok := t.Formerly(*key); ok {
+			*key = q.Name
+		}
+	}
+	follow(&msg.Key)
+	for i := range msg.ExtraKeys {
+		follow(&msg.ExtraKeys[i])
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/alarm"
 	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -171,13 +172,44 @@ func TestWaitingLetterFollowsARename(t *testing.T) {
 
 func TestPreparedMessageFollowsARename(t *testing.T) {
 	n := start(t, settings(t))
-	deposit(t, n, "old", nil)
+	names := []string{"to", "cc", "bcc"}
+	for _, name := range names {
+		deposit(t, n, name, nil)
+	}
 	ch := dial(t, n)
 	must(t, ch.Confirm(false))
-	accepted(t, ch, "", "old", 0, client.Table{"x-transaction-id": "t", "x-transaction": "prepare"})
-	alter(t, n, "old", broker.Alteration{Name: "new", NoAlias: true})
+	accepted(t, ch, "", "to", 0, client.Table{
+		"x-transaction-id": "t", "x-transaction": "prepare", "CC": []any{"cc"}, "BCC": []any{"bcc"},
+	})
+	for _, name := range names {
+		alter(t, n, name, broker.Alteration{Name: "new-" + name, NoAlias: true})
+	}
 	accepted(t, ch, "", broker.Transactions, 0, client.Table{"x-transaction-id": "t", "x-transaction": "commit"})
-	holds(t, n, "new", "")
+	for _, name := range names {
+		holds(t, n, "new-"+name, "")
+	}
+}
+
+// These consumers have a prefetch count and acknowledge, so a stream would accept them.
+func TestConsumersThatAStreamWouldBreak(t *testing.T) {
+	n := start(t, settings(t))
+	deposit(t, n, "exclusive", nil)
+	deposit(t, n, "shovelled", nil)
+	ch := dial(t, n)
+	must(t, ch.Qos(1, 0, false))
+	_, err := ch.Consume("exclusive", "", false, true, false, false, nil)
+	a := accessOf(t, n, "")
+	must(t, err, a.VHost.SetParameter("shovel", "s", map[string]any{
+		"src-uri": "amqp://", "src-queue": "shovelled", "dest-uri": "amqp://", "dest-queue": "out",
+	}, parameter.Author{}))
+	for name, reason := range map[string]string{"exclusive": "exclusive consumer", "shovelled": "link skips"} {
+		q, _ := a.VHost.Queue(name, nil)
+		wait.Until(t, name+" has its consumer", func() bool { return len(q.LocalConsumers("")) == 1 })
+		_, err := a.AlterQueue(t.Context(), name, &broker.Alteration{Type: "stream", Consumers: q.LocalConsumers("")})
+		if err == nil || !strings.Contains(err.Error(), reason) {
+			t.Errorf("%s: the error is %v", name, err)
+		}
+	}
 }
 
 func TestConversionNeedsDiskSpace(t *testing.T) {
