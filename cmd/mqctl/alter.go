@@ -158,7 +158,7 @@ func changeLines(result object) (lines []string) {
 	compare("operator policy", before["operator_policy"], after["operator_policy"])
 	compareMembers("policy key ", "effective_policy_definition")
 	add := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
-	for _, p := range objectsIn(result["permissions"]) {
+	for _, p := range objectsOf(result["permissions"]) {
 		for _, how := range []string{"gained", "lost"} {
 			if which := list(p[how]); which != nil {
 				add("permissions %s by user '%s': %s", how, p["user"], strings.Join(which, ", "))
@@ -168,23 +168,13 @@ func changeLines(result object) (lines []string) {
 	if number(result["messages_dropped"]) > 0 {
 		add("drops %s", result["drop_reason"])
 	}
-	for _, c := range objectsIn(result["consumers_cancelled"]) {
+	for _, c := range objectsOf(result["consumers_cancelled"]) {
 		add("breaks consumer '%s' on %s: %s", c["consumer_tag"], c["connection_name"], c["reason"])
 	}
 	for _, note := range list(result["notes"]) {
 		add("note: %s", note)
 	}
 	return lines
-}
-
-// objectsIn returns the objects of a JSON array.
-func objectsIn(array any) (all []object) {
-	items, _ := array.([]any)
-	for _, item := range items {
-		o, _ := item.(object)
-		all = append(all, o)
-	}
-	return all
 }
 
 // leaderTimeout is how long awaitReplicas waits for a queue without a leader.

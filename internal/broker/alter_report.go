@@ -143,6 +143,9 @@ func (q *Queue) checkCopy(st *queue.Stats) error {
 		return amqp.Errorf(amqp.PreconditionFailed,
 			"cannot convert %s to a stream: %d of its dead letters wait for their queues", q.Config(), n)
 	}
+	if st.Ready+st.Unacked == 0 {
+		return nil
+	}
 	if err := q.vhost.broker.checkDiskForCopy(bytesInStream(st)); err != nil {
 		return amqp.Errorf(amqp.ResourceError, "cannot convert %s to a stream: %v", q.Config(), err)
 	}

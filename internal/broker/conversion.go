@@ -380,7 +380,7 @@ func (c copier) publish(ctx context.Context, messages []*amqp.Message) error {
 	case len(messages) == 0:
 		return nil
 	}
-	return c.to.vhost.broker.checkDiskForCopy(1)
+	return c.to.vhost.broker.checkDiskForCopy(0)
 }
 
 // copyDiskMargin is the space above the disk's limit that a copy leaves free, in bytes. The log grows by whole
@@ -388,12 +388,12 @@ func (c copier) publish(ctx context.Context, messages []*amqp.Message) error {
 // alarm behind, which blocks all publishers of the cluster.
 const copyDiskMargin = 128 << 20
 
-// checkDiskForCopy returns an error if this node has no room for a copy of the given size, in bytes.
+// checkDiskForCopy returns an error if this node has no room for a copy that has the given bytes left.
 func (b *Broker) checkDiskForCopy(bytes int64) error {
 	r := b.Alarms.Resources()
 	measured := r.DiskFree > 0 || r.DiskAlarm
 	need := r.DiskLimit + copyDiskMargin + bytes
-	if bytes == 0 || !measured || !r.DiskAlarm && r.DiskFree >= need {
+	if !measured || !r.DiskAlarm && r.DiskFree >= need {
 		return nil
 	}
 	return fmt.Errorf("the node is low on disk: %d MiB are free, and the copy needs %d MiB", r.DiskFree>>20, need>>20)

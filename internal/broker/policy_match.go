@@ -68,7 +68,7 @@ func (m *matcher) match(was *Effective, name string, k policy.Kind) *Effective {
 		operator: policy.Placed(found[1].Effective, found[1].Placement),
 	}
 	e.Definition = policy.Merge(e.user, e.operator)
-	e.deliverRate, _ = e.Definition["max-deliver-rate"].(int64)
+	e.deliverRate, _ = e.Definition[parameter.MaxDeliverRate].(int64)
 	shared, _ := m.config.merged.LoadOrStore(found, e)
 	return shared.(*Effective)
 }

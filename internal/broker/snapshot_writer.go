@@ -19,8 +19,8 @@ import (
 )
 
 // A snapshotWriter writes the definitions of a cluster as they were at one moment. The writer refers to immutable
-// values only, so it can run concurrently with later changes. Its output is a sequence of
-// snapshots, each prefixed with its length, and ends with a length of 0.
+// values only, so it can run concurrently with later changes. Its output is a sequence of snapshots, each prefixed
+// with its length, and ends with a length of 0.
 type snapshotWriter struct {
 	self   mirror.NodeID
 	first  snapshot // the vhosts, and definitions that belong to none

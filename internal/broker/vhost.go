@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -128,6 +129,9 @@ func (v *VHost) listed(q *queue.Queue) *Queue {
 		}
 	}
 	for entry := range t.Renamed() {
+		if !slices.Contains(entry.Names.Former, name) { // a start may be opening the engines of other queues
+			continue
+		}
 		if part := QueueOf(entry).partWith(q); part != nil {
 			return part
 		}

@@ -71,7 +71,7 @@ function Effects({ of: { before, after, permissions, messages_dropped: dropped, 
       { name: 'after', label: t('After'), get: d => html`<b><bdi class="name" title=${d.after}>${d.after}</bdi></b>` },
     ]} />
     ${dropped > 0 && html`<p class="trouble" role="alert">${t('Messages that would be dropped: {n}.', { n: count(dropped) })} <bdi>(${why})</bdi></p>`}
-    ${cancelled.map(c => html`<p class="trouble" role="alert">${t('The consumer {consumer_tag} on {connection_name} would be cancelled: {reason}.', c)}</p>`)}
+    ${cancelled.map(c => html`<p class="trouble" role="alert">${t('The consumer {consumer_tag} on {connection_name} would break: {reason}.', c)}</p>`)}
     ${notes.map(note => html`<p key=${note}>${note}</p>`)}`;
 }
 

@@ -931,7 +931,7 @@ const chinese = {
   'Old names that still lead to this queue': '仍然指向此队列的旧名称',
   'Delete alias': '删除别名',
   'Replicated': '有副本',
-  'The consumer {consumer_tag} on {connection_name} would be cancelled: {reason}.': '{connection_name} 上的消费者 {consumer_tag} 将被取消：{reason}。',
+  'The consumer {consumer_tag} on {connection_name} would break: {reason}.': '{connection_name} 上的消费者 {consumer_tag} 将无法正常工作：{reason}。',
   'Dropped dead letters': '已丢弃的死信',
   'Dropped when due': '到期时被丢弃',
   'Dead letters that wait: {n}.': '等待中的死信：{n}。',
