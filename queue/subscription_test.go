@@ -178,6 +178,26 @@ func TestSubscriptionTakesBackOnlyItsOwn(t *testing.T) {
 	})
 }
 
+// The confirm of a dead letter settles its message. So a move that the subscription accepted earlier would be lost.
+func TestSubscriptionTakesBackOnlyConfirmedDeadLetters(t *testing.T) {
+	queuetest.Run(t, func(rig *queuetest.Rig) {
+		r := &queuetest.DeadLetterRig{Rig: rig}
+		q := r.Open(Config{Name: "q", Durable: true, Subscribed: &Subscribed{Stream: "s"}})
+		r.Publish(1, 1, 1)
+		r.Acks = nil
+		queuetest.Apply(q, Reject(r.Get(q), false))
+		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: OffsetHeader, Value: int64(0)}}}
+		m := amqp.Compose("", "q", &p, []byte("0"))
+		defer m.Release(1)
+		queuetest.Apply(q, PublishMoved(m, mover{rig}, 1))
+		r.Arrived[0](true)
+		queuetest.Apply(q, PublishMoved(m, mover{rig}, 2))
+		r.Want("refused", r.Nacks, "1")
+		r.Want("confirmed", r.Acks, "2")
+		r.Want("offsets", r.Take(q, 100), "0")
+	})
+}
+
 func TestStoreProgress(t *testing.T) {
 	queuetest.Run(t, func(r *queuetest.Rig) {
 		q := r.Subscribe(2, 0, nil)

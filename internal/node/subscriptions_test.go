@@ -87,7 +87,12 @@ var subscriptionCases = map[string]func(c *txClient, op *mgmt.Client){
 			return err != nil || q.Messages == 1
 		})
 		move := map[string]any{"to": map[string]any{"origin": "queue"}}
-		must(c.t, op.Post(c.t.Context(), "/queues/%2F/"+c.prefix+"dead/move", move, nil))
+		// The dead letter shows in its queue before the subscription has the confirm. Until then the move is refused.
+		wait.Until(c.t, "the dead letter is moved", func() bool {
+			var outcome struct{ Done int }
+			must(c.t, op.Post(c.t.Context(), "/queues/%2F/"+c.prefix+"dead/move", move, &outcome))
+			return outcome.Done == 1
+		})
 		c.fill("s", 1)
 		c.gets("q", "0", "1")
 		c.gets("other", "1")
