@@ -1,10 +1,14 @@
 package node
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	client "github.com/rabbitmq/amqp091-go"
@@ -219,6 +223,37 @@ func TestConversionNeedsDiskSpace(t *testing.T) {
 	_, err := accessOf(t, n, "").AlterQueue(t.Context(), "q", &broker.Alteration{Type: "stream", DryRun: true})
 	if err == nil || !strings.Contains(err.Error(), "low on disk") {
 		t.Errorf("the error is %v", err)
+	}
+}
+
+// A conversion stops if the disk gets full during the copy, and the queue keeps its messages.
+func TestConversionWatchesDiskSpace(t *testing.T) {
+	n := start(t, settings(t))
+	a, bodies := accessOf(t, n, ""), slices.Repeat([]string{"m"}, 500)
+	for attempt := 0; ; attempt++ { // the copy may end before the disk is full
+		name := fmt.Sprint("q", attempt)
+		n.broker.Alarms.SetDiskLimit(alarm.Limit{Absolute: 1})
+		deposit(t, n, name, nil, bodies...)
+		q, _ := a.VHost.Queue(name, nil)
+		ctx, ended := context.WithCancel(t.Context())
+		var filler sync.WaitGroup
+		filler.Go(func() {
+			for ctx.Err() == nil && !q.IsConverting() {
+				runtime.Gosched()
+			}
+			n.broker.Alarms.SetDiskLimit(alarm.Limit{Absolute: 1 << 60})
+		})
+		_, err := a.AlterQueue(ctx, name, &broker.Alteration{Type: "stream"})
+		ended()
+		filler.Wait()
+		if err == nil && attempt < 100 {
+			continue
+		}
+		if err == nil || !strings.Contains(err.Error(), "low on disk") {
+			t.Fatalf("the error is %v", err)
+		}
+		holds(t, n, name, bodies...)
+		return
 	}
 }
 
