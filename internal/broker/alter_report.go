@@ -94,7 +94,7 @@ func notOnStream(client Client, c *ConsumerInfo) string {
 		return "a stream has no " + name
 	case c.Exclusive:
 		return "a stream has no exclusive consumer"
-	case product == "Warren":
+	case product == amqp.LinkProduct:
 		return "a shovel or federation link skips to the end of a stream when it reconnects"
 	}
 	return ""

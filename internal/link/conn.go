@@ -125,7 +125,7 @@ func (d *Dialer) connect(ctx context.Context, u *URI, name string) (*Conn, error
 		FrameSize:  frameMax,
 		ChannelMax: u.ChannelMax,
 		Locale:     "en_US",
-		Properties: client.Table{"product": "Warren", "connection_name": name}, // Warren recognises links by product
+		Properties: client.Table{"product": amqp.LinkProduct, "connection_name": name},
 	}
 	c.Connection, err = client.Open(c.socket, cfg)
 	if err != nil {

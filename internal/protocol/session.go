@@ -224,8 +224,8 @@ func (s *Session) ownSender() *broker.Sender {
 func (s *Session) makeSender() {
 	s.sender = broker.NewSender(s.Access(), (*publishTap)(s))
 	s.sender.Stop, s.sender.Storage = s.ShuttingDown(), s.quotas.Storage()
-	// Warren's shovels, federation links and migrations say so. Any client may claim that, and gains nothing by it.
-	s.sender.Forwards = s.Product() == "Warren"
+	// Any client may claim to be a link, and gains nothing by it.
+	s.sender.Forwards = s.Product() == amqp.LinkProduct
 }
 
 // Flush adds the collected publishes to their confirm windows, and then submits all collected events to their queues.
