@@ -1,8 +1,8 @@
 package federation_test
 
 import (
+	"slices"
 	"testing"
-	"time"
 
 	"github.com/warrenmq/warren/internal/test/linktest"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -36,12 +36,13 @@ func TestQuotas(t *testing.T) {
 	limit("max-bytes", -1)
 	down.Arrived("here", n)
 
-	limit("max-publish-rate", n/2)
-	began := time.Now()
+	limit("max-publish-rate", 1)
 	up.Put("x", "k", n, n)
+	wait.Until(t, "the link is throttled", func() bool {
+		var connections []object
+		down.Must(down.API.Get(t.Context(), "/connections", &connections))
+		return slices.ContainsFunc(connections, func(c object) bool { return c["state"] == "throttled" })
+	})
+	limit("max-publish-rate", -1)
 	down.Arrived("here", n)
-	// The first burst has half of the messages. A slow machine cannot fail the check.
-	if took := time.Since(began); took < 200*time.Millisecond {
-		t.Errorf("the link has taken only %v", took)
-	}
 }

@@ -194,6 +194,20 @@ func TestPreparedMessageFollowsARename(t *testing.T) {
 	}
 }
 
+func TestAbandonedMessageFollowsARename(t *testing.T) {
+	n := start(t, settings(t))
+	c := newTxClient(t, dial(t, n), "")
+	c.declare("dead", nil)
+	c.declare("checks", nil)
+	c.declare("old", client.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	p := c.message("A1", "x-check-after", 1, "x-check-limit", 1)
+	p.ReplyTo = "checks"
+	c.send("ack", "", "old", false, p)
+	alter(t, n, "old", broker.Alteration{Name: "new", NoAlias: true})
+	c.next("checks") // the transaction is given up only after its check is delivered
+	c.gets("dead", "A1")
+}
+
 // These consumers have a prefetch count and acknowledge, so a stream would accept them.
 func TestConsumersThatAStreamWouldBreak(t *testing.T) {
 	n := start(t, settings(t))
