@@ -254,8 +254,8 @@ func (s *moveBatch) settle(c *Cursor) error {
 	}
 	note(refused, "refused by their destination: a queue is full, or cannot store messages now")
 	if slices.ContainsFunc(s.items, func(p moveItem) bool { return p.refused && p.to[0].Config().Subscribed != nil }) {
-		why = append(why, "a subscription takes back only its own messages, as long as its stream has them, "+
-			"and a dead letter only after all its queues have stored it")
+		why = append(why, "a subscription takes back only its own messages, as long as its stream has them",
+			"a dead letter must have reached all destinations first")
 	}
 	note(unconfirmed, "not confirmed by a stream in time, which may still store them")
 	note(ahead, "after the first of them were stored, and will be copied again")
