@@ -42,6 +42,7 @@ func startSeaweedFS(t *testing.T) string {
 	}
 	var log bytes.Buffer
 	cmd := exec.Command(programs[0], append(args, "-s3.port.grpc="+port(freeport.Addr()))...)
+	cmd.Env = append(os.Environ(), "TMPDIR="+dir) // where SeaweedFS leaves its log files
 	cmd.Stdout, cmd.Stderr = &log, &log
 	must(t, cmd.Start())
 	t.Cleanup(func() {
