@@ -17,7 +17,7 @@ TEST_FLAGS = -vet=off -tags checked -ldflags=-w
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help go fetch check build image lock dist run cluster quick test long race c-compiler fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop rabbitmqadmin conformance oracle links crash upgrade-test alteration formats release-folders soak greedy torture deployments chart generate lint clean
+.PHONY: help go fetch check build image lock dist run cluster quick test long race c-compiler disk-space fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop rabbitmqadmin conformance oracle links crash upgrade-test alteration formats release-folders soak greedy torture deployments chart generate lint clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' Makefile
@@ -101,7 +101,16 @@ CONCURRENT = $(filter-out $(ALWAYS_RACE) ./internal/migrate ./examples% ./intern
 c-compiler: go
 	@command -v "$$(go env CC | cut -d ' ' -f 1)" >/dev/null || { echo "The race detector needs a C compiler ($$(go env CC)), and there is none in the PATH."; exit 1; }
 
-test: c-compiler ## every test once, and the short tests of concurrent packages again with the race detector; lists what was skipped
+# What the tests keep in the temporary folder at their peak. On a full disk the brokers raise their disk alarm, and
+# unrelated tests fail or wait until TIMEOUT.
+TEST_DISK_GB = 6
+
+disk-space:
+	@folder=$${TMPDIR:-/tmp}; free=$$(df -Pk "$$folder" | awk 'NR == 2 { print int($$4 / 1024) }'); \
+	  [ "$$free" -ge $$(($(TEST_DISK_GB) * 1024)) ] || { \
+	    echo "The tests need $(TEST_DISK_GB) GB in $$folder, and $$free MB are free. 'go clean -cache' may free enough, or TMPDIR can name another disk."; exit 1; }
+
+test: c-compiler disk-space ## every test once, and the short tests of concurrent packages again with the race detector; lists what was skipped
 	@$(SUITE) \
 	  'plain: $(GO_TEST) -p $(PACKAGES) $(LONGEST) $(WITHOUT_RACE)' \
 	  'race: $(RACE) -p 2 $(ALWAYS_RACE)' \
@@ -111,7 +120,7 @@ test: c-compiler ## every test once, and the short tests of concurrent packages 
 long: export LONG_TESTS = 1
 long: test ## the same with more seeds, rounds and data, and the image for all architectures
 
-race: c-compiler ## every test with the race detector, and the programs that they start too
+race: c-compiler disk-space ## every test with the race detector, and the programs that they start too
 	@$(SUITE) -jobs 1 \
 	  'race: $(RACE) -p $(PACKAGES) $(LONGEST) ./...' \
 	  'tools: $(call RACE,-C tools) -p 1 ./...'
