@@ -9,6 +9,10 @@ import (
 type Names struct {
 	Former  []string // the names that the queue had, the first one first
 	Aliases []string // the names that stand for the queue in the default exchange, in bindings, and in Resolve
+
+	// Generations tells which of several queues has had a former name last: the queue with the highest number for that
+	// name. A name that no other queue had before has no entry.
+	Generations map[string]int64
 }
 
 // Resolve returns the queue that has a name, or has it as an alias.
@@ -32,17 +36,35 @@ func (t *Table) Renamed() iter.Seq[*Queue] {
 	return func(yield func(*Queue) bool) { t.renamed.each(yield) }
 }
 
-// Formerly is Resolve for a name that was stored earlier. If the name is free, Formerly returns a queue that had it.
+// Formerly is Resolve for a name that was stored earlier. If the name is free, Formerly returns the queue that had
+// the name last.
 func (t *Table) Formerly(name string) (*Queue, bool) {
 	if q, ok := t.Resolve(name); ok {
 		return q, true
 	}
+	last := t.lastHolder(name)
+	return last, last != nil
+}
+
+// NextGeneration returns the entry of Names.Generations for the queue that has a name now, and gives the name up.
+func (t *Table) NextGeneration(name string) int64 {
+	if last := t.lastHolder(name); last != nil {
+		return last.Names.Generations[name] + 1
+	}
+	return 0
+}
+
+// lastHolder returns the queue that has given up a name last; nil if no queue has that former name.
+func (t *Table) lastHolder(name string) (last *Queue) {
 	for q := range t.Renamed() {
-		if slices.Contains(q.Names.Former, name) {
-			return q, true
+		if !slices.Contains(q.Names.Former, name) {
+			continue
+		}
+		if last == nil || q.Names.Generations[name] > last.Names.Generations[name] {
+			last = q
 		}
 	}
-	return nil, false
+	return last
 }
 
 // ReplaceQueue replaces the queue called name by q, which gets its bindings. q may have another name, and must meet the

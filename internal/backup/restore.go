@@ -159,7 +159,8 @@ func (s *restoration) choose(m *Manifest) (err error) {
 		if o.As != "" {
 			// The copy must not get the messages of the original, by a binding or by one of its other names.
 			q := &doc.Queues[0]
-			q.Name, q.Aliases, q.FormerNames, doc.Bindings = o.As, nil, nil, nil
+			q.Name, doc.Bindings = o.As, nil
+			q.Aliases, q.FormerNames, q.NameGenerations = nil, nil, nil
 		}
 		keepOnlyQueues(doc)
 	}

@@ -130,7 +130,10 @@ func (o *queueEdit) prepare(x *Alteration) (next queue.Config, err error) {
 	if err != nil {
 		return next, err
 	}
-	o.to.Past = o.from.Past.after(&o.from, &o.to, !x.NoAlias)
+	o.to.Past = o.from.Past.altered(o.from.Args, o.to.Args)
+	if o.to.Name != o.from.Name {
+		o.to.Past = o.to.Past.renamed(v.Table(), o.from.Name, o.to.Name, !x.NoAlias)
+	}
 	next, err = v.configure(o.to)
 	if _, selects := changes.Lookup(args.Selector); err == nil && selects {
 		err = args.CheckSelectorAllowed(&next)
@@ -180,6 +183,8 @@ func (o *queueEdit) checkName() error {
 		return invalid("the prefix 'amq.' is reserved")
 	case len(o.to.Past.Aliases) > aliasesMax:
 		return invalid(fmt.Sprintf("it has %d aliases already; delete one with mqctl delete_queue_alias", aliasesMax))
+	case len(o.to.Past.Former) > formerNamesMax:
+		return invalid(fmt.Sprintf("it has %d former names already; move its messages to a new queue", formerNamesMax))
 	}
 	for b := range t.BindingsToQueue(o.from.Name) {
 		if x, ok := t.Exchange(b.Source); ok && x.IsSuperStream() && o.queue.IsStream() {

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
@@ -141,14 +140,8 @@ func (c *codec) existing(v **VHost, q **Queue) {
 	c.String(&name)
 	c.Number(&number)
 	if c.Reading && *v != nil {
-		if t, ok := (*v).Table().Queue(name); ok && QueueOf(t).number == number {
+		if t := queueByNumber((*v).Table(), name, number); t != nil { // a rename may have overtaken the change
 			*q = QueueOf(t)
-			return
-		}
-		for t := range (*v).Table().Renamed() { // the rename may have overtaken the change
-			if QueueOf(t).number == number && slices.Contains(t.Names.Former, name) {
-				*q = QueueOf(t)
-			}
 		}
 	}
 }
@@ -173,7 +166,7 @@ func (c *codec) entry(e *auth.Entry) {
 		c.Strings(&u.Name, &u.PasswordHash)
 		c.Number(&hashing)
 		fields.List(c, &u.Tags, (*codec).String)
-		c.Limits(&u.Limits)
+		c.Integers(&u.Limits)
 		u.Hashing = auth.Hashing(hashing)
 		*e = u
 	case 1:

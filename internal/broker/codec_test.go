@@ -27,10 +27,11 @@ func samples(v *VHost) []change {
 	topic := auth.TopicPermissionEntry{
 		User: "u", Vhost: "/", Exchange: "x", TopicPermission: auth.TopicPermission{Write: "a"},
 	}
+	names := exchange.Names{Former: []string{"q"}, Aliases: []string{"q"}, Generations: map[string]int64{"q": 2}}
 	edit := queueEdit{
 		v: v, queue: &Queue{target: exchange.Queue{Name: "q"}, number: 300}, from: QueueSpec{Name: "q", Args: args},
 		to: QueueSpec{
-			Name: "r", Past: Past{exchange.Names{Former: []string{"q"}, Aliases: []string{"q"}}, []amqp.Table{args}},
+			Name: "r", Past: Past{names, []amqp.Table{args}},
 			conversion: &conversionRecord{QueueSpec{Name: "r"}, 301, 2, 3},
 		},
 	}

@@ -73,7 +73,7 @@ func (v *VHost) post(
 ) (routed bool) {
 	t := v.Table()
 	if remaining := w.remaining(); remaining != "" {
-		w.send(m, namedQueues(t, remaining))
+		w.send(m, namedQueues(t, remaining, func() []*exchange.Queue { return destinations(t, name, m, key, extra) }))
 		return true
 	}
 	x, ok := t.Exchange(name)
@@ -112,6 +112,18 @@ func (v *VHost) post(
 	}
 	w.send(m, found)
 	return len(found) > 0
+}
+
+// destinations returns the queues to which an exchange routes m; nil if m cannot be routed. It has no side effects.
+func destinations(t *exchange.Table, name string, m *amqp.Message, key string, extra []string) []*exchange.Queue {
+	x, ok := t.Exchange(name)
+	f, err := amqp.ParseRawProperties(m.Header)
+	if !ok || err != nil {
+		return nil
+	}
+	r := routers.Get().(*exchange.Router)
+	defer routers.Put(r)
+	return r.Route(t, x, exchange.NewMsg(m, f, key, extra), nil)
 }
 
 // recordForwarded updates histories and traces after r has routed a message that no client is publishing.

@@ -128,6 +128,7 @@ func (v *VHost) exportQueuesAndExchanges(doc *definitions.Document, name string,
 			}
 			if q.Names != nil {
 				out.FormerNames, out.Aliases = q.Names.Former, q.Names.Aliases
+				out.NameGenerations = q.Names.Generations
 			}
 			for _, earlier := range QueueOf(q).Past().Arguments {
 				out.EarlierArguments = append(out.EarlierArguments, term.Object(earlier))

@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -206,27 +207,58 @@ func (d *destination) Resends() queue.Resends { return d.of.resends() }
 const (
 	ownedByExchange = 'x' // the name is that of the exchange that owns the system queue
 	listedQueue     = 'q'
+	numberedQueue   = 'n' // a listed queue, whose number follows its name; needs versions.QueueChanges
 )
 
 // remainingName returns q's part of queue.Attempt.Remaining: the kind of its name, the name's length, and the name.
 func remainingName(q *Queue) string {
-	kind, name := byte(listedQueue), q.Config().Name
+	name := q.Config().Name
+	part := append(binary.AppendUvarint([]byte{listedQueue}, uint64(len(name))), name...)
 	if q.system != nil {
-		kind = ownedByExchange
+		part[0] = ownedByExchange
+	} else if q.vhost.broker.gate.Allows(versions.QueueChanges) {
+		part[0] = numberedQueue
+		part = binary.AppendUvarint(part, q.number)
 	}
-	return string(binary.AppendUvarint([]byte{kind}, uint64(len(name)))) + name
+	return string(part)
 }
 
-// namedQueues returns the queues in remaining, except those that have been deleted.
-func namedQueues(t *exchange.Table, remaining string) (queues []*exchange.Queue) {
+// namedQueues returns the queues in remaining, except those that have been deleted. route returns the queues to which
+// the message would be routed now.
+func namedQueues(t *exchange.Table, remaining string, route func() []*exchange.Queue) (queues []*exchange.Queue) {
 	for r := (amqp.Cursor{Rest: []byte(remaining)}); len(r.Rest) > 0 && !r.Bad; {
-		kind, name := r.Octet(), string(r.Take(r.Uvarint()))
-		if q, ok := t.Formerly(name); ok && kind == listedQueue {
-			queues = append(queues, q)
-		}
-		if x, ok := t.Exchange(name); ok && kind == ownedByExchange && x.SystemQueue() != nil {
-			queues = append(queues, x.SystemQueue())
+		switch kind, name := r.Octet(), string(r.Take(r.Uvarint())); kind {
+		case ownedByExchange:
+			if x, ok := t.Exchange(name); ok && x.SystemQueue() != nil {
+				queues = append(queues, x.SystemQueue())
+			}
+		case numberedQueue:
+			if q := queueByNumber(t, name, r.Uvarint()); q != nil {
+				queues = append(queues, q)
+				continue
+			}
+			fallthrough // a conversion to a stream and a restore give a queue a new number
+		case listedQueue:
+			queues = append(queues, queuesNamed(t, name, route)...)
 		}
 	}
 	return queues
+}
+
+// queuesNamed returns the queues that a stored name stands for. If several queues have or had the name, the route
+// chooses among them, because the present holder may have nothing to do with the message.
+func queuesNamed(t *exchange.Table, name string, route func() []*exchange.Queue) []*exchange.Queue {
+	q, ok := t.Formerly(name)
+	if !ok {
+		return nil
+	}
+	if t.NextGeneration(name) > 0 { // a queue has given the name up
+		routed := slices.DeleteFunc(route(), func(to *exchange.Queue) bool {
+			return to != q && (to.Names == nil || !slices.Contains(to.Names.Former, name))
+		})
+		if len(routed) > 0 {
+			return routed
+		}
+	}
+	return []*exchange.Queue{q}
 }

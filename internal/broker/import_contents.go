@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
@@ -242,7 +243,12 @@ func (m *importer) queue(d *stagedVHost, q *definitions.Queue) error {
 // past sets s.Past from a queue of a document.
 func (m *importer) past(q *definitions.Queue, s *QueueSpec) error {
 	p := &s.Past
-	p.Former, p.Aliases = q.FormerNames, q.Aliases
+	p.Former, p.Aliases, p.Generations = q.FormerNames, q.Aliases, q.NameGenerations
+	for name, generation := range p.Generations {
+		if !slices.Contains(p.Former, name) || generation < 0 || generation > math.MaxInt32 {
+			return fmt.Errorf("its generation of the name '%s' is out of range, or it never had that name", name)
+		}
+	}
 	for _, earlier := range q.EarlierArguments {
 		table, err := term.Table(earlier)
 		if err != nil {

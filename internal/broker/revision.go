@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"maps"
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
@@ -26,7 +27,8 @@ type Past struct {
 	Arguments []amqp.Table // of the earlier declarations, which still succeed; the oldest first
 }
 
-// Limits of a Past. The first name and the first declaration always stay.
+// Limits of a Past. A rename beyond them is refused, because a stored message may be addressed to any former name. An
+// earlier declaration is forgotten, but never the first.
 const (
 	formerNamesMax  = 64
 	aliasesMax      = 16
@@ -38,34 +40,39 @@ func (p *Past) isZero() bool { return len(p.Former)+len(p.Aliases)+len(p.Argumen
 func (p *Past) code(c *codec) {
 	fields.List(c, &p.Former, (*codec).String)
 	fields.List(c, &p.Aliases, (*codec).String)
+	c.Integers(&p.Generations)
 	fields.List(c, &p.Arguments, (*codec).Table)
 }
 
-// after returns the past of a queue that changes from one declaration to another.
-func (p Past) after(from, to *QueueSpec, alias bool) Past {
-	if from.Name != to.Name {
-		p.Former = remember(p.Former, from.Name, formerNamesMax, func(a, b string) bool { return a == b })
-		p.Aliases = without(p.Aliases, to.Name)
-		if alias {
-			p.Aliases = append(p.Aliases, from.Name)
-		}
+// renamed returns the past of a queue of t that changes its name.
+func (p Past) renamed(t *exchange.Table, from, to string, alias bool) Past {
+	if !slices.Contains(p.Former, from) {
+		p.Former = append(slices.Clone(p.Former), from)
 	}
-	if !sameTable(from.Args, to.Args) {
-		p.Arguments = remember(p.Arguments, from.Args, declarationsMax, sameTable)
+	if generation := t.NextGeneration(from); generation > 0 {
+		generations := map[string]int64{}
+		maps.Copy(generations, p.Generations)
+		generations[from] = generation
+		p.Generations = generations
+	}
+	p.Aliases = without(p.Aliases, to)
+	if alias {
+		p.Aliases = append(p.Aliases, from)
 	}
 	return p
 }
 
-// remember returns a copy of list with x at its end. A full list loses its second item.
-func remember[T any](list []T, x T, most int, same func(a, b T) bool) []T {
-	if slices.ContainsFunc(list, func(y T) bool { return same(x, y) }) {
-		return list
+// altered returns the past of a queue whose arguments change. A full list of declarations loses its second item.
+func (p Past) altered(from, to amqp.Table) Past {
+	same := func(t amqp.Table) bool { return sameTable(from, t) }
+	if same(to) || slices.ContainsFunc(p.Arguments, same) {
+		return p
 	}
-	list = append(slices.Clone(list), x)
-	if len(list) > most {
-		list = slices.Delete(list, 1, 2)
+	p.Arguments = append(slices.Clone(p.Arguments), from)
+	if len(p.Arguments) > declarationsMax {
+		p.Arguments = slices.Delete(p.Arguments, 1, 2)
 	}
-	return list
+	return p
 }
 
 // without returns a copy of names without a name.
@@ -148,6 +155,7 @@ func (p *Past) footprint() (bytes int) {
 	for _, name := range slices.Concat(p.Former, p.Aliases) {
 		bytes += nameOverhead + len(name)
 	}
+	bytes += nameOverhead * len(p.Generations)
 	for _, table := range p.Arguments {
 		bytes += table.Footprint()
 	}
@@ -226,7 +234,7 @@ func (q *Queue) followRename(env changeEnv, stream string) {
 	from := q.spec()
 	to := from
 	to.Args = args.With(from.Args, args.Subscribe, stream)
-	to.Past = from.Past.after(&from, &to, false)
+	to.Past = from.Past.altered(from.Args, to.Args)
 	q.revise(env, to)
 }
 
@@ -270,6 +278,20 @@ func (env changeEnv) applyMirrorPolicy(q *Queue) {
 	if d, want := p.Decision(group), q.mirrorPolicy(p.Named); d != nil && !samePolicy(d.Policy, want) {
 		p.SetPolicy(group, want)
 	}
+}
+
+// queueByNumber returns the queue with a number, if that queue has or had the name; else nil. The number alone is not
+// enough, because a restored queue has a new number.
+func queueByNumber(t *exchange.Table, name string, number uint64) *exchange.Queue {
+	if q, ok := t.Queue(name); ok && QueueOf(q).number == number {
+		return q
+	}
+	for q := range t.Renamed() {
+		if QueueOf(q).number == number && slices.Contains(q.Names.Former, name) {
+			return q
+		}
+	}
+	return nil
 }
 
 // An Alias is a former name that still stands for a queue.

@@ -165,6 +165,8 @@ type Queue struct {
 	Aliases          []string `json:"aliases,omitempty"`
 	FormerNames      []string `json:"former_names,omitempty"`      // the first name first
 	EarlierArguments []Object `json:"earlier_arguments,omitempty"` // with which a declaration still succeeds
+
+	NameGenerations map[string]int64 `json:"name_generations,omitempty"` // see exchange.Names
 }
 
 // UnmarshalJSON sets Durable if the member is missing, as RabbitMQ does. Files written by hand often omit it.

@@ -156,19 +156,10 @@ func TestNoChangeIsAWayPastPermissions(t *testing.T) {
 	}
 }
 
-// A letter that one of its queues has refused waits for that queue by its name.
+// A letter that one of its queues has refused waits for that queue.
 func TestWaitingLetterFollowsARename(t *testing.T) {
 	n := start(t, settings(t))
-	deposit(t, n, "full", client.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
-	deposit(t, n, "roomy", nil)
-	ch := dial(t, n)
-	must(t, ch.QueueBind("full", "", "amq.fanout", false, nil), ch.QueueBind("roomy", "", "amq.fanout", false, nil))
-	deposit(t, n, "source", client.Table{
-		"x-queue-type": "quorum", "x-message-ttl": 0, "x-overflow": "reject-publish",
-		"x-dead-letter-exchange": "amq.fanout", "x-dead-letter-strategy": "at-least-once",
-	}, "a")
-	source, _ := accessOf(t, n, "").VHost.Queue("source", nil)
-	wait.Until(t, "the letter waits", func() bool { return source.StatsSnapshot().Letters.Waiting == 1 })
+	leaveLetterWaiting(t, n)
 	alter(t, n, "full", broker.Alteration{Name: "free", NoAlias: true, Arguments: amqp.Table{{Name: "x-max-length"}}})
 	holds(t, n, "free", "a")
 	holds(t, n, "roomy", "a")

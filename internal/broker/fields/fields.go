@@ -142,24 +142,24 @@ func List[C Coder, T any](coder C, list *[]T, one func(C, *T)) {
 	}
 }
 
-// Limits codes a map of limits, in the order of their names.
-func (c *Codec) Limits(m *map[string]int64) {
-	type limit struct {
+// Integers codes a map of integers, in the order of their names.
+func (c *Codec) Integers(m *map[string]int64) {
+	type entry struct {
 		name string
 		n    int64
 	}
-	var list []limit
+	var list []entry
 	for _, name := range slices.Sorted(maps.Keys(*m)) {
-		list = append(list, limit{name, (*m)[name]})
+		list = append(list, entry{name, (*m)[name]})
 	}
-	List(c, &list, func(c *Codec, l *limit) { c.String(&l.name); c.Integer(&l.n) })
+	List(c, &list, func(c *Codec, e *entry) { c.String(&e.name); c.Integer(&e.n) })
 	if c.Reading {
 		*m = nil
-		for _, l := range list {
+		for _, e := range list {
 			if *m == nil {
 				*m = make(map[string]int64, len(list))
 			}
-			(*m)[l.name] = l.n
+			(*m)[e.name] = e.n
 		}
 	}
 }
