@@ -101,7 +101,7 @@ CONCURRENT = $(filter-out $(ALWAYS_RACE) ./internal/migrate ./examples% ./intern
 c-compiler: go
 	@command -v "$$(go env CC | cut -d ' ' -f 1)" >/dev/null || { echo "The race detector needs a C compiler ($$(go env CC)), and there is none in the PATH."; exit 1; }
 
-# A run of CI was measured to take up to 5.5 GB at its peak. On a full disk the brokers raise their disk alarm, and
+# A run of CI was measured to take up to 5.6 GB at its peak. On a full disk the brokers raise their disk alarm, and
 # unrelated tests fail or wait until TIMEOUT.
 TEST_DISK_GB = 6
 
