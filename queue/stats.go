@@ -109,7 +109,7 @@ type statsSnapshot struct {
 	Stats
 	active, first *Consumer
 	openSince     int64
-	logState      *logState
+	log           Log  // see Queue.ownLog; never a snapshotLog, which changes
 	hasAcked      bool // see logState.acked
 }
 
@@ -179,11 +179,10 @@ func (g *statsSnapshot) take(s *state) {
 	if next := s.ready.peek(); next != nil {
 		g.Timestamp = uint64(next.msg.Timestamp())
 	}
-	g.logState = s.logState
 }
 
 // forget clears the snapshot's pointers, so that it retains no memory.
-func (g *statsSnapshot) forget() { g.active, g.first, g.logState = nil, nil, nil }
+func (g *statsSnapshot) forget() { g.active, g.first, g.log = nil, nil, nil }
 
 // stats completes a snapshot with the values that need not be computed for each batch.
 func (g *statsSnapshot) stats(cfg *Config) Stats {
@@ -191,8 +190,8 @@ func (g *statsSnapshot) stats(cfg *Config) Stats {
 	if g.openSince != 0 {
 		st.OpenFor += clock.Since(time.UnixMilli(g.openSince))
 	}
-	if g.logState != nil {
-		st.DiskBytes = g.logState.log.Bytes()
+	if g.log != nil {
+		st.DiskBytes = g.log.Bytes()
 	}
 	if g.active != nil && cfg.SingleActive {
 		st.ActiveTag = g.active.Tag
@@ -221,6 +220,13 @@ func (q *Queue) Collect() Stats { return q.readSnapshot(true) }
 // none and q.mu is held.
 func (q *Queue) takeSnapshot(g *statsSnapshot) {
 	g.take(&q.state)
+	g.log = nil
+	if q.state.logState != nil {
+		g.log = q.ownLog()
+	}
+	if all, ok := g.log.(*snapshotLog); ok {
+		g.log = all.ListedLog
+	}
 	g.Proxied, g.Stream, g.Transactions = q.proxy != nil, Extent{}, TransactionStats{}
 	g.Subscription, g.Sorting = SubscriptionStats{}, q.state.sorting != nil
 	q.engine.Stats(&g.Stats)
@@ -273,13 +279,16 @@ func (q *Queue) Persistent() (n int, bytes int64) {
 	q.mu.Lock()
 	q.latestSnapshot(g)
 	q.mu.Unlock()
-	if g.logState == nil {
+	if g.log == nil {
 		return 0, 0
 	}
 	if g.hasAcked {
 		return g.Persistent, g.PersistentBytes
 	}
-	n, bytes = g.logState.log.Count(0, math.MaxUint64)
+	if q.Config().Subscribed != nil { // its messages are in the stream's log
+		return 0, 0
+	}
+	n, bytes = g.log.Count(0, math.MaxUint64)
 	return max(n-g.ChangelogRecords, 0), max(bytes-g.ChangelogBytes, 0)
 }
 
