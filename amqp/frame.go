@@ -134,7 +134,7 @@ func AppendReturn(b []byte, ch ChannelID, code Code, text string, address []byte
 // AppendContent appends the header and body frames of m for channel ch. The body is copied, and split so that no frame
 // exceeds frameMax bytes (0: no limit).
 func AppendContent(b []byte, ch ChannelID, m *Message, frameMax int) []byte {
-	b = AppendFrame(b, FrameHeader, ch, m.Header)
+	b = AppendHeaderFrame(b, ch, m.Header)
 	if m.Contiguous() && (frameMax == 0 || len(m.Body) <= frameMax-FrameOverhead) {
 		if len(m.Body) == 0 {
 			return b

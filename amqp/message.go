@@ -329,7 +329,7 @@ func (m *Message) CacheProperties(f *RawProperties) {
 	m.Flags, m.Persistent, m.Priority, m.Features = f.Flags, f.Mode == 2, f.Priority, f.Features
 	m.Expiration = -1
 	if f.Expiration != nil {
-		if ms, ok := parseExpiration(f.Expiration); ok {
+		if ms, ok := ParseExpiration(f.Expiration); ok {
 			m.Expiration = ms
 		}
 	}

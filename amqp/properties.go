@@ -40,6 +40,7 @@ type Properties struct {
 	UserID          string
 	AppID           string
 	ClusterID       string
+	Sections        string // of AMQP 1.0, see FlagSections
 }
 
 // RawProperties are the properties that a broker acts on, as slices of the content header.
@@ -58,9 +59,9 @@ type RawProperties struct {
 }
 
 // Plain reports whether the message has no properties that need a closer look: nothing but a content type, a delivery
-// mode and a priority.
+// mode, a priority and sections.
 func (f *RawProperties) Plain() bool {
-	return f.Flags&^(FlagContentType|FlagDeliveryMode|FlagPriority) == 0
+	return f.Flags&^(FlagContentType|FlagDeliveryMode|FlagPriority|FlagSections) == 0
 }
 
 // headFixed is the size of a content header before its property flags: class, weight, body size.
@@ -81,8 +82,10 @@ func (f *RawProperties) Parse(header []byte) error {
 	}
 	r := reader{rest: header[headFixed:]}
 	f.Flags = r.short()
-	if f.Flags&3 != 0 {
-		return Errorf(SyntaxError, "unknown property flags %#x", f.Flags&3)
+	if f.Flags&extraFlags != 0 {
+		if _, err := r.takeSections(header, f.Flags); err != nil {
+			return err
+		}
 	}
 	// The common case: at most a content type and the delivery mode.
 	if f.Flags&FlagContentType != 0 {
@@ -107,6 +110,24 @@ func (f *RawProperties) Parse(header []byte) error {
 		r.err = Errorf(SyntaxError, "%d bytes after the properties", len(r.rest))
 	}
 	return r.err
+}
+
+// extraFlags are the property flags that AMQP 0-9-1 does not allow in the class basic.
+const extraFlags = FlagSections | 1
+
+// ErrFlags returns the error for a client of AMQP 0-9-1 whose content header has flags that are not allowed.
+func ErrFlags(flags uint16) error {
+	return Errorf(SyntaxError, "unknown property flags %#x", flags&extraFlags)
+}
+
+// takeSections removes the sections from the end of r, which stands behind the flags of header.
+func (r *reader) takeSections(header []byte, flags uint16) ([]byte, error) {
+	properties, sections := CutSections(header)
+	if flags&extraFlags != FlagSections || sections == nil {
+		return nil, ErrFlags(flags)
+	}
+	r.rest = properties[headFixed+2:]
+	return sections, nil
 }
 
 func (f *RawProperties) parseRest(r *reader) {
@@ -167,8 +188,8 @@ func (m *Message) Timestamp() Timestamp {
 // MaxExpiration is the longest time to live, ten years in milliseconds.
 const MaxExpiration = 315360000000
 
-// parseExpiration reads the expiration property: milliseconds as decimal digits.
-func parseExpiration(s []byte) (ms int64, ok bool) {
+// ParseExpiration reads the expiration property: milliseconds as decimal digits.
+func ParseExpiration(s []byte) (ms int64, ok bool) {
 	if len(s) > 1 && s[0] == '+' { // RabbitMQ accepts a sign
 		s = s[1:]
 	}
@@ -189,8 +210,12 @@ func ParseProperties(header []byte) (Properties, error) {
 	}
 	r := reader{rest: header[headFixed:]}
 	p.Flags = r.short()
-	if p.Flags&3 != 0 {
-		return p, Errorf(SyntaxError, "unknown property flags %#x", p.Flags&3)
+	if p.Flags&extraFlags != 0 {
+		sections, err := r.takeSections(header, p.Flags)
+		if err != nil {
+			return p, err
+		}
+		p.Sections = string(sections)
 	}
 	has := func(flag uint16) bool { return p.Flags&flag != 0 }
 	str := func(flag uint16, s *string) {
@@ -228,6 +253,7 @@ func ParseProperties(header []byte) (Properties, error) {
 
 // AppendHeader appends the payload of a content header of class basic, with the properties p and a body size in bytes.
 func AppendHeader(b []byte, p *Properties, size uint64) []byte {
+	start := len(b)
 	b = append(b, 0, 60, 0, 0)
 	b = appendLonglong(b, size)
 	b = appendShort(b, p.Flags)
@@ -259,6 +285,9 @@ func AppendHeader(b []byte, p *Properties, size uint64) []byte {
 	str(FlagUserID, p.UserID)
 	str(FlagAppID, p.AppID)
 	str(FlagClusterID, p.ClusterID)
+	if has(FlagSections) {
+		b = EndSections(append(b, p.Sections...), start, len(b))
+	}
 	return b
 }
 

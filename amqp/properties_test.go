@@ -177,8 +177,8 @@ func TestParseExpiration(t *testing.T) {
 		{"", 0, false}, {"-1", 0, false}, {"1.5", 0, false}, {"1s", 0, false},
 		{" 1", 0, false}, {strings.Repeat("9", 255), 0, false},
 	} {
-		if got, ok := parseExpiration([]byte(tt.in)); ok != tt.ok || ok && got != tt.want {
-			t.Errorf("parseExpiration(%q) = %d, %v, want %d, %v", tt.in, got, ok, tt.want, tt.ok)
+		if got, ok := ParseExpiration([]byte(tt.in)); ok != tt.ok || ok && got != tt.want {
+			t.Errorf("ParseExpiration(%q) = %d, %v, want %d, %v", tt.in, got, ok, tt.want, tt.ok)
 		}
 	}
 }

@@ -33,15 +33,22 @@ const (
 	annotationType     = "x-basic-type"
 	annotationCC       = "x-cc"
 	headerCC           = "CC"
+	headerBCC          = "BCC"
 
 	// encodedType is the type property of a message whose body consists of sections of AMQP 1.0.
 	encodedType = "amqp-1.0"
-	uuidPrefix  = "urn:uuid:"
+	// encodedContentType is its content_type, if the sender has given none.
+	encodedContentType = "message/vnd.rabbitmq.amqp"
+	uuidPrefix         = "urn:uuid:"
 
 	maxShort   = math.MaxUint8 // bytes of a short string
 	flagsAt    = 12            // position of the property flags in a content header
 	classBasic = 60
 )
+
+// GroupHeader is the header that has the group-id of a transferred message. Order by key and selectors go by this
+// header, as they do for the messages of rabbitmq-jms.
+const GroupHeader = "JMSXGroupID"
 
 // flag returns the property flag of a property.
 func flag(property int) uint16 { return amqp.FlagContentType >> property }

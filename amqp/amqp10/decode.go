@@ -20,9 +20,12 @@ type Message struct {
 	size     int    // of the whole encoding
 	data     bool   // there is a body section, and all body sections are data sections
 	plain    bool   // not AMQP 1.0: body is all the bytes
+
+	transfer transferred // zero unless ParseTransfer has set the Message
 }
 
-// Parse sets m to the message in b. Bytes that are not a series of sections become a body without properties.
+// Parse sets m to the message in b, as a stream client has published it. Bytes that are not a series of sections become
+// a body without properties.
 func (m *Message) Parse(b []byte) {
 	*m = Message{size: len(b)}
 	if !m.parseSections(b) {
@@ -32,6 +35,11 @@ func (m *Message) Parse(b []byte) {
 	if !m.data {
 		m.bodySize = len(m.body)
 	}
+	m.findAnnotations()
+}
+
+// findAnnotations sets the annotations that do not become headers.
+func (m *Message) findAnnotations() {
 	for s := m.annotations.elements(); s.left > 0; {
 		name, _ := s.next().text()
 		switch v := s.next(); string(name) {
@@ -55,7 +63,7 @@ func (m *Message) Parse(b []byte) {
 func (m *Message) parseSections(b []byte) bool {
 	for inBody := false; len(b) > 0; {
 		section, v, rest := cutSection(b)
-		isList, isMap := v.kind() == codeList || v.code == codeList0, v.kind() == codeMap || v.code == codeNull
+		isList, isMap := v.isList(), v.kind() == codeMap || v.code == codeNull
 		size, wasInBody := len(b)-len(rest), inBody
 		inBody = false
 		switch {
@@ -100,19 +108,34 @@ var sectionNames = map[string]uint64{
 
 // cutSection returns the descriptor and the value of the first section in b. section is 0 if there is none.
 func cutSection(b []byte) (section uint64, v value, rest []byte) {
-	if len(b) < 2 || b[0] != codeDescribed {
-		return 0, v, nil
-	}
-	descriptor, rest := cutAs(b[1], b[2:])
+	section, rest = cutDescriptor(b)
 	v, rest = cut(rest)
 	if v.code == 0 {
 		return 0, v, nil
 	}
-	if descriptor.kind() == codeSymbol {
-		return sectionNames[string(descriptor.data)], v, rest
-	}
-	section, _ = descriptor.unsigned()
 	return section, v, rest
+}
+
+// cutDescriptor returns the number of the descriptor at the start of b, and the described value with all that follows.
+// The number is 0 if the descriptor is missing or unknown.
+func cutDescriptor(b []byte) (descriptor uint64, rest []byte) {
+	switch {
+	case len(b) < 3 || b[0] != codeDescribed:
+		return 0, nil
+	case b[1] == codeSmallUlong:
+		return uint64(b[2]), b[3:]
+	}
+	v, rest := cutAs(b[1], b[2:])
+	if v.kind() == codeSymbol {
+		return descriptorOf(v.data), rest
+	}
+	descriptor, _ = v.unsigned()
+	return descriptor, rest
+}
+
+// descriptorOf returns the number for a symbolic descriptor; 0 if it is unknown.
+func descriptorOf(name []byte) uint64 {
+	return sectionNames[string(name)] | uint64(compositeNames[string(name)])
 }
 
 // AppendAddress appends exchange and routing key. key is the routing key for a message whose annotations have none.
@@ -141,33 +164,49 @@ func (m *Message) AppendBody(b []byte) []byte {
 	return b
 }
 
-// The positions in the properties section of the fields that are converted.
+// A Property is a field of the properties section, by its position. Spec: 3.2.4.
+type Property uint8
+
+// The fields of the properties section.
 const (
-	fieldMessageID       = 0
-	fieldUserID          = 1
-	fieldReplyTo         = 4
-	fieldCorrelationID   = 5
-	fieldContentType     = 6
-	fieldContentEncoding = 7
-	fieldCreationTime    = 9
-	fieldGroupID         = 10
+	MessageID Property = iota
+	UserID
+	To
+	Subject
+	ReplyTo
+	CorrelationID
+	ContentType
+	ContentEncoding
+	AbsoluteExpiryTime
+	CreationTime
+	GroupID
+	GroupSequence
+	ReplyToGroupID
 )
 
 // AppendHeader appends the payload of a valid content header. The payload fits in a frame of the default frame_max,
 // also with x-stream-offset added. Headers that would make the payload larger are left out.
-func (m *Message) AppendHeader(b []byte) []byte {
-	w := headerWriter{at: len(b) + flagsAt}
+func (m *Message) AppendHeader(b []byte) []byte { return m.appendHeader(b, nil) }
+
+// appendHeader is AppendHeader with further headers, which come first and so hide those of the same names.
+func (m *Message) appendHeader(b []byte, extra amqp.RawTable) []byte {
+	w := headerWriter{at: len(b) + flagsAt, transferred: m.transfer.parsed}
 	w.b = append(be.AppendUint64(append(b, 0, classBasic, 0, 0), uint64(m.bodySize)), 0, 0)
-	var fields [fieldGroupID + 1]value
+	var fields [GroupID + 1]value
 	for s, i := m.properties.elements(), 0; s.left > 0 && i < len(fields); i++ {
 		fields[i] = s.next()
 	}
 	header := m.header.elements()
 	durable, urgency, ttl := header.next(), header.next(), header.next()
 
-	w.text(contentType, fields[fieldContentType])
-	w.text(contentEncoding, fields[fieldContentEncoding])
-	w.headers(m, fields[fieldMessageID], fields[fieldCorrelationID])
+	encoded := !m.data && !m.plain
+	if w.transferred && encoded && fields[ContentType].code <= codeNull {
+		w.b = appendShort(w.set(contentType), encodedContentType)
+	} else {
+		w.text(contentType, fields[ContentType])
+	}
+	w.text(contentEncoding, fields[ContentEncoding])
+	w.headers(m, extra, &fields)
 	switch {
 	case durable.isTrue():
 		w.b = append(w.set(deliveryMode), 2)
@@ -180,26 +219,27 @@ func (m *Message) AppendHeader(b []byte) []byte {
 		urgency = m.basicPriority
 	}
 	w.octet(priority, urgency)
-	w.id(correlationID, fields[fieldCorrelationID])
-	w.text(replyTo, fields[fieldReplyTo])
+	w.id(correlationID, fields[CorrelationID])
+	w.replyTo(fields[ReplyTo])
 	if ms, ok := ttl.unsigned(); ok {
 		w.number(expiration, min(ms, amqp.MaxExpiration))
 	} else {
 		w.text(expiration, m.basicExpiration)
 	}
-	w.id(messageID, fields[fieldMessageID])
-	if v := fields[fieldCreationTime]; v.code == codeTimestamp {
+	w.id(messageID, fields[MessageID])
+	if v := fields[CreationTime]; v.code == codeTimestamp {
 		w.b = appendSeconds(w.set(timestamp), v)
 	}
-	if m.data || m.plain {
-		w.text(messageType, m.basicType)
-	} else {
+	if encoded {
 		w.b = appendShort(w.set(messageType), encodedType)
+	} else {
+		w.text(messageType, m.basicType)
 	}
-	if v := fields[fieldUserID]; utf8.Valid(v.data) {
+	// The broker checks the user_id of a transferred message, so no value that a reader could see may be left out.
+	if v := fields[UserID]; w.transferred && len(v.data) > 0 || !w.transferred && utf8.Valid(v.data) {
 		w.text(userID, v)
 	}
-	w.text(appID, fields[fieldGroupID])
+	w.text(appID, fields[GroupID])
 	return w.b
 }
 
@@ -208,6 +248,8 @@ type headerWriter struct {
 	b    []byte
 	at   int // position of the property flags in b
 	room int // bytes that the headers may still take; see spend
+
+	transferred bool // the message has come over a link, and not from a stream client
 }
 
 // set marks a property as present, and returns the bytes to which the caller appends the property.
@@ -219,6 +261,16 @@ func (w *headerWriter) set(property int) []byte {
 func (w *headerWriter) text(property int, v value) {
 	if s, ok := v.short(); ok {
 		w.b = appendShort(w.set(property), s)
+	}
+}
+
+// replyTo appends the name of the queue that an address stands for, or else the address itself.
+func (w *headerWriter) replyTo(v value) {
+	var scratch [maxShort]byte
+	if name, ok := appendQueueName(scratch[:0], v.data); ok && w.transferred {
+		w.b = appendShort(w.set(replyTo), name)
+	} else {
+		w.text(replyTo, v)
 	}
 }
 

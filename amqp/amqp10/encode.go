@@ -9,68 +9,75 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// AppendMessage appends a message of AMQP 0-9-1 in the encoding of AMQP 1.0. The arguments are as in amqp.Message, with
-// the whole body.
+// AppendMessage appends a stored message in the encoding of AMQP 1.0, for a stream client. The arguments are as in
+// amqp.Message, with the whole body.
 func AppendMessage(b, address, header, body []byte) []byte {
-	var p basic
-	p.parse(header)
-	b = p.appendHeader(b)
-	b = p.appendAnnotations(b, address)
-	b = p.appendProperties(b)
-	b = p.appendApplication(b)
-	if string(p[messageType]) == encodedType && isBody(body) {
-		return append(b, body...)
-	}
-	return appendText(appendSection(b, sectionData), codeBinary, body)
+	m := amqp.Message{Address: address, Header: header, Body: body, Size: len(body)}
+	return appendWhole(b, &m, nil)
 }
 
-// isBody reports whether b consists of body sections.
+// isBody reports whether b consists of valid body sections.
 func isBody(b []byte) bool {
 	var m Message
-	m.Parse(b)
-	return !m.plain && len(m.body) == len(b)
+	return len(b) > 0 && m.ParseTransfer(b) == nil && len(m.body) == len(b)
 }
 
 func appendSection(b []byte, section byte) []byte {
 	return append(b, codeDescribed, codeSmallUlong, section)
 }
 
-func (p *basic) appendHeader(b []byte) []byte {
-	b, at := begin(appendSection(b, sectionHeader), codeList)
+// appendHeader appends the header section. h is nil for a stream client.
+func (p *basic) appendHeader(b []byte, h *History) []byte {
+	b = append(appendSection(b, sectionHeader), codeList, 0, 5)
+	size := len(b) - 2
 	b = appendBool(b, string(p[deliveryMode]) == "\x02")
 	if p[priority] != nil {
 		b = append(b, codeUbyte, p[priority][0])
 	} else {
 		b = append(b, codeNull)
 	}
-	var m amqp.Message
-	m.CacheProperties(&amqp.RawProperties{Expiration: p[expiration]})
-	if m.Expiration >= 0 {
-		b = appendUint(b, uint32(min(m.Expiration, math.MaxUint32)))
+	if ms, ok := amqp.ParseExpiration(p[expiration]); ok {
+		b = be.AppendUint32(append(b, codeUint), uint32(min(ms, math.MaxUint32)))
 	} else {
 		b = append(b, codeNull)
 	}
-	return end(append(b, codeNull, codeNull), at, 5) // first-acquirer, delivery-count
+	if h != nil {
+		b = appendUint(appendBool(b, !h.Redelivered), h.Failures)
+	} else {
+		b = append(b, codeNull, codeNull)
+	}
+	b[size] = byte(len(b) - size - 1)
+	return b
 }
 
-func (p *basic) appendAnnotations(b, address []byte) []byte {
-	b, at := begin(appendSection(b, sectionAnnotations), codeMap)
+// beginAnnotations starts the message-annotations section with the two entries for an address. at is for end.
+func beginAnnotations(b, address []byte) (_ []byte, at, count int) {
+	b, at = begin(appendSection(b, sectionAnnotations), codeMap)
 	exchange, key := amqp.SplitAddress(address)
 	b = appendString(appendText(b, codeSymbol, annotationExchange), exchange)
-	b = appendString(appendText(b, codeSymbol, annotationKey), key)
-	count := 4
+	return appendString(appendText(b, codeSymbol, annotationKey), key), at, 4
+}
+
+// appendAnnotations appends the message-annotations section of a message of AMQP 0-9-1. onLink is false for a stream
+// client.
+func (p *basic) appendAnnotations(b, address []byte, onLink bool) []byte {
+	b, at, count := beginAnnotations(b, address)
 	if p[messageType] != nil {
 		b, count = appendString(appendText(b, codeSymbol, annotationType), p[messageType]), count+2
 	}
+	died := onLink && hasDeaths(p[headers])
 	for table := p[headers]; len(table) > 0; {
 		name, kind, data, rest := cutField(table)
 		table = rest
 		switch {
-		case !convertible(kind):
+		case !convertible(kind), onLink && !utf8.Valid(name):
 		case string(name) == headerCC:
 			b, count = appendValue(appendText(b, codeSymbol, annotationCC), kind, data, 0), count+2
 		case string(name) == annotationExchange, string(name) == annotationKey,
-			string(name) == annotationType && p[messageType] != nil: // the keys of a map must differ
+			string(name) == annotationType && p[messageType] != nil,
+			died && string(name) == annotationDeaths: // the keys of a map must differ
+		case died && string(name) == headerDeaths:
+			b, count = appendDeaths(b, data), count+2
 		case hasPrefix(name, annotationPrefix):
 			b, count = appendValue(appendText(b, codeSymbol, name), kind, data, 0), count+2
 		}
@@ -78,7 +85,9 @@ func (p *basic) appendAnnotations(b, address []byte) []byte {
 	return end(b, at, count)
 }
 
-func (p *basic) appendProperties(b []byte) []byte {
+// appendProperties appends the properties section of a message of AMQP 0-9-1, if it has any. onLink is false for a
+// stream client.
+func (p *basic) appendProperties(b []byte, onLink bool) []byte {
 	if p[messageID] == nil && p[userID] == nil && p[replyTo] == nil && p[correlationID] == nil &&
 		p[contentType] == nil && p[contentEncoding] == nil && p[timestamp] == nil && p[appID] == nil {
 		return b
@@ -87,7 +96,12 @@ func (p *basic) appendProperties(b []byte) []byte {
 	b = appendID(b, p[messageID])
 	b = appendOptional(b, codeBinary, p[userID])
 	b = append(b, codeNull, codeNull) // to, subject
-	b = appendOptional(b, codeString, p[replyTo])
+	if onLink && len(p[replyTo]) > 0 && p[replyTo][0] != '/' {
+		var scratch [len(queuePrefix) + 3*maxShort]byte
+		b = appendText(b, codeString, AppendQueueAddress(scratch[:0], p[replyTo]))
+	} else {
+		b = appendOptional(b, codeString, p[replyTo])
+	}
 	b = appendID(b, p[correlationID])
 	b = appendOptional(b, codeSymbol, p[contentType])
 	b = appendOptional(b, codeSymbol, p[contentEncoding])
@@ -169,7 +183,16 @@ func appendBool(b []byte, v bool) []byte {
 	return append(b, codeFalse)
 }
 
-func appendUint(b []byte, n uint32) []byte { return be.AppendUint32(append(b, codeUint), n) }
+// appendUint appends a uint in its shortest form.
+func appendUint(b []byte, n uint32) []byte {
+	switch {
+	case n == 0:
+		return append(b, codeUint0)
+	case n <= math.MaxUint8:
+		return append(b, codeSmallUint, byte(n))
+	}
+	return be.AppendUint32(append(b, codeUint), n)
+}
 
 // sameBytes has the format codes for the types of AMQP 0-9-1 whose values have the same bytes in both protocols.
 var sameBytes = [256]byte{

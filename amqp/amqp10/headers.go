@@ -17,12 +17,16 @@ const (
 	longHead = 5
 )
 
-// headers appends the headers property, if m has any. id and correlation are the fields of its properties section.
-func (w *headerWriter) headers(m *Message, id, correlation value) {
+// headers appends the headers property, if there are any. fields are those of m's properties section.
+func (w *headerWriter) headers(m *Message, extra amqp.RawTable, fields *[GroupID + 1]value) {
 	start := len(w.b)
-	w.b, w.room = append(w.b, 0, 0, 0, 0), min(maxHeaders, maxGrowth*m.size)
-	w.idField("x-message-id", id)
-	w.idField("x-correlation-id", correlation)
+	w.b = append(append(w.b, 0, 0, 0, 0), extra...)
+	w.room = min(maxHeaders-len(extra), maxGrowth*m.size)
+	w.idField("x-message-id", fields[MessageID])
+	w.idField("x-correlation-id", fields[CorrelationID])
+	if group := fields[GroupID]; w.transferred && group.kind() == codeString {
+		w.field([]byte(GroupHeader), group, 0)
+	}
 	for s := m.annotations.elements(); s.left > 0; {
 		name, _ := s.next().short()
 		switch v := s.next(); {
@@ -60,6 +64,9 @@ func (w *headerWriter) fields(v value, depth int) bool {
 	all := true
 	for s := v.elements(); s.left > 0; {
 		name, ok := s.next().short()
+		if w.transferred && depth == 0 && (string(name) == headerCC || string(name) == headerBCC) {
+			ok = false // an application property is no routing key
+		}
 		if v := s.next(); ok && !w.field(name, v, depth) {
 			all = false
 		}
@@ -91,7 +98,7 @@ func (w *headerWriter) spend(n int) bool {
 // value appends a field value, which lies in depth arrays and tables. It reports whether there was room.
 func (w *headerWriter) value(v value, depth int) bool {
 	start := len(w.b)
-	isList := v.code == codeList0 || v.kind() == codeList || v.kind() == codeArray
+	isList := v.isList() || v.kind() == codeArray
 	if !isList && v.kind() != codeMap || depth >= amqp.MaxTableDepth {
 		if _, ok := v.text(); ok && longHead+len(v.data) > w.room {
 			return false

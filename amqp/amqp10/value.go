@@ -1,10 +1,3 @@
-// Package amqp10 converts between messages of AMQP 0-9-1 and the message encoding of AMQP 1.0, which the clients of the
-// stream protocol use. It has nothing else of AMQP 1.0: no frames, sessions or links.
-//
-// Both directions go from bytes to bytes, without decoding to Go values, and allocate only to grow their output. Any
-// input is safe. docs/reference/stream-conversion.md has the mapping, which is RabbitMQ's.
-//
-// Spec: OASIS AMQP 1.0, 1.6 (types) and 3.2 (message format).
 package amqp10
 
 import (
@@ -34,10 +27,13 @@ const (
 	codeInt        = 0x71
 	codeFloat      = 0x72
 	codeChar       = 0x73
+	codeDecimal32  = 0x74
 	codeUlong      = 0x80
 	codeLong       = 0x81
 	codeDouble     = 0x82
 	codeTimestamp  = 0x83
+	codeDecimal64  = 0x84
+	codeDecimal128 = 0x94
 	codeUUID       = 0x98
 	codeBinary     = 0xa0
 	codeString     = 0xa1
@@ -148,6 +144,8 @@ func (v value) unsigned() (n uint64, ok bool) {
 	return 0, false
 }
 
+func (v value) isList() bool { return v.kind() == codeList || v.code == codeList0 }
+
 func (v value) isTrue() bool { return v.code == codeTrue || v.code == codeBoolean && v.data[0] != 0 }
 
 // A sequence reads the elements of a list or an array, or the keys and values of a map in turn.
@@ -190,16 +188,21 @@ func (s *sequence) next() (v value) {
 
 // appendText appends a binary, a string or a symbol.
 func appendText[T string | []byte](b []byte, code byte, s T) []byte {
-	if len(s) <= math.MaxUint8 {
-		return append(append(b, code, byte(len(s))), s...)
+	return append(appendSize(b, code, len(s)), s...)
+}
+
+// appendSize appends the bytes before the contents of a binary, a string or a symbol.
+func appendSize(b []byte, code byte, size int) []byte {
+	if size <= math.MaxUint8 {
+		return append(b, code, byte(size))
 	}
-	return append(be.AppendUint32(append(b, code|wide), uint32(len(s))), s...)
+	return be.AppendUint32(append(b, code|wide), uint32(size))
 }
 
 // wideHead is the size of a wide list or map before its elements: format code, size and count.
 const wideHead = 9
 
-// begin starts a list or a map. at is for end.
+// begin starts a list, a map or an array. at is for end.
 func begin(b []byte, code byte) (_ []byte, at int) {
 	return append(b, code|wide, 0, 0, 0, 0, 0, 0, 0, 0), len(b)
 }
@@ -210,7 +213,12 @@ func end(b []byte, at, count int) []byte {
 	if len(elements) < math.MaxUint8 {
 		return append(append(b[:at], b[at]&^wide, byte(1+len(elements)), byte(count)), elements...)
 	}
-	be.PutUint32(b[at+1:], uint32(4+len(elements)))
+	return endWide(b, at, count)
+}
+
+// endWide is end for the wide form.
+func endWide(b []byte, at, count int) []byte {
+	be.PutUint32(b[at+1:], uint32(len(b)-at-5))
 	be.PutUint32(b[at+5:], uint32(count))
 	return b
 }

@@ -63,6 +63,9 @@ func (s *Sender) Route(p *Publishing) error {
 	if err := f.Parse(m.Header); err != nil {
 		return err
 	}
+	if f.Flags&amqp.FlagSections != 0 && !s.Sections {
+		return amqp.ErrFlags(f.Flags)
+	}
 	m.CacheProperties(&f)
 	x, key := amqp.SplitAddress(m.Address)
 	r, err := s.route(m.Address, x)

@@ -24,6 +24,9 @@ type Sender struct {
 	Stop <-chan struct{}
 	// Forwards is true if the client is a link, which publishes the messages of other users.
 	Forwards bool
+	// Sections is true if the protocol itself makes the content headers. Only then may they have amqp.FlagSections. A
+	// client that wrote its own sections could show readers of AMQP 1.0 a user-id that nobody has checked.
+	Sections bool
 	// Storage is the vhost's; nil unless the vhost has max-bytes.
 	Storage *quota.Storage
 

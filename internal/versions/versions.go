@@ -29,6 +29,8 @@ var (
 	DeclareMismatch = Add(12, "the policy key declare-mismatch")
 
 	Quotas = Add(12, "a quota for rates or bytes")
+
+	AMQP10 = Add(12, "the protocol AMQP 1.0")
 )
 
 // features are the results of Add.

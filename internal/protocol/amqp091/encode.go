@@ -41,7 +41,7 @@ func (c *conn) appendContent(ch amqp.ChannelID, m *amqp.Message) {
 		out.Buf = amqp.AppendContent(out.Buf, ch, m, c.FrameMax)
 		return
 	}
-	out.Buf = amqp.AppendFrame(out.Buf, amqp.FrameHeader, ch, m.Header)
+	out.Buf = amqp.AppendHeaderFrame(out.Buf, ch, m.Header)
 	m.EachBodyFrame(c.FrameMax, func(parts [][]byte, size int) {
 		out.Buf = amqp.AppendBodyHead(out.Buf, ch, size)
 		for _, p := range parts {

@@ -1,0 +1,126 @@
+package amqp10
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+// The faults of an encoded value.
+var (
+	errTruncated = errors.New("a value ends early")
+	errExcess    = errors.New("a list, map or array has more bytes than its elements")
+	errOddMap    = errors.New("a map has a key without a value")
+	errDepth     = fmt.Errorf("values nest deeper than %d levels", maxDepth)
+	errEmptiness = errors.New("arrays have too many elements without bytes")
+)
+
+// maxDepth limits the lists, maps, arrays and descriptors around a value.
+const maxDepth = 2 * amqp.MaxTableDepth
+
+// defined tells which format codes exist. Spec: 1.6.
+var defined = func() (is [256]bool) {
+	for _, code := range []byte{
+		codeNull, codeTrue, codeFalse, codeUint0, codeUlong0, codeList0, codeUbyte, codeByte, codeSmallUint,
+		codeSmallUlong, codeSmallInt, codeSmallLong, codeBoolean, codeUshort, codeShort, codeUint, codeInt, codeFloat,
+		codeChar, codeDecimal32, codeUlong, codeLong, codeDouble, codeTimestamp, codeDecimal64, codeDecimal128,
+		codeUUID,
+	} {
+		is[code] = true
+	}
+	for _, code := range []byte{codeBinary, codeString, codeSymbol, codeList, codeMap, codeArray} {
+		is[code], is[code|wide] = true, true
+	}
+	return is
+}()
+
+// A checker validates encoded values, in time proportional to their bytes. It does not check that strings are UTF-8.
+type checker struct {
+	// An array of nulls declares any number of elements in ten bytes, and each would take memory in a decoder. empty
+	// is the number of such elements that may still come.
+	empty uint64
+}
+
+// newChecker returns a checker for the values in size bytes.
+func newChecker(size int) checker { return checker{empty: 1024 + uint64(size)} }
+
+// value checks the first value in b, which lies depth levels deep, and returns the bytes after the value.
+func (c *checker) value(b []byte, depth int) (rest []byte, err error) {
+	code, b, err := c.constructor(b, depth)
+	if err != nil {
+		return nil, err
+	}
+	return c.valueAs(code, b, depth)
+}
+
+// constructor checks any descriptors at the start of b, and returns the format code behind them.
+func (c *checker) constructor(b []byte, depth int) (code byte, rest []byte, err error) {
+	for ; len(b) > 0 && b[0] == codeDescribed; depth++ {
+		switch {
+		case depth >= maxDepth:
+			return 0, nil, errDepth
+		case len(b) < 2:
+			return 0, nil, errTruncated
+		}
+		b, err = c.valueAs(b[1], b[2:], depth+1)
+		if err != nil {
+			return 0, nil, err
+		}
+	}
+	if len(b) == 0 {
+		return 0, nil, errTruncated
+	}
+	return b[0], b[1:], nil
+}
+
+// valueAs is value for a value whose format code is not in b.
+func (c *checker) valueAs(code byte, b []byte, depth int) (rest []byte, err error) {
+	if !defined[code] {
+		return nil, fmt.Errorf("%#02x is no format code", code)
+	}
+	v, rest := cutAs(code, b)
+	switch {
+	case v.code == 0:
+		return nil, errTruncated
+	case code < codeList:
+		return rest, nil
+	case depth >= maxDepth:
+		return nil, errDepth
+	}
+	count, elements, ok := cutSize(code, v.data)
+	switch {
+	case !ok:
+		return nil, errTruncated
+	case v.kind() == codeMap && count%2 != 0:
+		return nil, errOddMap
+	case v.kind() == codeArray:
+		elements, err = c.array(elements, count, depth+1)
+	default:
+		for ; count > 0 && err == nil; count-- {
+			elements, err = c.value(elements, depth+1)
+		}
+	}
+	if err == nil && len(elements) > 0 {
+		err = errExcess
+	}
+	return rest, err
+}
+
+// array checks the constructor and the elements of an array.
+func (c *checker) array(b []byte, count uint64, depth int) (rest []byte, err error) {
+	if count == 0 && len(b) == 0 { // some encoders leave the constructor out
+		return nil, nil
+	}
+	code, b, err := c.constructor(b, depth)
+	if err == nil && code>>4 == codeNull>>4 {
+		if count > c.empty {
+			return nil, errEmptiness
+		}
+		c.empty -= count
+	}
+	for ; count > 0 && err == nil; count-- {
+		b, err = c.valueAs(code, b, depth)
+	}
+	return b, err
+}

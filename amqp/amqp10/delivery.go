@@ -1,0 +1,200 @@
+package amqp10
+
+import (
+	"unicode/utf8"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+// A History is what a queue knows of the earlier deliveries of a message. Spec: 3.2.1.
+type History struct {
+	Redelivered bool   // the opposite of first-acquirer
+	Failures    uint32 // delivery-count
+}
+
+// The header with a dead letter's deaths, and the annotation that readers of AMQP 1.0 get in its place.
+const (
+	headerDeaths     = "x-death"
+	annotationDeaths = "x-opt-deaths"
+)
+
+// AppendDelivery appends a stored message of any protocol in the encoding of AMQP 1.0, for a link. m may be a view.
+func AppendDelivery(b []byte, m *amqp.Message, h History) []byte { return appendWhole(b, m, &h) }
+
+// AppendDeliveryHead is AppendDelivery for a caller that sends the body without copying. Unless complete is true, the
+// encoding continues with the body of m, and then with tail, which is a slice of m.
+func AppendDeliveryHead(b []byte, m *amqp.Message, h History) (head, tail []byte, complete bool) {
+	return appendHead(b, m, &h)
+}
+
+func appendWhole(b []byte, m *amqp.Message, h *History) []byte {
+	b, tail, complete := appendHead(b, m, h)
+	if complete {
+		return b
+	}
+	return append(m.AppendBody(b), tail...)
+}
+
+// appendHead implements AppendDeliveryHead. h is nil for a stream client.
+func appendHead(b []byte, m *amqp.Message, h *History) (head, tail []byte, complete bool) {
+	var p basic
+	p.parse(m.Header)
+	b = p.appendHeader(b, h)
+	var s stored
+	if _, sections := amqp.CutSections(m.Header); sections != nil && s.parse(sections) && s.fits(m) {
+		b = append(s.appendAnnotations(b, m.Address, p[headers]), s.bare...)
+		if s.parts > 1 {
+			return append(s.appendParts(b, wholeBody(m)), s.footer...), nil, true
+		}
+		return append(b, s.heads...), s.footer, false
+	}
+	b = p.appendAnnotations(b, m.Address, h != nil)
+	b = p.appendProperties(b, h != nil)
+	b = p.appendApplication(b)
+	if string(p[messageType]) == encodedType && isBody(wholeBody(m)) {
+		return b, nil, false
+	}
+	return appendSize(appendSection(b, sectionData), codeBinary, m.Size), nil, false
+}
+
+// wholeBody returns the body of m in one piece, which is a copy if the body has several parts.
+func wholeBody(m *amqp.Message) []byte {
+	if m.Contiguous() {
+		return m.Body
+	}
+	return m.AppendBody(make([]byte, 0, m.Size))
+}
+
+// fits reports whether the body of m has the size that the sections declare.
+func (s *stored) fits(m *amqp.Message) bool { return s.heads == nil || s.size == m.Size }
+
+// appendParts appends the data sections, with their contents from body.
+func (s *stored) appendParts(b, body []byte) []byte {
+	for heads := s.heads; len(heads) > 0; {
+		_, size, head, _ := cutHead(heads)
+		b = append(append(b, heads[:head]...), body[:size]...)
+		heads, body = heads[head:], body[size:]
+	}
+	return b
+}
+
+// appendAnnotations appends the sender's message annotations, and those that the broker has added to the headers.
+func (s *stored) appendAnnotations(b, address []byte, headers amqp.RawTable) []byte {
+	b, at, count := beginAnnotations(b, address)
+	var added [len(brokerHeaders)]bool
+	died := false
+	for table := headers; len(table) > 0; {
+		name, kind, data, rest := cutField(table)
+		table = rest
+		if i := brokerHeader(name); i >= 0 && !added[i] {
+			b, count = appendValue(appendText(b, codeSymbol, name), kind, data, 0), count+2
+			added[i] = true
+		} else if string(name) == headerDeaths && kind == 'A' && !died {
+			b, count = appendDeaths(b, data), count+2
+			died = true
+		}
+	}
+	b, own := appendEntries(b, s.annotations, func(name []byte) bool {
+		switch string(name) {
+		case annotationExchange, annotationKey:
+			return false
+		case annotationDeaths:
+			return !died
+		}
+		i := brokerHeader(name)
+		return i < 0 || !added[i]
+	})
+	return end(b, at, count+own)
+}
+
+// brokerHeaders are the headers, other than x-death, that the broker adds to a message or changes.
+var brokerHeaders = [...]string{
+	"x-stream-offset", amqp.DelayHeader,
+	"x-first-death-queue", "x-first-death-reason", "x-first-death-exchange",
+	"x-last-death-queue", "x-last-death-reason", "x-last-death-exchange",
+}
+
+// brokerHeader returns the index of a name in brokerHeaders, or -1.
+func brokerHeader(name []byte) int {
+	if hasPrefix(name, annotationPrefix) {
+		for i := range brokerHeaders {
+			if string(name) == brokerHeaders[i] {
+				return i
+			}
+		}
+	}
+	return -1
+}
+
+func fromBroker(name []byte) bool { return brokerHeader(name) >= 0 }
+
+// hasDeaths reports whether headers has an array x-death.
+func hasDeaths(headers amqp.RawTable) bool {
+	kind, _, _ := headers.Lookup(headerDeaths)
+	return kind == 'A'
+}
+
+// appendDeaths appends the entry x-opt-deaths for the contents of the array x-death. As in RabbitMQ 4 the value is an
+// array of maps. x-death has only the time of the first death, so last-time is that time too.
+func appendDeaths(b, deaths []byte) []byte {
+	b, array := begin(appendText(b, codeSymbol, annotationDeaths), codeArray)
+	b = append(b, codeMap|wide)
+	n := 0
+	for len(deaths) > 0 {
+		kind, death, rest := amqp.CutValue(deaths)
+		deaths = rest
+		if kind != 'F' {
+			continue
+		}
+		at := len(b)
+		b = append(b, 0, 0, 0, 0, 0, 0, 0, 0) // an element has no format code of its own
+		var count int
+		b, count = appendDeath(b, death)
+		be.PutUint32(b[at:], uint32(len(b)-at-4))
+		be.PutUint32(b[at+4:], uint32(count))
+		n++
+	}
+	return endWide(b, array, n)
+}
+
+// appendDeath appends the keys and values for one entry of x-death, and returns their number.
+func appendDeath(b []byte, death amqp.RawTable) (_ []byte, count int) {
+	text := func(name string, code byte) {
+		if kind, s, _ := death.Lookup(name); kind == 'S' {
+			b, count = appendOptional(appendText(b, codeSymbol, name), code, s), count+2
+		}
+	}
+	text("queue", codeString)
+	text("reason", codeSymbol)
+	text("exchange", codeString)
+	if n, ok := death.Count("count"); ok {
+		b, count = be.AppendUint64(append(appendText(b, codeSymbol, "count"), codeUlong), uint64(n)), count+2
+	}
+	if kind, at, _ := death.Lookup("time"); kind == 'T' {
+		b = appendValue(appendText(b, codeSymbol, "first-time"), kind, at, 0)
+		b, count = appendValue(appendText(b, codeSymbol, "last-time"), kind, at, 0), count+4
+	}
+	if kind, keys, _ := death.Lookup("routing-keys"); kind == 'A' {
+		b, count = appendStringArray(appendText(b, codeSymbol, "routing-keys"), keys), count+2
+	}
+	_, expiration, _ := death.Lookup("original-expiration")
+	if ms, ok := amqp.ParseExpiration(expiration); ok {
+		b, count = appendUint(appendText(b, codeSymbol, "ttl"), uint32(min(ms, 1<<32-1))), count+2
+	}
+	return b, count
+}
+
+// appendStringArray appends an array with the strings in the contents of an array of AMQP 0-9-1.
+func appendStringArray(b, elements []byte) []byte {
+	b, at := begin(b, codeArray)
+	b = append(b, codeString|wide)
+	count := 0
+	for len(elements) > 0 {
+		kind, s, rest := amqp.CutValue(elements)
+		elements = rest
+		if kind == 'S' && utf8.Valid(s) {
+			b, count = append(be.AppendUint32(b, uint32(len(s))), s...), count+1
+		}
+	}
+	return endWide(b, at, count)
+}
