@@ -37,6 +37,7 @@ import (
 type Store struct {
 	// Immutable:
 	mechanisms []string
+	anonymous  config.AnonymousLogin
 	certLogin  config.CertLogin
 	propose    Proposer // see SetProposer
 	backends   backends
@@ -74,6 +75,7 @@ type topicGrant struct {
 func New(c *config.Config) *Store {
 	s := &Store{
 		mechanisms: slices.Clone(c.Mechanisms),
+		anonymous:  c.Anonymous,
 		certLogin:  c.CertLogin,
 		throttle:   newThrottle(),
 	}

@@ -24,6 +24,9 @@ type Peer struct {
 	// application. It grants nothing, but tells the application from most attackers behind the same proxy.
 	Software string
 
+	// Anonymous says that the protocol allows the mechanism ANONYMOUS. Only AMQP 1.0 does.
+	Anonymous bool
+
 	// Wait delays the check of a password. It returns false at once when the client's connection ends, and the password
 	// is then not checked. If Wait is nil, the Store sleeps.
 	Wait func(time.Duration) bool
@@ -86,10 +89,18 @@ func (s *Store) Mechanisms(p Peer) string {
 }
 
 func (s *Store) offers(mechanism string, p Peer) bool {
+	if mechanism == anonymous {
+		return p.Anonymous && s.OffersAnonymous()
+	}
 	return slices.Contains(s.mechanisms, mechanism) && (mechanism != external || p.TLS != nil)
 }
 
-const plain, external = "PLAIN", "EXTERNAL"
+// OffersAnonymous reports whether the settings allow the mechanism ANONYMOUS. See also Peer.Anonymous.
+func (s *Store) OffersAnonymous() bool {
+	return s.anonymous.User != "" && slices.Contains(s.mechanisms, anonymous)
+}
+
+const plain, external, anonymous = "PLAIN", "EXTERNAL", "ANONYMOUS"
 
 // Login processes a connection.start-ok from the client p. response is in the mechanism's format. The error is a
 // *LoginError. Login may wait for back ends, for 30 seconds each at most, and for 3 seconds after many wrong passwords.
@@ -108,6 +119,8 @@ func (s *Store) Login(mechanism string, response []byte, p Peer) (*Session, erro
 		c, err = parseAMQPlain(response)
 	case external:
 		c, err = s.certified(p.cert())
+	case anonymous: // the response is only a trace, RFC 4505
+		c = Credentials{Name: s.anonymous.User, Password: s.anonymous.Password}
 	}
 	if err != nil {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
@@ -186,6 +187,47 @@ func TestMechanisms(t *testing.T) {
 	}
 	if got := New(c).Mechanisms(here); got != "PLAIN" {
 		t.Errorf("in the clear: %q", got)
+	}
+}
+
+func TestAnonymous(t *testing.T) {
+	for _, tt := range []struct {
+		rule     string
+		change   func(*config.Config)
+		peer     Peer
+		protocol bool // allows ANONYMOUS
+		offered  bool
+		reason   string // "": the login succeeds
+	}{
+		{"guest from this machine", nil, here, true, true, ""},
+		{"not from another machine", nil, there, true, true, "only connect via localhost"},
+		{"not in other protocols", nil, here, false, false, "unknown authentication mechanism"},
+		{"switched off", func(c *config.Config) { c.Anonymous.User = "" }, here, true, false, "unknown"},
+		{"not listed", func(c *config.Config) { c.Mechanisms = []string{"PLAIN"} }, here, true, false, "unknown"},
+		{"the password is checked", func(c *config.Config) { c.Anonymous.Password = "x" }, here, true, true, "guest"},
+	} {
+		c := config.Default()
+		if tt.change != nil {
+			tt.change(c)
+		}
+		s := withGuest(t, c)
+		tt.peer.Anonymous = tt.protocol
+		if got := s.Mechanisms(tt.peer); strings.Contains(got, "ANONYMOUS") != tt.offered {
+			t.Errorf("%s: offers %q", tt.rule, got)
+		}
+		session, err := s.Login("ANONYMOUS", []byte("trace"), tt.peer)
+		if tt.reason == "" && (err != nil || session.UserName != "guest") ||
+			tt.reason != "" && (err == nil || !strings.Contains(err.Error(), tt.reason)) {
+			t.Errorf("%s: %v", tt.rule, err)
+		}
+		for _, f := range s.throttle.failures {
+			if f.guesses+f.history > 0 {
+				t.Errorf("%s: the login counts as a guess", tt.rule)
+			}
+		}
+		if len(s.throttle.known) > 0 {
+			t.Errorf("%s: the client counts as one that knows the password", tt.rule)
+		}
 	}
 }
 

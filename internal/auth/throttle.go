@@ -313,6 +313,10 @@ func (s *Store) throttled(
 ) (id *identity, err *LoginError) {
 	t := s.throttle
 	a := t.newAttempt(c, p)
+	if mechanism == anonymous {
+		// The client has not chosen the password: a failure is no guess, and a success proves nothing.
+		a.guessable = false
+	}
 	t.begin(a)
 	connected := a.delay == 0 || s.delayCheck(p, a.delay)
 	if a.slot != nil {

@@ -4,7 +4,7 @@ import "strings"
 
 // Reasons that are used elsewhere too.
 const (
-	noProtocol   = "Warren speaks only AMQP 0-9-1 and the stream protocol"
+	noProtocol   = "Warren speaks neither MQTT nor STOMP"
 	noTrustStore = "client certificates are verified by the authorities of ssl_options.cacertfile alone"
 	noDiscovery  = "the available discovery back ends are classic_config, dns and k8s"
 	otherPort    = "the port for other nodes is warren.cluster_listen"
@@ -109,9 +109,8 @@ var warned = []ignoredKeys{
 	{"metrics include all queues", "prometheus.filter_aggregated_queue_metrics_pattern"},
 	{noTrustStore, "trust_store.*"},
 	{"management.oauth_* has replaced it", "management.uaa_client_id management.uaa_location management.enable_uaa"},
-	{noProtocol, `
-		mqtt.* stomp.* web_mqtt.* web_stomp.* amqp1_0.* anonymous_login_user anonymous_login_pass
-		session_max_per_connection link_max_per_session`},
+	{noProtocol, "mqtt.* stomp.* web_mqtt.* web_stomp.*"},
+	{"AMQP 1.0 is built in, and converts messages by fixed rules", "amqp1_0.*"},
 	{"HTTP requests are not logged", "management.http_log_dir http_dispatch.*"},
 	{"messages are not modified", "message_interceptors.*"},
 	{"parameters have no such limits", "runtime_parameters.*"},

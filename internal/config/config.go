@@ -22,6 +22,7 @@ type Config struct {
 	Protocols
 	TLS    TLS
 	Stream Stream
+	AMQP10 AMQP10
 
 	Management HTTP // the management API
 	API        API  // behaviour of the management API
@@ -62,6 +63,7 @@ type Config struct {
 
 	LoopbackUsers []string // may log in only from this machine; sorted
 	Mechanisms    []string // SASL mechanisms, in the order in which they are offered
+	Anonymous     AnonymousLogin
 	CertLogin     CertLogin
 	Backends      Backends
 
@@ -218,6 +220,13 @@ const Unlimited = math.MaxInt
 
 // Default returns the settings of a node without a file.
 func Default() *Config {
+	c := tableDefaults()
+	c.deriveAMQP10()
+	return c
+}
+
+// tableDefaults returns the defaults that depend on no other setting.
+func tableDefaults() *Config {
 	c := new(Config)
 	c.Stream.FollowsAMQP = true
 	c.Backends.Chain = []Link{{BackendInternal, BackendInternal}}

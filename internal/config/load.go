@@ -99,13 +99,14 @@ type loader struct {
 	faults    []error
 }
 
-func newLoader() *loader { return &loader{c: Default(), table: all(), set: map[string]Value{}} }
+func newLoader() *loader { return &loader{c: tableDefaults(), table: all(), set: map[string]Value{}} }
 
 // finish returns the settings, or the faults.
 func (l *loader) finish(s Sources) (*Config, error) {
 	l.decryptDeferred()
 	l.check()
 	l.c.Cluster.seeds()
+	l.c.deriveAMQP10()
 	if err := errors.Join(l.faults...); err != nil {
 		return nil, err
 	}
@@ -268,7 +269,8 @@ func (l *loader) check() {
 	}
 	l.checkBackends()
 	l.checkSignOn()
-	if len(c.Mechanisms) == 0 && len(l.faults) == 0 {
+	usable := func(mechanism string) bool { return mechanism != "ANONYMOUS" || c.Anonymous.User != "" }
+	if !slices.ContainsFunc(c.Mechanisms, usable) && len(l.faults) == 0 {
 		l.fault("auth_mechanisms", errors.New("nobody could log in: add auth_mechanisms.N = PLAIN"))
 	}
 	if c.Credentials.Validator == ValidateRegexp && c.Credentials.Regexp == "" {

@@ -41,6 +41,7 @@ func groups() []group {
 		{"Listeners", listeners()},
 		{"TLS", append(tlsOptions("ssl_options", "clients", func(c *Config) *TLS { return &c.TLS }), tlsLogins()...)},
 		{"Protocol limits", protocolLimits()},
+		{"AMQP 1.0", amqp10Protocol()},
 		{"Stream protocol", streamProtocol()},
 		{"Limits of the node", nodeLimits()},
 		{"Users and logins", logins()},

@@ -44,9 +44,10 @@ func logins() []Setting {
 		{Key: "loopback_users", Live: true,
 			Doc: "`none` lets every user log in from anywhere.",
 			Set: none(func(c *Config) { c.LoopbackUsers = nil })},
-		{Key: "auth_mechanisms.$n", Default: "1 = PLAIN, 2 = AMQPLAIN",
-			Doc: "SASL mechanisms offered to clients: `PLAIN`, `AMQPLAIN`, `EXTERNAL`. " +
-				"`EXTERNAL` uses client certificates, and is offered only over TLS.",
+		{Key: "auth_mechanisms.$n", Default: "1 = PLAIN, 2 = AMQPLAIN, 3 = ANONYMOUS",
+			Doc: "SASL mechanisms offered to clients: `PLAIN`, `AMQPLAIN`, `EXTERNAL`, `ANONYMOUS`. " +
+				"`EXTERNAL` uses client certificates, and is offered only over TLS. " +
+				"`ANONYMOUS` is offered only over AMQP 1.0: see `anonymous_login_user`.",
 			Set:   mechanism,
 			Clear: func(c *Config) { c.Mechanisms = nil }},
 		{Key: "credential_validator.validation_backend",
@@ -262,12 +263,9 @@ func textOf(field func(c *Config, part string) *string) setter {
 }
 
 func mechanism(c *Config, _, value string) error {
-	known := []string{"PLAIN", "AMQPLAIN", "EXTERNAL"}
-	if value == "ANONYMOUS" {
-		return noEffect{"anonymous logins are not supported"}
-	}
+	known := []string{"PLAIN", "AMQPLAIN", "EXTERNAL", "ANONYMOUS"}
 	if !slices.Contains(known, value) {
-		return ignoredValue{fmt.Errorf("%q is not one of PLAIN, AMQPLAIN, EXTERNAL", value)}
+		return ignoredValue{fmt.Errorf("%q is not one of PLAIN, AMQPLAIN, EXTERNAL, ANONYMOUS", value)}
 	}
 	if !slices.Contains(c.Mechanisms, value) {
 		c.Mechanisms = append(c.Mechanisms, value)

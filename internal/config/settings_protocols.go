@@ -7,7 +7,7 @@ import (
 
 // Protocols has the ports of all client protocols. A protocol is a field here and an entry in protocols.
 type Protocols struct {
-	Ports       // AMQP 0-9-1
+	Ports       // AMQP 0-9-1 and 1.0
 	StreamPorts Ports
 }
 

@@ -12,9 +12,9 @@ import (
 
 // BuiltinPlugins are the plugins whose functions are part of Warren.
 var BuiltinPlugins = []string{
-	"rabbitmq_consistent_hash_exchange", "rabbitmq_delayed_message_exchange", "rabbitmq_event_exchange",
-	"rabbitmq_federation", "rabbitmq_federation_management", "rabbitmq_jms_topic_exchange", "rabbitmq_management",
-	"rabbitmq_message_deduplication", "rabbitmq_prometheus", "rabbitmq_random_exchange",
+	"rabbitmq_amqp1_0", "rabbitmq_consistent_hash_exchange", "rabbitmq_delayed_message_exchange",
+	"rabbitmq_event_exchange", "rabbitmq_federation", "rabbitmq_federation_management", "rabbitmq_jms_topic_exchange",
+	"rabbitmq_management", "rabbitmq_message_deduplication", "rabbitmq_prometheus", "rabbitmq_random_exchange",
 	"rabbitmq_recent_history_exchange", "rabbitmq_sharding", "rabbitmq_shovel", "rabbitmq_shovel_management",
 	"rabbitmq_stream", "rabbitmq_stream_management",
 }
@@ -31,7 +31,6 @@ var noopPlugins = []string{
 
 // unsupportedPlugins are plugins for protocols that Warren does not support.
 var unsupportedPlugins = map[string]string{
-	"rabbitmq_amqp1_0":   "AMQP 1.0 on port 5672",
 	"rabbitmq_mqtt":      "MQTT on port 1883",
 	"rabbitmq_stomp":     "STOMP on port 61613",
 	"rabbitmq_web_mqtt":  "MQTT on port 15675",
