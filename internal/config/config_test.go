@@ -377,7 +377,8 @@ func TestLoadWarns(t *testing.T) {
 		{"ssl_options.versions.1 = sslv3",
 			`warren.conf:1: ssl_options.versions.1 is ignored: "sslv3" is not one of tlsv1.2, tlsv1.3`},
 		{"auth_mechanisms.1 = PLAIN\nauth_mechanisms.2 = RABBIT-CR-DEMO",
-			`warren.conf:2: auth_mechanisms.2 is ignored: "RABBIT-CR-DEMO" is not one of PLAIN, AMQPLAIN, EXTERNAL`},
+			`warren.conf:2: auth_mechanisms.2 is ignored: ` +
+				`"RABBIT-CR-DEMO" is not one of PLAIN, AMQPLAIN, EXTERNAL, ANONYMOUS`},
 		{"default_queue_type = mqtt",
 			`warren.conf:1: default_queue_type is ignored: ` +
 				`"mqtt" is not one of classic, quorum, stream, ` +
