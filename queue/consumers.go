@@ -173,7 +173,7 @@ func (cs *consumers) elect() { cs.active = cs.first() }
 func (s *state) nextConsumer(out *Effects) *Consumer {
 	for {
 		c := s.consumers.turn(s.cfg.SingleActive)
-		if c == nil || c.NoAck && c.room > 0 || s.hasRoom(c, out) { // the second only spares a call
+		if c == nil || !c.acquires() && c.room > 0 || s.hasRoom(c, out) { // the second only spares a call
 			return c
 		}
 	}
@@ -194,7 +194,7 @@ func (s *state) hasRoom(c *Consumer, out *Effects) bool {
 		out.flushConsumer(c)
 		c.room = c.Session.Room(c)
 	}
-	if c.room <= 0 || !c.NoAck && !c.Session.Acquire(c) {
+	if c.room <= 0 || c.acquires() && !c.Session.Acquire(c) {
 		s.consumers.starve(c)
 		return false
 	}

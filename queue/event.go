@@ -136,6 +136,9 @@ func Reject(h Handle, requeue bool) Event {
 // Return returns the event for a basic.nack with requeue.
 func Return(h Handle) Event { return Event{kind: kindSettle, handle: h, verdict: returned} }
 
+// Release returns the event that requeues a message which its client has not looked at. The delivery does not count.
+func Release(h Handle) Event { return Event{kind: kindSettle, handle: h, verdict: released} }
+
 // Credit returns the event that stands for n of Return(h), at least one. Only an engine with LocalConsumers knows n.
 func Credit(h Handle, n int) Event {
 	return Event{kind: kindSettle, handle: h, verdict: returned, seq: uint64(n - 1)}

@@ -72,7 +72,7 @@ func (px *Proxy) begin(c *Consumer, number uint64) {
 	}
 	px.Send(rpc.Message{
 		Kind:     rpc.Consume,
-		Flags:    rpc.NoAck.If(c.NoAck) | rpc.Exclusive.If(c.Exclusive),
+		Flags:    rpc.NoAck.If(!c.acquires()) | rpc.Exclusive.If(c.Exclusive),
 		Consumer: f.number,
 		Number:   number,
 		Amount:   uint64(max(c.Prefetch, 0)),
@@ -208,7 +208,7 @@ func (px *Proxy) deliver(n *rpc.Message, out *Effects) {
 	f := c.remote
 	f.moved += charge(n.Message)
 	d := Delivery{Message: n.Message, Queue: px.q, Redelivered: n.Has(rpc.Redelivered)}
-	if !c.NoAck {
+	if c.acquires() {
 		switch {
 		case f.refused:
 		case f.slots > 0:
@@ -221,6 +221,10 @@ func (px *Proxy) deliver(n *rpc.Message, out *Effects) {
 			px.Send(rpc.Message{Kind: rpc.Bounce, Flags: rpc.Released.If(isClosing(c.Session)), Number: n.Number})
 			return
 		}
+	}
+	if c.NoAck && c.Credited {
+		px.settleOnArrival(n.Number)
+	} else if !c.NoAck {
 		d.Handle = px.q.state.unacked.add(&item{seq: n.Number}, c.member, c)
 		px.q.state.unacked.at(d.Handle).key = px.q.state.set.Group.idOf(n.Message)
 		c.unacked++
@@ -229,7 +233,7 @@ func (px *Proxy) deliver(n *rpc.Message, out *Effects) {
 		out.touched = append(out.touched, c)
 	}
 	c.batch = append(c.batch, d)
-	if f.onRequest && !c.NoAck {
+	if f.onRequest && c.acquires() {
 		f.next--
 		if f.next == 0 {
 			f.paused, f.short = true, false

@@ -53,6 +53,8 @@ type selections struct {
 	matches int         // of all selections together, as of the last batch
 	spent   int         // messages that were looked at in this batch
 	skipped []*Consumer // scratch: consumers that have left their lists for a moment
+
+	unfinished bool // the last batch has left messages to look at
 }
 
 const (
@@ -377,7 +379,8 @@ func (s *state) maintainSelections(q *Queue) {
 	if s.total() == 0 {
 		all.idle = nil
 	}
-	if all.spent >= examineMax {
+	all.unfinished = all.spent >= examineMax
+	if all.unfinished {
 		q.post(inTurn, func(int64) { s.dirty = true }, nil)
 	}
 	all.spent, all.matches = 0, 0

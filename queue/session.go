@@ -124,6 +124,7 @@ type Consumer struct {
 	Tag       string
 	NoAck     bool
 	Exclusive bool
+	Credited  bool  // each delivery needs a slot from Session.Acquire, also with NoAck and from a stream
 	Priority  int32 // x-priority: higher ones are served first
 	Prefetch  int   // limit on unacknowledged deliveries; 0: none
 	Args      amqp.Table

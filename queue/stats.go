@@ -82,6 +82,7 @@ type Stats struct {
 	Kept                      int              // acknowledged messages, see Settings.KeepAcked
 	KeptBytes                 int64
 	Sorting                   bool              `json:",omitempty"` // x-max-priority has just changed
+	Fetching                  bool              `json:",omitempty"` // see Backlog; not in snapshots
 	Subscription              SubscriptionStats // only of a subscription
 	Stream                    Extent            // of a stream, whose messages all count as Ready
 
@@ -206,6 +207,7 @@ func (g *statsSnapshot) stats(cfg *Config) Stats {
 func (q *Queue) stats() Stats {
 	var g statsSnapshot
 	q.takeSnapshot(&g)
+	g.Fetching = q.state.fetching()
 	return g.stats(q.Config())
 }
 

@@ -20,6 +20,7 @@ type Message struct {
 	size     int    // of the whole encoding
 	data     bool   // there is a body section, and all body sections are data sections
 	plain    bool   // not AMQP 1.0: body is all the bytes
+	fromJMS  bool   // it was transferred, and has the annotation of a JMS client
 
 	transfer transferred // zero unless ParseTransfer has set the Message
 }
@@ -55,6 +56,8 @@ func (m *Message) findAnnotations() {
 			m.basicPriority = v
 		case annotationBasic + "expiration":
 			m.basicExpiration = v
+		case "x-opt-jms-msg-type":
+			m.fromJMS = m.transfer.parsed
 		}
 	}
 }
@@ -218,6 +221,9 @@ func (m *Message) appendHeader(b []byte, extra amqp.RawTable) []byte {
 	if urgency.code != codeUbyte {
 		urgency = m.basicPriority
 	}
+	if urgency.code != codeUbyte && m.fromJMS {
+		urgency = value{defaultPriority, codeUbyte}
+	}
 	w.octet(priority, urgency)
 	w.id(correlationID, fields[CorrelationID])
 	w.replyTo(fields[ReplyTo])
@@ -242,6 +248,10 @@ func (m *Message) appendHeader(b []byte, extra amqp.RawTable) []byte {
 	w.text(appID, fields[GroupID])
 	return w.b
 }
+
+// defaultPriority is the priority of a message that names none. Spec: 3.2.1. JMS clients rely on it. For other messages
+// a missing priority is the lowest, as in RabbitMQ.
+var defaultPriority = []byte{4}
 
 // A headerWriter appends the properties of a content header. They must be given in their order.
 type headerWriter struct {

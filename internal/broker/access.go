@@ -230,7 +230,7 @@ func (a Access) DeleteExchange(name string, ifUnused bool) error {
 
 // Bind adds a binding.
 func (a Access) Bind(b exchange.Binding) error {
-	if err := a.mayBind(b); err != nil {
+	if err := a.MayBind(b); err != nil {
 		return err
 	}
 	return a.VHost.Bind(b, a.actor())
@@ -238,7 +238,7 @@ func (a Access) Bind(b exchange.Binding) error {
 
 // Unbind removes a binding. A missing binding is not an error.
 func (a Access) Unbind(b exchange.Binding) error {
-	if err := a.mayBind(b); err != nil {
+	if err := a.MayBind(b); err != nil {
 		return err
 	}
 	return a.VHost.Unbind(b, a.actor())
@@ -249,13 +249,14 @@ func (a Access) Unbind(b exchange.Binding) error {
 func (a Access) MayReceiveAll(source string) error {
 	const name = "amq.gen-browse"
 	return cmp.Or(
-		a.mayBind(exchange.Binding{Source: source, Destination: name, Key: "#"}),
+		a.MayBind(exchange.Binding{Source: source, Destination: name, Key: "#"}),
 		a.MayConfigure(auth.Queue, name),
 		a.MayRead(auth.Queue, name),
 	)
 }
 
-func (a Access) mayBind(b exchange.Binding) error {
+// MayBind returns an error if the user may not add or remove the binding.
+func (a Access) MayBind(b exchange.Binding) error {
 	kind := auth.Queue
 	if b.ToExchange {
 		kind = auth.Exchange

@@ -106,18 +106,18 @@ func (x *Batch) DeleteQueue(a Access, name string, ifUnused, ifEmpty bool) bool 
 // Bind adds a binding from an exchange that exists.
 func (x *Batch) Bind(a Access, b exchange.Binding) bool {
 	t := a.VHost.Table()
-	return x.mayBind(a, b) && t.CheckBinding(&b) == nil && !t.LongPattern(&b) && a.VHost.roomForBinding(&b) == nil &&
+	return x.MayBind(a, b) && t.CheckBinding(&b) == nil && !t.LongPattern(&b) && a.VHost.roomForBinding(&b) == nil &&
 		x.add(a, &bind{a.VHost, b}, b.Footprint())
 }
 
 // Unbind adds the removal of a binding from an exchange that exists.
 func (x *Batch) Unbind(a Access, b exchange.Binding) bool {
-	return x.mayBind(a, b) && x.add(a, &unbind{a.VHost, b}, 0)
+	return x.MayBind(a, b) && x.add(a, &unbind{a.VHost, b}, 0)
 }
 
-func (x *Batch) mayBind(a Access, b exchange.Binding) bool {
+func (x *Batch) MayBind(a Access, b exchange.Binding) bool {
 	_, there := a.VHost.Table().Exchange(b.Source) // its type decides whether the key is checked
-	return there && a.mayBind(b) == nil && a.VHost.checkExclusive(b, a.actor()) == nil
+	return there && a.MayBind(b) == nil && a.VHost.checkExclusive(b, a.actor()) == nil
 }
 
 // Propose proposes the changes, waits for them, and empties the batch. done is the number of changes before the first

@@ -53,6 +53,7 @@ type ConnectionInfo struct {
 	Heartbeat            time.Duration // 0: none
 	FrameMax, ChannelMax int           // 0: no limit
 	Properties           amqp.Table    // sent by the client; read-only
+	Container            string        // the container id of AMQP 1.0; "" in other protocols
 	Channels             int
 	Publishers           int // of a StreamClient
 	Subscriptions        int // of a StreamClient

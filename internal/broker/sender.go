@@ -39,6 +39,7 @@ type Sender struct {
 	found   []*exchange.Queue
 	msg     exchange.Msg    // scratch, for the current message
 	made    []*amqp.Message // made since the last Flush, which releases them
+	arena   amqp.Arena      // memory of Build; empty after a Flush
 	userID  amqp.UserID     // zero until the first message with a sequence number
 
 	routes  []route         // by hash of the address; nil until the first publish
@@ -214,6 +215,18 @@ func (s *Sender) Compose(exchange, key string, p *amqp.Properties, body []byte) 
 	return m
 }
 
+// Build is like Compose for encoded parts, and allocates nothing. fill must append exactly size bytes, the body. The
+// properties of the result are not cached until Route.
+func (s *Sender) Build(address, header []byte, size int, fill func([]byte) []byte) *amqp.Message {
+	buf, room := s.arena.Take(len(address)+len(header)+size, nil)
+	room = fill(append(append(room[:0], address...), header...))
+	m, body := amqp.NewMessage(buf), len(address)+len(header)
+	m.Address, m.Header = room[:len(address):len(address)], room[len(address):body:body]
+	m.Body, m.Size = room[body:], size
+	s.made = append(s.made, m)
+	return m
+}
+
 // Full reports whether the Sender has megabytes of events, and the caller should Flush before the next publish. With a
 // wide fanout, the publishes of a single read can make millions of events.
 func (s *Sender) Full() bool { return s.waiting >= fullEvents }
@@ -231,6 +244,7 @@ func (s *Sender) Flush() {
 		s.made[i] = nil
 	}
 	s.made = s.made[:0]
+	s.arena.Shrink()
 	s.msg = exchange.Msg{}
 	if cap(s.found) > 2*targetsKept {
 		s.found = nil

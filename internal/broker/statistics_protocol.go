@@ -11,6 +11,7 @@ import (
 const (
 	LabelHTTP   = "http"
 	LabelAMQP   = "amqp091" // also has the statistics that queues and exchanges count, because they know no protocol
+	LabelAMQP10 = "amqp10"
 	LabelStream = "stream"
 )
 

@@ -32,6 +32,7 @@ import (
 	"github.com/warrenmq/warren/internal/preauth"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/amqp091"
+	"github.com/warrenmq/warren/internal/protocol/amqp1"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream"
 	"github.com/warrenmq/warren/internal/pulse"
 	"github.com/warrenmq/warren/internal/scrub"
@@ -110,6 +111,7 @@ type Node struct {
 	transport *transport.Server
 	sessions  *protocol.Env
 	amqp      *amqp091.Server
+	amqp1     *amqp1.Server
 	streams   *rabbitstream.Server
 	directory *directory
 	mgmt      *rest.Server // nil until the node is about to accept clients
@@ -254,7 +256,25 @@ func (n *Node) openProtocols(users *auth.Store) {
 	n.amqp = amqp091.New(n.sessions, amqp091.Options{
 		InitialFrameMax: cfg.InitialFrameMax, Heartbeat: cfg.Heartbeat, FrameMax: cfg.FrameMax,
 	})
+	n.amqp1 = amqp1.New(n.sessions, amqp1.Options{
+		InitialFrameMax: cfg.InitialFrameMax, FrameMax: cfg.FrameMax, IdleTimeout: cfg.Heartbeat,
+		SessionMax: cfg.AMQP10.SessionMax, LinkMax: cfg.AMQP10.LinkMax, DefaultVHost: cfg.AMQP10.DefaultVHost,
+		Members: n.membersOf,
+	})
 	n.openStreams()
+}
+
+// membersOf returns the node that leads q, and all nodes that have q.
+func (n *Node) membersOf(q *broker.Queue) (leader string, members []string) {
+	c := n.Cluster()
+	if c == nil {
+		return n.broker.Node(), []string{n.broker.Node()}
+	}
+	if q.IsPartitioned() {
+		q = q.Partitions()[0]
+	}
+	copies := c.Copies(q.Number())
+	return copies.Leader, copies.Members()
 }
 
 // serve accepts clients and management requests, and starts the background tasks. Nothing here can fail, so a failed

@@ -32,7 +32,9 @@ const streamProtocol = "stream"
 // protocols returns all client protocols of the node. AMQP is the first: see Addrs.
 func (n *Node) protocols() []clientProtocol {
 	return []clientProtocol{
-		{"amqp", "AMQP", "", "TCP", "TLS (SSL)", n.cfg.Ports, nil, func() transport.Protocol { return n.amqp }},
+		{"amqp", "AMQP", "", "TCP", "TLS (SSL)", n.cfg.Ports, nil, func() transport.Protocol {
+			return n.amqp1.Beside(n.amqp)
+		}},
 		{streamProtocol, "the stream protocol", "stream.", "Stream TCP", "Stream TLS", n.cfg.StreamPorts,
 			n.cfg.DefaultStreamListeners(), func() transport.Protocol { return n.streams }},
 	}

@@ -52,6 +52,8 @@ type Channel struct {
 	uncommitted struct {
 		publishes   int
 		settlements []settlement // shares the memory of tx.settlements
+
+		atomicSettlements int // in the session's AtomicTransactions
 	}
 	statistics *stats.Member // nil until something was counted
 }
@@ -147,7 +149,7 @@ func (ch *Channel) End() {
 		s.service.Broker.CloseReply(reply.replyName)
 	}
 	if ch.tx != nil {
-		ch.dropTransaction()
+		ch.tx.drop(s)
 	}
 	for _, c := range consumers.all {
 		c.emitDeleted(nil)

@@ -17,6 +17,11 @@ type ConsumeOptions struct {
 	NoAck     bool       // deliveries are settled when they are sent
 	Exclusive bool       // the queue may have no other consumer
 	Args      amqp.Table // those of basic.consume, such as x-priority and x-stream-offset
+
+	// Credit, unless it is nil, limits the deliveries in place of the prefetch. The channel's handler must then be
+	// Windowed, and the consumer must end with EndCredited or with its channel.
+	Credit *Credit
+	Data   any // see Consumer
 }
 
 // A Consumer is a client's subscription to a queue, or to direct replies.
@@ -25,9 +30,13 @@ type Consumer struct {
 	// has started.
 	Prefix []byte
 
+	// Data is for the protocol too: it comes from the ConsumeOptions.
+	Data any
+
 	pacer Pacer // guarded by Out
 
 	// immutable
+	credit      *Credit              // nil if the prefetch applies
 	partitioned *partitionedConsumer // nil unless the queue is partitioned; inQueue is only a pattern then
 
 	inQueue   queue.Consumer
@@ -82,20 +91,28 @@ func (d *Deliveries) start(q *broker.Queue, o ConsumeOptions, started func(*Cons
 	if err != nil {
 		return err
 	}
-	number, err := d.nextNumber(q)
+	c := &Consumer{Data: o.Data, queue: q, stream: q.IsStream(), credit: o.Credit}
+	if c.credit != nil {
+		c.number, err = d.ownNumber()
+	} else {
+		c.number, err = d.nextNumber(q)
+	}
 	if err != nil {
 		return err
 	}
-	c := &Consumer{queue: q, stream: q.IsStream(), number: number}
 	c.inQueue = queue.Consumer{
 		Session: (*queueSession)(d), Data: c,
 		Tag: o.Tag, NoAck: o.NoAck, Exclusive: o.Exclusive, Priority: priority, Args: o.Args,
+		Credited: c.credit != nil,
 	}
 	if c.stream {
 		c.inQueue.Tracker = func() queue.Tracker { return s.Access().Tracker(q) }
 	}
 	if !o.NoAck || c.stream { // a stream refuses no-ack, but a missing prefetch comes first
 		c.inQueue.Prefetch, c.timeout = d.prefetch, d.timeoutIndex(o.Args)
+	}
+	if c.stream && c.credit != nil {
+		c.inQueue.Prefetch = streamUnsettledMax
 	}
 	// The consumer is charged while it is in d.consumers. Until then this reservation stands in for it.
 	bytes := c.footprint()
@@ -108,7 +125,7 @@ func (d *Deliveries) start(q *broker.Queue, o ConsumeOptions, started func(*Cons
 	add := func() {
 		s.Out.Lock()
 		s.memory.Resize(s.memory.Bytes() + bytes)
-		d.consumers.set(o.Tag, c)
+		d.register(c)
 		s.Out.Unlock()
 		c.emitCreated()
 		started(c)
@@ -124,6 +141,14 @@ func (d *Deliveries) start(q *broker.Queue, o ConsumeOptions, started func(*Cons
 		s.Out.Unlock()
 	}
 	return err
+}
+
+// register makes c the channel's consumer with its tag. Out is locked.
+func (d *Deliveries) register(c *Consumer) {
+	d.consumers.set(c.Tag(), c)
+	if c.credit != nil {
+		c.credit.consumer, d.credits.numbers[c.number] = c, true
+	}
 }
 
 // newTag returns the tag for a new consumer: the requested one, or a generated one if tag is "".
@@ -246,10 +271,16 @@ func (c *Consumer) resumeOn(stream *broker.Queue, offset uint64) {
 	if !current {
 		return
 	}
-	next := &Consumer{Prefix: c.Prefix, queue: stream, stream: true, number: c.number, timeout: c.timeout}
+	next := &Consumer{
+		Prefix: c.Prefix, Data: c.Data, credit: c.credit,
+		queue: stream, stream: true, number: c.number, timeout: c.timeout,
+	}
 	next.inQueue = queue.Consumer{
 		Session: old.Session, Data: next, Tag: old.Tag, NoAck: old.NoAck, Prefetch: old.Prefetch,
 		Args: append(slices.Clip(old.Args), amqp.Field{Name: queue.OffsetHeader, Value: int64(offset)}),
+	}
+	if c.credit != nil {
+		next.inQueue.Credited, next.inQueue.Prefetch = true, streamUnsettledMax
 	}
 	d.join(stream)
 	err := s.Access().MayRead(auth.Queue, stream.Name())
@@ -257,7 +288,7 @@ func (c *Consumer) resumeOn(stream *broker.Queue, offset uint64) {
 		err = stream.Consume(&next.inQueue, func() {
 			s.Out.Lock()
 			s.memory.Resize(s.memory.Bytes() + next.footprint() - c.footprint())
-			d.consumers.set(old.Tag, next)
+			d.register(next)
 			c.pacer.Close()
 			s.Out.Unlock()
 		})

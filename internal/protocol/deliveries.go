@@ -16,7 +16,9 @@ type Deliveries struct {
 
 	joined queueSet // queues that may have consumers or unacknowledged deliveries of the channel; owned by the reader
 
-	lastNumber uint8 // of the newest Consumer; owned by the reader
+	// owned by the reader
+	lastNumber uint8 // of the newest Consumer
+	faultless  bool  // see EndWithoutFault
 
 	// The reader changes these fields with Out locked, and may read them without the lock.
 	prefetch int             // for future consumers; 0: no limit
@@ -28,6 +30,7 @@ type Deliveries struct {
 	unacked   unacked
 	shared    sharedPrefetch
 	copies    *copies                     // nil unless the client is in this process and has consumed
+	credits   *credits                    // nil unless a consumer has had a Credit
 	consumers smallMap[string, *Consumer] // by tag
 
 	// Consumers of partitioned queues that need acknowledgements. An entry stays while its deliveries are unsettled.
@@ -43,7 +46,14 @@ const (
 	Return                // requeue the message, as basic.nack does
 	RejectRequeue         // requeue the message, as basic.reject does
 	Reject                // dead-letter or drop the message
+	Release               // requeue the message, without counting the delivery
 )
+
+// A Settlement is a Verdict with the annotations that the client adds to the messages.
+type Settlement struct {
+	Verdict     Verdict
+	Annotations []byte // nil, or as for queue.Modify; must not change
+}
 
 // event returns the event that settles a delivery in its queue.
 func (v Verdict) event(h queue.Handle) queue.Event {
@@ -52,6 +62,8 @@ func (v Verdict) event(h queue.Handle) queue.Event {
 		return queue.Ack(h)
 	case Return:
 		return queue.Return(h)
+	case Release:
+		return queue.Release(h)
 	}
 	return queue.Reject(h, v == RejectRequeue)
 }
@@ -84,6 +96,31 @@ func (d *Deliveries) settle(u *unackedDelivery, v Verdict) {
 	}
 	d.ch.session.ownSender().Add(u.queue, v.event(u.handle))
 }
+
+// SettleRange settles the unsettled deliveries with the tags from first to last. There need not be any. The queues
+// learn of it with the next Session.Flush. The channel must not be transactional.
+func (d *Deliveries) SettleRange(first, last uint64, how Settlement) {
+	out := &d.ch.session.Out
+	out.Lock()
+	defer out.Unlock()
+	d.unacked.takeRange(first, last, func(u *unackedDelivery) bool {
+		d.settleAs(u, how)
+		return true
+	})
+}
+
+// settleAs is settle with annotations.
+func (d *Deliveries) settleAs(u *unackedDelivery, how Settlement) {
+	if how.Annotations == nil {
+		d.settle(u, how.Verdict)
+		return
+	}
+	d.release(u)
+	d.ch.session.AddEvent(u.queue, queue.Modify(how.Verdict.event(u.handle), how.Annotations))
+}
+
+// EndWithoutFault makes the end of the channel requeue its deliveries with the verdict Release.
+func (d *Deliveries) EndWithoutFault() { d.faultless = true }
 
 // RequeueAll requeues all unacknowledged deliveries, except those that the open transaction has settled.
 func (d *Deliveries) RequeueAll() {
@@ -168,7 +205,7 @@ func (d *Deliveries) end() smallMap[string, *Consumer] {
 func (d *Deliveries) leaveQueues() {
 	s := d.ch.session
 	leave := (*broker.Queue).Leave
-	if s.endsWithoutFault() {
+	if d.faultless || s.endsWithoutFault() {
 		leave = (*broker.Queue).Release
 	}
 	for q := range d.joined.queues.all {
@@ -225,6 +262,10 @@ func (d *queueSession) Deliver(qc *queue.Consumer, batch []queue.Delivery) {
 		ch.counts.deliver += int64(len(batch))
 	}
 	c.pacer.countBatch(qc.Queue(), batch)
+	if c.credit != nil {
+		d.credits.reserve(c.credit, -int64(len(batch)))
+		c.credit.granted -= int64(len(batch))
+	}
 	first, now := d.lastTag+1, s.Seconds()
 	d.lastTag += uint64(len(batch))
 	for i := range batch {
@@ -232,7 +273,7 @@ func (d *queueSession) Deliver(qc *queue.Consumer, batch []queue.Delivery) {
 		if !qc.NoAck {
 			d.unacked.add(unackedDelivery{
 				queue: one.Queue, handle: one.Handle, tag: tag, at: now,
-				exempt: c.stream, consumer: c.number, timeout: c.timeout,
+				exempt: c.stream || c.credit != nil, consumer: c.number, timeout: c.timeout,
 			})
 			if d.copies != nil {
 				(*Deliveries)(d).chargeCopy(tag, one.Message)
@@ -297,11 +338,18 @@ func (d *queueSession) Room(qc *queue.Consumer) int {
 	if p := c.partitioned; p != nil && (!p.started || p.cancelled) {
 		return 0 // see joinPartitions
 	}
-	allowance := s.Allowance(&c.pacer, c.queue, q)
-	if allowance == 0 {
+	// With reserved units the queue must go on: on another node it may need room for messages that it has requested.
+	if c.credit != nil && c.credit.reserved == 0 && !d.credits.admits(c.credit) {
 		return 0
 	}
-	return min(allowance, d.room(qc))
+	room := s.Allowance(&c.pacer, c.queue, q)
+	if room > 0 {
+		room = min(room, d.room(qc))
+	}
+	if c.credit != nil {
+		c.credit.blocked = room == 0
+	}
+	return room
 }
 
 // Allowance implements queue.PacedSession.

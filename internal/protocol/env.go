@@ -76,6 +76,10 @@ type Spec struct {
 	Heartbeat string
 	// LoginEventsIgnoreProxy gives the events about logins the socket's addresses, even after a PROXY header.
 	LoginEventsIgnoreProxy bool
+	// Anonymous allows the mechanism ANONYMOUS, if the settings do.
+	Anonymous bool
+	// Sections is as in broker.Sender.
+	Sections bool
 }
 
 // A Service is one protocol on one node. Any goroutine may use it.

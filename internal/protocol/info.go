@@ -35,7 +35,7 @@ func (s *Session) Connection() broker.ConnectionInfo {
 		Protocol: s.service.spec.Protocol, ID: s.ID, Name: s.name, VHost: s.vhost.Name, User: s.user.UserName,
 		State: s.state(), Mechanism: s.user.Mechanism(), Login: s.user, TLS: s.TLS(),
 		ConnectedAt: s.Since, Heartbeat: s.Heartbeat, FrameMax: s.FrameMax, ChannelMax: s.ChannelMax,
-		Properties: s.Properties,
+		Properties: s.Properties, Container: s.Container,
 	}
 	info.PeerHost, info.PeerPort = transport.HostPort(s.Remote)
 	info.Host, info.Port = transport.HostPort(s.Local)
@@ -186,7 +186,7 @@ func (ch *Channel) info(peer broker.Peer) broker.ChannelInfo {
 		Confirm: ch.mode == confirming, Transactional: ch.mode == transactional,
 		Prefetch: d.prefetch, GlobalPrefetch: d.shared.limit,
 		Unacked: d.unacked.left, Unconfirmed: ch.Publisher.confirms.n,
-		UncommittedMessages: ch.uncommitted.publishes, UncommittedAcks: len(ch.uncommitted.settlements),
+		UncommittedMessages: ch.uncommitted.publishes, UncommittedAcks: ch.uncommittedSettlements(),
 	}
 	if ch.ended {
 		info.State = "closing"

@@ -24,7 +24,15 @@ func (s *Session) property(name string) string {
 }
 
 // Mechanisms returns the SASL mechanisms that this client may use, separated by spaces.
-func (s *Session) Mechanisms() string { return s.service.Users.Mechanisms(s.Peer()) }
+func (s *Session) Mechanisms() string { return s.service.Users.Mechanisms(s.peer()) }
+
+// peer describes the client for the login.
+func (s *Session) peer() auth.Peer {
+	p, spec := s.Peer(), &s.service.spec
+	p.Software = spec.ShortName + " " + s.Product() // without the version, so that an upgrade changes nothing
+	p.Anonymous = spec.Anonymous
+	return p
+}
 
 // Login logs the client in with a SASL mechanism. For PLAIN the response is "\x00user\x00password". Login waits for the
 // back ends and for the delay of a refusal. A refusal is an *auth.LoginError, of which the client may learn only the
@@ -46,8 +54,7 @@ func (s *Session) LoginInProcess(user *auth.Session) {
 // Authenticate checks credentials as Login does, with the counters and the event, but does not change the session's
 // user. It is for a client that logs in again: see auth.Session.Adopt and ReviewRights.
 func (s *Session) Authenticate(mechanism string, response []byte) (*auth.Session, error) {
-	software := s.service.spec.ShortName + " " + s.Product() // without the version, so that an upgrade changes nothing
-	user, err := s.Conn.Authenticate(s.service.Users, software, mechanism, response)
+	user, err := s.Conn.Authenticate(s.service.Users, s.peer(), mechanism, response)
 	s.service.Counters.CountLogin(err != nil)
 	s.emitLogin(mechanism, user, err)
 	return user, err
@@ -99,7 +106,7 @@ func (s *Session) open(name string) error {
 	if err := s.openAccount(v); err != nil {
 		return err
 	}
-	memory, buffers, err := b.ReserveConnection(s.user.UserName, s.Footprint(s.Properties.Footprint()))
+	memory, buffers, err := b.ReserveConnection(s.user.UserName, s.Footprint(s.Properties.Footprint()+len(s.Container)))
 	if err != nil {
 		return err
 	}

@@ -36,5 +36,11 @@ func (s *Session) HasMemory(bytes int64, effect string) bool {
 func (s *Session) ChargeMemory(bytes int64) {
 	s.Out.Lock()
 	defer s.Out.Unlock()
-	s.memory.Resize(s.memory.Bytes() + bytes)
+	s.ChargeMemoryLocked(bytes)
 }
+
+// ChargeMemoryLocked is ChargeMemory for any goroutine that has locked Out.
+func (s *Session) ChargeMemoryLocked(bytes int64) { s.memory.Resize(s.memory.Bytes() + bytes) }
+
+// OverBudget reports whether the user's budget has no room. Any goroutine may call it after Open.
+func (s *Session) OverBudget() bool { return s.memory.Account.Room() <= 0 }

@@ -22,9 +22,9 @@ type partitionedConsumer struct {
 }
 
 // ownPrefetch returns the prefetch that the partitions of c's queue share, which may have no limit. The result is nil
-// if c needs no acknowledgements, or its queue is not partitioned.
+// if c needs no acknowledgements or has a Credit, or if its queue is not partitioned.
 func (c *Consumer) ownPrefetch() *sharedPrefetch {
-	if c.partitioned == nil || c.inQueue.NoAck {
+	if c.partitioned == nil || c.inQueue.NoAck || c.credit != nil {
 		return nil
 	}
 	return &c.partitioned.prefetch

@@ -138,6 +138,13 @@ func (d *queueSession) Acquire(qc *queue.Consumer) bool {
 	s.Out.Lock()
 	defer s.Out.Unlock()
 	c := qc.Data.(*Consumer)
+	if c.credit != nil {
+		ok := !d.ch.closing() && d.credits.admits(c.credit)
+		if ok {
+			d.credits.reserve(c.credit, 1)
+		}
+		return ok
+	}
 	own := c.ownPrefetch()
 	switch {
 	case d.ch.closing(), own != nil && (c.partitioned.removed || !own.admits(qc.Queue())):
@@ -163,6 +170,10 @@ func (d *queueSession) Closing() bool {
 // Release implements queue.Session.
 func (d *queueSession) Release(qc *queue.Consumer, slots int) {
 	c, out := qc.Data.(*Consumer), &d.ch.session.Out
+	if c.credit != nil {
+		d.releaseCredit(c.credit, slots)
+		return
+	}
 	own := c.ownPrefetch()
 	var ownGrants []transport.Grant
 	out.Lock()

@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/quota"
 	"github.com/warrenmq/warren/queue"
@@ -31,6 +32,15 @@ func (s *Session) Compose(exchange, key string, p *amqp.Properties, body []byte)
 	return s.ownSender().Compose(exchange, key, p, body)
 }
 
+// Build is Compose for encoded parts, without allocating. fill must append exactly size bytes, the body. Build may
+// flush.
+func (s *Session) Build(address, header []byte, size int, fill func([]byte) []byte) *amqp.Message {
+	if s.ownSender().Full() {
+		s.Flush()
+	}
+	return s.sender.Build(address, header, size, fill)
+}
+
 // Admit counts the channel's next publish against the rates, as Publish would. After false the protocol must hold the
 // publish, as after ErrHold. Admit is for a large message whose body has not been read yet: if the body were read
 // first, each connection of a throttled user could hold a whole message. header and body are sizes in bytes.
@@ -48,7 +58,42 @@ func (p *Publisher) Admit(header, body int) bool {
 //
 // The error is ErrHold, or for the client. After an error the publish has no number and gets no confirm.
 func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
-	ch := p.ch
+	out := broker.Publishing{Message: m, Mandatory: mandatory}
+	_, err := p.publish(&out, p.ch.mode)
+	if s := p.ch.session; err == nil && s.sender.Full() {
+		s.Flush()
+	}
+	return err
+}
+
+// A Routing tells where a message has gone.
+type Routing struct {
+	Routed bool            // false if the message has no destination
+	Only   *exchange.Queue // the destination, if that is exactly one queue
+}
+
+func routingOf(out *broker.Publishing, routed bool) Routing {
+	if len(out.Queues) == 1 {
+		return Routing{routed, out.Queues[0]}
+	}
+	return Routing{Routed: routed}
+}
+
+// Transfer is Publish for a protocol whose client chooses for each message whether it wants a confirm. The channel must
+// have EnableConfirms, and only the confirmed messages get numbers. Transfer never flushes, so the confirm cannot come
+// before Transfer has returned.
+func (p *Publisher) Transfer(m *amqp.Message, mandatory, confirm bool) (Routing, error) {
+	out, mode := broker.Publishing{Message: m, Mandatory: mandatory}, plain
+	if confirm {
+		mode = confirming
+	}
+	routed, err := p.publish(&out, mode)
+	return routingOf(&out, routed), err
+}
+
+// begin counts a publish against the rates, and completes out. After false the protocol must hold the publish.
+func (p *Publisher) begin(out *broker.Publishing) bool {
+	ch, m := p.ch, out.Message
 	s := ch.session
 	if s.publishing != ch {
 		s.publishing = ch
@@ -57,40 +102,46 @@ func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
 	if s.meter != nil {
 		spent := !p.admitted && s.meter.TrySpend(1, int64(quota.PublishBytes(len(m.Header), m.Size)))
 		if !spent && !p.Admit(len(m.Header), m.Size) {
-			return ErrHold
+			return false
 		}
 	}
 	p.admitted = false
-	out := broker.Publishing{Message: m, Mandatory: mandatory, Back: (*queuePublisher)(p)}
+	out.Back = (*queuePublisher)(p)
 	if reply := ch.Deliveries.reply; reply != nil {
 		out.ReplyTo = reply.replyName
 	}
+	return true
+}
+
+// publish implements Publish and Transfer. routed is true also for a message that is refused.
+func (p *Publisher) publish(out *broker.Publishing, as mode) (routed bool, err error) {
+	if !p.begin(out) {
+		return false, ErrHold
+	}
+	s, m := p.ch.session, out.Message
 	sender := s.ownSender()
-	switch ch.mode {
+	switch as {
 	case transactional:
-		if err := sender.Route(&out); err != nil {
-			return p.notRouted(err, m, mandatory)
+		if err := sender.Route(out); err != nil {
+			return true, p.notRouted(err, m, out.Mandatory, as)
 		}
-		return ch.deferPublish(&out)
+		return true, p.ch.deferPublish(out)
 	case confirming:
 		out.From, out.Number = (*queuePublisher)(p), p.last+1
 		out.MayWait = p.pipeline.mayWait(out.Number, s.Seconds())
 	default:
 		out.MayWait = true
 	}
-	routed, err := sender.Publish(&out)
+	routed, err = sender.Publish(out)
 	if err != nil {
-		return p.notRouted(err, m, mandatory)
+		return true, p.notRouted(err, m, out.Mandatory, as)
 	}
-	p.count(&out, routed)
-	if ch.mode == confirming {
+	p.count(out, routed)
+	if as == confirming {
 		p.last++
 		p.entries = append(p.entries, uint32(len(out.Queues)))
 	}
-	if sender.Full() {
-		s.Flush()
-	}
-	return nil
+	return routed, nil
 }
 
 // notRouted returns the result of Publish for an error of the Sender. On a node that does not know the routes a publish
@@ -100,16 +151,16 @@ func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
 // A message with a sequence number waits for room instead. Its queues would not learn of a refusal. They close old
 // gaps, and would then confirm the repeated message as a duplicate. A transaction does not wait, because its own
 // messages may be filling the vhost. Its channel is closed, so no later message leaves a gap.
-func (p *Publisher) notRouted(err error, m *amqp.Message, mandatory bool) error {
+func (p *Publisher) notRouted(err error, m *amqp.Message, mandatory bool, as mode) error {
 	ch := p.ch
 	switch {
-	case err == broker.ErrVHostFull && m.Features&amqp.Sequenced != 0 && !ch.detached && ch.mode != transactional:
+	case err == broker.ErrVHostFull && m.Features&amqp.Sequenced != 0 && !ch.detached && as != transactional:
 		ch.session.awaitStorage()
 		return ErrHold
-	case err == broker.ErrVHostFull && ch.mode == plain:
+	case err == broker.ErrVHostFull && as == plain:
 		p.count(nil, true)
 		return nil
-	case err == broker.ErrVHostFull && ch.mode == confirming:
+	case err == broker.ErrVHostFull && as == confirming:
 	case err != broker.ErrRoutesUnknown:
 		return err
 	case ch.detached: // the connection would not wait for held publishes
@@ -117,9 +168,9 @@ func (p *Publisher) notRouted(err error, m *amqp.Message, mandatory bool) error 
 			return err
 		}
 		return p.Publish(m, mandatory) // waits again only if the node has lost its lease again
-	case ch.mode == plain || !ch.session.sender.Overdue(m):
+	case as == plain || !ch.session.sender.Overdue(m):
 		return ErrHold
-	case ch.mode == transactional:
+	case as == transactional:
 		return err
 	}
 	p.count(nil, true)

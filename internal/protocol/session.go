@@ -48,8 +48,9 @@ type Session struct {
 	service *Service
 	handler Handler
 
-	// The protocol sets these fields before Open, and Properties before Login. They are immutable after Open.
+	// The protocol sets these fields before Open, and Properties before Login if it can. They are immutable after Open.
 
+	Container  string        // the container id of AMQP 1.0
 	Properties amqp.Table    // sent by the client; "product" and "connection_name" have a meaning
 	Heartbeat  time.Duration // as negotiated; 0: none
 	FrameMax   int           // bytes; 0: no limit
@@ -224,6 +225,7 @@ func (s *Session) ownSender() *broker.Sender {
 func (s *Session) makeSender() {
 	s.sender = broker.NewSender(s.Access(), (*publishTap)(s))
 	s.sender.Stop, s.sender.Storage = s.ShuttingDown(), s.quotas.Storage()
+	s.sender.Sections = s.service.spec.Sections
 	// Any client may claim to be a link, and gains nothing by it.
 	s.sender.Forwards = s.Product() == amqp.LinkProduct
 }

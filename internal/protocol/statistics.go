@@ -143,7 +143,7 @@ func (s *Session) values() stats.Values {
 		}
 		unconfirmed += ch.Publisher.confirms.n
 		publishes += ch.uncommitted.publishes
-		settlements += len(ch.uncommitted.settlements)
+		settlements += ch.uncommittedSettlements()
 	}
 	v := total.values()
 	v[stats.Unconfirmed] = int64(unconfirmed)

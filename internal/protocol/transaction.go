@@ -42,12 +42,18 @@ func (ch *Channel) EnableTransactions() error {
 // Transactional reports whether EnableTransactions has succeeded.
 func (ch *Channel) Transactional() bool { return ch.mode == transactional }
 
-// deferPublish keeps a routed message for the commit. The message is borrowed, so it is copied.
+// deferPublish keeps a routed message for the commit of the channel's transaction.
+func (ch *Channel) deferPublish(p *broker.Publishing) error {
+	err := ch.tx.keep(ch.session, p)
+	ch.countUncommitted()
+	return err
+}
+
+// keep keeps a routed message for the commit. The message is borrowed, so it is copied.
 //
 // A transaction may grow while it is smaller than budget.Alpha times the user's room. So one large transaction leaves
 // room for the user's other channels, and the first message may have any size.
-func (ch *Channel) deferPublish(p *broker.Publishing) error {
-	s, t := ch.session, ch.tx
+func (t *transaction) keep(s *Session, p *broker.Publishing) error {
 	bytes := int64(publishOverhead + p.Message.Footprint() + eventOverhead*len(p.Queues))
 	if account := s.memory.Account; t.reserved >= budget.Alpha*account.Room() {
 		account.Report("a transaction is rolled back, and its channel is closed")
@@ -64,7 +70,6 @@ func (ch *Channel) deferPublish(p *broker.Publishing) error {
 	buf, room := t.arena.Take(p.Message.Footprint(), nil)
 	kept.Message, kept.Queues = p.Message.CopyTo(buf, room), slices.Clone(p.Queues)
 	t.publishes = append(t.publishes, kept)
-	ch.countUncommitted()
 	return nil
 }
 
@@ -87,10 +92,14 @@ func (ch *Channel) countUncommitted() {
 	out.Unlock()
 }
 
-// dropTransaction releases the messages and empties the transaction.
-func (ch *Channel) dropTransaction() {
-	t := ch.tx
-	ch.session.ChargeMemory(-t.reserved)
+// uncommittedSettlements returns the number of the channel's settlements in transactions. Out is locked.
+func (ch *Channel) uncommittedSettlements() int {
+	return len(ch.uncommitted.settlements) + ch.uncommitted.atomicSettlements
+}
+
+// drop releases the messages and empties the transaction.
+func (t *transaction) drop(s *Session) {
+	s.ChargeMemory(-t.reserved)
 	t.storage.Release()
 	for _, p := range t.publishes {
 		p.Message.Release(1)
@@ -101,7 +110,7 @@ func (ch *Channel) dropTransaction() {
 
 // nextTransaction ends the transaction and begins the next one.
 func (ch *Channel) nextTransaction() {
-	ch.dropTransaction()
+	ch.tx.drop(ch.session)
 	ch.countUncommitted()
 }
 

@@ -13,6 +13,8 @@ type unacked struct {
 	head int
 	n    int
 	left int // unsettled entries; those settled out of order stay until they reach the head or space is needed
+
+	skipped int // settled entries that takeRange has passed since the last compaction
 }
 
 type unackedDelivery struct {
@@ -21,7 +23,7 @@ type unackedDelivery struct {
 	tag    uint64
 	at     uint32 // Unix seconds when it was delivered
 
-	exempt   bool   // from the shared prefetch: it was delivered by Get or by a stream
+	exempt   bool   // from the shared prefetch: it was delivered by Get, by a stream or for a Credit
 	consumer uint8  // Consumer.number; 0: it was delivered by Get
 	timeout  uint16 // see Consumer
 }
@@ -76,7 +78,7 @@ func (u *unacked) compact() {
 			n++
 		}
 	}
-	u.n = n
+	u.n, u.skipped = n, 0
 }
 
 // putBack restores the deliveries whose settlements a rollback undoes. list must be sorted by tag.
@@ -122,6 +124,32 @@ func (u *unacked) take(tag uint64, multiple bool, f func(d *unackedDelivery)) bo
 			u.left--
 		}
 	}
+	u.trim()
+	return true
+}
+
+// takeRange calls f with each delivery whose tag is from first to last, and removes the delivery if f returns true.
+func (u *unacked) takeRange(first, last uint64, f func(d *unackedDelivery) bool) {
+	i := 0
+	if u.n > 0 && u.at(0).tag < first {
+		i = sort.Search(u.n, func(i int) bool { return u.at(i).tag >= first })
+	}
+	for ; i < u.n && u.at(i).tag <= last; i++ {
+		if d := u.at(i); d.queue == nil {
+			u.skipped++
+		} else if f(d) {
+			d.queue = nil
+			u.left--
+		}
+	}
+	if u.skipped > u.n { // a client may repeat a long range any number of times
+		u.compact()
+	}
+	u.trim()
+}
+
+// trim drops the settled entries at the head.
+func (u *unacked) trim() {
 	for u.n > 0 && u.at(0).queue == nil {
 		u.head = (u.head + 1) & (len(u.ring) - 1)
 		u.n--
@@ -129,5 +157,4 @@ func (u *unacked) take(tag uint64, multiple bool, f func(d *unackedDelivery)) bo
 	if u.n == 0 && len(u.ring) > 1024 {
 		u.ring, u.head = nil, 0
 	}
-	return true
 }

@@ -48,6 +48,8 @@ type Conn struct {
 	pending *preauth.Conn // limits the socket until EndHandshake; nil after it, and for a socket without limits
 	waited  time.Duration // for the node, during the handshake
 
+	silenceMax time.Duration // see SetSilenceMax; the sweeper reads it once there is a heartbeat
+
 	// atomics
 	readBytes        atomic.Int64
 	reads            atomic.Int64

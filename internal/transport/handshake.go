@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"net"
@@ -45,13 +46,13 @@ func (c *Conn) begin() error {
 }
 
 // Authenticate is auth.Store.Login for this client. The time that back ends take does not count against
-// HandshakeTimeout. Authenticate also waits for the Delay of a refusal. software is for auth.Peer.
-func (c *Conn) Authenticate(users *auth.Store, software, mechanism string, response []byte) (*auth.Session, error) {
+// HandshakeTimeout. Authenticate also waits for the Delay of a refusal. peer is from Peer.
+func (c *Conn) Authenticate(
+	users *auth.Store, peer auth.Peer, mechanism string, response []byte,
+) (*auth.Session, error) {
 	socket.WakeMonitor() // verifying a token takes a while
 	began := time.Now()
 	c.SetBusy(true)
-	peer := c.Peer()
-	peer.Software = software
 	peer.Wait = func(d time.Duration) bool { return c.delay(preauth.Admission, d) }
 	user, err := users.Login(mechanism, response, peer)
 	c.SetBusy(false)
@@ -114,12 +115,22 @@ func (c *Conn) EndHandshake(heartbeat time.Duration, beat string) {
 	c.pending.Release()
 	c.established, c.pending = true, nil
 	c.Out.heartbeat = beat // the sweeper reads it once there is a heartbeat
+	if c.silenceMax == 0 {
+		c.silenceMax = 2 * heartbeat
+	}
 	c.heartbeat.Store(int64(heartbeat))
 	c.interrupts.Lock()
 	defer c.interrupts.Unlock()
 	if len(c.interrupts.list) == 0 {
 		c.nc.SetReadDeadline(time.Time{})
 	}
+}
+
+// SetSilenceMax replaces the time without input after which EndHandshake has the client disconnected. It is for a
+// protocol in which each peer chooses its own timeout. 0 means no limit. Call it before EndHandshake.
+func (c *Conn) SetSilenceMax(d time.Duration) {
+	const century = 100 * 365 * 24 * time.Hour
+	c.silenceMax = cmp.Or(d, century)
 }
 
 // Established reports whether EndHandshake was called.

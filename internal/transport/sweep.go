@@ -67,7 +67,7 @@ func (c *Conn) heartbeatDue(lastWrote time.Time) time.Duration {
 		return never
 	}
 	s := c.server
-	missed := time.Duration(c.aliveAt.Load()+s.suspended.Load()) + 2*heartbeat
+	missed := time.Duration(c.aliveAt.Load()+s.suspended.Load()) + c.silenceMax
 	return min(missed, lastWrote.Add(heartbeatAfter(heartbeat)).Sub(s.began))
 }
 
@@ -100,7 +100,7 @@ func (c *Conn) checkSocket(now time.Time) bool {
 	case c.reader.Load() == busy, // the reader is busy, so the client's input may be waiting in the socket
 		alive > at+SweepEvery: // input arrived after a suspension that only this sweep has noticed
 		c.aliveAt.Store(int64(at))
-	case at-alive >= 2*heartbeat:
+	case at-alive >= c.silenceMax:
 		c.missedHeartbeats.Store(true)
 		c.abort()
 		return false

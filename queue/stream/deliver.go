@@ -259,13 +259,18 @@ func (st *Stream) deliverMessages(c *cachedChunk, r *reader, sc *scratch, out *q
 					return false
 				}
 			}
+			if r.c.Credited && !r.c.Session.Acquire(r.c) {
+				return false
+			}
 			m, from := &sc.messages[len(sc.batch)], len(sc.headers)
 			sc.headers = amqp.AppendHeaderWith(sc.headers, e.Header, queue.OffsetHeader, int64(offset))
 			m.View(buf, e.Address, sc.headers[from:], e.Body)
 			h := st.readers.handleFor(r, offset)
 			sc.batch = append(sc.batch, queue.Delivery{Message: m, Handle: h, Queue: st.host.Queue()})
 			sc.room -= m.Footprint() + queue.DeliveryOverhead
-			r.credit--
+			if !r.c.NoAck {
+				r.credit--
+			}
 		}
 		r.at, r.passed, r.offset = len(data)-len(rest), r.passed+1, max(r.offset, offset+1)
 	}

@@ -123,7 +123,7 @@ func (st *Stream) newReader(c *queue.Consumer) (r *reader, start queue.Start, er
 	case err != nil:
 	case c.Prefetch == 0:
 		err = amqp.Errorf(amqp.PreconditionFailed, "consumer prefetch count is not set for '%s'", st.host.Config())
-	case c.NoAck:
+	case c.NoAck && !c.Credited:
 		err = st.host.ErrUnsupported("automatic acknowledgement")
 	}
 	return r, start, err

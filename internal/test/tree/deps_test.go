@@ -25,8 +25,8 @@ $leaves: amqp selector queue/rpc internal/store internal/config internal/stats i
     internal/backup/wire internal/versions internal/cmdline internal/quota
 $parts: exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/logging
     internal/scrub
-$edges: internal/protocol internal/protocol/amqp091 internal/protocol/rabbitstream internal/metrics
-    internal/metrics/health internal/mgmt federation shovel
+$edges: internal/protocol internal/protocol/amqp091 internal/protocol/amqp1 internal/protocol/rabbitstream
+    internal/metrics internal/metrics/health internal/mgmt federation shovel
 
 warrentest: internal/ephemeral
 internal/ephemeral: internal/node internal/config internal/logging
@@ -47,6 +47,7 @@ internal/protocol: amqp exchange queue internal/auth internal/broker internal/bu
 $protocol: amqp exchange queue internal/auth internal/broker internal/logging internal/protocol internal/socket
     internal/transport
 internal/protocol/amqp091: $protocol
+internal/protocol/amqp1: $protocol amqp/amqp10 selector internal/versions
 internal/protocol/rabbitstream: $protocol
     internal/protocol/rabbitstream/wire queue/stream queue/stream/chunk
 internal/protocol/rabbitstream/wire: amqp queue/stream/chunk

@@ -1,0 +1,106 @@
+package amqp1
+
+import (
+	"bytes"
+	"log/slog"
+	"slices"
+)
+
+// During an alarm, over a rate, and while the node does not know the routes, the client's publishes are held in their
+// order, and its senders get no new credit. Everything else goes on: settlements, requests to the management node, and
+// the discharge of a transaction that has no held message.
+
+// held is the state of a connection whose publishes wait. The reader owns it.
+type held struct {
+	deliveries []delivery
+	creditDue  bool   // a link has been denied the renewal of its credit
+	then       func() // ends a session or the connection when the deliveries are gone. No frame is handled meanwhile
+}
+
+// heldOverhead is the approximate memory of a held delivery without its payload, in bytes.
+const heldOverhead = 96
+
+// hold appends a copy of a delivery to the held deliveries.
+func (c *conn) hold(d *delivery) {
+	kept := *d
+	kept.payload = bytes.Clone(d.payload)
+	c.held.deliveries = append(c.held.deliveries, kept)
+	c.ChargeHeld(heldOverhead + len(kept.payload))
+}
+
+// holds reports whether a message of the transaction is held.
+func (c *conn) holds(transaction uint64) bool {
+	return slices.ContainsFunc(c.held.deliveries, func(d delivery) bool { return d.transaction == transaction })
+}
+
+// AlarmsChanged implements protocol.Handler. The end of a pause for a rate calls it too.
+func (c *conn) AlarmsChanged(reason string) {
+	h := &c.held
+	for len(h.deliveries) > 0 {
+		// The delivery leaves the list first: a discharge asks whether the list has messages of its transaction.
+		all := h.deliveries
+		d := all[0]
+		all[0], h.deliveries = delivery{}, all[1:]
+		if !c.tryTake(&d) {
+			all[0], h.deliveries = d, all // nothing has happened
+			break
+		}
+		c.ChargeHeld(-heldOverhead - len(d.payload))
+	}
+	if then := h.then; then != nil && (len(h.deliveries) == 0 || reason != "") {
+		h.then = nil
+		then()
+	}
+	if len(h.deliveries) == 0 && reason == "" {
+		h.deliveries = nil
+		c.grantDue()
+	}
+}
+
+// grantDue renews the credit that has been denied.
+func (c *conn) grantDue() {
+	if !c.held.creditDue {
+		return
+	}
+	c.held.creditDue = false
+	for _, s := range c.sessions {
+		for _, l := range s.links {
+			if l.in != nil && l.in.limit-l.in.count <= senderCredit/2 {
+				l.grant()
+			}
+		}
+	}
+}
+
+// afterHeld calls end when the held deliveries are published. A client that sends settled messages and leaves would
+// lose them otherwise. An alarm may last for hours, so end does not wait for that.
+func (c *conn) afterHeld(end func()) {
+	if len(c.held.deliveries) == 0 || c.Blocked() != "" {
+		end()
+	} else {
+		c.held.then = end
+	}
+}
+
+// ReadPaused implements protocol.Handler.
+func (c *conn) ReadPaused() bool { return c.Session.ReadPaused() || c.held.then != nil }
+
+// dropHeld drops the held deliveries of a session that ends; of all sessions if s is nil.
+func (c *conn) dropHeld(s *session) {
+	settled := 0
+	c.held.deliveries = slices.DeleteFunc(c.held.deliveries, func(d delivery) bool {
+		if s != nil && d.link.session != s {
+			return false
+		}
+		if d.settled && d.transaction == 0 {
+			settled++
+		}
+		c.doom(d.transaction, faultf(illegalState, "a session has ended while its messages were held"))
+		c.ChargeHeld(-heldOverhead - len(d.payload))
+		return true
+	})
+	const text = "settled publishes are dropped: their session has ended while they were held by an alarm or a quota"
+	if settled > 0 && c.ShouldLog(text) {
+		c.Log(slog.LevelWarn, text, "messages", settled)
+	}
+}

@@ -1,0 +1,160 @@
+package amqp1
+
+import (
+	"bytes"
+	"strings"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/amqp/amqp10"
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/protocol"
+)
+
+// dynamicPrefix begins the names of the queues of dynamic termini, and the routing keys of temporary topics.
+const dynamicPrefix = "amq.dyn-"
+
+// openIncoming is link.open for a client that sends.
+func (l *link) openIncoming(p, answer *amqp10.Attach) error {
+	c := l.session.conn
+	count := p.InitialDeliveryCount.Or(0)
+	l.in = &incoming{count: count, limit: count}
+	answer.Source, answer.MaxMessageSize = p.Source, uint64(c.srv.service.MaxMessageSize)
+	if p.Target.Type() == amqp10.TypeCoordinator {
+		l.in.node, answer.Target = coordinatorNode, amqp10.Encode(&coordinator)
+		return nil
+	}
+	var target amqp10.Target
+	if p.Target != nil {
+		if _, err := target.Decode(p.Target); err != nil {
+			return faultf(invalidField, "%v", err)
+		}
+	}
+	d := destinationOf(target.Capabilities)
+	if target.Dynamic {
+		var err error
+		target.Address, err = l.createDynamic(d)
+		if err != nil {
+			return err
+		}
+	}
+	l.address, answer.Target = target.Address, amqp10.Encode(&target)
+	switch target.Address {
+	case "":
+		l.in.node = relayNode
+		return nil
+	case managementAddress:
+		l.in.node, answer.Properties = managementNode, paired
+		return nil
+	}
+	a, err := parseAddress(nil, []byte(target.Address), d)
+	l.in.address = a
+	if err != nil || target.Dynamic { // JMS creates a temporary destination by a link on which it never sends
+		return err
+	}
+	return c.checkTarget(&a)
+}
+
+// checkTarget returns an error unless the user may publish to an address, and its queue or exchange exists.
+func (c *conn) checkTarget(a *address) error {
+	access := c.Access()
+	name, key := a.split()
+	if err := access.MayWrite(auth.Exchange, string(name)); err != nil {
+		return err
+	}
+	x, err := access.VHost.Exchange(string(name))
+	switch {
+	case err != nil:
+		return err
+	case a.kind == exchangeSubject:
+		return access.MayPublishTo(x)
+	}
+	if err := access.MayPublish(x, key); err != nil {
+		return err
+	}
+	if a.kind == existingQueue && !c.hasQueue(key) && !c.srv.service.Broker.HasReplier(string(key)) {
+		return faultf(notFound, "no queue '%s' in vhost '%s'", key, c.VHost())
+	}
+	return c.prepareTarget(a)
+}
+
+// prepareTarget is the part of checkTarget that is repeated for each message. It declares a queue that is declared on
+// use, and fails for a temporary topic that is gone.
+func (c *conn) prepareTarget(a *address) error {
+	if a.kind == anyQueue {
+		if _, name := a.split(); !c.hasQueue(name) && !isReply(name) {
+			if err := c.Access().MayWrite(auth.Exchange, ""); err != nil {
+				return err
+			}
+			return c.declareOnUse(string(name), a.jms)
+		}
+	} else if a.jms && a.kind == exchangeKey {
+		return c.checkTemporaryTopic(a)
+	}
+	return nil
+}
+
+// hasQueue reports whether the vhost has a queue with that name or alias.
+func (c *conn) hasQueue(name []byte) bool {
+	_, ok := c.Access().VHost.Table().Resolve(view(name))
+	return ok
+}
+
+// isReply reports whether the name of a queue is that of a client which waits for direct replies.
+func isReply(name []byte) bool { return strings.HasPrefix(view(name), broker.ReplyQueue+".") }
+
+// checkTemporaryTopic returns an error if a is a temporary topic that does not exist any more.
+func (c *conn) checkTemporaryTopic(a *address) error {
+	if _, key := a.split(); bytes.HasPrefix(key, []byte(dynamicPrefix)) && !c.hasQueue(key) {
+		return faultf(notFound, "no temporary topic '%s' in vhost '%s'", key, c.VHost())
+	}
+	return nil
+}
+
+// jmsArguments give a queue the priorities and the message groups of JMS.
+var jmsArguments = amqp.Table{{Name: "x-message-group", Value: true}, {Name: "x-max-priority", Value: int32(9)}}
+
+// declareOnUse declares a durable queue that a client uses and has not found.
+func (c *conn) declareOnUse(name string, jms bool) error {
+	if broker.IsReservedName(name) || broker.StripName(name) != name {
+		return faultf(notFound, "no queue '%s' in vhost '%s'", name, c.VHost())
+	}
+	spec := broker.QueueSpec{Name: name, Durable: true}
+	if jms {
+		spec.Args = jmsArguments
+	}
+	for {
+		_, _, err := c.DeclareQueue(spec)
+		switch {
+		case err == nil || c.hasQueue([]byte(name)): // another client may have been first, with other arguments
+			return nil
+		case !hasCode(err, amqp.PreconditionFailed) || len(spec.Args) == 0:
+			return err
+		}
+		spec.Args = spec.Args[:len(spec.Args)-1] // the vhost's default type of queues may lack the feature
+	}
+}
+
+// createDynamic creates the node of a dynamic terminus, which lives as long as the link, and returns its address. A
+// temporary topic is a routing key, and an exclusive queue of that name tells all nodes that the topic exists.
+func (l *link) createDynamic(d destination) (address string, err error) {
+	name := broker.GeneratedName(dynamicPrefix)
+	spec := broker.QueueSpec{Name: name, Exclusive: true, Generated: true}
+	address = queueAddress(name)
+	if d.isTopic() {
+		spec, address = protocol.ClaimSpec(name), "/exchanges/"+topicExchange+"/"+name
+	}
+	return address, l.declareTemporary(spec)
+}
+
+// declareTemporary declares an exclusive queue that is deleted with the link.
+func (l *link) declareTemporary(spec broker.QueueSpec) error {
+	_, _, err := l.session.conn.DeclareQueue(spec)
+	if err == nil {
+		l.temporary = spec.Name
+	}
+	return err
+}
+
+// deleteTemporary deletes the queue of a link. If that fails, the queue is deleted with the connection.
+func (c *conn) deleteTemporary(name string) { c.DeleteQueue(name, false, false) }
