@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/budget"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/internal/workers"
 )
 
@@ -21,6 +22,8 @@ type Resources interface {
 	// Blocked reports whether there is an alarm, and LowOnDisk whether there is one for the disk.
 	Blocked() bool
 	LowOnDisk() bool
+	// Allows reports whether the cluster version includes f.
+	Allows(f versions.Feature) bool
 }
 
 // NewNodeBudget returns a budget of which nothing is used.
@@ -127,6 +130,9 @@ func (a *Account) Blocked() bool { return a != nil && a.node.resources.Blocked()
 
 // LowOnDisk reports whether the node has a disk alarm.
 func (a *Account) LowOnDisk() bool { return a != nil && a.node.resources.LowOnDisk() }
+
+// allows reports whether the queues may store and send the formats of f.
+func (a *Account) allows(f versions.Feature) bool { return a == nil || a.node.resources.Allows(f) }
 
 // Report reports a Shortage in a queue.
 func (a *Account) Report(cfg *Config, s Shortage) {

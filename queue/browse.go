@@ -35,8 +35,18 @@ type Found struct {
 	Place       Place
 	Redelivered bool
 	Deliveries  uint32 // times that it was requeued
+	Failures    uint32 // as in Delivery
 
 	expires int64
+	count   deliveryCount
+}
+
+// found returns the Found for an item, which takes over a reference of the caller.
+func (it *item) found() Found {
+	return Found{
+		Message: it.msg, Place: Place{it.level, it.seq}, Redelivered: it.redeliver, Deliveries: it.deliveries.total(),
+		Failures: it.deliveries.failures(), expires: it.expires, count: it.deliveries,
+	}
 }
 
 // At returns the place of the ready message that has n others before it; ok is false if there are not that many. last
@@ -162,7 +172,7 @@ func (s *state) browse(from *Place, last uint64, n, maxBytes int) (list []Found,
 				it.msg.Retain(1)
 				maxBytes -= it.msg.Footprint()
 			}
-			list = append(list, Found{it.msg, Place{it.level, it.seq}, it.redeliver, it.deliveries, it.expires})
+			list = append(list, it.found())
 			return len(list) < n && maxBytes > 0 && len(evicted) < fetchMax
 		})
 		if evicted != nil {
@@ -197,7 +207,11 @@ func (ls *logState) browse(level uint8, c *cold, first, last uint64, maxBytes in
 				}
 				continue
 			}
-			g.list = append(g.list, Found{m, Place{level, rec.Seq}, ls.wasDelivered(rec), rec.Deliveries, rec.Expires})
+			it := item{
+				msg: m, seq: rec.Seq, expires: rec.Expires, deliveries: deliveryCount(rec.Deliveries),
+				redeliver: ls.wasDelivered(rec), level: level,
+			}
+			g.list = append(g.list, it.found())
 		}
 		store.Recycle(list)
 		read <- g

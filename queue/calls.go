@@ -44,7 +44,12 @@ type response struct {
 	value  uint64 // Query
 	amount int    // Purge, Delete: number of dropped messages
 	stats  *Stats // Stats, Touch: only from another node
+
+	failures uint32 // Get: see rpc.Failures
 }
+
+// forgetParts drops the RPC messages that have preceded the answer, because the call is repeated.
+func (r *response) forgetParts() { r.failures = 0 }
 
 // run calls the function and ends the call.
 func (c *call) run(now int64) {

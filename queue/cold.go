@@ -196,7 +196,7 @@ func (s *state) markDelivered(it *item) {
 	case (s.selecting() || s.logState.levels != nil && s.ready.below(int(it.level)) >= 0) &&
 		!s.disk.committed && s.set.DeliveryLimit < 0:
 		if it.deliveries == 0 {
-			s.setDeliveries(it, 1)
+			s.setDeliveries(it, s.countAfter(it, returned)) // the delivery may yet be released
 		}
 	default:
 		s.logState.delivered = max(s.logState.delivered, it.seq)
@@ -548,7 +548,7 @@ func (s *state) loseCold(c *cold, seq uint64) {
 // itemOf fills an item from a record that was read. If the record is damaged, ok is false, and the caller must settle
 // the message.
 func (s *state) itemOf(rec *store.Message, it *item) (ok bool) {
-	it.seq, it.expires, it.deliveries, it.logged = rec.Seq, rec.Expires, rec.Deliveries, true
+	it.seq, it.expires, it.deliveries, it.logged = rec.Seq, rec.Expires, deliveryCount(rec.Deliveries), true
 	it.level = s.ready.level(rec.Priority)
 	if v := s.logState.levels; v != nil { // a damaged file may have hidden the priority from rebuildLevels
 		if level, ok := v.Find(rec.Seq); ok {

@@ -13,7 +13,7 @@ type item struct {
 	msg        *amqp.Message // holds one reference; nil while the message is evicted
 	seq        uint64        // order of arrival
 	expires    int64         // Unix milliseconds; 0: never
-	deliveries uint32        // how often it was delivered and requeued
+	deliveries deliveryCount // how often it was delivered and requeued
 	redeliver  bool
 	logged     bool  // it is in the log
 	level      uint8 // effective priority

@@ -19,8 +19,8 @@ type Log interface {
 
 	Message(m *store.Message)
 	Settle(from, to uint64)
-	// SetDeliveries sets how often a message was requeued. While a client has the message the count may be one higher,
-	// see state.countAttempt.
+	// SetDeliveries sets how often a message was requeued, as a deliveryCount. While a client has the message the count
+	// may be one higher, see state.countAttempt.
 	SetDeliveries(seq uint64, deliveries uint32)
 	// Delivered records that messages up to upTo have been delivered to a client.
 	Delivered(upTo uint64)

@@ -144,7 +144,7 @@ func (l ManagedLog) Settle(from, to uint64) {
 
 // SetDeliveries stores a count with the message seq. Its meaning is up to the engine.
 func (l ManagedLog) SetDeliveries(seq uint64, n uint32) {
-	l.q.state.setDeliveries(&item{seq: seq, logged: true}, n)
+	l.q.state.setDeliveries(&item{seq: seq, logged: true}, deliveryCount(n))
 }
 
 // Sync calls done, on any goroutine, when no crash can undo the settlements so far. It is for Engine.Purge.

@@ -106,6 +106,7 @@ type modelMessage struct {
 	expires    int64
 	persistent bool
 	deliveries int
+	failures   uint32
 	redeliver  bool
 	again      int64 // when it will be ready again
 	back       int   // the operation in which it was
@@ -488,7 +489,8 @@ func (m *model) reserve() {
 	want := m.sorted(m.ready)
 	for i := range found {
 		n, _ := strconv.Atoi(string(found[i].Message.RoutingKey()))
-		if msg := m.messages[n]; i >= len(want) || want[i] != msg || found[i].Redelivered != msg.redeliver {
+		if msg := m.messages[n]; i >= len(want) || want[i] != msg || found[i].Redelivered != msg.redeliver ||
+			found[i].Failures != msg.failures {
 			m.errorf("message %d (%+v) is the %dth", n, msg, i)
 		}
 		if m.pick(3) == 0 {
@@ -540,6 +542,9 @@ func (m *model) settled(msg *modelMessage, v Verdict) {
 		msg.where = dying
 	case failed, returned:
 		msg.deliveries++
+		if v == failed {
+			msg.failures++
+		}
 		msg.redeliver = true
 		if m.set.DeliveryLimit >= 0 && int64(msg.deliveries) > m.set.DeliveryLimit {
 			msg.where = dying
@@ -862,6 +867,9 @@ func (m *model) delivered(s *modelSession, c *Consumer, d Delivery, noAck bool) 
 	}
 	if body := d.Message.AppendBody(nil); bytes.Count(body, []byte{'x'}) != msg.size {
 		m.errorf("the body of message %d is damaged", n)
+	}
+	if d.Failures != msg.failures {
+		m.errorf("message %d is delivered with %d failures, want %d", n, d.Failures, msg.failures)
 	}
 	m.counted(d.Message, msg)
 	m.ready = slices.Delete(m.ready, i, i+1)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
@@ -560,7 +561,7 @@ func (p *Peer) Deliver(c *Consumer, batch []Delivery) {
 			if !c.NoAck {
 				n.Number = d.Handle.number()
 			}
-			n.Flags = rpc.Redelivered.If(d.Redelivered)
+			n.Flags, n.Amount = rpc.Redelivered.If(d.Redelivered), p.failures(d)
 			c.remote.moved += charge(d.Message)
 			w.outgoing = append(w.outgoing, n)
 		}
@@ -577,7 +578,18 @@ func (p *Peer) Got(d Delivery, noAck bool, ready int) {
 	if !noAck {
 		delivery = d.Handle.number()
 	}
+	if n := p.failures(&d); n > 0 {
+		p.Send(rpc.Message{Kind: rpc.Failures, Number: p.getting, Amount: n})
+	}
 	p.Send(rpc.NewGot(p.getting, d.Message, delivery, ready, rpc.Redelivered.If(d.Redelivered)))
+}
+
+// failures returns the failures of d for an RPC message; 0 if the other node may not know the field.
+func (p *Peer) failures(d *Delivery) uint64 {
+	if d.Failures == 0 || !accountOf(p.q.owner).allows(versions.AMQP10) {
+		return 0
+	}
+	return uint64(d.Failures)
 }
 
 // Room implements Session.

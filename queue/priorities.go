@@ -307,8 +307,8 @@ func (b *levelRebuild) addEvicted(seqs []uint64) {
 	if len(seqs) == 0 {
 		return
 	}
-	ls, deliveries := b.logState, map[uint64]uint32{}
-	ls.log.(ListedLog).Deliveries(func(seq uint64, n uint32) { deliveries[seq] = n })
+	ls, deliveries := b.logState, map[uint64]deliveryCount{}
+	ls.log.(ListedLog).Deliveries(func(seq uint64, n uint32) { deliveries[seq] = deliveryCount(n) })
 	for _, seq := range seqs {
 		it := item{
 			seq: seq, expires: b.index.expires[seq], deliveries: deliveries[seq], logged: true, level: b.levelOf(seq),

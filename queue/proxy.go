@@ -291,6 +291,10 @@ func (px *Proxy) receive(now int64, messages []rpc.Message, out *Effects) {
 		case rpc.Got, rpc.Answer:
 			px.flushDeliveries(out)
 			px.answered(now, n)
+		case rpc.Failures:
+			if i := px.findCall(n.Number); i >= 0 {
+				px.calls[i].request.failures = uint32(n.Amount)
+			}
 		case rpc.Active:
 			px.activate(n.Consumer)
 		case rpc.Paused:

@@ -207,7 +207,7 @@ func (px *Proxy) deliver(n *rpc.Message, out *Effects) {
 	}
 	f := c.remote
 	f.moved += charge(n.Message)
-	d := Delivery{Message: n.Message, Queue: px.q, Redelivered: n.Has(rpc.Redelivered)}
+	d := Delivery{Message: n.Message, Queue: px.q, Failures: uint32(n.Amount), Redelivered: n.Has(rpc.Redelivered)}
 	if !c.NoAck {
 		switch {
 		case f.refused:
@@ -313,6 +313,7 @@ func (px *Proxy) call(now int64, c *call) {
 
 // sendRequest sends a request to the other node.
 func (px *Proxy) sendRequest(w *request) {
+	w.forgetParts()
 	if w.kind == rpc.Consume {
 		px.begin(w.consumer, w.number)
 		return
@@ -327,10 +328,15 @@ func (px *Proxy) sendRequest(w *request) {
 	px.Send(n)
 }
 
+// findCall returns the index of an unanswered call; -1 if there is none.
+func (px *Proxy) findCall(number uint64) int {
+	return slices.IndexFunc(px.calls, func(c *call) bool { return c.request.number == number })
+}
+
 // answered ends a call.
 func (px *Proxy) answered(now int64, n *rpc.Message) {
 	s := &px.q.state
-	i := slices.IndexFunc(px.calls, func(c *call) bool { return c.request.number == n.Number })
+	i := px.findCall(n.Number)
 	if i < 0 {
 		return
 	}
@@ -348,7 +354,7 @@ func (px *Proxy) answered(now int64, n *rpc.Message) {
 		w.started()
 		px.replenish(w.consumer) // its session may have resumed the queue while the answer was on its way
 	case w.kind == rpc.Get && n.Kind == rpc.Got:
-		d := Delivery{Message: n.Message, Queue: px.q, Redelivered: n.Has(rpc.Redelivered)}
+		d := Delivery{Message: n.Message, Queue: px.q, Failures: w.failures, Redelivered: n.Has(rpc.Redelivered)}
 		delivery, ready := n.Got()
 		noAck := w.flags&rpc.NoAck != 0
 		if !noAck {

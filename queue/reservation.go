@@ -87,7 +87,7 @@ func (s *state) reserveIn(level uint8, list []Found, reservations []Reservation,
 		}
 		f.Message.Retain(1)
 		it := item{
-			msg: f.Message, seq: seq, expires: f.expires, deliveries: f.Deliveries, redeliver: f.Redelivered,
+			msg: f.Message, seq: seq, expires: f.expires, deliveries: f.count, redeliver: f.Redelivered,
 			logged: true, level: level,
 		}
 		c.count(&it, -1)

@@ -73,6 +73,6 @@ func (s *state) pausesSubscription() bool { return s.steps.exhausted() && s.set.
 // selectable returns what a consumer's selector sees of the item.
 func (it *item) selectable() *selector.Message {
 	return &selector.Message{
-		Address: it.msg.Address, Header: it.msg.Header, Redelivered: it.redeliver, Deliveries: it.deliveries,
+		Address: it.msg.Address, Header: it.msg.Header, Redelivered: it.redeliver, Deliveries: it.deliveries.total(),
 	}
 }

@@ -109,9 +109,13 @@ func (h Handle) Generation() uint32 { return h.gen }
 
 // A Delivery is a message on its way to a consumer.
 type Delivery struct {
-	Message     *amqp.Message
-	Handle      Handle // to settle it; meaningless if it needs no acknowledgement
-	Queue       *Queue
+	Message *amqp.Message
+	Handle  Handle // to settle it; meaningless if it needs no acknowledgement
+	Queue   *Queue
+	// Failures counts the earlier deliveries that have failed: the delivery-count of AMQP 1.0. A delivery fails by
+	// Reject with requeue and by Queue.Leave, but not by Return, Queue.Recover or a release. Failures is 0 in a stream,
+	// and means nothing until the cluster version includes versions.AMQP10.
+	Failures    uint32
 	Redelivered bool
 
 	release bool // the queue releases Message after passing it to the session

@@ -43,7 +43,7 @@ func (s *state) settle(now int64, h Handle, v Verdict, out *Effects) {
 	case rejected:
 		s.dropInTurn(d.item, d.key, Rejected, out)
 	case failed, returned:
-		if s.overDeliveryLimit(d.deliveries + 1) {
+		if s.overDeliveryLimit(d.deliveries.total() + 1) {
 			s.dropInTurn(d.item, d.key, DeliveryLimits, out)
 			break
 		}
@@ -82,14 +82,14 @@ func (s *state) overDeliveryLimit(n uint32) bool {
 // recoveredOverLimit reports whether a recovered message has exceeded the delivery limit. That happens if a node failed
 // during the last attempt, and so could not drop the message.
 func (s *state) recoveredOverLimit(it *item) bool {
-	return s.overDeliveryLimit(it.deliveries) && it.logged && it.seq <= s.logState.maybeDelivered
+	return s.overDeliveryLimit(it.deliveries.total()) && it.logged && it.seq <= s.logState.maybeDelivered
 }
 
 // countAttempt counts a delivery as failed in the log as soon as it starts, if the queue has a delivery limit. A
 // message that crashes the node is never requeued, and would otherwise be tried forever.
 func (s *state) countAttempt(it *item) {
 	if s.set.DeliveryLimit >= 0 {
-		s.setDeliveries(it, it.deliveries+1)
+		s.setDeliveries(it, s.countAfter(it, failed))
 	}
 }
 
@@ -117,19 +117,19 @@ func (s *state) uncountAttempts(int64) {
 }
 
 // setDeliveries records in the log how often a message was requeued.
-func (s *state) setDeliveries(it *item, n uint32) {
+func (s *state) setDeliveries(it *item, n deliveryCount) {
 	if it.logged {
-		s.logState.log.SetDeliveries(it.seq, n)
+		s.logState.log.SetDeliveries(it.seq, uint32(n))
 		s.logState.appended = true
 	}
 }
 
 // requeue requeues an item at its old position, at once or after the retry delay. key is as for restore.
 func (s *state) requeue(now int64, it item, key keyID, why Verdict) {
-	it.deliveries++
+	it.deliveries = s.countAfter(&it, why)
 	it.redeliver = true
 	s.setDeliveries(&it, it.deliveries)
-	if wait := s.set.Retry.wait(it.deliveries, why); wait > 0 {
+	if wait := s.set.Retry.wait(it.deliveries.total(), why); wait > 0 {
 		s.delayRetry(now, it, key, wait)
 		return
 	}

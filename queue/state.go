@@ -203,9 +203,10 @@ func (s *state) deliver(d *Delivery, it *item, q *Queue, last bool) {
 	d.Message, d.Queue, d.Redelivered, d.release = it.msg, q, it.redeliver, last
 	if it.redeliver {
 		s.count().Redelivered++
+		d.Failures = it.deliveries.failures()
 	}
 	if types[s.cfg.Type].counts || s.set.DeliveryLimit >= 0 {
-		if counted := countDelivery(it.msg, it.deliveries); counted != nil {
+		if counted := countDelivery(it.msg, it.deliveries.total()); counted != nil {
 			if last {
 				it.msg.Release(1)
 			}

@@ -4,6 +4,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream"
 )
@@ -23,6 +24,9 @@ type nodeResources struct{ b *Broker }
 
 func (r nodeResources) Blocked() bool   { return r.b.Alarms.Blocked() }
 func (r nodeResources) LowOnDisk() bool { return r.Blocked() && r.b.Alarms.Resources().DiskAlarm }
+
+// Allows implements queue.Resources.
+func (r nodeResources) Allows(f versions.Feature) bool { return r.b.gate.Allows(f) }
 
 // Account implements queue.AccountOwner.
 func (v *VHost) Account() *queue.Account { return v.account }

@@ -7,6 +7,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/budget"
 	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -15,6 +16,7 @@ type Node struct {
 	Budget    *queue.NodeBudget
 	Tracking  *budget.Pool
 	DiskAlarm atomic.Bool
+	Upgrading atomic.Bool // the cluster version is still the first
 
 	account   *queue.Account
 	shortages sync.Map // keys are the values of queue.Shortage.Limit
@@ -40,6 +42,11 @@ func (n *Node) Account() *queue.Account { return n.account }
 // Blocked implements queue.Resources, like LowOnDisk.
 func (n *Node) Blocked() bool   { return n.DiskAlarm.Load() }
 func (n *Node) LowOnDisk() bool { return n.DiskAlarm.Load() }
+
+// Allows implements queue.Resources.
+func (n *Node) Allows(f versions.Feature) bool {
+	return f.Version <= versions.First || !n.Upgrading.Load()
+}
 
 // Reached reports whether a queue has reported a queue.Shortage with the given Limit.
 func (n *Node) Reached(limit string) bool {

@@ -68,7 +68,7 @@ const (
 	SteppedDown                  // the node does not lead the queue any more, and the RPC session ends
 	Gone                         // the queue is deleted
 	Outcome                      // of a range of publishes, see NewOutcome. Flags: Accepted. Consumer: a Refusal
-	Deliver                      // Number: the delivery, 0 if it needs no acknowledgement. Flags: Redelivered
+	Deliver                      // Number: the delivery, 0 if none is to be settled. Amount: failures. Flags: Redelivered
 	Got                          // answer to a Get that has found a message, see NewGot. Flags: Redelivered
 	Paused                       // no more deliveries before Next; usually after a Bounce. Flags: Short
 	Active                       // the consumer is the single active consumer; 0: it is on another node
@@ -79,6 +79,7 @@ const (
 	First                        // Number: a stream's first offset; only for a node whose Report has subscriptions
 	Newest                       // Number: time of a stream's newest message, Unix milliseconds; precedes each Tail
 	Ping                         // the other node answers with Pong when it has applied all earlier RPC messages
+	Failures                     // Amount: the failures of the message in the Got for call Number, which follows
 	endOfLeaderKinds
 )
 

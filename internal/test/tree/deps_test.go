@@ -130,7 +130,7 @@ internal/store/ram: internal/store
 mirror/replica: amqp internal/store internal/store/ram internal/workers mirror queue queue/stream queue/stream/chunk
 queue/logtest: amqp internal/store internal/trace queue
 queue/queuetest: amqp internal/budget internal/store internal/store/storetest internal/trace queue queue/rpc
-    queue/rpc/rpctest queue/stream
+    queue/rpc/rpctest queue/stream internal/versions
 queue/deadletter: amqp
 queue/record: amqp internal/store
 queue/rpc: amqp
