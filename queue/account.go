@@ -38,7 +38,7 @@ func (b *NodeBudget) Cached() int64 { return b.reading.Load() }
 type Memory struct {
 	Messages *budget.Account // messages in memory, ready or delivered
 	Timers   *budget.Account // entries of timing wheels, for messages that wait for a time
-	Tracking *budget.Account // stored offsets, publishing ids, and ids for deduplication; not nil in an Account
+	Tracking *budget.Account // stored offsets, ids, and annotations of modified messages; not nil in an Account
 }
 
 // An Account has all that a vhost's queues are charged to. Any goroutine may use an Account. A nil Account counts
@@ -67,17 +67,18 @@ func (b *NodeBudget) NewAccount(memory Memory, report func(*Config, Shortage)) *
 // A Shortage describes an entry for which a queue has no room. The fields are texts for the log.
 type Shortage struct {
 	Effect string
-	Limit  string // that was reached; "" for a tracking record that is missing because another user has stored it
+	Limit  string // that was reached; "" if the reason is another, such as a tracking record of another user
 	User   string // "": not known
 	Name   string // of a stream's tracking record; else ""
 }
 
 // The values of Shortage.Limit.
 const (
-	LimitOfQueue = "the queue's"
-	LimitOfUser  = "the user's share of the stream's"
-	LimitOfNode  = "the node's (warren.budget.tracking)"
-	LimitOfAlarm = "a memory or disk alarm"
+	LimitOfMessage = "the message's"
+	LimitOfQueue   = "the queue's"
+	LimitOfUser    = "the user's share of the stream's"
+	LimitOfNode    = "the node's (warren.budget.tracking)"
+	LimitOfAlarm   = "a memory or disk alarm"
 )
 
 // accountOf returns the Account for the queues of an owner; nil if there is none.

@@ -36,7 +36,7 @@ func (q *Queue) step(events []Event, f *Flusher) {
 			}
 			q.engine.Publish(now, (*Publication)(ev), out)
 		case ev.kind == kindSettle || ev.kind == kindUnreserve:
-			s.settle(now, ev.handle, ev.verdict, out)
+			q.settle(now, ev, out)
 		default:
 			q.apply(now, ev, isClassic, out)
 		}

@@ -31,7 +31,7 @@ func (p Place) Compare(o Place) int {
 
 // A Found is a ready message returned by Browse.
 type Found struct {
-	Message     *amqp.Message // as it was published; the caller holds a reference
+	Message     *amqp.Message // as it was published, with the annotations of Modify; the caller holds a reference
 	Place       Place
 	Redelivered bool
 	Deliveries  uint32 // times that it was requeued
@@ -79,31 +79,25 @@ func (q *Queue) doAsLeader(f func(now int64)) (err error) {
 // must lead the queue.
 func (q *Queue) Browse(from Place, last uint64, n, maxBytes int) (list []Found, err error) {
 	for len(list) < n && maxBytes > 0 {
-		var some []Found
-		var read chan browseResult
-		err := q.doAsLeader(func(int64) { some, read = q.state.browse(&from, last, n-len(list), maxBytes) })
-		if err != nil {
-			ReleaseFound(list)
-			return nil, err
+		result := make(chan browseResult, 1)
+		err := q.doAsLeader(func(int64) {
+			q.browse(browseRequest{from, last, n - len(list), maxBytes}, func(g browseResult) { result <- g })
+		})
+		g := browseResult{err: err}
+		if err == nil {
+			g = <-result
 		}
-		if read != nil {
-			g := <-read
-			if g.err != nil {
-				ReleaseFound(list)
-				return nil, g.err
-			}
-			some, from.Seq = g.list, g.next
-			if more := len(list) + len(some) - n; more > 0 {
-				ReleaseFound(some[len(some)-more:])
-				some = some[:len(some)-more]
-			}
-		} else if some == nil {
+		if g.err != nil {
+			ReleaseFound(list)
+			return nil, g.err
+		}
+		if g.done {
 			break
 		}
-		for i := range some {
-			maxBytes -= some[i].Message.Footprint()
+		for i := range g.list {
+			maxBytes -= g.list[i].Message.Footprint()
 		}
-		list = append(list, some...)
+		list, from = append(list, g.list...), g.next
 	}
 	return list, nil
 }
@@ -145,19 +139,67 @@ func (s *state) at(n int) (p Place, ok bool) {
 	return Place{}, false
 }
 
-// A browseResult is the result of browsing messages that have to be read.
+// A browseRequest asks for one step of browsing. The fields are the arguments of Queue.Browse.
+type browseRequest struct {
+	from        Place
+	last        uint64
+	n, maxBytes int
+}
+
+// A browseResult is the result of one step of browsing. list may be empty although done is false.
 type browseResult struct {
-	list []Found
-	next uint64 // number at which to continue in this level
+	list []Found // all of the level of next
+	next Place   // at which to continue
+	done bool    // there are no more messages, and list is empty
 	err  error
 }
 
-// browse finds the next messages of one level. Messages in memory are returned in list, and from advances past them.
-// For other messages browse returns a channel for the result of the read. Without messages both results are nil.
-func (s *state) browse(from *Place, last uint64, n, maxBytes int) (list []Found, read chan browseResult) {
+// browse takes one step of browsing, with at most one read. The runner calls browse, and later or at once calls report.
+func (q *Queue) browse(r browseRequest, report func(browseResult)) {
+	s := &q.state
+	ls, term := s.logState, s.term
+	g, reads := s.browse(r, func(g browseResult) {
+		q.post(atOnce, func(int64) {
+			switch {
+			case s.logState != ls || s.term != term: // a log whose leadership has ended answers as if it were empty
+				ReleaseFound(g.list)
+				g = browseResult{next: r.from}
+			case g.err != nil:
+				ReleaseFound(g.list)
+				g = browseResult{err: amqp.Errorf(amqp.InternalError, "%s cannot be read: %v", s.cfg, g.err)}
+			}
+			report(s.complete(g, r))
+		}, nil)
+	})
+	if !reads {
+		report(s.complete(g, r))
+	}
+}
+
+// complete gives the messages of a result their annotations, and cuts the result to the limits of its request.
+func (s *state) complete(g browseResult, r browseRequest) browseResult {
+	for i := range g.list {
+		f := &g.list[i]
+		if i == r.n || r.maxBytes <= 0 {
+			g.next = f.Place
+			ReleaseFound(g.list[i:])
+			g.list = g.list[:i]
+			break
+		}
+		f.Message = s.withAnnotations(f.Place.Seq, f.Message)
+		r.maxBytes -= f.Message.Footprint()
+	}
+	return g
+}
+
+// browse finds the next messages of one level. If the messages have to be read, reads is true, and any goroutine passes
+// the result to read instead.
+func (s *state) browse(r browseRequest, read func(browseResult)) (g browseResult, reads bool) {
+	from, last, n, maxBytes := r.from, r.last, r.n, r.maxBytes
+	var list []Found
 	for l := s.ready.below(int(from.Level) + 1); l >= 0; l = s.ready.below(l) {
 		if l < int(from.Level) {
-			*from = Place{Level: uint8(l)}
+			from = Place{Level: uint8(l)}
 		}
 		level := &s.ready.levels[l]
 		var evicted []uint64
@@ -176,28 +218,29 @@ func (s *state) browse(from *Place, last uint64, n, maxBytes int) (list []Found,
 			return len(list) < n && maxBytes > 0 && len(evicted) < fetchMax
 		})
 		if evicted != nil {
-			return nil, s.logState.browseEvicted(list, evicted)
+			s.logState.browseEvicted(list, evicted, read)
+			return g, true
 		}
 		if list != nil {
-			*from = list[len(list)-1].Place.Next()
-			return list, nil
+			return browseResult{list: list, next: list[len(list)-1].Place.Next()}, false
 		}
 		if c := level.cold; c != nil {
 			if first, last := max(from.Seq, c.first), min(last, c.last); first <= last {
-				return nil, s.logState.browse(uint8(l), c, first, last, min(maxBytes, loadBytes))
+				wanted := int64(min(n, fetchMax)) * (c.averageSize() + MessageOverhead)
+				s.logState.browse(uint8(l), c, first, last, int(min(int64(min(maxBytes, loadBytes)), wanted)), read)
+				return g, true
 			}
 		}
 	}
-	return nil, nil
+	return browseResult{next: r.from, done: true}, false
 }
 
 // browse starts reading messages of the cold part. The messages stay cold.
-func (ls *logState) browse(level uint8, c *cold, first, last uint64, maxBytes int) chan browseResult {
+func (ls *logState) browse(level uint8, c *cold, first, last uint64, maxBytes int, read func(browseResult)) {
 	ls.flushSettled()
 	detached := maps.Clone(c.detached)
-	read := make(chan browseResult, 1)
 	ls.read(level, c, first, last, maxBytes, func(list []store.Message, next uint64, err error) {
-		g := browseResult{next: next, err: err}
+		g := browseResult{next: Place{level, next}, err: err}
 		for i := range list {
 			rec := &list[i]
 			m, err := record.Restore(rec)
@@ -214,17 +257,15 @@ func (ls *logState) browse(level uint8, c *cold, first, last uint64, maxBytes in
 			g.list = append(g.list, it.found())
 		}
 		store.Recycle(list)
-		read <- g
+		read(g)
 	})
-	return read
 }
 
 // browseEvicted starts reading the evicted messages seqs, which found lacks. The result ends where the read ends, and
 // leaves out the messages that are unreadable or gone. The messages stay evicted.
-func (ls *logState) browseEvicted(found []Found, seqs []uint64) chan browseResult {
-	read := make(chan browseResult, 1)
+func (ls *logState) browseEvicted(found []Found, seqs []uint64, read func(browseResult)) {
 	ls.log.ReadEach(seqs, loadBytes, func(list []store.Message, err error) {
-		g, r := browseResult{err: err}, readResult(list)
+		g, r := browseResult{next: found[0].Place, err: err}, readResult(list)
 		for _, f := range found {
 			if err != nil || !r.covers(f.Place.Seq) {
 				if f.Message != nil {
@@ -232,7 +273,7 @@ func (ls *logState) browseEvicted(found []Found, seqs []uint64) chan browseResul
 				}
 				continue
 			}
-			g.next = f.Place.Seq + 1
+			g.next = f.Place.Next()
 			if f.Message == nil {
 				f.Message = r.message(f.Place.Seq)
 			}
@@ -242,9 +283,8 @@ func (ls *logState) browseEvicted(found []Found, seqs []uint64) chan browseResul
 		}
 		record.ReleaseAll(list)
 		store.Recycle(list)
-		read <- g
+		read(g)
 	})
-	return read
 }
 
 // requeued returns the requeued items whose numbers are at least from, in order.

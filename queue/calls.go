@@ -8,6 +8,8 @@ type call struct {
 	gone    func()          // called in place of f if the queue is deleted or stopped; may be nil
 	done    chan callResult // capacity 1; nil if the caller does not wait
 	request *request        // replaces f while another node leads the queue; nil: f always runs here
+
+	annotations []byte // the only field in the event of Modify, which so needs no field of its own
 }
 
 // A callResult is the result of a call.

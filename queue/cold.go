@@ -206,6 +206,7 @@ func (s *state) markDelivered(it *item) {
 // done settles a message. The log is told only if it has the message.
 func (s *state) done(it *item) {
 	s.dedup.dequeue(it.seq)
+	s.annotations.forget(it.seq)
 	if it.logged {
 		if s.dedup != nil {
 			s.dedup.ForgetRemaining(it.seq)

@@ -82,14 +82,16 @@ func Inspect(log Records, l Layout) *Contents {
 	return c
 }
 
-// ListsMessages reports whether records refer to messages by their numbers: to retained messages, or to messages that
-// wait to be passed on. A queue must not open such a log if the numbers have changed. ListsMessages waits for the disk.
+// ListsMessages reports whether records refer to messages by their numbers: to retained or modified messages, or to
+// messages that wait to be passed on. A queue must not open such a log if the numbers have changed. ListsMessages waits
+// for the disk.
 func (c *Contents) ListsMessages() bool {
 	index := dedup.NewIndex(nil)
 	for _, seq := range c.ids {
 		c.visit(seq, func(rec *store.Message) { index.Replay(0, rec.Body) })
 	}
-	return c.listsRetained || index.HasRemaining() || len(attachedUndelivered(&index)) > 0
+	a := takeAttached(&index)
+	return c.listsRetained || index.HasRemaining() || len(a.undelivered)+len(a.annotations) > 0
 }
 
 // records returns the number of live records that have messages.

@@ -127,7 +127,7 @@ func (cv *Conversion) list(s *state) {
 	unlogged := func(it *item) {
 		if it.msg != nil && !it.logged {
 			it.msg.Retain(1)
-			cv.unlogged = append(cv.unlogged, *it)
+			cv.unlogged = append(cv.unlogged, item{msg: s.withAnnotations(it.seq, it.msg), seq: it.seq})
 		}
 	}
 	for _, d := range s.unacked.all() {
@@ -140,7 +140,7 @@ func (cv *Conversion) list(s *state) {
 			cv.skipped[d.seq] = true
 		default:
 			d.msg.Retain(1)
-			cv.delivered = append(cv.delivered, d.item)
+			cv.delivered = append(cv.delivered, item{msg: s.withAnnotations(d.seq, d.msg), seq: d.seq})
 		}
 	}
 	for l := range s.ready.levels {
@@ -271,7 +271,7 @@ func (cv *Conversion) readLog(start func(s *state, done func([]store.Message, er
 			damaged = damaged || err != nil
 			if err == nil {
 				m.Retain(1)
-				found.items = append(found.items, item{msg: m, seq: rec.Seq})
+				found.items = append(found.items, item{msg: s.withAnnotations(rec.Seq, m), seq: rec.Seq})
 			}
 		}
 	}))

@@ -60,7 +60,7 @@ func (s *state) keepsChangelog() bool {
 func (s *state) openDedup() *deduplicator {
 	if s.dedup == nil {
 		s.dedup = &deduplicator{Store: newDedupStore(s), s: s}
-		s.dedup.Attachment = func() []byte { return s.encodeUndelivered(true) }
+		s.dedup.Attachment = func() []byte { return s.encodeAttachment(true) }
 	}
 	return s.dedup
 }
@@ -239,8 +239,8 @@ func (d *deduplicator) dequeuePurged() {
 func (d *deduplicator) endBatch(now int64) {
 	s := d.s
 	d.EndBatch(now, s.keepsChangelog() && !s.closed())
-	letters := s.undelivered != nil || s.firstAttempts != nil
-	if len(d.uncommitted)+len(s.members) == 0 && !letters && d.CloseIfEmpty() {
+	attaches := s.undelivered != nil || s.firstAttempts != nil || s.annotations != nil
+	if len(d.uncommitted)+len(s.members) == 0 && !attaches && d.CloseIfEmpty() {
 		s.dedup = nil
 	}
 }

@@ -77,6 +77,10 @@
 // failure (undelivered.go), and are sent again in rounds of bounded cost. A repeated dead letter goes only to the
 // queues that lack the letter (attempt.go). The queue's owner decides whether a failure means waiting or dropping.
 //
+// Modified messages. A receiver of AMQP 1.0 may add annotations to a message that it returns or rejects. The message
+// stays as it is. A table has the annotations, which go into each delivery and dead letter (annotations.go). The
+// records of a changelog store the table, together with the undelivered letters (attachment.go).
+//
 // Order by key and selectors. A cursor runs over the ready messages as far as consumers have room, and notes the
 // numbers of the messages for each key (order.go) or selector (selection.go). The messages stay where they are, hot or
 // cold, until they are delivered (readahead.go). None of this is stored.
@@ -103,9 +107,10 @@
 //	actor             queue, batch, event, calls, methods, effects, flusher, timeout, live
 //	engines           engine, host, publication, managed_log, type; upstream and start for streams
 //	other nodes       lead, handover, proxy*, peer*
-//	classic engine    classic, state, settle, ready, fifo, unacked, consumer*, expiry, retry
+//	classic engine    classic, state, settle, ready, fifo, unacked, consumer*, expiry, retry, delivery_count
 //	log               log, log_state, cold, eviction*, pending, uncommitted, watermark, recover, contents
 //	dead letters      deadletter*, undelivered*, attempt, refusal
+//	modified messages annotations, attachment
 //	out of order      order*, selection*, readahead
 //	duplicates        dedup; checks for transactions
 //	rewinding         subscription*, retained, progress, rewind

@@ -15,7 +15,7 @@ type Event struct {
 	msg  *amqp.Message
 	from Publisher // gets the answer for seq; may be nil
 	seq  uint64    // in a settlement: the number of further ones, see Absorb
-	call *call     // with kindArrived it applies the outcome; nil: see Forwarder
+	call *call     // with kindArrived it applies the outcome; nil: see Forwarder. In a settlement: see Modify
 
 	role    role
 	again   bool // the message may be a duplicate after a failover
@@ -135,6 +135,17 @@ func Reject(h Handle, requeue bool) Event {
 
 // Return returns the event for a basic.nack with requeue.
 func Return(h Handle) Event { return Event{kind: kindSettle, handle: h, verdict: returned} }
+
+// Modify returns a settlement that also adds message annotations to the message, for its later deliveries and its dead
+// letter. settlement is a result of Return or Reject. annotations is an encoded AMQP 1.0 map of at most 16 KiB that has
+// passed amqp10.CheckAnnotations, and the event owns the slice. The cluster version must include versions.AMQP10.
+//
+// A stream ignores the annotations. Another queue leaves them out if they exceed a limit or would change the message's
+// key, and reports a Shortage. The settlement takes effect in any case.
+func Modify(settlement Event, annotations []byte) Event {
+	settlement.call = &call{annotations: annotations}
+	return settlement
+}
 
 // Credit returns the event that stands for n of Return(h), at least one. Only an engine with LocalConsumers knows n.
 func Credit(h Handle, n int) Event {

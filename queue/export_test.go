@@ -20,6 +20,7 @@ var (
 	BatchSteps            = &batchSteps
 	OrderSeed, OrderSeeds = orderSeed, orderSeeds
 	SendIDs               = sendIDs
+	Annotation            = annotation
 	Tiny                  = tiny
 )
 

@@ -25,7 +25,8 @@ type live struct {
 	uncommitted uncommitted // messages that wait to be committed
 	*current                // nil while the queue has no runner
 
-	firstAttempts *firstAttempts // nil if there are none
+	firstAttempts *firstAttempts   // nil if there are none
+	annotations   *annotationTable // nil if no message has been modified
 
 	consumers  consumers
 	selections selections
@@ -92,7 +93,7 @@ func (s *state) end() bool {
 	if l == idleLive || len(l.members) > 0 || l.consumers.n > 0 || l.consumers.starved.first != nil ||
 		s.total() > 0 || l.disk.counted != 0 || l.unacked.n > 0 || l.uncommitted.len() > 0 ||
 		l.retries != nil || l.undelivered != nil || l.firstAttempts != nil || l.dedup != nil || !l.arena.Empty() ||
-		l.uncommitted.opening != nil || s.sorting != nil || l.disk.messagesCharged != 0 ||
+		l.uncommitted.opening != nil || s.sorting != nil || l.disk.messagesCharged != 0 || l.annotations != nil ||
 		l.order != nil && (len(l.order.keys) > 0 || l.order.until != 0) {
 		return false
 	}

@@ -320,21 +320,26 @@ func (ls *logState) recount(level uint8, c *cold) {
 	c.persistent.atMost(c.n, c.bytes)
 }
 
-// discard settles the messages in the cold part of a level up to number last. The caller must update the amount.
-func (ls *logState) discard(level uint8, c *cold, last uint64) {
+// discard settles the messages in the cold part of a level up to number last, and forgets their annotations. The caller
+// must update the amount.
+func (ls *logState) discard(level uint8, c *cold, last uint64, annotations *annotationTable) {
 	ls.flushSettled()
+	settle := func(from, to uint64) {
+		ls.settle(from, to)
+		annotations.forgetRange(from, to)
+	}
 	detached := slices.Sorted(maps.Keys(c.detached))
 	ls.runs(level, c.first, last, func(from, to uint64) {
 		for ; len(detached) > 0 && detached[0] <= to; detached = detached[1:] {
 			if seq := detached[0]; seq >= from {
 				if seq > from {
-					ls.settle(from, seq-1)
+					settle(from, seq-1)
 				}
 				from = seq + 1
 			}
 		}
 		if from <= to {
-			ls.settle(from, to)
+			settle(from, to)
 		}
 	})
 }

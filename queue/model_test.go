@@ -2,6 +2,7 @@ package queue
 
 import (
 	"bytes"
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -12,8 +13,10 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue/internal/timewheel"
+	"github.com/warrenmq/warren/queue/record"
 )
 
 // TestModel applies random operations to a queue and to a naive model, and compares them. FuzzModel does the same with
@@ -107,6 +110,7 @@ type modelMessage struct {
 	persistent bool
 	deliveries int
 	failures   uint32
+	notes      [2]any // the values of the annotations x-0 and x-1
 	redeliver  bool
 	again      int64 // when it will be ready again
 	back       int   // the operation in which it was
@@ -458,13 +462,31 @@ func (m *model) settle(v Verdict) (Event, bool) {
 		return m.endReservation(msg, v == acked), true
 	}
 	m.settled(msg, v)
+	ev := Reject(msg.handle, v == failed)
 	switch v {
 	case acked:
 		return Ack(msg.handle), true
 	case returned:
-		return Return(msg.handle), true
-	default:
-		return Reject(msg.handle, v == failed), true
+		ev = Return(msg.handle)
+	}
+	if i := m.pick(8); i < len(msg.notes) {
+		msg.notes[i] = int64(m.pick(1000))
+		ev = Modify(ev, annotation(fmt.Sprint("x-", i), msg.notes[i]))
+	}
+	return ev, true
+}
+
+// annotation returns the encoding of a map with one entry.
+func annotation(name string, value any) []byte {
+	return amqp10.Append(nil, amqp10.Map{{Key: amqp10.Symbol(name), Value: value}})
+}
+
+// annotated checks the annotations of a message.
+func (m *model) annotated(am *amqp.Message, msg *modelMessage) {
+	for i, want := range msg.notes {
+		if got, _ := amqp.Headers(am.Header).Value(fmt.Sprint("x-", i)); got != want {
+			m.errorf("message %d has x-%d %v, want %v", msg.n, i, got, want)
+		}
 	}
 }
 
@@ -493,6 +515,7 @@ func (m *model) reserve() {
 			found[i].Failures != msg.failures {
 			m.errorf("message %d (%+v) is the %dth", n, msg, i)
 		}
+		m.annotated(found[i].Message, m.messages[n])
 		if m.pick(3) == 0 {
 			some, msgs = append(some, found[i]), append(msgs, m.messages[n])
 		}
@@ -582,21 +605,20 @@ func (m *model) comeBack(msg *modelMessage) {
 
 // comeBacks does so with all that the queue has made ready. It may leave some until there is room in memory.
 func (m *model) comeBacks() {
-	still := map[uint64]bool{}
+	still := map[string]bool{} // by routing key
 	if r := m.served.state.retries; r != nil {
 		r.times.Each(func(d timewheel.Timer) {
-			still[d.Seq] = true
+			if it, kept := r.kept[d.Seq]; kept {
+				still[string(it.msg.RoutingKey())] = true
+			} else if i, logged := record.Find(m.log.Live, d.Seq); logged {
+				still[string((&amqp.Message{Address: m.log.Live[i].Address}).RoutingKey())] = true
+			}
 		})
 	}
-	seq := uint64(0)
 	for _, msg := range m.messages {
-		if msg.refused {
-			continue
-		}
-		seq++
 		switch {
 		case msg.where != putOff:
-		case !still[seq]:
+		case !still[strconv.Itoa(msg.n)]:
 			m.comeBack(msg)
 		case msg.again <= now() && m.served.state.hot() <= int64(loadBytes):
 			m.errorf("message %d should be ready again", msg.n)
@@ -872,6 +894,7 @@ func (m *model) delivered(s *modelSession, c *Consumer, d Delivery, noAck bool) 
 		m.errorf("message %d is delivered with %d failures, want %d", n, d.Failures, msg.failures)
 	}
 	m.counted(d.Message, msg)
+	m.annotated(d.Message, msg)
 	m.ready = slices.Delete(m.ready, i, i+1)
 	m.received = append(m.received, msg)
 	msg.where, msg.consumer, msg.session, msg.handle = gone, c, s, d.Handle
@@ -971,6 +994,7 @@ func (m *model) DeadLetter(q *Queue, d *Dropped) {
 	n, _ := strconv.Atoi(string(d.Message.RoutingKey()))
 	msg := m.messages[n]
 	m.comeBack(msg)
+	m.annotated(d.Message, msg)
 	ok := false
 	switch d.Reason {
 	case Expired:

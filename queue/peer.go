@@ -273,6 +273,10 @@ func (p *Peer) handle(now int64, n *rpc.Message) {
 		}
 	case rpc.Ack, rpc.Reject, rpc.Fail, rpc.Return:
 		s.settle(now, handleOf(n.Number), verdictOf(n), out)
+	case rpc.Annotate:
+		if n.More != nil {
+			p.q.annotate(handleOf(n.Number), n.More.Annotations)
+		}
 	case rpc.Bounce:
 		p.bounced(now, handleOf(n.Number), n.Has(rpc.Released))
 	case rpc.Consume:

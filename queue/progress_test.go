@@ -20,6 +20,6 @@ func FuzzProgress(f *testing.F) {
 			t.Error("a snapshot has other settled messages")
 		}
 		new(retainedMessages).replay(&amqp.Cursor{Rest: record}, true)
-		parseUndelivered(nil, record)
+		new(attached).replay(record)
 	})
 }

@@ -114,6 +114,9 @@ func (px *Proxy) apply(now int64, ev *Event, out *Effects) {
 	case kindPublish:
 		px.publish(ev, out)
 	case kindSettle, kindUnreserve:
+		if ev.call != nil {
+			px.annotate(ev.handle, ev.call.annotations)
+		}
 		px.settle(ev.handle, ev.verdict)
 	case kindResume:
 		px.resume()

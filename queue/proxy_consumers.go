@@ -272,6 +272,13 @@ func (px *Proxy) settle(h Handle, v Verdict) {
 	s.forget(d.member)
 }
 
+// annotate forwards the annotations of a settlement, unless the delivery is from an earlier RPC session.
+func (px *Proxy) annotate(h Handle, annotations []byte) {
+	if d := px.q.state.unacked.find(h); d != nil && d.seq != 0 {
+		px.Send(rpc.Message{Kind: rpc.Annotate, Number: d.seq, More: &rpc.More{Annotations: annotations}})
+	}
+}
+
 var verdictKinds = [...]rpc.Kind{
 	acked: rpc.Ack, rejected: rpc.Reject, failed: rpc.Fail, returned: rpc.Return, released: rpc.Return,
 }

@@ -23,7 +23,7 @@ func (s *state) recover() (unread int) {
 		s.openRetained(now).load(now, &found)
 	}
 	if d := s.dedup; d != nil {
-		s.restoreUndelivered(attachedUndelivered(&d.Index), last)
+		s.restoreAttached(takeAttached(&d.Index), last)
 	}
 	if x := s.undelivered; x != nil {
 		found.Messages -= x.stats.Waiting

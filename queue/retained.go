@@ -100,6 +100,7 @@ func (s *state) acked(it *item, size int) {
 		s.setDeliveries(it, 0)
 	}
 	s.dedup.dequeue(it.seq)
+	s.annotations.forget(it.seq)
 	s.ready.levels[it.level].cold.settled(it.seq)
 	if a.levels != nil {
 		ls.levels.Clear(it.seq, it.seq)

@@ -237,6 +237,10 @@ func (r *retries) purge() int {
 	slices.Sort(gone)
 	for _, seq := range gone {
 		r.s.logState.done(seq)
+		r.s.annotations.forget(seq)
+	}
+	for seq := range r.kept {
+		r.s.annotations.forget(seq)
 	}
 	return r.n
 }

@@ -22,6 +22,14 @@ func (v Verdict) IsAck() bool { return v == acked }
 // IsRequeue reports whether the client wants the message to be delivered again.
 func (v Verdict) IsRequeue() bool { return v == failed || v == returned || v == released }
 
+// settle applies a settlement while this node leads.
+func (q *Queue) settle(now int64, ev *Event, out *Effects) {
+	if ev.call != nil {
+		q.annotate(ev.handle, ev.call.annotations)
+	}
+	q.state.settle(now, ev.handle, ev.verdict, out)
+}
+
 // settle ends a delivery. Nothing happens if h was settled before.
 func (s *state) settle(now int64, h Handle, v Verdict, out *Effects) {
 	d, ok := s.unacked.take(h)

@@ -176,9 +176,9 @@ func (s *state) send(c *Consumer, it *item, held bool, out *Effects) (unsettled 
 	}
 	c.batch = append(c.batch, Delivery{})
 	d := &c.batch[len(c.batch)-1]
-	c.room -= it.msg.Footprint() + DeliveryOverhead // deliver may release the message
-	size := it.msg.Size
+	size := it.msg.Size // deliver may release the message
 	s.deliver(d, it, c.queue, c.NoAck && held)
+	c.room -= d.Message.Footprint() + DeliveryOverhead
 	if c.NoAck {
 		s.count().DeliveredNoAck++
 		s.acked(it, size)
@@ -197,22 +197,31 @@ func (s *state) send(c *Consumer, it *item, held bool, out *Effects) (unsettled 
 	return unsettled
 }
 
-// deliver fills the zero Delivery d from an item. last is true if the queue's reference ends with this delivery. If the
-// queue counts deliveries, the message gets the header x-delivery-count.
+// deliver fills the zero Delivery d from an item. last is true if the queue's reference ends with this delivery. The
+// message gets its annotations, and the header x-delivery-count if the queue counts deliveries.
 func (s *state) deliver(d *Delivery, it *item, q *Queue, last bool) {
 	d.Message, d.Queue, d.Redelivered, d.release = it.msg, q, it.redeliver, last
 	if it.redeliver {
 		s.count().Redelivered++
 		d.Failures = it.deliveries.failures()
 	}
-	if types[s.cfg.Type].counts || s.set.DeliveryLimit >= 0 {
-		if counted := countDelivery(it.msg, it.deliveries.total()); counted != nil {
-			if last {
-				it.msg.Release(1)
-			}
-			d.Message, d.release = counted, true
-		}
+	if s.annotations != nil {
+		d.replace(s.annotated(it.seq, d.Message))
 	}
+	if types[s.cfg.Type].counts || s.set.DeliveryLimit >= 0 {
+		d.replace(countDelivery(d.Message, it.deliveries.total()))
+	}
+}
+
+// replace delivers a copy in place of the message, and takes over the copy's reference. Nothing happens if m is nil.
+func (d *Delivery) replace(m *amqp.Message) {
+	if m == nil {
+		return
+	}
+	if d.release {
+		d.Message.Release(1)
+	}
+	d.Message, d.release = m, true
 }
 
 // DeliveryOverhead is the approximate size of a delivery's framing, in bytes. It counts against Session.Room.
@@ -338,8 +347,11 @@ func (s *state) drop(it item, why Reason, out *Effects) {
 		return
 	}
 	s.dedup.dequeue(it.seq)
+	it.msg = s.withAnnotations(it.seq, it.msg)
 	if it.logged {
 		s.logState.addLetter(it.seq)
+	} else {
+		s.annotations.forget(it.seq) // a failed attempt keeps the annotated message
 	}
 	out.dead = append(out.dead, deadLetter{msg: it.msg, reason: why, settings: *s.set, seq: it.seq, logged: it.logged})
 }
@@ -486,7 +498,7 @@ func (s *state) purge() int {
 	n := s.total() + s.dropRetries().purge()
 	for l := range s.ready.levels {
 		if c := s.ready.levels[l].cold; c != nil {
-			s.logState.discard(uint8(l), c, c.last)
+			s.logState.discard(uint8(l), c, c.last, s.annotations)
 			c.n = 0
 			s.updateTotals(uint8(l))
 		}
@@ -522,6 +534,7 @@ func (s *state) leaveLog() {
 func (s *state) clear() {
 	s.countItems(0)
 	s.discharge()
+	s.closeAnnotations()
 	s.wake()
 	s.uncommitted.open()
 	if s.logState != nil {

@@ -109,8 +109,8 @@ func (sub *subscription) Recover() {
 	ls := s.openLog()
 	ls.progress, ls.acked = &v.progress, &v.settled
 	v.load()
-	s.restoreUndelivered(v.undelivered, seqset.Max)
-	v.undelivered = nil
+	s.restoreAttached(v.loaded, seqset.Max)
+	v.loaded = attached{}
 	s.uncommitted.opening = make(chan struct{})
 	sub.attach()
 }
@@ -170,6 +170,7 @@ func (sub *subscription) begin(now int64, sure bool) {
 			v.progress.invalidate()
 		}
 	}
+	s.annotations.forgetRange(e.Next+1, seqset.Max) // likewise
 	if s.logState.undelivered != nil && s.logState.undelivered.Next(e.Next+1, true) != seqset.None {
 		sub.truncateUndelivered(e.Next)
 		v.progress.invalidate()
@@ -291,7 +292,7 @@ func (sub *subscription) skipGone() {
 	c.unread()
 	c.readAhead.clear()
 	n := s.logState.live(0, c, c.first, last)
-	s.logState.discard(0, c, last)
+	s.logState.discard(0, c, last, s.annotations)
 	c.bytes -= int64(float64(c.bytes) * float64(n) / float64(c.n))
 	c.first, c.n = last+1, c.n-n
 	s.updateTotals(0)
@@ -332,6 +333,7 @@ func (sub *subscription) restart(now int64, kept uint64) {
 	s.term++ // dead letters in flight must not settle the new messages
 	s.logState.letters, v.remaining, s.firstAttempts = nil, nil, nil
 	sub.truncateUndelivered(kept)
+	s.annotations.forgetRange(kept+1, seqset.Max)
 	v.Handle(sub.q.handler(), s.set.Flush)
 	s.leaveLog()
 	s.unacked.void()

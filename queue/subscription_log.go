@@ -23,12 +23,12 @@ type subscriptionLog struct {
 	own Log // see Queue.setOwnLog
 
 	// The progress.
-	settled     seqset.Bitmap
-	counts      map[uint64]uint32   // delivery counts of unsettled messages
-	remaining   map[uint64]string   // Attempt.Remaining of unsettled messages, see state.attempt
-	undelivered []storedUndelivered // from load until the subscription restores them
-	delivered   uint64              // messages up to this number may have been delivered
-	skipped     uint64              // see SubscriptionStats
+	settled   seqset.Bitmap
+	counts    map[uint64]uint32 // delivery counts of unsettled messages
+	remaining map[uint64]string // Attempt.Remaining of unsettled messages, see state.attempt
+	loaded    attached          // from load until the subscription restores it
+	delivered uint64            // messages up to this number may have been delivered
+	skipped   uint64            // see SubscriptionStats
 
 	progress           progressLog
 	last               uint64        // number of the last record
@@ -99,7 +99,7 @@ func (v *subscriptionLog) raiseWatermark(upTo uint64) (committed uint64) {
 
 // encode implements progress, like the next three. A record has settled, delivered, skipped, and then counts.
 // After a 0, with which no count begins, follow the watermarks (not from earlier versions) and the entries of
-// remaining. The undelivered letters are last, in the form of an entry of remaining for seqset.None.
+// remaining. The attachment is last, in the form of an entry of remaining for seqset.None.
 func (v *subscriptionLog) encode(b []byte, _ int64, snapshot bool) []byte {
 	var remaining []uint64
 	settled, counted := &v.recent, v.recounted
@@ -122,7 +122,7 @@ func (v *subscriptionLog) encode(b []byte, _ int64, snapshot bool) []byte {
 		queues := v.remaining[seq]
 		b = append(binary.AppendUvarint(binary.AppendUvarint(b, seq), uint64(len(queues))), queues...)
 	}
-	if data := v.q.state.encodeUndelivered(snapshot); len(data) > 0 {
+	if data := v.q.state.encodeAttachment(snapshot); len(data) > 0 {
 		b = append(binary.AppendUvarint(binary.AppendUvarint(b, seqset.None), uint64(len(data))), data...)
 	}
 	v.recent, v.recounted = seqset.Bitmap{}, nil
@@ -141,7 +141,7 @@ func (v *subscriptionLog) encode(b []byte, _ int64, snapshot bool) []byte {
 
 func (v *subscriptionLog) replay(r *amqp.Cursor, snapshot bool) {
 	if snapshot {
-		v.settled, v.counts, v.remaining, v.undelivered = seqset.Bitmap{}, nil, nil, nil
+		v.settled, v.counts, v.remaining, v.loaded = seqset.Bitmap{}, nil, nil, attached{}
 	}
 	var settled seqset.Bitmap
 	settled.Read(r)
@@ -164,7 +164,7 @@ func (v *subscriptionLog) replay(r *amqp.Cursor, snapshot bool) {
 		case seq == 0:
 			v.readWatermarks(data)
 		case seq == seqset.None:
-			v.undelivered = parseUndelivered(v.undelivered, data)
+			v.loaded.replay(data)
 		default:
 			v.setRemaining(seq, string(data))
 		}

@@ -63,7 +63,7 @@ func (q *Queue) failPending(now int64) {
 			s.resume()
 			out.answer(ev)
 		case ev.kind == kindSettle:
-			s.settle(now, ev.handle, ev.verdict, out)
+			q.settle(now, ev, out)
 		case ev.kind == kindCall && ev.call.request.withdraws():
 			ev.call.run(now)
 		case ev.kind == kindCall && ev.call.request != nil:

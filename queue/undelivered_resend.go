@@ -189,7 +189,7 @@ func (x *undelivered) send(seqs []uint64, list []store.Message, q *Queue) {
 		case d.msg != nil:
 			d.msg.Retain(1)
 		case found && s.itemOf(&list[i], &it):
-			d.msg, d.logged = it.msg, true
+			d.msg, d.logged = s.withAnnotations(seq, it.msg), true
 		default:
 			x.remove(g, seq, int(x.stats.Bytes)/x.stats.Waiting) // its size is unknown
 			s.doneWith(seq)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/clock"
-	"github.com/warrenmq/warren/queue/internal/dedup"
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
@@ -61,21 +60,14 @@ func (l *letterInFlight) endFirstAttempt() {
 	f.unstored[l.reason].Remove(l.seq, l.seq)
 }
 
-// storeUndelivered passes the changes of a batch of events to the changelog of ids, or to that of a subscription.
-func (s *state) storeUndelivered(now int64) {
+// undeliveredDue reports whether the undelivered letters need a record now. If so, the caller must cause that record.
+func (s *state) undeliveredDue(now int64) bool {
 	x, f := s.undelivered, s.firstAttempts
 	slow := f != nil && f.storeAt != 0 && f.storeAt <= now
 	if slow {
 		f.storeAt = 0
 	}
-	if !slow && (x == nil || len(x.changed) == 0) {
-		return
-	}
-	if v := s.subscriptionLog(); v != nil {
-		v.progress.flushSoon(nil) // or a crash soon after the failure would make the messages ready again
-		return
-	}
-	s.openDedup().Attach(s.encodeUndelivered(false), s.keepsChangelog())
+	return slow || x != nil && len(x.changed) > 0
 }
 
 // encodeUndelivered returns the entries for the changes since the last call, or with snapshot for all undelivered
@@ -121,28 +113,22 @@ func appendUndelivered(b []byte, key undeliveredKey, seqs *seqset.Bitmap) []byte
 	return seqs.Append(b)
 }
 
-// attachedUndelivered takes the entries that the changelog of ids has replayed into index.
-func attachedUndelivered(index *dedup.Index) (list []storedUndelivered) {
-	for _, data := range index.TakeAttachments() {
-		list = parseUndelivered(list, data)
-	}
-	return list
-}
-
-// parseUndelivered appends the entries in a result of encodeUndelivered to list.
-func parseUndelivered(list []storedUndelivered, data []byte) []storedUndelivered {
-	for r := (amqp.Cursor{Rest: data}); len(r.Rest) > 0; {
+// parseUndelivered appends the entries in a result of encodeUndelivered to list. rest has the annotations that follow
+// the entries in an attachment.
+func parseUndelivered(list []storedUndelivered, data []byte) (_ []storedUndelivered, rest []byte) {
+	r := amqp.Cursor{Rest: data}
+	for len(r.Rest) > 0 && r.Rest[0] != annotationsMark {
 		var e storedUndelivered
 		e.key.reason, e.key.cause = r.Octet(), Cause(r.Octet())
 		e.key.failed = string(r.Take(r.Uvarint()))
 		e.key.remaining = string(r.Take(r.Uvarint()))
 		e.seqs.Read(&r)
 		if r.Bad || e.key.reason >= Reasons || e.key.cause >= Causes {
-			break
+			return list, nil
 		}
 		list = append(list, e)
 	}
-	return list
+	return list, r.Rest
 }
 
 // restoreUndelivered creates the undelivered letters from the entries of records, which are in the order of the log.
@@ -194,7 +180,7 @@ func (ls *logState) stored(from, to uint64, yield func(from, to uint64)) {
 // lost these messages. The round ends too, so no outcome of an earlier attempt may be applied afterwards.
 func (sub *subscription) truncateUndelivered(last uint64) {
 	s := &sub.q.state
-	list := parseUndelivered(nil, s.encodeUndelivered(true))
+	list, _ := parseUndelivered(nil, s.encodeUndelivered(true))
 	s.undelivered.drop()
 	s.restoreUndelivered(list, last)
 }

@@ -297,10 +297,22 @@ func appendAnnotatedSections(b, sections []byte, added value) []byte {
 	if section, v, rest := cutSection(sections); section == sectionAnnotations {
 		old, sections = v, rest
 	}
-	b, at := begin(appendSection(b, sectionAnnotations), codeMap)
+	return append(appendMerged(appendSection(b, sectionAnnotations), old, added), sections...)
+}
+
+// AppendMerged appends a map with the entries of two maps that have passed CheckAnnotations. The entries of added
+// replace those of the same names in old, which may be nil.
+func AppendMerged(b []byte, old, added Raw) []byte {
+	earlier, _ := cut(old)
+	later, _ := cut(added)
+	return appendMerged(b, earlier, later)
+}
+
+func appendMerged(b []byte, old, added value) []byte {
+	b, at := begin(b, codeMap)
 	b, kept := appendEntries(b, old, func(name []byte) bool { return added.entry(string(name)).code == 0 })
 	b, more := appendEntries(b, added, func([]byte) bool { return true })
-	return append(end(b, at, kept+more), sections...)
+	return end(b, at, kept+more)
 }
 
 // appendEntries appends the entries of a map for whose keys keep is true, as they are. count is twice their number.

@@ -89,5 +89,8 @@ func (r *DeadLetterRig) Get(q *queue.Queue) queue.Handle {
 	if got, err := q.Get(r, false); !got {
 		r.T.Fatalf("no message: %v", err)
 	}
-	return r.handles[len(r.handles)-1]
+	return r.LastHandle()
 }
+
+// LastHandle returns the handle of the last basic.get.
+func (r *DeadLetterRig) LastHandle() queue.Handle { return r.handles[len(r.handles)-1] }

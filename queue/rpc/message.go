@@ -23,7 +23,7 @@ type Message struct {
 	Number   uint64        // number of a publish, a delivery or a call; 0 for a call that needs no answer
 	Amount   uint64        // of bytes, deliveries or messages
 	Message  *amqp.Message // of Put, Deliver and Got; borrowed
-	More     *More         // of Consume, Answer, Report, Query and Join
+	More     *More         // of the kinds that Kind.content names
 }
 
 // A Kind is the type of an RPC message.
@@ -59,6 +59,7 @@ const (
 	Hold                     // Number: hash of the key of a delivery from an earlier RPC session; no call
 	Release                  // that delivery is settled; no call
 	Pong                     // answer to Ping; no call
+	Annotate                 // More.Annotations for the message of delivery Number, whose settlement follows; no call
 	endOfProxyKinds
 )
 
@@ -170,6 +171,8 @@ type More struct {
 	User      []byte `json:",omitempty"` // who asks for the tracking record
 	Partition int    `json:",omitempty"` // see stream.Member
 
+	Annotations []byte `json:",omitempty"` // an AMQP 1.0 map, see queue.Modify
+
 	Code  amqp.Code `json:",omitempty"` // of an error for the client
 	Text  string    `json:",omitempty"`
 	Stats []byte    `json:",omitempty"` // encoded by package queue
@@ -194,5 +197,11 @@ func (k Kind) valid() bool {
 
 // content reports whether RPC messages of kind k have a Message, and whether they may have a More.
 func (k Kind) content() (message, more bool) {
-	return k == Put || k == Deliver || k == Got, k == Consume || k == Answer || k == Report || k == Query || k == Join
+	switch k {
+	case Put, Deliver, Got:
+		return true, false
+	case Consume, Answer, Report, Query, Join, Annotate:
+		return false, true
+	}
+	return false, false
 }

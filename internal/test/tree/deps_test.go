@@ -107,7 +107,7 @@ internal/cluster/remote: $leaves queue internal/cluster
 
 exchange: $leaves
 queue: $leaves queue/stream/chunk queue/internal/container queue/internal/seqset queue/internal/timewheel
-    queue/internal/changelog queue/internal/dedup queue/deadletter queue/record
+    queue/internal/changelog queue/internal/dedup queue/deadletter queue/record amqp/amqp10
 mirror: $leaves
 internal/cluster: $leaves
 internal/auth: $leaves
