@@ -33,6 +33,7 @@ type request struct {
 	consumer *Consumer
 	started  func()
 	query    *rpc.Message    // the fields of an rpc.Query, see Host.Query
+	browse   *remoteBrowse   // of an rpc.Browse
 	number   uint64          // identifies it between the nodes
 	later    <-chan struct{} // see state.barrier; nil: the call need not wait
 	response
@@ -50,8 +51,14 @@ type response struct {
 	failures uint32 // Get: see rpc.Failures
 }
 
-// forgetParts drops the RPC messages that have preceded the answer, because the call is repeated.
-func (r *response) forgetParts() { r.failures = 0 }
+// forgetParts drops the RPC messages that have preceded the answer, because that answer will not come.
+func (w *request) forgetParts() {
+	w.failures = 0
+	if b := w.browse; b != nil {
+		ReleaseFound(b.result.list)
+		b.result = browseResult{}
+	}
+}
 
 // run calls the function and ends the call.
 func (c *call) run(now int64) {

@@ -100,7 +100,8 @@
 // levels (priorities.go). A queue never changes its engine, so a stream gets a copy of the messages (conversion.go).
 //
 // Moving and browsing. A message that an operator moves is reserved: no consumer gets the message meanwhile
-// (reservation.go). Browsing reads the cold part without paging it in (browse.go).
+// (reservation.go). Browsing reads the cold part without paging it in (browse.go). A client browses in steps, which a
+// Proxy forwards (browse_remote.go).
 //
 // # Files
 //
@@ -114,7 +115,7 @@
 //	out of order      order*, selection*, readahead
 //	duplicates        dedup; checks for transactions
 //	rewinding         subscription*, retained, progress, rewind
-//	operators         browse, reservation, discard, stats; snapshot for backups
+//	operators         browse*, reservation, discard, stats; snapshot for backups
 //	changes           reconfigure, priorities, conversion
 //	limits, clients   config, account, budget, session, partition
 //

@@ -228,9 +228,8 @@ func (p *Peer) receive(now int64, rpcSession uint64, messages []rpc.Message) {
 	}
 }
 
-// answerLater answers a call after its state.barrier.
+// answerLater answers a call after its state.barrier. A call has no Message, which would be borrowed.
 func (p *Peer) answerLater(later <-chan struct{}, n rpc.Message) {
-	n.Message, n.More = nil, nil // they are borrowed; only calls of streams have a More, and those never wait
 	p.after(later, func(now int64) {
 		p.q.state.settled(now, p.q, &p.q.work.out)
 		p.answer(now, &n)
@@ -493,6 +492,8 @@ func (p *Peer) answer(now int64, n *rpc.Message) {
 		p.Send(rpc.Message{Kind: rpc.Answer, Number: n.Number, Flags: rpc.Unused.If(s.consumers.n == 0)})
 	case rpc.Get:
 		p.get(now, n.Number, n.Has(rpc.NoAck))
+	case rpc.Browse:
+		p.browse(n)
 	case rpc.Purge:
 		rpcSession, call, amount := p.rpcSession, n.Number, 0
 		amount = q.engine.Purge(func(err error) {

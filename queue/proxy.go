@@ -298,6 +298,10 @@ func (px *Proxy) receive(now int64, messages []rpc.Message, out *Effects) {
 			if i := px.findCall(n.Number); i >= 0 {
 				px.calls[i].request.failures = uint32(n.Amount)
 			}
+		case rpc.Found:
+			if i := px.findCall(n.Number); i >= 0 && px.calls[i].request.browse != nil {
+				px.calls[i].request.browse.found(n)
+			}
 		case rpc.Active:
 			px.activate(n.Consumer)
 		case rpc.Paused:

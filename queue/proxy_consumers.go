@@ -332,6 +332,9 @@ func (px *Proxy) sendRequest(w *request) {
 	if w.kind == rpc.Query {
 		n.Consumer, n.More = w.query.Consumer, w.query.More
 	}
+	if w.kind == rpc.Browse {
+		n = w.browse.message(w.number)
+	}
 	px.Send(n)
 }
 
@@ -372,6 +375,8 @@ func (px *Proxy) answered(now int64, n *rpc.Message) {
 		w.session.Got(d, noAck, ready+w.others)
 		reportCheck(px.q, w.session, d.Message)
 		w.got = true
+	case w.kind == rpc.Browse:
+		w.browse.answered(n)
 	case w.kind == rpc.Query:
 		w.value, w.got = n.Amount, n.Has(rpc.Accepted)
 	case w.kind == rpc.Sync && !w.probe && n.Has(rpc.Unused):

@@ -77,13 +77,7 @@ func (q *partitioned) awaitReady(n int) {
 	wait.Until(q.t, fmt.Sprintf("%s has %d messages", q.name, n), func() bool { return q.count().Messages == n })
 }
 
-func (q *partitioned) parts() []*broker.Queue {
-	v, err := q.node.broker.VHost("/")
-	must(q.t, err)
-	whole, err := v.Queue(q.name, nil)
-	must(q.t, err)
-	return whole.Partitions()
-}
+func (q *partitioned) parts() []*broker.Queue { return q.served().Partitions() }
 
 // ready returns the ready messages of each partition.
 func (q *partitioned) ready() (counts []int) {
@@ -112,6 +106,7 @@ func wantCode(t *testing.T, err error, code int, text string) {
 
 // partitionChecks run on one node, and on a cluster. They declare a queue on one node, and use it on the other.
 var partitionChecks = map[string]func(t *testing.T, here, there *Node){
+	"browser": checkBrowser,
 	"counts and purge": func(t *testing.T, here, there *Node) {
 		q := declarePartitioned(t, here, "counts").on(there)
 		q.send(120, "key")

@@ -22,7 +22,7 @@ type Message struct {
 	Consumer uint32        // number of the consumer, chosen by the clients' node
 	Number   uint64        // number of a publish, a delivery or a call; 0 for a call that needs no answer
 	Amount   uint64        // of bytes, deliveries or messages
-	Message  *amqp.Message // of Put, Deliver and Got; borrowed
+	Message  *amqp.Message // of Put, Deliver, Got and Found; borrowed
 	More     *More         // of the kinds that Kind.content names
 }
 
@@ -60,6 +60,7 @@ const (
 	Release                  // that delivery is settled; no call
 	Pong                     // answer to Ping; no call
 	Annotate                 // More.Annotations for the message of delivery Number, whose settlement follows; no call
+	Browse                   // a call. Amount and More: where, and how much. The answer: where to go on. Flags: Done
 	endOfProxyKinds
 )
 
@@ -81,6 +82,7 @@ const (
 	Newest                       // Number: time of a stream's newest message, Unix milliseconds; precedes each Tail
 	Ping                         // the other node answers with Pong when it has applied all earlier RPC messages
 	Failures                     // Amount: the failures of the message in the Got for call Number, which follows
+	Found                        // precedes the answer to Browse. Amount: its number. Consumer: its counts. Flags: Redelivered
 	endOfLeaderKinds
 )
 
@@ -117,7 +119,8 @@ const (
 	Accepted    Flags = 1 << 0 // Outcome: the queue has the messages, or has settled them
 	Short       Flags = 1 << 0 // Paused: the queue had fewer messages than Next requested
 	Unused      Flags = 1 << 0 // Answer to Sync: no consumer is left
-	Redelivered Flags = 1 << 7 // Deliver, Got
+	Done        Flags = 1 << 0 // Answer to Browse: no message is left
+	Redelivered Flags = 1 << 7 // Deliver, Got, Found
 )
 
 // If returns f if set is true, and no flags otherwise.
@@ -173,6 +176,10 @@ type More struct {
 
 	Annotations []byte `json:",omitempty"` // an AMQP 1.0 map, see queue.Modify
 
+	Level uint8 `json:",omitempty"` // of the place at which to browse; Consumer in the answer
+	Count int   `json:",omitempty"` // most messages to find
+	Bytes int   `json:",omitempty"` // size at which they end
+
 	Code  amqp.Code `json:",omitempty"` // of an error for the client
 	Text  string    `json:",omitempty"`
 	Stats []byte    `json:",omitempty"` // encoded by package queue
@@ -188,7 +195,7 @@ func (n *Message) Err() error {
 
 // Waits reports whether k is a call that has to wait until earlier publishes are committed. The result is also true for
 // the kinds that only streams have, but a stream answers at once.
-func (k Kind) Waits() bool { return k >= Sync && k <= Quit }
+func (k Kind) Waits() bool { return k >= Sync && k <= Quit || k == Browse }
 
 // valid reports whether k is a defined kind.
 func (k Kind) valid() bool {
@@ -198,9 +205,9 @@ func (k Kind) valid() bool {
 // content reports whether RPC messages of kind k have a Message, and whether they may have a More.
 func (k Kind) content() (message, more bool) {
 	switch k {
-	case Put, Deliver, Got:
+	case Put, Deliver, Got, Found:
 		return true, false
-	case Consume, Answer, Report, Query, Join, Annotate:
+	case Consume, Answer, Report, Query, Join, Annotate, Browse:
 		return false, true
 	}
 	return false, false
