@@ -192,13 +192,15 @@ func (s *state) appendAnnotations(b []byte, snapshot bool) []byte {
 		b = binary.AppendUvarint(binary.AppendUvarint(append(b, annotationsMark), seq), uint64(len(data)))
 		b = append(b, data...)
 	}
-	if snapshot {
+	switch {
+	case !s.keepsChangelog(): // the record is discarded
+	case snapshot:
 		for _, seq := range slices.Sorted(maps.Keys(t.entries)) {
 			if t.entries[seq].logged {
 				add(seq)
 			}
 		}
-	} else {
+	default:
 		for from, to := range t.changed.All() {
 			for ; from <= to; from++ {
 				add(from)

@@ -438,6 +438,9 @@ func (c *failoverClient) settle(n int, requeue bool) bool {
 		events[i] = Ack(h.Handle)
 		if requeue {
 			events[i] = Reject(h.Handle, true)
+			if i%2 == 1 {
+				events[i] = Modify(events[i], annotation("x-note", "n"))
+			}
 		}
 		if h.c != nil {
 			c.held[h.c]--

@@ -67,7 +67,8 @@ func TestBrowserOfSubscription(t *testing.T) {
 	q := (&partitioned{t: t, name: "s"}).on(newRestartable(t).Node)
 	_, err := q.QueueDeclare("s", true, false, false, false, client.Table{"x-queue-type": "stream"})
 	must(t, err)
-	_, err = q.QueueDeclare("sub", true, false, false, false, client.Table{"x-subscribe": "s", "x-selector": "n <> '1'"})
+	args := client.Table{"x-subscribe": "s", "x-selector": "n <> '1'"}
+	_, err = q.QueueDeclare("sub", true, false, false, false, args)
 	must(t, err)
 	q.send(3, "n")
 	if _, _, err := q.served().NewBrowser(nil).Next(1, 1); err == nil {

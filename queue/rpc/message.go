@@ -60,7 +60,7 @@ const (
 	Release                  // that delivery is settled; no call
 	Pong                     // answer to Ping; no call
 	Annotate                 // More.Annotations for the message of delivery Number, whose settlement follows; no call
-	Browse                   // a call. Amount and More: where, and how much. The answer: where to go on. Flags: Done
+	Browse                   // a call. Amount, More: the place and the limits. The answer: the next place, Done
 	endOfProxyKinds
 )
 
@@ -70,7 +70,7 @@ const (
 	SteppedDown                  // the node does not lead the queue any more, and the RPC session ends
 	Gone                         // the queue is deleted
 	Outcome                      // of a range of publishes, see NewOutcome. Flags: Accepted. Consumer: a Refusal
-	Deliver                      // Number: the delivery, 0 if none is to be settled. Amount: failures. Flags: Redelivered
+	Deliver                      // Number: the delivery, 0 with NoAck. Amount: its failures. Flags: Redelivered
 	Got                          // answer to a Get that has found a message, see NewGot. Flags: Redelivered
 	Paused                       // no more deliveries before Next; usually after a Bounce. Flags: Short
 	Active                       // the consumer is the single active consumer; 0: it is on another node
@@ -82,7 +82,7 @@ const (
 	Newest                       // Number: time of a stream's newest message, Unix milliseconds; precedes each Tail
 	Ping                         // the other node answers with Pong when it has applied all earlier RPC messages
 	Failures                     // Amount: the failures of the message in the Got for call Number, which follows
-	Found                        // precedes the answer to Browse. Amount: its number. Consumer: its counts. Flags: Redelivered
+	Found                        // precedes Browse's answer. Amount: its number. Consumer: counts. Flags: Redelivered
 	endOfLeaderKinds
 )
 

@@ -114,6 +114,10 @@ func TestLayout(t *testing.T) {
 		"0b 18 0000000000000002 04 03": {Kind: Consume, Flags: NoAck | Exclusive, Number: 2, Consumer: 4, Amount: 3},
 		"12 60 0000000000000002 00 00": {Kind: Delete, Flags: IfUnused | IfEmpty, Number: 2},
 		"46 01 0000000000000000 04 00": {Kind: Paused, Flags: Short, Consumer: 4},
+		"1d 00 0000000000000002 00 00": {Kind: Annotate, Number: 2},
+		"1e 00 0000000000000002 00 03": {Kind: Browse, Number: 2, Amount: 3},
+		"4f 00 0000000000000002 00 03": {Kind: Failures, Number: 2, Amount: 3},
+		"50 00 0000000000000002 04 03": {Kind: Found, Number: 2, Consumer: 4, Amount: 3, Message: m},
 		"49 01 0000000000000002 00 00": {Kind: Answer, Flags: Unused, Number: 2},
 	} {
 		b := joined(frames(Session{}, []Message{n})[0])[headSize:]
