@@ -207,7 +207,7 @@ func (px *Proxy) deliver(n *rpc.Message, out *Effects) {
 	}
 	f := c.remote
 	f.moved += charge(n.Message)
-	d := Delivery{Message: n.Message, Queue: px.q, Redelivered: n.Has(rpc.Redelivered)}
+	d := Delivery{Message: n.Message, Queue: px.q, Failures: uint32(n.Amount), Redelivered: n.Has(rpc.Redelivered)}
 	if c.acquires() {
 		switch {
 		case f.refused:
@@ -276,6 +276,13 @@ func (px *Proxy) settle(h Handle, v Verdict) {
 	s.forget(d.member)
 }
 
+// annotate forwards the annotations of a settlement, unless the delivery is from an earlier RPC session.
+func (px *Proxy) annotate(h Handle, annotations []byte) {
+	if d := px.q.state.unacked.find(h); d != nil && d.seq != 0 {
+		px.Send(rpc.Message{Kind: rpc.Annotate, Number: d.seq, More: &rpc.More{Annotations: annotations}})
+	}
+}
+
 var verdictKinds = [...]rpc.Kind{
 	acked: rpc.Ack, rejected: rpc.Reject, failed: rpc.Fail, returned: rpc.Return, released: rpc.Return,
 }
@@ -317,6 +324,7 @@ func (px *Proxy) call(now int64, c *call) {
 
 // sendRequest sends a request to the other node.
 func (px *Proxy) sendRequest(w *request) {
+	w.forgetParts()
 	if w.kind == rpc.Consume {
 		px.begin(w.consumer, w.number)
 		return
@@ -328,13 +336,21 @@ func (px *Proxy) sendRequest(w *request) {
 	if w.kind == rpc.Query {
 		n.Consumer, n.More = w.query.Consumer, w.query.More
 	}
+	if w.kind == rpc.Browse {
+		n = w.browse.message(w.number)
+	}
 	px.Send(n)
+}
+
+// findCall returns the index of an unanswered call; -1 if there is none.
+func (px *Proxy) findCall(number uint64) int {
+	return slices.IndexFunc(px.calls, func(c *call) bool { return c.request.number == number })
 }
 
 // answered ends a call.
 func (px *Proxy) answered(now int64, n *rpc.Message) {
 	s := &px.q.state
-	i := slices.IndexFunc(px.calls, func(c *call) bool { return c.request.number == n.Number })
+	i := px.findCall(n.Number)
 	if i < 0 {
 		return
 	}
@@ -352,7 +368,7 @@ func (px *Proxy) answered(now int64, n *rpc.Message) {
 		w.started()
 		px.replenish(w.consumer) // its session may have resumed the queue while the answer was on its way
 	case w.kind == rpc.Get && n.Kind == rpc.Got:
-		d := Delivery{Message: n.Message, Queue: px.q, Redelivered: n.Has(rpc.Redelivered)}
+		d := Delivery{Message: n.Message, Queue: px.q, Failures: w.failures, Redelivered: n.Has(rpc.Redelivered)}
 		delivery, ready := n.Got()
 		noAck := w.flags&rpc.NoAck != 0
 		if !noAck {
@@ -363,6 +379,8 @@ func (px *Proxy) answered(now int64, n *rpc.Message) {
 		w.session.Got(d, noAck, ready+w.others)
 		reportCheck(px.q, w.session, d.Message)
 		w.got = true
+	case w.kind == rpc.Browse:
+		w.browse.answered(n)
 	case w.kind == rpc.Query:
 		w.value, w.got = n.Amount, n.Has(rpc.Accepted)
 	case w.kind == rpc.Sync && !w.probe && n.Has(rpc.Unused):

@@ -108,7 +108,7 @@ internal/cluster/remote: $leaves queue internal/cluster
 
 exchange: $leaves
 queue: $leaves queue/stream/chunk queue/internal/container queue/internal/seqset queue/internal/timewheel
-    queue/internal/changelog queue/internal/dedup queue/deadletter queue/record
+    queue/internal/changelog queue/internal/dedup queue/deadletter queue/record amqp/amqp10
 mirror: $leaves
 internal/cluster: $leaves
 internal/auth: $leaves
@@ -131,7 +131,7 @@ internal/store/ram: internal/store
 mirror/replica: amqp internal/store internal/store/ram internal/workers mirror queue queue/stream queue/stream/chunk
 queue/logtest: amqp internal/store internal/trace queue
 queue/queuetest: amqp internal/budget internal/store internal/store/storetest internal/trace queue queue/rpc
-    queue/rpc/rpctest queue/stream
+    queue/rpc/rpctest queue/stream internal/versions
 queue/deadletter: amqp
 queue/record: amqp internal/store
 queue/rpc: amqp
