@@ -30,6 +30,7 @@ const (
 	AnnotationUser           AnnotationType = 2 // see Message.User
 	AnnotationIdempotencyKey AnnotationType = 3 // lets a queue recognise a message that another queue sends again
 	AnnotationBCC            AnnotationType = 4 // routing keys, each behind a uvarint with its length
+	AnnotationCommit         AnnotationType = 5 // the id of the atomic commit that has published the message
 )
 
 var errAnnotations = errors.New("amqp: malformed annotations")

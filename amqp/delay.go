@@ -41,6 +41,21 @@ func (t RawTable) Delay() (ms int64, ok bool) {
 	return max(ms, 0), true
 }
 
+// DeliveryTimeHeader is the header with the time before which a message of AMQP 1.0 must not be delivered, in Unix
+// milliseconds. JMS clients send it as a message annotation.
+const DeliveryTimeHeader = "x-opt-delivery-time"
+
+// DeliveryTime returns the integer in DeliveryTimeHeader, from the payload of a valid content header. The result is 0
+// if there is no such integer, and for a header without FlagSections.
+func DeliveryTime(header []byte) int64 {
+	if !HasSections(header) {
+		return 0
+	}
+	kind, v, _ := Headers(header).Lookup(DeliveryTimeHeader)
+	at, _ := RawInt(kind, v)
+	return at
+}
+
 // AppendElapsedHeader appends the payload of a valid content header, with its DelayHeader negated. All other bytes stay
 // as they are. The number has 32 bits if it fits.
 func AppendElapsedHeader(b, header []byte) []byte {

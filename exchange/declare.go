@@ -27,7 +27,7 @@ func (t *Table) Declare(s Spec) (*Table, error) {
 	}
 	k := kinds[s.Type]
 	alternate, err := t.stringArg(&s, alternateArg)
-	if err == nil && s.Delays() {
+	if err == nil && s.Type == DelayedType {
 		k, err = delayedKind(&s)
 	}
 	if err == nil && k.check != nil {

@@ -96,6 +96,8 @@ var kinds = map[string]*kind{
 		empty: func(*Spec) matcher { return dedupMatcher{} }},
 	TransactionsType: {description: "nowhere: it holds the messages of transactions", check: checkReservedName,
 		empty: func(*Spec) matcher { return noMatcher{} }},
+	ScheduledType: {description: "nowhere: it holds messages until their delivery times", check: checkReservedName,
+		empty: func(*Spec) matcher { return noMatcher{} }},
 	"x-consistent-hash": {description: "to one queue, chosen by a hash, in proportion to weights", check: checkHashArgs,
 		checkBinding: checkWeight, empty: newConsistentMatcher},
 	"x-modulus-hash": {description: "to one queue, chosen by a hash",
@@ -114,7 +116,8 @@ func Describe(typ string) string { return kinds[typ].description }
 
 // Types returns the names of all exchange types that clients can declare, sorted.
 func Types() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(kinds)), func(t string) bool { return t == TransactionsType })
+	reserved := func(t string) bool { return t == TransactionsType || t == ScheduledType }
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(kinds)), reserved)
 }
 
 // CheckType returns PRECONDITION_FAILED if there is no such exchange type. RabbitMQ checks the type before everything

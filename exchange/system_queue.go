@@ -16,11 +16,13 @@ const (
 	DeduplicationType = "x-message-deduplication"
 	// TransactionsType is for the broker alone. Such an exchange routes nothing, and only owns its system queue.
 	TransactionsType = "x-transactions"
+	// ScheduledType is like TransactionsType, for the messages that wait for their delivery times.
+	ScheduledType = "x-scheduled"
 )
 
 // HasSystemQueue reports whether s declares an exchange that needs a system queue.
 func (s *Spec) HasSystemQueue() bool {
-	return s.Type == DelayedType || s.Type == DeduplicationType || s.Type == TransactionsType
+	return s.Delays() || s.Type == DeduplicationType || s.Type == TransactionsType
 }
 
 // SystemQueue returns the queue set by SetSystemQueue.

@@ -34,6 +34,8 @@ func (w *headerWriter) headers(m *Message, extra amqp.RawTable, fields *[GroupID
 			w.field([]byte(headerCC), v, 0)
 		case string(name) == "x-opt-rabbitmq-received-time" && v.code == codeTimestamp:
 			w.field([]byte("timestamp_in_ms"), value{v.data, codeLong}, 0)
+		case string(name) == amqp.DeliveryTimeHeader && v.code == codeTimestamp && w.transferred:
+			w.field(name, value{v.data, codeLong}, 0) // a timestamp would lose its milliseconds
 		case string(name) == annotationExchange, string(name) == annotationKey, hasPrefix(name, annotationBasic):
 		case hasPrefix(name, annotationPrefix):
 			w.field(name, v, 0)

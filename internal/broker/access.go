@@ -267,9 +267,11 @@ func (a Access) mayBind(b exchange.Binding) error {
 		return err
 	}
 	// Such a binding would carry nothing, and an export would contain the binding without its exchange.
-	if b.Source == Transactions || b.ToExchange && b.Destination == Transactions {
-		return amqp.Errorf(amqp.AccessRefused, "exchange '%s' in vhost '%s' cannot have bindings",
-			Transactions, a.VHost.Name)
+	for _, name := range [...]string{Transactions, Scheduled} {
+		if b.Source == name || b.ToExchange && b.Destination == name {
+			return amqp.Errorf(amqp.AccessRefused, "exchange '%s' in vhost '%s' cannot have bindings",
+				name, a.VHost.Name)
+		}
 	}
 	if err := a.MayRead(auth.Exchange, b.Source); err != nil {
 		return err

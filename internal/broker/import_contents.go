@@ -62,11 +62,14 @@ func (m *importer) policy(d *stagedVHost, p *definitions.Policy) error {
 }
 
 func (m *importer) exchange(d *stagedVHost, x *definitions.Exchange) error {
-	switch name, kind := x.Name == Transactions, x.Type == exchange.TransactionsType; {
-	case name && kind:
-		return nil // lists of all exchanges include it; the broker creates it when it is needed
-	case name || kind:
-		return errors.New("its name or type is reserved for transactional messages")
+	reserved := map[string]*exchange.Spec{"transactional": &transactionsSpec, "scheduled": &scheduledSpec}
+	for purpose, own := range reserved {
+		switch name, kind := x.Name == own.Name, x.Type == own.Type; {
+		case name && kind:
+			return nil // lists of all exchanges include it; the broker creates it when it is needed
+		case name || kind:
+			return errors.New("its name or type is reserved for " + purpose + " messages")
+		}
 	}
 	args, err := term.Table(x.Arguments)
 	if err != nil {

@@ -41,8 +41,7 @@ func (a Access) accept(
 		return nil, amqp.Errorf(amqp.PreconditionFailed, "fast reply consumer does not exist")
 	}
 	if !record.KeysFit(bcc) && routedLater(a.VHost, m) {
-		return nil, amqp.Errorf(amqp.PreconditionFailed,
-			"invalid header 'BCC': a message that is routed later may have %d bytes of keys", record.KeysMax)
+		return nil, errLongBCC()
 	}
 	if !asks && bcc == nil {
 		return m, nil
@@ -63,6 +62,11 @@ func (a Access) accept(
 	}
 	out.SetAnnotations(m.Annotations().WithBCC(bcc))
 	return out, nil
+}
+
+func errLongBCC() error {
+	return amqp.Errorf(amqp.PreconditionFailed,
+		"invalid header 'BCC': a message that is routed later may have %d bytes of keys", record.KeysMax)
 }
 
 // routedLater reports whether m is routed from the log, because it waits for a decision or for its delay.

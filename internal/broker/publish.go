@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/record"
 )
 
 // A Publishing is a message that a client publishes, by any protocol.
@@ -96,10 +97,20 @@ func (s *Sender) Route(p *Publishing) error {
 		if m.Features&(amqp.Sequenced|amqp.DeadLettered) == amqp.Sequenced {
 			s.identifyProducer(m)
 		}
+		var schedule *Queue
+		if f.Flags&amqp.FlagSections != 0 {
+			schedule, err = s.scheduleFor(m, r) // a prepared message needs the queue too, at its commit
+			if err != nil {
+				return err
+			}
+		}
 		if m.Features&amqp.Transactional != 0 {
 			if routed, err := s.routeTransactional(p, r); routed || err != nil {
 				return err
 			}
+		}
+		if schedule != nil {
+			return s.routeScheduled(p, r, schedule)
 		}
 	}
 	if len(x) == 0 && string(key) == Transactions {
@@ -127,6 +138,18 @@ func checkForwardedKeys(m *amqp.Message, x *exchange.Exchange, keys []string) er
 	if len(keys) == 0 || m.Features&amqp.Transactional == 0 && x.SystemQueue() == nil {
 		return nil
 	}
+	return checkKeyWords(keys)
+}
+
+// checkRoutedLater returns the client's error if a system queue could not store or route the keys of CC and BCC of m.
+func checkRoutedLater(m *amqp.Message, keys []string) error {
+	if !record.KeysFit(m.Annotations().BCC()) {
+		return errLongBCC()
+	}
+	return checkKeyWords(keys)
+}
+
+func checkKeyWords(keys []string) error {
 	words := 0
 	for _, key := range keys {
 		words += 1 + strings.Count(key, ".")
@@ -141,7 +164,7 @@ func checkForwardedKeys(m *amqp.Message, x *exchange.Exchange, keys []string) er
 
 // Send collects p for the queues that Route has found, and delivers it to clients as a direct reply.
 func (s *Sender) Send(p *Publishing) (routed bool) {
-	if p.part != noPart {
+	if p.part.isTransactional() {
 		s.sendTransactional(p)
 		return true
 	}
@@ -161,6 +184,9 @@ func (s *Sender) Send(p *Publishing) (routed bool) {
 	}
 	for _, q := range p.Queues {
 		s.add(QueueOf(q).PartitionFor(m, s.number), &ev)
+	}
+	if p.part == scheduled { // a direct reply waits too
+		return true
 	}
 	x, key := amqp.SplitAddress(m.Address)
 	routed = len(x) == 0 && s.vhost.broker.replyTo(m, view(key), p.keys) || len(p.Queues) > 0

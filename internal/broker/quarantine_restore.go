@@ -76,6 +76,9 @@ func (b *Broker) destination(o catalog.Owner, vhost, name string) (*Queue, error
 	case o == catalog.Owner{}:
 		return nil, errors.New("the queue of these messages is unknown: name a queue for them")
 	}
+	if v := b.find(o.VHost); v != nil && o.Kind == catalog.KindDelayed && o.Name == Scheduled {
+		return v.openScheduled() // nobody can declare it
+	}
 	return b.durableQueue(o.VHost, o.Name, o.Kind == catalog.KindDelayed)
 }
 

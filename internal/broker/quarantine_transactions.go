@@ -175,6 +175,10 @@ func (t *transactionsRestore) route(m *amqp.Message, meaning system.TransactionR
 	case meaning == system.GivenUpMessage:
 		system.Abandon(m)
 		return t.owner.RouteAbandoned(m, nil)
+	case isScheduled(m):
+		if _, err := t.owner.vhost.openScheduled(); err != nil {
+			return nil // the message stays in quarantine
+		}
 	}
 	return t.owner.Route(m, nil)
 }

@@ -93,14 +93,18 @@ func (q *Queue) MayNeverConfirm() bool { return q.vhost.broker.standalone == nil
 // StreamContext returns the context for a request that waits for the confirms of streams. It ends after streamTimeout,
 // or when FailPending is called.
 func (b *Broker) StreamContext() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(b.untilFailPending(), streamTimeout)
+}
+
+// untilFailPending returns a context that ends when FailPending is called.
+func (b *Broker) untilFailPending() context.Context {
 	s := b.logState
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	if s.streamWaits == nil {
 		s.streamWaits, s.endStreamWaits = context.WithCancel(context.Background())
 	}
-	parent := s.streamWaits
-	s.mu.Unlock()
-	return context.WithTimeout(parent, streamTimeout)
+	return s.streamWaits
 }
 
 func errNoQuorum(format string, cfg *queue.Config) error {

@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -113,7 +114,7 @@ func (b *Broker) planRestore(doc *definitions.Document, logs []wire.Log) (*resto
 		if err := m.document(doc, m.all); err != nil {
 			return err
 		}
-		return p.addTransactions()
+		return p.addOwnExchanges()
 	})
 	if err == nil {
 		err = p.assignLogs()
@@ -191,14 +192,20 @@ func (p *restorePlan) findAddedBindings() {
 	}
 }
 
-// addTransactions adds the exchanges for the logs of transactions, which no document has.
-func (p *restorePlan) addTransactions() error {
+// addOwnExchanges adds the exchanges for the logs of transactions and of scheduled messages, which no document has.
+func (p *restorePlan) addOwnExchanges() error {
 	for _, l := range p.Logs {
-		if l.Kind != wire.KindTransactions {
+		spec, what := transactionsSpec, "transactions"
+		var err error
+		if l.Kind == wire.KindDelayed && l.Name == Scheduled {
+			spec, what, err = scheduledSpec, "scheduled messages", p.importer.b.gate.Require(versions.AMQP10)
+		} else if l.Kind != wire.KindTransactions {
 			continue
 		}
-		err := p.importer.withVHost(l.VHost, func(d *stagedVHost) error { return d.exchange(transactionsSpec, 0) })
-		if err := p.importer.skip(entryError(err, "transactions of vhost '%s'", l.VHost)); err != nil {
+		if err == nil {
+			err = p.importer.withVHost(l.VHost, func(d *stagedVHost) error { return d.exchange(spec, 0) })
+		}
+		if err := p.importer.skip(entryError(err, "%s of vhost '%s'", what, l.VHost)); err != nil {
 			return err
 		}
 	}

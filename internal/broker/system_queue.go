@@ -60,6 +60,9 @@ func (q *Queue) systemEngine() (queue.EngineFactory, queue.Owner) {
 	case exchange.TransactionsType:
 		owner := transactionOwner{base}
 		return system.Transact(owner, &q.vhost.broker.transactionLimits), owner
+	case exchange.ScheduledType:
+		owner := scheduleOwner{base}
+		return system.Schedule(owner), owner
 	default:
 		owner := delayOwner{base}
 		return system.Delay(owner), owner
@@ -148,6 +151,9 @@ func (o systemOwner) route(name string, m *amqp.Message, msg *exchange.Msg, list
 	r := routers.Get().(*exchange.Router)
 	defer routers.Put(r)
 	found := r.Route(t, x, msg, nil)
+	if o.exchange == Transactions && m.Annotations().Get(amqp.AnnotationCommit) != "" {
+		r.History = r.History[:0] // Sender.Route has stored the message there
+	}
 	v.recordForwarded(r, x, m, found)
 	for _, to := range found {
 		if !to.Subscription { // a subscription would refuse the message, causing endless retries

@@ -57,14 +57,17 @@ func (v *VHost) openTransactions() (*Queue, error) {
 	return nil, v.errNoExchange(Transactions) // the vhost is being deleted
 }
 
-// A txPart is the role of a publish in a transaction.
+// A txPart is the role of a publish that Route has sent to the vhost's transactions or scheduled messages.
 type txPart uint8
 
 const (
 	noPart   txPart = iota
 	prepared        // a message that waits for the decision
 	decision
+	scheduled // a message that waits for its delivery time
 )
+
+func (p txPart) isTransactional() bool { return p == prepared || p == decision }
 
 // IsDecision reports whether a publish has the address of decisions. Such a publish adds no message to any queue.
 func IsDecision(address []byte) bool {
@@ -323,6 +326,9 @@ type transactionOwner struct{ systemOwner }
 
 // Route implements system.Router. A committed message is routed as if it were published now.
 func (o transactionOwner) Route(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
+	if q := o.vhost.scheduled(); q != nil && isScheduled(m) {
+		return append(list, q.Queue)
+	}
 	msg := storedMsg(m)
 	msg.Deduplicate = true
 	if len(m.Exchange()) == 0 {
@@ -334,7 +340,7 @@ func (o transactionOwner) Route(m *amqp.Message, list []*queue.Queue) []*queue.Q
 
 // followRename addresses a message for the default exchange to the queues that had the names in its routing keys. The
 // message was confirmed, and a queue may have given up its name since.
-func (o transactionOwner) followRename(msg *exchange.Msg) {
+func (o systemOwner) followRename(msg *exchange.Msg) {
 	t := o.vhost.Table()
 	follow := func(key *string) {
 		if q, ok := t.Formerly(*key); ok {

@@ -16,6 +16,8 @@ type delayed struct {
 	log   queue.ManagedLog
 	owner DelayOwner
 
+	scheduled bool // see Schedule; immutable
+
 	// owned by the queue's runner
 	wheel     timewheel.Wheel
 	cached    map[uint64]*amqp.Message // messages in memory, by number, with a reference each
@@ -58,6 +60,14 @@ func Delay(owner DelayOwner) queue.EngineFactory {
 	}
 }
 
+// Schedule is like Delay, but holds each message until the time in its header amqp.DeliveryTimeHeader. At the budget
+// for timers a publish is refused with the reason queue.TooMany.
+func Schedule(owner DelayOwner) queue.EngineFactory {
+	return func(h queue.Host) queue.Engine {
+		return &delayed{host: h, log: h.ManagedLog(), owner: owner, scheduled: true, readSize: readSizeMax}
+	}
+}
+
 func (d *delayed) Recover() {
 	now := clock.Millis()
 	for _, t := range d.remaining.load(now, d.host).Timed {
@@ -78,11 +88,17 @@ func (d *delayed) Stats(s *queue.Stats) {
 // a transaction, another delaying exchange, or a queue with a stored dead letter.
 func (d *delayed) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 	if !d.host.RoomForTimer("further delayed messages are refused") {
-		out.Confirm(p.Reply(), 1, false)
+		if d.scheduled {
+			out.Refuse(p.Reply(), queue.TooMany)
+		} else {
+			out.Confirm(p.Reply(), 1, false)
+		}
 		return
 	}
 	due := now + 1 // round up: the current millisecond is not over
-	if f, err := amqp.ParseRawProperties(p.Message().Header); err == nil {
+	if d.scheduled {
+		due = max(now, amqp.DeliveryTime(p.Message().Header))
+	} else if f, err := amqp.ParseRawProperties(p.Message().Header); err == nil {
 		ms, _ := f.Headers.Delay()
 		due += ms
 	}

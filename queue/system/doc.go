@@ -9,7 +9,8 @@
 //
 // # Delayed messages
 //
-// The queue of an x-delayed-message exchange holds each message for the milliseconds in its x-delay header.
+// The queue of an x-delayed-message exchange holds each message for the milliseconds in its x-delay header. The
+// queue of scheduled messages, of which a vhost has one, holds each message until its x-opt-delivery-time.
 //
 //	Publish ──► log ──► Committed ──► timing wheel ── due ──► DelayOwner.Due ──► queues
 //	             ▲      confirms           ▲           reads                       │
@@ -75,6 +76,20 @@
 //     recognise the idempotency key. Sending pauses before the keys would no longer reach back to the checkpoint.
 //  8. Each user has ids of their own, and a limited share of the memory. A decision never needs more memory.
 //
+// # Atomic commits
+//
+// An atomic commit is a transaction that the broker runs for a client, within one call.
+//
+//	NewAtomicPart, for each message ── all confirmed ──► NewAtomicCommit ── confirmed ──► NewAtomicEnd
+//	               └── one is refused ──► NewDecision to roll back ──────────────────────────┘
+//
+// The invariants of transactions hold, and these:
+//
+//  1. The id is in an annotation. So no client can name an atomic commit, and consumers see no trace of it.
+//  2. A commit is stored only if the log has all its messages. So it is safe to roll back and to forget at any time.
+//  3. An atomic commit is never checked, given up or listed. Without a decision it is rolled back after a timeout.
+//  4. A decision is forgotten as soon as its publisher has ended the commit and its messages have left.
+//
 // # Files
 //
 //	delayed.go                  delayed messages
@@ -86,5 +101,6 @@
 //	transactions_checks.go      checks; transactions_limits.go has memory and timeouts
 //	transactions_routing.go     backlogs; transactions_outbound.go sends, transactions_checkpoint.go stores progress
 //	transactions_recover.go     the start; transactions_salvage.go reads a log that no queue can open
+//	transactions_atomic.go      atomic commits
 //	transactions_query.go       what the management API asks
 package system

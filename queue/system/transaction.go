@@ -44,6 +44,8 @@ type TransactionName struct {
 	// version has stored. Such a transaction stays open to all users.
 	Owner string
 	ID    string
+	// Atomic is true for an atomic commit, which the broker itself runs for a client. No header can name it.
+	Atomic bool
 }
 
 // OwnerName returns the Owner of a user's transactions, which is normally the user's name. A name that does not fit
@@ -59,14 +61,21 @@ func OwnerName(user string) string {
 
 // nameOf returns the transaction of a message or control message.
 func nameOf(m *amqp.Message) TransactionName {
-	return TransactionName{dedup.OwnerOf(m), string(amqp.Headers(m.Header).Text(amqp.TransactionHeader, nil))}
+	if id := m.Annotations().Get(amqp.AnnotationCommit); id != "" {
+		return TransactionName{dedup.OwnerOf(m), id, true}
+	}
+	return TransactionName{dedup.OwnerOf(m), string(amqp.Headers(m.Header).Text(amqp.TransactionHeader, nil)), false}
 }
 
 // key returns the key of n in maps. The key is not stored. The hash is cryptographic, because a collision would let a
 // user reach another user's transaction.
 func (n TransactionName) key() dedup.Digest {
 	var scratch [2 * transactionMax]byte
-	text := binary.AppendUvarint(scratch[:0], uint64(len(n.Owner)))
+	text := append(scratch[:0], 0)
+	if n.Atomic {
+		text[0] = 1
+	}
+	text = binary.AppendUvarint(text, uint64(len(n.Owner)))
 	sum := sha256.Sum256(append(append(text, n.Owner...), n.ID...))
 	return dedup.ReadDigest(&amqp.Cursor{Rest: sum[:]})
 }
@@ -77,6 +86,7 @@ type options struct {
 	decider string // "": none
 	after   int64  // milliseconds
 	limit   uint32
+	atomic  bool // see TransactionName; the other fields except id are zero
 }
 
 // optionsOf parses the headers of a transactional message. The error is for the client.
@@ -131,13 +141,17 @@ func NewPrepared(m *amqp.Message, owner string) *amqp.Message {
 	id := amqp.Headers(m.Header).Text(amqp.TransactionHeader, nil)
 	header := amqp.AppendHeaderWithText(nil, m.Header, ReleasedHeader, id)
 	prepared, _ := m.Derive(m.Address, header) // the header is valid
-	prepared.SetAnnotations(m.Annotations())
-	idKey := dedup.Key{
+	prepared.SetAnnotations(m.Annotations().Without(amqp.AnnotationCommit))
+	newPreparedKey().PutOwned(prepared, owner)
+	return tight(prepared)
+}
+
+// newPreparedKey returns an idempotency key that no other message has.
+func newPreparedKey() dedup.Key {
+	return dedup.Key{
 		Kind: dedup.Transactional, ID: dedup.Digest{Hi: rand.Uint64(), Lo: rand.Uint64()},
 		Scope: dedup.TransactionScope, Size: dedup.KeyWindow,
 	}
-	idKey.PutOwned(prepared, owner)
-	return tight(prepared)
 }
 
 // tight takes over the reference to a new message, and returns the message in a buffer of about the same size. The
@@ -168,7 +182,7 @@ func ParseDecision(headers amqp.RawTable) (Decision, error) {
 	if err == nil && decision != "commit" && decision != "rollback" {
 		err = errHeader(PhaseHeader, "'commit' or 'rollback'")
 	}
-	name := TransactionName{string(headers.Text(OwnerHeader, nil)), t.id}
+	name := TransactionName{Owner: string(headers.Text(OwnerHeader, nil)), ID: t.id}
 	return Decision{TransactionName: name, Commit: decision == "commit"}, err
 }
 
@@ -201,6 +215,9 @@ func controlMessage(kind dedup.Kind, key string, name TransactionName, more ...a
 	idKey := dedup.Key{Kind: kind}
 	if kind == dedup.Check {
 		idKey.ID = dedup.DigestOf(m.Header)
+	}
+	if name.Atomic {
+		m.SetAnnotations(m.Annotations().With(amqp.AnnotationCommit, name.ID))
 	}
 	idKey.PutOwned(m, name.Owner)
 	return tight(m)

@@ -3,6 +3,7 @@ package system
 import (
 	"container/list"
 	"math"
+	"strings"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/clock"
@@ -37,6 +38,7 @@ type transactions struct {
 	outbound
 	checkpoints
 	limited
+	atomicCommits
 }
 
 // A transaction is the messages of one id. A transaction is open from its first publish until all its messages have
@@ -66,9 +68,11 @@ type transaction struct {
 	routed      int           // prepared messages that have been routed after the decision
 	left        int           // prepared messages that are not settled yet
 	waiting     []queue.Reply // for decisions: sent when all prepared messages are routed
+
+	commit *atomicCommit // nil unless options.atomic
 }
 
-func (t *transaction) name() TransactionName { return TransactionName{t.account.owner, t.id} }
+func (t *transaction) name() TransactionName { return TransactionName{t.account.owner, t.id, t.atomic} }
 
 // remembered is a decision that is stored.
 type remembered struct {
@@ -129,6 +133,7 @@ func (x *transactions) forget() {
 	x.open, x.decided = map[dedup.Digest]*transaction{}, map[dedup.Digest]remembered{}
 	x.timed = map[uint64]dedup.Digest{}
 	x.undecided.Init()
+	x.unfinished.Init()
 	x.times, x.stats.UndecidedMessages, x.stats.Releasing = timewheel.Wheel{}, 0, 0
 	x.recoveredKeys, x.used, x.backlogs, x.checkpoints = nil, false, backlogs{}, checkpoints{}
 }
@@ -151,6 +156,10 @@ func (x *transactions) answerAll(out *queue.Effects) {
 	for _, step := range x.allSteps() {
 		step.confirmDecisions(out)
 	}
+	for e := x.unfinished.Front(); e != nil; e = e.Next() {
+		x.answerEnds(e.Value.(*transaction))
+	}
+	x.confirmEnds(out)
 }
 
 // confirmDecisions confirms the decisions that wait until the messages of t are routed.
@@ -181,6 +190,9 @@ func (x *transactions) transaction(name TransactionName, m *amqp.Message) *trans
 	if t := x.open[key]; t != nil {
 		return t
 	}
+	if name.Atomic {
+		return x.begin(key, name.Owner, options{id: strings.Clone(name.ID), atomic: true})
+	}
 	options, _ := optionsOf(amqp.Headers(m.Header)) // they were valid when it was published
 	return x.begin(key, name.Owner, options)
 }
@@ -191,6 +203,10 @@ func (x *transactions) begin(key dedup.Digest, owner string, options options) *t
 	if o := x.decided[key]; o.decision != 0 {
 		t.decision, t.decider = o.decision, o.decider
 	}
+	if t.atomic {
+		t.commit = new(atomicCommit)
+		x.chargeFor(t, atomicCost)
+	}
 	x.chargeFor(t, transactionCost+int64(len(t.id)+len(t.decider)))
 	x.open[key], x.used = t, true
 	return t
@@ -198,7 +214,7 @@ func (x *transactions) begin(key dedup.Digest, owner string, options options) *t
 
 // close forgets t, unless t has a message in the log or an uncommitted record. A stored decision stays in decided.
 func (x *transactions) close(t *transaction) {
-	if t.left+t.unstored+t.deciding == 0 && x.open[t.key] == t {
+	if t.left+t.unstored+t.deciding == 0 && x.open[t.key] == t && (!t.atomic || x.finish(t)) {
 		delete(x.open, t.key)
 		x.chargeFor(t, -t.cost)
 	}
@@ -208,7 +224,8 @@ func (x *transactions) close(t *transaction) {
 // transaction without an owner is used instead.
 func (x *transactions) transactionFor(m *amqp.Message) *transaction {
 	name := nameOf(m)
-	if ownerless := (TransactionName{ID: name.ID}); x.accounts[""] != nil && x.knows(ownerless) && !x.knows(name) {
+	ownerless := TransactionName{ID: name.ID, Atomic: name.Atomic}
+	if x.accounts[""] != nil && x.knows(ownerless) && !x.knows(name) {
 		name = ownerless
 	}
 	return x.transaction(name, m)
@@ -228,6 +245,8 @@ func (x *transactions) Publish(now int64, p *queue.Publication, out *queue.Effec
 	case kind == dedup.CheckReceipt:
 		x.checked(now, t, m)
 		out.Confirm(r, 1, true)
+	case kind == dedup.End:
+		x.end(t, r)
 	case kind == dedup.Transactional && x.wasRecovered(idKey):
 		out.Confirm(r, 1, true)
 	case kind == dedup.Transactional && p.Repeated() && t.decision == dedup.Commit:
@@ -237,6 +256,9 @@ func (x *transactions) Publish(now int64, p *queue.Publication, out *queue.Effec
 	case kind != dedup.Transactional && !t.mayDecide(m):
 		out.Refuse(r, queue.NotDecider)
 	case t.decision != 0 && kind != t.decision:
+		x.refuseConflict(t, r, out)
+	case kind == dedup.Commit && t.atomic && t.decision == 0 && !t.isComplete(m):
+		x.appendDecision(now, t, dedup.Rollback, queue.Reply{})
 		x.refuseConflict(t, r, out)
 	case kind == dedup.Transactional && !x.admits(t.account):
 		x.stats.Refused++
@@ -317,10 +339,12 @@ func (x *transactions) proceed(now int64, out *queue.Effects) {
 	}
 	x.tick(now)
 	x.timeOut(now)
+	x.timeOutAtomic(now)
 	x.gaveUp.flush(now)
 	x.noMemory.flush(now)
 	x.settleRolledBack()
 	x.forward(now, out)
+	x.confirmEnds(out)
 	x.takeCheckpoint(now)
 	x.compact()
 	if len(x.open) == 0 {
@@ -343,7 +367,7 @@ func (x *transactions) Deadline() int64 {
 	if x.host.Halted() {
 		return 0
 	}
-	at := x.times.Next()
+	at := clock.Sooner(x.times.Next(), x.nextAtomicTimeout())
 	for _, other := range [...]int64{x.retryAt, x.dueAt, x.nextTimeout(), x.gaveUp.due(), x.noMemory.due()} {
 		at = clock.Sooner(at, other)
 	}

@@ -48,13 +48,18 @@ func (x *transactions) tick(now int64) {
 		case t != nil: // without the decision its messages would be undecided after a restart
 			x.times.Add(now, now+rememberMin, d.Seq)
 		default:
-			o := x.decided[key]
-			x.charge(o.account, -o.cost())
-			delete(x.timed, d.Seq)
-			delete(x.decided, key)
-			x.log.Settle(d.Seq, d.Seq)
+			x.forgetDecision(key, d.Seq)
 		}
 	}
+}
+
+// forgetDecision removes the decision with the record seq from memory and from the log.
+func (x *transactions) forgetDecision(key dedup.Digest, seq uint64) {
+	o := x.decided[key]
+	x.charge(o.account, -o.cost())
+	delete(x.timed, seq)
+	delete(x.decided, key)
+	x.log.Settle(seq, seq)
 }
 
 // sendCheck sends the next check of t, or gives t up after the last check. A queue may lose a check, so the check is

@@ -22,8 +22,9 @@ type TransactionLimits struct {
 const (
 	accountCost     = 256
 	transactionCost = 576
-	preparedCost    = 96 // its number in prepared and recoveredKeys, and its routedMessage
-	destinationCost = 32 // of a routed message, for each queue that does not have it yet
+	atomicCost      = 128 // in addition to transactionCost
+	preparedCost    = 96  // its number in prepared and recoveredKeys, and its routedMessage
+	destinationCost = 32  // of a routed message, for each queue that does not have it yet
 	decisionCost    = 192
 )
 

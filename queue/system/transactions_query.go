@@ -69,7 +69,7 @@ func (v Transactions) Owners(id string) (owners []string, err error) {
 	x := v.engine
 	err = x.host.DoAsLeader(func(int64) {
 		for owner := range x.accounts {
-			if x.knows(TransactionName{owner, id}) {
+			if x.knows(TransactionName{Owner: owner, ID: id}) {
 				owners = append(owners, owner)
 			}
 		}

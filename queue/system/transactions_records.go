@@ -52,7 +52,7 @@ func (x *transactions) recordStored(now int64, e *queue.LogEntry, kind dedup.Kin
 	} else {
 		out.Confirm(e.Reply, 1, ok)
 	}
-	if ok && kind == dedup.Transactional && t.element != nil && x.hasRoom() {
+	if ok && kind == dedup.Transactional && !x.isDecided(t.key) && x.hasRoom() {
 		x.keep(e.Seq, e.Message)
 	} else {
 		e.Message.Release(1)
@@ -79,6 +79,10 @@ func (x *transactions) addPrepared(now int64, t *transaction, e *queue.LogEntry)
 	t.bytes += int64(e.Message.Size)
 	t.left++
 	x.stats.UndecidedMessages++
+	if t.atomic {
+		x.restartTimeout(now, t)
+		return
+	}
 	if t.element == nil {
 		t.element, t.began, t.checks = x.undecided.PushBack(t), e.Expires, e.Deliveries
 		t.ownElement = t.account.undecided.PushBack(t)
@@ -101,14 +105,20 @@ func (x *transactions) decide(now int64, t *transaction, e *queue.LogEntry, deci
 	t.decision, t.decisionSeq = decision, e.Seq
 	x.decided[t.key], x.timed[e.Seq] = o, t.key
 	x.charge(t.account, o.cost())
-	x.times.Add(now, min(e.Expires, now+x.rememberMax()), e.Seq) // the timeout may have been longer
-	if t.element == nil {
+	if t.atomic {
+		x.restartTimeout(now, t)
+	} else {
+		x.times.Add(now, min(e.Expires, now+x.rememberMax()), e.Seq) // the timeout may have been longer
+	}
+	if len(t.prepared) == 0 {
 		return // its messages have failed, or had left before the start
 	}
-	x.undecided.Remove(t.element)
-	t.account.undecided.Remove(t.ownElement)
-	t.element, t.ownElement = nil, nil
-	delete(x.timed, t.prepared[0])
+	if t.element != nil {
+		x.undecided.Remove(t.element)
+		t.account.undecided.Remove(t.ownElement)
+		t.element, t.ownElement = nil, nil
+		delete(x.timed, t.prepared[0])
+	}
 	x.stats.UndecidedMessages -= len(t.prepared)
 	x.stats.Releasing += len(t.prepared)
 	x.count(decision)

@@ -169,9 +169,9 @@ func (r *txRig) do(word string) {
 	case "as":
 		r.user = arg
 	case "commit", "rollback": // of an id, or of id@owner
-		d := Decision{TransactionName{r.user, arg}, verb == "commit", ""}
+		d := Decision{TransactionName{r.user, arg, false}, verb == "commit", ""}
 		if id, owner, other := strings.Cut(arg, "@"); other {
-			d.TransactionName, d.By = TransactionName{owner, id}, r.user
+			d.TransactionName, d.By = TransactionName{owner, id, false}, r.user
 		}
 		m := NewDecision(d)
 		r.tx.Submit([]queue.Event{queue.Publish(m, &txAnswer{r, verb}, 1)})

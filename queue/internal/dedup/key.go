@@ -72,6 +72,7 @@ const (
 	GiveUp
 	CheckReceipt // a check has reached a consumer
 	Checkpoint   // the body is a checkpoint
+	End          // the publisher of an atomic commit knows its outcome; needs versions.AMQP10
 )
 
 // KeyWindow is the most keys that a queue remembers for one scope. It has to cover the messages that are in flight, and

@@ -40,7 +40,7 @@ export function Exchange({ vhost, name }) {
       </div>
       ${delays && html`<${DelayedMessages} own=${own} />`}
       ${isSuperStream(x) && html`<${SuperStream} vhost=${vhost} name=${name} />`}
-      <${Section} title=${t('Bindings')} hint=${name ? t('Where its messages go') : t('Every queue, by its name')} actions=${html`<a href=${toGraph(vhost, 'exchange', name)}>${t('Topology')}</a> ${name && name !== 'amq.transactions' && html`<${Button} onClick=${() => bind({ vhost, from: name })}>${t('Bind')}<//>`}`}>
+      <${Section} title=${t('Bindings')} hint=${name ? t('Where its messages go') : t('Every queue, by its name')} actions=${html`<a href=${toGraph(vhost, 'exchange', name)}>${t('Topology')}</a> ${name && !['amq.transactions', 'amq.scheduled'].includes(name) && html`<${Button} onClick=${() => bind({ vhost, from: name })}>${t('Bind')}<//>`}`}>
         <${Bindings} all=${out} />
       <//>
       ${into?.length > 0 && html`<${Section} title=${t('Source exchanges')} hint=${t('Exchanges that are bound to this exchange')}><${Bindings} all=${into} from /><//>`}

@@ -1,0 +1,319 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/dispatch"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/system"
+)
+
+// ErrCommitUnknown means that an atomic commit has published either all its messages or none, and that this node cannot
+// tell which.
+var ErrCommitUnknown = errors.New("the outcome of the commit is unknown: all of its messages are published, or none")
+
+const (
+	decisionTimeout = time.Minute            // for which a decision is repeated
+	decisionPause   = 100 * time.Millisecond // before a repetition
+	arrivalTimeout  = 2 * time.Second        // for which a commit waits until the queues have its messages
+	checksMax       = 64                     // queues that one commit asks at the same time
+)
+
+// CommitAtomically publishes all of publishes, in order, or none. Each has passed Route, and has a Message and Queues
+// of its own, which are borrowed until the call returns. From and Back are ignored. The call flushes s, and blocks
+// until the outcome is known or stop is closed. stop may be nil.
+//
+// The error is an *amqp.Error if nothing is published, and otherwise ErrCommitUnknown. After a nil result the queues
+// have the messages, unless a queue has needed more than two seconds or the vhost's transactions have changed their
+// leader. The remaining messages then follow.
+//
+// Several messages, or one for several queues, pass the vhost's queue of transactions, which routes them again. Length
+// limits are checked before that, and refuse nothing afterwards. So concurrent publishers can exceed a limit.
+func (s *Sender) CommitAtomically(publishes []Publishing, stop <-chan struct{}) error {
+	s.Flush()
+	if len(publishes) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(s.vhost.broker.untilFailPending())
+	defer cancel()
+	go func() { // ends with the call
+		select {
+		case <-stop:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	if err := s.commit(ctx, publishes); err == ErrCommitUnknown {
+		return err
+	} else if err != nil {
+		return notCommitted(err)
+	}
+	for _, p := range publishes {
+		if len(p.Queues) == 0 { // a direct reply, which no log keeps, or a message to count as dropped
+			s.Send(&p)
+		}
+	}
+	return nil
+}
+
+// notCommitted returns the client's error for the reason why nothing is published.
+func notCommitted(reason error) *amqp.Error {
+	code, text := amqp.ResourceError, reason.Error()
+	if e, ok := errors.AsType[*amqp.Error](reason); ok {
+		code, text = e.Code, e.Text
+	}
+	return &amqp.Error{Code: code, Soft: true, Text: "transaction rolled back: " + text}
+}
+
+var errCommitStopped = errors.New("the connection or the node is closing")
+
+// commit publishes those of publishes that have queues. Any error but ErrCommitUnknown means that nothing is published.
+func (s *Sender) commit(ctx context.Context, publishes []Publishing) error {
+	v := s.vhost
+	var queued []*Publishing
+	for i := range publishes {
+		p := &publishes[i]
+		if p.part.isTransactional() || p.Message.Features&amqp.Transactional != 0 {
+			return amqp.Errorf(amqp.PreconditionFailed,
+				"a message in a transaction cannot have the header '%s'", amqp.TransactionHeader)
+		}
+		if err := checkRoutedLater(p.Message, p.keys); err != nil {
+			return err
+		}
+		if len(p.Queues) > 0 {
+			queued = append(queued, p)
+		}
+	}
+	if err := v.broker.AwaitRoutes(); err != nil || len(queued) == 0 {
+		return err
+	}
+	if p := queued[0]; len(queued) == 1 && len(p.Queues) == 1 && p.keys == nil && v.takesDirectly(p.Queues[0]) {
+		return s.commitDirectly(ctx, p.Message, QueueOf(p.Queues[0]))
+	}
+	if err := v.broker.gate.Require(versions.AMQP10); err != nil {
+		return err
+	}
+	c := atomicCommit{name: system.NewAtomicName(s.access.OwnerName())}
+	all := shares{}
+	for _, p := range queued {
+		part := system.NewAtomicPart(p.Message, c.name)
+		defer part.Release(1)
+		c.parts = append(c.parts, part)
+		all.add(part, p.Queues)
+	}
+	err := all.check(ctx)
+	if err == nil {
+		c.transactions, err = v.openTransactions()
+	}
+	if err != nil {
+		return err
+	}
+	return c.run(ctx)
+}
+
+// takesDirectly reports whether a publish to q is atomic by itself, and q is still the queue to which its name leads.
+func (v *VHost) takesDirectly(q *exchange.Queue) bool {
+	if to := QueueOf(q); to.IsSystem() {
+		return to.Delays() // a deduplicating exchange may reach only some of its queues
+	}
+	listed, ok := v.Table().Queue(q.Name)
+	return ok && QueueOf(listed) == QueueOf(q)
+}
+
+// commitDirectly publishes m to q, and waits for the answer.
+func (s *Sender) commitDirectly(ctx context.Context, m *amqp.Message, q *Queue) error {
+	q = q.partFor(m, s.number)
+	if err := (shares{q: {}}).check(ctx); err != nil { // the queue itself checks its limits
+		return err
+	}
+	batch := dispatch.New(1)
+	ev := queue.Publish(m, batch.WithReasons(), 0)
+	if _, limited := q.refusingLimits(); limited {
+		ev = queue.PublishLetter(m, keptByClient{batch.WithReasons().(queue.RefusalHandler)})
+	}
+	batch.Add(q.Queue, 0, ev)
+	switch r := batch.Run(ctx)[0]; {
+	case r.Reason == queue.Full || r.Reason == queue.TooMany:
+		return errFull(q)
+	case r.Failed(): // a leader that does not answer may have stored the message
+		return ErrCommitUnknown
+	}
+	return nil
+}
+
+// keptByClient publishes a message like a dead letter that its source keeps. A full queue then gives the reason for its
+// refusal, and does not dead-letter the message.
+type keptByClient struct{ queue.RefusalHandler }
+
+// Origin implements queue.OriginPublisher.
+func (keptByClient) Origin() *store.Origin { return nil }
+
+// Resends implements queue.LetterSource.
+func (keptByClient) Resends() queue.Resends { return queue.ResendsAlways }
+
+// partFor is like PartitionFor, but returns the partition as a Queue.
+func (q *Queue) partFor(m *amqp.Message, publisher uint32) *Queue {
+	chosen := q.PartitionFor(m, publisher)
+	for part := range q.Parts {
+		if part.Queue == chosen {
+			return part
+		}
+	}
+	return q
+}
+
+// refusingLimits returns the settings of q, and reports whether they have a length limit that refuses publishes.
+func (q *Queue) refusingLimits() (set queue.Settings, limited bool) {
+	if q.IsSystem() || q.IsStream() {
+		return set, false
+	}
+	set = q.resolved().Settings()
+	return set, set.Overflow != queue.DropHead && (set.MaxLength >= 0 || set.MaxBytes >= 0)
+}
+
+func errFull(q *Queue) error {
+	return amqp.Errorf(amqp.PreconditionFailed, "there is no room in %s", q.ReadableName())
+}
+
+// shares has what a commit adds to each queue or partition.
+type shares map[*Queue]share
+
+type share struct{ messages, bytes int64 }
+
+// add adds m to the shares of its queues.
+func (all shares) add(m *amqp.Message, queues []*exchange.Queue) {
+	for _, target := range queues {
+		q := QueueOf(target).partFor(m, 0)
+		all[q] = share{all[q].messages + 1, all[q].bytes + int64(m.Size)}
+		if q.IsSystem() && q.system.spec.Type == exchange.DeduplicationType { // it passes the message on at once
+			next := destinations(q.vhost.Table(), q.system.spec.Name, m, view(m.RoutingKey()), nil)
+			all.add(m, slices.DeleteFunc(next, func(to *exchange.Queue) bool { return QueueOf(to).IsSystem() }))
+		}
+	}
+}
+
+// check returns an error that names a queue which has no leader, or no room for its share.
+func (all shares) check(ctx context.Context) error {
+	answers, asked := make(chan error, min(len(all), checksMax)), 0
+	await := func() error {
+		asked--
+		select {
+		case err := <-answers:
+			return err
+		case <-ctx.Done():
+			return errCommitStopped
+		}
+	}
+	for q, more := range all {
+		set, limited := q.refusingLimits()
+		limited = limited && more.messages > 0
+		switch {
+		case q.target.Subscription:
+			return amqp.Errorf(amqp.PreconditionFailed, "%s is a subscription, and takes no messages", q.ReadableName())
+		case !limited && (q.vhost.broker.standalone != nil || q.Leads()):
+			continue
+		case asked == checksMax:
+			if err := await(); err != nil {
+				return err
+			}
+		}
+		asked++
+		go func() { // ends after queue.LeaderTimeout if the queue has no leader
+			st, _, err := q.LeaderStats() // a deleted queue counts as empty
+			if err != nil {
+				err = fmt.Errorf("no node leads %s now", q.ReadableName())
+			} else if limited && (set.MaxLength >= 0 && int64(st.Ready)+more.messages > set.MaxLength ||
+				set.MaxBytes >= 0 && st.ReadyBytes+more.bytes > set.MaxBytes) {
+				err = errFull(q)
+			}
+			answers <- err
+		}()
+	}
+	for asked > 0 {
+		if err := await(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// An atomicCommit is the publisher's side of an atomic commit: see package system.
+type atomicCommit struct {
+	name         system.TransactionName
+	parts        []*amqp.Message
+	transactions *Queue
+}
+
+// run prepares the parts and commits them. The decision is sent only after all parts are confirmed. So any earlier
+// failure leaves no doubt that nothing is published.
+func (c *atomicCommit) run(ctx context.Context) error {
+	end := system.NewAtomicEnd(c.name)
+	defer end.Release(1)
+	if err := c.prepare(ctx); err != nil {
+		rollback := system.NewDecision(system.Decision{TransactionName: c.name})
+		defer rollback.Release(1)
+		c.transactions.Post(queue.Publish(rollback, nil, 0), queue.Publish(end, nil, 0)) // or else they time out
+		return err
+	}
+	if err := c.decide(ctx); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, arrivalTimeout)
+	defer cancel()
+	c.publish(ctx, end)
+	return nil
+}
+
+func (c *atomicCommit) prepare(ctx context.Context) error {
+	results := c.publish(ctx, c.parts...)
+	switch {
+	case ctx.Err() != nil:
+		return errCommitStopped
+	case slices.ContainsFunc(results, func(r dispatch.Result) bool { return r.Reason == queue.TooMany }):
+		return errors.New("the user's transactions have used up their share of memory (warren.budget.transactions)")
+	case slices.ContainsFunc(results, dispatch.Result.Failed):
+		return fmt.Errorf("the %s cannot be stored now", c.transactions.ReadableName())
+	}
+	return nil
+}
+
+// decide repeats the decision to commit until the queue of transactions confirms it, or gives a reason for a refusal.
+func (c *atomicCommit) decide(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, decisionTimeout)
+	defer cancel()
+	commit := system.NewAtomicCommit(c.name, len(c.parts))
+	defer commit.Release(1)
+	for {
+		switch r := c.publish(ctx, commit)[0]; {
+		case !r.Failed():
+			return nil
+		case r.Reason == queue.WasRolledBack:
+			return fmt.Errorf("the %s did not get the decision in time", c.transactions.ReadableName())
+		case r.Reason != 0: // the decision may have been made and forgotten
+			return ErrCommitUnknown
+		}
+		select {
+		case <-time.After(decisionPause):
+		case <-ctx.Done():
+			return ErrCommitUnknown
+		}
+	}
+}
+
+// publish publishes messages to the queue of transactions, and waits for the answers until ctx ends.
+func (c *atomicCommit) publish(ctx context.Context, messages ...*amqp.Message) []dispatch.Result {
+	batch := dispatch.New(len(messages))
+	from := batch.WithReasons()
+	for i, m := range messages {
+		batch.Add(c.transactions.Queue, i, queue.PublishNeeded(m, from, uint64(i)))
+	}
+	return batch.Run(ctx)
+}
