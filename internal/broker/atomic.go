@@ -51,9 +51,10 @@ func (s *Sender) CommitAtomically(publishes []Publishing, stop <-chan struct{}) 
 		case <-ctx.Done():
 		}
 	}()
-	if err := s.commit(ctx, publishes); err == ErrCommitUnknown {
+	switch err := s.commit(ctx, publishes); {
+	case err == ErrCommitUnknown:
 		return err
-	} else if err != nil {
+	case err != nil:
 		return notCommitted(err)
 	}
 	for _, p := range publishes {

@@ -16,6 +16,9 @@ func TestMain(m *testing.M) {
 	if dir := os.Getenv(runChanges); dir != "" {
 		beChanger(dir)
 	}
+	if dir := os.Getenv(runCommits); dir != "" {
+		beCommitter(dir)
+	}
 	wait.RaiseParallelism()
 	leak.Main(m)
 }

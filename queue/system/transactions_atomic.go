@@ -44,8 +44,8 @@ func NewAtomicCommit(name TransactionName, n int) *amqp.Message {
 }
 
 // NewAtomicEnd returns the message by which a publisher promises not to repeat its decision, with one reference for the
-// caller. The message is confirmed when all parts are in their queues. The confirm comes earlier after atomicTimeout,
-// and when the leader changes.
+// caller. After a commit the message is confirmed when all parts are in their queues. The confirm comes earlier
+// after atomicTimeout, and when the leader changes.
 func NewAtomicEnd(name TransactionName) *amqp.Message { return controlMessage(dedup.End, "", name) }
 
 // atomicCommits is the part of transactions for atomic commits.

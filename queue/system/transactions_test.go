@@ -176,6 +176,8 @@ func (r *txRig) do(word string) {
 		m := NewDecision(d)
 		r.tx.Submit([]queue.Event{queue.Publish(m, &txAnswer{r, verb}, 1)})
 		m.Release(1)
+	case "part", "part-again", "atomic", "abort", "end":
+		r.doAtomic(verb, arg)
 	case "sync":
 		r.log.Commit()
 	case "fail":
@@ -329,22 +331,7 @@ func TestTransactions(t *testing.T) {
 			as:ann prep:A2 sync restart > +A2 ownerless:2 | as:bob commit:A sync sync-queue get > +commit A1 A2 |
 			restart as:ann rollback:A > ownerless:1 -rollback:committed`,
 	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				r := newTxRig(t)
-				defer r.end()
-				for step := range strings.SplitSeq(script, "|") {
-					words, want, _ := strings.Cut(step, ">")
-					for word := range strings.FieldsSeq(words) {
-						r.do(word)
-					}
-					if !slices.Equal(r.heard, strings.Fields(want)) {
-						t.Fatalf("%s: got %v", strings.TrimSpace(step), r.heard)
-					}
-					r.heard = nil
-				}
-			})
-		})
+		t.Run(name, func(t *testing.T) { runTxScript(t, script) })
 	}
 }
 
@@ -703,7 +690,7 @@ func TestTransactionalMessagesAreSmall(t *testing.T) {
 	before := heap()
 	var all []*amqp.Message
 	for range 1000 {
-		m := NewDecision(Decision{TransactionName: TransactionName{"ann", "A"}})
+		m := NewDecision(Decision{TransactionName: TransactionName{"ann", "A", false}})
 		all = append(all, m, NewPrepared(m, "ann"))
 	}
 	if each := (heap() - before) / int64(len(all)); each > 1024 {
