@@ -3,7 +3,7 @@ package queue
 // A Refusal is the reason why a queue refuses a publish. The values are sent to other nodes.
 type Refusal uint8
 
-// Refusals by the queue of transactions. A stream uses TooMany too.
+// Refusals by the queue of transactions. Streams and delayed messages use TooMany too.
 const (
 	Unknown Refusal = iota + 1 // the transaction has no messages, or its decision is forgotten
 	WasCommitted

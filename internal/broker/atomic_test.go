@@ -17,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/system"
 )
 
 // A jmsRig is a vhost with a message log, and a publisher of AMQP 1.0. The fanout exchange "both" leads to the queues
@@ -214,6 +215,39 @@ func TestAtomicCommitWithoutLeaderOfTransactions(t *testing.T) {
 			r.Errorf("got %v", e)
 		}
 		r.drain("1|1|")
+	})
+}
+
+// The transactions lose their leader between the messages and the decision.
+func TestAtomicDecisionIsRepeated(t *testing.T) {
+	for outage, want := range map[time.Duration]error{30 * time.Second: nil, 2 * decisionTimeout: ErrCommitUnknown} {
+		withJMSRig(t, func(r jmsRig) {
+			q, err := r.v.openTransactions()
+			must(r.T, err)
+			p, _ := r.route("both/=1")
+			c := atomicCommit{name: system.NewAtomicName("ann"), transactions: q}
+			c.parts = append(c.parts, system.NewAtomicPart(p.Message, c.name))
+			defer c.parts[0].Release(1)
+			must(r.T, c.prepare(r.Context()))
+			q.Follow(nil)
+			storage := r.v.broker.opt.Messages.storage(q.number)
+			storage.Recovered = true
+			defer time.AfterFunc(outage, func() { q.Lead(storage) }).Stop()
+			if err := c.decide(r.Context()); err != want {
+				r.Errorf("after %v: got %v, want %v", outage, err, want)
+			}
+			synctest.Wait()
+			r.drain(map[error]string{nil: "1|1|", ErrCommitUnknown: "||"}[want])
+		})
+	}
+}
+
+func TestScheduledDeliveryAtTheBudget(t *testing.T) {
+	withJMSRig(t, func(r jmsRig) {
+		exhaustTimers(r.v)
+		if e, ok := r.commit("/a=1@1000").(*amqp.Error); !ok || !strings.Contains(e.Text, "no room in delayed") {
+			r.Errorf("got %v", e)
+		}
 	})
 }
 

@@ -60,8 +60,7 @@ func Delay(owner DelayOwner) queue.EngineFactory {
 	}
 }
 
-// Schedule is like Delay, but holds each message until the time in its header amqp.DeliveryTimeHeader. At the budget
-// for timers a publish is refused with the reason queue.TooMany.
+// Schedule is like Delay, but holds each message until the time in its header amqp.DeliveryTimeHeader.
 func Schedule(owner DelayOwner) queue.EngineFactory {
 	return func(h queue.Host) queue.Engine {
 		return &delayed{host: h, log: h.ManagedLog(), owner: owner, scheduled: true, readSize: readSizeMax}
@@ -84,15 +83,11 @@ func (d *delayed) Stats(s *queue.Stats) {
 
 // Publish computes a message's due time. A durable message enters the wheel only after its commit.
 //
-// At the budget for timers a publish is refused like a failed write. So a source that keeps its message tries again:
+// At the budget for timers a publish is refused with queue.TooMany. A source that keeps its message tries again:
 // a transaction, another delaying exchange, or a queue with a stored dead letter.
 func (d *delayed) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 	if !d.host.RoomForTimer("further delayed messages are refused") {
-		if d.scheduled {
-			out.Refuse(p.Reply(), queue.TooMany)
-		} else {
-			out.Confirm(p.Reply(), 1, false)
-		}
+		out.Refuse(p.Reply(), queue.TooMany)
 		return
 	}
 	due := now + 1 // round up: the current millisecond is not over
