@@ -199,11 +199,12 @@ func (t *topology) command(methods []amqp.Method) error {
 
 // upstreamArgs returns the arguments of b, a binding from x. Its selector stays among them, so that an upstream which
 // knows selectors sends less; x applies it in any case. It is left out if the upstream would refuse it, or if it may
-// name something that the link changes: the upstream could then hold back messages that match here.
+// name something that the link changes: the upstream could then hold back messages that match here. Filters of
+// AMQP 1.0 are left out for both reasons.
 func upstreamArgs(x *exchange.Exchange, b *exchange.Binding) amqp.Table {
 	s, err := x.Selector(b)
 	mentions := func(name string) bool { return strings.Contains(s.String(), name) }
-	if err != nil || mentions("exchange") || mentions("user_id") || mentions(exchange.ReceivedFrom) {
+	if err != nil || s.HasFilters() || mentions("exchange") || mentions("user_id") || mentions(exchange.ReceivedFrom) {
 		return b.Args.Without(exchange.SelectorArg)
 	}
 	return b.Args

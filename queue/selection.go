@@ -128,9 +128,10 @@ func (s *state) closeSelection(c *Consumer) {
 		return
 	}
 	all.used = slices.DeleteFunc(all.used, func(o *selection) bool { return o == sel })
-	if s.order == nil {
+	switch {
+	case s.order == nil && !sel.selector.UsesTime(): // otherwise the next consumer needs new results
 		all.idle = append(slices.Delete(all.idle, 0, len(all.idle)/idleSelectionsMax), sel)
-	} else if len(all.used) == 0 {
+	case s.order != nil && len(all.used) == 0:
 		s.order.reconsider()
 	}
 }

@@ -1,6 +1,10 @@
 package selector
 
-import "math"
+import (
+	"bytes"
+	"math"
+	"time"
+)
 
 // A truth is a value of SQL's logic. In this order AND is the minimum of its operands, and OR the maximum.
 type truth int8
@@ -28,7 +32,9 @@ func (b stepBudget) empty() bool          { return b < 0 }
 // An evaluation applies one selector to one message.
 type evaluation struct {
 	m       *Message
-	convert bool
+	link    *linkReader // nil if the content header has all that the selector needs
+	convert bool        // of the current part, like sql
+	sql     bool
 	left    stepBudget
 }
 
@@ -62,10 +68,20 @@ func (e *evaluation) test(n *node) truth {
 			return truthOf(n.list.has(b) != n.negated)
 		case letter == 'S':
 			return truthOf(n.pattern.matches(b, &e.left) != n.negated)
+		case e.sql && n.op == opLike:
 		case e.lookup(n.args[0]).isKnown():
 			return truthOf(n.negated)
 		}
 		return unknown
+	case opAnyOf:
+		return e.testAnyOf(n)
+	case opExists:
+		letter, _ := e.field(n.args[0])
+		return truthOf(letter != 0)
+	case opNotFrom:
+		letter, b := e.header(ContainerHeader)
+		e.left.spendOn(n.literal.text)
+		return truthOf(letter != 'S' || string(b) != string(n.literal.text))
 	case opEqual, opUnequal:
 		// A name and a string are the usual case: it is worth saving the conversion to values.
 		if name, literal := n.args[0], &n.args[1].literal; name.op == opName && literal.kind == text {
@@ -81,12 +97,12 @@ func (e *evaluation) test(n *node) truth {
 		// Spec: 3.8.1.1 defines both forms by comparisons. So a string is neither between two numbers nor outside them.
 		v, low, high := e.converted(n.args[0]), e.converted(n.args[1]), e.converted(n.args[2])
 		if n.negated {
-			return max(compare(opLess, &v, &low), compare(opGreater, &v, &high))
+			return max(e.compare(opLess, &v, &low), e.compare(opGreater, &v, &high))
 		}
-		return min(compare(opGreaterOrEqual, &v, &low), compare(opLessOrEqual, &v, &high))
+		return min(e.compare(opGreaterOrEqual, &v, &low), e.compare(opLessOrEqual, &v, &high))
 	case opName, opLiteral:
 		v := e.converted(n)
-		if !v.isKnown() {
+		if !v.isKnown() || e.sql && v.kind != boolean {
 			return unknown
 		}
 		return truthOf(v.kind == boolean && v.n != 0)
@@ -95,7 +111,7 @@ func (e *evaluation) test(n *node) truth {
 	if e.convert && (a.kind != b.kind || n.op > opUnequal) {
 		a, b = a.converted(), b.converted()
 	}
-	return compare(n.op, &a, &b)
+	return e.compare(n.op, &a, &b)
 }
 
 // value evaluates an operand.
@@ -110,10 +126,18 @@ func (e *evaluation) value(n *node) value {
 		return v
 	case n.op == opLiteral:
 		return n.literal
+	case n.op == opNow:
+		if e.link.now == 0 {
+			e.link.now = time.Now().UnixMilli() // the wall clock, because the times in messages come from wall clocks
+		}
+		return intValue(e.link.now)
 	case n.op >= opPlus:
 		return sign(n.op, e.converted(n.args[0]))
 	case n.op >= opAdd:
 		a, b := e.converted(n.args[0]), e.converted(n.args[1])
+		if e.sql {
+			return calculateSQL(n.op, a, b)
+		}
 		if n.op == opRemainder {
 			e.left.spend(remainderSteps(a, b))
 		}
@@ -143,15 +167,23 @@ func (e *evaluation) converted(n *node) value {
 	return e.value(n)
 }
 
-// compare applies a comparison. Values of unlike types are unequal, and only numbers have an order.
-func compare(op operator, a, b *value) truth {
+// compare applies a comparison. Values of unlike types are unequal, and only numbers have an order. In an SQL
+// filter strings have an order too, that of their bytes.
+func (e *evaluation) compare(op operator, a, b *value) truth {
 	switch {
 	case !a.isKnown() || !b.isKnown():
 		return unknown
 	case a.kind == integer && b.kind == integer:
 		return truthOf(holds(op, a.n, b.n))
+	case a.kind == unsigned && b.kind == unsigned:
+		return truthOf(holds(op, a.n, b.n)) // both have the highest bit
+	case a.isNumber() && b.isNumber() && a.kind != floating && b.kind != floating:
+		return truthOf(holds(op, int64(a.kind), int64(b.kind))) // the unsigned number is the greater
 	case a.isNumber() && b.isNumber():
 		return truthOf(holds(op, a.float(), b.float()))
+	case e.sql && a.kind == text && b.kind == text:
+		e.left.spendOn(a.text[:min(len(a.text), len(b.text))])
+		return truthOf(holds(op, int64(bytes.Compare(a.text, b.text)), 0))
 	case op > opUnequal:
 		return no
 	}

@@ -53,10 +53,18 @@ func (e *evaluation) lookup(n *node) value {
 // field returns the value of a name in the form of amqp.RawTable.Lookup, or the letter 0. A header comes first, because
 // rabbitmq-jms writes JMSPriority and the others into the headers.
 func (e *evaluation) field(n *node) (letter byte, b []byte) {
-	m := e.m
-	if letter, b := e.header(n.name); letter != 0 {
+	if e.link != nil {
+		return e.linkField(n)
+	}
+	if letter, b := e.header(n.name); letter != 0 || n.property == 0 {
 		return letter, b
 	}
+	return e.fallback(n)
+}
+
+// fallback is field for a name that no header has.
+func (e *evaluation) fallback(n *node) (letter byte, b []byte) {
+	m := e.m
 	switch n.property {
 	case 0, deliveryCount:
 		return 0, nil
@@ -175,6 +183,8 @@ func fieldValue(letter byte, b []byte) value {
 		return intValue(int64(order.Uint32(b)))
 	case 'l', 'L':
 		return intValue(int64(order.Uint64(b)))
+	case letterUnsigned:
+		return unsignedValue(order.Uint64(b))
 	case 'f':
 		return floatValue(float64(math.Float32frombits(order.Uint32(b))))
 	case 'd':

@@ -6,25 +6,59 @@ import "strings"
 // Artemis have it too.
 const convertPrefix = "convert_string_expressions:"
 
-// Parse reads a JMS selector. An empty or blank text is no selector, as in JMS: the result is nil, without an error. An
-// error is one line that gives the column, the text there and the reason. The error does not name the argument; the
-// caller does.
+const expectedEnd = "expected an operator, such as AND, or the end"
+
+// Parse reads a JMS selector, or the text of Filters. An empty or blank text is no selector, as in JMS: the result is
+// nil, without an error. An error is one line that gives the column, the text there and the reason. The error does not
+// name the argument; the caller does.
 func Parse(text string) (*Selector, error) {
 	return compile(text, func(s *Selector) {
-		rest, convert := strings.CutPrefix(strings.TrimLeft(text, spaces), convertPrefix)
-		p := parser{scanner: scanner{text: text, end: len(text) - len(rest)}}
-		p.next()
-		s.root, s.convert = p.condition(), convert
-		if p.token.kind != tokenEnd {
-			refuse(p.token.at, "expected an operator, such as AND, or the end")
+		p := parser{scanner: scanner{text: text}}
+		for more := true; more; more = p.token.at < len(text) {
+			p.dialect = dialectOf(text[p.end:])
+			p.skipPrefix(prefixes[p.dialect])
+			s.parts = append(s.parts, p.part())
 		}
 	})
+}
+
+// dialectOf returns the dialect of the part at the start of text.
+func dialectOf(text string) dialect {
+	text = strings.TrimLeft(text, spaces)
+	for d := linkJMS; int(d) < len(prefixes); d++ {
+		if strings.HasPrefix(text, prefixes[d]) {
+			return d
+		}
+	}
+	return jms
 }
 
 // A parser has one method for each level of precedence.
 type parser struct {
 	scanner
 	nesting int
+}
+
+// skipPrefix skips prefix if it comes after the current token.
+func (p *parser) skipPrefix(prefix string) bool {
+	rest, ok := strings.CutPrefix(strings.TrimLeft(p.text[p.end:], spaces), prefix)
+	p.end = len(p.text) - len(rest)
+	return ok
+}
+
+// part reads a part after its prefix, up to a partSeparator or the end.
+func (p *parser) part() part {
+	result := part{dialect: p.dialect, convert: p.dialect < linkSQL && p.skipPrefix(convertPrefix)}
+	p.next()
+	if p.dialect == notFrom {
+		result.root = &node{op: opNotFrom, literal: textValue([]byte(p.string()))}
+	} else {
+		result.root = p.condition()
+	}
+	if p.token.kind != tokenEnd {
+		refuse(p.token.at, expectedEnd)
+	}
+	return result
 }
 
 // accept skips the keyword or symbol word if it comes next.
@@ -108,6 +142,11 @@ func (p *parser) comparison() *node {
 		return newNode(left.at, opBetween, negated, left, low, p.sum())
 	case p.accept("IN"):
 		p.expect("(")
+		if p.dialect == linkSQL {
+			n := p.anyOf(negated, left)
+			p.expect(")")
+			return n
+		}
 		texts := []string{p.string()}
 		for p.accept(",") {
 			texts = append(texts, p.string())
@@ -115,10 +154,14 @@ func (p *parser) comparison() *node {
 		p.expect(")")
 		return newIn(left.at, negated, left, texts)
 	case p.accept("LIKE"):
+		at := p.token.at
 		pattern, escape := p.string(), noEscape
 		if p.accept("ESCAPE") {
 			at := p.token.at
 			escape = escapeOf(at, p.string())
+		}
+		if p.dialect == linkSQL {
+			pattern = sqlPattern(at, pattern, escape)
 		}
 		return newLike(left.at, negated, left, pattern, escape)
 	case negated:
@@ -163,17 +206,26 @@ func (p *parser) signed() *node {
 }
 
 func (p *parser) number(at int, sign string) *node {
-	n := newLiteral(at, parseNumber(at, sign, p.token.text))
+	parse := parseNumber
+	if p.dialect == linkSQL {
+		parse = parseSQLNumber
+	}
+	n := newLiteral(at, parse(at, sign, p.token.text))
 	p.next()
 	return n
 }
 
 func (p *parser) operand() *node {
+	if n := p.function(); n != nil {
+		return n
+	}
 	switch at := p.token.at; {
+	case p.token.kind == tokenName && p.dialect == linkSQL:
+		return newSQLName(at, p.next().text)
 	case p.token.kind == tokenName:
-		return newName(at, p.next().text)
+		return newName(at, p.next().text).in(p.dialect)
 	case p.token.kind == tokenString:
-		return newLiteral(at, textValue([]byte(p.next().text)))
+		return newLiteral(at, textValue([]byte(p.next().text))).in(p.dialect)
 	case p.token.kind == tokenNumber:
 		return p.number(at, "")
 	case p.accept("TRUE"):

@@ -35,8 +35,8 @@ const quoteAdvice = `a name with other characters than letters, digits, _ and $ 
 type tokenKind uint8
 
 const (
-	tokenEnd  tokenKind = iota
-	tokenWord           // a keyword, in capitals, or a symbol
+	tokenEnd  tokenKind = iota // of the text, or of a part
+	tokenWord                  // a keyword, in capitals, or a symbol
 	tokenName
 	tokenString
 	tokenNumber // as it is written
@@ -50,9 +50,10 @@ type token struct {
 
 // A scanner cuts SQL into tokens.
 type scanner struct {
-	text  string
-	end   int // of token
-	token token
+	text    string
+	end     int // of token
+	token   token
+	dialect dialect
 }
 
 // next moves on by one token, and returns the previous token.
@@ -60,6 +61,10 @@ func (s *scanner) next() token {
 	last := s.token
 	rest := strings.TrimLeft(s.text[s.end:], spaces)
 	at := len(s.text) - len(rest)
+	scan := scan
+	if s.dialect >= linkSQL {
+		scan = scanSQL
+	}
 	kind, text, size := scan(at, rest)
 	s.token, s.end = token{kind, text, at}, at+size
 	return last
@@ -70,6 +75,8 @@ func scan(at int, rest string) (kind tokenKind, text string, size int) {
 	switch {
 	case rest == "":
 		return tokenEnd, "", 0
+	case strings.HasPrefix(rest, partSeparator) && dialectOf(rest[len(partSeparator):]) != jms:
+		return tokenEnd, "", len(partSeparator)
 	case rest[0] == '\'':
 		text, size = unquote(at, rest)
 		return tokenString, text, size
@@ -127,10 +134,13 @@ func nameSize(s string) int {
 	return len(s)
 }
 
-// keyword returns the keyword that s spells, or "". The lengths are compared because Unicode folds some other letters
-// to ASCII.
-func keyword(s string) string {
-	for _, k := range keywords {
+// keyword returns the keyword that s spells, or "".
+func keyword(s string) string { return findWord(keywords, s) }
+
+// findWord returns the word that s spells in any case, or "". The lengths are compared because Unicode folds some other
+// letters to ASCII.
+func findWord(words []string, s string) string {
+	for _, k := range words {
 		if len(k) == len(s) && strings.EqualFold(k, s) {
 			return k
 		}

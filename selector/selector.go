@@ -6,6 +6,8 @@
 // and detect every error at parse time. Evaluate walks the tree over the bytes of a content header, within a budget of
 // steps.
 //
+// The filters of AMQP 1.0 are selectors too: see Filters. Their text has parts in further dialects, which Parse reads.
+//
 // The package keeps no state. It does not look at bodies, and does not know where a selector is used.
 //
 // Spec: Jakarta Messaging 3.1, 3.8.1.
@@ -15,6 +17,8 @@ import (
 	"fmt"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/warrenmq/warren/amqp"
 )
 
 const (
@@ -22,16 +26,41 @@ const (
 	maxLength = 64 << 10
 	// maxDepth limits the levels of operators within operators. A run of AND, or of OR, is one level.
 	maxDepth = 100
+	// maxName limits a name, in bytes.
+	maxName = 255
 )
 
 // A Selector is a parsed condition. A Selector is immutable, so any number of goroutines may use it. A nil Selector
 // matches every message.
 type Selector struct {
-	root              *node
-	text              string // canonical
-	convert           bool   // it begins with convertPrefix
-	usesDeliveryState bool
+	parts []part // a message must pass all
+	text  string // canonical
+
+	usesDeliveryState, usesTime, usesSections, hasFilters bool
 }
+
+// A part is a condition in one dialect.
+type part struct {
+	root    *node
+	dialect dialect
+	convert bool // it begins with convertPrefix
+}
+
+// A dialect is the language of a part.
+type dialect uint8
+
+const (
+	jms     dialect = iota // a JMS selector on the content header
+	linkJMS                // a JMS selector on the message as a reader of AMQP 1.0 sees it
+	linkSQL                // an SQL filter, on the same
+	notFrom                // a container id, see Filters.NotFrom
+)
+
+// prefixes has the text with which a part in each dialect begins. The first release refuses all of these texts.
+var prefixes = [...]string{linkJMS: "amqp_jms:", linkSQL: "amqp_sql:", notFrom: "amqp_not_from:"}
+
+// partSeparator stands between two parts. Only the first part may lack a prefix.
+const partSeparator = ";"
 
 // A Message is the part of a message that a Selector can ask about. Evaluate keeps no reference to it.
 type Message struct {
@@ -65,13 +94,26 @@ const (
 )
 
 // Evaluate applies s to m, and returns the steps that it took, at most budget. The same input always takes the same
-// steps. Evaluate does not allocate. Fields after a malformed part of the header count as missing.
+// steps, unless s UsesTime. Evaluate does not allocate. Fields after a malformed part of the header count as missing.
 func (s *Selector) Evaluate(m *Message, budget int) (_ Result, steps int) {
 	if s == nil {
 		return Selected, 0
 	}
-	e := evaluation{m: m, convert: s.convert, left: stepBudget(budget)}
-	switch t := e.test(s.root); {
+	var link *linkReader
+	if s.hasFilters || s.usesSections && amqp.HasSections(m.Header) {
+		link = linkReaders.Get().(*linkReader)
+		link.view.Reset(m.Header)
+	}
+	e, t := evaluation{m: m, link: link, left: stepBudget(budget)}, yes
+	for i := 0; i < len(s.parts) && t == yes; i++ {
+		p := &s.parts[i]
+		e.convert, e.sql = p.convert, p.dialect == linkSQL
+		t = e.test(p.root)
+	}
+	if link != nil {
+		link.release()
+	}
+	switch {
 	case e.left.empty():
 		return StepLimit, budget
 	case t == yes:
@@ -93,6 +135,12 @@ func (s *Selector) String() string {
 // change between deliveries.
 func (s *Selector) UsesDeliveryState() bool { return s != nil && s.usesDeliveryState }
 
+// UsesTime reports whether s calls UTC(), so that its result for a message can change at any moment.
+func (s *Selector) UsesTime() bool { return s != nil && s.usesTime }
+
+// HasFilters reports whether s has filters of AMQP 1.0. Only a node that knows versions.AMQP10 can parse its text.
+func (s *Selector) HasFilters() bool { return s != nil && s.hasFilters }
+
 // A syntaxError is a reason to refuse a selector. The parsers panic with a syntaxError, and compile recovers.
 type syntaxError struct {
 	at  int // offset in the text, in bytes
@@ -101,7 +149,7 @@ type syntaxError struct {
 
 func refuse(at int, format string, args ...any) { panic(syntaxError{at, fmt.Sprintf(format, args...)}) }
 
-// compile does what Parse and ParseTerm have in common. parse fills in the root.
+// compile does what Parse and ParseTerm have in common. parse fills in the parts.
 func compile(text string, parse func(*Selector)) (s *Selector, err error) {
 	if len(text) > maxLength {
 		return nil, fmt.Errorf("it has %d bytes, and the limit is %d", len(text), maxLength)
@@ -125,16 +173,22 @@ func compile(text string, parse func(*Selector)) (s *Selector, err error) {
 	}
 	s = new(Selector)
 	parse(s)
-	needCondition(s.root)
 	var b []byte
-	if s.convert {
-		b = append(b, convertPrefix...)
+	for i, p := range s.parts {
+		needCondition(p.root)
+		if i > 0 {
+			b = append(b, partSeparator+" "...)
+		}
+		b = p.appendText(b)
+		s.usesDeliveryState = s.usesDeliveryState || p.root.contains((*node).usesDeliveryState)
+		s.usesSections = s.usesSections || p.root.contains((*node).usesSections)
+		s.usesTime = s.usesTime || p.root.contains(func(n *node) bool { return n.op == opNow })
+		s.hasFilters = s.hasFilters || p.dialect != jms
 	}
-	b = s.root.appendText(b)
 	if len(b) > maxLength {
 		return nil, fmt.Errorf("it has %d bytes in its canonical form, and the limit is %d", len(b), maxLength)
 	}
-	s.text, s.usesDeliveryState = string(b), s.root.usesDeliveryState()
+	s.text = string(b)
 	return s, nil
 }
 

@@ -147,6 +147,8 @@ func fieldOf(t testing.TB, v any) any {
 	return v
 }
 
+var leadingPrefixes = regexp.MustCompile(`^([a-z_]+: ?)*`)
+
 // outcome tells false from unknown by the selector's negation.
 func outcome(t *testing.T, expression string, m *Message) string {
 	s, err := Parse(expression)
@@ -160,12 +162,8 @@ func outcome(t *testing.T, expression string, m *Message) string {
 	if s.selects(m) {
 		return "true"
 	}
-	rest, convert := strings.CutPrefix(expression, convertPrefix)
-	rest = "NOT (" + rest + ")"
-	if convert {
-		rest = convertPrefix + rest
-	}
-	if mustParse(t, rest).selects(m) {
+	prefix := leadingPrefixes.FindString(expression)
+	if mustParse(t, prefix+"NOT ("+expression[len(prefix):]+")").selects(m) {
 		return "false"
 	}
 	return "unknown"
@@ -184,7 +182,7 @@ func mustParse(t testing.TB, text string) *Selector {
 func checkAccepted(t *testing.T, s *Selector, m *Message) {
 	t.Helper()
 	again := mustParse(t, s.String())
-	if again.String() != s.String() || again.selects(m) != s.selects(m) ||
+	if again.String() != s.String() || again.selects(m) != s.selects(m) && !s.UsesTime() ||
 		again.UsesDeliveryState() != s.UsesDeliveryState() {
 		t.Errorf("%s is read back as %s, or with another meaning", s, again)
 	}
@@ -209,7 +207,9 @@ func TestMatch(t *testing.T) {
 }
 
 func TestReading(t *testing.T) {
-	for name, parse := range map[string]func(string) (*Selector, error){"sql": Parse, "terms": ParseTerm} {
+	for name, parse := range map[string]func(string) (*Selector, error){
+		"sql": Parse, "terms": ParseTerm, "filter-texts": Parse,
+	} {
 		for _, r := range ownRows(t, name) {
 			s, err := parse(r["expression"])
 			got := s.String()
@@ -297,7 +297,9 @@ func fuzz(f *testing.F, parse func(string) (*Selector, error), files ...string) 
 	m := messageOf(f, `{"properties":{"content_type":"t","priority":1,"timestamp":2},"headers":{"a":1,"b":"x"}}`)
 	for _, name := range files {
 		for _, r := range ownRows(f, name) {
-			if text := r["message"]; text != "" && text != "same" {
+			if text := r["message"]; name == "filters" {
+				m = linkMessages(f)[text]
+			} else if text != "" && text != "same" {
 				m = messageOf(f, text)
 			}
 			f.Add(r["expression"], m.Address, m.Header)
@@ -310,7 +312,7 @@ func fuzz(f *testing.F, parse func(string) (*Selector, error), files ...string) 
 	})
 }
 
-func FuzzParse(f *testing.F)     { fuzz(f, Parse, "sql", "match") }
+func FuzzParse(f *testing.F)     { fuzz(f, Parse, "sql", "match", "filters") }
 func FuzzParseTerm(f *testing.F) { fuzz(f, ParseTerm, "terms") }
 
 func BenchmarkMatch(b *testing.B) {

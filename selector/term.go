@@ -14,7 +14,7 @@ const maxTermNesting = 1024
 func ParseTerm(text string) (*Selector, error) {
 	return compile(text, func(s *Selector) {
 		r := termReader{text: text}
-		s.root = r.term(0)
+		s.parts = []part{{root: r.term(0)}}
 		r.expect(".")
 		if r.skip() < len(text) {
 			refuse(r.at, "expected the end")

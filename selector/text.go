@@ -4,19 +4,32 @@ import (
 	"bytes"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 )
+
+// appendText appends the canonical text of p.
+func (p part) appendText(b []byte) []byte {
+	if p.dialect != jms {
+		b = append(b, prefixes[p.dialect]+" "...)
+	}
+	if p.convert {
+		b = append(b, convertPrefix...)
+	}
+	return p.root.appendText(b)
+}
 
 // appendText appends the canonical text of n.
 func (n *node) appendText(b []byte) []byte {
 	word, level := operators[n.op].text, operators[n.op].level
 	switch n.op {
-	case opLiteral:
+	case opLiteral, opNotFrom:
 		return n.literal.appendText(b)
 	case opName:
-		if isPlainName(n.name) {
-			return append(b, n.name...)
-		}
-		return appendQuoted(b, n.name, `"`)
+		return n.appendName(b)
+	case opNow:
+		return append(b, word+"()"...)
+	case opExists:
+		return append(n.args[0].appendName(append(b, word+"("...)), ')')
 	case opNot:
 		return n.args[0].appendAt(append(b, "NOT "...), level)
 	case opPlus, opMinus:
@@ -43,7 +56,13 @@ func (n *node) appendText(b []byte) []byte {
 	case opIn:
 		before := " " + word + " ("
 		for _, s := range n.list.sorted {
-			b, before = appendQuoted(append(b, before...), s, "'"), ", "
+			b, before = textValue([]byte(s)).appendText(append(b, before...)), ", "
+		}
+		return append(b, ')')
+	case opAnyOf:
+		before := " " + word + " ("
+		for _, a := range n.args[1:] {
+			b, before = a.appendAt(append(b, before...), level+1), ", "
 		}
 		return append(b, ')')
 	}
@@ -54,6 +73,20 @@ func (n *node) appendText(b []byte) []byte {
 		}
 	}
 	return b
+}
+
+func (n *node) appendName(b []byte) []byte {
+	switch {
+	case n.linkField >= firstProperty:
+		return append(b, "p."+n.name...)
+	case n.linkField == headerPriority:
+		return append(b, "h."+n.name...)
+	case n.dialect == linkSQL:
+		return appendSQLName(b, n.name)
+	case isPlainName(n.name):
+		return append(b, n.name...)
+	}
+	return appendQuoted(b, n.name, `"`)
 }
 
 // appendAt appends n, in parentheses if it binds more weakly than level.
@@ -67,7 +100,12 @@ func (n *node) appendAt(b []byte, level int) []byte {
 func (v value) appendText(b []byte) []byte {
 	switch v.kind {
 	case text:
+		if !utf8.Valid(v.text) { // only from a binary constant, which JMS does not have
+			return appendHex(append(b, "0x"...), v.text)
+		}
 		return appendQuoted(b, string(v.text), "'")
+	case unsigned:
+		return strconv.AppendUint(b, uint64(v.n), 10)
 	case integer:
 		return strconv.AppendInt(b, v.n, 10)
 	case floating:

@@ -22,6 +22,9 @@ const (
 	opIn
 	opLike
 	opIsNull
+	opAnyOf // IN with other operands than strings
+	opExists
+	opNotFrom
 	opAdd // the first that is not a condition
 	opSubtract
 	opMultiply
@@ -31,6 +34,7 @@ const (
 	opMinus
 	opLiteral
 	opName
+	opNow
 )
 
 // The levels of precedence, from the weakest.
@@ -62,6 +66,9 @@ var operators = [...]struct {
 	opIn:             {"IN", levelComparison},
 	opLike:           {"LIKE", levelComparison},
 	opIsNull:         {"IS NULL", levelComparison},
+	opAnyOf:          {"IN", levelComparison},
+	opExists:         {"EXISTS", levelOperand},
+	opNotFrom:        {"", levelOperand},
 	opAdd:            {"+", levelSum},
 	opSubtract:       {"-", levelSum},
 	opMultiply:       {"*", levelProduct},
@@ -71,20 +78,23 @@ var operators = [...]struct {
 	opMinus:          {"-", levelSign},
 	opLiteral:        {"", levelOperand},
 	opName:           {"", levelOperand},
+	opNow:            {"UTC", levelOperand},
 }
 
 // A node is an operator with its operands, a literal or a name. Both parsers make nodes with the functions of this
 // file, which refuse operands of the wrong type.
 type node struct {
-	op       operator
-	negated  bool     // NOT BETWEEN, NOT IN, NOT LIKE, IS NOT NULL
-	property property // opName: the fallback for a missing header
-	depth    uint8    // levels of operators, this one included
-	at       int      // where its text begins, in bytes
-	args     []*node
+	op        operator
+	negated   bool      // NOT BETWEEN, NOT IN, NOT LIKE, IS NOT NULL
+	property  property  // opName: the fallback for a missing header
+	linkField linkField // opName: its meaning in a message of AMQP 1.0
+	dialect   dialect   // of a name or a string
+	depth     uint8     // levels of operators, this one included
+	at        int       // where its text begins, in bytes
+	args      []*node
 
 	name    string // opName
-	literal value  // opLiteral
+	literal value  // opLiteral, opNotFrom
 	list    *list  // opIn
 	pattern *pattern
 }
@@ -92,10 +102,16 @@ type node struct {
 func newLiteral(at int, v value) *node { return &node{op: opLiteral, at: at, literal: v} }
 
 func newName(at int, name string) *node {
-	if name == "" || len(name) > 255 {
-		refuse(at, "a header's name has 1 to 255 bytes")
+	if name == "" || len(name) > maxName {
+		refuse(at, "a header's name has 1 to %d bytes", maxName)
 	}
-	return &node{op: opName, at: at, name: name, property: properties[name]}
+	return &node{op: opName, at: at, name: name, property: properties[name], linkField: jmsFields[name]}
+}
+
+// in sets the dialect of a new node.
+func (n *node) in(d dialect) *node {
+	n.dialect = d
+	return n
 }
 
 // newNode applies any operator but IN and LIKE. It takes over args.
@@ -118,13 +134,19 @@ func newNode(at int, op operator, negated bool, args ...*node) *node {
 		if a, b := args[0].kind(), args[1].kind(); a != null && b != null && (a == boolean) != (b == boolean) {
 			refuse(args[1].at, "%s cannot be compared with %s", a, b)
 		}
+	case opAnyOf:
+	case opExists:
+		if args[0].op != opName {
+			refuse(args[0].at, "EXISTS needs a name")
+		}
 	case opIsNull, opIn, opLike:
 		if args[0].op != opName {
 			refuse(args[0].at, "%s needs a name on its left", operators[op].text)
 		}
 	default:
 		for _, a := range args {
-			if k := a.kind(); k == text || k == boolean {
+			ordered := a.dialect == linkSQL && operators[op].level == levelComparison
+			if k := a.kind(); k == text && !ordered || k == boolean {
 				refuse(a.at, "%s is for numbers, and this is %s", operators[op].text, k)
 			}
 		}
@@ -185,9 +207,13 @@ func needCondition(n *node) {
 	}
 }
 
+// contains reports whether is holds for n, or for a node below n.
+func (n *node) contains(is func(*node) bool) bool {
+	return is(n) || slices.ContainsFunc(n.args, func(a *node) bool { return a.contains(is) })
+}
+
 func (n *node) usesDeliveryState() bool {
-	return n.property == redelivered || n.property == deliveryCount ||
-		slices.ContainsFunc(n.args, (*node).usesDeliveryState)
+	return n.property == redelivered || n.property == deliveryCount
 }
 
 // A list is the strings after IN.

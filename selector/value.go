@@ -17,11 +17,12 @@ const (
 	boolean
 	text
 	integer
+	unsigned // a ulong of AMQP 1.0 that is too large for an integer
 	floating
 )
 
 func (k kind) String() string {
-	return [...]string{boolean: "a boolean", text: "a string", integer: "a number", floating: "a number"}[k]
+	return [...]string{boolean: "a boolean", text: "a string", integer: "a number"}[min(k, integer)]
 }
 
 type value struct {
@@ -44,10 +45,13 @@ func booleanValue(b bool) value {
 func (v value) isKnown() bool  { return v.kind > opaque }
 func (v value) isNumber() bool { return v.kind >= integer }
 
-// float returns a number of either kind.
+// float returns a number of any kind.
 func (v value) float() float64 {
-	if v.kind == integer {
+	switch v.kind {
+	case integer:
 		return float64(v.n)
+	case unsigned:
+		return float64(uint64(v.n))
 	}
 	return math.Float64frombits(uint64(v.n))
 }

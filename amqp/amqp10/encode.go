@@ -121,8 +121,7 @@ func (p *basic) appendApplication(b []byte) []byte {
 	for table := p[headers]; len(table) > 0; {
 		name, kind, data, rest := cutField(table)
 		table = rest
-		// Spec: 3.2.5 allows only simple types here.
-		if convertible(kind) && kind != 'A' && kind != 'F' && !hasPrefix(name, annotationPrefix) && utf8.Valid(name) {
+		if isSimple(kind) && !hasPrefix(name, annotationPrefix) && utf8.Valid(name) {
 			b, count = appendValue(appendText(b, codeString, name), kind, data, 0), count+2
 		}
 	}
@@ -202,6 +201,9 @@ var sameBytes = [256]byte{
 
 // convertible reports whether a type of AMQP 0-9-1 has a counterpart. The stream clients cannot read decimals.
 func convertible(kind byte) bool { return kind != 0 && kind != 'D' }
+
+// isSimple reports whether a header of a type can be an application property. Spec: 3.2.5.
+func isSimple(kind byte) bool { return convertible(kind) && kind != 'A' && kind != 'F' }
 
 // appendValue appends a field value of AMQP 0-9-1, which lies in depth arrays and tables; null if it is not
 // convertible.

@@ -107,7 +107,7 @@ func (x *Batch) DeleteQueue(a Access, name string, ifUnused, ifEmpty bool) bool 
 func (x *Batch) Bind(a Access, b exchange.Binding) bool {
 	t := a.VHost.Table()
 	return x.mayBind(a, b) && t.CheckBinding(&b) == nil && !t.LongPattern(&b) && a.VHost.roomForBinding(&b) == nil &&
-		x.add(a, &bind{a.VHost, b}, b.Footprint())
+		a.VHost.broker.requireFilters(b.Args) == nil && x.add(a, &bind{a.VHost, b}, b.Footprint())
 }
 
 // Unbind adds the removal of a binding from an exchange that exists.

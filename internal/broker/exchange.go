@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
@@ -135,7 +136,7 @@ func (v *VHost) Bind(b exchange.Binding, o Owner) error {
 	if err := v.checkExclusive(b, o); err != nil {
 		return err
 	}
-	if err := v.Table().CheckBinding(&b); err != nil {
+	if err := cmp.Or(v.Table().CheckBinding(&b), v.broker.requireFilters(b.Args)); err != nil {
 		return err
 	}
 	if err := v.roomForBinding(&b); err != nil {

@@ -158,7 +158,7 @@ func (m *importer) binding(x *definitions.Binding) (*stagedVHost, *exchange.Bind
 		Source: x.Source, Destination: x.Destination, ToExchange: x.DestinationType == "exchange",
 		Key: x.RoutingKey, Args: args,
 	}
-	if err := d.table.CheckBinding(b); err != nil {
+	if err := cmp.Or(d.table.CheckBinding(b), m.b.requireFilters(b.Args)); err != nil {
 		return d, nil, err
 	}
 	return d, b, nil

@@ -157,7 +157,7 @@ func (b *Broker) requireFeatures(arguments amqp.Table) error {
 			return err
 		}
 	}
-	return nil
+	return b.requireFilters(arguments)
 }
 
 // add creates a queue. An exclusive queue belongs to by. add returns nil if another client has created the queue first.
@@ -355,6 +355,9 @@ func (v *VHost) newID() uint32 {
 // queue has had a consumer. Otherwise the queue might never be deleted if its leader fails together with the last
 // consumer.
 func (q *Queue) Consume(c *queue.Consumer, started func()) error {
+	if err := q.vhost.broker.requireFilters(c.Args); err != nil {
+		return err
+	}
 	if b := q.vhost.broker; b.standalone == nil && q.Config().AutoDelete && q.owner == nil && !q.used.Load() {
 		if _, err := propose(b, &useQueue{v: q.vhost, queue: q}, nil); err != nil {
 			return err

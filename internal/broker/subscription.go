@@ -158,6 +158,9 @@ func (q *Queue) updateSelector(declared amqp.Table, o Owner, may func() error) e
 			return nil
 		}
 	}
+	if err := q.vhost.broker.requireFilters(declared); err != nil {
+		return err
+	}
 	if may != nil {
 		if err := may(); err != nil {
 			return err

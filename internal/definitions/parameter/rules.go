@@ -65,8 +65,11 @@ func isSelector(key string, v any) []string {
 	if !ok {
 		return String(key, v)
 	}
-	if _, err := selector.Parse(text); err != nil {
+	switch s, err := selector.Parse(text); {
+	case err != nil:
 		return []string{fmt.Sprintf("%s is invalid: %v", key, err)}
+	case s.HasFilters(): // a link does not see the sections of AMQP 1.0, and the other broker may not know the text
+		return []string{key + " is invalid: it must be a JMS selector, without filters of AMQP 1.0"}
 	}
 	return nil
 }

@@ -122,7 +122,7 @@ internal/config/query: internal/config/erlang internal/definitions/pattern
 
 amqp:
 internal/cmdline:
-selector: amqp
+selector: amqp amqp/amqp10
 amqp/amqp10: amqp
 internal/store: amqp internal/backpressure
 internal/store/storetest: internal/store
