@@ -180,8 +180,8 @@ type DecodedRecord struct {
 }
 
 // Read returns the next records, beginning with the number from; none at the end. Read waits for the disk. stream is
-// the routing key for a stream's messages that have none.
-func (c *Contents) Read(from uint64, stream string) ([]DecodedRecord, error) {
+// the routing key for a stream's messages that have none. sections is the result of SectionsOwner.AllowsSections.
+func (c *Contents) Read(from uint64, stream string, sections bool) ([]DecodedRecord, error) {
 	list, err := c.read(from, math.MaxUint64)
 	weight := 0
 	for i := range list { // compressed batches may be far larger than their records
@@ -203,7 +203,7 @@ func (c *Contents) Read(from uint64, stream string) ([]DecodedRecord, error) {
 		case rec.Err != nil:
 			r.Unreadable = true
 		case isChunk:
-			r.Messages, r.Unreadable = unpackChunk(&head, rec.Body, stream)
+			r.Messages, r.Unreadable = unpackChunk(&head, rec.Body, chunk.Conversion{Stream: stream, Sections: sections})
 		default:
 			m, err := record.Restore(rec)
 			r.Unreadable = err != nil
@@ -218,9 +218,9 @@ func (c *Contents) Read(from uint64, stream string) ([]DecodedRecord, error) {
 }
 
 // unpackChunk returns copies of the messages in a chunk, or none if any of them is unreadable.
-func unpackChunk(head *chunk.Header, entries []byte, stream string) (list []*amqp.Message, unreadable bool) {
+func unpackChunk(head *chunk.Header, entries []byte, how chunk.Conversion) (list []*amqp.Message, unreadable bool) {
 	if head.Format == chunk.Stream {
-		entries = chunk.ToAMQP091(nil, entries, stream)
+		entries = chunk.ToAMQP091(nil, entries, how)
 	}
 	var e chunk.Entry
 	var m amqp.Message

@@ -16,6 +16,12 @@ var (
 	errEmptiness = errors.New("arrays have too many elements without bytes")
 )
 
+// A codeError is a format code that does not exist. An error of one byte needs no allocation, which matters for streams
+// whose messages are not AMQP 1.0.
+type codeError byte
+
+func (e codeError) Error() string { return fmt.Sprintf("%#02x is no format code", byte(e)) }
+
 // maxDepth limits the lists, maps, arrays and descriptors around a value.
 const maxDepth = 2 * amqp.MaxTableDepth
 
@@ -34,6 +40,36 @@ var defined = func() (is [256]bool) {
 	}
 	return is
 }()
+
+// simpleSizes has the size of a value with its format code, for the codes of a fixed width; shortText for a narrow
+// binary, string or symbol; 0 for all other codes.
+var simpleSizes = func() (sizes [256]uint8) {
+	for code := codeNull; code < codeBinary; code++ {
+		if defined[code] {
+			sizes[code] = 1 + 1<<(code>>4-4)>>1
+		}
+	}
+	sizes[codeBinary], sizes[codeString], sizes[codeSymbol] = shortText, shortText, shortText
+	return sizes
+}()
+
+const shortText = 255
+
+// simpleSize is the quick way through the usual values. It returns where the contents of the first value in b begin and
+// end. end is 0 unless the value is valid, has no descriptor, and is of a fixed width or a short text.
+func simpleSize(b []byte) (start, end int) {
+	if len(b) < 2 {
+		return 0, 0
+	}
+	start, end = 1, int(simpleSizes[b[0]])
+	if end == shortText {
+		start, end = 2, 2+int(b[1])
+	}
+	if end > len(b) {
+		return 0, 0
+	}
+	return start, end
+}
 
 // A checker validates encoded values, in time proportional to their bytes. It does not check that strings are UTF-8.
 type checker struct {
@@ -60,6 +96,9 @@ func (c *checker) constructor(b []byte, depth int) (code byte, rest []byte, err 
 		switch {
 		case depth >= maxDepth:
 			return 0, nil, errDepth
+		case len(b) > 2 && b[1] == codeSmallUlong:
+			b = b[3:]
+			continue
 		case len(b) < 2:
 			return 0, nil, errTruncated
 		}
@@ -77,7 +116,7 @@ func (c *checker) constructor(b []byte, depth int) (code byte, rest []byte, err 
 // valueAs is value for a value whose format code is not in b.
 func (c *checker) valueAs(code byte, b []byte, depth int) (rest []byte, err error) {
 	if !defined[code] {
-		return nil, fmt.Errorf("%#02x is no format code", code)
+		return nil, codeError(code)
 	}
 	v, rest := cutAs(code, b)
 	switch {
@@ -98,7 +137,11 @@ func (c *checker) valueAs(code byte, b []byte, depth int) (rest []byte, err erro
 		elements, err = c.array(elements, count, depth+1)
 	default:
 		for ; count > 0 && err == nil; count-- {
-			elements, err = c.value(elements, depth+1)
+			if _, size := simpleSize(elements); size > 0 {
+				elements = elements[size:]
+			} else {
+				elements, err = c.value(elements, depth+1)
+			}
 		}
 	}
 	if err == nil && len(elements) > 0 {

@@ -21,7 +21,7 @@ type Message struct {
 	data     bool   // there is a body section, and all body sections are data sections
 	plain    bool   // not AMQP 1.0: body is all the bytes
 
-	transfer transferred // zero unless ParseTransfer has set the Message
+	transfer transferred // zero if Parse has set the Message
 }
 
 // Parse sets m to the message in b, as a stream client has published it. Bytes that are not a series of sections become

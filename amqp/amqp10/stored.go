@@ -15,14 +15,50 @@ import (
 //	other amqp-value or amqp-sequence sections                 left out: they are the body, in their encoding
 //	footer                                                     as it came
 //
+// A stream client's message gets such sections when it is read. Its amqp-value is left out also if that is a string.
+//
 // The header section is left out, because the content header has all that a delivery takes from it. Delivery
 // annotations are for the next hop only.
 
 // transferred has the parts of a Message that only ParseTransfer finds, as slices of the encoding.
 type transferred struct {
-	parsed bool
+	parsed bool   // the message has come over a link, and not from a stream client
 	kept   []byte // the sections from message-annotations to application-properties
 	footer []byte
+}
+
+// The faults of a message. Like a codeError they need no allocation.
+var (
+	errNoSection = errors.New("a message consists of sections, and this value is none")
+	errUserID    = errors.New("user-id is not a binary of at most 255 bytes")
+)
+
+type (
+	typeError  byte // the descriptor of a section
+	orderError byte // the descriptors of two sections in their order, less sectionHeader, in four bits each
+)
+
+func (e typeError) Error() string {
+	return fmt.Sprintf("the section %#x has a value of the wrong type", byte(e))
+}
+
+func (e orderError) Error() string {
+	return fmt.Sprintf("the section %#x cannot follow the section %#x", sectionHeader+byte(e&15), sectionHeader+byte(e>>4))
+}
+
+// ParseWithSections is Parse for a caller that wants to keep the sender's sections. If b is a valid message, the result
+// is true, and AppendStoredHeader may take the place of AppendHeader. In both cases the properties and the body are
+// those of Parse.
+func (m *Message) ParseWithSections(b []byte) bool {
+	if len(b) == 0 || m.ParseTransfer(b) != nil {
+		m.Parse(b)
+		return false
+	}
+	m.transfer.parsed = false
+	if section, _ := cutDescriptor(m.body); section != sectionData {
+		m.data, m.bodySize = false, len(m.body) // a string stays encoded too
+	}
+	return true
 }
 
 // ParseTransfer sets m to the message in b, as it has come over a link. Unlike Parse it accepts only valid messages, so
@@ -42,7 +78,7 @@ func (m *Message) ParseTransfer(b []byte) error {
 			return err
 		}
 		if !m.addSection(section, v, encoded) {
-			return fmt.Errorf("the section %#x has a value of the wrong type", section)
+			return typeError(section)
 		}
 		last, b = section, rest
 	}
@@ -51,7 +87,7 @@ func (m *Message) ParseTransfer(b []byte) error {
 	}
 	if user := m.property(UserID); user.code > codeNull {
 		if _, ok := user.short(); !ok {
-			return errors.New("user-id is not a binary of at most 255 bytes")
+			return errUserID
 		}
 	}
 	m.findAnnotations()
@@ -63,11 +99,11 @@ func checkOrder(last, section uint64) error {
 	repeatable := section == sectionData || section == sectionSequence
 	switch {
 	case section < sectionHeader || section > sectionFooter:
-		return errors.New("a message consists of sections, and this value is none")
+		return errNoSection
 	case section == last && repeatable:
 		return nil
 	case section <= last, last >= sectionData && section != sectionFooter:
-		return fmt.Errorf("the section %#x cannot follow the section %#x", section, last)
+		return orderError((last-sectionHeader)<<4 | (section - sectionHeader))
 	}
 	return nil
 }

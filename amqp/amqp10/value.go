@@ -171,11 +171,13 @@ func (v value) elements() (s sequence) {
 
 // next returns the next element. A malformed element ends the sequence.
 func (s *sequence) next() (v value) {
-	switch {
+	switch start, end := simpleSize(s.rest); {
 	case s.left == 0:
 		return v
 	case s.array:
 		v, s.rest = cutAs(s.code, s.rest)
+	case end > 0:
+		v, s.rest = value{s.rest[start:end], s.rest[0]}, s.rest[end:]
 	default:
 		v, s.rest = cut(s.rest)
 	}

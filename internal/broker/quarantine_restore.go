@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/dispatch"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -97,7 +98,7 @@ func (l *quarantinedLog) publish(b *Broker, batch func([]queue.DecodedRecord) (i
 		if reason := b.Alarms.Reason(); reason != "" {
 			return moved, fmt.Errorf("publishers are blocked: the broker is %s", reason)
 		}
-		records, err := l.contents.Read(from, l.owner.Name)
+		records, err := l.contents.Read(from, l.owner.Name, b.gate.Allows(versions.AMQP10))
 		if err != nil {
 			return moved, err
 		}

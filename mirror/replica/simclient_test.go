@@ -171,7 +171,7 @@ func (u *simSubscriber) Deliver(ch *stream.Chunk) {
 	}
 	var e chunk.Entry
 	offset := ch.Offset
-	for rest, ok := e.Parse(chunk.ToAMQP091(nil, ch.Data, "q")); ok; rest, ok = e.Parse(rest) {
+	for rest, ok := e.Parse(chunk.ToAMQP091(nil, ch.Data, chunk.Conversion{Stream: "q"})); ok; rest, ok = e.Parse(rest) {
 		r.see(offset, binary.BigEndian.Uint64(e.Body))
 		offset++
 	}

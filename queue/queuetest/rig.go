@@ -37,6 +37,7 @@ type Rig struct {
 	Settings queue.Settings // of the stream
 	Queue    *queue.Queue   // the stream
 	Reads    atomic.Int64   // records read from the stream's log
+	Sections atomic.Bool    // see AllowsSections
 	Sent     uint64         // number of the next message
 	shift    uint64         // added to the number of the stream's log, once LoseEnd has replaced the log
 
@@ -76,6 +77,9 @@ func (l countedLog) Read(from, to uint64, maxBytes int, done func([]store.Messag
 		done(list, err)
 	})
 }
+
+// AllowsSections implements queue.SectionsOwner.
+func (r *Rig) AllowsSections() bool { return r.Sections.Load() }
 
 // Log opens the stream's log.
 func (r *Rig) Log() queue.Log { return countedLog{r.Store.Queue(1 + r.shift), &r.Reads} }

@@ -36,9 +36,8 @@ type cachedChunk struct {
 	partFirst, partEnd uint32
 }
 
-// entries returns the entries of c in a format. stream is the name of the stream. In Format AMQP091 a large chunk needs
-// convertPart first.
-func (c *cachedChunk) entries(format chunk.Format, stream string) (*amqp.Buffer, []byte) {
+// entries returns the entries of c in a format. In Format AMQP091 a large chunk needs convertPart first.
+func (c *cachedChunk) entries(format chunk.Format, how chunk.Conversion) (*amqp.Buffer, []byte) {
 	if c.Format == format || c.Count == 0 {
 		return c.buf, c.data
 	}
@@ -50,7 +49,7 @@ func (c *cachedChunk) entries(format chunk.Format, stream string) (*amqp.Buffer,
 		c.other = chunk.ToStream(buf.Bytes()[:0], c.data)
 		c.Entries, c.CRC = uint16(c.Count), crc32.ChecksumIEEE(c.other)
 	} else {
-		c.other = chunk.ToAMQP091(buf.Bytes()[:0], c.data, stream)
+		c.other = chunk.ToAMQP091(buf.Bytes()[:0], c.data, how)
 	}
 	if room := len(buf.Bytes()); cap(c.other) != room || 4*len(c.other) < room {
 		defer buf.Release(1)

@@ -13,7 +13,7 @@ import (
 // entries returns the entries of c, a chunk of b, in a format. A conversion stays in the cache for other readers.
 func (st *Stream) entries(b *block, c *cachedChunk, format chunk.Format) (*amqp.Buffer, []byte) {
 	had := len(c.other)
-	buf, data := c.entries(format, st.host.Config().Name)
+	buf, data := c.entries(format, st.forConsumers())
 	st.cache.charge(b, int64(len(c.other)-had))
 	return buf, data
 }
@@ -125,7 +125,7 @@ func (st *Stream) startReads(now int64) {
 				return
 			}
 			go func() { // ends with the conversion, which must not hold up the store's reader
-				b.chunks[0].convertPart(read.key.offset, st.host.Config().Name, st.account)
+				b.chunks[0].convertPart(read.key.offset, st.forConsumers(), st.account)
 				hand()
 			}()
 		})

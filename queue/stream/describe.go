@@ -112,11 +112,11 @@ func (b *block) scan(from uint64, st *Stream, yield func(*queue.Record) bool) bo
 		for next := max(from, c.Offset); next < c.End(); {
 			end := c.End()
 			if c.large() {
-				c.convertPart(next, st.host.Config().Name, st.account)
+				c.convertPart(next, st.forQueues(), st.account)
 				end = c.Offset + uint64(c.partEnd)
 			}
 			r.Offset, r.Time = c.Offset+uint64(c.partFirst), c.Time
-			buf, data := c.entries(chunk.AMQP091, st.host.Config().Name)
+			buf, data := c.entries(chunk.AMQP091, st.forQueues())
 			var e chunk.Entry
 			for rest, ok := e.Parse(data); ok; rest, ok = e.Parse(rest) {
 				r.Message.View(buf, e.Address, e.Header, e.Body)

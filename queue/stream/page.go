@@ -34,7 +34,7 @@ func (p *page) release() { p.Release() }
 // pageOf waits for its turn then. The caller must release the page.
 func (tc *tailCache) pageOf(chunks []cachedChunk, offset uint64, maxBytes int) (p *page, whole int) {
 	p = newPage(chunks[0].Offset, chunks[0].Offset)
-	stream, budget := tc.stream.host.Config().Name, tc.budget
+	how, budget := tc.stream.forQueues(), tc.budget
 	var arena amqp.Arena
 	defer arena.Shrink()
 	var header []byte
@@ -46,11 +46,11 @@ func (tc *tailCache) pageOf(chunks []cachedChunk, offset uint64, maxBytes int) (
 		}
 		c.otherBuf = nil
 		if large {
-			c.convertPart(offset, stream, tc.pages.account)
+			c.convertPart(offset, how, tc.pages.account)
 			p.First, end = c.Offset+uint64(c.partFirst), c.Offset+uint64(c.partEnd)
 			p.End = p.First
 		}
-		_, data := c.entries(chunk.AMQP091, stream)
+		_, data := c.entries(chunk.AMQP091, how)
 		p.Entries = slices.Grow(p.Entries, int(end-p.End))
 		for ; p.End < end; p.End++ {
 			var e chunk.Entry

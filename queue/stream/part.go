@@ -14,6 +14,18 @@ import (
 // that a runner converts before it looks at its inbox again. Tests make it small; nothing else changes it.
 var partBytes = 4 << 20
 
+// forConsumers returns the conversion for the stream's own consumers. Their messages go from this node straight to the
+// clients, so the sections do not depend on the cluster version. Nor may they: a reader remembers its place in bytes.
+func (st *Stream) forConsumers() chunk.Conversion {
+	return chunk.Conversion{Stream: st.host.Config().Name, Sections: true}
+}
+
+// forQueues returns the conversion for subscriptions and the operators' tools. Their messages may reach other nodes,
+// and the logs of other queues.
+func (st *Stream) forQueues() chunk.Conversion {
+	return chunk.Conversion{Stream: st.host.Config().Name, Sections: st.host.AllowsSections()}
+}
+
 // weight returns the approximate memory of the messages of c in Format AMQP091, in bytes.
 func (c *cachedChunk) weight() int {
 	if c.Format == chunk.Stream {
@@ -33,11 +45,11 @@ func (c *cachedChunk) converted(offset uint64) bool {
 
 // convertPart sets c.other to the part of a large chunk that begins at an offset, or at the chunk's first message if
 // that is later. It waits for its turn, so the caller must not be a runner. c must not be in a cache yet.
-func (c *cachedChunk) convertPart(offset uint64, stream string, a *queue.Account) {
+func (c *cachedChunk) convertPart(offset uint64, how chunk.Conversion, a *queue.Account) {
 	c.forgetOther()
 	first := uint32(min(max(offset, c.Offset), c.End()-1) - c.Offset)
 	a.Unpack(func() {
-		data, count := chunk.PartToAMQP091(nil, c.data, stream, int(first), partBytes)
+		data, count := chunk.PartToAMQP091(nil, c.data, how, int(first), partBytes)
 		c.otherBuf = amqp.TightBuffer(len(data))
 		c.other = append(c.otherBuf.Bytes()[:0], data...)
 		c.partFirst, c.partEnd = first, first+uint32(count)

@@ -22,6 +22,7 @@ type tailCache struct {
 	readers   []*tailReader
 	announced cursor // end of the stream according to the leader, until this node's copy has got as far
 	leader    leadership
+	sections  bool // new pages have the sections of stream clients
 
 	mu     sync.Mutex // guards the fields below
 	now    queue.TailState
@@ -54,7 +55,7 @@ func (st engine) OpenTail(subscription *queue.Queue) queue.TailReader {
 	r := &tailReader{subscription: subscription, stream: st.Stream}
 	st.host.Post(func(int64) {
 		if st.tailCache == nil {
-			st.tailCache = &tailCache{stream: st.Stream, budget: st.budget()}
+			st.tailCache = &tailCache{stream: st.Stream, budget: st.budget(), sections: st.host.AllowsSections()}
 			st.tailCache.pages.account = st.account
 		}
 		r.cache, st.tailCache.readers = st.tailCache, append(st.tailCache.readers, r)
@@ -182,6 +183,10 @@ func (st *Stream) updateTailCache(now int64) {
 		}
 	}
 	tc.mu.Lock()
+	if !tc.sections && st.host.AllowsSections() { // filters of AMQP 1.0 would misjudge the messages of older pages
+		tc.sections = true
+		tc.pages.clear()
+	}
 	tc.pages.sweep(now)
 	tc.mu.Unlock()
 }

@@ -32,32 +32,39 @@ func ConvertedSize(entries []byte) (n int) {
 	return n
 }
 
+// A Conversion says how the messages of stream clients become entries of Format AMQP091.
+type Conversion struct {
+	Stream string // the routing key of messages that have none
+	// Sections makes valid messages of AMQP 1.0 keep their sections, see amqp.FlagSections. Such a message may be stored
+	// or sent to another node only if the cluster allows AMQP 1.0.
+	Sections bool
+}
+
 // ToAMQP091 appends entries of Format Stream in Format AMQP091, exactly one for each offset. It stops at a malformed
-// one. The messages of a batch that cannot be unpacked, or is not as declared, are all Absent. stream is the routing
-// key of messages that have none.
+// one. The messages of a batch that cannot be unpacked, or is not as declared, are all Absent.
 //
 // The output grows with the ConvertedSize of the entries. PartToAMQP091 bounds it.
-func ToAMQP091(dst, entries []byte, stream string) []byte {
-	dst, _ = PartToAMQP091(dst, entries, stream, 0, math.MaxInt)
+func ToAMQP091(dst, entries []byte, how Conversion) []byte {
+	dst, _ = PartToAMQP091(dst, entries, how, 0, math.MaxInt)
 	return dst
 }
 
 // PartToAMQP091 is ToAMQP091 for some of the messages, and returns their number. It leaves out the first skip, and
 // stops after the message with which the part reaches a weight of maxBytes. Besides the part it needs memory for one
 // message and a decoder. A compressed batch is always read to its end, where its checksum is.
-func PartToAMQP091(dst, entries []byte, stream string, skip, maxBytes int) (_ []byte, count int) {
-	p := part{dst: dst, stream: stream, skip: skip, room: maxBytes}
+func PartToAMQP091(dst, entries []byte, how Conversion, skip, maxBytes int) (_ []byte, count int) {
+	p := part{dst: dst, how: how, skip: skip, room: maxBytes}
 	p.addEntries(entries)
 	return p.dst, p.count
 }
 
 // A part collects converted messages.
 type part struct {
-	dst    []byte
-	stream string
-	skip   int // messages that are still to be left out
-	room   int // bytes of weight that may still be added
-	count  int // messages in dst
+	dst   []byte
+	how   Conversion
+	skip  int // messages that are still to be left out
+	room  int // bytes of weight that may still be added
+	count int // messages in dst
 }
 
 // wants reports whether the next message belongs to the part. If it is before the part, it counts as left out.
@@ -71,7 +78,7 @@ func (p *part) wants() bool {
 
 func (p *part) add(message []byte) {
 	had := len(p.dst)
-	p.dst = appendConverted(p.dst, message, p.stream)
+	p.dst = appendConverted(p.dst, message, p.how)
 	p.room -= len(p.dst) - had + MessageOverhead
 	p.count++
 }
@@ -95,13 +102,21 @@ func (p *part) addEntries(entries []byte) {
 	}
 }
 
-func appendConverted(dst, message []byte, stream string) []byte {
+func appendConverted(dst, message []byte, how Conversion) []byte {
 	var m amqp10.Message
-	m.Parse(message)
+	if how.Sections {
+		how.Sections = m.ParseWithSections(message)
+	} else {
+		m.Parse(message)
+	}
 	start := len(dst)
-	dst = m.AppendAddress(dst, stream)
+	dst = m.AppendAddress(dst, how.Stream)
 	header := len(dst)
-	dst = m.AppendHeader(dst)
+	if how.Sections {
+		dst = m.AppendStoredHeader(dst, nil)
+	} else {
+		dst = m.AppendHeader(dst)
+	}
 	lengths := make([]byte, 0, 3*binary.MaxVarintLen32)
 	for _, n := range [...]int{header - start, len(dst) - header, m.BodySize()} {
 		lengths = binary.AppendUvarint(lengths, uint64(n))

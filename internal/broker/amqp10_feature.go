@@ -4,6 +4,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/selector"
 )
 
@@ -21,3 +22,8 @@ func (b *Broker) requireFilters(arguments amqp.Table) error {
 	}
 	return b.gate.Require(versions.AMQP10)
 }
+
+var _ queue.SectionsOwner = (*VHost)(nil)
+
+// AllowsSections implements queue.SectionsOwner.
+func (v *VHost) AllowsSections() bool { return v.broker.gate.Allows(versions.AMQP10) }
