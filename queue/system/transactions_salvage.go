@@ -19,7 +19,7 @@ type Decisions struct {
 func ReadDecisions(c *queue.Contents) (*Decisions, error) {
 	d, prepared := &Decisions{last: map[dedup.Digest]foundDecision{}}, map[dedup.Digest]int{}
 	for from := uint64(1); ; {
-		records, err := c.Read(from, "")
+		records, err := c.Read(from, "", false)
 		if err != nil {
 			return nil, err
 		}
