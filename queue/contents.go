@@ -203,7 +203,8 @@ func (c *Contents) Read(from uint64, stream string, sections bool) ([]DecodedRec
 		case rec.Err != nil:
 			r.Unreadable = true
 		case isChunk:
-			r.Messages, r.Unreadable = unpackChunk(&head, rec.Body, chunk.Conversion{Stream: stream, Sections: sections})
+			how := chunk.Conversion{Stream: stream, Sections: sections}
+			r.Messages, r.Unreadable = unpackChunk(&head, rec.Body, how)
 		default:
 			m, err := record.Restore(rec)
 			r.Unreadable = err != nil

@@ -138,7 +138,7 @@ func TestCompile(t *testing.T) {
 		{Filters{JMS: "a; amqp_sql: b"}, "jms-selector: column 2"},
 		{Filters{JMS: "amqp_sql: b"}, "jms-selector: column 9"},
 		{Filters{SQL: "a == 1"}, "sql-filter: column 3"},
-		{Filters{SQL: strings.Repeat("a OR ", 9000) + "a", NotFrom: strings.Repeat("c", 30000)}, "the filters together"},
+		{Filters{SQL: "a", NotFrom: strings.Repeat("c", maxLength)}, "the filters together"},
 		{properties("colour", "red"), `properties-filter: entry "colour": the properties section has no such`},
 		{properties("subject", int32(1)), `properties-filter: entry "subject": the field never`},
 		{properties("group-sequence", "1"), `properties-filter: entry "group-sequence": the field never`},

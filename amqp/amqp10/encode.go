@@ -65,14 +65,16 @@ func (p *basic) appendAnnotations(b, address []byte, onLink bool) []byte {
 	if p[messageType] != nil {
 		b, count = appendString(appendText(b, codeSymbol, annotationType), p[messageType]), count+2
 	}
-	died := onLink && hasDeaths(p[headers])
+	died, hasCC := onLink && hasDeaths(p[headers]), false
 	for table := p[headers]; len(table) > 0; {
 		name, kind, data, rest := cutField(table)
 		table = rest
 		switch {
 		case !convertible(kind), onLink && !utf8.Valid(name):
-		case string(name) == headerCC:
-			b, count = appendValue(appendText(b, codeSymbol, annotationCC), kind, data, 0), count+2
+		case string(name) == headerCC, string(name) == annotationCC:
+			if !hasCC {
+				b, count, hasCC = appendValue(appendText(b, codeSymbol, annotationCC), kind, data, 0), count+2, true
+			}
 		case string(name) == annotationExchange, string(name) == annotationKey,
 			string(name) == annotationType && p[messageType] != nil,
 			died && string(name) == annotationDeaths: // the keys of a map must differ

@@ -43,7 +43,8 @@ func (e typeError) Error() string {
 }
 
 func (e orderError) Error() string {
-	return fmt.Sprintf("the section %#x cannot follow the section %#x", sectionHeader+byte(e&15), sectionHeader+byte(e>>4))
+	last, section := sectionHeader+byte(e>>4), sectionHeader+byte(e&15)
+	return fmt.Sprintf("the section %#x cannot follow the section %#x", section, last)
 }
 
 // ParseWithSections is Parse for a caller that wants to keep the sender's sections. If b is a valid message, the result
@@ -297,7 +298,8 @@ func (s Scalar) Raw() Raw {
 
 // appendTo appends the encoding of v.
 func (v value) appendTo(b []byte) []byte {
-	switch b = append(b, v.code); {
+	b = append(b, v.code)
+	switch {
 	case v.code < codeBinary:
 	case v.code&wide == 0:
 		b = append(b, byte(len(v.data)))
@@ -308,7 +310,8 @@ func (v value) appendTo(b []byte) []byte {
 }
 
 // AppendAnnotated appends the payload of a valid content header, with further message annotations. They replace those
-// of the same names. annotations must have passed CheckAnnotations.
+// of the same names. annotations must have passed CheckAnnotations. A receiver can return a message any number of
+// times, so annotations are left out where they would make the headers, or the message annotations, exceed maxHeaders.
 func AppendAnnotated(b, header []byte, annotations Raw) []byte {
 	p, err := amqp.ParseProperties(header)
 	if err != nil {
@@ -329,14 +332,17 @@ func AppendAnnotated(b, header []byte, annotations Raw) []byte {
 
 // appendAnnotatedSections appends stored sections, with the entries of the map added in their message annotations.
 func appendAnnotatedSections(b, sections []byte, added value) []byte {
-	var old value
-	if section, v, rest := cutSection(sections); section == sectionAnnotations {
-		old, sections = v, rest
+	section, old, rest := cutSection(sections)
+	if section != sectionAnnotations {
+		old, rest = value{}, sections
+	}
+	if len(old.data)+len(added.data) > maxHeaders {
+		return append(b, sections...)
 	}
 	b, at := begin(appendSection(b, sectionAnnotations), codeMap)
 	b, kept := appendEntries(b, old, func(name []byte) bool { return added.entry(string(name)).code == 0 })
 	b, more := appendEntries(b, added, func([]byte) bool { return true })
-	return append(end(b, at, kept+more), sections...)
+	return append(end(b, at, kept+more), rest...)
 }
 
 // appendEntries appends the entries of a map for whose keys keep is true, as they are. count is twice their number.

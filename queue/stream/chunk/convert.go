@@ -35,8 +35,8 @@ func ConvertedSize(entries []byte) (n int) {
 // A Conversion says how the messages of stream clients become entries of Format AMQP091.
 type Conversion struct {
 	Stream string // the routing key of messages that have none
-	// Sections makes valid messages of AMQP 1.0 keep their sections, see amqp.FlagSections. Such a message may be stored
-	// or sent to another node only if the cluster allows AMQP 1.0.
+	// Sections makes valid messages of AMQP 1.0 keep their sections, see amqp.FlagSections. Such a message may be
+	// stored or sent to another node only if the cluster allows AMQP 1.0.
 	Sections bool
 }
 

@@ -203,7 +203,8 @@ func TestConvertThereAndBack(t *testing.T) {
 			t.Errorf("%s came back as %q", name, back)
 		}
 		for _, how := range []Conversion{plain, withSections} {
-			if n := testing.AllocsPerRun(5, func() { back = ToAMQP091(back[:0], ToStream(there[:0], entries), how) }); n > 0 {
+			convert := func() { back = ToAMQP091(back[:0], ToStream(there[:0], entries), how) }
+			if n := testing.AllocsPerRun(5, convert); n > 0 {
 				t.Errorf("%s: %v allocations", name, n)
 			}
 		}
