@@ -46,7 +46,8 @@ func TestDefault(t *testing.T) {
 		"its tags":              {c.DefaultUserTags, []string{"administrator"}},
 		"its permissions":       {c.DefaultPermissions, Permissions{".*", ".*", ".*"}},
 		"loopback_users":        {c.LoopbackUsers, []string{"guest"}},
-		"auth_mechanisms":       {c.Mechanisms, []string{"PLAIN", "AMQPLAIN"}},
+		"auth_mechanisms":       {c.Mechanisms, []string{"PLAIN", "AMQPLAIN", "ANONYMOUS"}},
+		"AMQP 1.0":              {c.AMQP10, AMQP10{2048, 1024, "/"}},
 		"the memory watermark":  {c.MemoryHighWatermark, 0.4},
 		"the disk's free limit": {c.DiskFreeLimit, int64(50e6)},
 		"the log":               {c.Log.Level.Least, slog.LevelInfo},
@@ -137,6 +138,12 @@ func TestLoad(t *testing.T) {
 			func(c *Config) any { return c.DefaultUserTags }, []string{"a.b", "monitoring"}},
 		{"mechanisms replace the default", "auth_mechanisms.1 = EXTERNAL\nauth_mechanisms.2 = PLAIN",
 			func(c *Config) any { return c.Mechanisms }, []string{"EXTERNAL", "PLAIN"}},
+		{"AMQP 1.0 follows default_vhost", "default_vhost = a\nlink_max_per_session = 3",
+			func(c *Config) any { return c.AMQP10 }, AMQP10{2048, 3, "a"}},
+		{"a vhost for AMQP 1.0", "amqp1_0.default_vhost = b\ndefault_vhost = a\nsession_max_per_connection = 2",
+			func(c *Config) any { return c.AMQP10 }, AMQP10{2, 1024, "b"}},
+		{"the anonymous user's older key", "amqp1_0.default_user = ann\nanonymous_login_pass = x",
+			func(c *Config) any { return c.Anonymous }, AnonymousLogin{"ann", "x"}},
 		{"both names of a cipher suite", "ssl_options.ciphers.1 = ECDHE-RSA-AES128-GCM-SHA256\n" +
 			"ssl_options.ciphers.2 = TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256\n" +
 			"ssl_options.ciphers.3 = ECDHE-RSA-AES256-SHA",
@@ -326,7 +333,8 @@ func TestLoadRefuses(t *testing.T) {
 		{"listeners.tcp = 5672", `warren.conf:1: listeners.tcp: "5672" is not one of none`},
 		{"listeners.ssl.default = 5671", "listeners.ssl.default: needs ssl_options.certfile and ssl_options.keyfile"},
 		{"ssl_options.verify = verify_peer", "ssl_options.verify: verify_peer needs ssl_options.cacertfile"},
-		{"auth_mechanisms.1 = ANONYMOUS", "auth_mechanisms: nobody could log in: add auth_mechanisms.N = PLAIN"},
+		{"auth_mechanisms.1 = ANONYMOUS\nanonymous_login_user = none",
+			"auth_mechanisms: nobody could log in: add auth_mechanisms.N = PLAIN"},
 		{"listeners.tcp.unix = unix:/run/amqp.sock:0",
 			`warren.conf:1: listeners.tcp.unix: "unix:/run/amqp.sock:0" is not a port, host:port or [ipv6]:port`},
 		{"default_pass = encrypted:kDnCy25d",
@@ -369,7 +377,8 @@ func TestLoadWarns(t *testing.T) {
 		{"ssl_options.versions.1 = sslv3",
 			`warren.conf:1: ssl_options.versions.1 is ignored: "sslv3" is not one of tlsv1.2, tlsv1.3`},
 		{"auth_mechanisms.1 = PLAIN\nauth_mechanisms.2 = RABBIT-CR-DEMO",
-			`warren.conf:2: auth_mechanisms.2 is ignored: "RABBIT-CR-DEMO" is not one of PLAIN, AMQPLAIN, EXTERNAL`},
+			`warren.conf:2: auth_mechanisms.2 is ignored: ` +
+				`"RABBIT-CR-DEMO" is not one of PLAIN, AMQPLAIN, EXTERNAL, ANONYMOUS`},
 		{"default_queue_type = mqtt",
 			`warren.conf:1: default_queue_type is ignored: ` +
 				`"mqtt" is not one of classic, quorum, stream, ` +
@@ -389,11 +398,8 @@ func TestLoadWarns(t *testing.T) {
 				"did you mean default_users.app.password?"},
 		{"auth_backends.1 = ldap\nauth_backends.2 = internal",
 			"warren.conf:1: auth_backends.1: it is skipped, because ldap needs auth_ldap.servers.1"},
-		{"auth_mechanisms.1 = PLAIN\nauth_mechanisms.2 = ANONYMOUS",
-			"warren.conf:2: auth_mechanisms.2 has no effect in Warren: anonymous logins are not supported"},
 		{"mqtt.listeners.tcp.default = 1883",
-			"warren.conf:1: mqtt.listeners.tcp.default has no effect in Warren: " +
-				"Warren speaks only AMQP 0-9-1 and the stream protocol"},
+			"warren.conf:1: mqtt.listeners.tcp.default has no effect in Warren: Warren speaks neither MQTT nor STOMP"},
 		{"cluster_partition_handling = autoheal",
 			"warren.conf:1: cluster_partition_handling has no effect in Warren: " +
 				"a node without a majority confirms nothing, keeps its clients and recovers by itself"},
