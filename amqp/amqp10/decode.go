@@ -22,7 +22,7 @@ type Message struct {
 	plain    bool   // not AMQP 1.0: body is all the bytes
 	fromJMS  bool   // it was transferred, and has the annotation of a JMS client
 
-	transfer transferred // zero unless ParseTransfer has set the Message
+	transfer transferred // zero if Parse has set the Message
 }
 
 // Parse sets m to the message in b, as a stream client has published it. Bytes that are not a series of sections become

@@ -106,16 +106,16 @@ func (x *Batch) DeleteQueue(a Access, name string, ifUnused, ifEmpty bool) bool 
 // Bind adds a binding from an exchange that exists.
 func (x *Batch) Bind(a Access, b exchange.Binding) bool {
 	t := a.VHost.Table()
-	return x.MayBind(a, b) && t.CheckBinding(&b) == nil && !t.LongPattern(&b) && a.VHost.roomForBinding(&b) == nil &&
-		x.add(a, &bind{a.VHost, b}, b.Footprint())
+	return x.mayBind(a, b) && t.CheckBinding(&b) == nil && !t.LongPattern(&b) && a.VHost.roomForBinding(&b) == nil &&
+		a.VHost.broker.requireFilters(b.Args) == nil && x.add(a, &bind{a.VHost, b}, b.Footprint())
 }
 
 // Unbind adds the removal of a binding from an exchange that exists.
 func (x *Batch) Unbind(a Access, b exchange.Binding) bool {
-	return x.MayBind(a, b) && x.add(a, &unbind{a.VHost, b}, 0)
+	return x.mayBind(a, b) && x.add(a, &unbind{a.VHost, b}, 0)
 }
 
-func (x *Batch) MayBind(a Access, b exchange.Binding) bool {
+func (x *Batch) mayBind(a Access, b exchange.Binding) bool {
 	_, there := a.VHost.Table().Exchange(b.Source) // its type decides whether the key is checked
 	return there && a.MayBind(b) == nil && a.VHost.checkExclusive(b, a.actor()) == nil
 }
