@@ -227,7 +227,12 @@ func (c *conn) tryTake(d *delivery) bool {
 		return false
 	}
 	var m amqp10.Message
-	err := m.ParseTransfer(d.payload)
+	var err error
+	if node == managementNode {
+		m.Parse(d.payload) // RabbitMQ's Python client sends the body of a request before its properties
+	} else {
+		err = m.ParseTransfer(d.payload)
+	}
 	switch {
 	case d.format != 0:
 		err = faultf(notImplemented, "message-format %#x is not supported", d.format)

@@ -176,9 +176,9 @@ func object(entries ...any) (m amqp10.Map) {
 // readFields decodes the body, a map, into variables. Each of fields is a *bool, a *string or an *amqp.Table. A missing
 // or null entry leaves its variable as it is.
 func (c *call) readFields(fields map[string]any) error {
-	body, _ := amqp10.Decode(c.body) // the message is valid
+	body, err := amqp10.Decode(c.body)
 	m, ok := body.(amqp10.Map)
-	if !ok && body != nil {
+	if err != nil || !ok && body != nil {
 		return statusf(http.StatusBadRequest, "the body must be a map")
 	}
 	for _, e := range m {
