@@ -1,0 +1,79 @@
+package amqp1_test
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	client "github.com/Azure/go-amqp"
+
+	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/wait"
+	"github.com/warrenmq/warren/warrentest"
+)
+
+func TestCluster(t *testing.T) {
+	long.SkipIfShort(t)
+	t.Parallel()
+	b := warrentest.Start(t, warrentest.Nodes(3), warrentest.Settings("queue_leader_locator = client-local"))
+	t.Run("links", func(t *testing.T) { testLinks(t, b.Node(0), b.Node(1)) })
+	t.Run("client id", func(t *testing.T) { testClientID(t, b.Node(0), b.Node(1)) })
+	t.Run("failover", func(t *testing.T) { testFailover(t, b.Node(0), b.Node(1)) })
+}
+
+// testFailover kills the leader of some queues. The clients of another node keep their links and lose nothing that was
+// accepted. A transaction whose message the new leader delivers again does not commit.
+func testFailover(t *testing.T, leader, other *warrentest.Node) {
+	api(t, leader, "PUT", "policies/%2F/ha", `{"pattern": "^ha", "definition": {"ha-mode": "all"}}`)
+	home, p := connect(t, leader), connect(t, other)
+	q, input, output := home.declare("ha"), home.declare("input", "x-queue-type", "quorum"), p.declare("output")
+	equal(t, "the leader", p.describe(q, "leader"), "warren0@localhost")
+	home.sender(input).fill(1)
+	coordinator, consumer := p.coordinator(), p.receiver(input)
+	id := coordinator.declareTransaction()
+	p.acceptIn(id, consumer.take(1)...)
+	p.sender(output).publishIn(id, text("result"))
+
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
+	defer cancel()
+	c, err := client.Dial(ctx, strings.TrimSuffix(other.URL(), "/%2F"), nil)
+	must(t, err)
+	defer c.Close()
+	s, err := c.NewSession(ctx, nil)
+	must(t, err)
+	sender, err := s.NewSender(ctx, q, nil)
+	must(t, err)
+	receiver, err := s.NewReceiver(ctx, q, &client.ReceiverOptions{Credit: 20})
+	must(t, err)
+
+	const total = 600
+	var accepted atomic.Int32
+	sent := make(chan error, 1)
+	go func() { // ends after total messages, or with the first error
+		for i := range total {
+			m := &client.Message{Header: &client.MessageHeader{Durable: true}, Value: strconv.Itoa(i)}
+			if err := sender.Send(ctx, m, nil); err != nil {
+				sent <- err
+				return
+			}
+			accepted.Add(1)
+		}
+		sent <- nil
+	}()
+	wait.Until(t, "a backlog", func() bool { return accepted.Load() >= total/3 })
+	for got := map[any]bool{}; len(got) < total; {
+		m, err := receiver.Receive(ctx, nil)
+		must(t, err, receiver.AcceptMessage(ctx, m))
+		got[m.Value] = true
+		if len(got) == 50 {
+			leader.Kill()
+		}
+	}
+	must(t, <-sent)
+
+	again := consumer.take(1)
+	equal(t, "the commit", coordinator.discharge(id, false), rolledBack)
+	equal(t, "the queues", []any{len(again), p.describe(output, "message_count")}, []any{1, 0})
+}
