@@ -1,4 +1,4 @@
-// Gen turns the table of AMQP 1.0's composite types into Go: a struct for each type, with its encoder and decoder.
+// Command gen turns the table of AMQP 1.0's composite types into Go: a struct for each, with its encoder and decoder.
 package main
 
 import (

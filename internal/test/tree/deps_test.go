@@ -177,6 +177,7 @@ internal/test/streamclient: internal/config internal/protocol/rabbitstream/wire 
 
 # Tools. They speak the protocol and know nothing of the broker.
 amqp/gen:
+amqp/amqp10/gen:
 examples/patterns:
 internal/perf: amqp internal/protocol/rabbitstream/wire
 internal/migrate: internal/definitions/ignored internal/link internal/mgmt/client
