@@ -44,6 +44,27 @@ func TestSelectorLooksOnce(t *testing.T) {
 	})
 }
 
+// The results of a filter with UTC() are not kept for a later consumer.
+func TestFilterWithTimeStartsAgain(t *testing.T) {
+	queuetest.Run(t, func(r *queuetest.Rig) {
+		q := New(Config{Name: "q"}, NoSettings(), r, DefaultInboxMax, Storage{})
+		defer q.Delete(false, false)
+		r.Submit(q, 3, 20)
+		filter := fmt.Sprint("amqp_sql: UTC() > ", time.Now().UnixMilli())
+		for _, want := range []string{"0", "3"} {
+			c := new(counter)
+			c.Session, c.NoAck, c.Args = c, true, c.Args.With(SelectorArgument, filter)
+			if err := q.Consume(&c.Consumer, func() {}); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			q.Leave(c)
+			r.Want("delivered", fmt.Sprint(c.n), want)
+			time.Sleep(time.Second)
+		}
+	})
+}
+
 // Messages that have left the middle of a cold part leave the expiry timeline too. Otherwise it would grow, and be
 // rebuilt for each new message.
 func TestTimingWheelForgetsSelectedMessages(t *testing.T) {

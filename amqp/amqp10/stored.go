@@ -47,9 +47,13 @@ func (e orderError) Error() string {
 	return fmt.Sprintf("the section %#x cannot follow the section %#x", section, last)
 }
 
-// ParseWithSections is Parse for a caller that wants to keep the sender's sections. If b is a valid message, the result
-// is true, and AppendStoredHeader may take the place of AppendHeader. In both cases the properties and the body are
-// those of Parse.
+// maxSections limits the sections that a stream client's message keeps, in bytes without the body. Such a message may
+// become a dead letter, and the message log takes content headers of less than 16 MiB.
+const maxSections = 15 << 20
+
+// ParseWithSections is Parse for a caller that wants to keep the sender's sections. If b is a valid message within
+// maxSections, the result is true, and AppendStoredHeader may take the place of AppendHeader. In both cases the
+// properties and the body are those of Parse.
 func (m *Message) ParseWithSections(b []byte) bool {
 	if len(b) == 0 || m.ParseTransfer(b) != nil {
 		m.Parse(b)
@@ -59,7 +63,7 @@ func (m *Message) ParseWithSections(b []byte) bool {
 	if section, _ := cutDescriptor(m.body); section != sectionData {
 		m.data, m.bodySize = false, len(m.body) // a string stays encoded too
 	}
-	return true
+	return len(b)-m.bodySize <= maxSections
 }
 
 // ParseTransfer sets m to the message in b, as it has come over a link. Unlike Parse it accepts only valid messages, so

@@ -198,6 +198,16 @@ func FuzzParseWithSections(f *testing.F) {
 	})
 }
 
+func TestLargeSectionsOfStreamClients(t *testing.T) {
+	large := make([]byte, maxSections)
+	for section, v := range map[uint64]any{sectionData: large, sectionFooter: Map{{Symbol("x-a"), large}}} {
+		kept := new(Message).ParseWithSections(Append(nil, Described{section, v}))
+		if kept != (section == sectionData) {
+			t.Errorf("section %#x: kept is %t", section, kept)
+		}
+	}
+}
+
 // Each valid content header gives a valid delivery, and a View shows the fields of that delivery. No header panics.
 func FuzzDelivery(f *testing.F) {
 	for _, p := range publishedCases {
