@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/budget"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/internal/workers"
 )
 
@@ -21,6 +22,8 @@ type Resources interface {
 	// Blocked reports whether there is an alarm, and LowOnDisk whether there is one for the disk.
 	Blocked() bool
 	LowOnDisk() bool
+	// Allows reports whether the cluster version includes f.
+	Allows(f versions.Feature) bool
 }
 
 // NewNodeBudget returns a budget of which nothing is used.
@@ -35,7 +38,7 @@ func (b *NodeBudget) Cached() int64 { return b.reading.Load() }
 type Memory struct {
 	Messages *budget.Account // messages in memory, ready or delivered
 	Timers   *budget.Account // entries of timing wheels, for messages that wait for a time
-	Tracking *budget.Account // stored offsets, publishing ids, and ids for deduplication; not nil in an Account
+	Tracking *budget.Account // stored offsets, ids, and annotations of modified messages; not nil in an Account
 }
 
 // An Account has all that a vhost's queues are charged to. Any goroutine may use an Account. A nil Account counts
@@ -64,17 +67,18 @@ func (b *NodeBudget) NewAccount(memory Memory, report func(*Config, Shortage)) *
 // A Shortage describes an entry for which a queue has no room. The fields are texts for the log.
 type Shortage struct {
 	Effect string
-	Limit  string // that was reached; "" for a tracking record that is missing because another user has stored it
+	Limit  string // that was reached; "" if the reason is another, such as a tracking record of another user
 	User   string // "": not known
 	Name   string // of a stream's tracking record; else ""
 }
 
 // The values of Shortage.Limit.
 const (
-	LimitOfQueue = "the queue's"
-	LimitOfUser  = "the user's share of the stream's"
-	LimitOfNode  = "the node's (warren.budget.tracking)"
-	LimitOfAlarm = "a memory or disk alarm"
+	LimitOfMessage = "the message's"
+	LimitOfQueue   = "the queue's"
+	LimitOfUser    = "the user's share of the stream's"
+	LimitOfNode    = "the node's (warren.budget.tracking)"
+	LimitOfAlarm   = "a memory or disk alarm"
 )
 
 // accountOf returns the Account for the queues of an owner; nil if there is none.
@@ -127,6 +131,9 @@ func (a *Account) Blocked() bool { return a != nil && a.node.resources.Blocked()
 
 // LowOnDisk reports whether the node has a disk alarm.
 func (a *Account) LowOnDisk() bool { return a != nil && a.node.resources.LowOnDisk() }
+
+// allows reports whether the queues may store and send the formats of f.
+func (a *Account) allows(f versions.Feature) bool { return a == nil || a.node.resources.Allows(f) }
 
 // Report reports a Shortage in a queue.
 func (a *Account) Report(cfg *Config, s Shortage) {

@@ -8,6 +8,8 @@ type call struct {
 	gone    func()          // called in place of f if the queue is deleted or stopped; may be nil
 	done    chan callResult // capacity 1; nil if the caller does not wait
 	request *request        // replaces f while another node leads the queue; nil: f always runs here
+
+	annotations []byte // the only field in the event of Modify, which so needs no field of its own
 }
 
 // A callResult is the result of a call.
@@ -31,6 +33,7 @@ type request struct {
 	consumer *Consumer
 	started  func()
 	query    *rpc.Message    // the fields of an rpc.Query, see Host.Query
+	browse   *remoteBrowse   // of an rpc.Browse
 	number   uint64          // identifies it between the nodes
 	later    <-chan struct{} // see state.barrier; nil: the call need not wait
 	response
@@ -44,6 +47,17 @@ type response struct {
 	value  uint64 // Query
 	amount int    // Purge, Delete: number of dropped messages
 	stats  *Stats // Stats, Touch: only from another node
+
+	failures uint32 // Get: see rpc.Failures
+}
+
+// forgetParts drops the RPC messages that have preceded the answer, because that answer will not come.
+func (w *request) forgetParts() {
+	w.failures = 0
+	if b := w.browse; b != nil {
+		ReleaseFound(b.result.list)
+		b.result = browseResult{}
+	}
 }
 
 // run calls the function and ends the call.

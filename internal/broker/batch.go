@@ -117,7 +117,7 @@ func (x *Batch) Unbind(a Access, b exchange.Binding) bool {
 
 func (x *Batch) mayBind(a Access, b exchange.Binding) bool {
 	_, there := a.VHost.Table().Exchange(b.Source) // its type decides whether the key is checked
-	return there && a.mayBind(b) == nil && a.VHost.checkExclusive(b, a.actor()) == nil
+	return there && a.MayBind(b) == nil && a.VHost.checkExclusive(b, a.actor()) == nil
 }
 
 // Propose proposes the changes, waits for them, and empties the batch. done is the number of changes before the first

@@ -25,8 +25,8 @@ $leaves: amqp selector queue/rpc internal/store internal/config internal/stats i
     internal/backup/wire internal/versions internal/cmdline internal/quota
 $parts: exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/logging
     internal/scrub
-$edges: internal/protocol internal/protocol/amqp091 internal/protocol/rabbitstream internal/metrics
-    internal/metrics/health internal/mgmt federation shovel
+$edges: internal/protocol internal/protocol/amqp091 internal/protocol/amqp1 internal/protocol/rabbitstream
+    internal/metrics internal/metrics/health internal/mgmt federation shovel
 
 warrentest: internal/ephemeral
 internal/ephemeral: internal/node internal/config internal/logging
@@ -47,6 +47,7 @@ internal/protocol: amqp exchange queue internal/auth internal/broker internal/bu
 $protocol: amqp exchange queue internal/auth internal/broker internal/logging internal/protocol internal/socket
     internal/transport
 internal/protocol/amqp091: $protocol
+internal/protocol/amqp1: $protocol amqp/amqp10 selector internal/versions
 internal/protocol/rabbitstream: $protocol
     internal/protocol/rabbitstream/wire queue/stream queue/stream/chunk
 internal/protocol/rabbitstream/wire: amqp queue/stream/chunk
@@ -107,7 +108,7 @@ internal/cluster/remote: $leaves queue internal/cluster
 
 exchange: $leaves
 queue: $leaves queue/stream/chunk queue/internal/container queue/internal/seqset queue/internal/timewheel
-    queue/internal/changelog queue/internal/dedup queue/deadletter queue/record
+    queue/internal/changelog queue/internal/dedup queue/deadletter queue/record amqp/amqp10
 mirror: $leaves
 internal/cluster: $leaves
 internal/auth: $leaves
@@ -130,7 +131,7 @@ internal/store/ram: internal/store
 mirror/replica: amqp internal/store internal/store/ram internal/workers mirror queue queue/stream queue/stream/chunk
 queue/logtest: amqp internal/store internal/trace queue
 queue/queuetest: amqp internal/budget internal/store internal/store/storetest internal/trace queue queue/rpc
-    queue/rpc/rpctest queue/stream
+    queue/rpc/rpctest queue/stream internal/versions
 queue/deadletter: amqp
 queue/record: amqp internal/store
 queue/rpc: amqp
