@@ -314,8 +314,7 @@ func (v value) appendTo(b []byte) []byte {
 }
 
 // AppendAnnotated appends the payload of a valid content header, with further message annotations. They replace those
-// of the same names. annotations must have passed CheckAnnotations. A receiver can return a message any number of
-// times, so annotations are left out where they would make the headers, or the message annotations, exceed maxHeaders.
+// of the same names. annotations must have passed CheckAnnotations. The caller must limit the size of the result.
 func AppendAnnotated(b, header []byte, annotations Raw) []byte {
 	p, err := amqp.ParseProperties(header)
 	if err != nil {
@@ -336,12 +335,9 @@ func AppendAnnotated(b, header []byte, annotations Raw) []byte {
 
 // appendAnnotatedSections appends stored sections, with the entries of the map added in their message annotations.
 func appendAnnotatedSections(b, sections []byte, added value) []byte {
-	section, old, rest := cutSection(sections)
-	if section != sectionAnnotations {
-		old, rest = value{}, sections
-	}
-	if len(old.data)+len(added.data) > maxHeaders {
-		return append(b, sections...)
+	var old value
+	if section, v, rest := cutSection(sections); section == sectionAnnotations {
+		old, sections = v, rest
 	}
 	return append(appendMerged(appendSection(b, sectionAnnotations), old, added), rest...)
 }

@@ -321,14 +321,6 @@ func TestAppendAnnotated(t *testing.T) {
 		if got := annotationsOf(t, m); got != want || header != "new" {
 			t.Errorf("got %s and the header %v", got, header)
 		}
-		// A receiver can return a message any number of times.
-		for i := range 30 {
-			more := mapOf(sym(fmt.Sprint("x-", i)), str(strings.Repeat("a", maxHeaders/10)))
-			m.Header = AppendAnnotated(nil, m.Header, encoded(more))
-		}
-		if len(m.Header) > 2*maxHeaders+100 {
-			t.Errorf("the content header has grown to %d bytes", len(m.Header))
-		}
 	}
 }
 
