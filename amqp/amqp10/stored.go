@@ -339,7 +339,7 @@ func appendAnnotatedSections(b, sections []byte, added value) []byte {
 	if section, v, rest := cutSection(sections); section == sectionAnnotations {
 		old, sections = v, rest
 	}
-	return append(appendMerged(appendSection(b, sectionAnnotations), old, added), rest...)
+	return append(appendMerged(appendSection(b, sectionAnnotations), old, added), sections...)
 }
 
 // AppendMerged appends a map with the entries of two maps that have passed CheckAnnotations. The entries of added
