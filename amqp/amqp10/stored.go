@@ -47,9 +47,13 @@ func (e orderError) Error() string {
 	return fmt.Sprintf("the section %#x cannot follow the section %#x", section, last)
 }
 
-// ParseWithSections is Parse for a caller that wants to keep the sender's sections. If b is a valid message, the result
-// is true, and AppendStoredHeader may take the place of AppendHeader. In both cases the properties and the body are
-// those of Parse.
+// maxSections limits the sections that a stream client's message keeps, in bytes without the body. Such a message may
+// become a dead letter, and the message log takes content headers of less than 16 MiB.
+const maxSections = 15 << 20
+
+// ParseWithSections is Parse for a caller that wants to keep the sender's sections. If b is a valid message within
+// maxSections, the result is true, and AppendStoredHeader may take the place of AppendHeader. In both cases the
+// properties and the body are those of Parse.
 func (m *Message) ParseWithSections(b []byte) bool {
 	if len(b) == 0 || m.ParseTransfer(b) != nil {
 		m.Parse(b)
@@ -59,7 +63,7 @@ func (m *Message) ParseWithSections(b []byte) bool {
 	if section, _ := cutDescriptor(m.body); section != sectionData {
 		m.data, m.bodySize = false, len(m.body) // a string stays encoded too
 	}
-	return true
+	return len(b)-m.bodySize <= maxSections
 }
 
 // ParseTransfer sets m to the message in b, as it has come over a link. Unlike Parse it accepts only valid messages, so
@@ -310,8 +314,7 @@ func (v value) appendTo(b []byte) []byte {
 }
 
 // AppendAnnotated appends the payload of a valid content header, with further message annotations. They replace those
-// of the same names. annotations must have passed CheckAnnotations. A receiver can return a message any number of
-// times, so annotations are left out where they would make the headers, or the message annotations, exceed maxHeaders.
+// of the same names. annotations must have passed CheckAnnotations. The caller must limit the size of the result.
 func AppendAnnotated(b, header []byte, annotations Raw) []byte {
 	p, err := amqp.ParseProperties(header)
 	if err != nil {
@@ -332,14 +335,11 @@ func AppendAnnotated(b, header []byte, annotations Raw) []byte {
 
 // appendAnnotatedSections appends stored sections, with the entries of the map added in their message annotations.
 func appendAnnotatedSections(b, sections []byte, added value) []byte {
-	section, old, rest := cutSection(sections)
-	if section != sectionAnnotations {
-		old, rest = value{}, sections
+	var old value
+	if section, v, rest := cutSection(sections); section == sectionAnnotations {
+		old, sections = v, rest
 	}
-	if len(old.data)+len(added.data) > maxHeaders {
-		return append(b, sections...)
-	}
-	return append(appendMerged(appendSection(b, sectionAnnotations), old, added), rest...)
+	return append(appendMerged(appendSection(b, sectionAnnotations), old, added), sections...)
 }
 
 // AppendMerged appends a map with the entries of two maps that have passed CheckAnnotations. The entries of added
