@@ -276,6 +276,9 @@ func (w *headerWriter) text(property int, v value) {
 
 // replyTo appends the name of the queue that an address stands for, or else the address itself.
 func (w *headerWriter) replyTo(v value) {
+	if v.code <= codeNull {
+		return
+	}
 	var scratch [maxShort]byte
 	if name, ok := appendQueueName(scratch[:0], v.data); ok && w.transferred {
 		w.b = appendShort(w.set(replyTo), name)

@@ -19,6 +19,9 @@ const (
 
 // headers appends the headers property, if there are any. fields are those of m's properties section.
 func (w *headerWriter) headers(m *Message, extra amqp.RawTable, fields *[GroupID + 1]value) {
+	if m.annotations.code|m.properties.code|m.application.code == 0 && extra == nil {
+		return
+	}
 	start := len(w.b)
 	w.b = append(append(w.b, 0, 0, 0, 0), extra...)
 	w.room = min(maxHeaders-len(extra), maxGrowth*m.size)

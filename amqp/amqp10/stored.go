@@ -179,6 +179,9 @@ func (m *Message) property(p Property) value { return m.properties.element(int(p
 
 // element returns the element of a list with the index i; the zero value if there is none.
 func (v value) element(i int) (e value) {
+	if v.code == 0 {
+		return v
+	}
 	s := v.elements()
 	for ; i >= 0; i-- {
 		e = s.next()
@@ -359,6 +362,9 @@ func appendMerged(b []byte, old, added value) []byte {
 
 // appendEntries appends the entries of a map for whose keys keep is true, as they are. count is twice their number.
 func appendEntries(b []byte, v value, keep func(name []byte) bool) (_ []byte, count int) {
+	if v.code == 0 {
+		return b, 0
+	}
 	for s := v.elements(); s.left > 1; {
 		entry := s.rest
 		name, _ := s.next().text()
