@@ -140,11 +140,7 @@ func (c *checker) valueAs(code byte, b []byte, depth int) (rest []byte, err erro
 			if _, size := simpleSize(elements); size > 0 {
 				elements = elements[size:]
 			} else {
-				if size := fixedSize(elements); size > 0 && defined[elements[0]] {
-				elements = elements[size:]
-			} else {
 				elements, err = c.value(elements, depth+1)
-			}
 			}
 		}
 	}

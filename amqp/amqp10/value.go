@@ -84,23 +84,6 @@ func cutConstructor(b []byte) (code byte, rest []byte) {
 	return b[0], b[1:]
 }
 
-// fixedSizes has the size of a value with its format code, for the codes of a fixed width; 0 for all other bytes.
-var fixedSizes = func() (sizes [256]uint8) {
-	for code := codeNull; code < codeBinary; code++ {
-		sizes[code] = 1 + 1<<(code>>4-4)>>1 // the value has 0, 1, 2, 4, 8 or 16 bytes
-	}
-	return sizes
-}()
-
-// fixedSize returns the size of the first value in b, if that value has a fixed width, no descriptor and all its bytes;
-// else 0. Most fields of a performative are such values.
-func fixedSize(b []byte) int {
-	if len(b) == 0 || int(fixedSizes[b[0]]) > len(b) {
-		return 0
-	}
-	return int(fixedSizes[b[0]])
-}
-
 // cutAs is cut for a value whose format code is not in b.
 func cutAs(code byte, b []byte) (v value, rest []byte) {
 	var size uint64
@@ -108,7 +91,7 @@ func cutAs(code byte, b []byte) (v value, rest []byte) {
 	case code < codeNull:
 		return value{}, nil
 	case code < codeBinary:
-		size = uint64(fixedSizes[code] - 1)
+		size = 1 << (code>>4 - 4) >> 1 // 0, 1, 2, 4, 8 or 16
 	default:
 		var ok bool
 		size, b, ok = cutSize(code, b)
