@@ -529,7 +529,7 @@ func (s *state) takeCold(c *cold, rec *store.Message, it *item) (ok bool) {
 		return false
 	}
 	if ahead := c.readAhead.take(rec.Seq); ahead.msg != nil { // it may have been requeued during the read
-		it.deliveries, it.redeliver = ahead.deliveries, ahead.redeliver
+		it.deliveries, it.redeliver, it.accounted = ahead.deliveries, ahead.redeliver, ahead.accounted
 		ahead.msg.Release(1)
 	}
 	c.count(it, -1)
@@ -557,6 +557,7 @@ func (s *state) itemOf(rec *store.Message, it *item) (ok bool) {
 		}
 	}
 	it.redeliver = s.logState.wasDelivered(rec)
+	it.accounted = rec.Deliveries > 0 && rec.Seq > s.logState.maybeDelivered
 	s.count().DiskReads++
 	var err error
 	it.msg, err = record.Restore(rec)

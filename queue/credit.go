@@ -43,22 +43,6 @@ func (s *state) fetching() bool {
 	return false
 }
 
-// Holds reports whether all these deliveries can still be settled with an effect. That is not so after the queue has
-// got another leader, or after a break of the link to the leader: the messages are then delivered again.
-func (q *Queue) Holds(deliveries []Handle) (all bool) {
-	if q.localConsumers() != nil {
-		return true
-	}
-	all = true // also if the queue is deleted, so that nothing is delivered again
-	q.do(inTurn, func(int64) {
-		for _, h := range deliveries {
-			d := q.state.unacked.find(h)
-			all = all && d != nil && d.seq != 0
-		}
-	})
-	return all
-}
-
 // settleOnArrival acknowledges a delivery to a credited consumer that needs no acknowledgements. The leader does not
 // know the credit, so the leader has to keep each message until this node has found a slot for it.
 func (px *Proxy) settleOnArrival(number uint64) { px.Send(rpc.Message{Kind: rpc.Ack, Number: number}) }

@@ -25,7 +25,7 @@ func (c deliveryCount) total() uint32 {
 	return uint32(c) & (1<<totalBits - 1)
 }
 
-// failures returns the Delivery.Failures of the next delivery.
+// failures returns how many of these deliveries have failed.
 func (c deliveryCount) failures() uint32 {
 	if c&mixedCount == 0 {
 		return uint32(c)
@@ -43,6 +43,21 @@ func (c deliveryCount) plus(hasFailed bool) deliveryCount {
 		return deliveryCount(total)
 	}
 	return deliveryCount(mixedCount | failures<<totalBits | total)
+}
+
+// failures returns the Delivery.Failures of the item. A delivery that a crash, a failover or a shutdown has ended is in
+// no count. But JMS tells an application of a redelivery only by this number, so such a message has at least 1.
+func (it *item) failures() uint32 {
+	if it.redeliver && !it.accounted {
+		return max(it.deliveries.failures(), 1)
+	}
+	return it.deliveries.failures()
+}
+
+// markRedelivered records that a delivery of the item has ended with v.
+func (it *item) markRedelivered(v Verdict) {
+	it.accounted = (it.accounted || !it.redeliver) && v != interrupted
+	it.redeliver = true
 }
 
 // countAfter returns the count of an item after one more delivery, which ends with v. While a node of the cluster may

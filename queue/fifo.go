@@ -21,6 +21,8 @@ type item struct {
 	// These stand for an evicted message: see body. They are set when the item is delivered.
 	persistent bool
 	size       uint32
+
+	accounted bool // with redeliver: the queue knows how each earlier delivery has ended. See failures
 }
 
 // set copies *from to *it field by field. A copy of the whole struct would stall the processor until the fields that
@@ -28,7 +30,7 @@ type item struct {
 func (it *item) set(from *item) {
 	it.msg, it.seq, it.expires, it.deliveries = from.msg, from.seq, from.expires, from.deliveries
 	it.redeliver, it.logged, it.level = from.redeliver, from.logged, from.level
-	it.persistent, it.size = from.persistent, from.size
+	it.persistent, it.size, it.accounted = from.persistent, from.size, from.accounted
 }
 
 // Before implements container.Ordered.

@@ -18,7 +18,7 @@ func entry(seq uint64, priority uint8, size int) item {
 // item.set copies every field: a field that is added to item must be added there too.
 func TestItemIsCopiedWhole(t *testing.T) {
 	it := item{msg: new(amqp.Message), seq: 1, expires: 1, deliveries: 1, redeliver: true, logged: true, level: 1,
-		persistent: true, size: 1}
+		persistent: true, size: 1, accounted: true}
 	var p item
 	p.set(&it)
 	if p != it {

@@ -99,16 +99,19 @@ func (q *Queue) Cancel(c *Consumer) (last bool) {
 // requeued. last reports whether the queue has thereby lost its last consumer.
 func (q *Queue) Leave(sess Session) (last bool) { return q.leaveAs(sess, failed) }
 
-// Release is Leave for a session whose end says nothing about its messages, such as one that the node's shutdown ends.
-// Its deliveries count neither for the delivery limit nor for the delay of retries.
+// Release is Leave for a session whose client has not looked at its unsettled messages. Their deliveries count neither
+// for the delivery limit nor for the delay of retries.
 func (q *Queue) Release(sess Session) (last bool) { return q.leaveAs(sess, released) }
+
+// Interrupt is Release for a session that the node's shutdown ends. Its client may have processed the messages.
+func (q *Queue) Interrupt(sess Session) (last bool) { return q.leaveAs(sess, interrupted) }
 
 func (q *Queue) leaveAs(sess Session, v Verdict) (last bool) {
 	if local := q.localConsumers(); local != nil {
 		q.do(inTurn, func(int64) { local.Cancel(func(c *Consumer) bool { return c.Session == sess }) })
 		return false
 	}
-	w := request{kind: rpc.Close, session: sess, flags: rpc.Released.If(v == released)}
+	w := request{kind: rpc.Close, session: sess, flags: v.flags()}
 	q.doOrForward(&w, func(now int64) { w.last = q.state.leaveAs(now, sess, v, &q.work.out) })
 	return w.last
 }

@@ -321,6 +321,8 @@ func verdictOf(n *rpc.Message) Verdict {
 		return rejected
 	case n.Kind == rpc.Fail:
 		return failed
+	case n.Has(rpc.Interrupted):
+		return interrupted
 	case n.Has(rpc.Released):
 		return released
 	}
@@ -467,7 +469,7 @@ func (p *Peer) bounced(now int64, h Handle, closing bool) {
 		return
 	}
 	if closing {
-		s.release(now, d.item, d.key)
+		s.release(now, d.item, d.key, released)
 	} else {
 		s.uncountAttempt(&d.item)
 		s.restore(now, d.item, d.key)
@@ -489,19 +491,18 @@ func (p *Peer) answer(now int64, n *rpc.Message) {
 	q, s := p.q, &p.q.state
 	switch n.Kind {
 	case rpc.Sync:
+		if n.Has(rpc.Durable) {
+			s.syncSettlements(p.replyLater(n.Number, new(int)))
+			break
+		}
 		p.Send(rpc.Message{Kind: rpc.Answer, Number: n.Number, Flags: rpc.Unused.If(s.consumers.n == 0)})
 	case rpc.Get:
 		p.get(now, n.Number, n.Has(rpc.NoAck))
 	case rpc.Browse:
 		p.browse(n)
 	case rpc.Purge:
-		rpcSession, call, amount := p.rpcSession, n.Number, 0
-		amount = q.engine.Purge(func(err error) {
-			if err == ErrNotLeader {
-				return // the other node repeats the call to the new leader
-			}
-			p.inRPCSession(rpcSession, func(int64) { p.reply(call, amount, err) })
-		})
+		amount := new(int)
+		*amount = q.engine.Purge(p.replyLater(n.Number, amount))
 	case rpc.Delete:
 		ready, err := q.destroy(n.Has(rpc.IfUnused), n.Has(rpc.IfEmpty))
 		p.reply(n.Number, ready, err)
@@ -518,6 +519,16 @@ func (p *Peer) answer(now int64, n *rpc.Message) {
 		}
 		data, _ := json.Marshal(q.stats()) // cannot fail: only numbers and strings
 		p.Send(rpc.Message{Kind: rpc.Answer, Number: n.Number, More: &rpc.More{Stats: data}})
+	}
+}
+
+// replyLater returns a function that answers a call, and that any goroutine may call. The runner reads amount then.
+func (p *Peer) replyLater(call uint64, amount *int) func(error) {
+	rpcSession := p.rpcSession
+	return func(err error) {
+		if err != ErrNotLeader { // else the other node repeats the call to the new leader
+			p.inRPCSession(rpcSession, func(int64) { p.reply(call, *amount, err) })
+		}
 	}
 }
 

@@ -263,7 +263,7 @@ func (px *Proxy) settle(h Handle, v Verdict) {
 	c := d.consumer
 	switch {
 	case d.seq != 0:
-		px.Send(rpc.Message{Kind: verdictKinds[v], Flags: rpc.Released.If(v == released), Number: d.seq})
+		px.Send(rpc.Message{Kind: verdictKinds[v], Flags: v.flags(), Number: d.seq})
 	case px.open && c != nil && !c.gone: // the delivery is from an earlier RPC session
 		px.Send(rpc.Message{Kind: rpc.Free, Consumer: c.remote.number})
 	}
@@ -284,7 +284,13 @@ func (px *Proxy) annotate(h Handle, annotations []byte) {
 }
 
 var verdictKinds = [...]rpc.Kind{
-	acked: rpc.Ack, rejected: rpc.Reject, failed: rpc.Fail, returned: rpc.Return, released: rpc.Return,
+	acked: rpc.Ack, rejected: rpc.Reject, failed: rpc.Fail, returned: rpc.Return,
+	released: rpc.Return, interrupted: rpc.Return,
+}
+
+// flags returns the flags of the RPC message for v.
+func (v Verdict) flags() rpc.Flags {
+	return rpc.Released.If(v.isUncounted()) | rpc.Interrupted.If(v == interrupted)
 }
 
 // drop removes a consumer that will get no more deliveries, and notifies its session.
@@ -422,6 +428,8 @@ func (px *Proxy) withdraw(now int64, w *request) (notified bool) {
 	why := failed
 	if w.kind == rpc.Return {
 		why = returned
+	} else if w.flags&rpc.Interrupted != 0 {
+		why = interrupted
 	} else if w.flags&rpc.Released != 0 {
 		why = released
 	}

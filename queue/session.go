@@ -113,8 +113,9 @@ type Delivery struct {
 	Handle  Handle // to settle it; meaningless if it needs no acknowledgement
 	Queue   *Queue
 	// Failures counts the earlier deliveries that have failed: the delivery-count of AMQP 1.0. A delivery fails by
-	// Reject with requeue and by Queue.Leave, but not by Return, Queue.Recover or a release. Failures is 0 in a stream,
-	// and means nothing until the cluster version includes versions.AMQP10.
+	// Reject with requeue and by Queue.Leave, but not by Return, Queue.Recover or a release. Failures is at least 1 if
+	// a crash, a failover or a shutdown may have ended a delivery. Failures is 0 in a stream, and means nothing until
+	// the cluster version includes versions.AMQP10.
 	Failures    uint32
 	Redelivered bool
 

@@ -11,16 +11,21 @@ const (
 	failed   // requeue: a consumer failed to process it
 	returned // requeue, without an indication of failure
 	released // requeue, and the delivery does not count: see Queue.Release
-	moved    // reserved, and now in another queue, see Reservation
-	unmoved  // reserved and put back; no client has had the message
-	void     // no effect: the delivery is from before this node led the queue
+	// interrupted is released for a delivery that a shutdown has ended, so that the client may have processed it.
+	interrupted
+	moved   // reserved, and now in another queue, see Reservation
+	unmoved // reserved and put back; no client has had the message
+	void    // no effect: the delivery is from before this node led the queue
 )
 
 // IsAck reports whether v is an acknowledgement.
 func (v Verdict) IsAck() bool { return v == acked }
 
 // IsRequeue reports whether the client wants the message to be delivered again.
-func (v Verdict) IsRequeue() bool { return v == failed || v == returned || v == released }
+func (v Verdict) IsRequeue() bool { return v == failed || v == returned || v.isUncounted() }
+
+// isUncounted reports whether v requeues without counting the delivery.
+func (v Verdict) isUncounted() bool { return v == released || v == interrupted }
 
 // settle applies a settlement while this node leads.
 func (q *Queue) settle(now int64, ev *Event, out *Effects) {
@@ -57,8 +62,8 @@ func (s *state) settle(now int64, h Handle, v Verdict, out *Effects) {
 		}
 		d.trace(trace.Requeued, out)
 		s.requeue(now, d.item, d.key, v)
-	case released:
-		s.release(now, d.item, d.key)
+	case released, interrupted:
+		s.release(now, d.item, d.key, v)
 	case moved:
 		d.release()
 		s.done(&d.item)
@@ -66,7 +71,7 @@ func (s *state) settle(now int64, h Handle, v Verdict, out *Effects) {
 		s.restore(now, d.item, d.key)
 	}
 	if d.key != 0 {
-		s.order.releaseKey(d.key, v == failed || v == returned || v == released)
+		s.order.releaseKey(d.key, v.IsRequeue())
 	}
 	if c := d.consumer; c != nil {
 		c.unacked--
@@ -135,7 +140,7 @@ func (s *state) setDeliveries(it *item, n deliveryCount) {
 // requeue requeues an item at its old position, at once or after the retry delay. key is as for restore.
 func (s *state) requeue(now int64, it item, key keyID, why Verdict) {
 	it.deliveries = s.countAfter(&it, why)
-	it.redeliver = true
+	it.markRedelivered(why)
 	s.setDeliveries(&it, it.deliveries)
 	if wait := s.set.Retry.wait(it.deliveries.total(), why); wait > 0 {
 		s.delayRetry(now, it, key, wait)
@@ -145,8 +150,8 @@ func (s *state) requeue(now int64, it item, key keyID, why Verdict) {
 }
 
 // release requeues an item at its old position, with the count of deliveries that it had.
-func (s *state) release(now int64, it item, key keyID) {
-	it.redeliver = true
+func (s *state) release(now int64, it item, key keyID, why Verdict) {
+	it.markRedelivered(why)
 	s.uncountAttempt(&it)
 	if it.logged && s.ready.levels[it.level].cold.holds(it.seq) {
 		// The message leaves memory, and no count marks it as redelivered.

@@ -203,7 +203,7 @@ func (s *state) deliver(d *Delivery, it *item, q *Queue, last bool) {
 	d.Message, d.Queue, d.Redelivered, d.release = it.msg, q, it.redeliver, last
 	if it.redeliver {
 		s.count().Redelivered++
-		d.Failures = it.deliveries.failures()
+		d.Failures = it.failures()
 	}
 	if s.annotations != nil {
 		d.replace(s.annotated(it.seq, d.Message))

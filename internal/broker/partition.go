@@ -254,6 +254,11 @@ func (q *Queue) Release(sess queue.Session) (last bool) {
 	return q.leaveAll(sess, (*queue.Queue).Release)
 }
 
+// Interrupt does the same as queue.Queue.Interrupt, for all Parts.
+func (q *Queue) Interrupt(sess queue.Session) (last bool) {
+	return q.leaveAll(sess, (*queue.Queue).Interrupt)
+}
+
 // leaveAll leaves the first partition last. Consumers join that partition first, so it decides about exclusive access.
 func (q *Queue) leaveAll(sess queue.Session, leave func(*queue.Queue, queue.Session) bool) (last bool) {
 	for i, part := range slices.Backward(q.Partitions()) {

@@ -1,6 +1,8 @@
 package protocol
 
 import (
+	"errors"
+
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/queue"
@@ -64,12 +66,18 @@ func (t *AtomicTransaction) Settle(ch *Channel, first, last uint64, how Settleme
 	}
 }
 
-// Commit publishes the messages, and then settles the deliveries. After an *amqp.Error the transaction is rolled back.
-// After broker.ErrCommitUnknown the deliveries are requeued too, but the messages may have been published.
+// ErrSettlementsUnknown is the error of a commit that has published its messages, and whose queues may deliver the
+// settled messages again.
+var ErrSettlementsUnknown = errors.New(
+	"the transaction's messages are published, but a queue has failed and may deliver the received messages again")
+
+// Commit publishes the messages, and then settles the deliveries. After nil no failure can undo either. After an
+// *amqp.Error the transaction is rolled back. After broker.ErrCommitUnknown the deliveries are requeued too, but the
+// messages may have been published. The only other error is ErrSettlementsUnknown.
 func (t *AtomicTransaction) Commit() error {
 	s := t.session
 	s.Flush()
-	err := t.checkDeliveries()
+	terms, err := t.checkDeliveries()
 	if err == nil && len(t.publishers) > 0 {
 		if bytes := t.kept.storage.Release(); bytes > 0 { // from now on the queues count the messages
 			s.sender.CountStored(bytes)
@@ -78,27 +86,36 @@ func (t *AtomicTransaction) Commit() error {
 		err = s.sender.CommitAtomically(t.kept.publishes, s.ShuttingDown())
 	}
 	t.end(err == nil)
+	for q, term := range terms {
+		if err == nil && !q.AwaitSettlements(term) {
+			err = ErrSettlementsUnknown
+		}
+	}
 	return err
 }
 
-// checkDeliveries returns an error if a queue has requeued one of the settled deliveries meanwhile. The message will be
-// processed again, so the transaction's messages would be published twice.
-func (t *AtomicTransaction) checkDeliveries() error {
+// checkDeliveries returns the queues of the settled deliveries. It returns an error if a queue has requeued one of them
+// meanwhile. That message will be processed again, so the transaction's messages would be published twice.
+func (t *AtomicTransaction) checkDeliveries() (map[*queue.Queue]queue.Term, error) {
 	byQueue := map[*queue.Queue][]queue.Handle{}
 	for i := range t.settlements {
 		one := &t.settlements[i]
 		if one.ch.ended {
-			return amqp.Errorf(amqp.PreconditionFailed, "a session has ended whose deliveries the transaction settles")
+			return nil, amqp.Errorf(amqp.PreconditionFailed,
+				"a session has ended whose deliveries the transaction settles")
 		}
 		byQueue[one.queue] = append(byQueue[one.queue], one.handle)
 	}
+	terms := map[*queue.Queue]queue.Term{}
 	for q, handles := range byQueue {
-		if !q.Holds(handles) {
-			return amqp.Errorf(amqp.PreconditionFailed,
+		term, all := q.Holds(handles)
+		if !all {
+			return nil, amqp.Errorf(amqp.PreconditionFailed,
 				"%s has requeued messages of the transaction, because of a change of its leader", q.Config())
 		}
+		terms[q] = term
 	}
-	return nil
+	return terms, nil
 }
 
 // Rollback drops the messages, and requeues the deliveries as failed.

@@ -205,8 +205,11 @@ func (d *Deliveries) end() smallMap[string, *Consumer] {
 func (d *Deliveries) leaveQueues() {
 	s := d.ch.session
 	leave := (*broker.Queue).Leave
-	if d.faultless || s.endsWithoutFault() {
+	switch {
+	case d.faultless || s.InProcess(): // the node's own links cannot crash on a message
 		leave = (*broker.Queue).Release
+	case s.isShuttingDown():
+		leave = (*broker.Queue).Interrupt
 	}
 	for q := range d.joined.queues.all {
 		if last := leave(q, (*queueSession)(d)); last {
@@ -216,14 +219,13 @@ func (d *Deliveries) leaveQueues() {
 	d.joined = queueSet{}
 }
 
-// endsWithoutFault reports whether the end of a channel says nothing about its unacknowledged messages: the node is
-// closing all connections, or the client is one of the node's own links, which no message can crash.
-func (s *Session) endsWithoutFault() bool {
+// isShuttingDown reports whether the node is closing all connections.
+func (s *Session) isShuttingDown() bool {
 	select {
 	case <-s.ShuttingDown():
 		return true
 	default:
-		return s.InProcess()
+		return false
 	}
 }
 

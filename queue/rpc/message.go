@@ -103,6 +103,13 @@ const (
 // session that is closing. Either message is marked as redelivered.
 const Released Flags = 1 << 0
 
+// Interrupted accompanies Released in a Return if the client may have processed the message. Release 0.1.0 ignores it.
+const Interrupted Flags = 1 << 1
+
+// Durable is the flag of a Sync that is answered when no failure can undo the earlier settlements. It needs
+// versions.AMQP10.
+const Durable Flags = 1 << 2
+
 // Reads is the flag of a Join whose member counts as a consumer in Report even while it waits.
 const Reads Flags = 1 << 0
 

@@ -30,10 +30,11 @@ func testFailover(t *testing.T, leader, other *warrentest.Node) {
 	home, p := connect(t, leader), connect(t, other)
 	q, input, output := home.declare("ha"), home.declare("input", "x-queue-type", "quorum"), p.declare("output")
 	equal(t, "the leader", p.describe(q, "leader"), "warren0@localhost")
-	home.sender(input).fill(1)
+	home.sender(input).fill(2)
 	coordinator, consumer := p.coordinator(), p.receiver(input)
+	got := consumer.take(2)
 	id := coordinator.declareTransaction()
-	p.acceptIn(id, consumer.take(1)...)
+	p.acceptIn(id, got[0])
 	p.sender(output).publishIn(id, text("result"))
 
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
@@ -63,17 +64,21 @@ func testFailover(t *testing.T, leader, other *warrentest.Node) {
 		sent <- nil
 	}()
 	wait.Until(t, "a backlog", func() bool { return accepted.Load() >= total/3 })
-	for got := map[any]bool{}; len(got) < total; {
+	for seen := map[any]bool{}; len(seen) < total; {
 		m, err := receiver.Receive(ctx, nil)
 		must(t, err, receiver.AcceptMessage(ctx, m))
-		got[m.Value] = true
-		if len(got) == 50 {
+		seen[m.Value] = true
+		if len(seen) == 50 && got != nil {
+			last := coordinator.declareTransaction()
+			p.acceptIn(last, got[1])
+			equal(t, "a commit before the failure", coordinator.discharge(last, false), "accepted")
+			got = nil
 			leader.Kill()
 		}
 	}
 	must(t, <-sent)
 
-	again := consumer.take(1)
+	equal(t, "what comes again", bodies(append(consumer.take(1), consumer.drain()...)), []string{"0*"})
 	equal(t, "the commit", coordinator.discharge(id, false), rolledBack)
-	equal(t, "the queues", []any{len(again), p.describe(output, "message_count")}, []any{1, 0})
+	equal(t, "its messages", p.describe(output, "message_count"), 0)
 }

@@ -121,7 +121,7 @@ func (c *conn) commit(t *transaction) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, broker.ErrCommitUnknown):
+	case errors.Is(err, broker.ErrCommitUnknown), err == protocol.ErrSettlementsUnknown:
 		return faultf(internalError, "%v", err)
 	}
 	return faultf(transactionRollback, "the transaction is rolled back: %s", faultOf(err).Description)

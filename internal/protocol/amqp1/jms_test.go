@@ -108,6 +108,24 @@ func TestTransactions(t *testing.T) {
 	}
 }
 
+// A crash right after a commit undoes none of its settlements. A message that was delivered outside the transaction
+// comes again, and says so.
+func TestCrashAfterCommit(t *testing.T) {
+	t.Parallel()
+	b := warrentest.Start(t)
+	for _, k := range queueKinds {
+		p := connect(t, b.Node(0))
+		q, coordinator := k.create(p, "-crash", 2), p.coordinator()
+		got := p.receiver(q).take(2)
+		id := coordinator.declareTransaction()
+		p.acceptIn(id, got[0])
+		equal(t, "the commit", coordinator.discharge(id, false), "accepted")
+		b.Kill()
+		b.Restart()
+		equal(t, k.name, bodies(connect(t, b.Node(0)).receiver(q).drain()), []string{got[1].String() + "*"})
+	}
+}
+
 // jmsHello returns the open of a JMS client with a client id.
 func jmsHello(id string) *amqp10.Open {
 	open := hello(id)
