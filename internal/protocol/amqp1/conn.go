@@ -66,6 +66,7 @@ func (c *conn) Serve() {
 		return
 	}
 	c.endSessions(err == nil)
+	c.flush() // an interrupt may have answered a close that has waited for held publishes
 	c.End(err == nil)
 }
 

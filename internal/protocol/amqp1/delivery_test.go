@@ -363,3 +363,18 @@ func TestRate(t *testing.T) {
 	equal(t, "the answers", []string{l.ending(), l.ending(), l.ending()}, []string{"detach ", "end ", "close "})
 	equal(t, "the messages", bodies(admin.receiver(q).drain()), numbers(0, 400))
 }
+
+// A close that has waited for held messages gets its answer.
+func TestCloseOverRate(t *testing.T) {
+	t.Parallel()
+	n := warrentest.Start(t).Node(0)
+	admin := connect(t, n)
+	q := admin.declare("q")
+	api(t, n, "PUT", "vhost-limits/%2F/max-publish-rate", `{"value": 200}`)
+	l := connect(t, n).sender(q)
+	for _, body := range numbers(0, 300) {
+		l.post(text(body), true, nil)
+	}
+	l.close()
+	equal(t, "the messages", bodies(admin.receiver(q).drain()), numbers(0, 300))
+}
