@@ -311,3 +311,23 @@ func TestPermissions(t *testing.T) {
 const refused = "unauthorized-access"
 
 var topics = amqp10.Symbols{"topic"}
+
+// The requests of one read may have answers that are much larger than the outbox.
+func TestLargeAnswers(t *testing.T) {
+	t.Parallel()
+	const requests = 200
+	p := connect(t, warrentest.Start(t).Node(0))
+	q := p.declare("q", "padding", strings.Repeat("p", 60_000))
+	m := p.manager
+	p.send(m.answers.flow(requests))
+	var frames []byte
+	for range requests {
+		transfer := m.requests.transfer()
+		transfer.Settled = true
+		frames = append(frames, frame(0, amqp10.Encode(transfer), section(properties, []any{"id", nil, q, "GET"}))...)
+	}
+	p.write(frames)
+	for range requests {
+		m.answers.receive()
+	}
+}

@@ -122,6 +122,7 @@ func (c *conn) manage(d *delivery, m *amqp10.Message) error {
 	}
 	answers.enqueue(r.encode(id.Raw()))
 	answers.serve()
+	c.flush()        // only a writer makes room
 	c.Out.WaitRoom() // an answer can be much larger than its request
 	return nil
 }
