@@ -75,7 +75,7 @@ func (c *conn) coordinate(d *delivery, m *amqp10.Message) error {
 		return errUnknownTransaction
 	case p.Fail:
 		c.rollback(t)
-	case c.holds(t.id):
+	case !d.wasHeld && c.holds(t.id):
 		return protocol.ErrHold
 	default:
 		if err := c.commit(t); err != nil {

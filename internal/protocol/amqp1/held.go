@@ -23,7 +23,7 @@ const heldOverhead = 96
 // hold appends a copy of a delivery to the held deliveries.
 func (c *conn) hold(d *delivery) {
 	kept := *d
-	kept.payload = bytes.Clone(d.payload)
+	kept.payload, kept.wasHeld = bytes.Clone(d.payload), true
 	c.held.deliveries = append(c.held.deliveries, kept)
 	c.ChargeHeld(heldOverhead + len(kept.payload))
 }
@@ -37,7 +37,7 @@ func (c *conn) holds(transaction uint64) bool {
 func (c *conn) AlarmsChanged(reason string) {
 	h := &c.held
 	for len(h.deliveries) > 0 {
-		// The delivery leaves the list first: a discharge asks whether the list has messages of its transaction.
+		// The delivery leaves the list first: the end of its session would release its charge a second time.
 		all := h.deliveries
 		d := all[0]
 		all[0], h.deliveries = delivery{}, all[1:]

@@ -41,6 +41,7 @@ type delivery struct {
 	id          uint32
 	format      uint32
 	settled     bool
+	wasHeld     bool   // all deliveries that are still held have come later
 	transaction uint64 // id; 0: none
 	payload     []byte
 }
