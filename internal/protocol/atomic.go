@@ -49,8 +49,8 @@ func (t *AtomicTransaction) Publish(ch *Channel, m *amqp.Message) (Routing, erro
 	return routingOf(&out, len(out.Queues) > 0), nil
 }
 
-// Settle is Deliveries.SettleRange in the transaction.
-func (t *AtomicTransaction) Settle(ch *Channel, first, last uint64, how Settlement) {
+// Settle is Deliveries.SettleRange in the transaction. It returns the number of unsettled deliveries in the range.
+func (t *AtomicTransaction) Settle(ch *Channel, first, last uint64, how Settlement) uint64 {
 	s := t.session
 	s.Out.Lock()
 	defer s.Out.Unlock()
@@ -64,6 +64,7 @@ func (t *AtomicTransaction) Settle(ch *Channel, first, last uint64, how Settleme
 		t.kept.reserved += int64(len(how.Annotations))
 		s.ChargeMemoryLocked(int64(len(how.Annotations)))
 	}
+	return uint64(len(t.settlements) - before)
 }
 
 // ErrSettlementsUnknown is the error of a commit that has published its messages, and whose queues may deliver the

@@ -51,7 +51,31 @@ func transactionOf(state amqp10.Raw) uint64 {
 	return parseTransactionID(s.TxnID)
 }
 
+// transactionIn is transactionOf for the state in a performative. The result is 0 if the performative is malformed.
+func transactionIn(typ amqp10.Descriptor, body []byte) uint64 {
+	switch typ {
+	case amqp10.TypeTransfer:
+		var p amqp10.Transfer
+		if _, err := p.Decode(body); err == nil {
+			return transactionOf(p.State)
+		}
+	case amqp10.TypeDisposition:
+		var p amqp10.Disposition
+		if _, err := p.Decode(body); err == nil {
+			return transactionOf(p.State)
+		}
+	}
+	return 0
+}
+
 var errUnknownTransaction = faultf(unknownTransaction, "the transaction is not declared, or is discharged already")
+
+// Reasons for conn.doom.
+var (
+	errSessionEnded = faultf(illegalState, "a message was sent or settled on a session that had ended")
+	errIncomplete   = faultf(illegalState, "a message is incomplete")
+	errRequeued     = faultf(illegalState, "a message was settled after the detach of its link had requeued it")
+)
 
 // coordinate handles a message to the coordinator. The error is protocol.ErrHold, or for the client.
 func (c *conn) coordinate(d *delivery, m *amqp10.Message) error {
@@ -110,6 +134,11 @@ func (c *conn) declare(d *delivery, request amqp10.Raw) error {
 
 // commit ends t. The error is for the client.
 func (c *conn) commit(t *transaction) error {
+	for _, l := range c.incomplete.links { // Spec: 4.4.1
+		if l.in.current.transaction == t.id {
+			c.doom(t.id, errIncomplete)
+		}
+	}
 	err := t.doomed
 	if err != nil {
 		t.Rollback()

@@ -150,6 +150,11 @@ func (l *link) fail(err error) {
 	c := l.session.conn
 	c.logFault("AMQP 1.0 link detached", faultOf(err), "link", logging.Clean(l.name))
 	l.release(protocol.Release)
+	if l.out != nil {
+		c.Out.Lock()
+		l.session.requeuedUpTo = l.session.Deliveries.LastTag()
+		c.Out.Unlock()
+	}
 	// A durable subscription outlives the link, and closed would tell the client otherwise.
 	l.session.sendInOrder(&amqp10.Detach{Handle: l.handle, Closed: l.subscription == "", Error: c.encodeFault(err)})
 }
@@ -174,7 +179,8 @@ func (l *link) stop() {
 		return
 	}
 	l.detached = true
-	if l.in != nil {
+	if l.in != nil && l.in.receiving {
+		l.session.conn.doom(l.in.current.transaction, errIncomplete)
 		l.dropIncomplete()
 	}
 	if l.out != nil {

@@ -163,7 +163,10 @@ func (s *session) disposition(body []byte) error {
 	}
 	last := p.Last.Or(p.First)
 	if firstTag, lastTag := s.tagsOf(p.First, last); t != nil {
-		t.Settle(&s.Channel, firstTag, lastTag, how)
+		// The client may not have seen a detach yet. Its message comes again, so a commit would process it twice.
+		if n := t.Settle(&s.Channel, firstTag, lastTag, how); firstTag <= s.requeuedUpTo && firstTag+n <= lastTag {
+			c.doom(id, errRequeued)
+		}
 	} else {
 		s.Deliveries.SettleRange(firstTag, lastTag, how)
 	}

@@ -21,6 +21,7 @@ type session struct {
 	nextIncomingID uint32 // counts the client's transfers
 	incomingLeft   uint32 // transfers that the client may still send
 	recent         *link  // of the last transfer
+	requeuedUpTo   uint64 // the newest delivery tag when the broker last detached a receiver
 
 	// guarded by Out
 	links       map[uint32]*link // by handle. Only the reader changes the map, and may read it without the lock
@@ -65,6 +66,7 @@ func (c *conn) begin(channel uint16, body []byte) error {
 // frame handles a performative of the session. An error means that the performative is malformed.
 func (s *session) frame(typ amqp10.Descriptor, body []byte) error {
 	if s.ending && typ != amqp10.TypeEnd {
+		s.conn.doom(transactionIn(typ, body), errSessionEnded)
 		return nil
 	}
 	switch typ {

@@ -28,3 +28,51 @@ func TestMessageBehindHeldDischarge(t *testing.T) {
 	}
 	equal(t, "the messages", bodies(p.receiver(q).drain()), []string{"in time"})
 }
+
+// A client may ask for the commit before it has seen that the broker has ended a session or a link.
+func TestTransactionWithLostPart(t *testing.T) {
+	t.Parallel()
+	n := warrentest.Start(t).Node(0)
+	type parts struct {
+		*peer
+		id               []byte
+		state            amqp10.Raw
+		sender, receiver *testLink
+		got              []received
+	}
+	failSession := func(x parts) {
+		x.send(&amqp10.Detach{Handle: 99})
+		equal(x.t, "the session", x.ending(), "end session:unattached-handle")
+	}
+	beginMessage := func(x parts) {
+		first := x.sender.transfer()
+		first.State, first.More = x.state, true
+		x.send(first, text("part")...)
+	}
+	for name, lose := range map[string]func(x parts){
+		"message-after-end":    func(x parts) { failSession(x); x.sender.post(text("lost"), true, x.state) },
+		"settlement-after-end": func(x parts) { failSession(x); x.acceptIn(x.id, x.got...) },
+		"settlement-after-detach": func(x parts) {
+			x.receiver.post(text("a receiver cannot send"), true, nil)
+			equal(x.t, "the link", x.ending(), "detach illegal-state")
+			x.acceptIn(x.id, x.got...)
+		},
+		"incomplete":          beginMessage,
+		"incomplete-detached": func(x parts) { beginMessage(x); x.sender.detach(true) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := connect(t, n)
+			q, coordinator := p.declare(name), p.coordinator()
+			other := *p
+			other.channel = 1
+			other.begin()
+			x := parts{peer: &other, id: coordinator.declareTransaction()}
+			x.state = amqp10.Encode(&amqp10.TransactionalState{TxnID: x.id})
+			x.sender, x.receiver = x.peer.sender(q), x.peer.receiver(q)
+			x.sender.fill(1)
+			x.got = x.receiver.take(1)
+			lose(x)
+			equal(t, "the commit", coordinator.discharge(x.id, false), rolledBack)
+		})
+	}
+}
