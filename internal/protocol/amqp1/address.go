@@ -102,6 +102,7 @@ func parseAddress(b, text []byte, d destination) (a address, err error) {
 		b[at], ok = byte(len(b)-at-1), ok && valid
 	}
 	if !ok {
+		text = text[:min(len(text), descriptionMax/2)] // the property to can have megabytes
 		return a, faultf(invalidField, "the address %q is none of /queues/QUEUE, /exchanges/EXCHANGE and "+
 			"/exchanges/EXCHANGE/KEY, with percent-encoded names of at most %d bytes", string(text), nameMax)
 	}

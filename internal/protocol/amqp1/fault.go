@@ -42,8 +42,16 @@ const (
 // A fault is an error for the client. The place where it is handled decides what the fault ends.
 type fault amqp10.Error
 
+// descriptionMax limits the description of a fault, in bytes. A description may quote any amount of the client's input,
+// and a transaction keeps its first fault without a charge.
+const descriptionMax = 1024
+
 func faultf(condition amqp10.Symbol, format string, args ...any) *fault {
-	return &fault{Condition: condition, Description: fmt.Sprintf(format, args...)}
+	description := fmt.Sprintf(format, args...)
+	if len(description) > descriptionMax {
+		description = strings.Clone(description[:descriptionMax])
+	}
+	return &fault{Condition: condition, Description: description}
 }
 
 func (f *fault) Error() string { return string(f.Condition) + ": " + f.Description }
@@ -89,7 +97,7 @@ func (c *conn) encodeFault(err error) amqp10.Raw {
 	if err == nil {
 		return nil
 	}
-	const otherBytes, descriptionMax = 192, 1024
+	const otherBytes = 192
 	e := amqp10.Error(*faultOf(err))
 	most := min(c.sendMax-otherBytes, descriptionMax)
 	e.Description = strings.ToValidUTF8(e.Description[:min(len(e.Description), most)], "?")
