@@ -331,3 +331,11 @@ func TestLargeAnswers(t *testing.T) {
 		m.answers.receive()
 	}
 }
+
+func TestLargeRequest(t *testing.T) {
+	t.Parallel()
+	p := connect(t, warrentest.Start(t).Node(0))
+	p.request("PUT", "/queues/q", object("arguments", object("nulls", make([]any, 1<<20))))
+	p.send(&amqp10.End{})
+	equal(t, "the link", p.ending(), "detach link:message-size-exceeded")
+}

@@ -23,6 +23,9 @@ var paired = amqp10.Map{{Key: amqp10.Symbol("paired"), Value: true}}
 // answersMax limits the answers that wait for the credit of one link.
 const answersMax = 1024
 
+// requestMax limits a request, in bytes. A decoded body can need dozens of times its size, which no budget covers.
+const requestMax = 1 << 20
+
 // A call is a request to the management node.
 type call struct {
 	conn  *conn
@@ -94,7 +97,14 @@ func resultOf(err error) result {
 func (c *conn) manage(d *delivery, m *amqp10.Message) error {
 	s := d.link.session
 	answers := s.managementLink(d.link.name)
+	c.Out.Lock()
+	stalled := len(s.stalled) > 0
+	c.Out.Unlock()
 	switch {
+	case len(d.payload) > requestMax:
+		return faultf(messageSizeExceeded, "a request to the management node may have at most %d bytes", requestMax)
+	case stalled && c.OverBudget():
+		return errNoMemory("answer that waits for the session's incoming-window")
 	case answers == nil:
 		return faultf(preconditionFailed, "the session has no link that receives from %s", managementAddress)
 	case len(answers.out.pending) >= answersMax || len(answers.out.pending) > 0 && c.OverBudget():
