@@ -10,6 +10,7 @@
 //	decode.go, headers.go   a message of AMQP 1.0 becomes a content header and a body
 //	stored.go               the sender's sections behind that header, see amqp.FlagSections
 //	encode.go, delivery.go  any stored message becomes a message of AMQP 1.0
+//	forward.go              a message on its way from one broker to another
 //
 // Spec: OASIS AMQP 1.0, parts 1 (types), 2 (transport), 3 (messaging), 4 (transactions) and 5 (security).
 package amqp10

@@ -32,7 +32,7 @@ func (w *headerWriter) headers(m *Message, extra amqp.RawTable, fields *[GroupID
 		switch v := s.next(); {
 		case string(name) == annotationCC:
 			w.field([]byte(headerCC), v, 0)
-		case string(name) == "x-opt-rabbitmq-received-time" && v.code == codeTimestamp:
+		case string(name) == annotationReceived && v.code == codeTimestamp:
 			w.field([]byte("timestamp_in_ms"), value{v.data, codeLong}, 0)
 		case string(name) == annotationExchange, string(name) == annotationKey, hasPrefix(name, annotationBasic):
 		case hasPrefix(name, annotationPrefix):
