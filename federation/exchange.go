@@ -96,7 +96,8 @@ func (x *exchangeLink) run(ctx context.Context, l *link.Link) error {
 	}
 	pump := link.Pump{Ack: x.Up.Ack, Link: l, Moved: &l.Moved, Transform: x.transform(remote),
 		Filter: remote.Filter(sel)}
-	pump.From, pump.To, err = openChannels(remote, local, openHere)
+	from, to, err := openChannels(remote, local, openHere)
+	pump.From, pump.To = from, to
 	if err != nil {
 		return err
 	}
@@ -117,7 +118,7 @@ func (x *exchangeLink) run(ctx context.Context, l *link.Link) error {
 	if err != nil {
 		return link.At(atUpstream, err)
 	}
-	during, cancel := link.Until(ctx, atUpstream, pump.From, t.commands)
+	during, cancel := link.Until(ctx, atUpstream, from, t.commands)
 	defer cancel(nil)
 	if err := t.setUp(sel); err != nil {
 		return link.At(atUpstream, err)
@@ -127,7 +128,8 @@ func (x *exchangeLink) run(ctx context.Context, l *link.Link) error {
 			cancel(link.At(atUpstream, err))
 		}
 	})
-	err = x.consume(during, &pump, remote, t.queue)
+	pump.FromConn, pump.Queue = &remote.Peer, t.queue
+	err = x.consume(during, &pump, from)
 	cancel(err)
 	maintaining.Wait()
 	if x.needsCleanup(context.Cause(ctx), remote) {
@@ -137,16 +139,15 @@ func (x *exchangeLink) run(ctx context.Context, l *link.Link) error {
 }
 
 // consume moves the messages of the link's queue at the upstream, until an error occurs.
-func (x *exchangeLink) consume(ctx context.Context, pump *link.Pump, remote *link.Conn, queue string) error {
-	pump.FromConn, pump.Queue = remote, queue
+func (x *exchangeLink) consume(ctx context.Context, pump *link.Pump, from *client.Channel) error {
 	if err := pump.Start(ctx, x.Up.Prefetch); err != nil {
 		return err
 	}
-	in, err := pump.From.Consume(queue, "", false, false, false, false, nil)
+	in, err := from.Consume(pump.Queue, "", false, false, false, false, nil)
 	if err != nil {
 		return link.At(atUpstream, err)
 	}
-	pump.Link.Up(remote, pump.To.Conn)
+	pump.Link.Up(pump.FromConn, pump.To.Peer())
 	return pump.Run(ctx, in)
 }
 

@@ -94,18 +94,19 @@ func (q *queueLink) run(ctx context.Context, l *link.Link) error {
 		return link.At(atUpstream, err)
 	}
 	pump := link.Pump{Ack: q.Up.Ack, Link: l, Moved: &l.Moved, Transform: q.transform(remote),
-		FromConn: remote, Queue: q.Up.Queue}
-	pump.From, pump.To, err = openChannels(remote, local, openHere)
+		FromConn: &remote.Peer, Queue: q.Up.Queue}
+	from, to, err := openChannels(remote, local, openHere)
+	pump.From, pump.To = from, to
 	if err != nil {
 		return err
 	}
 	defer pump.To.Close()
-	ctx, cancel := link.Until(ctx, atUpstream, pump.From)
+	ctx, cancel := link.Until(ctx, atUpstream, from)
 	defer cancel(nil)
 	if err := pump.Start(ctx, q.Up.Prefetch); err != nil {
 		return err
 	}
-	l.Up(remote, pump.To.Conn)
+	l.Up(&remote.Peer, pump.To.Peer())
 	for {
 		if err := q.wait(ctx, false); err != nil {
 			return err
@@ -113,7 +114,7 @@ func (q *queueLink) run(ctx context.Context, l *link.Link) error {
 		if pump.To.Channel.IsClosed() { // while idle: begin anew, before there are deliveries to keep
 			return link.At(here, errors.New("the connection was closed"))
 		}
-		if err := q.pull(ctx, &pump, args); err != nil {
+		if err := q.pull(ctx, &pump, from, args); err != nil {
 			return err
 		}
 	}
@@ -131,8 +132,8 @@ func (q *queueLink) consumerArgs(remote *link.Conn) (client.Table, error) {
 }
 
 // pull moves messages until the consumers here are busy.
-func (q *queueLink) pull(ctx context.Context, pump *link.Pump, args client.Table) error {
-	in, err := pump.From.Consume(q.Up.Queue, q.Up.ConsumerTag, false, false, false, false, args)
+func (q *queueLink) pull(ctx context.Context, pump *link.Pump, from *client.Channel, args client.Table) error {
+	in, err := from.Consume(q.Up.Queue, q.Up.ConsumerTag, false, false, false, false, args)
 	if err != nil {
 		return link.At(atUpstream, err)
 	}
@@ -141,7 +142,7 @@ func (q *queueLink) pull(ctx context.Context, pump *link.Pump, args client.Table
 	go func() { // ends when the consumers are busy, or with ctx
 		enough := q.wait(ctx, true) == nil
 		if enough {
-			pump.From.Cancel(q.Up.ConsumerTag, false) // closes in after the messages that have arrived
+			from.Cancel(q.Up.ConsumerTag, false) // closes in after the messages that have arrived
 		}
 		paused <- enough
 	}()

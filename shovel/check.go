@@ -10,16 +10,18 @@ import (
 )
 
 // Check tries, step by step, what a shovel with this parameter would do, except declaring queues and moving messages.
-// Nothing stays changed at either end.
+// Nothing stays changed at either end, unless a broker creates a queue when a link of AMQP 1.0 attaches to its address.
 func Check(ctx context.Context, dial *link.Dialer, value map[string]any) []link.Step {
 	var t link.DryRun
 	s := &shovel{config: config{Definition: value}, dial: *dial}
 	d := s.Definition
-	if err := s.checkSupported(); err != nil {
-		t.Try("choose the protocol", err)
+	if err := s.checkDefinition(); err != nil {
+		t.Try("read the definition", err)
 		return t.Steps
 	}
-	if from := t.Open(ctx, dial, atSource, d.uris("src-uri"), defaultVHost); from != nil {
+	if d.speaks10("src") {
+		s.checkSource10(ctx, &t)
+	} else if from := t.Open(ctx, dial, atSource, d.uris("src-uri"), defaultVHost); from != nil {
 		defer from.Close()
 		if selected, err := d.selection(from); selected.consumer != nil {
 			t.Try(atSource+": consume with a selector", err)
@@ -46,7 +48,9 @@ func Check(ctx context.Context, dial *link.Dialer, value map[string]any) []link.
 		t.Try(fmt.Sprintf("%s: reach %s", atDestination, safeURL(u)), s.endpoint(u, 1).ping(ctx))
 		return t.Steps
 	}
-	if to := t.Open(ctx, dial, atDestination, d.uris("dest-uri"), defaultVHost); to != nil {
+	if d.speaks10("dest") {
+		s.checkDestination10(ctx, &t)
+	} else if to := t.Open(ctx, dial, atDestination, d.uris("dest-uri"), defaultVHost); to != nil {
 		defer to.Close()
 		exchange, ok := d.text("dest-exchange")
 		if name, queue := d.text("dest-queue"); queue {
@@ -66,6 +70,28 @@ func Check(ctx context.Context, dial *link.Dialer, value map[string]any) []link.
 		}))
 	}
 	return t.Steps
+}
+
+// checkSource10 attaches a receiver, which takes no message.
+func (s *shovel) checkSource10(ctx context.Context, t *link.DryRun) {
+	if c := t.Open10(ctx, &s.dial, atSource, s.Definition.uris("src-uri"), defaultVHost); c != nil {
+		defer c.Close()
+		address, _ := s.Definition.text("src-address")
+		err := (&source10{Conn10: c}).prepare(ctx, s, new(source))
+		t.Try(fmt.Sprintf("%s: receive from '%s'", atSource, address), err)
+	}
+}
+
+// checkDestination10 attaches a sender, which sends no message.
+func (s *shovel) checkDestination10(ctx context.Context, t *link.DryRun) {
+	if c := t.Open10(ctx, &s.dial, atDestination, s.Definition.uris("dest-uri"), defaultVHost); c != nil {
+		defer c.Close()
+		address, _ := s.Definition.text("dest-address")
+		sender, err := c.Sender(ctx, address, s.Definition.ack())
+		if t.Try(fmt.Sprintf("%s: send to '%s'", atDestination, address), err) {
+			sender.Close()
+		}
+	}
 }
 
 // find checks whether a queue exists. A queue that the shovel would declare may be missing.

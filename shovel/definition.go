@@ -114,8 +114,8 @@ func (d definition) ack() link.AckMode {
 
 // Members that define the source and the destination, in RabbitMQ's order.
 var (
-	sourceEnds      = []string{"src-queue", "src-exchange", "src-exchange-key"}
-	destinationEnds = []string{"dest-exchange", "dest-exchange-key", "dest-queue"}
+	sourceEnds      = []string{"src-queue", "src-exchange", "src-exchange-key", "src-address"}
+	destinationEnds = []string{"dest-exchange", "dest-exchange-key", "dest-queue", "dest-address"}
 )
 
 // A Static shovel is defined in the settings and belongs to no vhost.

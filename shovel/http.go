@@ -78,20 +78,16 @@ func safeURL(u *url.URL) string { return u.Scheme + "://" + u.Host }
 // post moves messages to a URL. The prefetch limits the number of concurrent requests; with 1, the default here,
 // messages arrive in order.
 func (s *shovel) post(ctx context.Context, l *link.Link, to *url.URL) error {
-	from, err := s.dial.Open(ctx, s.Definition.uris("src-uri"), defaultVHost, "Shovel "+s.Name)
+	from, err := s.dialSource(ctx)
 	if err != nil {
-		return link.At(atSource, err)
+		return err
 	}
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	defer from.Close()
-	selected, err := s.Definition.selection(from)
-	if err != nil {
-		return link.At(atSource, err)
-	}
-	ch, queue, err := s.source(from, selected.own)
+	err = from.prepare(ctx, s, from)
 	if err == nil {
-		err = s.setTotal(from, queue)
+		err = s.setTotal(ctx, from)
 	}
 	if err != nil {
 		return link.At(atSource, err)
@@ -101,7 +97,7 @@ func (s *shovel) post(ctx context.Context, l *link.Link, to *url.URL) error {
 	if *s.total >= 0 {
 		left.Store(*s.total - int64(l.Moved.Load()))
 	}
-	during, cancel := link.Until(ctx, atSource, ch)
+	during, cancel := from.until(ctx)
 	defer cancel(nil)
 	requests := int(s.Definition.number(1, "src-prefetch-count", "prefetch-count"))
 	if requests <= 0 || requests > requestsMax {
@@ -109,29 +105,28 @@ func (s *shovel) post(ctx context.Context, l *link.Link, to *url.URL) error {
 	}
 	requests = int(max(1, min(int64(requests), left.Load()))) // what is left over at the end goes back to its queue
 	p := poster{
-		link: l, from: ch, filter: from.Filter(selected.own), to: s.endpoint(to, requests),
+		link: l, from: from.consumer, filter: from.filter, to: s.endpoint(to, requests),
 		change:      s.transform(from.URI.Safe, safeURL(to)),
-		deadLetters: func() bool { return s.deadLetters(from, queue) },
+		deadLetters: func() bool { return s.deadLetters(from) },
 	}
 	defer p.to.client.CloseIdleConnections()
 	if err := p.probe(during); err != nil {
 		return err
 	}
-	p.source, err = l.Source(during, from, queue)
+	p.source, err = l.Source(during, from.Peer, from.queue)
 	if err != nil {
 		return err
 	}
-	if err := ch.Qos(p.source.Prefetch(requests), 0, false); err != nil {
+	if err := p.from.Qos(p.source.Prefetch(requests), 0, false); err != nil {
 		return link.At(atSource, err)
 	}
-	args := selected.args(s.Definition.table("src-consumer-args"))
-	p.in, err = ch.Consume(queue, "", false, false, false, false, args)
+	p.in, err = from.consume(during, 0)
 	if err != nil {
 		return link.At(atSource, err)
 	}
 	l.UpAt(from.URI.Safe, safeURL(to), "")
-	if selected.consumer == nil { // otherwise the length of the queue is no lag
-		tasks.Go(func() { new(link.Lag).Watch(during, l, from, queue) }) // ends with during and from
+	if !from.selects { // otherwise the length of the queue is no lag
+		tasks.Go(func() { from.watch(during, l) }) // ends with during and from
 	}
 	var posting sync.WaitGroup
 	for range requests {
@@ -151,9 +146,9 @@ func (s *shovel) post(ctx context.Context, l *link.Link, to *url.URL) error {
 	return s.finish(from)
 }
 
-// deadLetters reports whether a queue at the source dead-letters the messages that are returned too often. That is
+// deadLetters reports whether the queue of a source dead-letters the messages that are returned too often. That is
 // known only for the queues of this broker.
-func (s *shovel) deadLetters(from *link.Conn, queue string) bool {
+func (s *shovel) deadLetters(from *source) bool {
 	if from.URI.Host != "" {
 		return false
 	}
@@ -161,14 +156,14 @@ func (s *shovel) deadLetters(from *link.Conn, queue string) bool {
 	if err != nil {
 		return false
 	}
-	q, err := v.Queue(queue, nil)
+	q, err := v.Queue(from.queue, nil)
 	return err == nil && q.DeadLettersAtDeliveryLimit()
 }
 
 // A poster moves messages from a consumer to an endpoint. Several goroutines use one poster.
 type poster struct {
 	link   *link.Link
-	from   *client.Channel
+	from   link.Consumer
 	source *link.Source
 	to     *endpoint
 	change func(*client.Delivery, *link.Message) bool

@@ -8,12 +8,12 @@ import (
 	"sync"
 	"time"
 
+	amqp1 "github.com/Azure/go-amqp"
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/link"
-	"github.com/warrenmq/warren/selector"
 )
 
 // defaultVHost is used for a URI without a vhost. As in RabbitMQ, the shovel's own vhost does not matter.
@@ -31,14 +31,13 @@ type shovel struct {
 	position *link.Position // in the source, if that is a stream; kept over restarts of the link
 }
 
-// checkSupported returns an error for definitions that this broker does not support. Trying again would not help.
-func (s *shovel) checkSupported() error {
-	for _, key := range []string{"src-protocol", "dest-protocol"} {
-		if p, ok := s.Definition.text(key); ok && p == "amqp10" {
-			return errors.New(key + ": this broker does not speak " + p)
-		}
+// checkDefinition returns an error for a definition that cannot work. Trying again would not help.
+func (s *shovel) checkDefinition() error {
+	if address, ok := s.Definition.text("dest-address"); ok && address == "" {
+		return errors.New("dest-address is empty")
 	}
-	return nil
+	_, err := s.changes()
+	return err
 }
 
 const (
@@ -47,7 +46,7 @@ const (
 )
 
 func (s *shovel) run(ctx context.Context, l *link.Link) error {
-	if err := s.checkSupported(); err != nil {
+	if err := s.checkDefinition(); err != nil {
 		return err
 	}
 	if to := s.Definition.webhookURL(); to != nil {
@@ -56,41 +55,40 @@ func (s *shovel) run(ctx context.Context, l *link.Link) error {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	from, to, err := s.connect(ctx)
-	defer closeAll(from)
-	defer closeAll(to)
+	if from != nil {
+		defer from.Close()
+	}
+	if to != nil {
+		defer to.Close()
+	}
 	if err != nil {
 		return err
 	}
-	selected, err := s.Definition.selection(from)
-	if err != nil {
+	// Only x-stream-offset in the definition tells that the source is a stream: messages of other queues may have that
+	// header too.
+	if s.position == nil && s.Definition.table("src-consumer-args")[link.OffsetKey] != nil {
+		s.position = new(link.Position)
+	}
+	if err := from.prepare(ctx, s, from); err != nil {
 		return link.At(atSource, err)
 	}
 	pump := link.Pump{
-		Ack: s.Definition.ack(), Moved: &l.Moved, Transform: s.transform(from.URI.Safe, to.URI.Safe),
-		Filter: from.Filter(selected.own), Link: l, FromConn: from,
-		To: &link.Destination{
-			End: atDestination, Conn: to, Dial: s.dialDestination, Declare: s.destination, Adapt: s.adapt,
-		},
+		From: from.consumer, FromConn: from.Peer, Queue: from.queue, Filter: from.filter, Position: s.position,
+		To: to, Ack: s.Definition.ack(), Moved: &l.Moved, Link: l,
 	}
-	defer pump.To.Close()
-	pump.To.Channel, err = s.destination(to)
-	if err != nil {
-		return link.At(atDestination, err)
-	}
-	s.checkPosition(from)
-	pump.Position = s.position
-	var queue string
-	pump.From, queue, err = s.source(from, selected.own)
-	if err != nil {
-		return link.At(atSource, err)
-	}
-	pump.Queue = queue
-	if name, _ := s.Definition.text("dest-queue"); name == queue {
-		if err := link.Distinct(from, to, "the destination is the source"); err != nil {
-			return err
+	if to.Sender != nil {
+		pump.Transform = s.transform10()
+	} else {
+		pump.Transform = s.transform(from.URI.Safe, to.Conn.URI.Safe)
+		to.Channel, err = s.destination(to.Conn)
+		if err != nil {
+			return link.At(atDestination, err)
 		}
 	}
-	if err := s.setTotal(from, queue); err != nil {
+	if err := s.checkDistinct(from, to); err != nil {
+		return err
+	}
+	if err := s.setTotal(ctx, from); err != nil {
 		return link.At(atSource, err)
 	}
 	if *s.total >= 0 {
@@ -99,22 +97,22 @@ func (s *shovel) run(ctx context.Context, l *link.Link) error {
 			return s.finish(from)
 		}
 	}
-	during, cancel := link.Until(ctx, atSource, pump.From)
+	during, cancel := from.until(ctx)
 	defer cancel(nil)
 	prefetch := int(s.Definition.number(1000, "src-prefetch-count", "prefetch-count"))
 	if err := pump.Start(during, prefetch); err != nil {
 		return err
 	}
-	in, err := pump.From.Consume(queue, "", false, false, false, false, selected.args(s.consumerArgs()))
+	in, err := from.consume(during, pump.Limit)
 	if err != nil {
 		return link.At(atSource, err)
 	}
-	l.Up(from, pump.To.Conn)
-	if s.position == nil && selected.consumer == nil { // otherwise the length of the queue is no lag
-		tasks.Go(func() { new(link.Lag).Watch(during, l, from, queue) }) // ends with during and from
+	l.Up(from.Peer, to.Peer())
+	if s.position == nil && !from.selects { // otherwise the length of the queue is no lag
+		tasks.Go(func() { from.watch(during, l) }) // ends with during and from
 	}
 	err = pump.Run(during, in)
-	if errors.Is(err, link.ErrNoConsumer) {
+	if errors.Is(err, link.ErrNoConsumer) || link.Condition(context.Cause(during)) == amqp1.ErrCondResourceDeleted {
 		s.position = nil // the stream is deleted, and the next one begins at offset 0
 	}
 	if err != nil {
@@ -123,36 +121,48 @@ func (s *shovel) run(ctx context.Context, l *link.Link) error {
 	return s.finish(from)
 }
 
-// dialDestination opens a connection to the destination.
+// checkDistinct returns an error if the shovel would move messages in a circle. With AMQP 1.0 at an end, the broker
+// counts as the same only if both URIs name it in the same way.
+func (s *shovel) checkDistinct(from *source, to *link.Destination) error {
+	const text = "the destination is the source"
+	name, _ := s.Definition.text("dest-queue")
+	if address, ok := s.Definition.text("dest-address"); ok {
+		name = queueOf(address)
+	}
+	if name != from.queue || name == "" {
+		return nil
+	}
+	if c, ok := from.connection.(*source091); ok && to.Sender == nil {
+		return link.Distinct(c.Conn, to.Conn, text)
+	}
+	if a, b := from.URI, to.Peer().URI; a.Host == b.Host && a.Port == b.Port && a.VHost == b.VHost &&
+		a.Hostname == b.Hostname {
+		return errors.New(text)
+	}
+	return nil
+}
+
+// dialDestination opens a connection to a destination of AMQP 0-9-1.
 func (s *shovel) dialDestination(ctx context.Context) (*link.Conn, error) {
 	return s.dial.Open(ctx, s.Definition.uris("dest-uri"), defaultVHost, "Shovel "+s.Name)
 }
 
 // adapt is link.Destination.Adapt. Once the destination has refused a user_id, messages go without their own.
 func (s *shovel) adapt(cause error) func(*link.Message) {
-	if s.anonymous || link.Code(cause) != client.PreconditionFailed ||
-		!strings.Contains(link.Reason(cause), "user_id") {
+	refused := link.Code(cause) == client.PreconditionFailed || link.Condition(cause) == amqp1.ErrCondUnauthorizedAccess
+	if s.anonymous || !refused || !strings.Contains(link.Reason(cause), "user_id") {
 		return nil
 	}
 	s.anonymous = true
+	if s.Definition.speaks10("dest") {
+		return s.removeUser10
+	}
 	properties := s.Definition.properties()
 	return func(m *link.Message) {
 		m.UserId = ""
 		for _, set := range properties {
 			set(&m.Publishing)
 		}
-	}
-}
-
-// checkPosition keeps the position in a source that is a stream, unless the stream is gone. Only x-stream-offset in the
-// definition tells that it is one: messages of other queues may have that header too.
-func (s *shovel) checkPosition(from *link.Conn) {
-	if s.Definition.table("src-consumer-args")[link.OffsetKey] == nil {
-		return
-	}
-	name, _ := s.Definition.text("src-queue")
-	if s.position == nil || name != "" && link.Code(from.On(link.QueueExists(name))) == client.NotFound {
-		s.position = new(link.Position)
 	}
 }
 
@@ -169,28 +179,35 @@ func (s *shovel) consumerArgs() client.Table {
 
 // connect opens the connections to both ends. One to this node is opened last, so that an unreachable other end does
 // not fill the log with short connections. The caller closes the results, also after an error.
-func (s *shovel) connect(ctx context.Context) (from, to *link.Conn, err error) {
-	open := func(c **link.Conn, end string, uris []string) {
+func (s *shovel) connect(ctx context.Context) (from *source, to *link.Destination, err error) {
+	if strings.HasPrefix(safe(s.Definition.uris("src-uri"))+"/", "amqp:///") {
+		to, err = s.openDestination(ctx)
 		if err == nil {
-			*c, err = s.dial.Open(ctx, uris, defaultVHost, "Shovel "+s.Name)
-			err = link.At(end, err)
+			from, err = s.dialSource(ctx)
 		}
+		return from, to, err
 	}
-	source, destination := s.Definition.uris("src-uri"), s.Definition.uris("dest-uri")
-	if strings.HasPrefix(safe(source)+"/", "amqp:///") {
-		open(&to, atDestination, destination)
-		open(&from, atSource, source)
-	} else {
-		open(&from, atSource, source)
-		open(&to, atDestination, destination)
+	from, err = s.dialSource(ctx)
+	if err == nil {
+		to, err = s.openDestination(ctx)
 	}
 	return from, to, err
 }
 
-func closeAll(c *link.Conn) {
-	if c != nil {
-		c.Close()
+// openDestination connects to the destination. A destination of AMQP 0-9-1 has no channel yet.
+func (s *shovel) openDestination(ctx context.Context) (to *link.Destination, err error) {
+	to = &link.Destination{
+		End: atDestination, Dial: s.dialDestination, Declare: s.destination, Attach: s.attach, Adapt: s.adapt,
 	}
+	if s.Definition.speaks10("dest") {
+		to.Sender, err = s.attach(ctx)
+	} else {
+		to.Conn, err = s.dialDestination(ctx)
+	}
+	if err != nil {
+		return nil, link.At(atDestination, err)
+	}
+	return to, nil
 }
 
 // destination makes the declarations at the destination, and returns a channel for publishing.
@@ -208,32 +225,6 @@ func (s *shovel) destination(c *link.Conn) (*client.Channel, error) {
 	return ch, nil
 }
 
-// source makes the declarations at the source, and returns a channel for the consumer and the queue to consume from.
-// sel is for the binding of the shovel's own queue.
-func (s *shovel) source(c *link.Conn, sel *selector.Selector) (*client.Channel, string, error) {
-	ch, err := c.Channel()
-	if err != nil {
-		return nil, "", err
-	}
-	last, err := declare(ch, s.Definition[sourceDeclarations])
-	if err != nil {
-		return nil, "", err
-	}
-	if name, ok := s.Definition.text("src-queue"); ok {
-		if name == "" {
-			return ch, last, nil
-		}
-		return ch, name, s.ensure(c, name, "src")
-	}
-	exchange, _ := s.Definition.text("src-exchange")
-	key, _ := s.Definition.text("src-exchange-key")
-	q, err := ch.QueueDeclare("", false, false, true, false, nil)
-	if err != nil {
-		return nil, "", err
-	}
-	return ch, q.Name, c.BindOwn(q.Name, key, exchange, sel)
-}
-
 // ensure declares a queue unless it exists. A predeclared queue must exist.
 func (s *shovel) ensure(c *link.Conn, name, prefix string) error {
 	exists := link.QueueExists(name)
@@ -247,7 +238,7 @@ func (s *shovel) ensure(c *link.Conn, name, prefix string) error {
 }
 
 // setTotal determines the number of messages to move, once: the result is kept over restarts of the link.
-func (s *shovel) setTotal(c *link.Conn, queue string) error {
+func (s *shovel) setTotal(ctx context.Context, from *source) error {
 	if s.total != nil {
 		return nil
 	}
@@ -263,14 +254,11 @@ func (s *shovel) setTotal(c *link.Conn, queue string) error {
 		if after != "queue-length" {
 			break
 		}
-		err := c.On(func(ch *client.Channel) error {
-			q, err := ch.QueueDeclarePassive(queue, false, false, false, false, nil)
-			total = int64(q.Messages)
-			return err
-		})
+		n, err := from.length(ctx)
 		if err != nil {
 			return err
 		}
+		total = int64(n)
 	}
 	s.total = &total
 	return nil
@@ -278,7 +266,7 @@ func (s *shovel) setTotal(c *link.Conn, queue string) error {
 
 // finish deletes the definition of a shovel that is done, unless it has been changed meanwhile. First it closes the
 // connection to the source. So when the shovel is gone, the messages that were not to be moved are back in their queue.
-func (s *shovel) finish(from *link.Conn) error {
+func (s *shovel) finish(from *source) error {
 	from.Close()
 	if s.Static {
 		return nil
@@ -319,7 +307,12 @@ func (s *shovel) transform(from, to string) func(*client.Delivery, *link.Message
 	forwarded := d.on("dest-add-forward-headers", "add-forward-headers")
 	timed := d.on("dest-add-timestamp-header", "add-timestamp-header")
 	stop := s.hopEntry(from, to)
+	converts := d.speaks10("src")
 	return func(in *client.Delivery, m *link.Message) bool {
+		if converts {
+			*in = link.Decode(in)
+			*m = link.MessageOf(in)
+		}
 		m.Exchange, m.Key = in.Exchange, in.RoutingKey
 		if toExchange {
 			m.Exchange = exchange
@@ -329,6 +322,9 @@ func (s *shovel) transform(from, to string) func(*client.Delivery, *link.Message
 		}
 		if toQueue {
 			m.Exchange, m.Key, m.Mandatory = "", queue, true
+		}
+		if converts && m.Exchange == "" && m.Key == "" {
+			m.Mandatory = true // the source knows no routing keys, and the definition has none
 		}
 		if s.anonymous {
 			m.UserId = ""

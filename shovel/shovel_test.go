@@ -264,8 +264,6 @@ func TestTrouble(t *testing.T) {
 		{"itself", object{"dest-queue": "itself"}, "the destination is the source"},
 		{"itself by another way", object{"dest-queue": "itself by another way", "dest-uri": s.URI},
 			"the destination is the source"},
-		{"another protocol", object{"src-protocol": "amqp10", "src-address": "/queue/q"},
-			"src-protocol: this broker does not speak amqp10"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			s.Queue(tt.name)
@@ -438,6 +436,9 @@ func TestRabbitMQ(t *testing.T) {
 		}
 	}
 	selectFromRabbitMQ(warren, rabbit)
+	if rabbit.IsRabbitMQ4() { // 3.13 would need a plugin
+		runCases10(t, warren, rabbit)
+	}
 }
 
 // TestCluster checks that any node of a cluster lists each shovel once, and can restart it wherever it runs.

@@ -76,7 +76,7 @@ func (s *Shovels) job(c config, memory *budget.Links) link.Job {
 	j := link.Job{
 		Key: key(c.VHost, c.Name), LogName: about, Config: &c, Delay: c.Definition.delay(), Budget: memory, Run: sh.run,
 	}
-	if sh.checkSupported() != nil {
+	if sh.checkDefinition() != nil {
 		j.Delay = 0 // another attempt would not help
 	}
 	return j

@@ -135,12 +135,14 @@ var shovelColumns = slices.Concat(members("name vhost type state"), []column{
 	{"source_queue", called("src_queue")},
 	{"source_exchange", called("src_exchange")},
 	{"source_exchange_key", called("src_exchange_key")},
+	{"source_address", called("src_address")},
 	{"source_selector", called("src_selector")},
 	{"destination_protocol", called("dest_protocol")},
 	{"destination", called("dest_uri")},
 	{"destination_queue", called("dest_queue")},
 	{"destination_exchange", called("dest_exchange")},
 	{"destination_exchange_key", called("dest_exchange_key")},
+	{"destination_address", called("dest_address")},
 	{"termination_reason", called("reason")},
 }, linkColumns)
 

@@ -19,6 +19,7 @@ var shovelMembers = map[string]string{
 	"source.delete_after":                    "src-delete-after",
 	"source.consumer_args":                   "src-consumer-args",
 	"source.declarations":                    "src-declarations",
+	"source.source_address":                  "src-address",
 	"destination.protocol":                   "dest-protocol",
 	"destination.uris":                       "dest-uri",
 	"destination.declarations":               "dest-declarations",
@@ -27,6 +28,10 @@ var shovelMembers = map[string]string{
 	"destination.publish_properties":         "dest-publish-properties",
 	"destination.publish_fields.exchange":    "dest-exchange",
 	"destination.publish_fields.routing_key": "dest-exchange-key",
+	"destination.target_address":             "dest-address",
+	"destination.properties":                 "dest-properties",
+	"destination.application_properties":     "dest-application-properties",
+	"destination.message_annotations":        "dest-message-annotations",
 
 	"sources.broker":             "src-uri",
 	"sources.brokers":            "src-uri",
@@ -85,7 +90,7 @@ func shovelMember(out map[string]any, path string, value erlang.Term) bool {
 			all = append(all, map[string]any{name: object(arguments)})
 		}
 		out[member] = all
-	case strings.HasSuffix(member, "-args"), strings.HasSuffix(member, "-properties"):
+	case strings.HasSuffix(member, "-args"), strings.HasSuffix(member, "-properties"), strings.HasSuffix(member, "-annotations"):
 		out[member] = object(value)
 	case member == "ack-mode":
 		out[member] = strings.ReplaceAll(value.Text, "_", "-")

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	amqp1 "github.com/Azure/go-amqp"
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/amqp"
@@ -27,7 +28,7 @@ import (
 type Dialer struct {
 	// Local returns the client's end of a connection to this node, and the connection's name in the node. The
 	// connection is authenticated as the URI's user. Without one it belongs to the author, or else to the node itself,
-	// with all permissions.
+	// with all permissions. It speaks the protocol of URI.AMQP10.
 	Local  func(*URI, parameter.Author) (nc net.Conn, name string, err error)
 	Exempt Exemptions
 	// BodyMax is the size in bytes of the largest message that a link with an author takes from another broker, which
@@ -39,14 +40,19 @@ type Dialer struct {
 	author parameter.Author // see For
 }
 
-// A Conn is a connection to a broker.
-type Conn struct {
-	*client.Connection
+// A Peer is the part of a connection to a broker that does not depend on the protocol.
+type Peer struct {
 	URI  *URI
 	Name string // in this node's management API; "" for a connection to another broker
 
 	socket  *bufferedConn
 	blocked atomic.Bool // see Blocked
+}
+
+// A Conn is a connection of AMQP 0-9-1 to a broker.
+type Conn struct {
+	*client.Connection
+	Peer
 
 	opening    sync.Mutex // held while a channel is opened, so that the latest channel.open-ok is that channel's
 	channelIDs sync.Map   // amqp.ChannelID by *client.Channel
@@ -60,13 +66,21 @@ const (
 // Open connects to one of uris, trying them in random order. vhost is used for URIs without a vhost, and name is the
 // connection's name in the broker. It stops trying when ctx ends.
 func (d *Dialer) Open(ctx context.Context, uris []string, vhost, name string) (*Conn, error) {
+	return openAny(ctx, uris, vhost, name, d.connect)
+}
+
+// A connector opens a connection of one protocol.
+type connector[C any] func(ctx context.Context, u *URI, name string) (*C, error)
+
+// openAny implements Open for either protocol.
+func openAny[C any](ctx context.Context, uris []string, vhost, name string, connect connector[C]) (*C, error) {
 	var all []string
 	for _, i := range rand.Perm(len(uris)) {
 		u, err := ParseURI(uris[i], vhost)
 		if err != nil {
 			return nil, err
 		}
-		c, err := d.open(ctx, u, name)
+		c, err := open(ctx, u, name, connect)
 		if err == nil {
 			return c, nil
 		}
@@ -86,12 +100,12 @@ func (d *Dialer) OpenLocal(ctx context.Context, vhost, name string) (*Conn, erro
 
 // OpenAnother opens another connection with the URI of c.
 func (d *Dialer) OpenAnother(ctx context.Context, c *Conn, name string) (*Conn, error) {
-	return d.open(ctx, c.URI, name)
+	return open(ctx, c.URI, name, d.connect)
 }
 
 // open is connect with an error that may be shown. The original error may name the host or the vhost.
-func (d *Dialer) open(ctx context.Context, u *URI, name string) (*Conn, error) {
-	c, err := d.connect(ctx, u, name)
+func open[C any](ctx context.Context, u *URI, name string, connect connector[C]) (*C, error) {
+	c, err := connect(ctx, u, name)
 	if err != nil && u.Ambiguous {
 		return nil, errors.New("no connection, and the reason may show a password: " +
 			"write what is special in a password, a vhost or an option as %XX")
@@ -102,22 +116,13 @@ func (d *Dialer) open(ctx context.Context, u *URI, name string) (*Conn, error) {
 func (d *Dialer) connect(ctx context.Context, u *URI, name string) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, u.Timeout)
 	defer cancel()
-	c := &Conn{URI: u}
-	var nc net.Conn
-	var err error
-	if u.Host == "" {
-		nc, c.Name, err = d.Local(u, d.author)
-	} else {
-		nc, err = d.dial(ctx, u)
-	}
+	c := new(Conn)
+	err := d.reach(ctx, u, &c.Peer)
 	if err != nil {
 		return nil, err
 	}
+	nc := c.socket.Conn
 	defer context.AfterFunc(ctx, func() { nc.Close() })()
-	c.socket = newBufferedConn(nc)
-	if u.Host != "" && d.Restricted() {
-		c.socket.in.bodyMax = d.BodyMax
-	}
 	cfg := client.Config{
 		SASL:       u.logins(),
 		Vhost:      u.VHost,
@@ -131,11 +136,29 @@ func (d *Dialer) connect(ctx context.Context, u *URI, name string) (*Conn, error
 	if err != nil {
 		nc.Close()
 		if ctx.Err() != nil {
-			err = errors.New("no answer in time")
+			err = errNoAnswer
 		}
 		return nil, err
 	}
 	return c, nil
+}
+
+// reach opens the socket to u, and sets p.
+func (d *Dialer) reach(ctx context.Context, u *URI, p *Peer) (err error) {
+	var nc net.Conn
+	if u.Host == "" {
+		nc, p.Name, err = d.Local(u, d.author)
+	} else {
+		nc, err = d.dial(ctx, u)
+	}
+	if err != nil {
+		return err
+	}
+	p.URI, p.socket = u, newBufferedConn(nc)
+	if u.Host != "" && d.Restricted() {
+		p.socket.in.bodyMax = d.BodyMax
+	}
+	return nil
 }
 
 // WatchBlocked keeps Blocked up to date until the connection ends. Call it before publishing. Another goroutine calls
@@ -154,7 +177,7 @@ func (c *Conn) WatchBlocked(onBlocked func()) {
 }
 
 // Blocked reports whether the broker blocks publishers, for lack of memory or disk space.
-func (c *Conn) Blocked() bool { return c.blocked.Load() }
+func (p *Peer) Blocked() bool { return p.blocked.Load() }
 
 func (u *URI) logins() (out []client.Authentication) {
 	for _, m := range u.Mechanisms {
@@ -408,11 +431,11 @@ func Code(err error) int {
 }
 
 // Unreadable reports whether err is how a connection ends that a message cannot be delivered on: the broker fails to
-// convert the message to AMQP 0-9-1, or the client library cannot parse it.
+// convert the message to the connection's protocol, or the client cannot parse it.
 func Unreadable(err error) bool {
 	var e *client.Error
 	if !errors.As(err, &e) {
-		return false
+		return errors.Is(err, errMalformed) || Condition(err) == amqp1.ErrCondInternalError
 	}
 	// The library has one code for all errors of reading, those of the network too.
 	return e.Server && e.Code == client.InternalError ||
@@ -422,7 +445,7 @@ func Unreadable(err error) bool {
 // tooLarge reports whether err is how a connection ends at a message above Dialer.BodyMax.
 func tooLarge(err error) bool {
 	var e *client.Error
-	return errors.As(err, &e) && e.Reason == errTooLarge.Error()
+	return errors.Is(err, errTooLarge) || errors.As(err, &e) && e.Reason == errTooLarge.Error()
 }
 
 // An endError adds the end of the link at which an error occurred.
@@ -451,6 +474,10 @@ func Reason(err error) string {
 	var e *client.Error
 	if errors.As(err, &e) && e.Reason != "" {
 		return e.Reason
+	}
+	var e10 *amqp1.Error
+	if errors.As(err, &e10) {
+		return strings.TrimSuffix(string(e10.Condition)+" - "+e10.Description, " - ")
 	}
 	var op *net.OpError
 	if errors.As(err, &op) {

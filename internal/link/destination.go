@@ -10,8 +10,8 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 )
 
-// A Destination is the channel on which a Pump publishes, and the means to replace that channel after a failure. It
-// belongs to the Pump's goroutine.
+// A Destination is the channel on which a Pump publishes, and the means to replace that channel after a failure. For
+// AMQP 1.0 it has a Sender instead of Conn and Channel. It belongs to the Pump's goroutine.
 type Destination struct {
 	End     string // name in errors, see At
 	Conn    *Conn
@@ -20,21 +20,67 @@ type Destination struct {
 	// without a Link needs neither. Declare may be nil.
 	Dial    func(context.Context) (*Conn, error)
 	Declare func(*Conn) (*client.Channel, error)
+
+	Sender *Sender
+	// Attach opens a new connection and returns the new Sender. It replaces Dial and Declare.
+	Attach func(context.Context) (*Sender, error)
+
 	// Adapt, if not nil, is told why the destination has failed. It returns a change to the messages that avoids the
 	// failure, or nil. It needs a Pump with a Link.
 	Adapt func(cause error) func(*Message)
 
-	socket   atomic.Pointer[bufferedConn] // of Conn, for abortAfter
+	socket   atomic.Pointer[bufferedConn] // for abortAfter
+	lost     <-chan struct{}              // closed when Sender fails; nil for a Channel
 	closed   chan *client.Error
 	returns  chan client.Return // closed with Channel
 	fault    error              // why Channel is of no use any more; nil: it works
 	returned bool               // a message was returned, so the confirms of Channel prove nothing
 }
 
-// prepare makes Channel ready for publishing.
+// A confirmation is the destination's answer for one message.
+type confirmation interface {
+	Done() <-chan struct{} // closed at the answer, or when the destination has failed
+	Acked() bool
+}
+
+// Peer returns the present connection.
+func (d *Destination) Peer() *Peer {
+	if d.Sender != nil {
+		return &d.Sender.Peer
+	}
+	return &d.Conn.Peer
+}
+
+// publish publishes m. The confirmation is nil if none is expected.
+func (d *Destination) publish(m *Message) (confirmation, error) {
+	if d.Sender != nil {
+		return d.Sender.publish(m)
+	}
+	c, err := d.Channel.PublishWithDeferredConfirm(m.Exchange, m.Key, m.Mandatory, false, m.Publishing)
+	if c == nil {
+		return nil, err
+	}
+	return c, err
+}
+
+// refusal returns the text for the latest refusal of a message.
+func (d *Destination) refusal() string {
+	if d.Sender != nil {
+		if reason := d.Sender.refusal.Load(); reason != nil {
+			return "the destination refuses a message: " + *reason
+		}
+	}
+	return ErrRefused.Error()
+}
+
+// prepare makes Channel or Sender ready for publishing.
 func (d *Destination) prepare(mode AckMode) error {
-	d.socket.Store(d.Conn.socket)
+	d.socket.Store(d.Peer().socket)
 	d.fault, d.returned = nil, false
+	if d.Sender != nil {
+		d.lost = d.Sender.alive.Done()
+		return nil
+	}
 	d.closed = d.Channel.NotifyClose(make(chan *client.Error, 1))
 	d.returns = d.Channel.NotifyReturn(make(chan client.Return, 1))
 	if mode != OnConfirm {
@@ -43,9 +89,17 @@ func (d *Destination) prepare(mode AckMode) error {
 	return At(d.End, d.Channel.Confirm(false))
 }
 
-// reopen replaces Conn and Channel.
+// reopen replaces Conn and Channel, or Sender.
 func (d *Destination) reopen(ctx context.Context, mode AckMode) error {
 	d.Close()
+	if d.Sender != nil {
+		s, err := d.Attach(ctx)
+		if err != nil {
+			return At(d.End, err)
+		}
+		d.Sender = s
+		return d.prepare(mode)
+	}
 	c, err := d.Dial(ctx)
 	if err != nil {
 		return At(d.End, err)
@@ -64,6 +118,10 @@ func (d *Destination) reopen(ctx context.Context, mode AckMode) error {
 
 // Close closes the present connection. It may be called repeatedly.
 func (d *Destination) Close() {
+	if d.Sender != nil {
+		d.Sender.Close()
+		return
+	}
 	d.DropReturns()
 	d.Conn.Close()
 }
@@ -87,8 +145,10 @@ func (d *Destination) poll() {
 	select {
 	case r, open := <-d.returns:
 		d.onReturn(r, open)
+	case <-d.lost:
+		d.fail(context.Cause(d.Sender.alive))
 	default:
-		if d.fault == nil && d.Channel.IsClosed() {
+		if d.fault == nil && d.Sender == nil && d.Channel.IsClosed() {
 			d.fail(client.ErrClosed)
 		}
 	}
@@ -115,14 +175,14 @@ func (d *Destination) fail(err error) {
 	if d.fault != nil {
 		return
 	}
-	if d.Channel.IsClosed() {
+	if d.Sender == nil && d.Channel.IsClosed() {
 		err = closeReason(<-d.closed)
 	}
 	d.fault = At(d.End, err)
 }
 
 // awaitConfirm waits until c, which may be nil, is answered, a message is returned, or ctx ends.
-func (d *Destination) awaitConfirm(ctx context.Context, c *client.DeferredConfirmation) {
+func (d *Destination) awaitConfirm(ctx context.Context, c confirmation) {
 	for c != nil && !d.returned {
 		select {
 		case r, open := <-d.returns:

@@ -15,5 +15,6 @@
 // (internal/protocol). If the source is another broker, each delivery is charged before the client library reads it,
 // and the link stops reading while there is no room (limiter.go).
 //
-// The package does not depend on vhosts, policies or parameters. Both ends use the client library amqp091-go.
+// The package does not depend on vhosts, policies or parameters. An end of AMQP 0-9-1 uses the client library
+// amqp091-go. An end of AMQP 1.0 uses go-amqp (conn10.go), and its messages stay encoded (frames10.go).
 package link

@@ -22,6 +22,7 @@ type frameReader struct {
 	opened  atomic.Uint32 // channel of the latest channel.open-ok
 	bodyMax uint64        // see Dialer.BodyMax
 	resume  func()        // called when the limiter has kept the reader waiting
+	next    func() error  // sets ready or pass; it is nextFrame, unless a frameFilter has taken over
 
 	in    *bufio.Reader
 	frame []byte // space for a frame's head, or for a whole frame
@@ -53,7 +54,9 @@ var (
 )
 
 func newFrameReader(in io.Reader) *frameReader {
-	return &frameReader{in: bufio.NewReaderSize(in, readBuffer), frame: make([]byte, frameHead)}
+	r := &frameReader{in: bufio.NewReaderSize(in, readBuffer), frame: make([]byte, frameHead)}
+	r.next = r.nextFrame
+	return r
 }
 
 // Read implements io.Reader.
@@ -73,8 +76,8 @@ func (r *frameReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// next reads the start of a frame. Only frames with a content header are read completely.
-func (r *frameReader) next() error {
+// nextFrame reads the start of a frame. Only frames with a content header are read completely.
+func (r *frameReader) nextFrame() error {
 	if r.large && r.left == 0 {
 		// The library keeps a channel's latest message until the next one begins, which may be never. So a message
 		// begins here. The library abandons it at the channel's next method.

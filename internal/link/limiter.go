@@ -126,6 +126,29 @@ func (lim *limiter) admit(bytes int64) (waited bool, err error) {
 	}
 }
 
+// latest stands for the tag of the latest delivery.
+const latest = 0
+
+// add increases the charge of an unsettled delivery, whether there is room or not. AMQP 1.0 does not tell the size of a
+// message in advance.
+func (lim *limiter) add(tag uint64, bytes int64) {
+	if lim == nil {
+		return
+	}
+	lim.mu.Lock()
+	defer lim.mu.Unlock()
+	if i, found := lim.find(cmp.Or(tag, lim.tag)); found {
+		lim.charges[i].bytes += bytes
+		lim.held += bytes
+		lim.link.Budget.Add(bytes)
+	}
+}
+
+// find returns the index of a tag in charges, as slices.BinarySearch does. The caller holds mu.
+func (lim *limiter) find(tag uint64) (i int, found bool) {
+	return slices.BinarySearchFunc(lim.charges, tag, func(c charge, tag uint64) int { return cmp.Compare(c.tag, tag) })
+}
+
 // settle releases the charge of a delivery. With multiple it releases those of all earlier deliveries too.
 func (lim *limiter) settle(tag uint64, multiple bool) {
 	if lim == nil {
@@ -133,9 +156,7 @@ func (lim *limiter) settle(tag uint64, multiple bool) {
 	}
 	lim.mu.Lock()
 	defer lim.mu.Unlock()
-	first, found := slices.BinarySearchFunc(lim.charges, tag, func(c charge, tag uint64) int {
-		return cmp.Compare(c.tag, tag)
-	})
+	first, found := lim.find(tag)
 	end := first
 	if found {
 		end++

@@ -56,7 +56,7 @@ type Link struct {
 
 	mu            sync.Mutex // guards the fields below
 	state         State
-	to            *Conn // connection of the latest attempt; nil if the remote end is not a broker
+	to            *Peer // connection of the latest attempt; nil if the remote end is not a broker
 	cancelAttempt context.CancelCauseFunc
 	warned        warning // by ReportFailure and reportRefusal
 }
@@ -88,12 +88,15 @@ func (l *Link) State() State {
 	s.Moved = l.Moved.Load()
 	if l.to != nil && l.to.Blocked() {
 		s.Blocked = "the destination is low on memory or disk space"
+		if l.to.URI.AMQP10 {
+			s.Blocked = "the destination gives no credit: it may be low on memory or disk space"
+		}
 	}
 	return s
 }
 
 // Up sets the phase to Running. from and to are the link's connections.
-func (l *Link) Up(from, to *Conn) { l.UpAt(from.URI.Safe, to.URI.Safe, to.Name) }
+func (l *Link) Up(from, to *Peer) { l.UpAt(from.URI.Safe, to.URI.Safe, to.Name) }
 
 // UpAt does the same as Up for a link whose remote end is not a broker. localConn is State.LocalConn.
 func (l *Link) UpAt(from, to, localConn string) {
@@ -102,8 +105,11 @@ func (l *Link) UpAt(from, to, localConn string) {
 }
 
 // setDestination records a new connection to the destination.
-func (l *Link) setDestination(to *Conn) {
-	to.WatchBlocked(nil)
+func (l *Link) setDestination(d *Destination) {
+	if d.Sender == nil {
+		d.Conn.WatchBlocked(nil)
+	}
+	to := d.Peer()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.to = to
@@ -129,8 +135,7 @@ func (l *Link) ReportFailure(err error) {
 
 // reportRefusal shows that the link runs, but is blocked by a refusal. That causes no event, because a queue that is
 // nearly full refuses many times a second.
-func (l *Link) reportRefusal() {
-	text := ErrRefused.Error()
+func (l *Link) reportRefusal(text string) {
 	l.mu.Lock()
 	l.state.Blocked, l.state.Error, l.state.FailedAt = text, text, time.Now()
 	l.mu.Unlock()

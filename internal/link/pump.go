@@ -29,6 +29,14 @@ type Message struct {
 	client.Publishing
 }
 
+// A Consumer is where a Pump gets its deliveries: a *client.Channel, or a *Receiver.
+type Consumer interface {
+	Qos(prefetch, size int, global bool) error
+	Ack(tag uint64, multiple bool) error
+	Nack(tag uint64, multiple, requeue bool) error
+	IsClosed() bool
+}
+
 // A Pump moves messages from a consumer to a Destination. Each message arrives at least once: those that are unsettled
 // when the Pump ends are ready again at the source as soon as its channel is closed.
 //
@@ -38,7 +46,7 @@ type Message struct {
 //
 // One goroutine uses a Pump.
 type Pump struct {
-	From      *client.Channel // channel of the consumer
+	From      Consumer
 	To        *Destination
 	Ack       AckMode
 	Transform func(*client.Delivery, *Message) bool // prepares a message; may change its headers; false: drop it
@@ -51,7 +59,7 @@ type Pump struct {
 	// Link, if not nil, shows whether the Pump is blocked. Without a Link, Run fails when the destination does.
 	Link *Link
 	// FromConn is the connection of From, and Queue is the queue to consume from. A Pump without a Link needs neither.
-	FromConn *Conn
+	FromConn *Peer
 	Queue    string
 	// Timeout is how long the destination may refuse a message before Run returns ErrRefused; 0: for ever.
 	Timeout time.Duration
@@ -106,7 +114,7 @@ type transfer struct {
 	offset   int64  // in a stream
 	excluded bool   // by the Filter
 	message  Message
-	confirm  *client.DeferredConfirmation // nil: no confirm is expected
+	confirm  confirmation // nil: no confirm is expected
 }
 
 // Start prepares the channels. Call it before consuming, and then Run. If the link's previous attempt has ended with a
@@ -118,7 +126,7 @@ func (p *Pump) Start(ctx context.Context, prefetch int) error {
 		return err
 	}
 	if p.Link != nil {
-		p.Link.setDestination(p.To.Conn)
+		p.Link.setDestination(p.To)
 		if err := p.probe(ctx); err != nil {
 			return err
 		}
@@ -234,6 +242,9 @@ func (p *Pump) await(ctx context.Context, in <-chan client.Delivery) (<-chan cli
 		case r, open := <-p.To.returns:
 			p.To.onReturn(r, open)
 			return in, nil
+		case <-p.To.lost:
+			p.To.poll()
+			return in, nil
 		case <-ctx.Done():
 			return in, nil
 		}
@@ -288,7 +299,7 @@ func (p *Pump) publish(t transfer) {
 	}
 	p.largest = max(p.largest, len(m.Body))
 	var err error
-	t.confirm, err = p.To.Channel.PublishWithDeferredConfirm(m.Exchange, m.Key, m.Mandatory, false, m.Publishing)
+	t.confirm, err = p.To.publish(m)
 	if err != nil {
 		p.To.fail(err)
 		p.waiting = slices.Insert(p.waiting, 0, t)

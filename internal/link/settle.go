@@ -141,7 +141,7 @@ func (p *Pump) collect(ctx context.Context) error {
 // backOff handles a refusal: it keeps the refused messages for another try, and pauses.
 func (p *Pump) backOff(ctx context.Context) error {
 	if p.Link != nil {
-		p.Link.reportRefusal()
+		p.Link.reportRefusal(p.To.refusal())
 	}
 	p.window = -singles
 	if p.refusals == 0 {
@@ -189,7 +189,7 @@ func (p *Pump) reconnect(ctx context.Context) error {
 		err = p.To.reopen(ctx, p.Ack)
 	}
 	if err == nil {
-		p.Link.setDestination(p.To.Conn)
+		p.Link.setDestination(p.To)
 	}
 	return nil
 }

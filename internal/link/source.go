@@ -15,9 +15,12 @@ import (
 type Source struct {
 	link    *Link
 	queue   string
-	limiter *limiter // nil for a queue of this node
+	limiter *limiter // nil for a channel of this node, which charges its deliveries itself
 	singly  bool
 }
+
+// DeliveryCountKey is the header in which a queue counts the returns of a message.
+const DeliveryCountKey = "x-delivery-count"
 
 // returnsMax is the number of returns from which a message is OftenReturned.
 const returnsMax = 2
@@ -28,16 +31,16 @@ func OftenReturned(d *client.Delivery) bool {
 	if !d.Redelivered { // the header may be left from another queue
 		return false
 	}
-	count, _ := d.Headers["x-delivery-count"].(int64)
+	count, _ := d.Headers[DeliveryCountKey].(int64)
 	return count >= returnsMax
 }
 
 // Source returns the Source for the only channel of from that consumes. Call it before the first consumer starts. It
 // blocks while the link's budget has no room.
-func (l *Link) Source(ctx context.Context, from *Conn, queue string) (*Source, error) {
+func (l *Link) Source(ctx context.Context, from *Peer, queue string) (*Source, error) {
 	returned := l.returnedTo.Load()
 	s := &Source{link: l, queue: queue, singly: returned != nil && *returned == queue}
-	if from.URI.Host == "" {
+	if from.URI.Host == "" && !from.URI.AMQP10 {
 		return s, nil
 	}
 	var err error

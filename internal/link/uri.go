@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -26,6 +27,13 @@ type URI struct {
 	Timeout    time.Duration // for connecting and authenticating
 	ChannelMax uint16
 
+	// For AMQP 1.0:
+	AMQP10     bool   // set by the Dialer
+	SASL       string // anon, plain, external or none; "": as Mechanisms, or anon without a user
+	Hostname   string // for open, unless it names a vhost; "": Host
+	NamesUser  bool   // User is not the default
+	NamesVHost bool   // VHost is not the default
+
 	CAFile, CertFile, KeyFile string
 	KeyPassword               string // of KeyFile, if that is encrypted
 	Verify                    bool   // verify the server's certificate
@@ -38,7 +46,10 @@ type URI struct {
 	Ambiguous bool
 }
 
-const connectTimeout = 30 * time.Second
+const (
+	connectTimeout = 30 * time.Second
+	vhostPrefix    = "vhost:" // of a hostname that names a vhost
+)
 
 // ParseURI parses s. vhost is used if the URI has none.
 func ParseURI(s, vhost string) (*URI, error) {
@@ -65,12 +76,18 @@ func ParseURI(s, vhost string) (*URI, error) {
 		Verify:      q.Get("verify") != "verify_none",
 		ServerName:  q.Get("server_name_indication"),
 		Mechanisms:  q["auth_mechanism"],
+		SASL:        q.Get("sasl"),
+		Hostname:    q.Get("hostname"),
+		NamesUser:   u.User != nil,
 	}
 	if out.ServerName == "disable" {
 		out.ServerName, out.AnyName = "", true
 	}
+	if vhost, ok := strings.CutPrefix(out.Hostname, vhostPrefix); ok {
+		out.VHost, out.NamesVHost = vhost, true
+	}
 	if path := strings.TrimPrefix(u.Path, "/"); path != "" {
-		out.VHost = path
+		out.VHost, out.NamesVHost = path, true
 	}
 	if out.Port == "" {
 		out.Port = "5672"
@@ -94,13 +111,17 @@ func ParseURI(s, vhost string) (*URI, error) {
 	return out, out.options(q)
 }
 
-// options parses the numeric options.
+// options checks sasl, and parses the numeric options.
 func (u *URI) options(q url.Values) error {
+	if !slices.Contains([]string{"", "anon", "plain", "external", "none"}, u.SASL) {
+		return errors.New("the URI's sasl is not anon, plain, external or none")
+	}
 	for _, o := range []struct {
 		name string
 		set  func(int)
 	}{
 		{"heartbeat", func(n int) { u.Heartbeat = time.Duration(n) * time.Second }},
+		{"idle_time_out", func(n int) { u.Heartbeat = time.Duration(n) * time.Millisecond }},
 		{"connection_timeout", func(n int) { u.Timeout = time.Duration(n) * time.Millisecond }},
 		{"channel_max", func(n int) { u.ChannelMax = uint16(min(n, 65535)) }},
 	} {

@@ -2,7 +2,6 @@ package link
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
@@ -28,7 +27,7 @@ func Until(ctx context.Context, end string, channels ...*client.Channel) (contex
 // closeReason returns the error for a notification that a channel is closed. e is nil if this end has closed it.
 func closeReason(e *client.Error) error {
 	if e == nil {
-		return errors.New("the connection was closed")
+		return errClosed
 	}
 	return e
 }
@@ -67,17 +66,31 @@ func (g *Lag) Watch(ctx context.Context, l *Link, c *Conn, queue string) {
 	}
 }
 
+// WatchReceiver is Watch for the source of r. It ends only with ctx, because the answers may wait behind deliveries.
+func (g *Lag) WatchReceiver(ctx context.Context, l *Link, r *Receiver) {
+	for ; ctx.Err() == nil; sleep(ctx, LagEvery) {
+		if n, err := r.Length(ctx); err == nil {
+			g.record(l, n)
+		}
+	}
+}
+
 // Update updates the number of messages in queue and the link's lag.
 func (g *Lag) Update(l *Link, ch *client.Channel, queue string) error {
 	q, err := ch.QueueDeclarePassive(queue, false, false, false, false, nil)
 	if err != nil {
 		return err
 	}
-	behind := g.behind(time.Now(), l.Moved.Load(), q.Messages)
+	g.record(l, q.Messages)
+	return nil
+}
+
+// record shows the number of messages at the source, and the lag, in the link's state.
+func (g *Lag) record(l *Link, waiting int) {
+	behind := g.behind(time.Now(), l.Moved.Load(), waiting)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.state.Waiting, l.state.Behind = int64(q.Messages), behind
-	return nil
+	l.state.Waiting, l.state.Behind = int64(waiting), behind
 }
 
 // behind records the present numbers, and returns the age of the messages that are being moved now.

@@ -21,11 +21,11 @@ func checkShovel(name string, m map[string]any) (faults []string) {
 	} else {
 		rules = append(rules, sourceRules...)
 		faults = append(faults, ends(m, "src-exchange", "src-queue", true)...)
-		faults = append(faults, selectorFaults(m)...)
-		for _, key := range []string{"delete-after", "src-delete-after"} {
-			if _, number := m[key].(int64); number && m["ack-mode"] == "no-ack" {
-				faults = append(faults, "Cannot specify 'no-ack' and numerical 'delete-after'")
-			}
+	}
+	faults = append(faults, selectorFaults(m)...)
+	for _, key := range []string{"delete-after", "src-delete-after"} {
+		if _, number := m[key].(int64); number && m["ack-mode"] == "no-ack" {
+			faults = append(faults, "Cannot specify 'no-ack' and numerical 'delete-after'")
 		}
 	}
 	if m["dest-protocol"] == "amqp10" {
@@ -117,6 +117,8 @@ var messageRules = []Rule{
 var sourceRules10 = []Rule{
 	{Key: "src-uri", Check: URIs, Required: true},
 	{Key: "src-address", Check: String, Required: true},
+	{Key: "src-selector", Check: isSelector},                              // Warren's own
+	{Key: "src-consumer-args", Check: known([]string{"x-stream-offset"})}, // the same
 	{Key: "src-prefetch-count", Check: Number},
 	{Key: "src-delete-after", Check: deleteAfter},
 }

@@ -185,6 +185,9 @@ func shovelEnd(r *rest.Request, facts map[string]any, end string) (o graph.Objec
 	if o.Name == "" {
 		o = graph.Object{Kind: graph.Exchange, Name: fact(facts, end+"_exchange")}
 	}
+	if address := fact(facts, end+"_address"); address != "" { // which only its broker can interpret
+		return graph.Object{Kind: graph.Elsewhere, Name: address + " @ " + fact(facts, end+"_uri")}, false
+	}
 	at := fact(facts, end+"_uri")
 	if u, err := link.ParseURI(at, "/"); err == nil {
 		if u.Host == "" && u.VHost == r.VHost.Name {

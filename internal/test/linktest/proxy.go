@@ -1,6 +1,7 @@
 package linktest
 
 import (
+	"bufio"
 	"encoding/binary"
 	"io"
 	"net"
@@ -75,8 +76,8 @@ func (p *Proxy) forward(from, to net.Conn, copy func(io.Writer, io.Reader) (int6
 	p.mu.Unlock()
 }
 
-// Unreadable makes the broker seem unable to deliver messages with the given body: new connections end with
-// INTERNAL_ERROR at such a message.
+// Unreadable makes the broker seem unable to deliver messages with the given body: new connections of AMQP
+// 0-9-1 end with INTERNAL_ERROR at such a message.
 func (p *Proxy) Unreadable(body string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -89,6 +90,11 @@ func (p *Proxy) copyFrames(to io.Writer, from io.Reader) (int64, error) {
 	unreadable := p.unreadable
 	p.mu.Unlock()
 	if unreadable == "" {
+		return io.Copy(to, from)
+	}
+	buffered := bufio.NewReader(from)
+	from = buffered
+	if start, _ := buffered.Peek(4); string(start) == "AMQP" { // only AMQP 1.0 begins so
 		return io.Copy(to, from)
 	}
 	const head = 7 // bytes: type, channel, size

@@ -76,7 +76,7 @@ internal/mgmt/rest: amqp internal/auth internal/broker internal/config internal/
 internal/mgmt/statistics: internal/clock internal/config internal/mgmt/view internal/stats
 
 federation: $leaves $parts internal/broker
-shovel: $leaves $parts internal/broker
+shovel: $leaves $parts amqp/amqp10 internal/broker
 
 internal/backup: internal/backup/bucket internal/backup/wire internal/definitions internal/definitions/parameter
     internal/mgmt/client queue/stream/chunk
@@ -153,7 +153,7 @@ internal/config/secret: internal/config/erlang
 internal/config/erlang:
 internal/definitions/parameter: selector internal/term
 internal/definitions: internal/term internal/definitions/parameter
-internal/link: amqp selector internal/definitions/parameter internal/config/keyfile internal/budget
+internal/link: amqp amqp/amqp10 selector internal/definitions/parameter internal/config/keyfile internal/budget
 internal/definitions/ignored:
 internal/definitions/pattern:
 internal/trace: amqp internal/clock internal/definitions/parameter internal/definitions/pattern
@@ -179,7 +179,7 @@ internal/test/streamclient: internal/config internal/protocol/rabbitstream/wire 
 amqp/gen:
 examples/patterns:
 internal/perf: amqp internal/protocol/rabbitstream/wire
-internal/migrate: internal/definitions/ignored internal/link internal/mgmt/client
+internal/migrate: amqp/amqp10 internal/definitions/ignored internal/link internal/mgmt/client
 internal/test/bench: amqp internal/perf
 internal/test/conformance: amqp internal/test/freeport internal/test/long internal/test/program internal/term
 internal/test/interop: amqp
@@ -199,7 +199,8 @@ internal/cluster/kube:
 internal/test/hosts:
 internal/test/wait:
 internal/test/suite:
-internal/test/linktest: amqp internal/config internal/test/conformance internal/test/freeport internal/test/leak
+internal/test/linktest: amqp amqp/amqp10 internal/link
+    internal/config internal/test/conformance internal/test/freeport internal/test/leak
     internal/logging internal/mgmt/client internal/node internal/test/wait
 internal/test/crash: amqp
 internal/test/greedy:

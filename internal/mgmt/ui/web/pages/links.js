@@ -40,8 +40,8 @@ export function Shovels() {
       <${Table} label=${t('Shovels')} rows=${data} id=${s => s.vhost + '\n' + s.name} empty=${t('There are no shovels. A shovel moves messages from a queue or an exchange to a destination on any broker.')} columns=${[
         { name: 'name', label: t('Name'), get: s => html`<bdi class="name" title=${s.name}>${s.name}</bdi>` },
         { name: 'state', label: t('State'), width: 96, get: s => blocked(s) || state(s.state) },
-        { name: 'from', label: t('Source'), narrow: false, get: s => html`<bdi class="name" title=${s.src_uri}>${s.src_queue || s.src_exchange || s.src_uri}</bdi>` },
-        { name: 'to', label: t('Destination'), narrow: false, get: s => html`<bdi class="name" title=${s.dest_uri}>${s.dest_queue || s.dest_exchange || s.dest_uri}</bdi>` },
+        { name: 'from', label: t('Source'), narrow: false, get: s => html`<bdi class="name" title=${s.src_uri}>${s.src_queue || s.src_exchange || s.src_address || s.src_uri}</bdi>` },
+        { name: 'to', label: t('Destination'), narrow: false, get: s => html`<bdi class="name" title=${s.dest_uri}>${s.dest_queue || s.dest_exchange || s.dest_address || s.dest_uri}</bdi>` },
         { name: 'moved', label: t('Moved'), num: true, width: 90, narrow: false, get: s => count(s.forwarded) },
         { name: 'behind', label: t('Backlog'), num: true, width: 90, narrow: false, get: behind },
         may.setPolicies && { name: 'act', label: '', width: 240, act: true, get: s => s.vhost && html`<${Button} onClick=${() => call('DELETE', path`shovels/vhost/${s.vhost}/${s.name}/restart`).catch(showError)}>${t('Restart')}<//>
