@@ -81,6 +81,8 @@ func saySettings(m *migrate.Migration, files []string) {
 var migrationFlags = []cli.Flag{
 	&cli.StringFlag{Name: "queues", Usage: "only queues whose names match the regular `EXPRESSION`"},
 	&cli.BoolFlag{Name: "follow", Usage: "continue to move new messages until Ctrl-C"},
+	&cli.BoolFlag{Name: "only-amqp091",
+		Usage: "read RabbitMQ 4 only over AMQP 0-9-1: faster, but messages of AMQP 1.0 lose properties"},
 	&cli.StringFlag{Name: "old-amqp", Usage: "AMQP `ADDRESS` of RabbitMQ, such as amqps://host?cacertfile=ca.pem",
 		DefaultText: "reported by its management API"},
 	&cli.StringFlag{Name: "new-amqp", Usage: "AMQP `ADDRESS` of this broker",
@@ -125,7 +127,7 @@ func (c *call) migrate(do func(context.Context, *migrate.Migration) error) error
 			Name: "the old broker", API: old, Host: at.Hostname(), AMQP: c.flags.String("old-amqp"),
 		},
 		New:    &migrate.Broker{Name: "this broker", API: c.api, AMQP: c.flags.String("new-amqp")},
-		Follow: c.flags.Bool("follow"), Say: s.say, Progress: s.progress,
+		Follow: c.flags.Bool("follow"), Only091: c.flags.Bool("only-amqp091"), Say: s.say, Progress: s.progress,
 	}
 	if here, err := url.Parse(c.flags.String("url")); err == nil {
 		m.New.Host = here.Hostname()

@@ -19,6 +19,8 @@ type interruptedBatch struct {
 	size  int // messages that were asked for
 	ready int // messages that were ready before
 	err   error
+
+	inspected bool // the job has an inspector
 }
 
 func (b *interruptedBatch) Error() string {
@@ -30,17 +32,20 @@ func (b *interruptedBatch) Error() string {
 	return link.Reason(b.err)
 }
 
-// moveBatches moves the job's messages in batches that fit into the destination. The first singles batches have one
-// message each. So does a batch after a message that was often requeued, because each interrupted batch requeues its
-// messages once more.
+// moveBatches moves the job's messages in batches that fit into the destination. The first job.singles messages go one
+// by one. So does a message after one that was often requeued, because each interrupted batch requeues its messages
+// once more.
 //
 // No message is published while deliveries are under way. A message that cannot be read ends the connection, and
 // acknowledgements that were in transit at that moment would be lost: the next run would copy those messages again.
-func (j *job) moveBatches(l *limits, singles int) error {
+func (j *job) moveBatches(l *limits) error {
 	if err := j.forward(nil); err != nil {
 		return err
 	}
-	for ; j.moved.Load() < j.total; singles-- {
+	if err := j.forward10(nil); err != nil {
+		return err
+	}
+	for j.moved.Load() < j.total {
 		ready, err := j.ready(j.queue.Name)
 		if err != nil || ready == 0 {
 			return unlessDeleted(err)
@@ -49,23 +54,45 @@ func (j *job) moveBatches(l *limits, singles int) error {
 		if err != nil {
 			return err
 		}
-		size := min(ready, room, j.batchSize(), int(j.total-j.moved.Load()))
-		if singles > 0 || j.returned {
+		most := min(ready, room, j.batchSize(), int(j.total-j.moved.Load()))
+		size := most
+		if j.moved.Load() < j.singles || j.returned {
 			size = 1
 		}
-		batch, err := j.receive(size)
-		if err != nil && j.src.IsClosed() {
-			<-j.ctx.Done() // for the broker's reason
-			return &interruptedBatch{size, ready, context.Cause(j.ctx)}
+		var more bool
+		if j.inspector != nil {
+			more, err = j.moveInspected(size, most, ready)
+		} else {
+			more, err = j.moveBatch(size, ready)
 		}
-		if err != nil || len(batch) == 0 {
-			return err
-		}
-		if err := j.forward(batch); err != nil {
+		if err != nil || !more {
 			return err
 		}
 	}
 	return nil
+}
+
+// moveBatch moves up to size of the ready messages over AMQP 0-9-1. more is false if no message has come.
+func (j *job) moveBatch(size, ready int) (more bool, err error) {
+	batch, err := j.receive(size)
+	if err != nil || len(batch) == 0 {
+		return false, j.interruption(err, size, ready)
+	}
+	all := make([]amqp.Delivery, 0, len(batch))
+	for d := range batch {
+		j.planned(&d)
+		all = append(all, d)
+	}
+	return true, j.forward(batchOf(all...))
+}
+
+// interruption returns an interruptedBatch if err means that the connection to the source has ended, and otherwise err.
+func (j *job) interruption(err error, size, ready int) error {
+	if err == nil || !j.src.IsClosed() {
+		return err
+	}
+	<-j.ctx.Done() // for the broker's reason
+	return &interruptedBatch{size, ready, context.Cause(j.ctx), j.inspector != nil}
 }
 
 // batchSize returns how many messages the job may hold at a time. The result is an estimate: a broker reveals the size

@@ -5,9 +5,11 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"net"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/warrenmq/warren/internal/link"
@@ -110,6 +112,30 @@ func (b *Broker) open(ctx context.Context, vhost string) (*link.Conn, error) {
 		}
 	}
 	return new(link.Dialer).Open(ctx, []string{b.at.String()}, vhost, "mqctl migrate")
+}
+
+// open10 connects to a vhost over AMQP 1.0, after open has done so over AMQP 0-9-1.
+func (b *Broker) open10(ctx context.Context, vhost string) (*link.Conn10, error) {
+	at := *b.at
+	at.Path, at.RawPath = "/"+vhost, "/"+url.PathEscape(vhost) // without a path the broker would choose
+	c, err := new(link.Dialer).Open10(ctx, []string{at.String()}, vhost, "mqctl migrate")
+	if err != nil {
+		return nil, fmt.Errorf("%s: no connection over AMQP 1.0 (%w); --only-amqp091 does without", b.Name, err)
+	}
+	return c, nil
+}
+
+// majorVersion returns the first number of the broker's version of RabbitMQ.
+func (b *Broker) majorVersion(ctx context.Context) (int, error) {
+	var overview struct {
+		Version string `json:"rabbitmq_version"`
+	}
+	if err := b.API.Get(ctx, "/overview?columns=rabbitmq_version", &overview); err != nil {
+		return 0, fmt.Errorf("%s: %w", b.Name, err)
+	}
+	major, _, _ := strings.Cut(overview.Version, ".")
+	version, _ := strconv.Atoi(major)
+	return version, nil
 }
 
 // logout deletes tempUser, even if the migration was interrupted.

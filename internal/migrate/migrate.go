@@ -12,6 +12,8 @@
 // destination (see room.go). It holds on to messages that the destination refuses nevertheless, and does not retry a
 // queue after a failure.
 //
+// From RabbitMQ 4, each message is moved over the protocol that loses nothing of that message (see native.go).
+//
 // Shovels could move the messages too, but they change the routing key, and do not detect when a queue is empty.
 package migrate
 
@@ -37,10 +39,14 @@ type Migration struct {
 	Queues *regexp.Regexp // names of the queues whose messages are moved; nil: all
 	Links  bool           // also create shovels and federation upstreams, which start at once
 	Follow bool           // keep moving new messages until the context ends, and then compare the counts
+	// Only091 reads a RabbitMQ 4 only over AMQP 0-9-1. That is faster, but strips the messages of other protocols.
+	Only091 bool
 
 	// The calls of these functions do not overlap.
 	Say      func(format string, args ...any)      // called with each line of output
 	Progress func(what string, done, total uint64) // called frequently with the progress of a queue
+
+	reads10 bool // Old is read over AMQP 1.0 too; set by sayLosses and Back
 }
 
 type object = map[string]any
@@ -108,7 +114,14 @@ func (m *Migration) From(ctx context.Context) error {
 }
 
 // Back moves messages back to RabbitMQ. It does not change definitions.
-func (m *Migration) Back(ctx context.Context) error { return m.messages(ctx, "back", m.New, m.Old) }
+func (m *Migration) Back(ctx context.Context) error {
+	version, err := m.Old.majorVersion(ctx)
+	if err != nil {
+		return err
+	}
+	m.reads10 = version >= 4 && !m.Only091 // for restoreOrder
+	return m.messages(ctx, "back", m.New, m.Old)
+}
 
 // messages moves all ready messages from one broker to the other.
 func (m *Migration) messages(ctx context.Context, way string, from, to *Broker) error {
@@ -291,6 +304,7 @@ type queue struct {
 }
 
 func (q *queue) stream() bool { return q.Type == "stream" }
+func (q *queue) quorum() bool { return q.Type == "quorum" }
 
 // queues returns the queues to move, sorted.
 func (m *Migration) queues(ctx context.Context, b *Broker) ([]queue, error) {

@@ -23,6 +23,8 @@ const (
 
 	// encodedType is the type that RabbitMQ gives a message of AMQP 1.0 whose body is not plain bytes.
 	encodedType = "amqp-1.0"
+	// releasedHeader tells Warren that the transaction of a message is committed.
+	releasedHeader = "x-transaction-released"
 )
 
 // A job is the migration of one queue.
@@ -31,10 +33,14 @@ type job struct {
 	*session
 	queue *queue
 
+	run    context.Context // of the migration
 	source *amqp.Channel
 	pump   link.Pump
 	ctx    context.Context // ends when source is closed, or with the migration
 	cancel context.CancelCauseFunc
+
+	inspector   *inspector // nil: all messages are read over AMQP 0-9-1
+	whyStripped string     // why messages were not inspected; "": they need no inspection
 
 	// The numbers of the present pass:
 	total       uint64        // messages that were ready or kept at the start
@@ -43,6 +49,11 @@ type job struct {
 	bytes       int64         // of the bodies that have arrived
 	redelivered uint64        // messages with the redelivered flag
 	encoded     uint64        // messages of encodedType
+	singles     uint64        // messages that go one by one at first
+	again       bool          // as in retry
+	native      uint64        // messages that were moved over AMQP 1.0
+	flattened   uint64        // part of native that may have been published over AMQP 0-9-1
+	stripped    uint64        // messages that were read over AMQP 0-9-1 without an inspection
 
 	largest  int  // size in bytes of the largest body that has arrived
 	returned bool // the latest message was link.OftenReturned
@@ -51,26 +62,44 @@ type job struct {
 }
 
 // move moves the messages that are ready in a queue when it is called, in order, and returns their number.
-func (t *transfer) move(ctx context.Context, q *queue) (uint64, error) {
+func (t *transfer) move(ctx context.Context, q *queue) (moved uint64, err error) {
 	// The first batch has a single message. If the destination refuses that message, or it is unreadable, no other
 	// message is requeued with it.
-	moved, err := t.attempt(ctx, q, 1)
-	var broken *interruptedBatch
-	if !errors.As(err, &broken) || broken.size == 1 || ctx.Err() != nil {
-		return moved, err
+	next := retry{singles: 1}
+	for {
+		n, err := t.attempt(ctx, q, next)
+		moved += n
+		var broken *interruptedBatch
+		if !errors.As(err, &broken) || ctx.Err() != nil {
+			return moved, err
+		}
+		switch unreadable := link.Unreadable(broken.err); {
+		case broken.size > 1 && (!next.again || unreadable):
+			// Nothing of that batch was published. Its messages go one by one, up to the message that cannot be read.
+			next = retry{again: true, singles: broken.size}
+		case broken.size == 1 && unreadable && broken.inspected && (n > 0 || !next.unreadable):
+			// A quorum queue has put that message behind its other returned messages, which may be readable.
+			next = retry{again: true, singles: max(1, next.singles-int(n)), unreadable: n == 0}
+		default:
+			return moved, err
+		}
+		s, err := t.sessionFor(ctx, q.VHost)
+		if err != nil {
+			return moved, err
+		}
+		s.awaitReady(ctx, q.Name, broken.ready)
 	}
-	// Nothing of that batch was published. Its messages go one by one, up to the message that cannot be read.
-	s, err := t.sessionFor(ctx, q.VHost)
-	if err != nil {
-		return moved, err
-	}
-	s.awaitReady(ctx, q.Name, broken.ready)
-	more, err := t.attempt(ctx, q, broken.size)
-	return moved + more, err
 }
 
-// attempt does the work of move, until the first error. singles is the number of messages that go one by one at first.
-func (t *transfer) attempt(ctx context.Context, q *queue, singles int) (moved uint64, err error) {
+// A retry says how an attempt begins.
+type retry struct {
+	again      bool // an earlier attempt was interrupted
+	singles    int  // number of messages that go one by one at first
+	unreadable bool // the first message cannot be read over AMQP 0-9-1
+}
+
+// attempt does the work of move, until the first error.
+func (t *transfer) attempt(ctx context.Context, q *queue, how retry) (moved uint64, err error) {
 	s, err := t.sessionFor(ctx, q.VHost)
 	if err != nil {
 		return 0, err
@@ -80,8 +109,15 @@ func (t *transfer) attempt(ctx context.Context, q *queue, singles int) (moved ui
 		j = &job{transfer: t, session: s}
 	}
 	j.queue = q
-	n, err := s.ready(q.Name)
-	n += j.pump.Unsettled()
+	source, err := s.query(q.Name)
+	if !resumed {
+		j.inspector, j.whyStripped = t.newInspector(q, source.Consumers)
+	}
+	n := source.Messages + j.pump.Unsettled()
+	if j.inspector != nil {
+		j.inspector.unreadable = how.unreadable
+		n += j.inspector.pump.Unsettled()
+	}
 	if err != nil || n == 0 {
 		t.release(q.queueID)
 		return 0, unlessDeleted(err)
@@ -98,6 +134,8 @@ func (t *transfer) attempt(ctx context.Context, q *queue, singles int) (moved ui
 		t.Say("%s: went the other way last time. What is left there comes first, so that the order stays", q)
 	}
 	j.total, j.bytes, j.redelivered, j.encoded = uint64(n), 0, 0, 0
+	j.singles, j.native, j.flattened, j.stripped = uint64(how.singles), 0, 0, 0
+	j.again = how.again
 	j.arrived.Store(0)
 	j.moved.Store(0)
 	j.pump.Timeout = t.timeout(before.Consumers)
@@ -106,7 +144,7 @@ func (t *transfer) attempt(ctx context.Context, q *queue, singles int) (moved ui
 			return 0, err
 		}
 	}
-	err = j.withBinding(func() error { return j.moveBatches(limits, singles) })
+	err = j.withBinding(func() error { return j.moveBatches(limits) })
 	moved = j.moved.Load()
 	delete(t.blocked, q.queueID)
 	switch {
@@ -182,6 +220,7 @@ func (j *job) open(ctx context.Context, prepare func(*amqp.Delivery, *link.Messa
 		j.source.Close()
 		return err
 	}
+	j.run = ctx
 	j.ctx, j.cancel = link.Until(ctx, j.from.Name, j.source)
 	p := &j.pump
 	p.From, p.To = j.source, &link.Destination{End: j.to.Name, Conn: j.dst, Channel: to}
@@ -193,9 +232,16 @@ func (j *job) open(ctx context.Context, prepare func(*amqp.Delivery, *link.Messa
 	return err
 }
 
+// reopen closes the job, which requeues its deliveries, and opens the job again.
+func (j *job) reopen() error {
+	j.close()
+	return j.open(j.run, j.pump.Transform)
+}
+
 // close closes the job's channels, which requeues the messages that were not moved.
 func (j *job) close() {
 	j.cancel(nil)
+	j.inspector.close()
 	j.source.Close()
 	j.pump.To.DropReturns()
 	j.pump.To.Channel.Close()
@@ -240,7 +286,7 @@ func (j *job) address(d *amqp.Delivery, m *link.Message) bool {
 		m.Exchange = ""
 	}
 	if id, ok := d.Headers["x-transaction-id"]; ok && d.Headers["x-transaction"] != nil && j.to == j.New {
-		m.Headers["x-transaction-released"] = id // or Warren might wait for a commit
+		m.Headers[releasedHeader] = id // or Warren might wait for a commit
 	}
 	if j.from == j.New && (d.Headers["x-deduplication-header"] != nil || d.Headers["x-producer-sequence"] != nil) {
 		m.Headers["x-deduplication-skip"] = true // the queue knows the id, and would drop the message if it returned
@@ -273,6 +319,15 @@ func (j *job) verify(before amqp.Queue) error {
 	}
 	if j.encoded > 0 {
 		text += fmt.Sprintf("; %d have a body in the encoding of AMQP 1.0", j.encoded)
+	}
+	if j.native > 0 {
+		text += fmt.Sprintf("; %d went over AMQP 1.0", j.native)
+	}
+	if j.flattened > 0 {
+		text += fmt.Sprintf(", of which %d may have lost arrays and tables in their headers", j.flattened)
+	}
+	if j.stripped > 0 && j.whyStripped != "" {
+		text += fmt.Sprintf("; %d were read only over AMQP 0-9-1, because %s", j.stripped, j.whyStripped)
 	}
 	missing := min(before.Messages+moved-now.Messages, moved)
 	switch {

@@ -4,29 +4,31 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 )
 
-// All messages are read over AMQP 0-9-1. These texts list what that protocol cannot carry.
+// These texts list what a migration cannot carry.
 const (
 	lostOfAMQP10 = "messages that were published over AMQP 1.0 lose subject, to, group-sequence, reply-to-group-id, " +
 		"absolute-expiry-time, the footer, the milliseconds of times, and the types ulong and symbol. " +
 		"group-id becomes app_id, and a body that is not plain bytes stays encoded"
-	lostOfMQTT = "retained messages of MQTT stay, and its other messages lose the payload format. " +
+	lostOfMQTT = "the retained messages of MQTT are not moved. " +
 		"Its sessions come along as queues and bindings, but this broker does not speak MQTT"
-	lostOfStreams = "the offsets and publishing ids that clients have stored in streams stay. " +
-		"Messages of the stream protocol keep only the properties of AMQP 0-9-1"
+	lostOfPayloadFormat  = "messages of MQTT lose the payload format"
+	lostOfStreams        = "the offsets and publishing ids that clients have stored in streams stay"
+	lostOfStreamMessages = ". Messages of the stream protocol keep only the properties of AMQP 0-9-1"
 )
 
 // sayLosses reports what cannot be carried over from the protocols that the old broker speaks. A delivery does not show
 // by which protocol its message was published, so the report is about the broker and not about single messages.
 func (m *Migration) sayLosses(ctx context.Context) error {
-	var overview struct {
-		Version   string `json:"rabbitmq_version"`
-		Listeners []struct{ Protocol string }
+	version, err := m.Old.majorVersion(ctx)
+	if err != nil {
+		return err
 	}
-	if err := m.Old.API.Get(ctx, "/overview?columns=rabbitmq_version,listeners", &overview); err != nil {
+	m.reads10 = version >= 4 && !m.Only091
+	var overview struct{ Listeners []struct{ Protocol string } }
+	if err := m.Old.API.Get(ctx, "/overview?columns=listeners", &overview); err != nil {
 		return fmt.Errorf("%s: %w", m.Old.Name, err)
 	}
 	var nodes []struct {
@@ -39,8 +41,6 @@ func (m *Migration) sayLosses(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	major, _, _ := strings.Cut(overview.Version, ".")
-	version, _ := strconv.Atoi(major)
 	amqp10 := unknown || version >= 4 // RabbitMQ 4 needs no plugin for it
 	for _, n := range nodes {
 		amqp10 = amqp10 || slices.Contains(n.Plugins, "rabbitmq_amqp1_0")
@@ -49,14 +49,21 @@ func (m *Migration) sayLosses(ctx context.Context) error {
 	for _, l := range overview.Listeners {
 		mqtt = mqtt || strings.Contains(l.Protocol, "mqtt")
 	}
-	if amqp10 {
+	if amqp10 && !m.reads10 {
 		m.Say("not carried over: %s", lostOfAMQP10)
 	}
 	if mqtt {
 		m.Say("not carried over: %s", lostOfMQTT)
 	}
+	if mqtt && !m.reads10 {
+		m.Say("not carried over: %s", lostOfPayloadFormat)
+	}
 	if slices.ContainsFunc(queues, func(q queue) bool { return q.stream() }) {
-		m.Say("not carried over: %s", lostOfStreams)
+		lost := lostOfStreams
+		if !m.reads10 {
+			lost += lostOfStreamMessages
+		}
+		m.Say("not carried over: %s", lost)
 	}
 	return nil
 }

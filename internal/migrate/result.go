@@ -158,7 +158,7 @@ func (t *transfer) mayBeOutdated(q *queue, waited time.Duration) bool {
 	if q.Messages == 0 || q.Exclusive || q.stream() || q.Subscription != nil || t.reported[q.queueID] != "" {
 		return false
 	}
-	if q.Type == "quorum" && t.from == t.Old && t.touched[q.queueID] {
+	if q.quorum() && t.from == t.Old && t.touched[q.queueID] {
 		return waited < quorumFreshAfter
 	}
 	return waited < freshAfter

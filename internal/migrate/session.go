@@ -149,15 +149,20 @@ func (s *session) close() {
 
 // ready returns the number of ready messages in a queue at the source.
 func (s *session) ready(name string) (int, error) {
+	q, err := s.query(name)
+	return q.Messages, err
+}
+
+// query returns the numbers of a queue at the source.
+func (s *session) query(name string) (amqp.Queue, error) {
 	if s.queries == nil || s.queries.IsClosed() {
 		ch, err := s.src.Channel()
 		if err != nil {
-			return 0, err
+			return amqp.Queue{}, err
 		}
 		s.queries = ch
 	}
-	q, err := s.queries.QueueDeclarePassive(name, false, false, false, false, nil)
-	return q.Messages, err
+	return s.queries.QueueDeclarePassive(name, false, false, false, false, nil)
 }
 
 // awaitReady waits a limited time until a queue at the source has n ready messages again. A broker requeues the

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
@@ -76,9 +77,7 @@ func (t *transfer) copyStream(ctx context.Context, q *queue) (copied uint64, err
 		return 0, err
 	}
 	err = j.open(ctx, func(d *amqp.Delivery, m *link.Message) bool {
-		if time.Since(j.savedAt) > saveEvery {
-			j.save(ctx) // only shortens the repetition after a kill; the last call reports errors
-		}
+		j.saveOften(ctx)
 		m.Headers[originalOffset] = link.Offset(d)
 		delete(m.Headers, link.OffsetKey)
 		return j.address(d, m)
@@ -86,7 +85,11 @@ func (t *transfer) copyStream(ctx context.Context, q *queue) (copied uint64, err
 	if err != nil {
 		return 0, err
 	}
-	err = j.withBinding(j.copy)
+	if t.inspects {
+		err = j.withBinding(j.copy10)
+	} else {
+		err = j.withBinding(j.copy)
+	}
 	j.close()
 	j.passing.Wait()
 	if err == nil && j.silent {
@@ -145,6 +148,31 @@ func (j *streamJob) copy() error {
 	return j.forward(out)
 }
 
+// copy10 is copy over AMQP 1.0. RabbitMQ keeps all messages of a stream in that encoding, so no inspection is needed.
+func (j *streamJob) copy10() error {
+	in := new(inspector)
+	j.inspector = in
+	next, _ := j.pump.Position.Next()
+	if err := j.attach(link.ReceiverOptions{Offset: next}); err != nil {
+		return err
+	}
+	if err := j.startPump10(); err != nil {
+		return err
+	}
+	in.pump.Position, in.pump.Timeout = j.pump.Position, j.pump.Timeout
+	in.pump.Transform = func(d *amqp.Delivery, m *link.Message) bool {
+		j.saveOften(j.ctx)
+		return j.address10(d, m)
+	}
+	in.receiver.Qos(j.batchSize(), 0, false)
+	reading, deliveries, out := in.reading, in.receiver.Consume(in.reading, math.MaxInt64), make(chan amqp.Delivery)
+	j.passing.Go(func() { j.forwardRange(reading, deliveries, out, next) }) // ends as in copy
+	if err := in.pump.Run(reading, out); err != link.ErrNoConsumer {
+		return err
+	}
+	return nil
+}
+
 // forwardRange passes messages on, from the offset next, and closes out at the end. It gives up if the source stops
 // delivering before the end, as RabbitMQ may do when retention overtakes a consumer.
 func (j *streamJob) forwardRange(ctx context.Context, in <-chan amqp.Delivery, out chan<- amqp.Delivery, next int64) {
@@ -188,6 +216,13 @@ func (j *streamJob) offsets(ctx context.Context) (all, own object, err error) {
 		return nil, nil, err
 	}
 	return all, within(own, j.queue.VHost), nil
+}
+
+// saveOften calls save at intervals. That only shortens the repetition after a kill; the last call reports errors.
+func (j *streamJob) saveOften(ctx context.Context) {
+	if time.Since(j.savedAt) > saveEvery {
+		j.save(ctx)
+	}
 }
 
 // save records the position, even if the migration was interrupted.

@@ -15,6 +15,7 @@ type transfer struct {
 	*Migration
 	from, to       *Broker
 	restoringOrder bool // only queues with messages at both ends
+	inspects       bool // the source is read over AMQP 1.0 too; see native.go
 
 	sessions map[string]*session // by vhost: the current one, and those of blocked jobs
 	blocked  map[queueID]*job    // jobs that keep messages which the destination has refused
@@ -32,7 +33,7 @@ type transfer struct {
 
 func (m *Migration) newTransfer(from, to *Broker) *transfer {
 	return &transfer{
-		Migration: m, from: from, to: to,
+		Migration: m, from: from, to: to, inspects: from == m.Old && m.reads10,
 		sessions: make(map[string]*session), blocked: make(map[queueID]*job), touched: make(map[queueID]bool),
 		reported: make(map[queueID]string), failures: make(map[queueID]int), vhosts: make(map[string]bool),
 		reportedDown: make(map[string]string),

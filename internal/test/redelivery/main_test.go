@@ -50,6 +50,7 @@ var cases = []struct {
 	{"migration that follows", migrationFollows, false},
 	{"migration back", migrationBack, false},
 	{"migration of an unreadable message", migrationOfUnreadable, false},
+	{"migration of both protocols", migrationOfBothProtocols, false},
 	{"migration of too large a message", migrationOfTooLarge, true},
 	{"migration of returned messages", migrationOfReturned, true},
 	{"migration to a queue that drops", migrationToDroppingQueue, true},

@@ -66,11 +66,6 @@ func migrationToFullQueue(e ends) {
 	m, out := e.migration(e.source.Addr)
 	e.ended(m.From(e.Context()), nil, out, "in all: 2 messages of 1 queues moved to this broker; all have arrived")
 	expect(e.here, "q", 3, 5, 0)
-
-	said := strings.Contains(out.String(), "not carried over: messages that were published over AMQP 1.0")
-	if said != e.source.IsRabbitMQ4() {
-		e.Errorf("only RabbitMQ 4 speaks AMQP 1.0, but the output is:\n%s", out)
-	}
 }
 
 // migrationFollows has a destination that refuses a message although its limit seems to leave room.
@@ -110,7 +105,11 @@ func migrationFollows(e ends) {
 		wait.Until(e.here.T, "it has moved", func() bool { return strings.Contains(out.String(), moved) })
 	}, nil, "all have arrived")
 	// Only now, because the migration would miss a message that is consumed before it counts.
-	expect(e.here, "a", 0, 1, 1) // the end of the first run has returned it
+	returns := int64(1) // by the end of the first run
+	if e.source.IsRabbitMQ4() {
+		returns += 2 // by the inspection in that run
+	}
+	expect(e.here, "a", 0, 1, returns)
 }
 
 func migrationBack(e ends) {
@@ -130,6 +129,7 @@ func migrationOfUnreadable(e ends) {
 	way.Unreadable("20")
 	for range 2 {
 		m, out := e.migration(way.Addr)
+		m.Only091 = true // or the message would go over AMQP 1.0
 		e.ended(m.From(e.Context()), migrate.ErrIncomplete, out, "a message cannot be read", "1 messages stay")
 		holds(e.source, "a", 1)
 	}
