@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
@@ -227,9 +228,8 @@ func (p *Peer) receive(now int64, rpcSession uint64, messages []rpc.Message) {
 	}
 }
 
-// answerLater answers a call after its state.barrier.
+// answerLater answers a call after its state.barrier. A call has no Message, which would be borrowed.
 func (p *Peer) answerLater(later <-chan struct{}, n rpc.Message) {
-	n.Message, n.More = nil, nil // they are borrowed; only calls of streams have a More, and those never wait
 	p.after(later, func(now int64) {
 		p.q.state.settled(now, p.q, &p.q.work.out)
 		p.answer(now, &n)
@@ -272,6 +272,10 @@ func (p *Peer) handle(now int64, n *rpc.Message) {
 		}
 	case rpc.Ack, rpc.Reject, rpc.Fail, rpc.Return:
 		s.settle(now, handleOf(n.Number), verdictOf(n), out)
+	case rpc.Annotate:
+		if n.More != nil {
+			p.q.annotate(handleOf(n.Number), n.More.Annotations)
+		}
 	case rpc.Bounce:
 		p.bounced(now, handleOf(n.Number), n.Has(rpc.Released))
 	case rpc.Consume:
@@ -488,6 +492,8 @@ func (p *Peer) answer(now int64, n *rpc.Message) {
 		p.Send(rpc.Message{Kind: rpc.Answer, Number: n.Number, Flags: rpc.Unused.If(s.consumers.n == 0)})
 	case rpc.Get:
 		p.get(now, n.Number, n.Has(rpc.NoAck))
+	case rpc.Browse:
+		p.browse(n)
 	case rpc.Purge:
 		rpcSession, call, amount := p.rpcSession, n.Number, 0
 		amount = q.engine.Purge(func(err error) {
@@ -560,7 +566,7 @@ func (p *Peer) Deliver(c *Consumer, batch []Delivery) {
 			if !c.NoAck {
 				n.Number = d.Handle.number()
 			}
-			n.Flags = rpc.Redelivered.If(d.Redelivered)
+			n.Flags, n.Amount = rpc.Redelivered.If(d.Redelivered), p.failures(d)
 			c.remote.moved += charge(d.Message)
 			w.outgoing = append(w.outgoing, n)
 		}
@@ -577,7 +583,18 @@ func (p *Peer) Got(d Delivery, noAck bool, ready int) {
 	if !noAck {
 		delivery = d.Handle.number()
 	}
+	if n := p.failures(&d); n > 0 {
+		p.Send(rpc.Message{Kind: rpc.Failures, Number: p.getting, Amount: n})
+	}
 	p.Send(rpc.NewGot(p.getting, d.Message, delivery, ready, rpc.Redelivered.If(d.Redelivered)))
+}
+
+// failures returns the failures of d for an RPC message; 0 if the other node may not know the field.
+func (p *Peer) failures(d *Delivery) uint64 {
+	if d.Failures == 0 || !accountOf(p.q.owner).allows(versions.AMQP10) {
+		return 0
+	}
+	return uint64(d.Failures)
 }
 
 // Room implements Session.

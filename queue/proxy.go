@@ -114,6 +114,9 @@ func (px *Proxy) apply(now int64, ev *Event, out *Effects) {
 	case kindPublish:
 		px.publish(ev, out)
 	case kindSettle, kindUnreserve:
+		if ev.call != nil {
+			px.annotate(ev.handle, ev.call.annotations)
+		}
 		px.settle(ev.handle, ev.verdict)
 	case kindResume:
 		px.resume()
@@ -291,6 +294,14 @@ func (px *Proxy) receive(now int64, messages []rpc.Message, out *Effects) {
 		case rpc.Got, rpc.Answer:
 			px.flushDeliveries(out)
 			px.answered(now, n)
+		case rpc.Failures:
+			if i := px.findCall(n.Number); i >= 0 {
+				px.calls[i].request.failures = uint32(n.Amount)
+			}
+		case rpc.Found:
+			if i := px.findCall(n.Number); i >= 0 && px.calls[i].request.browse != nil {
+				px.calls[i].request.browse.found(n)
+			}
 		case rpc.Active:
 			px.activate(n.Consumer)
 		case rpc.Paused:

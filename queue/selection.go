@@ -53,6 +53,8 @@ type selections struct {
 	matches int         // of all selections together, as of the last batch
 	spent   int         // messages that were looked at in this batch
 	skipped []*Consumer // scratch: consumers that have left their lists for a moment
+
+	unfinished bool // the last batch has left messages to look at
 }
 
 const (
@@ -128,9 +130,10 @@ func (s *state) closeSelection(c *Consumer) {
 		return
 	}
 	all.used = slices.DeleteFunc(all.used, func(o *selection) bool { return o == sel })
-	if s.order == nil {
+	switch {
+	case s.order == nil && !sel.selector.UsesTime(): // otherwise the next consumer needs new results
 		all.idle = append(slices.Delete(all.idle, 0, len(all.idle)/idleSelectionsMax), sel)
-	} else if len(all.used) == 0 {
+	case s.order != nil && len(all.used) == 0:
 		s.order.reconsider()
 	}
 }
@@ -377,7 +380,8 @@ func (s *state) maintainSelections(q *Queue) {
 	if s.total() == 0 {
 		all.idle = nil
 	}
-	if all.spent >= examineMax {
+	all.unfinished = all.spent >= examineMax
+	if all.unfinished {
 		q.post(inTurn, func(int64) { s.dirty = true }, nil)
 	}
 	all.spent, all.matches = 0, 0

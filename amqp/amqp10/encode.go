@@ -65,14 +65,16 @@ func (p *basic) appendAnnotations(b, address []byte, onLink bool) []byte {
 	if p[messageType] != nil {
 		b, count = appendString(appendText(b, codeSymbol, annotationType), p[messageType]), count+2
 	}
-	died := onLink && hasDeaths(p[headers])
+	died, hasCC := onLink && hasDeaths(p[headers]), false
 	for table := p[headers]; len(table) > 0; {
 		name, kind, data, rest := cutField(table)
 		table = rest
 		switch {
 		case !convertible(kind), onLink && !utf8.Valid(name):
-		case string(name) == headerCC:
-			b, count = appendValue(appendText(b, codeSymbol, annotationCC), kind, data, 0), count+2
+		case string(name) == headerCC, string(name) == annotationCC:
+			if !hasCC {
+				b, count, hasCC = appendValue(appendText(b, codeSymbol, annotationCC), kind, data, 0), count+2, true
+			}
 		case string(name) == annotationExchange, string(name) == annotationKey,
 			string(name) == annotationType && p[messageType] != nil,
 			died && string(name) == annotationDeaths: // the keys of a map must differ
@@ -121,8 +123,7 @@ func (p *basic) appendApplication(b []byte) []byte {
 	for table := p[headers]; len(table) > 0; {
 		name, kind, data, rest := cutField(table)
 		table = rest
-		// Spec: 3.2.5 allows only simple types here.
-		if convertible(kind) && kind != 'A' && kind != 'F' && !hasPrefix(name, annotationPrefix) && utf8.Valid(name) {
+		if isSimple(kind) && !hasPrefix(name, annotationPrefix) && utf8.Valid(name) {
 			b, count = appendValue(appendText(b, codeString, name), kind, data, 0), count+2
 		}
 	}
@@ -202,6 +203,9 @@ var sameBytes = [256]byte{
 
 // convertible reports whether a type of AMQP 0-9-1 has a counterpart. The stream clients cannot read decimals.
 func convertible(kind byte) bool { return kind != 0 && kind != 'D' }
+
+// isSimple reports whether a header of a type can be an application property. Spec: 3.2.5.
+func isSimple(kind byte) bool { return convertible(kind) && kind != 'A' && kind != 'F' }
 
 // appendValue appends a field value of AMQP 0-9-1, which lies in depth arrays and tables; null if it is not
 // convertible.

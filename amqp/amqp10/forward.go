@@ -31,14 +31,14 @@ func AppendForwarded(b, message []byte, c *Changes) []byte {
 	}
 	next(sectionDeliveryAnnotations)
 	annotations, encoded := next(sectionAnnotations)
-	b = appendMerged(b, sectionAnnotations, annotations, encoded, c.Annotations)
+	b = appendChanged(b, sectionAnnotations, annotations, encoded, c.Annotations)
 	if properties, encoded := next(sectionProperties); len(c.Properties) == 0 {
 		b = append(b, encoded...)
 	} else {
 		b = appendFields(b, sectionProperties, properties, int(ReplyToGroupID)+1, c.Properties)
 	}
 	application, encoded := next(sectionApplication)
-	return append(appendMerged(b, sectionApplication, application, encoded, c.Application), message...)
+	return append(appendChanged(b, sectionApplication, application, encoded, c.Application), message...)
 }
 
 // appendFields appends a section with the first n fields of a list. The values in changed replace those of the list.
@@ -64,9 +64,9 @@ func appendFields(b []byte, section byte, list value, n int, changed map[Propert
 	return end(b, at, n)
 }
 
-// appendMerged appends a section with the entries of the map old and those of added. encoded is the section of old, or
+// appendChanged appends a section with the entries of the map old and those of added. encoded is the section of old, or
 // nil.
-func appendMerged(b []byte, section byte, old value, encoded []byte, added Map) []byte {
+func appendChanged(b []byte, section byte, old value, encoded []byte, added Map) []byte {
 	if len(added) == 0 {
 		return append(b, encoded...)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/dispatch"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -76,6 +77,9 @@ func (b *Broker) destination(o catalog.Owner, vhost, name string) (*Queue, error
 	case o == catalog.Owner{}:
 		return nil, errors.New("the queue of these messages is unknown: name a queue for them")
 	}
+	if v := b.find(o.VHost); v != nil && o.Kind == catalog.KindDelayed && o.Name == Scheduled {
+		return v.openScheduled() // nobody can declare it
+	}
 	return b.durableQueue(o.VHost, o.Name, o.Kind == catalog.KindDelayed)
 }
 
@@ -97,7 +101,7 @@ func (l *quarantinedLog) publish(b *Broker, batch func([]queue.DecodedRecord) (i
 		if reason := b.Alarms.Reason(); reason != "" {
 			return moved, fmt.Errorf("publishers are blocked: the broker is %s", reason)
 		}
-		records, err := l.contents.Read(from, l.owner.Name)
+		records, err := l.contents.Read(from, l.owner.Name, b.gate.Allows(versions.AMQP10))
 		if err != nil {
 			return moved, err
 		}

@@ -22,8 +22,8 @@ type Message struct {
 	Consumer uint32        // number of the consumer, chosen by the clients' node
 	Number   uint64        // number of a publish, a delivery or a call; 0 for a call that needs no answer
 	Amount   uint64        // of bytes, deliveries or messages
-	Message  *amqp.Message // of Put, Deliver and Got; borrowed
-	More     *More         // of Consume, Answer, Report, Query and Join
+	Message  *amqp.Message // of Put, Deliver, Got and Found; borrowed
+	More     *More         // of the kinds that Kind.content names
 }
 
 // A Kind is the type of an RPC message.
@@ -59,6 +59,8 @@ const (
 	Hold                     // Number: hash of the key of a delivery from an earlier RPC session; no call
 	Release                  // that delivery is settled; no call
 	Pong                     // answer to Ping; no call
+	Annotate                 // More.Annotations for the message of delivery Number, whose settlement follows; no call
+	Browse                   // a call. Amount, More: the place and the limits. The answer: the next place, Done
 	endOfProxyKinds
 )
 
@@ -68,7 +70,7 @@ const (
 	SteppedDown                  // the node does not lead the queue any more, and the RPC session ends
 	Gone                         // the queue is deleted
 	Outcome                      // of a range of publishes, see NewOutcome. Flags: Accepted. Consumer: a Refusal
-	Deliver                      // Number: the delivery, 0 if it needs no acknowledgement. Flags: Redelivered
+	Deliver                      // Number: the delivery, 0 with NoAck. Amount: its failures. Flags: Redelivered
 	Got                          // answer to a Get that has found a message, see NewGot. Flags: Redelivered
 	Paused                       // no more deliveries before Next; usually after a Bounce. Flags: Short
 	Active                       // the consumer is the single active consumer; 0: it is on another node
@@ -79,6 +81,8 @@ const (
 	First                        // Number: a stream's first offset; only for a node whose Report has subscriptions
 	Newest                       // Number: time of a stream's newest message, Unix milliseconds; precedes each Tail
 	Ping                         // the other node answers with Pong when it has applied all earlier RPC messages
+	Failures                     // Amount: the failures of the message in the Got for call Number, which follows
+	Found                        // precedes Browse's answer. Amount: its number. Consumer: counts. Flags: Redelivered
 	endOfLeaderKinds
 )
 
@@ -115,7 +119,8 @@ const (
 	Accepted    Flags = 1 << 0 // Outcome: the queue has the messages, or has settled them
 	Short       Flags = 1 << 0 // Paused: the queue had fewer messages than Next requested
 	Unused      Flags = 1 << 0 // Answer to Sync: no consumer is left
-	Redelivered Flags = 1 << 7 // Deliver, Got
+	Done        Flags = 1 << 0 // Answer to Browse: no message is left
+	Redelivered Flags = 1 << 7 // Deliver, Got, Found
 )
 
 // If returns f if set is true, and no flags otherwise.
@@ -169,6 +174,12 @@ type More struct {
 	User      []byte `json:",omitempty"` // who asks for the tracking record
 	Partition int    `json:",omitempty"` // see stream.Member
 
+	Annotations []byte `json:",omitempty"` // an AMQP 1.0 map, see queue.Modify
+
+	Level uint8 `json:",omitempty"` // of the place at which to browse; Consumer in the answer
+	Count int   `json:",omitempty"` // most messages to find
+	Bytes int   `json:",omitempty"` // size at which they end
+
 	Code  amqp.Code `json:",omitempty"` // of an error for the client
 	Text  string    `json:",omitempty"`
 	Stats []byte    `json:",omitempty"` // encoded by package queue
@@ -184,7 +195,7 @@ func (n *Message) Err() error {
 
 // Waits reports whether k is a call that has to wait until earlier publishes are committed. The result is also true for
 // the kinds that only streams have, but a stream answers at once.
-func (k Kind) Waits() bool { return k >= Sync && k <= Quit }
+func (k Kind) Waits() bool { return k >= Sync && k <= Quit || k == Browse }
 
 // valid reports whether k is a defined kind.
 func (k Kind) valid() bool {
@@ -193,5 +204,11 @@ func (k Kind) valid() bool {
 
 // content reports whether RPC messages of kind k have a Message, and whether they may have a More.
 func (k Kind) content() (message, more bool) {
-	return k == Put || k == Deliver || k == Got, k == Consume || k == Answer || k == Report || k == Query || k == Join
+	switch k {
+	case Put, Deliver, Got, Found:
+		return true, false
+	case Consume, Answer, Report, Query, Join, Annotate, Browse:
+		return false, true
+	}
+	return false, false
 }
