@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/amqp/amqp10"
+	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/linktest"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -51,6 +53,28 @@ func TestAMQP10(t *testing.T) {
 	here := linktest.Start(t, "here")
 	t.Run("remote", func(t *testing.T) { runCases10(t, here, linktest.Start(t, "there")) })
 	t.Run("local", func(t *testing.T) { runCases10(t, here, here) })
+}
+
+// TestAlarmOverTLS10 checks that a shovel waits for a destination without disk space, and says so.
+func TestAlarmOverTLS10(t *testing.T) {
+	t.Parallel()
+	certs, err := filepath.Abs("../testdata/tls")
+	if err != nil {
+		t.Fatal(err)
+	}
+	addr := freeport.Addr()
+	here, there := linktest.Start(t, "here"), linktest.Start(t, "there", "disk_free_limit.absolute", "1000TB",
+		"listeners.ssl.test", addr, "ssl_options.certfile", certs+"/server_cert.pem", "ssl_options.keyfile", certs+"/server_key.pem")
+	c := case10{t, here, there, "amqps://guest:guest@" + addr + "?cacertfile=" + certs + "/ca_cert.pem"}
+	const n = 3000
+	here.Queue("a")
+	there.Queue("b")
+	here.Put("", "a", 0, n)
+	c.shovel(object{"src-uri": "amqp://"})
+	c.shows("blocked_reason", "low on memory or disk space")
+	there.Must(there.API.Put(t.Context(), "/warren/disk-free-limit", object{"absolute": "0"}))
+	c.expect(0, n)
+	c.shows("blocked_status", "running")
 }
 
 func runCases10(t *testing.T, here, there *linktest.Site) {

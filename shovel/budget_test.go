@@ -72,6 +72,15 @@ func TestBudget(t *testing.T) {
 // messages are large, and that they move each message once.
 func TestBudgetOfRemoteSource(t *testing.T) {
 	t.Parallel()
+	t.Run("amqp091", func(t *testing.T) { budgetOfRemoteSource(t, object{"src-queue": "to"}) })
+	t.Run("amqp10", func(t *testing.T) {
+		budgetOfRemoteSource(t, object{"src-protocol": "amqp10", "src-address": "/queues/to"})
+	})
+}
+
+// budgetOfRemoteSource gives members to the shovel whose messages it counts.
+func budgetOfRemoteSource(t *testing.T, members object) {
+	t.Parallel()
 	const messages, size = 20, 256 << 10
 	s := linktest.Start(t, "here", "vm_memory_high_watermark.absolute", "1GB",
 		"warren.budget.messages", "0.005", "warren.cache_bytes", "1MB")
@@ -108,7 +117,8 @@ func TestBudgetOfRemoteSource(t *testing.T) {
 		taken++
 	}))
 	defer web.Close()
-	shovel(s, "web", object{"src-uri": source.URI, "src-queue": "to", "dest-uri": web.URL, "src-prefetch-count": 100})
+	members["src-uri"], members["dest-uri"], members["src-prefetch-count"] = source.URI, web.URL, 100
+	shovel(s, "web", members)
 	wait.Until(s.T, "the messages are posted", func() bool {
 		mu.Lock()
 		defer mu.Unlock()

@@ -15,7 +15,7 @@ import (
 type Source struct {
 	link    *Link
 	queue   string
-	limiter *limiter // nil for a channel of this node, which charges its deliveries itself
+	limiter *limiter // nil for a queue of this node
 	singly  bool
 }
 
@@ -40,7 +40,7 @@ func OftenReturned(d *client.Delivery) bool {
 func (l *Link) Source(ctx context.Context, from *Peer, queue string) (*Source, error) {
 	returned := l.returnedTo.Load()
 	s := &Source{link: l, queue: queue, singly: returned != nil && *returned == queue}
-	if from.URI.Host == "" && !from.URI.AMQP10 {
+	if from.URI.Host == "" {
 		return s, nil
 	}
 	var err error

@@ -210,11 +210,12 @@ func (j *job) destination(n int) (amqp.Queue, error) {
 }
 
 // open opens the job's channels. prepare is link.Pump.Transform.
-func (j *job) open(ctx context.Context, prepare func(*amqp.Delivery, *link.Message) bool) (err error) {
-	j.source, err = j.src.Channel()
+func (j *job) open(ctx context.Context, prepare func(*amqp.Delivery, *link.Message) bool) error {
+	from, err := j.src.Channel()
 	if err != nil {
 		return err
 	}
+	j.source = from
 	to, err := j.dst.Channel()
 	if err != nil {
 		j.source.Close()

@@ -3,7 +3,6 @@ package migrate
 import (
 	"context"
 	"errors"
-	"fmt"
 	"hash/crc32"
 	"slices"
 
@@ -208,11 +207,11 @@ func (j *job) inspect(size, ready int) (more bool, err error) {
 	}
 	known, head := len(in.plan), 0 // head is the number of messages to move now
 	for i := range all {
-		if i >= known {
-			in.plan = append(in.plan, step{redelivered: all[i].Redelivered})
-		}
 		var m amqp10.Message
 		m.ParseTransfer(all[i].Body) // the receiver has checked the message
+		if i >= known { // a dead letter is never marked as first-acquirer, so it tells nothing
+			in.plan = append(in.plan, step{redelivered: all[i].Redelivered && m.Annotation(deathsAnnotation).IsNull()})
+		}
 		s := &in.plan[i]
 		s.native, s.sum, all[i].Redelivered = m.Native(), crc32.ChecksumIEEE(m.AppendBody(nil)), s.redelivered
 		j.largest = max(j.largest, len(all[i].Body))
@@ -337,28 +336,6 @@ func (j *job) forward10(batch []amqp.Delivery) error {
 	err := in.receiver.Close()
 	in.receiver = nil
 	return link.At(j.from.Name, err)
-}
-
-// address10 is address for a message of AMQP 1.0.
-func (j *job) address10(d *amqp.Delivery, m *link.Message) bool {
-	converted := link.Decode(d)
-	converted.Type = "" // the message stays as it is, so its encoded body is nothing to report
-	*m = link.MessageOf(&converted)
-	j.address(&converted, m)
-	var changes amqp10.Changes
-	annotate := func(name string, value any) {
-		changes.Annotations = append(changes.Annotations, amqp10.Entry{Key: amqp10.Symbol(name), Value: value})
-	}
-	if id := m.Headers[releasedHeader]; id != nil {
-		annotate(releasedHeader, fmt.Sprint(id))
-	}
-	if j.queue.stream() {
-		annotate(originalOffset, link.Offset(d))
-		annotate(link.OffsetKey, nil)
-	}
-	m.Publishing = amqp.Publishing{Body: amqp10.AppendForwarded(nil, d.Body, &changes)}
-	j.native++
-	return true
 }
 
 // planned is called for each delivery of AMQP 0-9-1. It takes the message's step from the plan, and removes the traces

@@ -164,7 +164,7 @@ func (n *Node) join(users *auth.Store, u *link.URI) (net.Conn, string, error) {
 	if u.User == "" {
 		session := users.Root(broker.InternalUser)
 		session.Tags = append(session.Tags, "impersonator")
-		return n.amqp.Join(session)
+		return n.joinAs(session, u)
 	}
 	session, own := users.Trusted(u.User)
 	if !own {
@@ -177,7 +177,7 @@ func (n *Node) join(users *auth.Store, u *link.URI) (net.Conn, string, error) {
 			return nil, "", fmt.Errorf("there is no user '%s', or its login was refused: the log has the reason", name)
 		}
 	}
-	return n.amqp.Join(session)
+	return n.joinAs(session, u)
 }
 
 // joinFor is like join, for a link that has an author. Without a password the link acts as the author. With a password
@@ -200,6 +200,14 @@ func (n *Node) joinFor(author parameter.Author, users *auth.Store, u *link.URI) 
 		name = auth.SafeName(name)
 		n.log.Warn("login of a link refused", "user", name, "defined_by", author.User, "reason", err)
 		return nil, "", fmt.Errorf("there is no user '%s', or its login was refused: the log has the reason", name)
+	}
+	return n.joinAs(session, u)
+}
+
+// joinAs opens an in-process connection in the protocol of u.
+func (n *Node) joinAs(session *auth.Session, u *link.URI) (net.Conn, string, error) {
+	if u.AMQP10 {
+		return n.amqp1.Join(session)
 	}
 	return n.amqp.Join(session)
 }

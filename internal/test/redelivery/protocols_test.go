@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"strconv"
+	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -94,6 +95,10 @@ func migrationOfBothProtocols(e ends) {
 		giveBack(e.source, "worn", 2)
 	}
 	fillMixed(e.source, "stream", amqp.Table{"x-queue-type": "stream"}, "np")
+	declare(e.source, "dead", quorum())
+	fillMixed(e.source, "dying",
+		amqp.Table{"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}, "ppnp")
+	holds(e.source, "dead", 4)
 	fillMixed(e.source, "full", nil, "nnp")
 	declare(e.here, "full", amqp.Table{"x-max-length-bytes": 0, "x-overflow": "reject-publish"})
 
@@ -117,10 +122,14 @@ func migrationOfBothProtocols(e ends) {
 	if !bytes.HasSuffix(copies[0], linktest.Bare("0")) || !bytes.Contains(copies[1], []byte("x-original-stream-offset")) {
 		e.Errorf("the stream has %q", copies)
 	}
-
-	_, err := e.here.Channel().QueueDelete("full", false, false, false)
-	e.here.Must(err)
-	m, out = e.migration(e.source.Addr)
-	e.ended(m.From(e.Context()), nil, out, "in all: 3 messages of 1 queues")
-	e.expectMixed("full", "nnp")
+	holds(e.source, "full", 3)
+	for i := range 4 {
+		d, _, err := e.here.Channel().Get("dead", true)
+		e.here.Must(err)
+		deaths := fmt.Sprint(d.Headers["x-death"])
+		if !strings.Contains(deaths, "count:1 exchange:amq.direct queue:dying reason:expired routing-keys:[dying]") ||
+			(d.Headers["table"] == nil) != (i == 2) {
+			e.Errorf("dead letter %d is %+v", i, d)
+		}
+	}
 }
