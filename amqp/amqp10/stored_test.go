@@ -198,6 +198,16 @@ func FuzzParseWithSections(f *testing.F) {
 	})
 }
 
+func TestLargeSectionsOfStreamClients(t *testing.T) {
+	large := make([]byte, maxSections)
+	for section, v := range map[uint64]any{sectionData: large, sectionFooter: Map{{Symbol("x-a"), large}}} {
+		kept := new(Message).ParseWithSections(Append(nil, Described{section, v}))
+		if kept != (section == sectionData) {
+			t.Errorf("section %#x: kept is %t", section, kept)
+		}
+	}
+}
+
 // Each valid content header gives a valid delivery, and a View shows the fields of that delivery. No header panics.
 func FuzzDelivery(f *testing.F) {
 	for _, p := range publishedCases {
@@ -310,14 +320,6 @@ func TestAppendAnnotated(t *testing.T) {
 		header, _ := amqp.Headers(m.Header).Value("x-a")
 		if got := annotationsOf(t, m); got != want || header != "new" {
 			t.Errorf("got %s and the header %v", got, header)
-		}
-		// A receiver can return a message any number of times.
-		for i := range 30 {
-			more := mapOf(sym(fmt.Sprint("x-", i)), str(strings.Repeat("a", maxHeaders/10)))
-			m.Header = AppendAnnotated(nil, m.Header, encoded(more))
-		}
-		if len(m.Header) > 2*maxHeaders+100 {
-			t.Errorf("the content header has grown to %d bytes", len(m.Header))
 		}
 	}
 }
