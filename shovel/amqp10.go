@@ -110,7 +110,8 @@ func (s *shovel) changes() (c amqp10.Changes, err error) {
 		if !strings.HasPrefix(name, "x-") || strings.HasPrefix(name, "x-opt-shovel") { // Spec: 3.2.10
 			return c, fmt.Errorf("dest-message-annotations: '%s' is reserved; use another name with x-", name)
 		}
-		c.Annotations = append(c.Annotations, amqp10.Entry{Key: amqp10.Symbol(name), Value: fmt.Sprint(annotations[name])})
+		value := fmt.Sprint(annotations[name])
+		c.Annotations = append(c.Annotations, amqp10.Entry{Key: amqp10.Symbol(name), Value: value})
 	}
 	application := s.Definition.table("dest-application-properties")
 	for _, name := range slices.Sorted(maps.Keys(application)) {

@@ -64,7 +64,8 @@ func TestAlarmOverTLS10(t *testing.T) {
 	}
 	addr := freeport.Addr()
 	here, there := linktest.Start(t, "here"), linktest.Start(t, "there", "disk_free_limit.absolute", "1000TB",
-		"listeners.ssl.test", addr, "ssl_options.certfile", certs+"/server_cert.pem", "ssl_options.keyfile", certs+"/server_key.pem")
+		"listeners.ssl.test", addr, "ssl_options.certfile", certs+"/server_cert.pem",
+		"ssl_options.keyfile", certs+"/server_key.pem")
 	c := case10{t, here, there, "amqps://guest:guest@" + addr + "?cacertfile=" + certs + "/ca_cert.pem"}
 	const n = 3000
 	here.Queue("a")
@@ -219,7 +220,8 @@ func from091(c case10) {
 	c.shovel(object{"src-protocol": nil, "src-address": nil, "src-queue": "a"})
 	sent := amqp.Publishing{
 		Headers:   amqp.Table{"n": int32(1), "x-table": amqp.Table{"a": []any{"b"}}},
-		MessageId: "id", ReplyTo: "answers", Type: "kind", AppId: "app", Priority: 3, DeliveryMode: 2, Body: []byte("body"),
+		MessageId: "id", ReplyTo: "answers", Type: "kind", AppId: "app", Priority: 3, DeliveryMode: 2,
+		Body: []byte("body"),
 	}
 	c.there.Must(c.there.Channel().Publish("", "a", false, false, sent))
 	d := c.get()
@@ -314,7 +316,8 @@ func stream10(c case10) {
 	c.there.Put("", "a", 0, 5)
 	road := linktest.NewProxy(c, c.there.Addr)
 	c.shovel(object{
-		"src-uri": "amqp://guest:guest@" + road.Addr + c.there.Path(), "src-consumer-args": object{"x-stream-offset": 2},
+		"src-uri":           "amqp://guest:guest@" + road.Addr + c.there.Path(),
+		"src-consumer-args": object{"x-stream-offset": 2},
 	})
 	c.shows("forwarded", "3")
 	road.Cut()
@@ -328,7 +331,8 @@ func userID10(c case10) {
 	defer c.there.API.Delete(c.Context(), "/users/ten")
 	all := object{"configure": ".*", "write": ".*", "read": ".*"}
 	c.there.Must(c.there.API.Put(c.Context(), linktest.Path("permissions", c.there.VHost, "ten"), all))
-	c.there.Send10("/queues/a", append(linktest.Section(0x73, []any{"id", []byte("guest")}), linktest.Section(0x77, "")...))
+	c.there.Send10("/queues/a",
+		append(linktest.Section(0x73, []any{"id", []byte("guest")}), linktest.Section(0x77, "")...))
 	c.shovel(object{"dest-uri": "amqp://ten:p@" + c.there.Addr + c.there.Path()})
 	if d := c.get(); d.UserId != "" || d.MessageId != "id" {
 		c.Errorf("there came %+v", d)

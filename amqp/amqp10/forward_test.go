@@ -42,7 +42,8 @@ func TestAppendForwarded(t *testing.T) {
 				sectionOf(sectionApplication, Map{{"a", Char('2')}, {"b", "new"}}), body),
 			Changes{Properties: map[Property]any{UserID: nil, Subject: "s"}, Application: Map{{"b", "new"}}}},
 		{"new sections", body,
-			slices.Concat(propertiesWith(map[Property]any{To: "t"}), sectionOf(sectionApplication, Map{{"a", "1"}}), body),
+			slices.Concat(propertiesWith(map[Property]any{To: "t"}),
+				sectionOf(sectionApplication, Map{{"a", "1"}}), body),
 			Changes{Properties: map[Property]any{To: "t"}, Application: Map{{"a", "1"}}}},
 	} {
 		if got := AppendForwarded(nil, tt.in, &tt.changes); !bytes.Equal(got, tt.want) {
@@ -54,8 +55,12 @@ func TestAppendForwarded(t *testing.T) {
 func TestNative(t *testing.T) {
 	body := sectionOf(sectionData, []byte("body"))
 	property := func(p Property, v any) []byte { return append(propertiesWith(map[Property]any{p: v}), body...) }
-	application := func(name string, v any) []byte { return append(sectionOf(sectionApplication, Map{{name, v}}), body...) }
-	annotation := func(name Symbol, v any) []byte { return append(sectionOf(sectionAnnotations, Map{{name, v}}), body...) }
+	application := func(name string, v any) []byte {
+		return append(sectionOf(sectionApplication, Map{{name, v}}), body...)
+	}
+	annotation := func(name Symbol, v any) []byte {
+		return append(sectionOf(sectionAnnotations, Map{{name, v}}), body...)
+	}
 	for want, messages := range map[bool][][]byte{
 		false: {
 			body, property(MessageID, UUID{}), property(ReplyTo, "/queues/q"), property(CreationTime, Timestamp(7000)),
@@ -64,12 +69,16 @@ func TestNative(t *testing.T) {
 			annotation("x-a", Map{{Symbol("k"), []any{int64(1), Timestamp(1000)}}}),
 			annotation("x-opt-deaths", Array{Map{{Symbol("count"), uint64(1)}}}),
 			annotation("x-first-death-reason", Symbol("expired")),
-			append(sectionOf(sectionAnnotations, Map{{Symbol("x-basic-type"), "amqp-1.0"}}), sectionOf(sectionValue, "")...),
+			append(sectionOf(sectionAnnotations, Map{{Symbol("x-basic-type"), "amqp-1.0"}}),
+				sectionOf(sectionValue, "")...),
 		},
 		true: {
-			sectionOf(sectionValue, "text"), slices.Concat(body, body), slices.Concat(body, sectionOf(sectionFooter, Map{})),
-			property(Subject, ""), property(To, "t"), property(GroupSequence, uint32(0)), property(MessageID, uint64(1)),
-			property(ReplyTo, "q"), property(CreationTime, Timestamp(7001)), property(GroupID, strings.Repeat("g", 256)),
+			sectionOf(sectionValue, "text"), slices.Concat(body, body),
+			slices.Concat(body, sectionOf(sectionFooter, Map{})),
+			property(Subject, ""), property(To, "t"), property(GroupSequence, uint32(0)),
+			property(MessageID, uint64(1)),
+			property(ReplyTo, "q"), property(CreationTime, Timestamp(7001)),
+			property(GroupID, strings.Repeat("g", 256)),
 			application("a", Symbol("s")), application("a", uint64(1)<<40), application("a", uint64(1)),
 			application("a", UUID{}), application("a", []any{}), application("x-a", true),
 			annotation("x-a", []any{Symbol("s")}), annotation("x-a", []string{"s"}),

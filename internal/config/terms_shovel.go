@@ -90,7 +90,8 @@ func shovelMember(out map[string]any, path string, value erlang.Term) bool {
 			all = append(all, map[string]any{name: object(arguments)})
 		}
 		out[member] = all
-	case strings.HasSuffix(member, "-args"), strings.HasSuffix(member, "-properties"), strings.HasSuffix(member, "-annotations"):
+	case strings.HasSuffix(member, "-args"), strings.HasSuffix(member, "-properties"),
+		strings.HasSuffix(member, "-annotations"):
 		out[member] = object(value)
 	case member == "ack-mode":
 		out[member] = strings.ReplaceAll(value.Text, "_", "-")

@@ -53,8 +53,8 @@ type attached struct {
 }
 
 const (
-	// The library queues frames without limit. So each frame to the broker, and each transfer from it, allows the broker
-	// answersPerFrame other frames, up to allowanceMax.
+	// The library queues frames without limit. So each frame to the broker, and each transfer from it, allows the
+	// broker answersPerFrame other frames, up to allowanceMax.
 	answersPerFrame = 4
 	allowanceMax    = 4 * answersPerFrame * windowMax
 	rangeMax        = 1 << 16 // deliveries in one disposition; the library visits each

@@ -116,7 +116,8 @@ func TestRepeatedSelector(t *testing.T) {
 		properties := amqp10.Map{
 			{Key: amqp10.Symbol("product"), Value: "RabbitMQ"}, {Key: amqp10.Symbol("version"), Value: version},
 		}
-		if _, err := open10(t, properties, nil).Receiver(t.Context(), "q", ReceiverOptions{Selector: "a"}); err != want {
+		c := open10(t, properties, nil)
+		if _, err := c.Receiver(t.Context(), "q", ReceiverOptions{Selector: "a"}); err != want {
 			t.Errorf("%s: %v, want %v", version, err, want)
 		}
 	}

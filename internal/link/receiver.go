@@ -46,7 +46,10 @@ const (
 	offsetFilter       = "rabbitmq:stream-offset-spec"
 )
 
-var errMalformed = errors.New("a message is not valid AMQP 1.0")
+var (
+	errMalformed = errors.New("a message is not valid AMQP 1.0")
+	errNoLength  = errors.New("the broker does not tell the queue's length")
+)
 
 // Receiver attaches a receiver to an address. It fails unless the broker obeys the selector. No message comes before
 // Consume.
@@ -201,7 +204,7 @@ func (r *Receiver) Length(ctx context.Context) (int, error) {
 	if err := r.conn.frames.askAvailable(); err != nil {
 		return 0, r.conn.reason(err)
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, answerTimeout, errors.New("the broker does not tell the queue's length"))
+	ctx, cancel := context.WithTimeoutCause(ctx, answerTimeout, errNoLength)
 	defer cancel()
 	select {
 	case n := <-r.conn.frames.available:

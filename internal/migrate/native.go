@@ -209,7 +209,7 @@ func (j *job) inspect(size, ready int) (more bool, err error) {
 	for i := range all {
 		var m amqp10.Message
 		m.ParseTransfer(all[i].Body) // the receiver has checked the message
-		if i >= known { // a dead letter is never marked as first-acquirer, so it tells nothing
+		if i >= known {              // a dead letter is never marked as first-acquirer, so it tells nothing
 			in.plan = append(in.plan, step{redelivered: all[i].Redelivered && m.Annotation(deathsAnnotation).IsNull()})
 		}
 		s := &in.plan[i]

@@ -16,7 +16,7 @@ func Section(descriptor uint64, value any) []byte {
 	return amqp10.Append(nil, amqp10.Described{Descriptor: descriptor, Value: value})
 }
 
-// Bare returns a bare message with a footer, which has many things that AMQP 0-9-1 or a decoder to Go values would lose.
+// Bare returns a bare message with a footer, which has much that AMQP 0-9-1 or a decoder to Go values would lose.
 func Bare(body string) []byte {
 	b := Section(0x73, []any{
 		uint64(7), nil, "somewhere", "subject", "elsewhere", amqp10.UUID{1}, amqp10.Symbol("text/x"), nil,
@@ -66,7 +66,7 @@ func (noSource) Ack(uint64, bool) error        { return nil }
 func (noSource) Nack(uint64, bool, bool) error { return nil }
 func (noSource) IsClosed() bool                { return false }
 
-// Receive10 takes n messages from an address over AMQP 1.0, and returns their encodings. offset is for a stream, or nil.
+// Receive10 takes n messages from an address over AMQP 1.0, and returns them encoded. offset is for a stream, or nil.
 func (s *Site) Receive10(address string, offset any, n int) (messages [][]byte) {
 	s.T.Helper()
 	c := s.conn10()

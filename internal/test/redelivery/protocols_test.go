@@ -119,7 +119,8 @@ func migrationOfBothProtocols(e ends) {
 	}
 	expect(e.here, "long", 0, 1250, 1)
 	copies := e.here.Receive10("/queues/stream", "first", 2)
-	if !bytes.HasSuffix(copies[0], linktest.Bare("0")) || !bytes.Contains(copies[1], []byte("x-original-stream-offset")) {
+	if !bytes.HasSuffix(copies[0], linktest.Bare("0")) ||
+		!bytes.Contains(copies[1], []byte("x-original-stream-offset")) {
 		e.Errorf("the stream has %q", copies)
 	}
 	holds(e.source, "full", 3)
