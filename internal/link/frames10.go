@@ -44,6 +44,8 @@ type frameFilter struct {
 	allowance int        // frames other than transfers that the broker may still send
 	begun     uint32     // next-outgoing-id of the broker's begin
 	source    *attached  // nil before a receiver is attached
+	// The receiver's delivery-count, and the value at which its credit ends. Spec: 2.6.7.
+	count, limit uint32
 }
 
 // attached is what the broker has said when it attached a receiver.
@@ -133,6 +135,14 @@ func (f *frameFilter) receiver() *attached {
 	return f.source
 }
 
+// takeCredit counts a delivery, and reports whether the broker had credit for the delivery.
+func (f *frameFilter) takeCredit() bool {
+	f.state.Lock()
+	defer f.state.Unlock()
+	f.count++
+	return int32(f.limit-f.count) >= 0
+}
+
 // transfer charges a part of a message, and appends the part to out as a data section. After the end of the limiter it
 // appends nothing, which leaves an empty frame.
 func (f *frameFilter) transfer(body []byte) (err error) {
@@ -141,7 +151,7 @@ func (f *frameFilter) transfer(body []byte) (err error) {
 	switch {
 	case err != nil:
 		return err
-	case f.receiver() == nil:
+	case !f.continuing && !f.takeCredit(): // the library does not check that
 		return errFlood
 	case t.Aborted: // the limiter would lose count of the deliveries
 		return errors.New("the broker has aborted a delivery")
@@ -261,6 +271,7 @@ func (f *frameFilter) reduceAttach(a *amqp10.Attach) {
 	if _, err := source.Decode(a.Source); err == nil && !a.Role { // the broker is the sender
 		f.state.Lock()
 		f.source = &attached{a.InitialDeliveryCount.Value, source.Filter.Get(selectorFilter) != nil && !f.echoes}
+		f.count, f.limit = f.source.deliveryCount, f.source.deliveryCount
 		f.state.Unlock()
 	}
 	a.Name = a.Name[:min(len(a.Name), textMax)]
@@ -341,7 +352,11 @@ func (f *frameFilter) Write(frame []byte) (int, error) {
 		f.flow.Decode(body)
 		if !f.flow.Handle.Set {
 			f.flow.Handle, f.flow.DeliveryCount, f.flow.LinkCredit = old.Handle, old.DeliveryCount, old.LinkCredit
+			break
 		}
+		f.state.Lock()
+		f.limit = f.flow.DeliveryCount.Value + f.flow.LinkCredit.Value
+		f.state.Unlock()
 	}
 	if _, err := f.bufferedConn.Write(out); err != nil {
 		return 0, err
