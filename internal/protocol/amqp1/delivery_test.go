@@ -209,7 +209,8 @@ func TestWindow(t *testing.T) {
 		raw := p.next()
 		part, err := frame.Decode(raw)
 		must(t, err)
-		if encoded = append(encoded, part...); len(raw)+amqp10.FrameOverhead > 512 {
+		encoded = append(encoded, part...)
+		if len(raw)+amqp10.FrameOverhead > 512 {
 			t.Fatalf("a frame has a body of %d bytes", len(raw))
 		}
 	}

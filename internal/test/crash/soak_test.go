@@ -58,8 +58,11 @@ func TestSoak(t *testing.T) {
 	var work sync.WaitGroup
 	for k := range clients {
 		visit := s.visit
-		if k%4 == 0 {
+		switch k % 4 {
+		case 0:
 			visit = s.visitStreams
+		case 1:
+			visit = s.visitLinks
 		}
 		work.Go(func() {
 			for i := 0; i < visits && !s.over(); i++ {
