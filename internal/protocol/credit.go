@@ -87,7 +87,21 @@ func (all *credits) admits(c *Credit) bool {
 		c.refused = true
 		return false
 	}
-	if all.handler.Window() > all.reserved {
+	return all.windowExceeds(c, all.reserved)
+}
+
+// hasRoom reports whether the queue of c may go on. With reserved units the queue needs no further credit: on another
+// node it may need room for messages that it has requested. If the result is false, the queue is resumed later.
+func (all *credits) hasRoom(c *Credit) bool {
+	if c.reserved > 0 {
+		return all.windowExceeds(c, 0)
+	}
+	return all.admits(c)
+}
+
+// windowExceeds reports whether the window is larger than n. If not, c waits for the window.
+func (all *credits) windowExceeds(c *Credit, n int64) bool {
+	if all.handler.Window() > n {
 		return true
 	}
 	c.refused = true
@@ -106,7 +120,7 @@ func (all *credits) reserve(c *Credit, n int64) {
 // resumeWaiting resumes the consumers that wait for the window, if it is open. The consumer that was resumed first is
 // refused first again, so the order is shuffled.
 func (all *credits) resumeWaiting(submit func(*queue.Queue, queue.Event)) {
-	if len(all.waiting) == 0 || all.handler.Window() <= all.reserved {
+	if len(all.waiting) == 0 || all.handler.Window() <= 0 {
 		return
 	}
 	rand.Shuffle(len(all.waiting), func(i, k int) { all.waiting[i], all.waiting[k] = all.waiting[k], all.waiting[i] })

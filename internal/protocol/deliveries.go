@@ -340,8 +340,7 @@ func (d *queueSession) Room(qc *queue.Consumer) int {
 	if p := c.partitioned; p != nil && (!p.started || p.cancelled) {
 		return 0 // see joinPartitions
 	}
-	// With reserved units the queue must go on: on another node it may need room for messages that it has requested.
-	if c.credit != nil && c.credit.reserved == 0 && !d.credits.admits(c.credit) {
+	if c.credit != nil && !d.credits.hasRoom(c.credit) {
 		return 0
 	}
 	room := s.Allowance(&c.pacer, c.queue, q)

@@ -110,15 +110,24 @@ func (c *conn) browseNext() {
 			c.restBrowser(l)
 		case n > 0:
 			all.reading, l.out.browser.listed = true, true
-			go l.readBatch(n, l.out.number) // ends when the queue has answered, or has given up waiting for a leader
+			go l.readBatch(c.Access(), n, l.out.number) // ends when the rates and the queue have answered
 		}
 	}
 }
 
-// readBatch reads at most n messages, and hands them to the reader. number is request.number at its start.
-func (l *link) readBatch(n int, number uint32) {
+// readBatch reads at most n messages within the rates, and hands them to the reader. number is request.number at its
+// start.
+func (l *link) readBatch(access broker.Access, n int, number uint32) {
 	o, c := l.out, l.session.conn
-	found, done, err := o.browser.Next(n, 4*transport.RoomStep)
+	var found []queue.Found
+	var done bool
+	var err error
+	if !access.PaceGet(c.ShuttingDown(), c.isGone, o.browser.queue, func(most int) int {
+		found, done, err = o.browser.Next(max(min(n, most), 1), 4*transport.RoomStep)
+		return len(found)
+	}) {
+		return
+	}
 	messages := make([][]byte, len(found))
 	for i, f := range found {
 		h := amqp10.History{Redelivered: f.Redelivered, Failures: f.Failures}

@@ -201,6 +201,13 @@ func (c *conn) prepare() {
 	c.unsent = true
 }
 
+// isGone reports whether nothing can be written to the client any more. Any goroutine may call it.
+func (c *conn) isGone() bool {
+	c.Out.Lock()
+	defer c.Out.Unlock()
+	return c.Out.Dead()
+}
+
 // Disconnect implements protocol.Handler.
 func (c *conn) Disconnect(reason string) {
 	if reason == auth.Expired {

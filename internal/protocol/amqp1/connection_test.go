@@ -126,6 +126,10 @@ func TestFaults(t *testing.T) {
 			"end session:handle-in-use"},
 		{"an unknown outcome", sends(&amqp10.Disposition{Role: true, State: section(0x99, []any{})}),
 			"end invalid-field"},
+		{"annotations for a long range", sends(&amqp10.Disposition{
+			Role: true, Last: amqp10.Some[uint32](1 << 20),
+			State: amqp10.Encode(&amqp10.Modified{MessageAnnotations: amqp10.Append(nil, object("x-a", "b"))}),
+		}), "end resource-limit-exceeded"},
 
 		{"an unknown queue", attaches(to("/queues/none")), "detach not-found"},
 		{"an unknown exchange", attaches(to("/exchanges/none/key")), "detach not-found"},

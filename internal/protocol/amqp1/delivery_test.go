@@ -97,6 +97,23 @@ func testLinks(t *testing.T, home, at *warrentest.Node) {
 			k.same(t, "consumed", p.receiver(q).drain(), numbers(0, total))
 		})
 	}
+	t.Run("window", func(t *testing.T) { // the messages are larger than the window, and than a proxy's credit
+		feeder, p := connect(t, home), connect(t, at)
+		q, body := feeder.declare("window"), strings.Repeat("x", 600<<10)
+		for in, i := feeder.sender(q), 0; i < 20; i++ {
+			in.publish(text(body))
+		}
+		p.window = 3
+		l := p.receiver(q)
+		l.send(l.flow(20))
+		for complete := 0; complete < 20; p.send(p.sessionFlow()) {
+			var frame amqp10.Transfer
+			p.expect(&frame)
+			if !frame.More {
+				complete++
+			}
+		}
+	})
 	t.Run("stream", func(t *testing.T) {
 		p := connect(t, at)
 		q := p.declare("stream", "x-queue-type", "stream")
@@ -345,6 +362,39 @@ func TestAlarm(t *testing.T) {
 	equal(t, "the link that gets credit", f.Handle.Value, waiting.handle)
 	waiting.publish(text("after"))
 	equal(t, "the messages after the alarm", bodies(p.receiver(q).drain()), []string{"held", "after"})
+}
+
+// A decision on transactional messages frees resources, so it passes an alarm.
+func TestDecisionDuringAlarm(t *testing.T) {
+	t.Parallel()
+	b := warrentest.Start(t)
+	p := connect(t, b.Node(0))
+	q := p.declare("q")
+	phase := func(name string) []byte {
+		const id, phase amqp10.Symbol = "x-transaction-id", "x-transaction"
+		return section(annotations, object(id, "t", phase, name))
+	}
+	equal(t, "the message", p.sender(q).publish(text("prepared", phase("prepare"))), "accepted")
+	equal(t, "the queue before the decision", p.describe(q, "message_count"), 0)
+	b.Block()
+	equal(t, "the decision", p.sender("/queues/amq.transactions").publish(text("", phase("commit"))), "accepted")
+	equal(t, "the queue", bodies(p.receiver(q).take(1)), []string{"prepared"})
+}
+
+// A browser is no way past a rate of deliveries.
+func TestBrowserWithinRate(t *testing.T) {
+	t.Parallel()
+	n := warrentest.Start(t).Node(0)
+	p := connect(t, n)
+	q := p.declare("q")
+	p.sender(q).fill(200)
+	api(t, n, "PUT", "vhost-limits/%2F/max-deliver-rate", `{"value": 1}`)
+	l := p.attach(from(amqp10.Source{Address: q, DistributionMode: "copy"}))
+	l.send(l.flow(200))
+	l.receive()
+	if rest, _ := l.pause(); len(rest) > 150 { // without a rate all come in one batch
+		t.Errorf("%d more messages have come", len(rest))
+	}
 }
 
 // A client that sends settled messages over its rate and closes loses nothing.

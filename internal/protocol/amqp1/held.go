@@ -7,15 +7,20 @@ import (
 )
 
 // During an alarm, over a rate, and while the node does not know the routes, the client's publishes are held in their
-// order, and its senders get no new credit. Everything else goes on: settlements, requests to the management node, and
-// the discharge of a transaction that has no held message.
+// order, and its senders get no new credit. Everything else goes on: settlements, requests to the management node, the
+// discharge of a transaction that has no held message, and a decision on transactional messages if nothing is held.
 
 // held is the state of a connection whose publishes wait. The reader owns it.
 type held struct {
 	deliveries []delivery
 	creditDue  bool   // a link has been denied the renewal of its credit
 	then       func() // ends a session or the connection when the deliveries are gone. No frame is handled meanwhile
+	movedAt    uint32 // Seconds when then was set, or when a delivery was last taken
 }
+
+// heldPatience is how long a close waits for held deliveries of which none is taken, in seconds. A vhost that is full
+// may stay so.
+const heldPatience = 60
 
 // heldOverhead is the approximate memory of a held delivery without its payload, in bytes.
 const heldOverhead = 96
@@ -46,8 +51,10 @@ func (c *conn) AlarmsChanged(reason string) {
 			break
 		}
 		c.ChargeHeld(-heldOverhead - len(d.payload))
+		h.movedAt = c.Seconds()
 	}
-	if then := h.then; then != nil && (len(h.deliveries) == 0 || reason != "") {
+	stuck := reason != "" || c.Seconds()-h.movedAt > heldPatience
+	if then := h.then; then != nil && (len(h.deliveries) == 0 || stuck) {
 		h.then = nil
 		then()
 	}
@@ -78,7 +85,7 @@ func (c *conn) afterHeld(end func()) {
 	if len(c.held.deliveries) == 0 || c.Blocked() != "" {
 		end()
 	} else {
-		c.held.then = end
+		c.held.then, c.held.movedAt = end, c.Seconds()
 	}
 }
 

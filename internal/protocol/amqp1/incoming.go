@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/protocol"
 )
 
@@ -182,12 +183,15 @@ func (c *conn) checkIncomplete() error {
 // go-amqp takes a credit below its deliveries in transit for four billion.
 func (l *link) grant() {
 	in, c := l.in, l.session.conn
-	if l.detached || in.node.publishes() && (len(c.held.deliveries) > 0 || c.Blocked() != "") {
+	switch {
+	case l.detached:
+	case in.node.publishes() && !broker.IsDecision(in.address.encoded) &&
+		(len(c.held.deliveries) > 0 || c.Blocked() != ""):
 		c.held.creditDue = true
-		return
+	default:
+		in.limit = in.count + senderCredit
+		l.sendCredit()
 	}
-	in.limit = in.count + senderCredit
-	l.sendCredit()
 }
 
 // sendCredit sends the state of an incoming link.
@@ -224,9 +228,6 @@ func (c *conn) take(d *delivery) {
 // tryTake handles a complete message. It returns false if the message has to be held; nothing has happened then.
 func (c *conn) tryTake(d *delivery) bool {
 	node := d.link.in.node
-	if node.publishes() && c.Blocked() != "" {
-		return false
-	}
 	var m amqp10.Message
 	var err error
 	if node == managementNode {
@@ -257,6 +258,9 @@ func (c *conn) tryTake(d *delivery) bool {
 func (c *conn) refuse(d *delivery, f *fault) {
 	c.doom(d.transaction, f)
 	lasting := f.Condition == unauthorized || f.Condition == notFound || f.Condition == resourceDeleted
+	if d.settled && d.link.detached { // it was held
+		c.logFault("AMQP 1.0 message dropped", f, "link", logging.Clean(d.link.name))
+	}
 	if d.settled || lasting && d.link.in.node == addressedNode {
 		d.link.fail(f)
 		return
@@ -311,6 +315,10 @@ func (c *conn) publish(d *delivery, m *amqp10.Message) error {
 	a, err := c.addressOf(d.link.in, m)
 	if err != nil {
 		return err
+	}
+	// A decision frees resources. In a transaction it would be kept until the commit.
+	if c.Blocked() != "" && (d.transaction != 0 || !broker.IsDecision(a.encoded)) {
+		return protocol.ErrHold
 	}
 	if err := c.checkUser(m); err != nil {
 		return err
@@ -465,7 +473,12 @@ func (s *session) outcomeOf(r publishResult, o protocol.Outcome) amqp10.Raw {
 	}
 	const why = "has refused the message: the queue or its vhost is full, or the queue cannot store messages now"
 	f := faultf(limitExceeded, "a queue "+why)
-	if r.only != nil && r.only.Name != "" {
+	switch {
+	case r.only == nil:
+	case r.only.Name == "": // a system queue
+		f = faultf(preconditionFailed, "the message's transaction, delay or deduplication has refused it: "+
+			"the transaction is decided already, or a limit is reached, or a queue cannot store messages now")
+	default:
 		f = faultf(limitExceeded, "queue '%s' "+why, r.only.Name)
 	}
 	return amqp10.Encode(&amqp10.Rejected{Error: s.conn.encodeFault(f)})

@@ -148,9 +148,14 @@ func (s *session) disposition(body []byte) error {
 		outcome = state.Outcome
 	}
 	how, terminal, err := settlementOf(outcome)
-	t := c.transactions[id]
-	if err == nil && id != 0 && t == nil {
+	t, last := c.transactions[id], p.Last.Or(p.First)
+	switch {
+	case err != nil:
+	case id != 0 && t == nil:
 		err = errUnknownTransaction
+	case (uint64(last-p.First)+1)*uint64(len(how.Annotations)) > rangeAnnotationsMax:
+		err = faultf(limitExceeded, "one disposition may add at most %d bytes of annotations to all its messages",
+			rangeAnnotationsMax)
 	}
 	if err != nil {
 		// A disposition belongs to no link. The end of the session requeues the messages.
@@ -161,7 +166,6 @@ func (s *session) disposition(body []byte) error {
 	if !terminal && !p.Settled {
 		return nil
 	}
-	last := p.Last.Or(p.First)
 	if firstTag, lastTag := s.tagsOf(p.First, last); t != nil {
 		// The client may not have seen a detach yet. Its message comes again, so a commit would process it twice.
 		if n := t.Settle(&s.Channel, firstTag, lastTag, how); firstTag <= s.requeuedUpTo && firstTag+n <= lastTag {
@@ -189,8 +193,12 @@ func (s *session) tagsOf(first, last uint32) (firstTag, lastTag uint64) {
 	return uint64(max(from, 1)), uint64(max(to, 0))
 }
 
-// annotationsMax limits the annotations of the outcome modified, in bytes.
-const annotationsMax = 16 << 10
+// Limits for the annotations of the outcome modified, in bytes. Each message of a range gets a copy, perhaps on another
+// node.
+const (
+	annotationsMax      = 16 << 10
+	rangeAnnotationsMax = 4 << 20
+)
 
 // settlementOf returns the meaning of a delivery's state. terminal is false if the state is no outcome; a delivery that
 // is settled in such a state is released. Spec: 3.4.

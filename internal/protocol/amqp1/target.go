@@ -72,7 +72,8 @@ func (c *conn) checkTarget(a *address) error {
 	if err := access.MayPublish(x, key); err != nil {
 		return err
 	}
-	if a.kind == existingQueue && !c.hasQueue(key) && !c.srv.service.Broker.HasReplier(string(key)) {
+	if a.kind == existingQueue && !c.hasQueue(key) && !broker.IsDecision(a.encoded) &&
+		!c.srv.service.Broker.HasReplier(string(key)) {
 		return faultf(notFound, "no queue '%s' in vhost '%s'", key, c.VHost())
 	}
 	return c.prepareTarget(a)
@@ -82,7 +83,7 @@ func (c *conn) checkTarget(a *address) error {
 // use, and fails for a temporary topic that is gone.
 func (c *conn) prepareTarget(a *address) error {
 	if a.kind == anyQueue {
-		if _, name := a.split(); !c.hasQueue(name) && !isReply(name) {
+		if _, name := a.split(); !c.hasQueue(name) && !isReply(name) && !broker.IsDecision(a.encoded) {
 			if err := c.Access().MayWrite(auth.Exchange, ""); err != nil {
 				return err
 			}
