@@ -54,6 +54,15 @@ func (it *item) failures() uint32 {
 	return it.deliveries.failures()
 }
 
+// returns returns the item's header x-delivery-count. A released delivery is in no count. But RabbitMQ's clients of
+// AMQP 1.0 requeue by releasing, and then expect the header. So such a message has at least 1.
+func (it *item) returns() uint32 {
+	if it.redeliver && it.accounted {
+		return max(it.deliveries.total(), 1)
+	}
+	return it.deliveries.total()
+}
+
 // markRedelivered records that a delivery of the item has ended with v.
 func (it *item) markRedelivered(v Verdict) {
 	it.accounted = (it.accounted || !it.redeliver) && v != interrupted

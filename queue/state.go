@@ -209,7 +209,7 @@ func (s *state) deliver(d *Delivery, it *item, q *Queue, last bool) {
 		d.replace(s.annotated(it.seq, d.Message))
 	}
 	if types[s.cfg.Type].counts || s.set.DeliveryLimit >= 0 {
-		d.replace(countDelivery(d.Message, it.deliveries.total()))
+		d.replace(countDelivery(d.Message, it.returns()))
 	}
 }
 

@@ -1,6 +1,7 @@
 package amqp10
 
 import (
+	"math"
 	"unicode/utf8"
 
 	"github.com/warrenmq/warren/amqp"
@@ -9,7 +10,7 @@ import (
 // A History is what a queue knows of the earlier deliveries of a message. Spec: 3.2.1.
 type History struct {
 	Redelivered bool   // the opposite of first-acquirer
-	Failures    uint32 // delivery-count
+	Failures    uint32 // delivery-count, without the rejections in earlier queues
 }
 
 // The header with a dead letter's deaths, and the annotation that readers of AMQP 1.0 get in its place.
@@ -109,7 +110,7 @@ func (s *stored) appendAnnotations(b, address []byte, headers amqp.RawTable) []b
 
 // brokerHeaders are the headers, other than x-death, that the broker adds to a message or changes.
 var brokerHeaders = [...]string{
-	"x-stream-offset", amqp.DelayHeader,
+	"x-stream-offset", "x-delivery-count", amqp.DelayHeader,
 	"x-first-death-queue", "x-first-death-reason", "x-first-death-exchange",
 	"x-last-death-queue", "x-last-death-reason", "x-last-death-exchange",
 }
@@ -132,6 +133,24 @@ func fromBroker(name []byte) bool { return brokerHeader(name) >= 0 }
 func hasDeaths(headers amqp.RawTable) bool {
 	kind, _, _ := headers.Lookup(headerDeaths)
 	return kind == 'A'
+}
+
+// rejections returns how often consumers have rejected a dead letter in its earlier queues. Spec: 3.4.3 counts these
+// deliveries as failed.
+func rejections(headers amqp.RawTable) (n uint64) {
+	kind, deaths, _ := headers.Lookup(headerDeaths)
+	for kind == 'A' && len(deaths) > 0 {
+		element, death, rest := amqp.CutValue(deaths)
+		deaths = rest
+		if element != 'F' {
+			continue
+		}
+		if _, reason, _ := amqp.RawTable(death).Lookup("reason"); string(reason) == "rejected" {
+			count, _ := amqp.RawTable(death).Count("count")
+			n += min(uint64(count), math.MaxUint32)
+		}
+	}
+	return n
 }
 
 // appendDeaths appends the entry x-opt-deaths for the contents of the array x-death. As in RabbitMQ 4 the value is an

@@ -42,7 +42,8 @@ func (p *basic) appendHeader(b []byte, h *History) []byte {
 		b = append(b, codeNull)
 	}
 	if h != nil {
-		b = appendUint(appendBool(b, !h.Redelivered), h.Failures)
+		failures := min(uint64(h.Failures)+rejections(p[headers]), math.MaxUint32)
+		b = appendUint(appendBool(b, !h.Redelivered), uint32(failures))
 	} else {
 		b = append(b, codeNull, codeNull)
 	}

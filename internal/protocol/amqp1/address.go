@@ -36,7 +36,10 @@ const (
 // A destination is a kind of destination of JMS.
 type destination uint8
 
-// The values after noDestination are those of the annotation x-opt-jms-dest, plus 1.
+// jmsDestination is the annotation with the kind of destination of a message from JMS.
+const jmsDestination = "x-opt-jms-dest"
+
+// The values after noDestination are those of the annotation jmsDestination, plus 1.
 const (
 	noDestination destination = iota
 	jmsQueue

@@ -213,7 +213,7 @@ func (c *conn) Disconnect(reason string) {
 	if reason == auth.Expired {
 		c.fail(faultf(unauthorized, "credential expired"))
 	} else {
-		c.fail(faultf(connectionForced, "%s", reason))
+		c.fail(faultf(connectionForced, "Connection forced: %s", reason)) // as RabbitMQ words it
 	}
 }
 

@@ -169,6 +169,8 @@ func TestFaults(t *testing.T) {
 
 	deep := append(bytes.Repeat([]byte("\x00\x53\x01"), 1000), 0x40)
 	l, relay := bystander.sender(q), bystander.sender("")
+	jms := section(annotations, amqp10.Map{{Key: amqp10.Symbol("x-opt-jms-dest"), Value: int8(0)}})
+	foreign := section(properties, []any{nil, "ann", q})
 	for _, c := range []struct {
 		name    string
 		link    *testLink
@@ -182,12 +184,13 @@ func TestFaults(t *testing.T) {
 		{"no address", relay, text(""), "rejected precondition-failed"},
 		{"an unknown exchange", relay, text("", property(amqp10.To, "/exchanges/none")), "rejected not-found"},
 		{"an unknown queue", relay, text("", property(amqp10.To, "/queues/none")), "released"},
-		{"another's user-id", relay, text("", section(properties, []any{nil, "ann", q})),
-			"rejected unauthorized-access"},
+		{"another's user-id from JMS", relay, text("", jms, foreign), "rejected unauthorized-access"},
 		{"a good message", relay, text("good", property(amqp10.To, q)), "accepted"},
 	} {
 		equal(t, c.name, c.link.publish(c.message), c.want)
 	}
+	relay.post(text("", foreign), false, nil)
+	equal(t, "another's user-id", relay.ending(), "detach "+refused)
 
 	aborted := l.transfer()
 	aborted.More = true
@@ -291,12 +294,15 @@ func TestPermissions(t *testing.T) {
 	}
 
 	p := connectAs(t, n, "ann", hello("ann"))
-	relay := p.sender("")
+	relay := func(name string, sections ...[]byte) {
+		p.sender("").post(text("", sections...), false, nil)
+		equal(t, name, p.ending(), "detach "+refused)
+	}
 	for _, address := range []string{own, "ann.new", "/topic/other"} {
-		equal(t, address, relay.publish(text("", property(amqp10.To, address))), "rejected "+refused)
+		relay(address, property(amqp10.To, address))
 	}
 	cc := section(annotations, object(amqp10.Symbol("x-cc"), []any{"other"}))
-	equal(t, "x-cc", relay.publish(text("", cc, property(amqp10.To, "/topic/ann"))), "rejected "+refused)
+	relay("x-cc", cc, property(amqp10.To, "/topic/ann"))
 	status, _ := admin.call("GET", "/queues/ann.new", nil)
 	equal(t, "the queue of a refused sender", status, "404")
 	p.request("DELETE", other, nil)
@@ -305,7 +311,10 @@ func TestPermissions(t *testing.T) {
 	consumer := connectAs(t, n, "ann", hello("ann")).receiver(own)
 	browser := connectAs(t, n, "ann", hello("ann")).attach(from(amqp10.Source{Address: own, DistributionMode: "copy"}))
 	equal(t, "before the revocation", bodies(append(consumer.take(1), browser.take(1)...)), []string{"0", "1"})
+	sender := connectAs(t, n, "ann", hello("ann")).sender("/topic/ann")
 	permit(t, n, "ann", "", "", "")
+	sender.request("PUT", "/auth/tokens", []byte("ann"))
+	equal(t, "a sender that renews its token", sender.ending(), "detach "+refused)
 	equal(t, "the consumer", consumer.ending(), "detach "+refused)
 	browser.send(browser.flow(1))
 	equal(t, "the browser", browser.ending(), "detach "+refused)

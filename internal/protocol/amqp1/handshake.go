@@ -33,6 +33,9 @@ const (
 
 const anonymous = "ANONYMOUS"
 
+// vhostPrefix begins a hostname that names a vhost.
+const vhostPrefix = "vhost:"
+
 // idleTimeoutMin is the least idle-time-out that a client may ask for. The transport looks at a connection once a
 // second.
 const idleTimeoutMin = time.Second
@@ -50,6 +53,16 @@ func (c *conn) handshake() bool {
 		c.FrameMax = int(c.srv.opt.FrameMax)
 		err = c.expect(amqp10.FrameAMQP, &peer)
 	}
+	if err == nil {
+		err = c.open(&peer)
+		if err != nil && !expectsHangUp(&peer) {
+			// Spec: 2.4.1. Even a refusal begins with open.
+			failed := amqp10.Entry{Key: amqp10.Symbol("amqp:connection-establishment-failed"), Value: true}
+			c.send(0, c.ownOpen(failed))
+			c.fail(err)
+			return true
+		}
+	}
 	if err != nil {
 		if err != errHungUp {
 			c.SetCloseCause(err)
@@ -57,18 +70,21 @@ func (c *conn) handshake() bool {
 		}
 		return false
 	}
-	if err := c.open(&peer); err != nil {
-		// Spec: 2.4.1. Even a refusal begins with open.
-		c.send(0, c.ownOpen(amqp10.Entry{Key: amqp10.Symbol("amqp:connection-establishment-failed"), Value: true}))
-		c.fail(err)
-		return true
-	}
 	c.send(0, c.ownOpen())
 	c.phase = open
 	c.SetSilenceMax(c.srv.opt.IdleTimeout)
 	// The client's value is the one that heartbeats serve. Without one they do no harm.
 	c.EndHandshake(cmp.Or(time.Duration(peer.IdleTimeOut)*time.Millisecond, c.srv.opt.IdleTimeout))
 	return true
+}
+
+// expectsHangUp reports whether peer is the open of RabbitMQ's Python client for a named vhost. That client does
+// not say its name, and has the default limits of Qpid Proton. Quirk: the client reports a refusal to its
+// application only if the socket is closed in place of open, as RabbitMQ does. The reason is then only in the broker's
+// log.
+func expectsHangUp(peer *amqp10.Open) bool {
+	return peer.MaxFrameSize == 1<<15 && peer.ChannelMax == 1<<15-1 && len(peer.Properties) == 0 &&
+		strings.HasPrefix(peer.Hostname, vhostPrefix)
 }
 
 // login exchanges the protocol headers, with SASL between them. A client that leaves SASL out is anonymous.
@@ -195,7 +211,7 @@ func (c *conn) open(peer *amqp10.Open) error {
 	}
 	c.Container, c.Heartbeat, c.ChannelMax = peer.ContainerID, opt.IdleTimeout, opt.SessionMax
 	c.Properties = propertiesOf(peer.Properties)
-	vhost, named := strings.CutPrefix(peer.Hostname, "vhost:")
+	vhost, named := strings.CutPrefix(peer.Hostname, vhostPrefix)
 	if !named {
 		vhost = opt.DefaultVHost
 	}

@@ -248,20 +248,22 @@ func (c *conn) tryTake(d *delivery) bool {
 		err = c.publish(d, &m)
 	}
 	if err != nil && err != protocol.ErrHold {
-		c.refuse(d, faultOf(err))
+		c.refuse(d, &m, faultOf(err))
 	}
 	return err != protocol.ErrHold
 }
 
 // refuse tells the client that a message is not taken. The link ends if the message is settled, or if the link's
-// further messages would fail too.
-func (c *conn) refuse(d *delivery, f *fault) {
+// further messages would fail too. A missing permission also ends a link without an address, because only that gives
+// RabbitMQ's clients their security exception. JMS gets its exception from the outcome, and keeps its producer.
+func (c *conn) refuse(d *delivery, m *amqp10.Message, f *fault) {
 	c.doom(d.transaction, f)
 	lasting := f.Condition == unauthorized || f.Condition == notFound || f.Condition == resourceDeleted
 	if d.settled && d.link.detached { // it was held
 		c.logFault("AMQP 1.0 message dropped", f, "link", logging.Clean(d.link.name))
 	}
-	if d.settled || lasting && d.link.in.node == addressedNode {
+	forbidden := f.Condition == unauthorized && m.Annotation(jmsDestination).IsNull()
+	if d.settled || forbidden || lasting && d.link.in.node == addressedNode {
 		d.link.fail(f)
 		return
 	}
@@ -373,7 +375,7 @@ func (c *conn) addressOf(in *incoming, m *amqp10.Message) (a address, err error)
 			return a, faultf(preconditionFailed, "a message needs the property to if its link has no target address")
 		}
 		d := noDestination
-		if n, ok := m.Annotation("x-opt-jms-dest").Int(); ok && n >= 0 && n < int64(jmsTemporaryTopic) {
+		if n, ok := m.Annotation(jmsDestination).Int(); ok && n >= 0 && n < int64(jmsTemporaryTopic) {
 			d = destination(n + 1)
 		}
 		a, err = parseAddress(c.scratch, to, d)

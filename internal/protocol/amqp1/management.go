@@ -245,6 +245,7 @@ func (c *call) renewToken() (result, error) {
 		c.conn.fail(faultf(unauthorized, "%s", err.Text))
 	} else {
 		c.conn.Log(slog.LevelInfo, "secret updated")
+		c.conn.reviewTargets()
 	}
 	return result{status: http.StatusNoContent}, nil
 }

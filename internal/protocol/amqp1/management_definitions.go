@@ -92,7 +92,11 @@ func (c *call) getQueue() (result, error) {
 
 func (c *call) describeQueue(name string, q *broker.Queue, st queue.Stats) amqp10.Map {
 	leader, members := c.conn.srv.opt.Members(q)
-	return c.queueInfo(name, q.Config(), st, leader, members)
+	// The broker ignores durable for an exclusive queue. The official clients declare such a queue as durable, and
+	// expect that in the answer.
+	cfg := *q.Config()
+	cfg.Durable = cfg.Durable || cfg.Exclusive
+	return c.queueInfo(name, &cfg, st, leader, members)
 }
 
 func (c *call) queueInfo(name string, cfg *queue.Config, st queue.Stats, leader string, members []string) amqp10.Map {

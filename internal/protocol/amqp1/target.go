@@ -79,6 +79,23 @@ func (c *conn) checkTarget(a *address) error {
 	return c.prepareTarget(a)
 }
 
+// reviewTargets detaches the links whose exchange the user may no longer write to. Their next messages would be
+// refused anyway, but RabbitMQ's clients expect to learn of that when they renew a token. JMS never sends on the link
+// of a temporary destination.
+func (c *conn) reviewTargets() {
+	for _, s := range c.sessions {
+		for _, l := range s.links {
+			if l.in == nil || l.in.node != addressedNode || l.temporary != "" {
+				continue
+			}
+			name, _ := l.in.address.split()
+			if err := c.Access().MayWrite(auth.Exchange, string(name)); err != nil {
+				l.fail(err)
+			}
+		}
+	}
+}
+
 // prepareTarget is the part of checkTarget that is repeated for each message. It declares a queue that is declared on
 // use, and fails for a temporary topic that is gone.
 func (c *conn) prepareTarget(a *address) error {
