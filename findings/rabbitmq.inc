@@ -1,6 +1,7 @@
 # Sourced by scripts that need a RabbitMQ 3.13.7 as the peer: installs it from conda-forge with micromamba in $dir, starts it on a free
-# port of 127.0.0.1, and sets $port. The broker and $dir are removed when the script ends. $plugins and $settings may name plugins and a line of settings.
-micromamba create -q -y -p "$dir/rabbitmq" -c conda-forge rabbitmq-server=3.13.7 >/dev/null
+# port of 127.0.0.1, and sets $port. The broker and $dir are removed when the script ends. $plugins and $settings may name plugins and a line of settings,
+# and $version another version.
+micromamba create -q -y -p "$dir/rabbitmq" -c conda-forge rabbitmq-server="${version:-3.13.7}" >/dev/null
 port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
 printf '%s\n' "listeners.tcp.1 = 127.0.0.1:$port" 'disk_free_limit.absolute = 1MB' "${settings:-}" >"$dir/rabbitmq.conf"
 echo "[${plugins:-}]." >"$dir/plugins"
