@@ -18,6 +18,9 @@ var standard = []string{
 // streams are the checks of programs that use streams too.
 var streams = []string{"stream-offsets", "stream-time", "stream-filter", "stream-headers"}
 
+// amqp10 are the checks of RabbitMQ's clients of AMQP 1.0.
+var amqp10 = []string{"declarations", "outcomes", "publish-consume", "settlements", "stream-filters", "reply-to"}
+
 func with(checks ...string) []string { return slices.Concat(standard, checks) }
 
 func without(check string) []string {
@@ -85,6 +88,22 @@ var clients = []client{
 		argv:   func(src, _ string) []string { return []string{"ruby", filepath.Join(src, "client.rb")} },
 		checks: with(streams...),
 	},
+	goClient("amqp10-go", amqp10, "main.go"),
+	javaClient("amqp10-java", amqp10, "Client.java"),
+	pythonClient("amqp10-python", append([]string{"unknown-vhost"}, amqp10...), pythonHeaders),
+}
+
+// goClient returns a client whose program consists of files, in a module that has the client's name.
+func goClient(name string, checks []string, files ...string) client {
+	return client{
+		name: name,
+		keys: append([]string{"go.mod", "go.sum"}, files...),
+		build: func(t *testing.T, src, dir string) {
+			must(t, src, "go", "build", "-buildvcs=false", "-o", dir+"/", ".")
+		},
+		argv:   func(_, dir string) []string { return []string{filepath.Join(dir, name)} },
+		checks: checks,
+	}
 }
 
 func pythonClient(name string, checks []string, more ...need) client {
@@ -144,7 +163,8 @@ func TestClients(t *testing.T) {
 	t.Run("amqp091-go", func(t *testing.T) { t.Parallel(); runOwnSuite(t, addr) })
 	t.Run("amqp091-go recovery", func(t *testing.T) { t.Parallel(); runRecoverySuite(t) })
 	t.Run("amqp091-go streams", func(t *testing.T) { t.Parallel(); runStreams(t, addr) })
-	t.Run("jms", func(t *testing.T) { t.Parallel(); runJMS(t) })
+	t.Run("jms", func(t *testing.T) { t.Parallel(); runJMS(t, rabbitJMS) })
+	t.Run("qpid-jms", func(t *testing.T) { t.Parallel(); runJMS(t, qpidJMS) })
 	t.Run("perftest", func(t *testing.T) { t.Parallel(); runPerfTest(t, addr) })
 	t.Run("ansible", func(t *testing.T) { t.Parallel(); runAnsible(t) })
 	t.Run("rabbitmq_exporter", func(t *testing.T) { t.Parallel(); runExporter(t) })

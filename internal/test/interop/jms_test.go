@@ -7,12 +7,17 @@ import (
 	"github.com/warrenmq/warren/internal/test/freeport"
 )
 
-var jms = javaClient("jms",
+var rabbitJMS = javaClient("jms",
 	[]string{"queue", "browser", "request-reply", "topic", "selectors", "shared", "durable"}, "Client.java")
 
-// runJMS runs RabbitMQ's JMS client. Its broker is killed and started again while a durable subscriber is away, unless
-// the environment names the broker.
-func runJMS(t *testing.T) {
+var qpidJMS = javaClient("qpid-jms", []string{
+	"queue", "topic", "temporary", "client-id", "selectors", "no-local", "browser", "shared", "delay", "groups",
+	"redelivery", "transactions", "durable",
+}, "Client.java")
+
+// runJMS runs a JMS client. Its broker is killed and started again while a durable subscriber is away, unless the
+// environment names the broker.
+func runJMS(t *testing.T, jms client) {
 	argv := jms.prepare(t)
 	addr, restart := os.Getenv("WARREN_INTEROP_ADDR"), func() {}
 	if addr == "" {

@@ -43,6 +43,9 @@ var (
 		[]string{"sh", "-c", `v=$(cargo --version) && v=${v#cargo 1.} && [ "${v%%.*}" -ge 89 ]`}}
 	python311 = need{"Python 3.11 or newer with venv", "python3-venv",
 		[]string{"python3", "-c", "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))"}}
+	// pip compiles Qpid Proton, which RabbitMQ's client of AMQP 1.0 needs.
+	pythonHeaders = need{"a C compiler and Python's headers", "python3-dev", []string{"sh", "-c",
+		`command -v cc && test -f "$(python3 -c 'import sysconfig; print(sysconfig.get_path("include"))')/Python.h"`}}
 )
 
 // setup guards the cache and the package manager: one client at a time is set up.

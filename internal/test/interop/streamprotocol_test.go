@@ -28,15 +28,8 @@ var protocolChecks = []string{
 var failoverChecks = []string{"confirms", "consumer", "stream", "sequences", "stored-offset"}
 
 var streamClients = []client{
-	{
-		name: "stream-go",
-		keys: []string{"go.mod", "go.sum", "main.go", "checks.go", "super.go", "amqp.go", "failover.go"},
-		build: func(t *testing.T, src, dir string) {
-			must(t, src, "go", "build", "-buildvcs=false", "-o", dir+"/", ".")
-		},
-		argv:   func(_, dir string) []string { return []string{filepath.Join(dir, "stream-go")} },
-		checks: append([]string{"stats"}, protocolChecks...),
-	},
+	goClient("stream-go", append([]string{"stats"}, protocolChecks...),
+		"main.go", "checks.go", "super.go", "amqp.go", "failover.go"),
 	javaClient("stream-java", append([]string{"stats"}, protocolChecks...),
 		"Client.java", "Fixture.java", "Checks.java", "Failover.java"),
 	pythonClient("rstream", protocolChecks), // it cannot ask for statistics

@@ -28,7 +28,7 @@ type toolchain struct {
 
 var toolchains = map[string]toolchain{
 	"sh":         {},
-	"python":     {needs: []need{python}, files: []string{"venv"}, enter: ". venv/bin/activate"},
+	"python":     {needs: []need{python, pythonHeaders}, files: []string{"venv"}, enter: ". venv/bin/activate"},
 	"javascript": {needs: []need{node, npm}, files: []string{"node_modules", "package.json"}},
 	"go": {
 		files: []string{"go.mod", "go.sum"},
