@@ -234,7 +234,7 @@ func checkProtocol(c *call) error {
 	}
 	wanted := strings.ToLower(asked)
 	switch wanted {
-	case "amqp091", "amqp0.9.1", "amqp0-9-1":
+	case "amqp091", "amqp0.9.1", "amqp0-9-1", "amqp10", "amqp1.0", "amqp1-0":
 		wanted = "amqp"
 	case "amqps":
 		wanted = "amqp/ssl"

@@ -58,6 +58,7 @@ A partitioned queue is one row with the totals of its partitions; the column par
 		columns: consumerColumns, defaults: consumerDefaults,
 		more: `
 Consumers of streams have an offset, that of their next message, and an offset_lag: the messages from there to the end.
+Consumers of AMQP 1.0 have credit in place of a prefetch_count.
 
     $ mqctl list_consumers queue_name consumer_tag offset offset_lag`,
 		run: func(c *call) error {
@@ -132,15 +133,18 @@ var bindingColumns = []column{
 var connectionColumns = append([]column{
 	{"pid", func(o object) any { return connectionPID(o, text(o, "name")) }},
 	{"protocol", func(o object) any {
-		if text(o, "protocol") == "AMQP 0-9-1" {
+		switch text(o, "protocol") {
+		case "AMQP 0-9-1":
 			return erlang("{0,9,1}")
+		case "AMQP 1-0":
+			return erlang("{1,0}")
 		}
 		return o["protocol"]
 	}},
 	{"client_properties", table("client_properties")},
 }, members(`name port host peer_port peer_host ssl ssl_protocol ssl_key_exchange ssl_cipher ssl_hash
 	peer_cert_subject peer_cert_issuer peer_cert_validity state channels auth_mechanism user vhost
-	timeout frame_max channel_max recv_oct recv_cnt send_oct send_cnt send_pend connected_at`)...)
+	timeout frame_max channel_max recv_oct recv_cnt send_oct send_cnt send_pend connected_at container_id`)...)
 
 var channelColumns = append([]column{
 	{"pid", channelPID},
@@ -157,7 +161,7 @@ var consumerColumns = append([]column{
 		return channelPID(object{"node": d["node"], "number": d["number"], "connection_details": connection})
 	}},
 	{"arguments", table("arguments")},
-}, members("consumer_tag ack_required prefetch_count active activity_status offset offset_lag")...)
+}, members("consumer_tag ack_required prefetch_count credit active activity_status offset offset_lag")...)
 
 // table returns a column for an AMQP table, which the API may send as [] if it is empty.
 func table(name string) func(object) any {

@@ -79,6 +79,10 @@ func peek(c *call) error {
 	for _, key := range slices.Sorted(maps.Keys(headers)) {
 		add("header."+key, headers[key])
 	}
+	sent, _ := member(m, "amqp10.properties").(object)
+	for _, key := range slices.Sorted(maps.Keys(sent)) {
+		add("amqp10."+key, sent[key])
+	}
 	if c.format != "json" {
 		c.format = cmp.Or(c.format, "pretty_table")
 		return c.rows([]string{"keys", "values"}, rows)

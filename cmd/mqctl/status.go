@@ -216,7 +216,8 @@ func number(v any) int64 {
 
 // purposes describes listeners by their protocol.
 var purposes = map[string]string{
-	"amqp": "AMQP 0-9-1", "amqp/ssl": "AMQP 0-9-1 over TLS", "http": "HTTP API", "https": "HTTP API over TLS (HTTPS)",
+	"amqp": "AMQP 0-9-1 and AMQP 1.0", "amqp/ssl": "AMQP 0-9-1 and AMQP 1.0 over TLS",
+	"http": "HTTP API", "https": "HTTP API over TLS (HTTPS)",
 	"http/prometheus":  "Prometheus exporter API over HTTP",
 	"https/prometheus": "Prometheus exporter API over TLS (HTTPS)",
 	"clustering":       "inter-node and CLI tool communication",

@@ -69,6 +69,7 @@ func verbs(program string) []verb {
 		linkVerbs,
 		listVerbs, routeVerbs, queueVerbs, alterVerbs, messageVerbs, connectionVerbs, clusterVerbs, streamVerbs,
 		superStreamVerbs, healthVerbs, definitionVerbs, migrationVerbs, settingVerbs, secretVerbs, featureVerbs,
+		sessionVerbs,
 		streamClientVerbs, diagnosticVerbs, traceVerbs, transactionVerbs, rewindVerbs, quarantineVerbs, verifyVerbs,
 		backupVerbs, checkVerbs, partitionVerbs, doctorVerbs, upgradeVerbs, objectVerbs)
 	as, ok := tools[program]

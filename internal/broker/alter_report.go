@@ -86,9 +86,9 @@ func (q *Queue) LocalConsumers(name string) (list []ConsumerUse) {
 func notOnStream(client Client, c *ConsumerInfo) string {
 	product, _ := client.Connection().Properties.Lookup("product")
 	switch name := queue.Stream.RefusedArgument(c.Arguments); {
-	case !c.AckRequired:
+	case !c.AckRequired && !c.Credited:
 		return "a stream needs acknowledgements"
-	case c.Prefetch == 0:
+	case c.Prefetch == 0 && !c.Credited:
 		return "a stream needs a prefetch count"
 	case name != "":
 		return "a stream has no " + name

@@ -103,6 +103,8 @@ type ConsumerInfo struct {
 	Exclusive   bool
 	AckRequired bool
 	Prefetch    int           // 0: no limit
+	Credited    bool          // the client grants Credit, and there is no Prefetch
+	Credit      int64         // deliveries that the client still allows
 	Timeout     time.Duration // for acknowledging a delivery; 0: no limit
 	Single      bool          // the queue has a single active consumer
 	Active      bool          // false while it waits for another single active consumer to end

@@ -44,6 +44,9 @@ func (b *Broker) EmitConnectionCreated(c Client) {
 			{Name: "peer_cert_validity", Value: s.Validity},
 			performedBy(c),
 		}
+		if _, ok := c.(SessionClient); ok {
+			t = append(t, amqp.Field{Name: "container_id", Value: i.Container})
+		}
 		return append(t, userProvided(i.Properties)...)
 	})
 }

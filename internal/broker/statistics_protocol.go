@@ -18,7 +18,7 @@ const (
 // ProtocolCounters are the node's counters of one protocol. The counters have no history. Any goroutine may change the
 // counters.
 type ProtocolCounters struct {
-	Consumers atomic.Int64     // gauge: consumers that belong to no channel
+	Consumers atomic.Int64     // gauge: consumers of queues that are connected to this node
 	Errors    [32]atomic.Int64 // frames that were sent with an error, by the protocol's own code
 
 	label           string // immutable
@@ -76,7 +76,9 @@ func (b *Broker) ByProtocol() (all []ProtocolTotals) {
 	defer n.mu.Unlock()
 	for _, p := range n.protocols {
 		if p.label != LabelHTTP {
-			all = append(all, ProtocolTotals{p.label, p.totals})
+			totals := p.totals
+			totals[stats.Consumers] = p.Consumers.Load() // a queue counts them on its leader, and knows no protocol
+			all = append(all, ProtocolTotals{p.label, totals})
 		}
 	}
 	return all

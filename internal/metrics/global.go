@@ -20,7 +20,8 @@ func (h *Handler) global(p *page, s *snapshot) {
 		name, kind, help string
 		field            stats.Field
 	}{
-		{"publishers", gauge, "Channels that have published; publishers of the stream protocol.", stats.Publishers},
+		{"publishers", gauge, "Channels and sessions that have published; publishers of the stream protocol.",
+			stats.Publishers},
 		{"consumers", gauge, "Consumers.", stats.Consumers},
 		{"messages_received_total", counter, "Messages published.", stats.Publish},
 		{"messages_received_confirm_total", counter, "Messages published by those who want a confirm.",

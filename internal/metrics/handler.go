@@ -141,7 +141,6 @@ func (h *Handler) all(p *page, perObject bool) {
 	if s.streamConsumers { // otherwise a second pass over all channels would find nothing
 		h.read(readers, nil, lags, &s.census)
 	}
-	s.countReaders(s.onChannels, h.opt.Broker.ProtocolCounters(broker.LabelStream).Consumers.Load())
 	for _, g := range totals {
 		g.total(p, prefix, s)
 	}
@@ -185,7 +184,7 @@ func (g *group) total(p *page, prefix string, s *snapshot) {
 		case f.node != nil:
 			p.sample("", f.node(s))
 		case g.of == channels:
-			p.sample("", float64(s.amqp.Get(f.field)))
+			p.sample("", float64(s.onChannels.Get(f.field)))
 		default:
 			p.sample("", float64(s.node.Get(f.field)))
 		}

@@ -55,7 +55,6 @@ type census struct {
 	queues          int   // that the node leads
 	oldest          int64 // arrival of the message that has waited longest, in Unix milliseconds; 0: none waits
 	streamConsumers bool  // a stream has consumers, which may be on this node
-	onChannels      int64 // consumers of streams that use AMQP
 }
 
 // read adds a row for each object of a kind to t, and counts the objects in c.
@@ -70,7 +69,7 @@ func (h *Handler) read(of object, in filter, t table, c *census) {
 	case channels:
 		h.readChannels(in, t)
 	case readers:
-		h.readReaders(in, t, c)
+		h.readReaders(in, t)
 	}
 }
 

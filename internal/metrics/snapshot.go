@@ -16,7 +16,8 @@ import (
 type snapshot struct {
 	node          stats.Snapshot
 	protocols     []broker.ProtocolTotals // the parts of node
-	amqp, stream  *stats.Values           // in protocols
+	stream        *stats.Values           // in protocols
+	onChannels    stats.Values            // the sum of both versions of AMQP
 	types         [queue.Types]stats.Snapshot
 	missed        broker.Missed
 	queueCounters broker.QueueCounters
@@ -37,7 +38,8 @@ func (h *Handler) snapshot() *snapshot {
 		s.types[t] = b.StatisticsOfType(queue.Type(t))
 	}
 	s.protocols = b.ByProtocol()
-	s.amqp, s.stream = s.totalsOf(broker.LabelAMQP), s.totalsOf(broker.LabelStream)
+	s.onChannels, s.stream = *s.totalsOf(broker.LabelAMQP), s.totalsOf(broker.LabelStream)
+	s.onChannels.Add(s.totalsOf(broker.LabelAMQP10))
 	s.types[queue.Stream].Values[stats.DeliverNoAck] = 0 // these deliveries are in s.stream
 	if h.opt.Log != nil {
 		s.log = h.opt.Log.Stats()
@@ -51,13 +53,6 @@ func (h *Handler) snapshot() *snapshot {
 func (s *snapshot) totalsOf(label string) *stats.Values {
 	i := slices.IndexFunc(s.protocols, func(p broker.ProtocolTotals) bool { return p.Label == label })
 	return &s.protocols[i].Values
-}
-
-// countReaders divides the consumers of streams by protocol. A stream counts its consumers on its leader, regardless of
-// their protocol. So the consumers are counted again here, on the nodes that they are connected to.
-func (s *snapshot) countReaders(amqp, stream int64) {
-	s.amqp[stats.Consumers] = amqp + max(0, s.amqp[stats.Consumers]-s.types[queue.Stream].Values[stats.Consumers])
-	s.stream[stats.Consumers] = stream
 }
 
 func (s *snapshot) channels() float64 {

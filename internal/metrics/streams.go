@@ -53,13 +53,10 @@ var readerFamilies = []family{
 func (s *snapshot) retained() float64 { return float64(s.types[queue.Stream].Values[stats.Ready]) }
 
 // readReaders reads the consumers of streams, except for inactive members of a group, which have no offset.
-func (h *Handler) readReaders(in filter, t table, counts *census) {
+func (h *Handler) readReaders(in filter, t table) {
 	r := new(row)
 	for _, client := range h.clients(in) {
 		for _, c := range broker.ConsumersOf(client) {
-			if c.Stream && c.Channel != 0 {
-				counts.onChannels++
-			}
 			if !c.Stream || !c.Active {
 				continue
 			}

@@ -145,6 +145,9 @@ func (d *Deliveries) start(q *broker.Queue, o ConsumeOptions, started func(*Cons
 
 // register makes c the channel's consumer with its tag. Out is locked.
 func (d *Deliveries) register(c *Consumer) {
+	if d.consumers.get(c.Tag()) == nil { // else c takes over from a queue that has become a stream
+		d.count(c, 1)
+	}
 	d.consumers.set(c.Tag(), c)
 	if c.credit != nil {
 		c.credit.consumer, d.credits.numbers[c.number] = c, true
@@ -226,6 +229,7 @@ func (d *Deliveries) cancel(tag string, by broker.Client) {
 // remove removes c from d.consumers. Out is locked.
 func (d *Deliveries) remove(c *Consumer) {
 	d.consumers.delete(c.Tag())
+	d.count(c, -1)
 	c.pacer.Close()
 	if c.partitioned != nil {
 		c.partitioned.removed = true

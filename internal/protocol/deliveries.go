@@ -190,6 +190,7 @@ func (d *Deliveries) end() smallMap[string, *Consumer] {
 	consumers := d.consumers
 	for _, c := range consumers.all {
 		d.ch.session.memory.Shrink(c.footprint())
+		d.count(c, -1)
 		c.pacer.Close()
 	}
 	d.consumers, d.unacked, d.shared.waiters = smallMap[string, *Consumer]{}, unacked{}, transport.WaitList{}

@@ -97,6 +97,36 @@ func (s *Session) Channels() []broker.ChannelInfo {
 	return all
 }
 
+// EachChannel calls f for each channel that has not ended, in any order, with Out locked.
+func (s *Session) EachChannel(f func(ChannelHandler)) {
+	s.Out.Lock()
+	defer s.Out.Unlock()
+	for _, ch := range s.channels.all {
+		if !ch.ended {
+			f(ch.handler)
+		}
+	}
+}
+
+// A CreditUse is what the consumer with a Credit has from its queue.
+type CreditUse struct {
+	Queue     string // the present name
+	Unsettled int
+}
+
+// CreditUses describes the channel's consumers with a Credit. Out is locked.
+func (d *Deliveries) CreditUses() map[*Credit]CreditUse {
+	uses, held := map[*Credit]CreditUse{}, d.unacked.byHolder()
+	for _, c := range d.consumers.all {
+		use := CreditUse{Queue: c.queue.Name()}
+		for h := range c.holders() {
+			use.Unsettled += held[h].Count
+		}
+		uses[c.credit] = use
+	}
+	return uses
+}
+
 // A holder is a consumer or the caller of basic.get, with the queue from which it has deliveries.
 type holder struct {
 	queue    *queue.Queue
@@ -202,12 +232,16 @@ func (ch *Channel) info(peer broker.Peer) broker.ChannelInfo {
 // info describes the consumer, without what its queue knows. Out is locked.
 func (c *Consumer) info(peer broker.Peer) broker.ConsumerInfo {
 	ch, qc, cfg := c.Channel(), &c.inQueue, c.queue.Config()
-	return broker.ConsumerInfo{
+	info := broker.ConsumerInfo{
 		Peer: peer, Channel: int(ch.id), Queue: cfg.Name, Tag: qc.Tag,
 		Exclusive: qc.Exclusive, AckRequired: !qc.NoAck, Prefetch: qc.Prefetch, Arguments: qc.Args,
 		Single:  cfg.SingleActive || qc.InGroup(),
 		Timeout: ch.Deliveries.timeout(c.timeout, c.queue.Queue),
 	}
+	if c.credit != nil {
+		info.Prefetch, info.Credited, info.Credit = 0, true, c.credit.Left()
+	}
+	return info
 }
 
 // infoWithGroup is info with the consumer's group, if it has one.

@@ -60,6 +60,13 @@ func (ch *Channel) sumDetached() {
 	s.vhost.SumFor(s.service.Counters, &v)
 }
 
+// count adds n to the protocol's consumers, unless c gets direct replies.
+func (d *Deliveries) count(c *Consumer, n int64) {
+	if c.queue != nil {
+		d.ch.session.service.Counters.Consumers.Add(n)
+	}
+}
+
 // A stopwatch measures how long a confirm takes, for one publish of a channel at a time.
 type stopwatch struct {
 	number uint64 // of the publish being measured; 0: none

@@ -121,9 +121,20 @@ func (c *Conn) stallsTurn() bool {
 // charge brings the charge for pending output up to date. Buf counts twice, for the spare capacity of both buffers.
 func (o *Outbox) charge() {
 	if !o.dead {
-		o.memory.Resize(int64(o.Size()+len(o.Buf)) &^ (chargeStep - 1))
+		o.memory.Resize((int64(o.Size()+len(o.Buf)) + o.withheld) &^ (chargeStep - 1))
 	}
 }
+
+// Withhold charges output that the protocol keeps until the client asks for it. A negative number releases a charge.
+func (o *Outbox) Withhold(bytes int64) {
+	if !o.dead && !o.last {
+		o.withheld += bytes
+		o.charge()
+	}
+}
+
+// Overdrawn reports whether the pending output of all the user's connections overdraws the user's account.
+func (o *Outbox) Overdrawn() bool { return o.memory.Account.Overdrawn() }
 
 // budgetedLimit returns the Size at which consumers have to wait. The limit shrinks with the user's room, so that each
 // further client that does not read takes less. It is 0 while the user's account is overdrawn.

@@ -28,6 +28,7 @@ type Outbox struct {
 	splices  []splice
 	spliced  int           // bytes in splices
 	inFlight int           // bytes that the writer has taken and not yet written
+	withheld int64         // see Withhold
 	writing  bool          // a writer exists
 	backlog  bool          // the socket has a backlog, which only a writer goroutine can wait for
 	dead     bool          // nothing can be written any more
@@ -266,5 +267,8 @@ func (o *Outbox) shrink() {
 		}
 	}
 	o.Buf, o.spare, o.iov = nil, nil, nil
-	o.memory.Resize(0)
+	if o.dead || o.last {
+		o.withheld = 0
+	}
+	o.memory.Resize(o.withheld &^ (chargeStep - 1))
 }

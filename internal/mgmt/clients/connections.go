@@ -72,6 +72,9 @@ func writeConnection(r *rest.Request, e *view.Encoder, client broker.Client) {
 	e.Int("channels", int64(c.Channels))
 	e.Table("client_properties", c.Properties)
 	e.Int("connected_at", c.ConnectedAt.UnixMilli())
+	if _, ok := client.(broker.SessionClient); ok {
+		e.String("container_id", c.Container)
+	}
 	e.Int("frame_max", int64(c.FrameMax))
 	e.String("host", c.Host)
 	e.String("name", c.Name)

@@ -58,8 +58,8 @@ func WriteConsumers(r *rest.Request, e *view.Encoder, all []broker.ConsumerInfo,
 func writeConsumer(r *rest.Request, e *view.Encoder, c broker.ConsumerInfo) {
 	e.Table("arguments", c.Arguments)
 	e.Bool("ack_required", c.AckRequired)
-	// A quirk of RabbitMQ's: an AMQP consumer of a stream is never active, though its activity_status is "up".
-	e.Bool("active", c.Active && (!c.Stream || c.Channel == 0))
+	// A quirk of RabbitMQ's: in AMQP 0-9-1 a consumer of a stream is never active, though its activity_status is "up".
+	e.Bool("active", c.Active && (!c.Stream || c.Channel == 0 || c.Credited))
 	e.String("activity_status", activityStatus(&c))
 	if e.Object("channel_details") {
 		if r.CanSeeClientsOf(c.User) { // as in RabbitMQ, a queue shows the other members to every user of the vhost
@@ -83,6 +83,9 @@ func writeConsumer(r *rest.Request, e *view.Encoder, c broker.ConsumerInfo) {
 		e.Int("consumer_timeout", c.Timeout.Milliseconds())
 	} else {
 		e.Null("consumer_timeout")
+	}
+	if c.Credited { // Warren's own
+		e.Int("credit", c.Credit)
 	}
 	e.Bool("exclusive", c.Exclusive)
 	if c.Stream { // Warren's own

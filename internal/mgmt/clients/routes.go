@@ -17,6 +17,8 @@ func Routes() []rest.Route {
 		rest.Get("connections/{connection}", rest.Management, rest.OnAnyNode(getConnection)),
 		rest.Delete("connections/{connection}", rest.Management, rest.OnAnyNode(closeConnection)),
 		rest.Get("connections/{connection}/channels", rest.Management, rest.OnAnyNode(listConnectionChannels)),
+		rest.Get("connections/{connection}/sessions", rest.Management, rest.OnAnyNode(listConnectionSessions)),
+		rest.Get("warren/sessions", rest.Management, listSessions),
 		rest.Get("channels", rest.Management, listChannels),
 		rest.Get("channels/{channel}", rest.Management, rest.OnAnyNode(getChannel)),
 		rest.Get("consumers", rest.Management, listConsumers),

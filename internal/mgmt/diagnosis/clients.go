@@ -110,7 +110,7 @@ func uncommittedAcks(ch *broker.ChannelInfo) string {
 	if ch.UncommittedAcks == 0 {
 		return ""
 	}
-	return " It has acknowledged messages in a transaction, but has not sent tx.commit."
+	return " It has acknowledged messages in a transaction, but has not committed the transaction."
 }
 
 // disconnectEffects follows the advice to close a connection.
@@ -158,8 +158,11 @@ func (p *pass) isStuck(ch *broker.ChannelInfo, c *broker.ConsumerInfo) bool {
 	if c.Unacked.Count == 0 || p.now.Sub(c.Unacked.Since) < p.threshold {
 		return false
 	}
-	return !c.Stream || usedPrefetch(ch, c) > 0 && c.Position.Lag > 0
+	return !c.Stream || (usedPrefetch(ch, c) > 0 || lacksCredit(c)) && c.Position.Lag > 0
 }
+
+// lacksCredit reports whether a receiver of AMQP 1.0 allows no further delivery.
+func lacksCredit(c *broker.ConsumerInfo) bool { return c.Credited && c.Credit == 0 }
 
 // usedPrefetch returns the prefetch limit that a consumer has reached; 0 if it may get more messages.
 func usedPrefetch(ch *broker.ChannelInfo, c *broker.ConsumerInfo) int {
@@ -176,6 +179,8 @@ func (p *pass) reportStuck(client *client, ch *broker.ChannelInfo, c *broker.Con
 	why := "The client hangs, works slowly, or has forgotten to acknowledge."
 	if limit := usedPrefetch(ch, c); limit > 0 {
 		why += fmt.Sprintf(" Its prefetch of %d is used up, so it gets no further messages.", limit)
+	} else if lacksCredit(c) {
+		why += " Its link has no credit, so it gets no further messages."
 	}
 	if c.Stream {
 		why += fmt.Sprintf(" It is %s behind the end of the stream.", counted(c.Position.Lag, "message"))

@@ -221,7 +221,7 @@ func TestMessages(t *testing.T) {
 			ch, deliveries := s.consume("orders", 1, nil)
 			s.must(ch.Tx())
 			s.must((<-deliveries).Ack(false))
-			s.finds("stuck_consumer", nil, "1 unacknowledged message", "has not sent tx.commit")
+			s.finds("stuck_consumer", nil, "1 unacknowledged message", "has not committed")
 			s.must(ch.TxCommit())
 		},
 		"a typing error among many bindings": func(s *site) {

@@ -22,7 +22,7 @@ func (p *pass) checkDelayedExchanges(v *broker.VHost) {
 		if n == 0 || p.ignoresExchange(x.Name) {
 			continue
 		}
-		p.report(unroutable, since, Finding{
+		f := Finding{
 			VHost: v.Name, Exchange: x.Name,
 			Problem: fmt.Sprintf("Exchange '%s' in vhost '%s' has dropped %s in the last %s.",
 				x.Name, v.Name, counted(n, "delayed message"), p.spanSince(since)),
@@ -31,7 +31,14 @@ func (p *pass) checkDelayedExchanges(v *broker.VHost) {
 			Remedy: "Bind a queue that has room, correct the routing key, or give the exchange an alternate exchange." +
 				ignoreExchangeHint,
 			Commands: []string{mqctlIn(v.Name, "list_bindings")},
-		})
+		}
+		if x.Name == broker.Scheduled { // it has no bindings, and cannot get any
+			f.Cause = "These messages had a delivery time of AMQP 1.0. When they were due, their own exchange had no " +
+				"matching binding, or their queue was full or gone. The log has the reason."
+			f.Remedy = "Keep the queues until their messages are due, and give them room." + ignoreExchangeHint
+			f.notes = nil
+		}
+		p.report(unroutable, since, f)
 	}
 }
 
@@ -61,6 +68,9 @@ func (p *pass) checkExchanges(v *broker.VHost) {
 			Remedy: "Bind a queue, correct the routing key, or give the exchange an alternate exchange." +
 				ignoreExchangeHint,
 			Commands: []string{mqctlIn(v.Name, "list_bindings")},
+		}
+		if u.Exchange == "amq.topic" {
+			f.Cause += " A topic of JMS drops its messages too while it has no subscriber."
 		}
 		if u.Exchange == "" {
 			f.Cause = "No queue had the name in the routing key, and the publisher did not set the flag mandatory."

@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/inspect"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
@@ -158,11 +159,17 @@ func writeMessage(e *view.Encoder, t inspect.Fetched, encode bool, truncate int6
 	writeContent(e, m, encode, truncate)
 }
 
+// sectionBytesMax limits each section of AMQP 1.0 that an answer shows.
+const sectionBytesMax = 64 << 10
+
 func writeContent(e *view.Encoder, m *amqp.Message, encode bool, truncate int64) {
-	if p, err := amqp.ParseProperties(m.Header); err == nil && p.Flags != 0 {
+	if p, err := amqp.ParseProperties(m.Header); err == nil && p.Flags&^amqp.FlagSections != 0 {
 		writeProperties(e, &p)
 	} else if e.Array("properties") { // a quirk of RabbitMQ's
 		e.End()
+	}
+	if sections := amqp10.Inspect(m.Header, sectionBytesMax); sections != nil { // Warren's own
+		e.AMQP10("amqp10", sections)
 	}
 	payload := m.AppendBody(nil)
 	encode = encode || !utf8.Valid(payload)

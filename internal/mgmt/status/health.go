@@ -118,6 +118,7 @@ func (api *API) checkPort(r *rest.Request) error {
 // protocolAliases maps alternative names of protocols that clients use.
 var protocolAliases = map[string]string{
 	"amqp091": "amqp", "amqp0.9.1": "amqp", "amqp0-9-1": "amqp", "amqp-0-9-1": "amqp",
+	"amqp10": "amqp", "amqp1.0": "amqp", "amqp1-0": "amqp",
 	"amqps": "amqp/ssl", "amqp/tls": "amqp/ssl",
 	"prometheus": "http/prometheus", "management": "http",
 }

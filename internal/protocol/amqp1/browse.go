@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp/amqp10"
+	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/queue"
@@ -47,6 +48,10 @@ func (l *link) openBrowser(name string, sel *selector.Selector) error {
 	}
 	if c.browsers.open == browsersMax {
 		return faultf(limitExceeded, "a connection can browse on at most %d links", browsersMax)
+	}
+	l.bytes += int64(exchange.SelectorFootprint(selectorArguments(sel)))
+	if !c.HasMemory(l.bytes, "a link of AMQP 1.0 is refused") {
+		return errNoMemory("link")
 	}
 	c.browsers.open++
 	l.out.source, l.out.browser = fromBrowser, &browser{Browser: q.NewBrowser(sel), queue: q}

@@ -18,17 +18,18 @@ type conn struct {
 	sendMax int     // bytes of the largest frame to the client; immutable after the handshake
 
 	// owned by the reader
-	phase           phase
-	unsent          bool                    // send has left frames in the outbox
-	sessions        map[uint16]*session     // by channel
-	recent          *session                // of the last frame
-	transactions    map[uint64]*transaction // by id
-	lastTransaction uint64
-	incomplete      incomplete
-	held            held
-	browsers        *browsers // nil until a link browses
-	scratch         []byte    // for the address and the content header of a publish
-	originHeader    []byte    // see containerHeader
+	phase             phase
+	unsent            bool                    // send has left frames in the outbox
+	sessions          map[uint16]*session     // by channel
+	recent            *session                // of the last frame
+	transactions      map[uint64]*transaction // by id
+	lastTransaction   uint64
+	endedTransactions int // see compacted
+	incomplete        incomplete
+	held              held
+	browsers          *browsers // nil until a link browses
+	scratch           []byte    // for the address and the content header of a publish
+	originHeader      []byte    // see containerHeader
 
 	// guarded by Out
 	stalledBytes  int64 // of all sessions, see window.go

@@ -22,6 +22,7 @@ type transaction struct {
 	id         uint64 // from 1
 	controller *link  // its end rolls the transaction back
 	doomed     error  // why the transaction cannot commit; nil if it can
+	bytes      int64  // charged to the user, without the messages
 }
 
 // transactionOverhead is the approximate memory of an empty transaction, in bytes.
@@ -123,6 +124,7 @@ func (c *conn) declare(d *delivery, request amqp10.Raw) error {
 	c.ChargeMemory(transactionOverhead)
 	c.lastTransaction++
 	t := &transaction{AtomicTransaction: c.NewAtomicTransaction(), id: c.lastTransaction, controller: d.link}
+	t.bytes = transactionOverhead
 	if c.transactions == nil {
 		c.transactions = map[uint64]*transaction{}
 	}
@@ -163,7 +165,8 @@ func (c *conn) rollback(t *transaction) {
 
 func (c *conn) forget(t *transaction) {
 	delete(c.transactions, t.id)
-	c.ChargeMemory(-transactionOverhead)
+	c.transactions = compacted(c.transactions, &c.endedTransactions)
+	c.ChargeMemory(-t.bytes)
 }
 
 // rollbackAllOf rolls back the transactions that a link has declared. Spec: 4.2.
@@ -182,7 +185,10 @@ func (c *conn) rollbackAllOf(l *link) {
 // of the messages in a transaction, so the commit is where they learn of it. The id may be 0 or unknown.
 func (c *conn) doom(id uint64, why error) {
 	if t := c.transactions[id]; t != nil && t.doomed == nil {
-		t.doomed = why
+		f := faultOf(why) // it may quote a whole message
+		f = faultf(f.Condition, "%s", f.Description[:min(len(f.Description), descriptionMax)])
+		t.doomed, t.bytes = f, t.bytes+int64(len(f.Description))
+		c.ChargeMemory(int64(len(f.Description)))
 	}
 }
 

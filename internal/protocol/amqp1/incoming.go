@@ -2,6 +2,7 @@ package amqp1
 
 import (
 	"slices"
+	"sync"
 	"unsafe"
 
 	"github.com/warrenmq/warren/amqp"
@@ -14,11 +15,13 @@ import (
 
 // incoming is the state of a link on which the client sends. The reader owns it.
 type incoming struct {
-	node    node
-	address address // of an addressedNode
+	node       node
+	address    address // of an addressedNode
+	settleMode uint8   // as the client has announced it. It is immutable, like the fields above
 
 	count uint32 // delivery-count
 	limit uint32 // count at which the credit ends
+	shown progress
 
 	current   delivery // its payload has the frames so far
 	receiving bool     // further frames of current will come
@@ -60,6 +63,7 @@ func (s *session) transfer(body []byte) error {
 	}
 	s.nextIncomingID++
 	s.incomingLeft--
+	s.showWindow()
 	if s.incomingLeft < incomingWindow/2 {
 		s.sendFlow()
 	}
@@ -106,6 +110,7 @@ func (l *link) receive(p *amqp10.Transfer, payload []byte) error {
 			c.srv.service.MaxMessageSize)
 	case !in.receiving:
 		in.count++
+		in.showCredit()
 	}
 	if !p.Aborted && (p.More || in.receiving) {
 		l.addIncomplete(payload)
@@ -190,6 +195,7 @@ func (l *link) grant() {
 		c.held.creditDue = true
 	default:
 		in.limit = in.count + senderCredit
+		in.showCredit()
 		l.sendCredit()
 	}
 }
@@ -209,6 +215,7 @@ func (l *link) senderFlow(p *amqp10.Flow) {
 	in := l.in
 	if skipped := p.DeliveryCount.Or(in.count) - in.count; skipped <= in.limit-in.count && !in.receiving {
 		in.count += skipped
+		in.showCredit()
 	}
 	if in.limit-in.count <= senderCredit/2 {
 		l.grant()
@@ -357,7 +364,7 @@ func (c *conn) publish(d *delivery, m *amqp10.Message) error {
 	}
 	if !d.settled {
 		c.Out.Lock()
-		s.unconfirmed.add(publishResult{d.id, !routing.Routed && !topic, routing.Only})
+		s.unconfirmed.add(publishResult{d.id, d.link.handle, !routing.Routed && !topic, routing.Only})
 		c.Out.Unlock()
 	}
 	if gone != nil && (d.settled || d.link.in.node == addressedNode) {
@@ -422,16 +429,25 @@ func (c *conn) errUnroutable(d *delivery, a *address) error {
 type unconfirmed struct {
 	list []publishResult
 	head int
+	box  *[]publishResult // from resultLists, or nil
 }
+
+// resultLists has the long lists of sessions that wait for nothing. No budget is charged for an empty list.
+var resultLists sync.Pool // of *[]publishResult
 
 // A publishResult is what routing has found out about a delivery.
 type publishResult struct {
-	id         uint32
+	id, handle uint32
 	unroutable bool
 	only       *exchange.Queue // nil unless the message has gone to exactly one queue
 }
 
 func (u *unconfirmed) add(r publishResult) {
+	if u.list == nil {
+		if box, ok := resultLists.Get().(*[]publishResult); ok {
+			u.list, u.box = *box, box
+		}
+	}
 	if len(u.list) == cap(u.list) && u.head > len(u.list)/2 {
 		u.list, u.head = slices.Delete(u.list, 0, u.head), 0
 	}
@@ -446,9 +462,18 @@ func (u *unconfirmed) drop(n int) {
 		return
 	}
 	u.list, u.head = u.list[:0], 0
-	if cap(u.list) > 4*senderCredit {
-		u.list = nil
+	const short = 16
+	if cap(u.list) <= short {
+		return
 	}
+	if u.box == nil {
+		u.box = new([]publishResult)
+	}
+	if cap(u.list) <= 4*senderCredit {
+		*u.box = u.list
+		resultLists.Put(u.box)
+	}
+	*u = unconfirmed{}
 }
 
 // AppendConfirms implements protocol.ChannelHandler. One disposition settles each run of consecutive delivery-ids.

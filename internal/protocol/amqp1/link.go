@@ -1,6 +1,8 @@
 package amqp1
 
 import (
+	"maps"
+
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/protocol"
@@ -21,7 +23,7 @@ type link struct {
 	temporary    string // name of a queue that is deleted with the link
 	subscription string // name of a queue that is deleted if the client closes the link
 
-	detached bool // the link carries nothing any more; owned by the reader
+	detached bool // the link carries nothing any more. The reader sets it with Out locked
 }
 
 // Approximate bytes of memory, see docs/reference/limits.md. A link that receives from a queue is a consumer too.
@@ -40,6 +42,7 @@ const (
 const (
 	sendUnsettled = 0
 	sendSettled   = 1
+	sendMixed     = 2
 	settleFirst   = 0
 )
 
@@ -137,9 +140,21 @@ func (s *session) detach(body []byte) error {
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	delete(s.links, l.handle)
+	s.links = compacted(s.links, &s.removedLinks)
 	s.recent = nil
 	c.ChargeMemoryLocked(-l.bytes)
 	return nil
+}
+
+// compacted counts a deletion from m, and returns m or a smaller copy. A Go map keeps the memory for its most entries,
+// but only the present entries are charged.
+func compacted[K comparable, V any](m map[K]V, deletions *int) map[K]V {
+	*deletions++
+	if *deletions < max(16, len(m)) {
+		return m
+	}
+	*deletions = 0
+	return maps.Collect(maps.All(m))
 }
 
 // fail detaches the link with an error.
@@ -178,7 +193,10 @@ func (l *link) stop() {
 	if l.detached {
 		return
 	}
+	out := &l.session.conn.Out
+	out.Lock()
 	l.detached = true
+	out.Unlock()
 	if l.in != nil && l.in.receiving {
 		l.session.conn.doom(l.in.current.transaction, errIncomplete)
 		l.dropIncomplete()

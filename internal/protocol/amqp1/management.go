@@ -107,8 +107,10 @@ func (c *conn) manage(d *delivery, m *amqp10.Message) error {
 		return errNoMemory("answer that waits for the session's incoming-window")
 	case answers == nil:
 		return faultf(preconditionFailed, "the session has no link that receives from %s", managementAddress)
-	case len(answers.out.pending) >= answersMax || len(answers.out.pending) > 0 && c.OverBudget():
+	case len(answers.out.pending) >= answersMax:
 		return faultf(limitExceeded, "%d answers of the management node wait for credit", len(answers.out.pending))
+	case c.OverBudget() && !answers.sendsAtOnce():
+		return errNoMemory("answer that has to wait")
 	case d.transaction != 0:
 		return faultf(notImplemented, "a request to the management node cannot be part of a transaction")
 	}
@@ -135,6 +137,14 @@ func (c *conn) manage(d *delivery, m *amqp10.Message) error {
 	c.flush()        // only a writer makes room
 	c.Out.WaitRoom() // an answer can be much larger than its request
 	return nil
+}
+
+// sendsAtOnce reports whether a further message for an outgoing link would wait neither for credit nor for room.
+func (l *link) sendsAtOnce() bool {
+	out := &l.session.conn.Out
+	out.Lock()
+	defer out.Unlock()
+	return l.out.credit.Left() > 0 && l.session.Window() > 0 && !out.Overdrawn()
 }
 
 // managementLink returns the link that receives the answers for the link called name; nil if there is none.

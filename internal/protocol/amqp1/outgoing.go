@@ -16,6 +16,7 @@ type outgoing struct {
 	settled   bool   // deliveries are sent settled
 	sizeMax   uint64 // bytes of a message
 	tag       string // of the consumer
+	filter    []byte // encoded; see broker.LinkInfo
 	replyName string // see broker.Broker.OpenReply
 
 	// guarded by Out

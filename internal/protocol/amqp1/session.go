@@ -2,6 +2,7 @@ package amqp1
 
 import (
 	"math"
+	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/amqp/amqp10"
@@ -22,6 +23,11 @@ type session struct {
 	incomingLeft   uint32 // transfers that the client may still send
 	recent         *link  // of the last transfer
 	requeuedUpTo   uint64 // the newest delivery tag when the broker last detached a receiver
+	removedLinks   int    // see compacted
+
+	// for info.go
+	shown        progress
+	remoteWindow atomic.Uint32 // the client's outgoing-window
 
 	// guarded by Out
 	links       map[uint32]*link // by handle. Only the reader changes the map, and may read it without the lock
@@ -48,6 +54,8 @@ func (c *conn) begin(channel uint16, body []byte) error {
 	}
 	s := &session{conn: c, channel: channel, nextIncomingID: p.NextOutgoingID, incomingLeft: incomingWindow}
 	s.window.left = int64(p.IncomingWindow)
+	s.remoteWindow.Store(p.OutgoingWindow)
+	s.showWindow()
 	if err := c.OpenChannel(&s.Channel, amqp.ChannelID(channel)+1, s); err != nil {
 		return faultf(limitExceeded, "%s", faultOf(err).Description)
 	}
@@ -106,6 +114,7 @@ func (s *session) flow(body []byte) error {
 		return err
 	}
 	s.setWindow(p.NextIncomingID.Or(0), p.IncomingWindow)
+	s.remoteWindow.Store(p.OutgoingWindow)
 	if !p.Handle.Set {
 		if p.Echo {
 			s.sendFlow()
@@ -136,6 +145,7 @@ func (s *session) appendFlow(f *amqp10.Flow) {
 	f.NextIncomingID, f.IncomingWindow = amqp10.Some(s.nextIncomingID), incomingWindow
 	f.NextOutgoingID, f.OutgoingWindow = s.window.nextID, incomingWindow
 	s.incomingLeft = incomingWindow
+	s.showWindow()
 	s.conn.prepare()
 	out := &s.conn.Out
 	at := len(out.Buf)

@@ -37,6 +37,9 @@ func (l *link) openOutgoing(p, answer *amqp10.Attach) error {
 	if l.out.source == fromManagement {
 		answer.Properties = paired
 	}
+	if len(source.Filter) > 0 {
+		l.out.filter = amqp10.Append(nil, source.Filter)
+	}
 	// The answer repeats the filters, because each filter that is not in force has refused the link.
 	l.address, answer.Source, answer.Target = source.Address, amqp10.Encode(&source), p.Target
 	return err

@@ -18,7 +18,8 @@ const dynamicPrefix = "amq.dyn-"
 func (l *link) openIncoming(p, answer *amqp10.Attach) error {
 	c := l.session.conn
 	count := p.InitialDeliveryCount.Or(0)
-	l.in = &incoming{count: count, limit: count}
+	l.in = &incoming{count: count, limit: count, settleMode: p.SndSettleMode}
+	l.in.showCredit()
 	answer.Source, answer.MaxMessageSize = p.Source, uint64(c.srv.service.MaxMessageSize)
 	if p.Target.Type() == amqp10.TypeCoordinator {
 		l.in.node, answer.Target = coordinatorNode, amqp10.Encode(&coordinator)

@@ -110,6 +110,7 @@ func (s *session) unstall() stalledFrame {
 func (s *session) countStalled(f *stalledFrame, n int64) {
 	s.conn.stalledBytes += n * f.footprint()
 	s.conn.ChargeMemoryLocked(n * f.footprint())
+	s.conn.Out.Withhold(n * f.footprint()) // else each connection could stall a large message
 	if !f.transfer && f.flow == nil {
 		s.handles += int(n)
 	}

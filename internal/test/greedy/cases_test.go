@@ -3,6 +3,7 @@ package greedy
 import (
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -96,7 +97,9 @@ func (t *tenant) onChannels(use func(connection, amqp.ChannelID) (ok bool)) {
 	})
 }
 
-var cases = []greedyCase{
+var cases = slices.Concat(generalCases, amqp10Cases)
+
+var generalCases = []greedyCase{
 	{"sockets before the login", "", func(t *tenant) {
 		for i := 0; t.Err() == nil; i++ {
 			s := t.dial([]string{t.amqp, t.stream, t.http}[i%3])

@@ -61,10 +61,10 @@ internal/mgmt: internal/auth internal/auth/oauth internal/broker internal/config
 $handlers: $leaves $parts internal/broker internal/mgmt/rest internal/mgmt/statistics internal/mgmt/view
 internal/mgmt/admin: $handlers internal/mgmt/clients
 internal/mgmt/backups: $handlers
-internal/mgmt/clients: $handlers
+internal/mgmt/clients: $handlers amqp/amqp10
 internal/mgmt/diagnosis: $handlers internal/broker/alarm queue/stream/chunk queue/system
 internal/mgmt/messages: $handlers internal/broker/inspect internal/mgmt/clients queue/stream queue/stream/chunk
-    queue/system
+    queue/system amqp/amqp10
 internal/mgmt/operations: $handlers internal/broker/alarm
 internal/mgmt/queues: $handlers internal/mgmt/clients
 internal/mgmt/routing: $handlers internal/mgmt/graph
@@ -84,7 +84,7 @@ internal/backup: internal/backup/bucket internal/backup/wire internal/definition
 internal/backup/bucket:
 internal/backup/wire:
 
-internal/mgmt/view: amqp
+internal/mgmt/view: amqp amqp/amqp10
 internal/mgmt/graph: amqp exchange
 internal/mgmt/ui:
 internal/mgmt/socket:
@@ -186,6 +186,7 @@ internal/test/bench: amqp internal/perf
 internal/test/conformance: amqp internal/test/freeport internal/test/long internal/test/program internal/term
 internal/test/interop: amqp
 internal/test/script:
+internal/test/sessionclient:
 internal/test/codeblock:
 internal/test/leak:
 internal/test/redelivery:

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	amqp10 "github.com/Azure/go-amqp"
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/codeblock"
@@ -50,6 +51,41 @@ func (m *machine) follow(block string, to build) {
 	}
 }
 
+// useAMQP10 sends a message over AMQP 1.0, and receives the message. refusal is as for useFeature.
+func (m *machine) useAMQP10(refusal string) {
+	m.t.Helper()
+	ctx, stop := context.WithTimeout(m.t.Context(), wait.Limit)
+	defer stop()
+	var s *amqp10.Session
+	c, err := amqp10.Dial(ctx, m.url, nil)
+	if err == nil {
+		defer c.Close()
+		s, err = c.NewSession(ctx, nil) // a refusal follows the broker's open
+	}
+	if refusal != "" {
+		if err != nil && c != nil {
+			<-c.Done()
+			err = c.Err()
+		}
+		if text := fmt.Sprint(err); !strings.Contains(text, "AMQP 1.0") || !strings.Contains(text, refusal) {
+			m.t.Fatalf("%s answers %v to AMQP 1.0, want %q", m.name, err, refusal)
+		}
+		return
+	}
+	must(m.t, err)
+	sender, err := s.NewSender(ctx, "/queue/amqp10", nil)
+	must(m.t, err)
+	must(m.t, sender.Send(ctx, &amqp10.Message{Value: m.name}, nil))
+	receiver, err := s.NewReceiver(ctx, "/queues/amqp10", nil)
+	must(m.t, err)
+	got, err := receiver.Receive(ctx, nil)
+	must(m.t, err)
+	must(m.t, receiver.AcceptMessage(ctx, got))
+	if got.Value != m.name {
+		m.t.Fatalf("%s delivers %v over AMQP 1.0", m.name, got.Value)
+	}
+}
+
 // useQuota sets a quota that the test does not reach. refusal is as for useFeature.
 func (m *machine) useQuota(refusal string) {
 	m.t.Helper()
@@ -65,6 +101,7 @@ func (m *machine) useFeature(b build, refusal string) {
 	m.t.Helper()
 	if !b.testFeature {
 		m.useQuota(refusal)
+		m.useAMQP10(refusal)
 		return
 	}
 	arguments := amqp.Table{"x-test-feature": true, "x-queue-type": "quorum"}

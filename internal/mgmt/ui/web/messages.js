@@ -100,6 +100,10 @@ function One({ vhost, name, partition, found }) {
     <div class="messages">${m && html`<${Message} m=${m} n=${number(found)} actions=${html`<${Button} onClick=${move}>${stream ? t('Copy …') : t('Move or copy …')}<//> <${Button} onClick=${edit}>${t('Edit and send …')}<//>`} />`}</div>`;
 }
 
+// sentFields returns the names and values in the sections of AMQP 1.0. A section that is too large is a string.
+const sentFields = sections => Object.entries(sections).flatMap(([section, fields]) => (typeof fields === 'string' ? [[section, fields]]
+  : Object.entries(fields).map(([k, v]) => [section === 'properties' ? k : `${section}.${k}`, v])));
+
 function Message({ m, n, actions }) {
   const { headers, ...rest } = Array.isArray(m.properties) ? {} : m.properties;
   const [format, setFormat] = useState('');
@@ -110,6 +114,9 @@ function Message({ m, n, actions }) {
       ${[...Object.entries(rest), ...Object.entries(headers || {}).map(([k, v]) => [t('header {k}', { k }), v])].length > 0 && html`
         <dl class="facts">${Object.entries(rest).map(([k, v]) => html`<div key=${k}><dt>${k}</dt><dd><bdi>${text(v)}</bdi></dd></div>`)}
         ${Object.entries(headers || {}).map(([k, v]) => html`<div key=${'h' + k}><dt>${t('header {k}', { k })}</dt><dd><bdi>${text(v)}</bdi></dd></div>`)}</dl>`}
+      ${m.amqp10 && Object.keys(m.amqp10).length > 0 && html`
+        <p class="soft">${t('As it was published over AMQP 1.0')}</p>
+        <dl class="facts">${sentFields(m.amqp10).map(([k, v], i) => html`<div key=${i}><dt>${k}</dt><dd><bdi>${text(v)}</bdi></dd></div>`)}</dl>`}
       <div class="tools">
         <label>${t('Format')} <select value=${format} onChange=${e => setFormat(e.target.value)}>
           <option value="">${t('Auto')}</option><option value="text">${t('Text')}</option><option value="json">JSON</option><option value="hex">${t('Hex')}</option>

@@ -62,7 +62,7 @@ export function Channel({ name }) {
         <${Table} label=${t('Consumers')} rows=${c && (c.consumer_details || [])} id=${k => k.consumer_tag} empty=${t('The channel has no consumers.')} columns=${[
           { name: 'tag', label: t('Consumer tag'), get: k => html`<bdi class="name">${k.consumer_tag}</bdi>` },
           { name: 'queue', label: t('Queue'), get: k => html`<${Name} href=${to('queues', k.queue.vhost, k.queue.name)}>${k.queue.name}<//>` },
-          { name: 'prefetch', label: t('Prefetch'), num: true, width: 90, narrow: false, get: k => most(k.prefetch_count) },
+          { name: 'prefetch', label: t('Prefetch'), num: true, width: 90, narrow: false, get: k => ('credit' in k ? t('credit {n}', { n: count(k.credit) }) : most(k.prefetch_count)) },
           ...unackedColumns(),
           { name: 'acks', label: t('Ack required'), width: 120, narrow: false, get: k => (k.ack_required ? t('yes') : t('no')) },
         ]} />

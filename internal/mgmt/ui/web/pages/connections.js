@@ -9,6 +9,7 @@ import { Badge, Button, Facts, Figures, List, Page, Section, State, Time, ErrorM
 import { may, shared, useShared } from '../state.js';
 import { t } from '../text.js';
 import { close, closeAll } from '../close.js';
+import { SessionParts } from '../sessions.js';
 import { ConsumerTable, PublisherTable } from '../streamclients.js';
 import { ChannelTable } from './channels.js';
 
@@ -20,7 +21,9 @@ const program = c => [c.client_properties?.product, c.client_properties?.version
 
 const isStream = c => c?.protocol === 'stream';
 
-const searchIn = 'user_provided_name,user';
+const hasSessions = c => c?.protocol === 'AMQP 1-0';
+
+const searchIn = 'user_provided_name,user,container_id';
 
 const address = c => c.name.split(' -> ')[0];
 
@@ -71,10 +74,10 @@ function StreamParts({ c }) {
 export function Connection({ name }) {
   const { span } = useShared(), own = path`connections/${name}`;
   const { data: c, error } = usePoll(own + '?' + historyQuery(span, 'data_rates'));
-  const { data: channels } = usePoll(error?.status === 404 || isStream(c) ? '' : own + '/channels');
+  const { data: channels } = usePoll(error?.status === 404 || isStream(c) || hasSessions(c) ? '' : own + '/channels');
   const gone = error?.status === 404, mine = c?.user === shared.user.name;
   return html`
-    <${Page} title=${c?.user_provided_name || name} kind=${c && !gone && html`${state(c)} ${isStream(c) && html`<${Badge}>${t('stream')}<//>`} ${c.ssl && html`<${Badge}>TLS<//>`}`} path=${html`<a href="#/connections">${t('Connections')}</a>`}
+    <${Page} title=${c?.user_provided_name || name} kind=${c && !gone && html`${state(c)} ${isStream(c) && html`<${Badge}>${t('stream')}<//>`} ${hasSessions(c) && html`<${Badge}>AMQP 1.0<//>`} ${c.ssl && html`<${Badge}>TLS<//>`}`} path=${html`<a href="#/connections">${t('Connections')}</a>`}
       actions=${c && !gone && (may.administer || mine) && html`
         <${Button} danger onClick=${() => close(c)}>${t('Close')}<//>
         <${Button} danger onClick=${() => closeAll(c.user)}>${t('Close all connections of {name}', { name: c.user })}<//>`}>
@@ -82,14 +85,14 @@ export function Connection({ name }) {
       <${ErrorMessage} error=${error?.status ? error : null} />
       <${ClientFindings} connection=${name} node=${c?.node} />
       <${Figures} items=${[[t('From client'), bytes(c?.recv_oct_details?.rate), { unit: t('/s') }], [t('To client'), bytes(c?.send_oct_details?.rate), { unit: t('/s') }],
-        ...(isStream(c) ? [[t('Publishers'), count(c.publishers)], [t('Consumers'), count(c.subscriptions)]] : [[t('Channels'), count(c?.channels)]]),
+        ...(isStream(c) ? [[t('Publishers'), count(c.publishers)], [t('Consumers'), count(c.subscriptions)]] : [[hasSessions(c) ? t('Sessions') : t('Channels'), count(c?.channels)]]),
         [t('Heartbeat'), !c ? '–' : c.timeout ? t('{n} s', { n: c.timeout }) : t('off')], [t('Connected for'), c ? length(Date.now() - c.connected_at) : '–']]} />
       <div class="bar-of-charts"><${Spans} /></div>
       <div class="charts one"><${Chart} title=${t('Bytes per second')} at=${times(c?.recv_oct_details)} write=${bytes}
         lines=${[{ label: t('From client'), colour: 'blue', values: rates(c?.recv_oct_details) }, { label: t('To client'), colour: 'teal', values: rates(c?.send_oct_details) }]} /></div>
-      ${isStream(c) ? html`<${StreamParts} c=${c} />` : html`<${Section} title=${t('Channels')}><${ChannelTable} rows=${channels} /><//>`}
+      ${isStream(c) ? html`<${StreamParts} c=${c} />` : hasSessions(c) ? html`<${SessionParts} c=${c} />` : html`<${Section} title=${t('Channels')}><${ChannelTable} rows=${channels} /><//>`}
       <${Section} title=${t('Details')}>
-        ${c && html`<${Facts} items=${[[t('Address'), c.name], [t('User'), c.user], [t('Vhost'), c.vhost], [t('Node'), c.node], [t('Connected'), html`<${Time} at=${c.connected_at} />`],
+        ${c && html`<${Facts} items=${[[t('Address'), c.name], hasSessions(c) && [t('Container ID'), c.container_id], [t('User'), c.user], [t('Vhost'), c.vhost], [t('Node'), c.node], [t('Connected'), html`<${Time} at=${c.connected_at} />`],
           [t('Authentication'), c.auth_mechanism], c.ssl && [t('Encryption'), [c.ssl_protocol, c.ssl_cipher].filter(Boolean).join(', ')], c.peer_cert_subject && [t('Certificate'), c.peer_cert_subject],
           ...Object.entries(c.client_properties || {}).map(([k, v]) => [k, value(v)])]} />`}
       <//>`}

@@ -38,7 +38,7 @@ export function Exchange({ vhost, name }) {
       <div class="charts one">
         <${Chart} title=${t('Messages per second')} at=${times(m?.publish_in_details)} lines=${[{ label: t('In'), colour: 'blue', values: rates(m?.publish_in_details) }, ...(delays ? [] : [{ label: t('Out'), colour: 'teal', values: rates(m?.publish_out_details) }])]} />
       </div>
-      ${delays && html`<${DelayedMessages} own=${own} />`}
+      ${delays && !fixed && html`<${DelayedMessages} own=${own} />`}
       ${isSuperStream(x) && html`<${SuperStream} vhost=${vhost} name=${name} />`}
       <${Section} title=${t('Bindings')} hint=${name ? t('Where its messages go') : t('Every queue, by its name')} actions=${html`<a href=${toGraph(vhost, 'exchange', name)}>${t('Topology')}</a> ${name && !['amq.transactions', 'amq.scheduled'].includes(name) && html`<${Button} onClick=${() => bind({ vhost, from: name })}>${t('Bind')}<//>`}`}>
         <${Bindings} all=${out} />

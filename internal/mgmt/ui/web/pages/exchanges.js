@@ -12,7 +12,7 @@ export const isSuperStream = x => x?.arguments['x-super-stream'] === true;
 
 // isDelaying reports whether an exchange delays messages. Such an exchange counts a message as routed on its arrival,
 // so its count of outgoing messages would mislead.
-export const isDelaying = x => x?.type === 'x-delayed-message';
+export const isDelaying = x => x?.type === 'x-delayed-message' || x?.type === 'x-scheduled';
 
 export const features = x => html`
   ${isSuperStream(x) && html`<${Badge} kind="on">${t('super stream')}<//>`}

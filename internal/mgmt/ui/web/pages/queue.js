@@ -104,7 +104,7 @@ export function Queue({ vhost, name }) {
           { name: 'channel', label: t('Client'), get: c => html`<${ConsumerClient} of=${c} />` },
           { name: 'user', label: t('User'), width: 120, narrow: false, get: c => html`<bdi class="name" title=${c.channel_details.user}>${c.channel_details.user}</bdi>` },
           ...(selects ? [selectorColumn()] : []),
-          { name: 'prefetch', label: t('Prefetch'), num: true, width: 76, get: c => (c.prefetch_count ? count(c.prefetch_count) : stream ? '–' : t('no limit')) },
+          { name: 'prefetch', label: t('Prefetch'), num: true, width: 96, get: c => ('credit' in c ? t('credit {n}', { n: count(c.credit) }) : c.prefetch_count ? count(c.prefetch_count) : stream ? '–' : t('no limit')) },
           ...unackedColumns(),
           ...(stream ? [
             { name: 'offset', label: t('Offset'), num: true, width: 120, narrow: false, get: c => (waits(c) ? '–' : count(c.offset)) },

@@ -1,0 +1,115 @@
+package clients
+
+import (
+	"github.com/warrenmq/warren/amqp/amqp10"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
+	"github.com/warrenmq/warren/internal/mgmt/view"
+)
+
+// This file has the calls that describe the sessions and links of AMQP 1.0. The members are those of RabbitMQ 4.2.
+
+// sessionsOf returns the sessions of a connection; none if it speaks another protocol.
+func sessionsOf(c broker.Client) []broker.SessionInfo {
+	if c, ok := c.(broker.SessionClient); ok {
+		return c.Sessions()
+	}
+	return nil
+}
+
+func listSessions(r *rest.Request) error {
+	var all []broker.SessionInfo
+	for _, c := range Accessible(r) {
+		all = append(all, sessionsOf(c)...)
+	}
+	return writeSessions(r, all)
+}
+
+func listConnectionSessions(r *rest.Request) error {
+	c, err := findClient(r)
+	if err != nil {
+		return err
+	}
+	return writeSessions(r, sessionsOf(c))
+}
+
+func writeSessions(r *rest.Request, all []broker.SessionInfo) error {
+	return rest.WriteMergedList(r, view.Source[broker.SessionInfo]{Items: all, Put: rest.WithRequest(r, writeSession)})
+}
+
+func writeSession(r *rest.Request, e *view.Encoder, s broker.SessionInfo) {
+	e.Int("channel_number", int64(s.Channel))
+	e.Int("handle_max", int64(s.HandleMax))
+	e.Int("next_incoming_id", int64(s.NextIncomingID))
+	e.Int("incoming_window", int64(s.IncomingWindow))
+	e.Int("next_outgoing_id", int64(s.NextOutgoingID))
+	e.Int("remote_incoming_window", int64(s.RemoteIncomingWindow))
+	e.Int("remote_outgoing_window", int64(s.RemoteOutgoingWindow))
+	e.Int("outgoing_unsettled_deliveries", int64(s.Unsettled))
+	writeLinks(e, "incoming_links", s.Incoming, writeIncoming)
+	writeLinks(e, "outgoing_links", s.Outgoing, writeOutgoing)
+
+	// Warren's own
+	if e.Object("connection_details") {
+		WriteClientName(e, s.ClientName)
+		e.String("name", s.Connection)
+		e.End()
+	}
+	e.String("node", r.Node())
+	e.String("user", s.User)
+	e.String("vhost", s.VHost)
+}
+
+// writeLinks writes the links of one direction. writeOwn writes the members that only this direction has.
+func writeLinks(e *view.Encoder, name string, all []broker.LinkInfo, writeOwn func(*view.Encoder, *broker.LinkInfo)) {
+	if !e.Array(name) {
+		return
+	}
+	for i := range all {
+		l := &all[i]
+		e.Object("")
+		e.Int("handle", int64(l.Handle))
+		e.String("link_name", l.Name)
+		writeOwn(e, l)
+		if l.MessageSizeMax == 0 {
+			e.String("max_message_size", "unlimited")
+		} else {
+			e.Uint("max_message_size", l.MessageSizeMax)
+		}
+		e.Int("delivery_count", int64(l.DeliveryCount))
+		e.Int("credit", l.Credit)
+		e.String("kind", l.Kind) // Warren's own
+		e.End()
+	}
+	e.End()
+}
+
+func writeIncoming(e *view.Encoder, l *broker.LinkInfo) {
+	e.String("snd_settle_mode", l.SettleMode)
+	e.StringOrNull("target_address", l.Address)
+	e.Int("unconfirmed_messages", int64(l.Unsettled))
+}
+
+func writeOutgoing(e *view.Encoder, l *broker.LinkInfo) {
+	e.StringOrNull("source_address", l.Address)
+	e.String("queue_name", l.Queue)
+	e.Bool("send_settled", l.SettleMode == "settled")
+	e.Int("unsettled_deliveries", int64(l.Unsettled)) // Warren's own
+	if !e.Array("filter") {
+		return
+	}
+	decoded, _ := amqp10.Decode(l.Filter) // the broker has encoded the map
+	filters, _ := decoded.(amqp10.Map)
+	for _, f := range filters {
+		described, ok := f.Value.(amqp10.Described)
+		if !ok {
+			described.Value = f.Value
+		}
+		e.Object("")
+		e.AMQP10("name", f.Key)
+		e.AMQP10("descriptor", described.Descriptor)
+		e.AMQP10("value", described.Value)
+		e.End()
+	}
+	e.End()
+}
