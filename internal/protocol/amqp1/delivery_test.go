@@ -343,7 +343,11 @@ func TestAlarm(t *testing.T) {
 	early, consumer, coordinator := p.sender(q), p.receiver(q), p.coordinator()
 	early.fill(2)
 	b.Block()
-	early.post(text("held"), true, nil)
+	var f amqp10.Flow
+	p.expect(&f)
+	equal(t, "the link that loses its credit", f.Handle.Value, early.handle)
+	equal(t, "its credit", f.LinkCredit, amqp10.Some[uint32](0))
+	early.post(text("held"), true, nil) // as if the message had been in transit
 	late := p.attach(to(q))
 	got := consumer.take(2)
 	p.settle(&amqp10.Accepted{}, got[0])
@@ -357,9 +361,12 @@ func TestAlarm(t *testing.T) {
 	waiting := p.attach(to(q))
 
 	b.Unblock()
-	var f amqp10.Flow
-	p.expect(&f)
-	equal(t, "the link that gets credit", f.Handle.Value, waiting.handle)
+	credit := map[uint32]bool{}
+	for range 2 {
+		p.expect(&f)
+		credit[f.Handle.Value] = f.LinkCredit.Value > 0
+	}
+	equal(t, "the links that get credit", credit, map[uint32]bool{early.handle: true, waiting.handle: true})
 	waiting.publish(text("after"))
 	equal(t, "the messages after the alarm", bodies(p.receiver(q).drain()), []string{"held", "after"})
 }

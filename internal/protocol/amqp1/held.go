@@ -7,8 +7,9 @@ import (
 )
 
 // During an alarm, over a rate, and while the node does not know the routes, the client's publishes are held in their
-// order, and its senders get no new credit. Everything else goes on: settlements, requests to the management node, the
-// discharge of a transaction that has no held message, and a decision on transactional messages if nothing is held.
+// order, and its senders get no new credit. An alarm also takes their credit back. Everything else goes on:
+// settlements, requests to the management node, the discharge of a transaction that has no held message, and a decision
+// on transactional messages if nothing is held.
 
 // held is the state of a connection whose publishes wait. The reader owns it.
 type held struct {
@@ -27,6 +28,9 @@ const heldOverhead = 96
 
 // hold appends a copy of a delivery to the held deliveries.
 func (c *conn) hold(d *delivery) {
+	if len(c.held.deliveries) == 0 && c.Blocked() != "" { // AlarmsChanged is not called before a first publish
+		c.eachSender((*link).revoke)
+	}
 	kept := *d
 	kept.payload, kept.wasHeld = bytes.Clone(d.payload), true
 	c.held.deliveries = append(c.held.deliveries, kept)
@@ -40,6 +44,9 @@ func (c *conn) holds(transaction uint64) bool {
 
 // AlarmsChanged implements protocol.Handler. The end of a pause for a rate calls it too.
 func (c *conn) AlarmsChanged(reason string) {
+	if reason != "" {
+		c.eachSender((*link).revoke)
+	}
 	h := &c.held
 	for len(h.deliveries) > 0 {
 		// The delivery leaves the list first: the end of its session would release its charge a second time.
@@ -70,10 +77,19 @@ func (c *conn) grantDue() {
 		return
 	}
 	c.held.creditDue = false
+	c.eachSender(func(l *link) {
+		if l.in.limit-l.in.count <= senderCredit/2 {
+			l.grant()
+		}
+	})
+}
+
+// eachSender calls f for each link on which the client sends.
+func (c *conn) eachSender(f func(*link)) {
 	for _, s := range c.sessions {
 		for _, l := range s.links {
-			if l.in != nil && l.in.limit-l.in.count <= senderCredit/2 {
-				l.grant()
+			if l.in != nil {
+				f(l)
 			}
 		}
 	}

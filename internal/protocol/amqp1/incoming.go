@@ -22,6 +22,9 @@ type incoming struct {
 	count uint32 // delivery-count
 	limit uint32 // count at which the credit ends
 	shown progress
+	// revoked is true once an alarm has taken the credit back. From then on a message without credit is no fault: the
+	// message may have been in transit, and go-amqp takes a credit below its messages in transit for four billion.
+	revoked bool
 
 	current   delivery // its payload has the frames so far
 	receiving bool     // further frames of current will come
@@ -101,7 +104,7 @@ func (l *link) receive(p *amqp10.Transfer, payload []byte) error {
 	switch size := len(d.payload) + len(payload); {
 	case !in.receiving && !p.DeliveryID.Set:
 		return faultf(invalidField, "the first transfer of a message lacks its delivery-id")
-	case !in.receiving && in.count == in.limit:
+	case !in.receiving && in.count == in.limit && !in.revoked:
 		return faultf(transferLimitExceeded, "a message was sent without credit")
 	case p.DeliveryID.Or(d.id) != d.id:
 		return faultf(invalidField, "delivery %d begins before delivery %d is complete", p.DeliveryID.Value, d.id)
@@ -109,6 +112,9 @@ func (l *link) receive(p *amqp10.Transfer, payload []byte) error {
 		return faultf(messageSizeExceeded, "message size %d is larger than configured max size %d", size,
 			c.srv.service.MaxMessageSize)
 	case !in.receiving:
+		if in.count == in.limit {
+			in.limit++
+		}
 		in.count++
 		in.showCredit()
 	}
@@ -184,20 +190,34 @@ func (c *conn) checkIncomplete() error {
 		len(all.links), all.bytes)
 }
 
-// grant renews the credit of the link, unless its publishes would have to be held. The credit is never lowered, because
-// go-amqp takes a credit below its deliveries in transit for four billion.
+// stopsAtAlarms reports whether an alarm holds all messages of the link.
+func (in *incoming) stopsAtAlarms() bool {
+	return in.node.publishes() && !broker.IsDecision(in.address.encoded)
+}
+
+// grant renews the credit of the link, unless its publishes would have to be held.
 func (l *link) grant() {
 	in, c := l.in, l.session.conn
 	switch {
 	case l.detached:
-	case in.node.publishes() && !broker.IsDecision(in.address.encoded) &&
-		(len(c.held.deliveries) > 0 || c.Blocked() != ""):
+	case in.stopsAtAlarms() && (len(c.held.deliveries) > 0 || c.Blocked() != ""):
 		c.held.creditDue = true
 	default:
 		in.limit = in.count + senderCredit
 		in.showCredit()
 		l.sendCredit()
 	}
+}
+
+// revoke takes the credit of the link back, so that the client keeps its messages during an alarm.
+func (l *link) revoke() {
+	in := l.in
+	if l.detached || !in.stopsAtAlarms() || in.limit == in.count {
+		return
+	}
+	in.limit, in.revoked, l.session.conn.held.creditDue = in.count, true, true
+	in.showCredit()
+	l.sendCredit()
 }
 
 // sendCredit sends the state of an incoming link.
