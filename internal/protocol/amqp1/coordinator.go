@@ -185,8 +185,7 @@ func (c *conn) rollbackAllOf(l *link) {
 // of the messages in a transaction, so the commit is where they learn of it. The id may be 0 or unknown.
 func (c *conn) doom(id uint64, why error) {
 	if t := c.transactions[id]; t != nil && t.doomed == nil {
-		f := faultOf(why) // it may quote a whole message
-		f = faultf(f.Condition, "%s", f.Description[:min(len(f.Description), descriptionMax)])
+		f := faultOf(why)
 		t.doomed, t.bytes = f, t.bytes+int64(len(f.Description))
 		c.ChargeMemory(int64(len(f.Description)))
 	}

@@ -43,7 +43,7 @@ const (
 type fault amqp10.Error
 
 // descriptionMax limits the description of a fault, in bytes. A description may quote any amount of the client's input,
-// and a transaction keeps its first fault without a charge.
+// and a transaction keeps its first fault.
 const descriptionMax = 1024
 
 func faultf(condition amqp10.Symbol, format string, args ...any) *fault {

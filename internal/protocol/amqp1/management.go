@@ -109,7 +109,7 @@ func (c *conn) manage(d *delivery, m *amqp10.Message) error {
 		return faultf(preconditionFailed, "the session has no link that receives from %s", managementAddress)
 	case len(answers.out.pending) >= answersMax:
 		return faultf(limitExceeded, "%d answers of the management node wait for credit", len(answers.out.pending))
-	case c.OverBudget() && !answers.sendsAtOnce():
+	case !answers.sendsAtOnce() && !c.HasMemory(1, "a request to the management node of AMQP 1.0 is rejected"):
 		return errNoMemory("answer that has to wait")
 	case d.transaction != 0:
 		return faultf(notImplemented, "a request to the management node cannot be part of a transaction")
