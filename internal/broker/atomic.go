@@ -71,7 +71,7 @@ func notCommitted(reason error) *amqp.Error {
 	if e, ok := errors.AsType[*amqp.Error](reason); ok {
 		code, text = e.Code, e.Text
 	}
-	return &amqp.Error{Code: code, Soft: true, Text: "transaction rolled back: " + text}
+	return &amqp.Error{Code: code, Soft: true, Text: text}
 }
 
 var errCommitStopped = errors.New("the connection or the node is closing")

@@ -2,6 +2,7 @@ package amqp1_test
 
 import (
 	"context"
+	"fmt"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -17,7 +18,16 @@ import (
 func TestCluster(t *testing.T) {
 	long.SkipIfShort(t)
 	t.Parallel()
-	b := warrentest.Start(t, warrentest.Nodes(3), warrentest.Settings("queue_leader_locator = client-local"))
+	b := warrentest.Start(t, warrentest.Nodes(3))
+	// A move of a leader may mark messages as redelivered. No leader moves to a node that leads more queues.
+	api(t, b.Node(0), "PUT", "policies/%2F/one",
+		`{"pattern": "^filler", "definition": {"ha-mode": "exactly", "ha-params": 1}}`)
+	for node := 1; node <= 2; node++ {
+		p := connect(t, b.Node(node))
+		for i := range 20 {
+			p.declare(fmt.Sprintf("filler-%d-%d", node, i))
+		}
+	}
 	t.Run("links", func(t *testing.T) { testLinks(t, b.Node(0), b.Node(1)) })
 	t.Run("client id", func(t *testing.T) { testClientID(t, b.Node(0), b.Node(1)) })
 	t.Run("failover", func(t *testing.T) { testFailover(t, b.Node(0), b.Node(1)) })

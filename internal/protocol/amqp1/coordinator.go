@@ -103,7 +103,10 @@ func (c *conn) coordinate(d *delivery, m *amqp10.Message) error {
 	case !d.wasHeld && c.holds(t.id):
 		return protocol.ErrHold
 	default:
-		if err := c.commit(t); err != nil {
+		if err := c.commit(t); err != nil && faultOf(err).Condition == internalError {
+			d.link.fail(err) // the outcome is unknown, and a client takes a rejected discharge for a rollback
+			return nil
+		} else if err != nil {
 			return err
 		}
 	}
@@ -155,7 +158,12 @@ func (c *conn) commit(t *transaction) error {
 	case errors.Is(err, broker.ErrCommitUnknown), err == protocol.ErrSettlementsUnknown:
 		return faultf(internalError, "%v", err)
 	}
-	return faultf(transactionRollback, "the transaction is rolled back: %s", faultOf(err).Description)
+	condition := transactionRollback
+	// Quirk: qpid-jms 2.10.0 reports that condition as a commit in doubt, and any other condition as a rollback.
+	if product, _ := c.Properties.Lookup("product"); product == "QpidJMS" {
+		condition = preconditionFailed
+	}
+	return faultf(condition, "the transaction is rolled back: %s", faultOf(err).Description)
 }
 
 func (c *conn) rollback(t *transaction) {

@@ -130,8 +130,12 @@ func (c *conn) checkTemporaryTopic(a *address) error {
 	return nil
 }
 
-// jmsArguments give a queue the priorities and the message groups of JMS.
-var jmsArguments = amqp.Table{{Name: "x-message-group", Value: true}, {Name: "x-max-priority", Value: int32(9)}}
+// jmsArguments give a queue the priorities and the message groups of JMS. A consumer must be able to receive several
+// messages of a group before it commits; qpid-jms prefetches 1,000.
+var jmsArguments = amqp.Table{
+	{Name: "x-message-group", Value: true}, {Name: "x-group-in-flight", Value: int32(1000)},
+	{Name: "x-max-priority", Value: int32(9)},
+}
 
 // declareOnUse declares a durable queue that a client uses and has not found.
 func (c *conn) declareOnUse(name string, jms bool) error {

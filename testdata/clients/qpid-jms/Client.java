@@ -13,6 +13,7 @@ import jakarta.jms.Session;
 import jakarta.jms.TemporaryQueue;
 import jakarta.jms.TemporaryTopic;
 import jakarta.jms.Topic;
+import jakarta.jms.TransactionRolledBackException;
 import java.net.URI;
 import java.util.ArrayList;
 import java.util.Enumeration;
@@ -251,8 +252,7 @@ public class Client {
       MessageConsumer second = other.createSession().createConsumer(queue);
       Message held = next(first);
       expect(List.of(text(held), text(next(second))), List.of("a1", "b1"), "while a1 is unacknowledged");
-      held.acknowledge();
-      expect(text(next(first)), "a2", "after a1");
+      expect(text(next(first)), "a2", "the consumer that has a1");
     }
   }
 
@@ -292,6 +292,18 @@ public class Client {
       }
       send(session, queue, END);
       expect(untilEnd(reader), "", "left in " + queue.getQueueName());
+    }
+
+    TemporaryQueue gone = session.createTemporaryQueue();
+    try (Connection other = connect(url)) {
+      Session refused = other.createSession(Session.SESSION_TRANSACTED);
+      MessageProducer producer = refused.createProducer(null);
+      gone.delete();
+      producer.send(session.createQueue(gone.getQueueName()), message(refused, "m"));
+      fails(TransactionRolledBackException.class, () -> {
+        refused.commit();
+        return null;
+      });
     }
   }
 
