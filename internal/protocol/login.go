@@ -45,10 +45,20 @@ func (s *Session) Login(mechanism string, response []byte) error {
 	return s.cause
 }
 
-// LoginInProcess logs a client of this process in without credentials. Call it right after Init.
-func (s *Session) LoginInProcess(user *auth.Session) {
-	s.user = user
-	s.name = "<" + s.service.Broker.Node() + "." + strconv.FormatUint(s.ID, 10) + ".0>"
+// A LocalClient is the transport.Protocol for one client of this process, which is logged in without credentials.
+type LocalClient struct {
+	transport.Protocol // its Open returns a Handler
+	User               *auth.Session
+	Name               string // of the connection; Open sets it
+}
+
+// Open implements transport.Protocol.
+func (l *LocalClient) Open(tc *transport.Conn) transport.Handler {
+	h := l.Protocol.Open(tc)
+	s := h.(Handler).session()
+	l.Name = "<" + s.service.Broker.Node() + "." + strconv.FormatUint(s.ID, 10) + ".0>"
+	s.user, s.name = l.User, l.Name
+	return h
 }
 
 // Authenticate checks credentials as Login does, with the counters and the event, but does not change the session's

@@ -115,7 +115,7 @@ func (s *Session) session() *Session { return s }
 
 // Start implements transport.Handler.
 func (s *Session) Start(err error) {
-	if s.user != nil { // see LoginInProcess
+	if s.user != nil { // see LocalClient
 		s.Remote = &net.UnixAddr{Name: s.service.Broker.Node(), Net: "unix"}
 		s.Local = s.Remote
 	} else {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/transport"
 )
 
@@ -67,7 +68,7 @@ func (h *host) pipe(heartbeat uint16) *raw {
 	user, err := h.users.Login("PLAIN", []byte("\x00guest\x00guest"), auth.Peer{Addr: netip.MustParseAddr("127.0.0.1")})
 	must(h.t, err)
 	ours, theirs := net.Pipe()
-	h.transport.ServeInProcess(theirs, &localClient{Server: h.server, user: user})
+	h.transport.ServeInProcess(theirs, &protocol.LocalClient{Protocol: h.server, User: user})
 	r, err := shakeHands(ours, amqp.ConnectionTuneOk{ChannelMax: 10, FrameMax: 4096, Heartbeat: heartbeat})
 	must(h.t, err)
 	r.t = h.t

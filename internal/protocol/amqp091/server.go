@@ -40,9 +40,7 @@ func New(env *protocol.Env, opt Options) *Server {
 }
 
 // Open implements transport.Protocol.
-func (s *Server) Open(tc *transport.Conn) transport.Handler { return s.open(tc) }
-
-func (s *Server) open(tc *transport.Conn) *conn {
+func (s *Server) Open(tc *transport.Conn) transport.Handler {
 	c := &conn{srv: s}
 	c.Init(s.service, tc, c)
 	return c
@@ -52,22 +50,7 @@ func (s *Server) open(tc *transport.Conn) *conn {
 // as user, whatever credentials it sends. The connection needs no port, and its unacknowledged deliveries are bounded
 // by their bytes. Otherwise it is like any other. The caller speaks AMQP on nc and must close it.
 func (s *Server) Join(user *auth.Session) (nc net.Conn, name string, err error) {
-	client := localClient{Server: s, user: user}
+	client := protocol.LocalClient{Protocol: s, User: user}
 	nc, err = s.service.Transport.ConnectInProcess(&client)
-	return nc, client.name, err
-}
-
-// A localClient is an in-process client, which is logged in before its connection exists.
-type localClient struct {
-	*Server
-	user *auth.Session
-	name string // of the connection
-}
-
-// Open implements transport.Protocol.
-func (l *localClient) Open(tc *transport.Conn) transport.Handler {
-	c := l.open(tc)
-	c.LoginInProcess(l.user)
-	l.name = c.Name()
-	return c
+	return nc, client.Name, err
 }

@@ -160,7 +160,7 @@ func (c *conn) commit(t *transaction) error {
 	}
 	condition := transactionRollback
 	// Quirk: qpid-jms 2.10.0 reports that condition as a commit in doubt, and any other condition as a rollback.
-	if product, _ := c.Properties.Lookup("product"); product == "QpidJMS" {
+	if c.Product() == "QpidJMS" {
 		condition = preconditionFailed
 	}
 	return faultf(condition, "the transaction is rolled back: %s", faultOf(err).Description)

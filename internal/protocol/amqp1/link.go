@@ -38,6 +38,8 @@ const (
 	roleReceiver = true
 )
 
+func isSender(role bool) bool { return !role }
+
 // The values of the fields snd-settle-mode and rcv-settle-mode. Spec: 2.8.2 and 2.8.3.
 const (
 	sendUnsettled = 0
@@ -68,7 +70,7 @@ func (s *session) attach(body []byte) error {
 	c.Flush()
 	l := &link{session: s, handle: p.Handle, name: p.Name}
 	answer := amqp10.Attach{Name: p.Name, Handle: p.Handle, Role: !p.Role, SndSettleMode: p.SndSettleMode}
-	if answer.Role == roleSender {
+	if isSender(answer.Role) {
 		answer.InitialDeliveryCount = amqp10.Some[uint32](0)
 	}
 	err := l.open(&p, &answer, len(body))
@@ -108,7 +110,7 @@ func (l *link) open(p, answer *amqp10.Attach, size int) error {
 		return errNoMemory("link")
 	case p.RcvSettleMode != settleFirst:
 		return faultf(notImplemented, "rcv-settle-mode second is not supported")
-	case p.Role == roleSender:
+	case isSender(p.Role):
 		return l.openIncoming(p, answer)
 	}
 	return l.openOutgoing(p, answer)

@@ -139,7 +139,7 @@ func (s *session) disposition(body []byte) error {
 	if _, err := p.Decode(body); err != nil {
 		return err
 	}
-	if p.Role == roleSender {
+	if isSender(p.Role) {
 		return nil
 	}
 	c, outcome, id := s.conn, p.State, transactionOf(p.State)

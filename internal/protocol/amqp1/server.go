@@ -57,9 +57,7 @@ func (s *Server) Beside(other transport.Protocol) transport.Protocol {
 }
 
 // Open implements transport.Protocol.
-func (s *Server) Open(tc *transport.Conn) transport.Handler { return s.open(tc) }
-
-func (s *Server) open(tc *transport.Conn) *conn {
+func (s *Server) Open(tc *transport.Conn) transport.Handler {
 	c := &conn{srv: s}
 	c.Init(s.service, tc, c)
 	return c
@@ -68,22 +66,7 @@ func (s *Server) open(tc *transport.Conn) *conn {
 // Join creates an in-process connection and returns the client's end and the connection's name. The client is logged in
 // as user, whatever credentials it sends. The caller speaks AMQP 1.0 on nc and must close it.
 func (s *Server) Join(user *auth.Session) (nc net.Conn, name string, err error) {
-	client := localClient{Server: s, user: user}
+	client := protocol.LocalClient{Protocol: s, User: user}
 	nc, err = s.service.Transport.ConnectInProcess(&client)
-	return nc, client.name, err
-}
-
-// A localClient is an in-process client, which is logged in before its connection exists.
-type localClient struct {
-	*Server
-	user *auth.Session
-	name string // of the connection
-}
-
-// Open implements transport.Protocol.
-func (l *localClient) Open(tc *transport.Conn) transport.Handler {
-	c := l.open(tc)
-	c.LoginInProcess(l.user)
-	l.name = c.Name()
-	return c
+	return nc, client.Name, err
 }
