@@ -2,6 +2,7 @@ package amqp10
 
 import (
 	"math"
+	"math/bits"
 
 	"github.com/warrenmq/warren/amqp"
 )
@@ -63,10 +64,8 @@ func (p *basic) parse(header []byte) {
 		return
 	}
 	flags, c := be.Uint16(header[flagsAt:]), amqp.Cursor{Rest: header[flagsAt+2:]}
-	for i := range p {
-		if flags&flag(i) == 0 {
-			continue
-		}
+	for i := bits.LeadingZeros16(flags); i < len(p); i = bits.LeadingZeros16(flags) {
+		flags &^= flag(i)
 		switch i {
 		case headers:
 			if size := c.Take(4); size != nil {

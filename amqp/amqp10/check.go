@@ -71,6 +71,24 @@ func simpleSize(b []byte) (start, end int) {
 	return start, end
 }
 
+// isSimple reports whether v is valid without a checker: it has no elements, or a short list of simple values.
+func (v value) isSimple() bool {
+	if v.code != codeList || len(v.data) == 0 {
+		return v.code < codeList && defined[v.code]
+	}
+	count, at := int(v.data[0]), 1
+	for ; count > 0 && at < len(v.data); count-- {
+		size := int(simpleSizes[v.data[at]])
+		if size == shortText && at+1 < len(v.data) {
+			size = 2 + int(v.data[at+1])
+		} else if size == 0 || size == shortText {
+			return false
+		}
+		at += size
+	}
+	return count == 0 && at == len(v.data)
+}
+
 // A checker validates encoded values, in time proportional to their bytes. It does not check that strings are UTF-8.
 type checker struct {
 	// An array of nulls declares any number of elements in ten bytes, and each would take memory in a decoder. empty

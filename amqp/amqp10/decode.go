@@ -41,6 +41,9 @@ func (m *Message) Parse(b []byte) {
 
 // findAnnotations sets the annotations that do not become headers.
 func (m *Message) findAnnotations() {
+	if m.annotations.code == 0 {
+		return
+	}
 	for s := m.annotations.elements(); s.left > 0; {
 		name, _ := s.next().text()
 		switch v := s.next(); string(name) {
@@ -159,6 +162,9 @@ func (m *Message) AppendBody(b []byte) []byte {
 	if !m.data {
 		return append(b, m.body...)
 	}
+	if m.transfer.parts == 1 {
+		return append(b, m.body[len(m.body)-m.bodySize:]...)
+	}
 	for rest := m.body; len(rest) > 0; {
 		var v value
 		v, rest = cut(rest)
@@ -193,14 +199,18 @@ func (m *Message) AppendHeader(b []byte) []byte { return m.appendHeader(b, nil) 
 
 // appendHeader is AppendHeader with further headers, which come first and so hide those of the same names.
 func (m *Message) appendHeader(b []byte, extra amqp.RawTable) []byte {
-	w := headerWriter{at: len(b) + flagsAt, transferred: m.transfer.parsed}
+	var w headerWriter // and then field by field: a literal is built on the stack and copied, which stalls the CPU
+	w.at, w.transferred = len(b)+flagsAt, m.transfer.parsed
 	w.b = append(be.AppendUint64(append(b, 0, classBasic, 0, 0), uint64(m.bodySize)), 0, 0)
-	var fields [GroupID + 1]value
-	for s, i := m.properties.elements(), 0; s.left > 0 && i < len(fields); i++ {
-		fields[i] = s.next()
+	var header [3]value
+	m.header.copyElements(header[:])
+	durable, urgency, ttl := header[0], header[1], header[2]
+	if m.data && extra == nil && m.annotations.code|m.properties.code|m.application.code|urgency.code|ttl.code == 0 {
+		w.deliveryMode(durable, value{})
+		return w.b
 	}
-	header := m.header.elements()
-	durable, urgency, ttl := header.next(), header.next(), header.next()
+	var fields [GroupID + 1]value
+	m.properties.copyElements(fields[:])
 
 	encoded := !m.data && !m.plain
 	if w.transferred && encoded && fields[ContentType].code <= codeNull {
@@ -210,14 +220,7 @@ func (m *Message) appendHeader(b []byte, extra amqp.RawTable) []byte {
 	}
 	w.text(contentEncoding, fields[ContentEncoding])
 	w.headers(m, extra, &fields)
-	switch {
-	case durable.isTrue():
-		w.b = append(w.set(deliveryMode), 2)
-	case durable.code == codeFalse, durable.code == codeBoolean:
-		w.b = append(w.set(deliveryMode), 1)
-	default:
-		w.octet(deliveryMode, m.basicMode)
-	}
+	w.deliveryMode(durable, m.basicMode)
 	if urgency.code != codeUbyte {
 		urgency = m.basicPriority
 	}
@@ -271,6 +274,18 @@ func (w *headerWriter) set(property int) []byte {
 func (w *headerWriter) text(property int, v value) {
 	if s, ok := v.short(); ok {
 		w.b = appendShort(w.set(property), s)
+	}
+}
+
+// deliveryMode appends the mode for the field durable; annotated if there is no such field.
+func (w *headerWriter) deliveryMode(durable, annotated value) {
+	switch {
+	case durable.isTrue():
+		w.b = append(w.set(deliveryMode), 2)
+	case durable.code == codeFalse, durable.code == codeBoolean:
+		w.b = append(w.set(deliveryMode), 1)
+	default:
+		w.octet(deliveryMode, annotated)
 	}
 }
 

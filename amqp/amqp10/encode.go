@@ -172,10 +172,20 @@ const maxString = 4096
 
 // appendString appends s as a string if it is text, and otherwise as a binary.
 func appendString(b, s []byte) []byte {
-	if len(s) <= maxString && utf8.Valid(s) && bytes.IndexByte(s, 0) < 0 {
+	if len(s) <= maxString && isText(s) {
 		return appendText(b, codeString, s)
 	}
 	return appendText(b, codeBinary, s)
+}
+
+// isText reports whether s is UTF-8 without a NUL. Most names are short and ASCII, and need no call.
+func isText(s []byte) bool {
+	for i, c := range s {
+		if c == 0 || c >= utf8.RuneSelf || i == 32 {
+			return utf8.Valid(s[i:]) && bytes.IndexByte(s[i:], 0) < 0
+		}
+	}
+	return true
 }
 
 func appendBool(b []byte, v bool) []byte {

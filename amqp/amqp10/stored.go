@@ -24,6 +24,7 @@ import (
 type transferred struct {
 	parsed bool   // the message has come over a link, and not from a stream client
 	kept   []byte // the sections from message-annotations to application-properties
+	parts  int    // body sections
 	footer []byte
 }
 
@@ -69,16 +70,19 @@ func (m *Message) ParseWithSections(b []byte) bool {
 // ParseTransfer sets m to the message in b, as it has come over a link. Unlike Parse it accepts only valid messages, so
 // that all readers understand the same. A message may lack a body, as in RabbitMQ. Spec: 3.2.
 func (m *Message) ParseTransfer(b []byte) error {
-	*m = Message{size: len(b), data: true}
-	m.transfer.parsed = true
+	*m = Message{}
+	m.size, m.data, m.transfer.parsed = len(b), true, true
 	check := newChecker(len(b))
 	for last := uint64(0); len(b) > 0; {
-		rest, err := check.value(b, 0)
-		if err != nil {
-			return err
+		section, v, rest := cutSection(b)
+		if usual := len(b) > 3 && b[1] == codeSmallUlong && b[3] == v.code && v.isSimple(); !usual {
+			var err error
+			rest, err = check.value(b, 0)
+			if err != nil {
+				return err
+			}
 		}
 		encoded := b[:len(b)-len(rest)]
-		section, v, _ := cutSection(encoded)
 		if err := checkOrder(last, section); err != nil {
 			return err
 		}
@@ -136,6 +140,7 @@ func (m *Message) addSection(section uint64, v value, encoded []byte) bool {
 		return isMap
 	}
 	m.body, m.bodySize = extend(m.body, encoded), m.bodySize+len(v.data)
+	t.parts++
 	_, _, _, plain := cutHead(encoded) // false if the contents have a descriptor of their own
 	switch section {
 	case sectionData:
@@ -221,9 +226,13 @@ func (m *Message) AppendStoredHeader(b []byte, extra amqp.RawTable) []byte {
 	b = m.appendHeader(b, extra)
 	sections := len(b)
 	b = append(b, m.transfer.kept...)
-	for rest := m.body; m.data && len(rest) > 0; {
-		_, size, head, _ := cutHead(rest)
-		b, rest = append(b, rest[:head]...), rest[head+size:]
+	if m.data && m.transfer.parts == 1 {
+		b = append(b, m.body[:len(m.body)-m.bodySize]...)
+	} else {
+		for rest := m.body; m.data && len(rest) > 0; {
+			_, size, head, _ := cutHead(rest)
+			b, rest = append(b, rest[:head]...), rest[head+size:]
+		}
 	}
 	return amqp.EndSections(append(b, m.transfer.footer...), header, sections)
 }

@@ -69,6 +69,9 @@ type value struct {
 
 // cut returns the first value in b, without any descriptor, and the remaining bytes.
 func cut(b []byte) (v value, rest []byte) {
+	if len(b) > 0 && b[0] != codeDescribed {
+		return cutAs(b[0], b[1:])
+	}
 	code, b := cutConstructor(b)
 	return cutAs(code, b)
 }
@@ -167,6 +170,19 @@ func (v value) elements() (s sequence) {
 		s.code, s.rest = cutConstructor(s.rest)
 	}
 	return s
+}
+
+// copyElements sets the start of to to the first elements of v, which is a list or the zero value.
+func (v value) copyElements(to []value) {
+	if v.code < codeList {
+		return
+	}
+	var s sequence // not from elements, whose result is copied
+	s.left, s.rest, _ = cutSize(v.code, v.data)
+	for i := 0; s.left > 0 && i < len(to); i++ {
+		e := s.next()
+		to[i].data, to[i].code = e.data, e.code
+	}
 }
 
 // next returns the next element. A malformed element ends the sequence.

@@ -60,7 +60,7 @@ const senderCredit = 2048
 // transfer handles the client's transfer.
 func (s *session) transfer(body []byte) error {
 	var p amqp10.Transfer
-	payload, err := p.Decode(body)
+	payload, err := p.DecodeUsual(body)
 	if err != nil {
 		return err
 	}
@@ -341,9 +341,14 @@ const scratchMax = 16 << 10
 
 // publish publishes the message m of a delivery. The error is protocol.ErrHold, or for the client.
 func (c *conn) publish(d *delivery, m *amqp10.Message) error {
-	a, err := c.addressOf(d.link.in, m)
-	if err != nil {
-		return err
+	a := &d.link.in.address
+	c.scratch = c.scratch[:0]
+	if d.link.in.node == relayNode || a.kind == exchangeSubject {
+		own, err := c.addressOf(d.link.in, m)
+		if err != nil {
+			return err
+		}
+		a = &own
 	}
 	// A decision frees resources. In a transaction it would be kept until the commit.
 	if c.Blocked() != "" && (d.transaction != 0 || !broker.IsDecision(a.encoded)) {
@@ -352,7 +357,7 @@ func (c *conn) publish(d *delivery, m *amqp10.Message) error {
 	if err := c.checkUser(m); err != nil {
 		return err
 	}
-	if err := c.prepareTarget(&a); err != nil {
+	if err := c.prepareTarget(a); err != nil {
 		return err
 	}
 	topic := a.jms && !a.isQueue()
@@ -370,7 +375,7 @@ func (c *conn) publish(d *delivery, m *amqp10.Message) error {
 		return err
 	}
 	if d.transaction != 0 {
-		return c.publishInTransaction(d, &a, message)
+		return c.publishInTransaction(d, a, message)
 	}
 	s := d.link.session
 	// For JMS a topic without subscribers is no fault.
@@ -380,7 +385,7 @@ func (c *conn) publish(d *delivery, m *amqp10.Message) error {
 	}
 	var gone error
 	if !routing.Routed {
-		gone = c.errUnroutable(d, &a)
+		gone = c.errUnroutable(d, a)
 	}
 	if !d.settled {
 		c.Out.Lock()
@@ -393,9 +398,9 @@ func (c *conn) publish(d *delivery, m *amqp10.Message) error {
 	return nil
 }
 
-// addressOf returns the address of a message. An address of the message's own is in c.scratch.
+// addressOf returns an address that depends on the message. The address is in c.scratch, which is empty before.
 func (c *conn) addressOf(in *incoming, m *amqp10.Message) (a address, err error) {
-	a, c.scratch = in.address, c.scratch[:0]
+	a = in.address
 	if in.node == relayNode {
 		to, ok := m.Property(amqp10.To).Text()
 		if !ok {

@@ -252,18 +252,27 @@ const smallBody = 4 << 10
 func (l *link) appendDelivery(tag uint64, m *amqp.Message, h amqp10.History) {
 	s := l.session
 	out := &s.conn.Out
-	var w deliveryWriter
-	w.begin(l, tag)
 	if m.Size < smallBody && len(s.stalled) == 0 && s.left > 0 { // usually one frame
 		at := len(out.Buf)
-		out.Buf = amqp10.AppendDelivery(w.appendTransfer(out.Buf), m, h)
+		b := amqp10.BeginFrame(out.Buf, amqp10.FrameAMQP, s.channel)
+		b = amqp10.AppendUsualTransfer(b, l.handle, uint32(tag-1), tag, l.out.settled)
+		out.Buf = amqp10.AppendDelivery(b, m, h)
 		if size := len(out.Buf) - at; size <= s.conn.sendMax && uint64(size) <= l.out.sizeMax {
 			amqp10.SetFrameSize(out.Buf[at:], size)
 			s.countTransfer()
+			l.out.count++
 			return
 		}
 		out.Buf = out.Buf[:at]
 	}
+	l.appendInFrames(tag, m, h)
+}
+
+// appendInFrames is appendDelivery for any message and any window.
+func (l *link) appendInFrames(tag uint64, m *amqp.Message, h amqp10.History) {
+	out := &l.session.conn.Out
+	var w deliveryWriter
+	w.begin(l, tag)
 	var scratch [1024]byte
 	head, tail, complete := amqp10.AppendDeliveryHead(scratch[:0], m, h)
 	if complete {
