@@ -206,7 +206,7 @@ func (m *Message) appendHeader(b []byte, extra amqp.RawTable) []byte {
 	m.header.copyElements(header[:])
 	durable, urgency, ttl := header[0], header[1], header[2]
 	if m.data && extra == nil && m.annotations.code|m.properties.code|m.application.code|urgency.code|ttl.code == 0 {
-		w.deliveryMode(durable, value{})
+		w.deliveryMode(durable, value{}) // the message has nothing else
 		return w.b
 	}
 	var fields [GroupID + 1]value

@@ -103,11 +103,12 @@ func (c *conn) coordinate(d *delivery, m *amqp10.Message) error {
 	case !d.wasHeld && c.holds(t.id):
 		return protocol.ErrHold
 	default:
-		if err := c.commit(t); err != nil && faultOf(err).Condition == internalError {
-			d.link.fail(err) // the outcome is unknown, and a client takes a rejected discharge for a rollback
+		switch err := c.commit(t); {
+		case errors.Is(err, broker.ErrCommitUnknown), err == protocol.ErrSettlementsUnknown:
+			d.link.fail(faultf(internalError, "%v", err)) // a client would take a rejected discharge for a rollback
 			return nil
-		} else if err != nil {
-			return err
+		case err != nil:
+			return c.errRolledBack(err)
 		}
 	}
 	d.answer(accepted)
@@ -137,7 +138,7 @@ func (c *conn) declare(d *delivery, request amqp10.Raw) error {
 	return nil
 }
 
-// commit ends t. The error is for the client.
+// commit ends t. The errors are those of AtomicTransaction.Commit, and the reason why t is doomed.
 func (c *conn) commit(t *transaction) error {
 	for _, l := range c.incomplete.links { // Spec: 4.4.1
 		if l.in.current.transaction == t.id {
@@ -152,18 +153,17 @@ func (c *conn) commit(t *transaction) error {
 		err = t.Commit()
 	}
 	c.forget(t)
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, broker.ErrCommitUnknown), err == protocol.ErrSettlementsUnknown:
-		return faultf(internalError, "%v", err)
-	}
+	return err
+}
+
+// errRolledBack returns the client's error for a commit that has had no effect.
+func (c *conn) errRolledBack(why error) error {
 	condition := transactionRollback
 	// Quirk: qpid-jms 2.10.0 reports that condition as a commit in doubt, and any other condition as a rollback.
 	if c.Product() == "QpidJMS" {
 		condition = preconditionFailed
 	}
-	return faultf(condition, "the transaction is rolled back: %s", faultOf(err).Description)
+	return faultf(condition, "the transaction is rolled back: %s", faultOf(why).Description)
 }
 
 func (c *conn) rollback(t *transaction) {
