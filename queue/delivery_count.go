@@ -1,6 +1,9 @@
 package queue
 
-import "github.com/warrenmq/warren/internal/versions"
+import (
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/versions"
+)
 
 // A deliveryCount says how often a message was requeued, and how many of these deliveries have failed. The log stores a
 // deliveryCount as one number, so mirrors and backups keep both counts together. There are two forms:
@@ -55,9 +58,9 @@ func (it *item) failures() uint32 {
 }
 
 // returns returns the item's header x-delivery-count. A released delivery is in no count. But RabbitMQ's clients of
-// AMQP 1.0 requeue by releasing, and then expect the header. So such a message has at least 1.
+// AMQP 1.0 requeue by releasing, and then expect the header. So a released message of that protocol has at least 1.
 func (it *item) returns() uint32 {
-	if it.redeliver && it.accounted {
+	if it.redeliver && it.accounted && amqp.HasSections(it.msg.Header) {
 		return max(it.deliveries.total(), 1)
 	}
 	return it.deliveries.total()

@@ -268,10 +268,11 @@ func TestScheduledDelivery(t *testing.T) {
 		}
 		r.drain("||")
 		r.pass(1)
-		r.drain("1|1|")
 		if len(client.bodies) > 0 {
 			r.Error("the direct reply is early")
 		}
+		r.v.Delayed(Scheduled) // for the race detector: the read above precedes the queue's next turn
+		r.drain("1|1|")
 		r.pass(200)
 		r.drain("2||3")
 		if dropped, _ := r.v.DelayedDropped(Scheduled); len(client.bodies) != 1 || dropped != 0 {

@@ -102,7 +102,8 @@ func TestLoginsAreCountedByProtocol(t *testing.T) {
 		})
 		time.Sleep(time.Minute) // the delay of the refusal
 		want := []broker.Logins{
-			{Protocol: "http"}, {Protocol: "amqp091"}, {Protocol: "stream"}, {Protocol: "new", All: 2, Refused: 1},
+			{Protocol: "http"}, {Protocol: "amqp091"}, {Protocol: "amqp10"}, {Protocol: "stream"},
+			{Protocol: "new", All: 2, Refused: 1},
 		}
 		if got := r.Broker.Logins(); !slices.Equal(got, want) {
 			r.Errorf("got %v, want %v", got, want)

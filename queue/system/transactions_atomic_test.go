@@ -22,10 +22,13 @@ func runTxScript(t *testing.T, script string) {
 			for word := range strings.FieldsSeq(words) {
 				r.do(word)
 			}
-			if !slices.Equal(r.heard, strings.Fields(want)) {
-				t.Fatalf("%s: got %v", strings.TrimSpace(step), r.heard)
-			}
+			r.mu.Lock()
+			heard := r.heard
 			r.heard = nil
+			r.mu.Unlock()
+			if !slices.Equal(heard, strings.Fields(want)) {
+				t.Fatalf("%s: got %v", strings.TrimSpace(step), heard)
+			}
 		}
 	})
 }

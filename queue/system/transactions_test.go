@@ -228,7 +228,10 @@ func (r *txRig) do(word string) {
 		ms, _ := strconv.Atoi(arg)
 		time.Sleep(time.Duration(ms) * time.Millisecond)
 	case "log":
-		r.hear("log:", len(r.log.Live))
+		r.log.Mu.Lock()
+		live := len(r.log.Live)
+		r.log.Mu.Unlock()
+		r.hear("log:", live)
 	default:
 		r.t.Fatalf("no such word: %s", word)
 	}

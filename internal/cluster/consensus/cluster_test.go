@@ -279,11 +279,23 @@ func TestLease(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	for _, n := range w.nodes {
-		n.net.Link(cut.id, silent.Addr().String())
+	redirect := func() {
+		for _, n := range w.nodes {
+			n.net.Link(cut.id, silent.Addr().String())
+		}
 	}
+	redirect()
 	cut.net.Close()
+	redirecting, stopRedirecting := context.WithCancel(t.Context())
+	var redirector sync.WaitGroup
+	redirector.Go(func() { // a node that has just joined may still learn the real address
+		for ; redirecting.Err() == nil; time.Sleep(time.Millisecond) {
+			redirect()
+		}
+	})
 	w.until(other, func() bool { return !leads(mirrored) })
+	stopRedirecting()
+	redirector.Wait()
 	if g.Valid() {
 		t.Error("two nodes may deliver")
 	}
