@@ -184,6 +184,10 @@ func FuzzAppendMessage(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, address, header, body []byte) {
 		entry := AppendMessage(nil, address, header, body)
+		// Only the broker writes sections, and only for a body that it has checked. FuzzTransfer covers those.
+		if amqp.HasSections(header) {
+			return
+		}
 		var m Message
 		m.Parse(entry)
 		kept := bytes.Equal(m.AppendBody(nil), body) || bytes.Contains(header, []byte(encodedType))
