@@ -266,6 +266,20 @@ func TestReceiversLimit(t *testing.T) {
 	equal(t, "the next receiver", len(p.receiver(q).drain()), 1)
 }
 
+// A settled delivery cannot return, so a limit would destroy the larger messages.
+func TestSettledReceiverWithLimit(t *testing.T) {
+	t.Parallel()
+	p := connect(t, warrentest.Start(t).Node(0))
+	q := p.declare("q")
+	p.sender(q).publish(text(strings.Repeat("x", 1000)))
+	a := from(amqp10.Source{Address: q})
+	a.MaxMessageSize, a.SndSettleMode = 1000, 1
+	l := p.attach(a)
+	l.send(l.flow(1))
+	equal(t, "the answer", p.ending(), "detach invalid-field")
+	equal(t, "the next receiver", len(p.receiver(q).drain()), 1)
+}
+
 func TestDeletedQueue(t *testing.T) {
 	t.Parallel()
 	n := warrentest.Start(t).Node(0)

@@ -1,6 +1,7 @@
 package amqp1
 
 import (
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -115,6 +116,10 @@ func (l *link) openQueue(p *amqp10.Attach, q *broker.Queue, f *filters, browse, 
 
 // consume starts the link's consumer of the queue called name.
 func (l *link) consume(p *amqp10.Attach, name string, o protocol.ConsumeOptions) error {
+	if l.out.settled && l.out.sizeMax < math.MaxInt32 { // no message is that large
+		return faultf(invalidField, "a link with settled deliveries cannot have a max-message-size, "+
+			"because a larger message could not return to its queue")
+	}
 	for _, e := range p.Properties {
 		key, _ := amqp10.Text(e.Key)
 		if key == "rabbitmq:priority" {
