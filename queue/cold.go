@@ -80,7 +80,7 @@ type disk struct {
 	messagesCharged int64 // bytes charged to Memory.Messages
 	timersCharged   int64 // bytes charged to Memory.Timers
 	pressure        pressure
-	spill           amqp.Arena // for the messages that one batch writes because of the pressure
+	spill           amqp.Arena // for the records that one batch writes under pressure
 
 	committed          bool          // the current mode is Committed
 	gets               bool          // clients use basic.get
@@ -257,12 +257,19 @@ func (s *state) pageOut(now int64, m *amqp.Message, it item) {
 		m.Retain(1)
 		m.Charge(d.cache)
 		s.record(m, &it, 0)
-	} else if s.disk.pressure.spills { // in the queue's arena, a waiting message would keep this copy in memory
-		s.record(s.disk.spill.Adopt(m, d.cache), &it, 0)
 	} else {
-		s.record(s.adopt(m), &it, 0)
+		s.record(s.arenaForLog().Adopt(m, d.cache), &it, 0)
 	}
 	s.appendCold(now, &it)
+}
+
+// arenaForLog returns the arena for data that leaves memory when the log has it. In the queue's own arena, a waiting
+// message would keep that data in memory.
+func (s *state) arenaForLog() *amqp.Arena {
+	if s.disk.pressure.spills {
+		return &s.disk.spill
+	}
+	return &s.arena
 }
 
 // appendCold appends a borrowed message that is already in the log to the cold part of its level.
@@ -423,7 +430,7 @@ func (s *state) refill(q *Queue) {
 			continue
 		}
 		needed := wanted || s.disk.loaded != nil || before == 0 && (c.expires || s.over())
-		if full && !wanted && s.disk.loaded == nil && s.over() { // messages beyond the excess would stay in memory
+		if !wanted && s.disk.loaded == nil && s.over() { // messages beyond the excess would stay in memory
 			load = int(min(int64(load), max(s.excess(c), exhaustedLoad)))
 		}
 		if c.reading == nil && needed && s.mayRead(c, wanted) {

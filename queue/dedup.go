@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"sync"
+
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/trace"
@@ -28,8 +30,8 @@ type deduplicator struct {
 	*dedup.Store
 	s *state
 
-	uncommitted []identified // messages whose outcome the log has not reported, in order
-	committed   uint64       // highest number that the log has reported as durable
+	uncommitted *identifiedList // messages whose outcome the log has not reported, in order; nil if there are none
+	committed   uint64          // highest number that the log has reported as durable
 
 	duplicates container.Deque[duplicate] // in order of after
 	held       int                        // bytes of the messages in duplicates
@@ -40,6 +42,12 @@ type identified struct {
 	seq uint64
 	ids dedup.IDs
 }
+
+type identifiedList = container.Deque[identified]
+
+// identifiedLists has empty lists. A queue that kept its list would keep the memory of its largest batch, and no budget
+// is charged for that memory.
+var identifiedLists = sync.Pool{New: func() any { return new(identifiedList) }}
 
 // A duplicate is a repeated publish whose confirm waits, because its first copy may not be safe yet.
 type duplicate struct {
@@ -92,11 +100,11 @@ func (s *state) filterDuplicate(now int64, ev *Event, out *Effects) (isDuplicate
 
 // holdBack makes a duplicate wait for the uncommitted messages with ids, because any of them may be its first copy.
 func (d *deduplicator) holdBack(ev *Event, out *Effects) {
-	if len(d.uncommitted) == 0 {
+	if d.uncommitted == nil {
 		d.leaveOut(ev, out)
 		return
 	}
-	waiting := duplicate{*ev, d.uncommitted[len(d.uncommitted)-1].seq, d.s.seq}
+	waiting := duplicate{*ev, d.uncommitted.Back().seq, d.s.seq}
 	waiting.msg = nil
 	if d.held < duplicatesMax {
 		waiting.msg = d.s.adopt(ev.msg)
@@ -132,7 +140,10 @@ func (d *deduplicator) accept(now int64, m *amqp.Message) {
 	seq := s.seq + 1
 	d.Add(now, &s.ids, &s.set.Dedup, seq, durable)
 	if s.waitsForCommit() || s.keeps(m) {
-		d.uncommitted = append(d.uncommitted, identified{seq, s.ids})
+		if d.uncommitted == nil {
+			d.uncommitted = identifiedLists.Get().(*identifiedList)
+		}
+		d.uncommitted.PushBack(identified{seq, s.ids})
 	}
 }
 
@@ -153,20 +164,8 @@ func (d *deduplicator) durable(now int64, upTo uint64, ok bool, q *Queue, out *E
 func (d *deduplicator) resolve(now int64, upTo uint64, ok bool, q *Queue, out *Effects) {
 	s := d.s
 	s.resolve(now, upTo, ok, out)
+	d.resolveIDs(upTo, ok)
 	n := 0
-	for ; n < len(d.uncommitted) && d.uncommitted[n].seq <= upTo; n++ {
-		if a := &d.uncommitted[n]; !ok {
-			d.Undo(&a.ids, a.seq)
-			if it, ready := s.ready.remove(a.seq); ready { // its duplicate will take its place
-				it.msg.Release(1)
-			}
-		}
-	}
-	d.uncommitted = d.uncommitted[:copy(d.uncommitted, d.uncommitted[n:])]
-	if len(d.uncommitted) == 0 {
-		d.uncommitted = container.Trimmed(d.uncommitted)
-	}
-	n = 0
 	for n < d.duplicates.Len() && (!ok || d.duplicates.At(n).after <= upTo) {
 		n++
 	}
@@ -181,6 +180,27 @@ func (d *deduplicator) resolve(now int64, upTo uint64, ok bool, q *Queue, out *E
 			out.refuse(ev)
 		}
 	})
+}
+
+// resolveIDs removes the messages up to upTo from uncommitted. Their ids are taken back unless ok is true.
+func (d *deduplicator) resolveIDs(upTo uint64, ok bool) {
+	if d.uncommitted == nil {
+		return
+	}
+	n := 0
+	for list := d.uncommitted.Items(); n < len(list) && list[n].seq <= upTo; n++ {
+		if a := &list[n]; !ok {
+			d.Undo(&a.ids, a.seq)
+			if it, ready := d.s.ready.remove(a.seq); ready { // its duplicate will take its place
+				it.msg.Release(1)
+			}
+		}
+	}
+	d.uncommitted.DropFront(n)
+	if d.uncommitted.Len() == 0 {
+		identifiedLists.Put(d.uncommitted)
+		d.uncommitted = nil
+	}
 }
 
 // takeDuplicates removes the first n duplicates, and calls f for each. Their messages are borrowed. f may add further
@@ -240,7 +260,7 @@ func (d *deduplicator) endBatch(now int64) {
 	s := d.s
 	d.EndBatch(now, s.keepsChangelog() && !s.closed())
 	attaches := s.undelivered != nil || s.firstAttempts != nil || s.annotations != nil
-	if len(d.uncommitted)+s.members.len() == 0 && !attaches && d.CloseIfEmpty() {
+	if d.uncommitted == nil && s.members.len() == 0 && !attaches && d.CloseIfEmpty() {
 		s.dedup = nil
 	}
 }
@@ -307,7 +327,7 @@ func newDedupStore(s *state) *dedup.Store {
 
 func (b dedupBackend) Write(body []byte) uint64 {
 	s, ls := b.s, b.s.openLog()
-	buf, kept := s.arena.Take(len(body), s.storage.cache)
+	buf, kept := s.arenaForLog().Take(len(body), s.storage.cache)
 	copy(kept, body)
 	s.seq++
 	s.rec = store.Message{Seq: s.seq, Kind: store.KindDedup, NoLinger: true, Body: kept, Memory: buf}

@@ -127,7 +127,11 @@ func (s *state) waitsForCommit() bool {
 
 // appendUncommitted appends a borrowed message to the log, and keeps the message in uncommitted until it is committed.
 func (s *state) appendUncommitted(it item) {
-	it.msg = s.adopt(it.msg)
+	arena := &s.arena
+	if s.total() > 0 { // else a consumer may get the message from memory
+		arena = s.arenaForLog()
+	}
+	it.msg = arena.Adopt(it.msg, s.storage.cache)
 	it.msg.Retain(1)
 	s.record(it.msg, &it, 0)
 	s.uncommitted.add(it)

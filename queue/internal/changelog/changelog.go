@@ -54,8 +54,9 @@ type outstanding struct {
 const (
 	// RecordOverhead is the approximate cost of a live record besides its body, in bytes.
 	RecordOverhead = 256
-	// SnapshotMin is the cost of deltas, in bytes, up to which they cause no snapshot.
-	SnapshotMin = 256 << 10
+	// SnapshotMin is the cost of deltas, in bytes, up to which they cause no snapshot. Each live record takes
+	// memory that no budget is charged for, and a vhost may have thousands of changelogs.
+	SnapshotMin = 16 << 10
 )
 
 // Records returns the live records, in order. The result is valid until the next change of l.

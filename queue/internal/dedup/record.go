@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/queue/internal/changelog"
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
@@ -20,6 +19,9 @@ const (
 	entryRemaining             // the number of a message, and the queues that lack it with the length in front
 	entryAttachment            // any bytes with the length in front
 )
+
+// deltaKeptMax is the size in bytes up to which an encoder keeps the buffer of a delta for the next record.
+const deltaKeptMax = 64 << 10
 
 // An encoder builds the next record.
 type encoder struct {
@@ -84,7 +86,7 @@ func (x *Index) Changes(_ int64, snapshot bool) []byte {
 	}
 	body := e.body
 	e.body, e.scoped = body[:0], false
-	if cap(body) > changelog.SnapshotMin {
+	if snapshot || cap(body) > deltaKeptMax {
 		e.body = nil
 	}
 	return body
