@@ -17,6 +17,10 @@ type Attempt struct {
 	// Remaining. The owner sets both for a dead letter. They do not carry over to the next try.
 	Cause  Cause
 	Failed string
+
+	// Copies is the number of queues to which this try has sent the message. The owner sets Copies before it returns,
+	// and before it reports the outcome.
+	Copies int
 }
 
 // A Cause is the reason why a dead letter or a delayed message has not reached its destinations.

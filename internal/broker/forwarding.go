@@ -53,6 +53,9 @@ func (a *forwarding) remaining() string {
 
 // send adds m, which is borrowed, to the inboxes of queues. a may be nil.
 func (a *forwarding) send(m *amqp.Message, queues []*exchange.Queue) {
+	if a != nil && a.attempt != nil {
+		a.attempt.Copies = len(queues)
+	}
 	if a != nil && len(queues) > 1 {
 		a.from = nil // with several queues, the original must stay until each queue has a copy
 		if a.attempt == nil && a.done != nil && a.sendFailingFirst(m, queues) {

@@ -33,6 +33,7 @@ type delayed struct {
 	readSize   int             // number of messages for the next read
 	generation int             // counts purges, so that the result of an earlier read is discarded
 
+	copies  atomic.Int64                  // sum of queue.Attempt.Copies of the unfinished attempts, of all terms
 	drained atomic.Pointer[chan struct{}] // made by Drain; closed when inFlight is 0, or the log is given up
 }
 
@@ -153,8 +154,11 @@ func (d *delayed) Deadline() int64 {
 
 // blocked reports whether no message may be released now.
 func (d *delayed) blocked() bool {
-	return d.host.Halted() || d.host.Closed() || d.drained.Load() != nil || d.reading || d.inFlight >= inFlightMax
+	return d.host.Halted() || d.host.Closed() || d.drained.Load() != nil || d.reading ||
+		d.inFlight >= inFlightMax || d.hasManyCopies()
 }
+
+func (d *delayed) hasManyCopies() bool { return d.copies.Load() >= int64(copiesMax) }
 
 // releaseDue passes on the due messages, in order, until too many are in flight.
 func (d *delayed) releaseDue(now int64) {
@@ -199,6 +203,7 @@ func (d *delayed) release(seq uint64, m *amqp.Message) {
 		d.failed = nil
 	}
 	d.owner.Due(m, from, a, func(ok bool) {
+		d.copies.Add(-int64(a.Copies))
 		var failure func(int64)
 		if !ok {
 			failure = func(now int64) { d.retryLater(now, seq, a.Remaining) }
@@ -208,6 +213,7 @@ func (d *delayed) release(seq uint64, m *amqp.Message) {
 			d.host.PostFirst(d.catchUp)
 		}
 	})
+	d.copies.Add(int64(a.Copies))
 }
 
 // Forwarded implements queue.Forwarder.
@@ -269,21 +275,24 @@ func (d *delayed) read(now int64, first timewheel.Timer) {
 }
 
 // releaseRead passes on the messages that were read, in order of their due times. The first message that did not fit
-// into the read goes back into the wheel, with all later messages.
+// into the read, or into copiesMax, goes back into the wheel with all later messages.
 func (d *delayed) releaseRead(now int64, batch []timewheel.Timer, r queue.ReadResult) {
 	lost := 0
 	// A read has the lowest numbers, not the first due times. So most of a read that is too large would be in vain.
 	d.readSize = min(2*d.readSize, readSizeMax, r.Capacity())
 	for i, t := range batch {
+		if d.hasManyCopies() {
+			d.readSize = min(max(i, 1), d.readSize)
+			d.putBack(now, batch[i:])
+			break
+		}
 		if d.releaseCached(t.Seq) {
 			continue
 		}
 		m, status := r.Message(t.Seq)
 		if status == queue.ReadSkipped {
 			d.readSize = min(max(len(batch)/2, 1), d.readSize)
-			for _, t := range batch[i:] {
-				d.wheel.Add(now, t.At, t.Seq)
-			}
+			d.putBack(now, batch[i:])
 			break
 		}
 		switch status {
@@ -297,6 +306,12 @@ func (d *delayed) releaseRead(now int64, batch []timewheel.Timer, r queue.ReadRe
 		}
 	}
 	d.host.ReportLost(lost)
+}
+
+func (d *delayed) putBack(now int64, due []timewheel.Timer) {
+	for _, t := range due {
+		d.wheel.Add(now, t.At, t.Seq)
+	}
 }
 
 // submit submits the changes of a batch to the log.

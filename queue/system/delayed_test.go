@@ -27,6 +27,7 @@ type waitingRoom struct {
 	log     *fakelog.Log
 	h       *queue.Queue
 	begin   time.Time
+	copies  int // of each released message
 
 	mu       sync.Mutex // guards the fields below
 	out      []string
@@ -67,6 +68,7 @@ func (r *waitingRoom) Due(m *amqp.Message, _ *store.Origin, a *queue.Attempt, do
 	if a.Remaining != "" {
 		r.out = append(r.out, "to "+a.Remaining)
 	}
+	a.Copies = r.copies
 	r.attempts = append(r.attempts, a)
 	if r.hold {
 		r.done = append(r.done, done)

@@ -7,6 +7,9 @@
 // engine reaches the actor only through its queue.Host and its queue.ManagedLog. The queue's runner owns the engine,
 // and only Recover blocks. Times are Unix milliseconds.
 //
+// An engine posts to other queues without waiting. So each engine limits its own messages in flight, and also their
+// copies in all queues together: see copiesMax.
+//
 // # Delayed messages
 //
 // The queue of an x-delayed-message exchange holds each message for the milliseconds in its x-delay header. The

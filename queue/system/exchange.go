@@ -24,6 +24,7 @@ type exchange struct {
 	inFlight container.Deque[inFlightMessage] // in order of arrival, from the first message that is not answered
 	ended    uint64                           // messages before those in inFlight; messages are numbered from 1
 	routed   int                              // first messages of inFlight that have been routed
+	copies   int                              // sum of unanswered in inFlight
 	channels map[*queue.Queue]*channel
 
 	hasBuffers bool                // a message has arrived since the buffers were freed
@@ -178,7 +179,7 @@ func (x *exchange) EndBatch(now int64, out *queue.Effects) {
 			x.ended++
 			x.routed--
 		}
-		if x.routed >= min(x.inFlight.Len(), forwardMax, dedup.KeyWindow-x.unstored()) {
+		if x.routed >= min(x.inFlight.Len(), forwardMax, dedup.KeyWindow-x.unstored()) || x.copies >= copiesMax {
 			break
 		}
 		x.routeNext(now, out)
@@ -234,9 +235,15 @@ func (x *exchange) routeNext(now int64, out *queue.Effects) {
 	m := x.message(number)
 	x.found = x.router.Route(m.msg, x.found[:0])
 	m.unanswered = len(x.found)
+	x.copies += m.unanswered
 	if m.unanswered == 0 {
 		m.dropped = queue.Unroutable
 		x.end(now, number, false, out)
+		return
+	}
+	if shared := m.msg.Share(len(x.found)); shared != nil {
+		x.release(m.msg)
+		m.msg = x.hold(shared)
 	}
 	for _, to := range x.found {
 		c := x.channels[to]
@@ -278,6 +285,7 @@ func (c delayedChannel) Refused(number uint64, why queue.Refusal) {
 
 // answered applies the answers of one destination.
 func (x *exchange) answered(now int64, numbers []uint64, ok bool) {
+	x.copies -= len(numbers)
 	for _, number := range numbers {
 		m := x.message(number)
 		m.refused = m.refused || !ok
@@ -328,7 +336,7 @@ func (x *exchange) abandon(f func(request)) {
 			x.release(r.msg)
 		}
 	}
-	x.ended, x.routed = x.ended+uint64(x.inFlight.Len()), 0
+	x.ended, x.routed, x.copies = x.ended+uint64(x.inFlight.Len()), 0, 0
 	x.freeBuffers()
 	x.room.Clear()
 	x.ids.drop()

@@ -20,6 +20,11 @@ const (
 	retryDelay = 1000 // milliseconds until a write or a publish that has failed is tried again
 )
 
+// copiesMax is the number of unanswered publishes, to all queues together, at which an engine begins no further
+// message. Queue.Post does not wait, so nothing else slows an engine down whose messages each go to thousands of queues.
+// A copy takes about 750 bytes until its queue has stored it. Tests lower the value.
+var copiesMax = 1 << 14
+
 // forwarder is the common part of the engines that publish to their destinations themselves, in batches and in order.
 type forwarder struct {
 	host  queue.Host

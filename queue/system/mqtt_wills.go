@@ -19,6 +19,7 @@ type willState struct {
 	timers     container.Set[willTimer] // the triggered wills that are not being published
 	waitingFor map[uint64]*will         // wills that wait for their delays, by the numbers of their sessions' queues
 	inFlight   int                      // wills whose destinations have not all answered
+	copies     int                      // destinations of these wills
 	leaving    bool                     // StepDown is running
 
 	runs    map[Run]*runState // of the wills that are not triggered
@@ -281,17 +282,19 @@ func (x *mqtt) willDeadline() (at int64) {
 	case len(x.runs) > 0:
 		at = max(x.checkAt, immediately)
 	}
-	if first, ok := x.timers.First(); ok && x.mayPublish() && x.inFlight < inFlightMax {
+	if first, ok := x.timers.First(); ok && x.mayPublish() && x.hasRoomForWill() {
 		return clock.Sooner(at, first.will.at)
 	}
 	return at
 }
 
+func (x *mqtt) hasRoomForWill() bool { return x.inFlight < inFlightMax && x.copies < copiesMax }
+
 // publishDue begins to publish some wills that are due.
 func (x *mqtt) publishDue(now int64) {
 	for range willsPerBatch {
 		first, ok := x.timers.First()
-		if !ok || first.will.at > now || !x.mayPublish() || x.inFlight >= inFlightMax {
+		if !ok || first.will.at > now || !x.mayPublish() || !x.hasRoomForWill() {
 			return
 		}
 		x.publish(now, first.will)
@@ -365,6 +368,7 @@ func (x *mqtt) send(w *will, m *amqp.Message) {
 	}
 	w.parts++
 	x.inFlight++
+	x.copies += len(w.remaining)
 	a := &willAttempt{engine: x, term: x.host.Term(), will: w, to: w.remaining, left: len(w.remaining)}
 	for i, q := range a.to {
 		q.Post(queue.PublishAsLetter(m, a, uint64(i)))
@@ -419,6 +423,7 @@ func (a *willAttempt) Confirmed(numbers []uint64, ok bool) {
 	x := a.engine
 	x.host.PostOutcome(a.term, 0, func(now int64) {
 		x.inFlight--
+		x.copies -= len(a.to)
 		a.will.remaining = a.failed
 		x.partEnded(now, a.will)
 	})

@@ -101,9 +101,10 @@ func (x *transactions) settle(t *transaction, seq uint64) {
 func (x *transactions) forward(now int64, out *queue.Effects) {
 	x.retryAt = 0
 	missing := x.route(now, out)
+	window := x.window(now)
 	var unsent []uint64
 	for to, d := range x.destinations {
-		if more := x.send(now, d); more != nil {
+		if more := x.send(now, d, window); more != nil {
 			unsent = more
 		}
 		d.flush()
@@ -114,12 +115,24 @@ func (x *transactions) forward(now int64, out *queue.Effects) {
 		}
 	}
 	if unsent != nil {
-		missing = append(missing, unsent)
+		missing = append(missing, slices.Clone(unsent))
 	}
 	if missing != nil && x.reading == nil {
 		x.reads++
 		x.read(missing[x.reads%len(missing)])
 	}
+}
+
+// window returns how many messages each destination may have in flight. The destinations share copiesMax equally, so a
+// slow destination cannot take the share of another. A destination that waits for its retry needs no share.
+func (x *transactions) window(now int64) int {
+	sharing := 0
+	for _, d := range x.destinations {
+		if d.retryAt <= now {
+			sharing++
+		}
+	}
+	return min(max(copiesMax/max(sharing, 1), 1), forwardMax)
 }
 
 // routeMessage finds the destinations of a message, and returns their number. m is nil if the message is lost.
@@ -157,9 +170,9 @@ func (x *transactions) routeMessage(t *transaction, seq uint64, m *amqp.Message)
 	return n
 }
 
-// send sends the next messages to d. Sending stops at a message that is not in memory. The result then has the numbers
-// of that message and of some later messages.
-func (x *transactions) send(now int64, d *destination) (missing []uint64) {
+// send sends those of the first window messages of d that are not sent yet. Sending stops at a message that is not in
+// memory. The result then has the numbers of that message and of some later messages, and is a part of d.seqs.
+func (x *transactions) send(now int64, d *destination, window int) (missing []uint64) {
 	if d.retryAt != 0 {
 		if d.inFlight > 0 || now < d.retryAt {
 			return nil
@@ -169,12 +182,12 @@ func (x *transactions) send(now int64, d *destination) (missing []uint64) {
 	if d.inFlight == 0 {
 		d.bytes = 0
 	}
-	for ; d.next < min(len(d.seqs), forwardMax) && d.bytes < keptMax && x.maySend(); x.trim(d) {
+	for ; d.next < min(len(d.seqs), window) && d.bytes < keptMax && x.maySend(); x.trim(d) {
 		seq := d.seqs[d.next]
 		switch m, ok := x.kept[seq]; {
 		case seq == 0:
 		case !ok:
-			return slices.Clone(d.seqs[d.next:min(len(d.seqs), d.next+forwardMax)])
+			return d.seqs[d.next:min(len(d.seqs), d.next+forwardMax)]
 		case m == nil:
 			x.arrived(now, d, d.next)
 		case x.routedMessages[seq].of.decision == dedup.GiveUp:
@@ -183,11 +196,21 @@ func (x *transactions) send(now int64, d *destination) (missing []uint64) {
 			d.addNext(letter, true)
 			letter.Release(1)
 		default:
-			d.addNext(m, false)
+			d.addNext(x.share(seq, m), false)
 		}
 		d.next++
 	}
 	return nil
+}
+
+// share replaces the kept message m by the result of amqp.Message.Share, if that pays. The result is borrowed.
+func (x *transactions) share(seq uint64, m *amqp.Message) *amqp.Message {
+	shared := m.Share(x.routedMessages[seq].left)
+	if shared == nil {
+		return m
+	}
+	x.keep(seq, shared)
+	return shared
 }
 
 func (d *destination) addNext(m *amqp.Message, letter bool) {

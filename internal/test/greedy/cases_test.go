@@ -46,6 +46,17 @@ func (t *tenant) exchangeWithQueue(kind string, args amqp.Table) {
 	c.sync(1)
 }
 
+// wideFanout declares the exchange x, and n short queues that get its messages.
+func (t *tenant) wideFanout(n int, kind string, args amqp.Table) {
+	c := t.connect()
+	c.send(1, &amqp.ExchangeDeclare{Exchange: "x", Type: kind, Durable: true, NoWait: true, Arguments: args})
+	for _, name := range t.names(n) {
+		c.declare(name, table("x-max-length", int64(500)))
+		c.send(1, &amqp.QueueBind{Queue: name, Exchange: "x", NoWait: true})
+	}
+	c.sync(1)
+}
+
 // queue declares the queue q, and publishes n messages of the given size to it.
 func (t *tenant) queue(args amqp.Table, n, size int) connection {
 	c := t.connect()
@@ -284,14 +295,29 @@ var generalCases = []greedyCase{
 		t.spread(nil, 1000, func(c connection, queue string) { c.publish("", queue, nil, 64) })
 	}},
 	{"copies of a wide fanout", "", func(t *tenant) {
-		c := t.connect()
-		for _, name := range t.names(3000) {
-			c.declare(name, table("x-max-length", int64(500)))
-			c.send(1, &amqp.QueueBind{Queue: name, Exchange: "amq.fanout", NoWait: true})
-		}
-		c.sync(1)
-		t.flood(func(c connection) { c.publish("amq.fanout", "", nil, 10) })
+		t.wideFanout(3000, "fanout", nil)
+		t.flood(func(c connection) { c.publish("x", "", nil, 10) })
 	}},
+	{"copies of committed messages", "", func(t *tenant) {
+		t.wideFanout(1000, "fanout", nil)
+		t.flood(func(c connection) {
+			id := t.name()
+			for range 100 {
+				c.publish("x", "", table("x-transaction", "prepare", "x-transaction-id", id), 10)
+			}
+			c.publish("", "amq.transactions", table("x-transaction", "commit", "x-transaction-id", id), 0)
+		})
+	}},
+	{"copies of deduplicated messages", "", func(t *tenant) {
+		t.wideFanout(1000, "x-message-deduplication", table("x-cache-size", int64(10_000)))
+		t.flood(func(c connection) { c.publish("x", "", table("x-deduplication-header", t.name()), 10) })
+	}},
+	{"copies of delayed messages", "", func(t *tenant) {
+		t.wideFanout(3000, "x-delayed-message", table("x-delayed-type", "fanout"))
+		headers := table("x-delay", int64(100))
+		t.flood(func(c connection) { c.publish("x", "", headers, 10) })
+	}},
+	{"copies of wills", "", fanOutWills},
 	{"unacknowledged messages", messages, func(t *tenant) {
 		consumer := t.connect()
 		consumer.discard()

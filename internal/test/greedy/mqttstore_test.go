@@ -1,8 +1,10 @@
 package greedy
 
 import (
+	"io"
 	"strings"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 )
@@ -45,6 +47,26 @@ func leaveWills(t *tenant) {
 	t.repeat(func() bool {
 		s, _ := t.connectDevice(mqttclient.Options{ClientID: t.name(), Expiry: seconds, Will: will})
 		return !s.failed && s.Close() == nil
+	})
+}
+
+// fanOutWills lets thousands of clients fail at once, whose wills each go to thousands of queues. The clients then
+// return, which publishes their wills out of turn.
+func fanOutWills(t *tenant) {
+	t.wideFanout(3000, "fanout", nil)
+	c := t.connect()
+	c.send(1, &amqp.ExchangeBind{Destination: "x", Source: "amq.topic", RoutingKey: "#", NoWait: true})
+	c.sync(1)
+	will, clientIDs := &packet.Publish{Topic: []byte("will"), QoS: 1}, t.names(2000)
+	t.repeat(func() bool {
+		var peers []mqttPeer
+		for _, id := range clientIDs {
+			peers = append(peers, t.connectMQTT(mqttclient.Options{ClientID: id, Will: will}))
+		}
+		for _, p := range peers {
+			p.check(io.EOF)
+		}
+		return true
 	})
 }
 
