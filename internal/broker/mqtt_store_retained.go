@@ -91,15 +91,12 @@ func (o mqttOwner) RetainedLimits() (messages int, bytes int64) {
 // at the topic from, until f returns false. It leaves out each message that the user could not get through a binding
 // with the message's routing key. The messages are borrowed. The error is for the client.
 func (a Access) EachRetained(ctx context.Context, filter, from string, f func(RetainedMessage) bool) error {
-	const name = "amq.gen-browse" // see MayReceiveAll
-	if err := cmp.Or(a.MayConfigure(auth.Queue, name), a.MayRead(auth.Queue, name)); err != nil {
+	if err := a.mayBrowse(); err != nil {
 		return err
 	}
 	return a.VHost.eachPage(ctx, filter, from, func(page []RetainedMessage) (more bool, err error) {
 		for _, r := range page {
-			b := exchange.Binding{Source: view(r.Message.Exchange()), Destination: name}
-			b.Key = view(r.Message.RoutingKey())
-			if a.MayBind(b) == nil && !f(r) {
+			if a.maySee(r.Message) && !f(r) {
 				return false, nil
 			}
 		}
@@ -107,18 +104,33 @@ func (a Access) EachRetained(ctx context.Context, filter, from string, f func(Re
 	})
 }
 
-// ClearRetained removes the retained messages that match an MQTT filter, and returns their number. It keeps and counts
-// the messages whose topics the user may not publish to. After an error, which is for the client, some messages may be
-// removed already.
+// browsingQueue stands for a queue through which a user could get retained messages: see MayReceiveAll.
+const browsingQueue = "amq.gen-browse"
+
+func (a Access) mayBrowse() error {
+	return cmp.Or(a.MayConfigure(auth.Queue, browsingQueue), a.MayRead(auth.Queue, browsingQueue))
+}
+
+// maySee reports whether a user who may browse could get the retained message m.
+func (a Access) maySee(m *amqp.Message) bool {
+	b := exchange.Binding{Source: view(m.Exchange()), Destination: browsingQueue, Key: view(m.RoutingKey())}
+	return a.MayBind(b) == nil
+}
+
+// ClearRetained removes the retained messages that match an MQTT filter, and returns their number. It keeps the
+// messages whose topics the user may not publish to. forbidden counts only those of them that EachRetained would show,
+// or the count would reveal hidden topics. After an error, which is for the client, some messages may be removed
+// already.
 func (a Access) ClearRetained(ctx context.Context, filter string) (cleared, forbidden int, err error) {
 	s := NewSender(a, Tap{User: a.User.UserName})
 	s.Stop = ctx.Done()
+	browses := a.mayBrowse() == nil
 	err = a.VHost.eachPage(ctx, filter, "", func(page []RetainedMessage) (more bool, err error) {
 		var topics []string
 		for _, r := range page {
 			if a.mayClear(r.Message) {
 				topics = append(topics, r.Topic)
-			} else {
+			} else if browses && a.maySee(r.Message) {
 				forbidden++
 			}
 		}

@@ -203,7 +203,7 @@ func TestStoreObeysPermissions(t *testing.T) {
 	var answer struct{ Cleared, Forbidden int }
 	all := client.Request{Method: http.MethodDelete, Path: "/retained-messages/%2F?filter=%23", Out: &answer}
 	must(t, apiOf(t, n, "u").Do(t.Context(), all))
-	equal(t, "cleared and forbidden", []int{answer.Cleared, answer.Forbidden}, []int{1, 2})
+	equal(t, "cleared, and forbidden without the secret", []int{answer.Cleared, answer.Forbidden}, []int{1, 1})
 
 	// The permission for a will is checked again when the will is due, with the client id.
 	for _, id := range []string{"allowed", "revoked"} {
