@@ -59,7 +59,7 @@ func listRetained(c *call) error {
 	}
 	c.say("Listing retained messages in vhost '%s' ...", c.vhost)
 	where := c.retainedPath(c.flags.String("filter"))
-	if !slices.Contains(c.args, "payload") {
+	if !slices.ContainsFunc(columns, func(col column) bool { return col.name == "payload" }) {
 		where += "&truncate=0"
 	}
 	var all []object
