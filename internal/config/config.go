@@ -224,6 +224,7 @@ func Default() *Config {
 	c := tableDefaults()
 	c.deriveAMQP10()
 	c.deriveMQTT()
+	c.deriveSTOMP()
 	return c
 }
 

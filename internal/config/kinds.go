@@ -28,6 +28,16 @@ func text(field func(*Config) *string) setter {
 	}
 }
 
+func exchangeName(field func(*Config) *string) setter {
+	return func(c *Config, _, value string) error {
+		if value == "" || len(value) > math.MaxUint8 {
+			return errors.New("the name of an exchange has from 1 to 255 bytes")
+		}
+		*field(c) = value
+		return nil
+	}
+}
+
 func boolean(field func(*Config) *bool) setter {
 	return func(c *Config, _, value string) error {
 		switch value {

@@ -44,7 +44,7 @@ func mqttProtocol() []Setting {
 	return []Setting{
 		{Key: "mqtt.exchange", Default: "amq.topic",
 			Doc: "Topic exchange to which MQTT clients publish and subscribe. It must exist.",
-			Set: text(func(c *Config) *string { return &c.MQTT.Exchange })},
+			Set: exchangeName(func(c *Config) *string { return &c.MQTT.Exchange })},
 		{Key: "mqtt.vhost",
 			Doc: "Vhost of an MQTT client that names none. Default: `default_vhost`.",
 			Set: text(func(c *Config) *string { return &c.MQTT.VHost })},

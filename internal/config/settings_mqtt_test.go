@@ -39,6 +39,7 @@ func TestMQTTAndWebSocketSettings(t *testing.T) {
 		{"default_vhost = v", func(c *Config) any { return c.MQTT.VHost }, "v"},
 		{"mqtt.max_session_expiry_interval_seconds = infinity",
 			func(c *Config) any { return c.MQTT.MaxSessionExpiry }, "4294967295"},
+		{"mqtt.exchange = " + strings.Repeat("x", 256), nil, "from 1 to 255 bytes"},
 		{"mqtt.subscription_ttl = 1", nil, "mqtt.max_session_expiry_interval_seconds has replaced it"},
 		{"web_stomp.allow_origins.1 = HTTPS://App.example:443/\nweb_stomp.allow_origins.2 = http://*.example:*",
 			origins, "[https://app.example http://*.example:*]"},

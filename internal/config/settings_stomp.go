@@ -2,7 +2,6 @@ package config
 
 import (
 	"cmp"
-	"errors"
 	"math"
 )
 
@@ -29,13 +28,7 @@ func stompProtocol() []Setting {
 			Set: text(func(c *Config) *string { return &c.STOMP.DefaultVHost })},
 		{Key: "stomp.default_topic_exchange", Default: "amq.topic",
 			Doc: "Exchange of the destinations that begin with `/topic/`. It must exist.",
-			Set: func(c *Config, _, value string) error {
-				if value == "" || len(value) > math.MaxUint8 {
-					return errors.New("the name of an exchange has from 1 to 255 bytes")
-				}
-				c.STOMP.TopicExchange = value
-				return nil
-			}},
+			Set: exchangeName(func(c *Config) *string { return &c.STOMP.TopicExchange })},
 		{Key: "stomp.default_user",
 			Doc: "User as whom a client without `login` and `passcode` logs in; `none` refuses such a client. " +
 				"The back ends and `loopback_users` apply as to any login. Default: `anonymous_login_user`.",
