@@ -18,9 +18,14 @@ type Attempt struct {
 	Cause  Cause
 	Failed string
 
-	// Copies is the number of queues to which this try has sent the message. The owner sets Copies before it returns,
-	// and before it reports the outcome.
-	Copies int
+	// Copies counts the queues that have been sent the message and have not answered. It may be nil.
+	Copies CopyCounter
+}
+
+// A CopyCounter lets the source of messages wait for their destinations.
+type CopyCounter interface {
+	// Add counts n publishes to queues, or -n answers. Any goroutine may call Add, which does not block.
+	Add(n int)
 }
 
 // A Cause is the reason why a dead letter or a delayed message has not reached its destinations.

@@ -188,3 +188,20 @@ func TestSpareSlotsAreCharged(t *testing.T) {
 		}
 	})
 }
+
+// A queue without consumers reads back little more than its length limit has to drop, even if the cache has room. The
+// messages of one read share their memory, which stays in use until the last of them is dropped.
+func TestLengthLimitReadsOnlyTheExcess(t *testing.T) {
+	set := NoSettings()
+	set.MaxLength = 100
+	onStage(t, set, func(s *stage) {
+		s.q.state.storage.cache.Limit, loadBytes = 1<<20, 1<<20 // tiny restores loadBytes
+		s.publish(names(103)...)
+		s.log.Commit()
+		s.settleDown()
+		s.wantCounts(100)
+		if n := s.q.state.ready.n; n > 10 {
+			s.Errorf("%d messages are in memory", n)
+		}
+	})
+}

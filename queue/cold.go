@@ -409,7 +409,7 @@ func (s *state) wake() {
 
 // refill starts reading the beginning of a cold part that may be needed soon. refill chooses the highest level with a
 // cold part, unless enough messages in memory come first. While the cache is full the read is smaller, and only
-// consumers that can take a message now count.
+// consumers that can take a message now count. A read for a length limit alone is small too.
 func (s *state) refill(q *Queue) {
 	before, load, wanted := int64(0), loadBytes, s.consumers.n > 0
 	full := s.storage.cache.Full()

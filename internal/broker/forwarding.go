@@ -53,9 +53,6 @@ func (a *forwarding) remaining() string {
 
 // send adds m, which is borrowed, to the inboxes of queues. a may be nil.
 func (a *forwarding) send(m *amqp.Message, queues []*exchange.Queue) {
-	if a != nil && a.attempt != nil {
-		a.attempt.Copies = len(queues)
-	}
 	if a != nil && len(queues) > 1 {
 		a.from = nil // with several queues, the original must stay until each queue has a copy
 		if a.attempt == nil && a.done != nil && a.sendFailingFirst(m, queues) {
@@ -103,6 +100,7 @@ func (a *forwarding) post(m *amqp.Message, queues []*exchange.Queue) {
 		m = shared
 		defer m.Release(1)
 	}
+	a.countCopies(len(queues))
 	for _, q := range queues {
 		to := QueueOf(q)
 		if a == nil {
@@ -111,6 +109,13 @@ func (a *forwarding) post(m *amqp.Message, queues []*exchange.Queue) {
 		}
 		a.expect()
 		to.PartitionFor(m, 0).Post(queue.PublishLetter(m, &destination{a, to}))
+	}
+}
+
+// countCopies passes n on to queue.Attempt.Copies. a may be nil.
+func (a *forwarding) countCopies(n int) {
+	if a != nil && a.attempt != nil && a.attempt.Copies != nil {
+		a.attempt.Copies.Add(n)
 	}
 }
 
@@ -186,6 +191,7 @@ func (d *destination) Confirmed(_ []uint64, ok bool) {
 	} else {
 		d.of.fail(queue.Unavailable, d.queue)
 	}
+	d.of.countCopies(-1)
 	d.of.answered()
 }
 
@@ -200,6 +206,7 @@ func (d *destination) Refused(_ uint64, why queue.Refusal) {
 	}
 	d.queue.letterFailed.Store(cause == queue.Unavailable)
 	d.of.fail(cause, d.queue)
+	d.of.countCopies(-1)
 	d.of.answered()
 }
 

@@ -81,28 +81,103 @@ func TestDelayedMessagesLimitCopies(t *testing.T) {
 				r := newWaitingRoom(t)
 				defer r.h.Stop()
 				r.copies = 3
-				r.passing(false)
 				r.publish("a", delay, "b", delay, "c", delay, "d", delay)
 				released := func(wait time.Duration) string {
 					return strings.ReplaceAll(r.after(wait), fmt.Sprint("@", delay+1), "")
 				}
 				r.want("when they are due", released(time.Duration(delay+1)*time.Millisecond), "a b")
-				r.done[0](true)
-				r.want("after one outcome", released(0), "c")
-				r.passing(true)
-				r.done[1](true)
-				r.done[2](true)
-				r.want("after all outcomes", released(0), "d")
+				r.attempts[0].Copies.Add(-1)
+				r.want("after one answer", released(0), "c")
+				r.attempts[0].Copies.Add(-2)
+				r.want("at the limit", released(0), "")
+				r.attempts[1].Copies.Add(-1)
+				r.want("below the limit", released(0), "d")
 			})
 		})
 	}
 }
 
+// Each will has two destinations, of which one is held.
 func TestWillsLimitCopies(t *testing.T) {
-	limitCopies(t, 4)
+	limitCopies(t, 2)
 	runMQTT(t, func(r *mqttRig) {
 		r.run(`hold target; will a 1.1 u; will b 1.2 v; will c 1.3 w; trigger a 1.1 -> will:u; trigger b 1.2 -> will:v
 			trigger c 1.3; after 9000; commit target -> will:w`)
+	})
+}
+
+// The will of a client that returns is published beyond the limit, but then the client waits.
+func TestReturningClientWaitsForItsWills(t *testing.T) {
+	limitCopies(t, 4)
+	runMQTT(t, func(r *mqttRig) {
+		r.run("hold target")
+		const returns = 12
+		done := make(chan struct{})
+		go func() { // ends when the target has committed
+			defer close(done)
+			for i := 1; i <= returns; i++ {
+				r.do([]string{"will", "c", fmt.Sprint("1.", i), "w"})
+				r.do([]string{"connect", "c", fmt.Sprint("1.", i+1)})
+				time.Sleep(time.Millisecond)
+			}
+		}()
+		time.Sleep(time.Second)
+		if n := r.targets[1].StatsSnapshot().Counters.Published; n < 8 || n >= returns {
+			r.Errorf("%d wills are in flight", n)
+		}
+		r.do([]string{"commit", "target"})
+		<-done
+	})
+}
+
+// perDevice routes each message to the queue whose number is in its body.
+type perDevice struct {
+	*txRig
+	queues []*queue.Queue
+}
+
+func (p *perDevice) Route(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
+	var n int
+	fmt.Sscanf(string(m.Body), "A%d", &n)
+	return append(list, p.queues[n%len(p.queues)])
+}
+
+// Many queues with backlogs of their own have small windows. Their messages are not read again and again.
+func TestSmallWindowsReadLittle(t *testing.T) {
+	const devices, each = 30, 100
+	limitCopies(t, 5*devices)
+	defer func(was int64) { keptMax = was }(keptMax)
+	keptMax = 100 << 10
+	synctest.Test(t, func(t *testing.T) {
+		r := newTxRig(t)
+		defer r.end()
+		owner := &perDevice{txRig: r}
+		var logs []*fakelog.Log
+		for i := range devices {
+			logs = append(logs, fakelog.New(t))
+			cfg := queue.Config{Name: fmt.Sprint("device", i), Durable: true}
+			owner.queues = append(owner.queues, queue.New(cfg, queue.NoSettings(), r, 0, newStorage(logs[i])))
+			defer owner.queues[i].Remove()
+		}
+		r.tx.Stop()
+		r.tx = newProxy(Transact(owner, &r.limits), queue.Config{Durable: true}, r)
+		r.tx.Lead(recovering(r.log))
+		r.prepare("A", devices*each)
+		r.do("commit:A")
+		for range each {
+			for _, l := range append(logs, r.log) {
+				synctest.Wait()
+				l.Commit()
+			}
+		}
+		for _, q := range owner.queues {
+			if n := published(q); n != fmt.Sprint(each) {
+				t.Fatalf("a queue has %s messages", n)
+			}
+		}
+		if reads := r.tx.StatsSnapshot().Counters.DiskReads; reads > 3*devices*each {
+			t.Errorf("%d messages were read %d times", devices*each, reads)
+		}
 	})
 }
 

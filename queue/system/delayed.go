@@ -33,7 +33,7 @@ type delayed struct {
 	readSize   int             // number of messages for the next read
 	generation int             // counts purges, so that the result of an earlier read is discarded
 
-	copies  atomic.Int64                  // sum of queue.Attempt.Copies of the unfinished attempts, of all terms
+	copies  copyCount
 	drained atomic.Pointer[chan struct{}] // made by Drain; closed when inFlight is 0, or the log is given up
 }
 
@@ -56,16 +56,18 @@ const (
 
 // Delay returns the engine that holds each message for the milliseconds in its x-delay header.
 func Delay(owner DelayOwner) queue.EngineFactory {
-	return func(h queue.Host) queue.Engine {
-		return &delayed{host: h, log: h.ManagedLog(), owner: owner, readSize: readSizeMax}
-	}
+	return func(h queue.Host) queue.Engine { return newDelayed(h, owner, false) }
 }
 
 // Schedule is like Delay, but holds each message until the time in its header amqp.DeliveryTimeHeader.
 func Schedule(owner DelayOwner) queue.EngineFactory {
-	return func(h queue.Host) queue.Engine {
-		return &delayed{host: h, log: h.ManagedLog(), owner: owner, scheduled: true, readSize: readSizeMax}
-	}
+	return func(h queue.Host) queue.Engine { return newDelayed(h, owner, true) }
+}
+
+func newDelayed(h queue.Host, owner DelayOwner, scheduled bool) *delayed {
+	d := &delayed{host: h, log: h.ManagedLog(), owner: owner, scheduled: scheduled, readSize: readSizeMax}
+	d.copies.host = h
+	return d
 }
 
 func (d *delayed) Recover() {
@@ -155,10 +157,8 @@ func (d *delayed) Deadline() int64 {
 // blocked reports whether no message may be released now.
 func (d *delayed) blocked() bool {
 	return d.host.Halted() || d.host.Closed() || d.drained.Load() != nil || d.reading ||
-		d.inFlight >= inFlightMax || d.hasManyCopies()
+		d.inFlight >= inFlightMax || d.copies.full()
 }
-
-func (d *delayed) hasManyCopies() bool { return d.copies.Load() >= int64(copiesMax) }
 
 // releaseDue passes on the due messages, in order, until too many are in flight.
 func (d *delayed) releaseDue(now int64) {
@@ -194,7 +194,7 @@ func (d *delayed) release(seq uint64, m *amqp.Message) {
 	if log := d.host.Log(); log != nil {
 		from = new(log.Origin(seq))
 	}
-	term, a := d.host.Term(), &queue.Attempt{Again: d.failed[seq]}
+	term, a := d.host.Term(), &queue.Attempt{Again: d.failed[seq], Copies: &d.copies}
 	if d.remaining.Store != nil {
 		a.Remaining = d.remaining.Remaining(seq)
 	}
@@ -203,7 +203,6 @@ func (d *delayed) release(seq uint64, m *amqp.Message) {
 		d.failed = nil
 	}
 	d.owner.Due(m, from, a, func(ok bool) {
-		d.copies.Add(-int64(a.Copies))
 		var failure func(int64)
 		if !ok {
 			failure = func(now int64) { d.retryLater(now, seq, a.Remaining) }
@@ -213,7 +212,6 @@ func (d *delayed) release(seq uint64, m *amqp.Message) {
 			d.host.PostFirst(d.catchUp)
 		}
 	})
-	d.copies.Add(int64(a.Copies))
 }
 
 // Forwarded implements queue.Forwarder.
@@ -281,7 +279,7 @@ func (d *delayed) releaseRead(now int64, batch []timewheel.Timer, r queue.ReadRe
 	// A read has the lowest numbers, not the first due times. So most of a read that is too large would be in vain.
 	d.readSize = min(2*d.readSize, readSizeMax, r.Capacity())
 	for i, t := range batch {
-		if d.hasManyCopies() {
+		if d.copies.full() {
 			d.readSize = min(max(i, 1), d.readSize)
 			d.putBack(now, batch[i:])
 			break

@@ -27,7 +27,7 @@ type waitingRoom struct {
 	log     *fakelog.Log
 	h       *queue.Queue
 	begin   time.Time
-	copies  int // of each released message
+	copies  int // of each released message; the test has to answer them
 
 	mu       sync.Mutex // guards the fields below
 	out      []string
@@ -68,7 +68,7 @@ func (r *waitingRoom) Due(m *amqp.Message, _ *store.Origin, a *queue.Attempt, do
 	if a.Remaining != "" {
 		r.out = append(r.out, "to "+a.Remaining)
 	}
-	a.Copies = r.copies
+	a.Copies.Add(r.copies)
 	r.attempts = append(r.attempts, a)
 	if r.hold {
 		r.done = append(r.done, done)

@@ -2,6 +2,7 @@ package system
 
 import (
 	"slices"
+	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
@@ -24,6 +25,22 @@ const (
 // message. Queue.Post does not wait, so nothing else slows an engine down whose messages each go to thousands of queues.
 // A copy takes about 750 bytes until its queue has stored it. Tests lower the value.
 var copiesMax = 1 << 14
+
+// A copyCount counts an engine's unanswered publishes, whose answers arrive on other goroutines. A change of the leader
+// does not reset the count, because each publish is still answered. Any goroutine may use a copyCount.
+type copyCount struct {
+	host queue.Host
+	n    atomic.Int64
+}
+
+// Add implements queue.CopyCounter. The engine gets a batch when the count falls below copiesMax.
+func (c *copyCount) Add(n int) {
+	if is := int(c.n.Add(int64(n))); is < copiesMax && is-n >= copiesMax {
+		c.host.Post(func(int64) {}, nil)
+	}
+}
+
+func (c *copyCount) full() bool { return c.n.Load() >= int64(copiesMax) }
 
 // forwarder is the common part of the engines that publish to their destinations themselves, in batches and in order.
 type forwarder struct {

@@ -71,6 +71,7 @@ type mqtt struct {
 	retainedMemory, sessionMemory budget.Reservation
 	refused, willsPublished       uint64
 
+	copies  copyCount                     // of wills
 	drained atomic.Pointer[chan struct{}] // made by Drain; closed when no will is in flight, or the log is given up
 
 	mu    sync.Mutex // guards stats
@@ -118,6 +119,7 @@ var _ queue.Answerer = (*mqtt)(nil)
 func StoreMQTT(owner MQTTOwner, memory MQTTMemory) queue.EngineFactory {
 	return func(h queue.Host) queue.Engine {
 		x := &mqtt{host: h, log: h.ManagedLog(), owner: owner}
+		x.copies.host = h
 		x.retainedMemory.Account, x.sessionMemory.Account = memory.Retained, memory.Sessions
 		return x
 	}
@@ -266,6 +268,7 @@ const stepsMax = 2048
 
 func (x *mqtt) EndBatch(now int64, _ *queue.Effects) {
 	if !x.host.Closed() {
+		x.throttle()
 		if !x.host.Halted() {
 			x.expire(now)
 			x.checkRuns(now)
@@ -351,6 +354,7 @@ func (x *mqtt) StepDown(now int64, _ *queue.Proxy, out *queue.Effects) {
 
 // Drop frees the memory. The actor drops the log, or hands it over.
 func (x *mqtt) Drop(*queue.Effects) {
+	x.room.Clear()
 	x.mqttState = mqttState{}
 	x.report()
 	x.endDrain()

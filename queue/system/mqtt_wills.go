@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/backpressure"
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
@@ -19,7 +20,7 @@ type willState struct {
 	timers     container.Set[willTimer] // the triggered wills that are not being published
 	waitingFor map[uint64]*will         // wills that wait for their delays, by the numbers of their sessions' queues
 	inFlight   int                      // wills whose destinations have not all answered
-	copies     int                      // destinations of these wills
+	room       backpressure.Signal      // on while publishAhead has gone far beyond copiesMax
 	leaving    bool                     // StepDown is running
 
 	runs    map[Run]*runState // of the wills that are not triggered
@@ -288,7 +289,7 @@ func (x *mqtt) willDeadline() (at int64) {
 	return at
 }
 
-func (x *mqtt) hasRoomForWill() bool { return x.inFlight < inFlightMax && x.copies < copiesMax }
+func (x *mqtt) hasRoomForWill() bool { return x.inFlight < inFlightMax && !x.copies.full() }
 
 // publishDue begins to publish some wills that are due.
 func (x *mqtt) publishDue(now int64) {
@@ -306,6 +307,14 @@ func (x *mqtt) publishAhead(now int64, w *will) {
 	if x.mayPublish() {
 		x.publish(now, w)
 	}
+}
+
+// throttle makes the writers wait while the wills from publishAhead, which ignores the limits, have too many copies in
+// flight. Call it before publishDue, which would take the room that has become free.
+func (x *mqtt) throttle() {
+	copies, limit := x.copies.n.Load(), 2*int64(copiesMax)
+	x.room.Relieve(copies, limit)
+	x.host.Throttle(x.room.Check(copies, limit))
 }
 
 // publish begins an attempt to publish a scheduled will.
@@ -368,7 +377,7 @@ func (x *mqtt) send(w *will, m *amqp.Message) {
 	}
 	w.parts++
 	x.inFlight++
-	x.copies += len(w.remaining)
+	x.copies.Add(len(w.remaining))
 	a := &willAttempt{engine: x, term: x.host.Term(), will: w, to: w.remaining, left: len(w.remaining)}
 	for i, q := range a.to {
 		q.Post(queue.PublishAsLetter(m, a, uint64(i)))
@@ -408,6 +417,7 @@ func (*willAttempt) Origin() *store.Origin { return nil }
 
 // Confirmed implements queue.Publisher.
 func (a *willAttempt) Confirmed(numbers []uint64, ok bool) {
+	a.engine.copies.Add(-len(numbers))
 	a.mu.Lock()
 	for _, i := range numbers {
 		if !ok {
@@ -423,7 +433,6 @@ func (a *willAttempt) Confirmed(numbers []uint64, ok bool) {
 	x := a.engine
 	x.host.PostOutcome(a.term, 0, func(now int64) {
 		x.inFlight--
-		x.copies -= len(a.to)
 		a.will.remaining = a.failed
 		x.partEnded(now, a.will)
 	})

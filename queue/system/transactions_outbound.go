@@ -102,10 +102,10 @@ func (x *transactions) forward(now int64, out *queue.Effects) {
 	x.retryAt = 0
 	missing := x.route(now, out)
 	window := x.window(now)
-	var unsent []uint64
+	var unsent []uint64 // of several destinations, because their windows may be small
 	for to, d := range x.destinations {
-		if more := x.send(now, d, window); more != nil {
-			unsent = more
+		if more := x.send(now, d, window); more != nil && len(unsent) < forwardMax {
+			unsent = append(unsent, more...)
 		}
 		d.flush()
 		if len(d.seqs) == 0 {
@@ -115,7 +115,7 @@ func (x *transactions) forward(now int64, out *queue.Effects) {
 		}
 	}
 	if unsent != nil {
-		missing = append(missing, slices.Clone(unsent))
+		missing = append(missing, unsent)
 	}
 	if missing != nil && x.reading == nil {
 		x.reads++
@@ -187,7 +187,7 @@ func (x *transactions) send(now int64, d *destination, window int) (missing []ui
 		switch m, ok := x.kept[seq]; {
 		case seq == 0:
 		case !ok:
-			return d.seqs[d.next:min(len(d.seqs), d.next+forwardMax)]
+			return d.seqs[d.next:min(len(d.seqs), d.next+window)]
 		case m == nil:
 			x.arrived(now, d, d.next)
 		case x.routedMessages[seq].of.decision == dedup.GiveUp:
@@ -283,6 +283,8 @@ func (x *transactions) read(seqs []uint64) {
 		_, kept := x.kept[seq]
 		return kept || seq < first
 	})
+	slices.Sort(seqs)
+	seqs = slices.Compact(seqs)
 	x.reading = &seqs
 	x.log.Read(seqs, func(_ int64, r queue.ReadResult) {
 		if x.reading == &seqs {
