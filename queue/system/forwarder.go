@@ -22,7 +22,7 @@ const (
 )
 
 // copiesMax is the number of unanswered publishes, to all queues together, at which an engine begins no further
-// message. Queue.Post does not wait, so nothing else slows an engine down whose messages each go to thousands of queues.
+// message. Queue.Post does not wait, so nothing else slows an engine whose messages each go to thousands of queues.
 // A copy takes about 750 bytes until its queue has stored it. Tests lower the value.
 var copiesMax = 1 << 14
 
