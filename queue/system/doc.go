@@ -158,7 +158,8 @@
 //  6. A will belongs to its connection. CancelWill and TriggerWill change no other will, and SettleWills changes only
 //     the wills of earlier connections. A client id has several wills only while such writes overtake each other.
 //  7. A will stays in the log until all its queues have it, and its retained message is committed. So a crash may
-//     repeat a will, and loses none. A shutdown and a hand-over wait for the wills in flight, and so repeat none.
+//     repeat a will, and loses none. A shutdown and a hand-over wait for the wills in flight, and a record names the
+//     queues that have refused a will. So they repeat none.
 //  8. The wills that SettleWills makes due are posted to their queues before the write is confirmed.
 //  9. No timer scans the sets. A page examines a bounded number of topics, and skips the subtrees that cannot match.
 //     Only the runs are polled, and the wills are scanned in slices when a run has ended.
@@ -180,4 +181,5 @@
 //	once_records.go             session records, the start, and the end of sessions
 //	mqtt.go                     the MQTT store; mqtt_records.go encodes its writes, mqtt_query.go answers questions
 //	mqtt_retained.go            retained messages and filters; mqtt_sessions.go has entries, mqtt_wills.go wills
+//	mqtt_progress.go            the queues that lack a will
 package system

@@ -249,6 +249,8 @@ func (x *mqtt) apply(e *queue.LogEntry, urgent func(*will)) (inTime bool) {
 		x.cancelWill(&w)
 	case TriggerWill:
 		needed = x.triggerWill(&w, e)
+	case advanceWill:
+		needed = x.advanceWill(&w, e.Seq)
 	}
 	if !needed {
 		x.settle(e.Seq) // after the records that it has removed, or a crash could bring these back

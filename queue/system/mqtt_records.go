@@ -22,6 +22,7 @@ const (
 	RegisterWill                           // Key: the client id. Connection, Will, Session, Message
 	CancelWill                             // Key: the client id. Connection
 	TriggerWill                            // the same
+	advanceWill                            // the store's own. Key: the client id. Connection, Value: see willProgress
 	endOfMQTTOperations
 )
 

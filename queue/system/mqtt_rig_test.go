@@ -45,7 +45,8 @@ func runMQTT(t *testing.T, f func(r *mqttRig)) {
 		for i := range r.targets {
 			r.logs[i] = fakelog.New(t)
 			r.logs[i].Eager = true
-			r.targets[i] = queue.NewWithEngine(nil, mqttConfig, queue.NoSettings(), r, 0, newStorage(r.logs[i]))
+			cfg := queue.Config{Name: fmt.Sprint("target", i), Durable: true}
+			r.targets[i] = queue.New(cfg, queue.NoSettings(), r, 0, newStorage(r.logs[i]))
 			defer r.targets[i].Remove()
 		}
 		r.open()

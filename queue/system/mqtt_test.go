@@ -68,7 +68,10 @@ func TestMQTTStore(t *testing.T) {
 			after 1000 -> will:w; after 3000; restart; after 2001 -> will:v; records -> 1`,
 		"a run must be found ended twice": `will a 1.1 w; down 1; after 500; up 1; after 9000; records -> 1`,
 		"a will goes again only to the queue that lacks it": `hold target; will c 1.1 w; trigger c 1.1 -> will:w
-			fail target; records -> 2; after 1000; target 0 -> w; target 1 -> w; records -> 0`,
+			fail target; records -> 3; after 1000; target 0 -> w; target 1 -> w; records -> 0`,
+		"the next leader knows which queue lacks a will": `hold target; will c 1.1 off retain=1
+			trigger c 1.1 -> will:off; fail target; set status on; cancel c 1.1; restart -> will:off
+			target 0 -> off; target 1 -> off; retained # -> status=on; records -> 1`,
 		"a crash repeats a will in flight": `hold target; will c 1.1 w; trigger c 1.1 -> will:w; restart -> will:w
 			commit target; records -> 0`,
 		"a settled will survives the end of the next will": `routes unknown; will c 1.1 w delay=5000

@@ -45,6 +45,7 @@ type will struct {
 
 	at        int64          // when the will is due; 0: it is not triggered
 	remaining []*queue.Queue // after an attempt: the destinations that lack the message
+	progress  *willProgress  // nil until the log has the outcome of an attempt
 	parts     uint8          // of the present attempt that have no outcome yet: the routing and the retained message
 	attempts  uint8          // that have begun; it stops at attemptsMax
 
@@ -219,6 +220,9 @@ func (x *mqtt) removeWill(w *will) {
 	x.settle(w.seq) // first: without its other records the will would be registered again after a crash
 	x.settle(w.triggerSeq)
 	x.settle(w.settleSeq)
+	if w.progress != nil {
+		x.settle(w.progress.seq)
+	}
 }
 
 // checkRuns triggers the wills of the runs that have ended. The wills are examined only after the end of a run.
@@ -337,7 +341,11 @@ func (x *mqtt) publish(now int64, w *will) {
 	}
 	if !w.routed {
 		w.routed, w.remaining = true, x.owner.Route(m, nil)
-		x.willsPublished++
+		if w.progress == nil {
+			x.willsPublished++
+		} else {
+			w.remaining = slices.DeleteFunc(w.remaining, w.progress.hasReached)
+		}
 	}
 	if len(w.remaining) > 0 {
 		x.send(w, m)
@@ -392,6 +400,7 @@ func (x *mqtt) partEnded(now int64, w *will) {
 	case w.routed && w.retained && len(w.remaining) == 0:
 		x.removeWill(w)
 	default:
+		x.storeProgress(now, w)
 		x.schedule(w, now+retryDelay<<(w.attempts-1))
 	}
 }
