@@ -161,16 +161,15 @@ func (s *scene) declareWithout() {
 	s.start(0)
 	s.recover()
 	wait.UntilNil(s.t, "leaders are spread", func() error {
-		list, err := s.places(0)
-		leads := make([]int, len(s.nodes))
-		for i, n := range s.nodes {
-			for _, q := range list {
-				if q.Node == n.name {
-					leads[i]++
-				}
-			}
+		var nodes []struct { // unlike the list of queues, these numbers include the system queues of MQTT
+			Leads int `json:"queues_led"`
 		}
-		if err == nil && slices.Max(leads) > slices.Min(leads)+1 {
+		err := s.nodes[0].api("GET", "nodes?columns=queues_led", &nodes)
+		var leads []int
+		for _, n := range nodes {
+			leads = append(leads, n.Leads)
+		}
+		if err == nil && (slices.Min(leads) == 0 || slices.Max(leads) > slices.Min(leads)+1) {
 			err = fmt.Errorf("the nodes lead %v queues", leads)
 		}
 		return err
