@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -145,7 +146,16 @@ func (c *crowd) scrub(id mirror.GroupID) {
 			bad = append(bad, mirror.Index(m.Seq))
 		}
 	})
-	done := make(chan struct{})
-	r.Repair(id, bad, func(int) { close(done) })
-	<-done
+	repair := func() (pending int) {
+		done := make(chan int, 1)
+		r.Repair(id, bad, func(pending int) { done <- pending })
+		return <-done
+	}
+	if repair() > 0 { // a record that refers to a shared body can be rewritten only when its segment is sealed
+		c.faulty.run.store.CheckFiles(context.Background(), func(read func()) error {
+			read()
+			return nil
+		})
+		repair()
+	}
 }

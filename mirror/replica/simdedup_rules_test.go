@@ -19,7 +19,7 @@ func TestDeduplicationRules(t *testing.T) {
 		{"records are no messages", "queue/cold.go",
 			"s.dedup.detachRecords(l.cold, first)", "_ = first"},
 		{"a repeat waits for its first copy", "queue/dedup.go",
-			"if len(d.uncommitted) == 0 {\n\t\td.leaveOut", "if true {\n\t\td.leaveOut"},
+			"if d.uncommitted == nil {\n\t\td.leaveOut", "if true {\n\t\td.leaveOut"},
 		{"the ids of a failed message are taken back", "queue/dedup.go",
 			"d.Undo(&a.ids, a.seq)", "_ = a"},
 		{"destinations recognise idempotency keys", "queue/internal/dedup/ids.go",
