@@ -107,6 +107,9 @@ func (a *Account) Track(n int64) {
 	}
 }
 
+// Tracking returns Memory.Tracking. a must not be nil.
+func (a *Account) Tracking() *budget.Account { return a.memory.Tracking }
+
 // smallTracking is the size in bytes up to which the tracking records or ids of a queue may use the reserve of the
 // budget.
 const smallTracking = 64 << 10

@@ -74,6 +74,24 @@ type Settings struct {
 	HoldBytes    int64         // size up to which a stream keeps the messages that subscriptions need; 0: it does not
 
 	SharedTracking bool // the users of a stream trust each other with its tracking records, see Tracker
+
+	Compaction Compaction
+}
+
+// Compaction says when a stream removes the messages whose keys have newer messages. The names in parentheses are
+// those of Kafka's settings.
+type Compaction struct {
+	On bool
+	// A compaction begins when the messages since the last compaction have DirtyRatio of the stream's bytes
+	// (min.cleanable.dirty.ratio), and have reached DirtyBytes (segment.bytes) or DirtyAge (segment.ms). It also begins
+	// when these messages have reached MaxLag.
+	DirtyRatio float64
+	DirtyBytes int64
+	DirtyAge   time.Duration
+	MaxLag     time.Duration
+	MinLag     time.Duration // for which a message stays in any case
+	// KeepTombstones is how long a tombstone stays after the compaction that has removed the older messages of its key.
+	KeepTombstones time.Duration
 }
 
 // NoSettings returns the settings of a queue without arguments and policies.

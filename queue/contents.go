@@ -192,8 +192,8 @@ func (c *Contents) Read(from uint64, stream string, sections bool) ([]DecodedRec
 			list = list[:i]
 			break
 		}
-		if head, isChunk := headOf(&list[i]); isChunk && head.Format == chunk.Stream {
-			weight += chunk.ConvertedSize(list[i].Body)
+		if head, isChunk := headOf(&list[i]); isChunk && head.Format != chunk.AMQP091 {
+			weight += chunk.ConvertedSize(&head, list[i].Body)
 		}
 	}
 	out := make([]DecodedRecord, len(list))
@@ -222,8 +222,8 @@ func (c *Contents) Read(from uint64, stream string, sections bool) ([]DecodedRec
 
 // unpackChunk returns copies of the messages in a chunk, or none if any of them is unreadable.
 func unpackChunk(head *chunk.Header, entries []byte, how chunk.Conversion) (list []*amqp.Message, unreadable bool) {
-	if head.Format == chunk.Stream {
-		entries = chunk.ToAMQP091(nil, entries, how)
+	if head.Format != chunk.AMQP091 {
+		entries = chunk.ToAMQP091(nil, head.Format, entries, how)
 	}
 	var e chunk.Entry
 	var m amqp.Message

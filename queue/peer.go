@@ -3,6 +3,7 @@ package queue
 import (
 	"encoding/json"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
@@ -41,14 +42,16 @@ type Peer struct {
 type publishLog struct {
 	peer       *Peer
 	producerID uint64
-	term       uint32    // state.term when the memory was created
-	number     uint64    // identifies the memory, see rpc.Opened
-	first      uint64    // publishes up to this one are answered, and the other node has the answers
-	outcomes   []outcome // outcomes of the publishes after first
+	term       uint32        // state.term when the memory was created
+	number     uint64        // identifies the memory, see rpc.Opened
+	first      uint64        // publishes up to this one are answered, and the other node has the answers
+	outcomes   []outcome     // outcomes of the publishes after first
+	results    []rpc.Message // of those publishes that have one, see ResultHandler
 }
 
 var (
 	_ RefusalHandler  = (*publishLog)(nil)
+	_ ResultHandler   = (*publishLog)(nil)
 	_ OriginPublisher = (*publishLog)(nil)
 )
 
@@ -347,6 +350,7 @@ func (p *Peer) put(now int64, n *rpc.Message) {
 	q, m := p.q, p.publishLog
 	if i := n.Number - m.first - 1; n.Number <= m.first || i < uint64(len(m.outcomes)) {
 		if n.Number > m.first && m.outcomes[i] != outcomePending {
+			m.repeatResult(n.Number)
 			p.sendOutcome(n.Number, n.Number, m.outcomes[i])
 		}
 		return
@@ -382,6 +386,25 @@ func (m *publishLog) forget(number uint64) {
 	k := int(min(number-m.first, uint64(len(m.outcomes))))
 	m.outcomes = m.outcomes[:copy(m.outcomes, m.outcomes[k:])]
 	m.first += uint64(k)
+	m.results = slices.DeleteFunc(m.results, func(n rpc.Message) bool { return n.Number <= m.first })
+}
+
+// Result implements ResultHandler.
+func (m *publishLog) Result(seq, value uint64) {
+	if p := m.peer; p.publishLog == m {
+		n := rpc.Message{Kind: rpc.Result, Number: seq, Amount: value}
+		m.results = append(m.results, n)
+		if p.open {
+			p.Send(n)
+		}
+	}
+}
+
+// repeatResult sends the result of a publish again, if the publish has one.
+func (m *publishLog) repeatResult(number uint64) {
+	if i := slices.IndexFunc(m.results, func(n rpc.Message) bool { return n.Number == number }); i >= 0 {
+		m.peer.Send(m.results[i])
+	}
 }
 
 // Confirmed implements Publisher.

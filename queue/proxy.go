@@ -287,6 +287,8 @@ func (px *Proxy) receive(now int64, messages []rpc.Message, out *Effects) {
 			px.end(out)
 			px.q.owner.Deleted(px.q)
 			return
+		case rpc.Result:
+			px.applyResult(n, out)
 		case rpc.Outcome:
 			px.applyOutcome(n, out)
 		case rpc.Deliver:

@@ -119,6 +119,14 @@ func (px *Proxy) failUnrecognisable(now int64, out *Effects) {
 	}
 }
 
+// applyResult passes an rpc.Result on to the publisher.
+func (px *Proxy) applyResult(n *rpc.Message, out *Effects) {
+	if n.Number > px.sent.first && n.Number <= px.sent.last() {
+		p := px.sent.at(n.Number)
+		out.Result(Reply{to: p.from, seq: p.seq}, n.Amount)
+	}
+}
+
 // applyOutcome answers the publishes that an rpc.Outcome covers.
 func (px *Proxy) applyOutcome(n *rpc.Message, out *Effects) {
 	px.flushOutgoing() // unsent RPC messages may refer to the messages

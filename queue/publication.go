@@ -68,6 +68,20 @@ func (out *Effects) Confirm(first Reply, n uint64, ok bool) {
 	}
 }
 
+// A ResultHandler is a Publisher whose commands have results, such as the offset of a record batch.
+type ResultHandler interface {
+	Publisher
+	// Result precedes the positive answer for seq. After a failover it may be called again.
+	Result(seq, value uint64)
+}
+
+// Result tells a ResultHandler the result of a publish at once. The engine must confirm the publish afterwards.
+func (*Effects) Result(r Reply, value uint64) {
+	if h, ok := r.to.(ResultHandler); ok {
+		h.Result(r.seq, value)
+	}
+}
+
 // Refuse refuses one publish. A RefusalHandler learns the reason at once, ahead of the batch's confirms.
 func (out *Effects) Refuse(r Reply, why Refusal) { out.refuseFor(&Event{from: r.to, seq: r.seq}, why) }
 

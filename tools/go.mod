@@ -75,7 +75,7 @@ require (
 	github.com/chromedp/cdproto v0.161.4
 	github.com/dustin/go-humanize v1.1.0 // indirect
 	github.com/go-json-experiment/json v0.0.0-20260213210345-44df1a37e875 // indirect
-	github.com/klauspost/compress v1.20.1
+	github.com/klauspost/compress v1.20.3
 	github.com/mattn/go-isatty v0.0.24 // indirect
 	golang.org/x/crypto v0.61.0 // indirect
 )

@@ -35,6 +35,8 @@ var (
 	MQTT = Add(12, "the protocol MQTT")
 
 	STOMPTransactions = Add(12, "a transaction of STOMP") // it is an atomic commit, which came with AMQP10
+
+	Kafka = Add(12, "Kafka's protocol")
 )
 
 // features are the results of Add.

@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // copies implements stream.Copies for one stream. Committed entries are the same in every log that has them, so they
@@ -84,7 +85,7 @@ type fetchResponse struct {
 type fetchRequest struct {
 	from, to uint64
 	maxBytes int
-	regions  bool // see stream.RegionSource
+	regions  chunk.Format // see stream.RegionSource; 0: none
 }
 
 // readCommitted reads committed entries from this node's log, and calls done on any goroutine.
@@ -113,8 +114,8 @@ func (r *Replicas) tryReadCommitted(id mirror.GroupID, req fetchRequest, done fu
 			return
 		}
 		x, source := fetchResponse{first: from, last: to}, stream.Source(p.local.storage)
-		if req.regions {
-			source = stream.RegionSource(source)
+		if req.regions != 0 {
+			source = stream.RegionSource(source, req.regions)
 		}
 		have := func(list []store.Message, err error) {
 			x.list = list
@@ -158,11 +159,11 @@ var (
 )
 
 func (c *copies) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
-	c.fetch(&fetch{fetchRequest: fetchRequest{from, to, maxBytes, false}, done: done})
+	c.fetch(&fetch{fetchRequest: fetchRequest{from, to, maxBytes, 0}, done: done})
 }
 
-func (c *copies) ReadRegions(from, to uint64, maxBytes int, done func([]store.Message, error)) {
-	c.fetch(&fetch{fetchRequest: fetchRequest{from, to, maxBytes, true}, done: done})
+func (c *copies) ReadRegions(format chunk.Format, from, to uint64, maxBytes int, done func([]store.Message, error)) {
+	c.fetch(&fetch{fetchRequest: fetchRequest{from, to, maxBytes, format}, done: done})
 }
 
 func (c *copies) fetch(f *fetch) {

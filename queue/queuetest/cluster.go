@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/queue/rpc"
 	"github.com/warrenmq/warren/queue/rpc/rpctest"
 	"github.com/warrenmq/warren/queue/stream"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // Copies is the stream.Copies of one node. It reads the log of a Rig, and at first the node has no copy itself.
@@ -37,7 +38,7 @@ func (c *Copies) Read(from, to uint64, maxBytes int, done func([]store.Message, 
 	c.Rig.Log().Read(from, to, maxBytes, done)
 }
 
-func (c *Copies) ReadRegions(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+func (c *Copies) ReadRegions(_ chunk.Format, from, to uint64, maxBytes int, done func([]store.Message, error)) {
 	c.Read(from, to, maxBytes, done)
 }
 

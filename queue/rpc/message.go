@@ -84,6 +84,7 @@ const (
 	Ping                         // the other node answers with Pong when it has applied all earlier RPC messages
 	Failures                     // Amount: the failures of the message in the Got for call Number, which follows
 	Found                        // precedes Browse's answer. Amount: its number. Consumer: counts. Flags: Redelivered
+	Result                       // Amount: the result of publish Number, ahead of its Outcome; needs versions.Kafka
 	endOfLeaderKinds
 )
 

@@ -33,7 +33,7 @@ func (st engine) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 // add adds a borrowed message to the last pending chunk, unless the producer's number has been seen before.
 func (st *Stream) add(now int64, m *amqp.Message, r *publishRun, out *queue.Effects) {
 	w := &st.writer
-	if r.producer != 0 && !w.producers.admit(now, r.producer, r.number) {
+	if r.producer != 0 && !w.producers.admit(now, r.producer, r.number) && !isIdempotent(m, r) {
 		r.repeat = true
 		if w.idle() {
 			st.answer(r, false, out)
@@ -119,7 +119,7 @@ func (st *Stream) resumeAfterFailure(mode queue.Mode) {
 	w := &st.writer
 	w.failed = false
 	if mode == queue.Direct {
-		w.end.Offset, w.end.Position = st.next.Load(), w.newest.Position+w.newest.Size
+		w.end.Offset, w.end.Position, w.end.Start = st.next.Load(), w.newest.Position+w.newest.Size, w.newest.Start
 	}
 	if log, ok := st.host.Log().(queue.StickyFailureLog); ok {
 		log.ClearFailure()
@@ -145,6 +145,7 @@ func (st *Stream) append(now int64) {
 	log := st.openLog()
 	w.size = w.bytes
 	w.producers.prune(now)
+	w.tracking.batches.forgetForwarded(&w.producers)
 	var flags uint8
 	if st.consumers() > st.subscriptions() && st.readers.slowest() > w.seq-min(w.seq, nearEnd) {
 		flags = store.FlagNoCache // local consumers are about to read the chunks; remote consumers are assumed to
@@ -163,7 +164,9 @@ func (st *Stream) append(now int64) {
 		if pc.Format == chunk.Stream {
 			pc.CRC = crc32.ChecksumIEEE(pc.data)
 		}
-		w.end = chunk.Header{Offset: pc.End(), Position: pc.Position + pc.Size, Time: pc.Time}
+		pc.extend(&w.end)
+		pc.placeBatches()
+		w.end = pc.Next()
 		for k := range pc.runs {
 			w.producers.store(now, &pc.runs[k])
 		}
@@ -183,12 +186,24 @@ func (st *Stream) append(now int64) {
 	w.waiting = w.waiting[:0]
 }
 
+// extend sets the fields of an extended header, if pc or an earlier chunk needs them. end is writer.end.
+func (pc *pendingChunk) extend(end *chunk.Header) {
+	pc.Extended = end.Extended || pc.Format == chunk.Kafka || pc.Start > 0
+	if !pc.Extended {
+		return
+	}
+	if pc.Count > 0 && pc.Format != chunk.Kafka {
+		pc.RecordTime = pc.Time
+	}
+	pc.RecordTime, pc.Start = max(pc.RecordTime, end.MaxRecordTime()), max(min(pc.Start, pc.End()), end.Start)
+}
+
 // Committed answers the publishes in the chunks up to upTo, which are committed if ok, and otherwise refused.
 func (st engine) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) {
 	w, n := &st.writer, 0
 	var forReaders, forTail []cachedChunk
 	near, room := ok && st.tailCache.near(), 4*partBytes // the subscriptions read the rest from the log
-	if !ok && len(w.tracking.pending) > 0 && len(w.inFlight) > 0 && w.inFlight[0].seq <= upTo {
+	if !ok && w.tracking.hasPending() && len(w.inFlight) > 0 && w.inFlight[0].seq <= upTo {
 		defer st.refuseWaiting(out)
 	}
 	for ; n < len(w.inFlight) && w.inFlight[n].seq <= upTo; n++ {
@@ -236,8 +251,13 @@ func (st *Stream) resolve(pc *pendingChunk, ok, keep bool, out *queue.Effects) {
 	w.bytes -= pc.bytes
 	w.tracking.resolve(pc, ok)
 	for i := range pc.runs {
-		st.answer(&pc.runs[i], ok, out)
+		if r := &pc.runs[i]; r.batch != 0 {
+			st.answerBatch(&pc.batches[r.batch-1], r, ok, out)
+		} else {
+			st.answer(r, ok, out)
+		}
 	}
+	w.tracking.batches.resolve(pc, ok)
 	pc.release(keep)
 }
 
@@ -256,6 +276,9 @@ func (st *Stream) answer(r *publishRun, ok bool, out *queue.Effects) {
 	p := &st.writer.producers
 	if r.repeat {
 		ok = p.has(r.producer, r.number)
+		if offset, known := st.writer.tracking.batches.forwardedOffset(r.producer, r.number); ok && known {
+			out.Result(r.reply, offset)
+		}
 	} else if !ok {
 		p.unstore(r)
 	}

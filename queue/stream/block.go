@@ -31,12 +31,13 @@ type cachedChunk struct {
 	region  *store.FileRegion // with a reference, in place of buf and data: the entries are still in the file
 
 	otherBuf *amqp.Buffer // holds other, with a reference; nil until a reader needs it
-	other    []byte       // entries in the other format
+	other    []byte       // entries in Format Stream if the chunk has Format AMQP091, and otherwise in AMQP091
 	// In a large chunk other has only the messages with these indexes, see convertPart. Otherwise both are 0.
 	partFirst, partEnd uint32
 }
 
-// entries returns the entries of c in a format. In Format AMQP091 a large chunk needs convertPart first.
+// entries returns the entries of c in its own format, or in that of c.other. In Format AMQP091 a large chunk needs
+// convertPart first.
 func (c *cachedChunk) entries(format chunk.Format, how chunk.Conversion) (*amqp.Buffer, []byte) {
 	if c.Format == format || c.Count == 0 {
 		return c.buf, c.data
@@ -44,20 +45,28 @@ func (c *cachedChunk) entries(format chunk.Format, how chunk.Conversion) (*amqp.
 	if c.otherBuf != nil {
 		return c.otherBuf, c.other
 	}
-	buf := amqp.NewBuffer(2 * len(c.data))
+	c.otherBuf, c.other = buffered(max(len(c.data), int(c.Unpacked)), func(b []byte) []byte {
+		if format == chunk.Stream {
+			return chunk.ToStream(b, c.data)
+		}
+		return chunk.ToAMQP091(b, c.Format, c.data, how)
+	})
 	if format == chunk.Stream {
-		c.other = chunk.ToStream(buf.Bytes()[:0], c.data)
 		c.Entries, c.CRC = uint16(c.Count), crc32.ChecksumIEEE(c.other)
-	} else {
-		c.other = chunk.ToAMQP091(buf.Bytes()[:0], c.data, how)
 	}
-	if room := len(buf.Bytes()); cap(c.other) != room || 4*len(c.other) < room {
+	return c.otherBuf, c.other
+}
+
+// buffered returns the bytes that convert appends for about size bytes of input, in a buffer with one reference.
+func buffered(size int, convert func([]byte) []byte) (*amqp.Buffer, []byte) {
+	buf := amqp.NewBuffer(2 * size)
+	data := convert(buf.Bytes()[:0])
+	if room := len(buf.Bytes()); cap(data) != room || 4*len(data) < room {
 		defer buf.Release(1)
-		buf = amqp.TightBuffer(len(c.other))
-		c.other = append(buf.Bytes()[:0], c.other...)
+		buf = amqp.TightBuffer(len(data))
+		data = append(buf.Bytes()[:0], data...)
 	}
-	c.otherBuf = buf
-	return buf, c.other
+	return buf, data
 }
 
 // forgetOther releases the converted entries.

@@ -117,7 +117,11 @@ func (st *Stream) startReads(now int64) {
 		if read.key.part {
 			to = from
 		}
-		st.readFunc(read.key.regions)(from, to, blockBytes, func(list []store.Message, err error) {
+		source := st.source()
+		if read.key.regions {
+			source = RegionSource(source, chunk.Stream)
+		}
+		source.Read(from, to, blockBytes, func(list []store.Message, err error) {
 			b := blockOf(from, to, list)
 			hand := func() { st.host.Post(func(now int64) { st.haveRead(now, read, b, err) }, b.release) }
 			if !read.key.part || len(b.chunks) == 0 {

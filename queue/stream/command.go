@@ -55,7 +55,7 @@ func (l *Load) add(more Load, limit int) bool {
 	return true
 }
 
-// A CommandEncoder makes the events for the commands of the stream protocol. Each command is encoded as a message,
+// A CommandEncoder makes the events for the commands of the stream protocol and Kafka's. Each command is a message,
 // whose body is the items and whose address has the other fields. So a command is forwarded to the leader, repeated to
 // the next leader and recognised there like any publish. The zero CommandEncoder is ready for use, by one goroutine.
 type CommandEncoder struct {
@@ -72,6 +72,8 @@ const (
 	opBarrier                        // no Batch: answered when the earlier publishes are
 	opBegin                          // no Batch: sets the tracking record chunk.Begun
 	opShares                         // Tracker.Shares
+	opProduce                        // a RecordBatch; the number is its Unpacked. With opFollows it is Strict
+	opDelete                         // no Batch: the command's number is the new first offset
 )
 
 // Publish returns the event for b, whose Items lie in buf. The caller must be buf's maker, and must keep buf until the
@@ -142,7 +144,15 @@ func (st *Stream) addCommand(m *amqp.Message, r *publishRun, out *queue.Effects)
 		}
 		pc = w.anyChunk()
 		w.setTracking(pc, key, number)
-	case op != opBarrier:
+	case op&opProduce != 0:
+		pc = st.addBatch(&RecordBatch{Batch: m.Body, Unpacked: int(number), User: t.User, Strict: op != opProduce}, r, out)
+		if pc == nil {
+			return
+		}
+	case op == opDelete && number > w.newest.Start:
+		pc = w.anyChunk()
+		pc.Start = max(pc.Start, number)
+	case op != opBarrier && op != opDelete:
 		if reference != "" && !st.admitTracking(t, keyChangedBy(t, chunk.Sequence, reference)) {
 			out.Refuse(r.reply, NoRoomForName)
 			return
@@ -154,13 +164,12 @@ func (st *Stream) addCommand(m *amqp.Message, r *publishRun, out *queue.Effects)
 		}
 		pc = st.addItems(m.Body, op&opFiltered != 0, t, reference)
 		pc.published = true
-	case !w.idle():
-		pc = w.lastChunk()
-	case st.host.Mode() == queue.Paused: // another node may have taken over, and know more
-		pc = w.anyChunk()
 	default:
-		st.answer(r, true, out)
-		return
+		pc = w.barrier(st.host.Mode())
+		if pc == nil {
+			st.answer(r, true, out)
+			return
+		}
 	}
 	if r.producer == st.producerID { // StepDown needs the command, and cannot rebuild it from the entries
 		r.command = st.host.Keep(m)

@@ -3,6 +3,7 @@ package stream
 import (
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // A Source reads chunks, like queue.Log.Read. Any goroutine may call it.
@@ -10,19 +11,34 @@ type Source interface {
 	Read(from, to uint64, maxBytes int, done func([]store.Message, error))
 }
 
-// RegionSource returns a Source that leaves large chunks in Format Stream in their files, if log is on disk: see
+// RegionSource returns a Source that leaves large chunks of a format in their files, if log is on disk: see
 // store.Queue.ReadRegions.
-func RegionSource(log Source) Source {
-	if q, ok := log.(*store.Queue); ok {
-		return regionSource{q}
-	}
-	return log
+func RegionSource(log Source, format chunk.Format) Source { return regionSource{log, format} }
+
+type regionSource struct {
+	log    Source
+	format chunk.Format
 }
 
-type regionSource struct{ log *store.Queue }
-
 func (s regionSource) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
-	s.log.ReadRegions(from, to, maxBytes, sendable, done)
+	switch log := s.log.(type) {
+	case *store.Queue:
+		log.ReadRegions(from, to, maxBytes, s.sendable, done)
+	case Copies:
+		log.ReadRegions(s.format, from, to, maxBytes, done)
+	default:
+		log.Read(from, to, maxBytes, done)
+	}
+}
+
+// sendable reports whether a record is an undamaged chunk, as far as that shows without its entries, and needs no
+// conversion.
+func (s regionSource) sendable(rec *store.Message) bool {
+	header, _, err := chunk.ParseHeader(rec.Address)
+	if err == nil {
+		_, err = chunk.ParseTrailer(rec.Address, rec.Props)
+	}
+	return err == nil && header.Format == s.format
 }
 
 // Copies gives a stream access to the copies of its log in a cluster. Any goroutine may call its methods.
@@ -32,7 +48,7 @@ type Copies interface {
 	// now.
 	Source
 	// ReadRegions is like Read, but reads this node's copy through RegionSource.
-	ReadRegions(from, to uint64, maxBytes int, done func([]store.Message, error))
+	ReadRegions(format chunk.Format, from, to uint64, maxBytes int, done func([]store.Message, error))
 	// Committed returns the last record of this node's copy that is known to be committed. ok is false if the node has
 	// no copy.
 	Committed() (seq uint64, ok bool)
@@ -77,15 +93,4 @@ func (st *Stream) committedHere() (seq uint64, ok bool) {
 		return 0, false
 	}
 	return st.copies.Committed()
-}
-
-// readFunc returns the function that reads committed chunks. With regions it leaves large chunks in their files.
-func (st *Stream) readFunc(regions bool) func(from, to uint64, maxBytes int, done func([]store.Message, error)) {
-	switch {
-	case !regions:
-		return st.source().Read
-	case st.copies != nil:
-		return st.copies.ReadRegions
-	}
-	return RegionSource(st.source()).Read
 }

@@ -113,11 +113,13 @@ func (st *Stream) deliverTo(now int64, r *reader, sc *scratch, out *queue.Effect
 		if c == nil {
 			continue
 		}
-		deliver := st.deliverChunk
+		deliver, converts := st.deliverChunk, false
 		if r.sub == nil {
-			deliver = st.deliverMessages
+			deliver, converts = st.deliverMessages, c.Format != chunk.AMQP091
+		} else if c.Format == chunk.Kafka {
+			deliver, converts = st.deliverConverted, true
 		}
-		if r.sub == nil && c.Format == chunk.Stream {
+		if converts {
 			if c.End() <= r.offset || !r.filter.matchesChunk(c) {
 				r.seq, r.at, r.passed, r.offset = r.seq+1, 0, 0, max(r.offset, c.End())
 				continue
@@ -224,15 +226,8 @@ func (st *Stream) deliverMessages(c *cachedChunk, r *reader, sc *scratch, out *q
 	filter := r.filter
 	if c.Format == chunk.Stream {
 		filter = nil // deliverTo has applied the filter to the whole chunk
-		if c.otherBuf == nil && r.block.bytes > int64(partBytes) {
-			st.flush(r, sc, out)
-			st.cache.forgetOthers(r.block)
-		}
 	}
-	buf, data := st.entries(r.block, c, chunk.AMQP091)
-	if r.at == 0 || r.part != c.partFirst {
-		r.at, r.passed, r.part = 0, c.partFirst, c.partFirst
-	}
+	buf, data := st.messagesOf(c, r, sc, out)
 	var e chunk.Entry
 	for r.credit > 0 {
 		rest, ok := e.Parse(data[r.at:])
@@ -278,6 +273,19 @@ func (st *Stream) deliverMessages(c *cachedChunk, r *reader, sc *scratch, out *q
 		r.leaveEntries(c)
 	}
 	return true
+}
+
+// messagesOf returns the entries of c or of its part in Format AMQP091, and makes r.at count in these entries.
+func (st *Stream) messagesOf(c *cachedChunk, r *reader, sc *scratch, out *queue.Effects) (*amqp.Buffer, []byte) {
+	if c.Format != chunk.AMQP091 && c.otherBuf == nil && r.block.bytes > int64(partBytes) {
+		st.flush(r, sc, out)
+		st.cache.forgetOthers(r.block)
+	}
+	buf, data := st.entries(r.block, c, chunk.AMQP091)
+	if r.at == 0 || r.part != c.partFirst {
+		r.at, r.passed, r.part = 0, c.partFirst, c.partFirst
+	}
+	return buf, data
 }
 
 // leaveEntries moves r to the next part of c, or to the next chunk.

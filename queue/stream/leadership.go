@@ -18,11 +18,8 @@ func (st engine) Recover() {
 	oldest, newest, tail, _ := sk.ends(w.seq) // fails only if the log is gone
 	w.oldest, w.newest, st.tail = oldest.chunkHeader, newest.chunkHeader, tail
 	// An unreadable chunk at the end may have been confirmed, so all offsets that it can have used stay unused.
-	w.end = chunk.Header{
-		Offset:   newest.End() + (w.seq-newest.seq)*chunk.MaxCount,
-		Position: newest.Position + newest.Size,
-		Time:     newest.Time,
-	}
+	w.end = newest.Next()
+	w.end.Offset += (w.seq - newest.seq) * chunk.MaxCount
 	if oldest.awaited != 0 {
 		w.awaitOldest(oldest)
 	} else if oldest.lost > 0 && oldest.seq != 0 {

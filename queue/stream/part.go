@@ -6,7 +6,7 @@ import (
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
-// A sub-entry batch of a kilobyte may unpack to 64 MiB. So a chunk that is large in Format AMQP091 is never converted
+// A compressed batch of a kilobyte may unpack to 64 MiB. So a chunk that is large in Format AMQP091 is never converted
 // as a whole, nor by a runner. A reader gets the part that begins at its offset, and the batch is unpacked again for
 // the next part.
 
@@ -27,15 +27,10 @@ func (st *Stream) forQueues() chunk.Conversion {
 }
 
 // weight returns the approximate memory of the messages of c in Format AMQP091, in bytes.
-func (c *cachedChunk) weight() int {
-	if c.Format == chunk.Stream {
-		return chunk.ConvertedSize(c.data)
-	}
-	return len(c.data) + int(c.Count)*chunk.MessageOverhead
-}
+func (c *cachedChunk) weight() int { return chunk.ConvertedSize(&c.Header, c.data) }
 
 // large reports whether c is converted in parts.
-func (c *cachedChunk) large() bool { return c.Format == chunk.Stream && c.weight() > partBytes }
+func (c *cachedChunk) large() bool { return c.Format != chunk.AMQP091 && c.weight() > partBytes }
 
 // converted reports whether c.other is there, and has the message with an offset if c has it.
 func (c *cachedChunk) converted(offset uint64) bool {
@@ -49,7 +44,7 @@ func (c *cachedChunk) convertPart(offset uint64, how chunk.Conversion, a *queue.
 	c.forgetOther()
 	first := uint32(min(max(offset, c.Offset), c.End()-1) - c.Offset)
 	a.Unpack(func() {
-		data, count := chunk.PartToAMQP091(nil, c.data, how, int(first), partBytes)
+		data, count := chunk.PartToAMQP091(nil, c.Format, c.data, how, int(first), partBytes)
 		c.otherBuf = amqp.TightBuffer(len(data))
 		c.other = append(c.otherBuf.Bytes()[:0], data...)
 		c.partFirst, c.partEnd = first, first+uint32(count)

@@ -47,7 +47,7 @@ type chunkHeader struct {
 
 // A pendingChunk is a chunk that is not committed yet.
 type pendingChunk struct {
-	chunkHeader              // only Format, Count and Entries are set until the chunk is appended
+	chunkHeader              // describes only the entries until the chunk is appended
 	buf         *amqp.Buffer // holds data, with a reference
 	data        []byte       // entries
 	load        Load
@@ -58,6 +58,8 @@ type pendingChunk struct {
 
 	hashes   []uint32               // of the entries' filter values, in Format Stream
 	tracking []chunk.TrackingRecord // changes
+	batches  []pendingBatch         // of the runs that are record batches
+	changes  int                    // tracking records and BatchRecords in the trailer, without those of a snapshot
 	trailer  chunk.Trailer          // set when the chunk is appended
 }
 
@@ -88,7 +90,8 @@ type publishRun struct {
 	producer uint64      // ID; 0 on a single node
 	number   uint64      // the producer's number of the first publish
 	n        uint32
-	repeat   bool // the publish came before and has no entry here; it is answered after the publishes ahead of it
+	batch    uint32 // 1 + its index in pendingChunk.batches; 0: it is no record batch
+	repeat   bool   // the publish came before and has no entry here; it is answered after the publishes ahead of it
 
 	command *amqp.Message // with a reference; only in a cluster, for a command from this node
 }
@@ -100,7 +103,8 @@ func (r *publishRun) answer(ok bool, out *queue.Effects) { out.Confirm(r.reply, 
 func (r *publishRun) continues(next *publishRun) bool {
 	n := uint64(r.n)
 	return next.reply.Follows(r.reply, n) && r.producer == next.producer &&
-		(r.producer == 0 || r.number+n == next.number) && !r.repeat && !next.repeat && next.command == nil
+		(r.producer == 0 || r.number+n == next.number) && !r.repeat && !next.repeat && next.command == nil &&
+		r.batch == 0 && next.batch == 0
 }
 
 const (
@@ -137,6 +141,18 @@ func (w *writer) lastChunk() *pendingChunk {
 	return w.inFlight[len(w.inFlight)-1]
 }
 
+// barrier returns the chunk with whose outcome a command is answered that stores nothing; nil if the answer need not
+// wait. A leader that is paused has to commit something first, because another node may have taken over, and know more.
+func (w *writer) barrier(mode queue.Mode) *pendingChunk {
+	switch {
+	case !w.idle():
+		return w.lastChunk()
+	case mode == queue.Paused:
+		return w.anyChunk()
+	}
+	return nil
+}
+
 // charge counts n more bytes of pc.
 func (w *writer) charge(pc *pendingChunk, n int) {
 	pc.bytes += n
@@ -148,7 +164,7 @@ func (w *writer) reset() {
 	w.each(func(pc *pendingChunk) { pc.release(false) })
 	w.full.Clear()
 	account := w.tracking.usage.account
-	account.Track(-w.tracking.usage.memory)
+	account.Track(-w.tracking.usage.memory - w.tracking.batches.memory)
 	*w = writer{}
 	w.tracking.usage.account = account
 }

@@ -56,6 +56,8 @@ func (st *Stream) retain(now int64) {
 	expired := expiry != 0 && now >= expiry
 	switch {
 	case w.oldest.Offset == w.newest.End() && w.newest.seq-w.oldest.seq < emptyMax:
+	case several && w.oldest.Count > 0 && w.oldest.End() <= w.newest.Start:
+		st.truncate(now, st.released(now))
 	case several && (expired || w.oldest.Count == 0 || set.MaxBytes >= 0 && st.extent().Bytes > set.MaxBytes):
 		if released := st.released(now); released.Covers(&w.oldest.Header) || st.extent().Bytes > set.HoldBytes {
 			st.truncate(now, released)
@@ -115,12 +117,13 @@ func (st *Stream) truncate(now int64, released queue.Watermark) {
 		since = now - set.MaxAge.Milliseconds()
 	}
 	w.truncating = true
+	start := w.newest.Start
 	sk, term, oldest, keep := seeker{source: st.source()}, st.host.Term(), w.oldest, w.newest
 	go func() { // ends after some reads
 		_, first, err := sk.search(oldest.seq+1, keep.seq-1, func(h *chunk.Header) bool {
 			retained := h.Position >= position && h.Time >= since
 			unsettled := h.End() > released.Next || h.Time > released.Time
-			return (retained || h.Position >= held && unsettled) && h.End() > oldest.Offset
+			return (retained || h.Position >= held && unsettled) && h.End() > max(oldest.Offset, start)
 		})
 		if first.seq != 0 {
 			keep = first.chunkHeader

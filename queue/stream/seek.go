@@ -13,8 +13,8 @@ import (
 
 func extentOf(oldest, newest chunkHeader, last, tail, next uint64) queue.Extent {
 	e := queue.Extent{First: next, Next: next, Tail: next, FirstChunk: oldest.seq, LastChunk: last}
-	if oldest.Offset < newest.End() {
-		e.First, e.Tail, e.Oldest, e.Newest = oldest.Offset, tail, oldest.Time, newest.Time
+	if first := max(oldest.Offset, newest.Start); first < newest.End() {
+		e.First, e.Tail, e.Oldest, e.Newest = first, max(tail, first), oldest.Time, newest.Time
 		e.Bytes = int64(newest.Position + newest.Size - oldest.Position)
 	}
 	return e
@@ -28,6 +28,7 @@ func needsEnd(s queue.Start) bool { return s.Kind != queue.StartFirst && s.Kind 
 type seeker struct {
 	source Source
 	log    queue.Log // if not nil, a chunk of this log is passed if no copy answers for it in time
+	once   bool      // a read that fails is not repeated
 }
 
 // read returns the first chunks in [from, to]. While no copy can answer it tries again, for a limited time.
@@ -42,7 +43,7 @@ func (sk seeker) read(from, to uint64, maxBytes int) (*block, error) {
 			done <- err
 		})
 		switch err := <-done; {
-		case err == nil || errors.Is(err, store.ErrClosed):
+		case err == nil || errors.Is(err, store.ErrClosed) || sk.once:
 			return b, err
 		case time.Now().Before(end):
 		case sk.log != nil:
@@ -169,5 +170,5 @@ func (sk seeker) seek(e *queue.Extent, s queue.Start) (cursor, error) {
 	case after.seq == 0:
 		return end, err
 	}
-	return cursor{after.seq, after.Offset}, err
+	return cursor{after.seq, max(after.Offset, e.First)}, err
 }

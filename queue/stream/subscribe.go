@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"hash/crc32"
 	"math"
 
 	"github.com/warrenmq/warren/amqp"
@@ -60,7 +61,7 @@ const joinedMax = 1000 << 10
 // join adds the entries of next to c, if both are file regions and a client cannot tell the result from one chunk.
 func (c *Chunk) join(next *cachedChunk) bool {
 	if len(c.Regions) == 0 || next.region == nil || next.Offset != c.End() || next.Time != c.Time ||
-		c.Size+next.Size > joinedMax || c.Count+next.Count > chunk.MaxCount {
+		c.Size+next.Size > joinedMax || c.Count+next.Count > math.MaxUint16 {
 		return false
 	}
 	c.Count, c.Entries, c.Size = c.Count+next.Count, c.Entries+next.Entries, c.Size+next.Size
@@ -106,16 +107,6 @@ func (r *reader) takesRegions() bool {
 	return r.sub != nil && r.sub.TakesRegions && r.checked >= checkFirst
 }
 
-// sendable reports whether a record is an undamaged chunk, as far as that shows without its entries, and needs no
-// conversion for a Subscriber.
-func sendable(rec *store.Message) bool {
-	header, _, err := chunk.ParseHeader(rec.Address)
-	if err == nil {
-		_, err = chunk.ParseTrailer(rec.Address, rec.Props)
-	}
-	return err == nil && header.Format == chunk.Stream
-}
-
 // deliverChunk delivers c to a subscription, unless c has nothing for the subscription. The next chunks may go with c.
 // It returns false if there is no room.
 func (st *Stream) deliverChunk(c *cachedChunk, r *reader, sc *scratch, out *queue.Effects) bool {
@@ -123,13 +114,10 @@ func (st *Stream) deliverChunk(c *cachedChunk, r *reader, sc *scratch, out *queu
 		r.seq, r.offset = r.seq+1, max(r.offset, c.End())
 		return true
 	}
-	to, d := r.sub.Subscriber, &sc.chunk
-	if sc.room <= 0 {
-		sc.room = to.Room()
-		if sc.room <= 0 {
-			return false
-		}
+	if !sc.hasRoom(r) {
+		return false
 	}
+	d := &sc.chunk
 	d.Buffer, d.Data = st.entries(r.block, c, chunk.Stream)
 	d.Header, d.Committed = c.Header, max(st.tail, c.Offset)
 	if c.region != nil {
@@ -140,6 +128,58 @@ func (st *Stream) deliverChunk(c *cachedChunk, r *reader, sc *scratch, out *queu
 			break
 		}
 	}
+	st.sendChunk(r, sc, out)
+	return true
+}
+
+// hasRoom reports whether the subscription r may get another chunk.
+func (sc *scratch) hasRoom(r *reader) bool {
+	if sc.room <= 0 {
+		sc.room = r.sub.Subscriber.Room()
+	}
+	return sc.room > 0
+}
+
+// deliverConverted is deliverChunk for a chunk that reaches Format Stream by way of Format AMQP091. Such a chunk may
+// have more messages than the protocol's chunks can have. So each call delivers only a run of consecutive messages.
+func (st *Stream) deliverConverted(c *cachedChunk, r *reader, sc *scratch, out *queue.Effects) bool {
+	if !sc.hasRoom(r) {
+		return false
+	}
+	_, data := st.messagesOf(c, r, sc, out)
+	from, count := r.at, uint32(0)
+	var e chunk.Entry
+	for count < chunk.MaxEntries && (count == 0 || r.at-from < chunkBytes) {
+		rest, ok := e.Parse(data[r.at:])
+		wanted := c.Offset+uint64(r.passed) >= r.offset && !e.Absent()
+		if !ok || !wanted && count > 0 {
+			break
+		}
+		r.at, r.passed = len(data)-len(rest), r.passed+1
+		if wanted {
+			count++
+		} else {
+			from = r.at
+		}
+	}
+	if count > 0 {
+		d := &sc.chunk
+		d.Buffer, d.Data = buffered(r.at-from, func(b []byte) []byte { return chunk.ToStream(b, data[from:r.at]) })
+		defer d.Buffer.Release(1)
+		d.Offset, d.Count, d.Entries = c.Offset+uint64(r.passed-count), count, uint16(count)
+		d.Format, d.Time, d.Size, d.CRC = chunk.Stream, c.Time, uint64(len(d.Data)), crc32.ChecksumIEEE(d.Data)
+		d.Committed = max(st.tail, d.Offset)
+		st.sendChunk(r, sc, out)
+	}
+	if count == 0 || r.at == len(data) {
+		r.leaveEntries(c)
+	}
+	return true
+}
+
+// sendChunk passes sc.chunk to the subscription r.
+func (st *Stream) sendChunk(r *reader, sc *scratch, out *queue.Effects) {
+	to, d := r.sub.Subscriber, &sc.chunk
 	out.Hold(to)
 	to.Deliver(d)
 	sc.room -= int(d.Size)
@@ -147,5 +187,4 @@ func (st *Stream) deliverChunk(c *cachedChunk, r *reader, sc *scratch, out *queu
 	st.counters.DeliveredNoAck += uint64(d.Count)
 	clear(d.Regions)
 	*d = Chunk{Regions: d.Regions[:0]}
-	return true
 }

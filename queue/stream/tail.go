@@ -12,7 +12,8 @@ import (
 
 // A tailCache is a stream as the subscriptions that this node leads see it. It tells them of new messages, and has the
 // decoded messages that they share (page.go). The subscriptions use the cache on their own runners, through a
-// tailReader each. Like the stream's consumers they read committed chunks from any copy.
+// tailReader each. Like the stream's consumers they read committed chunks from any copy. A Fetcher counts as a
+// subscription, but uses no pages.
 type tailCache struct {
 	// immutable
 	stream *Stream
@@ -41,21 +42,25 @@ type leadership struct {
 // A tailReader implements queue.TailReader.
 type tailReader struct {
 	// immutable
-	subscription *queue.Queue
-	stream       *Stream
+	wake   func() // must not block
+	stream *Stream
 
 	cache  *tailCache  // set before Prime returns
-	waits  atomic.Bool // the next change of the cache has to wake the subscription
+	waits  atomic.Bool // the next change of the cache has to call wake
 	near   atomic.Bool // see SetNear
 	closed atomic.Bool
 }
 
 // OpenTail implements queue.Upstream.
 func (st engine) OpenTail(subscription *queue.Queue) queue.TailReader {
-	r := &tailReader{subscription: subscription, stream: st.Stream}
+	return st.openTail(func() { subscription.Post(queue.Tick()) })
+}
+
+func (st *Stream) openTail(wake func()) *tailReader {
+	r := &tailReader{wake: wake, stream: st}
 	st.host.Post(func(int64) {
 		if st.tailCache == nil {
-			st.tailCache = &tailCache{stream: st.Stream, budget: st.budget(), sections: st.host.AllowsSections()}
+			st.tailCache = &tailCache{stream: st, budget: st.budget(), sections: st.host.AllowsSections()}
 			st.tailCache.pages.account = st.account
 		}
 		r.cache, st.tailCache.readers = st.tailCache, append(st.tailCache.readers, r)
@@ -102,7 +107,7 @@ func (r *tailReader) Close() {
 func (r *tailReader) Await(version uint64) {
 	r.waits.Store(true)
 	if r.cache.state().Version != version && r.waits.Swap(false) {
-		r.subscription.Post(queue.Tick())
+		r.wake()
 	}
 }
 
@@ -214,7 +219,7 @@ func (tc *tailCache) ledBy(px *queue.Proxy, announced queue.Watermark) {
 func (tc *tailCache) wake() {
 	for _, r := range tc.readers {
 		if r.waits.Load() && r.waits.Swap(false) {
-			r.subscription.Post(queue.Tick())
+			r.wake()
 		}
 	}
 }
@@ -231,6 +236,7 @@ func (st *Stream) closeTailCache() {
 		tc.closed = true
 		tc.pages.clear()
 		tc.mu.Unlock()
+		tc.wake()
 		st.tailCache = nil
 	}
 }

@@ -20,6 +20,7 @@ type tracking struct {
 	committed map[chunk.Key]trackedValue
 	pending   map[chunk.Key]change // newest change of each record with uncommitted changes
 	newest    map[chunk.Key]string // for a key without Owner: whose record of that name has changed last
+	batches   batchRecords
 	usage     usage
 	clock     uint64 // counts the committed changes
 	inFlight  int    // changes in the chunks of writer.inFlight
@@ -55,6 +56,9 @@ func (tr *tracking) latest(key chunk.Key) (value uint64, ok bool) {
 	v, ok := tr.committed[key]
 	return v.value, ok
 }
+
+// hasPending reports whether any uncommitted chunk changes a record.
+func (tr *tracking) hasPending() bool { return len(tr.pending)+len(tr.batches.pending) > 0 }
 
 // has reports whether a record exists, committed or not. These are the records that usage counts.
 func (tr *tracking) has(key chunk.Key) bool {
@@ -142,19 +146,27 @@ func (st *Stream) saveEdits(now int64) {
 // trailer returns the Trailer of pc, which is about to be appended.
 func (tr *tracking) trailer(pc *pendingChunk) (t chunk.Trailer) {
 	tr.since += int(pc.Size)
-	tr.due = tr.due || tr.snapshot == 0 || tr.since >= snapshotShare*tr.usage.encoded() ||
+	tr.due = tr.due || tr.snapshot == 0 || tr.since >= snapshotShare*(tr.usage.encoded()+tr.batches.encoded()) ||
 		pc.seq-tr.snapshot >= snapshotEvery
 	if tr.due && tr.inFlight == 0 {
 		for _, key := range tr.byAge() {
 			record := chunk.TrackingRecord{Key: key, Value: tr.committed[key].value}
 			t.Tracking = chunk.AppendTracking(t.Tracking, record)
 		}
+		t.Tracking = tr.batches.appendSnapshot(t.Tracking, pc.Time, tr.usage.account)
 		tr.snapshot, tr.since, tr.due, tr.appended = pc.seq, 0, false, tr.edits
 	}
 	for _, record := range pc.tracking {
 		t.Tracking = chunk.AppendTracking(t.Tracking, record)
 	}
-	tr.inFlight += len(pc.tracking)
+	pc.changes = len(pc.tracking)
+	for i := range pc.batches {
+		if b := &pc.batches[i]; b.isRecorded() {
+			t.Tracking = chunk.AppendBatchRecord(t.Tracking, &b.BatchRecord)
+			pc.changes++
+		}
+	}
+	tr.inFlight += pc.changes
 	t.Back, t.Filter = pc.seq-tr.snapshot, chunk.NewFilter(pc.hashes)
 	return t
 }
@@ -186,7 +198,7 @@ func (tr *tracking) resolve(pc *pendingChunk, ok bool) {
 	if pc.seq == 0 { // the chunk was not appended
 		return
 	}
-	tr.inFlight -= len(pc.tracking)
+	tr.inFlight -= pc.changes
 	switch {
 	case pc.trailer.Back > 0:
 	case ok:
@@ -219,11 +231,21 @@ func (tr *tracking) index(key chunk.Key) {
 
 // apply commits the encoded tracking records of a chunk.
 func (tr *tracking) apply(b []byte) {
-	for record, rest, ok := chunk.ParseTracking(b); ok; record, rest, ok = chunk.ParseTracking(rest) {
+	for len(b) > 0 {
+		if batch, rest, ok := chunk.ParseBatchRecord(b); ok {
+			tr.batches.commit(&batch, tr.usage.account)
+			b = rest
+			continue
+		}
+		record, rest, ok := chunk.ParseTracking(b)
+		if !ok {
+			return
+		}
 		if !tr.has(record.Key) {
 			tr.usage.add(record.Key, 1)
 		}
 		tr.commit(record)
+		b = rest
 	}
 }
 

@@ -37,11 +37,16 @@ func (st *Stream) handleQuery(p *queue.Peer, n *rpc.Message) {
 // awaitCommit waits until everything that was submitted to the stream has an outcome, and reports whether the last
 // chunk was stored. The error is that of ctx.
 func (st *Stream) awaitCommit(ctx context.Context) (stored bool, err error) {
+	return st.await(ctx, opBarrier, 0)
+}
+
+// await submits a command without items, and waits for its answer. The error is that of ctx.
+func (st *Stream) await(ctx context.Context, op operation, number uint64) (stored bool, err error) {
 	buf, passed := amqp.TightBuffer(0), make(barrier, 1)
 	f := queue.NewFlusher()
 	f.Stop = ctx.Done()
 	e := CommandEncoder{slab: make([]byte, 0, commandMax)}
-	m := e.wrap(buf, opBarrier, 0, queue.Tracker{}, "", nil)
+	m := e.wrap(buf, op, number, queue.Tracker{}, "", nil)
 	f.Submit(st.host.Queue(), []queue.Event{queue.PublishCommand(m, passed, 0)})
 	f.Close()
 	buf.Release(1)

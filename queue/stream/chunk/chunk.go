@@ -9,7 +9,7 @@ package chunk
 import (
 	"encoding/binary"
 	"errors"
-	"math"
+	"unsafe"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue/internal/seqset"
@@ -23,14 +23,18 @@ type Format uint8
 const (
 	AMQP091 Format = 1 // see Entry
 	Stream  Format = 2 // see StreamEntry
+	Kafka   Format = 3 // record batches, with their offsets; see package recordbatch. It needs versions.Kafka
 )
+
+// extended is a bit in the encoding of a Format: see Header.Extended.
+const extended = 0x80
 
 // Limits of a chunk.
 const (
-	// MaxEntries is the most entries in a chunk, and the most messages unless it is a single sub-entry batch.
+	// MaxEntries is the most entries in a chunk, and the most messages unless it is a single batch.
 	MaxEntries = 4096
 	// MaxCount is the most messages in a chunk. It also bounds the offsets that an unreadable chunk may have used.
-	MaxCount = math.MaxUint16
+	MaxCount = 1 << 20
 )
 
 // A Header describes a chunk. Offset, Time and Position never decrease from one chunk of a stream to the next, so a
@@ -48,6 +52,31 @@ type Header struct {
 
 	Entries uint16 // a sub-entry batch counts as one
 	CRC     uint32 // CRC-32 (IEEE) of the entries
+
+	Unpacked uint32 // only in Format Kafka: bytes of the records without compression
+
+	// Extended is set from the first chunk on that needs the fields below. It needs versions.Kafka.
+	Extended   bool
+	RecordTime int64  // see MaxRecordTime
+	Start      uint64 // the messages before this offset are deleted, even if their chunks are still there
+}
+
+// MaxRecordTime returns a time that no record up to the end of this chunk exceeds, in Unix milliseconds. Producers
+// choose the times of their records, in any order. But the result never decreases from one chunk to the next. A message
+// of another protocol counts with the time of its chunk.
+func (h *Header) MaxRecordTime() int64 {
+	if h.Extended || h.End() == 0 {
+		return h.RecordTime
+	}
+	return h.Time
+}
+
+// Next returns the header of an empty chunk that follows h.
+func (h *Header) Next() Header {
+	return Header{
+		Offset: h.End(), Time: h.Time, Position: h.Position + h.Size,
+		Extended: h.Extended, RecordTime: h.MaxRecordTime(), Start: h.Start,
+	}
 }
 
 // End returns the offset after the chunk's last message.
@@ -66,11 +95,20 @@ var ErrMalformed = errors.New("chunk: malformed")
 // AppendHeader appends the encoding of h and producers.
 func AppendHeader(b []byte, h *Header, producers []Producer) []byte {
 	b = append(b, byte(h.Format))
+	if h.Extended {
+		b[len(b)-1] |= extended
+	}
 	for _, n := range [...]uint64{h.Offset, uint64(h.Count), uint64(h.Time), h.Position, h.Size, uint64(h.Before)} {
 		b = binary.AppendUvarint(b, n)
 	}
 	if h.Format == Stream {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(h.Entries)), uint64(h.CRC))
+	}
+	if h.Format == Kafka {
+		b = binary.AppendUvarint(b, uint64(h.Unpacked))
+	}
+	if h.Extended {
+		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(h.RecordTime)), h.Start)
 	}
 	for _, p := range producers {
 		for _, r := range p.Stored {
@@ -84,14 +122,21 @@ func AppendHeader(b []byte, h *Header, producers []Producer) []byte {
 // ParseHeader decodes the Header in b without allocating. rest is for ParseProducers.
 func ParseHeader(b []byte) (h Header, rest []byte, err error) {
 	c := amqp.Cursor{Rest: b}
-	h.Format, h.Offset = Format(c.Octet()), c.Uvarint()
+	format := c.Octet()
+	h.Format, h.Extended, h.Offset = Format(format&^extended), format&extended != 0, c.Uvarint()
 	count := c.Uvarint()
 	h.Count, h.Time, h.Position, h.Size = uint32(count), int64(c.Uvarint()), c.Uvarint(), c.Uvarint()
 	h.Before = uint32(c.Uvarint())
 	if h.Format == Stream {
 		h.Entries, h.CRC = uint16(c.Uvarint()), uint32(c.Uvarint())
 	}
-	if c.Bad || h.Format != AMQP091 && h.Format != Stream || count > MaxCount {
+	if h.Format == Kafka {
+		h.Unpacked = uint32(c.Uvarint())
+	}
+	if h.Extended {
+		h.RecordTime, h.Start = int64(c.Uvarint()), c.Uvarint()
+	}
+	if c.Bad || h.Format < AMQP091 || h.Format > Kafka || count > MaxCount {
 		return Header{}, nil, ErrMalformed
 	}
 	return h, c.Rest, nil
@@ -129,6 +174,17 @@ func AppendEntry(b []byte, m *amqp.Message) []byte {
 	b = binary.AppendUvarint(b, uint64(m.Size))
 	return m.AppendBody(append(append(b, m.Address...), m.Header...))
 }
+
+// appendParts appends an entry.
+func appendParts(b, address, header, body []byte) []byte {
+	for _, part := range [...][]byte{address, header, body} {
+		b = binary.AppendUvarint(b, uint64(len(part)))
+	}
+	return append(append(append(b, address...), header...), body...)
+}
+
+// view returns b as a string without copying. The string is valid as long as b does not change.
+func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // Parse sets e to the first entry in b, and returns the entries after it. ok is false if b is empty or malformed.
 func (e *Entry) Parse(b []byte) (rest []byte, ok bool) {

@@ -22,9 +22,12 @@ func ToStream(dst, entries []byte) []byte {
 // MessageOverhead is the approximate memory that a converted message needs besides its own bytes.
 const MessageOverhead = 256
 
-// ConvertedSize returns the approximate memory that entries of Format Stream need in Format AMQP091, in bytes. It can
-// be thousands of times their own size.
-func ConvertedSize(entries []byte) (n int) {
+// ConvertedSize returns the approximate memory that the entries of a chunk need in Format AMQP091, in bytes. It can be
+// thousands of times their own size.
+func ConvertedSize(h *Header, entries []byte) (n int) {
+	if h.Format != Stream {
+		return max(len(entries), int(h.Unpacked)) + int(h.Count)*MessageOverhead
+	}
 	var e StreamEntry
 	for rest, ok := e.Parse(entries); ok; rest, ok = e.Parse(rest) {
 		n += max(e.Unpacked, len(e.Data)) + e.Count*MessageOverhead
@@ -32,7 +35,7 @@ func ConvertedSize(entries []byte) (n int) {
 	return n
 }
 
-// A Conversion says how the messages of stream clients become entries of Format AMQP091.
+// A Conversion says how the messages of stream clients and Kafka clients become entries of Format AMQP091.
 type Conversion struct {
 	Stream string // the routing key of messages that have none
 	// Sections makes valid messages of AMQP 1.0 keep their sections, see amqp.FlagSections. Such a message may be
@@ -40,21 +43,25 @@ type Conversion struct {
 	Sections bool
 }
 
-// ToAMQP091 appends entries of Format Stream in Format AMQP091, exactly one for each offset. It stops at a malformed
+// ToAMQP091 appends entries of another format in Format AMQP091, exactly one for each offset. It stops at a malformed
 // one. The messages of a batch that cannot be unpacked, or is not as declared, are all Absent.
 //
 // The output grows with the ConvertedSize of the entries. PartToAMQP091 bounds it.
-func ToAMQP091(dst, entries []byte, how Conversion) []byte {
-	dst, _ = PartToAMQP091(dst, entries, how, 0, math.MaxInt)
+func ToAMQP091(dst []byte, from Format, entries []byte, how Conversion) []byte {
+	dst, _ = PartToAMQP091(dst, from, entries, how, 0, math.MaxInt)
 	return dst
 }
 
 // PartToAMQP091 is ToAMQP091 for some of the messages, and returns their number. It leaves out the first skip, and
 // stops after the message with which the part reaches a weight of maxBytes. Besides the part it needs memory for one
-// message and a decoder. A compressed batch is always read to its end, where its checksum is.
-func PartToAMQP091(dst, entries []byte, how Conversion, skip, maxBytes int) (_ []byte, count int) {
+// message or one record batch, and a decoder. A compressed batch is always read to its end, where its checksum is.
+func PartToAMQP091(dst []byte, from Format, entries []byte, how Conversion, skip, maxBytes int) (_ []byte, count int) {
 	p := part{dst: dst, how: how, skip: skip, room: maxBytes}
-	p.addEntries(entries)
+	if from == Kafka {
+		p.addBatches(entries)
+	} else {
+		p.addEntries(entries)
+	}
 	return p.dst, p.count
 }
 
@@ -79,8 +86,25 @@ func (p *part) wants() bool {
 func (p *part) add(message []byte) {
 	had := len(p.dst)
 	p.dst = appendConverted(p.dst, message, p.how)
+	p.added(had)
+}
+
+// added counts the message that follows the first had bytes of dst.
+func (p *part) added(had int) {
 	p.room -= len(p.dst) - had + MessageOverhead
 	p.count++
+}
+
+// absentSize is the size of an Absent entry: three lengths of zero.
+const absentSize = 3
+
+// addAbsent passes n offsets that have no messages. A part that is full takes none of them.
+func (p *part) addAbsent(n int) {
+	skipped := min(n, p.skip)
+	p.skip, n = p.skip-skipped, n-skipped
+	if p.room > 0 {
+		p.dst, p.count = append(p.dst, make([]byte, absentSize*n)...), p.count+n
+	}
 }
 
 func (p *part) addEntries(entries []byte) {
@@ -95,9 +119,7 @@ func (p *part) addEntries(entries []byte) {
 			p.addEntries(e.Data)
 		case e.Compression == None || !p.addCompressed(&e):
 			*p = before
-			n := e.Count - p.skip
-			p.dst = append(p.dst, make([]byte, 3*n)...) // three lengths of zero for each
-			p.skip, p.count = 0, p.count+n
+			p.addAbsent(e.Count)
 		}
 	}
 }

@@ -1,0 +1,334 @@
+package coordinator
+
+import (
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"github.com/warrenmq/warren/internal/budget"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/internal/container"
+)
+
+// An Owner gives a coordinator what only the broker knows. The runner calls its methods, which must not block.
+type Owner interface {
+	// ID identifies the definition of the coordinator. A restore from a backup changes the ID, and all queues' numbers.
+	ID() uint64
+	// Number returns the present number of the stream of o, from a record of the coordinator id; 0 if it is deleted.
+	Number(o *Offset, id uint64) uint64
+	// NoRoom reports that a limit has kept a group from growing. limit is as in queue.Shortage.
+	NoRoom(group, user, limit string)
+}
+
+// engine is the queue.Engine of a coordinator.
+type engine struct {
+	host  queue.Host
+	log   queue.ManagedLog
+	owner Owner
+
+	// owned by the queue's runner
+	leading
+	memory budget.Reservation
+}
+
+// leading is what the engine holds only while this node leads.
+type leading struct {
+	groups    map[string]*group
+	active    map[*group]struct{} // the groups that have members
+	byCreator map[string]int64    // bytes of memory
+	checkedAt int64               // when the members' timeouts were last checked
+
+	uncommitted container.Deque[appended] // one for each uncommitted record
+	unsaved     []*group                  // need a snapshot at the end of the batch
+	deleted     []uint64                  // numbers of the streams that were deleted in this batch
+}
+
+var _ queue.Answerer = (*engine)(nil)
+
+// Engine returns the factory for a coordinator, whose leader charges its memory to an account.
+func Engine(owner Owner, memory *budget.Account) queue.EngineFactory {
+	return func(h queue.Host) queue.Engine {
+		return &engine{host: h, log: h.ManagedLog(), owner: owner, memory: budget.Reservation{Account: memory}}
+	}
+}
+
+func (*engine) NeedsStart() bool { return true } // the runner may be opening the log
+
+// parse returns the request in text, if the engine can serve requests now.
+func (x *engine) parse(text []byte) (r *Request, ok bool) {
+	r = new(Request)
+	return r, json.Unmarshal(text, r) == nil && x.host.HasStorage() && !x.host.Halted()
+}
+
+// Publish takes a write. After a failover it may also get a record of the earlier leader, which is no Request.
+func (x *engine) Publish(now int64, p *queue.Publication, out *queue.Effects) {
+	code := NotCoordinator
+	if r, ok := x.parse(p.Message().AppendBody(nil)); ok && r.Operation.writes() && !p.Repeated() {
+		code = x.write(now, r, p.Reply())
+	}
+	if code != OK {
+		out.Refuse(p.Reply(), queue.Refusal(code))
+	}
+}
+
+// Answer implements queue.Answerer. Unlike other engines this one changes its state, in ways that bear repeating.
+func (x *engine) Answer(now int64, question []byte) []byte {
+	response := Response{Code: NotCoordinator}
+	if r, ok := x.parse(question); ok && !r.Operation.writes() {
+		response = x.answer(now, r)
+	}
+	text, _ := json.Marshal(&response) // cannot fail for this type
+	return text
+}
+
+func (x *engine) answer(now int64, r *Request) Response {
+	if r.Operation == List {
+		return x.list(r)
+	}
+	g, code := x.find(r)
+	switch {
+	case code == NotFound && r.Operation == Join && r.Member.ID == "":
+		g = newGroup(r.Group, r.Caller.User)
+	case code == NotFound:
+		return WithoutGroups(r)
+	case code != OK:
+		return Response{Code: code}
+	}
+	if r.Operation == Describe {
+		return Response{Groups: []Group{g.describe(r.WithMembers, r.WithOffsets)}}
+	}
+	if code := x.admit(g, r); code != OK {
+		return Response{Code: code}
+	}
+	response := g.handle(now, r)
+	x.changed(now, g)
+	return response
+}
+
+// find returns the group of r, if the caller may use it.
+func (x *engine) find(r *Request) (*group, Code) {
+	switch g := x.groups[r.Group]; {
+	case g == nil:
+		return nil, NotFound
+	case !g.allows(r.Caller):
+		return nil, NotAuthorized
+	default:
+		return g, OK
+	}
+}
+
+func (x *engine) list(r *Request) (response Response) {
+	for _, name := range slices.Sorted(maps.Keys(x.groups)) {
+		if g := x.groups[name]; g.allows(r.Caller) {
+			response.Groups = append(response.Groups, g.describe(r.WithMembers, r.WithOffsets))
+		}
+	}
+	return response
+}
+
+// write applies a write. If the result is OK, the write's record answers reply.
+func (x *engine) write(now int64, r *Request, reply queue.Reply) Code {
+	g, code := x.find(r)
+	switch {
+	case code == NotFound && r.Operation == Commit && r.Generation < 0:
+		g = newGroup(r.Group, r.Caller.User)
+	case code == NotFound:
+		return WithoutGroups(r).Code
+	case code != OK:
+		return code
+	}
+	switch r.Operation {
+	case Commit:
+		return x.commit(now, g, r, reply)
+	case DeleteOffsets:
+		for _, o := range r.Offsets {
+			g.deleteOffset(o.Number)
+		}
+	default:
+		if len(g.members) > 0 {
+			return NotEmpty
+		}
+		g.offsets, g.bytes = nil, 0
+	}
+	x.save(now, g, reply)
+	x.changed(now, g)
+	return OK
+}
+
+func (x *engine) commit(now int64, g *group, r *Request, reply queue.Reply) Code {
+	if code := g.mayCommit(now, r); code != OK {
+		return code
+	}
+	if code := x.admit(g, r); code != OK {
+		return code
+	}
+	for _, o := range r.Offsets {
+		g.setOffset(o)
+	}
+	if g.needsSnapshot() {
+		x.save(now, g, reply)
+	} else {
+		x.append(now, g, &record{Group: Group{Name: g.name, Offsets: r.Offsets}}, reply)
+	}
+	x.changed(now, g)
+	return OK
+}
+
+// changed brings the engine's tables up to date after a change of g, and saves g if its members need that.
+func (x *engine) changed(now int64, g *group) {
+	if g.membersUnsaved {
+		x.save(now, g, queue.Reply{})
+	}
+	x.index(g)
+}
+
+// index enters g into the tables, or removes a group that has neither members nor offsets.
+func (x *engine) index(g *group) {
+	if x.groups == nil {
+		x.groups, x.active, x.byCreator = map[string]*group{}, map[*group]struct{}{}, map[string]int64{}
+	}
+	memory := g.memory()
+	if g.isDead() {
+		memory = 0
+		delete(x.groups, g.name)
+	} else {
+		x.groups[g.name] = g
+	}
+	if len(g.members) > 0 {
+		x.active[g] = struct{}{}
+	} else {
+		delete(x.active, g)
+	}
+	x.memory.Resize(x.memory.Bytes() + memory - g.charged)
+	x.byCreator[g.creator] += memory - g.charged
+	if x.byCreator[g.creator] == 0 {
+		delete(x.byCreator, g.creator)
+	}
+	g.charged = memory
+}
+
+// groupBytesMax is the most memory of one group, in bytes. It also bounds a snapshot.
+const groupBytesMax = 16 << 20
+
+// admit returns an error code unless there is room for what r may add to g. A user's new groups may take half of the
+// vhost's room, and the user's existing groups three quarters. So a flood of groups leaves room for the other users,
+// and for the members of the groups that were there before.
+func (x *engine) admit(g *group, r *Request) Code {
+	more, factor := g.growth(r), int64(budget.Alpha)
+	if g.charged == 0 {
+		more, factor = more+g.memory(), 1
+	}
+	var limit string
+	switch room := x.memory.Account.Room(); {
+	case more <= 0:
+		return OK
+	case g.charged+more > groupBytesMax:
+		limit = "the group's"
+	case more > room || x.byCreator[g.creator]+more > factor*room:
+		limit = queue.LimitOfNode
+	default:
+		return OK
+	}
+	x.owner.NoRoom(g.name, r.Caller.User, limit)
+	if r.Operation == Commit {
+		return CommitTooLarge
+	}
+	return GroupFull
+}
+
+const (
+	// checkEvery is how often the timeouts of members are checked, in milliseconds.
+	checkEvery = 250
+	// stallMin is the least delay of a check that does not count against the members, in milliseconds. Their
+	// heartbeats have waited as long.
+	stallMin = 2000
+)
+
+func (x *engine) EndBatch(now int64, _ *queue.Effects) {
+	if x.host.Closed() {
+		return
+	}
+	if !x.host.Halted() && x.host.HasStorage() {
+		x.forgetDeleted()
+		for _, g := range x.unsaved {
+			x.save(now, g, queue.Reply{})
+			x.index(g)
+		}
+		x.unsaved = nil
+		x.checkTimeouts(now)
+	}
+	if x.uncommitted.Len() == 0 {
+		x.host.Shrink()
+	}
+	x.host.ChargeKept()
+	x.log.Submit()
+}
+
+// forgetDeleted deletes the offsets in the streams that are deleted.
+func (x *engine) forgetDeleted() {
+	if len(x.deleted) == 0 {
+		return
+	}
+	slices.Sort(x.deleted)
+	for _, g := range x.groups {
+		had := len(g.offsets)
+		for number := range g.offsets {
+			if _, gone := slices.BinarySearch(x.deleted, number); gone {
+				g.deleteOffset(number)
+			}
+		}
+		if len(g.offsets) < had {
+			x.unsaved = append(x.unsaved, g)
+		}
+	}
+	x.deleted = nil
+}
+
+func (x *engine) checkTimeouts(now int64) {
+	elapsed := now - x.checkedAt
+	switch {
+	case len(x.active) == 0:
+		x.checkedAt = 0
+		return
+	case x.checkedAt == 0:
+		x.checkedAt = now
+		return
+	case elapsed < checkEvery:
+		return
+	}
+	x.checkedAt = now
+	for g := range x.active {
+		if elapsed >= stallMin {
+			g.postpone(elapsed)
+		}
+		if g.expire(now) {
+			x.changed(now, g)
+		}
+	}
+}
+
+func (x *engine) Deadline() int64 {
+	if x.checkedAt == 0 || x.host.Halted() || x.host.Closed() {
+		return 0
+	}
+	return x.checkedAt + checkEvery
+}
+
+func (*engine) Stats(*queue.Stats) {}
+
+// Purge does nothing, because no client can name the queue.
+func (*engine) Purge(done func(error)) int {
+	done(nil)
+	return 0
+}
+
+// Drain has nothing to wait for: a coordinator passes no messages on.
+func (*engine) Drain(int64, bool) (wait func()) { return nil }
+
+func (x *engine) StepDown(_ int64, _ *queue.Proxy, out *queue.Effects) { x.Drop(out) }
+
+// Drop frees the memory. The actor drops the log, or hands it over.
+func (x *engine) Drop(*queue.Effects) {
+	x.leading = leading{}
+	x.memory.Resize(0)
+}

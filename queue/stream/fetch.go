@@ -1,0 +1,268 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"math"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream/chunk"
+	"github.com/warrenmq/warren/queue/stream/recordbatch"
+)
+
+// A Fetcher reads a stream as record batches, for the Fetch requests of one Kafka connection. Each request names its
+// offset anew, and the Fetcher remembers where the last request has ended. A Fetcher counts as a consumer, and holds no
+// data between two calls. One goroutine at a time may use a Fetcher, and that goroutine must not be a runner.
+type Fetcher struct {
+	tail    *tailReader
+	state   queue.TailState // at the last Fetch
+	at      cursor          // zero if it is unknown
+	size    int             // bytes of the last chunk with messages, as a guess at the next chunks
+	checked int             // bytes since the last search, see checkFirst
+}
+
+// ErrOutOfRange is the error for an offset that the stream's leader neither has nor will use next.
+var ErrOutOfRange = errors.New("the offset is not within the stream")
+
+// A FetchLimit says how much a Fetch may return.
+type FetchLimit struct {
+	Bytes   int
+	AtLeast bool // the first batch is returned even if it exceeds Bytes
+	Regions bool // the caller can send from files, and its client verifies checksums
+}
+
+// Batches are whole record batches of one stream, in order. The first batch may begin before the requested offset.
+type Batches struct {
+	First, Next    uint64 // of the stream's extent
+	End            uint64 // offset after the batches, or the requested offset
+	Parts          []BatchPart
+	Bytes, Records int
+}
+
+// A BatchPart has some record batches: either Data in Buffer, or Region. It has a reference to that memory.
+type BatchPart struct {
+	Data   []byte
+	Buffer *amqp.Buffer
+	Region *store.FileRegion
+}
+
+// Release releases the parts.
+func (b *Batches) Release() {
+	for _, p := range b.Parts {
+		if p.Region != nil {
+			p.Region.Release(1)
+		} else {
+			p.Buffer.Release(1)
+		}
+	}
+	b.Parts, b.Bytes, b.Records = nil, 0, 0
+}
+
+// OpenFetcher returns a Fetcher, which must be closed. wake must not block: see Await. OpenFetcher waits for the
+// leader. The error is for the client.
+func (st *Stream) OpenFetcher(wake func()) (*Fetcher, error) {
+	r := st.openTail(wake)
+	if _, err := r.Prime(0); err != nil {
+		r.Close()
+		return nil, err
+	}
+	return &Fetcher{tail: r}, nil
+}
+
+// Close ends the Fetcher. It does not wait.
+func (f *Fetcher) Close() { f.tail.Close() }
+
+// Await has wake called once, on any goroutine, when the stream has changed since the last Fetch.
+func (f *Fetcher) Await() { f.tail.Await(f.state.Version) }
+
+// Fetch adds committed batches from the offset to.End on, as far as this node knows them. It waits for the disk and for
+// other nodes. The error is ErrOutOfRange, that of ctx, or an error for the client. After an error to may have more
+// batches than before.
+func (f *Fetcher) Fetch(ctx context.Context, limit FetchLimit, to *Batches) error {
+	tc, st := f.tail.cache, f.tail.stream
+	tc.mu.Lock()
+	state, last, source, closed := tc.now, tc.last, tc.source, tc.closed
+	tc.mu.Unlock()
+	if closed {
+		return st.host.ErrGone()
+	}
+	if state.Epoch != f.state.Epoch {
+		f.at = cursor{}
+	}
+	f.state, to.First, to.Next = state, state.First, max(state.Next, to.End)
+	if to.End < state.First || to.End > state.Next { // this node may merely be behind
+		if err := f.checkRange(ctx, to); err != nil {
+			return err
+		}
+	}
+	if to.End == state.Next {
+		f.at = cursor{last + 1, to.End}
+	}
+	if to.End >= state.Next || limit.Bytes <= 0 && !limit.AtLeast {
+		return nil
+	}
+	limit.Bytes += to.Bytes
+	return f.read(ctx, seeker{source: source, once: true}, last, limit, to)
+}
+
+// checkRange returns ErrOutOfRange unless the leader has the offset to.End, or will use that offset next.
+func (f *Fetcher) checkRange(ctx context.Context, to *Batches) error {
+	e, err := f.tail.stream.Extent(ctx)
+	if err != nil {
+		return err
+	}
+	to.First, to.Next = e.First, e.Next
+	if to.End < e.First || to.End > e.Next {
+		return ErrOutOfRange
+	}
+	return nil
+}
+
+// read implements Fetch for an offset before the end. last is the last chunk. limit includes the bytes of to.
+func (f *Fetcher) read(ctx context.Context, sk seeker, last uint64, limit FetchLimit, to *Batches) error {
+	st, from := f.tail.stream, to.End
+	if f.at.seq == 0 || f.at.offset != from {
+		before, _, err := sk.search(1, last, func(h *chunk.Header) bool { return h.End() > from })
+		if err != nil {
+			return st.errUnreadable(err)
+		}
+		f.at, f.checked = cursor{before.seq + 1, from}, 0
+	}
+	for more := true; more && f.at.seq <= last && (to.Bytes < limit.Bytes || to.Bytes == 0); {
+		b, err := f.readBlock(sk, last, limit.Bytes-to.Bytes, limit.Regions && f.checked >= checkFirst)
+		if err != nil {
+			return st.errUnreadable(err)
+		}
+		more, err = f.takeBlock(ctx, b, &limit, to)
+		b.release()
+		if err != nil {
+			return err
+		}
+	}
+	if f.at.seq > last && f.at.offset < f.state.Next {
+		if err := f.pass(ctx, f.state.Next, to); err != nil {
+			return err
+		}
+	}
+	to.coverGap(f.at.offset)
+	to.Next = max(to.Next, to.End)
+	return nil
+}
+
+// readBlock reads about room bytes of chunks at the cursor.
+func (f *Fetcher) readBlock(sk seeker, last uint64, room int, regions bool) (*block, error) {
+	if regions { // the store would go on for megabytes, with a system call for each chunk
+		sk.source = RegionSource(sk.source, chunk.Kafka)
+		last = min(last, f.at.seq+uint64(max(room, 0)/max(f.size, 1)))
+	}
+	return sk.read(f.at.seq, last, min(max(room, 1), blockBytes))
+}
+
+// takeBlock adds the batches of b, and reports whether there may be room for more.
+func (f *Fetcher) takeBlock(ctx context.Context, b *block, limit *FetchLimit, to *Batches) (more bool, err error) {
+	for i := range b.chunks {
+		c := &b.chunks[i]
+		if c.Offset > f.at.offset {
+			if err := f.pass(ctx, c.Offset, to); err != nil {
+				return false, err
+			}
+		}
+		for f.at.seq = c.seq; f.at.offset < c.End(); {
+			if c.region != nil && (f.at.offset > c.Offset || to.Bytes+c.region.Size > limit.Bytes) {
+				limit.Regions = false // only a whole chunk can be sent from its file
+				return to.Bytes == 0, nil
+			}
+			if !f.takeChunk(c, limit, to) {
+				return false, nil
+			}
+		}
+	}
+	f.at.seq = b.to + 1
+	return true, nil
+}
+
+// takeChunk adds the batches of c or of a part of c, and reports whether all of them had room.
+func (f *Fetcher) takeChunk(c *cachedChunk, limit *FetchLimit, to *Batches) (all bool) {
+	f.size = int(c.Size)
+	if c.region != nil {
+		c.region.Retain(1)
+		f.add(BatchPart{Region: c.region}, c.region.Size, c.End(), to)
+		return true
+	}
+	buf, data, end := f.tail.stream.batchesOf(c, f.at.offset)
+	size, taken := 0, f.at.offset
+	all = true
+	for b, rest, ok := recordbatch.Cut(data); ok && all; b, rest, ok = recordbatch.Cut(rest) {
+		all = to.Bytes+size+len(b) <= limit.Bytes || limit.AtLeast && to.Bytes+size == 0
+		if all {
+			size, taken = size+len(b), b.End()
+		}
+	}
+	if size > 0 {
+		f.add(BatchPart{Data: data[:size], Buffer: buf}, size, taken, to)
+	} else {
+		buf.Release(1)
+	}
+	if all {
+		f.at.offset = end
+	}
+	return all
+}
+
+// add adds a part that ends before the offset end.
+func (f *Fetcher) add(p BatchPart, size int, end uint64, to *Batches) {
+	to.Parts, to.End = append(to.Parts, p), end
+	to.Bytes, to.Records = to.Bytes+size, to.Records+int(end-f.at.offset)
+	f.at.offset, f.checked = end, f.checked+size
+}
+
+// pass moves the cursor over offsets that the log lacks. Retention must not move a consumer in silence, so the error
+// is ErrOutOfRange in that case. Otherwise no node can read the offsets.
+func (f *Fetcher) pass(ctx context.Context, end uint64, to *Batches) error {
+	st, at := f.tail.stream, Batches{End: f.at.offset}
+	if err := f.checkRange(ctx, &at); err != nil {
+		to.First = max(to.First, at.First)
+		return err
+	}
+	st.owner.Skipped(st.host.Queue(), f.at.offset, end)
+	f.at.offset = end
+	return nil
+}
+
+// coverGap adds a batch without records for the offsets up to end. A consumer would otherwise ask for them for ever.
+func (b *Batches) coverGap(end uint64) {
+	if b.End >= end || b.Bytes > 0 {
+		return
+	}
+	end = min(end, b.End+math.MaxInt32)
+	buf := amqp.TightBuffer(recordbatch.HeaderSize)
+	empty := recordbatch.Begin(buf.Bytes()[:0], b.End)
+	b.Parts = append(b.Parts, BatchPart{Data: empty.End(end), Buffer: buf})
+	b.End, b.Bytes = end, recordbatch.HeaderSize
+}
+
+// batchesOf returns the record batches for the messages of c from an offset up to end, which is the end of c or of a
+// part. The caller must release buf. c must be in memory, and not in a cache. batchesOf may wait for its turn.
+func (st *Stream) batchesOf(c *cachedChunk, offset uint64) (buf *amqp.Buffer, data []byte, end uint64) {
+	if c.Format == chunk.Kafka {
+		data = c.data
+		for b, rest, ok := recordbatch.Cut(data); ok && b.End() <= offset; b, rest, ok = recordbatch.Cut(rest) {
+			data = rest
+		}
+		c.buf.Retain(1)
+		return c.buf, data, c.End()
+	}
+	how, end := st.forConsumers(), c.End()
+	if c.large() {
+		c.convertPart(offset, how, st.account)
+		end = c.Offset + uint64(c.partEnd)
+	}
+	_, entries := c.entries(chunk.AMQP091, how)
+	defer c.forgetOther()
+	buf, data = buffered(len(entries), func(b []byte) []byte {
+		return chunk.ToKafka(b, entries, c.Offset+uint64(c.partFirst), offset, c.Time, how.Stream)
+	})
+	return buf, data, end
+}

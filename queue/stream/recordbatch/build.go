@@ -1,0 +1,75 @@
+package recordbatch
+
+import "encoding/binary"
+
+// A Builder appends one batch without compression and without a producer to a buffer.
+type Builder struct {
+	buf    []byte
+	start  int    // of the batch in buf
+	offset uint64 // of the batch
+	count  int
+
+	firstTime, maxTime int64
+}
+
+// Begin begins a batch with a base offset, at the end of buf.
+func Begin(buf []byte, offset uint64) Builder {
+	var header [HeaderSize]byte
+	return Builder{buf: append(buf, header[:]...), start: len(buf), offset: offset, firstTime: -1, maxTime: -1}
+}
+
+// AppendHeader appends one header of a record. A nil value is null.
+func AppendHeader(h Headers, name string, value []byte) Headers {
+	return appendBytes(append(binary.AppendVarint(h, int64(len(name))), name...), value)
+}
+
+func appendBytes(b, field []byte) []byte {
+	if field == nil {
+		return binary.AppendVarint(b, -1)
+	}
+	return append(binary.AppendVarint(b, int64(len(field))), field...)
+}
+
+// sizeOf returns the bytes that appendBytes appends for field.
+func sizeOf(field []byte) int {
+	var scratch [binary.MaxVarintLen64]byte
+	return binary.PutVarint(scratch[:], int64(len(field))) + len(field)
+}
+
+// Add adds a record. The Deltas must ascend.
+func (w *Builder) Add(r *Record) {
+	if w.count == 0 {
+		w.firstTime = r.Time
+	}
+	w.count++
+	w.maxTime = max(w.maxTime, r.Time)
+	var headers int64
+	for _, _, rest, ok := r.Headers.Cut(); ok; _, _, rest, ok = rest.Cut() {
+		headers++
+	}
+	var headRoom [1 + 2*binary.MaxVarintLen64]byte
+	var countRoom [binary.MaxVarintLen64]byte
+	head := binary.AppendVarint(binary.AppendVarint(headRoom[:1], r.Time-w.firstTime), int64(r.Delta))
+	count := binary.AppendVarint(countRoom[:0], headers)
+	size := len(head) + sizeOf(r.Key) + sizeOf(r.Value) + len(count) + len(r.Headers)
+	b := append(binary.AppendVarint(w.buf, int64(size)), head...)
+	b = appendBytes(appendBytes(b, r.Key), r.Value)
+	w.buf = append(append(b, count...), r.Headers...)
+}
+
+// End returns the buffer with the batch, which spans the offsets before end. A batch without records tells a consumer
+// that it can go on at end.
+func (w *Builder) End(end uint64) []byte {
+	b := Batch(w.buf[w.start:])
+	b.Place(w.offset)
+	b[atMagic] = magic
+	be.PutUint32(b[atLastDelta:], uint32(end-1-w.offset))
+	be.PutUint64(b[atFirstTime:], uint64(w.firstTime))
+	be.PutUint64(b[atMaxTime:], uint64(w.maxTime))
+	for i := atProducerID; i < atCount; i++ {
+		b[i] = 0xff // -1 for the producer, its epoch and its sequence number
+	}
+	be.PutUint32(b[atCount:], uint32(w.count))
+	b.seal()
+	return w.buf
+}

@@ -1,0 +1,154 @@
+package recordbatch
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/snappy"
+	"github.com/klauspost/compress/zstd"
+	"github.com/pierrec/lz4/v4"
+)
+
+// A compression is the codec of a batch's records.
+type compression uint8
+
+const (
+	uncompressed compression = iota
+	gzipped
+	snappyBlocks // one raw block, or several in the framing of snappy-java ("xerial")
+	lz4Frame
+	zstdFrame
+)
+
+// windowMax is the largest zstd window in bytes, which a decoder allocates as soon as a frame declares it. It is the
+// limit that RFC 8878 recommends, and enough for the levels up to 19.
+const windowMax = 8 << 20
+
+// An unpacker has the memory for reading one batch. It makes each decoder when it is first needed.
+type unpacker struct {
+	record Record
+	out    []byte
+
+	in   bytes.Reader
+	gzip gzip.Reader
+	lz4  *lz4.Reader
+	zstd *zstd.Decoder
+}
+
+var unpackers = sync.Pool{New: func() any { return new(unpacker) }}
+
+// release returns u to the pool. One large batch must not leave its buffer to a steady flow of small batches.
+func (u *unpacker) release() {
+	const keptMax = 4 << 20 // bytes
+	u.record = Record{}
+	u.in.Reset(nil)
+	if cap(u.out) > keptMax {
+		u.out = nil
+	}
+	unpackers.Put(u)
+}
+
+// unpack returns data without compression. The result is valid until release.
+func (u *unpacker) unpack(c compression, data []byte, limit int) (records []byte, err error) {
+	u.out = u.out[:0]
+	switch c {
+	case uncompressed:
+		return data, nil
+	case snappyBlocks:
+		err = u.readSnappy(data, limit)
+	default:
+		err = u.readStream(c, data, limit)
+	}
+	if err != nil && err != ErrTooLarge {
+		err = fmt.Errorf("the records cannot be decompressed: %w", err)
+	}
+	return u.out, err
+}
+
+// readStream decompresses data into u.out. Memory grows with the bytes that really come out.
+func (u *unpacker) readStream(c compression, data []byte, limit int) error {
+	u.in.Reset(data)
+	r, err := u.decoder(c)
+	for err == nil {
+		if len(u.out) == cap(u.out) {
+			u.out = slices.Grow(u.out, min(max(3*len(u.out), 64<<10), limit+1-len(u.out)))
+		}
+		var n int
+		n, err = r.Read(u.out[len(u.out):cap(u.out)])
+		u.out = u.out[:len(u.out)+n]
+		if len(u.out) > limit {
+			return ErrTooLarge
+		}
+	}
+	if err == io.EOF {
+		return nil
+	}
+	return err
+}
+
+// decoder returns a reader that decompresses u.in.
+func (u *unpacker) decoder(c compression) (_ io.Reader, err error) {
+	switch c {
+	case gzipped:
+		return &u.gzip, u.gzip.Reset(&u.in)
+	case lz4Frame:
+		if u.lz4 == nil {
+			u.lz4 = lz4.NewReader(nil)
+		}
+		u.lz4.Reset(&u.in)
+		return u.lz4, nil
+	case zstdFrame:
+		if u.zstd == nil {
+			u.zstd, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(windowMax))
+			if err != nil {
+				return nil, err
+			}
+		}
+		return u.zstd, u.zstd.Reset(&u.in)
+	}
+	return nil, errors.New("unknown codec")
+}
+
+// xerialMagic begins the framing of snappy-java. Two version numbers of four bytes follow, and then blocks, each after
+// its size.
+const xerialMagic = "\x82SNAPPY\x00"
+
+func (u *unpacker) readSnappy(data []byte, limit int) error {
+	const versions, sizeBytes = 8, 4
+	if len(data) < len(xerialMagic)+versions || string(data[:len(xerialMagic)]) != xerialMagic {
+		return u.readSnappyBlock(data, limit)
+	}
+	for rest := data[len(xerialMagic)+versions:]; len(rest) > 0; {
+		if len(rest) < sizeBytes || uint64(be.Uint32(rest)) > uint64(len(rest)-sizeBytes) {
+			return io.ErrUnexpectedEOF
+		}
+		end := sizeBytes + int(be.Uint32(rest))
+		if err := u.readSnappyBlock(rest[sizeBytes:end], limit); err != nil {
+			return err
+		}
+		rest = rest[end:]
+	}
+	return nil
+}
+
+func (u *unpacker) readSnappyBlock(block []byte, limit int) error {
+	const ratioMax = 32 // an element of three bytes copies at most 64
+	switch size, err := snappy.DecodedLen(block); {
+	case err != nil:
+		return err
+	case size > ratioMax*len(block):
+		return snappy.ErrCorrupt
+	case len(u.out)+size > limit:
+		return ErrTooLarge
+	default:
+		had := len(u.out)
+		u.out = slices.Grow(u.out, size)[:had+size]
+		_, err = snappy.DecodeStrict(u.out[had:], block) // Decode accepts extensions that no Kafka client reads
+		return err
+	}
+}
