@@ -100,6 +100,8 @@ var kinds = map[string]*kind{
 		empty: func(*Spec) matcher { return noMatcher{} }},
 	MQTTType: {description: "nowhere: it holds MQTT's retained messages and wills", check: checkReservedName,
 		empty: func(*Spec) matcher { return noMatcher{} }},
+	KafkaType: {description: "nowhere: it holds Kafka's consumer groups", check: checkReservedName,
+		empty: func(*Spec) matcher { return noMatcher{} }},
 	"x-consistent-hash": {description: "to one queue, chosen by a hash, in proportion to weights", check: checkHashArgs,
 		checkBinding: checkWeight, empty: newConsistentMatcher},
 	"x-modulus-hash": {description: "to one queue, chosen by a hash",
@@ -118,8 +120,7 @@ func Describe(typ string) string { return kinds[typ].description }
 
 // Types returns the names of all exchange types that clients can declare, sorted.
 func Types() []string {
-	reserved := func(t string) bool { return t == TransactionsType || t == ScheduledType || t == MQTTType }
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(kinds)), reserved)
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(kinds)), isReservedType)
 }
 
 // CheckType returns PRECONDITION_FAILED if there is no such exchange type. RabbitMQ checks the type before everything

@@ -14,13 +14,15 @@ import (
 const (
 	SuperStreamArg    = "x-super-stream"           // of the exchange: true
 	PartitionOrderArg = "x-stream-partition-order" // of a binding: the number of its partition, from 0
-	SuperRoutingArg   = "x-super-stream-routing"   // of the exchange, Warren's own: RoutingKey or RoutingHash
+	SuperRoutingArg   = "x-super-stream-routing"   // of the exchange, Warren's own: one of the ways below
 )
 
 // The ways in which a super stream chooses the partition for a message.
 const (
 	RoutingKey  = "key"  // by binding key, like any direct exchange
 	RoutingHash = "hash" // by the hash of the routing key, like the stream clients for Java and Go
+	// RoutingKafka is by the hash of the routing key, like Kafka's Java client. It needs versions.Kafka.
+	RoutingKafka = "kafka"
 )
 
 // IsSuperStream reports whether s declares the exchange of a super stream.
@@ -30,10 +32,10 @@ func (s *Spec) IsSuperStream() bool {
 	return super && s.Type == "direct"
 }
 
-// Hashes reports whether x is a super stream with RoutingHash. The argument takes precedence over a policy.
-func (x *Exchange) Hashes() bool {
-	m, ok := x.matcher.(superMatcher)
-	return ok && m.hashes(x)
+// SuperRouting returns the way in which a super stream chooses partitions. The argument takes precedence over a policy.
+func (x *Exchange) SuperRouting() string {
+	m, _ := x.matcher.(superMatcher)
+	return m.routingOf(x)
 }
 
 func checkSuperArgs(t *Table, s *Spec) error {
@@ -41,9 +43,9 @@ func checkSuperArgs(t *Table, s *Spec) error {
 		return nil
 	}
 	routing, err := t.stringArg(s, SuperRoutingArg)
-	if err == nil && routing != "" && routing != RoutingKey && routing != RoutingHash {
-		return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s: '%s' is neither %s nor %s",
-			SuperRoutingArg, resource(s.Name, t.vhost), routing, RoutingKey, RoutingHash)
+	if err == nil && routing != "" && routing != RoutingKey && routing != RoutingHash && routing != RoutingKafka {
+		return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s: '%s' is none of %s, %s and %s",
+			SuperRoutingArg, resource(s.Name, t.vhost), routing, RoutingKey, RoutingHash, RoutingKafka)
 	}
 	return err
 }
@@ -91,7 +93,7 @@ func (t *Table) Partitions(x *Exchange) (list []Partition) {
 	return list
 }
 
-// A superMatcher is the directMatcher of a super stream. With RoutingHash the matcher ignores the keys of the bindings
+// A superMatcher is the directMatcher of a super stream. With a hash the matcher ignores the keys of the bindings
 // to streams. Even a routing key that equals such a binding key must reach the partition that a hashing stream client
 // would choose. Other destinations are always found by their keys.
 type superMatcher struct {
@@ -130,9 +132,11 @@ func (s superMatcher) with(list bindOps, n int64) matcher {
 	return s
 }
 
-func (s *superMatcher) hashes(x *Exchange) bool {
-	return cmp.Or(s.routing, x.policy.SuperRouting) == RoutingHash
+func (s *superMatcher) routingOf(x *Exchange) string {
+	return cmp.Or(s.routing, x.policy.SuperRouting, RoutingKey)
 }
+
+func (s *superMatcher) hashes(x *Exchange) bool { return s.routingOf(x) != RoutingKey }
 
 func (s superMatcher) match(r *Router, x *Exchange, m *Msg) bool {
 	matched := s.others.match(r, x, m)
@@ -140,9 +144,35 @@ func (s superMatcher) match(r *Router, x *Exchange, m *Msg) bool {
 		return s.streams.match(r, x, m) || matched
 	}
 	for i := range m.keys() {
-		r.addQueue(s.partitions[partitionHash(m.key(i))%uint32(len(s.partitions))].Stream)
+		r.addQueue(s.partitions[s.hash(x, m, i)%uint32(len(s.partitions))].Stream)
 	}
 	return true
+}
+
+// hash returns the hash of the key i of m.
+func (s *superMatcher) hash(x *Exchange, m *Msg, i int) uint32 {
+	if s.routingOf(x) == RoutingHash {
+		return partitionHash(m.key(i))
+	}
+	return kafkaHash(m.key(i))
+}
+
+// kafkaHash is MurmurHash2 without its highest bit, with the seed of Kafka's Java client.
+func kafkaHash(key string) uint32 {
+	const m = 0x5bd1e995
+	h := 0x9747b28c ^ uint32(len(key))
+	for ; len(key) >= 4; key = key[4:] {
+		k := (uint32(key[0]) | uint32(key[1])<<8 | uint32(key[2])<<16 | uint32(key[3])<<24) * m
+		h = h*m ^ (k^k>>24)*m
+	}
+	for i := range len(key) {
+		h ^= uint32(key[i]) << (8 * i)
+	}
+	if len(key) > 0 {
+		h *= m
+	}
+	h = (h ^ h>>13) * m
+	return (h ^ h>>15) &^ (1 << 31)
 }
 
 // partitionHash is MurmurHash3 in its variant x86_32, with the seed of RabbitMQ's stream clients.

@@ -20,11 +20,18 @@ const (
 	ScheduledType = "x-scheduled"
 	// MQTTType is like TransactionsType, for MQTT's retained messages, wills and the state of its sessions.
 	MQTTType = "x-mqtt"
+	// KafkaType is like TransactionsType, for Kafka's consumer groups and their offsets.
+	KafkaType = "x-kafka"
 )
 
 // HasSystemQueue reports whether s declares an exchange that needs a system queue.
 func (s *Spec) HasSystemQueue() bool {
-	return s.Delays() || s.Type == DeduplicationType || s.Type == TransactionsType || s.Type == MQTTType
+	return s.Delays() || s.Type == DeduplicationType || isReservedType(s.Type)
+}
+
+// isReservedType reports whether only the broker declares exchanges of a type.
+func isReservedType(t string) bool {
+	return t == TransactionsType || t == ScheduledType || t == MQTTType || t == KafkaType
 }
 
 // SystemQueue returns the queue set by SetSystemQueue.

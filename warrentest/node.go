@@ -22,6 +22,10 @@ func (n *Node) MQTTURL() string { return n.node.MQTTURL() }
 // STOMPURL returns the address of the node's STOMP port, as in "stomp://guest:guest@127.0.0.1:41613".
 func (n *Node) STOMPURL() string { return n.node.STOMPURL() }
 
+// KafkaAddr returns the bootstrap address of the node's Kafka listener, as in "127.0.0.1:41092". A client without SASL
+// logs in as the default user.
+func (n *Node) KafkaAddr() string { return n.node.KafkaAddr() }
+
 // ManagementURL returns the URL of the node's web pages: http://guest:guest@127.0.0.1:PORT. The management API is
 // below /api. Package net/http logs in with the user in the URL.
 func (n *Node) ManagementURL() string { return n.node.ManagementURL() }

@@ -119,6 +119,9 @@ func (b *Broker) MQTTURL() string { return b.Node(0).MQTTURL() }
 // STOMPURL returns the STOMPURL of the first node.
 func (b *Broker) STOMPURL() string { return b.Node(0).STOMPURL() }
 
+// KafkaAddr returns the KafkaAddr of the first node.
+func (b *Broker) KafkaAddr() string { return b.Node(0).KafkaAddr() }
+
 // ManagementURL returns the management URL of node 0: see [Node.ManagementURL].
 func (b *Broker) ManagementURL() string { return b.Node(0).ManagementURL() }
 

@@ -21,6 +21,7 @@ type ephemeralURLs struct {
 	StreamURL     string `json:"stream_url"`
 	MQTTURL       string `json:"mqtt_url"`
 	STOMPURL      string `json:"stomp_url"`
+	KafkaAddr     string `json:"kafka_addr"`
 	ManagementURL string `json:"management_url"`
 }
 
@@ -60,7 +61,7 @@ func runEphemeral(c *cli.Context) error {
 	defer b.Close()
 
 	n := b.Nodes[0]
-	urls := ephemeralURLs{n.URL(), n.StreamURL(), n.MQTTURL(), n.STOMPURL(), n.ManagementURL()}
+	urls := ephemeralURLs{n.URL(), n.StreamURL(), n.MQTTURL(), n.STOMPURL(), n.KafkaAddr(), n.ManagementURL()}
 	if err := json.NewEncoder(os.Stdout).Encode(urls); err != nil {
 		return cannotStart{fmt.Errorf("print the URLs: %w", err)}
 	}

@@ -286,7 +286,7 @@ func (a Access) MayBind(b exchange.Binding) error {
 		return err
 	}
 	// Such a binding would carry nothing, and an export would contain the binding without its exchange.
-	for _, name := range [...]string{Transactions, Scheduled, MQTTStore, ExactlyOnce} {
+	for _, name := range [...]string{Transactions, Scheduled, MQTTStore, ExactlyOnce, KafkaGroups} {
 		if b.Source == name || b.ToExchange && b.Destination == name {
 			return amqp.Errorf(amqp.AccessRefused, "exchange '%s' in vhost '%s' cannot have bindings",
 				name, a.VHost.Name)

@@ -144,7 +144,7 @@ func (s *backup) step(step string, log uint64) (wire.State, error) {
 // countForBackup returns the number of messages in a listing, and the number of the queue's other messages.
 func countForBackup(kind string, l *queue.Listing) (saved, transient int64) {
 	switch st := &l.Stats; kind {
-	case catalog.KindSubscription, catalog.KindIDs: // the messages of a subscription count for its stream
+	case catalog.KindSubscription, catalog.KindIDs, catalog.KindKafka: // a subscription's messages count for its stream
 		return 0, 0
 	case catalog.KindDelayed, catalog.KindMQTT:
 		return int64(st.Waiting), 0

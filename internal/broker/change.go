@@ -64,6 +64,7 @@ func init() {
 		kindFor[beginConversion]().needs(versions.QueueChanges),
 		kindFor[commitConversion]().needs(versions.QueueChanges),
 		kindFor[abortConversion]().needs(versions.QueueChanges),
+		kindFor[addPartitions]().needs(versions.Kafka),
 	}
 }
 

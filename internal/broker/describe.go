@@ -107,6 +107,8 @@ func (q *Queue) ReadableName() string {
 		return fmt.Sprintf("transactions of vhost '%s'", cfg.VHost)
 	case q.system.mqtt != nil:
 		return fmt.Sprintf("MQTT store of vhost '%s'", cfg.VHost)
+	case q.system.spec.Type == exchange.KafkaType:
+		return fmt.Sprintf("Kafka groups of vhost '%s'", cfg.VHost)
 	case q.system.spec.Delays():
 		what = "delayed messages of exchange"
 	default:

@@ -45,7 +45,7 @@ func (v *VHost) prepareExchange(s exchange.Spec, may func() error, more int) (*n
 		err = may()
 	}
 	if err == nil {
-		err = s.Args.CheckArguments()
+		err = cmp.Or(s.Args.CheckArguments(), v.broker.requireExchangeFeatures(&s))
 	}
 	if err == nil {
 		err = v.broker.roomForExchange(s.Name, v.Name, more)
@@ -78,7 +78,7 @@ func (o *newExchange) do(b *Broker, env changeEnv) error {
 		return errExists
 	}
 	made, _ := next.Exchange(s.Name)
-	if s.Type == exchange.TransactionsType || s.Type == exchange.MQTTType { // it has no bindings to wait for
+	if s.Type == exchange.TransactionsType || refersToQueues(&s) { // it has no bindings to wait for
 		v.reclaimSystemQueue(made)
 	}
 	v.table.Store(v.withPolicy(next, s.Name))

@@ -33,9 +33,6 @@ import (
 // MQTTStore is the name of the internal exchange that holds the MQTT store.
 const MQTTStore = "amq.mqtt"
 
-// storeIDArgument is the argument of that exchange with system.MQTTSession.Store.
-const storeIDArgument = "x-store-id"
-
 // newMQTTSpec returns the exchange for a new store, or for a store from a backup.
 func newMQTTSpec() exchange.Spec {
 	id := amqp.Table{{Name: storeIDArgument, Value: int64(rand.Uint32())}}
@@ -62,36 +59,14 @@ const mqttReadTimeout = (queue.LeaderTimeout + 5000) * time.Millisecond
 func (v *VHost) HasMQTTStore() bool { return v.mqttStore() != nil }
 
 // mqttStore returns the queue of the vhost's MQTT store; nil if it has never had one.
-func (v *VHost) mqttStore() *Queue {
-	if x, ok := v.Table().Exchange(MQTTStore); ok && x.Type == exchange.MQTTType {
-		return systemQueueOf(x)
-	}
-	return nil
-}
+func (v *VHost) mqttStore() *Queue { return v.ownQueue(MQTTStore, exchange.MQTTType) }
 
 // openMQTTStore is like mqttStore, but creates the store if necessary. The error is for the client.
 func (v *VHost) openMQTTStore() (*Queue, error) {
 	if q := v.mqttStore(); q != nil {
 		return q, nil
 	}
-	if err := v.broker.gate.Require(versions.MQTT); err != nil {
-		return nil, err
-	}
-	if v.broker.opt.Messages == nil {
-		return nil, amqp.Errorf(amqp.PreconditionFailed, "retained messages, wills and sessions need a message log")
-	}
-	v.creatingMQTTStore.Lock()
-	defer v.creatingMQTTStore.Unlock()
-	if v.mqttStore() == nil {
-		_, err := propose(v.broker, &newExchange{v: v, spec: newMQTTSpec()}, nil)
-		if err != nil && !v.HasMQTTStore() { // another node may have been faster
-			return nil, err
-		}
-	}
-	if q := v.mqttStore(); q != nil {
-		return q, nil
-	}
-	return nil, v.errNoExchange(MQTTStore) // the vhost is being deleted
+	return v.openOwnQueue(newMQTTSpec(), versions.MQTT)
 }
 
 // storeFor returns the store for a write. The result is nil without an error if the write is unnecessary.
@@ -151,9 +126,7 @@ type mqttOwner struct {
 
 // mqttEngine returns the engine and the owner of q, an MQTT store.
 func (q *Queue) mqttEngine(base systemOwner) (queue.EngineFactory, queue.Owner) {
-	value, _ := q.system.spec.Args.Lookup(storeIDArgument)
-	id, _ := value.(int64)
-	q.system.mqtt = &mqttInfo{id: uint64(id), readers: make(chan struct{}, mqttReadersMax)}
+	q.system.mqtt = &mqttInfo{id: storeID(&q.system.spec), readers: make(chan struct{}, mqttReadersMax)}
 	owner := mqttOwner{base, q}
 	return system.StoreMQTT(owner, q.vhost.mqttMemory), owner
 }

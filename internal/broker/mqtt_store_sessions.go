@@ -73,15 +73,7 @@ func (v *VHost) AnySessionHas(name string) (has bool, err error) {
 
 // SessionNumber implements system.MQTTOwner.
 func (o mqttOwner) SessionNumber(s system.MQTTSession) uint64 {
-	t := o.vhost.Table()
-	if s.Store == o.store.system.mqtt.id {
-		if queueByNumber(t, s.Queue, s.Number) != nil {
-			return s.Number
-		}
-	} else if q, ok := t.Queue(s.Queue); ok { // the record is from a backup or a quarantine, so only the name counts
-		return QueueOf(q).number
-	}
-	return 0
+	return o.vhost.presentNumber(s.Queue, s.Number, s.Store == o.store.system.mqtt.id)
 }
 
 // endSession ends the MQTT session of q, if it has one. q has left the table of its vhost.

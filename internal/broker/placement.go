@@ -34,8 +34,8 @@ func (env changeEnv) placeNew(q *Queue) {
 	switch node, uploaded := env.uploaded[q.number]; {
 	case uploaded && env.placement != nil: // other nodes would count as in sync
 		env.placement.Create(mirror.GroupID(q.number), &mirror.Policy{}, node)
-	case q.vhost.broker.serving && q.system != nil && q.system.mqtt != nil:
-		// The store drops the entries of sessions without a queue, and only now has the table the queues of a restore.
+	case q.vhost.broker.serving && q.system != nil && refersToQueues(&q.system.spec):
+		// Only now has the table the queues of a restore.
 		q.Lead(q.vhost.broker.opt.Messages.storage(q.number))
 		q.Start()
 	case uploaded && q.vhost.broker.serving:

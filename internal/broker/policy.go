@@ -71,7 +71,7 @@ func (b *Broker) requirePolicyFeatures(r parameterRecord) error {
 			return err
 		}
 	}
-	return nil
+	return b.requireRouting(definition["super-stream-routing"])
 }
 
 // DeletePolicy deletes a policy. It reports whether the policy existed.

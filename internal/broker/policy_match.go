@@ -150,6 +150,9 @@ func checkNames(o change, budget *policy.Budget) error {
 // change of policies.
 func checkChange(o change, factor int64) error {
 	super, ok := o.(*newSuperStream)
+	if more, adds := o.(*addPartitions); adds {
+		super, ok = &more.newSuperStream, true
+	}
 	if !ok {
 		return checkNames(o, policy.NewBudget(factor*nameSteps))
 	}

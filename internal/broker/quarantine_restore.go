@@ -59,6 +59,9 @@ func withoutMessages(o catalog.Owner) string {
 	case catalog.KindIDs:
 		return "it has only deduplication ids, so messages with these ids pass once more. " +
 			"'mqctl quarantine discard' deletes it"
+	case catalog.KindKafka:
+		return "it has only the offsets of Kafka's groups, which the groups have to commit again. " +
+			"'mqctl quarantine discard' deletes it"
 	case catalog.KindSubscription:
 		return fmt.Sprintf("it has only the progress of a subscription. "+
 			"In vhost '%s', 'mqctl rewind_queue %s --to first' delivers all messages of its stream again. "+

@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/definitions/ignored"
+	"github.com/warrenmq/warren/internal/definitions/topicconfig"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/versions"
@@ -151,7 +152,7 @@ func (v *VHost) prepareQueue(s QueueSpec, may func() error, more int) (*newQueue
 }
 
 // queueFeatures has the queue arguments that were added after the first release, each with its feature.
-var queueFeatures = map[string]versions.Feature{}
+var queueFeatures = map[string]versions.Feature{topicconfig.Argument: versions.Kafka, args.Compact: versions.Kafka}
 
 // requireFeatures returns the client's error if a new queue has an argument that the cluster does not allow yet. Only
 // the node that proposes the queue may call it: an earlier release proposes such an argument as one without a meaning.
@@ -160,6 +161,9 @@ func (b *Broker) requireFeatures(arguments amqp.Table) error {
 		if err := b.gate.Require(queueFeatures[a.Name]); err != nil {
 			return err
 		}
+	}
+	if err := topicconfig.CheckArguments(arguments); err != nil {
+		return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s': %v", topicconfig.Argument, err)
 	}
 	return b.requireFilters(arguments)
 }

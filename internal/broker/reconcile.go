@@ -76,6 +76,8 @@ func systemLogKind(s *exchange.Spec) string {
 		return catalog.KindTransactions
 	case exchange.MQTTType:
 		return catalog.KindMQTT
+	case exchange.KafkaType:
+		return catalog.KindKafka
 	}
 	return catalog.KindDelayed
 }

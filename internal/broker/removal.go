@@ -51,6 +51,7 @@ func (q *Queue) awaitRemoval(removed, late <-chan struct{}) {
 // leftTable is called when q has left the table of its vhost.
 func (q *Queue) leftTable() {
 	q.endSession()
+	q.forgetOffsets()
 	if r := q.removal.Load(); r != nil {
 		r.removedHere()
 	}

@@ -192,7 +192,7 @@ func (p *restorePlan) findAddedBindings() {
 	}
 }
 
-// addOwnExchanges adds the exchanges that no document has: of transactions, scheduled messages and the MQTT store.
+// addOwnExchanges adds the exchanges that no document has, such as those of transactions and the MQTT store.
 func (p *restorePlan) addOwnExchanges() error {
 	for _, l := range p.Logs {
 		spec, what := transactionsSpec, "transactions"
@@ -201,6 +201,8 @@ func (p *restorePlan) addOwnExchanges() error {
 			spec, what, err = scheduledSpec, "scheduled messages", p.importer.b.gate.Require(versions.AMQP10)
 		} else if l.Kind == wire.KindMQTT {
 			spec, what, err = newMQTTSpec(), "MQTT store", p.importer.b.gate.Require(versions.MQTT)
+		} else if l.Kind == wire.KindKafka {
+			spec, what, err = newCoordinatorSpec(), "Kafka groups", p.importer.b.gate.Require(versions.Kafka)
 		} else if l.Kind != wire.KindTransactions {
 			continue
 		} else if l.Name == ExactlyOnce {

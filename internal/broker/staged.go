@@ -105,7 +105,7 @@ func (d *stagedVHost) exchange(s exchange.Spec, number uint64) error {
 	if d.plan != nil {
 		next, err = d.table.Declare(s)
 		if err == nil && next != d.table {
-			err = d.config.checkExchange(&s, policy.NewBudget(nameSteps))
+			err = cmp.Or(d.v.broker.requireExchangeFeatures(&s), d.config.checkExchange(&s, policy.NewBudget(nameSteps)))
 		}
 	} else {
 		next, err = d.v.declare(d.table, s, number)

@@ -12,6 +12,7 @@ const (
 	LabelHTTP   = "http"
 	LabelAMQP   = "amqp091" // also has the statistics that queues and exchanges count, because they know no protocol
 	LabelAMQP10 = "amqp10"
+	LabelKafka  = "kafka"
 	LabelMQTT   = "mqtt"
 	LabelSTOMP  = "stomp"
 	LabelStream = "stream"

@@ -47,24 +47,33 @@ func (e ExistsError) Error() string {
 // CreateSuperStream creates the exchange, the streams and the bindings of s, atomically. The error is an ExistsError,
 // or an error for the client: PRECONDITION_FAILED for invalid names and arguments, and for limits.
 func (a Access) CreateSuperStream(s SuperStreamSpec) error {
-	if err := s.checkNames(); err != nil {
-		return err
+	o, err := a.prepareSuperStream(s)
+	if err == nil {
+		_, err = propose(a.VHost.broker, o, a.actor())
 	}
-	streams := make([]string, len(s.Partitions))
-	for i, p := range s.Partitions {
-		streams[i] = p.Stream
+	return err
+}
+
+// prepareSuperStream checks whether a super stream may be created, and returns the change that creates it.
+func (a Access) prepareSuperStream(s SuperStreamSpec) (*newSuperStream, error) {
+	if err := cmp.Or(s.checkNames(), a.VHost.broker.requireRouting(s.Routing)); err != nil {
+		return nil, err
 	}
-	if err := a.mayManageSuperStream(s.Name, streams); err != nil {
-		return err
+	if err := a.mayManageSuperStream(s.Name, s.streams()); err != nil {
+		return nil, err
 	}
 	s.Args = withDefault(s.Args, "x-queue-leader-locator", "balanced")
 	s.Args = withDefault(s.Args, "x-queue-type", queue.Stream.String())
 	o := &newSuperStream{a.VHost, s}
-	if err := o.check(); err != nil {
-		return err
+	return o, o.check()
+}
+
+func (s *SuperStreamSpec) streams() []string {
+	names := make([]string, len(s.Partitions))
+	for i, p := range s.Partitions {
+		names[i] = p.Stream
 	}
-	_, err := propose(a.VHost.broker, o, a.actor())
-	return err
+	return names
 }
 
 func withDefault(args amqp.Table, name string, value any) amqp.Table {
@@ -139,6 +148,12 @@ func (o *newSuperStream) check() error {
 	if err := cmp.Or(o.checkFree(), v.broker.roomForExchange(s.Name, v.Name, 0)); err != nil || len(s.Partitions) == 0 {
 		return err
 	}
+	return o.checkStreams()
+}
+
+// checkStreams is the part of check for the streams, of which there must be some.
+func (o *newSuperStream) checkStreams() error {
+	v, s := o.v, &o.spec
 	last := o.stream(s.Partitions[len(s.Partitions)-1])
 	wanted, err := v.prepareQueue(last, nil, len(s.Partitions)-1)
 	if err != nil {
@@ -159,10 +174,14 @@ func (o *newSuperStream) check() error {
 const maxPartitionArgs = 4 << 10
 
 func (o *newSuperStream) checkFree() error {
-	t := o.v.Table()
-	if _, taken := t.Exchange(o.spec.Name); taken {
+	if _, taken := o.v.Table().Exchange(o.spec.Name); taken {
 		return ExistsError{auth.Exchange, o.spec.Name}
 	}
+	return o.checkStreamsFree()
+}
+
+func (o *newSuperStream) checkStreamsFree() error {
+	t := o.v.Table()
 	for _, p := range o.spec.Partitions {
 		if _, taken := t.Resolve(p.Stream); taken {
 			return ExistsError{auth.Queue, p.Stream}
@@ -187,17 +206,23 @@ func (o *newSuperStream) do(b *Broker, env changeEnv) error {
 		if err := d.exchange(x, 0); err != nil {
 			return err
 		}
-		bindings := make([]exchange.Binding, len(s.Partitions))
-		for i, p := range s.Partitions {
-			if err := d.queue(o.stream(p), b.nextNumber(), nil, nil); err != nil {
-				return err
-			}
-			order := amqp.Table{{Name: exchange.PartitionOrderArg, Value: int64(i)}}
-			bindings[i] = exchange.Binding{Source: s.Name, Destination: p.Stream, Key: p.Key, Args: order}
-		}
-		_, err := d.bind(bindings)
-		return err
+		return o.stagePartitions(d, 0)
 	})
+}
+
+// stagePartitions adds the streams and their bindings to d. first is the number of the first of these partitions.
+func (o *newSuperStream) stagePartitions(d *stagedVHost, first int64) error {
+	s := &o.spec
+	bindings := make([]exchange.Binding, len(s.Partitions))
+	for i, p := range s.Partitions {
+		if err := d.queue(o.stream(p), o.v.broker.nextNumber(), nil, nil); err != nil {
+			return err
+		}
+		order := amqp.Table{{Name: exchange.PartitionOrderArg, Value: first + int64(i)}}
+		bindings[i] = exchange.Binding{Source: s.Name, Destination: p.Stream, Key: p.Key, Args: order}
+	}
+	_, err := d.bind(bindings)
+	return err
 }
 
 // DeleteSuperStream deletes the exchange called name and the streams that are bound to it, all at once. As in RabbitMQ,

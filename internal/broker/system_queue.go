@@ -1,10 +1,13 @@
 package broker
 
 import (
+	"cmp"
+
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"
 )
@@ -66,6 +69,8 @@ func (q *Queue) systemEngine() (queue.EngineFactory, queue.Owner) {
 		return system.Transact(owner, &q.vhost.broker.transactionLimits), owner
 	case exchange.MQTTType:
 		return q.mqttEngine(base)
+	case exchange.KafkaType:
+		return q.coordinatorEngine(base)
 	case exchange.ScheduledType:
 		owner := scheduleOwner{base}
 		return system.Schedule(owner), owner
@@ -77,16 +82,72 @@ func (q *Queue) systemEngine() (queue.EngineFactory, queue.Owner) {
 
 // openSystem is like open, for a system queue.
 func (q *Queue) openSystem(cfg queue.Config) {
-	b := q.vhost.broker
+	b, s := q.vhost.broker, &q.system.spec
 	b.opt.Messages.define(q)
 	engine, owner := q.systemEngine()
 	set := queue.NoSettings()
-	early := q.system.mqtt != nil && q.vhost.mqttStore() != q // see placeNew
+	early := refersToQueues(s) && q.vhost.ownQueue(s.Name, s.Type) != q // see placeNew
 	if b.serving && !early || q.number == 0 && b.standalone != nil {
 		q.Queue = queue.NewWithEngine(engine, cfg, set, owner, b.opt.InboxMax, b.opt.Messages.storage(q.number))
 	} else {
 		q.Queue = queue.NewProxyWithEngine(engine, cfg, set, owner, b.opt.InboxMax)
 	}
+}
+
+// ownQueue returns the system queue of one of the broker's own exchanges; nil if the vhost has never needed it.
+func (v *VHost) ownQueue(name, exchangeType string) *Queue {
+	if x, ok := v.Table().Exchange(name); ok && x.Type == exchangeType {
+		return systemQueueOf(x)
+	}
+	return nil
+}
+
+// openOwnQueue is like ownQueue, but creates the exchange s if necessary. The error is for the client.
+func (v *VHost) openOwnQueue(s exchange.Spec, needs versions.Feature) (*Queue, error) {
+	if err := v.broker.gate.Require(needs); err != nil {
+		return nil, err
+	}
+	if v.broker.opt.Messages == nil {
+		return nil, amqp.Errorf(amqp.PreconditionFailed, "%s needs a message log", needs.Name)
+	}
+	v.creatingOwnQueue.Lock()
+	defer v.creatingOwnQueue.Unlock()
+	var err error
+	if v.ownQueue(s.Name, s.Type) == nil {
+		_, err = propose(v.broker, &newExchange{v: v, spec: s}, nil) // another node may be faster
+	}
+	if q := v.ownQueue(s.Name, s.Type); q != nil {
+		return q, nil
+	}
+	return nil, cmp.Or(err, v.errNoExchange(s.Name)) // the vhost may be being deleted
+}
+
+// refersToQueues reports whether the system queue of s has records about other queues: MQTT's sessions, or the streams
+// of Kafka's groups. It drops the records about a queue that does not exist.
+func refersToQueues(s *exchange.Spec) bool {
+	return s.Type == exchange.MQTTType || s.Type == exchange.KafkaType
+}
+
+// storeIDArgument identifies the definition of such an exchange, and so the numbering of the queues in its records.
+const storeIDArgument = "x-store-id"
+
+func storeID(s *exchange.Spec) uint64 {
+	value, _ := s.Args.Lookup(storeIDArgument)
+	id, _ := value.(int64)
+	return uint64(id)
+}
+
+// presentNumber returns the number of the queue that a record refers to; 0 if that queue is deleted. Unless sameStore
+// is set, the record is from a backup or a quarantine, so only the name counts.
+func (v *VHost) presentNumber(name string, number uint64, sameStore bool) uint64 {
+	t := v.Table()
+	if sameStore && queueByNumber(t, name, number) != nil {
+		return number
+	}
+	if q, ok := t.Queue(name); ok && !sameStore {
+		return QueueOf(q).number
+	}
+	return 0
 }
 
 // systemQueueOf returns the queue of x, nil if it has none.

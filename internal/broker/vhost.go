@@ -47,9 +47,10 @@ type VHost struct {
 	clientIDs    map[string]*ClientIDClaim // of this node's connections; guarded by Broker.clientIDs.mu
 	sessionTurns chan struct{}             // has a value for each turn, see AwaitSessionTurn
 
-	mqttMemory        system.MQTTMemory
-	creatingMQTTStore sync.Mutex // held during the proposal, which thousands of clients may need at once
-	creatingOnce      sync.Mutex // the same for the queue of QoS 2
+	mqttMemory       system.MQTTMemory
+	creatingOwnQueue sync.Mutex // held during the proposal, which thousands of clients may need at once
+	topics           topicIndex
+	creatingOnce     sync.Mutex // the same for the queue of QoS 2
 
 	undelivered undelivered // of queues and exchanges that are deleted
 

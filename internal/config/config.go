@@ -25,6 +25,7 @@ type Config struct {
 	AMQP10 AMQP10
 	MQTT   MQTT
 	STOMP  STOMP
+	Kafka  Kafka
 
 	Management HTTP // the management API
 	API        API  // behaviour of the management API
@@ -225,6 +226,7 @@ func Default() *Config {
 	c.deriveAMQP10()
 	c.deriveMQTT()
 	c.deriveSTOMP()
+	c.deriveKafka()
 	return c
 }
 

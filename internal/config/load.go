@@ -109,6 +109,7 @@ func (l *loader) finish(s Sources) (*Config, error) {
 	l.c.deriveAMQP10()
 	l.c.deriveMQTT()
 	l.c.deriveSTOMP()
+	l.c.deriveKafka()
 	if err := errors.Join(l.faults...); err != nil {
 		return nil, err
 	}

@@ -45,6 +45,7 @@ func groups() []group {
 		{"Stream protocol", streamProtocol()},
 		{"MQTT", mqttProtocol()},
 		{"STOMP", stompProtocol()},
+		{"Kafka", kafkaProtocol()},
 		{"WebSocket", webSockets()},
 		{"Limits of the node", nodeLimits()},
 		{"Users and logins", logins()},

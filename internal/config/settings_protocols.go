@@ -3,6 +3,7 @@ package config
 import (
 	"math"
 	"slices"
+	"strconv"
 )
 
 // Protocols has the ports of all client protocols. A protocol is a field here and an entry in protocols or in
@@ -12,6 +13,7 @@ type Protocols struct {
 	StreamPorts Ports
 	MQTTPorts   Ports
 	STOMPPorts  Ports
+	KafkaPorts  Ports
 
 	WebMQTT, WebSTOMP, WebAMQP WebSocket
 }
@@ -32,6 +34,10 @@ var protocols = []protocol{
 		unset: " The usual port is 61613. " + closedWithout("rabbitmq_stomp"),
 		ports: func(c *Config) *Ports { return &c.STOMPPorts },
 		clear: func(c *Config) { c.STOMPPorts.Listeners = nil }},
+	{prefix: "kafka.", name: "Kafka", tlsPort: "9093", ownProxy: true, keepAlive: true,
+		unset: " The usual port is 9092. Default: closed.",
+		ports: func(c *Config) *Ports { return &c.KafkaPorts },
+		clear: func(c *Config) { c.KafkaPorts.Listeners = nil }},
 }
 
 // closedWithout describes the default of a port that RabbitMQ's plugin opens.
@@ -47,6 +53,7 @@ type protocol struct {
 	unset     string // describes the default if listeners cannot
 	tlsPort   string // the usual port for TLS
 	ownProxy  bool   // it has a setting proxy_protocol with its prefix
+	keepAlive bool   // it has no heartbeats, so TCP has to find dead clients
 	ports     func(*Config) *Ports
 	clear     func(*Config) // removes the listeners without TLS, including the default
 }
@@ -85,7 +92,7 @@ func (p protocol) settings() []Setting {
 		{Key: p.prefix + "tcp_listen_options.nodelay", Default: "true",
 			Doc: "Send small packets at once (TCP_NODELAY).",
 			Set: boolean(func(c *Config) *bool { return &p.ports(c).TCP.NoDelay })},
-		{Key: p.prefix + "tcp_listen_options.keepalive", Default: "false",
+		{Key: p.prefix + "tcp_listen_options.keepalive", Default: strconv.FormatBool(p.keepAlive),
 			Doc: "TCP keepalive on " + p.name + " connections, in addition to heartbeats.",
 			Set: boolean(func(c *Config) *bool { return &p.ports(c).TCP.KeepAlive })},
 		{Key: p.prefix + "tcp_listen_options.sndbuf", Default: "0",

@@ -62,9 +62,15 @@ func stompProtocol() []Setting {
 func (c *Config) deriveSTOMP() {
 	s := &c.STOMP
 	s.DefaultVHost = cmp.Or(s.DefaultVHost, c.DefaultVhost, "/")
-	s.Anonymous.User = cmp.Or(s.Anonymous.User, c.Anonymous.User)
-	s.Anonymous.Password = *cmp.Or(s.password, &c.Anonymous.Password)
-	if s.Anonymous.User == "none" {
-		s.Anonymous = AnonymousLogin{}
+	s.Anonymous = c.anonymousLogin(s.Anonymous.User, s.password)
+}
+
+// anonymousLogin returns a protocol's login for clients without credentials. user is "" and password nil if the
+// protocol's settings do not have them.
+func (c *Config) anonymousLogin(user string, password *string) AnonymousLogin {
+	login := AnonymousLogin{User: cmp.Or(user, c.Anonymous.User), Password: *cmp.Or(password, &c.Anonymous.Password)}
+	if login.User == "none" {
+		return AnonymousLogin{}
 	}
+	return login
 }

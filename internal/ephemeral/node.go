@@ -16,7 +16,7 @@ type Node struct {
 	broker                            *Broker
 	index                             int
 	amqp, stream, management, cluster port // a single node has no cluster port
-	mqtt, stomp                       port
+	mqtt, stomp, kafka                port
 	cfg                               *config.Config
 	warnings                          []config.Warning
 
@@ -55,6 +55,9 @@ func (n *Node) MQTTURL() string { return n.url("mqtt", n.mqtt) }
 
 // STOMPURL returns the URL of the node's STOMP port, with the default user.
 func (n *Node) STOMPURL() string { return n.url("stomp", n.stomp) }
+
+// KafkaAddr returns the host and the port of the node's Kafka listener.
+func (n *Node) KafkaAddr() string { return n.kafka.addr() }
 
 // ManagementURL returns the URL of the web pages, with the default user and without a final slash.
 func (n *Node) ManagementURL() string { return n.url("http", n.management) + n.cfg.API.PathPrefix }

@@ -26,7 +26,7 @@ func (p *port) release() {
 
 // reservePorts chooses the node's ports. After an error the caller calls releasePorts.
 func (n *Node) reservePorts() (err error) {
-	for _, p := range []*port{&n.amqp, &n.stream, &n.mqtt, &n.stomp, &n.management} {
+	for _, p := range []*port{&n.amqp, &n.stream, &n.mqtt, &n.stomp, &n.kafka, &n.management} {
 		*p, err = reservePort()
 		if err != nil {
 			return err
@@ -39,7 +39,7 @@ func (n *Node) reservePorts() (err error) {
 }
 
 func (n *Node) releasePorts() {
-	for _, p := range []*port{&n.amqp, &n.stream, &n.mqtt, &n.stomp, &n.management, &n.cluster} {
+	for _, p := range []*port{&n.amqp, &n.stream, &n.mqtt, &n.stomp, &n.kafka, &n.management, &n.cluster} {
 		p.release()
 	}
 }

@@ -58,6 +58,7 @@ func (n *Node) overrides() (list []config.Assignment) {
 	set("stream.advertised_port", strconv.Itoa(n.stream.number))
 	set("mqtt.listeners.tcp.ephemeral", n.mqtt.addr())
 	set("stomp.listeners.tcp.ephemeral", n.stomp.addr())
+	set("kafka.listeners.tcp.ephemeral", n.kafka.addr())
 	set("management.tcp.ip", host)
 	set("management.tcp.port", strconv.Itoa(n.management.number))
 	set("prometheus.tcp.port", "none")

@@ -39,7 +39,7 @@ func (h *Handler) snapshot() *snapshot {
 	}
 	s.protocols = b.ByProtocol()
 	s.onChannels, s.stream = *s.totalsOf(broker.LabelAMQP), s.totalsOf(broker.LabelStream)
-	for _, label := range []string{broker.LabelAMQP10, broker.LabelMQTT, broker.LabelSTOMP} {
+	for _, label := range []string{broker.LabelAMQP10, broker.LabelMQTT, broker.LabelSTOMP, broker.LabelKafka} {
 		s.onChannels.Add(s.totalsOf(label))
 	}
 	s.types[queue.Stream].Values[stats.DeliverNoAck] = 0 // these deliveries are in s.stream

@@ -5,32 +5,40 @@ import (
 	"net/netip"
 
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/protocol/rabbitstream"
+	"github.com/warrenmq/warren/internal/protocol"
 )
 
-// This file decides which addresses stream clients are given. docs/reference/stream-protocol.md has the rules for
-// operators.
+// This file decides which addresses the clients of the stream protocol and of Kafka's are given.
+// docs/reference/stream-protocol.md has the rules for operators.
 //
 // A client takes a node's address from Metadata, connects to it, and compares it with the address in the answer to
 // Open. If the two differ, the client reconnects for ever. So a node may name another node only by an address that the
 // other node reports on a connection to that address: a fixed host, or an IP address that the other node listens on. In
 // case of doubt a node names only itself, which is always correct because every node serves all streams.
 
-// streamEndpoints are what a node tells the other nodes about its stream listeners.
+// streamEndpoints are what a node tells the other nodes about its listeners for the stream protocol and Kafka's.
 type streamEndpoints struct {
 	IP         netip.Addr // at which the other nodes reach it; zero on a standalone node
 	Plain, TLS listenerSet
+
+	KafkaPlain, KafkaTLS listenerSet `json:",omitzero"`
 }
 
-// A listenerSet is a node's stream listeners with TLS, or those without.
+// A listenerSet is a node's listeners for one protocol with TLS, or those without.
 type listenerSet struct {
 	config.Advertised // Host is fixed if it is set
 	Listeners         []netip.AddrPort
 	Closed            bool // the listeners are suspended
 }
 
-func (s *streamEndpoints) listenerSet(secure bool) *listenerSet {
-	if secure {
+// listenerSet returns the listeners for the clients that come like r.
+func (s *streamEndpoints) listenerSet(r route) *listenerSet {
+	switch {
+	case r.kafka && r.secure:
+		return &s.KafkaTLS
+	case r.kafka:
+		return &s.KafkaPlain
+	case r.secure:
 		return &s.TLS
 	}
 	return &s.Plain
@@ -41,6 +49,7 @@ type route struct {
 	local, remote netip.AddrPort // from the PROXY header, if there is one
 	proxied       bool
 	secure        bool
+	kafka         bool   // else the client speaks the stream protocol
 	serverName    string // from the TLS handshake
 }
 
@@ -52,9 +61,9 @@ type advertiser struct {
 }
 
 // self returns this node's address for a client. only means that the client probably reaches no other node.
-func (a *advertiser) self(r route) (at rabbitstream.Address, only bool) {
-	e, ip, single := a.listenerSet(r.secure), r.local.Addr(), !a.IP.IsValid()
-	at = rabbitstream.Address{Host: hostText(ip), Port: cmp.Or(e.Port, int(r.local.Port()))}
+func (a *advertiser) self(r route) (at protocol.Address, only bool) {
+	e, ip, single := a.listenerSet(r), r.local.Addr(), !a.IP.IsValid()
+	at = protocol.Address{Host: hostText(ip), Port: cmp.Or(e.Port, int(r.local.Port()))}
 	switch {
 	case e.Host != "":
 		return e.fixed(), false
@@ -73,7 +82,7 @@ func (a *advertiser) self(r route) (at rabbitstream.Address, only bool) {
 // published reports whether a client has come from the container's host, through a published port.
 func (a *advertiser) published(r route) bool {
 	from := r.remote.Addr()
-	if a.container == nil || !a.listenerSet(r.secure).Listeners[0].Addr().IsUnspecified() {
+	if a.container == nil || !a.listenerSet(r).Listeners[0].Addr().IsUnspecified() {
 		return false
 	}
 	// Without root, Podman connects from the container's own address. So does a client inside the container, to which
@@ -95,8 +104,8 @@ var sharedSpace = netip.MustParsePrefix("100.64.0.0/10")
 
 // other returns another node's address for a client of this node. ok is false if the client might not reach the
 // address.
-func (a *advertiser) other(s *streamEndpoints, r route) (at rabbitstream.Address, ok bool) {
-	e, local := s.listenerSet(r.secure), r.local.Addr()
+func (a *advertiser) other(s *streamEndpoints, r route) (at protocol.Address, ok bool) {
+	e, local := s.listenerSet(r), r.local.Addr()
 	if e.Closed || len(e.Listeners) == 0 {
 		return at, false
 	}
@@ -114,15 +123,15 @@ func (a *advertiser) other(s *streamEndpoints, r route) (at rabbitstream.Address
 			ip = s.IP
 		}
 		if sameMachine && (ip == local || ip.IsLoopback() && local.IsLoopback()) || sameNetwork && ip == s.IP {
-			return rabbitstream.Address{Host: hostText(ip), Port: cmp.Or(e.Port, int(l.Port()))}, true
+			return protocol.Address{Host: hostText(ip), Port: cmp.Or(e.Port, int(l.Port()))}, true
 		}
 	}
 	return at, false
 }
 
 // fixed returns the address of a listenerSet that has a Host and a listener.
-func (e *listenerSet) fixed() rabbitstream.Address {
-	return rabbitstream.Address{Host: e.Host, Port: cmp.Or(e.Port, int(e.Listeners[0].Port()))}
+func (e *listenerSet) fixed() protocol.Address {
+	return protocol.Address{Host: e.Host, Port: cmp.Or(e.Port, int(e.Listeners[0].Port()))}
 }
 
 // hostText returns the text of ip. Both addresses of localhost get that name, since a client may connect to either.

@@ -33,6 +33,7 @@ import (
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/amqp091"
 	"github.com/warrenmq/warren/internal/protocol/amqp1"
+	"github.com/warrenmq/warren/internal/protocol/kafka"
 	"github.com/warrenmq/warren/internal/protocol/mqtt"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream"
 	"github.com/warrenmq/warren/internal/protocol/stomp"
@@ -116,6 +117,7 @@ type Node struct {
 	amqp1     *amqp1.Server
 	mqtt      *mqtt.Server
 	stomp     *stomp.Server
+	kafka     *kafka.Server
 	streams   *rabbitstream.Server
 	directory *directory
 	mgmt      *rest.Server // nil until the node is about to accept clients

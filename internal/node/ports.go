@@ -25,8 +25,11 @@ type clientProtocol struct {
 	handler  func() transport.Protocol // not called before the node serves clients
 }
 
-// streamProtocol is the name of the stream protocol's listeners.
-const streamProtocol = "stream"
+// The names of the listeners whose addresses the nodes tell clients.
+const (
+	streamProtocol = "stream"
+	kafkaProtocol  = "kafka"
+)
 
 // protocols returns all client protocols of the node. AMQP is the first: see Addrs.
 func (n *Node) protocols(cfg *config.Config) []clientProtocol {
@@ -42,6 +45,8 @@ func (n *Node) protocols(cfg *config.Config) []clientProtocol {
 			func() transport.Protocol { return n.mqtt }},
 		{"stomp", "STOMP", "stomp.", "STOMP TCP", "STOMP TLS", cfg.STOMPPorts, nil,
 			func() transport.Protocol { return n.stomp }},
+		{kafkaProtocol, "Kafka's protocol", "kafka.", "Kafka TCP", "Kafka TLS", cfg.KafkaPorts, nil,
+			func() transport.Protocol { return n.kafka }},
 	}
 }
 

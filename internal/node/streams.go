@@ -8,12 +8,14 @@ import (
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/protocol"
+	"github.com/warrenmq/warren/internal/protocol/kafka"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream"
 	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/mirror"
 )
 
-// openStreams creates the server of the stream protocol.
+// openStreams creates the servers of the stream protocol and of Kafka's protocol.
 func (n *Node) openStreams() {
 	cfg := &n.cfg.Stream
 	n.directory = &directory{member: n.member.Load()}
@@ -21,34 +23,48 @@ func (n *Node) openStreams() {
 		Directory: n.directory, FrameMax: cfg.FrameMax, Heartbeat: cfg.Heartbeat,
 		Credits: cfg.Credits, Unblock: min(cfg.Unblock, cfg.Credits), VerifyChecksums: cfg.VerifyChecksums,
 	})
+	n.kafka = kafka.New(n.sessions, kafka.Options{
+		Kafka: n.cfg.Kafka, Directory: n.directory, VerifyChecksums: cfg.VerifyChecksums,
+	})
 }
 
-// advertiser describes the node with the stream listeners among ports.
+// advertiser describes the node with the listeners for these two protocols among ports.
 func (n *Node) advertiser(ports []port) *advertiser {
 	a := &advertiser{host: hostOf(nodeName(n.cfg))}
 	if n.embedded == nil { // an embedded node has only local clients
 		a.container = findContainer()
 	}
 	a.Plain.Advertised, a.TLS.Advertised = n.cfg.Stream.Advertised, n.cfg.Stream.AdvertisedTLS
-	a.TLS.Host = cmp.Or(a.TLS.Host, a.Plain.Host)
+	a.KafkaPlain.Advertised, a.KafkaTLS.Advertised = n.cfg.Kafka.Advertised, n.cfg.Kafka.AdvertisedTLS
 	for _, p := range ports {
-		if e := a.listenerSet(p.overTLS); p.name == streamProtocol {
+		if p.name == streamProtocol || p.name == kafkaProtocol {
+			e := a.listenerSet(route{secure: p.overTLS, kafka: p.name == kafkaProtocol})
 			e.Listeners = append(e.Listeners, addrPort(p.Addr()))
 		}
 	}
 	if m := n.member.Load(); m != nil {
 		at, _ := netip.ParseAddrPort(m.address()) // gossip has only IP addresses
 		a.IP = at.Addr().Unmap()
-		a.TLS.Host = cmp.Or(a.TLS.Host, a.host) // certificates have names
-		own := func(p netip.Prefix) bool { return p.Addr() == a.IP }
-		if !a.IP.IsLoopback() && !slices.ContainsFunc(ownNetworks(), own) { // behind NAT
-			a.Plain.Host = cmp.Or(a.Plain.Host, a.host)
-		}
 	}
+	a.deriveHosts(&a.Plain, &a.TLS)
+	a.deriveHosts(&a.KafkaPlain, &a.KafkaTLS)
 	return a
 }
 
-// A directory implements rabbitstream.Directory.
+// deriveHosts sets the fixed hosts of one protocol's listeners that the settings leave open.
+func (a *advertiser) deriveHosts(plain, secure *listenerSet) {
+	secure.Host = cmp.Or(secure.Host, plain.Host)
+	if !a.IP.IsValid() {
+		return
+	}
+	secure.Host = cmp.Or(secure.Host, a.host) // certificates have names
+	own := func(p netip.Prefix) bool { return p.Addr() == a.IP }
+	if !a.IP.IsLoopback() && !slices.ContainsFunc(ownNetworks(), own) { // behind NAT
+		plain.Host = cmp.Or(plain.Host, a.host)
+	}
+}
+
+// A directory implements rabbitstream.Directory and kafka.Directory.
 type directory struct {
 	member *member                    // nil on a standalone node
 	now    atomic.Pointer[advertiser] // set before the first client is accepted
@@ -65,12 +81,12 @@ func (d *directory) publish(a *advertiser) {
 // suspend stops all nodes from sending clients to this one, until the next publish.
 func (d *directory) suspend() {
 	a := *d.now.Load()
-	a.Plain.Closed, a.TLS.Closed = true, true
+	a.Plain.Closed, a.TLS.Closed, a.KafkaPlain.Closed, a.KafkaTLS.Closed = true, true, true, true
 	d.publish(&a)
 }
 
 // Self implements rabbitstream.Directory.
-func (d *directory) Self(c *transport.Conn) rabbitstream.Address {
+func (d *directory) Self(c *transport.Conn) protocol.Address {
 	at, _ := d.now.Load().self(routeOf(c))
 	return at
 }
@@ -79,7 +95,7 @@ func (d *directory) Self(c *transport.Conn) rabbitstream.Address {
 // node's listeners are suspended, a mirror stands in.
 func (d *directory) Locate(
 	q *broker.Queue, c *transport.Conn,
-) (leader rabbitstream.Address, ok bool, replicas []rabbitstream.Address) {
+) (leader protocol.Address, ok bool, replicas []protocol.Address) {
 	a, r, m := d.now.Load(), routeOf(c), d.member
 	self, only := a.self(r)
 	if m == nil {
@@ -93,7 +109,7 @@ func (d *directory) Locate(
 		return self, true, nil
 	}
 	open, me := !a.Plain.Closed, m.Self()
-	var all []rabbitstream.Address // the first is named as the leader
+	var all []protocol.Address // the first is named as the leader
 	add := func(n mirror.NodeID) {
 		at, ok := self, n == me && open
 		if s := m.endpoints.of(m.nodes.id(n)); s != nil && m.group.Up(n) {

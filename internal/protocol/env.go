@@ -67,6 +67,12 @@ func (e *Env) ServerProperties() amqp.Table {
 	}
 }
 
+// An Address is the place at which clients can reach a node.
+type Address struct {
+	Host string
+	Port int
+}
+
 // A Spec has the constants of a protocol.
 type Spec struct {
 	broker.Protocol

@@ -20,6 +20,7 @@ const (
 	KindDeduplication = "deduplication"
 	KindTransactions  = "transactions"
 	KindMQTT          = "mqtt"
+	KindKafka         = "kafka" // consumer groups
 )
 
 // An Owner is the queue, partition or exchange that a log belongs to.
@@ -31,7 +32,11 @@ type Owner struct {
 
 // IsExchange reports whether Name is the name of an exchange.
 func (o Owner) IsExchange() bool {
-	return o.Kind == KindDelayed || o.Kind == KindDeduplication || o.Kind == KindTransactions || o.Kind == KindMQTT
+	switch o.Kind {
+	case KindDelayed, KindDeduplication, KindTransactions, KindMQTT, KindKafka:
+		return true
+	}
+	return false
 }
 
 // IsPartition reports whether the log is one of several with the same Name.

@@ -65,6 +65,7 @@ var queueArguments = []queueArgument{
 	{Subscribe, checkString, notStream},
 	{"x-keep-acked", checkAge, notStream},
 	{"x-subscription-hold-bytes", checkNonNegative, ofStream},
+	{Compact, checkBool, ofStream},
 	{"x-flush", oneOf("invalid_flush", "sync", "interval", "none"), ofAll},
 	{"x-dead-letter-strategy", oneOf(`invalid_dlx_strategy`, "at-most-once", "at-least-once"), notStream},
 	{"x-max-in-memory-length", checkNonNegative, ofQuorum},

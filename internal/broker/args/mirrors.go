@@ -46,6 +46,7 @@ func (r Resolved) MirrorPolicy(named func(string) mirror.NodeID) *mirror.Policy 
 				p.Mode, p.Count = mirror.Exactly, int(min(n, 1<<16))
 			}
 		}
+		p.Min = cmp.Or(p.Min, r.topicMinInSync(p.Count))
 	case cfg.Type.Replicated():
 		p.Mode, p.Count = mirror.Exactly, groupSize
 		if n, ok := intArg(cfg.Args, "x-quorum-initial-group-size"); ok {

@@ -113,6 +113,9 @@ func (r Resolved) Settings() queue.Settings {
 	set := queue.NoSettings()
 	r.setLimits(&set)
 	r.setDeadLetters(&set)
+	if r.cfg.Type == queue.Stream {
+		r.setTopic(&set)
+	}
 	set.Retry = r.retry()
 	set.Group = r.Grouping()
 	set.Dedup = r.Deduplication()

@@ -35,6 +35,7 @@ const (
 	KindIDs          = "deduplication"
 	KindTransactions = "transactions"
 	KindMQTT         = "mqtt"
+	KindKafka        = "kafka" // consumer groups
 )
 
 // KindPartition returns the kind for a partition of a queue. The kind has the number of partitions too, because the
@@ -44,7 +45,7 @@ func KindPartition(index, count int) string { return fmt.Sprintf("partition-%d-o
 // Subject returns the name of o in incidents.
 func (o Owner) Subject() integrity.Subject {
 	switch o.Kind {
-	case KindDelayed, KindIDs, KindTransactions, KindMQTT:
+	case KindDelayed, KindIDs, KindTransactions, KindMQTT, KindKafka:
 		return integrity.Subject{VHost: o.VHost, Exchange: o.Name}
 	}
 	return integrity.Subject{VHost: o.VHost, Queue: o.Name}

@@ -81,7 +81,7 @@ var keys = map[string]key{
 	"x-cache-ttl":             {atLeast(1), "is not a valid cache TTL", false},
 	"x-cache-persistence":     {word("memory", "disk"), "is not a valid cache persistence", false},
 
-	"super-stream-routing": {word("key", "hash"), "is not a valid super-stream-routing value", false},
+	"super-stream-routing": {word("key", "hash", "kafka"), "is not a valid super-stream-routing value", false},
 }
 
 // Keys returns the sorted names of all settings that a policy's definition may contain.

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
@@ -36,11 +35,7 @@ func listSuperStreams(r *rest.Request) error {
 func writeSuperStream(e *view.Encoder, x vhostExchange) {
 	e.String("name", x.Name)
 	e.String("vhost", x.vhost.Name)
-	if x.Hashes() {
-		e.String("routing", exchange.RoutingHash)
-	} else {
-		e.String("routing", exchange.RoutingKey)
-	}
+	e.String("routing", x.SuperRouting())
 	if !e.Array("partitions") {
 		return
 	}

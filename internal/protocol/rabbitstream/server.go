@@ -23,20 +23,14 @@ type Options struct {
 	VerifyChecksums bool
 }
 
-// An Address is the place at which clients can reach a node.
-type Address struct {
-	Host string
-	Port int
-}
-
 // A Directory tells clients where the nodes of the cluster are. The addresses depend on how the client c has
 // connected. Any goroutine may call its methods, which do not wait.
 type Directory interface {
 	// Self returns the address of this node.
-	Self(c *transport.Conn) Address
+	Self(c *transport.Conn) protocol.Address
 	// Locate returns the leader of a stream, and the other nodes that are up and have a current copy. ok is false if
 	// the stream has no leader now.
-	Locate(q *broker.Queue, c *transport.Conn) (leader Address, ok bool, replicas []Address)
+	Locate(q *broker.Queue, c *transport.Conn) (leader protocol.Address, ok bool, replicas []protocol.Address)
 }
 
 var spec = protocol.Spec{

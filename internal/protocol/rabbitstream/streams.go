@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream"
@@ -124,8 +125,8 @@ func (c *conn) metadata(cmd *wire.Command) {
 		leader   uint16
 		replicas []uint16
 	}
-	var nodes []Address
-	reference := func(a Address) uint16 {
+	var nodes []protocol.Address
+	reference := func(a protocol.Address) uint16 {
 		if !slices.Contains(nodes, a) {
 			nodes = append(nodes, a)
 		}

@@ -1,8 +1,6 @@
 package stomp
 
 import (
-	"errors"
-	"os"
 	"strings"
 	"time"
 
@@ -104,7 +102,7 @@ func (c *conn) end() {
 		c.Send(c.version.appendReceipt(nil, bye.receipt))
 	}
 	if !bye.hungUp {
-		c.linger()
+		c.Linger(func() bool { return bye.hurried })
 	}
 	c.End(!bye.broken)
 }
@@ -127,27 +125,5 @@ func (c *conn) awaitConfirms() bool {
 		}
 		c.cancelAll() // a client that is leaving may lose messages that need no acknowledgement
 		c.AwaitInterrupt()
-	}
-}
-
-// linger discards input until the client has got the last frame, and then lets the client close the socket first.
-// Closing a socket with unread input resets it, which may destroy that frame.
-func (c *conn) linger() {
-	const step = 5 * time.Millisecond
-	c.RunInterrupts()
-	for began := time.Now(); time.Since(began) < protocol.CloseTimeout && !c.farewell.hurried; c.RunInterrupts() {
-		c.Out.Lock()
-		written := c.Out.Empty()
-		c.Out.Unlock()
-		if written {
-			c.CloseWrite()
-			c.DiscardInput(time.Second)
-			return
-		}
-		c.In.Close()
-		c.ReadFor(step)
-		if _, err := c.Read(); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-			return
-		}
 	}
 }

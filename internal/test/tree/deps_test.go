@@ -22,12 +22,12 @@ $leaves: amqp selector queue/rpc internal/store internal/config internal/stats i
     internal/definitions/pattern internal/definitions/parameter internal/definitions internal/link internal/trace
     internal/config/rabbitmq internal/pulse internal/socket internal/clock internal/integrity internal/budget
     internal/backpressure internal/definitions/ignored internal/preauth internal/lograte internal/workers
-    internal/backup/wire internal/versions internal/cmdline internal/quota
+    internal/backup/wire internal/versions internal/cmdline internal/quota internal/definitions/topicconfig
 $parts: exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/logging
     internal/scrub internal/definitions/mqttsession
 $edges: internal/protocol internal/protocol/amqp091 internal/protocol/amqp1 internal/protocol/rabbitstream
-    internal/protocol/mqtt internal/protocol/stomp internal/metrics internal/metrics/health internal/mgmt
-    federation shovel
+    internal/protocol/mqtt internal/protocol/stomp internal/protocol/kafka internal/metrics internal/metrics/health
+    internal/mgmt federation shovel
 
 warrentest: internal/ephemeral
 internal/ephemeral: internal/node internal/config internal/logging
@@ -57,6 +57,9 @@ internal/protocol/rabbitstream: $protocol
     internal/protocol/rabbitstream/wire queue/stream queue/stream/chunk
 internal/protocol/rabbitstream/wire: amqp queue/stream/chunk
 internal/protocol/stomp: $protocol internal/config internal/versions
+internal/protocol/kafka: $protocol internal/clock internal/config internal/versions internal/definitions/topicconfig
+    queue/coordinator queue/stream queue/stream/chunk queue/stream/recordbatch
+internal/definitions/topicconfig: amqp
 internal/metrics/health:
 internal/metrics: $leaves $parts internal/broker internal/broker/alarm internal/mgmt/diagnosis
 
@@ -100,11 +103,13 @@ internal/broker/inspect: amqp selector exchange queue internal/store internal/te
     internal/broker/dispatch queue/deadletter
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
     internal/broker/catalog internal/broker/fields internal/broker/rawlog queue/record queue/stream queue/system
+    queue/coordinator
 internal/broker/catalog: internal/integrity
 internal/broker/rawlog: amqp queue queue/record mirror internal/store internal/backup/wire
 internal/broker/alarm: amqp
 internal/broker/fields: amqp
 internal/broker/args: amqp selector queue mirror internal/store internal/term internal/definitions/policy
+    internal/definitions/topicconfig
 internal/broker/dispatch: amqp queue internal/store
 internal/transport: amqp queue internal/auth internal/logging internal/pulse internal/socket internal/store
     internal/clock internal/budget internal/preauth
@@ -137,14 +142,16 @@ internal/store/ram: internal/store
 mirror/replica: amqp internal/store internal/store/ram internal/workers mirror queue queue/stream queue/stream/chunk
 queue/logtest: amqp internal/store internal/trace queue
 queue/queuetest: amqp internal/budget internal/store internal/store/storetest internal/trace queue queue/rpc
-    queue/rpc/rpctest queue/stream internal/versions
+    queue/rpc/rpctest queue/stream queue/stream/chunk internal/versions
 queue/deadletter: amqp
 queue/record: amqp internal/store
 queue/rpc: amqp
 queue/rpc/rpctest: amqp queue/rpc
 queue/stream: amqp selector internal/backpressure internal/clock internal/store internal/term internal/trace queue
-    queue/record queue/rpc queue/stream/chunk
-queue/stream/chunk: amqp amqp/amqp10 queue/internal/seqset
+    queue/record queue/rpc queue/stream/chunk queue/stream/recordbatch
+queue/stream/chunk: amqp amqp/amqp10 queue/internal/seqset queue/stream/recordbatch
+queue/stream/recordbatch:
+queue/coordinator: amqp internal/budget internal/clock queue queue/internal/container
 queue/system: amqp internal/backpressure internal/budget internal/clock internal/store internal/trace queue
     queue/internal/changelog queue/internal/container queue/internal/dedup queue/internal/timewheel
 queue/internal/changelog: internal/store

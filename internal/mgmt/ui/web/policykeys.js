@@ -62,7 +62,7 @@ function groups() {
     ]],
     [t('Exchanges'), [
       { key: 'alternate-exchange', label: t('Alternate exchange') },
-      { key: 'super-stream-routing', label: t('Super stream routing'), words: ['key', 'hash'] },
+      { key: 'super-stream-routing', label: t('Super stream routing'), words: ['key', 'hash', 'kafka'] },
       { key: 'x-cache-size', label: t('Deduplication cache size'), unit: t('IDs') },
       { key: 'x-cache-ttl', label: t('Deduplication cache TTL'), unit: ms },
       { key: 'x-cache-persistence', label: t('Deduplication cache persistence'), words: ['memory', 'disk'] },

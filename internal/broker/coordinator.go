@@ -1,0 +1,86 @@
+package broker
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/lograte"
+	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/coordinator"
+)
+
+// Kafka's consumer groups and their offsets are in one system queue per vhost: see package coordinator. Like the MQTT
+// store, that queue belongs to an internal exchange, which is created for the first group.
+
+// KafkaGroups is the name of the internal exchange that holds the coordinator.
+const KafkaGroups = "amq.kafka"
+
+// newCoordinatorSpec returns the exchange for a new coordinator, or for a coordinator from a backup.
+func newCoordinatorSpec() exchange.Spec {
+	id := amqp.Table{{Name: storeIDArgument, Value: int64(rand.Uint32())}}
+	return exchange.Spec{Name: KafkaGroups, Type: exchange.KafkaType, Durable: true, Internal: true, Args: id}
+}
+
+// Coordinator returns the queue of the vhost's coordinator; nil if the vhost has never had a group of Kafka's.
+func (v *VHost) Coordinator() *Queue { return v.ownQueue(KafkaGroups, exchange.KafkaType) }
+
+// coordinatorTimeout is longer than the time for which a queue waits for a leader.
+const coordinatorTimeout = (queue.LeaderTimeout + 2000) * time.Millisecond
+
+// Coordinate makes a request to the vhost's coordinator, and waits for the response. It works on any node. The caller
+// must have checked the permissions for the streams of the request.
+func (v *VHost) Coordinate(r *coordinator.Request) coordinator.Response {
+	q := v.Coordinator()
+	if q == nil && (r.Operation == coordinator.Join || r.Operation == coordinator.Commit) {
+		q, _ = v.openOwnQueue(newCoordinatorSpec(), versions.Kafka) // the client tries again
+	} else if q == nil && v.broker.KnowsRoutes() && v.Coordinator() == nil {
+		return coordinator.WithoutGroups(r)
+	}
+	if q == nil {
+		return coordinator.Response{Code: coordinator.NotCoordinator}
+	}
+	late := time.NewTimer(coordinatorTimeout)
+	defer late.Stop()
+	return coordinator.ClientOf(q.Queue).Do(r, late.C)
+}
+
+// forgetOffsets deletes the offsets of Kafka's groups in q, which has left the table of its vhost.
+func (q *Queue) forgetOffsets() {
+	if groups := q.vhost.Coordinator(); groups != nil && q.IsStream() {
+		coordinator.ClientOf(groups.Queue).StreamDeleted(q.number)
+	}
+}
+
+// coordinatorOwner is the owner of a coordinator.
+type coordinatorOwner struct {
+	systemOwner
+	id       uint64
+	warnings lograte.Limiter[string] // by user
+}
+
+// coordinatorEngine returns the engine and the owner of q, a coordinator.
+func (q *Queue) coordinatorEngine(base systemOwner) (queue.EngineFactory, queue.Owner) {
+	owner := &coordinatorOwner{systemOwner: base, id: storeID(&q.system.spec)}
+	return coordinator.Engine(owner, q.vhost.account.Tracking()), owner
+}
+
+// ID implements coordinator.Owner, like Number and NoRoom.
+func (o *coordinatorOwner) ID() uint64 { return o.id }
+
+func (o *coordinatorOwner) Number(offset *coordinator.Offset, id uint64) uint64 {
+	return o.vhost.presentNumber(offset.Stream, offset.Number, id == o.id)
+}
+
+func (o *coordinatorOwner) NoRoom(group, user, limit string) {
+	if limit == queue.LimitOfNode {
+		o.vhost.account.Tracking().Count()
+	}
+	if skipped, ok := o.warnings.Allow(user); ok {
+		attrs := []any{"vhost", o.vhost.Name, "group", logging.Clean(group), "user", logging.Clean(user), "limit", limit}
+		o.vhost.broker.opt.Log.Warn("limit reached: a Kafka group cannot grow", append(attrs, skipped...)...)
+	}
+}

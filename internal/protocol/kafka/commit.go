@@ -1,0 +1,204 @@
+package kafka
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/queue/coordinator"
+)
+
+// This file has the requests about the committed offsets of groups.
+
+// metadataMax is the most bytes of a commit's metadata: Kafka's offset.metadata.max.bytes.
+const metadataMax = 4096
+
+// groupCode returns the error code for a partition in a request to a coordinator. Clients treat the codes about leaders
+// as fatal there.
+func groupCode(err error) int16 {
+	if code := codeOf(err, leaderNotAvailable); code != leaderNotAvailable {
+		return code
+	}
+	return int16(coordinator.NotCoordinator)
+}
+
+func (c *conn) commitOffsets(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse) {
+	r := &coordinator.Request{
+		Operation: coordinator.Commit, Group: req.Group, Member: memberID(req.MemberID, req.InstanceID),
+		Generation: req.Generation,
+	}
+	var codes []*int16 // of r.Offsets
+	for _, t := range req.Topics {
+		results := make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
+		resp.Topics = append(resp.Topics,
+			kmsg.OffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: results})
+		for i, p := range t.Partitions {
+			_, q, err := c.partition(topicRef{t.Topic, t.TopicID}, p.Partition, broker.Access.MayRead)
+			if err == nil && len(textOf(p.Metadata)) > metadataMax {
+				err = refuse(metadataTooLarge, "the metadata has more than %d bytes", metadataMax)
+			}
+			results[i].Partition, results[i].ErrorCode = p.Partition, groupCode(err)
+			if err == nil {
+				codes = append(codes, &results[i].ErrorCode)
+				r.Offsets = append(r.Offsets, coordinator.Offset{
+					Stream: q.Name(), Number: q.Number(), Next: p.Offset, Metadata: []byte(textOf(p.Metadata)),
+				})
+			}
+		}
+	}
+	if len(codes) > 0 {
+		outcome := c.coordinate(r).Code
+		for _, code := range codes {
+			*code = int16(outcome)
+		}
+	}
+}
+
+// offsetFetchGroups is the first version of OffsetFetch that asks about several groups.
+const offsetFetchGroups = 8
+
+func (c *conn) fetchOffsets(req *kmsg.OffsetFetchRequest, resp *kmsg.OffsetFetchResponse) {
+	if req.Version >= offsetFetchGroups {
+		for _, g := range unique(req.Groups, func(g kmsg.OffsetFetchRequestGroup) string { return g.Group }) {
+			resp.Groups = append(resp.Groups, c.offsetsOf(&g))
+		}
+		return
+	}
+	asked := kmsg.OffsetFetchRequestGroup{Group: req.Group}
+	if req.Topics != nil {
+		asked.Topics = make([]kmsg.OffsetFetchRequestGroupTopic, len(req.Topics))
+	}
+	for i, t := range req.Topics {
+		asked.Topics[i].Topic, asked.Topics[i].Partitions = t.Topic, t.Partitions
+	}
+	g := c.offsetsOf(&asked)
+	resp.ErrorCode = g.ErrorCode
+	for _, t := range g.Topics {
+		topic := kmsg.OffsetFetchResponseTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			topic.Partitions = append(topic.Partitions, kmsg.OffsetFetchResponseTopicPartition(p))
+		}
+		resp.Topics = append(resp.Topics, topic)
+	}
+}
+
+// offsetsOf returns the offsets of one group. Without topics it returns all offsets in streams that the user may read.
+func (c *conn) offsetsOf(req *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+	result := kmsg.OffsetFetchResponseGroup{Group: req.Group}
+	response := c.coordinate(&coordinator.Request{Operation: coordinator.Describe, Group: req.Group, WithOffsets: true})
+	offsets := map[uint64]*coordinator.Offset{}
+	if response.Code == coordinator.OK {
+		for i, o := range response.Groups[0].Offsets {
+			offsets[o.Number] = &response.Groups[0].Offsets[i]
+		}
+	} else if response.Code != coordinator.NotFound {
+		result.ErrorCode = int16(response.Code)
+	}
+	topics := req.Topics
+	if topics == nil && len(offsets) > 0 {
+		topics = c.topicsWith(offsets)
+	}
+	refOf := func(t kmsg.OffsetFetchRequestGroupTopic) topicRef { return topicRef{t.Topic, t.TopicID} }
+	seen := map[*broker.Queue]bool{}
+	for _, t := range topics {
+		topic := kmsg.OffsetFetchResponseGroupTopic{Topic: t.Topic, TopicID: t.TopicID}
+		for _, index := range t.Partitions {
+			_, q, err := c.partition(refOf(t), index, broker.Access.MayRead)
+			if q != nil && seen[q] {
+				continue
+			}
+			seen[q] = true
+			p := offsetOf(q, err, offsets)
+			if p.ErrorCode == int16(coordinator.NotCoordinator) {
+				result.ErrorCode = p.ErrorCode
+			} else if result.ErrorCode != 0 { // version 1 has no code for the group
+				p.ErrorCode = result.ErrorCode
+			}
+			p.Partition = index
+			topic.Partitions = append(topic.Partitions, p)
+		}
+		result.Topics = append(result.Topics, topic)
+	}
+	return result
+}
+
+// offsetOf returns the offset in q, or -1. err is from the search for q. As in Kafka a missing topic is no error.
+func offsetOf(
+	q *broker.Queue, err error, offsets map[uint64]*coordinator.Offset,
+) kmsg.OffsetFetchResponseGroupTopicPartition {
+	p := kmsg.OffsetFetchResponseGroupTopicPartition{Offset: -1, LeaderEpoch: -1, Metadata: new("")}
+	if code := groupCode(err); code != unknownTopic && code != invalidTopic {
+		p.ErrorCode = code
+	}
+	if err == nil && offsets[q.Number()] != nil {
+		o := offsets[q.Number()]
+		p.Offset, p.Metadata = o.Next, new(string(o.Metadata))
+	}
+	return p
+}
+
+// topicsWith returns the partitions that have offsets, and that the user may read.
+func (c *conn) topicsWith(offsets map[uint64]*coordinator.Offset) (list []kmsg.OffsetFetchRequestGroupTopic) {
+	a := c.Access()
+	for _, t := range a.VHost.Topics() {
+		one := kmsg.OffsetFetchRequestGroupTopic{Topic: t.Name, TopicID: t.ID}
+		for i, q := range t.Partitions {
+			if q != nil && offsets[q.Number()] != nil && a.MayRead(auth.Queue, q.Name()) == nil {
+				one.Partitions = append(one.Partitions, int32(i))
+			}
+		}
+		if one.Partitions != nil {
+			list = append(list, one)
+		}
+	}
+	return list
+}
+
+func (c *conn) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDeleteResponse) {
+	response := c.coordinate(&coordinator.Request{Operation: coordinator.Describe, Group: req.Group, WithMembers: true})
+	resp.ErrorCode = int16(response.Code)
+	if response.Code != coordinator.OK {
+		return
+	}
+	subscribed, known := subscriptions(&response.Groups[0])
+	if !known {
+		resp.ErrorCode = int16(coordinator.NotEmpty)
+		return
+	}
+	r := &coordinator.Request{Operation: coordinator.DeleteOffsets, Group: req.Group}
+	for _, t := range req.Topics {
+		topic := kmsg.OffsetDeleteResponseTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			_, q, err := c.partition(topicRef{name: t.Topic}, p.Partition, broker.Access.MayRead)
+			if err == nil && subscribed[t.Topic] {
+				err = refuse(subscribedToTopic, "the group is subscribed to the topic")
+			}
+			if err == nil {
+				r.Offsets = append(r.Offsets, coordinator.Offset{Number: q.Number()})
+			}
+			topic.Partitions = append(topic.Partitions,
+				kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: groupCode(err)})
+		}
+		resp.Topics = append(resp.Topics, topic)
+	}
+	if len(r.Offsets) > 0 {
+		resp.ErrorCode = int16(c.coordinate(r).Code)
+	}
+}
+
+// subscriptions returns the topics of the members of g. known is false if a member is no consumer.
+func subscriptions(g *coordinator.Group) (topics map[string]bool, known bool) {
+	topics = map[string]bool{}
+	for _, m := range g.Members {
+		var r reader
+		r.Rest = m.Protocols[0].Metadata // the beginning is the same in all versions: the version, and the topics
+		r.int16()
+		for n := r.length(); n > 0 && !r.Bad; n-- {
+			topics[string(r.text())] = true
+		}
+		if r.Bad || g.ProtocolType != "consumer" {
+			return nil, false
+		}
+	}
+	return topics, true
+}

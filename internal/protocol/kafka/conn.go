@@ -1,0 +1,203 @@
+package kafka
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/protocol"
+	"github.com/warrenmq/warren/internal/socket"
+	"github.com/warrenmq/warren/internal/transport"
+)
+
+// A conn is the Kafka state of one client connection.
+type conn struct {
+	protocol.Session
+	srv *Server // immutable
+
+	// owned by the reader
+	phase    phase
+	gone     bool   // nothing can be read any more
+	header   header // of the request being handled
+	login    login
+	topics   topicCache
+	producer producer
+	fetchers fetchers
+
+	replies replies // guarded by Out
+}
+
+// A phase is a stage in the life of a connection.
+type phase uint8
+
+const (
+	opening phase = iota // before the login
+	open
+	closing // no request is handled any more
+)
+
+var be = binary.BigEndian
+
+// sizeBytes is the size of the length that precedes each request and response.
+const sizeBytes = 4
+
+// Serve implements transport.Handler.
+func (c *conn) Serve() {
+	for c.phase != closing {
+		switch err := c.Receive(); {
+		case err == transport.ErrIdle:
+			c.topics, c.producer.parts = topicCache{}, nil
+			return
+		case err == nil:
+			c.takeRequests()
+			c.Flush()
+		case c.phase == opening && c.login.greeted && errors.Is(err, os.ErrDeadlineExceeded):
+			c.logInWithoutSASL() // clients open connections that they use only later
+		default:
+			c.phase, c.gone = closing, true
+		}
+		if c.phase != closing {
+			c.Out.WaitRoom()
+		}
+	}
+	c.end()
+}
+
+// takeRequests handles the requests that have arrived.
+func (c *conn) takeRequests() {
+	const keyBytes = 2
+	for c.phase != closing {
+		head := c.In.Want(sizeBytes + keyBytes)
+		if head == nil {
+			return
+		}
+		size, key := int64(be.Uint32(head)), kmsg.Key(be.Uint16(head[sizeBytes:]))
+		if !c.admits(key, size) {
+			return
+		}
+		frame := c.In.Want(sizeBytes + int(size))
+		if frame == nil {
+			return
+		}
+		c.In.Skip(len(frame))
+		c.handle(frame[sizeBytes:])
+	}
+}
+
+// admits reports whether a request with a key and a size in bytes may be read, and otherwise closes the connection. A
+// client that begins without SASL is logged in here, because its first request may be large.
+func (c *conn) admits(key kmsg.Key, size int64) bool {
+	a := apiOf(key)
+	switch {
+	case c.login.bareToken:
+		a = apiOf(kmsg.SASLAuthenticate)
+	case size == 'A'<<24|'M'<<16|'Q'<<8|'P':
+		c.fail(errors.New("an AMQP client has connected to the port of Kafka's protocol"))
+	case a == nil:
+		c.fail(fmt.Errorf("unsupported request: %s (%d)", key.Name(), key))
+	case c.login.mechanism != "" && key != kmsg.SASLAuthenticate:
+		c.fail(fmt.Errorf("%s instead of SaslAuthenticate", key.Name()))
+	case c.phase == opening && !a.beforeLogin:
+		c.logInWithoutSASL()
+	}
+	if c.phase == closing {
+		return false
+	}
+	if limit := c.srv.sizeLimit(a); size > limit {
+		c.fail(fmt.Errorf("%s request of %d bytes, limit %d", a.key.Name(), size, limit))
+	}
+	return c.phase != closing
+}
+
+// fail closes the connection because of a fault, for which the protocol has no frame. cause is for the log.
+func (c *conn) fail(cause error) {
+	if c.phase != closing {
+		c.SetCloseCause(cause)
+		c.phase = closing
+	}
+}
+
+// Disconnect implements protocol.Handler.
+func (c *conn) Disconnect(reason string) {
+	if c.phase == open {
+		c.Log(slog.LevelInfo, "forced close of a Kafka connection", "reason", logging.Clean(reason))
+	}
+	c.fail(nil)
+}
+
+// LogClosed implements protocol.Handler. The protocol has no other way to leave than to hang up.
+func (c *conn) LogClosed(cause error) {
+	if cause == protocol.ErrHungUp {
+		cause = nil
+	}
+	c.Session.LogClosed(cause)
+}
+
+// end ends a closing connection. A client repeats its unanswered batches, so it first gets the answers that are near.
+func (c *conn) end() {
+	socket.WakeMonitor()
+	c.Flush()
+	c.closeFetchers()
+	for began := time.Now(); !c.gone && !c.answered(0) && time.Since(began) < protocol.CloseTimeout/2; {
+		c.AwaitInterrupt()
+		c.RunInterrupts()
+	}
+	c.dropReplies()
+	c.Unregister()
+	if !c.gone {
+		c.Linger(func() bool { return false })
+	}
+	c.End(true)
+}
+
+// wake ends a wait of the reader in await. Any goroutine may call it.
+func (c *conn) wake() { c.Interrupt(func() {}) }
+
+// await waits until done returns true, and reports whether it has. It gives up at a deadline, unless that is zero, and
+// when the connection is closing. done is called after each wake.
+func (c *conn) await(deadline time.Time, done func() bool) bool {
+	return c.awaitOrLeave(deadline, true, done)
+}
+
+// awaitOrLeave is await. Only with mayLeave does the connection close if the client hangs up meanwhile.
+func (c *conn) awaitOrLeave(deadline time.Time, mayLeave bool, done func() bool) bool {
+	if done() {
+		return true
+	}
+	c.Flush()
+	if !deadline.IsZero() {
+		defer time.AfterFunc(time.Until(deadline), c.wake).Stop()
+	}
+	for probed := time.Now(); c.phase != closing; {
+		now := time.Now()
+		if !deadline.IsZero() && !now.Before(deadline) {
+			return false
+		}
+		if mayLeave && now.Sub(probed) >= transport.SweepEvery {
+			probed, c.gone = now, c.ProbeHangUp()
+		}
+		if c.gone {
+			c.fail(nil)
+			return false
+		}
+		c.AwaitInterrupt()
+		c.RunInterrupts()
+		if c.phase != closing && done() {
+			return true
+		}
+	}
+	return false
+}
+
+// warn logs a refusal whose reason the client may not show, unless the connection has logged it lately.
+func (c *conn) warn(text string, reason error) {
+	if c.ShouldLog(reason.Error()) {
+		c.Log(slog.LevelWarn, text, "reason", logging.Clean(reason.Error()))
+	}
+}

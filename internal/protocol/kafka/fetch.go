@@ -1,0 +1,247 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/protocol"
+	"github.com/warrenmq/warren/queue/stream"
+)
+
+// fetchers has the cursors of a connection's Fetch requests.
+type fetchers struct {
+	byStream map[*broker.Queue]*fetcher
+	sweeper  *time.Timer // nil unless there are fetchers
+}
+
+// A fetcher reads one stream for a connection.
+type fetcher struct {
+	*stream.Fetcher
+	pacer protocol.Pacer // guarded by Out
+	used  bool           // since the last sweep
+}
+
+const (
+	// fetcherOverhead is the approximate memory of a fetcher, in bytes.
+	fetcherOverhead = 512
+	// fetcherLife is the time after which a fetcher that no request has used is closed, or twice that time.
+	fetcherLife = 15 * time.Second
+	// fetchBytesMax is the most bytes of records in a response, unless its first batch has more.
+	fetchBytesMax = 4 << 20
+	// fetchWaitMax is the longest wait for records.
+	fetchWaitMax = time.Minute
+	// paceEvery is how often a Fetch asks again that a rate holds back.
+	paceEvery = 20 * time.Millisecond
+	// streamsAtOnce is the number of streams that one request asks at the same time.
+	streamsAtOnce = 64
+)
+
+// A fetchPart is one partition of a Fetch.
+type fetchPart struct {
+	topic    topicRef
+	index    int32
+	maxBytes int
+	queue    *broker.Queue
+	err      error
+	stream.Batches
+}
+
+// A fetchRun is a Fetch that is being handled.
+type fetchRun struct {
+	c        *conn
+	parts    []fetchPart // in the order of the request
+	maxBytes int
+	bytes    int  // of all parts
+	urgent   bool // a part has an error, or more records than there is room for
+	paced    bool // a rate has held records back
+}
+
+// fetch handles a Fetch. The node has no fetch sessions (KIP-227), so each request names all its partitions.
+func (c *conn) fetch(req *kmsg.FetchRequest) {
+	if req.SessionID != 0 {
+		c.respond(&kmsg.FetchResponse{Version: req.Version, ErrorCode: unknownFetchSession})
+		return
+	}
+	run := fetchRun{c: c, maxBytes: min(int(req.MaxBytes), fetchBytesMax)}
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			part := fetchPart{topic: topicRef{t.Topic, t.TopicID}, index: p.Partition, maxBytes: int(p.PartitionMaxBytes)}
+			part.End = uint64(p.FetchOffset) // a negative offset is beyond any end
+			run.parts = append(run.parts, part)
+		}
+	}
+	deadline := time.Now().Add(min(time.Duration(req.MaxWaitMillis)*time.Millisecond, fetchWaitMax))
+	c.await(deadline, func() bool {
+		run.read()
+		if run.urgent || run.bytes >= min(int(req.MinBytes), run.maxBytes) {
+			return true
+		}
+		run.watch()
+		return false
+	})
+	c.sendFetch(req, run.parts)
+	for i := range run.parts {
+		run.parts[i].Release()
+	}
+}
+
+// read adds the records that have come since the last call.
+func (run *fetchRun) read() {
+	c := run.c
+	for i := range run.parts {
+		p := &run.parts[i]
+		had := p.queue
+		_, p.queue, p.err = c.partition(p.topic, p.index, broker.Access.MayRead)
+		if p.err == nil && had != nil && had != p.queue {
+			p.err = refuse(notLeader, "the topic was created again")
+		}
+	}
+	c.openFetchers(run.parts)
+	ctx, cancel := c.srv.service.Broker.StreamContext()
+	defer cancel()
+	for i := range run.parts {
+		p := &run.parts[i]
+		if p.err == nil {
+			run.readPart(ctx, p, c.fetchers.byStream[p.queue])
+		}
+		if p.err != nil {
+			p.Release()
+			run.urgent = true
+		}
+	}
+}
+
+func (run *fetchRun) readPart(ctx context.Context, p *fetchPart, f *fetcher) {
+	c, bytes, records := run.c, p.Bytes, p.Records
+	f.used = true
+	c.Out.Lock()
+	allowance := c.Allowance(&f.pacer, p.queue, p.queue.Queue)
+	c.Out.Unlock()
+	room := min(p.maxBytes-p.Bytes, run.maxBytes-run.bytes)
+	err := f.Fetch(ctx, stream.FetchLimit{
+		Bytes: min(room, allowance), AtLeast: run.bytes == 0 && allowance > 0,
+		Regions: c.SendsFiles() && !c.srv.opt.VerifyChecksums && c.login.verifiesChecksums(),
+	}, &p.Batches)
+	if p.Bytes == 0 { // otherwise the next request gets the error
+		p.err = err
+	}
+	run.bytes += p.Bytes - bytes
+	if p.End < p.Next {
+		run.paced = run.paced || allowance < room
+		run.urgent = run.urgent || run.bytes > 0
+	}
+	c.Out.Lock()
+	f.pacer.CountChunk(p.queue.Queue, p.Records-records, p.Bytes-bytes)
+	c.Out.Unlock()
+}
+
+// watch has the reader woken when there may be more records.
+func (run *fetchRun) watch() {
+	for i := range run.parts {
+		run.c.fetchers.byStream[run.parts[i].queue].Await()
+	}
+	if run.paced {
+		run.paced = false
+		time.AfterFunc(paceEvery, run.c.wake)
+	}
+}
+
+// openFetchers opens the fetchers that the parts lack, or sets the parts' errors.
+func (c *conn) openFetchers(parts []fetchPart) {
+	type opening struct {
+		fetcher *stream.Fetcher
+		err     error
+	}
+	var missing map[*broker.Queue]*opening
+	var tasks errgroup.Group
+	for i := range parts {
+		q := parts[i].queue
+		if parts[i].err != nil || c.fetchers.byStream[q] != nil || missing[q] != nil {
+			continue
+		}
+		if missing == nil {
+			missing = map[*broker.Queue]*opening{}
+			tasks.SetLimit(streamsAtOnce)
+		}
+		o := new(opening)
+		missing[q] = o
+		if c.HasMemory(int64(len(missing))*fetcherOverhead, "the user's Kafka consumers get no further partitions") {
+			tasks.Go(func() error { // ends with the leader's answer, or with its timeout
+				o.fetcher, o.err = q.AsStream().OpenFetcher(c.wake)
+				return nil
+			})
+		} else {
+			o.err = refuse(storageError, "the user's connections have no memory left")
+		}
+	}
+	if missing == nil {
+		return
+	}
+	_ = tasks.Wait() // no task fails
+	for q, o := range missing {
+		if o.err == nil {
+			c.addFetcher(q, o.fetcher)
+		}
+	}
+	for i := range parts {
+		if o := missing[parts[i].queue]; o != nil && parts[i].err == nil {
+			parts[i].err = o.err
+		}
+	}
+}
+
+func (c *conn) addFetcher(q *broker.Queue, f *stream.Fetcher) {
+	fs := &c.fetchers
+	if fs.byStream == nil {
+		fs.byStream = map[*broker.Queue]*fetcher{}
+		fs.sweeper = time.AfterFunc(fetcherLife, func() { c.Interrupt(c.sweepFetchers) })
+	}
+	fs.byStream[q] = &fetcher{Fetcher: f, used: true}
+	c.ChargeMemory(fetcherOverhead)
+	c.srv.service.Counters.Consumers.Add(1)
+}
+
+// sweepFetchers closes the fetchers that no request has used since the last sweep. A client does not say when it has
+// given up a partition.
+func (c *conn) sweepFetchers() {
+	fs := &c.fetchers
+	for q, f := range fs.byStream {
+		if f.used {
+			f.used = false
+			continue
+		}
+		f.Close()
+		c.Out.Lock()
+		f.pacer.Close()
+		c.Out.Unlock()
+		delete(fs.byStream, q)
+		c.ChargeMemory(-fetcherOverhead)
+		c.srv.service.Counters.Consumers.Add(-1)
+	}
+	if len(fs.byStream) > 0 {
+		fs.sweeper.Reset(fetcherLife)
+	} else if fs.sweeper != nil {
+		fs.sweeper.Stop()
+		*fs = fetchers{}
+	}
+}
+
+func (c *conn) closeFetchers() {
+	for _, f := range c.fetchers.byStream {
+		f.used = false
+	}
+	c.sweepFetchers()
+}
+
+// code returns the error code of p.
+func (p *fetchPart) code() int16 {
+	if errors.Is(p.err, stream.ErrOutOfRange) {
+		return offsetOutOfRange
+	}
+	return codeOf(p.err, notLeader)
+}

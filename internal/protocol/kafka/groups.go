@@ -1,0 +1,250 @@
+package kafka
+
+import (
+	"cmp"
+	"crypto/rand"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/transport"
+	"github.com/warrenmq/warren/queue/coordinator"
+)
+
+// Limits of groups. Those of a session are Kafka's defaults, in milliseconds.
+const (
+	groupNameMax = 4096 // bytes, also of an instance id and the other names in a join
+	sessionMin   = 6000
+	sessionMax   = 30 * 60_000
+	protocolsMax = 64 // of a member
+)
+
+func validName(name string) bool { return len(name) <= groupNameMax && utf8.ValidString(name) }
+
+// coordinate makes a request about a group. A user may use the groups that the user has created. For any other group
+// the user needs a permission for a queue of the group's name: configure to delete, and otherwise read.
+func (c *conn) coordinate(r *coordinator.Request) coordinator.Response {
+	if !validName(r.Group) {
+		return coordinator.Response{Code: invalidGroupID}
+	}
+	a, may := c.Access(), broker.Access.MayRead
+	if r.Operation == coordinator.DeleteGroup {
+		may = broker.Access.MayConfigure
+	}
+	r.Caller = coordinator.Caller{User: c.User(), Trusted: may(a, auth.Queue, r.Group) == nil}
+	return a.VHost.Coordinate(r)
+}
+
+// The pauses between two questions of a member that waits for its group. Most waits are short.
+const (
+	pollFirst = 2 * time.Millisecond
+	pollMax   = 200 * time.Millisecond
+)
+
+// awaitGroup makes the request first, and then the request again for as long as the member has to wait.
+func (c *conn) awaitGroup(first, again *coordinator.Request) coordinator.Response {
+	response := c.coordinate(first)
+	for pause := pollFirst; response.Code == coordinator.Wait; pause = min(pause*3/2, pollMax) {
+		c.await(time.Now().Add(pause), func() bool { return false })
+		if c.phase == closing || c.ProbeHangUp() {
+			return coordinator.Response{Code: coordinator.NotCoordinator}
+		}
+		response = c.coordinate(again)
+	}
+	return response
+}
+
+func (c *conn) joinGroup(req *kmsg.JoinGroupRequest, resp *kmsg.JoinGroupResponse) {
+	resp.MemberID, resp.Protocol = req.MemberID, new("")
+	resp.ErrorCode = checkJoin(req)
+	if resp.ErrorCode != 0 {
+		return
+	}
+	candidate := c.candidate(req)
+	me := coordinator.MemberID{ID: cmp.Or(req.MemberID, candidate.ID), Instance: candidate.Instance}
+	response := c.awaitGroup(&coordinator.Request{
+		Operation: coordinator.Join, Group: req.Group, ProtocolType: req.ProtocolType, Candidate: candidate,
+		Member: coordinator.MemberID{ID: req.MemberID, Instance: me.Instance},
+	}, &coordinator.Request{Operation: coordinator.AwaitJoin, Group: req.Group, Member: me})
+	resp.ErrorCode = int16(response.Code)
+	if response.Code != coordinator.OK {
+		return
+	}
+	g := &response.Groups[0]
+	resp.MemberID, resp.Generation, resp.LeaderID = me.ID, g.Generation, g.Leader
+	resp.ProtocolType, resp.Protocol, resp.SkipAssignment = &g.ProtocolType, &g.Protocol, response.Assigned
+	if response.Assigned && req.Version < 9 { // such a leader would assign anew, in vain (KIP-814)
+		resp.LeaderID = "former-" + g.Leader
+		return
+	}
+	for _, m := range g.Members {
+		metadata, _ := m.Metadata(g.Protocol)
+		resp.Members = append(resp.Members,
+			kmsg.JoinGroupResponseMember{MemberID: m.ID, InstanceID: nullable(m.Instance), ProtocolMetadata: metadata})
+	}
+}
+
+// checkJoin returns the error code for a join that no group can accept.
+func checkJoin(req *kmsg.JoinGroupRequest) int16 {
+	invalid := func(p kmsg.JoinGroupRequestProtocol) bool { return p.Name == "" || !validName(p.Name) }
+	switch {
+	case req.Group == "":
+		return invalidGroupID
+	case req.SessionTimeoutMillis < sessionMin || req.SessionTimeoutMillis > sessionMax:
+		return invalidSessionTimeout
+	case req.ProtocolType == "" || len(req.Protocols) == 0 || len(req.Protocols) > protocolsMax,
+		!validName(req.ProtocolType) || slices.ContainsFunc(req.Protocols, invalid):
+		return int16(coordinator.InconsistentProtocol)
+	case !validName(textOf(req.InstanceID)):
+		return invalidRequest
+	}
+	return 0
+}
+
+// candidate describes the sender of a join, with a new member id.
+func (c *conn) candidate(req *kmsg.JoinGroupRequest) *coordinator.Member {
+	const clientIDMax = 255
+	id := c.header.clientID
+	m := &coordinator.Member{
+		ClientID:       strings.ToValidUTF8(string(id[:min(len(id), clientIDMax)]), ""),
+		SessionTimeout: req.SessionTimeoutMillis, RebalanceTimeout: req.RebalanceTimeoutMillis,
+	}
+	if m.RebalanceTimeout <= 0 { // version 0 has none
+		m.RebalanceTimeout = m.SessionTimeout
+	}
+	host, _ := transport.HostPort(c.Remote)
+	m.Host, m.Instance = "/"+host, textOf(req.InstanceID)
+	m.ID = cmp.Or(m.Instance, m.ClientID) + "-" + strings.ToLower(rand.Text())
+	for _, p := range req.Protocols {
+		m.Protocols = append(m.Protocols, coordinator.Protocol{Name: p.Name, Metadata: p.Metadata})
+	}
+	return m
+}
+
+func memberID(id string, instance *string) coordinator.MemberID {
+	return coordinator.MemberID{ID: id, Instance: textOf(instance)}
+}
+
+func (c *conn) syncGroup(req *kmsg.SyncGroupRequest, resp *kmsg.SyncGroupResponse) {
+	r := &coordinator.Request{
+		Operation: coordinator.Sync, Group: req.Group, Member: memberID(req.MemberID, req.InstanceID),
+		Generation: req.Generation, ProtocolType: textOf(req.ProtocolType), Protocol: textOf(req.Protocol),
+		Assignments: map[string][]byte{},
+	}
+	for _, a := range req.GroupAssignment {
+		r.Assignments[a.MemberID] = a.MemberAssignment
+	}
+	response := c.awaitGroup(r, r)
+	resp.ErrorCode, resp.MemberAssignment = int16(response.Code), response.Assignment
+	if response.Code == coordinator.OK {
+		resp.ProtocolType, resp.Protocol = &response.Groups[0].ProtocolType, &response.Groups[0].Protocol
+	}
+}
+
+func (c *conn) heartbeat(req *kmsg.HeartbeatRequest, resp *kmsg.HeartbeatResponse) {
+	resp.ErrorCode = int16(c.coordinate(&coordinator.Request{
+		Operation: coordinator.Heartbeat, Group: req.Group, Member: memberID(req.MemberID, req.InstanceID),
+		Generation: req.Generation,
+	}).Code)
+}
+
+func (c *conn) leaveGroup(req *kmsg.LeaveGroupRequest, resp *kmsg.LeaveGroupResponse) {
+	const batches = 3 // the first version with several members
+	if req.Version < batches {
+		req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: req.MemberID}}
+	}
+	r := &coordinator.Request{Operation: coordinator.Leave, Group: req.Group}
+	for _, m := range req.Members {
+		r.Leaving = append(r.Leaving, memberID(m.MemberID, m.InstanceID))
+	}
+	response := c.coordinate(r)
+	resp.ErrorCode = int16(response.Code)
+	for i, code := range response.Codes {
+		m := req.Members[i]
+		resp.Members = append(resp.Members,
+			kmsg.LeaveGroupResponseMember{MemberID: m.MemberID, InstanceID: m.InstanceID, ErrorCode: int16(code)})
+		if req.Version < batches {
+			resp.ErrorCode = int16(code)
+		}
+	}
+}
+
+// refuseConsumerProtocol refuses the group protocol of KIP-848. librdkafka reports an error only if the request is
+// offered and then refused, and Java then names the setting.
+func (c *conn) refuseConsumerProtocol(_ *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) {
+	err := refuse(unsupportedVersion, "Warren has only the classic group protocol: set group.protocol=classic")
+	resp.ErrorCode, resp.ErrorMessage = outcomeOf(err)
+	c.warn("request refused", err)
+}
+
+func (c *conn) describeGroups(req *kmsg.DescribeGroupsRequest, resp *kmsg.DescribeGroupsResponse) {
+	for _, name := range unique(req.Groups, itself) {
+		d := kmsg.NewDescribeGroupsResponseGroup()
+		response := c.coordinate(&coordinator.Request{Operation: coordinator.Describe, Group: name, WithMembers: true})
+		d.Group, d.ErrorCode = name, int16(response.Code)
+		switch response.Code {
+		case coordinator.OK:
+			describeGroup(&response.Groups[0], &d)
+		case coordinator.NotFound:
+			d.State, d.ErrorMessage = "Dead", new("Group "+name+" not found.")
+			if req.Version < 6 {
+				d.ErrorCode = 0
+			}
+		}
+		resp.Groups = append(resp.Groups, d)
+	}
+}
+
+// describeGroup fills d in. As in Kafka, only a stable group shows its protocol and its assignments.
+func describeGroup(g *coordinator.Group, d *kmsg.DescribeGroupsResponseGroup) {
+	d.State, d.ProtocolType = string(g.State), g.ProtocolType
+	for _, m := range g.Members {
+		one := kmsg.DescribeGroupsResponseGroupMember{
+			MemberID: m.ID, InstanceID: nullable(m.Instance), ClientID: m.ClientID, ClientHost: m.Host,
+		}
+		if g.State == coordinator.Stable {
+			one.ProtocolMetadata, _ = m.Metadata(g.Protocol)
+			one.MemberAssignment, d.Protocol = m.Assignment, g.Protocol
+		}
+		d.Members = append(d.Members, one)
+	}
+}
+
+// listGroups lists the groups that the user may use. A client asks all nodes and joins their lists, so only the node
+// with the lowest id answers with groups.
+func (c *conn) listGroups(req *kmsg.ListGroupsRequest, resp *kmsg.ListGroupsResponse) {
+	const classic = "classic"
+	passes := func(filter []string, word string) bool {
+		return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool { return strings.EqualFold(f, word) })
+	}
+	nodes := c.srv.opt.Directory.KafkaNodes(c.Conn)
+	if slices.ContainsFunc(nodes, func(n Node) bool { return n.ID < nodes[0].ID }) || !passes(req.TypesFilter, classic) {
+		return
+	}
+	a := c.Access()
+	response := a.VHost.Coordinate(&coordinator.Request{
+		Operation: coordinator.List, Caller: coordinator.Caller{Trusted: true},
+	})
+	if response.Code != coordinator.OK {
+		resp.ErrorCode = coordinatorNotAvailable
+	}
+	for _, g := range response.Groups {
+		if passes(req.StatesFilter, string(g.State)) && (g.Creator == c.User() || a.MayRead(auth.Queue, g.Name) == nil) {
+			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{
+				Group: g.Name, ProtocolType: g.ProtocolType, GroupState: string(g.State), GroupType: classic,
+			})
+		}
+	}
+}
+
+func (c *conn) deleteGroups(req *kmsg.DeleteGroupsRequest, resp *kmsg.DeleteGroupsResponse) {
+	for _, name := range unique(req.Groups, itself) {
+		code := c.coordinate(&coordinator.Request{Operation: coordinator.DeleteGroup, Group: name}).Code
+		resp.Groups = append(resp.Groups, kmsg.DeleteGroupsResponseGroup{Group: name, ErrorCode: int16(code)})
+	}
+}

@@ -1,0 +1,203 @@
+package kafka
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/versions"
+)
+
+// login is the state of a connection's handshake.
+type login struct {
+	greeted           bool   // the client has asked for the versions
+	software, release string // as the client has named them
+	clientID          string // of the first request
+
+	mechanism string // after SaslHandshake, until the credentials have come
+	bareToken bool   // the credentials come without a request header, as after SaslHandshake 0
+}
+
+var mechanisms = []string{"PLAIN", "OAUTHBEARER"}
+
+func (c *conn) apiVersions(req *kmsg.ApiVersionsRequest, resp *kmsg.ApiVersionsResponse) {
+	if l := &c.login; c.phase == opening {
+		l.greeted, l.software, l.release = true, req.ClientSoftwareName, req.ClientSoftwareVersion
+		l.clientID = string(c.header.clientID)
+	}
+	for _, a := range apis {
+		resp.ApiKeys = append(resp.ApiKeys, a.offer())
+	}
+}
+
+func (a *api) offer() kmsg.ApiVersionsResponseApiKey {
+	return kmsg.ApiVersionsResponseApiKey{ApiKey: int16(a.key), MinVersion: a.min, MaxVersion: a.max}
+}
+
+// refuseApiVersions answers an unknown version of ApiVersions in version 0, so that the client can ask again (KIP-511).
+func (c *conn) refuseApiVersions() {
+	if c.phase == opening || c.await(time.Time{}, func() bool { return c.answered(0) }) {
+		offer := []kmsg.ApiVersionsResponseApiKey{apiOf(kmsg.ApiVersions).offer()}
+		c.respond(&kmsg.ApiVersionsResponse{ErrorCode: unsupportedVersion, ApiKeys: offer})
+	}
+}
+
+// verifiesChecksums reports whether the client notices damage in a batch. librdkafka does so only on request.
+func (l *login) verifiesChecksums() bool {
+	return !strings.Contains(l.software, "rdkafka") && !strings.HasPrefix(l.software, "confluent-kafka")
+}
+
+// logInWithoutSASL logs the client in by its certificate or as the default user, or closes the connection.
+func (c *conn) logInWithoutSASL() {
+	var err error
+	switch opt := &c.srv.opt; {
+	case c.login.mechanism != "":
+		err = errors.New("the client has sent no credentials after SaslHandshake")
+	case opt.CertLogin && c.Peer().CertSubject() != "":
+		err = c.logIn("EXTERNAL", nil, opt.DefaultVHost)
+	case opt.Anonymous.User != "":
+		err = c.logIn("ANONYMOUS", plain(opt.Anonymous.User, opt.Anonymous.Password), opt.DefaultVHost)
+	default:
+		err = errors.New("the client does not use SASL, and kafka.default_user is none")
+	}
+	if err != nil {
+		c.fail(err)
+	}
+}
+
+func plain(user, password string) []byte { return []byte("\x00" + user + "\x00" + password) }
+
+// logIn logs the client in, and opens a vhost.
+func (c *conn) logIn(mechanism string, response []byte, vhost string) error {
+	const nameMax = 255
+	for _, p := range [...][2]string{
+		{"product", cmp.Or(c.login.software, "Kafka client")}, {"version", c.login.release},
+		{"connection_name", c.login.clientID},
+	} {
+		if text := strings.ToValidUTF8(p[1][:min(len(p[1]), nameMax)], ""); text != "" {
+			c.Properties = c.Properties.With(p[0], text)
+		}
+	}
+	c.FrameMax = int(c.srv.sizeLimit(apiOf(kmsg.Produce)))
+	err := c.Login(mechanism, response)
+	if err == nil {
+		err = c.srv.service.Broker.Gate().Require(versions.Kafka)
+	}
+	if err == nil {
+		err = c.Open(vhost)
+	}
+	if err != nil {
+		return err
+	}
+	c.phase = open
+	c.AnswerHeartbeats() // the transport must write nothing of its own
+	c.EndHandshake(0)
+	return nil
+}
+
+func (c *conn) saslHandshake(req *kmsg.SASLHandshakeRequest, resp *kmsg.SASLHandshakeResponse) {
+	resp.SupportedMechanisms = mechanisms
+	if !slices.Contains(mechanisms, req.Mechanism) {
+		resp.ErrorCode = unsupportedMechanism
+		c.fail(fmt.Errorf("the SASL mechanism %.40q is not supported: use PLAIN or OAUTHBEARER", req.Mechanism))
+		return
+	}
+	c.login.mechanism, c.login.bareToken = req.Mechanism, req.Version == 0
+	c.login.clientID = cmp.Or(c.login.clientID, string(c.header.clientID))
+}
+
+func (c *conn) saslAuthenticate(req *kmsg.SASLAuthenticateRequest, resp *kmsg.SASLAuthenticateResponse) {
+	if c.login.mechanism == "" {
+		err := errors.New("SaslAuthenticate without SaslHandshake")
+		resp.ErrorCode, resp.ErrorMessage = illegalSASLState, messageOf(err)
+		c.fail(err)
+		return
+	}
+	if err := c.authenticate(req.SASLAuthBytes); err != nil {
+		resp.ErrorCode, resp.ErrorMessage = authenticationFailed, messageOf(err)
+		if refused, ok := errors.AsType[*auth.LoginError](err); ok {
+			resp.ErrorMessage = &refused.Reply.Text
+		}
+		c.fail(err)
+	} else if end := c.Access().User.Expires(); !end.IsZero() { // the client logs in again in time (KIP-368)
+		resp.SessionLifetimeMillis = max(time.Until(end).Milliseconds(), 1)
+	}
+}
+
+// takeBareToken handles the credentials after SaslHandshake 0. A refusal has no response.
+func (c *conn) takeBareToken(token []byte) {
+	if err := c.authenticate(token); err != nil {
+		c.fail(err)
+	} else {
+		c.Send(make([]byte, sizeBytes))
+	}
+}
+
+// authenticate logs the client in with the mechanism of its SaslHandshake, or renews its login.
+func (c *conn) authenticate(message []byte) error {
+	parse := c.parsePlain
+	if c.login.mechanism != "PLAIN" {
+		parse = parseBearer
+	}
+	c.login.mechanism, c.login.bareToken = "", false
+	response, vhost := parse(message)
+	vhost = cmp.Or(vhost, c.srv.opt.DefaultVHost)
+	if c.phase == opening {
+		return c.logIn("PLAIN", response, vhost)
+	}
+	current := c.Access().User
+	next, err := c.Authenticate("PLAIN", response)
+	switch {
+	case err != nil:
+		return err
+	case next.UserName != current.UserName || vhost != c.VHost():
+		return amqp.Errorf(amqp.AccessRefused, "a connection cannot change its user or its vhost")
+	}
+	if err := current.Adopt(next, vhost); err != nil {
+		return err
+	}
+	if err := c.ReviewRights(nil); err != nil {
+		return err
+	}
+	return nil
+}
+
+// parsePlain returns the response for the back ends, and the vhost in a user's name "VHOST:USER"; "" if there is none.
+// A name whose first part is no vhost is taken whole. Spec: RFC 4616.
+func (c *conn) parsePlain(message []byte) (response []byte, vhost string) {
+	parts := strings.SplitN(string(message), "\x00", 3)
+	if len(parts) < 3 {
+		return message, "" // the login refuses it
+	}
+	user, password := parts[1], parts[2]
+	if vhost, name, ok := strings.Cut(user, ":"); ok {
+		if _, err := c.srv.service.Broker.VHost(vhost); err == nil {
+			return plain(name, password), vhost
+		}
+	}
+	return plain(user, password), ""
+}
+
+// parseBearer is parsePlain for OAUTHBEARER. The extension vhost chooses a vhost. Spec: RFC 7628, section 3.1.
+func parseBearer(message []byte) (response []byte, vhost string) {
+	var token string
+	for pair := range bytes.SplitSeq(message, []byte{1}) {
+		switch key, value, _ := strings.Cut(string(pair), "="); key {
+		case "auth":
+			if scheme, rest, _ := strings.Cut(value, " "); strings.EqualFold(scheme, "Bearer") {
+				token = strings.TrimSpace(rest)
+			}
+		case "vhost":
+			vhost = value
+		}
+	}
+	return plain("", token), vhost
+}

@@ -1,0 +1,136 @@
+package kafka
+
+import (
+	"encoding/base64"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/zeebo/xxh3"
+
+	"github.com/warrenmq/warren/internal/broker"
+)
+
+// creationsMax is the most topics that one Metadata creates. The client asks again for the others.
+const creationsMax = 32
+
+func (c *conn) metadata(req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) {
+	nodes := c.srv.opt.Directory.KafkaNodes(c.Conn)
+	for _, n := range nodes {
+		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: n.ID, Host: n.Host, Port: int32(n.Port)})
+	}
+	resp.ControllerID, resp.ClusterID = nodes[0].ID, new(c.srv.clusterID())
+	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
+		for _, t := range c.Access().VHost.Topics() {
+			if c.mayDescribe(t) {
+				resp.Topics = append(resp.Topics, c.describeTopic(t, nodes))
+			}
+		}
+		return
+	}
+	refOf := func(t kmsg.MetadataRequestTopic) topicRef {
+		if name := textOf(t.Topic); name != "" {
+			return topicRef{name: name}
+		}
+		return topicRef{id: t.TopicID}
+	}
+	creations := 0
+	for _, asked := range unique(req.Topics, refOf) {
+		r := refOf(asked)
+		t, err := c.visibleTopic(r)
+		if codeOf(err, 0) == unknownTopic && c.srv.opt.AutoCreate && (req.AllowAutoTopicCreation || req.Version < 4) {
+			creations++
+			t, err = c.createOnDemand(r, creations <= creationsMax)
+		}
+		if err == nil {
+			resp.Topics = append(resp.Topics, c.describeTopic(t.Topic, nodes))
+			continue
+		}
+		missing := kmsg.NewMetadataResponseTopic()
+		missing.Topic, missing.TopicID, missing.ErrorCode = asked.Topic, r.id, codeOf(err, leaderNotAvailable)
+		resp.Topics = append(resp.Topics, missing)
+	}
+}
+
+// createOnDemand creates a topic with the defaults, if now is set.
+func (c *conn) createOnDemand(r topicRef, now bool) (*topic, error) {
+	if !now {
+		return nil, refuse(leaderNotAvailable, "the topic is not created yet")
+	}
+	err := c.createTopic(broker.TopicSpec{Name: r.name, Partitions: c.srv.opt.Partitions})
+	if err != nil && c.findTopic(r) == nil { // another client may have been faster
+		c.warn("topic not created on demand", err) // the response has no place for the text
+		return nil, err
+	}
+	return c.visibleTopic(r)
+}
+
+// clusterID returns the cluster's id in Kafka's format: 16 bytes in base64.
+func (s *Server) clusterID() string {
+	id := xxh3.HashString128(s.service.Broker.ClusterID()).Bytes()
+	return base64.RawURLEncoding.EncodeToString(id[:])
+}
+
+func (c *conn) describeTopic(t *broker.Topic, nodes []Node) kmsg.MetadataResponseTopic {
+	d := kmsg.NewMetadataResponseTopic()
+	d.Topic, d.TopicID = &t.Name, t.ID
+	d.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
+	for i, q := range t.Partitions {
+		p := &d.Partitions[i]
+		p.Default()
+		p.Partition, p.Leader, p.ErrorCode = int32(i), -1, leaderNotAvailable
+		if at, ok := c.placement(q, nodes); ok {
+			p.Leader, p.Replicas, p.ISR, p.ErrorCode = at.Leader, at.Replicas, at.InSync, 0
+		}
+	}
+	return d
+}
+
+// placement is Directory.Placement for a client that reaches only some nodes. Some clients fail at the id of a node
+// that the response lacks. q may be nil.
+func (c *conn) placement(q *broker.Queue, nodes []Node) (p Placement, ok bool) {
+	if q == nil {
+		return p, false
+	}
+	p, ok = c.srv.opt.Directory.Placement(q)
+	unreachable := func(id int32) bool { return !slices.ContainsFunc(nodes, func(n Node) bool { return n.ID == id }) }
+	if unreachable(p.Leader) {
+		p.Leader = nodes[0].ID
+	}
+	withLeader := func(ids []int32) []int32 {
+		return slices.Insert(slices.DeleteFunc(ids, func(id int32) bool { return id == p.Leader || unreachable(id) }), 0, p.Leader)
+	}
+	p.Replicas, p.InSync = withLeader(p.Replicas), withLeader(p.InSync)
+	return p, ok
+}
+
+// The types of coordinators.
+const (
+	groupCoordinator       = 0
+	transactionCoordinator = 1
+)
+
+const noTransactions = "Warren has no Kafka transactions: unset transactional.id, and use at-least-once processing"
+
+func (c *conn) findCoordinator(req *kmsg.FindCoordinatorRequest, resp *kmsg.FindCoordinatorResponse) {
+	found := kmsg.FindCoordinatorResponseCoordinator{NodeID: -1, Port: -1}
+	switch req.CoordinatorType {
+	case groupCoordinator:
+		nodes := c.srv.opt.Directory.KafkaNodes(c.Conn)
+		n := nodes[0]
+		if p, ok := c.placement(c.Access().VHost.Coordinator(), nodes); ok {
+			n = nodes[slices.IndexFunc(nodes, func(n Node) bool { return n.ID == p.Leader })]
+		}
+		found.NodeID, found.Host, found.Port = n.ID, n.Host, int32(n.Port)
+	case transactionCoordinator:
+		found.ErrorCode, found.ErrorMessage = transactionRefused, new(noTransactions)
+		c.warn("request refused", refuse(transactionRefused, noTransactions))
+	default:
+		found.ErrorCode, found.ErrorMessage = invalidRequest, new("Warren has only classic consumer groups")
+	}
+	resp.ErrorCode, resp.ErrorMessage = found.ErrorCode, found.ErrorMessage
+	resp.NodeID, resp.Host, resp.Port = found.NodeID, found.Host, found.Port
+	for _, key := range req.CoordinatorKeys {
+		found.Key = key
+		resp.Coordinators = append(resp.Coordinators, found)
+	}
+}

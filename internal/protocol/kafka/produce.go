@@ -1,0 +1,224 @@
+package kafka
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"strings"
+	"time"
+	"unsafe"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/queue/stream"
+	"github.com/warrenmq/warren/queue/stream/chunk"
+	"github.com/warrenmq/warren/queue/stream/recordbatch"
+)
+
+// producer is the reader's state for Produce.
+type producer struct {
+	encoder stream.CommandEncoder
+	parts   []producePart // scratch, of the request being handled
+	// refused is set once the node has refused a batch that the client will repeat: see stream.RecordBatch.Strict.
+	refused bool
+}
+
+// A produceRequest is a Produce. Its slices and strings refer to the frame.
+type produceRequest struct {
+	transactional bool
+	acks          int16
+	timeout       time.Duration
+	parts         []producePart
+}
+
+// A producePart is the records for one partition.
+type producePart struct {
+	topic     topicRef
+	partition int32
+	records   []byte
+}
+
+// The versions in which Produce has changed.
+const (
+	produceBatches = 3 // earlier versions have older formats of records
+	produceByID    = 13
+)
+
+// parse decodes a Produce. Unlike kmsg, parse allocates nothing for the elements that a request merely declares. The
+// frame of a Produce may have many megabytes.
+func (p *produceRequest) parse(r *reader, version int16) error {
+	p.transactional = r.text() != nil
+	p.acks, p.timeout = r.int16(), time.Duration(r.int32())*time.Millisecond
+	for topics := r.length(); topics > 0 && !r.Bad; topics-- {
+		var topic topicRef
+		if version >= produceByID {
+			copy(topic.id[:], r.take(len(topic.id)))
+		} else if name := r.text(); len(name) > 0 {
+			topic.name = unsafe.String(&name[0], len(name))
+		}
+		for n := r.length(); n > 0 && !r.Bad; n-- {
+			if len(p.parts) == itemsMax {
+				return fmt.Errorf("it has more than %d partitions", itemsMax)
+			}
+			p.parts = append(p.parts, producePart{topic, r.int32(), r.take(r.length())})
+			r.skipTags()
+		}
+		r.skipTags()
+	}
+	if r.Bad {
+		return errors.New("it ends too early")
+	}
+	return nil
+}
+
+func (c *conn) produce(r *reader) {
+	if c.header.version < produceBatches {
+		c.fail(errors.New("the client uses a record format from before Kafka 0.11"))
+		return
+	}
+	size, req := len(r.Rest), produceRequest{parts: c.producer.parts[:0]}
+	if err := req.parse(r, c.header.version); err != nil {
+		c.fail(fmt.Errorf("malformed Produce request: %w", err))
+		return
+	}
+	if c.awaitAdmission(&req, size) {
+		c.submit(&req)
+	}
+	clear(req.parts)
+	c.producer.parts = req.parts
+}
+
+// awaitAdmission waits until an alarm, a rate and the earlier requests allow req, which has size bytes. Nothing is read
+// meanwhile. The result is false if the connection is closing.
+func (c *conn) awaitAdmission(req *produceRequest, size int) bool {
+	records := 0
+	for _, p := range req.parts {
+		if b, _, ok := recordbatch.Cut(p.records); ok {
+			records += min(max(b.Count(), 0), chunk.MaxCount)
+		}
+	}
+	admitted := func() bool { return c.answered(unansweredMax) && c.Blocked() == "" && c.Admit(records, size) }
+	if admitted() {
+		return true
+	}
+	c.ChargeHeld(size)
+	// A client that waits for an answer repeats the request elsewhere. Any other client has sent it for good.
+	if !c.awaitOrLeave(time.Time{}, req.acks != 0, admitted) {
+		return false
+	}
+	c.ChargeHeld(-size)
+	return true
+}
+
+// submit checks the batches of req, and collects the valid batches for their streams.
+func (c *conn) submit(req *produceRequest) {
+	reply := c.newReply(req)
+	published := 0
+	for i := range req.parts {
+		part, result := &req.parts[i], &reply.parts[i]
+		q, batch, err := c.accept(req, part, result)
+		if err != nil {
+			c.refuseBatch(part, result, err)
+			continue
+		}
+		result.waits, result.records = true, batch.Batch.Count()
+		reply.waiting++
+		published += result.records
+		c.CountStored(len(batch.Batch))
+		c.AddEvent(q.Queue, c.producer.encoder.Produce(c.In.Buffer(), &batch, reply, uint64(i)))
+	}
+	c.expect(reply, published)
+}
+
+// accept returns the stream and the command for a part of req, and sets the part's topic and time in result.
+func (c *conn) accept(
+	req *produceRequest, part *producePart, result *produceResult,
+) (*broker.Queue, stream.RecordBatch, error) {
+	b := stream.RecordBatch{User: stream.TrackingOwner(c.User()), Strict: c.producer.refused}
+	t, q, err := c.partition(part.topic, part.partition, broker.Access.MayWrite)
+	switch {
+	case req.acks < -1 || req.acks > 1:
+		err = refuse(invalidAcks, "acks must be 0, 1 or all")
+	case req.transactional:
+		err = refuse(transactionRefused, noTransactions)
+	case err != nil:
+	case c.VHostFull():
+		err = refuse(storageError, "vhost '%s' has reached its limit max-bytes", c.VHost())
+	default:
+		result.topic.name = t.Name
+		result.appendTime, err = c.checkBatch(part.records, t.recordRules(), &b)
+	}
+	return q, b, err
+}
+
+// smallBatch is the size in bytes up to which the records of a batch are unpacked without a turn.
+const smallBatch = 2 << 20
+
+// checkBatch sets the batch of b if data is valid. It returns the time that the broker has given to the records; -1 if
+// they keep their own times.
+func (c *conn) checkBatch(data []byte, rules *recordRules, b *stream.RecordBatch) (appendTime int64, err error) {
+	if limit := min(rules.batchMax, c.srv.service.MaxMessageSize); int64(len(data)) > limit {
+		return -1, refuse(messageTooLarge, "the batch has %d bytes, and the limit is %d", len(data), limit)
+	}
+	batch, s, err := recordbatch.Check(data, smallBatch)
+	if err == recordbatch.ErrTooLarge {
+		batch, s, err = c.checkLargeBatch(data)
+	}
+	now := clock.Millis()
+	switch {
+	case err == recordbatch.ErrCorrupt:
+		return -1, refuse(corruptMessage, "%v", err)
+	case err == recordbatch.ErrTooLarge:
+		return -1, refuse(messageTooLarge, "%v: the limit is %d bytes", err, recordbatch.UnpackedMax)
+	case err != nil:
+		return -1, refuse(invalidRecord, "%v", err)
+	case batch.Count() > chunk.MaxCount:
+		return -1, refuse(messageTooLarge, "the batch has more than %d records", chunk.MaxCount)
+	case int64(s.Largest) > c.srv.service.MaxMessageSize:
+		return -1, refuse(messageTooLarge, "a record has %d bytes, which exceeds max_message_size", s.Largest)
+	case s.Keyless && rules.needsKey:
+		return -1, refuse(invalidRecord, "a compacted topic cannot accept a record without a key")
+	}
+	b.Batch, b.Unpacked = batch, s.Unpacked
+	if rules.appendTime {
+		batch.SetAppendTime(now)
+		return now, nil
+	}
+	if s.MaxTime-now > rules.after || s.MinTime < now-rules.before && rules.before != math.MaxInt64 {
+		return -1, refuse(invalidTimestamp, "a record's time is too far from the broker's time, which is %d", now)
+	}
+	batch.SetCreateTime(s.MaxTime)
+	return -1, nil
+}
+
+// checkLargeBatch is recordbatch.Check in the vhost's turn, which bounds the memory of all such calls.
+func (c *conn) checkLargeBatch(data []byte) (b recordbatch.Batch, s recordbatch.Summary, err error) {
+	c.Access().VHost.Account().Unpack(func() { b, s, err = recordbatch.Check(data, recordbatch.UnpackedMax) })
+	return b, s, err
+}
+
+// refuseBatch sets the result of a part that the node does not pass on.
+func (c *conn) refuseBatch(part *producePart, result *produceResult, err error) {
+	result.code, result.message = codeOf(err, notLeader), messageOf(err)
+	if result.topic.name == "" {
+		result.topic.name = strings.Clone(part.topic.name)
+	}
+	switch result.code {
+	case corruptMessage, unknownTopic, unknownTopicID, leaderNotAvailable, notLeader, storageError, messageTooLarge:
+		c.producer.refused = true
+	}
+	c.warn("Kafka batch refused", err)
+}
+
+// initProducerID hands out a random id. Ids count for each user and each partition, so 63 bits do not repeat in
+// practice, and the nodes need not agree on anything. As in Kafka, a producer that names its old id gets a new id.
+func (c *conn) initProducerID(req *kmsg.InitProducerIDRequest, resp *kmsg.InitProducerIDResponse) {
+	if req.TransactionalID != nil {
+		resp.ErrorCode, resp.ProducerEpoch = transactionRefused, -1
+		return
+	}
+	resp.ProducerID = rand.Int64()
+}
