@@ -12,9 +12,10 @@ import (
 // A NodeBudget bounds what the streams of a node cache and unpack. The limits of a single stream would not do, because
 // a client can make many streams. Any goroutine may use a NodeBudget.
 type NodeBudget struct {
-	resources Resources
-	reading   atomic.Int64  // bytes in the caches of streams: blocks and pages
-	unpacking chan struct{} // semaphore, see Account.Unpack
+	resources  Resources
+	reading    atomic.Int64  // bytes in the caches of streams: blocks and pages
+	unpacking  chan struct{} // semaphore, see Account.Unpack
+	compacting chan struct{} // semaphore, see Account.Compact
 
 	mailboxSoftLimit atomic.Int64 // see SetMailboxSoftLimit
 }
@@ -30,7 +31,7 @@ type Resources interface {
 
 // NewNodeBudget returns a budget of which nothing is used.
 func NewNodeBudget(r Resources) *NodeBudget {
-	b := &NodeBudget{resources: r, unpacking: make(chan struct{}, 2)}
+	b := &NodeBudget{resources: r, unpacking: make(chan struct{}, 2), compacting: make(chan struct{}, 1)}
 	b.SetMailboxSoftLimit(DefaultMailboxSoftLimit)
 	return b
 }
@@ -188,6 +189,16 @@ func (a *Account) Unpack(f func()) {
 			<-a.node.unpacking
 			<-a.unpacking
 		}()
+	}
+	f()
+}
+
+// Compact waits for a turn and calls f, which compacts a stream. A node has one turn, which bounds the memory for keys
+// and the additional room on the disk. The caller must not be a runner.
+func (a *Account) Compact(f func()) {
+	if a != nil {
+		a.node.compacting <- struct{}{}
+		defer func() { <-a.node.compacting }()
 	}
 	f()
 }

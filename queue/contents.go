@@ -222,16 +222,28 @@ func (c *Contents) Read(from uint64, stream string, sections bool) ([]DecodedRec
 
 // unpackChunk returns copies of the messages in a chunk, or none if any of them is unreadable.
 func unpackChunk(head *chunk.Header, entries []byte, how chunk.Conversion) (list []*amqp.Message, unreadable bool) {
+	if head.Format == chunk.Carrier {
+		c, err := chunk.ParseBaseChunk(entries)
+		if err != nil {
+			return nil, true
+		}
+		head, entries = &c.Header, c.Entries
+	}
 	if head.Format != chunk.AMQP091 {
 		entries = chunk.ToAMQP091(nil, head.Format, entries, how)
 	}
 	var e chunk.Entry
 	var m amqp.Message
-	for rest, ok := e.Parse(entries); ok && !e.Absent(); rest, ok = e.Parse(rest) {
-		m.View(nil, e.Address, e.Header, e.Body)
-		list = append(list, m.Clone())
+	gaps := 0
+	for rest, ok := e.Parse(entries); ok; rest, ok = e.Parse(rest) {
+		if !e.Absent() {
+			m.View(nil, e.Address, e.Header, e.Body)
+			list = append(list, m.Clone())
+		} else if head.Format == chunk.Compacted {
+			gaps++
+		}
 	}
-	if len(list) == int(head.Count) {
+	if len(list)+gaps == int(head.Count) {
 		return list, false
 	}
 	for _, m := range list {

@@ -16,6 +16,7 @@ type Extent struct {
 	Bytes          int64  // size as counted for retention: whole messages, and some bytes for each chunk
 
 	FirstChunk, LastChunk uint64 // numbers of the first and last record in the log; 0 if there is none
+	Manifest              uint64 `json:",omitempty"` // see chunk.Header
 }
 
 // A Start is a place in a stream at which to begin reading. The zero Start is the next message to be published.

@@ -68,6 +68,7 @@ func (st *Stream) write(now int64) {
 			st.resumeAfterFailure(mode)
 		}
 		st.retain(now)
+		st.compact(now)
 		st.saveEdits(now)
 		// The first truncation goes first, because on a full disk an append ends the leadership.
 		// A node that stops cannot wait.
@@ -120,6 +121,7 @@ func (st *Stream) resumeAfterFailure(mode queue.Mode) {
 	w.failed = false
 	if mode == queue.Direct {
 		w.end.Offset, w.end.Position, w.end.Start = st.next.Load(), w.newest.Position+w.newest.Size, w.newest.Start
+		w.end.Cut, w.end.Manifest = w.newest.Cut, w.newest.Manifest
 	}
 	if log, ok := st.host.Log().(queue.StickyFailureLog); ok {
 		log.ClearFailure()
@@ -188,7 +190,7 @@ func (st *Stream) append(now int64) {
 
 // extend sets the fields of an extended header, if pc or an earlier chunk needs them. end is writer.end.
 func (pc *pendingChunk) extend(end *chunk.Header) {
-	pc.Extended = end.Extended || pc.Format == chunk.Kafka || pc.Start > 0
+	pc.Extended = end.Extended || pc.Format >= chunk.Kafka || pc.Start > 0
 	if !pc.Extended {
 		return
 	}
@@ -196,6 +198,13 @@ func (pc *pendingChunk) extend(end *chunk.Header) {
 		pc.RecordTime = pc.Time
 	}
 	pc.RecordTime, pc.Start = max(pc.RecordTime, end.MaxRecordTime()), max(min(pc.Start, pc.End()), end.Start)
+	pc.Cut, pc.Manifest = end.Cut, end.Manifest
+	switch pc.Format {
+	case chunk.Compacted:
+		pc.Cut = pc.seq
+	case chunk.Manifest:
+		pc.Manifest = pc.seq
+	}
 }
 
 // Committed answers the publishes in the chunks up to upTo, which are committed if ok, and otherwise refused.
@@ -227,6 +236,7 @@ func (st engine) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) 
 			continue
 		}
 		w.newest = pc.chunkHeader
+		st.noteManifest()
 		if w.oldest.seq == 0 {
 			w.oldest = pc.chunkHeader
 		}
@@ -258,6 +268,9 @@ func (st *Stream) resolve(pc *pendingChunk, ok, keep bool, out *queue.Effects) {
 		}
 	}
 	w.tracking.batches.resolve(pc, ok)
+	if ok && pc.committed != nil {
+		pc.committed <- pc.chunkHeader
+	}
 	pc.release(keep)
 }
 

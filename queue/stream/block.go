@@ -39,7 +39,10 @@ type cachedChunk struct {
 // entries returns the entries of c in its own format, or in that of c.other. In Format AMQP091 a large chunk needs
 // convertPart first.
 func (c *cachedChunk) entries(format chunk.Format, how chunk.Conversion) (*amqp.Buffer, []byte) {
-	if c.Format == format || c.Count == 0 {
+	if c.Count == 0 { // a compaction's chunk has other contents
+		return c.buf, nil
+	}
+	if c.Format == format {
 		return c.buf, c.data
 	}
 	if c.otherBuf != nil {

@@ -24,6 +24,8 @@ func (s regionSource) Read(from, to uint64, maxBytes int, done func([]store.Mess
 	switch log := s.log.(type) {
 	case *store.Queue:
 		log.ReadRegions(from, to, maxBytes, s.sendable, done)
+	case *baseSource:
+		(&baseSource{log.stream, regionSource{log.log, s.format}, log.copies}).Read(from, to, maxBytes, done)
 	case Copies:
 		log.ReadRegions(s.format, from, to, maxBytes, done)
 	default:
@@ -71,12 +73,24 @@ func (st *Stream) UseCopies(c Copies) {
 	st.host.PostFirst(func(int64) { st.copies = c })
 }
 
-// source returns the Source of the committed chunks; nil if there are none yet.
-func (st *Stream) source() Source {
+// records returns the Source of the log's committed records as they are; nil if there are none yet.
+func (st *Stream) records() Source {
 	if st.copies != nil {
 		return st.copies
 	}
 	return st.host.Log()
+}
+
+// source returns the Source of the committed chunks, with those of the base; nil if there are none yet.
+func (st *Stream) source() Source {
+	log := st.records()
+	if log == nil {
+		return nil
+	}
+	if st.withBase == nil || st.withBase.log != log {
+		st.withBase = &baseSource{stream: st, log: log, copies: st.copies}
+	}
+	return st.withBase
 }
 
 // budget returns the node's cache, which blocks and pages count against.

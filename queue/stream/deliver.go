@@ -116,7 +116,7 @@ func (st *Stream) deliverTo(now int64, r *reader, sc *scratch, out *queue.Effect
 		deliver, converts := st.deliverChunk, false
 		if r.sub == nil {
 			deliver, converts = st.deliverMessages, c.Format != chunk.AMQP091
-		} else if c.Format == chunk.Kafka {
+		} else if c.Format >= chunk.Kafka {
 			deliver, converts = st.deliverConverted, true
 		}
 		if converts {
@@ -193,7 +193,8 @@ func (st *Stream) enter(r *reader) *cachedChunk {
 		return nil
 	}
 	c := &b.chunks[r.seq-b.first()]
-	st.jump(r, c.Offset)
+	st.jump(r, c.Offset-c.Gap)
+	r.offset = max(r.offset, c.Offset)
 	r.damaged = false
 	return c
 }
@@ -236,8 +237,10 @@ func (st *Stream) deliverMessages(c *cachedChunk, r *reader, sc *scratch, out *q
 			return true
 		}
 		offset, selected := c.Offset+uint64(r.passed), false
-		if offset >= r.offset && e.Absent() {
-			st.counters.Skipped++
+		if e.Absent() {
+			if offset >= r.offset && c.Format != chunk.Compacted {
+				st.counters.Skipped++
+			}
 		} else if offset >= r.offset && filter.matches(e.Header) {
 			var yields bool
 			selected, yields = st.selects(r, &e, offset, sc)
@@ -282,8 +285,8 @@ func (st *Stream) messagesOf(c *cachedChunk, r *reader, sc *scratch, out *queue.
 		st.cache.forgetOthers(r.block)
 	}
 	buf, data := st.entries(r.block, c, chunk.AMQP091)
-	if r.at == 0 || r.part != c.partFirst {
-		r.at, r.passed, r.part = 0, c.partFirst, c.partFirst
+	if r.at == 0 || r.part != c.partFirst || r.cut != c.Cut {
+		r.at, r.passed, r.part, r.cut = 0, c.partFirst, c.partFirst, c.Cut
 	}
 	return buf, data
 }

@@ -23,7 +23,7 @@ const (
 	TrackingBytesMax = trackingBytesMax
 )
 
-var PartBytes = &partBytes
+var PartBytes, KeysMax = &partBytes, &keysMax
 
 func (st *Stream) Host() queue.Host { return st.host }
 

@@ -164,11 +164,12 @@ func (f *Fetcher) readBlock(sk seeker, last uint64, room int, regions bool) (*bl
 func (f *Fetcher) takeBlock(ctx context.Context, b *block, limit *FetchLimit, to *Batches) (more bool, err error) {
 	for i := range b.chunks {
 		c := &b.chunks[i]
-		if c.Offset > f.at.offset {
-			if err := f.pass(ctx, c.Offset, to); err != nil {
+		if c.Offset-c.Gap > f.at.offset {
+			if err := f.pass(ctx, c.Offset-c.Gap, to); err != nil {
 				return false, err
 			}
 		}
+		f.at.offset = max(f.at.offset, c.Offset)
 		for f.at.seq = c.seq; f.at.offset < c.End(); {
 			if c.region != nil && (f.at.offset > c.Offset || to.Bytes+c.region.Size > limit.Bytes) {
 				limit.Regions = false // only a whole chunk can be sent from its file
@@ -178,6 +179,9 @@ func (f *Fetcher) takeBlock(ctx context.Context, b *block, limit *FetchLimit, to
 				return false, nil
 			}
 		}
+	}
+	if len(b.chunks) == 0 { // the numbers of a base are far apart
+		f.size = 0
 	}
 	f.at.seq = b.to + 1
 	return true, nil
@@ -255,6 +259,12 @@ func (st *Stream) batchesOf(c *cachedChunk, offset uint64) (buf *amqp.Buffer, da
 		return c.buf, data, c.End()
 	}
 	how, end := st.forConsumers(), c.End()
+	if c.Format == chunk.Compacted {
+		buf, data = buffered(len(c.data), func(b []byte) []byte {
+			return chunk.RunsToKafka(b, &c.Header, c.data, offset, how.Stream)
+		})
+		return buf, data, end
+	}
 	if c.large() {
 		c.convertPart(offset, how, st.account)
 		end = c.Offset + uint64(c.partEnd)

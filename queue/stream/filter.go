@@ -42,7 +42,7 @@ func (f *filter) matches(header []byte) bool {
 
 // matchesChunk reports whether f selects any message of c.
 func (f *filter) matchesChunk(c *cachedChunk) bool {
-	if f == nil || c.Format == chunk.Kafka { // the values of records are known only after their conversion
+	if f == nil || c.Format >= chunk.Kafka { // the values of records are known only after their conversion
 		return true
 	}
 	if c.Format == chunk.Stream {

@@ -14,7 +14,7 @@ func (st engine) Recover() {
 	w := &st.writer
 	log := st.openLog()
 	w.seq = log.Last()
-	sk := seeker{source: st.source(), log: log}
+	sk := seeker{source: st.records(), log: log}
 	oldest, newest, tail, _ := sk.ends(w.seq) // fails only if the log is gone
 	w.oldest, w.newest, st.tail = oldest.chunkHeader, newest.chunkHeader, tail
 	// An unreadable chunk at the end may have been confirmed, so all offsets that it can have used stay unused.
@@ -30,6 +30,10 @@ func (st engine) Recover() {
 			st.skipped(newest.End(), w.end.Offset)
 		}
 		w.anyChunk() // an empty chunk records the offset: the log may forget the damaged chunk
+	}
+	st.noteManifest()
+	if newest.Manifest != 0 { // until the base is adopted
+		w.oldest = chunkHeader{1, chunk.Header{Time: oldest.Time, Position: oldest.Position}}
 	}
 	// A power cut can keep the end of a commit and lose its beginning. Mirrors repair that; without them the last chunk
 	// may list messages and publishing ids that the stream lacks.
@@ -90,6 +94,9 @@ func (st engine) StepDown(_ int64, px *queue.Proxy, out *queue.Effects) {
 	w.each(func(pc *pendingChunk) { st.resend(pc, px, out) })
 	px.SkipTo(w.numbered)
 	w.reset()
+	known := *st.base.Load()
+	known.settled = 0
+	st.base.Store(&known)
 	st.groups.forgetMembers()
 }
 

@@ -214,10 +214,11 @@ func (tc *tailCache) load(offset uint64) (*queue.Page, error) {
 	tc.mu.Lock()
 	sk, epoch, last, closed := seeker{source: tc.source}, tc.now.Epoch, tc.last, tc.closed
 	from, end := cursor{seq: 1}, cursor{last + 1, max(tc.now.Next, offset+1)}
+	likely := end
 	starts := tc.pages.starts
 	i := sort.Search(len(starts), func(i int) bool { return starts[i].offset > offset })
 	if i < len(starts) {
-		end = starts[i]
+		likely = starts[i]
 	}
 	if i > 0 {
 		from = starts[i-1]
@@ -228,7 +229,11 @@ func (tc *tailCache) load(offset uint64) (*queue.Page, error) {
 	}
 	for search := from.offset != offset; from.seq < end.seq; search = true {
 		if search {
-			_, c, err := sk.search(from.seq, end.seq-1, func(h *chunk.Header) bool { return h.End() > offset })
+			reached := func(h *chunk.Header) bool { return h.End() > offset }
+			_, c, err := sk.search(from.seq, likely.seq-1, reached)
+			if err == nil && c.seq == 0 { // a compaction may have joined the chunk to later chunks
+				_, c, err = sk.search(max(from.seq, likely.seq), last, reached)
+			}
 			if err != nil {
 				return nil, err
 			} else if c.seq == 0 {
@@ -244,7 +249,11 @@ func (tc *tailCache) load(offset uint64) (*queue.Page, error) {
 		if len(b.chunks) == 0 {
 			continue
 		}
-		first := b.first()
+		if c := b.chunks[0].Header; offset < c.Offset && offset >= c.Offset-c.Gap {
+			b.release()
+			return &newPage(c.Offset-c.Gap, c.Offset).Page, nil
+		}
+		first, gapAt := b.first(), b.chunks[0].Offset-b.chunks[0].Gap
 		p, next := tc.take(b, offset, partBytes, epoch)
 		from.seq = max(next, first+1)
 		if p.Covers(offset) {
@@ -252,7 +261,7 @@ func (tc *tailCache) load(offset uint64) (*queue.Page, error) {
 		}
 		p.Release()
 		if p.First > offset {
-			return tc.missing(sk, last, offset, p.First)
+			return tc.missing(sk, last, offset, gapAt)
 		}
 	}
 	return tc.missing(sk, last, offset, end.offset)

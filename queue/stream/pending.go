@@ -24,11 +24,12 @@ type writer struct {
 	failed         bool         // a chunk was refused, and end still counts that chunk
 	unsubmitted    bool         // the log has changes that need a Submit
 
-	hold      retentionHold
-	tracking  tracking
-	bucket    tokenBucket
-	producers producers
-	numbered  uint64 // highest number of a publish by this node's clients
+	compaction compactionState
+	hold       retentionHold
+	tracking   tracking
+	bucket     tokenBucket
+	producers  producers
+	numbered   uint64 // highest number of a publish by this node's clients
 
 	refuseAt int64 // when a node that stops refuses its waiting dead letters; 0: never
 
@@ -54,6 +55,10 @@ type pendingChunk struct {
 	bytes       int          // its share of writer.bytes
 	runs        []publishRun // publishes, in order
 
+	// committed is nil unless the chunk is a compaction's, to which nothing is added. It gets the header of a committed
+	// chunk, and is closed in any case.
+	committed chan chunkHeader
+
 	published bool // some run is of messages, even if all are duplicates; else the chunk has only stored offsets
 
 	hashes   []uint32               // of the entries' filter values, in Format Stream
@@ -78,6 +83,9 @@ func (pc *pendingChunk) release(keep bool) {
 		if m := pc.runs[i].command; m != nil {
 			m.Release(1)
 		}
+	}
+	if pc.committed != nil {
+		close(pc.committed)
 	}
 	if !keep {
 		pc.buf.Release(1)
@@ -172,7 +180,7 @@ func (w *writer) reset() {
 // chunkFor returns the last waiting chunk, with room for size more bytes of entries in a format, and for a change of a
 // tracking record. It begins a new chunk if the load of the last chunk would exceed limit bytes.
 func (w *writer) chunkFor(format chunk.Format, size int, more Load, limit int) *pendingChunk {
-	if n := len(w.waiting); n > 0 && len(w.waiting[n-1].tracking) < changesMax {
+	if n := len(w.waiting); n > 0 && len(w.waiting[n-1].tracking) < changesMax && w.waiting[n-1].committed == nil {
 		pc := w.waiting[n-1]
 		if more.count == 0 {
 			return pc

@@ -33,6 +33,7 @@ type reader struct {
 	at      int    // bytes of chunk seq that the reader has passed
 	passed  uint32 // messages in those bytes
 	part    uint32 // cached.partFirst of the entries in which at counts
+	cut     uint64 // their chunk's Cut: a compaction gives the chunk's number to other entries
 	block   *block // last block used, which may have left the cache
 	damaged bool   // the reader has passed unreadable chunks since its last message
 

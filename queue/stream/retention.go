@@ -49,16 +49,16 @@ func (st *Stream) retain(now int64) {
 	if w.truncateBefore > 0 {
 		st.settleTruncated(now)
 	}
-	if w.truncating || w.oldest.seq == 0 || st.host.Halted() {
+	if w.truncating || w.oldest.seq == 0 || st.host.Halted() || w.awaitsCompaction() {
 		return
 	}
 	expiry, several := expiryOf(set, w.oldest.Time), w.oldest.seq < w.newest.seq
 	expired := expiry != 0 && now >= expiry
 	switch {
-	case w.oldest.Offset == w.newest.End() && w.newest.seq-w.oldest.seq < emptyMax:
+	case w.oldest.Offset == w.newest.End() && (w.newest.seq-w.oldest.seq < emptyMax || w.oldest.Gap > 0):
 	case several && w.oldest.Count > 0 && w.oldest.End() <= w.newest.Start:
 		st.truncate(now, st.released(now))
-	case several && (expired || w.oldest.Count == 0 || set.MaxBytes >= 0 && st.extent().Bytes > set.MaxBytes):
+	case several && (expired || w.oldest.isBlank() || set.MaxBytes >= 0 && st.extent().Bytes > set.MaxBytes):
 		if released := st.released(now); released.Covers(&w.oldest.Header) || st.extent().Bytes > set.HoldBytes {
 			st.truncate(now, released)
 		} else {
@@ -71,6 +71,9 @@ func (st *Stream) retain(now int64) {
 		w.appendEmpty(now) // the last chunk always stays, because it has the next offset
 	}
 }
+
+// isBlank reports whether a chunk stands for no offset, not even for one that a compaction has removed.
+func (h *chunkHeader) isBlank() bool { return h.Count == 0 && h.Gap == 0 }
 
 // appendEmpty adds an empty chunk, unless there are pending chunks anyway or the last attempt is recent.
 func (w *writer) appendEmpty(now int64) {
@@ -88,6 +91,9 @@ func (w *writer) appendEmpty(now int64) {
 // a newer snapshot.
 func (st *Stream) settleTruncated(now int64) {
 	w := &st.writer
+	if st.keepsBase(now) {
+		return
+	}
 	if upTo := min(w.truncateBefore, w.tracking.safe); upTo > max(w.settled, 1) {
 		st.host.Log().Settle(1, upTo-1)
 		w.settled, w.unsubmitted = upTo, true
@@ -129,12 +135,12 @@ func (st *Stream) truncate(now int64, released queue.Watermark) {
 			keep = first.chunkHeader
 		}
 		st.host.Post(func(int64) {
-			if st.host.Proxy() != nil || st.host.Term() != term {
+			if !st.leadsIn(term) {
 				return
 			}
 			w.truncating = false
 			if err == nil && st.host.Settings() == set { // else the limits may be looser by now
-				w.oldest, w.truncateBefore = keep, keep.seq
+				w.oldest, w.truncateBefore = keep, max(w.truncateBefore, keep.seq)
 			}
 		}, nil)
 	}()
@@ -173,7 +179,7 @@ func (st *Stream) released(now int64) queue.Watermark {
 				}
 			}
 			st.host.Post(func(int64) {
-				if st.host.Proxy() == nil && st.host.Term() == term {
+				if st.leadsIn(term) {
 					*h = retentionHold{released: released, askedAt: now}
 				}
 			}, nil)

@@ -145,7 +145,9 @@ func (st *Stream) findReuse(watermarks []queue.Watermark) (r queue.Reuse, end qu
 		if w.Next <= end.First || w.Time >= end.Newest {
 			continue
 		}
-		_, c, err := sk.search(end.FirstChunk, end.LastChunk, func(h *chunk.Header) bool { return h.Time > w.Time })
+		_, c, err := sk.search(end.FirstChunk, end.LastChunk, func(h *chunk.Header) bool {
+			return h.Time > w.Time && !h.InBase() // a chunk of the base has the time of its last message
+		})
 		if err != nil {
 			r.Sure = false
 		} else if c.seq != 0 && c.Offset < w.Next && (!r.Found || c.Offset < r.From) {

@@ -24,6 +24,12 @@ const (
 	AMQP091 Format = 1 // see Entry
 	Stream  Format = 2 // see StreamEntry
 	Kafka   Format = 3 // record batches, with their offsets; see package recordbatch. It needs versions.Kafka
+
+	// The formats of compaction, see base.go. They need versions.Kafka too.
+
+	Compacted Format = 4 // see Run. In the log itself such a chunk is empty, and is the cut of a compaction
+	Carrier   Format = 5 // see BaseChunk; the Count is 0
+	Manifest  Format = 6 // see Index; the Count is 0
 )
 
 // extended is a bit in the encoding of a Format: see Header.Extended.
@@ -53,12 +59,15 @@ type Header struct {
 	Entries uint16 // a sub-entry batch counts as one
 	CRC     uint32 // CRC-32 (IEEE) of the entries
 
-	Unpacked uint32 // only in Format Kafka: bytes of the records without compression
+	Unpacked uint32 // only in the formats Kafka and Compacted: bytes of the records without compression
 
 	// Extended is set from the first chunk on that needs the fields below. It needs versions.Kafka.
 	Extended   bool
 	RecordTime int64  // see MaxRecordTime
 	Start      uint64 // the messages before this offset are deleted, even if their chunks are still there
+	Cut        uint64 // number of the last chunk that has begun a compaction; 0: none
+	Manifest   uint64 // number of the chunk that lists the stream's base; 0: there is no base. In the base: the Cut
+	Gap        uint64 // only in the base: the number of offsets before Offset that compactions have removed
 }
 
 // MaxRecordTime returns a time that no record up to the end of this chunk exceeds, in Unix milliseconds. Producers
@@ -71,11 +80,14 @@ func (h *Header) MaxRecordTime() int64 {
 	return h.Time
 }
 
+// InBase reports whether a compaction has made the chunk.
+func (h *Header) InBase() bool { return h.Cut != 0 && h.Manifest == h.Cut }
+
 // Next returns the header of an empty chunk that follows h.
 func (h *Header) Next() Header {
 	return Header{
 		Offset: h.End(), Time: h.Time, Position: h.Position + h.Size,
-		Extended: h.Extended, RecordTime: h.MaxRecordTime(), Start: h.Start,
+		Extended: h.Extended, RecordTime: h.MaxRecordTime(), Start: h.Start, Cut: h.Cut, Manifest: h.Manifest,
 	}
 }
 
@@ -104,11 +116,13 @@ func AppendHeader(b []byte, h *Header, producers []Producer) []byte {
 	if h.Format == Stream {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(h.Entries)), uint64(h.CRC))
 	}
-	if h.Format == Kafka {
+	if h.Format == Kafka || h.Format == Compacted {
 		b = binary.AppendUvarint(b, uint64(h.Unpacked))
 	}
 	if h.Extended {
-		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(h.RecordTime)), h.Start)
+		for _, n := range [...]uint64{uint64(h.RecordTime), h.Start, h.Cut, h.Manifest, h.Gap} {
+			b = binary.AppendUvarint(b, n)
+		}
 	}
 	for _, p := range producers {
 		for _, r := range p.Stored {
@@ -130,13 +144,14 @@ func ParseHeader(b []byte) (h Header, rest []byte, err error) {
 	if h.Format == Stream {
 		h.Entries, h.CRC = uint16(c.Uvarint()), uint32(c.Uvarint())
 	}
-	if h.Format == Kafka {
+	if h.Format == Kafka || h.Format == Compacted {
 		h.Unpacked = uint32(c.Uvarint())
 	}
 	if h.Extended {
 		h.RecordTime, h.Start = int64(c.Uvarint()), c.Uvarint()
+		h.Cut, h.Manifest, h.Gap = c.Uvarint(), c.Uvarint(), c.Uvarint()
 	}
-	if c.Bad || h.Format < AMQP091 || h.Format > Kafka || count > MaxCount {
+	if c.Bad || h.Format < AMQP091 || h.Format > Manifest || h.Gap > h.Offset || count > MaxCount {
 		return Header{}, nil, ErrMalformed
 	}
 	return h, c.Rest, nil
@@ -161,7 +176,7 @@ func ParseProducers(b []byte) (list []Producer, err error) {
 // An Entry is a message in Format AMQP091. Its parts are those of amqp.Message, as slices of the chunk.
 type Entry struct{ Address, Header, Body []byte }
 
-// Absent reports whether e only keeps the offset of a message that could not be converted.
+// Absent reports whether e only keeps the offset of a message that is compacted away, or could not be converted.
 func (e *Entry) Absent() bool { return len(e.Header) == 0 }
 
 // EntrySize returns the most bytes that AppendEntry appends for m.

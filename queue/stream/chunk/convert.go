@@ -25,6 +25,9 @@ const MessageOverhead = 256
 // ConvertedSize returns the approximate memory that the entries of a chunk need in Format AMQP091, in bytes. It can be
 // thousands of times their own size.
 func ConvertedSize(h *Header, entries []byte) (n int) {
+	if h.Count == 0 {
+		return 0
+	}
 	if h.Format != Stream {
 		return max(len(entries), int(h.Unpacked)) + int(h.Count)*MessageOverhead
 	}
@@ -57,9 +60,12 @@ func ToAMQP091(dst []byte, from Format, entries []byte, how Conversion) []byte {
 // message or one record batch, and a decoder. A compressed batch is always read to its end, where its checksum is.
 func PartToAMQP091(dst []byte, from Format, entries []byte, how Conversion, skip, maxBytes int) (_ []byte, count int) {
 	p := part{dst: dst, how: how, skip: skip, room: maxBytes}
-	if from == Kafka {
+	switch from {
+	case Kafka:
 		p.addBatches(entries)
-	} else {
+	case Compacted:
+		p.addRuns(entries)
+	case Stream:
 		p.addEntries(entries)
 	}
 	return p.dst, p.count

@@ -1,0 +1,246 @@
+package stream
+
+import (
+	"cmp"
+	"math/rand/v2"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/queue/stream/chunk"
+	"github.com/warrenmq/warren/queue/stream/recordbatch"
+)
+
+// A compactor is one compaction, on a goroutine of its own. It reads the stream twice. The first pass finds the newest
+// offset of each key among the messages that are not clean yet. The second pass copies the messages that stay.
+//
+// A message without a key stays, and so does a message of the stream protocol.
+type compactor struct {
+	stream *Stream
+	term   uint32
+	seeker seeker
+	how    chunk.Conversion
+	limit  int // bytes of a chunk
+
+	first          cursor // the stream's first message
+	until          uint64 // the messages from this offset on stay
+	lag            int64  // see lagOf
+	keepTombstones int64  // milliseconds
+
+	now    int64
+	seed   uint64
+	newest map[xxh3.Uint128]uint64 // offset by the hash of the key
+	index  chunk.Index             // of the new base; Clean is at first that of the old base
+
+	out  chunk.BaseChunk // being filled
+	end  uint64          // offset after the chunks of the base that are appended
+	kept []chunk.Run     // scratch, of one old chunk
+}
+
+// spanMax is the most offsets of a chunk that joins several old chunks. Readers pay a little for each offset.
+const spanMax = 8192
+
+// keysMax is the number of keys at which the first pass ends; the next compaction goes on there. A key takes about 50
+// bytes. Tests make it small; nothing else changes it.
+var keysMax = 1 << 19
+
+func (c *compactor) run() error {
+	cut, err := c.stream.appendOwn(c.term, chunk.Header{Format: chunk.Compacted}, nil)
+	if err != nil {
+		return err
+	}
+	c.now, c.seed, c.newest = clock.Millis(), rand.Uint64(), map[xxh3.Uint128]uint64{}
+	c.index.Cut, c.index.Position, c.end = cut.seq, cut.Position, c.first.offset
+	if err := c.findNewest(&cut); err != nil {
+		return err
+	}
+	if err := c.each(c.first.seq, c.copyChunk); err != nil {
+		return err
+	}
+	if err := c.flush(); err != nil {
+		return err
+	}
+	c.out = chunk.BaseChunk{Number: cut.seq, Header: cut.Header} // it has the gap at the end
+	if err := c.flush(); err != nil {
+		return err
+	}
+	c.index.DirtySince = cmp.Or(c.index.DirtySince, c.now)
+	manifest := chunk.Header{Format: chunk.Manifest, Start: c.first.offset}
+	_, err = c.stream.appendOwn(c.term, manifest, chunk.AppendIndex(nil, &c.index))
+	return err
+}
+
+// each calls f for the chunks with messages from a number up to the cut, until f returns false. Unreadable chunks are
+// reported, and are lost for good.
+func (c *compactor) each(from uint64, f func(*cachedChunk) (more bool, err error)) (err error) {
+	for more, end, damaged := true, c.first.offset, false; more && err == nil && from <= c.index.Cut; {
+		var b *block
+		b, err = c.seeker.read(from, c.index.Cut, blockBytes)
+		if err != nil {
+			return err
+		}
+		damaged = damaged || b.lost > 0 || b.from > c.first.seq && b.first() > b.from
+		for i := 0; i < len(b.chunks) && more && err == nil; i++ {
+			old := &b.chunks[i]
+			if damaged && old.Offset-old.Gap > end {
+				c.stream.owner.Skipped(c.stream.host.Queue(), end, old.Offset-old.Gap)
+			}
+			end, damaged = max(end, old.End()), false
+			if old.Count > 0 && old.End() > c.first.offset {
+				more, err = f(old)
+			}
+		}
+		from = b.to + 1
+		b.release()
+	}
+	return err
+}
+
+// findNewest is the first pass. It moves index.Clean to the first message that it has not looked at.
+func (c *compactor) findNewest(cut *chunkHeader) error {
+	from, clean := c.index.Clean, cut.Offset
+	_, start, err := c.seeker.search(c.first.seq, cut.seq, func(h *chunk.Header) bool { return h.End() > from })
+	if err != nil || start.seq == 0 {
+		return err
+	}
+	err = c.each(start.seq, func(old *cachedChunk) (bool, error) {
+		for run := range chunk.Runs(&old.Header, old.data) {
+			if run.End() <= from {
+				continue
+			}
+			if run.Time > c.now-c.lag || run.End() > c.until || len(c.newest) >= keysMax {
+				clean = run.Offset
+				return false, nil
+			}
+			c.filter(&run, func(offset uint64, key []byte, _ bool) bool {
+				if key != nil {
+					c.newest[xxh3.Hash128Seed(key, c.seed)] = offset
+				}
+				return false
+			})
+		}
+		return true, nil
+	})
+	c.index.Clean = max(from, clean)
+	return err
+}
+
+// filter appends the messages of run that satisfy keep to c.kept, and returns their bytes without compression.
+func (c *compactor) filter(run *chunk.Run, keep func(offset uint64, key []byte, tombstone bool) bool) (unpacked int) {
+	if run.Format == chunk.Kafka {
+		return c.filterBatch(*run, keep)
+	}
+	var e chunk.Entry
+	joins, begin := false, 0 // the last of c.kept ends at offset, and begins at this byte of run.Data
+	for offset, at := run.Offset, 0; at < len(run.Data); offset++ {
+		rest, ok := e.Parse(run.Data[at:])
+		if !ok {
+			break
+		}
+		next := len(run.Data) - len(rest)
+		stays := keep(offset, chunk.KeyOf(&e, c.how.Stream), chunk.IsTombstone(&e))
+		if stays && !joins {
+			begin = at
+			c.kept = append(c.kept, chunk.Run{Format: run.Format, Offset: offset, Time: run.Time, Cleaned: run.Cleaned})
+		}
+		if stays {
+			last := &c.kept[len(c.kept)-1]
+			last.Count, last.Data, unpacked = last.Count+1, run.Data[begin:next], unpacked+next-at
+		}
+		joins, at = stays, next
+	}
+	return unpacked
+}
+
+func (c *compactor) filterBatch(run chunk.Run, keep func(uint64, []byte, bool) bool) (unpacked int) {
+	c.stream.account.Unpack(func() {
+		batch, size, err := recordbatch.Batch(run.Data).Filter(func(r *recordbatch.Record) bool {
+			return keep(run.Offset+uint64(r.Delta), r.Key, r.Value == nil)
+		})
+		if err == nil { // otherwise the batch stays as it is
+			run.Data, unpacked = batch, size
+		}
+	})
+	if run.Data != nil {
+		c.kept = append(c.kept, run)
+	}
+	return unpacked
+}
+
+// copyChunk is the second pass for one old chunk. An old chunk is never split, so that it can lend its number.
+func (c *compactor) copyChunk(old *cachedChunk) (more bool, err error) {
+	if old.Format == chunk.Stream {
+		if err := c.flush(); err != nil {
+			return false, err
+		}
+		c.out = chunk.BaseChunk{Number: old.seq, Header: old.Header, Filter: old.trailer.Filter, Entries: old.data}
+		return true, c.flush()
+	}
+	c.kept = c.kept[:0]
+	unpacked, size := 0, 0
+	for run := range chunk.Runs(&old.Header, old.data) {
+		unpacked += c.copyRun(run)
+	}
+	if len(c.kept) == 0 {
+		return true, nil
+	}
+	for i := range c.kept {
+		size += len(c.kept[i].Data)
+	}
+	out, end := &c.out, c.kept[len(c.kept)-1].End()
+	if len(out.Entries)+size > c.limit || int(out.Unpacked)+unpacked > packedMax*c.limit || end-out.Offset > spanMax {
+		err = c.flush()
+	}
+	if out.Number == 0 {
+		out.Format, out.Offset = chunk.Compacted, c.kept[0].Offset
+	}
+	for i := range c.kept {
+		out.Entries = chunk.AppendRun(out.Entries, &c.kept[i], out.End())
+		out.Count = uint32(c.kept[i].End() - out.Offset)
+	}
+	out.Number, out.Time, out.RecordTime = old.seq, old.Time, old.MaxRecordTime()
+	out.Unpacked, out.Extended = out.Unpacked+uint32(unpacked), true
+	return true, err
+}
+
+// copyRun appends the messages of run that stay to c.kept, and returns their bytes without compression.
+func (c *compactor) copyRun(run chunk.Run) (unpacked int) {
+	x, clean := &c.index, run.End() <= c.index.Clean
+	// A reader that has got an older message of a key must have time to reach the key's tombstone.
+	expired := run.Cleaned != 0 && c.now-run.Cleaned >= c.keepTombstones
+	if clean {
+		run.Cleaned = cmp.Or(run.Cleaned, c.now)
+	} else {
+		x.DirtyBytes, x.DirtySince = x.DirtyBytes+uint64(len(run.Data)), cmp.Or(x.DirtySince, run.Time)
+	}
+	return c.filter(&run, func(offset uint64, key []byte, tombstone bool) bool {
+		switch {
+		case offset < c.first.offset:
+			return false
+		case key == nil || !clean:
+			return true
+		case c.newest[xxh3.Hash128Seed(key, c.seed)] > offset, tombstone && expired:
+			return false
+		case tombstone:
+			x.Tombstones = clock.Sooner(x.Tombstones, run.Cleaned)
+		}
+		return true
+	})
+}
+
+// flush appends c.out in a carrier, unless c.out is empty.
+func (c *compactor) flush() error {
+	out := &c.out
+	if out.Number == 0 {
+		return nil
+	}
+	out.RecordTime, out.Extended = out.MaxRecordTime(), true
+	out.Cut, out.Manifest, out.Gap = c.index.Cut, c.index.Cut, out.Offset-min(out.Offset, c.end)
+	if out.Count > 0 {
+		out.Size = uint64(len(out.Entries) + chunkOverhead)
+	}
+	carrier, err := c.stream.appendOwn(c.term, chunk.Header{Format: chunk.Carrier}, chunk.AppendBaseChunk(nil, out))
+	c.index.Chunks = append(c.index.Chunks, chunk.IndexEntry{Number: out.Number, Carrier: carrier.seq, Size: out.Size})
+	c.end, *out = out.End(), chunk.BaseChunk{}
+	return err
+}
