@@ -18,7 +18,8 @@ import (
 // A log can only be appended to and truncated. So a compaction appends the messages that stay, and then truncates the
 // chunks that they come from. A baseSource shows these messages at their old place again. Each chunk of the base has
 // the number of the last old chunk that it replaces. So a reader's place, a number and an offset, stays valid: the
-// reader finds its offset in the first chunk with at least that number.
+// reader finds its offset in the first chunk with at least that number. A read that ends before that chunk gets the
+// chunk under the read's last number.
 
 // A base is what a node knows about the stream's last compaction. It is immutable.
 type base struct {
@@ -138,17 +139,19 @@ func (r baseRead) inBase(x *baseIndex) {
 		return
 	}
 	e := x.Chunks[i]
-	if e.Number > r.to {
-		r.done(nil, nil)
-		return
-	}
+	number := min(e.Number, r.to) // a reader that is behind must not take its last chunks for lost
 	r.log.Read(e.Carrier, e.Carrier, 1, func(list []store.Message, err error) {
-		if err != nil || len(list) > 0 && unload(&list[0], e.Number, x.positions[i]) {
-			r.done(list, err)
+		if err != nil {
+			r.done(nil, err)
+			return
+		}
+		if len(list) > 0 && unload(&list[0], e.Number, x.positions[i]) {
+			list[0].Seq = number
+			r.done(list, nil)
 			return
 		}
 		record.ReleaseAll(list)
-		lost := []store.Message{{Seq: e.Number, Err: chunk.ErrMalformed}}
+		lost := []store.Message{{Seq: number, Err: chunk.ErrMalformed}}
 		if r.isExplained(e.Carrier + 1) {
 			r.done(lost, nil)
 		} else {
@@ -168,7 +171,7 @@ func unload(rec *store.Message, number, position uint64) bool {
 		return false
 	}
 	c.Position = position
-	rec.Seq, rec.Address, rec.Body = number, chunk.AppendHeader(nil, &c.Header, nil), c.Entries
+	rec.Address, rec.Body = chunk.AppendHeader(nil, &c.Header, nil), c.Entries
 	rec.Props = chunk.AppendTrailer(nil, rec.Address, &chunk.Trailer{Filter: c.Filter})
 	return true
 }

@@ -414,7 +414,7 @@ func readDuringCompactions(n *queuetest.Cluster, random *rand.Rand) {
 func (l *keyedLog) failOverSoon(n *queuetest.Cluster, random *rand.Rand) {
 	syncs := random.IntN(6)
 	n.Disk.Hook(func(op storetest.Op) error {
-		if op.Kind == storetest.Sync {
+		if op.Kind == "sync" {
 			syncs--
 			n.Paused.Store(syncs < 0)
 		}

@@ -54,7 +54,7 @@ func (c *compactor) run() error {
 	if err := c.findNewest(&cut); err != nil {
 		return err
 	}
-	if err := c.each(c.first.seq, c.copyChunk); err != nil {
+	if err := c.each(c.first, c.copyChunk); err != nil {
 		return err
 	}
 	if err := c.flush(); err != nil {
@@ -70,16 +70,17 @@ func (c *compactor) run() error {
 	return err
 }
 
-// each calls f for the chunks with messages from a number up to the cut, until f returns false. Unreadable chunks are
+// each calls f for the chunks with messages from a place up to the cut, until f returns false. Unreadable chunks are
 // reported, and are lost for good.
-func (c *compactor) each(from uint64, f func(*cachedChunk) (more bool, err error)) (err error) {
-	for more, end, damaged := true, c.first.offset, false; more && err == nil && from <= c.index.Cut; {
+func (c *compactor) each(at cursor, f func(*cachedChunk) (more bool, err error)) (err error) {
+	from, end := at.seq, at.offset
+	for more, damaged := true, false; more && err == nil && from <= c.index.Cut; {
 		var b *block
 		b, err = c.seeker.read(from, c.index.Cut, blockBytes)
 		if err != nil {
 			return err
 		}
-		damaged = damaged || b.lost > 0 || b.from > c.first.seq && b.first() > b.from
+		damaged = damaged || b.lost > 0 || b.from > at.seq && b.first() > b.from
 		for i := 0; i < len(b.chunks) && more && err == nil; i++ {
 			old := &b.chunks[i]
 			if damaged && old.Offset-old.Gap > end {
@@ -103,7 +104,7 @@ func (c *compactor) findNewest(cut *chunkHeader) error {
 	if err != nil || start.seq == 0 {
 		return err
 	}
-	err = c.each(start.seq, func(old *cachedChunk) (bool, error) {
+	err = c.each(cursor{start.seq, start.Offset}, func(old *cachedChunk) (bool, error) {
 		for run := range chunk.Runs(&old.Header, old.data) {
 			if run.End() <= from {
 				continue

@@ -19,7 +19,7 @@ type Fetcher struct {
 	tail    *tailReader
 	state   queue.TailState // at the last Fetch
 	at      cursor          // zero if it is unknown
-	size    int             // bytes of the last chunk with messages, as a guess at the next chunks
+	size    int             // bytes of the last chunk, as a guess at the next chunks; 0: there is no guess
 	checked int             // bytes since the last search, see checkFirst
 }
 
@@ -164,6 +164,10 @@ func (f *Fetcher) readBlock(sk seeker, last uint64, room int, regions bool) (*bl
 func (f *Fetcher) takeBlock(ctx context.Context, b *block, limit *FetchLimit, to *Batches) (more bool, err error) {
 	for i := range b.chunks {
 		c := &b.chunks[i]
+		f.size = int(c.Size)
+		if c.InBase() { // the numbers of these chunks are far apart
+			f.size = 0
+		}
 		if c.Offset-c.Gap > f.at.offset {
 			if err := f.pass(ctx, c.Offset-c.Gap, to); err != nil {
 				return false, err
@@ -180,16 +184,12 @@ func (f *Fetcher) takeBlock(ctx context.Context, b *block, limit *FetchLimit, to
 			}
 		}
 	}
-	if len(b.chunks) == 0 { // the numbers of a base are far apart
-		f.size = 0
-	}
 	f.at.seq = b.to + 1
 	return true, nil
 }
 
 // takeChunk adds the batches of c or of a part of c, and reports whether all of them had room.
 func (f *Fetcher) takeChunk(c *cachedChunk, limit *FetchLimit, to *Batches) (all bool) {
-	f.size = int(c.Size)
 	if c.region != nil {
 		c.region.Retain(1)
 		f.add(BatchPart{Region: c.region}, c.region.Size, c.End(), to)

@@ -159,7 +159,7 @@ func (st *Stream) deliverConverted(c *cachedChunk, r *reader, sc *scratch, out *
 		if wanted {
 			count++
 		} else {
-			from = r.at
+			from, r.offset = r.at, max(r.offset, c.Offset+uint64(r.passed))
 		}
 	}
 	if count > 0 {
