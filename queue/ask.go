@@ -9,8 +9,8 @@ import (
 
 // Answerer is implemented by an Engine whose state any node can read, with Host.Ask.
 type Answerer interface {
-	// Answer is called on the leader, when all publishes before the question have their outcomes. Answer must not
-	// change the state, because a question may be repeated. The question is borrowed, and the caller owns the answer.
+	// Answer is called on the leader, when all publishes before the question have their outcomes. A question may be
+	// repeated, so a change of the state must bear that. The question is borrowed, and the caller owns the answer.
 	Answer(now int64, question []byte) []byte
 }
 

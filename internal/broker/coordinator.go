@@ -80,7 +80,7 @@ func (o *coordinatorOwner) NoRoom(group, user, limit string) {
 		o.vhost.account.Tracking().Count()
 	}
 	if skipped, ok := o.warnings.Allow(user); ok {
-		attrs := []any{"vhost", o.vhost.Name, "group", logging.Clean(group), "user", logging.Clean(user), "limit", limit}
-		o.vhost.broker.opt.Log.Warn("limit reached: a Kafka group cannot grow", append(attrs, skipped...)...)
+		attrs := append([]any{"group", logging.Clean(group), "user", logging.Clean(user), "limit", limit}, skipped...)
+		o.vhost.broker.opt.Log.With("vhost", o.vhost.Name).Warn("limit reached: a Kafka group cannot grow", attrs...)
 	}
 }

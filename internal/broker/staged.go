@@ -105,7 +105,8 @@ func (d *stagedVHost) exchange(s exchange.Spec, number uint64) error {
 	if d.plan != nil {
 		next, err = d.table.Declare(s)
 		if err == nil && next != d.table {
-			err = cmp.Or(d.v.broker.requireExchangeFeatures(&s), d.config.checkExchange(&s, policy.NewBudget(nameSteps)))
+			steps := policy.NewBudget(nameSteps)
+			err = cmp.Or(d.v.broker.requireExchangeFeatures(&s), d.config.checkExchange(&s, steps))
 		}
 	} else {
 		next, err = d.v.declare(d.table, s, number)

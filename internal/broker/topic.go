@@ -282,7 +282,7 @@ func (v *VHost) topicEdits(t *Topic, edit func(topicconfig.Config) (topicconfig.
 // the first partition. With dryRun nothing changes. The errors are those of CreateSuperStream.
 func (a Access) AddPartitions(t *Topic, count int, dryRun bool) error {
 	if !t.super {
-		return amqp.Errorf(amqp.PreconditionFailed, "'%s' is a single stream: only a super stream has partitions", t.Name)
+		return amqp.Errorf(amqp.PreconditionFailed, "'%s' is no super stream, so it has one partition", t.Name)
 	}
 	first := len(t.Partitions)
 	s := SuperStreamSpec{Name: t.Name, Partitions: partitionSpecs(t.Name, first, count), Args: t.First().Config().Args}

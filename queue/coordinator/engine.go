@@ -71,7 +71,7 @@ func (x *engine) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 	}
 }
 
-// Answer implements queue.Answerer. Unlike other engines this one changes its state, in ways that bear repeating.
+// Answer implements queue.Answerer.
 func (x *engine) Answer(now int64, question []byte) []byte {
 	response := Response{Code: NotCoordinator}
 	if r, ok := x.parse(question); ok && !r.Operation.writes() {

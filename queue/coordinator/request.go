@@ -65,7 +65,7 @@ type Request struct {
 
 	Member       MemberID          `json:",omitzero"`
 	Generation   int32             `json:",omitempty"`
-	Candidate    *Member           `json:",omitempty"` // its ID is for the case that Member has none, and must be unique
+	Candidate    *Member           `json:",omitempty"` // with a unique ID, in case Member has none
 	ProtocolType string            `json:",omitempty"` // also for Join; "" in Sync: not checked, like Protocol
 	Protocol     string            `json:",omitempty"`
 	Assignments  map[string][]byte `json:",omitempty"` // by member id

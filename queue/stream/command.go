@@ -145,7 +145,8 @@ func (st *Stream) addCommand(m *amqp.Message, r *publishRun, out *queue.Effects)
 		pc = w.anyChunk()
 		w.setTracking(pc, key, number)
 	case op&opProduce != 0:
-		pc = st.addBatch(&RecordBatch{Batch: m.Body, Unpacked: int(number), User: t.User, Strict: op != opProduce}, r, out)
+		b := RecordBatch{Batch: m.Body, Unpacked: int(number), User: t.User, Strict: op&opFollows != 0}
+		pc = st.addBatch(&b, r, out)
 		if pc == nil {
 			return
 		}

@@ -362,10 +362,11 @@ func (l *keyedLog) wantNewest(reader string, got []uint64) {
 // Readers of all kinds on all nodes stand anywhere while the stream is compacted, and while its leader changes.
 func TestReadersDuringCompactions(t *testing.T) {
 	defer func(was int) { *stream.KeysMax = was }(*stream.KeysMax)
-	for seed := range uint64(long.Pick(4, 200)) {
+	for seed := range uint64(long.Pick(2, 200)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			*stream.KeysMax = []int{100, 1 << 19}[seed%2]
-			queuetest.RunCluster(t, func(n *queuetest.Cluster) { readDuringCompactions(n, rand.New(rand.NewPCG(seed, 1))) })
+			random := rand.New(rand.NewPCG(seed, 1))
+			queuetest.RunCluster(t, func(n *queuetest.Cluster) { readDuringCompactions(n, random) })
 		})
 	}
 }

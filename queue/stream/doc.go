@@ -4,8 +4,8 @@
 //
 //  1. A stream is a sequence of chunks. Each chunk is one record of the queue's log, numbered from 1, and has messages
 //     with consecutive offsets. Package chunk has the format.
-//  2. A committed chunk never changes, and is the same in every copy of the log. Only retention removes chunks, and it
-//     removes the oldest first. The last chunk always stays, because it has the next offset.
+//  2. A committed chunk never changes, and is the same in every copy of the log. Only retention and compaction remove
+//     chunks, the oldest first. The last chunk always stays, because it has the next offset.
 //  3. Offset, time and position never decrease from one chunk to the next. So a binary search over the chunks finds
 //     each of them, and a stream has no index of its own.
 //  4. Only the leader changes the log, and only while queue.Host.Mode is not Paused.
@@ -19,6 +19,11 @@
 //     does. Retention keeps the last snapshot of the records. No record is evicted to make room for another.
 //  9. An offset is used twice only if all complete copies are lost. The stream then cancels its consumers, and
 //     subscriptions notice the reuse by their watermarks.
+//  10. A record batch of Kafka gets its offsets when its chunk is appended. What recognises its repeat is in the same
+//     chunk. Unlike tracking records, idle producers are forgotten.
+//  11. A compaction removes a message only if the stream has a later message with the same key, or if the message is an
+//     old tombstone. It moves neither an offset nor the stream's first offset. The old chunks go only after their
+//     replacement, the base, is committed and has been read back. Readers see the base in place of the old chunks.
 //
 // Because of invariant 2, consumers need neither a leader nor a lease. Each node serves its own consumers, from its own
 // copy or from that of another node, and a failover does not concern them.
@@ -61,6 +66,9 @@
 //	append.go       the leader's writes, with pending.go, command.go and producers.go
 //	leadership.go   recovery, and the start and end of a leadership
 //	retention.go    truncation by size and age
+//	produce.go      Kafka's record batches; idempotence.go has their producers
+//	fetch.go        reading for Kafka's clients; offsets.go finds their places
+//	compaction.go   when a compaction runs; compactor.go does it, and base.go reads its result
 //	tracking*.go    stored offsets and publishers' sequence numbers
 //	reader.go       consumers, with deliver.go, subscribe.go and filter.go
 //	group.go        single active consumers; progress.go stores their offsets for AMQP 0-9-1

@@ -78,7 +78,8 @@ type timeSearch struct {
 func (s *timeSearch) done() bool { return s.found && s.best.Time >= s.enough }
 
 func (s *timeSearch) run(ctx context.Context, sk seeker, e *queue.Extent) error {
-	_, c, err := sk.search(e.FirstChunk, e.LastChunk, func(h *chunk.Header) bool { return h.MaxRecordTime() >= s.enough })
+	reached := func(h *chunk.Header) bool { return h.MaxRecordTime() >= s.enough }
+	_, c, err := sk.search(e.FirstChunk, e.LastChunk, reached)
 	if err != nil || c.seq == 0 {
 		return s.stream.errUnreadable(err)
 	}

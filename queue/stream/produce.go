@@ -38,7 +38,8 @@ func (e *CommandEncoder) Produce(buf *amqp.Buffer, b *RecordBatch, from queue.Re
 	if b.Strict {
 		op |= opFollows
 	}
-	return queue.PublishCommand(e.wrap(buf, op, uint64(b.Unpacked), queue.Tracker{User: b.User}, "", b.Batch), from, seq)
+	m := e.wrap(buf, op, uint64(b.Unpacked), queue.Tracker{User: b.User}, "", b.Batch)
+	return queue.PublishCommand(m, from, seq)
 }
 
 // A pendingBatch is a record batch that waits for the outcome of a chunk.

@@ -12,7 +12,8 @@ import (
 )
 
 func extentOf(oldest, newest chunkHeader, last, tail, next uint64) queue.Extent {
-	e := queue.Extent{First: next, Next: next, Tail: next, FirstChunk: oldest.seq, LastChunk: last, Manifest: newest.Manifest}
+	e := queue.Extent{First: next, Next: next, Tail: next, FirstChunk: oldest.seq, LastChunk: last}
+	e.Manifest = newest.Manifest
 	if first := max(oldest.Offset-oldest.Gap, newest.Start); first < newest.End() {
 		e.First, e.Tail, e.Oldest, e.Newest = first, max(tail, first), oldest.Time, newest.Time
 		e.Bytes = int64(newest.Position + newest.Size - oldest.Position)

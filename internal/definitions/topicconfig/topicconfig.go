@@ -98,7 +98,8 @@ var All = []Setting{
 
 // Find returns the setting with a name; nil if there is none.
 func Find(name string) *Setting {
-	i, ok := slices.BinarySearchFunc(All, name, func(s Setting, name string) int { return strings.Compare(s.Name, name) })
+	byName := func(s Setting, name string) int { return strings.Compare(s.Name, name) }
+	i, ok := slices.BinarySearchFunc(All, name, byName)
 	if !ok {
 		return nil
 	}

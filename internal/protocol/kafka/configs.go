@@ -62,7 +62,8 @@ func describeSettings(c topicconfig.Config, q *broker.Queue) (list []setting) {
 	overrides := overridesOf(c, q)
 	for _, s := range topicconfig.All {
 		value, own := c.Lookup(s.Name)
-		one := setting{Name: s.Name, Value: &value, Source: kmsg.ConfigSourceDefaultConfig, ConfigType: kmsg.ConfigType(s.Type)}
+		one := setting{Name: s.Name, Value: &value, ConfigType: kmsg.ConfigType(s.Type)}
+		one.Source = kmsg.ConfigSourceDefaultConfig
 		if effective, ok := overrides[s.Name]; ok && effective != value {
 			one.Value, one.Source = &effective, kmsg.ConfigSourceDynamicDefaultBrokerConfig
 		} else if own {
@@ -152,7 +153,9 @@ func (c *conn) alterConfigs(req *kmsg.IncrementalAlterConfigsRequest, resp *kmsg
 			}
 			return config, err
 		}
-		result := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: r.ResourceType, ResourceName: r.ResourceName}
+		result := kmsg.IncrementalAlterConfigsResponseResource{
+			ResourceType: r.ResourceType, ResourceName: r.ResourceName,
+		}
 		err := c.configure(resource{r.ResourceType, r.ResourceName}, req.ValidateOnly, edit)
 		result.ErrorCode, result.ErrorMessage = outcomeOf(err)
 		resp.Resources = append(resp.Resources, result)

@@ -36,7 +36,7 @@ const (
 	policyViolation         = 44
 	outOfOrderSequence      = 45
 	invalidProducerEpoch    = 47
-	transactionRefused      = 53 // TRANSACTIONAL_ID_AUTHORIZATION_FAILED: the only refusal that all clients take as final
+	transactionRefused      = 53 // TRANSACTIONAL_ID_AUTHORIZATION_FAILED, which all clients take as final
 	storageError            = 56
 	authenticationFailed    = 58
 	unknownFetchSession     = 70

@@ -70,7 +70,8 @@ func (c *conn) fetch(req *kmsg.FetchRequest) {
 	run := fetchRun{c: c, maxBytes: min(int(req.MaxBytes), fetchBytesMax)}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			part := fetchPart{topic: topicRef{t.Topic, t.TopicID}, index: p.Partition, maxBytes: int(p.PartitionMaxBytes)}
+			part := fetchPart{topic: topicRef{t.Topic, t.TopicID}, index: p.Partition}
+			part.maxBytes = int(p.PartitionMaxBytes)
 			part.End = uint64(p.FetchOffset) // a negative offset is beyond any end
 			run.parts = append(run.parts, part)
 		}

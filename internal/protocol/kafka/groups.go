@@ -176,7 +176,9 @@ func (c *conn) leaveGroup(req *kmsg.LeaveGroupRequest, resp *kmsg.LeaveGroupResp
 
 // refuseConsumerProtocol refuses the group protocol of KIP-848. librdkafka reports an error only if the request is
 // offered and then refused, and Java then names the setting.
-func (c *conn) refuseConsumerProtocol(_ *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) {
+func (c *conn) refuseConsumerProtocol(
+	_ *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse,
+) {
 	err := refuse(unsupportedVersion, "Warren has only the classic group protocol: set group.protocol=classic")
 	resp.ErrorCode, resp.ErrorMessage = outcomeOf(err)
 	c.warn("request refused", err)
@@ -220,10 +222,12 @@ func describeGroup(g *coordinator.Group, d *kmsg.DescribeGroupsResponseGroup) {
 func (c *conn) listGroups(req *kmsg.ListGroupsRequest, resp *kmsg.ListGroupsResponse) {
 	const classic = "classic"
 	passes := func(filter []string, word string) bool {
-		return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool { return strings.EqualFold(f, word) })
+		matches := func(f string) bool { return strings.EqualFold(f, word) }
+		return len(filter) == 0 || slices.ContainsFunc(filter, matches)
 	}
 	nodes := c.srv.opt.Directory.KafkaNodes(c.Conn)
-	if slices.ContainsFunc(nodes, func(n Node) bool { return n.ID < nodes[0].ID }) || !passes(req.TypesFilter, classic) {
+	lower := func(n Node) bool { return n.ID < nodes[0].ID }
+	if slices.ContainsFunc(nodes, lower) || !passes(req.TypesFilter, classic) {
 		return
 	}
 	a := c.Access()
@@ -234,7 +238,8 @@ func (c *conn) listGroups(req *kmsg.ListGroupsRequest, resp *kmsg.ListGroupsResp
 		resp.ErrorCode = coordinatorNotAvailable
 	}
 	for _, g := range response.Groups {
-		if passes(req.StatesFilter, string(g.State)) && (g.Creator == c.User() || a.MayRead(auth.Queue, g.Name) == nil) {
+		allowed := g.Creator == c.User() || a.MayRead(auth.Queue, g.Name) == nil
+		if allowed && passes(req.StatesFilter, string(g.State)) {
 			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{
 				Group: g.Name, ProtocolType: g.ProtocolType, GroupState: string(g.State), GroupType: classic,
 			})

@@ -16,7 +16,8 @@ const creationsMax = 32
 func (c *conn) metadata(req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) {
 	nodes := c.srv.opt.Directory.KafkaNodes(c.Conn)
 	for _, n := range nodes {
-		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: n.ID, Host: n.Host, Port: int32(n.Port)})
+		resp.Brokers = append(resp.Brokers,
+			kmsg.MetadataResponseBroker{NodeID: n.ID, Host: n.Host, Port: int32(n.Port)})
 	}
 	resp.ControllerID, resp.ClusterID = nodes[0].ID, new(c.srv.clusterID())
 	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
@@ -97,7 +98,8 @@ func (c *conn) placement(q *broker.Queue, nodes []Node) (p Placement, ok bool) {
 		p.Leader = nodes[0].ID
 	}
 	withLeader := func(ids []int32) []int32 {
-		return slices.Insert(slices.DeleteFunc(ids, func(id int32) bool { return id == p.Leader || unreachable(id) }), 0, p.Leader)
+		others := slices.DeleteFunc(ids, func(id int32) bool { return id == p.Leader || unreachable(id) })
+		return slices.Insert(others, 0, p.Leader)
 	}
 	p.Replicas, p.InSync = withLeader(p.Replicas), withLeader(p.InSync)
 	return p, ok

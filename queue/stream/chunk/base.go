@@ -29,11 +29,15 @@ func (r *Run) End() uint64 { return r.Offset + uint64(r.Count) }
 // AppendRun appends r to the entries of a chunk in Format Compacted. end is the End of the run before, or else the
 // Offset of r.
 func AppendRun(b []byte, r *Run, end uint64) []byte {
-	b = append(b, byte(r.Format))
-	for _, n := range [...]uint64{r.Offset - end, uint64(r.Count), uint64(r.Time), uint64(r.Cleaned), uint64(len(r.Data))} {
+	b = appendNumbers(append(b, byte(r.Format)), r.Offset-end, uint64(r.Count), uint64(r.Time), uint64(r.Cleaned))
+	return append(appendNumbers(b, uint64(len(r.Data))), r.Data...)
+}
+
+func appendNumbers(b []byte, numbers ...uint64) []byte {
+	for _, n := range numbers {
 		b = binary.AppendUvarint(b, n)
 	}
-	return append(b, r.Data...)
+	return b
 }
 
 // Runs returns the runs of a chunk, which has none unless its format is AMQP091, Kafka or Compacted.
@@ -45,8 +49,8 @@ func Runs(h *Header, entries []byte) iter.Seq[Run] {
 			yield(Run{Format: AMQP091, Offset: h.Offset, Count: h.Count, Time: h.Time, Data: entries})
 		case h.Format == Kafka:
 			for b, rest, ok := recordbatch.Cut(entries); ok; b, rest, ok = recordbatch.Cut(rest) {
-				ok = yield(Run{Format: Kafka, Offset: b.Offset(), Count: uint32(b.End() - b.Offset()), Time: h.Time, Data: b})
-				if !ok {
+				span := uint32(b.End() - b.Offset())
+				if !yield(Run{Format: Kafka, Offset: b.Offset(), Count: span, Time: h.Time, Data: b}) {
 					return
 				}
 			}
@@ -69,8 +73,8 @@ func parseRuns(offset uint64, entries []byte, yield func(Run) bool) {
 	}
 }
 
-// RunsToKafka appends the record batches for the entries of a chunk in Format Compacted, from an offset on. stream is as
-// in Conversion.
+// RunsToKafka appends the record batches for the entries of a chunk in Format Compacted, from an offset on. stream is
+// as in Conversion.
 func RunsToKafka(dst []byte, h *Header, entries []byte, from uint64, stream string) []byte {
 	for r := range Runs(h, entries) {
 		switch {
@@ -158,13 +162,10 @@ type IndexEntry struct {
 
 // AppendIndex appends the encoding of x.
 func AppendIndex(b []byte, x *Index) []byte {
-	for _, n := range [...]uint64{x.Cut, x.Position, x.Clean, x.DirtyBytes, uint64(x.DirtySince), uint64(x.Tombstones)} {
-		b = binary.AppendUvarint(b, n)
-	}
+	b = appendNumbers(b, x.Cut, x.Position, x.Clean, x.DirtyBytes, uint64(x.DirtySince), uint64(x.Tombstones))
 	var last IndexEntry
 	for _, e := range x.Chunks {
-		b = binary.AppendUvarint(binary.AppendUvarint(b, e.Number-last.Number), e.Carrier-last.Carrier)
-		b, last = binary.AppendUvarint(b, e.Size), e
+		b, last = appendNumbers(b, e.Number-last.Number, e.Carrier-last.Carrier, e.Size), e
 	}
 	return b
 }

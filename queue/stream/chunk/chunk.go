@@ -120,9 +120,7 @@ func AppendHeader(b []byte, h *Header, producers []Producer) []byte {
 		b = binary.AppendUvarint(b, uint64(h.Unpacked))
 	}
 	if h.Extended {
-		for _, n := range [...]uint64{uint64(h.RecordTime), h.Start, h.Cut, h.Manifest, h.Gap} {
-			b = binary.AppendUvarint(b, n)
-		}
+		b = appendNumbers(b, uint64(h.RecordTime), h.Start, h.Cut, h.Manifest, h.Gap)
 	}
 	for _, p := range producers {
 		for _, r := range p.Stored {
