@@ -24,6 +24,7 @@ config: ""
 protocols:
   mqtt: false
   stomp: false
+  kafka: false
   webMqtt: false
   webStomp: false
   webAmqp: false

@@ -76,8 +76,8 @@ func settings(version, revision string, created time.Time) v1.Config {
 		ExposedPorts: map[string]struct{}{
 			"4369/tcp": {}, "5551/tcp": {}, "5552/tcp": {}, "5671/tcp": {}, "5672/tcp": {}, "15671/tcp": {},
 			"15672/tcp": {}, "15691/tcp": {}, "15692/tcp": {}, "25672/tcp": {}, "25672/udp": {},
-			// MQTT, STOMP and WebSocket, which are closed until a setting or a plugin opens them
-			"1883/tcp": {}, "8883/tcp": {}, "61613/tcp": {}, "61614/tcp": {},
+			// MQTT, STOMP, Kafka and WebSocket, which are closed until a setting or a plugin opens them
+			"1883/tcp": {}, "8883/tcp": {}, "61613/tcp": {}, "61614/tcp": {}, "9092/tcp": {}, "9093/tcp": {},
 			"15674/tcp": {}, "15675/tcp": {}, "15678/tcp": {},
 		},
 		// The check succeeds when clients can connect, the condition that dependent services wait for. Docker checks
