@@ -76,8 +76,8 @@ func TestSuperStreamRouting(t *testing.T) {
 			if strings.Join(routed, ",") != want || !slices.Equal(routed, explained) {
 				t.Errorf("%s, keys %s: routed to %v, explained as %v, want %s", tt.name, list, routed, explained, want)
 			}
-			if hashes := tt.want == byHash; x.Hashes() != hashes || (step.Picks == PicksHash) != hashes {
-				t.Errorf("%s: Hashes is %v, and the step picks %q", tt.name, x.Hashes(), step.Picks)
+			if hashes := tt.want == byHash; (x.SuperRouting() == RoutingHash) != hashes || (step.Picks == PicksHash) != hashes {
+				t.Errorf("%s: the routing is %q, and the step picks %q", tt.name, x.SuperRouting(), step.Picks)
 			}
 			if n := testing.AllocsPerRun(10, func() { dst = r.Route(tab, x, m, dst[:0]) }); n != 0 {
 				t.Errorf("%s: %v allocations a message, want 0", tt.name, n)

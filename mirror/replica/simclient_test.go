@@ -171,7 +171,7 @@ func (u *simSubscriber) Deliver(ch *stream.Chunk) {
 	}
 	var e chunk.Entry
 	offset := ch.Offset
-	entries := chunk.ToAMQP091(nil, ch.Data, chunk.Conversion{Stream: "q"})
+	entries := chunk.ToAMQP091(nil, chunk.Stream, ch.Data, chunk.Conversion{Stream: "q"})
 	for rest, ok := e.Parse(entries); ok; rest, ok = e.Parse(rest) {
 		r.see(offset, binary.BigEndian.Uint64(e.Body))
 		offset++

@@ -69,12 +69,12 @@ func TestPartsAddUpToTheWhole(t *testing.T) {
 		var joined []byte
 		for skip := range 5 {
 			var n int
-			joined, n = PartToAMQP091(joined, entries, plain, skip, 1)
+			joined, n = PartToAMQP091(joined, Stream, entries, plain, skip, 1)
 			if n != 1 {
 				t.Errorf("%s: part %d has %d messages", name, skip, n)
 			}
 		}
-		if !bytes.Equal(joined, ToAMQP091(nil, entries, plain)) {
+		if !bytes.Equal(joined, ToAMQP091(nil, Stream, entries, plain)) {
 			t.Errorf("%s: the parts differ from the whole", name)
 		}
 	}
@@ -82,7 +82,7 @@ func TestPartsAddUpToTheWhole(t *testing.T) {
 
 func TestClientBatches(t *testing.T) {
 	for name, e := range clientBatches(t) {
-		list := parseAll(t, ToAMQP091(nil, batch(e), plain))
+		list := parseAll(t, ToAMQP091(nil, Stream, batch(e), plain))
 		if len(list) != 3 {
 			t.Errorf("%s: %d messages", name, len(list))
 		}
@@ -118,7 +118,7 @@ func TestBadBatches(t *testing.T) {
 			}
 			bad := good
 			spoil(&bad)
-			list := parseAll(t, ToAMQP091(nil, slices.Concat(simple("a"), batch(bad), batch(good)), plain))
+			list := parseAll(t, ToAMQP091(nil, Stream, slices.Concat(simple("a"), batch(bad), batch(good)), plain))
 			got := ""
 			for _, e := range list {
 				got += map[bool]string{false: "m", true: "-"}[e.Absent()]
@@ -136,7 +136,7 @@ func TestBatchChecksums(t *testing.T) {
 	for name, fromEnd := range map[string]int{"go-1.8.3.gzip": 8, "go-1.8.3.lz4": 4, "go-1.8.3.zstd": 4} {
 		e := batches[name]
 		e.Data[len(e.Data)-fromEnd]++
-		if list := parseAll(t, ToAMQP091(nil, batch(e), plain)); !list[0].Absent() {
+		if list := parseAll(t, ToAMQP091(nil, Stream, batch(e), plain)); !list[0].Absent() {
 			t.Errorf("%s: a wrong checksum is accepted", name)
 		}
 	}
@@ -163,7 +163,7 @@ func TestUnpackingIsBounded(t *testing.T) {
 		entry := batch(StreamEntry{Compression: Zstd, Count: 1, Unpacked: tt.unpacked, Data: tt.data})
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		e := parseAll(t, ToAMQP091(nil, entry, plain))[0]
+		e := parseAll(t, ToAMQP091(nil, Stream, entry, plain))[0]
 		runtime.ReadMemStats(&after)
 		if used := after.TotalAlloc - before.TotalAlloc; used > 4<<20 || e.Absent() != tt.absent {
 			t.Errorf("%s: %d bytes allocated, absent: %t", tt.name, used, e.Absent())
@@ -198,12 +198,12 @@ func TestConvertThereAndBack(t *testing.T) {
 	for name, p := range samples {
 		entries := sample(p)
 		there := ToStream([]byte(before), entries)
-		back := ToAMQP091([]byte(before), there[len(before):], plain)
+		back := ToAMQP091([]byte(before), Stream, there[len(before):], plain)
 		if !bytes.HasPrefix(there, []byte(before)) || string(back) != before+string(entries) {
 			t.Errorf("%s came back as %q", name, back)
 		}
 		for _, how := range []Conversion{plain, withSections} {
-			convert := func() { back = ToAMQP091(back[:0], ToStream(there[:0], entries), how) }
+			convert := func() { back = ToAMQP091(back[:0], Stream, ToStream(there[:0], entries), how) }
 			if n := testing.AllocsPerRun(5, convert); n > 0 {
 				t.Errorf("%s: %v allocations", name, n)
 			}
@@ -228,7 +228,7 @@ func FuzzConvert(f *testing.F) {
 		if unpacked > 64<<20 {
 			t.Skip()
 		}
-		converted := ToAMQP091(nil, entries, withSections)
+		converted := ToAMQP091(nil, Stream, entries, withSections)
 		list := parseAll(t, converted)
 		for _, e := range list {
 			_, size, _ := amqp.BodySize(e.Header)
@@ -256,13 +256,13 @@ func BenchmarkConvert(b *testing.B) {
 		b.Run("ToAMQP091/sections/"+name, func(b *testing.B) {
 			b.ReportAllocs()
 			for out := []byte(nil); b.Loop(); {
-				out = ToAMQP091(out[:0], there, withSections)
+				out = ToAMQP091(out[:0], Stream, there, withSections)
 			}
 		})
 		b.Run("ToAMQP091/"+name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				entries = ToAMQP091(entries[:0], there, plain)
+				entries = ToAMQP091(entries[:0], Stream, there, plain)
 			}
 		})
 	}
@@ -275,7 +275,7 @@ func BenchmarkUnpack(b *testing.B) {
 			b.SetBytes(int64(e.Unpacked))
 			entry, out := batch(e), []byte(nil)
 			for b.Loop() {
-				out = ToAMQP091(out[:0], entry, plain)
+				out = ToAMQP091(out[:0], Stream, entry, plain)
 			}
 		})
 	}
