@@ -268,7 +268,7 @@ func TestStreamSkipsDamage(t *testing.T) {
 		{"last", 43, false, "[40-49]", "0-39 50"},
 		{"first, at the start", 3, true, "[0-9]", "10-49 50"},
 		{"middle, at the start", 23, true, "[20-29]", "0-19 30-49 50"},
-		{"last, at the start", 43, true, "[40-65574]", "0-39 65575"},
+		{"last, at the start", 43, true, "[40-1048615]", "0-39 1048616"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			queuetest.Run(t, func(r *queuetest.Rig) {
