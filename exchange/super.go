@@ -34,8 +34,10 @@ func (s *Spec) IsSuperStream() bool {
 
 // SuperRouting returns the way in which a super stream chooses partitions. The argument takes precedence over a policy.
 func (x *Exchange) SuperRouting() string {
-	m, _ := x.matcher.(superMatcher)
-	return m.routingOf(x)
+	if m, ok := x.matcher.(superMatcher); ok {
+		return m.routingOf(x)
+	}
+	return RoutingKey // other exchanges ignore the policy
 }
 
 func checkSuperArgs(t *Table, s *Spec) error {

@@ -22,6 +22,32 @@ func TestPartitionHash(t *testing.T) {
 	}
 }
 
+// The values are those of kafka-python's partitioner, and the partitions those of Kafka's Java client.
+func TestKafkaHash(t *testing.T) {
+	for key, want := range map[string]uint32{
+		"": 275646681, "a": 584102524, "ab": 316155434, "abc": 479470107,
+		"abcd": 823834100, "hello": 2132663229, "foobar": 1357151166, "order.7": 1376789143,
+		"order.78": 568476115, "été": 46290073, "日本語": 1431860170, "😀x": 1129346692,
+		"order.2024.eu.123456": 595382499,
+	} {
+		if got := kafkaHash(key); got != want {
+			t.Errorf("kafkaHash(%q) = %d, want %d", key, got, want)
+		}
+	}
+	tab := superStream(t, args(SuperStreamArg, true, SuperRoutingArg, RoutingKafka))
+	x, _ := tab.Exchange("s")
+	for i, want := range []uint32{7, 9, 2, 10} {
+		key := fmt.Sprint("customer-", i)
+		if got := kafkaHash(key) % 12; got != want {
+			t.Errorf("%s is in partition %d of 12, want %d", key, got, want)
+		}
+		var r Router
+		if got := r.Route(tab, x, &Msg{Key: key}, nil); len(got) != 1 || got[0].ID != want%3+1 {
+			t.Errorf("%s is routed to %v, want partition %d of 3", key, got, want%3)
+		}
+	}
+}
+
 // superStream returns a table with the exchange s. Its partitions are the streams c, b and a, with the keys 0, 1 and 2.
 // The queue q0 is bound with the key abc.
 func superStream(t testing.TB, arguments amqp.Table) *Table {
@@ -76,7 +102,8 @@ func TestSuperStreamRouting(t *testing.T) {
 			if strings.Join(routed, ",") != want || !slices.Equal(routed, explained) {
 				t.Errorf("%s, keys %s: routed to %v, explained as %v, want %s", tt.name, list, routed, explained, want)
 			}
-			if hashes := tt.want == byHash; (x.SuperRouting() == RoutingHash) != hashes || (step.Picks == PicksHash) != hashes {
+			hashes := tt.want == byHash
+			if (x.SuperRouting() == RoutingHash) != hashes || (step.Picks == PicksHash) != hashes {
 				t.Errorf("%s: the routing is %q, and the step picks %q", tt.name, x.SuperRouting(), step.Picks)
 			}
 			if n := testing.AllocsPerRun(10, func() { dst = r.Route(tab, x, m, dst[:0]) }); n != 0 {
