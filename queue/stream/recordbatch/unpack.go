@@ -2,6 +2,7 @@ package recordbatch
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -72,6 +73,9 @@ func (u *unpacker) unpack(c compression, data []byte, limit int) (records []byte
 
 // readStream decompresses data into u.out. Memory grows with the bytes that really come out.
 func (u *unpacker) readStream(c compression, data []byte, limit int) error {
+	if c == lz4Frame && !isPlainLZ4(data) {
+		return errors.New("lz4 must be exactly one frame of independent blocks")
+	}
 	u.in.Reset(data)
 	r, err := u.decoder(c)
 	for err == nil {
@@ -89,6 +93,30 @@ func (u *unpacker) readStream(c compression, data []byte, limit int) error {
 		return nil
 	}
 	return err
+}
+
+// isPlainLZ4 reports whether data is exactly one frame of independent blocks. The decoder accepts more than that, but
+// Kafka's Java client does not, and its consumers would never get past the batch. Source: "LZ4 Frame Format".
+func isPlainLZ4(data []byte) bool {
+	const frameMagic, headerSize, word = "\x04\x22\x4d\x18", 7, 4
+	const independent, blockChecksum, contentSize, contentChecksum = 0x20, 0x10, 0x08, 0x04
+	if len(data) < headerSize || string(data[:word]) != frameMagic || data[word]&independent == 0 {
+		return false
+	}
+	optional := func(flag byte, size int64) int64 {
+		if data[word]&flag == 0 {
+			return 0
+		}
+		return size
+	}
+	for at := headerSize + optional(contentSize, 2*word); at+word <= int64(len(data)); {
+		size := binary.LittleEndian.Uint32(data[at:])
+		if size == 0 {
+			return at+word+optional(contentChecksum, word) == int64(len(data))
+		}
+		at += word + int64(size&^(1<<31)) + optional(blockChecksum, word) // the highest bit says "not compressed"
+	}
+	return false
 }
 
 // decoder returns a reader that decompresses u.in.
