@@ -168,7 +168,7 @@ func (x *engine) commit(now int64, g *group, r *Request, reply queue.Reply) Code
 	if g.needsSnapshot() {
 		x.save(now, g, reply)
 	} else {
-		x.append(now, g, &record{Group: Group{Name: g.name, Offsets: r.Offsets}}, reply)
+		x.append(now, g, &record{Group: Group{Name: g.name, Creator: g.creator, Offsets: r.Offsets}}, reply)
 	}
 	x.changed(now, g)
 	return OK

@@ -10,8 +10,8 @@ import (
 
 // A record is the JSON in the body of a message in the log.
 type record struct {
-	// Snapshot says that Group is the whole group. Otherwise Group has only the name and some new offsets. A snapshot
-	// without members and offsets deletes the group.
+	// Snapshot says that Group is the whole group. A snapshot without members and offsets deletes the group. Any other
+	// record has the name, some new offsets, and the creator, because the group's snapshot may be gone or damaged.
 	Snapshot    bool   `json:",omitempty"`
 	Coordinator uint64 // see Owner.ID
 	Group       Group
