@@ -124,7 +124,7 @@ func Check(name, value string) error {
 	if s == nil {
 		return fmt.Errorf("unknown topic config name: %.100s", name)
 	}
-	if wanted := s.wants(strings.TrimSpace(value)); wanted != "" {
+	if wanted := s.wants(value); wanted != "" {
 		return fmt.Errorf("invalid value %.100q for configuration %s: it must be %s", value, name, wanted)
 	}
 	return nil
@@ -133,8 +133,9 @@ func Check(name, value string) error {
 // wants describes the valid values of s, unless value is one of them.
 func (s *Setting) wants(value string) string {
 	unknown := func(word string) bool { return s.words != nil && !slices.Contains(s.words, word) }
-	switch {
-	case len(value) > valueMax:
+	size := len(value) // the blanks are stored too
+	switch value := strings.TrimSpace(value); {
+	case size > valueMax:
 		return fmt.Sprintf("at most %d bytes long", valueMax)
 	case s.Type == Boolean && !strings.EqualFold(value, "true") && !strings.EqualFold(value, "false"):
 		return "true or false"
