@@ -4,9 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"math/rand/v2"
 	"testing"
 	"time"
 
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
 	"github.com/warrenmq/warren/queue/stream"
@@ -177,8 +181,77 @@ func TestConsumersReadALargeBatch(t *testing.T) {
 		c := r.ConsumeAll()
 		r.Want("offsets", c.Offsets, "0-70001")
 		r.Want("records", c.Numbers, "0-70001")
+		r.Want("stream client", everything(r, r.Queue).Offsets, "0-70001")
+		within := &stream.ChunkSubscription{Start: queue.AtOffset(69_998), Credit: 1 << 20}
+		got := subscribe(r, r.Queue, within).Offsets
+		r.Want("stream client from within the batch", got[max(len(got)-4, 0):], "69998-70001")
 		c = r.Consume(r.Queue, 10, queue.OffsetHeader, int64(69_998))
 		r.Want("from within the batch", c.Numbers, "69998-70001")
 		r.Want("subscription", r.Take(r.Subscribe(2, 69_998, func(*queue.Settings) {}), 10), "69998-70001")
+	})
+}
+
+// Regions and parts in memory follow each other without a gap, whatever the limits. Regions need real files.
+func TestFetchFromFiles(t *testing.T) {
+	dir := t.TempDir()
+	queuetest.Run(t, func(r *queuetest.Rig) {
+		buffers := func(size int) store.Buffer { return amqp.NewBuffer(size) }
+		files, _, err := store.Open(store.OS, dir, store.Options{SegmentSize: 8 << 20, NewBuffer: buffers})
+		if err != nil {
+			r.T.Fatal(err)
+		}
+		defer files.Close()
+		st := queue.Storage{Open: func() queue.Log { return files.Queue(1) }, Recovered: true, Cache: &r.Cache}
+		q := queue.NewWithEngine(stream.Engine(r), queuetest.StreamConfig, r.Settings, r, queue.DefaultInboxMax, st)
+		q.Start()
+		defer q.Stop()
+		const rounds, batchBytes = 40, 41_000
+		large, small := batchSpec{count: 2, size: 20_000}, batchSpec{count: 2}
+		sendBatches(q, batchSpec{count: 20, size: 850_000}) // no region comes before so many bytes
+		for range rounds {
+			sendBatches(q, large, large, large)
+			r.Submit(q, 2, 20)
+			sendBatches(q, small)
+		}
+		f := readBatches(t, q, 0).Fetcher
+		defer f.Close()
+		random, regions := rand.New(rand.NewPCG(1, 2)), 0
+		for next := uint64(0); next < 20+rounds*10; {
+			got := stream.Batches{End: next}
+			limit := stream.FetchLimit{Bytes: random.IntN(8 * batchBytes), AtLeast: true, Regions: true}
+			if err := f.Fetch(patient(r.T), limit, &got); err != nil || got.Bytes == 0 {
+				r.T.Fatalf("fetch at %d: %d bytes, %v", next, got.Bytes, err)
+			}
+			if next > 0 && got.Bytes > max(limit.Bytes, batchBytes) {
+				r.T.Errorf("fetch at %d: %d bytes with a limit of %d", next, got.Bytes, limit.Bytes)
+			}
+			for _, p := range got.Parts {
+				if p.Region != nil {
+					p.Data, regions = make([]byte, p.Region.Size), regions+1
+					p.Region.File.(io.ReaderAt).ReadAt(p.Data, p.Region.Offset)
+				}
+				for b, rest, ok := recordbatch.Cut(p.Data); ok; b, rest, ok = recordbatch.Cut(rest) {
+					r.Want("offset", b.Offset(), fmt.Sprint(next))
+					next = b.End()
+				}
+			}
+			r.Want("end", got.End, fmt.Sprint(next))
+			got.Release()
+		}
+		r.Want("some parts are regions", regions > 0, "true")
+	})
+}
+
+// Retention must not move a reader in silence.
+func TestFetchBehindRetention(t *testing.T) {
+	queuetest.Run(t, func(r *queuetest.Rig) {
+		r.Change(func(s *queue.Settings) { s.MaxBytes = 100_000 })
+		sendBatches(r.Queue, batchSpec{count: 2}, batchSpec{count: 2})
+		f := readBatches(t, r.Queue, 0).Fetcher
+		defer f.Close()
+		r.Want("at first", fetchSpans(r, f, 0, stream.FetchLimit{AtLeast: true}), "[0-1]")
+		r.Publish(50, 1, 50_000)
+		pass(60_000)
+		r.Want("later", fetchSpans(r, f, 2, ample), "out of range")
 	})
 }

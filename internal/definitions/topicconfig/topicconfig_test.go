@@ -58,7 +58,8 @@ func TestConfigFallsBackOnDefaults(t *testing.T) {
 	if c.Number(RetentionTime) != 5 || !c.Cleans("compact") || c.Cleans("delete") {
 		t.Errorf("the own settings of %v do not count", c)
 	}
-	if c.Number(SegmentTime) != 604800000 || c.Ratio(MinDirtyRatio) != 0.5 || !c.Without(CleanupPolicy).Cleans("delete") {
+	c = c.Without(CleanupPolicy)
+	if c.Number(SegmentTime) != 604800000 || c.Ratio(MinDirtyRatio) != 0.5 || !c.Cleans("delete") {
 		t.Errorf("%v lacks the defaults", c)
 	}
 }
