@@ -251,8 +251,10 @@ func (x *engine) EndBatch(now int64, _ *queue.Effects) {
 	if !x.host.Halted() && x.host.HasStorage() {
 		x.forgetDeleted()
 		for _, g := range x.unsaved {
-			x.save(now, g, queue.Reply{})
-			x.index(g)
+			if x.groups[g.name] == g { // otherwise g is deleted, and its snapshot would replace a new group
+				x.save(now, g, queue.Reply{})
+				x.index(g)
+			}
 		}
 		x.unsaved = nil
 		x.checkTimeouts(now)
