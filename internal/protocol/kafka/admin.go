@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -10,10 +11,18 @@ import (
 
 // This file creates and deletes topics and partitions. Any node does that, so each node names itself as the controller.
 
+// newTopicsMax is the most topics in a CreateTopics. The response has all settings of each topic, also in a dry run.
+const newTopicsMax = 1024
+
 func (c *conn) createTopics(req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopicsResponse) {
+	var excess error
+	if len(req.Topics) > newTopicsMax {
+		excess = refuse(policyViolation, "one request can create at most %d topics", newTopicsMax)
+	}
 	for _, t := range unique(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic }) {
 		result := kmsg.NewCreateTopicsResponseTopic()
 		spec, err := c.topicSpec(&t)
+		err = cmp.Or(excess, err)
 		if err == nil {
 			spec.DryRun = req.ValidateOnly
 			err = c.createTopic(spec)

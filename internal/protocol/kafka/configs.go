@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/definitions/topicconfig"
 )
@@ -49,7 +50,8 @@ func (c *conn) settingsOf(r resource) ([]setting, error) {
 		}
 		return describeSettings(t.Config(), t.First()), nil
 	case kmsg.ConfigResourceTypeBroker:
-		if _, err := strconv.ParseUint(r.name, 10, 8); err == nil {
+		// Leading zeros would let one request ask for the same settings thousands of times.
+		if id, err := strconv.ParseUint(r.name, 10, 8); err == nil && strconv.FormatUint(id, 10) == r.name {
 			return c.srv.nodeSettings(), nil
 		}
 	}
@@ -122,11 +124,33 @@ func set(c topicconfig.Config, name string, value *string) (topicconfig.Config, 
 	if err := topicconfig.Check(name, *value); err != nil {
 		return nil, refuse(invalidConfig, "%v", err)
 	}
-	return c.With(name, *value), nil
+	return c.With(name, strings.TrimSpace(*value)), nil // Check limits the size without the spaces
+}
+
+// A configEdit returns the changed settings of a topic.
+type configEdit = func(topicconfig.Config) (topicconfig.Config, error)
+
+// madeAsTopic reports whether a topic is a super stream of the kind that CreateTopics makes.
+func (c *conn) madeAsTopic(name string) bool {
+	x, ok := c.Access().VHost.Table().Exchange(name)
+	return ok && x.IsSuperStream() && x.SuperRouting() == exchange.RoutingKafka
+}
+
+// withoutDefaultRetention is edit for the other streams. There a reset of retention.ms means no limit. Kafka's default
+// would delete the messages after a week, and AlterConfigs resets each setting that it does not name.
+func withoutDefaultRetention(edit configEdit) configEdit {
+	return func(before topicconfig.Config) (topicconfig.Config, error) {
+		after, err := edit(before)
+		_, had := before.Lookup(topicconfig.RetentionTime)
+		if _, has := after.Lookup(topicconfig.RetentionTime); had && !has {
+			after = after.With(topicconfig.RetentionTime, "-1")
+		}
+		return after, err
+	}
 }
 
 // configure changes the settings of a topic, or with dryRun only checks the change.
-func (c *conn) configure(r resource, dryRun bool, edit func(topicconfig.Config) (topicconfig.Config, error)) error {
+func (c *conn) configure(r resource, dryRun bool, edit configEdit) error {
 	if r.kind != kmsg.ConfigResourceTypeTopic {
 		return refuse(invalidRequest, "only the settings of topics can be changed: a node's are in warren.conf")
 	}
@@ -134,8 +158,10 @@ func (c *conn) configure(r resource, dryRun bool, edit func(topicconfig.Config) 
 	switch {
 	case err != nil:
 		return err
-	case !dryRun:
+	case !dryRun && c.madeAsTopic(t.Name):
 		return c.Access().ConfigureTopic(t.Topic, edit)
+	case !dryRun:
+		return c.Access().ConfigureTopic(t.Topic, withoutDefaultRetention(edit))
 	}
 	if err := c.Access().MayConfigureTopic(t.Topic); err != nil {
 		return err

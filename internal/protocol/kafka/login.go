@@ -77,12 +77,12 @@ func plain(user, password string) []byte { return []byte("\x00" + user + "\x00" 
 
 // logIn logs the client in, and opens a vhost.
 func (c *conn) logIn(mechanism string, response []byte, vhost string) error {
-	const nameMax = 255
+	const textMax = 255
 	for _, p := range [...][2]string{
 		{"product", cmp.Or(c.login.software, "Kafka client")}, {"version", c.login.release},
 		{"connection_name", c.login.clientID},
 	} {
-		if text := strings.ToValidUTF8(p[1][:min(len(p[1]), nameMax)], ""); text != "" {
+		if text := strings.ToValidUTF8(p[1][:min(len(p[1]), textMax)], ""); text != "" {
 			c.Properties = c.Properties.With(p[0], text)
 		}
 	}

@@ -59,6 +59,9 @@ func (p *produceRequest) parse(r *reader, version int16) error {
 		} else if name := r.text(); len(name) > 0 {
 			topic.name = unsafe.String(&name[0], len(name))
 		}
+		if len(topic.name) > nameMax { // each refused partition would get a copy
+			return fmt.Errorf("a topic's name has %d bytes", len(topic.name))
+		}
 		for n := r.length(); n > 0 && !r.Bad; n-- {
 			if len(p.parts) == itemsMax {
 				return fmt.Errorf("it has more than %d partitions", itemsMax)

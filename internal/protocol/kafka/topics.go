@@ -52,12 +52,18 @@ type topicCache struct {
 	topics map[topicRef]*topic
 }
 
+// nameMax is a size in bytes that no valid name of a topic exceeds.
+const nameMax = 255
+
 // topicsKept is the most topics in a topicCache.
 const topicsKept = 1024
 
 // topic returns the topic for r, whose name may be borrowed. The error is a refusal. No permission is checked, unless
 // the topic is missing.
 func (c *conn) topic(r topicRef) (*topic, error) {
+	if len(r.name) > nameMax { // the search would hash the name again for each partition of a request
+		return nil, refuse(invalidTopic, "%v", broker.CheckTopicName(r.name))
+	}
 	if t := c.findTopic(r); t != nil {
 		return t, nil
 	}

@@ -1,0 +1,122 @@
+package kafka_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+func TestPermissionsForTopics(t *testing.T) {
+	t.Parallel()
+	n := start(t)
+	admin := dial(t, n)
+	p, fresh := admin.create("t", 1), topic{name: "fresh"}
+	users := map[string]*client{}
+	for _, rights := range []string{"none", "c", "w", "r", "cwr"} {
+		pattern := func(right string) string { return map[bool]string{true: ".*"}[strings.Contains(rights, right)] }
+		permit(t, n, rights, pattern("c"), pattern("w"), pattern("r"))
+		users[rights] = dial(t, n).as(rights, rights)
+	}
+	dryRun := p.alter(opSet, "retention.ms", "-1")
+	dryRun.ValidateOnly = true
+	for _, tt := range []struct {
+		req     func(user string) kmsg.Request
+		allowed string // besides cwr
+	}{
+		{always(p.produce("x")), "w"},
+		{always(in(13, p.produce("x"))), "w"},
+		{always(p.fetch(0)), "r"},
+		{always(in(13, p.fetch(0))), "r"},
+		{always(p.listOffsets(latest)), "r"},
+		{func(user string) kmsg.Request { return outside(user).commit(p, 1, "") }, "r"},
+		{func(user string) kmsg.Request { return p.fetchOffset(user) }, "r"},
+		{always(p.metadata(false)), "c w r"},
+		{always(p.describe()), "c w r"},
+		{always(dryRun), "c"},
+		{always(p.alter(opSet, "retention.ms", "-1")), "c"},
+		{always(p.replaceSettings("retention.ms", "-1")), "c"},
+		{always(p.deleteRecords(0)), "c"},
+		{always(p.grow(2)), ""},
+		{always(fresh.create(1)), ""},
+		{always(topic{name: "on-demand"}.metadata(true)), ""},
+	} {
+		for _, user := range []string{"none", "c", "w", "r", "cwr"} {
+			want := kerr.TopicAuthorizationFailed
+			if user == "cwr" || strings.Contains(tt.allowed, user) {
+				want = nil
+			}
+			if req := tt.req(user); errorOf(users[user].ask(req)) != want {
+				t.Errorf("%T of user %s: want %v", req, user, want)
+			}
+		}
+	}
+	for _, user := range []string{"none", "w", "r"} {
+		users[user].expect(fresh.delete(), kerr.TopicAuthorizationFailed)
+	}
+	users["cwr"].expect(fresh.delete(), nil)
+
+	// A user without permissions cannot tell which topics exist.
+	equal(t, "the topics", users["none"].topics(), "")
+	for _, req := range []kmsg.Request{fresh.metadata(false), fresh.fetch(0), fresh.describe(), p.create(1)} {
+		users["none"].expect(req, kerr.TopicAuthorizationFailed)
+	}
+}
+
+func always(req kmsg.Request) func(string) kmsg.Request {
+	return func(string) kmsg.Request { return req }
+}
+
+func TestRevocationDuringAFetch(t *testing.T) {
+	t.Parallel()
+	n := start(t)
+	admin := dial(t, n)
+	p := admin.create("t", 1)
+	permit(t, n, "ann", "", ".*", ".*")
+	c, fetch := dial(t, n).as("ann", "ann"), p.awaitRecords(0)
+	c.send(fetch)
+	await(t, n, "queues/%2F/t-0", `"consumers":1`)
+	permit(t, n, "ann", "", ".*", "")
+	admin.store(p, "secret")
+	resp := c.receive(fetch)
+	equal(t, "the error", errorOf(resp), kerr.TopicAuthorizationFailed)
+	equal(t, "the records", valuesOf(t, fetched(resp).RecordBatches), "")
+
+	c.store(p, "allowed")
+	permit(t, n, "ann", "", "", "")
+	c.expect(p.produce("forbidden"), kerr.TopicAuthorizationFailed)
+}
+
+// Another user's group needs a permission for its name.
+func TestPermissionsForGroups(t *testing.T) {
+	t.Parallel()
+	n := start(t)
+	admin := dial(t, n)
+	p, secret := admin.create("t", 1), admin.create("secret", 1)
+	permit(t, n, "ann", "", "", "^(t|secret)-0$")
+	permit(t, n, "bob", "", "", "^t-0$")
+	ann, bob := dial(t, n).as("ann", "ann"), dial(t, n).as("bob", "bob")
+	m := ann.lead("g")
+	ann.expect(m.commit(p, 1, ""), nil)
+	ann.expect(m.commit(secret, 1, ""), nil)
+	for _, req := range []kmsg.Request{
+		outside("g").join(), m.join(), m.sync(), m.heartbeat(), m.leave(), m.commit(p, 9, ""), p.fetchOffset("g"),
+		in(1, p.fetchOffset("g")), in(10, p.fetchOffset("g")), p.deleteOffset("g"), describeGroup("g"),
+		deleteGroup("g"),
+	} {
+		bob.expect(req, kerr.GroupAuthorizationFailed)
+	}
+	equal(t, "the groups of each user", []string{ann.groups(), bob.groups(), admin.groups()}, []string{"g", "", "g"})
+	ann.expect(m.leave(), nil)
+
+	permit(t, n, "bob", "", "", "^(t-0|g)$")
+	equal(t, "the groups with the permission", bob.groups(), "g")
+	equal(t, "the offset", bob.committed("g", p), 1)
+	all := call[*kmsg.OffsetFetchResponse](bob, &kmsg.OffsetFetchRequest{Version: 7, Group: "g"})
+	equal(t, "the topics with offsets", len(all.Topics), 1)
+	bob.expect(secret.deleteOffset("g"), kerr.TopicAuthorizationFailed)
+	bob.expect(deleteGroup("g"), kerr.GroupAuthorizationFailed)
+	equal(t, "the other offset", ann.committed("g", secret), 1)
+	ann.expect(deleteGroup("g"), nil)
+}

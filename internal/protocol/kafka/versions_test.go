@@ -1,0 +1,274 @@
+package kafka_test
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// A scene is a new connection, and a topic with two partitions. Partition 0 has the batches "a b" and "c".
+type scene struct {
+	*client
+	topic
+	version int16
+	unused  string // a name that no topic and no group has
+}
+
+// asks sends req in the scene's version, and requires a response without errors.
+func asks[R kmsg.Response](s scene, req kmsg.Request) R {
+	s.t.Helper()
+	return call[R](s.client, in(s.version, req))
+}
+
+// uses has a use of each request, which works in all its versions.
+var uses = map[kmsg.Key]func(s scene){
+	kmsg.Produce: useProduce,
+	kmsg.Fetch:   useFetch,
+	kmsg.ListOffsets: func(s scene) {
+		p := asks[*kmsg.ListOffsetsResponse](s, s.listOffsets(recordTime+1)).Topics[0].Partitions[0]
+		equal(s.t, "the offset and its time", []int64{p.Offset, p.Timestamp}, []int64{1, recordTime + 1})
+	},
+	kmsg.Metadata: func(s scene) {
+		resp := asks[*kmsg.MetadataResponse](s, s.metadata(false))
+		equal(s.t, "the address", fmt.Sprint(resp.Brokers[0].Host, ":", resp.Brokers[0].Port), s.address())
+		equal(s.t, "the replicas", resp.Topics[0].Partitions[1].Replicas, []int32{resp.Brokers[0].NodeID})
+		equal(s.t, "it has the id", resp.Topics[0].TopicID == s.id, s.version >= 10)
+		none := asks[*kmsg.MetadataResponse](s, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}})
+		equal(s.t, "an empty list means all topics", len(none.Topics) > 0, s.version == 0)
+	},
+	kmsg.OffsetCommit: func(s scene) {
+		asks[kmsg.Response](s, outside(s.unused).commit(s.topic, 7, ""))
+		equal(s.t, "the offset", s.committed(s.unused, s.topic), 7)
+	},
+	kmsg.OffsetFetch: func(s scene) {
+		s.expect(outside(s.unused).commit(s.topic, 7, "note"), nil)
+		var p kmsg.OffsetFetchResponseTopicPartition
+		if resp := asks[*kmsg.OffsetFetchResponse](s, s.fetchOffset(s.unused)); s.version < 8 {
+			p = resp.Topics[0].Partitions[0]
+		} else {
+			p = kmsg.OffsetFetchResponseTopicPartition(resp.Groups[0].Topics[0].Partitions[0])
+		}
+		equal(s.t, "the commit", fmt.Sprint(p.Offset, *p.Metadata), "7note")
+	},
+	kmsg.FindCoordinator: func(s scene) {
+		resp := asks[*kmsg.FindCoordinatorResponse](s, findCoordinator(0))
+		if s.version >= 4 {
+			resp.Host, resp.Port = resp.Coordinators[0].Host, resp.Coordinators[0].Port
+		}
+		equal(s.t, "the address", fmt.Sprint(resp.Host, ":", resp.Port), s.address())
+	},
+	kmsg.JoinGroup: func(s scene) {
+		req := outside(s.unused).join(s.name)
+		resp := asks[*kmsg.JoinGroupResponse](s, req)
+		equal(s.t, "the leader", resp.LeaderID, resp.MemberID)
+		equal(s.t, "its metadata", resp.Members[0].ProtocolMetadata, req.Protocols[0].Metadata)
+	},
+	kmsg.SyncGroup: func(s scene) {
+		m := outside(s.unused).joined(s.expect(outside(s.unused).join(), nil))
+		equal(s.t, "the assignment", string(asks[*kmsg.SyncGroupResponse](s, m.sync(m)).MemberAssignment), m.id)
+	},
+	kmsg.Heartbeat: func(s scene) { asks[kmsg.Response](s, s.lead(s.unused).heartbeat()) },
+	kmsg.LeaveGroup: func(s scene) {
+		m := s.lead(s.unused)
+		asks[kmsg.Response](s, m.leave())
+		s.expect(in(s.version, m.leave()), kerr.UnknownMemberID)
+	},
+	kmsg.DescribeGroups: func(s scene) {
+		dead := s.ask(in(s.version, describeGroup(s.unused))).(*kmsg.DescribeGroupsResponse).Groups[0]
+		equal(s.t, "a missing group", fmt.Sprint(dead.State, dead.ErrorCode != 0), fmt.Sprint("Dead", s.version >= 6))
+		m := s.lead(s.unused)
+		g := asks[*kmsg.DescribeGroupsResponse](s, describeGroup(s.unused)).Groups[0]
+		equal(s.t, "the group", []string{g.State, g.Protocol, g.Members[0].ClientID, g.Members[0].ClientHost},
+			[]string{"Stable", "range", "test", "/127.0.0.1"})
+		equal(s.t, "the assignment", string(g.Members[0].MemberAssignment), m.id)
+	},
+	kmsg.ListGroups: func(s scene) {
+		s.lead(s.unused)
+		list := fmt.Sprint(asks[*kmsg.ListGroupsResponse](s, &kmsg.ListGroupsRequest{}).Groups)
+		equal(s.t, "the group is listed", strings.Contains(list, s.unused+" consumer"), true)
+	},
+	kmsg.DeleteGroups: func(s scene) {
+		s.expect(outside(s.unused).commit(s.topic, 7, ""), nil)
+		asks[kmsg.Response](s, deleteGroup(s.unused))
+		equal(s.t, "the offset", s.committed(s.unused, s.topic), -1)
+	},
+	kmsg.OffsetDelete: func(s scene) {
+		s.expect(outside(s.unused).commit(s.topic, 7, ""), nil)
+		asks[kmsg.Response](s, s.deleteOffset(s.unused))
+		equal(s.t, "the offset", s.committed(s.unused, s.topic), -1)
+	},
+	kmsg.SASLHandshake: func(s scene) {
+		offered := asks[*kmsg.SASLHandshakeResponse](s, handshake("PLAIN")).SupportedMechanisms
+		equal(s.t, "the mechanisms", offered, []string{"PLAIN", "OAUTHBEARER"})
+	},
+	kmsg.SASLAuthenticate: func(s scene) {
+		s.expect(handshake("PLAIN"), nil)
+		asks[kmsg.Response](s, plain("guest", "guest"))
+	},
+	kmsg.ApiVersions: func(s scene) {
+		equal(s.t, "the requests", len(asks[*kmsg.ApiVersionsResponse](s, &kmsg.ApiVersionsRequest{}).ApiKeys), 27)
+	},
+	kmsg.CreateTopics: func(s scene) {
+		asks[kmsg.Response](s, topic{name: s.unused}.create(1, "retention.ms=5000"))
+		equal(s.t, "the setting", s.setting(topic{name: s.unused}, "retention.ms"), "5000"+ofTopic)
+	},
+	kmsg.DeleteTopics: func(s scene) {
+		p := s.client.create(s.unused, 1)
+		asks[kmsg.Response](s, p.delete())
+		s.expect(p.metadata(false), kerr.UnknownTopicOrPartition)
+	},
+	kmsg.CreatePartitions: func(s scene) {
+		p := s.client.create(s.unused, 1)
+		asks[kmsg.Response](s, p.grow(3))
+		equal(s.t, "partitions", len(call[*kmsg.MetadataResponse](s.client, p.metadata(false)).Topics[0].Partitions), 3)
+	},
+	kmsg.DeleteRecords: func(s scene) {
+		p := s.client.create(s.unused, 1)
+		s.store(p, "a", "b")
+		resp := asks[*kmsg.DeleteRecordsResponse](s, p.deleteRecords(1))
+		equal(s.t, "the first offset", resp.Topics[0].Partitions[0].LowWatermark, 1)
+	},
+	kmsg.InitProducerID: func(s scene) {
+		first := asks[*kmsg.InitProducerIDResponse](s, &kmsg.InitProducerIDRequest{})
+		next := asks[*kmsg.InitProducerIDResponse](s, &kmsg.InitProducerIDRequest{ProducerID: first.ProducerID})
+		equal(s.t, "the id is new", next.ProducerID >= 0 && next.ProducerID != first.ProducerID, true)
+		equal(s.t, "the epoch", next.ProducerEpoch, 0)
+	},
+	kmsg.DescribeConfigs: func(s scene) {
+		resp := asks[*kmsg.DescribeConfigsResponse](s, s.describe("cleanup.policy"))
+		equal(s.t, "the setting", *resp.Resources[0].Configs[0].Value, "delete")
+	},
+	kmsg.AlterConfigs: func(s scene) {
+		p := s.client.create(s.unused, 1)
+		asks[kmsg.Response](s, p.replaceSettings("retention.ms", "5000"))
+		equal(s.t, "the setting", s.setting(p, "retention.ms"), "5000"+ofTopic)
+	},
+	kmsg.IncrementalAlterConfigs: func(s scene) {
+		p := s.client.create(s.unused, 1)
+		asks[kmsg.Response](s, p.alter(opSet, "retention.ms", "5000"))
+		equal(s.t, "the setting", s.setting(p, "retention.ms"), "5000"+ofTopic)
+	},
+	kmsg.ConsumerGroupHeartbeat: func(s scene) {
+		resp := s.expect(&kmsg.ConsumerGroupHeartbeatRequest{Version: s.version}, kerr.UnsupportedVersion)
+		text := *resp.(*kmsg.ConsumerGroupHeartbeatResponse).ErrorMessage
+		equal(s.t, "it names the setting", strings.Contains(text, "group.protocol=classic"), true)
+	},
+}
+
+// address returns the name under which the node is to advertise the scene's connection.
+func (s scene) address() string {
+	return strings.Replace(s.nc.RemoteAddr().String(), "127.0.0.1", "localhost", 1)
+}
+
+func findCoordinator(kind int8) *kmsg.FindCoordinatorRequest {
+	return &kmsg.FindCoordinatorRequest{CoordinatorType: kind, CoordinatorKey: "k", CoordinatorKeys: []string{"k"}}
+}
+
+// useProduce sends two topics in one request, with a missing partition, and with unknown tags at each level.
+func useProduce(s scene) {
+	if s.version < 3 {
+		s.send(in(s.version, s.produce("old")))
+		s.expectEnd()
+		return
+	}
+	one, other := s.client.create(s.unused, 2), s.client.create(s.unused+".other", 1)
+	s.store(one, "before")
+	req := in(s.version, one.produce("x", "y"))
+	first := &req.Topics[0]
+	first.Partitions = append(first.Partitions,
+		kmsg.ProduceRequestTopicPartition{Partition: 2, Records: batch(nil, "lost")},
+		kmsg.ProduceRequestTopicPartition{Partition: 1, Records: batch(nil, "z")})
+	for _, tags := range []*kmsg.Tags{&req.UnknownTags, &first.UnknownTags, &first.Partitions[0].UnknownTags} {
+		tags.Set(99, []byte("ignored"))
+	}
+	req.Topics = append(req.Topics, other.produce(strings.Repeat("long", 100)).Topics...)
+	var got []string
+	for i, t := range s.ask(req).(*kmsg.ProduceResponse).Topics {
+		equal(s.t, "the topic", t.Topic == req.Topics[i].Topic || t.TopicID == req.Topics[i].TopicID, true)
+		for _, p := range t.Partitions {
+			got = append(got, fmt.Sprint(i, p.Partition, p.ErrorCode, p.BaseOffset, p.LogAppendTime))
+		}
+	}
+	equal(s.t, "the results", got, []string{"0 0 0 1 -1", "0 2 3 -1 -1", "0 1 0 0 -1", "1 0 0 0 -1"})
+	equal(s.t, "the records", s.read(one, 1), "x y")
+	equal(s.t, "the other records", s.read(other, 0), strings.Repeat("long", 100))
+}
+
+// useFetch asks for a partition with records, an empty partition, a missing partition and a missing topic.
+func useFetch(s scene) {
+	req := in(s.version, s.fetch(1))
+	for _, index := range []int32{1, 2} {
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions,
+			kmsg.FetchRequestTopicPartition{Partition: index, PartitionMaxBytes: 1 << 20})
+	}
+	req.Topics = append(req.Topics, topic{s.unused, [16]byte{1}}.fetch(0).Topics...)
+	var got []string
+	for i, t := range s.ask(req).(*kmsg.FetchResponse).Topics {
+		equal(s.t, "the topic", t.Topic == req.Topics[i].Topic || t.TopicID == req.Topics[i].TopicID, true)
+		for _, p := range t.Partitions {
+			equal(s.t, "the records are null", p.RecordBatches == nil, false)
+			equal(s.t, "the preferred replica", p.PreferredReadReplica, -1)
+			equal(s.t, "it has the first offset", p.LogStartOffset == 0, s.version >= 5 && p.ErrorCode == 0)
+			got = append(got, fmt.Sprintf("%d %d %d %d %q",
+				p.Partition, p.ErrorCode, p.HighWatermark, p.LastStableOffset, valuesOf(s.t, p.RecordBatches)))
+		}
+	}
+	missing := `0 3 -1 -1 ""`
+	if s.version >= 13 {
+		missing = `0 100 -1 -1 ""`
+	}
+	equal(s.t, "the results", got, []string{`0 0 3 3 "a b c"`, `1 0 0 0 ""`, `2 3 -1 -1 ""`, missing})
+}
+
+func TestEveryOfferedVersion(t *testing.T) {
+	t.Parallel()
+	n := start(t)
+	c := dial(t, n)
+	p := c.create("t", 2)
+	c.store(p, "a", "b")
+	c.store(p, "c")
+	for _, offer := range call[*kmsg.ApiVersionsResponse](c, &kmsg.ApiVersionsRequest{}).ApiKeys {
+		key := kmsg.Key(offer.ApiKey)
+		t.Run(key.Name(), func(t *testing.T) {
+			equal(t, "kmsg knows the versions", offer.MaxVersion <= key.Request().MaxVersion(), true)
+			for v := offer.MinVersion; v <= offer.MaxVersion; v++ {
+				t.Log("version", v)
+				uses[key](scene{dial(t, n), p, v, key.Name() + strconv.Itoa(int(v))})
+			}
+			if key != kmsg.ApiVersions {
+				beyond := dial(t, n)
+				beyond.send(in(offer.MaxVersion+1, key.Request()))
+				beyond.expectEnd()
+			}
+		})
+	}
+}
+
+// A client with a newer version of ApiVersions learns the range, and asks again. Spec: KIP-511.
+func TestUnknownVersionOfApiVersions(t *testing.T) {
+	t.Parallel()
+	c := dial(t, start(t))
+	c.send(&kmsg.ApiVersionsRequest{Version: 99})
+	resp := c.receive(&kmsg.ApiVersionsRequest{}).(*kmsg.ApiVersionsResponse)
+	equal(t, "the error", errorOf(resp), kerr.UnsupportedVersion)
+	c.expect(&kmsg.ApiVersionsRequest{Version: resp.ApiKeys[0].MaxVersion}, nil)
+}
+
+func TestRefusalsOfMissingFeatures(t *testing.T) {
+	t.Parallel()
+	c := dial(t, start(t))
+	p := c.create("t", 1)
+	inTransaction, withSession := p.produce("x"), p.fetch(0)
+	inTransaction.TransactionID, withSession.SessionID = new("tx"), 7
+	c.expect(in(3, findCoordinator(1)), kerr.TransactionalIDAuthorizationFailed)
+	c.expect(in(4, findCoordinator(1)), kerr.TransactionalIDAuthorizationFailed)
+	c.expect(in(6, findCoordinator(2)), kerr.InvalidRequest) // share groups
+	c.expect(&kmsg.InitProducerIDRequest{TransactionalID: new("tx")}, kerr.TransactionalIDAuthorizationFailed)
+	c.expect(inTransaction, kerr.TransactionalIDAuthorizationFailed)
+	c.expect(withSession, kerr.FetchSessionIDNotFound)
+	equal(t, "the end of the topic", c.offsetAt(p, latest), 0)
+}
