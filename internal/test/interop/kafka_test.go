@@ -1,0 +1,27 @@
+package interop
+
+import (
+	"testing"
+
+	"github.com/warrenmq/warren/internal/test/freeport"
+)
+
+var kafkaChecks = []string{"to-amqp", "from-amqp", "group", "refusals"}
+
+var kafkaClients = []client{
+	pythonClient("confluent-kafka", kafkaChecks),
+	javaClient("kafka-java", kafkaChecks, "Client.java"),
+}
+
+// runKafka runs Kafka's clients on a broker of their own.
+func runKafka(t *testing.T) {
+	bootstrap := freeport.Addr()
+	addr := startBroker(t, "WARREN_MANAGEMENT__TCP__PORT=none", "WARREN_KAFKA__LISTENERS__TCP__1="+bootstrap)
+	waitUntilAccepting(t, bootstrap, nil)
+	for _, c := range kafkaClients {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			c.run(t, append(c.prepare(t), amqpURL(addr), c.name, bootstrap)...)
+		})
+	}
+}
