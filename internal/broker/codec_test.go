@@ -83,6 +83,7 @@ func samples(v *VHost) []change {
 		&beginConversion{queueEdit: edit},
 		&commitConversion{conversionRef{v, edit.queue, 301}, 5, true},
 		&abortConversion{conversionRef: conversionRef{v, edit.queue, 301}},
+		&addPartitions{newSuperStream{v, SuperStreamSpec{"s", []PartitionSpec{{"s-2", "2"}}, "", args}}, 2},
 	}
 }
 

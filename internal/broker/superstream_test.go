@@ -42,7 +42,7 @@ func TestSuperStreamRefusalsLeaveNothing(t *testing.T) {
 		"more than 2048 partitions":      func(s *SuperStreamSpec) { *s = numberedSpec("s", MaxPartitions+1) },
 		"'s-3': queue limit in vhost":    func(s *SuperStreamSpec) { *s = numberedSpec("s", 4) },
 		"'s-4': queue limit in cluster":  func(s *SuperStreamSpec) { *s = numberedSpec("s", 5) },
-		"neither key nor hash":           func(s *SuperStreamSpec) { s.Routing = "luck" },
+		"none of key, hash and kafka":    func(s *SuperStreamSpec) { s.Routing = "luck" },
 		"invalid_max_age":                with("x-max-age", "old"),
 		"must be streams":                with("x-queue-type", "quorum"),
 		"arguments have more than":       with("x-note", strings.Repeat(long, 16)),
