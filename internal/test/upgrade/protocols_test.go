@@ -2,6 +2,7 @@ package upgrade
 
 import (
 	"bufio"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"net"
@@ -9,6 +10,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/freeport"
@@ -47,7 +51,61 @@ func askSTOMP(t *testing.T, addr, command, header string) (answer string) {
 	return strings.TrimSpace(answer)
 }
 
-// MQTT and STOMP's transactions store what the last release cannot read, so they wait for the finalisation.
+// loginKafka returns the text with which a login is refused; "" if the login is accepted.
+func loginKafka(t *testing.T, addr string) string {
+	t.Helper()
+	nc, err := net.Dial("tcp", addr)
+	must(t, err)
+	defer nc.Close()
+	must(t, nc.SetDeadline(time.Now().Add(wait.Limit)))
+	var frame []byte
+	for _, req := range []kmsg.Request{
+		&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"},
+		&kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00guest\x00guest")},
+	} {
+		var size uint32
+		_, err = nc.Write(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1))
+		must(t, err, binary.Read(nc, binary.BigEndian, &size))
+		frame = make([]byte, size)
+		_, err = io.ReadFull(nc, frame)
+		must(t, err)
+	}
+	var resp kmsg.SASLAuthenticateResponse
+	must(t, resp.ReadFrom(frame[4:])) // after the correlation id
+	if resp.ErrorCode != 0 {
+		return *resp.ErrorMessage
+	}
+	return ""
+}
+
+// useKafka returns the refusal of each way to use versions.Kafka; "" for a way that is accepted.
+func (m *machine) useKafka(addr string) map[string]string {
+	text := func(err error) string {
+		if err == nil {
+			return ""
+		}
+		return err.Error()
+	}
+	declare := func(name string, value any) string {
+		arguments := amqp.Table{"x-queue-type": "stream", name: value}
+		_, err := m.channel().QueueDeclare(name, true, false, false, false, arguments)
+		return text(err)
+	}
+	super := map[string]any{"partitions": 1, "routing": "kafka"}
+	routing := amqp.Table{"x-super-stream": true, "x-super-stream-routing": "kafka"}
+	const policy = `{"pattern": "^none$", "apply-to": "exchanges", "definition": {"super-stream-routing": "kafka"}}`
+	return map[string]string{
+		"Kafka's login":  loginKafka(m.t, addr),
+		"x-topic-config": declare("x-topic-config", amqp.Table{"retention.ms": "1000"}),
+		"x-compact":      declare("x-compact", true),
+		"a super stream": text(m.api.Put(m.t.Context(), "/stream/super-streams/%2F/super", super)),
+		"an exchange":    text(m.channel().ExchangeDeclare("routed", "direct", true, false, false, false, routing)),
+		"a policy":       text(m.api.Put(m.t.Context(), "/policies/%2F/routed", strings.NewReader(policy))),
+	}
+}
+
+// MQTT, Kafka's protocol and STOMP's transactions store what the last release cannot read, so they wait for the
+// finalisation.
 func TestProtocolsWaitForFinalization(t *testing.T) {
 	t.Parallel()
 	release, next := builds(t)
@@ -57,9 +115,10 @@ func TestProtocolsWaitForFinalization(t *testing.T) {
 	m := newMachine(t, "node", "")
 	must(t, start(release, m))
 	m.stop()
-	mqtt, stomp := freeport.Addr(), freeport.Addr()
+	mqtt, stomp, kafka := freeport.Addr(), freeport.Addr(), freeport.Addr()
 	settings, err := os.ReadFile(m.conf)
 	settings = fmt.Appendf(settings, "mqtt.listeners.tcp.1 = %s\nstomp.listeners.tcp.1 = %s\n", mqtt, stomp)
+	settings = fmt.Appendf(settings, "kafka.listeners.tcp.1 = %s\n", kafka)
 	must(t, err, os.WriteFile(m.conf, settings, 0o600), start(next, m))
 	m.follow("hold", next)
 
@@ -73,8 +132,16 @@ func TestProtocolsWaitForFinalization(t *testing.T) {
 	want("MQTT's CONNECT", connectMQTT(t, mqtt), advice)
 	want("STOMP's BEGIN", askSTOMP(t, stomp, "BEGIN", "transaction:t"), advice)
 	want("STOMP's SEND", askSTOMP(t, stomp, "SEND", "destination:/queue/q"), "RECEIPT")
+	for way, refusal := range m.useKafka(kafka) {
+		want(way, refusal, advice)
+	}
 
 	m.mqctl(0, "", "upgrade", "finalize")
+	for way, refusal := range m.useKafka(kafka) {
+		if refusal != "" {
+			t.Errorf("%s is refused after the finalisation: %s", way, refusal)
+		}
+	}
 	if refusal := connectMQTT(t, mqtt); refusal != "" {
 		t.Errorf("MQTT is refused after the finalisation: %s", refusal)
 	}
