@@ -100,6 +100,9 @@ func (x *engine) answer(now int64, r *Request) Response {
 	if code := x.admit(g, r); code != OK {
 		return Response{Code: code}
 	}
+	if r.Operation == Join && r.Caller.User != g.creator && !g.shared {
+		g.shared, g.membersUnsaved = true, true
+	}
 	response := g.handle(now, r)
 	x.changed(now, g)
 	return response
@@ -168,7 +171,8 @@ func (x *engine) commit(now int64, g *group, r *Request, reply queue.Reply) Code
 	if g.needsSnapshot() {
 		x.save(now, g, reply)
 	} else {
-		x.append(now, g, &record{Group: Group{Name: g.name, Creator: g.creator, Offsets: r.Offsets}}, reply)
+		update := Group{Name: g.name, Creator: g.creator, Shared: g.shared, Offsets: r.Offsets}
+		x.append(now, g, &record{Group: update}, reply)
 	}
 	x.changed(now, g)
 	return OK

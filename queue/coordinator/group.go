@@ -9,6 +9,7 @@ import (
 // A group is a consumer group. It exists as long as it has members or offsets.
 type group struct {
 	name, creator          string
+	shared                 bool // see Group.Shared
 	state                  State
 	protocolType, protocol string
 	generation             int32
@@ -48,6 +49,7 @@ func newGroup(name, creator string) *group { return &group{name: name, creator: 
 // restoreGroup returns the group of a snapshot, without the offsets. All sessions begin anew.
 func restoreGroup(now int64, s *Group) *group {
 	g := newGroup(s.Name, s.Creator)
+	g.shared = s.Shared
 	g.state, g.protocolType, g.protocol, g.generation = s.State, s.ProtocolType, s.Protocol, s.Generation
 	for _, one := range s.Members {
 		m := &member{Member: one}
@@ -61,7 +63,7 @@ func restoreGroup(now int64, s *Group) *group {
 	return g
 }
 
-func (g *group) allows(c Caller) bool { return c.Trusted || c.User == g.creator }
+func (g *group) allows(c Caller) bool { return c.Trusted || c.User == g.creator && !g.shared }
 
 func (g *group) isDead() bool { return len(g.members)+len(g.offsets) == 0 }
 
@@ -164,7 +166,7 @@ func (g *group) remove(which func(*member) bool) bool {
 // describe returns a description that shares memory with g.
 func (g *group) describe(withMembers, withOffsets bool) Group {
 	d := Group{
-		Name: g.name, Creator: g.creator, State: g.state,
+		Name: g.name, Creator: g.creator, Shared: g.shared, State: g.state,
 		ProtocolType: g.protocolType, Protocol: g.protocol, Generation: g.generation,
 	}
 	if g.leader != nil {

@@ -109,6 +109,7 @@ func (x *engine) replay(now int64, r *record, seq uint64) (current bool) {
 	if g == nil {
 		g = newGroup(r.Group.Name, r.Group.Creator)
 	}
+	g.shared = r.Group.Shared
 	if r.Snapshot {
 		x.settleBefore(g, seq)
 		g.offsets, g.members, g.bytes = nil, nil, 0

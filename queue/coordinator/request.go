@@ -44,7 +44,8 @@ const (
 // writes reports whether the operation is answered only when its record is committed.
 func (op Operation) writes() bool { return op >= Commit }
 
-// A Caller is the user who makes a request. A user may use and delete the groups that the user has created.
+// A Caller is the user who makes a request. A user may use and delete the groups that the user has created,
+// unless they are Shared.
 type Caller struct {
 	User string `json:",omitempty"`
 	// Trusted says that the user may make the request even if another user has created the group.
@@ -108,6 +109,10 @@ type Group struct {
 	Leader       string   `json:",omitempty"` // a member id
 	Members      []Member `json:",omitempty"` // in the order in which they came
 	Offsets      []Offset `json:",omitempty"`
+
+	// Shared says that another user has joined. The creator then needs to be Trusted too. Otherwise anybody could take
+	// the name of a group early, and disturb its members later.
+	Shared bool `json:",omitempty"`
 }
 
 // A Member is a member of a group.

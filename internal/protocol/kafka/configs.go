@@ -132,9 +132,10 @@ func set(c topicconfig.Config, name string, value *string) (topicconfig.Config, 
 type configEdit = func(topicconfig.Config) (topicconfig.Config, error)
 
 // madeAsTopic reports whether a topic is a super stream of the kind that CreateTopics makes.
-func (c *conn) madeAsTopic(name string) bool {
-	x, ok := c.Access().VHost.Table().Exchange(name)
-	return ok && x.IsSuperStream() && x.SuperRouting() == exchange.RoutingKafka
+func (c *conn) madeAsTopic(t *broker.Topic) bool {
+	x, ok := c.Access().VHost.Table().Exchange(t.Name)
+	_, hasSettings := topicconfig.Of(t.First().Config().Args)
+	return ok && hasSettings && x.IsSuperStream() && x.SuperRouting() == exchange.RoutingKafka
 }
 
 // withoutDefaultRetention is edit for the other streams. There a reset of retention.ms means no limit. Kafka's default
@@ -159,7 +160,7 @@ func (c *conn) configure(r resource, dryRun bool, edit configEdit) error {
 	switch {
 	case err != nil:
 		return err
-	case !dryRun && c.madeAsTopic(t.Name):
+	case !dryRun && c.madeAsTopic(t.Topic):
 		return c.Access().ConfigureTopic(t.Topic, edit)
 	case !dryRun:
 		return c.Access().ConfigureTopic(t.Topic, withoutDefaultRetention(edit))

@@ -120,3 +120,27 @@ func TestPermissionsForGroups(t *testing.T) {
 	equal(t, "the other offset", ann.committed("g", secret), 1)
 	ann.expect(deleteGroup("g"), nil)
 }
+
+// Eve takes the names of two groups before their real user does.
+func TestCreatorOfAGroupCannotHarmItsLaterUsers(t *testing.T) {
+	t.Parallel()
+	n := start(t)
+	admin := dial(t, n)
+	p, secret := admin.create("t", 1), admin.create("secret", 1)
+	permit(t, n, "ann", "", "", "^(secret-0|joined|committed)$")
+	permit(t, n, "eve", "", "", "^t-0$")
+	ann, eve := dial(t, n).as("ann", "ann"), dial(t, n).as("eve", "eve")
+	eve.expect(outside("joined").commit(p, 1, ""), nil)
+	eve.expect(outside("committed").commit(p, 1, ""), nil)
+	ann.expect(ann.lead("joined").commit(secret, 2, ""), nil)
+	ann.expect(outside("committed").commit(secret, 2, ""), nil)
+
+	n.Restart()
+	eve = dial(t, n).as("eve", "eve")
+	for _, req := range []kmsg.Request{
+		outside("joined").join(), describeGroup("joined"), deleteGroup("joined"), deleteGroup("committed"),
+	} {
+		eve.expect(req, kerr.GroupAuthorizationFailed)
+	}
+	equal(t, "the groups of the creator", eve.groups(), "committed")
+}
