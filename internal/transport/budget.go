@@ -72,6 +72,10 @@ func (in *input) resize(bytes int) {
 	}
 }
 
+// EndInputTurn lets the user's other connections read. It is for a reader that waits with a complete request, which the
+// protocol has charged otherwise.
+func (c *Conn) EndInputTurn() { c.input.endTurn() }
+
 func (in *input) endTurn() {
 	if in.hasTurn.Load() {
 		in.hasTurn.Store(false)
@@ -136,6 +140,9 @@ func (o *Outbox) Withhold(bytes int64) {
 		o.charge()
 	}
 }
+
+// BudgetRoom returns by how many bytes the pending output of all the user's connections may grow.
+func (o *Outbox) BudgetRoom() int64 { return o.memory.Account.Room() }
 
 // Overdrawn reports whether the pending output of all the user's connections overdraws the user's account.
 func (o *Outbox) Overdrawn() bool { return o.memory.Account.Overdrawn() }

@@ -159,6 +159,9 @@ func (x *engine) commit(now int64, g *group, r *Request, reply queue.Reply) Code
 	if code := g.mayCommit(now, r); code != OK {
 		return code
 	}
+	if r.OnlyForward && slices.ContainsFunc(r.Offsets, g.isPast) {
+		return Behind
+	}
 	if code := x.admit(g, r); code != OK {
 		return code
 	}

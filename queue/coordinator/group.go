@@ -108,6 +108,12 @@ func (g *group) growth(r *Request) (more int64) {
 // member ids there, and must be able to commit while the budget is used up.
 const freeMetadata = 128
 
+// isPast reports whether the group has committed a higher offset than o.
+func (g *group) isPast(o Offset) bool {
+	old, known := g.offsets[o.Number]
+	return known && old.Next > o.Next
+}
+
 func (g *group) setOffset(o Offset) {
 	g.deleteOffset(o.Number)
 	if g.offsets == nil {

@@ -2,7 +2,7 @@ package coordinator
 
 // This file has what nodes send each other, as JSON. All strings must be valid UTF-8.
 
-// A Code is the outcome of a request: one of Kafka's error codes, or Wait.
+// A Code is the outcome of a request: one of Kafka's error codes, Behind, or Wait.
 type Code int16
 
 // The codes.
@@ -20,7 +20,8 @@ const (
 	GroupFull            Code = 81 // there is no room for the group or the member
 	Fenced               Code = 82 // another member has taken over the instance id
 
-	Wait Code = 1000 // ask again: after Join with AwaitJoin, and after Sync with Sync
+	Behind Code = 200  // the commit is OnlyForward, and would lower an offset
+	Wait   Code = 1000 // ask again: after Join with AwaitJoin, and after Sync with Sync
 )
 
 // An Operation is the purpose of a Request.
@@ -36,7 +37,7 @@ const (
 	Describe                       // WithMembers, WithOffsets
 	List                           // the same, for all groups that the caller may use. It has no Group
 
-	Commit        // Member, Generation, Offsets. From outside the group the Generation is negative
+	Commit        // Member, Generation, Offsets, OnlyForward. From outside the group the Generation is negative
 	DeleteOffsets // Offsets, of which only Number counts
 	DeleteGroup
 )
@@ -72,7 +73,7 @@ type Request struct {
 	Leaving      []MemberID        `json:",omitempty"`
 	Offsets      []Offset          `json:",omitempty"`
 
-	WithMembers, WithOffsets bool `json:",omitempty"`
+	WithMembers, WithOffsets, OnlyForward bool `json:",omitempty"`
 }
 
 // A Response answers a Request.

@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"time"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/warrenmq/warren/internal/auth"
@@ -47,11 +49,30 @@ func (c *conn) commitOffsets(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCom
 		}
 	}
 	if len(codes) > 0 {
-		outcome := c.coordinate(r).Code
+		outcome := c.commit(r)
 		for _, code := range codes {
 			*code = int16(outcome)
 		}
 	}
+}
+
+// rewindWithin is the longest time for which a commit that lowers an offset may have waited for the coordinator.
+const rewindWithin = 5 * time.Second
+
+// commit makes a commit. A frozen or cut-off node may still have a commit that its client has given up. The client may
+// have committed higher offsets at another node since. So only a client that still waits can lower an offset. After a
+// long wait the client has to ask again, because the network may have lost its hang-up.
+func (c *conn) commit(r *coordinator.Request) coordinator.Code {
+	began := time.Now()
+	r.OnlyForward = true
+	if code := c.coordinate(r).Code; code != coordinator.Behind {
+		return code
+	}
+	if time.Since(began) > rewindWithin || c.ProbeHangUp() {
+		return coordinator.NotCoordinator
+	}
+	r.OnlyForward = false
+	return c.coordinate(r).Code
 }
 
 // offsetFetchGroups is the first version of OffsetFetch that asks about several groups.
@@ -85,7 +106,7 @@ func (c *conn) fetchOffsets(req *kmsg.OffsetFetchRequest, resp *kmsg.OffsetFetch
 // offsetsOf returns the offsets of one group. Without topics it returns all offsets in streams that the user may read.
 func (c *conn) offsetsOf(req *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	result := kmsg.OffsetFetchResponseGroup{Group: req.Group}
-	response := c.coordinate(&coordinator.Request{Operation: coordinator.Describe, Group: req.Group, WithOffsets: true})
+	response := c.describe(&coordinator.Request{Group: req.Group, WithOffsets: true})
 	offsets := map[uint64]*coordinator.Offset{}
 	if response.Code == coordinator.OK {
 		for i, o := range response.Groups[0].Offsets {
@@ -155,7 +176,7 @@ func (c *conn) topicsWith(offsets map[uint64]*coordinator.Offset) (list []kmsg.O
 }
 
 func (c *conn) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDeleteResponse) {
-	response := c.coordinate(&coordinator.Request{Operation: coordinator.Describe, Group: req.Group, WithMembers: true})
+	response := c.describe(&coordinator.Request{Group: req.Group, WithMembers: true})
 	resp.ErrorCode = int16(response.Code)
 	if response.Code != coordinator.OK {
 		return

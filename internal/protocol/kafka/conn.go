@@ -29,6 +29,7 @@ type conn struct {
 	topics   topicCache
 	producer producer
 	fetchers fetchers
+	charge   charge
 
 	replies replies // guarded by Out
 }

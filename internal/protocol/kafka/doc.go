@@ -13,5 +13,5 @@
 //  3. Only a stream's leader can say that an offset is out of range. Only a node that knows the present definitions
 //     says that a topic or a committed offset does not exist. Clients would otherwise reset their positions.
 //  4. Each request is checked against the permissions, and a Fetch again after each wait.
-//  5. A request takes bounded memory: see decode.
+//  5. A request takes bounded memory, which counts against its user's budget: see decode and memory.go.
 package kafka

@@ -56,6 +56,7 @@ type fetchRun struct {
 	c        *conn
 	parts    []fetchPart // in the order of the request
 	maxBytes int
+	limit    int  // maxBytes, or less for lack of memory; 0 while the user's budget is overdrawn
 	bytes    int  // of all parts
 	urgent   bool // a part has an error, or more records than there is room for
 	paced    bool // a rate has held records back
@@ -75,6 +76,7 @@ func (c *conn) fetch(req *kmsg.FetchRequest) {
 			run.parts = append(run.parts, part)
 		}
 	}
+	c.addCharge(len(run.parts) * partMemory)
 	deadline := time.Now().Add(min(time.Duration(req.MaxWaitMillis)*time.Millisecond, fetchWaitMax))
 	c.await(deadline, func() bool {
 		run.read()
@@ -104,6 +106,9 @@ func (run *fetchRun) read() {
 	c.openFetchers(run.parts)
 	ctx, cancel := c.srv.service.Broker.StreamContext()
 	defer cancel()
+	had, reserved := run.bytes, c.reserveRecords(run.maxBytes-run.bytes)
+	run.limit, run.urgent = had+reserved, run.urgent || reserved == 0
+	defer func() { c.addCharge(run.bytes - had - reserved) }()
 	for i := range run.parts {
 		p := &run.parts[i]
 		if p.err == nil {
@@ -117,20 +122,21 @@ func (run *fetchRun) read() {
 }
 
 func (run *fetchRun) readPart(ctx context.Context, p *fetchPart, f *fetcher) {
-	c, bytes, records := run.c, p.Bytes, p.Records
+	c, bytes, records, parts := run.c, p.Bytes, p.Records, len(p.Parts)
 	f.used = true
 	c.Out.Lock()
 	allowance := c.Allowance(&f.pacer, p.queue, p.queue.Queue)
 	c.Out.Unlock()
-	room := min(p.maxBytes-p.Bytes, run.maxBytes-run.bytes)
+	room := min(p.maxBytes-p.Bytes, min(run.maxBytes, run.limit)-run.bytes)
 	err := f.Fetch(ctx, stream.FetchLimit{
-		Bytes: min(room, allowance), AtLeast: run.bytes == 0 && allowance > 0,
+		Bytes: min(room, allowance), AtLeast: run.bytes == 0 && allowance > 0 && run.limit > 0,
 		Regions: c.SendsFiles() && !c.srv.opt.VerifyChecksums && c.login.verifiesChecksums(),
 	}, &p.Batches)
 	if p.Bytes == 0 { // otherwise the next request gets the error
 		p.err = err
 	}
 	run.bytes += p.Bytes - bytes
+	unpin(p.Parts[parts:])
 	if p.End < p.Next {
 		run.paced = run.paced || allowance < room
 		run.urgent = run.urgent || run.bytes > 0

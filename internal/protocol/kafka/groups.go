@@ -49,6 +49,7 @@ const (
 // awaitGroup makes the request first, and then the request again for as long as the member has to wait.
 func (c *conn) awaitGroup(first, again *coordinator.Request) coordinator.Response {
 	response := c.coordinate(first)
+	c.releaseCharge() // the group is charged now, and the other members' requests must not wait for this one
 	for pause := pollFirst; response.Code == coordinator.Wait; pause = min(pause*3/2, pollMax) {
 		c.await(time.Now().Add(pause), func() bool { return false })
 		if c.phase == closing || c.ProbeHangUp() {
@@ -185,7 +186,7 @@ func (c *conn) refuseConsumerProtocol(_ *kmsg.ConsumerGroupHeartbeatRequest, res
 func (c *conn) describeGroups(req *kmsg.DescribeGroupsRequest, resp *kmsg.DescribeGroupsResponse) {
 	for _, name := range unique(req.Groups, itself) {
 		d := kmsg.NewDescribeGroupsResponseGroup()
-		response := c.coordinate(&coordinator.Request{Operation: coordinator.Describe, Group: name, WithMembers: true})
+		response := c.describe(&coordinator.Request{Group: name, WithMembers: true})
 		d.Group, d.ErrorCode = name, int16(response.Code)
 		switch response.Code {
 		case coordinator.OK:

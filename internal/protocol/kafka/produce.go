@@ -79,16 +79,31 @@ func (c *conn) produce(r *reader) {
 		c.fail(errors.New("the client uses a record format from before Kafka 0.11"))
 		return
 	}
-	size, req := len(r.Rest), produceRequest{parts: c.producer.parts[:0]}
-	if err := req.parse(r, c.header.version); err != nil {
-		c.fail(fmt.Errorf("malformed Produce request: %w", err))
-		return
+	for again := true; again; {
+		req, rest := produceRequest{parts: c.producer.parts[:0]}, *r
+		if err := req.parse(&rest, c.header.version); err != nil {
+			c.fail(fmt.Errorf("malformed Produce request: %w", err))
+			return
+		}
+		many := len(req.parts) > fewParts
+		if many && c.Out.Overdrawn() { // the parts take more memory than their frame, so they do not wait
+			clear(c.producer.parts[:cap(c.producer.parts)])
+			again = c.awaitBudget()
+			continue
+		}
+		if many {
+			c.addCharge(len(req.parts) * partMemory)
+		}
+		if c.awaitAdmission(&req, len(r.Rest)) {
+			c.submit(&req)
+		}
+		c.releaseCharge()
+		clear(req.parts)
+		if many {
+			req.parts = nil
+		}
+		c.producer.parts, again = req.parts, false
 	}
-	if c.awaitAdmission(&req, size) {
-		c.submit(&req)
-	}
-	clear(req.parts)
-	c.producer.parts = req.parts
 }
 
 // awaitAdmission waits until an alarm, a rate and the earlier requests allow req, which has size bytes. Nothing is read

@@ -173,21 +173,31 @@ func (c *conn) handle(frame []byte) {
 
 // serve answers a request other than Produce. r is after the client id.
 func (c *conn) serve(a *api, r *reader) {
-	req, err := c.srv.decode(&c.header, r)
-	if err != nil {
-		c.fail(fmt.Errorf("malformed %s request: %w", a.key.Name(), err))
+	c.Flush() // batches without acknowledgement precede this request too
+	if !c.takeTurn(a.key) {
 		return
 	}
-	c.Flush() // batches without acknowledgement precede this request too
+	switch req, err := c.decodeInBudget(r); {
+	case err != nil:
+		c.fail(fmt.Errorf("malformed %s request: %w", a.key.Name(), err))
+	case req != nil:
+		c.EndInputTurn() // a join waits for the joins of the user's other connections
+		c.answer(a, req)
+	}
+	c.releaseCharge()
+	c.endTurn()
+	if c.phase != closing {
+		c.Out.WaitRoom() // one read may have thousands of requests with large responses
+	}
+}
+
+func (c *conn) answer(a *api, req kmsg.Request) {
 	if fetch, ok := req.(*kmsg.FetchRequest); ok {
 		c.fetch(fetch)
 	} else {
 		resp := req.ResponseKind()
 		a.handle(c, req, resp)
 		c.respond(resp)
-	}
-	if c.phase != closing {
-		c.Out.WaitRoom() // one read may have thousands of requests with large responses
 	}
 }
 

@@ -46,6 +46,7 @@ type Server struct {
 	service  *protocol.Service
 	opt      Options
 	decoding chan struct{} // semaphore, see decode
+	turns    turns
 }
 
 // New creates a Server.

@@ -1,0 +1,213 @@
+package kafka
+
+import (
+	"reflect"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue/coordinator"
+	"github.com/warrenmq/warren/queue/stream"
+)
+
+// Each request has limits, but a user may have thousands of connections. So the memory of a request is charged like
+// unwritten output, and requests that may need much memory wait while the user's budget is overdrawn. A connection
+// never waits for the budget while it has a charge, so the wait ends when the user's clients read.
+
+// A charge is what the request being handled has taken from its user.
+type charge struct {
+	bytes     int
+	described bool          // the request has got a group from the coordinator
+	turn      chan struct{} // nil unless the request has its user's turn
+}
+
+// Approximate bytes of memory.
+const (
+	itemMemory = 128 // of an element of a decoded array
+	partMemory = 256 // of a partition in a Produce or a Fetch, with its result
+)
+
+// fewParts is the number of partitions up to which a Produce is not charged.
+const fewParts = 256
+
+// addCharge charges the user until releaseCharge. A negative number releases a part of the charge.
+func (c *conn) addCharge(bytes int) {
+	if bytes == 0 {
+		return
+	}
+	c.charge.bytes += bytes
+	c.Out.Lock()
+	defer c.Out.Unlock()
+	c.Out.Withhold(int64(bytes))
+}
+
+func (c *conn) releaseCharge() {
+	c.addCharge(-c.charge.bytes)
+	c.charge.described = false
+}
+
+// awaitBudget waits while the user's budget is overdrawn. The result is false if the connection is closing.
+func (c *conn) awaitBudget() bool {
+	for c.phase == open && c.Out.Overdrawn() {
+		c.Flush()
+		c.AwaitOutputBudget()
+		c.RunInterrupts()
+	}
+	return c.phase != closing
+}
+
+// amplifies reports whether a small request may have a large response.
+func amplifies(key kmsg.Key) bool {
+	switch key {
+	case kmsg.Fetch, kmsg.Metadata, kmsg.JoinGroup, kmsg.SyncGroup, kmsg.DescribeConfigs:
+		return true
+	}
+	return readsGroups(key)
+}
+
+// readsGroups reports whether a request gets whole groups from the coordinator.
+func readsGroups(key kmsg.Key) bool {
+	return key == kmsg.OffsetFetch || key == kmsg.OffsetDelete || key == kmsg.DescribeGroups || key == kmsg.ListGroups
+}
+
+// decodeInBudget is decode for a user with room, and charges a large request. The request is nil if the connection is
+// closing.
+func (c *conn) decodeInBudget(r *reader) (kmsg.Request, error) {
+	large := len(r.Rest) > smallRequest && c.phase == open
+	for {
+		if (large || amplifies(c.header.key)) && !c.awaitBudget() {
+			return nil, nil
+		}
+		rest := *r
+		req, err := c.srv.decode(&c.header, &rest)
+		if err != nil || !large {
+			return req, err
+		}
+		if !c.Out.Overdrawn() { // otherwise other requests were charged while this one waited for decode
+			const copies = 4 // the strings, and the messages to the coordinator
+			c.addCharge(copies*len(r.Rest) + itemMemory*countItems(reflect.ValueOf(req).Elem()))
+			return req, nil
+		}
+	}
+}
+
+// turns has the users with a request that readsGroups. The size of a group is known only when its memory is taken. So
+// a user has one such request at a time.
+type turns struct {
+	mu    sync.Mutex               // guards taken
+	taken map[string]chan struct{} // by user; closed at the end of the turn
+}
+
+// take returns the user's present turn, and whether that turn is the caller's.
+func (t *turns) take(user string) (turn chan struct{}, own bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if turn := t.taken[user]; turn != nil {
+		return turn, false
+	}
+	if t.taken == nil {
+		t.taken = map[string]chan struct{}{}
+	}
+	t.taken[user] = make(chan struct{})
+	return t.taken[user], true
+}
+
+// takeTurn waits for the user's turn if the request needs that. The result is false if the connection is closing.
+func (c *conn) takeTurn(key kmsg.Key) bool {
+	const interruptsEvery = 100 * time.Millisecond
+	for readsGroups(key) && c.phase != closing {
+		turn, own := c.srv.turns.take(c.User())
+		if own {
+			c.charge.turn = turn
+			break
+		}
+		select {
+		case <-turn:
+		case <-time.After(interruptsEvery):
+			c.RunInterrupts()
+			if c.ProbeHangUp() {
+				c.phase, c.gone = closing, true
+			}
+		}
+	}
+	return c.phase != closing
+}
+
+func (c *conn) endTurn() {
+	if t := &c.srv.turns; c.charge.turn != nil {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		delete(t.taken, c.User())
+		close(c.charge.turn)
+		c.charge.turn = nil
+	}
+}
+
+// coordinatorLoading is the error code after which a client asks for a group again.
+const coordinatorLoading = 14
+
+// describe asks the coordinator for a group, and charges the answer. A request may name many groups. It always gets the
+// first, and further groups as long as the user's budget allows.
+func (c *conn) describe(r *coordinator.Request) coordinator.Response {
+	if c.charge.described && c.Out.Overdrawn() {
+		return coordinator.Response{Code: coordinatorLoading}
+	}
+	r.Operation = coordinator.Describe
+	response, bytes := c.coordinate(r), 0
+	for _, g := range response.Groups {
+		for _, m := range g.Members {
+			bytes += itemMemory + len(m.Assignment)
+			for _, p := range m.Protocols {
+				bytes += len(p.Metadata)
+			}
+		}
+		for _, o := range g.Offsets {
+			bytes += itemMemory + len(o.Metadata)
+		}
+	}
+	const copies = 4 // the response, and the buffers in which it is encoded
+	c.addCharge(copies * bytes)
+	c.charge.described = true
+	return response
+}
+
+// reserveRecords charges the user for records that a Fetch is about to read, and returns their most bytes. That number
+// shrinks with the user's room, and is 0 while the budget is overdrawn. It may exceed the wanted bytes, because the
+// first batch is sent whatever its size.
+func (c *conn) reserveRecords(wanted int) (bytes int) {
+	const usualBatchMax = 1 << 20
+	c.Out.Lock()
+	defer c.Out.Unlock()
+	if c.Out.Overdrawn() {
+		return 0
+	}
+	bytes = int(max(min(int64(wanted), c.Out.BudgetRoom()/4), usualBatchMax))
+	c.charge.bytes += bytes
+	c.Out.Withhold(int64(bytes))
+	return bytes
+}
+
+// unpin copies the parts that are a small share of their buffer. Only their own bytes are charged, and a Fetch may take
+// a few bytes from each of thousands of large chunks.
+func unpin(parts []stream.BatchPart) {
+	const ratioMax = 4
+	for len(parts) > 0 {
+		buf, n, bytes := parts[0].Buffer, 0, 0
+		for ; n < len(parts) && parts[n].Buffer == buf; n++ {
+			bytes += len(parts[n].Data)
+		}
+		if buf != nil && len(buf.Bytes()) > ratioMax*bytes {
+			tight := amqp.TightBuffer(bytes)
+			tight.Retain(int32(n - 1))
+			free := tight.Bytes()
+			for i := range parts[:n] {
+				size := copy(free, parts[i].Data)
+				parts[i].Data, parts[i].Buffer, free = free[:size], tight, free[size:]
+			}
+			buf.Release(int32(n))
+		}
+		parts = parts[n:]
+	}
+}
