@@ -39,6 +39,7 @@ func TestSoak(t *testing.T) {
 	}
 	s.p = newProcess(t, t.TempDir(), "")
 	s.p.listenForStreams()
+	s.kafkaAddr = s.p.listenForKafka()
 	s.p.start()
 	api, err := mgmt.New(mgmt.Options{Dir: s.p.dir})
 	if err != nil {
@@ -63,6 +64,9 @@ func TestSoak(t *testing.T) {
 			visit = s.visitStreams
 		case 1:
 			visit = s.visitLinks
+		}
+		if k%16 == 2 {
+			visit = s.visitKafka
 		}
 		work.Go(func() {
 			for i := 0; i < visits && !s.over(); i++ {
@@ -103,6 +107,8 @@ type soak struct {
 	api    *mgmt.Client
 	queues int
 	stop   chan struct{} // ends the clients
+
+	kafkaAddr string
 
 	numbers atomic.Int64 // for sequence numbers and the ids of transactions
 }

@@ -209,6 +209,7 @@ internal/test/alteration:
 internal/test/program:
 internal/test/lastrelease: internal/test/program
 internal/test/workload:
+internal/test/kafkaload: internal/test/wait
 internal/test/long:
 internal/test/mutant:
 internal/test/replay:
