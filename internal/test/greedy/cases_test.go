@@ -108,7 +108,7 @@ func (t *tenant) onChannels(use func(connection, amqp.ChannelID) (ok bool)) {
 	})
 }
 
-var cases = slices.Concat(generalCases, amqp10Cases, mqttCases, stompCases)
+var cases = slices.Concat(generalCases, amqp10Cases, mqttCases, stompCases, kafkaCases)
 
 var generalCases = []greedyCase{
 	{"sockets before the login", "", func(t *tenant) {

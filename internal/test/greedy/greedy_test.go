@@ -81,7 +81,7 @@ func attackFromAfar(t *testing.T, i int, n *node) (end func()) {
 		cmd = exec.Command(os.Args[0])
 	}
 	cmd.Env = append(os.Environ(),
-		fmt.Sprintf("%s=%d %s %s %s %s %s", tenantVariable, i, n.amqp, n.stream, n.http, n.mqtt, n.stomp))
+		fmt.Sprintf("%s=%d %s %s %s %s %s %s", tenantVariable, i, n.amqp, n.stream, n.http, n.mqtt, n.stomp, n.kafka))
 	cmd.Stderr = os.Stderr
 	input, err := cmd.StdinPipe()
 	must(t, err)
@@ -95,7 +95,7 @@ func attackFromAfar(t *testing.T, i int, n *node) (end func()) {
 // runTenant runs a case until the standard input ends, and exits.
 func runTenant(order string) {
 	i, n := 0, new(node)
-	if _, err := fmt.Sscan(order, &i, &n.amqp, &n.stream, &n.http, &n.mqtt, &n.stomp); err != nil {
+	if _, err := fmt.Sscan(order, &i, &n.amqp, &n.stream, &n.http, &n.mqtt, &n.stomp, &n.kafka); err != nil {
 		panic(err)
 	}
 	cases[i].attack(n)
