@@ -169,7 +169,7 @@ func (c *conn) accept(
 	return q, b, err
 }
 
-// smallBatch is the size in bytes up to which the records of a batch are unpacked without a turn.
+// smallBatch is the size in bytes up to which the records of a batch are unpacked without the vhost's turn.
 const smallBatch = 2 << 20
 
 // checkBatch sets the batch of b if data is valid. It returns the time that the broker has given to the records; -1 if
@@ -178,7 +178,7 @@ func (c *conn) checkBatch(data []byte, rules *recordRules, b *stream.RecordBatch
 	if limit := min(rules.batchMax, c.srv.service.MaxMessageSize); int64(len(data)) > limit {
 		return -1, refuse(messageTooLarge, "the batch has %d bytes, and the limit is %d", len(data), limit)
 	}
-	batch, s, err := recordbatch.Check(data, smallBatch)
+	batch, s, err := c.srv.checkSmallBatch(data)
 	if err == recordbatch.ErrTooLarge {
 		batch, s, err = c.checkLargeBatch(data)
 	}
@@ -187,7 +187,7 @@ func (c *conn) checkBatch(data []byte, rules *recordRules, b *stream.RecordBatch
 	case err == recordbatch.ErrCorrupt:
 		return -1, refuse(corruptMessage, "%v", err)
 	case err == recordbatch.ErrTooLarge:
-		return -1, refuse(messageTooLarge, "%v: the limit is %d bytes", err, recordbatch.UnpackedMax)
+		return -1, refuse(messageTooLarge, "%v: the limit is %d bytes", err, c.srv.unpackedMax())
 	case err != nil:
 		return -1, refuse(invalidRecord, "%v", err)
 	case batch.Count() > chunk.MaxCount:
@@ -209,9 +209,27 @@ func (c *conn) checkBatch(data []byte, rules *recordRules, b *stream.RecordBatch
 	return -1, nil
 }
 
+// checkSmallBatch is recordbatch.Check up to smallBatch. A decoder may take megabytes, and the scheduler would begin
+// the checks of all connections at once. So only as many compressed batches are checked as there are cores.
+func (s *Server) checkSmallBatch(data []byte) (recordbatch.Batch, recordbatch.Summary, error) {
+	const atCodec, codecMask = 22, 7 // in the header of a batch
+	if len(data) > atCodec && data[atCodec]&codecMask != 0 {
+		s.unpacking <- struct{}{}
+		defer func() { <-s.unpacking }()
+	}
+	return recordbatch.Check(data, smallBatch)
+}
+
+// unpackedMax returns the most bytes of a new batch without compression. The limit follows max_message_size, which the
+// operator of a node with little memory lowers.
+func (s *Server) unpackedMax() int {
+	const factor, least = 4, 16 << 20
+	return int(min(max(factor*s.service.MaxMessageSize, least), recordbatch.UnpackedMax))
+}
+
 // checkLargeBatch is recordbatch.Check in the vhost's turn, which bounds the memory of all such calls.
 func (c *conn) checkLargeBatch(data []byte) (b recordbatch.Batch, s recordbatch.Summary, err error) {
-	c.Access().VHost.Account().Unpack(func() { b, s, err = recordbatch.Check(data, recordbatch.UnpackedMax) })
+	c.Access().VHost.Account().Unpack(func() { b, s, err = recordbatch.Check(data, c.srv.unpackedMax()) })
 	return b, s, err
 }
 

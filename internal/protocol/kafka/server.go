@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"runtime"
+
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/protocol"
@@ -43,15 +45,19 @@ var spec = protocol.Spec{
 
 // A Server implements Kafka's protocol for the clients that a transport.Server accepts.
 type Server struct {
-	service  *protocol.Service
-	opt      Options
-	decoding chan struct{} // semaphore, see decode
-	turns    turns
+	service   *protocol.Service
+	opt       Options
+	decoding  chan struct{} // semaphore, see decode
+	unpacking chan struct{} // semaphore, see checkSmallBatch
+	turns     turns
 }
 
 // New creates a Server.
 func New(env *protocol.Env, opt Options) *Server {
-	return &Server{service: env.NewService(spec), opt: opt, decoding: make(chan struct{}, 1)}
+	return &Server{
+		service: env.NewService(spec), opt: opt,
+		decoding: make(chan struct{}, 1), unpacking: make(chan struct{}, runtime.GOMAXPROCS(0)),
+	}
 }
 
 // Open implements transport.Protocol.

@@ -236,7 +236,7 @@ var kafkaCases = []greedyCase{
 	{"compressed batches", "", func(t *tenant) {
 		t.connectKafka().createTopic(1)
 		var requests []kmsg.Request
-		for _, megabytes := range []int{1, 1, 1, 63, 100} {
+		for _, megabytes := range []int{1, 1, 1, 31, 100} {
 			requests = append(requests, produce(-1, 0, batchOf(noProducer, zstdCodec, megabytes, 1<<20)))
 		}
 		t.pipeline(200, func() kmsg.Request { return requests[t.serial.Add(1)%int64(len(requests))] })
