@@ -71,7 +71,7 @@ var healthVerbs = []verb{
 		about: "Fails unless the node listens on a port",
 		run:   checkPort},
 	{name: "check_protocol_listener", tools: diagnostics, group: "Health checks", args: "<protocol>",
-		about: "Fails unless the node has a listener for a protocol: amqp, amqps, mqtt, stomp, web-mqtt, http",
+		about: "Fails unless the node has a listener for a protocol: amqp, amqps, mqtt, stomp, kafka, web-mqtt, http",
 		run:   checkProtocol},
 	{name: "check_port_connectivity", tools: diagnostics, group: "Health checks",
 		about: "Fails unless all of the node's ports accept connections",

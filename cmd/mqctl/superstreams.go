@@ -29,7 +29,7 @@ The streams are called NAME-0, NAME-1 and so on, or NAME-KEY for each binding ke
 			&cli.StringFlag{Name: "binding-keys", Aliases: []string{"routing-keys"},
 				Usage: "a partition for each of these `KEYS`, which are separated by commas"},
 			&cli.StringFlag{Name: "routing",
-				Usage: "`METHOD` by which the broker chooses a message's partition: key or hash. Warren only"},
+				Usage: "`METHOD` by which the broker chooses a message's partition: key, hash or kafka. Warren only"},
 			&cli.StringFlag{Name: "max-length-bytes", Usage: "maximum `SIZE` of each partition, such as 20gb"},
 			&cli.StringFlag{Name: "max-age", Usage: "maximum `AGE` of messages, in ISO 8601: PT10M30S, P5DT8H"},
 			&cli.StringFlag{Name: "stream-max-segment-size-bytes", Usage: "`SIZE` of a segment, such as 500mb"},

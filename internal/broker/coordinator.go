@@ -55,6 +55,13 @@ func (q *Queue) forgetOffsets() {
 	}
 }
 
+// renameOffsets gives the offsets of Kafka's groups in q its new name.
+func (q *Queue) renameOffsets(name string) {
+	if groups := q.vhost.Coordinator(); groups != nil && q.IsStream() {
+		coordinator.ClientOf(groups.Queue).StreamRenamed(q.number, name)
+	}
+}
+
 // coordinatorOwner is the owner of a coordinator.
 type coordinatorOwner struct {
 	systemOwner
@@ -72,6 +79,9 @@ func (q *Queue) coordinatorEngine(base systemOwner) (queue.EngineFactory, queue.
 func (o *coordinatorOwner) ID() uint64 { return o.id }
 
 func (o *coordinatorOwner) Number(offset *coordinator.Offset, id uint64) uint64 {
+	if q := queueByNumber(o.vhost.Table(), offset.Stream, offset.Number); q != nil && id == o.id {
+		offset.Stream = q.Name
+	}
 	return o.vhost.presentNumber(offset.Stream, offset.Number, id == o.id)
 }
 

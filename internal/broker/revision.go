@@ -224,6 +224,7 @@ func (o *alterQueue) do(_ *Broker, env changeEnv) error {
 		for _, sub := range q.Subscriptions() {
 			sub.followRename(env, o.to.Name)
 		}
+		q.renameOffsets(o.to.Name)
 	}
 	o.v.emitQueueAltered(o.from.Name, q.Config(), env.by)
 	return nil

@@ -178,6 +178,7 @@ var special = []struct {
 }{
 	{"auth_attempt_metrics", func(h *Handler, p *page, _ filter) { h.logins(p, "rabbitmq_detailed_") }},
 	{"warren_link_metrics", func(h *Handler, p *page, in filter) { h.links(p, true, in) }},
+	{"warren_kafka_group_metrics", func(h *Handler, p *page, in filter) { h.kafkaGroups(p, true, in) }},
 	{"vhost_status", func(h *Handler, p *page, in filter) {
 		p.family("rabbitmq_cluster_vhost_status", gauge, "1 for each vhost that runs.")
 		for _, v := range h.vhosts(in) {

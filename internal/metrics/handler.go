@@ -150,6 +150,7 @@ func (h *Handler) all(p *page, perObject bool) {
 	h.streamErrors(p)
 	h.warrenMetrics(p, s)
 	h.links(p, perObject, nil)
+	h.kafkaGroups(p, perObject, nil)
 	h.runtime(p)
 	endpoint, others := "aggregated", []object{channels}
 	if perObject {

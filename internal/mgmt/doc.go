@@ -13,7 +13,7 @@
 //	backups     the calls for mqctl backup and mqctl restore
 //	clients     connections, channels, consumers, publishers of streams
 //	diagnosis   what is wrong now, for mqctl doctor; internal/node passes its calls in Options.Routes
-//	messages    publish, get, browse, purge, move, rewind; traces, transactions, stored offsets
+//	messages    publish, get, browse, purge, move, rewind; traces, transactions, stored offsets, Kafka's groups
 //	operations  maintenance of a node or a cluster: drain, limits, logs, leaders, verification, quarantine
 //	queues      queues, streams and subscriptions; sessions and share groups of MQTT
 //	routing     exchanges, bindings, super streams, route explanations, the topology

@@ -15,6 +15,7 @@ type Owner interface {
 	// ID identifies the definition of the coordinator. A restore from a backup changes the ID, and all queues' numbers.
 	ID() uint64
 	// Number returns the present number of the stream of o, from a record of the coordinator id; 0 if it is deleted.
+	// Number also gives o the present name of the stream.
 	Number(o *Offset, id uint64) uint64
 	// NoRoom reports that a limit has kept a group from growing. limit is as in queue.Shortage.
 	NoRoom(group, user, limit string)
@@ -41,6 +42,7 @@ type leading struct {
 	uncommitted container.Deque[appended] // one for each uncommitted record
 	unsaved     []*group                  // need a snapshot at the end of the batch
 	deleted     []uint64                  // numbers of the streams that were deleted in this batch
+	renamed     []renaming                // in this batch
 }
 
 var _ queue.Answerer = (*engine)(nil)
@@ -250,6 +252,7 @@ func (x *engine) EndBatch(now int64, _ *queue.Effects) {
 	}
 	if !x.host.Halted() && x.host.HasStorage() {
 		x.forgetDeleted()
+		x.followRenames()
 		for _, g := range x.unsaved {
 			x.save(now, g, queue.Reply{})
 			x.index(g)

@@ -103,7 +103,7 @@ func (x *engine) Recover() {
 	}
 }
 
-// replay applies a record, and reports whether the numbers of its streams are still valid.
+// replay applies a record, and reports whether the numbers and names of its streams are still valid.
 func (x *engine) replay(now int64, r *record, seq uint64) (current bool) {
 	g := x.groups[r.Group.Name]
 	if g == nil {
@@ -117,8 +117,9 @@ func (x *engine) replay(now int64, r *record, seq uint64) (current bool) {
 	}
 	current = true
 	for _, o := range r.Group.Offsets {
+		name := o.Stream
 		number := x.owner.Number(&o, r.Coordinator)
-		current = current && number == o.Number
+		current = current && number == o.Number && name == o.Stream
 		if number != 0 {
 			o.Number = number
 			g.setOffset(o)

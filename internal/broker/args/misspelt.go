@@ -7,6 +7,7 @@ import (
 	"github.com/xrash/smetrics"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/definitions/topicconfig"
 )
 
 // A Misspelling is a queue argument that Warren does not know, but that is almost the name of a known argument.
@@ -19,7 +20,7 @@ const (
 
 // knownNames has queueArguments, and the arguments that other code validates.
 var knownNames = func() []string {
-	names := []string{"x-consumer-timeout", "x-selector", "x-stream-offset"}
+	names := []string{"x-consumer-timeout", "x-selector", "x-stream-offset", topicconfig.Argument}
 	for _, a := range queueArguments {
 		names = append(names, a.name)
 	}

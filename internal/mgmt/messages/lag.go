@@ -12,13 +12,13 @@ import (
 )
 
 // The list of everything that reads streams, with its lag. The calls are Warren's own. Each node contributes the
-// subscriptions and streams that it leads, and the consumers that are connected to it.
+// subscriptions and streams that it leads, the Kafka groups that it coordinates, and the consumers connected to it.
 
 // A reader is a group, a subscription or a consumer, with its position in a stream.
 type reader struct {
-	kind                string // group, subscription or consumer
+	kind                string // group, kafka_group, subscription or consumer
 	vhost, stream, name string
-	user                string // of a consumer, or the owner of a stored offset that is not shared
+	user                string // of a consumer; the owner of a stored offset that is not shared; a Kafka group's creator
 	connection, client  string // of a consumer
 	position            broker.Position
 	known               bool // position is valid
@@ -46,7 +46,7 @@ func listSuperStreamLag(r *rest.Request) error {
 
 // writeLag responds with the readers of some streams, from all nodes.
 func writeLag(r *rest.Request, streams []*broker.Queue) error {
-	all := consumersOf(r, streams)
+	all := append(consumersOf(r, streams), kafkaReadersOf(r, streams)...)
 	for _, q := range streams {
 		all = append(all, groupsOf(q)...)
 		all = append(all, subscriptionsOf(r, q)...)

@@ -1,7 +1,7 @@
 // Package messages has the calls of the management API that handle single messages: publish, get, browse, purge, move,
-// copy and rewind, and traces, transactions, retained messages and the tracking records and lag of streams.
-// internal/mgmt serves its Routes. The package parses requests, and forwards requests to the queue's leader. The broker
-// does the work. Permissions are checked through the request's broker.Access.
+// copy and rewind, and traces, transactions, retained messages, Kafka's groups, and the tracking records and lag of
+// streams. internal/mgmt serves its Routes. The package parses requests, and forwards requests to the queue's leader.
+// The broker does the work. Permissions are checked through the request's broker.Access.
 package messages
 
 import "github.com/warrenmq/warren/internal/mgmt/rest"
@@ -47,5 +47,10 @@ func Routes() []rest.Route {
 		rest.Get("stream/lag", rest.Management, listLag),
 		rest.Get("stream/lag/{vhost}", rest.VHostReader, listLag),
 		rest.Get("stream/super-streams/{vhost}/{name}/lag", rest.VHostReader, listSuperStreamLag),
+
+		rest.Get("kafka/groups", rest.Management, listKafkaGroups),
+		rest.Get("kafka/groups/{vhost}", rest.VHostReader, listKafkaGroupsOfVHost),
+		rest.Get("kafka/groups/{vhost}/{group}", rest.VHostReader, withCoordinator(getKafkaGroup)),
+		rest.Delete("kafka/groups/{vhost}/{group}", rest.VHostUser, withCoordinator(deleteKafkaGroup)),
 	}
 }

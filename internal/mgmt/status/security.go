@@ -127,7 +127,7 @@ func (in *inspection) listeners(all []Listener) {
 		{"", in.cfg.ProxyProtocol},
 		{"mqtt.", in.cfg.MQTTPorts.ProxyProtocol}, {"stomp.", in.cfg.STOMPPorts.ProxyProtocol},
 		{"web_mqtt.", in.cfg.WebMQTT.ProxyProtocol}, {"web_stomp.", in.cfg.WebSTOMP.ProxyProtocol},
-		{"web_amqp.", in.cfg.WebAMQP.ProxyProtocol},
+		{"web_amqp.", in.cfg.WebAMQP.ProxyProtocol}, {"kafka.", in.cfg.KafkaPorts.ProxyProtocol},
 	} {
 		if p.always {
 			in.add(notice, "listener", "use warren.proxy_protocol.trusted instead",

@@ -61,7 +61,7 @@ internal/protocol/kafka: $protocol internal/clock internal/config internal/versi
     queue/coordinator queue/stream queue/stream/chunk queue/stream/recordbatch
 internal/definitions/topicconfig: amqp
 internal/metrics/health:
-internal/metrics: $leaves $parts internal/broker internal/broker/alarm internal/mgmt/diagnosis
+internal/metrics: $leaves $parts internal/broker internal/broker/alarm internal/mgmt/diagnosis queue/coordinator
 
 internal/mgmt: internal/auth internal/auth/oauth internal/broker internal/config internal/mgmt/admin
     internal/mgmt/clients internal/mgmt/control internal/mgmt/login internal/mgmt/messages internal/mgmt/operations
@@ -225,6 +225,7 @@ internal/test/greedy:
 internal/test/torture:
 
 internal/test/streamwire:
+internal/test/kafkarequest: internal/test/wait
 internal/test/providers: internal/config internal/test/freeport
 
 # The second module. Its tests run the programs, and do not link the broker.

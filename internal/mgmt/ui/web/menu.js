@@ -5,6 +5,7 @@ import { Connection, Connections, StreamConnections } from './pages/connections.
 import { Definitions } from './pages/definitions.js';
 import { Exchange } from './pages/exchange.js';
 import { Exchanges } from './pages/exchanges.js';
+import { KafkaGroup, KafkaGroups } from './pages/kafka.js';
 import { Lag } from './pages/lag.js';
 import { Federation, Shovels } from './pages/links.js';
 import { Log } from './pages/log.js';
@@ -35,6 +36,7 @@ export const menu = () => [
     { path: 'channels', title: t('Channels') },
     { path: 'stream-connections', title: t('Stream connections') },
     { path: 'mqtt-sessions', title: t('MQTT sessions') },
+    { path: 'kafka-groups', title: t('Kafka groups') },
     may.monitor && { path: 'traces', title: t('Traces') },
   ].filter(Boolean) },
   { title: t('Administration'), pages: [
@@ -61,6 +63,7 @@ const pages = {
   'stream-connections': [StreamConnections],
   'mqtt-sessions': [MQTTSessions, (vhost, name) => [MQTTSession, { vhost, name }]],
   'mqtt-groups': [ShareGroups],
+  'kafka-groups': [KafkaGroups, (vhost, name) => [KafkaGroup, { vhost, name }]],
   traces: [Traces, (vhost, id) => [Traced, { vhost, id }]],
   users: [Users, name => [User, { name }]],
   vhosts: [VHosts, name => [VHost, { name }]],

@@ -26,6 +26,8 @@ const hasSessions = c => c?.protocol === 'AMQP 1-0';
 
 const isMQTT = c => !!c?.protocol?.includes('MQTT');
 
+const isKafka = c => c?.protocol === 'Kafka';
+
 const ownName = c => (isMQTT(c) ? c.client_properties.client_id : c?.user_provided_name);
 
 const searchIn = 'user_provided_name,user,container_id,client_properties.client_id';
@@ -54,7 +56,7 @@ export const Connections = () => html`
   <${Page} title=${t('Connections')}>
     <${List} where=${vhost => (vhost ? path`vhosts/${vhost}/connections` : 'connections')} id=${c => c.node + c.name} label=${t('Connections')} search=${t('Name, user or address')} searchIn=${searchIn}
       fields=${fields + ',channels,protocol'} empty=${t('No client is connected.')}
-      columns=${columns({ name: 'channels', label: t('Channels'), sort: 'channels', num: true, width: 92, get: c => (isStream(c) ? html`<${Badge}>${t('stream')}<//>` : isMQTT(c) ? html`<${Badge}>MQTT<//>` : count(c.channels)) })} />
+      columns=${columns({ name: 'channels', label: t('Channels'), sort: 'channels', num: true, width: 92, get: c => (isStream(c) ? html`<${Badge}>${t('stream')}<//>` : isMQTT(c) ? html`<${Badge}>MQTT<//>` : isKafka(c) ? html`<${Badge}>Kafka<//>` : count(c.channels)) })} />
   <//>`;
 
 export const StreamConnections = () => html`
@@ -79,10 +81,10 @@ function StreamParts({ c }) {
 export function Connection({ name }) {
   const { span } = useShared(), own = path`connections/${name}`;
   const { data: c, error } = usePoll(own + '?' + historyQuery(span, 'data_rates'));
-  const { data: channels } = usePoll(error?.status === 404 || isStream(c) || hasSessions(c) || isMQTT(c) ? '' : own + '/channels');
+  const { data: channels } = usePoll(error?.status === 404 || isStream(c) || hasSessions(c) || isMQTT(c) || isKafka(c) ? '' : own + '/channels');
   const gone = error?.status === 404, mine = c?.user === shared.user.name;
   return html`
-    <${Page} title=${ownName(c) || name} kind=${c && !gone && html`${state(c)} ${isStream(c) && html`<${Badge}>${t('stream')}<//>`} ${hasSessions(c) && html`<${Badge}>AMQP 1.0<//>`} ${/MQTT|STOMP/.test(c.protocol) && html`<${Badge}>${c.protocol}<//>`} ${c.ssl && html`<${Badge}>TLS<//>`}`} path=${html`<a href="#/connections">${t('Connections')}</a>`}
+    <${Page} title=${ownName(c) || name} kind=${c && !gone && html`${state(c)} ${isStream(c) && html`<${Badge}>${t('stream')}<//>`} ${hasSessions(c) && html`<${Badge}>AMQP 1.0<//>`} ${/MQTT|STOMP|Kafka/.test(c.protocol) && html`<${Badge}>${c.protocol}<//>`} ${c.ssl && html`<${Badge}>TLS<//>`}`} path=${html`<a href="#/connections">${t('Connections')}</a>`}
       actions=${c && !gone && (may.administer || mine) && html`
         <${Button} danger onClick=${() => close(c)}>${t('Close')}<//>
         <${Button} danger onClick=${() => closeAll(c.user)}>${t('Close all connections of {name}', { name: c.user })}<//>`}>
@@ -90,12 +92,12 @@ export function Connection({ name }) {
       <${ErrorMessage} error=${error?.status ? error : null} />
       <${ClientFindings} connection=${name} node=${c?.node} />
       <${Figures} items=${[[t('From client'), bytes(c?.recv_oct_details?.rate), { unit: t('/s') }], [t('To client'), bytes(c?.send_oct_details?.rate), { unit: t('/s') }],
-        ...(isStream(c) ? [[t('Publishers'), count(c.publishers)], [t('Consumers'), count(c.subscriptions)]] : isMQTT(c) ? [] : [[hasSessions(c) ? t('Sessions') : t('Channels'), count(c?.channels)]]),
+        ...(isStream(c) ? [[t('Publishers'), count(c.publishers)], [t('Consumers'), count(c.subscriptions)]] : isMQTT(c) || isKafka(c) ? [] : [[hasSessions(c) ? t('Sessions') : t('Channels'), count(c?.channels)]]),
         [t('Heartbeat'), !c ? '–' : c.timeout ? t('{n} s', { n: c.timeout }) : t('off')], [t('Connected for'), c ? length(Date.now() - c.connected_at) : '–']]} />
       <div class="bar-of-charts"><${Spans} /></div>
       <div class="charts one"><${Chart} title=${t('Bytes per second')} at=${times(c?.recv_oct_details)} write=${bytes}
         lines=${[{ label: t('From client'), colour: 'blue', values: rates(c?.recv_oct_details) }, { label: t('To client'), colour: 'teal', values: rates(c?.send_oct_details) }]} /></div>
-      ${isStream(c) ? html`<${StreamParts} c=${c} />` : hasSessions(c) ? html`<${SessionParts} c=${c} />` : !isMQTT(c) && html`<${Section} title=${t('Channels')}><${ChannelTable} rows=${channels} /><//>`}
+      ${isStream(c) ? html`<${StreamParts} c=${c} />` : hasSessions(c) ? html`<${SessionParts} c=${c} />` : !isMQTT(c) && !isKafka(c) && html`<${Section} title=${t('Channels')}><${ChannelTable} rows=${channels} /><//>`}
       <${Section} title=${t('Details')}>
         ${c && html`<${Facts} items=${[[t('Address'), c.name], hasSessions(c) && [t('Container ID'), c.container_id], isMQTT(c) && [t('Session'), html`<${Name} href=${to('mqtt-sessions', c.vhost, ownName(c))}>${ownName(c)}<//>`], [t('User'), c.user], [t('Vhost'), c.vhost], [t('Node'), c.node], [t('Connected'), html`<${Time} at=${c.connected_at} />`],
           [t('Authentication'), c.auth_mechanism], c.ssl && [t('Encryption'), [c.ssl_protocol, c.ssl_cipher].filter(Boolean).join(', ')], c.peer_cert_subject && [t('Certificate'), c.peer_cert_subject],

@@ -41,8 +41,9 @@ export function Exchange({ vhost, name }) {
       </div>
       ${delays && !fixed && html`<${DelayedMessages} own=${own} />`}
       ${x?.type === 'x-mqtt' && html`<${RetainedMessages} vhost=${vhost} />`}
+      ${x?.type === 'x-kafka' && html`<p><a href=${'#/kafka-groups?vhost=' + encodeURIComponent(vhost)}>${t('Kafka groups')}</a></p>`}
       ${isSuperStream(x) && html`<${SuperStream} vhost=${vhost} name=${name} />`}
-      <${Section} title=${t('Bindings')} hint=${name ? t('Where its messages go') : t('Every queue, by its name')} actions=${html`<a href=${toGraph(vhost, 'exchange', name)}>${t('Topology')}</a> ${name && !['amq.transactions', 'amq.scheduled', 'amq.mqtt'].includes(name) && html`<${Button} onClick=${() => bind({ vhost, from: name })}>${t('Bind')}<//>`}`}>
+      <${Section} title=${t('Bindings')} hint=${name ? t('Where its messages go') : t('Every queue, by its name')} actions=${html`<a href=${toGraph(vhost, 'exchange', name)}>${t('Topology')}</a> ${name && !['amq.transactions', 'amq.scheduled', 'amq.mqtt', 'amq.mqtt.qos2', 'amq.kafka'].includes(name) && html`<${Button} onClick=${() => bind({ vhost, from: name })}>${t('Bind')}<//>`}`}>
         <${Bindings} all=${out} />
       <//>
       ${into?.length > 0 && html`<${Section} title=${t('Source exchanges')} hint=${t('Exchanges that are bound to this exchange')}><${Bindings} all=${into} from /><//>`}

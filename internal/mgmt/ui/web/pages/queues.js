@@ -87,6 +87,7 @@ function declare(vhosts, types) {
       { name: 'age', label: t('Max age'), argument: 'x-max-age', hint: t('A number and one of s, m, h, D, M, Y, like 7D'), half: true, when: stream },
       { name: 'bytes', label: t('Max length bytes'), argument: 'x-max-length-bytes', type: 'number', hint: t('Without limits a stream grows until the disk is full'), half: true, when: stream },
       { name: 'hold', label: t('Max size while subscriptions lag'), argument: 'x-subscription-hold-bytes', type: 'number', hint: t('Empty: retention does not wait for subscriptions'), half: true, when: stream },
+      { name: 'compact', label: t('Compaction'), argument: 'x-compact', type: 'check', hint: t('Keeps only the newest message of each key'), half: true, when: stream },
       { name: 'ttl', label: t('Message TTL'), argument: 'x-message-ttl', hint: t('milliseconds'), type: 'number', half: true, when: other },
       { name: 'most', label: t('Max length'), argument: 'x-max-length', hint: t('messages'), type: 'number', half: true, when: other },
       { name: 'dlx', label: t('Dead letter exchange'), argument: 'x-dead-letter-exchange', half: true, when: other },
@@ -112,6 +113,7 @@ function declare(vhosts, types) {
       if (v.age) args['x-max-age'] = v.age;
       if (v.bytes) args['x-max-length-bytes'] = Number(v.bytes);
       if (v.hold) args['x-subscription-hold-bytes'] = Number(v.hold);
+      if (v.compact) args['x-compact'] = true;
       if (v.subscribe) args['x-subscribe'] = v.subscribe;
       if (v.offset) args['x-stream-offset'] = /^\d+$/.test(v.offset) ? Number(v.offset) : v.offset;
       if (v.selector) args['x-selector'] = v.selector;

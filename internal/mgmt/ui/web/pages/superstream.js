@@ -17,7 +17,7 @@ export function SuperStream({ vhost, name }) {
   for (const r of readers ?? []) if (r.lag != null) largest.set(r.stream, Math.max(r.lag, largest.get(r.stream) ?? 0));
   const rows = streams && definition?.partitions.filter(p => byName.has(p.name)).map(p => ({ ...byName.get(p.name), ...p }));
   return html`
-    <${Section} title=${t('Partitions')} hint=${definition && (definition.routing === 'hash' ? t('The hash of the routing key chooses the partition') : t('The binding key chooses the partition'))}>
+    <${Section} title=${t('Partitions')} hint=${definition && (definition.routing !== 'key' ? t('The hash of the routing key chooses the partition') : t('The binding key chooses the partition'))}>
       <${ErrorMessage} error=${error?.status ? error : null} />
       <${Table} label=${t('Partitions')} rows=${rows} id=${q => q.name + '\n' + q.binding_key} columns=${[
         { name: 'name', label: t('Stream'), get: q => html`<${Name} href=${to('queues', vhost, q.name)}>${q.name}<//><${PhoneState} q=${q} />` },

@@ -1,0 +1,90 @@
+package backup
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/warrenmq/warren/internal/test/kafkarequest"
+)
+
+func (s *site) kafka() *kafkarequest.Conn { return kafkarequest.Dial(s.t, s.KafkaAddr()) }
+
+// A restore gives all streams new numbers, so the groups' offsets have to find their streams by name.
+func TestKafkaTopicsAndGroups(t *testing.T) {
+	t.Parallel()
+	s, r := start(t, 1), newRepo(t)
+	c := s.kafka()
+	c.CreateTopic("again", 1)
+	c.CreateTopic("orders", 2, "retention.ms", "123456789")
+	s.queues(`first "x-queue-type": "stream"`)
+	producer := c.NewProducer()
+	c.Produce("orders", 1, producer, 0, "a", "b")
+	c.Produce("orders", 1, producer, 2, "c")
+	c.Commit("billing", "orders", 0, 0)
+	c.Commit("billing", "orders", 1, 1)
+	c.Commit("billing", "orders", 1, 2)
+	c.Commit("billing", "again", 0, 7)
+	c.Commit("gone", "again", 0, 8)
+	c.Commit("billing", "first", 0, 9)
+	c.DeleteTopic("again")
+	c.CreateTopic("again", 1)
+	s.alter("first", `{"name": "second", "no_alias": true}`)
+	s.queues(`first "x-queue-type": "stream"`)
+
+	checkOffsets := func(t *testing.T, c *kafkarequest.Conn) {
+		t.Helper()
+		for _, o := range []struct {
+			group, topic string
+			partition    int32
+			want         int64
+		}{
+			{"billing", "orders", 0, 0}, {"billing", "orders", 1, 2},
+			{"billing", "again", 0, -1}, {"gone", "again", 0, -1},
+			{"billing", "second", 0, 9}, {"billing", "first", 0, -1},
+		} {
+			if got := c.Committed(o.group, o.topic, o.partition); got != o.want {
+				t.Errorf("%+v: the offset is %d", o, got)
+			}
+		}
+	}
+	checkOffsets(t, c)
+	m := s.backUp(r)
+	s.Kill()
+
+	for _, nodes := range []int{1, 3} {
+		t.Run(fmt.Sprintf("to %d nodes", nodes), func(t *testing.T) {
+			other := start(t, nodes)
+			other.queues("takes-a-number")
+			other.restore(r, m, RestoreOptions{})
+			c := other.kafka()
+			checkOffsets(t, c)
+			if got := c.Setting("orders", "retention.ms"); got != "123456789" {
+				t.Errorf("retention.ms is %s", got)
+			}
+			repeat, next := c.Produce("orders", 1, producer, 2, "c"), c.Produce("orders", 1, producer, 3, "d")
+			if repeat != 2 || next != 3 {
+				t.Errorf("a repeated batch has the offset %d, and the next batch %d", repeat, next)
+			}
+			if got := c.Fetch("orders", 1, 4); !slices.Equal(got, []string{"0=a", "1=b", "2=c", "3=d"}) {
+				t.Errorf("the records are %v", got)
+			}
+
+			c.Commit("billing", "orders", 0, 5)
+			c.DeleteTopic("orders")
+			c.CreateTopic("orders", 2)
+			if nodes == 1 {
+				other.Kill()
+				other.Restart()
+				c = other.kafka()
+			}
+			got := []int64{
+				c.Committed("billing", "orders", 0), c.Committed("billing", "orders", 1),
+				c.Committed("billing", "second", 0),
+			}
+			if !slices.Equal(got, []int64{-1, -1, 9}) {
+				t.Errorf("after a restored topic was created again the offsets are %v", got)
+			}
+		})
+	}
+}
