@@ -15,8 +15,9 @@ var kafkaVerbs = []verb{
 	{name: "list_kafka_groups", tools: streamTools, group: "Monitoring", args: "[<column>] ...",
 		warrenOnly: true,
 		about:      "Lists Kafka's groups in a virtual host, with their lag",
-		columns:    members("name state protocol_type protocol generation user member_count partition_count topics lag"),
-		defaults:   "name state member_count topics lag",
+		columns: members(`name state protocol_type protocol generation user member_count partition_count topics
+			lag`),
+		defaults: "name state member_count topics lag",
 		more: `
 The user has created the group. The lag is the sum over the partitions in which the group has committed an offset. It is
 empty while one of them has no leader.`,

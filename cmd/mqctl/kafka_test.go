@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/kafkarequest"
 	"github.com/warrenmq/warren/internal/test/long"
@@ -16,8 +17,8 @@ import (
 )
 
 // fillKafka gives the topic orders 2, 3 and 0 records. The group billing has a member, and the group a/b has none.
-func fillKafka(t *testing.T, b *warrentest.Broker) *kafkarequest.Conn {
-	c := kafkarequest.Dial(t, b.KafkaAddr())
+func fillKafka(t *testing.T, addr string) {
+	c := kafkarequest.Dial(t, addr)
 	c.CreateTopic("orders", 3, "retention.ms", "123456789")
 	producer := c.NewProducer()
 	c.Produce("orders", 0, producer, 0, "a", "b")
@@ -26,7 +27,6 @@ func fillKafka(t *testing.T, b *warrentest.Broker) *kafkarequest.Conn {
 	c.Commit("billing", "orders", 1, 1)
 	c.Commit("a/b", "orders", 0, 99)
 	c.Join("billing", "orders", 1, 2, 7)
-	return c
 }
 
 // outputOf runs a command line, and returns all that it prints.
@@ -56,19 +56,22 @@ const (
 
 func TestKafkaGroups(t *testing.T) {
 	t.Parallel()
-	prometheus := freeport.Addr()
-	host, port, _ := strings.Cut(prometheus, ":")
-	b := warrentest.Start(t, warrentest.Settings("prometheus.tcp.ip = "+host+"\nprometheus.tcp.port = "+port))
+	prometheus, kafka, api := freeport.Addr(), freeport.Addr(), ""
+	startNode(t, func(cfg *config.Config) { // warrentest has no metrics
+		cfg.Prometheus.IP, cfg.Prometheus.Port, _ = strings.Cut(prometheus, ":")
+		cfg.KafkaPorts.Listeners = []config.Listener{{Name: "test", Addr: kafka}}
+		api = "http://guest:guest@127.0.0.1:" + cfg.Management.Port
+	})
 	run := func(cases [][2]string) {
 		t.Helper()
 		for _, c := range cases {
-			if got := outputOf(t, b.ManagementURL(), c[0]); !strings.Contains(got, c[1]) || c[1] == "" && got != "" {
+			if got := outputOf(t, api, c[0]); !strings.Contains(got, c[1]) || c[1] == "" && got != "" {
 				t.Errorf("%s: %q, want %q", c[0], got, c[1])
 			}
 		}
 	}
 	run([][2]string{{"list_kafka_groups", ""}, {"delete_kafka_group none", "no Kafka group 'none' in vhost '/'"}})
-	fillKafka(t, b)
+	fillKafka(t, kafka)
 	run([][2]string{
 		{"list_kafka_groups", kafkaGroupRows},
 		{"list_kafka_groups name user protocol_type protocol", "billing\tguest\tconsumer\trange\n"},
@@ -106,7 +109,7 @@ func TestKafkaGroups(t *testing.T) {
 			`200 [{"name":"a/b","offset":99,"lag":0},{"name":"billing","offset":1,"lag":1},` +
 				`{"name":"billing","offset":1,"lag":2}]`},
 	} {
-		if got := bodyOf(t, c[0], c[1], b.ManagementURL()+"/api/"+c[2]); !strings.HasPrefix(got, c[3]) {
+		if got := bodyOf(t, c[0], c[1], api+"/api/"+c[2]); !strings.HasPrefix(got, c[3]) {
 			t.Errorf("%s %s by %s: %s, want %s", c[1], c[2], c[0], got, c[3])
 		}
 	}
@@ -159,8 +162,9 @@ func TestTopicSettingsSurvive(t *testing.T) {
 		{from, `alter_queue orders-0 {"x-topic-config":{"retention.ms":"soon"}}`, "invalid arg 'x-topic-config'"},
 		{from, `alter_queue orders-0 {"x-topic-confi":{}}`, "did you mean x-topic-config?"},
 		{from, `alter_queue orders-0 {"x-compat":true}`, "did you mean x-compact?"},
-		{from, "rename_queue orders-0 first", ""},
-		{from, "list_kafka_group_offsets --group billing topic partition stream", "orders\t0\tfirst\n"},
+		{from, `declare queue name=old durable=true arguments={"x-queue-type":"stream",` +
+			`"x-topic-config":{"retention.ms":"5000"}}`, ""},
+		{from, "rename_queue old new", ""},
 		{from, "add_super_stream own --routing kafka", ""},
 		{from, "export_definitions " + file, ""},
 		{to, "import_definitions " + file, ""},
@@ -178,7 +182,7 @@ func TestTopicSettingsSurvive(t *testing.T) {
 		t.Errorf("doctor says:\n%s", got)
 	}
 	c = kafkarequest.Dial(t, to.KafkaAddr())
-	for topic, want := range map[string]string{"orders": "123456789", "plain": "604800000"} {
+	for topic, want := range map[string]string{"orders": "123456789", "plain": "604800000", "new": "5000"} {
 		if got := c.Setting(topic, "retention.ms"); got != want {
 			t.Errorf("retention.ms of %s is %s after the import, want %s", topic, got, want)
 		}
@@ -190,7 +194,7 @@ func TestKafkaGroupsInCluster(t *testing.T) {
 	long.SkipIfShort(t)
 	t.Parallel()
 	b := warrentest.Start(t, warrentest.Nodes(3))
-	fillKafka(t, b)
+	fillKafka(t, b.KafkaAddr())
 	check := func(nodes ...int) {
 		t.Helper()
 		for _, i := range nodes {
@@ -211,6 +215,9 @@ func TestKafkaGroupsInCluster(t *testing.T) {
 	check(0, 1, 2)
 	b.Node(0).Stop()
 	check(1, 2)
+	if !long.Enabled() { // the rest waits for timeouts
+		return
+	}
 
 	b.Node(1).Kill()
 	wait.UntilNil(t, "a node without a majority refuses", func() error {

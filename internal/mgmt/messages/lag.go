@@ -18,7 +18,7 @@ import (
 type reader struct {
 	kind                string // group, kafka_group, subscription or consumer
 	vhost, stream, name string
-	user                string // of a consumer; the owner of a stored offset that is not shared; a Kafka group's creator
+	user                string // of a consumer, of a stored offset that is not shared, or a Kafka group's creator
 	connection, client  string // of a consumer
 	position            broker.Position
 	known               bool // position is valid
