@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/kafkarequest"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 func (s *site) kafka() *kafkarequest.Conn { return kafkarequest.Dial(s.t, s.KafkaAddr()) }
@@ -87,4 +88,28 @@ func TestKafkaTopicsAndGroups(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestCompactedTopic(t *testing.T) {
+	t.Parallel()
+	s, r := start(t, 1), newRepo(t)
+	c := s.kafka()
+	c.CreateTopic("prices", 1, "cleanup.policy", "compact", "max.compaction.lag.ms", "50")
+	awaitRecords := func(c *kafkarequest.Conn, want ...string) {
+		t.Helper()
+		wait.Until(t, fmt.Sprint(want), func() bool { return slices.Equal(c.Fetch("prices", 0, len(want)), want) })
+	}
+	producer := c.NewProducer()
+	c.Produce("prices", 0, producer, 0, "a", "b", "c")
+	c.Produce("prices", 0, producer, 3, "a")
+	awaitRecords(c, "1=b", "2=c", "3=a")
+	m := s.backUp(r)
+	s.Kill()
+
+	other := start(t, 3)
+	other.restore(r, m, RestoreOptions{})
+	c = other.kafka()
+	awaitRecords(c, "1=b", "2=c", "3=a")
+	c.Produce("prices", 0, producer, 4, "c")
+	awaitRecords(c, "1=b", "3=a", "4=c")
 }

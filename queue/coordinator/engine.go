@@ -170,8 +170,9 @@ func (x *engine) commit(now int64, g *group, r *Request, reply queue.Reply) Code
 	if code := x.admit(g, r); code != OK {
 		return code
 	}
-	for _, o := range r.Offsets {
-		g.setOffset(o)
+	for i := range r.Offsets {
+		x.owner.Number(&r.Offsets[i], x.owner.ID()) // the stream may have got another name while r was on its way
+		g.setOffset(r.Offsets[i])
 	}
 	if g.needsSnapshot() {
 		x.save(now, g, reply)

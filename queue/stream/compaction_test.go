@@ -12,10 +12,12 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
+	"github.com/warrenmq/warren/queue/record"
 	"github.com/warrenmq/warren/queue/stream"
 	"github.com/warrenmq/warren/queue/stream/recordbatch"
 )
@@ -324,6 +326,36 @@ func TestDamagedBase(t *testing.T) {
 		time.Sleep(time.Minute)
 		l.wantAll("compacted again", r.Queue, "0-599 1200-1799")
 	})
+}
+
+// One bad sector can take the manifest and all later chunks, which name it.
+func TestBaseSurvivesADamagedEnd(t *testing.T) {
+	for _, compactions := range []int{1, 2} {
+		queuetest.Run(t, func(r *queuetest.Rig) {
+			l := compacting(r, r.Queue)
+			for i := range compactions {
+				l.produce(r.Queue, "a", "a", fmt.Sprint("b", i))
+				time.Sleep(time.Minute)
+			}
+			want := queuetest.Spans(l.newest(true))
+			stats, _ := r.Queue.Stats()
+			read := make(chan []store.Message, 1)
+			r.Log().Read(stats.Stream.Manifest, stats.Stream.LastChunk, 1<<20, func(list []store.Message, _ error) {
+				read <- list
+			})
+			end := <-read
+			for _, rec := range end {
+				r.FlipIn(rec.Address)
+			}
+			record.ReleaseAll(end)
+			for range 2 {
+				r.Restart()
+				l.wantAll("after a restart", r.Queue, want)
+				time.Sleep(time.Minute)
+				l.wantAll("later", r.Queue, want)
+			}
+		})
+	}
 }
 
 // write writes some random messages.

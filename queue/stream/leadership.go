@@ -16,6 +16,13 @@ func (st engine) Recover() {
 	w.seq = log.Last()
 	sk := seeker{source: st.records(), log: log}
 	oldest, newest, tail, _ := sk.ends(w.seq) // fails only if the log is gone
+	if newest.seq < w.seq && newest.Manifest < newest.Cut {
+		// The chunks up to a cut go only after its manifest. If they are gone, the manifest is among the unreadable
+		// chunks at the end. Naming one of these makes readers rebuild the index from the carriers.
+		if replaced, _ := log.Count(1, newest.Cut); replaced == 0 {
+			newest.Manifest = w.seq
+		}
+	}
 	w.oldest, w.newest, st.tail = oldest.chunkHeader, newest.chunkHeader, tail
 	// An unreadable chunk at the end may have been confirmed, so all offsets that it can have used stay unused.
 	w.end = newest.Next()

@@ -24,7 +24,9 @@ func (r Resolved) setTopic(set *queue.Settings) {
 			KeepTombstones: millis(c.Number(topicconfig.DeleteRetention)),
 		}
 	}
-	if !isTopic || !c.Cleans("delete") {
+	// With the argument alone, Kafka's default policy would delete the newest messages after a week.
+	_, ownPolicy := c.Lookup(topicconfig.CleanupPolicy)
+	if !isTopic || !c.Cleans("delete") || set.Compaction.On && !ownPolicy {
 		return
 	}
 	if ms := c.Number(topicconfig.RetentionTime); set.MaxAge == 0 && ms >= 0 {

@@ -124,8 +124,7 @@ func TestChangesOfSettings(t *testing.T) {
 		equal(t, tt.setting, c.setting(p, tt.setting), tt.want)
 	}
 	await(t, n, "queues/%2F/t-1", `"x-topic-config":{"retention.ms":"9000"}`)
-	c.expect(p.alter(opSet, "retention.ms", strings.Repeat(" ", 1000)+"8000"), nil)
-	await(t, n, "queues/%2F/t-1", `"x-topic-config":{"retention.ms":"8000"}`)
+	c.expect(p.alter(opSet, "retention.ms", strings.Repeat(" ", 1000)+"8000"), kerr.InvalidConfig)
 
 	api(t, n, "PUT", "policies/%2F/p", `{"pattern": "^t-", "definition": {"max-age": "1h"}}`)
 	wait.Until(t, "the policy wins", func() bool { return c.setting(p, "retention.ms") == "3600000"+ofBroker })
@@ -167,6 +166,10 @@ func TestOtherStreamsGainNoRetention(t *testing.T) {
 		equal(t, "a retention that is asked for", c.setting(p, "retention.ms"), "9000"+ofTopic)
 	}
 	declare(t, ch, "plain", asStream)
+
+	tuned := amqp.Table{"segment.ms": "5000"}
+	declare(t, ch, "state", amqp.Table{"x-queue-type": "stream", "x-compact": true, "x-topic-config": tuned})
+	equal(t, "the policy with x-compact", c.setting(topic{name: "state"}, "cleanup.policy"), "compact"+ofBroker)
 
 	declare(t, ch, "aged", amqp.Table{"x-queue-type": "stream", "x-max-age": "1D"})
 	aged := topic{name: "aged"}

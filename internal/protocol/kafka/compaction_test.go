@@ -53,7 +53,7 @@ func TestCompactionInACluster(t *testing.T) {
 	const name, nodes = "prices", 3
 	b := warrentest.Start(t, warrentest.Nodes(nodes))
 	dial(t, b.Node(0)).create(name, 1,
-		"cleanup.policy", "compact", "max.compaction.lag.ms", "50", "delete.retention.ms", "50")
+		"cleanup.policy=compact", "max.compaction.lag.ms=50", "delete.retention.ms=50")
 
 	want, last := map[string]keyed{}, int64(0)
 	produce := func(n *warrentest.Node, round int) {

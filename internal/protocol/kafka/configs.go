@@ -125,7 +125,7 @@ func set(c topicconfig.Config, name string, value *string) (topicconfig.Config, 
 	if err := topicconfig.Check(name, *value); err != nil {
 		return nil, refuse(invalidConfig, "%v", err)
 	}
-	return c.With(name, strings.TrimSpace(*value)), nil // Check limits the size without the spaces
+	return c.With(name, *value), nil
 }
 
 // A configEdit returns the changed settings of a topic.
