@@ -129,7 +129,7 @@ func TestChangesOfSettings(t *testing.T) {
 	api(t, n, "PUT", "policies/%2F/p", `{"pattern": "^t-", "definition": {"max-age": "1h"}}`)
 	wait.Until(t, "the policy wins", func() bool { return c.setting(p, "retention.ms") == "3600000"+ofBroker })
 	api(t, n, "DELETE", "policies/%2F/p", "")
-	wait.Until(t, "the setting is back", func() bool { return c.setting(p, "retention.ms") == "8000"+ofTopic })
+	wait.Until(t, "the setting is back", func() bool { return c.setting(p, "retention.ms") == "9000"+ofTopic })
 	declare(t, channel(t, n), "t-0", amqp.Table{"x-queue-type": "stream", "x-queue-leader-locator": "balanced"})
 }
 
