@@ -108,8 +108,8 @@ func Find(name string) *Setting {
 
 // Elements returns the elements of the value of a List.
 func Elements(value string) (list []string) {
-	for element := range strings.SplitSeq(value, ",") {
-		if element = strings.TrimSpace(element); element != "" {
+	for padded := range strings.SplitSeq(value, ",") {
+		if element := strings.TrimSpace(padded); element != "" {
 			list = append(list, element)
 		}
 	}

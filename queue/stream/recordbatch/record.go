@@ -135,7 +135,8 @@ type Summary struct {
 }
 
 // Check returns data as a Batch if it is exactly one valid batch, as a producer without transactions sends it. limit
-// is the most bytes that compressed records may unpack to, and bounds the memory of the call. The error is for the client.
+// is the most bytes that compressed records may unpack to, and bounds the memory of the call. The error is for the
+// client.
 func Check(data []byte, limit int) (Batch, Summary, error) {
 	s := Summary{MinTime: math.MaxInt64, MaxTime: -1}
 	b, err := checkHeader(data)
