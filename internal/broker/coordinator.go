@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/lograte"
 	"github.com/warrenmq/warren/internal/versions"
@@ -46,6 +47,42 @@ func (v *VHost) Coordinate(r *coordinator.Request) coordinator.Response {
 	late := time.NewTimer(coordinatorTimeout)
 	defer late.Stop()
 	return coordinator.ClientOf(q.Queue).Do(r, late.C)
+}
+
+// Coordinate is VHost.Coordinate for a request about one group, and sets the Caller of r. A user may use the groups
+// that the user has created, until another user joins. For any other group the user needs a permission for a queue of
+// the group's name: configure to delete, and otherwise read.
+func (a Access) Coordinate(r *coordinator.Request) coordinator.Response {
+	may, deletes := Access.MayRead, r.Operation == coordinator.DeleteGroup
+	if deletes {
+		may = Access.MayConfigure
+	}
+	r.Caller = coordinator.Caller{User: a.User.UserName, Trusted: may(a, auth.Queue, r.Group) == nil}
+	if deletes && !r.Caller.Trusted {
+		if code := a.mayDeleteOffsets(r.Group); code != coordinator.OK {
+			return coordinator.Response{Code: code}
+		}
+	}
+	return a.VHost.Coordinate(r)
+}
+
+// mayDeleteOffsets keeps the creator of a group from deleting another user's offsets in streams that the creator may
+// not read.
+func (a Access) mayDeleteOffsets(group string) coordinator.Code {
+	response := a.Coordinate(&coordinator.Request{Operation: coordinator.Describe, Group: group, WithOffsets: true})
+	for _, g := range response.Groups {
+		for _, o := range g.Offsets {
+			if a.MayRead(auth.Queue, o.Stream) != nil {
+				return coordinator.NotAuthorized
+			}
+		}
+	}
+	return response.Code
+}
+
+// MayUseKafkaGroup reports whether Coordinate would let the user join g.
+func (a Access) MayUseKafkaGroup(g *coordinator.Group) bool {
+	return g.Creator == a.User.UserName && !g.Shared || a.MayRead(auth.Queue, g.Name) == nil
 }
 
 // forgetOffsets deletes the offsets of Kafka's groups in q, which has left the table of its vhost.

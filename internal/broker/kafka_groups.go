@@ -12,7 +12,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/coordinator"
 )
@@ -118,17 +117,12 @@ var (
 	ErrNoCoordinator   = amqp.Errorf(amqp.ResourceError, "no node serves the vhost's Kafka groups now")
 )
 
-// MayUseKafkaGroup reports whether the user could join g with a client of Kafka's.
-func (a Access) MayUseKafkaGroup(g *KafkaGroup) bool {
-	return g.Creator == a.User.UserName || a.MayRead(auth.Queue, g.Name) == nil
-}
-
 // KafkaGroup returns one group, on any node.
 func (v *VHost) KafkaGroup(ctx context.Context, name string) (*KafkaGroup, error) {
-	groups, err := v.askCoordinator(&coordinator.Request{
+	groups, err := askCoordinator(v.Coordinate, &coordinator.Request{
 		Operation: coordinator.Describe, Group: name, Caller: coordinator.Caller{Trusted: true},
 		WithMembers: true, WithOffsets: true,
-	}, nil)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -138,23 +132,20 @@ func (v *VHost) KafkaGroup(ctx context.Context, name string) (*KafkaGroup, error
 	return g, nil
 }
 
-// DeleteKafkaGroup deletes a group without members, and its offsets. The user must have created the group, or be
-// allowed to configure a queue of the group's name.
+// DeleteKafkaGroup deletes a group without members, and its offsets. The permissions are those of Coordinate.
 func (a Access) DeleteKafkaGroup(name string) error {
-	denied := a.MayConfigure(auth.Queue, name)
-	_, err := a.VHost.askCoordinator(&coordinator.Request{
-		Operation: coordinator.DeleteGroup, Group: name,
-		Caller: coordinator.Caller{User: a.User.UserName, Trusted: denied == nil},
-	}, denied)
+	_, err := askCoordinator(a.Coordinate, &coordinator.Request{Operation: coordinator.DeleteGroup, Group: name})
 	return err
 }
 
-// askCoordinator is Coordinate with an error instead of a code. denied is the error for a caller who is not trusted.
-func (v *VHost) askCoordinator(r *coordinator.Request, denied error) ([]coordinator.Group, error) {
+// askCoordinator makes a request with one of the methods Coordinate, and returns an error instead of a code.
+func askCoordinator(
+	coordinate func(*coordinator.Request) coordinator.Response, r *coordinator.Request,
+) ([]coordinator.Group, error) {
 	if !utf8.ValidString(r.Group) { // JSON would turn the name into that of another group, with other permissions
 		return nil, ErrNoKafkaGroup
 	}
-	switch response := v.Coordinate(r); response.Code {
+	switch response := coordinate(r); response.Code {
 	case coordinator.OK:
 		return response.Groups, nil
 	case coordinator.NotFound:
@@ -162,7 +153,8 @@ func (v *VHost) askCoordinator(r *coordinator.Request, denied error) ([]coordina
 	case coordinator.NotEmpty:
 		return nil, ErrKafkaGroupInUse
 	case coordinator.NotAuthorized:
-		return nil, denied
+		return nil, amqp.Errorf(amqp.AccessRefused, "access to Kafka group '%s' refused for user '%s'",
+			r.Group, r.Caller.User)
 	}
 	return nil, ErrNoCoordinator
 }

@@ -16,7 +16,7 @@ import (
 // maySeeKafkaGroup reports whether the user may see g. A group shows the addresses of its members, so access to the
 // vhost is not enough.
 func maySeeKafkaGroup(r *rest.Request, g *broker.KafkaGroup) bool {
-	return r.CanMonitor() || broker.Access{VHost: g.VHost, User: r.User}.MayUseKafkaGroup(g)
+	return r.CanMonitor() || broker.Access{VHost: g.VHost, User: r.User}.MayUseKafkaGroup(&g.Group)
 }
 
 // ledKafkaGroups returns the groups that this node coordinates and that the user may see.

@@ -10,8 +10,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/queue/coordinator"
 )
@@ -26,19 +24,12 @@ const (
 
 func validName(name string) bool { return len(name) <= groupNameMax && utf8.ValidString(name) }
 
-// coordinate makes a request about a group. A user may use the groups that the user has created, until another user
-// joins. For any other group the user needs a permission for a queue of the group's name: configure to delete, and
-// otherwise read.
+// coordinate makes a request about a group, with the permissions of the user.
 func (c *conn) coordinate(r *coordinator.Request) coordinator.Response {
 	if !validName(r.Group) {
 		return coordinator.Response{Code: invalidGroupID}
 	}
-	a, may := c.Access(), broker.Access.MayRead
-	if r.Operation == coordinator.DeleteGroup {
-		may = broker.Access.MayConfigure
-	}
-	r.Caller = coordinator.Caller{User: c.User(), Trusted: may(a, auth.Queue, r.Group) == nil}
-	return a.VHost.Coordinate(r)
+	return c.Access().Coordinate(r)
 }
 
 // The pauses between two questions of a member that waits for its group. Most waits are short.
@@ -240,8 +231,7 @@ func (c *conn) listGroups(req *kmsg.ListGroupsRequest, resp *kmsg.ListGroupsResp
 		resp.ErrorCode = coordinatorNotAvailable
 	}
 	for _, g := range response.Groups {
-		allowed := g.Creator == c.User() && !g.Shared || a.MayRead(auth.Queue, g.Name) == nil
-		if allowed && passes(req.StatesFilter, string(g.State)) {
+		if a.MayUseKafkaGroup(&g) && passes(req.StatesFilter, string(g.State)) {
 			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{
 				Group: g.Name, ProtocolType: g.ProtocolType, GroupState: string(g.State), GroupType: classic,
 			})
@@ -251,28 +241,7 @@ func (c *conn) listGroups(req *kmsg.ListGroupsRequest, resp *kmsg.ListGroupsResp
 
 func (c *conn) deleteGroups(req *kmsg.DeleteGroupsRequest, resp *kmsg.DeleteGroupsResponse) {
 	for _, name := range unique(req.Groups, itself) {
-		code := c.mayDeleteOffsets(name)
-		if code == coordinator.OK {
-			code = c.coordinate(&coordinator.Request{Operation: coordinator.DeleteGroup, Group: name}).Code
-		}
+		code := c.coordinate(&coordinator.Request{Operation: coordinator.DeleteGroup, Group: name}).Code
 		resp.Groups = append(resp.Groups, kmsg.DeleteGroupsResponseGroup{Group: name, ErrorCode: int16(code)})
 	}
-}
-
-// mayDeleteOffsets keeps the creator of a group from deleting another user's offsets in streams that the creator may
-// not read.
-func (c *conn) mayDeleteOffsets(group string) coordinator.Code {
-	a := c.Access()
-	if a.MayConfigure(auth.Queue, group) == nil {
-		return coordinator.OK
-	}
-	response := c.coordinate(&coordinator.Request{Operation: coordinator.Describe, Group: group, WithOffsets: true})
-	for _, g := range response.Groups {
-		for _, o := range g.Offsets {
-			if a.MayRead(auth.Queue, o.Stream) != nil {
-				return coordinator.NotAuthorized
-			}
-		}
-	}
-	return response.Code
 }

@@ -69,7 +69,11 @@ func amplifies(key kmsg.Key) bool {
 
 // readsGroups reports whether a request gets whole groups from the coordinator.
 func readsGroups(key kmsg.Key) bool {
-	return key == kmsg.OffsetFetch || key == kmsg.OffsetDelete || key == kmsg.DescribeGroups || key == kmsg.ListGroups
+	switch key {
+	case kmsg.OffsetFetch, kmsg.OffsetDelete, kmsg.DescribeGroups, kmsg.ListGroups, kmsg.DeleteGroups:
+		return true
+	}
+	return false
 }
 
 // decodeInBudget is decode for a user with room, and charges a large request. The request is nil if the connection is

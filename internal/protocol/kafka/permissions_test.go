@@ -1,6 +1,7 @@
 package kafka_test
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 
@@ -143,4 +144,26 @@ func TestCreatorOfAGroupCannotHarmItsLaterUsers(t *testing.T) {
 		eve.expect(req, kerr.GroupAuthorizationFailed)
 	}
 	equal(t, "the groups of the creator", eve.groups(), "committed")
+
+	api(t, n, "PUT", "users/eve", `{"password": "eve", "tags": "management"}`)
+	for _, tt := range []struct {
+		method, group string
+		want          int
+	}{
+		{"GET", "committed", http.StatusOK},
+		{"GET", "joined", http.StatusUnauthorized},
+		{"DELETE", "joined", http.StatusUnauthorized},
+		{"DELETE", "committed", http.StatusUnauthorized},
+	} {
+		r, err := http.NewRequest(tt.method, n.ManagementURL()+"/api/kafka/groups/%2F/"+tt.group, nil)
+		must(t, err)
+		r.SetBasicAuth("eve", "eve")
+		r.Close = true
+		response, err := http.DefaultClient.Do(r)
+		must(t, err)
+		response.Body.Close()
+		if response.StatusCode != tt.want {
+			t.Errorf("%s of the group %s: status %d, want %d", tt.method, tt.group, response.StatusCode, tt.want)
+		}
+	}
 }
