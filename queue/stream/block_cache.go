@@ -155,7 +155,8 @@ func (st *Stream) haveRead(now int64, read *blockLoad, b *block, err error) {
 	if oldest := st.writer.oldest.seq; oldest != 0 && b.from > oldest && b.first() > b.from {
 		b.lost = max(b.lost, 1)
 	}
-	if w := &st.writer; len(b.chunks) > 0 && b.chunks[0].seq == w.oldest.seq {
+	// A read from before a compaction has another chunk under the number of the base's first chunk.
+	if w := &st.writer; len(b.chunks) > 0 && b.chunks[0].seq == w.oldest.seq && !w.oldest.InBase() {
 		w.oldest = b.chunks[0].chunkHeader // see awaitOldest
 	}
 	for k := range b.chunks {

@@ -1,0 +1,64 @@
+package stream_test
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/queuetest"
+	"github.com/warrenmq/warren/queue/stream"
+)
+
+// distinct returns keys that fill a chunk of the base.
+func distinct(prefix string) []string {
+	keys := make([]string, 600)
+	for i := range keys {
+		keys[i] = fmt.Sprint(prefix, i)
+	}
+	return keys
+}
+
+type readDone = func([]store.Message, error)
+
+// hookedCopies are copies whose reads a test carries out.
+type hookedCopies struct {
+	*queuetest.Copies
+	read func(from, to uint64, maxBytes int, done readDone)
+}
+
+func (c *hookedCopies) Read(from, to uint64, maxBytes int, done readDone) {
+	c.read(from, to, maxBytes, done)
+}
+
+// hookReads makes a node call read for its reads.
+func hookReads(n *queuetest.Cluster, node int, read func(from, to uint64, maxBytes int, done readDone)) {
+	stream.Of(n.Nodes[node]).UseCopies(&hookedCopies{&n.Copies[node], read})
+	synctest.Wait()
+}
+
+// The first chunk of a base has the number of an old chunk, but begins at a lower offset.
+func TestReadThatOutlastsACompaction(t *testing.T) {
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		q := n.Nodes[0]
+		l := compacting(n.Rig, q)
+		hookReads(n, 0, func(from, to uint64, maxBytes int, done readDone) {
+			n.Log().Read(from, to, maxBytes, func(list []store.Message, err error) {
+				if from == 2 && to == 2 && maxBytes == stream.BlockBytes {
+					time.AfterFunc(10*time.Second, func() { done(list, err) })
+				} else {
+					done(list, err)
+				}
+			})
+		})
+		l.produce(q, "a", "b")
+		l.produce(q, "c")
+		n.Consume(q, 100, queue.OffsetHeader, int64(2))
+		time.Sleep(time.Minute)
+		l.produce(q, "d")
+		time.Sleep(time.Minute)
+		l.wantAll("after the next compaction", q, "0-3")
+	})
+}
