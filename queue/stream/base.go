@@ -86,7 +86,7 @@ func (r baseRead) haveRecords(list []store.Message, err error) {
 	if err != nil || next <= r.from || r.isExplained(next) {
 		r.done(list, err)
 	} else {
-		go r.resume(list, r.learn) // ends after some reads and questions
+		go r.resume(list, r.learnAt(r.from)) // ends after some reads and questions
 	}
 }
 
@@ -155,7 +155,7 @@ func (r baseRead) inBase(x *baseIndex) {
 		if r.isExplained(e.Carrier + 1) {
 			r.done(lost, nil)
 		} else {
-			go r.resume(lost, r.learn) // ends after some reads and questions
+			go r.resume(lost, r.learnAt(e.Carrier)) // ends after some reads and questions
 		}
 	})
 }
@@ -176,16 +176,35 @@ func unload(rec *store.Message, number, position uint64) bool {
 	return true
 }
 
+// learnAt returns learn for a read that has missed the record with the number absent.
+func (s *baseSource) learnAt(absent uint64) func(*base) (*base, error) {
+	return func(known *base) (*base, error) { return s.learn(known, absent) }
+}
+
+// beginning returns the first readable chunk of the copy that lacks the record absent. This node's copy may be behind,
+// and then still has the chunks that the other copies have truncated.
+func (s *baseSource) beginning(sk seeker, absent uint64) (foundChunk, error) {
+	b, err := sk.read(absent, math.MaxInt64, 1)
+	if err != nil {
+		return foundChunk{}, err
+	}
+	defer b.release()
+	if b.lost == 0 && len(b.chunks) > 0 && b.first() > absent {
+		return foundChunk{chunkHeader: b.chunks[0].chunkHeader}, nil
+	}
+	return sk.first(1, math.MaxInt64)
+}
+
 // learn finds out which base explains the beginning of the log. The chunks before a compaction's cut go only after its
 // manifest is committed. So whoever is asked after they were found gone knows that manifest, or a later one.
-func (s *baseSource) learn(known *base) (*base, error) {
+func (s *baseSource) learn(known *base, absent uint64) (*base, error) {
 	sk := seeker{source: s.log, once: true}
-	oldest, err := sk.first(1, math.MaxInt64)
+	oldest, err := s.beginning(sk, absent)
 	if err != nil {
 		return nil, err
 	}
-	next := &base{settled: oldest.seq - min(oldest.seq, oldest.lost)}
-	if oldest.Cut == 0 {
+	next := &base{settled: max(known.settled, oldest.seq-min(oldest.seq, oldest.lost))}
+	if oldest.Cut == 0 && known.manifest == 0 {
 		return next, nil
 	}
 	if own := s.ownBase(sk, known); own != nil && own.index.Cut+1 >= next.settled { // no leader is needed
@@ -231,7 +250,7 @@ func (s *baseSource) loadIndex(known *base) (*base, error) {
 		return b, err
 	}
 	if known.settled != math.MaxUint64 {
-		if next, err := s.learn(known); err != nil || next.manifest != known.manifest {
+		if next, err := s.learn(known, known.manifest); err != nil || next.manifest != known.manifest {
 			return next, err
 		}
 	}

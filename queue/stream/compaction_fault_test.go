@@ -62,3 +62,34 @@ func TestReadThatOutlastsACompaction(t *testing.T) {
 		l.wantAll("after the next compaction", q, "0-3")
 	})
 }
+
+// A mirror that is behind still has the log's old beginning, and reads the later chunks from the leader.
+func TestLaggingCopyFindsTheBase(t *testing.T) {
+	for _, pause := range []time.Duration{0, time.Minute} { // with the pause the copy has an earlier base
+		queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+			q, own := n.Nodes[0], n.Store.Queue(2)
+			l := compacting(n.Rig, q)
+			l.produce(q, "a", "b")
+			time.Sleep(pause)
+			n.Log().Read(1, 1<<40, 1<<20, func(list []store.Message, _ error) {
+				for i := range list {
+					n.Copies[1].Last.Store(list[i].Seq)
+					own.Message(&list[i])
+				}
+				own.Submit()
+			})
+			hookReads(n, 1, func(from, to uint64, maxBytes int, done readDone) {
+				if from <= n.Copies[1].Last.Load() {
+					own.Read(from, to, maxBytes, done)
+				} else {
+					n.Log().Read(from, to, maxBytes, done)
+				}
+			})
+			l.produce(q, "c", "d")
+			time.Sleep(time.Minute)
+			l.produce(q, "e")
+			l.wantAll("on the mirror", n.Nodes[1], "0-4")
+			n.Want("reported as lost", n.SkippedRanges, "[]")
+		})
+	}
+}
