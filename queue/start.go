@@ -15,7 +15,7 @@ type Extent struct {
 	Oldest, Newest int64  // when the oldest and the newest message were stored, Unix milliseconds; 0 if there is none
 	Bytes          int64  // size as counted for retention: whole messages, and some bytes for each chunk
 
-	FirstChunk, LastChunk uint64 // numbers of the first and last record in the log; 0 if there is none
+	FirstChunk, LastChunk uint64 // numbers of the first and last chunk; 0 if there is none. A base begins at 1
 	Manifest              uint64 `json:",omitempty"` // see chunk.Header
 }
 

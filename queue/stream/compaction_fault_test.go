@@ -93,3 +93,18 @@ func TestLaggingCopyFindsTheBase(t *testing.T) {
 		})
 	}
 }
+
+// The cache still has the old chunk whose number the first chunk of the base has taken.
+func TestConsumerBeginsBesideOldChunks(t *testing.T) {
+	queuetest.Run(t, func(r *queuetest.Rig) {
+		l := compacting(r)
+		r.Consume(r.Queue, 1)
+		l.produce(r.Queue, "a", "b")
+		l.produce(r.Queue, "c", "c")
+		time.Sleep(5 * time.Millisecond)
+		r.Change(func(s *queue.Settings) { s.Compaction.MaxLag = time.Millisecond })
+		time.Sleep(stream.CacheLife / 2 * time.Millisecond)
+		l.wantNewest("a new consumer", r.ConsumeAll().Offsets)
+		r.Want("compacted", readBatches(t, r.Queue, 0).rest(), "0-1 3")
+	})
+}
