@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
 	"github.com/warrenmq/warren/queue/stream"
@@ -106,5 +107,28 @@ func TestConsumerBeginsBesideOldChunks(t *testing.T) {
 		time.Sleep(stream.CacheLife / 2 * time.Millisecond)
 		l.wantNewest("a new consumer", r.ConsumeAll().Offsets)
 		r.Want("compacted", readBatches(t, r.Queue, 0).rest(), "0-1 3")
+	})
+}
+
+// The last snapshot of the producers lies among the old chunks, and the next snapshot is slow.
+func TestOldChunksGoAtOnce(t *testing.T) {
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		q := n.Nodes[0]
+		l := compacting(n.Rig, q)
+		l.produce(q, "a", "b")
+		l.produce(q, distinct("c")...)
+		sendBatches(q, pair(0, 602))
+		slow := make(chan struct{})
+		defer close(slow)
+		n.Disk.Hook(func(op storetest.Op) error {
+			if left, _ := n.Log().Count(1, 1); op.Kind == "sync" && left == 0 {
+				<-slow
+			}
+			return nil
+		})
+		time.Sleep(time.Minute)
+		c := n.Consume(n.Nodes[1], 1000, queue.OffsetHeader, "first")
+		time.Sleep(time.Second)
+		n.Want("on another node", c.Offsets, "0-603")
 	})
 }
