@@ -142,7 +142,7 @@ func (st *Stream) inBackground(work func() (apply func(), err error)) {
 func (st *Stream) leadsIn(term uint32) bool { return st.host.Proxy() == nil && st.host.Term() == term }
 
 // adoptBase returns the work that finds the first chunk of a new base. Only then are the chunks settled that the base
-// replaces. So a base that cannot be read costs no message.
+// replaces.
 func (st *Stream) adoptBase() func() (func(), error) {
 	w := &st.writer
 	sk, manifest := seeker{source: st.source()}, w.newest.Manifest

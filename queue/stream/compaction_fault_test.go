@@ -132,3 +132,22 @@ func TestOldChunksGoAtOnce(t *testing.T) {
 		n.Want("on another node", c.Offsets, "0-603")
 	})
 }
+
+func TestUnreadableBaseReplacesNothing(t *testing.T) {
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		const carrier = 5 // the second, after two chunks and the cut
+		q := n.Nodes[0]
+		l := compacting(n.Rig, q)
+		hookReads(n, 0, func(from, to uint64, maxBytes int, done readDone) {
+			if from == carrier {
+				done([]store.Message{{Seq: carrier, Err: store.ErrDamaged}}, nil)
+			} else {
+				n.Log().Read(from, to, maxBytes, done)
+			}
+		})
+		l.produce(q, distinct("a")...)
+		l.produce(q, append(distinct("b"), "a0")...)
+		time.Sleep(time.Hour)
+		l.wantAll("compacted", q, "1-1200")
+	})
+}

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"cmp"
+	"errors"
 	"math/rand/v2"
 
 	"github.com/zeebo/xxh3"
@@ -64,10 +65,25 @@ func (c *compactor) run() error {
 	if err := c.flush(); err != nil {
 		return err
 	}
+	if err := c.readBack(); err != nil {
+		return err
+	}
 	c.index.DirtySince = cmp.Or(c.index.DirtySince, c.now)
 	manifest := chunk.Header{Format: chunk.Manifest, Start: c.first.offset}
 	_, err = c.stream.appendOwn(c.term, manifest, chunk.AppendIndex(nil, &c.index))
 	return err
+}
+
+var errUnreadableChunk = errors.New("stream: a compaction has met an unreadable chunk")
+
+// readBack returns an error unless all carriers are readable.
+func (c *compactor) readBack() error {
+	for _, e := range c.index.Chunks {
+		if found, err := c.seeker.first(e.Carrier, e.Carrier); found.seq == 0 {
+			return cmp.Or(err, errUnreadableChunk)
+		}
+	}
+	return nil
 }
 
 // each calls f for the chunks with messages from a place up to the cut, until f returns false. Unreadable chunks are
