@@ -255,7 +255,16 @@ func (s *baseSource) loadIndex(known *base) (*base, error) {
 		}
 	}
 	x, err := s.rebuildIndex(known.manifest)
-	return &base{known.manifest, known.settled, newBaseIndex(x)}, err
+	if err != nil {
+		return nil, err
+	}
+	// While the disk fails all reads, the index gets no carriers, and the next compaction would delete them. So the
+	// manifest counts as damaged only if it is still unreadable after another read has succeeded.
+	if later, err := (seeker{source: s.log, once: true}).first(known.manifest, math.MaxInt64); later.seq == 0 {
+		return nil, cmp.Or(err, errBaseUnknown)
+	}
+	b, err = s.readIndex(known)
+	return cmp.Or(b, &base{known.manifest, known.settled, newBaseIndex(x)}), err
 }
 
 // readIndex returns known with its index; nil if the manifest is gone or damaged.

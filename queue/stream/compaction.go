@@ -23,6 +23,9 @@ type compactionState struct {
 	busy    bool   // a goroutine compacts, or reads the base. Retention waits meanwhile
 	retryAt int64  // no such goroutine begins before this time
 	adopted uint64 // the manifest whose base writer.oldest belongs to
+	// unreadable says that a compaction has stopped at an unreadable chunk. An error of the disk may pass, so only the
+	// next compaction goes on without such chunks.
+	unreadable bool
 }
 
 // The settings of Kafka are for large segments. Warren compacts sooner, so that a reader of the whole stream is quick.
@@ -33,8 +36,9 @@ const (
 	// get all messages.
 	lagMin = time.Minute
 
-	compactionPause = 1000   // milliseconds after a compaction
-	compactionRetry = 10_000 // and after a failure
+	compactionPause = 1000    // milliseconds after a compaction
+	compactionRetry = 10_000  // and after a failure
+	unreadableRetry = 600_000 // and after an unreadable chunk
 )
 
 // awaitsCompaction reports whether writer.oldest is about to change, or is not known yet.
@@ -102,6 +106,7 @@ func (st *Stream) beginCompaction(now int64) {
 		stream: st, term: st.host.Term(), seeker: seeker{source: st.source()}, how: st.forQueues(),
 		limit: chunkLimit(set), first: cursor{w.oldest.seq, e.First}, until: math.MaxUint64,
 		lag: lagOf(&set.Compaction), keepTombstones: set.Compaction.KeepTombstones.Milliseconds(),
+		dropsUnreadable: w.compaction.unreadable,
 	}
 	if x := st.base.Load().index; x != nil {
 		c.index.Clean = x.Clean
@@ -115,7 +120,7 @@ func (st *Stream) beginCompaction(now int64) {
 	}
 	st.inBackground(func() (_ func(), err error) {
 		st.account.Compact(func() { err = c.run() })
-		return func() {}, err
+		return func() { w.compaction.unreadable = false }, err
 	})
 }
 
@@ -130,9 +135,12 @@ func (st *Stream) inBackground(work func() (apply func(), err error)) {
 				return
 			}
 			w.compaction.busy = false
-			if err == nil {
+			switch {
+			case err == nil:
 				apply()
-			} else {
+			case errors.Is(err, errUnreadableChunk):
+				w.compaction.unreadable, w.compaction.retryAt = true, now+unreadableRetry
+			default:
 				w.compaction.retryAt = now + compactionRetry
 			}
 		}, nil)
@@ -145,11 +153,11 @@ func (st *Stream) leadsIn(term uint32) bool { return st.host.Proxy() == nil && s
 // replaces.
 func (st *Stream) adoptBase() func() (func(), error) {
 	w := &st.writer
-	sk, manifest := seeker{source: st.source()}, w.newest.Manifest
+	sk, manifest, last := seeker{source: st.source()}, w.newest.Manifest, w.seq
 	return func() (func(), error) {
-		oldest, err := sk.first(1, manifest)
+		oldest, err := sk.first(1, last)
 		b := st.base.Load()
-		if err == nil && (b.manifest != manifest || b.index == nil) {
+		if err == nil && (b.manifest != manifest || b.index == nil || oldest.seq == 0) {
 			err = errBaseUnknown
 		}
 		return func() {

@@ -2,6 +2,8 @@ package stream_test
 
 import (
 	"fmt"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -149,5 +151,46 @@ func TestUnreadableBaseReplacesNothing(t *testing.T) {
 		l.produce(q, append(distinct("b"), "a0")...)
 		time.Sleep(time.Hour)
 		l.wantAll("compacted", q, "1-1200")
+	})
+}
+
+// Some reads of the disk fail, beginning with each read of a compaction in turn.
+func TestReadErrorsDuringCompaction(t *testing.T) {
+	for _, failures := range []int64{1, 3, 30} {
+		for first, reached := int64(1), true; reached; first++ {
+			queuetest.Run(t, func(r *queuetest.Rig) {
+				l := compacting(r, r.Queue)
+				l.produce(r.Queue, distinct("a")...)
+				time.Sleep(time.Minute)
+				l.produce(r.Queue, append(distinct("b"), "-a0")...)
+				l.produce(r.Queue, "c")
+				var reads atomic.Int64
+				r.Disk.Hook(func(op storetest.Op) error {
+					if op.Kind == "read" && uint64(reads.Add(1)-first) < uint64(failures) {
+						return storetest.ErrInjected
+					}
+					return nil
+				})
+				time.Sleep(time.Minute)
+				r.Disk.Hook(nil)
+				reached = reads.Load() >= first
+				l.produce(r.Queue, "d")
+				time.Sleep(3 * time.Hour)
+				r.Want(fmt.Sprint(failures, " from read ", first), r.ConsumeAll().Offsets, "1-1199 1201-1202")
+			})
+		}
+	}
+}
+
+func TestCompactionPassesLastingDamage(t *testing.T) {
+	queuetest.Run(t, func(r *queuetest.Rig) {
+		l := compacting(r, r.Queue)
+		l.produce(r.Queue, "a")
+		l.produce(r.Queue, "damaged")
+		l.produce(r.Queue, "a")
+		r.FlipIn([]byte("damaged"))
+		time.Sleep(time.Hour)
+		l.wantAll("compacted", r.Queue, "2")
+		r.Want("reported", slices.Compact(r.SkippedRanges), "[1-1]")
 	})
 }

@@ -28,6 +28,8 @@ type compactor struct {
 	lag            int64  // see lagOf
 	keepTombstones int64  // milliseconds
 
+	dropsUnreadable bool // see compactionState.unreadable
+
 	now    int64
 	seed   uint64
 	newest map[xxh3.Uint128]uint64 // offset by the hash of the key
@@ -86,8 +88,8 @@ func (c *compactor) readBack() error {
 	return nil
 }
 
-// each calls f for the chunks with messages from a place up to the cut, until f returns false. Unreadable chunks are
-// reported, and are lost for good.
+// each calls f for the chunks with messages from a place up to the cut, until f returns false. With dropsUnreadable,
+// unreadable chunks are reported, and are lost for good.
 func (c *compactor) each(at cursor, f func(*cachedChunk) (more bool, err error)) (err error) {
 	from, end := at.seq, at.offset
 	for more, damaged := true, false; more && err == nil && from <= c.index.Cut; {
@@ -95,6 +97,9 @@ func (c *compactor) each(at cursor, f func(*cachedChunk) (more bool, err error))
 		b, err = c.seeker.read(from, c.index.Cut, blockBytes)
 		if err != nil {
 			return err
+		}
+		if b.lost > 0 && !c.dropsUnreadable {
+			err = errUnreadableChunk
 		}
 		damaged = damaged || b.lost > 0 || b.from > at.seq && b.first() > b.from
 		for i := 0; i < len(b.chunks) && more && err == nil; i++ {
@@ -116,11 +121,13 @@ func (c *compactor) each(at cursor, f func(*cachedChunk) (more bool, err error))
 // findNewest is the first pass. It moves index.Clean to the first message that it has not looked at.
 func (c *compactor) findNewest(cut *chunkHeader) error {
 	from, clean := c.index.Clean, cut.Offset
-	_, start, err := c.seeker.search(c.first.seq, cut.seq, func(h *chunk.Header) bool { return h.End() > from })
+	before, start, err := c.seeker.search(c.first.seq, cut.seq, func(h *chunk.Header) bool { return h.End() > from })
 	if err != nil || start.seq == 0 {
 		return err
 	}
-	err = c.each(cursor{start.seq, start.Offset}, func(old *cachedChunk) (bool, error) {
+	// The search passes unreadable chunks in silence.
+	at := cursor{max(c.first.seq, before.seq+1), start.Offset}
+	err = c.each(at, func(old *cachedChunk) (bool, error) {
 		for run := range chunk.Runs(&old.Header, old.data) {
 			if run.End() <= from {
 				continue
