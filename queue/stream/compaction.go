@@ -23,6 +23,7 @@ type compactionState struct {
 	busy    bool   // a goroutine compacts, or reads the base. Retention waits meanwhile
 	retryAt int64  // no such goroutine begins before this time
 	adopted uint64 // the manifest whose base writer.oldest belongs to
+	needs   uint64 // offset after the first run that the last compaction has left dirty; a run is cleaned as a whole
 	// unreadable says that a compaction has stopped at an unreadable chunk. An error of the disk may pass, so only the
 	// next compaction goes on without such chunks.
 	unreadable bool
@@ -114,13 +115,13 @@ func (st *Stream) beginCompaction(now int64) {
 	if e.Bytes <= set.HoldBytes {
 		c.until = st.released(now).Next
 	}
-	if st.account.LowOnDisk() || c.until < e.Next && c.until <= c.index.Clean {
+	if st.account.LowOnDisk() || c.until < e.Next && c.until < max(c.index.Clean+1, w.compaction.needs) {
 		w.checkAt = clock.Sooner(w.checkAt, now+holdEvery)
 		return
 	}
 	st.inBackground(func() (_ func(), err error) {
 		st.account.Compact(func() { err = c.run() })
-		return func() { w.compaction.unreadable = false }, err
+		return func() { w.compaction.unreadable, w.compaction.needs = false, c.needs }, err
 	})
 }
 

@@ -194,3 +194,20 @@ func TestCompactionPassesLastingDamage(t *testing.T) {
 		r.Want("reported", slices.Compact(r.SkippedRanges), "[1-1]")
 	})
 }
+
+func TestSubscriptionWithinABatchCausesNoCompactions(t *testing.T) {
+	queuetest.Run(t, func(r *queuetest.Rig) {
+		l := compacting(r)
+		r.Change(func(s *queue.Settings) { s.HoldBytes = 1 << 30 })
+		sub := r.Subscribe(2, 0, nil)
+		l.produce(r.Queue, "a", "a", "a")
+		r.Take(sub, 1)
+		time.Sleep(10 * time.Minute)
+		if stats, _ := r.Queue.Stats(); stats.Stream.LastChunk > 10 {
+			t.Errorf("%d chunks were written", stats.Stream.LastChunk)
+		}
+		r.Want("held", r.Take(sub, 100), "1-2")
+		time.Sleep(time.Minute)
+		l.wantAll("released", r.Queue, "2")
+	})
+}

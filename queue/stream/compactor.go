@@ -34,6 +34,7 @@ type compactor struct {
 	seed   uint64
 	newest map[xxh3.Uint128]uint64 // offset by the hash of the key
 	index  chunk.Index             // of the new base; Clean is at first that of the old base
+	needs  uint64                  // see compactionState.needs
 
 	out  chunk.BaseChunk // being filled
 	end  uint64          // offset after the chunks of the base that are appended
@@ -133,7 +134,7 @@ func (c *compactor) findNewest(cut *chunkHeader) error {
 				continue
 			}
 			if run.Time > c.now-c.lag || run.End() > c.until || len(c.newest) >= keysMax {
-				clean = run.Offset
+				clean, c.needs = run.Offset, run.End()
 				return false, nil
 			}
 			c.filter(&run, func(offset uint64, key []byte, _ bool) bool {
