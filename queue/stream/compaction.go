@@ -107,7 +107,7 @@ func (st *Stream) beginCompaction(now int64) {
 		stream: st, term: st.host.Term(), seeker: seeker{source: st.source()}, how: st.forQueues(),
 		limit: chunkLimit(set), first: cursor{w.oldest.seq, e.First}, until: math.MaxUint64,
 		lag: lagOf(&set.Compaction), keepTombstones: set.Compaction.KeepTombstones.Milliseconds(),
-		dropsUnreadable: w.compaction.unreadable,
+		maxAge: set.MaxAge.Milliseconds(), dropsUnreadable: w.compaction.unreadable,
 	}
 	if x := st.base.Load().index; x != nil {
 		c.index.Clean = x.Clean

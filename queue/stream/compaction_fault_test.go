@@ -211,3 +211,15 @@ func TestSubscriptionWithinABatchCausesNoCompactions(t *testing.T) {
 		l.wantAll("released", r.Queue, "2")
 	})
 }
+
+func TestOldKeysExpireBesideNewKeys(t *testing.T) {
+	queuetest.Run(t, func(r *queuetest.Rig) {
+		l := compacting(r)
+		r.Change(func(s *queue.Settings) { s.MaxAge = 150 * time.Minute })
+		for hour := range 24 {
+			l.produce(r.Queue, fmt.Sprint(hour))
+			time.Sleep(time.Hour)
+		}
+		l.wantAll("after a day", r.Queue, "22-23")
+	})
+}

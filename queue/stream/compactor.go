@@ -27,6 +27,7 @@ type compactor struct {
 	until          uint64 // the messages from this offset on stay
 	lag            int64  // see lagOf
 	keepTombstones int64  // milliseconds
+	maxAge         int64  // of retention, in milliseconds; 0: none
 
 	dropsUnreadable bool // see compactionState.unreadable
 
@@ -36,9 +37,10 @@ type compactor struct {
 	index  chunk.Index             // of the new base; Clean is at first that of the old base
 	needs  uint64                  // see compactionState.needs
 
-	out  chunk.BaseChunk // being filled
-	end  uint64          // offset after the chunks of the base that are appended
-	kept []chunk.Run     // scratch, of one old chunk
+	out   chunk.BaseChunk // being filled
+	since int64           // when the first message of out was stored
+	end   uint64          // offset after the chunks of the base that are appended
+	kept  []chunk.Run     // scratch, of one old chunk
 }
 
 // spanMax is the most offsets of a chunk that joins several old chunks. Readers pay a little for each offset.
@@ -213,11 +215,13 @@ func (c *compactor) copyChunk(old *cachedChunk) (more bool, err error) {
 		size += len(c.kept[i].Data)
 	}
 	out, end := &c.out, c.kept[len(c.kept)-1].End()
-	if len(out.Entries)+size > c.limit || int(out.Unpacked)+unpacked > packedMax*c.limit || end-out.Offset > spanMax {
+	full := len(out.Entries)+size > c.limit || int(out.Unpacked)+unpacked > packedMax*c.limit
+	// A chunk expires with its last message. So old messages would stay as long as new messages join them.
+	if full || end-out.Offset > spanMax || c.maxAge > 0 && old.Time-c.since > c.maxAge/16 {
 		err = c.flush()
 	}
 	if out.Number == 0 {
-		out.Format, out.Offset = chunk.Compacted, c.kept[0].Offset
+		out.Format, out.Offset, c.since = chunk.Compacted, c.kept[0].Offset, c.kept[0].Time
 	}
 	for i := range c.kept {
 		out.Entries = chunk.AppendRun(out.Entries, &c.kept[i], out.End())
