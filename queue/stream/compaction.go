@@ -36,6 +36,8 @@ const (
 	// lagMin is how long a message stays by default, like one in Kafka's active segment. So consumers that keep up
 	// get all messages.
 	lagMin = time.Minute
+	// commitTimeout ends the compaction of a stream that waits for its mirrors. Other streams need the node's turn.
+	commitTimeout = time.Minute
 
 	compactionPause = 1000    // milliseconds after a compaction
 	compactionRetry = 10_000  // and after a failure
@@ -121,6 +123,9 @@ func (st *Stream) beginCompaction(now int64) {
 	}
 	st.inBackground(func() (_ func(), err error) {
 		st.account.Compact(func() { err = c.run() })
+		if c.stalled != nil { // the chunk may be the manifest, so retention has to go on waiting
+			<-c.stalled
+		}
 		return func() { w.compaction.unreadable, w.compaction.needs = false, c.needs }, err
 	})
 }
@@ -193,10 +198,10 @@ func (st *Stream) keepsBase(now int64) bool {
 
 var errNotAppended = errors.New("stream: the chunk of a compaction is not stored")
 
-// appendOwn appends a chunk without messages, and waits until it is committed. h has its Format and its Start. The
-// cut of a compaction has the format Compacted. The caller must not be a runner.
-func (st *Stream) appendOwn(term uint32, h chunk.Header, entries []byte) (chunkHeader, error) {
-	committed := make(chan chunkHeader, 1)
+// appendOwn appends a chunk without messages, and waits until it is committed, or for commitTimeout. h has its Format
+// and its Start. The cut of a compaction has the format Compacted.
+func (c *compactor) appendOwn(h chunk.Header, entries []byte) (chunkHeader, error) {
+	st, term, committed := c.stream, c.term, make(chan chunkHeader, 1)
 	st.host.Post(func(int64) {
 		if !st.leadsIn(term) || st.host.Halted() || st.account.LowOnDisk() || !st.host.Settings().Compaction.On {
 			close(committed)
@@ -211,8 +216,13 @@ func (st *Stream) appendOwn(term uint32, h chunk.Header, entries []byte) (chunkH
 			w.anyChunk()
 		}
 	}, func() { close(committed) })
-	if c, ok := <-committed; ok {
-		return c, nil
+	select {
+	case header, ok := <-committed:
+		if ok {
+			return header, nil
+		}
+	case <-time.After(commitTimeout):
+		c.stalled = committed
 	}
 	return chunkHeader{}, errNotAppended
 }

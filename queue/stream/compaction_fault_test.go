@@ -223,3 +223,27 @@ func TestOldKeysExpireBesideNewKeys(t *testing.T) {
 		l.wantAll("after a day", r.Queue, "22-23")
 	})
 }
+
+// A node compacts one stream at a time, and a stream may wait for its mirrors without a limit.
+func TestStalledCompactionGivesUpItsTurn(t *testing.T) {
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		q := n.Nodes[0]
+		l := compacting(n.Rig, q)
+		l.produce(q, "a", "a")
+		n.Disk.Hook(func(storetest.Op) error {
+			cuts, _ := n.Log().Count(2, 2)
+			n.Paused.Store(cuts > 0)
+			return nil
+		})
+		time.Sleep(time.Minute)
+		var turn atomic.Bool
+		go n.Account().Compact(func() { turn.Store(true) })
+		time.Sleep(time.Hour)
+		n.Want("another stream has had its turn", turn.Load(), "true")
+		n.Disk.Hook(nil)
+		n.Paused.Store(false)
+		queuetest.Apply(q, queue.Tick())
+		time.Sleep(time.Minute)
+		l.wantAll("afterwards", q, "1")
+	})
+}

@@ -41,6 +41,8 @@ type compactor struct {
 	since int64           // when the first message of out was stored
 	end   uint64          // offset after the chunks of the base that are appended
 	kept  []chunk.Run     // scratch, of one old chunk
+
+	stalled <-chan chunkHeader // pendingChunk.committed of a chunk that has taken too long; else nil
 }
 
 // spanMax is the most offsets of a chunk that joins several old chunks. Readers pay a little for each offset.
@@ -51,7 +53,7 @@ const spanMax = 8192
 var keysMax = 1 << 19
 
 func (c *compactor) run() error {
-	cut, err := c.stream.appendOwn(c.term, chunk.Header{Format: chunk.Compacted}, nil)
+	cut, err := c.appendOwn(chunk.Header{Format: chunk.Compacted}, nil)
 	if err != nil {
 		return err
 	}
@@ -75,7 +77,7 @@ func (c *compactor) run() error {
 	}
 	c.index.DirtySince = cmp.Or(c.index.DirtySince, c.now)
 	manifest := chunk.Header{Format: chunk.Manifest, Start: c.first.offset}
-	_, err = c.stream.appendOwn(c.term, manifest, chunk.AppendIndex(nil, &c.index))
+	_, err = c.appendOwn(manifest, chunk.AppendIndex(nil, &c.index))
 	return err
 }
 
@@ -268,7 +270,7 @@ func (c *compactor) flush() error {
 	if out.Count > 0 {
 		out.Size = uint64(len(out.Entries) + chunkOverhead)
 	}
-	carrier, err := c.stream.appendOwn(c.term, chunk.Header{Format: chunk.Carrier}, chunk.AppendBaseChunk(nil, out))
+	carrier, err := c.appendOwn(chunk.Header{Format: chunk.Carrier}, chunk.AppendBaseChunk(nil, out))
 	c.index.Chunks = append(c.index.Chunks, chunk.IndexEntry{Number: out.Number, Carrier: carrier.seq, Size: out.Size})
 	c.end, *out = out.End(), chunk.BaseChunk{}
 	return err
