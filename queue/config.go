@@ -13,7 +13,8 @@ import (
 // Config is a queue's declaration. A Config is immutable, but a queue may get another Config: see Queue.Reconfigure.
 type Config struct {
 	VHost, Name string
-	FirstName   string // the name that a renamed queue was declared with; else ""
+	FirstName   string   // the name that a renamed queue was declared with; else ""
+	FormerNames []string // all earlier names of a renamed queue
 	Durable     bool
 	AutoDelete  bool
 	Exclusive   bool

@@ -106,7 +106,7 @@ func (st *Stream) beginCompaction(now int64) {
 	w, set := &st.writer, st.host.Settings()
 	e := st.extent()
 	c := &compactor{
-		stream: st, term: st.host.Term(), seeker: seeker{source: st.source()}, how: st.forQueues(),
+		stream: st, term: st.host.Term(), seeker: seeker{source: st.source()},
 		limit: chunkLimit(set), first: cursor{w.oldest.seq, e.First}, until: math.MaxUint64,
 		lag: lagOf(&set.Compaction), keepTombstones: set.Compaction.KeepTombstones.Milliseconds(),
 		maxAge: set.MaxAge.Milliseconds(), dropsUnreadable: w.compaction.unreadable,

@@ -202,13 +202,14 @@ type entryConverter struct {
 	text   []byte
 }
 
-// KeyOf returns the key of the record for e; nil if it is null. stream is as in Conversion.
-func KeyOf(e *Entry, stream string) []byte {
+// KeyOf returns the key of the record for e; nil if it is null. stream is as in Conversion, and former has the
+// stream's earlier names.
+func KeyOf(e *Entry, stream string, former ...string) []byte {
 	if kind, key, _ := amqp.Headers(e.Header).Lookup(keyHeader); kind == 'x' || kind == 'S' {
 		return key
 	}
 	exchange, key := amqp.SplitAddress(e.Address)
-	if len(key) == 0 || len(exchange) == 0 && string(key) == stream {
+	if len(key) == 0 || len(exchange) == 0 && (string(key) == stream || slices.Contains(former, view(key))) {
 		return nil
 	}
 	return key
