@@ -82,10 +82,13 @@ func Inspect(log Records, l Layout) *Contents {
 	return c
 }
 
-// ListsMessages reports whether records refer to messages by their numbers: to retained or modified messages, or to
-// messages that wait to be passed on. A queue must not open such a log if the numbers have changed. ListsMessages waits
-// for the disk.
+// ListsMessages reports whether records refer to messages by their numbers: to retained or modified messages, to
+// messages that wait to be passed on, or to a stream's base. A queue must not open such a log if the numbers have
+// changed. ListsMessages waits for the disk.
 func (c *Contents) ListsMessages() bool {
+	if last, _ := c.edge(true); last.Manifest != 0 {
+		return true
+	}
 	index := dedup.NewIndex(nil)
 	for _, seq := range c.ids {
 		c.visit(seq, func(rec *store.Message) { index.Replay(0, rec.Body) })
@@ -104,24 +107,34 @@ func (c *Contents) records() int {
 	return n
 }
 
-// Len returns the number of messages. Len waits for the disk, but reads only the first and the last chunk of a stream.
+// Len returns the number of messages, with the gaps of a compacted stream. Len waits for the disk, but reads only the
+// first and the last chunk of a stream.
 func (c *Contents) Len() int {
+	first, isChunk := c.edge(false)
+	if !isChunk {
+		return c.records()
+	}
+	last, _ := c.edge(true)
+	if mayPrecedeBase(&first) && last.Manifest != 0 {
+		first.Offset = last.Start
+	}
+	return int(max(last.End(), first.Offset) - first.Offset)
+}
+
+// mayPrecedeBase reports whether the first chunk of a log lies between a cut and its manifest. The carriers of that cut
+// are then the base. The carriers of later cuts only repeat messages of the log.
+func mayPrecedeBase(first *chunk.Header) bool {
+	return first.Manifest < first.Cut && first.Format != chunk.Compacted
+}
+
+// edge returns the result of headOf for the first readable record with messages or, with last, for the last one.
+func (c *Contents) edge(last bool) (head chunk.Header, isChunk bool) {
 	var live []store.Range
 	for _, r := range c.log.Live() {
 		for from, to := range c.others.Runs(r.From, r.To, false) {
 			live = append(live, store.Range{From: from, To: to})
 		}
 	}
-	first, isChunk := c.edge(live, false)
-	if !isChunk {
-		return c.records()
-	}
-	last, _ := c.edge(live, true)
-	return int(max(last.End(), first.Offset) - first.Offset)
-}
-
-// edge returns the result of headOf for the first readable record in live or, with last, for the last one.
-func (c *Contents) edge(live []store.Range, last bool) (head chunk.Header, isChunk bool) {
 	ranges := slices.All(live)
 	if last {
 		ranges = slices.Backward(live)
@@ -183,7 +196,27 @@ type DecodedRecord struct {
 
 // Read returns the next records, beginning with the number from; none at the end. Read waits for the disk. stream is
 // the routing key for a stream's messages that have none. sections is the result of SectionsOwner.AllowsSections.
+// Read leaves out the messages of ReadBase.
 func (c *Contents) Read(from uint64, stream string, sections bool) ([]DecodedRecord, error) {
+	return c.decode(from, stream, sections, func(h *chunk.Header) bool { return h.Format != chunk.Carrier })
+}
+
+// ReadBase is like Read, for the messages that a stream's last compaction has kept. These messages are older than all
+// others, but lie among them.
+func (c *Contents) ReadBase(from uint64, stream string, sections bool) ([]DecodedRecord, error) {
+	first, _ := c.edge(false)
+	if !mayPrecedeBase(&first) {
+		return nil, nil
+	}
+	return c.decode(from, stream, sections, func(h *chunk.Header) bool {
+		return h.Format == chunk.Carrier && h.Cut == first.Cut
+	})
+}
+
+// decode implements Read. The record of a chunk that is not wanted has no messages.
+func (c *Contents) decode(
+	from uint64, stream string, sections bool, wanted func(*chunk.Header) bool,
+) ([]DecodedRecord, error) {
 	list, err := c.read(from, math.MaxUint64)
 	weight := 0
 	for i := range list { // compressed batches may be far larger than their records
@@ -201,7 +234,7 @@ func (c *Contents) Read(from uint64, stream string, sections bool) ([]DecodedRec
 		rec, r := &list[i], &out[i]
 		r.Seq = rec.Seq
 		switch head, isChunk := headOf(rec); {
-		case c.others.Has(rec.Seq):
+		case c.others.Has(rec.Seq), isChunk && !wanted(&head):
 		case rec.Err != nil:
 			r.Unreadable = true
 		case isChunk:

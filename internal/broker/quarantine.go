@@ -58,7 +58,7 @@ func newQuarantinedLog(log *store.Queue, layout queue.Layout, e catalog.Entry) *
 		// Without a mark, truncated chunks would hide the confirmed chunks that have the same offsets. A stream would
 		// also mistake a mirror's last record for a lost chunk, and skip 65,535 offsets.
 		endsLog := func(r store.Range) bool { return r.To == log.Last() }
-		l.reusable = len(log.Missing()) == 0 && !slices.ContainsFunc(l.mirrors, endsLog)
+		l.reusable = l.reusable && len(log.Missing()) == 0 && !slices.ContainsFunc(l.mirrors, endsLog)
 	}
 	if e.Owner.Kind == catalog.KindTransactions {
 		d, err := system.ReadDecisions(l.contents)

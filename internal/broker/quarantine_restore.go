@@ -105,14 +105,19 @@ func (b *Broker) durableQueue(vhost, name string, system bool) (*Queue, error) {
 // publish passes the records of l to batch, which releases the records and returns the number of messages that have
 // left l. publish returns the sum of these numbers.
 func (l *quarantinedLog) publish(b *Broker, batch func([]queue.DecodedRecord) (int, error)) (moved int, err error) {
-	unreadable := 0
+	unreadable := map[uint64]bool{}
+	read, inBase := l.contents.ReadBase, true // or an old message of a key would follow a newer one
 	for from := uint64(1); ; {
 		if reason := b.Alarms.Reason(); reason != "" {
 			return moved, fmt.Errorf("publishers are blocked: the broker is %s", reason)
 		}
-		records, err := l.contents.Read(from, l.owner.Name, b.gate.Allows(versions.AMQP10))
+		records, err := read(from, l.owner.Name, b.gate.Allows(versions.AMQP10))
 		if err != nil {
 			return moved, err
+		}
+		if len(records) == 0 && inBase {
+			from, read, inBase = 1, l.contents.Read, false
+			continue
 		}
 		if len(records) == 0 {
 			break
@@ -125,12 +130,12 @@ func (l *quarantinedLog) publish(b *Broker, batch func([]queue.DecodedRecord) (i
 		}
 		for _, r := range records {
 			if r.Unreadable {
-				unreadable++
+				unreadable[r.Seq] = true
 			}
 		}
 	}
-	if unreadable > 0 {
-		return moved, fmt.Errorf("%d records are unreadable, and stay in quarantine", unreadable)
+	if len(unreadable) > 0 {
+		return moved, fmt.Errorf("%d records are unreadable, and stay in quarantine", len(unreadable))
 	}
 	return moved, nil
 }

@@ -38,3 +38,26 @@ func TestCompactionOfARenamedStream(t *testing.T) {
 	awaitCompaction(t, n, "new", "d")
 	holds(t, n, "new", "a", "b", "c", "d")
 }
+
+// A manifest lists its carriers by their indexes, which the marks of a mirrored log shift.
+func TestQuarantineOfACompactedStream(t *testing.T) {
+	needsClusters(t)
+	nodes := several(t, 3)
+	deposit(t, nodes[0], "prices", asCompacted, "a")
+	v, err := nodes[0].broker.VHost("/")
+	must(t, err)
+	number, m := v.LogsOf("prices")[0], nodes[0].member.Load()
+	for range 3 {
+		next := map[bool]string{false: "1@test", true: "2@test"}[m.Leader(number) == "1@test"]
+		wait.Until(t, "another node leads, and writes a mark", func() bool {
+			return m.MoveLeader(t.Context(), number, next) == nil && m.Leader(number) == next
+		})
+		deposit(t, nodes[0], "prices", asCompacted, "b")
+	}
+	awaitCompaction(t, nodes[0], "prices", "c")
+	s := withoutDefinitions(t, nodes[0], false)
+	quarantines(t, s.Node, "stream prices 5")
+	deposit(t, s.Node, "prices", asCompacted)
+	awaitQuarantined(t, s.Node, 0)
+	holds(t, s.Node, "prices", "a", "b", "b", "b", "c")
+}

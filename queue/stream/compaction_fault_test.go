@@ -247,3 +247,36 @@ func TestStalledCompactionGivesUpItsTurn(t *testing.T) {
 		l.wantAll("afterwards", q, "1")
 	})
 }
+
+// A message is written between the cut and the carriers. A second compaction has not finished.
+func TestContentsOfACompactedLog(t *testing.T) {
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		q := n.Nodes[0]
+		l := compacting(n.Rig, q)
+		hookReads(n, 0, func(from, to uint64, maxBytes int, done readDone) {
+			time.AfterFunc(time.Second, func() { n.Log().Read(from, to, maxBytes, done) })
+		})
+		awaitChunk := func(number uint64) {
+			for stats, _ := q.Stats(); stats.Stream.LastChunk < number; stats, _ = q.Stats() {
+				time.Sleep(100 * time.Millisecond)
+			}
+		}
+		l.produce(q, "a", "b")
+		awaitChunk(2)
+		l.produce(q, "a")
+		awaitChunk(9)
+		n.Paused.Store(true)
+		time.Sleep(time.Minute)
+		c := queue.Inspect(n.Store.Queue(1), queue.Layout{})
+		base, _ := c.ReadBase(1, "s", false)
+		rest, _ := c.Read(1, "s", false)
+		var bodies []byte
+		for _, r := range append(base, rest...) {
+			for _, m := range r.Messages {
+				bodies = append(bodies, m.Body[0])
+				m.Release(1)
+			}
+		}
+		n.Want("count and order", []any{c.Len(), string(bodies)}, "[3 012]")
+	})
+}
