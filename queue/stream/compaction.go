@@ -23,6 +23,10 @@ type compactionState struct {
 	busy    bool   // a goroutine compacts, or reads the base. Retention waits meanwhile
 	retryAt int64  // no such goroutine begins before this time
 	adopted uint64 // the manifest whose base writer.oldest belongs to
+	needs   uint64 // offset after the first run that the last compaction has left dirty; a run is cleaned as a whole
+	// unreadable says that a compaction has stopped at an unreadable chunk. An error of the disk may pass, so only the
+	// next compaction goes on without such chunks.
+	unreadable bool
 }
 
 // The settings of Kafka are for large segments. Warren compacts sooner, so that a reader of the whole stream is quick.
@@ -32,9 +36,12 @@ const (
 	// lagMin is how long a message stays by default, like one in Kafka's active segment. So consumers that keep up
 	// get all messages.
 	lagMin = time.Minute
+	// commitTimeout ends the compaction of a stream that waits for its mirrors. Other streams need the node's turn.
+	commitTimeout = time.Minute
 
-	compactionPause = 1000   // milliseconds after a compaction
-	compactionRetry = 10_000 // and after a failure
+	compactionPause = 1000    // milliseconds after a compaction
+	compactionRetry = 10_000  // and after a failure
+	unreadableRetry = 600_000 // and after an unreadable chunk
 )
 
 // awaitsCompaction reports whether writer.oldest is about to change, or is not known yet.
@@ -99,9 +106,10 @@ func (st *Stream) beginCompaction(now int64) {
 	w, set := &st.writer, st.host.Settings()
 	e := st.extent()
 	c := &compactor{
-		stream: st, term: st.host.Term(), seeker: seeker{source: st.source()}, how: st.forQueues(),
+		stream: st, term: st.host.Term(), seeker: seeker{source: st.source()},
 		limit: chunkLimit(set), first: cursor{w.oldest.seq, e.First}, until: math.MaxUint64,
 		lag: lagOf(&set.Compaction), keepTombstones: set.Compaction.KeepTombstones.Milliseconds(),
+		maxAge: set.MaxAge.Milliseconds(), dropsUnreadable: w.compaction.unreadable,
 	}
 	if x := st.base.Load().index; x != nil {
 		c.index.Clean = x.Clean
@@ -109,13 +117,16 @@ func (st *Stream) beginCompaction(now int64) {
 	if e.Bytes <= set.HoldBytes {
 		c.until = st.released(now).Next
 	}
-	if st.account.LowOnDisk() || c.until < e.Next && c.until <= c.index.Clean {
+	if st.account.LowOnDisk() || c.until < e.Next && c.until < max(c.index.Clean+1, w.compaction.needs) {
 		w.checkAt = clock.Sooner(w.checkAt, now+holdEvery)
 		return
 	}
 	st.inBackground(func() (_ func(), err error) {
 		st.account.Compact(func() { err = c.run() })
-		return func() {}, err
+		if c.stalled != nil { // the chunk may be the manifest, so retention has to go on waiting
+			<-c.stalled
+		}
+		return func() { w.compaction.unreadable, w.compaction.needs = false, c.needs }, err
 	})
 }
 
@@ -130,9 +141,12 @@ func (st *Stream) inBackground(work func() (apply func(), err error)) {
 				return
 			}
 			w.compaction.busy = false
-			if err == nil {
+			switch {
+			case err == nil:
 				apply()
-			} else {
+			case errors.Is(err, errUnreadableChunk):
+				w.compaction.unreadable, w.compaction.retryAt = true, now+unreadableRetry
+			default:
 				w.compaction.retryAt = now + compactionRetry
 			}
 		}, nil)
@@ -142,14 +156,14 @@ func (st *Stream) inBackground(work func() (apply func(), err error)) {
 func (st *Stream) leadsIn(term uint32) bool { return st.host.Proxy() == nil && st.host.Term() == term }
 
 // adoptBase returns the work that finds the first chunk of a new base. Only then are the chunks settled that the base
-// replaces. So a base that cannot be read costs no message.
+// replaces.
 func (st *Stream) adoptBase() func() (func(), error) {
 	w := &st.writer
-	sk, manifest := seeker{source: st.source()}, w.newest.Manifest
+	sk, manifest, last := seeker{source: st.source()}, w.newest.Manifest, w.seq
 	return func() (func(), error) {
-		oldest, err := sk.first(1, manifest)
+		oldest, err := sk.first(1, last)
 		b := st.base.Load()
-		if err == nil && (b.manifest != manifest || b.index == nil) {
+		if err == nil && (b.manifest != manifest || b.index == nil || oldest.seq == 0) {
 			err = errBaseUnknown
 		}
 		return func() {
@@ -184,10 +198,10 @@ func (st *Stream) keepsBase(now int64) bool {
 
 var errNotAppended = errors.New("stream: the chunk of a compaction is not stored")
 
-// appendOwn appends a chunk without messages, and waits until it is committed. h has its Format and its Start. The
-// cut of a compaction has the format Compacted. The caller must not be a runner.
-func (st *Stream) appendOwn(term uint32, h chunk.Header, entries []byte) (chunkHeader, error) {
-	committed := make(chan chunkHeader, 1)
+// appendOwn appends a chunk without messages, and waits until it is committed, or for commitTimeout. h has its Format
+// and its Start. The cut of a compaction has the format Compacted.
+func (c *compactor) appendOwn(h chunk.Header, entries []byte) (chunkHeader, error) {
+	st, term, committed := c.stream, c.term, make(chan chunkHeader, 1)
 	st.host.Post(func(int64) {
 		if !st.leadsIn(term) || st.host.Halted() || st.account.LowOnDisk() || !st.host.Settings().Compaction.On {
 			close(committed)
@@ -202,8 +216,13 @@ func (st *Stream) appendOwn(term uint32, h chunk.Header, entries []byte) (chunkH
 			w.anyChunk()
 		}
 	}, func() { close(committed) })
-	if c, ok := <-committed; ok {
-		return c, nil
+	select {
+	case header, ok := <-committed:
+		if ok {
+			return header, nil
+		}
+	case <-time.After(commitTimeout):
+		c.stalled = committed
 	}
 	return chunkHeader{}, errNotAppended
 }

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"cmp"
+	"errors"
 	"math/rand/v2"
 
 	"github.com/zeebo/xxh3"
@@ -19,22 +20,28 @@ type compactor struct {
 	stream *Stream
 	term   uint32
 	seeker seeker
-	how    chunk.Conversion
 	limit  int // bytes of a chunk
 
 	first          cursor // the stream's first message
 	until          uint64 // the messages from this offset on stay
 	lag            int64  // see lagOf
 	keepTombstones int64  // milliseconds
+	maxAge         int64  // of retention, in milliseconds; 0: none
+
+	dropsUnreadable bool // see compactionState.unreadable
 
 	now    int64
 	seed   uint64
 	newest map[xxh3.Uint128]uint64 // offset by the hash of the key
 	index  chunk.Index             // of the new base; Clean is at first that of the old base
+	needs  uint64                  // see compactionState.needs
 
-	out  chunk.BaseChunk // being filled
-	end  uint64          // offset after the chunks of the base that are appended
-	kept []chunk.Run     // scratch, of one old chunk
+	out   chunk.BaseChunk // being filled
+	since int64           // when the first message of out was stored
+	end   uint64          // offset after the chunks of the base that are appended
+	kept  []chunk.Run     // scratch, of one old chunk
+
+	stalled <-chan chunkHeader // pendingChunk.committed of a chunk that has taken too long; else nil
 }
 
 // spanMax is the most offsets of a chunk that joins several old chunks. Readers pay a little for each offset.
@@ -45,7 +52,7 @@ const spanMax = 8192
 var keysMax = 1 << 19
 
 func (c *compactor) run() error {
-	cut, err := c.stream.appendOwn(c.term, chunk.Header{Format: chunk.Compacted}, nil)
+	cut, err := c.appendOwn(chunk.Header{Format: chunk.Compacted}, nil)
 	if err != nil {
 		return err
 	}
@@ -64,14 +71,29 @@ func (c *compactor) run() error {
 	if err := c.flush(); err != nil {
 		return err
 	}
+	if err := c.readBack(); err != nil {
+		return err
+	}
 	c.index.DirtySince = cmp.Or(c.index.DirtySince, c.now)
 	manifest := chunk.Header{Format: chunk.Manifest, Start: c.first.offset}
-	_, err = c.stream.appendOwn(c.term, manifest, chunk.AppendIndex(nil, &c.index))
+	_, err = c.appendOwn(manifest, chunk.AppendIndex(nil, &c.index))
 	return err
 }
 
-// each calls f for the chunks with messages from a place up to the cut, until f returns false. Unreadable chunks are
-// reported, and are lost for good.
+var errUnreadableChunk = errors.New("stream: a compaction has met an unreadable chunk")
+
+// readBack returns an error unless all carriers are readable.
+func (c *compactor) readBack() error {
+	for _, e := range c.index.Chunks {
+		if found, err := c.seeker.first(e.Carrier, e.Carrier); found.seq == 0 {
+			return cmp.Or(err, errUnreadableChunk)
+		}
+	}
+	return nil
+}
+
+// each calls f for the chunks with messages from a place up to the cut, until f returns false. With dropsUnreadable,
+// unreadable chunks are reported, and are lost for good.
 func (c *compactor) each(at cursor, f func(*cachedChunk) (more bool, err error)) (err error) {
 	from, end := at.seq, at.offset
 	for more, damaged := true, false; more && err == nil && from <= c.index.Cut; {
@@ -79,6 +101,9 @@ func (c *compactor) each(at cursor, f func(*cachedChunk) (more bool, err error))
 		b, err = c.seeker.read(from, c.index.Cut, blockBytes)
 		if err != nil {
 			return err
+		}
+		if b.lost > 0 && !c.dropsUnreadable {
+			err = errUnreadableChunk
 		}
 		damaged = damaged || b.lost > 0 || b.from > at.seq && b.first() > b.from
 		for i := 0; i < len(b.chunks) && more && err == nil; i++ {
@@ -100,17 +125,19 @@ func (c *compactor) each(at cursor, f func(*cachedChunk) (more bool, err error))
 // findNewest is the first pass. It moves index.Clean to the first message that it has not looked at.
 func (c *compactor) findNewest(cut *chunkHeader) error {
 	from, clean := c.index.Clean, cut.Offset
-	_, start, err := c.seeker.search(c.first.seq, cut.seq, func(h *chunk.Header) bool { return h.End() > from })
+	before, start, err := c.seeker.search(c.first.seq, cut.seq, func(h *chunk.Header) bool { return h.End() > from })
 	if err != nil || start.seq == 0 {
 		return err
 	}
-	err = c.each(cursor{start.seq, start.Offset}, func(old *cachedChunk) (bool, error) {
+	// The search passes unreadable chunks in silence.
+	at := cursor{max(c.first.seq, before.seq+1), start.Offset}
+	err = c.each(at, func(old *cachedChunk) (bool, error) {
 		for run := range chunk.Runs(&old.Header, old.data) {
 			if run.End() <= from {
 				continue
 			}
 			if run.Time > c.now-c.lag || run.End() > c.until || len(c.newest) >= keysMax {
-				clean = run.Offset
+				clean, c.needs = run.Offset, run.End()
 				return false, nil
 			}
 			c.filter(&run, func(offset uint64, key []byte, _ bool) bool {
@@ -132,6 +159,7 @@ func (c *compactor) filter(run *chunk.Run, keep func(offset uint64, key []byte, 
 		return c.filterBatch(*run, keep)
 	}
 	var e chunk.Entry
+	cfg := c.stream.host.Config()
 	joins, begin := false, 0 // the last of c.kept ends at offset, and begins at this byte of run.Data
 	for offset, at := run.Offset, 0; at < len(run.Data); offset++ {
 		rest, ok := e.Parse(run.Data[at:])
@@ -139,7 +167,7 @@ func (c *compactor) filter(run *chunk.Run, keep func(offset uint64, key []byte, 
 			break
 		}
 		next := len(run.Data) - len(rest)
-		stays := keep(offset, chunk.KeyOf(&e, c.how.Stream), chunk.IsTombstone(&e))
+		stays := keep(offset, chunk.KeyOf(&e, cfg.Name, cfg.FormerNames...), chunk.IsTombstone(&e))
 		if stays && !joins {
 			begin = at
 			c.kept = append(c.kept, chunk.Run{Format: run.Format, Offset: offset, Time: run.Time, Cleaned: run.Cleaned})
@@ -189,11 +217,13 @@ func (c *compactor) copyChunk(old *cachedChunk) (more bool, err error) {
 		size += len(c.kept[i].Data)
 	}
 	out, end := &c.out, c.kept[len(c.kept)-1].End()
-	if len(out.Entries)+size > c.limit || int(out.Unpacked)+unpacked > packedMax*c.limit || end-out.Offset > spanMax {
+	full := len(out.Entries)+size > c.limit || int(out.Unpacked)+unpacked > packedMax*c.limit
+	// A chunk expires with its last message. So old messages would stay as long as new messages join them.
+	if full || end-out.Offset > spanMax || c.maxAge > 0 && old.Time-c.since > c.maxAge/16 {
 		err = c.flush()
 	}
 	if out.Number == 0 {
-		out.Format, out.Offset = chunk.Compacted, c.kept[0].Offset
+		out.Format, out.Offset, c.since = chunk.Compacted, c.kept[0].Offset, c.kept[0].Time
 	}
 	for i := range c.kept {
 		out.Entries = chunk.AppendRun(out.Entries, &c.kept[i], out.End())
@@ -240,7 +270,7 @@ func (c *compactor) flush() error {
 	if out.Count > 0 {
 		out.Size = uint64(len(out.Entries) + chunkOverhead)
 	}
-	carrier, err := c.stream.appendOwn(c.term, chunk.Header{Format: chunk.Carrier}, chunk.AppendBaseChunk(nil, out))
+	carrier, err := c.appendOwn(chunk.Header{Format: chunk.Carrier}, chunk.AppendBaseChunk(nil, out))
 	c.index.Chunks = append(c.index.Chunks, chunk.IndexEntry{Number: out.Number, Carrier: carrier.seq, Size: out.Size})
 	c.end, *out = out.End(), chunk.BaseChunk{}
 	return err
