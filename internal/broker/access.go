@@ -251,7 +251,7 @@ func (a Access) Bind(b exchange.Binding) error {
 	if err := a.MayBind(b); err != nil {
 		return err
 	}
-	return a.VHost.Bind(b, a.actor())
+	return a.VHost.bind(a.newBind(b), a.actor())
 }
 
 // Unbind removes a binding. A missing binding is not an error.
@@ -259,7 +259,7 @@ func (a Access) Unbind(b exchange.Binding) error {
 	if err := a.MayBind(b); err != nil {
 		return err
 	}
-	return a.VHost.Unbind(b, a.actor())
+	return a.VHost.unbind((*unbind)(a.newBind(b)), a.actor())
 }
 
 // MayReceiveAll returns an error unless the user could get all messages of an exchange through a server-named queue.

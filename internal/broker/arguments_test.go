@@ -51,7 +51,7 @@ func TestStoredArgumentTwice(t *testing.T) {
 	_, err = v.add(&newQueue{v: v, cfg: configOf(v.Name, s)}, nil)
 	must(t, err)
 	binding := exchange.Binding{Source: "amq.headers", Destination: "q", Args: s.Args}
-	_, err = propose(b, &bind{v, binding}, nil)
+	_, err = propose(b, &bind{v: v, binding: binding}, nil)
 	must(t, err)
 
 	_, _, err = v.DeclareQueue(s, nil, nil)

@@ -107,12 +107,12 @@ func (x *Batch) DeleteQueue(a Access, name string, ifUnused, ifEmpty bool) bool 
 func (x *Batch) Bind(a Access, b exchange.Binding) bool {
 	t := a.VHost.Table()
 	return x.mayBind(a, b) && t.CheckBinding(&b) == nil && !t.LongPattern(&b) && a.VHost.roomForBinding(&b) == nil &&
-		a.VHost.broker.requireFilters(b.Args) == nil && x.add(a, &bind{a.VHost, b}, b.Footprint())
+		a.VHost.broker.requireFilters(b.Args) == nil && x.add(a, a.newBind(b), b.Footprint())
 }
 
 // Unbind adds the removal of a binding from an exchange that exists.
 func (x *Batch) Unbind(a Access, b exchange.Binding) bool {
-	return x.mayBind(a, b) && x.add(a, &unbind{a.VHost, b}, 0)
+	return x.mayBind(a, b) && x.add(a, (*unbind)(a.newBind(b)), 0)
 }
 
 func (x *Batch) mayBind(a Access, b exchange.Binding) bool {

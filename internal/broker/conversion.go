@@ -102,6 +102,9 @@ func (o *beginConversion) do(b *Broker, env changeEnv) error {
 	if q.IsConverting() {
 		return q.errConverting()
 	}
+	if err := o.checkType(queue.Stream); err != nil { // a binding to a super stream may have overtaken the change
+		return err
+	}
 	if p := env.placement; p != nil {
 		d := p.Decision(mirror.GroupID(q.number))
 		if d == nil || d.Leader.Node != env.node {

@@ -132,7 +132,10 @@ func (o *deleteExchange) do(_ *Broker, env changeEnv) error {
 func IsReservedName(name string) bool { return strings.HasPrefix(name, "amq.") }
 
 // Bind adds a binding. The error is RESOURCE_LOCKED if the queue is exclusive to another connection than o.
-func (v *VHost) Bind(b exchange.Binding, o Owner) error {
+func (v *VHost) Bind(b exchange.Binding, o Owner) error { return v.bind(&bind{v: v, binding: b}, o) }
+
+func (v *VHost) bind(change *bind, o Owner) error {
+	b := change.binding
 	if err := v.checkExclusive(b, o); err != nil {
 		return err
 	}
@@ -142,7 +145,7 @@ func (v *VHost) Bind(b exchange.Binding, o Owner) error {
 	if err := v.roomForBinding(&b); err != nil {
 		return err
 	}
-	_, err := propose(v.broker, &bind{v, b}, o)
+	_, err := propose(v.broker, change, o)
 	return err
 }
 
@@ -150,16 +153,24 @@ func (v *VHost) Bind(b exchange.Binding, o Owner) error {
 type bind struct {
 	v       *VHost
 	binding exchange.Binding
+
+	keepsPartitions bool // the user may not change a super stream: see newBind. It needs versions.Kafka
 }
 
 func (o *bind) code(c *codec) {
 	c.vhost(&o.v)
-	c.binding(&o.binding)
+	b := &o.binding
+	c.Strings(&b.Source, &b.Destination, &b.Key)
+	c.Flags(&b.ToExchange, &o.keepsPartitions)
+	c.Table(&b.Args)
 }
 
 func (o *bind) do(_ *Broker, env changeEnv) error {
 	v, b := o.v, o.binding
 	next, added, err := v.Table().Bind(b)
+	if err == nil && added {
+		err = o.checkPartitions()
+	}
 	if err != nil {
 		return err
 	}
@@ -179,13 +190,18 @@ func (o *bind) do(_ *Broker, env changeEnv) error {
 
 // Unbind removes a binding. A missing binding is not an error.
 func (v *VHost) Unbind(b exchange.Binding, o Owner) error {
+	return v.unbind(&unbind{v: v, binding: b}, o)
+}
+
+func (v *VHost) unbind(change *unbind, o Owner) error {
+	b := change.binding
 	if err := v.checkExclusive(b, o); err != nil {
 		if _, removed, _ := v.Table().Unbind(b); removed == nil {
 			return nil // without a binding there is nothing to protect
 		}
 		return err
 	}
-	_, err := propose(v.broker, &unbind{v, b}, o)
+	_, err := propose(v.broker, change, o)
 	return err
 }
 
@@ -197,6 +213,9 @@ func (o *unbind) code(c *codec) { (*bind)(o).code(c) }
 func (o *unbind) do(_ *Broker, env changeEnv) error {
 	v := o.v
 	next, removed, gone := v.Table().Unbind(o.binding)
+	if err := (*bind)(o).checkPartitions(); err != nil && removed != nil {
+		return err
+	}
 	if isDurable(v.Table(), &o.binding) {
 		env.markDurable()
 	}

@@ -23,7 +23,7 @@ func BenchmarkApply(b *testing.B) {
 		name := fmt.Sprint("queue-", i)
 		apply(&newQueue{v: v, cfg: configOf("/", QueueSpec{Name: name, Durable: true})})
 		for _, key := range []string{"a.b.c", name} {
-			apply(&bind{v, exchange.Binding{Source: "amq.topic", Destination: name, Key: key}})
+			apply(&bind{v: v, binding: exchange.Binding{Source: "amq.topic", Destination: name, Key: key}})
 		}
 		i++
 	}

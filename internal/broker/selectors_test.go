@@ -23,7 +23,7 @@ func TestWrongSelectorOfEarlierVersion(t *testing.T) {
 	if v.Bind(old, nil) == nil {
 		t.Fatal("the selector is accepted")
 	}
-	_, err = propose(b, &bind{v, old}, nil)
+	_, err = propose(b, &bind{v: v, binding: old}, nil)
 	must(t, err)
 
 	b = restarted(t, d.killed(t))

@@ -271,7 +271,7 @@ func (e *SessionEdit) Bind(b exchange.Binding) error {
 		}
 		e.longPattern = true
 	}
-	return e.add(&bind{v, b}, b.Footprint())
+	return e.add(e.by.newBind(b), b.Footprint())
 }
 
 // Unbind removes a binding, if it exists. It needs the permissions of Access.Unbind.
@@ -280,7 +280,7 @@ func (e *SessionEdit) Unbind(b exchange.Binding) error {
 		return err
 	}
 	e.unbinds = true
-	return e.add(&unbind{e.by.VHost, b}, 0)
+	return e.add((*unbind)(e.by.newBind(b)), 0)
 }
 
 func (e *SessionEdit) mayBind(b exchange.Binding) error {

@@ -1,10 +1,12 @@
 package kafka_test
 
 import (
+	"errors"
 	"net/http"
 	"strings"
 	"testing"
 
+	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -166,4 +168,52 @@ func TestCreatorOfAGroupCannotHarmItsLaterUsers(t *testing.T) {
 			t.Errorf("%s of the group %s: status %d, want %d", tt.method, tt.group, response.StatusCode, tt.want)
 		}
 	}
+}
+
+// Eve has the usual permissions for each binding, but may configure only one of its ends.
+func TestBindingsCannotChangeTheTopicsOfOthers(t *testing.T) {
+	t.Parallel()
+	n, stream := start(t), amqp.Table{"x-queue-type": "stream"}
+	admin := dial(t, n)
+	orders := admin.create("orders", 2)
+	admin.create("eve", 1)
+	declare(t, channel(t, n), "audit", stream)
+	declare(t, channel(t, n), "eve.stream", stream)
+	declare(t, channel(t, n), "eve.classic", nil)
+	permit(t, n, "eve", "^eve", ".*", ".*")
+	conn, err := amqp.Dial(strings.Replace(n.URL(), "guest:guest", "eve:eve", 1))
+	must(t, err)
+	defer conn.Close()
+	first := amqp.Table{"x-stream-partition-order": int64(0)}
+	bind := func(queue, exchange string) func(*amqp.Channel) error {
+		return func(ch *amqp.Channel) error { return ch.QueueBind(queue, "0", exchange, false, first) }
+	}
+	for _, tt := range []struct {
+		name    string
+		refused bool
+		do      func(*amqp.Channel) error
+	}{
+		{"her stream in another's topic", true, bind("eve.stream", "orders")},
+		{"another's stream in her topic", true, bind("audit", "eve")},
+		{"a stream that is declared in the same batch", true, func(ch *amqp.Channel) error {
+			_, err := ch.QueueDeclare("eve.late", true, false, false, true, stream)
+			must(t, err)
+			return bind("eve.late", "orders")(ch)
+		}},
+		{"unbinding", true, func(ch *amqp.Channel) error { return ch.QueueUnbind("orders-0", "0", "orders", first) }},
+		{"a binding that exists", false, bind("orders-0", "orders")},
+		{"a classic queue", false, bind("eve.classic", "orders")},
+		{"her stream in her topic", false, bind("eve.stream", "eve")},
+	} {
+		ch, err := conn.Channel()
+		must(t, err)
+		e, refused := errors.AsType[*amqp.Error](tt.do(ch))
+		if refused != tt.refused || refused && e.Code != amqp.AccessRefused {
+			t.Errorf("%s: got %v", tt.name, e)
+		}
+	}
+	n.Restart()
+	admin = dial(t, n)
+	equal(t, "the topics", admin.topics(), "audit eve eve.late orders")
+	equal(t, "the partitions", len(call[*kmsg.MetadataResponse](admin, orders.metadata(false)).Topics[0].Partitions), 2)
 }
