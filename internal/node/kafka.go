@@ -61,3 +61,12 @@ func (d *directory) Placement(q *broker.Queue) (p kafka.Placement, ok bool) {
 	}
 	return p, true
 }
+
+// LacksReplicas implements kafka.Directory.
+func (d *directory) LacksReplicas(q *broker.Queue) bool {
+	if d.member == nil {
+		return false
+	}
+	decision := d.member.group.Decision(group(q.Number()))
+	return decision != nil && decision.Leader.Node != 0 && !decision.CanConfirm
+}

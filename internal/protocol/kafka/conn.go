@@ -116,6 +116,20 @@ func (c *conn) admits(key kmsg.Key, size int64) bool {
 	return c.phase != closing
 }
 
+// awaitCluster waits for some seconds while the node is cut off from its cluster, and then closes the connection. Such
+// a node knows neither the other nodes nor the leaders, so its responses would keep clients away from the working
+// nodes. The result is false if the connection is closing.
+func (c *conn) awaitCluster() bool {
+	if b := c.srv.service.Broker; !b.KnowsRoutes() {
+		c.Flush()
+		if b.AwaitRoutes() != nil {
+			c.fail(errors.New("this node is cut off from its cluster"))
+		}
+		c.RunInterrupts()
+	}
+	return c.phase != closing
+}
+
 // fail closes the connection because of a fault, for which the protocol has no frame. cause is for the log.
 func (c *conn) fail(cause error) {
 	if c.phase != closing {

@@ -9,7 +9,8 @@
 //
 //  1. Responses have the order of their requests. The reader handles one request at a time, and waits itself. Only a
 //     Produce is answered later, so that one sync covers many. Any other request first waits for those answers.
-//  2. Any node serves any partition and any group. So stale metadata costs a hop and no error.
+//  2. Any node serves any partition and any group. So stale metadata costs a hop and no error. A node that is
+//     cut off serves nothing: see awaitCluster.
 //  3. Only a stream's leader can say that an offset is out of range. Only a node that knows the present definitions
 //     says that a topic or a committed offset does not exist. Clients would otherwise reset their positions.
 //  4. Each request is checked against the permissions, and a Fetch again after each wait.

@@ -20,6 +20,7 @@ const (
 	metadataTooLarge        = 12
 	coordinatorNotAvailable = 15
 	invalidTopic            = 17
+	notEnoughReplicas       = 19
 	invalidAcks             = 21
 	invalidGroupID          = 24
 	invalidSessionTimeout   = 26

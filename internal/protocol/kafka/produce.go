@@ -165,6 +165,8 @@ func (c *conn) accept(
 	case err != nil:
 	case c.VHostFull():
 		err = refuse(storageError, "vhost '%s' has reached its limit max-bytes", c.VHost())
+	case c.srv.opt.Directory.LacksReplicas(q): // the stream would keep each of the client's attempts, and store all
+		err = refuse(notEnoughReplicas, "stream '%s' has too few replicas in sync", q.Name())
 	default:
 		result.topic.name = t.Name
 		result.appendTime, err = c.checkBatch(part.records, t.recordRules(), &b)
@@ -243,7 +245,8 @@ func (c *conn) refuseBatch(part *producePart, result *produceResult, err error) 
 		result.topic.name = strings.Clone(part.topic.name)
 	}
 	switch result.code {
-	case corruptMessage, unknownTopic, unknownTopicID, leaderNotAvailable, notLeader, storageError, messageTooLarge:
+	case corruptMessage, unknownTopic, unknownTopicID, leaderNotAvailable, notLeader, storageError, messageTooLarge,
+		notEnoughReplicas:
 		c.producer.refused = true
 	}
 	c.warn("Kafka batch refused", err)

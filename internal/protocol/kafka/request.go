@@ -161,6 +161,7 @@ func (c *conn) handle(frame []byte) {
 		c.refuseApiVersions()
 	case h.version < a.min || h.version > a.max:
 		c.fail(fmt.Errorf("unsupported version %d of %s", h.version, h.key.Name()))
+	case !a.beforeLogin && !c.awaitCluster():
 	case h.key == kmsg.Produce:
 		r.flexible = h.version >= flexibleProduce
 		r.skipTags()

@@ -36,6 +36,8 @@ type Directory interface {
 	KafkaNodes(c *transport.Conn) []Node
 	// Placement returns the nodes of q. ok is false if q has no leader now.
 	Placement(q *broker.Queue) (p Placement, ok bool)
+	// LacksReplicas reports whether q has a leader, but too few replicas in sync to confirm anything.
+	LacksReplicas(q *broker.Queue) bool
 }
 
 var spec = protocol.Spec{

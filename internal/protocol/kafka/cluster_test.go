@@ -1,0 +1,42 @@
+package kafka_test
+
+import (
+	"io"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/wait"
+	"github.com/warrenmq/warren/warrentest"
+)
+
+func TestNodesAreMissing(t *testing.T) {
+	long.SkipIfShort(t)
+	t.Parallel()
+	b := warrentest.Start(t, warrentest.Nodes(3))
+	n := b.Node(0)
+	p := dial(t, n).create("t", 1, "min.insync.replicas=3")
+	dial(t, n).store(p, "first") // a new topic refuses nothing
+
+	b.Node(2).Stop()
+	await(t, n, "queues/%2F/t-0", `"state":"minority"`)
+	dial(t, n).expect(p.produce("refused"), kerr.NotEnoughReplicas)
+	b.Node(2).Start()
+	c := dial(t, n)
+	wait.Until(t, "a batch is accepted", func() bool { return errorOf(c.ask(p.produce("second"))) == nil })
+	equal(t, "the end", c.offsetAt(p, latest), 2)
+
+	// A node without a majority sends its clients to other nodes.
+	b.Node(1).Kill()
+	b.Node(2).Kill()
+	for _, req := range []kmsg.Request{p.metadata(false), p.fetch(2), p.produce("x")} {
+		c := dial(t, n)
+		wait.Until(t, "the end of the connection", func() bool {
+			c.send(req)
+			_, err := c.nc.Read(make([]byte, 1<<10))
+			return err == io.EOF
+		})
+	}
+}
