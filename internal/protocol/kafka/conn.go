@@ -57,7 +57,7 @@ func (c *conn) Serve() {
 			return
 		case err == nil:
 			c.takeRequests()
-			c.Flush()
+			c.flushSoon()
 		case c.phase == opening && c.login.greeted && errors.Is(err, os.ErrDeadlineExceeded):
 			c.logInWithoutSASL() // clients open connections that they use only later
 		default:
@@ -157,7 +157,7 @@ func (c *conn) LogClosed(cause error) {
 // end ends a closing connection. A client repeats its unanswered batches, so it first gets the answers that are near.
 func (c *conn) end() {
 	socket.WakeMonitor()
-	c.Flush()
+	c.flushNow()
 	c.closeFetchers()
 	for began := time.Now(); !c.gone && !c.answered(0) && time.Since(began) < protocol.CloseTimeout/2; {
 		c.AwaitInterrupt()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/queue/stream"
@@ -24,6 +25,10 @@ type producer struct {
 	parts   []producePart // scratch, of the request being handled
 	// refused is set once the node has refused a batch that the client will repeat: see stream.RecordBatch.Strict.
 	refused bool
+
+	pipeline pipeline
+	buffers  []*amqp.Buffer // of the requests in pipeline, with a reference each: events only borrow their messages
+	timer    *time.Timer    // wakes the reader at the deadline of pipeline; nil before the first wait
 }
 
 // A produceRequest is a Produce. Its slices and strings refer to the frame.
@@ -98,7 +103,7 @@ func (c *conn) produce(r *reader) {
 			c.addCharge(len(req.parts) * partMemory)
 		}
 		if c.awaitAdmission(&req, len(r.Rest)) {
-			c.submit(&req)
+			c.submit(&req, len(r.Rest))
 		}
 		c.releaseCharge()
 		clear(req.parts)
@@ -131,8 +136,8 @@ func (c *conn) awaitAdmission(req *produceRequest, size int) bool {
 	return true
 }
 
-// submit checks the batches of req, and collects the valid batches for their streams.
-func (c *conn) submit(req *produceRequest) {
+// submit checks the batches of req, which has size bytes, and collects the valid batches for their streams.
+func (c *conn) submit(req *produceRequest, size int) {
 	reply := c.newReply(req)
 	published := 0
 	for i := range req.parts {
@@ -148,7 +153,8 @@ func (c *conn) submit(req *produceRequest) {
 		c.CountStored(len(batch.Batch))
 		c.AddEvent(q.Queue, c.producer.encoder.Produce(c.In.Buffer(), &batch, reply, uint64(i)))
 	}
-	c.expect(reply, published)
+	unanswered := c.expect(reply, published)
+	c.producer.pipeline.add(size, unanswered)
 }
 
 // accept returns the stream and the command for a part of req, and sets the part's topic and time in result.
@@ -217,8 +223,7 @@ func (c *conn) checkBatch(data []byte, rules *recordRules, b *stream.RecordBatch
 // checkSmallBatch is recordbatch.Check up to smallBatch. A decoder may take megabytes, and the scheduler would begin
 // the checks of all connections at once. So only as many compressed batches are checked as there are cores.
 func (s *Server) checkSmallBatch(data []byte) (recordbatch.Batch, recordbatch.Summary, error) {
-	const atCodec, codecMask = 22, 7 // in the header of a batch
-	if len(data) > atCodec && data[atCodec]&codecMask != 0 {
+	if b, _, ok := recordbatch.Cut(data); ok && b.IsCompressed() {
 		s.unpacking <- struct{}{}
 		defer func() { <-s.unpacking }()
 	}

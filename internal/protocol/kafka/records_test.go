@@ -41,6 +41,32 @@ func TestResponsesKeepTheOrderOfRequests(t *testing.T) {
 	}
 }
 
+// The requests of a busy producer wait for each other, across reads. They keep their bytes, and the last are answered.
+func TestBusyProducer(t *testing.T) {
+	t.Parallel()
+	c := dial(t, start(t))
+	p := c.create("t", 1)
+	var values []string
+	next := func() kmsg.Request {
+		values = append(values, fmt.Sprint("record", len(values)))
+		return p.produce(values[len(values)-1])
+	}
+	receive := func(n int) {
+		for i := len(values) - n; i < len(values); i++ {
+			equal(t, "the offset", produced(c.receive(p.produce())).BaseOffset, int64(i))
+		}
+	}
+	for round := range 30 {
+		c.send(next(), next(), next(), next(), next())
+		receive(5)
+		for range round % 7 {
+			c.send(next())
+		}
+		receive(round % 7)
+	}
+	equal(t, "the records", c.read(p, 0), strings.Join(values, " "))
+}
+
 // A Fetch waits for records, and so do the requests behind it.
 func TestFetchWaits(t *testing.T) {
 	t.Parallel()

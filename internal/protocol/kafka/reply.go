@@ -73,8 +73,9 @@ func (c *conn) newReply(req *produceRequest) *reply {
 	return r
 }
 
-// expect registers r before its batches are submitted, and counts their records.
-func (c *conn) expect(r *reply, records int) {
+// expect registers r before its batches are submitted, and counts their records. It returns the number of requests
+// that wait for a response.
+func (c *conn) expect(r *reply, records int) (unanswered int) {
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	c.Counts.Published += int64(records)
@@ -82,13 +83,14 @@ func (c *conn) expect(r *reply, records int) {
 		if i := slices.IndexFunc(r.parts, func(p produceResult) bool { return p.code != 0 }); i >= 0 {
 			c.fail(errUnacknowledged(&r.parts[i]))
 		}
-		return
+		return len(c.replies.list)
 	}
 	c.Counts.Expecting += int64(records)
 	rs := &c.replies
 	rs.list, rs.parts = append(rs.list, r), rs.parts+max(len(r.parts), 1)
 	c.sendReplies()
 	c.watchDeadline()
+	return len(rs.list)
 }
 
 // errUnacknowledged is the reason for closing the connection of a producer with acks=0. As in Kafka, the client learns

@@ -78,6 +78,9 @@ func (b Batch) Producer() (id int64, epoch int16, sequence int32) {
 
 func (b Batch) attributes() uint16 { return be.Uint16(b[atAttributes:]) }
 
+// IsCompressed reports whether the records are compressed.
+func (b Batch) IsCompressed() bool { return b.compression() != 0 }
+
 func (b Batch) compression() compression { return compression(b.attributes() & compressionMask) }
 
 // Place sets the base offset, and clears the leader epoch. Neither field is covered by the CRC.
