@@ -34,6 +34,8 @@ type writer struct {
 	refuseAt int64 // when a node that stops refuses its waiting dead letters; 0: never
 
 	truncating     bool   // a goroutine looks for the first chunk to keep
+	searchAt       int64  // when to repeat a search that an unreadable chunk has stopped
+	searched       uint64 // the newest chunk at the time of that search
 	truncateBefore uint64 // chunks before this number wait to be settled; 0: none
 	settled        uint64 // chunks before this number are settled
 	retryAt        int64  // earliest time for the next empty chunk, in case the last empty chunk was refused

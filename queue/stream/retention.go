@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -112,6 +113,11 @@ func (st *Stream) settleTruncated(now int64) {
 // released does not cover stay as far as Settings.HoldBytes allows.
 func (st *Stream) truncate(now int64, released queue.Watermark) {
 	w, set := &st.writer, st.host.Settings()
+	grown := set.MaxBytes >= 0 && st.extent().Bytes > set.MaxBytes && w.newest.seq > w.searched
+	if !grown && !clock.Elapsed(now, w.searchAt, searchRetry) {
+		w.checkAt = clock.Sooner(w.checkAt, w.searchAt)
+		return
+	}
 	var position, held uint64
 	end, size := int64(w.newest.Position+w.newest.Size), st.extent().Bytes
 	if set.MaxBytes >= 0 && size > set.MaxBytes {
@@ -126,26 +132,48 @@ func (st *Stream) truncate(now int64, released queue.Watermark) {
 	}
 	w.truncating = true
 	start := w.newest.Start
-	sk, term, oldest, keep := seeker{source: st.source()}, st.host.Term(), w.oldest, w.newest
+	sk, term, oldest, newest := seeker{source: st.source()}, st.host.Term(), w.oldest, w.newest
 	go func() { // ends after some reads
-		_, first, err := sk.search(oldest.seq+1, keep.seq-1, func(h *chunk.Header) bool {
+		keep, unsure, err := sk.firstToKeep(oldest, newest, func(h *chunk.Header) bool {
 			retained := h.Position >= position && h.Time >= since
 			unsettled := h.End() > released.Next || h.Time > released.Time
 			return (retained || h.Position >= held && unsettled) && h.End() > max(oldest.Offset, start)
 		})
-		if first.seq != 0 {
-			keep = first.chunkHeader
-		}
-		st.host.Post(func(int64) {
+		st.host.Post(func(now int64) {
 			if !st.leadsIn(term) {
 				return
 			}
 			w.truncating = false
-			if err == nil && st.host.Settings() == set { // else the limits may be looser by now
+			if unsure {
+				w.searchAt, w.searched = now+searchRetry, newest.seq
+			}
+			// Other settings may have looser limits.
+			if err == nil && keep.seq > oldest.seq && st.host.Settings() == set {
 				w.oldest, w.truncateBefore = keep, max(w.truncateBefore, keep.seq)
 			}
 		}, nil)
 	}()
+}
+
+// searchRetry is how long retention waits after an unreadable chunk, in milliseconds.
+const searchRetry = 10_000
+
+// firstToKeep returns the first chunk after oldest that satisfies stays, or else newest. An error of the disk may pass.
+// So if unreadable chunks before that chunk may satisfy stays too, the result is the chunk before them, with unsure.
+func (sk seeker) firstToKeep(
+	oldest, newest chunkHeader, stays func(*chunk.Header) bool,
+) (keep chunkHeader, unsure bool, err error) {
+	before, after, err := sk.search(oldest.seq+1, newest.seq-1, stays)
+	last, keep := cmp.Or(before.chunkHeader, oldest), cmp.Or(after.chunkHeader, newest)
+	bound := chunk.Header{Offset: keep.Offset - keep.Gap, Time: keep.Time, Position: keep.Position} // of earlier chunks
+	if err != nil || last.End() >= bound.Offset || !stays(&bound) {
+		return keep, false, err
+	}
+	between, err := sk.first(last.seq+1, keep.seq-1)
+	if between.seq == 0 && between.lost == 0 { // the log has no records for these offsets
+		return keep, false, err
+	}
+	return last, true, nil
 }
 
 // holdEvery is how often a stream that is held back asks its subscriptions for their progress, in milliseconds.
