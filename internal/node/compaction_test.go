@@ -61,3 +61,26 @@ func TestQuarantineOfACompactedStream(t *testing.T) {
 	awaitQuarantined(t, s.Node, 0)
 	holds(t, s.Node, "prices", "a", "b", "b", "b", "c")
 }
+
+// Such a message has the name of another queue as its routing key.
+func TestCompactionKeepsCopiesOfTheDefaultExchange(t *testing.T) {
+	needsClusters(t)
+	nodes := several(t, 2)
+	for _, header := range []string{"CC", "BCC"} {
+		t.Run(header, func(t *testing.T) {
+			for _, n := range nodes { // one of them is not the leader
+				deposit(t, n, header, asCompacted)
+				ch := dial(t, n)
+				must(t, ch.Confirm(false))
+				for _, body := range []string{"a", "b"} {
+					m := client.Publishing{Headers: client.Table{header: []any{header}}, Body: []byte(body)}
+					c, err := ch.PublishWithDeferredConfirm("", "orders", false, false, m)
+					must(t, err)
+					c.Wait()
+				}
+			}
+			awaitCompaction(t, nodes[0], header, "c")
+			holds(t, nodes[0], header, "a", "b", "a", "b", "c")
+		})
+	}
+}
