@@ -213,6 +213,23 @@ func (c *Contents) ReadBase(from uint64, stream string, sections bool) ([]Decode
 	})
 }
 
+// HasBase reports whether ReadBase has any message, or fails. HasBase waits for the disk.
+func (c *Contents) HasBase() (found bool) {
+	for from := uint64(1); !found; {
+		records, err := c.ReadBase(from, "", false)
+		if len(records) == 0 {
+			return err != nil
+		}
+		for _, r := range records {
+			from, found = r.Seq+1, found || len(r.Messages) > 0
+			for _, m := range r.Messages {
+				m.Release(1)
+			}
+		}
+	}
+	return true
+}
+
 // decode implements Read. The record of a chunk that is not wanted has no messages.
 func (c *Contents) decode(
 	from uint64, stream string, sections bool, wanted func(*chunk.Header) bool,
