@@ -25,6 +25,8 @@ type Resources interface {
 	// Blocked reports whether there is an alarm, and LowOnDisk whether there is one for the disk.
 	Blocked() bool
 	LowOnDisk() bool
+	// HasDiskFor reports whether a copy of some bytes leaves the disk well above its limit.
+	HasDiskFor(bytes int64) bool
 	// Allows reports whether the cluster version includes f.
 	Allows(f versions.Feature) bool
 }
@@ -84,6 +86,7 @@ const (
 	LimitOfUser    = "the user's share of the stream's"
 	LimitOfNode    = "the node's (warren.budget.tracking)"
 	LimitOfAlarm   = "a memory or disk alarm"
+	LimitOfDisk    = "the free disk space"
 )
 
 // accountOf returns the Account for the queues of an owner; nil if there is none.
@@ -139,6 +142,9 @@ func (a *Account) Blocked() bool { return a != nil && a.node.resources.Blocked()
 
 // LowOnDisk reports whether the node has a disk alarm.
 func (a *Account) LowOnDisk() bool { return a != nil && a.node.resources.LowOnDisk() }
+
+// HasDiskFor is as in Resources.
+func (a *Account) HasDiskFor(bytes int64) bool { return a == nil || a.node.resources.HasDiskFor(bytes) }
 
 // allows reports whether the queues may store and send the formats of f.
 func (a *Account) allows(f versions.Feature) bool { return a == nil || a.node.resources.Allows(f) }

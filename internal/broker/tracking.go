@@ -25,6 +25,9 @@ type nodeResources struct{ b *Broker }
 func (r nodeResources) Blocked() bool   { return r.b.Alarms.Blocked() }
 func (r nodeResources) LowOnDisk() bool { return r.Blocked() && r.b.Alarms.Resources().DiskAlarm }
 
+// HasDiskFor implements queue.Resources.
+func (r nodeResources) HasDiskFor(bytes int64) bool { return r.b.checkDiskForCopy(bytes) == nil }
+
 // Allows implements queue.Resources.
 func (r nodeResources) Allows(f versions.Feature) bool { return r.b.gate.Allows(f) }
 
@@ -52,7 +55,7 @@ func (v *VHost) logShortage(cfg *queue.Config, s queue.Shortage) {
 	if s.Limit != "" {
 		text, attrs = "limit reached: "+text, append(attrs, "limit", s.Limit)
 	}
-	if cfg.Type == queue.Stream {
+	if cfg.Type == queue.Stream && s.Limit != queue.LimitOfDisk {
 		attrs = append(attrs, "user", logging.Clean(s.User), "name", logging.Clean(s.Name))
 	}
 	v.broker.opt.Log.Warn(text, append(attrs, skipped...)...)

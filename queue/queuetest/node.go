@@ -16,7 +16,8 @@ type Node struct {
 	Budget    *queue.NodeBudget
 	Tracking  *budget.Pool
 	DiskAlarm atomic.Bool
-	Upgrading atomic.Bool // the cluster version is still the first
+	DiskRoom  atomic.Int64 // bytes of the largest copy that the disk has room for; 0: no limit
+	Upgrading atomic.Bool  // the cluster version is still the first
 
 	account   *queue.Account
 	shortages sync.Map // keys are the values of queue.Shortage.Limit
@@ -42,6 +43,12 @@ func (n *Node) Account() *queue.Account { return n.account }
 // Blocked implements queue.Resources, like LowOnDisk.
 func (n *Node) Blocked() bool   { return n.DiskAlarm.Load() }
 func (n *Node) LowOnDisk() bool { return n.DiskAlarm.Load() }
+
+// HasDiskFor implements queue.Resources.
+func (n *Node) HasDiskFor(bytes int64) bool {
+	room := n.DiskRoom.Load()
+	return room == 0 || bytes <= room
+}
 
 // Allows implements queue.Resources.
 func (n *Node) Allows(f versions.Feature) bool {

@@ -42,6 +42,7 @@ const (
 	compactionPause = 1000    // milliseconds after a compaction
 	compactionRetry = 10_000  // and after a failure
 	unreadableRetry = 600_000 // and after an unreadable chunk
+	noRoomRetry     = 600_000 // and after errNoRoom, since each attempt reads the stream
 )
 
 // awaitsCompaction reports whether writer.oldest is about to change, or is not known yet.
@@ -109,7 +110,7 @@ func (st *Stream) beginCompaction(now int64) {
 		stream: st, term: st.host.Term(), seeker: seeker{source: st.source()},
 		limit: chunkLimit(set), first: cursor{w.oldest.seq, e.First}, until: math.MaxUint64,
 		lag: lagOf(&set.Compaction), keepTombstones: set.Compaction.KeepTombstones.Milliseconds(),
-		maxAge: set.MaxAge.Milliseconds(), dropsUnreadable: w.compaction.unreadable,
+		maxAge: set.MaxAge.Milliseconds(), dropsUnreadable: w.compaction.unreadable, position: w.oldest.Position,
 	}
 	if x := st.base.Load().index; x != nil {
 		c.index.Clean = x.Clean
@@ -146,6 +147,10 @@ func (st *Stream) inBackground(work func() (apply func(), err error)) {
 				apply()
 			case errors.Is(err, errUnreadableChunk):
 				w.compaction.unreadable, w.compaction.retryAt = true, now+unreadableRetry
+			case errors.Is(err, errNoRoom):
+				w.compaction.retryAt = now + noRoomRetry
+				shortage := queue.Shortage{Effect: "a stream is not compacted", Limit: queue.LimitOfDisk}
+				st.account.Report(st.host.Config(), shortage)
 			default:
 				w.compaction.retryAt = now + compactionRetry
 			}

@@ -23,6 +23,7 @@ type compactor struct {
 	limit  int // bytes of a chunk
 
 	first          cursor // the stream's first message
+	position       uint64 // of the stream's first chunk
 	until          uint64 // the messages from this offset on stay
 	lag            int64  // see lagOf
 	keepTombstones int64  // milliseconds
@@ -61,6 +62,9 @@ func (c *compactor) run() error {
 	if err := c.findNewest(&cut); err != nil {
 		return err
 	}
+	if err := c.checkDisk(); err != nil {
+		return err
+	}
 	if err := c.each(c.first, c.copyChunk); err != nil {
 		return err
 	}
@@ -81,6 +85,39 @@ func (c *compactor) run() error {
 }
 
 var errUnreadableChunk = errors.New("stream: a compaction has met an unreadable chunk")
+
+var errNoRoom = errors.New("stream: the disk has no room for a compaction")
+
+// checkDisk returns errNoRoom if the carriers may raise the disk alarm. Such an alarm would last: only a compaction
+// removes carriers, and no compaction runs during an alarm.
+func (c *compactor) checkDisk() error {
+	account := c.stream.account
+	if account.HasDiskFor(int64(c.index.Position - c.position)) {
+		return nil
+	}
+	// The base may be far smaller than the stream, and then the compaction frees the disk.
+	trial, size := *c, int64(0) // copyRun changes the index
+	err := c.each(c.first, func(old *cachedChunk) (bool, error) {
+		if old.Format == chunk.Stream {
+			size += int64(old.Size)
+		}
+		trial.kept = trial.kept[:0]
+		for run := range chunk.Runs(&old.Header, old.data) {
+			trial.copyRun(run)
+		}
+		for _, run := range trial.kept {
+			size += int64(len(run.Data) + runOverhead)
+		}
+		return account.HasDiskFor(size), nil
+	})
+	if err == nil && !account.HasDiskFor(size) {
+		return errNoRoom
+	}
+	return err
+}
+
+// runOverhead is about the bytes that chunk.AppendRun adds to the data of a run.
+const runOverhead = 20
 
 // readBack returns an error unless all carriers are readable.
 func (c *compactor) readBack() error {
