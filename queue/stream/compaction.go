@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"time"
@@ -24,6 +25,7 @@ type compactionState struct {
 	retryAt int64  // no such goroutine begins before this time
 	adopted uint64 // the manifest whose base writer.oldest belongs to
 	needs   uint64 // offset after the first run that the last compaction has left dirty; a run is cleaned as a whole
+	passed  uint64 // the first chunk after retention has passed the base; 0: retention has not
 	// unreadable says that a compaction has stopped at an unreadable chunk. An error of the disk may pass, so only the
 	// next compaction goes on without such chunks.
 	unreadable bool
@@ -64,7 +66,7 @@ func (st *Stream) compact(now int64) {
 	case now < c.retryAt:
 		w.checkAt = clock.Sooner(w.checkAt, c.retryAt)
 	case adopts && w.newest.Manifest == 0: // retention has passed the base
-		c.adopted, w.checkAt = 0, now+1
+		c.adopted, c.passed, w.checkAt = 0, 0, now+1
 	case adopts:
 		st.inBackground(st.adoptBase())
 	case w.truncateBefore == 0:
@@ -195,7 +197,11 @@ func (st *Stream) keepsBase(now int64) bool {
 		return false
 	}
 	if x != nil {
-		w.end.Manifest = 0
+		// Two chunks get the new Start, so that damage to the last chunk alone does not bring the base back.
+		w.compaction.passed = cmp.Or(w.compaction.passed, w.seq+1)
+		if w.newest.seq >= w.compaction.passed {
+			w.end.Manifest = 0
+		}
 		w.appendEmpty(now)
 	}
 	return true

@@ -150,6 +150,9 @@ func (st *Stream) truncate(now int64, released queue.Watermark) {
 			// Other settings may have looser limits.
 			if err == nil && keep.seq > oldest.seq && st.host.Settings() == set {
 				w.oldest, w.truncateBefore = keep, max(w.truncateBefore, keep.seq)
+				if w.end.Cut != 0 { // carriers may still have the messages, and Recover may take them for a base
+					w.end.Start = max(w.end.Start, keep.Offset-keep.Gap)
+				}
 			}
 		}, nil)
 	}()

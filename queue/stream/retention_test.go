@@ -2,13 +2,16 @@ package stream_test
 
 import (
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
+	"github.com/warrenmq/warren/queue/record"
 )
 
 // Some reads of the disk fail, beginning with each read of a truncation in turn.
@@ -54,4 +57,54 @@ func TestRetentionPassesLastingDamage(t *testing.T) {
 		stats, _ := r.Queue.Stats()
 		r.Want("first offset", stats.Stream.First, "30")
 	})
+}
+
+// The first message that retention keeps lies among or after the carriers of a base that retention has passed.
+func TestDamagedEndBringsNoBaseBack(t *testing.T) {
+	for _, after := range []uint64{5, 9} {
+		for later := range 2 {
+			queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+				q := n.Nodes[0]
+				n.Queue = q
+				l := compacting(n.Rig, q)
+				hookReads(n, 0, func(from, to uint64, _ int, done readDone) {
+					time.AfterFunc(time.Second, func() { n.Log().Read(from, to, 1, done) })
+				})
+				for _, prefix := range []string{"a", "b", "c"} {
+					l.produce(q, distinct(prefix)...)
+				}
+				for stats, _ := q.Stats(); stats.Stream.LastChunk < after; stats, _ = q.Stats() {
+					time.Sleep(100 * time.Millisecond)
+				}
+				n.Change(func(s *queue.Settings) { s.Compaction.MinLag = time.Hour })
+				l.produce(q, "d")
+				n.Nodes[1].Set(n.Settings) // without the limit, which would remove the messages again
+				time.Sleep(time.Minute)
+				n.Change(func(s *queue.Settings) { s.MaxBytes = 10_000 })
+				time.Sleep(time.Minute)
+				for range later {
+					l.produce(q, "e")
+				}
+				damageLastChunk(n.Rig)
+				n.Lead(1)
+				for _, pause := range []time.Duration{0, time.Minute, 3 * time.Hour} {
+					time.Sleep(pause)
+					c := n.Consume(n.Nodes[1], 1<<30, queue.OffsetHeader, "first")
+					stats, _ := n.Nodes[1].Stats()
+					lost := slices.Compact(slices.Clone(n.SkippedRanges))
+					got := []any{stats.Stream.First, queuetest.Spans(c.Offsets), lost}
+					n.Want(fmt.Sprint(after, later, pause), got, "[1800 1800 [1801-1050376]]")
+				}
+			})
+		}
+	}
+}
+
+func damageLastChunk(r *queuetest.Rig) {
+	stats, _ := r.Queue.Stats()
+	last, read := stats.Stream.LastChunk, make(chan []store.Message, 1)
+	r.Log().Read(last, last, 1, func(list []store.Message, _ error) { read <- list })
+	list := <-read
+	r.FlipIn(list[0].Address)
+	record.ReleaseAll(list)
 }
