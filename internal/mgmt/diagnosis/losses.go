@@ -41,14 +41,33 @@ func (p *pass) checkLosses(q *examined) {
 		if of := q.Config().Subscribed; of != nil {
 			stream = of.Stream
 		}
+		cause, remedy := whySkipped(q)
 		p.reportQueue(messagesSkipped, q, since, Finding{
 			Problem: fmt.Sprintf("Consumers of %s have missed %s in the last %s.",
 				q, counted(n, "message"), p.spanSince(since)),
-			Cause:    "The stream's retention had removed these messages before they were read.",
-			Remedy:   "Speed the consumers up, or raise the stream's max-age and max-length-bytes." + ignoreQueueHint,
+			Cause:    cause,
+			Remedy:   remedy + ignoreQueueHint,
 			Commands: []string{mqctlIn(q.vhost, "stream_status", stream)},
 		})
 	}
+}
+
+// whySkipped explains the missed messages of q. Only a subscription counts messages that a compaction has removed.
+func whySkipped(q *examined) (cause, remedy string) {
+	const hold = "If the consumers need every message, speed them up, or raise the stream's subscription-hold-bytes."
+	var set queue.Settings
+	if stream := q.Stream(); stream != nil {
+		set = stream.Settings()
+	}
+	switch {
+	case !set.Compaction.On:
+		return "The stream's retention had removed these messages before they were read.",
+			"Speed the consumers up, or raise the stream's max-age and max-length-bytes."
+	case set.MaxAge == 0 && set.MaxBytes < 0:
+		return "The stream's compaction had removed these messages before they were read. " +
+			"The newest value of each key stays.", hold
+	}
+	return "The stream's compaction or retention had removed these messages before they were read.", hold
 }
 
 // deadLetterCauses has the cause and the remedy for each queue.Cause.

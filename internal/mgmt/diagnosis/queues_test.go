@@ -199,6 +199,24 @@ func TestStreams(t *testing.T) {
 			s.finds("subscription_lag", slowly(s, "log", deliveries), "Subscription 'reports'", "stream 'log'")
 			go acknowledge(deliveries)
 		},
+		"overtaken by compaction": func(s *site) {
+			soon := object{"max.compaction.lag.ms": "50"}
+			s.queue("log", object{"x-queue-type": "stream", "x-compact": true, "x-topic-config": soon})
+			s.queue("reports", object{"x-subscribe": "log"})
+			_, deliveries := s.consume("reports", 1, nil)
+			publish := func() {
+				s.publish("", "log", 10, amqp.Publishing{
+					Headers: amqp.Table{"x-kafka-key": "k"}, Body: make([]byte, 10_000),
+				})
+				select {
+				case d := <-deliveries:
+					_ = d.Ack(false) // finds fails if the channel is closed
+				default:
+				}
+			}
+			s.finds("messages_skipped", publish, "The stream's compaction had", "subscription-hold-bytes")
+			go acknowledge(deliveries)
+		},
 		"overtaken by retention": func(s *site) {
 			s.queue("log", object{"x-queue-type": "stream", "x-max-length-bytes": 1000})
 			s.queue("reports", object{"x-subscribe": "log"})
