@@ -42,8 +42,8 @@ func (a *api) offer() kmsg.ApiVersionsResponseApiKey {
 	return kmsg.ApiVersionsResponseApiKey{ApiKey: int16(a.key), MinVersion: a.min, MaxVersion: a.max}
 }
 
-// refuseApiVersions answers an unknown version of ApiVersions in version 0, so that the client can ask again (KIP-511).
-func (c *conn) refuseApiVersions() {
+// refuseAPIVersions answers an unknown version of ApiVersions in version 0, so that the client can ask again (KIP-511).
+func (c *conn) refuseAPIVersions() {
 	if c.phase == opening || c.await(time.Time{}, func() bool { return c.answered(0) }) {
 		offer := []kmsg.ApiVersionsResponseApiKey{apiOf(kmsg.ApiVersions).offer()}
 		c.respond(&kmsg.ApiVersionsResponse{ErrorCode: unsupportedVersion, ApiKeys: offer})

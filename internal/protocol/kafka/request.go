@@ -158,7 +158,7 @@ func (c *conn) handle(frame []byte) {
 	case r.Bad:
 		c.fail(errors.New("malformed request header"))
 	case h.key == kmsg.ApiVersions && (h.version < a.min || h.version > a.max):
-		c.refuseApiVersions()
+		c.refuseAPIVersions()
 	case h.version < a.min || h.version > a.max:
 		c.fail(fmt.Errorf("unsupported version %d of %s", h.version, h.key.Name()))
 	case !a.beforeLogin && !c.awaitCluster():
