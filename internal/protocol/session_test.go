@@ -103,7 +103,7 @@ func TestLoginsAreCountedByProtocol(t *testing.T) {
 		time.Sleep(time.Minute) // the delay of the refusal
 		want := []broker.Logins{
 			{Protocol: "http"}, {Protocol: "amqp091"}, {Protocol: "amqp10"}, {Protocol: "stream"},
-			{Protocol: "mqtt"}, {Protocol: "stomp"}, {Protocol: "new", All: 2, Refused: 1},
+			{Protocol: "mqtt"}, {Protocol: "stomp"}, {Protocol: "kafka"}, {Protocol: "new", All: 2, Refused: 1},
 		}
 		if got := r.Broker.Logins(); !slices.Equal(got, want) {
 			r.Errorf("got %v, want %v", got, want)

@@ -178,6 +178,13 @@ func (r *Rig) Skipped(_ *queue.Queue, from, to uint64) {
 	r.SkippedRanges = append(r.SkippedRanges, fmt.Sprintf("%d-%d", from, to-1))
 }
 
+// SkippedSoFar returns a copy of SkippedRanges, for a test in which a compaction may add to them later.
+func (r *Rig) SkippedSoFar() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return append([]string(nil), r.SkippedRanges...)
+}
+
 // Reused implements queue.SubscriptionOwner.
 func (r *Rig) Reused(_ *queue.Queue, from uint64) {
 	r.mu.Lock()

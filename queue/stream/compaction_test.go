@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -475,18 +476,17 @@ func TestPowerCutDuringCompaction(t *testing.T) {
 				}
 			}
 			var after *storetest.Disk
-			disk, ops := r.Disk, 0
+			disk, ops := r.Disk, new(atomic.Int64)
 			stopped := make(chan struct{})
 			disk.Hook(func(storetest.Op) error {
-				ops++
-				if ops == cutAt+1 {
+				if int(ops.Add(1)) == cutAt+1 {
 					<-stopped
 				}
 				return nil
 			})
 			time.Sleep(time.Minute)
 			synctest.Wait()
-			after, reached = disk.Crash(uint64(cutAt)), ops > cutAt
+			after, reached = disk.Crash(uint64(cutAt)), int(ops.Load()) > cutAt
 			close(stopped)
 			r.Stop()
 			r.Disk = after

@@ -91,7 +91,7 @@ func TestDamagedEndBringsNoBaseBack(t *testing.T) {
 					time.Sleep(pause)
 					c := n.Consume(n.Nodes[1], 1<<30, queue.OffsetHeader, "first")
 					stats, _ := n.Nodes[1].Stats()
-					lost := slices.Compact(slices.Clone(n.SkippedRanges))
+					lost := slices.Compact(n.SkippedSoFar())
 					got := []any{stats.Stream.First, queuetest.Spans(c.Offsets), lost}
 					n.Want(fmt.Sprint(after, later, pause), got, "[1800 1800 [1801-1050376]]")
 				}
