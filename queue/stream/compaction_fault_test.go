@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
 	"github.com/warrenmq/warren/queue/stream"
@@ -156,6 +157,7 @@ func TestUnreadableBaseReplacesNothing(t *testing.T) {
 
 // Some reads of the disk fail, beginning with each read of a compaction in turn.
 func TestReadErrorsDuringCompaction(t *testing.T) {
+	long.SkipIfShort(t)
 	for _, failures := range []int64{1, 3, 30} {
 		for first, reached := int64(1), true; reached; first++ {
 			queuetest.Run(t, func(r *queuetest.Rig) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
 	"github.com/warrenmq/warren/queue/record"
@@ -16,6 +17,7 @@ import (
 
 // Some reads of the disk fail, beginning with each read of a truncation in turn.
 func TestReadErrorsDuringRetention(t *testing.T) {
+	long.SkipIfShort(t)
 	for _, compacts := range []bool{false, true} {
 		for _, failures := range []int64{1, 3, 1 << 30} {
 			for first, reached := int64(1), true; reached; first++ {
