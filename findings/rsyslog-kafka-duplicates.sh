@@ -1,10 +1,14 @@
 #!/usr/bin/env bash
 # omkafka of rsyslog 8.2302.0 writes a message twice if the broker is away, even with enable.idempotence=true. The message
 # is logged while no broker listens, so no answer can have been lost. The peer is librdkafka's own mock cluster.
-# Needs python3, and Debian 12's rsyslog and rsyslog-kafka. Exits non-zero if the behaviour changes.
+# Needs python3, and Debian 12 with its package lists. Exits non-zero if the behaviour changes.
 set -euo pipefail
-rsyslogd -v | grep -F 8.2302.0 >/dev/null
 dir=$(mktemp -d); trap 'rm -rf "$dir"' EXIT; cd "$dir"
+apt-get download -qq rsyslog rsyslog-kafka librdkafka1 libestr0 libfastjson4
+for package in *.deb; do dpkg -x "$package" root; done
+libraries=$(echo "$dir"/root/usr/lib/*-linux-gnu)
+export PATH=$dir/root/usr/sbin:$PATH LD_LIBRARY_PATH=$libraries RSYSLOG_MODDIR=$libraries/rsyslog/
+rsyslogd -v | grep -F 8.2302.0 >/dev/null
 python3 -m venv env
 env/bin/pip install -q --disable-pip-version-check confluent-kafka==2.16.0
 
