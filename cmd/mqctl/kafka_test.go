@@ -55,7 +55,6 @@ const (
 )
 
 func TestKafkaGroups(t *testing.T) {
-	t.Parallel()
 	prometheus, kafka, api := freeport.Addr(), freeport.Addr(), ""
 	startNode(t, func(cfg *config.Config) { // warrentest has no metrics
 		cfg.Prometheus.IP, cfg.Prometheus.Port, _ = strings.Cut(prometheus, ":")
@@ -147,7 +146,6 @@ func TestKafkaGroups(t *testing.T) {
 
 // The settings of a topic are an argument of its streams, which every tool for queues has to keep.
 func TestTopicSettingsSurvive(t *testing.T) {
-	t.Parallel()
 	from, to := warrentest.Start(t), warrentest.Start(t)
 	c := kafkarequest.Dial(t, from.KafkaAddr())
 	c.CreateTopic("orders", 2, "retention.ms", "123456789")
@@ -192,7 +190,6 @@ func TestTopicSettingsSurvive(t *testing.T) {
 // The coordinator and the partitions have their leaders on different nodes, and each node gives the same answers.
 func TestKafkaGroupsInCluster(t *testing.T) {
 	long.SkipIfShort(t)
-	t.Parallel()
 	b := warrentest.Start(t, warrentest.Nodes(3))
 	fillKafka(t, b.KafkaAddr())
 	check := func(nodes ...int) {
