@@ -23,8 +23,9 @@ func awaitCompaction(t *testing.T, n *Node, stream, body string) {
 	next := log.Last() + 1
 	deposit(t, n, stream, asCompacted, body)
 	wait.Until(t, "the stream is compacted", func() bool {
-		left, _ := log.Count(next, next)
-		return left == 0
+		written := log.Last() > next
+		left, _ := log.Count(next, next+1) // one of the two records may be a mirrored log's mark, which stays
+		return written && left < 2
 	})
 }
 
