@@ -146,8 +146,8 @@ func (a *Account) LowOnDisk() bool { return a != nil && a.node.resources.LowOnDi
 // HasDiskFor is as in Resources.
 func (a *Account) HasDiskFor(bytes int64) bool { return a == nil || a.node.resources.HasDiskFor(bytes) }
 
-// allows reports whether the queues may store and send the formats of f.
-func (a *Account) allows(f versions.Feature) bool { return a == nil || a.node.resources.Allows(f) }
+// Allows reports whether the queues may store and send the formats of f.
+func (a *Account) Allows(f versions.Feature) bool { return a == nil || a.node.resources.Allows(f) }
 
 // Report reports a Shortage in a queue.
 func (a *Account) Report(cfg *Config, s Shortage) {

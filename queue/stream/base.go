@@ -9,6 +9,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/record"
@@ -34,6 +35,17 @@ type base struct {
 type baseIndex struct {
 	chunk.Index
 	positions []uint64
+	// expires is 0 if the index is that of a manifest. An index from rebuildIndex lacks the unreadable carriers, and an
+	// error of the disk may pass. So such an index is loaded again after this time, in Unix milliseconds.
+	expires int64
+}
+
+// rebuiltLife is how long an index from rebuildIndex is used, in milliseconds.
+const rebuiltLife = 60_000
+
+// isUsable reports whether x is neither nil nor expired.
+func (x *baseIndex) isUsable() bool {
+	return x != nil && (x.expires == 0 || !clock.Elapsed(clock.Millis(), x.expires, rebuiltLife))
 }
 
 func newBaseIndex(x chunk.Index) *baseIndex {
@@ -59,7 +71,7 @@ var errBaseUnknown = errors.New("stream: the place of the compacted messages is 
 func (s *baseSource) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
 	r := baseRead{s, s.stream.base.Load(), from, to, maxBytes, done}
 	switch x := r.known.index; {
-	case x == nil && from < r.known.manifest:
+	case from < r.known.manifest && !x.isUsable():
 		go r.resume(nil, s.loadIndex) // ends after some reads
 	case x != nil && from <= x.Cut:
 		r.inBase(x)
@@ -263,25 +275,43 @@ func (s *baseSource) loadIndex(known *base) (*base, error) {
 	if later, err := (seeker{source: s.log, once: true}).first(known.manifest, math.MaxInt64); later.seq == 0 {
 		return nil, cmp.Or(err, errBaseUnknown)
 	}
+	rebuilt := newBaseIndex(x)
+	rebuilt.expires = clock.Millis() + rebuiltLife
 	b, err = s.readIndex(known)
-	return cmp.Or(b, &base{known.manifest, known.settled, newBaseIndex(x)}), err
+	return cmp.Or(b, &base{known.manifest, known.settled, rebuilt}), err
 }
 
 // readIndex returns known with its index; nil if the manifest is gone or damaged.
 func (s *baseSource) readIndex(known *base) (*base, error) {
-	b, err := seeker{source: s.log, once: true}.read(known.manifest, known.manifest, 1)
+	x, err := s.readManifest(known.manifest)
+	if x == nil {
+		return nil, err
+	}
+	return &base{known.manifest, known.settled, newBaseIndex(*x)}, nil
+}
+
+// readManifest returns the index in the chunk seq; nil if the chunk is gone or damaged. Recover may have taken any
+// unreadable chunk for the manifest. The header of that chunk has the real manifest, if there is one.
+func (s *baseSource) readManifest(seq uint64) (*chunk.Index, error) {
+	b, err := seeker{source: s.log, once: true}.read(seq, seq, 1)
 	if err != nil {
 		return nil, err
 	}
 	defer b.release()
-	if len(b.chunks) == 0 || b.chunks[0].Format != chunk.Manifest {
+	if len(b.chunks) == 0 {
 		return nil, nil
+	}
+	switch c := &b.chunks[0]; {
+	case c.Manifest == 0:
+		return new(chunk.Index), nil
+	case c.Manifest < seq:
+		return s.readManifest(c.Manifest)
 	}
 	x, err := chunk.ParseIndex(b.chunks[0].data)
 	if err != nil {
 		return nil, nil
 	}
-	return &base{known.manifest, known.settled, newBaseIndex(x)}, nil
+	return &x, nil
 }
 
 // rebuildIndex reads the carriers before a damaged manifest. Their messages count as not compacted yet.

@@ -26,8 +26,8 @@ type compactionState struct {
 	adopted uint64 // the manifest whose base writer.oldest belongs to
 	needs   uint64 // offset after the first run that the last compaction has left dirty; a run is cleaned as a whole
 	passed  uint64 // the first chunk after retention has passed the base; 0: retention has not
-	// unreadable says that a compaction has stopped at an unreadable chunk. An error of the disk may pass, so only the
-	// next compaction goes on without such chunks.
+	// unreadable says that a compaction, or the adoption of a base, has stopped at an unreadable chunk. An error of the
+	// disk may pass, so only the next attempt goes on without such chunks.
 	unreadable bool
 }
 
@@ -167,13 +167,19 @@ func (st *Stream) leadsIn(term uint32) bool { return st.host.Proxy() == nil && s
 func (st *Stream) adoptBase() func() (func(), error) {
 	w := &st.writer
 	sk, manifest, last := seeker{source: st.source()}, w.newest.Manifest, w.seq
+	hasWaited := w.compaction.unreadable
 	return func() (func(), error) {
 		oldest, err := sk.first(1, last)
 		b := st.base.Load()
 		if err == nil && (b.manifest != manifest || b.index == nil || oldest.seq == 0) {
 			err = errBaseUnknown
 		}
+		rebuilt := err == nil && b.index.expires != 0
+		if rebuilt && !hasWaited {
+			err = errUnreadableChunk
+		}
 		return func() {
+			w.compaction.unreadable = rebuilt
 			if oldest.lost > 0 { // the unreadable chunks must not seem to be deleted
 				oldest.seq, oldest.Gap = 1, oldest.Offset-min(oldest.Offset, w.newest.Start)
 			}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
@@ -16,24 +17,19 @@ func (st engine) Recover() {
 	w.seq = log.Last()
 	sk := seeker{source: st.records(), log: log}
 	oldest, newest, tail, _ := sk.ends(w.seq) // fails only if the log is gone
-	if newest.seq < w.seq && newest.Manifest < newest.Cut {
-		// The chunks up to a cut go only after its manifest. If they are gone, the manifest is among the unreadable
-		// chunks at the end. Naming one of these makes readers rebuild the index from the carriers.
-		if replaced, _ := log.Count(1, newest.Cut); replaced == 0 {
-			newest.Manifest = w.seq
-		}
+	if newest.seq < w.seq && st.mayHideBase(log, newest.chunkHeader) {
+		// Readers find the base through this chunk if it becomes readable, and else through the carriers.
+		newest.Manifest, newest.Extended = w.seq, true
 	}
 	w.oldest, w.newest, st.tail = oldest.chunkHeader, newest.chunkHeader, tail
 	// An unreadable chunk at the end may have been confirmed, so all offsets that it can have used stay unused.
 	w.end = newest.Next()
 	w.end.Offset += (w.seq - newest.seq) * chunk.MaxCount
-	if oldest.awaited != 0 {
-		w.awaitOldest(oldest)
-	} else if oldest.lost > 0 && oldest.seq != 0 {
-		st.skipped(oldest.Offset-min(oldest.Offset, oldest.lost*chunk.MaxCount), oldest.Offset)
+	if oldest.lost > 0 {
+		w.awaitOldest(firstLive(log, 1, w.seq), oldest)
 	}
 	if newest.seq < w.seq {
-		if newest.awaited == 0 { // else a reader reports the chunk if no node turns out to have it
+		if !newest.awaited { // else a reader reports the chunk if no node turns out to have it
 			st.skipped(newest.End(), w.end.Offset)
 		}
 		w.anyChunk() // an empty chunk records the offset: the log may forget the damaged chunk
@@ -58,19 +54,31 @@ func (st engine) Recover() {
 	st.advance(w.seq, w.end.Offset)
 }
 
-// awaitOldest makes the stream begin with a chunk that cannot be read yet. So readers wait for that chunk, and
-// subscriptions do not take it for truncated. next is the first readable chunk, if there is one. Until the awaited
-// chunk is read, its header has the lowest offset that the chunk can have.
-func (w *writer) awaitOldest(next foundChunk) {
+// mayHideBase reports whether the unreadable chunks after newest may be all that refers to a base which the stream
+// needs. newest is zero if no chunk is readable.
+func (st *Stream) mayHideBase(log queue.Log, newest chunkHeader) bool {
+	first := firstLive(log, 1, log.Last())
+	if newest.seq == 0 {
+		return first > 1 && first < log.Last() && st.account.Allows(versions.Kafka)
+	}
+	return newest.Manifest < newest.Cut && newest.Cut < first // the chunks up to a cut go only after its manifest
+}
+
+// awaitOldest makes the stream begin with the chunk seq, which cannot be read now. A node with a copy may return, and
+// an error of the disk may pass. So readers try that chunk, and subscriptions do not take it for truncated. next is the
+// first readable chunk, if there is one. Until the awaited chunk is read, its header has the lowest offset that the
+// chunk can have.
+func (w *writer) awaitOldest(seq uint64, next foundChunk) {
 	end := next.Header
 	if next.seq == 0 {
 		end = chunk.Header{Offset: w.end.Offset, Time: clock.Millis()}
 	}
 	count := min(end.Offset, next.lost*chunk.MaxCount, math.MaxUint32)
 	header := chunk.Header{Offset: end.Offset - count, Count: uint32(count), Time: end.Time, Position: end.Position}
-	w.oldest = chunkHeader{next.awaited, header}
+	w.oldest = chunkHeader{seq, header}
 	if next.seq == 0 {
 		w.newest = w.oldest
+		w.newest.Manifest = w.end.Manifest
 	}
 }
 

@@ -19,7 +19,10 @@ func extentOf(oldest, newest chunkHeader, last, tail, next uint64) queue.Extent 
 	}
 	if first := max(oldest.Offset-oldest.Gap, newest.Start); first < newest.End() {
 		e.First, e.Tail, e.Oldest, e.Newest = first, max(tail, first), oldest.Time, newest.Time
-		e.Bytes = int64(newest.Position + newest.Size - oldest.Position)
+		e.Bytes = int64(newest.Position + newest.Size)
+		if oldest.Position <= newest.Position { // a leader that can read no chunk begins again at position 0
+			e.Bytes -= int64(oldest.Position)
+		}
 	}
 	return e
 }
@@ -70,7 +73,7 @@ func firstLive(log queue.Log, from, to uint64) uint64 {
 type foundChunk struct {
 	chunkHeader
 	lost      uint64 // unreadable chunks that were passed on the way
-	awaited   uint64 // number of the first such chunk that a node which is down may have; 0: none
+	awaited   bool   // a node that is down may have some of these chunks
 	producers []chunk.Producer
 	back      uint64 // from the trailer, like tracking
 	tracking  []byte
@@ -83,9 +86,7 @@ func (sk seeker) first(from, to uint64) (c foundChunk, err error) {
 		if err != nil {
 			return foundChunk{}, err
 		}
-		if b.awaited && c.awaited == 0 {
-			c.awaited = b.to
-		}
+		c.awaited = c.awaited || b.awaited
 		c.lost += b.lost
 		if len(b.chunks) > 0 {
 			t := &b.chunks[0].trailer

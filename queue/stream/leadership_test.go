@@ -1,0 +1,69 @@
+package stream_test
+
+import (
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/store/storetest"
+	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/queuetest"
+)
+
+// Some reads of the old chunks fail, beginning with each read of a new leader in turn. New chunks stay readable, as if
+// they came from the page cache. When the disk works again, the stream has all its messages.
+func TestReadErrorsOfANewLeader(t *testing.T) {
+	long.SkipIfShort(t)
+	for _, compacts := range []struct{ before, after bool }{{}, {false, true}, {true, false}, {true, true}} {
+		for _, failures := range []int64{1, 3, 1 << 30} {
+			for first, reached := int64(1), true; reached; first++ {
+				queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+					n.Queue = n.Nodes[0]
+					l := compacting(n.Rig)
+					n.Change(func(s *queue.Settings) { s.Compaction.On = compacts.before })
+					for _, prefix := range []string{"a", "b", "c"} {
+						l.produce(n.Queue, distinct(prefix)...)
+					}
+					time.Sleep(time.Minute)
+					var reads atomic.Int64
+					failReads(n, 1, func() bool { return uint64(reads.Add(1)-first) < uint64(failures) })
+					n.Queue = n.Nodes[1]
+					n.Change(func(s *queue.Settings) { s.Compaction.On = compacts.after })
+					n.Lead(1)
+					l.produce(n.Queue, "d")
+					time.Sleep(time.Minute)
+					reached = reads.Swap(1<<40) >= first
+					l.produce(n.Queue, "e")
+					time.Sleep(time.Hour)
+					stats, _ := n.Queue.Stats()
+					want := make([]uint64, 1800)
+					for i := range want {
+						want[i] = uint64(i)
+					}
+					want = append(want, stats.Stream.Next-2, stats.Stream.Next-1)
+					when := fmt.Sprint(compacts, failures, " from read ", first)
+					n.Want(when, n.ConsumeAll().Offsets, queuetest.Spans(want))
+				})
+			}
+		}
+	}
+}
+
+// failReads makes the present chunks unreadable for a node, in each read for which fails returns true.
+func failReads(n *queuetest.Cluster, node int, fails func() bool) {
+	last := n.Log().Last()
+	hookReads(n, node, func(from, to uint64, maxBytes int, done readDone) {
+		failed := from <= last && fails()
+		n.Log().Read(from, to, maxBytes, func(list []store.Message, err error) {
+			for i, m := range list {
+				if failed && m.Seq <= last {
+					list[i] = store.Message{Seq: m.Seq, Memory: m.Memory, Err: storetest.ErrInjected}
+				}
+			}
+			done(list, err)
+		})
+	})
+}
