@@ -13,8 +13,7 @@ import (
 // Config is a queue's declaration. A Config is immutable, but a queue may get another Config: see Queue.Reconfigure.
 type Config struct {
 	VHost, Name string
-	FirstName   string   // the name that a renamed queue was declared with; else ""
-	FormerNames []string // all earlier names of a renamed queue
+	FirstName   string // the name that a renamed queue was declared with; else ""
 	Durable     bool
 	AutoDelete  bool
 	Exclusive   bool

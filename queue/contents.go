@@ -213,23 +213,6 @@ func (c *Contents) ReadBase(from uint64, stream string, sections bool) ([]Decode
 	})
 }
 
-// HasBase reports whether ReadBase has any message, or fails. HasBase waits for the disk.
-func (c *Contents) HasBase() (found bool) {
-	for from := uint64(1); !found; {
-		records, err := c.ReadBase(from, "", false)
-		if len(records) == 0 {
-			return err != nil
-		}
-		for _, r := range records {
-			from, found = r.Seq+1, found || len(r.Messages) > 0
-			for _, m := range r.Messages {
-				m.Release(1)
-			}
-		}
-	}
-	return true
-}
-
 // decode implements Read. The record of a chunk that is not wanted has no messages.
 func (c *Contents) decode(
 	from uint64, stream string, sections bool, wanted func(*chunk.Header) bool,
@@ -255,7 +238,7 @@ func (c *Contents) decode(
 		case rec.Err != nil:
 			r.Unreadable = true
 		case isChunk:
-			how := chunk.Conversion{Stream: stream, Sections: sections}
+			how := chunk.Conversion{Stream: stream, Sections: sections, KeyHeader: true}
 			r.Messages, r.Unreadable = unpackChunk(&head, rec.Body, how)
 		default:
 			m, err := record.Restore(rec)

@@ -218,9 +218,7 @@ func (b *Broker) publishQuarantined(q *Queue) {
 			"id", list[0].log.ID(), "vhost", o.VHost, "name", o.Name)
 		return
 	}
-	// Only the operator knows when a delayed exchange has its bindings, and which node has the best copy of
-	// transactions. The records of an MQTT store would replace newer ones.
-	if o.Kind == catalog.KindDelayed || o.Kind == catalog.KindMQTT || o.Kind == catalog.KindTransactions && !b.serving {
+	if b.needsOperator(q) {
 		for _, l := range list {
 			b.opt.Log.Warn("quarantined messages wait for 'mqctl quarantine restore'",
 				"id", l.log.ID(), "kind", o.Kind, "vhost", o.VHost, "name", o.Name)
@@ -237,6 +235,21 @@ func (b *Broker) publishQuarantined(q *Queue) {
 			}
 		}
 	})
+}
+
+// needsOperator reports whether only the operator may publish quarantined messages to q.
+func (b *Broker) needsOperator(q *Queue) bool {
+	switch q.logOwner().Kind {
+	case catalog.KindDelayed: // the exchange may lack its bindings
+		return true
+	case catalog.KindTransactions: // another node may have a better copy
+		return !b.serving
+	case catalog.KindMQTT: // old records would replace newer records
+		return true
+	case catalog.KindStream: // likewise
+		return q.resolved().Settings().Compaction.On
+	}
+	return false
 }
 
 // ErrNotQuarantined is the error for an ID that no quarantined log has.

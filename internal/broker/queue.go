@@ -47,7 +47,7 @@ func configOf(vhost string, s QueueSpec) queue.Config {
 		cfg.Type = queue.MQTTQoS0
 	}
 	if len(s.Past.Former) > 0 {
-		cfg.FirstName, cfg.FormerNames = s.Past.Former[0], s.Past.Former
+		cfg.FirstName = s.Past.Former[0]
 	}
 	cfg.Partitions = uint8(s.partitionCount())
 	if stream, _ := args.Stream(s.Args); s.Subscribes {

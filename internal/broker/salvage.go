@@ -18,7 +18,6 @@ const salvageBit = 1 << 62
 // Salvage quarantines messages of a mirrored queue that only this node's copy has, because the queue's leader has lost
 // the messages and has continued without them. The messages are then published to the queue again, like any quarantined
 // messages. Messages that are inDoubt may have been refused or acknowledged, so they wait for the operator.
-// So do messages with a stream's base: its old values would replace newer values, but may also be the only copy.
 //
 // next returns the records in order, and none at the end; Salvage takes over their references. Salvage returns nil when
 // the records are durable, or if the queue is gone. After an error nothing has changed. Unreadable records are left
@@ -33,7 +32,7 @@ func (b *Broker) Salvage(number mirror.GroupID, inDoubt bool, next rawlog.Source
 		state = catalog.InDoubt
 	}
 	unreadable := 0
-	if _, err := q.quarantine(state, true, countUnreadable(next, &unreadable)); err != nil {
+	if _, err := q.quarantine(state, countUnreadable(next, &unreadable)); err != nil {
 		return err
 	}
 	if unreadable > 0 { // another mirror may salvage them
@@ -62,8 +61,8 @@ func countUnreadable(next rawlog.Source, n *int) rawlog.Source {
 }
 
 // quarantine copies the records from next to a new quarantined log of q. It returns the log's id, or 0 if there was
-// nothing to keep. diverged means that q has continued without the records.
-func (q *Queue) quarantine(state string, diverged bool, next rawlog.Source) (id uint64, err error) {
+// nothing to keep.
+func (q *Queue) quarantine(state string, next rawlog.Source) (id uint64, err error) {
 	b := q.vhost.broker
 	m := b.opt.Messages
 	log := m.store.Queue(m.spill.Add(1) | salvageBit)
@@ -71,12 +70,6 @@ func (q *Queue) quarantine(state string, diverged bool, next rawlog.Source) (id 
 	layout, err := rawlog.Copy(log, next)
 	if err == nil {
 		l = newQuarantinedLog(log, layout, catalog.Entry{Owner: q.logOwner(), State: state})
-	}
-	if l != nil && diverged && !l.inDoubt && l.contents.HasBase() {
-		l.inDoubt = true
-		b.opt.Log.Warn("salvaged messages of a compacted stream could replace newer ones, "+
-			"and wait for 'mqctl quarantine restore' or 'discard'",
-			"id", log.ID(), "vhost", l.owner.VHost, "name", l.owner.Name)
 	}
 	if l != nil {
 		err = b.addToQuarantine(l)

@@ -27,7 +27,7 @@ func (s *Save) Complete(q *Queue) bool {
 func (s *Save) Unmirrored(q *Queue, next rawlog.Source) error {
 	s.complete = false
 	unreadable := 0
-	id, err := q.quarantine(catalog.Quarantined, false, countUnreadable(next, &unreadable))
+	id, err := q.quarantine(catalog.Quarantined, countUnreadable(next, &unreadable))
 	if err == nil {
 		s.finish(q, id, unreadable)
 	}
@@ -42,7 +42,7 @@ func (s *Save) Mirrored(q *Queue, records func(after uint64) rawlog.Source) (err
 	// The first mark supersedes the messages in the log. A failure after that mark must not lose these messages, so a
 	// complete copy waits in quarantine meanwhile. The copy is in doubt, because the log may get the same messages.
 	if s.quarantined == 0 && !s.replacing && rawlog.CountMessages(log) > 0 {
-		s.quarantined, err = q.quarantine(catalog.InDoubt, false, records(0))
+		s.quarantined, err = q.quarantine(catalog.InDoubt, records(0))
 		if err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 
 	api "github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/test/wait"
+	"github.com/warrenmq/warren/mirror"
 )
 
 var asCompacted = client.Table{
@@ -59,29 +60,23 @@ func TestQuarantineOfACompactedStream(t *testing.T) {
 	s := withoutDefinitions(t, nodes[0], false)
 	quarantines(t, s.Node, "stream prices 5")
 	deposit(t, s.Node, "prices", asCompacted)
-	awaitQuarantined(t, s.Node, 0)
+	must(t, restore(t, s.Node, "stream", ""))
 	holds(t, s.Node, "prices", "a", "b", "b", "b", "c")
 }
 
-// Such a message has the name of another queue as its routing key.
-func TestCompactionKeepsCopiesOfTheDefaultExchange(t *testing.T) {
-	needsClusters(t)
-	nodes := several(t, 2)
-	for _, header := range []string{"CC", "BCC"} {
-		t.Run(header, func(t *testing.T) {
-			for _, n := range nodes { // one of them is not the leader
-				deposit(t, n, header, asCompacted)
-				ch := dial(t, n)
-				must(t, ch.Confirm(false))
-				for _, body := range []string{"a", "b"} {
-					m := client.Publishing{Headers: client.Table{header: []any{header}}, Body: []byte(body)}
-					c, err := ch.PublishWithDeferredConfirm("", "orders", false, false, m)
-					must(t, err)
-					c.Wait()
-				}
-			}
-			awaitCompaction(t, nodes[0], header, "c")
-			holds(t, nodes[0], header, "a", "b", "a", "b", "c")
-		})
-	}
+// At the end of the stream, the old value of a key would replace the newer value.
+func TestSalvageOfACompactedStreamWaitsForTheOperator(t *testing.T) {
+	s := &restartable{t: t, cfg: settings(t), stop: func() {}}
+	clustered(s.cfg) // a single node does not know its queues by their numbers
+	s.restart()
+	deposit(t, s.Node, "prices", asCompacted, "new")
+	v, err := s.broker.VHost("/")
+	must(t, err)
+	must(t, s.broker.Salvage(mirror.GroupID(v.LogsOf("prices")[0]), false, once(recordsWith("old"))))
+	logSays(t, s.Node, "wait for 'mqctl quarantine restore'")
+	s.restart()
+	holds(t, s.Node, "prices", "new")
+	deposit(t, s.Node, "saved", nil)
+	must(t, restore(t, s.Node, "stream", "saved"))
+	holds(t, s.Node, "saved", "old")
 }

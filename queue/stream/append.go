@@ -48,12 +48,6 @@ func (st *Stream) add(now int64, m *amqp.Message, r *publishRun, out *queue.Effe
 	}
 	st.host.Counters().Published++
 	out.Trace(m, trace.Queued)
-	if st.host.Settings().Compaction.On && hasCopyKeys(m) { // the name of another queue must not count as a key
-		if own, err := m.Derive(amqp.AppendAddress(nil, "", st.host.Config().Name), m.Header); err == nil {
-			defer own.Release(1)
-			m = own
-		}
-	}
 	size := chunk.EntrySize(m)
 	pc := w.chunkFor(chunk.AMQP091, size, Load{1, size}, chunkLimit(st.host.Settings()))
 	had := len(pc.data)
@@ -62,16 +56,6 @@ func (st *Stream) add(now int64, m *amqp.Message, r *publishRun, out *queue.Effe
 	pc.load.bytes, pc.published = len(pc.data), true
 	w.charge(pc, len(pc.data)-had)
 	pc.addRun(r)
-}
-
-// hasCopyKeys reports whether the default exchange has routed m by CC or BCC too. A compaction cannot tell that later:
-// a chunk has no BCC, and a Kafka record that is published again has its key as a routing key of the default exchange.
-func hasCopyKeys(m *amqp.Message) bool {
-	if exchange, _ := amqp.SplitAddress(m.Address); len(exchange) > 0 {
-		return false
-	}
-	kind, _, _ := amqp.Headers(m.Header).Lookup("CC")
-	return kind == 'A' || m.Annotations().Get(amqp.AnnotationBCC) != ""
 }
 
 // write is called after each batch, and makes all changes to the log.

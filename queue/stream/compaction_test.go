@@ -82,7 +82,7 @@ func (l *keyedLog) publish(q *queue.Queue, keys ...string) {
 		if body == nil {
 			p.Flags, p.Headers = amqp.FlagHeaders, amqp.Table{{Name: "x-kafka-tombstone", Value: true}}
 		}
-		m := amqp.Compose("", string(key), &p, body)
+		m := amqp.Compose("x", string(key), &p, body)
 		defer m.Release(1)
 		events = append(events, queue.Publish(m, l, 0))
 	}

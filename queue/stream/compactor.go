@@ -196,7 +196,6 @@ func (c *compactor) filter(run *chunk.Run, keep func(offset uint64, key []byte, 
 		return c.filterBatch(*run, keep)
 	}
 	var e chunk.Entry
-	cfg := c.stream.host.Config()
 	joins, begin := false, 0 // the last of c.kept ends at offset, and begins at this byte of run.Data
 	for offset, at := run.Offset, 0; at < len(run.Data); offset++ {
 		rest, ok := e.Parse(run.Data[at:])
@@ -204,7 +203,7 @@ func (c *compactor) filter(run *chunk.Run, keep func(offset uint64, key []byte, 
 			break
 		}
 		next := len(run.Data) - len(rest)
-		stays := keep(offset, chunk.KeyOf(&e, cfg.Name, cfg.FormerNames...), chunk.IsTombstone(&e))
+		stays := keep(offset, chunk.KeyOf(&e), chunk.IsTombstone(&e))
 		if stays && !joins {
 			begin = at
 			c.kept = append(c.kept, chunk.Run{Format: run.Format, Offset: offset, Time: run.Time, Cleaned: run.Cleaned})

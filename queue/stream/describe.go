@@ -107,16 +107,18 @@ func (st *Stream) Scan(ctx context.Context, s queue.Start, yield func(*queue.Rec
 // is not in its cache.
 func (b *block) scan(from uint64, st *Stream, yield func(*queue.Record) bool) bool {
 	var r queue.Record
+	how := st.forQueues()
+	how.KeyHeader = true // for a replay into another stream
 	for i := range b.chunks {
 		c := &b.chunks[i]
 		for next := max(from, c.Offset); next < c.End(); {
 			end := c.End()
 			if c.large() {
-				c.convertPart(next, st.forQueues(), st.account)
+				c.convertPart(next, how, st.account)
 				end = c.Offset + uint64(c.partEnd)
 			}
 			r.Offset, r.Time = c.Offset+uint64(c.partFirst), c.Time
-			buf, data := c.entries(chunk.AMQP091, st.forQueues())
+			buf, data := c.entries(chunk.AMQP091, how)
 			var e chunk.Entry
 			for rest, ok := e.Parse(data); ok; rest, ok = e.Parse(rest) {
 				r.Message.View(buf, e.Address, e.Header, e.Body)

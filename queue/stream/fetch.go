@@ -261,7 +261,7 @@ func (st *Stream) batchesOf(c *cachedChunk, offset uint64) (buf *amqp.Buffer, da
 	how, end := st.forConsumers(), c.End()
 	if c.Format == chunk.Compacted {
 		buf, data = buffered(len(c.data), func(b []byte) []byte {
-			return chunk.RunsToKafka(b, &c.Header, c.data, offset, how.Stream)
+			return chunk.RunsToKafka(b, &c.Header, c.data, offset)
 		})
 		return buf, data, end
 	}
@@ -272,7 +272,7 @@ func (st *Stream) batchesOf(c *cachedChunk, offset uint64) (buf *amqp.Buffer, da
 	_, entries := c.entries(chunk.AMQP091, how)
 	defer c.forgetOther()
 	buf, data = buffered(len(entries), func(b []byte) []byte {
-		return chunk.ToKafka(b, entries, c.Offset+uint64(c.partFirst), offset, c.Time, how.Stream)
+		return chunk.ToKafka(b, entries, c.Offset+uint64(c.partFirst), offset, c.Time)
 	})
 	return buf, data, end
 }

@@ -136,3 +136,34 @@ func TestFetchWaitsAtACompactedEnd(t *testing.T) {
 	produce("later", []byte("x"))
 	equal(t, "the response has a record", len(fetched(c.receive(p.awaitRecords(1))).RecordBatches) > emptyBatch, true)
 }
+
+// A message of the default exchange has the name of some queue as its routing key. That name is no key.
+func TestCompactionOfMessagesFromElsewhere(t *testing.T) {
+	t.Parallel()
+	n := start(t)
+	c, ch := dial(t, n), channel(t, n)
+	prices := c.create("prices", 1)
+	declare(t, ch, "orders", nil)
+	for _, header := range []string{"CC", "BCC"} {
+		m := amqp.Publishing{Headers: amqp.Table{header: []any{"prices-0"}}, Body: []byte(header)}
+		publish(t, ch, "", "orders", m)
+	}
+	api(t, n, "POST", "queues/%2F/orders/move", `{"to": {"queue": "prices-0"}}`)
+	c.create("source", 1)
+	for _, value := range []string{"old", "new"} {
+		r := &kgo.Record{Topic: "source", Key: []byte("k"), Value: []byte(value)}
+		must(t, franz(t, n).ProduceSync(limited(t), r).FirstErr())
+	}
+	api(t, n, "POST", "queues/%2F/source-0/copy", `{"to": {"queue": "prices-0"}}`)
+
+	c.expect(prices.alter(opSet, "max.compaction.lag.ms", "1"), nil)
+	c.expect(prices.alter(opSet, "cleanup.policy", "compact"), nil)
+	var state map[string]keyed
+	var count int
+	wait.Until(t, "the topic is compacted", func() bool {
+		state, count = readState(t, n, "prices", 5)
+		return count < 6
+	})
+	equal(t, "records", count, 5)
+	equal(t, "state", fmt.Sprint(state), "map[:{3 BCC} k:{5 new}]")
+}

@@ -73,16 +73,15 @@ func parseRuns(offset uint64, entries []byte, yield func(Run) bool) {
 	}
 }
 
-// RunsToKafka appends the record batches for the entries of a chunk in Format Compacted, from an offset on. stream is
-// as in Conversion.
-func RunsToKafka(dst []byte, h *Header, entries []byte, from uint64, stream string) []byte {
+// RunsToKafka appends the record batches for the entries of a chunk in Format Compacted, from an offset on.
+func RunsToKafka(dst []byte, h *Header, entries []byte, from uint64) []byte {
 	for r := range Runs(h, entries) {
 		switch {
 		case r.End() <= from:
 		case r.Format == Kafka:
 			dst = append(dst, r.Data...)
 		default:
-			dst = ToKafka(dst, r.Data, r.Offset, from, r.Time, stream)
+			dst = ToKafka(dst, r.Data, r.Offset, from, r.Time)
 		}
 	}
 	return dst

@@ -134,14 +134,17 @@ func appendField(table []byte, name string, kind byte, value []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(appendName(table, name, kind), uint32(len(value))), value...)
 }
 
-// appendEntry appends the entry for r. stream is the routing key that stands for a null key.
-func (v *recordConverter) appendEntry(dst []byte, r *recordbatch.Record, stream string) []byte {
+// appendEntry appends the entry for r.
+func (v *recordConverter) appendEntry(dst []byte, r *recordbatch.Record, how Conversion) []byte {
 	var values propertyValues
-	table, key, omitted := v.table[:0], stream, 0
+	table, key, omitted := v.table[:0], how.Stream, 0
 	switch k := r.Key; {
 	case k == nil:
-	case len(k) > 0 && len(k) <= math.MaxUint8 && utf8.Valid(k) && string(k) != stream:
+	case len(k) > 0 && len(k) <= math.MaxUint8 && utf8.Valid(k) && string(k) != how.Stream:
 		key = view(k)
+		if how.KeyHeader {
+			table = appendField(table, keyHeader, 'S', k)
+		}
 	case len(k) <= headersMax/2:
 		table = appendField(table, keyHeader, 'x', k)
 	default:
@@ -202,14 +205,14 @@ type entryConverter struct {
 	text   []byte
 }
 
-// KeyOf returns the key of the record for e; nil if it is null. stream is as in Conversion, and former has the
-// stream's earlier names.
-func KeyOf(e *Entry, stream string, former ...string) []byte {
+// KeyOf returns the key of the record for e; nil if it is null. A routing key of the default exchange is no key: it is
+// the name of a queue, which all messages from that queue share.
+func KeyOf(e *Entry) []byte {
 	if kind, key, _ := amqp.Headers(e.Header).Lookup(keyHeader); kind == 'x' || kind == 'S' {
 		return key
 	}
 	exchange, key := amqp.SplitAddress(e.Address)
-	if len(key) == 0 || len(exchange) == 0 && (string(key) == stream || slices.Contains(former, view(key))) {
+	if len(key) == 0 || len(exchange) == 0 {
 		return nil
 	}
 	return key
@@ -225,9 +228,9 @@ func IsTombstone(e *Entry) bool {
 }
 
 // convert returns the record for e, which is valid until the next call. stored is the time of e's chunk.
-func (v *entryConverter) convert(e *Entry, stream string, stored int64) *recordbatch.Record {
+func (v *entryConverter) convert(e *Entry, stored int64) *recordbatch.Record {
 	r, values := &v.record, parseProperties(e.Header)
-	r.Time, r.Key, r.Value, r.Headers = stored, KeyOf(e, stream), e.Body, r.Headers[:0]
+	r.Time, r.Key, r.Value, r.Headers = stored, KeyOf(e), e.Body, r.Headers[:0]
 	if IsTombstone(e) {
 		r.Value = nil
 	}
@@ -312,15 +315,15 @@ func plainValue(value any) any {
 }
 
 // ToKafka appends entries of Format AMQP091 as one record batch. The first entry has the given offset, and the entries
-// before from are left out. stored is the time of their chunk, in Unix milliseconds. stream is as in Conversion.
-func ToKafka(dst, entries []byte, offset, from uint64, stored int64, stream string) []byte {
+// before from are left out. stored is the time of their chunk, in Unix milliseconds.
+func ToKafka(dst, entries []byte, offset, from uint64, stored int64) []byte {
 	from = max(from, offset)
 	batch := recordbatch.Begin(dst, from)
 	var v entryConverter
 	var e Entry
 	for rest, ok := e.Parse(entries); ok; rest, ok = e.Parse(rest) {
 		if offset >= from && !e.Absent() {
-			r := v.convert(&e, stream, stored)
+			r := v.convert(&e, stored)
 			r.Delta = int(offset - from)
 			batch.Add(r)
 		}
@@ -347,7 +350,7 @@ func (p *part) addBatches(entries []byte) {
 			passed = r.Delta + 1
 			if p.wants() {
 				had := len(p.dst)
-				p.dst = v.appendEntry(p.dst, r, p.how.Stream)
+				p.dst = v.appendEntry(p.dst, r, p.how)
 				p.added(had)
 			}
 			return p.room > 0

@@ -25,13 +25,13 @@ func recordHeaders(list ...string) (h recordbatch.Headers) {
 	return h
 }
 
-// recordAsEntry converts r, and fails the test unless the result is a valid message.
+// recordAsEntry converts r, and fails the test unless the result is a valid message. entries are as for a replay.
 func recordAsEntry(t *testing.T, r *recordbatch.Record) (entries []byte, key string, p amqp.Properties) {
 	const frameMax = 131072 - 8
 	w := recordbatch.Begin(nil, 0)
 	w.Add(r)
-	entries = ToAMQP091(nil, Kafka, w.End(1), ofTopic)
-	e := parseAll(t, entries)[0]
+	batch := w.End(1)
+	e := parseAll(t, ToAMQP091(nil, Kafka, batch, ofTopic))[0]
 	p, err := amqp.ParseProperties(e.Header)
 	if err != nil || len(e.Header) > frameMax || !bytes.Equal(e.Body, r.Value) {
 		t.Fatalf("a header of %d bytes, the body %q, %v", len(e.Header), e.Body, err)
@@ -40,7 +40,7 @@ func recordAsEntry(t *testing.T, r *recordbatch.Record) (entries []byte, key str
 		t.Fatalf("the record has set user_id or expiration: %+v", p)
 	}
 	_, routingKey := amqp.SplitAddress(e.Address)
-	return entries, string(routingKey), p
+	return ToAMQP091(nil, Kafka, batch, Conversion{Stream: "s", KeyHeader: true}), string(routingKey), p
 }
 
 func showBytes(b []byte) string {
@@ -60,7 +60,7 @@ func showRecord(r *recordbatch.Record) string {
 
 // entryAsRecord shows the record for one entry, which was stored at the time 99.
 func entryAsRecord(t *testing.T, entries []byte) (text string) {
-	b, _, err := recordbatch.Check(ToKafka(nil, entries, 0, 0, 99, ofTopic.Stream), recordbatch.UnpackedMax)
+	b, _, err := recordbatch.Check(ToKafka(nil, entries, 0, 0, 99), recordbatch.UnpackedMax)
 	if err != nil {
 		t.Fatal(err)
 	}
