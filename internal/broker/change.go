@@ -79,9 +79,12 @@ func (c *codec) exchange(s *exchange.Spec, unmirrored *bool) {
 	c.Table(&s.Args)
 }
 
-func (c *codec) binding(b *exchange.Binding) {
+func (c *codec) binding(b *exchange.Binding) { c.bindingWith(b, new(bool)) }
+
+// bindingWith codes a binding together with a flag, which takes no room.
+func (c *codec) bindingWith(b *exchange.Binding, flag *bool) {
 	c.Strings(&b.Source, &b.Destination, &b.Key)
-	c.Flags(&b.ToExchange)
+	c.Flags(&b.ToExchange, flag)
 	c.Table(&b.Args)
 }
 

@@ -159,10 +159,7 @@ type bind struct {
 
 func (o *bind) code(c *codec) {
 	c.vhost(&o.v)
-	b := &o.binding
-	c.Strings(&b.Source, &b.Destination, &b.Key)
-	c.Flags(&b.ToExchange, &o.keepsPartitions)
-	c.Table(&b.Args)
+	c.bindingWith(&o.binding, &o.keepsPartitions)
 }
 
 func (o *bind) do(_ *Broker, env changeEnv) error {

@@ -221,3 +221,27 @@ func TestDeleteSuperStreamInFormerVHost(t *testing.T) {
 	_, err = present.Partitions("s")
 	must(t, err)
 }
+
+// A user who may not add a partition binds a queue and converts it to a stream. Whichever change comes second fails.
+func TestConversionAddsNoPartition(t *testing.T) {
+	for first, want := range []string{"would become a partition", "needs the permission to configure"} {
+		b := newWorld(t).nodes[0].b
+		v, err := b.AddVHost("/")
+		must(t, err)
+		must(t, root(v).CreateSuperStream(numberedSpec("s", 1)))
+		q, _, err := v.DeclareQueue(QueueSpec{Name: "q", Durable: true}, nil, nil)
+		must(t, err)
+		edit := queueEdit{v: v, queue: q, from: q.spec()}
+		_, err = edit.prepare(&Alteration{Type: "stream"})
+		must(t, err)
+		changes := []change{
+			&bind{v: v, binding: exchange.Binding{Source: "s", Destination: "q", Key: "1"}, keepsPartitions: true},
+			&beginConversion{queueEdit: edit},
+		}
+		_, err = b.proposeAll(nil, changes[first])
+		must(t, err)
+		if _, err = b.proposeAll(nil, changes[1-first]); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want an error with %q", err, want)
+		}
+	}
+}
