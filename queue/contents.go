@@ -115,16 +115,26 @@ func (c *Contents) Len() int {
 		return c.records()
 	}
 	last, _ := c.edge(true)
-	if mayPrecedeBase(&first) && last.Manifest != 0 {
+	if last.Manifest != 0 && c.baseCut() != 0 {
 		first.Offset = last.Start
 	}
 	return int(max(last.End(), first.Offset) - first.Offset)
 }
 
-// mayPrecedeBase reports whether the first chunk of a log lies between a cut and its manifest. The carriers of that cut
-// are then the base. The carriers of later cuts only repeat messages of the log.
-func mayPrecedeBase(first *chunk.Header) bool {
-	return first.Manifest < first.Cut && first.Format != chunk.Compacted
+// baseCut returns the cut whose carriers are the base of a stream; 0 if there is none. The base replaces all chunks
+// before that cut, of which a crash may have left some. The carriers of later cuts only repeat messages of the log.
+func (c *Contents) baseCut() uint64 {
+	first, isChunk := c.edge(false)
+	if !isChunk {
+		return 0
+	}
+	switch last, _ := c.edge(true); {
+	case last.Manifest > last.Cut && last.Cut > first.Cut:
+		return last.Cut
+	case first.Manifest < first.Cut && first.Format != chunk.Compacted: // between a cut and its manifest
+		return first.Cut
+	}
+	return 0
 }
 
 // edge returns the result of headOf for the first readable record with messages or, with last, for the last one.
@@ -198,18 +208,21 @@ type DecodedRecord struct {
 // the routing key for a stream's messages that have none. sections is the result of SectionsOwner.AllowsSections.
 // Read leaves out the messages of ReadBase.
 func (c *Contents) Read(from uint64, stream string, sections bool) ([]DecodedRecord, error) {
-	return c.decode(from, stream, sections, func(h *chunk.Header) bool { return h.Format != chunk.Carrier })
+	cut := c.baseCut()
+	return c.decode(from, stream, sections, func(h *chunk.Header) bool {
+		return h.Format != chunk.Carrier && h.Cut >= cut
+	})
 }
 
 // ReadBase is like Read, for the messages that a stream's last compaction has kept. These messages are older than all
 // others, but lie among them.
 func (c *Contents) ReadBase(from uint64, stream string, sections bool) ([]DecodedRecord, error) {
-	first, _ := c.edge(false)
-	if !mayPrecedeBase(&first) {
+	cut := c.baseCut()
+	if cut == 0 {
 		return nil, nil
 	}
 	return c.decode(from, stream, sections, func(h *chunk.Header) bool {
-		return h.Format == chunk.Carrier && h.Cut == first.Cut
+		return h.Format == chunk.Carrier && h.Cut == cut
 	})
 }
 

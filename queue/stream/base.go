@@ -216,7 +216,7 @@ func (s *baseSource) learn(known *base, absent uint64) (*base, error) {
 		return nil, err
 	}
 	next := &base{settled: max(known.settled, oldest.seq-min(oldest.seq, oldest.lost))}
-	if oldest.Cut == 0 && known.manifest == 0 {
+	if oldest.Cut == 0 && known.manifest == 0 && !s.mayBeCompacted(sk) {
 		return next, nil
 	}
 	if own := s.ownBase(sk, known); own != nil && own.index.Cut+1 >= next.settled { // no leader is needed
@@ -234,6 +234,21 @@ func (s *baseSource) learn(known *base, absent uint64) (*base, error) {
 		next.index = known.index
 	}
 	return next, nil
+}
+
+// mayBeCompacted reports whether the stream may have a base, although its first chunk follows no cut. After a crash, a
+// copy may have settled only some of the chunks before a cut.
+func (s *baseSource) mayBeCompacted(sk seeker) (on bool) {
+	st, last := s.stream, uint64(0)
+	st.host.Do(func(int64) {
+		local, _ := st.committedHere()
+		on, last = st.host.Settings().Compaction.On, max(local, st.last)
+	})
+	if on {
+		return true
+	}
+	newest, _ := sk.last(last, last) // an ordinary stream must not depend on this read
+	return newest.Cut != 0
 }
 
 // ownBase returns the base according to this node's copy, with its index; nil if the copy names none.

@@ -22,8 +22,9 @@ func (st *Stream) entries(b *block, c *cachedChunk, format chunk.Format) (*amqp.
 // dropped between two batches, so consumers that have stopped reading cost no memory. The runner owns the cache.
 type blockCache struct {
 	lru[*block, blockRequest, *reader]
-	running int   // loads that have been started
-	retryAt int64 // no load is started before this time; 0: no limit
+	running int    // loads that have been started
+	retryAt int64  // no load is started before this time; 0: no limit
+	cut     uint64 // of the newest base that a read has met, see admit
 }
 
 // A blockRequest asks for the block that begins at a chunk.
@@ -63,6 +64,18 @@ func (c *blockCache) add(now int64, b *block, budget *queue.Cache) {
 	c.insert(now, len(c.list), b, int64(bytes))
 }
 
+// admit reports whether the cache may have b, whose read began when c.cut was cutBefore. A reader within a chunk of a
+// base stands at the number of the last chunk that is replaced. In the replaced chunks that reader would skip or repeat
+// messages. So the first block of a base drops these chunks, and earlier reads do not bring them back.
+func (c *blockCache) admit(b *block, cutBefore uint64) bool {
+	if len(b.chunks) > 0 && b.chunks[0].InBase() && b.chunks[0].Cut > c.cut {
+		c.cut = b.chunks[0].Cut
+		c.drop(func(old *block) bool { return old.from <= c.cut })
+		return true
+	}
+	return cutBefore == c.cut
+}
+
 // forgetOthers releases the converted entries of all chunks of b.
 func (c *blockCache) forgetOthers(b *block) {
 	for i := range b.chunks {
@@ -80,7 +93,7 @@ func (c *blockCache) trim(now int64, consumers int) {
 // clear drops all blocks, and discards the results of running reads.
 func (c *blockCache) clear() {
 	c.dropAll()
-	c.budget, c.loads, c.running, c.retryAt = nil, nil, 0, 0
+	c.budget, c.loads, c.running, c.retryAt, c.cut = nil, nil, 0, 0, 0
 }
 
 func (c *blockCache) deadline() int64 { return clock.Sooner(c.sweepAt, c.retryAt) }
@@ -108,7 +121,7 @@ func (st *Stream) startReads(now int64) {
 		}
 		read.started = true
 		c.running++
-		from, to := read.key.from, st.last
+		from, to, cut := read.key.from, st.last, c.cut
 		for _, b := range c.list {
 			if b.from > from {
 				to = min(to, b.from-1)
@@ -123,7 +136,7 @@ func (st *Stream) startReads(now int64) {
 		}
 		source.Read(from, to, blockBytes, func(list []store.Message, err error) {
 			b := blockOf(from, to, list)
-			hand := func() { st.host.Post(func(now int64) { st.haveRead(now, read, b, err) }, b.release) }
+			hand := func() { st.host.Post(func(now int64) { st.haveRead(now, read, cut, b, err) }, b.release) }
 			if !read.key.part || len(b.chunks) == 0 {
 				hand()
 				return
@@ -136,8 +149,8 @@ func (st *Stream) startReads(now int64) {
 	}
 }
 
-// haveRead applies the result of a read.
-func (st *Stream) haveRead(now int64, read *blockLoad, b *block, err error) {
+// haveRead applies the result of a read. cutBefore is as for admit.
+func (st *Stream) haveRead(now int64, read *blockLoad, cutBefore uint64, b *block, err error) {
 	c := &st.cache
 	if !c.endLoad(read) {
 		b.release()
@@ -149,6 +162,10 @@ func (st *Stream) haveRead(now int64, read *blockLoad, b *block, err error) {
 	}
 	if err != nil { // the readers ask again, behind the other requests
 		c.retryAt = now + rereadAfter
+		return
+	}
+	if !c.admit(b, cutBefore) {
+		b.release()
 		return
 	}
 	// A single node's log does not report records that were lost before the last start.

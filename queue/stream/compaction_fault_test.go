@@ -2,7 +2,6 @@ package stream_test
 
 import (
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -75,13 +74,7 @@ func TestLaggingCopyFindsTheBase(t *testing.T) {
 			l := compacting(n.Rig, q)
 			l.produce(q, "a", "b")
 			time.Sleep(pause)
-			n.Log().Read(1, 1<<40, 1<<20, func(list []store.Message, _ error) {
-				for i := range list {
-					n.Copies[1].Last.Store(list[i].Seq)
-					own.Message(&list[i])
-				}
-				own.Submit()
-			})
+			copyChunks(n, own, 1)
 			hookReads(n, 1, func(from, to uint64, maxBytes int, done readDone) {
 				if from <= n.Copies[1].Last.Load() {
 					own.Read(from, to, maxBytes, done)
@@ -193,7 +186,7 @@ func TestCompactionPassesLastingDamage(t *testing.T) {
 		r.FlipIn([]byte("damaged"))
 		time.Sleep(time.Hour)
 		l.wantAll("compacted", r.Queue, "2")
-		r.Want("reported", slices.Compact(r.SkippedRanges), "[1-1]")
+		r.Want("reported", r.SkippedRanges, "[1-1]")
 	})
 }
 
@@ -269,16 +262,64 @@ func TestContentsOfACompactedLog(t *testing.T) {
 		awaitChunk(9)
 		n.Paused.Store(true)
 		time.Sleep(time.Minute)
-		c := queue.Inspect(n.Store.Queue(1), queue.Layout{})
-		base, _ := c.ReadBase(1, "s", false)
-		rest, _ := c.Read(1, "s", false)
-		var bodies []byte
-		for _, r := range append(base, rest...) {
-			for _, m := range r.Messages {
-				bodies = append(bodies, m.Body[0])
-				m.Release(1)
-			}
+		n.Want("count and order", contentsOf(n.Store.Queue(1)), "3 012")
+	})
+}
+
+// contentsOf returns the number of messages in a log, and the first byte of each, as a quarantine would restore them.
+func contentsOf(log *store.Queue) string {
+	c := queue.Inspect(log, queue.Layout{})
+	base, _ := c.ReadBase(1, "s", false)
+	rest, _ := c.Read(1, "s", false)
+	text := fmt.Append(nil, c.Len(), " ")
+	for _, r := range append(base, rest...) {
+		for _, m := range r.Messages {
+			text = append(text, m.Body[0])
+			m.Release(1)
 		}
-		n.Want("count and order", []any{c.Len(), string(bodies)}, "[3 012]")
+	}
+	return string(text)
+}
+
+// copyChunks appends the stream's chunks from a number on to own, which is the copy of node 1.
+func copyChunks(n *queuetest.Cluster, own *store.Queue, from uint64) {
+	n.Log().Read(from, 1<<40, 1<<20, func(list []store.Message, _ error) {
+		for i := range list {
+			n.Copies[1].Last.Store(list[i].Seq)
+			own.Message(&list[i])
+		}
+		own.Submit()
+	})
+	synctest.Wait()
+}
+
+// After a crash, a mirror has settled only the first of the chunks that a base replaces.
+func TestPartlyTruncatedCopyFindsTheBase(t *testing.T) {
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		q, own := n.Nodes[0], n.Store.Queue(2)
+		l := compacting(n.Rig, q)
+		l.produce(q, "a", "b")
+		l.produce(q, "c")
+		copyChunks(n, own, 2)
+		time.Sleep(time.Minute)
+		copyChunks(n, own, 3)
+		hookReads(n, 1, own.Read)
+		l.wantAll("on the mirror", n.Nodes[1], "0-2")
+		n.Want("in quarantine", contentsOf(own), "3 012")
+	})
+}
+
+// The cache still has the second old chunk, of which the base keeps only the beginning.
+func TestReaderOfTheBaseAvoidsOldChunks(t *testing.T) {
+	queuetest.Run(t, func(r *queuetest.Rig) {
+		l := compacting(r)
+		l.publish(r.Queue, "a", "b")
+		r.Consume(r.Queue, 1)
+		l.publish(r.Queue, "c", "d0")
+		l.produce(r.Queue, distinct("d")...)
+		time.Sleep(5 * time.Millisecond)
+		r.Change(func(s *queue.Settings) { s.Compaction.MaxLag = time.Millisecond })
+		time.Sleep(stream.CacheLife / 2 * time.Millisecond)
+		r.Want("offsets", everything(r, r.Queue).Offsets, "0-2 4-603")
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/zeebo/xxh3"
 
@@ -29,7 +30,8 @@ type compactor struct {
 	keepTombstones int64  // milliseconds
 	maxAge         int64  // of retention, in milliseconds; 0: none
 
-	dropsUnreadable bool // see compactionState.unreadable
+	dropsUnreadable bool     // see compactionState.unreadable
+	skipped         []uint64 // ends of the ranges of offsets that are reported as lost
 
 	now    int64
 	seed   uint64
@@ -129,34 +131,49 @@ func (c *compactor) readBack() error {
 	return nil
 }
 
-// each calls f for the chunks with messages from a place up to the cut, until f returns false. With dropsUnreadable,
-// unreadable chunks are reported, and are lost for good.
+// each calls f for the chunks with messages from a place up to the cut, until f returns false. An unreadable chunk
+// matters only if offsets are missing: a refused write leaves such a chunk too.
 func (c *compactor) each(at cursor, f func(*cachedChunk) (more bool, err error)) (err error) {
 	from, end := at.seq, at.offset
-	for more, damaged := true, false; more && err == nil && from <= c.index.Cut; {
+	unreadable, absent := false, false // some records since the last chunk are so
+	for more := true; more && err == nil && from <= c.index.Cut; {
 		var b *block
 		b, err = c.seeker.read(from, c.index.Cut, blockBytes)
 		if err != nil {
 			return err
 		}
-		if b.lost > 0 && !c.dropsUnreadable {
-			err = errUnreadableChunk
-		}
-		damaged = damaged || b.lost > 0 || b.from > at.seq && b.first() > b.from
+		unreadable = unreadable || b.lost > 0
+		absent = absent || b.from > at.seq && b.first() > b.from
 		for i := 0; i < len(b.chunks) && more && err == nil; i++ {
 			old := &b.chunks[i]
-			if damaged && old.Offset-old.Gap > end {
-				c.stream.owner.Skipped(c.stream.host.Queue(), end, old.Offset-old.Gap)
+			if begin := old.Offset - old.Gap; begin > end && (unreadable || absent) {
+				err = c.skip(end, begin, unreadable)
 			}
-			end, damaged = max(end, old.End()), false
-			if old.Count > 0 && old.End() > c.first.offset {
+			end, unreadable, absent = max(end, old.End()), false, false
+			if err == nil && old.Count > 0 && old.End() > c.first.offset {
 				more, err = f(old)
 			}
 		}
 		from = b.to + 1
 		b.release()
 	}
+	if unreadable { // the cut is among these chunks; the next compaction has another cut
+		return errUnreadableChunk
+	}
 	return err
+}
+
+// skip gives up the messages with the offsets [from, to) for good, and reports them once. It fails instead if their
+// chunks are unreadable, and may become readable again.
+func (c *compactor) skip(from, to uint64, unreadable bool) error {
+	if unreadable && !c.dropsUnreadable {
+		return errUnreadableChunk
+	}
+	if !slices.Contains(c.skipped, to) {
+		c.skipped = append(c.skipped, to)
+		c.stream.owner.Skipped(c.stream.host.Queue(), from, to)
+	}
+	return nil
 }
 
 // findNewest is the first pass. It moves index.Clean to the first message that it has not looked at.
@@ -167,7 +184,7 @@ func (c *compactor) findNewest(cut *chunkHeader) error {
 		return err
 	}
 	// The search passes unreadable chunks in silence.
-	at := cursor{max(c.first.seq, before.seq+1), start.Offset}
+	at := cursor{max(c.first.seq, before.seq+1), max(c.first.offset, before.End())}
 	err = c.each(at, func(old *cachedChunk) (bool, error) {
 		for run := range chunk.Runs(&old.Header, old.data) {
 			if run.End() <= from {

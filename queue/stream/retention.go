@@ -95,7 +95,7 @@ func (st *Stream) settleTruncated(now int64) {
 	if st.keepsBase(now) {
 		return
 	}
-	// The chunks up to a cut go at once. Other nodes would take the absence of only some for retention.
+	// The chunks up to a cut go at once. Other nodes could take the absence of only some for retention.
 	waits := w.newest.Manifest != 0 && w.tracking.safe < w.truncateBefore
 	if upTo := min(w.truncateBefore, w.tracking.safe); upTo > max(w.settled, 1) && !waits {
 		st.host.Log().Settle(1, upTo-1)
