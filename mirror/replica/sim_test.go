@@ -62,7 +62,7 @@ func seeds(usual int) (first, last uint64) {
 type counts struct {
 	published, confirmed, refused, delivered, again, elections, compared, purged, queried, activated int
 
-	damaged, repaired int
+	damaged, repaired, replaced int
 }
 
 func (c *counts) add(d counts) {
@@ -78,6 +78,7 @@ func (c *counts) add(d counts) {
 	c.activated += d.activated
 	c.damaged += d.damaged
 	c.repaired += d.repaired
+	c.replaced += d.replaced
 }
 
 // A crowd is the queues of a simulated cluster and their users.

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"encoding/binary"
+	"fmt"
 	"hash/crc32"
 	"slices"
 	"time"
@@ -57,8 +58,10 @@ func (s *simStream) publish(p *process, q *queue.Queue) {
 			c.mu.Lock()
 			n := uint64(len(s.messages))
 			body := s.newMessage(p, p)
+			key := fmt.Sprint(p.self, n/200, n%5)
+			s.messages[n].key = key
 			c.mu.Unlock()
-			m := amqp.Compose("", "q", &amqp.Properties{}, body)
+			m := amqp.Compose("x", key, &amqp.Properties{}, body)
 			c.trackMemory(p, m)
 			messages, events = append(messages, m), append(events, queue.Publish(m, s, n))
 		}
@@ -230,7 +233,7 @@ func (r *simReader) see(offset, n uint64) {
 	case offset > r.next && !r.p.dead.Load(): // the disk of a process that was killed cannot be read
 		s.skipped = append(s.skipped, span{r.next, offset})
 	}
-	s.at[offset], m.seen, m.offset = n, true, offset
+	s.at[offset], m.seen, m.offset, m.seenAt = n, true, offset, time.Now()
 	r.next = offset + 1
 	c.counts.delivered++
 }

@@ -57,7 +57,10 @@ type streamMessage struct {
 	by                       *process // that has sent it first
 	publisher                any      // its messages are in order
 	confirmed, refused, seen bool
-	offset                   uint64 // if seen
+	offset                   uint64    // if seen
+	seenAt                   time.Time // of the last delivery
+	key                      string    // "": none
+	replaced                 bool      // see markReplaced
 }
 
 // allowGaps is called when the only complete copy has lost chunks that were not confirmed: a power cut has kept the
@@ -78,15 +81,18 @@ func (s *simStream) mayDouble(m *streamMessage) bool {
 const retained = 40_000
 
 func simulateStreams(t testing.TB, seed uint64) counts {
-	c := anyCrowd(t, seed)
+	return anyCrowd(t, seed).runStreams(queue.NoSettings())
+}
+
+// runStreams simulates two streams with the given settings. The second stream gets limits too.
+func (c *crowd) runStreams(set queue.Settings) counts {
 	c.stream = true
 	streams := map[mirror.GroupID]*simStream{}
 	for id := range c.queues {
-		streams[id] = &simStream{c: c, id: id, set: queue.NoSettings(), messages: make([]streamMessage, 1),
-			at: map[uint64]uint64{}}
+		streams[id] = &simStream{c: c, id: id, set: set, messages: make([]streamMessage, 1), at: map[uint64]uint64{}}
 	}
 	streams[2].set.MaxBytes = retained
-	if seed%5 == 0 {
+	if c.seed%5 == 0 {
 		streams[2].set.MaxAge = time.Second
 	}
 	c.host = func(n *node) Host { return &proxyHost{simHost: &simHost{c, n}, streams: streams} }
@@ -139,7 +145,7 @@ func (s *simStream) handOver() {
 
 // finish checks the stream after a while without faults. On each node a new reader reads all of it.
 func (s *simStream) finish() {
-	c := s.c
+	c, began := s.c, time.Now()
 	for _, n := range c.nodes {
 		if _, err := s.read(n.run, n.run.proxyHost.queues[s.id], 0); err != nil {
 			c.fail("stream %d cannot be read on node %d: %v", s.id, n.id, err)
@@ -160,6 +166,7 @@ func (s *simStream) finish() {
 	e := c.nodes[d.Leader.Node-1].run.proxyHost.queues[s.id].StatsSnapshot().Stream
 	c.mu.Lock()
 	readers := slices.Clone(s.readers)
+	s.markReplaced(began)
 	s.checkMessages(e)
 	s.checkOffsets(e)
 	c.mu.Unlock()
@@ -181,7 +188,7 @@ func (s *simStream) checkMessages(e queue.Extent) {
 			continue
 		case !m.confirmed && !m.refused && !m.by.dead.Load():
 			c.fail("message %d of stream %d from %v has no answer", n, s.id, m.by.self)
-		case m.confirmed && !m.seen && !cut:
+		case m.confirmed && !m.seen && !cut && !m.replaced:
 			c.fail("message %d of stream %d from %v was confirmed and is lost", n, s.id, m.by.self)
 		case m.seen && last.seen && m.offset < last.offset && !s.mayDouble(&m):
 			c.fail("message %d of stream %d is at %d, an earlier one of %v at %d", n, s.id, m.offset, m.by.self,
@@ -198,6 +205,9 @@ func (s *simStream) checkMessages(e queue.Extent) {
 	}
 	limit := s.set.MaxBytes
 	least := limit - limit/8 - int64(max(s.largest, 6000)+200) // a cut removes whole chunks
+	if s.set.Compaction.On {
+		least = 0
+	}
 	switch {
 	case limit < 0 && e.First > 0 && !s.gaps, s.set.MaxAge == 0 && e.First > 0 && e.Bytes < least && !s.gaps:
 		c.fail("stream %d is cut too far: %+v", s.id, e)
@@ -210,6 +220,7 @@ func (s *simStream) checkMessages(e queue.Extent) {
 func (s *simStream) checkOffsets(e queue.Extent) {
 	c := s.c
 	offsets := slices.Sorted(maps.Keys(s.at))
+	offsets = slices.DeleteFunc(offsets, func(offset uint64) bool { return s.messages[s.at[offset]].replaced })
 	count := func(from, to uint64) int { // of the retained offsets that had a message at any time
 		i, _ := slices.BinarySearch(offsets, max(from, e.First))
 		j, _ := slices.BinarySearch(offsets, to)
@@ -220,7 +231,7 @@ func (s *simStream) checkOffsets(e queue.Extent) {
 	}
 	all := count(0, e.Next)
 	c.counts.compared += all
-	if uint64(all) != e.Next-e.First && !s.gaps {
+	if uint64(all) != e.Next-e.First && !s.gaps && !s.set.Compaction.On {
 		c.fail("stream %d has gaps: %d messages in %+v", s.id, all, e)
 	}
 	for _, x := range s.skipped {
