@@ -204,9 +204,10 @@ func (p *pass) checkQuarantine() {
 	p.report(quarantine, time.Time{}, Finding{
 		Problem: fmt.Sprintf("Node %s keeps %s of %s in quarantine, where no consumer gets them.",
 			p.opt.Node, counted(messages, "message"), counted(len(logs), "queue")),
-		Cause: "Their queue is missing from the definitions, or it is in doubt whether they were confirmed.",
+		Cause: "Their queue is missing from the definitions, or it is in doubt whether they were confirmed, " +
+			"or they could replace newer messages of a compacted stream.",
 		Remedy: "Declare or import the missing queues, and their messages return. " +
-			"Return messages that are in doubt with mqctl quarantine restore.",
+			"Return the other messages with mqctl quarantine restore.",
 		Commands: []string{p.mqctlHere("quarantine list")},
 	})
 }
