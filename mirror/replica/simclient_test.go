@@ -122,7 +122,7 @@ func (s *simStream) visit(p *process, q *queue.Queue, stay bool) {
 	}
 }
 
-// A simReader is a consumer of a stream, or a subscription.
+// A simReader is a consumer of a stream, a subscription, or a consumer of Kafka.
 type simReader struct {
 	taker  // for the methods that do nothing
 	s      *simStream
@@ -132,7 +132,7 @@ type simReader struct {
 	next   uint64 // offset; guarded by the crowd's mu
 }
 
-// read starts a reader of either kind at an offset.
+// read starts a reader of any kind at an offset.
 func (s *simStream) read(p *process, q *queue.Queue, from uint64) (*simReader, error) {
 	r := &simReader{s: s, p: p, q: q, next: from}
 	started := func() {
@@ -140,7 +140,10 @@ func (s *simStream) read(p *process, q *queue.Queue, from uint64) (*simReader, e
 		s.readers = append(s.readers, r)
 		s.c.mu.Unlock()
 	}
-	if s.c.intn(2) == 0 {
+	switch s.c.intn(3) {
+	case 0:
+		return r, r.startFetching(started)
+	case 1:
 		sub := &simSubscriber{r: r}
 		sub.ChunkSubscription = stream.ChunkSubscription{Subscriber: sub, Start: queue.AtOffset(from),
 			Credit: 5 + s.c.intn(20)}

@@ -68,7 +68,7 @@ func (c *blockCache) add(now int64, b *block, budget *queue.Cache) {
 // base stands at the number of the last chunk that is replaced. In the replaced chunks that reader would skip or repeat
 // messages. So the first block of a base drops these chunks, and earlier reads do not bring them back.
 func (c *blockCache) admit(b *block, cutBefore uint64) bool {
-	if len(b.chunks) > 0 && b.chunks[0].InBase() && b.chunks[0].Cut > c.cut {
+	if b.inBase() && b.chunks[0].Cut > c.cut {
 		c.cut = b.chunks[0].Cut
 		c.drop(func(old *block) bool { return old.from <= c.cut })
 		return true
@@ -169,7 +169,7 @@ func (st *Stream) haveRead(now int64, read *blockLoad, cutBefore uint64, b *bloc
 		return
 	}
 	// A single node's log does not report records that were lost before the last start.
-	if oldest := st.writer.oldest.seq; oldest != 0 && b.from > oldest && b.first() > b.from {
+	if oldest := st.writer.oldest.seq; oldest != 0 && b.from > oldest && b.first() > b.from && !b.inBase() {
 		b.lost = max(b.lost, 1)
 	}
 	// A read from before a compaction has another chunk under the number of the base's first chunk.
