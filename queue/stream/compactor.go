@@ -269,6 +269,10 @@ func (c *compactor) copyChunk(old *cachedChunk) (more bool, err error) {
 	for i := range c.kept {
 		size += len(c.kept[i].Data)
 	}
+	// checkDisk assumes that chunks shrink, but a producer may compress better than the broker.
+	if size > len(old.data) && !c.stream.account.HasDiskFor(int64(size)) {
+		return false, errNoRoom
+	}
 	out, end := &c.out, c.kept[len(c.kept)-1].End()
 	full := len(out.Entries)+size > c.limit || int(out.Unpacked)+unpacked > packedMax*c.limit
 	// A chunk expires with its last message. So old messages would stay as long as new messages join them.
