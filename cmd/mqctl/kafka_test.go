@@ -162,6 +162,8 @@ func TestTopicSettingsSurvive(t *testing.T) {
 		{from, `alter_queue orders-0 {"x-compat":true}`, "did you mean x-compact?"},
 		{from, `declare queue name=old durable=true arguments={"x-queue-type":"stream",` +
 			`"x-topic-config":{"retention.ms":"5000"}}`, ""},
+		{from, "publish routing_key=plain-0 payload=a", ""},
+		{from, `alter_queue plain-0 {"x-compact":true}`, "--drop-messages allows that"},
 		{from, "rename_queue old new", ""},
 		{from, "add_super_stream own --routing kafka", ""},
 		{from, "export_definitions " + file, ""},

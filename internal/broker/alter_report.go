@@ -212,6 +212,9 @@ func (r *Report) countDropped(q *Queue, st *queue.Stats, now, then *queue.Settin
 	if then.Selector != nil && then.Selector.String() != now.Selector.String() {
 		drops(int64(st.Ready), "at most, those that the new selector leaves out")
 	}
+	if then.Compaction.On && !now.Compaction.On {
+		drops(int64(st.Ready), "at most, those whose keys have newer messages")
+	}
 	if then.Expires > 0 && to != queue.Stream && st.Consumers == 0 && (now.Expires == 0 || then.Expires < now.Expires) {
 		drops(int64(st.Ready), fmt.Sprintf("all, if the queue stays unused for %v", then.Expires))
 	}

@@ -247,7 +247,7 @@ func (b *Broker) needsOperator(q *Queue) bool {
 	case catalog.KindMQTT: // old records would replace newer records
 		return true
 	case catalog.KindStream: // likewise
-		return q.resolved().Settings().Compaction.On
+		return q.Settings().Compaction.On
 	}
 	return false
 }

@@ -152,7 +152,9 @@ func (v *VHost) prepareQueue(s QueueSpec, may func() error, more int) (*newQueue
 }
 
 // queueFeatures has the queue arguments that were added after the first release, each with its feature.
-var queueFeatures = map[string]versions.Feature{topicconfig.Argument: versions.Kafka, args.Compact: versions.Kafka}
+var queueFeatures = map[string]versions.Feature{
+	topicconfig.Argument: versions.Kafka, topicconfig.CreatedArgument: versions.Kafka, args.Compact: versions.Kafka,
+}
 
 // requireFeatures returns the client's error if a new queue has an argument that the cluster does not allow yet. Only
 // the node that proposes the queue may call it: an earlier release proposes such an argument as one without a meaning.

@@ -107,13 +107,7 @@ func (t *Topic) Partition(index int32) *Queue {
 }
 
 // Config returns the topic's own settings. A stream that was not made as a topic has no retention by default.
-func (t *Topic) Config() topicconfig.Config {
-	c, ok := topicconfig.Of(t.First().Config().Args)
-	if !ok {
-		return c.With(topicconfig.RetentionTime, "-1")
-	}
-	return c
-}
+func (t *Topic) Config() topicconfig.Config { return topicconfig.Of(t.First().Config().Args) }
 
 // Settings returns the effective settings of q, from its arguments and policies.
 func (q *Queue) Settings() queue.Settings { return q.resolved().Settings() }
@@ -187,7 +181,10 @@ type TopicSpec struct {
 func (a Access) CreateTopic(t TopicSpec) error {
 	s := SuperStreamSpec{
 		Name: t.Name, Routing: exchange.RoutingKafka, Partitions: partitionSpecs(t.Name, 0, t.Partitions),
-		Args: amqp.Table{{Name: topicconfig.Argument, Value: append(amqp.Table{}, t.Config...)}},
+		Args: amqp.Table{
+			{Name: topicconfig.CreatedArgument, Value: true},
+			{Name: topicconfig.Argument, Value: append(amqp.Table{}, t.Config...)},
+		},
 	}
 	if t.Replicas > 0 {
 		s.Args = s.Args.With("x-initial-cluster-size", int64(t.Replicas))

@@ -20,7 +20,9 @@ const (
 
 // knownNames has queueArguments, and the arguments that other code validates.
 var knownNames = func() []string {
-	names := []string{"x-consumer-timeout", "x-selector", "x-stream-offset", topicconfig.Argument}
+	names := []string{
+		"x-consumer-timeout", "x-selector", "x-stream-offset", topicconfig.Argument, topicconfig.CreatedArgument,
+	}
 	for _, a := range queueArguments {
 		names = append(names, a.name)
 	}

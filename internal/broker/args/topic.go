@@ -12,7 +12,7 @@ const Compact = "x-compact"
 
 // setTopic applies the settings of a Kafka topic to one of its streams. Arguments and policies take precedence.
 func (r Resolved) setTopic(set *queue.Settings) {
-	c, isTopic := topicconfig.Of(r.args)
+	c := topicconfig.Of(r.args)
 	if boolArg(r.args, Compact) || c.Cleans("compact") {
 		set.Compaction = queue.Compaction{
 			On:             true,
@@ -26,7 +26,7 @@ func (r Resolved) setTopic(set *queue.Settings) {
 	}
 	// With the argument alone, Kafka's default policy would delete the newest messages after a week.
 	_, ownPolicy := c.Lookup(topicconfig.CleanupPolicy)
-	if !isTopic || !c.Cleans("delete") || set.Compaction.On && !ownPolicy {
+	if !c.Cleans("delete") || set.Compaction.On && !ownPolicy {
 		return
 	}
 	if ms := c.Number(topicconfig.RetentionTime); set.MaxAge == 0 && ms >= 0 {
@@ -40,7 +40,7 @@ func (r Resolved) setTopic(set *queue.Settings) {
 // topicMinInSync returns the min-in-sync for a topic's min.insync.replicas; 0 for Warren's default, which is safer than
 // Kafka's. As in Kafka, it is at most the number of replicas, unless that is 0.
 func (r Resolved) topicMinInSync(replicas int) int {
-	c, _ := topicconfig.Of(r.args)
+	c := topicconfig.Of(r.args)
 	least := int(min(c.Number(topicconfig.MinInSync), 1<<16))
 	if replicas > 0 {
 		least = min(least, replicas)

@@ -192,7 +192,7 @@ var queueArguments = strings.Fields(`
 	x-delayed-retry-type x-delayed-retry-min x-delayed-retry-max x-delayed-retry-multiplier
 	x-message-group x-group-in-flight x-group-retry
 	x-message-deduplication x-deduplication-window-size x-deduplication-window-ttl
-	x-subscribe x-stream-offset x-selector x-subscription-hold-bytes x-compact x-topic-config`)
+	x-subscribe x-stream-offset x-selector x-subscription-hold-bytes x-compact x-topic-config x-kafka-topic`)
 
 // known accepts an object with members of the given names. Their values are checked by the other broker.
 func known(names []string) func(string, any) []string {

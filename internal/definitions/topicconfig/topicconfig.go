@@ -18,6 +18,10 @@ import (
 // Argument is the queue argument with a topic's settings: a table of strings.
 const Argument = "x-topic-config"
 
+// CreatedArgument is the queue argument that is true for the streams of a topic that a Kafka client has created. Only
+// these streams get Kafka's default retention: the users of other streams do not expect to lose messages after a week.
+const CreatedArgument = "x-kafka-topic"
+
 // The settings that have an effect. Warren keeps and shows the others.
 const (
 	CleanupPolicy   = "cleanup.policy"
@@ -159,17 +163,23 @@ func (s *Setting) wants(value string) string {
 // A Config has a topic's own settings. Its methods return the defaults for the other settings.
 type Config amqp.Table
 
-// Of returns the settings in the arguments of a stream. ok is false if the stream was not made or changed as a topic.
-func Of(arguments amqp.Table) (c Config, ok bool) {
+// Of returns the settings in the arguments of a stream. Without CreatedArgument, retention.ms is -1 unless it is given.
+func Of(arguments amqp.Table) Config {
 	value, _ := arguments.Lookup(Argument)
-	table, ok := value.(amqp.Table)
-	return Config(table), ok
+	table, _ := value.(amqp.Table)
+	c := Config(table)
+	created, _ := arguments.Lookup(CreatedArgument)
+	if _, own := c.Lookup(RetentionTime); own || created == true {
+		return c
+	}
+	return c.With(RetentionTime, "-1")
 }
 
 // CheckArguments returns an error for the client if the arguments of a queue have invalid settings.
 func CheckArguments(arguments amqp.Table) error {
-	c, ok := Of(arguments)
-	if _, has := arguments.Lookup(Argument); has && !ok {
+	value, has := arguments.Lookup(Argument)
+	c, ok := value.(amqp.Table)
+	if has && !ok {
 		return fmt.Errorf("%s must be a table", Argument)
 	}
 	for _, f := range c {

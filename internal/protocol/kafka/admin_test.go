@@ -168,6 +168,8 @@ func TestOtherStreamsGainNoRetention(t *testing.T) {
 	declare(t, ch, "plain", asStream)
 
 	tuned := amqp.Table{"segment.ms": "5000"}
+	declare(t, ch, "tuned", amqp.Table{"x-queue-type": "stream", "x-topic-config": tuned})
+	equal(t, "the retention with other settings", c.setting(topic{name: "tuned"}, "retention.ms"), "-1"+ofTopic)
 	declare(t, ch, "state", amqp.Table{"x-queue-type": "stream", "x-compact": true, "x-topic-config": tuned})
 	equal(t, "the policy with x-compact", c.setting(topic{name: "state"}, "cleanup.policy"), "compact"+ofBroker)
 

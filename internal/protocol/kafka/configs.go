@@ -7,7 +7,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/definitions/topicconfig"
 )
@@ -131,26 +130,6 @@ func set(c topicconfig.Config, name string, value *string) (topicconfig.Config, 
 // A configEdit returns the changed settings of a topic.
 type configEdit = func(topicconfig.Config) (topicconfig.Config, error)
 
-// madeAsTopic reports whether a topic is a super stream of the kind that CreateTopics makes.
-func (c *conn) madeAsTopic(t *broker.Topic) bool {
-	x, ok := c.Access().VHost.Table().Exchange(t.Name)
-	_, hasSettings := topicconfig.Of(t.First().Config().Args)
-	return ok && hasSettings && x.IsSuperStream() && x.SuperRouting() == exchange.RoutingKafka
-}
-
-// withoutDefaultRetention is edit for the other streams. There a reset of retention.ms means no limit. Kafka's default
-// would delete the messages after a week, and AlterConfigs resets each setting that it does not name.
-func withoutDefaultRetention(edit configEdit) configEdit {
-	return func(before topicconfig.Config) (topicconfig.Config, error) {
-		after, err := edit(before)
-		_, had := before.Lookup(topicconfig.RetentionTime)
-		if _, has := after.Lookup(topicconfig.RetentionTime); had && !has {
-			after = after.With(topicconfig.RetentionTime, "-1")
-		}
-		return after, err
-	}
-}
-
 // configure changes the settings of a topic, or with dryRun only checks the change.
 func (c *conn) configure(r resource, dryRun bool, edit configEdit) error {
 	if r.kind != kmsg.ConfigResourceTypeTopic {
@@ -160,10 +139,8 @@ func (c *conn) configure(r resource, dryRun bool, edit configEdit) error {
 	switch {
 	case err != nil:
 		return err
-	case !dryRun && c.madeAsTopic(t.Topic):
-		return c.Access().ConfigureTopic(t.Topic, edit)
 	case !dryRun:
-		return c.Access().ConfigureTopic(t.Topic, withoutDefaultRetention(edit))
+		return c.Access().ConfigureTopic(t.Topic, edit)
 	}
 	if err := c.Access().MayConfigureTopic(t.Topic); err != nil {
 		return err
