@@ -25,6 +25,9 @@ func (st engine) Recover() {
 	// An unreadable chunk at the end may have been confirmed, so all offsets that it can have used stay unused.
 	w.end = newest.Next()
 	w.end.Offset += (w.seq - newest.seq) * chunk.MaxCount
+	if newest.seq == 0 { // else the stream would seem to have no messages, and subscriptions would pass them
+		w.newest.Offset = w.end.Offset
+	}
 	if oldest.lost > 0 {
 		w.awaitOldest(firstLive(log, 1, w.seq), oldest)
 	}
@@ -77,6 +80,7 @@ func (w *writer) awaitOldest(seq uint64, next foundChunk) {
 	header := chunk.Header{Offset: end.Offset - count, Count: uint32(count), Time: end.Time, Position: end.Position}
 	w.oldest = chunkHeader{seq, header}
 	if next.seq == 0 {
+		w.oldest.Gap = header.Offset // the end is only an upper bound, so the stream may begin at any offset
 		w.newest = w.oldest
 		w.newest.Manifest = w.end.Manifest
 	}

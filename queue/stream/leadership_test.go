@@ -67,3 +67,39 @@ func failReads(n *queuetest.Cluster, node int, fails func() bool) {
 		})
 	})
 }
+
+// leadBlind makes node 1 the leader. After some good reads it can read no old chunk, until heal is called.
+func leadBlind(n *queuetest.Cluster, good int64) (heal func()) {
+	var left atomic.Int64
+	left.Store(good)
+	failReads(n, 1, func() bool { return left.Add(-1) < 0 })
+	n.Lead(1)
+	return func() { left.Store(1 << 40) }
+}
+
+// A subscription settles all messages before the stream's first offset for good.
+func TestSubscriptionOutlastsReadErrorsOfANewLeader(t *testing.T) {
+	for name, c := range map[string]struct {
+		chunks, good, maxBytes int64
+		want                   string
+	}{
+		"only the first read works": {3, 1, -1, "0-2"},
+		"retention has left one":    {3, 0, 1, "2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+				n.Queue = n.Nodes[0]
+				n.Change(func(s *queue.Settings) { s.MaxBytes = c.maxBytes })
+				n.Publish(int(c.chunks), 1, 20)
+				n.Queue = n.Nodes[1]
+				sub := n.Subscribe(2, 0, nil)
+				n.Paused.Store(true)
+				leadBlind(n, c.good)()
+				n.Paused.Store(false)
+				queuetest.Apply(n.Queue, queue.Tick())
+				time.Sleep(time.Minute)
+				n.Want("offsets", n.Take(sub, int(c.chunks)), c.want)
+			})
+		})
+	}
+}
