@@ -129,7 +129,7 @@ func (c *Contents) baseCut() uint64 {
 		return 0
 	}
 	switch last, _ := c.edge(true); {
-	case last.Manifest > last.Cut && last.Cut > first.Cut:
+	case last.Manifest > last.Cut && (last.Cut > first.Cut || first.Format == chunk.Compacted):
 		return last.Cut
 	case first.Manifest < first.Cut && first.Format != chunk.Compacted: // between a cut and its manifest
 		return first.Cut
@@ -209,6 +209,9 @@ type DecodedRecord struct {
 // Read leaves out the messages of ReadBase.
 func (c *Contents) Read(from uint64, stream string, sections bool) ([]DecodedRecord, error) {
 	cut := c.baseCut()
+	if first, _ := c.edge(false); first.Cut == cut {
+		cut = 0 // no replaced chunk is left; the chunks of a leader that could read nothing name no cut
+	}
 	return c.decode(from, stream, sections, func(h *chunk.Header) bool {
 		return h.Format != chunk.Carrier && h.Cut >= cut
 	})

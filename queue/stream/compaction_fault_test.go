@@ -323,3 +323,22 @@ func TestReaderOfTheBaseAvoidsOldChunks(t *testing.T) {
 		r.Want("offsets", everything(r, r.Queue).Offsets, "0-2 4-603")
 	})
 }
+
+// After a crash, a mirror has settled all chunks that a base replaces, except for the cut.
+func TestContentsOfALogThatBeginsWithItsCut(t *testing.T) {
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		q, own := n.Nodes[0], n.Store.Queue(2)
+		l := compacting(n.Rig, q)
+		hookReads(n, 0, func(from, to uint64, maxBytes int, done readDone) {
+			time.AfterFunc(time.Second, func() { n.Log().Read(from, to, maxBytes, done) })
+		})
+		l.produce(q, "a", "b")
+		for n.Log().Last() < 2 {
+			pass(100)
+		}
+		copyChunks(n, own, 2)
+		time.Sleep(time.Minute)
+		copyChunks(n, own, 3)
+		n.Want("in quarantine", contentsOf(own), "2 01")
+	})
+}

@@ -103,3 +103,15 @@ func TestSubscriptionOutlastsReadErrorsOfANewLeader(t *testing.T) {
 		})
 	}
 }
+
+// A leader that can read no chunk does not know the last cut, so its chunks name none.
+func TestContentsAfterReadErrorsOfANewLeader(t *testing.T) {
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		l := compacting(n.Rig, n.Nodes[0])
+		l.produce(n.Nodes[0], "a", "b")
+		time.Sleep(time.Minute)
+		leadBlind(n, 0)()
+		l.produce(n.Nodes[1], "c")
+		n.Want("count and order", contentsOf(n.Store.Queue(1)), "6291457 012")
+	})
+}
