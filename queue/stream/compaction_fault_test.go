@@ -342,3 +342,26 @@ func TestContentsOfALogThatBeginsWithItsCut(t *testing.T) {
 		n.Want("in quarantine", contentsOf(own), "2 01")
 	})
 }
+
+// One read fails, each read of a subscription in turn.
+func TestSubscriptionSkipsNothingInSilence(t *testing.T) {
+	for _, compacts := range []bool{false, true} {
+		for failing, reached := int64(1), true; reached; failing++ {
+			queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+				n.Queue = n.Nodes[0]
+				l := compacting(n.Rig)
+				n.Change(func(s *queue.Settings) { s.Compaction.On = compacts })
+				l.produce(n.Queue, append([]string{"a0"}, distinct("a")...)...)
+				l.produce(n.Queue, distinct("b")...)
+				time.Sleep(time.Minute)
+				var reads atomic.Int64
+				failReads(n, 0, func() bool { return reads.Add(1) == failing })
+				got := n.Take(n.Subscribe(2, 0, nil), 2000)
+				reached = reads.Load() >= failing
+				if len(n.SkippedSoFar()) == 0 {
+					l.wantNewest(fmt.Sprint(compacts, " with read ", failing), got)
+				}
+			})
+		}
+	}
+}

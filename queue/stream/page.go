@@ -274,7 +274,7 @@ func (tc *tailCache) missing(sk seeker, last, first, end uint64) (*queue.Page, e
 	if err != nil {
 		return nil, err
 	}
-	if oldest.lost > 0 || oldest.seq != 0 && oldest.Offset < first {
+	if oldest.lost > 0 || oldest.seq != 0 && oldest.Offset-oldest.Gap <= first {
 		tc.stream.owner.Skipped(tc.stream.host.Queue(), first, end)
 	}
 	return &newPage(first, end).Page, nil
