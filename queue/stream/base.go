@@ -281,14 +281,18 @@ func (s *baseSource) loadIndex(known *base) (*base, error) {
 			return next, err
 		}
 	}
-	x, err := s.rebuildIndex(known.manifest)
+	x, finished, err := s.rebuildIndex(known.manifest)
 	if err != nil {
 		return nil, err
 	}
 	// While the disk fails all reads, the index gets no carriers, and the next compaction would delete them. So the
 	// manifest counts as damaged only if it is still unreadable after another read has succeeded.
-	if later, err := (seeker{source: s.log, once: true}).first(known.manifest, math.MaxInt64); later.seq == 0 {
+	later, err := seeker{source: s.log, once: true}.first(known.manifest, math.MaxInt64)
+	if later.seq == 0 {
 		return nil, cmp.Or(err, errBaseUnknown)
+	}
+	if later.Cut == 0 { // Recover could read nothing, so the last compaction may have no manifest at all
+		x = finished
 	}
 	rebuilt := newBaseIndex(x)
 	rebuilt.expires = clock.Millis() + rebuiltLife
@@ -329,25 +333,30 @@ func (s *baseSource) readManifest(seq uint64) (*chunk.Index, error) {
 	return &x, nil
 }
 
-// rebuildIndex reads the carriers before a damaged manifest. Their messages count as not compacted yet.
-func (s *baseSource) rebuildIndex(manifest uint64) (x chunk.Index, err error) {
+// rebuildIndex reads the carriers before a damaged manifest. Their messages count as not compacted yet. x is of the
+// last compaction. finished is of the last compaction that has its last carrier, or that no chunk precedes.
+func (s *baseSource) rebuildIndex(manifest uint64) (x, finished chunk.Index, err error) {
+	isFirst := true
 	for from := uint64(1); from < manifest; {
 		b, err := seeker{source: s.log, once: true}.read(from, manifest-1, blockBytes)
 		if err != nil {
-			return x, err
+			return x, finished, err
 		}
 		for i := range b.chunks {
 			c := &b.chunks[i]
-			if c.Cut != x.Cut { // the earlier carriers are of an earlier compaction
+			if c.Cut > x.Cut { // the earlier carriers are of an earlier compaction
 				x = chunk.Index{Cut: c.Cut, Position: c.Position}
 			}
 			if inner, err := chunk.ParseBaseChunk(c.data); c.Format == chunk.Carrier && err == nil {
 				x.Chunks = append(x.Chunks, chunk.IndexEntry{Number: inner.Number, Carrier: c.seq, Size: inner.Size})
 				x.DirtyBytes, x.DirtySince = x.DirtyBytes+inner.Size, cmp.Or(x.DirtySince, inner.Time)
 			}
+			if n := len(x.Chunks); isFirst || x.Cut == finished.Cut || n > 0 && x.Chunks[n-1].Number == x.Cut {
+				finished, isFirst = x, false
+			}
 		}
 		from = b.to + 1
 		b.release()
 	}
-	return x, nil
+	return x, finished, nil
 }

@@ -115,3 +115,22 @@ func TestContentsAfterReadErrorsOfANewLeader(t *testing.T) {
 		n.Want("count and order", contentsOf(n.Store.Queue(1)), "6291457 012")
 	})
 }
+
+// The chunk that a leader has taken for the manifest stays unreadable.
+func TestUnfinishedCompactionIsNoBase(t *testing.T) {
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		q := n.Nodes[0]
+		l := compacting(n.Rig, q)
+		l.produce(q, "a", "b")
+		time.Sleep(time.Minute)
+		hookReads(n, 0, func(_, _ uint64, _ int, done readDone) { done(nil, store.ErrClosed) })
+		l.produce(q, "c")
+		time.Sleep(5 * time.Second) // a compaction gets no further than its cut
+		l.produce(q, "damaged")
+		n.FlipIn([]byte("damaged"))
+		leadBlind(n, 0)()
+		time.Sleep(time.Hour)
+		n.Queue = n.Nodes[1]
+		n.Want("offsets", n.ConsumeAll().Offsets, "0-2")
+	})
+}
