@@ -95,11 +95,34 @@ func (r baseRead) haveRecords(list []store.Message, err error) {
 	if len(list) > 0 {
 		next = list[0].Seq
 	}
-	if err != nil || next <= r.from || r.isExplained(next) {
+	switch {
+	case err != nil || next <= r.from:
 		r.done(list, err)
-	} else {
+	case len(list) > 0 && r.known.hasMissedCut(&list[0]):
+		go r.resume(list, r.reloadIndex) // ends after some reads
+	case r.isExplained(next):
+		r.done(list, nil)
+	default:
 		go r.resume(list, r.learnAt(r.from)) // ends after some reads and questions
 	}
+}
+
+// hasMissedCut reports whether rec follows a cut, although rebuildIndex has found none. So the disk works again.
+func (b *base) hasMissedCut(rec *store.Message) bool {
+	if x := b.index; x == nil || x.expires == 0 || x.Cut != 0 || rec.Err != nil || rec.Seq > b.manifest {
+		return false
+	}
+	h, _, _ := chunk.ParseHeader(rec.Address)
+	return h.Cut != 0
+}
+
+// reloadIndex is like loadIndex, but returns known if there is still no cut. Otherwise the read might never end.
+func (s *baseSource) reloadIndex(known *base) (*base, error) {
+	next, err := s.loadIndex(known)
+	if err == nil && next.index != nil && next.index.Cut == 0 {
+		return known, nil
+	}
+	return next, err
 }
 
 // isExplained reports whether the reader knows what has become of the chunks before next.

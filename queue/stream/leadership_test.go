@@ -134,3 +134,18 @@ func TestUnfinishedCompactionIsNoBase(t *testing.T) {
 		n.Want("offsets", n.ConsumeAll().Offsets, "0-2")
 	})
 }
+
+// The index that was rebuilt during the errors has no carriers, and has not expired yet.
+func TestBaseReturnsAsSoonAsTheDiskWorks(t *testing.T) {
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		l := compacting(n.Rig, n.Nodes[0])
+		l.produce(n.Nodes[0], "a", "b")
+		time.Sleep(time.Minute)
+		heal := leadBlind(n, 0)
+		time.Sleep(20 * time.Second)
+		heal()
+		n.Queue = n.Nodes[1]
+		n.Want("consumer", n.ConsumeAll().Offsets, "0-1")
+		n.Want("subscription", n.Take(n.Subscribe(2, 0, nil), 2), "0-1")
+	})
+}
