@@ -21,6 +21,7 @@ type Contents struct {
 	others        seqset.Bitmap // records without messages
 	ids           []uint64      // numbers of the records of the changelog of ids
 	listsRetained bool          // the changelog lists acknowledged messages
+	base          basePlace     // found by ReadBase
 }
 
 // Records is the part of a log that Contents read.
@@ -115,26 +116,46 @@ func (c *Contents) Len() int {
 		return c.records()
 	}
 	last, _ := c.edge(true)
-	if last.Manifest != 0 && c.baseCut() != 0 {
+	if last.Manifest != 0 && last.Manifest != first.Manifest {
 		first.Offset = last.Start
 	}
 	return int(max(last.End(), first.Offset) - first.Offset)
 }
 
-// baseCut returns the cut whose carriers are the base of a stream; 0 if there is none. The base replaces all chunks
-// before that cut, of which a crash may have left some. The carriers of later cuts only repeat messages of the log.
-func (c *Contents) baseCut() uint64 {
-	first, isChunk := c.edge(false)
-	if !isChunk {
-		return 0
+// A basePlace says where the base of a stream is in its log. The zero value means that there is no base.
+type basePlace struct {
+	cut  uint64 // as in the headers of the base's carriers
+	from uint64 // the base replaces the records before this number, of which a crash may have left some
+}
+
+// findBase returns the place of the last finished compaction. The carriers of later compactions only repeat messages
+// of the log. findBase reads the whole log of a compacted stream.
+func (c *Contents) findBase() (base basePlace, _ error) {
+	first, _ := c.edge(false)
+	if last, _ := c.edge(true); last.Cut == 0 && last.Manifest == 0 {
+		return base, nil
 	}
-	switch last, _ := c.edge(true); {
-	case last.Manifest > last.Cut && (last.Cut > first.Cut || first.Format == chunk.Compacted):
-		return last.Cut
-	case first.Manifest < first.Cut && first.Format != chunk.Compacted: // between a cut and its manifest
-		return first.Cut
+	if first.Manifest < first.Cut && first.Format != chunk.Compacted { // the cut is gone, so it has had a manifest
+		base.cut = first.Cut
 	}
-	return 0
+	for from, latest := uint64(1), base; ; {
+		list, err := c.read(from, math.MaxUint64)
+		if len(list) == 0 {
+			return base, err
+		}
+		for i := range list {
+			rec := &list[i]
+			from = rec.Seq + 1
+			switch h, isChunk := headOf(rec); {
+			case !isChunk || c.others.Has(rec.Seq):
+			case h.Cut > latest.cut:
+				latest = basePlace{h.Cut, rec.Seq}
+			case h.Cut == latest.cut && h.Manifest > h.Cut:
+				base = latest
+			}
+		}
+		record.ReleaseAll(list)
+	}
 }
 
 // edge returns the result of headOf for the first readable record with messages or, with last, for the last one.
@@ -208,24 +229,21 @@ type DecodedRecord struct {
 // the routing key for a stream's messages that have none. sections is the result of SectionsOwner.AllowsSections.
 // Read leaves out the messages of ReadBase.
 func (c *Contents) Read(from uint64, stream string, sections bool) ([]DecodedRecord, error) {
-	cut := c.baseCut()
-	if first, _ := c.edge(false); first.Cut == cut {
-		cut = 0 // no replaced chunk is left; the chunks of a leader that could read nothing name no cut
-	}
-	return c.decode(from, stream, sections, func(h *chunk.Header) bool {
-		return h.Format != chunk.Carrier && h.Cut >= cut
-	})
+	from = max(from, c.base.from)
+	return c.decode(from, stream, sections, func(h *chunk.Header) bool { return h.Format != chunk.Carrier })
 }
 
 // ReadBase is like Read, for the messages that a stream's last compaction has kept. These messages are older than all
-// others, but lie among them.
-func (c *Contents) ReadBase(from uint64, stream string, sections bool) ([]DecodedRecord, error) {
-	cut := c.baseCut()
-	if cut == 0 {
-		return nil, nil
+// others, but lie among them. Call ReadBase before Read, beginning with 1, and on the same goroutine.
+func (c *Contents) ReadBase(from uint64, stream string, sections bool) (_ []DecodedRecord, err error) {
+	if from == 1 {
+		c.base, err = c.findBase()
 	}
-	return c.decode(from, stream, sections, func(h *chunk.Header) bool {
-		return h.Format == chunk.Carrier && h.Cut == cut
+	if err != nil || c.base.cut == 0 {
+		return nil, err
+	}
+	return c.decode(max(from, c.base.from), stream, sections, func(h *chunk.Header) bool {
+		return h.Format == chunk.Carrier && h.Cut == c.base.cut
 	})
 }
 

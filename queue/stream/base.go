@@ -43,6 +43,9 @@ type baseIndex struct {
 // rebuiltLife is how long an index from rebuildIndex is used, in milliseconds.
 const rebuiltLife = 60_000
 
+// isRebuilt reports whether x comes from rebuildIndex. x may be nil.
+func (x *baseIndex) isRebuilt() bool { return x != nil && x.expires != 0 }
+
 // isUsable reports whether x is neither nil nor expired.
 func (x *baseIndex) isUsable() bool {
 	return x != nil && (x.expires == 0 || !clock.Elapsed(clock.Millis(), x.expires, rebuiltLife))
@@ -109,7 +112,7 @@ func (r baseRead) haveRecords(list []store.Message, err error) {
 
 // hasMissedCut reports whether rec follows a cut, although rebuildIndex has found none. So the disk works again.
 func (b *base) hasMissedCut(rec *store.Message) bool {
-	if x := b.index; x == nil || x.expires == 0 || x.Cut != 0 || rec.Err != nil || rec.Seq > b.manifest {
+	if x := b.index; !x.isRebuilt() || x.Cut != 0 || rec.Err != nil || rec.Seq > b.manifest {
 		return false
 	}
 	h, _, _ := chunk.ParseHeader(rec.Address)

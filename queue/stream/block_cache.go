@@ -168,8 +168,7 @@ func (st *Stream) haveRead(now int64, read *blockLoad, cutBefore uint64, b *bloc
 		b.release()
 		return
 	}
-	// A single node's log does not report records that were lost before the last start.
-	if oldest := st.writer.oldest.seq; oldest != 0 && b.from > oldest && b.first() > b.from && !b.inBase() {
+	if st.mayLackChunks(b) {
 		b.lost = max(b.lost, 1)
 	}
 	// A read from before a compaction has another chunk under the number of the base's first chunk.
@@ -181,4 +180,14 @@ func (st *Stream) haveRead(now int64, read *blockLoad, cutBefore uint64, b *bloc
 		st.counters.Read += uint64(b.chunks[k].Count)
 	}
 	c.add(now, b, st.budget())
+}
+
+// mayLackChunks reports whether chunks before the first chunk of b may be lost, although the read has reported none.
+// A single node's log does not know the records that were lost before the last start, and neither does a rebuilt index.
+func (st *Stream) mayLackChunks(b *block) bool {
+	if b.inBase() {
+		return st.base.Load().index.isRebuilt()
+	}
+	oldest := st.writer.oldest.seq
+	return oldest != 0 && b.from > oldest && b.first() > b.from
 }

@@ -174,7 +174,7 @@ func (st *Stream) adoptBase() func() (func(), error) {
 		if err == nil && (b.manifest != manifest || b.index == nil || oldest.seq == 0) {
 			err = errBaseUnknown
 		}
-		rebuilt := err == nil && b.index.expires != 0
+		rebuilt := err == nil && b.index.isRebuilt()
 		if rebuilt && !hasWaited {
 			err = errUnreadableChunk
 		}

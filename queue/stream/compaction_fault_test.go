@@ -306,6 +306,12 @@ func TestPartlyTruncatedCopyFindsTheBase(t *testing.T) {
 		hookReads(n, 1, own.Read)
 		l.wantAll("on the mirror", n.Nodes[1], "0-2")
 		n.Want("in quarantine", contentsOf(own), "3 012")
+
+		hookReads(n, 0, func(_, _ uint64, _ int, done readDone) { done(nil, store.ErrClosed) })
+		l.produce(q, "d")
+		time.Sleep(5 * time.Second)
+		copyChunks(n, own, own.Last()+1)
+		n.Want("with an unfinished compaction", contentsOf(own), "4 0123")
 	})
 }
 
@@ -344,7 +350,7 @@ func TestContentsOfALogThatBeginsWithItsCut(t *testing.T) {
 }
 
 // One read fails, each read of a subscription in turn.
-func TestSubscriptionSkipsNothingInSilence(t *testing.T) {
+func TestSubscriptionOutlastsAReadError(t *testing.T) {
 	for _, compacts := range []bool{false, true} {
 		for failing, reached := int64(1), true; reached; failing++ {
 			queuetest.RunCluster(t, func(n *queuetest.Cluster) {
@@ -356,12 +362,30 @@ func TestSubscriptionSkipsNothingInSilence(t *testing.T) {
 				time.Sleep(time.Minute)
 				var reads atomic.Int64
 				failReads(n, 0, func() bool { return reads.Add(1) == failing })
-				got := n.Take(n.Subscribe(2, 0, nil), 2000)
+				sub := n.Subscribe(2, 0, nil)
+				got := n.Take(sub, 2000)
+				time.Sleep(time.Second)
+				got = append(got, n.Take(sub, 2000)...)
 				reached = reads.Load() >= failing
-				if len(n.SkippedSoFar()) == 0 {
-					l.wantNewest(fmt.Sprint(compacts, " with read ", failing), got)
-				}
+				l.wantNewest(fmt.Sprint(compacts, " with read ", failing), got)
 			})
 		}
 	}
+}
+
+// The manifest is damaged, so no index lists the damaged carrier.
+func TestHoleInARebuiltBaseIsReported(t *testing.T) {
+	queuetest.Run(t, func(r *queuetest.Rig) {
+		l := compacting(r, r.Queue)
+		for _, prefix := range []string{"a", "b", "c"} {
+			l.produce(r.Queue, distinct(prefix)...)
+		}
+		time.Sleep(time.Minute)
+		stats, _ := r.Queue.Stats()
+		damageChunk(r, stats.Stream.Manifest)
+		damageChunk(r, stats.Stream.Manifest-4) // the first carrier
+		r.Restart()
+		r.Want("offsets", r.ConsumeAll().Offsets, "600-1799")
+		r.Want("reported", r.SkippedSoFar(), "[0-599]")
+	})
 }

@@ -1,9 +1,11 @@
 package stream
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"sort"
+	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/clock"
@@ -194,6 +196,7 @@ func (tc *tailCache) fetch(offset uint64, done func(*queue.Page)) {
 	go func() { // ends with the page, or with the cache
 		p, err := tc.load(offset)
 		for err != nil && !errors.Is(err, store.ErrClosed) {
+			time.Sleep(rereadAfter * time.Millisecond)
 			p, err = tc.load(offset)
 		}
 		tc.mu.Lock()
@@ -267,6 +270,8 @@ func (tc *tailCache) load(offset uint64) (*queue.Page, error) {
 	return tc.missing(sk, last, offset, end.offset)
 }
 
+var errReadableAgain = errors.New("stream: a read error has passed")
+
 // missing returns the page for offsets that the stream does not have, and reports them unless retention has removed
 // them. Retention leaves no earlier chunk behind, readable or not. last is the stream's last chunk.
 func (tc *tailCache) missing(sk seeker, last, first, end uint64) (*queue.Page, error) {
@@ -275,6 +280,11 @@ func (tc *tailCache) missing(sk seeker, last, first, end uint64) (*queue.Page, e
 		return nil, err
 	}
 	if oldest.lost > 0 || oldest.seq != 0 && oldest.Offset-oldest.Gap <= first {
+		// A subscription settles these offsets for good, so one failed read is not enough.
+		_, c, err := sk.search(1, last, func(h *chunk.Header) bool { return h.End() > first })
+		if err != nil || c.Count > 0 && c.Offset-c.Gap <= first {
+			return nil, cmp.Or(err, errReadableAgain)
+		}
 		tc.stream.owner.Skipped(tc.stream.host.Queue(), first, end)
 	}
 	return &newPage(first, end).Page, nil

@@ -87,7 +87,7 @@ func TestDamagedEndBringsNoBaseBack(t *testing.T) {
 				for range later {
 					l.produce(q, "e")
 				}
-				damageLastChunk(n.Rig)
+				damageChunk(n.Rig, n.Log().Last())
 				n.Lead(1)
 				for _, pause := range []time.Duration{0, time.Minute, 3 * time.Hour} {
 					time.Sleep(pause)
@@ -102,10 +102,9 @@ func TestDamagedEndBringsNoBaseBack(t *testing.T) {
 	}
 }
 
-func damageLastChunk(r *queuetest.Rig) {
-	stats, _ := r.Queue.Stats()
-	last, read := stats.Stream.LastChunk, make(chan []store.Message, 1)
-	r.Log().Read(last, last, 1, func(list []store.Message, _ error) { read <- list })
+func damageChunk(r *queuetest.Rig, seq uint64) {
+	read := make(chan []store.Message, 1)
+	r.Log().Read(seq, seq, 1, func(list []store.Message, _ error) { read <- list })
 	list := <-read
 	r.FlipIn(list[0].Address)
 	record.ReleaseAll(list)
