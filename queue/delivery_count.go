@@ -75,5 +75,5 @@ func (it *item) markRedelivered(v Verdict) {
 // countAfter returns the count of an item after one more delivery, which ends with v. While a node of the cluster may
 // know only the first form of a deliveryCount, each delivery counts as failed.
 func (s *state) countAfter(it *item, v Verdict) deliveryCount {
-	return it.deliveries.plus(v == failed || !s.storage.account.Allows(versions.AMQP10))
+	return it.deliveries.plus(v == failed || !s.storage.account.allows(versions.AMQP10))
 }

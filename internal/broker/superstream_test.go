@@ -240,7 +240,8 @@ func TestConversionAddsNoPartition(t *testing.T) {
 		}
 		_, err = b.proposeAll(nil, changes[first])
 		must(t, err)
-		if _, err = b.proposeAll(nil, changes[1-first]); err == nil || !strings.Contains(err.Error(), want) {
+		_, err = b.proposeAll(nil, changes[1-first])
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)
 		}
 	}

@@ -5,7 +5,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/clock"
-	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
@@ -62,7 +61,7 @@ func (st engine) Recover() {
 func (st *Stream) mayHideBase(log queue.Log, newest chunkHeader) bool {
 	first := firstLive(log, 1, log.Last())
 	if newest.seq == 0 {
-		return first > 1 && first < log.Last() && st.account.Allows(versions.Kafka)
+		return first > 1 && first < log.Last() && st.account.AllowsCompaction()
 	}
 	return newest.Manifest < newest.Cut && newest.Cut < first // the chunks up to a cut go only after its manifest
 }
