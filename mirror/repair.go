@@ -47,6 +47,12 @@ func (g *Group) Inherit(oldest, committed, recent Index) {
 // Inherited returns the last entry that the previous process has recorded as committed.
 func (g *Group) Inherited() Index { return g.inherited }
 
+// Unreplicated reports whether only this leader has ever had the entry i, as far as its mirrors have answered.
+func (g *Group) Unreplicated(i Index) bool {
+	has := func(p peer) bool { return p.matched >= i }
+	return g.lead != nil && i > max(g.committed, g.inherited) && !slices.ContainsFunc(g.lead.peers, has)
+}
+
 // protects reports whether the log has live entries after same that are committed, and that no unclean election has
 // given up. lossy is as in Decision.
 func (g *Group) protects(same Index, lossy Epoch, log Log) bool {

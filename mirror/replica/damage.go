@@ -96,6 +96,21 @@ func (p *replica) reportHoles(entries []mirror.Index) {
 	}
 }
 
+// dropIDsAfter settles the records of deduplication ids that follow an unreadable entry which was never committed. The
+// entry's publisher will repeat the message, and that repeat must not count as a duplicate. The queue is not open yet,
+// and finds the ids of the readable messages in these messages, as after a torn write.
+func (p *replica) dropIDsAfter(holes []mirror.Index) {
+	first := slices.IndexFunc(holes, p.group.Unreplicated)
+	if first < 0 || p.log.leadRequested || !p.local.deduplicates {
+		return
+	}
+	for _, t := range p.local.entries(p.local.storage.Timed()) {
+		if i := mirror.Index(t.Seq); t.Kind == store.KindDedup && i > holes[first] {
+			p.local.settle(mirror.Range{From: i, To: i})
+		}
+	}
+}
+
 // reportRebuilt is called when a mirror has caught up with its leader. If the mirror's log was damaged, its repair is
 // complete.
 func (p *replica) reportRebuilt() {

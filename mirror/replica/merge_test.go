@@ -687,3 +687,25 @@ func TestSimMerge(t *testing.T) {
 	}
 	t.Logf("%d messages salvaged, %d in doubt, %d repeated", salvaged, inDoubt, repeated)
 }
+
+// Only the next leader has message 12, and cannot read it. Record 14 may have the message's deduplication id, so the
+// publisher's retry would be confirmed and dropped.
+func TestLostMessageLeavesNoID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newLogCluster(t, 1)
+		c.publish(10, 16)
+		c.publishReferences(1, 16)
+		log := c.leader()
+		c.nodes[1].stop(false)
+		c.nodes[2].stop(false)
+		appendMessage(log, 16)
+		appendMessage(log, 16)
+		appendRecord(log, store.Message{Kind: store.KindDedup}, 16)
+		log.Submit()
+		c.restart(func() { c.flip(12, 1) })
+		c.handOver(2)
+		if got := spans(c.finish()); got != "1-11 13" {
+			t.Errorf("the log has %s", got)
+		}
+	})
+}

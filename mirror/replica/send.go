@@ -280,12 +280,16 @@ func (p *replica) shipRead(sq *sendQueue, list []store.Message, w *work) {
 
 // ship sends the entries of a sendQueue's Ship up to last, and continues with the sendQueue.
 func (p *replica) ship(sq *sendQueue, last mirror.Index, list []store.Message, w *work) {
-	p.reportHoles(unreadable(list))
+	holes := unreadable(list)
+	p.reportHoles(holes)
+	p.dropIDsAfter(holes)
 	list = slices.DeleteFunc(list, func(m store.Message) bool {
-		if m.Err != nil && m.Memory != nil {
+		i := mirror.Index(m.Seq)
+		gone := m.Err != nil || m.Kind == store.KindDedup && !p.log.leadRequested && !p.local.Live(i, i)
+		if gone && m.Memory != nil {
 			m.Memory.Release(1)
 		}
-		return m.Err != nil // no node has it any more
+		return gone // no node has it any more
 	})
 	m := sq.ship
 	m.Last = last

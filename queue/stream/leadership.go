@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
-// Recover reads the first and the last chunk, and waits for the reads: nothing can be appended without the last chunk.
+// Recover reads the first chunk and the last commit, and waits for the reads: nothing can be appended without them.
 func (st engine) Recover() {
 	w := &st.writer
 	log := st.openLog()
@@ -41,13 +41,14 @@ func (st engine) Recover() {
 		w.oldest = chunkHeader{1, chunk.Header{Time: oldest.Time, Position: oldest.Position}}
 	}
 	// A power cut can keep the end of a commit and lose its beginning. Mirrors repair that; without them the last chunk
-	// may list messages and publishing ids that the stream lacks.
+	// may list messages and publishing ids that the stream lacks. So it may if the beginning is damaged in all copies.
 	from := newest.seq - uint64(newest.Before)
 	if from > 1 { // there were earlier commits: if they are gone too, that was retention
 		from = max(from, oldest.seq)
 	}
 	together, _ := log.Count(from, newest.seq)
-	if uint64(together) > newest.seq-from || st.host.Mode() == queue.Committed {
+	whole := uint64(together) > newest.seq-from || st.host.Mode() == queue.Committed
+	if whole && !sk.hasLost(newest.seq-uint64(newest.Before), newest.seq) {
 		w.producers.load(clock.Millis(), newest.producers)
 	} else {
 		newest, _ = sk.last(oldest.seq, max(from, 1)-1)

@@ -149,3 +149,25 @@ func TestBaseReturnsAsSoonAsTheDiskWorks(t *testing.T) {
 		n.Want("subscription", n.Take(n.Subscribe(2, 0, nil), 2), "0-1")
 	})
 }
+
+// The last commit has two chunks, and was not confirmed. The second chunk lists the message of the first chunk too.
+func TestRepeatOfAnUnreadableMessageIsStored(t *testing.T) {
+	const size = 100_000
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		n.Submit(n.Nodes[1], 1, 20)
+		pass(100)
+		link := n.Links[1][0]
+		link.Delay()
+		n.Paused.Store(true)
+		n.Submit(n.Nodes[1], 2, size)
+		link.Move(0, 100)
+		pass(100)
+		n.Paused.Store(false)
+		queuetest.Apply(n.Nodes[0], queue.Tick())
+		n.Flip(1, size)
+		link.Sever(true)
+		n.Lead(2)
+		n.Want("confirmed", n.Acks, "0-2")
+		n.Want("next offset", n.Nodes[2].StatsSnapshot().Stream.Next, "5")
+	})
+}

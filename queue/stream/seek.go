@@ -99,6 +99,19 @@ func (sk seeker) first(from, to uint64) (c foundChunk, err error) {
 	return c, nil
 }
 
+// hasLost reports whether a chunk in [from, end) is unreadable in all copies.
+func (sk seeker) hasLost(from, end uint64) (lost bool) {
+	for from < end && !lost {
+		b, err := sk.read(from, end-1, blockBytes)
+		if err != nil {
+			return false
+		}
+		from, lost = b.to+1, b.lost > 0 && !b.awaited
+		b.release()
+	}
+	return lost
+}
+
 // search finds the place in [from, to] at which reached turns true, and returns the chunks before and after it. It
 // reads one chunk for each halving of the range, so a stream needs no index besides that of the log.
 func (sk seeker) search(from, to uint64, reached func(*chunk.Header) bool) (before, after foundChunk, err error) {
