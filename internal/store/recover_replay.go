@@ -61,6 +61,7 @@ func (p *replay) entry(e *entry, d *damage) {
 	switch e.typ {
 	case typeMessage:
 		if e.seq <= q.last {
+			p.checkFork(q, e)
 			return
 		}
 		p.skip(q, e.seq-1)
@@ -98,6 +99,19 @@ func (p *replay) entry(e *entry, d *damage) {
 		delete(p.s.queues, q.id)
 		p.s.droppedChunks = append(p.s.droppedChunks, q.index.chunks[q.index.head:])
 		p.q = nil
+	}
+}
+
+// checkFork handles a record whose number has been used before. If the record is an unknown mark, an earlier segment
+// is from a history that the node has left, when its disk came back from a snapshot. The records of that segment hide
+// the real records. The mark counts as missing, so that the copy is rebuilt.
+func (p *replay) checkFork(q *Queue, e *entry) {
+	if e.flags&FlagMark == 0 || q.lastSynced.file == 0 || q.lastSynced.seq < e.seq {
+		return
+	}
+	if !slices.Contains(q.ensureRecovered().marks, Mark{e.seq, e.expires, e.deliveries}) {
+		p.settle(q, Range{e.seq, e.seq})
+		q.addMissing(Range{e.seq, e.seq})
 	}
 }
 

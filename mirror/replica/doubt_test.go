@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -240,4 +241,29 @@ func TestLateIntactCopy(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Node 1 comes back from a snapshot, and goes on. Then one file is replaced by that of a later snapshot, which has
+// unconfirmed messages under the numbers of confirmed messages.
+func TestFileFromAnAbandonedHistory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newLogCluster(t, 1)
+		n := c.nodes[0]
+		c.publish(10, 80_000) // the cleaner would move the messages of a sparse file
+		past := n.disk.Crash(1)
+		c.crashAhead(1, unconfirmedMessages(5))
+		var abandoned []byte
+		c.edit(1, unconfirmed+11, func(data []byte, _ int) { abandoned = slices.Clone(data) })
+		n.disk = past
+		n.start()
+		time.Sleep(10 * time.Second)
+		c.publish(10, 16)
+		c.handOver(1)
+		c.publish(1, 16)
+		c.restart(func() { c.edit(1, 10, func(data []byte, _ int) { copy(data, abandoned) }) })
+		c.handOver(1)
+		if got := spans(c.finish()); got != "1-21" {
+			t.Errorf("the log has %s", got)
+		}
+	})
 }
