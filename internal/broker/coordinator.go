@@ -29,6 +29,11 @@ func newCoordinatorSpec() exchange.Spec {
 // Coordinator returns the queue of the vhost's coordinator; nil if the vhost has never had a group of Kafka's.
 func (v *VHost) Coordinator() *Queue { return v.ownQueue(KafkaGroups, exchange.KafkaType) }
 
+// RebalancesGroups reports whether q is a coordinator for which coordinator.Client.Rebalancing is true.
+func (q *Queue) RebalancesGroups() bool {
+	return q == q.vhost.Coordinator() && coordinator.ClientOf(q.Queue).Rebalancing()
+}
+
 // coordinatorTimeout is longer than the time for which a queue waits for a leader.
 const coordinatorTimeout = (queue.LeaderTimeout + 2000) * time.Millisecond
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -26,6 +27,13 @@ func (c Client) Do(r *Request, late <-chan time.Time) Response {
 		return Response{Code: NotCoordinator}
 	}
 	return response
+}
+
+// Rebalancing reports whether a group has been rebalancing on this node in the last seconds. The steps of a rebalance
+// are not in the log, so with another leader the members would have to join again. Rebalancing does not block.
+func (c Client) Rebalancing() bool {
+	const recent = 5000 // milliseconds
+	return !clock.Elapsed(clock.Millis(), c.engine.rebalancedAt.Load()+recent, recent)
 }
 
 // WithoutGroups returns the response of a coordinator that has no groups, to a request that creates none.

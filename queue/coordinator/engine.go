@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	"github.com/warrenmq/warren/internal/budget"
 	"github.com/warrenmq/warren/queue"
@@ -26,6 +27,8 @@ type engine struct {
 	host  queue.Host
 	log   queue.ManagedLog
 	owner Owner
+
+	rebalancedAt atomic.Int64 // time of the last request within a rebalance, Unix milliseconds
 
 	// owned by the queue's runner
 	leading
@@ -106,6 +109,9 @@ func (x *engine) answer(now int64, r *Request) Response {
 		g.shared, g.membersUnsaved = true, true
 	}
 	response := g.handle(now, r)
+	if g.state == Preparing || g.state == Completing {
+		x.rebalancedAt.Store(now)
+	}
 	x.changed(now, g)
 	return response
 }

@@ -268,3 +268,16 @@ func (r *rig) randomRequest(random *rand.Rand, step int64, want map[uint64]int64
 		time.Sleep(time.Duration(random.Int64N(int64(sessionTimeout))))
 	}
 }
+
+func TestRebalanceNeedsItsLeader(t *testing.T) {
+	run(t, func(r *rig) {
+		r.form("a", "b")
+		r.beat(time.Minute, 2, "a", "b")
+		r.Want("a stable group is rebalancing", ClientOf(r.q).Rebalancing(), "false")
+		r.wantCode("first join", r.do(joining("a", true, "range")).Code, Wait)
+		r.wantCode("second join", r.do(joining("b", true, "range")).Code, OK)
+		r.Want("rebalancing", ClientOf(r.q).Rebalancing(), "true")
+		r.restart()
+		r.wantCode("sync with another leader", r.ask(Sync, "a", 3).Code, IllegalGeneration)
+	})
+}
