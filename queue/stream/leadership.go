@@ -41,7 +41,7 @@ func (st engine) Recover() {
 		w.oldest = chunkHeader{1, chunk.Header{Time: oldest.Time, Position: oldest.Position}}
 	}
 	// A power cut can keep the end of a commit and lose its beginning. Mirrors repair that; without them the last chunk
-	// may list messages and publishing ids that the stream lacks. So it may if the beginning is damaged in all copies.
+	// may list messages and publishing ids that the stream lacks. Damage to all copies has the same effect.
 	from := newest.seq - uint64(newest.Before)
 	if from > 1 { // there were earlier commits: if they are gone too, that was retention
 		from = max(from, oldest.seq)
