@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/warrenmq/warren/internal/budget"
@@ -202,6 +203,27 @@ func TestLengthLimitReadsOnlyTheExcess(t *testing.T) {
 		s.wantCounts(100)
 		if n := s.q.state.ready.n; n > 10 {
 			s.Errorf("%d messages are in memory", n)
+		}
+	})
+}
+
+// The timers of messages that have left the queue are freed long before they are due.
+func TestDrainedQueueFreesItsTimers(t *testing.T) {
+	set := NoSettings()
+	set.TTL, set.ExpireAnywhere = time.Hour, true
+	synctest.Test(t, func(t *testing.T) {
+		s := newStage(t, set, nil)
+		defer s.q.Stop()
+		account := soleAccount(1 << 30)
+		s.q.state.storage.memory.Timers = account
+		s.publish(names(200)...)
+		s.log.Commit()
+		synctest.Wait()
+		full := account.Used()
+		s.consume(0)
+		s.drain()
+		if left := account.Used(); full == 0 || left > full/2 {
+			s.Errorf("%d bytes are charged for the full queue, and %d for the empty queue", full, left)
 		}
 	})
 }

@@ -23,6 +23,7 @@ func (c classic) Committed(now int64, upTo uint64, ok bool, out *Effects) {
 func (c classic) EndBatch(now int64, out *Effects) {
 	q, s := c.q, &c.q.state
 	s.finish(now, q, out)
+	s.pruneTimes(now)
 	s.storeAttachment(now)
 	if s.dedup != nil {
 		s.dedup.endBatch(now)

@@ -120,7 +120,7 @@ func (s *state) tick(now int64, out *Effects) {
 
 // willExpire adds a message that has become ready to the expiry timing wheel, if Settings.ExpireAnywhere is set.
 // Entries may become stale. An entry is ignored if its message is not ready when it is due. A requeued message gets a
-// new entry. When most entries are stale the timing wheel is rebuilt.
+// new entry.
 func (s *state) willExpire(now int64, it *item) {
 	if it.expires == 0 || !s.set.ExpireAnywhere ||
 		!s.roomForTimer("further messages expire only at the head of their queue") {
@@ -128,10 +128,15 @@ func (s *state) willExpire(now int64, it *item) {
 	}
 	if s.times == nil {
 		s.times = new(timewheel.Wheel)
-	} else if s.times.Len() > 2*s.total()+64 {
-		s.indexTimes(now, s.times)
 	}
 	s.times.Add(now, it.expires, it.seq)
+}
+
+// pruneTimes rebuilds the expiry timing wheel if most of its entries are stale.
+func (s *state) pruneTimes(now int64) {
+	if s.times != nil && s.conversion == nil && s.times.Len() > 2*s.total()+64 {
+		s.indexTimes(now, s.times)
+	}
 }
 
 // indexTimes rebuilds times from the items, and from the entries of old whose messages are cold.
@@ -143,7 +148,11 @@ func (s *state) indexTimes(now int64, old *timewheel.Wheel) {
 	s.times = new(timewheel.Wheel)
 	for l := range s.ready.levels {
 		s.ready.levels[l].walk(0, func(it *item) bool {
-			s.willExpire(now, it)
+			if old == nil {
+				s.willExpire(now, it)
+			} else if it.expires != 0 { // the wheel shrinks, so a full budget must not cost a message its entry
+				s.times.Add(now, it.expires, it.seq)
+			}
 			return true
 		})
 	}
