@@ -60,16 +60,25 @@ func (l *keyedLog) add(key string) (_, body []byte) {
 
 // produce writes one record batch.
 func (l *keyedLog) produce(q *queue.Queue, keys ...string) {
+	data := l.batch(keys...)
+	l.produceBatch(q, data, len(data))
+}
+
+// batch notes the next messages, and returns their record batch.
+func (l *keyedLog) batch(keys ...string) []byte {
 	w := recordbatch.Begin(nil, 0)
 	for i, key := range keys {
 		r := recordbatch.Record{Delta: i, Time: time.Now().UnixMilli()}
 		r.Key, r.Value = l.add(key)
 		w.Add(&r)
 	}
-	data := w.End(uint64(len(keys)))
+	return w.End(uint64(len(keys)))
+}
+
+func (l *keyedLog) produceBatch(q *queue.Queue, data []byte, unpacked int) {
 	buf := amqp.TightBuffer(len(data))
 	defer buf.Release(1)
-	b := stream.RecordBatch{Batch: append(buf.Bytes()[:0], data...), Unpacked: len(data)}
+	b := stream.RecordBatch{Batch: append(buf.Bytes()[:0], data...), Unpacked: unpacked}
 	queuetest.Apply(q, new(stream.CommandEncoder).Produce(buf, &b, l, 0))
 }
 
