@@ -70,6 +70,7 @@ type Cluster struct {
 	Links  [3][3]*Link // from a node to its leader
 	Copies [3]Copies
 	Paused atomic.Bool // the leader has no lease
+	Shared atomic.Bool // the leader's log counts as mirrored
 	leader int
 }
 
@@ -105,6 +106,9 @@ func (r *Rig) NewProxy(c stream.Copies) *queue.Queue {
 func (n *Cluster) Mode() queue.Mode {
 	if n.Paused.Load() {
 		return queue.Paused
+	}
+	if n.Shared.Load() {
+		return queue.Committed
 	}
 	return queue.Direct
 }

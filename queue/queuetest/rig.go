@@ -6,7 +6,6 @@
 package queuetest
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 	"strconv"
@@ -217,17 +216,9 @@ func (r *Rig) Flip(number, size int) { r.FlipIn(fmt.Appendf([]byte{0, 0}, "%-*d"
 
 // FlipIn damages the first place on the disk that has some bytes, at least four.
 func (r *Rig) FlipIn(part []byte) {
-	for _, name := range r.Disk.Names() {
-		f, _ := r.Disk.Open(name)
-		n, _ := f.Size()
-		data := make([]byte, n)
-		f.ReadAt(data, 0)
-		if at := bytes.Index(data, part); at >= 0 {
-			r.Disk.Flip(name, 8*int64(at+3))
-			return
-		}
+	if !r.Disk.FlipIn(part) {
+		r.T.Fatalf("%q is not on the disk", part)
 	}
-	r.T.Fatalf("%q is not on the disk", part)
 }
 
 // Want fails the test unless got prints as want. A []uint64 prints as by Spans.

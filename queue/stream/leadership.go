@@ -40,14 +40,15 @@ func (st engine) Recover() {
 	if newest.Manifest != 0 { // until the base is adopted
 		w.oldest = chunkHeader{1, chunk.Header{Time: oldest.Time, Position: oldest.Position}}
 	}
-	// A power cut can keep the end of a commit and lose its beginning. Mirrors repair that; without them the last chunk
-	// may list messages and publishing ids that the stream lacks. Damage to all copies has the same effect.
+	// A power cut can keep the end of a commit and lose its beginning. So can damage to the only copy of an unconfirmed
+	// chunk, even on the mirrors that get the commit later. The last chunk then lists publishing ids that the stream
+	// lacks.
 	from := newest.seq - uint64(newest.Before)
 	if from > 1 { // there were earlier commits: if they are gone too, that was retention
 		from = max(from, oldest.seq)
 	}
 	together, _ := log.Count(from, newest.seq)
-	whole := uint64(together) > newest.seq-from || st.host.Mode() == queue.Committed
+	whole := uint64(together) > newest.seq-from
 	if whole && !sk.hasLost(newest.seq-uint64(newest.Before), newest.seq) {
 		w.producers.load(clock.Millis(), newest.producers)
 	} else {

@@ -153,6 +153,18 @@ func TestBaseReturnsAsSoonAsTheDiskWorks(t *testing.T) {
 // The last commit has two chunks, and was not confirmed. The second chunk lists the message of the first chunk too.
 func TestRepeatOfAnUnreadableMessageIsStored(t *testing.T) {
 	const size = 100_000
+	t.Run("damaged", func(t *testing.T) {
+		testRepeatOfALostMessage(t, size, func(n *queuetest.Cluster) { n.Flip(1, size) })
+	})
+	t.Run("backfilled without it", func(t *testing.T) {
+		testRepeatOfALostMessage(t, size, func(n *queuetest.Cluster) {
+			n.Shared.Store(true)
+			n.Log().Settle(2, 2)
+		})
+	})
+}
+
+func testRepeatOfALostMessage(t *testing.T, size int, lose func(*queuetest.Cluster)) {
 	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
 		n.Submit(n.Nodes[1], 1, 20)
 		pass(100)
@@ -164,7 +176,7 @@ func TestRepeatOfAnUnreadableMessageIsStored(t *testing.T) {
 		pass(100)
 		n.Paused.Store(false)
 		queuetest.Apply(n.Nodes[0], queue.Tick())
-		n.Flip(1, size)
+		lose(n)
 		link.Sever(true)
 		n.Lead(2)
 		n.Want("confirmed", n.Acks, "0-2")

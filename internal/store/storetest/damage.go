@@ -1,6 +1,7 @@
 package storetest
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -78,4 +79,19 @@ func (d *Disk) anyPlace(rng *rand.Rand) (chosen *file, at int) {
 func (d *Disk) adopt(f *file) {
 	f.disk = d
 	d.files[f.name] = f
+}
+
+// FlipIn damages the first place on the disk that has some bytes, at least four. It reports whether there is any.
+func (d *Disk) FlipIn(part []byte) bool {
+	for _, name := range d.Names() {
+		f, _ := d.Open(name)
+		n, _ := f.Size()
+		data := make([]byte, n)
+		f.ReadAt(data, 0)
+		if at := bytes.Index(data, part); at >= 0 {
+			d.Flip(name, 8*int64(at+3))
+			return true
+		}
+	}
+	return false
 }
