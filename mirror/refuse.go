@@ -43,6 +43,10 @@ func (g *Group) Adopted() {
 	}
 }
 
+// RefuseEmpty refuses the leader's unanswered entries, which must have no messages. A later leader may commit such
+// entries without harm, so the refusal needs no decision.
+func (g *Group) RefuseEmpty(now time.Duration, out *Effects) { g.fail(now, g.last, out) }
+
 // withoutOpen returns list without its open refusals, for a node that may have missed their end.
 func withoutOpen(list []Refusal) []Refusal {
 	return slices.DeleteFunc(slices.Clone(list), func(r Refusal) bool { return r.To == openEnd })

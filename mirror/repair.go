@@ -53,6 +53,19 @@ func (g *Group) Unreplicated(i Index) bool {
 	return g.lead != nil && i > max(g.committed, g.inherited) && !slices.ContainsFunc(g.lead.peers, has)
 }
 
+// Unreadable reports that the leader has to ship the entry i, which no node can read. The result tells whether the
+// leader may leave the entry out. If the entry's publisher still waits, the acknowledgement of the mirror would confirm
+// a message that no node has. The leader ends its epoch instead, so that the message is published again.
+func (g *Group) Unreadable(now time.Duration, i Index, out *Effects) (maySkip bool) {
+	if i <= g.answeredFor() {
+		return true
+	}
+	g.lead.torn = true
+	g.pause(0, out)
+	g.askToHandOver(now, out)
+	return false
+}
+
 // protects reports whether the log has live entries after same that are committed, and that no unclean election has
 // given up. lossy is as in Decision.
 func (g *Group) protects(same Index, lossy Epoch, log Log) bool {

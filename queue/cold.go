@@ -353,6 +353,9 @@ func (s *state) durable(now int64, upTo uint64, ok bool, q *Queue, out *Effects)
 			return
 		}
 	}
+	if !ok {
+		s.clearFailure(upTo)
+	}
 	if s.dedup != nil {
 		s.dedup.durable(now, upTo, ok, q, out)
 	} else {

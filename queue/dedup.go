@@ -135,6 +135,7 @@ func (d *deduplicator) accept(now int64, m *amqp.Message) {
 	durable := s.keepsChangelog()
 	s.commitFirst = durable && s.ids.Lasting()
 	if s.commitFirst {
+		s.setStickyFailure()
 		d.Prepare(now)
 	}
 	seq := s.seq + 1
@@ -144,6 +145,38 @@ func (d *deduplicator) accept(now int64, m *amqp.Message) {
 			d.uncommitted = identifiedLists.Get().(*identifiedList)
 		}
 		d.uncommitted.PushBack(identified{seq, s.ids})
+	}
+}
+
+// setStickyFailure makes the log fail all records from a failed message until clearFailure. A record in between may
+// have the message's id. If that record survived a crash, the retry of the message would count as a duplicate.
+func (s *state) setStickyFailure() {
+	ls := s.openLog()
+	if ls.sticky {
+		return
+	}
+	if log, ok := ls.log.(StickyFailureLog); ok {
+		log.SetStickyFailure()
+		ls.sticky = true
+	}
+}
+
+// clearFailure ends a sticky failure, which the log has reported for the messages up to upTo. The later messages are
+// going to fail too. Their ids are taken back at once, because the next record may succeed.
+func (s *state) clearFailure(upTo uint64) {
+	ls := s.logState
+	log, ok := ls.log.(StickyFailureLog)
+	if !ok || !ls.sticky || upTo <= ls.clearedAt {
+		return
+	}
+	log.ClearFailure()
+	ls.clearedAt = s.seq
+	if d := s.dedup; d != nil && d.uncommitted != nil {
+		list := d.uncommitted.Items()
+		for i := len(list) - 1; i >= 0 && list[i].seq > upTo; i-- {
+			d.Undo(&list[i].ids, list[i].seq)
+			list[i].ids = dedup.IDs{} // a retry may have these ids by the time of the outcome
+		}
 	}
 }
 

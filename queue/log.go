@@ -59,7 +59,7 @@ type TenantLog interface {
 var _ TenantLog = (*store.Queue)(nil)
 
 // A StickyFailureLog can fail all records after a failed record until ClearFailure is called, like store.Queue. A
-// stream finds these methods of its log by a type assertion.
+// stream or a queue with ids finds these methods of its log by a type assertion.
 type StickyFailureLog interface {
 	SetStickyFailure()
 	ClearFailure()

@@ -25,6 +25,9 @@ type logState struct {
 	// Writes have failed within this range. Without mirrors these messages may be delivered all the same.
 	failedFrom, failedTo uint64
 
+	sticky    bool   // see state.setStickyFailure
+	clearedAt uint64 // the highest number at the last ClearFailure
+
 	undelivered *seqset.Bitmap   // undelivered.all; nil if there are no undelivered letters
 	inFlight    *lettersInFlight // nil until the first dead letter
 

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -39,6 +40,20 @@ func (q *Queue) Unreadable() (seqs []uint64) {
 	}
 	slices.Sort(seqs)
 	return slices.DeleteFunc(slices.Compact(seqs), func(seq uint64) bool { return q.index.fileOf(seq) == nil })
+}
+
+// firstDamaged returns Found.FirstDamaged. q.recovered is not nil, and q.mu is held.
+func (q *Queue) firstDamaged() (first uint64) {
+	for r := range q.recovered.missing.runs() {
+		first = r.From
+		break
+	}
+	for _, seq := range q.recovered.unreadable {
+		if q.index.fileOf(seq) != nil {
+			first = min(cmp.Or(first, seq), seq)
+		}
+	}
+	return first
 }
 
 // addMissing adds to the missing numbers. Only recovery calls it.

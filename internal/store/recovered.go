@@ -45,6 +45,9 @@ type Found struct {
 	// These records were never reported as durable, and earlier messages may be missing. A disk fault near the end of a
 	// file looks the same.
 	Torn []uint64
+
+	// FirstDamaged is the lowest number of those in Queue.Missing and Queue.Unreadable. It is 0 if there is none.
+	FirstDamaged uint64
 }
 
 // Recovered returns the state that a queue starts with after a restart.
@@ -59,6 +62,7 @@ func (q *Queue) Recovered() Found {
 			}
 		}
 		all.Torn, f.timed, f.torn = f.torn, nil, nil
+		all.FirstDamaged = q.firstDamaged()
 		all.Recent, f.recent = f.recent, 0
 		q.trimRecovered()
 	}

@@ -99,16 +99,28 @@ func (p *replica) reportHoles(entries []mirror.Index) {
 // dropIDsAfter settles the records of deduplication ids that follow an unreadable entry which was never committed. The
 // entry's publisher will repeat the message, and that repeat must not count as a duplicate. The queue is not open yet,
 // and finds the ids of the readable messages in these messages, as after a torn write.
-func (p *replica) dropIDsAfter(holes []mirror.Index) {
-	first := slices.IndexFunc(holes, p.group.Unreplicated)
-	if first < 0 || p.log.leadRequested || !p.local.deduplicates {
-		return
-	}
-	for _, t := range p.local.entries(p.local.storage.Timed()) {
-		if i := mirror.Index(t.Seq); t.Kind == store.KindDedup && i > holes[first] {
-			p.local.settle(mirror.Range{From: i, To: i})
+//
+// Once a mirror has the hole, the entry passes for committed. So dropIDsAfter waits until the settlements are durable.
+// The runner must not call it.
+func (p *replica) dropIDsAfter(l *log, holes []mirror.Index) error {
+	synced := make(chan error, 1)
+	settle := func() {
+		first := slices.IndexFunc(holes, p.group.Unreplicated)
+		if first < 0 || p.log != l || l.leadRequested || !p.local.deduplicates {
+			synced <- nil
+			return
 		}
+		for _, t := range p.local.entries(p.local.storage.Timed()) {
+			if i := mirror.Index(t.Seq); t.Kind == store.KindDedup && i > holes[first] {
+				p.local.settle(mirror.Range{From: i, To: i})
+			}
+		}
+		p.local.storage.Sync(func(err error) { synced <- err })
 	}
+	if !p.call(settle) {
+		return errClosed
+	}
+	return <-synced
 }
 
 // reportRebuilt is called when a mirror has caught up with its leader. If the mirror's log was damaged, its repair is

@@ -393,11 +393,16 @@ func (p *replica) sync(ev *event, w *work) {
 	default:
 		last := mirror.Index(ev.number)
 		l.waiters = append(l.waiters, syncWaiter{last, ev.done})
-		p.group.Appended(p.r.now(), mirror.Batch{Last: last, Of: p.local.indexMap.Epoch()}, &w.out)
-		p.applyEffects(w)
-		p.append(p.local.indexMap.Epoch(), last, nil)
+		p.appendEmpty(last, w)
 		p.syncIfRefusing()
 	}
+}
+
+// appendEmpty appends and ships entries without messages, up to last.
+func (p *replica) appendEmpty(last mirror.Index, w *work) {
+	p.group.Appended(p.r.now(), mirror.Batch{Last: last, Of: p.local.indexMap.Epoch()}, &w.out)
+	p.applyEffects(w)
+	p.append(p.local.indexMap.Epoch(), last, nil)
 }
 
 // failed is called when the storage has forgotten all up to number that was not stored. Later entries fail too.

@@ -39,12 +39,14 @@ type log struct {
 	maybeDelivered mirror.Index // last of these entries that may have been delivered
 
 	phase              atomic.Uint32                 // phaseServing, phasePaused or phaseEnded
+	sticky             atomic.Bool                   // see SetStickyFailure
 	committedWatermark atomic.Uint64                 // last entry that may be delivered
 	queue              atomic.Pointer[store.Handler] // nil until the queue has opened the log
 
 	// owned by the replica's runner
 	direct        *directLog   // nil once the replica has taken over
 	leadRequested bool         // the Host was told to lead the queue
+	failing       bool         // new messages are refused until ClearFailure
 	waiters       []syncWaiter // in the order of their entries
 	reported      mirror.Index // last entry of reportHoles
 }
@@ -166,6 +168,7 @@ func (l *log) reportOutcome(f outcome) {
 		l.notifyQueue(uint64(f.upTo), nil)
 		return
 	}
+	l.failing = l.sticky.Load()
 	l.syncLocally()
 	l.notifyQueue(uint64(f.upTo), errRefused)
 }
@@ -215,10 +218,18 @@ func (l *log) Submit() (slow <-chan struct{}) {
 	return l.appender.Submit()
 }
 
-// SetStickyFailure and ClearFailure are those of store.Queue, for a stream without mirrors. With mirrors the replica
-// calls those of the store directly.
-func (l *log) SetStickyFailure() { l.onDisk((*store.Queue).SetStickyFailure) }
-func (l *log) ClearFailure()     { l.onDisk((*store.Queue).ClearFailure) }
+// SetStickyFailure implements queue.StickyFailureLog, like ClearFailure. Without mirrors the store fails the later
+// messages, and with mirrors the replica does.
+func (l *log) SetStickyFailure() {
+	l.sticky.Store(true)
+	l.onDisk((*store.Queue).SetStickyFailure)
+}
+
+func (l *log) ClearFailure() {
+	l.onDisk((*store.Queue).ClearFailure)
+	l.shared.flush()
+	l.p.call(func() { l.failing = false })
+}
 
 func (l *log) onDisk(f func(*store.Queue)) {
 	if d, direct := l.appender.(*directLog); direct {

@@ -162,20 +162,22 @@ const unconfirmed = 100_000
 // crashAhead cuts the power of the leader n, when only its log has the records that write appends.
 func (c *logCluster) crashAhead(n mirror.NodeID, write func(queue.Log)) {
 	log, leader := c.leader(), c.nodes[n-1]
-	cut := func(on bool) {
-		for _, other := range c.nodes {
-			if other != leader {
-				c.sever(leader, other, on)
-			}
-		}
-	}
-	cut(true)
+	c.isolate(n, true)
 	write(log)
 	log.Submit()
 	time.Sleep(200 * time.Millisecond)
 	leader.stop(false)
-	cut(false)
+	c.isolate(n, false)
 	time.Sleep(10 * time.Second)
+}
+
+// isolate cuts or restores all links of a node.
+func (c *logCluster) isolate(n mirror.NodeID, on bool) {
+	for _, other := range c.nodes {
+		if other.id != n {
+			c.sever(c.nodes[n-1], other, on)
+		}
+	}
 }
 
 // unconfirmedMessages returns a function that appends n messages, for crashAhead.
@@ -686,26 +688,4 @@ func TestSimMerge(t *testing.T) {
 		})
 	}
 	t.Logf("%d messages salvaged, %d in doubt, %d repeated", salvaged, inDoubt, repeated)
-}
-
-// Only the next leader has message 12, and cannot read it. Record 14 may have the message's deduplication id, so the
-// publisher's retry would be confirmed and dropped.
-func TestLostMessageLeavesNoID(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newLogCluster(t, 1)
-		c.publish(10, 16)
-		c.publishReferences(1, 16)
-		log := c.leader()
-		c.nodes[1].stop(false)
-		c.nodes[2].stop(false)
-		appendMessage(log, 16)
-		appendMessage(log, 16)
-		appendRecord(log, store.Message{Kind: store.KindDedup}, 16)
-		log.Submit()
-		c.restart(func() { c.flip(12, 1) })
-		c.handOver(2)
-		if got := spans(c.finish()); got != "1-11 13" {
-			t.Errorf("the log has %s", got)
-		}
-	})
 }

@@ -180,7 +180,11 @@ func (p *replica) handleRoom(n mirror.NodeID, w *work) {
 // appended handles a batch of the queue. The mirrors get the batch before this node's log does, because their round
 // trip takes longer.
 func (p *replica) appended(b *batch, w *work) {
-	if n := len(b.messages); n > 0 {
+	if n := len(b.messages); n > 0 && p.log.failing {
+		p.appendEmpty(mirror.Index(b.messages[n-1].Seq), w)
+		p.group.RefuseEmpty(p.r.now(), &w.out)
+		p.applyEffects(w)
+	} else if n > 0 {
 		last := mirror.Index(b.messages[n-1].Seq)
 		for _, sq := range p.sendQueues {
 			sq.published += b.size
@@ -246,43 +250,58 @@ func (p *replica) readInTurn(sq *sendQueue) {
 	}
 	bytes := -2 * sq.published // twice the published bytes are exempt from the rate, so the mirror catches up
 	sq.published = 0
-	next := mirror.Range{From: sq.ship.Prev + 1, To: sq.ship.Last}
+	l, next := p.log, mirror.Range{From: sq.ship.Prev + 1, To: sq.ship.Last}
 	p.local.read(next, frameMax, func(list []store.Message, err error) {
 		for i := range list {
 			bytes += len(list[i].Body)
 		}
 		p.r.reads.done(max(bytes, 0))
 		if err == nil {
-			wanted := func() (is bool) {
-				p.call(func() { is = slices.Contains(p.sendQueues, sq) })
-				return is
-			}
-			p.repairRead(list, wanted, func(list []store.Message, err error) {
-				if err == nil {
-					p.post(event{kind: readDone, sendQueue: sq, list: list})
-				}
-			})
+			p.prepareShip(l, sq, list)
 		}
+	})
+}
+
+// prepareShip takes over entries that were read for a sendQueue of l, deals with the unreadable entries, and posts
+// readDone. It does not block.
+func (p *replica) prepareShip(l *log, sq *sendQueue, list []store.Message) {
+	wanted := func() (is bool) {
+		p.call(func() { is = slices.Contains(p.sendQueues, sq) })
+		return is
+	}
+	p.repairRead(list, wanted, func(list []store.Message, err error) {
+		if err != nil {
+			return
+		}
+		holes := unreadable(list) // if there are any, this is the goroutine of the repair
+		for len(holes) > 0 && p.dropIDsAfter(l, holes) != nil && wanted() {
+			time.Sleep(repairAgain)
+		}
+		p.post(event{kind: readDone, sendQueue: sq, list: list})
 	})
 }
 
 // shipRead ships the messages that were read.
 func (p *replica) shipRead(sq *sendQueue, list []store.Message, w *work) {
-	if slices.Contains(p.sendQueues, sq) {
-		last := sq.ship.Last
-		if n := len(list); n > 0 && p.local.Live(mirror.Index(list[n-1].Seq)+1, last) {
-			last = mirror.Index(list[n-1].Seq)
-		}
-		p.ship(sq, last, list, w)
+	defer release(list)
+	if !slices.Contains(p.sendQueues, sq) {
+		return
 	}
-	release(list)
+	holes := unreadable(list)
+	if len(holes) > 0 && !p.group.Unreadable(p.r.now(), holes[len(holes)-1], &w.out) {
+		p.applyEffects(w)
+		return // the sendQueue ends with the epoch
+	}
+	p.reportHoles(holes)
+	last := sq.ship.Last
+	if n := len(list); n > 0 && p.local.Live(mirror.Index(list[n-1].Seq)+1, last) {
+		last = mirror.Index(list[n-1].Seq)
+	}
+	p.ship(sq, last, list, w)
 }
 
 // ship sends the entries of a sendQueue's Ship up to last, and continues with the sendQueue.
 func (p *replica) ship(sq *sendQueue, last mirror.Index, list []store.Message, w *work) {
-	holes := unreadable(list)
-	p.reportHoles(holes)
-	p.dropIDsAfter(holes)
 	list = slices.DeleteFunc(list, func(m store.Message) bool {
 		i := mirror.Index(m.Seq)
 		gone := m.Err != nil || m.Kind == store.KindDedup && !p.log.leadRequested && !p.local.Live(i, i)

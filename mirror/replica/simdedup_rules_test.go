@@ -15,7 +15,7 @@ var breakRules = flag.Bool("rules", false, "break each rule in the simulations' 
 func TestDeduplicationRules(t *testing.T) {
 	for _, r := range []struct{ rule, file, old, new string }{
 		{"ids are read from the log", "queue/internal/dedup/store.go",
-			"changelog.ReplayInto(now, &st.Index, src, seqs)", "_ = now"},
+			"changelog.ReplayInto(now, &st.Index, src, seqs[:intact])", "_ = now"},
 		{"records are no messages", "queue/cold.go",
 			"s.dedup.detachRecords(l.cold, first)", "_ = first"},
 		{"a repeat waits for its first copy", "queue/dedup.go",

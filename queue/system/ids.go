@@ -25,7 +25,9 @@ func (s *idStore) load(now int64, h queue.Host) store.Found {
 	found := log.Recover()
 	if changelog.Listed(&found, store.KindDedup) {
 		s.open(log)
-		s.Load(now, h.Log(), &found, log.Last()) // no rescan: no message in this log has ids of its own
+		// No message in this log has ids of its own. So damage makes no id wrong, and there is nothing to rescan.
+		found.FirstDamaged = 0
+		s.Load(now, h.Log(), &found, log.Last())
 	}
 	return found
 }

@@ -22,7 +22,7 @@
 //     the retry of a refused message is never taken for a duplicate.
 //  2. The record with a lasting id follows the message within rescanMax numbers, and the caller confirms the message
 //     only together with that record. If a crash separates the two, the caller finds the message by a rescan: see Load.
-//  3. A record never has an id whose message is known to have failed, unless a snapshot is about to replace the record.
+//  3. No stored record has the id of a failed message. The caller's log must fail all later records until Undo.
 //  4. At a limit of memory the Index does not record new ids, or a window forgets its oldest id. No message is refused.
 //  5. Each user has producers of their own. So no user can make a queue drop the messages of another user.
 //  6. Digests, the keys of producers, idempotency keys and records are stored. Their encodings must not change.

@@ -120,7 +120,14 @@ func (x *Index) encodeSnapshot() {
 }
 
 // Replay implements changelog.State. It stops at the first entry that is not valid.
-func (x *Index) Replay(now int64, body []byte) {
+func (x *Index) Replay(now int64, body []byte) { x.replay(now, body, true) }
+
+// withoutIDs is an Index that learns no ids and no accepted sequence numbers from the records that it replays.
+type withoutIDs struct{ *Index }
+
+func (x withoutIDs) Replay(now int64, body []byte) { x.replay(now, body, false) }
+
+func (x *Index) replay(now int64, body []byte, withIDs bool) {
 	var scope, size uint64
 	for r := (amqp.Cursor{Rest: body}); len(r.Rest) > 0 && !r.Bad; {
 		switch kind := r.Octet(); kind {
@@ -131,12 +138,12 @@ func (x *Index) Replay(now int64, body []byte) {
 		case entryScope:
 			scope, size = r.Uvarint(), min(r.Uvarint(), WindowMax)
 		case entryID:
-			if e := (knownID{ReadDigest(&r), int64(r.Uvarint())}); !r.Bad && !e.expired(now) {
+			if e := (knownID{ReadDigest(&r), int64(r.Uvarint())}); !r.Bad && withIDs && !e.expired(now) {
 				x.addToWindow(now, scope, int(size), e, 0, false)
 			}
 		case entrySeen, entryRefused:
 			key, from, more := ReadDigest(&r), r.Uvarint(), r.Uvarint()
-			if !r.Bad && from <= seqset.Max && more <= seqset.Max-from {
+			if !r.Bad && (withIDs || kind == entryRefused) && from <= seqset.Max && more <= seqset.Max-from {
 				x.markSequences(key, from, from+more, kind == entrySeen)
 			}
 		case entryRemaining:

@@ -235,6 +235,9 @@ func (st *Store) CloseIfEmpty() bool {
 // A crash may have separated the last messages from their record. A torn write may also have left a record without its
 // messages, and Load ignores such a record. So the caller has to pass the messages from the number rescan on to
 // AddRescanned, as far as they were appended with lasting ids.
+//
+// The publisher of the message found.FirstDamaged may have missed its confirm, and any later record may have its id. So
+// Load forgets the ids in these records. A rescan must not bring them back, because it would renew expired ids too.
 func (st *Store) Load(now int64, src changelog.Source, found *store.Found, last uint64) (rescan uint64) {
 	seqs := st.Changelog.Load(src, store.KindDedup, found)
 	// The first record always counts: it is empty, or it has replaced the earlier records, and so was durable.
@@ -247,7 +250,13 @@ func (st *Store) Load(now int64, src changelog.Source, found *store.Found, last 
 	if ignored := st.Changelog.RecordsFrom(trusted + 1); len(ignored) > 0 {
 		st.invalid, end = true, ignored[0].Seq
 	}
-	changelog.ReplayInto(now, &st.Index, src, seqs)
+	intact := len(seqs)
+	if found.FirstDamaged != 0 && found.FirstDamaged < trusted {
+		intact, _ = slices.BinarySearch(seqs, found.FirstDamaged)
+		st.invalid = true
+	}
+	changelog.ReplayInto(now, &st.Index, src, seqs[:intact])
+	changelog.ReplayInto(now, withoutIDs{&st.Index}, src, seqs[intact:])
 	for seq := range st.remaining {
 		if live, _ := src.Count(seq, seq); live == 0 {
 			st.ForgetRemaining(seq)

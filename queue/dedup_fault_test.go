@@ -1,0 +1,74 @@
+package queue
+
+import (
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/warrenmq/warren/internal/store/storetest"
+)
+
+// The publisher has missed the confirms, and the only copy of message 2 is damaged.
+func TestRetryOfADamagedMessage(t *testing.T) {
+	for _, snapshot := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			disk := storetest.New(1)
+			s := onDisk(t, disk)
+			sendIDs(s.q, s.stage, "0")
+			(&idStage{stage: s.stage}).get(true)
+			sendIDs(s.q, s.stage, "1 2 a")
+			want := "1 a 3 2"
+			if snapshot { // which has the only record of message 0
+				s.q.state.dedup.Changelog.RequestSnapshot()
+				want = "1 a 3 0 2"
+			}
+			sendIDs(s.q, s.stage, "3")
+			time.Sleep(time.Minute)
+			after := disk.Crash(1)
+			s.stop()
+			after.FlipIn([]byte("2" + strings.Repeat(".", 999)))
+
+			r := onDisk(t, after)
+			defer r.stop()
+			sendIDs(r.q, r.stage, "0 2")
+			r.want("messages", (&idStage{stage: r.stage}).get(true), want)
+		})
+	}
+}
+
+// A snapshot has the id of message 1 when the write of that message fails. The retry is stored, with and without
+// a power cut before the next snapshot.
+func TestRetryOfARefusedMessageAfterACrash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := storetest.New(1)
+		s := onDisk(t, disk)
+		sendIDs(s.q, s.stage, "0")
+		proceed := make(chan bool)
+		disk.Hook(func(storetest.Op) error {
+			<-proceed
+			return syscall.EIO
+		})
+		sendIDs(s.q, s.stage, "1")
+		var after *storetest.Disk
+		s.q.doAsLeader(func(now int64) { // the queue learns of the failure afterwards
+			close(proceed)
+			time.Sleep(time.Minute)
+			disk.Hook(nil)
+			time.Sleep(time.Minute)
+			d := s.q.state.dedup
+			d.Changelog.RequestSnapshot()
+			d.Changelog.Append(now, &d.Index, dedupBackend{s: d.s})
+			d.s.logState.log.Submit()
+			time.Sleep(time.Minute)
+			after = disk.Crash(1)
+		})
+		r := onDisk(t, after)
+		for _, node := range []*diskStage{r, s} {
+			sendIDs(node.q, node.stage, "0 1 2")
+			node.want("messages", (&idStage{stage: node.stage}).get(true), "0 1 2")
+			node.stop()
+		}
+	})
+}
