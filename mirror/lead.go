@@ -27,12 +27,14 @@ type leaderState struct {
 
 	watch stopwatch // of the leader's log
 
-	live      int    // messages left in the queue; -1 if not known
-	merged    Index  // a Merge of the damaged log has covered the entries from here on; 0: none
-	merging   bool   // a Merge is running
-	syncing   bool   // sync_queue was requested
-	torn      bool   // the log has lost the entries after stored, which wait for the next epoch
-	successor Member // the mirror that the leader yields to; nothing is committed meanwhile
+	live    int   // messages left in the queue; -1 if not known
+	merged  Index // a Merge of the damaged log has covered the entries from here on; 0: none
+	merging bool  // a Merge is running
+
+	unreadable bool   // see Unreadable: the leader commits nothing more, even without mirrors
+	syncing    bool   // sync_queue was requested
+	torn       bool   // the log has lost the entries after stored, which wait for the next epoch
+	successor  Member // the mirror that the leader yields to; nothing is committed meanwhile
 
 	handOver handOver
 }
@@ -192,7 +194,7 @@ func (g *Group) commit(now time.Duration, out *Effects) {
 // counts until the leader has learned of the decision. Kafka calls this union the maximal ISR.
 func (g *Group) replicated() Index {
 	l := g.lead
-	if !g.decision.CanConfirm || g.damage != nil || l.successor.Node != 0 {
+	if !g.decision.CanConfirm || g.damage != nil || l.unreadable || l.successor.Node != 0 {
 		return 0
 	}
 	n := g.stored // the leader's own log counts like any other

@@ -60,7 +60,7 @@ func (g *Group) Unreadable(now time.Duration, i Index, out *Effects) (maySkip bo
 	if i <= g.answeredFor() {
 		return true
 	}
-	g.lead.torn = true
+	g.lead.torn, g.lead.unreadable = true, true
 	g.pause(0, out)
 	g.askToHandOver(now, out)
 	return false

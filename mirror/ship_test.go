@@ -21,3 +21,27 @@ func TestBackfillOverlapsWithSyncs(t *testing.T) {
 		}
 	}
 }
+
+// The mirror leaves the in-sync set after the leader has failed to read an entry for it.
+func TestUnreadableEntryIsNotCommittedAlone(t *testing.T) {
+	self, other := Member{Node: 1, Boot: 1}, Member{Node: 2, Boot: 1}
+	opt := Options{}.WithDefaults()
+	for _, unreadable := range []bool{false, true} {
+		g := NewGroup(self, &opt, unshared, 0)
+		var out Effects
+		both := Decision{Version: 1, Epoch: 1, Leader: self, Policy: &Policy{}, Targets: []NodeID{1, 2},
+			InSync: []Member{self, other}, CanConfirm: true, Shared: true}
+		g.Decided(0, &both, &out)
+		g.Appended(0, Batch{Last: 1, Of: 1}, &out)
+		g.Stored(0, 1, 1, &out)
+		if unreadable {
+			g.Unreadable(0, 1, &out)
+		}
+		alone := both
+		alone.Version, alone.InSync = 2, []Member{self}
+		g.Decided(0, &alone, &out)
+		if (g.Committed() == 0) != unreadable {
+			t.Errorf("unreadable: %v; the commit index is %d", unreadable, g.Committed())
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"sync"
 
 	"github.com/warrenmq/warren/amqp"
@@ -166,12 +167,12 @@ func (s *state) setStickyFailure() {
 func (s *state) clearFailure(upTo uint64) {
 	ls := s.logState
 	log, ok := ls.log.(StickyFailureLog)
-	if !ok || !ls.sticky || upTo <= ls.clearedAt {
+	if !ok || upTo <= ls.clearedAt {
 		return
 	}
-	log.ClearFailure()
+	log.ClearFailure() // even without ls.sticky: an earlier leadership may have made the log sticky
 	ls.clearedAt = s.seq
-	if d := s.dedup; d != nil && d.uncommitted != nil {
+	if d := s.dedup; ls.sticky && d != nil && d.uncommitted != nil {
 		list := d.uncommitted.Items()
 		for i := len(list) - 1; i >= 0 && list[i].seq > upTo; i-- {
 			d.Undo(&list[i].ids, list[i].seq)
@@ -311,6 +312,9 @@ func (d *deduplicator) detachRecords(c *cold, from uint64) {
 // load reads the ids from the records that found lists, and removes these records from found. load waits for the disk.
 func (d *deduplicator) load(now int64, found *store.Found) {
 	s := d.s
+	if damaged := s.verifyTail(); len(damaged) > 0 {
+		found.FirstDamaged = min(cmp.Or(found.FirstDamaged, damaged[0]), damaged[0])
+	}
 	s.scan(d.Load(now, s.logState.log, found, s.seq), func(rec *store.Message, m *amqp.Message) {
 		if CommitsFirst(rec) {
 			var ids dedup.IDs
@@ -321,6 +325,19 @@ func (d *deduplicator) load(now int64, found *store.Found) {
 	if s.set.Dedup.Queued { // earlier versions made a window of x-cache-size
 		d.DropOwnWindow()
 	}
+}
+
+// verifyTail reads the last messages, whose publishers may still retry them, and returns the numbers of the damaged
+// messages. The store's recovery does not read the messages in sealed files. verifyTail waits for the disk.
+func (s *state) verifyTail() (damaged []uint64) {
+	const numbersMax, bytesMax = 4096, 1 << 20
+	n := min(s.seq, numbersMax)
+	for ; n > 2; n = (n + 1) / 2 { // at least a message and its record
+		if _, bytes := s.logState.log.Count(s.seq-n+1, s.seq); bytes <= bytesMax {
+			break
+		}
+	}
+	return s.scan(s.seq-n+1, func(*store.Message, *amqp.Message) {})
 }
 
 // loadQueued reads all messages, for the ids that are remembered while these messages are in the queue.

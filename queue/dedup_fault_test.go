@@ -12,28 +12,40 @@ import (
 
 // The publisher has missed the confirms, and the only copy of message 2 is damaged.
 func TestRetryOfADamagedMessage(t *testing.T) {
-	for _, snapshot := range []bool{false, true} {
+	type variant struct {
+		snapshot   bool // a snapshot has the only record of message 0
+		later      int  // further messages; beyond verifyTail only the store finds the damage
+		startTwice bool // the first start has sealed the file, and has not led the queue
+	}
+	for _, tt := range []variant{{}, {snapshot: true}, {later: 2000}, {startTwice: true}} {
 		synctest.Test(t, func(t *testing.T) {
 			disk := storetest.New(1)
 			s := onDisk(t, disk)
 			sendIDs(s.q, s.stage, "0")
 			(&idStage{stage: s.stage}).get(true)
 			sendIDs(s.q, s.stage, "1 2 a")
-			want := "1 a 3 2"
-			if snapshot { // which has the only record of message 0
+			later := "3" + strings.Repeat(" b", tt.later)
+			want := "1 a " + later + " 2"
+			if tt.snapshot {
 				s.q.state.dedup.Changelog.RequestSnapshot()
 				want = "1 a 3 0 2"
 			}
-			sendIDs(s.q, s.stage, "3")
+			sendIDs(s.q, s.stage, later)
 			time.Sleep(time.Minute)
 			after := disk.Crash(1)
 			s.stop()
 			after.FlipIn([]byte("2" + strings.Repeat(".", 999)))
+			if tt.startTwice {
+				openStore(t, after).Close()
+			}
 
 			r := onDisk(t, after)
 			defer r.stop()
 			sendIDs(r.q, r.stage, "0 2")
 			r.want("messages", (&idStage{stage: r.stage}).get(true), want)
+			if r.lost != 1 {
+				t.Errorf("%d messages are reported as lost", r.lost)
+			}
 		})
 	}
 }
@@ -69,6 +81,26 @@ func TestRetryOfARefusedMessageAfterACrash(t *testing.T) {
 			sendIDs(node.q, node.stage, "0 1 2")
 			node.want("messages", (&idStage{stage: node.stage}).get(true), "0 1 2")
 			node.stop()
+		}
+	})
+}
+
+// The log is still sticky from a message with an id, in an earlier leadership.
+func TestStickyFailureEndsWithoutIDs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := storetest.New(1)
+		s := onDisk(t, disk)
+		defer s.stop()
+		s.store.Queue(1).SetStickyFailure()
+		disk.Hook(func(storetest.Op) error { return syscall.EIO })
+		sendIDs(s.q, s.stage, "a")
+		time.Sleep(time.Minute)
+		disk.Hook(nil)
+		time.Sleep(time.Minute)
+		sendIDs(s.q, s.stage, "b")
+		time.Sleep(time.Minute)
+		if n := s.store.Queue(1).Len(); n != 1 {
+			t.Errorf("%d messages are stored", n)
 		}
 	})
 }

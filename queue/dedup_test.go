@@ -266,14 +266,17 @@ type diskStage struct {
 	store *store.Store
 }
 
-func onDisk(t *testing.T, disk *storetest.Disk) *diskStage {
-	s := &diskStage{stage: newStage(t, NoSettings(), nil)}
-	var err error
-	s.store, _, err = store.Open(disk, "data", store.Options{SegmentSize: 1 << 20, LogMax: 8 << 20,
+func openStore(t *testing.T, disk *storetest.Disk) *store.Store {
+	s, _, err := store.Open(disk, "data", store.Options{SegmentSize: 4 << 20, LogMax: 32 << 20,
 		NewBuffer: func(size int) store.Buffer { return amqp.NewBuffer(size) }})
 	if err != nil {
 		t.Fatal(err)
 	}
+	return s
+}
+
+func onDisk(t *testing.T, disk *storetest.Disk) *diskStage {
+	s := &diskStage{stage: newStage(t, NoSettings(), nil), store: openStore(t, disk)}
 	st := Storage{Cache: &Cache{Limit: 1 << 20}, Recovered: true, Open: func() Log { return s.store.Queue(1) }}
 	s.q = New(*s.q.Config(), NoSettings(), s.stage, DefaultInboxMax, st)
 	return s

@@ -100,10 +100,12 @@ func (q *Queue) SetStickyFailure() {
 }
 
 // ClearFailure ends a sticky failure: messages appended from now on are written again. Earlier messages that are not
-// written yet still fail.
+// written yet still fail. Without SetStickyFailure the call does nothing.
 func (q *Queue) ClearFailure() {
 	q.mu.Lock()
-	q.failUpTo = q.last
+	if q.stickyFailure {
+		q.failUpTo = q.last
+	}
 	q.mu.Unlock()
 }
 

@@ -40,22 +40,33 @@ func (st engine) Recover() {
 	if newest.Manifest != 0 { // until the base is adopted
 		w.oldest = chunkHeader{1, chunk.Header{Time: oldest.Time, Position: oldest.Position}}
 	}
-	// A power cut can keep the end of a commit and lose its beginning. So can damage to the only copy of an unconfirmed
-	// chunk, even on the mirrors that get the commit later. The last chunk then lists publishing ids that the stream
-	// lacks.
-	from := newest.seq - uint64(newest.Before)
-	if from > 1 { // there were earlier commits: if they are gone too, that was retention
-		from = max(from, oldest.seq)
+	whole := sk.lastWholeCommit(log, oldest.seq, newest)
+	w.producers.load(clock.Millis(), whole.producers)
+	w.tracking.safe = sk.replayTracking(oldest.seq, whole, w.tracking.apply)
+	if whole.seq != newest.seq {
+		sk.replayTracking(oldest.seq, newest, w.tracking.applyOffsets)
 	}
-	together, _ := log.Count(from, newest.seq)
-	whole := uint64(together) > newest.seq-from
-	if whole && !sk.hasLost(newest.seq-uint64(newest.Before), newest.seq) {
-		w.producers.load(clock.Millis(), newest.producers)
-	} else {
-		newest, _ = sk.last(oldest.seq, max(from, 1)-1)
-	}
-	w.tracking.load(sk, oldest.seq, newest)
 	st.advance(w.seq, w.end.Offset)
+}
+
+// lastWholeCommit returns the last chunk up to c whose commit has lost no earlier chunk; the zero value if there is
+// none. oldest is the number of the first chunk in the log.
+//
+// A power cut can keep the end of a commit and lose its beginning. So can damage to the only copy of an unconfirmed
+// chunk, even on the mirrors that get the commit later. The last chunk then lists publishing ids that the stream lacks.
+func (sk seeker) lastWholeCommit(log queue.Log, oldest uint64, c foundChunk) foundChunk {
+	for c.seq != 0 {
+		first := c.seq - uint64(c.Before)
+		from := first
+		if first > 1 { // there were earlier commits: if they are gone too, that was retention
+			from = max(first, oldest)
+		}
+		if live, _ := log.Count(from, c.seq); uint64(live) > c.seq-from && !sk.hasLost(first, c.seq) {
+			break
+		}
+		c, _ = sk.last(oldest, max(from, 1)-1)
+	}
+	return c
 }
 
 // mayHideBase reports whether the unreadable chunks after newest may be all that refers to a base which the stream

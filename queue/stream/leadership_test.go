@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // Some reads of the old chunks fail, beginning with each read of a new leader in turn. New chunks stay readable, as if
@@ -170,16 +171,57 @@ func testRepeatOfALostMessage(t *testing.T, size int, lose func(*queuetest.Clust
 		pass(100)
 		link := n.Links[1][0]
 		link.Delay()
-		n.Paused.Store(true)
-		n.Submit(n.Nodes[1], 2, size)
-		link.Move(0, 100)
-		pass(100)
-		n.Paused.Store(false)
-		queuetest.Apply(n.Nodes[0], queue.Tick())
+		inOneCommit(n, func() {
+			n.Submit(n.Nodes[1], 2, size)
+			link.Move(0, 100)
+		})
 		lose(n)
 		link.Sever(true)
 		n.Lead(2)
 		n.Want("confirmed", n.Acks, "0-2")
 		n.Want("next offset", n.Nodes[2].StatsSnapshot().Stream.Next, "5")
+	})
+}
+
+// inOneCommit makes node 0 commit the changes of f together.
+func inOneCommit(n *queuetest.Cluster, f func()) {
+	n.Paused.Store(true)
+	f()
+	pass(100)
+	n.Paused.Store(false)
+	queuetest.Apply(n.Nodes[0], queue.Tick())
+	pass(100)
+}
+
+func TestRetentionWithinTheOnlyCommitKeepsPublishingIDs(t *testing.T) {
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		n.Queue = n.Nodes[0]
+		n.Change(func(s *queue.Settings) { s.MaxBytes = 250_000 })
+		inOneCommit(n, func() {
+			n.Submit(n.Queue, 6, 100_000)
+			publisher(n.Rig, n.Queue, "a").batch(100)
+		})
+		time.Sleep(time.Minute)
+		n.Lead(1)
+		n.Want("publishing id", tracked(n.Nodes[1], chunk.Sequence, "a"), "100")
+	})
+}
+
+// The ids of earlier commits stay, and so do the offsets in the readable part of the commit.
+func TestDamagedCommitCostsOnlyItsIDs(t *testing.T) {
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		n.Submit(n.Nodes[1], 1, 20)
+		pass(100)
+		n.Unanswered(1, 5)
+		pass(100)
+		inOneCommit(n, func() {
+			n.Submit(n.Nodes[0], 2, 100_000)
+			storeOffset(n.Nodes[0], "c", 3)
+		})
+		n.Flip(6, 100_000)
+		n.Links[1][0].Sever(true)
+		n.Lead(2)
+		n.Want("next offset", n.Nodes[2].StatsSnapshot().Stream.Next, "8")
+		n.Want("stored offset", tracked(n.Nodes[2], chunk.Offset, "c"), "3")
 	})
 }

@@ -100,6 +100,9 @@ func (st *Stream) settleTruncated(now int64) {
 	if upTo := min(w.truncateBefore, w.tracking.safe); upTo > max(w.settled, 1) && !waits {
 		st.host.Log().Settle(1, upTo-1)
 		w.settled, w.unsubmitted = upTo, true
+		if w.newest.seq == uint64(w.newest.Before)+1 { // lastWholeCommit would take the stream's only commit for torn
+			w.appendEmpty(now)
+		}
 	}
 	if w.tracking.safe >= w.truncateBefore {
 		w.truncateBefore = 0

@@ -230,10 +230,17 @@ func (tr *tracking) index(key chunk.Key) {
 }
 
 // apply commits the encoded tracking records of a chunk.
-func (tr *tracking) apply(b []byte) {
+func (tr *tracking) apply(b []byte) { tr.applyRecords(b, true) }
+
+// applyOffsets is like apply, for the stored offsets alone. They cannot make a message pass for a duplicate.
+func (tr *tracking) applyOffsets(b []byte) { tr.applyRecords(b, false) }
+
+func (tr *tracking) applyRecords(b []byte, withIDs bool) {
 	for len(b) > 0 {
 		if batch, rest, ok := chunk.ParseBatchRecord(b); ok {
-			tr.batches.commit(&batch, tr.usage.account)
+			if withIDs {
+				tr.batches.commit(&batch, tr.usage.account)
+			}
 			b = rest
 			continue
 		}
@@ -241,34 +248,38 @@ func (tr *tracking) apply(b []byte) {
 		if !ok {
 			return
 		}
+		b = rest
+		if !withIDs && record.Kind == chunk.Sequence {
+			continue
+		}
 		if !tr.has(record.Key) {
 			tr.usage.add(record.Key, 1)
 		}
 		tr.commit(record)
-		b = rest
 	}
 }
 
-// load reads the records as they were after the chunk c. oldest is the number of the first chunk in the log. The
-// changes in unreadable chunks are lost. In place of an unreadable snapshot, load uses the snapshot before.
-func (tr *tracking) load(sk seeker, oldest uint64, c foundChunk) {
+// replayTracking passes the encoded records from the last snapshot up to the chunk c to apply, and returns the number
+// of that snapshot. oldest is the number of the first chunk in the log. The changes in unreadable chunks are lost. The
+// snapshot before takes the place of an unreadable snapshot.
+func (sk seeker) replayTracking(oldest uint64, c foundChunk, apply func([]byte)) (snapshot uint64) {
 	last := c.seq
 	for c.back > 0 {
 		c, _ = sk.last(oldest, c.seq-min(c.seq, c.back)) // fails only if the log is gone
 	}
-	tr.safe = max(c.seq, oldest)
-	tr.apply(c.tracking)
+	apply(c.tracking)
 	for from := max(c.seq+1, oldest); from <= last && last > 0; {
 		b, err := sk.read(from, last, blockBytes)
 		if err != nil {
-			return
+			break
 		}
 		for i := range b.chunks {
-			tr.apply(b.chunks[i].trailer.Tracking)
+			apply(b.chunks[i].trailer.Tracking)
 		}
 		from = b.to + 1
 		b.release()
 	}
+	return max(c.seq, oldest)
 }
 
 // forget implements DeleteTracking in memory. The next chunk is a snapshot.
