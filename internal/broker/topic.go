@@ -43,7 +43,10 @@ func CheckTopicName(name string) error {
 	illegal := func(r rune) bool {
 		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("._-", r))
 	}
-	if name == "" || name == "." || name == ".." || len(name) > topicNameMax || strings.ContainsFunc(name, illegal) {
+	if name == "." || name == ".." {
+		return fmt.Errorf("a topic's name cannot be %q", name)
+	}
+	if name == "" || len(name) > topicNameMax || strings.ContainsFunc(name, illegal) {
 		return fmt.Errorf("a topic's name must have 1 to %d of the characters a-z A-Z 0-9 . _ -", topicNameMax)
 	}
 	return nil
