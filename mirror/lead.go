@@ -27,13 +27,12 @@ type leaderState struct {
 
 	watch stopwatch // of the leader's log
 
-	live    int   // messages left in the queue; -1 if not known
-	merged  Index // a Merge of the damaged log has covered the entries from here on; 0: none
-	merging bool  // a Merge is running
-
-	unreadable bool   // see Unreadable: the leader commits nothing more, even without mirrors
+	live       int    // messages left in the queue; -1 if not known
+	merged     Index  // a Merge of the damaged log has covered the entries from here on; 0: none
+	merging    bool   // a Merge is running
 	syncing    bool   // sync_queue was requested
 	torn       bool   // the log has lost the entries after stored, which wait for the next epoch
+	unreadable bool   // with torn: a stored entry is lost too, so nothing is committed. See Unreadable
 	successor  Member // the mirror that the leader yields to; nothing is committed meanwhile
 
 	handOver handOver
