@@ -459,11 +459,12 @@ func (s *state) read(level uint8, r *read, maxBytes int, q *Queue) {
 	c, ls := s.ready.levels[level].cold, s.logState
 	c.reading, r.memory = r, c.memoryOfRead(r, maxBytes)
 	ls.flushSettled() // or settled messages would be read
+	hasIDs := s.dedup != nil
 	done := func(list []store.Message, next uint64, err error) {
 		if err != nil {
 			return // the node stops
 		}
-		q.post(inTurn, func(now int64) { s.haveRead(now, level, r, list, next, q) }, func() { record.ReleaseAll(list) })
+		q.postRead(list, hasIDs, func(now int64) { s.haveRead(now, level, r, list, next, q) })
 	}
 	if r.seqs == nil {
 		ls.read(level, c, max(c.first, r.from), c.last, maxBytes, done)

@@ -315,7 +315,11 @@ func (d *deduplicator) load(now int64, found *store.Found) {
 	if damaged := s.verifyTail(); len(damaged) > 0 {
 		found.FirstDamaged = min(cmp.Or(found.FirstDamaged, damaged[0]), damaged[0])
 	}
-	s.scan(d.Load(now, s.logState.log, found, s.seq), func(rec *store.Message, m *amqp.Message) {
+	rescan := d.Load(now, s.logState.log, found, s.seq)
+	if first := found.FirstDamaged; first != 0 {
+		s.logState.forgottenFrom, s.logState.forgottenTo = first, max(first, rescan-1)
+	}
+	s.scan(rescan, func(rec *store.Message, m *amqp.Message) {
 		if CommitsFirst(rec) {
 			var ids dedup.IDs
 			d.Parser.Identify(now, m, &s.set.Dedup, rec.Expires, &ids)
@@ -325,19 +329,6 @@ func (d *deduplicator) load(now int64, found *store.Found) {
 	if s.set.Dedup.Queued { // earlier versions made a window of x-cache-size
 		d.DropOwnWindow()
 	}
-}
-
-// verifyTail reads the last messages, whose publishers may still retry them, and returns the numbers of the damaged
-// messages. The store's recovery does not read the messages in sealed files. verifyTail waits for the disk.
-func (s *state) verifyTail() (damaged []uint64) {
-	const numbersMax, bytesMax = 4096, 1 << 20
-	n := min(s.seq, numbersMax)
-	for ; n > 2; n = (n + 1) / 2 { // at least a message and its record
-		if _, bytes := s.logState.log.Count(s.seq-n+1, s.seq); bytes <= bytesMax {
-			break
-		}
-	}
-	return s.scan(s.seq-n+1, func(*store.Message, *amqp.Message) {})
 }
 
 // loadQueued reads all messages, for the ids that are remembered while these messages are in the queue.

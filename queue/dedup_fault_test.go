@@ -16,8 +16,12 @@ func TestRetryOfADamagedMessage(t *testing.T) {
 		snapshot   bool // a snapshot has the only record of message 0
 		later      int  // further messages; beyond verifyTail only the store finds the damage
 		startTwice bool // the first start has sealed the file, and has not led the queue
+		missing    bool // the damage is in the header of the record
 	}
-	for _, tt := range []variant{{}, {snapshot: true}, {later: 2000}, {startTwice: true}} {
+	for _, tt := range []variant{
+		{}, {snapshot: true}, {later: 2000}, {startTwice: true}, {later: 2000, startTwice: true},
+		{missing: true}, {missing: true, startTwice: true},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			disk := storetest.New(1)
 			s := onDisk(t, disk)
@@ -34,19 +38,64 @@ func TestRetryOfADamagedMessage(t *testing.T) {
 			time.Sleep(time.Minute)
 			after := disk.Crash(1)
 			s.stop()
-			after.FlipIn([]byte("2" + strings.Repeat(".", 999)))
+			if tt.missing {
+				after.EraseBetween(bodyOfID("1"), bodyOfID("2"))
+			} else {
+				after.FlipIn(bodyOfID("2"))
+			}
 			if tt.startTwice {
-				openStore(t, after).Close()
+				st := openStore(t, after)
+				st.Queue(1).AcceptLoss()
+				time.Sleep(time.Minute)
+				st.Close()
 			}
 
 			r := onDisk(t, after)
-			defer r.stop()
+			r.store.Queue(1).AcceptLoss()
 			sendIDs(r.q, r.stage, "0 2")
 			r.want("messages", (&idStage{stage: r.stage}).get(true), want)
-			if r.lost != 1 {
+			if !tt.missing && r.lost != 1 {
 				t.Errorf("%d messages are reported as lost", r.lost)
 			}
+			r.stop()
+
+			r = onDisk(t, after) // the loss costs no further ids
+			defer r.stop()
+			sendIDs(r.q, r.stage, "2 4")
+			r.want("messages after the next start", (&idStage{stage: r.stage}).get(true), "4")
 		})
+	}
+}
+
+func bodyOfID(id string) []byte { return []byte(id + strings.Repeat(".", 999)) }
+
+// No start finds the damage, because it is in a sealed file, and before the tail.
+func TestRetryAfterALaterLoss(t *testing.T) {
+	finders := map[string]func(*diskStage){
+		"consumer": func(s *diskStage) { (&idStage{stage: s.stage}).get(true) },
+		"scrubber": func(s *diskStage) { s.q.ForgetIDs([]uint64{2}) },
+	}
+	for name, find := range finders {
+		for _, crash := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				disk := storetest.New(1)
+				s := onDisk(t, disk)
+				sendIDs(s.q, s.stage, "1"+strings.Repeat(" b", 2000))
+				s.stop()
+				openStore(t, disk).Close()
+				disk.FlipIn(bodyOfID("1"))
+				s = onDisk(t, disk)
+				find(s)
+				if crash {
+					disk = disk.Crash(1)
+					s.stop()
+					s = onDisk(t, disk)
+				}
+				defer s.stop()
+				sendIDs(s.q, s.stage, "1 1")
+				s.want(name, strings.Trim((&idStage{stage: s.stage}).get(true), "b "), "1")
+			})
+		}
 	}
 }
 

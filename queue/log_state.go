@@ -28,6 +28,8 @@ type logState struct {
 	sticky    bool   // see state.setStickyFailure
 	clearedAt uint64 // the highest number at the last ClearFailure
 
+	forgottenFrom, forgottenTo uint64 // the queue knows no lasting id of these messages: see Queue.ForgetIDs
+
 	undelivered *seqset.Bitmap   // undelivered.all; nil if there are no undelivered letters
 	inFlight    *lettersInFlight // nil until the first dead letter
 

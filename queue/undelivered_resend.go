@@ -158,16 +158,17 @@ func (s *state) readBack(seqs []uint64, q *Queue, use func(now int64, list []sto
 func (s *state) readBackAtMost(seqs []uint64, maxBytes int, q *Queue, use func(now int64, list []store.Message) bool) {
 	slices.Sort(seqs)
 	s.logState.flushSettled() // or settled messages would be read
+	hasIDs := s.dedup != nil
 	s.logState.log.ReadEach(seqs, maxBytes, func(list []store.Message, err error) {
 		if err != nil {
 			return // the node stops
 		}
-		q.post(inTurn, func(now int64) {
+		q.postRead(list, hasIDs, func(now int64) {
 			if !use(now, list) {
 				record.ReleaseAll(list)
 			}
 			store.Recycle(list)
-		}, func() { record.ReleaseAll(list) })
+		})
 	})
 }
 

@@ -91,18 +91,7 @@ const numberMask = 1<<48 - 1
 // OwnerOf returns the queue or exchange that owns the log with the given id. If no definition has that log, the
 // subject's File names the log.
 func (b *Broker) OwnerOf(log uint64) integrity.Subject {
-	q := b.QueueNumbered(mirror.GroupID(log))
-	if q == nil || q.Log() != log {
-		q = nil
-		find := func(one *Queue) {
-			if one.Log() == log {
-				q = one
-			}
-		}
-		b.eachQueue(find)
-		b.eachSystemQueue(find)
-	}
-	switch {
+	switch q := b.queueWithLog(log); {
 	case q != nil && q.system != nil:
 		return integrity.Subject{VHost: q.vhost.Name, Exchange: q.Config().Name}
 	case q != nil:
@@ -114,6 +103,29 @@ func (b *Broker) OwnerOf(log uint64) integrity.Subject {
 		}
 	}
 	return integrity.Subject{File: fmt.Sprintf("(log %d, of no durable queue)", log)}
+}
+
+// queueWithLog returns the queue that has a log; nil if there is none.
+func (b *Broker) queueWithLog(log uint64) *Queue {
+	q := b.QueueNumbered(mirror.GroupID(log))
+	if q == nil || q.Log() != log {
+		q = nil
+		find := func(one *Queue) {
+			if one.Log() == log {
+				q = one
+			}
+		}
+		b.eachQueue(find)
+		b.eachSystemQueue(find)
+	}
+	return q
+}
+
+// ForgetIDs calls queue.Queue.ForgetIDs for the queue that has a log, if there is such a queue.
+func (b *Broker) ForgetIDs(log uint64, lost []uint64) {
+	if q := b.queueWithLog(log); q != nil {
+		q.Queue.ForgetIDs(lost)
+	}
 }
 
 // LogsOf returns the numbers of the logs of the queue with a name, and of the exchange with that name. It returns nil

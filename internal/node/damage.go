@@ -73,10 +73,7 @@ func (n *Node) settleMissing(damage []store.Damage) {
 	n.incidents.Sync()
 	for _, d := range damage {
 		if q := n.store.Find(d.Queue); q != nil && d.Known && d.Inexact && !n.broker.IsQuarantined(d.Queue) {
-			for _, r := range q.Missing() {
-				q.Settle(r.From, r.To)
-			}
-			q.Submit()
+			q.AcceptLoss()
 		}
 	}
 }

@@ -33,6 +33,8 @@ type Options struct {
 	Log       *slog.Logger
 	// Definitions checks the log of definitions, and reports damage itself; nil: no check. It may restart the node.
 	Definitions func() error
+	// Lost gets the numbers of the messages that are unreadable in all copies, in each pass. It may wait.
+	Lost func(log uint64, messages []uint64)
 
 	Interval time.Duration // from the beginning of a background pass to that of the next; 0: no such passes
 	Share    float64       // fraction of one core that the background may use, above 0
@@ -383,6 +385,9 @@ func (p *pass) repair(r *replica, b *batch) (left int64, pending bool) {
 		}
 		p.remember(r.log, b.damaged, false)
 		p.remember(r.log, still, true)
+	}
+	if len(still) > 0 && !pending {
+		p.opt.Lost(r.log, still)
 	}
 	p.report.Damaged += int64(len(b.damaged))
 	p.report.Repaired += int64(max(0, len(b.damaged)-len(still)))

@@ -26,6 +26,7 @@ type node struct {
 	cost   time.Duration // of reading a message
 	reads  int           // of messages
 
+	lost    []uint64
 	saved   []byte
 	rebuilt []string
 }
@@ -55,6 +56,7 @@ func (n *node) start(st *store.Store) {
 	n.Scrubber = New(Options{
 		Store: st, Cluster: n, Node: n.name, Log: log, Incidents: integrity.New(log, nil, nil),
 		Owner:    func(uint64) integrity.Subject { return integrity.Subject{VHost: "/", Queue: "q"} },
+		Lost:     func(_ uint64, messages []uint64) { n.lost = append(n.lost, messages...) },
 		Interval: week, Share: 0.02, Saved: n.saved, Save: func(b []byte) error { n.saved = b; return nil },
 	})
 }
@@ -156,6 +158,9 @@ func TestVerify(t *testing.T) {
 			}
 			if got := strings.Join(all["a"].rebuilt, "; "); got != tt.rebuilt {
 				t.Errorf("rebuilt %q, want %q", got, tt.rebuilt)
+			}
+			if lost := all["a"].lost; len(lost) > 0 != (tt.copies[0] == "1,?" && tt.silent == "") {
+				t.Errorf("messages %v count as lost", lost)
 			}
 			wanted := func(p Problem) bool { return strings.Contains(p.Reason, tt.problem) }
 			if slices.ContainsFunc(r.Problems, wanted) != (tt.problem != "") {

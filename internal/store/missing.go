@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -39,21 +38,7 @@ func (q *Queue) Unreadable() (seqs []uint64) {
 		seqs, f.unreadable = f.unreadable, nil
 	}
 	slices.Sort(seqs)
-	return slices.DeleteFunc(slices.Compact(seqs), func(seq uint64) bool { return q.index.fileOf(seq) == nil })
-}
-
-// firstDamaged returns Found.FirstDamaged. q.recovered is not nil, and q.mu is held.
-func (q *Queue) firstDamaged() (first uint64) {
-	for r := range q.recovered.missing.runs() {
-		first = r.From
-		break
-	}
-	for _, seq := range q.recovered.unreadable {
-		if q.index.fileOf(seq) != nil {
-			first = min(cmp.Or(first, seq), seq)
-		}
-	}
-	return first
+	return slices.DeleteFunc(slices.Compact(seqs), func(seq uint64) bool { return !q.isLive(seq) })
 }
 
 // addMissing adds to the missing numbers. Only recovery calls it.
@@ -81,7 +66,7 @@ type queueState struct {
 	id         uint64
 	lastSynced syncedRecord
 	keepsLast  bool
-	missing    rangeSet
+	missing    rangeSet // see Queue.damagedNumbers
 }
 
 func (st *queueState) append(b []byte) []byte {
@@ -122,7 +107,7 @@ func (s *Store) describeQueues(logStart uint64) (states []queueState) {
 		defer q.mu.Unlock()
 		st := queueState{id: q.id, lastSynced: q.lastSynced, keepsLast: q.keepsLast}
 		if q.recovered != nil {
-			st.missing = q.recovered.missing // never changed in place
+			st.missing = q.damagedNumbers()
 		}
 		if st.lastSynced.file < logStart {
 			st.lastSynced.file = 0
@@ -295,7 +280,8 @@ func (r *recovery) finishQueue(q *Queue) {
 	if q.lastSynced.seq < q.last && q.lastSynced.file == 0 {
 		q.lastSynced.seq = q.last
 	}
-	q.tracked = q.keepsLast || q.lastSynced.file != 0 || missing > 0
+	q.findPendingDamage()
+	q.tracked = q.keepsLast || q.lastSynced.file != 0 || q.firstDamaged() != 0 || missing > 0
 	if q.tracked {
 		r.s.tracked = append(r.s.tracked, q)
 	}

@@ -195,6 +195,9 @@ func (q *Queue) Settle(from, to uint64) {
 		q.allocWriteState()
 		q.addSettle(from, to)
 	}
+	if q.recovered != nil {
+		q.settleDamage(from, to)
+	}
 	waiting := q.queued.waiting()
 	for i := opFrom(waiting, from); i < len(waiting) && waiting[i].m.Seq <= to; i++ {
 		if o := &waiting[i]; o.state == opWaiting {

@@ -143,6 +143,7 @@ func (r *recovery) load() error {
 	if err := r.index(); err != nil {
 		return err
 	}
+	r.restoreUnreadable()
 	for _, q := range s.queues {
 		s.spill(q, true)
 		r.report.Messages += q.index.count

@@ -46,8 +46,7 @@ type Found struct {
 	// file looks the same.
 	Torn []uint64
 
-	// FirstDamaged is the lowest number of those in Queue.Missing and Queue.Unreadable. It is 0 if there is none.
-	FirstDamaged uint64
+	FirstDamaged uint64 // see Queue.FirstDamaged
 }
 
 // Recovered returns the state that a queue starts with after a restart.
@@ -93,6 +92,8 @@ type recovered struct {
 	missing         rangeSet // see Missing; kept until they are settled
 	unreadable      []uint64 // kept until Unreadable is called
 	withoutMetadata []uint64 // see WithoutMetadata; found after recovery
+
+	damage pendingDamage
 }
 
 // ensureRecovered returns q.recovered for writing, and allocates the struct if necessary.
@@ -106,7 +107,7 @@ func (q *Queue) ensureRecovered() *recovered {
 // trimRecovered frees q.recovered if none of its fields is needed any more. q.mu is held.
 func (q *Queue) trimRecovered() {
 	f := q.recovered
-	if f != nil && f.timed == nil && f.marks == nil && !f.gap.known && f.recent == 0 &&
+	if f != nil && f.timed == nil && f.marks == nil && !f.gap.known && f.recent == 0 && f.damage.first == 0 &&
 		len(f.missing)+len(f.unreadable)+len(f.withoutMetadata) == 0 {
 		q.recovered = nil
 	}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -47,25 +48,21 @@ func (lo *localLog) entriesAt(r store.Range) mirror.Range {
 	return mirror.Range{From: from, To: max(from, lo.indexMap.Index(r.To))}
 }
 
-// findDamage tells a new group which entries the disk may have lost. A queue without any other copy (alone) accepts the
-// loss at once.
+// findDamage tells a new group which entries the disk may have lost. A queue without any other copy (alone) reports the
+// loss at once, and accepts the loss when this node leads the queue.
 func (p *replica) findDamage(alone bool) {
 	missing := p.local.missing()
 	switch {
 	case len(missing) == 0:
 	case alone:
 		p.reportMissing(0, 0)
-		go func() { // ends when the report is saved
-			p.r.opt.SyncReports()
-			p.call(p.local.settleMissing)
-		}()
 	default:
 		p.group.Damaged(p.local.entriesAt(store.Range{From: missing[0].From, To: missing[len(missing)-1].To}))
 	}
 }
 
 // reportMissing reports the missing entries after prev as lost, except the number filled, which a merge has salvaged.
-// The report must be durable before settleMissing, or a crash would leave no trace of the loss.
+// The report must be durable before acceptLoss, or a crash would leave no trace of the loss.
 func (p *replica) reportMissing(prev mirror.Index, filled int) {
 	first, lost := p.local.indexMap.Number(prev)+1, -filled
 	for _, r := range p.local.missing() {
@@ -78,12 +75,52 @@ func (p *replica) reportMissing(prev mirror.Index, filled int) {
 	}
 }
 
-// settleMissing settles the missing numbers, so that the log counts as intact again.
-func (lo *localLog) settleMissing() {
-	for _, r := range lo.missing() {
-		lo.storage.Settle(r.From, r.To)
+// acceptLoss applies mirror.AcceptLoss: it settles the missing numbers, so that the log counts as intact again. No
+// mirror will know of the loss, so the ids have to go before the log is copied.
+func (lo *localLog) acceptLoss() {
+	if len(lo.missing()) > 0 {
+		lo.dropIDsOfMissing()
+		lo.disk.AcceptLoss()
 	}
-	lo.storage.Submit()
+}
+
+// acceptOwnLoss is like acceptLoss, for a new leader whose queue had no other copy in findDamage. If the queue still
+// has no mirrors, it learns of the loss from the store, and forgets fewer ids.
+func (p *replica) acceptOwnLoss() {
+	if p.decision.Shared {
+		p.local.dropIDsOfMissing()
+	}
+	go func() { // ends when the report is saved
+		p.r.opt.SyncReports()
+		p.call(p.local.disk.AcceptLoss)
+	}()
+}
+
+// dropIDsOfMissing settles all records that store.Queue.AcceptLoss would wait for.
+func (lo *localLog) dropIDsOfMissing() {
+	if first := lo.disk.FirstDamaged(); first != 0 {
+		lo.dropIDs(first, false)
+	}
+}
+
+// dropIDs settles the records of deduplication ids that follow a lost number. The queue must not be open.
+//
+// The queue looks for ids in the messages after its last record, as after a torn write. The ids of older messages may
+// have expired, and must not be renewed in that way. So the earlier records go too, unless the loss is recent.
+func (lo *localLog) dropIDs(lost uint64, recent bool) {
+	if !lo.deduplicates {
+		return
+	}
+	records := slices.DeleteFunc(lo.storage.Timed(), func(t store.Timed) bool { return t.Kind != store.KindDedup })
+	if len(records) == 0 || records[len(records)-1].Seq <= lost {
+		return
+	}
+	for _, t := range records {
+		if t.Seq > lost || !recent {
+			lo.storage.Settle(t.Seq, t.Seq)
+		}
+	}
+	lo.dirty = true
 }
 
 // reportHoles reports entries that no node can read, and that a backfill therefore leaves out. The mirror treats these
@@ -96,31 +133,43 @@ func (p *replica) reportHoles(entries []mirror.Index) {
 	}
 }
 
-// dropIDsAfter settles the records of deduplication ids that follow an unreadable entry which was never committed. The
-// entry's publisher will repeat the message, and that repeat must not count as a duplicate. The queue is not open yet,
-// and finds the ids of the readable messages in these messages, as after a torn write.
-//
-// Once a mirror has the hole, the entry passes for committed. So dropIDsAfter waits until the settlements are durable.
-// The runner must not call it.
-func (p *replica) dropIDsAfter(l *log, holes []mirror.Index) error {
-	synced := make(chan error, 1)
-	settle := func() {
-		first := slices.IndexFunc(holes, p.group.Unreplicated)
-		if first < 0 || p.log != l || l.leadRequested || !p.local.deduplicates {
-			synced <- nil
-			return
+// forgetIDs removes the deduplication ids of unreadable entries from the leader's log l. Their publishers may repeat
+// the messages, and a mirror that gets a hole takes the message for settled. So forgetIDs waits until the change is
+// durable. The runner must not call it.
+func (p *replica) forgetIDs(l *log, holes []mirror.Index) error {
+	done := make(chan error, 1)
+	start := func() {
+		switch lo, first := &p.local, holes[0]; {
+		case p.log != l || !lo.deduplicates:
+			done <- nil
+		case !l.leadRequested:
+			lo.dropIDs(lo.indexMap.Number(first), p.group.Unreplicated(first))
+			lo.storage.Sync(func(err error) { done <- err })
+		case first > p.group.Committed(): // the epoch ends, see shipRead
+			done <- nil
+		case !l.led.Load():
+			done <- errOpening
+		default:
+			go func() { // ends after queue.LeaderTimeout at the latest
+				p.r.opt.ForgetIDs(uint64(p.id), numbersOf(holes))
+				done <- nil
+			}()
 		}
-		for _, t := range p.local.entries(p.local.storage.Timed()) {
-			if i := mirror.Index(t.Seq); t.Kind == store.KindDedup && i > holes[first] {
-				p.local.settle(mirror.Range{From: i, To: i})
-			}
-		}
-		p.local.storage.Sync(func(err error) { synced <- err })
 	}
-	if !p.call(settle) {
+	if !p.call(start) {
 		return errClosed
 	}
-	return <-synced
+	return <-done
+}
+
+var errOpening = errors.New("replica: the Host does not lead the queue yet")
+
+func numbersOf(entries []mirror.Index) []uint64 {
+	numbers := make([]uint64, len(entries))
+	for k, i := range entries {
+		numbers[k] = uint64(i)
+	}
+	return numbers
 }
 
 // reportRebuilt is called when a mirror has caught up with its leader. If the mirror's log was damaged, its repair is
@@ -189,10 +238,7 @@ func (p *replica) readNow(r mirror.Range) ([]store.Message, error) {
 
 // readEachNow is like readNow, for the entries with the given indexes, which are ascending.
 func (p *replica) readEachNow(entries []mirror.Index) ([]store.Message, error) {
-	indexes := make([]uint64, len(entries))
-	for k, i := range entries {
-		indexes[k] = uint64(i)
-	}
+	indexes := numbersOf(entries)
 	return p.awaitRead(func(done func([]store.Message, error)) { p.local.readEach(indexes, fetchMax, done) })
 }
 

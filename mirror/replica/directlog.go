@@ -69,6 +69,9 @@ func (d *directLog) Recovered() (found store.Found) {
 			found = lo.recovered(lo.adopt())
 		}
 	})
+	if disk := d.l.disk; disk != nil {
+		found.FirstDamaged = disk.FirstDamaged()
+	}
 	d.delivered = found.Delivered
 	return found
 }

@@ -80,7 +80,7 @@ func (p *replica) applyEffect(e *mirror.Effect, w *work) {
 		p.reportRebuilt()
 		p.repairKnown()
 	case mirror.AcceptLoss:
-		p.local.settleMissing()
+		p.local.acceptLoss()
 	case mirror.Salvage, mirror.Quarantine:
 		p.salvage(e.Of, mirror.Range{From: e.Prev + 1, To: e.Last}, e.Do == mirror.Quarantine)
 	case mirror.Abandon:
@@ -109,6 +109,8 @@ func (p *replica) lead(begun, delivered mirror.Index) {
 	}
 	if _, damaged := p.group.Damage(); damaged {
 		p.logWarning("damaged queue asking all nodes with a copy for its missing messages")
+	} else if len(p.local.missing()) > 0 {
+		p.acceptOwnLoss()
 	}
 	p.log = newLog(p, begun, delivered, !p.decision.Shared)
 	p.leads.Store(true)

@@ -39,6 +39,7 @@ type log struct {
 	maybeDelivered mirror.Index // last of these entries that may have been delivered
 
 	phase              atomic.Uint32                 // phaseServing, phasePaused or phaseEnded
+	led                atomic.Bool                   // Host.Lead has returned
 	sticky             atomic.Bool                   // see SetStickyFailure
 	committedWatermark atomic.Uint64                 // last entry that may be delivered
 	queue              atomic.Pointer[store.Handler] // nil until the queue has opened the log
@@ -107,6 +108,7 @@ func (l *log) lead() {
 	_, direct := l.appender.(*directLog)
 	st.Recovered = direct || l.epochStart > 0 // an empty log is opened for the first message
 	l.p.r.opt.Host.Lead(l.p.id, st)
+	l.led.Store(true)
 }
 
 // SetTenant implements queue.TenantLog.

@@ -124,7 +124,7 @@ func (m *merge) repairRest() error {
 // runner calls dropReferences.
 func (m *merge) dropReferences() {
 	if m.own == nil || len(m.own.references) == len(m.own.entries) {
-		return // a subscription or a deduplicating exchange has no messages to refer to
+		return // a subscription has no messages to refer to; for ids see acceptLoss
 	}
 	for _, i := range m.own.references {
 		m.p.local.settle(mirror.Range{From: i, To: i})

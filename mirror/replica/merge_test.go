@@ -132,10 +132,12 @@ func (c *logCluster) publishAtOnce(n int) {
 }
 
 // publishReferences is like publish, for the records of a changelog.
-func (c *logCluster) publishReferences(n, size int) {
+func (c *logCluster) publishReferences(n, size int) { c.publishRecords(store.KindDedup, n, size) }
+
+func (c *logCluster) publishRecords(kind store.Kind, n, size int) {
 	log := c.leader()
 	for range n {
-		appendRecord(log, store.Message{Kind: store.KindDedup}, size)
+		appendRecord(log, store.Message{Kind: kind}, size)
 		log.Submit()
 		time.Sleep(time.Second)
 	}
@@ -409,8 +411,8 @@ func TestMergeDropsReferences(t *testing.T) {
 func TestMergeKeepsLogOfReferences(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newLogCluster(t, 1)
-		c.publishReferences(5, 300_000)
-		c.publishReferences(10, 16)
+		c.publishRecords(store.KindProgress, 5, 300_000)
+		c.publishRecords(store.KindProgress, 10, 16)
 		c.restart(func() {
 			c.erase(1, 10, 11)
 			c.erase(2, 10, 11)

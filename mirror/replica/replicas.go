@@ -38,6 +38,8 @@ type Options struct {
 	Report func(Incident)
 	// SyncReports returns when the incidents reported so far survive a crash. It may be nil.
 	SyncReports func()
+	// ForgetIDs calls queue.Queue.ForgetIDs for the queue with a log. It may be nil.
+	ForgetIDs func(log uint64, lost []uint64)
 	// Describe returns the keys and values that name a queue in the log. It must not block, and may be nil.
 	Describe func(mirror.GroupID) []any
 	// SyncRates returns the present limits. It must not block, and may be nil.
@@ -124,6 +126,9 @@ func New(o Options) *Replicas {
 	}
 	if o.SyncReports == nil {
 		r.opt.SyncReports = func() {}
+	}
+	if o.ForgetIDs == nil {
+		r.opt.ForgetIDs = func(uint64, []uint64) {}
 	}
 	if o.SyncRates == nil {
 		r.opt.SyncRates = func() SyncRates { return SyncRates{} }

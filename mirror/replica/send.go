@@ -274,7 +274,7 @@ func (p *replica) prepareShip(l *log, sq *sendQueue, list []store.Message) {
 			return
 		}
 		holes := unreadable(list) // if there are any, this is the goroutine of the repair
-		for len(holes) > 0 && p.dropIDsAfter(l, holes) != nil && wanted() {
+		for len(holes) > 0 && p.forgetIDs(l, holes) != nil && wanted() {
 			time.Sleep(repairAgain)
 		}
 		p.post(event{kind: readDone, sendQueue: sq, list: list})

@@ -61,6 +61,34 @@ func TestLostMessageLeavesNoID(t *testing.T) {
 	})
 }
 
+// The only live message was committed, and is lost in all copies. Record 11 may have its id.
+func TestAcceptedLossLeavesNoID(t *testing.T) {
+	for name, damage := range map[string]func(*logCluster){
+		"missing":    func(c *logCluster) { c.erase(1, 5, 5) },
+		"unreadable": func(c *logCluster) { c.flip(5, 1) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newLogCluster(t, 1)
+			c.publish(10, 16)
+			c.publishReferences(1, 16)
+			c.settle(1, 4)
+			c.settle(6, 10)
+			time.Sleep(time.Minute)
+			c.restart(func() {
+				damage(c)
+				c.erase(2, 5, 5)
+				c.erase(3, 5, 5)
+			})
+			for _, n := range c.nodes {
+				if got := spans(readAll(n.run.store.Queue(1))); got != "" {
+					t.Errorf("%s: node %d has %s", name, n.id, got)
+				}
+			}
+			c.finish()
+		})
+	}
+}
+
 // The links fail for a moment, so the mirrors need message 11 from the leader's disk, where it is damaged.
 func TestUnreadableMessageIsNotConfirmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -180,6 +180,15 @@ func (b *batchRecords) evict() {
 	}
 }
 
+// forgetFrom forgets the producers that have a batch at an offset or later.
+func (b *batchRecords) forgetFrom(offset uint64, a *queue.Account) {
+	maps.DeleteFunc(b.committed, func(_ producerKey, p idempotentProducer) bool {
+		return p.batches[p.n-1].offset >= offset
+	})
+	b.forwarded = slices.DeleteFunc(b.forwarded, func(r chunk.BatchRecord) bool { return r.Offset >= offset })
+	b.charge(a)
+}
+
 func (b *batchRecords) charge(a *queue.Account) {
 	if memory := int64(len(b.committed)) * producerMemory; memory != b.memory {
 		a.Track(memory - b.memory)

@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
-// Recover reads the first chunk and the last commit, and waits for the reads: nothing can be appended without them.
+// Recover reads the first chunk and the last chunks, and waits for the reads: nothing can be appended without them.
 func (st engine) Recover() {
 	w := &st.writer
 	log := st.openLog()
@@ -40,33 +40,8 @@ func (st engine) Recover() {
 	if newest.Manifest != 0 { // until the base is adopted
 		w.oldest = chunkHeader{1, chunk.Header{Time: oldest.Time, Position: oldest.Position}}
 	}
-	whole := sk.lastWholeCommit(log, oldest.seq, newest)
-	w.producers.load(clock.Millis(), whole.producers)
-	w.tracking.safe = sk.replayTracking(oldest.seq, whole, w.tracking.apply)
-	if whole.seq != newest.seq {
-		sk.replayTracking(oldest.seq, newest, w.tracking.applyOffsets)
-	}
+	w.recoverIDs(sk, oldest, newest)
 	st.advance(w.seq, w.end.Offset)
-}
-
-// lastWholeCommit returns the last chunk up to c whose commit has lost no earlier chunk; the zero value if there is
-// none. oldest is the number of the first chunk in the log.
-//
-// A power cut can keep the end of a commit and lose its beginning. So can damage to the only copy of an unconfirmed
-// chunk, even on the mirrors that get the commit later. The last chunk then lists publishing ids that the stream lacks.
-func (sk seeker) lastWholeCommit(log queue.Log, oldest uint64, c foundChunk) foundChunk {
-	for c.seq != 0 {
-		first := c.seq - uint64(c.Before)
-		from := first
-		if first > 1 { // there were earlier commits: if they are gone too, that was retention
-			from = max(first, oldest)
-		}
-		if live, _ := log.Count(from, c.seq); uint64(live) > c.seq-from && !sk.hasLost(first, c.seq) {
-			break
-		}
-		c, _ = sk.last(oldest, max(from, 1)-1)
-	}
-	return c
 }
 
 // mayHideBase reports whether the unreadable chunks after newest may be all that refers to a base which the stream

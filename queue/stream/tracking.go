@@ -30,6 +30,8 @@ type tracking struct {
 	since    int    // bytes of the chunks after that snapshot
 	safe     uint64 // last snapshot that was committed
 
+	rolledBack bool // snapshots get chunk.Rollback, until such a snapshot is committed
+
 	// Edits change committed without a chunk, and reach the log with the next snapshot.
 	edits, appended, saved uint64 // their number: now, at the last appended snapshot, and at the last committed one
 }
@@ -166,6 +168,9 @@ func (tr *tracking) trailer(pc *pendingChunk) (t chunk.Trailer) {
 			pc.changes++
 		}
 	}
+	if tr.rolledBack && tr.snapshot == pc.seq {
+		t.Tracking = append(t.Tracking, byte(chunk.Rollback))
+	}
 	tr.inFlight += pc.changes
 	t.Back, t.Filter = pc.seq-tr.snapshot, chunk.NewFilter(pc.hashes)
 	return t
@@ -202,7 +207,7 @@ func (tr *tracking) resolve(pc *pendingChunk, ok bool) {
 	switch {
 	case pc.trailer.Back > 0:
 	case ok:
-		tr.safe, tr.saved = pc.seq, tr.appended
+		tr.safe, tr.saved, tr.rolledBack = pc.seq, tr.appended, false
 	default:
 		tr.due = true
 	}
@@ -229,16 +234,20 @@ func (tr *tracking) index(key chunk.Key) {
 	tr.newest[shared(key)] = key.Owner
 }
 
-// apply commits the encoded tracking records of a chunk.
-func (tr *tracking) apply(b []byte) { tr.applyRecords(b, true) }
+// recordKinds is a set of kinds of tracking records.
+type recordKinds uint8
 
-// applyOffsets is like apply, for the stored offsets alone. They cannot make a message pass for a duplicate.
-func (tr *tracking) applyOffsets(b []byte) { tr.applyRecords(b, false) }
+const (
+	storedOffsets recordKinds = 1 << iota // they cannot make a message pass for a duplicate
+	publishingIDs
+	lastBatches
+)
 
-func (tr *tracking) applyRecords(b []byte, withIDs bool) {
+// apply commits the encoded tracking records of a chunk, as far as they are of the wanted kinds.
+func (tr *tracking) apply(b []byte, wanted recordKinds) {
 	for len(b) > 0 {
 		if batch, rest, ok := chunk.ParseBatchRecord(b); ok {
-			if withIDs {
+			if wanted&lastBatches != 0 {
 				tr.batches.commit(&batch, tr.usage.account)
 			}
 			b = rest
@@ -249,7 +258,11 @@ func (tr *tracking) applyRecords(b []byte, withIDs bool) {
 			return
 		}
 		b = rest
-		if !withIDs && record.Kind == chunk.Sequence {
+		kind := storedOffsets
+		if record.Kind == chunk.Sequence {
+			kind = publishingIDs
+		}
+		if wanted&kind == 0 {
 			continue
 		}
 		if !tr.has(record.Key) {
@@ -259,22 +272,22 @@ func (tr *tracking) applyRecords(b []byte, withIDs bool) {
 	}
 }
 
-// replayTracking passes the encoded records from the last snapshot up to the chunk c to apply, and returns the number
-// of that snapshot. oldest is the number of the first chunk in the log. The changes in unreadable chunks are lost. The
-// snapshot before takes the place of an unreadable snapshot.
-func (sk seeker) replayTracking(oldest uint64, c foundChunk, apply func([]byte)) (snapshot uint64) {
+// replay applies the wanted records from the last snapshot up to the chunk c, and returns the number of that snapshot.
+// oldest is the number of the first chunk in the log. The changes in unreadable chunks are lost. The snapshot before
+// takes the place of an unreadable snapshot.
+func (tr *tracking) replay(sk seeker, oldest uint64, c foundChunk, wanted recordKinds) (snapshot uint64) {
 	last := c.seq
 	for c.back > 0 {
 		c, _ = sk.last(oldest, c.seq-min(c.seq, c.back)) // fails only if the log is gone
 	}
-	apply(c.tracking)
+	tr.apply(c.tracking, wanted)
 	for from := max(c.seq+1, oldest); from <= last && last > 0; {
 		b, err := sk.read(from, last, blockBytes)
 		if err != nil {
 			break
 		}
 		for i := range b.chunks {
-			apply(b.chunks[i].trailer.Tracking)
+			tr.apply(b.chunks[i].trailer.Tracking, wanted)
 		}
 		from = b.to + 1
 		b.release()

@@ -26,7 +26,10 @@ func (s *idStore) load(now int64, h queue.Host) store.Found {
 	if changelog.Listed(&found, store.KindDedup) {
 		s.open(log)
 		// No message in this log has ids of its own. So damage makes no id wrong, and there is nothing to rescan.
-		found.FirstDamaged = 0
+		// The store still waits for a snapshot: see store.Queue.AcceptLoss.
+		if found.FirstDamaged != 0 {
+			found.FirstDamaged = log.Last()
+		}
 		s.Load(now, h.Log(), &found, log.Last())
 	}
 	return found

@@ -83,15 +83,33 @@ func (d *Disk) adopt(f *file) {
 
 // FlipIn damages the first place on the disk that has some bytes, at least four. It reports whether there is any.
 func (d *Disk) FlipIn(part []byte) bool {
+	name, _, at := d.find(part)
+	if at >= 0 {
+		d.Flip(name, 8*int64(at+3))
+	}
+	return at >= 0
+}
+
+// EraseBetween zeroes all bytes between the first place that has before, and the next place in that file that has
+// after. With parts of two consecutive messages it destroys the header of the second record. Both places must exist.
+func (d *Disk) EraseBetween(before, after []byte) {
+	name, data, at := d.find(before)
+	at += len(before)
+	f, _ := d.Open(name)
+	f.WriteAt(make([]byte, bytes.Index(data[at:], after)), int64(at))
+	f.Sync()
+}
+
+// find returns the first file that has some bytes, its contents, and the position of the bytes; -1 if there is none.
+func (d *Disk) find(part []byte) (name string, data []byte, at int) {
 	for _, name := range d.Names() {
 		f, _ := d.Open(name)
 		n, _ := f.Size()
 		data := make([]byte, n)
 		f.ReadAt(data, 0)
 		if at := bytes.Index(data, part); at >= 0 {
-			d.Flip(name, 8*int64(at+3))
-			return true
+			return name, data, at
 		}
 	}
-	return false
+	return "", nil, -1
 }

@@ -138,6 +138,30 @@ func (st *Store) ForgetProducers(keep int, durable bool) (n int) {
 	return n
 }
 
+// ForgetLasting forgets all lasting ids, in memory only: see ReplaceRecords. The refused sequence numbers stay.
+func (st *Store) ForgetLasting() {
+	st.windows, st.latest, st.weight = nil, nil, 0
+	for key, p := range st.producers {
+		p.seen = nil
+		if len(p.refused) == 0 {
+			delete(st.producers, key)
+		} else {
+			st.weight += p.weight()
+		}
+	}
+}
+
+// ReplaceRecords makes EndBatch append a snapshot if any live record has a number up to upTo. done is called with the
+// outcome of that snapshot, or at once if there is no such record.
+func (st *Store) ReplaceRecords(upTo uint64, done func()) {
+	if live := st.Changelog.Records(); len(live) == 0 || live[0].Seq > upTo {
+		done()
+		return
+	}
+	st.invalid = true
+	st.Changelog.Await(func(error) { done() })
+}
+
 // SetRemaining records the queues that lack message seq while other queues have it. The format is the caller's.
 func (st *Store) SetRemaining(seq uint64, queues string, durable bool) {
 	if st.remaining[seq] == queues {
@@ -251,8 +275,8 @@ func (st *Store) Load(now int64, src changelog.Source, found *store.Found, last 
 		st.invalid, end = true, ignored[0].Seq
 	}
 	intact := len(seqs)
-	if found.FirstDamaged != 0 && found.FirstDamaged < trusted {
-		intact, _ = slices.BinarySearch(seqs, found.FirstDamaged)
+	if found.FirstDamaged != 0 {
+		intact, _ = slices.BinarySearch(seqs, found.FirstDamaged+1)
 		st.invalid = true
 	}
 	changelog.ReplayInto(now, &st.Index, src, seqs[:intact])

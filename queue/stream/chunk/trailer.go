@@ -169,3 +169,23 @@ func ParseTracking(b []byte) (m TrackingRecord, rest []byte, ok bool) {
 	m.Value = c.Uvarint()
 	return m, c.Rest, !c.Bad
 }
+
+// Rollback is a single byte after the last tracking record of a snapshot. It says that the leader has found lost
+// chunks, and that the snapshot has no id of their messages. Earlier versions ignore the byte as a malformed record.
+const Rollback Kind = 6
+
+// HasRollback reports whether t.Tracking ends with Rollback.
+func (t *Trailer) HasRollback() bool {
+	b := t.Tracking
+	for len(b) > 1 {
+		_, rest, ok := ParseBatchRecord(b)
+		if !ok {
+			_, rest, ok = ParseTracking(b)
+		}
+		if !ok {
+			return false
+		}
+		b = rest
+	}
+	return len(b) == 1 && Kind(b[0]) == Rollback
+}
