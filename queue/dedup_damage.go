@@ -31,13 +31,22 @@ func (s *state) verifyTail() (damaged []uint64) {
 	return s.scan(TailStart(s.logState.log, s.seq), func(*store.Message, *amqp.Message) {})
 }
 
+// A LossObserver is an Engine with ids of its own.
+type LossObserver interface {
+	// Lost is called by the runner for Queue.ForgetIDs, which does not wait for the Engine's writes.
+	Lost()
+}
+
 // ForgetIDs makes the queue forget all deduplication ids that may belong to lost messages. lost has the numbers of
 // these messages in the log, and must not change afterwards. ForgetIDs waits for the outcome of the changelog's record,
-// but at most for LeaderTimeout. It has no effect on a stream, or if another node leads. The runner must not call it.
+// but at most for LeaderTimeout. It has no effect if another node leads. The runner must not call it.
 func (q *Queue) ForgetIDs(lost []uint64) {
 	done := make(chan struct{})
 	finish := func() { close(done) }
 	q.post(inTurn, func(int64) {
+		if observer, ok := q.engine.(LossObserver); ok {
+			observer.Lost()
+		}
 		if d := q.state.dedup; d != nil && d.s.logState != nil {
 			d.forget(lost, finish)
 		} else {
@@ -50,7 +59,7 @@ func (q *Queue) ForgetIDs(lost []uint64) {
 	}
 }
 
-// forget implements ForgetIDs. The same loss may be found several times, and costs the ids only once.
+// forget implements ForgetIDs. A loss that one leader finds several times costs the ids only once.
 func (d *deduplicator) forget(lost []uint64, done func()) {
 	ls := d.s.logState
 	for _, seq := range lost {

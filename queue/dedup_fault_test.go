@@ -153,3 +153,45 @@ func TestStickyFailureEndsWithoutIDs(t *testing.T) {
 		}
 	})
 }
+
+// The power fails at each sync of the start that finds message 2 damaged.
+func TestRetryAfterPowerCutsDuringTheStart(t *testing.T) {
+	for i := range uint64(6) {
+		synctest.Test(t, func(t *testing.T) {
+			disk := storetest.New(1)
+			s := onDisk(t, disk)
+			sendIDs(s.q, s.stage, "1 2 a")
+			sendIDs(s.q, s.stage, "3"+strings.Repeat(" b", 1200))
+			time.Sleep(time.Minute)
+			d := disk.Crash(1)
+			s.stop()
+			if i%2 == 0 {
+				d.EraseBetween(bodyOfID("1"), bodyOfID("2"))
+			} else {
+				d.FlipIn(bodyOfID("2"))
+			}
+			cuts := make(chan *storetest.Disk, 1000)
+			d.Hook(func(op storetest.Op) error {
+				if op.Kind == "sync" {
+					cuts <- d.Crash(i)
+				}
+				return nil
+			})
+			s = onDisk(t, d)
+			s.store.Queue(1).AcceptLoss()
+			sendIDs(s.q, s.stage, "c")
+			time.Sleep(time.Minute)
+			s.stop()
+			for k := 0; len(cuts) > 0; k++ {
+				r := onDisk(t, <-cuts)
+				r.store.Queue(1).AcceptLoss()
+				sendIDs(r.q, r.stage, "2")
+				got := (&idStage{stage: r.stage}).get(true)
+				if !strings.HasSuffix(got, "2") || r.store.Queue(1).Missing() != nil {
+					t.Errorf("seed %d, sync %d: no retry, or %v stays missing", i, k, r.store.Queue(1).Missing())
+				}
+				r.stop()
+			}
+		})
+	}
+}

@@ -1,9 +1,6 @@
 package store
 
-import (
-	"cmp"
-	"slices"
-)
+import "slices"
 
 // Later records may have the deduplication id of a damaged message. The queue has to learn of the damage, or it would
 // drop the publisher's retry. But a process may end before it opens the queue, and no later recovery finds the damage
@@ -12,14 +9,15 @@ import (
 // pendingDamage tells how long the damage that recovery has found in a queue is pending.
 type pendingDamage struct {
 	first    uint64 // lowest damaged number; 0: there is no damage
+	live     uint64 // first live number from first on; 0: none
 	last     uint64 // the queue's highest number at the recovery
 	ids      uint64 // last live record of KindDedup after first, until it is settled; 0: none
 	accepted bool   // AcceptLoss waits for the settlement of ids
 }
 
 // FirstDamaged returns the lowest number that recovery has found missing or unreadable; 0 if there is none. Later
-// recoveries find that number too, until the queue has stored a new record, and has settled the old records of
-// KindDedup after the damage. From then on the result is 0.
+// recoveries find that number or the next live number. The result is 0 once the queue has stored a new record, and has
+// settled the old records of KindDedup after the damage.
 func (q *Queue) FirstDamaged() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -67,24 +65,25 @@ func (q *Queue) settleAccepted() {
 	f.missing = nil
 }
 
-// damagedNumbers returns the numbers for the manifest: the missing numbers, and FirstDamaged if that message is live.
-// q.recovered is not nil, and q.mu is held.
+// damagedNumbers returns the numbers for the manifest: the missing numbers, and a live number for pending damage that
+// they do not show. That is the unreadable message, or the message after an accepted loss. q.recovered is not nil, and
+// q.mu is held.
 func (q *Queue) damagedNumbers() rangeSet {
 	missing := q.recovered.missing // never changed in place
-	if first := q.firstDamaged(); first != 0 && q.isLive(first) {
-		return missing.with(Range{first, first})
+	if live := q.recovered.damage.live; q.firstDamaged() != missing.first() && q.firstDamaged() != 0 && q.isLive(live) {
+		return missing.with(Range{live, live})
 	}
 	return missing
 }
 
 func (q *Queue) isLive(seq uint64) bool { return q.index.fileOf(seq) != nil }
 
-// restoreUnreadable is the reverse of damagedNumbers, after the replay.
-func (r *recovery) restoreUnreadable() {
+// restoreDamage is the reverse of damagedNumbers, after the replay. The manifest may be older than AcceptLoss.
+func (r *recovery) restoreDamage() {
 	for _, st := range r.manifest.queues {
-		if q, first := r.s.queues[st.id], st.missing.first(); q != nil && first != 0 && q.isLive(first) {
-			f := q.ensureRecovered()
-			f.unreadable = append(f.unreadable, first)
+		q, first := r.s.queues[st.id], st.missing.first()
+		if q != nil && first != 0 && (q.isLive(first) || q.last <= st.lastSynced.seq) {
+			q.ensureRecovered().damage.first = first
 		}
 	}
 }
@@ -95,16 +94,15 @@ func (q *Queue) findPendingDamage() {
 	if f == nil {
 		return
 	}
-	first := f.missing.first()
-	for _, seq := range f.unreadable {
-		if q.isLive(seq) {
-			first = min(cmp.Or(first, seq), seq)
-		}
-	}
-	if first == 0 {
+	numbers := slices.DeleteFunc(slices.Clone(f.unreadable), func(seq uint64) bool { return !q.isLive(seq) })
+	numbers = append(numbers, f.missing.first(), f.damage.first)
+	numbers = slices.DeleteFunc(numbers, func(seq uint64) bool { return seq == 0 })
+	if len(numbers) == 0 {
 		return
 	}
-	f.damage = pendingDamage{first: first, last: q.last}
+	first := slices.Min(numbers)
+	live, _ := q.First(first)
+	f.damage = pendingDamage{first: first, live: live, last: q.last}
 	for _, t := range slices.Backward(f.timed) {
 		if t.Kind == KindDedup && t.Seq > first && q.isLive(t.Seq) {
 			f.damage.ids = t.Seq

@@ -143,7 +143,7 @@ func (r *recovery) load() error {
 	if err := r.index(); err != nil {
 		return err
 	}
-	r.restoreUnreadable()
+	r.restoreDamage()
 	for _, q := range s.queues {
 		s.spill(q, true)
 		r.report.Messages += q.index.count

@@ -96,31 +96,30 @@ func (p *replica) acceptOwnLoss() {
 	}()
 }
 
-// dropIDsOfMissing settles all records that store.Queue.AcceptLoss would wait for.
+// dropIDsOfMissing settles all records that store.Queue.AcceptLoss would wait for. The queue must not be open.
 func (lo *localLog) dropIDsOfMissing() {
 	if first := lo.disk.FirstDamaged(); first != 0 {
-		lo.dropIDs(first, false)
-	}
-}
-
-// dropIDs settles the records of deduplication ids that follow a lost number. The queue must not be open.
-//
-// The queue looks for ids in the messages after its last record, as after a torn write. The ids of older messages may
-// have expired, and must not be renewed in that way. So the earlier records go too, unless the loss is recent.
-func (lo *localLog) dropIDs(lost uint64, recent bool) {
-	if !lo.deduplicates {
-		return
-	}
-	records := slices.DeleteFunc(lo.storage.Timed(), func(t store.Timed) bool { return t.Kind != store.KindDedup })
-	if len(records) == 0 || records[len(records)-1].Seq <= lost {
-		return
-	}
-	for _, t := range records {
-		if t.Seq > lost || !recent {
+		for _, t := range lo.staleIDs(first, false) {
 			lo.storage.Settle(t.Seq, t.Seq)
 		}
 	}
-	lo.dirty = true
+}
+
+// staleIDs returns the records of deduplication ids that must go because they follow a lost number.
+//
+// The queue looks for ids in the messages after its last record, as after a torn write. The ids of older messages may
+// have expired, and must not be renewed in that way. So the earlier records must go too, unless the loss is recent.
+func (lo *localLog) staleIDs(lost uint64, recent bool) []store.Timed {
+	if !lo.deduplicates {
+		return nil
+	}
+	records := slices.DeleteFunc(lo.storage.Timed(), func(t store.Timed) bool {
+		return t.Kind != store.KindDedup || recent && t.Seq <= lost
+	})
+	if len(records) == 0 || records[len(records)-1].Seq <= lost {
+		return nil
+	}
+	return records
 }
 
 // reportHoles reports entries that no node can read, and that a backfill therefore leaves out. The mirror treats these
@@ -140,10 +139,14 @@ func (p *replica) forgetIDs(l *log, holes []mirror.Index) error {
 	done := make(chan error, 1)
 	start := func() {
 		switch lo, first := &p.local, holes[0]; {
-		case p.log != l || !lo.deduplicates:
+		case p.log != l, !lo.deduplicates && !p.decision.Policy.Stream:
 			done <- nil
 		case !l.leadRequested:
-			lo.dropIDs(lo.indexMap.Number(first), p.group.Unreplicated(first))
+			var stale []mirror.Range
+			for _, t := range lo.entries(lo.staleIDs(lo.indexMap.Number(first), p.group.Unreplicated(first))) {
+				stale = append(stale, mirror.Range{From: mirror.Index(t.Seq), To: mirror.Index(t.Seq)})
+			}
+			p.settleEverywhere(stale, nil, p.work)
 			lo.storage.Sync(func(err error) { done <- err })
 		case first > p.group.Committed(): // the epoch ends, see shipRead
 			done <- nil

@@ -204,14 +204,20 @@ func (p *replica) appended(b *batch, w *work) {
 		p.group.RaiseWatermark(p.r.now(), b.watermark, &w.out)
 		p.applyEffects(w)
 	}
-	if len(b.settled)+len(b.counts) > 0 {
-		live := -1
-		if p.decision.Manual {
-			live, _ = p.local.count(1, ^uint64(0))
-		}
-		p.group.Settled(b.settled, b.counts, live, &w.out)
-		p.applyEffects(w)
+	p.settleEverywhere(b.settled, b.counts, w)
+}
+
+// settleEverywhere applies settlements and delivery counts to the logs of a leader and its mirrors.
+func (p *replica) settleEverywhere(ranges []mirror.Range, counts []mirror.DeliveryCount, w *work) {
+	if len(ranges)+len(counts) == 0 {
+		return
 	}
+	live := -1
+	if p.decision.Manual {
+		live, _ = p.local.count(1, ^uint64(0))
+	}
+	p.group.Settled(ranges, counts, live, &w.out)
+	p.applyEffects(w)
 }
 
 // mayLose reports whether this log may lose entries up to last that the next leader confirms: see

@@ -23,21 +23,22 @@ import (
 // that always works. Each part has its own goroutines; tests run it in a bubble of synctest when time matters.
 type world struct {
 	testing.TB
-	rng      *rand.Rand // guarded by rngMu
-	rngMu    sync.Mutex
-	opt      mirror.Options
-	late     bool                         // frames take time
-	lenient  bool                         // no node is taken for dead, however long it is away
-	cache    int64                        // bytes that the queues of a node keep in memory
-	limit    int                          // bytes that wait for a node before no more are taken
-	received func(*process, *amqp.Buffer) // sees each frame; may be nil
-	starting func(*node, *storetest.Disk) // sees the disk before each start; may be nil
-	report   func(*process, Incident)     // may be nil
-	syncing  func(*process)               // is its Options.SyncReports; may be nil
-	syncRate atomic.Int64                 // SyncRates.Max of all nodes
-	host     func(*node) Host
-	nodes    []*node
-	wires    map[[2]mirror.NodeID]*wire // immutable
+	rng       *rand.Rand // guarded by rngMu
+	rngMu     sync.Mutex
+	opt       mirror.Options
+	late      bool                         // frames take time
+	lenient   bool                         // no node is taken for dead, however long it is away
+	cache     int64                        // bytes that the queues of a node keep in memory
+	limit     int                          // bytes that wait for a node before no more are taken
+	received  func(*process, *amqp.Buffer) // sees each frame; may be nil
+	starting  func(*node, *storetest.Disk) // sees the disk before each start; may be nil
+	report    func(*process, Incident)     // may be nil
+	syncing   func(*process)               // is its Options.SyncReports; may be nil
+	forgetIDs func(lost []uint64)          // is Options.ForgetIDs; may be nil
+	syncRate  atomic.Int64                 // SyncRates.Max of all nodes
+	host      func(*node) Host
+	nodes     []*node
+	wires     map[[2]mirror.NodeID]*wire // immutable
 
 	salvage func(mirror.GroupID, bool, func() ([]store.Message, error)) error // nil: no node may salvage
 
@@ -183,6 +184,11 @@ func (n *node) open() *process {
 	}
 	if w.report != nil {
 		opt.Report = func(i Incident) { w.report(p, i) }
+	}
+	opt.ForgetIDs = func(_ uint64, lost []uint64) {
+		if w.forgetIDs != nil {
+			w.forgetIDs(lost)
+		}
 	}
 	if w.syncing != nil {
 		opt.SyncReports = func() { w.syncing(p) }

@@ -65,6 +65,7 @@
 //	stream.go       the Stream, and its life as an engine
 //	append.go       the leader's writes, with pending.go, command.go and producers.go
 //	leadership.go   recovery, and the start and end of a leadership
+//	recover_ids.go  the ids that a leader keeps after a loss
 //	retention.go    truncation by size and age
 //	produce.go      Kafka's record batches; idempotence.go has their producers
 //	fetch.go        reading for Kafka's clients; offsets.go finds their places

@@ -230,7 +230,7 @@ func (f *Fetcher) pass(ctx context.Context, end uint64, to *Batches) error {
 		to.First = max(to.First, at.First)
 		return err
 	}
-	st.owner.Skipped(st.host.Queue(), f.at.offset, end)
+	st.reportLoss(f.at.offset, end)
 	f.at.offset = end
 	return nil
 }

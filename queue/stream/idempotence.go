@@ -180,13 +180,19 @@ func (b *batchRecords) evict() {
 	}
 }
 
-// forgetFrom forgets the producers that have a batch at an offset or later.
-func (b *batchRecords) forgetFrom(offset uint64, a *queue.Account) {
-	maps.DeleteFunc(b.committed, func(_ producerKey, p idempotentProducer) bool {
-		return p.batches[p.n-1].offset >= offset
-	})
-	b.forwarded = slices.DeleteFunc(b.forwarded, func(r chunk.BatchRecord) bool { return r.Offset >= offset })
+// forgetProducers forgets the producers that have a committed batch at the offsets [from, end), and reports whether
+// there was any. The stream then stores their next batches, whatever their sequence numbers.
+func (b *batchRecords) forgetProducers(from, end uint64, a *queue.Account) (some bool) {
+	within := func(one storedBatch) bool { return from < one.offset+uint64(one.count) && one.offset < end }
+	for key, p := range b.committed {
+		if slices.ContainsFunc(p.batches[:p.n], within) {
+			delete(b.committed, key)
+			delete(b.pending, key)
+			some = true
+		}
+	}
 	b.charge(a)
+	return some
 }
 
 func (b *batchRecords) charge(a *queue.Account) {

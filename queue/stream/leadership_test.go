@@ -225,36 +225,3 @@ func TestDamagedCommitCostsOnlyItsIDs(t *testing.T) {
 		n.Want("stored offset", tracked(n.Nodes[2], chunk.Offset, "c"), "3")
 	})
 }
-
-// Whole commits follow the damaged chunk, and have later ids of the same publishers.
-func TestRetryOfAnEarlierDamagedChunk(t *testing.T) {
-	const size = 3000
-	body := func(sequence int) []byte { return fmt.Appendf(nil, "%-*d", size, sequence) }
-	batch := func(id int64, sequence uint32) batchSpec {
-		return batchSpec{id: id, sequence: sequence, count: 1, size: size}
-	}
-	for _, later := range []int{20, 1 << 20} { // beyond the tail only the store finds the damage
-		queuetest.Run(t, func(r *queuetest.Rig) {
-			publisher(r, r.Queue, "a").batch(10)
-			sendBatches(r.Queue, batch(2, 5))
-			sendBatches(r.Queue, batch(1, 7))
-			publisher(r, r.Queue, "a").batch(20)
-			sendBatches(r.Queue, batch(1, 8), batch(3, 0))
-			storeOffset(r.Queue, "c", 3)
-			r.Publish(4, 1, later)
-			time.Sleep(time.Minute)
-			after := r.Disk.Crash(1)
-			r.Stop()
-			r.Disk = after
-			r.FlipIn(body(7))
-			r.Start()
-			r.Want("publishing id", tracked(r.Queue, chunk.Sequence, "a"), "10")
-			r.Want("stored offset", tracked(r.Queue, chunk.Offset, "c"), "3")
-			r.Want("answers", sendBatches(r.Queue, batch(1, 7), batch(2, 5), batch(3, 1)), "[10 1 11]")
-			publisher(r, r.Queue, "a").batch(30)
-			r.Restart() // the loss costs no further ids
-			r.Want("later publishing id", tracked(r.Queue, chunk.Sequence, "a"), "30")
-			r.Want("later answer", sendBatches(r.Queue, batch(1, 7)), "[10]")
-		})
-	}
-}

@@ -285,7 +285,7 @@ func (tc *tailCache) missing(sk seeker, last, first, end uint64) (*queue.Page, e
 		if err != nil || c.Count > 0 && c.Offset-c.Gap <= first {
 			return nil, cmp.Or(err, errReadableAgain)
 		}
-		tc.stream.owner.Skipped(tc.stream.host.Queue(), first, end)
+		tc.stream.reportLoss(first, end)
 	}
 	return &newPage(first, end).Page, nil
 }

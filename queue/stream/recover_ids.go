@@ -1,6 +1,10 @@
 package stream
 
 import (
+	"cmp"
+	"math"
+	"slices"
+
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream/chunk"
@@ -11,25 +15,66 @@ import (
 func (w *writer) recoverIDs(sk seeker, oldest, newest foundChunk) {
 	tr := &w.tracking
 	whole := sk.lastWholeCommit(oldest.seq, newest)
-	tr.rolledBack = whole.seq != w.seq
-	tr.safe = tr.replay(sk, oldest.seq, whole, publishingIDs|lastBatches|storedOffsets)
+	var gap bool
+	tr.safe, gap = sk.replayTracking(oldest.seq, whole, tr.apply)
 	if whole.seq != newest.seq {
-		tr.replay(sk, oldest.seq, newest, storedOffsets)
+		sk.replayTracking(oldest.seq, newest, tr.applyOffsets)
+	}
+	if gap || newest.awaited { // a Kafka producer with a batch that is unknown here would be refused as out of order
+		tr.forgetBatches(0, math.MaxUint64)
 	}
 	intact := whole
 	if len(whole.producers) > 0 || tr.hasIDs() {
-		intact = sk.lastBeforeLoss(oldest, whole)
+		intact = sk.lastBeforeLoss(oldest.seq, whole)
 	}
 	w.producers.load(clock.Millis(), intact.producers)
-	if intact.seq == whole.seq {
-		return
+	if intact.seq != whole.seq {
+		tr.rollBack(sk, oldest.seq, intact)
 	}
-	tr.forget(func(key chunk.Key) bool { return key.Kind == chunk.Sequence }, 0)
-	tr.safe = tr.replay(sk, oldest.seq, intact, publishingIDs)
+	if intact.seq != w.seq {
+		tr.rollback = intact.seq + 1
+	}
+}
+
+// rollBack takes back the ids in the chunks after c. No id rises or returns, because its name may be in new use.
+func (tr *tracking) rollBack(sk seeker, oldest uint64, c foundChunk) {
+	earlier := map[chunk.Key]uint64{}
+	sk.replayTracking(oldest, c, func(b []byte) {
+		chunk.EachRecord(b, nil, func(r chunk.TrackingRecord) { earlier[r.Key] = r.Value })
+	})
+	tr.forget(func(key chunk.Key) bool {
+		_, existed := earlier[key]
+		return key.Kind == chunk.Sequence && !existed
+	}, 0)
+	for key, v := range tr.committed {
+		if key.Kind == chunk.Sequence {
+			tr.committed[key] = trackedValue{min(v.value, earlier[key]), v.changedAt}
+		}
+	}
 	// With its earlier state, a Kafka producer that has got all its answers would be refused as out of order.
-	tr.batches.forgetFrom(intact.End(), tr.usage.account)
-	tr.rolledBack = true
+	tr.forgetBatches(c.End(), math.MaxUint64)
+	tr.batches.forwarded = slices.DeleteFunc(tr.batches.forwarded, func(r chunk.BatchRecord) bool {
+		return r.Offset >= c.End()
+	})
 	tr.edits++ // the next leader may not find the loss
+}
+
+// Lost implements queue.LossObserver. The offsets of an unreadable chunk are unknown.
+func (st engine) Lost() { st.writer.tracking.forgetBatches(0, math.MaxUint64) }
+
+var _ queue.LossObserver = engine{}
+
+// reportLoss reports that no node can read the offsets [from, end). Any goroutine may call it.
+func (st *Stream) reportLoss(from, end uint64) {
+	st.host.Post(func(int64) { st.writer.tracking.forgetBatches(from, end) }, nil)
+	st.owner.Skipped(st.host.Queue(), from, end)
+}
+
+// forgetBatches makes the stream store the retries of Kafka's batches at the offsets [from, end).
+func (tr *tracking) forgetBatches(from, end uint64) {
+	if tr.batches.forgetProducers(from, end, tr.usage.account) {
+		tr.edits++
+	}
 }
 
 // hasIDs reports whether any committed record can make a message pass for a duplicate.
@@ -64,48 +109,53 @@ func (sk seeker) lastWholeCommit(oldest uint64, c foundChunk) foundChunk {
 
 // lastBeforeLoss returns the last chunk before the first known loss of messages up to the chunk end; the zero value if
 // there is no such chunk. Without a loss the result is end. lastBeforeLoss reads the tail of the log, and the chunks
-// around the damage that the store has found.
-func (sk seeker) lastBeforeLoss(oldest, end foundChunk) foundChunk {
+// from the damage that the store has found.
+func (sk seeker) lastBeforeLoss(oldest uint64, end foundChunk) foundChunk {
 	sk.once = true // a chunk that a silent node may have is not lost
 	tail, damaged := queue.TailStart(sk.log, end.seq), sk.log.Recovered().FirstDamaged
-	if damaged != 0 && damaged < oldest.seq && tail < oldest.seq { // no gap shows that the first chunks are missing
+	if damaged != 0 && damaged <= oldest { // no gap shows that the first chunks are missing
 		return foundChunk{}
 	}
-	before, found := uint64(0), false
-	if damaged != 0 && damaged < end.seq {
-		next, _ := sk.first(damaged, end.seq)
-		before, found = sk.findLoss(oldest, damaged, next.seq)
-	}
-	if inTail, ok := sk.findLoss(oldest, tail, end.seq); ok && (!found || inTail < before) {
-		before, found = inTail, true
-	}
-	if found {
-		end, _ = sk.last(oldest.seq, before)
+	for _, from := range slices.Compact([]uint64{min(cmp.Or(damaged, tail), tail), tail}) {
+		if sk.findLoss(from, end.seq) == 0 {
+			continue
+		}
+		if lost := sk.findLoss(from, end.seq); lost != 0 { // else the error of the disk has passed
+			before, _ := sk.last(oldest, lost-1)
+			return before
+		}
 	}
 	return end
 }
 
-// findLoss looks for the first gap in the offsets of the chunks in [from, to] that no chunk.Rollback follows. before is
-// the number of the chunk before that gap, or 0.
-func (sk seeker) findLoss(oldest foundChunk, from, to uint64) (before uint64, found bool) {
-	start, _ := sk.last(oldest.seq, from-1)
+// findLossMax is the most bytes that findLoss reads: a segment, which is what the store reads after a crash.
+const findLossMax = 64 << 20
+
+// findLoss looks for the first gap in the offsets of the chunks in [from, to] that no rollback record accounts for. It
+// returns the number after the last chunk before that gap; 0 if there is no such gap.
+func (sk seeker) findLoss(from, to uint64) (lost uint64) {
+	start, _ := sk.last(1, from-1)
 	prev := start.chunkHeader
-	found = from <= oldest.seq && oldest.lost > 0 && !oldest.awaited
-	for from <= to {
+	for bytes := 0; from <= to && bytes < findLossMax; {
 		b, err := sk.read(from, to, blockBytes)
 		if err != nil {
 			break
 		}
+		if prev.seq == 0 && b.lost > 0 {
+			lost = 1
+		}
 		for i := range b.chunks {
 			c := &b.chunks[i]
-			if !found && prev.seq != 0 && c.Offset > prev.End() {
-				before, found = prev.seq, true
+			if lost == 0 && prev.seq != 0 && c.Offset > prev.End() {
+				lost = prev.seq + 1
 			}
-			found = found && !c.trailer.HasRollback()
-			prev = c.chunkHeader
+			if lost != 0 && c.trailer.RollsBack(lost) {
+				lost = 0
+			}
+			prev, bytes = c.chunkHeader, bytes+len(c.data)
 		}
 		from = b.to + 1
 		b.release()
 	}
-	return before, found
+	return lost
 }

@@ -30,7 +30,7 @@ type tracking struct {
 	since    int    // bytes of the chunks after that snapshot
 	safe     uint64 // last snapshot that was committed
 
-	rolledBack bool // snapshots get chunk.Rollback, until such a snapshot is committed
+	rollback uint64 // for chunk.AppendRollback, until a snapshot is committed; 0: none
 
 	// Edits change committed without a chunk, and reach the log with the next snapshot.
 	edits, appended, saved uint64 // their number: now, at the last appended snapshot, and at the last committed one
@@ -168,8 +168,8 @@ func (tr *tracking) trailer(pc *pendingChunk) (t chunk.Trailer) {
 			pc.changes++
 		}
 	}
-	if tr.rolledBack && tr.snapshot == pc.seq {
-		t.Tracking = append(t.Tracking, byte(chunk.Rollback))
+	if tr.rollback != 0 && tr.snapshot == pc.seq {
+		t.Tracking = chunk.AppendRollback(t.Tracking, tr.rollback)
 	}
 	tr.inFlight += pc.changes
 	t.Back, t.Filter = pc.seq-tr.snapshot, chunk.NewFilter(pc.hashes)
@@ -207,7 +207,7 @@ func (tr *tracking) resolve(pc *pendingChunk, ok bool) {
 	switch {
 	case pc.trailer.Back > 0:
 	case ok:
-		tr.safe, tr.saved, tr.rolledBack = pc.seq, tr.appended, false
+		tr.safe, tr.saved, tr.rollback = pc.seq, tr.appended, 0
 	default:
 		tr.due = true
 	}
@@ -234,65 +234,51 @@ func (tr *tracking) index(key chunk.Key) {
 	tr.newest[shared(key)] = key.Owner
 }
 
-// recordKinds is a set of kinds of tracking records.
-type recordKinds uint8
-
-const (
-	storedOffsets recordKinds = 1 << iota // they cannot make a message pass for a duplicate
-	publishingIDs
-	lastBatches
-)
-
-// apply commits the encoded tracking records of a chunk, as far as they are of the wanted kinds.
-func (tr *tracking) apply(b []byte, wanted recordKinds) {
-	for len(b) > 0 {
-		if batch, rest, ok := chunk.ParseBatchRecord(b); ok {
-			if wanted&lastBatches != 0 {
-				tr.batches.commit(&batch, tr.usage.account)
-			}
-			b = rest
-			continue
-		}
-		record, rest, ok := chunk.ParseTracking(b)
-		if !ok {
-			return
-		}
-		b = rest
-		kind := storedOffsets
-		if record.Kind == chunk.Sequence {
-			kind = publishingIDs
-		}
-		if wanted&kind == 0 {
-			continue
-		}
-		if !tr.has(record.Key) {
-			tr.usage.add(record.Key, 1)
-		}
-		tr.commit(record)
-	}
+// apply commits the encoded tracking records of a chunk.
+func (tr *tracking) apply(b []byte) {
+	chunk.EachRecord(b, func(r chunk.BatchRecord) { tr.batches.commit(&r, tr.usage.account) }, tr.applyRecord)
 }
 
-// replay applies the wanted records from the last snapshot up to the chunk c, and returns the number of that snapshot.
-// oldest is the number of the first chunk in the log. The changes in unreadable chunks are lost. The snapshot before
-// takes the place of an unreadable snapshot.
-func (tr *tracking) replay(sk seeker, oldest uint64, c foundChunk, wanted recordKinds) (snapshot uint64) {
+// applyOffsets is like apply, for the stored offsets alone. They cannot make a message pass for a duplicate.
+func (tr *tracking) applyOffsets(b []byte) {
+	chunk.EachRecord(b, nil, func(r chunk.TrackingRecord) {
+		if r.Kind != chunk.Sequence {
+			tr.applyRecord(r)
+		}
+	})
+}
+
+func (tr *tracking) applyRecord(r chunk.TrackingRecord) {
+	if !tr.has(r.Key) {
+		tr.usage.add(r.Key, 1)
+	}
+	tr.commit(r)
+}
+
+// replayTracking passes the encoded records from the last snapshot up to the chunk c to apply, and returns the number
+// of that snapshot. oldest is the number of the first chunk in the log. The changes in unreadable chunks are lost. The
+// snapshot before takes the place of an unreadable snapshot. gap reports that the replay has passed over messages.
+func (sk seeker) replayTracking(oldest uint64, c foundChunk, apply func([]byte)) (snapshot uint64, gap bool) {
 	last := c.seq
 	for c.back > 0 {
 		c, _ = sk.last(oldest, c.seq-min(c.seq, c.back)) // fails only if the log is gone
 	}
-	tr.apply(c.tracking, wanted)
+	apply(c.tracking)
+	next := c.End()
 	for from := max(c.seq+1, oldest); from <= last && last > 0; {
 		b, err := sk.read(from, last, blockBytes)
 		if err != nil {
 			break
 		}
 		for i := range b.chunks {
-			tr.apply(b.chunks[i].trailer.Tracking, wanted)
+			apply(b.chunks[i].trailer.Tracking)
+			gap = gap || b.chunks[i].Offset > next
+			next = b.chunks[i].End()
 		}
 		from = b.to + 1
 		b.release()
 	}
-	return max(c.seq, oldest)
+	return max(c.seq, oldest), gap
 }
 
 // forget implements DeleteTracking in memory. The next chunk is a snapshot.

@@ -1,6 +1,7 @@
 package chunk
 
 import (
+	"bytes"
 	"encoding/binary"
 	"hash/crc32"
 	"slices"
@@ -170,22 +171,40 @@ func ParseTracking(b []byte) (m TrackingRecord, rest []byte, ok bool) {
 	return m, c.Rest, !c.Bad
 }
 
-// Rollback is a single byte after the last tracking record of a snapshot. It says that the leader has found lost
-// chunks, and that the snapshot has no id of their messages. Earlier versions ignore the byte as a malformed record.
-const Rollback Kind = 6
+// rollbackPrefix begins a rollback record. To earlier versions it is a TrackingRecord whose Reference is cut off, so
+// they ignore the record.
+const rollbackPrefix = "\x06\xff"
 
-// HasRollback reports whether t.Tracking ends with Rollback.
-func (t *Trailer) HasRollback() bool {
-	b := t.Tracking
-	for len(b) > 1 {
-		_, rest, ok := ParseBatchRecord(b)
-		if !ok {
-			_, rest, ok = ParseTracking(b)
+// AppendRollback appends a rollback record, which must be the last tracking record of a snapshot. It says that the
+// snapshot has no id of any lost message in the chunks from the number from on.
+func AppendRollback(b []byte, from uint64) []byte {
+	return binary.AppendUvarint(append(b, rollbackPrefix...), from)
+}
+
+// RollsBack reports whether t has a rollback record that covers the chunk seq.
+func (t *Trailer) RollsBack(seq uint64) bool {
+	rest := EachRecord(t.Tracking, nil, func(TrackingRecord) {})
+	number, ok := bytes.CutPrefix(rest, []byte(rollbackPrefix))
+	from, _ := binary.Uvarint(number)
+	return ok && from <= seq
+}
+
+// EachRecord passes each record in b, a Trailer's Tracking, to batch or to other. batch may be nil. The result is the
+// rest of b that is neither kind of record.
+func EachRecord(b []byte, batch func(BatchRecord), other func(TrackingRecord)) []byte {
+	for {
+		if r, rest, ok := ParseBatchRecord(b); ok {
+			if batch != nil {
+				batch(r)
+			}
+			b = rest
+			continue
 		}
+		r, rest, ok := ParseTracking(b)
 		if !ok {
-			return false
+			return b
 		}
+		other(r)
 		b = rest
 	}
-	return len(b) == 1 && Kind(b[0]) == Rollback
 }
