@@ -33,20 +33,20 @@ func (s *state) verifyTail() (damaged []uint64) {
 
 // A LossObserver is an Engine with ids of its own.
 type LossObserver interface {
-	// Lost is called by the runner for Queue.ForgetIDs, which does not wait for the Engine's writes.
-	Lost()
+	// Lost is called by Queue.ForgetIDs, and may wait for reads. seqs is ascending, and not empty.
+	Lost(seqs []uint64)
 }
 
 // ForgetIDs makes the queue forget all deduplication ids that may belong to lost messages. lost has the numbers of
 // these messages in the log, and must not change afterwards. ForgetIDs waits for the outcome of the changelog's record,
 // but at most for LeaderTimeout. It has no effect if another node leads. The runner must not call it.
 func (q *Queue) ForgetIDs(lost []uint64) {
+	if observer, ok := q.engine.(LossObserver); ok {
+		observer.Lost(lost)
+	}
 	done := make(chan struct{})
 	finish := func() { close(done) }
 	q.post(inTurn, func(int64) {
-		if observer, ok := q.engine.(LossObserver); ok {
-			observer.Lost()
-		}
 		if d := q.state.dedup; d != nil && d.s.logState != nil {
 			d.forget(lost, finish)
 		} else {

@@ -134,7 +134,7 @@ func (p *replica) reportHoles(entries []mirror.Index) {
 
 // forgetIDs removes the deduplication ids of unreadable entries from the leader's log l. Their publishers may repeat
 // the messages, and a mirror that gets a hole takes the message for settled. So forgetIDs waits until the change is
-// durable. The runner must not call it.
+// durable, or as long as an open queue's ForgetIDs does. The runner must not call it.
 func (p *replica) forgetIDs(l *log, holes []mirror.Index) error {
 	done := make(chan error, 1)
 	start := func() {

@@ -24,16 +24,20 @@ type producerKey struct{ owner, id uint64 }
 
 // An idempotentProducer has the last batches of a Kafka producer. Kafka's protocol allows five batches in flight.
 type idempotentProducer struct {
-	epoch   uint16
-	n       uint8
-	time    int64 // of the last batch
-	batches [5]storedBatch
+	epoch      uint16
+	n          uint8
+	incomplete bool  // the records of some batches may have been unreadable; not stored
+	time       int64 // of the last batch
+	batches    [5]storedBatch
 }
 
 type storedBatch struct {
 	sequence, count uint32
-	offset          uint64
+	offset          uint64 // may be lostOffset
 }
+
+// lostOffset is the offset of a batch that may be lost, so that its retry has to be stored. The value is stored.
+const lostOffset = math.MaxInt64
 
 // A pendingProducer is a producer as it will be when the chunk in is committed. It lacks the offsets.
 type pendingProducer struct {
@@ -57,26 +61,38 @@ const (
 	duplicate
 )
 
-// add adds the producer's next batch.
+// add adds a batch. The retry of a lost or unknown batch does not change next.
 func (p *idempotentProducer) add(r *chunk.BatchRecord) {
 	if p.epoch != r.Epoch {
 		p.epoch, p.n = r.Epoch, 0
 	}
+	p.time = r.Time
+	if b := p.find(r); b != nil {
+		b.offset = r.Offset
+		return
+	}
 	if int(p.n) == len(p.batches) {
 		p.n = uint8(copy(p.batches[:], p.batches[1:]))
 	}
-	p.batches[p.n], p.time = storedBatch{uint32(r.Number), r.Count, r.Offset}, r.Time
+	at := p.n
+	if p.n > 0 && (r.Number-p.next())&math.MaxInt32 > math.MaxInt32/2 { // r precedes next
+		at--
+		p.batches[p.n] = p.batches[at]
+	} else {
+		p.incomplete = false
+	}
+	p.batches[at] = storedBatch{uint32(r.Number), r.Count, r.Offset}
 	p.n++
 }
 
-// find returns the offset of the batch that r repeats.
-func (p *idempotentProducer) find(r *chunk.BatchRecord) (offset uint64, ok bool) {
-	for _, b := range p.batches[:p.n] {
+// find returns the batch that r repeats; nil if there is none.
+func (p *idempotentProducer) find(r *chunk.BatchRecord) *storedBatch {
+	for i, b := range p.batches[:p.n] {
 		if p.epoch == r.Epoch && uint64(b.sequence) == r.Number && b.count == r.Count {
-			return b.offset, true
+			return &p.batches[i]
 		}
 	}
-	return 0, false
+	return nil
 }
 
 // next returns the sequence number of the next batch. Sequence numbers wrap around at 2³¹.
@@ -97,9 +113,11 @@ func (b *batchRecords) latest(r *chunk.BatchRecord) idempotentProducer {
 // judge applies Kafka's rules to the batch of an idempotent producer. strict is RecordBatch.Strict.
 func (b *batchRecords) judge(r *chunk.BatchRecord, strict bool) verdict {
 	p, expected := b.latest(r), uint64(0)
-	switch _, repeats := p.find(r); {
-	case repeats:
+	switch first := p.find(r); {
+	case first != nil && first.offset != lostOffset:
 		return duplicate
+	case first != nil, p.incomplete && r.Epoch >= p.epoch:
+		return accepted
 	case p.n == 0 && !strict && !b.failed: // the producer may have been forgotten
 		return accepted
 	case r.Epoch < p.epoch:
@@ -180,19 +198,27 @@ func (b *batchRecords) evict() {
 	}
 }
 
-// forgetProducers forgets the producers that have a committed batch at the offsets [from, end), and reports whether
-// there was any. The stream then stores their next batches, whatever their sequence numbers.
-func (b *batchRecords) forgetProducers(from, end uint64, a *queue.Account) (some bool) {
-	within := func(one storedBatch) bool { return from < one.offset+uint64(one.count) && one.offset < end }
+// markLost gives lostOffset to the committed batches at the offsets [from, end), and reports whether there was any.
+// While the producer has uncommitted batches, the retry of such a batch is refused: see offsetOf.
+func (b *batchRecords) markLost(from, end uint64) (some bool) {
 	for key, p := range b.committed {
-		if slices.ContainsFunc(p.batches[:p.n], within) {
-			delete(b.committed, key)
-			delete(b.pending, key)
-			some = true
+		for i, one := range p.batches[:p.n] {
+			if from < one.offset+uint64(one.count) && one.offset < end {
+				p.batches[i].offset = lostOffset
+				b.committed[key], some = p, true
+			}
 		}
 	}
-	b.charge(a)
 	return some
+}
+
+// markIncomplete makes the stream accept any sequence number from each producer, until that producer has advanced.
+// Otherwise an unreadable record would make a batch seem out of order, which is a fatal error in librdkafka.
+func (b *batchRecords) markIncomplete() {
+	for key, p := range b.committed {
+		p.incomplete = true
+		b.committed[key] = p
+	}
 }
 
 func (b *batchRecords) charge(a *queue.Account) {
@@ -205,7 +231,10 @@ func (b *batchRecords) charge(a *queue.Account) {
 // offsetOf returns the offset of the committed batch that r repeats.
 func (b *batchRecords) offsetOf(r *chunk.BatchRecord) (offset uint64, ok bool) {
 	p := b.committed[producerKey{r.Owner, r.ID}]
-	return p.find(r)
+	if first := p.find(r); first != nil {
+		return first.offset, first.offset != lostOffset
+	}
+	return 0, false
 }
 
 // forwardedOffset returns the offset of the committed batch that a node has published under a number.

@@ -2,7 +2,6 @@ package stream
 
 import (
 	"cmp"
-	"math"
 	"slices"
 
 	"github.com/warrenmq/warren/internal/clock"
@@ -20,11 +19,11 @@ func (w *writer) recoverIDs(sk seeker, oldest, newest foundChunk) {
 	if whole.seq != newest.seq {
 		sk.replayTracking(oldest.seq, newest, tr.applyOffsets)
 	}
-	if gap || newest.awaited { // a Kafka producer with a batch that is unknown here would be refused as out of order
-		tr.forgetBatches(0, math.MaxUint64)
+	if gap || newest.seq < w.seq {
+		tr.batches.markIncomplete()
 	}
 	intact := whole
-	if len(whole.producers) > 0 || tr.hasIDs() {
+	if gap || len(whole.producers) > 0 || tr.hasIDs() {
 		intact = sk.lastBeforeLoss(oldest.seq, whole)
 	}
 	w.producers.load(clock.Millis(), intact.producers)
@@ -52,15 +51,31 @@ func (tr *tracking) rollBack(sk seeker, oldest uint64, c foundChunk) {
 		}
 	}
 	// With its earlier state, a Kafka producer that has got all its answers would be refused as out of order.
-	tr.forgetBatches(c.End(), math.MaxUint64)
+	tr.forgetBatches(c.End(), lostOffset)
 	tr.batches.forwarded = slices.DeleteFunc(tr.batches.forwarded, func(r chunk.BatchRecord) bool {
 		return r.Offset >= c.End()
 	})
 	tr.edits++ // the next leader may not find the loss
 }
 
-// Lost implements queue.LossObserver. The offsets of an unreadable chunk are unknown.
-func (st engine) Lost() { st.writer.tracking.forgetBatches(0, math.MaxUint64) }
+// Lost implements queue.LossObserver. Only the readable neighbours tell the offsets of the chunks.
+func (st engine) Lost(chunks []uint64) {
+	sk, last := seeker{once: true}, uint64(0)
+	st.host.DoFirst(func(int64) {
+		if len(st.writer.tracking.batches.committed) > 0 && !st.host.Closed() {
+			sk.source, last = st.records(), st.last
+		}
+	})
+	if last == 0 {
+		return
+	}
+	before, _ := sk.last(1, chunks[0]-1)
+	after, _ := sk.first(chunks[len(chunks)-1]+1, last)
+	if after.seq == 0 {
+		after.Offset = lostOffset
+	}
+	st.host.Post(func(int64) { st.writer.tracking.forgetBatches(before.End(), after.Offset) }, nil)
+}
 
 var _ queue.LossObserver = engine{}
 
@@ -72,7 +87,7 @@ func (st *Stream) reportLoss(from, end uint64) {
 
 // forgetBatches makes the stream store the retries of Kafka's batches at the offsets [from, end).
 func (tr *tracking) forgetBatches(from, end uint64) {
-	if tr.batches.forgetProducers(from, end, tr.usage.account) {
+	if tr.batches.markLost(from, end) {
 		tr.edits++
 	}
 }

@@ -112,7 +112,7 @@ func TestRetryOfAMissingChunk(t *testing.T) {
 	}
 }
 
-// The damaged chunk has the only record of a batch. librdkafka stops for good if its next batch is out of order.
+// The damaged chunk has the only record of a batch. librdkafka stops for good if a batch is out of order.
 func TestProducerContinuesAfterAnUnreadableBatch(t *testing.T) {
 	queuetest.Run(t, func(r *queuetest.Rig) {
 		for id := range int64(50) { // snapshots become rare
@@ -120,11 +120,12 @@ func TestProducerContinuesAfterAnUnreadableBatch(t *testing.T) {
 		}
 		produceOne(r, 1, 6)
 		produceOne(r, 1, 7)
-		r.Publish(1, 1, 20)
+		produceOne(r, 1, 8)
 		cutPower(r)
 		r.FlipIn(bodyOfRecord(7))
 		r.Start()
-		r.Want("stored", produceOne(r, 1, 8), "true")
+		got := []bool{produceOne(r, 1, 6), produceOne(r, 1, 7), produceOne(r, 1, 9), produceOne(r, 1, 11)}
+		r.Want("stored", got, "[false true true false]")
 	})
 }
 
@@ -162,10 +163,15 @@ func TestRunningLeaderStoresTheRetryOfALostBatch(t *testing.T) {
 	} {
 		queuetest.Run(t, func(r *queuetest.Rig) {
 			produceOne(r, 1, 7)
-			r.Publish(1, 1, 20)
+			produceOne(r, 1, 8)
 			r.FlipIn(bodyOfRecord(7))
 			find(r)
 			r.Want(name, []bool{produceOne(r, 1, 7), produceOne(r, 1, 7)}, "[true false]")
+			find(r) // the same loss costs neither idempotence nor order
+			r.Restart()
+			r.Want(name, []bool{produceOne(r, 1, 10), produceOne(r, 1, 9)}, "[false true]")
+			find(r)
+			r.Want(name, produceOne(r, 1, 9), "false")
 		})
 	}
 }
