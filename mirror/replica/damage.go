@@ -153,7 +153,7 @@ func (p *replica) forgetIDs(l *log, holes []mirror.Index) error {
 		case !l.led.Load():
 			done <- errOpening
 		default:
-			go func() { // ends after queue.LeaderTimeout at the latest
+			go func() { // ends with ForgetIDs, whose waits are limited
 				p.r.opt.ForgetIDs(uint64(p.id), numbersOf(holes))
 				done <- nil
 			}()

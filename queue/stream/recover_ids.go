@@ -3,6 +3,7 @@ package stream
 import (
 	"cmp"
 	"slices"
+	"sort"
 
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/queue"
@@ -21,6 +22,9 @@ func (w *writer) recoverIDs(sk seeker, oldest, newest foundChunk) {
 	}
 	if gap || newest.seq < w.seq {
 		tr.batches.markIncomplete()
+	}
+	if len(tr.batches.committed) > 0 {
+		sk.eachHole(oldest.seq, whole.seq, tr.forgetBatches)
 	}
 	intact := whole
 	if gap || len(whole.producers) > 0 || tr.hasIDs() {
@@ -141,6 +145,27 @@ func (sk seeker) lastBeforeLoss(oldest uint64, end foundChunk) foundChunk {
 		}
 	}
 	return end
+}
+
+// eachHole calls f with the offsets [from, end) of the messages that the log lacks between the chunks oldest and last.
+// A mirror that was backfilled without a chunk has no other trace of the loss. Only the neighbours of a hole are read.
+func (sk seeker) eachHole(oldest, last uint64, f func(from, end uint64)) {
+	sk.once = true
+	for oldest < last {
+		hole := last - uint64(sort.Search(int(last-oldest), func(i int) bool {
+			live, _ := sk.log.Count(last-uint64(i), last)
+			return live <= i
+		}))
+		if hole == oldest {
+			return
+		}
+		before, _ := sk.last(oldest, hole)
+		after, _ := sk.first(hole, last)
+		if before.seq != 0 && before.End() < after.Offset { // else a write has failed, and its offsets were used again
+			f(before.End(), after.Offset)
+		}
+		last = before.seq
+	}
 }
 
 // findLossMax is the most bytes that findLoss reads: a segment, which is what the store reads after a crash.

@@ -175,3 +175,18 @@ func TestRunningLeaderStoresTheRetryOfALostBatch(t *testing.T) {
 		})
 	}
 }
+
+// The new leader was backfilled without the chunk, so its store knows of no damage.
+func TestRetryOfABatchInAnOldHole(t *testing.T) {
+	queuetest.Run(t, func(r *queuetest.Rig) {
+		for n := range uint32(5) {
+			produceOne(r, 1, n)
+		}
+		r.Publish(beyondTail, 1, 5)
+		r.Log().Settle(2, 2)
+		r.Log().Settle(4, 4)
+		r.Log().Submit()
+		r.Restart()
+		r.Want("stored", []bool{produceOne(r, 1, 1), produceOne(r, 1, 2), produceOne(r, 1, 3)}, "[true false true]")
+	})
+}
