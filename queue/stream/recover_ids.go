@@ -83,7 +83,8 @@ func (st engine) Lost(chunks []uint64) {
 
 var _ queue.LossObserver = engine{}
 
-// reportLoss reports that no node can read the offsets [from, end). Any goroutine may call it.
+// reportLoss reports that no node can read the offsets [from, end). It is for goroutines other than the runner.
+// Recover must use skipped: a post to a queue that is still being created would start a second runner.
 func (st *Stream) reportLoss(from, end uint64) {
 	st.host.Post(func(int64) { st.writer.tracking.forgetBatches(from, end) }, nil)
 	st.owner.Skipped(st.host.Queue(), from, end)
