@@ -9,7 +9,7 @@ import (
 )
 
 // A queue that knows of a lost message must not know its id, or the queue would confirm and drop the publisher's retry.
-// The id cannot be read from a damaged message. So the queue forgets all ids that may be that id: at its start in
+// The id cannot be read from a damaged message. So the queue forgets all ids since that message: at its start in
 // deduplicator.load, and later in ForgetIDs.
 
 // TailStart returns the first number of the records up to last that a new leader verifies, because their publishers may
@@ -38,8 +38,9 @@ type LossObserver interface {
 }
 
 // ForgetIDs makes the queue forget all deduplication ids that may belong to lost messages. lost has the numbers of
-// these messages in the log, and must not change afterwards. ForgetIDs waits for the outcome of the changelog's record,
-// but at most for LeaderTimeout. It has no effect if another node leads. The runner must not call it.
+// these messages in the log. lost must be ascending and not empty, and must not change afterwards. ForgetIDs waits up
+// to LeaderTimeout for the changelog's record, and also returns if that record fails. It does not wait for a stream's
+// write. It has no effect if another node leads. The runner must not call it.
 func (q *Queue) ForgetIDs(lost []uint64) {
 	if observer, ok := q.engine.(LossObserver); ok {
 		observer.Lost(lost)
