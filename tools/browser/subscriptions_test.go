@@ -34,6 +34,7 @@ func TestSubscriptions(t *testing.T) {
 	b.fill("offset", "1")
 	b.fill("selector", "n < 9")
 	b.click("Create queue")
+	b.sees(`location.hash === "#/queues/%2F/billing"`) // the form shows "Start offset" too
 	b.shows("Start offset")
 	b.sees("![...document.querySelectorAll('main button')].some(e => /^(Publish|Bind)$/.test(e.innerText))")
 
