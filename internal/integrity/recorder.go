@@ -23,19 +23,21 @@ const (
 // wait for the disk.
 type Recorder struct {
 	// immutable
-	log    *slog.Logger
-	save   func([]byte) error
-	closed chan struct{}
-	end    func() // closes closed
+	log       *slog.Logger
+	save      func([]byte) error
+	closed    chan struct{}
+	end       func()        // closes closed
+	requested chan struct{} // see PropagationRequested
 
 	saver    sync.WaitGroup
 	flushing sync.Mutex // held while the entries are saved
 
-	mu      sync.Mutex // guards the fields below
-	entries []*Entry   // oldest first
-	totals  Totals
-	dirty   bool // entries differ from what was saved
-	saving  bool // the saver runs, or there is none
+	mu           sync.Mutex // guards the fields below
+	entries      []*Entry   // oldest first
+	totals       Totals
+	unpropagated map[Subject]int // counts the requests that wait for Propagate
+	dirty        bool            // entries differ from what was saved
+	saving       bool            // the saver runs, or there is none
 }
 
 // New returns a Recorder that writes its lines to log. save replaces the stored entries, and may be nil. saved is the
@@ -43,13 +45,18 @@ type Recorder struct {
 func New(log *slog.Logger, saved []byte, save func([]byte) error) *Recorder {
 	r := &Recorder{log: log, save: save, closed: make(chan struct{}), saving: save == nil}
 	r.end = sync.OnceFunc(func() { close(r.closed) })
-	var entries []Entry
+	r.requested, r.unpropagated = make(chan struct{}, 1), map[Subject]int{}
+	var entries []savedEntry
 	if err := json.Unmarshal(saved, &entries); err != nil && len(saved) > 0 {
 		log.Error("the record of earlier damage and losses is unreadable: see the older log files", "error", err)
 		return r
 	}
-	for i := range entries {
-		r.entries = append(r.entries, &entries[i])
+	for _, e := range entries {
+		if e.Unpropagated {
+			r.unpropagated[e.Subject]++
+		} else {
+			r.entries = append(r.entries, &e.Entry)
+		}
 	}
 	return r
 }
@@ -66,6 +73,9 @@ func (r *Recorder) Record(in Incident) {
 	if fresh {
 		e.Last = time.Now()
 		r.changed()
+	}
+	if fresh && in.Kind == Lost {
+		r.request(subject)
 	}
 	r.mu.Unlock()
 	if fresh {
@@ -183,7 +193,7 @@ func (r *Recorder) flush() error {
 	if !dirty {
 		return nil
 	}
-	data, err := json.Marshal(r.Entries())
+	data, err := json.Marshal(r.savedEntries())
 	if err == nil {
 		err = r.save(data)
 	}
