@@ -100,6 +100,8 @@ type crowd struct {
 
 	diskFailed  bool      // a disk has returned an error, or is about to
 	partedUntil time.Time // when the last partition has ended and the nodes have met again
+
+	holes sync.Map // its keys are the queues that have lost the only copy of a message
 }
 
 // A trackedMemory is memory that a process was given, with a reference of the test's.

@@ -86,6 +86,7 @@ func (c *crowd) breakDisk() {
 	c.report = func(p *process, i Incident) {
 		c.logf("node %v reports %+v", p.self, i)
 		if i.Kind == Lost && p.r.findOrCreate(i.Queue).log.reported > 0 { // by reportHoles, on the runner: see mayLose
+			c.holes.Store(i.Queue, true)
 			return
 		}
 		c.mu.Lock()

@@ -191,13 +191,14 @@ func (s *txSim) checkOutcomes() {
 // checkOrder checks that no message is behind one that was committed later. c.mu is held.
 func (s *txSim) checkOrder() {
 	for id, list := range s.arrived {
+		_, hasHole := s.c.holes.Load(id)
 		for i, h := range list {
 			overtakes := func(o *simPrepared) bool {
 				return o.of == h.of && o.number > h.number || h.of.confirmed != 0 && o.of.asked > h.of.confirmed
 			}
 			switch k := slices.IndexFunc(list[:i], overtakes); {
 			case k < 0 || !h.confirmed:
-			case s.c.diskFailed: // a queue may have refused it at first
+			case s.c.diskFailed, hasHole: // a queue may have refused or lost it at first
 				s.counts.overtaken++
 			default:
 				s.c.fail("out of order: queue %d has message %d of %v behind %d of %v",
