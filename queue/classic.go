@@ -26,6 +26,7 @@ func (c classic) EndBatch(now int64, out *Effects) {
 	s.pruneTimes(now)
 	s.storeAttachment(now)
 	if s.dedup != nil {
+		s.dedup.verify(q)
 		s.dedup.endBatch(now)
 	}
 	s.recordArrivals(q.work.newest, now)
@@ -41,7 +42,7 @@ func (c classic) Publish(now int64, p *Publication, out *Effects) {
 		return
 	}
 	identified := dedup.MayHaveIDs(ev.msg)
-	if identified && s.filterDuplicate(now, ev, out) {
+	if identified && s.filterDuplicate(now, ev, c.q, out) {
 		s.ids = dedup.IDs{}
 		return
 	}

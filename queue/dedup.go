@@ -5,10 +5,13 @@ import (
 	"sync"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/backpressure"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue/internal/container"
 	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/internal/seqset"
+	"github.com/warrenmq/warren/queue/internal/verified"
 )
 
 // Deduplication defines how long the id in a message's x-deduplication-header is remembered. With the zero value the
@@ -34,8 +37,12 @@ type deduplicator struct {
 	uncommitted *identifiedList // messages whose outcome the log has not reported, in order; nil if there are none
 	committed   uint64          // highest number that the log has reported as durable
 
-	duplicates container.Deque[duplicate] // in order of after
+	duplicates container.Deque[duplicate] // in order of arrival
 	held       int                        // bytes of the messages in duplicates
+
+	verifying bool // a goroutine reads first copies, and owns verified
+	verified  verified.Cache
+	room      backpressure.Signal // on while too many duplicates wait for that goroutine
 }
 
 // An identified is a message with ids.
@@ -50,11 +57,14 @@ type identifiedList = container.Deque[identified]
 // is charged for that memory.
 var identifiedLists = sync.Pool{New: func() any { return new(identifiedList) }}
 
-// A duplicate is a repeated publish whose confirm waits, because its first copy may not be safe yet.
+// A duplicate is a repeated publish whose confirm waits, because its first copy is not committed or not verified yet.
 type duplicate struct {
 	Event         // msg is nil if there was no room for the message
 	after  uint64 // the first copy is this message, or an earlier message
 	behind uint64 // the highest number in use when the duplicate arrived
+
+	unverified seqset.Range // may have the first copy; zero if nothing is left to read
+	reading    bool         // the running verification includes unverified
 }
 
 // duplicatesMax is the size of the duplicates that are kept in case their first copies fail, in bytes.
@@ -84,13 +94,19 @@ func (d *deduplicator) parser() *dedup.Parser {
 
 // filterDuplicate identifies a new message, and reports whether the message was handled as a duplicate. Otherwise s.ids
 // is set for publish. Moved messages always pass.
-func (s *state) filterDuplicate(now int64, ev *Event, out *Effects) (isDuplicate bool) {
+func (s *state) filterDuplicate(now int64, ev *Event, q *Queue, out *Effects) (isDuplicate bool) {
 	if ev.role == roleMoved {
 		return false
 	}
 	s.dedup.parser().Identify(now, ev.msg, &s.set.Dedup, s.expiry(now, ev.msg), &s.ids)
-	if d := s.dedup; d != nil && d.Seen(now, &s.ids) {
-		d.holdBack(ev, out)
+	if d := s.dedup; d != nil {
+		if at, seen := d.Locate(now, &s.ids); seen {
+			d.holdBack(ev, at, out)
+			return true
+		}
+	}
+	if s.ids.Key.Kind == dedup.Repeated {
+		s.replaceIfLost(now, ev, q, out)
 		return true
 	}
 	if s.ids.Limited() {
@@ -100,12 +116,15 @@ func (s *state) filterDuplicate(now int64, ev *Event, out *Effects) (isDuplicate
 }
 
 // holdBack makes a duplicate wait for the uncommitted messages with ids, because any of them may be its first copy.
-func (d *deduplicator) holdBack(ev *Event, out *Effects) {
-	if d.uncommitted == nil {
+// The duplicate also waits until the stored messages in the range at are verified.
+func (d *deduplicator) holdBack(ev *Event, at seqset.Range, out *Effects) {
+	waiting := duplicate{Event: *ev, behind: d.s.seq, unverified: d.s.storedPart(at)}
+	if d.uncommitted != nil {
+		waiting.after = d.uncommitted.Back().seq
+	} else if waiting.unverified.To == 0 {
 		d.leaveOut(ev, out)
 		return
 	}
-	waiting := duplicate{*ev, d.uncommitted.Back().seq, d.s.seq}
 	waiting.msg = nil
 	if d.held < duplicatesMax {
 		waiting.msg = d.s.adopt(ev.msg)
@@ -122,8 +141,12 @@ func (d *deduplicator) holdBack(ev *Event, out *Effects) {
 func (d *deduplicator) leaveOut(ev *Event, out *Effects) {
 	out.answer(ev)
 	if ev.msg != nil {
+		kind := dedup.KeyOf(ev.msg).Kind
+		if kind == dedup.Repeated { // the exchange counts the duplicate
+			return
+		}
 		out.Trace(ev.msg, trace.Duplicate)
-		if dedup.KeyOf(ev.msg).Kind == dedup.Check {
+		if kind == dedup.Check {
 			return
 		}
 	}
@@ -199,20 +222,34 @@ func (d *deduplicator) resolve(now int64, upTo uint64, ok bool, q *Queue, out *E
 	s := d.s
 	s.resolve(now, upTo, ok, out)
 	d.resolveIDs(upTo, ok)
-	n := 0
-	for n < d.duplicates.Len() && (!ok || d.duplicates.At(n).after <= upTo) {
-		n++
+	if ok {
+		d.confirmDuplicates(out)
+	} else {
+		d.republishDuplicates(now, q, out)
 	}
-	d.takeDuplicates(n, func(ev *Event) {
-		switch {
-		case ok:
-			d.leaveOut(ev, out)
-		case ev.msg != nil && !s.halted:
-			q.engine.Publish(now, (*Publication)(ev), out)
-			out.flushDeliveries() // a message that was delivered at once is still borrowed
-		default:
-			out.refuse(ev)
+}
+
+// confirmDuplicates confirms the first duplicates, as far as they have nothing to wait for.
+func (d *deduplicator) confirmDuplicates(out *Effects) {
+	n := 0
+	for ; n < d.duplicates.Len(); n++ {
+		next := d.duplicates.At(n)
+		if next.unverified.To != 0 || d.uncommitted != nil && d.uncommitted.Front().seq <= next.after {
+			break
 		}
+	}
+	d.takeDuplicates(n, func(ev *Event) { d.leaveOut(ev, out) })
+}
+
+// republishDuplicates handles all waiting duplicates as new publishes, after the queue has forgotten ids.
+func (d *deduplicator) republishDuplicates(now int64, q *Queue, out *Effects) {
+	d.takeDuplicates(d.duplicates.Len(), func(ev *Event) {
+		if ev.msg == nil || d.s.halted {
+			out.refuse(ev)
+			return
+		}
+		q.engine.Publish(now, (*Publication)(ev), out)
+		out.flushDeliveries() // a message that was delivered at once is still borrowed
 	})
 }
 
@@ -256,6 +293,7 @@ func (d *deduplicator) takeDuplicates(n int, f func(*Event)) {
 	}
 	if d.duplicates.Len() == 0 {
 		d.duplicates = container.Deque[duplicate]{} // duplicates are rare
+		d.room.Clear()
 	}
 }
 
@@ -294,7 +332,8 @@ func (d *deduplicator) endBatch(now int64) {
 	s := d.s
 	d.EndBatch(now, s.keepsChangelog() && !s.closed())
 	attaches := s.undelivered != nil || s.firstAttempts != nil || s.annotations != nil
-	if d.uncommitted == nil && s.members.len() == 0 && !attaches && d.CloseIfEmpty() {
+	waits := d.uncommitted != nil || d.duplicates.Len() > 0
+	if !waits && s.members.len() == 0 && !attaches && d.CloseIfEmpty() {
 		s.dedup = nil
 	}
 }
@@ -315,15 +354,18 @@ func (d *deduplicator) load(now int64, found *store.Found) {
 	if damaged := s.verifyTail(); len(damaged) > 0 {
 		found.FirstDamaged = min(cmp.Or(found.FirstDamaged, damaged[0]), damaged[0])
 	}
-	rescan := d.Load(now, s.logState.log, found, s.seq)
+	rescan, forgot := d.Load(now, s.logState.log, found, s.seq)
 	if first := found.FirstDamaged; first != 0 {
 		s.logState.forgottenFrom, s.logState.forgottenTo = first, max(first, rescan-1)
+	}
+	if forgot {
+		d.MarkLoss(now)
 	}
 	s.scan(rescan, func(rec *store.Message, m *amqp.Message) {
 		if CommitsFirst(rec) {
 			var ids dedup.IDs
 			d.Parser.Identify(now, m, &s.set.Dedup, rec.Expires, &ids)
-			d.AddRescanned(now, &ids, &s.set.Dedup, s.keepsChangelog())
+			d.AddRescanned(now, &ids, &s.set.Dedup, rec.Seq, s.keepsChangelog())
 		}
 	})
 	if s.set.Dedup.Queued { // earlier versions made a window of x-cache-size
@@ -380,6 +422,7 @@ func (b dedupBackend) Write(body []byte) uint64 {
 	return s.seq
 }
 
+func (b dedupBackend) Last() uint64      { return b.s.seq }
 func (b dedupBackend) Settle(seq uint64) { b.s.done(&item{seq: seq, logged: true}) }
 func (b dedupBackend) Lost(seq uint64)   { b.s.ready.levels[0].cold.settled(seq) }
 

@@ -1,19 +1,29 @@
 package queue
 
 import (
+	"cmp"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/internal/seqset"
 	"github.com/warrenmq/warren/queue/record"
 )
 
-// A queue that knows of a lost message must not know its id, or the queue would confirm and drop the publisher's retry.
-// The id cannot be read from a damaged message. So the queue forgets all ids since that message: at its start in
-// deduplicator.load, and later in ForgetIDs.
+// Two rules keep a queue from confirming and dropping the retry of a lost message:
+//
+//  1. While the first copy is in the log, the queue reads that copy before it confirms a duplicate: see verify.
+//  2. A lost message leaves the log only after its id: see deduplicator.load and ForgetIDs.
+//
+// The id cannot be read from a damaged message. So the queue forgets all ids that may belong to that message.
 
-// TailStart returns the first number of the records up to last that a new leader verifies, because their publishers may
-// still retry them. These are at most 4,096 numbers and 1 MiB, but at least two numbers.
+// TailStart returns the first number of the records up to last that a new leader verifies before it takes publishes.
+// So the retries of lost messages among them keep their order. These are at most 4,096 numbers and 1 MiB, but at least
+// two numbers.
 func TailStart(log Log, last uint64) uint64 {
 	const numbersMax, bytesMax = 4096, 1 << 20
 	n := min(last, numbersMax)
@@ -31,6 +41,146 @@ func (s *state) verifyTail() (damaged []uint64) {
 	return s.scan(TailStart(s.logState.log, s.seq), func(*store.Message, *amqp.Message) {})
 }
 
+// storedPart returns the committed part of a range of the log; zero if there is certainly nothing to read.
+func (s *state) storedPart(r seqset.Range) seqset.Range {
+	ls := s.logState
+	if ls == nil || r.To == 0 || r.From > ls.pending.safe {
+		return seqset.Range{}
+	}
+	if r.From == r.To { // counting a long range for each duplicate would cost more than the shared read
+		if live, _ := ls.log.Count(r.From, r.To); live == 0 {
+			return seqset.Range{}
+		}
+	}
+	return seqset.Range{From: r.From, To: min(r.To, ls.pending.safe)}
+}
+
+// verify is called after each batch. It starts to read the first copies of the waiting duplicates.
+func (d *deduplicator) verify(q *Queue) {
+	if d.verifying {
+		q.slowBy(d.room.Check(int64(d.held), duplicatesMax/2))
+		return
+	}
+	var ranges seqset.Ranges
+	for i := range d.duplicates.Len() {
+		if next := d.duplicates.At(i); next.unverified.To != 0 {
+			ranges, next.reading = ranges.With(next.unverified.From, next.unverified.To), true
+		}
+	}
+	if ranges != nil {
+		d.verifying = true
+		go d.readFirstCopies(q, d.s.logState.log, ranges) // ends with the log at the latest
+	}
+}
+
+// readFirstCopies reads ranges of the log, and passes the result to the runner. Short ranges share their reads.
+func (d *deduplicator) readFirstCopies(q *Queue, log Log, ranges seqset.Ranges) {
+	const shortRange = 64
+	var lost, short []uint64
+	var err error
+	intact := func(read readFunc, r seqset.Range) bool {
+		had := len(lost)
+		err = cmp.Or(err, eachRecord(d.onRunner(q, read), r.From, r.To, func(rec *store.Message) {
+			if rec.Err != nil {
+				lost = append(lost, rec.Seq)
+			}
+		}))
+		return len(lost) == had
+	}
+	for _, r := range ranges {
+		if r.To-r.From >= shortRange {
+			d.verified.Intact(r, func(part seqset.Range) bool { return intact(log.Read, part) })
+			continue
+		}
+		for seq := r.From; seq <= r.To; seq++ {
+			short = append(short, seq)
+		}
+	}
+	for seqs := range slices.Chunk(short, fetchMax) {
+		intact(func(from, _ uint64, maxBytes int, done func([]store.Message, error)) {
+			next, _ := slices.BinarySearch(seqs, from)
+			log.ReadEach(seqs[next:], maxBytes, done)
+		}, seqset.Range{From: seqs[0], To: seqs[len(seqs)-1]})
+	}
+	if err != nil {
+		return // the leadership has ended, or the node stops
+	}
+	q.post(inTurn, func(now int64) {
+		if q.state.dedup == d {
+			d.endVerification(now, lost, q)
+		}
+	}, nil)
+}
+
+// onRunner returns a function for other goroutines that makes the runner call read, as long as the queue uses d.
+func (d *deduplicator) onRunner(q *Queue, read readFunc) readFunc {
+	return func(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+		q.post(atOnce, func(int64) {
+			if q.state.dedup == d && !q.state.closed() {
+				read(from, to, maxBytes, done)
+			} else {
+				done(nil, ErrNotLeader)
+			}
+		}, nil)
+	}
+}
+
+func (d *deduplicator) endVerification(now int64, lost []uint64, q *Queue) {
+	d.verifying = false
+	d.room.Clear()
+	if lost != nil {
+		d.forget(now, lost, q, func(error) {})
+	}
+	for i := range d.duplicates.Len() {
+		if next := d.duplicates.At(i); next.reading {
+			next.unverified = seqset.Range{}
+		}
+	}
+	d.confirmDuplicates(&q.work.out)
+}
+
+// IsRepeated reports whether a deduplicating exchange sends m only so that its queues verify their first copies.
+// Nothing else must count or keep such a message.
+func IsRepeated(m *amqp.Message) bool { return m.Annotated() && dedup.KeyOf(m).Kind == dedup.Repeated }
+
+// VerifiesDuplicates reports whether q takes the messages that satisfy IsRepeated. Any goroutine may call it.
+func (q *Queue) VerifiesDuplicates() bool {
+	_, isClassic := q.engine.(classic)
+	return isClassic && q.Config().Durable && accountOf(q.owner).allows(versions.RepeatedMessages)
+}
+
+// replaceIfLost handles a duplicate from an exchange, whose key the queue does not know. Usually the key is too old, or
+// the first copy went to other queues. The message is published only if a recent loss may have cost the key.
+func (s *state) replaceIfLost(now int64, ev *Event, q *Queue, out *Effects) {
+	key := s.ids.Key
+	if s.dedup == nil || !s.dedup.HasRecentLoss(now) {
+		out.answer(ev)
+		return
+	}
+	first := Publication(*ev)
+	first.msg, key.Kind, s.ids = ev.msg.Clone(), dedup.Forwarded, dedup.IDs{}
+	key.Put(first.msg, nil)
+	q.engine.Publish(now, &first, out)
+	out.flushDeliveries() // a message that was delivered at once is still borrowed
+	first.msg.Release(1)
+}
+
+// A LossOwner is an Owner that has deduplicating exchanges.
+type LossOwner interface {
+	// PropagateLoss makes the exchanges in front of q forget their ids soon, even after a crash. It may wait for the
+	// disk, but not for any queue.
+	PropagateLoss(q *Queue)
+}
+
+// PropagateLoss calls that method of the queue's owner, if the owner is a LossOwner.
+func (h Host) PropagateLoss() { h.q.propagateLoss() }
+
+func (q *Queue) propagateLoss() {
+	if owner, ok := q.owner.(LossOwner); ok {
+		owner.PropagateLoss(q)
+	}
+}
+
 // A LossObserver is an Engine with ids of its own.
 type LossObserver interface {
 	// Lost is called by Queue.ForgetIDs, and may wait for reads. seqs is ascending, and not empty.
@@ -39,39 +189,47 @@ type LossObserver interface {
 
 // ForgetIDs makes the queue forget all deduplication ids that may belong to lost messages. lost has the numbers of
 // these messages in the log. lost must be ascending and not empty, and must not change afterwards. ForgetIDs waits up
-// to LeaderTimeout for the changelog's record, and also returns if that record fails. It does not wait for a stream's
-// write. It has no effect if another node leads. The runner must not call it.
-func (q *Queue) ForgetIDs(lost []uint64) {
+// to LeaderTimeout. applied reports that the queue has made the change, and durable that its changelog has the change.
+// ForgetIDs does not wait for a stream's write. It has no effect if another node leads. The runner must not call it.
+func (q *Queue) ForgetIDs(lost []uint64) (applied, durable bool) {
 	if observer, ok := q.engine.(LossObserver); ok {
 		observer.Lost(lost)
 	}
-	done := make(chan struct{})
-	finish := func() { close(done) }
-	q.post(inTurn, func(int64) {
+	var forgotten atomic.Bool
+	outcome := make(chan error, 1)
+	q.post(inTurn, func(now int64) {
 		if d := q.state.dedup; d != nil && d.s.logState != nil {
-			d.forget(lost, finish)
+			d.forget(now, lost, q, func(err error) { outcome <- err })
+			forgotten.Store(true)
 		} else {
-			finish()
+			outcome <- nil
 		}
-	}, finish)
+	}, func() { outcome <- nil })
 	select {
-	case <-done:
+	case err := <-outcome:
+		return true, err == nil
 	case <-time.After(LeaderTimeout * time.Millisecond):
+		return forgotten.Load(), false
 	}
 }
 
 // forget implements ForgetIDs. A loss that one leader finds several times costs the ids only once.
-func (d *deduplicator) forget(lost []uint64, done func()) {
-	ls := d.s.logState
+func (d *deduplicator) forget(now int64, lost []uint64, q *Queue, done func(error)) {
+	ls, changed := d.s.logState, false
 	for _, seq := range lost {
-		d.Dequeue(seq)
+		changed = d.Dequeue(seq) || changed
 		known := ls.forgottenFrom <= seq && seq <= ls.forgottenTo
 		if !known && !d.Changelog.Has(seq) && !ls.acked.Has(seq) {
+			q.propagateLoss()
 			d.ForgetLasting()
-			ls.forgottenFrom, ls.forgottenTo = 1, d.s.seq
+			d.MarkLoss(now)
+			ls.forgottenFrom, ls.forgottenTo, changed = 1, d.s.seq, true
 		}
 	}
 	d.ReplaceRecords(ls.forgottenTo, done)
+	if changed {
+		d.republishDuplicates(now, q, &q.work.out)
+	}
 }
 
 // postRead passes the result of a read to the runner, which calls use. If the queue is gone, list is released instead.
@@ -90,8 +248,13 @@ func (q *Queue) postRead(list []store.Message, hasIDs bool, use func(now int64))
 		q.post(inTurn, use, release)
 		return
 	}
-	go func(lost []uint64) { // ends after LeaderTimeout at the latest
-		q.ForgetIDs(lost)
+	go func(lost []uint64) { // ends with the leadership at the latest
+		for {
+			if _, durable := q.ForgetIDs(lost); durable {
+				break
+			}
+			time.Sleep(time.Second)
+		}
 		q.post(inTurn, use, release)
 	}(lost)
 }

@@ -14,7 +14,7 @@ import (
 func TestRetryOfADamagedMessage(t *testing.T) {
 	type variant struct {
 		snapshot   bool // a snapshot has the only record of message 0
-		later      int  // further messages; beyond verifyTail only the store finds the damage
+		later      int  // further messages
 		startTwice bool // the first start has sealed the file, and has not led the queue
 		missing    bool // the damage is in the header of the record
 	}
@@ -69,9 +69,10 @@ func TestRetryOfADamagedMessage(t *testing.T) {
 
 func bodyOfID(id string) []byte { return []byte(id + strings.Repeat(".", 999)) }
 
-// No start finds the damage, because it is in a sealed file, and before the tail.
+// No start finds the damage, because it is in a sealed file.
 func TestRetryAfterALaterLoss(t *testing.T) {
 	finders := map[string]func(*diskStage){
+		"retry":    func(*diskStage) {},
 		"consumer": func(s *diskStage) { (&idStage{stage: s.stage}).get(true) },
 		"scrubber": func(s *diskStage) { s.q.ForgetIDs([]uint64{2}) },
 	}
@@ -191,6 +192,63 @@ func TestRetryAfterPowerCutsDuringTheStart(t *testing.T) {
 					t.Errorf("seed %d, sync %d: no retry, or %v stays missing", i, k, r.store.Queue(1).Missing())
 				}
 				r.stop()
+			}
+		})
+	}
+}
+
+// A consumer finds the loss while all writes fail. The message stays in the log until its id is gone.
+func TestLostMessageOutlastsItsID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := storetest.New(1)
+		s := onDisk(t, disk)
+		sendIDs(s.q, s.stage, "1 a")
+		s.stop()
+		openStore(t, disk).Close()
+		disk.FlipIn(bodyOfID("1"))
+		s = onDisk(t, disk)
+		disk.Hook(func(op storetest.Op) error {
+			if op.Kind == "read" {
+				return nil
+			}
+			return syscall.EIO
+		})
+		got := make(chan string, 1)
+		go func() { got <- (&idStage{stage: s.stage}).get(true) }()
+		time.Sleep(time.Minute)
+		if live, _ := s.store.Queue(1).Count(2, 2); live == 0 {
+			t.Error("the message is settled")
+		}
+		r := onDisk(t, disk.Crash(1))
+		disk.Hook(nil)
+		s.want("after the failures", <-got, "a")
+		s.stop()
+		defer r.stop()
+		sendIDs(r.q, r.stage, "1 1")
+		r.want("after the crash", (&idStage{stage: r.stage}).get(true), "a 1")
+	})
+}
+
+// A duplicate reads only the neighbourhood of its first copy. So damage elsewhere lets no duplicate pass.
+func TestDuplicateReadsItsFirstCopy(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			disk := storetest.New(1)
+			s := onDisk(t, disk)
+			for _, id := range []string{"1", "2", "3"} {
+				sendIDs(s.q, s.stage, id+strings.Repeat(" b", 200))
+			}
+			if restart {
+				s.stop()
+				s = onDisk(t, disk)
+			}
+			defer s.stop()
+			disk.FlipIn(bodyOfID("2"))
+			for i, id := range []string{"1", "3", "2", "2"} {
+				sendIDs(s.q, s.stage, id)
+				if st, _ := s.q.Stats(); st.Ready != 603+i/2 {
+					t.Errorf("restart %v: %d messages after retry %d", restart, st.Ready, i)
+				}
 			}
 		})
 	}

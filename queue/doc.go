@@ -115,7 +115,7 @@
 //	dead letters      deadletter*, undelivered*, attempt, refusal
 //	modified messages annotations, attachment
 //	out of order      order*, selection*, readahead
-//	duplicates        dedup; checks for transactions
+//	duplicates        dedup*; checks for transactions
 //	rewinding         subscription*, retained, progress, rewind
 //	operators         browse*, reservation, discard, stats; snapshot for backups
 //	changes           reconfigure, priorities, conversion

@@ -9,7 +9,7 @@ import (
 )
 
 // A Log stores a queue's messages: a *store.Queue on disk, or a log in memory or with mirrors. Message, Settle,
-// SetDeliveries and Submit are called by the queue's runner and return at once.
+// SetDeliveries, Submit, Read and ReadEach are called by the queue's runner and return at once.
 type Log interface {
 	// Handle sets the handler that is notified whether messages are stored.
 	Handle(h store.Handler, f store.Flush)

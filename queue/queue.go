@@ -173,6 +173,9 @@ func (q *Queue) use(st Storage) {
 		q.engine.Recover()
 		if d := q.state.dedup; d != nil {
 			d.Charge()
+			if d.HasRecentLoss(clock.Millis()) { // the node that has found the loss may be gone
+				q.propagateLoss()
+			}
 		}
 	}
 }

@@ -79,27 +79,39 @@ func (s *state) recoverCold(found *store.Found, last uint64) (unread int) {
 // scan calls f for each readable message in the log from a number on. The messages are borrowed. The result has the
 // numbers of the damaged messages. scan waits for the disk, and so is only for recovery.
 func (s *state) scan(from uint64, f func(*store.Message, *amqp.Message)) (damaged []uint64) {
-	result := make(chan []store.Message, 1)
-	for from <= s.seq {
-		s.logState.log.Read(from, s.seq, loadBytes, func(list []store.Message, _ error) { result <- list })
-		list := <-result
-		if len(list) == 0 { // the log has no more, or the node stops
-			break
+	eachRecord(s.logState.log.Read, from, s.seq, func(rec *store.Message) { // fails only if the node stops
+		if rec.Kind != store.KindMessage {
+			return
 		}
+		if m, err := record.Restore(rec); err == nil {
+			f(rec, m)
+		} else {
+			damaged = append(damaged, rec.Seq)
+		}
+	})
+	return damaged
+}
+
+// A readFunc is like Log.Read.
+type readFunc func(from, to uint64, maxBytes int, done func([]store.Message, error))
+
+// eachRecord lends each live record in [from, to] to f, whether it is readable or not. It waits for the disk.
+func eachRecord(read readFunc, from, to uint64, f func(*store.Message)) error {
+	for done := make(chan error, 1); from <= to; {
+		var list []store.Message
+		read(from, to, loadBytes, func(result []store.Message, err error) {
+			list = result
+			done <- err
+		})
+		if err := <-done; len(list) == 0 {
+			return err
+		}
+		from = list[len(list)-1].Seq + 1
 		for i := range list {
-			rec := &list[i]
-			from = rec.Seq + 1
-			if rec.Kind != store.KindMessage {
-				continue
-			}
-			if m, err := record.Restore(rec); err == nil {
-				f(rec, m)
-			} else {
-				damaged = append(damaged, rec.Seq)
-			}
+			f(&list[i])
 		}
 		record.ReleaseAll(list)
 		store.Recycle(list)
 	}
-	return damaged
+	return nil
 }

@@ -121,13 +121,6 @@ func (b *Broker) queueWithLog(log uint64) *Queue {
 	return q
 }
 
-// ForgetIDs calls queue.Queue.ForgetIDs for the queue that has a log, if there is such a queue.
-func (b *Broker) ForgetIDs(log uint64, lost []uint64) {
-	if q := b.queueWithLog(log); q != nil {
-		q.Queue.ForgetIDs(lost)
-	}
-}
-
 // LogsOf returns the numbers of the logs of the queue with a name, and of the exchange with that name. It returns nil
 // if neither has a log that other nodes, or a restart, would find.
 func (v *VHost) LogsOf(name string) (logs []uint64) {

@@ -222,7 +222,9 @@ func (o systemOwner) route(name string, m *amqp.Message, msg *exchange.Msg, list
 	if o.exchange == ExactlyOnce || o.exchange == Transactions && m.Annotations().Get(amqp.AnnotationCommit) != "" {
 		r.History = r.History[:0] // Sender.Route has stored the message there
 	}
-	v.recordForwarded(r, x, m, found)
+	if !queue.IsRepeated(m) {
+		v.recordForwarded(r, x, m, found)
+	}
 	for _, to := range found {
 		if !to.Subscription { // a subscription would refuse the message, causing endless retries
 			list = append(list, QueueOf(to).PartitionFor(m, 0))

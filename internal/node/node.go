@@ -293,6 +293,7 @@ func (n *Node) membersOf(q *broker.Queue) (leader string, members []string) {
 // serve accepts clients and management requests, and starts the background tasks. Nothing here can fail, so a failed
 // start has never served a client.
 func (n *Node) serve(ports []port, web []net.Listener, scrubber *scrub.Scrubber) {
+	n.tasks.Go(func() { n.broker.PropagateLosses(n.stop) }) // ends when stop is closed
 	n.opened.Store(&ports)
 	n.checkDisk() // before the first client connects or asks for the free space
 	n.broker.Alarms.CheckMemory()

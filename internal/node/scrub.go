@@ -36,7 +36,7 @@ func (n *Node) newScrubber(name string) *scrub.Scrubber {
 	opt := scrub.Options{
 		Store: n.store, Node: name, Owner: n.broker.OwnerOf, Incidents: n.incidents, Log: n.log,
 		Interval: n.cfg.ScrubInterval, Share: n.cfg.ScrubCPUPercent / 100, Damaged: n.wasDamaged.Swap(false),
-		Definitions: n.scrubDefinitions, Lost: n.broker.ForgetIDs,
+		Definitions: n.scrubDefinitions, Lost: func(log uint64, lost []uint64) { n.broker.ForgetIDs(log, lost) },
 		Saved: saved, Save: func(data []byte) error { return cluster.WriteFile(file, data) },
 	}
 	if m := n.member.Load(); m != nil {

@@ -37,6 +37,8 @@ var (
 	STOMPTransactions = Add(12, "a transaction of STOMP") // it is an atomic commit, which came with AMQP10
 
 	Kafka = Add(12, "Kafka's protocol")
+
+	RepeatedMessages = Add(12, "the verification of an exchange's duplicates by its queues")
 )
 
 // features are the results of Add.

@@ -151,11 +151,15 @@ func (p *replica) forgetIDs(l *log, holes []mirror.Index) error {
 		case first > p.group.Committed(): // the epoch ends, see shipRead
 			done <- nil
 		case !l.led.Load():
-			done <- errOpening
+			done <- errNotServing
 		default:
 			go func() { // ends with ForgetIDs, whose waits are limited
-				p.r.opt.ForgetIDs(uint64(p.id), numbersOf(holes))
-				done <- nil
+				// The commit may need this mirror. It is enough that the mirror gets the change before it is in sync.
+				if p.r.opt.ForgetIDs(uint64(p.id), numbersOf(holes)) {
+					done <- nil
+				} else {
+					done <- errNotServing
+				}
 			}()
 		}
 	}
@@ -165,7 +169,7 @@ func (p *replica) forgetIDs(l *log, holes []mirror.Index) error {
 	return <-done
 }
 
-var errOpening = errors.New("replica: the Host does not lead the queue yet")
+var errNotServing = errors.New("replica: the Host does not serve the queue now")
 
 func numbersOf(entries []mirror.Index) []uint64 {
 	numbers := make([]uint64, len(entries))

@@ -21,7 +21,7 @@ func TestMixedDamageLeavesNoID(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newLogCluster(t, 1)
 				var told atomic.Bool
-				c.forgetIDs = func([]uint64) { told.Store(true) }
+				c.forgetIDs = func([]uint64) bool { told.Store(true); return true }
 				c.publish(10, 16)
 				c.publishReferences(1, 16)
 				c.publish(2, 16)
@@ -55,8 +55,8 @@ func TestMixedDamageLeavesNoID(t *testing.T) {
 func TestOpenQueueForgetsBeforeAHoleIsShipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newLogCluster(t, 1)
-		calls, proceed := make(chan []uint64, 16), make(chan bool)
-		c.forgetIDs = func(lost []uint64) { calls <- lost; <-proceed }
+		calls, applied := make(chan []uint64, 1000), new(atomic.Bool)
+		c.forgetIDs = func(lost []uint64) bool { calls <- lost; return applied.Load() }
 		c.nodes[2].stop(false)
 		time.Sleep(time.Minute)
 		c.publish(10, 16)
@@ -73,7 +73,7 @@ func TestOpenQueueForgetsBeforeAHoleIsShipped(t *testing.T) {
 		case <-time.After(time.Minute):
 			t.Error("the queue is not told")
 		}
-		close(proceed)
+		applied.Store(true)
 		time.Sleep(time.Minute)
 		if got := spans(readAll(c.nodes[2].run.store.Queue(1))); got != "1-4 6-11" {
 			t.Errorf("the mirror has %s", got)

@@ -39,7 +39,7 @@ type Options struct {
 	// SyncReports returns when the incidents reported so far survive a crash. It may be nil.
 	SyncReports func()
 	// ForgetIDs calls queue.Queue.ForgetIDs for the queue with a log. It may be nil.
-	ForgetIDs func(log uint64, lost []uint64)
+	ForgetIDs func(log uint64, lost []uint64) (applied bool)
 	// Describe returns the keys and values that name a queue in the log. It must not block, and may be nil.
 	Describe func(mirror.GroupID) []any
 	// SyncRates returns the present limits. It must not block, and may be nil.
@@ -128,7 +128,7 @@ func New(o Options) *Replicas {
 		r.opt.SyncReports = func() {}
 	}
 	if o.ForgetIDs == nil {
-		r.opt.ForgetIDs = func(uint64, []uint64) {}
+		r.opt.ForgetIDs = func(uint64, []uint64) bool { return true }
 	}
 	if o.SyncRates == nil {
 		r.opt.SyncRates = func() SyncRates { return SyncRates{} }

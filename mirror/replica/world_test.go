@@ -34,7 +34,7 @@ type world struct {
 	starting  func(*node, *storetest.Disk) // sees the disk before each start; may be nil
 	report    func(*process, Incident)     // may be nil
 	syncing   func(*process)               // is its Options.SyncReports; may be nil
-	forgetIDs func(lost []uint64)          // is Options.ForgetIDs; may be nil
+	forgetIDs func(lost []uint64) bool     // is Options.ForgetIDs; may be nil
 	syncRate  atomic.Int64                 // SyncRates.Max of all nodes
 	host      func(*node) Host
 	nodes     []*node
@@ -185,11 +185,7 @@ func (n *node) open() *process {
 	if w.report != nil {
 		opt.Report = func(i Incident) { w.report(p, i) }
 	}
-	opt.ForgetIDs = func(_ uint64, lost []uint64) {
-		if w.forgetIDs != nil {
-			w.forgetIDs(lost)
-		}
-	}
+	opt.ForgetIDs = func(_ uint64, lost []uint64) bool { return w.forgetIDs == nil || w.forgetIDs(lost) }
 	if w.syncing != nil {
 		opt.SyncReports = func() { w.syncing(p) }
 	}

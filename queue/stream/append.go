@@ -21,6 +21,10 @@ func (st engine) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 		r.answer(false, out)
 		return
 	}
+	if queue.IsRepeated(p.Message()) { // for the queue that this stream has replaced
+		r.answer(true, out)
+		return
+	}
 	if id, number, fromPeer := p.Producer(); fromPeer {
 		r.producer, r.number = id, number
 	} else if st.host.MayFailOver() {
@@ -34,20 +38,21 @@ func (st engine) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 func (st *Stream) add(now int64, m *amqp.Message, r *publishRun, out *queue.Effects) {
 	w := &st.writer
 	if r.producer != 0 && !w.producers.admit(now, r.producer, r.number) && !isIdempotent(m, r) {
-		r.repeat = true
-		if w.idle() {
-			st.answer(r, false, out)
-		} else {
-			w.lastChunk().addRun(r)
-		}
+		st.addRepeat(m, r, out)
 		return
 	}
 	if r.reply.IsCommand() {
 		st.addCommand(m, r, out)
 		return
 	}
-	st.host.Counters().Published++
 	out.Trace(m, trace.Queued)
+	st.addEntry(m).addRun(r)
+}
+
+// addEntry adds a message to a waiting chunk, and returns that chunk.
+func (st *Stream) addEntry(m *amqp.Message) *pendingChunk {
+	w := &st.writer
+	st.host.Counters().Published++
 	size := chunk.EntrySize(m)
 	pc := w.chunkFor(chunk.AMQP091, size, Load{1, size}, chunkLimit(st.host.Settings()))
 	had := len(pc.data)
@@ -55,7 +60,7 @@ func (st *Stream) add(now int64, m *amqp.Message, r *publishRun, out *queue.Effe
 	pc.Count++
 	pc.load.bytes, pc.published = len(pc.data), true
 	w.charge(pc, len(pc.data)-had)
-	pc.addRun(r)
+	return pc
 }
 
 // write is called after each batch, and makes all changes to the log.
@@ -73,7 +78,7 @@ func (st *Stream) write(now int64) {
 		// The first truncation goes first, because on a full disk an append ends the leadership.
 		// A node that stops cannot wait.
 		if len(w.inFlight) == 0 && (w.begun || !w.truncating) || st.host.Halted() {
-			st.append(now)
+			st.append(now, st.verify())
 		}
 		if w.unsubmitted {
 			w.unsubmitted = false
@@ -81,7 +86,7 @@ func (st *Stream) write(now int64) {
 		}
 	}
 	if w.idle() {
-		st.host.Shrink() // the arena has only commands
+		st.host.Shrink() // the arena has only the messages of runs
 	}
 	switch {
 	case st.host.Halted():
@@ -138,10 +143,10 @@ func (st *Stream) openLog() queue.Log {
 	return st.host.Log()
 }
 
-// append appends the waiting chunks to the log.
-func (st *Stream) append(now int64) {
+// append appends the first n waiting chunks to the log.
+func (st *Stream) append(now int64, n int) {
 	w := &st.writer
-	if len(w.waiting) == 0 {
+	if n == 0 {
 		return
 	}
 	log := st.openLog()
@@ -152,7 +157,7 @@ func (st *Stream) append(now int64) {
 	if st.consumers() > st.subscriptions() && st.readers.slowest() > w.seq-min(w.seq, nearEnd) {
 		flags = store.FlagNoCache // local consumers are about to read the chunks; remote consumers are assumed to
 	}
-	for i, pc := range w.waiting {
+	for i, pc := range w.waiting[:n] {
 		pc.shrink() // the cache, or a log in memory, may keep the buffer
 		w.seq++
 		pc.seq, pc.Before = w.seq, uint32(len(w.inFlight)+i)
@@ -183,9 +188,8 @@ func (st *Stream) append(now int64) {
 		st.host.Counters().DiskWrites += uint64(pc.Count)
 	}
 	w.unsubmitted, w.begun = true, true
-	w.inFlight = append(w.inFlight, w.waiting...)
-	clear(w.waiting)
-	w.waiting = w.waiting[:0]
+	w.inFlight = append(w.inFlight, w.waiting[:n]...)
+	w.waiting = slices.Delete(w.waiting, 0, n)
 }
 
 // extend sets the fields of an extended header, if pc or an earlier chunk needs them. end is writer.end.
@@ -288,11 +292,12 @@ func (st *Stream) refuseWaiting(out *queue.Effects) {
 func (st *Stream) answer(r *publishRun, ok bool, out *queue.Effects) {
 	p := &st.writer.producers
 	if r.repeat {
-		ok = p.has(r.producer, r.number)
+		ok = p.has(r.producer, r.number) && !r.unverified && (ok || !r.replaces)
 		if offset, known := st.writer.tracking.batches.forwardedOffset(r.producer, r.number); ok && known {
 			out.Result(r.reply, offset)
 		}
-	} else if !ok {
+	} else if !ok || r.unverified {
+		ok = false
 		p.unstore(r)
 	}
 	r.answer(ok, out)

@@ -3,6 +3,7 @@ package stream
 import (
 	"encoding/binary"
 	"slices"
+	"strings"
 	"unsafe"
 
 	"github.com/warrenmq/warren/amqp"
@@ -119,13 +120,35 @@ func (e *CommandEncoder) wrap(
 	return m
 }
 
+// hasMessages reports whether the command is a Batch or a RecordBatch.
+func (op operation) hasMessages() bool { return op&(opStore|opBarrier|opBegin|opDelete) == 0 }
+
+// A command has the parameters of CommandEncoder.wrap. It borrows them from its message.
+type command struct {
+	op        operation // without opShares
+	number    uint64
+	tracker   queue.Tracker
+	reference string
+	items     []byte
+}
+
+func parseCommand(m *amqp.Message) command {
+	fields, name := amqp.SplitAddress(m.Address)
+	op := operation(fields[0])
+	return command{
+		op: op &^ opShares, number: binary.BigEndian.Uint64(fields[1:]), reference: borrow(name), items: m.Body,
+		tracker: queue.Tracker{User: borrow(fields[1+8:]), Shares: op&opShares != 0},
+	}
+}
+
+func (c *command) recordBatch() RecordBatch {
+	return RecordBatch{Batch: c.items, Unpacked: int(c.number), User: c.tracker.User, Strict: c.op&opFollows != 0}
+}
+
 // addCommand carries out a borrowed command.
 func (st *Stream) addCommand(m *amqp.Message, r *publishRun, out *queue.Effects) {
-	w := &st.writer
-	fields, name := amqp.SplitAddress(m.Address)
-	op, number := operation(fields[0])&^opShares, binary.BigEndian.Uint64(fields[1:])
-	t := queue.Tracker{User: borrow(fields[1+8:]), Shares: operation(fields[0])&opShares != 0}
-	reference := borrow(name)
+	w, c := &st.writer, parseCommand(m)
+	op, number, t, reference := c.op, c.number, c.tracker, c.reference
 	var pc *pendingChunk
 	switch {
 	case op == opStore || op == opBegin:
@@ -145,35 +168,25 @@ func (st *Stream) addCommand(m *amqp.Message, r *publishRun, out *queue.Effects)
 		pc = w.anyChunk()
 		w.setTracking(pc, key, number)
 	case op&opProduce != 0:
-		b := RecordBatch{Batch: m.Body, Unpacked: int(number), User: t.User, Strict: op&opFollows != 0}
-		pc = st.addBatch(&b, r, out)
-		if pc == nil {
-			return
-		}
+		pc = st.addBatch(m, c.recordBatch(), r, out)
 	case op == opDelete && number > w.newest.Start:
 		pc = w.anyChunk()
 		pc.Start = max(pc.Start, number)
-	case op != opBarrier && op != opDelete:
-		if reference != "" && !st.admitTracking(t, keyChangedBy(t, chunk.Sequence, reference)) {
-			out.Refuse(r.reply, NoRoomForName)
-			return
-		}
-		highest, known := w.tracking.highest(keyOf(t, chunk.Sequence, reference))
-		if op&opFollows != 0 && (!known || highest < number) {
-			r.answer(false, out)
-			return
-		}
-		pc = st.addItems(m.Body, op&opFiltered != 0, t, reference)
-		pc.published = true
+	case op.hasMessages() && reference == "":
+		pc = st.addItems(&c, nil)
+	case op.hasMessages():
+		pc = st.addNamed(m, &c, r, out)
 	default:
 		pc = w.barrier(st.host.Mode())
 		if pc == nil {
 			st.answer(r, true, out)
-			return
 		}
 	}
+	if pc == nil {
+		return
+	}
 	if r.producer == st.producerID { // StepDown needs the command, and cannot rebuild it from the entries
-		r.command = st.host.Keep(m)
+		r.message = st.host.Keep(m)
 		w.charge(pc, m.Footprint())
 	}
 	pc.addRun(r)
@@ -182,22 +195,60 @@ func (st *Stream) addCommand(m *amqp.Message, r *publishRun, out *queue.Effects)
 // borrow returns b as a string that is valid as long as b.
 func borrow(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// addItems adds the items that are not duplicates to a waiting chunk, and returns that chunk.
-func (st *Stream) addItems(items []byte, filtered bool, t queue.Tracker, reference string) *pendingChunk {
-	w := &st.writer
+// addNamed is like addBatch, for a Batch with a Reference.
+func (st *Stream) addNamed(m *amqp.Message, c *command, r *publishRun, out *queue.Effects) *pendingChunk {
+	w, changed := &st.writer, keyChangedBy(c.tracker, chunk.Sequence, c.reference)
+	if !st.admitTracking(c.tracker, changed) {
+		out.Refuse(r.reply, NoRoomForName)
+		return nil
+	}
+	key := keyOf(c.tracker, chunk.Sequence, c.reference)
+	highest, known := w.tracking.highest(key)
+	if c.op&opFollows != 0 && (!known || highest < c.number) {
+		r.answer(false, out)
+		return nil
+	}
+	var first firstCopy
+	advanced := false
+	pc := st.addItems(c, func(id uint64) bool {
+		if !known || id > highest {
+			highest, known, advanced = id, true, true
+			return true
+		}
+		if w.tracking.hasCommitted(key, id) || w.tracking.hasCommitted(shared(key), id) {
+			first.ids = append(first.ids, id)
+		}
+		return false
+	})
+	if advanced {
+		w.setTracking(pc, changed, highest)
+	}
+	if first.ids == nil {
+		return pc
+	}
+	slices.Sort(first.ids)
+	key.Reference, key.Owner = strings.Clone(key.Reference), strings.Clone(key.Owner)
+	first.keys = slices.DeleteFunc([]chunk.Key{key, shared(key)}, func(key chunk.Key) bool {
+		return !w.tracking.hasCommitted(key, first.ids[0])
+	})
+	st.addDuplicate(pc, r, m, first)
+	return nil
+}
+
+// addItems adds the items whose ids satisfy wanted to a waiting chunk, and returns that chunk. nil wants all items.
+func (st *Stream) addItems(c *command, wanted func(id uint64) bool) *pendingChunk {
+	w, items, filtered := &st.writer, c.items, c.op&opFiltered != 0
 	var it chunk.Item
 	var load Load
 	for rest, ok := it.Parse(items, filtered); ok; rest, ok = it.Parse(rest, filtered) {
 		load.Add(LoadOf(&it))
 	}
 	pc := w.chunkFor(chunk.Stream, len(items), load, chunkLimit(st.host.Settings()))
-	highest, known := w.tracking.highest(keyOf(t, chunk.Sequence, reference))
-	had, count, named := len(pc.data), pc.Count, len(reference) > 0
+	had, count := len(pc.data), pc.Count
 	for rest, ok := it.Parse(items, filtered); ok; rest, ok = it.Parse(rest, filtered) {
-		if named && known && it.ID <= highest {
+		if wanted != nil && !wanted(it.ID) {
 			continue
 		}
-		highest, known = it.ID, true
 		pc.data = append(pc.data, it.Raw...)
 		pc.Count += uint32(it.Count)
 		pc.Entries++
@@ -205,9 +256,7 @@ func (st *Stream) addItems(items []byte, filtered bool, t queue.Tracker, referen
 			pc.hashes = append(pc.hashes, hash)
 		}
 	}
-	if named && pc.Count > count {
-		w.setTracking(pc, keyChangedBy(t, chunk.Sequence, reference), highest)
-	}
+	pc.published = true
 	w.charge(pc, len(pc.data)-had)
 	st.host.Counters().Published += uint64(pc.Count - count)
 	return pc

@@ -171,6 +171,7 @@ func (c *compactor) skip(from, to uint64, unreadable bool) error {
 	}
 	if !slices.Contains(c.skipped, to) {
 		c.skipped = append(c.skipped, to)
+		c.stream.recordLoss(to)
 		c.stream.reportLoss(from, to)
 	}
 	return nil

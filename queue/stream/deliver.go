@@ -217,8 +217,7 @@ func (st *Stream) jump(r *reader, offset uint64) {
 func (st *Stream) skipped(from, to uint64) {
 	if st.readers.reported != to {
 		st.readers.reported = to
-		st.writer.tracking.forgetBatches(from, to)
-		st.owner.Skipped(st.host.Queue(), from, to)
+		st.reportLoss(from, to)
 	}
 }
 

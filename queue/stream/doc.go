@@ -64,6 +64,7 @@
 //
 //	stream.go       the Stream, and its life as an engine
 //	append.go       the leader's writes, with pending.go, command.go and producers.go
+//	verify.go       reads the first copies of duplicates, with loss_finder.go
 //	leadership.go   recovery, and the start and end of a leadership
 //	recover_ids.go  the ids that a leader keeps after a loss
 //	retention.go    truncation by size and age

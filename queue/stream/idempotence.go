@@ -198,18 +198,16 @@ func (b *batchRecords) evict() {
 	}
 }
 
-// markLost gives lostOffset to the committed batches at the offsets [from, end), and reports whether there was any.
-// While the producer has uncommitted batches, the retry of such a batch is refused: see offsetOf.
-func (b *batchRecords) markLost(from, end uint64) (some bool) {
+// markLost gives lostOffset to the committed batches from an offset on.
+func (b *batchRecords) markLost(from uint64) {
 	for key, p := range b.committed {
 		for i, one := range p.batches[:p.n] {
-			if from < one.offset+uint64(one.count) && one.offset < end {
+			if from < one.offset+uint64(one.count) {
 				p.batches[i].offset = lostOffset
-				b.committed[key], some = p, true
 			}
 		}
+		b.committed[key] = p
 	}
-	return some
 }
 
 // markIncomplete makes the stream accept any sequence number from each producer, until that producer has advanced.
@@ -239,7 +237,7 @@ func (b *batchRecords) offsetOf(r *chunk.BatchRecord) (offset uint64, ok bool) {
 
 // forwardedOffset returns the offset of the committed batch that a node has published under a number.
 func (b *batchRecords) forwardedOffset(node, number uint64) (offset uint64, ok bool) {
-	for i := range b.forwarded {
+	for i := range slices.Backward(b.forwarded) { // a lost batch has two records
 		if r := &b.forwarded[i]; r.ID == node && r.Number == number {
 			return r.Offset, true
 		}

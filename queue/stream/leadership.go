@@ -40,7 +40,9 @@ func (st engine) Recover() {
 	if newest.Manifest != 0 { // until the base is adopted
 		w.oldest = chunkHeader{1, chunk.Header{Time: oldest.Time, Position: oldest.Position}}
 	}
-	w.recoverIDs(sk, oldest, newest)
+	if w.recoverIDs(sk, oldest, newest) {
+		st.host.PropagateLoss()
+	}
 	st.advance(w.seq, w.end.Offset)
 }
 
@@ -110,12 +112,13 @@ func (st engine) StepDown(_ int64, px *queue.Proxy, out *queue.Effects) {
 func (st *Stream) resend(pc *pendingChunk, px *queue.Proxy, out *queue.Effects) {
 	rest := pc.data
 	for _, r := range pc.runs {
-		if r.repeat && r.producer == st.producerID { // from Lead, so its message is committed or will never be
+		switch {
+		case r.producer != st.producerID:
+		case r.message != nil:
+			r.message.Retain(1)
+			px.Resend(r.number, r.message, r.reply)
+		case r.repeat: // from Lead, so its message is committed or will never be
 			st.answer(&r, false, out)
-		}
-		if m := r.command; m != nil {
-			m.Retain(1)
-			px.Resend(r.number, m, r.reply)
 		}
 		for i := uint64(0); i < uint64(r.n) && !r.repeat && !r.reply.IsCommand(); i++ {
 			var e chunk.Entry

@@ -24,12 +24,13 @@ type writer struct {
 	failed         bool         // a chunk was refused, and end still counts that chunk
 	unsubmitted    bool         // the log has changes that need a Submit
 
-	compaction compactionState
-	hold       retentionHold
-	tracking   tracking
-	bucket     tokenBucket
-	producers  producers
-	numbered   uint64 // highest number of a publish by this node's clients
+	compaction   compactionState
+	verification verification
+	hold         retentionHold
+	tracking     tracking
+	bucket       tokenBucket
+	producers    producers
+	numbered     uint64 // highest number of a publish by this node's clients
 
 	refuseAt int64 // when a node that stops refuses its waiting dead letters; 0: never
 
@@ -56,6 +57,7 @@ type pendingChunk struct {
 	load        Load
 	bytes       int          // its share of writer.bytes
 	runs        []publishRun // publishes, in order
+	duplicates  []duplicateRun
 
 	// committed is nil unless the chunk is a compaction's, to which nothing is added. It gets the header of a committed
 	// chunk, and is closed in any case.
@@ -79,10 +81,10 @@ func (pc *pendingChunk) addRun(r *publishRun) {
 	}
 }
 
-// release releases the commands and, unless keep is set, the entries.
+// release releases the messages of the runs and, unless keep is set, the entries.
 func (pc *pendingChunk) release(keep bool) {
 	for i := range pc.runs {
-		if m := pc.runs[i].command; m != nil {
+		if m := pc.runs[i].message; m != nil {
 			m.Release(1)
 		}
 	}
@@ -103,7 +105,10 @@ type publishRun struct {
 	batch    uint32 // 1 + its index in pendingChunk.batches; 0: it is no record batch
 	repeat   bool   // the publish came before and has no entry here; it is answered after the publishes ahead of it
 
-	command *amqp.Message // with a reference; only in a cluster, for a command from this node
+	unverified bool // a duplicate that must not be confirmed: see verification
+	replaces   bool // a duplicate whose first copy is lost
+
+	message *amqp.Message // with a reference; only for a duplicate, or in a cluster for a command from this node
 }
 
 // answer confirms or refuses the publishes.
@@ -113,8 +118,8 @@ func (r *publishRun) answer(ok bool, out *queue.Effects) { out.Confirm(r.reply, 
 func (r *publishRun) continues(next *publishRun) bool {
 	n := uint64(r.n)
 	return next.reply.Follows(r.reply, n) && r.producer == next.producer &&
-		(r.producer == 0 || r.number+n == next.number) && !r.repeat && !next.repeat && next.command == nil &&
-		r.batch == 0 && next.batch == 0
+		(r.producer == 0 || r.number+n == next.number) && !r.repeat && !next.repeat && next.message == nil &&
+		!r.unverified && r.batch == 0 && next.batch == 0
 }
 
 const (
@@ -182,7 +187,8 @@ func (w *writer) reset() {
 // chunkFor returns the last waiting chunk, with room for size more bytes of entries in a format, and for a change of a
 // tracking record. It begins a new chunk if the load of the last chunk would exceed limit bytes.
 func (w *writer) chunkFor(format chunk.Format, size int, more Load, limit int) *pendingChunk {
-	if n := len(w.waiting); n > 0 && len(w.waiting[n-1].tracking) < changesMax && w.waiting[n-1].committed == nil {
+	n := len(w.waiting)
+	if n > w.verification.sealed && len(w.waiting[n-1].tracking) < changesMax && w.waiting[n-1].committed == nil {
 		pc := w.waiting[n-1]
 		if more.count == 0 {
 			return pc
@@ -195,7 +201,7 @@ func (w *writer) chunkFor(format chunk.Format, size int, more Load, limit int) *
 			return pc
 		}
 	}
-	if n := len(w.waiting); n > 0 {
+	if n > 0 {
 		w.waiting[n-1].shrink()
 	}
 	pc := &pendingChunk{buf: amqp.NewBuffer(max(size, min(max(w.size, w.bytes), limit))), load: more}

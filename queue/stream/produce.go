@@ -61,8 +61,9 @@ func isIdempotent(m *amqp.Message, r *publishRun) bool {
 	return id >= 0
 }
 
-// addBatch handles the command for b. It returns the chunk to which the caller must add r; nil if r is answered.
-func (st *Stream) addBatch(b *RecordBatch, r *publishRun, out *queue.Effects) *pendingChunk {
+// addBatch handles the borrowed command m for b. It returns the chunk to which the caller must add r; nil if r is
+// answered or added.
+func (st *Stream) addBatch(m *amqp.Message, b RecordBatch, r *publishRun, out *queue.Effects) *pendingChunk {
 	w, records, count := &st.writer, &st.writer.tracking.batches, b.Batch.Count()
 	p := pendingBatch{BatchRecord: chunk.BatchRecord{ID: r.producer, Number: r.number}}
 	if id, epoch, sequence := b.Batch.Producer(); id >= 0 {
@@ -72,17 +73,19 @@ func (st *Stream) addBatch(b *RecordBatch, r *publishRun, out *queue.Effects) *p
 		}
 		p.verdict = records.judge(&p.BatchRecord, b.Strict)
 	}
+	if p.verdict == duplicate {
+		if offset, committed := records.offsetOf(&p.BatchRecord); committed {
+			pc := w.anyChunk()
+			p.Offset = offset
+			w.awaitBatch(pc, &p, r)
+			st.addDuplicate(pc, r, m, firstCopy{batch: p.BatchRecord})
+			return nil
+		}
+	}
 	var pc *pendingChunk
 	if p.verdict == accepted {
-		load := Load{count, max(len(b.Batch), b.Unpacked/packedMax)}
-		pc = w.chunkFor(chunk.Kafka, len(b.Batch), load, chunkLimit(st.host.Settings()))
-		p.Offset = uint64(pc.Count)
-		pc.data, pc.published = append(pc.data, b.Batch...), true
-		pc.Count, pc.Unpacked = pc.Count+uint32(count), pc.Unpacked+uint32(b.Unpacked)
-		pc.RecordTime = max(pc.RecordTime, b.Batch.MaxTime())
-		w.charge(pc, len(b.Batch))
+		pc = st.addRecords(b, &p)
 		records.admit(&p.BatchRecord, pc)
-		st.host.Counters().Published += uint64(count)
 	} else {
 		pc = w.barrier(st.host.Mode())
 	}
@@ -90,10 +93,29 @@ func (st *Stream) addBatch(b *RecordBatch, r *publishRun, out *queue.Effects) *p
 		st.answerBatch(&p, r, true, out)
 		return nil
 	}
-	pc.batches = append(pc.batches, p)
+	w.awaitBatch(pc, &p, r)
+	return pc
+}
+
+// addRecords adds the records of b to a waiting chunk, sets p.Offset, and returns that chunk.
+func (st *Stream) addRecords(b RecordBatch, p *pendingBatch) *pendingChunk {
+	w, count := &st.writer, b.Batch.Count()
+	load := Load{count, max(len(b.Batch), b.Unpacked/packedMax)}
+	pc := w.chunkFor(chunk.Kafka, len(b.Batch), load, chunkLimit(st.host.Settings()))
+	p.Offset = uint64(pc.Count)
+	pc.data, pc.published = append(pc.data, b.Batch...), true
+	pc.Count, pc.Unpacked = pc.Count+uint32(count), pc.Unpacked+uint32(b.Unpacked)
+	pc.RecordTime = max(pc.RecordTime, b.Batch.MaxTime())
+	w.charge(pc, len(b.Batch))
+	st.host.Counters().Published += uint64(count)
+	return pc
+}
+
+// awaitBatch makes p the batch of the run r, which the caller must add to pc.
+func (w *writer) awaitBatch(pc *pendingChunk, p *pendingBatch, r *publishRun) {
+	pc.batches = append(pc.batches, *p)
 	r.batch = uint32(len(pc.batches))
 	w.charge(pc, itemOverhead)
-	return pc
 }
 
 // placeBatches gives the record batches of pc their offsets.
@@ -126,7 +148,7 @@ func (st *Stream) answerBatch(p *pendingBatch, r *publishRun, ok bool, out *queu
 		out.Refuse(r.reply, queue.Refusal(p.verdict))
 		r.reply, ok = r.reply.Answered(), false
 	}
-	if ok {
+	if ok && !r.unverified {
 		out.Result(r.reply, p.Offset)
 	}
 	st.answer(r, ok, out)

@@ -3,7 +3,6 @@ package stream
 import (
 	"cmp"
 	"slices"
-	"sort"
 
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/queue"
@@ -12,7 +11,8 @@ import (
 
 // recoverIDs loads the tracking records and the producers of a new leader, without the ids of lost messages. Otherwise
 // the retry of such a message would be confirmed and dropped. oldest and newest are the outermost readable chunks.
-func (w *writer) recoverIDs(sk seeker, oldest, newest foundChunk) {
+// The result tells whether any loss was found before the last commit.
+func (w *writer) recoverIDs(sk seeker, oldest, newest foundChunk) (lost bool) {
 	tr := &w.tracking
 	whole := sk.lastWholeCommit(oldest.seq, newest)
 	var gap bool
@@ -23,11 +23,8 @@ func (w *writer) recoverIDs(sk seeker, oldest, newest foundChunk) {
 	if gap || newest.seq < w.seq {
 		tr.batches.markIncomplete()
 	}
-	if len(tr.batches.committed) > 0 {
-		sk.eachHole(oldest.seq, whole.seq, tr.forgetBatches)
-	}
 	intact := whole
-	if gap || len(whole.producers) > 0 || tr.hasIDs() {
+	if gap || len(whole.producers) > 0 || tr.hasIDs() || sk.log.Recovered().FirstDamaged != 0 {
 		intact = sk.lastBeforeLoss(oldest.seq, whole)
 	}
 	w.producers.load(clock.Millis(), intact.producers)
@@ -35,8 +32,9 @@ func (w *writer) recoverIDs(sk seeker, oldest, newest foundChunk) {
 		tr.rollBack(sk, oldest.seq, intact)
 	}
 	if intact.seq != w.seq {
-		tr.rollback = intact.seq + 1
+		tr.rollback, tr.resets = intact.seq+1, true
 	}
+	return intact.seq != whole.seq
 }
 
 // rollBack takes back the ids in the chunks after c. No id rises or returns, because its name may be in new use.
@@ -55,47 +53,46 @@ func (tr *tracking) rollBack(sk seeker, oldest uint64, c foundChunk) {
 		}
 	}
 	// With its earlier state, a Kafka producer that has got all its answers would be refused as out of order.
-	tr.forgetBatches(c.End(), lostOffset)
+	tr.batches.markLost(c.End())
 	tr.batches.forwarded = slices.DeleteFunc(tr.batches.forwarded, func(r chunk.BatchRecord) bool {
 		return r.Offset >= c.End()
 	})
 	tr.edits++ // the next leader may not find the loss
 }
 
-// Lost implements queue.LossObserver. Only the readable neighbours tell the offsets of the chunks.
+// Lost implements queue.LossObserver. Only a loss at the beginning matters: a mirror that is backfilled without these
+// chunks takes their absence for retention. Any other loss leaves a gap for the lossFinder.
 func (st engine) Lost(chunks []uint64) {
 	sk, last := seeker{once: true}, uint64(0)
 	st.host.DoFirst(func(int64) {
-		if len(st.writer.tracking.batches.committed) > 0 && !st.host.Closed() {
+		if st.writer.tracking.hasIDs() && !st.host.Closed() {
 			sk.source, last = st.records(), st.last
 		}
 	})
 	if last == 0 {
 		return
 	}
-	before, _ := sk.last(1, chunks[0]-1)
-	after, _ := sk.first(chunks[len(chunks)-1]+1, last)
-	if after.seq == 0 {
-		after.Offset = lostOffset
+	if oldest, _ := sk.first(1, last); oldest.seq == 0 || oldest.seq > chunks[0] {
+		st.recordLoss(cmp.Or(oldest.Offset, st.next.Load()))
 	}
-	st.host.Post(func(int64) { st.writer.tracking.forgetBatches(before.End(), after.Offset) }, nil)
 }
 
 var _ queue.LossObserver = engine{}
 
-// reportLoss reports that no node can read the offsets [from, end). It is for goroutines other than the runner.
-// Recover must use skipped: a post to a queue that is still being created would start a second runner.
-func (st *Stream) reportLoss(from, end uint64) {
-	st.host.Post(func(int64) { st.writer.tracking.forgetBatches(from, end) }, nil)
-	st.owner.Skipped(st.host.Queue(), from, end)
+// recordLoss stores that messages before the offset end are lost, because their gap is about to vanish from the log. It
+// is for goroutines other than the runner.
+func (st *Stream) recordLoss(end uint64) {
+	st.host.Post(func(int64) {
+		if tr := &st.writer.tracking; end > tr.history.LostEnd && st.host.Proxy() == nil {
+			tr.history.LostEnd, tr.due = end, true
+			tr.edits++
+			st.writer.anyChunk()
+		}
+	}, nil)
 }
 
-// forgetBatches makes the stream store the retries of Kafka's batches at the offsets [from, end).
-func (tr *tracking) forgetBatches(from, end uint64) {
-	if tr.batches.markLost(from, end) {
-		tr.edits++
-	}
-}
+// reportLoss reports that no node can read the offsets [from, end).
+func (st *Stream) reportLoss(from, end uint64) { st.owner.Skipped(st.host.Queue(), from, end) }
 
 // hasIDs reports whether any committed record can make a message pass for a duplicate.
 func (tr *tracking) hasIDs() bool {
@@ -146,27 +143,6 @@ func (sk seeker) lastBeforeLoss(oldest uint64, end foundChunk) foundChunk {
 		}
 	}
 	return end
-}
-
-// eachHole calls f with the offsets [from, end) of the messages that the log lacks between the chunks oldest and last.
-// A mirror that was backfilled without a chunk has no other trace of the loss. Only the neighbours of a hole are read.
-func (sk seeker) eachHole(oldest, last uint64, f func(from, end uint64)) {
-	sk.once = true
-	for oldest < last {
-		hole := last - uint64(sort.Search(int(last-oldest), func(i int) bool {
-			live, _ := sk.log.Count(last-uint64(i), last)
-			return live <= i
-		}))
-		if hole == oldest {
-			return
-		}
-		before, _ := sk.last(oldest, hole)
-		after, _ := sk.first(hole, last)
-		if before.seq != 0 && before.End() < after.Offset { // else a write has failed, and its offsets were used again
-			f(before.End(), after.Offset)
-		}
-		last = before.seq
-	}
 }
 
 // findLossMax is the most bytes that findLoss reads: a segment, which is what the store reads after a crash.

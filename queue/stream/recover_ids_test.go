@@ -158,6 +158,7 @@ func TestPassingReadErrorCostsNoID(t *testing.T) {
 
 func TestRunningLeaderStoresTheRetryOfALostBatch(t *testing.T) {
 	for name, find := range map[string]func(*queuetest.Rig){
+		"retry":    func(*queuetest.Rig) {},
 		"consumer": func(r *queuetest.Rig) { r.ConsumeAll() },
 		"scrubber": func(r *queuetest.Rig) { r.Queue.ForgetIDs([]uint64{1}) },
 	} {

@@ -34,8 +34,26 @@ func needsEnd(s queue.Start) bool { return s.Kind != queue.StartFirst && s.Kind 
 // and for Recover.
 type seeker struct {
 	source Source
-	log    queue.Log // if not nil, a chunk of this log is passed if no copy answers for it in time
-	once   bool      // a read that fails is not repeated
+	log    queue.Log   // if not nil, a chunk of this log is passed if no copy answers for it in time
+	once   bool        // a read that fails is not repeated
+	found  *foundCache // may be nil
+}
+
+// A foundCache has chunks that a seeker has read, by their numbers. Searches for similar values read the same chunks.
+type foundCache struct {
+	chunks map[uint64]foundChunk
+	bytes  int
+}
+
+const foundCacheBytes = 4 << 20
+
+// add adds a chunk, after it has emptied a full cache.
+func (fc *foundCache) add(c foundChunk) {
+	if fc.chunks == nil || fc.bytes > foundCacheBytes {
+		*fc = foundCache{chunks: map[uint64]foundChunk{}}
+	}
+	fc.chunks[c.seq] = c
+	fc.bytes += cachedOverhead + len(c.tracking)
 }
 
 // read returns the first chunks in [from, to]. While no copy can answer it tries again, for a limited time.
@@ -81,6 +99,20 @@ type foundChunk struct {
 
 // first returns the first readable chunk in [from, to].
 func (sk seeker) first(from, to uint64) (c foundChunk, err error) {
+	if sk.found == nil || from > to {
+		return sk.readFirst(from, to)
+	}
+	if c, ok := sk.found.chunks[from]; ok {
+		return c, nil
+	}
+	c, err = sk.readFirst(from, to)
+	if c.seq == from {
+		sk.found.add(c)
+	}
+	return c, err
+}
+
+func (sk seeker) readFirst(from, to uint64) (c foundChunk, err error) {
 	for from <= to && c.seq == 0 {
 		b, err := sk.read(from, to, 1)
 		if err != nil {
@@ -115,6 +147,11 @@ func (sk seeker) hasLost(from, end uint64) (lost bool) {
 // search finds the place in [from, to] at which reached turns true, and returns the chunks before and after it. It
 // reads one chunk for each halving of the range, so a stream needs no index besides that of the log.
 func (sk seeker) search(from, to uint64, reached func(*chunk.Header) bool) (before, after foundChunk, err error) {
+	return sk.searchChunks(from, to, func(c *foundChunk) bool { return reached(&c.Header) })
+}
+
+// searchChunks is like search, for a condition that needs more than the header.
+func (sk seeker) searchChunks(from, to uint64, reached func(*foundChunk) bool) (before, after foundChunk, err error) {
 	for from <= to {
 		mid := from + (to-from)/2
 		c, err := sk.first(mid, to)
@@ -123,7 +160,7 @@ func (sk seeker) search(from, to uint64, reached func(*chunk.Header) bool) (befo
 			return foundChunk{}, foundChunk{}, err
 		case c.seq == 0:
 			to = mid - 1
-		case reached(&c.Header):
+		case reached(&c):
 			after, to = c, mid-1
 		default:
 			before, from = c, c.seq+1

@@ -31,6 +31,8 @@ type tracking struct {
 	safe     uint64 // last snapshot that was committed
 
 	rollback uint64 // for chunk.AppendRollback, until a snapshot is committed; 0: none
+	history  chunk.History
+	resets   bool // the next snapshot lowers or deletes a publishing id
 
 	// Edits change committed without a chunk, and reach the log with the next snapshot.
 	edits, appended, saved uint64 // their number: now, at the last appended snapshot, and at the last committed one
@@ -57,6 +59,12 @@ func (tr *tracking) latest(key chunk.Key) (value uint64, ok bool) {
 	}
 	v, ok := tr.committed[key]
 	return v.value, ok
+}
+
+// hasCommitted reports whether the committed publishing ids of a key include id.
+func (tr *tracking) hasCommitted(key chunk.Key, id uint64) bool {
+	v, ok := tr.committed[key]
+	return ok && id <= v.value
 }
 
 // hasPending reports whether any uncommitted chunk changes a record.
@@ -157,6 +165,9 @@ func (tr *tracking) trailer(pc *pendingChunk) (t chunk.Trailer) {
 		}
 		t.Tracking = tr.batches.appendSnapshot(t.Tracking, pc.Time, tr.usage.account)
 		tr.snapshot, tr.since, tr.due, tr.appended = pc.seq, 0, false, tr.edits
+		if tr.resets {
+			tr.history.Reset, tr.resets = pc.seq, false
+		}
 	}
 	for _, record := range pc.tracking {
 		t.Tracking = chunk.AppendTracking(t.Tracking, record)
@@ -170,6 +181,9 @@ func (tr *tracking) trailer(pc *pendingChunk) (t chunk.Trailer) {
 	}
 	if tr.rollback != 0 && tr.snapshot == pc.seq {
 		t.Tracking = chunk.AppendRollback(t.Tracking, tr.rollback)
+	}
+	if tr.snapshot == pc.seq {
+		t.Tracking = chunk.AppendHistory(t.Tracking, tr.history)
 	}
 	tr.inFlight += pc.changes
 	t.Back, t.Filter = pc.seq-tr.snapshot, chunk.NewFilter(pc.hashes)
@@ -209,7 +223,7 @@ func (tr *tracking) resolve(pc *pendingChunk, ok bool) {
 	case ok:
 		tr.safe, tr.saved, tr.rollback = pc.seq, tr.appended, 0
 	default:
-		tr.due = true
+		tr.due, tr.resets = true, tr.resets || tr.history.Reset == pc.seq
 	}
 }
 
@@ -236,6 +250,7 @@ func (tr *tracking) index(key chunk.Key) {
 
 // apply commits the encoded tracking records of a chunk.
 func (tr *tracking) apply(b []byte) {
+	tr.history = cmp.Or(chunk.HistoryIn(b), tr.history)
 	chunk.EachRecord(b, func(r chunk.BatchRecord) { tr.batches.commit(&r, tr.usage.account) }, tr.applyRecord)
 }
 
@@ -255,14 +270,20 @@ func (tr *tracking) applyRecord(r chunk.TrackingRecord) {
 	tr.commit(r)
 }
 
+// snapshotOf returns the last readable snapshot from the chunk oldest up to c; the zero value if there is none.
+func (sk seeker) snapshotOf(oldest uint64, c foundChunk) (snapshot foundChunk, err error) {
+	for c.back > 0 {
+		c, err = sk.last(oldest, c.seq-min(c.seq, c.back))
+	}
+	return c, err
+}
+
 // replayTracking passes the encoded records from the last snapshot up to the chunk c to apply, and returns the number
 // of that snapshot. oldest is the number of the first chunk in the log. The changes in unreadable chunks are lost. The
 // snapshot before takes the place of an unreadable snapshot. gap reports that the replay has passed over messages.
 func (sk seeker) replayTracking(oldest uint64, c foundChunk, apply func([]byte)) (snapshot uint64, gap bool) {
 	last := c.seq
-	for c.back > 0 {
-		c, _ = sk.last(oldest, c.seq-min(c.seq, c.back)) // fails only if the log is gone
-	}
+	c, _ = sk.snapshotOf(oldest, c) // fails only if the log is gone
 	apply(c.tracking)
 	next := c.End()
 	for from := max(c.seq+1, oldest); from <= last && last > 0; {
@@ -291,6 +312,7 @@ func (tr *tracking) forget(which func(chunk.Key) bool, keep int) (n int) {
 	}
 	for _, key := range deleted {
 		delete(tr.committed, key)
+		tr.resets = tr.resets || key.Kind == chunk.Sequence
 		if !tr.has(key) {
 			tr.usage.add(key, -1)
 		}

@@ -2,6 +2,7 @@ package system
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/backpressure"
@@ -23,6 +24,7 @@ type exchange struct {
 
 	inFlight container.Deque[inFlightMessage] // in order of arrival, from the first message that is not answered
 	ended    uint64                           // messages before those in inFlight; messages are numbered from 1
+	purged   uint64                           // the last message whose id Purge has forgotten
 	routed   int                              // first messages of inFlight that have been routed
 	copies   int                              // sum of unanswered in inFlight
 	channels map[*queue.Queue]*channel
@@ -45,9 +47,10 @@ type request struct {
 type inFlightMessage struct {
 	request // msg is the exchange's copy; nil once the message is answered
 
-	hasID   bool
-	id      dedup.Digest
-	expires int64 // of id
+	repeated bool // a duplicate, for the queues to verify their first copies; hasID is false
+	hasID    bool
+	id       dedup.Digest
+	expires  int64 // of id
 
 	unanswered int           // destinations
 	refused    bool          // by some destination
@@ -84,37 +87,55 @@ func (x *exchange) Prefetch(messages []*amqp.Message) {
 	}
 }
 
-func (x *exchange) Publish(now int64, p *queue.Publication, out *queue.Effects) {
-	x.publish(now, request{p.Message(), p.Reply()}, out)
+func (x *exchange) Publish(now int64, p *queue.Publication, _ *queue.Effects) {
+	x.publish(now, request{p.Message(), p.Reply()})
 }
 
 // publish takes a request whose message is borrowed.
-func (x *exchange) publish(now int64, r request, out *queue.Effects) {
+func (x *exchange) publish(now int64, r request) {
 	id, hasID := x.idOf(r.msg)
 	if !hasID {
 		x.admit(r.reply, x.host.Keep(r.msg))
 		return
 	}
-	if number, known := x.ids.Find(now, id); known {
-		if x.isInFlight(number) {
-			first := x.message(number)
-			first.duplicates = append(first.duplicates, request{x.hold(x.host.Keep(r.msg)), r.reply})
-		} else {
-			x.leaveOut(r, out)
-		}
+	number, known := x.ids.Find(now, id)
+	if known && x.isInFlight(number) {
+		first := x.message(number)
+		first.duplicates = append(first.duplicates, request{x.hold(x.host.Keep(r.msg)), r.reply})
 		return
 	}
+	x.forward(now, r, id, known)
+}
+
+// forward admits a borrowed message with an id. If the id is known, the message is a duplicate.
+func (x *exchange) forward(now int64, r request, id dedup.Digest, known bool) {
 	rule := x.rule()
 	m := x.admit(r.reply, x.keepCopy(r.msg))
-	m.hasID, m.id, m.expires = true, id, rule.Expiry(now, amqp.Headers(r.msg.Header))
-	x.ids.AddTentative(now, id, m.expires, rule.Size, x.ended+uint64(x.inFlight.Len()))
+	m.hasID, m.repeated, m.id, m.expires = !known, known, id, rule.Expiry(now, amqp.Headers(r.msg.Header))
 	key := dedup.Key{
 		Kind: dedup.Forwarded, ID: id, Scope: x.scope, Size: min(rule.Size, dedup.KeyWindow), Expires: m.expires,
 	}
 	if dedup.KeyOf(r.msg).Kind == dedup.Transactional {
 		key.Kind = dedup.Transactional
 	}
+	if known {
+		key.Kind = dedup.Repeated
+	} else {
+		x.ids.AddTentative(now, id, m.expires, rule.Size, x.ended+uint64(x.inFlight.Len()))
+	}
 	key.Put(m.msg, &x.annotator)
+}
+
+// Purge forgets all ids, because a destination has lost messages.
+func (x *exchange) Purge(done func(error)) int {
+	if x.ids.Store == nil {
+		done(nil)
+		return 0
+	}
+	x.purged = x.ended + uint64(x.inFlight.Len())
+	x.ids.ForgetLasting()
+	x.ids.ReplaceRecords(x.log.Last(), done)
+	return 0
 }
 
 // idOf returns the id of m. If there is an id, the store of ids is open. A dead letter has no id.
@@ -127,13 +148,6 @@ func (x *exchange) idOf(m *amqp.Message) (id dedup.Digest, ok bool) {
 		x.ids.Tentative = x.isInFlight
 	}
 	return x.ids.Parser.HeaderID(m)
-}
-
-// leaveOut confirms and counts a duplicate.
-func (x *exchange) leaveOut(r request, out *queue.Effects) {
-	out.Confirm(r.reply, 1, true)
-	out.Trace(r.msg, trace.Duplicate)
-	x.host.Counters().Duplicates++
 }
 
 // admit appends a message to inFlight, and takes over the reference to m. Earlier elements may move.
@@ -234,10 +248,15 @@ func (x *exchange) routeNext(now int64, out *queue.Effects) {
 	number := x.ended + uint64(x.routed)
 	m := x.message(number)
 	x.found = x.router.Route(m.msg, x.found[:0])
+	if m.repeated {
+		x.found = slices.DeleteFunc(x.found, func(to *queue.Queue) bool { return !to.VerifiesDuplicates() })
+	}
 	m.unanswered = len(x.found)
 	x.copies += m.unanswered
 	if m.unanswered == 0 {
-		m.dropped = queue.Unroutable
+		if !m.repeated {
+			m.dropped = queue.Unroutable
+		}
 		x.end(now, number, false, out)
 		return
 	}
@@ -300,26 +319,31 @@ func (x *exchange) answered(now int64, numbers []uint64, ok bool) {
 // the place of the message.
 func (x *exchange) end(now int64, number uint64, arrived bool, out *queue.Effects) {
 	m := x.message(number)
-	if !m.refused && m.dropped != 0 && m.reply.IsLetter() {
+	switch {
+	case !m.refused && m.dropped != 0 && m.reply.IsLetter():
 		out.RefuseLetter(m.reply, m.dropped)
-	} else {
+	case !m.refused && m.repeated:
+		out.Confirm(m.reply, 1, true)
+		out.Trace(m.msg, trace.Duplicate)
+		x.host.Counters().Duplicates++
+	default:
 		out.Confirm(m.reply, 1, !m.refused)
 	}
 	x.release(m.msg)
 	switch {
-	case !m.hasID || x.ids.Store == nil:
+	case !m.hasID || x.ids.Store == nil || number <= x.purged:
 	case !arrived:
 		x.ids.Withdraw(m.id, number)
 	case x.log.IsPersistent():
 		x.ids.Keep(m.id, m.expires, x.rule().Size, x.ended+1)
 	}
-	duplicates := m.duplicates
+	duplicates, id := m.duplicates, m.id
 	*m = inFlightMessage{}
 	for _, r := range duplicates {
-		if arrived {
-			x.leaveOut(r, out)
+		if arrived && number > x.purged {
+			x.forward(now, r, id, true)
 		} else {
-			x.publish(now, r, out)
+			x.publish(now, r)
 		}
 		x.release(r.msg)
 	}

@@ -123,6 +123,23 @@ func TestDeduplicatingExchange(t *testing.T) {
 			g.answers("ack ack")
 			g.want("messages", s.get(), "a")
 		},
+		"a purge forgets the ids, also in the log": func(g *exchangeRig) {
+			first := g.add()
+			g.send("a")
+			first.log.Commit()
+			g.log.Commit()
+			later := g.add()
+			g.send("a")
+			g.answers("ack ack")
+			g.want("before", later.get(), "")
+			go g.q.Purge()
+			synctest.Wait()
+			g.log.Commit()
+			g.start()
+			g.send("a")
+			later.log.Commit()
+			g.want("after", first.get()+" "+later.get(), "a a")
+		},
 		"a repeat replaces a copy that fails, where it has failed": func(g *exchangeRig) {
 			good, bad := g.add(), g.add()
 			g.send("a a a")

@@ -64,6 +64,7 @@ func (s *idStore) addStats(st *queue.Stats) {
 // drop frees the memory, and leaves the records in the log.
 func (s *idStore) drop() {
 	if s.Store != nil {
+		s.Changelog.Abort(queue.ErrNotLeader)
 		s.Release()
 		s.Store = nil
 	}

@@ -29,7 +29,7 @@ var encoders = strings.Fields(`binary gob Marshal Unmarshal Cursor Codec codec c
 
 // included are formats that the other rules miss.
 var included = strings.Fields(`
-	amqp/annotations.go
+	amqp/annotations.go queue/stream.NoRoomForName
 	internal/broker/catalog.appendLine internal/broker/catalog.parseLine internal/broker/catalog.KindPartition
 	internal/broker/catalog.KindQueue internal/broker/catalog.KindStream internal/broker/catalog.KindSubscription
 	internal/broker/catalog.KindDelayed internal/broker/catalog.KindIDs internal/broker/catalog.KindTransactions

@@ -119,7 +119,7 @@ internal/cluster/remote: $leaves queue internal/cluster
 
 exchange: $leaves
 queue: $leaves queue/stream/chunk queue/internal/container queue/internal/seqset queue/internal/timewheel
-    queue/internal/changelog queue/internal/dedup queue/deadletter queue/record amqp/amqp10
+    queue/internal/changelog queue/internal/dedup queue/internal/verified queue/deadletter queue/record amqp/amqp10
 mirror: $leaves
 internal/cluster: $leaves
 internal/auth: $leaves
@@ -148,7 +148,7 @@ queue/record: amqp internal/store
 queue/rpc: amqp
 queue/rpc/rpctest: amqp queue/rpc
 queue/stream: amqp selector internal/backpressure internal/clock internal/store internal/term internal/trace queue
-    queue/record queue/rpc queue/stream/chunk queue/stream/recordbatch
+    queue/record queue/rpc queue/stream/chunk queue/stream/recordbatch queue/internal/seqset queue/internal/verified
 queue/stream/chunk: amqp amqp/amqp10 queue/internal/seqset queue/stream/recordbatch
 queue/stream/recordbatch:
 queue/coordinator: amqp internal/budget internal/clock queue queue/internal/container
@@ -160,6 +160,7 @@ queue/internal/dedup: amqp internal/store queue/internal/changelog queue/interna
 queue/internal/fakelog: amqp internal/store
 queue/internal/seqset: amqp queue/internal/container
 queue/internal/timewheel: queue/internal/container
+queue/internal/verified: queue/internal/seqset
 internal/config: internal/definitions/pattern internal/config/secret internal/config/erlang internal/config/query
     internal/config/keyfile
 internal/config/keyfile:

@@ -105,3 +105,5 @@ func FuzzRecord(f *testing.F) {
 		}
 	})
 }
+
+func (w *window) has(now int64, id Digest) bool { return w.current(now, id) != nil }

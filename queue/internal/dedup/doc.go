@@ -12,7 +12,7 @@
 //
 // The ids that outlive their messages are lasting. A Store appends them to the log of these messages:
 //
-//	Identify ──► Seen? ── no ──► Admit ──► Add ──► [message][message][record with both ids] ──► Committed
+//	Identify ──► Locate ─ no ──► Admit ──► Add ──► [message][message][record with both ids] ──► Committed
 //	               └─ yes: a duplicate      ▲                      │ the write has failed
 //	                                        └──────── Undo ◄───────┘
 //

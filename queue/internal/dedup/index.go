@@ -27,7 +27,9 @@ type Index struct {
 	queued    window    // ids that are remembered while their messages are queued; they expire with the messages
 	producers map[Digest]*producer
 	latest    *producer // the producer that was updated last; it spares most messages the map
-	weight    int       // of producers
+	weight    int       // of producers, without their spans
+	spans     int       // of all producers
+	loaded    uint64    // the highest number in the log at Load, which bounds the unknown positions
 	clock     uint64    // counts additions
 	sweepAt   int64     // when to forget expired ids; 0: none will expire
 
@@ -47,11 +49,13 @@ const (
 	// OnceScope is that of the messages from the queue of MQTT's QoS 2. The scopes of exchanges are lower, and those of
 	// Direct keys are higher.
 	OnceScope = 1<<63 + 1<<62
+	lossScope = OnceScope - 1 // has only the zero id, as the mark of MarkLoss
 )
 
 const (
-	windowsMax = 64     // beyond it the window of the exchange that was used longest ago is forgotten
-	sweepDelay = 10_000 // milliseconds for which an expired id may still take memory
+	windowsMax = 64      // beyond it the window of the exchange that was used longest ago is forgotten
+	sweepDelay = 10_000  // milliseconds for which an expired id may still take memory
+	lossLife   = 600_000 // milliseconds for which a loss is recent
 )
 
 // NewIndex returns an empty Index. b may be nil for an Index that only replays records.
@@ -59,18 +63,14 @@ func NewIndex(b Budget) Index {
 	return Index{producers: map[Digest]*producer{}, queued: window{size: WindowMax}, budget: b}
 }
 
-// Seen reports whether a message is a duplicate.
-func (x *Index) Seen(now int64, id *IDs) bool {
-	return id.has&bySequence != 0 && x.hasSequence(id) ||
-		id.has&byWindow != 0 && x.window(ownScope).has(now, id.header.id) ||
-		id.has&byQueued != 0 && x.queued.has(now, id.header.id) ||
-		id.has&byKey != 0 && x.window(id.Key.Scope).has(now, id.Key.ID)
+// MarkLoss records that x has forgotten ids because of a lost message. The next snapshot has the mark.
+func (x *Index) MarkLoss(now int64) {
+	x.addToWindow(now, lossScope, 1, knownID{expires: now + lossLife}, 0, false)
 }
 
-// hasSequence reports whether x has the sequence number from the same user, or from before producers had users. No
-// publish adds to the numbers of the second kind.
-func (x *Index) hasSequence(id *IDs) bool {
-	return x.producer(id.producer).has(id.sequence) || x.producers[id.unowned].has(id.sequence)
+// HasRecentLoss reports whether MarkLoss was called so recently that an exchange may still have the forgotten ids.
+func (x *Index) HasRecentLoss(now int64) bool {
+	return x.window(lossScope).current(now, Digest{}) != nil
 }
 
 // Len returns how many ids are remembered, apart from sequence numbers and idempotency keys.
@@ -93,7 +93,8 @@ func (x *Index) AddQueued(now int64, id *IDs, seq uint64) {
 }
 
 // Dequeue forgets the id of a message that leaves the queue, if the id is remembered only until then.
-func (x *Index) Dequeue(seq uint64) { x.queued.strikeMessage(seq) }
+// It reports whether there was such an id.
+func (x *Index) Dequeue(seq uint64) bool { return x.queued.strikeMessage(seq) }
 
 // DequeueExcept is Dequeue for all messages but those in stays.
 func (x *Index) DequeueExcept(stays map[uint64]bool) {
@@ -173,7 +174,7 @@ func (x *Index) addToWindow(now int64, scope uint64, size int, e knownID, seq ui
 		x.sweepAt = e.expires + sweepDelay
 	}
 	if logged {
-		x.delta.id(scope, size, e)
+		x.delta.id(scope, size, e, seq)
 	}
 }
 
@@ -181,7 +182,7 @@ func (x *Index) addToWindow(now int64, scope uint64, size int, e knownID, seq ui
 func (x *Index) openWindow(scope uint64) *window {
 	if len(x.windows) == windowsMax {
 		exchanges := slices.DeleteFunc(slices.Clone(x.windows), func(w *window) bool {
-			return w.scope <= TransactionScope || w.scope == OnceScope
+			return w.scope <= TransactionScope || w.scope == OnceScope || w.scope == lossScope
 		})
 		oldest := slices.MinFunc(exchanges, func(a, b *window) int { return cmp.Compare(a.used, b.used) })
 		x.windows = slices.DeleteFunc(x.windows, func(w *window) bool { return w == oldest })
@@ -192,7 +193,7 @@ func (x *Index) openWindow(scope uint64) *window {
 }
 
 // markSequences records that the queue has accepted or refused the messages of a producer with the numbers [from, to].
-func (x *Index) markSequences(key Digest, from, to uint64, accepted bool) {
+func (x *Index) markSequences(key Digest, from, to uint64, accepted bool) *producer {
 	p := x.producer(key)
 	if p == nil {
 		p = &producer{id: key}
@@ -209,6 +210,7 @@ func (x *Index) markSequences(key Digest, from, to uint64, accepted bool) {
 	x.clock++
 	p.used, x.latest = x.clock, p
 	x.weight += p.weight()
+	return p
 }
 
 // bounded returns the accepted numbers of a producer with at most RangesMax ranges.

@@ -18,6 +18,10 @@ const (
 	entryRefused               // the same
 	entryRemaining             // the number of a message, and the queues that lack it with the length in front
 	entryAttachment            // any bytes with the length in front
+
+	// entryPositions has the record's own number, and an item for each entryID and entrySeen: see positionWriter. It is
+	// the last entry, because earlier versions stop there.
+	entryPositions
 )
 
 // deltaKeptMax is the size in bytes up to which an encoder keeps the buffer of a delta for the next record.
@@ -25,20 +29,23 @@ const deltaKeptMax = 64 << 10
 
 // An encoder builds the next record.
 type encoder struct {
-	body []byte
+	body      []byte
+	positions positionWriter
+	number    uint64 // that the record will get
 
 	scope  uint64 // of the last entryScope in body, if scoped
 	scoped bool
 
 	// Consecutive sequence numbers of one producer share an entry, which is not in body yet if running is true.
 	producer Digest
-	run      seqset.Range
+	run      span
 	running  bool
 }
 
 func (e *encoder) empty() bool { return len(e.body) == 0 && !e.running }
 
-func (e *encoder) id(scope uint64, size int, id knownID) {
+func (e *encoder) id(scope uint64, size int, id knownID, position uint64) {
+	e.positions.position(position)
 	if !e.scoped || e.scope != scope {
 		e.scope, e.scoped = scope, true
 		e.body = binary.AppendUvarint(binary.AppendUvarint(append(e.body, entryScope), scope), uint64(size))
@@ -46,18 +53,19 @@ func (e *encoder) id(scope uint64, size int, id knownID) {
 	e.body = binary.AppendUvarint(id.id.Append(append(e.body, entryID)), uint64(id.expires))
 }
 
-func (e *encoder) sequence(producer Digest, n uint64) {
-	if e.running && e.producer == producer && e.run.To+1 == n {
-		e.run.To = n
+func (e *encoder) sequence(producer Digest, s span) {
+	if e.running && e.producer == producer && e.run.sequences.To+1 == s.sequences.From {
+		e.run = e.run.with(s)
 		return
 	}
 	e.endRun()
-	e.producer, e.run, e.running = producer, seqset.Range{From: n, To: n}, true
+	e.producer, e.run, e.running = producer, s, true
 }
 
 func (e *encoder) endRun() {
 	if e.running {
-		e.sequences(entrySeen, e.producer, e.run)
+		e.sequences(entrySeen, e.producer, e.run.sequences)
+		e.positions.spans(e.run)
 		e.running = false
 	}
 }
@@ -85,9 +93,12 @@ func (x *Index) Changes(_ int64, snapshot bool) []byte {
 		x.encodeSnapshot()
 	}
 	body := e.body
-	e.body, e.scoped = body[:0], false
+	if len(e.positions.items) > 0 && x.Tentative == nil { // the numbers of an exchange are no positions
+		body = append(binary.AppendUvarint(append(body, entryPositions), e.number), e.positions.items...)
+	}
+	*e = encoder{body: body[:0], positions: positionWriter{items: e.positions.items[:0]}}
 	if snapshot || cap(body) > deltaKeptMax {
-		e.body = nil
+		*e = encoder{}
 	}
 	return body
 }
@@ -95,17 +106,20 @@ func (x *Index) Changes(_ int64, snapshot bool) []byte {
 // encodeSnapshot replaces the changes for the next record by the whole state.
 func (x *Index) encodeSnapshot() {
 	e := &x.delta
-	e.body, e.scoped = append(e.body[:0], entrySnapshot), false
+	*e = encoder{body: append(e.body[:0], entrySnapshot), number: e.number}
 	for _, w := range x.windows {
 		for entry := range w.all() {
 			if x.Tentative == nil || !x.Tentative(entry.seq) {
-				e.id(w.scope, w.size, entry.knownID)
+				e.id(w.scope, w.size, entry.knownID, entry.seq)
 			}
 		}
 	}
 	for _, key := range x.producersByAge() {
+		spans := x.producers[key].spans
 		for _, r := range x.producers[key].seen {
 			e.sequences(entrySeen, key, r)
+			e.positions.spans(spans...)
+			spans = nil
 		}
 		for _, r := range x.producers[key].refused {
 			e.sequences(entryRefused, key, r)
@@ -119,41 +133,90 @@ func (x *Index) encodeSnapshot() {
 	}
 }
 
-// Replay implements changelog.State. It stops at the first entry that is not valid.
-func (x *Index) Replay(now int64, body []byte) { x.replay(now, body, true) }
+// An entry is a decoded entry of any kind.
+type entry struct {
+	kind    byte
+	digest  Digest
+	numbers [2]uint64
+	data    []byte // borrowed
+}
 
-// withoutIDs is an Index that learns no ids and no accepted sequence numbers from the records that it replays.
-type withoutIDs struct{ *Index }
+// read decodes the next entry, and reports whether there is a valid entry.
+func (e *entry) read(r *amqp.Cursor) bool {
+	e.kind = r.Octet()
+	switch e.kind {
+	case entrySnapshot:
+	case entryScope:
+		e.numbers = [2]uint64{r.Uvarint(), r.Uvarint()}
+	case entryID:
+		e.digest, e.numbers[0] = ReadDigest(r), r.Uvarint()
+	case entrySeen, entryRefused:
+		e.digest, e.numbers = ReadDigest(r), [2]uint64{r.Uvarint(), r.Uvarint()}
+	case entryRemaining:
+		e.numbers[0], e.data = r.Uvarint(), r.Take(r.Uvarint())
+	case entryAttachment:
+		e.data = r.Take(r.Uvarint())
+	case entryPositions:
+		e.numbers[0] = r.Uvarint()
+		e.data, r.Rest = r.Rest, nil
+	default:
+		return false
+	}
+	return !r.Bad
+}
 
-func (x withoutIDs) Replay(now int64, body []byte) { x.replay(now, body, false) }
+// positionsIn returns the positions in the record seq. They are void if the log's numbers have changed since the write.
+func positionsIn(body []byte, seq uint64) (positions positionReader) {
+	var e entry
+	for r := (&amqp.Cursor{Rest: body}); e.read(r); {
+		if e.kind == entryPositions && e.numbers[0] == seq {
+			positions.Rest = e.data
+		}
+	}
+	return positions
+}
 
-func (x *Index) replay(now int64, body []byte, withIDs bool) {
+// Replay implements changelog.State, without positions. It stops at the first entry that is not valid.
+func (x *Index) Replay(now int64, body []byte) { x.replay(now, body, positionReader{}, true) }
+
+// replay applies a record. Unless withIDs is true, x learns no ids and no accepted sequence numbers.
+func (x *Index) replay(now int64, body []byte, positions positionReader, withIDs bool) {
 	var scope, size uint64
-	for r := (amqp.Cursor{Rest: body}); len(r.Rest) > 0 && !r.Bad; {
-		switch kind := r.Octet(); kind {
+	var e entry
+	for r := (&amqp.Cursor{Rest: body}); e.read(r); {
+		switch e.kind {
 		case entrySnapshot:
 			x.windows, x.remaining, x.attachments = nil, nil, nil
 			clear(x.producers)
-			x.weight, x.latest = 0, nil
+			x.weight, x.spans, x.latest = 0, 0, nil
 		case entryScope:
-			scope, size = r.Uvarint(), min(r.Uvarint(), WindowMax)
+			scope, size = e.numbers[0], min(e.numbers[1], WindowMax)
 		case entryID:
-			if e := (knownID{ReadDigest(&r), int64(r.Uvarint())}); !r.Bad && withIDs && !e.expired(now) {
-				x.addToWindow(now, scope, int(size), e, 0, false)
+			if id, at := (knownID{e.digest, int64(e.numbers[0])}), positions.position(); withIDs && !id.expired(now) {
+				x.addToWindow(now, scope, int(size), id, at, false)
 			}
 		case entrySeen, entryRefused:
-			key, from, more := ReadDigest(&r), r.Uvarint(), r.Uvarint()
-			if !r.Bad && (withIDs || kind == entryRefused) && from <= seqset.Max && more <= seqset.Max-from {
-				x.markSequences(key, from, from+more, kind == entrySeen)
+			if withIDs || e.kind == entryRefused {
+				x.replaySequences(&e, &positions)
 			}
 		case entryRemaining:
-			if seq, queues := r.Uvarint(), r.Take(r.Uvarint()); !r.Bad {
-				x.setRemaining(seq, string(queues))
-			}
+			x.setRemaining(e.numbers[0], string(e.data))
 		case entryAttachment:
-			x.attachments = append(x.attachments, slices.Clone(r.Take(r.Uvarint())))
-		default:
-			return
+			x.attachments = append(x.attachments, slices.Clone(e.data))
+		}
+	}
+}
+
+func (x *Index) replaySequences(e *entry, positions *positionReader) {
+	from, more := e.numbers[0], e.numbers[1]
+	if from > seqset.Max || more > seqset.Max-from {
+		return
+	}
+	p := x.markSequences(e.digest, from, from+more, e.kind == entrySeen)
+	if e.kind == entrySeen {
+		unknown := span{seqset.Range{From: from, To: from + more}, seqset.Range{From: 1, To: x.loaded}}
+		for _, s := range positions.spans(make([]span, 0, spansMax), unknown) {
+			x.addSpan(p, s)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package dedup
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -15,6 +16,8 @@ import (
 type Backend interface {
 	changelog.Target
 	Budget
+	// Last returns the highest number in the log.
+	Last() uint64
 }
 
 // A Store is an Index with its changelog.
@@ -63,16 +66,16 @@ func (st *Store) Add(now int64, id *IDs, rule *Rule, seq uint64, durable bool) {
 		st.Changelog.Cover(seq)
 	}
 	st.AddQueued(now, id, seq)
-	st.addLasting(now, id, rule, durable)
+	st.addLasting(now, id, rule, seq, durable)
 }
 
 // AddRescanned is like Add, for a message that the rescan after Load has found.
-func (st *Store) AddRescanned(now int64, id *IDs, rule *Rule, durable bool) {
-	st.addLasting(now, id, rule, durable)
+func (st *Store) AddRescanned(now int64, id *IDs, rule *Rule, seq uint64, durable bool) {
+	st.addLasting(now, id, rule, seq, durable)
 	st.invalid = true
 }
 
-func (st *Store) addLasting(now int64, id *IDs, rule *Rule, durable bool) {
+func (st *Store) addLasting(now int64, id *IDs, rule *Rule, seq uint64, durable bool) {
 	if !durable && id.Lasting() {
 		st.Changelog.RequestSnapshot()
 	}
@@ -81,15 +84,16 @@ func (st *Store) addLasting(now int64, id *IDs, rule *Rule, durable bool) {
 		if !rule.Keeps { // else Admit has found room
 			size = st.affordable(ownScope, size)
 		}
-		st.addToWindow(now, ownScope, size, id.header, 0, durable)
+		st.addToWindow(now, ownScope, size, id.header, seq, durable)
 	}
 	if k := &id.Key; id.has&byKey != 0 {
-		st.addToWindow(now, k.Scope, st.affordable(k.Scope, k.Size), knownID{k.ID, k.Expires}, 0, durable)
+		st.addToWindow(now, k.Scope, st.affordable(k.Scope, k.Size), knownID{k.ID, k.Expires}, seq, durable)
 	}
 	if id.has&bySequence != 0 {
-		st.markSequences(id.producer, id.sequence, id.sequence, true)
+		s := spanOf(id.sequence, seq)
+		st.addSpan(st.markSequences(id.producer, id.sequence, id.sequence, true), s)
 		if durable {
-			st.delta.sequence(id.producer, id.sequence)
+			st.delta.sequence(id.producer, s)
 		}
 	}
 }
@@ -131,6 +135,7 @@ func (st *Store) ForgetProducers(keep int, durable bool) (n int) {
 	n = len(st.producers) - keep
 	for _, key := range st.producersByAge()[:n] {
 		st.weight -= st.producers[key].weight()
+		st.spans -= len(st.producers[key].spans)
 		delete(st.producers, key)
 	}
 	st.producers, st.latest = maps.Collect(maps.All(st.producers)), nil // a map never shrinks
@@ -140,9 +145,9 @@ func (st *Store) ForgetProducers(keep int, durable bool) (n int) {
 
 // ForgetLasting forgets all lasting ids, in memory only: see ReplaceRecords. The refused sequence numbers stay.
 func (st *Store) ForgetLasting() {
-	st.windows, st.latest, st.weight = nil, nil, 0
+	st.windows, st.latest, st.weight, st.spans = nil, nil, 0, 0
 	for key, p := range st.producers {
-		p.seen = nil
+		p.seen, p.spans = nil, nil
 		if len(p.refused) == 0 {
 			delete(st.producers, key)
 		} else {
@@ -153,13 +158,13 @@ func (st *Store) ForgetLasting() {
 
 // ReplaceRecords makes EndBatch append a snapshot if any live record has a number up to upTo. done is called with the
 // outcome of that snapshot, or at once if there is no such record.
-func (st *Store) ReplaceRecords(upTo uint64, done func()) {
+func (st *Store) ReplaceRecords(upTo uint64, done func(error)) {
 	if live := st.Changelog.Records(); len(live) == 0 || live[0].Seq > upTo {
-		done()
+		done(nil)
 		return
 	}
 	st.invalid = true
-	st.Changelog.Await(func(error) { done() })
+	st.Changelog.Await(done)
 }
 
 // SetRemaining records the queues that lack message seq while other queues have it. The format is the caller's.
@@ -220,6 +225,7 @@ func (st *Store) append(now int64) {
 		st.Changelog.RequestSnapshot()
 		st.invalid = false
 	}
+	st.delta.number = st.backend.Last() + 1
 	st.Changelog.Append(now, &st.Index, st.backend)
 }
 
@@ -247,6 +253,9 @@ func (st *Store) CloseIfEmpty() bool {
 	if len(st.windows)+len(st.producers)+st.queued.ids+len(st.remaining)+st.Changelog.Uncommitted() > 0 {
 		return false
 	}
+	if st.Changelog.SnapshotRequested() && len(st.Changelog.Records()) > 0 { // the records may have forgotten ids
+		return false
+	}
 	st.Changelog.SettleAll(st.backend)
 	st.Release()
 	return true
@@ -262,7 +271,8 @@ func (st *Store) CloseIfEmpty() bool {
 //
 // The publisher of the message found.FirstDamaged may have missed its confirm, and any later record may have its id. So
 // Load forgets the ids in these records. A rescan must not bring them back, because it would renew expired ids too.
-func (st *Store) Load(now int64, src changelog.Source, found *store.Found, last uint64) (rescan uint64) {
+// forgot reports that damage of either kind may have cost ids.
+func (st *Store) Load(now int64, src changelog.Source, found *store.Found, last uint64) (rescan uint64, forgot bool) {
 	seqs := st.Changelog.Load(src, store.KindDedup, found)
 	// The first record always counts: it is empty, or it has replaced the earlier records, and so was durable.
 	first := seqs[0]
@@ -274,18 +284,17 @@ func (st *Store) Load(now int64, src changelog.Source, found *store.Found, last 
 	if ignored := st.Changelog.RecordsFrom(trusted + 1); len(ignored) > 0 {
 		st.invalid, end = true, ignored[0].Seq
 	}
-	intact := len(seqs)
-	if found.FirstDamaged != 0 {
-		intact, _ = slices.BinarySearch(seqs, found.FirstDamaged+1)
-		st.invalid = true
-	}
-	changelog.ReplayInto(now, &st.Index, src, seqs[:intact])
-	changelog.ReplayInto(now, withoutIDs{&st.Index}, src, seqs[intact:])
+	st.loaded = last
+	damaged := changelog.Each(src, seqs, func(seq uint64, body []byte) {
+		st.replay(now, body, positionsIn(body, seq), seq <= cmp.Or(found.FirstDamaged, seq))
+	})
+	forgot = damaged || found.FirstDamaged != 0
+	st.invalid = st.invalid || forgot
 	for seq := range st.remaining {
 		if live, _ := src.Count(seq, seq); live == 0 {
 			st.ForgetRemaining(seq)
 		}
 	}
 	st.Charge()
-	return max(trusted, end-min(end, rescanMax)) + 1
+	return max(trusted, end-min(end, rescanMax)) + 1, forgot
 }

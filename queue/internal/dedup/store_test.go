@@ -16,6 +16,7 @@ func (r *recorder) Write(body []byte) uint64 {
 	return uint64(100 * len(r.records))
 }
 
+func (*recorder) Last() uint64             { return 0 }
 func (*recorder) Settle(uint64)            {}
 func (*recorder) Lost(uint64)              {}
 func (*recorder) Track(int64)              {}
@@ -47,7 +48,11 @@ func TestRecordFormat(t *testing.T) {
 
 	const id, producer = "00000000000000010000000000000002", "00000000000000030000000000000004"
 	const common = "04" + producer + "0501" + "05" + producer + "0800" + "06070171"
-	want := []string{"01" + "0701bb", "020009" + "03" + id + "7f" + common + "0701aa", "01" + common + "0701bb"}
+	want := []string{
+		"01" + "0701bb",
+		"020009" + "03" + id + "7f" + common + "0701aa" + "0801" + "ca01" + "0102020501",
+		"01" + common + "0701bb" + "0801" + "01cc01020501",
+	}
 	if !slices.Equal(log.records, want) {
 		t.Errorf("got  %v\nwant %v", log.records, want)
 	}

@@ -11,7 +11,7 @@ import (
 // Find reports whether an id is remembered, and returns the number that the id was added with. That number is 0 after
 // a restart.
 func (st *Store) Find(now int64, id Digest) (number uint64, ok bool) {
-	if e := st.window(ownScope).find(id); e != nil && !e.expired(now) {
+	if e := st.window(ownScope).current(now, id); e != nil {
 		return e.seq, true
 	}
 	return 0, false
@@ -32,7 +32,7 @@ func (st *Store) Withdraw(id Digest, number uint64) {
 
 // Keep adds a tentative id to the next record of a durable log. oldest is the number of the oldest message in flight.
 func (st *Store) Keep(id Digest, expires int64, size int, oldest uint64) {
-	st.delta.id(ownScope, size, knownID{id, expires})
+	st.delta.id(ownScope, size, knownID{id, expires}, 0)
 	st.Changelog.Cover(oldest)
 }
 

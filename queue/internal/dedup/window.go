@@ -28,7 +28,7 @@ type window struct {
 
 type windowEntry struct {
 	knownID
-	seq    uint64 // of the id's message, if that matters; never descends
+	seq    uint64 // of the id's message; 0: unknown. It never descends in Index.queued
 	older  uint32 // position of the next entry in the chain
 	struck bool   // the id was removed
 }
@@ -85,10 +85,12 @@ func (w *window) find(id Digest) *windowEntry {
 	return nil
 }
 
-// has reports whether id is remembered. w may be nil.
-func (w *window) has(now int64, id Digest) bool {
-	e := w.find(id)
-	return e != nil && !e.expired(now)
+// current is like find, without expired ids.
+func (w *window) current(now int64, id Digest) *windowEntry {
+	if e := w.find(id); e != nil && !e.expired(now) {
+		return e
+	}
+	return nil
 }
 
 // add makes an id the newest one.
@@ -121,19 +123,21 @@ func (w *window) strike(e *windowEntry) {
 	}
 }
 
-// strikeMessage removes the id of message seq, if there is one.
-func (w *window) strikeMessage(seq uint64) {
+// strikeMessage removes the id of message seq, and reports whether there was such an id.
+func (w *window) strikeMessage(seq uint64) (found bool) {
 	if w.ids == 0 || seq < w.at(0).seq {
-		return
+		return false
 	}
 	i := 0
 	if w.at(0).seq != seq {
 		i = sort.Search(w.entries, func(i int) bool { return w.at(i).seq >= seq })
 	}
-	if i < w.entries && w.at(i).seq == seq {
+	found = i < w.entries && w.at(i).seq == seq && !w.at(i).struck
+	if found {
 		w.strike(w.at(i))
 		w.trim(0)
 	}
+	return found
 }
 
 // trim forgets the oldest ids while there are too many, or they have expired.
