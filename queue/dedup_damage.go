@@ -22,8 +22,8 @@ import (
 // The id cannot be read from a damaged message. So the queue forgets all ids that may belong to that message.
 
 // TailStart returns the first number of the records up to last that a new leader verifies before it takes publishes.
-// So the retries of lost messages among them keep their order. These are at most 4,096 numbers and 1 MiB, but at least
-// two numbers.
+// A stream's publisher asks for its highest id, and sends no retry up to that id. The records are at most 4,096
+// numbers and 1 MiB, but at least two numbers.
 func TailStart(log Log, last uint64) uint64 {
 	const numbersMax, bytesMax = 4096, 1 << 20
 	n := min(last, numbersMax)
