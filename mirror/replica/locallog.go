@@ -28,6 +28,7 @@ type localLog struct {
 
 	top        uint64 // highest number that the storage was given
 	safe       uint64 // last number with a known outcome
+	durable    uint64 // last number that the storage has reported as stored
 	failedUpTo uint64 // last number that has failed, or will
 	emptyAfter uint64 // the entries in (emptyAfter, emptyUpTo] are empty, and earlier settlements are stored
 	emptyUpTo  uint64
@@ -62,7 +63,7 @@ func (p *replica) open(w *work) {
 			first = min(first, missing[0].From)
 		}
 		last := q.Last()
-		lo.indexMap, lo.top, lo.safe = *mirror.OpenIndexMap(marks, first, last), last, last
+		lo.indexMap, lo.top, lo.safe, lo.durable = *mirror.OpenIndexMap(marks, first, last), last, last, last
 		r.mu.RLock()
 		d := r.decisions[p.id]
 		r.mu.RUnlock()
@@ -338,16 +339,15 @@ func (lo *localLog) submit() {
 // stored is called when this node's log has stored all records up to number. On a mirror the group then sends the Ack.
 func (p *replica) stored(number uint64, w *work) {
 	lo := &p.local
-	lo.safe = max(lo.safe, number)
+	lo.safe, lo.durable = max(lo.safe, number), max(lo.durable, number)
 	if lo.safe >= lo.emptyAfter {
 		lo.safe = max(lo.safe, lo.emptyUpTo)
 	}
-	number = lo.safe
-	last, oldest := lo.indexMap.Index(number), mirror.Index(0)
+	last, oldest := lo.indexMap.Index(lo.safe), mirror.Index(0)
 	// In a damaged log the oldest entry may be a missing one, and a lost mark makes entries look truncated.
 	if _, damaged := p.group.Damage(); !damaged && !lo.indexMap.Plain() {
 		oldest = lo.oldest()
-		for _, v := range lo.indexMap.Stored(number, oldest) {
+		for _, v := range lo.indexMap.Stored(lo.markedUpTo(), oldest) {
 			lo.storage.Settle(v.From, v.To)
 			lo.dirty = true
 		}
@@ -355,6 +355,16 @@ func (p *replica) stored(number uint64, w *work) {
 	p.group.Stored(p.r.now(), last, oldest, &w.out)
 	p.applyEffects(w)
 	p.readStored(w)
+}
+
+// markedUpTo returns the number up to which a restart finds the marks, or later marks that replace them. safe would not
+// do, because it includes failed marks. If the entries that such a mark discards were settled, a restart would take
+// them for acknowledged messages of an intact log.
+func (lo *localLog) markedUpTo() uint64 {
+	if lo.disk == nil {
+		return lo.safe
+	}
+	return lo.durable
 }
 
 // awaitSettled handles last entries that have no messages. The storage reports nothing for such entries, so a sync
@@ -377,7 +387,7 @@ func (p *replica) awaitSettled() {
 
 func (p *replica) settled(top, last uint64, w *work) {
 	p.local.emptyAfter, p.local.emptyUpTo = top, last
-	p.stored(p.local.safe, w)
+	p.stored(p.local.durable, w)
 }
 
 // sync calls done when all settlements of a leader's queue are as safe as a committed message. sync appends an entry
