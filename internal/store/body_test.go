@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -189,12 +190,27 @@ func TestRewriteOfSharedBody(t *testing.T) {
 
 // A damaged reference affects only its own queue. It can be repaired as soon as its segment has a footer.
 func TestRewriteOfReference(t *testing.T) {
+	testRewriteOfReference(t, func(*rig) {})
+}
+
+func TestRewriteOfReferenceInAnAbandonedSegment(t *testing.T) {
+	testRewriteOfReference(t, func(r *rig) {
+		r.disk.Hook(func(storetest.Op) error { return syscall.EIO })
+		r.st.Queue(3).Message(new(sharedMessage(3, 1, 10)))
+		r.st.Queue(3).Submit()
+		synctest.Wait()
+		r.disk.Hook(nil)
+	})
+}
+
+func testRewriteOfReference(t *testing.T, beforeDamage func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 2 << 10
 		r := newRig(t)
 		r.open()
 		defer r.close()
 		r.fanOut(2, 3, size)
+		beforeDamage(r)
 		name, at := r.find("<message 2 of 1>")
 		r.disk.Flip(name, 8*at)
 		r.wantShared(1, size, []uint64{1, 3})

@@ -53,6 +53,8 @@ type file struct {
 	pins    atomic.Int64 // readers and FileRegions that are using the file
 	faulty  atomic.Bool  // see CheckFiles: the cleaner must remove the file
 	exposed atomic.Bool  // sockets may refer to the file's pages for any time, so the file is never reused
+
+	unwrittenFooter atomic.Pointer[[]byte] // nil until giveUpSealing
 }
 
 const (
@@ -222,6 +224,13 @@ func (f *file) seal() error {
 	return nil
 }
 
+// giveUpSealing marks a segment as broken, and keeps its footer in memory. A scan cannot replace the footer if records
+// are damaged too. These records could then neither be moved nor repaired.
+func (f *file) giveUpSealing() {
+	f.broken = true
+	f.unwrittenFooter.Store(new(slices.Clone(f.footer.b)))
+}
+
 // readFooter returns the footer of the file with header h, or an error if the footer is missing or damaged.
 func readFooter(f File, h *fileHead) ([]byte, error) {
 	size, err := f.Size()
@@ -243,6 +252,13 @@ func readFooter(f File, h *fileHead) ([]byte, error) {
 
 // entries calls yield for each written record. It reads the footer, or scans the records if there is no valid footer.
 func (f *file) entries(yield func(*entry)) error {
+	if b := f.unwrittenFooter.Load(); b != nil {
+		return eachFooter(*b, dataStart, func(e *entry) {
+			if int64(e.off) < f.written.Load() { // else the write of the record has failed
+				yield(e)
+			}
+		})
+	}
 	h, ok, err := readHead(f.f)
 	if err != nil {
 		return err

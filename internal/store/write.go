@@ -108,7 +108,7 @@ func (s *Store) abandon() {
 	if f == nil {
 		return
 	}
-	f.broken = true
+	f.giveUpSealing()
 	f.off = f.end
 	f.footer = footer{}
 	s.retire()
@@ -171,7 +171,7 @@ func (s *Store) nextSegment(n, reserve int) error {
 	if old != nil {
 		s.counters.footers.Add(uint64(len(old.footer.b)))
 		if old.seal() != nil {
-			old.broken = true // recovery will scan the file; data that needed a sync is already synced
+			old.giveUpSealing() // recovery will scan the file; data that needed a sync is already synced
 		}
 		s.retire()
 		f.footer.b, old.footer.b = old.footer.b[:0], nil
