@@ -36,6 +36,7 @@ type Recorder struct {
 	entries      []*Entry   // oldest first
 	totals       Totals
 	unpropagated map[Subject]int // counts the requests that wait for Propagate
+	keepingIDs   []Subject       // see KeepingIDs
 	dirty        bool            // entries differ from what was saved
 	saving       bool            // the saver runs, or there is none
 }
@@ -56,6 +57,9 @@ func New(log *slog.Logger, saved []byte, save func([]byte) error) *Recorder {
 			r.unpropagated[e.Subject]++
 		} else {
 			r.entries = append(r.entries, &e.Entry)
+		}
+		if e.IsLoss() && !e.IDsFreed {
+			r.keepingIDs = append(r.keepingIDs, e.Subject)
 		}
 	}
 	return r
@@ -111,6 +115,13 @@ func (r *Recorder) Entries() []Entry {
 		out[i].Offsets = slices.Clone(e.Offsets)
 	}
 	return out
+}
+
+// HasLoss reports whether an entry has a loss of a subject, or of a file. A file may have had any queue's messages.
+func (r *Recorder) HasLoss(s Subject) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.ContainsFunc(r.entries, func(e *Entry) bool { return e.IsLoss() && (e.Subject == s || e.File != "") })
 }
 
 // Totals returns the counters.
