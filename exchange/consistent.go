@@ -98,8 +98,8 @@ func (c consistentMatcher) with(list bindOps, n int64) matcher {
 }
 
 func (c consistentMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
-	if len(c.list) == 0 {
-		return false
+	if len(c.list) == 0 || m.AllCandidates {
+		return c.list.sendAll(r)
 	}
 	hash := c.hash(r, m)
 	best, bestDraw, bestScore := 0, uint64(0), math.Inf(1)

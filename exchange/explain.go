@@ -114,10 +114,7 @@ func (s *Step) evaluate() {
 	}
 	switch p := own.(type) {
 	case randomMatcher:
-		s.Picks, s.Candidates, s.Matched = PicksRandom, len(p.list), len(p.list) > 0
-		for i := range p.list {
-			r.send(&p.list[i].destination)
-		}
+		s.Picks, s.Candidates, s.Matched = PicksRandom, len(p.list), p.list.sendAll(r)
 	case consistentMatcher:
 		s.Picks, s.Candidates, s.Matched = PicksHash, len(p.list), p.match(r, x, s.msg)
 	case modulusMatcher:

@@ -83,6 +83,14 @@ func (l pickList) withAll(list bindOps, n int64) pickList {
 	return l.with(list, func(*Binding) int64 { return n })
 }
 
+// sendAll sends the message to all candidates, and reports whether there are any.
+func (l pickList) sendAll(r *Router) bool {
+	for i := range l {
+		r.send(&l[i].destination)
+	}
+	return len(l) > 0
+}
+
 // A randomMatcher routes each message to one destination at random. It implements x-random, and x-local-random too:
 // Warren does not prefer the queues of the local node.
 type randomMatcher struct{ list pickList }
@@ -91,9 +99,9 @@ func (p randomMatcher) with(list bindOps, n int64) matcher {
 	return randomMatcher{p.list.withAll(list, n)}
 }
 
-func (p randomMatcher) match(r *Router, _ *Exchange, _ *Msg) bool {
-	if len(p.list) == 0 {
-		return false
+func (p randomMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
+	if len(p.list) == 0 || m.AllCandidates {
+		return p.list.sendAll(r)
 	}
 	r.send(&p.list[rand.IntN(len(p.list))].destination)
 	return true
@@ -108,8 +116,8 @@ func (p modulusMatcher) with(list bindOps, n int64) matcher {
 }
 
 func (p modulusMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
-	if len(p.list) == 0 {
-		return false
+	if len(p.list) == 0 || m.AllCandidates {
+		return p.list.sendAll(r)
 	}
 	hash := uint64(stableSeed)
 	for i := range m.keys() {

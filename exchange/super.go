@@ -145,6 +145,12 @@ func (s superMatcher) match(r *Router, x *Exchange, m *Msg) bool {
 	if !s.hashes(x) || len(s.partitions) == 0 {
 		return s.streams.match(r, x, m) || matched
 	}
+	if m.AllCandidates {
+		for _, p := range s.partitions {
+			r.addQueue(p.Stream)
+		}
+		return true
+	}
 	for i := range m.keys() {
 		r.addQueue(s.partitions[s.hash(x, m, i)%uint32(len(s.partitions))].Stream)
 	}
