@@ -42,7 +42,7 @@ func (c classic) Publish(now int64, p *Publication, out *Effects) {
 		return
 	}
 	identified := dedup.MayHaveIDs(ev.msg)
-	if identified && s.filterDuplicate(now, ev, c.q, out) {
+	if identified && s.filterDuplicate(now, ev, out) {
 		s.ids = dedup.IDs{}
 		return
 	}

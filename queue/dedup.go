@@ -94,7 +94,7 @@ func (d *deduplicator) parser() *dedup.Parser {
 
 // filterDuplicate identifies a new message, and reports whether the message was handled as a duplicate. Otherwise s.ids
 // is set for publish. Moved messages always pass.
-func (s *state) filterDuplicate(now int64, ev *Event, q *Queue, out *Effects) (isDuplicate bool) {
+func (s *state) filterDuplicate(now int64, ev *Event, out *Effects) (isDuplicate bool) {
 	if ev.role == roleMoved {
 		return false
 	}
@@ -104,10 +104,6 @@ func (s *state) filterDuplicate(now int64, ev *Event, q *Queue, out *Effects) (i
 			d.holdBack(ev, at, out)
 			return true
 		}
-	}
-	if s.ids.Key.Kind == dedup.Repeated {
-		s.replaceIfLost(now, ev, q, out)
-		return true
 	}
 	if s.ids.Limited() {
 		s.openDedup().Admit(now, &s.ids, &s.set.Dedup)
@@ -141,12 +137,8 @@ func (d *deduplicator) holdBack(ev *Event, at seqset.Range, out *Effects) {
 func (d *deduplicator) leaveOut(ev *Event, out *Effects) {
 	out.answer(ev)
 	if ev.msg != nil {
-		kind := dedup.KeyOf(ev.msg).Kind
-		if kind == dedup.Repeated { // the exchange counts the duplicate
-			return
-		}
 		out.Trace(ev.msg, trace.Duplicate)
-		if kind == dedup.Check {
+		if dedup.KeyOf(ev.msg).Kind == dedup.Check {
 			return
 		}
 	}

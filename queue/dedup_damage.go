@@ -1,17 +1,14 @@
 package queue
 
 import (
-	"cmp"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/internal/versions"
-	"github.com/warrenmq/warren/queue/internal/dedup"
 	"github.com/warrenmq/warren/queue/internal/seqset"
 	"github.com/warrenmq/warren/queue/record"
+	"github.com/warrenmq/warren/queue/rpc"
 )
 
 // Two rules keep a queue from confirming and dropping the retry of a lost message:
@@ -69,39 +66,17 @@ func (d *deduplicator) verify(q *Queue) {
 	}
 	if ranges != nil {
 		d.verifying = true
-		go d.readFirstCopies(q, d.s.logState.log, ranges) // ends with the log at the latest
+		go d.readFirstCopies(q, d.s.logState, ranges) // ends with the log at the latest
 	}
 }
 
-// readFirstCopies reads ranges of the log, and passes the result to the runner. Short ranges share their reads.
-func (d *deduplicator) readFirstCopies(q *Queue, log Log, ranges seqset.Ranges) {
-	const shortRange = 64
-	var lost, short []uint64
-	var err error
-	intact := func(read readFunc, r seqset.Range) bool {
-		had := len(lost)
-		err = cmp.Or(err, eachRecord(d.onRunner(q, read), r.From, r.To, func(rec *store.Message) {
-			if rec.Err != nil {
-				lost = append(lost, rec.Seq)
-			}
-		}))
-		return len(lost) == had
-	}
-	for _, r := range ranges {
-		if r.To-r.From >= shortRange {
-			d.verified.Intact(r, func(part seqset.Range) bool { return intact(log.Read, part) })
-			continue
-		}
-		for seq := r.From; seq <= r.To; seq++ {
-			short = append(short, seq)
-		}
-	}
-	for seqs := range slices.Chunk(short, fetchMax) {
-		intact(func(from, _ uint64, maxBytes int, done func([]store.Message, error)) {
-			next, _ := slices.BinarySearch(seqs, from)
-			log.ReadEach(seqs[next:], maxBytes, done)
-		}, seqset.Range{From: seqs[0], To: seqs[len(seqs)-1]})
-	}
+// readFirstCopies reads ranges of the log, and passes the result to the runner.
+func (d *deduplicator) readFirstCopies(q *Queue, ls *logState, ranges seqset.Ranges) {
+	var lost []uint64
+	err := logVerifier{q, ls, &d.verified}.verify(ranges, func(seq uint64) bool {
+		lost = append(lost, seq)
+		return false
+	})
 	if err != nil {
 		return // the leadership has ended, or the node stops
 	}
@@ -110,19 +85,6 @@ func (d *deduplicator) readFirstCopies(q *Queue, log Log, ranges seqset.Ranges) 
 			d.endVerification(now, lost, q)
 		}
 	}, nil)
-}
-
-// onRunner returns a function for other goroutines that makes the runner call read, as long as the queue uses d.
-func (d *deduplicator) onRunner(q *Queue, read readFunc) readFunc {
-	return func(from, to uint64, maxBytes int, done func([]store.Message, error)) {
-		q.post(atOnce, func(int64) {
-			if q.state.dedup == d && !q.state.closed() {
-				read(from, to, maxBytes, done)
-			} else {
-				done(nil, ErrNotLeader)
-			}
-		}, nil)
-	}
 }
 
 func (d *deduplicator) endVerification(now int64, lost []uint64, q *Queue) {
@@ -139,37 +101,13 @@ func (d *deduplicator) endVerification(now int64, lost []uint64, q *Queue) {
 	d.confirmDuplicates(&q.work.out)
 }
 
-// IsRepeated reports whether a deduplicating exchange sends m only so that its queues verify their first copies.
-// Nothing else must count or keep such a message.
-func IsRepeated(m *amqp.Message) bool { return m.Annotated() && dedup.KeyOf(m).Kind == dedup.Repeated }
-
-// VerifiesDuplicates reports whether q takes the messages that satisfy IsRepeated. Any goroutine may call it.
-func (q *Queue) VerifiesDuplicates() bool {
-	_, isClassic := q.engine.(classic)
-	return isClassic && q.Config().Durable && accountOf(q.owner).allows(versions.RepeatedMessages)
-}
-
-// replaceIfLost handles a duplicate from an exchange, whose key the queue does not know. Usually the key is too old, or
-// the first copy went to other queues. The message is published only if a recent loss may have cost the key.
-func (s *state) replaceIfLost(now int64, ev *Event, q *Queue, out *Effects) {
-	key := s.ids.Key
-	if s.dedup == nil || !s.dedup.HasRecentLoss(now) {
-		out.answer(ev)
-		return
-	}
-	first := Publication(*ev)
-	first.msg, key.Kind, s.ids = ev.msg.Clone(), dedup.Forwarded, dedup.IDs{}
-	key.Put(first.msg, nil)
-	q.engine.Publish(now, &first, out)
-	out.flushDeliveries() // a message that was delivered at once is still borrowed
-	first.msg.Release(1)
-}
-
 // A LossOwner is an Owner that has deduplicating exchanges.
 type LossOwner interface {
 	// PropagateLoss makes the exchanges in front of q forget their ids soon, even after a crash. It may wait for the
 	// disk, but not for any queue.
 	PropagateLoss(q *Queue)
+	// HasReportedLoss reports whether this node has a report of a loss that may concern q. It does not wait.
+	HasReportedLoss(q *Queue) bool
 }
 
 // PropagateLoss calls that method of the queue's owner, if the owner is a LossOwner.
@@ -181,20 +119,28 @@ func (q *Queue) propagateLoss() {
 	}
 }
 
-// A LossObserver is an Engine with ids of its own.
-type LossObserver interface {
-	// Lost is called by Queue.ForgetIDs, and may wait for reads. seqs is ascending, and not empty.
-	Lost(seqs []uint64)
+func (q *Queue) hasReportedLoss() bool {
+	owner, ok := q.owner.(LossOwner)
+	return ok && owner.HasReportedLoss(q)
+}
+
+// checkEarlierLosses is called after load. An earlier version has settled lost messages and kept their ids. Only the
+// report tells of such a loss.
+func (d *deduplicator) checkEarlierLosses(now int64, q *Queue) {
+	if d.LacksPositions() && q.hasReportedLoss() {
+		d.ForgetLasting()
+		d.MarkLoss(now)
+	}
+	if d.RecentLoss(now) != 0 { // the node that has found the loss may be gone
+		q.propagateLoss()
+	}
 }
 
 // ForgetIDs makes the queue forget all deduplication ids that may belong to lost messages. lost has the numbers of
 // these messages in the log. lost must be ascending and not empty, and must not change afterwards. ForgetIDs waits up
 // to LeaderTimeout. applied reports that the queue has made the change, and durable that its changelog has the change.
-// ForgetIDs does not wait for a stream's write. It has no effect if another node leads. The runner must not call it.
+// ForgetIDs has no effect on a stream, or if another node leads. The runner must not call it.
 func (q *Queue) ForgetIDs(lost []uint64) (applied, durable bool) {
-	if observer, ok := q.engine.(LossObserver); ok {
-		observer.Lost(lost)
-	}
 	var forgotten atomic.Bool
 	outcome := make(chan error, 1)
 	q.post(inTurn, func(now int64) {
@@ -230,6 +176,31 @@ func (d *deduplicator) forget(now int64, lost []uint64, q *Queue, done func(erro
 	if changed {
 		d.republishDuplicates(now, q, &q.work.out)
 	}
+}
+
+// ForgetAllIDs makes the leader forget all lasting ids, and waits until that is durable. It is for a loss whose
+// messages have left the log. The cluster version must include versions.LossQueries.
+func (q *Queue) ForgetAllIDs() error {
+	w, outcome := request{kind: rpc.ForgetIDs}, make(chan error, 1)
+	switch q.doOrForward(&w, func(now int64) { q.state.dedup.forgetAll(now, q, func(err error) { outcome <- err }) }) {
+	case callGone:
+		return q.Config().errGone()
+	case callAnswered:
+		return w.err
+	}
+	return <-outcome
+}
+
+// forgetAll implements ForgetAllIDs. d may be nil.
+func (d *deduplicator) forgetAll(now int64, q *Queue, done func(error)) {
+	if d == nil || d.s.logState == nil {
+		done(nil)
+		return
+	}
+	d.ForgetLasting()
+	d.MarkLoss(now)
+	d.ReplaceRecords(d.s.seq, done)
+	d.republishDuplicates(now, q, &q.work.out)
 }
 
 // postRead passes the result of a read to the runner, which calls use. If the queue is gone, list is released instead.

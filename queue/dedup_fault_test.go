@@ -74,6 +74,7 @@ func TestRetryAfterALaterLoss(t *testing.T) {
 	finders := map[string]func(*diskStage){
 		"retry":    func(*diskStage) {},
 		"consumer": func(s *diskStage) { (&idStage{stage: s.stage}).get(true) },
+		"report":   func(s *diskStage) { s.q.ForgetAllIDs() },
 		"scrubber": func(s *diskStage) { s.q.ForgetIDs([]uint64{2}) },
 	}
 	for name, find := range finders {

@@ -528,6 +528,10 @@ func (p *Peer) answer(now int64, n *rpc.Message) {
 		p.browse(n)
 	case rpc.Ask:
 		p.ask(now, n)
+	case rpc.ForgetIDs:
+		q.state.dedup.forgetAll(now, q, p.replyLater(n.Number, new(int)))
+	case rpc.FindLoss:
+		p.findLoss(now, n)
 	case rpc.Purge:
 		amount := new(int)
 		*amount = q.engine.Purge(p.replyLater(n.Number, amount))
@@ -565,6 +569,8 @@ func (p *Peer) reply(call uint64, amount int, err error) {
 	n := rpc.Message{Kind: rpc.Answer, Number: call, Amount: uint64(amount)}
 	if e, ok := err.(*amqp.Error); ok {
 		n.More = &rpc.More{Code: e.Code, Text: e.Text}
+	} else if err != nil {
+		n.More = &rpc.More{Code: amqp.InternalError, Text: err.Error()}
 	}
 	p.Send(n)
 }

@@ -172,10 +172,8 @@ func (q *Queue) use(st Storage) {
 	if st.Recovered {
 		q.engine.Recover()
 		if d := q.state.dedup; d != nil {
+			d.checkEarlierLosses(clock.Millis(), q)
 			d.Charge()
-			if d.HasRecentLoss(clock.Millis()) { // the node that has found the loss may be gone
-				q.propagateLoss()
-			}
 		}
 	}
 }

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -93,6 +94,27 @@ func TestPropagationWaitsForTheLeaderOfAnExchange(t *testing.T) {
 		time.Sleep(time.Minute)
 		if !waited || waits() {
 			t.Errorf("a purge waits: %v without a leader, %v with a leader", waited, waits())
+		}
+	})
+}
+
+func TestFirstCopyIsLookedForBehindDelaysAndPicks(t *testing.T) {
+	withDeduplicatingExchanges(t, func(a Access, _ *bytes.Buffer) {
+		r := jmsRig{T: t, v: a.VHost}
+		declareWith(t, r.v, "third")
+		random := amqp.Table{{Name: "x-delayed-type", Value: "x-random"}}
+		r.exchange("later", exchange.DelayedType, random, "other", "third")
+		must(t, r.v.Bind(exchange.Binding{Source: "near", Destination: "later", ToExchange: true}, nil))
+		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: amqp.DelayHeader, Value: int64(5)}}}
+		m := amqp.Compose("near", "", &p, nil)
+		defer m.Release(1)
+		var names []string
+		for _, q := range (dedupOwner{systemOwner{r.v, "near"}}).RouteFirstCopy(m, nil) {
+			names = append(names, q.Config().Name)
+		}
+		slices.Sort(names)
+		if got := strings.Join(names, " "); got != "later other q third" {
+			t.Errorf("the first copy is looked for in %q", got)
 		}
 	})
 }

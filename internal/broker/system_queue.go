@@ -222,9 +222,12 @@ func (o systemOwner) route(name string, m *amqp.Message, msg *exchange.Msg, list
 	if o.exchange == ExactlyOnce || o.exchange == Transactions && m.Annotations().Get(amqp.AnnotationCommit) != "" {
 		r.History = r.History[:0] // Sender.Route has stored the message there
 	}
-	if !queue.IsRepeated(m) {
-		v.recordForwarded(r, x, m, found)
-	}
+	v.recordForwarded(r, x, m, found)
+	return appendDestinations(list, found, m)
+}
+
+// appendDestinations appends the queues or partitions that get m from a system queue.
+func appendDestinations(list []*queue.Queue, found []*exchange.Queue, m *amqp.Message) []*queue.Queue {
 	for _, to := range found {
 		if !to.Subscription { // a subscription would refuse the message, causing endless retries
 			list = append(list, QueueOf(to).PartitionFor(m, 0))
@@ -235,7 +238,11 @@ func (o systemOwner) route(name string, m *amqp.Message, msg *exchange.Msg, list
 
 // Lost implements queue.Owner.
 func (o systemOwner) Lost(_ *queue.Queue, n int) {
-	o.vhost.broker.reportUnreadable(integrity.Subject{VHost: o.vhost.Name, Exchange: o.exchange}, n)
+	o.vhost.broker.reportUnreadable(o.subject(), n)
+}
+
+func (o systemOwner) subject() integrity.Subject {
+	return integrity.Subject{VHost: o.vhost.Name, Exchange: o.exchange}
 }
 
 // The other methods of queue.Owner have nothing to do for this kind of queue.

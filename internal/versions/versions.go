@@ -38,7 +38,7 @@ var (
 
 	Kafka = Add(12, "Kafka's protocol")
 
-	RepeatedMessages = Add(12, "the verification of an exchange's duplicates by its queues")
+	LossQueries = Add(12, "the verification of an exchange's duplicates by its queues")
 )
 
 // features are the results of Add.

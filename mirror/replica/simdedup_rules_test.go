@@ -25,7 +25,7 @@ func TestDeduplicationRules(t *testing.T) {
 		{"destinations recognise idempotency keys", "queue/internal/dedup/ids.go",
 			"id.has |= byKey", "_ = id"},
 		{"a repeat waits at the exchange", "queue/system/exchange.go",
-			"known && x.isInFlight(number) {", "x.isInFlight(number) && false {"},
+			"; first != nil {", "; false {"},
 		{"the exchange takes back the id of a refused message", "queue/system/exchange.go",
 			"x.end(now, number, !m.refused,", "x.end(now, number, true,"},
 		{"a leader with a broken disk leaves its entries to the next", "mirror/group.go",

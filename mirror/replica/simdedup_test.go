@@ -161,6 +161,10 @@ func (o *repeatOwner) Route(_ *amqp.Message, list []*queue.Queue) []*queue.Queue
 	return append(list, o.f.queues[firstQueue], o.f.queues[secondQueue])
 }
 
+func (o *repeatOwner) RouteFirstCopy(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
+	return o.Route(m, list)
+}
+
 // Lost implements queue.Owner.
 func (o *repeatOwner) Lost(q *queue.Queue, n int) {
 	if !o.f.p.dead.Load() { // the disk of a process that was killed cannot be read

@@ -21,10 +21,6 @@ func (st engine) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 		r.answer(false, out)
 		return
 	}
-	if queue.IsRepeated(p.Message()) { // for the queue that this stream has replaced
-		r.answer(true, out)
-		return
-	}
 	if id, number, fromPeer := p.Producer(); fromPeer {
 		r.producer, r.number = id, number
 	} else if st.host.MayFailOver() {
@@ -263,6 +259,9 @@ func (st engine) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) 
 func (st *Stream) resolve(pc *pendingChunk, ok, keep bool, out *queue.Effects) {
 	w := &st.writer
 	w.bytes -= pc.bytes
+	if w.removalIn == pc {
+		w.removalIn = nil
+	}
 	w.tracking.resolve(pc, ok)
 	for i := range pc.runs {
 		if r := &pc.runs[i]; r.batch != 0 {

@@ -209,9 +209,16 @@ func (st *Stream) addNamed(m *amqp.Message, c *command, r *publishRun, out *queu
 		return nil
 	}
 	var first firstCopy
+	var skip chunk.Skip
 	advanced := false
 	pc := st.addItems(c, func(id uint64) bool {
 		if !known || id > highest {
+			if !advanced && w.tracking.history.RolledBack {
+				skip = chunk.Skip{Name: chunk.NameHash(changed), End: id}
+				if known {
+					skip.From = highest + 1
+				}
+			}
 			highest, known, advanced = id, true, true
 			return true
 		}
@@ -222,6 +229,10 @@ func (st *Stream) addNamed(m *amqp.Message, c *command, r *publishRun, out *queu
 	})
 	if advanced {
 		w.setTracking(pc, changed, highest)
+	}
+	if skip.From < skip.End {
+		pc.skips = append(pc.skips, skip)
+		w.charge(pc, itemOverhead)
 	}
 	if first.ids == nil {
 		return pc

@@ -193,7 +193,8 @@ func (f *lossFinder) findID(key chunk.Key, id, reset, last uint64) (*finding, er
 		return nil, err
 	}
 	if h.inherits && id <= h.inherited { // the id is from before the reset
-		found, err := f.findID(key, id, chunk.HistoryIn(start.tracking).Reset, start.seq)
+		earlier, _ := chunk.HistoryIn(start.tracking)
+		found, err := f.findID(key, id, earlier.Reset, start.seq)
 		if err == nil {
 			found.covers.To = min(found.covers.To, h.inherited)
 		}
@@ -268,6 +269,11 @@ func (h *idTracker) apply(c *foundChunk) {
 			listed = true
 		}
 	})
+	for _, skip := range chunk.SkipsIn(c.tracking) {
+		if skip.Name == chunk.NameHash(h.key) {
+			h.lost = append(h.lost, seqset.Range{From: skip.From, To: skip.End - 1})
+		}
+	}
 	if c.back == 0 && !listed {
 		*h = idTracker{key: h.key}
 	}

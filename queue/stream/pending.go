@@ -4,6 +4,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/backpressure"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/internal/verified"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
@@ -26,6 +27,7 @@ type writer struct {
 
 	compaction   compactionState
 	verification verification
+	losses       *verified.Losses // of offsets; nil until the first queue.LossQuery
 	hold         retentionHold
 	tracking     tracking
 	bucket       tokenBucket
@@ -34,13 +36,14 @@ type writer struct {
 
 	refuseAt int64 // when a node that stops refuses its waiting dead letters; 0: never
 
-	truncating     bool   // a goroutine looks for the first chunk to keep
-	searchAt       int64  // when to repeat a search that an unreadable chunk has stopped
-	searched       uint64 // the newest chunk at the time of that search
-	truncateBefore uint64 // chunks before this number wait to be settled; 0: none
-	settled        uint64 // chunks before this number are settled
-	retryAt        int64  // earliest time for the next empty chunk, in case the last empty chunk was refused
-	checkAt        int64  // when to check retention and unsaved tracking records again; 0: after the next change
+	truncating     bool          // a goroutine looks for the first chunk to keep
+	searchAt       int64         // when to repeat a search that an unreadable chunk has stopped
+	searched       uint64        // the newest chunk at the time of that search
+	removalIn      *pendingChunk // the truncation waits for its outcome, see recordRemoval; may be nil
+	truncateBefore uint64        // chunks before this number wait to be settled; 0: none
+	settled        uint64        // chunks before this number are settled
+	retryAt        int64         // earliest time for the next empty chunk, in case the last empty chunk was refused
+	checkAt        int64         // when to check retention and unsaved tracking records again; 0: after the next change
 }
 
 // A chunkHeader is the header of a chunk in the log, with the number of the record.
@@ -67,9 +70,14 @@ type pendingChunk struct {
 
 	hashes   []uint32               // of the entries' filter values, in Format Stream
 	tracking []chunk.TrackingRecord // changes
-	batches  []pendingBatch         // of the runs that are record batches
-	changes  int                    // tracking records and BatchRecords in the trailer, without those of a snapshot
-	trailer  chunk.Trailer          // set when the chunk is appended
+	skips    []chunk.Skip
+	batches  []pendingBatch // of the runs that are record batches
+	changes  int            // tracking records and BatchRecords in the trailer, without those of a snapshot
+	trailer  chunk.Trailer  // set when the chunk is appended
+}
+
+func (pc *pendingChunk) takesChanges() bool {
+	return len(pc.tracking) < changesMax && len(pc.skips) < chunk.SkipsMax && pc.committed == nil
 }
 
 // addRun adds a publish.
@@ -188,7 +196,7 @@ func (w *writer) reset() {
 // tracking record. It begins a new chunk if the load of the last chunk would exceed limit bytes.
 func (w *writer) chunkFor(format chunk.Format, size int, more Load, limit int) *pendingChunk {
 	n := len(w.waiting)
-	if n > w.verification.sealed && len(w.waiting[n-1].tracking) < changesMax && w.waiting[n-1].committed == nil {
+	if n > w.verification.sealed && w.waiting[n-1].takesChanges() {
 		pc := w.waiting[n-1]
 		if more.count == 0 {
 			return pc

@@ -33,7 +33,9 @@ func (w *writer) recoverIDs(sk seeker, oldest, newest foundChunk) (lost bool) {
 	}
 	if intact.seq != w.seq {
 		tr.rollback, tr.resets = intact.seq+1, true
+		tr.history.RolledBack = true
 	}
+	tr.checkBeginning(&oldest, &newest)
 	return intact.seq != whole.seq
 }
 
@@ -60,24 +62,18 @@ func (tr *tracking) rollBack(sk seeker, oldest uint64, c foundChunk) {
 	tr.edits++ // the next leader may not find the loss
 }
 
-// Lost implements queue.LossObserver. Only a loss at the beginning matters: a mirror that is backfilled without these
-// chunks takes their absence for retention. Any other loss leaves a gap for the lossFinder.
-func (st engine) Lost(chunks []uint64) {
-	sk, last := seeker{once: true}, uint64(0)
-	st.host.DoFirst(func(int64) {
-		if st.writer.tracking.hasIDs() && !st.host.Closed() {
-			sk.source, last = st.records(), st.last
-		}
-	})
-	if last == 0 {
-		return
-	}
-	if oldest, _ := sk.first(1, last); oldest.seq == 0 || oldest.seq > chunks[0] {
-		st.recordLoss(cmp.Or(oldest.Offset, st.next.Load()))
+// checkBeginning looks for a loss before the oldest readable chunk. A mirror that was backfilled
+// without its first chunks has no gap. But its log begins later than retention explains.
+func (tr *tracking) checkBeginning(oldest, newest *foundChunk) {
+	switch h := &tr.history; {
+	case oldest.lost > 0: // the lossFinder sees the unreadable chunk, and the error may pass
+	case oldest.seq <= newest.Manifest: // the stream begins with a base
+	case !tr.hasHistory: // written by an earlier version
+		h.Removed = oldest.Offset
+	case oldest.Offset > h.Removed:
+		h.LostEnd = max(h.LostEnd, oldest.Offset)
 	}
 }
-
-var _ queue.LossObserver = engine{}
 
 // recordLoss stores that messages before the offset end are lost, because their gap is about to vanish from the log. It
 // is for goroutines other than the runner.

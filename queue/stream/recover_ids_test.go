@@ -160,7 +160,6 @@ func TestRunningLeaderStoresTheRetryOfALostBatch(t *testing.T) {
 	for name, find := range map[string]func(*queuetest.Rig){
 		"retry":    func(*queuetest.Rig) {},
 		"consumer": func(r *queuetest.Rig) { r.ConsumeAll() },
-		"scrubber": func(r *queuetest.Rig) { r.Queue.ForgetIDs([]uint64{1}) },
 	} {
 		queuetest.Run(t, func(r *queuetest.Rig) {
 			produceOne(r, 1, 7)

@@ -47,6 +47,9 @@ const retryAfter = 1000
 // retain begins a truncation if the stream exceeds a limit, or plans a check for the time when the stream will.
 func (st *Stream) retain(now int64) {
 	w, set := &st.writer, st.host.Settings()
+	if w.removalIn != nil {
+		return
+	}
 	if w.truncateBefore > 0 {
 		st.settleTruncated(now)
 	}
@@ -55,11 +58,12 @@ func (st *Stream) retain(now int64) {
 	}
 	expiry, several := expiryOf(set, w.oldest.Time), w.oldest.seq < w.newest.seq
 	expired := expiry != 0 && now >= expiry
+	tooLarge := set.MaxBytes >= 0 && st.extent().Bytes > set.MaxBytes && !endsWith(&w.oldest.Header, &w.newest.Header)
 	switch {
 	case w.oldest.Offset == w.newest.End() && (w.newest.seq-w.oldest.seq < emptyMax || w.oldest.Gap > 0):
 	case several && w.oldest.Count > 0 && w.oldest.End() <= w.newest.Start:
 		st.truncate(now, st.released(now))
-	case several && (expired || w.oldest.isBlank() || set.MaxBytes >= 0 && st.extent().Bytes > set.MaxBytes):
+	case several && (expired || w.oldest.isBlank() || tooLarge):
 		if released := st.released(now); released.Covers(&w.oldest.Header) || st.extent().Bytes > set.HoldBytes {
 			st.truncate(now, released)
 		} else {
@@ -72,6 +76,10 @@ func (st *Stream) retain(now int64) {
 		w.appendEmpty(now) // the last chunk always stays, because it has the next offset
 	}
 }
+
+// endsWith reports whether no chunk after h counts for the size of the stream. No limit on the size removes h then.
+// Otherwise a mere snapshot would push out the last messages.
+func endsWith(h, newest *chunk.Header) bool { return h.Position+h.Size == newest.Position+newest.Size }
 
 // isBlank reports whether a chunk stands for no offset, not even for one that a compaction has removed.
 func (h *chunkHeader) isBlank() bool { return h.Count == 0 && h.Gap == 0 }
@@ -138,7 +146,7 @@ func (st *Stream) truncate(now int64, released queue.Watermark) {
 	sk, term, oldest, newest := seeker{source: st.source()}, st.host.Term(), w.oldest, w.newest
 	go func() { // ends after some reads
 		keep, unsure, err := sk.firstToKeep(oldest, newest, func(h *chunk.Header) bool {
-			retained := h.Position >= position && h.Time >= since
+			retained := (h.Position >= position || endsWith(h, &newest.Header)) && h.Time >= since
 			unsettled := h.End() > released.Next || h.Time > released.Time
 			return (retained || h.Position >= held && unsettled) && h.End() > max(oldest.Offset, start)
 		})
@@ -153,12 +161,32 @@ func (st *Stream) truncate(now int64, released queue.Watermark) {
 			// Other settings may have looser limits.
 			if err == nil && keep.seq > oldest.seq && st.host.Settings() == set {
 				w.oldest, w.truncateBefore = keep, max(w.truncateBefore, keep.seq)
+				st.recordRemoval(keep.Offset - keep.Gap)
 				if w.end.Cut != 0 { // carriers may still have the messages, and Recover may take them for a base
 					w.end.Start = max(w.end.Start, keep.Offset-keep.Gap)
 				}
 			}
 		}, nil)
 	}()
+}
+
+// recordRemoval stores that retention removes the messages before the offset end. Their loss then no longer matters.
+//
+// The truncation waits for that snapshot, or the next leader would take the messages for lost. It cannot wait if the
+// disk may be full: during the alarm, and before a leader's first write.
+func (st *Stream) recordRemoval(end uint64) {
+	w, tr := &st.writer, &st.writer.tracking
+	if end <= tr.history.Removed {
+		return
+	}
+	tr.history.Removed = end
+	if tr.history.LostEnd <= end {
+		tr.history.LostEnd = 0
+	}
+	tr.edits++
+	if w.begun && !st.account.LowOnDisk() {
+		tr.due, w.removalIn = true, w.anyChunk()
+	}
 }
 
 // searchRetry is how long retention waits after an unreadable chunk, in milliseconds.

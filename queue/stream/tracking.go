@@ -30,9 +30,10 @@ type tracking struct {
 	since    int    // bytes of the chunks after that snapshot
 	safe     uint64 // last snapshot that was committed
 
-	rollback uint64 // for chunk.AppendRollback, until a snapshot is committed; 0: none
-	history  chunk.History
-	resets   bool // the next snapshot lowers or deletes a publishing id
+	rollback   uint64 // for chunk.AppendRollback, until a snapshot is committed; 0: none
+	history    chunk.History
+	hasHistory bool // Recover has found a record of history
+	resets     bool // the next snapshot lowers or deletes a publishing id
 
 	// Edits change committed without a chunk, and reach the log with the next snapshot.
 	edits, appended, saved uint64 // their number: now, at the last appended snapshot, and at the last committed one
@@ -182,6 +183,9 @@ func (tr *tracking) trailer(pc *pendingChunk) (t chunk.Trailer) {
 	if tr.rollback != 0 && tr.snapshot == pc.seq {
 		t.Tracking = chunk.AppendRollback(t.Tracking, tr.rollback)
 	}
+	for _, skip := range pc.skips {
+		t.Tracking = chunk.AppendSkip(t.Tracking, skip)
+	}
 	if tr.snapshot == pc.seq {
 		t.Tracking = chunk.AppendHistory(t.Tracking, tr.history)
 	}
@@ -250,7 +254,9 @@ func (tr *tracking) index(key chunk.Key) {
 
 // apply commits the encoded tracking records of a chunk.
 func (tr *tracking) apply(b []byte) {
-	tr.history = cmp.Or(chunk.HistoryIn(b), tr.history)
+	if h, ok := chunk.HistoryIn(b); ok {
+		tr.history, tr.hasHistory = h, true
+	}
 	chunk.EachRecord(b, func(r chunk.BatchRecord) { tr.batches.commit(&r, tr.usage.account) }, tr.applyRecord)
 }
 

@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"time"
 
+	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
 	"github.com/warrenmq/warren/queue/stream"
 	"github.com/warrenmq/warren/queue/stream/chunk"
@@ -59,22 +61,52 @@ func TestRetryFindsALostPublishingID(t *testing.T) {
 	}
 }
 
-// A mirror that is backfilled without the first chunk has the same log as after retention.
+// A mirror that is backfilled without the first chunk has no gap, and its leader may have written nothing since.
 func TestRetryOfAVanishedFirstChunk(t *testing.T) {
-	for _, lost := range []bool{false, true} {
-		queuetest.Run(t, func(r *queuetest.Rig) {
-			publishID(r, 1)
-			publishID(r, 2)
-			publishID(r, 3)
-			if lost {
-				r.FlipIn(bodyOfRecord(1))
-				r.Queue.ForgetIDs([]uint64{1})
-				pass(1000)
-			}
-			r.Log().Settle(1, 1)
-			r.Log().Submit()
-			r.Restart()
-			r.Want("stored", []bool{publishID(r, 1), publishID(r, 3)}, fmt.Sprint([]bool{lost, false}))
-		})
+	for name, publish := range map[string]func(*queuetest.Rig, int) bool{
+		"publishing id": publishID,
+		"record batch":  func(r *queuetest.Rig, n int) bool { return produceOne(r, 1, uint32(n)) },
+	} {
+		for _, lost := range []bool{false, true} {
+			queuetest.Run(t, func(r *queuetest.Rig) {
+				publish(r, 1)
+				pass(3_600_000)
+				publish(r, 2)
+				publish(r, 3)
+				if lost {
+					r.Log().Settle(1, 1)
+					r.Log().Submit()
+				} else {
+					r.Change(func(s *queue.Settings) { s.MaxAge = time.Minute })
+					pass(5000)
+				}
+				r.Restart()
+				r.Want("first offset", r.Queue.StatsSnapshot().Stream.First, "1")
+				r.Want(name, []bool{publish(r, 1), publish(r, 3)}, fmt.Sprint([]bool{lost, false}))
+			})
+		}
+	}
+}
+
+// A new leader takes back the ids from the lost id on. The publisher does not know that, and goes on.
+func TestRetryOfASkippedID(t *testing.T) {
+	for lost := 1; lost <= 3; lost++ {
+		for restarts := range 2 {
+			queuetest.Run(t, func(r *queuetest.Rig) {
+				for id := 1; id <= 3; id++ {
+					publishID(r, id)
+				}
+				r.FlipIn(bodyOfRecord(lost))
+				r.Restart()
+				for range restarts {
+					r.Publish(200, 1, 1000)
+					r.Restart()
+				}
+				publishID(r, 4)
+				publishID(r, 5)
+				r.Restart()
+				r.Want(fmt.Sprint("lost id ", lost), []bool{publishID(r, lost), publishID(r, 5)}, "[true false]")
+			})
+		}
 	}
 }

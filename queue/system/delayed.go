@@ -7,6 +7,7 @@ import (
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/internal/dedup"
 	"github.com/warrenmq/warren/queue/internal/timewheel"
 )
 
@@ -21,7 +22,8 @@ type delayed struct {
 	// owned by the queue's runner
 	wheel     timewheel.Wheel
 	cached    map[uint64]*amqp.Message // messages in memory, by number, with a reference each
-	remaining idStore                  // has no ids, only the values of queue.Attempt.Remaining
+	remaining idStore                  // has no ids, only queue.Attempt.Remaining and the mark of a loss
+	resolved  uint64                   // the highest number whose outcome the log has reported
 
 	cachedBytes   int64 // of cached, see memoryOf
 	chargedTimers int   // of wheel
@@ -75,6 +77,17 @@ func (d *delayed) Recover() {
 	for _, t := range d.remaining.load(now, d.host).Timed {
 		d.wheel.Add(now, t.Expires, t.Seq)
 	}
+	d.resolved = d.log.Last()
+	if d.remaining.Store != nil && d.remaining.RecentLoss(now) != 0 { // the node that has found the loss may be gone
+		d.host.PropagateLoss()
+	}
+}
+
+var _ queue.LossSearcher = (*delayed)(nil)
+
+// NewLossSearch implements queue.LossSearcher. The queue has no index of keys, so the search reads all messages.
+func (d *delayed) NewLossSearch(int64, *queue.LossQuery) queue.LossSearch {
+	return d.log.NewLossSearch(d.resolved, func() *dedup.Store { return d.remaining.Store })
 }
 
 func (*delayed) NeedsStart() bool { return true } // the runner may be opening the log
@@ -114,6 +127,7 @@ func (d *delayed) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 // Committed applies the outcome of the messages up to upTo. If ok is true, the messages enter the wheel and are
 // confirmed. Otherwise the messages are refused.
 func (d *delayed) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) {
+	d.resolved = upTo
 	d.remaining.committed(upTo, ok)
 	for e, more := d.log.TakeUncommitted(upTo); more; e, more = d.log.TakeUncommitted(upTo) {
 		out.Confirm(e.Reply, 1, ok)
@@ -151,7 +165,11 @@ func (d *delayed) Deadline() int64 {
 	if d.blocked() {
 		return 0
 	}
-	return clock.WakeAt(clock.Millis(), d.wheel.Next())
+	at := clock.WakeAt(clock.Millis(), d.wheel.Next())
+	if d.remaining.Store != nil {
+		return clock.Sooner(at, d.remaining.Deadline())
+	}
+	return at
 }
 
 // blocked reports whether no message may be released now.
@@ -303,6 +321,10 @@ func (d *delayed) releaseRead(now int64, batch []timewheel.Timer, r queue.ReadRe
 			lost++
 		}
 	}
+	if lost > 0 && d.log.IsPersistent() {
+		d.remaining.open(d.log)
+		d.remaining.MarkLoss(now)
+	}
 	d.host.ReportLost(lost)
 }
 
@@ -404,6 +426,6 @@ func (d *delayed) Drop(*queue.Effects) {
 	d.forgetMessages()
 	d.remaining.drop()
 	d.charge()
-	d.inFlight = 0
+	d.inFlight, d.resolved = 0, 0
 	d.endDrain()
 }

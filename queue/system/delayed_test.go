@@ -244,6 +244,7 @@ func TestDelayedMany(t *testing.T) {
 		r.log.Live[1].Props = nil // damage
 		r.log.Mu.Unlock()
 		r.want("but one that is damaged", r.after(5*time.Second), "a@6001 c@6001")
+		r.after(time.Hour) // the mark of the loss expires
 		if r.lost != 1 || r.log.Bodies() != "" {
 			t.Errorf("%d are said to be lost, and %q is left", r.lost, r.log.Bodies())
 		}

@@ -43,7 +43,7 @@
 // Invariants:
 //
 //  1. A publisher gets the answer of the destinations. A duplicate is confirmed only when its first copy has arrived.
-//     The duplicate then goes to the queues with a key of the kind dedup.Repeated, so that they verify that copy.
+//     The destinations then get a queue.LossQuery. After a loss the duplicate is forwarded like a new message.
 //  2. An id is stored only when all destinations have its message.
 //  3. Each forwarded message with an id has an idempotency key. So a queue that has the first copy recognises the
 //     second copy, which follows if the exchange fails, or if only some queues have accepted the first.

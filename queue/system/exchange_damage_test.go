@@ -1,7 +1,10 @@
 package system
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -10,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/internal/dedup"
 	"github.com/warrenmq/warren/queue/internal/fakelog"
 	"github.com/warrenmq/warren/queue/queuetest"
 )
@@ -183,4 +187,243 @@ func TestRetryThroughAnExchangeIsStored(t *testing.T) {
 			})
 		})
 	}
+}
+
+// withExchangeTo calls f with an exchange that routes to a queue.
+func withExchangeTo(t *testing.T, to *queue.Queue, f func(*exchangeRig)) {
+	g := &exchangeRig{T: t, log: fakelog.New(t), to: []*queue.Queue{to}}
+	g.log.Eager = true
+	g.start()
+	f(g)
+	g.q.Stop()
+}
+
+func TestOldDuplicateReplacesADamagedFirstCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := (&exchangeRig{T: t}).add()
+		s.log.Eager = true
+		withExchangeTo(t, s.q, func(g *exchangeRig) {
+			var ids strings.Builder
+			for i := range dedup.KeyWindow {
+				fmt.Fprint(&ids, " ", i)
+			}
+			g.send("a" + ids.String())
+			g.send("a")
+			g.want("copies", fmt.Sprint(strings.Count(s.stored(), "a")), "1")
+			s.damage("a")
+			g.send("a a")
+			g.send("a")
+			g.want("copies after the damage", fmt.Sprint(strings.Count(s.stored(), "a")), "1")
+		})
+	})
+}
+
+// The exchange is on the stream's leader or on another node. A loss frees only the ids up to the next chunk.
+func TestDuplicateReplacesADamagedChunk(t *testing.T) {
+	for node := range 2 {
+		for lost := range 4 {
+			queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+				withExchangeTo(n.T, n.Nodes[node], func(g *exchangeRig) {
+					stores := func(i int) bool {
+						before := n.Nodes[0].StatsSnapshot().Stream.Next
+						g.send(longID(i))
+						time.Sleep(time.Minute)
+						g.answers("ack")
+						return n.Nodes[0].StatsSnapshot().Stream.Next > before
+					}
+					for i := range 8 {
+						n.Want("without damage", stores(i%4), fmt.Sprint(i < 4))
+					}
+					g.start()
+					n.FlipIn([]byte(longID(lost)))
+					n.Want("retries", []bool{stores(lost), stores(lost)}, "[true false]")
+					n.Want("the last id", stores(3), fmt.Sprint(lost == 2))
+				})
+			})
+		}
+	}
+}
+
+func TestDuplicateWaitsForTheLeaderOfItsQueue(t *testing.T) {
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		withExchangeTo(n.T, n.Nodes[1], func(g *exchangeRig) {
+			send := func(ids string, wait time.Duration, want string) {
+				t.Helper()
+				g.send(ids)
+				time.Sleep(wait)
+				g.answers(want)
+			}
+			send("a", time.Second, "ack")
+			n.Nodes[1].Follow(nil)
+			send("a", time.Second, "")
+			n.Lead(2)
+			send("a", time.Second, "ack ack")
+
+			n.Nodes[1].Follow(nil)
+			send("a", time.Second, "")
+			g.to = nil
+			send("b", time.Second, "ack") // a new id does not wait
+			time.Sleep(time.Minute)
+			g.answers("nack")
+		})
+	})
+}
+
+func TestDuplicateFollowsAConversion(t *testing.T) {
+	queuetest.Run(t, func(r *queuetest.Rig) {
+		withExchangeTo(r.T, r.Queue, func(g *exchangeRig) {
+			a := strings.Repeat("a", 200)
+			g.send(a)
+			time.Sleep(time.Second)
+			g.to = nil
+			g.add().q.ReplaceBy(r.Queue)
+			r.FlipIn([]byte(a))
+			g.send(a)
+			time.Sleep(time.Second)
+			g.answers("ack ack")
+			r.Want("next offset", r.Queue.StatsSnapshot().Stream.Next, "2")
+		})
+	})
+}
+
+func TestDuplicateReplacesADamagedDelayedMessage(t *testing.T) {
+	for _, wait := range []time.Duration{0, time.Hour + time.Second} { // the second has the lost message settled
+		synctest.Test(t, func(t *testing.T) {
+			room := newWaitingRoom(t)
+			withExchangeTo(t, room.h, func(g *exchangeRig) {
+				s := &target{log: room.log}
+				g.headers = amqp.Table{{Name: amqp.DelayHeader, Value: time.Hour.Milliseconds()}}
+				g.send("a a")
+				g.want("without damage", s.stored(), "a")
+				s.damage("a")
+				time.Sleep(wait)
+				g.send("a a")
+				g.send("a")
+				g.answers("ack ack ack ack ack")
+				g.want("after the damage", strings.TrimPrefix(s.stored(), "? "), "a")
+			})
+			room.h.Stop()
+		})
+	}
+}
+
+type lossOwner struct {
+	queuetest.NopOwner
+	reported bool
+}
+
+func (lossOwner) PropagateLoss(*queue.Queue)          {}
+func (o lossOwner) HasReportedLoss(*queue.Queue) bool { return o.reported }
+
+// An earlier version has settled message a, and kept its id. Only a report tells a loss from a delivery.
+func TestLossInAnEarlierVersion(t *testing.T) {
+	dropPositions := func(log *fakelog.Log) {
+		const entryPositions = 8
+		last := &log.Live[len(log.Live)-1]
+		last.Body = last.Body[:bytes.LastIndex(last.Body, []byte{0, entryPositions, byte(last.Seq)})+1]
+	}
+	for reported, want := range map[bool]string{false: "", true: "a"} {
+		for _, wait := range []time.Duration{0, time.Hour} { // the queue's mark of the loss expires
+			synctest.Test(t, func(t *testing.T) {
+				s := (&exchangeRig{T: t}).add()
+				s.log.Eager = true
+				withExchangeTo(t, s.q, func(g *exchangeRig) {
+					g.send("a")
+					s.get()
+					s.q.Stop()
+					dropPositions(s.log)
+					dropPositions(g.log)
+					owner := lossOwner{reported: reported}
+					s.q = queue.New(*s.q.Config(), queue.NoSettings(), owner, 0, recovering(s.log))
+					g.to[0] = s.q
+					g.start()
+					time.Sleep(wait)
+					g.send("a a")
+					g.want("messages", s.get(), want)
+				})
+			})
+		}
+	}
+}
+
+// stores sends an id, and reports whether the stream of r has stored the message.
+func (g *exchangeRig) stores(r *queuetest.Rig, id int) bool {
+	before := r.Queue.StatsSnapshot().Stream.Next
+	g.to[0] = r.Queue
+	g.send(longID(id))
+	time.Sleep(50 * time.Millisecond)
+	g.answers("ack")
+	return r.Queue.StatsSnapshot().Stream.Next > before
+}
+
+func longID(id int) string { return strings.Repeat(fmt.Sprint(id, "x"), 100) }
+
+// The stream's new leader appends an empty chunk, which has the time of the message before the loss.
+func TestDuplicateOfALostLastChunk(t *testing.T) {
+	for _, ahead := range []time.Duration{0, time.Hour} { // the clock of the exchange's first leader
+		queuetest.Run(t, func(r *queuetest.Rig) {
+			withExchangeTo(r.T, r.Queue, func(g *exchangeRig) {
+				g.q.Engine().(*exchange).nextTimestamp(time.Now().Add(ahead).UnixMilli())
+				g.stores(r, 1)
+				time.Sleep(time.Minute)
+				g.start()
+				g.stores(r, 2)
+				r.FlipIn([]byte(longID(2)))
+				r.Restart()
+				time.Sleep(time.Second)
+				r.Want("retries", []bool{g.stores(r, 2), g.stores(r, 2)}, "[true false]")
+			})
+		})
+	}
+}
+
+func TestRetentionAndCompactionAreNoLoss(t *testing.T) {
+	for seed := range uint64(80) {
+		queuetest.Run(t, func(r *queuetest.Rig) {
+			r.Change(func(s *queue.Settings) {
+				s.MaxBytes, s.MaxAge = []int64{-1, 2000}[seed%2], time.Duration(seed/2%2)*20*time.Second
+				if seed/4%2 == 1 {
+					s.Compaction = queue.Compaction{
+						On: true, DirtyBytes: 1 << 30, DirtyAge: time.Second, MaxLag: time.Hour,
+					}
+				}
+			})
+			withExchangeTo(r.T, r.Queue, func(g *exchangeRig) {
+				random := rand.New(rand.NewPCG(seed, 0))
+				for id := range 50 {
+					g.stores(r, id)
+					for range random.IntN(3) {
+						time.Sleep(time.Duration(random.IntN(2)*random.IntN(30_000)) * time.Millisecond)
+						r.Restart()
+					}
+					r.Want(fmt.Sprint("duplicate stored with seed ", seed), g.stores(r, random.IntN(id+1)), "false")
+				}
+			})
+		})
+	}
+}
+
+func TestSlowDestinationHoldsUpNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slow := (&exchangeRig{T: t}).add()
+		slow.log.Eager = true
+		withExchangeTo(t, slow.q, func(g *exchangeRig) {
+			g.send("a")
+			slow.log.Prompt = false
+			g.send("a")
+			g.answers("ack")
+			time.Sleep(time.Minute)
+			g.send("a")
+			g.answers("nack nack")
+			g.to = nil
+			g.add().log.Eager = true
+			g.send("b b")
+			g.answers("ack ack")
+			slow.log.Prompt = true
+			slow.log.Answer()
+			g.to[0] = slow.q
+			g.send("a")
+			g.answers("ack")
+		})
+	})
 }

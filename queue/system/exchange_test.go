@@ -23,11 +23,16 @@ type exchangeRig struct {
 	log      *fakelog.Log
 	q        *queue.Queue
 	to       []*queue.Queue
+	headers  amqp.Table // of all messages, besides the id
 	outcomes []string
 }
 
 func (g *exchangeRig) Route(_ *amqp.Message, list []*queue.Queue) []*queue.Queue {
 	return append(list, g.to...)
+}
+
+func (g *exchangeRig) RouteFirstCopy(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
+	return g.Route(m, list)
 }
 
 func (g *exchangeRig) Confirmed(seqs []uint64, ok bool) {
@@ -53,7 +58,7 @@ func (g *exchangeRig) send(ids string) {
 	var events []queue.Event
 	for i, id := range strings.Fields(ids) {
 		p := amqp.Properties{Flags: amqp.FlagHeaders | amqp.FlagDeliveryMode, DeliveryMode: 2}
-		p.Headers = amqp.Table{{Name: amqp.DeduplicationHeader, Value: id}}
+		p.Headers = g.headers.With(amqp.DeduplicationHeader, id)
 		m := amqp.Compose("", "q", &p, []byte(id))
 		defer m.Release(1)
 		events = append(events, queue.Publish(m, g, uint64(i)))

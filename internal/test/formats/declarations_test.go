@@ -34,6 +34,7 @@ var included = strings.Fields(`
 	internal/broker/catalog.KindQueue internal/broker/catalog.KindStream internal/broker/catalog.KindSubscription
 	internal/broker/catalog.KindDelayed internal/broker/catalog.KindIDs internal/broker/catalog.KindTransactions
 	internal/node.streamEndpoints mirror/replica/frame.go queue/internal/dedup/record.go queue/stream/chunk/trailer.go
+	queue/stream/chunk/history.go
 	internal/broker/change.go internal/broker/fields internal/cluster.checksumFormat
 	internal/cluster/consensus.registry internal/cluster/consensus.Node internal/cluster/consensus.upgrade
 	internal/cluster/consensus.inquiry internal/cluster/consensus.report internal/cluster/consensus.position

@@ -107,9 +107,6 @@ func (p *Parser) Identify(now int64, m *amqp.Message, rule *Rule, expires int64,
 	switch id.Key.Kind {
 	case Forwarded, Transactional, Direct:
 		id.has |= byKey
-	case Repeated:
-		id.has = byKey
-		return
 	case Check:
 		id.has, id.header.id = byQueued, id.Key.ID
 		return

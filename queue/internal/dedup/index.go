@@ -23,15 +23,16 @@ type Index struct {
 	// Attachment returns the data that replaces all earlier attachments in a snapshot. It may be nil.
 	Attachment func() []byte
 
-	windows   []*window // one for each scope
-	queued    window    // ids that are remembered while their messages are queued; they expire with the messages
-	producers map[Digest]*producer
-	latest    *producer // the producer that was updated last; it spares most messages the map
-	weight    int       // of producers, without their spans
-	spans     int       // of all producers
-	loaded    uint64    // the highest number in the log at Load, which bounds the unknown positions
-	clock     uint64    // counts additions
-	sweepAt   int64     // when to forget expired ids; 0: none will expire
+	windows        []*window // one for each scope
+	queued         window    // ids that are remembered while their messages are queued; they expire with the messages
+	producers      map[Digest]*producer
+	latest         *producer // the producer that was updated last; it spares most messages the map
+	weight         int       // of producers, without their spans
+	spans          int       // of all producers
+	loaded         uint64    // the highest number in the log at Load, which bounds the unknown positions
+	lacksPositions bool      // see LacksPositions
+	clock          uint64    // counts additions
+	sweepAt        int64     // when to forget expired ids; 0: none will expire
 
 	remaining   map[uint64]string // by the number of the message; nil if there is none
 	attachments [][]byte          // from Replay until TakeAttachments
@@ -63,14 +64,12 @@ func NewIndex(b Budget) Index {
 	return Index{producers: map[Digest]*producer{}, queued: window{size: WindowMax}, budget: b}
 }
 
-// MarkLoss records that x has forgotten ids because of a lost message. The next snapshot has the mark.
-func (x *Index) MarkLoss(now int64) {
-	x.addToWindow(now, lossScope, 1, knownID{expires: now + lossLife}, 0, false)
-}
-
-// HasRecentLoss reports whether MarkLoss was called so recently that an exchange may still have the forgotten ids.
-func (x *Index) HasRecentLoss(now int64) bool {
-	return x.window(lossScope).current(now, Digest{}) != nil
+// RecentLoss returns the time of the last Store.MarkLoss in Unix milliseconds; 0 if the mark has expired.
+func (x *Index) RecentLoss(now int64) int64 {
+	if e := x.window(lossScope).current(now, Digest{}); e != nil {
+		return e.expires - lossLife
+	}
+	return 0
 }
 
 // Len returns how many ids are remembered, apart from sequence numbers and idempotency keys.

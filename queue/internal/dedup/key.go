@@ -74,7 +74,7 @@ const (
 	Checkpoint   // the body is a checkpoint
 	End          // the publisher of an atomic commit knows its outcome; needs versions.AMQP10
 
-	// The next five need versions.MQTT. For ordinary queues:
+	// The rest needs versions.MQTT. For ordinary queues:
 
 	Direct // straight from a publisher with QoS 2; the scope stands for the publisher's node
 
@@ -84,10 +84,6 @@ const (
 	Probe
 	Release
 	Session // the body is the state of a session
-
-	// The rest needs versions.RepeatedMessages. For ordinary queues:
-
-	Repeated // a duplicate at an exchange: the queue stores it only if the queue may have lost the Forwarded message
 )
 
 // KeyWindow is the most keys that a queue remembers for one scope. It has to cover the messages that are in flight, and

@@ -28,7 +28,7 @@ func (x *Index) Locate(now int64, id *IDs) (at seqset.Range, seen bool) {
 		e = x.queued.current(now, id.header.id)
 	}
 	if e != nil {
-		return seqset.Range{From: max(e.seq, 1), To: cmp.Or(e.seq, x.loaded)}, true
+		return x.positionOf(e), true
 	}
 	if id.has&bySequence == 0 {
 		return at, false
@@ -47,6 +47,21 @@ func (x *Index) Locate(now int64, id *IDs) (at seqset.Range, seen bool) {
 	}
 	return at, true
 }
+
+// LocateKey is like Locate, for an idempotency key. The range is zero if the key is unknown.
+func (x *Index) LocateKey(now int64, scope uint64, id Digest) (at seqset.Range) {
+	if e := x.window(scope).current(now, id); e != nil {
+		return x.positionOf(e)
+	}
+	return at
+}
+
+func (x *Index) positionOf(e *windowEntry) seqset.Range {
+	return seqset.Range{From: max(e.seq, 1), To: cmp.Or(e.seq, x.loaded)}
+}
+
+// LacksPositions reports whether Load has read ids without positions, as earlier versions write them.
+func (x *Index) LacksPositions() bool { return x.lacksPositions }
 
 // A span bounds the sequence numbers and the positions of some messages of a producer. Each message is in some span.
 type span struct{ sequences, positions seqset.Range }

@@ -93,7 +93,7 @@ func (x *Index) Changes(_ int64, snapshot bool) []byte {
 		x.encodeSnapshot()
 	}
 	body := e.body
-	if len(e.positions.items) > 0 && x.Tentative == nil { // the numbers of an exchange are no positions
+	if len(e.positions.items) > 0 {
 		body = append(binary.AppendUvarint(append(body, entryPositions), e.number), e.positions.items...)
 	}
 	*e = encoder{body: body[:0], positions: positionWriter{items: e.positions.items[:0]}}
@@ -205,6 +205,7 @@ func (x *Index) replay(now int64, body []byte, positions positionReader, withIDs
 			x.attachments = append(x.attachments, slices.Clone(e.data))
 		}
 	}
+	x.lacksPositions = x.lacksPositions || positions.Bad
 }
 
 func (x *Index) replaySequences(e *entry, positions *positionReader) {

@@ -156,6 +156,12 @@ func (st *Store) ForgetLasting() {
 	}
 }
 
+// MarkLoss records a lost message for the exchanges that may still have its id. EndBatch appends a snapshot.
+func (st *Store) MarkLoss(now int64) {
+	st.addToWindow(now, lossScope, 1, knownID{expires: now + lossLife}, 0, false)
+	st.invalid = true
+}
+
 // ReplaceRecords makes EndBatch append a snapshot if any live record has a number up to upTo. done is called with the
 // outcome of that snapshot, or at once if there is no such record.
 func (st *Store) ReplaceRecords(upTo uint64, done func(error)) {

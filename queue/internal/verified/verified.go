@@ -3,41 +3,48 @@
 package verified
 
 import (
-	"slices"
 	"time"
 
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
 const (
-	slowRead    = 20 * time.Millisecond // the results of faster reads are not kept
+	slowRead    = 20 * time.Millisecond // results are used only when their reads have taken so long together
 	validFactor = 10
-	validMax    = time.Minute
+	validMax    = time.Hour
+	rangesMax   = 1024
 )
 
-// A Cache has the ranges that slow reads have found intact. The zero Cache is empty. It is not safe for concurrent use.
-type Cache struct{ entries []entry }
-
-type entry struct {
-	seqset.Range
-	until time.Time
+// A Cache has the ranges that slow reads have found intact. All ranges expire together, so that repeated reads take
+// about a tenth of the time, however they are cut. The zero Cache is empty. It is not safe for concurrent use.
+type Cache struct {
+	intact seqset.Ranges
+	since  time.Time     // the end of the first read
+	took   time.Duration // all reads
 }
 
 // Intact calls read for each part of r that c lacks, and reports whether all of r is intact.
 func (c *Cache) Intact(r seqset.Range, read func(seqset.Range) (intact bool)) bool {
-	c.entries = slices.DeleteFunc(c.entries, func(e entry) bool { return time.Now().After(e.until) })
+	if time.Since(c.since) >= min(validFactor*c.took, validMax) || len(c.intact) > rangesMax {
+		*c = Cache{}
+	}
 	parts := seqset.Ranges{r}
-	for _, e := range c.entries {
-		parts = parts.Without(e.From, e.To)
+	for _, known := range c.intact {
+		if c.took >= slowRead && known.From <= r.To && r.From <= known.To {
+			parts = parts.Without(known.From, known.To)
+		}
 	}
 	intact := true
 	for _, part := range parts {
 		began := time.Now()
 		if !read(part) {
-			intact = false
-		} else if took := time.Since(began); took >= slowRead {
-			c.entries = append(c.entries, entry{part, time.Now().Add(min(validFactor*took, validMax))})
+			c.intact, intact = c.intact.Without(part.From, part.To), false
+			continue
 		}
+		if c.since.IsZero() {
+			c.since = time.Now()
+		}
+		c.intact, c.took = c.intact.With(part.From, part.To), c.took+time.Since(began)
 	}
 	return intact
 }

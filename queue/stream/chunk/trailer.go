@@ -1,7 +1,6 @@
 package chunk
 
 import (
-	"bytes"
 	"encoding/binary"
 	"hash/crc32"
 	"slices"
@@ -169,51 +168,6 @@ func ParseTracking(b []byte) (m TrackingRecord, rest []byte, ok bool) {
 	}
 	m.Value = c.Uvarint()
 	return m, c.Rest, !c.Bad
-}
-
-// rollbackPrefix begins a rollback record. To earlier versions it is a TrackingRecord whose Reference is cut off, so
-// they ignore the record.
-const rollbackPrefix = "\x06\xff"
-
-// AppendRollback appends a rollback record, which must follow the tracking records of a snapshot. It says that the
-// snapshot has no id of any lost message in the chunks from the number from on.
-func AppendRollback(b []byte, from uint64) []byte {
-	return binary.AppendUvarint(append(b, rollbackPrefix...), from)
-}
-
-// RollsBack reports whether t has a rollback record that covers the chunk seq.
-func (t *Trailer) RollsBack(seq uint64) bool {
-	rest := EachRecord(t.Tracking, nil, func(TrackingRecord) {})
-	number, ok := bytes.CutPrefix(rest, []byte(rollbackPrefix))
-	from, _ := binary.Uvarint(number)
-	return ok && from <= seq
-}
-
-// A History has the facts about earlier chunks that a search for the first copy of a duplicate cannot read from them.
-type History struct {
-	Reset   uint64 // the last snapshot that has lowered or deleted a publishing id; 0: none
-	LostEnd uint64 // before this offset, lost messages may look as if retention or a compaction had removed them
-}
-
-// historyPrefix begins the record of a History, which earlier versions ignore like a rollback record.
-const historyPrefix = "\x07\xff"
-
-// AppendHistory appends the record of h, which must be the last record of a snapshot. The zero History has no record.
-func AppendHistory(b []byte, h History) []byte {
-	if h == (History{}) {
-		return b
-	}
-	return binary.AppendUvarint(binary.AppendUvarint(append(b, historyPrefix...), h.Reset), h.LostEnd)
-}
-
-// HistoryIn returns the History in a Trailer's Tracking; the zero value if there is no such record.
-func HistoryIn(tracking []byte) History {
-	for c := (amqp.Cursor{Rest: EachRecord(tracking, nil, func(TrackingRecord) {})}); !c.Bad; {
-		if prefix, number := c.Take(uint64(len(historyPrefix))), c.Uvarint(); string(prefix) == historyPrefix {
-			return History{number, c.Uvarint()}
-		}
-	}
-	return History{}
 }
 
 // EachRecord passes each record in b, a Trailer's Tracking, to batch or to other. batch may be nil. The result is the
