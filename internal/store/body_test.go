@@ -203,6 +203,14 @@ func TestRewriteOfReferenceInAnAbandonedSegment(t *testing.T) {
 	})
 }
 
+func TestRewriteOfReferenceBehindADamagedHead(t *testing.T) {
+	testRewriteOfReference(t, func(r *rig) {
+		r.powerCut() // seals the segment
+		name, _ := r.find("<message 2 of 1>")
+		r.disk.Flip(name, 8*(4096+10))
+	})
+}
+
 func testRewriteOfReference(t *testing.T, beforeDamage func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 2 << 10

@@ -54,7 +54,8 @@ type file struct {
 	faulty  atomic.Bool  // see CheckFiles: the cleaner must remove the file
 	exposed atomic.Bool  // sockets may refer to the file's pages for any time, so the file is never reused
 
-	unwrittenFooter atomic.Pointer[[]byte] // nil until giveUpSealing
+	sealedHead      atomic.Pointer[fileHead] // finds the footer even if the head on disk is damaged; may be nil
+	unwrittenFooter atomic.Pointer[[]byte]   // nil until giveUpSealing
 }
 
 const (
@@ -220,6 +221,7 @@ func (f *file) seal() error {
 		return fmt.Errorf("seal %s: %w", f.name, err)
 	}
 	f.sealed = true
+	f.sealedHead.Store(&h)
 	f.synced.Store(f.end)
 	return nil
 }
@@ -259,12 +261,8 @@ func (f *file) entries(yield func(*entry)) error {
 			}
 		})
 	}
-	h, ok, err := readHead(f.f)
-	if err != nil {
-		return err
-	}
-	if ok && h.id == f.id && h.end != 0 {
-		if b, err := readFooter(f.f, &h); err == nil {
+	if h := f.sealedHead.Load(); h != nil && h.id == f.id {
+		if b, err := readFooter(f.f, h); err == nil {
 			return eachFooter(b, dataStart, yield)
 		}
 	}

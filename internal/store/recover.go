@@ -339,6 +339,7 @@ func (r *recovery) footer(f *file) ([]byte, error) {
 			r.report.Sealed++
 		}
 		f.end, f.sealed = int64(h.end), true
+		f.sealedHead.Store(h)
 	} else {
 		b = r.scan(f)
 	}
