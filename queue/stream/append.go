@@ -259,6 +259,9 @@ func (st engine) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) 
 func (st *Stream) resolve(pc *pendingChunk, ok, keep bool, out *queue.Effects) {
 	w := &st.writer
 	w.bytes -= pc.bytes
+	if ok {
+		st.removalSince = 0
+	}
 	if w.removalIn == pc {
 		w.removalIn = nil
 	}

@@ -161,7 +161,7 @@ func (st *Stream) truncate(now int64, released queue.Watermark) {
 			// Other settings may have looser limits.
 			if err == nil && keep.seq > oldest.seq && st.host.Settings() == set {
 				w.oldest, w.truncateBefore = keep, max(w.truncateBefore, keep.seq)
-				st.recordRemoval(keep.Offset - keep.Gap)
+				st.recordRemoval(now, keep.Offset-keep.Gap)
 				if w.end.Cut != 0 { // carriers may still have the messages, and Recover may take them for a base
 					w.end.Start = max(w.end.Start, keep.Offset-keep.Gap)
 				}
@@ -170,11 +170,13 @@ func (st *Stream) truncate(now int64, released queue.Watermark) {
 	}()
 }
 
+const removalWaitMax = 10_000 // milliseconds
+
 // recordRemoval stores that retention removes the messages before the offset end. Their loss then no longer matters.
 //
 // The truncation waits for that snapshot, or the next leader would take the messages for lost. It cannot wait if the
-// disk may be full: during the alarm, and before a leader's first write.
-func (st *Stream) recordRemoval(end uint64) {
+// disk may be full: during the alarm, or if the attempts have ended this node's leaderships for some time.
+func (st *Stream) recordRemoval(now int64, end uint64) {
 	w, tr := &st.writer, &st.writer.tracking
 	if end <= tr.history.Removed {
 		return
@@ -184,7 +186,8 @@ func (st *Stream) recordRemoval(end uint64) {
 		tr.history.LostEnd = 0
 	}
 	tr.edits++
-	if w.begun && !st.account.LowOnDisk() {
+	st.removalSince = cmp.Or(st.removalSince, now)
+	if now-st.removalSince < removalWaitMax && !st.account.LowOnDisk() {
 		tr.due, w.removalIn = true, w.anyChunk()
 	}
 }

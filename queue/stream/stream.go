@@ -24,11 +24,14 @@ type Stream struct {
 	next     atomic.Uint64        // offset after the last committed message, as far as this node knows
 
 	// owned by the queue's runner
-	copies     Copies      // nil on a single node
-	withBase   *baseSource // see source
-	last       uint64      // last committed chunk, as far as this node knows
-	tail       uint64      // offset of the last committed chunk that has messages
-	writer     writer      // empty unless this node leads
+	copies   Copies      // nil on a single node
+	withBase *baseSource // see source
+	last     uint64      // last committed chunk, as far as this node knows
+	tail     uint64      // offset of the last committed chunk that has messages
+	writer   writer      // empty unless this node leads
+
+	removalSince int64 // of the first recordRemoval since the last commit, Unix milliseconds; 0: none
+
 	readers    readers
 	joining    int // consumers whose start is being looked for
 	cache      blockCache
