@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
 )
@@ -128,4 +129,24 @@ func TestRetentionDuringAVerificationIsNoLoss(t *testing.T) {
 			n.Want(fmt.Sprint("slow read ", k), n.Queue.StatsSnapshot().Stream.Next, "24")
 		})
 	}
+}
+
+// A fullLog stores no record and reports no outcome, like a mirrored log on a full disk.
+type fullLog struct{ queue.Log }
+
+func (fullLog) Message(m *store.Message) { m.Memory.Release(1) }
+
+func TestTruncationWaitsForItsRecordOnlyForSomeTime(t *testing.T) {
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		n.Queue = n.Nodes[0]
+		n.Publish(10, 1, 3000)
+		for _, truncated := range []string{"false", "false", "true"} {
+			n.Queue.Follow(nil)
+			n.Change(func(s *queue.Settings) { s.MaxBytes = 10_000 })
+			open := func() queue.Log { return fullLog{n.Log()} }
+			n.Queue.Lead(queue.Storage{Open: open, Recovered: true, Cache: &n.Cache, Mode: n.Mode})
+			pass(6000)
+			n.Want("truncated", n.Log().Bytes() < 20_000, truncated)
+		}
+	})
 }
