@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,10 +21,12 @@ import (
 type exchangeRig struct {
 	*testing.T
 	queuetest.NopOwner
-	log      *fakelog.Log
-	q        *queue.Queue
-	to       []*queue.Queue
-	headers  amqp.Table // of all messages, besides the id
+	log     *fakelog.Log
+	q       *queue.Queue
+	to      []*queue.Queue
+	headers amqp.Table // of all messages, besides the id
+
+	mu       sync.Mutex // guards outcomes
 	outcomes []string
 }
 
@@ -36,6 +39,8 @@ func (g *exchangeRig) RouteFirstCopy(m *amqp.Message, list []*queue.Queue) []*qu
 }
 
 func (g *exchangeRig) Confirmed(seqs []uint64, ok bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	for range seqs {
 		g.outcomes = append(g.outcomes, map[bool]string{true: "ack", false: "nack"}[ok])
 	}
@@ -77,6 +82,8 @@ func (g *exchangeRig) want(what, got, want string) {
 func (g *exchangeRig) answers(want string) {
 	g.Helper()
 	synctest.Wait()
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	g.want("answers", strings.Join(g.outcomes, " "), want)
 	g.outcomes = nil
 }
