@@ -28,13 +28,13 @@ type localLog struct {
 
 	top        uint64 // highest number that the storage was given
 	safe       uint64 // last number with a known outcome
-	durable    uint64 // last number that the storage has reported as stored
 	failedUpTo uint64 // last number that has failed, or will
 	emptyAfter uint64 // the entries in (emptyAfter, emptyUpTo] are empty, and earlier settlements are stored
 	emptyUpTo  uint64
 
 	dirty         bool // the storage has something to submit
 	emptyTail     bool // the last entries have no messages, so the storage reports nothing for them
+	mayLackMark   bool // no record was stored since a failed write
 	volatile      bool
 	stickyFailure bool
 	expires       bool // some messages may expire
@@ -63,7 +63,7 @@ func (p *replica) open(w *work) {
 			first = min(first, missing[0].From)
 		}
 		last := q.Last()
-		lo.indexMap, lo.top, lo.safe, lo.durable = *mirror.OpenIndexMap(marks, first, last), last, last, last
+		lo.indexMap, lo.top, lo.safe = *mirror.OpenIndexMap(marks, first, last), last, last
 		r.mu.RLock()
 		d := r.decisions[p.id]
 		r.mu.RUnlock()
@@ -339,15 +339,21 @@ func (lo *localLog) submit() {
 // stored is called when this node's log has stored all records up to number. On a mirror the group then sends the Ack.
 func (p *replica) stored(number uint64, w *work) {
 	lo := &p.local
-	lo.safe, lo.durable = max(lo.safe, number), max(lo.durable, number)
+	lo.safe = max(lo.safe, number)
+	if number > lo.failedUpTo { // the records after a failure begin with a mark, which replaces the failed marks
+		lo.mayLackMark = false
+	}
 	if lo.safe >= lo.emptyAfter {
 		lo.safe = max(lo.safe, lo.emptyUpTo)
 	}
-	last, oldest := lo.indexMap.Index(lo.safe), mirror.Index(0)
+	number = lo.safe
+	last, oldest := lo.indexMap.Index(number), mirror.Index(0)
 	// In a damaged log the oldest entry may be a missing one, and a lost mark makes entries look truncated.
-	if _, damaged := p.group.Damage(); !damaged && !lo.indexMap.Plain() {
+	// The entries that a failed mark discards must stay too. If they were settled, a restart would take them for the
+	// acknowledged messages of an intact log.
+	if _, damaged := p.group.Damage(); !damaged && !lo.mayLackMark && !lo.indexMap.Plain() {
 		oldest = lo.oldest()
-		for _, v := range lo.indexMap.Stored(lo.markedUpTo(), oldest) {
+		for _, v := range lo.indexMap.Stored(number, oldest) {
 			lo.storage.Settle(v.From, v.To)
 			lo.dirty = true
 		}
@@ -355,16 +361,6 @@ func (p *replica) stored(number uint64, w *work) {
 	p.group.Stored(p.r.now(), last, oldest, &w.out)
 	p.applyEffects(w)
 	p.readStored(w)
-}
-
-// markedUpTo returns the number up to which a restart finds the marks, or later marks that replace them. safe would not
-// do, because it includes failed marks. If the entries that such a mark discards were settled, a restart would take
-// them for acknowledged messages of an intact log.
-func (lo *localLog) markedUpTo() uint64 {
-	if lo.disk == nil {
-		return lo.safe
-	}
-	return lo.durable
 }
 
 // awaitSettled handles last entries that have no messages. The storage reports nothing for such entries, so a sync
@@ -387,7 +383,7 @@ func (p *replica) awaitSettled() {
 
 func (p *replica) settled(top, last uint64, w *work) {
 	p.local.emptyAfter, p.local.emptyUpTo = top, last
-	p.stored(p.local.durable, w)
+	p.stored(0, w) // no further record is stored
 }
 
 // sync calls done when all settlements of a leader's queue are as safe as a committed message. sync appends an entry
@@ -427,6 +423,7 @@ func (p *replica) writeFailed(w *work) {
 	lo.failedUpTo, lo.safe = lo.top, max(lo.safe, lo.top)
 	lo.indexMap.WriteFailed()
 	if lo.disk != nil {
+		lo.mayLackMark = true
 		lo.disk.ClearFailure()
 	}
 	if lo.deduplicates {
