@@ -71,9 +71,11 @@ func (v *VHost) AnySessionHas(name string) (has bool, err error) {
 	return has, err
 }
 
-// SessionNumber implements system.MQTTOwner.
+// StoreID implements system.MQTTOwner, like SessionNumber.
+func (o mqttOwner) StoreID() uint64 { return o.store.system.mqtt.id }
+
 func (o mqttOwner) SessionNumber(s system.MQTTSession) uint64 {
-	return o.vhost.presentNumber(s.Queue, s.Number, s.Store == o.store.system.mqtt.id)
+	return o.vhost.presentNumber(s.Queue, s.Number, s.Store == o.StoreID())
 }
 
 // endSession ends the MQTT session of q, if it has one. q has left the table of its vhost.

@@ -124,6 +124,20 @@ func TestGroupKeepsItsCreatorWithoutItsSnapshot(t *testing.T) {
 	})
 }
 
+// The restore has given the stream its old number by chance. The node fails before it stores the stream's deletion.
+func TestRestoredOffsetStaysWithItsStream(t *testing.T) {
+	run(t, func(r *rig) {
+		r.commit("", -1, 1, 5)
+		r.id++
+		r.restart()
+		r.Want("restored offsets", r.offsets(), "map[1:5]")
+		r.gone.Store(uint64(1), true)
+		r.recreated = 2
+		r.restart()
+		r.Want("offsets in the new stream", r.offsets(), "map[]")
+	})
+}
+
 func TestLogStaysSmall(t *testing.T) {
 	run(t, func(r *rig) {
 		for next := range int64(200) {

@@ -116,7 +116,7 @@ func (x *engine) replay(now int64, r *record, seq uint64) (current bool) {
 		x.index(g) // the earlier group may have had another creator
 		g = restoreGroup(now, &r.Group)
 	}
-	current = true
+	current = r.Coordinator == x.owner.ID() // else only the names count, even if the numbers are the same
 	for _, o := range r.Group.Offsets {
 		name := o.Stream
 		number := x.owner.Number(&o, r.Coordinator)

@@ -21,12 +21,14 @@ func TestMain(m *testing.M) { leak.Main(m) }
 // A rig is a coordinator on a real store, and its Owner. Requests are about one group, from one caller.
 type rig struct {
 	*queuetest.Rig
-	q      *queue.Queue
-	pool   *budget.Pool
-	memory *budget.Account
-	group  string
-	caller Caller
-	gone   sync.Map // keys are the numbers of deleted streams
+	q         *queue.Queue
+	pool      *budget.Pool
+	memory    *budget.Account
+	group     string
+	caller    Caller
+	id        uint64   // see Owner.ID
+	recreated uint64   // if not 0, the number of the stream that has the name in the offsets
+	gone      sync.Map // keys are the numbers of deleted streams
 }
 
 const (
@@ -67,10 +69,13 @@ func (r *rig) restart() {
 	r.open()
 }
 
-func (*rig) ID() uint64            { return 1 }
+func (r *rig) ID() uint64          { return r.id }
 func (*rig) NoRoom(_, _, _ string) {}
 
-func (r *rig) Number(o *Offset, _ uint64) uint64 {
+func (r *rig) Number(o *Offset, id uint64) uint64 {
+	if id != r.id && r.recreated != 0 {
+		return r.recreated
+	}
 	if _, gone := r.gone.Load(o.Number); gone {
 		return 0
 	}

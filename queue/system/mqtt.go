@@ -19,6 +19,8 @@ type MQTTOwner interface {
 	RetainedLimits() (messages int, bytes int64)
 	// Refused reports a write that a limit has prevented. key is borrowed.
 	Refused(op MQTTOperation, key string, limit MQTTLimit)
+	// StoreID returns the present MQTTSession.Store.
+	StoreID() uint64
 	// SessionNumber returns the present number of a session's queue; 0 if that queue is deleted.
 	SessionNumber(s MQTTSession) uint64
 	// Ended reports whether all connections of a run have ended, or count as ended because their node is down.
@@ -85,8 +87,9 @@ type mqttState struct {
 	retainedBytes int64
 
 	entries      container.Set[storedEntry]
-	names        map[string]int // number of entries with a name
-	sessionBytes int64          // memory of entries and wills
+	names        map[string]int    // number of entries with a name
+	sessionBytes int64             // memory of entries and wills
+	restored     map[uint64]string // names of the queues whose entries are from another store, by present number
 
 	willState
 
@@ -139,6 +142,7 @@ func (x *mqtt) Recover() {
 func (*mqtt) NeedsStart() bool { return true } // the runner may be opening the log
 
 func (x *mqtt) Publish(now int64, p *queue.Publication, out *queue.Effects) {
+	x.rewriteRestored(now)
 	w, ok := parseMQTTWrite(bodyOf(p.Message()))
 	if !ok || !x.host.HasStorage() {
 		out.Confirm(p.Reply(), 1, false)
@@ -272,6 +276,7 @@ func (x *mqtt) EndBatch(now int64, _ *queue.Effects) {
 	if !x.host.Closed() {
 		x.throttle()
 		if !x.host.Halted() {
+			x.rewriteRestored(now)
 			x.expire(now)
 			x.checkRuns(now)
 			x.publishDue(now)

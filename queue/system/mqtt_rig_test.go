@@ -35,6 +35,8 @@ type mqttRig struct {
 	ended         map[uint64]bool // runs, by Start
 	routesUnknown bool
 	forbidden     bool
+	store         uint64 // see MQTTOwner.StoreID
+	named         uint64 // number of the queue that records of another store find by its name
 }
 
 func runMQTT(t *testing.T, f func(r *mqttRig)) {
@@ -95,9 +97,16 @@ func (r *mqttRig) Refused(_ MQTTOperation, _ string, limit MQTTLimit) {
 	r.note(fmt.Sprint("limit:", limit))
 }
 
+func (r *mqttRig) StoreID() (id uint64) {
+	r.locked(func() { id = r.store })
+	return id
+}
+
 func (r *mqttRig) SessionNumber(s MQTTSession) (n uint64) {
 	r.locked(func() {
-		if !r.deleted[s.Number] {
+		if s.Store != r.store {
+			n = r.named
+		} else if !r.deleted[s.Number] {
 			n = s.Number
 		}
 	})
@@ -202,7 +211,7 @@ func (r *mqttRig) do(f []string) (result []string) {
 	}
 	session := func(n uint64) (s MQTTSession) {
 		if n != 0 {
-			s = MQTTSession{"q", n, 1}
+			s = MQTTSession{"q", n, r.StoreID()}
 		}
 		return s
 	}
@@ -251,6 +260,11 @@ func (r *mqttRig) do(f []string) (result []string) {
 
 	case "restart":
 		r.restart()
+	case "restore":
+		r.locked(func() { r.store++ })
+		r.restart()
+	case "declare":
+		r.locked(func() { r.named = number(f[1]) })
 	case "after":
 		time.Sleep(time.Duration(number(f[1])) * time.Millisecond)
 	case "expire":
