@@ -62,6 +62,7 @@ func (env changeEnv) adopt(q *Queue) {
 // unplace removes a queue from the placement.
 func (env changeEnv) unplace(q *Queue) {
 	q.vhost.broker.logState.unregister(q)
+	q.vhost.broker.recordDeletion(q)
 	q.leaveStream()
 	if env.placement != nil && q.number != 0 {
 		env.placement.Delete(mirror.GroupID(q.number))

@@ -142,6 +142,28 @@ func (m *Messages) define(q *Queue) {
 	}
 }
 
+// recordDeletion records in the catalog of a single node that the definitions no longer have q. The store drops the log
+// in the background, and a snapshot of the definitions keeps no trace of q. After a crash between the two, a new queue
+// of the same name would get the deleted messages. For a cluster see resolveUnclaimed.
+func (b *Broker) recordDeletion(q *Queue) {
+	if m := b.opt.Messages; m != nil && b.serving && q.hasNumberedLog() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.catalog.Add(m.logOf(q.number), catalog.Entry{Owner: q.logOwner(), State: catalog.Deleted})
+	}
+}
+
+// syncDeletions makes the lines of recordDeletion durable. It precedes each snapshot of the definitions.
+func (b *Broker) syncDeletions() {
+	if m := b.opt.Messages; m != nil {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if err := m.catalog.SyncDeletions(); err != nil {
+			b.opt.Log.Warn("deletions of queues not recorded beside their messages", "error", err)
+		}
+	}
+}
+
 // applied brings the catalog up to date. The goroutine that applies changes calls it after each change.
 func (b *Broker) applied() {
 	m := b.opt.Messages
@@ -209,7 +231,9 @@ func (b *Broker) matchLogs() {
 	o := &renumber{next: m.firstFree(b.logState.next.Load())}
 	free := map[catalog.Owner]uint64{} // the newest log of each owner that is not deleted, and not in use
 	for log := range m.known {
-		if e := s.entries[log]; !s.defined[log] && e.State != catalog.InDoubt && m.store.Queue(log).Len() > 0 {
+		e := s.entries[log]
+		mayReturn := e.State != catalog.InDoubt && e.State != catalog.Deleted
+		if mayReturn && !s.defined[log] && m.store.Queue(log).Len() > 0 {
 			free[e.Owner] = max(free[e.Owner], log)
 		}
 	}
@@ -346,7 +370,8 @@ func (b *Broker) resolveUnclaimed() {
 		// this node once had a queue, and the definitions have passed its number but lack the queue, then the queue was
 		// deleted.
 		log, e := m.store.Queue(id), s.entries[id]
-		deleted := defined[id] || b.standalone == nil && e.State == catalog.Defined && id < next
+		deleted := defined[id] || e.State == catalog.Deleted ||
+			b.standalone == nil && e.State == catalog.Defined && id < next
 		salvaged := id&salvageBit != 0 || e.State == catalog.Quarantined // earlier builds did not set the bit
 		if deleted || spilled(id) && !salvaged || e.State == catalog.Transient {
 			log.Drop()

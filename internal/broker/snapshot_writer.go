@@ -199,6 +199,7 @@ var ErrNotEmpty = errors.New("the node has definitions already")
 
 // Snapshot returns a function that writes the current definitions. The function may run while changes are applied.
 func (a StateMachine) Snapshot() (write func(io.Writer) error, err error) {
+	a.b.syncDeletions()
 	return a.b.snapshotWriter().write, nil
 }
 

@@ -295,6 +295,26 @@ func TestDeletedQueueIsNotQuarantined(t *testing.T) {
 	}
 }
 
+// The definitions have a snapshot, so only the catalog tells of the deletions.
+func TestDeletedMessagesDoNotReturn(t *testing.T) {
+	s := newRestartable(t)
+	names := []string{"deleted", "declared again"}
+	for _, name := range names {
+		deposit(t, s.Node, name, nil, "a")
+	}
+	s.restart(func(dir string) error {
+		return os.CopyFS(filepath.Join(dir, "before"), os.DirFS(filepath.Join(dir, "messages")))
+	})
+	for _, name := range names {
+		_, err := dial(t, s.Node).QueueDelete(name, false, false, false)
+		must(t, err)
+	}
+	deposit(t, s.Node, "declared again", nil)
+	s.restart(moving("messages/catalog", "before/catalog"), moving("before", "messages"))
+	quarantines(t, s.Node)
+	holds(t, s.Node, "declared again")
+}
+
 // A node of a cluster frees the messages of a queue that was deleted in its absence. It quarantines those of another
 // cluster, and returns them without the records of their mirrors.
 func TestQuarantineOfMirroredQueues(t *testing.T) {

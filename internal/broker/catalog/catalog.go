@@ -63,17 +63,19 @@ const (
 	Quarantined = "quarantined" // the definitions did not have the owner
 	InDoubt     = "in-doubt"    // like Quarantined, but only the operator returns the messages
 	Transient   = "transient"   // the owner is a queue of a cluster that is not durable
+	Deleted     = "deleted"     // the owner is deleted, and a crash may keep the store from dropping the log
 	Highest     = "highest"     // the log is gone, and the line only records that its number was used
 )
 
-// A File is the catalog on disk. Only its rewrites are synced: an appended line that is lost in a power cut is written
-// again at the next start, from the definitions. The caller serialises all calls. The zero File stores nothing.
+// A File is the catalog on disk. Appended lines are not synced at once: the next start can derive them from the
+// definitions. The caller serialises all calls. The zero File stores nothing.
 type File struct {
 	path     string
 	pending  []byte // lines that are not written yet
 	lines    int    // in the file and in pending
 	limit    int    // lines at which the file is rewritten without the obsolete lines
 	outdated bool   // the file has a damaged line, or lacks a line
+	unsynced bool   // a line with the state Deleted was added since the last sync
 }
 
 // Open makes c use the file at path, which need not exist. It returns the file's entries, by log.
@@ -136,6 +138,7 @@ func (c *File) Add(log uint64, e Entry) {
 	if c.path != "" {
 		c.pending = appendLine(c.pending, log, e)
 		c.lines++
+		c.unsynced = c.unsynced || e.State == Deleted
 	}
 }
 
@@ -149,6 +152,19 @@ func (c *File) Flush() (rewriteDue bool, err error) {
 	err = writeFile(c.path, os.O_APPEND, c.pending)
 	c.pending, c.outdated = nil, c.outdated || err != nil
 	return rewriteDue, err
+}
+
+// SyncDeletions makes the flushed lines with the state Deleted survive a power cut.
+func (c *File) SyncDeletions() error {
+	if !c.unsynced {
+		return nil
+	}
+	f, err := os.OpenFile(c.path, os.O_WRONLY, 0)
+	if err == nil {
+		err = errors.Join(f.Sync(), f.Close())
+	}
+	c.unsynced = err != nil
+	return err
 }
 
 // Update makes the file have exactly entries. It writes nothing if the file is intact and found, the result of Open,
