@@ -20,7 +20,7 @@ func TestSimCompaction(t *testing.T) {
 			set := queue.NoSettings()
 			lag := time.Duration(1+c.intn(500)) * time.Millisecond
 			set.Compaction = queue.Compaction{On: true, DirtyBytes: 1, DirtyAge: lag, MaxLag: lag}
-			total.add(c.runStreams(set))
+			total.add(c.runStreams(set, (*crowd).trouble))
 		})
 	}
 	t.Logf("%+v", total)

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue"
 )
 
 // damagedSeeds is the first of the seeds in which a disk loses stored data.
@@ -52,6 +54,45 @@ func TestLeaderWithDamagedActiveSegment(t *testing.T) {
 			c.heal()
 		})
 	})
+}
+
+// All nodes crash. The former leader starts first, and its last chunks are damaged while it waits for the others.
+// A chunk that no mirror has got leaves a gap, but its publishers had no confirm.
+func TestLeaderWithDamagedLastChunk(t *testing.T) {
+	first, last := seeds(2)
+	for seed := first; seed <= last && !t.Failed(); seed++ {
+		synctest.Test(t, func(t *testing.T) {
+			anyCrowd(t, damagedSeeds+seed%damagedSeeds).runStreams(queue.NoSettings(), (*crowd).damageLastChunks)
+		})
+	}
+}
+
+func (c *crowd) damageLastChunks() {
+	f, streams := c.faulty, []mirror.GroupID{1, 2}
+	time.Sleep(500 * time.Millisecond)
+	for _, n := range c.nodes {
+		for _, id := range streams {
+			n.run.r.HandOver(id, f.id)
+		}
+	}
+	time.Sleep(time.Second)
+	for _, n := range c.nodes {
+		if n != f.node {
+			n.stop(false)
+			time.Sleep(time.Duration(c.intn(200)) * time.Millisecond)
+		}
+	}
+	headers := make([][]byte, len(streams))
+	for i, id := range streams {
+		f.run.r.findOrCreate(id).each(func(m *store.Message) { headers[i] = slices.Clone(m.Address) })
+	}
+	f.stop(false)
+	f.startAgain()
+	time.Sleep(100 * time.Millisecond)
+	for _, header := range headers {
+		f.disk.FlipIn(header)
+	}
+	c.heal()
 }
 
 var damageSimulations = []func(testing.TB, uint64) counts{

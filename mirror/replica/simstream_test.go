@@ -81,11 +81,11 @@ func (s *simStream) mayDouble(m *streamMessage) bool {
 const retained = 40_000
 
 func simulateStreams(t testing.TB, seed uint64) counts {
-	return anyCrowd(t, seed).runStreams(queue.NoSettings())
+	return anyCrowd(t, seed).runStreams(queue.NoSettings(), (*crowd).trouble)
 }
 
 // runStreams simulates two streams with the given settings. The second stream gets limits too.
-func (c *crowd) runStreams(set queue.Settings) counts {
+func (c *crowd) runStreams(set queue.Settings, trouble func(*crowd)) counts {
 	c.stream = true
 	streams := map[mirror.GroupID]*simStream{}
 	for id := range c.queues {
@@ -110,7 +110,7 @@ func (c *crowd) runStreams(set queue.Settings) counts {
 	for id, q := range c.queues {
 		c.create(id, c.policy(q), mirror.NodeID(1+c.intn(3)))
 	}
-	c.trouble()
+	trouble(c)
 	time.Sleep(30 * time.Second)
 	for _, s := range streams {
 		s.checkReaders()
