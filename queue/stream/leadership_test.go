@@ -207,6 +207,33 @@ func TestRetentionWithinTheOnlyCommitKeepsPublishingIDs(t *testing.T) {
 	})
 }
 
+// The record of a truncation is in the readable part of a damaged commit. The truncated message is not lost.
+func TestDamagedCommitKeepsTheHistory(t *testing.T) {
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		n.Queue = n.Nodes[0]
+		publisher(n.Rig, n.Queue, "a").batch(100)
+		time.Sleep(time.Hour)
+		n.Lead(1) // begins with a snapshot
+		n.Submit(n.Nodes[1], 1, 20)
+		pass(100)
+		n.Lead(2) // the first commit of a leader waits for its first truncation
+		n.Queue = n.Nodes[2]
+		n.Paused.Store(true)
+		n.Change(func(s *queue.Settings) { s.MaxAge = time.Hour })
+		time.Sleep(2 * time.Minute)
+		n.Submit(n.Queue, 3, 100_000)
+		n.Paused.Store(false)
+		queuetest.Apply(n.Queue, queue.Tick())
+		pass(100)
+		n.Want("first offset", n.Queue.StatsSnapshot().Stream.First, "1")
+		n.Flip(2, 100_000)
+		n.Lead(1)
+		publisher(n.Rig, n.Nodes[1], "a").batch(100)
+		pass(100)
+		n.Want("next offset", n.Nodes[1].StatsSnapshot().Stream.Next, "5")
+	})
+}
+
 // The ids of earlier commits stay, and so do the offsets in the readable part of the commit.
 func TestDamagedCommitCostsOnlyItsIDs(t *testing.T) {
 	queuetest.RunCluster(t, func(n *queuetest.Cluster) {

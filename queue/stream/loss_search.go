@@ -58,7 +58,9 @@ func (f *lossFinder) addLastLoss(now, since int64, losses *verified.Losses) erro
 	if after.seq == 0 {
 		after.Offset = f.next
 	}
-	if after.Count == 0 { // an empty chunk has the time of the last readable message before it
+	// An empty chunk has the time of the last readable message before it. A time in the future is from an earlier
+	// leader's clock. New chunks get that time too, so it would not tell their loss from this loss.
+	if after.Count == 0 || after.Time > now {
 		after.Time = now
 	}
 	losses.Add(after.Offset-1, after.Time)

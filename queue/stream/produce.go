@@ -54,7 +54,7 @@ func (b *pendingBatch) isRecorded() bool { return b.verdict == accepted && (b.Id
 // isIdempotent reports whether a publish is a batch of an idempotent producer. If a node repeats such a batch to a new
 // leader, the producer's sequence numbers decide again. The node's numbers do not tell a stored batch from a refusal.
 func isIdempotent(m *amqp.Message, r *publishRun) bool {
-	if fields, _ := amqp.SplitAddress(m.Address); !r.reply.IsCommand() || operation(fields[0])&opProduce == 0 {
+	if !r.reply.IsCommand() || parseCommand(m).op&opProduce == 0 {
 		return false
 	}
 	id, _, _ := recordbatch.Batch(m.Body).Producer()

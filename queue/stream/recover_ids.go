@@ -62,8 +62,8 @@ func (tr *tracking) rollBack(sk seeker, oldest uint64, c foundChunk) {
 	tr.edits++ // the next leader may not find the loss
 }
 
-// checkBeginning looks for a loss before the oldest readable chunk. A mirror that was backfilled
-// without its first chunks has no gap. But its log begins later than retention explains.
+// checkBeginning looks for a loss before the oldest readable chunk. A mirror that was backfilled without its first
+// chunks has no gap. But its log begins later than retention explains.
 func (tr *tracking) checkBeginning(oldest, newest *foundChunk) {
 	switch h := &tr.history; {
 	case oldest.lost > 0: // the lossFinder sees the unreadable chunk, and the error may pass

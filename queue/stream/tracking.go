@@ -260,8 +260,12 @@ func (tr *tracking) apply(b []byte) {
 	chunk.EachRecord(b, func(r chunk.BatchRecord) { tr.batches.commit(&r, tr.usage.account) }, tr.applyRecord)
 }
 
-// applyOffsets is like apply, for the stored offsets alone. They cannot make a message pass for a duplicate.
+// applyOffsets is like apply, for the stored offsets and the offsets in the history. Unlike ids, they hold even if
+// their commit has lost a chunk.
 func (tr *tracking) applyOffsets(b []byte) {
+	if h, ok := chunk.HistoryIn(b); ok {
+		tr.history.LostEnd, tr.history.Removed, tr.hasHistory = h.LostEnd, h.Removed, true
+	}
 	chunk.EachRecord(b, nil, func(r chunk.TrackingRecord) {
 		if r.Kind != chunk.Sequence {
 			tr.applyRecord(r)

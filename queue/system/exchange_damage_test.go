@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -225,11 +226,8 @@ func TestDuplicateReplacesADamagedChunk(t *testing.T) {
 			queuetest.RunCluster(t, func(n *queuetest.Cluster) {
 				withExchangeTo(n.T, n.Nodes[node], func(g *exchangeRig) {
 					stores := func(i int) bool {
-						before := n.Nodes[0].StatsSnapshot().Stream.Next
-						g.send(longID(i))
-						time.Sleep(time.Minute)
-						g.answers("ack")
-						return n.Nodes[0].StatsSnapshot().Stream.Next > before
+						defer time.Sleep(time.Minute)
+						return g.storesIn(n.Nodes[0], i)
 					}
 					for i := range 8 {
 						n.Want("without damage", stores(i%4), fmt.Sprint(i < 4))
@@ -348,12 +346,17 @@ func TestLossInAnEarlierVersion(t *testing.T) {
 
 // stores sends an id, and reports whether the stream of r has stored the message.
 func (g *exchangeRig) stores(r *queuetest.Rig, id int) bool {
-	before := r.Queue.StatsSnapshot().Stream.Next
 	g.to[0] = r.Queue
+	return g.storesIn(r.Queue, id)
+}
+
+// storesIn is like stores, for the leader of the exchange's destination.
+func (g *exchangeRig) storesIn(leader *queue.Queue, id int) bool {
+	before := leader.StatsSnapshot().Stream.Next
 	g.send(longID(id))
 	time.Sleep(50 * time.Millisecond)
 	g.answers("ack")
-	return r.Queue.StatsSnapshot().Stream.Next > before
+	return leader.StatsSnapshot().Stream.Next > before
 }
 
 func longID(id int) string { return strings.Repeat(fmt.Sprint(id, "x"), 100) }
@@ -372,6 +375,34 @@ func TestDuplicateOfALostLastChunk(t *testing.T) {
 				r.Restart()
 				time.Sleep(time.Second)
 				r.Want("retries", []bool{g.stores(r, 2), g.stores(r, 2)}, "[true false]")
+			})
+		})
+	}
+}
+
+// Chunks are damaged in any order, between new messages and restarts. No known loss hides another loss.
+func TestRetriesAfterSeveralLosses(t *testing.T) {
+	for seed := range uint64(40) {
+		queuetest.Run(t, func(r *queuetest.Rig) {
+			withExchangeTo(r.T, r.Queue, func(g *exchangeRig) {
+				random := rand.New(rand.NewPCG(seed, 0))
+				var intact []int
+				for id := 10; id < 50; id++ {
+					time.Sleep(time.Duration(random.IntN(2)*random.IntN(30_000)) * time.Millisecond)
+					if len(intact) == 0 || random.IntN(3) > 0 {
+						g.stores(r, id)
+						intact = append(intact, id)
+						continue
+					}
+					i := random.IntN(len(intact))
+					for r.Disk.FlipIn([]byte(longID(intact[i]))) { // a spare file may have an obsolete copy
+					}
+					if random.IntN(4) == 0 {
+						r.Restart()
+					}
+					r.Want(fmt.Sprint("retry stored with seed ", seed), g.stores(r, intact[i]), "true")
+					intact = slices.Delete(intact, i, i+1)
+				}
 			})
 		})
 	}

@@ -36,8 +36,8 @@ type verification struct {
 
 const verificationMax = 4096 // duplicates
 
-// A lossQuery is the part of a verification for one destination.
-type lossQuery struct {
+// A destinationQuery is the part of a verification for one destination.
+type destinationQuery struct {
 	queue.LossQuery
 	to         *queue.Queue
 	duplicates []int // indexes in exchange.duplicates
@@ -62,7 +62,7 @@ func (x *exchange) addDuplicate(r request, id dedup.Digest, timestamp uint64) {
 func (x *exchange) beginVerification(now int64) {
 	v := &verification{unanswered: map[*queue.Queue]bool{}, deadline: now + queue.LeaderTimeout}
 	x.verification = v
-	var queries []*lossQuery
+	var queries []*destinationQuery
 	queries, v.duplicates = x.nextQueries()
 	for _, query := range queries {
 		if x.overdue[query.to] {
@@ -85,8 +85,8 @@ func (x *exchange) beginVerification(now int64) {
 }
 
 // nextQueries returns the queries for the first n duplicates.
-func (x *exchange) nextQueries() (queries []*lossQuery, n int) {
-	byQueue := map[*queue.Queue]*lossQuery{}
+func (x *exchange) nextQueries() (queries []*destinationQuery, n int) {
+	byQueue := map[*queue.Queue]*destinationQuery{}
 	for copies := 0; n < min(x.duplicates.Len(), verificationMax) && copies < copiesMax; n++ {
 		d := x.duplicates.At(n)
 		since := int64(d.timestamp / timestampsPerMilli)
@@ -98,7 +98,7 @@ func (x *exchange) nextQueries() (queries []*lossQuery, n int) {
 				if !to.FindsLosses() {
 					continue
 				}
-				query = &lossQuery{LossQuery: queue.LossQuery{Scope: x.scope, Since: since}, to: to}
+				query = &destinationQuery{LossQuery: queue.LossQuery{Scope: x.scope, Since: since}, to: to}
 				byQueue[to], queries = query, append(queries, query)
 			}
 			query.IDs, query.Since = append(query.IDs, d.id), min(query.Since, since)
@@ -112,7 +112,7 @@ func (x *exchange) nextQueries() (queries []*lossQuery, n int) {
 
 // applyLoss applies the answer to a query. A loss does not tell its ids. So it counts for all messages that were
 // admitted before the exchange heard of that loss.
-func (x *exchange) applyLoss(now int64, query *lossQuery, loss int64, err error) {
+func (x *exchange) applyLoss(now int64, query *destinationQuery, loss int64, err error) {
 	known := knownLoss{query.to.Config().Name, loss}
 	if _, ok := x.losses[known]; !ok && loss != 0 {
 		if x.losses == nil || len(x.losses) == knownLossesMax {
