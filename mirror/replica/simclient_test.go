@@ -256,11 +256,7 @@ func (o *streamOwner) Skipped(_ *queue.Queue, from, to uint64) {
 	o.c.mu.Lock()
 	defer o.c.mu.Unlock()
 	// A node that had the only copy and is chosen again cannot tell refused chunks at the end from damaged ones.
-	refused := o.c.diskFailed && o.c.queues[o.s.id].loose
-	// The faulty disk may have been alone with its last chunks. They were not committed, so no reader has seen them.
-	_, seen := o.s.at[from]
-	uncommitted := o.c.mayLose(o.p.self.Node) && !seen
-	if (refused || uncommitted) && (to-from)%chunk.MaxCount == 0 {
+	if o.c.diskFailed && o.c.queues[o.s.id].loose && (to-from)%chunk.MaxCount == 0 {
 		o.s.gaps = true
 	}
 	if !o.s.gaps && !o.p.dead.Load() {

@@ -134,12 +134,25 @@ func (x *once) Recover() {
 	for _, r := range requests {
 		x.replay(now, r, covered[r.session])
 	}
+	x.releaseDeleted()
 	x.applied = x.log.Last()
 	x.enqueueRecovered()
 	for _, seq := range damaged {
 		x.log.Settle(seq, seq)
 	}
 	x.host.ReportLost(len(damaged))
+}
+
+// releaseDeleted frees the ids of the sessions without a queue, ahead of the sweep. After the restore of a backup, a
+// new session of the same client may get the number of such a session. Its messages would pass for repetitions.
+func (x *once) releaseDeleted() {
+	for _, s := range x.watched {
+		if x.sessionOwner.IsDeleted(s.name, s.number) {
+			s.unreleased = unreleased{}
+			x.recharge(s)
+			x.markChanged(s)
+		}
+	}
 }
 
 // recoverSession applies a session record, and returns the number of the last request that the record covers.

@@ -201,3 +201,12 @@ func TestPacketIDs(t *testing.T) {
 		t.Errorf("got %v in %d words", got, len(ids))
 	}
 }
+
+// A restore has given the session's queue another number. A later session of the same client gets the old number.
+func TestNewSessionInheritsNoRestoredIDs(t *testing.T) {
+	withOnceRig(t, func(r *onceRig) {
+		r.play("on:a1 attach:q flush pub:m1 flush get > +attach +m1 m1 | delete-sessions crash flush >", r.do)
+		r.deleted.Store(false)
+		r.play("crash on:a2 attach:q sync pub:m1 flush get > +attach +m1 m1", r.do)
+	})
+}
