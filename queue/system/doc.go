@@ -155,8 +155,8 @@
 //  4. A limit is checked before the append, and counts the uncommitted writes. A write that does not grow the store is
 //     never refused, and Recover drops nothing for a limit.
 //  5. An entry belongs to the number of its session's queue, so a later queue of that name has no entries. Only a
-//     record from another definition of the store, as after a restore, goes by the queue's name. The first leader
-//     replaces these records.
+//     record from another definition of the store, as after a restore, goes by the queue's name. The leader
+//     rewrites such entries.
 //  6. A will belongs to its connection. CancelWill and TriggerWill change no other will, and SettleWills changes only
 //     the wills of earlier connections. A client id has several wills only while such writes overtake each other.
 //  7. A will stays in the log until all its queues have it, and its retained message is committed. So a crash may
@@ -183,5 +183,5 @@
 //	once_records.go             session records, the start, and the end of sessions
 //	mqtt.go                     the MQTT store; mqtt_records.go encodes its writes, mqtt_query.go answers questions
 //	mqtt_retained.go            retained messages and filters; mqtt_sessions.go has entries, mqtt_wills.go wills
-//	mqtt_progress.go            the queues that lack a will
+//	mqtt_progress.go            the queues that lack a will; mqtt_restore.go rewrites the entries from a backup
 package system

@@ -87,11 +87,11 @@ type mqttState struct {
 	retainedBytes int64
 
 	entries      container.Set[storedEntry]
-	names        map[string]int    // number of entries with a name
-	sessionBytes int64             // memory of entries and wills
-	restored     map[uint64]string // names of the queues whose entries are from another store, by present number
+	names        map[string]int // number of entries with a name
+	sessionBytes int64          // memory of entries and wills
 
 	willState
+	rewriteState
 
 	uncommitted container.Deque[uncommittedWrite] // one for each uncommitted record
 	reserved    growth                            // sum of uncommitted
@@ -144,7 +144,8 @@ func (*mqtt) NeedsStart() bool { return true } // the runner may be opening the 
 func (x *mqtt) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 	x.rewriteRestored(now)
 	w, ok := parseMQTTWrite(bodyOf(p.Message()))
-	if !ok || !x.host.HasStorage() {
+	// An earlier leader repeats its uncommitted rewrites, which would undo later writes.
+	if !ok || !x.host.HasStorage() || x.isRewrite(p.Message(), &w) {
 		out.Confirm(p.Reply(), 1, false)
 	} else if x.uncommitted.Len() == 0 && x.changesNothing(&w) {
 		out.Confirm(p.Reply(), 1, true)
@@ -216,6 +217,9 @@ func (x *mqtt) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) {
 		if w := write.will; w != nil {
 			w.retained = ok
 			x.partEnded(now, w)
+		}
+		if !ok {
+			x.retryRewrite(now, e.Message)
 		}
 		out.Confirm(e.Reply, 1, inTime)
 		e.Message.Release(1)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"slices"
-	"strings"
 )
 
 // A storedEntry is an element of a set that is ordered by session and name.
@@ -68,26 +67,9 @@ func (x *mqtt) putEntry(w *MQTTWrite, seq uint64) bool {
 	x.names[e.name()]++
 	x.sessionBytes += int64(len(e.data)) + entryOverhead
 	if w.Session.Store != x.owner.StoreID() {
-		if x.restored == nil {
-			x.restored = map[uint64]string{}
-		}
-		x.restored[session] = strings.Clone(w.Session.Queue)
+		x.markRestored(session, w.Session.Queue)
 	}
 	return true
-}
-
-// rewriteRestored stores the entries from a backup again, with the present numbers of their queues. The old records
-// find their queues by name, so a crash could give them to a later session of the same client. rewriteRestored must
-// precede the writes of clients, or it would undo these writes.
-func (x *mqtt) rewriteRestored(now int64) {
-	for number, name := range x.restored {
-		w := MQTTWrite{Operation: PutEntry, Session: MQTTSession{name, number, x.owner.StoreID()}}
-		for _, e := range x.entriesOf(number) {
-			w.Key, w.Value = e.name(), []byte(e.data[e.nameSize:])
-			x.appendOwn(now, &w, nil) // a replacement needs no room
-		}
-	}
-	x.restored = nil
 }
 
 func (x *mqtt) deleteEntry(session uint64, name string) {

@@ -1,0 +1,58 @@
+package system
+
+import (
+	"strings"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue"
+)
+
+// The records from a backup or a quarantine find their sessions by name. If a crash undid their settlement, a later
+// session of the same client would get their entries. So the leader rewrites these entries with the present numbers.
+
+// rewriteState has the sessions whose entries are to be rewritten.
+type rewriteState struct {
+	restored  map[uint64]string // names of the queues, by present number
+	rewriteAt int64             // no rewrite begins earlier, after a failure; Unix milliseconds, or 0
+}
+
+// rewriteKey is the routing key of a rewritten entry.
+const rewriteKey = "rewrite"
+
+// markRestored plans the rewrite of a session's entries. name is borrowed.
+func (s *rewriteState) markRestored(number uint64, name string) {
+	if s.restored == nil {
+		s.restored = map[uint64]string{}
+	}
+	s.restored[number] = strings.Clone(name)
+}
+
+// rewriteRestored appends the planned rewrites, unless they could undo an uncommitted write.
+func (x *mqtt) rewriteRestored(now int64) {
+	if x.uncommitted.Len() > 0 || now < x.rewriteAt {
+		return
+	}
+	for number, name := range x.restored {
+		w := MQTTWrite{Operation: PutEntry, Session: MQTTSession{name, number, x.owner.StoreID()}}
+		for _, e := range x.entriesOf(number) {
+			w.Key, w.Value = e.name(), []byte(e.data[e.nameSize:])
+			m := amqp.Compose("", rewriteKey, &writeProperties, w.appendHead(nil))
+			x.append(now, &w, m, queue.Reply{}, nil) // a replacement needs no room
+			m.Release(1)
+		}
+	}
+	x.rewriteState = rewriteState{}
+}
+
+// isRewrite reports whether a leader of this store has made m, the message for w.
+func (x *mqtt) isRewrite(m *amqp.Message, w *MQTTWrite) bool {
+	return view(m.RoutingKey()) == rewriteKey && w.Session.Store == x.owner.StoreID()
+}
+
+// retryRewrite plans another rewrite if the failed record m was a rewrite.
+func (x *mqtt) retryRewrite(now int64, m *amqp.Message) {
+	if w, _ := parseMQTTWrite(bodyOf(m)); x.isRewrite(m, &w) {
+		x.markRestored(w.Session.Number, w.Session.Queue)
+		x.rewriteAt = now + retryDelay
+	}
+}
