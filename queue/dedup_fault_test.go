@@ -254,3 +254,19 @@ func TestDuplicateReadsItsFirstCopy(t *testing.T) {
 		})
 	}
 }
+
+func TestAnotherNodeMakesTheLeaderForgetAllIDs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := onDisk(t, storetest.New(1))
+		defer s.stop()
+		other := NewProxy(*s.q.Config(), NoSettings(), nobody{}, DefaultInboxMax)
+		defer other.Remove()
+		other.Follow(connect(t, other, s.q).Ends[0])
+		sendIDs(s.q, s.stage, "1 1")
+		if err := other.ForgetAllIDs(); err != nil {
+			t.Fatal(err)
+		}
+		sendIDs(s.q, s.stage, "1 1")
+		s.want("messages", (&idStage{stage: s.stage}).get(true), "1 1")
+	})
+}
