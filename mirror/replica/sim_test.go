@@ -62,7 +62,7 @@ func seeds(usual int) (first, last uint64) {
 type counts struct {
 	published, confirmed, refused, delivered, again, elections, compared, purged, queried, activated int
 
-	damaged, repaired, replaced int
+	damaged, repaired, replaced, lostEnds int
 }
 
 func (c *counts) add(d counts) {
@@ -79,6 +79,7 @@ func (c *counts) add(d counts) {
 	c.damaged += d.damaged
 	c.repaired += d.repaired
 	c.replaced += d.replaced
+	c.lostEnds += d.lostEnds
 }
 
 // A crowd is the queues of a simulated cluster and their users.

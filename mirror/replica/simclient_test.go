@@ -259,7 +259,14 @@ func (o *streamOwner) Skipped(_ *queue.Queue, from, to uint64) {
 	if o.c.diskFailed && o.c.queues[o.s.id].loose && (to-from)%chunk.MaxCount == 0 {
 		o.s.gaps = true
 	}
-	if !o.s.gaps && !o.p.dead.Load() {
+	// The faulty disk may have been alone with its last chunks. They were not committed, so no reader has seen them.
+	_, seen := o.s.at[from]
+	if o.c.mayLose(o.p.self.Node) && !seen && (to-from)%chunk.MaxCount == 0 && o.s.lostEnd == (span{}) {
+		o.s.lostEnd = span{from, to}
+		o.c.counts.lostEnds++
+	}
+	excused := o.s.gaps || o.s.lostEnd.from <= from && to <= o.s.lostEnd.to
+	if !excused && !o.p.dead.Load() {
 		o.c.fail("%v finds the offsets %d to %d of stream %d unreadable", o.p.self, from, to, o.s.id)
 	}
 }

@@ -60,10 +60,16 @@ func TestLeaderWithDamagedActiveSegment(t *testing.T) {
 // A chunk that no mirror has got leaves a gap, but its publishers had no confirm.
 func TestLeaderWithDamagedLastChunk(t *testing.T) {
 	first, last := seeds(2)
+	gaps := 0
 	for seed := first; seed <= last && !t.Failed(); seed++ {
 		synctest.Test(t, func(t *testing.T) {
-			anyCrowd(t, damagedSeeds+seed%damagedSeeds).runStreams(queue.NoSettings(), (*crowd).damageLastChunks)
+			c := anyCrowd(t, damagedSeeds+seed%damagedSeeds)
+			gaps += c.runStreams(queue.NoSettings(), (*crowd).damageLastChunks).lostEnds
 		})
+	}
+	t.Logf("%d gaps", gaps)
+	if last-first >= 20 && gaps == 0 {
+		t.Error("the simulation has hardly seen anything")
 	}
 }
 

@@ -44,6 +44,7 @@ type simStream struct {
 	skipped  []span            // offsets that a reader has passed without a message
 	readers  []*simReader
 	gaps     bool       // offsets may be unused
+	lostEnd  span       // unused, because the faulty disk has lost uncommitted chunks
 	largest  int        // bytes of the largest batch, which is never split into chunks
 	users    []*process // that have the stream
 	records  []*simTrackingRecord
@@ -231,7 +232,8 @@ func (s *simStream) checkOffsets(e queue.Extent) {
 	}
 	all := count(0, e.Next)
 	c.counts.compared += all
-	if uint64(all) != e.Next-e.First && !s.gaps && !s.set.Compaction.On {
+	unused := max(s.lostEnd.to, e.First) - max(s.lostEnd.from, e.First)
+	if uint64(all)+unused != e.Next-e.First && !s.gaps && !s.set.Compaction.On {
 		c.fail("stream %d has gaps: %d messages in %+v", s.id, all, e)
 	}
 	for _, x := range s.skipped {
