@@ -281,6 +281,8 @@ func (b *Broker) DiscardQuarantined(id uint64) error {
 	}
 	m.removeQuarantined(l)
 	l.log.Drop()
+	m.catalog.Add(id, catalog.Entry{Owner: l.owner, State: catalog.Deleted})
+	m.catalog.Flush() // a failure matters only if a crash undoes the drop too
 	b.opt.Log.Warn("quarantined messages discarded",
 		"id", id, "kind", l.owner.Kind, "vhost", l.owner.VHost, "name", l.owner.Name, "messages", l.messages)
 	return nil

@@ -153,15 +153,30 @@ func (b *Broker) recordDeletion(q *Queue) {
 	}
 }
 
-// syncDeletions makes the lines of recordDeletion durable. It precedes each snapshot of the definitions.
+// syncDeletions makes sure that the catalog offers no deleted log to a new queue, even after a power cut. It precedes
+// each snapshot of the definitions.
 func (b *Broker) syncDeletions() {
-	if m := b.opt.Messages; m != nil {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		if err := m.catalog.SyncDeletions(); err != nil {
-			b.opt.Log.Warn("deletions of queues not recorded beside their messages", "error", err)
-		}
+	m := b.opt.Messages
+	if m == nil {
+		return
 	}
+	m.mu.Lock()
+	due := m.catalog.SyncDeletions()
+	m.mu.Unlock()
+	if !due {
+		return
+	}
+	if err := b.rewriteCatalog(); err != nil {
+		b.opt.Log.Warn("deletions of queues not recorded beside their messages", "error", err)
+	}
+}
+
+// rewriteCatalog replaces the catalog by the present entries. No change may be applied meanwhile.
+func (b *Broker) rewriteCatalog() error {
+	m, queues := b.opt.Messages, b.withLogs()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.catalog.Rewrite(m.entries(queues))
 }
 
 // applied brings the catalog up to date. The goroutine that applies changes calls it after each change.
@@ -175,10 +190,7 @@ func (b *Broker) applied() {
 	due, err := m.catalog.Flush()
 	m.mu.Unlock()
 	if due {
-		queues := b.withLogs()
-		m.mu.Lock()
-		err = m.catalog.Rewrite(m.entries(queues))
-		m.mu.Unlock()
+		err = b.rewriteCatalog()
 	}
 	if err != nil {
 		b.opt.Log.Warn("names of queues not recorded beside their messages", "error", err)
@@ -243,7 +255,7 @@ func (b *Broker) matchLogs() {
 	})
 	for _, q := range queues {
 		owner, number := q.logOwner(), q.number
-		usable := s.fits(q) && !s.dropped[number]
+		usable := s.fits(q) && !s.dropped[number] && s.entries[number].State != catalog.Deleted
 		if usable && m.known[number] && m.store.Queue(number).Len() > 0 {
 			opened[q] = number
 			continue

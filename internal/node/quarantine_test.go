@@ -283,9 +283,7 @@ func TestDeletedQueueIsNotQuarantined(t *testing.T) {
 	s := newRestartable(t)
 	deposit(t, s.Node, "deleted", nil, "a")
 	dir := s.cfg.DataDir
-	s.restart(func(string) error {
-		return os.CopyFS(filepath.Join(dir, "before"), os.DirFS(filepath.Join(dir, "messages")))
-	})
+	s.restart(copyingMessages)
 	_, err := dial(t, s.Node).QueueDelete("deleted", false, false, false)
 	must(t, err, backingUp(dir)) // as a crash leaves them: without a snapshot
 	s.restart(moving("before", "messages"), moving("backup", consensus.Folder))
@@ -295,24 +293,54 @@ func TestDeletedQueueIsNotQuarantined(t *testing.T) {
 	}
 }
 
-// The definitions have a snapshot, so only the catalog tells of the deletions.
+func copyingMessages(dir string) error {
+	return os.CopyFS(filepath.Join(dir, "before"), os.DirFS(filepath.Join(dir, "messages")))
+}
+
+// Each case removes the messages of q, and returns the expected quarantine. Then a crash undoes the removal in the
+// store. The definitions have a snapshot, so only the catalog tells of the removal.
 func TestDeletedMessagesDoNotReturn(t *testing.T) {
-	s := newRestartable(t)
-	names := []string{"deleted", "declared again"}
-	for _, name := range names {
-		deposit(t, s.Node, name, nil, "a")
+	remove := func(s *restartable) {
+		_, err := dial(s.t, s.Node).QueueDelete("q", false, false, false)
+		must(s.t, err)
 	}
-	s.restart(func(dir string) error {
-		return os.CopyFS(filepath.Join(dir, "before"), os.DirFS(filepath.Join(dir, "messages")))
-	})
-	for _, name := range names {
-		_, err := dial(t, s.Node).QueueDelete(name, false, false, false)
-		must(t, err)
+	for name, f := range map[string]func(s *restartable) []string{
+		"declared again": func(s *restartable) []string {
+			remove(s)
+			deposit(s.t, s.Node, "q", nil)
+			return nil
+		},
+		"older definitions have the queue": func(s *restartable) []string {
+			remove(s)
+			s.stop()
+			must(s.t, moving("backup", consensus.Folder)(s.cfg.DataDir))
+			return nil
+		},
+		"discarded from the quarantine": func(s *restartable) []string {
+			s.restart(removing(consensus.Folder))
+			must(s.t, s.broker.DiscardQuarantined(s.broker.Quarantined()[0].ID))
+			return nil
+		},
+		"the catalog fails at first": func(s *restartable) []string {
+			path := catalogFile(s.cfg.DataDir)
+			must(s.t, os.Rename(path, path+".old"), os.Mkdir(path, 0o700))
+			remove(s)
+			must(s.t, os.Remove(path), os.Rename(path+".old", path))
+			return []string{"  1"} // without a name
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newRestartable(t)
+			deposit(t, s.Node, "q", nil, "a")
+			s.restart(copyingMessages, backingUp)
+			want := f(s)
+			s.restart(moving("messages/catalog", "before/catalog"), moving("before", "messages"))
+			quarantines(t, s.Node, want...)
+			deposit(t, s.Node, "q", nil, "new")
+			s.restart()
+			holds(t, s.Node, "q", "new")
+		})
 	}
-	deposit(t, s.Node, "declared again", nil)
-	s.restart(moving("messages/catalog", "before/catalog"), moving("before", "messages"))
-	quarantines(t, s.Node)
-	holds(t, s.Node, "declared again")
 }
 
 // A node of a cluster frees the messages of a queue that was deleted in its absence. It quarantines those of another

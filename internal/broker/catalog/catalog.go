@@ -154,17 +154,14 @@ func (c *File) Flush() (rewriteDue bool, err error) {
 	return rewriteDue, err
 }
 
-// SyncDeletions makes the flushed lines with the state Deleted survive a power cut.
-func (c *File) SyncDeletions() error {
-	if !c.unsynced {
-		return nil
+// SyncDeletions makes the flushed lines with the state Deleted survive a power cut. If that fails, or if the file may
+// lack such a line, the caller should Rewrite the file.
+func (c *File) SyncDeletions() (rewriteDue bool) {
+	if c.unsynced && !c.outdated {
+		f, err := os.OpenFile(c.path, os.O_WRONLY, 0)
+		c.unsynced = err != nil || errors.Join(f.Sync(), f.Close()) != nil
 	}
-	f, err := os.OpenFile(c.path, os.O_WRONLY, 0)
-	if err == nil {
-		err = errors.Join(f.Sync(), f.Close())
-	}
-	c.unsynced = err != nil
-	return err
+	return c.unsynced
 }
 
 // Update makes the file have exactly entries. It writes nothing if the file is intact and found, the result of Open,
