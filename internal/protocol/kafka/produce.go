@@ -23,8 +23,7 @@ import (
 type producer struct {
 	encoder stream.CommandEncoder
 	parts   []producePart // scratch, of the request being handled
-	// refused is set once the node has refused a batch that the client will repeat: see stream.RecordBatch.Strict.
-	refused bool
+	refused refusals
 
 	pipeline pipeline
 	buffers  []*amqp.Buffer // of the requests in pipeline, with a reference each: events only borrow their messages
@@ -147,6 +146,7 @@ func (c *conn) submit(req *produceRequest, size int) {
 			c.refuseBatch(part, result, err)
 			continue
 		}
+		batch.Strict = c.producer.refused.overtakes(part)
 		result.waits, result.records = true, batch.Batch.Count()
 		reply.waiting++
 		published += result.records
@@ -161,7 +161,7 @@ func (c *conn) submit(req *produceRequest, size int) {
 func (c *conn) accept(
 	req *produceRequest, part *producePart, result *produceResult,
 ) (*broker.Queue, stream.RecordBatch, error) {
-	b := stream.RecordBatch{User: stream.TrackingOwner(c.User()), Strict: c.producer.refused}
+	b := stream.RecordBatch{User: stream.TrackingOwner(c.User())}
 	t, q, err := c.partition(part.topic, part.partition, broker.Access.MayWrite)
 	switch {
 	case req.acks < -1 || req.acks > 1:
@@ -250,9 +250,10 @@ func (c *conn) refuseBatch(part *producePart, result *produceResult, err error) 
 		result.topic.name = strings.Clone(part.topic.name)
 	}
 	switch result.code {
-	case corruptMessage, unknownTopic, unknownTopicID, leaderNotAvailable, notLeader, storageError, messageTooLarge,
-		notEnoughReplicas:
-		c.producer.refused = true
+	case unknownTopic, leaderNotAvailable, notLeader, storageError, messageTooLarge, notEnoughReplicas:
+		c.producer.refused.add(part)
+	case corruptMessage, unknownTopicID: // the retry may have another header, or another topic id
+		c.producer.refused = refusals{untracked: true}
 	}
 	c.warn("Kafka batch refused", err)
 }

@@ -3,6 +3,7 @@ package kafka_test
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"strconv"
 	"strings"
@@ -195,6 +196,29 @@ func TestBatchBehindARefusedBatch(t *testing.T) {
 	c.expect(p.produceBatch(first), nil)
 	c.expect(p.produceBatch(second), nil)
 	equal(t, "the records", c.read(p, 0), "a b")
+}
+
+// The topic was deleted under a running producer, so the new topic never gets the sequence number 0.
+func TestProducerOutlivesItsTopic(t *testing.T) {
+	t.Parallel()
+	c := dial(t, start(t))
+	p := c.create("other", 1)
+	send := func(topic string, sequence int32, want *kerr.Error) {
+		t.Helper()
+		req := in(10, p.produceBatch(batch(numbered(1, 0, sequence), "a")))
+		req.Topics[0].Topic = topic
+		c.expect(req, want)
+	}
+	for topic, n := range map[string][3]int32{"t": {7, 8, 9}, "wraps": {math.MaxInt32, 0, 1}} {
+		send(topic, n[0], kerr.UnknownTopicOrPartition)
+		send(topic, n[1], kerr.UnknownTopicOrPartition)
+		c.create(topic, 1)
+		send(topic, n[2], kerr.OutOfOrderSequenceNumber)
+		send("other", 50, nil)
+		for _, sequence := range n {
+			send(topic, sequence, nil)
+		}
+	}
 }
 
 func TestSettingsThatConcernRecords(t *testing.T) {
