@@ -90,6 +90,24 @@ func TestKafkaTopicsAndGroups(t *testing.T) {
 	}
 }
 
+// A producer has created the topic before the restore. With the old offset, the group would skip its records.
+func TestSkippedTopicGetsNoOffsets(t *testing.T) {
+	t.Parallel()
+	s, other, r := start(t, 1), start(t, 1), newRepo(t)
+	c := s.kafka()
+	for _, topic := range []string{"skipped", "restored"} {
+		c.CreateTopic(topic, 1)
+		c.Commit("g", topic, 0, 8)
+	}
+	c = other.kafka()
+	c.CreateTopic("skipped", 1)
+	other.restore(r, s.backUp(r), RestoreOptions{SkipExisting: true})
+	got := []int64{c.Committed("g", "skipped", 0), c.Committed("g", "restored", 0)}
+	if !slices.Equal(got, []int64{-1, 8}) {
+		t.Errorf("the offsets are %v", got)
+	}
+}
+
 func TestCompactedTopic(t *testing.T) {
 	t.Parallel()
 	s, r := start(t, 1), newRepo(t)

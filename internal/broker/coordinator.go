@@ -1,10 +1,8 @@
 package broker
 
 import (
-	"math/rand/v2"
 	"time"
 
-	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/logging"
@@ -21,9 +19,9 @@ import (
 const KafkaGroups = "amq.kafka"
 
 // newCoordinatorSpec returns the exchange for a new coordinator, or for a coordinator from a backup.
-func newCoordinatorSpec() exchange.Spec {
-	id := amqp.Table{{Name: storeIDArgument, Value: int64(rand.Uint32())}}
-	return exchange.Spec{Name: KafkaGroups, Type: exchange.KafkaType, Durable: true, Internal: true, Args: id}
+func newCoordinatorSpec(restored restoredRange) exchange.Spec {
+	args := newNumberingArgs(restored)
+	return exchange.Spec{Name: KafkaGroups, Type: exchange.KafkaType, Durable: true, Internal: true, Args: args}
 }
 
 // Coordinator returns the queue of the vhost's coordinator; nil if the vhost has never had a group of Kafka's.
@@ -42,7 +40,7 @@ const coordinatorTimeout = (queue.LeaderTimeout + 2000) * time.Millisecond
 func (v *VHost) Coordinate(r *coordinator.Request) coordinator.Response {
 	q := v.Coordinator()
 	if q == nil && (r.Operation == coordinator.Join || r.Operation == coordinator.Commit) {
-		q, _ = v.openOwnQueue(newCoordinatorSpec(), versions.Kafka) // the client tries again
+		q, _ = v.openOwnQueue(newCoordinatorSpec(restoredRange{}), versions.Kafka) // the client tries again
 	} else if q == nil && v.broker.KnowsRoutes() && v.Coordinator() == nil {
 		return coordinator.WithoutGroups(r)
 	}
@@ -107,13 +105,13 @@ func (q *Queue) renameOffsets(name string) {
 // coordinatorOwner is the owner of a coordinator.
 type coordinatorOwner struct {
 	systemOwner
-	id       uint64
+	numbering
 	warnings lograte.Limiter[string] // by user
 }
 
 // coordinatorEngine returns the engine and the owner of q, a coordinator.
 func (q *Queue) coordinatorEngine(base systemOwner) (queue.EngineFactory, queue.Owner) {
-	owner := &coordinatorOwner{systemOwner: base, id: storeID(&q.system.spec)}
+	owner := &coordinatorOwner{systemOwner: base, numbering: numberingOf(&q.system.spec)}
 	return coordinator.Engine(owner, q.vhost.account.Tracking()), owner
 }
 
@@ -121,10 +119,12 @@ func (q *Queue) coordinatorEngine(base systemOwner) (queue.EngineFactory, queue.
 func (o *coordinatorOwner) ID() uint64 { return o.id }
 
 func (o *coordinatorOwner) Number(offset *coordinator.Offset, id uint64) uint64 {
-	if q := queueByNumber(o.vhost.Table(), offset.Stream, offset.Number); q != nil && id == o.id {
-		offset.Stream = q.Name
+	q := o.find(o.vhost, offset.Stream, offset.Number, id)
+	if q == nil {
+		return 0
 	}
-	return o.vhost.presentNumber(offset.Stream, offset.Number, id == o.id)
+	offset.Stream = q.Name()
+	return q.number
 }
 
 func (o *coordinatorOwner) NoRoom(group, user, limit string) {

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -34,14 +33,14 @@ import (
 const MQTTStore = "amq.mqtt"
 
 // newMQTTSpec returns the exchange for a new store, or for a store from a backup.
-func newMQTTSpec() exchange.Spec {
-	id := amqp.Table{{Name: storeIDArgument, Value: int64(rand.Uint32())}}
-	return exchange.Spec{Name: MQTTStore, Type: exchange.MQTTType, Durable: true, Internal: true, Args: id}
+func newMQTTSpec(restored restoredRange) exchange.Spec {
+	args := newNumberingArgs(restored)
+	return exchange.Spec{Name: MQTTStore, Type: exchange.MQTTType, Durable: true, Internal: true, Args: args}
 }
 
 // mqttInfo is this node's state around the queue of an MQTT store.
 type mqttInfo struct {
-	id       uint64        // see storeIDArgument
+	numbering
 	readers  chan struct{} // has a value for each read in progress
 	warnings lograte.Limiter[string]
 
@@ -66,7 +65,7 @@ func (v *VHost) openMQTTStore() (*Queue, error) {
 	if q := v.mqttStore(); q != nil {
 		return q, nil
 	}
-	return v.openOwnQueue(newMQTTSpec(), versions.MQTT)
+	return v.openOwnQueue(newMQTTSpec(restoredRange{}), versions.MQTT)
 }
 
 // storeFor returns the store for a write. The result is nil without an error if the write is unnecessary.
@@ -126,7 +125,7 @@ type mqttOwner struct {
 
 // mqttEngine returns the engine and the owner of q, an MQTT store.
 func (q *Queue) mqttEngine(base systemOwner) (queue.EngineFactory, queue.Owner) {
-	q.system.mqtt = &mqttInfo{id: storeID(&q.system.spec), readers: make(chan struct{}, mqttReadersMax)}
+	q.system.mqtt = &mqttInfo{numbering: numberingOf(&q.system.spec), readers: make(chan struct{}, mqttReadersMax)}
 	owner := mqttOwner{base, q}
 	return system.StoreMQTT(owner, q.vhost.mqttMemory), owner
 }

@@ -75,7 +75,10 @@ func (v *VHost) AnySessionHas(name string) (has bool, err error) {
 func (o mqttOwner) StoreID() uint64 { return o.store.system.mqtt.id }
 
 func (o mqttOwner) SessionNumber(s system.MQTTSession) uint64 {
-	return o.vhost.presentNumber(s.Queue, s.Number, s.Store == o.StoreID())
+	if q := o.store.system.mqtt.find(o.vhost, s.Queue, s.Number, s.Store); q != nil {
+		return q.number
+	}
+	return 0
 }
 
 // endSession ends the MQTT session of q, if it has one. q has left the table of its vhost.

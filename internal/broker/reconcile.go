@@ -249,6 +249,7 @@ func (b *Broker) matchLogs() {
 			free[e.Owner] = max(free[e.Owner], log)
 		}
 	}
+	b.renumbered = map[uint64]uint64{}
 	opened := map[*Queue]uint64{} // the logs from before this start that queues open
 	slices.SortFunc(queues, func(a, b *Queue) int {
 		return cmp.Or(subscriptionsLast(a.target.Subscription, b.target.Subscription), cmp.Compare(a.number, b.number))
@@ -267,6 +268,7 @@ func (b *Broker) matchLogs() {
 		}
 		switch {
 		case other != nil && other.reusable:
+			b.renumbered[number] = log
 			number, opened[q] = log, log
 			rawlog.Unmirror(other.log, other.mirrors)
 			b.opt.Log.Info("messages returned to their queue", "queue", q.ReadableName())

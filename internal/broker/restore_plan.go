@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"fmt"
 	"reflect"
 	"slices"
@@ -200,9 +201,9 @@ func (p *restorePlan) addOwnExchanges() error {
 		if l.Kind == wire.KindDelayed && l.Name == Scheduled {
 			spec, what, err = scheduledSpec, "scheduled messages", p.importer.b.gate.Require(versions.AMQP10)
 		} else if l.Kind == wire.KindMQTT {
-			spec, what, err = newMQTTSpec(), "MQTT store", p.importer.b.gate.Require(versions.MQTT)
+			spec, what, err = newMQTTSpec(p.numbers()), "MQTT store", p.importer.b.gate.Require(versions.MQTT)
 		} else if l.Kind == wire.KindKafka {
-			spec, what, err = newCoordinatorSpec(), "Kafka groups", p.importer.b.gate.Require(versions.Kafka)
+			spec, what, err = newCoordinatorSpec(p.numbers()), "Kafka groups", p.importer.b.gate.Require(versions.Kafka)
 		} else if l.Kind != wire.KindTransactions {
 			continue
 		} else if l.Name == ExactlyOnce {
@@ -216,6 +217,14 @@ func (p *restorePlan) addOwnExchanges() error {
 		}
 	}
 	return nil
+}
+
+// numbers returns the range of the logs' numbers, which is zero until BeginRestore has reserved them.
+func (p *restorePlan) numbers() (r restoredRange) {
+	for _, l := range p.Logs {
+		r = restoredRange{min(cmp.Or(r.first, l.Number), l.Number), max(r.last, l.Number)}
+	}
+	return r
 }
 
 // take returns the log of an owner; nil if there is none.

@@ -122,34 +122,6 @@ func (v *VHost) openOwnQueue(s exchange.Spec, needs versions.Feature) (*Queue, e
 	return nil, cmp.Or(err, v.errNoExchange(s.Name)) // the vhost may be being deleted
 }
 
-// refersToQueues reports whether the system queue of s has records about other queues: MQTT's sessions, or the streams
-// of Kafka's groups. It drops the records about a queue that does not exist.
-func refersToQueues(s *exchange.Spec) bool {
-	return s.Type == exchange.MQTTType || s.Type == exchange.KafkaType
-}
-
-// storeIDArgument identifies the definition of such an exchange, and so the numbering of the queues in its records.
-const storeIDArgument = "x-store-id"
-
-func storeID(s *exchange.Spec) uint64 {
-	value, _ := s.Args.Lookup(storeIDArgument)
-	id, _ := value.(int64)
-	return uint64(id)
-}
-
-// presentNumber returns the number of the queue that a record refers to; 0 if that queue is deleted. Unless sameStore
-// is set, the record is from a backup or a quarantine, so only the name counts.
-func (v *VHost) presentNumber(name string, number uint64, sameStore bool) uint64 {
-	t := v.Table()
-	if sameStore && queueByNumber(t, name, number) != nil {
-		return number
-	}
-	if q, ok := t.Queue(name); ok && !sameStore {
-		return QueueOf(q).number
-	}
-	return 0
-}
-
 // systemQueueOf returns the queue of x, nil if it has none.
 func systemQueueOf(x *exchange.Exchange) *Queue {
 	if q := x.SystemQueue(); q != nil {
