@@ -147,6 +147,7 @@ fuzz: go ## each fuzz target for FUZZTIME, or those of the packages IN=folders
 SIM_mirror        = ./mirror TestSim TestRules 10000
 SIM_replica       = ./mirror/replica TestSim(Streams)? - 500
 SIM_damage        = ./mirror/replica TestSimDamage TestDamageRules 500
+SIM_lastchunk     = ./mirror/replica TestLeaderWithDamagedLastChunk - 200
 SIM_compaction    = ./mirror/replica TestSimCompaction - 200
 SIM_merge         = ./mirror/replica TestSimMerge - 1000
 SIM_order         = ./queue TestOrderSim TestOrderRules 10000
@@ -157,7 +158,7 @@ SIM_subscriptions = ./mirror/replica TestSimSubscriptions TestSubscriptionRules 
 SIM_handover      = ./mirror/replica TestSimHandOver - 100
 OF ?= mirror
 
-sim: go ## failures by seed, OF=mirror, replica, damage, compaction, merge, order, deduplication, transactions, selectors, subscriptions or handover: SEEDS=n of them, SEED=n replays one, RULES=1 breaks each rule
+sim: go ## failures by seed, OF=mirror, replica, damage, lastchunk, compaction, merge, order, deduplication, transactions, selectors, subscriptions or handover: SEEDS=n of them, SEED=n replays one, RULES=1 breaks each rule
 	$(if $(SIM_$(OF)),,$(error There is no simulation of $(OF)))
 	$(if $(and $(RULES),$(filter -,$(SIM_$(OF)))),$(error The simulation of $(OF) has no table of rules))
 	go run ./internal/test/replay .cache/replay
