@@ -78,9 +78,6 @@ type Broker struct {
 	logState   *logState
 	standalone Standalone // opt.Cluster on a single node, otherwise nil
 	serving    bool       // a single node has applied its log, and serves new queues at once; constant after Begin
-	// renumbered has the queues that this start has given the numbers of their returned logs, by their former numbers.
-	// It is constant once the queues are open.
-	renumbered map[uint64]uint64
 
 	mu     sync.RWMutex // guards vhosts
 	vhosts map[string]*VHost

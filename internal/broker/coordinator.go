@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/warrenmq/warren/exchange"
@@ -119,12 +120,25 @@ func (q *Queue) coordinatorEngine(base systemOwner) (queue.EngineFactory, queue.
 func (o *coordinatorOwner) ID() uint64 { return o.id }
 
 func (o *coordinatorOwner) Number(offset *coordinator.Offset, id uint64) uint64 {
-	q := o.find(o.vhost, offset.Stream, offset.Number, id)
+	q := o.streamOf(offset, id)
 	if q == nil {
 		return 0
 	}
-	offset.Stream = q.Name()
+	offset.Stream, offset.Log = q.Name(), 0
+	if log := q.Log(); log != q.number {
+		offset.Log = log
+	}
 	return q.number
+}
+
+// streamOf returns the stream of an offset in a record of the coordinator id; nil if that stream is deleted.
+func (o *coordinatorOwner) streamOf(offset *coordinator.Offset, id uint64) *Queue {
+	t := o.vhost.Table()
+	// An empty stream leaves no log in the quarantine, and the offset 0 skips nothing in any stream.
+	if q, ok := t.Queue(offset.Stream); ok && q.Stream && id != o.id && !o.isRestored() && offset.Next == 0 {
+		return QueueOf(q)
+	}
+	return o.find(t, offset.Stream, cmp.Or(offset.Log, offset.Number), id)
 }
 
 func (o *coordinatorOwner) NoRoom(group, user, limit string) {

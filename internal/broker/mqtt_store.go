@@ -83,7 +83,7 @@ func (s *Sender) writeMQTT(w *system.MQTTWrite, session *Queue, from queue.Publi
 		return err
 	}
 	if session != nil {
-		w.Session = system.MQTTSession{Queue: session.Name(), Number: session.number, Store: store.system.mqtt.id}
+		w.Session = system.MQTTSession{Queue: session.Name(), Number: session.Log(), Store: store.system.mqtt.id}
 	}
 	s.Add(store.Queue, queue.Publish(w.Build(s.Build), from, number))
 	return nil

@@ -71,11 +71,13 @@ func (v *VHost) AnySessionHas(name string) (has bool, err error) {
 	return has, err
 }
 
-// StoreID implements system.MQTTOwner, like SessionNumber.
+// StoreID implements system.MQTTOwner, like SessionLog and SessionNumber.
 func (o mqttOwner) StoreID() uint64 { return o.store.system.mqtt.id }
 
+func (o mqttOwner) SessionLog(number uint64) uint64 { return o.vhost.broker.opt.Messages.log(number) }
+
 func (o mqttOwner) SessionNumber(s system.MQTTSession) uint64 {
-	if q := o.store.system.mqtt.find(o.vhost, s.Queue, s.Number, s.Store); q != nil {
+	if q := o.store.system.mqtt.find(o.vhost.Table(), s.Queue, s.Number, s.Store); q != nil {
 		return q.number
 	}
 	return 0

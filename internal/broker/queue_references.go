@@ -51,32 +51,28 @@ func numberingOf(s *exchange.Spec) numbering {
 	return numbering{number(storeIDArgument), restored}
 }
 
-// find returns the queue that a record refers to; nil if that queue is deleted. id is from the record.
-func (n *numbering) find(v *VHost, name string, number, id uint64) *Queue {
-	if id != n.id {
-		if q, ok := v.Table().Queue(name); ok && n.continues(QueueOf(q), number) {
-			return QueueOf(q)
-		}
-		return nil
+// find returns the queue that a record refers to; nil if that queue is deleted. The other arguments are from the
+// record. A record has the Queue.Log, because the number of a queue with a returned log changes at the next start.
+func (n *numbering) find(t *exchange.Table, name string, log, id uint64) *Queue {
+	if q := queueByNumber(t, name, log); q != nil && id == n.id {
+		return QueueOf(q)
 	}
-	q := queueByNumber(v.Table(), name, number)
-	if log, ok := v.broker.renumbered[number]; q == nil && ok {
-		q = queueByNumber(v.Table(), name, log)
+	if q, ok := t.Queue(name); ok && n.continues(QueueOf(q), log, id) {
+		return QueueOf(q)
 	}
-	if q == nil {
-		return nil
-	}
-	return QueueOf(q)
+	return nil
 }
 
-// continues reports whether q continues the queue of its name in a backup or a quarantine, which had the given number.
-// With the offsets of another stream, a group would skip records.
-func (n *numbering) continues(q *Queue, number uint64) bool {
+// continues reports whether q has more than its name in common with the queue of a record. With the offsets of another
+// stream, a group would skip records.
+func (n *numbering) continues(q *Queue, log, id uint64) bool {
 	switch {
-	case !q.target.Stream: // an empty queue has no log, and gets a later number
-		return q.number >= n.restored.first
-	case n.restored == restoredRange{}:
-		return q.Log() == number
+	case id == n.id, q.target.Stream && !n.isRestored():
+		return q.Log() == log
+	case q.target.Stream:
+		return n.restored.first <= q.number && q.number <= n.restored.last
 	}
-	return n.restored.first <= q.number && q.number <= n.restored.last
+	return q.number >= n.restored.first // an empty queue has no log, and gets a later number
 }
+
+func (n *numbering) isRestored() bool { return n.restored != restoredRange{} }

@@ -109,13 +109,16 @@ func (m *Messages) use(log uint64) {
 
 // Log returns the id of the queue's log in the store. The id is the queue's Number, unless a single node has returned a
 // quarantined log to the queue since its start.
-func (q *Queue) Log() uint64 {
-	if m := q.vhost.broker.opt.Messages; m != nil {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		return m.logOf(q.number)
+func (q *Queue) Log() uint64 { return q.vhost.broker.opt.Messages.log(q.number) }
+
+// log is Queue.Log for the queue with a number. m may be nil.
+func (m *Messages) log(number uint64) uint64 {
+	if m == nil {
+		return number
 	}
-	return q.number
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.logOf(number)
 }
 
 // logOf is Queue.Log; m.mu is held.
@@ -249,7 +252,6 @@ func (b *Broker) matchLogs() {
 			free[e.Owner] = max(free[e.Owner], log)
 		}
 	}
-	b.renumbered = map[uint64]uint64{}
 	opened := map[*Queue]uint64{} // the logs from before this start that queues open
 	slices.SortFunc(queues, func(a, b *Queue) int {
 		return cmp.Or(subscriptionsLast(a.target.Subscription, b.target.Subscription), cmp.Compare(a.number, b.number))
@@ -268,7 +270,6 @@ func (b *Broker) matchLogs() {
 		}
 		switch {
 		case other != nil && other.reusable:
-			b.renumbered[number] = log
 			number, opened[q] = log, log
 			rawlog.Unmirror(other.log, other.mirrors)
 			b.opt.Log.Info("messages returned to their queue", "queue", q.ReadableName())

@@ -22,24 +22,31 @@ func TestQuarantinedKafkaOffsets(t *testing.T) {
 		c.Produce(topic, 0, c.NewProducer(), 0, "a", "b")
 		c.Commit("old", topic, 0, 1)
 	}
-	s.restart(removing(consensus.Folder))
+	c.CreateTopic("empty", 1)
+	c.Commit("old", "empty", 0, 0)
+	s.restart(backingUp, removing(consensus.Folder))
 	must(t, s.broker.DiscardQuarantined(s.broker.Quarantined()[0].ID))
 	c = kafkarequest.Dial(t, addr)
 	c.CreateTopic("discarded", 1)
 	c.CreateTopic("returned", 1)
+	c.CreateTopic("empty", 1)
 	c.Commit("new", "returned", 0, 2)
 	check := func() {
 		t.Helper()
 		c := kafkarequest.Dial(t, addr)
 		got := []int64{
 			c.Committed("old", "discarded", 0), c.Committed("old", "returned", 0), c.Committed("new", "returned", 0),
+			c.Committed("old", "empty", 0),
 		}
-		if !slices.Equal(got, []int64{-1, 1, 2}) {
+		if !slices.Equal(got, []int64{-1, 1, 2, 0}) {
 			t.Errorf("the offsets are %v", got)
 		}
 	}
 	check()
-	s.restart()
-	s.restart()
+	s.restart(copyingMessages)
+	check()
+	s.restart(moving("before", "messages"), copyingMessages) // as after a crash in the last start
+	check()
+	s.restart(moving("before", "messages"), moving("backup", consensus.Folder))
 	check()
 }

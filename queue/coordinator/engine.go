@@ -16,7 +16,7 @@ type Owner interface {
 	// ID identifies the definition of the coordinator. A restore from a backup changes the ID, and all queues' numbers.
 	ID() uint64
 	// Number returns the present number of the stream of o, from a record of the coordinator id; 0 if it is deleted.
-	// Number also gives o the present name of the stream.
+	// Number also gives o the present name and log of the stream.
 	Number(o *Offset, id uint64) uint64
 	// NoRoom reports that a limit has kept a group from growing. limit is as in queue.Shortage.
 	NoRoom(group, user, limit string)

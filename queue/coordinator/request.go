@@ -147,6 +147,7 @@ func (m *Member) Metadata(protocol string) ([]byte, bool) {
 type Offset struct {
 	Stream   string // its name at the time of the commit
 	Number   uint64 // of the stream's queue, so that a later stream of that name has no offsets
+	Log      uint64 `json:",omitempty"` // for the Owner: the id of the stream's log, if it is not Number
 	Next     int64  // the offset to read next; any value that a client has committed
 	Metadata []byte `json:",omitempty"`
 }

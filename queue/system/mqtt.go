@@ -21,6 +21,8 @@ type MQTTOwner interface {
 	Refused(op MQTTOperation, key string, limit MQTTLimit)
 	// StoreID returns the present MQTTSession.Store.
 	StoreID() uint64
+	// SessionLog returns the MQTTSession.Number for the present number of a queue.
+	SessionLog(number uint64) uint64
 	// SessionNumber returns the present number of a session's queue; 0 if that queue is deleted.
 	SessionNumber(s MQTTSession) uint64
 	// Ended reports whether all connections of a run have ended, or count as ended because their node is down.
@@ -315,7 +317,11 @@ func (x *mqtt) Deadline() int64 {
 		return 0
 	}
 	first, _ := x.expiries.First()
-	return clock.WakeAt(clock.Millis(), clock.Sooner(first.at, x.willDeadline()))
+	at := clock.Sooner(first.at, x.willDeadline())
+	if x.uncommitted.Len() == 0 { // else a commit ends a batch
+		at = clock.Sooner(at, x.rewriteAt)
+	}
+	return clock.WakeAt(clock.Millis(), at)
 }
 
 // Stats counts the retained messages as waiting, for backups.

@@ -44,7 +44,7 @@ type MQTTWrite struct {
 // An MQTTSession names the queue of an MQTT session. The zero value is no session.
 type MQTTSession struct {
 	Queue  string
-	Number uint64 // of that queue
+	Number uint64 // of that queue's log
 	Store  uint64 // identifies the definition of the store. A restore from a backup changes both numbers
 }
 

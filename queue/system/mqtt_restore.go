@@ -33,7 +33,7 @@ func (x *mqtt) rewriteRestored(now int64) {
 		return
 	}
 	for number, name := range x.restored {
-		w := MQTTWrite{Operation: PutEntry, Session: MQTTSession{name, number, x.owner.StoreID()}}
+		w := MQTTWrite{Operation: PutEntry, Session: MQTTSession{name, x.owner.SessionLog(number), x.owner.StoreID()}}
 		for _, e := range x.entriesOf(number) {
 			w.Key, w.Value = e.name(), []byte(e.data[e.nameSize:])
 			m := amqp.Compose("", rewriteKey, &writeProperties, w.appendHead(nil))
@@ -52,7 +52,7 @@ func (x *mqtt) isRewrite(m *amqp.Message, w *MQTTWrite) bool {
 // retryRewrite plans another rewrite if the failed record m was a rewrite.
 func (x *mqtt) retryRewrite(now int64, m *amqp.Message) {
 	if w, _ := parseMQTTWrite(bodyOf(m)); x.isRewrite(m, &w) {
-		x.markRestored(w.Session.Number, w.Session.Queue)
+		x.markRestored(x.owner.SessionNumber(w.Session), w.Session.Queue)
 		x.rewriteAt = now + retryDelay
 	}
 }

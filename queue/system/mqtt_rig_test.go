@@ -102,6 +102,8 @@ func (r *mqttRig) StoreID() (id uint64) {
 	return id
 }
 
+func (*mqttRig) SessionLog(number uint64) uint64 { return number }
+
 func (r *mqttRig) SessionNumber(s MQTTSession) (n uint64) {
 	r.locked(func() {
 		if s.Store != r.store {

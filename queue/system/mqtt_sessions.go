@@ -66,7 +66,7 @@ func (x *mqtt) putEntry(w *MQTTWrite, seq uint64) bool {
 	}
 	x.names[e.name()]++
 	x.sessionBytes += int64(len(e.data)) + entryOverhead
-	if w.Session.Store != x.owner.StoreID() || w.Session.Number != session {
+	if w.Session.Store != x.owner.StoreID() {
 		x.markRestored(session, w.Session.Queue)
 	}
 	return true

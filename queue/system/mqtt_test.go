@@ -41,7 +41,7 @@ func TestMQTTStore(t *testing.T) {
 			entries 1 -> a=2 b=5; restart; entries 1 -> a=2 b=5; entries 2 -> a=3`,
 		"restored entries end with their session": `put 1 b 1; put 1 a 2; declare 2; restore; entries 2 -> b=1 a=2
 			records -> 2; expire 2 unnoticed; declare 3; restart; entries 3; records -> 0`,
-		"a failed rewrite is repeated": `put 1 a 1; declare 2; hold; restore; fail; after 60000; put 2 b 2
+		"a failed rewrite is repeated": `put 1 a 1; declare 2; hold; restore; fail; after 60000
 			expire 2 unnoticed; declare 3; restart; entries 3`,
 		"an earlier epoch changes nothing": `put 1 epoch A epoch=65; put 1 n v epoch=65; put 1 epoch B epoch=66
 			put 1 n late epoch=65 -> failed; restart; delete 1 n epoch=65 -> failed; put 1 epoch A epoch=65 -> failed
