@@ -55,3 +55,8 @@ func (st *Stream) WaitFrom(ahead time.Duration) {
 		st.cache.retryAt, st.leaderInfo.pendingAt = began+rereadAfter, began+tailDelay
 	})
 }
+
+// AppendFrom gives the next chunks a time in the future, as after a leader whose clock was ahead.
+func (st *Stream) AppendFrom(ahead time.Duration) {
+	st.host.Do(func(now int64) { st.writer.end.Time = now + ahead.Milliseconds() })
+}

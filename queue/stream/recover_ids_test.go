@@ -190,3 +190,23 @@ func TestRetryOfABatchInAnOldHole(t *testing.T) {
 		r.Want("stored", []bool{produceOne(r, 1, 1), produceOne(r, 1, 2), produceOne(r, 1, 3)}, "[true false true]")
 	})
 }
+
+// All chunks have the same time. An exchange would take an equal result for a known loss, and drop the retry.
+func TestLossesDifferAfterAClockWasAhead(t *testing.T) {
+	queuetest.Run(t, func(r *queuetest.Rig) {
+		stream.Of(r.Queue).AppendFrom(9 * time.Second)
+		var losses [2]int64
+		for i := range losses {
+			for range 3 {
+				r.Submit(r.Queue, 1, 200)
+				pass(100)
+			}
+			r.Restart()
+			r.Flip(3*i+1, 200)
+			losses[i], _ = r.Queue.FindLoss(&queue.LossQuery{})
+		}
+		if losses[0] == 0 || losses[1] == 0 || losses[0] == losses[1] {
+			r.T.Errorf("the two losses are %v", losses)
+		}
+	})
+}
