@@ -206,10 +206,12 @@ func mayMove(q *exchange.Queue) bool { return !q.Stream && !QueueOf(q).Config().
 // onceOwner is the owner of a queue for QoS 2.
 type onceOwner struct{ transactionOwner }
 
-// IsDeleted implements system.OnceOwner. A node that knows the routes has each queue that a client may have used.
-func (o onceOwner) IsDeleted(name string, number uint64) bool {
-	return o.vhost.broker.KnowsRoutes() && queueByNumber(o.vhost.Table(), name, number) == nil
+// HasQueue implements system.OnceOwner, like KnowsRoutes.
+func (o onceOwner) HasQueue(name string, number uint64) bool {
+	return queueByNumber(o.vhost.Table(), name, number) != nil
 }
+
+func (o onceOwner) KnowsRoutes() bool { return o.vhost.broker.KnowsRoutes() }
 
 // NoMemory implements system.TransactionOwner. The ID of t is the name of the session's queue.
 func (o onceOwner) NoMemory(t system.Transaction, others int) {

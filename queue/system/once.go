@@ -76,8 +76,10 @@ func (s *session) hasFailed(seq uint64) bool {
 // A OnceOwner is the owner of a queue from DeliverOnce. Of a TransactionOwner only Route and NoMemory are called.
 type OnceOwner interface {
 	TransactionOwner
-	// IsDeleted reports whether a session's queue is certainly gone. It must not wait for a queue.
-	IsDeleted(name string, number uint64) bool
+	// HasQueue reports whether this node's definitions have a session's queue. It must not wait for a queue.
+	HasQueue(name string, number uint64) bool
+	// KnowsRoutes reports whether these definitions have each queue that a client may have used.
+	KnowsRoutes() bool
 }
 
 // DeliverOnce returns the engine that takes the requests of a Connection. The queue needs a queue.Storage and a durable

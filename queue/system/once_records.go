@@ -145,9 +145,10 @@ func (x *once) Recover() {
 
 // releaseDeleted frees the ids of the sessions without a queue, ahead of the sweep. After the restore of a backup, a
 // new session of the same client may get the number of such a session. Its messages would pass for repetitions.
+// releaseDeleted needs no KnowsRoutes: a new leader has applied all definitions from before its election.
 func (x *once) releaseDeleted() {
 	for _, s := range x.watched {
-		if x.sessionOwner.IsDeleted(s.name, s.number) {
+		if !x.sessionOwner.HasQueue(s.name, s.number) {
 			s.unreleased = unreleased{}
 			x.recharge(s)
 			x.markChanged(s)
@@ -216,7 +217,7 @@ func (x *once) sweepSessions(now int64) {
 	x.log.Submit() // the settlements of a session's messages must precede that of its record
 	for n := 0; n < sweepSlice && x.next < len(x.watched); n++ {
 		s, last := x.watched[x.next], len(x.watched)-1
-		if s.busy > 0 || s.changed || !x.sessionOwner.IsDeleted(s.name, s.number) {
+		if s.busy > 0 || s.changed || !x.sessionOwner.KnowsRoutes() || x.sessionOwner.HasQueue(s.name, s.number) {
 			x.next++
 			continue
 		}

@@ -23,7 +23,8 @@ type onceRig struct {
 	connections map[string]*Connection
 	began       map[string]int64
 	current     string
-	deleted     atomic.Bool     // the queues of all sessions
+	deleted     atomic.Bool // the queues of all sessions
+	cutOff      atomic.Bool
 	durable     []store.Message // what a crash leaves of the log
 }
 
@@ -39,7 +40,8 @@ func withOnceRig(t *testing.T, f func(r *onceRig)) {
 	})
 }
 
-func (r *onceRig) IsDeleted(string, uint64) bool { return r.deleted.Load() }
+func (r *onceRig) HasQueue(string, uint64) bool { return !r.deleted.Load() }
+func (r *onceRig) KnowsRoutes() bool            { return !r.cutOff.Load() }
 
 func (r *onceRig) submit(m *amqp.Message, from queue.Publisher) {
 	r.tx.Submit([]queue.Event{queue.PublishNeeded(m, from, 1)})
@@ -205,6 +207,7 @@ func TestPacketIDs(t *testing.T) {
 // A restore has given the session's queue another number. A later session of the same client gets the old number.
 func TestNewSessionInheritsNoRestoredIDs(t *testing.T) {
 	withOnceRig(t, func(r *onceRig) {
+		r.cutOff.Store(true)
 		r.play("on:a1 attach:q flush pub:m1 flush get > +attach +m1 m1 | delete-sessions crash flush >", r.do)
 		r.deleted.Store(false)
 		r.play("crash on:a2 attach:q sync pub:m1 flush get > +attach +m1 m1", r.do)
