@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/test/long"
@@ -237,5 +238,61 @@ func TestVerifyRestoresFromTheCache(t *testing.T) {
 	})
 	if v.Restored != 1 || *bad != 0 {
 		t.Errorf("restored %d records; the disk has a bad byte at %d", v.Restored, *bad)
+	}
+}
+
+// observed is a file system that calls afterRead at the end of each direct read.
+type observed struct {
+	store.FS
+	afterRead func()
+}
+
+type observedFile struct {
+	store.File
+	afterRead func()
+}
+
+func (fs observed) Open(name string) (store.File, error) {
+	f, err := fs.FS.Open(name)
+	return observedFile{f, fs.afterRead}, err
+}
+
+func (f observedFile) ReadDirect(p []byte, off int64) (int, error) {
+	defer f.afterRead()
+	return f.ReadAt(p, off)
+}
+
+// A repair between the read of the disk and the read of the cache must not count as a second repair.
+func TestRewriteDuringVerify(t *testing.T) {
+	r, dir := newRig(t), t.TempDir()
+	reads, rewritten := 0, make(chan struct{})
+	afterRead := func() {
+		if reads++; reads != 2 { // Verify reads a span of records first, and then the damaged record alone
+			return
+		}
+		r.queue(1).Rewrite([]store.Message{message(1, 3)}, func(int, error) { close(rewritten) })
+		select {
+		case <-rewritten:
+		case <-time.After(200 * time.Millisecond): // Rewrite waits for Verify
+		}
+	}
+	st, _, err := store.Open(observed{store.OS, afterRead}, dir, r.opt)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.st = st
+	defer r.close()
+	q := r.queue(1)
+	r.fill(q, 1, 5)
+	name, at := fileWith(t, dir, 3)
+	if err := overwrite(name, at, []byte("junk")); err != nil {
+		t.Fatal(err)
+	}
+	if v := q.Verify(3, 3, 1<<20, func(*store.Message) {}); v.Restored != 0 || reads < 2 {
+		t.Fatalf("restored %d records in %d reads", v.Restored, reads)
+	}
+	<-rewritten
+	if _, damaged := verify(t, q); damaged != nil {
+		t.Errorf("the messages %v are still damaged", damaged)
 	}
 }

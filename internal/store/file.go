@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"sync/atomic"
 )
 
@@ -42,6 +43,10 @@ type file struct {
 	// for extents only; owned by the cleaner
 	state     extentState
 	described int64 // value of count when state was computed
+
+	// repairing is held while a record is written again, and while Verify compares the disk with the cache. A repair
+	// between those two reads would look like damage to the disk alone, and would be counted twice.
+	repairing sync.Mutex
 
 	active  atomic.Bool  // the committer appends to the file
 	touched atomic.Bool  // a message's delivery state has changed, so state is out of date

@@ -80,6 +80,8 @@ func (q *Queue) locate(seq uint64) (_ location, ok bool) {
 
 // rewriteAt writes m over the record at p, and over the body that the record refers to.
 func rewriteAt(queue uint64, m *Message, p location) error {
+	p.file.repairing.Lock()
+	defer p.file.repairing.Unlock()
 	var ref reference
 	if p.layout.isShared() {
 		var known bool

@@ -115,6 +115,8 @@ func (v *Verified) read(in *file, b []byte, off int64, valid func() bool) error 
 		}
 		return nil
 	}
+	in.repairing.Lock()
+	defer in.repairing.Unlock()
 	f := in.f
 	err := read(direct{f})
 	if err != nil && read(f) == nil {
