@@ -177,9 +177,13 @@ func (m *member) rebuild(ctx context.Context, q group, node mirror.NodeID) error
 	}
 	before := d
 	m.replicas.Rebuild(q, node)
-	err := await(ctx, func() bool { // one decision takes the mirror out, and another takes it in again
+	err := await(ctx, func() bool {
+		least := before.Version + 1 // a decision takes the mirror in again
+		if before.IsComplete(node) {
+			least++ // an earlier decision takes the mirror out
+		}
 		back := slices.ContainsFunc(d.InSync, func(o mirror.Member) bool { return o.Node == node })
-		return d.Epoch != before.Epoch || d.Version >= before.Version+2 && (back || !d.Has(node))
+		return d.Epoch != before.Epoch || d.Version >= least && (back || !d.Has(node))
 	})
 	if err == nil && d != nil && d.Epoch != before.Epoch {
 		return errors.New("the leader has changed")

@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -9,8 +10,10 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
 
@@ -135,6 +138,25 @@ func TestVerifyRepairsCopies(t *testing.T) {
 		t.Errorf("%s still leads", leader)
 	}
 	wantOrders(t, nodes[0])
+}
+
+// Two passes can find the same wrong mirror. The later pass then asks for a rebuild while the mirror is out of sync.
+func TestRebuildDuringRebuild(t *testing.T) {
+	t.Parallel()
+	nodes := several(t, 3)
+	storeOrders(t, nodes[0], client.Table{"x-queue-type": "quorum"})
+	m, log := nodes[0].member.Load(), nodes[0].broker.VHosts()[0].LogsOf("orders")[0]
+	wait.Until(t, "three copies", func() bool { return len(m.Copies(log).InSync) == 2 })
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	q, wrong := group(log), nodes[1].member.Load().Self()
+	version := m.group.Decision(q).Version
+	m.replicas.Rebuild(q, wrong)
+	for m.group.Decision(q).Version == version && ctx.Err() == nil {
+		runtime.Gosched() // the mirror would be back before a pause ends
+	}
+	must(t, m.rebuild(ctx, q, wrong))
+	wantOrders(t, nodes[1])
 }
 
 // A file that is deleted under a running node costs no message, even if the node stops before its next check.
