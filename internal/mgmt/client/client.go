@@ -194,6 +194,9 @@ func (c *Client) Do(ctx context.Context, r Request) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		return &Unreachable{c.where, err} // the node has stopped during its answer
+	}
 	if err != nil {
 		return fmt.Errorf("malformed answer of %s to %s: %w", c.where, r.Path, err)
 	}
