@@ -60,6 +60,7 @@ type member struct {
 	nodes     *nodeTable
 	endpoints *endpointTable
 	queues    leaderships
+	rebuilds  rebuilds
 
 	lag          mirror.Lag
 	lagChanged   chan struct{} // capacity 1

@@ -67,7 +67,7 @@ func (l *leaderships) LogInfo(q group) (mirror.LogInfo, bool) { return l.m.repli
 
 // HandOver implements consensus.Queues.
 func (l *leaderships) HandOver(q group, to mirror.NodeID, must bool) bool {
-	if one := l.m.broker.QueueNumbered(q); !must && one != nil && inUse(one) {
+	if one := l.m.broker.QueueNumbered(q); !must && one != nil && (inUse(one) || l.m.rebuilds.has(q)) {
 		return false
 	}
 	l.m.replicas.HandOver(q, to)

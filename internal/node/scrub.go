@@ -1,12 +1,12 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/warrenmq/warren/internal/cluster"
@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/scrub"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -25,8 +26,9 @@ const healTimeout = 30 * time.Second
 
 // Calls of the scrubber to other members, in addition to callSync and the others.
 const (
-	callDigests = 'D' // followed by a request for scrub.Scrubber.Answer
-	callRebuild = 'B' // rebuild a mirror; followed by the numbers of the queue and of the mirror's node
+	callDigests    = 'D' // followed by a request for scrub.Scrubber.Answer
+	callRebuild    = 'B' // lead a queue and rebuild mirrors; followed by the numbers of the queue and of their nodes
+	callQuarantine = 'Q' // quarantine entries; followed by the number of the queue, the first entry and the last
 )
 
 // newScrubber returns the application's scrubber, which does not run yet.
@@ -98,7 +100,10 @@ func (s sharedLogs) Repair(ctx context.Context, log uint64, messages []uint64) (
 	}
 }
 
-func (s sharedLogs) Mirrors(log uint64) (uint64, map[string]uint64) {
+func (s sharedLogs) Mirrors(ctx context.Context, log uint64) (uint64, map[string]uint64) {
+	if s.m.rebuilds.await(ctx, group(log)) != nil {
+		return 0, nil
+	}
 	epoch, mirrors := s.m.replicas.Comparable(group(log))
 	named := make(map[string]uint64, len(mirrors))
 	for n, last := range mirrors {
@@ -108,36 +113,43 @@ func (s sharedLogs) Mirrors(log uint64) (uint64, map[string]uint64) {
 }
 
 func (s sharedLogs) Ask(ctx context.Context, node string, request []byte) ([]byte, error) {
+	return s.call(ctx, node, callDigests, request)
+}
+
+func (s sharedLogs) Quarantine(ctx context.Context, log uint64, node string, messages store.Range) error {
+	if err := s.m.broker.Gate().Require(versions.OutvotedQuarantine); err != nil {
+		return err
+	}
+	_, err := s.call(ctx, node, callQuarantine, fmt.Append(nil, log, messages.From, messages.To))
+	return err
+}
+
+func (s sharedLogs) Rebuild(ctx context.Context, log uint64, nodes []string, source string) error {
+	request := fmt.Append(nil, log)
+	for _, name := range nodes {
+		n, err := s.m.named(name)
+		if err != nil {
+			return err
+		}
+		request = fmt.Appendf(request, " %d", n.Number)
+	}
+	_, err := s.call(ctx, source, callRebuild, request)
+	return err
+}
+
+// call passes a request to answerScrubber on a node, which may be this node.
+func (s sharedLogs) call(ctx context.Context, node string, what byte, request []byte) ([]byte, error) {
 	n, err := s.m.named(node)
 	if err != nil {
 		return nil, err
 	}
-	return s.m.net.Call(ctx, n.Who.Node, append([]byte{callDigests}, request...))
+	if n.Number == s.m.Self() {
+		return s.m.answerScrubber(ctx, what, request)
+	}
+	return s.m.net.Call(ctx, n.Who.Node, append([]byte{what}, request...))
 }
 
-// Rebuild takes one mirror at a time, so that the queue keeps enough of them to confirm messages.
-func (s sharedLogs) Rebuild(ctx context.Context, log uint64, nodes []string, source string) error {
-	m := s.m
-	leader, err := m.named(source)
-	if err == nil {
-		err = m.MoveLeader(ctx, log, source)
-	}
-	for _, name := range nodes {
-		if err != nil {
-			break
-		}
-		one, nerr := m.named(name)
-		err = nerr
-		if err == nil && leader.Number == m.Self() {
-			err = m.rebuild(ctx, group(log), one.Number)
-		} else if err == nil {
-			_, err = m.net.Call(ctx, leader.Who.Node, fmt.Appendf([]byte{callRebuild}, "%d %d", log, one.Number))
-		}
-	}
-	return err
-}
-
-// answerScrubber handles a request of another node's scrubber.
+// answerScrubber handles a request of a scrubber.
 func (m *member) answerScrubber(ctx context.Context, what byte, request []byte) ([]byte, error) {
 	s := m.node.scrubber.Load()
 	if s == nil {
@@ -147,46 +159,24 @@ func (m *member) answerScrubber(ctx context.Context, what byte, request []byte) 
 		return s.Answer(ctx, request)
 	}
 	var q group
-	var node mirror.NodeID
-	if _, err := fmt.Sscan(string(request), &q, &node); err != nil {
+	numbers := bytes.NewReader(request)
+	if _, err := fmt.Fscan(numbers, &q); err != nil {
 		return nil, err
 	}
-	return nil, m.rebuild(ctx, q, node)
-}
-
-// rebuild rebuilds a mirror from this node, which leads the queue or is about to. It returns when the mirror is in sync
-// again.
-func (m *member) rebuild(ctx context.Context, q group, node mirror.NodeID) error {
-	var d *mirror.Decision
-	await := func(ctx context.Context, done func() bool) error {
-		for d = m.group.Decision(q); d != nil && !done(); d = m.group.Decision(q) {
-			select {
-			case <-ctx.Done():
-				return ctx.Err()
-			case <-m.ctx.Done():
-				return errClosing
-			case <-time.After(pollEvery):
-			}
+	if what == callQuarantine {
+		var entries mirror.Range
+		if _, err := fmt.Fscan(numbers, &entries.From, &entries.To); err != nil {
+			return nil, err
 		}
-		return nil
+		return nil, m.quarantineOutvoted(q, entries)
 	}
-	soon, cancel := context.WithTimeout(ctx, proposeTimeout)
-	defer cancel()
-	if await(soon, func() bool { return d.Leader.Node == m.Self() && m.queues.here(q) }) != nil {
-		return errors.New("the leadership has not moved to a node with a right copy")
-	}
-	before := d
-	m.replicas.Rebuild(q, node)
-	err := await(ctx, func() bool {
-		least := before.Version + 1 // a decision takes the mirror in again
-		if before.IsComplete(node) {
-			least++ // an earlier decision takes the mirror out
+	var nodes []mirror.NodeID
+	for numbers.Len() > 0 {
+		var n mirror.NodeID
+		if _, err := fmt.Fscan(numbers, &n); err != nil {
+			return nil, err
 		}
-		back := slices.ContainsFunc(d.InSync, func(o mirror.Member) bool { return o.Node == node })
-		return d.Epoch != before.Epoch || d.Version >= least && (back || !d.Has(node))
-	})
-	if err == nil && d != nil && d.Epoch != before.Epoch {
-		return errors.New("the leader has changed")
+		nodes = append(nodes, n)
 	}
-	return err
+	return nil, m.rebuildAll(ctx, q, nodes)
 }

@@ -137,19 +137,78 @@ func TestVerifyRepairsCopies(t *testing.T) {
 	if leader := m.Copies(q).Leader; leader == nodes[0].Name() {
 		t.Errorf("%s still leads", leader)
 	}
+	alterOrder(t, nodes[0], 1, true)
+	alterOrder(t, nodes[1], 2, true)
+	repaired("two wrong copies", 2)
 	wantOrders(t, nodes[0])
 }
 
-// Two passes can find the same wrong mirror. The later pass then asks for a rebuild while the mirror is out of sync.
-func TestRebuildDuringRebuild(t *testing.T) {
+// Two copies share a wrong message, as after a backfill from a wrong leader. The right message is not destroyed.
+func TestOutvotedMessageIsQuarantined(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"quorum", "stream"} {
+		t.Run(kind, func(t *testing.T) {
+			nodes := several(t, 3)
+			storeOrders(t, nodes[0], client.Table{"x-queue-type": kind})
+			mirroredOrders(t, nodes[0])
+			alterOrder(t, nodes[0], 4, true)
+			alterOrder(t, nodes[1], 4, true)
+			r := verifyAll(t, nodes[0], "/api/verify")
+			saved := nodes[2].broker.Quarantined()
+			if r.Problems != nil || len(saved) != 1 || !saved[0].InDoubt || saved[0].Messages != 1 {
+				t.Fatalf("the report is %+v, and the quarantine has %+v", r, saved)
+			}
+			ch := dial(t, nodes[2])
+			_, err := ch.QueueDeclare("inspected", true, false, false, false, nil)
+			must(t, err)
+			_, err = nodes[2].broker.RestoreQuarantined(t.Context(), saved[0].ID, "/", "inspected")
+			must(t, err)
+			if d, _, err := ch.Get("inspected", true); string(d.Body) != "order number 4" {
+				t.Errorf("got %q, %v", d.Body, err)
+			}
+		})
+	}
+}
+
+// mirroredOrders waits until two mirrors of orders are in sync, and returns the queue's number.
+func mirroredOrders(t *testing.T, n *Node) group {
+	t.Helper()
+	log := n.broker.VHosts()[0].LogsOf("orders")[0]
+	wait.Until(t, "three copies", func() bool { return len(n.member.Load().Copies(log).InSync) == 2 })
+	return group(log)
+}
+
+// During a rebuild its source keeps the leadership, and compares no copies.
+func TestRebuildExcludesBalancingAndComparisons(t *testing.T) {
+	t.Parallel()
+	n := several(t, 3)[0]
+	storeOrders(t, n, client.Table{"x-queue-type": "quorum"})
+	m, q := n.member.Load(), mirroredOrders(t, n)
+	end, err := m.rebuilds.begin(t.Context(), q)
+	must(t, err)
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	if _, mirrors := (sharedLogs{m}).Mirrors(ctx, uint64(q)); mirrors != nil {
+		t.Errorf("a comparison begins with %v", mirrors)
+	}
+	if m.queues.HandOver(q, 0, false) {
+		t.Error("the leadership moves during the rebuild")
+	}
+	end()
+	if !m.queues.HandOver(q, 0, false) {
+		t.Error("the leadership does not move after the rebuild")
+	}
+}
+
+// A pass may ask for the rebuild of a mirror that has just left the in-sync set, or has stopped.
+func TestRebuildOfMirrorOutOfSync(t *testing.T) {
 	t.Parallel()
 	nodes := several(t, 3)
 	storeOrders(t, nodes[0], client.Table{"x-queue-type": "quorum"})
-	m, log := nodes[0].member.Load(), nodes[0].broker.VHosts()[0].LogsOf("orders")[0]
-	wait.Until(t, "three copies", func() bool { return len(m.Copies(log).InSync) == 2 })
+	m, q := nodes[0].member.Load(), mirroredOrders(t, nodes[0])
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	q, wrong := group(log), nodes[1].member.Load().Self()
+	wrong := nodes[1].member.Load().Self()
 	version := m.group.Decision(q).Version
 	m.replicas.Rebuild(q, wrong)
 	for m.group.Decision(q).Version == version && ctx.Err() == nil {
@@ -157,6 +216,11 @@ func TestRebuildDuringRebuild(t *testing.T) {
 	}
 	must(t, m.rebuild(ctx, q, wrong))
 	wantOrders(t, nodes[1])
+
+	must(t, nodes[1].StopApp())
+	if err := m.rebuild(ctx, q, wrong); err == nil || ctx.Err() != nil {
+		t.Errorf("the rebuild of a stopped node ends with %v", err)
+	}
 }
 
 // A file that is deleted under a running node costs no message, even if the node stops before its next check.

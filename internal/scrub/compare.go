@@ -1,6 +1,7 @@
 package scrub
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -54,10 +55,12 @@ func appendNumbers(b []byte, numbers ...uint64) []byte {
 }
 
 const (
-	askTimeout     = 2 * time.Minute        // for digests; the mirror may have to wait for its budget
-	askCost        = 200 * time.Microsecond // CPU time of a request, on either node
-	rebuildTimeout = 10 * time.Minute       // a rebuild that takes longer continues, but is not waited for
+	askTimeout = 2 * time.Minute        // for digests; the mirror may have to wait for its budget
+	askCost    = 200 * time.Microsecond // CPU time of a request, on either node
 )
+
+// RebuildTimeout limits the wait for Cluster.Rebuild. The backfill of a mirror that takes longer continues.
+const RebuildTimeout = 10 * time.Minute
 
 var errMalformed = errors.New("scrub: malformed digests, or request for them")
 
@@ -137,16 +140,22 @@ type comparison struct {
 	copies  int               // in sync, with the leader's
 	silent  []string
 
-	wrong     map[string]int64 // by node, the messages in which it differs from the majority
-	undecided int64            // messages whose copies differ, and of which no version has a majority
+	wrong     map[string]difference // by node
+	undecided int64                 // messages whose copies differ, and of which no version has a majority
+}
+
+// A difference is the messages in which a copy differs from the majority.
+type difference struct {
+	messages int64
+	within   store.Range // from the first message to the last
 }
 
 // compare begins a comparison. It compares nothing unless this node leads the log and has mirrors in sync.
 func (p *pass) compare(r *replica) *comparison {
 	c := &comparison{pass: p, replica: r}
 	if r.shared {
-		c.epoch, c.mirrors = p.opt.Cluster.Mirrors(r.log)
-		c.copies, c.wrong = 1+len(c.mirrors), map[string]int64{}
+		c.epoch, c.mirrors = p.opt.Cluster.Mirrors(p.ctx, r.log)
+		c.copies, c.wrong = 1+len(c.mirrors), map[string]difference{}
 	}
 	return c
 }
@@ -203,7 +212,10 @@ func (c *comparison) vote(own digest, theirs map[string]map[uint64]uint64) {
 	}
 	for _, nodes := range versions {
 		for _, node := range nodes {
-			c.wrong[node]++
+			d := c.wrong[node]
+			d.messages++
+			d.within = store.Range{From: cmp.Or(d.within.From, own.number), To: own.number}
+			c.wrong[node] = d
 		}
 	}
 }
@@ -219,6 +231,11 @@ func (c *comparison) conclude() {
 	if len(c.wrong) == 0 && c.undecided == 0 {
 		return
 	}
+	if _, busy := c.concluding.LoadOrStore(log, true); busy {
+		c.problem(c.opt.Owner(log), 0, "the copies differ, and another pass is repairing them")
+		return
+	}
+	defer c.concluding.Delete(log)
 	// A rebuild destroys a copy. So the decision rests on a second comparison, of the whole log and with all mirrors.
 	full, complete := c.repeat()
 	if c.ctx.Err() != nil {
@@ -230,12 +247,13 @@ func (c *comparison) conclude() {
 	if in.Messages > 0 {
 		c.opt.Incidents.Record(in)
 	}
-	for in.Peer, in.Messages = range full.wrong {
+	for node, d := range full.wrong {
+		in.Peer, in.Messages = node, d.messages
 		total += in.Messages
 		c.opt.Incidents.Record(in)
 	}
 	c.report.Damaged += total
-	err := errors.New("not all copies could be read")
+	err := errors.New("not all copies could be read, or the leader or the mirrors have changed")
 	if complete {
 		err = full.rebuild()
 	}
@@ -245,7 +263,8 @@ func (c *comparison) conclude() {
 	}
 	c.report.Repaired += total
 	in.Kind, in.Cause = integrity.Repaired, "the copy was rebuilt"
-	for in.Peer, in.Messages = range full.wrong {
+	for node, d := range full.wrong {
+		in.Peer, in.Messages = node, d.messages
 		c.opt.Incidents.Record(in)
 	}
 }
@@ -265,7 +284,7 @@ func (c *comparison) repeat() (full *comparison, complete bool) {
 		full.add(b.digests)
 		from = b.Next
 	}
-	epoch, now := c.opt.Cluster.Mirrors(c.replica.log)
+	epoch, now := c.opt.Cluster.Mirrors(c.ctx, c.replica.log)
 	same := maps.EqualFunc(now, full.mirrors, func(_, _ uint64) bool { return true })
 	return full, complete && same && epoch == full.epoch && len(full.silent) == 0
 }
@@ -280,12 +299,18 @@ func (c *comparison) rebuild() error {
 		return nil // the messages have been settled
 	}
 	right := slices.DeleteFunc(append([]string{c.opt.Node}, slices.Sorted(maps.Keys(c.mirrors))...),
-		func(node string) bool { return c.wrong[node] > 0 })
+		func(node string) bool { return c.wrong[node].messages > 0 })
 	if len(right) == 0 {
 		return errors.New("each copy has a wrong message")
 	}
-	ctx, cancel := context.WithTimeout(c.ctx, rebuildTimeout)
+	ctx, cancel := context.WithTimeout(c.ctx, RebuildTimeout)
 	defer cancel()
+	// The majority can be mistaken: a mirror that was backfilled from a wrong leader votes with that leader.
+	for _, node := range wrong {
+		if err := c.opt.Cluster.Quarantine(ctx, c.replica.log, node, c.wrong[node].within); err != nil {
+			return fmt.Errorf("the copy of %s is kept, because its messages cannot be quarantined: %w", node, err)
+		}
+	}
 	if err := c.opt.Cluster.Rebuild(ctx, c.replica.log, wrong, right[0]); err != nil {
 		return fmt.Errorf("the copy of %s is not rebuilt yet: %w", strings.Join(wrong, " and "), err)
 	}

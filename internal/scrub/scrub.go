@@ -58,10 +58,12 @@ type Cluster interface {
 	// means that a node which may have some of them does not answer.
 	Repair(ctx context.Context, log uint64, messages []uint64) (pending bool)
 	// Mirrors returns the in-sync mirrors of a log that this node leads, each with the last committed message that it
-	// has. It returns nil for other logs.
-	Mirrors(log uint64) (epoch uint64, mirrors map[string]uint64)
+	// has. It returns nil for other logs. It first waits for a Rebuild of the log whose source is this node.
+	Mirrors(ctx context.Context, log uint64) (epoch uint64, mirrors map[string]uint64)
 	// Ask passes a request to Scrubber.Answer on another node.
 	Ask(ctx context.Context, node string, request []byte) ([]byte, error)
+	// Quarantine makes a node save its version of a range of messages for the operator, and waits until it is durable.
+	Quarantine(ctx context.Context, log uint64, node string, messages store.Range) error
 	// Rebuild replaces the copies of some nodes with that of the node source, which becomes the leader first. It
 	// returns when the copies are in sync again.
 	Rebuild(ctx context.Context, log uint64, nodes []string, source string) error
@@ -105,6 +107,8 @@ type Scrubber struct {
 
 	files  chan struct{} // semaphore for store.Store.CheckFiles
 	inside sync.RWMutex  // read-locked while the store is used, so that Close can wait
+
+	concluding sync.Map // the logs whose differing copies a pass is dealing with
 
 	mu    sync.Mutex       // guards known
 	known map[message]bool // damaged messages that were reported, so that the next pass does not count them again

@@ -23,8 +23,11 @@ type node struct {
 	bodies []string
 	all    map[string]*node // the leader is "a"
 	silent bool
+	full   bool          // its disk
 	cost   time.Duration // of reading a message
 	reads  int           // of messages
+
+	rebuilding func() // called by Rebuild; may be nil
 
 	lost    []uint64
 	saved   []byte
@@ -99,7 +102,7 @@ func (n *node) Repair(_ context.Context, _ uint64, messages []uint64) (pending b
 	return pending
 }
 
-func (n *node) Mirrors(uint64) (uint64, map[string]uint64) {
+func (n *node) Mirrors(context.Context, uint64) (uint64, map[string]uint64) {
 	mirrors := map[string]uint64{}
 	for name, other := range n.all {
 		if n.name == "a" && other != n {
@@ -116,7 +119,18 @@ func (n *node) Ask(ctx context.Context, name string, request []byte) ([]byte, er
 	return n.all[name].Answer(ctx, request)
 }
 
+func (n *node) Quarantine(_ context.Context, _ uint64, name string, messages store.Range) error {
+	if n.all[name].full {
+		return errors.New("no space")
+	}
+	n.rebuilt = append(n.rebuilt, fmt.Sprint(name, " saves ", messages))
+	return nil
+}
+
 func (n *node) Rebuild(_ context.Context, _ uint64, nodes []string, source string) error {
+	if n.rebuilding != nil {
+		n.rebuilding()
+	}
 	n.rebuilt = append(n.rebuilt, fmt.Sprint(nodes, " from ", source))
 	return nil
 }
@@ -125,7 +139,7 @@ func TestVerify(t *testing.T) {
 	const good = "1,2,3,4,5"
 	for name, tt := range map[string]struct {
 		copies            []string
-		silent            string
+		silent, full      string
 		damaged, repaired int64
 		rebuilt, problem  string
 	}{
@@ -136,9 +150,12 @@ func TestVerify(t *testing.T) {
 		"other copy is away":    {copies: []string{"1,?", "1,2"}, silent: "b", damaged: 1, problem: "may have a copy"},
 		"mirror is away":        {copies: []string{good, good}, silent: "b", problem: "not compared"},
 		"wrong mirror": {copies: []string{good, "1,2,3,4,x", good}, damaged: 1, repaired: 1,
-			rebuilt: "[b] from a"},
+			rebuilt: "b saves {5 5}; [b] from a"},
+		"two wrong messages": {copies: []string{good, "1,x,3,x,5", good}, damaged: 2, repaired: 2,
+			rebuilt: "b saves {2 4}; [b] from a"},
+		"no room for the quarantine": {copies: []string{"1", "x", "1"}, full: "b", damaged: 1, problem: "is kept"},
 		"wrong leader and mirror": {copies: []string{"x,2,3,4,5", "1,2,3,4,x", good}, damaged: 2, repaired: 2,
-			rebuilt: "[a b] from c"},
+			rebuilt: "a saves {1 1}; b saves {5 5}; [a b] from c"},
 		"all are wrong": {copies: []string{"x,2,3", "1,x,3", "1,2,x"}, damaged: 3, problem: "each copy"},
 		"two copies":    {copies: []string{good, "1,x,3,4,5"}, damaged: 1, problem: "majority"},
 		"two of five":   {copies: []string{"1", "1", "x", "?", "?"}, damaged: 1, problem: "majority"},
@@ -149,8 +166,8 @@ func TestVerify(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			all := newNodes(t, tt.copies...)
-			if n := all[tt.silent]; n != nil {
-				n.silent = true
+			for name, n := range all {
+				n.silent, n.full = name == tt.silent, name == tt.full
 			}
 			r, err := all["a"].Scrubber.Verify(t.Context(), nil, func(Report) {})
 			if err != nil || r.Damaged != tt.damaged || r.Repaired != tt.repaired {
@@ -167,6 +184,19 @@ func TestVerify(t *testing.T) {
 				t.Errorf("the problems are %+v, want %q", r.Problems, tt.problem)
 			}
 		})
+	}
+}
+
+func TestConcurrentPassesRebuildOnce(t *testing.T) {
+	a := newNodes(t, "1", "x", "1")["a"]
+	var second Report
+	a.rebuilding = func() {
+		a.rebuilding = nil
+		second, _ = a.Scrubber.Verify(t.Context(), nil, func(Report) {})
+	}
+	first, _ := a.Scrubber.Verify(t.Context(), nil, func(Report) {})
+	if first.Repaired != 1 || second.Repaired != 0 || len(second.Problems) != 1 {
+		t.Errorf("the reports are %+v and %+v, after %q", first, second, a.rebuilt)
 	}
 }
 

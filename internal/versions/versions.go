@@ -39,6 +39,8 @@ var (
 	Kafka = Add(12, "Kafka's protocol")
 
 	LossQueries = Add(12, "the verification of an exchange's duplicates by its queues")
+
+	OutvotedQuarantine = Add(12, "the quarantine of outvoted messages")
 )
 
 // features are the results of Add.

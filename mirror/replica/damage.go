@@ -219,23 +219,31 @@ func (p *replica) salvage(e mirror.Epoch, r mirror.Range, inDoubt bool) {
 	}
 	go func() { // ends with the copy, the replica or the node
 		for ; p.call(func() {}); time.Sleep(repairAgain) {
-			rest, n := r, 0
-			err := p.r.opt.Salvage(p.id, inDoubt, func() ([]store.Message, error) {
-				list, err := p.readNow(rest)
-				n += len(list) - len(unreadable(list))
-				if len(list) > 0 {
-					rest.From = mirror.Index(list[len(list)-1].Seq) + 1
-				}
-				return list, err
-			})
+			err := p.salvageOnce(r, inDoubt)
 			if err == nil {
-				p.reportSalvage(n, inDoubt)
 				p.post(done)
 				return
 			}
 			p.logWarning("messages that the leader lacks not salvaged yet", "error", err)
 		}
 	}()
+}
+
+// salvageOnce passes the live entries in rest to Options.Salvage, and reports them. The runner must not call it.
+func (p *replica) salvageOnce(rest mirror.Range, inDoubt bool) error {
+	n := 0
+	err := p.r.opt.Salvage(p.id, inDoubt, func() ([]store.Message, error) {
+		list, err := p.readNow(rest)
+		n += len(list) - len(unreadable(list))
+		if len(list) > 0 {
+			rest.From = mirror.Index(list[len(list)-1].Seq) + 1
+		}
+		return list, err
+	})
+	if err == nil {
+		p.reportSalvage(n, inDoubt)
+	}
+	return err
 }
 
 // readNow reads the first live entries in r, and waits for them. The runner must not call it.

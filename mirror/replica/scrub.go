@@ -59,6 +59,15 @@ func (r *Replicas) Comparable(id mirror.GroupID) (e mirror.Epoch, mirrors map[mi
 	return e, mirrors
 }
 
+// Quarantine passes this node's live entries in a range to Options.Salvage, as entries in doubt. The log keeps them.
+func (r *Replicas) Quarantine(id mirror.GroupID, in mirror.Range) error {
+	p := r.find(id)
+	if p == nil {
+		return errClosed
+	}
+	return p.salvageOnce(in, true)
+}
+
 // repairMarks rewrites the unreadable epoch marks of a log. No other node has the marks, but the index map does. The
 // store cannot delete a damaged file while the file has such a mark.
 func (r *Replicas) repairMarks(id mirror.GroupID) {
