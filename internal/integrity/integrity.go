@@ -155,7 +155,7 @@ func (in *Incident) write(log *slog.Logger) {
 	case in.Kind == Diverged:
 		text = "messages that the leader's log lacks are saved, and published again"
 	case in.Kind == InDoubt:
-		text = "messages that other copies lack are in doubt, and wait in quarantine: 'mqctl quarantine list' shows them"
+		text = "messages that other copies lack are in doubt, and in quarantine: 'mqctl quarantine list' shows them"
 	case in.Offsets != nil:
 		text = "messages of a stream skipped"
 	case in.Messages == 0:

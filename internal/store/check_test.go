@@ -267,7 +267,8 @@ func TestRewriteDuringVerify(t *testing.T) {
 	r, dir := newRig(t), t.TempDir()
 	reads, rewritten := 0, make(chan struct{})
 	afterRead := func() {
-		if reads++; reads != 2 { // Verify reads a span of records first, and then the damaged record alone
+		reads++
+		if reads != 2 { // Verify reads a span of records first, and then the damaged record alone
 			return
 		}
 		r.queue(1).Rewrite([]store.Message{message(1, 3)}, func(int, error) { close(rewritten) })
