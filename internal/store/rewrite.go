@@ -24,6 +24,9 @@ var (
 //
 // A record in the active segment becomes durable with the next commit. If a crash comes first, or the cleaner is just
 // copying the record, the message is damaged as before.
+//
+// A record that the disk fails to read may be intact, and a failed write may tear it. So after an error the caller must
+// check the records again.
 func (q *Queue) Rewrite(list []Message, done func(n int, err error)) {
 	if !q.s.reads.add(&readRequest{rewrite: func() { done(q.rewrite(list)) }}) {
 		done(0, ErrClosed)
@@ -82,10 +85,11 @@ func (q *Queue) locate(seq uint64) (_ location, ok bool) {
 func rewriteAt(queue uint64, m *Message, p location) error {
 	p.file.repairing.Lock()
 	defer p.file.repairing.Unlock()
+	intact := intactRecord(queue, p)
 	var ref reference
 	if p.layout.isShared() {
 		var known bool
-		ref, known = referenceAt(queue, p)
+		ref, known = referenceAt(p, intact)
 		if !known {
 			return errNoReference
 		}
@@ -96,6 +100,11 @@ func rewriteAt(queue uint64, m *Message, p location) error {
 	rec, err := recordAt(queue, m, p, ref)
 	if err != nil {
 		return err
+	}
+	if intact != nil {
+		// The record is still written, because only the cache may have it. Its own bytes cannot tear it. A new record
+		// could, because it lacks afterSync and the origin.
+		rec = intact
 	}
 	if p.layout.isShared() {
 		body := encoder{f: p.file, at: int64(ref.off), buf: appendBodyHeader(nil, ref.size, p.file.salt)}
@@ -108,11 +117,19 @@ func rewriteAt(queue uint64, m *Message, p location) error {
 	return err
 }
 
-// referenceAt returns the reference of the message at p, from its record or else from the file's footer.
-func referenceAt(queue uint64, p location) (ref reference, known bool) {
+// intactRecord returns the record at p, or nil if the record is damaged or unreadable.
+func intactRecord(queue uint64, p location) []byte {
 	rec := make([]byte, p.size)
-	if n, _ := p.file.f.ReadAt(rec, int64(p.off)); n == len(rec) && decodeAt(rec, queue, p, new(Message)) {
-		ref, _ = parseReference(rec)
+	if n, _ := p.file.f.ReadAt(rec, int64(p.off)); n < len(rec) || !decodeAt(rec, queue, p, new(Message)) {
+		return nil
+	}
+	return rec
+}
+
+// referenceAt returns the reference of the message at p, from its intactRecord or else from the file's footer.
+func referenceAt(p location, intact []byte) (ref reference, known bool) {
+	if intact != nil {
+		ref, _ = parseReference(intact)
 		return ref, true
 	}
 	_ = p.file.entries(func(e *entry) { // after an error the reference may stay unknown

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -17,6 +18,8 @@ import (
 const (
 	repairMax   = 4096        // entries in one repairFrame
 	repairAgain = time.Second // pause before a read asks again for an entry that a silent node may have
+
+	repairBackoffMax = 10 * time.Minute // longest pause before a failed repair is retried
 )
 
 // unreadable returns the indexes of the entries in list that have an error.
@@ -295,11 +298,69 @@ func (p *replica) rewrite(entries []store.Message) (n int) {
 	})
 	if err := <-result; err != nil {
 		p.logError("damaged messages not repaired", "error", err)
+		indexes := make([]mirror.Index, len(entries))
+		for i := range entries {
+			indexes[i] = mirror.Index(entries[i].Seq)
+		}
+		p.repairLater(indexes)
 	}
 	if n > 0 {
 		p.r.opt.Report(Incident{Queue: p.id, Kind: Repaired, Messages: n})
 	}
 	return n
+}
+
+// repairLater schedules another repair of entries. A failed write may have torn records that were unreadable only for a
+// moment. The queue has its messages by now and may not read them again, so the damage would wait for the scrubber.
+func (p *replica) repairLater(entries []mirror.Index) {
+	p.call(func() {
+		if p.unrepaired == nil {
+			p.unrepaired = map[mirror.Index]struct{}{}
+			time.AfterFunc(repairAgain, func() { p.retryRepairs(repairAgain) })
+		}
+		for _, i := range entries {
+			p.unrepaired[i] = struct{}{}
+		}
+	})
+}
+
+// retryRepairs repairs the entries of repairLater that are still unreadable. While some are left, it runs again after
+// twice the last pause.
+func (p *replica) retryRepairs(lastPause time.Duration) {
+	var entries []mirror.Index
+	p.call(func() {
+		entries = slices.Collect(maps.Keys(p.unrepaired))
+		clear(p.unrepaired)
+	})
+	slices.Sort(entries)
+	for batch := range slices.Chunk(entries, repairMax) {
+		if bad := p.stillUnreadable(batch); p.repair(bad, 0) > 0 {
+			p.repairLater(bad)
+		}
+	}
+	p.call(func() {
+		if len(p.unrepaired) == 0 {
+			p.unrepaired = nil
+			return
+		}
+		pause := min(2*lastPause, repairBackoffMax)
+		time.AfterFunc(pause, func() { p.retryRepairs(pause) })
+	})
+}
+
+// stillUnreadable reads entries, which are ascending, and returns the live entries that have an error.
+func (p *replica) stillUnreadable(entries []mirror.Index) (bad []mirror.Index) {
+	for len(entries) > 0 {
+		list, _ := p.readEachNow(entries) // fails only when the queue is gone or the node stops
+		if len(list) == 0 {
+			break
+		}
+		bad = append(bad, unreadable(list)...)
+		read, _ := slices.BinarySearch(entries, mirror.Index(list[len(list)-1].Seq)+1)
+		entries = entries[read:]
+		release(list)
+	}
+	return bad
 }
 
 // serveRepair answers a repairFrame, of which b is the rest.
