@@ -13,6 +13,7 @@ package scrub
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -297,6 +298,8 @@ type batch struct {
 	damaged []uint64
 	read    int   // messages
 	err     error // of the first damaged message
+
+	diskFails bool // some of the damaged messages have store.ErrIO, and may be intact
 }
 
 // readBatch reads the next messages in [from, to]. ok is false if the pass has ended.
@@ -308,6 +311,7 @@ func (p *pass) readBatch(r *replica, from, to uint64, digests bool) (b batch, ok
 			switch {
 			case m.Err != nil:
 				b.damaged = append(b.damaged, m.Seq)
+				b.diskFails = b.diskFails || errors.Is(m.Err, store.ErrIO)
 				if b.err == nil {
 					b.err = m.Err
 				}
@@ -359,7 +363,7 @@ func (p *pass) checkLog(log, from uint64, step func(next uint64)) {
 	}
 	if pending > 0 {
 		p.pending = append(p.pending, log)
-		p.problem(p.opt.Owner(log), pending, "unreadable, and a node that may have a copy does not answer")
+		p.problem(p.opt.Owner(log), pending, "unreadable, and a node or a disk that may have a copy does not answer")
 	}
 	if q := p.opt.Store.Find(log); r.shared && q != nil && len(q.Missing()) > 0 {
 		p.problem(p.opt.Owner(log), 0, "messages are missing, and are not yet copied from another node")
@@ -375,7 +379,7 @@ func (p *pass) repair(r *replica, b *batch) (left int64, pending bool) {
 			Kind: integrity.Found, Subject: p.opt.Owner(r.log), Messages: n, Cause: "unreadable on disk", Err: b.err,
 		})
 	}
-	still := b.damaged
+	still, pending := b.damaged, b.diskFails
 	if r.shared {
 		pending = p.opt.Cluster.Repair(p.ctx, r.log, b.damaged)
 		// Only the disk can tell whether a repair has worked.
@@ -386,6 +390,7 @@ func (p *pass) repair(r *replica, b *batch) (left int64, pending bool) {
 				return int64(len(b.damaged)), true
 			}
 			still, from = append(still, again.damaged...), again.Next
+			pending = pending || again.diskFails
 		}
 		p.remember(r.log, b.damaged, false)
 		p.remember(r.log, still, true)

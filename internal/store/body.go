@@ -139,7 +139,7 @@ func (s *Store) fetchBodies(queue uint64, f *file, list []sharedRead) {
 					err = s.fetchSpan(queue, f, list[i:i+1])
 				}
 				if err != nil {
-					list[i].m.fail(queue, err)
+					list[i].m.fail(queue, readError(err))
 				}
 			}
 		}

@@ -291,8 +291,8 @@ func (m *move) restoreHeader(rec []byte) {
 func (s *Store) relocate(to *file, moves []move) {
 	for i := 0; i < len(moves); {
 		n, paged := moves[i].q.relocate(to, moves[i:])
-		if paged != nil {
-			s.loadPage(moves[i].q, paged)
+		if paged != nil && s.loadPage(moves[i].q, paged) != nil {
+			return // the remaining messages stay in their files, see markStuck
 		}
 		i += n
 	}

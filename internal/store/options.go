@@ -15,7 +15,7 @@ type Options struct {
 	Linger        time.Duration // longest delay of a write in case its messages are settled first; default 5 ms
 	CommitDelay   time.Duration // least time between commits for messages with MayWait, up to SettleDelay; default 0
 	FlushInterval time.Duration // longest time from a write to its sync with FlushInterval; default 1 s
-	ProbeInterval time.Duration // time between attempts to write while the disk fails; default 1 s
+	ProbeInterval time.Duration // time between attempts to write or read while the disk fails; default 1 s
 	RestDelay     time.Duration // the log is at rest when no segment has been filled for this time; default 10 s
 	SlowSync      time.Duration // a sync that takes longer raises AlarmSlow; default 2 s
 
@@ -50,12 +50,14 @@ const (
 	AlarmSpace
 	// AlarmSlow: a sync takes longer than Options.SlowSync.
 	AlarmSlow
+	// AlarmRead: a read waits, because the disk returns errors.
+	AlarmRead
 	alarmKinds
 )
 
 // String describes the kind for log messages.
 func (k AlarmKind) String() string {
-	return [...]string{"disk failed", "no space for the message log", "disk is slow"}[k]
+	return [...]string{"disk failed", "no space for the message log", "disk is slow", "messages cannot be read"}[k]
 }
 
 // An Alarm reports the start or the end of a disk problem.

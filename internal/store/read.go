@@ -21,6 +21,9 @@ type readRequest struct {
 	max    int
 	done   func([]Message, error)
 
+	failFast bool // see FailFast
+	stalled  bool // the disk has failed the last attempt
+
 	// for ReadRegions
 	acceptRegion func(*Message) bool
 	copyMax      int // limit on the bytes of the messages that are copied into buffers
@@ -75,12 +78,21 @@ func (r *readQueue) close() {
 // live. It returns at once; a reader goroutine calls done, which must not block. Numbers that are skipped before the
 // last returned message are not live. The messages' parts are in buffers from Options.NewBuffer, which are not shared
 // with other queues. Each message has its own reference, which the caller must release. The only error is ErrClosed.
+// While the disk returns errors for the first message, the read waits: see ErrIO.
 func (q *Queue) Read(from, to uint64, maxBytes int, done func([]Message, error)) {
-	q.read(&readRequest{wanted: []Range{{from, to}}, max: maxBytes, done: done})
+	q.read(rangeRequest(from, to, maxBytes, done))
+}
+
+func rangeRequest(from, to uint64, maxBytes int, done func([]Message, error)) *readRequest {
+	return &readRequest{wanted: []Range{{from, to}}, max: maxBytes, done: done}
 }
 
 // ReadEach is like Read, for the messages in seqs, which must be ascending.
 func (q *Queue) ReadEach(seqs []uint64, maxBytes int, done func([]Message, error)) {
+	q.read(eachRequest(seqs, maxBytes, done))
+}
+
+func eachRequest(seqs []uint64, maxBytes int, done func([]Message, error)) *readRequest {
 	wanted := make([]Range, 0, len(seqs))
 	for _, seq := range seqs {
 		if n := len(wanted); n > 0 && wanted[n-1].To+1 == seq {
@@ -89,7 +101,7 @@ func (q *Queue) ReadEach(seqs []uint64, maxBytes int, done func([]Message, error
 			wanted = append(wanted, Range{seq, seq})
 		}
 	}
-	q.read(&readRequest{wanted: wanted, max: maxBytes, done: done})
+	return &readRequest{wanted: wanted, max: maxBytes, done: done}
 }
 
 func (q *Queue) read(r *readRequest) {
@@ -119,7 +131,7 @@ func NewList(n int) []Message {
 	return make([]Message, 0, n)
 }
 
-// requeue passes requests that waited for a commit to the readers again.
+// requeue passes requests that waited for a commit or for the disk to the readers again.
 func (s *Store) requeue(reqs []*readRequest) {
 	if len(reqs) > 0 && !s.reads.add(reqs...) {
 		for _, r := range reqs {
@@ -162,7 +174,10 @@ func (s *Store) runReader() {
 		var parked bool
 		locations, out, paged, parked = req.find(locations[:0])
 		for paged != nil {
-			s.loadPage(req.q, paged)
+			if err := s.loadPage(req.q, paged); err != nil {
+				out = req.q.failFirst(req.wanted, err)
+				break
+			}
 			locations, out, paged, parked = req.find(locations[:0])
 		}
 		if parked {
@@ -174,7 +189,7 @@ func (s *Store) runReader() {
 		for _, p := range locations {
 			s.unpin(p.file)
 		}
-		req.done(out, nil)
+		s.answer(req, out)
 	}
 }
 
@@ -367,7 +382,7 @@ func (s *Store) fetch(queue uint64, locations []location, out []Message) []Messa
 		var h header
 		switch rec := buf.Bytes()[p.off-start:][:p.size]; {
 		case n < len(span):
-			m.fail(queue, err)
+			m.fail(queue, readError(err))
 		case !h.isAt(rec, queue, p) || crc32.Checksum(rec[recordHeader:], castagnoli) != h.bodyCRC:
 			m.fail(queue, ErrDamaged)
 		default:

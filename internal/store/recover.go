@@ -114,6 +114,8 @@ type recovery struct {
 
 	faults int            // faults so far in the replay that may have hit any queue
 	passed map[*Queue]int // value of faults at each queue's latest message
+
+	pageErr error // the first failed read of a page: the index is incomplete, so the start fails
 }
 
 // load reads the files, builds the indexes and fills the report. It changes no data in the files.
@@ -142,6 +144,9 @@ func (r *recovery) load() error {
 	}
 	if err := r.index(); err != nil {
 		return err
+	}
+	if r.pageErr != nil {
+		return r.pageErr
 	}
 	r.restoreDamage()
 	for _, q := range s.queues {
@@ -341,7 +346,10 @@ func (r *recovery) footer(f *file) ([]byte, error) {
 		f.end, f.sealed = int64(h.end), true
 		f.sealedHead.Store(h)
 	} else {
-		b = r.scan(f)
+		b, err = r.scan(f)
+		if err != nil {
+			return nil, fmt.Errorf("read %s: %w", f.name, err)
+		}
 	}
 	f.off = f.end
 	f.written.Store(f.end)
@@ -354,8 +362,9 @@ func (r *recovery) footer(f *file) ([]byte, error) {
 	return b, nil
 }
 
-// scan reads the records of f, reports their damage, and returns their footer.
-func (r *recovery) scan(f *file) []byte {
+// scan reads the records of f, reports their damage, and returns their footer. An error of the disk fails the
+// start: the records after it may be intact, and would be given up.
+func (r *recovery) scan(f *file) ([]byte, error) {
 	r.report.Scanned++
 	h := r.heads[f]
 	sc := scanner{f: f.f, salt: f.salt, limit: f.size, synced: r.synced[f.id]}
@@ -370,6 +379,9 @@ func (r *recovery) scan(f *file) []byte {
 		f.footer = footer{}
 		sc.run(f.footer.add)
 	}
+	if sc.err != nil {
+		return nil, sc.err
+	}
 	for _, d := range sc.damaged {
 		if d.fault {
 			r.reportDamage(f, &d)
@@ -377,13 +389,9 @@ func (r *recovery) scan(f *file) []byte {
 			r.report.Torn++
 		}
 	}
-	if sc.err != nil {
-		r.reportFile(f.name, sc.limit-sc.end, sc.err)
-		f.broken = true
-	}
 	f.end, f.size = sc.end, max(f.size, sc.end)
 	r.scans[f] = sc.damaged
-	return f.footer.b
+	return f.footer.b, nil
 }
 
 // close closes the files that Open has opened, after an error.

@@ -75,7 +75,7 @@ func (r *recovery) settle(q *Queue, p Range) {
 	for _, end := range [...]uint64{p.From, p.To} {
 		if i := x.seek(end); i < len(x.chunks) {
 			if c := x.chunks[i]; c.slots == nil && c.base <= p.To && (p.From > c.base || p.To < c.page.last) {
-				r.s.loadPage(q, c)
+				r.pageErr = cmp.Or(r.pageErr, r.s.loadPage(q, c))
 			}
 		}
 	}
@@ -114,7 +114,9 @@ func (r *recovery) sortIndex(q *Queue) {
 	old := x.chunks
 	for _, c := range old {
 		if c.slots == nil {
-			for _, e := range r.s.pageEntries(q, c) {
+			entries, err := r.s.pageEntries(q, c)
+			r.pageErr = cmp.Or(r.pageErr, err)
+			for _, e := range entries {
 				all = append(all, found{e, c.page.part(e.seq).file})
 			}
 		}

@@ -41,10 +41,16 @@ const (
 func (q *Queue) ReadRegions(
 	from, to uint64, maxBytes int, accept func(*Message) bool, done func([]Message, error),
 ) {
-	q.read(&readRequest{
+	q.read(regionsRequest(from, to, maxBytes, accept, done))
+}
+
+func regionsRequest(
+	from, to uint64, maxBytes int, accept func(*Message) bool, done func([]Message, error),
+) *readRequest {
+	return &readRequest{
 		wanted: []Range{{from, to}}, max: max(maxBytes, regionsMax), copyMax: maxBytes, acceptRegion: accept,
 		done: done,
-	})
+	}
 }
 
 // appendRegion appends the message at p to out as a FileRegion, and reports whether it did.

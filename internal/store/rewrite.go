@@ -36,7 +36,8 @@ func (q *Queue) Rewrite(list []Message, done func(n int, err error)) {
 func (q *Queue) rewrite(list []Message) (n int, err error) {
 	var files []*file // with a pin each
 	for i := range list {
-		p, live := q.locate(list[i].Seq)
+		p, live, lerr := q.locate(list[i].Seq)
+		err = cmp.Or(err, lerr)
 		if !live {
 			continue
 		}
@@ -65,7 +66,7 @@ func (q *Queue) rewrite(list []Message) (n int, err error) {
 }
 
 // locate returns the location of a message that is live and on disk, with a pin on its file.
-func (q *Queue) locate(seq uint64) (_ location, ok bool) {
+func (q *Queue) locate(seq uint64) (_ location, ok bool, _ error) {
 	for {
 		room := 0
 		q.mu.Lock()
@@ -73,11 +74,13 @@ func (q *Queue) locate(seq uint64) (_ location, ok bool) {
 		q.mu.Unlock()
 		switch {
 		case len(locations) > 0:
-			return locations[0], true
+			return locations[0], true, nil
 		case paged == nil:
-			return location{}, false
+			return location{}, false, nil
 		}
-		q.s.loadPage(q, paged)
+		if err := q.s.loadPage(q, paged); err != nil {
+			return location{}, false, err
+		}
 	}
 }
 

@@ -165,14 +165,17 @@ type pageEntry struct {
 }
 
 // loadPage reads the locations of a page back into memory. c is the page's placeholder in q's index. Readers, the
-// cleaner and recovery call loadPage.
-func (s *Store) loadPage(q *Queue, c *chunk) {
-	found := s.pageEntries(q, c)
+// cleaner and recovery call loadPage. The error wraps ErrIO; the page then stays on disk.
+func (s *Store) loadPage(q *Queue, c *chunk) error {
+	found, err := s.pageEntries(q, c)
+	if err != nil {
+		return err
+	}
 	q.mu.Lock()
 	i := q.index.seek(c.base)
 	if i == len(q.index.chunks) || q.index.chunks[i] != c {
 		q.mu.Unlock()
-		return // another goroutine has loaded the page, or all of it is settled
+		return nil // another goroutine has loaded the page, or all of it is settled
 	}
 	q.index.expandPage(i, found)
 	q.account()
@@ -182,24 +185,25 @@ func (s *Store) loadPage(q *Queue, c *chunk) {
 	if again {
 		s.spill(q, true)
 	}
+	return nil
 }
 
 // pageEntries reads the locations of a page's messages. Some of them may have been settled since.
-func (s *Store) pageEntries(q *Queue, c *chunk) (found []pageEntry) {
+func (s *Store) pageEntries(q *Queue, c *chunk) (found []pageEntry, err error) {
 	b, err := s.scratch.get(c.page)
 	if err != nil || crc32.Checksum(b, castagnoli) != c.page.crc {
 		return s.rebuildPage(q, c)
 	}
 	c.page.entries(b, func(e pageEntry) { found = append(found, e) })
-	return found
+	return found, nil
 }
 
 // rebuildPage rebuilds the locations of an unreadable page from the files that hold its messages.
-func (s *Store) rebuildPage(q *Queue, c *chunk) (found []pageEntry) {
+func (s *Store) rebuildPage(q *Queue, c *chunk) (found []pageEntry, err error) {
 	q.mu.Lock()
 	if q.dropped { // the cleaner owns the page now, see releaseDropped
 		q.mu.Unlock()
-		return nil
+		return nil, nil
 	}
 	p := *c.page
 	p.parts = slices.Clone(p.parts)
@@ -209,16 +213,19 @@ func (s *Store) rebuildPage(q *Queue, c *chunk) (found []pageEntry) {
 	}
 	q.mu.Unlock()
 	for _, t := range files {
-		// Messages that are missed because of a read error become unreadable, like any others that are not found.
-		_ = t.file.entries(func(e *entry) {
+		fileErr := t.file.entries(func(e *entry) {
 			if e.typ == typeMessage && e.queue == q.id && p.live.contains(e.seq) && p.part(e.seq).file == t.file {
 				found = append(found, pageEntry{e.seq, e.off, e.size, e.layout})
 			}
 		})
+		err = cmp.Or(err, fileErr)
 		s.unpin(t.file)
 	}
+	if err != nil {
+		return nil, readError(err)
+	}
 	slices.SortFunc(found, func(a, b pageEntry) int { return cmp.Compare(a.seq, b.seq) })
-	return slices.CompactFunc(found, func(a, b pageEntry) bool { return a.seq == b.seq })
+	return slices.CompactFunc(found, func(a, b pageEntry) bool { return a.seq == b.seq }), nil
 }
 
 // expandPage replaces the page at position i with chunks for the locations in found. It also corrects the sizes that

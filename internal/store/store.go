@@ -73,6 +73,7 @@ type Store struct {
 	largePending largePending
 
 	reads      readQueue
+	stalled    stalledReads
 	scratch    scratch
 	indexBytes atomic.Int64 // memory of the large chunks of all indexes
 

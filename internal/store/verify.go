@@ -43,16 +43,26 @@ type Verified struct {
 // Store.Close.
 func (q *Queue) Verify(from, to uint64, maxBytes int, yield func(*Message)) (v Verified) {
 	var locations []location
-	for len(locations) == 0 {
+	for {
 		var paged *chunk
 		room := maxBytes
 		q.mu.Lock()
 		locations, paged = q.index.locations(Range{from, to}, &room, nil, q.counts)
 		q.mu.Unlock()
-		if len(locations) == 0 && paged == nil {
+		if len(locations) > 0 {
+			break
+		}
+		if paged == nil {
 			return v
-		} else if len(locations) == 0 {
-			q.s.loadPage(q, paged)
+		}
+		if err := q.s.loadPage(q, paged); err != nil {
+			for _, m := range q.failFirst([]Range{{from, to}}, err) {
+				if m.Seq < to {
+					v.Next = m.Seq + 1
+				}
+				yield(&m)
+			}
+			return v
 		}
 	}
 	if last := locations[len(locations)-1].seq; last < to {
@@ -109,7 +119,7 @@ func decodeAt(rec []byte, queue uint64, p location, m *Message) (ok bool) {
 func (v *Verified) read(in *file, b []byte, off int64, valid func() bool) error {
 	read := func(f File) error {
 		if n, err := f.ReadAt(b, off); n < len(b) {
-			return err
+			return readError(err)
 		} else if !valid() {
 			return ErrDamaged
 		}

@@ -113,7 +113,7 @@ func (r *Replicas) tryReadCommitted(id mirror.GroupID, req fetchRequest, done fu
 			done(fetchResponse{})
 			return
 		}
-		x, source := fetchResponse{first: from, last: to}, stream.Source(p.local.storage)
+		x, source := fetchResponse{first: from, last: to}, stream.Source(p.local.reader())
 		if req.regions != 0 {
 			source = stream.RegionSource(source, req.regions)
 		}
@@ -151,6 +151,7 @@ type fetch struct {
 
 	unreadable []mirror.Index // entries of this node's answer
 	repaired   bool           // their repair has ended
+	diskFails  bool           // some of these entries have store.ErrIO
 }
 
 var (
@@ -169,6 +170,7 @@ func (c *copies) ReadRegions(format chunk.Format, from, to uint64, maxBytes int,
 func (c *copies) fetch(f *fetch) {
 	c.r.readCommitted(c.id, f.fetchRequest, func(x fetchResponse) {
 		f.unreadable = unreadable(x.list)
+		f.diskFails = slices.ContainsFunc(x.list, func(m store.Message) bool { return errors.Is(m.Err, store.ErrIO) })
 		if len(f.unreadable) > 0 && !f.repaired && c.repairs.CompareAndSwap(false, true) {
 			c.repair(f.unreadable)
 		}
@@ -289,7 +291,7 @@ func (c *copies) endUnanswered(f *fetch, d *mirror.Decision, self mirror.NodeID)
 	switch {
 	case r.closed.Load():
 		f.done(nil, store.ErrClosed)
-	case f.hole == 0 || slices.ContainsFunc(d.KnownCopies(), silent): // that node may have the entry
+	case f.hole == 0 || f.diskFails || slices.ContainsFunc(d.KnownCopies(), silent): // a node may have the entry
 		f.done(nil, errUnavailable)
 	case len(f.unreadable) > 0 && !f.repaired: // a damaged copy may have it
 		r.Repair(c.id, f.unreadable, func(pending int) {
@@ -423,6 +425,11 @@ func (r *Replicas) serveFetch(to mirror.NodeID, b []byte) error {
 	}
 	req := fetchRequest{from: from, to: last, maxBytes: int(min(maxBytes, fetchMax))}
 	r.readCommitted(mirror.GroupID(id), req, func(x fetchResponse) {
+		var err error
+		x.list, err = store.CutAtIOError(x.list)
+		if err != nil {
+			x = fetchResponse{}
+		}
 		defer release(x.list)
 		if i := slices.IndexFunc(x.list, func(m store.Message) bool { return m.Err != nil }); i >= 0 {
 			x.list, x.last = x.list[:i], x.list[i].Seq

@@ -246,15 +246,18 @@ func (p *replica) salvageOnce(rest mirror.Range, inDoubt bool) error {
 	return err
 }
 
-// readNow reads the first live entries in r, and waits for them. The runner must not call it.
+// readNow reads the first live entries in r, and waits for them. No entry has store.ErrIO: see untilIOError. The runner
+// must not call readNow.
 func (p *replica) readNow(r mirror.Range) ([]store.Message, error) {
-	return p.awaitRead(func(done func([]store.Message, error)) { p.local.read(r, frameMax, done) })
+	return p.awaitRead(func(done func([]store.Message, error)) { p.local.read(r, frameMax, untilIOError(done)) })
 }
 
 // readEachNow is like readNow, for the entries with the given indexes, which are ascending.
 func (p *replica) readEachNow(entries []mirror.Index) ([]store.Message, error) {
 	indexes := numbersOf(entries)
-	return p.awaitRead(func(done func([]store.Message, error)) { p.local.readEach(indexes, fetchMax, done) })
+	return p.awaitRead(func(done func([]store.Message, error)) {
+		p.local.readEach(indexes, fetchMax, untilIOError(done))
+	})
 }
 
 // awaitRead has the runner start a read, and waits for the result.

@@ -478,9 +478,34 @@ func (lo *localLog) entries(times []store.Timed) []store.Timed {
 	return out
 }
 
+// A logReader is the part of a logStorage that reads messages.
+type logReader interface {
+	stream.Source
+	ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, error))
+}
+
+// reader returns the reader of a shared log, which does not wait for a disk that fails. An entry with store.ErrIO may
+// be fetched from another node, but must never count as absent from this copy.
+func (lo *localLog) reader() logReader {
+	if lo.disk == nil {
+		return lo.storage
+	}
+	return store.FailFast{Queue: lo.disk}
+}
+
+// untilIOError returns a callback for a read that passes the result of store.CutAtIOError to done.
+func untilIOError(done func([]store.Message, error)) func([]store.Message, error) {
+	return func(list []store.Message, err error) {
+		if err == nil {
+			list, err = store.CutAtIOError(list)
+		}
+		done(list, err)
+	}
+}
+
 // read reads the live entries in r, lowest first, and at least one if there is any. The Seq of each is its index.
 func (lo *localLog) read(r mirror.Range, maxBytes int, done func([]store.Message, error)) {
-	lo.readFrom(lo.storage, r, maxBytes, done)
+	lo.readFrom(lo.reader(), r, maxBytes, done)
 }
 
 // readFrom is read through a source that stands for the storage.
@@ -526,7 +551,7 @@ func (lo *localLog) readEach(indexes []uint64, maxBytes int, done func([]store.M
 			numbers, there = append(numbers, number), append(there, i)
 		})
 	}
-	lo.storage.ReadEach(numbers, maxBytes, func(list []store.Message, err error) {
+	lo.reader().ReadEach(numbers, maxBytes, func(list []store.Message, err error) {
 		k := 0
 		for i := range list {
 			for numbers[k] != list[i].Seq {

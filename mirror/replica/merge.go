@@ -487,7 +487,7 @@ func (p *replica) readDamaged(from mirror.Index, next uint64, evenIntact bool, d
 		shift := p.local.shift(from)
 		x.first = max(j.Number(p.group.Inherited()), shift) - shift
 		first := max(next, uint64(from)) + shift
-		p.local.storage.Read(first, math.MaxUint64, fetchMax, func(list []store.Message, err error) {
+		p.local.reader().Read(first, math.MaxUint64, fetchMax, untilIOError(func(list []store.Message, err error) {
 			for i := range list {
 				list[i].Seq -= shift
 				x.last = list[i].Seq
@@ -501,6 +501,6 @@ func (p *replica) readDamaged(from mirror.Index, next uint64, evenIntact bool, d
 				x = fetchResponse{}
 			}
 			done(x)
-		})
+		}))
 	}})
 }

@@ -185,13 +185,14 @@ func (p *replica) replace(entries []mirror.Index, also mirror.NodeID) repairRoun
 	good, covered, conclusive := p.r.collect(p.id, d.PossibleCopies(), append(d.KnownCopies(), also), wanted)
 	asked, _ := slices.BinarySearch(entries, covered+1)
 	x := repairRound{asked: max(asked, 1), good: good, written: p.rewrite(good), conclusive: conclusive}
-	if conclusive && merges && len(good) < x.asked {
+	if merges && len(good) < x.asked {
 		p.searchDamaged(&x, entries[:x.asked], also)
 	}
 	return x
 }
 
-// searchDamaged looks in the damaged copies for the entries that a round has not found, and adds them to the round.
+// searchDamaged looks for the entries that a round has not found, and adds them to the round. It reads this node's copy
+// again, because the disk may have failed only for a moment. After a conclusive round it also searches damaged copies.
 func (p *replica) searchDamaged(x *repairRound, entries []mirror.Index, also mirror.NodeID) {
 	rest := slices.DeleteFunc(slices.Clone(entries), func(i mirror.Index) bool {
 		_, found := slices.BinarySearchFunc(x.good, uint64(i), func(m store.Message, seq uint64) int {
@@ -200,14 +201,14 @@ func (p *replica) searchDamaged(x *repairRound, entries []mirror.Index, also mir
 		return found
 	})
 	list, err := p.readEachNow(rest)
-	if bad := unreadable(list); len(bad) > 0 { // else an earlier merge has repaired them
+	if bad := unreadable(list); len(bad) > 0 && x.conclusive {
 		release(list)
 		list, err = nil, p.mergeUnreadable(bad, also)
 		if err == nil {
 			list, err = p.readEachNow(rest)
 		}
 	}
-	x.conclusive = err == nil
+	x.conclusive = x.conclusive && err == nil
 	if len(list) == 0 {
 		return
 	}
@@ -351,8 +352,9 @@ func (p *replica) retryRepairs(lastPause time.Duration) {
 // stillUnreadable reads entries, which are ascending, and returns the live entries that have an error.
 func (p *replica) stillUnreadable(entries []mirror.Index) (bad []mirror.Index) {
 	for len(entries) > 0 {
-		list, _ := p.readEachNow(entries) // fails only when the queue is gone or the node stops
-		if len(list) == 0 {
+		indexes := numbersOf(entries)
+		list, _ := p.awaitRead(func(done func([]store.Message, error)) { p.local.readEach(indexes, fetchMax, done) })
+		if len(list) == 0 { // also if the queue is gone, or the node stops
 			break
 		}
 		bad = append(bad, unreadable(list)...)
@@ -404,7 +406,7 @@ func (r *Replicas) serveRepair(to mirror.NodeID, b []byte) error {
 				same = append(same, uint64(i))
 			}
 		}
-		p.local.readEach(same, fetchMax, answer)
+		p.local.readEach(same, fetchMax, untilIOError(answer))
 	}})
 	return nil
 }

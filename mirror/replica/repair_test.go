@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -63,5 +64,62 @@ func TestRepairKeepsIntactRecords(t *testing.T) {
 func publishSynced(c *logCluster, n int) {
 	for range n {
 		c.publish(1, 320)
+	}
+}
+
+// failDisks makes the disks of some nodes fail all operations. The first of the disks works again after a minute.
+func (c *crowd) failDisks(nodes ...mirror.NodeID) (end func()) {
+	for _, n := range nodes {
+		c.nodes[n-1].disk.Hook(func(storetest.Op) error { return storetest.ErrInjected })
+	}
+	time.AfterFunc(time.Minute, func() { c.nodes[nodes[0]-1].disk.Hook(nil) })
+	return func() {
+		for _, n := range nodes {
+			c.nodes[n-1].disk.Hook(nil)
+		}
+	}
+}
+
+// No copy of a message can be read, but some copies are on disks that only return errors. The message is not given up.
+func TestReadErrorsAreNoLoss(t *testing.T) {
+	for name, x := range map[string]struct{ failing, damaged []mirror.NodeID }{
+		"the leader's disk returns": {failing: []mirror.NodeID{1, 2, 3}},
+		"a mirror's disk returns":   {failing: []mirror.NodeID{3, 1, 2}},
+		"only the leader is intact": {[]mirror.NodeID{1}, []mirror.NodeID{2, 3}},
+		"only one mirror is intact": {[]mirror.NodeID{2}, []mirror.NodeID{1, 3}},
+	} {
+		t.Run("queue/"+name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newLogCluster(t, 1)
+				c.publish(5, 16)
+				c.flip(3, x.damaged...)
+				end := c.failDisks(x.failing...)
+				if got := spans(readAll(c.leader())); got != "1-5" {
+					t.Errorf("the queue gets the messages %q", got)
+				}
+				end()
+				time.Sleep(time.Minute)
+				c.finish()
+			})
+		})
+		t.Run("stream/"+name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newStreamCluster(t)
+				s.damage(3, x.damaged...)
+				end := s.failDisks(x.failing...)
+				for _, n := range s.nodes {
+					if got := s.read(n.id, 4); got[len(got)-1] != errUnavailable.Error() {
+						t.Errorf("during the errors node %d reads %v", n.id, got)
+					}
+				}
+				time.Sleep(time.Minute)
+				if got := fmt.Sprint(s.read(1, 4)); got != "[1 2 3 4]" {
+					t.Errorf("the reader gets the chunks %s", got)
+				}
+				end()
+				s.end(false)
+				time.Sleep(time.Minute) // until all timers have fired
+			})
+		})
 	}
 }

@@ -201,7 +201,7 @@ func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, by mirror.Memb
 	})
 	list, err := []store.Message(nil), ErrNotVerified
 	if p != nil {
-		list, err = p.readNow(in)
+		list, err = p.awaitRead(func(done func([]store.Message, error)) { p.local.read(in, frameMax, done) })
 	}
 	last, bad, bytes := in.To, unreadable(list), 0
 	for i := range list {

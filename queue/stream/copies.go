@@ -24,6 +24,8 @@ func (s regionSource) Read(from, to uint64, maxBytes int, done func([]store.Mess
 	switch log := s.log.(type) {
 	case *store.Queue:
 		log.ReadRegions(from, to, maxBytes, s.sendable, done)
+	case store.FailFast:
+		log.ReadRegions(from, to, maxBytes, s.sendable, done)
 	case *baseSource:
 		(&baseSource{log.stream, regionSource{log.log, s.format}, log.copies}).Read(from, to, maxBytes, done)
 	case Copies:
