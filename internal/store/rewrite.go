@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
@@ -25,8 +26,8 @@ var (
 // A record in the active segment becomes durable with the next commit. If a crash comes first, or the cleaner is just
 // copying the record, the message is damaged as before.
 //
-// A record that the disk fails to read may be intact, and a failed write may tear it. So after an error the caller must
-// check the records again.
+// Rewrite never changes a record that may be intact. A new record lacks afterSync and the origin, so a failed write or
+// a power cut could leave a mixture of both records. If the disk fails to read a record, the error wraps ErrIO.
 func (q *Queue) Rewrite(list []Message, done func(n int, err error)) {
 	if !q.s.reads.add(&readRequest{rewrite: func() { done(q.rewrite(list)) }}) {
 		done(0, ErrClosed)
@@ -88,7 +89,10 @@ func (q *Queue) locate(seq uint64) (_ location, ok bool, _ error) {
 func rewriteAt(queue uint64, m *Message, p location) error {
 	p.file.repairing.Lock()
 	defer p.file.repairing.Unlock()
-	intact := intactRecord(queue, p)
+	intact, err := intactRecord(queue, p)
+	if err != nil {
+		return err
+	}
 	var ref reference
 	if p.layout.isShared() {
 		var known bool
@@ -105,28 +109,52 @@ func rewriteAt(queue uint64, m *Message, p location) error {
 		return err
 	}
 	if intact != nil {
-		// The record is still written, because only the cache may have it. Its own bytes cannot tear it. A new record
-		// could, because it lacks afterSync and the origin.
-		rec = intact
+		rec = intact // still written, because only the cache may have it
 	}
 	if p.layout.isShared() {
-		body := encoder{f: p.file, at: int64(ref.off), buf: appendBodyHeader(nil, ref.size, p.file.salt)}
-		body.writeContent(m)
-		if body.err != nil {
-			return body.err
+		if err := rewriteBody(p.file, ref, m); err != nil {
+			return err
 		}
 	}
 	_, err = p.file.f.WriteAt(rec, int64(p.off))
 	return err
 }
 
-// intactRecord returns the record at p, or nil if the record is damaged or unreadable.
-func intactRecord(queue uint64, p location) []byte {
-	rec := make([]byte, p.size)
-	if n, _ := p.file.f.ReadAt(rec, int64(p.off)); n < len(rec) || !decodeAt(rec, queue, p, new(Message)) {
-		return nil
+// rewriteBody writes the content of m over the body record that ref refers to. An intact header keeps its bytes.
+func rewriteBody(f *file, ref reference, m *Message) error {
+	head, err := readPresent(f, ref.off, recordHeader)
+	if err != nil {
+		return err
 	}
-	return rec
+	var h header
+	if !h.parse(head, f.salt) || h.typ&typeMask != typeBody || h.body != ref.size {
+		head = appendBodyHeader(nil, ref.size, f.salt)
+	}
+	body := encoder{f: f, at: int64(ref.off), buf: head}
+	body.writeContent(m)
+	return body.err
+}
+
+// intactRecord returns the record at p, or nil if the record is damaged. The error wraps ErrIO.
+func intactRecord(queue uint64, p location) ([]byte, error) {
+	rec, err := readPresent(p.file, p.off, p.size)
+	if !decodeAt(rec, queue, p, new(Message)) {
+		return nil, err
+	}
+	return rec, nil
+}
+
+// readPresent returns size bytes at off, or nil if the file ends too early. The error wraps ErrIO.
+func readPresent(f *file, off, size uint32) ([]byte, error) {
+	b := make([]byte, size)
+	switch n, err := f.f.ReadAt(b, int64(off)); {
+	case n == len(b):
+		return b, nil
+	case errors.Is(err, io.EOF):
+		return nil, nil
+	default:
+		return nil, readError(err)
+	}
 }
 
 // referenceAt returns the reference of the message at p, from its intactRecord or else from the file's footer.

@@ -29,6 +29,7 @@ type inventory struct {
 	missing    []mirror.Range
 	runs       []mirror.Run // one for each epoch; the first may have begun earlier than it says
 	last       mirror.Index
+	top        uint64 // see replica.rewrite
 }
 
 // A match relates a record of a damaged copy to this node's copy.

@@ -269,7 +269,7 @@ func (m *merge) rewrite(c *damagedCopy, matches []match) error {
 		for i, k := range wanted[:len(list)] {
 			index := matches[k].index
 			list[i].Seq = uint64(index)
-			if m.p.rewrite(list[i:i+1]) == 0 {
+			if m.p.rewrite(list[i:i+1], m.own.top) == 0 {
 				matches[k].kind = unplaced
 				continue
 			}
@@ -329,7 +329,7 @@ func (p *replica) inventory(from mirror.Index) (*inventory, error) {
 	p.call(func() {
 		sameEpoch := func(a, b mirror.Run) bool { return a.Epoch == b.Epoch }
 		inv.runs = slices.CompactFunc(slices.Clone(p.local.indexMap.Runs()), sameEpoch)
-		inv.last = p.local.indexMap.Last()
+		inv.last, inv.top = p.local.indexMap.Last(), p.local.top
 		for _, r := range p.local.missing() {
 			inv.missing = append(inv.missing, p.local.entriesAt(r))
 		}

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"cmp"
-	"maps"
 	"math"
 	"slices"
 	"time"
@@ -18,8 +17,6 @@ import (
 const (
 	repairMax   = 4096        // entries in one repairFrame
 	repairAgain = time.Second // pause before a read asks again for an entry that a silent node may have
-
-	repairBackoffMax = 10 * time.Minute // longest pause before a failed repair is retried
 )
 
 // unreadable returns the indexes of the entries in list that have an error.
@@ -172,9 +169,11 @@ func (p *replica) replace(entries []mirror.Index, also mirror.NodeID) repairRoun
 	var d *mirror.Decision
 	var wanted []uint64
 	var merges bool
+	var top uint64
 	p.call(func() {
 		_, damaged := p.group.Damage()
 		d, merges = p.decision, !damaged || p.log != nil // a damaged mirror is discarded anyway
+		top = p.local.top
 		for _, i := range entries {
 			wanted = append(wanted, uint64(i), uint64(p.group.EpochOf(i)))
 		}
@@ -184,7 +183,7 @@ func (p *replica) replace(entries []mirror.Index, also mirror.NodeID) repairRoun
 	}
 	good, covered, conclusive := p.r.collect(p.id, d.PossibleCopies(), append(d.KnownCopies(), also), wanted)
 	asked, _ := slices.BinarySearch(entries, covered+1)
-	x := repairRound{asked: max(asked, 1), good: good, written: p.rewrite(good), conclusive: conclusive}
+	x := repairRound{asked: max(asked, 1), good: good, written: p.rewrite(good, top), conclusive: conclusive}
 	if merges && len(good) < x.asked {
 		p.searchDamaged(&x, entries[:x.asked], also)
 	}
@@ -273,8 +272,9 @@ func union(a, b []store.Message, last uint64) (all []store.Message) {
 }
 
 // rewrite writes entries of other nodes over the damaged records of this node's log, and returns how many it has
-// written. The entries are borrowed.
-func (p *replica) rewrite(entries []store.Message) (n int) {
+// written. The entries are borrowed. top is localLog.top at the time of the request: a later record with the same
+// index has replaced a truncated entry, and is another message.
+func (p *replica) rewrite(entries []store.Message, top uint64) (n int) {
 	if len(entries) == 0 {
 		return 0
 	}
@@ -283,7 +283,7 @@ func (p *replica) rewrite(entries []store.Message) (n int) {
 	p.call(func() {
 		disk = p.local.disk
 		for _, m := range entries {
-			if i := mirror.Index(m.Seq); p.local.Live(i, i) {
+			if i := mirror.Index(m.Seq); p.local.Live(i, i) && p.local.indexMap.Number(i) <= top {
 				m.Seq = p.local.indexMap.Number(i)
 				records = append(records, m)
 			}
@@ -299,70 +299,11 @@ func (p *replica) rewrite(entries []store.Message) (n int) {
 	})
 	if err := <-result; err != nil {
 		p.logError("damaged messages not repaired", "error", err)
-		indexes := make([]mirror.Index, len(entries))
-		for i := range entries {
-			indexes[i] = mirror.Index(entries[i].Seq)
-		}
-		p.repairLater(indexes)
 	}
 	if n > 0 {
 		p.r.opt.Report(Incident{Queue: p.id, Kind: Repaired, Messages: n})
 	}
 	return n
-}
-
-// repairLater schedules another repair of entries. A failed write may have torn records that were unreadable only for a
-// moment. The queue has its messages by now and may not read them again, so the damage would wait for the scrubber.
-func (p *replica) repairLater(entries []mirror.Index) {
-	p.call(func() {
-		if p.unrepaired == nil {
-			p.unrepaired = map[mirror.Index]struct{}{}
-			time.AfterFunc(repairAgain, func() { p.retryRepairs(repairAgain) })
-		}
-		for _, i := range entries {
-			p.unrepaired[i] = struct{}{}
-		}
-	})
-}
-
-// retryRepairs repairs the entries of repairLater that are still unreadable. While some are left, it runs again after
-// twice the last pause.
-func (p *replica) retryRepairs(lastPause time.Duration) {
-	var entries []mirror.Index
-	p.call(func() {
-		entries = slices.Collect(maps.Keys(p.unrepaired))
-		clear(p.unrepaired)
-	})
-	slices.Sort(entries)
-	for batch := range slices.Chunk(entries, repairMax) {
-		if bad := p.stillUnreadable(batch); p.repair(bad, 0) > 0 {
-			p.repairLater(bad)
-		}
-	}
-	p.call(func() {
-		if len(p.unrepaired) == 0 {
-			p.unrepaired = nil
-			return
-		}
-		pause := min(2*lastPause, repairBackoffMax)
-		time.AfterFunc(pause, func() { p.retryRepairs(pause) })
-	})
-}
-
-// stillUnreadable reads entries, which are ascending, and returns the live entries that have an error.
-func (p *replica) stillUnreadable(entries []mirror.Index) (bad []mirror.Index) {
-	for len(entries) > 0 {
-		indexes := numbersOf(entries)
-		list, _ := p.awaitRead(func(done func([]store.Message, error)) { p.local.readEach(indexes, fetchMax, done) })
-		if len(list) == 0 { // also if the queue is gone, or the node stops
-			break
-		}
-		bad = append(bad, unreadable(list)...)
-		read, _ := slices.BinarySearch(entries, mirror.Index(list[len(list)-1].Seq)+1)
-		entries = entries[read:]
-		release(list)
-	}
-	return bad
 }
 
 // serveRepair answers a repairFrame, of which b is the rest.

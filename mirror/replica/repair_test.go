@@ -2,60 +2,86 @@ package replica
 
 import (
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A disk fails all operations for a while, and the leader repairs the records that it cannot read. The failed writes
-// tear some of these records. The copy must become whole again without another read.
-func TestFailedRepairIsRetried(t *testing.T) {
-	for _, outage := range []time.Duration{repairAgain / 2, time.Minute} {
+// A node repairs intact records, because its disk has failed to read them. Neither a failed write nor a power cut may
+// tear these records.
+func TestRepairKeepsIntactRecords(t *testing.T) {
+	for _, failing := range []string{"read", "write", "read write", "nothing"} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newLogCluster(t, 1)
 			publishSynced(c, 1000)
-			c.nodes[0].disk.Hook(func(storetest.Op) error { return storetest.ErrInjected })
+			n := c.nodes[0]
+			n.disk.Hook(func(op storetest.Op) error {
+				if strings.Contains(failing, op.Kind) {
+					return storetest.ErrInjected
+				}
+				return nil
+			})
 			if got := spans(readAll(c.leader())); got != "1-1000" {
-				t.Errorf("during the outage the queue reads %s", got)
+				t.Errorf("while %s fails the queue reads %s", failing, got)
 			}
-			time.Sleep(outage)
-			c.nodes[0].disk.Hook(nil)
-			time.Sleep(2 * (outage + repairAgain))
-			if got := spans(readAll(c.nodes[0].run.store.Queue(1))); got != "1-1000" {
-				t.Errorf("after an outage of %v the leader's disk has %s", outage, got)
+			var all []mirror.Index
+			for i := range mirror.Index(1000) {
+				all = append(all, i+1)
 			}
+			n.run.r.find(1).repair(all, 0)
+			n.disk.Hook(nil)
+			s, _, err := store.Open(n.disk.Crash(1), "data", storeOptions())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := spans(readAll(s.Queue(1))); got != "1-1000" {
+				t.Errorf("after %s has failed the disk has %s", failing, got)
+			}
+			s.Close()
 			c.finish()
 		})
 	}
 }
 
-// The records are readable again when their repair begins. Then a failed write must not harm them even for a moment.
-func TestRepairKeepsIntactRecords(t *testing.T) {
+// The copy of an uncommitted entry arrives after a failover has replaced the entry. The new record is damaged too, and
+// must not get the old message.
+func TestLateRepairOfTruncatedEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newLogCluster(t, 1)
-		publishSynced(c, 1000)
-		var writes atomic.Int64
-		c.nodes[0].disk.Hook(func(op storetest.Op) error {
-			if op.Kind != "write" {
-				return nil
+		c.publish(10, 16)
+		log, toSuccessor := c.leader(), c.wires[[2]mirror.NodeID{1, 2}]
+		toSuccessor.hold(true)
+		unconfirmedMessages(1)(log)
+		log.Submit()
+		time.Sleep(100 * time.Millisecond)
+		answer := make(chan struct{})
+		var asked atomic.Bool
+		c.nodes[2].disk.Hook(func(op storetest.Op) error {
+			if op.Kind == "read" && !asked.Swap(true) {
+				<-answer
 			}
-			writes.Add(1)
-			return storetest.ErrInjected
+			return nil
 		})
-		var all []mirror.Index
-		for i := range mirror.Index(1000) {
-			all = append(all, i+1)
+		c.nodes[0].run.r.Repair(1, []mirror.Index{11}, func(int) {})
+		time.Sleep(10 * time.Millisecond)
+		c.apply(nil, func(t *mirror.Table) []mirror.Change { return t.Down(1) })
+		c.unlink(c.nodes[0], c.nodes[1])
+		toSuccessor.hold(false)
+		time.Sleep(3 * time.Second)
+		c.publish(3, 16)
+		c.flip(11, 1)
+		close(answer)
+		time.Sleep(time.Minute)
+		c.handOver(1)
+		if got := spans(c.finish()); got != "1-13" {
+			t.Errorf("the queue has the messages %s", got)
 		}
-		c.nodes[0].run.r.find(1).repair(all, 0)
-		c.nodes[0].disk.Hook(nil)
-		if got := spans(readAll(c.nodes[0].run.store.Queue(1))); got != "1-1000" || writes.Load() == 0 {
-			t.Errorf("after %d failed writes the leader's disk has %s", writes.Load(), got)
-		}
-		c.finish()
 	})
 }
 

@@ -42,16 +42,13 @@ type pending struct {
 	deferred   []event         // events for the group that wait while deferring is set
 	congested  []mirror.NodeID // nodes whose links had no room for a frame
 	tickAt     time.Duration   // deadline of the next tick; 0: none is scheduled
-
-	// unrepaired has the entries whose repair could not be written. It is not nil while retryRepairs is due or runs.
-	unrepaired map[mirror.Index]struct{}
 }
 
 var pendings = sync.Pool{New: func() any { return new(pending) }}
 
 // releasePending returns the replica's pending to the pool if it is empty.
 func (p *replica) releasePending() {
-	if len(p.sendQueues)+len(p.deferred)+len(p.congested) == 0 && p.tickAt == 0 && p.unrepaired == nil {
+	if len(p.sendQueues)+len(p.deferred)+len(p.congested) == 0 && p.tickAt == 0 {
 		pendings.Put(p.pending)
 		p.pending = nil
 	}
