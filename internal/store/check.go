@@ -290,14 +290,14 @@ func (s *Store) heal(ctx context.Context, again bool) error {
 	return s.onCleaner(ctx, func() {}) // the cleaner does its work between two calls
 }
 
-// sealFaulty seals the active segment if heal has asked for that. The next commit starts a new segment.
+// sealFaulty seals the active segment if heal or SyncRepairs has asked for that. The next commit starts a new segment.
 func (s *Store) sealFaulty() {
 	if s.sealRequest.Load() == nil {
 		return
 	}
 	defer close(*s.sealRequest.Swap(nil))
 	switch f := s.active; {
-	case f == nil || !f.faulty.Load():
+	case f == nil || !f.faulty.Load() && !f.hasUnsyncedRepairs():
 	case f.seal() != nil:
 		s.abandon()
 	default:

@@ -27,6 +27,9 @@ type movedBody struct {
 // errUnreadable is wrapped by the error of a copy whose source cannot be read.
 var errUnreadable = errors.New("store: a file cannot be read")
 
+// errOutdatedCopy makes the cleaner try again, because its copy would undo a repair.
+var errOutdatedCopy = errors.New("store: a record was repaired while it was copied")
+
 var errStopped = errors.New("store: closing")
 
 // copyLive copies the live messages in files to a new extent, sorted by queue and number, and updates the indexes. The
@@ -35,7 +38,7 @@ var errStopped = errors.New("store: closing")
 // message. The copy is rate-limited unless unthrottled is set.
 func (s *Store) copyLive(files []*file, unthrottled bool) (*file, error) {
 	var moves []move
-	total := int64(0)
+	total, repairs := int64(0), countRepairs(files)
 	for _, f := range files {
 		bodies, err := s.eachLive(f, func(q *Queue, e *entry) {
 			moves = append(moves, move{q: q, from: f, entry: *e})
@@ -66,6 +69,10 @@ func (s *Store) copyLive(files []*file, unthrottled bool) (*file, error) {
 			err = to.seal()
 		}
 	}
+	defer s.lockRepairs()()
+	if err == nil && countRepairs(files) != repairs {
+		err = errOutdatedCopy
+	}
 	if err != nil {
 		return nil, errors.Join(err, to.f.Close(), s.fs.Remove(to.name))
 	}
@@ -75,6 +82,13 @@ func (s *Store) copyLive(files []*file, unthrottled bool) (*file, error) {
 	s.relocate(to, moves)
 	markStuck(files)
 	return to, nil
+}
+
+func countRepairs(files []*file) (n uint64) {
+	for _, f := range files {
+		n += f.repairs.Load()
+	}
+	return n
 }
 
 // eachLive calls yield for each live message in f. It returns the bytes of the body records that they refer to.

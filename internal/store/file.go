@@ -7,7 +7,6 @@ import (
 	"hash/crc32"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"sync/atomic"
 )
 
@@ -44,9 +43,9 @@ type file struct {
 	state     extentState
 	described int64 // value of count when state was computed
 
-	// repairing is held while a record is written again, and while Verify compares the disk with the cache. A repair
-	// between those two reads would look like damage to the disk alone, and would be counted twice.
-	repairing sync.Mutex
+	repairs       atomic.Uint64 // attempts to rewrite a record; rises only under Store.lockRepairs
+	syncedRepairs atomic.Uint64 // those that are known to be durable
+	syncFailed    atomic.Bool   // the cache may have data that no later sync writes
 
 	active  atomic.Bool  // the committer appends to the file
 	touched atomic.Bool  // a message's delivery state has changed, so state is out of date
@@ -222,7 +221,7 @@ func (f *file) seal() error {
 	if _, err := f.f.WriteAt(block, blockSize); err != nil {
 		return fmt.Errorf("seal %s: %w", f.name, err)
 	}
-	if err := f.f.Sync(); err != nil {
+	if err := f.sync(); err != nil {
 		return fmt.Errorf("seal %s: %w", f.name, err)
 	}
 	f.sealed = true
@@ -230,6 +229,20 @@ func (f *file) seal() error {
 	f.synced.Store(f.end)
 	return nil
 }
+
+// sync syncs the file, and records whether its repairs are durable.
+func (f *file) sync() error {
+	repairs := f.repairs.Load()
+	err := f.f.Sync()
+	if err != nil {
+		f.syncFailed.Store(true)
+	} else if !f.syncFailed.Load() {
+		f.syncedRepairs.Store(repairs)
+	}
+	return err
+}
+
+func (f *file) hasUnsyncedRepairs() bool { return f.syncedRepairs.Load() != f.repairs.Load() }
 
 // giveUpSealing marks a segment as broken, and keeps its footer in memory. A scan cannot replace the footer if records
 // are damaged too. These records could then neither be moved nor repaired.

@@ -73,6 +73,7 @@ func newRecovery(fs FS, dir string, opt Options) *recovery {
 		fs: fs, dir: dir, opt: opt.withDefaults(), opened: time.Now(), queues: map[uint64]*Queue{},
 		wake: make(chan struct{}, 1), cleanerWake: make(chan struct{}, 1),
 		done: make(chan struct{}), stop: make(chan struct{}), checks: make(chan func()),
+		repairing: make(chan struct{}, 1),
 	}
 	s.pendingMax.Store(s.opt.PendingMax)
 	s.reads.wake.L = &s.reads.mu

@@ -23,8 +23,8 @@ var (
 // message with its Seq. Messages that are no longer live are skipped. The list and its memory are borrowed until done
 // is called, on another goroutine, with the number of records written and the first error.
 //
-// A record in the active segment becomes durable with the next commit. If a crash comes first, or the cleaner is just
-// copying the record, the message is damaged as before.
+// A record in the active segment becomes durable with the next commit. If a crash comes first, or a sync fails, the
+// message may be damaged as before: see Store.SyncRepairs.
 //
 // Rewrite never changes a record that may be intact. A new record lacks afterSync and the origin, so a failed write or
 // a power cut could leave a mixture of both records. If the disk fails to read a record, the error wraps ErrIO.
@@ -35,6 +35,7 @@ func (q *Queue) Rewrite(list []Message, done func(n int, err error)) {
 }
 
 func (q *Queue) rewrite(list []Message) (n int, err error) {
+	defer q.s.lockRepairs()()
 	var files []*file // with a pin each
 	for i := range list {
 		p, live, lerr := q.locate(list[i].Seq)
@@ -57,13 +58,43 @@ func (q *Queue) rewrite(list []Message) (n int, err error) {
 	for _, f := range files {
 		// A sync of the active segment could take an error that is meant for the committer.
 		if !f.active.Load() {
-			if serr := f.f.Sync(); serr != nil && err == nil {
+			if serr := f.sync(); serr != nil && err == nil {
 				err = fmt.Errorf("sync %s: %w", f.name, serr)
 			}
 		}
 		q.s.unpin(f)
 	}
 	return n, err
+}
+
+// lockRepairs excludes repairs. Verify holds the lock while it compares the disk with the cache: a repair between those
+// reads would look like damage to the disk alone. The cleaner holds the lock while it replaces records by their copies.
+func (s *Store) lockRepairs() (unlock func()) {
+	s.repairing <- struct{}{}
+	return func() { <-s.repairing }
+}
+
+// SyncRepairs reports whether all records that Rewrite has written are durable. If not, SyncRepairs starts the work
+// that makes them durable, and the caller should ask again later.
+func (s *Store) SyncRepairs() (durable bool) {
+	defer s.lockRepairs()()
+	s.mu.Lock()
+	files := slices.Concat(s.log, s.extents, s.awaitingManifest)
+	if f := s.activeAt.Load(); f != nil {
+		files = append(files, f)
+	}
+	s.mu.Unlock()
+	files = slices.DeleteFunc(files, func(f *file) bool { return !f.hasUnsyncedRepairs() })
+	for _, f := range files {
+		if f.active.Load() {
+			s.sealRequest.CompareAndSwap(nil, new(make(chan struct{})))
+			s.wakeCommitter()
+		} else { // after a failed sync only a copy helps
+			f.faulty.Store(true)
+			s.wakeCleaner()
+		}
+	}
+	return len(files) == 0
 }
 
 // locate returns the location of a message that is live and on disk, with a pin on its file.
@@ -87,8 +118,6 @@ func (q *Queue) locate(seq uint64) (_ location, ok bool, _ error) {
 
 // rewriteAt writes m over the record at p, and over the body that the record refers to.
 func rewriteAt(queue uint64, m *Message, p location) error {
-	p.file.repairing.Lock()
-	defer p.file.repairing.Unlock()
 	intact, err := intactRecord(queue, p)
 	if err != nil {
 		return err
@@ -108,6 +137,7 @@ func rewriteAt(queue uint64, m *Message, p location) error {
 	if err != nil {
 		return err
 	}
+	defer p.file.repairs.Add(1) // after the write, so that an earlier sync does not count
 	if intact != nil {
 		rec = intact // still written, because only the cache may have it
 	}

@@ -28,6 +28,7 @@ type Store struct {
 	wake        chan struct{}
 	cleanerWake chan struct{} // wakes the cleaner
 	checks      chan func()   // calls for the cleaner, see onCleaner
+	repairing   chan struct{} // see lockRepairs
 	done        chan struct{} // closed when the committer has ended
 	stop        chan struct{} // closed to end the cleaner
 	workers     sync.WaitGroup

@@ -82,12 +82,12 @@ func (q *Queue) Verify(from, to uint64, maxBytes int, yield func(*Message)) (v V
 			rec := span[at:][:p.size]
 			var err error
 			if valid := func() bool { return decodeAt(rec, q.id, p, &m) }; at+len(rec) > n || !valid() {
-				err = v.read(p.file, rec, int64(p.off), valid)
+				err = v.read(q.s, p.file.f, rec, int64(p.off), valid)
 			}
 			if err == nil && p.layout.isShared() {
 				ref, _ := parseReference(rec)
 				content = slices.Grow(content[:0], int(ref.size))[:ref.size]
-				err = v.read(p.file, content, ref.start(), func() bool { return ref.matches(content) })
+				err = v.read(q.s, p.file.f, content, ref.start(), func() bool { return ref.matches(content) })
 				m.Body = content
 				if err != nil {
 					q.s.bodyDamaged.Store(true)
@@ -116,7 +116,7 @@ func decodeAt(rec []byte, queue uint64, p location, m *Message) (ok bool) {
 
 // read reads a single record or body at off from the disk into b. valid reports whether b has the right bytes. If only
 // the page cache has these bytes, read writes them to the disk again, and counts that in v.
-func (v *Verified) read(in *file, b []byte, off int64, valid func() bool) error {
+func (v *Verified) read(s *Store, f File, b []byte, off int64, valid func() bool) error {
 	read := func(f File) error {
 		if n, err := f.ReadAt(b, off); n < len(b) {
 			return readError(err)
@@ -125,9 +125,7 @@ func (v *Verified) read(in *file, b []byte, off int64, valid func() bool) error 
 		}
 		return nil
 	}
-	in.repairing.Lock()
-	defer in.repairing.Unlock()
-	f := in.f
+	defer s.lockRepairs()()
 	err := read(direct{f})
 	if err != nil && read(f) == nil {
 		// No sync, which could take an error that is meant for the committer. The direct read flushes the pages.

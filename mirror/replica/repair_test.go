@@ -36,14 +36,9 @@ func TestRepairKeepsIntactRecords(t *testing.T) {
 			}
 			n.run.r.find(1).repair(all, 0)
 			n.disk.Hook(nil)
-			s, _, err := store.Open(n.disk.Crash(1), "data", storeOptions())
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got := spans(readAll(s.Queue(1))); got != "1-1000" {
+			if got := afterPowerCut(t, n.disk); got != "1-1000" {
 				t.Errorf("after %s has failed the disk has %s", failing, got)
 			}
-			s.Close()
 			c.finish()
 		})
 	}
@@ -148,4 +143,47 @@ func TestReadErrorsAreNoLoss(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A node deletes its copy when VerifyOther returns. By then the other node's repairs must survive a power cut.
+func TestVerifiedRepairsAreDurable(t *testing.T) {
+	for _, size := range []int{5000, 100_000} { // the damage is in the active segment, or in a sealed segment
+		for _, syncFails := range []bool{false, true} {
+			t.Run(fmt.Sprint(size, syncFails), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c := newLogCluster(t, 1)
+					c.publish(30, size)
+					time.Sleep(time.Minute)
+					for id := 1; id <= 9; id++ {
+						c.flip(id, 1)
+					}
+					disk, until := c.nodes[0].disk, time.Now().Add(3*time.Second)
+					disk.Hook(func(op storetest.Op) error {
+						if syncFails && op.Kind == "sync" && time.Now().Before(until) {
+							return storetest.ErrInjected
+						}
+						return nil
+					})
+					if err := c.nodes[1].run.r.VerifyOther(t.Context(), 1, time.Minute); err != nil {
+						t.Error(err)
+					}
+					if got := afterPowerCut(t, disk); got != "1-30" {
+						t.Errorf("the verified copy has %s", got)
+					}
+					disk.Hook(nil)
+					c.finish()
+				})
+			})
+		}
+	}
+}
+
+// afterPowerCut returns the spans of the messages that would be readable on a disk after a power cut.
+func afterPowerCut(t *testing.T, disk *storetest.Disk) string {
+	s, _, err := store.Open(disk.Crash(1), "data", storeOptions())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	return spans(readAll(s.Queue(1)))
 }

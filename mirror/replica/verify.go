@@ -218,5 +218,8 @@ func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, by mirror.Memb
 			return 0
 		}
 	}
+	if s := r.opt.Store; s != nil && !s.SyncRepairs() { // a read may have repaired entries too
+		return 0
+	}
 	return last
 }

@@ -1,0 +1,51 @@
+package store_test
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/store/storetest"
+)
+
+// The cleaner has read a damaged record when the record is repaired. The cleaner's copy must not undo the repair.
+func TestRewriteDuringCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.open()
+		defer r.close()
+		q, m := r.queue(1), store.Message{Seq: 1, Body: []byte("the message that stays")}
+		q.Message(new(m))
+		q.Submit()
+		r.events.durable(1)
+		r.disk.FlipIn(m.Body)
+		var reads atomic.Int64
+		var extent atomic.Value
+		var repaired atomic.Bool
+		r.disk.Hook(func(op storetest.Op) error {
+			switch {
+			case op.Kind == "read":
+				reads.Add(1)
+			case op.Kind == "open" && reads.Load() > 0: // the cleaner has read the footer
+				extent.CompareAndSwap(nil, op.Name)
+			case op.Kind == "sync" && extent.Load() == op.Name && !repaired.Swap(true):
+				done := make(chan error, 1)
+				q.Rewrite([]store.Message{m}, func(_ int, err error) { done <- err })
+				return <-done
+			}
+			return nil
+		})
+		for reads.Load() == 0 {
+			r.write(q, 1, true)
+			synctest.Wait()
+		}
+		time.Sleep(time.Minute)
+		got := make(chan []store.Message, 1)
+		q.Read(1, 1, 1, func(list []store.Message, _ error) { got <- list })
+		if list := <-got; list[0].Err != nil || !repaired.Load() || r.st.Stats().MovedBytes == 0 {
+			t.Errorf("repaired: %v; the read returns %v; %+v", repaired.Load(), list[0].Err, r.st.Stats())
+		}
+	})
+}
