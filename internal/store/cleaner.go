@@ -2,6 +2,7 @@ package store
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"math"
 	"slices"
@@ -309,7 +310,7 @@ const smallExtents = 8
 // obsolete files are kept until a later write succeeds. A rollback would leave segments in the log that are older than
 // copied segments, but recovery assumes that all extents are older than the log.
 func (s *Store) applyPlan(p *plan) error {
-	err := s.manifest.write(s.snapshot(p))
+	err := s.writeManifest(p)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// The committer may have appended segments since the plan was made. Only the cleaner changes anything else.
@@ -329,8 +330,8 @@ func (p *plan) moved(f *file) bool {
 	return slices.Contains(p.obsolete, f) || slices.Contains(p.extents, f)
 }
 
-// snapshot returns the manifest of p.
-func (s *Store) snapshot(p *plan) *manifest {
+// writeManifest writes the manifest of p.
+func (s *Store) writeManifest(p *plan) error {
 	s.mu.Lock()
 	m := &manifest{lastID: s.lastID, logStart: s.lastID + 1, checked: s.checked, closedBy: s.closedBy}
 	log := slices.DeleteFunc(slices.Clone(s.log), p.moved)
@@ -349,9 +350,13 @@ func (s *Store) snapshot(p *plan) *manifest {
 		m.holes = append(m.holes, f.holes...)
 	}
 	for _, f := range p.extents {
-		m.extents = append(m.extents, s.describe(f))
+		state, err := s.describe(f)
+		if err != nil {
+			return fmt.Errorf("read %s: %w", f.name, err)
+		}
+		m.extents = append(m.extents, state)
 	}
-	return m
+	return s.manifest.write(m)
 }
 
 // recycle turns obsolete files into spares until there are sparesMax, and removes the others, once no reader is using

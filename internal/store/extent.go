@@ -1,6 +1,9 @@
 package store
 
-import "slices"
+import (
+	"errors"
+	"slices"
+)
 
 // An extentState is the manifest's entry for an extent. It lists the live messages and their delivery state, because
 // the segments with the settlements and counts have been freed. Messages are identified by the offset of their record,
@@ -15,20 +18,25 @@ type extentState struct {
 
 // describe returns the state of extent f. The state is recomputed only if a message in f has changed, so that a million
 // old messages cost nothing while others come and go. The cleaner and recovery call describe.
-func (s *Store) describe(f *file) extentState {
+//
+// The error wraps ErrIO. No manifest may be written then: it would free the segments with the settlements of f.
+func (s *Store) describe(f *file) (extentState, error) {
 	count := f.count.Load()
 	known := f.state.id == f.id
 	if changed := f.touched.Swap(false); known && !changed && f.described == count {
-		return f.state
+		return f.state, nil
 	}
 	st, err := s.computeExtentState(f)
 	switch {
 	case err == nil:
 		f.state, f.described = st, count
+	case errors.Is(err, ErrIO):
+		f.touched.Store(true)
+		return extentState{}, err
 	case !known:
 		f.state = extentState{id: f.id, all: true}
 	}
-	return f.state // the previous state if f cannot be read
+	return f.state, nil // the previous state if f is damaged
 }
 
 // computeExtentState computes the state of an extent from its entries and the queues' indexes.

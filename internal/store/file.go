@@ -286,7 +286,10 @@ func (f *file) entries(yield func(*entry)) error {
 	}
 	sc := scanner{f: f.f, salt: f.salt, limit: f.written.Load(), synced: f.written.Load()}
 	sc.run(yield)
-	return sc.err
+	if sc.err != nil {
+		return readError(sc.err)
+	}
+	return nil
 }
 
 // newFile creates a file of size bytes. Its directory entry is durable on return.

@@ -161,7 +161,7 @@ func (s *Store) lastCheckpoint() error {
 	}
 	last := plan{log: s.log, extents: s.extents}
 	s.mu.Unlock()
-	return errors.Join(s.failure, s.manifest.write(s.snapshot(&last)))
+	return errors.Join(s.failure, s.writeManifest(&last))
 }
 
 // findAbsent works out which files should exist and how far they were synced, and reports the absent files.

@@ -62,6 +62,17 @@ func (f FailFast) ReadRegions(from, to uint64, maxBytes int, accept func(*Messag
 	f.read(regionsRequest(from, to, maxBytes, accept, done))
 }
 
+// Times is like Queue.Times. Queue.WithoutMetadata has the messages that are left out, as for Timed and Priorities.
+func (f FailFast) Times() []Timed { return f.Queue.times((*file).entries, (*entry).isOrdinary) }
+
+// Timed is like Queue.Timed.
+func (f FailFast) Timed() []Timed { return f.Queue.times((*file).entries, (*entry).isTimed) }
+
+// Priorities is like Queue.Priorities.
+func (f FailFast) Priorities(yield func(seq uint64, priority uint8, bytes int64)) {
+	f.Queue.priorities((*file).entries, yield)
+}
+
 func (f FailFast) read(r *readRequest) {
 	r.failFast = true
 	f.Queue.read(r)
@@ -92,6 +103,25 @@ func (s *Store) answer(r *readRequest, list []Message) {
 		return
 	}
 	r.done(list, nil)
+}
+
+// awaitEntries is like file.entries, but starts again after an I/O error, until the store closes. So yield may get an
+// entry more than once.
+func (s *Store) awaitEntries(f *file, yield func(*entry)) error {
+	var attempts readRequest
+	defer s.setStalled(&attempts, nil)
+	for {
+		err := f.entries(yield)
+		if !errors.Is(err, ErrIO) {
+			return err
+		}
+		s.setStalled(&attempts, err)
+		select {
+		case <-s.stop:
+			return err
+		case <-time.After(s.opt.ProbeInterval):
+		}
+	}
 }
 
 // stalledReads counts the requests that wait for a disk that returns errors.

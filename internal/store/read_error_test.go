@@ -91,3 +91,47 @@ func TestReadErrorsDuringStart(t *testing.T) {
 		}
 	})
 }
+
+// A queue hides the messages that Priorities leaves out, so the list waits for the disk too.
+func TestPrioritiesWaitForDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.open()
+		defer r.close()
+		q := r.queue(1)
+		r.fill(q, 1, 20)
+		failReads(r.disk, 1, 100)
+		listed := map[uint64]bool{}
+		q.Priorities(func(seq uint64, _ uint8, _ int64) { listed[seq] = true })
+		if len(listed) != 20 {
+			t.Errorf("%d messages are listed", len(listed))
+		}
+	})
+}
+
+// The cleaner cannot read a segment that leaves the log. The settlements of its messages must not be forgotten.
+func TestSettlementsOutlastReadErrors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.open()
+		q := r.queue(1)
+		r.write(q, 1, false)
+		failReads(r.disk, 1, 1<<30)
+		r.write(q, 500, true)
+		q.Submit() // the last settlement
+		time.Sleep(time.Minute)
+		crashed := r.disk.Crash(1)
+		r.disk.Hook(nil)
+		time.Sleep(time.Minute)
+		if now := r.disk.Used(); now >= crashed.Used() {
+			t.Errorf("the files take %d bytes during the errors, and %d afterwards", crashed.Used(), now)
+		}
+		r.close()
+		r.disk = crashed
+		r.open()
+		defer r.close()
+		if n := r.queue(1).Len(); n != 1 {
+			t.Errorf("%d messages are live", n)
+		}
+	})
+}

@@ -170,7 +170,7 @@ func (r *recovery) save() error {
 	}
 	// The manifest comes before the footers: once a file has a new footer, no later recovery finds its faults anew.
 	if faulty || !r.manifestFound {
-		if err := s.manifest.write(s.snapshot(&plan{log: s.log, extents: s.extents})); err != nil {
+		if err := s.writeManifest(&plan{log: s.log, extents: s.extents}); err != nil {
 			return err
 		}
 	} else {

@@ -222,7 +222,7 @@ func (s *Store) rebuildPage(q *Queue, c *chunk) (found []pageEntry, err error) {
 		s.unpin(t.file)
 	}
 	if err != nil {
-		return nil, readError(err)
+		return nil, err
 	}
 	slices.SortFunc(found, func(a, b pageEntry) int { return cmp.Compare(a.seq, b.seq) })
 	return slices.CompactFunc(found, func(a, b pageEntry) bool { return a.seq == b.seq }), nil

@@ -7,19 +7,22 @@ import (
 )
 
 // Times returns the expiry times of the live messages that expire, in message order. It reads the footers of their
-// files, so it should be called rarely, and not by the queue's runner.
-func (q *Queue) Times() []Timed {
-	return q.times(func(e *entry) bool { return e.timed().Kind == KindMessage })
-}
+// files, so it should be called rarely, and not by the queue's runner. It waits while the disk returns errors.
+func (q *Queue) Times() []Timed { return q.times(q.s.awaitEntries, (*entry).isOrdinary) }
+
+func (e *entry) isOrdinary() bool { return e.timed().Kind == KindMessage }
 
 // Timed returns the live changelog records and messages with FlagTimed, in order. It is as slow as Times.
-func (q *Queue) Timed() []Timed {
-	return q.times(func(e *entry) bool { return e.flags&FlagTimed != 0 })
-}
+func (q *Queue) Timed() []Timed { return q.times(q.s.awaitEntries, (*entry).isTimed) }
+
+func (e *entry) isTimed() bool { return e.flags&FlagTimed != 0 }
+
+// An entryReader is file.entries or Store.awaitEntries.
+type entryReader func(f *file, yield func(*entry)) error
 
 // times lists the live records that have an expiry field and satisfy wanted, in order.
-func (q *Queue) times(wanted func(*entry) bool) (out []Timed) {
-	q.eachLiveEntry(func(e *entry) {
+func (q *Queue) times(read entryReader, wanted func(*entry) bool) (out []Timed) {
+	q.eachLiveEntry(read, func(e *entry) {
 		if e.expires != 0 && wanted(e) {
 			out = append(out, e.timed())
 		}
@@ -31,7 +34,11 @@ func (q *Queue) times(wanted func(*entry) bool) (out []Timed) {
 // Priorities calls yield for each live message, with the bytes of its content. The order is unspecified, and a message
 // may be reported twice. It is as slow as Times.
 func (q *Queue) Priorities(yield func(seq uint64, priority uint8, bytes int64)) {
-	q.eachLiveEntry(func(e *entry) {
+	q.priorities(q.s.awaitEntries, yield)
+}
+
+func (q *Queue) priorities(read entryReader, yield func(seq uint64, priority uint8, bytes int64)) {
+	q.eachLiveEntry(read, func(e *entry) {
 		if e.flags&FlagMark == 0 {
 			yield(e.seq, e.priority, e.layout.content(e.size))
 		}
@@ -77,7 +84,7 @@ func (q *Queue) addWithoutMetadata(listed []uint64) {
 
 // eachLiveEntry calls yield with the entry of each live message, written or not, except for the messages in
 // WithoutMetadata.
-func (q *Queue) eachLiveEntry(yield func(e *entry)) {
+func (q *Queue) eachLiveEntry(read entryReader, yield func(e *entry)) {
 	files := map[*file]bool{}
 	var waiting []entry
 	q.mu.Lock()
@@ -116,7 +123,7 @@ func (q *Queue) eachLiveEntry(yield func(e *entry)) {
 	}
 	for f := range files {
 		// The cleaner may have moved a message meanwhile: its record here is as good as the copy.
-		err := f.entries(func(e *entry) {
+		err := read(f, func(e *entry) {
 			damaged = damaged || e.typ == typeHole
 			if e.typ == typeMessage && e.queue == q.id && q.has(e.seq) {
 				listed = append(listed, e.seq)

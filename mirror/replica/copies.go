@@ -291,7 +291,9 @@ func (c *copies) endUnanswered(f *fetch, d *mirror.Decision, self mirror.NodeID)
 	switch {
 	case r.closed.Load():
 		f.done(nil, store.ErrClosed)
-	case f.hole == 0 || f.diskFails || slices.ContainsFunc(d.KnownCopies(), silent): // a node may have the entry
+	case f.diskFails:
+		f.done(nil, store.ErrIO)
+	case f.hole == 0 || slices.ContainsFunc(d.KnownCopies(), silent): // that node may have the entry
 		f.done(nil, errUnavailable)
 	case len(f.unreadable) > 0 && !f.repaired: // a damaged copy may have it
 		r.Repair(c.id, f.unreadable, func(pending int) {

@@ -66,7 +66,7 @@ func (d *directLog) Recovered() (found store.Found) {
 		if lo.found != nil {
 			found, lo.found = *lo.found, nil
 		} else {
-			found = lo.recovered(lo.adopt())
+			found = lo.recovered(lo.storage, lo.adopt())
 		}
 	})
 	if disk := d.l.disk; disk != nil {

@@ -445,13 +445,13 @@ func (p *replica) Failed(upTo uint64, err error) {
 }
 
 // recovered returns the state with which a queue begins, if messages up to delivered may have been at clients.
-func (lo *localLog) recovered(delivered mirror.Index) (found store.Found) {
+func (lo *localLog) recovered(from logReader, delivered mirror.Index) (found store.Found) {
 	found.Delivered = uint64(delivered)
 	found.Messages, found.Bytes = lo.count(1, uint64(lo.indexMap.Last()))
 	if found.Messages > 0 {
 		found.Expires = lo.expires
 		if lo.timed {
-			found.Timed = lo.entries(lo.storage.Timed())
+			found.Timed = lo.entries(from.Timed())
 		}
 	}
 	return found
@@ -482,6 +482,9 @@ func (lo *localLog) entries(times []store.Timed) []store.Timed {
 type logReader interface {
 	stream.Source
 	ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, error))
+	Times() []store.Timed
+	Timed() []store.Timed
+	Priorities(yield func(seq uint64, priority uint8, bytes int64))
 }
 
 // reader returns the reader of a shared log, which does not wait for a disk that fails. An entry with store.ErrIO may

@@ -295,9 +295,20 @@ func (l *log) Deliveries(yield func(seq uint64, deliveries uint32)) {
 	})
 }
 
+// reader returns the reader for lists of messages. Only a shared log can complete a list from other nodes.
+func (l *log) reader() logReader {
+	r := l.p.local.reader()
+	l.p.call(func() {
+		if l.direct != nil {
+			r = l.direct
+		}
+	})
+	return r
+}
+
 // Times returns when messages expire.
 func (l *log) Times() (out []store.Timed) {
-	out = l.p.local.storage.Times() // may take long
+	out = l.reader().Times() // may take long
 	l.p.call(func() {
 		if l.direct == nil {
 			out = l.p.local.entries(out)
@@ -355,7 +366,7 @@ func (l *log) Priorities(yield func(seq uint64, priority uint8, bytes int64)) {
 		})
 		list = list[:0]
 	}
-	l.p.local.storage.Priorities(func(seq uint64, priority uint8, bytes int64) {
+	l.reader().Priorities(func(seq uint64, priority uint8, bytes int64) {
 		list = append(list, message{seq, priority, bytes})
 		if len(list) == cap(list) {
 			pass()

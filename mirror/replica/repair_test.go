@@ -129,7 +129,8 @@ func TestReadErrorsAreNoLoss(t *testing.T) {
 				s.damage(3, x.damaged...)
 				end := s.failDisks(x.failing...)
 				for _, n := range s.nodes {
-					if got := s.read(n.id, 4); got[len(got)-1] != errUnavailable.Error() {
+					got := s.read(n.id, 4)
+					if last := got[len(got)-1]; last != errUnavailable.Error() && last != store.ErrIO.Error() {
 						t.Errorf("during the errors node %d reads %v", n.id, got)
 					}
 				}
@@ -186,4 +187,27 @@ func afterPowerCut(t *testing.T, disk *storetest.Disk) string {
 	}
 	defer s.Close()
 	return spans(readAll(s.Queue(1)))
+}
+
+// A stream gets a new leader while no disk can be read. The leader waits, and leaves no gap in the offsets.
+func TestNewLeaderWaitsForDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStreamCluster(t)
+		until := time.Now().Add(2 * time.Minute)
+		for _, n := range s.nodes {
+			n.disk.Hook(func(op storetest.Op) error {
+				if op.Kind == "read" && time.Now().Before(until) {
+					return storetest.ErrInjected
+				}
+				return nil
+			})
+		}
+		s.nodes[0].run.r.HandOver(1, 2)
+		time.Sleep(3 * time.Minute)
+		if n := s.nodes[1].run.proxyHost.queues[1].StatsSnapshot().Ready; n != 5 {
+			t.Errorf("the stream counts %d messages", n)
+		}
+		s.end(false)
+		time.Sleep(time.Minute) // until all timers have fired
+	})
 }

@@ -63,7 +63,8 @@ func (s *sharedLog) Last() uint64 {
 
 // Recovered returns what the queue begins with.
 func (s *sharedLog) Recovered() (found store.Found) {
-	s.l.p.call(func() { found = s.l.p.local.recovered(s.l.maybeDelivered) })
+	lo := &s.l.p.local
+	s.l.p.call(func() { found = lo.recovered(lo.reader(), s.l.maybeDelivered) })
 	// A changelog record that is not listed would pass for a message.
 	found.Timed = s.l.addMissingTimes(found.Timed, (*store.Message).Timed)
 	return found
