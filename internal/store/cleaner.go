@@ -321,6 +321,7 @@ func (s *Store) applyPlan(p *plan) error {
 	s.awaitingManifest = append(s.awaitingManifest, p.obsolete...)
 	if err == nil {
 		s.obsolete, s.awaitingManifest = append(s.obsolete, s.awaitingManifest...), nil
+		s.unlisted = nil
 	}
 	return err
 }

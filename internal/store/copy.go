@@ -79,6 +79,9 @@ func (s *Store) copyLive(files []*file, unthrottled bool) (*file, error) {
 	to.footer = footer{}
 	to.written.Store(to.end)
 	s.counters.moved.Add(uint64(to.end))
+	s.mu.Lock()
+	s.unlisted = append(s.unlisted, to)
+	s.mu.Unlock()
 	s.relocate(to, moves)
 	markStuck(files)
 	return to, nil

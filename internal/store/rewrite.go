@@ -83,6 +83,7 @@ func (s *Store) SyncRepairs() (durable bool) {
 	if f := s.activeAt.Load(); f != nil {
 		files = append(files, f)
 	}
+	needsManifest := countRepairs(s.unlisted) > 0 // a start would use the damaged originals
 	s.mu.Unlock()
 	files = slices.DeleteFunc(files, func(f *file) bool { return !f.hasUnsyncedRepairs() })
 	for _, f := range files {
@@ -94,7 +95,7 @@ func (s *Store) SyncRepairs() (durable bool) {
 			s.wakeCleaner()
 		}
 	}
-	return len(files) == 0
+	return len(files) == 0 && !needsManifest
 }
 
 // locate returns the location of a message that is live and on disk, with a pin on its file.

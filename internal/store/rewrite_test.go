@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -46,6 +47,48 @@ func TestRewriteDuringCopy(t *testing.T) {
 		q.Read(1, 1, 1, func(list []store.Message, _ error) { got <- list })
 		if list := <-got; list[0].Err != nil || !repaired.Load() || r.st.Stats().MovedBytes == 0 {
 			t.Errorf("repaired: %v; the read returns %v; %+v", repaired.Load(), list[0].Err, r.st.Stats())
+		}
+	})
+}
+
+// A record is repaired in a new extent. Until the manifest lists that extent, a start would use the damaged original.
+func TestRewriteBeforeManifest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.open()
+		q, m := r.queue(1), store.Message{Seq: 1, Body: []byte("the message that stays")}
+		q.Message(new(m))
+		q.Submit()
+		r.events.durable(1)
+		r.disk.FlipIn(m.Body)
+		resume := make(chan struct{})
+		r.disk.Hook(func(op storetest.Op) error {
+			if strings.Contains(op.Name, "manifest") && r.st.Stats().MovedBytes > 0 {
+				<-resume
+			}
+			return nil
+		})
+		for r.st.Stats().MovedBytes == 0 {
+			r.write(q, 1, true)
+		}
+		synctest.Wait()
+		done := make(chan error, 1)
+		q.Rewrite([]store.Message{m}, func(_ int, err error) { done <- err })
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+		time.AfterFunc(time.Minute, func() { close(resume) })
+		for !r.st.SyncRepairs() {
+			time.Sleep(time.Second)
+		}
+		crashed := r.disk.Crash(1)
+		r.close()
+		r.disk = crashed
+		r.open()
+		defer r.close()
+		r.queue(1).Read(1, 1, 1, func(list []store.Message, _ error) { done <- list[0].Err })
+		if err := <-done; err != nil {
+			t.Errorf("after a power cut: %v", err)
 		}
 	})
 }

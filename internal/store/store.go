@@ -62,6 +62,7 @@ type Store struct {
 	spares           []*file
 	obsolete         []*file // obsolete files, to be reused as spares or removed
 	awaitingManifest []*file // obsolete files that the manifest on disk still refers to
+	unlisted         []*file // new extents that the manifest on disk does not refer to yet
 	manifestStale    bool    // the manifest on disk is out of date
 	lastName         int     // highest number in a file name
 	lastID           uint64  // highest file id; each reuse of a file gets a new one
