@@ -97,7 +97,7 @@ func (s *Store) answer(r *readRequest, list []Message) {
 	if !r.failFast {
 		list, err = CutAtIOError(list)
 	}
-	s.setStalled(r, err)
+	s.setStalled(&r.stalled, err)
 	if err != nil {
 		time.AfterFunc(s.opt.ProbeInterval, func() { s.requeue([]*readRequest{r}) })
 		return
@@ -108,14 +108,14 @@ func (s *Store) answer(r *readRequest, list []Message) {
 // awaitEntries is like file.entries, but starts again after an I/O error, until the store closes. So yield may get an
 // entry more than once.
 func (s *Store) awaitEntries(f *file, yield func(*entry)) error {
-	var attempts readRequest
-	defer s.setStalled(&attempts, nil)
+	stalled := false
+	defer s.setStalled(&stalled, nil)
 	for {
 		err := f.entries(yield)
 		if !errors.Is(err, ErrIO) {
 			return err
 		}
-		s.setStalled(&attempts, err)
+		s.setStalled(&stalled, err)
 		select {
 		case <-s.stop:
 			return err
@@ -130,15 +130,16 @@ type stalledReads struct {
 	n  int
 }
 
-// setStalled records the error of a request's last attempt, which may be nil. AlarmRead is on while a request waits.
-func (s *Store) setStalled(r *readRequest, err error) {
-	if r.stalled == (err != nil) {
+// setStalled sets a reader's flag if its last attempt has failed, and else clears the flag. AlarmRead is on while any
+// flag is set.
+func (s *Store) setStalled(stalled *bool, err error) {
+	if *stalled == (err != nil) {
 		return
 	}
-	r.stalled = err != nil
+	*stalled = err != nil
 	s.stalled.mu.Lock()
 	defer s.stalled.mu.Unlock()
-	if r.stalled {
+	if *stalled {
 		s.stalled.n++
 	} else {
 		s.stalled.n--

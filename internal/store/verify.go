@@ -87,7 +87,10 @@ func (q *Queue) Verify(from, to uint64, maxBytes int, yield func(*Message)) (v V
 			if err == nil && p.layout.isShared() {
 				ref, _ := parseReference(rec)
 				content = slices.Grow(content[:0], int(ref.size))[:ref.size]
-				err = v.read(q.s, p.file.f, content, ref.start(), func() bool { return ref.matches(content) })
+				got, _ := direct{p.file.f}.ReadAt(content, ref.start())
+				if valid := func() bool { return ref.matches(content) }; got < len(content) || !valid() {
+					err = v.read(q.s, p.file.f, content, ref.start(), valid)
+				}
 				m.Body = content
 				if err != nil {
 					q.s.bodyDamaged.Store(true)

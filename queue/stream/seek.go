@@ -71,7 +71,8 @@ func (sk seeker) read(from, to uint64, maxBytes int) (*block, error) {
 		case err == nil || errors.Is(err, store.ErrClosed) || sk.once:
 			return b, err
 		case time.Now().Before(end):
-		case sk.log != nil && errors.Is(err, store.ErrIO): // all chunks would be passed, with their offsets and ids
+		case sk.log != nil && errors.Is(err, store.ErrIO):
+			// Keep waiting, or Recover would skip every chunk, leave a gap in the offsets and forget the ids.
 		case sk.log != nil:
 			return &block{from: from, to: firstLive(sk.log, from, to), lost: 1, awaited: true}, nil
 		default:
