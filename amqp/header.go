@@ -28,16 +28,6 @@ func Headers(header []byte) RawTable {
 	return table
 }
 
-// ContentType returns the content-type property as a slice of header, the payload of a valid content header. The result
-// is nil if the property is absent.
-func ContentType(header []byte) []byte {
-	r := reader{rest: header[headFixed:]}
-	if r.short()&FlagContentType == 0 {
-		return nil
-	}
-	return r.shortBytes()
-}
-
 // AppendHeaderWith appends the payload of a valid content header, with a 64-bit integer as the last of its headers.
 // Earlier headers of that name are left out; all other bytes stay as they are. It allocates only to grow b.
 func AppendHeaderWith(b, header []byte, name string, value int64) []byte {

@@ -272,7 +272,7 @@ func (c *Contents) decode(
 		case rec.Err != nil:
 			r.Unreadable = true
 		case isChunk:
-			how := chunk.Conversion{Stream: stream, Sections: sections, KeyHeader: true}
+			how := chunk.Conversion{Stream: stream, Sections: sections}
 			r.Messages, r.Unreadable = unpackChunk(&head, rec.Body, how)
 		default:
 			m, err := record.Restore(rec)

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"math"
 	"time"
+
+	"github.com/warrenmq/warren/amqp"
 )
 
 // A truth is a value of SQL's logic. In this order AND is the minimum of its operands, and OR the maximum.
@@ -81,7 +83,8 @@ func (e *evaluation) test(n *node) truth {
 	case opNotFrom:
 		letter, b := e.header(ContainerHeader)
 		e.left.spendOn(n.literal.text)
-		return truthOf(letter != 'S' || string(b) != string(n.literal.text))
+		passedOn := !amqp.HasSections(e.m.Header) // by a client of another protocol, with the header
+		return truthOf(passedOn || letter != 'S' || string(b) != string(n.literal.text))
 	case opEqual, opUnequal:
 		// A name and a string are the usual case: it is worth saving the conversion to values.
 		if name, literal := n.args[0], &n.args[1].literal; name.op == opName && literal.kind == text {

@@ -11,6 +11,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/link"
 )
@@ -20,17 +21,11 @@ func (d definition) speaks10(prefix string) bool { return d[prefix+"-protocol"] 
 
 // queueOf returns the name of the queue that an address has in RabbitMQ 3.13 or 4; "" for any other address.
 func queueOf(address string) string {
-	for _, prefix := range []string{"/queues/", "/amq/queue/", "/queue/"} {
-		if segment, ok := strings.CutPrefix(address, prefix); ok {
-			if name, ok := amqp10.AppendUnescaped(nil, segment); ok {
-				return string(name)
-			}
-		}
+	encoded, _ := amqp10.ParseAddress(nil, []byte(address), amqp10.NoDestination)
+	if exchange, name := amqp.SplitAddress(encoded); len(exchange) == 0 {
+		return string(name)
 	}
-	if strings.HasPrefix(address, "/") {
-		return ""
-	}
-	return address
+	return ""
 }
 
 // attach opens a connection to a destination of AMQP 1.0, and attaches to its address.
@@ -69,6 +64,11 @@ func (s *shovel) transform10() func(*client.Delivery, *link.Message) bool {
 		stamp = &changes.Annotations[len(changes.Annotations)-1]
 	}
 	converts := !d.speaks10("src")
+	address, _ := d.text("dest-address")
+	_, form := amqp.ParsePath(nil, []byte(address))
+	if _, set := changes.Properties[amqp10.Subject]; converts && !set && form == amqp.PathExchange {
+		changes.Properties[amqp10.Subject] = nil // the message's type would become its routing key
+	}
 	return func(in *client.Delivery, m *link.Message) bool {
 		message := in.Body
 		if converts {

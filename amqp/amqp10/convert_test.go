@@ -63,7 +63,7 @@ func TestLimitsOfAMQP10(t *testing.T) {
 		`73:[binary"\xff" null null null null null `: {
 			Flags: amqp.FlagMessageID | amqp.FlagReplyTo, MessageID: "\xff", ReplyTo: "\xff"},
 		`"s"} 75:`: withHeaders("\xff", true),
-		`"amqp-1.0" :x-exchange="" :x-routing-key="s"} 75:binary""`: {Flags: amqp.FlagType, Type: encodedType},
+		`"amqp-1.0" :x-exchange="" :x-routing-key="s"} 75:binary""`: {Flags: amqp.FlagType, Type: amqp.EncodedType},
 	} {
 		if got := dump(published{Properties: p}.convert()); !strings.Contains(got, want) {
 			t.Errorf("%+v became %s, want %s in it", p, got, want)
@@ -78,7 +78,7 @@ func TestLimitsOfAMQP10(t *testing.T) {
 // largest.
 func TestHeaderFitsInAFrame(t *testing.T) {
 	const defaultFrameMax = 131072
-	long := str(strings.Repeat("p", maxShort))
+	long := str(strings.Repeat("p", amqp.ShortMax))
 	for size, kept := range map[int]bool{maxHeaders - 7: true, maxHeaders - 6: false, 1 << 20: false} {
 		_, h, _ := convert(encoded(header("41", "5001", "70ffffffff") + annotations(sym(annotationType), long) +
 			properties(long, long, "40", "40", long, long, long, long, "40", "830000018bcfe56be7", long) +
@@ -190,7 +190,7 @@ func FuzzAppendMessage(f *testing.F) {
 		}
 		var m Message
 		m.Parse(entry)
-		kept := bytes.Equal(m.AppendBody(nil), body) || bytes.Contains(header, []byte(encodedType))
+		kept := bytes.Equal(m.AppendBody(nil), body) || bytes.Contains(header, []byte(amqp.EncodedType))
 		if m.plain || !kept || len(entry) > len(address)+3*len(header)+len(body)+128 {
 			t.Fatalf("%x", entry)
 		}

@@ -14,11 +14,12 @@ type Message struct {
 	header, annotations, properties, application value
 	// Annotations that do not become headers.
 	exchange, key, basicType, basicMode, basicPriority, basicExpiration value
+	replyKind                                                           JMSDestination
 
 	body     []byte // the body sections
 	bodySize int    // after the conversion
 	size     int    // of the whole encoding
-	data     bool   // there is a body section, and all body sections are data sections
+	data     bool   // the body consists of data sections, or is a string: only their contents are stored
 	plain    bool   // not AMQP 1.0: body is all the bytes
 	fromJMS  bool   // it was transferred, and has the annotation of a JMS client
 
@@ -59,8 +60,10 @@ func (m *Message) findAnnotations() {
 			m.basicPriority = v
 		case annotationBasic + "expiration":
 			m.basicExpiration = v
-		case "x-opt-jms-msg-type":
+		case jmsBodyAnnotation:
 			m.fromJMS = m.transfer.parsed
+		case jmsReplyToAnnotation:
+			m.replyKind = destinationOf(Scalar{v}.Int())
 		}
 	}
 }
@@ -89,8 +92,10 @@ func (m *Message) parseSections(b []byte) bool {
 			} else if !wasInBody {
 				return false
 			}
-			m.body, m.bodySize = m.body[:len(m.body)+size], m.bodySize+len(v.data)
-			m.data, inBody = m.data && section == sectionData, true
+			_, _, _, plain := cutHead(b) // false if the contents have a descriptor of their own
+			isString := plain && v.kind() == codeString && len(m.body) == 0
+			m.data = m.data && (isString || section == sectionData && !m.isString())
+			m.body, m.bodySize, inBody = m.body[:len(m.body)+size], m.bodySize+len(v.data), true
 		default:
 			return false
 		}
@@ -151,13 +156,19 @@ func (m *Message) AppendAddress(b []byte, key string) []byte {
 	if own, ok := m.key.short(); ok {
 		return appendShort(b, own)
 	}
-	return appendShort(b, key[:min(len(key), maxShort)])
+	return appendShort(b, key[:min(len(key), amqp.ShortMax)])
+}
+
+// isString reports whether the body is a value that is a string.
+func (m *Message) isString() bool {
+	section, _ := cutDescriptor(m.body)
+	return m.data && section == sectionValue
 }
 
 // BodySize returns the number of bytes that AppendBody appends.
 func (m *Message) BodySize() int { return m.bodySize }
 
-// AppendBody appends the contents of all data sections. A body of another kind stays in the encoding of AMQP 1.0.
+// AppendBody appends the contents of all data sections, or a string. Other bodies stay in the encoding of AMQP 1.0.
 func (m *Message) AppendBody(b []byte) []byte {
 	if !m.data {
 		return append(b, m.body...)
@@ -205,21 +216,28 @@ func (m *Message) appendHeader(b []byte, extra amqp.RawTable) []byte {
 	var header [3]value
 	m.header.copyElements(header[:])
 	durable, urgency, ttl := header[0], header[1], header[2]
-	if m.data && extra == nil && m.annotations.code|m.properties.code|m.application.code|urgency.code|ttl.code == 0 {
+	bare := extra == nil && m.annotations.code|m.properties.code|m.application.code == 0 && !m.isString()
+	if m.data && bare && urgency.code|ttl.code == 0 {
 		w.deliveryMode(durable, value{}) // the message has nothing else
 		return w.b
 	}
 	var fields [GroupID + 1]value
 	m.properties.copyElements(fields[:])
 
-	encoded := !m.data && !m.plain
+	var scratch [amqp.AddressMax]byte
+	reply, _ := fields[ReplyTo].text()
+	replyAddress, _ := ParseAddress(scratch[:0], reply, m.replyKind)
+
+	encoded := m.isEncoded()
 	if w.transferred && encoded && fields[ContentType].code <= codeNull {
-		w.b = appendShort(w.set(contentType), encodedContentType)
+		w.b = appendShort(w.set(amqp.PropContentType), encodedContentType)
 	} else {
-		w.text(contentType, fields[ContentType])
+		w.text(amqp.PropContentType, fields[ContentType])
 	}
-	w.text(contentEncoding, fields[ContentEncoding])
-	w.headers(m, extra, &fields)
+	w.text(amqp.PropContentEncoding, fields[ContentEncoding])
+	if !bare {
+		w.headers(m, extra, &fields, replyAddress)
+	}
 	w.deliveryMode(durable, m.basicMode)
 	if urgency.code != codeUbyte {
 		urgency = m.basicPriority
@@ -227,29 +245,40 @@ func (m *Message) appendHeader(b []byte, extra amqp.RawTable) []byte {
 	if urgency.code != codeUbyte && m.fromJMS {
 		urgency = value{defaultPriority, codeUbyte}
 	}
-	w.octet(priority, urgency)
-	w.id(correlationID, fields[CorrelationID])
-	w.replyTo(fields[ReplyTo])
+	w.octet(amqp.PropPriority, urgency)
+	w.id(amqp.PropCorrelationID, fields[CorrelationID])
+	w.replyTo(fields[ReplyTo], replyAddress)
 	if ms, ok := ttl.unsigned(); ok {
-		w.number(expiration, min(ms, amqp.MaxExpiration))
+		w.number(amqp.PropExpiration, min(ms, amqp.MaxExpiration))
 	} else {
-		w.text(expiration, m.basicExpiration)
+		w.text(amqp.PropExpiration, m.basicExpiration)
 	}
-	w.id(messageID, fields[MessageID])
+	w.id(amqp.PropMessageID, fields[MessageID])
 	if v := fields[CreationTime]; v.code == codeTimestamp {
-		w.b = appendSeconds(w.set(timestamp), v)
+		w.b = appendSeconds(w.set(amqp.PropTimestamp), v)
 	}
 	if encoded {
-		w.b = appendShort(w.set(messageType), encodedType)
+		w.b = appendShort(w.set(amqp.PropType), amqp.EncodedType)
 	} else {
-		w.text(messageType, m.basicType)
+		w.text(amqp.PropType, m.typeOf(fields[Subject]))
 	}
 	// The broker checks the user_id of a transferred message, so no value that a reader could see may be left out.
 	if v := fields[UserID]; w.transferred && len(v.data) > 0 || !w.transferred && utf8.Valid(v.data) {
-		w.text(userID, v)
+		w.text(amqp.PropUserID, v)
 	}
-	w.text(appID, fields[GroupID])
+	w.text(amqp.PropAppID, fields[GroupID])
 	return w.b
+}
+
+// isEncoded reports whether the body stays in the encoding of AMQP 1.0.
+func (m *Message) isEncoded() bool { return !m.data && !m.plain }
+
+// typeOf returns the message's type. A subject may be meant as a routing key, so the annotation comes first.
+func (m *Message) typeOf(subject value) value {
+	if m.basicType.code == 0 || string(m.basicType.data) == amqp.EncodedType && subject.code > codeNull {
+		return subject
+	}
+	return m.basicType
 }
 
 // defaultPriority is the priority of a message that names none. Spec: 3.2.1. JMS clients rely on it. For other messages
@@ -262,16 +291,18 @@ type headerWriter struct {
 	at   int // position of the property flags in b
 	room int // bytes that the headers may still take; see spend
 
+	derived, own int // b[derived:own] are the headers that stand for other parts of the message; see field
+
 	transferred bool // the message has come over a link, and not from a stream client
 }
 
 // set marks a property as present, and returns the bytes to which the caller appends the property.
-func (w *headerWriter) set(property int) []byte {
-	be.PutUint16(w.b[w.at:], be.Uint16(w.b[w.at:])|flag(property))
+func (w *headerWriter) set(property amqp.Property) []byte {
+	be.PutUint16(w.b[w.at:], be.Uint16(w.b[w.at:])|property.Flag())
 	return w.b
 }
 
-func (w *headerWriter) text(property int, v value) {
+func (w *headerWriter) text(property amqp.Property, v value) {
 	if s, ok := v.short(); ok {
 		w.b = appendShort(w.set(property), s)
 	}
@@ -281,40 +312,40 @@ func (w *headerWriter) text(property int, v value) {
 func (w *headerWriter) deliveryMode(durable, annotated value) {
 	switch {
 	case durable.isTrue():
-		w.b = append(w.set(deliveryMode), 2)
+		w.b = append(w.set(amqp.PropDeliveryMode), 2)
 	case durable.code == codeFalse, durable.code == codeBoolean:
-		w.b = append(w.set(deliveryMode), 1)
+		w.b = append(w.set(amqp.PropDeliveryMode), 1)
 	default:
-		w.octet(deliveryMode, annotated)
+		w.octet(amqp.PropDeliveryMode, annotated)
 	}
 }
 
-// replyTo appends the name of the queue that an address stands for, or else the address itself.
-func (w *headerWriter) replyTo(v value) {
-	if v.code <= codeNull {
+// replyTo appends the reply address. An address that Warren does not understand, which is nil, stays as it is in v.
+func (w *headerWriter) replyTo(v value, address []byte) {
+	if address == nil {
+		w.text(amqp.PropReplyTo, v)
 		return
 	}
-	var scratch [maxShort]byte
-	if name, ok := appendQueueName(scratch[:0], v.data); ok && w.transferred {
-		w.b = appendShort(w.set(replyTo), name)
-	} else {
-		w.text(replyTo, v)
+	at := len(w.b)
+	if b := amqp.AppendReplyTo(append(w.b, 0), address); len(b) > at+1 {
+		w.b, b[at] = b, byte(len(b)-at-1)
+		w.set(amqp.PropReplyTo)
 	}
 }
 
-func (w *headerWriter) octet(property int, v value) {
+func (w *headerWriter) octet(property amqp.Property, v value) {
 	if v.code == codeUbyte {
 		w.b = append(w.set(property), v.data[0])
 	}
 }
 
-func (w *headerWriter) number(property int, n uint64) {
+func (w *headerWriter) number(property amqp.Property, n uint64) {
 	var digits [20]byte
 	w.b = appendShort(w.set(property), strconv.AppendUint(digits[:0], n, 10))
 }
 
 // id appends a message-id or a correlation-id, unless it becomes a header.
-func (w *headerWriter) id(property int, v value) {
+func (w *headerWriter) id(property amqp.Property, v value) {
 	if n, ok := v.unsigned(); ok {
 		w.number(property, n)
 	} else if v.code == codeUUID {
@@ -325,11 +356,11 @@ func (w *headerWriter) id(property int, v value) {
 }
 
 // isHeaderID reports whether a message-id or a correlation-id becomes a header instead of a property.
-func (v value) isHeaderID() bool { return v.kind() == codeBinary || len(v.data) > maxShort }
+func (v value) isHeaderID() bool { return v.kind() == codeBinary || len(v.data) > amqp.ShortMax }
 
 // short is text for values that fit in a short string.
 func (v value) short() (s []byte, ok bool) {
-	if len(v.data) > maxShort {
+	if len(v.data) > amqp.ShortMax {
 		return nil, false
 	}
 	return v.text()

@@ -1,6 +1,7 @@
 package amqp10
 
 import (
+	"bytes"
 	"math"
 	"unicode/utf8"
 
@@ -19,51 +20,120 @@ const (
 	annotationDeaths = "x-opt-deaths"
 )
 
+// A Receiver says what the client of a link needs to understand a message.
+type Receiver struct {
+	JMS      bool   // the client has called its source a queue or a topic
+	Exchange string // of the source; "" for a queue
+}
+
 // AppendDelivery appends a stored message of any protocol in the encoding of AMQP 1.0, for a link. m may be a view.
-func AppendDelivery(b []byte, m *amqp.Message, h History) []byte { return appendWhole(b, m, &h) }
+func AppendDelivery(b []byte, m *amqp.Message, h History, to Receiver) []byte {
+	return appendWhole(b, m, h, &to)
+}
 
 // AppendDeliveryHead is AppendDelivery for a caller that sends the body without copying. Unless complete is true, the
 // encoding continues with the body of m, and then with tail, which is a slice of m.
-func AppendDeliveryHead(b []byte, m *amqp.Message, h History) (head, tail []byte, complete bool) {
-	return appendHead(b, m, &h)
+func AppendDeliveryHead(b []byte, m *amqp.Message, h History, to Receiver) (head, tail []byte, complete bool) {
+	return appendHead(b, m, h, &to)
 }
 
-func appendWhole(b []byte, m *amqp.Message, h *History) []byte {
-	b, tail, complete := appendHead(b, m, h)
+func appendWhole(b []byte, m *amqp.Message, h History, to *Receiver) []byte {
+	b, tail, complete := appendHead(b, m, h, to)
 	if complete {
 		return b
 	}
 	return append(m.AppendBody(b), tail...)
 }
 
-// appendHead implements AppendDeliveryHead. h is nil for a stream client.
-func appendHead(b []byte, m *amqp.Message, h *History) (head, tail []byte, complete bool) {
-	var p basic
-	p.parse(m.Header)
-	b = p.appendHeader(b, h)
+// A delivery is a stored message on its way to one reader.
+type delivery struct {
+	message   *amqp.Message
+	fields    amqp.Fields
+	to        *Receiver // nil for a stream client
+	bodyStart []byte    // of the encoded body, up to its first format code or further
+}
+
+func (d *delivery) onLink() bool { return d.to != nil }
+func (d *delivery) toJMS() bool  { return d.to != nil && d.to.JMS }
+
+// The starts of the bodies that have no encoding yet.
+var (
+	dataStart = []byte{codeDescribed, codeSmallUlong, sectionData, codeBinary}
+	textStart = []byte{codeDescribed, codeSmallUlong, sectionValue, codeString}
+)
+
+// appendHead implements AppendDeliveryHead. to is nil for a stream client.
+func appendHead(b []byte, m *amqp.Message, h History, to *Receiver) (head, tail []byte, complete bool) {
+	var d delivery
+	d.message, d.to, d.bodyStart = m, to, m.Body
+	d.fields.Parse(m.Header)
+	b = d.appendHeader(b, h)
 	var s stored
 	if _, sections := amqp.CutSections(m.Header); sections != nil && s.parse(sections) && s.fits(m) {
-		b = append(s.appendAnnotations(b, m.Address, p[headers]), s.bare...)
+		if s.heads != nil {
+			d.bodyStart = s.heads
+		}
+		b = s.appendBare(s.appendAnnotations(b, &d), &d)
 		if s.parts > 1 {
-			return append(s.appendParts(b, wholeBody(m)), s.footer...), nil, true
+			return append(s.appendParts(b, m.WholeBody()), s.footer...), nil, true
 		}
 		return append(b, s.heads...), s.footer, false
 	}
-	b = p.appendAnnotations(b, m.Address, h != nil)
-	b = p.appendProperties(b, h != nil, responseExchange(m, p[headers]))
-	b = p.appendApplication(b)
-	if string(p[messageType]) == encodedType && isBody(wholeBody(m)) {
-		return b, nil, false
+	start := dataStart
+	switch {
+	case string(d.fields[amqp.PropType]) == amqp.EncodedType && isBody(m.WholeBody()):
+		start = nil
+		if d.onLink() && string(d.fields[amqp.PropContentType]) == encodedContentType {
+			d.fields[amqp.PropContentType] = nil
+		}
+	case d.onLink() && d.fields.HasTextBody(m): // stream clients look only for data
+		start = textStart
 	}
-	return appendSize(appendSection(b, sectionData), codeBinary, m.Size), nil, false
+	if start != nil {
+		d.bodyStart = start
+	}
+	b = d.appendApplication(d.appendProperties(d.appendAnnotations(b)))
+	if start != nil {
+		b = appendSize(append(b, start[:3]...), start[3], m.Size)
+	}
+	return b, nil, false
 }
 
-// wholeBody returns the body of m in one piece, which is a copy if the body has several parts.
-func wholeBody(m *amqp.Message) []byte {
-	if m.Contiguous() {
-		return m.Body
+// appendBare appends the sender's properties and application properties. They stay as they are, unless the reader would
+// misunderstand them: JMS needs the destination and the type in fields of its own, and only JMS knows a topic by name.
+func (s *stored) appendBare(b []byte, d *delivery) []byte {
+	var to, subject, replyTo []byte // replace the sender's
+	var own [ReplyTo + 1]value
+	if d.toJMS() {
+		s.properties.copyElements(own[:])
+		to = d.to.jmsTopic(d.message.Address)
+		if to != nil {
+			if shown, _ := cut(appendAddress(b, to, true)[len(b):]); bytes.Equal(shown.data, own[To].data) {
+				to = nil
+			}
+		}
+		if own[Subject].code <= codeNull {
+			subject = d.fields.Type()
+		}
+	} else if path := d.fields[amqp.PropReplyTo]; amqp.IsPath(path) {
+		if !amqp.IsPath(s.properties.element(int(ReplyTo)).data) {
+			replyTo = path
+		}
 	}
-	return m.AppendBody(make([]byte, 0, m.Size))
+	if to == nil && subject == nil && replyTo == nil {
+		return append(b, s.bare...)
+	}
+	return append(appendProperties(b, s.properties, func(b []byte, p Property) ([]byte, bool) {
+		switch {
+		case p == To && to != nil:
+			return appendAddress(b, to, true), true
+		case p == Subject && subject != nil:
+			return appendOptional(b, codeString, subject), true
+		case p == ReplyTo && replyTo != nil:
+			return appendText(b, codeString, replyTo), true
+		}
+		return nil, false
+	}), s.others...)
 }
 
 // fits reports whether the body of m has the size that the sections declare.
@@ -80,12 +150,12 @@ func (s *stored) appendParts(b, body []byte) []byte {
 }
 
 // appendAnnotations appends the sender's message annotations, and those that the broker has added to the headers.
-func (s *stored) appendAnnotations(b, address []byte, headers amqp.RawTable) []byte {
-	b, at, count := beginAnnotations(b, address)
+func (s *stored) appendAnnotations(b []byte, d *delivery) []byte {
+	b, at, count := d.beginAnnotations(b)
 	var added [len(brokerHeaders)]bool
 	died := false
-	for table := headers; len(table) > 0; {
-		name, kind, data, rest := cutField(table)
+	for table := d.fields.Headers(); len(table) > 0; {
+		name, kind, data, rest := table.CutField()
 		table = rest
 		if i := brokerHeader(name); i >= 0 && !added[i] {
 			b, count = appendValue(appendText(b, codeSymbol, name), kind, data, 0), count+2
@@ -103,7 +173,7 @@ func (s *stored) appendAnnotations(b, address []byte, headers amqp.RawTable) []b
 			return !died
 		}
 		i := brokerHeader(name)
-		return i < 0 || !added[i]
+		return (i < 0 || !added[i]) && !(d.toJMS() && isJMS(name))
 	})
 	return end(b, at, count+own)
 }

@@ -10,6 +10,7 @@
 //	decode.go, headers.go   a message of AMQP 1.0 becomes a content header and a body
 //	stored.go               the sender's sections behind that header, see amqp.FlagSections
 //	encode.go, delivery.go  any stored message becomes a message of AMQP 1.0
+//	jms.go                  the annotations of JMS, and its names for queues and topics
 //	forward.go              a message on its way from one broker to another
 //	view.go                 single fields of that message, for filters
 //

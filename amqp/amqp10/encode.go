@@ -1,7 +1,6 @@
 package amqp10
 
 import (
-	"bytes"
 	"encoding/hex"
 	"math"
 	"unicode/utf8"
@@ -13,7 +12,7 @@ import (
 // amqp.Message, with the whole body.
 func AppendMessage(b, address, header, body []byte) []byte {
 	m := amqp.Message{Address: address, Header: header, Body: body, Size: len(body)}
-	return appendWhole(b, &m, nil)
+	return appendWhole(b, &m, History{}, nil)
 }
 
 // isBody reports whether b consists of valid body sections.
@@ -26,23 +25,24 @@ func appendSection(b []byte, section byte) []byte {
 	return append(b, codeDescribed, codeSmallUlong, section)
 }
 
-// appendHeader appends the header section. h is nil for a stream client.
-func (p *basic) appendHeader(b []byte, h *History) []byte {
+// appendHeader appends the header section. A stream client gets no History.
+func (d *delivery) appendHeader(b []byte, h History) []byte {
+	p := &d.fields
 	b = append(appendSection(b, sectionHeader), codeList, 0, 5)
 	size := len(b) - 2
-	b = appendBool(b, string(p[deliveryMode]) == "\x02")
-	if p[priority] != nil {
-		b = append(b, codeUbyte, p[priority][0])
+	b = appendBool(b, string(p[amqp.PropDeliveryMode]) == "\x02")
+	if p[amqp.PropPriority] != nil {
+		b = append(b, codeUbyte, p[amqp.PropPriority][0])
 	} else {
 		b = append(b, codeNull)
 	}
-	if ms, ok := amqp.ParseExpiration(p[expiration]); ok {
+	if ms, ok := amqp.ParseExpiration(p[amqp.PropExpiration]); ok {
 		b = be.AppendUint32(append(b, codeUint), uint32(min(ms, math.MaxUint32)))
 	} else {
 		b = append(b, codeNull)
 	}
-	if h != nil {
-		failures := min(uint64(h.Failures)+rejections(p[headers]), math.MaxUint32)
+	if d.onLink() {
+		failures := min(uint64(h.Failures)+rejections(p[amqp.PropHeaders]), math.MaxUint32)
 		b = appendUint(appendBool(b, !h.Redelivered), uint32(failures))
 	} else {
 		b = append(b, codeNull, codeNull)
@@ -51,33 +51,38 @@ func (p *basic) appendHeader(b []byte, h *History) []byte {
 	return b
 }
 
-// beginAnnotations starts the message-annotations section with the two entries for an address. at is for end.
-func beginAnnotations(b, address []byte) (_ []byte, at, count int) {
+// beginAnnotations starts the message-annotations section with the entries that the broker derives. at is for end.
+func (d *delivery) beginAnnotations(b []byte) (_ []byte, at, count int) {
 	b, at = begin(appendSection(b, sectionAnnotations), codeMap)
-	exchange, key := amqp.SplitAddress(address)
+	exchange, key := amqp.SplitAddress(d.message.Address)
 	b = appendString(appendText(b, codeSymbol, annotationExchange), exchange)
-	return appendString(appendText(b, codeSymbol, annotationKey), key), at, 4
+	b = appendString(appendText(b, codeSymbol, annotationKey), key)
+	if d.toJMS() {
+		b, count = d.appendJMS(b)
+	}
+	return b, at, count + 4
 }
 
-// appendAnnotations appends the message-annotations section of a message of AMQP 0-9-1. onLink is false for a stream
-// client.
-func (p *basic) appendAnnotations(b, address []byte, onLink bool) []byte {
-	b, at, count := beginAnnotations(b, address)
-	if p[messageType] != nil {
-		b, count = appendString(appendText(b, codeSymbol, annotationType), p[messageType]), count+2
+// appendAnnotations appends the message-annotations section of a message without sections.
+func (d *delivery) appendAnnotations(b []byte) []byte {
+	p, onLink := &d.fields, d.onLink()
+	b, at, count := d.beginAnnotations(b)
+	if p[amqp.PropType] != nil && !d.toJMS() { // JMS would pass it on unseen, also with another subject
+		b, count = appendString(appendText(b, codeSymbol, annotationType), p[amqp.PropType]), count+2
 	}
-	died, hasCC := onLink && hasDeaths(p[headers]), false
-	for table := p[headers]; len(table) > 0; {
-		name, kind, data, rest := cutField(table)
+	died, hasCC := onLink && hasDeaths(p[amqp.PropHeaders]), false
+	for table := p.Headers(); len(table) > 0; {
+		name, kind, data, rest := table.CutField()
 		table = rest
 		switch {
-		case !convertible(kind), onLink && !utf8.Valid(name):
+		case !convertible(kind), onLink && !utf8.Valid(name), d.toJMS() && isJMS(name):
+		case onLink && string(name) == amqp.BodyTypeHeader: // the body shows it
 		case string(name) == headerCC, string(name) == annotationCC:
 			if !hasCC {
 				b, count, hasCC = appendValue(appendText(b, codeSymbol, annotationCC), kind, data, 0), count+2, true
 			}
 		case string(name) == annotationExchange, string(name) == annotationKey,
-			string(name) == annotationType && p[messageType] != nil,
+			string(name) == annotationType && p[amqp.PropType] != nil,
 			died && string(name) == annotationDeaths: // the keys of a map must differ
 		case died && string(name) == headerDeaths:
 			b, count = appendDeaths(b, data), count+2
@@ -88,53 +93,73 @@ func (p *basic) appendAnnotations(b, address []byte, onLink bool) []byte {
 	return end(b, at, count)
 }
 
-// appendProperties appends the properties section of a message of AMQP 0-9-1, if it has any. onLink is false for a
-// stream client. exchange is as for appendTopicAddress.
-func (p *basic) appendProperties(b []byte, onLink bool, exchange []byte) []byte {
-	var responseKey, correlation []byte
-	if onLink {
-		responseKey, correlation = p.request()
+// mayHaveReplyAddress saves the memory for an address, which most messages do not have.
+func (d *delivery) mayHaveReplyAddress() bool {
+	_, _, topic := d.fields.Headers().Lookup(amqp.ReplyTopicHeader)
+	return topic || d.fields[amqp.PropReplyTo] != nil
+}
+
+// appendProperties appends the properties section of a message without sections, if it has any properties. A stream
+// client gets only those that RabbitMQ converts.
+func (d *delivery) appendProperties(b []byte) []byte {
+	p := &d.fields
+	var to, subject []byte
+	correlation, binary, replies := p[amqp.PropCorrelationID], false, false
+	if d.onLink() {
+		to, subject, replies = d.to.jmsTopic(d.message.Address), p.Type(), d.mayHaveReplyAddress()
+		correlation, binary = p.Correlation()
 	}
-	if p[messageID] == nil && p[userID] == nil && p[replyTo] == nil && p[correlationID] == nil &&
-		responseKey == nil && correlation == nil &&
-		p[contentType] == nil && p[contentEncoding] == nil && p[timestamp] == nil && p[appID] == nil {
+	const converted = amqp.FlagMessageID | amqp.FlagUserID | amqp.FlagReplyTo | amqp.FlagContentType |
+		amqp.FlagContentEncoding | amqp.FlagTimestamp | amqp.FlagAppID
+	if p.Flags()&converted == 0 && to == nil && subject == nil && !replies && correlation == nil {
 		return b
 	}
 	b, at := begin(appendSection(b, sectionProperties), codeList)
-	b = appendID(b, p[messageID])
-	b = appendOptional(b, codeBinary, p[userID])
-	b = append(b, codeNull, codeNull) // to, subject
-	switch {
-	case responseKey != nil:
-		b = appendTopicAddress(b, exchange, responseKey)
-	case onLink && len(p[replyTo]) > 0 && p[replyTo][0] != '/':
-		var scratch [len(queuePrefix) + 3*maxShort]byte
-		b = appendText(b, codeString, AppendQueueAddress(scratch[:0], p[replyTo]))
-	default:
-		b = appendOptional(b, codeString, p[replyTo])
-	}
-	if correlation != nil {
-		b = appendText(b, codeBinary, correlation)
-	} else {
-		b = appendID(b, p[correlationID])
-	}
-	b = appendOptional(b, codeSymbol, p[contentType])
-	b = appendOptional(b, codeSymbol, p[contentEncoding])
-	b = append(b, codeNull) // absolute-expiry-time
-	if p[timestamp] != nil {
-		b = appendValue(b, 'T', p[timestamp], 0)
+	b = appendID(b, p[amqp.PropMessageID])
+	b = appendOptional(b, codeBinary, p[amqp.PropUserID])
+	if to != nil {
+		b = appendAddress(b, to, true)
 	} else {
 		b = append(b, codeNull)
 	}
-	b = appendOptional(b, codeString, p[appID])
+	b = appendOptional(b, codeString, subject)
+	if replies {
+		b = d.appendReplyTo(b)
+	} else {
+		b = appendOptional(b, codeString, p[amqp.PropReplyTo])
+	}
+	if binary {
+		b = appendText(b, codeBinary, correlation)
+	} else {
+		b = appendID(b, correlation)
+	}
+	b = appendOptional(b, codeSymbol, p[amqp.PropContentType])
+	b = appendOptional(b, codeSymbol, p[amqp.PropContentEncoding])
+	b = append(b, codeNull) // absolute-expiry-time
+	if p[amqp.PropTimestamp] != nil {
+		b = appendValue(b, 'T', p[amqp.PropTimestamp], 0)
+	} else {
+		b = append(b, codeNull)
+	}
+	b = appendOptional(b, codeString, p[amqp.PropAppID])
 	return end(append(b, codeNull, codeNull), at, 13) // group-sequence, reply-to-group-id
 }
 
-func (p *basic) appendApplication(b []byte) []byte {
+// appendReplyTo appends the field reply-to for a link.
+func (d *delivery) appendReplyTo(b []byte) []byte {
+	var scratch [amqp.AddressMax]byte
+	if address := d.fields.ReplyAddress(scratch[:0]); address != nil {
+		return appendAddress(b, address, d.toJMS())
+	}
+	return appendOptional(b, codeString, d.fields[amqp.PropReplyTo])
+}
+
+func (d *delivery) appendApplication(b []byte) []byte {
+	p := &d.fields
 	start, count := len(b), 0
 	b, at := begin(appendSection(b, sectionApplication), codeMap)
-	for table := p[headers]; len(table) > 0; {
-		name, kind, data, rest := cutField(table)
+	for table := p.Headers(); len(table) > 0; {
+		name, kind, data, rest := table.CutField()
 		table = rest
 		if isSimple(kind) && !hasPrefix(name, annotationPrefix) && utf8.Valid(name) {
 			b, count = appendValue(appendText(b, codeString, name), kind, data, 0), count+2
@@ -184,20 +209,10 @@ const maxString = 4096
 
 // appendString appends s as a string if it is text, and otherwise as a binary.
 func appendString(b, s []byte) []byte {
-	if len(s) <= maxString && isText(s) {
+	if len(s) <= maxString && amqp.IsText(s) {
 		return appendText(b, codeString, s)
 	}
 	return appendText(b, codeBinary, s)
-}
-
-// isText reports whether s is UTF-8 without a NUL. Most names are short and ASCII, and need no call.
-func isText(s []byte) bool {
-	for i, c := range s {
-		if c == 0 || c >= utf8.RuneSelf || i == 32 {
-			return utf8.Valid(s[i:]) && bytes.IndexByte(s[i:], 0) < 0
-		}
-	}
-	return true
 }
 
 func appendBool(b []byte, v bool) []byte {
@@ -256,7 +271,7 @@ func appendValue(b []byte, kind byte, data []byte, depth int) []byte {
 		b, at := begin(b, codeMap)
 		count := 0
 		for ; len(data) > 0; count += 2 {
-			name, kind, element, rest := cutField(data)
+			name, kind, element, rest := amqp.RawTable(data).CutField()
 			b, data = appendValue(appendText(b, codeSymbol, name), kind, element, depth+1), rest
 		}
 		return end(b, at, count)

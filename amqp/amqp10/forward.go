@@ -1,6 +1,10 @@
 package amqp10
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/warrenmq/warren/amqp"
+)
 
 // Changes are what a shovel or a migration sets in the messages that it forwards. The values are as for Append; nil
 // removes an entry or a field.
@@ -35,14 +39,26 @@ func AppendForwarded(b, message []byte, c *Changes) []byte {
 	if properties, encoded := next(sectionProperties); len(c.Properties) == 0 {
 		b = append(b, encoded...)
 	} else {
-		b = appendFields(b, sectionProperties, properties, int(ReplyToGroupID)+1, c.Properties)
+		b = appendProperties(b, properties, func(b []byte, p Property) ([]byte, bool) {
+			v, ok := c.Properties[p]
+			return Append(b, v), ok
+		})
 	}
 	application, encoded := next(sectionApplication)
 	return append(appendChanged(b, sectionApplication, application, encoded, c.Application), message...)
 }
 
-// appendFields appends a section with the first n fields of a list. The values in changed replace those of the list.
-func appendFields(b []byte, section byte, list value, n int, changed map[Property]any) []byte {
+// A replacer appends the value that replaces a field of a list. If ok is false the field stays, and the result is not
+// used.
+type replacer func(b []byte, p Property) (_ []byte, ok bool)
+
+// appendProperties appends the properties section for a list, which may be the zero value.
+func appendProperties(b []byte, list value, replace replacer) []byte {
+	return appendFields(b, sectionProperties, list, int(ReplyToGroupID)+1, replace)
+}
+
+// appendFields appends a section with the first n fields of a list. replace may be nil.
+func appendFields(b []byte, section byte, list value, n int, replace replacer) []byte {
 	b, at := begin(appendSection(b, section), codeList)
 	fields := list.elements()
 	for i := range Property(n) {
@@ -52,14 +68,16 @@ func appendFields(b []byte, section byte, list value, n int, changed map[Propert
 			fields.next()
 			field = before[:len(before)-len(fields.rest)]
 		}
-		switch v, ok := changed[i]; {
-		case ok:
-			b = Append(b, v)
-		case field == nil:
-			b = append(b, codeNull)
-		default:
-			b = append(b, field...)
+		if replace != nil {
+			if replaced, ok := replace(b, i); ok {
+				b = replaced
+				continue
+			}
 		}
+		if field == nil {
+			b = append(b, codeNull)
+		}
+		b = append(b, field...)
 	}
 	return end(b, at, n)
 }
@@ -94,7 +112,7 @@ func (m *Message) History() History {
 // Native reports whether a message from ParseTransfer has something that RabbitMQ 4 never makes of a message of AMQP
 // 0-9-1. Such a message was published over another protocol, and a reader of AMQP 0-9-1 would get only a part.
 func (m *Message) Native() bool {
-	if kind, _ := m.basicType.text(); string(kind) == encodedType {
+	if kind, _ := m.basicType.text(); string(kind) == amqp.EncodedType {
 		return false // a publisher of AMQP 0-9-1 has encoded the body
 	}
 	section, _, rest := cutSection(m.body)
@@ -110,7 +128,7 @@ func (m *Message) Native() bool {
 		name, _ := s.next().text()
 		v := s.next()
 		if !fromBroker(name) && string(name) != annotationDeaths && string(name) != annotationReceived &&
-			(len(name) > maxShort || nativeValue(v, true)) {
+			(len(name) > amqp.ShortMax || nativeValue(v, true)) {
 			return true
 		}
 	}
@@ -132,14 +150,14 @@ func nativeProperty(p Property, v value) bool {
 	case To, Subject, AbsoluteExpiryTime, GroupSequence, ReplyToGroupID:
 		return true
 	case ReplyTo:
-		return !hasPrefix(v.data, queuePrefix)
+		return !hasPrefix(v.data, "/queues/")
 	case MessageID, CorrelationID:
 		_, number := v.unsigned()
-		return number || len(v.data) > maxShort
+		return number || len(v.data) > amqp.ShortMax
 	case CreationTime:
 		return nativeValue(v, false)
 	}
-	return len(v.data) > maxShort
+	return len(v.data) > amqp.ShortMax
 }
 
 // nativeValue is Native for a value. compound says whether arrays and tables of AMQP 0-9-1 can reach its place.

@@ -144,7 +144,7 @@ func TestFramesOfGoAMQP(t *testing.T) {
 		`72:{:x-a=81(0000000000000001) :x-exchange="e" :x-routing-key="k"} ` +
 		`73:[53(2a) null null "order" null null null null null 83(0000018bcfe5687b) "g"] ` +
 		`74:{"color"="red"} 77:"text" 78:{:x-f=true}`
-	if got := dump(AppendDelivery(nil, store(t, payload), History{})); got != want {
+	if got := dump(AppendDelivery(nil, store(t, payload), History{}, Receiver{})); got != want {
 		t.Errorf("the message is delivered as\n%s, want\n%s", got, want)
 	}
 }

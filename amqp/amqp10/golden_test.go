@@ -59,12 +59,33 @@ func TestPublishedAsInRabbitMQ(t *testing.T) {
 	}
 }
 
+// differences turn RabbitMQ's deliveries into Warren's: a string is text, and a subject is the type.
+var differences = map[string]func(p *amqp.Properties, body []byte) []byte{
+	"value": func(p *amqp.Properties, _ []byte) []byte {
+		p.Flags, p.Headers = p.Flags&^amqp.FlagType, p.Headers.With(amqp.BodyTypeHeader, "text")
+		return []byte("v")
+	},
+	"value with type": func(p *amqp.Properties, _ []byte) []byte {
+		p.Type, p.Headers = "t", p.Headers.With(amqp.BodyTypeHeader, "text")
+		return []byte("v")
+	},
+	"all fields": func(p *amqp.Properties, body []byte) []byte {
+		p.Flags, p.Type = p.Flags|amqp.FlagType, "subject"
+		return body
+	},
+}
+
 func TestDeliveredAsInRabbitMQ(t *testing.T) {
 	deliveries := golden(t, "stored.txt")
 	for name, entry := range storedCases {
 		address, header, body := convert(encoded(entry))
 		header = amqp.AppendHeaderWith(nil, header, "x-stream-offset", 0)
 		d := append(deliveries[name], nil, nil, nil)
+		if differ := differences[name]; differ != nil {
+			p, _ := amqp.ParseProperties(d[1])
+			d[2] = differ(&p, d[2])
+			d[1] = amqp.AppendHeader(nil, &p, uint64(len(d[2])))
+		}
 		if got, want := describe(address, header, body), describe(d[0], d[1], d[2]); got != want {
 			t.Errorf("%s:\n got %s\nwant %s", name, got, want)
 		}

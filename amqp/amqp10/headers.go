@@ -18,19 +18,23 @@ const (
 )
 
 // headers appends the headers property, if there are any. fields are those of m's properties section.
-func (w *headerWriter) headers(m *Message, extra amqp.RawTable, fields *[GroupID + 1]value) {
-	if m.annotations.code|m.properties.code|m.application.code == 0 && extra == nil {
-		return
-	}
+func (w *headerWriter) headers(m *Message, extra amqp.RawTable, fields *[GroupID + 1]value, replyAddress []byte) {
 	start := len(w.b)
-	w.b = append(append(w.b, 0, 0, 0, 0), extra...)
-	w.room = min(maxHeaders-len(extra), maxGrowth*m.size)
+	w.b = amqp.AppendReplyTopic(append(append(w.b, 0, 0, 0, 0), extra...), replyAddress, amqp.TopicExchange)
+	if m.isString() {
+		w.b = amqp.AppendTextBody(w.b)
+	}
+	w.room = min(maxHeaders-(len(w.b)-start-4), maxGrowth*m.size)
 	w.idField("x-message-id", fields[MessageID])
-	w.idField(headerCorrelation, fields[CorrelationID])
-	w.responseTopic(fields[ReplyTo])
+	w.idField(amqp.CorrelationHeader, fields[CorrelationID])
+	if kind := m.typeOf(fields[Subject]); m.isEncoded() && kind.kind() == codeString &&
+		string(kind.data) != amqp.EncodedType {
+		w.field([]byte(amqp.TypeHeader), kind, 0)
+	}
 	if group := fields[GroupID]; w.transferred && group.kind() == codeString {
 		w.field([]byte(GroupHeader), group, 0)
 	}
+	w.derived, w.own = start+4, len(w.b)
 	for s := m.annotations.elements(); s.left > 0; {
 		name, _ := s.next().short()
 		switch v := s.next(); {
@@ -50,7 +54,7 @@ func (w *headerWriter) headers(m *Message, extra amqp.RawTable, fields *[GroupID
 		w.b = w.b[:start]
 		return
 	}
-	w.set(headers)
+	w.set(amqp.PropHeaders)
 	w.setSize(start)
 }
 
@@ -80,8 +84,12 @@ func (w *headerWriter) fields(v value, depth int) bool {
 	return all
 }
 
-// field appends a field of a table, or nothing if there is no room for the whole field.
+// field appends a field of a table, or nothing if there is no room for the whole field. A derived header replaces one
+// of the same name, which a client may have passed on from an earlier message.
 func (w *headerWriter) field(name []byte, v value, depth int) bool {
+	if _, _, ok := amqp.RawTable(w.b[w.derived:w.own]).Lookup(string(name)); ok && depth == 0 {
+		return true
+	}
 	start := len(w.b)
 	w.b = appendShort(w.b, name)
 	if w.spend(1+len(name)) && w.value(v, depth) {

@@ -3,6 +3,7 @@ package amqp10
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/warrenmq/warren/amqp"
 )
@@ -15,7 +16,7 @@ import (
 //	other amqp-value or amqp-sequence sections                 left out: they are the body, in their encoding
 //	footer                                                     as it came
 //
-// A stream client's message gets such sections when it is read. Its amqp-value is left out also if that is a string.
+// A stream client's message gets such sections when it is read.
 //
 // The header section is left out, because the content header has all that a delivery takes from it. Delivery
 // annotations are for the next hop only.
@@ -61,9 +62,7 @@ func (m *Message) ParseWithSections(b []byte) bool {
 		return false
 	}
 	m.transfer.parsed = false
-	if section, _ := cutDescriptor(m.body); section != sectionData {
-		m.data, m.bodySize = false, len(m.body) // a string stays encoded too
-	}
+	m.data = m.data && m.body != nil // Quirk: in a stream RabbitMQ calls a missing body encoded
 	return len(b)-m.bodySize <= maxSections
 }
 
@@ -241,6 +240,7 @@ func (m *Message) AppendStoredHeader(b []byte, extra amqp.RawTable) []byte {
 type stored struct {
 	annotations value
 	bare        []byte // properties and application-properties
+	others      []byte // application-properties
 	properties  value
 	application value
 	heads       []byte // of the body sections whose contents are the body; nil if the body is encoded
@@ -267,7 +267,7 @@ func (s *stored) parse(b []byte) bool {
 		case section == sectionProperties && open:
 			s.properties, s.bare = v, extend(s.bare, encoded)
 		case section == sectionApplication && open:
-			s.application, s.bare = v, extend(s.bare, encoded)
+			s.application, s.bare, s.others = v, extend(s.bare, encoded), encoded
 		case section == sectionFooter:
 			s.footer = encoded
 		default:
@@ -352,6 +352,34 @@ func appendAnnotatedSections(b, sections []byte, added value) []byte {
 		old, sections = v, rest
 	}
 	return append(appendMerged(appendSection(b, sectionAnnotations), old, added), sections...)
+}
+
+// WithoutExpiry returns stored sections without their absolute-expiry-time. Clients drop a message unseen after that
+// time, so it must go with the expiration property.
+func WithoutExpiry(sections string) string {
+	all := []byte(sections)
+	for rest := all; ; {
+		section, v, next := cutSection(rest)
+		if section == sectionAnnotations {
+			rest = next
+			continue
+		}
+		if section != sectionProperties || v.element(int(AbsoluteExpiryTime)).code <= codeNull {
+			return sections
+		}
+		b := appendProperties(slices.Clone(all[:len(all)-len(rest)]), v, func(b []byte, p Property) ([]byte, bool) {
+			return append(b, codeNull), p == AbsoluteExpiryTime
+		})
+		return string(append(b, next...))
+	}
+}
+
+// DeliveryTime returns the time in the annotation amqp.DeliveryTimeHeader of a valid map, in Unix milliseconds; 0 if
+// there is none.
+func DeliveryTime(annotations Raw) int64 {
+	v, _ := cut(annotations)
+	at, _ := Scalar{v.entry(amqp.DeliveryTimeHeader)}.Int()
+	return at
 }
 
 // AppendMerged appends a map with the entries of two maps that have passed CheckAnnotations. The entries of added

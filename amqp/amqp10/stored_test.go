@@ -8,11 +8,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 	"unicode/utf8"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/queue/deadletter"
 )
 
 func view(header, body []byte) *amqp.Message {
@@ -45,7 +43,7 @@ func bare(b []byte) []byte {
 func annotationsOf(t *testing.T, m *amqp.Message) string {
 	t.Helper()
 	var delivered Message
-	if err := delivered.ParseTransfer(AppendDelivery(nil, m, History{})); err != nil {
+	if err := delivered.ParseTransfer(AppendDelivery(nil, m, History{}, Receiver{})); err != nil {
 		t.Fatal(err)
 	}
 	return dumpValue(delivered.annotations)
@@ -63,7 +61,7 @@ var transferCases = []struct {
 	{footer, "", amqp.Properties{}},
 	{"005371 " + mapOf(sym("x-hop"), "41") + data + footer, "body", amqp.Properties{}},
 	{data + "005375 40 005375 b000000001 '!' " + footer, "body!", amqp.Properties{}},
-	{"00 " + sym("amqp:amqp-value:*") + " a104 'text' " + footer, "text", amqp.Properties{}},
+	{"00 " + sym("amqp:amqp-value:*") + " a104 'text' " + footer, "text", withHeaders(amqp.BodyTypeHeader, "text")},
 	{"005377 40", "encoded", encodedProperties},
 	{"005377 a001 'b'", "encoded", encodedProperties},
 	{"005377 005301 a101 's'", "encoded", encodedProperties},
@@ -82,7 +80,7 @@ var transferCases = []struct {
 }
 
 var encodedProperties = amqp.Properties{
-	Flags: amqp.FlagContentType | amqp.FlagType, ContentType: encodedContentType, Type: encodedType,
+	Flags: amqp.FlagContentType | amqp.FlagType, ContentType: encodedContentType, Type: amqp.EncodedType,
 }
 
 func TestTransferAsAMQP091(t *testing.T) {
@@ -144,7 +142,8 @@ func addTransfers(f *testing.F) {
 // checkDelivery checks that links and stream clients get a valid message, with the bare message and the footer of sent.
 func checkDelivery(t *testing.T, m *amqp.Message, sent []byte) {
 	t.Helper()
-	for _, got := range [][]byte{AppendDelivery(nil, m, History{}), AppendMessage(nil, m.Address, m.Header, m.Body)} {
+	onLink := AppendDelivery(nil, m, History{}, Receiver{})
+	for _, got := range [][]byte{onLink, AppendMessage(nil, m.Address, m.Header, m.Body)} {
 		// The allowance of empty elements depends on the size, and a delivery can be smaller than the transfer.
 		if err := new(Message).ParseTransfer(got); err != nil && err != errEmptiness {
 			t.Fatalf("the delivery %x: %v", got, err)
@@ -219,7 +218,7 @@ func FuzzDelivery(f *testing.F) {
 		f.Add(m.Header, m.Body)
 	}
 	f.Fuzz(func(t *testing.T, header, body []byte) {
-		b := AppendDelivery(nil, view(slices.Clip(header), body), History{})
+		b := AppendDelivery(nil, view(slices.Clip(header), body), History{}, Receiver{})
 		var v View
 		v.Reset(header)
 		v.Property(ReplyToGroupID)
@@ -260,7 +259,8 @@ func TestDeliveryOfAMQP091(t *testing.T) {
 		`72:{:x-cc=["a"] :x-exchange=`:             withHeaders("CC", amqp.Array{"a"}, "x-cc", "own"),
 	} {
 		m := view(amqp.AppendHeader(nil, &p, 0), nil)
-		if got := dump(AppendDelivery(nil, m, History{Redelivered: true, Failures: 3})); !strings.Contains(got, want) {
+		got := dump(AppendDelivery(nil, m, History{Redelivered: true, Failures: 3}, Receiver{}))
+		if !strings.Contains(got, want) {
 			t.Errorf("%+v became %s, want %s in it", p, got, want)
 		}
 	}
@@ -270,10 +270,13 @@ func TestDeliveryOfAMQP091(t *testing.T) {
 func TestDeliveryWithAnotherBody(t *testing.T) {
 	m := store(t, encoded(data+data+footer))
 	m = view(m.Header, []byte("b"))
-	if got := dump(AppendDelivery(nil, m, History{})); !strings.HasSuffix(got, `} 75:binary"b"`) {
+	if got := dump(AppendDelivery(nil, m, History{}, Receiver{})); !strings.HasSuffix(got, `} 75:binary"b"`) {
 		t.Error(got)
 	}
 }
+
+// Expire returns the dead letter of m. An external test sets it, because package deadletter imports this package.
+var Expire func(t *testing.T, m *amqp.Message) *amqp.Message
 
 func TestDeadLetters(t *testing.T) {
 	sent := encoded(header("41", "40", "5264") + annotations(sym("x-a"), "41", sym(annotationDeaths), "41") +
@@ -287,23 +290,21 @@ func TestDeadLetters(t *testing.T) {
 	for _, m := range []*amqp.Message{store(t, sent), view(amqp.AppendHeader(nil, &basic, 0), nil)} {
 		p, _ := amqp.ParseProperties(m.Header)
 		m = amqp.Compose("e", "k", &p, m.Body)
-		letter, err := deadletter.New(m, "q", deadletter.Target{Exchange: "dlx"}, "expired", time.Unix(5, 0))
-		if err != nil {
-			t.Fatal(err)
-		}
+		letter := Expire(t, m)
 		var got Message
-		err = got.ParseTransfer(AppendDelivery(nil, letter.Message, History{}))
+		err := got.ParseTransfer(AppendDelivery(nil, letter, History{}, Receiver{}))
 		deaths, _ := Decode(got.Annotation(annotationDeaths).Raw())
 		all := dumpValue(got.annotations)
 		if err != nil || !reflect.DeepEqual(deaths, want) || strings.Count(all, annotationDeaths) != 1 ||
 			strings.Contains(all, headerDeaths+"=") || !strings.Contains(all, `:x-first-death-queue="q"`) ||
-			got.header.element(2).code != codeNull {
+			got.header.element(2).code != codeNull || !got.Property(AbsoluteExpiryTime).IsNull() {
 			t.Errorf("%v: %#v in %s", err, deaths, all)
 		}
 		if amqp.HasSections(m.Header) {
-			checkDelivery(t, letter.Message, sent)
+			unlimited := Changes{Properties: map[Property]any{AbsoluteExpiryTime: nil}}
+			checkDelivery(t, letter, AppendForwarded(nil, sent, &unlimited))
 		}
-		letter.Message.Release(1)
+		letter.Release(1)
 		m.Release(1)
 	}
 }
@@ -356,7 +357,7 @@ func TestLinksDoNotAllocate(t *testing.T) {
 			var m Message
 			m.ParseTransfer(b)
 			m.AppendBody(m.AppendStoredHeader(out, nil))
-			AppendDelivery(out, stored, History{})
+			AppendDelivery(out, stored, History{}, Receiver{})
 		}); n > 0 {
 			t.Errorf("%.100s: %v allocations", notation, n)
 		}
@@ -364,7 +365,7 @@ func TestLinksDoNotAllocate(t *testing.T) {
 	for name, p := range publishedCases {
 		_, header, body := p.parts()
 		m := view(header, body)
-		if n := testing.AllocsPerRun(5, func() { AppendDelivery(out, m, History{}) }); n > 0 {
+		if n := testing.AllocsPerRun(5, func() { AppendDelivery(out, m, History{}, Receiver{}) }); n > 0 {
 			t.Errorf("%s: %v allocations", name, n)
 		}
 	}

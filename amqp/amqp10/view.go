@@ -16,7 +16,7 @@ type View struct {
 	header      []byte
 	parsed      bool
 	sections    bool // the sender's own; otherwise the fields are converted from basic
-	basic       basic
+	basic       amqp.Fields
 	annotations value
 	properties  value
 	application value
@@ -39,7 +39,7 @@ func (v *View) parse() {
 	_, b := amqp.CutSections(v.header)
 	v.parsed, v.sections = true, b != nil
 	if !v.sections {
-		v.basic.parse(v.header)
+		v.basic.Parse(v.header)
 		return
 	}
 	for i, field := range [...]*value{&v.annotations, &v.properties, &v.application} {
@@ -54,7 +54,8 @@ func (v *View) Property(p Property) (_ Scalar, steps int) {
 	v.parse()
 	if !v.sections && v.properties.code == 0 {
 		start := len(v.converted)
-		v.converted = append(v.basic.appendProperties(v.converted, true, nil), codeList0) // in case there is no section
+		d := delivery{message: &amqp.Message{}, fields: v.basic, to: &Receiver{}}
+		v.converted = append(d.appendProperties(v.converted), codeList0) // in case there is no section
 		v.properties, _ = cut(v.converted[start:])
 	}
 	var field value
@@ -84,8 +85,8 @@ func (v *View) Annotation(name string, limit int) (_ Scalar, steps int) {
 	switch {
 	case v.sections:
 		return search(v.annotations, name, limit)
-	case name == annotationType && v.basic[messageType] != nil:
-		return Scalar{value{v.basic[messageType], codeString}}, 0
+	case name == annotationType && v.basic[amqp.PropType] != nil:
+		return Scalar{value{v.basic[amqp.PropType], codeString}}, 0
 	}
 	return v.searchHeaders(name, limit)
 }
@@ -113,8 +114,8 @@ func (s *sequence) cost() int {
 
 // searchHeaders returns the first header called name that has a simple type.
 func (v *View) searchHeaders(name string, limit int) (_ Scalar, steps int) {
-	for table := v.basic[headers]; len(table) > 0 && steps <= limit; {
-		key, kind, data, rest := cutField(table)
+	for table := v.basic.Headers(); len(table) > 0 && steps <= limit; {
+		key, kind, data, rest := table.CutField()
 		table, steps = rest, steps+1
 		switch {
 		case string(key) != name || !isSimple(kind):

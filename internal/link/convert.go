@@ -78,7 +78,7 @@ func Encode(d *client.Delivery) []byte {
 		Address: amqp.AppendAddress(nil, d.Exchange, d.RoutingKey),
 		Header:  amqp.AppendHeader(nil, &p, uint64(len(d.Body))), Body: d.Body, Size: len(d.Body),
 	}
-	return amqp10.AppendDelivery(nil, &m, amqp10.History{})
+	return amqp10.AppendDelivery(nil, &m, amqp10.History{}, amqp10.Receiver{})
 }
 
 // ownValue is the reverse of clientValue.

@@ -9,7 +9,7 @@ import (
 
 	amqp1 "github.com/Azure/go-amqp"
 
-	"github.com/warrenmq/warren/amqp/amqp10"
+	"github.com/warrenmq/warren/amqp"
 )
 
 // A Sender publishes over AMQP 1.0, for a Destination. The Body of each Message is a whole encoded message. One
@@ -109,7 +109,7 @@ func (s *Sender) detachAll(ctx context.Context) error {
 func (s *Sender) publish(m *Message) (confirmation, error) {
 	address := s.address
 	if address == "" {
-		address = addressOf(m.Exchange, m.Key)
+		address = Address(m.Exchange, m.Key)
 	}
 	l, err := s.link(address)
 	if err != nil {
@@ -145,17 +145,8 @@ func (s *Sender) failed(err error) error {
 	return s.reason(err)
 }
 
-// addressOf returns the address for an exchange and a routing key.
-func addressOf(exchange, key string) string {
-	if exchange == "" {
-		return string(amqp10.AppendQueueAddress(nil, key))
-	}
-	b := amqp10.AppendEscaped([]byte("/exchanges/"), exchange)
-	if key != "" {
-		b = amqp10.AppendEscaped(append(b, '/'), key)
-	}
-	return string(b)
-}
+// Address returns the address of AMQP 1.0 for an exchange and a routing key, or for a queue if exchange is "".
+func Address(exchange, key string) string { return string(amqp.AppendPath(nil, exchange, key)) }
 
 // collect completes the outcomes, until Close.
 func (s *Sender) collect() {

@@ -272,7 +272,7 @@ func (j *job) attach(options link.ReceiverOptions) (err error) {
 			return err
 		}
 	}
-	address := string(amqp10.AppendQueueAddress(nil, j.queue.Name))
+	address := link.Address("", j.queue.Name)
 	in.receiver, err = in.conn.Receiver(j.ctx, address, options)
 	if err != nil {
 		return link.At(j.from.Name, err)

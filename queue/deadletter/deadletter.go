@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/amqp/amqp10"
 )
 
 // Rejected is the reason of a message that a client has rejected. Only this reason lets a letter return to a queue in
@@ -57,7 +58,7 @@ func New(m *amqp.Message, name string, to Target, why string, now time.Time) (*L
 	} else {
 		l.Extra = append(cc, m.Annotations().BCC()...)
 	}
-	p.Flags = p.Flags&^amqp.FlagExpiration | amqp.FlagHeaders
+	p.Flags, p.Sections = p.Flags&^amqp.FlagExpiration|amqp.FlagHeaders, amqp10.WithoutExpiry(p.Sections)
 	l.Message, err = m.Derive(amqp.AppendAddress(nil, to.Exchange, l.Key), amqp.AppendHeader(nil, &p, uint64(m.Size)))
 	if err != nil {
 		return nil, err

@@ -108,7 +108,6 @@ func (st *Stream) Scan(ctx context.Context, s queue.Start, yield func(*queue.Rec
 func (b *block) scan(from uint64, st *Stream, yield func(*queue.Record) bool) bool {
 	var r queue.Record
 	how := st.forQueues()
-	how.KeyHeader = true // for a replay into another stream
 	for i := range b.chunks {
 		c := &b.chunks[i]
 		for next := max(from, c.Offset); next < c.End(); {

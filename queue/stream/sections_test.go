@@ -50,7 +50,7 @@ func (c *linkClient) Deliver(_ *queue.Consumer, batch []queue.Delivery) {
 func (c *linkClient) add(m *amqp.Message) {
 	got := "-"
 	for _, subject := range []string{"a", "b"} {
-		if bytes.HasSuffix(amqp10.AppendDelivery(nil, m, amqp10.History{}), withSubject(subject)) {
+		if bytes.HasSuffix(amqp10.AppendDelivery(nil, m, amqp10.History{}, amqp10.Receiver{}), withSubject(subject)) {
 			got = subject
 		}
 	}

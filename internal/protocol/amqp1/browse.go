@@ -136,7 +136,7 @@ func (l *link) readBatch(access broker.Access, n int, number uint32) {
 	messages := make([][]byte, len(found))
 	for i, f := range found {
 		h := amqp10.History{Redelivered: f.Redelivered, Failures: f.Failures}
-		messages[i] = amqp10.AppendDelivery(make([]byte, 0, f.Message.Footprint()+128), f.Message, h)
+		messages[i] = amqp10.AppendDelivery(make([]byte, 0, f.Message.Footprint()+128), f.Message, h, o.receiver)
 	}
 	queue.ReleaseFound(found)
 	c.Interrupt(func() {

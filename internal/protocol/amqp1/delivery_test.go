@@ -318,7 +318,7 @@ func TestOneMessageForAllProtocols(t *testing.T) {
 	d, _, err := ch.Get("q", false)
 	must(t, err, d.Reject(false))
 	equal(t, "over AMQP 0-9-1", []string{string(d.Body), d.MessageId, d.ReplyTo, d.Type},
-		[]string{"hello", "7", "a b", ""})
+		[]string{"hello", "7", "a b", "subject"})
 	if m := connect(t, b.Node(0)).receiver(dead).take(1)[0]; !bytes.HasSuffix(m.encoded, bare) {
 		t.Errorf("the dead letter is %v", m.sections)
 	}

@@ -288,7 +288,7 @@ func (c *conn) refuse(d *delivery, m *amqp10.Message, f *fault) {
 	if d.settled && d.link.detached { // it was held
 		c.logFault("AMQP 1.0 message dropped", f, "link", logging.Clean(d.link.name))
 	}
-	forbidden := f.Condition == unauthorized && m.Annotation(jmsDestination).IsNull()
+	forbidden := f.Condition == unauthorized && m.JMSDestination() == amqp10.NoDestination
 	if d.settled || forbidden || lasting && d.link.in.node == addressedNode {
 		d.link.fail(f)
 		return
@@ -339,7 +339,7 @@ const scratchMax = 16 << 10
 func (c *conn) publish(d *delivery, m *amqp10.Message) error {
 	a := &d.link.in.address
 	c.scratch = c.scratch[:0]
-	if d.link.in.node == relayNode || a.kind == exchangeSubject {
+	if d.link.in.node == relayNode || a.form == amqp.PathExchange {
 		own, err := c.addressOf(d.link.in, m)
 		if err != nil {
 			return err
@@ -402,14 +402,10 @@ func (c *conn) addressOf(in *incoming, m *amqp10.Message) (a address, err error)
 		if !ok {
 			return a, faultf(preconditionFailed, "a message needs the property to if its link has no target address")
 		}
-		d := noDestination
-		if n, ok := m.Annotation(jmsDestination).Int(); ok && n >= 0 && n < int64(jmsTemporaryTopic) {
-			d = destination(n + 1)
-		}
-		a, err = parseAddress(c.scratch, to, d)
+		a, err = parseAddress(c.scratch, to, m.JMSDestination())
 		c.scratch = a.encoded
 	}
-	if err != nil || a.kind != exchangeSubject {
+	if err != nil || a.form != amqp.PathExchange {
 		return a, err
 	}
 	subject, _ := m.Property(amqp10.Subject).Text()

@@ -1,6 +1,8 @@
 package amqp1_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/warrenmq/warren/amqp/amqp10"
@@ -234,4 +236,29 @@ func TestClientID(t *testing.T) {
 	t.Parallel()
 	n := warrentest.Start(t).Node(0)
 	testClientID(t, n, n)
+}
+
+// A logWatcher passes on the lines of the broker's log that have a text.
+type logWatcher struct {
+	*testing.T
+	text  string
+	lines chan string
+}
+
+func (w logWatcher) Logf(format string, args ...any) {
+	if line := fmt.Sprintf(format, args...); strings.Contains(line, w.text) {
+		w.lines <- line
+	}
+}
+
+func TestUndeliverableMessageIsLogged(t *testing.T) {
+	t.Parallel()
+	log := logWatcher{t, "undeliverable", make(chan string, 1)}
+	p := connect(t, warrentest.Start(log).Node(0))
+	q := p.declare("orders")
+	p.sender(q).fill(1)
+	p.settle(&amqp10.Modified{UndeliverableHere: true}, p.receiver(q).take(1)...)
+	if line := <-log.lines; !strings.Contains(line, "orders") {
+		t.Errorf("the line does not name the queue: %s", line)
+	}
 }

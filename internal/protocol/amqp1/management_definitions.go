@@ -22,7 +22,7 @@ var noContent = result{status: http.StatusNoContent}
 
 // unescape returns the name that a segment of a path stands for.
 func unescape(segment string) (string, error) {
-	name, ok := amqp10.AppendUnescaped(nil, segment)
+	name, ok := amqp.AppendUnescaped(nil, segment)
 	if !ok {
 		return "", statusf(http.StatusBadRequest, "%q is no percent-encoded name of at most %d bytes", segment, nameMax)
 	}

@@ -2,9 +2,11 @@ package amqp1
 
 import (
 	"bytes"
+	"log/slog"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/amqp/amqp10"
+	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/queue"
 )
@@ -18,6 +20,7 @@ type outgoing struct {
 	tag       string // of the consumer
 	filter    []byte // encoded; see broker.LinkInfo
 	replyName string // see broker.Broker.OpenReply
+	receiver  amqp10.Receiver
 
 	// guarded by Out
 	credit protocol.Credit
@@ -167,7 +170,11 @@ func (s *session) disposition(body []byte) error {
 	if !terminal && !p.Settled {
 		return nil
 	}
-	if firstTag, lastTag := s.tagsOf(p.First, last); t != nil {
+	firstTag, lastTag := s.tagsOf(p.First, last)
+	if how.Verdict == protocol.Reject && outcome.Type() == amqp10.TypeModified {
+		s.logUndeliverable(firstTag)
+	}
+	if t != nil {
 		// The client may not have seen a detach yet. Its message comes again, so a commit would process it twice.
 		if n := t.Settle(&s.Channel, firstTag, lastTag, how); firstTag <= s.requeuedUpTo && firstTag+n <= lastTag {
 			c.doom(id, errRequeued)
@@ -182,6 +189,19 @@ func (s *session) disposition(body []byte) error {
 		s.appendDisposition(roleSender, p.First, last, p.State)
 	}
 	return nil
+}
+
+// logUndeliverable reports the outcome modified with undeliverable-here. Unlike rejected it is mostly the choice of a
+// library, whose application never learns of the message.
+func (s *session) logUndeliverable(tag uint64) {
+	const text = "a receiver has called a message undeliverable: it is dropped, unless its queue has dead letters"
+	c := s.conn
+	c.Out.Lock()
+	q, _ := s.Deliveries.Origin(tag)
+	c.Out.Unlock()
+	if q != nil && c.ShouldLog(text+q.Config().Name) {
+		c.Log(slog.LevelWarn, text, "queue", logging.Clean(q.Config().Name))
+	}
 }
 
 // tagsOf returns the delivery tags of the channel for a range of delivery-ids, which are serial numbers of 32 bits.

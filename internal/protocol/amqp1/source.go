@@ -61,7 +61,7 @@ func (l *link) openSource(p *amqp10.Attach, source *amqp10.Source) (err error) {
 		source.Address = queueAddress(l.out.replyName)
 		return nil
 	case source.Dynamic:
-		source.Address, err = l.createDynamic(noDestination)
+		source.Address, err = l.createDynamic(amqp10.NoDestination)
 		if err != nil {
 			return err
 		}
@@ -73,14 +73,15 @@ func (l *link) openSource(p *amqp10.Attach, source *amqp10.Source) (err error) {
 	if err != nil {
 		return err
 	}
+	exchange, name := a.split()
+	l.out.receiver = amqp10.Receiver{JMS: a.jms, Exchange: string(exchange)}
 	if !a.isQueue() {
 		return l.subscribe(p, source, &a, &f)
 	}
-	_, name := a.split()
 	if err := c.Access().MayRead(auth.Queue, string(name)); err != nil {
 		return err
 	}
-	if a.kind == anyQueue && !c.HasQueue(name) {
+	if a.form == amqp.PathAnyQueue && !c.HasQueue(name) {
 		if err := c.declareOnUse(string(name), a.jms); err != nil {
 			return err
 		}

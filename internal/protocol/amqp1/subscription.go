@@ -53,7 +53,7 @@ func (c *conn) claimContainer() error {
 	return f
 }
 
-func escape(name string) string { return string(amqp10.AppendEscaped(nil, name)) }
+func escape(name string) string { return string(amqp.AppendEscaped(nil, name)) }
 
 // fitName returns name, or a name of nameMax bytes that stands for it.
 func fitName(name string) string {

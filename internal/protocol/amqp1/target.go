@@ -10,9 +10,6 @@ import (
 	"github.com/warrenmq/warren/internal/protocol"
 )
 
-// dynamicPrefix begins the names of the queues of dynamic termini, and the routing keys of temporary topics.
-const dynamicPrefix = "amq.dyn-"
-
 // openIncoming is link.open for a client that sends.
 func (l *link) openIncoming(p, answer *amqp10.Attach) error {
 	c := l.session.conn
@@ -66,13 +63,13 @@ func (c *conn) checkTarget(a *address) error {
 	switch {
 	case err != nil:
 		return err
-	case a.kind == exchangeSubject:
+	case a.form == amqp.PathExchange:
 		return access.MayPublishTo(x)
 	}
 	if err := access.MayPublish(x, key); err != nil {
 		return err
 	}
-	if a.kind == existingQueue && !c.HasQueue(key) && !broker.IsDecision(a.encoded) &&
+	if a.form == amqp.PathQueue && !c.HasQueue(key) && !broker.IsDecision(a.encoded) &&
 		!c.srv.service.Broker.HasReplier(string(key)) {
 		return faultf(notFound, "no queue '%s' in vhost '%s'", key, c.VHost())
 	}
@@ -99,14 +96,14 @@ func (c *conn) reviewTargets() {
 // prepareTarget is the part of checkTarget that is repeated for each message. It declares a queue that is declared on
 // use, and fails for a temporary topic that is gone.
 func (c *conn) prepareTarget(a *address) error {
-	if a.kind == anyQueue {
+	if a.form == amqp.PathAnyQueue {
 		if _, name := a.split(); !c.HasQueue(name) && !protocol.IsReply(name) && !broker.IsDecision(a.encoded) {
 			if err := c.Access().MayWrite(auth.Exchange, ""); err != nil {
 				return err
 			}
 			return c.declareOnUse(string(name), a.jms)
 		}
-	} else if a.jms && a.kind == exchangeKey {
+	} else if a.jms && a.form == amqp.PathKey {
 		return c.checkTemporaryTopic(a)
 	}
 	return nil
@@ -114,7 +111,7 @@ func (c *conn) prepareTarget(a *address) error {
 
 // checkTemporaryTopic returns an error if a is a temporary topic that does not exist any more.
 func (c *conn) checkTemporaryTopic(a *address) error {
-	if _, key := a.split(); bytes.HasPrefix(key, []byte(dynamicPrefix)) && !c.HasQueue(key) {
+	if _, key := a.split(); bytes.HasPrefix(key, []byte(amqp10.DynamicPrefix)) && !c.HasQueue(key) {
 		return faultf(notFound, "no temporary topic '%s' in vhost '%s'", key, c.VHost())
 	}
 	return nil
@@ -143,12 +140,12 @@ func (c *conn) declareOnUse(name string, jms bool) error {
 
 // createDynamic creates the node of a dynamic terminus, which lives as long as the link, and returns its address. A
 // temporary topic is a routing key, and an exclusive queue of that name tells all nodes that the topic exists.
-func (l *link) createDynamic(d destination) (address string, err error) {
-	name := broker.GeneratedName(dynamicPrefix)
+func (l *link) createDynamic(d amqp10.JMSDestination) (address string, err error) {
+	name := broker.GeneratedName(amqp10.DynamicPrefix)
 	spec := broker.QueueSpec{Name: name, Exclusive: true, Generated: true}
 	address = queueAddress(name)
-	if d.isTopic() {
-		spec, address = protocol.ClaimSpec(name), "/exchanges/"+topicExchange+"/"+name
+	if d.IsTopic() {
+		spec, address = protocol.ClaimSpec(name), string(amqp.AppendPath(nil, amqp.TopicExchange, name))
 	}
 	return address, l.declareTemporary(spec)
 }

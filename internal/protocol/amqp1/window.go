@@ -256,7 +256,7 @@ func (l *link) appendDelivery(tag uint64, m *amqp.Message, h amqp10.History) {
 		at := len(out.Buf)
 		b := amqp10.BeginFrame(out.Buf, amqp10.FrameAMQP, s.channel)
 		b = amqp10.AppendUsualTransfer(b, l.handle, uint32(tag-1), tag, l.out.settled)
-		out.Buf = amqp10.AppendDelivery(b, m, h)
+		out.Buf = amqp10.AppendDelivery(b, m, h, l.out.receiver)
 		if size := len(out.Buf) - at; size <= s.conn.sendMax && uint64(size) <= l.out.sizeMax {
 			amqp10.SetFrameSize(out.Buf[at:], size)
 			s.countTransfer()
@@ -274,7 +274,7 @@ func (l *link) appendInFrames(tag uint64, m *amqp.Message, h amqp10.History) {
 	var w deliveryWriter
 	w.begin(l, tag)
 	var scratch [1024]byte
-	head, tail, complete := amqp10.AppendDeliveryHead(scratch[:0], m, h)
+	head, tail, complete := amqp10.AppendDeliveryHead(scratch[:0], m, h, l.out.receiver)
 	if complete {
 		if w.fits(l, len(head)) {
 			w.write(head, false)

@@ -50,7 +50,7 @@ func TestKafkaToAMQPAndBack(t *testing.T) {
 		headers          amqp.Table
 	}{
 		{kgo.Record{Key: []byte("k"), Value: text}, kgo.GzipCompression(), "k", "", amqp.Table{}},
-		{kgo.Record{Value: text}, kgo.SnappyCompression(), "in-0", "", amqp.Table{}},
+		{kgo.Record{Value: text}, kgo.SnappyCompression(), "in-0", "", amqp.Table{"x-kafka-key": nil}},
 		{kgo.Record{Key: []byte{0xff}, Value: text}, kgo.Lz4Compression(), "in-0", "",
 			amqp.Table{"x-kafka-key": []byte{0xff}}},
 		{kgo.Record{Key: []byte("k"), Value: text, Headers: []kgo.RecordHeader{
@@ -65,18 +65,40 @@ func TestKafkaToAMQPAndBack(t *testing.T) {
 		tt.record.Topic, tt.record.Timestamp = "in", at
 		must(t, franz(t, n, kgo.ProducerBatchCompression(tt.codec)).ProduceSync(limited(t), &tt.record).FirstErr())
 		d := next()
+		if tt.key == "k" {
+			tt.headers["x-kafka-key"] = "k"
+		}
 		tt.headers["timestamp_in_ms"], tt.headers["x-stream-offset"] = at.UnixMilli(), int64(i)
 		equal(t, "the message", []any{d.RoutingKey, d.ContentType, string(d.Body), d.Timestamp.Unix(), d.Headers},
 			[]any{tt.key, tt.contentType, string(tt.record.Value), at.Unix(), tt.headers})
 
 		delete(d.Headers, "x-stream-offset")
-		exchange, key := "copies", d.RoutingKey
-		if key == "in-0" {
-			exchange, key = "", "out"
-		}
-		publish(t, ch, exchange, key, amqp.Publishing{Headers: d.Headers, ContentType: d.ContentType, Body: d.Body})
+		publish(t, ch, "copies", "other", amqp.Publishing{Headers: d.Headers, ContentType: d.ContentType, Body: d.Body})
 		equal(t, "the copy", show(poll(t, reader, 1)[0]), show(&tt.record))
 	}
+}
+
+func TestDeadLettersKeepTheirKeys(t *testing.T) {
+	t.Parallel()
+	n := start(t)
+	c, ch := dial(t, n), channel(t, n)
+	c.create("in", 1)
+	c.create("dead", 1)
+	declare(t, ch, "work", amqp.Table{"x-subscribe": "in-0", "x-stream-offset": "first",
+		"x-dead-letter-exchange": "dead", "x-dead-letter-routing-key": "failed"})
+	cl, next := franz(t, n, kgo.ConsumeTopics("dead")), consume(t, ch, "work", nil)
+	check := func(key []byte) {
+		must(t, next().Reject(false))
+		equal(t, "the key", poll(t, cl, 1)[0].Key, key)
+	}
+	for _, key := range [][]byte{[]byte("k"), {0xff}, nil} {
+		must(t, cl.ProduceSync(limited(t), &kgo.Record{Topic: "in", Key: key, Value: []byte("v")}).FirstErr())
+		check(key)
+	}
+	publish(t, ch, "in", "routing key", amqp.Publishing{})
+	check([]byte("routing key"))
+	publish(t, ch, "in", "", amqp.Publishing{})
+	check(nil)
 }
 
 func TestSameKeySamePartition(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 )
 
 // clientIDMax is the most bytes of a client id. The names of the session's queues contain the id.
-const clientIDMax = shortMax - len(broker.SessionQueuePrefix+"qos0")
+const clientIDMax = amqp.ShortMax - len(broker.SessionQueuePrefix+"qos0")
 
 // handshake takes the connection from accepted to open, or to closed if the client is refused. The error is that of the
 // socket.

@@ -3,131 +3,100 @@ package mqtt
 import (
 	"bytes"
 	"encoding/binary"
-	"math"
 	"strconv"
 	"unsafe"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 )
 
-// This file converts between the properties of MQTT 5 and content headers, as docs/reference/message-conversion.md
-// says.
+// This file converts between the properties of MQTT 5 and the model of a message, as
+// docs/reference/message-conversion.md says.
 
-// The headers that stand for properties, with RabbitMQ's names.
-const (
-	headerResponseTopic = "x-reply-to-topic"
-	headerCorrelation   = "x-correlation-id"
-)
-
-const (
-	shortMax   = math.MaxUint8 // bytes of a short string of AMQP 0-9-1
-	classBasic = 60
-)
+// userProperties are the flags of the properties that MQTT has only as user properties.
+const userProperties = amqp.FlagContentEncoding | amqp.FlagPriority | amqp.FlagReplyTo | amqp.FlagMessageID |
+	amqp.FlagType | amqp.FlagAppID
 
 // view returns b as a string without copying. The result is valid as long as b does not change.
 func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// appendHeaderStart appends the start of a content header, up to its flags.
-func appendHeaderStart(b []byte, size int, flags uint16) []byte {
-	b = binary.BigEndian.AppendUint64(append(b, 0, classBasic, 0, 0), uint64(size))
-	return binary.BigEndian.AppendUint16(b, flags)
-}
+// deliveryModes has the delivery-mode for each QoS.
+var deliveryModes = [...][]byte{{1}, {2}, {2}}
 
-// deliveryMode returns the delivery-mode for a QoS.
-func deliveryMode(qos uint8) byte { return 1 + min(qos, 1) }
-
-func appendShort(b, s []byte) []byte { return append(append(b, byte(len(s))), s...) }
-
-// appendField appends a field of a table whose value is a string or a byte array.
-func appendField[S string | []byte](b []byte, name S, kind byte, value []byte) []byte {
-	b = append(append(append(b, byte(len(name))), name...), kind)
-	return append(binary.BigEndian.AppendUint32(b, uint32(len(value))), value...)
-}
-
-// appendHeader appends the content header for a PUBLISH or a will, and adds to a what the header cannot express. now is
-// in Unix seconds.
-func appendHeader(b []byte, p *packet.Publish, a *annotation, now int64) []byte {
+// appendHeader appends the content header for a PUBLISH or a will that goes to an exchange, and adds to a what the
+// header cannot express. now is in Unix seconds.
+func appendHeader(b []byte, p *packet.Publish, exchange string, a *annotation, now int64) []byte {
+	var f amqp.Fields
+	f[amqp.PropDeliveryMode] = deliveryModes[p.QoS]
 	if len(p.Properties) == 0 {
-		return append(appendHeaderStart(b, len(p.Payload), amqp.FlagDeliveryMode), deliveryMode(p.QoS))
+		return f.AppendHeader(b, len(p.Payload))
 	}
-	flags, complete := uint16(amqp.FlagDeliveryMode), true
-	var contentType, correlation []byte
-	var expiry uint32
+	start, complete := len(b), true // the table and other values follow start, until the header replaces them
+	var names nameSet
+	var response []byte
+	expiry := int64(-1)
 	for v := range p.Properties.All() {
 		switch {
 		case v.Property == packet.PayloadFormat && v.Number == 1:
-			a.flags |= flagText
+			b, a.flags = amqp.AppendTextBody(b), a.flags|flagText
 		case v.Property == packet.MessageExpiry:
-			flags, expiry = flags|amqp.FlagExpiration|amqp.FlagTimestamp, v.Number
-		case v.Property == packet.ContentType && len(v.Data) <= shortMax:
-			flags, contentType = flags|amqp.FlagContentType, v.Data
-		case v.Property == packet.ContentType:
+			expiry = min(1000*int64(v.Number), amqp.MaxExpiration)
+		case v.Property == packet.ContentType && len(v.Data) <= amqp.ShortMax:
+			f[amqp.PropContentType] = v.Data
+		case v.Property == packet.CorrelationData && len(v.Data) <= amqp.ShortMax && amqp.IsText(v.Data):
+			f[amqp.PropCorrelationID] = v.Data
+		case v.Property == packet.CorrelationData:
+			b = amqp.AppendCorrelation(b, v.Data)
+			names.add(amqp.CorrelationHeader)
+		case v.Property == packet.ResponseTopic && len(v.Data) <= topicMax:
+			response, complete = v.Data, complete && !hasDot(v.Data)
+		case v.Property == packet.ContentType, v.Property == packet.ResponseTopic:
 			complete = false
-		case v.Property == packet.CorrelationData && isShortText(v.Data):
-			flags, correlation = flags|amqp.FlagCorrelationID, v.Data
-		case v.Property == packet.CorrelationData, v.Property == packet.ResponseTopic,
-			v.Property == packet.UserProperty:
-			flags |= amqp.FlagHeaders
 		}
 	}
-	b = appendHeaderStart(b, len(p.Payload), flags)
-	if flags&amqp.FlagContentType != 0 {
-		b = appendShort(b, contentType)
+	for v := range p.Properties.All() {
+		switch name := view(v.Name); {
+		case v.Property != packet.UserProperty:
+		case len(name) > amqp.ShortMax || isReserved(name) || !names.add(name),
+			f.Take(userProperties, v.Name, v.Data):
+			complete = false
+		default:
+			b, complete = amqp.AppendHeaderText(b, v.Name, v.Data), complete && name != amqp.CorrelationHeader
+		}
 	}
-	if flags&amqp.FlagHeaders != 0 {
-		var all bool
-		b, all = appendTable(b, p.Properties)
-		complete = complete && all
+	var scratch [amqp.AddressMax]byte
+	var address []byte
+	if response != nil {
+		address = appendKey(amqp.AppendAddress(scratch[:0], exchange, ""), response)
+		address[1+len(exchange)] = byte(len(response))
+		b = amqp.AppendReplyTopic(b, address, exchange)
 	}
-	b = append(b, deliveryMode(p.QoS))
-	if flags&amqp.FlagCorrelationID != 0 {
-		b = appendShort(b, correlation)
+	set := func(p amqp.Property, grown []byte) {
+		if len(grown) > len(b) {
+			f[p], b = grown[len(b):], grown
+		}
 	}
-	if flags&amqp.FlagExpiration != 0 {
-		var digits [20]byte
-		b = appendShort(b, strconv.AppendInt(digits[:0], min(1000*int64(expiry), amqp.MaxExpiration), 10))
-		b = binary.BigEndian.AppendUint64(b, uint64(now))
+	if len(b) > start {
+		f[amqp.PropHeaders] = b[start:]
+	}
+	if response != nil && f[amqp.PropReplyTo] == nil {
+		set(amqp.PropReplyTo, amqp.AppendReplyTo(b, address))
+	}
+	if expiry >= 0 {
+		set(amqp.PropExpiration, strconv.AppendInt(b, expiry, 10))
+		set(amqp.PropTimestamp, binary.BigEndian.AppendUint64(b, uint64(now)))
 	}
 	if !complete {
 		a.fields[fieldProperties] = string(appendForwarded(nil, p.Properties))
 	}
-	return b
-}
-
-func isShortText(b []byte) bool { return len(b) <= shortMax && packet.IsText(b) }
-
-// appendTable appends the headers property. complete is false if the properties cannot be restored from the headers.
-func appendTable(b []byte, properties packet.Properties) (_ []byte, complete bool) {
-	b = append(b, 0, 0, 0, 0)
-	start, complete := len(b), true
-	var names nameSet
-	for v := range properties.All() {
-		switch v.Property {
-		case packet.CorrelationData:
-			if !isShortText(v.Data) {
-				b = appendField(b, headerCorrelation, 'x', v.Data)
-			}
-		case packet.ResponseTopic:
-			b = appendField(b, headerResponseTopic, 'S', v.Data)
-			appendKey(b[:len(b)-len(v.Data)], v.Data)
-			complete = complete && !hasDot(v.Data)
-		case packet.UserProperty:
-			if len(v.Name) <= shortMax && !isReserved(view(v.Name)) && names.add(view(v.Name)) {
-				b = appendField(b, v.Name, 'S', v.Data)
-			} else {
-				complete = false
-			}
-		}
-	}
-	binary.BigEndian.PutUint32(b[start-4:], uint32(len(b)-start))
-	return b, complete
+	end := len(b)
+	b = f.AppendHeader(b, len(p.Payload))
+	return append(b[:start], b[end:]...)
 }
 
 // isReserved reports whether a header of this name means something else than a user property.
 func isReserved(name string) bool {
-	return name == "CC" || name == "BCC" || name == headerResponseTopic || name == headerCorrelation
+	return name == "CC" || name == "BCC" || name == amqp.ReplyTopicHeader || name == amqp.BodyTypeHeader
 }
 
 // A nameSet is a set of strings that allocates nothing for the first few.
@@ -171,14 +140,14 @@ func appendForwarded(b []byte, properties packet.Properties) []byte {
 	return b
 }
 
-// appendProperties appends the properties with which a client of MQTT 5 gets m. now is in Unix seconds.
-func appendProperties(b []byte, m *amqp.Message, a *annotation, now int64) []byte {
-	if a.flags&flagText != 0 || amqp10.HasTextBody(m.Header) {
+// appendProperties appends the properties with which a client of MQTT 5 gets m. The client publishes to the given
+// exchange. now is in Unix seconds. A client must close its connection if a string is not UTF-8, so such strings are
+// left out.
+func appendProperties(b []byte, m *amqp.Message, exchange string, a *annotation, now int64) []byte {
+	var f amqp.Fields
+	f.Parse(m.Header)
+	if a.flags&flagText != 0 || f.HasTextBody(m) {
 		b = packet.AppendNumber(b, packet.PayloadFormat, 1)
-	}
-	var f amqp.RawProperties
-	if f.Parse(m.Header) != nil {
-		return b
 	}
 	if left, ok := secondsLeft(&f, now); ok {
 		b = packet.AppendNumber(b, packet.MessageExpiry, left)
@@ -186,51 +155,70 @@ func appendProperties(b []byte, m *amqp.Message, a *annotation, now int64) []byt
 	if own := a.fields[fieldProperties]; own != "" {
 		return append(b, own...)
 	}
-	if contentType := amqp.ContentType(m.Header); contentType != nil && packet.IsText(contentType) {
+	if contentType := f[amqp.PropContentType]; contentType != nil && packet.IsText(contentType) {
 		b = packet.AppendData(b, packet.ContentType, contentType)
 	}
-	if f.Correlation != nil {
-		b = packet.AppendData(b, packet.CorrelationData, f.Correlation)
+	id, _ := f.Correlation()
+	if id != nil && len(id) <= packet.StringMax {
+		b = packet.AppendData(b, packet.CorrelationData, id)
 	}
-	return appendHeaders(b, f.Headers, f.Correlation != nil)
+	if f[amqp.PropReplyTo] != nil || f[amqp.PropHeaders] != nil {
+		b = appendResponseTopic(b, &f, exchange)
+	}
+	return appendUserProperties(b, &f, id != nil && f[amqp.PropCorrelationID] == nil)
 }
 
 // secondsLeft returns the Message Expiry Interval of a delivery. The timestamp counts as the time of the publish,
 // unless the message would then have expired long ago. ok is false if the message has no expiration.
-func secondsLeft(f *amqp.RawProperties, now int64) (left uint32, ok bool) {
-	ms, ok := amqp.ParseExpiration(f.Expiration)
+func secondsLeft(f *amqp.Fields, now int64) (left uint32, ok bool) {
+	ms, ok := amqp.ParseExpiration(f[amqp.PropExpiration])
 	seconds := (ms + 999) / 1000
-	if age := now - int64(f.Timestamp); f.Flags&amqp.FlagTimestamp != 0 && age > 0 && age <= seconds+1 {
-		seconds = max(seconds-age, 1)
+	if sent := f[amqp.PropTimestamp]; sent != nil {
+		if age := now - int64(binary.BigEndian.Uint64(sent)); age > 0 && age <= seconds+1 {
+			seconds = max(seconds-age, 1)
+		}
 	}
 	return uint32(seconds), ok
 }
 
-// appendHeaders appends the properties for a headers property. A client must close its connection if a string is not
-// UTF-8, or if a property is repeated. So appendHeaders leaves such headers out.
-func appendHeaders(b []byte, headers amqp.RawTable, hasCorrelation bool) []byte {
-	hasResponseTopic := false
-	for len(headers) > 0 { // the table was checked at the publish
-		end := 1 + int(headers[0])
-		name := []byte(headers[1:end])
-		kind, value, rest := amqp.CutValue(headers[end:])
-		headers = rest
-		var scratch [32]byte
-		switch string(name) {
-		case headerCorrelation:
-			if !hasCorrelation && (kind == 'x' || kind == 'S') && len(value) <= packet.StringMax {
-				b, hasCorrelation = packet.AppendData(b, packet.CorrelationData, value), true
-			}
-		case headerResponseTopic:
-			if !hasResponseTopic && kind == 'S' && packet.IsTopic(value) {
-				b, hasResponseTopic = packet.AppendData(b, packet.ResponseTopic, value), true
-				appendTopic(b[:len(b)-len(value)], value)
-			}
-		default:
-			text := amqp.ValueText(kind, value, scratch[:0])
-			if kind != 'F' && kind != 'A' && kind != 'x' && packet.IsText(name) && packet.IsText(text) {
-				b = packet.AppendUserProperty(b, name, text)
-			}
+// appendResponseTopic appends the Response Topic, if there is one. It takes a reply-to that says the same out of f.
+func appendResponseTopic(b []byte, f *amqp.Fields, exchange string) []byte {
+	var scratch [amqp.AddressMax]byte
+	key := f.ReplyTopic(scratch[:0], exchange)
+	if !packet.IsTopic(key) {
+		return b
+	}
+	b = packet.AppendData(b, packet.ResponseTopic, key)
+	appendTopic(b[:len(b)-len(key)], key)
+	if x, _ := amqp.SplitAddress(f.ReplyAddress(scratch[:0])); len(x) > 0 {
+		f[amqp.PropReplyTo] = nil
+	}
+	return b
+}
+
+// appendUserProperties appends the headers, and the properties that MQTT has no place for. With idInHeader the
+// correlation id has come from a header.
+func appendUserProperties(b []byte, f *amqp.Fields, idInHeader bool) []byte {
+	var scratch [amqp.TextMax]byte
+	add := func(name, text []byte) {
+		if packet.IsText(name) && packet.IsText(text) {
+			b = packet.AppendUserProperty(b, name, text)
+		}
+	}
+	for p := range amqp.PropertyCount {
+		if userProperties&p.Flag() != 0 && f[p] != nil {
+			add([]byte(p.HeaderName()), f.Text(p, scratch[:0]))
+		}
+	}
+	for table := f.Headers(); len(table) > 0; {
+		name, kind, value, rest := table.CutField()
+		table = rest
+		if string(name) == amqp.ReplyTopicHeader || string(name) == amqp.BodyTypeHeader ||
+			idInHeader && string(name) == amqp.CorrelationHeader {
+			continue
+		}
+		if name, text, ok := amqp.HeaderText(name, kind, value, scratch[:0]); ok {
+			add(name, text)
 		}
 	}
 	return b

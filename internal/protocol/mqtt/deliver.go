@@ -236,7 +236,8 @@ func (c *conn) deliver(ch *choice, d *queue.Delivery, tag uint64) (verdict proto
 		p.QoS, p.ID, p.Dup = 2, e.id, true
 	}
 	if c.version >= packet.V5 {
-		out.properties = appendProperties(append(out.properties[:0], ch.ids...), m, a, int64(c.Seconds()))
+		out.properties = append(out.properties[:0], ch.ids...)
+		out.properties = appendProperties(out.properties, m, c.srv.opt.Exchange, a, int64(c.Seconds()))
 		p.Properties = out.properties
 	}
 	if err := c.check(&p, m); err != nil {

@@ -132,7 +132,8 @@ func TestPropertiesArriveUnchanged(t *testing.T) {
 		headers    amqp.Table
 	}{
 		{[][]byte{number(packet.PayloadFormat, 1), data(packet.ContentType, "text"),
-			data(packet.CorrelationData, "7")}, nil},
+			data(packet.CorrelationData, "7")}, amqp.Table{"x-body-type": "text"}},
+		{[][]byte{user("x-correlation-id", "own"), user("amqp.type", "t")}, amqp.Table{"x-correlation-id": "own"}},
 		{[][]byte{data(packet.ResponseTopic, "r/1"), user("b", "1"), user("a", "")},
 			amqp.Table{"x-reply-to-topic": "r.1", "b": "1", "a": ""}},
 		{[][]byte{data(packet.CorrelationData, "\x00\xff")}, amqp.Table{"x-correlation-id": []byte{0, 255}}},
@@ -165,7 +166,7 @@ func TestMessagesOfAMQPAreMadeLegal(t *testing.T) {
 	}
 	publishAMQP(t, ch, "a.b", amqp.Publishing{
 		ContentType: "\xff", CorrelationId: "1", Expiration: "60000", Timestamp: time.Unix(1, 0),
-		Headers: amqp.Table{"bad": "\x00", "x-correlation-id": "2", "x-reply-to-topic": "#", "n": 1.5},
+		Headers: amqp.Table{"bad": "\x00", "x-correlation-id": []byte("2"), "x-reply-to-topic": "#", "n": 1.5},
 	})
 	r := d.receive()
 	equal(t, "the message", show(r), "a/b= 1")

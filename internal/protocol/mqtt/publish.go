@@ -191,7 +191,7 @@ func (c *conn) build(p *packet.Publish) *amqp.Message {
 	}
 	in.scratch = c.appendAddress(in.scratch[:0], p.Topic)
 	address := len(in.scratch)
-	in.scratch = appendHeader(in.scratch, p, &a, int64(c.Seconds()))
+	in.scratch = appendHeader(in.scratch, p, c.srv.opt.Exchange, &a, int64(c.Seconds()))
 	m := c.Build(in.scratch[:address], in.scratch[address:], len(p.Payload), func(b []byte) []byte {
 		return append(b, p.Payload...)
 	})

@@ -29,9 +29,9 @@ func (s *subscription) parseGroup() error {
 	switch {
 	case !ok || name == "" || strings.ContainsAny(name, "+#"):
 		return packet.Errorf(packet.TopicFilterInvalid, "a shared subscription has the form $share/NAME/FILTER")
-	case len(s.groupQueue()) > shortMax:
+	case len(s.groupQueue()) > amqp.ShortMax:
 		return packet.Errorf(packet.TopicFilterInvalid, "the filter of a shared subscription has at most %d bytes",
-			shortMax-len(broker.SessionQueuePrefix))
+			amqp.ShortMax-len(broker.SessionQueuePrefix))
 	}
 	s.group = uint8(len(sharePrefix) + len(name) + 1)
 	// What a lost member has not acknowledged goes to another member. QoS 2 would forbid that.

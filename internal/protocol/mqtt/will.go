@@ -22,7 +22,8 @@ func (c *conn) willOf(request *packet.Connect) (*broker.Will, error) {
 	if p.QoS == 2 {
 		a.fields[fieldMessageID] = newMessageID()
 	}
-	address, header := c.appendAddress(nil, p.Topic), appendHeader(nil, p, &a, int64(c.Seconds()))
+	address := c.appendAddress(nil, p.Topic)
+	header := appendHeader(nil, p, c.srv.opt.Exchange, &a, int64(c.Seconds()))
 	m := c.Build(address, header, len(p.Payload), func(b []byte) []byte { return append(b, p.Payload...) })
 	m.SetAnnotations(a.encode())
 	delay := 1000 * int64(p.Properties.Number(packet.WillDelay, 0))

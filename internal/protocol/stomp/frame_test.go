@@ -104,21 +104,28 @@ func checkRoundTrip(t *testing.T, f *frame) {
 			}
 		}
 	}
-	content, err := appendContentHeader(nil, f, f.get("reply-to"))
+	var reply destination
+	if text := f.get("reply-to"); text != "" {
+		reply, _ = parseDestination(nil, text, "topics")
+	}
+	content, err := appendContentHeader(nil, f, reply.address, "topics")
 	if err != nil {
 		return
 	}
 	if _, err := amqp.ParseRawProperties(content); err != nil {
 		t.Fatal(err)
 	}
-	head := appendLength(v12.appendProperties([]byte("MESSAGE\n"), content, "topics"), len(f.body))
+	m := &amqp.Message{Header: content}
+	head := appendLength(v12.appendProperties([]byte("MESSAGE\n"), m, "topics"), len(f.body))
 	out := append(append(head, f.body...), 0)
 	d := decoder{version: v12, sizeMax: headMax}
 	if complete, err := d.decode(out); !complete || len(d.frame.encoded) != len(out) || frameSize(head) != len(out) {
 		t.Fatalf("%q is not one frame: %v", out, err)
 	}
 	for _, h := range f.headers {
-		same := h.property() == headerTable && !isAboutFrame(h.name) && !isTaken(h.name, 0)
+		same := h.property() == amqp.PropHeaders && !isAboutFrame(h.name) && !isTaken(h.name, &amqp.Fields{}) &&
+			h.name != amqp.ReplyTopicHeader && h.name != amqp.CorrelationHeader &&
+			!strings.HasPrefix(h.name, amqp.KeyHeader)
 		if got := d.frame.get(h.name); same && got != h.value {
 			t.Errorf("the header %q has become %q", h, got)
 		}

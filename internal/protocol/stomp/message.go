@@ -1,10 +1,9 @@
 package stomp
 
 import (
+	"bytes"
 	"encoding/binary"
-	"math/bits"
 	"strconv"
-	"strings"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
@@ -32,85 +31,87 @@ func (c *conn) AppendDeliveries(consumer *protocol.Consumer, firstTag uint64, ba
 		}
 		b = v.appendDestination(append(b, "destination:"...), x, key, topics)
 		b = append(strconv.AppendBool(append(b, "\nredelivered:"...), batch[i].Redelivered), '\n')
-		out.Buf = appendLength(v.appendProperties(b, m.Header, topics), m.Size)
+		out.Buf = appendLength(v.appendProperties(b, m, topics), m.Size)
 		out.AppendBody(m)
 		out.Buf = append(out.Buf, 0)
 	}
 }
 
-// responseTopic is the header with the routing key of the response topic of a message from MQTT.
-const responseTopic = "x-reply-to-topic"
-
-// appendProperties appends the headers for the payload of a valid content header.
-func (v version) appendProperties(b, header []byte, topicExchange string) []byte {
-	const flagsAt = 12
-	present, c := binary.BigEndian.Uint16(header[flagsAt:]), amqp.Cursor{Rest: header[flagsAt+2:]}
-	var table amqp.RawTable
-	for flags := present; bits.LeadingZeros16(flags) < propertyCount; {
-		i := bits.LeadingZeros16(flags)
-		flags &^= flagOf(i)
-		switch i {
-		case headerTable:
-			table = c.Take(uint64(binary.BigEndian.Uint32(c.Take(4))))
-		case deliveryMode:
-			if c.Octet() == 2 {
+// appendProperties appends the headers for the content header of m.
+func (v version) appendProperties(b []byte, m *amqp.Message, topicExchange string) []byte {
+	var f amqp.Fields
+	f.Parse(m.Header)
+	var scratch [amqp.TextMax]byte
+	_, binaryID := f.Correlation()
+	if binaryID {
+		f[amqp.PropCorrelationID] = f.Text(amqp.PropCorrelationID, nil)
+	}
+	for p := range amqp.PropertyCount {
+		switch value := f[p]; {
+		case value == nil, p == amqp.PropHeaders, p == amqp.PropReplyTo:
+		case p == amqp.PropDeliveryMode:
+			if value[0] == 2 {
 				b = append(b, "persistent:true\n"...)
 			}
-		case priority:
-			b = append(strconv.AppendUint(append(b, "priority:"...), uint64(c.Octet()), 10), '\n')
-		case timestamp:
-			b = append(strconv.AppendUint(append(b, "timestamp:"...), binary.BigEndian.Uint64(c.Take(8)), 10), '\n')
-		case replyTo:
-			b = v.appendReplyTo(b, view(c.Take(uint64(c.Octet()))))
+		case p == amqp.PropPriority:
+			b = append(strconv.AppendUint(append(b, "priority:"...), uint64(value[0]), 10), '\n')
+		case p == amqp.PropTimestamp:
+			b = append(strconv.AppendUint(append(b, "timestamp:"...), binary.BigEndian.Uint64(value), 10), '\n')
 		default:
-			b = v.appendHeader(b, propertyNames[i], view(c.Take(uint64(c.Octet()))))
+			b = v.appendHeader(b, propertyNames[p], view(value))
 		}
 	}
-	if len(table) == 0 {
+	if f[amqp.PropReplyTo] == nil && f[amqp.PropHeaders] == nil {
 		return b
 	}
-	if kind, key, _ := table.Lookup(responseTopic); kind == 'S' && present&amqp.FlagReplyTo == 0 {
-		b = append(v.appendDestination(append(b, "reply-to:"...), []byte(topicExchange), key, topicExchange), '\n')
-		present |= amqp.FlagReplyTo
-	}
-	return v.appendTable(b, table, present)
-}
-
-// appendReplyTo appends the header reply-to, which is a destination, for the property reply_to.
-func (v version) appendReplyTo(b []byte, to string) []byte {
-	if to == "" || strings.IndexByte(to, 0) >= 0 {
-		return b
-	}
-	b = append(b, "reply-to:"...)
-	if rest, ok := strings.CutPrefix(to, "/exchanges/"); ok { // an address of AMQP 1.0
-		b, to = append(b, "/exchange/"...), rest
-	} else if to[0] != '/' {
-		b = append(b, replyPrefix...)
-	}
-	return append(v.appendEscaped(b, to), '\n')
-}
-
-// appendTable appends the fields of table that have a text. present has the flags of the message's properties.
-func (v version) appendTable(b []byte, table amqp.RawTable, present uint16) []byte {
-	var scratch [amqp.TextMax]byte
-	for len(table) > 0 {
-		field, name := table, view(table[1:1+int(table[0])])
-		var kind byte
-		kind, _, table = amqp.CutValue(table[1+len(name):])
-		if kind != 0 && strings.IndexByte("xAFV", kind) < 0 && !isTaken(name, present) {
-			b = v.appendHeader(b, name, view(field.Text(name, scratch[:0])))
+	before := len(b)
+	b, toExchange := v.appendReplyTo(b, &f, m.Annotations().Get(amqp.AnnotationSTOMP), topicExchange)
+	replies := len(b) > before
+	for table := f.Headers(); len(table) > 0; {
+		name, kind, value, rest := table.CutField()
+		table = rest
+		name, text, ok := amqp.HeaderText(name, kind, value, scratch[:0])
+		switch name := view(name); {
+		case !ok || kind == 'V' && len(text) == 0 || isTaken(name, &f):
+		case replies && name == "reply-to", toExchange && name == amqp.ReplyTopicHeader:
+		case binaryID && name == amqp.CorrelationHeader:
+		default:
+			b = v.appendHeader(b, name, view(text))
 		}
 	}
 	return b
 }
 
+// appendReplyTo appends the header reply-to, which is a destination, and reports whether that is an exchange. spelled
+// is the header as a client of STOMP has sent it, or "". A queue has several destinations, and only some declare it.
+func (v version) appendReplyTo(b []byte, f *amqp.Fields, spelled, topicExchange string) (_ []byte, toExchange bool) {
+	var scratch, other [amqp.AddressMax]byte
+	address := f.ReplyAddress(scratch[:0])
+	exchange, key := amqp.SplitAddress(address)
+	if spelled != "" {
+		d, err := parseDestination(other[:0], spelled, topicExchange)
+		if err == nil && bytes.Equal(d.address, address) {
+			return v.appendHeader(b, "reply-to", spelled), len(exchange) > 0
+		}
+	}
+	switch to := f[amqp.PropReplyTo]; {
+	case len(exchange) > 0:
+		return append(v.appendDestination(append(b, "reply-to:"...), exchange, key, topicExchange), '\n'), true
+	case address != nil && bytes.IndexByte(key, 0) < 0:
+		b = append(v.appendEscaped(append(b, "reply-to:"+replyPrefix...), view(key)), '\n')
+	case address == nil && len(to) > 0: // it may mean something to the application
+		b = v.appendHeader(b, "reply-to", view(to))
+	}
+	return b, false
+}
+
 // isTaken reports whether a message's header must be left out, because its name has a meaning in a MESSAGE. Otherwise a
-// publisher could choose the frame's length, or pose as another user. present is as for appendTable.
-func isTaken(name string, present uint16) bool {
+// publisher could choose the frame's length, or pose as another user.
+func isTaken(name string, f *amqp.Fields) bool {
 	switch name {
 	case "destination", "content-length", "subscription", "message-id", "ack", "redelivered", "user-id", "persistent":
 		return true
 	}
-	i := propertyOf(name)
-	return i != headerTable && present&flagOf(i) != 0
+	p := propertyOf(name)
+	return p != amqp.PropHeaders && f[p] != nil
 }

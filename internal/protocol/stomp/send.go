@@ -3,9 +3,10 @@ package stomp
 import (
 	"encoding/binary"
 	"math"
-	"math/bits"
 	"strconv"
 	"strings"
+	"unicode/utf8"
+	"unsafe"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
@@ -74,76 +75,61 @@ func (c *conn) send(f *frame) error {
 
 // build returns the message of the SEND f. The address of d is at the start of c.scratch.
 func (c *conn) build(d destination, f *frame) (*amqp.Message, error) {
-	replyTo := f.get("reply-to")
-	if strings.HasPrefix(replyTo, temporaryPrefix) {
-		var err error
-		replyTo, err = c.temporaryQueue(replyTo)
+	b, spelled := d.address, f.get("reply-to")
+	var reply destination
+	var scratch [amqp.AddressMax]byte
+	switch {
+	case strings.HasPrefix(spelled, temporaryPrefix):
+		name, err := c.temporaryQueue(spelled)
 		if err != nil {
 			return nil, err
 		}
-	} else {
-		replyTo = strings.TrimPrefix(replyTo, replyPrefix) // a request is passed on
+		reply = destination{replyQueue, amqp.AppendAddress(scratch[:0], "", name)}
+	case strings.HasPrefix(spelled, "/"): // if it is no destination, it stays as it is
+		reply, _ = parseDestination(scratch[:0], spelled, c.srv.opt.TopicExchange)
 	}
-	b, err := appendContentHeader(d.address, f, replyTo)
+	b, err := appendContentHeader(b, f, reply.address, c.srv.opt.TopicExchange)
 	if err != nil {
 		return nil, err
 	}
 	if cap(b) <= scratchMax {
 		c.scratch = b
 	}
-	return c.Build(d.address, b[len(d.address):], len(f.body), func(b []byte) []byte {
-		return append(b, f.body...)
-	}), nil
+	m := c.Build(d.address, b[len(d.address):], len(f.body), func(b []byte) []byte { return append(b, f.body...) })
+	if reply.address != nil && reply.kind != replyQueue && reply.kind != topic {
+		m.SetAnnotations(amqp.Annotations{}.With(amqp.AnnotationSTOMP, spelled))
+	}
+	return m, nil
 }
-
-// The properties of a message, in the order of a content header.
-const (
-	contentType = iota
-	contentEncoding
-	headerTable
-	deliveryMode
-	priority
-	correlationID
-	replyTo
-	expiration
-	messageID
-	timestamp
-	messageType
-	userID
-	appID
-	propertyCount
-)
 
 // propertyNames has the headers that stand for the properties.
-var propertyNames = [propertyCount]string{
-	contentType: "content-type", contentEncoding: "content-encoding", deliveryMode: "persistent", priority: "priority",
-	correlationID: "correlation-id", replyTo: "reply-to", expiration: "expiration", messageID: "amqp-message-id",
-	timestamp: "timestamp", messageType: "type", userID: "user-id", appID: "app-id",
+var propertyNames = [amqp.PropertyCount]string{
+	amqp.PropContentType: "content-type", amqp.PropContentEncoding: "content-encoding",
+	amqp.PropDeliveryMode: "persistent", amqp.PropPriority: "priority", amqp.PropCorrelationID: "correlation-id",
+	amqp.PropReplyTo: "reply-to", amqp.PropExpiration: "expiration", amqp.PropMessageID: "amqp-message-id",
+	amqp.PropTimestamp: "timestamp", amqp.PropType: "type", amqp.PropUserID: "user-id", amqp.PropAppID: "app-id",
 }
 
-// flagOf returns the property flag of a property.
-func flagOf(property int) uint16 { return amqp.FlagContentType >> property }
-
-// propertyOf returns the property that a header stands for; headerTable for any other header.
-func propertyOf(name string) int {
-	for i := range propertyNames {
-		if propertyNames[i] == name {
-			return i
+// propertyOf returns the property that a header stands for; amqp.PropHeaders for any other header.
+func propertyOf(name string) amqp.Property {
+	for p := range amqp.PropertyCount {
+		if propertyNames[p] == name {
+			return p
 		}
 	}
-	return headerTable
+	return amqp.PropHeaders
 }
 
 // property is propertyOf for a header of a SEND. An application may have a priority or a timestamp of its own, which is
 // no number. Such a header stays a header.
-func (h header) property() int {
-	i := propertyOf(h.name)
-	if i == priority || i == timestamp {
-		if n, err := strconv.ParseUint(h.value, 10, 64); err != nil || i == priority && n > math.MaxUint8 {
-			return headerTable
+func (h header) property() amqp.Property {
+	p := propertyOf(h.name)
+	if p == amqp.PropPriority || p == amqp.PropTimestamp {
+		if n, err := strconv.ParseUint(h.value, 10, 64); err != nil || p == amqp.PropPriority && n > math.MaxUint8 {
+			return amqp.PropHeaders
 		}
 	}
-	return i
+	return p
 }
 
 // isAboutFrame reports whether a header of a SEND says nothing about its message.
@@ -151,76 +137,85 @@ func isAboutFrame(name string) bool {
 	return name == "destination" || name == "content-length" || name == "receipt" || name == "transaction"
 }
 
-// appendContentHeader appends the content header for the SEND f, with reply in place of its header reply-to.
-func appendContentHeader(b []byte, f *frame, reply string) ([]byte, error) {
-	var values [propertyCount]string
-	var flags uint16
-	for _, h := range f.headers {
-		if !isAboutFrame(h.name) {
-			i := h.property()
-			values[i], flags = h.value, flags|flagOf(i)
-		}
-	}
-	values[replyTo] = reply
-	const classBasic = 60
-	b = binary.BigEndian.AppendUint64(append(b, 0, classBasic, 0, 0), uint64(len(f.body)))
-	b = binary.BigEndian.AppendUint16(b, flags)
-	for flags != 0 {
-		i := bits.LeadingZeros16(flags)
-		flags &^= flagOf(i)
-		var err error
-		if i == headerTable {
-			b, err = appendTable(b, f)
-		} else {
-			b, err = appendProperty(b, i, values[i])
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	return b, nil
+// isText reports whether the body of a SEND is text without saying so in a content type. As in ActiveMQ, that is a body
+// without a content-length.
+func (f *frame) isText() bool {
+	_, sized := f.lookup("content-length")
+	_, typed := f.lookup("content-type")
+	return !sized && !typed && len(f.body) > 0 && f.get(amqp.BodyTypeHeader) == "" && utf8.Valid(f.body)
 }
 
-// appendProperty appends a property other than headerTable.
-func appendProperty(b []byte, property int, value string) ([]byte, error) {
+// appendContentHeader appends the content header for the SEND f. reply is the address that its header reply-to stands
+// for; nil if there is none.
+func appendContentHeader(b []byte, f *frame, reply []byte, topicExchange string) ([]byte, error) {
+	start := len(b) // the table and other values follow start, until the header replaces them
+	b = amqp.AppendReplyTopic(b, reply, topicExchange)
+	toTopic := len(b) > start
+	b, binaryID := amqp.AppendBinaryCorrelation(b, bytesOf(f.get("correlation-id")))
+	if f.isText() {
+		b = amqp.AppendTextBody(b)
+	}
+	for _, h := range f.headers {
+		switch {
+		case isAboutFrame(h.name) || h.property() != amqp.PropHeaders:
+		case toTopic && h.name == amqp.ReplyTopicHeader, binaryID && h.name == amqp.CorrelationHeader:
+		case len(h.name) > nameMax:
+			return nil, faultf(invalidHeader, "the header name %s has more than %d bytes", quote(h.name), nameMax)
+		default:
+			b = amqp.AppendHeaderText(b, bytesOf(h.name), bytesOf(h.value))
+		}
+	}
+	var fields amqp.Fields
+	if len(b) > start {
+		fields[amqp.PropHeaders] = b[start:]
+	}
+	for _, h := range f.headers {
+		p, at := h.property(), len(b)
+		if p == amqp.PropHeaders || p == amqp.PropCorrelationID && binaryID {
+			continue
+		}
+		if p == amqp.PropReplyTo && reply != nil {
+			b = amqp.AppendReplyTo(b, reply)
+		}
+		if len(b) == at {
+			var err error
+			b, err = appendProperty(b, p, h.value)
+			if err != nil {
+				return nil, err
+			}
+		}
+		fields[p] = b[at:]
+	}
+	end := len(b)
+	b = fields.AppendHeader(b, len(f.body))
+	return append(b[:start], b[end:]...), nil
+}
+
+// bytesOf returns s without copying. The result must not be changed.
+func bytesOf(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
+
+// appendProperty appends the value of a property other than the headers.
+func appendProperty(b []byte, p amqp.Property, value string) ([]byte, error) {
 	var wanted string
-	switch property {
-	case deliveryMode:
+	switch p {
+	case amqp.PropDeliveryMode:
 		if persistent, err := strconv.ParseBool(value); persistent {
 			return append(b, 2), nil
 		} else if err == nil {
 			return append(b, 1), nil
 		}
 		wanted = "true or false"
-	case priority:
+	case amqp.PropPriority:
 		n, _ := strconv.ParseUint(value, 10, 8)
 		return append(b, byte(n)), nil
-	case timestamp:
+	case amqp.PropTimestamp:
 		n, _ := strconv.ParseUint(value, 10, 64)
 		return binary.BigEndian.AppendUint64(b, n), nil
 	default:
 		if len(value) <= nameMax {
-			return appendShort(b, value), nil
+			return append(b, value...), nil
 		}
 		wanted = "at most 255 bytes long"
 	}
-	return nil, errHeader(propertyNames[property], value, wanted)
-}
-
-// appendTable appends the headers of f that are no properties, as a table of strings.
-func appendTable(b []byte, f *frame) ([]byte, error) {
-	b = append(b, 0, 0, 0, 0)
-	start := len(b)
-	for _, h := range f.headers {
-		if isAboutFrame(h.name) || h.property() != headerTable {
-			continue
-		}
-		if len(h.name) > nameMax {
-			return nil, faultf(invalidHeader, "the header name %s has more than %d bytes", quote(h.name), nameMax)
-		}
-		b = binary.BigEndian.AppendUint32(append(appendShort(b, h.name), 'S'), uint32(len(h.value)))
-		b = append(b, h.value...)
-	}
-	binary.BigEndian.PutUint32(b[start-4:], uint32(len(b)-start))
-	return b, nil
+	return nil, errHeader(propertyNames[p], value, wanted)
 }

@@ -50,7 +50,7 @@ $protocol: amqp exchange queue internal/auth internal/broker internal/logging in
 internal/protocol/amqp091: $protocol
 internal/protocol/amqp1: $protocol amqp/amqp10 selector internal/versions
 internal/protocol/mqtt: $protocol internal/protocol/mqtt/packet internal/clock internal/config internal/versions
-    internal/definitions/mqttsession amqp/amqp10
+    internal/definitions/mqttsession
 internal/protocol/mqtt/packet:
 internal/definitions/mqttsession: amqp exchange
 internal/protocol/rabbitstream: $protocol
@@ -143,7 +143,7 @@ mirror/replica: amqp internal/store internal/store/ram internal/workers mirror q
 queue/logtest: amqp internal/store internal/trace queue
 queue/queuetest: amqp internal/budget internal/store internal/store/storetest internal/trace queue queue/rpc
     queue/rpc/rpctest queue/stream queue/stream/chunk internal/versions
-queue/deadletter: amqp
+queue/deadletter: amqp amqp/amqp10
 queue/record: amqp internal/store
 queue/rpc: amqp
 queue/rpc/rpctest: amqp queue/rpc

@@ -44,9 +44,6 @@ type Conversion struct {
 	// Sections makes valid messages of AMQP 1.0 keep their sections, see amqp.FlagSections. Such a message may be
 	// stored or sent to another node only if the cluster allows AMQP 1.0.
 	Sections bool
-	// KeyHeader puts each key of a Kafka record into a header too. So the message keeps its key if it is stored in a
-	// stream as it is, see KeyOf.
-	KeyHeader bool
 }
 
 // ToAMQP091 appends entries of another format in Format AMQP091, exactly one for each offset. It stops at a malformed

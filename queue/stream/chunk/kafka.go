@@ -1,6 +1,7 @@
 package chunk
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"math"
@@ -16,10 +17,9 @@ import (
 
 // The headers of AMQP 0-9-1 for the parts of a record that have no other place.
 const (
-	keyHeader       = "x-kafka-key"
 	tombstoneHeader = "x-kafka-tombstone"
 	timeHeader      = "timestamp_in_ms"
-	// omittedHeader counts the headers that a message of AMQP 0-9-1 cannot have, because of their size.
+	// omittedHeader counts the headers that a message of AMQP 0-9-1 cannot have: repeats, and those that are too large.
 	omittedHeader = "x-kafka-omitted-headers"
 )
 
@@ -27,176 +27,112 @@ const (
 // default frame_max with all properties.
 const headersMax = 128000
 
-// A property is a basic property that a record has as a header.
-type property struct {
-	flag   uint16
-	header string
-	// outOnly properties are not set from headers. A producer must not claim to be another user, and the broker would
-	// act on an expiration that nobody has checked.
-	outOnly bool
-}
-
-// properties are all basic properties, in the order of their encoding. Those without a header are not short strings.
-var properties = [...]property{
-	{flag: amqp.FlagContentType, header: "content-type"},
-	{flag: amqp.FlagContentEncoding, header: "content-encoding"},
-	{flag: amqp.FlagHeaders},
-	{flag: amqp.FlagDeliveryMode},
-	{flag: amqp.FlagPriority},
-	{flag: amqp.FlagCorrelationID, header: "amqp.correlation_id"},
-	{flag: amqp.FlagReplyTo, header: "amqp.reply_to"},
-	{flag: amqp.FlagExpiration, header: "amqp.expiration", outOnly: true},
-	{flag: amqp.FlagMessageID, header: "amqp.message_id"},
-	{flag: amqp.FlagTimestamp},
-	{flag: amqp.FlagType, header: "amqp.type"},
-	{flag: amqp.FlagUserID, header: "amqp.user_id", outOnly: true},
-	{flag: amqp.FlagAppID, header: "amqp.app_id"},
-}
-
-// propertyValues has the encoding of each of properties, without its length; nil if the property is absent.
-type propertyValues [len(properties)][]byte
-
-// The places of some properties in propertyValues.
-const (
-	atHeaders      = 2
-	atDeliveryMode = 3
-	atPriority     = 4
-	atTimestamp    = 9
-)
-
-const (
-	basicClass    = 60
-	flagsAt       = 12 // in a content header, after the class, the weight and the size of the body
-	timestampSize = 8
-)
+// timestampSize is the number of bytes of the property timestamp.
+const timestampSize = 8
 
 var persistent = []byte{2}
-
-// parseProperties splits a valid content header.
-func parseProperties(header []byte) (values propertyValues) {
-	c := amqp.Cursor{Rest: header}
-	c.Take(flagsAt)
-	flags := uint16(c.Octet())<<8 | uint16(c.Octet())
-	for i := range properties {
-		switch p := &properties[i]; {
-		case flags&p.flag == 0:
-		case p.header != "":
-			values[i] = c.Take(uint64(c.Octet()))
-		case i == atHeaders:
-			if size := c.Take(4); size != nil {
-				values[i] = c.Take(uint64(binary.BigEndian.Uint32(size)))
-			}
-		case i == atTimestamp:
-			values[i] = c.Take(timestampSize)
-		default:
-			values[i] = c.Take(1)
-		}
-	}
-	return values
-}
-
-// appendHeader appends the content header of a message with a body of size bytes.
-func (values *propertyValues) appendHeader(b []byte, size int) []byte {
-	be := binary.BigEndian
-	b = be.AppendUint64(append(b, 0, basicClass, 0, 0), uint64(size))
-	at, flags := len(b), uint16(0)
-	b = append(b, 0, 0)
-	for i, v := range values {
-		switch {
-		case v == nil:
-			continue
-		case properties[i].header != "":
-			b = append(b, byte(len(v)))
-		case i == atHeaders:
-			b = be.AppendUint32(b, uint32(len(v)))
-		}
-		b, flags = append(b, v...), flags|properties[i].flag
-	}
-	be.PutUint16(b[at:], flags)
-	return b
-}
 
 // A recordConverter turns records into entries of Format AMQP091. It keeps its memory from one record to the next.
 type recordConverter struct {
 	table, parts []byte
 	seconds      [timestampSize]byte
+	headers      []header // of the record, each name once
 }
 
-func appendName(table []byte, name string, kind byte) []byte {
-	return append(append(append(table, byte(len(name))), name...), kind)
-}
+type header struct{ name, value []byte }
 
 func appendLong(table []byte, name string, n int64) []byte {
-	return binary.BigEndian.AppendUint64(appendName(table, name, 'l'), uint64(n))
-}
-
-func appendField(table []byte, name string, kind byte, value []byte) []byte {
-	return append(binary.BigEndian.AppendUint32(appendName(table, name, kind), uint32(len(value))), value...)
+	var value [8]byte
+	return amqp.AppendField(table, name, 'l', binary.BigEndian.AppendUint64(value[:0], uint64(n)))
 }
 
 // appendEntry appends the entry for r.
 func (v *recordConverter) appendEntry(dst []byte, r *recordbatch.Record, how Conversion) []byte {
-	var values propertyValues
-	table, key, omitted := v.table[:0], how.Stream, 0
-	switch k := r.Key; {
-	case k == nil:
-	case len(k) > 0 && len(k) <= math.MaxUint8 && utf8.Valid(k) && string(k) != how.Stream:
-		key = view(k)
-		if how.KeyHeader {
-			table = appendField(table, keyHeader, 'S', k)
-		}
-	case len(k) <= headersMax/2:
-		table = appendField(table, keyHeader, 'x', k)
-	default:
+	var fields amqp.Fields
+	table, routingKey, omitted := v.table[:0], how.Stream, 0
+	if k := r.Key; len(k) > 0 && len(k) <= amqp.ShortMax && utf8.Valid(k) {
+		routingKey = view(k)
+	}
+	if len(r.Key) <= headersMax/2 {
+		table = amqp.AppendKey(table, r.Key)
+	} else {
 		omitted++
 	}
 	if r.Value == nil {
-		table = append(appendName(table, tombstoneHeader, 't'), 1)
+		table = amqp.AppendField(table, tombstoneHeader, 't', "\x01")
 	}
 	if r.Time >= 0 {
 		table = appendLong(table, timeHeader, r.Time)
-		values[atTimestamp] = binary.BigEndian.AppendUint64(v.seconds[:0], uint64(r.Time/1000))
+		fields[amqp.PropTimestamp] = binary.BigEndian.AppendUint64(v.seconds[:0], uint64(r.Time/1000))
 	}
-	for name, value, rest, ok := r.Headers.Cut(); ok; name, value, rest, ok = rest.Cut() {
+	omitted += v.readHeaders(r)
+	for _, h := range v.headers {
+		var binaryID bool
+		if string(h.name) == amqp.PropCorrelationID.HeaderName() && len(table)+len(h.value) <= headersMax {
+			table, binaryID = amqp.AppendBinaryCorrelation(table, h.value)
+		}
 		switch {
-		case isReserved(name) || values.take(name, value):
-		case len(name) > math.MaxUint8 || len(table)+len(name)+len(value) > headersMax:
+		case binaryID || isReserved(h.name) || fields.Take(math.MaxUint16, h.name, h.value):
+		case len(h.name) > amqp.ShortMax || len(table)+len(h.name)+len(h.value) > headersMax:
 			omitted++
-		case value == nil:
-			table = appendName(table, view(name), 'V')
+		case h.value == nil:
+			table = amqp.AppendField(table, h.name, 'V', "")
 		default:
-			table = appendField(table, view(name), 'S', value)
+			table = amqp.AppendField(table, h.name, 'S', h.value)
 		}
 	}
 	if omitted > 0 {
 		table = appendLong(table, omittedHeader, int64(omitted))
 	}
 	if len(table) > 0 {
-		values[atHeaders] = table
+		fields[amqp.PropHeaders] = table
 	}
-	values[atDeliveryMode] = persistent
-	address := amqp.AppendAddress(v.parts[:0], "", key)
-	v.table, v.parts = table, values.appendHeader(address, len(r.Value))
+	fields[amqp.PropDeliveryMode] = persistent
+	address := amqp.AppendAddress(v.parts[:0], "", routingKey)
+	v.table, v.parts = table, fields.AppendHeader(address, len(r.Value))
 	return appendParts(dst, v.parts[:len(address)], v.parts[len(address):], r.Value)
+}
+
+// headerCountMax is the most names of headers that a converted message has. It bounds the search for repeats.
+const headerCountMax = headersMax / 8
+
+// readHeaders sets v.headers, and returns the number of headers that it leaves out. A table may have a name only once,
+// and Kafka's programs go by the last header of a name.
+func (v *recordConverter) readHeaders(r *recordbatch.Record) (omitted int) {
+	const searched = 16
+	v.headers = v.headers[:0]
+	var places map[string]int // nil while v.headers is short enough to be searched
+	for name, value, rest, ok := r.Headers.Cut(); ok; name, value, rest, ok = rest.Cut() {
+		if places == nil && len(v.headers) == searched {
+			places = map[string]int{}
+			for i, h := range v.headers {
+				places[view(h.name)] = i
+			}
+		}
+		i, repeated := places[view(name)]
+		if places == nil {
+			i = slices.IndexFunc(v.headers, func(h header) bool { return bytes.Equal(h.name, name) })
+			repeated = i >= 0
+		}
+		switch {
+		case repeated:
+			v.headers[i].value = value
+			omitted++
+		case len(v.headers) == headerCountMax:
+			omitted++
+		default:
+			if places != nil {
+				places[view(name)] = len(v.headers)
+			}
+			v.headers = append(v.headers, header{name, value})
+		}
+	}
+	return omitted
 }
 
 // isReserved reports whether a header stands for a part of the record, so that it is not converted as a header.
 func isReserved(name []byte) bool {
-	return string(name) == keyHeader || string(name) == tombstoneHeader || string(name) == timeHeader
-}
-
-// take sets a property from a record's header, and reports whether it did. A repeated header stays a header.
-func (values *propertyValues) take(name, value []byte) bool {
-	if len(name) == 0 || value == nil || len(value) > math.MaxUint8 {
-		return false
-	}
-	for i := range properties {
-		if p := &properties[i]; p.header == string(name) && !p.outOnly && values[i] == nil {
-			values[i] = value
-			return true
-		}
-	}
-	return false
+	return string(name) == amqp.KeyHeader || string(name) == tombstoneHeader || string(name) == timeHeader
 }
 
 // An entryConverter turns entries of Format AMQP091 into records. It keeps its memory from one entry to the next.
@@ -205,17 +141,10 @@ type entryConverter struct {
 	text   []byte
 }
 
-// KeyOf returns the key of the record for e; nil if it is null. A routing key of the default exchange is no key: it is
-// the name of a queue, which all messages from that queue share.
+// KeyOf returns the key of the record for e; nil if it is null.
 func KeyOf(e *Entry) []byte {
-	if kind, key, _ := amqp.Headers(e.Header).Lookup(keyHeader); kind == 'x' || kind == 'S' {
-		return key
-	}
-	exchange, key := amqp.SplitAddress(e.Address)
-	if len(key) == 0 || len(exchange) == 0 {
-		return nil
-	}
-	return key
+	exchange, routingKey := amqp.SplitAddress(e.Address)
+	return amqp.KeyOf(exchange, routingKey, amqp.Headers(e.Header))
 }
 
 // IsTombstone reports whether e stands for a record whose value is null.
@@ -229,28 +158,27 @@ func IsTombstone(e *Entry) bool {
 
 // convert returns the record for e, which is valid until the next call. stored is the time of e's chunk.
 func (v *entryConverter) convert(e *Entry, stored int64) *recordbatch.Record {
-	r, values := &v.record, parseProperties(e.Header)
+	var fields amqp.Fields
+	fields.Parse(e.Header)
+	r := &v.record
 	r.Time, r.Key, r.Value, r.Headers = stored, KeyOf(e), e.Body, r.Headers[:0]
 	if IsTombstone(e) {
 		r.Value = nil
 	}
-	for i, value := range values {
-		if name := properties[i].header; name != "" && value != nil {
-			r.Headers = recordbatch.AppendHeader(r.Headers, name, value)
+	var scratch [amqp.TextMax]byte
+	for p := range amqp.PropertyCount {
+		if text := fields.Text(p, scratch[:0]); text != nil {
+			r.Headers = recordbatch.AppendHeader(r.Headers, p.HeaderName(), text)
 		}
 	}
-	if priority := values[atPriority]; priority != nil {
-		v.text = strconv.AppendUint(v.text[:0], uint64(priority[0]), 10)
-		r.Headers = recordbatch.AppendHeader(r.Headers, "amqp.priority", v.text)
-	}
-	for c := (amqp.Cursor{Rest: values[atHeaders]}); len(c.Rest) > 0; {
-		field := c.Rest
-		name := c.Take(uint64(c.Octet()))
-		kind, value, rest := amqp.CutValue(c.Rest)
-		c.Rest = rest
+	_, binaryID := fields.Correlation()
+	for table := fields.Headers(); len(table) > 0; {
+		field := table
+		name, kind, value, rest := table.CutField()
+		table = rest
 		if ms, ok := amqp.RawInt(kind, value); ok && ms >= 0 && string(name) == timeHeader {
 			r.Time = ms
-		} else if kind != 0 && !isReserved(name) {
+		} else if kind != 0 && !isReserved(name) && !(binaryID && string(name) == amqp.CorrelationHeader) {
 			text := v.textOf(kind, value, field[:len(field)-len(rest)])
 			r.Headers = recordbatch.AppendHeader(r.Headers, view(name), text)
 		}

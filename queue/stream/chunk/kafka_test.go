@@ -25,22 +25,23 @@ func recordHeaders(list ...string) (h recordbatch.Headers) {
 	return h
 }
 
-// recordAsEntry converts r, and fails the test unless the result is a valid message. entries are as for a replay.
+// recordAsEntry converts r, and fails the test unless the result is a valid message.
 func recordAsEntry(t *testing.T, r *recordbatch.Record) (entries []byte, key string, p amqp.Properties) {
 	const frameMax = 131072 - 8
 	w := recordbatch.Begin(nil, 0)
 	w.Add(r)
 	batch := w.End(1)
-	e := parseAll(t, ToAMQP091(nil, Kafka, batch, ofTopic))[0]
+	entries = ToAMQP091(nil, Kafka, batch, ofTopic)
+	e := parseAll(t, entries)[0]
 	p, err := amqp.ParseProperties(e.Header)
 	if err != nil || len(e.Header) > frameMax || !bytes.Equal(e.Body, r.Value) {
 		t.Fatalf("a header of %d bytes, the body %q, %v", len(e.Header), e.Body, err)
 	}
-	if p.Flags&(amqp.FlagUserID|amqp.FlagExpiration) != 0 {
-		t.Fatalf("the record has set user_id or expiration: %+v", p)
+	if _, ok := amqp.ParseExpiration([]byte(p.Expiration)); p.Flags&amqp.FlagUserID != 0 || !ok && p.Expiration != "" {
+		t.Fatalf("the record has set user_id, or an invalid expiration: %+v", p)
 	}
 	_, routingKey := amqp.SplitAddress(e.Address)
-	return ToAMQP091(nil, Kafka, batch, Conversion{Stream: "s", KeyHeader: true}), string(routingKey), p
+	return entries, string(routingKey), p
 }
 
 func showBytes(b []byte) string {
@@ -74,31 +75,39 @@ func TestRecordsBecomeMessagesAndComeBack(t *testing.T) {
 	for _, tt := range []struct {
 		name         string
 		record       record
-		key, headers string // of the message; the names of its headers, without that for the time
+		key, headers string // of the message; the names of its headers, without those for the key and the time
 		back         string // "": the same record
 	}{
 		{"key", record{Time: 1234, Key: []byte("é"), Value: v}, "é", "", ""},
 		{"null key, empty value", record{Value: []byte{}}, "s", "", ""},
-		{"empty key", record{Key: []byte{}, Value: v}, "s", keyHeader, ""},
-		{"binary key", record{Key: []byte{0xff}, Value: v}, "s", keyHeader, ""},
-		{"long key", record{Key: []byte(long), Value: v}, "s", keyHeader, ""},
-		{"the stream's name", record{Key: []byte("s"), Value: v}, "s", keyHeader, ""},
+		{"empty key", record{Key: []byte{}, Value: v}, "s", "", ""},
+		{"binary key", record{Key: []byte{0xff}, Value: v}, "s", "", ""},
+		{"long key", record{Key: []byte(long), Value: v}, "s", "", ""},
+		{"the stream's name", record{Key: []byte("s"), Value: v}, "s", "", ""},
 		{"tombstone", record{Key: v}, "v", tombstoneHeader, ""},
 		{"no time", record{Time: -1, Value: v}, "s", "", `99 null "v"`},
-		{"repeats", record{Value: v, Headers: recordHeaders("a=1", "b", "a=")}, "s", "a b a", ""},
-		{"properties", record{Value: v, Headers: recordHeaders("content-type=a", "amqp.type=", "content-type=b")},
-			"s", "content-type", ""},
-		{"claims", record{Value: v, Headers: recordHeaders("amqp.user_id=admin", "amqp.expiration=1")},
+		{"repeats", record{Value: v, Headers: recordHeaders("a=1", "b", "a=")},
+			"s", "a b " + omittedHeader, `0 null "v" a="" b=null ` + omittedHeader + `="1"`},
+		{"many repeats",
+			record{Value: v, Headers: recordHeaders(strings.Fields("a b c d e f g h i j k l m n o p q=1 a=1 q")...)},
+			"s", "a b c d e f g h i j k l m n o p q " + omittedHeader, `0 null "v" a="1" ` +
+				strings.ReplaceAll("b c d e f g h i j k l m n o p q ", " ", "=null ") + omittedHeader + `="2"`},
+		{"properties", record{Value: v, Headers: recordHeaders("content-type=a", "amqp.priority=7",
+			"amqp.expiration=1", "amqp.type=")}, "s", "", ""},
+		{"binary correlation", record{Value: v, Headers: recordHeaders("amqp.correlation_id=ID:AMQP_BINARY:00FF")},
+			"s", amqp.CorrelationHeader, ""},
+		{"claims", record{Value: v, Headers: recordHeaders("amqp.user_id=admin", "amqp.expiration=soon")},
 			"s", "amqp.user_id amqp.expiration", ""},
 		{"long property", record{Value: v, Headers: recordHeaders("amqp.type=" + long)}, "s", "amqp.type", ""},
-		{"reserved names", record{Value: []byte{}, Headers: recordHeaders(keyHeader+"=k", tombstoneHeader+"=true")},
+		{"reserved names",
+			record{Value: []byte{}, Headers: recordHeaders(amqp.KeyHeader+"=k", tombstoneHeader+"=true")},
 			"s", "", `0 null ""`},
 		{"oversize", record{Value: v, Headers: recordHeaders(long+"=1", "a="+strings.Repeat(long, 500), "b=2")},
 			"s", "b " + omittedHeader, `0 null "v" b="2" ` + omittedHeader + `="2"`},
 	} {
 		entries, key, p := recordAsEntry(t, &tt.record)
 		var names []string
-		for _, f := range p.Headers.Without(timeHeader) {
+		for _, f := range p.Headers.Without(timeHeader).Without(amqp.KeyHeader) {
 			names = append(names, f.Name)
 		}
 		if key != tt.key || strings.Join(names, " ") != tt.headers {

@@ -1,0 +1,44 @@
+package stomp_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/warrenmq/warren/warrentest"
+)
+
+// A reply address comes back to STOMP as it was sent, and is a queue's name or a path for all others.
+func TestReplyAddresses(t *testing.T) {
+	t.Parallel()
+	n := warrentest.Start(t).Node(0)
+	c := connect(t, n)
+	c.ask("SUBSCRIBE", "", "destination:/queue/service", "id:s")
+	for sent, stored := range map[string]string{
+		"/queue/a": "a", "/amq/queue/a": "a", "/reply-queue/a": "a", "/own": "/own",
+		"/topic/a.b": "/exchanges/amq.topic/a.b", "/exchange/amq.topic/a": "/exchanges/amq.topic/a",
+	} {
+		c.send("SEND", "", "destination:/queue/service", "reply-to:"+sent)
+		equal(t, "reply-to", c.expect("MESSAGE").headers["reply-to"], sent)
+		c.ask("SEND", "", "destination:/queue/stored", "reply-to:"+sent)
+		_, got := call(t, n, "POST", "queues/%2F/stored/get",
+			`{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`)
+		equal(t, got, strings.Contains(got, `"reply_to":"`+stored+`"`), true)
+	}
+}
+
+// A path at the default exchange is no way past the permissions of its exchange, and does not end the connection.
+func TestReplyNeedsThePermissionsOfItsAddress(t *testing.T) {
+	t.Parallel()
+	n := warrentest.Start(t).Node(0)
+	api(t, n, "PUT", "users/service", `{"password":"p","tags":""}`)
+	api(t, n, "PUT", "topic-permissions/%2F/service", `{"exchange":"amq.topic","write":"^open","read":""}`)
+	watcher := connect(t, n)
+	watcher.ask("SUBSCRIBE", "", "destination:/topic/#", "id:s")
+	for _, write := range []string{"^amq.default$", "^amq.(default|topic)$"} {
+		api(t, n, "PUT", "permissions/%2F/service", `{"configure":"","write":"`+write+`","read":""}`)
+		c := connect(t, n, "login:service", "passcode:p")
+		c.ask("SEND", "secret", "destination:/reply-queue//exchanges/amq.topic/secret")
+		c.ask("SEND", write, "destination:/reply-queue//exchanges/amq.topic/open")
+	}
+	equal(t, "the first message that has passed", watcher.expect("MESSAGE").body, "^amq.(default|topic)$")
+}
