@@ -59,6 +59,9 @@ func (s *Sender) Route(p *Publishing) error {
 			return err
 		}
 	}
+	if x, key := amqp.SplitAddress(p.Message.Address); len(x) == 0 && amqp.MayBeReplyPath(key) {
+		s.resolveReply(p, key)
+	}
 	m := p.Message
 	var f amqp.RawProperties
 	if err := f.Parse(m.Header); err != nil {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/stats"
 )
 
@@ -27,8 +28,8 @@ func TestPublishAsClient(t *testing.T) {
 		routed bool
 	}{
 		{"q", nil, true},
-		{name, nil, true},
-		{"none", []string{name, "q"}, true},
+		{name, []string{name}, true},
+		{"none", []string{name, "q", name}, true},
 		{"none", nil, false},
 	} {
 		bcc := amqp.StringArray(tt.cc)
@@ -46,5 +47,24 @@ func TestPublishAsClient(t *testing.T) {
 	}
 	if n := v.ExchangeStatistics("").Values; n[stats.PublishIn] != 4 || n[stats.PublishOut] != 2 {
 		t.Errorf("the exchange counted %d messages in and %d out", n[stats.PublishIn], n[stats.PublishOut])
+	}
+}
+
+// A responder publishes to the default exchange, whatever reply address the requester has given.
+func TestDefaultExchangeResolvesPaths(t *testing.T) {
+	v := newTestVHost()
+	a := Access{VHost: v, User: v.broker.Users().Root("operator")}
+	q, named := declare(t, v, "q"), declare(t, v, "/topic/named")
+	if err := a.Bind(exchange.Binding{Source: amqp.TopicExchange, Destination: "q", Key: "#"}); err != nil {
+		t.Fatal(err)
+	}
+	want := []string{"/exchanges/amq.topic/k", "/queue/q", "/topic/named"}
+	for _, key := range append([]string{"/exchanges/none/k", "/queues/none"}, want...) {
+		if _, err := a.Publish("", key, &amqp.Properties{}, []byte(key), "HTTP"); err != nil {
+			t.Errorf("%s: %v", key, err)
+		}
+	}
+	if got := append(all(t, q), all(t, named)...); !slices.Equal(got, want) {
+		t.Errorf("the queues have %q, want %q", got, want)
 	}
 }

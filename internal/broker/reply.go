@@ -1,11 +1,13 @@
 package broker
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -64,17 +66,62 @@ func (b *Broker) Reply(name string, m *amqp.Message) bool {
 		return true
 	}
 	node := b.replierNode(name)
-	return node != 0 && b.opt.Repliers.PassReply(node, m)
+	if node == 0 {
+		return false
+	}
+	if name != string(m.RoutingKey()) { // the other node goes by the routing key, and name is from CC or BCC
+		addressed, err := readdressed(m, amqp.AppendAddress(nil, "", name))
+		if err != nil {
+			return false
+		}
+		defer addressed.Release(1)
+		m = addressed
+	}
+	return b.opt.Repliers.PassReply(node, m)
 }
 
-// replyTo passes m on to the clients that wait for replies under key or one of the keys of CC and BCC, and reports
-// whether there is one.
+// replyTo passes m on to the clients that wait for replies under key or one of the keys of CC and BCC, once to each,
+// and reports whether there is one.
 func (b *Broker) replyTo(m *amqp.Message, key string, more []string) bool {
 	taken := strings.HasPrefix(key, replyPrefix) && b.Reply(key, m)
-	for _, k := range more {
-		taken = b.replyTo(m, k, nil) || taken
+	if len(more) == 0 {
+		return taken
+	}
+	for _, k := range slices.Compact(slices.Sorted(slices.Values(more))) {
+		taken = k != key && b.replyTo(m, k, nil) || taken
 	}
 	return taken
+}
+
+// resolveReply gives the message of p, which goes to the default exchange, the address that its routing key stands for
+// if that key is a path and no queue's name. So a client of AMQP 0-9-1 answers any requester in its usual way.
+//
+// The requester has chosen the key. So a key that the user may not publish to is only unroutable, and is no error that
+// would close the responder's channel.
+func (s *Sender) resolveReply(p *Publishing, key []byte) {
+	address, t := amqp.ResolveReply(key), s.vhost.Table()
+	if address == nil || s.access.MayWrite(auth.Exchange, "") != nil {
+		return
+	}
+	name, to := amqp.SplitAddress(address)
+	if _, isQueue := t.Queue(view(key)); isQueue {
+		return
+	}
+	if x, ok := t.Exchange(view(name)); !ok || s.access.MayPublish(x, to) != nil {
+		return
+	}
+	if m, err := readdressed(p.Message, address); err == nil { // Route reports a malformed header
+		s.made, p.Message = append(s.made, m), m
+	}
+}
+
+// readdressed returns a copy of m with another address, and one reference for the caller.
+func readdressed(m *amqp.Message, address []byte) (*amqp.Message, error) {
+	c, err := m.Derive(address, m.Header)
+	if err == nil {
+		c.SetAnnotations(m.Annotations())
+	}
+	return c, err
 }
 
 // HasReplier reports whether a channel waits for replies under name, on any node.

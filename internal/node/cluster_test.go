@@ -301,17 +301,20 @@ func TestDirectReplyToAnotherNode(t *testing.T) {
 	answer := bytes.Repeat([]byte("answer"), 5000) // which is not copied on its way
 	late, tick := time.After(5*time.Minute), time.NewTicker(100*time.Millisecond)
 	defer tick.Stop()
-	for answered := false; !answered; { // a reply may be lost with a link between nodes
-		must(t, server.Publish("", name, false, false, client.Publishing{Body: answer}))
-		select {
-		case a := <-replies:
-			answered = true
-			if !bytes.Equal(a.Body, answer) || a.RoutingKey != name {
-				t.Errorf("got %d bytes for %s", len(a.Body), a.RoutingKey)
+	for key, headers := range map[string]client.Table{name: nil, "nobody": {"CC": []any{name}}} {
+		sent := client.Publishing{Body: answer, Headers: headers, Type: key}
+		for answered := false; !answered; { // a reply may be lost with a link between nodes
+			must(t, server.Publish("", key, false, false, sent))
+			select {
+			case a := <-replies:
+				answered = a.Type == key
+				if !bytes.Equal(a.Body, answer) || a.RoutingKey != name {
+					t.Errorf("got %d bytes for %s", len(a.Body), a.RoutingKey)
+				}
+			case <-tick.C:
+			case <-late:
+				t.Fatal("no answer comes")
 			}
-		case <-tick.C:
-		case <-late:
-			t.Fatal("no answer comes")
 		}
 	}
 	passive := func() error {
