@@ -22,6 +22,9 @@ type Msg struct {
 	Timestamp     uint64 // seconds since the Unix epoch
 	HasTimestamp  bool
 
+	// Unrepeated is set for a publisher's message that has no id and is routed only now. A topic may then choose any
+	// partition if the message has no key.
+	Unrepeated bool
 	// Deduplicate is set for a publisher's message that no x-message-deduplication exchange has checked yet. For other
 	// messages, such as dead letters, such an exchange acts as a fanout.
 	Deduplicate bool

@@ -3,9 +3,11 @@ package exchange
 import (
 	"cmp"
 	"math/bits"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
+	"unsafe"
 
 	"github.com/warrenmq/warren/amqp"
 )
@@ -21,7 +23,7 @@ const (
 const (
 	RoutingKey  = "key"  // by binding key, like any direct exchange
 	RoutingHash = "hash" // by the hash of the routing key, like the stream clients for Java and Go
-	// RoutingKafka is by the hash of the routing key, like Kafka's Java client. It needs versions.Kafka.
+	// RoutingKafka is by the hash of amqp.KeyOf, like Kafka's Java client. It needs versions.Kafka.
 	RoutingKafka = "kafka"
 )
 
@@ -151,18 +153,35 @@ func (s superMatcher) match(r *Router, x *Exchange, m *Msg) bool {
 		}
 		return true
 	}
+	n := uint64(len(s.partitions))
+	if s.routingOf(x) == RoutingKafka {
+		r.KeyOnly = false
+		r.addQueue(s.partitions[recordHash(x, m)%n].Stream)
+		return true
+	}
 	for i := range m.keys() {
-		r.addQueue(s.partitions[s.hash(x, m, i)%uint32(len(s.partitions))].Stream)
+		r.addQueue(s.partitions[uint64(partitionHash(m.key(i)))%n].Stream)
 	}
 	return true
 }
 
-// hash returns the hash of the key i of m.
-func (s *superMatcher) hash(x *Exchange, m *Msg, i int) uint32 {
-	if s.routingOf(x) == RoutingHash {
-		return partitionHash(m.key(i))
+// recordHash returns the number that chooses the partition of a topic: the hash of the message's key. Without a key
+// any partition will do, but a message and its repetition must get the same one.
+func recordHash(x *Exchange, m *Msg) uint64 {
+	key := amqp.KeyOf(x.Name, unsafe.Slice(unsafe.StringData(m.Key), len(m.Key)), m.Headers)
+	if key == nil && m.Unrepeated {
+		return rand.Uint64()
 	}
-	return kafkaHash(m.key(i))
+	var scratch [amqp.TextMax]byte
+	for _, id := range [...]string{amqp.DeduplicationHeader, amqp.ProducerHeader} {
+		if key == nil && len(m.Headers.Text(id, scratch[:0])) > 0 {
+			key = m.Headers.Text(id, scratch[:0])
+		}
+	}
+	if key == nil && m.Message != nil {
+		key = m.Message.WholeBody()
+	}
+	return uint64(kafkaHash(unsafe.String(unsafe.SliceData(key), len(key))))
 }
 
 // kafkaHash is MurmurHash2 without its highest bit, with the seed of Kafka's Java client.

@@ -48,6 +48,32 @@ func TestKafkaHash(t *testing.T) {
 	}
 }
 
+func TestRecordKeyChoosesThePartition(t *testing.T) {
+	tab := superStream(t, args(SuperStreamArg, true, SuperRoutingArg, RoutingKafka))
+	x, _ := tab.Exchange("s")
+	var r Router
+	reached := func(m Msg, headers amqp.Table) map[uint32]bool {
+		m.Headers = amqp.AppendTable(nil, headers)[4:]
+		all := map[uint32]bool{}
+		for range 200 {
+			for _, q := range r.Route(tab, x, &m, nil) {
+				all[q.ID] = true
+			}
+		}
+		return all
+	}
+	other := Msg{Key: "customer-0", ExtraKeys: []string{"customer-2"}, Unrepeated: true}
+	if got := reached(other, args(amqp.KeyHeader, []byte("customer-1"))); len(got) != 1 || !got[1] || r.KeyOnly {
+		t.Errorf("the key in the header reaches %v; the route may be reused: %t", got, r.KeyOnly)
+	}
+	if got := reached(Msg{Unrepeated: true}, nil); len(got) != 3 {
+		t.Errorf("messages without a key reach %v", got)
+	}
+	if got := reached(Msg{}, args(amqp.DeduplicationHeader, "customer-1")); len(got) != 1 || !got[1] {
+		t.Errorf("the repetitions of a message without a key reach %v", got)
+	}
+}
+
 // superStream returns a table with the exchange s. Its partitions are the streams c, b and a, with the keys 0, 1 and 2.
 // The queue q0 is bound with the key abc.
 func superStream(t testing.TB, arguments amqp.Table) *Table {

@@ -142,7 +142,7 @@ func (s *Sender) find(r *route, m *amqp.Message) []*exchange.Queue {
 	if r.keyOnly && msg.ExtraKeys == nil && r.session == m.SessionKey() {
 		return r.targets
 	}
-	msg.Message = m
+	msg.Message, msg.Unrepeated = m, m.Features == 0
 	s.found = s.router.Route(s.table, r.exchange, msg, s.found[:0])
 	s.vhost.warnOfRoute(&s.router)
 	traced := s.table.Traced()
