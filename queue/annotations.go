@@ -77,6 +77,15 @@ func (q *Queue) annotate(h Handle, added []byte) {
 	}
 }
 
+// wait returns the milliseconds until the delivery time that a receiver has given message seq; 0 if there is none, or
+// if that time has come. t may be nil.
+func (t *annotationTable) wait(seq uint64, now int64) int64 {
+	if t == nil {
+		return 0
+	}
+	return min(max(amqp10.DeliveryTime(t.entries[seq].encoded), now)-now, retryDelayMax)
+}
+
 // openAnnotations returns the table, and creates it if necessary.
 func (s *state) openAnnotations(account *Account) *annotationTable {
 	if s.annotations == nil {

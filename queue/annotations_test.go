@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
 	. "github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
 )
@@ -103,6 +104,25 @@ var historyCases = map[string]struct {
 	"priorities":   {cfg: Config{MaxPriority: 3}},
 	"retained":     {keep: time.Hour},
 	"subscription": {cfg: Config{Subscribed: &Subscribed{Stream: "s"}}},
+}
+
+func TestDeliveryTimeDelaysTheRetry(t *testing.T) {
+	for name, c := range historyCases {
+		queuetest.Run(t, func(rig *queuetest.Rig) {
+			r := newHistoryRig(rig)
+			c.cfg.Name, c.cfg.Durable = "q", true
+			q, _ := r.open(c.cfg, queuetest.DeadLetterSettings(c.keep), c.away)
+			r.fill(q, 1, queuetest.Message{Body: "m", Persistent: true})
+			r.next(q, Return, amqp.DeliveryTimeHeader, clock.Millis()+60_000)
+			time.Sleep(59 * time.Second)
+			if got, _ := q.Get(r, false); got {
+				t.Fatalf("%s: the message is back early", name)
+			}
+			time.Sleep(2 * time.Second)
+			r.next(q, Return) // that time has passed
+			r.next(q, Ack)
+		})
+	}
 }
 
 func TestHistorySurvivesRestarts(t *testing.T) {

@@ -18,6 +18,9 @@ type Retry struct {
 	Factor   int64         // each delay is Factor times the previous one; 0: the nth is n times First
 }
 
+// retryDelayMax is the longest delay of a requeued message in milliseconds: 49 days.
+const retryDelayMax = math.MaxUint32
+
 // wait returns the delay, in milliseconds, of a message that was requeued n times.
 func (r *Retry) wait(n uint32, why Verdict) int64 {
 	if why == failed && !r.Failed || why == returned && !r.Returned {
@@ -29,7 +32,7 @@ func (r *Retry) wait(n uint32, why Verdict) int64 {
 	} else {
 		wait *= math.Pow(float64(r.Factor), float64(n-1))
 	}
-	longest := int64(math.MaxUint32) // 49 days
+	longest := int64(retryDelayMax)
 	if r.Longest > 0 {
 		longest = min(longest, r.Longest.Milliseconds())
 	}

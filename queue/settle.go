@@ -137,12 +137,17 @@ func (s *state) setDeliveries(it *item, n deliveryCount) {
 	}
 }
 
-// requeue requeues an item at its old position, at once or after the retry delay. key is as for restore.
+// requeue requeues an item at its old position, at once or after a delay: that which the receiver has asked for, or
+// else the queue's. key is as for restore.
 func (s *state) requeue(now int64, it item, key keyID, why Verdict) {
 	it.deliveries = s.countAfter(&it, why)
 	it.markRedelivered(why)
 	s.setDeliveries(&it, it.deliveries)
-	if wait := s.set.Retry.wait(it.deliveries.total(), why); wait > 0 {
+	wait := s.annotations.wait(it.seq, now)
+	if wait == 0 {
+		wait = s.set.Retry.wait(it.deliveries.total(), why)
+	}
+	if wait > 0 {
 		s.delayRetry(now, it, key, wait)
 		return
 	}
