@@ -173,6 +173,7 @@ func TestClients(t *testing.T) {
 	t.Run("STOMP", func(t *testing.T) { t.Parallel(); runSTOMP(t) })
 	t.Run("mqtt", func(t *testing.T) { t.Parallel(); runMQTT(t) })
 	t.Run("kafka", func(t *testing.T) { t.Parallel(); runKafka(t) })
+	t.Run("matrices", func(t *testing.T) { t.Parallel(); runMatrices(t) })
 	t.Run("perftest", func(t *testing.T) { t.Parallel(); runPerfTest(t, addr) })
 	t.Run("ansible", func(t *testing.T) { t.Parallel(); runAnsible(t) })
 	t.Run("rabbitmq_exporter", func(t *testing.T) { t.Parallel(); runExporter(t) })
