@@ -42,7 +42,7 @@ func Open(location string) (Bucket, error) {
 	rest, isS3 := strings.CutPrefix(location, "s3://")
 	switch {
 	case isS3:
-		return openS3(rest)
+		return openS3(rest, dialWithStallTimeout)
 	case location == "" || IsRemote(location) || strings.HasPrefix(location, "s3:"):
 		return nil, fmt.Errorf("'%s' is neither a folder nor like s3://bucket/prefix", location)
 	}

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -21,16 +22,21 @@ import (
 
 // An s3 is a Bucket below a prefix of an S3 bucket.
 type s3 struct {
-	client         *minio.Client
 	bucket, prefix string
+
+	mu sync.Mutex // guards clients, and is held while the store is asked which of them it accepts
+	// clients has a client for each style of addresses that the store may accept, the likelier one first.
+	clients []*minio.Client
 }
+
+type dialer = func(ctx context.Context, network, address string) (net.Conn, error)
 
 // attempts is how often a request is made before its failure counts.
 const attempts = 4
 
 // openS3 opens BUCKET/PREFIX. The endpoint, the region and the credentials come from the variables and files of AWS's
 // own tools.
-func openS3(location string) (Bucket, error) {
+func openS3(location string, dial dialer) (Bucket, error) {
 	name, prefix, _ := strings.Cut(location, "/")
 	if name == "" {
 		return nil, errors.New("s3:// needs the name of a bucket, as in s3://bucket/prefix")
@@ -45,7 +51,7 @@ func openS3(location string) (Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	transport.DialContext = dialWithStallTimeout
+	transport.DialContext = dial
 	if file := os.Getenv("AWS_CA_BUNDLE"); file != "" && secure {
 		pem, err := os.ReadFile(file)
 		transport.TLSClientConfig.RootCAs = x509.NewCertPool()
@@ -53,17 +59,65 @@ func openS3(location string) (Bucket, error) {
 			return nil, fmt.Errorf("AWS_CA_BUNDLE: %s has no readable certificate", file)
 		}
 	}
-	client, err := minio.New(endpoint.Host, &minio.Options{
+	options := minio.Options{
 		Creds: credentials.NewChainCredentials([]credentials.Provider{
 			&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}, &credentials.IAM{},
 		}),
 		Secure: secure, Transport: transport, MaxRetries: attempts,
 		Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
-	})
+	}
+	styles, err := addressingStyles(endpoint)
 	if err != nil {
 		return nil, err
 	}
-	return &s3{client, name, strings.Trim(path.Clean("/"+prefix), "/")}, nil
+	s := &s3{bucket: name, prefix: strings.Trim(path.Clean("/"+prefix), "/")}
+	for _, options.BucketLookup = range styles {
+		client, err := minio.New(endpoint.Host, &options)
+		if err != nil {
+			return nil, err
+		}
+		s.clients = append(s.clients, client)
+	}
+	return s, nil
+}
+
+// addressingStyles returns the styles of addresses to try: HOST/BUCKET (path), and BUCKET.HOST (virtual-hosted).
+func addressingStyles(endpoint *url.URL) ([]minio.BucketLookupType, error) {
+	switch style := os.Getenv("AWS_S3_ADDRESSING_STYLE"); {
+	case style == "virtual":
+		return []minio.BucketLookupType{minio.BucketLookupDNS}, nil
+	case style != "" && style != "auto" && style != "path":
+		return nil, errors.New("AWS_S3_ADDRESSING_STYLE is none of auto, path and virtual")
+	case style == "path" || net.ParseIP(endpoint.Hostname()) != nil:
+		return []minio.BucketLookupType{minio.BucketLookupPath}, nil
+	}
+	// The library uses paths, except for the few stores that it knows.
+	return []minio.BucketLookupType{minio.BucketLookupAuto, minio.BucketLookupDNS}, nil
+}
+
+// client returns the client whose addresses the store accepts. Each store refuses the other style with an error of its
+// own, so the first call tries a listing. If the store refuses all styles, the error is that of the first.
+func (s *s3) client(ctx context.Context) (*minio.Client, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.clients) == 1 {
+		return s.clients[0], nil
+	}
+	var first error
+	for i, client := range s.clients {
+		var err error
+		options := minio.ListObjectsOptions{Prefix: strings.TrimPrefix(s.prefix+"/", "/"), MaxKeys: 1}
+		for o := range client.ListObjectsIter(ctx, s.bucket, options) {
+			err = o.Err
+			break
+		}
+		if cmp.Or(err, ctx.Err()) == nil {
+			s.clients = s.clients[i : i+1]
+			return client, nil
+		}
+		first = cmp.Or(first, err, ctx.Err())
+	}
+	return nil, fmt.Errorf("open %s: %w", s, first)
 }
 
 // stallTimeout is how long a connection may make no progress. The library has no such limit for a body.
@@ -107,15 +161,23 @@ func (s *s3) explain(operation, name string, err error) error {
 }
 
 func (s *s3) Put(ctx context.Context, name string, data []byte) error {
+	client, err := s.client(ctx)
+	if err != nil {
+		return err
+	}
 	// The store checks the MD5. One request leaves nothing behind if it is interrupted, unlike a multipart upload.
 	options := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true, DisableMultipart: true}
-	_, err := s.client.PutObject(ctx, s.bucket, s.key(name), bytes.NewReader(data), int64(len(data)), options)
+	_, err = client.PutObject(ctx, s.bucket, s.key(name), bytes.NewReader(data), int64(len(data)), options)
 	return s.explain("write", name, err)
 }
 
 func (s *s3) Get(ctx context.Context, name string, buf []byte) ([]byte, error) {
+	client, err := s.client(ctx)
+	if err != nil {
+		return nil, err
+	}
 	// The library repeats a request until its response begins, but not if the connection breaks afterwards.
-	core := minio.Core{Client: s.client}
+	core := minio.Core{Client: client}
 	for attempt := 1; ; attempt++ {
 		body, info, _, err := core.GetObject(ctx, s.bucket, s.key(name), minio.GetObjectOptions{})
 		if err != nil {
@@ -130,8 +192,12 @@ func (s *s3) Get(ctx context.Context, name string, buf []byte) ([]byte, error) {
 }
 
 func (s *s3) List(ctx context.Context, folder string) (objects []Object, err error) {
+	client, err := s.client(ctx)
+	if err != nil {
+		return nil, err
+	}
 	prefix := s.key(folder) + "/"
-	for o := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: prefix, Recursive: true}) {
+	for o := range client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: prefix, Recursive: true}) {
 		if o.Err != nil {
 			return nil, s.explain("list", folder, o.Err)
 		}
@@ -141,5 +207,9 @@ func (s *s3) List(ctx context.Context, folder string) (objects []Object, err err
 }
 
 func (s *s3) Delete(ctx context.Context, name string) error {
-	return s.explain("delete", name, s.client.RemoveObject(ctx, s.bucket, s.key(name), minio.RemoveObjectOptions{}))
+	client, err := s.client(ctx)
+	if err != nil {
+		return err
+	}
+	return s.explain("delete", name, client.RemoveObject(ctx, s.bucket, s.key(name), minio.RemoveObjectOptions{}))
 }
