@@ -16,7 +16,8 @@ import (
 // A compactor is one compaction, on a goroutine of its own. It reads the stream twice. The first pass finds the newest
 // offset of each key among the messages that are not clean yet. The second pass copies the messages that stay.
 //
-// A message without a key stays, and so does a message of the stream protocol.
+// A message without a key stays, and so does a message of the stream protocol. The newest message stays even if it is a
+// tombstone, because readers wait for the last offset to know that they have reached the end.
 type compactor struct {
 	stream *Stream
 	term   uint32
@@ -34,6 +35,7 @@ type compactor struct {
 	skipped         []uint64 // ends of the ranges of offsets that are reported as lost
 
 	now    int64
+	next   uint64 // offset after the stream's newest message
 	seed   uint64
 	newest map[xxh3.Uint128]uint64 // offset by the hash of the key
 	index  chunk.Index             // of the new base; Clean is at first that of the old base
@@ -60,7 +62,7 @@ func (c *compactor) run() error {
 		return err
 	}
 	c.now, c.seed, c.newest = clock.Millis(), rand.Uint64(), map[xxh3.Uint128]uint64{}
-	c.index.Cut, c.index.Position, c.end = cut.seq, cut.Position, c.first.offset
+	c.index.Cut, c.index.Position, c.end, c.next = cut.seq, cut.Position, c.first.offset, cut.Offset
 	if err := c.findNewest(&cut); err != nil {
 		return err
 	}
@@ -306,7 +308,7 @@ func (c *compactor) copyRun(run chunk.Run) (unpacked int) {
 		switch {
 		case offset < c.first.offset:
 			return false
-		case key == nil || !clean:
+		case key == nil || !clean || offset+1 == c.next:
 			return true
 		case c.newest[xxh3.Hash128Seed(key, c.seed)] > offset, tombstone && expired:
 			return false

@@ -116,27 +116,6 @@ func TestCompactionInACluster(t *testing.T) {
 	}
 }
 
-// A client that does not step over a batch without records must not get that batch thousands of times a second.
-func TestFetchWaitsAtACompactedEnd(t *testing.T) {
-	t.Parallel()
-	n := start(t)
-	c := dial(t, n)
-	p := c.create("t", 1, "cleanup.policy=compact", "max.compaction.lag.ms=50", "delete.retention.ms=50")
-	produce := func(key string, value []byte) {
-		record := &kgo.Record{Topic: "t", Key: []byte(key), Value: value}
-		must(t, franz(t, n).ProduceSync(limited(t), record).FirstErr())
-	}
-	produce("kept", []byte("x"))
-	produce("deleted", nil)
-	const emptyBatch = 61 // bytes
-	wait.Until(t, "the tombstone is gone", func() bool {
-		return len(fetched(c.expect(p.fetch(1), nil)).RecordBatches) == emptyBatch
-	})
-	c.send(p.awaitRecords(1))
-	produce("later", []byte("x"))
-	equal(t, "the response has a record", len(fetched(c.receive(p.awaitRecords(1))).RecordBatches) > emptyBatch, true)
-}
-
 // A message of the default exchange has the name of some queue as its routing key. That name is no key.
 func TestCompactionOfMessagesFromElsewhere(t *testing.T) {
 	t.Parallel()
