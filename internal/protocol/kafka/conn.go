@@ -58,7 +58,7 @@ func (c *conn) Serve() {
 		case err == nil:
 			c.takeRequests()
 			c.flushSoon()
-		case c.phase == opening && c.login.greeted && errors.Is(err, os.ErrDeadlineExceeded):
+		case c.phase == opening && errors.Is(err, os.ErrDeadlineExceeded):
 			c.logInWithoutSASL() // clients open connections that they use only later
 		default:
 			c.phase, c.gone = closing, true

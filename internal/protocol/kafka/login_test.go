@@ -116,19 +116,19 @@ func TestDefaultUserAndVHost(t *testing.T) {
 	c.expectEnd()
 }
 
-// Clients open connections that they use only later. Other silent clients are disconnected.
-func TestIdleAfterApiVersions(t *testing.T) {
+// Clients open connections that they use only later. A client that stops within its login is disconnected.
+func TestUnusedConnections(t *testing.T) {
 	long.SkipIfShort(t)
 	t.Parallel()
 	n := start(t, "handshake_timeout = 2000")
-	idle, halfway := dial(t, n), dial(t, n)
+	silent, idle, halfway := dial(t, n), dial(t, n), dial(t, n)
 	idle.expect(&kmsg.ApiVersionsRequest{}, nil)
 	halfway.expect(&kmsg.ApiVersionsRequest{}, nil)
 	halfway.expect(handshake("PLAIN"), nil)
-	dial(t, n).expectEnd()
 	halfway.expectEnd()
 	await(t, n, "connections", `"user":"guest"`)
 	idle.create("t", 1)
+	silent.create("u", 1)
 }
 
 func TestTokens(t *testing.T) {
