@@ -82,8 +82,8 @@ func streamProtocol() []Setting {
 				"confirmed.",
 			Set: count(func(c *Config) *int { return &c.Stream.Unblock })},
 		{Key: "stream.verify_checksums", Default: "false",
-			Doc: "`true`: the broker reads and verifies every chunk that it sends, which costs CPU. " +
-				"`false`: chunks may go from the file to the socket with `sendfile`, and only clients verify them. " +
+			Doc: "`true`: the broker verifies every chunk that it sends, and never uses `sendfile`, which costs CPU. " +
+				"`false`: it leaves that to the clients of the stream protocol that are known to verify chunks. " +
 				"RabbitMQ has no such setting.",
 			Set: boolean(func(c *Config) *bool { return &c.Stream.VerifyChecksums })},
 	}

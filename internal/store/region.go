@@ -2,6 +2,7 @@ package store
 
 import (
 	"hash/crc32"
+	"sync"
 	"sync/atomic"
 	"syscall"
 )
@@ -16,6 +17,27 @@ type FileRegion struct {
 	s    *Store
 	file *file
 	refs atomic.Int32
+
+	crcBefore, crcAfter uint32 // the record's checksum without the content, and with it
+}
+
+// verifyBuffers holds buffers that are small enough to stay in a CPU's cache.
+var verifyBuffers = sync.Pool{New: func() any { return new([128 << 10]byte) }}
+
+// Verify reads the content, and reports whether the whole record is intact. After false, Read reports the fault. Verify
+// waits for the disk. Verify and sendfile together copy the content once, whereas Read and a write copy it twice.
+func (l *FileRegion) Verify() bool {
+	buf := verifyBuffers.Get().(*[128 << 10]byte)
+	defer verifyBuffers.Put(buf)
+	crc := l.crcBefore
+	for at := 0; at < l.Size; at += len(buf) {
+		part := buf[:min(len(buf), l.Size-at)]
+		if n, _ := l.file.f.ReadAt(part, l.Offset+int64(at)); n < len(part) {
+			return false
+		}
+		crc = crc32.Update(crc, castagnoli, part)
+	}
+	return crc == l.crcAfter
 }
 
 // Retain adds n references.
@@ -36,8 +58,8 @@ const (
 // ReadRegions is like Read, but leaves the content of a large message in its file if accept returns true. The Body of
 // such a message is nil, and its Memory is a *FileRegion. maxBytes limits only the other messages.
 //
-// A record has one checksum for its whole body. So no part of a message with a region is checked, and accept sees
-// unchecked parts. A reader goroutine calls accept.
+// A record has one checksum for its whole body. So no part of a message with a region is checked before
+// FileRegion.Verify, and accept sees unchecked parts. A reader goroutine calls accept.
 func (q *Queue) ReadRegions(
 	from, to uint64, maxBytes int, accept func(*Message) bool, done func([]Message, error),
 ) {
@@ -69,12 +91,13 @@ func (r *readRequest) appendRegion(p location, out []Message) (_ []Message, ok b
 		return out, false // fetch reports the fault
 	}
 	start := int64(p.off) + int64(len(rec))
+	before, after := crc32.Checksum(rec[recordHeader:], castagnoli), h.bodyCRC
 	if h.isReference() {
-		if crc32.Checksum(rec[recordHeader:], castagnoli) != h.bodyCRC {
+		if before != after {
 			return out, false // a damaged reference could point to the data of another queue
 		}
 		ref, _ := parseReference(rec)
-		start = ref.start()
+		start, before, after = ref.start(), 0, ref.crc
 	}
 	out = append(out, Message{})
 	m := &out[len(out)-1]
@@ -84,7 +107,7 @@ func (r *readRequest) appendRegion(p location, out []Message) (_ []Message, ok b
 		*m = Message{}
 		return out[:len(out)-1], false
 	}
-	l := &FileRegion{File: conn, Offset: start, Size: int(size), s: r.q.s, file: p.file}
+	l := &FileRegion{File: conn, Offset: start, Size: int(size), s: r.q.s, file: p.file, crcBefore: before, crcAfter: after}
 	l.refs.Store(1)
 	p.file.pins.Add(1)
 	p.file.exposed.Store(true)

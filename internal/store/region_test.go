@@ -62,6 +62,9 @@ func TestReadRegionsLeavesLargeContentInTheFile(t *testing.T) {
 	for i, tt := range cases {
 		m := &list[i]
 		region, isRegion := m.Memory.(*store.FileRegion)
+		if isRegion && !region.Verify() {
+			t.Errorf("message %d fails its verification", m.Seq)
+		}
 		if isRegion {
 			m.Body = make([]byte, region.Size)
 			region.File.(io.ReaderAt).ReadAt(m.Body, region.Offset)

@@ -22,8 +22,9 @@
 //  10. A record batch of Kafka gets its offsets when its chunk is appended. What recognises its repeat is in the same
 //     chunk. Unlike tracking records, idle producers are forgotten.
 //  11. A compaction removes a message only if the stream has a later message with the same key, or if the message is an
-//     old tombstone. It moves neither an offset nor the stream's first offset. The old chunks go only after their
-//     replacement, the base, is committed and has been read back. Readers see the base in place of the old chunks.
+//     old tombstone. The newest message stays. A compaction moves neither an offset nor the stream's first offset. The
+//     old chunks go only after their replacement, the base, is committed and has been read back. Readers see the base
+//     in place of the old chunks.
 //
 // Because of invariant 2, consumers need neither a leader nor a lease. Each node serves its own consumers, from its own
 // copy or from that of another node, and a failover does not concern them.
@@ -58,7 +59,8 @@
 // tracking records in the chunks' trailers. A tracking record is shared, or belongs to one user.
 //
 // A ChunkSubscription gets whole chunks. Of a large chunk on disk the store reads only the header. The rest is a
-// store.FileRegion, which the connection's writer sends with sendfile.
+// store.FileRegion, which the connection's writer sends with sendfile. These are the only bytes that leave a stream
+// unverified, so a subscription gets them only if its client is known to verify them. A Fetcher verifies its regions.
 //
 // # Files
 //

@@ -16,11 +16,10 @@ import (
 // offset anew, and the Fetcher remembers where the last request has ended. A Fetcher counts as a consumer, and holds no
 // data between two calls. One goroutine at a time may use a Fetcher, and that goroutine must not be a runner.
 type Fetcher struct {
-	tail    *tailReader
-	state   queue.TailState // at the last Fetch
-	at      cursor          // zero if it is unknown
-	size    int             // bytes of the last chunk, as a guess at the next chunks; 0: there is no guess
-	checked int             // bytes since the last search, see checkFirst
+	tail  *tailReader
+	state queue.TailState // at the last Fetch
+	at    cursor          // zero if it is unknown
+	size  int             // bytes of the last chunk, as a guess at the next chunks; 0: there is no guess
 }
 
 // ErrOutOfRange is the error for an offset that the stream's leader neither has nor will use next.
@@ -30,7 +29,7 @@ var ErrOutOfRange = errors.New("the offset is not within the stream")
 type FetchLimit struct {
 	Bytes   int
 	AtLeast bool // the first batch is returned even if it exceeds Bytes
-	Regions bool // the caller can send from files, and its client verifies checksums
+	Regions bool // the caller can send from files
 }
 
 // Batches are whole record batches of one stream, in order. The first batch may begin before the requested offset.
@@ -41,7 +40,8 @@ type Batches struct {
 	Bytes, Records int
 }
 
-// A BatchPart has some record batches: either Data in Buffer, or Region. It has a reference to that memory.
+// A BatchPart has some record batches: either Data in Buffer, or Region. It has a reference to that memory. Both are
+// verified. No client could do that in the broker's place, because the checksum of a batch leaves its offset out.
 type BatchPart struct {
 	Data   []byte
 	Buffer *amqp.Buffer
@@ -128,10 +128,10 @@ func (f *Fetcher) read(ctx context.Context, sk seeker, last uint64, limit FetchL
 		if err != nil {
 			return st.errUnreadable(err)
 		}
-		f.at, f.checked = cursor{before.seq + 1, from}, 0
+		f.at = cursor{before.seq + 1, from}
 	}
 	for more := true; more && f.at.seq <= last && (to.Bytes < limit.Bytes || to.Bytes == 0); {
-		b, err := f.readBlock(sk, last, limit.Bytes-to.Bytes, limit.Regions && f.checked >= checkFirst)
+		b, err := f.readBlock(sk, last, limit.Bytes-to.Bytes, limit.Regions)
 		if err != nil {
 			return st.errUnreadable(err)
 		}
@@ -179,6 +179,10 @@ func (f *Fetcher) takeBlock(ctx context.Context, b *block, limit *FetchLimit, to
 				limit.Regions = false // only a whole chunk can be sent from its file
 				return to.Bytes == 0, nil
 			}
+			if c.region != nil && !c.region.Verify() {
+				limit.Regions = false // a read into memory finds the damage too, and takes another node's copy
+				return true, nil
+			}
 			if !f.takeChunk(c, limit, to) {
 				return false, nil
 			}
@@ -219,7 +223,7 @@ func (f *Fetcher) takeChunk(c *cachedChunk, limit *FetchLimit, to *Batches) (all
 func (f *Fetcher) add(p BatchPart, size int, end uint64, to *Batches) {
 	to.Parts, to.End = append(to.Parts, p), end
 	to.Bytes, to.Records = to.Bytes+size, to.Records+int(end-f.at.offset)
-	f.at.offset, f.checked = end, f.checked+size
+	f.at.offset = end
 }
 
 // pass moves the cursor over offsets that the log lacks. Retention must not move a consumer in silence, so the error

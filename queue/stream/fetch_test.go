@@ -207,7 +207,7 @@ func TestFetchFromFiles(t *testing.T) {
 		defer q.Stop()
 		const rounds, batchBytes = 40, 41_000
 		large, small := batchSpec{count: 2, size: 20_000}, batchSpec{count: 2}
-		sendBatches(q, batchSpec{count: 20, size: 850_000}) // no region comes before so many bytes
+		sendBatches(q, batchSpec{count: 20, size: 850_000})
 		for range rounds {
 			sendBatches(q, large, large, large)
 			r.Submit(q, 2, 20)
@@ -216,6 +216,8 @@ func TestFetchFromFiles(t *testing.T) {
 		f := readBatches(t, q, 0).Fetcher
 		defer f.Close()
 		random, regions := rand.New(rand.NewPCG(1, 2)), 0
+		var victim *store.FileRegion
+		var victimAt uint64 // its first offset
 		for next := uint64(0); next < 20+rounds*10; {
 			got := stream.Batches{End: next}
 			limit := stream.FetchLimit{Bytes: random.IntN(8 * batchBytes), AtLeast: true, Regions: true}
@@ -227,6 +229,7 @@ func TestFetchFromFiles(t *testing.T) {
 			}
 			for _, p := range got.Parts {
 				if p.Region != nil {
+					victim, victimAt = p.Region, next
 					p.Data, regions = make([]byte, p.Region.Size), regions+1
 					p.Region.File.(io.ReaderAt).ReadAt(p.Data, p.Region.Offset)
 				}
@@ -239,6 +242,15 @@ func TestFetchFromFiles(t *testing.T) {
 			got.Release()
 		}
 		r.Want("some parts are regions", regions > 0, "true")
+
+		if _, err := victim.File.(io.WriterAt).WriteAt([]byte("damage"), victim.Offset+1000); err != nil {
+			r.T.Fatal(err)
+		}
+		got := stream.Batches{End: victimAt}
+		err = f.Fetch(patient(r.T), stream.FetchLimit{Bytes: 1 << 20, Regions: true}, &got)
+		defer got.Release()
+		first, _, _ := recordbatch.Cut(got.Parts[0].Data)
+		r.Want("a damaged region is skipped", []any{err, first != nil && first.Offset() > victimAt}, "[<nil> true]")
 	})
 }
 

@@ -25,7 +25,7 @@ type ChunkSubscription struct {
 	Subscriber   Subscriber
 	Start        queue.Start // an offset beyond the end means the next message
 	Credit       int         // chunks that may be delivered at first
-	TakesRegions bool        // the Subscriber can send the entries from a file
+	TakesRegions bool        // the Subscriber sends from files, and its client verifies the entries
 
 	// If there are Filters, only chunks that have a message with one of these filter values are delivered; with
 	// Unfiltered also those that have a message without a value.

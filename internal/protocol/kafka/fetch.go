@@ -61,13 +61,13 @@ type fetchRun struct {
 	urgent   bool // a part has an error, or more records than there is room for
 	paced    bool // a rate has held records back
 	// gapBytes is the part of bytes in batches without records, which do not end the wait. kafka-go 0.4.51 does not
-	// step over such a batch at the end of a compacted topic, and asks for the batch again at once.
+	// step over such a batch at the end of a partition, and asks for the batch again at once.
 	gapBytes int
 }
 
 // fetch handles a Fetch. The node has no fetch sessions (KIP-227), so each request names all its partitions.
 func (c *conn) fetch(req *kmsg.FetchRequest) {
-	if req.SessionID != 0 {
+	if req.SessionID != 0 && req.SessionEpoch > 0 { // the epochs 0 and -1 ask for a full fetch, whatever the id
 		c.respond(&kmsg.FetchResponse{Version: req.Version, ErrorCode: unknownFetchSession})
 		return
 	}
@@ -134,7 +134,7 @@ func (run *fetchRun) readPart(ctx context.Context, p *fetchPart, f *fetcher) {
 	room := min(p.maxBytes-p.Bytes, min(run.maxBytes, run.limit)-run.bytes)
 	err := f.Fetch(ctx, stream.FetchLimit{
 		Bytes: min(room, allowance), AtLeast: run.bytes == 0 && allowance > 0 && run.limit > 0,
-		Regions: c.SendsFiles() && !c.srv.opt.VerifyChecksums && c.login.verifiesChecksums(),
+		Regions: c.SendsFiles() && !c.srv.opt.VerifyChecksums,
 	}, &p.Batches)
 	if p.Bytes == 0 { // otherwise the next request gets the error
 		p.err = err

@@ -18,7 +18,6 @@ import (
 
 // login is the state of a connection's handshake.
 type login struct {
-	greeted           bool   // the client has asked for the versions
 	software, release string // as the client has named them
 	clientID          string // of the first request
 
@@ -30,7 +29,7 @@ var mechanisms = []string{"PLAIN", "OAUTHBEARER"}
 
 func (c *conn) apiVersions(req *kmsg.ApiVersionsRequest, resp *kmsg.ApiVersionsResponse) {
 	if l := &c.login; c.phase == opening {
-		l.greeted, l.software, l.release = true, req.ClientSoftwareName, req.ClientSoftwareVersion
+		l.software, l.release = req.ClientSoftwareName, req.ClientSoftwareVersion
 		l.clientID = string(c.header.clientID)
 	}
 	for _, a := range apis {
@@ -48,11 +47,6 @@ func (c *conn) refuseAPIVersions() {
 		offer := []kmsg.ApiVersionsResponseApiKey{apiOf(kmsg.ApiVersions).offer()}
 		c.respond(&kmsg.ApiVersionsResponse{ErrorCode: unsupportedVersion, ApiKeys: offer})
 	}
-}
-
-// verifiesChecksums reports whether the client notices damage in a batch. librdkafka does so only on request.
-func (l *login) verifiesChecksums() bool {
-	return !strings.Contains(l.software, "rdkafka") && !strings.HasPrefix(l.software, "confluent-kafka")
 }
 
 // logInWithoutSASL logs the client in by its certificate or as the default user, or closes the connection.

@@ -13,7 +13,7 @@ import (
 type Options struct {
 	config.Kafka
 	Directory Directory
-	// VerifyChecksums makes the node read and check every chunk that it sends, instead of using sendfile.
+	// VerifyChecksums makes the node send the very bytes that it has checked, instead of using sendfile.
 	VerifyChecksums bool
 }
 

@@ -263,12 +263,15 @@ func TestRefusalsOfMissingFeatures(t *testing.T) {
 	c := dial(t, start(t))
 	p := c.create("t", 1)
 	inTransaction, withSession := p.produce("x"), p.fetch(0)
-	inTransaction.TransactionID, withSession.SessionID = new("tx"), 7
+	inTransaction.TransactionID, withSession.SessionID, withSession.SessionEpoch = new("tx"), 7, 1
 	c.expect(in(3, findCoordinator(1)), kerr.TransactionalIDAuthorizationFailed)
 	c.expect(in(4, findCoordinator(1)), kerr.TransactionalIDAuthorizationFailed)
 	c.expect(in(6, findCoordinator(2)), kerr.InvalidRequest) // share groups
 	c.expect(&kmsg.InitProducerIDRequest{TransactionalID: new("tx")}, kerr.TransactionalIDAuthorizationFailed)
 	c.expect(inTransaction, kerr.TransactionalIDAuthorizationFailed)
 	c.expect(withSession, kerr.FetchSessionIDNotFound)
+	for _, withSession.SessionEpoch = range []int32{-1, 0} { // no session, and a new session
+		c.expect(withSession, nil)
+	}
 	equal(t, "the end of the topic", c.offsetAt(p, latest), 0)
 }

@@ -112,7 +112,7 @@ func (c *conn) addSubscription(q *broker.Queue, cmd *wire.Command) wire.Code {
 func (s *subscription) start(at wire.Offset, first []byte) error {
 	c := s.c
 	reading := &stream.ChunkSubscription{
-		Subscriber: s, Start: startOf(at), TakesRegions: c.SendsFiles() && !c.srv.opt.VerifyChecksums,
+		Subscriber: s, Start: startOf(at), TakesRegions: c.takesUnverified(),
 		Credit: int(min(s.credit, math.MaxInt32)), // no runner changes it now
 	}
 	for _, p := range s.properties {

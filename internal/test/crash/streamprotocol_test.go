@@ -43,9 +43,9 @@ func newNumberedStream(size int, arguments wire.Properties, nodes ...*process) *
 }
 
 // openStream is streamclient.Dial for a broker that has to accept.
-func (p *process) openStream() *streamclient.Conn {
+func (p *process) openStream(client ...wire.Property) *streamclient.Conn {
 	p.t.Helper()
-	c, err := streamclient.Dial(p.streamAddr)
+	c, err := streamclient.Dial(p.streamAddr, client...)
 	p.must(nil, err)
 	return c
 }
@@ -104,11 +104,11 @@ func (l *numberedStream) mark(key wire.Key, reference string) uint64 {
 }
 
 // read subscribes at an offset, and returns the numbers of the messages up to last. It ends before a chunk
-// with a wrong CRC.
-func (l *numberedStream) read(from, last uint64) (list []uint64) {
+// with a wrong CRC. client has the peer properties.
+func (l *numberedStream) read(from, last uint64, client ...wire.Property) (list []uint64) {
 	p := l.p
 	p.t.Helper()
-	c := p.openStream()
+	c := p.openStream(client...)
 	defer c.Close()
 	done := false
 	c.Handle = func(key wire.Key, fields []byte) error {
@@ -213,9 +213,13 @@ func TestNamedPublisherOnFullDisk(t *testing.T) {
 }
 
 // TestDamagedSendfileChunk flips a byte in a chunk that is sent straight from its file, so only the client notices.
-// When it subscribes there again, a single node skips the chunk, and a node of a cluster gets it from another.
+// When it subscribes there again, a single node skips the chunk, and a node of a cluster gets it from another. A
+// client that is not known to verify chunks never gets the damaged bytes.
 func TestDamagedSendfileChunk(t *testing.T) {
 	t.Parallel()
+	java := []wire.Property{
+		{Name: "product", Value: "RabbitMQ Stream"}, {Name: "platform", Value: "Java"}, {Name: "version", Value: "1.0"},
+	}
 	const size, victim, last = 200_000, 100, 110 // a chunk for each message; the victim is 20 MB into the stream
 	for name, tt := range map[string]struct {
 		nodes func(*testing.T) []*process
@@ -235,7 +239,7 @@ func TestDamagedSendfileChunk(t *testing.T) {
 			flipBodies(p, 64<<20, body(victim, size))
 			p.start()
 			// A Deliver joins up to five of these chunks, so the wrong CRC may begin before the victim.
-			first := l.read(0, last)
+			first := l.read(0, last, java...)
 			if len(first) >= victim || len(first) < victim-5 {
 				t.Fatalf("the first subscription gets %v, want a wrong CRC for %d", first, victim)
 			}
@@ -245,8 +249,11 @@ func TestDamagedSendfileChunk(t *testing.T) {
 					want = append(want, n)
 				}
 			}
-			if second := l.read(uint64(len(first)), last); !slices.Equal(second, want) {
+			if second := l.read(uint64(len(first)), last, java...); !slices.Equal(second, want) {
 				t.Errorf("the second subscription gets %v, want %v", second, want)
+			}
+			if unknown := l.read(0, last); !slices.Equal(unknown, append(first, want...)) {
+				t.Errorf("an unknown client gets %v", unknown)
 			}
 		})
 	}

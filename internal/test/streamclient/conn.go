@@ -42,14 +42,14 @@ func New(nc net.Conn) *Conn {
 	return c
 }
 
-// Dial connects and logs in. The caller must close the Conn.
-func Dial(addr string) (*Conn, error) {
+// Dial connects and logs in. more is as for Login. The caller must close the Conn.
+func Dial(addr string, more ...wire.Property) (*Conn, error) {
 	nc, err := net.DialTimeout("tcp", addr, wait.Limit)
 	if err != nil {
 		return nil, err
 	}
 	c := New(nc)
-	if _, err := c.Login(""); err != nil {
+	if _, err := c.Login("", more...); err != nil {
 		c.Close()
 		return nil, err
 	}
@@ -62,12 +62,12 @@ func (c *Conn) Close() {
 	c.closing.Do(func() { close(c.out) })
 }
 
-// Login logs in as guest and opens the vhost "/". name becomes the connection_name, unless it is "". Login returns the
-// fields of the response to Open.
-func (c *Conn) Login(name string) (fields []byte, err error) {
-	var properties wire.Properties
+// Login logs in as guest and opens the vhost "/". name becomes the connection_name, unless it is "". more are further
+// peer properties. Login returns the fields of the response to Open.
+func (c *Conn) Login(name string, more ...wire.Property) (fields []byte, err error) {
+	properties := wire.Properties(more)
 	if name != "" {
-		properties = wire.Properties{{Name: "connection_name", Value: name}}
+		properties = append(properties, wire.Property{Name: "connection_name", Value: name})
 	}
 	for _, f := range []wire.Frame{
 		Request(wire.PeerProperties).Properties(properties),
