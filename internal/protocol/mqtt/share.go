@@ -25,9 +25,9 @@ const sharePrefix = mqttsession.SharePrefix
 
 // parseGroup completes a shared subscription.
 func (s *subscription) parseGroup() error {
-	name, _, ok := strings.Cut(s.filter[len(sharePrefix):], "/")
+	name, filter, _ := strings.Cut(s.filter[len(sharePrefix):], "/")
 	switch {
-	case !ok || name == "" || strings.ContainsAny(name, "+#"):
+	case filter == "" || name == "" || strings.ContainsAny(name, "+#"):
 		return packet.Errorf(packet.TopicFilterInvalid, "a shared subscription has the form $share/NAME/FILTER")
 	case len(s.groupQueue()) > amqp.ShortMax:
 		return packet.Errorf(packet.TopicFilterInvalid, "the filter of a shared subscription has at most %d bytes",

@@ -97,15 +97,11 @@ func (c *conn) parseSubscription(filter []byte, o packet.Options, id uint32) (su
 	} else if c.bridge {
 		s.options |= packet.NoLocal | packet.RetainAsPublished
 	}
-	if !packet.IsFilter(filter[s.group:]) {
-		return s, errBadFilter
-	}
 	return s, nil
 }
 
 var (
 	errLongFilter = packet.Errorf(packet.TopicFilterInvalid, "a filter has at most %d bytes", topicMax)
-	errBadFilter  = packet.Errorf(packet.TopicFilterInvalid, "a filter is empty, or has a wildcard in a wrong place")
 
 	errSubscriptionLimit = packet.Errorf(packet.QuotaExceeded, "the session has reached mqtt.max_subscriptions")
 )

@@ -95,7 +95,7 @@ func AppendConnack(b []byte, v Version, sessionPresent bool, code Code, properti
 // ParseDisconnect parses a DISCONNECT. The error is an *Error.
 func ParseDisconnect(p Packet, v Version) (Code, Properties, error) {
 	r := reader{rest: p.Body}
-	code, properties := r.reason(v, ofDisconnect)
+	code, properties := r.reason(TypeDisconnect, v, ofDisconnect)
 	return code, properties, r.result()
 }
 

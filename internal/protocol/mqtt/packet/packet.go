@@ -95,6 +95,18 @@ const (
 	MaximumConnectTime      Code = 0xA0
 )
 
+// codesOf returns the reason codes that a packet may have. Spec: 3.4.2.1, 3.5.2.1, 3.6.2.1, 3.7.2.1 and 3.14.2.1.
+func codesOf(t Type) string {
+	switch t {
+	case TypePuback, TypePubrec:
+		return "\x00\x10\x80\x83\x87\x90\x91\x97\x99"
+	case TypePubrel, TypePubcomp:
+		return "\x00\x92"
+	}
+	return "\x00\x04\x80\x81\x82\x83\x87\x89\x8b\x8c\x8d\x8e\x8f\x90\x93\x94\x95\x96\x97\x98\x99\x9a\x9b\x9c\x9d\x9e" +
+		"\x9f\xa0\xa1\xa2"
+}
+
 // Failed reports whether c is an error.
 func (c Code) Failed() bool { return c >= UnspecifiedError }
 
@@ -134,18 +146,30 @@ func Measure(b []byte) (header, size int, err error) {
 type Packet struct {
 	First byte   // the type and the flags
 	Body  []byte // all behind the fixed header
+
+	padded bool // the remaining length has more bytes than it needs
+}
+
+// Split returns the packet in raw, whose fixed header has the size that Measure has returned. The result refers to raw.
+func Split(raw []byte, header int) Packet {
+	return Packet{First: raw[0], Body: raw[header:], padded: header > 2 && raw[header-1] == 0}
 }
 
 // Type returns the type of p.
 func (p Packet) Type() Type { return Type(p.First >> 4) }
 
-// CheckFlags returns an error if the reserved flags of a packet other than PUBLISH are wrong.
-func (p Packet) CheckFlags(v Version) error {
+// CheckHeader returns an *Error if the fixed header is malformed. Publish.Parse checks the flags of a PUBLISH.
+func (p Packet) CheckHeader(v Version) error {
 	first := p.First
 	if v == V31 { // that version marks each repeated packet
 		first &^= flagDup
 	}
-	if first != p.Type().first() {
+	switch t := p.Type(); {
+	case p.padded && v >= V5: // Spec: 1.5.5. Earlier versions have no such rule
+		return Errorf(MalformedPacket, "the remaining length has more bytes than it needs")
+	case t == 0: // Spec: 2.1.2
+		return Errorf(MalformedPacket, "a packet has %s", t)
+	case t != TypePublish && first != t.first(): // Spec: 2.1.3
 		return Errorf(MalformedPacket, "%s has the flags %#x", p.Type(), p.First&0xf)
 	}
 	return nil

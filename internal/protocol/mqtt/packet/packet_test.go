@@ -12,25 +12,23 @@ func parse(raw []byte, v Version) (m Publish, err error) {
 	if err != nil || size == 0 || size > len(raw) {
 		return m, errors.Join(err, errors.New("incomplete"))
 	}
-	p := Packet{raw[0], raw[header:size]}
+	p := Split(raw[:size], header)
 	switch p.Type() {
 	case TypePublish:
 		err = m.Parse(p, v)
-		return m, err
 	case TypeConnect:
 		err = new(Connect).Parse(p)
 	case TypeSubscribe, TypeUnsubscribe:
 		var s Subscribe
 		err = s.Parse(p, v)
-		for filter := range s.Filters() {
-			IsFilter(filter)
+		for range s.Filters() {
 		}
 	case TypeDisconnect:
 		_, _, err = ParseDisconnect(p, v)
 	default:
 		_, _, err = ParseAck(p, v)
 	}
-	return m, errors.Join(p.CheckFlags(v), err)
+	return m, errors.Join(p.CheckHeader(v), err)
 }
 
 var cases = []struct {
@@ -49,7 +47,15 @@ var cases = []struct {
 	{"a password alone in 3.1.1", V311, "\x10\x0e\x00\x04MQTT\x04\x42\x00\x00\x00\x00\x00\x00", MalformedPacket},
 	{"a password alone in 5", V5, "\x10\x0f\x00\x04MQTT\x05\x42\x00\x00\x00\x00\x00\x00\x00", Success},
 	{"bytes after a CONNECT", V311, "\x10\x0d\x00\x04MQTT\x04\x02\x00\x00\x00\x00x", MalformedPacket},
+	{"authentication data alone", V5, "\x10\x10\x00\x04MQTT\x05\x02\x00\x00\x03\x16\x00\x00\x00\x00", ProtocolError},
 
+	{"the reserved type", V5, "\x00\x00", MalformedPacket},
+	{"a padded length in 5", V5, "\xe0\x80\x00", MalformedPacket},
+	{"a padded length in 3.1.1", V311, "\xe0\x80\x00", Success},
+	{"a padded length of properties", V5, "\x30\x05\x00\x01t\x80\x00", MalformedPacket},
+
+	{"DUP with QoS 0", V311, "\x38\x03\x00\x01t", MalformedPacket},
+	{"a property of another packet", V5, "\x30\x06\x00\x01t\x02\x17\x01", MalformedPacket},
 	{"PUBLISH", V5, "\x3b\x0f\x00\x01t\x00\x07\x07\x26\x00\x01a\x00\x01bhi", Success},
 	{"an empty topic in 3.1.1", V311, "\x30\x02\x00\x00", TopicNameInvalid},
 	{"a null character", V311, "\x30\x03\x00\x01\x00", MalformedPacket},
@@ -63,6 +69,9 @@ var cases = []struct {
 
 	{"a short PUBACK", V5, "\x40\x02\x00\x01", Success},
 	{"a PUBACK with a reason", V5, "\x40\x08\x00\x01\x80\x04\x1f\x00\x01r", Success},
+	{"a code that no PUBACK has", V5, "\x40\x03\x00\x01\x92", ProtocolError},
+	{"a code that no PUBREL has", V5, "\x62\x03\x00\x01\x10", ProtocolError},
+	{"a code that no DISCONNECT has", V5, "\xe0\x01\x01", ProtocolError},
 	{"a code in 3.1.1", V311, "\x40\x03\x00\x01\x00", MalformedPacket},
 	{"a PUBREL without its flag", V311, "\x60\x02\x00\x01", MalformedPacket},
 	{"a repeated PUBREL of 3.1", V31, "\x6a\x02\x00\x01", Success},
@@ -71,6 +80,10 @@ var cases = []struct {
 	{"options in 3.1.1", V311, "\x82\x06\x00\x01\x00\x01#\x04", MalformedPacket},
 	{"retain handling 3", V5, "\x82\x07\x00\x01\x00\x00\x01#\x30", ProtocolError},
 	{"Subscription Identifier 0", V5, "\x82\x09\x00\x01\x02\x0b\x00\x00\x01#\x00", ProtocolError},
+	{"a wildcard within a level", V311, "\x82\x07\x00\x01\x00\x02a#\x00", MalformedPacket},
+	{"an empty filter", V5, "\xa2\x05\x00\x01\x00\x00\x00", MalformedPacket},
+	{"a group without a filter", V5, "\x82\x0e\x00\x01\x00\x00\x08$share/g\x00", ProtocolError},
+	{"a wildcard as a group", V5, "\x82\x10\x00\x01\x00\x00\x0a$share/+/t\x00", ProtocolError},
 	{"UNSUBSCRIBE", V311, "\xa2\x05\x00\x01\x00\x01#", Success},
 	{"an empty DISCONNECT", V5, "\xe0\x00", Success},
 }

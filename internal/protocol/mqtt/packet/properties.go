@@ -153,8 +153,10 @@ func (r *reader) properties(version Version, allowed propertySet) Properties {
 	list := reader{rest: all}
 	for len(list.rest) > 0 {
 		switch v := list.property(); {
-		case !allowed.has(v.Property):
-			list.fail(ProtocolError, "the property %#x is not allowed in this packet", v.Property)
+		case v.Property == SubscriptionID && allowed == ofPublish: // Spec: 3.3.4
+			list.fail(ProtocolError, "a client's PUBLISH has a subscription identifier")
+		case !allowed.has(v.Property): // Spec: 2.2.2.2
+			list.fail(MalformedPacket, "the property %#x is not allowed in this packet", v.Property)
 		case seen.has(v.Property) && v.Property != UserProperty:
 			list.fail(ProtocolError, "the property %#x is repeated", v.Property)
 		case notZero.has(v.Property) && v.Number == 0:
@@ -164,6 +166,9 @@ func (r *reader) properties(version Version, allowed propertySet) Properties {
 		default:
 			seen |= 1 << v.Property
 		}
+	}
+	if seen.has(AuthenticationData) && !seen.has(AuthenticationMethod) { // Spec: 3.1.2.11.10
+		list.fail(ProtocolError, "there is authentication data, but no method")
 	}
 	if list.err != nil {
 		r.fail(list.err.Code, "%s", list.err.Text)

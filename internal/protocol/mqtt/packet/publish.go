@@ -1,6 +1,9 @@
 package packet
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"strings"
+)
 
 // The flags of a PUBLISH, beside its QoS. Spec: 3.3.1.
 const (
@@ -27,6 +30,8 @@ func (m *Publish) Parse(p Packet, v Version) error {
 	switch {
 	case m.QoS > 2:
 		r.fail(MalformedPacket, "a PUBLISH has QoS 3")
+	case m.Dup && m.QoS == 0 && v > V31: // Spec: 3.3.1.1
+		r.fail(MalformedPacket, "a PUBLISH with QoS 0 has the flag DUP")
 	case (len(m.Topic) > 0 || v < V5) && !IsTopic(m.Topic):
 		r.failTopic(m.Topic)
 	case m.QoS > 0:
@@ -82,14 +87,17 @@ func (m *Publish) AppendHead(b []byte, v Version, payload int) []byte {
 func ParseAck(p Packet, v Version) (id uint16, code Code, err error) {
 	r := reader{rest: p.Body}
 	id = r.packetID()
-	code, _ = r.reason(v, ofAck)
+	code, _ = r.reason(p.Type(), v, ofAck)
 	return id, code, r.result()
 }
 
 // reason consumes a reason code and properties. A packet may end before either.
-func (r *reader) reason(v Version, allowed propertySet) (code Code, properties Properties) {
+func (r *reader) reason(t Type, v Version, allowed propertySet) (code Code, properties Properties) {
 	if v >= V5 && len(r.rest) > 0 {
 		code = Code(r.uint8())
+	}
+	if code != Success && strings.IndexByte(codesOf(t), byte(code)) < 0 {
+		r.fail(ProtocolError, "a %s has the reason code %#x", t, code)
 	}
 	if len(r.rest) > 0 {
 		properties = r.properties(v, allowed)

@@ -64,6 +64,10 @@ func (r *reader) varint() (n int) {
 	for shift := 0; shift < 28; shift += 7 {
 		b := r.uint8()
 		n |= int(b&0x7f) << shift
+		if b == 0 && shift > 0 { // Spec: 1.5.5
+			r.fail(MalformedPacket, "a variable byte integer has more bytes than it needs")
+			return 0
+		}
 		if b < 0x80 {
 			return n
 		}

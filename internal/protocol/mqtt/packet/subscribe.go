@@ -1,6 +1,7 @@
 package packet
 
 import (
+	"bytes"
 	"encoding/binary"
 	"iter"
 )
@@ -32,7 +33,7 @@ type Subscribe struct {
 	hasOptions bool
 }
 
-// Parse parses a SUBSCRIBE or an UNSUBSCRIBE. A filter that is not IsFilter is no error. The error is an *Error.
+// Parse parses a SUBSCRIBE or an UNSUBSCRIBE. The error is an *Error.
 func (s *Subscribe) Parse(p Packet, v Version) error {
 	r, allowed := reader{rest: p.Body}, ofAny
 	s.hasOptions = p.Type() == TypeSubscribe
@@ -46,7 +47,11 @@ func (s *Subscribe) Parse(p Packet, v Version) error {
 		r.fail(ProtocolError, "a %s has no filter", p.Type())
 	}
 	for s.Count = 0; len(r.rest) > 0; s.Count++ {
-		switch _, o := s.next(&r); {
+		switch filter, o := s.next(&r); {
+		case !IsFilter(filter):
+			r.fail(MalformedPacket, "a filter is empty, or has a wildcard in a wrong place")
+		case v >= V5 && isBadShare(filter):
+			r.fail(ProtocolError, "a shared subscription has the form $share/NAME/FILTER")
 		case o >= 0x40 || v < V5 && o > 2:
 			r.fail(MalformedPacket, "a filter has the options %#x", o)
 		case o.QoS() > 2 || o >= RetainedIfNew|RetainedNever:
@@ -54,6 +59,13 @@ func (s *Subscribe) Parse(p Packet, v Version) error {
 		}
 	}
 	return r.result()
+}
+
+// isBadShare reports whether a filter begins like that of a shared subscription, but lacks a part. Spec: 4.8.2.
+func isBadShare(filter []byte) bool {
+	rest, shared := bytes.CutPrefix(filter, []byte("$share/"))
+	name, rest, _ := bytes.Cut(rest, []byte("/"))
+	return shared && (!IsTopic(name) || len(rest) == 0)
 }
 
 func (s *Subscribe) next(r *reader) (filter []byte, o Options) {
