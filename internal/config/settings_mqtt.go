@@ -86,7 +86,7 @@ func mqttProtocol() []Setting {
 			Set: seconds16(func(c *Config) *time.Duration { return &c.MQTT.MaxKeepAlive })},
 		{Key: "mqtt.prefetch", Default: "10",
 			Doc: "Maximum number of unacknowledged messages on their way to a client; 0 means 65535. " +
-				"A client of MQTT 5 may choose a lower limit.",
+				"The Receive Maximum of a client of MQTT 5 replaces this limit.",
 			Set: limit(0, math.MaxUint16, func(c *Config) *uint16 { return &c.MQTT.Prefetch })},
 		{Key: "mqtt.topic_alias_maximum", Default: "16",
 			Doc: "Maximum number of topic aliases of a connection in each direction; 0 allows none.",

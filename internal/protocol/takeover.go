@@ -9,14 +9,14 @@ import (
 // A TakeoverHandler is the Handler of a protocol whose connections have a client id.
 type TakeoverHandler interface {
 	Handler
-	// TakenOver ends the connection, because a new connection has claimed its client id. The reader calls it, and the
-	// connection may be closing already. If the client keeps the reader waiting for a second, the socket is closed
-	// instead, and Receive fails.
+	// TakenOver says that the connection must end, because a new connection has claimed its client id. The reader calls
+	// it, and the connection may be closing already. If the client keeps the reader waiting for a second, the socket is
+	// closed instead, and Receive fails.
 	TakenOver()
 }
 
-// takeoverGrace is how long a client that does not read can delay TakenOver.
-const takeoverGrace = time.Second
+// TakeoverGrace is how long a client can delay TakenOver by not reading, and the end of its connection by sending.
+const TakeoverGrace = time.Second
 
 // ClaimClientID makes ClientID the session's own in its vhost, on all nodes. Call it after Open. The Handler must be a
 // TakeoverHandler. ClaimClientID ends the connection that had the id, and returns when that connection has called
@@ -41,7 +41,7 @@ type clientIDHolder Session
 
 // Evict implements broker.ClientIDHolder.
 func (s *clientIDHolder) Evict() {
-	s.InterruptWithin(takeoverGrace, s.handler.(TakeoverHandler).TakenOver)
+	s.InterruptWithin(TakeoverGrace, s.handler.(TakeoverHandler).TakenOver)
 }
 
 // Client implements broker.ClientIDHolder.

@@ -260,6 +260,24 @@ func (c *Conn) CloseWrite() {
 	}
 }
 
+// ReadArrived reads input that has arrived, and reports whether there was any. It waits only for the rest of a frame
+// that has begun. After the time until the result is false. Pending interrupts are run first.
+func (c *Conn) ReadArrived(until time.Time) bool {
+	for time.Now().Before(until) {
+		c.RunInterrupts()
+		waits := c.In.Len() > 0 || c.sock != nil && c.sock.Readable()
+		if waits {
+			c.ReadFor(time.Until(until))
+		} else {
+			c.ReadFor(0) // the read still returns input that TLS has buffered
+		}
+		if n, err := c.Read(); n > 0 || !waits || !errors.Is(err, os.ErrDeadlineExceeded) {
+			return n > 0
+		}
+	}
+	return false
+}
+
 // DiscardInput reads and discards input until the client closes the socket or the reader is interrupted, for at most d.
 // Call it between a last answer and End: closing a socket with unread input resets it, which may destroy that answer.
 func (c *Conn) DiscardInput(d time.Duration) {

@@ -39,7 +39,7 @@ func (c *Conn) write(wait bool) {
 		roomy := o.wrote(backlog, err != nil)
 		o.Unlock()
 		if err != nil {
-			c.abort() // the reader notices
+			c.writeFailed()
 		}
 		if roomy && wait {
 			c.grantRoom()
@@ -195,6 +195,23 @@ func (c *Conn) writeHeartbeat() {
 	o.writes++
 	o.Unlock()
 	if err != nil {
-		c.abort() // the reader notices
+		c.writeFailed()
+	}
+}
+
+// A LastInputHandler is the Handler of a protocol whose clients hang up right after their last packet, without waiting
+// for an answer. So a write may fail before that packet is read.
+type LastInputHandler interface {
+	Handler
+	// LastInputTime returns how long the socket stays open after such a write. Any goroutine may call it.
+	LastInputTime() time.Duration
+}
+
+// writeFailed ends the connection. The reader notices.
+func (c *Conn) writeFailed() {
+	if h, ok := c.handler.(LastInputHandler); ok && c.sock != nil && c.sock.HungUp() {
+		c.CloseIn(h.LastInputTime())
+	} else {
+		c.abort()
 	}
 }

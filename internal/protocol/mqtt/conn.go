@@ -54,6 +54,8 @@ type conn struct {
 	replay   *replay     // nil unless retained messages are on their way
 	accepted bool        // the client has its CONNACK. Then the reader also changes expiry with Out locked
 	woken    bool        // the reader will call catchUp
+
+	takenOver bool // another connection waits for the client id. The reader owns the field, which fills a gap here
 }
 
 // A phase is a stage in the life of a connection.
@@ -80,6 +82,9 @@ func (c *conn) Serve() {
 	for err == nil && c.phase != closed {
 		c.takePackets()
 		c.flush()
+		if c.takenOver {
+			c.giveWay()
+		}
 		if c.phase != closed {
 			c.Out.WaitRoom()
 			err = c.Receive()
@@ -88,6 +93,9 @@ func (c *conn) Serve() {
 	if err == transport.ErrIdle {
 		c.shrink()
 		return
+	}
+	if err != nil && c.phase == open && c.Closing() { // see LastInputTime
+		c.RecordReadError(err)
 	}
 	c.close()
 	c.flush()
@@ -112,7 +120,7 @@ func (c *conn) nextPacket() (p packet.Packet, raw []byte, err error) {
 	}
 	raw = c.In.Want(size)
 	if raw != nil {
-		p = packet.Packet{First: raw[0], Body: raw[header:]}
+		p = packet.Split(raw, header)
 	}
 	return p, raw, nil
 }
@@ -138,13 +146,12 @@ func (c *conn) takePackets() {
 
 // handle handles one packet. An error ends the connection.
 func (c *conn) handle(p packet.Packet, raw []byte) error {
-	if p.Type() == packet.TypePublish {
-		return c.publish(p, raw)
-	}
-	if err := p.CheckFlags(c.version); err != nil {
+	if err := p.CheckHeader(c.version); err != nil {
 		return err
 	}
 	switch p.Type() {
+	case packet.TypePublish:
+		return c.publish(p, raw)
 	case packet.TypePuback, packet.TypePubrec, packet.TypePubrel, packet.TypePubcomp:
 		return c.acknowledgement(p)
 	case packet.TypeSubscribe:
@@ -355,9 +362,21 @@ func (c *conn) Disconnect(reason string) {
 func (c *conn) Shutdown() { c.failLater(packet.ServerShuttingDown, "the node is shutting down") }
 
 // TakenOver implements protocol.TakeoverHandler.
-func (c *conn) TakenOver() {
+func (c *conn) TakenOver() { c.takenOver = true }
+
+// giveWay ends a connection that is taken over. It first handles the packets that have arrived: a client that has
+// reconnected at once has sent them before its new CONNECT, and the last one may be a DISCONNECT.
+func (c *conn) giveWay() {
+	until := time.Now().Add(protocol.TakeoverGrace)
+	for c.phase == open && !c.ReadPaused() && c.ReadArrived(until) {
+		c.takePackets()
+		c.flush()
+	}
 	c.fail(packet.Errorf(packet.SessionTakenOver, "another connection has the same client id"))
 }
+
+// LastInputTime implements transport.LastInputHandler.
+func (*conn) LastInputTime() time.Duration { return protocol.CloseTimeout }
 
 // RevokeConsumer implements protocol.Handler. MQTT cannot end a single subscription.
 func (c *conn) RevokeConsumer(_ *protocol.Consumer, refusal *amqp.Error) { c.fail(refusal) }

@@ -33,6 +33,9 @@ func (c *conn) handshake() error {
 	if err == nil {
 		err = request.Parse(p)
 	}
+	if err == nil {
+		err = p.CheckHeader(request.Version)
+	}
 	c.version = request.Version
 	if err == nil {
 		err = c.connect(&request)
@@ -123,7 +126,7 @@ func (c *conn) negotiate(request *packet.Connect) error {
 	c.bridge = request.Bridge
 	c.terse = c.version < packet.V5 || properties.Number(packet.RequestProblemInformation, 1) == 0
 	c.sendMax = properties.Number(packet.MaximumPacketSize, packet.LengthMax+packet.HeaderMax)
-	c.window = min(uint16(properties.Number(packet.ReceiveMaximum, windowMax)), opt.Prefetch, windowMax)
+	c.window = min(uint16(properties.Number(packet.ReceiveMaximum, uint32(opt.Prefetch))), windowMax)
 	c.aliasMax = min(uint16(properties.Number(packet.TopicAliasMaximum, 0)), opt.TopicAliasMaximum)
 	c.expiry = min(properties.Number(packet.SessionExpiry, 0), opt.MaxSessionExpiry)
 	if c.version < packet.V5 && !request.CleanStart {

@@ -93,6 +93,8 @@ func TestBadPackets(t *testing.T) {
 		"alias 17":                {alias("t", 17), packet.TopicAliasInvalid},
 		"an unknown alias":        {alias("", 1), packet.ProtocolError},
 		"no filter":               {"\x82\x03\x00\x01\x00", packet.ProtocolError},
+		"a bad filter":            {"\x82\x08\x00\x01\x00\x00\x02a#\x00", packet.MalformedPacket},
+		"a padded length":         {"\xc0\x80\x00", packet.MalformedPacket},
 		"No Local in a group":     {"\x82\x10\x00\x01\x00\x00\x0a$share/g/t\x04", packet.ProtocolError},
 		"a late expiry": {
 			string(packet.AppendDisconnect(nil, 0, number(packet.SessionExpiry, 5))), packet.ProtocolError,
@@ -144,6 +146,30 @@ func TestWill(t *testing.T) {
 	second.Close()
 	connect(t, n, options{ClientID: "d"})
 	watcher.gets("will=session ended 2")
+}
+
+// A client that hangs up and connects again at once loses none of its last packets, the DISCONNECT among them.
+func TestQuickReconnect(t *testing.T) {
+	n := warrentest.Start(t).Node(0)
+	watcher := connect(t, n, options{})
+	watcher.subscribe(0, "will", "last")
+	with := options{ClientID: "d", Will: new(message("will", "", 0))}
+	for _, qos := range []uint8{0, 1} { // a PUBACK meets the closed socket
+		for round := range 30 {
+			d := connect(t, n, with)
+			var last []byte
+			for id := range uint16(20) { // more than one read takes
+				p := packet.Publish{Topic: []byte("filler"), QoS: qos, ID: id + 1}
+				last = append(p.AppendHead(last, packet.V5, 1000), make([]byte, 1000)...)
+			}
+			d.Write(last)
+			d.Publish(message("last", fmt.Sprint(round), 0))
+			d.leave()
+			d.Close()
+			connect(t, n, options{ClientID: "d"}).leave()
+			watcher.gets(fmt.Sprintf("last=%d 0", round))
+		}
+	}
 }
 
 func TestPermissions(t *testing.T) {

@@ -98,6 +98,16 @@ func TestNewFilterKeepsTheBacklog(t *testing.T) {
 }
 
 // Deliveries without an acknowledgement must not use up the window.
+func TestReceiveMaximumReplacesThePrefetch(t *testing.T) {
+	n := warrentest.Start(t).Node(0)
+	d, p := connect(t, n, options{Properties: number(packet.ReceiveMaximum, 1000)}), connect(t, n, options{})
+	d.subscribe(1, "t")
+	for range 30 {
+		p.publish(message("t", "", 1))
+		d.expect(packet.TypePublish)
+	}
+}
+
 func TestReceiveMaximum(t *testing.T) {
 	n := warrentest.Start(t).Node(0)
 	for _, o := range []options{{}, lasting("l")} {
@@ -264,8 +274,8 @@ func TestSharedSubscription(t *testing.T) {
 
 func TestSubscriptionsAreLimited(t *testing.T) {
 	d := connect(t, warrentest.Start(t, warrentest.Settings("mqtt.max_subscriptions = 2")).Node(0), options{})
-	equal(t, "the SUBACK", d.subscribe(1, "a", "a#", "$share/g", strings.Repeat("f", 256), "b", "c", "$share/g/c", "a"),
-		[]packet.Code{1, 0x8f, 0x8f, 0x8f, 1, 0x97, 0x97, 1})
+	equal(t, "the SUBACK", d.subscribe(1, "a", strings.Repeat("f", 256), "b", "c", "$share/g/c", "a"),
+		[]packet.Code{1, 0x8f, 1, 0x97, 0x97, 1})
 }
 
 func TestRetainedMessages(t *testing.T) {
