@@ -34,6 +34,8 @@ const (
 	AnnotationSessionKey     AnnotationType = 6 // see Message.SessionKey; needs versions.MQTT
 	AnnotationPacket         AnnotationType = 7 // see system.Connection; needs versions.MQTT
 
+	AnnotationRestored AnnotationType = 16 // see system.RestoreDelayed; needs versions.MergedRestores
+
 	AnnotationMQTT  AnnotationType = 32 // what AMQP has no place for; only internal/protocol/mqtt reads the value
 	AnnotationSTOMP AnnotationType = 33 // the header reply-to as it was sent; only internal/protocol/stomp reads it
 )

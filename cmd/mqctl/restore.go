@@ -17,7 +17,7 @@ import (
 var restoreVerb = verb{name: "restore", group: backupGroup, args: "<location>",
 	about: "Adds a backup, or a part of it, to a running broker",
 	more: `
-It takes the newest backup that covers what -p and --queue name. It changes nothing that exists: if a queue exists, the
+It takes the newest backup that covers what -p and --queue name. It replaces nothing that exists: if a queue exists, the
 exit code is 70. Everything appears at once, or nothing does. The command ends when the mirrors have the messages.
 See docs/guides/backup.md.
 
@@ -29,8 +29,9 @@ See docs/guides/backup.md.
 		&cli.StringFlag{Name: "at", Usage: "restore the last backup that had ended at a `TIME`, such as " +
 			"'yesterday 14:00' or 2026-12-25T14:00:00Z"},
 		&cli.StringFlag{Name: "to-vhost", Usage: "restore the vhost of -p under another `NAME`"},
-		&cli.StringFlag{Name: "queue", Usage: "restore only the queue with this `NAME`; may be repeated"},
-		&cli.StringFlag{Name: "as", Usage: "restore that queue under another `NAME`, without its bindings"},
+		&cli.StringFlag{Name: "queue", Usage: "restore only the queue, topic or exchange with this `NAME`, " +
+			"and what belongs to it; may be repeated"},
+		&cli.StringFlag{Name: "as", Usage: "restore that queue or topic under another `NAME`, without its bindings"},
 		&cli.BoolFlag{Name: "with-links", Usage: "restore shovels and federation upstreams too; they start at once"},
 		&cli.BoolFlag{Name: "skip-existing", Usage: "leave out the queues that exist"},
 		&cli.BoolFlag{Name: "skip-damaged", Usage: "leave out the queues that are damaged or missing in the backup"},
@@ -199,6 +200,9 @@ func restoreFailure(err error) error {
 	case errors.As(err, &refused):
 		return failed(exitData, "nothing is restored, because the broker refuses these:\n%s\n"+
 			"--skip-refused restores the rest.", someOf(refused.Reasons))
+	case errors.Is(err, backup.ErrIncomplete):
+		return failed(exitUnavailable, "%v\nThe same command with --skip-existing adds the retained messages, "+
+			"and the delayed messages that are not due yet.", err)
 	case errors.As(err, new(*backup.LogError)):
 		return failed(exitUnavailable, "nothing is restored, because the backup is damaged or incomplete:\n%s\n"+
 			"--id names another backup; --skip-damaged restores the rest.", someOf(strings.Split(err.Error(), "\n")))

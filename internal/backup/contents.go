@@ -81,12 +81,24 @@ func streamOf(q *definitions.Queue) (stream name, ok bool) {
 	return name{q.VHost, text}, ok
 }
 
-// keepMatching removes the queues whose names do not match, except for the streams of the remaining subscriptions.
+// keepMatching removes the queues whose names do not match. The partitions of a matching topic stay, and so do the
+// stream of a remaining subscription and both queues of an MQTT session.
 func keepMatching(doc *definitions.Document, pattern *regexp.Regexp) {
 	needed := map[name]bool{}
-	for i := range doc.Queues {
-		if stream, ok := streamOf(&doc.Queues[i]); ok && pattern.MatchString(doc.Queues[i].Name) {
+	for topic, partitions := range topicsOf(doc) {
+		for _, p := range partitions {
+			needed[p] = needed[p] || pattern.MatchString(topic.name)
+		}
+	}
+	for i, q := range doc.Queues {
+		if !pattern.MatchString(q.Name) {
+			continue
+		}
+		if stream, ok := streamOf(&doc.Queues[i]); ok {
 			needed[stream] = true
+		}
+		for _, other := range sessionQueues(q.Name) {
+			needed[name{q.VHost, other}] = true
 		}
 	}
 	keepQueues(doc, func(q *definitions.Queue) bool {
@@ -94,8 +106,9 @@ func keepMatching(doc *definitions.Document, pattern *regexp.Regexp) {
 	})
 }
 
-// keepOnlyQueues removes all but the queues, their vhost, their bindings and the exchanges of these bindings.
-func keepOnlyQueues(doc *definitions.Document) {
+// keepOnlyQueues removes all but the queues, their vhost, their bindings, the exchanges of these bindings, and the
+// exchanges with some names.
+func keepOnlyQueues(doc *definitions.Document, exchanges map[string]bool) {
 	doc.Permissions, doc.TopicPermissions, doc.Parameters, doc.Policies = nil, nil, nil, nil
 	sources := map[name]bool{}
 	keep(&doc.Bindings, func(b *definitions.Binding) bool {
@@ -105,7 +118,9 @@ func keepOnlyQueues(doc *definitions.Document) {
 		}
 		return toQueue
 	})
-	keep(&doc.Exchanges, func(x *definitions.Exchange) bool { return sources[name{x.VHost, x.Name}] })
+	keep(&doc.Exchanges, func(x *definitions.Exchange) bool {
+		return sources[name{x.VHost, x.Name}] || exchanges[x.Name]
+	})
 }
 
 // removeLinks removes shovels and federation upstreams, and returns their number. Without upstreams, policies and

@@ -177,14 +177,14 @@ func (b *creation) listLogs(ctx context.Context) error {
 			c.Name = l.Name // a renamed queue keeps its log, and so its snapshot
 		}
 		if c == nil || c.Owner != l.Owner {
-			c = &logCopy{Log: Log{Owner: l.Owner, Start: l.Start}}
+			c = &logCopy{Log: Log{Owner: l.Owner, Start: l.Start, Origin: l.Origin}}
 		}
 		if c.cut == nil { // else the node with the snapshot reports a change of the leader
 			c.source = l
 		}
 		inVHost := m.Scope.VHost == "" || m.Scope.VHost == l.VHost
 		switch {
-		case l.IsExchange() && inVHost && b.pattern.MatchString(l.Name):
+		case l.IsExchange() && inVHost && (b.pattern.MatchString(l.Name) || serves(b.doc, l.Owner)):
 			b.copies = append(b.copies, c)
 		case !l.IsExchange() && q != nil:
 			c.queue, b.copies = *q, append(b.copies, c)

@@ -25,5 +25,6 @@
 //	broker.go      the calls of the API
 //	create.go      the steps of a backup; copy.go: the blocks of one log
 //	restore.go     the steps of a restore; contents.go: choosing definitions and logs
+//	together.go    what belongs to a queue, a topic or a session; merge.go adds it to the exchanges that exist
 //	check.go, forget.go
 package backup

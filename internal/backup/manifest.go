@@ -47,8 +47,9 @@ func (m *Manifest) series() series { return series{m.ClusterID, m.Scope} }
 // A Log is the log of one queue, partition or exchange in a backup.
 type Log struct {
 	wire.Owner
-	Start uint64 `json:"start,omitempty"` // as in wire.Log
-	Epoch string `json:"epoch,omitempty"` // as in wire.State, like the next four fields
+	Start  uint64      `json:"start,omitempty"` // as in wire.Log
+	Origin wire.Origin `json:"origin,omitzero"` // likewise
+	Epoch  string      `json:"epoch,omitempty"` // as in wire.State, like the next four fields
 
 	Messages   int64             `json:"messages,omitempty"`
 	Transient  int64             `json:"transient,omitempty"`

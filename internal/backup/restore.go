@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"sync"
@@ -25,8 +26,8 @@ type RestoreOptions struct {
 	Options
 	VHost   string   // "": all
 	ToVHost string   // the new name of VHost; "": the same
-	Queues  []string // of VHost; nil: all, and the vhost's other definitions
-	As      string   // the new name of the only queue in Queues; "": the same
+	Queues  []string // of VHost, or topics, or exchanges with messages; nil: all, and the vhost's other definitions
+	As      string   // the new name of the only queue or topic in Queues; "": the same
 
 	WithLinks    bool
 	SkipExisting bool // leave out the queues whose names are taken
@@ -52,8 +53,9 @@ type RestoredLog struct {
 	OverLimit  int64  // messages above the length limit of the queue, which drops them
 	NextOffset uint64 // of a stream
 
-	target wire.Log
-	err    error // wraps ErrDamaged
+	partial bool // only what belongs to the restored queues is wanted of an exchange's log
+	target  wire.Log
+	err     error // wraps ErrDamaged
 }
 
 // A Conflict is the error for a restore that would change existing queues.
@@ -87,6 +89,10 @@ type restoration struct {
 	doc     *definitions.Document
 	path    string // of the restore in the API
 
+	newNames       map[string]string // of the queues, by their names in the backup; nil without As
+	namedExchanges map[string]bool   // among Queues
+	emptySessions  []*RestoredLog    // queues of MQTT sessions, which need no logs unless their store is merged
+
 	clusterVersion int      // of the backup
 	refused        []string // as in the plan
 }
@@ -102,7 +108,7 @@ func (o *RestoreOptions) Covers(m *Manifest) bool {
 }
 
 // Restore adds a backup, or a part of it, to a running broker. It returns when the queues exist; see AwaitMirrors.
-// After an error the broker is unchanged, unless the error wraps ErrUnknownOutcome.
+// After an error the broker is unchanged, unless the error wraps ErrUnknownOutcome or ErrIncomplete.
 func (r *Repository) Restore(
 	ctx context.Context, api *client.Client, m *Manifest, o RestoreOptions,
 ) (*Restored, error) {
@@ -129,12 +135,13 @@ func (r *Repository) Restore(
 	}
 	s.Queues = len(s.doc.Queues)
 	if o.DryRun {
+		s.skipUnmerged()
 		return &s.Restored, nil
 	}
 	if err := s.seal(ctx); err != nil {
 		return nil, err
 	}
-	return &s.Restored, s.commit(ctx)
+	return &s.Restored, s.finish(ctx)
 }
 
 // choose reduces the definitions and the logs of m to those of the options, and gives them their new names.
@@ -152,17 +159,9 @@ func (s *restoration) choose(m *Manifest) (err error) {
 		}
 	}
 	if o.Queues != nil {
-		kept := keepQueues(doc, func(q *definitions.Queue) bool { return slices.Contains(o.Queues, q.Name) })
-		if i := slices.IndexFunc(o.Queues, func(q string) bool { return !kept[name{vhost, q}] }); i >= 0 {
-			return scopeError(fmt.Sprintf("the backup has no queue '%s' in vhost '%s'", o.Queues[i], o.VHost))
+		if err := s.chooseQueues(m, vhost); err != nil {
+			return err
 		}
-		if o.As != "" {
-			// The copy must not get the messages of the original, by a binding or by one of its other names.
-			q := &doc.Queues[0]
-			q.Name, doc.Bindings = o.As, nil
-			q.Aliases, q.FormerNames, q.NameGenerations = nil, nil, nil
-		}
-		keepOnlyQueues(doc)
 	}
 	if !o.WithLinks {
 		s.Links = removeLinks(doc)
@@ -172,29 +171,48 @@ func (s *restoration) choose(m *Manifest) (err error) {
 	for i := range doc.Queues { // the default type of the vhost or of the broker may be different now
 		doc.Queues[i].Type = cmp.Or(doc.Queues[i].Type, "classic")
 	}
-	s.chooseLogs(m)
-	return nil
+	return s.chooseLogs(m)
 }
 
-func (s *restoration) chooseLogs(m *Manifest) {
+// chooseLogs chooses the logs for s.doc.
+func (s *restoration) chooseLogs(m *Manifest) error {
 	o := &s.options
+	pattern, err := regexp.Compile(m.Scope.Queue)
+	if err != nil {
+		return damaged("the scope of the backup: " + err.Error())
+	}
+	queues := map[name]bool{}
+	for _, q := range s.doc.Queues {
+		queues[name{q.VHost, q.Name}] = true
+	}
 	for _, l := range m.Logs {
-		chosen := (o.VHost == "" || l.VHost == o.VHost) &&
-			(o.Queues == nil || !l.IsExchange() && slices.Contains(o.Queues, l.Name))
-		// A partitioned queue needs all its logs. The log of a subscription has its start, and follows that of its
-		// stream.
-		needed := len(l.Blocks) > 0 || l.Missing != "" || !l.IsExchange() && l.Kind != wire.KindQueue
-		if !chosen || !needed {
+		if o.VHost != "" && l.VHost != o.VHost {
 			continue
 		}
 		renamed := *l
-		renamed.VHost, renamed.Name = cmp.Or(o.ToVHost, l.VHost), cmp.Or(o.As, l.Name)
-		r := &RestoredLog{Log: &renamed, target: wire.Log{Owner: renamed.Owner, Start: l.Start}}
+		renamed.VHost = cmp.Or(o.ToVHost, l.VHost)
+		if !l.IsExchange() && o.As != "" {
+			renamed.Name = s.newNames[l.Name]
+		}
+		r := &RestoredLog{Log: &renamed, target: wire.Log{Owner: renamed.Owner, Start: l.Start, Origin: l.Origin}}
 		if l.Missing != "" {
 			r.err = damaged("the backup lacks its messages: " + l.Missing)
 		}
-		s.Logs = append(s.Logs, r)
+		r.partial = l.IsExchange() && !s.namedExchanges[l.Name] && (o.Queues != nil || !pattern.MatchString(l.Name))
+		// A partitioned queue needs all its logs. The log of a subscription has its start, and follows that of its
+		// stream.
+		needed := len(l.Blocks) > 0 || l.Missing != "" || !l.IsExchange() && l.Kind != wire.KindQueue
+		switch {
+		case !l.IsExchange() && o.Queues != nil && !queues[nameOf(r.Owner)]:
+		case r.partial && !serves(s.doc, r.Owner):
+			s.skipUnrelated(r)
+		case needed:
+			s.Logs = append(s.Logs, r)
+		case sessionQueues(r.Name) != nil:
+			s.emptySessions = append(s.emptySessions, r)
+		}
 	}
+	return nil
 }
 
 // leaveOutUnknownUsers removes the permissions of users that neither the restore nor the broker has.
@@ -227,6 +245,7 @@ func (s *restoration) skip(format string, args ...any) {
 // leaveOut removes logs. A queue is removed with its bindings. An exchange stays, because queues are bound to it.
 func (s *restoration) leaveOut(owners map[wire.Owner]bool) {
 	s.Logs = slices.DeleteFunc(s.Logs, func(l *RestoredLog) bool { return owners[l.Whole()] })
+	s.emptySessions = slices.DeleteFunc(s.emptySessions, func(l *RestoredLog) bool { return owners[l.Whole()] })
 	keepQueues(s.doc, func(q *definitions.Queue) bool { return !owners[queueOwner(name{q.VHost, q.Name})] })
 }
 
@@ -271,7 +290,7 @@ func (s *restoration) request() (r wire.Restore, err error) {
 	return r, err
 }
 
-// ask returns the broker's plan, or the conflicts as an error.
+// ask returns the broker's plan. If the plan has conflicts, the error is a *Conflict.
 func (s *restoration) ask(ctx context.Context, dryRun bool) (*wire.Plan, error) {
 	request, err := s.request()
 	if err != nil {
@@ -282,7 +301,7 @@ func (s *restoration) ask(ctx context.Context, dryRun bool) (*wire.Plan, error) 
 		return nil, err
 	}
 	if len(plan.Existing)+len(plan.Affected) > 0 {
-		return nil, &Conflict{*plan}
+		return plan, &Conflict{*plan}
 	}
 	if len(plan.Logs) != len(s.Logs) || len(plan.MaxLengths) != len(s.Logs) {
 		return nil, errIncompleteAnswer
@@ -293,6 +312,9 @@ func (s *restoration) ask(ctx context.Context, dryRun bool) (*wire.Plan, error) 
 // plan gets the broker's consent, and begins the restore unless it is a dry run.
 func (s *restoration) plan(ctx context.Context) (*wire.Plan, error) {
 	plan, err := s.ask(ctx, true)
+	if plan != nil && s.chooseMerges(plan) {
+		plan, err = s.ask(ctx, true)
+	}
 	if conflict := (*Conflict)(nil); errors.As(err, &conflict) && s.options.SkipExisting {
 		owners := map[wire.Owner]bool{}
 		for _, o := range conflict.Existing {

@@ -70,6 +70,8 @@ func (b *Broker) BackupContents() (doc *definitions.Document, logs []wire.Log, e
 		l := wire.Log{Owner: ownerOf(q.logOwner()), Number: number}
 		if s := q.Config().Subscribed; s != nil {
 			l.Start = s.Start
+		} else if q.IsStream() {
+			l.Origin = q.origin()
 		}
 		logs = append(logs, l)
 	}

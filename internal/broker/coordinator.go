@@ -40,7 +40,7 @@ const coordinatorTimeout = (queue.LeaderTimeout + 2000) * time.Millisecond
 // must have checked the permissions for the streams of the request.
 func (v *VHost) Coordinate(r *coordinator.Request) coordinator.Response {
 	q := v.Coordinator()
-	if q == nil && (r.Operation == coordinator.Join || r.Operation == coordinator.Commit) {
+	if q == nil && r.Operation.CreatesGroups() {
 		q, _ = v.openOwnQueue(newCoordinatorSpec(restoredRange{}), versions.Kafka) // the client tries again
 	} else if q == nil && v.broker.KnowsRoutes() && v.Coordinator() == nil {
 		return coordinator.WithoutGroups(r)
@@ -121,6 +121,12 @@ func (o *coordinatorOwner) ID() uint64 { return o.id }
 
 func (o *coordinatorOwner) Number(offset *coordinator.Offset, id uint64) uint64 {
 	q := o.streamOf(offset, id)
+	if q == nil && id == o.id {
+		if o.vhost.broker.awaitsQueue(offset.Number) {
+			return offset.Number
+		}
+		q = o.streamOf(offset, id) // the restore may have ended just now
+	}
 	if q == nil {
 		return 0
 	}

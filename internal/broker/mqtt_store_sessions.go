@@ -77,10 +77,18 @@ func (o mqttOwner) StoreID() uint64 { return o.store.system.mqtt.id }
 func (o mqttOwner) SessionLog(number uint64) uint64 { return o.vhost.broker.opt.Messages.log(number) }
 
 func (o mqttOwner) SessionNumber(s system.MQTTSession) uint64 {
-	if q := o.store.system.mqtt.find(o.vhost.Table(), s.Queue, s.Number, s.Store); q != nil {
-		return q.number
+	n := o.store.system.mqtt
+	q := n.find(o.vhost.Table(), s.Queue, s.Number, s.Store)
+	if q == nil && s.Store == n.id {
+		if o.vhost.broker.awaitsQueue(s.Number) {
+			return s.Number
+		}
+		q = n.find(o.vhost.Table(), s.Queue, s.Number, s.Store) // the restore may have ended just now
 	}
-	return 0
+	if q == nil {
+		return 0
+	}
+	return q.number
 }
 
 // endSession ends the MQTT session of q, if it has one. q has left the table of its vhost.

@@ -28,6 +28,8 @@ import (
 // uploaded log only when the reservation is gone, and importRestore fails without the reservation. So no queue opens a
 // log that was dropped. The start of any node ends all restores, because that node has forgotten its uploads.
 //
+// The log of an exchange that exists is not opened, but merged: see restore_merge.go.
+//
 // The mirrors need a change of their own: a replica ignores messages about a number that is lower than the numbers it
 // knows, until it has applied importRestore.
 
@@ -166,6 +168,7 @@ func (o *endRestore) do(b *Broker, env changeEnv) error {
 	err := (&setGlobal{name: reservationName(o.id), gone: true}).do(b, env)
 	b.opt.Messages.dropUploads(o.id)
 	b.restores.end(o.id)
+	b.forgetAwaitedQueues(o.id)
 	b.applyMirrorPolicies(env.placement, nil)
 	return err
 }
@@ -186,7 +189,7 @@ func (b *Broker) EndRestore(id uint64) {
 // RenewRestore keeps the restore id open for another minute. Each node that has heard of the restore ends the restore
 // if it is not renewed. The error is for the client.
 func (b *Broker) RenewRestore(id uint64) error {
-	if !b.reserves(id, id) {
+	if !slices.Contains(b.openRestores(), id) {
 		return errRestoreEnded
 	}
 	b.restores.join(b.logState, id, func(*struct{}) { b.EndRestore(id) })

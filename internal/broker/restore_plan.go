@@ -61,9 +61,14 @@ func (b *Broker) BeginRestore(doc *definitions.Document, logs []wire.Log) (*wire
 }
 
 // CommitRestore adds the definitions of the restore id, whose logs are sealed. doc stands for r.Definitions, and
-// r.Logs are those of the plan. The restore ends in any case. The error is for the client.
-func (b *Broker) CommitRestore(id uint64, doc *definitions.Document, r *wire.Restore, user string) error {
-	defer b.EndRestore(id)
+// r.Logs are those of the plan. The restore ends, unless it succeeds and has logs to merge. The error is for the
+// client.
+func (b *Broker) CommitRestore(id uint64, doc *definitions.Document, r *wire.Restore, user string) (err error) {
+	defer func() {
+		if err != nil || !slices.ContainsFunc(r.Logs, func(l wire.Log) bool { return l.Merge }) {
+			b.EndRestore(id)
+		}
+	}()
 	p, err := b.planRestore(doc, r.Logs)
 	switch {
 	case err != nil:
@@ -83,7 +88,9 @@ func (b *Broker) CommitRestore(id uint64, doc *definitions.Document, r *wire.Res
 	}
 	change := &importRestore{importSnapshot: importSnapshot{*p.importer.plan}, id: id}
 	for _, l := range p.Logs {
-		change.uploads = append(change.uploads, uploadedLog{l.Number, l.Node})
+		if !l.Merge {
+			change.uploads = append(change.uploads, uploadedLog{l.Number, l.Node})
+		}
 	}
 	if _, err := propose(b, change, actor(user)); err != nil {
 		return err
@@ -99,11 +106,17 @@ func (b *Broker) planRestore(doc *definitions.Document, logs []wire.Log) (*resto
 	m := &importer{b: b}
 	p := &restorePlan{importer: m, logs: map[wire.Owner]int{}}
 	p.Logs, p.MaxLengths = slices.Clone(logs), slices.Repeat([]int64{-1}, len(logs))
+	p.Merges = b.gate.Allows(versions.MergedRestores)
 	for i, l := range logs {
+		if l.Merge && (!p.Merges || !l.CanMerge()) {
+			return nil, amqp.Errorf(amqp.PreconditionFailed, "the log of %s cannot be merged", l.Owner)
+		}
 		if _, twice := p.logs[l.Owner]; twice {
 			return nil, amqp.Errorf(amqp.PreconditionFailed, "%s has two logs", l.Owner)
 		}
-		p.logs[l.Owner] = i
+		if !l.Merge {
+			p.logs[l.Owner] = i
+		}
 	}
 	if err := p.leaveOutExisting(doc); err != nil {
 		return nil, err
@@ -145,8 +158,13 @@ func (p *restorePlan) leaveOutExisting(doc *definitions.Document) error {
 			p.Existing = append(p.Existing, wire.Owner{VHost: q.VHost, Kind: wire.KindQueue, Name: q.Name})
 		}
 	}
-	for _, l := range p.Logs {
-		if l.IsExchange() && b.hasExchange(l.VHost, l.Name) {
+	for i, l := range p.Logs {
+		if !l.IsExchange() || !b.hasExchange(l.VHost, l.Name) {
+			continue
+		}
+		if q := b.mergeDestination(l.Owner); q != nil && l.Merge {
+			p.Logs[i].Into = q.number
+		} else {
 			p.Existing = append(p.Existing, l.Owner)
 		}
 	}
@@ -198,7 +216,9 @@ func (p *restorePlan) addOwnExchanges() error {
 	for _, l := range p.Logs {
 		spec, what := transactionsSpec, "transactions"
 		var err error
-		if l.Kind == wire.KindDelayed && l.Name == Scheduled {
+		if l.Merge {
+			continue
+		} else if l.Kind == wire.KindDelayed && l.Name == Scheduled {
 			spec, what, err = scheduledSpec, "scheduled messages", p.importer.b.gate.Require(versions.AMQP10)
 		} else if l.Kind == wire.KindMQTT {
 			spec, what, err = newMQTTSpec(p.numbers()), "MQTT store", p.importer.b.gate.Require(versions.MQTT)
@@ -287,6 +307,9 @@ func (p *restorePlan) assignQueue(q *queueItem) error {
 	}
 	if l := p.take(owner, maxLength); l != nil {
 		q.number, q.spec.Start = l.Number, l.Start
+		if p.importer.b.gate.Allows(versions.Kafka) {
+			q.spec.Past.Origin = l.Origin
+		}
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/backup/wire"
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/broker/fields"
 	"github.com/warrenmq/warren/internal/definitions/policy"
@@ -25,6 +26,7 @@ import (
 type Past struct {
 	exchange.Names
 	Arguments []amqp.Table // of the earlier declarations, which still succeed; the oldest first
+	Origin    wire.Origin  // of a restored stream, see Queue.origin; needs versions.Kafka
 }
 
 // Limits of a Past. A rename beyond them is refused, because a stored message may be addressed to any former name. An
@@ -35,13 +37,17 @@ const (
 	declarationsMax = 16
 )
 
-func (p *Past) isZero() bool { return len(p.Former)+len(p.Aliases)+len(p.Arguments) == 0 }
+func (p *Past) isZero() bool {
+	return len(p.Former)+len(p.Aliases)+len(p.Arguments) == 0 && p.Origin == wire.Origin{}
+}
 
 func (p *Past) code(c *codec) {
 	fields.List(c, &p.Former, (*codec).String)
 	fields.List(c, &p.Aliases, (*codec).String)
 	c.Integers(&p.Generations)
 	fields.List(c, &p.Arguments, (*codec).Table)
+	c.String(&p.Origin.ClusterID)
+	c.Number(&p.Origin.Number)
 }
 
 // renamed returns the past of a queue of t that changes its name.

@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/backup/wire"
 	"github.com/warrenmq/warren/internal/definitions/topicconfig"
 	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue"
@@ -32,7 +33,7 @@ type Topic struct {
 	super      bool
 }
 
-// A TopicID identifies a topic. A topic that is created again has another ID, and so has a restored topic.
+// A TopicID identifies a topic. A topic that is created again has another ID. A restored topic keeps its ID.
 type TopicID = [16]byte
 
 // topicNameMax leaves room for the number of a partition, in a queue's name of 255 bytes.
@@ -71,9 +72,15 @@ func (v *VHost) topicIn(t *exchange.Table, name string) *Topic {
 	if topic.Partitions == nil {
 		return nil
 	}
-	binary.BigEndian.PutUint64(topic.ID[:], xxh3.HashString(v.broker.ClusterID()+name))
-	binary.BigEndian.PutUint64(topic.ID[8:], topic.First().number)
+	origin := topic.First().origin()
+	binary.BigEndian.PutUint64(topic.ID[:], xxh3.HashString(origin.ClusterID+name))
+	binary.BigEndian.PutUint64(topic.ID[8:], origin.Number)
 	return topic
+}
+
+// origin returns the broker in which the stream q was created, and its number there.
+func (q *Queue) origin() wire.Origin {
+	return cmp.Or(q.Past().Origin, wire.Origin{ClusterID: q.vhost.broker.ClusterID(), Number: q.number})
 }
 
 // numbered returns the streams of a super stream by their numbers. Without a number of its own, a stream follows the

@@ -41,6 +41,9 @@ var (
 	LossQueries = Add(12, "the verification of an exchange's duplicates by its queues")
 
 	OutvotedQuarantine = Add(12, "the quarantine of outvoted messages")
+
+	// MergedRestores lets a restore add offsets, sessions, retained and delayed messages to those that a vhost has.
+	MergedRestores = Add(12, "a restore into an existing exchange")
 )
 
 // features are the results of Add.

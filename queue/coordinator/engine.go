@@ -16,7 +16,8 @@ type Owner interface {
 	// ID identifies the definition of the coordinator. A restore from a backup changes the ID, and all queues' numbers.
 	ID() uint64
 	// Number returns the present number of the stream of o, from a record of the coordinator id; 0 if it is deleted.
-	// Number also gives o the present name and log of the stream.
+	// A stream that a restore is about to add counts as present. Number also gives o the present name and log of
+	// the stream.
 	Number(o *Offset, id uint64) uint64
 	// NoRoom reports that a limit has kept a group from growing. limit is as in queue.Shortage.
 	NoRoom(group, user, limit string)
@@ -141,8 +142,9 @@ func (x *engine) list(r *Request) (response Response) {
 func (x *engine) write(now int64, r *Request, reply queue.Reply) Code {
 	g, code := x.find(r)
 	switch {
-	case code == NotFound && r.Operation == Commit && r.Generation < 0:
+	case code == NotFound && (r.Operation == Commit && r.Generation < 0 || r.Operation == Restore):
 		g = newGroup(r.Group, r.Caller.User)
+		g.shared = r.Shared
 	case code == NotFound:
 		return WithoutGroups(r).Code
 	case code != OK:
@@ -151,6 +153,10 @@ func (x *engine) write(now int64, r *Request, reply queue.Reply) Code {
 	switch r.Operation {
 	case Commit:
 		return x.commit(now, g, r, reply)
+	case Restore:
+		if code := x.restore(g, r); code != OK {
+			return code
+		}
 	case DeleteOffsets:
 		for _, o := range r.Offsets {
 			g.deleteOffset(o.Number)

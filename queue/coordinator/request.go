@@ -40,10 +40,14 @@ const (
 	Commit        // Member, Generation, Offsets, OnlyForward. From outside the group the Generation is negative
 	DeleteOffsets // Offsets, of which only Number counts
 	DeleteGroup
+	Restore // Offsets, of which the group gets those that it lacks. A new group gets the Caller's User, and Shared
 )
 
 // writes reports whether the operation is answered only when its record is committed.
 func (op Operation) writes() bool { return op >= Commit }
+
+// CreatesGroups reports whether the operation may create its group.
+func (op Operation) CreatesGroups() bool { return op == Join || op == Commit || op == Restore }
 
 // A Caller is the user who makes a request. A user may use and delete the groups that the user has created,
 // unless they are Shared.
@@ -74,7 +78,7 @@ type Request struct {
 	Leaving      []MemberID        `json:",omitempty"`
 	Offsets      []Offset          `json:",omitempty"`
 
-	WithMembers, WithOffsets, OnlyForward bool `json:",omitempty"`
+	WithMembers, WithOffsets, OnlyForward, Shared bool `json:",omitempty"`
 }
 
 // A Response answers a Request.

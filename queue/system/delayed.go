@@ -1,6 +1,7 @@
 package system
 
 import (
+	"cmp"
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
@@ -107,7 +108,9 @@ func (d *delayed) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 		return
 	}
 	due := now + 1 // round up: the current millisecond is not over
-	if d.scheduled {
+	if at, _, ok := restoredAs(p.Message()); ok {
+		due = at
+	} else if d.scheduled {
 		due = max(now, amqp.DeliveryTime(p.Message().Header))
 	} else if f, err := amqp.ParseRawProperties(p.Message().Header); err == nil {
 		ms, _ := f.Headers.Delay()
@@ -215,6 +218,10 @@ func (d *delayed) release(seq uint64, m *amqp.Message) {
 	term, a := d.host.Term(), &queue.Attempt{Again: d.failed[seq], Copies: &d.copies}
 	if d.remaining.Store != nil {
 		a.Remaining = d.remaining.Remaining(seq)
+	}
+	if _, only, ok := restoredAs(m); ok {
+		a.Remaining, m = cmp.Or(a.Remaining, only), withoutRestored(m)
+		defer m.Release(1)
 	}
 	delete(d.failed, seq)
 	if len(d.failed) == 0 {

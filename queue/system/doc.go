@@ -168,7 +168,7 @@
 //
 // # Files
 //
-//	delayed.go                  delayed messages
+//	delayed.go                  delayed messages; delayed_restore.go takes those from a backup
 //	exchange.go                 the deduplicating exchange
 //	forwarder.go                the channels to other queues, for the exchange and for transactions
 //	ids.go                      the changelog of the exchange and of delayed messages
@@ -184,4 +184,5 @@
 //	mqtt.go                     the MQTT store; mqtt_records.go encodes its writes, mqtt_query.go answers questions
 //	mqtt_retained.go            retained messages and filters; mqtt_sessions.go has entries, mqtt_wills.go wills
 //	mqtt_progress.go            the queues that lack a will; mqtt_restore.go rewrites the entries from a backup
+//	mqtt_backup.go              adds the contents of a backup to a store that exists
 package system

@@ -149,6 +149,8 @@ func (x *mqtt) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 	// An earlier leader repeats its uncommitted rewrites, which would undo later writes.
 	if !ok || !x.host.HasStorage() || x.isRewrite(p.Message(), &w) {
 		out.Confirm(p.Reply(), 1, false)
+	} else if x.isSuperseded(p.Message(), &w) {
+		out.Refuse(p.Reply(), Superseded)
 	} else if x.uncommitted.Len() == 0 && x.changesNothing(&w) {
 		out.Confirm(p.Reply(), 1, true)
 	} else if !x.append(now, &w, p.Message(), p.Reply(), nil) {
@@ -235,6 +237,9 @@ func (x *mqtt) apply(e *queue.LogEntry, urgent func(*will)) (inTime bool) {
 	w, ok := parseMQTTWrite(data)
 	if !ok {
 		x.host.ReportLost(1)
+		w.Operation = 0
+	}
+	if x.isSuperseded(e.Message, &w) { // by a write that was uncommitted at the publish
 		w.Operation = 0
 	}
 	if x.isLate(&w) {

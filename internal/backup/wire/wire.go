@@ -39,6 +39,11 @@ func (o Owner) IsExchange() bool {
 	return false
 }
 
+// CanMerge reports whether a restore can add the contents of the log to an exchange that exists.
+func (o Owner) CanMerge() bool {
+	return o.Kind == KindDelayed || o.Kind == KindMQTT || o.Kind == KindKafka
+}
+
 // IsPartition reports whether the log is one of several with the same Name.
 func (o Owner) IsPartition() bool { return strings.HasPrefix(o.Kind, "partition-") }
 
@@ -64,6 +69,18 @@ type Log struct {
 	Number uint64 `json:"number"`          // never used for another log of the same broker
 	Node   string `json:"node"`            // the leader, or in a restore the first node with the log; "": none
 	Start  uint64 `json:"start,omitempty"` // of a subscription: the offset at which it began
+	Origin Origin `json:"origin,omitzero"` // of a stream
+
+	// Merge says that no queue is to open the log of a restore: see Merge. The Plan sets Into to the number of the
+	// exchange's present log, if there is one.
+	Merge bool   `json:"merge,omitempty"`
+	Into  uint64 `json:"into,omitempty"`
+}
+
+// An Origin says where a stream was created. A restore keeps it, and with it the id of the stream's topic.
+type Origin struct {
+	ClusterID string `json:"cluster_id"`
+	Number    uint64 `json:"number"`
 }
 
 // Contents are all that a broker has for a backup.
@@ -127,6 +144,8 @@ type Plan struct {
 	ID   uint64 `json:"id,omitempty"`   // 0 after a dry run, and if there are conflicts
 	Logs []Log  `json:"logs,omitempty"` // those of the Restore, with their numbers and nodes
 
+	Merges bool `json:"merges,omitempty"` // the broker knows Log.Merge
+
 	// The restore cannot begin while there are conflicts.
 	Existing []Owner  `json:"existing,omitempty"` // queues, and exchanges with logs, whose names are taken
 	Affected []string `json:"affected,omitempty"` // existing queues to which new policies would apply
@@ -145,6 +164,32 @@ type Seal struct {
 	Records    uint64            `json:"records"` // the number that the log must have
 	Deliveries map[uint64]uint32 `json:"deliveries,omitempty"`
 	Delivered  uint64            `json:"delivered,omitempty"`
+}
+
+// A Merge asks the node of a sealed log to add the log's contents to their exchange. Nothing is replaced.
+//
+// A log is merged in two steps. The state of the restored queues comes before the commit, so that no client meets a
+// topic without its offsets. The messages come after the commit, because they need their destinations.
+type Merge struct {
+	Log      Log  `json:"log"`      // from the Plan
+	Messages bool `json:"messages"` // the step
+	// Partial says that only what belongs to Queues is wanted.
+	Partial bool     `json:"partial"`
+	Queues  []Target `json:"queues"` // all restored queues of the vhost
+}
+
+// A Target is a queue of a restore.
+type Target struct {
+	Name     string `json:"name"`
+	InBackup string `json:"in_backup"`        // its name there
+	Number   uint64 `json:"number,omitempty"` // of its log, if it has one
+}
+
+// Merged is the result of a Merge.
+type Merged struct {
+	NoVHost  bool     `json:"no_vhost,omitempty"` // nothing is done: repeat the step after the commit
+	Messages int64    `json:"messages,omitempty"` // that were added
+	LeftOut  []string `json:"left_out,omitempty"` // each with the reason
 }
 
 // Syncing describes the restored logs that are not ready.

@@ -222,6 +222,45 @@ func (u *Upload) Seal(s *wire.Seal) error {
 	return <-synced
 }
 
+// Messages calls each for the messages of the sealed log, in order, until each returns an error. each must release m.
+// expires is as in store.Message. Messages waits for the disk.
+func (u *Upload) Messages(each func(m *amqp.Message, expires int64) error) error {
+	for next := uint64(1); ; {
+		list, err := u.read(next)
+		for i := range list {
+			rec := &list[i]
+			next = rec.Seq + 1
+			if err != nil || rec.Kind != store.KindMessage {
+				record.Release(rec)
+			} else if m, unreadable := record.Restore(rec); unreadable != nil {
+				record.Release(rec)
+				err = unreadable
+			} else {
+				err = each(m, rec.Expires)
+			}
+		}
+		if err != nil || len(list) == 0 {
+			return err
+		}
+	}
+}
+
+// read returns some records from a number on. The caller must release them, also after an error.
+func (u *Upload) read(from uint64) (list []store.Message, err error) {
+	done := make(chan struct{})
+	u.log.Read(from, wire.MaxNumber, batchBytes, func(found []store.Message, failed error) {
+		list, err = found, failed
+		close(done)
+	})
+	<-done
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.closed { // a dropped log looks empty
+		err = errClosed
+	}
+	return list, err
+}
+
 // Close ends the upload, so that a queue may open the log.
 func (u *Upload) Close() {
 	u.mu.Lock()

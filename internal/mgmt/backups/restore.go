@@ -71,6 +71,9 @@ func beginRestore(r *rest.Request) error {
 	}
 	for i, l := range plan.Logs {
 		plan.Logs[i].Owner = mapNames(l.Owner, definitions.Escape)
+		if c := r.Cluster(); c != nil && l.Into != 0 { // only the leader can read the messages that wait
+			plan.Logs[i].Node = cmp.Or(c.Copies(l.Into).Leader, l.Node)
+		}
 	}
 	for _, owners := range [][]wire.Owner{plan.Existing, plan.Unused} {
 		for i, o := range owners {
@@ -126,6 +129,27 @@ func sealUploads(r *rest.Request) error {
 		all.Go(func() error { return r.Broker().SealUpload(id, &seals[i]) })
 	}
 	return r.NoContentUnless(all.Wait())
+}
+
+// mergeUpload takes a wire.Merge, and responds with wire.Merged.
+func mergeUpload(r *rest.Request) error {
+	var m wire.Merge
+	id, badID := numberParam(r, "id")
+	if err := cmp.Or(badID, readJSON(r, &m)); err != nil {
+		return err
+	}
+	m.Log.Owner = mapNames(m.Log.Owner, definitions.Unescape)
+	for i := range m.Queues {
+		q := &m.Queues[i]
+		q.Name, q.InBackup = definitions.Unescape(q.Name), definitions.Unescape(q.InBackup)
+	}
+	ctx, stop := r.UntilStopped()
+	defer stop()
+	merged, err := r.Broker().MergeUpload(ctx, id, &m)
+	if err != nil {
+		return err
+	}
+	return writeJSON(r, merged)
 }
 
 func renewRestore(r *rest.Request) error {

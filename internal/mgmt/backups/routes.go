@@ -32,6 +32,7 @@ func (api *API) Routes() []rest.Route {
 		rest.Post("warren/restores", rest.Admin, beginRestore, rest.Large),
 		rest.Post("warren/restores/{id}/nodes/{node}/logs/{log}", rest.Admin, onNode(uploadRecords), rest.Large, often),
 		rest.Post("warren/restores/{id}/nodes/{node}/seal", rest.Admin, onNode(sealUploads), often),
+		rest.Post("warren/restores/{id}/nodes/{node}/merge", rest.Admin, onNode(mergeUpload), rest.Large),
 		rest.Post("warren/restores/{id}/renew", rest.Admin, rest.OnAllNodes(renewRestore), often),
 		rest.Post("warren/restores/{id}/commit", rest.Admin, commitRestore, rest.Large),
 		rest.Post("warren/restores/sync", rest.Admin, syncRestored, often),

@@ -36,7 +36,7 @@ func Dial(t testing.TB, addr string) *Conn {
 	return &Conn{conn, t}
 }
 
-// do sends req in a version without tagged fields, and returns the response. It repeats the request until code returns
+// do sends req in a version, and returns the response. It repeats the request until code returns
 // 0, because a cluster may be electing a leader.
 func do[R kmsg.Response](c *Conn, version int16, req kmsg.Request, code func(R) int16) (resp R) {
 	c.t.Helper()
@@ -65,6 +65,9 @@ func (c *Conn) roundTrip(frame []byte, resp kmsg.Response) error {
 	body := make([]byte, binary.BigEndian.Uint32(head[:])-4)
 	if _, err := io.ReadFull(c, body); err != nil {
 		return err
+	}
+	if resp.IsFlexible() {
+		body = body[1:] // the header has no tagged fields
 	}
 	return resp.ReadFrom(body)
 }
@@ -177,6 +180,14 @@ func (c *Conn) Committed(group, topic string, partition int32) int64 {
 		return r.Topics[0].Partitions[0].ErrorCode
 	})
 	return resp.Topics[0].Partitions[0].Offset
+}
+
+// TopicID returns the id of a topic.
+func (c *Conn) TopicID(topic string) [16]byte {
+	c.t.Helper()
+	resp := do(c, 12, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}},
+		func(r *kmsg.MetadataResponse) int16 { return r.Topics[0].ErrorCode })
+	return resp.Topics[0].TopicID
 }
 
 // Join makes the client the only member of a group, with some partitions of a topic. It needs no heartbeats.

@@ -89,7 +89,7 @@ federation: $leaves $parts internal/broker
 shovel: $leaves $parts amqp/amqp10 internal/broker
 
 internal/backup: internal/backup/bucket internal/backup/wire internal/definitions internal/definitions/parameter
-    internal/mgmt/client queue/stream/chunk
+    internal/definitions/mqttsession internal/mgmt/client queue/stream/chunk
 internal/backup/bucket:
 internal/backup/wire:
 

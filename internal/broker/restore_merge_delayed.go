@@ -1,0 +1,144 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"math"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/system"
+)
+
+// delayed restores the delayed messages that the exchange lacks, with their due times. A message that is due goes only
+// to the restored queues, because the other queues have had it.
+func (m *merge) delayed(ctx context.Context) error {
+	v := m.vhost
+	out := mergeWriter{open: func() (*Queue, error) {
+		if m.Log.Name == Scheduled {
+			return v.openScheduled()
+		} else if q := v.broker.mergeDestination(m.Log.Owner); q != nil {
+			return q, nil
+		}
+		return nil, v.errNoExchange(m.Log.Name)
+	}}
+	waiting, err := listWaiting(v.broker.mergeDestination(m.Log.Owner), m.Log.Into)
+	if err != nil {
+		return err
+	}
+	restored := map[string]bool{}
+	for _, q := range m.Queues {
+		restored[q.Name] = true
+	}
+	now, present, others := clock.Millis(), 0, 0
+	err = m.upload.Messages(func(msg *amqp.Message, due int64) error {
+		defer msg.Release(1)
+		var only string
+		for _, q := range m.destinationsOf(msg) {
+			if QueueOf(q).system == nil && restored[q.Name] {
+				only += remainingName(QueueOf(q))
+			}
+		}
+		if only == "" && (m.Partial || due <= now) {
+			others++
+			return nil
+		}
+		if has, err := waiting.take(ctx, msg, due); has || err != nil {
+			present++
+			return err
+		}
+		if due > now {
+			only = ""
+		}
+		system.RestoreDelayed(msg, due, only)
+		msg.Retain(1)
+		return out.add(ctx, msg)
+	})
+	err = cmp.Or(err, out.flush(ctx))
+	m.result.Messages = out.added
+	why := "they are due, and for no restored queue"
+	if m.Partial {
+		why = "they are for no restored queue"
+	}
+	m.leaveOut(others, "delayed messages", why)
+	m.leaveOut(present, "delayed messages", "the exchange still has them")
+	m.leaveOut(out.refused[queue.TooMany], "delayed messages", "the vhost has no room")
+	return err
+}
+
+// destinationsOf returns the queues to which a delayed message of the log would go now.
+func (m *merge) destinationsOf(delayed *amqp.Message) []*exchange.Queue {
+	t, msg := m.vhost.Table(), storedMsg(delayed)
+	if m.Log.Name == Scheduled {
+		return destinations(t, string(delayed.Exchange()), delayed, msg.Key, msg.ExtraKeys)
+	}
+	// With its delay, the message would be routed to the exchange's own queue.
+	due, err := delayed.Derive(delayed.Address, amqp.AppendElapsedHeader(nil, delayed.Header))
+	if err != nil {
+		return nil // cannot happen: the header was valid when it was published
+	}
+	defer due.Release(1)
+	return destinations(t, m.Log.Name, due, msg.Key, msg.ExtraKeys)
+}
+
+// waitingMessages finds the messages of a backup among those that wait in an exchange.
+type waitingMessages struct {
+	delays system.Delays
+	unread map[int64][]system.DelayPlace // by due time
+	read   map[delayedMessage]int        // the number of equal messages
+}
+
+// A delayedMessage identifies a delayed message, as far as anything does.
+type delayedMessage struct {
+	due    int64
+	digest xxh3.Uint128
+}
+
+func identify(m *amqp.Message, due int64) delayedMessage {
+	h := xxh3.New()
+	for _, part := range append([][]byte{m.Address, m.Header, m.Body}, m.More()...) {
+		h.Write(part)
+	}
+	return delayedMessage{due, h.Sum128()}
+}
+
+// listWaiting lists the messages of q, which this node must lead. into is wire.Log.Into. If q is nil or has another
+// number, then q is not older than the restore, and counts as empty.
+func listWaiting(q *Queue, into uint64) (*waitingMessages, error) {
+	w := &waitingMessages{unread: map[int64][]system.DelayPlace{}, read: map[delayedMessage]int{}}
+	if q == nil || q.number != into {
+		return w, nil
+	}
+	w.delays = system.DelaysOf(q.Queue)
+	places, err := w.delays.After(system.DelayPlace{}, math.MaxInt/2)
+	for _, p := range places {
+		w.unread[p.Due] = append(w.unread[p.Due], p)
+	}
+	return w, err
+}
+
+// take reports whether a message like m waits, and counts each waiting message only once. It reads only the messages
+// with the same due time.
+func (w *waitingMessages) take(ctx context.Context, m *amqp.Message, due int64) (bool, error) {
+	for _, p := range w.unread[due] {
+		other, err := w.delays.Message(ctx, p)
+		if err != nil {
+			return false, err
+		}
+		if other != nil {
+			w.read[identify(other, due)]++
+			other.Release(1)
+		}
+	}
+	delete(w.unread, due)
+	id := identify(m, due)
+	if w.read[id] == 0 {
+		return false, nil
+	}
+	w.read[id]--
+	return true, nil
+}
