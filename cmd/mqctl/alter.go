@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -101,7 +102,11 @@ func (c *call) alterQueue(change object, arguments []string) error {
 	if err != nil || dry || !converts || to == "classic" { // a classic queue's mirrors may wait for sync_queue
 		return err
 	}
-	return c.awaitReplicas(text(result, "after.name"))
+	if err := c.awaitReplicas(text(result, "after.name"), func() error { return nil }); err != nil {
+		fmt.Fprintln(c.err, "The queue is converted, but its replicas may not be in sync yet.")
+		return err
+	}
+	return nil
 }
 
 // alterFailure gives the refusal of a change its exit status, and names options instead of the API's members.
@@ -180,25 +185,29 @@ func changeLines(result object) (lines []string) {
 // leaderTimeout is how long awaitReplicas waits for a queue without a leader.
 const leaderTimeout = 20 * time.Second
 
-// awaitReplicas waits until the running replicas of a queue are in sync, however long the copying takes.
-func (c *call) awaitReplicas(name string) error {
-	for led := time.Now(); ; {
+// awaitReplicas waits until the running replicas of a queue are in sync, however long the copying takes. It calls begin
+// for each leader that the queue has meanwhile.
+func (c *call) awaitReplicas(name string, begin func() error) error {
+	for led, leader := time.Now(), ""; ; {
 		sync, err := get[object](c, path("warren", "queues", c.vhost, name, "sync"))
 		switch state := text(sync, "state"); {
 		case err != nil:
-			return fmt.Errorf("the queue is converted, but its replicas may not be in sync yet: %w", err)
+			return err
 		case state == "down" && time.Since(led) > leaderTimeout:
-			return failed(exitUnavailable, "the queue is converted, but it is down; 'mqctl doctor' says why")
+			return failed(exitUnavailable, "the queue is down; 'mqctl doctor' says why")
 		case state == "down":
-		case list(sync["behind"]) != nil:
-			led = time.Now()
-		default:
+		case list(sync["behind"]) == nil:
 			for _, node := range list(sync["down"]) {
 				fmt.Fprintf(c.err, "Warning: node %s is down, so its replica is not in sync\n", escaped(node))
 			}
 			return nil
+		case text(sync, "leader") != leader:
+			leader, err = text(sync, "leader"), begin()
+			fallthrough
+		default:
+			led = time.Now()
 		}
-		if err := c.pause(100); err != nil {
+		if err := cmp.Or(err, c.pause(100)); err != nil {
 			return err
 		}
 	}

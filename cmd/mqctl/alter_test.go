@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/warrentest"
 )
 
-func TestConversionAwaitsReplicas(t *testing.T) {
+func TestCommandsAwaitReplicas(t *testing.T) {
 	long.SkipIfShort(t)
 	cluster := warrentest.Start(t, warrentest.Nodes(3))
 	login := " --username=guest --password=guest --url=" + cluster.ManagementURL()
@@ -31,5 +31,17 @@ func TestConversionAwaitsReplicas(t *testing.T) {
 	got := run("list queues members mirrors_behind --format raw_json")
 	if err := json.Unmarshal([]byte(got), &queues); err != nil || len(queues[0].Members) != 3 || queues[0].Behind > 0 {
 		t.Errorf("the replicas are not in sync: %s (%v)", got, err)
+	}
+
+	run("declare queue name=manual durable=true")
+	for range 10 {
+		run(`publish routing_key=manual properties={"delivery_mode":2} payload=` + strings.Repeat("x", 1<<20))
+	}
+	run(`set_policy manual ^manual$ {"ha-mode":"all","ha-sync-mode":"manual"}`)
+	run("sync_queue manual")
+	got = run("list_queues name synchronised_slave_pids")
+	_, mirrors, _ := strings.Cut(got, "manual")
+	if mirrors, _, _ = strings.Cut(mirrors, "\n"); strings.Count(mirrors, "warren") != 2 {
+		t.Errorf("the mirrors are not in sync: %s", got)
 	}
 }

@@ -125,7 +125,13 @@ func (c *call) node() (string, error) {
 // stopped reports whether err means that the node's process runs without its broker.
 func stopped(err error) bool {
 	refused := (*client.Refusal)(nil)
-	return errors.As(err, &refused) && refused.Kind == "stopped"
+	return errors.As(err, &refused) && refused.Kind == "stopped" || starting(err)
+}
+
+// starting reports whether err means that the node's broker has begun to start. It may be waiting for its cluster.
+func starting(err error) bool {
+	refused := (*client.Refusal)(nil)
+	return errors.As(err, &refused) && refused.Kind == "starting"
 }
 
 // exists reports whether path exists in the API.

@@ -114,6 +114,7 @@ stopped last. If most nodes are permanently lost, use recover_cluster.`,
 				"If most are gone for good, see 'mqctl recover_cluster'.")
 		}, noNode: true},
 	{name: "sync_queue", tools: ctl, group: "Cluster", args: "<queue>", about: "Synchronises a queue's mirrors",
+		more: "The command returns when the mirrors on all running nodes are in sync.",
 		run: func(c *call) error {
 			c.say("Synchronising queue '%s' in vhost '%s' ...", c.args[0], c.vhost)
 			q, err := get[object](c, path("queues", c.vhost, c.args[0]))
@@ -125,7 +126,9 @@ stopped last. If most nodes are permanently lost, use recover_cluster.`,
 			case len(list(q["slave_nodes"])) == 0:
 				return failed(exitUnavailable, "not_mirrored")
 			}
-			return c.api.Post(c, path("queues", c.vhost, c.args[0])+"/actions", object{"action": "sync"}, nil)
+			return c.awaitReplicas(c.args[0], func() error {
+				return c.api.Post(c, path("queues", c.vhost, c.args[0])+"/actions", object{"action": "sync"}, nil)
+			})
 		}},
 	{name: "cancel_sync_queue", tools: ctl, group: "Cluster", args: "<queue>",
 		about: "Stops the synchronisation of a queue's mirrors",

@@ -63,6 +63,8 @@ func (c *call) failureOf(err error) *failure {
 		return &failure{exitLater, text, false}
 	case errors.Is(err, context.Canceled):
 		return &failure{exitLater, "interrupted", false}
+	case starting(err):
+		return &failure{exitUnavailable, "Error: " + err.Error(), true}
 	case stopped(err):
 		return &failure{exitUsage, "Error: this command requires the 'rabbit' app to be running on the target node. " +
 			"Start it with '" + c.program + " start_app'.", true}

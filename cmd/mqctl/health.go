@@ -45,6 +45,10 @@ var healthVerbs = []verb{
 	{name: "is_booting", tools: diagnostics, group: "Health checks", about: "Reports whether the broker is starting",
 		run: func(c *call) error {
 			c.say("Asking node %s for its boot status ...", c.nodeLabel())
+			if starting(c.ready()) {
+				s := "RabbitMQ on node " + c.nodeLabel() + " is booting"
+				return c.answer(s, object{"result": true, "message": s})
+			}
 			s := "RabbitMQ on node " + c.nodeLabel() +
 				" is fully booted (check with is_running), stopped or has not started booting yet"
 			return c.answer(s, object{"result": false, "message": s})

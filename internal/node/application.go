@@ -190,6 +190,18 @@ func (n *Node) cancelStart() bool {
 
 var errClosing = errors.New("the node is stopping")
 
+// Starting implements control.Application.
+func (n *Node) Starting() string {
+	if n.starting.Load() == nil {
+		return ""
+	}
+	if m := n.member.Load(); m != nil && !m.valid() {
+		return "the broker is starting, and waits for its cluster: it needs a majority of the nodes. " +
+			"Start the other nodes; the log says what is missing"
+	}
+	return "the broker is starting; 'mqctl await_startup' waits for that"
+}
+
 // API returns the application's management API, nil while it is stopped.
 func (n *Node) API() http.Handler {
 	if api := n.api.Load(); api != nil {

@@ -101,7 +101,7 @@ func Path(names ...string) string {
 // A Refusal is a negative response.
 type Refusal struct {
 	Status int    // HTTP status
-	Kind   string // one word; "stopped" if the process runs without its broker
+	Kind   string // one word; "stopped" or "starting" if the process runs without its broker
 	Reason string // the node's text
 }
 

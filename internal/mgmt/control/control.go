@@ -44,6 +44,9 @@ type Application interface {
 	// Recover makes the node continue without the node called lost, or without all others if lost is "".
 	Recover(ctx context.Context, lost string) (*Recovery, error)
 	API() http.Handler // nil while the application is stopped
+	// Starting returns what a start of the application waits for, as a sentence for the operator; "" if no start has
+	// begun.
+	Starting() string
 }
 
 // A Server serves the control socket.
@@ -95,6 +98,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, h *http.Request) {
 			return
 		}
 		err = rest.ErrStopped
+		if why := s.app.Starting(); why != "" {
+			err = rest.NewError(http.StatusServiceUnavailable, "starting", why)
+		}
 	}
 	if h.Method == http.MethodPost {
 		s.audit.Write(h.Method+" "+h.URL.EscapedPath(), err, "user", rest.OperatorName, "peer", "socket")

@@ -15,12 +15,14 @@ import (
 // A fakeApp fails each operation with err. A forced reset quarantines a folder.
 type fakeApp struct {
 	Application
-	api     http.Handler
-	err     error
-	folders []string
+	api      http.Handler
+	err      error
+	folders  []string
+	starting string
 }
 
 func (a *fakeApp) API() http.Handler            { return a.api }
+func (a *fakeApp) Starting() string             { return a.starting }
 func (a *fakeApp) StopApp() error               { return a.err }
 func (a *fakeApp) QuarantinedFolders() []string { return append([]string{"old"}, a.folders...) }
 
@@ -59,6 +61,7 @@ func TestResponsesAndAudit(t *testing.T) {
 		{failing, "POST recover", 409, `"reason":"no"`, "audit: refused"},
 		{running, "POST drain", 404, "", ""}, // the API writes its own lines
 		{fakeApp{}, "POST drain", 503, `"error":"stopped"`, "audit: refused"},
+		{fakeApp{starting: "it waits"}, "POST drain", 503, `"error":"starting","reason":"it waits"`, "audit: refused"},
 	} {
 		var log strings.Builder
 		s := &Server{app: &tt.app, audit: rest.NewAuditLog(slog.New(slog.NewTextHandler(&log, nil)))}

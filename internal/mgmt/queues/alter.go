@@ -216,6 +216,7 @@ func getSyncState(r *rest.Request) error {
 	inSync := func(node string) bool { return slices.Contains(at.InSync, node) }
 	return r.WriteObject(func(e *view.Encoder) {
 		e.String("state", at.State())
+		e.String("leader", at.Leader)
 		e.Strings("behind", slices.DeleteFunc(at.Running(at.Mirrors), inSync))
 		e.Strings("down", at.Down)
 	})
