@@ -72,14 +72,24 @@ type Error struct {
 	Code   Code
 	Text   string   // without the code's name, which ReplyText prepends
 	Method MethodID // the failing method; 0 if unknown
-	Soft   bool     // it closes only the channel, even if its code is hard
 	Limit  bool     // the cause is a limit or a budget, for protocols that have a code for that
+
+	// Transient says that the cause passes: a queue has no leader, or the node has no majority. Such an error closes
+	// only the channel, even if its code is hard.
+	Transient bool
 }
 
 // LimitErrorf returns an Error with Limit.
 func LimitErrorf(c Code, format string, args ...any) *Error {
 	e := Errorf(c, format, args...)
 	e.Limit = true
+	return e
+}
+
+// TransientErrorf returns an Error with Transient.
+func TransientErrorf(c Code, format string, args ...any) *Error {
+	e := Errorf(c, format, args...)
+	e.Transient = true
 	return e
 }
 

@@ -70,6 +70,8 @@ func (c classic) Publish(now int64, p *Publication, out *Effects) {
 		s.logState.pending.add(s.seq, ev.from, ev.seq)
 	case result == refused && (ev.role.isLetter() || ev.role == roleAtMostOnce) && s.ids.Key.Kind != dedup.Abandoned:
 		out.refuseLetter(ev, Full)
+	case result != accepted && (ev.role == rolePlain || ev.role == roleNeeded) && s.ids.Key.Kind != dedup.Abandoned:
+		out.refuseFor(ev, TooMany)
 	default:
 		ok := result == accepted || ev.role == roleLetter || ev.role == roleAtMostOnce
 		out.confirms = append(out.confirms, confirm{ev.from, ev.seq, ok})

@@ -23,11 +23,24 @@ func (q *Queue) term() Term {
 
 // Holds reports whether all these deliveries can still be settled with an effect. That is not so after their Term: the
 // messages are then delivered again. A stream and a deleted queue deliver nothing again, so they hold all deliveries.
-func (q *Queue) Holds(deliveries []Handle) (term Term, all bool) {
+func (q *Queue) Holds(deliveries []Handle) (term Term, all bool) { return q.holds(deliveries, 0) }
+
+// BeginCommit is Holds for a commit. A planned move of the leader waits for EndCommit, which must follow.
+func (q *Queue) BeginCommit(deliveries []Handle) (term Term, all bool) { return q.holds(deliveries, 1) }
+
+// EndCommit ends what BeginCommit has begun. It does not wait.
+func (q *Queue) EndCommit() {
+	if q.localConsumers() == nil {
+		q.post(inTurn, func(int64) { q.state.commits-- }, nil)
+	}
+}
+
+func (q *Queue) holds(deliveries []Handle, commits uint16) (term Term, all bool) {
 	all = true
 	if q.localConsumers() == nil {
 		q.do(inTurn, func(int64) {
 			term = q.term()
+			q.state.commits += commits
 			for _, h := range deliveries {
 				d := q.state.unacked.find(h)
 				all = all && d != nil && d.seq != 0

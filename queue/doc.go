@@ -108,7 +108,7 @@
 //
 //	actor             queue, batch, event, calls, methods, effects, flusher, timeout, live
 //	engines           engine, host, publication, managed_log, type; upstream and start for streams
-//	other nodes       lead, handover, proxy*, peer*
+//	other nodes       lead, handover*, proxy*, peer*
 //	classic engine    classic, qos0, state, members, settle, ready, fifo, unacked, consumer*, expiry, retry,
 //	                  delivery_count
 //	log               log, log_state, cold, eviction*, pending, uncommitted, watermark, recover, contents

@@ -113,6 +113,7 @@ func (s *state) answer(upTo uint64, ok bool, out *Effects) {
 // closed if the RPC session ends after this call.
 func (p *Peer) ping() <-chan struct{} {
 	pong := make(chan struct{})
+	p.transactional.Store(0)
 	p.pong.Store(&pong)
 	p.Send(rpc.Message{Kind: rpc.Ping})
 	p.flush()
@@ -124,7 +125,11 @@ func (p *Peer) ping() <-chan struct{} {
 // queue is paused, and the RPC messages stay in its inbox.
 func (p *Peer) watchForPong(messages []rpc.Message) {
 	answers := func(n rpc.Message) bool { return n.Kind == rpc.Pong || n.Kind == rpc.Close }
-	if p.pong.Load() != nil && slices.ContainsFunc(messages, answers) {
+	if p.pong.Load() == nil {
+		return
+	}
+	if i := slices.IndexFunc(messages, answers); i >= 0 {
+		p.transactional.Store(messages[i].Amount)
 		p.endPing()
 	}
 }

@@ -163,7 +163,7 @@ func (q *Queue) stepDown(now int64) {
 	s.empty(func(*item) {})
 	s.clear()
 	s.uncommitted = uncommitted{}
-	s.dirty = false
+	s.dirty, s.suspended = false, false
 	if s.history != nil {
 		s.history.arrivals = nil
 	}

@@ -34,6 +34,8 @@ type Peer struct {
 	one        [1]rpc.Message
 
 	pong atomic.Pointer[chan struct{}] // see ping; nil while no answer is awaited. Any goroutine may use it
+
+	transactional atomic.Uint64 // of the answer to the last ping, see Outstanding; 0 until there is one
 }
 
 // A publishLog is a Peer's record of its node's publishes and their outcomes. After a broken link that node repeats its

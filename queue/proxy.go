@@ -157,7 +157,7 @@ func (px *Proxy) finish(now int64, out *Effects) {
 	if px.sent.len() == 0 {
 		px.q.state.arena.Shrink()
 	}
-	if px.sent.bytes > px.q.inboxMax {
+	if px.sent.bytes > px.q.inboxMax && px.q.state.cfg.Type != MQTTQoS0 {
 		px.q.slowBy(px.full.Check(int64(px.sent.bytes), int64(px.q.inboxMax)))
 	}
 }
@@ -321,7 +321,7 @@ func (px *Proxy) receive(now int64, messages []rpc.Message, out *Effects) {
 				c.FromLeader(n, out)
 			}
 		case rpc.Ping:
-			px.Send(rpc.Message{Kind: rpc.Pong})
+			px.Send(rpc.Message{Kind: rpc.Pong, Amount: uint64(px.q.state.transactional())})
 		case rpc.Ended:
 			px.flushDeliveries(out)
 			if c := px.consumers[n.Consumer]; c != nil {
@@ -444,5 +444,5 @@ func (px *Proxy) errDown() *amqp.Error {
 	if px.q.Config().Durable {
 		durable = "durable "
 	}
-	return amqp.Errorf(amqp.NotFound, "%s of %s%s is down or inaccessible", node, durable, px.q.Config())
+	return amqp.TransientErrorf(amqp.NotFound, "%s of %s%s is down or inaccessible", node, durable, px.q.Config())
 }

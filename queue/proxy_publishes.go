@@ -59,13 +59,22 @@ func (p *publishes) trim() {
 
 // publish forwards a borrowed message, and keeps it until it is answered.
 func (px *Proxy) publish(ev *Event, out *Effects) {
+	if px.q.state.cfg.Type == MQTTQoS0 {
+		px.publishQoS0(ev, out)
+		return
+	}
 	if px.down && (!px.waitsUnlimited() || ev.role.isLetter()) || px.q.state.halted {
 		out.refuse(ev)
 		return
 	}
+	px.forward(ev, ev.from)
+}
+
+// forward sends a publish to the leader, now or when there is one. from gets the answer, and may be nil.
+func (px *Proxy) forward(ev *Event, from Publisher) {
 	// The event is a repeat if this node began to lead the queue, and stepped down before it took the message: see
 	// waiting.
-	k := px.sent.add(publish{msg: px.q.state.adopt(ev.msg), from: ev.from, seq: ev.seq, again: ev.again, role: ev.role})
+	k := px.sent.add(publish{msg: px.q.state.adopt(ev.msg), from: from, seq: ev.seq, again: ev.again, role: ev.role})
 	if px.open {
 		px.put(k, px.sent.at(k))
 	}

@@ -44,6 +44,18 @@ func (e qos0) dropOldest(out *Effects) {
 	}
 }
 
+// publishQoS0 is Proxy.publish for the type MQTTQoS0. The publisher does not wait for the subscriber's node either: the
+// message is confirmed at once, and dropped if that node does not keep up.
+func (px *Proxy) publishQoS0(ev *Event, out *Effects) {
+	out.answer(ev)
+	if !px.down && px.sent.bytes < px.q.inboxMax {
+		px.forward(ev, nil)
+	} else if account := accountOf(px.q.owner); account != nil {
+		account.report(px.q.state.cfg, Shortage{Effect: "messages of QoS 0 for an MQTT client are dropped: " +
+			"its node does not answer in time"})
+	}
+}
+
 // DefaultMailboxSoftLimit is the default of NodeBudget.SetMailboxSoftLimit, in messages.
 const DefaultMailboxSoftLimit = 200
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/warrenmq/warren/internal/budget"
 	"github.com/warrenmq/warren/queue"
@@ -114,6 +115,42 @@ func TestQoS0Drops(t *testing.T) {
 			})
 		})
 	}
+}
+
+// confirms counts the answers to publishes.
+type confirms struct{ accepted, refused int }
+
+func (c *confirms) Confirmed(numbers []uint64, ok bool) {
+	if ok {
+		c.accepted += len(numbers)
+	} else {
+		c.refused += len(numbers)
+	}
+}
+
+// A publisher neither waits for the node of a subscriber with QoS 0, nor fails because of that node.
+func TestQoS0OnSilentNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reports := 0
+		owner := accountOwner{account: queuetest.NewNode().Budget.NewAccount(queue.Memory{},
+			func(*queue.Config, queue.Shortage) { reports++ })}
+		q := queue.NewProxy(queue.Config{Type: queue.MQTTQoS0}, queue.NoSettings(), owner, 64<<10)
+		defer q.Remove()
+		var got confirms
+		for i := range 200 { // far more than the inbox's limit, and beyond the wait for a leader
+			m := queuetest.Message{Body: "m", Size: 4 << 10}.Compose()
+			q.Submit([]queue.Event{queue.Publish(m, &got, uint64(i))})
+			m.Release(1)
+			synctest.Wait()
+			if got != (confirms{accepted: i + 1}) {
+				t.Fatalf("after %d publishes the answers are %+v", i+1, got)
+			}
+			time.Sleep(queue.LeaderTimeout * time.Millisecond / 100)
+		}
+		if reports == 0 {
+			t.Error("the dropped messages are not reported")
+		}
+	})
 }
 
 // A superseding consumer gets, in order, what a consumer on a silent node has not acknowledged.

@@ -3,13 +3,13 @@ package queue
 // A Refusal is the reason why a queue refuses a publish. The values are sent to other nodes.
 type Refusal uint8
 
-// Refusals by the queue of transactions. Streams and delayed messages use TooMany too.
+// Refusals by the queue of transactions. Other engines use TooMany too.
 const (
 	Unknown Refusal = iota + 1 // the transaction has no messages, or its decision is forgotten
 	WasCommitted
 	WasRolledBack
 	WasGivenUp
-	TooMany    // there is no memory for the message
+	TooMany    // there is no room for the message
 	NotDecider // the transaction is another user's
 )
 

@@ -36,6 +36,9 @@ type state struct {
 	final    phase  // deleted or stopped once the queue has ended; idle before
 	halted   bool   // no more messages are accepted or delivered, see Queue.Halt
 	mirrored bool   // saves disk.committed for a ManagedLog, whose engine has no live state between its messages
+
+	suspended bool   // see Queue.SuspendDeliveries
+	commits   uint16 // of this node's clients, between Queue.BeginCommit and Queue.EndCommit
 }
 
 // closed reports whether the queue is deleted or stopped.

@@ -91,7 +91,7 @@ func (sub *subscription) upstream() Upstream {
 }
 
 func (sub *subscription) errUnattached() error {
-	return amqp.Errorf(amqp.NotFound, "the stream of %s cannot be read now", sub.q.Config())
+	return amqp.TransientErrorf(amqp.NotFound, "the stream of %s cannot be read now", sub.q.Config())
 }
 
 // wrap returns the Storage for the classic engine, whose log reads the stream. The log in st takes the progress.

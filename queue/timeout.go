@@ -68,7 +68,7 @@ func (q *Queue) failPending(now int64) {
 			ev.call.run(now)
 		case ev.kind == kindCall && ev.call.request != nil:
 			const why = "%s cannot be used now: this node is cut off from its cluster"
-			ev.call.fail(amqp.Errorf(amqp.NotFound, why, q.Config()))
+			ev.call.fail(amqp.TransientErrorf(amqp.NotFound, why, q.Config()))
 		default:
 			rest = append(rest, *ev)
 		}

@@ -18,6 +18,9 @@ const watermarkAhead = 4096
 // mayDeliver reports whether an item may be delivered now. If not, the queue tries again when a higher watermark is
 // committed. A message that is not in the log needs no watermark, because no other node has the message.
 func (s *state) mayDeliver(it *item) bool {
+	if s.suspended {
+		return false
+	}
 	if !s.disk.committed || it.seq <= s.disk.committedWatermark || !it.logged {
 		return true
 	}

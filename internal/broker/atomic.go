@@ -60,11 +60,10 @@ func (s *Sender) CommitAtomically(publishes []Publishing, stop <-chan struct{}) 
 
 // notCommitted returns the client's error for the reason why nothing is published.
 func notCommitted(reason error) *amqp.Error {
-	code, text := amqp.ResourceError, reason.Error()
 	if e, ok := errors.AsType[*amqp.Error](reason); ok {
-		code, text = e.Code, e.Text
+		return e
 	}
-	return &amqp.Error{Code: code, Soft: true, Text: text}
+	return amqp.TransientErrorf(amqp.ResourceError, "%v", reason)
 }
 
 var errCommitStopped = errors.New("the connection or the node is closing")
@@ -212,7 +211,7 @@ func (all shares) check(ctx context.Context) error {
 		switch {
 		case q.target.Subscription:
 			return amqp.Errorf(amqp.PreconditionFailed, "%s is a subscription, and takes no messages", q.ReadableName())
-		case !limited && (q.vhost.broker.standalone != nil || q.Leads()):
+		case !limited && (q.vhost.broker.standalone != nil || q.Leads() || q.Config().Type == queue.MQTTQoS0):
 			continue
 		case asked == checksMax:
 			if err := await(); err != nil {

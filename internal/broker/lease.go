@@ -18,10 +18,8 @@ import (
 // further queues.
 
 // ErrRoutesUnknown is the error for a publish on a node without a lease. The error closes only the channel.
-var ErrRoutesUnknown error = &amqp.Error{
-	Code: amqp.ResourceError, Soft: true,
-	Text: "message not accepted: this node is cut off from its cluster, and does not know the current routes",
-}
+var ErrRoutesUnknown error = amqp.TransientErrorf(amqp.ResourceError,
+	"message not accepted: this node is cut off from its cluster, and does not know the current routes")
 
 // An outage is a period in which the node does not know the routes. It begins with the first message that needs a
 // route.

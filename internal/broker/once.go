@@ -25,7 +25,8 @@ const ExactlyOnce = "amq.mqtt.qos2"
 var onceSpec = exchange.Spec{Name: ExactlyOnce, Type: exchange.TransactionsType, Durable: true, Internal: true}
 
 // A OnceSender publishes for one connection of a lasting MQTT session, through a Sender. Each request is answered once.
-// A refusal with queue.TooMany means that the request has no effect. After any other refusal the effect is unknown.
+// A refusal with queue.TooMany means that the request has no effect. So does queue.Unknown, for the
+// release of an id that is not in use. After any other refusal the effect is unknown.
 type OnceSender struct {
 	sender  *Sender
 	session *Queue

@@ -113,7 +113,5 @@ func (b *Broker) untilFailPending() context.Context {
 }
 
 func errNoQuorum(format string, cfg *queue.Config) error {
-	e := amqp.Errorf(amqp.ResourceError, format, cfg)
-	e.Soft = true
-	return e
+	return amqp.TransientErrorf(amqp.ResourceError, format, cfg)
 }

@@ -60,7 +60,7 @@ func TestDeclareWithoutQuorum(t *testing.T) {
 			_, _, err := m.b.find("/").DeclareQueue(s, nil, nil)
 			if took := time.Since(began); code(err) != tt.want || took > tt.within {
 				t.Errorf("%s: %v after %v, want %d within %v", tt.name, err, took, tt.want, tt.within)
-			} else if err != nil && err.(*amqp.Error).Soft != (tt.want == amqp.ResourceError) {
+			} else if err != nil && err.(*amqp.Error).Transient != (tt.want == amqp.ResourceError) {
 				t.Errorf("%s: %#v", tt.name, err)
 			}
 			time.Sleep(timeout) // for Propose to end

@@ -16,9 +16,10 @@ const (
 	movesAtOnce = 256 // a queue pauses while it moves, and a larger entry would take longer to decide
 
 	// These apply to a node that stops.
-	stopDrainTimeout = time.Second     // for the cluster to bar the node from leading
-	stopMoveTimeout  = 3 * time.Second // for all its leaders to move
-	stopMoveEvery    = 10 * time.Millisecond
+	stopDrainTimeout  = time.Second     // for the cluster to bar the node from leading
+	stopMoveTimeout   = 3 * time.Second // for all its leaders to move
+	stopCommitTimeout = time.Second     // of that, for clients to commit
+	stopMoveEvery     = 10 * time.Millisecond
 )
 
 // drain bars the node from leading queues, or allows it again. It returns when all nodes that serve know that, and all
@@ -49,7 +50,7 @@ func (m *member) moveLeaders(ctx context.Context) (staying []string, err error) 
 		if fewest < 0 || len(moves) < fewest {
 			fewest, late = len(moves), time.Now().Add(moveTimeout)
 		}
-		if time.Now().After(late) {
+		if time.Now().After(late) && m.queues.awaiting.Load() == 0 {
 			var stuck []mirror.GroupID
 			for _, move := range moves {
 				stuck = append(stuck, move.Group)
@@ -68,7 +69,7 @@ func (m *member) moveLeaders(ctx context.Context) (staying []string, err error) 
 // beginMoves begins the first movesAtOnce moves, unless they have begun.
 func (m *member) beginMoves(moves []mirror.Move) {
 	for _, move := range moves[:min(len(moves), movesAtOnce)] {
-		m.replicas.HandOver(move.Group, move.To)
+		m.queues.move(move.Group, move.To, true)
 	}
 }
 
@@ -82,6 +83,7 @@ func (m *member) moveLeadersBeforeStop() {
 	ctx, stop := context.WithTimeout(m.ctx, stopDrainTimeout)
 	defer stop()
 	m.group.Propose(ctx, consensus.Drain(m.Self(), true)) // it may take effect despite an error, if a node is silent
+	defer time.AfterFunc(stopCommitTimeout, func() { m.queues.hurried.Store(true) }).Stop()
 	for late := time.Now().Add(stopMoveTimeout); m.valid(); time.Sleep(stopMoveEvery) {
 		moves, _ := m.group.Led(m.Self())
 		if len(moves) == 0 {

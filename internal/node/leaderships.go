@@ -2,6 +2,7 @@ package node
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/cluster"
@@ -16,6 +17,9 @@ type group = mirror.GroupID
 type leaderships struct {
 	m      *member
 	shards [leadershipShards]leaderShard
+
+	awaiting atomic.Int64 // planned moves that wait for clients
+	hurried  atomic.Bool  // the node stops, so planned moves wait no longer
 }
 
 // leadershipShards is the number of shards of the queues, each with its own lock: thousands of queues may change their
@@ -23,8 +27,9 @@ type leaderships struct {
 const leadershipShards = 64
 
 type leaderShard struct {
-	mu  sync.Mutex // held while a queue is notified of its leader, so that the newest notice comes last
-	led map[group]ledQueue
+	mu    sync.Mutex // held while a queue is notified of its leader, so that the newest notice comes last
+	led   map[group]ledQueue
+	moves map[group]*plannedMove
 }
 
 // of returns the shard that a queue belongs to.
@@ -70,7 +75,7 @@ func (l *leaderships) HandOver(q group, to mirror.NodeID, must bool) bool {
 	if one := l.m.broker.QueueNumbered(q); !must && one != nil && (inUse(one) || l.m.rebuilds.has(q)) {
 		return false
 	}
-	l.m.replicas.HandOver(q, to)
+	l.move(q, to, must)
 	return true
 }
 
@@ -143,6 +148,9 @@ func (l *leaderships) Pause(q group, on bool) {
 	p := l.of(q)
 	p.mu.Lock()
 	one, here := p.led[q]
+	if on {
+		p.notePause(q)
+	}
 	p.mu.Unlock()
 	switch {
 	case !here:

@@ -32,7 +32,10 @@ type atomicSettlement struct {
 }
 
 // NewAtomicTransaction returns an empty transaction.
-func (s *Session) NewAtomicTransaction() *AtomicTransaction { return &AtomicTransaction{session: s} }
+func (s *Session) NewAtomicTransaction() *AtomicTransaction {
+	s.transactional.Store(true)
+	return &AtomicTransaction{session: s}
+}
 
 // Publish is Publisher.Transfer in the transaction. The message is copied, and gets no confirm.
 func (t *AtomicTransaction) Publish(ch *Channel, m *amqp.Message) (Routing, error) {
@@ -86,6 +89,9 @@ func (t *AtomicTransaction) Commit() error {
 	s := t.session
 	s.Flush()
 	terms, err := t.checkDeliveries()
+	for q := range terms {
+		defer q.EndCommit()
+	}
 	if err == nil && len(t.publishers) > 0 {
 		if bytes := t.kept.storage.Release(); bytes > 0 { // from now on the queues count the messages
 			s.sender.CountStored(bytes)
@@ -102,8 +108,9 @@ func (t *AtomicTransaction) Commit() error {
 	return err
 }
 
-// checkDeliveries returns the queues of the settled deliveries. It returns an error if a queue has requeued one of them
-// meanwhile. That message will be processed again, so the transaction's messages would be published twice.
+// checkDeliveries returns the queues of the settled deliveries, in which it has begun a commit. It returns an error
+// too if a queue has requeued one of them meanwhile. That message will be processed again, so the transaction's
+// messages would be published twice.
 func (t *AtomicTransaction) checkDeliveries() (map[*queue.Queue]queue.Term, error) {
 	byQueue := map[*queue.Queue][]queue.Handle{}
 	for i := range t.settlements {
@@ -116,12 +123,12 @@ func (t *AtomicTransaction) checkDeliveries() (map[*queue.Queue]queue.Term, erro
 	}
 	terms := map[*queue.Queue]queue.Term{}
 	for q, handles := range byQueue {
-		term, all := q.Holds(handles)
+		term, all := q.BeginCommit(handles)
+		terms[q] = term
 		if !all {
-			return nil, amqp.Errorf(amqp.PreconditionFailed,
+			return terms, amqp.Errorf(amqp.PreconditionFailed,
 				"%s has requeued messages of the transaction, because of a change of its leader", q.Config())
 		}
-		terms[q] = term
 	}
 	return terms, nil
 }

@@ -7,8 +7,8 @@ type Outcome uint8
 // in that way with a bitwise or.
 const (
 	Accepted Outcome = 0 // by all queues; also a publish that has no queue
-	Failed   Outcome = 1 // a queue has not stored the message; another attempt may succeed
-	Rejected Outcome = 3 // a queue has refused the message with a queue.Refusal
+	Failed   Outcome = 1 // a queue has no leader or cannot store, or the node has no majority
+	Rejected Outcome = 3 // the vhost is full, or a queue has refused the message with a queue.Refusal
 )
 
 // Confirms puts the answers of queues into the order of the publishes, so that one frame can confirm many. Publishes
@@ -34,7 +34,10 @@ type refusal struct {
 const (
 	outcomeShift = 30
 	queuesMask   = 1<<outcomeShift - 1
-	failedEntry  = uint32(Failed) << outcomeShift // of a publish that went to no queue
+
+	// The entries of a publish that went to no queue.
+	failedEntry   = uint32(Failed) << outcomeShift
+	rejectedEntry = uint32(Rejected) << outcomeShift
 )
 
 // Add adds the next publish and returns its number. Call it before any of its queues can answer.

@@ -254,10 +254,15 @@ var (
 	_ queue.ClosingSession = (*queueSession)(nil)
 	_ queue.PacedSession   = (*queueSession)(nil)
 	_ queue.Buffered       = (*queueSession)(nil)
+
+	_ queue.TransactionalSession = (*queueSession)(nil)
 )
 
 // Outbox implements queue.Buffered.
 func (d *queueSession) Outbox() queue.Outbox { return &d.ch.session.Out }
+
+// Transactional implements queue.TransactionalSession.
+func (d *queueSession) Transactional() bool { return d.ch.session.transactional.Load() }
 
 // Deliver implements queue.Session: it numbers a batch, and has the protocol encode it.
 func (d *queueSession) Deliver(qc *queue.Consumer, batch []queue.Delivery) {

@@ -3,7 +3,6 @@ package protocol
 import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/queue"
 )
 
 // PublishOnce is Transfer with a confirm, for a message that each of its queues must get exactly once: MQTT's QoS 2.
@@ -37,7 +36,7 @@ func (p *Publisher) PublishOnce(m *amqp.Message, session *broker.Queue, packetID
 		routed, err = s.ownSender().PublishDirectly(&out)
 		answers = len(out.Queues)
 	} else {
-		answers, routed, err = p.onceSender(session).Publish(&out, packetID, oncePublisher{(*queuePublisher)(p)})
+		answers, routed, err = p.onceSender(session).Publish(&out, packetID, (*queuePublisher)(p))
 	}
 	switch {
 	case err == broker.ErrNotAttached:
@@ -53,12 +52,13 @@ func (p *Publisher) PublishOnce(m *amqp.Message, session *broker.Queue, packetID
 }
 
 // Release makes the cluster forget a packet id of PublishOnce. session is as for PublishOnce, and not nil. The request
-// gets the next number, as with Submit. Accepted means that the client may use the id again, also if the id was
-// unknown. After Failed the protocol must close the connection. Release works during alarms, in a full vhost and beyond
-// the rates. It never flushes, and never returns ErrHold. The error is for the client; the request then has no number.
+// gets the next number, as with Submit. The client may use the id again after Accepted, and after Rejected, which
+// says that the id was unknown. After Failed the protocol must close the connection. Release works during alarms, in a
+// full vhost and beyond the rates. It never flushes, and never returns ErrHold. The error is for the client; the
+// request then has no number.
 func (p *Publisher) Release(session *broker.Queue, packetID uint16) error {
 	entry := uint32(1)
-	if p.onceSender(session).Release(packetID, oncePublisher{(*queuePublisher)(p)}, p.last+1) != nil {
+	if p.onceSender(session).Release(packetID, (*queuePublisher)(p), p.last+1) != nil {
 		entry = failedEntry
 	}
 	p.listUnflushed()
@@ -78,9 +78,3 @@ func (p *Publisher) onceSender(session *broker.Queue) *broker.OnceSender {
 	}
 	return p.once
 }
-
-// A oncePublisher is a queuePublisher that tells a definite refusal from a failure.
-type oncePublisher struct{ *queuePublisher }
-
-// Refused implements queue.RefusalHandler.
-func (p oncePublisher) Refused(number uint64, _ queue.Refusal) { p.resolve([]uint64{number}, Rejected) }

@@ -106,7 +106,7 @@ func (p *Publisher) Submit(request Submission) error {
 	s := p.ch.session
 	s.publishing = p.ch
 	s.published.Store(true)
-	if err := request(s.ownSender(), oncePublisher{(*queuePublisher)(p)}, p.last+1); err != nil {
+	if err := request(s.ownSender(), (*queuePublisher)(p), p.last+1); err != nil {
 		return err
 	}
 	p.listUnflushed()
@@ -211,7 +211,7 @@ func (p *Publisher) publish(out *broker.Publishing, as mode) (routed bool, err e
 // gaps, and would then confirm the repeated message as a duplicate. A transaction does not wait, because its own
 // messages may be filling the vhost. Its channel is closed, so no later message leaves a gap.
 func (p *Publisher) notRouted(err error, m *amqp.Message, mandatory bool, as mode) error {
-	ch := p.ch
+	ch, entry := p.ch, failedEntry
 	switch {
 	case err == broker.ErrVHostFull && m.Features&amqp.Sequenced != 0 && !ch.detached && as != transactional:
 		ch.session.awaitStorage()
@@ -220,6 +220,7 @@ func (p *Publisher) notRouted(err error, m *amqp.Message, mandatory bool, as mod
 		p.count(nil, true)
 		return nil
 	case err == broker.ErrVHostFull && as == confirming:
+		entry = rejectedEntry
 	case err != broker.ErrRoutesUnknown:
 		return err
 	case ch.detached: // the connection would not wait for held publishes
@@ -233,8 +234,7 @@ func (p *Publisher) notRouted(err error, m *amqp.Message, mandatory bool, as mod
 		return err
 	}
 	p.count(nil, true)
-	p.last++
-	p.entries = append(p.entries, failedEntry)
+	p.add(entry)
 	return nil
 }
 
@@ -343,8 +343,8 @@ func (p *Publisher) end() {
 type queuePublisher Publisher
 
 var (
-	_ queue.Publisher = (*queuePublisher)(nil)
-	_ queue.Buffered  = (*queuePublisher)(nil)
+	_ queue.RefusalHandler = (*queuePublisher)(nil)
+	_ queue.Buffered       = (*queuePublisher)(nil)
 )
 
 // Outbox implements queue.Buffered.
@@ -357,6 +357,11 @@ func (p *queuePublisher) Confirmed(numbers []uint64, ok bool) {
 		outcome = Accepted
 	}
 	p.resolve(numbers, outcome)
+}
+
+// Refused implements queue.RefusalHandler.
+func (p *queuePublisher) Refused(number uint64, _ queue.Refusal) {
+	p.resolve([]uint64{number}, Rejected)
 }
 
 func (p *queuePublisher) resolve(numbers []uint64, outcome Outcome) {

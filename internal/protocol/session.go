@@ -96,6 +96,8 @@ type Session struct {
 	published atomic.Bool // the client has tried to publish, so changes of the alarms concern it
 	holding   atomic.Bool // held is not nil
 
+	transactional atomic.Bool // the client has used a transaction
+
 	throttledAt atomic.Uint32 // Seconds when a publish last had to wait for a quota
 	pausedAt    atomic.Uint32 // Seconds when the reader last paused for that reason
 }

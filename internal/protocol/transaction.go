@@ -33,6 +33,7 @@ func (ch *Channel) EnableTransactions() error {
 		return amqp.Errorf(amqp.PreconditionFailed, "cannot switch from confirm to tx mode")
 	}
 	ch.setMode(transactional)
+	ch.session.transactional.Store(true)
 	if ch.tx == nil {
 		ch.tx = new(transaction)
 	}

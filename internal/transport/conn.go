@@ -308,6 +308,17 @@ func (c *Conn) End(flush bool) {
 	}
 }
 
+// Reset closes the socket so that the client's read fails, instead of reaching the end of its input. Unsent output is
+// lost. Call End afterwards.
+func (c *Conn) Reset() {
+	if c.sock != nil {
+		if tcp, ok := c.sock.Conn.(*net.TCPConn); ok {
+			tcp.SetLinger(0) // after an error the close is an ordinary one
+		}
+	}
+	c.abort()
+}
+
 // abort closes the socket without waiting. Any goroutine may call it. It bypasses TLS, whose closing alert would wait
 // behind a writer that is stuck with the socket's backlog.
 func (c *Conn) abort() {

@@ -58,7 +58,7 @@ const (
 	Quit                      // the member has left its group; no call
 	Hold                      // Number: hash of the key of a delivery from an earlier RPC session; no call
 	Release                   // that delivery is settled; no call
-	Pong                      // answer to Ping; no call
+	Pong                      // answer to Ping; no call. Amount: see queue.Outstanding; 0 from release 0.1.0
 	Annotate                  // More.Annotations for the message of delivery Number, whose settlement follows; no call
 	Browse                    // a call. Amount, More: the place and the limits. The answer: the next place, Done
 	Ask                       // a call. More.Question. A Found may precede the answer; needs versions.MQTT

@@ -58,7 +58,7 @@ func (st *Stream) errUnreadable(err error) error {
 	if err == nil {
 		return nil
 	}
-	return amqp.Errorf(amqp.NotFound, "no copy of %s can be read now", st.host.Config())
+	return amqp.TransientErrorf(amqp.NotFound, "no copy of %s can be read now", st.host.Config())
 }
 
 // resolveStart returns the place of s in the stream as it is now. toEnd is as for describe.

@@ -127,8 +127,9 @@ func (x *once) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 		s.published = max(s.published, at.published)
 	}
 	switch certain := x.unapplied[at.packet] == 0; {
-	case certain && kind == dedup.Release && !s.ids.has(at.id),
-		certain && kind != dedup.Release && s.isRepetition(at.id, at.digest):
+	case certain && kind == dedup.Release && !s.ids.has(at.id):
+		out.Refuse(r, queue.Unknown)
+	case certain && kind != dedup.Release && s.isRepetition(at.id, at.digest):
 		out.Confirm(r, 1, true)
 	case kind == dedup.Release || kind == dedup.Transactional && x.admits(s.account):
 		x.unapplied[at.packet]++

@@ -49,6 +49,9 @@ type simRequest struct {
 	confirmed func()
 }
 
+// Refused takes the repeated release of an id for a success, as a client does.
+func (q *simRequest) Refused(_ uint64, why queue.Refusal) { q.Confirmed(nil, why == queue.Unknown) }
+
 func (q *simRequest) Confirmed(_ []uint64, ok bool) {
 	q.link.mu.Lock()
 	defer q.link.mu.Unlock()

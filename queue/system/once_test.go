@@ -116,7 +116,7 @@ func TestOnce(t *testing.T) {
 			pub:m1 pub:m1 flush pub:m1 flush get > +m1 +m1 +m1 m1 | rel:1 > | sync pub:m1 flush get > +rel +m1 m1`,
 		"another message under an id in use is new": `
 			pub:m1 flush crash pub:n1 sync crash pub:n1 flush probe:m1 get > +m1 +n1 +n1 -probe:too-many m1 n1`,
-		"an unknown id is released at once": `rel:7 > +rel`,
+		"the release of an unknown id is answered at once": `rel:7 > -rel:unknown`,
 		"sessions have ids of their own": `
 			pub:m1 on:b1 attach:q sync pub:m1 flush get > +m1 +attach +m1 m1 m1`,
 		"an id outlasts its message, a restart and the keys of the queue": `

@@ -70,7 +70,7 @@ func (ch *channel) frame(f amqp.Frame) error {
 	err = ch.method(m)
 	var e *amqp.Error
 	if errors.As(err, &e) && e.Method == 0 {
-		return &amqp.Error{Code: e.Code, Text: e.Text, Soft: e.Soft, Method: m.ID()}
+		return &amqp.Error{Code: e.Code, Text: e.Text, Transient: e.Transient, Method: m.ID()}
 	}
 	return err
 }

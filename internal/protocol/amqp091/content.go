@@ -168,7 +168,7 @@ func (ch *channel) complete() error {
 		return nil
 	}
 	if e, ok := err.(*amqp.Error); ok {
-		return &amqp.Error{Code: e.Code, Text: e.Text, Soft: e.Soft, Method: amqp.IDBasicPublish}
+		return &amqp.Error{Code: e.Code, Text: e.Text, Transient: e.Transient, Method: amqp.IDBasicPublish}
 	}
 	return err
 }

@@ -57,7 +57,7 @@ func (c *conn) frame(f amqp.Frame) error {
 // refuse handles the error err that f has caused. It closes the channel, or returns an error that ends the connection.
 func (ch *channel) refuse(f amqp.Frame, err error) error {
 	e, ok := err.(*amqp.Error)
-	if !ok || e.Code.Hard() && !e.Soft {
+	if !ok || e.Code.Hard() && !e.Transient {
 		return err
 	}
 	if e.Method == 0 && f.Type == amqp.FrameMethod {

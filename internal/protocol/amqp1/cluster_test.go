@@ -10,6 +10,7 @@ import (
 
 	client "github.com/Azure/go-amqp"
 
+	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
@@ -31,6 +32,21 @@ func TestCluster(t *testing.T) {
 	t.Run("links", func(t *testing.T) { testLinks(t, b.Node(0), b.Node(1)) })
 	t.Run("client id", func(t *testing.T) { testClientID(t, b.Node(0), b.Node(1)) })
 	t.Run("failover", func(t *testing.T) { testFailover(t, b.Node(0), b.Node(1)) })
+	t.Run("no majority", func(t *testing.T) { testNoMajority(t, b.Node(1), b.Node(2)) })
+}
+
+// testNoMajority kills the second of three nodes. The last node refuses neither a link nor a message, but closes the
+// connections, so that their clients try again.
+func testNoMajority(t *testing.T, last, other *warrentest.Node) {
+	publisher, consumer := connect(t, last), connect(t, last)
+	sender := publisher.sender("/exchanges/amq.fanout")
+	other.Kill()
+	attach := from(amqp10.Source{Dynamic: true})
+	attach.Name = "temporary"
+	consumer.send(&attach)
+	equal(t, "the answer to a link", consumer.ending(), "close connection:forced")
+	sender.post(text("m"), false, nil)
+	equal(t, "the answer to a message", publisher.ending(), "close connection:forced")
 }
 
 // testFailover kills the leader of some queues. The clients of another node keep their links and lose nothing that was

@@ -79,11 +79,18 @@ func faultOf(err error) *fault {
 	if !ok {
 		return faultf(internalError, "%v", err)
 	}
-	if condition, ok := conditions[e.Code]; ok {
+	if condition, ok := conditions[e.Code]; ok && !e.Transient {
 		return faultf(condition, "%s", e.Text)
 	}
 	return faultf(internalError, "%s", e.Text)
 }
+
+// errCutOff closes a connection whose node has no majority. Clients reconnect after this condition, and repeat their
+// open requests. They take the refusal of a link or of a message for final.
+var errCutOff = faultf(connectionForced, "this node is cut off from its cluster; try again, or at another node")
+
+// turnsAway reports whether err, which may be nil, is answered with errCutOff.
+func (c *conn) turnsAway(err error) bool { return c.Transient(err) && c.CutOff() }
 
 // hasCode reports whether err is an error of the broker with that reply code.
 func hasCode(err error, code amqp.Code) bool {

@@ -273,11 +273,19 @@ func (c *conn) tryTake(d *delivery) bool {
 	default:
 		err = c.publish(d, &m)
 	}
-	if err != nil && err != protocol.ErrHold {
+	switch {
+	case err == nil, err == protocol.ErrHold:
+	case node.publishes() && c.turnsAway(err):
+		c.doom(d.transaction, err)
+		c.turnAway()
+	default:
 		c.refuse(d, &m, faultOf(err))
 	}
 	return err != protocol.ErrHold
 }
+
+// turnAway has the reader close the connection with errCutOff. Any goroutine may call it.
+func (c *conn) turnAway() { c.Interrupt(func() { c.fail(errCutOff) }) }
 
 // refuse tells the client that a message is not taken. The link ends if the message is settled, or if the link's
 // further messages would fail too. A missing permission also ends a link without an address, because only that gives
@@ -496,6 +504,11 @@ func (u *unconfirmed) drop(n int) {
 // AppendConfirms implements protocol.ChannelHandler. One disposition settles each run of consecutive delivery-ids.
 func (s *session) AppendConfirms(first, last uint64, o protocol.Outcome) {
 	n := int(last - first + 1)
+	if o == protocol.Failed && s.conn.CutOff() {
+		s.unconfirmed.drop(n)
+		s.conn.turnAway()
+		return
+	}
 	for list := s.unconfirmed.list[s.unconfirmed.head:][:n]; len(list) > 0; {
 		r, run := list[0], 1
 		for run < len(list) && list[run].id == r.id+uint32(run) && list[run].unroutable == r.unroutable &&

@@ -74,6 +74,10 @@ func (s *session) attach(body []byte) error {
 	err := l.open(&p, &answer, len(body))
 	if err != nil {
 		l.release(protocol.Release)
+		if c.turnsAway(err) {
+			c.fail(errCutOff)
+			return nil
+		}
 		l = &link{session: s, handle: p.Handle, bytes: refusedOverhead, detached: true}
 		answer.Source, answer.Target = nil, nil // both, or go-amqp takes the link for attached
 	}

@@ -87,7 +87,9 @@ func resultOf(err error) result {
 		return result{e.status, text(e.text)}
 	}
 	r := result{http.StatusInternalServerError, text(faultOf(err).Description)}
-	if e, ok := errors.AsType[*amqp.Error](err); ok && statuses[e.Code] != 0 {
+	if e, ok := errors.AsType[*amqp.Error](err); ok && e.Transient {
+		r.status = http.StatusServiceUnavailable
+	} else if ok && statuses[e.Code] != 0 {
 		r.status = statuses[e.Code]
 	}
 	return r

@@ -36,12 +36,16 @@ func (l *link) openIncoming(p, answer *amqp10.Attach) error {
 		}
 	}
 	l.address, answer.Target = target.Address, amqp10.Encode(&target)
-	switch target.Address {
-	case "":
-		l.in.node = relayNode
-		return nil
-	case managementAddress:
+	if target.Address == managementAddress {
 		l.in.node, answer.Properties = managementNode, paired
+		return nil
+	}
+	// Otherwise a client that errCutOff has turned away would take its return for a success, and would not back off.
+	if err := c.srv.service.Broker.AwaitRoutes(); err != nil {
+		return err
+	}
+	if target.Address == "" {
+		l.in.node = relayNode
 		return nil
 	}
 	a, err := parseAddress(nil, []byte(target.Address), d)

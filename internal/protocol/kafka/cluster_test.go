@@ -1,7 +1,9 @@
 package kafka_test
 
 import (
+	"errors"
 	"io"
+	"syscall"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -31,12 +33,17 @@ func TestNodesAreMissing(t *testing.T) {
 	// A node without a majority sends its clients to other nodes.
 	b.Node(1).Kill()
 	b.Node(2).Kill()
+	wait.Until(t, "the end of the connection", func() bool {
+		c.send(p.metadata(false))
+		_, err := c.nc.Read(make([]byte, 1<<10))
+		return err == io.EOF
+	})
+	// franz-go takes an orderly close before the first response for a missing login, and gives its records up.
 	for _, req := range []kmsg.Request{p.metadata(false), p.fetch(2), p.produce("x")} {
 		c := dial(t, n)
-		wait.Until(t, "the end of the connection", func() bool {
-			c.send(req)
-			_, err := c.nc.Read(make([]byte, 1<<10))
-			return err == io.EOF
-		})
+		c.send(req)
+		if _, err := c.nc.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("the first request %T ends with %v, want a reset", req, err)
+		}
 	}
 }

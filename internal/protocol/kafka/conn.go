@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -22,16 +23,18 @@ type conn struct {
 	srv *Server // immutable
 
 	// owned by the reader
-	phase    phase
-	gone     bool   // nothing can be read any more
-	header   header // of the request being handled
-	login    login
-	topics   topicCache
-	producer producer
-	fetchers fetchers
-	charge   charge
+	phase     phase
+	gone      bool   // nothing can be read any more
+	transient bool   // see turnAway
+	header    header // of the request being handled
+	login     login
+	topics    topicCache
+	producer  producer
+	fetchers  fetchers
+	charge    charge
 
-	replies replies // guarded by Out
+	replies replies     // guarded by Out
+	served  atomic.Bool // a request other than ApiVersions has had its response
 }
 
 // A phase is a stage in the life of a connection.
@@ -120,10 +123,10 @@ func (c *conn) admits(key kmsg.Key, size int64) bool {
 // a node knows neither the other nodes nor the leaders, so its responses would keep clients away from the working
 // nodes. The result is false if the connection is closing.
 func (c *conn) awaitCluster() bool {
-	if b := c.srv.service.Broker; !b.KnowsRoutes() {
+	if c.CutOff() {
 		c.Flush()
-		if b.AwaitRoutes() != nil {
-			c.fail(errors.New("this node is cut off from its cluster"))
+		if c.srv.service.Broker.AwaitRoutes() != nil {
+			c.turnAway(errors.New("this node is cut off from its cluster"))
 		}
 		c.RunInterrupts()
 	}
@@ -138,12 +141,19 @@ func (c *conn) fail(cause error) {
 	}
 }
 
+// turnAway is fail for a cause that passes. Kafka refuses a client without SASL by closing the connection before the
+// first response after ApiVersions, and franz-go then gives its records up. So such a connection is reset instead.
+func (c *conn) turnAway(cause error) {
+	c.transient = c.transient || c.phase != closing
+	c.fail(cause)
+}
+
 // Disconnect implements protocol.Handler.
 func (c *conn) Disconnect(reason string) {
 	if c.phase == open {
 		c.Log(slog.LevelInfo, "forced close of a Kafka connection", "reason", logging.Clean(reason))
 	}
-	c.fail(nil)
+	c.turnAway(nil)
 }
 
 // LogClosed implements protocol.Handler. The protocol has no other way to leave than to hang up.
@@ -165,7 +175,9 @@ func (c *conn) end() {
 	}
 	c.dropReplies()
 	c.Unregister()
-	if !c.gone {
+	if c.transient && !c.served.Load() {
+		c.Reset()
+	} else if !c.gone {
 		c.Linger(func() bool { return false })
 	}
 	c.End(true)

@@ -62,7 +62,9 @@ func (c *conn) logInWithoutSASL() {
 	default:
 		err = errors.New("the client does not use SASL, and kafka.default_user is none")
 	}
-	if err != nil {
+	if c.Transient(err) {
+		c.turnAway(err)
+	} else if err != nil {
 		c.fail(err)
 	}
 }
@@ -115,7 +117,9 @@ func (c *conn) saslAuthenticate(req *kmsg.SASLAuthenticateRequest, resp *kmsg.SA
 		c.fail(err)
 		return
 	}
-	if err := c.authenticate(req.SASLAuthBytes); err != nil {
+	if err := c.authenticate(req.SASLAuthBytes); c.Transient(err) {
+		c.turnAway(err)
+	} else if err != nil {
 		resp.ErrorCode, resp.ErrorMessage = authenticationFailed, messageOf(err)
 		if refused, ok := errors.AsType[*auth.LoginError](err); ok {
 			resp.ErrorMessage = &refused.Reply.Text

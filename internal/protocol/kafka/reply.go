@@ -182,6 +182,7 @@ func (c *conn) sendReplies() {
 	if n == 0 {
 		return
 	}
+	c.served.Store(true)
 	if len(rs.list[n-1].parts) > 64 {
 		rs.response.Topics = nil
 	}

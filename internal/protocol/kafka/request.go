@@ -198,7 +198,13 @@ func (c *conn) answer(a *api, req kmsg.Request) {
 	} else {
 		resp := req.ResponseKind()
 		a.handle(c, req, resp)
+		if c.transient && a.key == kmsg.SASLAuthenticate { // no error code of this response is retriable
+			return
+		}
 		c.respond(resp)
+	}
+	if a.key != kmsg.ApiVersions {
+		c.served.Store(true)
 	}
 }
 

@@ -68,7 +68,7 @@ func (c *conn) topic(r topicRef) (*topic, error) {
 		return t, nil
 	}
 	// The definitions must be known before the search that counts.
-	if !c.srv.service.Broker.KnowsRoutes() {
+	if c.CutOff() {
 		return nil, refuse(leaderNotAvailable, "this node cannot reach a majority of its cluster")
 	}
 	switch t := c.findTopic(r); {

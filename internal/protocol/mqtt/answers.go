@@ -35,6 +35,7 @@ const (
 type answers struct {
 	list    fifo[answer]
 	refused bool // a message with QoS 2 has had a negative confirm
+	ending  bool // the connection ends in place of an acknowledgement, so no PUBACK may follow
 }
 
 // answersMax limits the pending answers. A client has no more packet identifiers, so only a broken client gets there.
@@ -85,12 +86,17 @@ func (c *conn) answer(a answer) {
 		c.answerPublish(a)
 	case a.action == freeID:
 		c.out.flows.forgotten(a.id)
-	case a.outcome != protocol.Accepted:
+	case a.outcome == protocol.Failed:
 		c.failStore()
 	case a.action == sendRefusal:
 		c.appendAck(packet.TypePubrec, a.id, a.code)
 	case a.action == sendPubcomp:
+		if a.outcome == protocol.Accepted && c.lasting != nil {
+			a.code = packet.Success // the identifier is from an earlier connection
+		}
 		c.appendAck(packet.TypePubcomp, a.id, a.code)
+	case a.outcome != protocol.Accepted:
+		c.failStore()
 	case a.action == sendPublish:
 		c.appendSaved(a.id)
 	case a.action == sendPubrel:
@@ -110,6 +116,8 @@ func (c *conn) appendAck(t packet.Type, id uint16, code packet.Code) {
 // answerPublish sends a PUBACK or a PUBREC.
 func (c *conn) answerPublish(a answer) {
 	switch {
+	case a.action == sendPuback && c.answers.ending: // Spec: 4.6
+		return
 	case a.code.Failed():
 	case a.action == sendPubrec && !a.partial && c.answers.refused:
 		return // a repetition within the connection, whose first copy may be refused. That copy has its own answer
@@ -118,13 +126,14 @@ func (c *conn) answerPublish(a answer) {
 		id, outcome := a.id, a.published // so that a stays on the stack
 		c.Interrupt(func() { c.refusedOnce(id, outcome) })
 		return
-	case a.published != protocol.Accepted && c.version < packet.V5:
-		c.warn(unacknowledged, nil)
+	case a.published == protocol.Failed && c.CutOff(), a.published != protocol.Accepted && c.version < packet.V5:
+		c.failPublish(a.published)
 		return
 	case a.published != protocol.Accepted:
 		a.code = packet.QuotaExceeded
 	case a.outcome == protocol.Accepted:
 	case a.outcome == protocol.Failed: // the client must repeat the message, or it would not be retained
+		c.answers.ending = true
 		c.failLater(packet.UnspecifiedError, "a retained message could not be stored")
 		return
 	case a.action == sendPuback:
@@ -137,9 +146,22 @@ func (c *conn) answerPublish(a answer) {
 	}
 }
 
-// unacknowledged is the log's text for a refusal that MQTT 3 cannot tell its client.
-const unacknowledged = "a publish gets no acknowledgement, because a queue has refused it; " +
-	"the client repeats it when it reconnects"
+// failPublish ends the connection in place of an acknowledgement. A client repeats a publish only in a new connection,
+// and never after a reason code. Spec: 4.4. Out is locked.
+func (c *conn) failPublish(o protocol.Outcome) {
+	if !c.answers.ending {
+		c.answers.ending = true
+		c.Interrupt(func() { c.fail(errNotPublished(o)) })
+	}
+}
+
+func errNotPublished(o protocol.Outcome) error {
+	why := "a queue cannot store it now"
+	if o == protocol.Rejected {
+		why = "a queue or its vhost is full"
+	}
+	return packet.Errorf(packet.UnspecifiedError, "a publish is not accepted, and has to be repeated: %s", why)
+}
 
 // A fifo is a queue in a slice. The zero value is empty.
 type fifo[T any] struct {

@@ -42,7 +42,8 @@ func (c *conn) handshake() error {
 	}
 	if err != nil && c.phase == connecting {
 		c.SetCloseCause(err)
-		if e := reasonOf(err); c.version != 0 {
+		// MQTT.js never connects again after a CONNACK that refuses. All clients do after a closed socket.
+		if e := reasonOf(err); c.version != 0 && !c.Transient(err) && err != broker.ErrTakenOver {
 			c.send(packet.AppendConnack(nil, c.version, false, connackCode(e.Code), c.reasonString(e.Text, 0)))
 		}
 		c.close()
@@ -52,8 +53,7 @@ func (c *conn) handshake() error {
 	return nil
 }
 
-// connackCode returns the nearest code that a CONNACK may have. Most failures inside the broker pass, so the client
-// should try again, perhaps at another node.
+// connackCode returns the nearest code that a CONNACK may have.
 func connackCode(code packet.Code) packet.Code {
 	if code == packet.UnspecifiedError || code == packet.ImplementationSpecific {
 		return packet.ServerUnavailable
@@ -191,7 +191,8 @@ func (c *conn) login(request *packet.Connect) error {
 		return packet.Errorf(packet.BadUserNameOrPassword, "a user name is required")
 	}
 	if refused, ok := errors.AsType[*auth.LoginError](err); ok {
-		return loginRefusal(refused)
+		// The log gets the reason, and the client only the code.
+		return errors.Join(&packet.Error{Code: packet.BadUserNameOrPassword}, refused)
 	}
 	_, port := transport.HostPort(c.Socket().LocalAddr())
 	// The handshake has read enough: the limit is set before other goroutines can see it.
@@ -205,15 +206,6 @@ func (c *conn) login(request *packet.Connect) error {
 
 func (c *conn) loginWithPassword(name, password string) error {
 	return c.Login("PLAIN", []byte("\x00"+name+"\x00"+password))
-}
-
-// loginRefusal returns the error for a refused login. The log gets the reason, and the client only the code.
-func loginRefusal(refused *auth.LoginError) error {
-	answer := &packet.Error{Code: packet.BadUserNameOrPassword}
-	if refused.Undecided {
-		answer.Code = packet.ServerUnavailable
-	}
-	return errors.Join(answer, refused)
 }
 
 // mappedVHost returns the vhost that one of RabbitMQ's global parameters has for a key; "" if there is none.

@@ -252,7 +252,7 @@ func (c *conn) retain(p *packet.Publish, m *amqp.Message, a *answer) {
 
 // refuse answers a PUBLISH with an error, if the version and the QoS allow that. Otherwise it returns the error.
 func (c *conn) refuse(a answer, err error) error {
-	if err == protocol.ErrHold || c.version < packet.V5 || a.action == noAction {
+	if err == protocol.ErrHold || c.version < packet.V5 || a.action == noAction || c.Transient(err) {
 		return err
 	}
 	a.code = reasonOf(err).Code
@@ -277,16 +277,16 @@ func (c *conn) refusedOnce(id uint16, outcome protocol.Outcome) {
 	case c.lasting != nil && outcome == protocol.Failed:
 		c.failStore()
 	case c.version < packet.V5:
-		c.warn(unacknowledged, nil)
-	default:
+		c.fail(errNotPublished(outcome))
+	default: // also after Failed: some queues may have the message, and would not recognise it in a new session
 		c.expect(answer{action: sendRefusal, id: id, code: packet.QuotaExceeded})
 	}
 }
 
-// pubrel handles a PUBREL.
+// pubrel handles a PUBREL. Paho sends one after a refusal too, and reports only the code of the PUBCOMP. Spec: 3.7.2.1.
 func (c *conn) pubrel(id uint16) error {
 	a := answer{action: sendPubcomp, id: id}
-	if !c.unmarkUnreleased(id) && c.lasting == nil {
+	if !c.unmarkUnreleased(id) {
 		a.code = packet.PacketIDNotFound
 	}
 	return c.releaseID(a)

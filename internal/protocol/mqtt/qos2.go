@@ -113,12 +113,10 @@ func (c *conn) fence(entries []broker.SessionEntry) ([]broker.SessionEntry, erro
 		return s.PutEpoch(c.lasting, from, number)
 	})
 	if !ok {
-		return nil, cmp.Or(err, errNotFenced)
+		return nil, cmp.Or(err, errNotStored)
 	}
 	return c.Access().VHost.SessionEntries(c.lasting)
 }
-
-var errNotFenced error = packet.Errorf(packet.ServerUnavailable, "the store of sessions is full, or is not available")
 
 // begin starts the flow for a delivery. The window leaves most identifiers to completed flows. If these have
 // all identifiers, the queue has been unable to store a settlement for very long, and the oldest flow gives way.

@@ -15,9 +15,12 @@ import (
 func reconnect(t *testing.T, n *warrentest.Node, id string) (d *device) {
 	t.Helper()
 	wait.Until(t, "the client is accepted", func() bool {
-		d = try(t, n, lasting(id))
-		return d.connack.Code() == packet.Success
+		c, connack, err := mqttclient.Dial(addrOf(n), lasting(id))
+		d = &device{Client: c, t: t, connack: connack}
+		return err == nil
 	})
+	t.Cleanup(func() { d.Close() })
+	equal(t, "the code of the CONNACK", d.connack.Code(), packet.Success)
 	equal(t, "the session is present", d.connack.SessionPresent, true)
 	return d
 }

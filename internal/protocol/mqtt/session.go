@@ -2,11 +2,11 @@ package mqtt
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
@@ -99,7 +99,7 @@ func (c *conn) openSession(cleanStart bool) (present bool, err error) {
 	}
 	c.lasting = c.findQueue(name)
 	if c.lasting == nil {
-		return false, errors.New("the queue of the session was deleted")
+		return false, amqp.TransientErrorf(amqp.NotFound, "the queue of the session was deleted")
 	}
 	c.epoch = c.srv.env.Broker.NextEpoch(c.Since, nil)
 	// A queue may have expired just now.

@@ -97,10 +97,12 @@ func (ch *change) addShare(s *subscription) error {
 func (c *conn) writeStore(write protocol.Submission) error {
 	ok, err := c.Await(write)
 	if err == nil && !ok {
-		return errors.New("the store of sessions is full, or is not available")
+		return errNotStored
 	}
 	return err
 }
+
+var errNotStored error = amqp.TransientErrorf(amqp.ResourceError, "the store of sessions is full, or is not available")
 
 // declareGroup makes sure that the queue of a group exists, is bound, and lasts as long as the session.
 func (c *conn) declareGroup(s *subscription) error {

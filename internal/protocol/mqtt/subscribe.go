@@ -113,6 +113,7 @@ type change struct {
 	subscriptions []subscription // as they will be
 	codes         []packet.Code
 	firstErr      error
+	transient     error // ends the connection, because no client repeats a filter that is refused
 }
 
 func (c *conn) newChange() *change {
@@ -122,7 +123,9 @@ func (c *conn) newChange() *change {
 
 // record adds the result for one filter.
 func (ch *change) record(success packet.Code, err error) {
-	if err != nil {
+	if ch.c.Transient(err) {
+		ch.transient = err
+	} else if err != nil {
 		success, ch.firstErr = reasonOf(err).Code, cmp.Or(ch.firstErr, err)
 	}
 	ch.codes = append(ch.codes, success)
@@ -276,11 +279,14 @@ func (c *conn) subscribe(p packet.Packet) error {
 			}
 		}
 		ch.record(packet.Code(s.options.QoS()), err)
+		if ch.transient != nil {
+			break
+		}
 	}
 	c.keepBacklog(ch.subscriptions)
 	c.setSubscriptions(ch.subscriptions, c.shares) // before a message can arrive by the new bindings
 	c.srv.waiting.Add(1)
-	err := c.CommitEdit(ch.edit)
+	err := cmp.Or(c.CommitEdit(ch.edit), ch.transient)
 	c.srv.waiting.Add(-1)
 	if err != nil {
 		return err
@@ -346,8 +352,11 @@ func (c *conn) unsubscribe(p packet.Packet) error {
 			code = packet.Success
 		}
 		ch.record(code, err)
+		if ch.transient != nil {
+			break
+		}
 	}
-	if err := c.CommitEdit(ch.edit); err != nil {
+	if err := cmp.Or(c.CommitEdit(ch.edit), ch.transient); err != nil {
 		return err
 	}
 	c.setSubscriptions(ch.subscriptions, c.shares)

@@ -93,7 +93,7 @@ func codeOf(err error) wire.Code {
 	switch {
 	case err == nil:
 		return wire.OK
-	case !errors.As(err, &e) || e.Code == amqp.NotFound:
+	case !errors.As(err, &e) || e.Code == amqp.NotFound || e.Transient:
 		return wire.StreamNotAvailable
 	case e.Code == amqp.AccessRefused:
 		return wire.AccessRefused

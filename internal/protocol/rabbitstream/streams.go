@@ -42,10 +42,10 @@ func (c *conn) findFor(may func(broker.Access, auth.Kind, string) error, name st
 // missing returns the code for a stream that this node does not have in its definitions. A node that is cut off cannot
 // tell whether the stream exists, and clients give up a stream that does not.
 func (c *conn) missing() wire.Code {
-	if c.srv.service.Broker.KnowsRoutes() {
-		return wire.StreamDoesNotExist
+	if c.CutOff() {
+		return wire.StreamNotAvailable
 	}
-	return wire.StreamNotAvailable
+	return wire.StreamDoesNotExist
 }
 
 // validName returns the name of a new stream without CR and LF, as RabbitMQ does. ok is false if it is not allowed.

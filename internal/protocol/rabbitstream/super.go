@@ -22,7 +22,7 @@ func (c *conn) partitions(cmd *wire.Command) {
 // empty list makes a client treat its message as unroutable, so only a node that knows the routes sends one.
 func (c *conn) respondStreams(cmd *wire.Command, streams []string, err error) {
 	code := wire.OK
-	if err != nil || len(streams) == 0 && !c.srv.service.Broker.KnowsRoutes() {
+	if err != nil || len(streams) == 0 && c.CutOff() {
 		code = c.missing()
 	}
 	c.send(c.response(cmd, code).Texts(streams))
@@ -48,7 +48,7 @@ func (c *conn) createSuperStream(cmd *wire.Command) {
 
 func (c *conn) deleteSuperStream(cmd *wire.Command) {
 	err := c.Access().DeleteSuperStream(broker.StripName(cmd.Stream))
-	if e, ok := errors.AsType[*amqp.Error](err); ok && e.Code == amqp.NotFound {
+	if e, ok := errors.AsType[*amqp.Error](err); ok && e.Code == amqp.NotFound && !c.Transient(err) {
 		c.respond(cmd, wire.StreamDoesNotExist)
 		return
 	}

@@ -190,6 +190,32 @@ func TestFailover(t *testing.T) {
 	equal(t, "its messages", drain(t, other, "output"), "")
 }
 
+// A planned move waits for an open transaction, whether its client is on the leader's node or on another node.
+func TestPlannedMoveFailsNoCommit(t *testing.T) {
+	long.SkipIfShort(t)
+	t.Parallel()
+	n := warrentest.Start(t, warrentest.Nodes(3)).Node(0)
+	worker := connect(t, n)
+	worker.ask("SEND", "job", "destination:/queue/jobs", "x-queue-type:quorum", "persistent:true")
+	await(t, n, "queues/%2F/jobs", `"leader":"warren0@localhost"`)
+	worker.ask("SUBSCRIBE", "", "destination:/amq/queue/jobs", "id:1", "ack:client", "prefetch-count:1")
+	sender := connect(t, n)
+	for _, next := range []string{"warren1@localhost", "warren2@localhost", "warren0@localhost"} {
+		job := worker.expect("MESSAGE")
+		worker.ask("BEGIN", "", "transaction:t")
+		worker.ask("ACK", "", "id:"+job.headers["ack"], "transaction:t")
+		wait.Until(t, "the move begins", func() bool { // the next leader may not be in sync yet
+			status, _ := call(t, n, "PUT", "warren/leaders/%2F/jobs", `{"node": "`+next+`"}`)
+			return status < 300
+		})
+		for range 10 { // a hand-over would make them wait for the next leader
+			sender.ask("SEND", "job", "destination:/amq/queue/jobs", "persistent:true")
+		}
+		worker.ask("COMMIT", "", "transaction:t")
+		await(t, n, "queues/%2F/jobs", `"leader":"`+next+`"`)
+	}
+}
+
 // unlogged keeps a broker's log out of a fuzz test, which forbids it.
 type unlogged struct{ *testing.F }
 

@@ -1,0 +1,96 @@
+package mqtt_test
+
+import (
+	"io"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/internal/test/mqttclient"
+	"github.com/warrenmq/warren/internal/test/wait"
+	"github.com/warrenmq/warren/warrentest"
+)
+
+// withFullQueue returns a node that refuses the topic "full", and accepts the topic "room".
+func withFullQueue(t *testing.T) *warrentest.Node {
+	n := warrentest.Start(t).Node(0)
+	ch := channel(t, n)
+	full := amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"}
+	for name, args := range map[string]amqp.Table{"room": nil, "full": full} {
+		_, err := ch.QueueDeclare(name, true, false, false, false, args)
+		must(t, err, ch.QueueBind(name, name, "amq.topic", false, nil))
+	}
+	return n
+}
+
+// closed requires that the broker closes the connection without a further packet.
+func (d *device) closed() {
+	d.t.Helper()
+	if r, err := d.Next(); err == nil {
+		d.t.Fatalf("a %s instead of the end of the connection", r.Type)
+	}
+}
+
+// A client of MQTT 3 repeats a publish only in a new connection.
+func TestRefusalClosesMQTT3(t *testing.T) {
+	n := withFullQueue(t)
+	for _, o := range []options{{ClientID: "clean"}, {ClientID: "lasting", Resume: true}} {
+		for _, qos := range []uint8{1, 2} {
+			o.Version = packet.V311
+			d := connect(t, n, o)
+			refused := packet.Publish{Topic: []byte("full"), QoS: qos, ID: 1}
+			all := refused.AppendHead(nil, o.Version, 0)
+			if qos == 1 { // its PUBACK would overtake that of the refused message
+				later := packet.Publish{Topic: []byte("room"), QoS: qos, ID: 2}
+				all = later.AppendHead(all, o.Version, 0)
+			}
+			d.Write(all)
+			d.closed()
+		}
+	}
+}
+
+// Paho sends a PUBREL after a refusal too, and reports the code of the PUBCOMP to its application.
+func TestPubcompAfterRefusal(t *testing.T) {
+	n := withFullQueue(t)
+	send := func(d *device, topic string, id uint16) {
+		must(t, d.Publish(packet.Publish{Topic: []byte(topic), QoS: 2, ID: id}))
+		d.expect(packet.TypePubrec)
+	}
+	release := func(d *device, id uint16) packet.Code {
+		must(t, d.Ack(packet.TypePubrel, id, 0))
+		return d.expect(packet.TypePubcomp).Code()
+	}
+	d := connect(t, n, lasting("d"))
+	for topic, want := range map[string]packet.Code{"full": packet.PacketIDNotFound, "room": 0, "nobody": 0} {
+		send(d, topic, 1)
+		equal(t, topic, release(d, 1), want)
+	}
+	send(d, "full", 2)
+	send(d, "room", 3)
+	d = connect(t, n, lasting("d"))
+	equal(t, "a refused message of the last connection", release(d, 2), packet.PacketIDNotFound)
+	equal(t, "an accepted message of the last connection", release(d, 3), packet.Success)
+}
+
+// A node without a majority closes connections. It sends no CONNACK, SUBACK or PUBACK that refuses.
+func TestNoMajorityIsNotFinal(t *testing.T) {
+	b := threeNodes(t)
+	n := b.Node(0)
+	publisher, subscriber := connect(t, n, options{}), connect(t, n, lasting("s"))
+	b.Node(1).Kill()
+	b.Node(2).Kill()
+	must(t, subscriber.Subscribe(1, nil, "$share/group/t"))
+	wait.Until(t, "a CONNECT gets no CONNACK", func() bool {
+		c, connack, err := mqttclient.Dial(addrOf(n), options{})
+		if err == nil {
+			c.Close()
+			equal(t, "the CONNACK before the lease ends", connack.Code(), packet.Success)
+		}
+		return err == io.EOF
+	})
+	must(t, publisher.Publish(packet.Publish{Topic: []byte("t"), QoS: 1, ID: 1}))
+	publisher.expect(packet.TypeDisconnect)
+	subscriber.expect(packet.TypeDisconnect)
+}
