@@ -17,7 +17,7 @@ TEST_FLAGS = -vet=off -tags checked -ldflags=-w
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help go fetch check build image lock dist run cluster quick test long race c-compiler disk-space fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop rabbitmqadmin conformance oracle links crash upgrade-test alteration formats release-folders soak greedy torture deployments chart generate lint clean
+.PHONY: help go fetch check build image lock dist run cluster quick test long race c-compiler disk-space fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop outage rabbitmqadmin conformance oracle links crash upgrade-test alteration formats release-folders soak greedy torture deployments chart generate lint clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' Makefile
@@ -251,6 +251,9 @@ bench-check: go ## fail if a case takes over 5 % more CPU than with OLD=path, by
 
 interop: go ## the suites of real clients; their libraries go to ./.cache
 	go test -count=1 -timeout $(TIMEOUT) -v ./internal/test/interop
+
+outage: go ## the usual clients meet faults of a cluster of three; it prints a table. FAULT=frozen chooses one
+	go test -count=1 -timeout 60m -v -run '^TestOutage$$' ./internal/test/interop -outage '$(or $(FAULT),.)'
 
 conformance: go ## the wire scripts and random scenarios, against Warren and RabbitMQ: SEEDS=n only plays n of them, SEED=n replays one
 	LONG_TESTS=1 go test -count=1 -timeout $(TIMEOUT) ./internal/test/conformance \

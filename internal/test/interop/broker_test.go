@@ -43,11 +43,15 @@ func startKillable(t *testing.T, settings ...string) (addr string, kill func()) 
 
 // startAt is startKillable with a given data directory and address, which a former broker may have had.
 func startAt(t *testing.T, data, addr string, settings ...string) (kill func()) {
+	return serve(t, brokerCommand(t, data, addr, settings...), addr)
+}
+
+func brokerCommand(t *testing.T, data, addr string, settings ...string) *exec.Cmd {
 	cmd := exec.Command(program.Warren.Path(t), "--data", data, "--listen", addr)
 	cmd.Env = append(withoutBrokerSettings(os.Environ()),
 		"WARREN_PROMETHEUS__TCP__PORT=none", "WARREN_HEALTH__PORT=none")
 	cmd.Env = append(cmd.Env, settings...)
-	return serve(t, cmd, addr)
+	return cmd
 }
 
 func TestMain(m *testing.M) {

@@ -10,6 +10,8 @@
 //
 // TestExamples runs the examples of README.md and docs/, with the libraries that those pages install.
 //
+// TestOutage takes the usual clients through faults of a cluster. Only `make outage` runs it.
+//
 // Environment variables:
 //
 //	WARREN_INTEROP_ADDR  host:port of the broker to test, instead of a new one built from ./cmd/warren

@@ -13,7 +13,7 @@ var rabbitJMS = javaClient("jms",
 var qpidJMS = javaClient("qpid-jms", []string{
 	"queue", "topic", "temporary", "client-id", "selectors", "no-local", "browser", "shared", "delay", "groups",
 	"redelivery", "transactions", "durable",
-}, "Client.java")
+}, "Client.java", "Outage.java")
 
 // runJMS runs a JMS client. Its broker is killed and started again while a durable subscriber is away, unless the
 // environment names the broker.

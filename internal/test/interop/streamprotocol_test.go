@@ -125,21 +125,29 @@ type cluster []member
 // startCluster starts three nodes, and returns when all of them serve clients.
 func startCluster(t *testing.T) (nodes cluster) {
 	peers := []string{freeport.Addr(), freeport.Addr(), freeport.Addr()}
-	settings := []string{"WARREN_CLUSTER_SECRET=a secret of tests only", "WARREN_MANAGEMENT__TCP__IP=127.0.0.1"}
-	for i, peer := range peers {
-		settings = append(settings, fmt.Sprintf("WARREN_CLUSTER_FORMATION__CLASSIC_CONFIG__NODES__%d=%s", i+1, peer))
-	}
-	for i, peer := range peers {
+	for i := range peers {
 		m := member{name: fmt.Sprintf("node%d@test", i+1), stream: freeport.Addr(), api: freeport.Addr()}
-		m.amqp, m.kill = startKillable(t, append(settings, "WARREN_CLUSTER_LISTEN="+peer,
-			"WARREN_NODE_NAME="+m.name, "WARREN_STREAM__LISTENERS__TCP__1="+m.stream,
-			"WARREN_MANAGEMENT__TCP__PORT="+port(m.api))...)
+		settings := append(clusterSettings(peers, i, m), "WARREN_STREAM__LISTENERS__TCP__1="+m.stream)
+		m.amqp, m.kill = startKillable(t, settings...)
 		nodes = append(nodes, m)
 	}
 	for _, m := range nodes {
 		m.dial(t).Close()
 	}
 	return nodes
+}
+
+// clusterSettings returns the settings of m, whose address for other nodes is peers[self].
+func clusterSettings(peers []string, self int, m member) []string {
+	settings := []string{
+		"WARREN_CLUSTER_SECRET=a secret of tests only", "WARREN_CLUSTER_LISTEN=" + peers[self],
+		"WARREN_NODE_NAME=" + m.name, "WARREN_MANAGEMENT__TCP__IP=127.0.0.1",
+		"WARREN_MANAGEMENT__TCP__PORT=" + port(m.api),
+	}
+	for i, peer := range peers {
+		settings = append(settings, fmt.Sprintf("WARREN_CLUSTER_FORMATION__CLASSIC_CONFIG__NODES__%d=%s", i+1, peer))
+	}
+	return settings
 }
 
 func (m member) dial(t *testing.T) *amqp091.Connection {
