@@ -93,7 +93,7 @@ func judge(t *testing.T, o outage, journals []*journal) (results []string) {
 		n := j.takeNotices()
 		switch {
 		case err != nil:
-		case o.planned && n.String() != wentOn, c.retriesAll && len(n.told) > 0:
+		case o.planned && n.String() != wentOn, c.retriesAll && n.failed > 0:
 			err = fmt.Errorf("the application must not notice the fault, but: %v", n)
 		}
 		if err != nil {

@@ -22,7 +22,7 @@ type outageClient struct {
 	title, name, protocol string
 	// prepare builds the program, and returns the function that starts it. The program runs until t ends.
 	prepare    func(t *testing.T, name string) (start func(addresses []string) *journal)
-	retriesAll bool // the library repeats each request that can succeed later, so its application sees no error
+	retriesAll bool // the library repeats each publish that can succeed later, so none may fail
 }
 
 var outageClients = []outageClient{
@@ -93,7 +93,10 @@ func prepareFranz(t *testing.T, topic string) func([]string) *journal {
 		tasks.Go(func() {
 			for ctx.Err() == nil {
 				fetches := c.PollFetches(ctx)
-				fetches.EachError(func(_ string, _ int32, err error) { j.record("told " + err.Error()) })
+				fetches.EachError(func(_ string, _ int32, err error) {
+					summary, _, _ := strings.Cut(err.Error(), ":") // the rest has addresses
+					j.record("told " + summary)
+				})
 				fetches.EachRecord(func(r *kgo.Record) { j.record("got " + string(r.Value)) })
 			}
 		})
@@ -118,16 +121,18 @@ func produceNumbers(ctx context.Context, c *kgo.Client, j *journal) {
 
 // A journal has what an application has reported.
 type journal struct {
-	mu       sync.Mutex   // guards the fields below
-	sent     int          // the last number
-	outcomes map[int]bool // by number: whether the message is confirmed
-	got      []int
-	notices  notices
+	mu        sync.Mutex   // guards the fields below
+	sent      int          // the last number
+	outcomes  map[int]bool // by number: whether the message is confirmed
+	confirmed []int
+	got       []int
+	notices   notices
 }
 
 // notices are what an application has seen of a fault.
 type notices struct {
 	reconnected bool
+	failed      int            // publishes
 	told        map[string]int // how often, by error
 }
 
@@ -163,9 +168,10 @@ func (j *journal) record(line string) {
 	case "sent":
 		j.sent = n
 	case "confirmed":
-		j.outcomes[n] = true
+		j.outcomes[n], j.confirmed = true, append(j.confirmed, n)
 	case "failed":
 		j.outcomes[n] = false
+		j.notices.failed++
 		j.notices.told[reason]++
 	case "got":
 		j.got = append(j.got, n)
@@ -182,15 +188,10 @@ func (j *journal) lastSent() int {
 	return j.sent
 }
 
-func (j *journal) countConfirmed() (n int) {
+func (j *journal) countConfirmed() int {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	for _, confirmed := range j.outcomes {
-		if confirmed {
-			n++
-		}
-	}
-	return n
+	return len(j.confirmed)
 }
 
 // takeNotices returns the notices since the last call.
@@ -213,27 +214,31 @@ func (j *journal) awaitRecovery(after int, deadline time.Time) error {
 }
 
 // check returns nil if ten messages with numbers above after are confirmed, all earlier messages have an outcome, and
-// the consumer has got the confirmed ones in order. It may have got any message more than once.
+// the consumer has got these messages in the order of their confirms. It may have got any message more than once. The
+// order of the numbers does not count, because Paho may send a new message before it repeats the old ones.
 func (j *journal) check(after int) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	rest := j.got
-	for n, later := 1, 0; later < 10; n++ {
-		confirmed, answered := j.outcomes[n]
+	last := 0
+	for later := 0; later < 10; {
+		last++
+		confirmed, answered := j.outcomes[last]
 		if !answered {
-			return fmt.Errorf("message %d has no outcome; %d are sent", n, j.sent)
-		} else if !confirmed {
-			continue
-		}
-		i := slices.Index(rest, n)
-		if i < 0 && slices.Contains(j.got, n) {
-			return fmt.Errorf("the confirmed message %d is out of order in %v", n, j.got)
-		} else if i < 0 {
-			return fmt.Errorf("the confirmed message %d has not arrived; %d have", n, len(j.got))
-		}
-		rest = rest[i+1:]
-		if n > after {
+			return fmt.Errorf("message %d has no outcome; %d are sent", last, j.sent)
+		} else if confirmed && last > after {
 			later++
+		}
+	}
+	rest := j.got
+	for _, n := range j.confirmed {
+		switch i := slices.Index(rest, n); {
+		case n > last:
+		case i >= 0:
+			rest = rest[i+1:]
+		case slices.Contains(j.got, n):
+			return fmt.Errorf("message %d is out of order: confirmed %v, got %v", n, j.confirmed, j.got)
+		default:
+			return fmt.Errorf("the confirmed message %d has not arrived; %d have", n, len(j.got))
 		}
 	}
 	return nil
