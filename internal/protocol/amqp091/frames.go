@@ -60,6 +60,11 @@ func (ch *channel) refuse(f amqp.Frame, err error) error {
 	if !ok || e.Code.Hard() && !e.Transient {
 		return err
 	}
+	// Clients take NOT_FOUND for final, and a recovering client then drops its consumer.
+	if c := ch.conn; e.Code == amqp.NotFound && c.CutOff() &&
+		(e.Transient || c.srv.service.Broker.AwaitRoutes() != nil) {
+		return amqp.Errorf(amqp.ConnectionForced, "this node is cut off from its cluster: try another node")
+	}
 	if e.Method == 0 && f.Type == amqp.FrameMethod {
 		e = &amqp.Error{Code: e.Code, Text: e.Text, Method: amqp.PeekMethod(f.Payload)}
 	}

@@ -122,3 +122,15 @@ func TestCommitWithoutRoutesIsRefused(t *testing.T) {
 		}
 	})
 }
+
+// The other nodes may have the queue, so a node without a lease must not say that it is missing.
+func TestNotFoundWithoutRoutesClosesConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, _, r := cutOff(t, &amqp.ConfirmSelect{}, &amqp.ConfirmSelectOk{})
+		r.send(1, &amqp.BasicConsume{Queue: "unknown"})
+		r.flush()
+		if m, ok := r.parse(r.frame()).(*amqp.ConnectionClose); !ok || m.ReplyCode != uint16(amqp.ConnectionForced) {
+			t.Errorf("the answer is %+v", m)
+		}
+	})
+}

@@ -88,12 +88,12 @@ func (c *conn) response(cmd *wire.Command, code wire.Code) wire.Frame {
 
 // codeOf returns the response code for an error of the broker. NOT_FOUND becomes StreamNotAvailable, because it also
 // means that a stream's nodes are down: the caller checks first whether the stream exists.
-func codeOf(err error) wire.Code {
+func (c *conn) codeOf(err error) wire.Code {
 	var e *amqp.Error
 	switch {
 	case err == nil:
 		return wire.OK
-	case !errors.As(err, &e) || e.Code == amqp.NotFound || e.Transient:
+	case !errors.As(err, &e) || e.Code == amqp.NotFound || c.Transient(err):
 		return wire.StreamNotAvailable
 	case e.Code == amqp.AccessRefused:
 		return wire.AccessRefused

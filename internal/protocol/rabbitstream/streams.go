@@ -103,7 +103,7 @@ func (c *conn) explain(msg string, err error) wire.Code {
 	if err != nil && c.ShouldLog(err.Error()) {
 		c.Log(slog.LevelWarn, msg, "error", logging.Clean(err.Error()))
 	}
-	return codeOf(err)
+	return c.codeOf(err)
 }
 
 func (c *conn) delete(cmd *wire.Command) {
@@ -217,7 +217,7 @@ func (c *conn) query(cmd *wire.Command, kind chunk.Kind, missing wire.Code) {
 		var err error
 		key := chunk.Key{Kind: kind, Reference: cmd.Reference, Owner: stream.TrackingOwner(c.User())}
 		value, ok, err = q.AsStream().QueryTracking(ctx, key)
-		code = codeOf(err)
+		code = c.codeOf(err)
 		if code == wire.OK && !ok {
 			code = missing
 		}

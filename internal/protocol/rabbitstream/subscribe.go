@@ -95,7 +95,7 @@ func (c *conn) addSubscription(q *broker.Queue, cmd *wire.Command) wire.Code {
 		q.AsStream().Join(s.member)
 		c.send(response)
 	} else if err := s.start(s.offset, response.End()); err != nil {
-		return codeOf(err)
+		return c.codeOf(err)
 	}
 	s.emitEvent(true)
 	c.ChargeMemory(subscriptionFootprint(s.properties))
