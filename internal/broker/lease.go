@@ -24,7 +24,8 @@ var ErrRoutesUnknown error = amqp.TransientErrorf(amqp.ResourceError,
 // An outage is a period in which the node does not know the routes. It begins with the first message that needs a
 // route.
 type outage struct {
-	overdue atomic.Bool // the outage has lasted for quorumTimeout, or the node closes its clients
+	overdue atomic.Bool               // the outage has lasted for quorumTimeout, or the node closes its clients
+	ended   atomic.Pointer[time.Time] // of the last outage that was overdue; nil if there was none
 
 	mu          sync.Mutex // guards the fields below
 	watched     bool       // watchOutage runs
@@ -34,6 +35,16 @@ type outage struct {
 // KnowsRoutes reports whether this node has all definitions that were confirmed to any client before the call. In a
 // cluster the call costs one reading of the clock.
 func (b *Broker) KnowsRoutes() bool { return b.standalone != nil || b.opt.Cluster.Ready() == nil }
+
+// InOutage reports whether this node does not know the routes, or has only just come back from a long outage. Its
+// queues then still lack their leaders, and refuse requests at once.
+func (b *Broker) InOutage() bool {
+	if !b.KnowsRoutes() || b.outage.overdue.Load() {
+		return true
+	}
+	ended := b.outage.ended.Load()
+	return ended != nil && time.Since(*ended) < quorumTimeout
+}
 
 // noticeOutage is called after KnowsRoutes has returned false. It makes sure that the watchers of the Alarms are called
 // when the outage is overdue, and when the outage has ended. letter is called at the end of the outage, and may be nil.
@@ -66,6 +77,9 @@ func (b *Broker) watchOutage() {
 	o.mu.Lock()
 	letters := o.deadLetters
 	o.deadLetters, o.watched = nil, false
+	if o.overdue.Load() {
+		o.ended.Store(new(time.Now()))
+	}
 	o.overdue.Store(false)
 	o.mu.Unlock()
 	for _, post := range letters {

@@ -19,9 +19,9 @@ import (
 //
 //	protocol     Transient                             Failed                       Rejected
 //	AMQP 0-9-1   closes the channel or connection      basic.nack                   basic.nack
-//	AMQP 1.0     closes the connection if CutOff;      the same; else rejected      rejected
+//	AMQP 1.0     closes the connection if InOutage;    the same; else rejected      rejected
 //	             else internal-error
-//	MQTT 5       closes the connection, and never      closes if CutOff; else 0x97  0x97
+//	MQTT 5       closes the connection, and never      0x97; closes if InOutage     0x97
 //	MQTT 3         with a CONNACK or a SUBACK          closes the connection        closes the connection
 //	STOMP        ERROR, which closes the connection    the same                     the same
 //	Kafka        a retriable code, or a closed socket  NOT_LEADER_OR_FOLLOWER       KAFKA_STORAGE_ERROR
@@ -46,6 +46,9 @@ func (s *Session) Transient(err error) bool {
 	return false
 }
 
-// CutOff reports whether this node lacks a majority of its cluster. Another node may then serve the client, which turns
-// to that node only when its connection is closed. Any goroutine may call CutOff.
+// CutOff reports whether this node lacks a majority of its cluster. Any goroutine may call it.
 func (s *Session) CutOff() bool { return !s.service.Broker.KnowsRoutes() }
+
+// InOutage reports whether a failure is due to this node's outage, and not to a single queue. A protocol then closes
+// the connection, so that the client tries again, perhaps at another node. Any goroutine may call InOutage.
+func (s *Session) InOutage() bool { return s.service.Broker.InOutage() }

@@ -90,7 +90,7 @@ func faultOf(err error) *fault {
 var errCutOff = faultf(connectionForced, "this node is cut off from its cluster; try again, or at another node")
 
 // turnsAway reports whether err, which may be nil, is answered with errCutOff.
-func (c *conn) turnsAway(err error) bool { return c.Transient(err) && c.CutOff() }
+func (c *conn) turnsAway(err error) bool { return c.Transient(err) && c.InOutage() }
 
 // hasCode reports whether err is an error of the broker with that reply code.
 func hasCode(err error, code amqp.Code) bool {

@@ -504,7 +504,7 @@ func (u *unconfirmed) drop(n int) {
 // AppendConfirms implements protocol.ChannelHandler. One disposition settles each run of consecutive delivery-ids.
 func (s *session) AppendConfirms(first, last uint64, o protocol.Outcome) {
 	n := int(last - first + 1)
-	if o == protocol.Failed && s.conn.CutOff() {
+	if o == protocol.Failed && s.conn.InOutage() {
 		s.unconfirmed.drop(n)
 		s.conn.turnAway()
 		return

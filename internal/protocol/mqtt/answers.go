@@ -126,7 +126,7 @@ func (c *conn) answerPublish(a answer) {
 		id, outcome := a.id, a.published // so that a stays on the stack
 		c.Interrupt(func() { c.refusedOnce(id, outcome) })
 		return
-	case a.published == protocol.Failed && c.CutOff(), a.published != protocol.Accepted && c.version < packet.V5:
+	case a.published == protocol.Failed && c.InOutage(), a.published != protocol.Accepted && c.version < packet.V5:
 		c.failPublish(a.published)
 		return
 	case a.published != protocol.Accepted:

@@ -1,7 +1,9 @@
 package mqtt_test
 
 import (
+	"errors"
 	"io"
+	"os"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -24,11 +26,11 @@ func withFullQueue(t *testing.T) *warrentest.Node {
 	return n
 }
 
-// closed requires that the broker closes the connection without a further packet.
+// closed requires that the broker closes the connection without an answer.
 func (d *device) closed() {
 	d.t.Helper()
-	if r, err := d.Next(); err == nil {
-		d.t.Fatalf("a %s instead of the end of the connection", r.Type)
+	if r, err := d.Next(); err == nil && r.Type != packet.TypeDisconnect || errors.Is(err, os.ErrDeadlineExceeded) {
+		d.t.Fatalf("got %+v and %v instead of the end of the connection", r, err)
 	}
 }
 
@@ -91,6 +93,6 @@ func TestNoMajorityIsNotFinal(t *testing.T) {
 		return err == io.EOF
 	})
 	must(t, publisher.Publish(packet.Publish{Topic: []byte("t"), QoS: 1, ID: 1}))
-	publisher.expect(packet.TypeDisconnect)
-	subscriber.expect(packet.TypeDisconnect)
+	publisher.closed()
+	subscriber.closed()
 }

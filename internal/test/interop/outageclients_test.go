@@ -30,7 +30,7 @@ var outageClients = []outageClient{
 	{"qpid-jms, `failover:`", "jms", "AMQP", outageProgram(qpidJMS), false},
 	{"Paho, MQTT 3.1.1", "paho3", "MQTT", outageProgram(pythonClient("paho-mqtt", nil)), true},
 	{"Paho, MQTT 5", "paho5", "MQTT", outageProgram(pythonClient("paho-mqtt", nil)), false},
-	{"MQTT.js", "mqttjs", "MQTT", outageProgram(nodeClient("mqtt.js", nil)), true},
+	{"MQTT.js", "mqttjs", "MQTT", outageProgram(nodeClient("mqtt.js", nil)), false},
 	{"stomp.py", "stomp", "STOMP", outageProgram(pythonClient("stomp.py", nil)), false},
 	{"franz-go", "franz", "KAFKA", prepareFranz, true},
 	{"librdkafka", "rdkafka", "KAFKA", outageProgram(pythonClient("confluent-kafka", nil)), true},
