@@ -26,6 +26,8 @@ func (q *Queue) step(events []Event, f *Flusher) {
 		case local != nil && ev.kind == kindResume:
 			local.Resume()
 			out.answer(ev)
+		case ev.kind == kindPublish && out.overtakes(ev.msg, ev.from):
+			out.refuse(ev)
 		case px != nil:
 			px.apply(now, ev, out)
 		case s.halted && ev.kind <= kindTick:

@@ -27,6 +27,7 @@
 //  6. A publish that a Proxy repeats is accepted only once in a term of the leader (Peer.put). To another leader the
 //     publish is repeated as a possible duplicate (Proxy.put, state.unanswered), unless it must never
 //     arrive twice and that leader might not recognise it (Proxy.failUnrecognisable).
+//  7. After a publish of a Pipeline is refused, the queue accepts none that the publisher has sent behind it.
 //
 // # Invariants of the classic engine
 //
@@ -106,7 +107,7 @@
 //
 // # Files
 //
-//	actor             queue, batch, event, calls, methods, effects, flusher, timeout, live
+//	actor             queue, batch, event, calls, methods, effects, flusher, timeout, live, pipeline
 //	engines           engine, host, publication, managed_log, type; upstream and start for streams
 //	other nodes       lead, handover*, proxy*, peer*
 //	classic engine    classic, qos0, state, members, settle, ready, fifo, unacked, consumer*, expiry, retry,

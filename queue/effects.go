@@ -15,6 +15,7 @@ type Effects struct {
 	flusher       *Flusher    // holds the outboxes that they fill; nil between batches
 	touched       []*Consumer // consumers with deliveries in their batch
 	confirms      []confirm
+	examined      int // confirms that breakPipelines has seen
 	dead          []deadLetter
 	gone          []*Consumer // consumers to notify of their cancellation
 	peersToNotify []*Peer     // peers to notify of the queue's deletion
@@ -136,7 +137,7 @@ func (out *Effects) flush(q *Queue) {
 		out.flusher.hold(first.to)
 		first.to.Confirmed(out.seqs, first.ok)
 	}
-	out.confirms = container.Trimmed(out.confirms)
+	out.confirms, out.examined = container.Trimmed(out.confirms), 0
 	out.flushDead(q)
 	for _, c := range out.gone {
 		c.Session.Cancelled(c)

@@ -69,7 +69,7 @@ func (q *Queue) FlushConfirms() {
 // answerPaused hands over the confirms that would wait for the queue's next batch. The caller is the runner.
 func (q *Queue) answerPaused() {
 	out := Effects{queue: q, confirms: q.work.out.confirms} // Hold may have left some
-	q.work.out.confirms = nil
+	q.work.out.confirms, q.work.out.examined = nil, 0
 	for _, r := range q.pendingReports() {
 		q.state.answer(r.upTo, r.ok, &out)
 	}

@@ -81,6 +81,7 @@ func (q *Queue) lead(now int64, st Storage) {
 		s.resetLevels()
 	}
 	q.use(st)
+	px.refuseOvertaking(out)
 	if c := q.clustered(); c != nil {
 		c.Lead(now, px, out)
 	}

@@ -48,6 +48,7 @@ type publishLog struct {
 	number     uint64        // identifies the memory, see rpc.Opened
 	first      uint64        // publishes up to this one are answered, and the other node has the answers
 	outcomes   []outcome     // outcomes of the publishes after first
+	brokenAt   uint64        // the last refused publish with rpc.Pipelined
 	results    []rpc.Message // of those publishes that have one, see ResultHandler
 }
 
@@ -60,7 +61,8 @@ var (
 type outcome uint8
 
 const (
-	outcomePending outcome = iota
+	outcomePending   outcome = iota
+	outcomePipelined         // pending, and the publish has rpc.Pipelined
 	outcomeAccepted
 	outcomeRefused // plus the Refusal, if there is one
 )
@@ -351,7 +353,7 @@ func (p *Peer) release(key keyID) bool {
 func (p *Peer) put(now int64, n *rpc.Message) {
 	q, m := p.q, p.publishLog
 	if i := n.Number - m.first - 1; n.Number <= m.first || i < uint64(len(m.outcomes)) {
-		if n.Number > m.first && m.outcomes[i] != outcomePending {
+		if n.Number > m.first && m.outcomes[i] >= outcomeAccepted {
 			m.repeatResult(n.Number)
 			p.sendOutcome(n.Number, n.Number, m.outcomes[i])
 		}
@@ -365,6 +367,13 @@ func (p *Peer) put(now int64, n *rpc.Message) {
 	}
 	m.outcomes = append(m.outcomes, outcomePending)
 	ev := Event{msg: n.Message, from: m, seq: n.Number, again: n.Has(rpc.Again)}
+	if n.Has(rpc.Pipelined) {
+		m.outcomes[len(m.outcomes)-1] = outcomePipelined
+		if m.isBroken(&q.work.out) {
+			q.work.out.refuse(&ev)
+			return
+		}
+	}
 	switch {
 	case n.Has(rpc.Letter | rpc.Stays):
 		ev.role = roleAtLeastOnce
@@ -435,6 +444,9 @@ func (m *publishLog) answer(seqs []uint64, f outcome) {
 			to++
 		}
 		for k := from; k <= to; k++ {
+			if f != outcomeAccepted {
+				m.noteRefusal(k)
+			}
 			if k > m.first {
 				m.outcomes[k-m.first-1] = f
 			}

@@ -340,6 +340,7 @@ func (px *Proxy) opened(now int64, publishLogID uint64, out *Effects) {
 	if moved {
 		px.failUnrecognisable(now, out)
 	}
+	px.refuseOvertaking(out)
 	for _, d := range px.q.state.unacked.all() {
 		if key := d.key; key != 0 {
 			px.Send(rpc.Message{Kind: rpc.Hold, Number: uint64(key)})

@@ -84,6 +84,7 @@ func (px *Proxy) put(number uint64, p *publish) {
 	p.again = p.again || p.publishLogID != 0 && p.publishLogID != px.publishLogID
 	p.publishLogID = px.publishLogID
 	n := rpc.Message{Kind: rpc.Put, Number: number, Message: p.msg, Flags: rpc.Again.If(p.again)}
+	n.Flags |= rpc.Pipelined.If(pipelineOf(p.msg, p.from) != nil)
 	switch p.role {
 	case roleLetter:
 		n.Flags |= rpc.Letter

@@ -33,7 +33,7 @@ type Kind uint8
 const (
 	Open      Kind = iota + 1 // the RPC session begins. Number: identifies the publishers; their publishes count from 1
 	Close                     // the RPC session ends
-	Put                       // publish Number. Flags: Again, Letter, Stays, Command, Unkept
+	Put                       // publish Number. Flags: Again, Letter, Stays, Command, Unkept, Pipelined
 	Known                     // the answers to publishes up to Number have arrived
 	Ack                       // acknowledge delivery Number, like the next four
 	Reject                    //
@@ -101,6 +101,8 @@ const (
 
 	Command Flags = 1 << 3 // the message stands for a command of the stream protocol
 	Unkept  Flags = 1 << 4 // the message is a dead letter that the sender cannot send again
+
+	Pipelined Flags = 1 << 5 // the publish belongs to a queue.Pipeline. Release 0.1.0 ignores the flag
 )
 
 // Released is the flag of a Return whose delivery does not count for the delivery limit, and of a Bounce from a

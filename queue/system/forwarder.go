@@ -94,6 +94,7 @@ type channel struct {
 	term     uint32
 	to       *queue.Queue
 	answered func(now int64, numbers []uint64, ok bool)
+	pipeline *queue.Pipeline // nil unless the forwarder repeats refused publishes
 
 	// owned by the forwarder's runner
 	batch    []queue.Event
@@ -147,8 +148,13 @@ func (c *channel) flush() {
 	c.batch = c.batch[:0]
 }
 
-// Confirmed implements queue.Publisher.
+// Pipeline implements queue.PipelinedPublisher, like Confirmed.
+func (c *channel) Pipeline() *queue.Pipeline { return c.pipeline }
+
 func (c *channel) Confirmed(numbers []uint64, ok bool) {
+	if !ok && c.pipeline != nil {
+		c.pipeline.Break()
+	}
 	numbers = slices.Clone(numbers)
 	c.onRunner(len(numbers), func(now int64) { c.answered(now, numbers, ok) })
 }

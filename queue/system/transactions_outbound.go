@@ -12,6 +12,8 @@ import (
 // gets its messages in the order of routing. The messages for a slow or unavailable queue wait in the log. Other queues
 // are not held up while the vhost has memory to list the waiting messages: see mayRoute.
 //
+// After a refusal the queue takes none of the later messages in flight (queue.Pipeline), and all are sent again.
+//
 // After a restart all unsettled messages are routed again. A message skips the queues that had the message at the last
 // checkpoint. The other queues recognise a duplicate by its idempotency key.
 type outbound struct {
@@ -161,6 +163,7 @@ func (x *transactions) routeMessage(t *transaction, seq uint64, m *amqp.Message)
 			d.channel = x.newChannel(to, func(now int64, numbers []uint64, ok bool) {
 				x.answered(now, d, numbers, ok)
 			})
+			d.pipeline = new(queue.Pipeline)
 			x.destinations[to] = d
 		}
 		d.byOwner[t.account] = append(d.byOwner[t.account], d.first+uint64(len(d.seqs)))
@@ -178,6 +181,7 @@ func (x *transactions) send(now int64, d *destination, window int) (missing []ui
 			return nil
 		}
 		d.retryAt, d.next = 0, 0
+		d.pipeline.Reset()
 	}
 	if d.inFlight == 0 {
 		d.bytes = 0
