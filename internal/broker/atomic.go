@@ -35,8 +35,9 @@ const (
 // have the messages, unless a queue has needed more than two seconds or the vhost's transactions have changed their
 // leader. The remaining messages then follow.
 //
-// Several messages, or one for several queues, pass the vhost's queue of transactions, which routes them again. Length
-// limits are checked before that, and refuse nothing afterwards. So concurrent publishers can exceed a limit.
+// Several messages, or one for several queues, pass the vhost's queue of transactions, which routes them again. So does
+// a single message that could overtake an earlier commit. Length limits are checked before that, and refuse nothing
+// afterwards. So concurrent publishers can exceed a limit.
 func (s *Sender) CommitAtomically(publishes []Publishing, stop <-chan struct{}) error {
 	s.Flush()
 	if len(publishes) == 0 {
@@ -89,7 +90,12 @@ func (s *Sender) commit(ctx context.Context, publishes []Publishing) error {
 		return err
 	}
 	if p := queued[0]; len(queued) == 1 && len(p.Queues) == 1 && p.keys == nil && v.takesDirectly(p.Queues[0]) {
-		return s.commitDirectly(ctx, p.Message, QueueOf(p.Queues[0]))
+		to := QueueOf(p.Queues[0]).partFor(p.Message, s.number)
+		if behind, err := to.awaitsCommitted(ctx); err != nil {
+			return err
+		} else if !behind {
+			return commitDirectly(ctx, p.Message, to)
+		}
 	}
 	if err := v.broker.gate.Require(versions.AMQP10); err != nil {
 		return err
@@ -121,9 +127,29 @@ func (v *VHost) takesDirectly(q *exchange.Queue) bool {
 	return ok && QueueOf(listed) == QueueOf(q)
 }
 
-// commitDirectly publishes m to q, and waits for the answer.
-func (s *Sender) commitDirectly(ctx context.Context, m *amqp.Message, q *Queue) error {
-	q = q.partFor(m, s.number)
+// awaitsCommitted reports whether messages of earlier commits may still be on their way to q.
+func (q *Queue) awaitsCommitted(ctx context.Context) (bool, error) {
+	transactions := q.vhost.reserved(Transactions)
+	if transactions == nil {
+		return false, nil
+	}
+	if err := q.vhost.broker.gate.Require(versions.AMQP10); err != nil {
+		return false, err
+	}
+	stopped := make(chan time.Time)
+	defer context.AfterFunc(ctx, func() { close(stopped) })()
+	behind, err := system.TransactionsOf(transactions.Queue).HoldsMessagesFor(q.Config().Name, stopped)
+	switch {
+	case ctx.Err() != nil:
+		return false, errCommitStopped
+	case err != nil:
+		return false, fmt.Errorf("no node leads the %s now", transactions.ReadableName())
+	}
+	return behind, nil
+}
+
+// commitDirectly publishes m to the queue or partition q, and waits for the answer.
+func commitDirectly(ctx context.Context, m *amqp.Message, q *Queue) error {
 	if err := (shares{q: {}}).check(ctx); err != nil { // the queue itself checks its limits
 		return err
 	}

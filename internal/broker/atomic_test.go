@@ -218,6 +218,20 @@ func TestAtomicCommitWithoutLeaderOfTransactions(t *testing.T) {
 	})
 }
 
+// The first commit is answered while its message still waits for the queue a.
+func TestCommitOfOneMessageOvertakesNoCommit(t *testing.T) {
+	withJMSRig(t, func(r jmsRig) {
+		a := r.queue("a")
+		a.Follow(nil)
+		must(r.T, r.commit("both/=1"))
+		r.pass(queue.LeaderTimeout - 1500) // a has refused the message, which is sent again in half a second
+		a.Lead(queue.Storage{})
+		must(r.T, r.commit("/a=2"))
+		r.pass(1000)
+		r.drain("1,2|1|")
+	})
+}
+
 // The transactions lose their leader between the messages and the decision.
 func TestAtomicDecisionIsRepeated(t *testing.T) {
 	for outage, want := range map[time.Duration]error{30 * time.Second: nil, 2 * decisionTimeout: ErrCommitUnknown} {

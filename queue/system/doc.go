@@ -93,6 +93,7 @@
 //  2. A commit is stored only if the log has all its messages. So it is safe to roll back and to forget at any time.
 //  3. An atomic commit is never checked, given up or listed. Without a decision it is rolled back after a timeout.
 //  4. A decision is forgotten as soon as its publisher has ended the commit and its messages have left.
+//  5. A commit of one message may go straight to its queue, unless Transactions.HoldsMessagesFor that queue.
 //
 // # MQTT's QoS 2
 //
@@ -178,7 +179,7 @@
 //	transactions_routing.go     backlogs; transactions_outbound.go sends, transactions_checkpoint.go stores progress
 //	transactions_recover.go     the start; transactions_salvage.go reads a log that no queue can open
 //	transactions_atomic.go      atomic commits
-//	transactions_query.go       what the management API asks
+//	transactions_query.go       what the broker and the management API ask
 //	once.go                     MQTT's QoS 2; once_request.go has its requests, once_ids.go its sets of packet ids
 //	once_records.go             session records, the start, and the end of sessions
 //	mqtt.go                     the MQTT store; mqtt_records.go encodes its writes, mqtt_query.go answers questions

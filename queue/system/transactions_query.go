@@ -1,6 +1,8 @@
 package system
 
 import (
+	"time"
+
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -75,6 +77,26 @@ func (v Transactions) Owners(id string) (owners []string, err error) {
 		}
 	})
 	return owners, err
+}
+
+// HoldsMessagesFor reports whether the queue called name may lack messages of a confirmed commit. A publish to that
+// queue could overtake them. Unlike the other methods it works on any node, and waits as queue.Host.Ask does.
+func (v Transactions) HoldsMessagesFor(name string, late <-chan time.Time) (bool, error) {
+	answer, err := v.engine.host.Ask([]byte(name), late)
+	return len(answer) > 0, err
+}
+
+// Answer implements queue.Answerer, for HoldsMessagesFor.
+func (x *transactions) Answer(_ int64, name []byte) []byte {
+	if len(x.priority.steps) > 0 { // these commits are confirmed, and not routed yet
+		return []byte{1}
+	}
+	for to := range x.destinations {
+		if _, passesOn := to.Engine().(*exchange); passesOn || to.Config().Name == string(name) {
+			return []byte{1}
+		}
+	}
+	return nil
 }
 
 func (x *transactions) describe(t *transaction) Transaction {
