@@ -53,15 +53,16 @@ type mismatchLine struct {
 	accepted       bool
 }
 
-// onMismatch handles the declaration s, for which equivalent has returned refusal. The result is nil if the queue's
-// policy accepts the declaration, and otherwise refusal. owner is as for equivalent. by has made the declaration.
+// onMismatch handles the declaration s, for which equivalent has returned refusal. The result is nil if the
+// declaration is accepted all the same, and otherwise refusal. owner is as for equivalent. by has made the declaration.
 func (q *Queue) onMismatch(refusal error, s QueueSpec, owner, by Owner) error {
 	cfg := q.Config()
 	difference, differs := args.Diff(cfg, s.Durable, s.AutoDelete, s.Args)
 	if q.owner != owner || !differs { // no policy opens an exclusive queue to another connection
 		return refusal
 	}
-	m := Mismatch{Difference: difference, User: InternalUser, Accepted: q.AcceptsMismatches(), against: cfg}
+	m := Mismatch{Difference: difference, User: InternalUser, against: cfg}
+	m.Accepted = q.AcceptsMismatches() || q.differsOnlyInSupplied(s)
 	if u, ok := by.(interface{ User() string }); ok {
 		m.User = u.User()
 	}
@@ -121,6 +122,10 @@ func (q *Queue) logMismatch(m *Mismatch, more []any) {
 		"argument", m.Argument, "declared", m.Declared, "current", m.Current,
 	}, more)
 	log := q.vhost.broker.opt.Log
+	if m.Accepted && !q.AcceptsMismatches() {
+		log.Warn("declaration differs from arguments that the broker has supplied: the queue is unchanged", attrs...)
+		return
+	}
 	if m.Accepted {
 		log.Info("declaration differs from its queue: accepted by policy, and the queue is unchanged", attrs...)
 		return

@@ -20,6 +20,9 @@ func (v *VHost) ExplainQueue(q *Queue) SettingsExplanation {
 	if cfg.Subscribed != nil {
 		args.ExplainSubscription(e.Keys)
 	}
+	if hasProtocolLifetime(cfg.Name) {
+		explainLifetime(e.Keys)
+	}
 	return e
 }
 

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"fmt"
+	"maps"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
@@ -59,7 +60,8 @@ func (m *matcher) match(was *Effective, name string, k policy.Kind) *Effective {
 			found[i] = m.since(was.sets)[i].Match(was.found[i], name, k, m.budget)
 		}
 	}
-	if e, ok := m.config.merged.Load(found); ok {
+	key := mergeKey{found, hasProtocolLifetime(name)}
+	if e, ok := m.config.merged.Load(key); ok {
 		return e.(*Effective)
 	}
 	e := &Effective{
@@ -68,9 +70,19 @@ func (m *matcher) match(was *Effective, name string, k policy.Kind) *Effective {
 		operator: policy.Placed(found[1].Effective, found[1].Placement),
 	}
 	e.Definition = policy.Merge(e.user, e.operator)
+	if key.protocolLifetime {
+		e.Definition = maps.Clone(e.Definition)
+		delete(e.Definition, lifetimeKey)
+	}
 	e.deliverRate, _ = e.Definition[parameter.MaxDeliverRate].(int64)
-	shared, _ := m.config.merged.LoadOrStore(found, e)
+	shared, _ := m.config.merged.LoadOrStore(key, e)
 	return shared.(*Effective)
+}
+
+// A mergeKey has all that an Effective depends on, within one version of the configuration.
+type mergeKey struct {
+	found            [2]policy.Match
+	protocolLifetime bool
 }
 
 func (m *matcher) since(old [2]*policy.Set) [2]*policy.Change {

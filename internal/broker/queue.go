@@ -29,6 +29,9 @@ type QueueSpec struct {
 	Subscribes bool   // the queue is a subscription; set by the broker, like Start
 	Start      uint64 // see queue.Subscribed
 
+	Implicit bool       // the client has not declared the queue, but has used its name: see implicit.go
+	Supplied amqp.Table // further arguments for a new queue, which the client has not asked for
+
 	Partitioned bool // set by the broker; false for an older queue, whose x-partitions was ignored
 
 	Past        Past              // set by the broker
@@ -84,6 +87,7 @@ func (v *VHost) DeclareQueue(s QueueSpec, o Owner, may func() error) (*Queue, qu
 			if len(s.Args) > len(given.Args) {
 				like.Args, like.defaultType = q.sameType(given.Args), true
 			}
+			like.Args = q.completed(like.Args)
 			if err := q.equivalent(like, owner); err != nil {
 				if err := q.onMismatch(err, like, owner, o); err != nil {
 					return nil, queue.Stats{}, err
@@ -129,6 +133,7 @@ func (v *VHost) prepareQueue(s QueueSpec, may func() error, more int) (*newQueue
 			return nil, err
 		}
 	}
+	s.Args = s.withSupplied()
 	if err := s.Args.CheckArguments(); err != nil {
 		return nil, err
 	}
@@ -260,7 +265,7 @@ func withQueueType(s *QueueSpec, typ string) amqp.Table {
 	if _, has := s.Args.Lookup("x-queue-type"); typ == "" || has {
 		return s.Args
 	}
-	if _, subscribes := args.Stream(s.Args); !s.Durable || s.AutoDelete || subscribes && typ == queue.Stream.String() {
+	if !s.Durable || s.AutoDelete || typ == queue.Stream.String() && s.refusesStream() {
 		typ = queue.Classic.String()
 	}
 	return append(slices.Clip(s.Args), amqp.Field{Name: "x-queue-type", Value: typ})

@@ -25,7 +25,7 @@ type vhostConfig struct {
 	sizes      map[parameterID]int // of all parameters, see parameterRecord.footprint
 	bytes      int                 // the sum of sizes
 
-	merged *sync.Map // cache: [2]policy.Match → *Effective. Replaced together with policies or operator
+	merged *sync.Map // cache: mergeKey → *Effective. Replaced together with policies or operator
 }
 
 type parameterID struct{ component, name string }

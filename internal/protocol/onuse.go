@@ -25,6 +25,7 @@ func (s *Session) DeclareMissing(spec broker.QueueSpec) error {
 	if broker.IsReservedName(spec.Name) || broker.StripName(spec.Name) != spec.Name {
 		return amqp.Errorf(amqp.NotFound, "no queue '%s' in vhost '%s'", spec.Name, s.VHost())
 	}
+	spec.Implicit = true
 	if _, _, err := s.DeclareQueue(spec); err != nil && !s.HasQueue([]byte(spec.Name)) {
 		return err
 	}

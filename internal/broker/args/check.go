@@ -22,6 +22,14 @@ const (
 
 func (s typeSet) has(t queue.Type) bool { return s&(1<<t) != 0 }
 
+// Supplied is the argument that lists the arguments which the broker has chosen for a queue, and not its client.
+const Supplied = "x-supplied-arguments"
+
+// Supports reports whether a queue of a type may have the argument called name.
+func Supports(t queue.Type, name string) bool {
+	return !slices.ContainsFunc(queueArguments, func(a queueArgument) bool { return a.name == name && !a.types.has(t) })
+}
+
 // A queueArgument is an argument of queue.declare that has an effect.
 type queueArgument struct {
 	name string

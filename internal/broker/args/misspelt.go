@@ -22,6 +22,7 @@ const (
 var knownNames = func() []string {
 	names := []string{
 		"x-consumer-timeout", "x-selector", "x-stream-offset", topicconfig.Argument, topicconfig.CreatedArgument,
+		Supplied,
 	}
 	for _, a := range queueArguments {
 		names = append(names, a.name)

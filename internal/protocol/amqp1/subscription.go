@@ -28,9 +28,6 @@ import (
 // CLIENT is the container id, and is empty for a global subscription.
 
 const (
-	subscriptionPrefix = "jms-subscription-"
-	containerPrefix    = "amq.client-id."
-
 	sharedCapability amqp10.Symbol = "shared"
 	globalCapability amqp10.Symbol = "global"
 	expiryNever      amqp10.Symbol = "never"
@@ -44,7 +41,7 @@ func (c *conn) claimContainer() error {
 	if generatedContainer.MatchString(c.Container) { // it is unique already, and a claim costs a change of definitions
 		return nil
 	}
-	err := c.Claim(fitName(containerPrefix + escape(c.Container)))
+	err := c.Claim(fitName(broker.ClientIDPrefix + escape(c.Container)))
 	if !hasCode(err, amqp.ResourceLocked) {
 		return err
 	}
@@ -85,7 +82,7 @@ func (l *link) subscriptionQueue(capabilities amqp10.Symbols, durable bool) stri
 	if capabilities.Has(sharedCapability) {
 		name, _, _ = strings.Cut(name, "|")
 	}
-	name = subscriptionPrefix + escape(client) + ":" + escape(name)
+	name = broker.JMSSubscriptionPrefix + escape(client) + ":" + escape(name)
 	if !durable {
 		name += ":volatile"
 	}

@@ -132,14 +132,9 @@ var jmsArguments = amqp.Table{
 func (c *conn) declareOnUse(name string, jms bool) error {
 	spec := broker.QueueSpec{Name: name, Durable: true}
 	if jms {
-		spec.Args = jmsArguments
+		spec.Supplied = jmsArguments
 	}
-	for {
-		if err := c.DeclareMissing(spec); !hasCode(err, amqp.PreconditionFailed) || len(spec.Args) == 0 {
-			return err
-		}
-		spec.Args = spec.Args[:len(spec.Args)-1] // the vhost's default type of queues may lack the feature
-	}
+	return c.DeclareMissing(spec)
 }
 
 // createDynamic creates the node of a dynamic terminus, which lives as long as the link, and returns its address. A

@@ -93,7 +93,7 @@ func isDurable(f *frame) (bool, error) {
 	return f.flag("durable", persistent)
 }
 
-const subscriptionPrefix = "stomp-subscription-"
+const subscriptionPrefix = broker.STOMPSubscriptionPrefix
 
 // durableQueue returns the name of the queue of a durable subscription. The name is the one that RabbitMQ chooses, so
 // that a subscription survives a migration: a hash of the Erlang term {Key, Id}.
