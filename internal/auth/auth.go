@@ -55,6 +55,7 @@ type Store struct {
 type snapshot struct {
 	users  map[string]*User
 	grants map[grantKey]*grant
+	longer *longerNames
 }
 
 type grantKey struct{ user, vhost string }
@@ -90,7 +91,7 @@ func New(c *config.Config) *Store {
 	b.life, b.end = context.WithCancel(context.Background())
 	s.SetLoopbackUsers(c.LoopbackUsers)
 	s.SetCredentials(c.Credentials)
-	s.snap.Store(&snapshot{users: map[string]*User{}, grants: map[grantKey]*grant{}})
+	s.snap.Store(&snapshot{users: map[string]*User{}, grants: map[grantKey]*grant{}, longer: new(longerNames)})
 	return s
 }
 

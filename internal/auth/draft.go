@@ -29,7 +29,7 @@ func (d *Draft) Entries() []Entry { return d.put }
 func (d *Draft) clone() {
 	if !d.cloned {
 		d.next.users, d.next.grants = maps.Clone(d.next.users), maps.Clone(d.next.grants)
-		d.cloned = true
+		d.next.longer, d.cloned = new(longerNames), true
 	}
 }
 

@@ -47,7 +47,7 @@ func difference(was, is []Entry) (put, gone []Entry) {
 
 // Restore fills a new Store with entries, users before their permissions. Call it once, before the first login.
 func (s *Store) Restore(entries ...Entry) error {
-	next := &snapshot{users: map[string]*User{}, grants: map[grantKey]*grant{}}
+	next := &snapshot{users: map[string]*User{}, grants: map[grantKey]*grant{}, longer: new(longerNames)}
 	for _, e := range entries {
 		if err := next.restore(e); err != nil {
 			return err

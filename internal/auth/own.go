@@ -35,23 +35,29 @@ type ownRights struct {
 }
 
 func (r ownRights) Check(_ context.Context, q Question) Verdict {
-	g := r.store.snap.Load().grants[grantKey{r.user, q.Vhost}]
+	snap := r.store.snap.Load()
+	g := snap.grants[grantKey{r.user, q.Vhost}]
 	if g == nil || !g.open {
 		return Deny("the user has no permissions in this vhost")
 	}
 	if q.Kind == Vhost {
 		return Allow("the user has permissions in this vhost")
 	}
-	source, p, subject := g.as.of(q.Op), g.may[q.Op], q.Name
+	source, subject := g.as.of(q.Op), q.Name
+	matches := g.may[q.Op].match(subject)
 	if q.Kind == Topic {
 		t, limited := g.topics[q.Name]
 		if !limited {
 			return Allow("the user has no topic permission for this exchange, which allows all keys")
 		}
 		source, subject = Permission{Write: t.as.Write, Read: t.as.Read}.of(q.Op), q.Key
-		p = t.may[q.Op].expanded(r.user, q.Vhost, q.ClientID)
+		rule := snap.keyRule(q.Op, r.user, q.ClientID, q.Vhost, q.Name)
+		matches = rule.pattern.match(subject)
+		if matches && !rule.allows(subject, "") {
+			return Deny("'%s' can be a key of a user whose name begins with '%s.'", subject, r.user)
+		}
 	}
-	if p.match(subject) {
+	if matches {
 		return Allow("the %s expression '%s' matches", q.Op, source)
 	}
 	return Deny("the %s expression '%s' does not match '%s'", q.Op, source, subject)
@@ -73,7 +79,7 @@ type ownCache struct {
 	vhost   string
 	grant   *grant
 	answers map[ownQuestion]bool
-	topics  map[ownQuestion]pattern // with variables replaced
+	topics  map[ownQuestion]*keyRule
 }
 
 type ownQuestion struct {
@@ -97,23 +103,30 @@ func (c *ownCache) may(op Operation, vhost, name string) bool {
 }
 
 func (c *ownCache) mayKey(op Operation, vhost, exchange, key string) bool {
-	t, limited := c.grantIn(vhost).topics[exchange]
-	if !limited {
+	if _, limited := c.grantIn(vhost).topics[exchange]; !limited {
 		return true
 	}
 	q := ownQuestion{op: op, name: exchange, key: key, topic: true}
 	if answer, ok := c.answers[q]; ok {
 		return answer
 	}
-	p, ok := c.topics[ownQuestion{op: op, name: exchange}]
-	if !ok {
-		if c.topics == nil || len(c.topics) >= cacheMax {
-			c.topics = make(map[ownQuestion]pattern)
-		}
-		p = t.may[op].expanded(c.user, vhost, c.clientID)
-		c.topics[ownQuestion{op: op, name: strings.Clone(exchange)}] = p
+	return c.remember(q, c.keyRule(op, vhost, exchange).allows(key, ""))
+}
+
+// keyRule returns the user's rule for an exchange; nil if all keys are allowed.
+func (c *ownCache) keyRule(op Operation, vhost, exchange string) *keyRule {
+	if _, limited := c.grantIn(vhost).topics[exchange]; !limited {
+		return nil
 	}
-	return c.remember(q, p.match(key))
+	rule := c.topics[ownQuestion{op: op, name: exchange}]
+	if rule == nil {
+		if c.topics == nil || len(c.topics) >= cacheMax {
+			c.topics = make(map[ownQuestion]*keyRule)
+		}
+		rule = c.snap.keyRule(op, c.user, c.clientID, vhost, exchange)
+		c.topics[ownQuestion{op: op, name: strings.Clone(exchange)}] = rule
+	}
+	return rule
 }
 
 func (c *ownCache) remember(q ownQuestion, answer bool) bool {

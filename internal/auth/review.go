@@ -62,5 +62,14 @@ func (id *identity) isRemote() bool {
 	return !own && !id.account.Fixed
 }
 
-// UserOf returns the name of the user that an entry is about.
-func UserOf(e Entry) string { return e.id().user }
+// Affected returns the users whose rights may change with an entry. A topic permission can take keys from the users
+// with shorter names: see keyRule.
+func Affected(e Entry) (users []string) {
+	switch e := e.(type) {
+	case User:
+		return nil
+	case TopicPermissionEntry:
+		users = shorterNames(e.User)
+	}
+	return append(users, e.id().user)
+}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"strings"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
@@ -52,7 +53,14 @@ func (a Access) MayWrite(kind auth.Kind, name string) error {
 // MayRead returns an error if the user may not consume from the queue called name, or use the exchange called name as
 // the source of a binding.
 func (a Access) MayRead(kind auth.Kind, name string) error {
-	return a.check(auth.Read, kind, a.realName(kind, name))
+	name = a.realName(kind, name)
+	// Only a connection of MQTT withholds the messages that its wildcards have brought from the topics of other users.
+	if kind == auth.Queue && strings.HasPrefix(name, SessionQueuePrefix) {
+		if err := a.User.CheckUnfiltered(a.VHost.Name, name); err != nil {
+			return err
+		}
+	}
+	return a.check(auth.Read, kind, name)
 }
 
 // MayBrowse returns an error if the user may not read q.

@@ -128,13 +128,15 @@ func (b *Broker) reviewRights(c Client, review *auth.Review) {
 	}
 }
 
-// rightsChanged reviews the clients of the users whose entries have just changed. It does not wait for the review.
+// rightsChanged reviews the clients of the users whose rights have just changed. It does not wait for the review.
 func (b *Broker) rightsChanged(entries []auth.Entry) {
 	users := map[string]bool{}
 	b.clients.mu.Lock()
 	for _, e := range entries {
-		if _, isUser := e.(auth.User); !isUser && b.clients.of[auth.UserOf(e)] > 0 {
-			users[auth.UserOf(e)] = true
+		for _, user := range auth.Affected(e) {
+			if b.clients.of[user] > 0 {
+				users[user] = true
+			}
 		}
 	}
 	b.clients.mu.Unlock()
