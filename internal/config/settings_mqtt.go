@@ -91,7 +91,7 @@ func mqttProtocol() []Setting {
 		{Key: "mqtt.topic_alias_maximum", Default: "16",
 			Doc: "Maximum number of topic aliases of a connection in each direction; 0 allows none.",
 			Set: limit(0, math.MaxUint16, func(c *Config) *uint16 { return &c.MQTT.TopicAliasMaximum })},
-		{Key: "mqtt.max_subscriptions", Default: "1000",
+		{Key: "mqtt.max_subscriptions", Default: "20000",
 			Doc: "Maximum number of subscriptions of a session; `infinity` is no limit. RabbitMQ has no such setting.",
 			Set: limit(0, math.MaxInt32, func(c *Config) *int { return &c.MQTT.MaxSubscriptions })},
 		{Key: "mqtt.max_retained_messages", Default: "1000000", Live: true,
