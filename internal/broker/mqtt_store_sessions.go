@@ -3,9 +3,11 @@ package broker
 import (
 	"encoding/binary"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/definitions/mqttsession"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"
 )
@@ -89,6 +91,18 @@ func (o mqttOwner) SessionNumber(s system.MQTTSession) uint64 {
 		return 0
 	}
 	return q.number
+}
+
+// LastEntryEnded implements system.MQTTOwner. It deletes the queue of a share group, unless a member is connected.
+func (o mqttOwner) LastEntryEnded(name string) {
+	v := o.vhost
+	if t, ok := v.Table().Queue(SessionQueuePrefix + name); ok && strings.HasPrefix(name, mqttsession.SharePrefix) {
+		go func() { // ends with the answers of both queues, or their timeouts
+			if member, err := v.AnySessionHas(name); err == nil && !member { // a session may be joining
+				v.DeleteQueue(QueueOf(t), true, false, nil) // after an error the queue expires
+			}
+		}()
+	}
 }
 
 // endSession ends the MQTT session of q, if it has one. q has left the table of its vhost.

@@ -112,7 +112,7 @@ type Will struct {
 	Message *amqp.Message // with its exchange, routing key and annotations; borrowed during the call
 	Topic   string        // the MQTT topic
 	Retain  bool          // the message becomes the retained message of Topic; an empty body clears that message
-	Delay   int64         // milliseconds from the end of the connection; at most the session's expiry interval
+	Delay   int64         // milliseconds from the end of the connection
 	Session *Queue        // a triggered will is published at once when this queue is deleted; may be nil
 }
 

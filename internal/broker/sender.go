@@ -52,8 +52,9 @@ type Sender struct {
 	counts     [4]exchangeCounts // of exchanges published to; filled from the start
 	lastCounts int               // index in counts of the entry used last
 	sizes      stats.Batch
-	stored     int64  // see CountStored
-	room       shares // see takeRoom; nil after a Flush
+	stored     int64     // see CountStored
+	retainer   *retainer // nil until RetainRouted
+	room       shares    // see takeRoom; nil after a Flush
 
 	slots   []slot
 	used    int                  // slots with events
@@ -112,6 +113,9 @@ func (s *Sender) route(address, x []byte) (*route, error) {
 	if s.table != t {
 		s.table = t
 		s.version++
+		if s.retainer != nil {
+			s.retainer.catchUp()
+		}
 	}
 	if r.version == s.version && bytes.Equal(r.address, address) {
 		return r, nil
@@ -270,6 +274,10 @@ func (s *Sender) submit() {
 	f := queue.NewFlusher()
 	defer f.Close()
 	f.Stop = s.Stop
+	if s.retainer != nil {
+		s.submitStoreFirst()
+		defer s.retainer.submitted()
+	}
 	for i := range s.used {
 		sl := s.slots[i]
 		f.Submit(sl.queue, *sl.events)

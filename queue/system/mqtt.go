@@ -25,6 +25,9 @@ type MQTTOwner interface {
 	SessionLog(number uint64) uint64
 	// SessionNumber returns the present number of a session's queue; 0 if that queue is deleted.
 	SessionNumber(s MQTTSession) uint64
+	// LastEntryEnded reports that the last session with an entry called name has ended. The call is left out if the
+	// store has no leader at that moment.
+	LastEntryEnded(name string)
 	// Ended reports whether all connections of a run have ended, or count as ended because their node is down.
 	Ended(r Run) bool
 	// KnowsRoutes reports whether Route may be called now.

@@ -97,6 +97,8 @@ func (r *mqttRig) Refused(_ MQTTOperation, _ string, limit MQTTLimit) {
 	r.note(fmt.Sprint("limit:", limit))
 }
 
+func (*mqttRig) LastEntryEnded(string) {}
+
 func (r *mqttRig) StoreID() (id uint64) {
 	r.locked(func() { id = r.store })
 	return id

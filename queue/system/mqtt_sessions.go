@@ -112,6 +112,9 @@ func (x *mqtt) entriesOf(session uint64) (list []storedEntry) {
 func (x *mqtt) sessionEnded(now int64, session uint64) {
 	for _, e := range x.entriesOf(session) {
 		x.deleteEntry(session, e.name())
+		if x.names[e.name()] == 0 {
+			x.owner.LastEntryEnded(e.name())
+		}
 	}
 	if w := x.waitingFor[session]; w != nil {
 		x.schedule(w, min(w.at, now))

@@ -80,6 +80,9 @@ func (c *conn) AppendConfirms(first, last uint64, o protocol.Outcome) {
 
 // answer carries out an answer. Out is locked and prepared.
 func (c *conn) answer(a answer) {
+	if a.action == sendPubrec && a.outcome != protocol.Accepted && c.lasting != nil {
+		c.withdrawMark(a.id)
+	}
 	switch {
 	case a.action == noAction:
 	case a.action == sendPuback || a.action == sendPubrec:

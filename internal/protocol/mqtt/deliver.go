@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/definitions/mqttsession"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
@@ -21,6 +22,7 @@ type subscriber struct {
 	client   string            // clientHash; "" until it is needed
 	backlog  int               // deliveries from the queue for QoS 0: see keepBacklog
 
+	screen     auth.Screen
 	lastChoice choice
 	properties []byte // scratch
 }
@@ -34,7 +36,7 @@ type settlement struct {
 // subscriber returns c.out, which it creates if necessary. Out is locked.
 func (c *conn) subscriber() *subscriber {
 	if c.out == nil {
-		c.out = &subscriber{inFlight: newInFlight()}
+		c.out = &subscriber{inFlight: newInFlight(), screen: c.Access().User.Screen(c.VHost(), c.srv.opt.Exchange)}
 	}
 	return c.out
 }
@@ -68,6 +70,9 @@ type choice struct {
 // AppendDeliveries implements protocol.ChannelHandler.
 func (c *conn) AppendDeliveries(consumer *protocol.Consumer, firstTag uint64, batch []queue.Delivery) {
 	out := c.subscriber()
+	if out.screen.Update() {
+		out.lastChoice.consumer = nil
+	}
 	for i := range batch {
 		d, tag := &batch[i], firstTag+uint64(i)
 		ch := c.choose(consumer, d.Message)
@@ -125,7 +130,15 @@ func (c *conn) choose(consumer *protocol.Consumer, m *amqp.Message) *choice {
 			c.chooseAmong(ch, c.subscriptions, from, m, how)
 		}
 	}
+	ch.withhold(&c.out.screen, how)
 	return ch
+}
+
+// withhold discards a message that a wildcard has brought from the topics of another user.
+func (ch *choice) withhold(s *auth.Screen, how comparison) {
+	if s.Hides(view(ch.topic), how != byKey) {
+		ch.discard, ch.overlaps = true, false
+	}
 }
 
 // foreignQoS returns the QoS of a message from another protocol. In RabbitMQ a message that is not persistent has QoS

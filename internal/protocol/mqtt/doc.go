@@ -32,7 +32,7 @@
 //	server, conn, connect, will   the connection, from CONNECT to its end
 //	session, subscribe, share     queues and bindings
 //	info                          what operators see
-//	publish, answers              from the client
+//	publish, retain, answers      from the client
 //	deliver, qos1, qos2, retained   to the client
 //	topic, annotation, convert    how a message of MQTT is a message of AMQP
 package mqtt

@@ -5,11 +5,9 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
-	"github.com/warrenmq/warren/queue"
 )
 
 // publishOverhead is the most bytes of a PUBLISH beside its payload, if the broker accepts the packet.
@@ -24,6 +22,7 @@ type publisher struct {
 	scratch    []byte            // for the address and the content header
 	aliases    map[uint16][]byte // the client's topic aliases
 	unreleased *idSet            // packet identifiers of QoS 2, from the PUBLISH to the PUBREL; may be nil
+	marks      map[uint16]mark   // of retained messages with QoS 2, by packet identifier
 	client     string            // clientHash if a subscription has No Local, else ""
 
 	// Most messages of a client have the same annotation, and share its memory.
@@ -103,6 +102,9 @@ func (c *conn) accept(p *packet.Publish) error {
 		return packet.Errorf(packet.ReceiveMaximumExceeded, "%d messages wait for their PUBREL", receiveMax)
 	}
 	err := c.checkMessage(p)
+	if err == nil {
+		err = c.mayUse(auth.Write, view(p.Topic))
+	}
 	if err == nil {
 		err = c.route(p, &a)
 	}
@@ -205,6 +207,11 @@ func (c *conn) build(p *packet.Publish) *amqp.Message {
 
 // route publishes a message, and retains it if the client asks for that. It completes a.
 func (c *conn) route(p *packet.Publish, a *answer) (err error) {
+	first, repeated := c.wasRetained(p)
+	if repeated && !first.routed { // a later subscriber has had the message as a retained message
+		a.code = packet.NoMatchingSubscribers
+		return c.putMark(p.ID, first, a)
+	}
 	m, publisher := c.build(p), &c.channel.Publisher
 	var to protocol.Routing
 	if p.QoS == 2 {
@@ -219,35 +226,10 @@ func (c *conn) route(p *packet.Publish, a *answer) (err error) {
 	if !to.Routed {
 		a.code = packet.NoMatchingSubscribers
 	}
-	if p.Retain {
-		c.retain(p, m, a)
+	if p.Retain && !repeated {
+		c.retain(p, m, to.Routed, a)
 	}
 	return nil
-}
-
-// retain stores or clears the retained message of a topic, to which the user has just published m.
-func (c *conn) retain(p *packet.Publish, m *amqp.Message, a *answer) {
-	var expires int64
-	if m.Expiration >= 0 {
-		expires = clock.Millis() + m.Expiration
-	}
-	err := c.channel.Publisher.Submit(func(s *broker.Sender, from queue.Publisher, number uint64) error {
-		if m.Size == 0 {
-			return s.ClearRetained(string(p.Topic), from, number)
-		}
-		return s.Retain(string(p.Topic), m, expires, from, number)
-	})
-	switch {
-	case err == nil:
-		a.confirms++
-	case reasonOf(err).Code == packet.QuotaExceeded:
-		a.outcome = protocol.Rejected
-	default:
-		a.outcome = protocol.Failed
-	}
-	if err != nil {
-		c.warn("a message is not retained", err)
-	}
 }
 
 // refuse answers a PUBLISH with an error, if the version and the QoS allow that. Otherwise it returns the error.
@@ -299,6 +281,9 @@ func (c *conn) releaseID(a answer) error {
 			return err
 		}
 		a.confirms = 1
+		if err := c.deleteMark(a.id, &a); err != nil {
+			a.outcome = protocol.Failed
+		}
 	}
 	c.expect(a)
 	return nil
@@ -337,6 +322,9 @@ func (c *conn) unmarkUnreleased(id uint16) bool {
 // shrinkPublisher releases the memory that an idle publisher does not need.
 func (c *conn) shrinkPublisher() {
 	c.in.scratch = nil
+	if len(c.in.marks) == 0 {
+		c.in.marks = nil
+	}
 	if s := c.in.unreleased; s != nil && s.n == 0 {
 		c.in.unreleased = nil
 		c.ChargeMemory(-idSetOverhead)

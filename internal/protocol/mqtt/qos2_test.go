@@ -184,3 +184,44 @@ func TestRepetitionOfRefusedMessage(t *testing.T) {
 	d.Write(p.AppendHead(p.AppendHead(nil, packet.V5, 0), packet.V5, 0))
 	equal(t, "the answer", d.expect(packet.TypePubrec).Code(), packet.QuotaExceeded)
 }
+
+// The topic "heard" has a subscriber at the first PUBLISH, and the topic "unheard" has none.
+func TestRepetitionIsNotRetainedAgain(t *testing.T) {
+	eachFailure(t, func(t *testing.T, n *warrentest.Node, lose func() *warrentest.Node) {
+		d, p := connect(t, n, lasting("d")), connect(t, n, lasting("p"))
+		d.subscribe(1, "heard")
+		d.leave()
+		topics := []string{"heard", "unheard"}
+		sendAll := func(dup bool) {
+			for i, topic := range topics {
+				m := retained(topic, "open", 2)
+				m.ID, m.Dup = uint16(i+1), dup
+				must(t, p.Publish(m))
+				p.expect(packet.TypePubrec)
+			}
+		}
+		sendAll(false)
+
+		n = lose()
+		p = reconnect(t, n, "p")
+		other := connect(t, n, options{})
+		wait.Until(t, "the messages are replaced", func() bool {
+			return !other.publish(retained("heard", "closed", 1)).Failed() &&
+				!other.publish(retained("unheard", "closed", 1)).Failed()
+		})
+		other.subscribe(1, "unheard")
+		other.gets("unheard=closed 1 retain")
+		sendAll(true)
+		lists(t, n, "guest", "heard=closed", "unheard=closed")
+		other.publish(message("unheard", "next", 2))
+		other.gets("unheard=next 1")
+
+		for i := range topics {
+			must(t, p.Ack(packet.TypePubrel, uint16(i+1), 0))
+			p.expect(packet.TypePubcomp)
+		}
+		p = reconnect(t, n, "p")
+		sendAll(false)
+		lists(t, n, "guest", "heard=open", "unheard=open")
+	})
+}

@@ -33,7 +33,8 @@ type replay struct {
 	stalled bool // no copy was delivered since the last sweep
 
 	// live has a hash of the body of the last message with the retain flag that was delivered, by a hash of its topic.
-	// A copy is read after its binding is made, but may enter the queue behind a newer message.
+	// A copy is read after its binding is made, but may enter the queue behind a newer message. The topic of each
+	// undelivered copy has an entry even beyond liveMax, with the hash 0 while there is no such message.
 	live map[uint64]uint64
 }
 
@@ -88,12 +89,14 @@ func (c *conn) cancelReplay(filter string) {
 	}
 }
 
-// replayRetained begins to send the retained messages for some subscriptions.
-func (c *conn) replayRetained(subscriptions []subscription) error {
-	if len(subscriptions) == 0 || !c.Access().VHost.HasMQTTStore() {
-		return nil
+// beginReplay makes some subscriptions pending. It is called before they are bound, so that replay.live has their first
+// messages. continueReplay must follow when they are bound.
+func (c *conn) beginReplay(subscriptions []subscription) {
+	if len(subscriptions) == 0 {
+		return
 	}
 	c.Out.Lock()
+	defer c.Out.Unlock()
 	if c.replay == nil {
 		c.replay = new(replay)
 	}
@@ -105,8 +108,6 @@ func (c *conn) replayRetained(subscriptions []subscription) error {
 		r.cancel(s.filter)
 		r.pending = append(r.pending, pendingFilter{subscription: s})
 	}
-	c.Out.Unlock()
-	return c.continueReplay()
 }
 
 // continueReplay fetches pages until enough copies are in the queues.
@@ -132,6 +133,9 @@ func (c *conn) nextFilter() (next pendingFilter, ok bool) {
 	switch r := c.replay; {
 	case r == nil:
 	case len(r.pending) > 0 && (r.copies == 0 || r.copies < copiesMax && r.bytes < copiesBytes):
+		if r.copies == 0 && len(r.live) > liveMax/2 {
+			c.resetLive()
+		}
 		next, r.pending = r.pending[0], r.pending[1:]
 		return next, true
 	case len(r.pending) == 0 && r.copies == 0:
@@ -161,6 +165,11 @@ func (c *conn) copyPage(p pendingFilter) error {
 		}
 		for _, one := range page {
 			r.bytes += one.Message.Footprint()
+			key := maphash.String(bodySeed, one.Topic)
+			if _, known := r.live[key]; !known {
+				c.ChargeMemoryLocked(liveOverhead)
+				r.live[key] = 0
+			}
 		}
 		r.copies, r.stalled = r.copies+len(page), false
 		if cursor != "" {
@@ -211,8 +220,13 @@ func (c *conn) chooseCopy(ch *choice, from queueIndex, m *amqp.Message) {
 		return
 	}
 	// A copy that differs from the live message is older. Or it is newer, and then it comes as a live message too.
-	hash, seen := r.live[maphash.Bytes(bodySeed, ch.topic)]
-	ch.discard = seen && hash != hashBody(m)
+	key := maphash.Bytes(bodySeed, ch.topic)
+	if hash, known := r.live[key]; hash != 0 {
+		ch.discard = hash != hashBody(m)
+	} else if known {
+		delete(r.live, key)
+		c.ChargeMemoryLocked(-liveOverhead)
+	}
 	r.copies, r.stalled = max(r.copies-1, 0), false
 	if r.copies == 0 {
 		c.wake()

@@ -168,6 +168,11 @@ func (c *conn) restoreSession() error {
 	if err != nil {
 		return err
 	}
+	for _, e := range entries {
+		if id, ok := strings.CutPrefix(e.Name, markEntry); ok {
+			c.restoreMark(id, e.Value)
+		}
+	}
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	for _, e := range entries {
@@ -249,6 +254,9 @@ func (c *conn) endSession() {
 		err = c.deleteSession()
 	case changed():
 		err = c.declareLasting()
+		for _, s := range c.shares {
+			err = cmp.Or(err, c.declareGroup(s))
+		}
 	}
 	if err != nil {
 		c.warn("a session keeps its earlier expiry interval", err)

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/definitions/mqttsession"
 	"github.com/warrenmq/warren/internal/protocol"
@@ -17,8 +16,9 @@ import (
 )
 
 // A shared subscription is one queue for all members of its group. While the members' sessions end with their
-// connections, the queue is auto-delete. With a lasting member it expires as late as the longest session would. A
-// lasting session has an entry in the MQTT store for each of its groups, whose name is the whole filter.
+// connections, the queue is auto-delete. A lasting session has an entry in the MQTT store for each of its groups,
+// whose name is the whole filter. The queue is then deleted with the last such entry. In case that fails, the queue
+// expires as late as the longest session would.
 
 // sharePrefix begins the filter of a shared subscription. Spec: 4.8.2.
 const sharePrefix = mqttsession.SharePrefix
@@ -107,7 +107,7 @@ var errNotStored error = amqp.TransientErrorf(amqp.ResourceError, "the store of 
 // declareGroup makes sure that the queue of a group exists, is bound, and lasts as long as the session.
 func (c *conn) declareGroup(s *subscription) error {
 	a, b := c.Access(), c.binding(s)
-	if err := cmp.Or(a.MayBind(b), a.MayRead(auth.Queue, b.Destination)); err != nil {
+	if err := c.maySubscribe(s, b); err != nil {
 		return err
 	}
 	want := broker.SessionQueue{Name: b.Destination, Kind: broker.AutoDeleteSessionQueue}

@@ -131,6 +131,12 @@ func (ch *change) record(success packet.Code, err error) {
 	ch.codes = append(ch.codes, success)
 }
 
+// maySubscribe returns an error if the user may not have the subscription s, whose binding is b.
+func (c *conn) maySubscribe(s *subscription, b exchange.Binding) error {
+	a := c.Access()
+	return cmp.Or(a.MayBind(b), c.mayUse(auth.Read, s.topicFilter()), a.MayRead(auth.Queue, b.Destination))
+}
+
 // hasRoom returns an error if the session may have no further subscription.
 func (ch *change) hasRoom() error {
 	if most := ch.c.srv.opt.MaxSubscriptions; most > 0 && len(ch.subscriptions)+len(ch.c.shares) >= most {
@@ -148,8 +154,8 @@ func (ch *change) add(s subscription) (isNew bool, err error) {
 			return false, err
 		}
 	}
-	a, b := c.Access(), c.binding(&s)
-	if err := cmp.Or(a.MayBind(b), a.MayRead(auth.Queue, b.Destination)); err != nil {
+	b := c.binding(&s)
+	if err := c.maySubscribe(&s, b); err != nil {
 		return false, err
 	}
 	if !c.consumes[s.queue()] {
@@ -285,6 +291,7 @@ func (c *conn) subscribe(p packet.Packet) error {
 	}
 	c.keepBacklog(ch.subscriptions)
 	c.setSubscriptions(ch.subscriptions, c.shares) // before a message can arrive by the new bindings
+	c.beginReplay(wantRetained)
 	c.srv.waiting.Add(1)
 	err := cmp.Or(c.CommitEdit(ch.edit), ch.transient)
 	c.srv.waiting.Add(-1)
@@ -296,7 +303,7 @@ func (c *conn) subscribe(p packet.Packet) error {
 	if err != nil {
 		return err
 	}
-	return c.replayRetained(wantRetained)
+	return c.continueReplay()
 }
 
 // keepBacklog is called before the subscriptions are replaced by next. A new filter of the queue for QoS 1 has brought

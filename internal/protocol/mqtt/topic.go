@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"strings"
 
+	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/definitions/mqttsession"
 )
 
@@ -33,6 +34,13 @@ func appendReplaced(b, s []byte, old, replacement byte) []byte {
 }
 
 func hasDot(topic []byte) bool { return bytes.IndexByte(topic, '.') >= 0 }
+
+// mayUse completes the topic permission for a topic or a filter. The broker checks only the key, in which the ends of
+// levels look like dots.
+func (c *conn) mayUse(op auth.Operation, topic string) error {
+	a := c.Access()
+	return a.User.CheckLevels(op, a.VHost.Name, c.srv.opt.Exchange, topic)
+}
 
 // sessionKeys returns the further routing keys by which a topic with dots reaches the queues of sessions. A filter has
 // a + for such a level, which takes one word, or spells the level out in several words. So there is a key for each way

@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/queue"
@@ -37,9 +38,17 @@ func (c *conn) registerWill(will *broker.Will, cleanStart bool) error {
 	}
 	owner := c.srv.env.Broker.NewWillOwner(c.ClientID)
 	if will != nil {
-		will.Session, will.Delay = c.lasting, min(will.Delay, 1000*int64(c.expiry))
+		will.Session = c.lasting // its end ends the delay, whatever interval the DISCONNECT sets. Spec: 3.1.3.2.2
+		if c.expiry == 0 {
+			will.Delay = 0
+		}
 	}
 	ok, err := c.Await(func(s *broker.Sender, from queue.Publisher, number uint64) error {
+		if will != nil {
+			if err := c.mayUse(auth.Write, will.Topic); err != nil {
+				return err
+			}
+		}
 		return s.Connect(owner, cleanStart, will, from, number)
 	})
 	switch {

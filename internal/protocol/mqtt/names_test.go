@@ -1,0 +1,113 @@
+package mqtt_test
+
+import (
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/warrentest"
+)
+
+func TestVariablesStandForWholeNames(t *testing.T) {
+	for _, variable := range []string{"{username}", "{client_id}"} {
+		t.Run(variable, func(t *testing.T) {
+			n := warrentest.Start(t).Node(0)
+			pattern := `^devices\.` + variable + `\.`
+			permit(t, n, "pump", pattern, pattern)
+			permit(t, n, "pump.2", pattern, pattern)
+			long := connect(t, n, options{ClientID: "pump.2", User: "pump.2"})
+			long.publish(retained("devices/pump.2/state", "private", 1))
+			equal(t, "its own filter", long.subscribe(1, "devices/pump.2/in/#")[0], 1)
+			equal(t, "a filter of the shorter name", long.subscribe(1, "devices/pump/2/#")[0], packet.NotAuthorized)
+
+			will := new(message("devices/pump.2/in/will", "forged", 1))
+			short := connect(t, n, options{ClientID: "pump", User: "pump", Will: will})
+			for _, filter := range []string{"devices/pump.2/#", "$share/g/devices/pump.2/state"} {
+				equal(t, filter, short.subscribe(1, filter)[0], packet.NotAuthorized)
+			}
+			for _, qos := range []uint8{1, 2} {
+				equal(t, "a publish", short.publish(retained("devices/pump.2/in/x", "forged", qos)), packet.NotAuthorized)
+			}
+			for _, filter := range []string{"devices/pump/#", "devices/pump/+/state", "$share/g/devices/pump/+/state"} {
+				equal(t, filter, short.subscribe(1, filter)[0], 1)
+			}
+			long.publish(message("devices/pump.2/state", "private", 1))
+			short.publish(message("devices/pump/v1.2/pump.log", "own", 1))
+			short.gets("devices/pump/v1.2/pump.log=own 1")
+
+			// A message that waits in the session stays hidden without its filter.
+			o := lasting("pump")
+			o.User = "pump"
+			must(t, short.Disconnect(packet.DisconnectWithWill, nil))
+			short = connect(t, n, o)
+			short.subscribe(1, "devices/pump/#")
+			for range 10 { // the window is full
+				short.publish(message("devices/pump/fill", "", 1))
+			}
+			long.publish(message("devices/pump.2/state", "private", 1))
+			must(t, short.Unsubscribe("devices/pump/#"))
+			short.expect(packet.TypeUnsuback)
+			short.subscribe(1, "devices/pump/last")
+			short.publish(message("devices/pump/last", "", 1))
+			for r := short.receive(); string(r.Topic) != "devices/pump/last"; r = short.receive() {
+				equal(t, "the topic", string(r.Topic), "devices/pump/fill")
+			}
+
+			long.publish(message("devices/pump.2/in/x", "own", 1))
+			long.gets("devices/pump.2/in/x=own 1")
+		})
+	}
+}
+
+// Other protocols have only keys. A key belongs to the longest name that fits.
+func TestKeysOfALongerName(t *testing.T) {
+	n := warrentest.Start(t).Node(0)
+	const pattern = `^devices\.{username}\.`
+	permit(t, n, "pump", pattern, pattern)
+	o := lasting("pump")
+	o.User = "pump"
+	short := connect(t, n, o)
+	short.subscribe(1, "devices/pump/#")
+	permit(t, n, "pump.2", pattern, pattern)
+
+	service := channel(t, n)
+	publishAMQP(t, service, "devices.pump.2.command", amqp.Publishing{Body: []byte("private")})
+	publishAMQP(t, service, "devices.pump.3.command", amqp.Publishing{Body: []byte("own")})
+	short.gets("devices/pump/3/command=own 1")
+	equal(t, "a publish", short.publish(message("devices/pump/2/state", "forged", 1)), packet.NotAuthorized)
+
+	allowed := func(user string, request func(ch *amqp.Channel) error) bool {
+		c, err := amqp.Dial(strings.ReplaceAll(n.URL(), "guest", user))
+		must(t, err)
+		defer c.Close()
+		ch, err := c.Channel()
+		must(t, err)
+		_, err = ch.QueueDeclare("", false, true, true, false, nil)
+		must(t, err)
+		return request(ch) == nil && ch.Qos(1, 0, false) == nil
+	}
+	for _, tt := range []struct {
+		user, key   string
+		read, write bool
+	}{
+		{"pump", "devices.pump.state", true, true},
+		{"pump", "devices.pump.state.#", true, true},
+		{"pump", "devices.pump.2.state", false, false},
+		{"pump", "devices.pump.*.state", false, true},
+		{"pump", "devices.pump.#", false, true},
+		{"pump.2", "devices.pump.2.#", true, true},
+	} {
+		equal(t, tt.user+" binds "+tt.key, allowed(tt.user, func(ch *amqp.Channel) error {
+			return ch.QueueBind("", tt.key, "amq.topic", false, nil)
+		}), tt.read)
+		equal(t, tt.user+" publishes "+tt.key, allowed(tt.user, func(ch *amqp.Channel) error {
+			return ch.Publish("amq.topic", tt.key, false, false, amqp.Publishing{})
+		}), tt.write)
+	}
+	equal(t, "pump reads its session", allowed("pump", func(ch *amqp.Channel) error {
+		_, _, err := ch.Get("mqtt-subscription-pumpqos1", true)
+		return err
+	}), false)
+}

@@ -1,0 +1,139 @@
+package mqtt
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/protocol"
+	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A PUBLISH with QoS 2 is retained once, or its repetition would undo a later message of another client. The log of
+// QoS 2 cannot decide that: a node may fail between that log and the store. So a lasting session has a mark in the
+// store for each such packet identifier. The mark directly follows the retained message, and ends with the PUBREL.
+
+// markEntry begins the name of a mark's entry. The packet identifier follows.
+const markEntry = "retained/"
+
+func markName(id uint16) string { return string(binary.BigEndian.AppendUint16([]byte(markEntry), id)) }
+
+// A mark says that a PUBLISH has been retained. Its stored encoding is the digest, and one byte for routed.
+type mark struct {
+	digest uint32 // of the topic and the payload, because a client that has lost its state reuses identifiers
+	routed bool   // the message had a queue, so the log of QoS 2 recognises its repetition
+}
+
+// markOverhead is the approximate memory of a mark, in bytes.
+const markOverhead = 32
+
+func digestOf(p *packet.Publish) uint32 {
+	return crc32.Update(crc32.ChecksumIEEE(p.Topic)+1, crc32.IEEETable, p.Payload)
+}
+
+// needsMark reports whether a later connection may repeat p.
+func (c *conn) needsMark(p *packet.Publish) bool { return p.Retain && p.QoS == 2 && c.lasting != nil }
+
+// wasRetained reports whether p is the repetition of a PUBLISH that an earlier connection has retained.
+func (c *conn) wasRetained(p *packet.Publish) (first mark, ok bool) {
+	if c.needsMark(p) {
+		first, ok = c.in.marks[p.ID]
+	}
+	return first, ok && first.digest == digestOf(p)
+}
+
+// retain stores or clears the retained message of a topic, to which the user has just published m.
+func (c *conn) retain(p *packet.Publish, m *amqp.Message, routed bool, a *answer) {
+	var expires int64
+	if m.Expiration >= 0 {
+		expires = clock.Millis() + m.Expiration
+	}
+	err := c.submit(a, func(s *broker.Sender, from queue.Publisher, number uint64) error {
+		switch topic := string(p.Topic); {
+		case !c.needsMark(p) || !routed: // else the log of QoS 2 routes m, after two commits of its own
+			return s.RetainRouted(c.ClientID, topic, m, expires, from.(queue.RefusalHandler), number)
+		case m.Size == 0:
+			return s.ClearRetained(topic, from, number)
+		default:
+			return s.Retain(topic, m, expires, from, number)
+		}
+	})
+	if err == nil && c.needsMark(p) {
+		err = c.putMark(p.ID, mark{digestOf(p), routed}, a)
+	}
+	if err == nil {
+		return
+	}
+	a.outcome = protocol.Failed
+	if reasonOf(err).Code == packet.QuotaExceeded {
+		a.outcome = protocol.Rejected
+	}
+	c.warn("a message is not retained", err)
+}
+
+// submit makes a wait for a write to the store.
+func (c *conn) submit(a *answer, write protocol.Submission) error {
+	err := c.channel.Publisher.Submit(write)
+	if err == nil {
+		a.confirms++
+	}
+	return err
+}
+
+// putMark stores a mark. a waits for the write.
+func (c *conn) putMark(id uint16, k mark, a *answer) error {
+	c.noteMark(id, k)
+	value := append(binary.BigEndian.AppendUint32(nil, k.digest), 0)
+	if k.routed {
+		value[4] = 1
+	}
+	return c.submit(a, func(s *broker.Sender, from queue.Publisher, number uint64) error {
+		s.Epoch = c.epoch
+		return s.PutSessionEntry(c.lasting, markName(id), value, from, number)
+	})
+}
+
+// restoreMark takes over a stored mark. id is the end of the entry's name.
+func (c *conn) restoreMark(id string, value []byte) {
+	if len(id) == 2 && len(value) >= 5 {
+		c.noteMark(binary.BigEndian.Uint16([]byte(id)), mark{binary.BigEndian.Uint32(value), value[4] != 0})
+	}
+}
+
+func (c *conn) noteMark(id uint16, k mark) {
+	in := c.publisher()
+	if in.marks == nil {
+		in.marks = map[uint16]mark{}
+	}
+	if _, known := in.marks[id]; !known {
+		c.ChargeMemory(markOverhead)
+	}
+	in.marks[id] = k
+}
+
+// deleteMark deletes the mark of a packet identifier, if there is one. a waits for the write.
+func (c *conn) deleteMark(id uint16, a *answer) error {
+	if _, known := c.publisher().marks[id]; !known {
+		return nil
+	}
+	delete(c.in.marks, id)
+	c.ChargeMemory(-markOverhead)
+	return c.submit(a, func(s *broker.Sender, from queue.Publisher, number uint64) error {
+		s.Epoch = c.epoch
+		return s.DeleteSessionEntry(c.lasting, markName(id), from, number)
+	})
+}
+
+// withdrawMark deletes the mark of a PUBLISH that a queue or the store has not accepted. The repetition of that PUBLISH
+// may be its first copy. Out is locked.
+func (c *conn) withdrawMark(id uint16) {
+	c.Interrupt(func() {
+		var a answer
+		if c.phase != closed && c.deleteMark(id, &a) == nil && a.confirms > 0 {
+			c.expect(a)
+		}
+	})
+}
