@@ -182,8 +182,9 @@ func (s *Session) CheckUnfiltered(vhost, queue string) error {
 	}
 	for exchange := range s.own.snap.longerThan(s.UserName, vhost) {
 		if r := s.own.keyRule(Read, vhost, exchange); r != nil && len(r.longer) > 0 {
-			return amqp.Errorf(amqp.AccessRefused, "%s refused for user '%s': only MQTT keeps this user's topics apart "+
-				"from those of a longer name", Question{Kind: Queue, Op: Read, Vhost: vhost, Name: queue}, s.UserName)
+			q := Question{Kind: Queue, Op: Read, Vhost: vhost, Name: queue}
+			return amqp.Errorf(amqp.AccessRefused, "%s refused for user '%s': another user's name begins with it",
+				q, s.UserName)
 		}
 	}
 	return nil

@@ -28,7 +28,8 @@ func TestVariablesStandForWholeNames(t *testing.T) {
 				equal(t, filter, short.subscribe(1, filter)[0], packet.NotAuthorized)
 			}
 			for _, qos := range []uint8{1, 2} {
-				equal(t, "a publish", short.publish(retained("devices/pump.2/in/x", "forged", qos)), packet.NotAuthorized)
+				code := short.publish(retained("devices/pump.2/in/x", "forged", qos))
+				equal(t, "a publish", code, packet.NotAuthorized)
 			}
 			for _, filter := range []string{"devices/pump/#", "devices/pump/+/state", "$share/g/devices/pump/+/state"} {
 				equal(t, filter, short.subscribe(1, filter)[0], 1)
