@@ -31,6 +31,8 @@ const (
 const (
 	// TopicExchange is the exchange of the protocols that have topics instead of exchanges.
 	TopicExchange = "amq.topic"
+	// TemporaryPrefix begins the names of temporary queues, and the routing keys of temporary topics.
+	TemporaryPrefix = "amq.dyn-"
 
 	// ShortMax is the most bytes of a short string, and so of a name, a routing key and most properties.
 	ShortMax = math.MaxUint8

@@ -29,9 +29,6 @@ const (
 	JMSTemporaryTopic
 )
 
-// DynamicPrefix begins the names of the queues of dynamic termini, and the routing keys of temporary topics.
-const DynamicPrefix = "amq.dyn-"
-
 // IsTopic reports whether d is a topic, temporary or not.
 func (d JMSDestination) IsTopic() bool { return d == JMSTopic || d == JMSTemporaryTopic }
 
@@ -67,7 +64,7 @@ func ParseAddress(b, text []byte, d JMSDestination) ([]byte, amqp.PathForm) {
 // jmsDestinationOf returns the kind of destination for an amqp.Message.Address, which may be nil.
 func jmsDestinationOf(address []byte) JMSDestination {
 	exchange, key := amqp.SplitAddress(address)
-	switch temporary := hasPrefix(key, DynamicPrefix); {
+	switch temporary := hasPrefix(key, amqp.TemporaryPrefix); {
 	case address == nil:
 		return NoDestination
 	case len(exchange) == 0 && temporary:

@@ -18,17 +18,16 @@ import (
 //   - The queue is not a stream unless the client asks for one. Other default types apply.
 //   - The arguments that the broker has supplied do not count when a declaration is compared with the queue.
 
-// The prefixes of the implicit queues that the broker names, besides SessionQueuePrefix. The name alone decides, so the
-// rules also hold for queues that are imported, restored or migrated.
+// The prefixes of the implicit queues that the broker names, besides SessionQueuePrefix and amqp.TemporaryPrefix. The
+// name alone decides, so the rules also hold for queues that are imported, restored or migrated.
 const (
-	TemporaryPrefix         = "amq.dyn-"       // a dynamic node of AMQP 1.0, such as a temporary destination of JMS
 	ClientIDPrefix          = "amq.client-id." // the claim of a container id
 	JMSSubscriptionPrefix   = "jms-subscription-"
 	STOMPSubscriptionPrefix = "stomp-subscription-"
 )
 
 var implicitPrefixes = []string{
-	SessionQueuePrefix, TemporaryPrefix, ClientIDPrefix, JMSSubscriptionPrefix, STOMPSubscriptionPrefix,
+	SessionQueuePrefix, amqp.TemporaryPrefix, ClientIDPrefix, JMSSubscriptionPrefix, STOMPSubscriptionPrefix,
 }
 
 // hasProtocolLifetime reports whether name is that of an implicit queue that the broker has named.

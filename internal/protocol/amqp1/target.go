@@ -115,7 +115,7 @@ func (c *conn) prepareTarget(a *address) error {
 
 // checkTemporaryTopic returns an error if a is a temporary topic that does not exist any more.
 func (c *conn) checkTemporaryTopic(a *address) error {
-	if _, key := a.split(); bytes.HasPrefix(key, []byte(amqp10.DynamicPrefix)) && !c.HasQueue(key) {
+	if _, key := a.split(); bytes.HasPrefix(key, []byte(amqp.TemporaryPrefix)) && !c.HasQueue(key) {
 		return faultf(notFound, "no temporary topic '%s' in vhost '%s'", key, c.VHost())
 	}
 	return nil
@@ -140,7 +140,7 @@ func (c *conn) declareOnUse(name string, jms bool) error {
 // createDynamic creates the node of a dynamic terminus, which lives as long as the link, and returns its address. A
 // temporary topic is a routing key, and an exclusive queue of that name tells all nodes that the topic exists.
 func (l *link) createDynamic(d amqp10.JMSDestination) (address string, err error) {
-	name := broker.GeneratedName(amqp10.DynamicPrefix)
+	name := broker.GeneratedName(amqp.TemporaryPrefix)
 	spec := broker.QueueSpec{Name: name, Exclusive: true, Generated: true}
 	address = queueAddress(name)
 	if d.IsTopic() {
