@@ -41,7 +41,8 @@ func TestCommandsAwaitReplicas(t *testing.T) {
 	run("sync_queue manual")
 	got = run("list_queues name synchronised_slave_pids")
 	_, mirrors, _ := strings.Cut(got, "manual")
-	if mirrors, _, _ = strings.Cut(mirrors, "\n"); strings.Count(mirrors, "warren") != 2 {
+	mirrors, _, _ = strings.Cut(mirrors, "\n")
+	if strings.Count(mirrors, "warren") != 2 {
 		t.Errorf("the mirrors are not in sync: %s", got)
 	}
 }

@@ -50,7 +50,7 @@ func (m *member) moveLeaders(ctx context.Context) (staying []string, err error) 
 		if fewest < 0 || len(moves) < fewest {
 			fewest, late = len(moves), time.Now().Add(moveTimeout)
 		}
-		if time.Now().After(late) && m.queues.awaiting.Load() == 0 {
+		if over := time.Since(late); over > commitsTimeout || over > 0 && m.queues.awaiting.Load() == 0 {
 			var stuck []mirror.GroupID
 			for _, move := range moves {
 				stuck = append(stuck, move.Group)

@@ -41,12 +41,17 @@ func testNoMajority(t *testing.T, last, other *warrentest.Node) {
 	publisher, consumer := connect(t, last), connect(t, last)
 	sender := publisher.sender("/exchanges/amq.fanout")
 	other.Kill()
-	attach := from(amqp10.Source{Dynamic: true})
-	attach.Name = "temporary"
+	var close amqp10.Close
+	wait.Until(t, "a message closes the connection", func() bool {
+		sender.post(text("m"), false, nil)
+		_, err := close.Decode(publisher.next())
+		return err == nil
+	})
+	equal(t, "the answer to a message", conditionOf(close.Error), "connection:forced")
+	attach := from(amqp10.Source{Address: "/queues/unknown"})
+	attach.Name = "link"
 	consumer.send(&attach)
 	equal(t, "the answer to a link", consumer.ending(), "close connection:forced")
-	sender.post(text("m"), false, nil)
-	equal(t, "the answer to a message", publisher.ending(), "close connection:forced")
 }
 
 // testFailover kills the leader of some queues. The clients of another node keep their links and lose nothing that was

@@ -83,6 +83,10 @@ func TestNoMajorityIsNotFinal(t *testing.T) {
 	publisher, subscriber := connect(t, n, options{}), connect(t, n, lasting("s"))
 	b.Node(1).Kill()
 	b.Node(2).Kill()
+	wait.Until(t, "the lease ends", func() bool {
+		_, q := api(t, n, "GET", queuePath("sqos1"), "")
+		return q["state"] != "running"
+	})
 	must(t, subscriber.Subscribe(1, nil, "$share/group/t"))
 	wait.Until(t, "a CONNECT gets no CONNACK", func() bool {
 		c, connack, err := mqttclient.Dial(addrOf(n), options{})
