@@ -115,32 +115,43 @@ func (p *Publisher) Submit(request Submission) error {
 	return nil
 }
 
-// Await submits a request, and waits for its answer. ok is false if the queue has refused the request, has not
-// answered within awaitMax, or if the node no longer waits for its clients. The error is that of request.
-func (s *Session) Await(request Submission) (ok bool, err error) {
+// Await submits a request, and waits for its answer. The outcome is Failed too if the queue has not answered within
+// awaitMax, or if the node no longer waits for its clients. The error is that of request.
+func (s *Session) Await(request Submission) (Outcome, error) {
 	s.SetBusy(true)
 	defer s.SetBusy(false)
 	answer := make(awaited, 1)
 	if err := request(s.ownSender(), answer, 1); err != nil {
-		return false, err
+		return Failed, err
 	}
 	s.Flush()
 	select {
-	case ok = <-answer:
+	case o := <-answer:
+		return o, nil
 	case <-time.After(awaitMax):
 	case <-s.Stopped():
 	}
-	return ok, nil
+	return Failed, nil
 }
 
 // awaitMax leaves time for a failover.
 const awaitMax = 30 * time.Second
 
 // awaited receives the answer to one request.
-type awaited chan bool
+type awaited chan Outcome
 
 // Confirmed implements queue.Publisher.
-func (a awaited) Confirmed(_ []uint64, ok bool) { a <- ok }
+func (a awaited) Confirmed(_ []uint64, ok bool) { a <- outcomeOf(ok) }
+
+// Refused implements queue.RefusalHandler.
+func (a awaited) Refused(uint64, queue.Refusal) { a <- Rejected }
+
+func outcomeOf(confirmed bool) Outcome {
+	if confirmed {
+		return Accepted
+	}
+	return Failed
+}
 
 // listUnflushed has the next Session.Flush flush p. Call it before the publish or request is counted.
 func (p *Publisher) listUnflushed() {
@@ -351,13 +362,7 @@ var (
 func (p *queuePublisher) Outbox() queue.Outbox { return &p.ch.session.Out }
 
 // Confirmed implements queue.Publisher.
-func (p *queuePublisher) Confirmed(numbers []uint64, ok bool) {
-	outcome := Failed
-	if ok {
-		outcome = Accepted
-	}
-	p.resolve(numbers, outcome)
-}
+func (p *queuePublisher) Confirmed(numbers []uint64, ok bool) { p.resolve(numbers, outcomeOf(ok)) }
 
 // Refused implements queue.RefusalHandler.
 func (p *queuePublisher) Refused(number uint64, _ queue.Refusal) {

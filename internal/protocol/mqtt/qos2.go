@@ -108,12 +108,12 @@ func (c *conn) fence(entries []broker.SessionEntry) ([]broker.SessionEntry, erro
 	if c.epoch == 0 || !hasQoS2 {
 		return entries, nil
 	}
-	ok, err := c.Await(func(s *broker.Sender, from queue.Publisher, number uint64) error {
+	err := c.writeStore(func(s *broker.Sender, from queue.Publisher, number uint64) error {
 		s.Epoch = c.epoch
 		return s.PutEpoch(c.lasting, from, number)
 	})
-	if !ok {
-		return nil, cmp.Or(err, errNotStored)
+	if err != nil {
+		return nil, err
 	}
 	return c.Access().VHost.SessionEntries(c.lasting)
 }

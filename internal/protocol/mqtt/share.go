@@ -95,14 +95,20 @@ func (ch *change) addShare(s *subscription) error {
 
 // writeStore waits for a write to the MQTT store.
 func (c *conn) writeStore(write protocol.Submission) error {
-	ok, err := c.Await(write)
-	if err == nil && !ok {
-		return errNotStored
-	}
-	return err
+	outcome, err := c.Await(write)
+	return cmp.Or(err, storeError(outcome))
 }
 
-var errNotStored error = amqp.TransientErrorf(amqp.ResourceError, "the store of sessions is full, or is not available")
+// storeError returns the error for the outcome of a write to the MQTT store; nil for Accepted.
+func storeError(o protocol.Outcome) error {
+	switch o {
+	case protocol.Rejected:
+		return packet.Errorf(packet.QuotaExceeded, "the store of sessions and wills is full")
+	case protocol.Failed:
+		return amqp.TransientErrorf(amqp.ResourceError, "the store of sessions and wills is not available")
+	}
+	return nil
+}
 
 // declareGroup makes sure that the queue of a group exists, is bound, and lasts as long as the session.
 func (c *conn) declareGroup(s *subscription) error {

@@ -4,6 +4,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/queue"
 )
@@ -43,7 +44,7 @@ func (c *conn) registerWill(will *broker.Will, cleanStart bool) error {
 			will.Delay = 0
 		}
 	}
-	ok, err := c.Await(func(s *broker.Sender, from queue.Publisher, number uint64) error {
+	outcome, err := c.Await(func(s *broker.Sender, from queue.Publisher, number uint64) error {
 		if will != nil {
 			if err := c.mayUse(auth.Write, will.Topic); err != nil {
 				return err
@@ -59,12 +60,9 @@ func (c *conn) registerWill(will *broker.Will, cleanStart bool) error {
 	case err != nil:
 		return err
 	case will != nil:
-		c.willNumber, c.dropsWill = owner.Connection, !ok
+		c.willNumber, c.dropsWill = owner.Connection, outcome != protocol.Accepted
 	}
-	if !ok {
-		return packet.Errorf(packet.ServerUnavailable, "the store of wills is full, or is not available")
-	}
-	return nil
+	return storeError(outcome)
 }
 
 // endWill cancels or triggers the connection's will, and waits for the store.
