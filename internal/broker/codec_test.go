@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/backup/wire"
 	"github.com/warrenmq/warren/internal/test/script"
 )
 
@@ -31,7 +32,7 @@ func samples(v *VHost) []change {
 	edit := queueEdit{
 		v: v, queue: &Queue{target: exchange.Queue{Name: "q"}, number: 300}, from: QueueSpec{Name: "q", Args: args},
 		to: QueueSpec{
-			Name: "r", Past: Past{names, []amqp.Table{args}},
+			Name: "r", Past: Past{names, []amqp.Table{args}, wire.Origin{ClusterID: "c", Number: 7}},
 			conversion: &conversionRecord{QueueSpec{Name: "r"}, 301, 2, 3},
 		},
 	}

@@ -107,7 +107,8 @@ func (r *readRequest) appendRegion(p location, out []Message) (_ []Message, ok b
 		*m = Message{}
 		return out[:len(out)-1], false
 	}
-	l := &FileRegion{File: conn, Offset: start, Size: int(size), s: r.q.s, file: p.file, crcBefore: before, crcAfter: after}
+	l := &FileRegion{File: conn, Offset: start, Size: int(size), s: r.q.s, file: p.file}
+	l.crcBefore, l.crcAfter = before, after
 	l.refs.Store(1)
 	p.file.pins.Add(1)
 	p.file.exposed.Store(true)

@@ -206,7 +206,7 @@ func TestCompactionKeepsTheNewestOfEachKey(t *testing.T) {
 				time.Sleep(2 * time.Hour)
 				l.wantAll("without tombstones, but for the newest message", r.Queue, "2 4-6 9")
 				reader := readBatches(t, r.Queue, 7)
-				r.Want("from a gap", []any{reader.rest(), reader.next}, "[9 10]")
+				r.Want("from a gap", []any{reader.rest(), reader.next}, "[[9] 10]")
 				write(l, r.Queue, "c")
 				time.Sleep(time.Minute)
 				l.wantAll("again", r.Queue, "4-6 10")

@@ -1,7 +1,6 @@
 package mqtt_test
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -152,7 +151,7 @@ func TestStoreSurvivesAKill(t *testing.T) {
 }
 
 // A restore gives the queues new numbers, and a session keeps its shared subscription all the same. A store that exists
-// already is not replaced.
+// already gets what it lacks.
 func TestStoreIsBackedUp(t *testing.T) {
 	n := warrentest.Start(t).Node(0)
 	member := connect(t, n, lasting("member"))
@@ -175,8 +174,9 @@ func TestStoreIsBackedUp(t *testing.T) {
 	n = warrentest.Start(t).Node(0)
 	connect(t, n, options{}).retain("c=v")
 	_, err = repository.Restore(t.Context(), apiOf(t, n, "guest"), manifest, backup.RestoreOptions{})
-	equal(t, "a conflict", errors.As(err, new(*backup.Conflict)), true)
-	lists(t, n, "guest", "c=v")
+	must(t, err)
+	lists(t, n, "guest", "a=v", "b=v", "c=v")
+	awaitFigure(t, n, "session_entries", 1)
 }
 
 func TestRetainedMessagesAreLimited(t *testing.T) {
