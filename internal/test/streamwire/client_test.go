@@ -52,8 +52,12 @@ func handshake(options ...string) []string {
 		key, value, _ := strings.Cut(option, "=")
 		o[key] = value
 	}
+	client := "product=test"
+	if o["verifies"] != "" { // a client that the broker knows to check CRCs
+		client = `product="RabbitMQ\x20Stream" platform=Java version=1.0`
+	}
 	return []string{
-		"peer-properties product=test",
+		"peer-properties " + client,
 		"sasl-handshake",
 		`sasl-authenticate PLAIN "\x00` + cmp.Or(o["user"], "u") + `\x00p"`,
 		"tune " + cmp.Or(o["frame-max"], "1048576") + " " + cmp.Or(o["heartbeat"], "0"),

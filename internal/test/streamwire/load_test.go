@@ -10,7 +10,7 @@ import (
 func TestChunksFromFiles(t *testing.T) {
 	const publishes, each = 28, 10
 	s := newScene(t)
-	p := s.open()
+	p := s.open("verifies=true")
 	p.do(`declare-publisher 1 "" s`)
 	for range publishes {
 		p.write(batch(each, "x*100000"))
