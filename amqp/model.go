@@ -15,7 +15,7 @@ import (
 //	destination    Message.Address                            SplitAddress              AppendAddress
 //	reply address  reply-to; ReplyTopicHeader                 ReplyAddress, ReplyTopic  AppendReplyTo, AppendReplyTopic
 //	key            KeyHeader, or else the first routing key   KeyOf                     AppendKey
-//	kind of body   BodyTypeHeader                             HasTextBody               AppendTextBody
+//	kind of body   BodyTypeHeader                             BodyType                  AppendBodyType
 //	type           type; TypeHeader if the body is encoded    Type
 //	correlation    correlation-id, or else CorrelationHeader  Correlation               AppendCorrelation
 //	expiry         expiration                                 ParseExpiration
@@ -25,13 +25,11 @@ const (
 	ReplyTopicHeader  = "x-reply-to-topic" // the routing key of a reply address that is a topic
 	CorrelationHeader = "x-correlation-id" // a correlation id that is binary, or longer than ShortMax
 	KeyHeader         = "x-kafka-key"      // a string or a byte array; void for a message without a key
-	BodyTypeHeader    = "x-body-type"      // "text" for a body in UTF-8
+	BodyTypeHeader    = "x-body-type"      // a BodyType
 	TypeHeader        = "x-message-type"   // the type, if the property has EncodedType
 
 	// EncodedType is the type property of a message whose body consists of sections of AMQP 1.0, as in RabbitMQ.
 	EncodedType = "amqp-1.0"
-
-	textBody = "text"
 )
 
 // ReplyAddress appends the Message.Address to which a reply has to go. The result is nil if the message has no reply
@@ -93,16 +91,20 @@ func AppendReplyTopic(table, address []byte, topicExchange string) []byte {
 	return table
 }
 
-// MayBeReplyPath reports whether ResolveReply could have a result for a routing key.
+// MayBeReplyPath reports whether a routing key begins like a path from AppendReplyTo.
 func MayBeReplyPath(key []byte) bool {
 	// Quirk: Spring AMQP takes all before the first slash of a reply-to for the exchange, and drops that slash.
-	return IsPath(key) || bytes.HasPrefix(key, []byte(exchangesPrefix[1:]))
+	return bytes.HasPrefix(bytes.TrimPrefix(key, []byte("/")), []byte(exchangesPrefix[1:])) ||
+		bytes.HasPrefix(key, []byte(queuesPrefix+"%2F"))
 }
 
-// ResolveReply returns the address that a routing key of the default exchange stands for if that key is a path, and
+// ResolveReply returns the address for a routing key of the default exchange that is a path from AppendReplyTo, and
 // otherwise nil. A client of AMQP 0-9-1 answers by publishing there with the reply-to of the request.
 func ResolveReply(key []byte) []byte {
-	if !IsPath(key) && MayBeReplyPath(key) {
+	if !MayBeReplyPath(key) {
+		return nil
+	}
+	if !IsPath(key) {
 		key = append([]byte("/"), key...)
 	}
 	address, _ := ParsePath(nil, key)
@@ -166,15 +168,37 @@ func AppendKey(table, key []byte) []byte {
 	return AppendField(table, KeyHeader, 'x', key)
 }
 
-// HasTextBody reports whether the body of m, whose fields f has, is text. The body is checked too, because a client may
-// have replaced the body and kept the headers.
-func (f *Fields) HasTextBody(m *Message) bool {
-	_, value, _ := f.Headers().Lookup(BodyTypeHeader)
-	return string(value) == textBody && utf8.Valid(m.WholeBody())
+// AppendHeaderWithKey appends the payload of a valid content header, with the KeyHeader of AppendKey.
+func AppendHeaderWithKey(b, header, key []byte) []byte {
+	return appendHeaderWith(b, header, KeyHeader, AppendKey(nil, key)[1+len(KeyHeader):], nil)
 }
 
-// AppendTextBody appends BodyTypeHeader to the table of a message whose body is text.
-func AppendTextBody(table []byte) []byte { return AppendField(table, BodyTypeHeader, 'S', textBody) }
+// A BodyType says whether a body is text.
+type BodyType string
+
+// The types of bodies.
+const (
+	BytesBody BodyType = ""
+	TextBody  BodyType = "text"  // the sender has said so
+	UTF8Body  BodyType = "utf-8" // the sender has said nothing, which means text by its protocol's convention
+)
+
+// BodyType returns the type of the body of m, whose fields f has. The body is checked too, because a client may have
+// replaced the body and kept the headers.
+func (f *Fields) BodyType(m *Message) BodyType {
+	_, value, _ := f.Headers().Lookup(BodyTypeHeader)
+	for _, t := range [...]BodyType{TextBody, UTF8Body} {
+		if string(value) == string(t) && utf8.Valid(m.WholeBody()) {
+			return t
+		}
+	}
+	return BytesBody
+}
+
+// AppendBodyType appends BodyTypeHeader to the table of a message whose body is text.
+func AppendBodyType(table []byte, t BodyType) []byte {
+	return AppendField(table, BodyTypeHeader, 'S', string(t))
+}
 
 // WholeBody returns the body of m in one piece, which is a copy if the body has several parts.
 func (m *Message) WholeBody() []byte {
@@ -210,8 +234,17 @@ func (f *Fields) Correlation() (id []byte, binary bool) {
 	return nil, false
 }
 
+// HasCorrelationHeader reports whether the correlation id is in CorrelationHeader.
+func (f *Fields) HasCorrelationHeader() bool {
+	id, _ := f.Correlation()
+	return id != nil && f[PropCorrelationID] == nil
+}
+
 // AppendCorrelation appends CorrelationHeader to a table, for an id that is binary or longer than ShortMax.
 func AppendCorrelation(table, id []byte) []byte {
+	if len(id) > ShortMax && IsText(id) {
+		return AppendField(table, CorrelationHeader, 'S', id)
+	}
 	return AppendField(table, CorrelationHeader, 'x', id)
 }
 

@@ -45,7 +45,7 @@ func TestReplyAddresses(t *testing.T) {
 		}
 	}
 	for key, want := range map[string]string{
-		"exchanges/x/k": "x|k", "/topic/k": "amq.topic|k", "/queue/q": "|q",
+		"exchanges/x/k": "x|k", "/topic/k": "none", "/queues/q": "none",
 		"q": "none", "topic/k": "none", "/k": "none",
 	} {
 		if got := showAddress(ResolveReply([]byte(key))); got != want {
@@ -90,11 +90,14 @@ func TestKeyOf(t *testing.T) {
 
 // Any key and any correlation id survive a protocol that has only text.
 func FuzzHeaderText(f *testing.F) {
-	for _, seed := range []string{"", "text", "null", "\x00\x00\x00\x07", "\xff"} {
+	for _, seed := range []string{"", "text", "null", "\x00\x00\x00\x07", "\xff", strings.Repeat("c", 300)} {
 		f.Add([]byte(seed), true)
 	}
 	f.Add([]byte{}, false)
 	f.Fuzz(func(t *testing.T, value []byte, present bool) {
+		if bytes.HasPrefix(value, []byte(binaryIDPrefix)) {
+			return // it stands for a binary id
+		}
 		key := append([]byte{}, value...)
 		if !present {
 			key = nil
@@ -107,8 +110,8 @@ func FuzzHeaderText(f *testing.F) {
 		}
 
 		sent, back := Fields{PropHeaders: AppendCorrelation(nil, value)}, Fields{}
-		back[PropHeaders], ok = AppendBinaryCorrelation(nil, sent.Text(PropCorrelationID, nil))
-		if id, binary := back.Correlation(); !ok || !binary || !bytes.Equal(id, value) {
+		back[PropHeaders], ok = AppendCorrelationText(nil, sent.Text(PropCorrelationID, nil))
+		if id, _ := back.Correlation(); !ok || !bytes.Equal(id, value) {
 			t.Errorf("the id %q comes back as %q", value, id)
 		}
 	})
@@ -132,9 +135,9 @@ func TestTake(t *testing.T) {
 }
 
 func TestReplacedBodyIsNoText(t *testing.T) {
-	f := Fields{PropHeaders: AppendTextBody(nil)}
+	f := Fields{PropHeaders: AppendBodyType(nil, TextBody)}
 	for body, want := range map[string]bool{"é": true, "": true, "\xff": false} {
-		if got := f.HasTextBody(&Message{Body: []byte(body), Size: len(body)}); got != want {
+		if got := f.BodyType(&Message{Body: []byte(body), Size: len(body)}) == TextBody; got != want {
 			t.Errorf("%q: %t", body, got)
 		}
 	}

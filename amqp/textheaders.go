@@ -29,9 +29,11 @@ func (f *Fields) Text(p Property, scratch []byte) []byte {
 	case p == PropPriority && f[p] != nil:
 		return strconv.AppendUint(scratch, uint64(f[p][0]), 10)
 	case p == PropCorrelationID:
-		if id, binary := f.Correlation(); binary {
+		id, binary := f.Correlation()
+		if binary {
 			return appendBinaryID(scratch, id)
 		}
+		return id
 	}
 	return f[p]
 }
@@ -82,14 +84,18 @@ func appendBinaryID(b, id []byte) []byte {
 	return b
 }
 
-// AppendBinaryCorrelation appends CorrelationHeader to a table if text is what Fields.Text makes of a binary
+// AppendCorrelationText appends CorrelationHeader to a table if text is what Fields.Text makes of a binary or a long
 // correlation id, and reports whether it did.
-func AppendBinaryCorrelation(table, text []byte) (_ []byte, ok bool) {
-	digits, ok := bytes.CutPrefix(text, []byte(binaryIDPrefix))
-	if !ok {
-		return table, false
+func AppendCorrelationText(table, text []byte) (_ []byte, ok bool) {
+	if digits, binary := bytes.CutPrefix(text, []byte(binaryIDPrefix)); binary {
+		if b, ok := appendHexField(table, CorrelationHeader, digits); ok {
+			return b, true
+		}
 	}
-	return appendHexField(table, CorrelationHeader, digits)
+	if len(text) > ShortMax {
+		return AppendCorrelation(table, text), true
+	}
+	return table, false
 }
 
 // appendHexField appends a byte array that is given in hexadecimal digits, unless these are malformed.

@@ -86,7 +86,7 @@ func appendHead(b []byte, m *amqp.Message, h History, to *Receiver) (head, tail 
 		if d.onLink() && string(d.fields[amqp.PropContentType]) == encodedContentType {
 			d.fields[amqp.PropContentType] = nil
 		}
-	case d.onLink() && d.fields.HasTextBody(m): // stream clients look only for data
+	case d.onLink() && d.fields.BodyType(m) == amqp.TextBody: // stream clients look only for data
 		start = textStart
 	}
 	if start != nil {
@@ -100,25 +100,29 @@ func appendHead(b []byte, m *amqp.Message, h History, to *Receiver) (head, tail 
 }
 
 // appendBare appends the sender's properties and application properties. They stay as they are, unless the reader would
-// misunderstand them: JMS needs the destination and the type in fields of its own, and only JMS knows a topic by name.
+// misunderstand them: JMS needs the destination and the type in fields of its own, and only JMS knows topics by name.
 func (s *stored) appendBare(b []byte, d *delivery) []byte {
-	var to, subject, replyTo []byte // replace the sender's
-	var own [ReplyTo + 1]value
+	var to, subject, replyTo []byte // replace the sender's; to and replyTo are addresses
+	var scratch [amqp.AddressMax]byte
 	if d.toJMS() {
+		var own [ReplyTo + 1]value
 		s.properties.copyElements(own[:])
-		to = d.to.jmsTopic(d.message.Address)
-		if to != nil {
-			if shown, _ := cut(appendAddress(b, to, true)[len(b):]); bytes.Equal(shown.data, own[To].data) {
-				to = nil
+		unlessShown := func(address []byte, own value) []byte {
+			if address == nil {
+				return nil
 			}
+			if shown, _ := cut(appendAddress(b, address, true)[len(b):]); bytes.Equal(shown.data, own.data) {
+				return nil
+			}
+			return address
 		}
+		to = unlessShown(d.to.jmsTopic(d.message.Address), own[To])
+		replyTo = unlessShown(d.fields.ReplyAddress(scratch[:0]), own[ReplyTo])
 		if own[Subject].code <= codeNull {
 			subject = d.fields.Type()
 		}
-	} else if path := d.fields[amqp.PropReplyTo]; amqp.IsPath(path) {
-		if !amqp.IsPath(s.properties.element(int(ReplyTo)).data) {
-			replyTo = path
-		}
+	} else if amqp.IsPath(d.fields[amqp.PropReplyTo]) && !amqp.IsPath(s.properties.element(int(ReplyTo)).data) {
+		replyTo = d.fields.ReplyAddress(scratch[:0])
 	}
 	if to == nil && subject == nil && replyTo == nil {
 		return append(b, s.bare...)
@@ -130,7 +134,7 @@ func (s *stored) appendBare(b []byte, d *delivery) []byte {
 		case p == Subject && subject != nil:
 			return appendOptional(b, codeString, subject), true
 		case p == ReplyTo && replyTo != nil:
-			return appendText(b, codeString, replyTo), true
+			return appendAddress(b, replyTo, d.toJMS()), true
 		}
 		return nil, false
 	}), s.others...)
@@ -180,7 +184,7 @@ func (s *stored) appendAnnotations(b []byte, d *delivery) []byte {
 
 // brokerHeaders are the headers, other than x-death, that the broker adds to a message or changes.
 var brokerHeaders = [...]string{
-	"x-stream-offset", "x-delivery-count", amqp.DelayHeader,
+	"x-stream-offset", "x-delivery-count", amqp.DelayHeader, amqp.KeyHeader,
 	"x-first-death-queue", "x-first-death-reason", "x-first-death-exchange",
 	"x-last-death-queue", "x-last-death-reason", "x-last-death-exchange",
 }

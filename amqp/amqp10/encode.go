@@ -1,6 +1,7 @@
 package amqp10
 
 import (
+	"bytes"
 	"encoding/hex"
 	"math"
 	"unicode/utf8"
@@ -76,7 +77,8 @@ func (d *delivery) appendAnnotations(b []byte) []byte {
 		table = rest
 		switch {
 		case !convertible(kind), onLink && !utf8.Valid(name), d.toJMS() && isJMS(name):
-		case onLink && string(name) == amqp.BodyTypeHeader: // the body shows it
+		case string(name) == amqp.BodyTypeHeader && bytes.Equal(d.bodyStart, textStart): // the body shows it
+		case string(name) == amqp.ReplyTopicHeader && d.toJMS() && amqp.IsPath(p[amqp.PropReplyTo]): // so does reply-to
 		case string(name) == headerCC, string(name) == annotationCC:
 			if !hasCC {
 				b, count, hasCC = appendValue(appendText(b, codeSymbol, annotationCC), kind, data, 0), count+2, true
@@ -128,9 +130,12 @@ func (d *delivery) appendProperties(b []byte) []byte {
 	} else {
 		b = appendOptional(b, codeString, p[amqp.PropReplyTo])
 	}
-	if binary {
+	switch {
+	case binary:
 		b = appendText(b, codeBinary, correlation)
-	} else {
+	case len(correlation) > maxString:
+		b = appendText(b, codeString, correlation)
+	default:
 		b = appendID(b, correlation)
 	}
 	b = appendOptional(b, codeSymbol, p[amqp.PropContentType])

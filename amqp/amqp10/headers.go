@@ -22,7 +22,7 @@ func (w *headerWriter) headers(m *Message, extra amqp.RawTable, fields *[GroupID
 	start := len(w.b)
 	w.b = amqp.AppendReplyTopic(append(append(w.b, 0, 0, 0, 0), extra...), replyAddress, amqp.TopicExchange)
 	if m.isString() {
-		w.b = amqp.AppendTextBody(w.b)
+		w.b = amqp.AppendBodyType(w.b, amqp.TextBody)
 	}
 	w.room = min(maxHeaders-(len(w.b)-start-4), maxGrowth*m.size)
 	w.idField("x-message-id", fields[MessageID])

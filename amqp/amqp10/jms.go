@@ -161,7 +161,7 @@ func (d *delivery) jmsBody() jmsBody {
 	section, rest := cutDescriptor(d.bodyStart)
 	code, _ := cutConstructor(rest)
 	body, m := value{code: code}, d.message
-	if section == sectionData && d.fields.HasTextBody(m) {
+	if section == sectionData && d.fields.BodyType(m) != amqp.BytesBody {
 		return jmsText
 	}
 	n, ok := d.fields.Headers().Count(jmsBodyAnnotation)

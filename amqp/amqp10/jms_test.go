@@ -93,7 +93,8 @@ func TestReplyTopicOfJMS(t *testing.T) {
 	stored := store(t, sent)
 	p, _ := amqp.ParseProperties(stored.Header)
 	p.Flags &^= amqp.FlagSections
-	for _, m := range []*amqp.Message{stored, foreign(p, "")} {
+	passedOn := store(t, AppendDelivery(nil, stored, History{}, Receiver{}))
+	for _, m := range []*amqp.Message{stored, foreign(p, ""), passedOn} {
 		for to, want := range map[Receiver]string{{JMS: true}: "answers", {}: "/exchanges/amq.topic/answers"} {
 			d := delivered(t, m, "", "q", to)
 			got, _ := d.Property(ReplyTo).Text()

@@ -60,7 +60,9 @@ func (s *Sender) Route(p *Publishing) error {
 		}
 	}
 	if x, key := amqp.SplitAddress(p.Message.Address); len(x) == 0 && amqp.MayBeReplyPath(key) {
-		s.resolveReply(p, key)
+		if err := s.resolveReply(p, key); err != nil {
+			return err
+		}
 	}
 	m := p.Message
 	var f amqp.RawProperties
@@ -78,6 +80,15 @@ func (s *Sender) Route(p *Publishing) error {
 	}
 	if err := s.access.MayPublish(r.exchange, key); err != nil {
 		return err
+	}
+	if r.toTopic {
+		if _, _, has := f.Headers.Lookup(amqp.KeyHeader); !has { // a record keeps its key at any later address
+			header := amqp.AppendHeaderWithKey(nil, m.Header, amqp.KeyOf(x, key, f.Headers))
+			if err := s.replace(p, m.Address, header); err != nil {
+				return err
+			}
+			return s.Route(p)
+		}
 	}
 	s.msg = exchange.Msg{} // and then field by field: a literal is built on the stack and copied, which stalls the CPU
 	s.msg.Key, s.msg.Headers, s.msg.Deduplicate = view(key), f.Headers, true
@@ -130,6 +141,15 @@ func (s *Sender) Route(p *Publishing) error {
 	s.counted(r, m, p.Queues)
 	p.needed = p.From != nil && len(p.Queues) == 1 && (p.Mandatory || r.exchange.Alternate() != "")
 	return nil
+}
+
+// replace gives the message of p another address or content header. The error is for the client.
+func (s *Sender) replace(p *Publishing, address, header []byte) error {
+	m, err := derived(p.Message, address, header)
+	if err == nil {
+		s.made, p.Message = append(s.made, m), m
+	}
+	return err
 }
 
 // forwardedWordsMax limits the words in the keys of CC and BCC, for a message that a system queue will route. Each word

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -54,17 +55,18 @@ func TestPublishAsClient(t *testing.T) {
 func TestDefaultExchangeResolvesPaths(t *testing.T) {
 	v := newTestVHost()
 	a := Access{VHost: v, User: v.broker.Users().Root("operator")}
-	q, named := declare(t, v, "q"), declare(t, v, "/topic/named")
+	q, slashed, thief := declare(t, v, "q"), declare(t, v, "/q"), declare(t, v, "/exchanges/amq.topic/k")
+	plain := declare(t, v, "/exchanges/none/k")
 	if err := a.Bind(exchange.Binding{Source: amqp.TopicExchange, Destination: "q", Key: "#"}); err != nil {
 		t.Fatal(err)
 	}
-	want := []string{"/exchanges/amq.topic/k", "/queue/q", "/topic/named"}
-	for _, key := range append([]string{"/exchanges/none/k", "/queues/none"}, want...) {
+	for _, key := range []string{"/exchanges/amq.topic/k", "/queues/%2Fq", "/exchanges/none/k", "/topic/k"} {
 		if _, err := a.Publish("", key, &amqp.Properties{}, []byte(key), "HTTP"); err != nil {
 			t.Errorf("%s: %v", key, err)
 		}
 	}
-	if got := append(all(t, q), all(t, named)...); !slices.Equal(got, want) {
-		t.Errorf("the queues have %q, want %q", got, want)
+	got := fmt.Sprint(all(t, q), all(t, slashed), all(t, thief), all(t, plain))
+	if want := "[/exchanges/amq.topic/k] [/queues/%2Fq] [] [/exchanges/none/k]"; got != want {
+		t.Errorf("the queues have %s, want %s", got, want)
 	}
 }

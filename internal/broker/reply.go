@@ -70,7 +70,7 @@ func (b *Broker) Reply(name string, m *amqp.Message) bool {
 		return false
 	}
 	if name != string(m.RoutingKey()) { // the other node goes by the routing key, and name is from CC or BCC
-		addressed, err := readdressed(m, amqp.AppendAddress(nil, "", name))
+		addressed, err := derived(m, amqp.AppendAddress(nil, "", name), m.Header)
 		if err != nil {
 			return false
 		}
@@ -94,30 +94,27 @@ func (b *Broker) replyTo(m *amqp.Message, key string, more []string) bool {
 }
 
 // resolveReply gives the message of p, which goes to the default exchange, the address that its routing key stands for
-// if that key is a path and no queue's name. So a client of AMQP 0-9-1 answers any requester in its usual way.
-//
-// The requester has chosen the key. So a key that the user may not publish to is only unroutable, and is no error that
-// would close the responder's channel.
-func (s *Sender) resolveReply(p *Publishing, key []byte) {
+// if that key is the path of a reply address. So a client of AMQP 0-9-1 answers any requester in its usual way. The
+// path comes before a queue of that name, or a user could take the replies for a topic by declaring such a queue.
+func (s *Sender) resolveReply(p *Publishing, key []byte) error {
 	address, t := amqp.ResolveReply(key), s.vhost.Table()
-	if address == nil || s.access.MayWrite(auth.Exchange, "") != nil {
-		return
-	}
 	name, to := amqp.SplitAddress(address)
-	if _, isQueue := t.Queue(view(key)); isQueue {
-		return
+	_, exists := t.Exchange(view(name))
+	if len(name) == 0 {
+		_, exists = t.Queue(view(to))
 	}
-	if x, ok := t.Exchange(view(name)); !ok || s.access.MayPublish(x, to) != nil {
-		return
+	if address == nil || !exists {
+		return nil
 	}
-	if m, err := readdressed(p.Message, address); err == nil { // Route reports a malformed header
-		s.made, p.Message = append(s.made, m), m
+	if err := s.access.MayWrite(auth.Exchange, ""); err != nil {
+		return err
 	}
+	return s.replace(p, address, p.Message.Header)
 }
 
-// readdressed returns a copy of m with another address, and one reference for the caller.
-func readdressed(m *amqp.Message, address []byte) (*amqp.Message, error) {
-	c, err := m.Derive(address, m.Header)
+// derived returns a copy of m with another address or content header, and one reference for the caller.
+func derived(m *amqp.Message, address, header []byte) (*amqp.Message, error) {
+	c, err := m.Derive(address, header)
 	if err == nil {
 		c.SetAnnotations(m.Annotations())
 	}

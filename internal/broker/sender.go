@@ -79,6 +79,7 @@ type route struct {
 	version  uint64 // of Sender.table
 	traffic  *traffic
 	address  []byte
+	toTopic  bool   // the exchange is a topic of Kafka's kind, whose messages are records
 	keyOnly  bool   // targets is valid for every message with this address and this session key
 	session  string // see amqp.Message.SessionKey
 	targets  []*exchange.Queue
@@ -126,6 +127,7 @@ func (s *Sender) route(address, x []byte) (*route, error) {
 	}
 	r.address = append(r.address[:0], address...)
 	r.version, r.exchange, r.keyOnly = s.version, to, false
+	r.toTopic = to.SuperRouting() == exchange.RoutingKafka
 	r.traffic = s.vhost.traffic(to.Name)
 	r.traces = tracesAt(t, to.Name)
 	return r, nil

@@ -88,7 +88,10 @@ func TestDeadLettersKeepTheirKeys(t *testing.T) {
 		"x-dead-letter-exchange": "dead", "x-dead-letter-routing-key": "failed"})
 	cl, next := franz(t, n, kgo.ConsumeTopics("dead")), consume(t, ch, "work", nil)
 	check := func(key []byte) {
-		must(t, next().Reject(false))
+		d := next()
+		_, has := d.Headers["x-kafka-key"]
+		equal(t, "the key is in a header", has, true)
+		must(t, d.Reject(false))
 		equal(t, "the key", poll(t, cl, 1)[0].Key, key)
 	}
 	for _, key := range [][]byte{[]byte("k"), {0xff}, nil} {

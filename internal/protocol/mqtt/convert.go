@@ -38,7 +38,7 @@ func appendHeader(b []byte, p *packet.Publish, exchange string, a *annotation, n
 	for v := range p.Properties.All() {
 		switch {
 		case v.Property == packet.PayloadFormat && v.Number == 1:
-			b, a.flags = amqp.AppendTextBody(b), a.flags|flagText
+			b, a.flags = amqp.AppendBodyType(b, amqp.TextBody), a.flags|flagText
 		case v.Property == packet.MessageExpiry:
 			expiry = min(1000*int64(v.Number), amqp.MaxExpiration)
 		case v.Property == packet.ContentType && len(v.Data) <= amqp.ShortMax:
@@ -79,7 +79,8 @@ func appendHeader(b []byte, p *packet.Publish, exchange string, a *annotation, n
 	if len(b) > start {
 		f[amqp.PropHeaders] = b[start:]
 	}
-	if response != nil && f[amqp.PropReplyTo] == nil {
+	if response != nil { // it replaces a reply address that the client has passed on as a user property
+		f[amqp.PropReplyTo] = nil
 		set(amqp.PropReplyTo, amqp.AppendReplyTo(b, address))
 	}
 	if expiry >= 0 {
@@ -146,7 +147,7 @@ func appendForwarded(b []byte, properties packet.Properties) []byte {
 func appendProperties(b []byte, m *amqp.Message, exchange string, a *annotation, now int64) []byte {
 	var f amqp.Fields
 	f.Parse(m.Header)
-	if a.flags&flagText != 0 || f.HasTextBody(m) {
+	if a.flags&flagText != 0 || f.BodyType(m) != amqp.BytesBody {
 		b = packet.AppendNumber(b, packet.PayloadFormat, 1)
 	}
 	if left, ok := secondsLeft(&f, now); ok {
@@ -158,14 +159,13 @@ func appendProperties(b []byte, m *amqp.Message, exchange string, a *annotation,
 	if contentType := f[amqp.PropContentType]; contentType != nil && packet.IsText(contentType) {
 		b = packet.AppendData(b, packet.ContentType, contentType)
 	}
-	id, _ := f.Correlation()
-	if id != nil && len(id) <= packet.StringMax {
+	if id, _ := f.Correlation(); id != nil && len(id) <= packet.StringMax {
 		b = packet.AppendData(b, packet.CorrelationData, id)
 	}
 	if f[amqp.PropReplyTo] != nil || f[amqp.PropHeaders] != nil {
 		b = appendResponseTopic(b, &f, exchange)
 	}
-	return appendUserProperties(b, &f, id != nil && f[amqp.PropCorrelationID] == nil)
+	return appendUserProperties(b, &f)
 }
 
 // secondsLeft returns the Message Expiry Interval of a delivery. The timestamp counts as the time of the publish,
@@ -196,9 +196,9 @@ func appendResponseTopic(b []byte, f *amqp.Fields, exchange string) []byte {
 	return b
 }
 
-// appendUserProperties appends the headers, and the properties that MQTT has no place for. With idInHeader the
-// correlation id has come from a header.
-func appendUserProperties(b []byte, f *amqp.Fields, idInHeader bool) []byte {
+// appendUserProperties appends the headers, and the properties that MQTT has no place for.
+func appendUserProperties(b []byte, f *amqp.Fields) []byte {
+	idInHeader := f.HasCorrelationHeader()
 	var scratch [amqp.TextMax]byte
 	add := func(name, text []byte) {
 		if packet.IsText(name) && packet.IsText(text) {

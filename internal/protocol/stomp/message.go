@@ -42,8 +42,8 @@ func (v version) appendProperties(b []byte, m *amqp.Message, topicExchange strin
 	var f amqp.Fields
 	f.Parse(m.Header)
 	var scratch [amqp.TextMax]byte
-	_, binaryID := f.Correlation()
-	if binaryID {
+	idInHeader := f.HasCorrelationHeader()
+	if idInHeader {
 		f[amqp.PropCorrelationID] = f.Text(amqp.PropCorrelationID, nil)
 	}
 	for p := range amqp.PropertyCount {
@@ -74,7 +74,7 @@ func (v version) appendProperties(b []byte, m *amqp.Message, topicExchange strin
 		switch name := view(name); {
 		case !ok || kind == 'V' && len(text) == 0 || isTaken(name, &f):
 		case replies && name == "reply-to", toExchange && name == amqp.ReplyTopicHeader:
-		case binaryID && name == amqp.CorrelationHeader:
+		case idInHeader && name == amqp.CorrelationHeader:
 		default:
 			b = v.appendHeader(b, name, view(text))
 		}

@@ -26,7 +26,7 @@ func TestReplyAddresses(t *testing.T) {
 	}
 }
 
-// A path at the default exchange is no way past the permissions of its exchange, and does not end the connection.
+// A path at the default exchange is no way past the permissions of its exchange.
 func TestReplyNeedsThePermissionsOfItsAddress(t *testing.T) {
 	t.Parallel()
 	n := warrentest.Start(t).Node(0)
@@ -34,11 +34,14 @@ func TestReplyNeedsThePermissionsOfItsAddress(t *testing.T) {
 	api(t, n, "PUT", "topic-permissions/%2F/service", `{"exchange":"amq.topic","write":"^open","read":""}`)
 	watcher := connect(t, n)
 	watcher.ask("SUBSCRIBE", "", "destination:/topic/#", "id:s")
-	for _, write := range []string{"^amq.default$", "^amq.(default|topic)$"} {
-		api(t, n, "PUT", "permissions/%2F/service", `{"configure":"","write":"`+write+`","read":""}`)
+	for _, tt := range []struct{ write, key, answer string }{
+		{"^amq.default$", "open", "ERROR"}, {"^amq.topic$", "open", "ERROR"},
+		{"^amq.(default|topic)$", "secret", "ERROR"}, {"^amq.(default|topic)$", "open.last", "RECEIPT"},
+	} {
+		api(t, n, "PUT", "permissions/%2F/service", `{"configure":"","write":"`+tt.write+`","read":""}`)
 		c := connect(t, n, "login:service", "passcode:p")
-		c.ask("SEND", "secret", "destination:/reply-queue//exchanges/amq.topic/secret")
-		c.ask("SEND", write, "destination:/reply-queue//exchanges/amq.topic/open")
+		c.send("SEND", tt.key, "destination:/reply-queue//exchanges/amq.topic/"+tt.key, "receipt:r")
+		c.expect(tt.answer)
 	}
-	equal(t, "the first message that has passed", watcher.expect("MESSAGE").body, "^amq.(default|topic)$")
+	equal(t, "the first message that has passed", watcher.expect("MESSAGE").body, "open.last")
 }

@@ -151,14 +151,14 @@ func appendContentHeader(b []byte, f *frame, reply []byte, topicExchange string)
 	start := len(b) // the table and other values follow start, until the header replaces them
 	b = amqp.AppendReplyTopic(b, reply, topicExchange)
 	toTopic := len(b) > start
-	b, binaryID := amqp.AppendBinaryCorrelation(b, bytesOf(f.get("correlation-id")))
+	b, idInHeader := amqp.AppendCorrelationText(b, bytesOf(f.get("correlation-id")))
 	if f.isText() {
-		b = amqp.AppendTextBody(b)
+		b = amqp.AppendBodyType(b, amqp.UTF8Body)
 	}
 	for _, h := range f.headers {
 		switch {
 		case isAboutFrame(h.name) || h.property() != amqp.PropHeaders:
-		case toTopic && h.name == amqp.ReplyTopicHeader, binaryID && h.name == amqp.CorrelationHeader:
+		case toTopic && h.name == amqp.ReplyTopicHeader, idInHeader && h.name == amqp.CorrelationHeader:
 		case len(h.name) > nameMax:
 			return nil, faultf(invalidHeader, "the header name %s has more than %d bytes", quote(h.name), nameMax)
 		default:
@@ -171,7 +171,7 @@ func appendContentHeader(b []byte, f *frame, reply []byte, topicExchange string)
 	}
 	for _, h := range f.headers {
 		p, at := h.property(), len(b)
-		if p == amqp.PropHeaders || p == amqp.PropCorrelationID && binaryID {
+		if p == amqp.PropHeaders || p == amqp.PropCorrelationID && idInHeader {
 			continue
 		}
 		if p == amqp.PropReplyTo && reply != nil {

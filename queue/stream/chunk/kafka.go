@@ -67,12 +67,12 @@ func (v *recordConverter) appendEntry(dst []byte, r *recordbatch.Record, how Con
 	}
 	omitted += v.readHeaders(r)
 	for _, h := range v.headers {
-		var binaryID bool
+		var idInHeader bool
 		if string(h.name) == amqp.PropCorrelationID.HeaderName() && len(table)+len(h.value) <= headersMax {
-			table, binaryID = amqp.AppendBinaryCorrelation(table, h.value)
+			table, idInHeader = amqp.AppendCorrelationText(table, h.value)
 		}
 		switch {
-		case binaryID || isReserved(h.name) || fields.Take(math.MaxUint16, h.name, h.value):
+		case idInHeader || isReserved(h.name) || fields.Take(math.MaxUint16, h.name, h.value):
 		case len(h.name) > amqp.ShortMax || len(table)+len(h.name)+len(h.value) > headersMax:
 			omitted++
 		case h.value == nil:
@@ -171,14 +171,14 @@ func (v *entryConverter) convert(e *Entry, stored int64) *recordbatch.Record {
 			r.Headers = recordbatch.AppendHeader(r.Headers, p.HeaderName(), text)
 		}
 	}
-	_, binaryID := fields.Correlation()
+	idInHeader := fields.HasCorrelationHeader()
 	for table := fields.Headers(); len(table) > 0; {
 		field := table
 		name, kind, value, rest := table.CutField()
 		table = rest
 		if ms, ok := amqp.RawInt(kind, value); ok && ms >= 0 && string(name) == timeHeader {
 			r.Time = ms
-		} else if kind != 0 && !isReserved(name) && !(binaryID && string(name) == amqp.CorrelationHeader) {
+		} else if kind != 0 && !isReserved(name) && !(idInHeader && string(name) == amqp.CorrelationHeader) {
 			text := v.textOf(kind, value, field[:len(field)-len(rest)])
 			r.Headers = recordbatch.AppendHeader(r.Headers, view(name), text)
 		}

@@ -86,6 +86,10 @@ def key_from_text(headers):
     return octets(headers.get("x-kafka-key")) if digits == "null" else bytes.fromhex(digits)
 
 
+def kind_of(headers):
+    return "text" if text(headers.get("x-body-type")) in ("text", "utf-8") else "bytes"
+
+
 def kind_headers(letter):
     return {"x-body-type": "text"} if letter.kind == "text" else {}
 
@@ -132,7 +136,7 @@ class AMQP091(End):
     def read(self, message):
         p, body = message
         h = p.headers or {}
-        return Letter(h.get("x-body-type", "bytes"), body, place_of(p.reply_to), octets(h.get("x-kafka-key")), p.type,
+        return Letter(kind_of(h), body, place_of(p.reply_to), octets(h.get("x-kafka-key")), p.type,
                       p.correlation_id, h.get("colour"), bool(p.expiration))
 
     def send(self, message, place):
@@ -166,7 +170,7 @@ class AMQP10(End):
             properties={"colour": letter.colour}, annotations={proton.symbol("x-kafka-key"): letter.key})
 
     def read(self, m):
-        kind = "text" if isinstance(m.body, str) else m.annotations.get("x-body-type", "bytes")
+        kind = "text" if isinstance(m.body, str) else kind_of(m.annotations)
         return Letter(kind, octets(m.body), place_of(m.reply_to), octets(m.annotations.get("x-kafka-key")),
                       m.subject or m.annotations.get("x-basic-type"), m.correlation_id,
                       (m.properties or {}).get("colour"), m.ttl > 0)
@@ -208,9 +212,7 @@ class JMS(End):
 
     def read(self, message):
         kind, body, kind_of_order, correlation, reply, colour, expires, destination = message
-        if reply:
-            reply = Place(*reply.split(":", 1))
-            reply = place_of(reply.name) if reply.name.startswith("/") else reply
+        reply = Place(*reply.split(":", 1)) if reply else None
         return Letter(kind, bytes.fromhex(body), reply, None, kind_of_order, correlation, colour, expires == "true",
                       Place(*destination.split(":", 1)))
 
@@ -306,7 +308,7 @@ class STOMP(End, stomp.ConnectionListener):
 
     def read(self, message):
         h, body = message
-        return Letter(h.get("x-body-type", "bytes"), body, place_of(h.get("reply-to")), key_from_text(h), h.get("type"),
+        return Letter(kind_of(h), body, place_of(h.get("reply-to")), key_from_text(h), h.get("type"),
                       h.get("correlation-id"), h.get("colour"), "expiration" in h)
 
     def send(self, message, place):
@@ -343,7 +345,7 @@ class Kafka(End):
     def read(self, message):
         key, body, headers = message
         h = {name: text(value) for name, value in headers}
-        return Letter(h.get("x-body-type", "bytes"), body, place_of(h.get("amqp.reply_to")), key, h.get("amqp.type"),
+        return Letter(kind_of(h), body, place_of(h.get("amqp.reply_to")), key, h.get("amqp.type"),
                       h.get("amqp.correlation_id"), h.get("colour"), "amqp.expiration" in h)
 
     def send(self, message, place):
@@ -389,7 +391,7 @@ class Stream(End):
     def read(self, message):
         m = rstream.amqp_decoder(message)  # a decoded message cannot be passed on: its strings have become bytes
         notes, own = ({text(k): v for k, v in (d or {}).items()} for d in (m.message_annotations, m.application_properties))
-        kind = "text" if m.value is not None else text(notes.get("x-body-type", "bytes"))
+        kind = "text" if m.value is not None else kind_of(notes)
         return Letter(kind, octets(m.body if m.value is None else m.value), place_of(text(m.properties.reply_to)),
                       octets(notes.get("x-kafka-key")), text(m.properties.subject or notes.get("x-basic-type")),
                       text(m.properties.correlation_id), text(own.get("colour")), bool(m.header and m.header.ttl))
