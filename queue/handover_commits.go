@@ -52,7 +52,9 @@ func (q *Queue) Outstanding(stop <-chan struct{}) Outstanding {
 	case <-stop:
 		return Outstanding{}
 	}
-	awaitPongs(pongs)
+	if !awaitPongs(pongs) { // the clients of a slow node may have any of the deliveries
+		o.Transactional += o.Deliveries
+	}
 	for _, p := range peers {
 		o.Transactional += int(p.transactional.Load())
 	}

@@ -26,6 +26,8 @@ type Publishing struct {
 
 	// Set by Route.
 
+	Permitted bool // the user may publish to the address; also set with ErrVHostFull
+
 	Queues []*exchange.Queue // destinations, valid until the next Route
 	keys   []string          // of CC and BCC
 	needed bool              // From gets a refusal if the only queue is deleted: see queue.PublishNeeded
@@ -81,6 +83,7 @@ func (s *Sender) Route(p *Publishing) error {
 	if err := s.access.MayPublish(r.exchange, key); err != nil {
 		return err
 	}
+	p.Permitted = true
 	if r.toTopic {
 		if _, _, has := f.Headers.Lookup(amqp.KeyHeader); !has { // a record keeps its key at any later address
 			header := amqp.AppendHeaderWithKey(nil, m.Header, amqp.KeyOf(x, key, f.Headers))

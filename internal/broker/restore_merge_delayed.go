@@ -89,7 +89,7 @@ func (m *merge) destinationsOf(delayed *amqp.Message) []*exchange.Queue {
 type waitingMessages struct {
 	delays system.Delays
 	unread map[int64][]system.DelayPlace // by due time
-	read   map[delayedMessage]int        // the number of equal messages
+	read   map[delayedMessage]int        // the number of equal messages; without a digest, of those that have left
 }
 
 // A delayedMessage identifies a delayed message, as far as anything does.
@@ -122,7 +122,7 @@ func listWaiting(q *Queue, into uint64) (*waitingMessages, error) {
 }
 
 // take reports whether a message like m waits, and counts each waiting message only once. It reads only the messages
-// with the same due time.
+// with the same due time. A message that has left since the list was made stands for any message of that time.
 func (w *waitingMessages) take(ctx context.Context, m *amqp.Message, due int64) (bool, error) {
 	for _, p := range w.unread[due] {
 		other, err := w.delays.Message(ctx, p)
@@ -132,10 +132,15 @@ func (w *waitingMessages) take(ctx context.Context, m *amqp.Message, due int64) 
 		if other != nil {
 			w.read[identify(other, due)]++
 			other.Release(1)
+		} else {
+			w.read[delayedMessage{due: due}]++
 		}
 	}
 	delete(w.unread, due)
 	id := identify(m, due)
+	if w.read[id] == 0 {
+		id = delayedMessage{due: due}
+	}
 	if w.read[id] == 0 {
 		return false, nil
 	}

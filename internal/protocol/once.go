@@ -43,7 +43,7 @@ func (p *Publisher) PublishOnce(m *amqp.Message, session *broker.Queue, packetID
 		p.count(nil, true)
 		p.add(failedEntry)
 	case err != nil:
-		return Routing{Routed: true}, p.notRouted(err, m, false, confirming)
+		return routingOf(&out, true), p.notRouted(err, m, false, confirming)
 	default:
 		p.count(&out, routed)
 		p.add(uint32(answers))

@@ -72,15 +72,17 @@ func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
 
 // A Routing tells where a message has gone.
 type Routing struct {
-	Routed bool            // false if the message has no destination
-	Only   *exchange.Queue // the destination, if that is exactly one queue
+	Routed    bool            // false if the message has no destination
+	Permitted bool            // false if the publish has failed before its permissions could be checked
+	Only      *exchange.Queue // the destination, if that is exactly one queue
 }
 
 func routingOf(out *broker.Publishing, routed bool) Routing {
+	r := Routing{Routed: routed, Permitted: out.Permitted}
 	if len(out.Queues) == 1 {
-		return Routing{routed, out.Queues[0]}
+		r.Only = out.Queues[0]
 	}
-	return Routing{Routed: routed}
+	return r
 }
 
 // Transfer is Publish for a protocol whose client chooses for each message whether it wants a confirm. The channel must

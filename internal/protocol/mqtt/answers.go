@@ -69,7 +69,9 @@ func (c *conn) AppendConfirms(first, last uint64, o protocol.Outcome) {
 			if !a.partial {
 				a.published, a.partial = o, true
 			}
-			a.outcome |= o
+			if o != protocol.Accepted && a.outcome != protocol.Failed { // no refusal may hide a write that is in doubt
+				a.outcome = o
+			}
 		}
 		if a.confirms > 0 {
 			return

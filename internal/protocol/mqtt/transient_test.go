@@ -81,6 +81,9 @@ func TestNoMajorityIsNotFinal(t *testing.T) {
 	b := threeNodes(t)
 	n := b.Node(0)
 	publisher, subscriber := connect(t, n, options{}), connect(t, n, lasting("s"))
+	fresh := connect(t, n, options{ClientID: "fresh"})
+	connect(t, n, options{ClientID: "watcher"}).subscribe(0, "r")
+	publisher.publish(packet.Publish{Topic: []byte("r"), Payload: []byte("v"), Retain: true, QoS: 1, ID: 1})
 	b.Node(1).Kill()
 	b.Node(2).Kill()
 	wait.Until(t, "the lease ends", func() bool {
@@ -99,4 +102,8 @@ func TestNoMajorityIsNotFinal(t *testing.T) {
 	must(t, publisher.Publish(packet.Publish{Topic: []byte("t"), QoS: 1, ID: 1}))
 	publisher.closed()
 	subscriber.closed()
+
+	// The node has not checked the permissions of this publish, so the publish must not reach the store either.
+	must(t, fresh.Publish(packet.Publish{Topic: []byte("r"), Retain: true, QoS: 1, ID: 1}))
+	fresh.closed()
 }
