@@ -192,6 +192,19 @@ func TestSessionAndRetainedMessagesJoinOthers(t *testing.T) {
 	})
 }
 
+func TestSkipExistingNamesWhatBelongsTogether(t *testing.T) {
+	t.Parallel()
+	s, other, r := start(t, 1), start(t, 1), newRepo(t)
+	s.kafka().CreateTopic("orders", 3)
+	other.kafka().CreateTopic("orders", 1)
+	old, now := s.device("pump"), other.device("pump")
+	must(t, old.Subscribe(0, nil, "old/0"), old.Subscribe(1, nil, "old/1"), now.Subscribe(1, nil, "new"))
+	old.next(2)
+	now.next(1)
+	wantLeftOut(t, other.restore(r, s.backUp(r), RestoreOptions{SkipExisting: true}),
+		"pumpqos0' in vhost '/': its session exists", "gets only its missing partitions (2)")
+}
+
 func TestDelayedMessagesJoinOthers(t *testing.T) {
 	onOneAndThreeNodes(t, func(t *testing.T, s *site, r *Repository) {
 		const exchange = `"exchanges": [{"vhost": "/", "name": "later", "type": "x-delayed-message",

@@ -321,6 +321,7 @@ func (s *restoration) plan(ctx context.Context) (*wire.Plan, error) {
 			owners[o] = true
 			s.skip("%s: it exists", o)
 		}
+		s.skipRests(owners)
 		s.leaveOut(owners)
 		plan, err = s.ask(ctx, true)
 	}

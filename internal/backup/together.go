@@ -95,8 +95,7 @@ func (s *restoration) chooseQueues(m *Manifest, vhost string) error {
 
 // skipOtherPartitions names the partitions that are not chosen, although another partition of their topic is.
 func (s *restoration) skipOtherPartitions(topics map[name][]name, chosen map[string]bool) {
-	byName := func(a, b name) int { return cmp.Compare(a.name, b.name) }
-	for _, topic := range slices.SortedFunc(maps.Keys(topics), byName) {
+	for _, topic := range slices.SortedFunc(maps.Keys(topics), compareNames) {
 		all := topics[topic]
 		others := slices.DeleteFunc(slices.Clone(all), func(p name) bool { return chosen[p.name] })
 		if len(others) > 0 && len(others) < len(all) {
@@ -104,6 +103,32 @@ func (s *restoration) skipOtherPartitions(topics map[name][]name, chosen map[str
 				topic.name, topic.vhost, len(others), others[0].name)
 		}
 	}
+}
+
+// skipRests completes the queues that are left out because they exist. The other queue of a session is left out too, or
+// a new session would get the old one's filters. A topic gets its missing partitions, but does not become the old one.
+func (s *restoration) skipRests(existing map[wire.Owner]bool) {
+	for _, q := range s.doc.Queues {
+		own := queueOwner(name{q.VHost, q.Name})
+		exists := func(other string) bool { return existing[queueOwner(name{q.VHost, other})] }
+		if !existing[own] && slices.ContainsFunc(sessionQueues(q.Name), exists) {
+			existing[own] = true
+			s.skip("%s: its session exists", own)
+		}
+	}
+	topics := topicsOf(s.doc)
+	for _, topic := range slices.SortedFunc(maps.Keys(topics), compareNames) {
+		all := topics[topic]
+		missing := slices.DeleteFunc(slices.Clone(all), func(p name) bool { return existing[queueOwner(p)] })
+		if len(missing) > 0 && len(missing) < len(all) {
+			s.skip("a part of topic '%s' in vhost '%s': it exists, and gets only its missing partitions (%d). "+
+				"The others keep their records and offsets", topic.name, topic.vhost, len(missing))
+		}
+	}
+}
+
+func compareNames(a, b name) int {
+	return cmp.Or(cmp.Compare(a.vhost, b.vhost), cmp.Compare(a.name, b.name))
 }
 
 // rename gives the only queue or topic of s.doc another name. The copy must not get the messages of the original, by a
