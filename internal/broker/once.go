@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
@@ -34,13 +35,16 @@ type OnceSender struct {
 	as      *system.Connection
 	queue   *Queue // the vhost's; nil until the connection is attached
 	failed  bool   // the connection could not attach. All requests fail, so that none overtakes the first
+
+	inOrder bool         // no publish may overtake a refused one
+	doubts  atomic.Int32 // with inOrder: the probes that are unanswered or refused
 }
 
 // NewOnceSender returns the OnceSender of a connection that was accepted at since. session is the session's durable
-// queue.
-func (s *Sender) NewOnceSender(session *Queue, since time.Time) *OnceSender {
+// queue. With inOrder, all publishes after a refused one are refused too.
+func (s *Sender) NewOnceSender(session *Queue, since time.Time, inOrder bool) *OnceSender {
 	as := system.NewConnection(s.access.OwnerName(), session.number)
-	return &OnceSender{sender: s, session: session, since: since, as: as}
+	return &OnceSender{sender: s, session: session, since: since, as: as, inOrder: inOrder}
 }
 
 // Publish is Sender.Publish for a message with a packet id. from gets the given number of answers under p.Number: one,
@@ -54,7 +58,7 @@ func (o *OnceSender) Publish(
 	s := o.sender
 	switch err := s.Route(p); {
 	case err == ErrVHostFull:
-		return 1, true, o.request(o.as.Probe(p.Message, id), from, p.Number)
+		return 1, true, o.probe(p, id, from)
 	case err != nil:
 		return 0, false, err
 	case p.part.isTransactional():
@@ -65,10 +69,33 @@ func (o *OnceSender) Publish(
 	if err := checkRoutedLater(p.Message, p.keys); err != nil {
 		return 0, false, err
 	}
-	if !s.takeRoom(p.Message, p.Queues) {
-		return 1, true, o.request(o.as.Probe(p.Message, id), from, p.Number)
+	if o.doubts.Load() > 0 || !s.takeRoom(p.Message, p.Queues) {
+		return 1, true, o.probe(p, id, from)
 	}
 	return 1, true, o.request(o.as.Publish(p.Message, id), from, p.Number)
+}
+
+// probe asks for p to be confirmed if it is a repetition, and to be refused otherwise.
+func (o *OnceSender) probe(p *Publishing, id uint16, from queue.RefusalHandler) error {
+	p.Admitted = false
+	if o.inOrder {
+		o.doubts.Add(1)
+		from = prober{from, &o.doubts}
+	}
+	return o.request(o.as.Probe(p.Message, id), from, p.Number)
+}
+
+// A prober gets the answers to probes. A confirm ends a doubt.
+type prober struct {
+	queue.RefusalHandler
+	doubts *atomic.Int32
+}
+
+func (p prober) Confirmed(numbers []uint64, ok bool) {
+	if ok {
+		p.doubts.Add(-int32(len(numbers)))
+	}
+	p.RefusalHandler.Confirmed(numbers, ok)
 }
 
 var errTransactionalOnce = amqp.Errorf(amqp.PreconditionFailed,

@@ -50,7 +50,7 @@ func TestOnceSender(t *testing.T) {
 			withJMSRig(t, func(r jmsRig) {
 				r.exchange("wide", "fanout", nil, "a", "small")
 				declareWith(t, r.v, "session")
-				o, answers, number := r.s.NewOnceSender(r.queue("session"), time.Now()), new(onceAnswers), uint64(0)
+				o, answers, number := r.s.NewOnceSender(r.queue("session"), time.Now(), false), new(onceAnswers), uint64(0)
 				for words := range strings.FieldsSeq(tt.script) {
 					for word := range strings.SplitSeq(words, "&") {
 						switch address, body, _ := strings.Cut(word, "="); {
@@ -60,7 +60,7 @@ func TestOnceSender(t *testing.T) {
 							declareWith(t, r.v, "session")
 							fallthrough
 						case word == "reconnect":
-							o = r.s.NewOnceSender(r.queue("session"), time.Now())
+							o = r.s.NewOnceSender(r.queue("session"), time.Now(), false)
 							continue
 						case word[0] == '-':
 							must(t, o.Release(uint16(word[1]), answers, number))
@@ -106,7 +106,7 @@ func TestSessionKeyRoutes(t *testing.T) {
 		} {
 			must(t, r.v.Bind(exchange.Binding{Source: b[0], Destination: b[1], Key: b[2]}, nil))
 		}
-		o := r.s.NewOnceSender(r.queue(session), time.Now())
+		o := r.s.NewOnceSender(r.queue(session), time.Now(), false)
 		for i, key := range []string{"", "a.b%2Ec", "a.b%2Ec", "", "a%2Eb.c", "a.b%2Ec"} {
 			p := Publishing{Message: r.s.Compose("amq.topic", "a.b.c", &amqp.Properties{}, fmt.Append(nil, i))}
 			p.Message.SetAnnotations(amqp.Annotations{}.With(amqp.AnnotationSessionKey, key))

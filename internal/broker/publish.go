@@ -26,7 +26,7 @@ type Publishing struct {
 
 	// Set by Route.
 
-	Permitted bool // the user may publish to the address; also set with ErrVHostFull
+	Admitted bool // the user may publish it, even after ErrVHostFull. A OnceSender clears it if it has no room
 
 	Queues []*exchange.Queue // destinations, valid until the next Route
 	keys   []string          // of CC and BCC
@@ -83,7 +83,7 @@ func (s *Sender) Route(p *Publishing) error {
 	if err := s.access.MayPublish(r.exchange, key); err != nil {
 		return err
 	}
-	p.Permitted = true
+	p.Admitted = true
 	if r.toTopic {
 		if _, _, has := f.Headers.Lookup(amqp.KeyHeader); !has { // a record keeps its key at any later address
 			header := amqp.AppendHeaderWithKey(nil, m.Header, amqp.KeyOf(x, key, f.Headers))

@@ -32,7 +32,7 @@ func (p *Publisher) PublishOnce(m *amqp.Message, session *broker.Queue, packetID
 	var answers int
 	var err error
 	if session == nil {
-		out.From, out.MayWait = (*queuePublisher)(p), p.pipeline.mayWait(out.Number, s.Seconds())
+		out.From, out.MayWait = p.from(), p.pipeline.mayWait(out.Number, s.Seconds())
 		routed, err = s.ownSender().PublishDirectly(&out)
 		answers = len(out.Queues)
 	} else {
@@ -74,7 +74,7 @@ func (p *Publisher) add(entry uint32) {
 
 func (p *Publisher) onceSender(session *broker.Queue) *broker.OnceSender {
 	if s := p.ch.session; p.once == nil {
-		p.once = s.ownSender().NewOnceSender(session, s.Since)
+		p.once = s.ownSender().NewOnceSender(session, s.Since, p.inOrder)
 	}
 	return p.once
 }

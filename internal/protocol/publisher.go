@@ -23,6 +23,9 @@ type Publisher struct {
 
 	once     *broker.OnceSender // nil until it is needed
 	admitted bool               // the next publish has passed Admit
+	inOrder  bool               // see KeepOrder
+
+	order queue.Pipeline // broken by the first refusal, if inOrder is set
 
 	// guarded by Out
 	listed   bool // the Publisher is in Session.confirmsDue
@@ -72,13 +75,13 @@ func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
 
 // A Routing tells where a message has gone.
 type Routing struct {
-	Routed    bool            // false if the message has no destination
-	Permitted bool            // false if the publish has failed before its permissions could be checked
-	Only      *exchange.Queue // the destination, if that is exactly one queue
+	Routed   bool            // false if the message has no destination
+	Admitted bool            // see broker.Publishing. If it is false, the publish must have no other effect
+	Only     *exchange.Queue // the destination, if that is exactly one queue
 }
 
 func routingOf(out *broker.Publishing, routed bool) Routing {
-	r := Routing{Routed: routed, Permitted: out.Permitted}
+	r := Routing{Routed: routed, Admitted: out.Admitted}
 	if len(out.Queues) == 1 {
 		r.Only = out.Queues[0]
 	}
@@ -199,7 +202,7 @@ func (p *Publisher) publish(out *broker.Publishing, as mode) (routed bool, err e
 		}
 		return true, p.ch.deferPublish(out)
 	case confirming:
-		out.From, out.Number = (*queuePublisher)(p), p.last+1
+		out.From, out.Number = p.from(), p.last+1
 		out.MayWait = p.pipeline.mayWait(out.Number, s.Seconds())
 	default:
 		out.MayWait = true
@@ -246,6 +249,7 @@ func (p *Publisher) notRouted(err error, m *amqp.Message, mandatory bool, as mod
 	case as == transactional:
 		return err
 	}
+	p.order.Break()
 	p.count(nil, true)
 	p.add(entry)
 	return nil

@@ -91,6 +91,9 @@ func (c *conn) connect(request *packet.Connect) error {
 		return err
 	}
 	c.channel.EnableConfirms()
+	if c.version < packet.V5 {
+		c.channel.Publisher.KeepOrder()
+	}
 	c.channel.Deliveries.SetPrefetch(int(c.window))
 	c.SetBusy(true)
 	c.srv.waiting.Add(1)

@@ -226,7 +226,7 @@ func (c *conn) route(p *packet.Publish, a *answer) (err error) {
 	if !to.Routed {
 		a.code = packet.NoMatchingSubscribers
 	}
-	if p.Retain && !repeated && to.Permitted {
+	if p.Retain && !repeated && to.Admitted {
 		c.retain(p, m, to.Routed, a)
 	}
 	return nil

@@ -2,6 +2,7 @@ package mqtt_test
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"testing"
@@ -49,6 +50,33 @@ func TestRefusalClosesMQTT3(t *testing.T) {
 			}
 			d.Write(all)
 			d.closed()
+		}
+	}
+}
+
+// The client repeats the refused publish and all later ones. So none of these may take effect before.
+func TestNothingOvertakesARefusalOfMQTT3(t *testing.T) {
+	n := warrentest.Start(t).Node(0)
+	ch := channel(t, n)
+	limit := amqp.Table{"x-max-length-bytes": 3, "x-overflow": "reject-publish"}
+	for i, o := range []options{{ClientID: "clean"}, {ClientID: "lasting", Resume: true}} {
+		for _, qos := range []uint8{1, 2} {
+			name := fmt.Sprint("q", i, qos)
+			_, err := ch.QueueDeclare(name, true, false, false, false, limit)
+			must(t, err, ch.QueueBind(name, name, "amq.topic", false, nil))
+			o.Version = packet.V311
+			d := connect(t, n, o)
+			var all []byte
+			for id, body := range []string{"too long", "ok"} {
+				p := packet.Publish{Topic: []byte(name), QoS: qos, ID: uint16(id + 1)}
+				all = append(p.AppendHead(all, o.Version, len(body)), body...)
+			}
+			d.Write(all)
+			d.closed()
+			publishAMQP(t, ch, name, amqp.Publishing{Body: []byte("1")})
+			first, _, err := ch.Get(name, true)
+			must(t, err)
+			equal(t, "the first message in "+name, string(first.Body), "1")
 		}
 	}
 }
