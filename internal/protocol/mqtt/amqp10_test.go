@@ -115,7 +115,7 @@ func TestRequestsToAMQP10(t *testing.T) {
 		receiver, err := s.NewReceiver(ctx, "/exchanges/"+exchange+"/a.*", nil)
 		must(t, err)
 		for data, id := range map[string]any{
-			"text": "text", "\xff\x00": []byte{0xff, 0}, strings.Repeat("c", 300): []byte(strings.Repeat("c", 300)),
+			"text": "text", "\xff\x00": []byte{0xff, 0}, strings.Repeat("c", 300): strings.Repeat("c", 300),
 			"urn:uuid:01000000-0000-0000-0000-000000000000": amqp10.UUID{1},
 		} {
 			p := message("a/b", "question", 1)
