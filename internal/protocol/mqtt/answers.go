@@ -35,6 +35,7 @@ const (
 type answers struct {
 	list    fifo[answer]
 	refused bool // a message with QoS 2 has had a negative confirm
+	told    bool // the client has got a negative PUBREC
 	ending  bool // the connection ends in place of an acknowledgement, so no PUBACK may follow
 }
 
@@ -95,9 +96,10 @@ func (c *conn) answer(a answer) {
 		c.failStore()
 	case a.action == sendRefusal:
 		c.appendAck(packet.TypePubrec, a.id, a.code)
+		c.answers.told = true
 	case a.action == sendPubcomp:
-		if a.outcome == protocol.Accepted && c.lasting != nil {
-			a.code = packet.Success // the identifier is from an earlier connection
+		if c.lasting != nil && (a.outcome == protocol.Accepted || !c.answers.told) {
+			a.code = packet.Success // the identifier is from an earlier connection, whose PUBCOMP may be lost
 		}
 		c.appendAck(packet.TypePubcomp, a.id, a.code)
 	case a.outcome != protocol.Accepted:

@@ -265,7 +265,8 @@ func (c *conn) refusedOnce(id uint16, outcome protocol.Outcome) {
 	}
 }
 
-// pubrel handles a PUBREL. Paho sends one after a refusal too, and reports only the code of the PUBCOMP. Spec: 3.7.2.1.
+// pubrel handles a PUBREL. Paho sends one after a refusal too, and reports only the code of the PUBCOMP. MQTT.js fails
+// a publish at that code, also when it has only repeated its PUBREL. Spec: 3.7.2.1.
 func (c *conn) pubrel(id uint16) error {
 	a := answer{action: sendPubcomp, id: id}
 	if !c.unmarkUnreleased(id) {

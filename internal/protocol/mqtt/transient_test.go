@@ -97,11 +97,12 @@ func TestPubcompAfterRefusal(t *testing.T) {
 		send(d, topic, 1)
 		equal(t, topic, release(d, 1), want)
 	}
-	send(d, "full", 2)
 	send(d, "room", 3)
 	d = connect(t, n, lasting("d"))
-	equal(t, "a refused message of the last connection", release(d, 2), packet.PacketIDNotFound)
+	equal(t, "a repeated PUBREL", release(d, 1), packet.Success)
+	send(d, "full", 2)
 	equal(t, "an accepted message of the last connection", release(d, 3), packet.Success)
+	equal(t, "a refused message", release(d, 2), packet.PacketIDNotFound)
 }
 
 // A node without a majority closes connections. It sends no CONNACK, SUBACK or PUBACK that refuses.
