@@ -50,7 +50,8 @@ func TestOnceSender(t *testing.T) {
 			withJMSRig(t, func(r jmsRig) {
 				r.exchange("wide", "fanout", nil, "a", "small")
 				declareWith(t, r.v, "session")
-				o, answers, number := r.s.NewOnceSender(r.queue("session"), time.Now(), false), new(onceAnswers), uint64(0)
+				o := r.s.NewOnceSender(r.queue("session"), time.Now(), false)
+				answers, number := new(onceAnswers), uint64(0)
 				for words := range strings.FieldsSeq(tt.script) {
 					for word := range strings.SplitSeq(words, "&") {
 						switch address, body, _ := strings.Cut(word, "="); {
