@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	startTimeout = 5 * time.Minute // from exec to the first accepted connection
+	startTimeout = 5 * time.Minute // from exec to the first answer
 	stopTimeout  = 5 * time.Minute // from SIGTERM to exit
 )
 
@@ -90,7 +90,7 @@ func serve(t *testing.T, cmd *exec.Cmd, addr string) (kill func()) {
 			t.Logf("warren's log ends with:\n%s", lastLines(log.String(), 100))
 		}
 	})
-	waitUntilAccepting(t, addr, exited)
+	waitUntilServing(t, addr, exited)
 	return func() {
 		if cmd.Process.Kill() == nil {
 			<-exited
@@ -99,23 +99,37 @@ func serve(t *testing.T, cmd *exec.Cmd, addr string) (kill func()) {
 	}
 }
 
-func waitUntilAccepting(t *testing.T, addr string, exited <-chan struct{}) {
+// waitUntilServing waits until the broker answers at its address for AMQP. A mere connect would be too early: the broker
+// opens its ports one by one, and serves none before it has all.
+func waitUntilServing(t *testing.T, addr string, exited <-chan struct{}) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	late := time.After(startTimeout)
 	for {
-		if c, err := net.Dial("tcp", addr); err == nil {
-			c.Close()
+		if answers(addr) {
 			return
 		}
 		select {
 		case <-tick.C:
 		case <-exited:
-			t.Fatal("warren ended before it accepted a connection")
+			t.Fatal("warren ended before it answered")
 		case <-late:
-			t.Fatalf("warren does not accept at %s after %v", addr, startTimeout)
+			t.Fatalf("warren does not answer at %s after %v", addr, startTimeout)
 		}
 	}
+}
+
+// answers reports whether the broker answers AMQP's protocol header within a second.
+func answers(addr string) bool {
+	c, err := net.Dial("tcp", addr)
+	if err != nil {
+		return false
+	}
+	defer c.Close()
+	c.SetDeadline(time.Now().Add(time.Second))
+	c.Write([]byte("AMQP\x00\x00\x09\x01"))
+	_, err = c.Read(make([]byte, 1))
+	return err == nil
 }
 
 // withoutBrokerSettings removes the variables that configure a broker, so that the one under test has its defaults.

@@ -17,7 +17,6 @@ var kafkaClients = []client{
 func runKafka(t *testing.T) {
 	bootstrap := freeport.Addr()
 	addr := startBroker(t, "WARREN_MANAGEMENT__TCP__PORT=none", "WARREN_KAFKA__LISTENERS__TCP__1="+bootstrap)
-	waitUntilAccepting(t, bootstrap, nil)
 	for _, c := range kafkaClients {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

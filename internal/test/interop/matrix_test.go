@@ -25,9 +25,6 @@ func runMatrices(t *testing.T) {
 		settings = append(settings, "WARREN_"+protocol+"__LISTENERS__TCP__1="+listeners[len(listeners)-1])
 	}
 	addrs := slices.Concat([]string{startBroker(t, settings...)}, listeners, []string{api})
-	for _, addr := range addrs {
-		waitUntilAccepting(t, addr, nil)
-	}
 	stdout, stderr, err := run(t.TempDir(), programTimeout, programEnv, slices.Concat(argv, addrs, jms))
 	if err != nil {
 		t.Fatalf("%v\n%s\n%s", err, stdout, lastLines(stderr, 60))

@@ -28,7 +28,6 @@ var mqttClients = []client{
 func runMQTT(t *testing.T) {
 	listener := freeport.Addr()
 	addr := startBroker(t, "WARREN_MANAGEMENT__TCP__PORT=none", "WARREN_MQTT__LISTENERS__TCP__DEFAULT="+listener)
-	waitUntilAccepting(t, listener, nil)
 	_, port, _ := net.SplitHostPort(listener)
 	for _, c := range mqttClients {
 		t.Run(c.name, func(t *testing.T) {

@@ -35,7 +35,6 @@ func TestPatterns(t *testing.T) {
 	api, data := freeport.Addr(), t.TempDir()
 	addr := freeport.Addr()
 	startAt(t, data, addr, "WARREN_MANAGEMENT__TCP__IP=127.0.0.1", "WARREN_MANAGEMENT__TCP__PORT="+port(api))
-	waitUntilAccepting(t, api, nil)
 	env := append([]string{"AMQP_URL=" + amqpURL(addr), "API_URL=http://guest:guest@" + api}, programEnv...)
 	output := func(t *testing.T, argv ...string) string {
 		stdout, stderr, err := run(root, 2*time.Minute, env, argv)

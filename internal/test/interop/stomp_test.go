@@ -18,7 +18,6 @@ var stompClients = []client{
 func runSTOMP(t *testing.T) {
 	addr := freeport.Addr()
 	startBroker(t, "WARREN_MANAGEMENT__TCP__PORT=none", "WARREN_STOMP__LISTENERS__TCP__1="+addr)
-	waitUntilAccepting(t, addr, nil)
 	for _, c := range stompClients {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
