@@ -35,7 +35,6 @@ const (
 type answers struct {
 	list    fifo[answer]
 	refused bool // a message with QoS 2 has had a negative confirm
-	told    bool // the client has got a negative PUBREC
 	ending  bool // the connection ends in place of an acknowledgement, so no PUBACK may follow
 }
 
@@ -96,10 +95,9 @@ func (c *conn) answer(a answer) {
 		c.failStore()
 	case a.action == sendRefusal:
 		c.appendAck(packet.TypePubrec, a.id, a.code)
-		c.answers.told = true
 	case a.action == sendPubcomp:
-		if c.lasting != nil && (a.outcome == protocol.Accepted || !c.answers.told) {
-			a.code = packet.Success // the identifier is from an earlier connection, whose PUBCOMP may be lost
+		if c.lasting != nil && a.outcome == protocol.Accepted {
+			a.code = packet.Success // the identifier may be from an earlier connection
 		}
 		c.appendAck(packet.TypePubcomp, a.id, a.code)
 	case a.outcome != protocol.Accepted:
@@ -122,6 +120,9 @@ func (c *conn) appendAck(t packet.Type, id uint16, code packet.Code) {
 
 // answerPublish sends a PUBACK or a PUBREC.
 func (c *conn) answerPublish(a answer) {
+	if a.published == protocol.Accepted && a.outcome == protocol.Rejected {
+		a.published = protocol.Rejected // a full store of retained messages counts as a full queue
+	}
 	switch {
 	case a.action == sendPuback && c.answers.ending: // Spec: 4.6
 		return
@@ -138,13 +139,10 @@ func (c *conn) answerPublish(a answer) {
 		return
 	case a.published != protocol.Accepted:
 		a.code = packet.QuotaExceeded
-	case a.outcome == protocol.Accepted:
 	case a.outcome == protocol.Failed: // the client must repeat the message, or it would not be retained
 		c.answers.ending = true
 		c.failLater(packet.UnspecifiedError, "a retained message could not be stored")
 		return
-	case a.action == sendPuback:
-		a.code = packet.QuotaExceeded // of retained messages. After a PUBREC with this code the client might repeat
 	}
 	if a.action == sendPuback {
 		c.appendAck(packet.TypePuback, a.id, a.code)
@@ -165,7 +163,7 @@ func (c *conn) failPublish(o protocol.Outcome) {
 func errNotPublished(o protocol.Outcome) error {
 	why := "a queue cannot store it now"
 	if o == protocol.Rejected {
-		why = "a queue or its vhost is full"
+		why = "a queue, the vhost or its store of retained messages is full"
 	}
 	return packet.Errorf(packet.UnspecifiedError, "a publish is not accepted, and has to be repeated: %s", why)
 }

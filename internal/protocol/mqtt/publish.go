@@ -24,6 +24,7 @@ type publisher struct {
 	unreleased *idSet            // packet identifiers of QoS 2, from the PUBLISH to the PUBREL; may be nil
 	marks      map[uint16]mark   // of retained messages with QoS 2, by packet identifier
 	client     string            // clientHash if a subscription has No Local, else ""
+	hadRefusal bool              // the lasting session has its refusalEntry
 
 	// Most messages of a client have the same annotation, and share its memory.
 	last        annotation
@@ -243,7 +244,7 @@ func (c *conn) refuse(a answer, err error) error {
 	}
 	c.warn("a publish is refused", err)
 	if a.action == sendPubrec {
-		return c.releaseID(answer{action: sendRefusal, id: a.id, code: a.code})
+		return c.refuseID(a.id, a.code)
 	}
 	c.expect(a)
 	return nil
@@ -261,15 +262,33 @@ func (c *conn) refusedOnce(id uint16, outcome protocol.Outcome) {
 	case c.version < packet.V5:
 		c.fail(errNotPublished(outcome))
 	default: // also after Failed: some queues may have the message, and would not recognise it in a new session
-		c.expect(answer{action: sendRefusal, id: id, code: packet.QuotaExceeded})
+		if err := c.refuseID(id, packet.QuotaExceeded); err != nil {
+			c.fail(err)
+		}
 	}
 }
 
-// pubrel handles a PUBREL. Paho sends one after a refusal too, and reports only the code of the PUBCOMP. MQTT.js fails
-// a publish at that code, also when it has only repeated its PUBREL. Spec: 3.7.2.1.
+// refusalEntry is the name of the entry which says that a lasting session has had a negative PUBREC.
+const refusalEntry = "refusal"
+
+// refuseID sends a negative PUBREC.
+func (c *conn) refuseID(id uint16, code packet.Code) error {
+	a := answer{action: sendRefusal, id: id, code: code}
+	if in := c.publisher(); c.lasting != nil && !in.hadRefusal {
+		if err := c.putEntry(refusalEntry, nil, &a); err != nil {
+			return err
+		}
+		in.hadRefusal = true
+	}
+	return c.releaseID(a)
+}
+
+// pubrel handles a PUBREL. Paho sends one after a refusal too, perhaps in its next connection, and reports only the
+// code of the PUBCOMP. MQTT.js fails a publish at that code, also when it has only repeated its PUBREL. So an unknown
+// identifier counts as a repetition until the session has had a refusal. Spec: 3.7.2.1.
 func (c *conn) pubrel(id uint16) error {
 	a := answer{action: sendPubcomp, id: id}
-	if !c.unmarkUnreleased(id) {
+	if !c.unmarkUnreleased(id) && (c.lasting == nil || c.in.hadRefusal) {
 		a.code = packet.PacketIDNotFound
 	}
 	return c.releaseID(a)
@@ -281,7 +300,7 @@ func (c *conn) releaseID(a answer) error {
 		if err := c.channel.Publisher.Release(c.lasting, a.id); err != nil {
 			return err
 		}
-		a.confirms = 1
+		a.confirms++
 		if err := c.deleteMark(a.id, &a); err != nil {
 			a.outcome = protocol.Failed
 		}

@@ -237,14 +237,9 @@ func (c *conn) save(e *flow) error {
 	}
 	c.Out.Unlock()
 	if c.lasting != nil {
-		err := c.channel.Publisher.Submit(func(s *broker.Sender, from queue.Publisher, number uint64) error {
-			s.Epoch = c.epoch
-			return s.PutSessionEntry(c.lasting, e.entryName(), value, from, number)
-		})
-		if err != nil {
+		if err := c.putEntry(e.entryName(), value, &a); err != nil {
 			return err
 		}
-		a.confirms = 1
 	}
 	c.expect(a)
 	return nil
@@ -418,14 +413,11 @@ func (c *conn) forget(batch []*flow, safe bool) error {
 	})
 	c.Out.Unlock()
 	for _, e := range batch {
-		err := c.channel.Publisher.Submit(func(s *broker.Sender, from queue.Publisher, number uint64) error {
-			s.Epoch = c.epoch
-			return s.DeleteSessionEntry(c.lasting, e.entryName(), from, number)
-		})
-		if err != nil {
+		a := answer{action: freeID, id: e.id}
+		if err := c.deleteEntry(e.entryName(), &a); err != nil {
 			return err
 		}
-		c.expect(answer{action: freeID, id: e.id, confirms: 1})
+		c.expect(a)
 	}
 	c.syncSettlements()
 	return nil

@@ -83,6 +83,22 @@ func (c *conn) submit(a *answer, write protocol.Submission) error {
 	return err
 }
 
+// putEntry stores an entry of the lasting session. a waits for the write.
+func (c *conn) putEntry(name string, value []byte, a *answer) error {
+	return c.submit(a, func(s *broker.Sender, from queue.Publisher, number uint64) error {
+		s.Epoch = c.epoch
+		return s.PutSessionEntry(c.lasting, name, value, from, number)
+	})
+}
+
+// deleteEntry is the opposite of putEntry.
+func (c *conn) deleteEntry(name string, a *answer) error {
+	return c.submit(a, func(s *broker.Sender, from queue.Publisher, number uint64) error {
+		s.Epoch = c.epoch
+		return s.DeleteSessionEntry(c.lasting, name, from, number)
+	})
+}
+
 // putMark stores a mark. a waits for the write.
 func (c *conn) putMark(id uint16, k mark, a *answer) error {
 	c.noteMark(id, k)
@@ -90,10 +106,7 @@ func (c *conn) putMark(id uint16, k mark, a *answer) error {
 	if k.routed {
 		value[4] = 1
 	}
-	return c.submit(a, func(s *broker.Sender, from queue.Publisher, number uint64) error {
-		s.Epoch = c.epoch
-		return s.PutSessionEntry(c.lasting, markName(id), value, from, number)
-	})
+	return c.putEntry(markName(id), value, a)
 }
 
 // restoreMark takes over a stored mark. id is the end of the entry's name.
@@ -121,10 +134,7 @@ func (c *conn) deleteMark(id uint16, a *answer) error {
 	}
 	delete(c.in.marks, id)
 	c.ChargeMemory(-markOverhead)
-	return c.submit(a, func(s *broker.Sender, from queue.Publisher, number uint64) error {
-		s.Epoch = c.epoch
-		return s.DeleteSessionEntry(c.lasting, markName(id), from, number)
-	})
+	return c.deleteEntry(markName(id), a)
 }
 
 // withdrawMark deletes the mark of a PUBLISH that a queue or the store has not accepted. The repetition of that PUBLISH

@@ -171,6 +171,8 @@ func (c *conn) restoreSession() error {
 	for _, e := range entries {
 		if id, ok := strings.CutPrefix(e.Name, markEntry); ok {
 			c.restoreMark(id, e.Value)
+		} else if e.Name == refusalEntry {
+			c.publisher().hadRefusal = true
 		}
 	}
 	c.Out.Lock()

@@ -194,6 +194,32 @@ func TestRetainedMessagesAreLimited(t *testing.T) {
 	lists(t, n, "guest", "a=v")
 }
 
+// A message that a limit keeps from being retained is not acknowledged. Its repetition with QoS 2 is only retained.
+func TestRefusedRetentionIsNoSuccess(t *testing.T) {
+	n := warrentest.Start(t, warrentest.Settings("mqtt.max_retained_messages = 1")).Node(0)
+	d, watcher := connect(t, n, lasting("d")), connect(t, n, options{})
+	d.retain("a=v")
+	equal(t, "a lasting session", d.publish(retained("b", "v", 2)), packet.QuotaExceeded)
+	equal(t, "a clean session", connect(t, n, options{}).publish(retained("b", "v", 2)), packet.QuotaExceeded)
+	watcher.subscribe(1, "c/#")
+
+	o := options{ClientID: "old", Resume: true, Version: packet.V311}
+	for _, m := range []packet.Publish{retained("b", "v", 1), retained("c", "v", 2)} {
+		old := connect(t, n, o)
+		m.ID = 1
+		must(t, old.Publish(m))
+		old.closed()
+	}
+	d.retain("a=")
+	old, again := connect(t, n, o), retained("c", "v", 2)
+	again.ID, again.Dup = 1, true
+	must(t, old.Publish(again))
+	old.expect(packet.TypePubrec)
+	lists(t, n, "guest", "c=v")
+	d.publish(message("c/end", "", 2))
+	watcher.gets("c=v 1", "c/end= 1")
+}
+
 func TestStoreObeysPermissions(t *testing.T) {
 	n := warrentest.Start(t).Node(0)
 	permit(t, n, "u", `^own\.1$|^status\.{client_id}$`, `^own\.`)

@@ -93,16 +93,19 @@ func TestPubcompAfterRefusal(t *testing.T) {
 		return d.expect(packet.TypePubcomp).Code()
 	}
 	d := connect(t, n, lasting("d"))
+	send(d, "room", 1)
+	equal(t, "an accepted message", release(d, 1), packet.Success)
+	send(d, "room", 2)
+	d = connect(t, n, lasting("d"))
+	equal(t, "a repeated PUBREL", release(d, 1), packet.Success)
 	for topic, want := range map[string]packet.Code{"full": packet.PacketIDNotFound, "room": 0, "nobody": 0} {
 		send(d, topic, 1)
 		equal(t, topic, release(d, 1), want)
 	}
-	send(d, "room", 3)
+	send(d, "full", 3)
 	d = connect(t, n, lasting("d"))
-	equal(t, "a repeated PUBREL", release(d, 1), packet.Success)
-	send(d, "full", 2)
-	equal(t, "an accepted message of the last connection", release(d, 3), packet.Success)
-	equal(t, "a refused message", release(d, 2), packet.PacketIDNotFound)
+	equal(t, "an accepted message of an earlier connection", release(d, 2), packet.Success)
+	equal(t, "a refused message of an earlier connection", release(d, 3), packet.PacketIDNotFound)
 }
 
 // A node without a majority closes connections. It sends no CONNACK, SUBACK or PUBACK that refuses.
