@@ -157,7 +157,7 @@ func (px *Proxy) finish(now int64, out *Effects) {
 	if px.sent.len() == 0 {
 		px.q.state.arena.Shrink()
 	}
-	if px.sent.bytes > px.q.inboxMax && px.q.state.cfg.Type != MQTTQoS0 {
+	if px.sent.bytes > px.q.inboxMax && !px.q.state.cfg.Type.BestEffort() {
 		px.q.slowBy(px.full.Check(int64(px.sent.bytes), int64(px.q.inboxMax)))
 	}
 }

@@ -59,7 +59,7 @@ func (p *publishes) trim() {
 
 // publish forwards a borrowed message, and keeps it until it is answered.
 func (px *Proxy) publish(ev *Event, out *Effects) {
-	if px.q.state.cfg.Type == MQTTQoS0 {
+	if px.q.state.cfg.Type.BestEffort() {
 		px.publishQoS0(ev, out)
 		return
 	}

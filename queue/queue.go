@@ -159,7 +159,7 @@ func (q *Queue) use(st Storage) {
 	if a := q.state.storage.account; a != nil {
 		q.state.storage.memory = a.memory
 	}
-	if q.state.cfg.Type == MQTTQoS0 { // it drops the messages that do not fit in memory
+	if q.state.cfg.Type.BestEffort() { // it drops the messages that do not fit in memory
 		return
 	}
 	open := st.Open // so that the closure does not retain all of st

@@ -75,6 +75,9 @@ func (t Type) RefusedArgument(args amqp.Table) string {
 // Declarable reports whether clients can choose the type.
 func (t Type) Declarable() bool { return t != MQTTQoS0 }
 
+// BestEffort reports whether a queue of the type drops messages rather than make a publisher wait or fail.
+func (t Type) BestEffort() bool { return t == MQTTQoS0 }
+
 // Replicated reports whether queues of the type have mirrors without any policy. Such queues are durable, and never
 // exclusive or auto-delete.
 func (t Type) Replicated() bool { return types[t].replicated }

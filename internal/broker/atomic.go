@@ -237,7 +237,7 @@ func (all shares) check(ctx context.Context) error {
 		switch {
 		case q.target.Subscription:
 			return amqp.Errorf(amqp.PreconditionFailed, "%s is a subscription, and takes no messages", q.ReadableName())
-		case !limited && (q.vhost.broker.standalone != nil || q.Leads() || q.Config().Type == queue.MQTTQoS0):
+		case !limited && (q.vhost.broker.standalone != nil || q.Leads() || q.Config().Type.BestEffort()):
 			continue
 		case asked == checksMax:
 			if err := await(); err != nil {
