@@ -201,8 +201,8 @@ func restoreFailure(err error) error {
 		return failed(exitData, "nothing is restored, because the broker refuses these:\n%s\n"+
 			"--skip-refused restores the rest.", someOf(refused.Reasons))
 	case errors.Is(err, backup.ErrIncomplete):
-		return failed(exitUnavailable, "%v\nThe same command with --skip-existing adds the retained messages, "+
-			"and the delayed messages that are not due yet.", err)
+		return failed(exitUnavailable, "%v\nDelete the restored queues and repeat the command. If they are in use, "+
+			"--skip-existing adds the rest, except for the delayed messages that are due.", err)
 	case errors.As(err, new(*backup.LogError)):
 		return failed(exitUnavailable, "nothing is restored, because the backup is damaged or incomplete:\n%s\n"+
 			"--id names another backup; --skip-damaged restores the rest.", someOf(strings.Split(err.Error(), "\n")))

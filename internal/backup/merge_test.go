@@ -174,6 +174,9 @@ func TestSessionAndRetainedMessagesJoinOthers(t *testing.T) {
 		p.send("state/lost", "", true)
 		p.send("state/changed", "new", true)
 
+		beside := named("mqtt-subscription-pumpqos1")
+		beside.As = "copy"
+		wantLeftOut(t, s.restore(r, m, beside), "the subscriptions and the other queue")
 		wantLeftOut(t, s.restore(r, m, named("mqtt-subscription-pumpqos1")), "retained messages")
 		done := s.restore(r, m, named("amq.mqtt"))
 		wantLeftOut(t, done, "(1): their topics have retained messages")
@@ -235,12 +238,14 @@ func TestDelayedMessagesJoinOthers(t *testing.T) {
 		m := s.backUp(r)
 		s.awaitReady("living", 1)
 		s.awaitReady("deleted", 1)
-		must(t, s.api.Delete(t.Context(), "/queues/%2F/deleted"))
-		wantLeftOut(t, s.restore(r, m, named("deleted")), "(1): the exchange still has them")
-		wait.Until(t, "the due message arrives", func() bool {
-			got := s.take("deleted", 1)
-			return len(got) == 1 && numberOf(got[0].Body) == 2
-		})
+		for range 2 { // as after ErrIncomplete
+			must(t, s.api.Delete(t.Context(), "/queues/%2F/deleted"))
+			wantLeftOut(t, s.restore(r, m, named("deleted")), "(1): the exchange still has them")
+			wait.Until(t, "the due message arrives", func() bool {
+				got := s.take("deleted", 1)
+				return len(got) == 1 && numberOf(got[0].Body) == 2
+			})
+		}
 		s.expect("living", []int{2})
 
 		must(t, s.api.Delete(t.Context(), "/exchanges/%2F/later"))

@@ -86,6 +86,9 @@ func (s *restoration) chooseQueues(m *Manifest, vhost string) error {
 	keepQueues(doc, func(q *definitions.Queue) bool { return chosen[q.Name] })
 	if o.As != "" {
 		s.rename(o.Queues[0], o.As, !saved[o.Queues[0]])
+		if sessionQueues(o.Queues[0]) != nil {
+			s.skip("the subscriptions and the other queue of the session: a copy has only the messages")
+		}
 	} else {
 		s.skipOtherPartitions(topics, chosen)
 	}
