@@ -151,15 +151,10 @@ func (f *Fetcher) read(ctx context.Context, sk seeker, last uint64, limit FetchL
 	return nil
 }
 
-// regionMin is the size of chunks, in bytes, below which a read into memory costs less than verified regions. Each
-// region takes three system calls.
-const regionMin = 28 << 10
-
 // readBlock reads about room bytes of chunks at the cursor.
 func (f *Fetcher) readBlock(sk seeker, last uint64, room int, regions bool) (*block, error) {
-	if regions && (f.size == 0 || f.size >= regionMin) {
+	if regions { // the store would go on for megabytes, with a system call for each chunk
 		sk.source = RegionSource(sk.source, chunk.Kafka)
-		// The store would go on for megabytes, with a system call for each chunk.
 		last = min(last, f.at.seq+uint64(max(room, 0)/max(f.size, 1)))
 	}
 	return sk.read(f.at.seq, last, min(max(room, 1), blockBytes))
