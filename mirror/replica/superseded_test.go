@@ -13,12 +13,13 @@ import (
 )
 
 // chunks returns a function that appends n chunks with one message each. The offset of a chunk is its index, and its id
-// is that plus base.
+// is that plus base. The chunks are much larger than marks. Otherwise the store's cleaner, if it looks in the middle of
+// their settlement, takes their segment for one with only marks, and removes the truncated chunks.
 func chunks(n, base int) func(queue.Log) {
 	return func(log queue.Log) {
 		for range n {
 			head := chunk.Header{Format: chunk.AMQP091, Offset: log.Last() + 1, Count: 1}
-			appendWithID(log, store.Message{Address: chunk.AppendHeader(nil, &head, nil)}, 16, base+int(head.Offset))
+			appendWithID(log, store.Message{Address: chunk.AppendHeader(nil, &head, nil)}, 128, base+int(head.Offset))
 		}
 		log.Submit()
 	}
