@@ -47,6 +47,12 @@ func (a Access) realName(kind auth.Kind, name string) string {
 // MayWrite returns an error if the user may not publish to the exchange called name, or use the queue or exchange
 // called name as the destination of a binding.
 func (a Access) MayWrite(kind auth.Kind, name string) error {
+	// A permission matches queues and exchanges alike. With an exchange that is named like its session, a device could
+	// pass messages on with any key.
+	if kind == auth.Exchange && strings.HasPrefix(name, SessionQueuePrefix) {
+		return amqp.Errorf(amqp.AccessRefused, "exchange '%s' takes no messages: '%s*' is reserved for queues",
+			name, SessionQueuePrefix)
+	}
 	return a.check(auth.Write, kind, a.realName(kind, name))
 }
 

@@ -112,3 +112,16 @@ func TestKeysOfALongerName(t *testing.T) {
 		return err
 	}), false)
 }
+
+// The permissions for the queues of a session also match exchanges of such names.
+func TestNoExchangeWithTheNameOfASession(t *testing.T) {
+	n := warrentest.Start(t).Node(0)
+	const own = "mqtt-subscription-pumpqos1"
+	ch := channel(t, n)
+	passesOn := amqp.Table{"alternate-exchange": "amq.topic"}
+	must(t, ch.ExchangeDeclare(own, "fanout", false, false, false, false, passesOn))
+	must(t, ch.Publish(own, "devices.other.command", false, false, amqp.Publishing{}))
+	if err := ch.Qos(1, 0, false); err == nil {
+		t.Error("the exchange has taken a message")
+	}
+}
