@@ -59,6 +59,23 @@ func (s *Sender) Retain(topic string, m *amqp.Message, expires int64, from queue
 	return nil
 }
 
+// CheckRetain returns an error for the client if the user may not publish m, or if a limit of the store would keep m
+// from being retained now. It waits for the writes that have reached the store.
+func (a Access) CheckRetain(topic string, m *amqp.Message) error {
+	if err := cmp.Or(a.mayPublishMessage(m), a.VHost.broker.AwaitRoutes()); err != nil {
+		return err
+	}
+	if _, err := a.VHost.openMQTTStore(); err != nil {
+		return err
+	}
+	return a.VHost.readMQTT(func(s system.MQTTStore, late <-chan time.Time) error {
+		if room, err := s.HasRoom(late, topic, m); room || err != nil {
+			return err
+		}
+		return amqp.LimitErrorf(amqp.ResourceError, "vhost '%s' has no room for the retained message", a.VHost.Name)
+	})
+}
+
 // ClearRetained removes the retained message of topic, if there is one. The caller must have checked that the user may
 // publish to the topic. ClearRetained works in a full vhost and during alarms.
 func (s *Sender) ClearRetained(topic string, from queue.Publisher, number uint64) error {

@@ -180,21 +180,29 @@ func (x *mqtt) append(now int64, w *MQTTWrite, m *amqp.Message, r queue.Reply, o
 	var g growth
 	switch w.Operation {
 	case SetRetained:
-		g = x.growthByRetained(w)
+		g = x.growthByRetained(w.Key, len(w.Value))
 	case PutEntry:
 		g = x.growthByEntry(w)
 	case RegisterWill:
 		g.sessionBytes = int64(m.Size) + willOverhead
 	}
-	if limit := x.reserve(g); limit != withinLimits {
-		x.refused++
-		x.owner.Refused(w.Operation, w.Key, limit)
+	if !x.admit(w.Operation, w.Key, g) {
 		return false
 	}
 	x.reserved.add(g, 1)
 	x.uncommitted.PushBack(uncommittedWrite{g, of})
 	x.log.Append(m, now, r)
 	return true
+}
+
+// admit is reserve for a write to a key. It reports a refusal to the owner.
+func (x *mqtt) admit(op MQTTOperation, key string, g growth) bool {
+	limit := x.reserve(g)
+	if limit != withinLimits {
+		x.refused++
+		x.owner.Refused(op, key, limit)
+	}
+	return limit == withinLimits
 }
 
 // reserve charges the memory for g, or returns the limit that g would exceed. What does not grow is never refused.

@@ -15,6 +15,7 @@ const (
 	askRetained mqttQuestion = iota + 1 // filter, cursor, bytes. The answer: the messages, then the next cursor
 	askEntries                          // the number of a session's queue. The answer: names and values
 	askName                             // an entry's name. The answer is empty unless a session has such an entry
+	askRoom                             // topic, bytes. The answer is empty unless a limit refuses that message
 )
 
 // PageBytesMax is the size at which each page of retained messages ends.
@@ -38,6 +39,11 @@ func (x *mqtt) Answer(now int64, question []byte) (b []byte) {
 		if x.names[text] > 0 {
 			b = []byte{1}
 		}
+	case askRoom:
+		if !x.admit(SetRetained, text, x.growthByRetained(text, int(number))) {
+			b = []byte{1}
+		}
+		x.report() // gives the reserved memory back
 	}
 	return b
 }
@@ -130,4 +136,11 @@ func (s MQTTStore) Entries(late <-chan time.Time, session uint64) (list []Sessio
 func (s MQTTStore) HasEntry(late <-chan time.Time, name string) (bool, error) {
 	c, err := s.ask(late, askName, name, "", 0)
 	return len(c.Rest) > 0, err
+}
+
+// HasRoom reports whether the limits allow m as the retained message of topic now. A refusal is counted and reported
+// like that of a write.
+func (s MQTTStore) HasRoom(late <-chan time.Time, topic string, m *amqp.Message) (bool, error) {
+	c, err := s.ask(late, askRoom, topic, "", uint64(len(appendMessageHead(nil, m))+m.Size))
+	return len(c.Rest) == 0, err
 }

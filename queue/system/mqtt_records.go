@@ -86,11 +86,16 @@ func (w *MQTTWrite) appendHead(b []byte) []byte {
 	if o := &w.Will; w.Operation == RegisterWill {
 		b = appendFlag(binary.AppendVarint(appendText(appendText(b, o.Topic), o.User), o.Delay), o.Retain)
 	}
-	if m := w.Message; m != nil {
-		b = appendText(appendText(b, view(m.Address)), view(m.Header))
-		return m.Annotations().Append(appendNumbers(b, uint64(m.Annotations().Size())))
+	if w.Message != nil {
+		return appendMessageHead(b, w.Message)
 	}
 	return append(b, w.Value...)
+}
+
+// appendMessageHead appends the encoding of m, except for its body.
+func appendMessageHead(b []byte, m *amqp.Message) []byte {
+	b = appendText(appendText(b, view(m.Address)), view(m.Header))
+	return m.Annotations().Append(appendNumbers(b, uint64(m.Annotations().Size())))
 }
 
 func (w *MQTTWrite) hasSession() bool {

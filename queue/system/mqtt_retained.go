@@ -33,9 +33,10 @@ type expiry struct {
 
 func (e expiry) Before(o expiry) bool { return e.at < o.at || e.at == o.at && e.topic < o.topic }
 
-func (x *mqtt) growthByRetained(w *MQTTWrite) growth {
-	size := int64(len(w.Key) + len(w.Value))
-	if old, ok := x.retained.Get(retainedAt(w.Key)); ok {
+// growthByRetained returns the growth by a message whose MQTTWrite.Value has valueSize bytes.
+func (x *mqtt) growthByRetained(topic string, valueSize int) growth {
+	size := int64(len(topic) + valueSize)
+	if old, ok := x.retained.Get(retainedAt(topic)); ok {
 		return growth{retainedBytes: max(size-int64(len(old.data)), 0)}
 	}
 	return growth{retained: 1, retainedBytes: size}

@@ -120,8 +120,8 @@ func (c *conn) appendAck(t packet.Type, id uint16, code packet.Code) {
 
 // answerPublish sends a PUBACK or a PUBREC.
 func (c *conn) answerPublish(a answer) {
-	if a.published == protocol.Accepted && a.outcome == protocol.Rejected {
-		a.published = protocol.Rejected // a full store of retained messages counts as a full queue
+	if a.action == sendPuback && a.published == protocol.Accepted && a.outcome == protocol.Rejected {
+		a.published = protocol.Rejected // a full store counts as a full queue. For QoS 2 route has checked the store
 	}
 	switch {
 	case a.action == sendPuback && c.answers.ending: // Spec: 4.6

@@ -213,6 +213,12 @@ func (c *conn) route(p *packet.Publish, a *answer) (err error) {
 		a.code = packet.NoMatchingSubscribers
 		return c.putMark(p.ID, first, a)
 	}
+	if p.QoS == 2 && p.Retain && len(p.Payload) > 0 && !repeated { // a refusal after the routing would break "once"
+		c.Flush()
+		if err := c.Access().CheckRetain(string(p.Topic), c.build(p)); err != nil {
+			return err
+		}
+	}
 	m, publisher := c.build(p), &c.channel.Publisher
 	var to protocol.Routing
 	if p.QoS == 2 {

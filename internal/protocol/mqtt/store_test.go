@@ -194,30 +194,37 @@ func TestRetainedMessagesAreLimited(t *testing.T) {
 	lists(t, n, "guest", "a=v")
 }
 
-// A message that a limit keeps from being retained is not acknowledged. Its repetition with QoS 2 is only retained.
+// A message that a limit keeps from being retained is not acknowledged. With QoS 2 it has no effect at all, and in
+// MQTT 3 nothing overtakes it.
 func TestRefusedRetentionIsNoSuccess(t *testing.T) {
-	n := warrentest.Start(t, warrentest.Settings("mqtt.max_retained_messages = 1")).Node(0)
+	n := warrentest.Start(t, warrentest.Settings("mqtt.max_retained_bytes = 1000")).Node(0)
+	large := strings.Repeat("v", 600)
 	d, watcher := connect(t, n, lasting("d")), connect(t, n, options{})
-	d.retain("a=v")
-	equal(t, "a lasting session", d.publish(retained("b", "v", 2)), packet.QuotaExceeded)
-	equal(t, "a clean session", connect(t, n, options{}).publish(retained("b", "v", 2)), packet.QuotaExceeded)
+	d.retain("a=" + large)
 	watcher.subscribe(1, "c/#")
+	equal(t, "a lasting session", d.publish(retained("c", large, 2)), packet.QuotaExceeded)
+	equal(t, "a clean session", connect(t, n, options{}).publish(retained("c", large, 2)), packet.QuotaExceeded)
+	awaitFigure(t, n, "writes_refused", 2)
 
-	o := options{ClientID: "old", Resume: true, Version: packet.V311}
-	for _, m := range []packet.Publish{retained("b", "v", 1), retained("c", "v", 2)} {
-		old := connect(t, n, o)
-		m.ID = 1
-		must(t, old.Publish(m))
-		old.closed()
+	send := func(messages ...packet.Publish) *device {
+		old := connect(t, n, options{ClientID: "old", Resume: true, Version: packet.V311})
+		var all []byte
+		for i, m := range messages {
+			m.ID = uint16(i + 1)
+			all = append(m.AppendHead(all, packet.V311, len(m.Payload)), m.Payload...)
+		}
+		old.Write(all)
+		return old
 	}
+	send(retained("b", large, 1)).closed()
+	send(retained("c", large, 2), retained("c", "new", 2)).closed()
 	d.retain("a=")
-	old, again := connect(t, n, o), retained("c", "v", 2)
-	again.ID, again.Dup = 1, true
-	must(t, old.Publish(again))
+	old := send(retained("c", large, 2), retained("c", "new", 2))
 	old.expect(packet.TypePubrec)
-	lists(t, n, "guest", "c=v")
+	old.expect(packet.TypePubrec)
+	lists(t, n, "guest", "c=new")
 	d.publish(message("c/end", "", 2))
-	watcher.gets("c=v 1", "c/end= 1")
+	watcher.gets("c="+large+" 1", "c=new 1", "c/end= 1")
 }
 
 func TestStoreObeysPermissions(t *testing.T) {
