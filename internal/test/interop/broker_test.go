@@ -99,8 +99,8 @@ func serve(t *testing.T, cmd *exec.Cmd, addr string) (kill func()) {
 	}
 }
 
-// waitUntilServing waits until the broker answers at its address for AMQP. A mere connect would be too early: the broker
-// opens its ports one by one, and serves none before it has all.
+// waitUntilServing waits until the broker answers at its address for AMQP. A mere connect would be too early: the
+// broker opens its ports one by one, and serves none before it has all.
 func waitUntilServing(t *testing.T, addr string, exited <-chan struct{}) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
