@@ -175,13 +175,18 @@ func (r *keyRule) dependsOnLevels(topic string) bool {
 }
 
 // CheckUnfiltered returns an error unless the session may read a queue that its user may have filled over MQTT. Such a
-// queue can have messages that a Screen would hide.
+// queue can have messages that a Screen would hide. Any goroutine may call CheckUnfiltered.
 func (s *Session) CheckUnfiltered(vhost, queue string) error {
-	if s.grants != nil || s.own.clientID != "" || len(s.own.grantIn(vhost).topics) == 0 {
+	if s.own.clientID != "" || s.Backends().Authz != config.BackendInternal {
 		return nil
 	}
-	for exchange := range s.own.snap.longerThan(s.UserName, vhost) {
-		if r := s.own.keyRule(Read, vhost, exchange); r != nil && len(r.longer) > 0 {
+	now := s.store.snap.Load()
+	g := now.grants[grantKey{s.UserName, vhost}]
+	if g == nil || len(g.topics) == 0 {
+		return nil
+	}
+	for exchange := range now.longerThan(s.UserName, vhost) {
+		if strings.Contains(g.topics[exchange].as.Read, "{username}") {
 			q := Question{Kind: Queue, Op: Read, Vhost: vhost, Name: queue}
 			return amqp.Errorf(amqp.AccessRefused, "%s refused for user '%s': another user's name begins with it",
 				q, s.UserName)

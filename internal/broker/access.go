@@ -60,13 +60,21 @@ func (a Access) MayWrite(kind auth.Kind, name string) error {
 // the source of a binding.
 func (a Access) MayRead(kind auth.Kind, name string) error {
 	name = a.realName(kind, name)
-	// Only a connection of MQTT withholds the messages that its wildcards have brought from the topics of other users.
-	if kind == auth.Queue && strings.HasPrefix(name, SessionQueuePrefix) {
-		if err := a.User.CheckUnfiltered(a.VHost.Name, name); err != nil {
+	if kind == auth.Queue {
+		if err := mayReadUnfiltered(a.User, a.VHost, name); err != nil {
 			return err
 		}
 	}
 	return a.check(auth.Read, kind, name)
+}
+
+// mayReadUnfiltered completes the permission to read a queue. Only a session's own connection withholds the messages
+// that its wildcards have brought from the topics of other users. Any goroutine may call mayReadUnfiltered.
+func mayReadUnfiltered(user *auth.Session, v *VHost, queue string) error {
+	if !strings.HasPrefix(queue, SessionQueuePrefix) {
+		return nil
+	}
+	return user.CheckUnfiltered(v.Name, queue)
 }
 
 // MayBrowse returns an error if the user may not read q.
@@ -150,6 +158,9 @@ func (a Access) mayForward(kind auth.Kind, name string, args amqp.Table, argumen
 	to, ok := v.(string)
 	if !ok {
 		return nil // absent, or of a wrong type, which the declaration refuses
+	}
+	if kind == auth.Queue && strings.HasPrefix(name, SessionQueuePrefix) { // it would outlast mayReadUnfiltered
+		return amqp.Errorf(amqp.AccessRefused, "'%s' cannot have the argument '%s': use a policy", name, argument)
 	}
 	if err := a.MayRead(kind, name); err != nil {
 		return err

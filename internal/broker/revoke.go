@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"sync/atomic"
 	"time"
@@ -70,7 +71,8 @@ func (b *Broker) revoked(c Client, review *auth.Review) Revocation {
 	}
 	r := Revocation{Read: map[string]error{}, Write: map[string]error{}}
 	for _, cons := range ConsumersOf(c) {
-		if err := refusal(auth.Question{Kind: auth.Queue, Op: auth.Read, Name: cons.Queue}); err != nil {
+		err := refusal(auth.Question{Kind: auth.Queue, Op: auth.Read, Name: cons.Queue})
+		if err = cmp.Or(err, mayReadUnfiltered(login, v, cons.Queue)); err != nil {
 			r.Read[cons.Queue] = err
 		}
 	}

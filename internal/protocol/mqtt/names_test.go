@@ -7,6 +7,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
 
@@ -124,4 +125,37 @@ func TestNoExchangeWithTheNameOfASession(t *testing.T) {
 	if err := ch.Qos(1, 0, false); err == nil {
 		t.Error("the exchange has taken a message")
 	}
+}
+
+// What pump has set up over AMQP before pump.2 existed must not bring it the messages of pump.2.
+func TestLongerNameComesLater(t *testing.T) {
+	n := warrentest.Start(t).Node(0)
+	const pattern, own = `^devices\.{username}\.`, "mqtt-subscription-pumpqos1"
+	permit(t, n, "pump", pattern, pattern)
+	c, err := amqp.Dial(strings.ReplaceAll(n.URL(), "guest", "pump"))
+	must(t, err)
+	defer c.Close()
+	ch, err := c.Channel()
+	must(t, err)
+	_, err = ch.QueueDeclare("mqtt-subscription-pump-leakqos1", true, false, false, false, amqp.Table{
+		"x-message-ttl": 0, "x-dead-letter-exchange": "amq.topic", "x-dead-letter-routing-key": "devices.pump.leak"})
+	if err == nil {
+		t.Error("pump has a session whose messages are passed on under a key of its own")
+	}
+
+	ch, err = c.Channel()
+	must(t, err)
+	_, err = ch.QueueDeclare(own, true, false, false, false, nil)
+	must(t, err, ch.QueueBind(own, "devices.pump.#", "amq.topic", false, nil))
+	deliveries, err := ch.Consume(own, "", true, false, false, false, nil)
+	must(t, err)
+	permit(t, n, "pump.2", pattern, pattern)
+	wait.Until(t, "the consumer is cancelled", func() bool {
+		select {
+		case _, open := <-deliveries:
+			return !open
+		default:
+			return false
+		}
+	})
 }
