@@ -139,7 +139,7 @@ func (c *conn) answerPublish(a answer) {
 		return
 	case a.published != protocol.Accepted:
 		a.code = packet.QuotaExceeded
-	case a.outcome == protocol.Failed: // the client must repeat the message, or it would not be retained
+	case a.outcome != protocol.Accepted: // the client must repeat the message, or it would not be retained
 		c.answers.ending = true
 		c.failLater(packet.UnspecifiedError, "a retained message could not be stored")
 		return

@@ -227,6 +227,35 @@ func TestRefusedRetentionIsNoSuccess(t *testing.T) {
 	watcher.gets("c="+large+" 1", "c=new 1", "c/end= 1")
 }
 
+// Many clients may pass the check of the limits together. Only the one that gets the last room is acknowledged.
+func TestRaceForTheLastRoom(t *testing.T) {
+	n := warrentest.Start(t, warrentest.Settings("mqtt.max_retained_messages = 1")).Node(0)
+	cleaner := connect(t, n, options{})
+	for round := range 20 {
+		var all []*device
+		for i := range 16 {
+			all = append(all, connect(t, n, lasting(fmt.Sprint("d", round, "-", i))))
+		}
+		for i, d := range all {
+			m := retained(fmt.Sprint("t", i), "v", 2)
+			m.ID = 1
+			must(t, d.Publish(m))
+		}
+		var acknowledged []string
+		for i, d := range all {
+			if r, err := d.Next(); err == nil && r.Type == packet.TypePubrec && !r.Code().Failed() {
+				acknowledged = append(acknowledged, fmt.Sprint("t", i, "=v"))
+			}
+			d.Close()
+		}
+		lists(t, n, "guest", acknowledged...)
+		if t.Failed() {
+			return
+		}
+		cleaner.retain(strings.TrimSuffix(acknowledged[0], "v"))
+	}
+}
+
 func TestStoreObeysPermissions(t *testing.T) {
 	n := warrentest.Start(t).Node(0)
 	permit(t, n, "u", `^own\.1$|^status\.{client_id}$`, `^own\.`)
