@@ -71,8 +71,8 @@ func (b *Broker) revoked(c Client, review *auth.Review) Revocation {
 	}
 	r := Revocation{Read: map[string]error{}, Write: map[string]error{}}
 	for _, cons := range ConsumersOf(c) {
-		err := refusal(auth.Question{Kind: auth.Queue, Op: auth.Read, Name: cons.Queue})
-		if err = cmp.Or(err, mayReadUnfiltered(login, v, cons.Queue)); err != nil {
+		read := auth.Question{Kind: auth.Queue, Op: auth.Read, Name: cons.Queue}
+		if err := cmp.Or(refusal(read), mayReadUnfiltered(login, v, cons.Queue)); err != nil {
 			r.Read[cons.Queue] = err
 		}
 	}
